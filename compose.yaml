@@ -1,34 +1,54 @@
-# Three members of one cluster on this machine: `docker compose up --build`. Clients come in at 127.0.0.1:7420, 7430 and 7440. The members
-# talk to each other within the network that is made for them; it has no certificates, hence --insecure: publish
-# no port of theirs beyond this machine. The cluster is formed once all three are there, and goes on while any one of them is away.
+# Three members of one cluster on this machine, with TLS and access on. Clients come in at https://127.0.0.1:7420, 7430 and 7440:
+#
+#   docker compose up --build --detach
+#   docker compose cp n1:/keys/secure .
+#   export LEASEHOLD_URL=https://127.0.0.1:7420 LEASEHOLD_CA=secure/ca.crt LEASEHOLD_CREDENTIAL_FILE=secure/admin.key
+#
+# The service `keys` makes the certificates and the key of admin, and ends. They are for trying: docs/security.md tells how to use your own.
+# The cluster is formed once all three members are there, and goes on while any one of them is away.
 name: leasehold
 
+x-member: &member
+  build: .
+  restart: unless-stopped
+  depends_on:
+    keys:
+      condition: service_completed_successfully
+  environment:
+    LEASEHOLD_TLS_CERT: /keys/secure/members.crt
+    LEASEHOLD_TLS_KEY: /keys/secure/members.key
+    LEASEHOLD_TLS_CA: /keys/secure/ca.crt
+    LEASEHOLD_PEER_TLS_CERT: /keys/secure/members.crt
+    LEASEHOLD_PEER_TLS_KEY: /keys/secure/members.key
+    LEASEHOLD_PEER_TLS_CA: /keys/secure/ca.crt
+    LEASEHOLD_ACCESS_INIT_FILE: /keys/secure/admin.key
+
 services:
-  n1:
+  keys:
     build: .
-    image: leasehold
-    command: ["serve", "--name", "n1", "--data", "/data", "--listen", "0.0.0.0:7420", "--peer-listen", "0.0.0.0:7421", "--advertise", "http://127.0.0.1:7420", "--cluster", "n1=n1:7421,n2=n2:7421,n3=n3:7421", "--insecure"]
+    command: ["dev", "--secure", "--prepare", "--data", "/data"]
+    volumes: ["keys:/data"]
+
+  n1:
+    <<: *member
+    command: ["serve", "--name", "n1", "--data", "/data", "--listen", "0.0.0.0:7420", "--peer-listen", "0.0.0.0:7421", "--advertise", "https://127.0.0.1:7420", "--cluster", "n1=n1:7421,n2=n2:7421,n3=n3:7421"]
     ports: ["127.0.0.1:7420:7420"]
-    volumes: ["n1:/data"]
-    restart: unless-stopped
+    volumes: ["n1:/data", "keys:/keys:ro"]
 
   n2:
-    build: .
-    image: leasehold
-    command: ["serve", "--name", "n2", "--data", "/data", "--listen", "0.0.0.0:7420", "--peer-listen", "0.0.0.0:7421", "--advertise", "http://127.0.0.1:7430", "--cluster", "n1=n1:7421,n2=n2:7421,n3=n3:7421", "--insecure"]
+    <<: *member
+    command: ["serve", "--name", "n2", "--data", "/data", "--listen", "0.0.0.0:7420", "--peer-listen", "0.0.0.0:7421", "--advertise", "https://127.0.0.1:7430", "--cluster", "n1=n1:7421,n2=n2:7421,n3=n3:7421"]
     ports: ["127.0.0.1:7430:7420"]
-    volumes: ["n2:/data"]
-    restart: unless-stopped
+    volumes: ["n2:/data", "keys:/keys:ro"]
 
   n3:
-    build: .
-    image: leasehold
-    command: ["serve", "--name", "n3", "--data", "/data", "--listen", "0.0.0.0:7420", "--peer-listen", "0.0.0.0:7421", "--advertise", "http://127.0.0.1:7440", "--cluster", "n1=n1:7421,n2=n2:7421,n3=n3:7421", "--insecure"]
+    <<: *member
+    command: ["serve", "--name", "n3", "--data", "/data", "--listen", "0.0.0.0:7420", "--peer-listen", "0.0.0.0:7421", "--advertise", "https://127.0.0.1:7440", "--cluster", "n1=n1:7421,n2=n2:7421,n3=n3:7421"]
     ports: ["127.0.0.1:7440:7420"]
-    volumes: ["n3:/data"]
-    restart: unless-stopped
+    volumes: ["n3:/data", "keys:/keys:ro"]
 
 volumes:
   n1:
   n2:
   n3:
+  keys:

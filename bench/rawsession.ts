@@ -32,6 +32,12 @@ const PATIENCE_MS = 30_000
 /** Well under half the time that a session's known time may lag behind the cluster's. */
 const KNOWN_EVERY_MS = 60_000
 
+/** What a session shows, and whom it trusts. */
+export interface Shown {
+  readonly credential: string
+  readonly ca: string
+}
+
 export class RawSession {
   #pending: (Answer | undefined)[] = new Array(BENCH.sessionPendingMax).fill(undefined)
   #ids = new Uint32Array(BENCH.sessionPendingMax)
@@ -68,12 +74,17 @@ export class RawSession {
    * Rejects when the server does not answer with a welcome. `url` is the server's http one. `patienceMs`: what each request's header says that it
    * has left; see `giveUpLate`.
    */
-  static async open(url: string, name: string, patienceMs = PATIENCE_MS): Promise<RawSession> {
-    const socket = new WebSocket(`${url.replace(/^http/, 'ws')}/v1/session`, { perMessageDeflate: false })
+  static async open(url: string, name: string, patienceMs = PATIENCE_MS, shown?: Shown): Promise<RawSession> {
+    const socket = new WebSocket(`${url.replace(/^http/, 'ws')}/v1/session`, {
+      perMessageDeflate: false,
+      ca: shown?.ca,
+    })
     try {
       await once(socket, 'open')
       const sessionId = randomBytes(16).toString('hex')
-      socket.send(encodeHello({ clientName: name, sessionId, lowestUnanswered: 1, credential: null }))
+      socket.send(
+        encodeHello({ clientName: name, sessionId, lowestUnanswered: 1, credential: shown?.credential ?? null }),
+      )
       const [frame] = (await once(socket, 'message')) as [Buffer]
       return new RawSession(socket, decodeWelcome(frame), patienceMs)
     } catch (error) {

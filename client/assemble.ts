@@ -1,6 +1,6 @@
 /** Puts the parts of a client together. The one place that knows them all; opens nothing and starts no timer. */
 
-import { type LossReason, OP, type TimeFields } from '@leasehold/protocol'
+import { type Hello, type LossReason, OP, type TimeFields } from '@leasehold/protocol'
 import { ask } from './ask.js'
 import { AtWork } from './atwork.js'
 import { Calls } from './calls.js'
@@ -68,8 +68,8 @@ export function assemble(config: Config, world: World, journal = new Journal(con
     refused: (code, detail) => calls.refused(code, detail),
     clusterId: () => session.clusterId,
   }
-  const { name: clientName, credential } = config
-  const hello = () => ({ clientName, sessionId: session.id, lowestUnanswered: session.lowest, credential })
+  const { name: clientName } = config
+  const hello = () => helloOf(config, session)
   const endpoints = new Endpoints(config.endpoints, session.seed ^ seedOf(config.name))
   const contact = new Contact({ world, endpoints, seed: session.seed, hello, owner, journal })
   const thrift = new Thrift(session.seed, config.retries)
@@ -110,4 +110,8 @@ function timeAsker(core: Core): () => void {
       done,
     )
   }
+}
+
+function helloOf({ name, credential }: Config, { id, lowest }: Session): Hello {
+  return { clientName: name, sessionId: id, lowestUnanswered: lowest, credential: credential() }
 }

@@ -325,12 +325,9 @@ export class Client implements AsyncDisposable {
  * for tests and simulations.
  */
 export function createClient(options: ClientOptions, world: World = systemWorld): Client {
-  const config = checkOptions(options)
+  const warn = (detail: string) => world.warn?.(detail)
+  const config = checkOptions(options, warn)
   if (config.tls === null) return new Client(assemble(config, world))
-  const trust = new Trust(
-    config.tls,
-    (detail) => world.warn?.(detail),
-    () => world.clocks.monotonicMs(),
-  )
+  const trust = new Trust(config.tls, warn, () => world.clocks.monotonicMs())
   return new Client(assemble(config, { ...world, dial: (endpoint, events) => world.dial(endpoint, events, trust) }))
 }

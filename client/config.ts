@@ -3,12 +3,13 @@ import { hostname } from 'node:os'
 import {
   CRITICALITY,
   type Criticality,
+  checkCredential,
   checkName,
-  checkVisible,
   type Duration,
   durationMs,
   LIMITS,
 } from '@leasehold/protocol'
+import { credentialFrom } from './credential.js'
 import { checked, LeaseholdError } from './errors.js'
 import { ASIDE, heedOptions, type Known, refuseStrange } from './options.js'
 import { NO_RETRIES, RETRIES, type RetryPolicy } from './retry.js'
@@ -22,7 +23,8 @@ export interface Config {
   readonly name: string
   /** Null: made from the name and the session. */
   readonly holder: string | null
-  readonly credential: string | null
+  /** For a connection that is made now. */
+  readonly credential: () => string | null
   readonly drift: number
   readonly timeoutMs: number
   /** An attempt without an answer for so long is made again. */
@@ -45,22 +47,19 @@ const RETRIES_MAX = 1_000
 
 const KNOWN: Known<ClientOptions> = {
   ...{ endpoints: true, name: true, holder: true, credential: true, drift: true, timeout: true },
-  ...{ attemptTimeout: true, retries: true, criticality: true, cache: true, tls: true },
+  ...{ attemptTimeout: true, retries: true, criticality: true, cache: true, tls: true, credentialFile: true },
 }
 const TLS_OPTIONS: Known<TlsOptions> = { ca: true, cert: true, key: true }
 const RETRY_OPTIONS: Known<RetryOptions> = { start: true, max: true, perSuccess: true, pause: true, pauseMax: true }
 
 /** Throws LeaseholdError INVALID_ARGUMENT naming the option. */
-export function checkOptions(options: ClientOptions): Config {
+export function checkOptions(options: ClientOptions, warn: (detail: string) => void = () => {}): Config {
   heedOptions(ASIDE, 'createClient', options, KNOWN)
   return checked(() => ({
     endpoints: checkEndpoints(options.endpoints),
     name: checkName(options.name ?? machineName(), 'name'),
     holder: options.holder === undefined ? null : checkName(options.holder, 'holder'),
-    credential:
-      options.credential === undefined
-        ? null
-        : checkVisible(options.credential, 'credential', LIMITS.credentialBytesMax),
+    credential: checkShown(options, warn),
     drift: checkDrift(options.drift ?? LIMITS.driftMin),
     timeoutMs: checkMs(options.timeout ?? TIMEOUT_MS, 'timeout', 1, TIMEOUT_MS_MAX),
     attemptMs: checkMs(options.attemptTimeout ?? ATTEMPT_MS, 'attemptTimeout', ATTEMPT_MS_MIN, MINUTE_MS),
@@ -69,6 +68,21 @@ export function checkOptions(options: ClientOptions): Config {
     cache: checkSwitch(options.cache ?? true, 'cache'),
     tls: options.tls === undefined ? null : checkTls(options.tls),
   }))
+}
+
+function checkShown(
+  { credential, credentialFile }: ClientOptions,
+  warn: (detail: string) => void,
+): Config['credential'] {
+  if (credentialFile === undefined) {
+    // Secrets often come with the end of their line.
+    const given = typeof credential === 'string' ? credential.trim() : credential
+    const fixed = given === undefined ? null : checkCredential(given)
+    return () => fixed
+  }
+  if (credential !== undefined) throw wrong('give credential or credentialFile, not both')
+  if (typeof credentialFile !== 'string' || credentialFile === '') throw wrong('credentialFile must be a path')
+  return credentialFrom(credentialFile, warn)
 }
 
 function checkRetries(options: RetryOptions | false | undefined): RetryPolicy {

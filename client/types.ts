@@ -4,15 +4,17 @@ import type { ChainedEvent, CriticalityName, Duration } from '@leasehold/protoco
 export interface ClientOptions {
   /** The members' addresses, such as 'http://127.0.0.1:7420': one at least, 16 at most. */
   readonly endpoints: readonly string[]
-  /** Who the client is: the principal of its requests, in the audit and for the bounds. By default the machine's name. */
+  /** What the client is called. While access is off, it is the principal of its requests, in the audit and for the bounds. By default the machine's name. */
   readonly name?: string
   /**
    * Under which name leases are held, unless an acquire says otherwise. By default the client's name and eight random
    * digits, so that two processes of one service can be told apart; set it where others shall `transfer` to it.
    */
   readonly holder?: string
-  /** Sent with the greeting. */
+  /** A key or a token, for clusters whose access is on. Others pass over it. */
   readonly credential?: string
+  /** The same out of a file, which is read again for each connection: so it can be replaced while the client runs. */
+  readonly credentialFile?: string
   /** Taken off every grant for clocks that run at different rates: 0.015 (the default) or more. */
   readonly drift?: number
   /** How long a request may take that does not wait, all its attempts together. 10 s by default. */

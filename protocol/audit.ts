@@ -36,6 +36,10 @@ const TYPES: Record<AuditType, true> = {
   workerForgotten: true,
   shardAssigned: true,
   shardFreed: true,
+  keyCreated: true,
+  keyRevoked: true,
+  roleSet: true,
+  roleDeleted: true,
 }
 const CAUSES: Record<AuditCause, true> = {
   acquire: true,
@@ -49,6 +53,7 @@ const CAUSES: Record<AuditCause, true> = {
   'gave-up': true,
   quota: true,
   pool: true,
+  access: true,
 }
 const REASONS: Record<LossReason, true> = {
   expired: true,

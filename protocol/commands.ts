@@ -2,6 +2,8 @@
  * The commands that the log carries and the machine applies. In memory they are objects of fixed shape; on the wire
  * and in the log they are MessagePack arrays (see bodies.ts for the clients' part).
  */
+
+import type { AccessCommand } from './accessrecords.js'
 import type { AuditSeq, ClusterMs, FencingToken, Run, WaiterId } from './brands.js'
 import type { INTERNAL_OP, OP } from './ops.js'
 import type { Configuration, MemberFields } from './peers.js'
@@ -25,7 +27,7 @@ export interface RequestToken {
 }
 
 interface Asked {
-  /** On whose behalf: the client's name, else its address. Goes to the audit, and bounds the records. */
+  /** On whose behalf: whom its credential names; with access off the client's name, else its address. Goes to the audit, and bounds the records. */
   readonly principal: string
 }
 
@@ -118,6 +120,7 @@ export type ClientCommand =
   | QuotaDelete
   | KeyPlanSet
   | PoolCommand
+  | AccessCommand
 
 /** Moves time on; carries nothing. */
 export interface Beat {

@@ -140,6 +140,15 @@ export const ERRORS = {
     'Every other set of workers shares too many with some tenant. Add workers, or free a tenant.',
   ),
   SHARD_NOT_FOUND: row(42, 404, false, 'No such shard', 'Assign one first: the cluster keeps the shards of this pool.'),
+  ROLE_NOT_FOUND: row(43, 404, false, 'No such role', 'See GET /v1/access/roles for the names.'),
+  KEY_NOT_FOUND: row(44, 404, false, 'No such key', 'See GET /v1/access/keys for the ids.'),
+  ACCESS_CONFLICT: row(
+    45,
+    409,
+    false,
+    'The change of access does not fit',
+    'The detail says what stands against it. Nothing was changed.',
+  ),
   ABORTED: row(0, 0, false, 'Aborted by the caller', 'The signal that was passed in has fired.'),
   UNREACHABLE: row(
     0,

@@ -23,6 +23,9 @@ const OF_POOLS: ReadonlySet<AuditType> = new Set(POOL_EVENTS)
 /** Clients of before there were pools cannot read those events. */
 export const isOfPool = ({ type }: Pick<AuditEvent, 'type'>): boolean => OF_POOLS.has(type)
 
+/** What happens to keys and roles. The name is the key's principal, or the role; the holder is the key's id. Served over HTTP alone. */
+export type AccessEvent = 'keyCreated' | 'keyRevoked' | 'roleSet' | 'roleDeleted'
+
 export type AuditType =
   | 'granted'
   | 'offered'
@@ -33,6 +36,7 @@ export type AuditType =
   | 'quotaSet'
   | 'quotaDeleted'
   | PoolEvent
+  | AccessEvent
 
 /** What brought the change about. */
 export type AuditCause =
@@ -47,6 +51,7 @@ export type AuditCause =
   | 'gave-up'
   | 'quota'
   | 'pool'
+  | 'access'
 
 export interface AuditEvent {
   readonly seq: AuditSeq

@@ -31,5 +31,8 @@ export const KEY_FORMAT = 3
 /** The first that has pools. */
 export const POOL_FORMAT = 3
 
+/** The first that has keys and roles. */
+export const ACCESS_FORMAT = 3
+
 /** In use in every cluster until all of its members know more. */
 export const FIRST_FORMAT = 1

@@ -5,6 +5,7 @@
  * requests.ts, maps of pools (binary, of fixed size) in poolframes.ts. Whatever the bytes are, decoding throws ProtocolError and nothing else.
  */
 import { checkArray, checkCount, checkInteger, checkNatural, checkString, checkVisible } from './checks.js'
+import { checkCredential } from './credentials.js'
 import { LIMITS } from './limits.js'
 import { checkName } from './names.js'
 import { FRAME_BOUNDS, packShared, unpack } from './pack.js'
@@ -145,7 +146,7 @@ export function decodeHello(frame: Uint8Array): Hello {
     clientName: checkName(fields[1], 'clientName'),
     sessionId: hexOfBytes(fields[2]),
     lowestUnanswered: checkInteger(fields[3], 'lowestUnanswered', 1, Number.MAX_SAFE_INTEGER),
-    credential: fields[4] === null ? null : checkVisible(fields[4], 'credential', LIMITS.credentialBytesMax),
+    credential: fields[4] === null ? null : checkCredential(fields[4]),
   }
 }
 

@@ -83,6 +83,14 @@ export const LIMITS = {
   /** A worker that was forgotten keeps its place in the deal for so long. */
   forgottenKeptMs: HOUR_MS,
 
+  // access
+  accessKeysMax: 10_000,
+  rolesMax: 1_000,
+  roleRulesMax: 100,
+  rolePrincipalsMax: 200,
+  /** Roles that are given along with a new key. */
+  keyRolesMax: 16,
+
   // time
   // Small enough that a renewal which arrives in the midst of a mass expiry waits for a few milliseconds of it.
   sweepPerEntryMax: 256,
@@ -110,7 +118,8 @@ export const LIMITS = {
   repliesMax: 65_535,
   requestItemsMax: 1_024,
   cursorBytesMax: 300,
-  credentialBytesMax: 4_096,
+  /** Tokens of a company's login list their owner's groups. */
+  credentialBytesMax: 12_288,
   urlBytesMax: 2_048,
   detailBytesMax: 4_096,
   httpBodyBytesMax: 65_536,

@@ -35,6 +35,8 @@ export const OP = {
   poolUnwatch: 31,
   keyChange: 32,
   keyPlanSet: 33,
+  /** Over HTTP alone. */
+  accessChange: 34,
 } as const
 
 /** What only members put into the log. */
@@ -53,7 +55,7 @@ export type Op = (typeof OP)[keyof typeof OP]
 export type InternalOp = (typeof INTERNAL_OP)[keyof typeof INTERNAL_OP]
 
 /** Whether it goes through the log. */
-export const isChange = (op: number): boolean => op < OP.get || op === OP.keyPlanSet
+export const isChange = (op: number): boolean => op < OP.get || op === OP.keyPlanSet || op === OP.accessChange
 
 /** Classes of work, the most urgent first (the order in which a busy member serves them). */
 export const CLASS = { renew: 1, release: 2, retried: 3, acquire: 4, read: 5, staleRead: 6, audit: 7 } as const
@@ -74,6 +76,8 @@ export function classOf(op: Op, attempt: number): WorkClass {
     case OP.transfer:
     case OP.cancelWait:
     case OP.workerLeave:
+    // Whoever floods a member must not keep his key by it.
+    case OP.accessChange:
       return CLASS.release
     case OP.acquire:
     case OP.revoke:

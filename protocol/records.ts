@@ -9,6 +9,7 @@
  *   quotaSet   [7, principal, name, then the specification (quota.ts), scope, key, lowest, knownMs]
  *   quotaDelete [8, principal, name, scope, key, lowest, knownMs]
  *   9 to 15    about pools: poolbodies.ts
+ *   34         about keys and roles: accessrecords.ts
  *   beat       [64]              sweep [65]        admitRun [66, member, nonce, url, peerUrl, formatMax]
  *   waiterLost [67, waiter]      trimAudit [68, through]        raiseTokens [69, floor]
  *   configure  [70, then peer, address, roles of each peer (peers.ts)]
@@ -17,6 +18,7 @@
  * A command without a request token ends before `scope`; a quotaSet or quotaDelete that was made for one version has that behind all else; and an admitRun of a process that knows the first format alone before `formatMax`.
  */
 
+import { accessFields, accessOfFields } from './accessrecords.js'
 import { allocateFields, allocateOfFields } from './allocaterecords.js'
 import { auditSeq, clusterMs, fencingToken, waiterId } from './brands.js'
 import { checkArray, checkCount, checkInteger, checkNatural, checkText } from './checks.js'
@@ -65,6 +67,8 @@ function commandFields(c: Command): readonly unknown[] {
       return quotaSetFields(c)
     case OP.keyPlanSet:
       return [c.op, c.principal, c.name, c.key, c.plan, ...requestFields(c.request)]
+    case OP.accessChange:
+      return accessFields(c)
     case OP.cancelWait:
       return [c.op, c.principal, c.scope, c.key]
     case OP.poolSet:
@@ -173,6 +177,8 @@ function commandOfFields(f: readonly unknown[]): Command {
       const plan = f[4] === null ? null : checkText(f[4], 'plan')
       return { op, ...askedAt(f), key: checkText(f[3], 'key'), plan, request: requestAt(f, 5, 'keyPlanSet') }
     }
+    case OP.accessChange:
+      return accessOfFields(f)
     case OP.cancelWait:
       checkCount(f, 4, 'cancelWait')
       return { op, principal: checkText(f[1], 'principal'), scope: checkText(f[2], 'scope'), key: keyOf(f[3]) }

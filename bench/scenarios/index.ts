@@ -1,5 +1,6 @@
 /** All scenarios, in the order in which `all` runs them. */
 import type { Scenario } from '../scenario.js'
+import { access } from './access.js'
 import { catchup } from './catchup.js'
 import { check } from './check.js'
 import { connections } from './connections.js'
@@ -39,6 +40,7 @@ export const SCENARIOS: readonly Scenario[] = [
   idle,
   overload,
   connections,
+  access,
   peers,
   quota,
   overdraft,

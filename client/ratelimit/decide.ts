@@ -205,6 +205,7 @@ function outcomeOf(name: string, options: RateLimitOptions<never>, error: unknow
     return refusal('QUOTA_EXCEEDED', `${name} is used up`, headers, afterMs)
   }
   if (error.code === 'QUOTA_NOT_FOUND') warn('quota', `is not there: ${name}`)
+  if (error.code === 'UNAUTHENTICATED' || error.code === 'FORBIDDEN') warn('quota', `may not be used: ${error.message}`)
   return unavailable(name, options, afterMs)
 }
 

@@ -4,7 +4,8 @@ import { clientFlags, DEFAULT_URL } from './clientflags.js'
 import type { Command, Flag, Io, Operand } from './command.js'
 import { commands } from './commands/index.js'
 import { poolPath } from './commands/poolbody.js'
-import { find, groupOf } from './find.js'
+import { readCredential } from './credential.js'
+import { find, nextWords } from './find.js'
 import { HttpClient } from './http.js'
 import { readUrls } from './textformats.js'
 
@@ -44,7 +45,7 @@ async function ofPlace(before: readonly string[], typed: string, io: Io): Promis
     return Object.entries(found?.command.flags ?? clientFlags).map(([name, { help }]) => [`--${name}`, help])
   }
   const named = before.filter((word) => !word.startsWith('-'))
-  const longer = named.length < 2 ? ofCommands(named) : []
+  const longer = ofCommands(named)
   if (found === null) return named[0] === 'help' ? ofCommands(named.slice(1)) : longer
   const given = operandsIn(found.rest, found.command)
   const operand = found.command.operands[given.length]
@@ -52,22 +53,14 @@ async function ofPlace(before: readonly string[], typed: string, io: Io): Promis
 }
 
 /** The words that may follow these in the name of a command. */
-function ofCommands([group]: readonly string[]): readonly Candidate[] {
-  if (group !== undefined) return groupOf(group).map(({ name, summary }) => [name.slice(group.length + 1), summary])
-  const words = new Map<string, string>()
-  for (const { name, summary } of commands) {
-    const [word = '', second] = name.split(' ')
-    if (!words.has(word))
-      words.set(
-        word,
-        second === undefined
-          ? summary
-          : `${word} ${groupOf(word)
-              .map((one) => one.name.split(' ')[1])
-              .join(' | ')}`,
-      )
-  }
-  return [...words, ['help', 'show the flags of a command']]
+function ofCommands(named: readonly string[]): readonly Candidate[] {
+  const words =
+    named.length > 0 ? nextWords(named.join(' ')) : [...new Set(commands.map(({ name }) => name.split(' ')[0]!))]
+  const all = words.map((word): Candidate => {
+    const whole = [...named, word].join(' ')
+    return [word, commands.find(({ name }) => name === whole)?.summary ?? `${word} ${nextWords(whole).join(' | ')}`]
+  })
+  return named.length > 0 ? all : [...all, ['help', 'show the flags of a command']]
 }
 
 function flagOf(before: readonly string[], word: string): Flag | undefined {
@@ -87,6 +80,7 @@ function operandsIn(rest: readonly string[], { flags }: Command): readonly strin
 async function ofValue(flag: Flag | undefined, before: readonly string[], io: Io): Promise<readonly Candidate[]> {
   if (flag?.choices !== undefined) return flag.choices.map((choice) => [choice, ''])
   if (flag?.format === 'path') return FILES
+  if (flag?.value === 'ROLE') return names('/v1/access/roles', 'roles', before, io)
   return flag?.value === 'QUOTA' ? names('/v1/quotas', 'quotas', before, io) : []
 }
 
@@ -100,7 +94,9 @@ async function ofOperand(
   if (choices !== undefined) return choices.map((choice) => [choice, ''])
   if (format === 'path') return FILES
   if (format === 'peer') return names('/v1/cluster', 'members', before, io)
-  if (format !== 'name') return []
+  if (format === 'keyId') return names('/v1/access/keys', 'keys', before, io)
+  if (operand === 'ROLE') return names('/v1/access/roles', 'roles', before, io)
+  if (format !== 'name' || operand === 'PRINCIPAL') return []
   if (operand === 'WORKER') return names(poolPath(first, 'workers'), 'workers', before, io)
   const plural = ['quotas', 'pools'].find((noun) => name.startsWith(`${noun.slice(0, -1)} `)) ?? 'leases'
   return names(`/v1/${plural}`, plural, before, io)
@@ -111,13 +107,17 @@ async function names(path: string, field: string, before: readonly string[], io:
   const told = before[before.indexOf('--url') + 1]
   const url = (before.includes('--url') ? told : io.env.LEASEHOLD_URL) || DEFAULT_URL
   try {
-    const options = { clientName: 'completion', timeoutMs: ANSWER_MS, signal: io.signal }
+    const credential = readCredential(io.env.LEASEHOLD_CREDENTIAL_FILE, io.env)
+    const options = { clientName: 'completion', credential, timeoutMs: ANSWER_MS, signal: io.signal }
     const { LEASEHOLD_CA: ca, LEASEHOLD_CERT: cert, LEASEHOLD_CERT_KEY: key } = io.env
     const http = new HttpClient({ ...options, tls: { ca, cert, key }, urls: readUrls(url) })
-    const query = field === 'members' || field === 'workers' ? '' : `?limit=${NAMES_MAX}`
+    const query = path === `/v1/${field}` ? `?limit=${NAMES_MAX}` : ''
     const { body } = await http.ask<Record<string, unknown>>({ method: 'GET', path: `${path}${query}` })
-    const rows = body[field] as readonly { name?: string; id?: string; holder?: string; role?: string; zone?: string }[]
-    return rows.map(({ name, id, holder, role, zone }) => [name ?? id ?? '', holder ?? role ?? zone ?? ''])
+    const rows = body[field] as readonly Partial<Record<string, string>>[]
+    return rows.map(({ name, id, holder, role, zone, principal }) => [
+      name ?? id ?? '',
+      holder ?? role ?? zone ?? principal ?? '',
+    ])
   } catch {
     return []
   }

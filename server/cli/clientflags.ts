@@ -2,6 +2,7 @@
 import { hostname, userInfo } from 'node:os'
 import { LIMITS } from '@leasehold/protocol'
 import type { Io } from './command.js'
+import { readCredential } from './credential.js'
 import { HttpClient } from './http.js'
 import { readDuration, readUrls } from './textformats.js'
 
@@ -21,7 +22,14 @@ export const clientFlags = {
     format: 'name',
     value: 'NAME',
     env: 'LEASEHOLD_CLIENT',
-    help: 'who asks, for the audit (default: user@host)',
+    help: 'who asks, for the audit while access is off (default: user@host)',
+  },
+  'credential-file': {
+    type: 'string',
+    format: 'path',
+    value: 'FILE',
+    env: 'LEASEHOLD_CREDENTIAL_FILE',
+    help: 'holds the key or the token to show (default: LEASEHOLD_CREDENTIAL holds it)',
   },
   ca: {
     type: 'string',
@@ -71,6 +79,7 @@ export const wishFlags = {
 
 interface Connection {
   readonly url: string
+  readonly 'credential-file': string | undefined
   readonly ca: string | undefined
   readonly cert: string | undefined
   readonly 'cert-key': string | undefined
@@ -84,6 +93,7 @@ export function connect(settings: Connection, io: Io): HttpClient {
     clientName: settings.client ?? whoami(),
     timeoutMs: readDuration(settings.timeout, 'timeout'),
     signal: io.signal,
+    credential: readCredential(settings['credential-file'], io.env),
     tls: { ca: settings.ca, cert: settings.cert, key: settings['cert-key'] },
   })
 }

@@ -1,9 +1,11 @@
 /** Finds the command that a line names, settles its settings, runs it, and turns its failure into one line and an exit code. */
+
+import { withoutSecrets } from '@leasehold/protocol'
 import { tellCandidates } from './candidates.js'
 import { CliError, type Command, EXIT, type Io, UsageError } from './command.js'
 import { commands } from './commands/index.js'
 import { settle } from './config.js'
-import { find, groupOf, namingWords, near } from './find.js'
+import { find, grouped, groupOf, namingWords, near } from './find.js'
 import { helpOf, overview } from './help.js'
 import { meant } from './suggest.js'
 import { version } from './version.js'
@@ -11,7 +13,9 @@ import { version } from './version.js'
 const VARIABLES = commands.flatMap(({ flags }) => Object.values(flags).flatMap(({ env }) => env ?? []))
 
 /** The exit code. Never throws what a person could have caused. */
-export async function dispatch(argv: readonly string[], io: Io): Promise<number> {
+export async function dispatch(argv: readonly string[], given: Io): Promise<number> {
+  // Complaints repeat what was typed, and a key may have been pasted anywhere.
+  const io = { ...given, err: (text: string) => given.err(withoutSecrets(text)) }
   const first = argv[0]
   if (first === '--version' || first === 'version') return say(`leasehold ${version()}\n`, io)
   if (first === '__complete') {
@@ -53,7 +57,7 @@ function help(words: readonly string[], io: Io): number {
   const asked = words.filter((word) => !word.startsWith('-'))
   const found = find(asked)
   if (found !== null) return say(helpOf(found.command), io)
-  const [group, ...more] = asked
+  const [group, ...more] = grouped(asked)
   if (group === undefined || group === 'help') return say(overview(commands), io)
   const listed = groupOf(group)
   return listed.length > 0 && more.length === 0 ? say(overview(listed, group), io) : unknown(asked, io)
@@ -61,10 +65,12 @@ function help(words: readonly string[], io: Io): number {
 
 /** Says so, and what may have been meant; the list only where nobody can guess. */
 function unknown(words: readonly string[], io: Io): number {
-  const [group, second] = words
+  const [group, second] = grouped(words)
   const listed = groupOf(group)
   const likely = second === undefined && listed.length > 0 ? [] : near(words)
-  const name = (listed.length > 0 ? words : words.slice(0, 1)).join(' ')
+  const name = grouped(words)
+    .slice(0, listed.length > 0 ? 2 : 1)
+    .join(' ')
   const what =
     group === undefined
       ? 'which command?'

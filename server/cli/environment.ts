@@ -8,7 +8,7 @@ export type Env = Readonly<Record<string, string | undefined>>
 
 export const PREFIX = 'LEASEHOLD_'
 
-/** What `leasehold run` tells its command, besides variables that flags read. */
+/** What `leasehold run` tells its command, and the secret that no flag takes, besides variables that flags read. */
 const TOLD = [
   'LEASEHOLD_URL',
   'LEASEHOLD_TOKEN',
@@ -16,6 +16,7 @@ const TOLD = [
   'LEASEHOLD_HOLDER',
   'LEASEHOLD_CLIENT',
   'LEASEHOLD_RUN',
+  'LEASEHOLD_CREDENTIAL',
 ]
 
 /**

@@ -61,16 +61,22 @@ export function chainedEvent(body: EventBody): ChainedEvent {
 /** Their token is a version, `v3`. */
 const VERSIONED: ReadonlySet<AuditType> = new Set([
   ...(['quotaSet', 'quotaDeleted', 'poolSet', 'poolDeleted', 'shardAssigned', 'shardFreed'] as const),
+  ...(['keyCreated', 'keyRevoked', 'roleSet', 'roleDeleted'] as const),
 ])
 
 /** `when  type  name  holder  token  why`. Quotas and pools have no holder; why they changed is who did it, as with what was revoked. */
 export function eventCells(event: EventBody): string[] {
-  if (event.cause === 'quota' || event.cause === 'pool') {
+  if (event.cause === 'quota' || event.cause === 'pool' || event.cause === 'access') {
     const token = `${VERSIONED.has(event.type) ? 'v' : ''}${event.token}`
     return [event.at, event.type, event.name, keyText(event.holder || '-'), token, `by ${event.principal}`]
   }
   const why = event.type === 'revoked' ? `by ${event.principal}` : (event.reason ?? event.cause)
   return [event.at, event.type, event.name, event.holder, String(event.token), why]
+}
+
+/** The same and who did it, in a cell of its own: a holder calls itself what it likes. */
+export function cellsWithPrincipal(event: EventBody): string[] {
+  return [...eventCells(event).slice(0, -1), event.reason ?? event.cause, event.principal]
 }
 
 export function eventLine(event: EventBody): string {

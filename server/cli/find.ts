@@ -10,10 +10,10 @@ export interface Found {
   readonly rest: readonly string[]
 }
 
-/** By the first two words that are no flags, or by the first one. */
+/** By as many of the first words that are no flags as name one. */
 export function find(argv: readonly string[]): Found | null {
   const places = wordsOf(argv)
-  for (const count of [2, 1]) {
+  for (const count of [3, 2, 1]) {
     const taken = places.slice(0, count)
     const name = taken.map((at) => argv[at]).join(' ')
     const command = taken.length === count ? commands.find((one) => one.name === name || one.also === name) : undefined
@@ -29,7 +29,7 @@ export function namingWords(argv: readonly string[]): readonly string[] {
 
 function wordsOf(argv: readonly string[]): readonly number[] {
   const places: number[] = []
-  for (let at = 0; at < argv.length && argv[at] !== '--' && places.length < 2; at++) {
+  for (let at = 0; at < argv.length && argv[at] !== '--' && places.length < 3; at++) {
     const word = argv[at]!
     if (!word.startsWith('-') || word === '-') places.push(at)
     else if (takesValue(word)) at++
@@ -47,8 +47,20 @@ function takesValue(word: string): boolean {
 export const groupOf = (word: string | undefined): readonly Command[] =>
   commands.filter(({ name }) => name.startsWith(`${word} `))
 
+/** The words that may follow in the name of a command, each once. */
+export const nextWords = (group: string): readonly string[] => [
+  ...new Set(groupOf(group).map(({ name }) => name.slice(group.length + 1).split(' ')[0]!)),
+]
+
+/** The same words, of which the first two are one where they name a group within a group. */
+export function grouped(words: readonly string[]): readonly string[] {
+  const two = words.slice(0, 2).join(' ')
+  return groupOf(two).length > 0 ? [two, ...words.slice(2)] : words
+}
+
 /** Commands that these words may have been meant for; none where they are like none. */
-export function near([first = '', second = '']: readonly string[]): readonly string[] {
+export function near([first = '', second = '', third = '']: readonly string[]): readonly string[] {
+  if (groupOf(`${first} ${second}`).length > 0) return nearWithin(`${first} ${second}`, third)
   const names = commands.map(({ name }) => name)
   const groups = new Set(names.filter((name) => name.includes(' ')).map((name) => name.split(' ')[0]!))
   const meantGroups = nearest(first, groups)
@@ -67,8 +79,7 @@ export function near([first = '', second = '']: readonly string[]): readonly str
 
 function nearWithin(group: string, word: string): readonly string[] {
   const names = groupOf(group).map(({ name }) => name)
-  const tails = names.map((name) => name.slice(group.length + 1))
-  const meant = nearest(word, tails).map((tail) => `${group} ${tail}`)
+  const meant = nearest(word, nextWords(group)).map((tail) => `${group} ${tail}`)
   return meant.length > 0 ? meant : elsewhere(word).filter((name) => names.includes(name))
 }
 

@@ -27,6 +27,15 @@ const AWAY: ReadonlySet<unknown> = new Set([
   ...['NO_QUORUM', 'SHUTTING_DOWN'],
 ])
 
+const IN_DOUBT = '; the request may or may not have been executed'
+
+/** Whether a request that failed so may have had its effect: also where a proxy answered in the server's place. */
+export function inDoubt(failure: CliError): boolean {
+  if (failure.exitCode !== EXIT.unavailable) return false
+  if (failure.body !== undefined) return (failure.body as { executed?: boolean }).executed !== false
+  return failure.cause === undefined || failure.message.endsWith(IN_DOUBT)
+}
+
 export interface HttpClientOptions {
   /** Members of one cluster, one at least. */
   readonly urls: readonly string[]
@@ -34,6 +43,7 @@ export interface HttpClientOptions {
   readonly timeoutMs: number
   readonly signal: AbortSignal
   readonly tls?: TlsFiles
+  readonly credential?: string | undefined
 }
 
 export interface Query {
@@ -61,6 +71,11 @@ export class HttpClient {
 
   constructor(options: HttpClientOptions) {
     this.#options = options
+  }
+
+  /** Whether it shows who it is. */
+  get identified(): boolean {
+    return (this.#options.credential ?? this.#options.tls?.cert) !== undefined
   }
 
   /** While nobody leads it asks again, until the client's timeout. Throws CliError for refusals (exit code 1) and when no answer comes (3). */
@@ -144,6 +159,8 @@ export class HttpClient {
       if (location === undefined || !URL.canParse(location)) break
       response.resume()
       const { origin, pathname, search } = new URL(location)
+      if (this.#options.credential !== undefined && url.startsWith('https:') && !origin.startsWith('https:'))
+        throw new CliError(EXIT.refused, `the leader is at ${origin}, and the credential is not sent on without TLS`)
       response = await this.#send(origin, { ...query, path: pathname + search }, signal)
     }
     return response
@@ -169,6 +186,7 @@ export class HttpClient {
           headers: {
             accept: 'application/json',
             'leasehold-client': this.#options.clientName,
+            ...(this.#options.credential !== undefined && { authorization: `Bearer ${this.#options.credential}` }),
             ...(body !== null && { 'content-type': 'application/json', 'content-length': Buffer.byteLength(body) }),
             ...query.headers,
           },
@@ -183,7 +201,7 @@ export class HttpClient {
   /** Why there is no answer, in words. */
   #failure(error: Error, url: string, { method, waitMs = 0 }: Query, signal: AbortSignal): CliError {
     if (error instanceof CliError) return error
-    const executed = method === 'GET' ? '' : '; the request may or may not have been executed'
+    const executed = method === 'GET' ? '' : IN_DOUBT
     const failed = (text: string) => new CliError(EXIT.unavailable, text, undefined, { cause: error })
     if (this.#options.signal.aborted) return failed(`interrupted${executed}`)
     if (signal.aborted)
@@ -193,7 +211,7 @@ export class HttpClient {
     if (code === 'ECONNRESET') return failed(`${url} closed the connection${executed}`)
     const aboutTls = tlsFailure(url, error)
     if (aboutTls !== null) return failed(aboutTls)
-    return failed(`cannot reach ${url}: ${error.message || code}`)
+    return failed(`cannot reach ${url}: ${error.message || code}${AWAY.has(code) ? '' : executed}`)
   }
 }
 

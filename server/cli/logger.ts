@@ -1,4 +1,6 @@
 /** The server's log: JSON lines for machines, text for people at a terminal. */
+
+import { withoutSecrets } from '@leasehold/protocol'
 import { type Logger, pino } from 'pino'
 import { REDACTED } from '../http/telemetry.js'
 import { readable } from './readable.js'
@@ -21,6 +23,6 @@ export function createLogger({ level, format, memberId, write }: LoggerOptions):
       formatters: { level: (label) => ({ level: label }) },
       redact: { paths: [...REDACTED], censor: '[redacted]' },
     },
-    { write: format === 'json' ? write : (line) => write(readable(line)) },
+    { write: (line) => write(withoutSecrets(format === 'json' ? line : readable(line))) },
   )
 }

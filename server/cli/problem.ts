@@ -37,5 +37,7 @@ function sentence(problem: Problem): string {
   const row: { title: string; help: string } | undefined = ERRORS[code]
   const said = problem.detail ?? problem.title ?? row?.title ?? 'refused'
   const hint = problem.retryAfterMs ? `; try again in ${seconds(problem.retryAfterMs)}` : ''
+  if (code === 'UNAUTHENTICATED' && said.startsWith('access is on'))
+    return `${said} (${code}); name its file with --credential-file or LEASEHOLD_CREDENTIAL_FILE`
   return `${said.replace(/\.$/, '')} (${code})${hint}`
 }

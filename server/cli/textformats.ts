@@ -3,12 +3,14 @@ import {
   type Bandwidth,
   checkIdempotencyKey,
   checkInteger,
+  checkKeyId,
   checkLockDelayMs,
   checkMemberId,
   checkMeta,
   checkName,
   checkPeerId,
   checkPrefix,
+  checkPrincipal,
   checkQuotaKey,
   checkTenant,
   checkTtlMs,
@@ -20,6 +22,7 @@ import {
 } from '@leasehold/protocol'
 import { parseAddress } from '../member/address.js'
 import { parseCluster, parseMember } from '../member/clusterlist.js'
+import { readRule } from './rules.js'
 
 /** Throws an Error whose message says what is wrong with the text. */
 type Check = (text: string) => unknown
@@ -42,6 +45,15 @@ const token: Check = (text) => {
   const value = Number(text)
   if (!/^[0-9]+$/.test(text) || value < 1 || value > LIMITS.tokenMax) {
     throw new Error(`expects a fencing token (1 to ${LIMITS.tokenMax}), got "${text}"`)
+  }
+}
+
+/** Without the text: it may be the key itself. */
+const keyId: Check = (text) => {
+  try {
+    checkKeyId(text)
+  } catch {
+    throw new Error('expects the 16 hex digits that "access key list" shows, not the key itself')
   }
 }
 
@@ -152,6 +164,9 @@ export const TEXT_FORMATS = {
   plan: readPlan,
   tenant: (text) => checkTenant(text, 'it'),
   zone: (text) => checkZone(text, 'it'),
+  rule: readRule,
+  principal: checkPrincipal,
+  keyId,
   workers: readWorkers,
   address: parseAddress,
   url,

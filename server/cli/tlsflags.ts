@@ -1,15 +1,22 @@
 /** The flags of `serve` that name the certificates of its ports. */
 import type { TlsPaths } from '../tls/index.js'
 
-const file = (env: string, help: string) => ({ type: 'string', format: 'path', value: 'FILE', env, help }) as const
+export const fileFlag = (env: string, help: string) =>
+  ({ type: 'string', format: 'path', value: 'FILE', env, help }) as const
 
 export const tlsFlags = {
-  'tls-cert': file('LEASEHOLD_TLS_CERT', 'the certificate that clients are shown (PEM): they come in over TLS then'),
-  'tls-key': file('LEASEHOLD_TLS_KEY', 'its key'),
-  'tls-ca': file('LEASEHOLD_TLS_CA', 'clients need a certificate of their own, of one of these authorities'),
-  'peer-tls-cert': file('LEASEHOLD_PEER_TLS_CERT', 'the certificate that names this member to the others (PEM)'),
-  'peer-tls-key': file('LEASEHOLD_PEER_TLS_KEY', 'its key'),
-  'peer-tls-ca': file('LEASEHOLD_PEER_TLS_CA', 'the authorities of all members'),
+  'tls-cert': fileFlag(
+    'LEASEHOLD_TLS_CERT',
+    'the certificate that clients are shown (PEM): they come in over TLS then',
+  ),
+  'tls-key': fileFlag('LEASEHOLD_TLS_KEY', 'its key'),
+  'tls-ca': fileFlag(
+    'LEASEHOLD_TLS_CA',
+    'authorities of client certificates; while access is off, each client needs one',
+  ),
+  'peer-tls-cert': fileFlag('LEASEHOLD_PEER_TLS_CERT', 'the certificate that names this member to the others (PEM)'),
+  'peer-tls-key': fileFlag('LEASEHOLD_PEER_TLS_KEY', 'its key'),
+  'peer-tls-ca': fileFlag('LEASEHOLD_PEER_TLS_CA', 'the authorities of all members'),
 } as const
 
 export type TlsWish = { readonly [Name in keyof typeof tlsFlags]: string | undefined }

@@ -1,28 +1,96 @@
 /**
- * Whom the port of the clients lets ask: where it asks for certificates, whoever shows a good one. All others are told whether the member lives
- * and serves, since no probe has a certificate, and nothing else.
+ * Who asks over HTTP, and whether he may use the route. Every route needs a principal, unless it says `anybody`. It needs what its operation needs on the
+ * name in its path, unless it says otherwise; one that has neither cannot be registered.
  */
-import type { Socket } from 'node:net'
-import { ProtocolError } from '@leasehold/protocol'
+import { checkCredential, type Op, ProtocolError, type Verb } from '@leasehold/protocol'
 import type { FastifyRequest } from 'fastify'
-import type { ClientPort } from '../tls/index.js'
+import type { Caller } from '../access/index.js'
+import { demandOp, Pass } from '../intake/index.js'
+import type { App } from './app.js'
+import type { Context } from './context.js'
 
 declare module 'fastify' {
   interface FastifyContextConfig {
     /** Answered to whoever asks. */
     anybody?: boolean
+    /** A verb about the whole cluster. `principal`: none. `by name`: the front door judges each name that the request turns out to be about. */
+    needs?: Verb | 'principal' | 'by name'
+    /** Switches access on: a member that waits for that takes it from its own machine. */
+    opens?: boolean
   }
 }
 
-/** Why whoever is at the other end may not ask; null where he may. */
-export function strangerFault(port: ClientPort, socket: Socket): string | null {
-  const fault = port.visitorOf(socket)?.fault ?? null
-  return fault === null ? null : `this server asks for a client certificate: ${fault}`
+export function callerOf({ port }: Context, { raw: { socket } }: FastifyRequest): Caller {
+  return { address: socket.remoteAddress ?? 'unknown', visitor: port?.visitorOf(socket) ?? null }
 }
 
-/** Throws ProtocolError UNAUTHENTICATED. */
-export function admit(port: ClientPort, request: FastifyRequest): void {
-  if (request.routeOptions.config.anybody === true) return
-  const fault = strangerFault(port, request.raw.socket)
-  if (fault !== null) throw new ProtocolError('UNAUTHENTICATED', fault)
+/** Before the routes, and behind the hook that opens the unit. Nobody's body is read before he is let in. */
+export function admitByRoute(app: App, context: Context): void {
+  app.addHook('onRoute', ({ method, url, config: { anybody, needs, op } = {} }) => {
+    if (anybody !== true && needs === undefined && !(typeof op === 'number' && url.includes('/:name')))
+      throw new Error(`${method} ${url} does not say what it needs`)
+  })
+  app.addHook('onRequest', (request, _reply, done) => {
+    if (request.routeOptions.config.anybody === true) return done()
+    const found = identify(context, request)
+    const pending =
+      found instanceof Pass ? enter(context, request, found) : found.then((pass) => enter(context, request, pass))
+    if (pending === null) done()
+    else pending.then(() => done(), done)
+  })
+  // A body may have taken its time.
+  app.addHook('preHandler', (request, _reply, done) => {
+    if (request.body !== undefined) demandRoute(request)
+    done()
+  })
+}
+
+function identify(context: Context, request: FastifyRequest): Pass | Promise<Pass> {
+  const { guard, replica } = context
+  const { principal } = request.unit
+  if (request.routeOptions.config.opens === true && guard.awaitsOperator && isLocal(request))
+    return new Pass(replica, principal)
+  const caller = callerOf(context, request)
+  // Until he has shown who he is, no log calls him by the name that he claims.
+  if (replica.state.access.on) request.unit.principal = caller.address
+  return guard.identify(caller, credentialOf(request, replica.state.access.on), principal)
+}
+
+/** Null where he may go on at once. A role that he lacks may have been given at another member a moment ago. */
+function enter({ replica }: Context, request: FastifyRequest, pass: Pass): Promise<void> | null {
+  request.unit.admit(pass)
+  try {
+    demandRoute(request)
+    return null
+  } catch {
+    const again = () => demandRoute(request)
+    return replica.readBarrier().then(again, again)
+  }
+}
+
+/** Throws ProtocolError FORBIDDEN, UNAUTHENTICATED. */
+export function demandRoute(request: FastifyRequest): void {
+  const { needs, op, anybody } = request.routeOptions.config
+  if (anybody === true) return
+  const { pass } = request.unit
+  pass.demandValid()
+  if (request.is404 || needs === 'principal' || needs === 'by name') return
+  if (needs === undefined) demandOp(pass, op as Op, (request.params as { name: string }).name)
+  else pass.demand(needs, '')
+}
+
+/** While access is off, the header may be meant for a proxy in front. Throws ProtocolError UNAUTHENTICATED. */
+function credentialOf({ headers: { authorization } }: FastifyRequest, strictly: boolean): string | null {
+  if (authorization === undefined) return null
+  try {
+    return checkCredential(/^Bearer +(.*)$/i.exec(authorization)?.[1])
+  } catch {
+    if (!strictly) return null
+    throw new ProtocolError('UNAUTHENTICATED', 'Authorization: must be "Bearer", a space, and a key or a token')
+  }
+}
+
+function isLocal({ raw: { socket } }: FastifyRequest): boolean {
+  const from = socket.remoteAddress
+  return from !== undefined && (from === socket.localAddress || /^(::1$|(::ffff:)?127\.)/.test(from))
 }

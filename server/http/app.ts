@@ -15,12 +15,14 @@ import {
   type RawRequestDefaultExpression,
   type RawServerDefault,
 } from 'fastify'
+import { Guard, type GuardOptions } from '../access/index.js'
 import { createIntake, type Intake, type IntakeOptions } from '../intake/index.js'
 import type { Clock, Random, Telemetry } from '../ports/index.js'
 import type { Replica } from '../replica/index.js'
 import { createSessions, type SessionsOptions } from '../session/index.js'
 import type { ClientPort } from '../tls/index.js'
-import { admit } from './admit.js'
+import { accessRoutes } from './access.js'
+import { admitByRoute } from './admit.js'
 import { backupRoute } from './backup.js'
 import { blastRoute } from './blastradius.js'
 import { clusterRoutes, leaderUrlOf } from './cluster.js'
@@ -49,6 +51,7 @@ import { sessionRoute, takeUpgrades } from './upgrade.js'
 import { validatorCompiler } from './validate.js'
 import { Waiting } from './waiting.js'
 import { watchRoutes } from './watch.js'
+import { checkPage, ON_LOOPBACK, type PageRules } from './webpages.js'
 import { workerRoutes } from './workers.js'
 
 export type App = FastifyInstance<
@@ -77,6 +80,9 @@ export interface HttpOptions {
   readonly publisher?: SessionsOptions['publisher']
   /** Left out: plain HTTP. */
   readonly port?: ClientPort
+  readonly guard?: Pick<GuardOptions, 'issuer' | 'awaits'>
+  /** Left out: as on loopback. */
+  readonly pages?: PageRules
   /** Made here where it is not given. */
   readonly intake?: Intake
   /** Limits to use instead: of connections by what the system allows, of others in tests. */
@@ -94,7 +100,7 @@ export async function createHttp(options: HttpOptions): Promise<App> {
   // Answers are made by hand and sent as bytes: the schemas of responses describe them, they do not shape them.
   app.setSerializerCompiler(() => JSON.stringify)
   await takeUpgrades(app, context)
-  hooks(app, context, connections, options.port)
+  hooks(app, context, connections, options.pages ?? ON_LOOPBACK)
   refusals(app, context, table)
   const document = describeRoutes(app, context)
   sessionRoute(app, context)
@@ -109,6 +115,7 @@ export async function createHttp(options: HttpOptions): Promise<App> {
   historyRoutes(app, context)
   watchRoutes(app, context)
   clusterRoutes(app, context)
+  accessRoutes(app, context)
   backupRoute(app, context)
   healthRoutes(app, context)
   metricsRoutes(app, context, connections)
@@ -187,7 +194,8 @@ function contextOf(options: HttpOptions, limits: HttpLimits, app: App): Context 
   const { version } = info
   const { whoIsAt, backup } = options
   const asking = { ...(whoIsAt !== undefined && { whoIsAt }), ...(backup !== undefined && { backup }) }
-  return { replica, intake, sessions, waiting, clock, random, telemetry, metrics, limits, version, url, ...asking }
+  const door = { intake, guard: new Guard({ replica, clock, telemetry, ...options.guard }), port: options.port ?? null }
+  return { replica, ...door, sessions, waiting, clock, random, telemetry, metrics, limits, version, url, ...asking }
 }
 
 function listeningUrl(app: App, scheme: string): string | null {
@@ -197,7 +205,7 @@ function listeningUrl(app: App, scheme: string): string | null {
   return `${scheme}://${host}:${address.port}`
 }
 
-function hooks(app: App, context: Context, connections: Connections, port: ClientPort | undefined): void {
+function hooks(app: App, context: Context, connections: Connections, pages: PageRules): void {
   const { intake, clock } = context
   const ledger = new Ledger(context)
   app.decorateRequest('unit')
@@ -208,15 +216,19 @@ function hooks(app: App, context: Context, connections: Connections, port: Clien
     if (intake.draining || connections.isOver(request)) reply.header('connection', 'close')
     try {
       connections.check(request)
-      if (port !== undefined) admit(port, request)
       checkUrl(request.raw.url ?? '')
       checkHost(request)
+      checkPage(request, pages, context.replica.state.access.on)
       openUnit(request)
-      judgeUnit(context, request)
     } catch (error) {
       done(error as Error)
       return
     }
+    done()
+  })
+  admitByRoute(app, context)
+  app.addHook('onRequest', (request, _reply, done) => {
+    judgeUnit(context, request)
     done()
   })
   app.addHook('onResponse', (request, reply, done) => {
@@ -233,6 +245,7 @@ function hooks(app: App, context: Context, connections: Connections, port: Clien
   })
   app.addHook('onClose', async () => {
     intake.close()
+    context.guard.close()
   })
 }
 

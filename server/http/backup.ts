@@ -15,7 +15,7 @@ export function backupRoute(app: App, context: Context): void {
     '/v1/cluster/backup',
     {
       exposeHeadRoute: false,
-      config: { anyMedium: true },
+      config: { anyMedium: true, needs: 'cluster:operate' },
       schema: {
         summary: "This member's state and history, for `leasehold restore`",
         querystring: NoQuery,

@@ -58,13 +58,15 @@ export async function change(
 export function askerOf(request: FastifyRequest): Asker {
   const { socket } = request.raw
   return {
-    principal: request.unit.principal,
+    pass: request.unit.pass,
     bytes: Number(request.headers['content-length'] ?? 0),
     terms: request.unit.terms,
     onGone: (listener) => {
       // Requests that follow each other on a connection all listen to it; how many is the front door's to say.
       socket.setMaxListeners(0)
       socket.once('close', listener)
+      // It may have gone while its credential was checked.
+      if (socket.closed) queueMicrotask(listener)
       return () => socket.off('close', listener)
     },
   }
@@ -135,6 +137,7 @@ function answerBody(command: ClientCommand, code: number, fields: readonly unkno
       return { key, plan, replayed: (fields as QuotaChangedFields)[1] }
     }
     case OP.cancelWait:
+    case OP.accessChange:
       return {}
     default:
       return poolAnswer(command, fields)

@@ -37,7 +37,7 @@ export function clusterRoutes(app: App, context: Context): void {
   app.get(
     '/v1/cluster',
     {
-      config: { op: 'cluster' },
+      config: { op: 'cluster', needs: 'cluster:read' },
       schema: {
         summary: 'Members, leader, term and time of the cluster',
         querystring: NoQuery,
@@ -52,6 +52,7 @@ export function clusterRoutes(app: App, context: Context): void {
   app.post(
     '/v1/cluster/transfer',
     {
+      config: { needs: 'cluster:operate' },
       schema: {
         summary: 'Hand leadership to another member',
         querystring: NoQuery,
@@ -68,6 +69,7 @@ function memberRoutes(app: App, context: Context): void {
   app.post(
     '/v1/cluster/members',
     {
+      config: { needs: 'cluster:operate' },
       schema: {
         summary: 'Add a member, which learns until it is promoted',
         querystring: NoQuery,
@@ -86,6 +88,7 @@ function memberRoutes(app: App, context: Context): void {
   app.post(
     '/v1/cluster/members/:id/promote',
     {
+      config: { needs: 'cluster:operate' },
       schema: {
         summary: 'Make a learner a voter',
         params: IdParams,
@@ -98,6 +101,7 @@ function memberRoutes(app: App, context: Context): void {
   app.delete(
     '/v1/cluster/members/:id',
     {
+      config: { needs: 'cluster:operate' },
       schema: {
         summary: 'Remove a member',
         params: IdParams,

@@ -1,8 +1,11 @@
 /** What the routes share. Made once, by createHttp. */
+
+import type { Guard } from '../access/index.js'
 import type { Intake } from '../intake/index.js'
 import type { Clock, Random, Telemetry } from '../ports/index.js'
 import type { Replica } from '../replica/index.js'
 import type { Sessions } from '../session/index.js'
+import type { ClientPort } from '../tls/index.js'
 import type { HttpLimits } from './limits.js'
 import type { MetricsSource } from './telemetry.js'
 import type { Waiting } from './waiting.js'
@@ -16,6 +19,9 @@ export interface HttpInfo {
 export interface Context {
   readonly replica: Replica
   readonly intake: Intake
+  readonly guard: Guard
+  /** Null: plain HTTP. */
+  readonly port: ClientPort | null
   readonly sessions: Sessions
   readonly waiting: Waiting
   readonly clock: Clock

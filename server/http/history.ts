@@ -30,7 +30,7 @@ export function historyRoutes(app: App, context: Context): void {
   app.get(
     '/v1/history',
     {
-      config: { op: OP.history },
+      config: { op: OP.history, needs: 'by name' },
       schema: {
         summary: 'What happened to all leases, or to those of a prefix',
         querystring: AllEventsQuery,
@@ -56,6 +56,7 @@ interface Position {
 const position = ({ after, limit, since, until, order }: Position) => ({
   cursor: after ?? null,
   pools: true,
+  access: true,
   limit: limit ?? LIMITS.pageDefault,
   sinceMs: since === undefined ? undefined : instantMs(since, 'since'),
   untilMs: until === undefined ? undefined : instantMs(until, 'until'),
@@ -79,9 +80,14 @@ async function page(
   query: PageQuery,
 ): Promise<FastifyReply> {
   const { clusterId } = context.replica.status
-  const { events, next } = await readState(context, request, () => historyPage(context.intake, query), {
-    barrier: false,
-  })
+  const { events, next } = await readState(
+    context,
+    request,
+    () => historyPage(context.intake, request.unit.pass, query),
+    {
+      barrier: false,
+    },
+  )
   sendBody(reply, request.unit.medium, 200, { events: events.map((event) => eventBody(event, clusterId)), next })
   return reply
 }

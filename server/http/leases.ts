@@ -2,6 +2,7 @@
 import { checkMeta, checkName, checkPrefix, fencingToken, type LeaseView, LIMITS, OP } from '@leasehold/protocol'
 import type { FastifyReply, FastifyRequest } from 'fastify'
 import type { Static } from 'typebox'
+import { listLeases } from '../intake/index.js'
 import type { App } from './app.js'
 import { change, keyOf } from './change.js'
 import type { Context } from './context.js'
@@ -170,7 +171,7 @@ function readRoutes(app: App, context: Context): void {
   app.get(
     '/v1/leases',
     {
-      config: { op: OP.list },
+      config: { op: OP.list, needs: 'by name' },
       schema: {
         summary: 'Leases in order of their names',
         querystring: ListQuery,
@@ -184,8 +185,8 @@ function readRoutes(app: App, context: Context): void {
         after: after === undefined ? null : checkName(after, 'after'),
         limit: limit ?? LIMITS.pageDefault,
       }
-      const page = await readState(context, request, () => context.replica.state.list(query))
-      sendBody(reply, request.unit.medium, 200, { leases: page.leases.map(leaseBody), next: page.next })
+      const page = await readState(context, request, () => listLeases(context.replica.state, request.unit.pass, query))
+      sendBody(reply, request.unit.medium, 200, { leases: page.rows.map(leaseBody), next: page.next })
       return reply
     },
   )

@@ -12,7 +12,7 @@ export function metricsRoutes(app: App, context: Context, connections: Connectio
   app.get(
     '/metrics',
     {
-      config: { anyMedium: true, vital: true },
+      config: { anyMedium: true, vital: true, needs: 'cluster:read' },
       schema: {
         summary: 'Metrics for Prometheus',
         querystring: NoQuery,

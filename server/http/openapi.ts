@@ -18,8 +18,10 @@ export function describeRoutes(app: App, { version }: Context): () => Promise<st
 }
 
 export function openapiRoute(app: App, document: () => Promise<string>): void {
-  app.get('/openapi.json', { config: { anyMedium: true }, schema: { hide: true } }, async (_request, reply) =>
-    reply.type('application/json').send(await document()),
+  app.get(
+    '/openapi.json',
+    { config: { anyMedium: true, needs: 'principal' }, schema: { hide: true } },
+    async (_request, reply) => reply.type('application/json').send(await document()),
   )
 }
 
@@ -32,6 +34,9 @@ async function documentOf(routes: readonly RouteOptions[], version: string): Pro
   await app.register(swagger, {
     openapi: {
       openapi: '3.1.0',
+      components: { securitySchemes: { bearer: { type: 'http', scheme: 'bearer', description: 'A key or a token' } } },
+      // None is needed while access is off, or with a client certificate.
+      security: [{ bearer: [] }, {}],
       info: {
         title: 'Leasehold',
         version,

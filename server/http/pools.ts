@@ -11,6 +11,7 @@ import {
 } from '@leasehold/protocol'
 import type { FastifyRequest } from 'fastify'
 import { warningsOf } from '../forecast/index.js'
+import { listPools } from '../intake/index.js'
 import type { App } from './app.js'
 import { change, keyOf } from './change.js'
 import { ConditionalHeaders, conditionOf, etagOf } from './condition.js'
@@ -102,7 +103,7 @@ function readRoutes(app: App, context: Context): void {
   app.get(
     '/v1/pools',
     {
-      config: { op: OP.poolList },
+      config: { op: OP.poolList, needs: 'by name' },
       schema: {
         summary: 'Pools in order of their names',
         querystring: ListQuery,
@@ -116,8 +117,8 @@ function readRoutes(app: App, context: Context): void {
         after: after === undefined ? null : checkName(after, 'after'),
         limit: limit ?? LIMITS.pageDefault,
       }
-      const page = await readState(context, request, () => context.replica.state.listPools(query))
-      sendBody(reply, request.unit.medium, 200, { pools: page.pools.map(viewBody), next: page.next })
+      const page = await readState(context, request, () => listPools(context.replica.state, request.unit.pass, query))
+      sendBody(reply, request.unit.medium, 200, { pools: page.rows.map(viewBody), next: page.next })
       return reply
     },
   )

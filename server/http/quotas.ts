@@ -1,5 +1,6 @@
 /** The routes of quotas as they are set, read and deleted, and of the keys that take most. Taking from them is in take.ts. */
 import { checkName, checkPrefix, checkQuotaSpec, LIMITS, OP, type QuotaView } from '@leasehold/protocol'
+import { listQuotas } from '../intake/index.js'
 import type { App } from './app.js'
 import { change, keyOf, specBody } from './change.js'
 import { ConditionalHeaders, conditionOf, etagOf } from './condition.js'
@@ -123,7 +124,7 @@ function listRoute(app: App, context: Context): void {
   app.get(
     '/v1/quotas',
     {
-      config: { op: OP.quotaList },
+      config: { op: OP.quotaList, needs: 'by name' },
       schema: {
         summary: 'Quotas in order of their names',
         querystring: ListQuery,
@@ -137,8 +138,8 @@ function listRoute(app: App, context: Context): void {
         after: after === undefined ? null : checkName(after, 'after'),
         limit: limit ?? LIMITS.pageDefault,
       }
-      const page = await readState(context, request, () => context.replica.state.listQuotas(query))
-      sendBody(reply, request.unit.medium, 200, { quotas: page.quotas.map(viewBody), next: page.next })
+      const page = await readState(context, request, () => listQuotas(context.replica.state, request.unit.pass, query))
+      sendBody(reply, request.unit.medium, 200, { quotas: page.rows.map(viewBody), next: page.next })
       return reply
     },
   )

@@ -1,13 +1,15 @@
 /** Reads of the state over HTTP: let in by the front door like everything else, then served from behind the read barrier. */
 import { type Op, ProtocolError } from '@leasehold/protocol'
 import type { FastifyRequest } from 'fastify'
+import { demandRoute } from './admit.js'
 import type { Context } from './context.js'
 
 /** Throws ProtocolError OVERLOADED, SHUTTING_DOWN where a read is not let in. */
 export function admit({ intake, limits }: Context, { unit }: FastifyRequest, detail: string): void {
   const refusal = intake.judge(unit.op as Op, 0, limits.deadlineMs)
   if (refusal === null) return
-  intake.journal.refused(unit.op as Op, unit.terms.attempt, refusal === 'OVERLOADED' ? 'bound' : 'stopping', unit)
+  if (typeof unit.op === 'number')
+    intake.journal.refused(unit.op, unit.terms.attempt, refusal === 'OVERLOADED' ? 'bound' : 'stopping', unit)
   throw new ProtocolError(refusal, detail)
 }
 
@@ -25,6 +27,8 @@ export async function readState<T>(
   intake.inFlight++
   try {
     if (options.barrier) await replica.readBarrier()
+    // Rights are judged once more, by the state that is read.
+    demandRoute(request)
     return await read()
   } finally {
     intake.inFlight--

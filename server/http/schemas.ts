@@ -93,7 +93,7 @@ export const Event = Type.Object({
     [
       ...['granted', 'offered', 'released', 'expired', 'revoked', 'transferred', 'quotaSet', 'quotaDeleted'],
       ...['poolSet', 'poolDeleted', 'workerJoined', 'workerLost', 'workerLeft', 'workerForgotten'],
-      ...['shardAssigned', 'shardFreed'],
+      ...['shardAssigned', 'shardFreed', 'keyCreated', 'keyRevoked', 'roleSet', 'roleDeleted'],
     ].map((type) => Type.Literal(type)),
   ),
   name: Name,
@@ -203,7 +203,16 @@ const extras: Partial<Record<ErrorCode, TProperties>> = {
   },
 }
 
-const ANYWHERE = ['INVALID_ARGUMENT', 'NOT_ACCEPTABLE', 'OVERLOADED', 'SHUTTING_DOWN', 'INTERNAL'] as const
+const ANYWHERE = [
+  'INVALID_ARGUMENT',
+  'UNAUTHENTICATED',
+  'FORBIDDEN',
+  'NO_QUORUM',
+  'NOT_ACCEPTABLE',
+  'OVERLOADED',
+  'SHUTTING_DOWN',
+  'INTERNAL',
+] as const
 
 /** Headers that every unit of work may bring, and those of requests that keep a record. */
 export const Headers = Type.Object({

@@ -61,7 +61,7 @@ export function takeRoutes(app: App, context: Context): void {
   app.post(
     '/v1/quotas/take',
     {
-      config: { op: OP.take },
+      config: { op: OP.take, needs: 'by name' },
       schema: {
         summary: 'Take from several quotas, all or nothing',
         querystring: NoQuery,

@@ -4,15 +4,15 @@
  */
 import { CLASS, checkName, classOf, ERRORS, type ErrorCode, OK, type Op, ProtocolError } from '@leasehold/protocol'
 import type { FastifyReply, FastifyRequest } from 'fastify'
-import { CAUSES, DETAILS, opName, outcomeOf, reasonOf } from '../intake/index.js'
+import { CAUSES, DETAILS, opName, outcomeOf, type Pass, reasonOf } from '../intake/index.js'
 import type { Context } from './context.js'
 import { acceptedMedium, type Medium, sendBody } from './media.js'
 import { problem } from './problem.js'
 import { NO_TERMS, type Terms, termsOf } from './terms.js'
 import { type Trace, traceOf, traceparentOf } from './trace.js'
 
-/** What a client may ask for, and what only people and their tools ask: the view of the cluster. */
-export type RouteOp = Op | 'cluster'
+/** What a client may ask for, and what only people and their tools ask: the view of the cluster, of keys and roles. */
+export type RouteOp = Op | 'cluster' | 'access'
 
 declare module 'fastify' {
   interface FastifyRequest {
@@ -48,11 +48,24 @@ export class Unit {
   told = false
   code: number = OK
   fields: readonly unknown[] = []
+  #pass: Pass | null = null
 
   constructor(startMs: number, depth: number, queueMs: number) {
     this.startMs = startMs
     this.depth = depth
     this.queueMs = queueMs
+  }
+
+  /** It is known who asks. */
+  admit(pass: Pass): void {
+    this.#pass = pass
+    this.principal = pass.principal
+  }
+
+  /** Throws on a route that is answered to anybody. */
+  get pass(): Pass {
+    if (this.#pass === null) throw new Error('nobody was admitted')
+    return this.#pass
   }
 
   /** Notes how the request went. */
@@ -109,6 +122,7 @@ export function sendProblem(
   const { unit } = request
   if (unit.code === OK) unit.outcome(ERRORS[code].wire, [detail, retryAfterMs])
   const body = problem(code, detail, { requestId: request.id, ...extra }, retryAfterMs)
+  if (code === 'UNAUTHENTICATED') reply.header('www-authenticate', 'Bearer realm="leasehold"')
   if (retryAfterMs > 0) reply.header('retry-after', Math.ceil(retryAfterMs / 1_000))
   sendBody(reply, unit.medium, body.status, body, true)
   return reply

@@ -1,13 +1,15 @@
 /**
  * WebSocket connections as sockets of sessions: binary messages in and out, pings, back
- * pressure both ways. Knows nothing of frames. Must never let a web page of another origin open a session.
+ * pressure both ways. Knows nothing of frames.
  */
 import websocket from '@fastify/websocket'
 import { LIMITS, ProtocolError } from '@leasehold/protocol'
 import type { FastifyRequest } from 'fastify'
 import type { WebSocket } from 'ws'
+import type { Caller } from '../access/index.js'
 import type { Clock } from '../ports/index.js'
 import type { Socket } from '../session/index.js'
+import { callerOf } from './admit.js'
 import type { App } from './app.js'
 import type { Context } from './context.js'
 import { Line } from './line.js'
@@ -39,18 +41,15 @@ export function sessionRoute(app: App, context: Context): void {
     method: 'GET',
     url: '/v1/session',
     exposeHeadRoute: false,
-    config: { anyMedium: true },
+    // Who he is, a client says in its greeting.
+    config: { anyMedium: true, anybody: true },
     schema: { hide: true },
-    onRequest: async (request, reply) => {
-      if (request.ws && foreign(request))
-        return sendProblem(request, reply, 'FORBIDDEN', 'sessions are not open to pages of another origin')
-    },
     handler: (request, reply) => {
       reply.header('upgrade', 'websocket')
       sendProblem(request, reply, 'INVALID_ARGUMENT', 'this route is a WebSocket: ask for an upgrade')
     },
-    wsHandler: (socket) => {
-      attach(context, socket, pinger)
+    wsHandler: (socket, request) => {
+      attach(context, socket, callerOf(context, request), pinger)
     },
   })
 }
@@ -68,20 +67,12 @@ function checkHandshake(request: FastifyRequest): void {
     throw new ProtocolError('INVALID_ARGUMENT', 'Sec-WebSocket-Key: must be 16 bytes in base64')
 }
 
-/** Browsers always send the Origin of the page, other clients none. */
-function foreign(request: FastifyRequest): boolean {
-  const { origin, host } = request.headers
-  if (origin === undefined) return false
-  try {
-    return new URL(origin).host !== host
-  } catch {
-    return true
-  }
-}
-
-function attach(context: Context, socket: WebSocket, pinger: Pinger): void {
+function attach(context: Context, socket: WebSocket, caller: Caller, pinger: Pinger): void {
   socket.binaryType = 'nodebuffer'
-  const handle = context.sessions.accept(socketOf(socket, () => handle?.drained()))
+  const handle = context.sessions.accept(
+    socketOf(socket, () => handle?.drained()),
+    (credential, name) => context.guard.identify(caller, credential, name),
+  )
   pinger.add(socket, handle)
   socket.on('message', (data, isBinary) => {
     pinger.alive(socket)

@@ -13,7 +13,7 @@ import {
   type TakeRequest,
   type WaiterId,
 } from '@leasehold/protocol'
-import type { Header, Intake, Lane, Outlet } from '../intake/index.js'
+import type { Header, Intake, Lane, Outlet, Pass } from '../intake/index.js'
 import type { Random } from '../ports/index.js'
 import type { HttpLimits } from './limits.js'
 import { OwnRequests } from './ownrequests.js'
@@ -27,7 +27,7 @@ export interface Answer {
 }
 
 export interface Asker {
-  readonly principal: string
+  readonly pass: Pass
   readonly bytes: number
   readonly terms: Terms
   /** Calls back when the connection is gone. Returns how to stop listening. */
@@ -81,7 +81,7 @@ export class Waiting {
 
   /** Asks the quotas of this member, in the same way. What is not answered when its connection goes is not taken. */
   take(request: TakeRequest, asker: Asker): Promise<Answer | null> {
-    const { principal } = asker
+    const { principal } = asker.pass
     return new Promise((resolve) => {
       this.#begin(new Pending(this, this.#intake, { op: OP.take, principal, request }, null, resolve), asker)
     })
@@ -89,7 +89,7 @@ export class Waiting {
 
   /** The same for a change of what was counted under a key: it may be executed although its connection has gone. */
   changeKey(change: KeyChange, asker: Asker): Promise<Answer | null> {
-    const { principal } = asker
+    const { principal } = asker.pass
     return new Promise((resolve) => {
       this.#begin(new Pending(this, this.#intake, { op: OP.keyChange, principal, change }, null, resolve), asker)
     })
@@ -155,7 +155,10 @@ export class Waiting {
   #tick(): void {
     this.#own.tick()
     const nowMs = this.#intake.clock.monotonicMs()
-    for (const pending of [...this.#open]) if (pending.dueMs <= nowMs) pending.unknown()
+    for (const pending of [...this.#open]) {
+      if (pending.dueMs <= nowMs) pending.unknown()
+      else pending.review()
+    }
   }
 }
 
@@ -167,6 +170,7 @@ class Pending implements Outlet {
   readonly #own: OwnRequests | null
   readonly #resolve: (answer: Answer | null) => void
   #lane: Lane | null = null
+  #pass: Pass | null = null
   #waiter: WaiterId | null = null
   #done = false
   #header: Header = { id: 0, bodyBytes: 0, ...NO_TERMS, remainingMs: 0 }
@@ -190,7 +194,8 @@ class Pending implements Outlet {
 
   begin(asker: Asker, dueMs: number, deadlineMs: number): void {
     this.dueMs = dueMs
-    const { bytes, terms } = asker
+    const { bytes, terms, pass } = asker
+    this.#pass = pass
     this.#header = {
       id: 0,
       bodyBytes: bytes,
@@ -206,7 +211,7 @@ class Pending implements Outlet {
     if (this.#done) return
     this.#lane?.close()
     const { principal } = this.#asked
-    this.#lane = this.#intake.lane({ principal, scope: `p:${principal}` }, this, { quiet: true })
+    this.#lane = this.#intake.lane({ principal, scope: `p:${principal}` }, this, { quiet: true, pass: this.#pass! })
     this.#lane.begin()
     if (this.#asked.op === OP.take) this.#lane.takeTokens(this.#asked.request, this.#header)
     else if (this.#asked.op === OP.keyChange) this.#lane.changeKey(this.#asked.change, this.#header)
@@ -232,6 +237,18 @@ class Pending implements Outlet {
 
   unknown(): void {
     this.#settle(ERRORS.OUTCOME_UNKNOWN.wire, ['no answer came in time; the request may or may not be executed', 0])
+  }
+
+  /** Ends a wait that could not begin now. */
+  review(): void {
+    if (this.#waiter === null) return
+    const pass = this.#pass!
+    const { name } = this.#asked as Acquire
+    if (!pass.isVoid() && pass.may('lease:hold', name)) return
+    const { code, message } = pass.refusal('lease:hold', name)
+    // Those who share its place have passes of their own.
+    this.#finish({ code: ERRORS[code].wire, fields: [message, 0], waited: true })
+    this.#all.left(this, this.#waiter)
   }
 
   /** The member shuts down: a wait that nobody can come back for is given up, any other is left to its key. */
@@ -274,8 +291,10 @@ class Pending implements Outlet {
   }
 }
 
+const BROKEN_OFF = [ERRORS.SHUTTING_DOWN.wire, ERRORS.UNAUTHENTICATED.wire, ERRORS.FORBIDDEN.wire]
+
 /** Whether it is over for the cluster, too. A refusal is, unless it came to a request that stood in a queue. */
 function isOutcome({ code, waited }: Answer): boolean {
   if (code === ERRORS.OUTCOME_UNKNOWN.wire) return false
-  return !(waited && code === ERRORS.SHUTTING_DOWN.wire)
+  return !(waited && BROKEN_OFF.includes(code))
 }

@@ -12,7 +12,7 @@ import {
   ProtocolError,
 } from '@leasehold/protocol'
 import type { FastifyReply, FastifyRequest } from 'fastify'
-import { caughtUp } from '../intake/index.js'
+import { caughtUp, type Pass } from '../intake/index.js'
 import type { Watch, WatchSink } from '../session/index.js'
 import type { App } from './app.js'
 import type { Context } from './context.js'
@@ -35,7 +35,7 @@ export function watchRoutes(app: App, context: Context): void {
     '/v1/watch',
     {
       exposeHeadRoute: false,
-      config: { op: OP.watch, anyMedium: true },
+      config: { op: OP.watch, needs: 'by name', anyMedium: true },
       schema: {
         summary: 'Changes as server-sent events, from a cursor or from now on',
         description: 'Resumes behind the header Last-Event-ID, which goes before the parameter after.',
@@ -53,6 +53,8 @@ export function watchRoutes(app: App, context: Context): void {
       const cursor = (typeof resumed === 'string' && resumed !== '' ? resumed : request.query.after) ?? null
       try {
         await caughtUp(context.replica, cursor)
+        // Its reader may have gone meanwhile, and then nothing would ever end the stream.
+        if (request.raw.socket.closed) return reply.hijack()
         admit(context, request, 'nothing is streamed; come back')
         request.unit.waited = true
         const stream = new Stream(context, request, reply, () => streams.delete(stream))
@@ -105,7 +107,7 @@ class Stream implements WatchSink {
   open(prefix: string, cursor: string | null): void {
     const raw = this.#reply.raw
     try {
-      this.#watch = this.#context.sessions.feed.open({ prefix, cursor, pools: true }, this)
+      this.#watch = this.#context.sessions.feed.open({ prefix, cursor, pools: true, access: true }, this)
     } catch (error) {
       this.#closed()
       throw error
@@ -125,6 +127,10 @@ class Stream implements WatchSink {
     raw.once('close', () => this.#end())
     // A write that a closing connection no longer takes is no event of its own.
     raw.on('error', () => this.#end())
+  }
+
+  get pass(): Pass {
+    return this.#request.unit.pass
   }
 
   /** Only where a drain will be told: nothing else wakes the watch. */

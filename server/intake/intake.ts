@@ -11,6 +11,7 @@ import { Gate } from './gate.js'
 import { Journal } from './journal.js'
 import { Lane, type Outlet } from './lane.js'
 import { INTAKE_LIMITS } from './limits.js'
+import { Pass } from './pass.js'
 import { TenantShards } from './tenantshards.js'
 
 export interface IntakeOptions {
@@ -73,9 +74,13 @@ export class Intake {
     return this.#draining
   }
 
-  /** A way in for one sender. Its answers go to `outlet`. A quiet one leaves it to its owner to tell of its requests. */
-  lane(sender: Sender, outlet: Outlet, options: { quiet: boolean } = { quiet: false }): Lane {
-    return new Lane(this, sender, outlet, options.quiet)
+  /**
+   * A way in for one sender. Its answers go to `outlet`. A quiet one leaves it to its owner to tell of its requests.
+   * One without a pass is good while access is off.
+   */
+  lane(sender: Sender, outlet: Outlet, options: { quiet?: boolean; pass?: Pass } = {}): Lane {
+    const { quiet = false, pass = new Pass(this.replica, sender.principal) } = options
+    return new Lane(this, sender, pass, outlet, quiet)
   }
 
   /**

@@ -29,6 +29,8 @@ import type { Cause } from './gate.js'
 import type { Intake } from './intake.js'
 import { type Outcome, opName, outcomeOf, reasonOf, type Work } from './journal.js'
 import { GATE } from './limits.js'
+import { demandCommand, demandKeyChange, demandOp, demandTake } from './needs.js'
+import type { Pass } from './pass.js'
 import { parseQuery, type Query, type Read, serveReads } from './reads.js'
 import { type Header, isPage, isVital, type Slot, Slots, ticketOf } from './slots.js'
 
@@ -47,6 +49,7 @@ export interface Incoming extends Header {
 export class Lane implements Recipient {
   readonly #intake: Intake
   readonly #sender: Sender
+  readonly #pass: Pass
   readonly #outlet: Outlet
   /** Its owner tells of its requests itself. */
   readonly #quiet: boolean
@@ -58,9 +61,10 @@ export class Lane implements Recipient {
   /** Has taken or drawn: the desk may keep something for it. */
   #usesQuotas = false
 
-  constructor(intake: Intake, sender: Sender, outlet: Outlet, quiet: boolean) {
+  constructor(intake: Intake, sender: Sender, pass: Pass, outlet: Outlet, quiet: boolean) {
     this.#intake = intake
     this.#sender = sender
+    this.#pass = pass
     this.#outlet = outlet
     this.#quiet = quiet
     this.#slots = new Slots(intake, sender.principal, (slot) => this.#gone(slot))
@@ -105,23 +109,27 @@ export class Lane implements Recipient {
 
   /** One checked command, from HTTP. Where it is not let in, that is its answer. */
   change(command: ClientCommand, header: Header): void {
-    if (!this.#admits(command.op, header)) return
-    try {
-      this.#submit(command, header)
-    } catch (error) {
-      if (!(error instanceof ProtocolError)) throw error
-      this.#refuse(command.op, header.id, header.attempt, error.code, error.message)
-    }
+    this.#checked(command.op, header, () => this.#submit(command, header))
   }
 
   /** One checked take, from HTTP. Where it is not let in, that is its answer. */
   takeTokens(request: TakeRequest, header: Header): void {
-    if (this.#admits(OP.take, header)) this.#takeFrom(request, header)
+    this.#checked(OP.take, header, () => this.#takeFrom(request, header))
   }
 
   /** The same of a change of what was counted under a key. */
   changeKey(change: KeyChange, header: Header): void {
-    if (this.#admits(OP.keyChange, header)) this.#changeOf(change, header)
+    this.#checked(OP.keyChange, header, () => this.#changeOf(change, header))
+  }
+
+  #checked(op: Op, header: Header, handOn: () => void): void {
+    if (!this.#admits(op, header)) return
+    try {
+      handOn()
+    } catch (error) {
+      if (!(error instanceof ProtocolError)) throw error
+      this.#refuse(op, header.id, header.attempt, error.code, error.message)
+    }
   }
 
   /** The requests of a frame are over: starts its reads, all behind one barrier, and sends what is answered already. */
@@ -197,8 +205,9 @@ export class Lane implements Recipient {
     return refusal ?? gate.judge(op, attempt, criticality, party, remainingMs)
   }
 
-  /** Throws ProtocolError: LIMIT_REACHED for one waiter too many, INVALID_ARGUMENT for what is not served here. */
+  /** Throws ProtocolError: FORBIDDEN, LIMIT_REACHED for one waiter too many, INVALID_ARGUMENT for what is not served here. */
   #submit(command: ClientCommand, from: Header): void {
+    demandCommand(this.#pass, command)
     const key = keyOf(command)
     if (command.op === OP.acquire && key !== null) this.#checkWaiters(key)
     const slot = this.#slots.occupy(command.op, from, this.#nowMs)
@@ -215,18 +224,21 @@ export class Lane implements Recipient {
       return
     }
     const request = parseDraw(fields)
+    demandOp(this.#pass, op, request.quota)
     this.#usesQuotas = true
     const ticket = ticketOf(this.#slots.occupy(OP.draw, from, this.#nowMs))
     this.#intake.quotas.draw(request, this, this, ticket, from.attempt, this.#nowMs + from.remainingMs)
   }
 
   #takeFrom(request: TakeRequest, from: Header): void {
+    demandTake(this.#pass, request)
     this.#usesQuotas = true
     const ticket = ticketOf(this.#slots.occupy(OP.take, from, this.#nowMs))
     this.#intake.quotas.take(request, this, ticket, from.attempt, this.#nowMs + from.remainingMs)
   }
 
   #changeOf(change: KeyChange, from: Header): void {
+    demandKeyChange(this.#pass, change)
     this.#usesQuotas = true
     const ticket = ticketOf(this.#slots.occupy(OP.keyChange, from, this.#nowMs))
     this.#intake.quotas.change(change, this, ticket, from.attempt)
@@ -243,7 +255,7 @@ export class Lane implements Recipient {
 
   #read(op: Op, query: Query, from: Incoming): void {
     const slot = this.#slots.occupy(op, from, this.#nowMs)
-    this.#reads.push({ ticket: ticketOf(slot), attempt: from.attempt, query })
+    this.#reads.push({ ticket: ticketOf(slot), attempt: from.attempt, query, pass: this.#pass })
   }
 
   #refuse(op: Op, id: number, attempt: number, code: ErrorCode, detail: string): void {

@@ -15,6 +15,7 @@ import {
 import type { Replica } from '../replica/index.js'
 import type { EventPage, EventQuery } from '../storage/index.js'
 import type { Intake } from './intake.js'
+import type { Pass } from './pass.js'
 
 /**
  * Null where a watch, or a page, may begin at this cursor at once. Where the cursor is ahead of what this member has applied,
@@ -26,7 +27,16 @@ export function caughtUp(replica: Replica, cursor: string | null): Promise<void>
   return replica.readBarrier()
 }
 
-export interface PageQuery extends HistoryQuery {
+/** Which events a reader can understand, beside those of leases and quotas. */
+export interface Known {
+  readonly pools: boolean
+  readonly access?: boolean
+}
+
+export const isKnown = ({ pools, access = false }: Known, event: ChainedEvent): boolean =>
+  event.cause === 'access' ? access : pools || !isOfPool(event)
+
+export interface PageQuery extends HistoryQuery, Known {
   /** By the leaders' wall clocks, which people go by. */
   readonly sinceMs?: number | undefined
   /** What happened then is no longer part of it. */
@@ -40,14 +50,17 @@ const LOOK_BACK = 4_096
 
 /**
  * One page of the audit; `next` is the cursor where more follow. A page may be short, even empty, and yet have a next.
- * Throws ProtocolError INVALID_ARGUMENT, CURSOR_COMPACTED, AUDIT_CORRUPT, OVERLOADED, NO_QUORUM.
+ * Throws ProtocolError FORBIDDEN, INVALID_ARGUMENT, CURSOR_COMPACTED, AUDIT_CORRUPT, OVERLOADED, NO_QUORUM.
  */
 export async function historyPage(
   intake: Intake,
+  pass: Pass,
   query: PageQuery,
 ): Promise<{ events: readonly ChainedEvent[]; next: string | null }> {
   const { replica } = intake
   const { clusterId } = replica.status
+  if (query.name === null) pass.demandSome(['history:read'], query.prefix ?? '')
+  else pass.demand('history:read', query.name)
   await caughtUp(replica, query.cursor)
   const { first, last } = replica.audit
   const told = query.cursor === null ? null : decodeCursor(query.cursor, clusterId)
@@ -60,19 +73,18 @@ export async function historyPage(
   intake.historyReads++
   try {
     const page = query.newestFirst ? await pageBefore(replica, query, told) : await pageAfter(replica, query, told)
-    return { events: page.events, next: page.next === null ? null : encodeCursor(clusterId, page.next) }
+    const events = page.events.filter((event) => pass.reads(event))
+    return { events, next: page.next === null ? null : encodeCursor(clusterId, page.next) }
   } finally {
     intake.historyReads--
   }
 }
 
-const shows = ({ pools }: PageQuery, event: ChainedEvent): boolean => pools || !isOfPool(event)
-
 async function pageAfter(replica: Replica, query: PageQuery, told: number | null): Promise<EventPage> {
   const end = await endOf(replica, query)
   const { events, next } = await replica.readEvents(eventQuery(query, told ?? (await firstOf(replica, query)) - 1))
   return {
-    events: events.filter((event) => event.seq < end && shows(query, event)),
+    events: events.filter((event) => event.seq < end && isKnown(query, event)),
     next: next !== null && next + 1 < end ? next : null,
   }
 }
@@ -111,7 +123,7 @@ async function pageBefore(replica: Replica, query: PageQuery, told: number | nul
   const events: ChainedEvent[] = []
   for (let after: number | null = start - 1; after !== null && after + 1 < end; ) {
     const page: EventPage = await replica.readEvents(eventQuery({ ...query, limit: LIMITS.pageMax }, after))
-    events.push(...page.events.filter((event) => event.seq < end && shows(query, event)))
+    events.push(...page.events.filter((event) => event.seq < end && isKnown(query, event)))
     after = page.next
   }
   const page = events.reverse().slice(0, limit)

@@ -29,7 +29,10 @@ import {
 } from '@leasehold/protocol'
 import type { Recipient } from '../replica/index.js'
 import type { Intake } from './intake.js'
+import { listLeases, listPools, listQuotas } from './lists.js'
+import { demandOp } from './needs.js'
 import { historyPage } from './pages.js'
+import type { Pass } from './pass.js'
 
 export type Query =
   | { readonly op: typeof OP.get; readonly name: string }
@@ -47,6 +50,7 @@ export interface Read {
   readonly ticket: number
   readonly attempt: number
   readonly query: Query
+  readonly pass: Pass
 }
 
 /** Throws ProtocolError INVALID_ARGUMENT for a body, or an operation, that is none. */
@@ -81,9 +85,10 @@ export async function serveReads(intake: Intake, reads: readonly Read[], to: Rec
   if (reads.some((read) => ofState(read.query))) barrier = await faultOf(intake, intake.replica.readBarrier())
   const later: Promise<void>[] = []
   for (const read of reads) {
-    if (ofState(read.query) && barrier !== null) refuse(to, read, barrier)
-    else if (read.query.op === OP.history) later.push(serveHistory(intake, read, read.query.query, to))
-    else serve(intake, read, to)
+    const { query, pass } = read
+    if (ofState(query) && barrier !== null) refuse(to, read, barrier)
+    else if (query.op === OP.history) later.push(serveHistory(intake, read, query.query, to))
+    else answer(to, read, () => fieldsOf(intake, pass, query))
   }
   to.flush()
   if (later.length === 0) return
@@ -98,50 +103,58 @@ const OF_STATE: ReadonlySet<Op> = new Set([
   ...[OP.poolGet, OP.poolList, OP.shardGet],
 ])
 
-function serve(intake: Intake, read: Read, to: Recipient): void {
-  const { replica } = intake
-  const { query } = read
-  if (query.op === OP.time) to.reply(read.ticket, read.attempt, OK, [replica.status.clusterMs])
-  else if (query.op === OP.get) {
-    const lease = replica.state.lease(query.name)
-    if (lease !== null) to.reply(read.ticket, read.attempt, OK, [lease])
-    else refuse(to, read, { code: 'LEASE_NOT_FOUND', detail: `nobody holds ${query.name}`, retryAfterMs: 0 })
-  } else if (query.op === OP.list) {
-    const page = replica.state.list(query.query)
-    to.reply(read.ticket, read.attempt, OK, [page.leases, page.next])
-  } else serveQuotas(intake, read, to)
+/** Rights are judged behind the barrier, by the state that is read. Throws ProtocolError. */
+function fieldsOf(
+  intake: Intake,
+  pass: Pass,
+  query: Exclude<Query, { op: typeof OP.history }>,
+): readonly unknown[] | Fault {
+  const { state } = intake.replica
+  if ('name' in query) demandOp(pass, query.op, query.name)
+  else if ('query' in query && 'name' in query.query) demandOp(pass, query.op, query.query.name)
+  switch (query.op) {
+    case OP.time:
+      return [intake.replica.status.clusterMs]
+    case OP.get: {
+      const lease = state.lease(query.name)
+      return lease === null ? missing('LEASE_NOT_FOUND', `nobody holds ${query.name}`) : [lease]
+    }
+    case OP.list: {
+      const { rows, next } = listLeases(state, pass, query.query)
+      return [rows, next]
+    }
+    case OP.quotaGet: {
+      const quota = state.quota(query.name)
+      return quota === null ? missing('QUOTA_NOT_FOUND', `there is no quota ${query.name}`) : [quotaRow(quota)]
+    }
+    case OP.quotaList: {
+      const { rows, next } = listQuotas(state, pass, query.query)
+      return [rows.map(quotaRow), next]
+    }
+    case OP.quotaTop:
+      return topFields(intake, query.query)
+    case OP.poolGet: {
+      const pool = state.pool(query.name)
+      return pool === null ? missing('POOL_NOT_FOUND', `there is no pool ${query.name}`) : [poolRow(pool)]
+    }
+    case OP.poolList: {
+      const { rows, next } = listPools(state, pass, query.query)
+      return [rows.map(poolRow), next]
+    }
+    case OP.shardGet:
+      return intake.shards.find(query.query)
+  }
 }
 
-function serveQuotas(intake: Intake, read: Read, to: Recipient): void {
-  const { query } = read
-  const { replica } = intake
-  if (query.op === OP.quotaGet) {
-    const quota = replica.state.quota(query.name)
-    if (quota !== null) to.reply(read.ticket, read.attempt, OK, [quotaRow(quota)])
-    else refuse(to, read, { code: 'QUOTA_NOT_FOUND', detail: `there is no quota ${query.name}`, retryAfterMs: 0 })
-  } else if (query.op === OP.quotaList) {
-    const page = replica.state.listQuotas(query.query)
-    to.reply(read.ticket, read.attempt, OK, [page.quotas.map(quotaRow), page.next])
-  } else if (query.op === OP.quotaTop) answer(to, read, () => topFields(intake, query.query))
-  else servePools(intake, read, to)
-}
-
-function servePools({ replica, shards }: Intake, read: Read, to: Recipient): void {
-  const { query } = read
-  if (query.op === OP.poolGet) {
-    const pool = replica.state.pool(query.name)
-    if (pool !== null) to.reply(read.ticket, read.attempt, OK, [poolRow(pool)])
-    else refuse(to, read, { code: 'POOL_NOT_FOUND', detail: `there is no pool ${query.name}`, retryAfterMs: 0 })
-  } else if (query.op === OP.poolList) {
-    const page = replica.state.listPools(query.query)
-    to.reply(read.ticket, read.attempt, OK, [page.pools.map(poolRow), page.next])
-  } else if (query.op === OP.shardGet) answer(to, read, () => shards.find(query.query))
-}
+/** An everyday answer, which is not worth the stack of an exception. */
+const missing = (code: ErrorCode, detail: string): Fault => ({ code, detail, retryAfterMs: 0 })
 
 /** What throws a ProtocolError is refused with it. */
-function answer(to: Recipient, read: Read, fields: () => readonly unknown[]): void {
+function answer(to: Recipient, read: Read, fields: () => readonly unknown[] | Fault): void {
   try {
-    to.reply(read.ticket, read.attempt, OK, fields())
+    const found = fields()
+    if ('code' in found) refuse(to, read, found)
+    else to.reply(read.ticket, read.attempt, OK, found)
   } catch (error) {
     if (!(error instanceof ProtocolError)) throw error
     refuse(to, read, { code: error.code, detail: error.message, retryAfterMs: 0 })
@@ -162,7 +175,7 @@ function quotaRow({ name, version, available, outstanding, spec }: QuotaView): Q
 }
 
 async function serveHistory(intake: Intake, read: Read, query: HistoryQuery, to: Recipient): Promise<void> {
-  const page = historyPage(intake, query)
+  const page = historyPage(intake, read.pass, query)
   const fault = await faultOf(intake, page)
   if (fault !== null) {
     refuse(to, read, fault)

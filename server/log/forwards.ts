@@ -18,6 +18,8 @@ export interface ForwardedBatch {
   readonly batch: number
   /** The commands, as encodeCommands gives them. */
   readonly body: Uint8Array
+  /** Access was on where its commands were let in. Left out: it was not. */
+  readonly guarded?: boolean
 }
 
 export const REFUSAL = {

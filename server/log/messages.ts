@@ -14,7 +14,7 @@
  *   readIndex                [kind, term, read]                     readIndexReply  [kind, term, read, index]
  *   reminder                 [kind, term, index, entryTerm]         lost            [kind, term, index]
  *
- *   forwarded batch          [kind, term, member, run, batch, body]
+ *   forwarded batch          [kind, term, member, run, batch, body, true where access is on]
  *   draw                     [kind, term, then the draw (allocaterecords.ts of the protocol)]
  *   something told           [kind, term, body]
  *   refusal of one           [kind, term, run, batch, reason]      standing        [kind, term, applied, low]
@@ -78,7 +78,15 @@ export function decodeMessage(bytes: Uint8Array): Message<ReplicaEntry> {
 export function encodeForward(forward: Forward): Uint8Array {
   switch (forward.kind) {
     case FORWARD.batch:
-      return pack([forward.kind, forward.term, forward.member, forward.run, forward.batch, bounded(forward.body)])
+      return pack([
+        forward.kind,
+        forward.term,
+        forward.member,
+        forward.run,
+        forward.batch,
+        bounded(forward.body),
+        ...(forward.guarded ? [true] : []),
+      ])
     case FORWARD.refusal:
       return pack([forward.kind, forward.term, forward.run, forward.batch, forward.reason])
     case FORWARD.standing:
@@ -103,6 +111,7 @@ export function decodeForward(bytes: Uint8Array): Forward {
         run: runAt(f, 3),
         batch: checkNatural(f[4], 'batch'),
         body: bodyAt(f, 5),
+        ...(f[6] === true && { guarded: true }),
       }
     case FORWARD.refusal:
       checkAtLeast(f, 5, 'a refusal')

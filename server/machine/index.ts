@@ -1,3 +1,4 @@
+export type { AccessView } from './access.js'
 export * from './entry.js'
 export { foundingEntry } from './founding.js'
 export { MACHINE_LIMITS, type MachineLimits } from './limits.js'

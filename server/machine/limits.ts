@@ -26,6 +26,9 @@ export interface MachineLimits {
   readonly quotaRetiredMax: number
   readonly quotaGrantMs: number
   readonly keyPlansMax: number
+  readonly accessKeysMax: number
+  readonly rolesMax: number
+  readonly rolePrincipalsMax: number
   readonly poolsMax: number
   readonly assignmentsMax: number
   /** Sets of places that the search for one shard looks up: some milliseconds of it. */
@@ -52,6 +55,9 @@ export const MACHINE_LIMITS: MachineLimits = {
   quotaRetiredMax: LIMITS.quotaRetiredMax,
   quotaGrantMs: LIMITS.quotaGrantMs,
   keyPlansMax: LIMITS.keyPlansMax,
+  accessKeysMax: LIMITS.accessKeysMax,
+  rolesMax: LIMITS.rolesMax,
+  rolePrincipalsMax: LIMITS.rolePrincipalsMax,
   poolsMax: LIMITS.poolsMax,
   assignmentsMax: LIMITS.assignmentsMax,
   searchStepsMax: 50_000,

@@ -27,6 +27,8 @@ import {
   type Term,
   type WorkerView,
 } from '@leasehold/protocol'
+import type { AccessView } from './access.js'
+import { accessChange } from './commands/access.js'
 import { acquire } from './commands/acquire.js'
 import { allocate } from './commands/allocate.js'
 import { cancelWait } from './commands/cancel.js'
@@ -79,6 +81,8 @@ export class Machine {
       state.pools.table,
       state.pools.workers,
       state.pools.shards.table,
+      state.access.keyTable,
+      state.access.roleTable,
     ]
   }
 
@@ -155,6 +159,11 @@ export class Machine {
   /** Every member whose process was ever admitted and that was not removed, in the order of their ids. */
   get members(): readonly MemberView[] {
     return this.#state.members.views()
+  }
+
+  /** Keys and roles. */
+  get access(): AccessView {
+    return this.#rows.access
   }
 
   /** Null for a free name. */
@@ -301,6 +310,8 @@ function execute(state: State, command: Command): Reply {
       return shardAssign(state, command)
     case OP.shardFree:
       return shardFree(state, command)
+    case OP.accessChange:
+      return accessChange(state, command)
     case INTERNAL_OP.beat:
     case INTERNAL_OP.sweep:
       return DONE // the entry itself has moved time on and swept

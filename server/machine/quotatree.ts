@@ -4,8 +4,22 @@ import type { Quota } from './quota.js'
 import type { State } from './state.js'
 
 /** A sentence that says what stands against it; null: nothing. */
-export function conflictOf(state: State, name: string, spec: QuotaSpec): string | null {
-  return keysConflict(state, name, spec) ?? outstandingConflict(state, name, spec) ?? treeConflict(state, name, spec)
+export function conflictOf(state: State, name: string, spec: QuotaSpec, principal: string): string | null {
+  return (
+    keysConflict(state, name, spec) ??
+    outstandingConflict(state, name, spec) ??
+    (spec.perKey ? useOf(state, name, principal) : treeConflict(state, name, spec))
+  )
+}
+
+/** Says which other quota uses this one, by name where the principal may read that; null: none does. */
+export function useOf({ quotas, access }: State, name: string, principal: string): string | null {
+  for (const one of quotas.live()) {
+    if (one.spec.parent !== name && !one.spec.keys.some(([, named]) => named === name)) continue
+    const hidden = access.on && !access.rightsOf(principal).may('quota:read', one.name)
+    return `${hidden ? 'another quota' : one.name} uses ${name}`
+  }
+  return null
 }
 
 function keysConflict({ quotas }: State, name: string, { keys }: QuotaSpec): string | null {
@@ -28,12 +42,6 @@ function outstandingConflict({ quotas }: State, name: string, spec: QuotaSpec): 
 function treeConflict(state: State, name: string, spec: QuotaSpec): string | null {
   const { quotas, limits } = state
   const children = [...quotas.live()].filter((one) => one.spec.parent === name)
-  if (spec.perKey) {
-    for (const one of quotas.live())
-      if (one.spec.parent === name || one.spec.keys.some(([, named]) => named === name))
-        return `${one.name} uses ${name}`
-    return null
-  }
   const { parent } = spec
   if (parent === null) return null
   const above = quotas.get(parent)

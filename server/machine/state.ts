@@ -3,6 +3,7 @@
  * nothing.
  */
 import type { Reply, WaiterId } from '@leasehold/protocol'
+import { Access } from './access.js'
 import { Audit } from './audit.js'
 import { ConfigurationTable } from './configuration.js'
 import { Endings } from './endings.js'
@@ -33,6 +34,7 @@ export class State {
   readonly quotas: Quotas
   readonly keyPlans = new KeyPlans()
   readonly pools: Pools
+  readonly access = new Access()
   readonly configuration = new ConfigurationTable()
   /** Of the entry under way. */
   member = ''

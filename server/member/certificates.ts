@@ -15,7 +15,7 @@ import {
 import { realClock } from './clock.js'
 
 /** Told how the files are let go of. */
-type Closing = (close: () => Promise<void>) => void
+export type Closing = (close: () => Promise<void>) => void
 
 /** Null where clients come in without TLS. Throws TlsFault. */
 export async function clientPort(

@@ -5,7 +5,6 @@
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http'
 import type { Server as HttpsServer } from 'node:https'
 import type { AddressInfo } from 'node:net'
-import { strangerFault } from '../http/admit.js'
 import { HTTP_LIMITS } from '../http/limits.js'
 import { problem, readsEventsAlone, refusingStream } from '../http/problem.js'
 import { refuseExpectation, refuseRaw } from '../http/raw.js'
@@ -87,13 +86,9 @@ export class Lobby {
       response.writeHead(200, { ...HEADERS, 'content-type': 'application/json' }).end('{"ok":true}')
       return
     }
-    const fault = this.#front === null || path === '/readyz' ? null : strangerFault(this.#front, request.socket)
-    if (fault !== null) {
-      const headers = { ...HEADERS, 'content-type': 'application/problem+json' }
-      response.writeHead(401, headers).end(JSON.stringify(problem('UNAUTHENTICATED', fault)))
-      return
-    }
-    const refusal = problem('NO_QUORUM', this.#why, {}, RETRY_AFTER_MS)
+    // No key can be checked yet: over TLS nobody is refused for good, and only who has a good certificate learns of the members.
+    const trusted = this.#front === null || this.#front.visitorOf(request.socket)?.fault === null
+    const refusal = problem('NO_QUORUM', trusted ? this.#why : this.#why.replace(/:.*/s, ''), {}, RETRY_AFTER_MS)
     if (path === '/v1/watch' && readsEventsAlone(request.headers.accept)) {
       const resumed = request.headers['last-event-id']
       const text = refusingStream(refusal, typeof resumed === 'string' ? resumed : null)

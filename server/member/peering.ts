@@ -23,9 +23,9 @@ export interface PeeringWish {
   readonly 'peer-listen': string | undefined
   readonly cluster: string | undefined
   readonly insecure: boolean
-  /** Clients show certificates. */
-  readonly 'tls-ca'?: string | undefined
-  /** Members do. */
+  /** Clients come in over TLS. */
+  readonly 'tls-cert'?: string | undefined
+  /** Members show certificates. */
   readonly 'peer-tls-ca'?: string | undefined
 }
 
@@ -59,8 +59,8 @@ export function peeringFaults(wish: PeeringWish): string[] {
     )
   }
   if (wish.insecure) return faults
-  if (wish['tls-ca'] === undefined && !isLoopback(client))
-    faults.push(openFault('--listen', client, 'have clients show certificates (--tls-ca)'))
+  if (wish['tls-cert'] === undefined && !isLoopback(client))
+    faults.push(openFault('--listen', client, 'give it a certificate (--tls-cert) and switch access on'))
   if (listen !== null && wish['peer-tls-ca'] === undefined && !isLoopback(listen))
     faults.push(openFault('--peer-listen', listen, 'have members show certificates (--peer-tls-cert)'))
   return faults

@@ -5,6 +5,7 @@
 import type { AddressInfo } from 'node:net'
 import { Readable } from 'node:stream'
 import { memberOf, peerIdOf } from '@leasehold/protocol'
+import { putFirstKey } from '../access/index.js'
 import type { ServerTelemetry } from '../http/index.js'
 import { LevelDisk } from '../leveldb/disk.js'
 import { RaftLog } from '../log/index.js'
@@ -19,6 +20,7 @@ import type { Address } from './address.js'
 import { clientPort, peerSockets } from './certificates.js'
 import { realClock } from './clock.js'
 import { addressText } from './clusterlist.js'
+import { awaitsOf, type EntranceWish, entranceOf } from './entrance.js'
 import {
   factsOf,
   formAlone,
@@ -41,14 +43,9 @@ const GIVE_BACK_MS_MAX = 1_000
 /** Connections that the system keeps until they are taken, as far as it allows: whoever finds no room tries again only a second later. */
 const BACKLOG = 8_192
 
-export interface ServerConfig {
+export interface ServerConfig extends EntranceWish {
   readonly memberId: string
   readonly dataPath: string
-  readonly address: Address
-  /** Where clients reach this member, where that is elsewhere. */
-  readonly advertise?: string
-  /** Of the clients' port. Left out: it speaks plain HTTP. */
-  readonly tls?: TlsPaths
   /** Of the members' port, authorities included. Left out: members do not prove who they are. */
   readonly peerTls?: TlsPaths
   /** Left out: this member is alone. */
@@ -109,6 +106,7 @@ async function opened(config: ServerConfig, closing: (close: () => Promise<void>
   // Before the directory is touched: a port in use should not leave a new directory behind.
   const port = await clientPort(config.tls, telemetry, closing)
   const sockets = await peerSockets(config.peerTls, memberId, telemetry, closing)
+  const { firstKey, ...entrance } = await entranceOf(config, telemetry, closing)
   const lobby = new Lobby(config.address, port)
   await lobby.open().catch(cannotListen(config.address, '--listen'))
   closing(() => lobby.close())
@@ -141,16 +139,12 @@ async function opened(config: ServerConfig, closing: (close: () => Promise<void>
     ...shared,
   })
   closing(() => replica.close())
-  const keyFiles = { read: disk.readFile.bind(disk), replace: disk.replaceFile.bind(disk) }
-  const quotas = createQuotas({
-    ...{ replica, keyFiles, ...shared },
-    ...(config.quotaKeysMax !== undefined && { keysMax: config.quotaKeysMax }),
-  })
+  const quotas = createQuotas({ replica, ...keysOf(config, disk), ...shared })
   closing(() => quotas.close(realClock.monotonicMs() + GIVE_BACK_MS_MAX))
   const publisher = createPublisher({ replica, ...shared })
   closing(async () => publisher.close())
   const http = await createHttp({
-    ...{ replica, quotas, publisher },
+    ...{ replica, quotas, publisher, ...entrance },
     info: { version: config.version, ...(config.advertise !== undefined && { url: config.advertise }) },
     metrics: telemetry,
     ...(port !== null && { port }),
@@ -164,13 +158,35 @@ async function opened(config: ServerConfig, closing: (close: () => Promise<void>
   // With everything loaded and made: links to others go down where the loop stands still for long.
   await replica.start()
   await quotas.load()
-  if (together !== null) {
-    const stop = watchListed(store, together)
-    closing(async () => stop())
-  }
+  const stops = [
+    together && watchListed(store, together),
+    firstKey && putFirstKey(firstKey, replica, realClock, telemetry),
+  ]
+  for (const stop of stops) closing(async () => stop?.())
+  warnOfGaps(config, replica.state.access.on, door !== null)
   await lobby.close()
   await http.listen({ ...lobby.address, backlog: BACKLOG }).catch(cannotListen(config.address, '--listen'))
   return urlOf(schemeOf(config), http.server.address() as AddressInfo)
+}
+
+/** Where the buckets of limits by key are kept, and how many. */
+function keysOf({ quotaKeysMax }: ServerConfig, disk: LevelDisk) {
+  const keyFiles = { read: disk.readFile.bind(disk), replace: disk.replaceFile.bind(disk) }
+  return { keyFiles, ...(quotaKeysMax !== undefined && { keysMax: quotaKeysMax }) }
+}
+
+/** Of a set-up that is half done. `linked`: there is a port for other members. */
+function warnOfGaps(config: ServerConfig, on: boolean, linked: boolean): void {
+  const { telemetry } = config
+  const awaits = awaitsOf(config)
+  if (!on && awaits === 'operator')
+    telemetry.log('warn', 'nobody is served until access is on', {
+      help: 'run "leasehold access init" on this machine',
+    })
+  if (!on && awaits === undefined && config.issuer !== undefined)
+    telemetry.log('warn', 'tokens are not checked while access is off', { help: 'run "leasehold access init"' })
+  if ((on || awaits !== undefined) && linked && config.peerTls === undefined)
+    telemetry.log('warn', 'whoever reaches the port for members gets around access', { help: '--peer-tls-cert' })
 }
 
 function watchStalls(telemetry: ServerTelemetry, closing: (close: () => Promise<void>) => void): void {

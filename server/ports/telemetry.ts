@@ -36,8 +36,11 @@ export type Stage = 'intake' | 'queue' | 'apply' | 'reply'
  */
 export type RefusalCause = 'busy' | 'share' | 'deadline' | 'disk' | 'bound' | 'stopping'
 
-/** Why a connection was turned away: too many of them, or too many sessions. `slow`: it was closed, since nobody read what it was sent. */
-export type ConnectionRefusal = 'connections' | 'sessions' | 'slow'
+/**
+ * Why a connection was turned away: too many of them, or too many sessions. `slow`: it was closed, since nobody read what it was sent.
+ * `credential`: a session or a request showed a wrong one.
+ */
+export type ConnectionRefusal = 'connections' | 'sessions' | 'slow' | 'credential'
 
 export interface Telemetry {
   /** A process-wide fact worth a line: start, recovery, shutdown, refusal. */

@@ -2,9 +2,10 @@
  * A process's way into the cluster: it asks for a run of its own until it has seen the answer applied. A nonce tells one process
  * from another, so asking twice gives no second run. Nothing of a client may travel before the run is known.
  */
-import { type AdmitRun, encodeCommands, INTERNAL_OP, OK, type Reply, type Run } from '@leasehold/protocol'
+import { type AdmitRun, encodeCommands, FORMATS, INTERNAL_OP, OK, type Reply, type Run } from '@leasehold/protocol'
 import type { Entry, MemberView } from '../machine/index.js'
 import { REPLICA_LIMITS } from './limits.js'
+import type { PartsOptions } from './options.js'
 
 export interface Asker {
   readonly member: string
@@ -14,6 +15,14 @@ export interface Asker {
   readonly peerUrl: string
   /** The newest format that it knows. */
   readonly formatMax: number
+}
+
+const NONCE_BYTES = 12
+
+/** This process, with a nonce of its own. */
+export function askerOf({ memberId: member, url = '', peerUrl = '', random }: PartsOptions): Asker {
+  const nonce = Array.from(random.bytes(NONCE_BYTES), (byte) => byte.toString(16).padStart(2, '0')).join('')
+  return { member, nonce, url, peerUrl, formatMax: FORMATS.max }
 }
 
 export class Admission {

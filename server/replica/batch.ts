@@ -19,6 +19,8 @@ export class Batch {
   #earliestMs = Number.POSITIVE_INFINITY
   #closed = false
   bytes = 0
+  /** Access was on here when its first command joined (switchover.ts). */
+  guarded = false
   /** When the first command joined, on the monotonic clock. */
   openedMs = 0
   /** When nothing could join any more. */

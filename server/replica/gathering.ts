@@ -6,6 +6,7 @@ import { type ClientCommand, OP } from '@leasehold/protocol'
 import { Batch, type Refuse } from './batch.js'
 import { REPLICA_LIMITS } from './limits.js'
 import type { Recipient } from './replica.js'
+import type { MachineInUse } from './statemachine.js'
 
 /** About what a command takes in the log: enough to bound it, never exact. */
 export function roughBytes(command: ClientCommand): number {
@@ -21,6 +22,8 @@ export function roughBytes(command: ClientCommand): number {
       return bytes + 256 + command.name.length + 600 * command.spec.keys.length
     case OP.keyPlanSet:
       return bytes + 256 + command.name.length + 3 * command.key.length
+    case OP.accessChange:
+      return bytes + JSON.stringify(command.change).length
     default:
       return bytes + command.name.length
   }
@@ -36,11 +39,13 @@ export class Gathering {
   readonly #commandsMax: number
   readonly #bytesMax: number
   readonly #batchesMax: number
+  readonly #machine: MachineInUse | undefined
   readonly #batches: Batch[] = []
   /** Number of the newest batch that was ever opened. */
   newest = 0
 
-  constructor(options: GatheringOptions = {}) {
+  constructor(options: GatheringOptions & { readonly machine?: MachineInUse } = {}) {
+    this.#machine = options.machine
     this.#commandsMax = options.batchCommandsMax ?? REPLICA_LIMITS.batchCommandsMax
     this.#bytesMax = options.batchBytesMax ?? REPLICA_LIMITS.batchBytesMax
     this.#batchesMax = options.batchesMax ?? REPLICA_LIMITS.batchesMax
@@ -63,6 +68,7 @@ export class Gathering {
       if (this.#batches.length >= this.#batchesMax) return false
       last = new Batch(++this.newest)
       last.openedMs = nowMs()
+      last.guarded = this.#machine?.current.access.on === true
       this.#batches.push(last)
     }
     last.add(command, bytes, to, id, attempt, deadlineMs)

@@ -12,8 +12,11 @@ import { type Command, type Configuration, INTERNAL_OP, OP, type PeerId } from '
 import type { ReplicatedLog } from '../log/index.js'
 import { areMajority } from '../log/index.js'
 import type { Headroom } from '../storage/index.js'
+import type { Batch } from './batch.js'
 import { BEAT } from './beats.js'
 import type { Standings } from './standings.js'
+import type { AppliedState } from './statemachine.js'
+import { SWITCHED_OVER } from './switchover.js'
 
 export const DISK_LOW = 'disks are nearly full, so nothing that grows is taken; nothing was executed'
 
@@ -88,3 +91,6 @@ export function grows({ op }: Command): boolean {
 export function wasRefused({ op }: Command): boolean {
   return op === INTERNAL_OP.beat
 }
+
+export const whyRefused = ({ guarded }: Batch, { access }: AppliedState): string =>
+  access.on && !guarded ? SWITCHED_OVER : DISK_LOW

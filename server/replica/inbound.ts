@@ -21,6 +21,7 @@ export interface Inbound {
   readonly batch: number
   readonly commands: readonly Command[]
   readonly body: Uint8Array
+  readonly guarded: boolean
 }
 
 export class InboundQueue {
@@ -52,7 +53,7 @@ export class InboundQueue {
 
   /** False where it was refused. Throws ProtocolError for what is no batch of that peer. */
   offer(from: PeerId, message: ForwardedBatch): boolean {
-    const { term, member, run, batch, body } = message
+    const { term, member, run, batch, body, guarded = false } = message
     const full =
       this.#queue.length >= REPLICA_LIMITS.inboundMax || this.#bytes + body.length > REPLICA_LIMITS.inboundBytesMax
     if (term !== this.#term || full) {
@@ -60,7 +61,7 @@ export class InboundQueue {
       return false
     }
     if (member !== memberOf(from)) throw new ProtocolError('INVALID_ARGUMENT', `${from} sent a batch of ${member}`)
-    this.#queue.push({ from, member, run, batch, commands: decodeCommands(body), body })
+    this.#queue.push({ from, member, run, batch, commands: decodeCommands(body), body, guarded })
     this.#bytes += body.length
     return true
   }

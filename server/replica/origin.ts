@@ -17,6 +17,7 @@ export interface Pending {
   readonly own: number
   readonly commands: readonly Command[]
   readonly body: Uint8Array
+  readonly guarded: boolean
   /** It is on its way to the leader of now, or in its log. */
   sent: boolean
   /** An earlier sending may still come, or have come, into a log. */
@@ -49,7 +50,18 @@ export class Origin {
     const commands = batch === null ? own : own.length === 0 ? batch.commands : [...own, ...batch.commands]
     const number = ++this.#newest
     const body = encodeCommands(commands)
-    const pending = { number, batch, own: own.length, commands, body, sent: false, doubt: false, abandoned: false }
+    const guarded = batch?.guarded === true
+    const pending = {
+      number,
+      batch,
+      own: own.length,
+      commands,
+      body,
+      guarded,
+      sent: false,
+      doubt: false,
+      abandoned: false,
+    }
     this.#pending.push(pending)
     return pending
   }

@@ -11,7 +11,6 @@ import {
   type ClusterMs,
   type Command,
   type ErrorCode,
-  FORMATS,
   type InternalCommand,
   type PeerId,
   ProtocolError,
@@ -24,7 +23,7 @@ import type { Draft, ReplicatedLog } from '../log/index.js'
 import { FORWARD, type ForwardedBatch, type ForwardRefusal, REFUSAL } from '../log/index.js'
 import type { Applied, Entry } from '../machine/index.js'
 import type { Clock, Telemetry } from '../ports/index.js'
-import { Admission } from './admission.js'
+import { Admission, askerOf } from './admission.js'
 import type { Batch } from './batch.js'
 import { BEAT, Beats } from './beats.js'
 import { ClusterClock } from './clusterclock.js'
@@ -38,9 +37,11 @@ import { hurried, Patience } from './patience.js'
 import type { Recipient } from './replica.js'
 import { Returning } from './returning.js'
 import type { MachineInUse } from './statemachine.js'
+import { withoutClients } from './switchover.js'
 
 const NO_RUN = run(0)
-const NONCE_BYTES = 12
+
+type Sent = Pick<Pending, 'body' | 'guarded'>
 
 export interface OutboundHooks {
   /** A command was not executed, and never will be. */
@@ -113,9 +114,7 @@ export class Outbound {
     this.#patience = new Patience(options.clock, taken, over)
     this.#returning = new Returning(options.clock, over)
     this.#leaderlessMs = options.clock.monotonicMs()
-    const nonce = hex(options.random.bytes(NONCE_BYTES))
-    const { memberId: member, url = '', peerUrl = '' } = options
-    this.admission = new Admission({ member, nonce, url, peerUrl, formatMax: FORMATS.max })
+    this.admission = new Admission(askerOf(options))
   }
 
   get leading(): boolean {
@@ -351,9 +350,10 @@ export class Outbound {
     const wall = wallMs(this.#clock.wallMs())
     const member = this.#memberId
     const drafts: Draft[] = []
-    const add = (from: string, of: Run, batch: number, asked: readonly Command[], encoded?: Uint8Array) => {
-      const commands = this.#growth.admitted(asked)
-      const body = commands === asked ? encoded : undefined
+    const add = (from: string, of: Run, batch: number, asked: readonly Command[], sent?: Sent) => {
+      const unchecked = sent?.guarded === false && this.#machine.current.access.on
+      const commands = this.#growth.admitted(unchecked ? withoutClients(asked) : asked)
+      const body = commands === asked ? sent?.body : undefined
       return drafts.push({ timeMs: stamp, wallMs: wall, member: from, run: of, batch, commands, body })
     }
     if (this.admission.due(nowMs)) {
@@ -361,8 +361,8 @@ export class Outbound {
       this.admission.asked(nowMs)
     }
     const own = this.admission.run
-    if (own !== null) this.#origin.send(({ number, commands, body }) => add(member, own, number, commands, body) > 0)
-    for (const one of this.#inbound.take()) add(one.member, one.run, one.batch, one.commands, one.body)
+    if (own !== null) this.#origin.send((one) => add(member, own, one.number, one.commands, one) > 0)
+    for (const one of this.#inbound.take()) add(one.member, one.run, one.batch, one.commands, one)
     for (const order of this.#orders.splice(0)) add(member, NO_RUN, 0, [order])
     const bare = this.#beats.bare() ?? (first ? BEAT : null)
     if (drafts.length === 0 && bare !== null) add(member, NO_RUN, 0, [bare])
@@ -375,12 +375,12 @@ export class Outbound {
     const nowMs = this.#clock.monotonicMs()
     const term = this.#term!
     const member = this.#memberId
-    const send = (of: Run, batch: number, body: Uint8Array) =>
-      this.#log.send(leader, { kind: FORWARD.batch, term, member, run: of, batch, body })
+    const send = (of: Run, batch: number, body: Uint8Array, guarded = false) =>
+      this.#log.send(leader, { kind: FORWARD.batch, term, member, run: of, batch, body, guarded })
     if (this.admission.due(nowMs) && send(NO_RUN, 0, this.admission.body)) this.admission.asked(nowMs)
     const own = this.admission.run
     if (own === null) return
-    const push = () => this.#origin.send(({ number, body }) => this.#roomThere && send(own, number, body))
+    const push = () => this.#origin.send((one) => this.#roomThere && send(own, one.number, one.body, one.guarded))
     push()
     while (this.#roomThere && this.#origin.allSent && this.#close(nowMs, false) !== null) push()
   }
@@ -396,8 +396,4 @@ export class Outbound {
       this.#hooks.refuse(batch.recipients[i]!, batch.ids[i]!, batch.attempts[i]!, code)
     }
   }
-}
-
-function hex(bytes: Uint8Array): string {
-  return Array.from(bytes, (byte) => byte.toString(16).padStart(2, '0')).join('')
 }

@@ -28,7 +28,7 @@ import type { Batch } from './batch.js'
 import { Checkpoint } from './checkpoint.js'
 import { Draws } from './draws.js'
 import { Feed } from './feed.js'
-import { DISK_LOW, Growth, wasRefused } from './growth.js'
+import { Growth, wasRefused, whyRefused } from './growth.js'
 import { REPLICA_LIMITS } from './limits.js'
 import { Moves } from './moves.js'
 import type { PartsOptions } from './options.js'
@@ -357,7 +357,7 @@ export class Pipeline implements LogFollower {
       const to = recipients[i]!
       const reply = replies[from + i]!
       if (wasRefused(commands[from + i]!)) {
-        this.refuse(to, ids[i]!, attempts[i]!, 'OVERLOADED', DISK_LOW)
+        this.refuse(to, ids[i]!, attempts[i]!, 'OVERLOADED', whyRefused(batch, this.#machine.current))
         continue
       }
       this.#answers.give(to, ids[i]!, attempts[i]!, reply.code, reply.fields)

@@ -4,6 +4,7 @@
  */
 
 import {
+  ACCESS_FORMAT,
   type ClientCommand,
   CONDITION_FORMAT,
   FIRST_FORMAT,
@@ -345,6 +346,7 @@ export class Shell implements Replica {
 /** The first format that has this command. */
 function formatOf(command: ClientCommand): number {
   if (isPoolCommand(command.op)) return POOL_FORMAT
+  if (command.op === OP.accessChange) return ACCESS_FORMAT
   if (command.op === OP.keyPlanSet) return KEY_FORMAT
   if (command.op !== OP.quotaSet && command.op !== OP.quotaDelete) return FIRST_FORMAT
   if (command.op === OP.quotaSet && Object.keys(command.spec.plans).length > 0) return KEY_FORMAT

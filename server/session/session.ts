@@ -14,7 +14,7 @@ import {
   ProtocolError,
   type Push,
 } from '@leasehold/protocol'
-import type { Lane, Outlet } from '../intake/index.js'
+import type { Identify, Lane, Outlet, Pass } from '../intake/index.js'
 import { Outbox } from './outbox.js'
 import type { Sessions } from './sessions.js'
 import { CLOSE, type Socket, type SocketHandle } from './socket.js'
@@ -26,7 +26,11 @@ export class Session implements SocketHandle, Outlet {
   readonly #outbox = new Outbox()
   readonly #watches: SessionWatches
   readonly #send: (frame: Uint8Array) => void
+  readonly #identify: Identify
   #lane: Lane | null = null
+  #pass: Pass | null = null
+  /** Frames that came while the credential is being checked; null: none is. Reading has stopped, so they are few. */
+  #early: Uint8Array[] | null = null
   #hello: Hello | null = null
   #paused = false
   /** Since when more waits to be sent than should; 0: it does not. */
@@ -34,7 +38,8 @@ export class Session implements SocketHandle, Outlet {
   #closed = false
   readonly openedMs: number
 
-  constructor(all: Sessions, socket: Socket, openedMs: number) {
+  constructor(all: Sessions, socket: Socket, openedMs: number, identify: Identify) {
+    this.#identify = identify
     this.#all = all
     this.#socket = socket
     this.openedMs = openedMs
@@ -45,6 +50,11 @@ export class Session implements SocketHandle, Outlet {
   /** Null before the greeting. */
   get hello(): Hello | null {
     return this.#hello
+  }
+
+  /** Null before the greeting. */
+  get pass(): Pass | null {
+    return this.#pass
   }
 
   /** Whether somebody waits in a queue here. */
@@ -59,6 +69,7 @@ export class Session implements SocketHandle, Outlet {
         this.refuse('INVALID_ARGUMENT', 'frame: must be binary, not text', CLOSE.unsupported)
       else if (data.byteLength > LIMITS.frameBytesMax)
         this.refuse('TOO_LARGE', `frame: ${data.byteLength} bytes, at most ${LIMITS.frameBytesMax}`, CLOSE.tooBig)
+      else if (this.#early !== null) this.#early.push(Uint8Array.from(data))
       else if (this.#lane === null) this.#greet(decodeHello(data))
       else this.#requests(data, this.#lane)
     } catch (error) {
@@ -76,6 +87,13 @@ export class Session implements SocketHandle, Outlet {
     else if (this.#stuckSinceMs === 0) this.#stuckSinceMs = nowMs
     else if (nowMs - this.#stuckSinceMs >= this.#all.limits.stuckMs) this.#drop(this.#socket.bufferedBytes)
     this.drained()
+  }
+
+  /** Ends what its pass is not good for any more. Nobody is refused here: the client comes back, and may have a newer credential by then. */
+  review(): void {
+    if (this.#pass === null) return
+    if (this.#pass.isVoid()) this.close(CLOSE.policy, 'show a credential anew')
+    else this.#watches.review(this.#pass)
   }
 
   closed(): void {
@@ -130,14 +148,38 @@ export class Session implements SocketHandle, Outlet {
   }
 
   #greet(hello: Hello): void {
-    this.#hello = hello
-    this.#lane = this.#all.intake.lane({ principal: hello.clientName, scope: `s:${hello.sessionId}` }, this)
-    this.#all.greeted(this, hello)
+    const found = this.#identify(hello.credential, hello.clientName)
+    if (!(found instanceof Promise)) {
+      this.#welcome(hello, found)
+      return
+    }
+    this.#early = []
+    this.#socket.pause()
+    found
+      .finally(() => this.#socket.resume())
+      .then((pass) => this.#welcome(hello, pass))
+      .catch((error) => this.#failed(error))
+  }
+
+  #welcome(hello: Hello, pass: Pass): void {
+    if (this.#closed) return
+    this.#hello = { ...hello, credential: null }
+    this.#pass = pass
+    this.#lane = this.#all.intake.lane({ principal: pass.principal, scope: `s:${hello.sessionId}` }, this, { pass })
+    this.#all.greeted(this, hello, pass)
     this.#socket.send(encodeWelcome(this.#all.welcome()))
+    const early = this.#early ?? []
+    this.#early = null
+    for (const frame of early) this.message(frame)
   }
 
   #requests(frame: Uint8Array, lane: Lane): void {
     const { reader, intake, clock } = this.#all
+    // Its requests come again with the next connection, and do not fail for a credential that was replaced.
+    if (this.#pass!.isVoid()) {
+      this.review()
+      return
+    }
     intake.telemetry.received(reader.open(frame))
     lane.begin()
     const startMs = clock.monotonicMs()
@@ -179,8 +221,8 @@ export class Session implements SocketHandle, Outlet {
       this.#all.telemetry.log('error', 'session.defect', { client: this.#hello?.clientName, error })
       this.refuse('INTERNAL', 'the frame could not be handled', CLOSE.internal)
     } else if (error.code === 'TOO_LARGE') this.refuse(error.code, error.message, CLOSE.tooBig)
-    else if (error.code === 'LIMIT_REACHED' || error.code === 'OVERLOADED')
-      this.refuse(error.code, error.message, CLOSE.tryAgainLater)
+    else if (error.code === 'UNAUTHENTICATED') this.refuse(error.code, error.message, CLOSE.policy)
+    else if (ERRORS[error.code].status === 503) this.refuse(error.code, error.message, CLOSE.tryAgainLater)
     else this.refuse(error.code, error.message, CLOSE.protocolError)
   }
 

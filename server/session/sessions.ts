@@ -3,7 +3,7 @@
  * do not come. Must never let one session's end touch another's.
  */
 import { type Hello, LIMITS, RequestReader, type Welcome } from '@leasehold/protocol'
-import type { Intake } from '../intake/index.js'
+import { type Identify, type Intake, Pass } from '../intake/index.js'
 import type { Clock, Telemetry } from '../ports/index.js'
 import type { Publisher } from '../publish/index.js'
 import type { Replica } from '../replica/index.js'
@@ -47,6 +47,8 @@ export class Sessions {
   readonly #away: Away
   readonly #stops: (() => void)[]
   #welcome: Welcome | null = null
+  /** Of keys and roles, when all sessions were last held against them. */
+  #edition: symbol | null = null
   #closed = false
 
   constructor(options: SessionsOptions) {
@@ -68,7 +70,8 @@ export class Sessions {
       options.clock.every(this.limits.lookMs, () => this.#look()),
       options.clock.every(this.limits.tickMs, () => this.#tick()),
       options.replica.onRevoked((principal, name, token, reason) => {
-        for (const session of this.#byClient.get(principal) ?? []) session.push([['ended', name, token, reason]])
+        for (const session of this.#byClient.get(principal) ?? [])
+          if (session.pass!.may('lease:hold', name)) session.push([['ended', name, token, reason]])
       }),
     ]
   }
@@ -83,9 +86,9 @@ export class Sessions {
     return this.#open.size
   }
 
-  /** Takes a connection over. One that is not welcome is told so and closed at once. */
-  accept(socket: Socket): Session {
-    const session = new Session(this, socket, this.clock.monotonicMs())
+  /** Takes a connection over. One that is not welcome is told so and closed at once. Without `identify` it is good while access is off. */
+  accept(socket: Socket, identify: Identify = (_, name) => new Pass(this.replica, name)): Session {
+    const session = new Session(this, socket, this.clock.monotonicMs(), identify)
     this.#open.add(session)
     if (this.#closed || this.intake.draining)
       session.refuse('SHUTTING_DOWN', 'this member is shutting down', CLOSE.goingAway)
@@ -136,35 +139,45 @@ export class Sessions {
   // for sessions
 
   /** A session has its name. An older connection of the same session gives way: its waiters go over to the retries. */
-  greeted(session: Session, hello: Hello): void {
-    this.#byId.get(hello.sessionId)?.close(CLOSE.policy, 'the session goes on on a newer connection')
-    this.#byId.set(hello.sessionId, session)
-    let named = this.#byClient.get(hello.clientName)
-    if (named === undefined) {
-      named = new Set()
-      this.#byClient.set(hello.clientName, named)
-    }
-    named.add(session)
+  greeted(session: Session, hello: Hello, pass: Pass): void {
+    const id = idOf(hello, pass)
+    this.#byId.get(id)?.close(CLOSE.policy, 'the session goes on on a newer connection')
+    this.#byId.set(id, session)
+    for (const name of namesOf(hello, pass))
+      this.#byClient.set(name, (this.#byClient.get(name) ?? new Set()).add(session))
   }
 
   ended(session: Session): void {
     this.#open.delete(session)
-    const { hello } = session
-    if (hello !== null) {
-      if (this.#byId.get(hello.sessionId) === session) this.#byId.delete(hello.sessionId)
-      const named = this.#byClient.get(hello.clientName)
-      named?.delete(session)
-      if (named?.size === 0) this.#byClient.delete(hello.clientName)
+    const { hello, pass } = session
+    if (hello !== null && pass !== null) {
+      const id = idOf(hello, pass)
+      if (this.#byId.get(id) === session) this.#byId.delete(id)
+      for (const name of namesOf(hello, pass)) {
+        const named = this.#byClient.get(name)
+        named?.delete(session)
+        if (named?.size === 0) this.#byClient.delete(name)
+      }
     }
     this.#gauge()
   }
 
   #look(): void {
     this.#welcome = null
+    if (this.replica.state.access.edition !== this.#edition) this.#review()
     if (!this.intake.draining) this.#away.look(this.clock.monotonicMs())
   }
 
+  /** Sessions first: the watches of one that comes back go on. */
+  #review(): void {
+    this.#edition = this.replica.state.access.edition
+    for (const session of this.#open) session.review()
+    this.feed.review()
+  }
+
   #tick(): void {
+    // Tokens and certificates run out without any change of the state.
+    if (this.replica.state.access.on) this.#review()
     const nowMs = this.clock.monotonicMs()
     const lateMs = nowMs - this.limits.greetingMs
     for (const session of [...this.#open]) {
@@ -179,6 +192,13 @@ export class Sessions {
     this.telemetry.gauge('sessions', this.#open.size)
   }
 }
+
+/** Nobody takes over the session of another principal. */
+const idOf = ({ sessionId }: Hello, { principal, proof }: Pass): string =>
+  proof === null ? sessionId : `${sessionId} ${principal}`
+
+/** A lease that was taken before access was on stands under the client's name. */
+const namesOf = ({ clientName }: Hello, { principal }: Pass): readonly string[] => [principal, clientName]
 
 export function createSessions(options: SessionsOptions): Sessions {
   return new Sessions(options)

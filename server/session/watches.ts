@@ -20,7 +20,7 @@ import {
   type RequestReader,
   type WatchQuery,
 } from '@leasehold/protocol'
-import { caughtUp } from '../intake/index.js'
+import { caughtUp, demandOp, type Pass } from '../intake/index.js'
 import type { PoolReader } from '../publish/index.js'
 import type { Session } from './session.js'
 import type { Sessions } from './sessions.js'
@@ -36,6 +36,8 @@ interface Coming {
 interface Open {
   close(): void
   wake?(): void
+  /** Of a watch of a pool: its name. */
+  readonly pool?: string
 }
 
 const WATCHES: ReadonlySet<number> = new Set([OP.watch, OP.unwatch, OP.poolWatch, OP.poolUnwatch])
@@ -74,6 +76,16 @@ export class SessionWatches {
     for (const watch of this.#open.values()) watch.wake?.()
   }
 
+  /** Ends the watches of pools that may not be read any more. The feed does so for its own. */
+  review(pass: Pass): void {
+    for (const [id, watch] of this.#open) {
+      if (watch.pool === undefined || pass.may('pool:read', watch.pool)) continue
+      const { code, message } = pass.refusal('pool:read', watch.pool)
+      watch.close()
+      this.#ended(id, code, message)
+    }
+  }
+
   close(): void {
     for (const watch of this.#open.values()) watch.close()
     this.#open.clear()
@@ -92,9 +104,13 @@ export class SessionWatches {
   /** One that was made through another member may not be known here yet. */
   #ofPool(id: number, attempt: number, name: string): void {
     const { replica, publisher } = this.#all
+    const demand = () => demandOp(this.#session.pass!, OP.poolWatch, name)
+    // Now, since a wait would tell that there is no such pool; and again after it.
+    demand()
     const open = () => {
+      demand()
       const watch = publisher.watch(name, this.#session.phase, this.#reader(id))
-      this.#open.set(id, watch)
+      this.#open.set(id, { pool: name, close: () => watch.close() })
       return [watch.epoch]
     }
     this.#begin(OP.poolWatch, id, attempt, replica.state.pool(name) === null ? replica.readBarrier() : null, open)
@@ -164,6 +180,7 @@ export class SessionWatches {
   #sink(id: number): WatchSink {
     const session = this.#session
     return {
+      pass: session.pass!,
       events: (events) => this.#push(id, events),
       end: (code, detail) => this.#ended(id, code, detail),
       get congested() {

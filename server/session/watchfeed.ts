@@ -10,16 +10,18 @@ import {
   decodeCursor,
   type ErrorCode,
   encodeCursor,
-  isOfPool,
   ProtocolError,
   type WatchQuery,
 } from '@leasehold/protocol'
+import { isKnown, type Known, type Pass, WATCH_VERBS } from '../intake/index.js'
 import type { Telemetry } from '../ports/index.js'
 import type { Replica } from '../replica/index.js'
 import type { SessionLimits } from './limits.js'
 
 /** Who reads a watch. */
 export interface WatchSink {
+  /** Says which events the reader is shown. */
+  readonly pass: Pass
   /** In order, never empty. */
   events(events: readonly ChainedEvent[]): void
   /** The watch is over: nothing follows. */
@@ -27,6 +29,8 @@ export interface WatchSink {
   /** Takes no more for now; `wake` tells the watch when it does. */
   readonly congested: boolean
 }
+
+type Wanted = Pick<WatchQuery, 'prefix'> & Known
 
 const PAGES_AT_ONCE = 8
 
@@ -50,9 +54,10 @@ export class WatchFeed {
 
   /**
    * From behind the cursor, or from now on where it is null. What is ahead of this member must be waited for first (`caughtUp`).
-   * Throws ProtocolError INVALID_ARGUMENT (no cursor), CURSOR_COMPACTED, LIMIT_REACHED.
+   * Throws ProtocolError FORBIDDEN, INVALID_ARGUMENT (no cursor), CURSOR_COMPACTED, LIMIT_REACHED.
    */
-  open(query: WatchQuery, sink: WatchSink): Watch {
+  open(query: WatchQuery & Known, sink: WatchSink): Watch {
+    sink.pass.demandSome(WATCH_VERBS, query.prefix)
     if (this.#count >= this.limits.watchesMax)
       throw new ProtocolError('LIMIT_REACHED', `at most ${this.limits.watchesMax} watches on a member`)
     const watch = new Watch(this, query, this.#start(query.cursor), sink)
@@ -62,6 +67,11 @@ export class WatchFeed {
     this.#count++
     watch.wake()
     return watch
+  }
+
+  /** Ends the watches that could not be opened now. */
+  review(): void {
+    for (const group of this.#groups.values()) for (const watch of group) watch.review()
   }
 
   /** Ends every watch without a word: their connections say goodbye themselves. */
@@ -122,17 +132,17 @@ export class WatchFeed {
 export class Watch {
   /** The same for all that want the same events. */
   readonly group: string
-  readonly #query: Omit<WatchQuery, 'cursor'>
+  readonly #query: Wanted
   readonly #feed: WatchFeed
   readonly #sink: WatchSink
   /** Every event up to here was delivered, or is of another prefix. */
   #seq: AuditSeq
   #state: 'live' | 'behind' | 'paging' | 'closed' = 'behind'
 
-  constructor(feed: WatchFeed, query: Omit<WatchQuery, 'cursor'>, seq: AuditSeq, sink: WatchSink) {
+  constructor(feed: WatchFeed, query: Wanted, seq: AuditSeq, sink: WatchSink) {
     this.#feed = feed
     this.#query = query
-    this.group = `${query.pools ? 'all' : 'known'} ${query.prefix}`
+    this.group = `${query.pools} ${query.access} ${query.prefix}`
     this.#seq = seq
     this.#sink = sink
   }
@@ -161,11 +171,17 @@ export class Watch {
 
   // for the feed
 
-  /** Without those of pools, where its reader cannot know them. */
+  review(): void {
+    const { pass } = this.#sink
+    const { prefix } = this.#query
+    if (!pass.isVoid() && pass.maySome(WATCH_VERBS, prefix)) return
+    const { code, message } = pass.refusal('lease:read', prefix)
+    this.#end(code, message)
+  }
+
+  /** Without those that its reader cannot know. */
   wantedOf(events: readonly ChainedEvent[]): readonly ChainedEvent[] {
-    const { pools, prefix } = this.#query
-    if (pools && prefix === '') return events
-    return events.filter((event) => event.name.startsWith(prefix) && (pools || !isOfPool(event)))
+    return events.filter((event) => event.name.startsWith(this.#query.prefix) && isKnown(this.#query, event))
   }
 
   live(events: readonly ChainedEvent[], through: AuditSeq): void {
@@ -213,8 +229,10 @@ export class Watch {
 
   /** A sink that fails ends its own watch, not the feed of all others. */
   #deliver(events: readonly ChainedEvent[]): void {
+    const { pass } = this.#sink
+    const shown = pass.may('history:read', '') ? events : events.filter((event) => pass.hears(event))
     try {
-      this.#sink.events(events)
+      if (shown.length > 0) this.#sink.events(shown)
     } catch (error) {
       this.#feed.telemetry.log('error', 'watch.failed', { error })
       this.close()

@@ -4,7 +4,9 @@
  * one that was removed is gone also where the certificate is yet to follow.
  */
 import { readFile } from 'node:fs/promises'
+import { secretlessPath } from '@leasehold/protocol'
 import type { Clock, Telemetry } from '../ports/index.js'
+import { Lasting } from './lasting.js'
 import { type Authorities, authoritiesOf, type Identity, identityOf, type PemFile, TlsFault, type Use } from './pem.js'
 import { lacksAny } from './trust.js'
 
@@ -40,9 +42,7 @@ export class Credentials {
   #identity: Identity
   #authorities: Authorities | null
   #looking = false
-  /** What was wrong at the last look, and what was told. */
-  #found = ''
-  #told = ''
+  readonly #faults = new Lasting()
   #warned: Identity | null = null
 
   /** Throws TlsFault. */
@@ -138,13 +138,9 @@ export class Credentials {
     return true
   }
 
-  /** A file may be half written, and one of two changed already: only what is found a second time is told, once. */
   #complain(reason: string): void {
-    const lasting = reason === this.#found
-    this.#found = reason
-    if (!lasting || reason === this.#told) return
-    this.#told = reason
-    if (reason !== '') this.#options.telemetry.log('warn', 'certificate files refused', { reason, goesOn: true })
+    if (this.#faults.isNews(reason))
+      this.#options.telemetry.log('warn', 'certificate files refused', { reason, goesOn: true })
   }
 
   /** Says once of each certificate that nobody has renewed it. */
@@ -185,7 +181,7 @@ export async function readPem(path: string): Promise<PemFile> {
   try {
     return { path, text: await readFile(path, 'latin1') }
   } catch (error) {
-    const { code = '', message } = error as NodeJS.ErrnoException
-    throw new TlsFault(`${path}: ${UNREADABLE[code] ?? message}`, { cause: error })
+    const { code = '' } = error as NodeJS.ErrnoException
+    throw new TlsFault(`${secretlessPath(path)}: ${UNREADABLE[code] ?? `cannot be read (${code})`}`)
   }
 }

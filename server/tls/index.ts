@@ -1,6 +1,7 @@
 export * from './clientport.js'
 export * from './credentials.js'
 export * from './handshakes.js'
+export * from './lasting.js'
 export * from './pem.js'
 export * from './trust.js'
 export * from './visitors.js'

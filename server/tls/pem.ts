@@ -70,10 +70,12 @@ export function titleOf({ subject, subjectAltName = '' }: X509Certificate): stri
 }
 
 /** The DNS names that a certificate is for. */
-export function dnsNamesOf({ subjectAltName = '' }: X509Certificate): readonly string[] {
+export const dnsNamesOf = (certificate: X509Certificate): readonly string[] => altNamesOf(certificate, 'DNS')
+
+export function altNamesOf({ subjectAltName = '' }: X509Certificate, kind: 'DNS' | 'URI'): readonly string[] {
   // Names with anything odd in them stand in quotes, and could look like several.
   const plain = subjectAltName.replaceAll(/"(?:[^"\\]|\\.)*"/g, '')
-  return plain.split(', ').flatMap((name) => (name.startsWith('DNS:') && name.length > 4 ? [name.slice(4)] : []))
+  return plain.split(', ').flatMap((name) => (name.startsWith(`${kind}:`) && name.length > 4 ? [name.slice(4)] : []))
 }
 
 /** A member is named by its name, alone or with a domain behind it. */

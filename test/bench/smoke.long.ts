@@ -17,6 +17,10 @@ for (const scenario of ['reads', 'failover', 'endure', 'idle', 'fairness', 'keye
   })
 }
 
+t.test('access runs, and every figure is a number', async (t) => {
+  await runTiny(t, 'access')
+})
+
 t.test('connections runs, and every figure is a number', async (t) => {
   await runTiny(t, 'connections')
 })

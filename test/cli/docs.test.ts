@@ -29,8 +29,8 @@ t.test('what commands share stands there once, with the commands that lack some 
   t.equal(page.split(`\`\`\`text\n${flags}\`\`\``).length, 2, flags)
   const few = commands.filter((command) => ![0, SHARED.length].includes(sharedOf(command).length))
   t.same(Object.fromEntries(few.map((command) => [command.name, sharedOf(command)])), {
-    run: ['url', 'client', 'ca', 'cert', 'cert-key'],
-    backup: ['url', 'client', 'ca', 'cert', 'cert-key', 'json'],
+    run: ['url', 'client', 'credential-file', 'ca', 'cert', 'cert-key'],
+    backup: ['url', 'client', 'credential-file', 'ca', 'cert', 'cert-key', 'json'],
   })
 })
 

@@ -11,27 +11,35 @@ import {
   OP,
   type Reply,
 } from '@leasehold/protocol'
-import { RawSession } from '../support/rawsession.js'
+import { RawSession, type Shown } from '../support/rawsession.js'
 import type { Connection, ContractWorld } from './world.js'
 
 const ADVANCE_STEP_MS = 40
 
+type Shows = (clientName: string) => Promise<Shown>
+
 export class WireWorld implements ContractWorld {
   readonly #urls: readonly string[]
   readonly #end: () => Promise<unknown>
+  readonly #shown: Shows
   readonly #reader: RawSession
   readonly #sessions: RawSession[] = []
 
-  private constructor(urls: readonly string[], end: () => Promise<unknown>, reader: RawSession) {
+  private constructor(urls: readonly string[], end: () => Promise<unknown>, reader: RawSession, shown: Shows) {
+    this.#shown = shown
     this.#urls = urls
     this.#end = end
     this.#reader = reader
   }
 
   /** Members that serve; `end` ends them. */
-  static async open(urls: readonly string[], end: () => Promise<unknown>): Promise<WireWorld> {
-    const reader = await RawSession.connect(urls[0]!, 'reader', 'f'.repeat(32))
-    const world = new WireWorld(urls, end, reader)
+  static async open(
+    urls: readonly string[],
+    end: () => Promise<unknown>,
+    shown: Shows = async () => ({}),
+  ): Promise<WireWorld> {
+    const reader = await RawSession.connect(urls[0]!, 'reader', 'f'.repeat(32), await shown('reader'))
+    const world = new WireWorld(urls, end, reader, shown)
     // Something is timed all along, so that cluster time moves on whatever the claims do.
     await reader.send(OP.acquire, [1, 1, 0, 'pace', 'pace', 3_600_000, 0, 0, 0, null]).last
     await world.advance(1_300)
@@ -40,7 +48,7 @@ export class WireWorld implements ContractWorld {
 
   async connect(clientName: string, sessionId: string): Promise<Connection> {
     const url = this.#urls[this.#sessions.length % this.#urls.length]!
-    const session = await RawSession.connect(url, clientName, sessionId)
+    const session = await RawSession.connect(url, clientName, sessionId, await this.#shown(clientName))
     this.#sessions.push(session)
     return {
       send: (op, fields, attempt) => session.send(op, fields, attempt),

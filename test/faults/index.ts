@@ -1,4 +1,6 @@
 /** All planted faults, room by room. */
+
+import { accessFaults } from './access.js'
 import { chaosFaults } from './chaos.js'
 import { clientFaults } from './client.js'
 import { companyFaults } from './company.js'
@@ -24,6 +26,7 @@ import { takerFaults } from './takers.js'
 import { upgradeFaults } from './upgrade.js'
 
 export const faults: readonly Fault[] = [
+  ...accessFaults,
   ...chaosFaults,
   ...clientFaults,
   ...companyFaults,

@@ -78,8 +78,8 @@ const published: readonly Fault[] = [
   {
     name: 'maps: released clients are told of pools',
     claim: 'events of pools go to those who say that they know them',
-    find: 'event.name.startsWith(prefix) && (pools || !isOfPool(event))',
-    replace: 'event.name.startsWith(prefix) && (pools || !isOfPool(event) || true)',
+    find: 'access : pools || !isOfPool(event)',
+    replace: 'access : pools || !isOfPool(event) || true',
     tests: ['test/session/watches.test.ts'],
   },
   {

@@ -87,8 +87,8 @@ export const replicaFaults: readonly Fault[] = [
   {
     name: 'replica: waiters of a dead process are not lost',
     claim: 'a waiter that does not come back after a crash is forgotten',
-    find: 'const nonce = hex(options.random.bytes(NONCE_BYTES))',
-    replace: "const nonce = hex(options.random.bytes(NONCE_BYTES)).replace(/./g, 'x')",
+    find: 'Array.from(random.bytes(NONCE_BYTES),',
+    replace: 'Array.from(random.bytes(NONCE_BYTES).fill(1),',
     tests: [test('durable')],
   },
   {

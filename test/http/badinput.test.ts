@@ -199,7 +199,7 @@ t.test('what is no HTTP, or comes too slowly, is answered and closed', async (t)
     ['FOO /v1/leases HTTP/1.1\r\n\r\n', 400, /no HTTP/],
     ['GET /healthz HTTP/1.1\r\nConnection: close\r\n\r\n', 400, /Host/],
     [
-      'PUT /v1/leases/a HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\nContent-Length: 2\r\n\r\n0\r\n\r\n',
+      'PUT /v1/leases/a HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\nContent-Length: 2\r\n\r\n0\r\n\r\n',
       400,
       /HTTP/,
     ],
@@ -207,7 +207,7 @@ t.test('what is no HTTP, or comes too slowly, is answered and closed', async (t)
     ['GET /heal', 408, /in time/],
     ['GET /healthz HTTP/1.1\r\nHo', 408, /in time/],
     [
-      'PUT /v1/leases/a HTTP/1.1\r\nHost: x\r\nContent-Type: application/json\r\nContent-Length: 50\r\n\r\n{"hol',
+      'PUT /v1/leases/a HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: 50\r\n\r\n{"hol',
       408,
       /in time/,
     ],

@@ -36,7 +36,7 @@ t.test('a full member says that it lives, and to all others that there is no roo
     ['/v1/leases/a', 503],
   ] as const) {
     const socket = connect(port, '127.0.0.1')
-    socket.write(`GET ${path} HTTP/1.1\r\nHost: here\r\n\r\n`)
+    socket.write(`GET ${path} HTTP/1.1\r\nHost: localhost\r\n\r\n`)
     const text = await heard(socket)
     t.match(text, new RegExp(`^HTTP/1.1 ${status} `))
     t.match(text, /\r\nconnection: close\r\n/i, 'and its connection makes way')
@@ -70,7 +70,7 @@ t.test('a handshake that is refused leaves no connection behind, whoever refuses
     ['/nowhere', ''],
   ]) {
     const socket = connect(port, '127.0.0.1')
-    socket.write(`GET ${path} HTTP/1.1\r\nHost: here\r\n${upgrade}${headers}\r\n`)
+    socket.write(`GET ${path} HTTP/1.1\r\nHost: localhost\r\n${upgrade}${headers}\r\n`)
     t.match(await heard(socket), /^HTTP\/1.1 4\d\d /)
   }
   t.equal(await open(), 0)

@@ -153,9 +153,9 @@ t.test('what nobody waits for any more, since its connection is gone', async (t)
   // Reads that wait for the barrier, one behind the other on a connection; and a body that never comes.
   const passes: (() => void)[] = []
   replica.barrier = () => new Promise((resolve) => passes.push(resolve))
-  const read = 'GET /v1/leases/a HTTP/1.1\r\nHost: here\r\n\r\n'
+  const read = 'GET /v1/leases/a HTTP/1.1\r\nHost: localhost\r\n\r\n'
   const half =
-    'PUT /v1/leases/a HTTP/1.1\r\nHost: here\r\nContent-Type: application/json\r\nContent-Length: 99\r\n\r\n{'
+    'PUT /v1/leases/a HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: 99\r\n\r\n{'
   for (const [bytes, outcomes] of [
     [read + read, ['get gone', 'get gone']],
     [half, ['acquire gone']],

@@ -7,7 +7,7 @@ import { type AddressInfo, connect as connectPlain, createServer } from 'node:ne
 import { type ConnectionOptions, connect, type TLSSocket } from 'node:tls'
 import { createClient, type TlsOptions } from '@leasehold/client'
 import t, { type Test } from 'tap'
-import { Authority } from '../support/certificates.js'
+import { Authority } from '#server/tls/authority.js'
 import { until } from '../support/until.js'
 import { TlsWorld } from './tlsworld.js'
 
@@ -105,7 +105,7 @@ async function speak(world: TlsWorld, options: ConnectionOptions) {
     text += chunk
     reused ||= socket.isSessionReused()
   })
-  socket.write('GET /v1/leases HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n')
+  socket.write('GET /v1/leases HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n')
   await once(socket, 'close')
   return { status: Number(text.slice(9, 12)), reused, session }
 }

@@ -2,8 +2,8 @@
 import { type RequestOptions, request } from 'node:https'
 import { ClientPort, Credentials, type TlsPaths } from '@leasehold/server/tls'
 import type { Test } from 'tap'
+import { Authority, type Made } from '#server/tls/authority.js'
 import { CertificateFiles } from '../support/certificatefiles.js'
-import { Authority, type Made } from '../support/certificates.js'
 import { type Served, serve } from '../support/member.js'
 import { Remembered, realClock } from '../support/real.js'
 

@@ -103,7 +103,7 @@ t.test('a reader that reads nothing for long is given up, and what waited for it
   const served = await serve({ replica, limits: { streamBufferBytes: 100_000, heartbeatMs: 50 } })
   t.teardown(() => served.close())
   const socket = connect(served.port, '127.0.0.1')
-  socket.write('GET /v1/watch HTTP/1.1\r\nHost: here\r\n\r\n')
+  socket.write('GET /v1/watch HTTP/1.1\r\nHost: localhost\r\n\r\n')
   await once(socket, 'readable')
   for (let seq = 1; seq <= 30_000; seq += 100) {
     replica.publish(...Array.from({ length: 100 }, (_, i) => event(seq + i, 'n'.repeat(250))))

@@ -164,6 +164,7 @@ t.test('every operation has its class, and a retried change is more urgent than 
     [OP.workerJoin, CLASS.acquire],
     [OP.workerCheckIn, CLASS.renew],
     [OP.workerLeave, CLASS.release],
+    [OP.accessChange, CLASS.release],
     [OP.shardAssign, CLASS.acquire],
     [OP.shardFree, CLASS.acquire],
     [OP.poolGet, CLASS.read],

@@ -78,7 +78,7 @@ t.test('a wrong field of a greeting is refused by its name', async (t) => {
     [2, 'x'.repeat(16), /^sessionId must be 16 bytes, not the string/],
     [3, 0, /^lowestUnanswered must be a whole number from 1/],
     [4, 7, /^credential must be a string/],
-    [4, 'x'.repeat(4_097), /^credential must be 1 to 4096 bytes/],
+    [4, 'x'.repeat(12_289), /^credential must be 1 to 12288 bytes/],
   ]
   for (const [i, value, sentence] of wrongHello) {
     refused(t, () => decodeHello(frameOf(1, 1, helloFields.with(i, value))), 'INVALID_ARGUMENT', sentence)

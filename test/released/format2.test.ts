@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import t from 'tap'
 import { inProcess, scratch, serving } from '../cli/process.js'
 import { stateAt } from './life.js'
-import { goesOn, packed, same, seen, unpack } from './opened.js'
+import { getsAccess, goesOn, packed, same, seen, unpack } from './opened.js'
 
 t.setTimeout(120_000)
 
@@ -12,6 +12,7 @@ for (const which of ['stopped', 'killed'] as const) {
     const { url } = await serving(t, unpack(which, scratch(t)))
     await same(t, url, seen[which])
     await goesOn(t, url, seen[which])
+    await getsAccess(t, url, seen[which])
   })
 }
 

@@ -42,6 +42,15 @@ export async function goesOn(t: Test, url: string, { leases }: State): Promise<v
   t.equal(verified.code, 0, verified.err)
 }
 
+/** Access was off so far. Once it is on, a lease of before is renewed with a key, and not without. */
+export async function getsAccess(t: Test, url: string, { leases }: State): Promise<void> {
+  const { out: key } = await inProcess(['access', 'init', '--url', url])
+  const renew = ['lease', 'renew', 'renewed', '--token', String(leases.find(({ name }) => name === 'renewed')!.token)]
+  t.match(await inProcess(renew, { LEASEHOLD_URL: url }), { code: 1, err: /UNAUTHENTICATED/ })
+  for (const line of [renew, ['history', '--verify']])
+    t.match(await inProcess(line, { LEASEHOLD_URL: url, LEASEHOLD_CREDENTIAL: key }), { code: 0 })
+}
+
 /** The format that pools need comes by itself, as soon as every member reads it. */
 async function hasPools(t: Test, url: string): Promise<void> {
   const shared = { url: `${url}/v1/pools/workers`, body: JSON.stringify({ shardSize: 2 }) }

@@ -1,5 +1,5 @@
 import { chainedFromFields, ERRORS, OK, OP, ProtocolError } from '@leasehold/protocol'
-import { createIntake } from '@leasehold/server/intake'
+import { createIntake, Pass } from '@leasehold/server/intake'
 import { createSessions, type SessionLimits } from '@leasehold/server/session'
 import t, { type Test } from 'tap'
 import { FakeReplica } from '../http/fake.js'
@@ -216,6 +216,7 @@ t.test('a reader that fails ends its own watch, and no other', async (t) => {
   sessions.feed.open(
     { prefix: '', cursor: null, pools: false },
     {
+      pass: new Pass(replica, 'reader'),
       congested: false,
       events: () => {
         seen++

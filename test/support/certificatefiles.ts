@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { Test } from 'tap'
-import type { Authority, Made } from './certificates.js'
+import type { Authority, Made } from '#server/tls/authority.js'
 
 export class CertificateFiles {
   readonly #folder = mkdtempSync(join(tmpdir(), 'leasehold-tls-'))

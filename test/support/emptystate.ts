@@ -1,6 +1,6 @@
 /** An applied state in which nothing is: fakes override what their tests are about. */
 import { type Configuration, clusterMs } from '@leasehold/protocol'
-import type { MemberView } from '@leasehold/server/machine'
+import { Machine, type MemberView } from '@leasehold/server/machine'
 import type { AppliedState } from '@leasehold/server/replica'
 
 export class EmptyState implements AppliedState {
@@ -8,6 +8,7 @@ export class EmptyState implements AppliedState {
   members: readonly MemberView[] = []
   timeMs = clusterMs(0)
   timed = false
+  access = new Machine().access
   leaseCount = 0
   waiterCount = 0
   readonly format: number = 1

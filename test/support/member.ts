@@ -45,7 +45,7 @@ export interface Served {
 
 /** Listens on a free port of 127.0.0.1. The replica is a whole one in memory unless it is given. */
 export async function serve(
-  setup: Partial<Pick<HttpOptions, 'replica' | 'limits' | 'quotas' | 'port'>> = {},
+  setup: Partial<Pick<HttpOptions, 'replica' | 'limits' | 'quotas' | 'port' | 'guard'>> = {},
 ): Promise<Served> {
   const telemetry = new Remembered()
   const replica = setup.replica ?? (await memoryReplica({ telemetry }))
@@ -58,6 +58,7 @@ export async function serve(
     limits: { drainMs: 500, graceMs: 100, ...setup.limits },
     ...(setup.quotas !== undefined && { quotas: setup.quotas }),
     ...(setup.port !== undefined && { port: setup.port }),
+    ...(setup.guard !== undefined && { guard: setup.guard }),
   })
   const url = await app.listen({ host: '127.0.0.1', port: 0 })
   return {

@@ -29,7 +29,7 @@ export function exchange(port: number, bytes: string | Buffer, untilMs = 10_000)
 
 /** A request that closes its connection. */
 export function request(method: string, path: string, body?: string | Buffer, headers: readonly string[] = []): Buffer {
-  const lines = [`${method} ${path} HTTP/1.1`, 'Host: here', 'Connection: close', ...headers]
+  const lines = [`${method} ${path} HTTP/1.1`, 'Host: localhost', 'Connection: close', ...headers]
   if (body !== undefined) {
     if (!headers.some((line) => /^content-type/i.test(line))) lines.push('Content-Type: application/json')
     lines.push(`Content-Length: ${Buffer.byteLength(body)}`)

@@ -29,6 +29,12 @@ export interface RawRequest {
   readonly last: Promise<Reply>
 }
 
+/** What a session shows, and whom it trusts over TLS. */
+export interface Shown {
+  readonly credential?: string | null
+  readonly ca?: string
+}
+
 const ignore = (): void => {}
 
 export class RawSession {
@@ -50,12 +56,17 @@ export class RawSession {
   }
 
   /** `url` is the server's, http. Resolves once the server has greeted; rejects when it does not. */
-  static connect(url: string, clientName: string, sessionId: string): Promise<RawSession> {
+  static connect(
+    url: string,
+    clientName: string,
+    sessionId: string,
+    { credential = null, ca }: Shown = {},
+  ): Promise<RawSession> {
     return new Promise((resolve, reject) => {
-      const socket = new WebSocket(`${url.replace(/^http/, 'ws')}/v1/session`)
+      const socket = new WebSocket(`${url.replace(/^http/, 'ws')}/v1/session`, { ca })
       socket.binaryType = 'nodebuffer'
       socket.once('open', () => {
-        socket.send(encodeHello({ clientName, sessionId, lowestUnanswered: 1, credential: null }))
+        socket.send(encodeHello({ clientName, sessionId, lowestUnanswered: 1, credential }))
       })
       socket.once('message', (data: Buffer) => {
         try {

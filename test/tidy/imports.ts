@@ -28,6 +28,7 @@ const BELOW_MEMBER = [
   'replica',
   'quota',
   'publish',
+  'access',
   'http',
 ].map((name) => `server/${name}`)
 const CLIENT_PACKAGES = ['@leasehold/protocol', 'ws', '@msgpack/msgpack', 'lru-cache', 'node:*']
@@ -50,9 +51,14 @@ export const ROOMS: Readonly<Record<string, Room>> = {
   'server/quota': room(['server/replica', 'server/ports']),
   'server/publish': room(['server/replica', 'server/ports']),
   'server/intake': room(['server/quota', 'server/replica', 'server/ports'], ['server/storage']),
+  'server/access': room(
+    ['server/intake', 'server/tls'],
+    ['server/machine', 'server/replica', 'server/ports'],
+    ['node:crypto', 'jose', 'lru-cache'],
+  ),
   'server/session': room(['server/intake'], ['server/publish', 'server/quota', 'server/replica', 'server/ports']),
   'server/http': room(
-    ['server/session', 'server/intake', 'server/replica', 'server/forecast'],
+    ['server/session', 'server/access', 'server/intake', 'server/replica', 'server/forecast'],
     ['server/ports', 'server/tls', 'node:*', 'ws'],
     ['fastify', '@fastify/*', 'typebox', 'typebox/*', 'pino', 'prom-client', '@msgpack/msgpack'],
   ),

@@ -2,7 +2,7 @@
 import { createPrivateKey } from 'node:crypto'
 import { authoritiesOf, dnsNamesOf, identityOf, TlsFault } from '@leasehold/server/tls'
 import t from 'tap'
-import { Authority, type Made } from '../support/certificates.js'
+import { Authority, type Made } from '#server/tls/authority.js'
 
 const HOUR_MS = 3_600_000
 const authority = new Authority('authority')

@@ -9,7 +9,7 @@ import { CliError, command, EXIT, type Io } from '../command.js'
 import { HttpClient } from '../http.js'
 import { NODE_FLAGS } from '../nodeflags.js'
 import { DevMember } from './devmember.js'
-import { lastPort, type PlannedMember, planOf } from './devplan.js'
+import { lastPort, type PlannedMember, planOf, type SecretFiles, secretFilesIn } from './devplan.js'
 
 const PORT_MAX = 65_535
 /** Longer than a member takes for a clean shutdown; then it is killed. */
@@ -40,6 +40,11 @@ export const dev = command({
       default: './data-dev',
       help: 'where everything is kept, a folder for each member; made if it is missing',
     },
+    secure: {
+      type: 'boolean',
+      help: 'with TLS and access on; certificates and the key of admin are made in DIRECTORY/secure',
+    },
+    prepare: { type: 'boolean', help: 'with --secure: make those files, and start nothing' },
     'log-level': {
       type: 'string',
       choices: ['debug', 'info', 'warn', 'error', 'silent'],
@@ -48,21 +53,36 @@ export const dev = command({
       help: 'how much the members tell',
     },
   },
-  faults: (settings) =>
-    lastPort(settings) > PORT_MAX ? [`--port ${settings.port}: there are not enough ports after it`] : [],
+  faults: (settings) => [
+    ...(lastPort(settings) > PORT_MAX ? [`--port ${settings.port}: there are not enough ports after it`] : []),
+    ...(settings.prepare && !settings.secure ? ['--prepare needs --secure'] : []),
+  ],
   notes: [
     'Each line of a log begins with the name of its member. Ctrl-C ends all members; the data stays, and the next start goes on with it.',
     'A member that ends is not started again; the line to start it with is printed. Exits 1 when one cannot start, or when all are gone.',
   ],
   async run({ settings, io }) {
     const { members, port, data } = settings
-    const plan = planOf({ members, port, data, logLevel: settings['log-level'] })
-    return new DevCluster(plan, io).run()
+    const secrets = settings.secure ? secretFilesIn(data) : undefined
+    if (secrets !== undefined) {
+      const { makeSecrets } = await import('./devsecrets.js')
+      makeSecrets(
+        secrets,
+        COLORS.map((_, at) => `n${at + 1}`),
+      )
+    }
+    if (settings.prepare) return EXIT.done
+    const plan = planOf({ members, port, data, secrets, logLevel: settings['log-level'] })
+    return new DevCluster(plan, secrets, io).run()
   },
 })
 
+/** As one word of a shell. */
+const quoted = (word: string): string => (/^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`)
+
 class DevCluster {
   readonly #plan: readonly PlannedMember[]
+  readonly #secrets: SecretFiles | undefined
   readonly #io: Io
   readonly #members: DevMember[] = []
   readonly #serving = new Set<string>()
@@ -70,7 +90,8 @@ class DevCluster {
   #stopping = false
   #failed = false
 
-  constructor(plan: readonly PlannedMember[], io: Io) {
+  constructor(plan: readonly PlannedMember[], secrets: SecretFiles | undefined, io: Io) {
+    this.#secrets = secrets
     this.#plan = plan
     this.#io = io
   }
@@ -107,12 +128,18 @@ class DevCluster {
   /** They listen before they have a leader: until then, who asks them is told to come again. */
   async #untilReady(): Promise<void> {
     const { signal } = this.#ending
+    const tls = { ca: this.#secrets?.ca }
     for (const { url } of this.#plan) {
-      const http = new HttpClient({ urls: [url], clientName: 'dev', timeoutMs: READY_MS.answer, signal })
+      const http = new HttpClient({ urls: [url], clientName: 'dev', timeoutMs: READY_MS.answer, signal, tls })
       const ready = () => http.ask({ method: 'GET', path: '/readyz' }).catch(() => null)
       while (!signal.aborted && (await ready()) === null) await sleep(READY_MS.between)
     }
     if (signal.aborted) return
+    if (this.#secrets !== undefined) {
+      const [ca, admin] = [this.#secrets.ca, this.#secrets.admin].map(quoted)
+      const urls = this.#plan.map(({ url }) => url).join()
+      this.#say(`export LEASEHOLD_URL=${urls} LEASEHOLD_CA=${ca} LEASEHOLD_CREDENTIAL_FILE=${admin}`)
+    }
     this.#say(`all members serve: try "leasehold status --url ${this.#plan[0]!.url}"; Ctrl-C ends them`)
   }
 
@@ -120,7 +147,7 @@ class DevCluster {
     if (this.#stopping) return
     this.#say(`${member.name} ended ${how}`)
     if (this.#serving.has(member.name)) {
-      this.#say(`start it again with: leasehold ${member.args.join(' ')}`)
+      this.#say(`start it again with: leasehold ${member.args.map(quoted).join(' ')}`)
       return
     }
     this.#failed = true

@@ -15,6 +15,23 @@ export interface DevWish {
   readonly port: number
   readonly data: string
   readonly logLevel: string
+  /** Left out: no TLS, and access stays as it is. */
+  readonly secrets?: SecretFiles | undefined
+}
+
+export type SecretFiles = ReturnType<typeof secretFilesIn>
+
+export function secretFilesIn(data: string) {
+  const path = (name: string) => join(data, 'secure', name)
+  return {
+    ...{ ca: path('ca.crt'), cert: path('members.crt'), key: path('members.key'), admin: path('admin.key') },
+    ...{ clientCert: path('client.crt'), clientKey: path('client.key') },
+  }
+}
+
+function secureFlags({ ca, cert, key, admin }: SecretFiles) {
+  const members = { 'peer-tls-cert': cert, 'peer-tls-key': key, 'peer-tls-ca': ca }
+  return { 'tls-cert': cert, 'tls-key': key, 'tls-ca': ca, ...members, 'access-init-file': admin }
 }
 
 const HOST = '127.0.0.1'
@@ -33,7 +50,8 @@ export function planOf(wish: DevWish): readonly PlannedMember[] {
   const cluster = places.map(({ name, peerAddress }) => `${name}=${peerAddress}`).join(',')
   return places.map(({ name, address, peerAddress }) => {
     const settings = { name, data: join(wish.data, name), listen: address, cluster, 'log-level': wish.logLevel }
-    const flags = Object.entries({ ...settings, 'log-format': 'json' }).flatMap(([flag, value]) => [`--${flag}`, value])
-    return { name, url: `http://${address}`, peerAddress, args: ['serve', ...flags] }
+    const all = { ...settings, ...(wish.secrets && secureFlags(wish.secrets)), 'log-format': 'json' }
+    const flags = Object.entries(all).flatMap(([flag, value]) => [`--${flag}`, value])
+    return { name, url: `${wish.secrets ? 'https' : 'http'}://${address}`, peerAddress, args: ['serve', ...flags] }
   })
 }

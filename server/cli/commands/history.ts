@@ -1,8 +1,9 @@
 /** `leasehold history`: the audit, page by page, and its check. */
 
+import type { Rule } from '@leasehold/protocol'
 import { clientFlags, connect } from '../clientflags.js'
-import { command, EXIT, type Io } from '../command.js'
-import { type EventBody, eventCells, type HistoryBody } from '../events.js'
+import { CliError, command, EXIT, type Io } from '../command.js'
+import { cellsWithPrincipal, type EventBody, eventCells, type HistoryBody } from '../events.js'
 import type { HttpClient } from '../http.js'
 import { answerLine, Columns, seconds } from '../output.js'
 import { readMoment } from '../textformats.js'
@@ -62,9 +63,10 @@ export const history = command({
       until: until === undefined ? undefined : new Date(readMoment(until)).toISOString(),
       order: reverse || tail !== undefined ? 'newest' : undefined,
     }
-    const columns = new Columns(HEAD, io.color)
+    const columns = new Columns(http.identified ? [...HEAD, 'BY'] : HEAD, io.color)
+    const cells = http.identified ? cellsWithPrincipal : eventCells
     const lines = (events: readonly EventBody[]) =>
-      json ? events.map((event) => `${JSON.stringify(event)}\n`).join('') : columns.lines(events.map(eventCells))
+      json ? events.map((event) => `${JSON.stringify(event)}\n`).join('') : columns.lines(events.map(cells))
     if (tail !== undefined) {
       const events = await last(tail, pages(http, path, { ...query, limit: Math.min(tail, PAGE) }))
       await io.out(lines(reverse ? events : events.reverse()))
@@ -119,7 +121,15 @@ async function* pages(http: HttpClient, path: string, first: Page): AsyncGenerat
   }
 }
 
+/** Whoever is shown a part of the history would take the gaps for damage. Older servers have no such route, and show all. */
+async function checkWhole(http: HttpClient): Promise<void> {
+  const { body } = await http.ask<{ rules?: Rule[] }>({ method: 'GET', path: '/v1/access/whoami', expect: [404] })
+  if (body.rules?.some(({ prefix, verbs }) => prefix === '' && verbs.includes('history:read')) === false)
+    throw new CliError(EXIT.refused, '--verify needs history read on all names (FORBIDDEN)')
+}
+
 async function verify(http: HttpClient, json: boolean, io: Io): Promise<number> {
+  await checkWhole(http)
   const startMs = performance.now()
   const check = new ChainCheck()
   for await (const body of pages(http, '/v1/history', { limit: PAGE })) {

@@ -1,6 +1,7 @@
 /** All commands, in the order in which the help lists them. */
 
 import type { Command } from '../command.js'
+import { accessCommands } from './access.js'
 import { backup, restore } from './backup.js'
 import { clusterCommands } from './cluster.js'
 import { completion } from './completion.js'
@@ -27,6 +28,7 @@ export const commands: readonly Command[] = [
   history,
   status,
   ...clusterCommands,
+  ...accessCommands,
   backup,
   restore,
   recover,

@@ -82,8 +82,13 @@ const specFlags = {
  */
 async function knownCondition(http: HttpClient, version: number | undefined): Promise<Record<string, string>> {
   if (version === undefined) return {}
-  const { body } = await http.ask<{ readonly format?: number }>({ method: 'GET', path: '/v1/cluster' })
-  if ((body.format ?? FIRST_FORMAT) < CONDITION_FORMAT) {
+  const { status, body } = await http.ask<{ readonly format?: number }>({
+    method: 'GET',
+    path: '/v1/cluster',
+    expect: [403],
+  })
+  // A cluster that has roles knows conditions, too.
+  if (status !== 403 && (body.format ?? FIRST_FORMAT) < CONDITION_FORMAT) {
     const why = 'some member runs a version that does not know it: finish the upgrade. Nothing was changed'
     throw new CliError(EXIT.unavailable, `--if-version: ${why}`)
   }

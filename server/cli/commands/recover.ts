@@ -6,7 +6,7 @@ import { CliError, command, EXIT, type Io } from '../command.js'
 import { foundingAddress, foundingFaults, foundingFlag, memberFlags } from '../memberflags.js'
 
 /** Of the machine's tables, those whose rows need no other table. */
-const STANDALONE = ['meta', 'leases', 'configuration']
+const STANDALONE = ['meta', 'leases', 'configuration', 'accesskeys', 'roles']
 
 export const recover = command({
   name: 'recover',

@@ -6,6 +6,7 @@ import { type Address, parseAddress } from '../../member/address.js'
 import { type Peering, peeringFaults, peeringOf } from '../../member/peering.js'
 import type { RunningServer } from '../../member/server.js'
 import type { Telemetry } from '../../ports/index.js'
+import { type AccessWish, accessFaults, accessFlags, accessOf } from '../accessflags.js'
 import { CliError, command, EXIT, type Io } from '../command.js'
 import { memberFlags, peerListenFlag } from '../memberflags.js'
 import { readDuration } from '../textformats.js'
@@ -65,9 +66,10 @@ export const serve = command({
     insecure: {
       type: 'boolean',
       env: 'LEASEHOLD_INSECURE',
-      help: 'let whoever reaches the server do everything: listen on other addresses than loopback without certificates of clients',
+      help: 'listen on other addresses than loopback without TLS, and serve whoever comes while access is off',
     },
     ...tlsFlags,
+    ...accessFlags,
     'audit-age': {
       type: 'string',
       format: 'duration',
@@ -120,7 +122,7 @@ export const serve = command({
       help: 'a JSON file with these settings, by the names of the flags',
     },
   },
-  faults: (settings) => [...tlsFaults(settings), ...peeringFaults(settings)],
+  faults: (settings) => [...tlsFaults(settings), ...accessFaults(settings), ...peeringFaults(settings)],
   notes: [
     'TERM and INT end it cleanly: no new work, what was accepted is finished and written down, exit code 0 within 5 s.',
     'Exits 1, and says what to do, when it cannot start; 70 when it cannot go on (a failed write, for one).',
@@ -158,7 +160,8 @@ async function telemetryOf(settings: Record<'name' | 'log-level' | 'log-format',
   return new ServerTelemetry(createLogger({ level, format, memberId: settings.name, write: io.out }))
 }
 
-interface Wish {
+interface Wish extends AccessWish {
+  readonly insecure: boolean
   readonly name: string
   readonly data: string
   readonly advertise: string | undefined
@@ -186,6 +189,8 @@ async function start(
       address,
       peering,
       ...tls,
+      ...accessOf(wish),
+      insecure: wish.insecure,
       version: version(),
       telemetry,
       fatal,

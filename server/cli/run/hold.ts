@@ -4,6 +4,7 @@
  * knowingly, and the lease never outlives the command, unless it was asked to.
  */
 import { randomBytes } from 'node:crypto'
+import { resolve } from 'node:path'
 import {
   type Client,
   createClient,
@@ -14,6 +15,7 @@ import {
 } from '@leasehold/client'
 import { type TlsFiles, tlsEnvironment } from '../clienttls.js'
 import { CliError, EXIT, type Io } from '../command.js'
+import { readCredential } from '../credential.js'
 import { readUrls } from '../textformats.js'
 import { inherited, startedByNohup } from './descriptors.js'
 import { Family } from './family.js'
@@ -53,6 +55,7 @@ export interface Plan {
   readonly url: string
   /** Who asks. */
   readonly client: string
+  readonly credentialFile: string | undefined
   readonly tls: TlsFiles
   readonly command: readonly string[]
   readonly io: Io
@@ -67,8 +70,13 @@ interface Hands {
   readonly stdio: ReturnType<typeof inherited>
 }
 
-/** Throws CliError for a certificate that cannot be used. */
-function clientOf({ url, client: name, tls }: Plan): Client {
+/** Throws CliError for a certificate or a credential that cannot be used. */
+function clientOf({ url, client: name, tls, credentialFile, io }: Plan): Client {
+  const credential = credentialFile === undefined ? readCredential(undefined, io.env) : undefined
+  const shown = {
+    ...(credentialFile !== undefined && { credentialFile }),
+    ...(credential !== undefined && { credential }),
+  }
   const { ca, cert, key } = tls
   const given = {
     ...(ca !== undefined && { ca }),
@@ -76,7 +84,12 @@ function clientOf({ url, client: name, tls }: Plan): Client {
     ...(key !== undefined && { key }),
   }
   try {
-    return createClient({ endpoints: readUrls(url), name, ...(Object.keys(given).length > 0 && { tls: given }) })
+    return createClient({
+      endpoints: readUrls(url),
+      name,
+      ...shown,
+      ...(Object.keys(given).length > 0 && { tls: given }),
+    })
   } catch (error) {
     if (error instanceof LeaseholdError) throw new CliError(EXIT.usage, error.message)
     throw error
@@ -142,6 +155,7 @@ async function around(lease: Lease, plan: Plan, hands: Hands): Promise<Ending> {
     LEASEHOLD_HOLDER: plan.holder,
     LEASEHOLD_URL: url,
     ...tlsEnvironment(plan.tls),
+    ...(plan.credentialFile !== undefined && { LEASEHOLD_CREDENTIAL_FILE: resolve(plan.credentialFile) }),
     // Those of the runs around this one stay: what it starts is theirs as well.
     LEASEHOLD_RUN: [io.env.LEASEHOLD_RUN, mark].filter(Boolean).join(','),
   }

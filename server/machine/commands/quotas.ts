@@ -11,7 +11,7 @@ import {
 } from '@leasehold/protocol'
 import { digestOf } from '../digest.js'
 import { blankQuota } from '../quota.js'
-import { conflictOf } from '../quotatree.js'
+import { conflictOf, useOf } from '../quotatree.js'
 import { rebucket } from '../rebucket.js'
 import { refused } from '../replies.js'
 import { OUTCOME, type RequestRecord } from '../requestrecord.js'
@@ -51,7 +51,7 @@ function set(state: State, command: QuotaSet, record: RequestRecord | null): Rep
   if (row === undefined && quotas.table.size >= limits.quotasMax) {
     return refused('LIMIT_REACHED', `there are ${limits.quotasMax} quotas, and no more may be`)
   }
-  const conflict = conflictOf(state, name, spec)
+  const conflict = conflictOf(state, name, spec, command.principal)
   if (conflict !== null) return refused('QUOTA_CONFLICT', conflict)
   const quota = row ?? blankQuota(name, spec, exact, state.time.nowMs)
   if (row !== undefined) {
@@ -88,10 +88,8 @@ function remove(state: State, command: QuotaDelete, record: RequestRecord | null
   }
   const late = changedMeanwhile(quota.version, command)
   if (late !== null) return late
-  for (const other of quotas.live()) {
-    const uses = other.spec.parent === name || other.spec.keys.some(([, named]) => named === name)
-    if (uses) return refused('QUOTA_CONFLICT', `${other.name} uses ${name}`)
-  }
+  const use = useOf(state, name, command.principal)
+  if (use !== null) return refused('QUOTA_CONFLICT', use)
   quotas.refill(quota)
   quotas.remove(quota)
   state.keyPlans.removeAll(name)

@@ -1,4 +1,4 @@
-/** Authorities and certificates for tests, made here: nothing has to be installed for it, and no key is ever kept. */
+/** Makes authorities and certificates, for `dev --secure` and for tests: nothing has to be installed for it. It only writes them; Node signs, reads and judges. */
 import { createHash, generateKeyPairSync, type KeyObject, sign } from 'node:crypto'
 
 const DAY_MS = 86_400_000
@@ -6,6 +6,7 @@ const DAY_MS = 86_400_000
 export interface Wish {
   /** DNS names; addresses of this machine come with them. */
   readonly names?: readonly string[]
+  readonly uris?: readonly string[]
   readonly uses?: readonly ('server' | 'client')[]
   /** Since 1970. */
   readonly fromMs?: number
@@ -29,15 +30,21 @@ export class Authority implements Made {
     const extensions = [
       // Critical: it is an authority.
       extension('2.5.29.19', sequence(der(0x01, Buffer.of(0xff))), true),
+      // Its key signs certificates: strict clients want that said.
+      extension('2.5.29.15', der(0x03, Buffer.of(2, 0x04)), true),
     ]
     this.cert = this.#sign(name, this.#keys.publicKey, extensions, wish)
   }
 
   /** A certificate of this authority, and its key. */
-  issue(name: string, { names = [name], uses = ['server', 'client'], ...times }: Wish = {}): Made {
+  issue(name: string, { names = [name], uris = [], uses = ['server', 'client'], ...times }: Wish = {}): Made {
     const { publicKey, privateKey } = keyPair()
     const addresses = [Buffer.of(127, 0, 0, 1), Buffer.concat([Buffer.alloc(15), Buffer.of(1)])]
-    const all = [...names.map((one) => der(0x82, Buffer.from(one))), ...addresses.map((one) => der(0x87, one))]
+    const all = [
+      ...names.map((one) => der(0x82, Buffer.from(one))),
+      ...uris.map((one) => der(0x86, Buffer.from(one))),
+      ...addresses.map((one) => der(0x87, one)),
+    ]
     const extensions = [
       extension('2.5.29.17', sequence(...all)),
       ...(uses.length > 0 ? [extension('2.5.29.37', sequence(...uses.map((use) => oid(USES[use]))))] : []),

@@ -1,0 +1,83 @@
+/** What TLS and access cost a renewal: two servers side by side, one with both and one with neither, loaded in turn. */
+import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { newKey } from '#server/access/keys.js'
+import { HttpClient } from '#server/cli/http.js'
+import { type Certificate, certificateIn } from '../certificate.js'
+import { closedLoop } from '../driver.js'
+import { median } from '../latency.js'
+import { BENCH } from '../limits.js'
+import { RawLeases } from '../rawleases.js'
+import { RawSession, type Shown } from '../rawsession.js'
+import type { Bench, Scenario } from '../scenario.js'
+import { skips } from './notes.js'
+
+const IN_FLIGHT = 512
+const TURNS = 6
+const RULES = 100
+const TTL_MS = 3_600_000
+
+interface Side {
+  readonly url: string
+  readonly shown?: Shown
+}
+
+/** A server with TLS and access on, and the key of a principal who has as many rules as a role may. */
+async function guarded(bench: Bench, folder: string, { cert, key }: Certificate): Promise<Side> {
+  const [credential, file] = [newKey(), join(folder, 'admin.key')]
+  await writeFile(file, credential)
+  const { urls } = await bench.startCluster(['--tls-cert', cert, '--tls-key', key, '--access-init-file', file])
+  const { signal } = new AbortController()
+  const http = new HttpClient({ urls, clientName: 'bench', timeoutMs: 10_000, signal, tls: { ca: cert }, credential })
+  const rules = Array.from({ length: RULES }, (_, i) => ({ prefix: `bench/${i}/`, verbs: ['lease:hold'] }))
+  await http.ask({ method: 'PUT', path: '/v1/access/roles/bench', body: { rules, principals: ['bench'] } })
+  const made = await http.ask<{ key: string }>({
+    method: 'POST',
+    path: '/v1/access/keys',
+    body: { principal: 'bench' },
+  })
+  return { url: urls[0]!, shown: { credential: made.body.key, ca: await readFile(cert, 'utf8') } }
+}
+
+export const access: Scenario = {
+  name: 'access',
+  about: 'renewals over TLS with access on, against the same without',
+  repeats: 1,
+  apart: true,
+  async run(bench) {
+    const folder = await mkdtemp(join(bench.parent, 'tls-'))
+    const sessions: RawSession[] = []
+    const held = async ({ url, shown }: Side) => {
+      for (let i = 0; i < BENCH.connections; i++) sessions.push(await RawSession.open(url, 'bench', undefined, shown))
+      const leases = new RawLeases(sessions.slice(-BENCH.connections), IN_FLIGHT, 'bench/50/', 24)
+      await leases.acquireAll(IN_FLIGHT, () => TTL_MS)
+      return { unit: leases.renewals(), rates: [] as number[] }
+    }
+    try {
+      const certificate = certificateIn(folder)
+      if (skips(bench, certificate === null ? 'there is no openssl to make a certificate' : null)) return []
+      const open = await held({ url: (await bench.startCluster()).urls[0]! })
+      const shut = await held(await guarded(bench, folder, certificate!))
+      for (let turn = 0; turn < TURNS; turn++)
+        for (const { unit, rates } of turn % 2 === 0 ? [open, shut] : [shut, open])
+          rates.push((await closedLoop({ unit, inFlight: IN_FLIGHT, seconds: bench.seconds / 2 })).perS)
+      const ratios = shut.rates.map((perS, turn) => perS / open.rates[turn]!)
+      bench.note(
+        `Raw sessions, ${IN_FLIGHT} in flight, a role of ${RULES} rules. The turns: ${ratios.map((ratio) => ratio.toFixed(2)).join(', ')}.`,
+      )
+      return [
+        { name: 'renewals without', value: median(open.rates), unit: '/s' },
+        { name: 'renewals over TLS, with access on', value: median(shut.rates), unit: '/s' },
+        {
+          name: 'with / without',
+          value: median(ratios),
+          unit: 'x',
+          target: { sense: 'at least', times: 0.75, of: 'absolute' },
+        },
+      ]
+    } finally {
+      for (const session of sessions) session.close()
+      await rm(folder, { recursive: true, force: true })
+    }
+  },
+}

@@ -1,0 +1,73 @@
+/**
+ * What each operation needs, over sessions and over HTTP alike. An operation that has no row here does not compile. All of these throw
+ * ProtocolError FORBIDDEN or UNAUTHENTICATED.
+ */
+import { type ClientCommand, type KeyChange, OP, type Op, TAKE, type TakeRequest, type Verb } from '@leasehold/protocol'
+import type { Pass } from './pass.js'
+
+export const WATCH_VERBS: readonly Verb[] = ['lease:read', 'quota:read', 'pool:read', 'history:read']
+
+/** The verb on the name that is asked about, and one that does as well. Null: it is about the asker's own requests, or about nothing. */
+const NEEDS: Readonly<Record<Op, readonly [Verb, Verb?] | null>> = {
+  [OP.acquire]: ['lease:hold'],
+  [OP.renew]: ['lease:hold'],
+  [OP.release]: ['lease:hold'],
+  [OP.transfer]: ['lease:hold'],
+  [OP.revoke]: ['lease:operate'],
+  // A holder asks whether it still holds, and an acquire would tell it who does.
+  [OP.get]: ['lease:read', 'lease:hold'],
+  [OP.list]: ['lease:read'],
+  [OP.watch]: ['lease:read'],
+  [OP.history]: ['history:read'],
+  [OP.quotaSet]: ['quota:set'],
+  [OP.quotaDelete]: ['quota:set'],
+  [OP.keyPlanSet]: ['quota:set'],
+  [OP.keyChange]: ['quota:take', 'quota:set'],
+  [OP.take]: ['quota:take', 'quota:read'],
+  [OP.draw]: ['quota:take'],
+  [OP.quotaGet]: ['quota:read'],
+  [OP.quotaList]: ['quota:read'],
+  [OP.quotaTop]: ['quota:read'],
+  [OP.poolSet]: ['pool:set'],
+  [OP.poolDelete]: ['pool:set'],
+  [OP.shardAssign]: ['pool:set'],
+  [OP.shardFree]: ['pool:set'],
+  [OP.workerJoin]: ['pool:join'],
+  [OP.workerCheckIn]: ['pool:join'],
+  [OP.workerLeave]: ['pool:join', 'pool:set'],
+  [OP.poolGet]: ['pool:read'],
+  [OP.poolList]: ['pool:read'],
+  [OP.poolWatch]: ['pool:read'],
+  [OP.shardGet]: ['pool:read'],
+  [OP.accessChange]: ['access:manage'],
+  [OP.cancelWait]: null,
+  [OP.unwatch]: null,
+  [OP.poolUnwatch]: null,
+  [OP.time]: null,
+}
+
+/** What can be told without the body. Commands, takes and changes of keys may need more: see below. */
+export function demandOp(pass: Pass, op: Op, name: string): void {
+  const need = NEEDS[op]
+  if (need !== null) pass.demand(need[0], name, need[1])
+}
+
+export function demandCommand(pass: Pass, command: ClientCommand): void {
+  if (command.op === OP.cancelWait) return
+  demandOp(pass, command.op, command.op === OP.accessChange ? '' : command.name)
+  if (command.op === OP.workerLeave && command.token === 0) pass.demand('pool:set', command.name)
+  if (command.op !== OP.quotaSet) return
+  // Whoever takes from this quota takes from those as well.
+  const { parent, keys } = command.spec
+  if (parent !== null) pass.demand('quota:take', parent, 'quota:set')
+  for (const [, named] of keys) pass.demand('quota:take', named, 'quota:set')
+}
+
+export function demandTake(pass: Pass, { mode, items }: TakeRequest): void {
+  for (const { quota } of items) pass.demand('quota:take', quota, mode === TAKE.peek ? 'quota:read' : undefined)
+}
+
+/** Who takes may settle what he took. A fresh start is the operator's to give. */
+export function demandKeyChange(pass: Pass, { quota, tokens }: KeyChange): void {
+  pass.demand(tokens === null ? 'quota:set' : 'quota:take', quota)
+}

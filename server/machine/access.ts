@@ -1,0 +1,102 @@
+/** Keys and roles. Access is on as soon as there is one of either, and no command takes the last of them away. */
+import {
+  type AccessKey,
+  hasRole,
+  principalsOf,
+  Rights,
+  type Role,
+  ruleFields,
+  rulesOfFields,
+} from '@leasehold/protocol'
+import type { Row } from './changes.js'
+import { type Codec, Table } from './table.js'
+
+/** Certificates and tokens may bring any number of principals. */
+const CACHED_MAX = 20_000
+
+interface Kept<T> extends Row {
+  value: T
+}
+const kept = <T>(value: T): Kept<T> => ({ saved: 0, change: -1, value })
+
+const keyCodec: Codec<Kept<AccessKey>> = {
+  name: 'accesskeys',
+  keyOf: ({ value }) => value.id,
+  encode: ({ value }) => [value.hash, value.principal, value.createdBy, value.createdMs],
+  decode: (id, f) => kept({ id, hash: f.text(), principal: f.text(), createdBy: f.text(), createdMs: f.int() }),
+}
+
+const roleCodec: Codec<Kept<Role>> = {
+  name: 'roles',
+  keyOf: ({ value }) => value.name,
+  encode: ({ value }) => [value.version, value.principals.join(' '), ...ruleFields(value.rules)],
+  decode: (name, f) =>
+    kept({ name, version: f.int(), principals: principalsOf(f.text()), rules: rulesOfFields(f.rest()) }),
+}
+
+/** Keys and roles as readers see them. */
+export type AccessView = Pick<Access, 'on' | 'edition' | 'key' | 'keys' | 'role' | 'roles' | 'rightsOf'>
+
+export class Access {
+  readonly keyTable = new Table(keyCodec)
+  readonly roleTable = new Table(roleCodec)
+  /** Another one after each change, and in the machine of each snapshot: what was decided under it holds while it stays. */
+  edition = Symbol()
+  readonly #rights = new Map<string, Rights>()
+
+  get on(): boolean {
+    return this.keyTable.size + this.roleTable.size > 0
+  }
+
+  key(id: string): AccessKey | null {
+    return this.keyTable.get(id)?.value ?? null
+  }
+
+  /** In the order of their ids. */
+  keys(): readonly AccessKey[] {
+    return inOrder(this.keyTable)
+  }
+
+  role(name: string): Role | null {
+    return this.roleTable.get(name)?.value ?? null
+  }
+
+  /** In the order of their names. */
+  roles(): readonly Role[] {
+    return inOrder(this.roleTable)
+  }
+
+  rightsOf(principal: string): Rights {
+    let rights = this.#rights.get(principal)
+    if (rights === undefined) {
+      if (this.#rights.size >= CACHED_MAX) this.#rights.clear()
+      rights = new Rights(inOrder(this.roleTable, (role) => hasRole(principal, role)))
+      this.#rights.set(principal, rights)
+    }
+    return rights
+  }
+
+  /** Null takes away one that is there. */
+  putKey(id: string, key: AccessKey | null): void {
+    this.#put(this.keyTable, id, key)
+  }
+
+  /** Null takes away one that is there. */
+  putRole(name: string, role: Role | null): void {
+    this.#put(this.roleTable, name, role)
+    this.#rights.clear()
+  }
+
+  #put<T>(table: Table<Kept<T>>, key: string, value: T | null): void {
+    const row = table.get(key)
+    if (row !== undefined) table.remove(key, row)
+    if (value !== null) table.insert(key, kept(value))
+    this.edition = Symbol()
+  }
+}
+
+function inOrder<T>(table: Table<Kept<T>>, wanted: (value: T) => boolean = () => true): T[] {
+  const keys: string[] = []
+  for (const [key, { value }] of table.rows()) if (wanted(value)) keys.push(key)
+  return keys.sort().map((key) => table.get(key)!.value)
+}

@@ -1,0 +1,140 @@
+/**
+ * Changes of keys and roles. Whether the asker may make them was decided at the front door. Must never leave a cluster in which no key may
+ * manage access. An answer's one field is the key or the role that it is about.
+ */
+import {
+  type AccessChange,
+  type AccessCommand,
+  type AccessKey,
+  ADMIN,
+  hasRole,
+  keyIdOf,
+  OK,
+  type Reply,
+  type Role,
+  ruleFields,
+  VERBS,
+} from '@leasehold/protocol'
+import { refused } from '../replies.js'
+import type { State } from '../state.js'
+
+type Of<Kind> = Extract<AccessChange, { kind: Kind }>
+type Wished = Omit<Role, 'version'>
+
+const done = (about: AccessKey | Role): Reply => ({ code: OK, fields: [about] })
+const noRole = (name: string) => refused('ROLE_NOT_FOUND', `there is no role ${name}`)
+const TAKEN = refused('ACCESS_CONFLICT', 'this key is taken: make another one')
+const LOCKED_OUT = refused('ACCESS_CONFLICT', 'after this no key could manage access: first make another one that can')
+
+export function accessChange(state: State, { change, principal }: AccessCommand): Reply {
+  if (!state.access.on && change.kind !== 'init' && change.kind !== 'rescue')
+    return refused('ACCESS_CONFLICT', 'access is off: switch it on first')
+  switch (change.kind) {
+    case 'init':
+    case 'rescue':
+      return init(state, change, principal)
+    case 'keyCreate':
+      return keyCreate(state, change, principal)
+    case 'keyRevoke':
+      return keyRevoke(state, change.id, principal)
+    case 'roleSet':
+      return roleSet(state, change, principal)
+    case 'roleDelete':
+      return roleDelete(state, change.name, principal)
+  }
+}
+
+/** No limit holds here: a full table must not stand in the way of a rescue. */
+function init(state: State, { kind, hash }: Of<'init' | 'rescue'>, by: string): Reply {
+  const { access } = state
+  if (isTaken(state, hash, ADMIN)) return TAKEN
+  if (kind === 'init' && access.on) {
+    const same = access.key(keyIdOf(hash))
+    return same === null ? refused('ACCESS_CONFLICT', 'access is on already') : done(same)
+  }
+  const principals = [...(access.role(ADMIN)?.principals ?? []), ADMIN]
+  putRole(state, { name: ADMIN, rules: [{ prefix: '', verbs: VERBS }], principals }, by)
+  return done(putKey(state, hash, ADMIN, by))
+}
+
+function keyCreate(state: State, { hash, owner, roles }: Of<'keyCreate'>, by: string): Reply {
+  const { access, limits } = state
+  if (isTaken(state, hash, owner)) return TAKEN
+  if (access.key(keyIdOf(hash)) === null && access.keyTable.size >= limits.accessKeysMax)
+    return refused('LIMIT_REACHED', `there are ${limits.accessKeysMax} keys, and no more may be`)
+  const wider: Wished[] = []
+  for (const name of roles) {
+    const role = access.role(name)
+    if (role === null) return noRole(name)
+    if (hasRole(owner, role)) continue
+    if (role.principals.length >= limits.rolePrincipalsMax)
+      return refused('LIMIT_REACHED', `${name} has ${limits.rolePrincipalsMax} principals, and may have no more`)
+    wider.push({ ...role, principals: [...role.principals, owner] })
+  }
+  for (const role of wider) putRole(state, role, by)
+  return done(putKey(state, hash, owner, by))
+}
+
+function keyRevoke({ access, audit }: State, id: string, by: string): Reply {
+  const key = access.key(id)
+  if (key === null) return refused('KEY_NOT_FOUND', `there is no key ${id}`)
+  const others = access.keys().filter((one) => one !== key)
+  if (!canManage(others, access.roles())) return LOCKED_OUT
+  access.putKey(id, null)
+  audit.emitAccess('keyRevoked', key.principal, id, by)
+  return done(key)
+}
+
+function roleSet(state: State, { name, rules, principals }: Of<'roleSet'>, by: string): Reply {
+  const { access, limits } = state
+  const before = access.role(name)
+  if (before === null && rules === null) return noRole(name)
+  if (before === null && access.roleTable.size >= limits.rolesMax)
+    return refused('LIMIT_REACHED', `there are ${limits.rolesMax} roles, and no more may be`)
+  const role = { name, rules: rules ?? before!.rules, principals: principals ?? before?.principals ?? [] }
+  if (!canManage(access.keys(), [...access.roles().filter((one) => one !== before), role])) return LOCKED_OUT
+  return done(putRole(state, role, by))
+}
+
+function roleDelete({ access, audit }: State, name: string, by: string): Reply {
+  const role = access.role(name)
+  if (role === null) return noRole(name)
+  const others = access.roles().filter((one) => one !== role)
+  if (!canManage(access.keys(), others)) return LOCKED_OUT
+  access.putRole(name, null)
+  audit.emitAccess('roleDeleted', name, '', by)
+  return done(role)
+}
+
+/** Certificates and tokens do not count: whether any member takes them is no part of the state. */
+function canManage(keys: readonly AccessKey[], roles: readonly Wished[]): boolean {
+  const managing = roles.filter(({ rules }) => rules.some(({ verbs }) => verbs.includes('access:manage')))
+  return keys.some(({ principal }) => managing.some((role) => hasRole(principal, role)))
+}
+
+function isTaken({ access }: State, hash: string, owner: string): boolean {
+  const there = access.key(keyIdOf(hash))
+  return there !== null && (there.hash !== hash || there.principal !== owner)
+}
+
+function putKey({ access, audit }: State, hash: string, principal: string, by: string): AccessKey {
+  const id = keyIdOf(hash)
+  if (access.key(id) === null) {
+    const { wallMs } = audit.emitAccess('keyCreated', principal, id, by)
+    access.putKey(id, { id, hash, principal, createdBy: by, createdMs: wallMs })
+  }
+  return access.key(id)!
+}
+
+/** What is so already is no change. */
+function putRole({ access, audit }: State, wished: Wished, by: string): Role {
+  const { name, rules } = wished
+  const principals = [...new Set(wished.principals)].sort()
+  const before = access.role(name)
+  if (before !== null && textOf(before) === textOf({ name, rules, principals })) return before
+  const role = { name, version: audit.emitAccess('roleSet', name, '', by).token, principals, rules }
+  access.putRole(name, role)
+  return role
+}
+
+const textOf = ({ principals, rules }: Wished): string => JSON.stringify([principals, ruleFields(rules)])

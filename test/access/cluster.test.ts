@@ -1,0 +1,71 @@
+/** Access at three members, in virtual time. */
+import { type AccessChange, type ClientCommand, ERRORS, keyIdOf, OK, OP } from '@leasehold/protocol'
+import t, { type Test } from 'tap'
+import { hashOf, newKey } from '#server/access/index.js'
+import { Trio, type TrioMember } from '../support/trio.js'
+
+const [FIRST, SECOND] = [newKey(), newKey()]
+const INIT = { kind: 'init', hash: hashOf(FIRST) } as const
+const CREATE = { kind: 'keyCreate', hash: hashOf(SECOND), owner: 'admin', roles: [] } as const
+
+function submit({ replica }: TrioMember, command: ClientCommand): Promise<number> {
+  return new Promise((resolve) =>
+    replica.submit(command, { reply: (_id, _attempt, code) => resolve(code), flush() {} }, 0, 1, Number.MAX_VALUE),
+  )
+}
+
+async function three(t: Test) {
+  const trio = await Trio.serving()
+  t.teardown(() => trio.close())
+  await trio.advance(500)
+  const change = async (change: AccessChange) =>
+    t.equal(await trio.until(submit(trio.leader, { op: OP.accessChange, principal: 'operator', change })), OK)
+  return { trio, change }
+}
+
+t.test('a new key is good at every member at once; taken away, its sessions end within a second', async (t) => {
+  const { trio, change } = await three(t)
+  await change(INIT)
+  await trio.advance(500)
+  trio.followers[0]!.isolate()
+  await change(CREATE)
+  const clients = trio.members.map((member) => trio.client({ credential: SECOND }, [member]))
+  const ready = Promise.all(clients.map((client) => client.ready()))
+  await trio.advance(100)
+  trio.links.heal()
+  await trio.until(ready)
+  const sessions = () => trio.members.map(({ running }) => running!.sessions.count)
+  t.same(sessions(), [1, 1, 1])
+  await change({ kind: 'keyRevoke', id: keyIdOf(CREATE.hash) })
+  await trio.advance(999)
+  t.same(sessions(), [0, 0, 0])
+  for (const client of clients) await t.rejects(trio.until(client.get('a')), { code: 'UNAUTHENTICATED' })
+})
+
+t.test('who has his key ready keeps his lease through the switch, and hears of its end; others are out', async (t) => {
+  const { trio, change } = await three(t)
+  const [ready, other] = [trio.client({ credential: FIRST }), trio.client({ name: 'admin' })]
+  const lease = await trio.until(ready.acquire('a', { ttl: '1h' }))
+  const lost = lease.lostSignal()
+  await trio.until(other.ready())
+  await change(INIT)
+  await trio.advance(500)
+  await trio.leader.kill()
+  await trio.until(lease.renew())
+  await t.rejects(trio.until(other.revoke('a')), { code: 'UNAUTHENTICATED' })
+  await trio.until(trio.client({ credential: FIRST, name: 'operator' }).revoke('a'))
+  await trio.advance(500)
+  t.equal(lost.reason?.reason, 'revoked')
+})
+
+t.test('what a member lets in that has not heard of the switch is not executed', async (t) => {
+  const { trio, change } = await three(t)
+  await trio.until(trio.client().acquire('a', { ttl: '1h' }))
+  const behind = trio.followers[0]!
+  behind.pause(100)
+  await change(INIT)
+  t.notOk(behind.replica.state.access.on)
+  const answer = submit(behind, { op: OP.revoke, principal: 'admin', name: 'a', request: null })
+  t.equal(await trio.until(answer), ERRORS.OVERLOADED.wire)
+  t.not(trio.leader.replica.state.lease('a'), null)
+})

@@ -1,0 +1,144 @@
+/** Those who come with the identity that they have: a signed token, or a certificate. */
+import { generateKeyPairSync, type KeyObject } from 'node:crypto'
+import { type JWTPayload, SignJWT, UnsecuredJWT } from 'jose'
+import t from 'tap'
+import { newKey } from '#server/access/index.js'
+import { Issuer } from '#server/access/issuer.js'
+import { principalIn } from '#server/access/principals.js'
+import { realClock } from '#server/member/clock.js'
+import { Authority } from '#server/tls/authority.js'
+import { inProcess } from '../cli/process.js'
+import { CertificateFiles } from '../support/certificatefiles.js'
+import { RawSession } from '../support/rawsession.js'
+import { Remembered } from '../support/real.js'
+import { AccessWorld, soon } from './world.js'
+
+const WHOAMI = 'GET /v1/access/whoami'
+const WISH = { issuer: 'https://issuer.test', audience: 'leasehold', claim: 'sub' }
+const ec = generateKeyPairSync('ec', { namedCurve: 'P-256' })
+const rsa = generateKeyPairSync('rsa', { modulusLength: 2048 })
+const pem = (key: KeyObject) => String(key.export({ type: 'spki', format: 'pem' }))
+const set = (...keys: KeyObject[]) =>
+  JSON.stringify({ keys: keys.map((key) => ({ ...key.export({ format: 'jwk' }), kid: 'k' })) })
+const nowS = () => Math.floor(Date.now() / 1_000)
+const claims = (more: object = {}): JWTPayload => ({
+  iss: WISH.issuer,
+  aud: ['x', WISH.audience],
+  sub: 'admin',
+  exp: nowS() + 3_600,
+  ...more,
+})
+const token = (more: object = {}, key: KeyObject | Uint8Array = ec.privateKey, alg = 'ES256') =>
+  new SignJWT(claims(more)).setProtectedHeader({ alg, kid: 'k' }).sign(key)
+
+t.test(
+  'a token is good where issuer, audience, time and signature are; it never names the owner of a key',
+  async (t) => {
+    const world = new AccessWorld(t)
+    await world.start({ issuer: { ...WISH, keysPath: world.file('keys', set(rsa.publicKey, ec.publicKey)) } })
+    await world.init()
+    await world.allow('jwt:system:serviceaccount:billing:*', 'lease:hold')
+    for (const good of [
+      token(),
+      token({ nbf: nowS() + 5, groups: 'g'.repeat(6_000) }),
+      token({}, rsa.privateKey, 'RS256'),
+    ])
+      t.has((await world.ask(await good, WHOAMI)).body, { principal: 'jwt:admin', by: 'token', roles: { length: 0 } })
+    const wrong: [Promise<string> | string, RegExp][] = [
+      [token({ aud: 'another' }), /not meant for the audience leasehold/],
+      [token({ aud: undefined }), /not meant for the audience/],
+      [token({ iss: 'another' }), /not of the issuer/],
+      [token({ exp: nowS() - 1 }), /has expired/],
+      [token({ exp: nowS() - 999 }), /has expired/],
+      [token({ exp: undefined }), /no good claim exp/],
+      [token({ nbf: nowS() + 999 }), /not valid yet/],
+      [token({ sub: 7 }), /names nobody/],
+      [token({ sub: 's'.repeat(255) }), /over 255 bytes/],
+      [token({}, generateKeyPairSync('ec', { namedCurve: 'P-256' }).privateKey), /signed by no key/],
+      [token({}, Buffer.from(pem(rsa.publicKey)), 'HS256'), /signed by no key/],
+      [new UnsecuredJWT(claims()).encode(), /signed by no key/],
+    ]
+    for (const [shown, detail] of wrong)
+      t.match(await world.ask(await shown, WHOAMI), { status: 401, body: { detail } })
+    const sub = 'system:serviceaccount:billing:api'
+    await t.resolves(world.client({ credential: await token({ sub }) }).acquire('a'))
+
+    const session = await RawSession.connect(world.url, 'one', 'a'.repeat(32), { credential: await token() })
+    const later = Date.now() + 3_601_000
+    t.intercept(realClock, 'wallMs', { value: () => later })
+    await t.resolves(
+      soon(() => !session.open),
+      'a session ends with its token',
+    )
+  },
+)
+
+t.test("the issuer's keys follow their file, and what was good stays while the file is not", async (t) => {
+  const world = new AccessWorld(t)
+  const telemetry = new Remembered()
+  const read = (text: string) => Issuer.read({ ...WISH, keysPath: world.file('keys', text) }, realClock, telemetry)
+  const faults = {
+    '': /keys: is empty/,
+    '{"keys":[': /cut off/,
+    '{"issuer":"x"}': /holds no key/,
+    [set(ec.privateKey)]: /private/,
+    [pem(ec.publicKey).slice(0, 80)]: /cut off/,
+  }
+  for (const [text, said] of Object.entries(faults)) await t.rejects(read(text), said)
+  const issuer = await read(`\ufeff${set(ec.publicKey)}`)
+  issuer.close()
+  const first = await issuer.verify(await token())
+  const change = async (text: string) => {
+    world.file('keys', text)
+    for (let i = 0; i < 3; i++) await issuer.look()
+    return first.lapsed()
+  }
+  t.equal(await change('{"keys":['), null)
+  t.equal(await change(pem(rsa.publicKey) + pem(ec.publicKey)), null)
+  await t.resolves(issuer.verify(await token({}, rsa.privateKey, 'PS256')))
+  t.match(await change(pem(rsa.publicKey)), /taken away/)
+  t.same(
+    telemetry.logs.map(({ event }) => event),
+    ['issuer keys refused', 'issuer keys read', 'issuer keys read'],
+  )
+  t.match(await inProcess(['serve', '--jwt-keys', 'k']), {
+    code: 2,
+    err: /--jwt-issuer is missing.*\n.*--jwt-audience is missing/,
+  })
+})
+
+t.test('different names are different principals, and none is a pattern', async (t) => {
+  const principals = ['a b', 'a%20b', 'a*', 'auth0|7', 'é'].map((name) => principalIn('token', name))
+  t.same(principals, ['jwt:a%20b', 'jwt:a%2520b', 'jwt:a%2A', 'jwt:auth0|7', 'jwt:%C3%A9'])
+})
+
+t.test('a certificate names a principal; a key goes before it, and needs none beside it', async (t) => {
+  const authority = new Authority('all')
+  const world = new AccessWorld(t)
+  world.ca = authority.cert
+  await world.start({ tls: new CertificateFiles(t).write('own', authority.issue('n1'), [authority]) })
+  t.equal((await world.ask(null, 'POST /v1/access/init')).status, 401)
+  const billing = authority.issue('billing')
+  await world.init(billing)
+  const who = async (key: string | null, shown: object = {}) => {
+    const { body } = await world.ask(key, WHOAMI, undefined, shown)
+    return body.principal ?? body.detail
+  }
+  t.equal(await who(null, authority.issue('x', { names: ['admin', 'b'] })), 'cert:admin')
+  t.equal(await who(null, authority.issue('Night Job', { names: [] })), 'cert:Night%20Job')
+  t.equal(await who(null, authority.issue('x', { uris: ['spiffe://test/ns/a'] })), 'cert:spiffe://test/ns/a')
+  t.same([await who(world.admin), await who(world.admin, billing)], ['admin', 'admin'])
+  t.match(await who(newKey(), billing), /the key is not known/)
+  t.match(await who(null, new Authority('other').issue('billing')), /authority that is not known/)
+  await world.allow('cert:billing', 'lease:hold=a')
+  const client = world.client({ tls: { ...billing, ca: authority.cert } })
+  await t.resolves(client.acquire('a'))
+  await t.rejects(client.acquire('b'), { code: 'FORBIDDEN', message: /cert:billing lacks lease hold on b/ })
+  const later = Date.now() + 2 * 86_400_000
+  t.intercept(realClock, 'wallMs', { value: () => later })
+  await t.rejects(
+    client.get('a'),
+    { code: 'UNAUTHENTICATED', message: /has expired/ },
+    'also on a connection that stands',
+  )
+})

@@ -1,0 +1,183 @@
+/** Keys: made, shown, rotated and lost as people do it, and never to be found where they do not belong. */
+import { existsSync, readFileSync, statSync } from 'node:fs'
+import { createServer } from 'node:http'
+import type { AddressInfo } from 'node:net'
+import { join } from 'node:path'
+import { createClient } from '@leasehold/client'
+import t from 'tap'
+import { hashOf, newKey } from '#server/access/index.js'
+import { WrongOnes } from '#server/access/wrongones.js'
+import { inProcess } from '../cli/process.js'
+import { RawSession } from '../support/rawsession.js'
+import { Remembered, realClock } from '../support/real.js'
+import { AccessWorld, soon } from './world.js'
+
+const WHOAMI = 'GET /v1/access/whoami'
+
+t.test('the command line switches access on, and keeps keys and roles', async (t) => {
+  const world = new AccessWorld(t)
+  await world.start()
+  const path = join(world.folder, 'admin.key')
+  t.match(await world.cli('access whoami'), { code: 0, out: /access is off/ })
+  t.match(await world.cli('access key create one'), { code: 1, out: /^$/, err: /access is off/ })
+  t.match(await world.cli(`access init --out ${path} --credential-file ${path}`), { code: 0, out: /^$/ })
+  t.equal(statSync(path).mode & 0o777, 0o600)
+  t.match(await world.cli('lease list'), { code: 1, err: /UNAUTHENTICATED.*--credential-file/ })
+  t.match(await world.cli(`access init --out ${path}`), { code: 1, err: /is there already/ })
+  t.match(await world.cli(`access init --out ${path}2`), { code: 1, err: /access is on already/ })
+  t.notOk(existsSync(`${path}2`))
+  world.admin = readFileSync(path, 'utf8').trim()
+  const rule = 'lease:read,hold,quota:set=a/'
+  t.equal((await world.cli(`access role set r --allow ${rule}`)).out, `role   r\nallow  ${rule}\nfor    nobody\n`)
+  const { key, id } = JSON.parse((await world.cli('access key create one --role r --json')).out)
+  const expected: [line: string, code: number, said: RegExp, credential?: string][] = [
+    ['access whoami', 0, new RegExp(`principal +one\nby +key ${id}\nroles +r\nallow +${rule}`), key],
+    ['quota set a/q --rate 5/s --if-version 0', 0, /a\/q/, key],
+    ['access check one lease:hold a/b', 0, /^yes, by the role r/, key],
+    ['access check one lease:hold ab', 1, /^no/],
+    ['access check one hold a', 2, /expects one of lease:read/],
+    ['access key list one', 0, new RegExp(`BY\n${id} +one .* admin\n$`)],
+    ['access role set r --for jwt:*', 0, /a\/\nfor +jwt:\*\n/],
+    ['access role set r --allow lease:read', 0, /lease:read\nfor +jwt:\*\n/],
+    ['access role list', 0, /\nr +jwt:\* +lease:read\n/],
+    ['access role set r --for-nobody', 0, /nobody/],
+    ['access role set r --allow lease:hold=', 2, /no prefix behind/],
+    ['access role set r --allow lease:hold=a/*', 2, /needs no \*/],
+    ['access role set r --allow cluster:read=a', 2, /about no name/],
+    ['access role delete admin', 1, /no key could manage access/],
+    ['access role delete r', 0, /deleted role r/],
+    ['access role get r', 1, /ROLE_NOT_FOUND/],
+    [`access key revoke ${id}`, 0, /of one/],
+    ['access whoami', 1, /was revoked/, key],
+    [`access key create two --from ${world.file('two', 'ab'.repeat(32))}`, 0, /the key of two is in/],
+    ['access whoami', 0, /principal +two/, 'ab'.repeat(32)],
+    ['access key', 2, /which command of access key/],
+    ['access key creat', 2, /access key create/],
+    ['access role --help', 0, /usage: leasehold access role COMMAND/],
+    ['__complete access key r', 0, /^revoke\t/],
+    ['__complete access role get a', 0, /^admin\t/],
+  ]
+  for (const [line, code, said, credential] of expected) {
+    const outcome = await world.cli(line, credential)
+    t.match({ code: outcome.code, said: outcome.out + outcome.err }, { code, said }, line)
+  }
+})
+
+t.test('a lost answer does not lose the first key', async (t) => {
+  const server = createServer((request) => request.socket.destroy())
+  await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve))
+  const init = ['access', 'init', '--url', `http://127.0.0.1:${(server.address() as AddressInfo).port}`]
+  t.match(await inProcess(init), { code: 3, out: /^lh_.{43}\n$/, err: /whether it is good/ })
+  await new Promise((resolve) => server.close(resolve))
+  t.match(await inProcess(init), { code: 3, out: /^$/, err: /nothing listens/ })
+})
+
+t.test('nothing but the whole key is the key', async (t) => {
+  const world = await AccessWorld.guarded(t)
+  const [near, short] = [newKey(), 'password']
+  const hash = hashOf(near).replace(/.$/, (last) => (last === '0' ? '1' : '0'))
+  await world.must('POST /v1/access/keys', { principal: 'admin', hash })
+  await world.must('POST /v1/access/keys', { principal: 'admin', hash: hashOf(short) })
+  const { admin } = world
+  for (const wrong of [near, short, admin.slice(0, -1), `${admin}A`, hashOf(admin), ''])
+    t.equal((await world.ask(wrong, WHOAMI)).status, 401)
+  t.equal((await world.ask(null, WHOAMI, undefined, { headers: { authorization: `bearer ${admin}` } })).status, 200)
+})
+
+t.test('a key that is replaced in its file, and then revoked, costs no request', async (t) => {
+  const world = await AccessWorld.guarded(t)
+  const old = await world.key('one', 'lease:hold')
+  const client = world.client({ credentialFile: world.file('key', `${old.key}\n`) })
+  const lease = await client.acquire('a', { ttl: '1h' })
+  const waiting = client.acquire('a', { wait: '1m' })
+  world.file('key', Buffer.from(`\ufeff${(await world.key('one')).key}\r\n`, 'utf16le'))
+  await world.must(`DELETE /v1/access/keys/${old.id}`)
+  await lease.renew()
+  await lease.release()
+  t.ok((await waiting).token > lease.token)
+})
+
+t.test('nobody ends the session of another principal by naming it', async (t) => {
+  const world = await AccessWorld.guarded(t)
+  const open = (credential: string) => RawSession.connect(world.url, 'same', 'a'.repeat(32), { credential })
+  const sessions = [await open(world.admin), await open((await world.key('one')).key)]
+  t.match((await world.ask(world.admin, 'GET /metrics')).text, /leasehold_sessions 2/)
+  for (const session of sessions) session.terminate()
+})
+
+t.test("a file's first key is put in once; a rescue gives admin a new one; both outlive a backup", async (t) => {
+  const world = new AccessWorld(t)
+  const [first, rescue] = ['0123456789abcdef'.repeat(4), newKey()]
+  const status = async (key: string | null) => (await world.ask(key, 'GET /v1/access/keys')).status
+  await t.rejects(world.start({ keyFile: { kind: 'init', path: world.file('first', 'secret') } }), /first: .*too short/)
+  const keyFile = { kind: 'init', path: world.file('first', `${first}\n`) } as const
+  await world.start({ keyFile })
+  t.not(await status(null), 200)
+  await soon(async () => (await status(first)) === 200)
+  world.admin = first
+  await world.key('admin')
+  await world.must(`DELETE /v1/access/keys/${hashOf(first).slice(0, 16)}`)
+  await world.start({ keyFile })
+  t.equal(await status(first), 401)
+  await world.start({ keyFile: { kind: 'rescue', path: world.file('rescue', rescue) } })
+  await soon(async () => (await status(rescue)) === 200)
+  await world.start()
+  const [backup, dataPath] = [join(world.folder, 'backup'), join(world.folder, 'restored')]
+  t.match(await world.cli(`backup ${backup}`, rescue), { code: 0 })
+  t.match(await world.cli(`restore ${backup} --name n1 --data ${dataPath}`), { code: 0 })
+  await world.start({ dataPath })
+  t.same([await status(null), await status(first), await status(rescue)], [401, 401, 200])
+})
+
+t.test('planted secrets stand in no log, error, metric, history or backup', async (t) => {
+  const world = await AccessWorld.guarded(t)
+  // Of no form that could be recognised on its way out.
+  const plain = 'c0ffee11'.repeat(8)
+  await world.must('POST /v1/access/keys', { principal: 'one', hash: hashOf(plain) })
+  const secrets = [world.admin, plain, 'deadbee7'.repeat(8), newKey(), `eyJ${'h'.repeat(20)}.${'p'.repeat(20)}.sig`]
+  const said: unknown[] = []
+  for (const secret of secrets) {
+    for (const shown of [secret, `${secret} x`]) said.push(await world.ask(shown, 'PUT /v1/leases/a', { holder: 'h' }))
+    said.push(await world.ask(world.admin, `DELETE /v1/access/keys/${secret}`))
+    said.push(await world.client({ credential: secret }).revoke('b').catch(String))
+    for (const line of [
+      'access key revoke',
+      'status --credential-file',
+      'status --credential',
+      'serve --access-init-file x --jwt-keys',
+    ])
+      said.push(await world.cli(`${line} ${secret}`))
+    for (const options of [
+      { credential: `${secret} x` },
+      { credentialFile: secret },
+      { credentialFile: world.file('k', `${secret} x`) },
+    ])
+      said.push(String(t.throws(() => createClient({ endpoints: [world.url], ...options }))))
+  }
+  said.push(await world.cli(`access key create ${world.admin}`), await world.cli(`status ${world.admin}`))
+  await world.ask(null, 'GET /v1/leases', undefined, { headers: { 'x-request-id': world.admin } })
+  for (const path of ['/metrics', '/v1/history', '/v1/access/keys', '/v1/cluster/backup'])
+    said.push(await world.ask(world.admin, `GET ${path}`))
+  await world.stop()
+  const all = JSON.stringify(said) + world.log
+  for (const secret of secrets) t.notOk(all.includes(secret.slice(0, 16)), secret)
+  t.match(world.log, /"credential refused","address":"127.0.0.1","count":1,/)
+  t.match(all, /connections_refused_total\{reason=\\"credential\\"\} \d/)
+})
+
+t.test('a flood of wrong keys is counted in full, in few lines', async (t) => {
+  const telemetry = new Remembered()
+  const wrong = new WrongOnes(realClock, telemetry)
+  for (let i = 0; i < 5_000; i++) wrong.count(`address ${i % 500}`, 'wrong')
+  wrong.flush()
+  const lines = telemetry.logs.map(({ fields }) => fields as { address: string; count: number })
+  t.equal(lines.length, 66)
+  t.equal(
+    lines.reduce((sum, { count }) => sum + count, 0),
+    5_000,
+  )
+  t.same(
+    lines.filter(({ address }) => address === 'address 0').map(({ count }) => count),
+    [1, 9],
+  )
+})

@@ -1,0 +1,86 @@
+/** The three members of `dev --secure`: the contract once more, with TLS and keys on; and what their other ports and processes give away. */
+import { readFileSync } from 'node:fs'
+import { connect as plain, type Socket } from 'node:net'
+import { buffer } from 'node:stream/consumers'
+import { connect as secure } from 'node:tls'
+import t, { type Test } from 'tap'
+import { freePorts } from '#bench/ports.js'
+import { secretFilesIn } from '#server/cli/commands/devplan.js'
+import { decodeGreeting, encodeGreeting, VERSIONS } from '#server/peers/greeting.js'
+import { Authority } from '#server/tls/authority.js'
+import { inProcess, leasehold, MAIN, scratch, startLeasehold } from '../cli/process.js'
+import { leaseContract } from './leases.js'
+import { WireWorld } from './wire.js'
+
+t.setTimeout(300_000)
+
+const read = (path: string) => readFileSync(path, 'utf8')
+
+async function devSecure(t: Test) {
+  const data = scratch(t)
+  const [port] = await freePorts(6)
+  const dev = startLeasehold(['dev', '--secure', '--data', data, '--port', String(port), '--log-level', 'debug'])
+  const end = () => {
+    dev.child.kill('SIGINT')
+    return dev.done
+  }
+  t.teardown(end)
+  const [, line] = await dev.said(/dev: export (.*)\n/)
+  const env = Object.fromEntries(line!.split(' ').map((pair) => pair.split('=')))
+  return { dev, end, env, files: secretFilesIn(data) }
+}
+
+t.test('three real servers keep the contract of leases with TLS and keys on', async (t) => {
+  const { end, env, files } = await devSecure(t)
+  await inProcess(
+    ['access', 'role', 'set', 'all', '--allow', 'lease:read,hold,operate,history:read', '--for', '*'],
+    env,
+  )
+  const keys = new Map<string, ReturnType<typeof inProcess>>()
+  const shown = async (name: string) => {
+    if (!keys.has(name)) keys.set(name, inProcess(['access', 'key', 'create', name], env))
+    return { credential: (await keys.get(name)!).out.trim(), ca: read(files.ca) }
+  }
+  await leaseContract(t, () => WireWorld.open(env.LEASEHOLD_URL.split(','), end, shown), 32)
+})
+
+t.test("no member's link answers a stranger or a client, and no process or log shows a secret", async (t) => {
+  const { dev, env, files } = await devSecure(t)
+  const { clusterId, members } = JSON.parse((await inProcess(['cluster', 'status', '--json'], env)).out)
+  const peers: string[] = members.map(({ id, directoryId }: Record<string, string>) => `${id}@${directoryId}`)
+  const certificates = [
+    {},
+    { cert: read(files.clientCert), key: read(files.clientKey) },
+    new Authority('other').issue('all', { names: ['n1', 'n2', 'n3'] }),
+  ]
+  for (const [at, to] of peers.entries()) {
+    const from = peers.at(at - 1)!
+    const where = { host: '127.0.0.1', port: Number(members[at].peerUrl.split(':')[1]), ca: read(files.ca) }
+    const dials: (() => Socket)[] = [
+      () => plain(where),
+      ...certificates.map((shown) => () => secure({ ...where, ...shown })),
+    ]
+    const hello = encodeGreeting({ kind: 'hello', versions: VERSIONS, clusterId, from, to, nonce: 'ab' })
+    const ask = encodeGreeting({ kind: 'ask', ask: { versions: VERSIONS, peer: from, members: [], founds: false } })
+    for (const dial of dials)
+      for (const greeting of [hello, ask]) {
+        const socket = dial()
+        socket.write(greeting)
+        t.match(decodeGreeting(await buffer(socket)), { kind: 'refused', code: 'UNTRUSTED' })
+      }
+  }
+  const { LEASEHOLD_CREDENTIAL_FILE: _, ...others } = env
+  const inner = await leasehold(
+    ['run', 'a', '--credential-file', files.admin, '--', process.execPath, MAIN, 'access', 'whoami'],
+    others,
+  )
+  t.match(inner, { code: 0, out: /principal +admin/ }, 'a command under run asks as run does')
+  const key = read(files.admin).trim()
+  const listed = await leasehold(['run', 'a', '--', 'ps', '-eww', '-o', 'args'], {
+    ...others,
+    LEASEHOLD_CREDENTIAL: key,
+  })
+  t.match(listed.out, /--access-init-file/)
+  for (const secret of [key, read(files.key).split('\n')[2]!])
+    t.notOk((listed.out + dev.out() + dev.err()).includes(secret))
+})

@@ -1,0 +1,122 @@
+/** Keys and roles in the machine: replicated, bounded, on record, and never without somebody who can manage them. */
+import {
+  type AccessChange,
+  type Command,
+  decodeCommands,
+  encodeCommands,
+  errorOfWire,
+  OK,
+  OP,
+  type Rule,
+} from '@leasehold/protocol'
+import type { Machine } from '@leasehold/server/machine'
+import t from 'tap'
+import fc from '../support/fastcheck.js'
+import { Disk } from './disk.js'
+import { stored } from './driver.js'
+import { must } from './judge.js'
+import { per, QuotaWorld, remove, set, specOf } from './quotaworld.js'
+
+const hash = (digit: string) => digit.repeat(64)
+const MANAGE: Rule[] = [{ prefix: '', verbs: ['access:manage'] }]
+const HOLD: Rule[] = [{ prefix: 'a/', verbs: ['lease:hold'] }]
+const INIT: AccessChange = { kind: 'init', hash: hash('a') }
+const asked = (change: AccessChange): Command => ({ op: OP.accessChange, principal: 'operator', change })
+const create = (digit: string, owner: string, ...roles: string[]): AccessChange => ({
+  kind: 'keyCreate',
+  hash: hash(digit),
+  owner,
+  roles,
+})
+const revoke = (digit: string): AccessChange => ({ kind: 'keyRevoke', id: digit.repeat(16) })
+const role = (name: string, rules: Rule[] | null, principals: string[] | null = null): AccessChange => ({
+  kind: 'roleSet',
+  name,
+  rules,
+  principals,
+})
+const drop = (name: string): AccessChange => ({ kind: 'roleDelete', name })
+
+t.test('each change is refused, or stands in the history; what is so already is no change', async (t) => {
+  const w = new QuotaWorld({ accessKeysMax: 3, rolesMax: 2, rolePrincipalsMax: 1 })
+  const story: [AccessChange, string][] = [
+    [create('b', 'one'), 'ACCESS_CONFLICT'],
+    [INIT, 'roleSet admin, keyCreated admin'],
+    [INIT, ''],
+    [{ kind: 'init', hash: hash('b') }, 'ACCESS_CONFLICT'],
+    [revoke('a'), 'ACCESS_CONFLICT'],
+    [drop('admin'), 'ACCESS_CONFLICT'],
+    [role('admin', null, ['jwt:*']), 'ACCESS_CONFLICT'],
+    [role('r', null), 'ROLE_NOT_FOUND'],
+    [role('r', HOLD), 'roleSet r'],
+    [role('s', HOLD), 'LIMIT_REACHED'],
+    [create('b', 'one', 'r', 'none'), 'ROLE_NOT_FOUND'],
+    [create('b', 'one', 'r'), 'roleSet r, keyCreated one'],
+    [create('b', 'one', 'r'), ''],
+    [role('r', HOLD), ''],
+    [create('b', 'two'), 'ACCESS_CONFLICT'],
+    [{ kind: 'rescue', hash: hash('b') }, 'ACCESS_CONFLICT'],
+    [create('c', 'two', 'r'), 'LIMIT_REACHED'],
+    [create('c', 'two'), 'keyCreated two'],
+    [create('d', 'two'), 'LIMIT_REACHED'],
+    [{ kind: 'rescue', hash: hash('e') }, 'keyCreated admin'],
+    [role('r', MANAGE), 'roleSet r'],
+    [drop('admin'), 'roleDeleted admin'],
+    [drop('admin'), 'ROLE_NOT_FOUND'],
+    [revoke('a'), 'keyRevoked admin'],
+    [revoke('a'), 'KEY_NOT_FOUND'],
+  ]
+  for (const [change, expected] of story) {
+    const { replies, events } = w.at(w.nowMs, asked(change))
+    const refusal = replies[0]!.code === OK ? '' : errorOfWire(replies[0]!.code)
+    t.equal(refusal + events.map(({ type, name }) => `${type} ${name}`).join(', '), expected, JSON.stringify(change))
+  }
+})
+
+t.test('whatever is changed, some key manages access, and the disk gives the same rights as the cache', async (t) => {
+  const digits = fc.constantFrom('a', 'b', 'c')
+  const names = fc.constantFrom('admin', 'one')
+  const changes = fc.oneof(
+    fc
+      .tuple(digits, names, fc.array(names, { maxLength: 2 }))
+      .map(([digit, owner, roles]) => create(digit, owner, ...roles)),
+    fc
+      .tuple(names, fc.constantFrom(MANAGE, HOLD, [], null), fc.option(fc.subarray(['admin', 'o*'])))
+      .map((all) => role(...(all as Parameters<typeof role>))),
+    digits.map(revoke),
+    names.map(drop),
+  )
+  const seen = (machine: Machine) =>
+    JSON.stringify([stored(machine), ...['admin', 'one'].map((one) => machine.access.rightsOf(one).roles)])
+  const property = fc.property(fc.array(changes, { maxLength: 20 }), (all) => {
+    const [w, disk] = [new QuotaWorld(), new Disk()]
+    const { access } = w.machine
+    for (const command of decodeCommands(encodeCommands([INIT, ...all].map(asked)))) {
+      w.do(command)
+      disk.checkpoint(w.machine)
+      must(
+        access.keys().some(({ principal }) => access.rightsOf(principal).may('access:manage', '')),
+        'a key manages',
+      )
+      must(seen(disk.load({})) === seen(w.machine), 'the disk says the same')
+    }
+  })
+  t.doesNotThrow(() => fc.assert(property, { numRuns: 60 }))
+})
+
+t.test('rights are kept for a bounded number of principals', async (t) => {
+  const { access } = new QuotaWorld().machine
+  const first = access.rightsOf('first')
+  t.equal(access.rightsOf('first'), first)
+  for (let i = 0; i < 20_000; i++) access.rightsOf(`jwt:${i}`)
+  t.not(access.rightsOf('first'), first)
+})
+
+t.test('a conflict names another quota only to those who may read it', async (t) => {
+  const w = new QuotaWorld()
+  w.do(set('above', specOf([per(1, 1_000, 1)])))
+  w.do(set('below', specOf([per(1, 1_000, 1)], { parent: 'above' })))
+  w.do(asked(INIT))
+  const told = (principal: string) => w.do({ ...remove('above'), principal }).fields[0]
+  t.same([told('admin'), told('other')], ['below uses above', 'another quota uses above'])
+})

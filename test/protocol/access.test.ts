@@ -1,0 +1,89 @@
+/** Rules, principals and credentials: what they allow, and how they are written. */
+import {
+  type AccessChange,
+  accessOfFields,
+  checkCredential,
+  checkKeyId,
+  checkOwner,
+  checkPrincipal,
+  checkRule,
+  credentialIn,
+  decodeCommands,
+  encodeCommands,
+  hasRole,
+  OP,
+  Rights,
+  secretlessPath,
+  VERBS,
+  withoutSecrets,
+} from '@leasehold/protocol'
+import t from 'tap'
+import fc from '../support/fastcheck.js'
+
+const KEY = `lh_${'k'.repeat(43)}`
+const TOKEN = `eyJ${'h'.repeat(20)}.${'p'.repeat(20)}.s`
+
+t.test('a name is allowed exactly where some rule begins it, and lies in one listed prefix then', async (t) => {
+  const texts = fc.string({ unit: fc.constantFrom('a', 'b', '/'), maxLength: 3 })
+  const rules = fc.array(fc.record({ prefix: texts, verbs: fc.subarray(VERBS.slice(0, 2)) }))
+  const property = fc.property(rules, texts, texts, (rules, asked, rest) => {
+    const rights = new Rights([{ name: 'r', version: 1, principals: [], rules }])
+    const name = asked + rest
+    const allowed = rules.some(({ prefix, verbs }) => verbs.includes('lease:read') && name.startsWith(prefix))
+    const within = rights.within('lease:read', asked)
+    const once = within.filter((prefix) => name.startsWith(prefix)).length === Number(allowed)
+    return rights.may('lease:read', name) === allowed && once && within.join() === within.toSorted().join()
+  })
+  t.doesNotThrow(() => fc.assert(property, { numRuns: 1_000 }))
+  t.same(
+    ['a', 'ab', 'b:', 'b:c', 'b'].filter((one) => hasRole(one, { principals: ['a', 'b:*'] })),
+    ['a', 'b:', 'b:c'],
+  )
+})
+
+t.test('rules and principals are taken as they are meant, or refused with the cause', async (t) => {
+  t.same(checkRule({ prefix: '', verbs: ['access:manage', 'lease:read', 'lease:read'] }).verbs, [
+    'lease:read',
+    'access:manage',
+  ])
+  t.same([checkPrincipal('jwt:a|*'), checkOwner('a@b'), checkKeyId('a'.repeat(16))], ['jwt:a|*', 'a@b', 'a'.repeat(16)])
+  t.throws(() => checkRule({ prefix: 'a/*', verbs: ['lease:read'] }), /needs no \*/)
+  t.throws(() => checkRule({ prefix: 'a', verbs: [] }), /needs a verb/)
+  t.throws(() => checkRule({ prefix: 'a', verbs: ['hold'] }), /one of lease:read/)
+  t.throws(() => checkRule({ prefix: 'a', verbs: ['cluster:read'] }), /about no name/)
+  for (const wrong of ['', 'a b', 'a*b', 'a'.repeat(256), KEY]) t.throws(() => checkPrincipal(wrong), /principal must/)
+  for (const wrong of ['cert:a', 'jwt:a']) t.throws(() => checkOwner(wrong), /have no keys/)
+  t.throws(() => checkKeyId(KEY), /not the key itself$/)
+})
+
+t.test('the log gives back each change of access, and guesses at none that it does not know', async (t) => {
+  const changes: AccessChange[] = [
+    { kind: 'init', hash: 'h' },
+    { kind: 'rescue', hash: 'h' },
+    { kind: 'keyCreate', hash: 'h', owner: 'o', roles: ['r', 's'] },
+    { kind: 'keyRevoke', id: 'i' },
+    { kind: 'roleSet', name: 'r', rules: [{ prefix: '', verbs: VERBS }], principals: ['a', 'b*'] },
+    { kind: 'roleSet', name: 'r', rules: null, principals: [] },
+    { kind: 'roleSet', name: 'r', rules: [], principals: null },
+    { kind: 'roleDelete', name: 'r' },
+  ]
+  const commands = changes.map((change) => ({ op: OP.accessChange, principal: 'p', change }))
+  t.strictSame(decodeCommands(encodeCommands(commands)), commands)
+  t.throws(() => accessOfFields([34, 'p', 'later', 'x']), /does not know/)
+  t.throws(() => accessOfFields([34, 'p', 'roleSet', 'r', '', '', 2 ** VERBS.length]), /verbs/)
+})
+
+t.test('a credential is read however it was saved; half of one is refused, and none is repeated', async (t) => {
+  for (const secret of [KEY, TOKEN]) {
+    const wide = () => Buffer.from(`\ufeff${secret}\r\n`, 'utf16le')
+    for (const bytes of [Buffer.from(secret), Buffer.from(`\ufeff ${secret}\r\n\n`), wide(), wide().swap16()])
+      t.equal(credentialIn(bytes.toString('latin1'), 'f'), secret)
+    t.throws(() => credentialIn(secret.slice(0, 40), 'f'), /^f: is cut off/)
+    t.throws(() => credentialIn(`Bearer ${secret}`, 'f'), /^f: must hold one key or token, and nothing else$/)
+    t.throws(() => checkCredential(`${secret}\n`), /line ends$/)
+    t.match(secretlessPath(secret), /^\(a secret/)
+    t.equal(withoutSecrets(`"${secret}": no`), '"[redacted]": no')
+  }
+  t.throws(() => credentialIn('\n', 'f'), /^f: is empty/)
+  t.equal(secretlessPath('keys/admin.key'), 'keys/admin.key')
+})
