@@ -26,6 +26,9 @@ export interface ShelfParts<Entry> {
   readonly ask: (key: string, options: AskOptions) => Promise<Entry>
 }
 
+/** Bounds a cache as `max` does, which would take the room for all entries at once: most clients never use theirs. */
+export const upTo = (entries: number) => ({ maxSize: entries, sizeCalculation: () => 1 })
+
 export class Shelf<Entry extends object> {
   readonly #parts: ShelfParts<Entry>
   readonly #kept: LRUCache<string, Entry>
@@ -34,7 +37,7 @@ export class Shelf<Entry extends object> {
 
   constructor(parts: ShelfParts<Entry>) {
     this.#parts = parts
-    this.#kept = new LRUCache({ max: parts.max })
+    this.#kept = new LRUCache(upTo(parts.max))
   }
 
   get size(): number {

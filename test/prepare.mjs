@@ -1,10 +1,13 @@
 /** Before the tests: clears outputs of deleted tests, builds, and has tap forget its TypeScript loader (once an install). */
 import { execFileSync } from 'node:child_process'
-import { existsSync, readFileSync, rmSync } from 'node:fs'
+import { existsSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 
 const run = (command, args) => execFileSync(command, args, { stdio: 'inherit', shell: process.platform === 'win32' })
 
-rmSync('test/dist', { recursive: true, force: true })
+// The compiler leaves them, and they would be run. Where there are none, what the install has just built is kept.
+const outputs = existsSync('test/dist') ? readdirSync('test/dist', { recursive: true }) : []
+if (outputs.some((file) => file.endsWith('.js') && !existsSync(`test/${file.replace(/\.js$/, '.ts')}`)))
+  rmSync('test/dist', { recursive: true, force: true })
 run('npm', ['run', '--silent', 'build'])
 const built = 'node_modules/@tapjs/test/test-built/dist/esm/index.js'
 if (!existsSync(built) || readFileSync(built, 'utf8').includes('@tapjs/typescript')) run('npx', ['tap', 'build'])

@@ -25,7 +25,13 @@ const COARSE_BUCKETS = 2_048
 /** Items of the next coarse bucket that are moved up in each 64 ms: a million of them in good time. */
 const MOVED_UP_MAX = 1_000
 
-const rings = <T>(count: number): T[][] => Array.from({ length: count }, () => [])
+/** A bucket is made when it is first needed: most never are. */
+type Ring<T> = (T[] | undefined)[]
+
+function bucketOf<T>(ring: Ring<T>, at: number): T[] {
+  ring[at] ??= []
+  return ring[at]
+}
 
 export class DueQueue<T extends Due> {
   /** Breaks ties of equal ends; unique among the items. */
@@ -33,9 +39,9 @@ export class DueQueue<T extends Due> {
   /** Binary heap of the items in fine buckets up to #fine. */
   readonly #near: T[] = []
   /** Items of the rest of the current coarse bucket, and those of the next one that were moved up already. */
-  readonly #fineRing: T[][] = rings(2 * FINE_BUCKETS)
+  readonly #fineRing: Ring<T> = new Array(2 * FINE_BUCKETS)
   /** Items of later coarse buckets; those beyond the ring stand in its last bucket and are placed anew from there. */
-  readonly #coarseRing: T[][] = rings(COARSE_BUCKETS)
+  readonly #coarseRing: Ring<T> = new Array(COARSE_BUCKETS)
   /** The fine and the coarse bucket that now lies in. */
   #fine = -1
   #coarse = -1
@@ -90,10 +96,10 @@ export class DueQueue<T extends Due> {
   }
 
   #fineBucket(placedMs: number): T[] {
-    return this.#fineRing[Math.floor(placedMs / FINE_MS) % this.#fineRing.length]!
+    return bucketOf(this.#fineRing, Math.floor(placedMs / FINE_MS) % this.#fineRing.length)
   }
   #coarseBucket(placedMs: number): T[] {
-    return this.#coarseRing[Math.floor(placedMs / COARSE_MS) % COARSE_BUCKETS]!
+    return bucketOf(this.#coarseRing, Math.floor(placedMs / COARSE_MS) % COARSE_BUCKETS)
   }
 
   #takeOut(item: T): void {
@@ -133,14 +139,14 @@ export class DueQueue<T extends Due> {
 
   /** Moves some items of the next coarse bucket to where they are due, so that few are left when its time has come. */
   #moveUp(max: number): void {
-    const next = this.#coarseRing[(this.#coarse + 1) % COARSE_BUCKETS]!
+    const next = bucketOf(this.#coarseRing, (this.#coarse + 1) % COARSE_BUCKETS)
     for (let left = Math.min(max, next.length); left > 0; left--) this.#place(next.pop()!)
   }
 
-  #spread(ring: T[][], at: number): void {
-    const items = ring[at]!
-    if (items.length === 0) return
-    ring[at] = []
+  #spread(ring: Ring<T>, at: number): void {
+    const items = ring[at]
+    if (items === undefined) return
+    ring[at] = undefined
     for (const item of items) this.#place(item)
   }
 

@@ -30,13 +30,13 @@ async function endure(copy: string, pristine: string, written: Written, damages:
 export async function endureDamages(seed: number, nth: number): Promise<void> {
   const root = mkdtempSync(join(existsSync('/dev/shm') ? '/dev/shm' : tmpdir(), 'leasehold-damage-'))
   t.setTimeout(TIMEOUT.timeout)
-  t.teardown(() => rmSync(root, { recursive: true, force: true }))
+  process.once('exit', () => rmSync(root, { recursive: true, force: true }))
   const [mixed, compacted, small] = [join(root, 'mixed'), join(root, 'compacted'), join(root, 'small')]
   const written = await writePristine(mixed, seed)
   copyDirectory(mixed, compacted)
   await compact(compacted)
   const writtenSmall = await writePristine(small, seed, { rounds: 2, flushes: 1 })
-  await t.test('the pristine directories are what the claims are about', async (t) => {
+  t.test('the pristine directories are what the claims are about', async (t) => {
     const names = filesOf(mixed).map(({ file }) => file)
     for (const pattern of [/\.ldb$/, /\.log$/, /MANIFEST/, /CURRENT$/, /^identity$/, /^side$/]) {
       t.ok(
@@ -60,7 +60,7 @@ export async function endureDamages(seed: number, nth: number): Promise<void> {
     ['any file truncated or deleted after a compaction', compacted, written, cuts(compacted, seed)],
   ]
   for (const [what, pristine, content, all] of claims) {
-    await t.test(`${what} is recovered from exactly, or refused for good`, TIMEOUT, async (t) => {
+    t.test(`${what} is recovered from exactly, or refused for good`, TIMEOUT, async (t) => {
       const damages = all.filter((_, at) => at % nth === 0)
       const { wrong, verdicts } = await endure(join(root, 'copy'), pristine, content, damages)
       t.same(wrong, [], `seed ${seed}`)
