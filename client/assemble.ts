@@ -1,6 +1,6 @@
 /** Puts the parts of a client together. The one place that knows them all; opens nothing and starts no timer. */
 
-import { type Hello, type LossReason, OP, type TimeFields } from '@leasehold/protocol'
+import { type Hello, type LossReason, OP, type Push, type TimeFields } from '@leasehold/protocol'
 import { ask } from './ask.js'
 import { AtWork } from './atwork.js'
 import { Calls } from './calls.js'
@@ -18,6 +18,7 @@ import { Journal } from './journal.js'
 import { Lookout } from './lookout.js'
 import { Pace } from './pace.js'
 import { PoolFeed } from './poolfeed.js'
+import { Rebuffs } from './rebuffs.js'
 import { Session } from './session.js'
 import { Thrift } from './thrift.js'
 import { Watches } from './watches.js'
@@ -26,6 +27,7 @@ import type { World } from './world.js'
 /** `journal`: of the client, where it has one already. */
 export function assemble(config: Config, world: World, journal = new Journal(config.name, world)): Core {
   const { clocks } = world
+  const { attemptMs, criticality } = config
   const timeline = new Timeline(clocks)
   const wheel = new DeadlineWheel(clocks)
   const lookout = new Lookout(clocks, timeline)
@@ -37,9 +39,11 @@ export function assemble(config: Config, world: World, journal = new Journal(con
   const heed = new Heed(() => core)
   const pools = new PoolFeed(warn)
   const connections = { opened: 0 }
+  const rebuffs = new Rebuffs(clocks, config.renewable)
   const owner: ContactOwner = {
     opened(welcome) {
       connections.opened++
+      rebuffs.welcomed()
       session.greeted(welcome.clusterId)
       session.learn(welcome.clusterMs)
       pace.told(welcome.clusterMs)
@@ -48,13 +52,7 @@ export function assemble(config: Config, world: World, journal = new Journal(con
       heed.opened()
     },
     replies: (replies) => calls.replies(replies),
-    pushes(pushes) {
-      for (const push of pushes) {
-        if (push[0] === 'ended') grants.ended(push[1], push[2], push[3] as LossReason)
-        else if (push[0] === 'away') contact.leave(push[3], push[2])
-        else watches.push(push)
-      }
-    },
+    pushes: (pushes) => hear(core, pushes),
     published: (frame) => pools.published(frame),
     lost() {
       calls.lost()
@@ -65,23 +63,21 @@ export function assemble(config: Config, world: World, journal = new Journal(con
     wanted: () => calls.size > 0 || calls.listening || heed.any,
     listening: () => calls.listening || heed.any || pools.any,
     idle: () => calls.idle && !heed.any,
-    refused: (code, detail) => calls.refused(code, detail),
+    refused: (code, detail) => calls.refused(code, detail, rebuffs.mayPass(code)),
     clusterId: () => session.clusterId,
   }
-  const { name: clientName } = config
   const hello = () => helloOf(config, session)
   const endpoints = new Endpoints(config.endpoints, session.seed ^ seedOf(config.name))
   const contact = new Contact({ world, endpoints, seed: session.seed, hello, owner, journal })
   const thrift = new Thrift(session.seed, config.retries)
-  const { attemptMs, criticality } = config
   const calls = new Calls({
     ...{ clocks, timeline, wheel, session, contact, thrift, journal, attemptMs, criticality },
     askTime: () => askTime(),
   })
   const cancels = new Cancels({ clocks, timeline, session, calls })
   const core: Core = {
-    ...{ name: clientName, drift: config.drift, timeoutMs: config.timeoutMs, cache: config.cache },
-    holder: config.holder ?? `${clientName.slice(0, 246)}-${session.id.slice(0, 8)}`,
+    ...{ name: config.name, drift: config.drift, timeoutMs: config.timeoutMs, cache: config.cache },
+    holder: config.holder ?? `${config.name.slice(0, 246)}-${session.id.slice(0, 8)}`,
     ...{ clocks, timeline, wheel, lookout, pace, session, contact, thrift, journal, calls, cancels },
     ...{ grants, heed, watches, pools, connections },
     atWork: new AtWork(),
@@ -114,4 +110,12 @@ function timeAsker(core: Core): () => void {
 
 function helloOf({ name, credential }: Config, { id, lowest }: Session): Hello {
   return { clientName: name, sessionId: id, lowestUnanswered: lowest, credential: credential() }
+}
+
+function hear({ grants, contact, watches }: Core, pushes: readonly Push[]): void {
+  for (const push of pushes) {
+    if (push[0] === 'ended') grants.ended(push[1], push[2], push[3] as LossReason)
+    else if (push[0] === 'away') contact.leave(push[3], push[2])
+    else watches.push(push)
+  }
 }

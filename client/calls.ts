@@ -193,9 +193,9 @@ export class Calls implements CallTable {
   }
 
   /** The cluster will not have this client. */
-  refused(code: ErrorCode, detail: string): void {
+  refused(code: ErrorCode, detail: string, retryable: boolean): void {
     for (const call of [...this.#byId.values()])
-      this.#fail(call, new LeaseholdError(code, detail, { executed: call.executed }))
+      this.#fail(call, new LeaseholdError(code, detail, { executed: call.executed, retryable }))
   }
 
   replies(replies: readonly WireReply[]): void {

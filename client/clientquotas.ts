@@ -37,7 +37,7 @@ import type {
   TopKeys,
   TopKeysOptions,
 } from './quotatypes.js'
-import { upTo } from './shelf.js'
+import { atMost } from './shelf.js'
 import type { WaitOptions } from './types.js'
 import { waiting } from './waiting.js'
 
@@ -54,7 +54,7 @@ export class ClientQuotas {
 
   constructor(core: Core) {
     this.#core = core
-    this.#open = new LRUCache({ ...upTo(QUOTAS_MAX), dispose: (quota) => void quota.close() })
+    this.#open = new LRUCache({ ...atMost(QUOTAS_MAX), dispose: (quota) => void quota.close() })
   }
 
   quota(name: string): Quota {

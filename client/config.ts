@@ -25,6 +25,8 @@ export interface Config {
   readonly holder: string | null
   /** For a connection that is made now. */
   readonly credential: () => string | null
+  /** What it shows may be replaced in its file. */
+  readonly renewable: boolean
   readonly drift: number
   readonly timeoutMs: number
   /** An attempt without an answer for so long is made again. */
@@ -60,6 +62,7 @@ export function checkOptions(options: ClientOptions, warn: (detail: string) => v
     name: checkName(options.name ?? machineName(), 'name'),
     holder: options.holder === undefined ? null : checkName(options.holder, 'holder'),
     credential: checkShown(options, warn),
+    renewable: (options.credentialFile ?? options.tls?.cert) !== undefined,
     drift: checkDrift(options.drift ?? LIMITS.driftMin),
     timeoutMs: checkMs(options.timeout ?? TIMEOUT_MS, 'timeout', 1, TIMEOUT_MS_MAX),
     attemptMs: checkMs(options.attemptTimeout ?? ATTEMPT_MS, 'attemptTimeout', ATTEMPT_MS_MIN, MINUTE_MS),
@@ -107,7 +110,7 @@ function checkTls(tls: TlsOptions): TlsOptions {
   if (typeof tls !== 'object' || tls === null) throw wrong("tls must be an object such as { ca: 'ca.crt' }")
   refuseStrange('tls', tls, TLS_OPTIONS)
   for (const [name, value] of Object.entries(tls)) {
-    if (value !== undefined && (typeof value !== 'string' || value === ''))
+    if (value !== undefined && !(value instanceof Uint8Array) && (typeof value !== 'string' || value === ''))
       throw wrong(`tls.${name} must be a path, or a text in PEM form`)
   }
   if ((tls.cert === undefined) !== (tls.key === undefined)) throw wrong('tls.cert and tls.key belong together')

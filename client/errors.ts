@@ -19,6 +19,8 @@ export interface ErrorDetails {
   readonly executed: Executed
   /** Milliseconds after which the server would like to be asked again. */
   readonly retryAfterMs?: number | undefined
+  /** Where it is not what its code usually is. */
+  readonly retryable?: boolean
   readonly cause?: unknown
 }
 
@@ -34,7 +36,7 @@ export class LeaseholdError extends Error {
     const text = detail === null || detail === '' ? `${ERRORS[code].title}. ${ERRORS[code].help}` : detail
     super(text, details.cause === undefined ? undefined : { cause: details.cause })
     this.code = code
-    this.retryable = ERRORS[code].retryable
+    this.retryable = details.retryable ?? ERRORS[code].retryable
     this.executed = details.executed
     if (details.retryAfterMs !== undefined && details.retryAfterMs > 0) this.retryAfterMs = details.retryAfterMs
   }

@@ -27,7 +27,7 @@ export interface ShelfParts<Entry> {
 }
 
 /** Bounds a cache as `max` does, which would take the room for all entries at once: most clients never use theirs. */
-export const upTo = (entries: number) => ({ maxSize: entries, sizeCalculation: () => 1 })
+export const atMost = (entries: number) => ({ maxSize: entries, sizeCalculation: () => 1 })
 
 export class Shelf<Entry extends object> {
   readonly #parts: ShelfParts<Entry>
@@ -37,7 +37,7 @@ export class Shelf<Entry extends object> {
 
   constructor(parts: ShelfParts<Entry>) {
     this.#parts = parts
-    this.#kept = new LRUCache(upTo(parts.max))
+    this.#kept = new LRUCache(atMost(parts.max))
   }
 
   get size(): number {

@@ -2,9 +2,10 @@
  * Whom a client trusts, and what it shows of itself, over TLS. Files are read again when a connection is made; what was good before stays in use.
  * Never reads anything between connections.
  */
-import { X509Certificate } from 'node:crypto'
+import { createPrivateKey, X509Certificate } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { createSecureContext } from 'node:tls'
+import { asciiOfFile, secretlessPath } from '@leasehold/protocol'
 import { LRUCache } from 'lru-cache'
 import { LeaseholdError } from './errors.js'
 import type { TlsOptions } from './types.js'
@@ -56,7 +57,7 @@ function contextOf(options: TlsOptions): SecureContext {
   const known = contexts.get(name)
   if (known !== undefined) return known
   const { ca, cert, key } = texts
-  if (ca !== undefined) checkTime(titleOf(options, 'ca'), certificatesOf(titleOf(options, 'ca'), ca))
+  if (ca !== undefined) checkAuthorities(titleOf(options, 'ca'), ca)
   if (cert !== undefined) {
     // What stands behind it leads to its authority.
     const [own] = certificatesOf(titleOf(options, 'cert'), cert)
@@ -68,6 +69,9 @@ function contextOf(options: TlsOptions): SecureContext {
   } catch (error) {
     throw wrong(`${titleOf(options, 'key')}: ${whyNoKey(key ?? '', error as NodeJS.ErrnoException)}`)
   }
+  // TLS itself passes over a key of another kind, and then shows nothing.
+  if (cert !== undefined && !new X509Certificate(cert).checkPrivateKey(createPrivateKey(key!)))
+    throw wrong(`${titleOf(options, 'key')}: does not fit the certificate`)
   contexts.set(name, made)
   return made
 }
@@ -77,14 +81,15 @@ const isPem = (value: string): boolean => value.includes('-----BEGIN ')
 /** How people find it: by its path, where it has one. */
 function titleOf(options: TlsOptions, name: keyof TlsOptions): string {
   const value = options[name] ?? ''
-  return isPem(value) ? `tls.${name}` : `tls.${name} ${value}`
+  return typeof value !== 'string' || isPem(value) ? `tls.${name}` : `tls.${name} ${secretlessPath(value)}`
 }
 
 function read(options: TlsOptions, name: keyof TlsOptions): string | undefined {
   const value = options[name]
+  if (value instanceof Uint8Array) return asciiOfFile(Buffer.from(value).toString('latin1'))
   if (value === undefined || isPem(value)) return value
   try {
-    return readFileSync(value, 'latin1')
+    return asciiOfFile(readFileSync(value, 'latin1'))
   } catch (error) {
     throw wrong(`${titleOf(options, name)}: cannot be read (${(error as NodeJS.ErrnoException).code})`)
   }
@@ -99,6 +104,13 @@ function certificatesOf(title: string, text: string): X509Certificate[] {
     // Told below.
   }
   throw wrong(`${title}: holds no certificates in PEM form, or not the whole of them`)
+}
+
+function checkAuthorities(title: string, text: string): void {
+  const certificates = certificatesOf(title, text)
+  checkTime(title, certificates)
+  if (!certificates.some(({ subject, issuer }) => subject === issuer))
+    throw wrong(`${title}: holds no root: add the authority at the top of the chain`)
 }
 
 /** One of them has to be good today. */

@@ -31,13 +31,13 @@ export interface ClientOptions {
   readonly tls?: TlsOptions
 }
 
-/** Each is a path, or the text of such a file in PEM form. Files are read again when they have changed. */
+/** Each is a path, or the text or the bytes of such a file in PEM form. Files are read again when they have changed. */
 export interface TlsOptions {
   /** The authorities whose members are trusted. By default those that Node knows. */
-  readonly ca?: string
+  readonly ca?: string | Uint8Array
   /** This client's own certificate, where members ask for one; and its key. */
-  readonly cert?: string
-  readonly key?: string
+  readonly cert?: string | Uint8Array
+  readonly key?: string | Uint8Array
 }
 
 /** A budget keeps a sick cluster from being buried by those who mean well: each retry takes one of it, and each success adds a little. */

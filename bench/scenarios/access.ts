@@ -28,7 +28,14 @@ async function guarded(bench: Bench, folder: string, { cert, key }: Certificate)
   await writeFile(file, credential)
   const { urls } = await bench.startCluster(['--tls-cert', cert, '--tls-key', key, '--access-init-file', file])
   const { signal } = new AbortController()
-  const http = new HttpClient({ urls, clientName: 'bench', timeoutMs: 10_000, signal, tls: { ca: cert }, credential })
+  const http = new HttpClient({
+    urls,
+    clientName: 'bench',
+    timeoutMs: 10_000,
+    signal,
+    tls: { ca: cert },
+    credential: () => credential,
+  })
   const rules = Array.from({ length: RULES }, (_, i) => ({ prefix: `bench/${i}/`, verbs: ['lease:hold'] }))
   await http.ask({ method: 'PUT', path: '/v1/access/roles/bench', body: { rules, principals: ['bench'] } })
   const made = await http.ask<{ key: string }>({

@@ -86,6 +86,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} turns connections away: {{ $labels.reason }}"
           see: docs/operations.md#trouble
+      - alert: LeaseholdCertificateEnds
+        expr: (leasehold_certificate_end_seconds > 0) - time() < 7 * 24 * 3600
+        labels: { severity: ticket }
+        annotations:
+          summary: "The certificate of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}"
+          see: docs/operations.md#trouble
       - alert: LeaseholdStandsStill
         expr: leasehold_loop_stall_seconds > 0.5
         for: 1m

@@ -3,3 +3,4 @@ export { type FirstKey, type KeyFile, putFirstKey, readFirstKey } from './firstk
 export { type Caller, Guard, type GuardOptions } from './guard.js'
 export type { Issuer, IssuerWish } from './issuer.js'
 export { hashOf, newKey } from './keys.js'
+export { principalOfCertificate } from './principals.js'

@@ -99,7 +99,7 @@ export class Issuer {
       this.#verified.set(hashOf(token), bearer)
       return bearer
     }
-    throw refuse('the token is signed by no key of the issuer that this member has')
+    throw refuse('the token is cut off, or signed by no key of the issuer that this member has')
   }
 
   /** Claims are judged only behind a good signature. Whatever else is wrong, another key may fit. */

@@ -1,6 +1,5 @@
 /** The public keys of an issuer of tokens, out of a JWK set or PEM. Must never take a secret for a key, nor repeat what the file holds. */
 import { createPublicKey, type JsonWebKey, type KeyObject } from 'node:crypto'
-import { asciiOfFile } from '@leasehold/protocol'
 import { type PemFile, TlsFault } from '../tls/index.js'
 import { ACCESS_LIMITS } from './limits.js'
 
@@ -14,7 +13,7 @@ export interface IssuerKey {
 
 /** Throws TlsFault. */
 export function issuerKeysOf(file: PemFile): readonly IssuerKey[] {
-  const text = asciiOfFile(file.text)
+  const { text } = file
   const fault = (what: string) => new TlsFault(`${file.path}: ${what}`)
   if (text === '') throw fault('is empty')
   if (/PRIVATE KEY-----|"[dk]"\s*:/.test(text))

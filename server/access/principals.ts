@@ -3,11 +3,11 @@ import type { X509Certificate } from 'node:crypto'
 import { LIMITS, ProtocolError, REALM } from '@leasehold/protocol'
 import { altNamesOf } from '../tls/index.js'
 
-/** All but visible ASCII, and `%` and `*`, is written as in URLs. Throws ProtocolError UNAUTHENTICATED. */
+/** All but visible ASCII, and `%`, `,` and `*`, is written as in URLs. Throws ProtocolError UNAUTHENTICATED. */
 export function principalIn(realm: keyof typeof REALM, name: unknown): string {
   if (typeof name !== 'string' || name === '' || /\p{Surrogate}/u.test(name))
     throw new ProtocolError('UNAUTHENTICATED', `the ${realm} names nobody`)
-  const principal = REALM[realm] + name.replace(/[^!-$&-~]/gu, encodeURIComponent).replaceAll('*', '%2A')
+  const principal = REALM[realm] + name.replace(/[^!-~]|[%,]/gu, encodeURIComponent).replaceAll('*', '%2A')
   if (principal.length <= LIMITS.nameBytesMax) return principal
   throw new ProtocolError('UNAUTHENTICATED', `the name in the ${realm} is over ${LIMITS.nameBytesMax} bytes long`)
 }

@@ -4,7 +4,7 @@ import { clientFlags, DEFAULT_URL } from './clientflags.js'
 import type { Command, Flag, Io, Operand } from './command.js'
 import { commands } from './commands/index.js'
 import { poolPath } from './commands/poolbody.js'
-import { readCredential } from './credential.js'
+import { followCredential } from './credential.js'
 import { find, nextWords } from './find.js'
 import { HttpClient } from './http.js'
 import { readUrls } from './textformats.js'
@@ -107,7 +107,7 @@ async function names(path: string, field: string, before: readonly string[], io:
   const told = before[before.indexOf('--url') + 1]
   const url = (before.includes('--url') ? told : io.env.LEASEHOLD_URL) || DEFAULT_URL
   try {
-    const credential = readCredential(io.env.LEASEHOLD_CREDENTIAL_FILE, io.env)
+    const credential = followCredential(io.env.LEASEHOLD_CREDENTIAL_FILE, io.env)
     const options = { clientName: 'completion', credential, timeoutMs: ANSWER_MS, signal: io.signal }
     const { LEASEHOLD_CA: ca, LEASEHOLD_CERT: cert, LEASEHOLD_CERT_KEY: key } = io.env
     const http = new HttpClient({ ...options, tls: { ca, cert, key }, urls: readUrls(url) })

@@ -2,7 +2,7 @@
 import { hostname, userInfo } from 'node:os'
 import { LIMITS } from '@leasehold/protocol'
 import type { Io } from './command.js'
-import { readCredential } from './credential.js'
+import { followCredential } from './credential.js'
 import { HttpClient } from './http.js'
 import { readDuration, readUrls } from './textformats.js'
 
@@ -93,7 +93,7 @@ export function connect(settings: Connection, io: Io): HttpClient {
     clientName: settings.client ?? whoami(),
     timeoutMs: readDuration(settings.timeout, 'timeout'),
     signal: io.signal,
-    credential: readCredential(settings['credential-file'], io.env),
+    credential: followCredential(settings['credential-file'], io.env),
     tls: { ca: settings.ca, cert: settings.cert, key: settings['cert-key'] },
   })
 }

@@ -4,7 +4,7 @@
  */
 import type { FormatName } from './textformats.js'
 
-/** Exit codes of every command but `run`, which keeps its child's (and adds 75 and 76), and `serve` (which adds 70). */
+/** Exit codes of every command but `run`, which keeps its child's (and adds 75 to 77), and `serve` (which adds 70). */
 export const EXIT = { done: 0, refused: 1, usage: 2, unavailable: 3, fatal: 70 } as const
 
 export interface Flag {

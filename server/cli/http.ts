@@ -43,7 +43,8 @@ export interface HttpClientOptions {
   readonly timeoutMs: number
   readonly signal: AbortSignal
   readonly tls?: TlsFiles
-  readonly credential?: string | undefined
+  /** Asked for each request. */
+  readonly credential?: (() => string) | undefined
 }
 
 export interface Query {
@@ -186,7 +187,7 @@ export class HttpClient {
           headers: {
             accept: 'application/json',
             'leasehold-client': this.#options.clientName,
-            ...(this.#options.credential !== undefined && { authorization: `Bearer ${this.#options.credential}` }),
+            ...(this.#options.credential !== undefined && { authorization: `Bearer ${this.#options.credential()}` }),
             ...(body !== null && { 'content-type': 'application/json', 'content-length': Buffer.byteLength(body) }),
             ...query.headers,
           },

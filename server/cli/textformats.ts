@@ -166,6 +166,7 @@ export const TEXT_FORMATS = {
   zone: (text) => checkZone(text, 'it'),
   rule: readRule,
   principal: checkPrincipal,
+  principals: (text) => text.split(',').map(checkPrincipal),
   keyId,
   workers: readWorkers,
   address: parseAddress,

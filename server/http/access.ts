@@ -16,7 +16,7 @@ import {
   Rights,
 } from '@leasehold/protocol'
 import type { FastifyReply, FastifyRequest } from 'fastify'
-import { hashOf, newKey } from '../access/index.js'
+import { hashOf, newKey, principalOfCertificate } from '../access/index.js'
 import type { AppliedState } from '../replica/index.js'
 import {
   Checked,
@@ -33,6 +33,7 @@ import {
   Roles,
   WhoAmI,
 } from './accessschemas.js'
+import { callerOf } from './admit.js'
 import type { App } from './app.js'
 import { askerOf } from './change.js'
 import type { Context } from './context.js'
@@ -76,6 +77,10 @@ function initRoute(app: App, context: Context): void {
       },
     },
     (request, reply) => {
+      const { visitor } = callerOf(context, request)
+      // Access is still off, and yet it is known who does this.
+      if (request.unit.pass.proof === null && visitor?.fault === null)
+        request.unit.principal = principalOfCertificate(visitor.certificate!)
       const { hash, shown } = keyFor(request.body)
       return change(context, request, reply, { kind: 'init', hash }, shown)
     },

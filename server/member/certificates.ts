@@ -5,6 +5,7 @@ import {
   type Authorities,
   ClientPort,
   Credentials,
+  type CredentialsOptions,
   dnsNamesOf,
   type Identity,
   namesMember,
@@ -17,32 +18,48 @@ import { realClock } from './clock.js'
 /** Told how the files are let go of. */
 export type Closing = (close: () => Promise<void>) => void
 
-/** Null where clients come in without TLS. Throws TlsFault. */
-export async function clientPort(
-  paths: TlsPaths | undefined,
-  telemetry: Telemetry,
-  closing: Closing,
-): Promise<ClientPort | null> {
-  if (paths === undefined) return null
-  const credentials = await Credentials.read({ paths, uses: ['server'], clock: realClock, telemetry })
-  closing(async () => credentials.close())
-  return new ClientPort(credentials, realClock)
+interface Wish {
+  readonly memberId: string
+  readonly tls?: TlsPaths
+  readonly peerTls?: TlsPaths
+  readonly telemetry: Telemetry
 }
 
-/** Null where members come in without TLS. Throws TlsFault. */
-export async function peerSockets(
-  paths: TlsPaths | undefined,
-  memberId: string,
-  telemetry: Telemetry,
+/** Each dials the other. */
+const OF_MEMBERS = ['server', 'client'] as const
+
+/** Null for a port without TLS. Throws TlsFault. */
+export async function portsOf(
+  wish: Wish,
   closing: Closing,
-): Promise<Sockets | null> {
-  if (paths === undefined) return null
-  const check = (identity: Identity, authorities: Authorities | null) => checkMember(memberId, identity, authorities)
-  // Both: each of two members dials the other.
-  const uses = ['server', 'client'] as const
-  const credentials = await Credentials.read({ paths, uses, check, clock: realClock, telemetry })
-  closing(async () => credentials.close())
-  return tlsSockets(credentials, realClock)
+): Promise<{ port: ClientPort | null; sockets: Sockets | null }> {
+  const { clients, members } = await credentialsOf(wish, closing)
+  return { port: clients && new ClientPort(clients, realClock), sockets: members && tlsSockets(members, realClock) }
+}
+
+export async function credentialsOf({ memberId, tls, peerTls, telemetry }: Wish, closing: Closing) {
+  const all: Credentials[] = []
+  const gauge = () =>
+    telemetry.gauge(
+      'certificate_end_seconds',
+      Math.min(...all.map(({ identity }) => Date.parse(identity.chain[0].validTo))) / 1_000,
+    )
+  const read = async (paths: TlsPaths | undefined, judged: Pick<CredentialsOptions, 'uses' | 'check'>) => {
+    if (paths === undefined) return null
+    const credentials = await Credentials.read({ paths, ...judged, clock: realClock, telemetry })
+    closing(async () => credentials.close())
+    all.push(credentials)
+    credentials.listen(gauge)
+    gauge()
+    return credentials
+  }
+  const members = await read(peerTls, {
+    uses: OF_MEMBERS,
+    check: (own, trusted) => checkMember(memberId, own, trusted),
+  })
+  // One file for both ports is taken by both, or by neither.
+  const alike = { uses: OF_MEMBERS, check: (own: Identity) => checkMember(memberId, own, members!.authorities) }
+  return { members, clients: await read(tls, tls?.cert === peerTls?.cert ? alike : { uses: ['server'] }) }
 }
 
 /** Throws TlsFault for what the other members would refuse. */

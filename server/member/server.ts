@@ -17,7 +17,7 @@ import { type RetentionOptions, Shell } from '../replica/index.js'
 import { backupBytes, HEADROOM, Headroom, openStore, type Store } from '../storage/index.js'
 import type { TlsPaths } from '../tls/index.js'
 import type { Address } from './address.js'
-import { clientPort, peerSockets } from './certificates.js'
+import { portsOf } from './certificates.js'
 import { realClock } from './clock.js'
 import { addressText } from './clusterlist.js'
 import { awaitsOf, type EntranceWish, entranceOf } from './entrance.js'
@@ -104,8 +104,7 @@ export async function startServer(config: ServerConfig): Promise<RunningServer> 
 async function opened(config: ServerConfig, closing: (close: () => Promise<void>) => void): Promise<string> {
   const { memberId, telemetry, fatal, peering = ALONE } = config
   // Before the directory is touched: a port in use should not leave a new directory behind.
-  const port = await clientPort(config.tls, telemetry, closing)
-  const sockets = await peerSockets(config.peerTls, memberId, telemetry, closing)
+  const { port, sockets } = await portsOf(config, closing)
   const { firstKey, ...entrance } = await entranceOf(config, telemetry, closing)
   const lobby = new Lobby(config.address, port)
   await lobby.open().catch(cannotListen(config.address, '--listen'))

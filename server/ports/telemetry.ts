@@ -25,6 +25,7 @@ export type GaugeName =
   | 'connections'
   | 'disk_free_bytes'
   | 'disk_low'
+  | 'certificate_end_seconds'
 
 /** What a batch goes through. */
 export type Stage = 'intake' | 'queue' | 'apply' | 'reply'

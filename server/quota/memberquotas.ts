@@ -90,7 +90,8 @@ export class MemberQuotas implements QuotaDesk {
 
   take(request: TakeRequest, to: Recipient, id: number, attempt: number, deadlineMs: number, sure = false): void {
     const nowMs = this.#clock.monotonicMs()
-    const { mode, items } = request
+    const { mode } = request
+    const items = this.#rules.fitted(request)
     const fault = this.#draining ? GOING : this.#rules.fault(items)
     if (fault !== null) {
       const again = sure ? null : () => this.take(request, to, id, attempt, deadlineMs, true)

@@ -6,7 +6,9 @@ import {
   planOf,
   QUOTA_FORMAT,
   type QuotaView,
+  TAKE,
   type TakeItem,
+  type TakeRequest,
 } from '@leasehold/protocol'
 import type { Replica } from '../replica/index.js'
 import { Account } from './account.js'
@@ -34,6 +36,12 @@ export class Rules {
     if (this.#replica.state.quota(quota)?.spec.perKey !== true) return this.fault([{ quota, cost, key: null }])
     const message = `${quota} has a bucket for each key, and nothing is drawn in advance: ask with admit(name, key)`
     return { code: 'INVALID_ARGUMENT', message }
+  }
+
+  /** Who takes as much as there is asks for no more than there can be. */
+  fitted({ mode, items }: TakeRequest): readonly TakeItem[] {
+    const most = mode === TAKE.upTo ? this.fault(items)?.never?.[1] : undefined
+    return most ? [{ ...items[0]!, cost: most }] : items
   }
 
   /** What is wrong with a request, before anything of it is taken. */

@@ -24,7 +24,7 @@ export class Authority implements Made {
   readonly #name: string
   readonly #keys = keyPair()
 
-  constructor(name: string, wish: Pick<Wish, 'fromMs' | 'toMs'> = {}) {
+  constructor(name: string, wish: Pick<Wish, 'fromMs' | 'toMs'> = {}, above?: Authority) {
     this.#name = name
     this.key = pemOfKey(this.#keys.privateKey)
     const extensions = [
@@ -33,7 +33,7 @@ export class Authority implements Made {
       // Its key signs certificates: strict clients want that said.
       extension('2.5.29.15', der(0x03, Buffer.of(2, 0x04)), true),
     ]
-    this.cert = this.#sign(name, this.#keys.publicKey, extensions, wish)
+    this.cert = (above ?? this).#sign(name, this.#keys.publicKey, extensions, wish)
   }
 
   /** A certificate of this authority, and its key. */

@@ -4,7 +4,7 @@
  * one that was removed is gone also where the certificate is yet to follow.
  */
 import { readFile } from 'node:fs/promises'
-import { secretlessPath } from '@leasehold/protocol'
+import { asciiOfFile, secretlessPath } from '@leasehold/protocol'
 import type { Clock, Telemetry } from '../ports/index.js'
 import { Lasting } from './lasting.js'
 import { type Authorities, authoritiesOf, type Identity, identityOf, type PemFile, TlsFault, type Use } from './pem.js'
@@ -179,7 +179,7 @@ const UNREADABLE: Readonly<Record<string, string>> = {
 /** Throws TlsFault. */
 export async function readPem(path: string): Promise<PemFile> {
   try {
-    return { path, text: await readFile(path, 'latin1') }
+    return { path, text: asciiOfFile(await readFile(path, 'latin1')) }
   } catch (error) {
     const { code = '' } = error as NodeJS.ErrnoException
     throw new TlsFault(`${secretlessPath(path)}: ${UNREADABLE[code] ?? `cannot be read (${code})`}`)

@@ -60,6 +60,8 @@ export function authoritiesOf(file: PemFile, nowMs: number): Authorities {
     throw new TlsFault(`${file.path}: ${titleOf(other)} is no authority: put here whose certificates sign others`)
   }
   if (certificates.every((one) => Date.parse(one.validTo) < nowMs)) checkTime(file.path, certificates[0]!, nowMs)
+  if (!certificates.some(({ subject, issuer }) => subject === issuer))
+    throw new TlsFault(`${file.path}: holds no root: add the authority at the top of the chain`)
   checkUsable(file.path, { ca: file.text })
   return { file, certificates }
 }

@@ -1,7 +1,11 @@
 /** Access at three members, in virtual time. */
+
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
 import { type AccessChange, type ClientCommand, ERRORS, keyIdOf, OK, OP } from '@leasehold/protocol'
 import t, { type Test } from 'tap'
 import { hashOf, newKey } from '#server/access/index.js'
+import { scratch } from '../cli/process.js'
 import { Trio, type TrioMember } from '../support/trio.js'
 
 const [FIRST, SECOND] = [newKey(), newKey()]
@@ -68,4 +72,27 @@ t.test('what a member lets in that has not heard of the switch is not executed',
   const answer = submit(behind, { op: OP.revoke, principal: 'admin', name: 'a', request: null })
   t.equal(await trio.until(answer), ERRORS.OVERLOADED.wire)
   t.not(trio.leader.replica.state.lease('a'), null)
+})
+
+t.test('a credential that is replaced late ends no standby; one that stays wrong does, after a minute', async (t) => {
+  const { trio, change } = await three(t)
+  for (const one of [INIT, CREATE]) await change(one)
+  await trio.until(trio.client({ credential: FIRST }).acquire('a', { ttl: '1h' }))
+  const credentialFile = join(scratch(t), 'key')
+  writeFileSync(credentialFile, SECOND)
+  const heard: unknown[] = []
+  const leading = trio
+    .client({ credentialFile })
+    .lead('a', { onError: (error) => void heard.push(error) }, async () => 'stop')
+  await trio.advance(500)
+  await change({ kind: 'keyRevoke', id: keyIdOf(CREATE.hash) })
+  await trio.advance(2_000)
+  t.match(heard[0], { code: 'UNAUTHENTICATED', retryable: true })
+  const third = newKey()
+  await change({ ...CREATE, hash: hashOf(third) })
+  writeFileSync(credentialFile, third)
+  await trio.advance(10_000)
+  t.equal(trio.leader.replica.state.waiterCount, 1)
+  await change({ kind: 'keyRevoke', id: keyIdOf(hashOf(third)) })
+  await t.rejects(trio.until(leading, 120_000), { code: 'UNAUTHENTICATED', retryable: false })
 })

@@ -40,6 +40,7 @@ t.test('the command line switches access on, and keeps keys and roles', async (t
     ['access role set r --for jwt:*', 0, /a\/\nfor +jwt:\*\n/],
     ['access role set r --allow lease:read', 0, /lease:read\nfor +jwt:\*\n/],
     ['access role list', 0, /\nr +jwt:\* +lease:read\n/],
+    ['access role set r --for a*,b', 0, /for +a\* b\nr is taken from: jwt:\*/],
     ['access role set r --for-nobody', 0, /nobody/],
     ['access role set r --allow lease:hold=', 2, /no prefix behind/],
     ['access role set r --allow lease:hold=a/*', 2, /needs no \*/],

@@ -203,6 +203,11 @@ t.test('takes up to a number, peeks, and takes from several quotas at once', asy
   t.match(until(world.take(2, [['q', 'k', 90]], { mode: TAKE.upTo })), { code: OK, fields: [/^2\d$/] })
   t.match(until(world.take(2, [['q', 'k', 90]], { mode: TAKE.upTo })), { code: ERRORS.QUOTA_EXCEEDED.wire })
   t.match(peek(2), [/used up/, Number, 0, 100], 'as a take would be answered')
+  t.match(
+    until(world.take(2, [['q', 'fresh', 200]], { mode: TAKE.upTo })),
+    { code: OK, fields: [100] },
+    'above the burst',
+  )
 
   const both = until(
     world.take(1, [

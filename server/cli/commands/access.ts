@@ -1,5 +1,5 @@
 /** `leasehold access ...`: roles, and who may do what. Keys are in accesskeys.ts. */
-import { isNameless, type Role, type Rule, VERBS, type Verb } from '@leasehold/protocol'
+import { hasRole, isNameless, type Role, type Rule, VERBS, type Verb } from '@leasehold/protocol'
 import { clientFlags, connect } from '../clientflags.js'
 import { command, EXIT, type Io, UsageError } from '../command.js'
 import type { Answer } from '../http.js'
@@ -33,8 +33,8 @@ const set = command({
     for: {
       type: 'string',
       many: true,
-      format: 'principal',
-      value: 'PRINCIPAL',
+      format: 'principals',
+      value: 'PRINCIPAL,...',
       help: 'who has the role; a * at the end stands for all that begin so; may be repeated',
     },
     'for-nobody': { type: 'boolean', help: 'take it from all who have it' },
@@ -52,9 +52,16 @@ const set = command({
   async run({ settings, operands: [role = ''], io }) {
     const body = {
       ...(settings.allow.length > 0 && { rules: settings.allow.map(readRule) }),
-      ...((settings.for.length > 0 || settings['for-nobody']) && { principals: settings.for }),
+      ...((settings.for.length > 0 || settings['for-nobody']) && {
+        principals: settings.for.flatMap((some) => some.split(',')),
+      }),
     }
-    return showRole(await connect(settings, io).ask({ method: 'PUT', path: pathOf(role), body }), settings.json, io)
+    const http = connect(settings, io)
+    const before = await http.ask<Partial<Role>>({ method: 'GET', path: pathOf(role), expect: [404] })
+    const answer = await http.ask<Role>({ method: 'PUT', path: pathOf(role), body })
+    const losers = before.body.principals?.filter((one) => !hasRole(one, answer.body)) ?? []
+    if (losers.length > 0) io.err(`${role} is taken from: ${losers.join(' ')}\n`)
+    return showRole(answer, settings.json, io)
   },
 })
 

@@ -2,6 +2,8 @@
  * `leasehold dev`: a cluster on this machine in one command, for trying and for tests. Each member is a process of its own, so that it can be
  * killed like one. Nothing is restarted: who is gone stays gone, and it is said how to start it again.
  */
+
+import { resolve } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { styleText } from 'node:util'
@@ -136,7 +138,7 @@ class DevCluster {
     }
     if (signal.aborted) return
     if (this.#secrets !== undefined) {
-      const [ca, admin] = [this.#secrets.ca, this.#secrets.admin].map(quoted)
+      const [ca, admin] = [this.#secrets.ca, this.#secrets.admin].map((path) => quoted(resolve(path)))
       const urls = this.#plan.map(({ url }) => url).join()
       this.#say(`export LEASEHOLD_URL=${urls} LEASEHOLD_CA=${ca} LEASEHOLD_CREDENTIAL_FILE=${admin}`)
     }

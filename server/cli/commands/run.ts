@@ -30,7 +30,7 @@ export const run = command({
     'The command finds LEASEHOLD_TOKEN, LEASEHOLD_NAME, LEASEHOLD_HOLDER and LEASEHOLD_URL in its environment.',
     'The lease is renewed while the command lives. When renewals fail, all that it started is told to end (TERM) with a',
     'quarter of the ttl left, and killed at a tenth. Signals are passed on.',
-    "Exits with the command's own code, or of the same signal ($? is 128 + n); 75: not acquired, 76: lost, 126 and 127: cannot be run.",
+    "Exits with the command's own code, or of the same signal ($? is 128 + n); 75: not acquired, 76: lost, 77: not allowed, 126 and 127: cannot be run.",
   ],
   async run({ settings, operands: [name = ''], rest, io }) {
     const { hold } = await import('../run/hold.js')

@@ -3,6 +3,7 @@
 import { clientFlags, connect } from '../clientflags.js'
 import { CliError, command, EXIT } from '../command.js'
 import { type EventBody, eventLine } from '../events.js'
+import type { HttpClient } from '../http.js'
 import { refusal } from '../problem.js'
 
 export const watch = command({
@@ -25,12 +26,9 @@ export const watch = command({
     const prefix = name === '' ? settings.prefix : name
     if (prefix !== undefined) query.set('prefix', prefix)
     if (settings.after !== undefined) query.set('after', settings.after)
-    const lines = connect(settings, io).lines(`/v1/watch?${query}`, {
-      accept: 'text/event-stream, application/json',
-    })
     let cursor = settings.after
     let seen = 0
-    for await (const message of messages(lines)) {
+    for await (const message of following(connect(settings, io), query, io.signal)) {
       if (message.id !== '') cursor = message.id
       // The stream begins with a bare cursor; one that cannot go on ends with why.
       if (message.data === '') continue
@@ -48,6 +46,25 @@ export const watch = command({
 
 function resume(cursor: string | undefined): string {
   return cursor === undefined ? '' : `; go on with --after ${cursor}`
+}
+
+/** A stream that ends with its credential is taken up where it was: the file may hold the next one. Where it does not, that is its end. */
+async function* following(http: HttpClient, query: URLSearchParams, signal: AbortSignal): AsyncGenerator<Message> {
+  let end: Message | null = null
+  do {
+    try {
+      for await (const message of messages(
+        http.lines(`/v1/watch?${query}`, { accept: 'text/event-stream, application/json' }),
+      )) {
+        if (message.id !== '') query.set('after', message.id)
+        end = message.event === 'end' && JSON.parse(message.data).code === 'UNAUTHENTICATED' ? message : null
+        if (end === null) yield message
+      }
+    } catch (error) {
+      if (end === null) throw error
+      return yield end
+    }
+  } while (end !== null && !signal.aborted)
 }
 
 interface Message {

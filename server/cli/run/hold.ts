@@ -36,8 +36,8 @@ import {
 import { GIVEN_AWAY, Vigil } from './vigil.js'
 import { Witness } from './witness.js'
 
-/** From sysexits.h EX_TEMPFAIL, and the next one. */
-const EXIT_RUN = { notAcquired: 75, lost: 76 } as const
+/** From sysexits.h EX_TEMPFAIL, the next one, and EX_NOPERM. */
+const EXIT_RUN = { notAcquired: 75, lost: 76, notAllowed: 77 } as const
 /** A lease that cannot be given back ends by itself. */
 const RELEASE_MS_MAX = 2_000
 
@@ -136,7 +136,9 @@ async function acquire(plan: Plan, { client, ear, witness, nohup }: Hands): Prom
     if (!(error instanceof LeaseholdError)) throw error
     if (plan.skipHeld && error instanceof LeaseHeldError && !stop.signal.aborted) return { code: 0, signal: null }
     const why = stop.signal.aborted ? `interrupted by ${(stop.signal.reason as Error).message}` : error.message
-    plan.io.err(`leasehold: ${name} not acquired: ${why}\n`)
+    plan.io.err(`leasehold: ${name} not acquired: ${why.replace('in tls.ca', 'with --ca')}\n`)
+    if (error.code === 'UNAUTHENTICATED' || error.code === 'FORBIDDEN')
+      return { code: EXIT_RUN.notAllowed, signal: null }
     // Ctrl-C is meant for the shell's loop as well, which goes on after any exit code.
     return (await typed) ? { code: codeOf('SIGINT'), signal: 'SIGINT' } : { code: EXIT_RUN.notAcquired, signal: null }
   }

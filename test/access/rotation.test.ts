@@ -1,0 +1,82 @@
+/** Files of certificates and keys as people hand them in, and replace them. */
+import { generateKeyPairSync } from 'node:crypto'
+import { dispatch } from '@leasehold/server/cli'
+import t from 'tap'
+import { credentialsOf } from '#server/member/certificates.js'
+import { Authority } from '#server/tls/authority.js'
+import { leasehold } from '../cli/process.js'
+import { CertificateFiles } from '../support/certificatefiles.js'
+import { Remembered } from '../support/real.js'
+import { AccessWorld, soon } from './world.js'
+
+t.test(
+  'chains need their root, and say so; files of Windows and bytes are read; who switches access on is named',
+  async (t) => {
+    const root = new Authority('root')
+    const middle = new Authority('middle', {}, root)
+    const own = middle.issue('n1')
+    const world = new AccessWorld(t)
+    const wide = (text: string) => Buffer.from(`\ufeff${text.replaceAll('\n', '\r\n')}`, 'utf16le')
+    const shown = { cert: world.file('own.crt', own.cert + middle.cert), key: world.file('own.key', wide(own.key)) }
+    const [half, ca] = [world.file('half.crt', middle.cert), world.file('ca.crt', wide(root.cert))]
+    await t.rejects(world.start({ tls: { ...shown, ca: half } }), /half.crt: holds no root/)
+    await world.start({ tls: { ...shown, ca } })
+    t.throws(() => world.client({ tls: { ca: half } }), /half.crt: holds no root/)
+    const key = generateKeyPairSync('ed25519').privateKey.export({ type: 'pkcs8', format: 'pem' })
+    t.throws(() => world.client({ tls: { ...shown, key } }), /does not fit/)
+    await t.resolves(world.client({ tls: { ...shown, ca: Buffer.from(root.cert) } }).ready())
+    const init = JSON.parse(
+      (await world.cli(`access init --json --ca ${ca} --cert ${shown.cert} --cert-key ${shown.key}`)).out,
+    )
+    t.equal(init.createdBy, 'cert:n1')
+    world.ca = root.cert
+    t.match((await world.ask(init.key, 'GET /metrics')).text, /^leasehold_certificate_end_seconds \d{10}$/m)
+  },
+)
+
+t.test('a file of both ports that the members would refuse is not shown to clients either', async (t) => {
+  const [files, authority] = [new CertificateFiles(t), new Authority('all')]
+  const good = authority.issue('n1')
+  const paths = files.write('own', good, [authority])
+  const both = await credentialsOf(
+    { memberId: 'n1', tls: paths, peerTls: paths, telemetry: new Remembered() },
+    (close) => t.teardown(close),
+  )
+  files.write('own', new Authority('other').issue('n1'), [authority])
+  for (const port of [both.members!, both.clients!]) {
+    await port.look()
+    t.equal(port.context.cert, good.cert.trim())
+  }
+})
+
+t.test(
+  'the command watch goes on with the next key, without a gap; run tells a refusal from a held lease',
+  async (t) => {
+    const world = await AccessWorld.guarded(t)
+    const old = await world.key('one', 'lease:read')
+    const env = { LEASEHOLD_URL: world.url, LEASEHOLD_CREDENTIAL_FILE: world.file('key', old.key) }
+    let said = ''
+    const out = (text: unknown) => {
+      said += text
+    }
+    const { cursor } = (await world.must('GET /v1/history')).events[0]
+    const watching = dispatch(['watch', '--after', cursor], {
+      out,
+      err: out,
+      env,
+      color: false,
+      signal: new AbortController().signal,
+    })
+    await world.must('PUT /v1/leases/a', { holder: 'h', ttlMs: 600_000 })
+    await soon(() => said !== '')
+    const next = await world.key('one')
+    world.file('key', next.key)
+    await world.must(`DELETE /v1/access/keys/${old.id}`)
+    await world.must('PUT /v1/leases/b', { holder: 'h', ttlMs: 600_000 })
+    await soon(() => said.includes(' b '))
+    t.match(await leasehold(['run', 'a', '--skip-held', '--', 'true'], env), { code: 77, err: /lacks lease hold on a/ })
+    await world.must(`DELETE /v1/access/keys/${next.id}`)
+    t.equal(await watching, 1)
+    t.match(said, /^.* a .*\n.* b .*\nleasehold: .*revoked.*--after/)
+  },
+)
