@@ -15,6 +15,8 @@ declare module 'fastify' {
     anybody?: boolean
     /** A verb about the whole cluster. `principal`: none. `by name`: the front door judges each name that the request turns out to be about. */
     needs?: Verb | 'principal' | 'by name'
+    /** Who opens a WebSocket here shows his credential in its greeting. */
+    greets?: boolean
     /** Switches access on: a member that waits for that takes it from its own machine. */
     opens?: boolean
   }
@@ -31,7 +33,8 @@ export function admitByRoute(app: App, context: Context): void {
       throw new Error(`${method} ${url} does not say what it needs`)
   })
   app.addHook('onRequest', (request, _reply, done) => {
-    if (request.routeOptions.config.anybody === true) return done()
+    const { anybody, greets } = request.routeOptions.config
+    if (anybody === true || (greets === true && request.ws)) return done()
     const found = identify(context, request)
     const pending =
       found instanceof Pass ? enter(context, request, found) : found.then((pass) => enter(context, request, pass))

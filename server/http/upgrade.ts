@@ -41,8 +41,7 @@ export function sessionRoute(app: App, context: Context): void {
     method: 'GET',
     url: '/v1/session',
     exposeHeadRoute: false,
-    // Who he is, a client says in its greeting.
-    config: { anyMedium: true, anybody: true },
+    config: { anyMedium: true, needs: 'principal', greets: true },
     schema: { hide: true },
     handler: (request, reply) => {
       reply.header('upgrade', 'websocket')

@@ -40,7 +40,14 @@ t.test('no route answers anything but health without a principal', async (t) => 
   const world = await AccessWorld.guarded(t)
   const routes = await routesOf(world)
   t.ok(routes.length > 50)
-  for (const route of [...routes, 'GET /openapi.json', 'HEAD /metrics', 'GET /nowhere', 'PATCH /v1/leases/x'])
+  for (const route of [
+    ...routes,
+    'GET /openapi.json',
+    'GET /v1/session',
+    'HEAD /metrics',
+    'GET /nowhere',
+    'PATCH /v1/leases/x',
+  ])
     for (const credential of [null, newKey()]) {
       const headers = { 'leasehold-client': 'admin' }
       t.equal(await statusOf(world, credential, route, undefined, { headers }), HEALTH.test(route) ? 200 : 401, route)
