@@ -3,10 +3,18 @@ import { type Client, createClient, LeaseholdError } from '@leasehold/client'
 import type { Callers } from './course.js'
 import type { Done, Unit } from './driver.js'
 import { ENDS } from './rawflood.js'
+import { Turns } from './turns.js'
 
-/** Clients of one machine have one name. */
-const PER_MACHINE = 10
-const TTL = '5s'
+const TTL_MS = 5_000
+
+export interface FleetOptions {
+  /** So many clients have one name, as those of one machine do. */
+  readonly perName?: number
+  /** What each request may take. Left out: the library's default. */
+  readonly timeoutMs?: number
+  /** What begins in one turn of the loop goes through one client, and shares frames. */
+  readonly together?: boolean
+}
 
 const [SERVED, REFUSED, LATE, FAILED] = (['served', 'refused', 'late', 'failed'] as const).map((end) =>
   ENDS.indexOf(end),
@@ -22,20 +30,28 @@ const ENDS_OF: Readonly<Record<string, number>> = {
 export class Fleet implements Callers {
   readonly #clients: readonly Client[]
   readonly #prefix: string
+  readonly #turns: Turns | null
   #next = 0
 
-  private constructor(clients: readonly Client[], prefix: string) {
+  private constructor(clients: readonly Client[], prefix: string, together: boolean) {
+    this.#turns = together ? new Turns(clients.length) : null
     this.#clients = clients
     this.#prefix = prefix
   }
 
   /** Resolves once all of them are connected. */
-  static async open(urls: readonly string[], count: number, name: string): Promise<Fleet> {
+  static async open(
+    urls: readonly string[],
+    count: number,
+    name: string,
+    { perName = 10, timeoutMs, together = false }: FleetOptions = {},
+  ): Promise<Fleet> {
+    const options = { endpoints: urls, ...(timeoutMs !== undefined && { timeout: timeoutMs }) }
     const clients = Array.from({ length: count }, (_, i) =>
-      createClient({ endpoints: urls, name: `bench-${name}-${Math.floor(i / PER_MACHINE)}` }),
+      createClient({ ...options, name: `bench-${name}-${Math.floor(i / perName)}` }),
     )
     await Promise.all(clients.map((client) => client.ready()))
-    return new Fleet(clients, `bench/${name}/`)
+    return new Fleet(clients, `bench/${name}/`, together)
   }
 
   get made(): Callers['made'] {
@@ -46,14 +62,13 @@ export class Fleet implements Callers {
 
   readonly cycle: Unit = (_slot: number, done: Done) => {
     const number = this.#next++
-    void this.#cycle(this.#clients[number % this.#clients.length]!, this.#prefix + number).then((end) =>
-      done(end === SERVED, end),
-    )
+    const client = this.#clients[this.#turns?.next() ?? number % this.#clients.length]!
+    void this.#cycle(client, this.#prefix + number).then((end) => done(end === SERVED, end))
   }
 
   async #cycle(client: Client, name: string): Promise<number> {
     try {
-      const lease = await client.acquire(name, { ttl: TTL })
+      const lease = await client.acquire(name, { ttl: TTL_MS })
       await lease.release()
       return SERVED
     } catch (error) {

@@ -6,10 +6,11 @@
 import type { Cluster } from '../cluster.js'
 import { CpuLimit, cpuLimitMissing } from '../cpulimit.js'
 import { closedLoop, type LoadResult, openLoop, type Unit } from '../driver.js'
+import { firstAnswers } from '../firstanswers.js'
+import { Fleet } from '../fleet.js'
 import { backAfterMs, Holders } from '../holders.js'
 import type { HoldersTold } from '../holdersmain.js'
-import { median } from '../latency.js'
-import { LibraryFlood } from '../libraryflood.js'
+import { median, type Percentiles } from '../latency.js'
 import { ENDS, RawFlood } from '../rawflood.js'
 import type { Figure, Target } from '../report.js'
 import type { Bench, Scenario } from '../scenario.js'
@@ -21,6 +22,8 @@ const CORES = 0.25
 const HOLDERS = 1_000
 const TTL_MS = 10_000
 const RENEW_MS = [3_000, 4_000] as const
+const CLIENTS = 32
+const PATIENCE_MS = 1_000
 const IN_FLIGHT = 256
 /** C is the median of so many measurements: the member collects garbage in some of them. */
 const MEASUREMENTS = 3
@@ -33,11 +36,14 @@ const OTHERS = 50
 const OTHERS_SHARE = 0.5
 /** So long, as a part of what is measured, clients and member take to find out about each other. */
 const WARM_SHARE = 0.5
+/** Only the overload itself lasts for as long as it is told. Warm-ups, C, and what it is compared with take no more `seconds` than these. */
+const BRIEF_SECONDS = 10
 /** Served so soon, a probe finds the member to be itself. */
 const SOON_MS = 100
 const SETTLE_MS = 10_000
 const MB = 1_048_576
 
+const brief = (seconds: number): number => Math.min(seconds, BRIEF_SECONDS)
 const sleep = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms))
 
 /** What a member can do, in cycles a second, and the processor time of all members for a cycle and for a refusal. */
@@ -62,15 +68,15 @@ async function costUs({ servers }: Cluster, run: () => Promise<LoadResult>): Pro
 }
 
 interface Floods {
-  readonly library: LibraryFlood
+  readonly library: Fleet
   readonly raw: RawFlood
 }
 
 async function abilityOf(bench: Bench, cluster: Cluster, { library, raw }: Floods): Promise<Ability> {
-  const seconds = bench.seconds / 2
+  const seconds = brief(bench.seconds) / 2
   const shape = { inFlight: IN_FLIGHT, seconds, warmSeconds: 0, kinds: ENDS }
   // While it is slow, it compiles for longer what it has not met before.
-  await closedLoop({ ...shape, seconds: bench.seconds, unit: library.cycle })
+  await closedLoop({ ...shape, seconds: brief(bench.seconds), unit: library.cycle })
   const loads: [LoadResult, number][] = []
   for (let i = 0; i < MEASUREMENTS; i++)
     loads.push(await costUs(cluster, () => closedLoop({ ...shape, unit: library.cycle })))
@@ -100,7 +106,7 @@ async function offer(
 ): Promise<Seen> {
   await holders.told()
   for (const server of servers) server.watchRss()
-  const warmSeconds = seconds * WARM_SHARE
+  const warmSeconds = brief(seconds) * WARM_SHARE
   const untilMs = wallMs() + (warmSeconds + seconds) * 1_000
   const load = await openLoop({ unit, kinds: ENDS, ratePerS, inFlightMax: SLOTS, seconds, warmSeconds })
   const seen = await holders.told()
@@ -117,6 +123,11 @@ async function offer(
 }
 
 const absolute = (sense: Target['sense'], times: number): Target => ({ sense, times, of: 'absolute' })
+
+const timeFigures = (what: string, { p50, p99 }: Percentiles): Figure[] => [
+  { name: `${what}, p50`, value: p50, unit: 'ms' },
+  { name: `${what}, p99`, value: p99, unit: 'ms' },
+]
 
 /** What must hold for the holders and for supervisors, whoever else asks. */
 function keptFigures(at: string, times: number, { holders, memoryMB, backMs }: Seen): Figure[] {
@@ -149,7 +160,7 @@ async function byLibrary(
   bench: Bench,
   cluster: Cluster,
   holders: Holders,
-  library: LibraryFlood,
+  library: Fleet,
   ability: Ability,
 ): Promise<[Figure[], Point[]]> {
   const figures: Figure[] = []
@@ -158,14 +169,15 @@ async function byLibrary(
   const ours = (target: Target | undefined) => (target === undefined ? {} : ofOneServer(bench, target))
   for (const times of LIBRARY_TIMES) {
     const at = `${times} x`
-    library.accepted()
-    const sentBefore = library.sent
+    const sentBefore = library.made.attempts
     // What all others are held against has to have its share of collected garbage.
-    const seconds = times < 1 ? 2 * bench.seconds : bench.seconds
-    const seen = await offer(cluster, holders, { unit: library.cycle, ratePerS: times * ability.perS, seconds })
+    const seconds = times < 1 ? 2 * brief(bench.seconds) : bench.seconds
+    const [seen, first] = await firstAnswers(() =>
+      offer(cluster, holders, { unit: library.cycle, ratePerS: times * ability.perS, seconds }),
+    )
     const { load, offeredPerS } = seen
-    const sent = (library.sent - sentBefore) / load.ended
-    const { p50, p99 } = library.accepted()
+    const sent = (library.made.attempts - sentBefore) / load.ended
+    const { p99 } = first.accepted
     if (times === 0.9) calmP99 = p99
     say(bench, at, seen)
     const least = LEAST.get(times)
@@ -187,8 +199,8 @@ async function byLibrary(
         unit: '/s',
         ...ours(times < 0.9 ? absolute('at most', 0) : undefined),
       },
-      { name: `${at}: an acquire that was let in, p50`, value: p50, unit: 'ms' },
-      { name: `${at}: an acquire that was let in, p99`, value: p99, unit: 'ms' },
+      ...timeFigures(`${at}: an acquire that the member refused`, first.refused),
+      ...timeFigures(`${at}: an acquire that was let in`, first.accepted),
       ...(least === undefined
         ? []
         : [
@@ -235,9 +247,9 @@ async function byOthers(
         unit: 'x',
         ...ofOneServer(bench, absolute('at least', 0.9)),
       },
-      { name: `${at}: served, p99`, value: served!.p99, unit: 'ms' },
+      ...timeFigures(`${at}: served`, served!),
       { name: `${at}: refused`, value: refused!.count / load.seconds, unit: '/s' },
-      { name: `${at}: refused, p99`, value: refused!.p99, unit: 'ms' },
+      ...timeFigures(`${at}: refused`, refused!),
       { name: `${at}: not answered in time`, value: (late!.count + load.unfinished) / load.seconds, unit: '/s' },
       { name: `${at}: sessions that were closed`, value: raw.lost - lostBefore, unit: '' },
       ...keptFigures(at, times, seen),
@@ -250,8 +262,8 @@ async function byOthers(
 async function greedy(bench: Bench, cluster: Cluster, { perS }: Ability): Promise<Figure[]> {
   const others = await RawFlood.open(cluster.urls, 'overload-others', { sessions: OTHERS })
   const one = await RawFlood.open(cluster.urls, 'overload-greedy', { alone: true })
-  const { seconds } = bench
-  const warmSeconds = seconds * WARM_SHARE
+  const seconds = 2 * brief(bench.seconds)
+  const warmSeconds = brief(bench.seconds) * WARM_SHARE
   const ratePerS = Math.max(1, OTHERS_SHARE * perS)
   const shape = { kinds: ENDS, inFlightMax: SLOTS, seconds, warmSeconds }
   const theirs = () => openLoop({ ...shape, unit: others.cycle, ratePerS })
@@ -297,7 +309,11 @@ export const overload: Scenario = {
     if (skips(bench, cpuLimitMissing())) return []
     const cluster = await bench.startCluster()
     const raw = await RawFlood.open(cluster.urls, 'overload-raw')
-    const library = await LibraryFlood.open(cluster.urls, 'overload')
+    const library = await Fleet.open(cluster.urls, CLIENTS, 'overload', {
+      perName: 1,
+      timeoutMs: PATIENCE_MS,
+      together: true,
+    })
     const limits: CpuLimit[] = []
     let holders: Holders | undefined
     try {

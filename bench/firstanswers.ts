@@ -1,0 +1,28 @@
+/** What the acquires of this process's clients took that ended with their first attempt: no pause of a client's is in it. */
+import { subscribe, unsubscribe } from 'node:diagnostics_channel'
+import type { RequestEvent } from '@leasehold/client'
+import { Latency, type Percentiles } from './latency.js'
+
+const CHANNEL = 'leasehold:request'
+
+export interface FirstAnswers {
+  readonly accepted: Percentiles
+  readonly refused: Percentiles
+}
+
+/** Listens while `run` lasts. */
+export async function firstAnswers<T>(run: () => Promise<T>): Promise<[T, FirstAnswers]> {
+  const [accepted, refused] = [new Latency(), new Latency()]
+  const heard = (message: unknown) => {
+    const { request, outcome, attempts, durationMs } = message as RequestEvent
+    if (request !== 'acquire' || attempts !== 1) return
+    if (outcome === 'ok') accepted.record(durationMs)
+    else if (outcome === 'OVERLOADED') refused.record(durationMs)
+  }
+  subscribe(CHANNEL, heard)
+  try {
+    return [await run(), { accepted: accepted.percentiles(), refused: refused.percentiles() }]
+  } finally {
+    unsubscribe(CHANNEL, heard)
+  }
+}
