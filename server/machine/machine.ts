@@ -260,6 +260,16 @@ export class Machine {
   get waiterCount(): number {
     return this.#state.waiters.size
   }
+  /** Records of requests, and marks of sessions. */
+  get rememberedCount(): number {
+    return this.#state.records.size + this.#state.scopes.size
+  }
+  /** What is remembered of a request: itself, or only the mark of its session. */
+  remembered(principal: string, scope: string, key: number | string): 'request' | 'session' | 'nothing' {
+    const found = this.#state.scopes.find(principal, scope)
+    if (found?.records.has(key)) return 'request'
+    return found === null || found.mark === null ? 'nothing' : 'session'
+  }
   /** The seqs that are kept: none while first > last. */
   get audit(): { readonly first: AuditSeq; readonly last: AuditSeq } {
     const meta = this.#state.meta.row

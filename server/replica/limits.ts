@@ -24,6 +24,9 @@ export const REPLICA_LIMITS = {
   /** A refused command is told to come back between once and twice this. */
   retryAfterMs: 50,
 
+  /** Records of requests and marks of sessions, of all principals. */
+  rememberedMax: 1_000_000,
+
   // the way to the leader
   /** Batches on their way at a time: enough to keep the leader's next close busy, few enough for large ones. */
   forwardedMax: 3,
@@ -110,6 +113,7 @@ export function assertReplicaLimits(l: { readonly [K in keyof typeof REPLICA_LIM
     [l.drawGatherMs < l.drawAgainMs, 'a draw is not sent again before it was judged'],
     [l.drawAgainMs < l.drawLatelyMs, 'who draws without end is expected'],
     [l.inboundBytesMax >= 2 * l.forwardedMax * l.batchBytesMax, 'two members may send as much as they may'],
+    [l.rememberedMax >= 10 * LIMITS.recordsPerPrincipalMax, 'a few principals do not take the room of all'],
     [l.slowSyncMs > tickMs, 'a sync that is felt is seen by a tick'],
     [electionMsMax < l.handoverAgainMs / 10, 'who tries to hand over serves most of the time all the same'],
     [handoverMsMax < l.drainMsMax, 'who hands over still has time to finish what it accepted'],

@@ -18,6 +18,8 @@ export interface ReplicaOptions extends GatheringOptions, CheckpointOptions, Ret
   readonly memberId: string
   /** Watches the disk: what that is for, growth.ts says. Left out: nobody watches. */
   readonly headroom?: Pick<Headroom, 'low' | 'check'>
+  /** Left out: that of the limits. */
+  readonly rememberedMax?: number
   /** For a snapshot to be loaded into; left out: the usual one. */
   readonly freshMachine?: () => FreshMachine
   /** Where clients and members reach this one, for the others to tell; '' or left out: nothing is said. */

@@ -33,6 +33,7 @@ import type { MembershipChange } from './membershipchange.js'
 import type { ReplicaOptions } from './options.js'
 import { OwnDisk } from './owndisk.js'
 import { Pipeline } from './pipeline.js'
+import { addsToRemembered, REMEMBERS_ENOUGH } from './remembering.js'
 import type { MemberStatus, Recipient, Replica, Subscriber } from './replica.js'
 import { Retention } from './retention.js'
 import type { AppliedState, MachineInUse } from './statemachine.js'
@@ -57,6 +58,7 @@ export class Shell implements Replica {
   readonly #retention: Retention
   readonly #watchdog: Watchdog
   readonly #ownDisk: OwnDisk
+  readonly #rememberedMax: number
   readonly #headroom: Pick<Headroom, 'low' | 'check'>
   /** Of this cluster, as far as was applied here: not yet, or one of it, or no longer. */
   #standing: 'unknown' | 'member' | 'removed' = 'unknown'
@@ -86,6 +88,7 @@ export class Shell implements Replica {
     this.#auditCheckedMs = nowMs
     this.#retention = new Retention(options.store, options)
     this.#headroom = headroom
+    this.#rememberedMax = options.rememberedMax ?? REPLICA_LIMITS.rememberedMax
     this.#watchdog = new Watchdog(nowMs, (error) => this.#die(error))
     this.#ownDisk = new OwnDisk(nowMs)
     this.#pipeline = new Pipeline(options, {
@@ -148,6 +151,8 @@ export class Shell implements Replica {
     else if (this.#pipeline.format < formatOf(command)) this.#pipeline.refuse(to, id, attempt, 'UPGRADE_PENDING')
     else if (this.#pipeline.growth.refused && grows(command))
       this.#pipeline.refuse(to, id, attempt, 'OVERLOADED', DISK_LOW)
+    else if (this.state.rememberedCount >= this.#rememberedMax && addsToRemembered(this.state, command))
+      this.#pipeline.refuse(to, id, attempt, 'LIMIT_REACHED', REMEMBERS_ENOUGH)
     else this.#pipeline.submit(command, to, id, attempt, deadlineMs)
   }
 

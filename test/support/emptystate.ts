@@ -10,6 +10,8 @@ export class EmptyState implements AppliedState {
   timed = false
   leaseCount = 0
   waiterCount = 0
+  rememberedCount = 0
+  remembered: AppliedState['remembered'] = () => 'nothing'
   readonly format: number = 1
   lease: AppliedState['lease'] = () => null
   list: AppliedState['list'] = () => ({ leases: [], next: null })
