@@ -19,6 +19,7 @@ import {
   type Welcome,
   type WireReply,
 } from '@leasehold/protocol'
+import { afterAwake } from './awake.js'
 import type { Timer } from './clocks.js'
 import type { Endpoint } from './endpoints.js'
 import type { Socket } from './socket.js'
@@ -63,7 +64,7 @@ export class Connection {
   #state: 'dialling' | 'open' | 'closing' | 'over' = 'dialling'
   #heardMs = 0
   #pinged = false
-  #timer: Timer
+  #timer: Pick<Timer, 'cancel'>
   #whenGone: (() => void) | null = null
 
   /** Dials. No event comes before the constructor has returned. */
@@ -79,7 +80,7 @@ export class Connection {
     this.#owner = owner
     this.#hello = hello
     const late = () => this.#fail(`${endpoint.url} did not greet within ${greetingMs} ms`)
-    this.#timer = world.clocks.after(greetingMs, late)
+    this.#timer = afterAwake(world.clocks, greetingMs, late)
     this.#socket = world.dial(endpoint.url, {
       reached: () => alone && this.#wait(late),
       inLine: () => queues && this.#wait(late),

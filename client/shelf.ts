@@ -34,7 +34,8 @@ export class Shelf<Entry extends object> {
 
   constructor(parts: ShelfParts<Entry>) {
     this.#parts = parts
-    this.#kept = new LRUCache({ max: parts.max })
+    // With `max` it would take the memory for all of them at once, in each client.
+    this.#kept = new LRUCache({ maxSize: parts.max, sizeCalculation: () => 1 })
   }
 
   get size(): number {

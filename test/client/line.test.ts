@@ -7,12 +7,13 @@ import t from 'tap'
 /** Members that take connections, and do not greet. */
 function silent(count: number) {
   const time = new TestTime()
+  const machine = new TestMachine(time)
   const sayWait: (() => void)[] = []
   const reach: (() => void)[] = []
   const client = createClient(
     { endpoints: Array.from({ length: count }, (_, i) => `http://m${i}.test`), name: 'billing', timeout: '2m' },
     {
-      clocks: new TestMachine(time).clocks(),
+      clocks: machine.clocks(),
       dial: (_url, events) => {
         sayWait.push(() => events.inLine?.())
         reach.push(() => events.reached?.())
@@ -22,7 +23,7 @@ function silent(count: number) {
     },
   )
   client.ready().catch(() => {})
-  return { time, sayWait, reach, client }
+  return { time, machine, sayWait, reach, client }
 }
 
 t.test('who is told to wait waits, for as long as he is told so', async (t) => {
@@ -60,5 +61,16 @@ t.test('where there are other members, these are tried first', async (t) => {
   sayWait[0]!()
   await time.advance(1_010)
   t.equal(sayWait.length, 2)
+  await time.until(client.close())
+})
+
+t.test('a process that stood still does not blame the member, and dial again', async (t) => {
+  const { time, machine, reach, client } = silent(1)
+  await time.advance(10)
+  machine.stall(5_000)
+  await time.advance(7_900)
+  t.equal(reach.length, 1)
+  await time.advance(200)
+  t.equal(reach.length, 2, 'until the member has had its time')
   await time.until(client.close())
 })
