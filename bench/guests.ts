@@ -23,11 +23,11 @@ export class Guests {
   }
 
   /** Resolves once all of them could come. */
-  static async start(urls: readonly string[], count: number): Promise<Guests> {
+  static async start(urls: readonly string[], count: number, curve?: string): Promise<Guests> {
     const guests = new Guests()
     const all = Array.from({ length: count }, (_, i) => i)
     const numbersOf = (process: number) => all.filter((number) => number % PROCESSES === process)
-    await Promise.all(guests.#children.map((child, i) => guests.#answer(child, { urls, numbers: numbersOf(i) })))
+    await Promise.all(guests.#children.map((child, i) => guests.#answer(child, { urls, numbers: numbersOf(i), curve })))
     return guests
   }
 

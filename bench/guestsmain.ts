@@ -6,12 +6,15 @@ import { subscribe } from 'node:diagnostics_channel'
 import type { ClientRequest } from 'node:http'
 import type { Socket } from 'node:net'
 import { setPriority } from 'node:os'
+import tls from 'node:tls'
 import { type Client, createClient, type Lease } from '@leasehold/client'
 
 export interface GuestsAsked {
   readonly urls: readonly string[]
   /** Numbers of the clients, those of all processes together: they come in this order. */
   readonly numbers: readonly number[]
+  /** The key exchange that they offer over TLS. Left out: as the system is set up. */
+  readonly curve?: string | undefined
 }
 /** `withinMs`: all of them come, evenly over this time. */
 export type GuestsTask = { readonly withinMs: number } | 'cut'
@@ -54,7 +57,8 @@ const sleep = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms))
 /** All are made before any of them comes: elsewhere each would have a processor of its own for that. */
 const clients: (readonly [name: string, client: Client])[] = []
 
-async function prepare({ urls: endpoints, numbers }: GuestsAsked): Promise<void> {
+async function prepare({ urls: endpoints, numbers, curve }: GuestsAsked): Promise<void> {
+  if (curve !== undefined) tls.DEFAULT_ECDH_CURVE = curve
   // Clients of a process that name the same authority share what they know of it.
   const { NODE_EXTRA_CA_CERTS: ca } = process.env
   const options = { endpoints, ...(ca !== undefined && { tls: { ca } }) }

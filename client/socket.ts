@@ -6,7 +6,7 @@
 import './lend.js'
 import type { ClientRequest, IncomingMessage } from 'node:http'
 import type { SecureContext } from 'node:tls'
-import { ERRORS, type ErrorCode, LIMITS, LINE_HEADER } from '@leasehold/protocol'
+import { ERRORS, type ErrorCode, LIMITS, LINE_HEADER, LINE_PROTOCOL } from '@leasehold/protocol'
 import { WebSocket } from 'ws'
 import { takeBack } from './lend.js'
 import { patientLookup } from './lookup.js'
@@ -64,6 +64,7 @@ export const dialWebSocket: Dial = (endpoint, events, trust) => {
     skipUTF8Validation: true,
     closeTimeout: CLOSE_MS,
     lookup: lookUp,
+    ALPNProtocols: ['http/1.1', LINE_PROTOCOL],
     ...(trust !== undefined && { secureContext: trust.context as SecureContext }),
     headers: { [LINE_HEADER]: '1' },
     finishRequest: (request: ClientRequest) => {

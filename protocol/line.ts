@@ -4,5 +4,8 @@
  */
 export const LINE_HEADER = 'leasehold-line'
 
+/** Over TLS such a client offers this protocol beside HTTP (ALPN). No member chooses it: it tells who wants a session before the handshake is paid for. */
+export const LINE_PROTOCOL = 'leasehold-line'
+
 /** After a word, the client waits for so long for the next one, or for its session. */
 export const LINE_WORD_MS = 15_000

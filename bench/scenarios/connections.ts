@@ -29,11 +29,14 @@ interface Way {
   /** Of a core; null: as much as it likes. */
   readonly cores: number | null
   readonly tls?: boolean
+  /** Left out: the key exchange that the system prefers, which may cost several times as much as OpenSSL's own first choice. */
+  readonly curve?: string
 }
 
 const WAYS: readonly Way[] = [
   { name: 'whole core', cores: null },
   { name: 'TLS', cores: null, tls: true },
+  { name: 'TLS with X25519', cores: null, tls: true, curve: 'X25519' },
   { name: 'quarter of a core', cores: 0.25 },
 ]
 
@@ -74,7 +77,7 @@ function figuresOf(bench: Bench, what: string, { guests, holders, memoryBytes, r
   ]
 }
 
-async function meet(bench: Bench, { name, cores }: Way, certificate: Certificate | null): Promise<Figure[]> {
+async function meet(bench: Bench, { name, cores, curve }: Way, certificate: Certificate | null): Promise<Figure[]> {
   const cluster = await bench.startCluster(
     certificate === null ? [] : ['--tls-cert', certificate.cert, '--tls-key', certificate.key],
   )
@@ -86,7 +89,7 @@ async function meet(bench: Bench, { name, cores }: Way, certificate: Certificate
   let guests: Guests | undefined
   try {
     holders = await Holders.start({ urls, count: Math.ceil(HOLDERS / bench.shrink), ttlMs: TTL_MS, renewMs: RENEW_MS })
-    guests = await Guests.start(urls, Math.max(4, Math.round(GUESTS / bench.shrink)))
+    guests = await Guests.start(urls, Math.max(4, Math.round(GUESTS / bench.shrink)), curve)
     if (cores !== null) for (const server of servers) limits.push(new CpuLimit(server.pid, cores))
     const during = async (act: () => Promise<GuestsTold>) => {
       await holders!.told()

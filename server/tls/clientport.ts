@@ -9,6 +9,7 @@ import type { TLSSocket } from 'node:tls'
 import { ERRORS } from '@leasehold/protocol'
 import type { Clock } from '../ports/index.js'
 import type { Credentials } from './credentials.js'
+import { HandshakeLine } from './handshakeline.js'
 import { Handshakes } from './handshakes.js'
 import { type Visitor, Visitors } from './visitors.js'
 
@@ -26,13 +27,26 @@ const ANSWER = [
   ...[`Content-Length: ${PLAIN.length}`, '', PLAIN],
 ].join('\r\n')
 
+/** Puts the line in front of Node's own listener, which begins the handshake. */
+function lineUp(server: Server, line: HandshakeLine): void {
+  const listeners = server.listeners('connection')
+  server.removeAllListeners('connection')
+  server.on('connection', (socket: Socket) =>
+    line.enter(socket, () => {
+      for (const listener of listeners) listener.call(server, socket)
+    }),
+  )
+}
+
 export class ClientPort {
   readonly #credentials: Credentials
+  readonly #clock: Clock
   /** Null: nobody is asked for a certificate. */
   readonly #visitors: Visitors | null
 
   constructor(credentials: Credentials, clock: Clock) {
     this.#credentials = credentials
+    this.#clock = clock
     this.#visitors = credentials.authorities === null ? null : new Visitors(credentials, clock, HANDSHAKE_MS)
   }
 
@@ -42,6 +56,7 @@ export class ClientPort {
     // Who shows nothing may ask whether the member lives, so that is settled for each request.
     const tls = { requestCert: asks, rejectUnauthorized: false, handshakeTimeout: HANDSHAKE_MS }
     const server = createServer({ noDelay: true, ...options, ...tls, ...this.#credentials.context }, listener)
+    lineUp(server, new HandshakeLine(this.#clock))
     const handshakes = new Handshakes(server, HANDSHAKES_MAX)
     // Otherwise it is taken for a request that cannot be read, and answered over a connection that never stood.
     server.removeAllListeners('tlsClientError')
