@@ -1,6 +1,6 @@
 /**
  * Where commands gather while the log is busy: a short queue of bounded batches. The first one closes next, the last
- * one grows. Bounded in count and bytes; whoever finds it full is refused at once.
+ * one grows. Renewals join the first that has room: no lease ends because others ask for much. Bounded in count and bytes; whoever finds it full is refused at once.
  */
 import { type ClientCommand, OP } from '@leasehold/protocol'
 import { Batch, type Refuse } from './batch.js'
@@ -58,15 +58,27 @@ export class Gathering {
   /** False, with nothing added, when everything is full. */
   add(command: ClientCommand, to: Recipient, id: number, attempt: number, deadlineMs: number, nowMs: () => number) {
     const bytes = roughBytes(command)
-    let last = this.#batches.at(-1)
-    if (last === undefined || last.count >= this.#commandsMax || last.bytes + bytes > this.#bytesMax) {
+    let batch = command.op === OP.renew ? this.#firstWithRoom(bytes) : this.#lastWithRoom(bytes)
+    if (batch === null) {
       if (this.#batches.length >= this.#batchesMax) return false
-      last = new Batch(++this.newest)
-      last.openedMs = nowMs()
-      this.#batches.push(last)
+      batch = new Batch(++this.newest)
+      batch.openedMs = nowMs()
+      this.#batches.push(batch)
     }
-    last.add(command, bytes, to, id, attempt, deadlineMs)
+    batch.add(command, bytes, to, id, attempt, deadlineMs)
     return true
+  }
+
+  #firstWithRoom(bytes: number): Batch | null {
+    for (const batch of this.#batches)
+      if (batch.count < this.#commandsMax && batch.bytes + bytes <= this.#bytesMax) return batch
+    return null
+  }
+
+  #lastWithRoom(bytes: number): Batch | null {
+    const last = this.#batches.at(-1)
+    if (last === undefined || last.bytes + bytes > this.#bytesMax) return null
+    return last.count < this.#commandsMax * (1 - REPLICA_LIMITS.renewalsShare) ? last : null
   }
 
   /** Nothing closes for now: what is past its deadline by this time is refused, and need not wait any longer. */

@@ -16,6 +16,8 @@ export const REPLICA_LIMITS = {
   // batches
   /** Applying so many holds the loop for some 20 ms; more would not be faster. */
   batchCommandsMax: 2_048,
+  /** This part of each batch is kept for renewals. */
+  renewalsShare: 0.125,
   batchBytesMax: 2 * MIB,
   /** Gathered batches, the one that grows included. */
   batchesMax: 32,
@@ -119,7 +121,7 @@ export function assertReplicaLimits(l: { readonly [K in keyof typeof REPLICA_LIM
     [handoverMsMax < l.drainMsMax, 'who hands over still has time to finish what it accepted'],
     [l.drainMsMax < l.closeMsMax, 'what could not be drained is written down in time'],
     [l.batchBytesMax >= 2 * LIMITS.frameBytesMax, 'a frame of commands fits a batch'],
-    [l.batchCommandsMax >= LIMITS.frameRequestsMax, 'the requests of a frame fit a batch'],
+    [l.batchCommandsMax * (1 - l.renewalsShare) >= LIMITS.frameRequestsMax, 'the requests of a frame fit a batch'],
   ]
   for (const [holds, claim] of relations) if (!holds) throw new RangeError(`replica limits disagree: ${claim}`)
 }

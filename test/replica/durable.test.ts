@@ -226,8 +226,10 @@ t.test('twelve thousand leases that end together are swept entry by entry', asyn
   const inbox = new Inbox()
   for (let i = 0; i < 12_000; i++) world.replica.submit(acquire(`n/${i}`, 'h', { ttlMs: 5_000 }), inbox, i, 1, 1e12)
   await world.clock.settle()
+  // The last batch is a small one, and waits for those who were just answered.
+  await world.clock.run(1)
   t.equal(world.replica.status.leases, 12_000)
-  await world.clock.run(5_400)
+  await world.clock.run(5_399)
   t.equal(world.replica.status.leases, 0)
   await world.close()
 })
