@@ -12,8 +12,8 @@ import { jitter } from './retry.js'
 
 /** So many are let through for each that was accepted. */
 const FACTOR = 2
-/** What happened this long ago counts half. */
-const HALF_LIFE_MS = 1_000
+/** What happened this long ago counts half. In the same time what is let through doubles, once the member takes all of it again. */
+const HALF_LIFE_MS = 500
 /** Refusals beyond the accepted that are not taken amiss: a few say nothing yet. */
 const LENIENCE = 4
 /** Who was held back may ask again after so long, or up to three times that. */
