@@ -8,9 +8,13 @@
  * members, is no queue, and is allowed for. So is the time for which nothing at all was finished: a member that is kept from running, or
  * collects garbage, has no use for a shorter queue. It would only have smaller batches, and do less.
  *
+ * A member that has served everybody is given a moment to catch up before it refuses the same load. One that refuses all the time keeps its queue
+ * short, since renewals stand in it as well. And where one principal asks for far more than the others, it is that one who is refused.
+ *
  * Renewals and releases are never turned away here: they are few, keep leases alive, and make room.
  */
 import { CLASS, CRITICALITY, type Criticality, classOf, isChange, type Op, type WorkClass } from '@leasehold/protocol'
+import { type Asker, Demand } from './demand.js'
 import { GATE } from './limits.js'
 
 /** Why a request is turned away by its header. */
@@ -23,23 +27,26 @@ export type Cause =
   | 'late'
 
 /** One principal, over all its lanes. */
-export interface Party {
+export interface Party extends Asker {
   readonly principal: string
   lanes: number
   inFlight: number
 }
 
-const NOBODY: Party = { principal: '', lanes: 0, inFlight: 0 }
+const NOBODY: Party = { principal: '', lanes: 0, inFlight: 0, asked: 0, period: 0 }
 
 export class Gate {
   /** Changes that may be on their way at a time. */
   limit: number = GATE.inFlightMax
   /** Changes that are on their way, waiting ones not counted. */
   inFlight = 0
+  /** How often somebody was turned away for crowding others out. */
+  greedyRefused = 0
   readonly #parties = new Map<string, Party>()
   /** Those that have something on its way. */
   #busyParties = 0
   readonly #ofClass = new Int32Array(CLASS.audit + 1)
+  readonly #demand = new Demand()
 
   // of this window
   #sinceMs = 0
@@ -63,6 +70,13 @@ export class Gate {
   #soonestMs = 0
   /** For each change that was finished, so many were turned away. */
   #excess = 0
+  /** The same, and what is finished in a millisecond, over the last seconds. */
+  #meanExcess = 0
+  #meanPerMs = 0
+  /** When the last window ended in which somebody was turned away. */
+  #refusedMs = Number.NEGATIVE_INFINITY
+  /** The limit does not fall below this while the queue may be a hiccup. */
+  #hiccupLimit = 0
 
   /** How many principals are here. */
   get parties(): number {
@@ -85,11 +99,16 @@ export class Gate {
     return 1 + Math.min(this.#excess, GATE.excessMax)
   }
 
+  /** It has been turning many away. */
+  get pressed(): boolean {
+    return this.#meanExcess > GATE.pressedExcess
+  }
+
   /** One more lane of this principal. To be given back by part(). */
   join(principal: string): Party {
     let party = this.#parties.get(principal)
     if (party === undefined) {
-      party = { principal, lanes: 0, inFlight: 0 }
+      party = { principal, lanes: 0, inFlight: 0, asked: 0, period: 0 }
       this.#parties.set(principal, party)
     }
     party.lanes++
@@ -106,10 +125,15 @@ export class Gate {
     if (!isChange(op)) return this.#judgeOther(op, criticality)
     const workClass = classOf(op, attempt)
     if (workClass <= CLASS.release) return null
+    if (party !== NOBODY) this.#demand.count(party)
     if (this.inFlight > 0 && remainingMs < this.#soonestMs) return this.#away('late')
+    if (criticality !== CRITICALITY.critical && this.#crowdsOut(party)) {
+      this.greedyRefused++
+      return this.#away('share')
+    }
     const room = this.limit * shareOf(workClass, criticality)
     if (this.inFlight + party.inFlight < room || this.#owed(party, room)) return null
-    if (criticality !== CRITICALITY.sheddable && this.#ofClass[workClass]! < this.limit * GATE.floorShare) return null
+    if (criticality !== CRITICALITY.sheddable && this.#spared(party, workClass)) return null
     return this.#away(this.inFlight < room ? 'share' : 'busy')
   }
 
@@ -117,6 +141,19 @@ export class Gate {
   #owed(party: Party, room: number): boolean {
     const busy = party.inFlight === 0 ? this.#busyParties + 1 : this.#busyParties
     return party.inFlight < Math.floor(room * Math.min(2 / busy, 0.5))
+  }
+
+  /** A greedy one has what the others leave, and no queue of his own making for them to stand in. */
+  #crowdsOut(party: Party): boolean {
+    if (!this.pressed && this.queueMs <= GATE.patienceMs + this.#usualMs) return false
+    const most = Math.max(this.#meanPerMs * (GATE.greedyMs + 2 * this.#usualMs), GATE.inFlightMin / 2)
+    return party.inFlight >= most && this.#demand.isGreedy(party)
+  }
+
+  /** No class starves, and nobody pays for another's greed. */
+  #spared(party: Party, workClass: WorkClass): boolean {
+    if (this.#ofClass[workClass]! < this.limit * GATE.floorShare) return true
+    return this.#demand.isModest(party) && this.inFlight < this.#meanPerMs * GATE.modestMs
   }
 
   /** The same for one who has no lane yet. */
@@ -159,6 +196,8 @@ export class Gate {
     const idleMs = nowMs - this.#lastMs
     this.#lastMs = nowMs
     this.#sinceMs += idleMs
+    this.#meanExcess *= Math.max(0, 1 - idleMs / GATE.averageMs)
+    if (this.pressed && idleMs < GATE.windowMs) return
     this.limit = Math.min(this.limit * GATE.growthMax ** (idleMs / GATE.windowMs), GATE.inFlightMax)
   }
 
@@ -180,9 +219,10 @@ export class Gate {
     const quickestMs = this.#done === 0 ? 0 : this.#quickestMs
     if (this.#most <= GATE.inFlightMin || quickestMs < this.#usualMs) this.#usualMs = quickestMs
     if (!few && quickestMs > this.patienceMs) this.#shrink(nowMs, forMs, quickestMs)
-    else this.#grow(quickestMs - this.#usualMs < GATE.patienceMs / 8)
+    else this.#follow(quickestMs - this.#usualMs)
     this.#soonestMs = few ? 0 : quickestMs
     this.#excess = this.#turnedAway / Math.max(this.#done, 1)
+    this.#remember(nowMs, forMs)
     this.#sinceMs = nowMs
     this.#done = this.#turnedAway = 0
     this.#quickestMs = Number.POSITIVE_INFINITY
@@ -191,20 +231,43 @@ export class Gate {
     this.#most = this.inFlight
   }
 
-  #grow(atEase: boolean): void {
+  #remember(nowMs: number, forMs: number): void {
+    const weight = Math.min(forMs / GATE.averageMs, 1)
+    this.#meanPerMs += weight * (this.#done / forMs - this.#meanPerMs)
+    this.#meanExcess += weight * (Math.min(this.#excess, 1) - this.#meanExcess)
+    if (this.#turnedAway > 0) this.#refusedMs = nowMs
+    this.#demand.at(nowMs)
+  }
+
+  /** After a window in which somebody came through in time. */
+  #follow(waitedMs: number): void {
     this.#fallingSinceMs = null
+    if (this.pressed && waitedMs > this.patienceMs * GATE.pressedShare) {
+      // No shorter queue is to be had: it is the way through the log that is long.
+      if (this.limit <= GATE.inFlightMin) this.#usualMs += waitedMs
+      this.limit = Math.max(this.limit / GATE.growth, GATE.inFlightMin)
+      return
+    }
+    // A limit that nobody uses does not grow: those who were sent away come back together.
+    if (this.pressed && this.#most < this.limit / 4) return
+    const atEase = waitedMs < GATE.patienceMs / 8
     this.limit = Math.min(this.limit * (atEase ? GATE.growthMax : GATE.growth), GATE.inFlightMax)
   }
 
   #shrink(nowMs: number, forMs: number, quickestMs: number): void {
-    this.#fallingSinceMs ??= nowMs
+    if (this.#fallingSinceMs === null) {
+      this.#fallingSinceMs = nowMs
+      this.#hiccupLimit = Math.min(this.limit, this.#meanPerMs * GATE.hiccupRoomMs)
+    }
+    const calm = this.#turnedAway === 0 && nowMs - this.#refusedMs >= GATE.calmMs
+    if (!calm || nowMs - this.#fallingSinceMs >= GATE.hiccupMs) this.#hiccupLimit = 0
     // There is no queue left that this could be: it is the way through the log that is long.
     if (nowMs - this.#fallingSinceMs >= GATE.fallingMsMax) this.#usualMs = quickestMs
     // A lone principal has half the limit, and many have twice as much together: what was on its way is seen in this light.
     const most = (2 * this.#most) / Math.min(Math.max(this.#busyParties, 1), 4)
     const held = Math.min(this.limit, most) * GATE.decay ** (forMs / GATE.windowMs)
     const soon = (this.#done / forMs) * this.patienceMs
-    this.limit = Math.max(Math.min(soon, this.limit), held, GATE.inFlightMin)
+    this.limit = Math.max(Math.min(soon, this.limit), held, this.#hiccupLimit, GATE.inFlightMin)
   }
 }
 

@@ -60,6 +60,26 @@ export const GATE = {
   growthMax: 1.5,
   /** or falls to no less than this share of what was on its way. */
   decay: 0.7,
+  /** After so long without a refusal a queue may be a hiccup: for so long the limit leaves room */
+  calmMs: 2_000,
+  hiccupMs: 1_500,
+  /** for what was served in this time before. With much more, callers give up, and their cancels come on top. */
+  hiccupRoomMs: 300,
+  /** Where so many are turned away for each that is finished, the limit gives way where changes wait for more than this part of what they may. */
+  pressedExcess: 0.05,
+  pressedShare: 0.6,
+  /** What is finished in a millisecond, and the excess, are averaged over so long. */
+  averageMs: 2_000,
+  /** What was asked for so long ago counts half. */
+  demandMs: 1_000,
+  /** Who asks for this part of all, and for so many times as much as another, is refused in the other's place, */
+  greedyShare: 1 / 3,
+  greedyTimes: 8,
+  /** while what is on its way is finished in this time. */
+  modestMs: 500,
+  /** Where the others ask for this part of all, and there is a queue, he has no more on his way than is finished in this time. */
+  othersShare: 0.1,
+  greedyMs: 10,
   /** A limit that has fallen for so long has ended every queue. */
   fallingMsMax: 3_000,
   /** Up to so much of the limit the usual requests are let in, */

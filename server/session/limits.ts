@@ -11,6 +11,8 @@ export const SESSION_LIMITS = {
   lookMs: 100,
   /** A leader that has lost its office, and hears of no other leader for so long, sends its sessions elsewhere. */
   awayAfterMs: 100,
+  /** So long a greedy client's session is not read once it was refused: less than a client waits for the answer to a ping. */
+  restMs: 200,
   /** Reading stops while this much waits to be sent. */
   pauseBytes: 2_097_152,
   /** So long may that much wait before the reader counts as gone. */

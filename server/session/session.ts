@@ -18,6 +18,7 @@ import type { Lane, Outlet } from '../intake/index.js'
 import { Outbox } from './outbox.js'
 import type { Sessions } from './sessions.js'
 import { CLOSE, type Socket, type SocketHandle } from './socket.js'
+import { Thrift } from './thrift.js'
 import { isAboutWatches, SessionWatches } from './watches.js'
 
 export class Session implements SocketHandle, Outlet {
@@ -25,6 +26,7 @@ export class Session implements SocketHandle, Outlet {
   readonly #socket: Socket
   readonly #outbox = new Outbox()
   readonly #watches: SessionWatches
+  readonly #thrift: Thrift
   readonly #send: (frame: Uint8Array) => void
   #lane: Lane | null = null
   #hello: Hello | null = null
@@ -39,6 +41,7 @@ export class Session implements SocketHandle, Outlet {
     this.#socket = socket
     this.openedMs = openedMs
     this.#watches = new SessionWatches(all, this)
+    this.#thrift = new Thrift(all.intake, () => this.flush())
     this.#send = (frame) => socket.send(frame)
   }
 
@@ -102,7 +105,7 @@ export class Session implements SocketHandle, Outlet {
   }
 
   flush(): void {
-    if (this.#closed) return
+    if (this.#closed || this.#thrift.gathers) return
     this.#outbox.flush(this.#send)
     this.#pace()
   }
@@ -140,12 +143,14 @@ export class Session implements SocketHandle, Outlet {
     const { reader, intake, clock } = this.#all
     intake.telemetry.received(reader.open(frame))
     lane.begin()
+    this.#thrift.beforeFrame()
     const startMs = clock.monotonicMs()
     while (reader.next()) {
       if (isAboutWatches(reader.op)) this.#watches.take(reader)
       else lane.take(reader)
     }
     lane.end()
+    this.#thrift.afterFrame()
     if (!this.#outbox.empty) this.flush()
     intake.telemetry.stage('intake', (clock.monotonicMs() - startMs) / 1_000)
     if (lane.full) this.#pace()
@@ -160,7 +165,7 @@ export class Session implements SocketHandle, Outlet {
     }
     const congested = buffered > this.#all.limits.pauseBytes
     if (!congested) this.#watches.wake()
-    const full = congested || (this.#lane?.full ?? false)
+    const full = congested || this.#thrift.rests || (this.#lane?.full ?? false)
     if (full === this.#paused) return
     this.#paused = full
     if (full) this.#socket.pause()

@@ -121,6 +121,51 @@ t.test('who asks for a hundred times his share takes little from the others', as
     t.ok(inTimeOf.get(principal)! >= 0.95 * perS * 10, `${principal}: ${inTimeOf.get(principal)}`)
 })
 
+/** Fifty who ask for so much together. They stay connected from one run to the next. */
+function crowd({ gate }: GateWorld, perS: number) {
+  return Array.from({ length: 50 }, (_, i) => ({ perS: perS / 50, principal: gate.join(`other-${i}`).principal }))
+}
+
+t.test('nor do they wait for more than twice as long because of him, or pay for him in a slow moment', async (t) => {
+  const world = new GateWorld(SLOW)
+  const others = crowd(world, 0.5 * MEASURED)
+  const before = world.run(3, others).worstMsOf.get('other-49')!
+  const load = [{ perS: MEASURED, principal: world.gate.join('greedy').principal }, ...others]
+  world.run(3, load)
+  const beside = world.run(3, load).worstMsOf.get('other-49')!
+  t.ok(beside <= 2 * before, `${beside} ms, and ${before} ms before`)
+  world.gate.limit = GATE.inFlightMin
+  const modest = world.gate.join('other-49')
+  for (let i = 0; i < GATE.inFlightMin; i++) world.gate.begin(modest, 4)
+  t.equal(world.gate.judge(OP.acquire, 1, CRITICALITY.default, modest, 1_000), null, 'a burst, at the lowest limit')
+})
+
+t.test('a member that is slow for half a second catches up, and refuses nobody', async (t) => {
+  const world = new GateWorld(SLOW)
+  const load = crowd(world, 0.5 * MEASURED)
+  world.run(4, load)
+  world.changeMs *= 5
+  const { refused } = world.run(0.5, load)
+  world.changeMs /= 5
+  t.equal(refused + world.run(2, load).refused, 0)
+})
+
+t.test('while many are refused, a lull does not open the door wide', async (t) => {
+  const world = new GateWorld(QUARTER)
+  world.run(4, crowd(world, 3 * CAPACITY))
+  const { limit } = world.gate
+  world.run(2, crowd(world, 0.5 * CAPACITY))
+  t.ok(world.gate.limit < CAPACITY / 2, `${limit}, then ${world.gate.limit}`)
+})
+
+t.test('a disk that became slow during an overload does not keep the door shut afterwards', async (t) => {
+  const world = new GateWorld({ changeMs: 0.25 })
+  world.run(3, crowd(world, 2 * CAPACITY))
+  world.flushMs = 100
+  world.run(10, crowd(world, 0.5 * CAPACITY))
+  t.equal(world.run(2, crowd(world, 0.5 * CAPACITY)).refused, 0)
+})
+
 /** A gate that takes so many, of which `inFlight` are on their way for others. */
 function fullGate(limit: number, inFlight: number): Gate {
   const gate = new Gate()

@@ -39,6 +39,8 @@ export interface Outcome {
   readonly inTimePerS: number
   readonly refused: number
   readonly latencyMs: readonly number[]
+  /** The longest that each principal waited. */
+  readonly worstMsOf: ReadonlyMap<string, number>
   readonly inTimeOf: ReadonlyMap<string, number>
 }
 
@@ -46,6 +48,7 @@ export class GateWorld {
   readonly gate = new Gate()
   nowMs = 1
   changeMs: number
+  flushMs: number
   readonly #options: Required<WorldOptions>
   #queue: Change[] = []
   #flushing: Change[] = []
@@ -63,6 +66,7 @@ export class GateWorld {
     }
     this.#options = { ...usual, runMs: options.periodMs ?? usual.periodMs, deadlineMs: 1_000, ...options }
     this.#elseAtMs = this.#options.elseEveryMs
+    this.flushMs = this.#options.flushMs
     this.changeMs = options.changeMs
   }
 
@@ -78,6 +82,7 @@ export class GateWorld {
     }))
     const latencyMs: number[] = []
     const inTimeOf = new Map<string, number>()
+    const worstMsOf = new Map<string, number>()
     let refused = 0
     while (this.nowMs < untilMs) {
       this.#idle(Math.min(...senders.map(({ nextMs }) => nextMs)))
@@ -98,6 +103,7 @@ export class GateWorld {
       }
       for (const { atMs, party } of this.#turn()) {
         const tookMs = this.nowMs - atMs
+        worstMsOf.set(party.principal, Math.max(worstMsOf.get(party.principal) ?? 0, tookMs))
         if (tookMs > this.#options.deadlineMs) continue
         latencyMs.push(tookMs)
         inTimeOf.set(party.principal, (inTimeOf.get(party.principal) ?? 0) + 1)
@@ -105,7 +111,7 @@ export class GateWorld {
     }
     for (const { party } of senders) gate.part(party)
     latencyMs.sort((a, b) => a - b)
-    return { inTimePerS: latencyMs.length / seconds, refused, latencyMs, inTimeOf }
+    return { inTimePerS: latencyMs.length / seconds, refused, latencyMs, inTimeOf, worstMsOf }
   }
 
   /** Answers the batch whose write is over, and writes the next one. */
@@ -113,7 +119,7 @@ export class GateWorld {
     if (this.nowMs < this.#flushedMs) return []
     const batch = this.#flushing
     this.#flushing = this.#queue.splice(0, 2_048)
-    this.#flushedMs = this.nowMs + this.#options.flushMs
+    this.#flushedMs = this.nowMs + this.flushMs
     if (this.nowMs >= this.#elseAtMs) {
       this.#elseAtMs = this.nowMs + this.#options.elseEveryMs
       this.#work(this.#options.elseMs)

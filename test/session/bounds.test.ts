@@ -4,6 +4,7 @@ import { createIntake, type IntakeLimits } from '@leasehold/server/intake'
 import { createPublisher } from '@leasehold/server/publish'
 import { createSessions, type SessionLimits } from '@leasehold/server/session'
 import t from 'tap'
+import { SESSION_LIMITS } from '#server/session/limits.js'
 import { FakeReplica } from '../http/fake.js'
 import { hello, Peer } from '../support/pair.js'
 import { poolMap } from '../support/poolmaps.js'
@@ -82,3 +83,32 @@ for (const { what, limits, op, fields, code, detail } of BOUNDS) {
     t.equal(telemetry.requests.at(-1)?.[2], code, 'it is counted')
   })
 }
+
+t.test(
+  'a member that refuses much answers frames that were read together with one write, and lets the greedy wait',
+  async (t) => {
+    const clock = new VirtualClock()
+    const shared = { replica: new FakeReplica(), clock, telemetry: new Remembered() }
+    const intake = createIntake({ ...shared, random: realRandom })
+    const peer = new Peer(createSessions({ ...shared, intake, info: { leaderUrl: null } }))
+    const writes = async () => {
+      peer.frames.length = 0
+      for (const id of [1, 2, 3]) peer.ask(OP.acquire, id, acquire, { remainingMs: 0 }).go()
+      await clock.settle()
+      return peer.frames.length
+    }
+    t.equal(await writes(), 3)
+    Object.defineProperty(intake.gate, 'pressed', { value: true })
+    t.equal(await writes(), 1)
+    t.same([peer.replies.length, peer.paused], [6, false])
+    intake.gate.judge = () => {
+      intake.gate.greedyRefused++
+      return 'share'
+    }
+    peer.ask(OP.acquire, 4, acquire).go()
+    await clock.settle()
+    t.same([peer.replies.length, peer.paused], [7, true], 'he hears of it at once, and is not read')
+    await clock.run(SESSION_LIMITS.restMs)
+    t.notOk(peer.paused)
+  },
+)
