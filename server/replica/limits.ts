@@ -16,6 +16,8 @@ export const REPLICA_LIMITS = {
   // batches
   /** Applying so many holds the loop for some 20 ms; more would not be faster. */
   batchCommandsMax: 2_048,
+  /** This part of each batch is kept for renewals. */
+  renewalsShare: 0.125,
   batchBytesMax: 2 * MIB,
   /** Gathered batches, the one that grows included. */
   batchesMax: 32,
@@ -23,6 +25,9 @@ export const REPLICA_LIMITS = {
   internalPerEntryMax: 1_024,
   /** A refused command is told to come back between once and twice this. */
   retryAfterMs: 50,
+
+  /** Records of requests and marks of sessions, of all principals. */
+  rememberedMax: 1_000_000,
 
   // the way to the leader
   /** Batches on their way at a time: enough to keep the leader's next close busy, few enough for large ones. */
@@ -110,12 +115,13 @@ export function assertReplicaLimits(l: { readonly [K in keyof typeof REPLICA_LIM
     [l.drawGatherMs < l.drawAgainMs, 'a draw is not sent again before it was judged'],
     [l.drawAgainMs < l.drawLatelyMs, 'who draws without end is expected'],
     [l.inboundBytesMax >= 2 * l.forwardedMax * l.batchBytesMax, 'two members may send as much as they may'],
+    [l.rememberedMax >= 10 * LIMITS.recordsPerPrincipalMax, 'a few principals do not take the room of all'],
     [l.slowSyncMs > tickMs, 'a sync that is felt is seen by a tick'],
     [electionMsMax < l.handoverAgainMs / 10, 'who tries to hand over serves most of the time all the same'],
     [handoverMsMax < l.drainMsMax, 'who hands over still has time to finish what it accepted'],
     [l.drainMsMax < l.closeMsMax, 'what could not be drained is written down in time'],
     [l.batchBytesMax >= 2 * LIMITS.frameBytesMax, 'a frame of commands fits a batch'],
-    [l.batchCommandsMax >= LIMITS.frameRequestsMax, 'the requests of a frame fit a batch'],
+    [l.batchCommandsMax * (1 - l.renewalsShare) >= LIMITS.frameRequestsMax, 'the requests of a frame fit a batch'],
   ]
   for (const [holds, claim] of relations) if (!holds) throw new RangeError(`replica limits disagree: ${claim}`)
 }
