@@ -261,6 +261,9 @@ export class Shell implements Replica {
     void this.#checkDisk()
     this.#pace.look(nowMs, this.state.timed ? this.state.timeMs : null)
     this.#pipeline.announce()
+    // Only an entry forgets what is old, and where all are refused there may be no other.
+    if (this.#log.leading && this.state.rememberedCount >= this.#rememberedMax)
+      this.#pipeline.want({ op: INTERNAL_OP.sweep })
     this.#telemetry.gauge('leases', this.state.leaseCount)
     this.#telemetry.gauge('waiters', this.state.waiterCount)
     const { commitIndex, firstIndex, lastIndex } = this.#log.status

@@ -1,5 +1,5 @@
 /** What is remembered of requests is bounded over all clients, at a member's door. */
-import { type ClientCommand, ERRORS, OK, OP } from '@leasehold/protocol'
+import { type ClientCommand, ERRORS, LIMITS, OK, OP } from '@leasehold/protocol'
 import t from 'tap'
 import { Inbox, World } from '../support/world.js'
 import { acquire, release, renew, tokenOf } from './commands.js'
@@ -29,4 +29,13 @@ t.test('a cluster that remembers all that it may takes only what adds nothing', 
   t.equal(world.replica.state.rememberedCount, 4)
   t.equal((await take('h', 4, 4)).code, OK, 'a session that has all its answers goes on')
   t.equal((await take('new', 1, 1)).code, OK, 'and has made room')
+})
+
+t.test('it forgets in time, also where nobody holds a lease and nothing else is written', async (t) => {
+  const world = await World.serving({ rememberedMax: 1 })
+  new Inbox().ask(world.replica, { op: OP.cancelWait, principal: 'h', scope: 's:1', key: 1 })
+  await world.clock.settle()
+  t.equal(world.replica.state.rememberedCount, 1)
+  await world.clock.run(LIMITS.retentionMs + 5_000)
+  t.equal(world.replica.state.rememberedCount, 0)
 })
