@@ -58,6 +58,12 @@ export class ClientPort {
     const server = createServer({ noDelay: true, ...options, ...tls, ...this.#credentials.context }, listener)
     lineUp(server, new HandshakeLine(this.#clock))
     const handshakes = new Handshakes(server, HANDSHAKES_MAX)
+    // Node's own knows only those behind their handshake, and a silent one would hold up a shutdown.
+    const closeAll = server.closeAllConnections.bind(server)
+    server.closeAllConnections = () => {
+      closeAll()
+      handshakes.endAll()
+    }
     // Otherwise it is taken for a request that cannot be read, and answered over a connection that never stood.
     server.removeAllListeners('tlsClientError')
     server.on('tlsClientError', (error: NodeJS.ErrnoException, socket: TLSSocket) => {

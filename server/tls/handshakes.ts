@@ -20,6 +20,10 @@ export class Handshakes {
     server.on('secureConnection', (socket: TLSSocket) => void this.#underWay.delete(nameOf(socket)))
   }
 
+  endAll(): void {
+    for (const socket of this.#underWay.values()) socket.destroy()
+  }
+
   /** What a connection is under its TLS, while its handshake lasts. */
   under(socket: Socket): Socket | undefined {
     return this.#underWay.get(nameOf(socket))

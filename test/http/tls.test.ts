@@ -3,7 +3,7 @@
  * is followed while connections stand.
  */
 import { once } from 'node:events'
-import { type AddressInfo, connect as connectPlain, createServer } from 'node:net'
+import { type AddressInfo, connect as connectPlain, createConnection, createServer } from 'node:net'
 import { type ConnectionOptions, connect, type TLSSocket } from 'node:tls'
 import { createClient, type TlsOptions } from '@leasehold/client'
 import t, { type Test } from 'tap'
@@ -205,4 +205,13 @@ t.test('who rests on an authority that was taken away is cut off, and nobody els
   t.equal((await speak(world, shown)).status, 401)
   t.match(await speak(world, { ...shown, session: session! }), { status: 401, reused: false })
   stays.destroy()
+})
+
+t.test('a connection that never begins its handshake is closed with all others', async (t) => {
+  const { served } = await TlsWorld.open(t)
+  const silent = createConnection(served.port, '127.0.0.1').on('error', () => {})
+  t.teardown(() => silent.destroy())
+  const [taken] = await once(served.app.server, 'connection')
+  served.app.server.closeAllConnections()
+  t.ok(taken.destroyed)
 })
