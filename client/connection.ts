@@ -13,6 +13,7 @@ import {
   errorOfWire,
   FRAME_KIND,
   type Hello,
+  LINE_FIRST_WORD_MS,
   LINE_WORD_MS,
   openFrame,
   type Push,
@@ -79,11 +80,10 @@ export class Connection {
     this.#world = world
     this.#owner = owner
     this.#hello = hello
-    const late = () => this.#fail(`${endpoint.url} did not greet within ${greetingMs} ms`)
-    this.#timer = afterAwake(world.clocks, greetingMs, late)
+    this.#timer = afterAwake(world.clocks, greetingMs, () => this.#late(greetingMs))
     this.#socket = world.dial(endpoint.url, {
-      reached: () => alone && this.#wait(late),
-      inLine: () => queues && this.#wait(late),
+      reached: () => alone && this.#wait(LINE_FIRST_WORD_MS),
+      inLine: () => queues && this.#wait(LINE_WORD_MS),
       opened: () => this.#greet(),
       message: (bytes) => this.#message(bytes),
       pong: () => this.#heard(),
@@ -141,8 +141,12 @@ export class Connection {
   }
 
   /** Others came as well. Who gave up and came again would make it worse. */
-  #wait(late: () => void): void {
-    if (this.#state === 'dialling') this.#after(LINE_WORD_MS, late)
+  #wait(forMs: number): void {
+    if (this.#state === 'dialling') this.#after(forMs, () => this.#late(forMs))
+  }
+
+  #late(waitedMs: number): void {
+    this.#fail(`${this.endpoint.url} did not greet within ${waitedMs} ms`)
   }
 
   #after(delayMs: number, task: () => void): void {

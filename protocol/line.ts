@@ -9,3 +9,6 @@ export const LINE_PROTOCOL = 'leasehold-line'
 
 /** After a word, the client waits for so long for the next one, or for its session. */
 export const LINE_WORD_MS = 15_000
+
+/** A client that has nowhere else to go waits for so long for the first word: nobody can speak to it in the system's queue, or before its handshake. */
+export const LINE_FIRST_WORD_MS = 60_000

@@ -7,7 +7,7 @@
  * Must never begin a handshake with one who is known to have left.
  */
 import type { Socket } from 'node:net'
-import { LINE_PROTOCOL } from '@leasehold/protocol'
+import { LINE_FIRST_WORD_MS, LINE_PROTOCOL } from '@leasehold/protocol'
 import type { Clock } from '../ports/index.js'
 
 export const HANDSHAKE_LINE = {
@@ -16,7 +16,7 @@ export const HANDSHAKE_LINE = {
   /** For so long at a time they stand back for connections that are coming. */
   standBackMs: 100,
   /** From the connection to the beginning of its handshake. */
-  waitMsMax: 20_000,
+  waitMsMax: LINE_FIRST_WORD_MS,
   /** So much is read of one who waits: only by reading is it seen that he leaves. */
   firstBytesMax: 8_192,
   firstPiecesMax: 8,

@@ -74,3 +74,14 @@ t.test('a process that stood still does not blame the member, and dial again', a
   t.equal(reach.length, 2, 'until the member has had its time')
   await time.until(client.close())
 })
+
+t.test("a crowd that takes most of a minute does not send its clients to the end of the system's queue", async (t) => {
+  const { time, reach, client } = silent(1)
+  await time.advance(10)
+  reach[0]!()
+  await time.advance(59_000)
+  t.equal(reach.length, 1)
+  await time.advance(1_100)
+  t.equal(reach.length, 2)
+  await time.until(client.close())
+})
