@@ -15,7 +15,7 @@ export interface KeyAsk {
   /** Of earlier ones, not used. */
   readonly back: number
   /** Under which it is asked; left out: the quota's own limit. */
-  readonly plan?: string
+  readonly plan?: string | undefined
 }
 
 /** What came of it. */
@@ -117,7 +117,7 @@ export class KeyBuckets {
     const segment = table.segment(high)
     const slot = segment?.find(high, low) ?? -1
     const plan = slot < 0 ? undefined : table.nameOf(segment!.plans[slot]!)
-    return this.ask(view, key, { least: 0, wanted: 0, back: 0, ...(plan !== undefined && { plan }) }, nowMs)
+    return this.ask(view, key, { least: 0, wanted: 0, back: 0, plan }, nowMs)
   }
 
   /** Once for each name of a request: returns whether it had been executed before. */

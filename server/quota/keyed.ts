@@ -37,7 +37,7 @@ export class Keyed {
   }
 
   talkers(nowMs: number): Talkers {
-    this.#talkers ??= new Talkers(L.talkers, L.talkersHalfLifeMs, nowMs)
+    this.#talkers ??= new Talkers(L.talkers, L.talkersHalfLifeMs, nowMs, this.buckets.secret)
     return this.#talkers
   }
 

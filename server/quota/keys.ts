@@ -74,8 +74,8 @@ export class Keys {
   /** Where this member leads, and nobody waits for the key: the answer at once. Null: it has to be asked for. */
   here(view: QuotaView, item: TakeItem, nowMs: number): KeyShare | null {
     if (!this.#parts.replica.leads || !this.#keyed.idle(item)) return null
-    const { cost } = item
-    return this.#keyed.buckets.ask(view, item.key!, { ...peekOf(item), wanted: cost }, nowMs)
+    const { cost, plan } = item
+    return this.#keyed.buckets.ask(view, item.key!, { least: cost, wanted: cost, back: 0, plan }, nowMs)
   }
 
   /** What is left under a key, as whoever leads has it; null where nobody says so in time. */

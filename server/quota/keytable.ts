@@ -90,7 +90,7 @@ export class Segment {
     this.hashes[2 * slot] = high
     this.hashes[2 * slot + 1] = low
     const { width } = this.era
-    this.fullMs.fill(nowMs, slot * width, (slot + 1) * width)
+    for (let at = 0; at < width; at++) this.fullMs[slot * width + at] = nowMs
     this.marks[slot] = 0
     this.plans[slot] = plan
     this.count++
@@ -201,7 +201,8 @@ export class Segment {
     this.marks = new Uint8Array(slots)
     this.plans = new Uint8Array(slots)
     for (let slot = 0; slot < before.marks.length; slot++) {
-      const [high, low] = [before.hashes[2 * slot]!, before.hashes[2 * slot + 1]!]
+      const high = before.hashes[2 * slot]!
+      const low = before.hashes[2 * slot + 1]!
       if (high !== 0 || low !== 0) this.#copy(before, slot, -1 - this.find(high, low))
     }
   }

@@ -42,8 +42,7 @@ export class SipHash {
       this.#word(low, text.charCodeAt(at + 2) | (text.charCodeAt(at + 3) << 16))
     }
     // The last word has what is left, and the length: so texts that go on with zeros differ.
-    const [a, b, c] = [unitAt(text, at), unitAt(text, at + 1), unitAt(text, at + 2)]
-    this.#word(a | (b << 16), c | (length << 16))
+    this.#word(unitAt(text, at) | (unitAt(text, at + 1) << 16), unitAt(text, at + 2) | (length << 16))
     v[4]! ^= 0xff
     for (let round = 0; round < 3; round++) sipRound(v)
     this.low = (v[0]! ^ v[2]! ^ v[4]! ^ v[6]!) >>> 0

@@ -3,19 +3,15 @@
  * not counted takes over the counter of the least, and what it held: so nobody who weighs more than a share of 1 / counters is ever
  * missing, however many others come by. weight <= counted <= weight + all / counters.
  */
-import { utf8Bytes } from '@leasehold/protocol'
+import { LIMITS, utf8Bytes } from '@leasehold/protocol'
+import { type Counter, Counters } from './counters.js'
 import { Decay } from './decay.js'
-import { Heap, type Ranked } from './heap.js'
-
-interface Counter extends Ranked {
-  group: TalkerGroup
-  key: string
-}
+import { SECRET_BYTES, SipHash } from './siphash.js'
 
 /** The keys of one quota. */
 export interface TalkerGroup {
   readonly name: string
-  readonly counters: Map<string, Counter>
+  readonly hash: number
   /** Of all its keys, counted or not; as weights are. */
   total: number
 }
@@ -29,32 +25,37 @@ export interface Summary {
 }
 
 export class Talkers {
-  readonly #counters: number
+  readonly #counters: Counters<TalkerGroup>
   readonly #decay: Decay
   readonly #beganMs: number
-  readonly #heap = new Heap<Counter>()
   readonly #groups = new Map<string, TalkerGroup>()
+  readonly #secret: SipHash
+  /** A secret factor for each place in a key (multilinear hashing): nobody can choose keys that are slow to tell apart. */
+  readonly #factors: Int32Array
 
-  constructor(counters: number, halfLifeMs: number, nowMs: number) {
-    this.#counters = counters
+  /** No result depends on `secret`. */
+  constructor(counters: number, halfLifeMs: number, nowMs: number, secret: Uint8Array = new Uint8Array(SECRET_BYTES)) {
+    this.#counters = new Counters(counters)
     this.#decay = new Decay(halfLifeMs, nowMs)
     this.#beganMs = nowMs
+    this.#secret = new SipHash(secret)
+    this.#factors = new Int32Array(LIMITS.quotaKeyBytesMax).map((_, at) => this.#secret.of(String(at)).low)
   }
 
   group(name: string): TalkerGroup {
     const known = this.#groups.get(name)
     if (known !== undefined) return known
-    const group = { name, counters: new Map<string, Counter>(), total: 0 }
+    const group = { name, hash: this.#secret.of(name).high | 0, total: 0 }
     this.#groups.set(name, group)
     return group
   }
 
   /** Forgets those of quotas that are no more, or have no keys any more. */
   keep(isKeyed: (quota: string) => boolean): void {
-    for (const [name, { counters }] of this.#groups) {
+    for (const [name, group] of this.#groups) {
       if (isKeyed(name)) continue
       this.#groups.delete(name)
-      for (const counter of counters.values()) this.#heap.remove(counter)
+      this.#counters.forget(group)
     }
   }
 
@@ -63,30 +64,16 @@ export class Talkers {
     if (stale > 1) this.#divide(stale)
     const weight = tokens * this.#decay.factorAt(nowMs)
     group.total += weight
-    const known = group.counters.get(key)
-    if (known !== undefined) {
-      known.rank += weight
-      this.#heap.moved(known)
-    } else if (this.#heap.size < this.#counters) {
-      const counter = { group, key, rank: weight, at: 0 }
-      group.counters.set(key, counter)
-      this.#heap.add(counter)
-    } else {
-      const counter = this.#heap.least!
-      counter.group.counters.delete(counter.key)
-      group.counters.set(key, counter)
-      counter.group = group
-      counter.key = key
-      counter.rank += weight
-      this.#heap.moved(counter)
-    }
+    let { hash } = group
+    for (let at = 0; at < key.length; at++) hash = (hash + Math.imul(this.#factors[at]!, key.charCodeAt(at) + 1)) | 0
+    this.#counters.add(group, key, hash, weight)
   }
 
   /** The heaviest of all quotas: at most so many, and with so many bytes of names and keys. */
   summary(most: number, bytesMax: number, nowMs: number): Summary {
     const perS = this.#perSecond(nowMs)
-    const all = this.#heap.all.toSorted((one, other) => other.rank - one.rank)
-    const shown: Counter[] = []
+    const all = this.#counters.sorted()
+    const shown: Counter<TalkerGroup>[] = []
     const groups = new Set<TalkerGroup>()
     let bytes = 0
     for (const counter of all) {
@@ -97,8 +84,8 @@ export class Talkers {
       groups.add(group)
     }
     // Of whoever is not shown: the first of them, or one who has no counter at all.
-    const beyond = all[shown.length]?.rank ?? (all.length < this.#counters ? 0 : (this.#heap.least?.rank ?? 0))
-    const rows = shown.map(({ group, key, rank }) => [group.name, key, (rank - beyond) * perS] as const)
+    const beyond = all[shown.length]?.weight ?? this.#counters.least
+    const rows = shown.map(({ group, key, weight }) => [group.name, key, (weight - beyond) * perS] as const)
     const totals = [...groups].map(({ name, total }) => [name, total * perS] as const)
     return { errorPerS: beyond * perS, rows, totals }
   }
@@ -111,7 +98,7 @@ export class Talkers {
   }
 
   #divide(by: number): void {
-    for (const counter of this.#heap.all) counter.rank /= by
+    this.#counters.divide(by)
     for (const group of this.#groups.values()) group.total /= by
   }
 }

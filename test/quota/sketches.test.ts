@@ -1,6 +1,7 @@
 /** What the sketches promise, against exact counts: never too little, and too much by no more than is said. */
 import { mergeTalkers, Talkers } from '@leasehold/server/quota'
 import t from 'tap'
+import { Counters } from '#server/quota/counters.js'
 import fc from '../support/fastcheck.js'
 
 const HALF_LIFE_MS = 1_000
@@ -115,4 +116,23 @@ t.test('a summary cut short says so with its error, and several add up', async (
     members[0]!.summary(100, 1e6, 1_000).totals.map(([name]) => name),
     ['q'],
   )
+})
+
+t.test('counters tell keys with one hash apart, and those of a forgotten group are taken first', async (t) => {
+  const counters = new Counters<string>(4)
+  const add = (group: string, key: string, weight: number) => counters.add(group, key, -7, weight)
+  const all = () => counters.sorted().map(({ group, key, weight }) => `${group}/${key} ${weight}`)
+  add('api', 'a', 1)
+  add('mail', 'a', 50)
+  add('api', 'b', 3)
+  add('mail', 'b', 40)
+  add('api', 'a', 1)
+  add('api', 'c', 5)
+  t.same(all(), ['mail/a 50', 'mail/b 40', 'api/c 7', 'api/b 3'], 'c has taken over what a had')
+  counters.forget('mail')
+  t.equal(counters.least, 0)
+  add('api', 'd', 1)
+  add('api', 'e', 2)
+  add('api', 'b', 1)
+  t.same(all(), ['api/c 7', 'api/b 4', 'api/e 2', 'api/d 1'])
 })
