@@ -1,14 +1,16 @@
 /**
  * MessagePack for the frames and records: one encoder and one decoder for the whole process, since a codec's warm
- * buffer is most of its speed. What is plain (nearly everything is) never reaches the general encoder. Nothing is decoded that scan.ts has not looked over.
+ * buffer is most of its speed. What is plain (nearly everything is) never reaches them. The decoder gets nothing that scan.ts has not looked over.
  */
 import { Decoder, Encoder } from '@msgpack/msgpack'
 import { LIMITS } from './limits.js'
 import { PlainWriter } from './plain.js'
+import { PlainReader } from './plainreader.js'
 import { type Bounds, scanArray } from './scan.js'
 
 const encoder = new Encoder({ maxDepth: 8 })
 const plain = new PlainWriter()
+const plainReader = new PlainReader()
 // scan.ts refuses all of this before; the second lock costs nothing.
 const decoder = new Decoder({
   maxStrLength: LIMITS.replyBytesMax,
@@ -35,6 +37,8 @@ export function pack(fields: readonly unknown[]): Uint8Array {
 
 /** The array in bytes[start, end). Throws ProtocolError INVALID_ARGUMENT. */
 export function unpack(bytes: Uint8Array, start: number, end: number, bounds: Bounds): readonly unknown[] {
+  const fields = plainReader.read(bytes, start, end, bounds)
+  if (fields !== null) return fields
   scanArray(bytes, start, end, bounds)
   return decoder.decode(bytes.subarray(start, end)) as readonly unknown[]
 }

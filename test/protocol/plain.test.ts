@@ -1,7 +1,10 @@
+import { isDeepStrictEqual } from 'node:util'
 import { eventBytes, eventFields, sharedEventBytes } from '@leasehold/protocol'
-import { encode } from '@msgpack/msgpack'
+import { decode, encode } from '@msgpack/msgpack'
 import t from 'tap'
 import { PlainWriter } from '#protocol/plain.js'
+import { PlainReader } from '#protocol/plainreader.js'
+import { scanArray } from '#protocol/scan.js'
 import fc from '../support/fastcheck.js'
 import { events, holds } from './support.js'
 
@@ -86,4 +89,42 @@ t.test('events have the same bytes on every way, whatever their texts hold', asy
     }),
     500,
   )
+})
+
+t.test('the plain reader reads what is plain, wherever it stands', async (t) => {
+  const fields = [...edges, null, true, false, ['', ['x'.repeat(31)], 'y'.repeat(32)], 'z'.repeat(255), []]
+  const bytes = Buffer.concat([Buffer.of(1), encode(fields), Buffer.of(1)])
+  const read = (end: number, depthMax = 3, itemsMax = 21) =>
+    new PlainReader().read(bytes, 1, end, { depthMax, itemsMax })
+  const end = bytes.length - 1
+  t.strictSame(read(end), fields)
+  t.equal(read(end, 2), null, 'too deep')
+  t.equal(read(end, 3, 20), null, 'one value too many')
+  t.equal(read(end + 1), null, 'a byte follows')
+  t.ok(
+    Array.from({ length: end }, (_, cut) => read(cut)).every((value) => value === null),
+    'cut anywhere',
+  )
+})
+
+t.test('whatever the plain reader makes of damaged bytes, the scan passes and the decoder makes of them', async (t) => {
+  const reader = new PlainReader()
+  const bounds = { depthMax: 2, itemsMax: 12 }
+  const small = fc.array(fc.oneof(plainLeaf, fc.array(plainLeaf, { maxLength: 4 })), { maxLength: 5 })
+  const damages = fc.array(fc.tuple(fc.nat(), fc.nat(255)), { maxLength: 2 })
+  const seen = { read: 0, left: 0 }
+  holds(
+    t,
+    fc.property(fc.oneof(small, tree), damages, (fields, damage) => {
+      const bytes = encode(fields)
+      for (const [at, byte] of damage) bytes[at % bytes.length] = byte
+      const read = reader.read(bytes, 0, bytes.length, bounds)
+      seen[read === null ? 'left' : 'read']++
+      if (read === null) return true
+      scanArray(bytes, 0, bytes.length, bounds)
+      return isDeepStrictEqual(read, decode(bytes))
+    }),
+    2_000,
+  )
+  t.ok(seen.read > 100 && seen.left > 100, JSON.stringify(seen))
 })
