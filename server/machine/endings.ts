@@ -3,92 +3,67 @@
  * the last 131,072 grants at most; after that a token is unknown. They are stored 256 to a row, in the order in which
  * they ended, so that a release costs no row of its own.
  */
-import type { LossReason } from '@leasehold/protocol'
-import type { Row } from './changes.js'
+import { type Ending, EndingRow, endingCodec } from './endingrow.js'
 import type { MachineLimits } from './limits.js'
-import { type Codec, Table } from './table.js'
+import { Table } from './table.js'
 
-export interface Ending {
-  readonly token: number
-  readonly name: string
-  readonly reason: LossReason
-  /** Of a transfer: the holder name that it went to. */
-  readonly to: string | null
-  readonly atMs: number
-}
-
-/** A row of endings. The keys count up from 0 and are never reused. */
-interface EndingRow extends Row {
-  readonly number: number
-  readonly endings: Ending[]
-}
-
-/** The position is what is stored; never change one. */
-const REASONS: readonly LossReason[] = ['expired', 'released', 'revoked', 'transferred']
-
-const codec: Codec<EndingRow> = {
-  name: 'endings',
-  keyOf: (row) => String(row.number),
-  encode: (row) => {
-    const fields: (number | string | null)[] = []
-    for (const { token, name, reason, to, atMs } of row.endings)
-      fields.push(token, name, REASONS.indexOf(reason), to, atMs)
-    return fields
-  },
-  decode: (key, fields) => {
-    const endings: Ending[] = []
-    while (fields.more) {
-      const token = fields.int()
-      const name = fields.text()
-      const reason = REASONS[fields.int()]
-      if (reason === undefined) throw new Error(`stored row endings/${key}: a reason that this version does not know`)
-      endings.push({ token, name, reason, to: fields.textOrNull(), atMs: fields.int() })
-    }
-    return { saved: 0, change: -1, number: Number(key), endings }
-  },
-}
+/** Endings in one chain, on average, where as many are kept as may be. */
+const CHAIN = 16
 
 export class Endings {
-  readonly table = new Table(codec)
+  readonly table = new Table(endingCodec)
   readonly #limits: MachineLimits
-  readonly #byToken = new Map<number, Ending>()
+  /**
+   * Tokens with the same remainder form a chain, from the newest ending back. This is where each begins, counted over all rows there ever were. A chain
+   * ends where it leads into a row that was dropped, so nothing is ever taken out.
+   */
+  readonly #chains: Float64Array
   /** Rows are numbered without a gap; the newest one always stays, so that the numbers go on after a reload. */
   #first = 0
   #newest: EndingRow | null = null
 
   constructor(limits: MachineLimits) {
     this.#limits = limits
+    this.#chains = new Float64Array(Math.ceil(limits.endingsMax / CHAIN)).fill(-1)
   }
 
   add(ending: Ending): void {
     let row = this.#newest
-    if (row === null || row.endings.length >= this.#limits.endingsPerRow) {
-      row = { saved: 0, change: -1, number: row === null ? 0 : row.number + 1, endings: [] }
+    if (row === null || row.size >= this.#limits.endingsPerRow) {
+      row = new EndingRow(row === null ? 0 : row.number + 1)
       this.#newest = row
       this.table.insert(String(row.number), row)
-      if (this.table.size > this.#limits.endingsMax / this.#limits.endingsPerRow) this.#dropFirst()
+      if (this.table.size > this.#limits.endingsMax / this.#limits.endingsPerRow) this.sweepOne()
     }
-    row.endings.push(ending)
+    row.add(ending)
+    this.#link(row, row.size - 1)
     this.table.touch(row)
-    this.#byToken.set(ending.token, ending)
   }
 
   /** What is remembered of this token at `nowMs`. */
   find(token: number, nowMs: number): Ending | null {
-    const ending = this.#byToken.get(token)
-    return ending === undefined || this.#forgotten(ending, nowMs) ? null : ending
+    const { endingsPerRow } = this.#limits
+    let at = this.#chains[token % this.#chains.length]!
+    while (at >= this.#first * endingsPerRow) {
+      const row = this.table.get(String(Math.floor(at / endingsPerRow)))!
+      const place = at % endingsPerRow
+      at = row.earlier[place]!
+      if (row.tokenAt(place) !== token) continue
+      const ending = row.at(place)
+      return this.#forgotten(ending.atMs, nowMs) ? null : ending
+    }
+    return null
   }
 
   /** Whether all endings of the oldest row are forgotten. */
   due(nowMs: number): boolean {
-    if (this.table.size < 2) return false
-    const row = this.table.get(String(this.#first))!
-    return this.#forgotten(row.endings[row.endings.length - 1]!, nowMs)
+    return this.table.size >= 2 && this.#forgotten(this.table.get(String(this.#first))!.lastMs, nowMs)
   }
 
-  /** Drops the oldest row, which is due. */
+  /** Drops the oldest row. */
   sweepOne(): void {
-    this.#dropFirst()
+    const key = String(this.#first++)
+    this.table.remove(key, this.table.get(key)!)
   }
 
   /** Builds what is derived, once, after all rows are loaded. */
@@ -96,17 +71,16 @@ export class Endings {
     const rows = [...this.table.values()].sort((a, b) => a.number - b.number)
     this.#first = rows[0]?.number ?? 0
     this.#newest = rows[rows.length - 1] ?? null
-    for (const row of rows) for (const ending of row.endings) this.#byToken.set(ending.token, ending)
+    for (const row of rows) for (let place = 0; place < row.size; place++) this.#link(row, place)
   }
 
-  #forgotten(ending: Ending, nowMs: number): boolean {
-    return nowMs - ending.atMs > this.#limits.endingKeptMs
+  #link(row: EndingRow, place: number): void {
+    const chain = row.tokenAt(place) % this.#chains.length
+    row.earlier.push(this.#chains[chain]!)
+    this.#chains[chain] = row.number * this.#limits.endingsPerRow + place
   }
 
-  #dropFirst(): void {
-    const key = String(this.#first++)
-    const row = this.table.get(key)!
-    this.table.remove(key, row)
-    for (const ending of row.endings) this.#byToken.delete(ending.token)
+  #forgotten(atMs: number, nowMs: number): boolean {
+    return nowMs - atMs > this.#limits.endingKeptMs
   }
 }
