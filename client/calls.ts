@@ -24,6 +24,7 @@ import { Restraint, weightOf } from './restraint.js'
 import type { RetryBudget } from './retry.js'
 import type { Session } from './session.js'
 import type { Thrift } from './thrift.js'
+import { TurnedBack } from './turnedback.js'
 import { Vigil } from './vigil.js'
 
 /** After so long without an answer, somebody asks whether the member is there at all. */
@@ -60,6 +61,7 @@ export class Calls implements CallTable {
   /** Ids that answers still refer to after their request was answered: watches. */
   readonly #reserved = new Set<number>()
   readonly #vigil: Vigil
+  readonly #turnedBack: TurnedBack
   readonly #restraint: Restraint
   /** Those whose pause is over, and that only lack the budget for their next attempt. */
   readonly #poor = new Set<Call>()
@@ -72,6 +74,7 @@ export class Calls implements CallTable {
   constructor(parts: CallsParts) {
     this.#parts = parts
     this.#restraint = new Restraint(parts.session.seed)
+    this.#turnedBack = new TurnedBack(parts.clocks)
     this.#vigil = new Vigil((on) => {
       parts.contact.hold(on)
       parts.wheel.hold(on)
@@ -95,10 +98,10 @@ export class Calls implements CallTable {
     const { criticality, journal } = this.#parts
     journal.asked(call)
     call.criticality = weightOf(call.op, call.criticality ?? criticality)
-    const refusal = this.#turnedBack(call)
+    const refusal = this.#refusalOf(call)
     if (refusal !== null) {
       journal.gaveUp(call, refusal.code)
-      queueMicrotask(() => call.failed(refusal))
+      this.#turnedBack.add(call, refusal)
       return
     }
     call.id = this.#newId()
@@ -318,7 +321,7 @@ export class Calls implements CallTable {
   }
 
   /** Why it is not even sent, or null. */
-  #turnedBack(call: Call): LeaseholdError | null {
+  #refusalOf(call: Call): LeaseholdError | null {
     if (this.#closed) return closed('no')
     if (this.#byId.size >= CALLS_MAX) {
       const detail = `more than ${CALLS_MAX} requests of this client wait for an answer`
@@ -355,13 +358,8 @@ export class Calls implements CallTable {
     if (this.#parts.thrift.spend(call, nowMs)) {
       this.#parts.wheel.set(call, call.deadlineMs)
       this.#outbox.add(call)
-      return
-    }
-    if (call.patient) {
-      this.#waitForBudget(call, nowMs)
-      return
-    }
-    this.#fail(call, this.errorOf(call))
+    } else if (call.patient) this.#waitForBudget(call, nowMs)
+    else this.#fail(call, this.errorOf(call))
   }
 
   #sent(call: Call, nowMs: number): void {

@@ -119,8 +119,19 @@ export function checked<T>(check: () => T): T {
   }
 }
 
+/** These come by the ten thousand, and a stack trace would be most of what each costs. */
+export function overloaded(detail: string, details: ErrorDetails): LeaseholdError {
+  const { stackTraceLimit } = Error
+  // Where the built-in objects are frozen, this changes nothing, and an assignment would throw.
+  Reflect.set(Error, 'stackTraceLimit', 0)
+  const error = new LeaseholdError('OVERLOADED', detail, details)
+  Reflect.set(Error, 'stackTraceLimit', stackTraceLimit)
+  return error
+}
+
 /** What a member said in place of an answer. */
 function refusalError({ code, detail, retryAfterMs, more }: Refusal, executed: Executed): LeaseholdError {
+  if (code === 'OVERLOADED') return overloaded(detail, { executed, retryAfterMs })
   const [cost, most] = more
   if (code === 'INVALID_ARGUMENT' && typeof cost === 'number' && typeof most === 'number') {
     return new NeverAdmittedError(detail, cost, most)

@@ -7,7 +7,7 @@
 import { CLASS, CRITICALITY, type Criticality, classOf, type Op } from '@leasehold/protocol'
 import type { Call } from './call.js'
 import type { Clocks } from './clocks.js'
-import { LeaseholdError } from './errors.js'
+import { type LeaseholdError, overloaded } from './errors.js'
 import { jitter } from './retry.js'
 
 /** So many are let through for each that was accepted. */
@@ -71,7 +71,7 @@ export class Restraint {
     this.#asked[kind]! += 1
     const retryAfterMs = Math.round(COME_BACK_MS * (1 + 2 * jitter(this.#seed, this.#judged, 1)))
     const detail = 'not sent: members have too much to do, and refuse most of what this client asks'
-    return new LeaseholdError('OVERLOADED', detail, { executed: 'no', retryAfterMs })
+    return overloaded(detail, { executed: 'no', retryAfterMs })
   }
 
   /** Another member has a mind of its own. */

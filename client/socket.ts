@@ -58,6 +58,8 @@ interface Holdable {
 }
 
 export const dialWebSocket: Dial = (endpoint, events, trust) => {
+  const url = new URL(SESSION_PATH, endpoint)
+  const isSecure = url.protocol === 'https:' || url.protocol === 'wss:'
   const options = {
     perMessageDeflate: false,
     maxPayload: LIMITS.replyBytesMax,
@@ -65,7 +67,7 @@ export const dialWebSocket: Dial = (endpoint, events, trust) => {
     closeTimeout: CLOSE_MS,
     lookup: lookUp,
     ALPNProtocols: ['http/1.1', LINE_PROTOCOL],
-    ...(trust !== undefined && { secureContext: trust.context as SecureContext }),
+    ...(trust !== undefined && isSecure && { secureContext: trust.context as SecureContext }),
     headers: { [LINE_HEADER]: '1' },
     finishRequest: (request: ClientRequest) => {
       request.once('socket', (socket) => socket.once('connect', () => events.reached?.()))
@@ -75,7 +77,7 @@ export const dialWebSocket: Dial = (endpoint, events, trust) => {
       request.end()
     },
   }
-  const ws = new WebSocket(new URL(SESSION_PATH, endpoint), options)
+  const ws = new WebSocket(url, options)
   let raw: Holdable | null = null
   let held = false
   let why = 'closed'

@@ -149,3 +149,23 @@ t.test('a client whose requests are mostly refused holds back, and is itself aga
   t.ok((await second()) > 95)
   await world.time.until(client.close())
 })
+
+t.test('who is held back hears it in the next turn of the loop, by an error that costs no stack trace', async (t) => {
+  const world = new FakeWorld()
+  const client = world.client({ retries: false })
+  const { stackTraceLimit } = Error
+  await client.get('n')
+  world.answer = () => error('OVERLOADED', 'busy', 100)
+  const many = () => Array.from({ length: 200 }, () => failure(client.get('n')))
+  await world.time.until(Promise.all(many()))
+  let turned = false
+  setImmediate(() => {
+    turned = true
+  })
+  const refusal = await Promise.race(many())
+  t.ok(client.stats().heldBack > 100)
+  t.ok(turned, 'or else callers who ask again at once would keep the process from its connections')
+  t.match(refusal, { code: 'OVERLOADED', stack: /^[^\n]*$/ })
+  t.equal(Error.stackTraceLimit, stackTraceLimit, 'other errors keep theirs')
+  await world.time.until(client.close())
+})
