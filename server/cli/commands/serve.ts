@@ -1,5 +1,4 @@
 /** `leasehold serve`: one member, until it is told to stop. */
-import { setFlagsFromString } from 'node:v8'
 import closeWithGrace from 'close-with-grace'
 import type { ServerTelemetry } from '../../http/index.js'
 import { type Address, parseAddress } from '../../member/address.js'
@@ -8,6 +7,7 @@ import type { RunningServer } from '../../member/server.js'
 import type { Telemetry } from '../../ports/index.js'
 import { type AccessWish, accessFaults, accessFlags, accessOf } from '../accessflags.js'
 import { CliError, command, EXIT, type Io } from '../command.js'
+import { governHeap } from '../heapgrowth.js'
 import { memberFlags, peerListenFlag } from '../memberflags.js'
 import { readDuration } from '../textformats.js'
 import { tlsFaults, tlsFlags, tlsOf } from '../tlsflags.js'
@@ -15,11 +15,6 @@ import { version } from '../version.js'
 
 /** A clean shutdown takes no longer; what is not done by then is cut off. */
 const CLOSE_MS_MAX = 4_800
-/**
- * The heap is collected once it has grown by so much. Left to itself the engine decides by how fast it is at it, and the same
- * million leases take 740 MB in one run and 990 in the next.
- */
-const HEAP_GROWTH_PERCENT = 60
 /** Ctrl-C under npm arrives twice: once from the terminal, once from npm. A second signal so soon is no second wish. */
 const SAME_WISH_MS = 1_000
 const STOP_SIGNALS = ['SIGINT', 'SIGTERM'] as const
@@ -144,7 +139,7 @@ export const serve = command({
     stopOnSignal(server, telemetry)
     for (const signal of STOP_SIGNALS) process.off(signal, leave)
     // Not before: while the state is read in, nearly all of the heap is here to stay, and collections would be in vain.
-    setFlagsFromString(`--heap-growing-percent=${HEAP_GROWTH_PERCENT}`)
+    governHeap()
     telemetry.log('info', 'serving', { url: server.url, data: settings.data, pid: process.pid })
     process.send?.({ serving: server.url })
     return new Promise<never>(() => undefined)
