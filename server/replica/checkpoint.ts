@@ -13,6 +13,8 @@ import { LogRetention } from './logretention.js'
 
 /** Entries that change no row worth a flush of its own (beats) still move the checkpoint, this seldom. */
 const ENTRIES_MAX = 1_024
+/** In commands. */
+const LONG_ENTRY = 32
 
 export interface CheckpointOptions {
   readonly checkpointMs?: number
@@ -69,7 +71,10 @@ export class Checkpoint {
 
   /** A flush is about to start: what is due travels in it. */
   beforeFlush(nowMs: number): void {
-    if (this.#due(nowMs, this.#ageMsMax)) this.stage()
+    const { checkpointEntries, checkpointStretch } = REPLICA_LIMITS
+    const entries = this.#appliedIndex - this.#stagedIndex
+    const behind = entries < checkpointEntries && this.#commandsSinceStaged >= entries * LONG_ENTRY
+    if (this.#due(nowMs, this.#ageMsMax * (behind ? checkpointStretch : 1))) this.stage()
   }
 
   /** Something is to be written down that is worth a flush of its own. */

@@ -29,6 +29,10 @@ export function roughBytes(command: ClientCommand): number {
   }
 }
 
+const MEASURED_COMMANDS_MIN = 64
+/** The average is of about so many. */
+const MEASURED_ENTRIES = 8
+
 export interface GatheringOptions {
   readonly batchCommandsMax?: number
   readonly batchBytesMax?: number
@@ -41,6 +45,8 @@ export class Gathering {
   readonly #batchesMax: number
   readonly #machine: MachineInUse | undefined
   readonly #batches: Batch[] = []
+  /** What applying a command has taken lately. */
+  #commandMs = 0
   /** Number of the newest batch that was ever opened. */
   newest = 0
 
@@ -84,7 +90,16 @@ export class Gathering {
   #lastWithRoom(bytes: number): Batch | null {
     const last = this.#batches.at(-1)
     if (last === undefined || last.bytes + bytes > this.#bytesMax) return null
-    return last.count < this.#commandsMax * (1 - REPLICA_LIMITS.renewalsShare) ? last : null
+    const { renewalsShare, batchCommandsMin, batchApplyMs } = REPLICA_LIMITS
+    if (last.count >= this.#commandsMax * (1 - renewalsShare)) return null
+    const long = last.count >= batchCommandsMin && last.count * this.#commandMs >= batchApplyMs
+    // Nobody is refused for the sake of short batches.
+    return long && this.#batches.length < this.#batchesMax / 2 ? null : last
+  }
+
+  /** An entry with so many commands held the loop for so long. Small ones say little of large ones. */
+  applied(commands: number, tookMs: number): void {
+    if (commands >= MEASURED_COMMANDS_MIN) this.#commandMs += (tookMs / commands - this.#commandMs) / MEASURED_ENTRIES
   }
 
   /** Nothing closes for now: what is past its deadline by this time is refused, and need not wait any longer. */

@@ -16,6 +16,10 @@ export const REPLICA_LIMITS = {
   // batches
   /** Applying so many holds the loop for some 20 ms; more would not be faster. */
   batchCommandsMax: 2_048,
+  /** On a slow processor a batch takes no more than is applied in this time, since renewals and probes wait for two or three of them; */
+  batchApplyMs: 12,
+  /** but so many in any case. */
+  batchCommandsMin: 384,
   /** This part of each batch is kept for renewals. */
   renewalsShare: 0.125,
   batchBytesMax: 2 * MIB,
@@ -70,6 +74,9 @@ export const REPLICA_LIMITS = {
 
   // what is written down
   checkpointMs: 100,
+  /** A member that is behind has few, long entries, and a short lease outlives 100 ms. Rows wait for so many entries then, up to so many times as long. */
+  checkpointEntries: 32,
+  checkpointStretch: 10,
   /** Rows of up to 1 KiB: this also keeps a checkpoint within 8 MiB. */
   checkpointRows: 8_192,
   /** From so many changed rows that are on disk already, and from so many per command and per changed row, waiting saves nothing. */

@@ -157,10 +157,9 @@ export class Pipeline implements LogFollower {
 
   /** Tells somebody that nothing was executed, or what else the code stands for. Sent at the end of this turn. */
   refuse(to: Recipient, id: number, attempt: number, code: ErrorCode, detail = textOf(code)): void {
-    const { wire } = ERRORS[code]
     // Spread by id, so that those who are refused together do not come back together.
     const retryAfterMs = REPLICA_LIMITS.retryAfterMs + ((id * 37) % REPLICA_LIMITS.retryAfterMs)
-    this.#answers.give(to, id, attempt, wire, [detail, retryAfterMs])
+    this.#answers.give(to, id, attempt, ERRORS[code].wire, [detail, retryAfterMs])
     if (this.#refusing) return
     this.#refusing = true
     this.#clock.soon(() => {
@@ -340,6 +339,7 @@ export class Pipeline implements LogFollower {
     if (this.inFlight === 0) this.#answers.answered(this.#outbound.gathering.newest)
     const repliedMs = this.#clock.monotonicMs()
     this.#record(entry, applied, repliedMs)
+    this.#outbound.gathering.applied(entry.commands.length, repliedMs - startedMs)
     if (batch !== null) {
       this.#options.telemetry.stage('apply', (appliedMs - startedMs) / 1_000)
       this.#options.telemetry.stage('reply', (repliedMs - appliedMs) / 1_000)

@@ -18,6 +18,9 @@ import { silent } from '@leasehold/server/ports'
 import { REPLICA_LIMITS } from '@leasehold/server/replica'
 import { Headroom } from '@leasehold/server/storage'
 import t from 'tap'
+import type { ReplicatedLog } from '#server/log/index.js'
+import type { Entry } from '#server/machine/index.js'
+import { Checkpoint } from '#server/replica/checkpoint.js'
 import { assertReplicaLimits } from '#server/replica/limits.js'
 import { LogRetention } from '#server/replica/logretention.js'
 import { Retention } from '#server/replica/retention.js'
@@ -59,6 +62,23 @@ t.test('changed rows wait for up to 100 ms and then travel with the next entry',
   }
   const made = store.checkpoints.length - before
   t.ok(made >= 1 && made <= 3, `${made} checkpoints in 200 ms of 20 entries`)
+})
+
+t.test('where entries are few and long, rows wait for 32 of them, or for a second', async (t) => {
+  const firstAfterMs = async (everyMs: number, count: number) => {
+    const { store } = await fakeWorld()
+    const checkpoint = new Checkpoint(store, {} as ReplicatedLog, [])
+    const commands = Array.from({ length: count }, () => renewal())
+    for (let n = 0; ; n++) {
+      checkpoint.applied({ index: n + 1, timeMs: 0, commands } as unknown as Entry, 1, true, n * everyMs)
+      checkpoint.beforeFlush(n * everyMs)
+      if (!checkpoint.waiting) return n * everyMs
+    }
+  }
+  t.equal(await firstAfterMs(2, 400), 100)
+  t.equal(await firstAfterMs(50, 1), 100)
+  t.equal(await firstAfterMs(10, 400), 310)
+  t.equal(await firstAfterMs(50, 400), 1_000)
 })
 
 t.test('many changed rows do not wait', async (t) => {
