@@ -35,6 +35,14 @@ export interface Party extends Asker {
 
 const NOBODY: Party = { principal: '', lanes: 0, inFlight: 0, asked: 0, period: 0 }
 
+/**
+ * Each state, and what leads out of it:
+ *
+ *   open          the limit grows with each window. Even the quickest change has waited for too long: catching up, or closing where somebody was refused lately
+ *   catching up   the limit leaves room for a backlog. One comes through in time: open. The room or the time is used up: closing
+ *   closing       the limit falls to what is finished soon. One comes through in time: open, or pressed where many are refused
+ *   pressed       the limit gives way before there is a queue, and grows only while it is used. Few are refused for some seconds: open
+ */
 export class Gate {
   /** Changes that may be on their way at a time. */
   limit: number = GATE.inFlightMax
@@ -53,6 +61,8 @@ export class Gate {
   #done = 0
   #turnedAway = 0
   #quickestMs = Number.POSITIVE_INFINITY
+  /** The same without renewals, which pass the queue, and say nothing of it. */
+  #quickestInLineMs = Number.POSITIVE_INFINITY
   #most = 0
   /** The longest time in which changes were on their way, and none was finished. */
   #stillMs = 0
@@ -202,7 +212,7 @@ export class Gate {
   }
 
   /** A change was executed `tookMs` after it came. */
-  finished(nowMs: number, tookMs: number): void {
+  finished(nowMs: number, tookMs: number, renewal = false): void {
     if (nowMs - this.#sinceMs >= GATE.windowMs) this.#turn(nowMs)
     this.#done++
     // Before this change came, there may have been nothing to do.
@@ -210,13 +220,14 @@ export class Gate {
     if (stillMs > this.#stillMs) this.#stillMs = stillMs
     this.#lastMs = nowMs
     if (tookMs < this.#quickestMs) this.#quickestMs = tookMs
+    if (!renewal && tookMs < this.#quickestInLineMs) this.#quickestInLineMs = tookMs
   }
 
   #turn(nowMs: number): void {
     const forMs = nowMs - this.#sinceMs
     const few = this.#done < GATE.answersMin
     if (few && forMs < GATE.windowMsMax) return
-    const quickestMs = this.#done === 0 ? 0 : this.#quickestMs
+    const quickestMs = [this.#quickestInLineMs, this.#quickestMs].find(Number.isFinite) ?? 0
     if (this.#most <= GATE.inFlightMin || quickestMs < this.#usualMs) this.#usualMs = quickestMs
     if (!few && quickestMs > this.patienceMs) this.#shrink(nowMs, forMs, quickestMs)
     else this.#follow(quickestMs - this.#usualMs)
@@ -225,7 +236,7 @@ export class Gate {
     this.#remember(nowMs, forMs)
     this.#sinceMs = nowMs
     this.#done = this.#turnedAway = 0
-    this.#quickestMs = Number.POSITIVE_INFINITY
+    this.#quickestMs = this.#quickestInLineMs = Number.POSITIVE_INFINITY
     this.#stillBeforeMs = this.#stillMs
     this.#stillMs = 0
     this.#most = this.inFlight
@@ -260,14 +271,23 @@ export class Gate {
       this.#hiccupLimit = Math.min(this.limit, this.#meanPerMs * GATE.hiccupRoomMs)
     }
     const calm = this.#turnedAway === 0 && nowMs - this.#refusedMs >= GATE.calmMs
-    if (!calm || nowMs - this.#fallingSinceMs >= GATE.hiccupMs) this.#hiccupLimit = 0
+    if (this.#hiccupLimit > 0 && (!calm || nowMs - this.#fallingSinceMs >= GATE.hiccupMs)) {
+      this.#hiccupLimit = 0
+      this.#fallingSinceMs = nowMs
+    }
     // There is no queue left that this could be: it is the way through the log that is long.
     if (nowMs - this.#fallingSinceMs >= GATE.fallingMsMax) this.#usualMs = quickestMs
     // A lone principal has half the limit, and many have twice as much together: what was on its way is seen in this light.
     const most = (2 * this.#most) / Math.min(Math.max(this.#busyParties, 1), 4)
     const held = Math.min(this.limit, most) * GATE.decay ** (forMs / GATE.windowMs)
     const soon = (this.#done / forMs) * this.patienceMs
-    this.limit = Math.max(Math.min(soon, this.limit), held, this.#hiccupLimit, GATE.inFlightMin)
+    // It falls in any case: a queue that stayed as it is would soon be taken for a long way.
+    this.limit = Math.max(
+      Math.min(soon, this.limit * GATE.decayLeast ** (forMs / GATE.windowMs)),
+      held,
+      this.#hiccupLimit,
+      GATE.inFlightMin,
+    )
   }
 }
 

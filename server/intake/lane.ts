@@ -165,7 +165,7 @@ export class Lane implements Recipient {
   /** What was refused says nothing of how long the log takes. */
   #executed(slot: Slot, code: number): void {
     if (!isExecuted(code)) return
-    this.#intake.gate.finished(this.#nowMs, this.#nowMs - slot.startMs)
+    this.#intake.gate.finished(this.#nowMs, this.#nowMs - slot.startMs, slot.op === OP.renew)
   }
 
   flush(): void {

@@ -58,13 +58,14 @@ export const GATE = {
   /** With each window the limit grows by so much, or by more where nobody has to wait for long, */
   growth: 1.1,
   growthMax: 1.5,
-  /** or falls to no less than this share of what was on its way. */
+  /** or falls to this share of itself at least, and to no less than this share of what was on its way. */
+  decayLeast: 0.93,
   decay: 0.7,
   /** After so long without a refusal a queue may be a hiccup: for so long the limit leaves room */
   calmMs: 2_000,
-  hiccupMs: 1_500,
+  hiccupMs: 2_500,
   /** for what was served in this time before. With much more, callers give up, and their cancels come on top. */
-  hiccupRoomMs: 300,
+  hiccupRoomMs: 600,
   /** Where so many are turned away for each that is finished, the limit gives way where changes wait for more than this part of what they may. */
   pressedExcess: 0.05,
   pressedShare: 0.6,

@@ -78,6 +78,20 @@ export const doorFaults: readonly Fault[] = [
     tests: MANNERS,
   },
   {
+    name: 'door: renewals hide the queue that they pass',
+    claim: 'renewals that pass a queue do not hide it',
+    find: 'if (!renewal && tookMs < this.#quickestInLineMs)',
+    replace: 'if (renewal || tookMs < this.#quickestInLineMs)',
+    tests: ['test/intake/gate.test.ts'],
+  },
+  {
+    name: 'door: who is held back keeps the loop from turning',
+    claim: 'who is held back hears it in the next turn of the loop, by an error that costs no stack trace',
+    find: 'this.#clocks.soon(this.#fail)',
+    replace: 'queueMicrotask(this.#fail)',
+    tests: MANNERS,
+  },
+  {
     name: 'door: all come back at the moment that they were told',
     claim: 'a thousand who are refused together, with the same hint, do not come back together',
     find: 'return hintMs + jitter(client, request, attempt) * Math.min(',

@@ -159,8 +159,8 @@ export const keyFaults: readonly Fault[] = [
   {
     name: 'keys: a newcomer among the talkers begins with nothing',
     claim: 'whoever asks for much is counted, and by no more than a share of all too much',
-    find: '      counter.key = key\n      counter.rank += weight',
-    replace: '      counter.key = key\n      counter.rank = weight',
+    find: '    this.#keys[number] = key',
+    replace: '    this.#keys[number] = key\n    this.#weights[0] = 0',
     tests: TALKERS,
   },
   {

@@ -150,6 +150,28 @@ t.test('a member that is slow for half a second catches up, and refuses nobody',
   t.equal(refused + world.run(2, load).refused, 0)
 })
 
+t.test('nor does one whose storage takes half of its processor for two seconds', async (t) => {
+  const world = new GateWorld(SLOW)
+  const load = crowd(world, 0.7 * MEASURED)
+  world.run(6, load)
+  world.changeMs *= 2
+  const { refused } = world.run(2, load)
+  world.changeMs /= 2
+  t.equal(refused + world.run(3, load).refused, 0)
+})
+
+t.test('renewals that pass a queue do not hide it', async (t) => {
+  const gate = new Gate()
+  const party = gate.join('one')
+  for (let i = 0; i < 900; i++) gate.begin(party, 4)
+  for (let nowMs = 0; nowMs < 1_000; nowMs++) {
+    gate.finished(nowMs, 900)
+    gate.finished(nowMs, 5, true)
+  }
+  t.equal(gate.queueMs, 900)
+  t.equal(gate.judge(OP.acquire, 1, CRITICALITY.default, party, 10_000), 'busy')
+})
+
 t.test('while many are refused, a lull does not open the door wide', async (t) => {
   const world = new GateWorld(QUARTER)
   world.run(4, crowd(world, 3 * CAPACITY))

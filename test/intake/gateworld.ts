@@ -26,6 +26,9 @@ export interface WorldOptions {
   /** Now and then the thread has something else to do for so long: it collects garbage. */
   readonly elseEveryMs?: number
   readonly elseMs?: number
+  readonly batchCommands?: number
+  /** What has waited in front of the log for so long is refused there. */
+  readonly queuedMsMax?: number
   /** What is answered later than this came too late. */
   readonly deadlineMs?: number
 }
@@ -63,6 +66,8 @@ export class GateWorld {
       periodMs: 100,
       elseEveryMs: Number.POSITIVE_INFINITY,
       elseMs: 0,
+      batchCommands: 2_048,
+      queuedMsMax: Number.POSITIVE_INFINITY,
     }
     this.#options = { ...usual, runMs: options.periodMs ?? usual.periodMs, deadlineMs: 1_000, ...options }
     this.#elseAtMs = this.#options.elseEveryMs
@@ -101,6 +106,7 @@ export class GateWorld {
           }
         }
       }
+      refused += this.#expire()
       for (const { atMs, party } of this.#turn()) {
         const tookMs = this.nowMs - atMs
         worstMsOf.set(party.principal, Math.max(worstMsOf.get(party.principal) ?? 0, tookMs))
@@ -114,11 +120,18 @@ export class GateWorld {
     return { inTimePerS: latencyMs.length / seconds, refused, latencyMs, inTimeOf, worstMsOf }
   }
 
+  #expire(): number {
+    const fresh = this.#queue.findIndex(({ atMs }) => this.nowMs - atMs < this.#options.queuedMsMax)
+    const stale = this.#queue.splice(0, fresh === -1 ? this.#queue.length : fresh)
+    for (const { party } of stale) this.gate.end(party, 4)
+    return stale.length
+  }
+
   /** Answers the batch whose write is over, and writes the next one. */
   #turn(): readonly Change[] {
     if (this.nowMs < this.#flushedMs) return []
     const batch = this.#flushing
-    this.#flushing = this.#queue.splice(0, 2_048)
+    this.#flushing = this.#queue.splice(0, this.#options.batchCommands)
     this.#flushedMs = this.nowMs + this.flushMs
     if (this.nowMs >= this.#elseAtMs) {
       this.#elseAtMs = this.nowMs + this.#options.elseEveryMs
