@@ -2,7 +2,8 @@
  * MessagePack for the frames and records: one encoder and one decoder for the whole process, since a codec's warm
  * buffer is most of its speed. What is plain (nearly everything is) never reaches them. The decoder gets nothing that scan.ts has not looked over.
  */
-import { Decoder, Encoder } from '@msgpack/msgpack'
+import { Encoder } from '@msgpack/msgpack'
+import { exactDecoder } from './decoder.js'
 import { LIMITS } from './limits.js'
 import { PlainWriter } from './plain.js'
 import { PlainReader } from './plainreader.js'
@@ -12,7 +13,7 @@ const encoder = new Encoder({ maxDepth: 8 })
 const plain = new PlainWriter()
 const plainReader = new PlainReader()
 // scan.ts refuses all of this before; the second lock costs nothing.
-const decoder = new Decoder({
+const decoder = exactDecoder({
   maxStrLength: LIMITS.replyBytesMax,
   maxBinLength: LIMITS.replyBytesMax,
   maxArrayLength: LIMITS.replyBytesMax,

@@ -2,8 +2,8 @@
  * Content negotiation, both ways: JSON or MessagePack in, JSON or MessagePack out. Must never execute a request whose
  * answer its sender says it cannot read.
  */
-import { ProtocolError } from '@leasehold/protocol'
-import { decode, encode } from '@msgpack/msgpack'
+import { exactDecoder, ProtocolError } from '@leasehold/protocol'
+import { encode } from '@msgpack/msgpack'
 import type { FastifyInstance, FastifyReply } from 'fastify'
 import { parseJson } from './json.js'
 import { HTTP_LIMITS } from './limits.js'
@@ -67,7 +67,7 @@ function parsed(parse: () => unknown, done: (error: Error | null, body?: unknown
 function parseMsgpack(bytes: Buffer): unknown {
   let body: unknown
   try {
-    body = decode(bytes)
+    body = exactDecoder().decode(bytes)
   } catch {
     throw new ProtocolError('INVALID_ARGUMENT', 'body: is not MessagePack')
   }

@@ -9,8 +9,7 @@
  *             then per segment: u64 first, u64 last, u32 bytes, u32 names, u32 hash of each name
  */
 
-import { type AuditEvent, type ChainedEvent, eventFromFields } from '@leasehold/protocol'
-import { decode } from '@msgpack/msgpack'
+import { type AuditEvent, type ChainedEvent, eventFromFields, exactDecoder } from '@leasehold/protocol'
 import { Reader, Writer } from './bytes.js'
 import { Chain, HASH_BYTES, hexOf } from './chain.js'
 import { KIND, seqKey } from './layout.js'
@@ -120,7 +119,7 @@ export function readSegment(payload: Uint8Array): { head: SegmentHead; events: C
 
 function understood(canonical: Uint8Array): AuditEvent {
   try {
-    return eventFromFields(decode(canonical) as unknown[])
+    return eventFromFields(exactDecoder().decode(canonical) as unknown[])
   } catch (error) {
     throw new Damage(`An audit event cannot be understood: ${(error as Error).message}.`)
   }

@@ -2,8 +2,7 @@
  * State rows: what of the machine's tables is written down, and read back. A row's value is the MessagePack array that its
  * table makes of it. Rows are written when they have changed, never all at once; the digest follows.
  */
-import { packShared } from '@leasehold/protocol'
-import { Decoder } from '@msgpack/msgpack'
+import { exactDecoder, packShared } from '@leasehold/protocol'
 import type { StoredTable } from '../machine/index.js'
 import type { Volume, VolumeBatch } from '../ports/index.js'
 import type { Writer } from './bytes.js'
@@ -17,7 +16,7 @@ export const KEY_BYTES_MAX = 1_024
 const CHUNK_ROWS = 4_096
 
 /** One for all rows: a decoder's warmth is most of its speed. */
-const decoder = new Decoder()
+const decoder = exactDecoder()
 const plain = new PlainRow()
 
 export class StateTables {

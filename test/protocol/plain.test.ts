@@ -1,5 +1,5 @@
 import { isDeepStrictEqual } from 'node:util'
-import { eventBytes, eventFields, sharedEventBytes } from '@leasehold/protocol'
+import { eventBytes, eventFields, pack, sharedEventBytes, unpack } from '@leasehold/protocol'
 import { decode, encode } from '@msgpack/msgpack'
 import t from 'tap'
 import { PlainWriter } from '#protocol/plain.js'
@@ -127,4 +127,15 @@ t.test('whatever the plain reader makes of damaged bytes, the scan passes and th
     2_000,
   )
   t.ok(seen.read > 100 && seen.left > 100, JSON.stringify(seen))
+})
+
+t.test('a text keeps the byte order mark that it begins with, however long it is', async (t) => {
+  const fields = [
+    'ü',
+    '',
+    -17,
+    ...[0, 5, 300].flatMap((n) => [`\ufeff${'x'.repeat(n)}`, `\ufeff\ufeff${'x'.repeat(n)}`]),
+  ]
+  const bytes = pack(fields)
+  t.strictSame(unpack(bytes, 0, bytes.length, { depthMax: 1, itemsMax: 20 }), fields)
 })
