@@ -130,7 +130,10 @@ export function overloaded(detail: string, details: ErrorDetails): LeaseholdErro
 }
 
 /** What a member said in place of an answer. */
-function refusalError({ code, detail, retryAfterMs, more }: Refusal, executed: Executed): LeaseholdError {
+function refusalError({ code, detail: said, retryAfterMs, more }: Refusal, executed: Executed): LeaseholdError {
+  // A member speaks of one attempt.
+  const detail =
+    executed === 'unknown' ? said.replace(/nothing was \w+$/, 'another attempt may have been executed') : said
   if (code === 'OVERLOADED') return overloaded(detail, { executed, retryAfterMs })
   const [cost, most] = more
   if (code === 'INVALID_ARGUMENT' && typeof cost === 'number' && typeof most === 'number') {

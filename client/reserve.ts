@@ -54,5 +54,6 @@ export async function reserve(core: Core, quota: string, tokens: number, wish: R
     waiting(core, 'reserve', wish, OPTIONS),
   )
   if (!admission.admitted) throw exceeded(quota, admission.retryAfterMs)
-  return new Reservation(core, quota, key, admission.how === 'key' ? admission.taken : 0)
+  const { how, taken } = admission
+  return new Reservation(core, quota, key, how === 'key' || how === 'exact' ? taken : 0)
 }

@@ -37,13 +37,14 @@ export class Answers {
     taken: number,
     remaining: number,
     how: TakenHow,
-    nextMs = Math.ceil(1 / tokensPerMsOf(view.spec)),
+    nextMs?: number,
     resetMs?: number,
   ): void {
     const limit = burstOf(view.spec)
     const left = Math.min(limit, remaining)
     const fullMs = resetMs ?? fullInMs(view, left)
-    this.reply(to, id, attempt, OK, [taken, left, limit, fullMs, how, nextMs, windowOf(view)])
+    const moreMs = nextMs ?? nextInMs(view, left, resetMs ?? Number.POSITIVE_INFINITY)
+    this.reply(to, id, attempt, OK, [taken, left, limit, fullMs, how, moreMs, windowOf(view)])
   }
 
   /** What a take would be answered now, as far as is known here: nothing is taken. `afterMs`: until there may be enough; 0: there is. */
@@ -118,4 +119,12 @@ const windowOf = ({ spec }: QuotaView): number => Math.max(1, Math.round(burstOf
 /** Until the bucket is full again, as far as is known here. */
 function fullInMs({ spec }: QuotaView, remaining: number): number {
   return Math.ceil((burstOf(spec) - remaining) / tokensPerMsOf(spec))
+}
+
+/** Until one more token is there, at most. A bandwidth that has more than what is left, or it would not be full in `fullMs`, holds nobody up. */
+function nextInMs({ spec }: QuotaView, left: number, fullMs: number): number {
+  let nextMs = 0
+  for (const { tokens, perMs, burst } of spec.bandwidths)
+    if (burst - (fullMs * tokens) / perMs < left + 1) nextMs = Math.max(nextMs, perMs / tokens)
+  return Math.ceil(nextMs || 1 / tokensPerMsOf(spec))
 }

@@ -1,5 +1,5 @@
 /** What this member knows of one key: tokens that whoever leads has granted from its bucket, and until when there are none. */
-import { type QuotaView, type TakeItem, tokensPerMsOf } from '@leasehold/protocol'
+import type { QuotaView, TakeItem } from '@leasehold/protocol'
 import type { KeyShare } from './keybuckets.js'
 import type { KeyedQuota } from './keyedquota.js'
 import { QUOTA_LIMITS as L } from './limits.js'
@@ -43,10 +43,6 @@ export class KeyAccount implements Purse {
 
   untilMs(tokens: number): number {
     return tokens <= this.remaining ? 0 : this.exhaustedUntilMs
-  }
-
-  nextMs(): number {
-    return Math.ceil(1 / tokensPerMsOf(this.view.spec))
   }
 
   fullInMs(nowMs: number): number {

@@ -4,6 +4,7 @@
  */
 import type { KeyChange, QuotaView } from '@leasehold/protocol'
 import { KeyTable, MARK, type Segment } from './keytable.js'
+import { QUOTA_LIMITS as L } from './limits.js'
 import { Settled } from './settled.js'
 import { SipHash } from './siphash.js'
 
@@ -61,10 +62,17 @@ export class KeyBuckets {
   count = 0
   /** Of them, those that had to make way before they were full. */
   evicted = 0
+  /** How new this copy is: copies.ts. */
+  edition = 0
 
   constructor(keysMax: number, secret: Uint8Array) {
     this.#keysMax = keysMax
     this.#hash = new SipHash(secret)
+  }
+
+  /** There is nothing that a next leader would need. */
+  get empty(): boolean {
+    return this.count + this.settled.count === 0
   }
 
   get secret(): Uint8Array {
@@ -88,6 +96,8 @@ export class KeyBuckets {
     if (back > 0 && slot >= 0) charge(segment!, slot, -back, nowMs)
     const plan = table.planOf(name)
     const limit = table.limitOf(plan)
+    // Also where he is refused: who has a better plan does not wait at the pace of the old one.
+    if (slot >= 0 && wanted > 0 && segment!.isFaster(slot, plan)) segment!.turn(slot, plan, nowMs)
     const available = slot < 0 ? limit : segment!.availableAt(slot, plan, nowMs)
     const granted = wanted <= available ? wanted : available >= least ? available : 0
     if (granted > 0) {
@@ -159,15 +169,21 @@ export class KeyBuckets {
     }
   }
 
+  /** Changed limits hold from now on, also for keys that nobody asks for. */
+  follow(viewOf: (quota: string) => QuotaView, nowMs: number): void {
+    for (const name of this.#tables.keys()) this.#table(viewOf(name), nowMs)
+  }
+
   /** Lets go of some of those that are full. */
   sweep(nowMs: number): void {
+    this.settled.sweep(nowMs)
     for (const table of this.#tables.values()) {
       for (const segment of table.segments(this.#swept, this.#swept + SWEPT)) {
         for (let slot = segment.slots - 1; slot >= 0; slot--) {
           // Another one may have moved up into the slot.
           while (
             isTaken(segment, slot) &&
-            (segment.marks[slot]! & MARK.members) === 0 &&
+            (segment.marks[slot]! & (MARK.members | MARK.reset)) === 0 &&
             segment.lastMs(slot) <= nowMs
           ) {
             segment.remove(slot)
@@ -204,17 +220,39 @@ export class KeyBuckets {
 
   /** Everything is to be told again: somebody has heard nothing of it yet. */
   remark(mark: number): void {
-    for (const table of this.#tables.values()) {
-      for (const segment of table.segments()) {
-        segment.marked |= mark
-        for (let slot = 0; slot < segment.slots; slot++) if (isTaken(segment, slot)) segment.marks[slot]! |= mark
-      }
-    }
+    this.#each((segment, slot) => {
+      segment.marked |= mark
+      segment.marks[slot]! |= mark
+    })
+  }
+
+  /** Another member begins to tell everything. It cannot know what was decided here and not told yet. */
+  doubt(): void {
+    this.#each(({ marks }, slot) => {
+      if ((marks[slot]! & MARK.members) === 0) marks[slot]! |= MARK.doubted
+    })
+  }
+
+  /** It has told everything: those of which it said nothing are full. */
+  fillDoubted(nowMs: number): void {
+    this.#each((segment, slot) => {
+      if ((segment.marks[slot]! & MARK.doubted) === 0 || segment.lastMs(slot) <= nowMs) return
+      const { width } = segment.era
+      segment.fullMs.fill(nowMs, slot * width, (slot + 1) * width)
+      segment.mark(slot, MARK.disk | MARK.reset)
+    })
+  }
+
+  #each(visit: (segment: Segment, slot: number) => void): void {
+    for (const table of this.#tables.values())
+      for (const segment of table.segments())
+        for (let slot = 0; slot < segment.slots; slot++) if (isTaken(segment, slot)) visit(segment, slot)
   }
 
   /**
    * What another member, or a file, says. `passedMs`: since it was said. Of another version of the limit what was taken counts by the bandwidth in the same
-   * place, where there are as many, or else by the emptiest. Nobody owes more than a bucket of a limit that is over.
+   * place, where there are as many, or else by the emptiest. Nobody owes more than a bucket of a limit that is over. Against what was decided
+   * here and not told yet, the emptier bucket counts.
    */
   take({ version, rows, width: told }: KeyRows, view: QuotaView, passedMs: number, nowMs: number): void {
     if (isOfDeleted(version, view)) return
@@ -222,7 +260,7 @@ export class KeyBuckets {
     const { width } = table
     const [isSame, isOver] = [told === width, version < view.version]
     const data = new DataView(rows.buffer, rows.byteOffset, rows.length)
-    const taken = new Float64Array(told)
+    const [taken, fullMs] = [new Float64Array(told), new Float64Array(width)]
     for (let at = 0; at < rows.length; at += rowBytes(told)) {
       const [high, low] = [data.getUint32(at), data.getUint32(at + 4)]
       const segment = table.opened(high)
@@ -234,13 +272,18 @@ export class KeyBuckets {
       }
       const plan = Math.min(data.getUint8(at + 8), table.plans - 1)
       for (let place = 0; place < told; place++) taken[place] = data.getFloat64(at + 9 + 8 * place)
+      let lastMs = nowMs
+      fullMs.fill(0)
       for (const [place, { tokenMs, burst }] of segment.era.plans[plan]!.entries()) {
         const tokens = isSame ? taken[place]! : Math.max(...taken)
-        segment.fullMs[slot * width + place] = nowMs - passedMs + tokenMs * (isOver ? Math.min(burst, tokens) : tokens)
+        fullMs[place] = nowMs - passedMs + tokenMs * (isOver ? Math.min(burst, tokens) : tokens)
+        lastMs = Math.max(lastMs, fullMs[place]!)
       }
+      const soonerMs = segment.lastMs(slot) - lastMs
+      if (soonerMs > 0 && (segment.marks[slot]! & MARK.members) !== 0) continue
+      segment.fullMs.set(fullMs, slot * width)
       segment.plans[slot] = plan
-      segment.marks[slot] = MARK.disk
-      segment.marked |= MARK.disk
+      segment.mark(slot, soonerMs > L.keySoonMs ? MARK.disk | MARK.reset : MARK.disk)
     }
   }
 
@@ -297,9 +340,7 @@ function charge(segment: Segment, slot: number, tokens: number, nowMs: number): 
     const fromMs = Math.max(nowMs, fullMs[base + at]!)
     fullMs[base + at] = Math.max(nowMs, Math.min(nowMs + OWED_MS_MAX, fromMs + tokens * paces[at]!.tokenMs))
   }
-  segment.mark(slot)
-  // Others have heard of an emptier one.
-  if (tokens < 0) segment.marks[slot]! |= MARK.reset
+  segment.mark(slot, MARK.members | MARK.disk | (tokens < 0 ? MARK.reset : 0))
 }
 
 /** Of those in the segment that have this mark, which is taken off. */
@@ -312,7 +353,7 @@ function rowsOf(segment: Segment, mark: number, soonMs: number, nowMs: number): 
     segment.marks[slot]! &= ~mark
     // To one that holds more than was told the others have to be set right.
     const isReset = (segment.marks[slot]! & MARK.reset) !== 0
-    if (segment.marks[slot] === MARK.reset) segment.marks[slot] = 0
+    if ((segment.marks[slot]! & (MARK.members | MARK.disk)) === 0) segment.marks[slot]! &= ~MARK.reset
     if (segment.lastMs(slot) - nowMs < soonMs && !isReset) continue
     rows.setUint32(end, segment.hashes[2 * slot]!)
     rows.setUint32(end + 4, segment.hashes[2 * slot + 1]!)

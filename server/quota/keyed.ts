@@ -87,6 +87,7 @@ export class Keyed {
     }
     this.#talkers?.keep(isKeyed)
     this.buckets.keep(isKeyed)
+    this.buckets.follow((name) => this.#replica.state.quota(name)!, nowMs)
     for (const account of this.#accounts) {
       account.freeAt(nowMs)
       if (account.back > 0) this.#return(account, nowMs)

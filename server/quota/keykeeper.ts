@@ -7,6 +7,7 @@ import { checkNatural, checkText, LIMITS, pack, unpack } from '@leasehold/protoc
 import type { Telemetry } from '../ports/index.js'
 import type { Replica } from '../replica/index.js'
 import { type KeyBuckets, type KeyRows, rowBytes } from './keybuckets.js'
+import { bytesOfNames, namesOf } from './keymessages.js'
 import { MARK } from './keytable.js'
 import { QUOTA_LIMITS as L } from './limits.js'
 import { SECRET_BYTES } from './siphash.js'
@@ -23,14 +24,19 @@ interface Kept {
   readonly clusterMs: number
   readonly secret: Uint8Array
   readonly all: readonly KeyRows[]
+  readonly edition: number
+  /** Of changes that were executed. */
+  readonly names: readonly number[]
 }
 
-const VERSION = 1
+const VERSION = 2
 const PARTS = 16
 const WHOLE = 'keys-whole'
 const partOf = (seq: number): string => `keys-${seq % PARTS}`
+/** Files lack the buckets of fast limits: a copy that is as new, and was in memory all the time, is the better one. */
+const EDITIONS_BEHIND = 3
 const SUM_BYTES = 4
-const BOUNDS = { depthMax: 1, itemsMax: 5 + 4 * LIMITS.quotasMax } as const
+const BOUNDS = { depthMax: 1, itemsMax: 8 + 4 * LIMITS.quotasMax } as const
 
 export class KeyKeeper {
   readonly #files: KeyFiles | null
@@ -38,11 +44,15 @@ export class KeyKeeper {
   readonly #buckets: KeyBuckets
   readonly #telemetry: Telemetry
   #seq = 0
+  #damaged = false
   #keptMs = Number.NEGATIVE_INFINITY
   #writing: Promise<void> | null = null
+  /** Nothing is left to be read. */
+  loaded: boolean
 
   constructor(files: KeyFiles | null, replica: Replica, buckets: KeyBuckets, telemetry: Telemetry) {
     this.#files = files
+    this.loaded = files === null
     this.#replica = replica
     this.#buckets = buckets
     this.#telemetry = telemetry
@@ -56,22 +66,25 @@ export class KeyKeeper {
     const found = await Promise.all(names.map(async (name) => this.#read(name, await files.read(name))))
     const kept = found.filter((one) => one !== null).sort((a, b) => a.seq - b.seq)
     const whole = found[0]?.seq ?? 0
-    for (const { seq, clusterMs, secret, all } of kept) {
+    for (const { seq, clusterMs, secret, all, edition, names } of kept) {
       this.#seq = seq
       if (seq < whole) continue
       this.#buckets.adopt(secret)
       const passedMs = Math.max(0, this.#replica.state.timeMs - clusterMs)
+      this.#buckets.edition = this.#damaged ? 0 : Math.max(0, edition - EDITIONS_BEHIND)
+      if (passedMs < L.keySettledMs) for (const name of names) this.#buckets.settled.learn(name, nowMs)
       for (const rows of all) {
         const view = this.#replica.state.quota(rows.quota)
         if (view?.spec.perKey === true) this.#buckets.take(rows, view, passedMs, nowMs)
       }
     }
-    return this.#buckets.count > 0
+    this.loaded = true
+    return !this.#buckets.empty
   }
 
   /** Once in a while, as long as anybody asks by key. */
   turn(nowMs: number): void {
-    if (this.#files === null || this.#writing !== null || nowMs - this.#keptMs < L.keyKeptMs) return
+    if (this.#writing !== null || nowMs - this.#keptMs < L.keyKeptMs) return
     this.#keptMs = nowMs
     this.#writing = this.#write(nowMs).finally(() => (this.#writing = null))
   }
@@ -79,18 +92,20 @@ export class KeyKeeper {
   /** What has changed since the last time. */
   async close(nowMs: number): Promise<void> {
     await this.#writing
-    if (this.#files !== null) await this.#write(nowMs)
+    if (this.loaded) await this.#write(nowMs)
   }
 
   async #write(nowMs: number): Promise<void> {
     const whole = (this.#seq + 1) % PARTS === 0
     if (whole) this.#buckets.remark(MARK.disk)
     const all = this.#buckets.changes(MARK.disk, Number.POSITIVE_INFINITY, L.keySlowMs, nowMs)
-    if (all.length === 0 && !whole) return
+    const { secret, edition, settled } = this.#buckets
+    const names = settled.unkept(whole, nowMs)
+    if (this.#files === null || (all.length + names.length === 0 && !whole)) return
     const seq = ++this.#seq
-    const kept = { seq, clusterMs: this.#replica.state.timeMs, secret: this.#buckets.secret, all }
+    const kept = { seq, clusterMs: this.#replica.state.timeMs, secret, all, edition, names }
     try {
-      await this.#files!.replace(whole ? WHOLE : partOf(seq), encoded(kept))
+      await this.#files.replace(whole ? WHOLE : partOf(seq), encoded(kept))
     } catch (error) {
       // It is told again with the next whole one; a disk that fails says so elsewhere.
       this.#telemetry.log('warn', 'limits by key not written down', { reason: String(error) })
@@ -102,15 +117,16 @@ export class KeyKeeper {
     try {
       return decoded(bytes)
     } catch (error) {
+      this.#damaged = true
       this.#telemetry.log('warn', 'limits by key not read', { file: name, reason: String(error) })
       return null
     }
   }
 }
 
-function encoded({ seq, clusterMs, secret, all }: Kept): Uint8Array {
+function encoded({ seq, clusterMs, secret, all, edition, names }: Kept): Uint8Array {
   const rows = all.flatMap(({ quota, version, width, rows }) => [quota, version, width, rows])
-  const body = pack([VERSION, seq, clusterMs, secret, all.length, ...rows])
+  const body = pack([VERSION, seq, clusterMs, secret, all.length, ...rows, edition, bytesOfNames(names)])
   const bytes = new Uint8Array(body.length + SUM_BYTES)
   bytes.set(body)
   new DataView(bytes.buffer).setUint32(body.length, sumOf(body))
@@ -133,7 +149,8 @@ function decoded(bytes: Uint8Array): Kept {
     if (!(rows instanceof Uint8Array) || rows.length % rowBytes(width) !== 0) throw new Error('rows are not whole')
     return { quota: checkText(f[at], 'quota'), version: checkNatural(f[at + 1], 'version'), width, rows }
   })
-  return { seq: checkNatural(f[1], 'seq'), clusterMs: checkNatural(f[2], 'clusterMs'), secret: f[3], all }
+  const more = { edition: checkNatural(f.at(-2), 'edition'), names: namesOf(f.at(-1)) }
+  return { seq: checkNatural(f[1], 'seq'), clusterMs: checkNatural(f[2], 'clusterMs'), secret: f[3], all, ...more }
 }
 
 /** FNV-1a: finds what was cut off or flipped. */

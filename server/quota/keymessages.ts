@@ -7,8 +7,10 @@
  *   change  [6, count, then number, quota, key, tokens, request of each]     to whoever leads (KeyChange), from format 3 on
  *   changed [7, count, then number, remaining, fullMs, limit, replayed of each]             its answer, of those that it knows
  *   settled [8, secret, names]     of whoever leads: changes that were executed, 8 bytes each
- *   sum     [9, round, messages]     of whoever leads, after these: how many of them there were since it told everything
- *   again   [10]     to whoever leads: not all of them were heard
+ *   sum     [9, round, messages, edition, whole]     after these: how many of them there were in this round, and whether it has told everything
+ *   again   [10]     tell everything, in a new round
+ *   seek    [11]     of a new leader: how new is your copy?
+ *   edition [12, edition]     its answer
  *   talk    [4, errorPerS, totals, then quota, ratePerS of each, rows, then index of the quota's total, key, ratePerS of each]
  */
 import {
@@ -42,6 +44,8 @@ export const KEYS = {
   settled: 8,
   sum: 9,
   again: 10,
+  seek: 11,
+  edition: 12,
 } as const
 
 export interface NamedAsk extends KeyAsk {
@@ -99,23 +103,27 @@ export interface SumMessage {
   readonly kind: typeof KEYS.sum
   readonly round: number
   readonly messages: number
+  readonly edition: number
+  readonly whole: boolean
 }
 
-export interface AgainMessage {
-  readonly kind: typeof KEYS.again
-}
+/** Those by which members keep copies of the buckets. */
+export type CopyMessage =
+  | BucketsMessage
+  | SettledMessage
+  | SumMessage
+  | { readonly kind: typeof KEYS.again }
+  | { readonly kind: typeof KEYS.seek }
+  | { readonly kind: typeof KEYS.edition; readonly edition: number }
 
 export type KeyMessage =
   | KeyAskMessage
   | KeyShareMessage
   | ListedMessage
   | TalkMessage
-  | BucketsMessage
   | KeyChangeMessage
   | KeyChangedMessage
-  | SettledMessage
-  | SumMessage
-  | AgainMessage
+  | CopyMessage
 
 const BOUNDS = { depthMax: 1, itemsMax: 65_536 } as const
 
@@ -155,9 +163,12 @@ export function decodeKeys(bytes: Uint8Array): KeyMessage {
     case KEYS.buckets:
       return bucketsOf(f)
     case KEYS.sum:
-      return { kind: KEYS.sum, round: checkNatural(f[1], 'round'), messages: checkNatural(f[2], 'messages') }
+      return sumOf(f)
     case KEYS.again:
-      return { kind: KEYS.again }
+    case KEYS.seek:
+      return { kind: f[0] }
+    case KEYS.edition:
+      return { kind: KEYS.edition, edition: checkNatural(f[1], 'edition') }
     case KEYS.talk:
       return { kind: KEYS.talk, summary: summaryOf(f) }
     case KEYS.change: {
@@ -198,9 +209,13 @@ function fieldsOf(m: KeyMessage): readonly unknown[] {
       return f
     case KEYS.listed:
     case KEYS.again:
+    case KEYS.seek:
+      return f
+    case KEYS.edition:
+      f.push(m.edition)
       return f
     case KEYS.sum:
-      f.push(m.round, m.messages)
+      f.push(m.round, m.messages, m.edition, m.whole)
       return f
     case KEYS.buckets:
       f.push(m.secret, m.quota, m.version, m.width, m.rows)
@@ -215,7 +230,7 @@ function fieldsOf(m: KeyMessage): readonly unknown[] {
         f.push(number, remaining, fullMs, limit, replayed)
       return f
     case KEYS.settled:
-      f.push(m.secret, new Uint8Array(Float64Array.from(m.names).buffer))
+      f.push(m.secret, bytesOfNames(m.names))
       return f
     case KEYS.talk: {
       const { errorPerS, rows, totals } = m.summary
@@ -227,6 +242,11 @@ function fieldsOf(m: KeyMessage): readonly unknown[] {
       return f
     }
   }
+}
+
+function sumOf(f: readonly unknown[]): SumMessage {
+  const [round, messages] = [checkNatural(f[1], 'round'), checkNatural(f[2], 'messages')]
+  return { kind: KEYS.sum, round, messages, edition: checkNatural(f[3], 'edition'), whole: checkBoolean(f[4], 'whole') }
 }
 
 function summaryOf(f: readonly unknown[]): Summary {
@@ -265,7 +285,9 @@ function secretOf(secret: unknown): Uint8Array {
   throw refuse('a secret has another size')
 }
 
-function namesOf(bytes: unknown): readonly number[] {
+export const bytesOfNames = (names: readonly number[]): Uint8Array => new Uint8Array(Float64Array.from(names).buffer)
+
+export function namesOf(bytes: unknown): readonly number[] {
   if (!(bytes instanceof Uint8Array) || bytes.length % 8 !== 0) throw refuse('names of changes are not whole')
   // A copy: what comes from a socket is a Buffer, a part of a larger one wherever it happens to begin, and its slice() is one as well.
   return [...new Float64Array(new Uint8Array(bytes).buffer)]

@@ -62,12 +62,12 @@ export class Keys {
 
   /** What was kept on disk. To be called before anybody asks. */
   async load(nowMs: number): Promise<void> {
-    if (await this.#keeper.load(nowMs)) this.#exchange.start()
+    if (await this.#keeper.load(nowMs)) this.#exchange.start(nowMs)
   }
 
   /** Somebody asks for it, whether or not he gets it. */
   count(item: TakeItem, nowMs: number): void {
-    this.#exchange.start()
+    this.#exchange.start(nowMs)
     this.#keyed.count(item, nowMs)
   }
 
@@ -90,7 +90,7 @@ export class Keys {
 
   /** Puts right what was counted under a key, at whoever leads. Who is refused here under this key asks anew. */
   change(change: KeyChange, nowMs: number, told: (outcome: ChangeOutcome) => void): void {
-    this.#exchange.start()
+    this.#exchange.start(nowMs)
     this.#changes.change(change, nowMs, (outcome) => {
       this.#keyed.doubt(change.quota, change.key)
       told(outcome)
@@ -143,7 +143,7 @@ export class Keys {
   async close(nowMs: number): Promise<void> {
     this.#unhear()
     this.#disarm?.()
-    this.#exchange.close()
+    this.#exchange.close(nowMs)
     await this.#keeper.close(nowMs)
   }
 
@@ -159,12 +159,15 @@ export class Keys {
   }
 
   #told(from: PeerId, message: Uint8Array): void {
+    // It comes again. What is on disk is older, and must not be read over it.
+    if (!this.#keeper.loaded) return
     const nowMs = this.#parts.clock.monotonicMs()
     const heard = this.#decoded(from, message)
-    switch (heard?.kind) {
+    if (heard === null) return
+    switch (heard.kind) {
       case KEYS.ask:
         // Who answers has buckets to tell of.
-        this.#exchange.start()
+        this.#exchange.start(nowMs)
         this.#asks.asked(from, heard, nowMs)
         break
       case KEYS.share: {
@@ -177,25 +180,17 @@ export class Keys {
       case KEYS.talk:
         this.#exchange.heardTalk(from, heard, nowMs)
         break
-      case KEYS.buckets:
-        this.#exchange.heardBuckets(from, heard, nowMs)
-        break
       case KEYS.change:
-        this.#exchange.start()
+        this.#exchange.start(nowMs)
         this.#changes.asked(from, heard, nowMs)
         break
       case KEYS.changed:
         this.#changes.answered(from, heard)
         break
-      case KEYS.settled:
-        this.#exchange.heardSettled(from, heard, nowMs)
+      case KEYS.listed:
         break
-      case KEYS.sum:
-        this.#exchange.heardSum(from, heard)
-        break
-      case KEYS.again:
-        this.#exchange.heardAgain()
-        break
+      default:
+        this.#exchange.heardOfCopies(from, heard, nowMs)
     }
   }
 

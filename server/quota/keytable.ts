@@ -6,16 +6,7 @@
  * Open addressing with linear probing, in many small segments: each grows by itself, so that no growth is a pause.
  */
 import type { Bandwidth, QuotaView } from '@leasehold/protocol'
-
-/** Of one bandwidth. */
-export interface Pace {
-  readonly perMs: number
-  /** A token flows in each so many milliseconds. */
-  readonly tokenMs: number
-  readonly burst: number
-  /** A token counts as there so much earlier: who comes steadily at the limit, and now and then a little early, is let in. It is charged in full. */
-  readonly earlyMs: number
-}
+import { carried, carry, type Pace, wayOf } from './carry.js'
 
 /** Under which specification moments are meant, and since when. */
 interface Era {
@@ -25,6 +16,8 @@ interface Era {
   readonly plans: readonly (readonly Pace[])[]
   /** The most that can be taken at once under each. */
   readonly limits: readonly number[]
+  /** Of the slowest bandwidth of each. */
+  readonly tokenMs: readonly number[]
   /** Bandwidths of the plan that has most. */
   readonly width: number
   readonly sinceMs: number
@@ -47,8 +40,11 @@ export function paceOf(bandwidth: Bandwidth): Pace {
   }
 }
 
-/** Who has yet to be told of a bucket that was changed. `anew`: members, too, of whom one may have heard nothing of it so far. */
-export const MARK = { members: 1, disk: 2, reset: 4, anew: 8 } as const
+/**
+ * Who has yet to be told of a bucket that was changed. `anew`: members, too, of whom one may have heard nothing of it so far. `reset`: they know an
+ * emptier one, so it is told even where it is full. `doubted`: whoever tells everything has not spoken of it yet.
+ */
+export const MARK = { members: 1, disk: 2, reset: 4, anew: 8, doubted: 16 } as const
 
 export class Segment {
   /** High and low of each slot; both 0: it is empty. */
@@ -124,12 +120,13 @@ export class Segment {
     return last
   }
 
-  mark(slot: number): void {
-    this.marks[slot]! |= MARK.members | MARK.disk
-    this.marked |= MARK.members | MARK.disk
+  /** It was changed, and is in doubt no more. */
+  mark(slot: number, marks: number): void {
+    this.marks[slot] = (this.marks[slot]! & ~MARK.doubted) | marks
+    this.marked |= marks
   }
 
-  /** Moments are meant by this era from now on: what was taken stays taken, of the bandwidth with the same time or else of the emptiest. */
+  /** Moments are meant by this era from now on. What is on disk is meant by the old one, and is written anew. */
   enter(era: Era): void {
     const { names, plans, width: was } = this.era
     const to = names.map((name) => Math.max(0, era.names.indexOf(name)))
@@ -140,7 +137,9 @@ export class Segment {
       const plan = this.plans[slot]!
       carry(ways[plan]!, this.fullMs, slot * was, fullMs, slot * era.width, era.sinceMs)
       this.plans[slot] = to[plan]!
+      this.marks[slot]! |= MARK.disk
     }
+    this.marked |= MARK.disk
     this.fullMs = fullMs
     this.era = era
   }
@@ -165,15 +164,22 @@ export class Segment {
     const { plans, width } = this.era
     const own = plans[this.plans[slot]!]!
     let longest = 1
-    for (const { perMs, tokenMs, burst, earlyMs } of plans[plan]!) {
+    const paces = plans[plan]!
+    const sources = own === paces ? null : wayOf(own, paces).sources
+    for (let place = 0; place < paces.length; place++) {
+      const { tokenMs, burst, earlyMs } = paces[place]!
       const takenMost = burst - tokens + earlyMs / tokenMs
-      const same = own.findIndex((pace) => pace.perMs === perMs)
-      for (let at = 0; at < own.length; at++) {
-        if (same >= 0 && at !== same) continue
+      for (const at of sources?.[place] ?? [place]) {
         longest = Math.max(longest, this.fullMs[slot * width + at]! - nowMs - takenMost * own[at]!.tokenMs)
       }
     }
     return Math.ceil(longest)
+  }
+
+  /** Tokens flow in faster under this plan than under the one by which it is meant. */
+  isFaster(slot: number, plan: number): boolean {
+    const { tokenMs } = this.era
+    return tokenMs[plan]! < tokenMs[this.plans[slot]!]!
   }
 
   /** It is meant by this plan from now on. */
@@ -183,6 +189,7 @@ export class Segment {
     const fullMs = this.#under(slot, plan, nowMs)
     this.fullMs.fill(0, slot * width, (slot + 1) * width)
     this.fullMs.set(fullMs, slot * width)
+    this.mark(slot, MARK.members | MARK.disk | MARK.reset)
     this.plans[slot] = plan
   }
 
@@ -232,43 +239,6 @@ function availableOf(paces: readonly Pace[], fullMs: Float64Array, base: number,
   }
   // What rounding took off a whole token is not missing.
   return Math.max(0, Math.floor(least + 1e-6))
-}
-
-/** From one plan to another: for each bandwidth of the new one the place of that with the same time, or -1. */
-interface Way {
-  readonly before: readonly Pace[]
-  readonly after: readonly Pace[]
-  readonly same: readonly number[]
-}
-
-const wayOf = (before: readonly Pace[], after: readonly Pace[]): Way => ({
-  ...{ before, after },
-  same: after.map(({ perMs }) => before.findIndex((pace) => pace.perMs === perMs)),
-})
-
-/** What was taken stays taken: of the bandwidth with the same time, or else of the emptiest. All keys of a quota go this way when it changes, in one go. */
-function carry(
-  { before, after, same }: Way,
-  from: Float64Array,
-  at: number,
-  to: Float64Array,
-  target: number,
-  nowMs: number,
-): void {
-  for (let place = 0; place < after.length; place++) {
-    const only = same[place]!
-    let taken = 0
-    for (let old = Math.max(0, only); old < (only < 0 ? before.length : only + 1); old++)
-      taken = Math.max(taken, (from[at + old]! - nowMs) / before[old]!.tokenMs)
-    const { burst, tokenMs } = after[place]!
-    to[target + place] = nowMs + Math.min(burst, taken) * tokenMs
-  }
-}
-
-function carried(before: readonly Pace[], old: Float64Array, after: readonly Pace[], nowMs: number): Float64Array {
-  const fullMs = new Float64Array(after.length)
-  carry(wayOf(before, after), old, 0, fullMs, 0, nowMs)
-  return fullMs
 }
 
 export class KeyTable {
@@ -357,5 +327,6 @@ function eraOf({ version, spec }: QuotaView, sinceMs: number): Era {
   const plans = [spec, ...Object.values(spec.plans)].map(({ bandwidths }) => bandwidths.map(paceOf))
   const width = Math.max(...plans.map(({ length }) => length))
   const limits = plans.map((paces) => Math.min(...paces.map(({ burst }) => burst)))
-  return { version, names: ['', ...Object.keys(spec.plans)], plans, limits, width, sinceMs }
+  const tokenMs = plans.map((paces) => Math.max(...paces.map((pace) => pace.tokenMs)))
+  return { version, names: ['', ...Object.keys(spec.plans)], plans, limits, tokenMs, width, sinceMs }
 }

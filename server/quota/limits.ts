@@ -70,6 +70,8 @@ export const QUOTA_LIMITS = {
   /** Buckets of limits that take longer to fill are kept on disk, so often. */
   keySlowMs: 60_000,
   keyKeptMs: 10_000,
+  /** A member that has said nothing of its buckets for so long is not waited for. */
+  keySilentMs: 3_000,
   /** Members tell each other which keys ask for most. */
   exchangeMs: 1_000,
   /** What a member told so long ago does not count any more. */
@@ -101,6 +103,7 @@ export function assertQuotaLimits(l: { readonly [K in keyof typeof QUOTA_LIMITS]
     [l.unavailableMs < l.keySettledMs, 'a change that is repeated is known'],
     [l.keyPauseMs <= l.keyBelievedMs, 'what is said of a key is believed until it may be asked for again'],
     [l.exchangeMs < l.exchangedMs, 'what is exchanged is believed until the next time'],
+    [2 * l.exchangeMs < l.keySilentMs, 'one turn that is late is no silence'],
     [l.keyAgainMs < l.unavailableMs, 'an ask is repeated before it is given up'],
   ]
   for (const [holds, claim] of relations) if (!holds) throw new RangeError(`quota limits disagree: ${claim}`)

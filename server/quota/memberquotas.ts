@@ -111,7 +111,7 @@ export class MemberQuotas implements QuotaDesk {
       if (share !== null && (share.granted > 0 || !view.spec.shadow)) {
         const own = underPlan(view, alone.plan)
         const { granted, remaining, retryAfterMs, fullMs } = share
-        if (granted > 0) this.#answers.admitted(to, id, attempt, own, granted, remaining, 'key')
+        if (granted > 0) this.#answers.admitted(to, id, attempt, own, granted, remaining, 'key', undefined, fullMs)
         else this.#answers.exceed(to, id, attempt, own, Math.max(retryAfterMs, L.cycleMsMin), remaining, fullMs)
         return
       }

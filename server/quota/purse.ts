@@ -13,7 +13,7 @@ export interface Purse {
   /** When the cluster may have so many, if they are not here and nobody else takes any. In the past: it may have them now. */
   untilMs(tokens: number): number
   /** Until one more token is left than now; 0: no more can be. */
-  nextMs(nowMs: number): number
+  nextMs?(nowMs: number): number
   /** Until all of its tokens are there again, where more is known than what is left: a key may owe some. */
   fullInMs?(nowMs: number): number
   /** Requests that wait for tokens of it. */

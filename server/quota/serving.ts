@@ -45,7 +45,9 @@ export class Serving {
     for (const need of needs) need.account.spend(Math.min(need.tokens, need.account.free, most), nowMs)
     const how = needs.every((need) => need.account.how === 'exact') ? 'exact' : 'key'
     const { view, remaining } = account
-    this.#answers.admitted(ask.to, ask.id, ask.attempt, view, taken, remaining, how, account.nextMs(nowMs))
+    // A leader of a former version does not say.
+    const resetMs = account.fullInMs?.(nowMs) || undefined
+    this.#answers.admitted(ask.to, ask.id, ask.attempt, view, taken, remaining, how, account.nextMs?.(nowMs), resetMs)
     return true
   }
 

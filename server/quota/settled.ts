@@ -9,6 +9,8 @@ export class Settled {
   readonly #untilMs = new Map<number, number>()
   /** Not told to other members yet. */
   #fresh: number[] = []
+  /** Not on disk yet. */
+  #unkept: number[] = []
 
   get count(): number {
     return this.#untilMs.size
@@ -16,16 +18,26 @@ export class Settled {
 
   /** Whether it was there. From now on it is. */
   add(name: number, nowMs: number): boolean {
-    if ((this.#untilMs.get(name) ?? Number.NEGATIVE_INFINITY) > nowMs) return true
+    if (this.#knows(name, nowMs)) return true
     this.learn(name, nowMs)
     this.#fresh.push(name)
     return false
   }
 
-  /** As another member says. */
+  #knows(name: number, nowMs: number): boolean {
+    return (this.#untilMs.get(name) ?? nowMs) > nowMs
+  }
+
+  /** As another member says, or a file. */
   learn(name: number, nowMs: number): void {
+    if (!this.#knows(name, nowMs)) this.#unkept.push(name)
     this.#untilMs.delete(name)
     this.#untilMs.set(name, nowMs + L.keySettledMs)
+    this.sweep(nowMs)
+  }
+
+  /** Forgets those whose time is over, or that are too many. */
+  sweep(nowMs: number): void {
     for (const [oldest, untilMs] of this.#untilMs) {
       if (untilMs > nowMs && this.#untilMs.size <= L.keySettledMax) break
       this.#untilMs.delete(oldest)
@@ -35,6 +47,12 @@ export class Settled {
   /** Those that others have not heard of, the oldest first. */
   changes(most: number): readonly number[] {
     return this.#fresh.splice(0, most)
+  }
+
+  /** Those to be written down: the new ones, or all. */
+  unkept(all: boolean, nowMs: number): readonly number[] {
+    const fresh = this.#unkept.splice(0)
+    return (all ? [...this.#untilMs.keys()] : fresh).filter((name) => this.#knows(name, nowMs))
   }
 
   /** All are to be told again. */

@@ -169,3 +169,17 @@ t.test('who is held back hears it in the next turn of the loop, by an error that
   t.equal(Error.stackTraceLimit, stackTraceLimit, 'other errors keep theirs')
   await world.time.until(client.close())
 })
+
+t.test('a refusal does not say that nothing was executed while another attempt has no answer', async (t) => {
+  const world = new FakeWorld()
+  const client = world.client({ attemptTimeout: '1s' })
+  world.answer = (request) => {
+    if (request.op !== OP.acquire) return world.obliging(request)
+    return request.attempt === 1 ? null : error('OVERLOADED', 'busy; nothing was executed', 60_000)
+  }
+  t.match(await world.time.until(failure(client.acquire('n'))), {
+    executed: 'unknown',
+    message: 'busy; another attempt may have been executed',
+  })
+  await world.time.until(client.close())
+})

@@ -6,6 +6,7 @@ const TALKERS = ['test/quota/sketches.test.ts']
 const CHANGES = ['test/quota/keychanges.test.ts']
 const PLANS = ['test/quota/plans.test.ts']
 const BUCKETS = ['test/quota/keybuckets.test.ts']
+const COPIES = ['test/quota/keycopies.test.ts']
 const LEADERS = ['test/quota/keyleaders.test.ts']
 
 export const keyFaults: readonly Fault[] = [
@@ -26,15 +27,15 @@ export const keyFaults: readonly Fault[] = [
   {
     name: 'keys: the next leader is told nothing',
     claim: 'the next leader goes on from what the last one told',
-    find: 'this.#keyed.buckets.take(message, view, 0, nowMs)',
-    replace: 'if (nowMs < 0) this.#keyed.buckets.take(message, view, 0, nowMs)',
+    find: 'this.#buckets.take(message, view, 0, nowMs)',
+    replace: 'if (nowMs < 0) this.#buckets.take(message, view, 0, nowMs)',
     tests: LEADERS,
   },
   {
     name: 'keys: a member that has missed a word never hears it',
-    claim: 'who begins anew between two words, or misses one, is told everything',
-    find: 'if (this.#heard.messages !== messages) this.#replica.tell(',
-    replace: 'if (this.#heard.messages < 0) this.#replica.tell(',
+    claim: 'who has missed a word asks for everything, and then needs nobody else',
+    find: 'if (!this.#hearing.sum(from, sum, nowMs))',
+    replace: 'if (!this.#hearing.sum(from, sum, nowMs) && nowMs < 0)',
     tests: LEADERS,
   },
   {
@@ -89,8 +90,8 @@ export const keyFaults: readonly Fault[] = [
   {
     name: 'keys: a changed specification gives a full bucket',
     claim: 'a changed limit adds nothing to what is left, whenever the key comes back',
-    find: 'to[target + place] = nowMs + Math.min(burst, taken) * tokenMs',
-    replace: 'to[target + place] = nowMs + Math.min(burst, 0 * taken) * tokenMs',
+    find: 'to[target + place] = nowMs + lackingMs',
+    replace: 'to[target + place] = nowMs + 0 * lackingMs',
     tests: BUCKETS,
   },
   {
@@ -103,8 +104,8 @@ export const keyFaults: readonly Fault[] = [
   {
     name: 'keys: the next leader knows of no changes',
     claim: 'a change is executed once under its name, also by the next leader',
-    find: 'for (const name of names) this.#keyed.buckets.settled.learn(name, nowMs)',
-    replace: 'if (nowMs < 0) for (const name of names) this.#keyed.buckets.settled.learn(name, nowMs)',
+    find: 'for (const name of names) this.#buckets.settled.learn(name, nowMs)\n    if (this.#round',
+    replace: 'if (nowMs < 0) for (const name of names) this.#buckets.settled.learn(name, nowMs)\n    if (this.#round',
     tests: CHANGES,
   },
   {
@@ -162,6 +163,27 @@ export const keyFaults: readonly Fault[] = [
     find: '    this.#keys[number] = key',
     replace: '    this.#keys[number] = key\n    this.#weights[0] = 0',
     tests: TALKERS,
+  },
+  {
+    name: 'keys: a leader that was away goes on from its own copy',
+    claim: 'who was away knows what was used and reset meanwhile, however soon it leads',
+    find: 'edition > this.#buckets.edition + 1',
+    replace: 'edition < 0',
+    tests: COPIES,
+  },
+  {
+    name: 'keys: who has missed a reset keeps the old bucket',
+    claim: 'who was away knows what was used and reset meanwhile, however soon it leads',
+    find: 'this.#buckets.fillDoubted(nowMs)',
+    replace: 'if (nowMs < 0) this.#buckets.fillDoubted(nowMs)',
+    tests: COPIES,
+  },
+  {
+    name: 'keys: a reset does not reach the disk',
+    claim: 'a reset, and the name of a settlement, outlast a restart of all members',
+    find: '& (MARK.members | MARK.reset)) === 0',
+    replace: '& MARK.members) === 0',
+    tests: COPIES,
   },
   {
     name: 'keys: a summary keeps its error to itself',

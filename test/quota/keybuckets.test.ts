@@ -5,9 +5,10 @@ import { checkQuotaSpec, type QuotaView } from '@leasehold/protocol'
 import { silent } from '@leasehold/server/ports'
 import { KeyBuckets, MARK, SipHash } from '@leasehold/server/quota'
 import t from 'tap'
-import { type KeyFiles, KeyKeeper } from '#server/quota/keykeeper.js'
+import { KeyKeeper } from '#server/quota/keykeeper.js'
 import { KeyTable } from '#server/quota/keytable.js'
 import fc from '../support/fastcheck.js'
+import { Files } from './keyworld.js'
 
 const SECRET = Uint8Array.from({ length: 16 }, (_, at) => at)
 const viewOf = (bandwidths: readonly object[], version = 1, name = 'q'): QuotaView => {
@@ -178,17 +179,6 @@ t.test('what was used under the keys of a quota goes with it, also where it is m
   buckets.take(told!, anew, 0, 0)
   t.match(buckets.left(anew, 'k', 0), { remaining: 2 }, 'nor is it learned from those who have not heard')
 })
-
-/** A member's files, in memory. */
-class Files implements KeyFiles {
-  readonly all = new Map<string, Uint8Array>()
-  async read(name: string) {
-    return this.all.get(name) ?? null
-  }
-  async replace(name: string, bytes: Uint8Array) {
-    this.all.set(name, bytes.slice())
-  }
-}
 
 t.test('what was kept on disk is there after a start, through many files, and damage is left out', async (t) => {
   const files = new Files()

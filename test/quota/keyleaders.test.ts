@@ -108,3 +108,16 @@ t.test('nobody pays twice where the leader is slow, whatever changes meanwhile',
         t.equal(given, 10, `${wayMs} ms each way, changed after ${changedMs} ms, then n${next} leads`)
       }
 })
+
+t.test('who has missed a word asks for everything, and then needs nobody else', async (t) => {
+  const world = new KeyWorld()
+  world.set('q', { ...PER_KEY, bandwidths: [{ tokens: 10, perMs: 86_400_000 }] })
+  for (const apart of [false, true, false]) {
+    world.replicas[1]!.apart = apart
+    world.admits(0, apart ? 'missed' : 'heard', 5)
+    world.clock.advance(3.5 * QUOTA_LIMITS.exchangeMs)
+  }
+  world.replicas[1]!.apart = true
+  world.lead(1)
+  t.notOk(world.admits(1, 'missed', 6))
+})

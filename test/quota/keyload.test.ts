@@ -34,5 +34,7 @@ t.test('nothing goes on where nobody asks by key, and nothing after the end', as
   t.equal(world.clock.timers, 0)
   t.ok(world.admits(1, 'k', 60))
   for (const desk of world.desks) await desk.close(world.nowMs)
+  // The leader's last words are on their way.
+  world.clock.advance(world.delayMs)
   t.equal(world.clock.timers, 0)
 })

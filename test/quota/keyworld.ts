@@ -25,6 +25,7 @@ import {
 import { silent } from '@leasehold/server/ports'
 import { createQuotas, type QuotaDesk } from '@leasehold/server/quota'
 import type { Drawn, DrawOutcome, Recipient, Replica } from '@leasehold/server/replica'
+import type { KeyFiles } from '#server/quota/keykeeper.js'
 import { VirtualClock } from '../support/virtualclock.js'
 
 export const PER_KEY = { bandwidths: [{ tokens: 100, perMs: 1_000, burst: 100 }], perKey: true }
@@ -60,6 +61,9 @@ class KeyReplica {
   }
   get leads(): boolean {
     return this.#world.leader === this.peer
+  }
+  get status() {
+    return { term: this.#world.term }
   }
   get ready(): boolean {
     return this.#world.leader !== null
@@ -140,6 +144,7 @@ export class KeyWorld {
   readonly desks: QuotaDesk[]
   readonly told: { from: PeerId; to: PeerId; bytes: Uint8Array }[] = []
   leader: PeerId | null
+  term = 1
   delayMs = 1
   format = 3
   /** Changes that members have acknowledged, and not all have applied. */
@@ -169,6 +174,7 @@ export class KeyWorld {
 
   /** Another member leads from now on; null: nobody. */
   lead(at: number | null): void {
+    this.term++
     this.leader = at === null ? null : this.replicas[at]!.peer
   }
 
@@ -178,9 +184,17 @@ export class KeyWorld {
     this.desks[at] = this.#desk(at)
   }
 
-  #desk(at: number): QuotaDesk {
+  /** The same with what it has kept in these files. */
+  async restartWith(at: number, keyFiles: KeyFiles): Promise<void> {
+    await this.desks[at]!.close(this.nowMs)
+    const desk = this.#desk(at, { keyFiles })
+    this.desks[at] = desk
+    await desk.load()
+  }
+
+  #desk(at: number, more: { keyFiles?: KeyFiles } = {}) {
     const replica = this.replicas[at]! as unknown as Replica
-    return createQuotas({ replica, clock: this.clock, random: this.random, telemetry: silent })
+    return createQuotas({ replica, clock: this.clock, random: this.random, telemetry: silent, ...more })
   }
 
   /** Its outcome, once there is one. */
@@ -236,3 +250,14 @@ export interface Options {
 }
 
 export const isDenied = ({ code }: Outcome): boolean => code === ERRORS.QUOTA_EXCEEDED.wire
+
+/** A member's files, in memory. */
+export class Files implements KeyFiles {
+  readonly all = new Map<string, Uint8Array>()
+  async read(name: string) {
+    return this.all.get(name) ?? null
+  }
+  async replace(name: string, bytes: Uint8Array) {
+    this.all.set(name, bytes.slice())
+  }
+}

@@ -43,7 +43,7 @@ t.test('what was used still counts after a change of plan, at whichever member, 
       [
         [0, 10],
         [30, 100],
-        [0, 20],
+        [20, 20],
       ],
     )
     t.match(take(at, 1), { code: ERRORS.QUOTA_EXCEEDED.wire }, 'with the lower plan nothing is left')
@@ -79,7 +79,7 @@ t.test('a plan that has gone is that of nobody, and what was used stays used', a
     [left(1), left(2, 'burst')],
     [
       [6, 10],
-      [16, 20],
+      [20, 20],
     ],
   )
   t.match(take(0, 6), { code: OK })
@@ -133,5 +133,57 @@ t.test('who is refused under a lower plan comes back when there are tokens, and 
     t.match(take(at, 1), { code: ERRORS.QUOTA_EXCEEDED.wire }, 'ten are still missing')
     made.clock.advance(retryAfterMs - 0.5 * HOUR_MS)
     t.match(take(at, 1), { code: OK })
+  }
+})
+
+const daily = (tokens: number) => ({ tokens, perMs: 24 * HOUR_MS })
+const SECOND = { tokens: 100, perMs: 1_000 }
+
+t.test('what was used today counts in the day of a better plan, and not in its second', async (t) => {
+  const { made, take, left } = world()
+  made.set('q', { ...PER_KEY, bandwidths: [daily(10_000)], plans: { pro: { bandwidths: [SECOND, daily(10_130)] } } })
+  take(1, 10_000)
+  t.match(take(1, 100, 'pro'), { code: OK })
+  made.clock.advance(1_000)
+  t.same(left(2, 'pro'), [30, 100])
+})
+
+t.test('who is refused under a better plan waits at its pace', async (t) => {
+  const { made, take } = world()
+  made.set('q', { ...PER_KEY, bandwidths: [daily(100)], plans: { pro: { bandwidths: [SECOND] } } })
+  take(0, 100)
+  const retryAfterMs = take(0, 50, 'pro').fields[1] as number
+  t.ok(retryAfterMs >= 499 && retryAfterMs <= 510, `${retryAfterMs} ms`)
+  made.clock.advance(retryAfterMs)
+  t.match(take(0, 50, 'pro'), { code: OK })
+})
+
+t.test('a changed limit holds for a key that nobody asks for, and forgives no debt', async (t) => {
+  const { made, left } = world()
+  const hours = () => Math.round((made.change(0, 'k', 0, 'look').outcome!.fields[2] as number) / HOUR_MS)
+  made.change(0, 'k', 100, 'debt')
+  made.set('q', { ...PLANS, plans: {} })
+  t.equal(hours(), 10)
+  made.set('q', { ...PER_KEY, bandwidths: [hourly(1)] })
+  t.equal(hours(), 10, 'nor does it take longer under a lower limit')
+  made.set('q', PER_KEY)
+  made.clock.advance(3_000)
+  t.same(left(0), [100, 100])
+})
+
+t.test('an admission says when all rates are full again, and when the one that holds it up has more', async (t) => {
+  for (const at of [0, 1]) {
+    const { made, take } = world()
+    made.set('q', { ...PER_KEY, bandwidths: [SECOND, daily(240)] })
+    const times = (cost: number) => {
+      const [, remaining, , resetMs, , nextMs] = take(at, cost).fields as number[]
+      made.clock.advance(1_000)
+      return [remaining, Math.round(resetMs! / HOUR_MS), nextMs]
+    }
+    t.same([100, 100, 10].map(times), [
+      [0, 10, 10],
+      [0, 20, 10],
+      [30, 21, 360_000],
+    ])
   }
 })
