@@ -36,7 +36,7 @@ const OTHERS = 50
 const OTHERS_SHARE = 0.5
 /** So long, as a part of what is measured, clients and member take to find out about each other. */
 const WARM_SHARE = 0.5
-/** Only the overload itself lasts for as long as it is told. Warm-ups, C, and what it is compared with take no more `seconds` than these. */
+/** Warm-ups and C take no more `seconds` than these. */
 const BRIEF_SECONDS = 10
 /** Served so soon, a probe finds the member to be itself. */
 const SOON_MS = 100
@@ -44,6 +44,8 @@ const SETTLE_MS = 10_000
 const MB = 1_048_576
 
 const brief = (seconds: number): number => Math.min(seconds, BRIEF_SECONDS)
+/** What others are held against has to have its share of collections and compactions, which come once or twice a minute. */
+const ample = (seconds: number): number => Math.max(seconds, 2 * brief(seconds))
 const sleep = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms))
 
 /** What a member can do, in cycles a second, and the processor time of all members for a cycle and for a refusal. */
@@ -170,8 +172,7 @@ async function byLibrary(
   for (const times of LIBRARY_TIMES) {
     const at = `${times} x`
     const sentBefore = library.made.attempts
-    // What all others are held against has to have its share of collected garbage.
-    const seconds = times < 1 ? 2 * brief(bench.seconds) : bench.seconds
+    const seconds = times < 1 ? ample(bench.seconds) : bench.seconds
     const [seen, first] = await firstAnswers(() =>
       offer(cluster, holders, { unit: library.cycle, ratePerS: times * ability.perS, seconds }),
     )
@@ -262,7 +263,7 @@ async function byOthers(
 async function greedy(bench: Bench, cluster: Cluster, { perS }: Ability): Promise<Figure[]> {
   const others = await RawFlood.open(cluster.urls, 'overload-others', { sessions: OTHERS })
   const one = await RawFlood.open(cluster.urls, 'overload-greedy', { alone: true })
-  const seconds = 2 * brief(bench.seconds)
+  const seconds = ample(bench.seconds)
   const warmSeconds = brief(bench.seconds) * WARM_SHARE
   const ratePerS = Math.max(1, OTHERS_SHARE * perS)
   const shape = { kinds: ENDS, inFlightMax: SLOTS, seconds, warmSeconds }

@@ -8,6 +8,7 @@ import type { Telemetry } from '../../ports/index.js'
 import { type AccessWish, accessFaults, accessFlags, accessOf } from '../accessflags.js'
 import { CliError, command, EXIT, type Io } from '../command.js'
 import { governHeap } from '../heapgrowth.js'
+import { putHousekeepingLast } from '../housekeeping.js'
 import { memberFlags, peerListenFlag } from '../memberflags.js'
 import { readDuration } from '../textformats.js'
 import { tlsFaults, tlsFlags, tlsOf } from '../tlsflags.js'
@@ -135,6 +136,7 @@ export const serve = command({
     // Before it serves there is nothing to finish.
     const leave = () => process.exit(EXIT.done)
     for (const signal of STOP_SIGNALS) process.on(signal, leave)
+    await putHousekeepingLast()
     const server = await start(settings, address, peeringOf(settings), tlsOf(settings), telemetry, die)
     stopOnSignal(server, telemetry)
     for (const signal of STOP_SIGNALS) process.off(signal, leave)
