@@ -9,16 +9,22 @@ const START_BYTES = 16_384
 const KEPT_BYTES = 2_097_152
 /** The longest head: 0xcf and eight bytes. */
 const HEAD_BYTES_MAX = 9
+/** From this length on, a text that comes again is copied: the same refusal, a thousand times. */
+const LONG_TEXT = 48
 const U32 = 2 ** 32
 
 export class PlainWriter {
   #bytes = new Uint8Array(START_BYTES)
   #length = 0
+  /** The last long text of this write, and where it stands. */
+  #long = ''
+  #longAt = 0
 
   /** The bytes, valid until the next call; null where a value is not plain. */
   write(fields: readonly unknown[]): Uint8Array | null {
     if (this.#bytes.length > KEPT_BYTES) this.#bytes = new Uint8Array(START_BYTES)
     this.#length = 0
+    this.#long = ''
     return this.#array(fields) ? this.#bytes.subarray(0, this.#length) : null
   }
 
@@ -54,6 +60,15 @@ export class PlainWriter {
     else this.#head32(0xdb, count)
     const bytes = this.#bytes
     let at = this.#length
+    if (count >= LONG_TEXT) {
+      if (text === this.#long) {
+        bytes.copyWithin(at, this.#longAt, this.#longAt + count)
+        this.#length += count
+        return true
+      }
+      this.#long = text
+      this.#longAt = at
+    }
     for (let i = 0; i < count; i++) {
       const unit = text.charCodeAt(i)
       if (unit > 0x7f) return false

@@ -48,7 +48,8 @@ export class Gate {
   limit: number = GATE.inFlightMax
   /** Changes that are on their way, waiting ones not counted. */
   inFlight = 0
-  /** How often somebody was turned away for crowding others out. */
+  /** How often somebody was turned away; and how often for crowding others out. */
+  refused = 0
   greedyRefused = 0
   readonly #parties = new Map<string, Party>()
   /** Those that have something on its way. */
@@ -112,6 +113,16 @@ export class Gate {
   /** It has been turning many away. */
   get pressed(): boolean {
     return this.#meanExcess > GATE.pressedExcess
+  }
+
+  /** The same, or it has just begun to: no window ends while nothing is finished. */
+  get refusesMuch(): boolean {
+    return this.pressed || (this.inFlight > 0 && this.#turnedAway >= GATE.surgeAnswers)
+  }
+
+  /** For how long changes have been on their way, and none was finished. */
+  stillForMs(nowMs: number): number {
+    return this.inFlight === 0 ? 0 : nowMs - this.#lastMs
   }
 
   /** One more lane of this principal. To be given back by part(). */
@@ -179,6 +190,7 @@ export class Gate {
 
   #away(cause: Cause): Cause {
     this.#turnedAway++
+    this.refused++
     return cause
   }
 
@@ -231,6 +243,7 @@ export class Gate {
     if (this.#most <= GATE.inFlightMin || quickestMs < this.#usualMs) this.#usualMs = quickestMs
     if (!few && quickestMs > this.patienceMs) this.#shrink(nowMs, forMs, quickestMs)
     else this.#follow(quickestMs - this.#usualMs)
+    if (this.#done >= GATE.surgeAnswers) this.#stem(this.#done / forMs)
     this.#soonestMs = few ? 0 : quickestMs
     this.#excess = this.#turnedAway / Math.max(this.#done, 1)
     this.#remember(nowMs, forMs)
@@ -240,6 +253,18 @@ export class Gate {
     this.#stillBeforeMs = this.#stillMs
     this.#stillMs = 0
     this.#most = this.inFlight
+  }
+
+  /** The limit under which so many are on their way. A lone principal has half of it, and many have twice as much together. */
+  #limitFor(inFlight: number): number {
+    return (2 * inFlight) / Math.min(Math.max(this.#busyParties, 1), 4)
+  }
+
+  /** By the time that a surge shows in what changes took, seconds of work would be in. It shows sooner in how many are on their way. */
+  #stem(perMs: number): void {
+    if (this.inFlight < perMs * (GATE.windowMs + 2 * this.#usualMs)) return
+    const room = Math.max(perMs, this.#meanPerMs) * (GATE.surgeRoomMs + 4 * this.#usualMs)
+    this.limit = Math.min(this.limit, this.#limitFor(Math.max(room, GATE.surgeRoomMin)))
   }
 
   #remember(nowMs: number, forMs: number): void {
@@ -277,9 +302,7 @@ export class Gate {
     }
     // There is no queue left that this could be: it is the way through the log that is long.
     if (nowMs - this.#fallingSinceMs >= GATE.fallingMsMax) this.#usualMs = quickestMs
-    // A lone principal has half the limit, and many have twice as much together: what was on its way is seen in this light.
-    const most = (2 * this.#most) / Math.min(Math.max(this.#busyParties, 1), 4)
-    const held = Math.min(this.limit, most) * GATE.decay ** (forMs / GATE.windowMs)
+    const held = Math.min(this.limit, this.#limitFor(this.#most)) * GATE.decay ** (forMs / GATE.windowMs)
     const soon = (this.#done / forMs) * this.patienceMs
     // It falls in any case: a queue that stayed as it is would soon be taken for a long way.
     this.limit = Math.max(

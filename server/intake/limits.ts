@@ -66,6 +66,10 @@ export const GATE = {
   hiccupMs: 2_500,
   /** for what was served in this time before. With much more, callers give up, and their cancels come on top. */
   hiccupRoomMs: 600,
+  /** So many answers in a window tell what a member can do. Where more than a window's work waits, it lets in that of this time, and so many at least. */
+  surgeAnswers: 256,
+  surgeRoomMs: 400,
+  surgeRoomMin: INTAKE_LIMITS.inFlightPerLaneMax,
   /** Where so many are turned away for each that is finished, the limit gives way where changes wait for more than this part of what they may. */
   pressedExcess: 0.05,
   pressedShare: 0.6,

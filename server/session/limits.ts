@@ -13,6 +13,10 @@ export const SESSION_LIMITS = {
   awayAfterMs: 100,
   /** So long a greedy client's session is not read once it was refused: less than a client waits for the answer to a ping. */
   restMs: 200,
+  /** So many refusals in one read are a flood. Where nothing was finished for so long, so many such sessions are read in a turn. */
+  floodRefusals: 32,
+  floodStillMs: 100,
+  floodsPerTurn: 4,
   /** Reading stops while this much waits to be sent. */
   pauseBytes: 2_097_152,
   /** So long may that much wait before the reader counts as gone. */

@@ -46,7 +46,7 @@ export class Session implements SocketHandle, Outlet {
     this.#socket = socket
     this.openedMs = openedMs
     this.#watches = new SessionWatches(all, this)
-    this.#thrift = new Thrift(all.intake, () => this.flush())
+    this.#thrift = new Thrift(all.intake, all.rests, () => this.flush())
     this.#send = (frame) => socket.send(frame)
   }
 

@@ -9,6 +9,7 @@ import type { Publisher } from '../publish/index.js'
 import type { Replica } from '../replica/index.js'
 import { Away } from './away.js'
 import { SESSION_LIMITS, type SessionLimits } from './limits.js'
+import { Rests } from './rests.js'
 import { Session } from './session.js'
 import { CLOSE, type Socket } from './socket.js'
 import { WatchFeed } from './watchfeed.js'
@@ -38,6 +39,7 @@ export class Sessions {
   readonly limits: SessionLimits
   readonly feed: WatchFeed
   /** One for all: frames are read one after the other, each to its end. */
+  readonly rests: Rests
   readonly reader = new RequestReader()
   readonly #publisher: Publisher | null
   readonly #info: SessionInfo
@@ -55,6 +57,7 @@ export class Sessions {
     this.replica = options.replica
     this.intake = options.intake
     this.clock = options.clock
+    this.rests = new Rests(this.clock)
     this.telemetry = options.telemetry
     this.limits = { ...SESSION_LIMITS, ...options.limits }
     this.#publisher = options.publisher ?? null

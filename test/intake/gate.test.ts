@@ -160,6 +160,14 @@ t.test('nor does one whose storage takes half of its processor for two seconds',
   t.equal(refused + world.run(3, load).refused, 0)
 })
 
+t.test('of a sudden surge no more is let in than is served in time', async (t) => {
+  const world = new GateWorld({ ...SLOW, batchCommands: 384 })
+  world.run(4, crowd(world, 0.5 * MEASURED))
+  const { worstMsOf } = world.run(3, crowd(world, 3 * MEASURED))
+  const worstMs = Math.max(...worstMsOf.values())
+  t.ok(worstMs < 1_000, `${worstMs} ms`)
+})
+
 t.test('renewals that pass a queue do not hide it', async (t) => {
   const gate = new Gate()
   const party = gate.join('one')

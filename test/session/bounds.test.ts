@@ -112,3 +112,39 @@ t.test(
     t.notOk(peer.paused)
   },
 )
+
+t.test(
+  'where a member finishes nothing, sessions that flood it are read in turns, and others all the time',
+  async (t) => {
+    const clock = new VirtualClock()
+    const shared = { replica: new FakeReplica(), clock, telemetry: new Remembered() }
+    const intake = createIntake({ ...shared, random: realRandom })
+    const sessions = createSessions({ ...shared, intake, info: { leaderUrl: null } })
+    const peers = Array.from({ length: 10 }, () => new Peer(sessions))
+    intake.gate.limit = 0
+    intake.gate.wake(clock.monotonicMs())
+    intake.gate.begin(intake.gate.join('earlier'), 4)
+    const turns: (() => void)[] = []
+    clock.next = queueMicrotask
+    clock.soon = (task) => void turns.push(task)
+    const paused = () => peers.filter((peer) => peer.paused).length
+    const flood = async () => {
+      for (const peer of peers) {
+        for (let id = 1; id <= (peer === peers[0] ? 3 : 50); id++) peer.ask(OP.acquire, id, acquire)
+        peer.go()
+      }
+      await clock.settle()
+    }
+    await flood()
+    t.equal(paused(), 0, 'it has only just begun')
+    await clock.run(SESSION_LIMITS.floodStillMs)
+    await flood()
+    t.same([peers[0]!.paused, peers[9]!.replies.length], [false, 100])
+    const seen = [paused()]
+    for (const turn of turns) {
+      turn()
+      seen.push(paused())
+    }
+    t.same(seen, [9, 5, 1, 0])
+  },
+)
