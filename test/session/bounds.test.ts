@@ -120,7 +120,7 @@ t.test(
     const shared = { replica: new FakeReplica(), clock, telemetry: new Remembered() }
     const intake = createIntake({ ...shared, random: realRandom })
     const sessions = createSessions({ ...shared, intake, info: { leaderUrl: null } })
-    const peers = Array.from({ length: 10 }, () => new Peer(sessions))
+    const peers = Array.from({ length: 10 }, (_, n) => new Peer(sessions, hello({ sessionId: String(n).repeat(32) })))
     intake.gate.limit = 0
     intake.gate.wake(clock.monotonicMs())
     intake.gate.begin(intake.gate.join('earlier'), 4)
