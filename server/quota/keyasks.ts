@@ -80,7 +80,7 @@ export class KeyAsks {
   fetch(account: KeyAccount, least: number, wanted: number, nowMs: number): void {
     const { back, of, key, plan } = account
     account.back = 0
-    const ask = { least, wanted, back, ...(plan !== undefined && { plan }) }
+    const ask = { least, wanted, back, plan }
     account.took(this.#share(of.view, key, ask, nowMs), 0, nowMs)
   }
 

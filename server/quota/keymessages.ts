@@ -3,10 +3,10 @@
  *
  *   ask     [1, seq, count, then quota, key, least, wanted, back, plan or 0 of each]    to whoever leads
  *   share   [2, seq, count, then granted, retryAfterMs, remaining of each, then fullMs, limit of each]    its answer, in the order of the ask
- *   buckets [5, secret, quota, version, width, rows]     of whoever leads: buckets that have changed (KeyRows), from format 3 on
+ *   buckets [5, secret, quota, version, width, rows]     of whoever tells (copies.ts): buckets that have changed (KeyRows), from format 3 on
  *   change  [6, count, then number, quota, key, tokens, request of each]     to whoever leads (KeyChange), from format 3 on
  *   changed [7, count, then number, remaining, fullMs, limit, replayed of each]             its answer, of those that it knows
- *   settled [8, secret, names]     of whoever leads: changes that were executed, 8 bytes each
+ *   settled [8, secret, names]     of the same: changes that were executed, 8 bytes each
  *   sum     [9, round, messages, edition, whole]     after these: how many of them there were in this round, and whether it has told everything
  *   again   [10]     tell everything, in a new round
  *   seek    [11]     of a new leader: how new is your copy?

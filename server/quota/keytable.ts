@@ -1,7 +1,7 @@
 /**
  * The buckets of one quota's keys, in typed arrays: a key costs its hash and, for each bandwidth, the moment at which its bucket will be full again (the
  * generic cell rate algorithm, ITU-T I.371). Refilling is the passing of time. A full bucket is as good as none, and goes. A key has one bucket, whatever its
- * plan: it is meant by the plan under which something was taken last.
+ * plan: it is meant by the plan under which something was taken last, or by a faster one that was asked for since.
  *
  * Open addressing with linear probing, in many small segments: each grows by itself, so that no growth is a pause.
  */
@@ -159,7 +159,7 @@ export class Segment {
     return carried(plans[this.plans[slot]!]!, own, plans[plan]!, nowMs)
   }
 
-  /** Until so many tokens are there under this plan. The bucket fills as the plan has it under which something was taken last. */
+  /** Until so many tokens are there under this plan. The bucket fills as the plan has it by which it is meant. */
   waitMs(slot: number, plan: number, tokens: number, nowMs: number): number {
     const { plans, width } = this.era
     const own = plans[this.plans[slot]!]!

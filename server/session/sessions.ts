@@ -38,8 +38,8 @@ export class Sessions {
   readonly telemetry: Telemetry
   readonly limits: SessionLimits
   readonly feed: WatchFeed
-  /** One for all: frames are read one after the other, each to its end. */
   readonly rests: Rests
+  /** One for all: frames are read one after the other, each to its end. */
   readonly reader = new RequestReader()
   readonly #publisher: Publisher | null
   readonly #info: SessionInfo
