@@ -81,7 +81,8 @@ export class Changes<R extends Row> {
     for (const [key, row] of this.#removed) taken.push({ key, row, removed: true })
     this.#changed = []
     this.#stored = 0
-    this.#removed.clear()
+    // One that is cleared would stay old (churnmap.ts).
+    if (this.#removed.size > 0) this.#removed = new Map()
     return taken
   }
 }

@@ -1,6 +1,6 @@
 /**
  * Endings that are stored together. A busy member has its 131,072 all the time, and as objects they would be most of what its garbage collector walks
- * over. So a row is one list of numbers and one text.
+ * over. So a row is one list of numbers and one text, and takes the list over from the row that it ousts.
  */
 import type { LossReason } from '@leasehold/protocol'
 import type { Row } from './changes.js'
@@ -19,35 +19,47 @@ export interface Ending {
 const REASONS: readonly LossReason[] = ['expired', 'released', 'revoked', 'transferred']
 
 /** The numbers of one ending. Its name, and then whom it went to, end at these places of the text; no holder name is empty. */
-const FIELD = { token: 0, reason: 1, atMs: 2, nameEnd: 3, toEnd: 4 } as const
-const WIDTH = 5
+const FIELD = { token: 0, reason: 1, atMs: 2, nameEnd: 3, toEnd: 4, earlier: 5 } as const
+const WIDTH = 6
 
 export class EndingRow implements Row {
   saved = 0
   change = -1
   /** Its key. They count up from 0 and are never reused. */
   readonly number: number
-  /** Kept by Endings: for each ending, where the one before it in its chain stands. */
-  readonly earlier: number[] = []
-  readonly #numbers: number[] = []
+  size = 0
+  readonly #numbers: number[]
   #text = ''
 
-  constructor(number: number) {
+  /** `ousted` is never read again. */
+  constructor(number: number, ousted?: EndingRow) {
     this.number = number
-  }
-
-  get size(): number {
-    return this.#numbers.length / WIDTH
+    this.#numbers = ousted === undefined ? [] : ousted.#numbers
   }
 
   get lastMs(): number {
-    return this.#numbers[this.#numbers.length - WIDTH + FIELD.atMs]!
+    return this.#numbers[(this.size - 1) * WIDTH + FIELD.atMs]!
   }
 
   add({ token, name, reason, to, atMs }: Ending): void {
-    const nameEnd = this.#text.length + name.length
+    const numbers = this.#numbers
+    const base = this.size++ * WIDTH
+    numbers[base + FIELD.token] = token
+    numbers[base + FIELD.reason] = REASONS.indexOf(reason)
+    numbers[base + FIELD.atMs] = atMs
+    numbers[base + FIELD.nameEnd] = this.#text.length + name.length
     this.#text += to === null ? name : name + to
-    this.#numbers.push(token, REASONS.indexOf(reason), atMs, nameEnd, this.#text.length)
+    numbers[base + FIELD.toEnd] = this.#text.length
+    numbers[base + FIELD.earlier] = -1
+  }
+
+  /** For Endings: where the ending stands that is before this one in its chain. */
+  link(place: number, earlier: number): void {
+    this.#numbers[place * WIDTH + FIELD.earlier] = earlier
+  }
+
+  earlierAt(place: number): number {
+    return this.#numbers[place * WIDTH + FIELD.earlier]!
   }
 
   tokenAt(place: number): number {

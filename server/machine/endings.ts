@@ -30,10 +30,10 @@ export class Endings {
   add(ending: Ending): void {
     let row = this.#newest
     if (row === null || row.size >= this.#limits.endingsPerRow) {
-      row = new EndingRow(row === null ? 0 : row.number + 1)
+      const full = this.table.size + 1 > this.#limits.endingsMax / this.#limits.endingsPerRow
+      row = new EndingRow(row === null ? 0 : row.number + 1, full ? this.sweepOne() : undefined)
       this.#newest = row
       this.table.insert(String(row.number), row)
-      if (this.table.size > this.#limits.endingsMax / this.#limits.endingsPerRow) this.sweepOne()
     }
     row.add(ending)
     this.#link(row, row.size - 1)
@@ -47,7 +47,7 @@ export class Endings {
     while (at >= this.#first * endingsPerRow) {
       const row = this.table.get(String(Math.floor(at / endingsPerRow)))!
       const place = at % endingsPerRow
-      at = row.earlier[place]!
+      at = row.earlierAt(place)
       if (row.tokenAt(place) !== token) continue
       const ending = row.at(place)
       return this.#forgotten(ending.atMs, nowMs) ? null : ending
@@ -61,9 +61,11 @@ export class Endings {
   }
 
   /** Drops the oldest row. */
-  sweepOne(): void {
+  sweepOne(): EndingRow {
     const key = String(this.#first++)
-    this.table.remove(key, this.table.get(key)!)
+    const row = this.table.get(key)!
+    this.table.remove(key, row)
+    return row
   }
 
   /** Builds what is derived, once, after all rows are loaded. */
@@ -76,7 +78,7 @@ export class Endings {
 
   #link(row: EndingRow, place: number): void {
     const chain = row.tokenAt(place) % this.#chains.length
-    row.earlier.push(this.#chains[chain]!)
+    row.link(place, this.#chains[chain]!)
     this.#chains[chain] = row.number * this.#limits.endingsPerRow + place
   }
 

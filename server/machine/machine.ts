@@ -276,7 +276,7 @@ export class Machine {
   /** What is remembered of a request: itself, or only the mark of its session. */
   remembered(principal: string, scope: string, key: number | string): 'request' | 'session' | 'nothing' {
     const found = this.#state.scopes.find(principal, scope)
-    if (found?.records.has(key)) return 'request'
+    if (found?.records.now.has(key)) return 'request'
     return found === null || found.mark === null ? 'nothing' : 'session'
   }
   /** The seqs that are kept: none while first > last. */

@@ -2,6 +2,7 @@
  * The memory of one request: which it was, and what came of it; and of one scope: which of its requests are history.
  */
 import type { Row } from './changes.js'
+import type { ChurnMap } from './churnmap.js'
 import type { Linked } from './fifo.js'
 
 /** Numbers are stored; never reuse one. */
@@ -52,7 +53,7 @@ export interface RequestRecord extends Row, Linked<RequestRecord> {
 export interface Scope {
   readonly principal: Principal
   readonly name: string
-  readonly records: Map<number | string, RequestRecord>
+  readonly records: ChurnMap<number | string, RequestRecord>
   mark: Mark | null
 }
 

@@ -23,13 +23,13 @@ export class RequestRecords extends Kept<RequestRecord> implements StoredTable<R
 
   /** What is remembered of a request; past its retention it is nothing. */
   find(scope: Scope, key: number | string): RequestRecord | null {
-    const record = scope.records.get(key)
+    const record = scope.records.now.get(key)
     return record === undefined || this.stale(record) ? null : record
   }
 
   /** A record without an outcome. The principal's bound was checked. */
   create(scope: Scope, key: number | string, digest: number): RequestRecord {
-    const before = scope.records.get(key)
+    const before = scope.records.now.get(key)
     if (before !== undefined) this.#remove(before)
     const record = fresh(scope, key, digest)
     scope.records.set(key, record)
@@ -74,12 +74,12 @@ export class RequestRecords extends Kept<RequestRecord> implements StoredTable<R
   dropBelow(scope: Scope, from: number, mark: number): number[] {
     const waiters: number[] = []
     const records = scope.records
-    if (mark - from <= records.size) {
-      for (let key = from; key < mark; key++) this.#dropOne(records.get(key), waiters)
+    if (mark - from <= records.now.size) {
+      for (let key = from; key < mark; key++) this.#dropOne(records.now.get(key), waiters)
     } else {
       const below: number[] = []
-      for (const key of records.keys()) if (typeof key === 'number' && key < mark) below.push(key)
-      for (const key of below.sort((a, b) => a - b)) this.#dropOne(records.get(key), waiters)
+      for (const key of records.now.keys()) if (typeof key === 'number' && key < mark) below.push(key)
+      for (const key of below.sort((a, b) => a - b)) this.#dropOne(records.now.get(key), waiters)
     }
     return waiters
   }
@@ -111,14 +111,14 @@ export class RequestRecords extends Kept<RequestRecord> implements StoredTable<R
   }
   *rows(): Generator<readonly [string, RequestRecord], void> {
     for (const scope of this.#scopes.all()) {
-      for (const record of scope.records.values()) yield [recordKey(record), record]
+      for (const record of scope.records.now.values()) yield [recordKey(record), record]
     }
   }
 
   /** Builds what is derived, once, after all rows are loaded. Returns the records of requests that wait. */
   loaded(): RequestRecord[] {
     const all: RequestRecord[] = []
-    for (const scope of this.#scopes.all()) all.push(...scope.records.values())
+    for (const scope of this.#scopes.all()) all.push(...scope.records.now.values())
     const settled = all.filter((record) => record.order > 0).sort((a, b) => a.order - b.order)
     for (const record of settled) this.line.append(record)
     return all.filter((record) => record.outcome === OUTCOME.queued)

@@ -4,6 +4,8 @@
  * with its last record it would let a late duplicate through). Only scopes with a mark are stored; those without have
  * records.
  */
+
+import { ChurnMap } from './churnmap.js'
 import type { StoredTable } from './entry.js'
 import { FieldReader } from './fields.js'
 import { Kept } from './kept.js'
@@ -32,7 +34,7 @@ export class Scopes extends Kept<Mark> implements StoredTable<Mark> {
     }
     let scope = owner.scopes.get(name)
     if (scope === undefined) {
-      scope = { principal: owner, name, records: new Map(), mark: null }
+      scope = { principal: owner, name, records: new ChurnMap(), mark: null }
       owner.scopes.set(name, scope)
     }
     return scope
@@ -78,7 +80,7 @@ export class Scopes extends Kept<Mark> implements StoredTable<Mark> {
 
   /** Forgets the scope if nothing needs it any more. */
   close(scope: Scope): void {
-    if (scope.mark !== null || scope.records.size > 0) return
+    if (scope.mark !== null || scope.records.now.size > 0) return
     scope.principal.scopes.delete(scope.name)
     if (scope.principal.scopes.size === 0) this.#principals.delete(scope.principal.name)
   }

@@ -3,6 +3,7 @@
  * rows is what gets written down, so no snapshot ever stops the world. Rows are changed in place and then touched.
  */
 import { type Change, Changes, type Row } from './changes.js'
+import { ChurnMap } from './churnmap.js'
 import type { StoredTable } from './entry.js'
 import { FieldReader } from './fields.js'
 
@@ -16,7 +17,7 @@ export interface Codec<R extends Row> {
 
 export class Table<R extends Row> implements StoredTable<R> {
   readonly #codec: Codec<R>
-  readonly #rows = new Map<string, R>()
+  readonly #rows = new ChurnMap<string, R>()
   readonly #changes: Changes<R>
   readonly #reader = new FieldReader()
 
@@ -29,7 +30,7 @@ export class Table<R extends Row> implements StoredTable<R> {
     return this.#codec.name
   }
   get size(): number {
-    return this.#rows.size
+    return this.#rows.now.size
   }
   get changeCount(): number {
     return this.#changes.count
@@ -39,7 +40,7 @@ export class Table<R extends Row> implements StoredTable<R> {
   }
 
   get(key: string): R | undefined {
-    return this.#rows.get(key)
+    return this.#rows.now.get(key)
   }
   insert(key: string, row: R): void {
     this.#rows.set(key, row)
@@ -53,8 +54,9 @@ export class Table<R extends Row> implements StoredTable<R> {
     this.#rows.delete(key)
     this.#changes.remove(row)
   }
+  /** No row must be removed meanwhile. */
   values(): IterableIterator<R> {
-    return this.#rows.values()
+    return this.#rows.now.values()
   }
 
   takeChanges(): readonly Change<R>[] {
@@ -71,6 +73,6 @@ export class Table<R extends Row> implements StoredTable<R> {
     this.#rows.set(key, row)
   }
   rows(): IterableIterator<readonly [string, R]> {
-    return this.#rows.entries()
+    return this.#rows.now.entries()
   }
 }

@@ -5,7 +5,7 @@
 import type { Recipient } from './replica.js'
 
 export class Answers {
-  readonly #touched = new Set<Recipient>()
+  #touched = new Set<Recipient>()
   /** Of them, those who are flushed before the others. */
   readonly #first = new Set<Recipient>()
   #last: Recipient | null = null
@@ -70,6 +70,8 @@ export class Answers {
     this.#last = null
     for (const to of this.#first) this.#flushOne(to)
     for (const to of this.#touched) this.#flushOne(to)
+    // The tables of a Set that lives long are garbage of the old generation.
+    this.#touched = new Set()
   }
 
   #flushOne(to: Recipient): void {

@@ -103,7 +103,7 @@ export const machineFaults: readonly Fault[] = [
     claim: 'a mark outlives its last raise by the retention, records or not',
     find: '    this.#scopes.close(record.scope)',
     replace:
-      '    if (record.scope.records.size === 0 && record.scope.mark !== null) this.#scopes.sweepOne()\n    this.#scopes.close(record.scope)',
+      '    if (record.scope.records.now.size === 0 && record.scope.mark !== null) this.#scopes.sweepOne()\n    this.#scopes.close(record.scope)',
     tests: [test('idempotency'), PROPERTY],
   },
   {
