@@ -8,20 +8,28 @@ const CHANNEL = 'leasehold:request'
 export interface FirstAnswers {
   readonly accepted: Percentiles
   readonly refused: Percentiles
+  /** Accepted ones, those of the warm-up among them. */
+  readonly withOnset: Percentiles
 }
 
 /** Listens while `run` lasts. */
-export async function firstAnswers<T>(run: () => Promise<T>): Promise<[T, FirstAnswers]> {
-  const [accepted, refused] = [new Latency(), new Latency()]
+export async function firstAnswers<T>(warmMs: number, run: () => Promise<T>): Promise<[T, FirstAnswers]> {
+  const [accepted, refused, withOnset] = [new Latency(), new Latency(), new Latency()]
+  const fromMs = performance.now() + warmMs
   const heard = (message: unknown) => {
     const { request, outcome, attempts, durationMs } = message as RequestEvent
     if (request !== 'acquire' || attempts !== 1) return
+    if (outcome === 'ok') withOnset.record(durationMs)
+    if (performance.now() - durationMs < fromMs) return
     if (outcome === 'ok') accepted.record(durationMs)
     else if (outcome === 'OVERLOADED') refused.record(durationMs)
   }
   subscribe(CHANNEL, heard)
   try {
-    return [await run(), { accepted: accepted.percentiles(), refused: refused.percentiles() }]
+    return [
+      await run(),
+      { accepted: accepted.percentiles(), refused: refused.percentiles(), withOnset: withOnset.percentiles() },
+    ]
   } finally {
     unsubscribe(CHANNEL, heard)
   }

@@ -25,7 +25,7 @@ const RENEW_MS = [3_000, 4_000] as const
 const CLIENTS = 32
 const PATIENCE_MS = 1_000
 const IN_FLIGHT = 256
-/** C is the median of so many measurements: the member collects garbage in some of them. */
+/** C is measured for as long as a load lasts, in so many parts: they show how steady the machine is. */
 const MEASUREMENTS = 3
 const SLOTS = 65_536
 const LIBRARY_TIMES = [0.8, 0.9, 2, 5, 10]
@@ -36,7 +36,7 @@ const OTHERS = 50
 const OTHERS_SHARE = 0.5
 /** So long, as a part of what is measured, clients and member take to find out about each other. */
 const WARM_SHARE = 0.5
-/** Warm-ups and C take no more `seconds` than these. */
+/** Warm-ups take no more `seconds` than these. */
 const BRIEF_SECONDS = 10
 /** Served so soon, a probe finds the member to be itself. */
 const SOON_MS = 100
@@ -44,6 +44,7 @@ const SETTLE_MS = 10_000
 const MB = 1_048_576
 
 const brief = (seconds: number): number => Math.min(seconds, BRIEF_SECONDS)
+const warmOf = (seconds: number): number => brief(seconds) * WARM_SHARE
 /** What others are held against has to have its share of collections and compactions, which come once or twice a minute. */
 const ample = (seconds: number): number => Math.max(seconds, 2 * brief(seconds))
 const sleep = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms))
@@ -75,14 +76,16 @@ interface Floods {
 }
 
 async function abilityOf(bench: Bench, cluster: Cluster, { library, raw }: Floods): Promise<Ability> {
-  const seconds = brief(bench.seconds) / 2
+  const seconds = bench.seconds / MEASUREMENTS
   const shape = { inFlight: IN_FLIGHT, seconds, warmSeconds: 0, kinds: ENDS }
   // While it is slow, it compiles for longer what it has not met before.
   await closedLoop({ ...shape, seconds: brief(bench.seconds), unit: library.cycle })
   const loads: [LoadResult, number][] = []
   for (let i = 0; i < MEASUREMENTS; i++)
     loads.push(await costUs(cluster, () => closedLoop({ ...shape, unit: library.cycle })))
-  const [refused, refusedUs] = await costUs(cluster, () => closedLoop({ ...shape, unit: raw.refusal }))
+  const [refused, refusedUs] = await costUs(cluster, () =>
+    closedLoop({ ...shape, seconds: brief(bench.seconds) / 2, unit: raw.refusal }),
+  )
   const rates = loads.map(([{ perS }]) => perS)
   const ability = { perS: median(rates), servedUs: median(loads.map(([, us]) => us)), refusedUs }
   bench.say(
@@ -108,7 +111,7 @@ async function offer(
 ): Promise<Seen> {
   await holders.told()
   for (const server of servers) server.watchRss()
-  const warmSeconds = brief(seconds) * WARM_SHARE
+  const warmSeconds = warmOf(seconds)
   const untilMs = wallMs() + (warmSeconds + seconds) * 1_000
   const load = await openLoop({ unit, kinds: ENDS, ratePerS, inFlightMax: SLOTS, seconds, warmSeconds })
   const seen = await holders.told()
@@ -173,7 +176,7 @@ async function byLibrary(
     const at = `${times} x`
     const sentBefore = library.made.attempts
     const seconds = times < 1 ? ample(bench.seconds) : bench.seconds
-    const [seen, first] = await firstAnswers(() =>
+    const [seen, first] = await firstAnswers(warmOf(seconds) * 1_000, () =>
       offer(cluster, holders, { unit: library.cycle, ratePerS: times * ability.perS, seconds }),
     )
     const { load, offeredPerS } = seen
@@ -202,6 +205,7 @@ async function byLibrary(
       },
       ...timeFigures(`${at}: an acquire that the member refused`, first.refused),
       ...timeFigures(`${at}: an acquire that was let in`, first.accepted),
+      { name: `${at}: the same with the load's onset, p99`, value: first.withOnset.p99, unit: 'ms' },
       ...(least === undefined
         ? []
         : [
@@ -264,7 +268,7 @@ async function greedy(bench: Bench, cluster: Cluster, { perS }: Ability): Promis
   const others = await RawFlood.open(cluster.urls, 'overload-others', { sessions: OTHERS })
   const one = await RawFlood.open(cluster.urls, 'overload-greedy', { alone: true })
   const seconds = ample(bench.seconds)
-  const warmSeconds = brief(bench.seconds) * WARM_SHARE
+  const warmSeconds = warmOf(bench.seconds)
   const ratePerS = Math.max(1, OTHERS_SHARE * perS)
   const shape = { kinds: ENDS, inFlightMax: SLOTS, seconds, warmSeconds }
   const theirs = () => openLoop({ ...shape, unit: others.cycle, ratePerS })
@@ -318,11 +322,11 @@ export const overload: Scenario = {
     const limits: CpuLimit[] = []
     let holders: Holders | undefined
     try {
-      // Its code is compiled while it has the processor: that is no part of what a slow one can do.
-      for (const unit of [raw.cycle, library.cycle])
-        await closedLoop({ unit, inFlight: IN_FLIGHT, seconds: Math.min(2, bench.seconds) })
       const count = Math.ceil(HOLDERS / bench.shrink)
       holders = await Holders.start({ urls: cluster.urls, count, ttlMs: TTL_MS, renewMs: RENEW_MS })
+      // Its code is compiled while it has the processor: that is no part of what a slow one can do.
+      for (const unit of [raw.cycle, library.cycle])
+        await closedLoop({ unit, inFlight: IN_FLIGHT, seconds: brief(bench.seconds) / 2 })
       for (const server of cluster.servers) limits.push(new CpuLimit(server.pid, CORES))
       for (const limit of limits) limit.pin()
       const ability = await abilityOf(bench, cluster, { library, raw })
