@@ -15,6 +15,8 @@
  */
 import { CLASS, CRITICALITY, type Criticality, classOf, isChange, type Op, type WorkClass } from '@leasehold/protocol'
 import { type Asker, Demand } from './demand.js'
+import { Leash } from './leash.js'
+import { Leisure } from './leisure.js'
 import { GATE } from './limits.js'
 
 /** Why a request is turned away by its header. */
@@ -41,14 +43,14 @@ const NOBODY: Party = { principal: '', lanes: 0, inFlight: 0, asked: 0, period: 
  *   open          the limit grows with each window. Even the quickest change has waited for too long: catching up, or closing where somebody was refused lately
  *   catching up   the limit leaves room for a backlog. One comes through in time: open. The room or the time is used up: closing
  *   closing       the limit falls to what is finished soon. One comes through in time: open, or pressed where many are refused
- *   pressed       the limit gives way before there is a queue, and grows only while it is used. Few are refused for some seconds: open
+ *   pressed       the limit gives way before there is a queue, and grows only while it is used. Few are refused for some seconds, or there is time to spare: open
  */
 export class Gate {
   /** Changes that may be on their way at a time. */
   limit: number = GATE.inFlightMax
   /** Changes that are on their way, waiting ones not counted. */
   inFlight = 0
-  /** How often somebody was turned away; and how often for crowding others out. */
+  /** How often somebody was turned away; and how often for crowding others out, on a short leash. */
   refused = 0
   greedyRefused = 0
   readonly #parties = new Map<string, Party>()
@@ -56,10 +58,13 @@ export class Gate {
   #busyParties = 0
   readonly #ofClass = new Int32Array(CLASS.audit + 1)
   readonly #demand = new Demand()
+  readonly #leash = new Leash()
+  readonly #leisure: Leisure
 
   // of this window
   #sinceMs = 0
   #done = 0
+  #tookMs = 0
   #turnedAway = 0
   #quickestMs = Number.POSITIVE_INFINITY
   /** The same without renewals, which pass the queue, and say nothing of it. */
@@ -89,6 +94,11 @@ export class Gate {
   /** The limit does not fall below this while the queue may be a hiccup. */
   #hiccupLimit = 0
 
+  /** `idleMs`: as the clock has it. */
+  constructor(idleMs: () => number = () => 0) {
+    this.#leisure = new Leisure(idleMs)
+  }
+
   /** How many principals are here. */
   get parties(): number {
     return this.#parties.size
@@ -110,9 +120,9 @@ export class Gate {
     return 1 + Math.min(this.#excess, GATE.excessMax)
   }
 
-  /** It has been turning many away. */
+  /** It has been turning many away, and has no time to spare. */
   get pressed(): boolean {
-    return this.#meanExcess > GATE.pressedExcess
+    return this.#meanExcess > GATE.pressedExcess && !this.#leisure.ample
   }
 
   /** The same, or it has just begun to: no window ends while nothing is finished. */
@@ -149,12 +159,13 @@ export class Gate {
     if (party !== NOBODY) this.#demand.count(party)
     if (this.inFlight > 0 && remainingMs < this.#soonestMs) return this.#away('late')
     if (criticality !== CRITICALITY.critical && this.#crowdsOut(party)) {
-      this.greedyRefused++
+      if (this.#leash.short) this.greedyRefused++
       return this.#away('share')
     }
     const room = this.limit * shareOf(workClass, criticality)
-    if (this.inFlight + party.inFlight < room || this.#owed(party, room)) return null
-    if (criticality !== CRITICALITY.sheddable && this.#spared(party, workClass)) return null
+    if (this.inFlight + party.inFlight < room) return null
+    const matters = criticality !== CRITICALITY.sheddable
+    if (matters && (this.#owed(party, room) || this.#spared(party, workClass))) return null
     return this.#away(this.inFlight < room ? 'share' : 'busy')
   }
 
@@ -166,9 +177,9 @@ export class Gate {
 
   /** A greedy one has what the others leave, and no queue of his own making for them to stand in. */
   #crowdsOut(party: Party): boolean {
-    if (!this.pressed && this.queueMs <= GATE.patienceMs + this.#usualMs) return false
-    const most = Math.max(this.#meanPerMs * (GATE.greedyMs + 2 * this.#usualMs), GATE.inFlightMin / 2)
-    return party.inFlight >= most && this.#demand.isGreedy(party)
+    if (party.inFlight < this.#leash.length) return false
+    const bearableMs = this.#leisure.ample ? this.patienceMs : GATE.patienceMs + this.#usualMs
+    return (this.pressed || this.queueMs > bearableMs) && this.#demand.isGreedy(party)
   }
 
   /** No class starves, and nobody pays for another's greed. */
@@ -214,10 +225,12 @@ export class Gate {
    * Or else a burst after a pause would be judged by the burst before.
    */
   wake(nowMs: number): void {
+    this.#leisure.at(nowMs)
     if (this.inFlight > 0) return
     const idleMs = nowMs - this.#lastMs
     this.#lastMs = nowMs
     this.#sinceMs += idleMs
+    this.#soonestMs = Math.min(this.#soonestMs, this.#usualMs)
     this.#meanExcess *= Math.max(0, 1 - idleMs / GATE.averageMs)
     if (this.pressed && idleMs < GATE.windowMs) return
     this.limit = Math.min(this.limit * GATE.growthMax ** (idleMs / GATE.windowMs), GATE.inFlightMax)
@@ -227,12 +240,15 @@ export class Gate {
   finished(nowMs: number, tookMs: number, renewal = false): void {
     if (nowMs - this.#sinceMs >= GATE.windowMs) this.#turn(nowMs)
     this.#done++
+    this.#tookMs += tookMs
     // Before this change came, there may have been nothing to do.
     const stillMs = Math.min(nowMs - this.#lastMs, tookMs)
     if (stillMs > this.#stillMs) this.#stillMs = stillMs
     this.#lastMs = nowMs
     if (tookMs < this.#quickestMs) this.#quickestMs = tookMs
-    if (!renewal && tookMs < this.#quickestInLineMs) this.#quickestInLineMs = tookMs
+    if (renewal) return
+    if (tookMs < this.#quickestInLineMs) this.#quickestInLineMs = tookMs
+    if (tookMs < this.#soonestMs) this.#soonestMs = tookMs
   }
 
   #turn(nowMs: number): void {
@@ -243,12 +259,14 @@ export class Gate {
     if (this.#most <= GATE.inFlightMin || quickestMs < this.#usualMs) this.#usualMs = quickestMs
     if (!few && quickestMs > this.patienceMs) this.#shrink(nowMs, forMs, quickestMs)
     else this.#follow(quickestMs - this.#usualMs)
-    if (this.#done >= GATE.surgeAnswers) this.#stem(this.#done / forMs)
+    if (this.#done >= GATE.surgeAnswers && !this.#leisure.lasts) this.#stem(this.#done / forMs)
+    const queued = quickestMs - this.#usualMs > this.patienceMs * GATE.pressedShare
+    this.#leash.follow(quickestMs, this.#tookMs / Math.max(this.#done, 1), this.#most, queued)
     this.#soonestMs = few ? 0 : quickestMs
     this.#excess = this.#turnedAway / Math.max(this.#done, 1)
     this.#remember(nowMs, forMs)
     this.#sinceMs = nowMs
-    this.#done = this.#turnedAway = 0
+    this.#done = this.#tookMs = this.#turnedAway = 0
     this.#quickestMs = this.#quickestInLineMs = Number.POSITIVE_INFINITY
     this.#stillBeforeMs = this.#stillMs
     this.#stillMs = 0
@@ -317,5 +335,6 @@ export class Gate {
 /** Up to which part of the limit a request is let in: those that matter less find the door closed sooner. */
 function shareOf(workClass: WorkClass, criticality: Criticality): number {
   if (criticality === CRITICALITY.sheddable) return GATE.sheddableShare
-  return criticality === CRITICALITY.critical || workClass === CLASS.retried ? 1 : GATE.usualShare
+  if (criticality === CRITICALITY.critical) return GATE.criticalShare
+  return workClass === CLASS.retried ? 1 : GATE.usualShare
 }

@@ -35,7 +35,7 @@ export class Intake {
   readonly clock: Clock
   readonly telemetry: Telemetry
   readonly limits: IntakeLimits
-  readonly gate = new Gate()
+  readonly gate = new Gate(() => this.clock.idleMs?.() ?? 0)
   readonly journal: Journal
   readonly shards: TenantShards
   readonly #random: Random

@@ -72,7 +72,10 @@ export const GATE = {
   surgeRoomMin: INTAKE_LIMITS.inFlightPerLaneMax,
   /** Where so many are turned away for each that is finished, the limit gives way where changes wait for more than this part of what they may. */
   pressedExcess: 0.05,
-  pressedShare: 0.6,
+  pressedShare: 0.45,
+  /** A member that had nothing to do for this part of about so long is not pressed, however many it refuses. */
+  leisureShare: 0.3,
+  leisureMs: 1_000,
   /** What is finished in a millisecond, and the excess, are averaged over so long. */
   averageMs: 2_000,
   /** What was asked for so long ago counts half. */
@@ -82,13 +85,18 @@ export const GATE = {
   greedyTimes: 8,
   /** while what is on its way is finished in this time. */
   modestMs: 500,
-  /** Where the others ask for this part of all, and there is a queue, he has no more on his way than is finished in this time. */
+  /** Where the others ask for this part of all, and there is a queue, he is on a leash: changes wait no longer than this for his. */
   othersShare: 0.1,
   greedyMs: 10,
+  /** It allows so many on their way at least, and is let out by so much with a window. */
+  leashMin: 16,
+  leashGrowth: 1.25,
   /** A limit that has fallen for so long has ended every queue. */
   fallingMsMax: 3_000,
   /** Up to so much of the limit the usual requests are let in, */
   usualShare: 0.9,
+  /** critical ones, which need room beyond what releases and bursts bring on top, */
+  criticalShare: 1.8,
   /** and those that their callers can do without. */
   sheddableShare: 0.5,
   /** A class that is turned away keeps so much all the same: none starves. */

@@ -12,6 +12,7 @@ const rounds = new Rounds({ nowMs: () => performance.now(), after })
 export const realClock: Clock = {
   monotonicMs: () => performance.now(),
   wallMs: () => Date.now(),
+  idleMs: () => performance.eventLoopUtilization().idle,
   after: (delayMs, task) =>
     after(delayMs, () => {
       task()

@@ -4,6 +4,8 @@ export interface Clock {
   monotonicMs(): number
   /** Milliseconds since 1970; may jump. For people only. */
   wallMs(): number
+  /** For how long the event loop has had nothing to do, in all. Left out in worlds where work takes no time. */
+  idleMs?(): number
   /** Calls `task` once after at least `delayMs`, unless the returned function is called first. Does not keep a process alive. */
   after(delayMs: number, task: () => void): () => void
   /**

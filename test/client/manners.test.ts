@@ -150,6 +150,52 @@ t.test('a client whose requests are mostly refused holds back, and is itself aga
   await world.time.until(client.close())
 })
 
+/** So many requests at once. Resolves to how many of them were served. */
+async function burst(world: FakeWorld, client: Client, count: number): Promise<number> {
+  const ends = await world.time.until(Promise.allSettled(Array.from({ length: count }, () => client.get('n'))))
+  return ends.filter(({ status }) => status === 'fulfilled').length
+}
+
+t.test('so is a client that asks in bursts', async (t) => {
+  for (const pauseMs of [300, 1_000, 3_000]) {
+    const world = new FakeWorld()
+    const client = world.client({ retries: false })
+    world.answer = () => error('OVERLOADED', 'busy', 100)
+    await burst(world, client, 500)
+    world.answer = (request) => world.obliging(request)
+    let served = 0
+    for (let ms = 0; ms < 3_000; ms += pauseMs) {
+      await world.time.advance(pauseMs)
+      served = await burst(world, client, 500)
+    }
+    t.equal(served, 500, `every ${pauseMs} ms`)
+    await world.time.until(client.close())
+  }
+})
+
+t.test('a client that holds back sends little more than is served, in whole frames, and no retries', async (t) => {
+  const world = new FakeWorld()
+  const client = world.client()
+  await client.ready()
+  let room = 0
+  world.answer = (request) => {
+    if (room === 0) return error('OVERLOADED', 'busy', 100)
+    room--
+    return world.obliging(request)
+  }
+  // It asks for 800 a second, and the member has room for 200.
+  for (let tick = 0; tick < 800; tick++) {
+    room += 2
+    for (let i = 0; i < 8; i++) client.get('n').catch(() => {})
+    await world.time.advance(10)
+  }
+  const sent = world.got(OP.get).filter(({ atMs }) => atMs >= world.time.nowMs - 4_000)
+  t.ok(sent.length >= 4 * 200 && sent.length < 4 * 320, `${sent.length} in four seconds`)
+  t.equal(sent.length, 8 * new Set(sent.map(({ atMs }) => atMs)).size)
+  t.equal(sent.filter(({ attempt }) => attempt > 1).length, 0)
+  await world.time.until(client.close())
+})
+
 t.test('who is held back hears it in the next turn of the loop, by an error that costs no stack trace', async (t) => {
   const world = new FakeWorld()
   const client = world.client({ retries: false })

@@ -38,8 +38,8 @@ export const doorFaults: readonly Fault[] = [
   {
     name: 'door: whoever asks for most has most',
     claim: 'who asks for a hundred times his share takes little from the others',
-    find: 'if (this.inFlight + party.inFlight < room || this.#owed(party, room)) return null',
-    replace: 'if (this.inFlight < room || this.#owed(party, 0)) return null',
+    find: 'if (this.inFlight + party.inFlight < room) return null\n    const matters = criticality !== CRITICALITY.sheddable',
+    replace: 'if (this.inFlight < room) return null\n    const matters = room < 0',
     tests: GATE,
   },
   {
@@ -73,22 +73,36 @@ export const doorFaults: readonly Fault[] = [
   {
     name: 'door: a client asks on, however much is refused',
     claim: 'a client whose requests are mostly refused holds back, and is itself again within seconds',
-    find: 'if (draw >= excess / (asked + 1)) return null',
-    replace: 'if (draw >= 0 * excess) return null',
+    find: 'if (share <= 0 || this.#draw',
+    replace: 'if (share <= 1 || this.#draw',
     tests: MANNERS,
   },
   {
     name: 'door: renewals hide the queue that they pass',
     claim: 'renewals that pass a queue do not hide it',
-    find: 'if (!renewal && tookMs < this.#quickestInLineMs)',
-    replace: 'if (renewal || tookMs < this.#quickestInLineMs)',
+    find: 'if (renewal) return\n    if (tookMs',
+    replace: 'if (renewal && tookMs < 0) return\n    if (tookMs',
     tests: ['test/intake/gate.test.ts'],
   },
   {
     name: 'door: who is held back keeps the loop from turning',
     claim: 'who is held back hears it in the next turn of the loop, by an error that costs no stack trace',
     find: 'this.#clocks.soon(this.#fail)',
-    replace: 'queueMicrotask(this.#fail)',
+    replace: 'queueMicrotask(this.#clocks && this.#fail)',
+    tests: MANNERS,
+  },
+  {
+    name: 'door: refusals alone keep it strict',
+    claim: 'the largest client has all that he asks for again, once the member has room',
+    find: 'GATE.pressedExcess && !this.#leisure.ample',
+    replace: 'GATE.pressedExcess',
+    tests: GATE,
+  },
+  {
+    name: 'door: who asks in bursts holds back for ever',
+    claim: 'so is a client that asks in bursts',
+    find: 'if (calmMs >= CALM_MS) return 0',
+    replace: 'if (calmMs < -CALM_MS) return 0',
     tests: MANNERS,
   },
   {

@@ -77,3 +77,25 @@ t.test('and offered five times as much, it serves four fifths of what it can in 
     RUNS,
   )
 })
+
+t.test('a load that was served before a slow moment is served again after it, however uneven it is', async () => {
+  const shapes = fc.record({
+    perS: fc.constantFrom(300, 3_000, 9_000),
+    burst: fc.constantFrom(1, 100, 1_000),
+    others: fc.constantFrom(0, 1, 20),
+    othersPerS: fc.constantFrom(100, 1_000, 4_000),
+    flushMs: fc.constantFrom(1, 15, 60),
+    slowS: fc.constantFrom(1, 5),
+  })
+  const property = fc.property(shapes, ({ perS, burst, others, othersPerS, flushMs, slowS }) => {
+    const changeMs = 0.04
+    const load = [{ perS, burst, principal: 'large' }, ...loadOf(othersPerS / CAPACITY, others)]
+    const world = new GateWorld({ changeMs, batchCommands: 2_048, queuedMsMax: GATE.queuedMsMax })
+    for (const { principal } of load) world.gate.join(principal)
+    assert.equal(world.run(2, load).refused, 0, 'before')
+    Object.assign(world, { changeMs: 25 * changeMs }).run(slowS, load)
+    Object.assign(world, { changeMs, flushMs }).run(10, load)
+    assert.equal(world.run(4, load).refused, 0)
+  })
+  fc.assert(property, RUNS)
+})

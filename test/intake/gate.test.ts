@@ -226,7 +226,7 @@ t.test('those who would be missed less are turned away sooner, on whichever way 
   t.strictSame(judged(0, OP.acquire), ['share', 'share', null])
   t.strictSame(judged(50, OP.acquire), ['busy', 'share', null])
   t.strictSame(judged(50, OP.acquire, 2), ['busy', null, null], 'who tries again has waited before')
-  t.strictSame(judged(900, OP.acquire), ['busy', 'busy', 'busy'])
+  t.strictSame(judged(900, OP.acquire), ['busy', 'busy', null])
   for (const op of [OP.get, OP.take]) {
     t.strictSame(
       judged(900, op),
@@ -234,6 +234,25 @@ t.test('those who would be missed less are turned away sooner, on whichever way 
       'what does not go through the log is served, if it is missed at all',
     )
     t.strictSame(judged(0, op), [null, null, null])
+  }
+})
+
+t.test('nobody is owed room for what he can do without', async (t) => {
+  const gate = fullGate(1_000, 600)
+  const party = gate.join('one')
+  t.equal(gate.judge(OP.acquire, 1, CRITICALITY.sheddable, party, 10_000), 'busy')
+  t.equal(gate.judge(OP.acquire, 1, CRITICALITY.default, party, 10_000), null)
+})
+
+t.test('the largest client has all that he asks for again, once the member has room', async (t) => {
+  for (const burst of [1, 1_000]) {
+    const world = new GateWorld({ changeMs: 0.04, queuedMsMax: GATE.queuedMsMax })
+    const load = [{ perS: 3_000, burst, principal: world.gate.join('large').principal }, ...crowd(world, 1_000)]
+    world.run(2, load)
+    Object.assign(world, { changeMs: 1 }).run(5, load)
+    t.ok(world.gate.greedyRefused > 0, 'he was taken for greedy')
+    Object.assign(world, { changeMs: 0.04 }).run(5, load)
+    t.equal(world.run(3, load).refused, 0, `in bursts of ${burst}`)
   }
 })
 

@@ -5,11 +5,14 @@
  */
 import { OP } from '@leasehold/protocol'
 import { Gate, type Party } from '#server/intake/gate.js'
+import { SESSION_LIMITS } from '#server/session/limits.js'
 
 export interface Load {
   /** Changes a second, evenly. */
   readonly perS: number
   readonly principal?: string
+  /** Or so many at a time. */
+  readonly burst?: number
 }
 
 export interface WorldOptions {
@@ -35,8 +38,21 @@ export interface WorldOptions {
 
 interface Change {
   readonly atMs: number
+  /** From when on the gate counts. */
+  readonly seenMs: number
   readonly party: Party
 }
+
+interface Sender {
+  readonly party: Party
+  readonly burst: number
+  readonly everyMs: number
+  nextMs: number
+  /** As a greedy client's session does. */
+  restsUntilMs: number
+}
+
+const readableMs = ({ nextMs, restsUntilMs }: Sender): number => Math.max(nextMs, restsUntilMs)
 
 export interface Outcome {
   readonly inTimePerS: number
@@ -48,7 +64,7 @@ export interface Outcome {
 }
 
 export class GateWorld {
-  readonly gate = new Gate()
+  readonly gate = new Gate(() => this.#idleMs)
   nowMs = 1
   changeMs: number
   flushMs: number
@@ -56,6 +72,7 @@ export class GateWorld {
   #queue: Change[] = []
   #flushing: Change[] = []
   #flushedMs = 0
+  #idleMs = 0
   #elseAtMs: number
 
   constructor(options: WorldOptions) {
@@ -80,9 +97,11 @@ export class GateWorld {
     const { gate } = this
     const startMs = this.nowMs
     const untilMs = startMs + seconds * 1_000
-    const senders = loads.map(({ perS, principal = 'one' }) => ({
+    const senders = loads.map(({ perS, principal = 'one', burst = 1 }) => ({
       party: gate.join(principal),
-      everyMs: 1_000 / perS,
+      burst,
+      everyMs: (1_000 * burst) / perS,
+      restsUntilMs: 0,
       nextMs: startMs,
     }))
     const latencyMs: number[] = []
@@ -90,22 +109,10 @@ export class GateWorld {
     const worstMsOf = new Map<string, number>()
     let refused = 0
     while (this.nowMs < untilMs) {
-      this.#idle(Math.min(...senders.map(({ nextMs }) => nextMs)))
+      this.#idle(Math.min(...senders.map(readableMs)))
       const readMs = this.nowMs
-      if (senders.some(({ nextMs }) => nextMs <= readMs)) gate.wake(readMs)
-      for (const sender of senders) {
-        for (; sender.nextMs <= readMs; sender.nextMs += sender.everyMs) {
-          const cause = gate.judge(OP.acquire, 1, 0, sender.party, this.#options.deadlineMs)
-          if (cause === null) {
-            gate.begin(sender.party, 4)
-            // What it waited for before it was read, nobody here can know.
-            this.#queue.push({ atMs: sender.nextMs, party: sender.party })
-          } else {
-            refused++
-            this.#work(this.#options.refusalMs)
-          }
-        }
-      }
+      if (senders.some((one) => readableMs(one) <= readMs)) gate.wake(readMs)
+      for (const sender of senders) if (readableMs(sender) <= readMs) refused += this.#read(sender, readMs)
       refused += this.#expire()
       for (const { atMs, party } of this.#turn()) {
         const tookMs = this.nowMs - atMs
@@ -118,6 +125,23 @@ export class GateWorld {
     for (const { party } of senders) gate.part(party)
     latencyMs.sort((a, b) => a - b)
     return { inTimePerS: latencyMs.length / seconds, refused, latencyMs, inTimeOf, worstMsOf }
+  }
+
+  /** Returns how many were refused. */
+  #read(sender: Sender, readMs: number): number {
+    const { gate } = this
+    const { refused, greedyRefused } = gate
+    const { party } = sender
+    for (; sender.nextMs <= readMs; sender.nextMs += sender.everyMs) {
+      for (let i = 0; i < sender.burst; i++) {
+        if (gate.judge(OP.acquire, 1, 0, party, this.#options.deadlineMs) === null) {
+          gate.begin(party, 4)
+          this.#queue.push({ atMs: sender.nextMs, seenMs: readableMs(sender), party })
+        } else this.#work(this.#options.refusalMs)
+      }
+    }
+    if (gate.greedyRefused > greedyRefused) sender.restsUntilMs = this.nowMs + SESSION_LIMITS.restMs
+    return gate.refused - refused
   }
 
   #expire(): number {
@@ -138,8 +162,8 @@ export class GateWorld {
       this.#work(this.#options.elseMs)
     }
     if (batch.length > 0) this.#work(this.#options.batchMs + batch.length * this.changeMs)
-    for (const { atMs, party } of batch) {
-      this.gate.finished(this.nowMs, this.nowMs - atMs)
+    for (const { seenMs, party } of batch) {
+      this.gate.finished(this.nowMs, this.nowMs - seenMs)
       this.gate.end(party, 4)
     }
     return batch
@@ -147,6 +171,7 @@ export class GateWorld {
 
   #idle(nextMs: number): void {
     const wakeMs = this.#queue.length + this.#flushing.length > 0 ? Math.min(nextMs, this.#flushedMs) : nextMs
+    this.#idleMs += Math.max(0, wakeMs - this.nowMs)
     if (wakeMs > this.nowMs) this.nowMs = wakeMs
     this.#freeze()
   }
