@@ -238,8 +238,8 @@ async function byOthers(
     const { seconds } = bench
     const seen = await offer(cluster, holders, { unit: raw.cycle, ratePerS: times * ability.perS, seconds })
     const { load, offeredPerS } = seen
-    // Where refusals alone would take all, whatever is served is more.
-    const ceiling = Math.max(1, ceilingPerS(ability, offeredPerS))
+    // Where refusals alone would take all, a tenth of C is asked for all the same.
+    const ceiling = Math.max(ability.perS / 10, ceilingPerS(ability, offeredPerS))
     const { served, refused, late } = load.byKind
     say(bench, at, seen)
     points.push({ offeredPerS, goodputPerS: load.perS, p99Ms: served!.p99 })
@@ -331,6 +331,8 @@ export const overload: Scenario = {
       for (const limit of limits) limit.pin()
       const ability = await abilityOf(bench, cluster, { library, raw })
       const [ours, ourPoints] = await byLibrary(bench, cluster, holders, library, ability)
+      // Before the floods: what they leave behind would count as what the others are used to.
+      const fairness = await greedy(bench, cluster, ability)
       const [theirs, theirPoints] = await byOthers(bench, cluster, holders, raw, ability)
       for (const picture of pictures(ability.perS, ourPoints, theirPoints)) bench.draw(picture)
       bench.note(
@@ -343,7 +345,7 @@ export const overload: Scenario = {
         { name: 'processor time a refusal', value: ability.refusedUs, unit: 'us' },
         ...ours,
         ...theirs,
-        ...(await greedy(bench, cluster, ability)),
+        ...fairness,
       ]
     } finally {
       for (const limit of limits) limit.release()

@@ -21,7 +21,7 @@ const SLOWER_MS = 100
 /** Of what the members can do. */
 const OFFERED = 0.9
 const CLIENTS = 200
-const IN_FLIGHT = 128
+const IN_FLIGHT = 256
 const LEASES = 200
 /** The trouble lasts for so many times `seconds`; */
 const LASTS = 3
@@ -91,11 +91,11 @@ export const slowdisk: Scenario = {
     const held = new Held()
     let keepers: Keepers | undefined
     try {
-      const able = () => closedLoop({ unit: callers.cycle, inFlight: IN_FLIGHT, seconds, kinds: ENDS })
-      // Their code is compiled while they have the processor.
-      await able()
+      const able = () => closedLoop({ unit: callers.cycle, inFlight: IN_FLIGHT, seconds: LASTS * seconds, kinds: ENDS })
       const count = Math.ceil(LEASES / shrink)
       keepers = await Keepers.start(cluster.urls, count)
+      // Their code is compiled while they have the processor.
+      await able()
       for (const server of cluster.servers) held.hold(server)
       const { perS, latency } = await able()
       bench.say(`can do ${Math.round(perS)} cycles/s (p99 ${latency.p99.toFixed(0)} ms)`)

@@ -21,7 +21,8 @@ const LASTS = 2
 /** Of what the member can do. */
 const OFFERED = 0.7
 const CLIENTS = 200
-const IN_FLIGHT = 128
+/** Several for each client. With fewer, C is so low that larger batches alone weather the storm. */
+const IN_FLIGHT = 1_024
 const LEASES = 200
 
 interface Kind {
@@ -51,7 +52,13 @@ async function weather(bench: Bench, { cluster, limit, keepers }: Scene, kind: K
   const { seconds, shrink, say } = bench
   const callers = await kind.open(cluster.urls, Math.ceil(CLIENTS / shrink), `storm-${kind.name}`)
   try {
-    const able = await closedLoop({ unit: callers.cycle, inFlight: IN_FLIGHT, seconds, kinds: ENDS })
+    const able = await closedLoop({
+      unit: callers.cycle,
+      inFlight: Math.ceil(IN_FLIGHT / shrink),
+      seconds,
+      warmSeconds: seconds,
+      kinds: ENDS,
+    })
     say(`${kind.name}: can do ${Math.round(able.perS)} cycles/s (p99 ${able.latency.p99.toFixed(0)} ms)`)
     const course = await takeCourse({
       ...{ callers, keepers, ratePerS: OFFERED * able.perS },
@@ -61,7 +68,13 @@ async function weather(bench: Bench, { cluster, limit, keepers }: Scene, kind: K
     })
     const judged = { sinceMs: course.endedMs, backS: kind.backS, untilMs: course.overMs, stretchMs: stretchMsOf(bench) }
     const ability: Figure = { name: `${kind.name}: C, cycles of acquire and release`, value: able.perS, unit: '/s' }
-    return [[ability, ...courseFigures(kind.name, course, judged)], course]
+    const felt: Figure = {
+      name: `${kind.name}: it was a storm: goodput meanwhile / offered`,
+      value: course.goodput.perS(course.beganMs, course.endedMs) / (OFFERED * able.perS),
+      unit: 'x',
+      target: { sense: 'at most', times: 0.9, of: 'absolute' },
+    }
+    return [[ability, felt, ...courseFigures(kind.name, course, judged)], course]
   } finally {
     await callers.close()
   }
