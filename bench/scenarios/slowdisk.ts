@@ -34,7 +34,9 @@ class Held {
 
   hold(server: ServerProcess): void {
     this.#limits.get(server)?.release()
-    this.#limits.set(server, new CpuLimit(server.pid, CORES))
+    const limit = new CpuLimit(server.pid, CORES)
+    this.#limits.set(server, limit)
+    limit.pin()
   }
 
   release(): void {
@@ -87,11 +89,13 @@ export const slowdisk: Scenario = {
     const stretchMs = seconds * 200
     if (skips(bench, cpuLimitMissing() ?? slowSyncsMissing())) return []
     const cluster = await bench.startCluster()
-    const callers = await Fleet.open(cluster.urls, Math.ceil(CLIENTS / shrink), 'slowdisk')
+    const open = (n: number) => Fleet.open(cluster.urls, Math.ceil(CLIENTS / shrink), `slowdisk${n}`)
+    let callers = await open(0)
     const held = new Held()
     let keepers: Keepers | undefined
     try {
-      const able = () => closedLoop({ unit: callers.cycle, inFlight: IN_FLIGHT, seconds: LASTS * seconds, kinds: ENDS })
+      const able = (times = LASTS) =>
+        closedLoop({ unit: callers.cycle, inFlight: IN_FLIGHT, seconds: times * seconds, kinds: ENDS })
       const count = Math.ceil(LEASES / shrink)
       keepers = await Keepers.start(cluster.urls, count)
       // Their code is compiled while they have the processor.
@@ -102,6 +106,12 @@ export const slowdisk: Scenario = {
       const all: Figure[] = [{ name: 'C, cycles of acquire and release', value: perS, unit: '/s' }]
       const courses = new Map<string, Course>()
       for (const trouble of TROUBLES) {
+        // Each trouble finds the cluster as it was measured: all members warm, and the clients spread over them.
+        held.release()
+        await callers.close()
+        callers = await open(courses.size + 1)
+        await able(1)
+        for (const server of cluster.servers) held.hold(server)
         const member = await whom(cluster, trouble)
         let mend = async () => {}
         const course = await takeCourse({
@@ -112,6 +122,7 @@ export const slowdisk: Scenario = {
           },
           end: () => mend(),
         })
+        held.release()
         await member.ready()
         all.push(
           ...courseFigures(trouble.name, course, {

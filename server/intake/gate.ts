@@ -319,7 +319,8 @@ export class Gate {
       this.#fallingSinceMs = nowMs
     }
     // There is no queue left that this could be: it is the way through the log that is long.
-    if (nowMs - this.#fallingSinceMs >= GATE.fallingMsMax) this.#usualMs = quickestMs
+    const drained = this.limit <= GATE.inFlightMin && this.#limitFor(this.#most) <= 2 * GATE.inFlightMin
+    if (drained || nowMs - this.#fallingSinceMs >= GATE.fallingMsMax) this.#usualMs = quickestMs
     const held = Math.min(this.limit, this.#limitFor(this.#most)) * GATE.decay ** (forMs / GATE.windowMs)
     const soon = (this.#done / forMs) * this.patienceMs
     // It falls in any case: a queue that stayed as it is would soon be taken for a long way.
