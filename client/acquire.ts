@@ -27,6 +27,7 @@ import { aborted, checked, LeaseHeldError, LeaseholdError } from './errors.js'
 import { Grant, type GrantParts } from './grant.js'
 import { Lease } from './lease.js'
 import { type Known, WAIT_OPTIONS } from './options.js'
+import { pause } from './pause.js'
 import { claim } from './renewals.js'
 import type { AcquireOptions } from './types.js'
 import type { Mark } from './validity.js'
@@ -175,7 +176,10 @@ function request(core: Core, wanted: Wanted, waitEndMs: number): Promise<{ call:
     }
     const failed = (error: LeaseholdError) => {
       stop()
-      reject(error)
+      // One that was held back has cost no member anything: it is put off for as long as it may wait.
+      const pauseMs = error.code === 'OVERLOADED' && call.attempt === 0 ? (error.retryAfterMs ?? 0) : 0
+      if (pauseMs === 0 || pauseMs >= call.queuedForMs()) reject(error)
+      else resolve(pause(core, pauseMs, signal).then(() => request(core, wanted, waitEndMs)))
     }
     const call = new AcquireCall(core, wanted, waitEndMs, answered, failed)
     core.calls.submit(call, Math.max(waitEndMs, core.clocks.monotonicMs()) + timeoutMs)

@@ -313,7 +313,7 @@ export class Calls implements CallTable {
     }
     const { thrift } = this.#parts
     const pauseMs = thrift.pauseMs(call, nowMs, retryAfterMs)
-    const poor = !call.patient && (thrift.waitMs(call, nowMs) > 0 || this.#restraint.shareOf(call, nowMs) > 0)
+    const poor = !call.patient && (thrift.waitMs(call, nowMs) > 0 || this.#restraint.forbidsRetry(call, nowMs))
     // An answer takes as long as this one did.
     const answeredMs = nowMs + pauseMs + (nowMs - call.sentMs)
     if (poor || answeredMs >= call.deadlineMs) this.#fail(call, this.errorOf(call))

@@ -74,7 +74,7 @@ export class Restraint {
   judge(call: Call, clocks: Clocks): LeaseholdError | null {
     if (!this.#wary) return null
     const nowMs = clocks.monotonicMs()
-    const share = this.shareOf(call, nowMs)
+    const share = this.#shareOf(call, nowMs)
     if (share <= 0 || this.#draw(nowMs) >= share) return null
     this.#asked[kindOf(call)]! += 1
     const retryAfterMs = Math.round(COME_BACK_MS * (1 + 2 * jitter(this.#seed, this.#judged, 1)))
@@ -82,8 +82,13 @@ export class Restraint {
     return overloaded(detail, { executed: 'no', retryAfterMs })
   }
 
+  /** A retry would only take the place of a new request. That is worth it for one that is critical, or may wait. */
+  forbidsRetry(call: Call, nowMs: number): boolean {
+    return call.criticality !== CRITICALITY.critical && call.queuedForMs() === 0 && this.#shareOf(call, nowMs) > 0
+  }
+
   /** Which part of such requests is held back. */
-  shareOf(call: Call, nowMs: number): number {
+  #shareOf(call: Call, nowMs: number): number {
     if (!this.#wary || !call.deferrable || classOf(call.op, 1) <= CLASS.release) return 0
     this.#age(nowMs)
     const kind = kindOf(call)

@@ -173,6 +173,26 @@ t.test('so is a client that asks in bursts', async (t) => {
   }
 })
 
+t.test('an acquire that may wait outlasts the holding back, unless its caller gives up', async (t) => {
+  const world = new FakeWorld()
+  const client = world.client({ retries: false })
+  await client.ready()
+  world.answer = () => error('OVERLOADED', 'busy', 100)
+  await world.time.until(Promise.all(Array.from({ length: 1_000 }, () => failure(client.acquire('n')))))
+  world.answer = (request) => world.obliging(request)
+  const giving = new AbortController()
+  const patient = client.acquire('patient', { wait: '1m' })
+  const brief = failure(client.acquire('brief', { wait: 100 }))
+  const given = failure(client.acquire('given', { wait: '1m', signal: giving.signal }))
+  t.match(await world.time.until(brief), { code: 'OVERLOADED' })
+  t.equal(client.stats().heldBack, 3)
+  giving.abort()
+  t.match(await world.time.until(given), { code: 'ABORTED', executed: 'no' })
+  t.equal((await world.time.until(patient)).name, 'patient')
+  t.equal(world.got(OP.acquire).length, 1_001)
+  await world.time.until(client.close())
+})
+
 t.test('a client that holds back sends little more than is served, in whole frames, and no retries', async (t) => {
   const world = new FakeWorld()
   const client = world.client()
