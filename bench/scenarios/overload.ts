@@ -25,7 +25,7 @@ const RENEW_MS = [3_000, 4_000] as const
 const CLIENTS = 32
 const PATIENCE_MS = 1_000
 const IN_FLIGHT = 256
-/** C is measured for as long as a load lasts, in so many parts: they show how steady the machine is. */
+/** C is measured for as long as a load lasts, in so many parts of a second at least: they show how steady the machine is. */
 const MEASUREMENTS = 3
 const SLOTS = 65_536
 const LIBRARY_TIMES = [0.8, 0.9, 2, 5, 10]
@@ -76,7 +76,7 @@ interface Floods {
 }
 
 async function abilityOf(bench: Bench, cluster: Cluster, { library, raw }: Floods): Promise<Ability> {
-  const seconds = bench.seconds / MEASUREMENTS
+  const seconds = Math.max(bench.seconds / MEASUREMENTS, 1)
   const shape = { inFlight: IN_FLIGHT, seconds, warmSeconds: 0, kinds: ENDS }
   // While it is slow, it compiles for longer what it has not met before.
   await closedLoop({ ...shape, seconds: brief(bench.seconds), unit: library.cycle })
