@@ -3,6 +3,7 @@
  * come to its end, and all members must be the same.
  */
 import { auditSeq, type ChainedEvent, type PeerId, peerIdOf } from '@leasehold/protocol'
+import { LOG_LIMITS } from '#server/log/index.js'
 import { Beside } from '../machine/modelbeside.js'
 import { VirtualNetwork } from '../support/virtualnetwork.js'
 import { type Breach, Claims } from './claim.js'
@@ -17,13 +18,14 @@ import { Fleet } from './fleet.js'
 import { Health, LOOK_EVERY_MS, type Times } from './health.js'
 import { ClientHistory, judged } from './history.js'
 import { Holders } from './holders.js'
-import { Ledger } from './ledger.js'
+import { Ledger, type WatchedMachine } from './ledger.js'
 import { live, NAMES } from './lives.js'
 import { Member } from './member.js'
 import { Nemesis } from './nemesis.js'
 import { type Plan, planOf } from './plan.js'
 import { Reigns } from './reigns.js'
 import { Scheduler } from './scheduler.js'
+import { stateOf } from './stateof.js'
 import { Takers } from './takers.js'
 import { Trace } from './trace.js'
 
@@ -92,6 +94,8 @@ class World implements ClientWorld {
   readonly reigns: Reigns
   readonly times: Times
   finishing = false
+  /** By then a snapshot has come that could not be read at first. */
+  #sentAgainMs = 0
   asked = 0
   answered = 0
   readonly #dice: Dice
@@ -118,7 +122,7 @@ class World implements ClientWorld {
     for (let i = 1; i <= plan.members; i++) {
       const count = (kind: FaultKind) => this.nemesis.count(kind)
       const leads = (member: Member) => this.nemesis.leads(member)
-      const resigns = () => this.#health.disturbed()
+      const resigns = () => this.#resigned()
       const hooks = { count, leads, resigns }
       const parts = { scheduler, trace, claims, ledger, reigns, plan, limits, network, durables, ...hooks }
       const member = new Member(`n${i}`, parts, this.#dice.fork(), (ended) => this.#ended(ended))
@@ -268,8 +272,16 @@ class World implements ClientWorld {
       'what nobody renews ends',
       () => !this.members.some((one) => !one.outsider && one.machine?.timed),
     )
+    const lacks = ({ outsider, host }: Member) => !outsider && host?.replica.status.appliedIndex !== this.ledger.last
+    while (this.scheduler.nowMs < this.#sentAgainMs && this.members.some(lacks)) await this.scheduler.sleep(20)
     await this.scheduler.sleep(QUIET_MS)
     await this.#compare()
+  }
+
+  /** A member could not read what another one needs. It tries that again seldom, and does not know when its disk is mended. */
+  #resigned(): void {
+    this.#health.disturbed()
+    this.#sentAgainMs = this.scheduler.nowMs + LOG_LIMITS.snapshotStallMsMax + RECOVERY_MS_MAX
   }
 
   /** Somebody who asks every member again and again, also one that does not know yet that it leads no more. */
@@ -312,12 +324,16 @@ class World implements ClientWorld {
     const { claims, ledger } = this
     const digests = new Set<string>()
     const audits = new Set<string>()
-    for (const { name, host, machine, outsider } of this.members) {
+    for (const { name, host, outsider } of this.members) {
       if (outsider) continue
-      if (host === null || machine === null) return claims.broken(`${name} is not there in the end`)
+      if (host === null) return claims.broken(`${name} is not there in the end`)
       const { appliedIndex } = host.replica.status
-      claims.hold(appliedIndex === ledger.last, () => `${name} ends at entry ${appliedIndex} of ${ledger.last}`)
-      digests.add(digestOf(machine.tables))
+      claims.hold(
+        appliedIndex === ledger.last,
+        () => `${name} ends at entry ${appliedIndex} of ${ledger.last}${this.#state()}`,
+      )
+      // The one that it serves from: after a snapshot, that may not have applied anything yet.
+      digests.add(digestOf((host.replica.state as WatchedMachine).tables))
       const events: ChainedEvent[] = []
       for (let after: number | null = 0; after !== null; ) {
         const page = await host.replica.readEvents({ after: auditSeq(after), limit: 1_000 })
@@ -330,16 +346,6 @@ class World implements ClientWorld {
     claims.hold(digests.size === 1, 'the states of the members differ in the end')
     claims.hold(audits.size === 1, 'the audits of the members differ in the end')
   }
-}
-
-function stateOf({ name, host, process, refusal, log, disk }: Member): string {
-  if (process === null) return `${name} is down: ${refusal ?? 'killed'}`
-  if (host === null || log === null) return `${name} starts`
-  const { term, role, leader, commitIndex, lastIndex, peers } = log.status
-  const { ready, inFlight, status } = host.replica
-  const matches = peers.map(({ peer, match, active }) => `${peer} ${match} ${active}`).join(', ')
-  const disks = disk.hanging ? ', its disk hangs' : ''
-  return `${name} ${ready ? 'ready' : 'not ready'}, ${role} of ${leader} in ${term}, applied ${status.appliedIndex}, committed ${commitIndex}, last ${lastIndex}, ${inFlight} in flight, peers: ${matches}${disks}`
 }
 
 /** Plays one seed to its end, or to the first claim that breaks. */

@@ -1,0 +1,12 @@
+/** Where a member stands, for people who read why a world failed. */
+import type { Member } from './member.js'
+
+export function stateOf({ name, host, process, refusal, log, disk }: Member): string {
+  if (process === null) return `${name} is down: ${refusal ?? 'killed'}`
+  if (host === null || log === null) return `${name} starts`
+  const { term, role, leader, commitIndex, lastIndex, peers } = log.status
+  const { ready, inFlight, status } = host.replica
+  const matches = peers.map(({ peer, match, active }) => `${peer} ${match} ${active}`).join(', ')
+  const disks = disk.hanging ? ', its disk hangs' : ''
+  return `${name} ${ready ? 'ready' : 'not ready'}, ${role} of ${leader} in ${term}, applied ${status.appliedIndex}, committed ${commitIndex}, last ${lastIndex}, ${inFlight} in flight, peers: ${matches}${disks}`
+}
