@@ -96,7 +96,7 @@ t.test('steady traffic at the limit passes, and comes to no more than the limit'
   t.ok(admitted <= 2_001, `${admitted}`)
 })
 
-t.test('a million keys have a bucket each, in some 30 bytes; a full one goes, and leaves nothing', async (t) => {
+t.test('as many keys as there is room for have a bucket each; a full one goes, and leaves nothing', async (t) => {
   const buckets = new KeyBuckets(200_000, SECRET)
   let given = 0
   for (let n = 0; n < 200_000; n++) given += buckets.ask(DAY, `customer-${n}`, want(10), 0).granted
