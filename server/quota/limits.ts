@@ -40,7 +40,7 @@ export const QUOTA_LIMITS = {
   jitterMsMax: 1_000,
 
   // keys
-  /** Active keys that have a bucket each: some 30 bytes of memory. */
+  /** Active keys that have a bucket each: some 40 bytes of memory. */
   keyBucketsMax: 1_000_000,
   /** Keys of which a member asks whoever leads. */
   keyAccountsMax: 24_576,

@@ -92,7 +92,7 @@ export const serve = command({
       min: 1_000,
       value: 'KEYS',
       env: 'LEASEHOLD_QUOTA_KEYS',
-      help: 'how many keys of limits by key are counted exactly at a time, at some 30 bytes each (default: 1,000,000)',
+      help: 'how many keys of limits by key are counted exactly at a time, at some 40 bytes each (default: 1,000,000)',
     },
     'log-level': {
       type: 'string',
