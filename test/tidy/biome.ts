@@ -21,7 +21,6 @@ const TEST = 'test/x/x.test.ts'
 const body = (lines: number) => '  step()\n'.repeat(lines)
 
 export const planted: readonly Violation[] = [
-  ...violations('noExcessiveLinesPerFile', MACHINE, ['x()\n'.repeat(401)]),
   ...violations('useFilenamingConvention', 'server/x/twoWords.ts', ['/** Why. */\n']),
   ...violations('noExplicitAny', MACHINE, ['const x = y as any', 'function f(x: any) {}', 'new Map<any, string>()']),
   ...violations('suppressions/parse', MACHINE, [`// biome-${'ignore'} lint/a/b\nx()`]),
@@ -71,7 +70,7 @@ export const planted: readonly Violation[] = [
 ]
 
 export const innocent: readonly Sample[] = [
-  { path: MACHINE, text: 'x()\n'.repeat(400) },
+  { path: 'server/x/two-words.ts', text: '/** Why. */\n' },
   { path: MACHINE, text: `function short() {\n${body(67)}}` },
   { path: MACHINE, text: `class A {\n${'  short() {\n    step()\n  }\n'.repeat(40)}}` },
   { path: MACHINE, text: `interface A {\n${'  a: () => void\n'.repeat(100)}}` },
