@@ -24,6 +24,8 @@ export class TestCluster {
   readonly #flags: readonly string[] | ((name: string) => readonly string[])
   readonly #ports = new Map<string, { readonly client: number; readonly peer: number }>()
   readonly running = new Map<string, Started>()
+  /** Sent with requests for the cluster's status. */
+  headers: Record<string, string> = {}
 
   /** `flags`: more of them, for every member. */
   constructor(t: Test, flags: readonly string[] | ((name: string) => readonly string[]) = []) {
@@ -89,7 +91,7 @@ export class TestCluster {
   }
 
   async body(name: string): Promise<ClusterBody> {
-    const answer = await fetch(`${this.url(name)}/v1/cluster`)
+    const answer = await fetch(`${this.url(name)}/v1/cluster`, { headers: this.headers })
     if (!answer.ok) throw new Error(`${name} answers ${answer.status}`)
     return (await answer.json()) as ClusterBody
   }

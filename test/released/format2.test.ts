@@ -3,13 +3,16 @@ import { join } from 'node:path'
 import t from 'tap'
 import { inProcess, scratch, serving } from '../cli/process.js'
 import { stateAt } from './life.js'
-import { getsAccess, goesOn, packed, same, seen, unpack } from './opened.js'
+import { getsAccess, goesOn, ReleasedData, same } from './opened.js'
 
 t.setTimeout(120_000)
 
+const released = new ReleasedData(2)
+const { seen } = released
+
 for (const which of ['stopped', 'killed'] as const) {
   t.test(`a server that was ${which}`, async (t) => {
-    const { url } = await serving(t, unpack(which, scratch(t)))
+    const { url } = await serving(t, released.unpack(which, scratch(t)))
     await same(t, url, seen[which])
     await goesOn(t, url, seen[which])
     await getsAccess(t, url, seen[which])
@@ -18,7 +21,7 @@ for (const which of ['stopped', 'killed'] as const) {
 
 t.test('a backup, restored', async (t) => {
   const data = join(scratch(t), 'data')
-  const restored = await inProcess(['restore', join(packed, 'backup'), '--data', data])
+  const restored = await inProcess(['restore', released.backup, '--data', data])
   t.equal(restored.code, 0, restored.err)
   const { url } = await serving(t, data)
   const { leases, quotas } = await stateAt(url)

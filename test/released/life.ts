@@ -4,7 +4,10 @@
  */
 
 /** Long enough never to end: cluster time stands still while nothing serves. */
-const DAY_MS = 86_400_000
+export const DAY_MS = 86_400_000
+
+/** The administrator's API key in data that has access control enabled. Other servers ignore it. */
+export const ADMIN_KEY = 'admin-key-of-the-test-data-0123456789abcdef'
 
 export interface State {
   readonly leases: readonly Record<string, unknown>[]
@@ -12,11 +15,11 @@ export interface State {
   readonly events: readonly Record<string, unknown>[]
 }
 
-type Body = Record<string, unknown>
+export type Body = Record<string, unknown>
 
 /** Rejects unless it is answered with one of these codes. */
 export async function ask(url: string, method: string, path: string, body?: Body, key?: string): Promise<Body> {
-  const headers: Record<string, string> = { 'leasehold-client': 'keeper' }
+  const headers: Record<string, string> = { 'leasehold-client': 'keeper', authorization: `Bearer ${ADMIN_KEY}` }
   if (body !== undefined) headers['content-type'] = 'application/json'
   if (key !== undefined) headers['idempotency-key'] = key
   const answer = await fetch(url + path, { method, headers, ...(body && { body: JSON.stringify(body) }) })

@@ -6,18 +6,26 @@ import { fileURLToPath } from 'node:url'
 import { gunzipSync } from 'node:zlib'
 import type { Test } from 'tap'
 import { inProcess } from '../cli/process.js'
-import { ask, type State, stateAt } from './life.js'
+import { BILLING_KEY, type Format3State, format3StateAt } from './format3-workload.js'
+import { ADMIN_KEY, ask, type State, stateAt } from './life.js'
 
-export const packed = fileURLToPath(new URL('../../released/format2/', import.meta.url))
+/** The data that one release wrote, and the state that it served at the time. */
+export class ReleasedData<S extends State = State> {
+  readonly backup: string
+  readonly seen: { readonly [which in 'stopped' | 'killed' | 'members']: S }
+  readonly #folder: string
 
-export const seen = JSON.parse(gunzipSync(readFileSync(join(packed, 'seen.json.gz'))).toString()) as {
-  readonly [which in 'stopped' | 'killed' | 'members']: State
-}
+  constructor(format: 2 | 3) {
+    this.#folder = fileURLToPath(new URL(`../../released/format${format}/`, import.meta.url))
+    this.backup = join(this.#folder, 'backup')
+    this.seen = JSON.parse(gunzipSync(readFileSync(join(this.#folder, 'seen.json.gz'))).toString())
+  }
 
-/** The directory, out of its archive. */
-export function unpack(name: string, into: string): string {
-  execFileSync('tar', ['-xzf', join(packed, `${name}.tar.gz`), '-C', into])
-  return join(into, name)
+  /** Extracts a data directory, and returns its path. */
+  unpack(name: string, into: string): string {
+    execFileSync('tar', ['-xzf', join(this.#folder, `${name}.tar.gz`), '-C', into])
+    return join(into, name)
+  }
 }
 
 /** All that was there is; what a start adds to the history may follow. */
@@ -26,6 +34,17 @@ export async function same(t: Test, url: string, was: State): Promise<void> {
   t.same(is.leases, was.leases, `${was.leases.length} leases`)
   t.same(is.quotas, was.quotas, `${was.quotas.length} quotas, as full as they were`)
   t.same(is.events.slice(0, was.events.length), was.events, `${was.events.length} changes`)
+}
+
+/** Pools, shards, key plans, per-key usage, API keys and roles are unchanged, and the roles are enforced. */
+export async function sameFormat3(t: Test, url: string, was: Format3State): Promise<void> {
+  const is = await format3StateAt(url)
+  t.same(is.replicated, was.replicated, 'pools, plans, keys and roles')
+  t.same(is.remaining, was.remaining, 'per-key usage')
+  const acquire = (name: string, env = {}) => inProcess(['lease', 'acquire', name, '--url', url], env)
+  t.match(await acquire('billing/a'), { code: 1, err: /UNAUTHENTICATED/ })
+  t.match(await acquire('billing/a', { LEASEHOLD_CREDENTIAL: BILLING_KEY }), { code: 0 })
+  t.match(await acquire('other/a', { LEASEHOLD_CREDENTIAL: BILLING_KEY }), { code: 1, err: /FORBIDDEN/ })
 }
 
 /** Who held a lease goes on with his token, who repeats a request does nothing twice, and tokens go on. */
@@ -38,7 +57,7 @@ export async function goesOn(t: Test, url: string, { leases }: State): Promise<v
   const { token } = await ask(url, 'PUT', '/v1/leases/new', { holder: 'host-9' })
   t.ok((token as number) > Math.max(...leases.map((lease) => lease.token as number)), 'tokens go on')
   await hasPools(t, url)
-  const verified = await inProcess(['history', '--verify', '--url', url])
+  const verified = await inProcess(['history', '--verify', '--url', url], { LEASEHOLD_CREDENTIAL: ADMIN_KEY })
   t.equal(verified.code, 0, verified.err)
 }
 
@@ -55,7 +74,11 @@ export async function getsAccess(t: Test, url: string, { leases }: State): Promi
 async function hasPools(t: Test, url: string): Promise<void> {
   const shared = { url: `${url}/v1/pools/workers`, body: JSON.stringify({ shardSize: 2 }) }
   const set = () =>
-    fetch(shared.url, { method: 'PUT', headers: { 'content-type': 'application/json' }, body: shared.body })
+    fetch(shared.url, {
+      method: 'PUT',
+      headers: { 'content-type': 'application/json', authorization: `Bearer ${ADMIN_KEY}` },
+      body: shared.body,
+    })
   let answer = await set()
   for (let turn = 0; answer.status === 503 && turn < 100; turn++) {
     t.match(await answer.json(), { code: 'UPGRADE_PENDING' })

@@ -1,6 +1,6 @@
 /**
- * Writes what format2.test.ts opens: data of a release, by the release itself. Usage, with a built checkout of it:
- * `node test/dist/released/write.js CHECKOUT FOLDER`. It fills FOLDER with the directories of a server that was stopped, of one
+ * Writes what format2.test.ts and format3.test.ts open: data of a release, by the release itself. Usage, with a built checkout of it:
+ * `node test/dist/released/write.js CHECKOUT FOLDER FORMAT`. It fills FOLDER with the directories of a server that was stopped, of one
  * that was killed, and of three members that were killed together; with a backup; and with what was to be seen in each.
  */
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process'
@@ -10,10 +10,12 @@ import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { gzipSync } from 'node:zlib'
 import { freePorts } from '#bench/ports.js'
-import { live, type State, stateAt } from './life.js'
+import { enableAccess, format3StateAt, runPools, useKeys } from './format3-workload.js'
+import { ADMIN_KEY, live, type State, stateAt } from './life.js'
 
-const [checkout, folder] = process.argv.slice(2)
-if (checkout === undefined || folder === undefined) throw new Error('usage: write.js CHECKOUT FOLDER')
+const [checkout, folder, format] = process.argv.slice(2)
+if (checkout === undefined || folder === undefined || (format !== '2' && format !== '3'))
+  throw new Error('usage: write.js CHECKOUT FOLDER 2|3')
 const command = resolve(checkout, 'node_modules/.bin/leasehold')
 const target = resolve(folder)
 const scratch = mkdtempSync(join(tmpdir(), 'leasehold-release-'))
@@ -50,15 +52,29 @@ function pack(name: string, from = scratch): void {
   execFileSync('tar', ['-czf', join(target, `${name}.tar.gz`), ...plain, '-C', from, name])
 }
 
+/** Runs the workload of the format at one member, and returns the state as another one serves it. */
+async function fill(url: string, readUrl = url): Promise<State> {
+  if (format === '2') {
+    await live(url)
+    return stateAt(readUrl)
+  }
+  await enableAccess(url)
+  // First, because per-key usage reaches the disk only every 10 s.
+  await useKeys(url)
+  await runPools(url)
+  await live(url)
+  return Object.assign(await stateAt(readUrl), await format3StateAt(readUrl))
+}
+
 async function alone(name: string, signal: NodeJS.Signals): Promise<State> {
   const [port] = await freePorts(1)
   const server = await serve(name, port!)
   await ready(server)
-  await live(server.url)
-  const state = await stateAt(server.url)
+  const state = await fill(server.url)
   if (signal === 'SIGTERM')
     execFileSync(process.execPath, [command, 'backup', join(target, 'backup'), '--url', server.url], {
       stdio: 'inherit',
+      env: format === '2' ? process.env : { ...process.env, LEASEHOLD_CREDENTIAL: ADMIN_KEY },
     })
   await end(server, signal)
   pack(name)
@@ -72,8 +88,7 @@ async function three(): Promise<State> {
   const flags = (name: string) => ['--name', name, '--cluster', cluster]
   const members = await Promise.all(names.map((name, at) => serve(name, ports[at]!, flags(name))))
   await Promise.all(members.map(ready))
-  await live(members[1]!.url)
-  const state = await stateAt(members[2]!.url)
+  const state = await fill(members[1]!.url, members[2]!.url)
   await Promise.all(members.map((member) => end(member, 'SIGKILL')))
   for (const name of names) pack(name)
   return state
