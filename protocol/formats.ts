@@ -11,7 +11,7 @@ export interface Formats {
 }
 
 /** Of this version. */
-export const FORMATS: Formats = { min: 1, max: 3 }
+export const FORMATS: Formats = { min: 1, max: 4 }
 
 /** The first that has quotas. */
 export const QUOTA_FORMAT = 2

@@ -214,7 +214,7 @@ type Batch = Pick<Entry, 'member' | 'run' | 'batch' | 'commands'>
 
 /** Makes entries of steps, by what the model knows. */
 /** Members' processes know formats up to one of 1, 2 and this. */
-export const FORMAT_MAX = 3
+export const FORMAT_MAX = 4
 
 export class Scenario {
   readonly #model: Model

@@ -1,6 +1,6 @@
 /**
  * A made-up next version of Leasehold: the code that was built, copied, with a few lines of it changed, and loaded beside this version's
- * in one process. It knows formats 1 to 4. Format 4 has a command `tally`, which counts on a lease; rows of leases have that
+ * in one process. It knows one more format, which has a command `tally`, which counts on a lease; rows of leases have that
  * count as one more field; heartbeats have one more field, too, from the start.
  */
 import { cpSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
@@ -41,8 +41,11 @@ interface Change {
 /** Where the rows of leases are written and read. */
 const LEASE_ROW = 'const leaseCodec'
 
+const NEXT = FORMATS.max + 1
+const KNOWN = `min: 1, max: ${FORMATS.max}`
+
 const CHANGES: readonly Change[] = [
-  { find: 'min: 1, max: 3', replace: 'min: 1, max: 4' },
+  { find: KNOWN, replace: `min: 1, max: ${NEXT}` },
   {
     find: 'case INTERNAL_OP.waiterLost:\n            return',
     beside: 'function encodeCommands',
@@ -80,7 +83,7 @@ const CHANGES: readonly Change[] = [
     // Each batch of clients' commands counts on the lease of its first one.
     find: 'const own = this.#beats.takeOwn();',
     replace: `const own = this.#beats.takeOwn();
-        if (batch !== null && this.#machine.current.format >= 4) own.push({ op: ${TALLY}, name: batch.commands[0].name });`,
+        if (batch !== null && this.#machine.current.format >= ${NEXT}) own.push({ op: ${TALLY}, name: batch.commands[0].name });`,
   },
   {
     find: 'return [m.kind, m.term, m.commit, m.round];',
@@ -88,11 +91,11 @@ const CHANGES: readonly Change[] = [
   },
 ]
 
-export const nextVersion = (t: Test): Promise<Version> => built(t, { min: 1, max: 4 }, CHANGES)
+export const nextVersion = (t: Test): Promise<Version> => built(t, { min: 1, max: NEXT }, CHANGES)
 
 /** This one, as if it did not know the format that brought quotas: it is not told of anything that is new in that, or it ends. */
 export const formerVersion = (t: Test): Promise<Version> =>
-  built(t, { min: 1, max: 1 }, [{ find: 'min: 1, max: 3', replace: 'min: 1, max: 1' }])
+  built(t, { min: 1, max: 1 }, [{ find: KNOWN, replace: 'min: 1, max: 1' }])
 
 /** Built anew; gone with the test. */
 async function built(t: Test, formats: Formats, changes: readonly Change[]): Promise<Version> {
