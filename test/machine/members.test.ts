@@ -236,12 +236,13 @@ t.test('a machine that is too old for a format ends where it comes into use, and
   const d = twoOfThree()
   const newer = FORMATS.max + 1
   d.at(10_002, knows('n1', newer), knows('n2', newer))
-  const told = new RegExp(`the cluster uses format ${newer}, and this version .* knows formats up to ${FORMATS.max}`)
-  t.throws(() => d.at(10_003, knows('n3', newer)), told)
+  const told = (max: number) =>
+    new RegExp(`the cluster uses format ${newer}, and this version .* knows formats up to ${max}`)
+  t.throws(() => d.at(10_003, knows('n3', newer)), told(3))
   const next = new Driver()
   next.machine = new Machine({}, newer)
   next.at(10_000, configure([peer('n1')]), knows('n1', newer))
-  t.throws(() => reloaded(next.machine), told)
+  t.throws(() => reloaded(next.machine), told(FORMATS.max))
 })
 
 t.test('the first format leaves rows as they always were; of a later one all is known through a reload', async (t) => {
