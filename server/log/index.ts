@@ -11,7 +11,7 @@ export {
   type Told,
 } from './forwards.js'
 export { LOG_LIMITS } from './limits.js'
-export type { Draft, LogFollower, LogStatus, ReplicatedLog } from './log.js'
+export type { Draft, LogFollower, LogStatus, ReplicatedLog, ReplicationState } from './log.js'
 export type { ReplicaEntry } from './logentry.js'
 export { RaftLog } from './raftlog.js'
 export { areMajority } from './status.js'

@@ -54,6 +54,12 @@ export interface LogFollower {
   linked(peer: PeerId, change: 'up' | 'down' | 'room'): void
 }
 
+/**
+ * How far a peer's copy of the log is. `caughtUp`: it has everything that was committed an election timeout ago. `snapshot`: it needs a
+ * snapshot, and has not installed it yet.
+ */
+export type ReplicationState = 'caughtUp' | 'behind' | 'snapshot'
+
 /** One peer of the configuration, as this member knows it. */
 export interface PeerStatus {
   readonly peer: PeerId
@@ -62,6 +68,8 @@ export interface PeerStatus {
   /** How much of the log it has, and whether it was heard lately: leaders know; else null. */
   readonly match: LogIndex | null
   readonly active: boolean | null
+  /** Only a leader knows it. */
+  readonly replication?: ReplicationState | undefined
 }
 
 export interface LogStatus {

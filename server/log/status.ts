@@ -1,9 +1,9 @@
 /** Where a log stands, as people and the rooms above see it. */
 import { type Configuration, logIndex, memberOf, type PeerId } from '@leasehold/protocol'
 import type { Transport } from '../ports/index.js'
-import type { RaftStatus } from '../raft/index.js'
+import type { PeerProgress, RaftStatus } from '../raft/index.js'
 import type { Recovered } from '../storage/index.js'
-import type { LogStatus, PeerStatus } from './log.js'
+import type { LogStatus, PeerStatus, ReplicationState } from './log.js'
 
 /** Before the first configuration: alone, or among those it was introduced to, where it decides nothing. */
 export function beginning(self: PeerId, introduced?: Readonly<Record<PeerId, string>>): Configuration {
@@ -49,8 +49,14 @@ function peersOf(core: RaftStatus, addresses: Readonly<Record<PeerId, string>>):
       voter: voters.includes(peer) || outgoing.includes(peer),
       match: own ? core.lastIndex : progress === undefined ? null : logIndex(progress.match),
       active: own ? true : (progress?.active ?? null),
+      replication: own ? 'caughtUp' : progress && replicationOf(progress),
     }
   })
+}
+
+function replicationOf({ state, caughtUp }: PeerProgress): ReplicationState {
+  if (state === 'snapshot') return 'snapshot'
+  return caughtUp ? 'caughtUp' : 'behind'
 }
 
 /** Who of the other voters that are able has most of a leader's log, and answers; null: nobody does. */

@@ -33,6 +33,8 @@ export class Leadership<E extends LogEntry> {
   /** The end of the log when it was elected; entries after it are its own. */
   readonly #electedAt: LogIndex
   #nowTick = 0
+  /** The commit index at each tick of the last election timeout: a ring, indexed by tick. */
+  readonly #recentCommits: Float64Array
   /** Voters that were named at this tick need not have answered before it. */
   #graceTick = 0
   /** Of own entries that are not committed. */
@@ -41,6 +43,7 @@ export class Leadership<E extends LogEntry> {
   constructor(node: Node<E>, supporters: readonly PeerId[]) {
     this.#node = node
     this.#electedAt = node.log.last
+    this.#recentCommits = new Float64Array(node.limits.electionTicksMin)
     this.#cohort = new Cohort(node)
     this.#replication = new Replication(node, this.#cohort)
     this.#handover = new Handover(node, this.#cohort)
@@ -70,10 +73,12 @@ export class Leadership<E extends LogEntry> {
     return this.#node.log.commit > this.#electedAt
   }
   get progress(): readonly PeerProgress[] {
+    const oldestCommit = this.#recentCommits[(this.#nowTick + 1) % this.#recentCommits.length]!
     return this.#cohort.others.map((progress) => {
-      const { peer, state, match, next, presentTick } = progress
+      const { peer, state, match, next, presentTick, trackedFrom } = progress
       const active = this.#nowTick - presentTick < this.#node.limits.electionTicksMin
-      return { peer, state, match, next, active }
+      const caughtUp = state === 'replicate' && match >= Math.max(oldestCommit, trackedFrom)
+      return { peer, state, match, next, active, caughtUp }
     })
   }
 
@@ -81,6 +86,7 @@ export class Leadership<E extends LogEntry> {
   tick(): boolean {
     const { heartbeatTicks } = this.#node.limits
     this.#nowTick++
+    this.#recentCommits[this.#nowTick % this.#recentCommits.length] = this.#node.log.commit
     if (this.#nowTick % heartbeatTicks === 0) for (const progress of this.#cohort.others) progress.heartbeatDue = true
     this.#handover.tick(this.#nowTick)
     return this.#lastsAt(this.#nowTick)

@@ -49,6 +49,8 @@ const NEVER = Number.NEGATIVE_INFINITY
 export class Progress {
   readonly peer: PeerId
   readonly window: Window
+  /** The leader's last index when it began to track this peer. */
+  readonly trackedFrom: LogIndex
   /**
    * probe: where the logs agree is not known; one append at a time asks. replicate: it is known; appends stream through the
    * window. snapshot: what it lacks is no longer in the log; nothing is sent until it has a snapshot. lost: its directory is behind what
@@ -88,6 +90,7 @@ export class Progress {
   constructor(peer: PeerId, next: LogIndex, limits: RaftLimits) {
     this.peer = peer
     this.next = next
+    this.trackedFrom = logIndex(next - 1)
     this.window = new Window(limits)
   }
 

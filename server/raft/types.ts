@@ -239,6 +239,11 @@ export interface PeerProgress {
   readonly match: LogIndex
   readonly next: LogIndex
   readonly active: boolean
+  /**
+   * It has synced everything that was committed an election timeout ago, so a commit that needs it would not wait long. Lag is measured
+   * in time because a count of entries says nothing about their size or the link's speed.
+   */
+  readonly caughtUp: boolean
 }
 
 /** What a core starts from: what is on disk. */

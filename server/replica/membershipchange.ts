@@ -4,6 +4,7 @@
  * learns before it votes. What could leave the cluster without a majority is refused.
  */
 import { type Configuration, checkConfiguration, memberOf, type PeerId, ProtocolError } from '@leasehold/protocol'
+import type { ReplicationState } from '../log/index.js'
 
 export type MembershipChange =
   /** Joins as a learner. */
@@ -19,10 +20,9 @@ export interface PeerStanding {
   readonly active: boolean
   /** How many entries it lacks of what is committed. */
   readonly behind: number
+  /** A voter that has not caught up stalls every commit that needs it. */
+  readonly replication: ReplicationState
 }
-
-/** A learner that lacks more would hold up every commit as a voter. */
-export const BEHIND_MAX = 10_000
 
 const conflict = (detail: string) => new ProtocolError('MEMBERSHIP_CONFLICT', detail)
 
@@ -79,9 +79,11 @@ function added(c: Configuration, peer: PeerId, address: string): Configuration {
 function promoted(c: Configuration, peer: PeerId, standings: readonly PeerStanding[]): Configuration {
   if (c.voters.includes(peer)) return c
   const standing = standings.find((one) => one.peer === peer)
+  if (standing?.replication === 'snapshot')
+    throw conflict(`${peer} is still receiving a snapshot: promote it once it has caught up`)
   if (standing?.active !== true) throw conflict(`${peer} does not answer: it would hold up every change`)
-  if (standing.behind > BEHIND_MAX)
-    throw conflict(`${peer} lacks ${standing.behind} entries yet: promote it once it has them`)
+  if (standing.replication !== 'caughtUp')
+    throw conflict(`${peer} is ${standing.behind} log entries behind: promote it once it has caught up`)
   const member = memberOf(peer)
   const voters = [...c.voters.filter((one) => memberOf(one) !== member), peer]
   const next = { voters, outgoing: c.voters, learners: c.learners.filter((one) => one !== peer) }
@@ -112,14 +114,19 @@ function made(c: Configuration, lists: Partial<Configuration>): Configuration {
   }
 }
 
-/** Majorities of the voters to be, and of those that are, answer; else the change would be the cluster's last. */
+/** A majority of the new voters, and of the old ones, must answer and be caught up; otherwise commits would stall. */
 function answering(c: Configuration, standings: readonly PeerStanding[]): Configuration {
+  const standingOf = (peer: PeerId) => standings.find((one) => one.peer === peer)
   for (const voters of [c.voters, c.outgoing]) {
-    const silent = voters.filter((peer) => standings.find((one) => one.peer === peer)?.active !== true)
-    if (2 * silent.length < voters.length) continue
-    throw conflict(
-      `of the voters ${voters.join(', ')} these do not answer: ${silent.join(', ')}; no majority would be left`,
-    )
+    const silent = voters.filter((peer) => standingOf(peer)?.active !== true)
+    if (2 * silent.length >= voters.length) {
+      throw conflict(
+        `of the voters ${voters.join(', ')} these do not answer: ${silent.join(', ')}; no majority would be left`,
+      )
+    }
+    const lagging = voters.filter((peer) => !silent.includes(peer) && standingOf(peer)?.replication !== 'caughtUp')
+    if (2 * (silent.length + lagging.length) >= voters.length)
+      throw conflict(`a majority would need ${lagging.join(', ')}, which has not caught up yet: try again once it has`)
   }
   return c
 }

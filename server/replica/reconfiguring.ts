@@ -100,10 +100,11 @@ export class Reconfiguring {
 
   #standings(): readonly PeerStanding[] {
     const { commitIndex, peers } = this.#options.log.status
-    return peers.map(({ peer, active, match }) => ({
+    return peers.map(({ peer, active, match, replication }) => ({
       peer,
       active: active === true,
       behind: Math.max(0, commitIndex - (match ?? 0)),
+      replication: replication ?? 'behind',
     }))
   }
 }

@@ -1,7 +1,7 @@
 import { type Configuration, checkConfiguration, type PeerId, ProtocolError, peersOf } from '@leasehold/protocol'
 import type { MembershipChange } from '@leasehold/server/replica'
 import t, { type Test } from 'tap'
-import { BEHIND_MAX, changed, left, type PeerStanding, readdressed } from '#server/replica/membershipchange.js'
+import { changed, left, type PeerStanding, readdressed } from '#server/replica/membershipchange.js'
 import fc from '../support/fastcheck.js'
 
 const of = (voters: PeerId[], learners: PeerId[] = [], outgoing: PeerId[] = []): Configuration => {
@@ -10,7 +10,7 @@ const of = (voters: PeerId[], learners: PeerId[] = [], outgoing: PeerId[] = []):
 }
 const three = of(['n1@a', 'n2@b', 'n3@c'])
 const all = (c: Configuration, but: PeerId[] = []): PeerStanding[] =>
-  peersOf(c).map((peer) => ({ peer, active: !but.includes(peer), behind: 0 }))
+  peersOf(c).map((peer) => ({ peer, active: !but.includes(peer), behind: 0, replication: 'caughtUp' }))
 const lists = ({ voters, outgoing, learners }: Configuration) => ({ voters, outgoing, learners })
 
 function refused(t: Test, act: () => unknown, code: string, sentence: RegExp): void {
@@ -65,9 +65,8 @@ t.test('what is done already is no change', async (t) => {
 
 t.test('what could leave the cluster without a majority, or does not fit, is refused', async (t) => {
   const learning = of(['n1@a', 'n2@b', 'n3@c'], ['n4@d'])
-  const far = [...all(learning, ['n4@d'])].map((one) =>
-    one.peer === 'n4@d' ? { ...one, active: true, behind: BEHIND_MAX + 1 } : one,
-  )
+  const lagging = (peer: PeerId, replication: PeerStanding['replication']) =>
+    all(learning).map((one) => (one.peer === peer ? { ...one, behind: 3, replication } : one))
   const joint = of(['n1@a', 'n2@b'], [], ['n1@a', 'n2@b', 'n3@c'])
   const cases: [Configuration, MembershipChange, PeerStanding[], RegExp][] = [
     [
@@ -80,7 +79,9 @@ t.test('what could leave the cluster without a majority, or does not fit, is ref
     [of(['n1@a']), { kind: 'remove', member: 'n1' }, all(of(['n1@a'])), /n1@a is the last voter/],
     [learning, { kind: 'promote', member: 'n4' }, all(learning, ['n4@d']), /n4@d does not answer/],
     [learning, { kind: 'promote', member: 'n4' }, [], /n4@d does not answer/],
-    [learning, { kind: 'promote', member: 'n4' }, far, /n4@d lacks 10001 entries yet/],
+    [learning, { kind: 'promote', member: 'n4' }, lagging('n4@d', 'behind'), /n4@d is 3 log entries behind/],
+    [learning, { kind: 'promote', member: 'n4' }, lagging('n4@d', 'snapshot'), /n4@d is still receiving a snapshot/],
+    [learning, { kind: 'remove', member: 'n2' }, lagging('n3@c', 'behind'), /need n3@c, which has not caught up/],
     [joint, { kind: 'remove', member: 'n3' }, all(joint), /another change of the voters is under way/],
     [three, { kind: 'add', peer: 'n2@b', address: 'x:1' }, all(three), /n2@b is a member already, at n2@b:7421/],
     [learning, { kind: 'add', peer: 'n4@e', address: 'x:1' }, all(learning), /n4 learns already, as n4@d/],

@@ -38,6 +38,10 @@ export class Network {
   before: (sent: Sent) => boolean = () => true
   /** True for a message that is lost while its link stands. */
   swallow: (sent: Sent) => boolean = () => false
+  /** Bandwidth towards a peer, in bytes per millisecond. Unlimited for peers that are not listed. */
+  readonly bandwidth = new Map<PeerId, number>()
+  /** When the last message on its way to such a peer has been transmitted. */
+  readonly #busyUntilMs = new Map<PeerId, number>()
 
   constructor(clock: VirtualClock) {
     this.#clock = clock
@@ -146,6 +150,15 @@ export class Network {
     this.#stations.get(to)?.listener.message(from, channel, bytes)
   }
 
+  #transmissionMs(to: PeerId, bytes: number): number {
+    const bandwidth = this.bandwidth.get(to)
+    if (bandwidth === undefined) return 0
+    const nowMs = this.#clock.monotonicMs()
+    const doneMs = Math.max(nowMs, this.#busyUntilMs.get(to) ?? 0) + bytes / bandwidth
+    this.#busyUntilMs.set(to, doneMs)
+    return doneMs - nowMs
+  }
+
   #send(from: PeerId, to: PeerId, channel: Channel, bytes: Uint8Array): boolean {
     const key = pair(from, to)
     const link = this.#links.get(key)
@@ -156,7 +169,7 @@ export class Network {
       return true
     }
     if (this.swallow({ from, to, channel, bytes })) return true
-    this.#clock.after(LATENCY_MS, () => {
+    this.#clock.after(LATENCY_MS + this.#transmissionMs(to, bytes.length), () => {
       const parting = this.#parting.get(key)
       const stands = this.#links.get(key) === link || (parting?.link === link && parting.from === from)
       if (this.#cut.has(key) || !stands) return

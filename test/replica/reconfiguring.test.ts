@@ -37,7 +37,7 @@ class Leader {
 
   get status(): LogStatus {
     const peers = Object.entries(this.configuration?.addresses ?? {}).map(([peer, address]) => {
-      return { peer, address, voter: true, match: logIndex(10), active: true }
+      return { peer, address, voter: true, match: logIndex(10), active: true, replication: 'caughtUp' as const }
     })
     return {
       term: term(1),
