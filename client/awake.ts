@@ -1,17 +1,24 @@
 /**
- * A timeout for what others have to do. Where this process itself stood still, as one does that starts many things at once, it has not even looked at what
- * they did: timers come before sockets. Then they get their time again, once. Must never put off a timeout that came in time.
+ * A timeout for a step of a connection. Node runs timers before it reads sockets, so pending I/O is handled first. If the
+ * process itself stalled, the step may not even have begun, so the timeout starts over, once.
  */
 import type { Clocks, Timer } from './clocks.js'
 
-/** A timer that is so late was held up by its own process. */
-const STOOD_STILL_MS = 100
+/** A timer that is this late was delayed by its own process. */
+const STALLED_MS = 100
 
 export function afterAwake(clocks: Clocks, delayMs: number, task: () => void): Pick<Timer, 'cancel'> {
   const dueMs = clocks.monotonicMs() + delayMs
+  let canceled = false
+  const expire = () => clocks.soon(() => canceled || task())
   let timer = clocks.after(delayMs, () => {
-    if (clocks.monotonicMs() - dueMs < STOOD_STILL_MS) task()
-    else timer = clocks.after(delayMs, task)
+    if (clocks.monotonicMs() - dueMs < STALLED_MS) expire()
+    else timer = clocks.after(delayMs, expire)
   })
-  return { cancel: () => timer.cancel() }
+  return {
+    cancel: () => {
+      canceled = true
+      timer.cancel()
+    },
+  }
 }

@@ -3,7 +3,7 @@
  * Never counts an answer from a later moment than before its own attempt was sent.
  */
 import type { Criticality, ErrorCode, Op } from '@leasehold/protocol'
-import { Due } from './deadline.js'
+import { Deadline } from './deadline.js'
 import type { Executed, LeaseholdError } from './errors.js'
 import type { Mark } from './validity.js'
 
@@ -40,15 +40,13 @@ export interface Refusal {
   readonly more: readonly unknown[]
 }
 
-export abstract class Call extends Due {
+export abstract class Call extends Deadline {
   abstract readonly op: Op
   /** Names the request on the wire. 0: not handed in. */
   id = 0
   /** Attempts sent so far. */
   attempt = 0
   state: State = STATE.idle
-  /** On the monotonic clock. The call fails when it is still unanswered then. */
-  deadlineMs = 0
   /** When its caller asked, on the monotonic clock; 0 where nobody listens to such events. */
   askedMs = 0
   /** When the attempt under way was sent. */

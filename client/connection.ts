@@ -151,7 +151,7 @@ export class Connection {
 
   #after(delayMs: number, task: () => void): void {
     this.#timer.cancel()
-    this.#timer = this.#world.clocks.after(delayMs, task)
+    this.#timer = afterAwake(this.#world.clocks, delayMs, task)
   }
 
   #greet(): void {

@@ -2,12 +2,22 @@
  * Deadlines of everything that waits, under one timer: a wheel of slots, each a ring of what is due in it. Adding and
  * taking away are O(1) and allocate nothing, however many requests are in flight (Varghese and Lauck, 1987: hashed timing wheel).
  * Never fires early, and never while nothing is waited for.
+ *
+ * A `Deadline` limits how long the cluster may take, so a stall of this process's event loop must not use it up. While one
+ * is near, the timer ticks; a late tick reveals a stall, and each deadline gets back the time that it had left.
  */
 import { type Duration, durationMs } from '@leasehold/protocol'
 import type { Clocks, Timer } from './clocks.js'
 
 const SLOTS = 512
 const SLOT_MS = 8
+/** Stalls are watched for during this last part of a deadline, and a deadline gets at most this much back. */
+const WATCH_MS = 1_000
+const TICK_MS = 20
+/** A timer that is this late was delayed by a stall. */
+const LATE_MS = 10
+/** Per deadline, so that it also expires in a process that stalls all the time. */
+const EXTENSIONS_MAX = 16
 
 /** Something with a moment at which it wants to be called. Belongs to one wheel at most. */
 export abstract class Due {
@@ -36,6 +46,27 @@ export class Alarm extends Due {
   }
 }
 
+/** Waits for the cluster until `deadlineMs`. The wheel postpones that after a stall, and lets pending I/O run before it calls `due`. */
+export abstract class Deadline extends Due {
+  /** On the monotonic clock. */
+  deadlineMs = 0
+  /** When `due` is to be called. `dueMs` is earlier if the wheel must start to watch for stalls before then. */
+  callMs = 0
+  extensions = 0
+}
+
+/** A deadline with a callback. See `DeadlineWheel.start`. */
+export class Timeout extends Deadline {
+  readonly #expired: (nowMs: number) => void
+  constructor(expired: (nowMs: number) => void) {
+    super()
+    this.#expired = expired
+  }
+  override due(nowMs: number): void {
+    this.#expired(nowMs)
+  }
+}
+
 export class DeadlineWheel {
   readonly #clocks: Clocks
   /** Made when first needed. */
@@ -46,6 +77,12 @@ export class DeadlineWheel {
   /** All that was due up to here has been called. */
   #firedMs: number
   #held = false
+  /** The latest deadline that is near: the timer ticks until then. */
+  #watchUntilMs = 0
+  /** The timer should have fired by then. */
+  #expectedMs = Number.POSITIVE_INFINITY
+  /** Deadlines that are due, and wait for pending I/O to be handled first. */
+  readonly #deferred: Deadline[] = []
 
   constructor(clocks: Clocks) {
     this.#clocks = clocks
@@ -60,6 +97,46 @@ export class DeadlineWheel {
   /** Sets (or moves) the moment at which `item` is called, on the monotonic clock. */
   set(item: Due, dueMs: number): void {
     if (item.slot >= 0) this.#unlink(item)
+    if (!(item instanceof Deadline)) {
+      this.#link(item, dueMs)
+      return
+    }
+    const nowMs = this.checkStall()
+    const watchMs = item.deadlineMs - WATCH_MS
+    item.callMs = dueMs
+    if (watchMs > nowMs) {
+      this.#link(item, Math.min(dueMs, watchMs))
+      return
+    }
+    this.#watchUntilMs = Math.max(this.#watchUntilMs, item.deadlineMs)
+    if (nowMs + TICK_MS < this.#armedMs) this.#arm(nowMs + TICK_MS)
+    this.#link(item, dueMs)
+  }
+
+  /** Starts (or restarts) a timeout. */
+  start(timeout: Timeout, afterMs: number): void {
+    timeout.deadlineMs = this.checkStall() + afterMs
+    timeout.extensions = 0
+    this.set(timeout, timeout.deadlineMs)
+  }
+
+  /** Postpones deadlines if the process has just stalled, and returns the time. Call it before reading a deadline outside `due`. */
+  checkStall(): number {
+    const nowMs = this.#clocks.monotonicMs()
+    if (nowMs - this.#expectedMs < LATE_MS) return nowMs
+    const fromMs = this.#expectedMs - TICK_MS
+    this.#expectedMs = nowMs + TICK_MS
+    for (const item of this.#deferred) if (item.slot === -2) extend(item, fromMs, nowMs)
+    for (const ring of this.#rings) {
+      if (ring === undefined) continue
+      for (let item = ring.next; item !== ring; item = item.next) {
+        if (item instanceof Deadline) extend(item, fromMs, nowMs)
+      }
+    }
+    return nowMs
+  }
+
+  #link(item: Due, dueMs: number): void {
     item.dueMs = dueMs
     item.slot = Math.floor(Math.max(dueMs, this.#firedMs) / SLOT_MS) % SLOTS
     this.#rings[item.slot] ??= new Ring()
@@ -96,22 +173,41 @@ export class DeadlineWheel {
 
   #arm(dueMs: number): void {
     this.#timer?.cancel()
+    const nowMs = this.checkStall()
     this.#armedMs = dueMs
-    this.#timer = this.#clocks.after(dueMs - this.#clocks.monotonicMs(), () => this.#fire())
+    this.#expectedMs = Math.max(dueMs, nowMs)
+    this.#timer = this.#clocks.after(dueMs - nowMs, () => this.#fire())
     if (this.#held) this.#timer.hold(true)
   }
 
   #fire(): void {
+    const nowMs = this.checkStall()
     this.#timer = null
-    const nowMs = this.#clocks.monotonicMs()
     const dueItems = this.#takeDue(nowMs)
     this.#armedMs = Number.POSITIVE_INFINITY
+    this.#expectedMs = Number.POSITIVE_INFINITY
     for (const item of dueItems) {
-      if (item.slot !== -2) continue
+      // Node runs timers before it reads sockets, and the answer may be there already.
+      if (item instanceof Deadline && this.#deferred.push(item) === 1) this.#clocks.soon(() => this.#callDeferred())
+    }
+    const ticks = nowMs < this.#watchUntilMs || this.#deferred.length > 0
+    if (this.#count + this.#deferred.length > 0)
+      this.#arm(Math.max(this.#earliest(nowMs, ticks ? TICK_MS : (SLOTS - 1) * SLOT_MS), nowMs))
+    for (const item of dueItems) {
+      if (item.slot !== -2 || item instanceof Deadline) continue
       item.slot = -1
       item.due(nowMs)
     }
-    if (this.#count > 0 && this.#timer === null) this.#arm(Math.max(this.#earliest(nowMs), nowMs))
+  }
+
+  #callDeferred(): void {
+    const nowMs = this.checkStall()
+    for (const item of this.#deferred.splice(0)) {
+      if (item.slot !== -2) continue
+      item.slot = -1
+      if (item.callMs > nowMs) this.set(item, item.callMs)
+      else item.due(nowMs)
+    }
   }
 
   /** What is due, in order of its moment. Slots passed since the last fire are walked once, whatever they hold for later rounds stays. */
@@ -137,10 +233,11 @@ export class DeadlineWheel {
     return found.sort((a, b) => a.dueMs - b.dueMs)
   }
 
-  /** The earliest moment of this round, or the round's end where only later ones are left. */
-  #earliest(nowMs: number): number {
+  /** The earliest moment within `withinMs`, which is less than one round, or the end of that time. */
+  #earliest(nowMs: number, withinMs: number): number {
+    const untilMs = nowMs + withinMs
     const first = Math.floor(nowMs / SLOT_MS)
-    for (let i = 0; i < SLOTS; i++) {
+    for (let i = 0; (first + i) * SLOT_MS < untilMs; i++) {
       const ring = this.#rings[(first + i) % SLOTS]
       if (ring === undefined) continue
       const endMs = (first + i + 1) * SLOT_MS
@@ -148,10 +245,19 @@ export class DeadlineWheel {
       for (let item = ring.next; item !== ring; item = item.next) {
         if (item.dueMs < endMs && item.dueMs < earliest) earliest = item.dueMs
       }
-      if (earliest < Number.POSITIVE_INFINITY) return earliest
+      if (earliest < Number.POSITIVE_INFINITY) return Math.min(earliest, untilMs)
     }
-    return (first + SLOTS) * SLOT_MS
+    return untilMs
   }
+}
+
+/** Gives a deadline the time that it had left when a stall began. */
+function extend(item: Deadline, fromMs: number, nowMs: number): void {
+  const deadlineMs = nowMs + Math.min(item.deadlineMs - fromMs, WATCH_MS)
+  if (deadlineMs <= item.deadlineMs || item.extensions === EXTENSIONS_MAX) return
+  item.extensions++
+  if (item.callMs >= item.deadlineMs) item.callMs = deadlineMs
+  item.deadlineMs = deadlineMs
 }
 
 // ensure('2s') is on the hot path of its users: the last text is remembered, so that it is read once.

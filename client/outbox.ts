@@ -7,12 +7,14 @@ import { OP, RequestFrameWriter } from '@leasehold/protocol'
 import { type Call, STATE } from './call.js'
 import type { Clocks, Timeline } from './clocks.js'
 import type { Contact } from './contact.js'
+import type { DeadlineWheel } from './deadline.js'
 import type { Session } from './session.js'
 import type { Mark } from './validity.js'
 
 export interface OutboxParts {
   readonly clocks: Clocks
   readonly timeline: Timeline
+  readonly wheel: DeadlineWheel
   readonly session: Session
   readonly contact: Contact
   /** Calls under way (queued ones are not). */
@@ -72,11 +74,12 @@ export class Outbox {
 
   #flush(): void {
     this.#scheduled = false
-    const { contact, timeline } = this.#parts
+    const { contact, timeline, wheel } = this.#parts
     if (!contact.open) {
       contact.want()
       return
     }
+    wheel.checkStall()
     const mark = timeline.mark()
     this.#urgent = this.#write(this.#urgent, mark)
     this.#normal = this.#write(this.#normal, mark)

@@ -2,7 +2,7 @@
 import { onAbort } from './abort.js'
 import type { AskOptions } from './ask.js'
 import type { Core } from './core.js'
-import { Alarm } from './deadline.js'
+import { Timeout } from './deadline.js'
 import { aborted, closed, type Executed, type LeaseholdError } from './errors.js'
 
 /** Throws ABORTED where the signal has fired, and CLOSED where the client is closed. */
@@ -28,23 +28,23 @@ export async function pause(core: Core, ms: number, signal: AbortSignal | undefi
 
 /** What the answer comes to, for one of those who wait for it: until his time is over, or his signal fires. The others wait on. */
 export async function within<T>(
-  { clocks, wheel }: Core,
+  { wheel }: Core,
   answer: Promise<T>,
   { signal, timeoutMs }: AskOptions,
   late: () => LeaseholdError,
   executed: () => Executed,
 ): Promise<T> {
   let stop = () => {}
-  const alarm = new Alarm(() => {})
+  const timeout = new Timeout(() => {})
   try {
     return await new Promise((resolve, reject) => {
-      alarm.due = () => reject(late())
-      wheel.set(alarm, clocks.monotonicMs() + timeoutMs)
+      timeout.due = () => reject(late())
+      wheel.start(timeout, timeoutMs)
       stop = onAbort(signal, () => reject(aborted(signal!, executed())))
       answer.then(resolve, reject)
     })
   } finally {
-    wheel.clear(alarm)
+    wheel.clear(timeout)
     stop()
   }
 }

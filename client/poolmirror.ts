@@ -6,7 +6,7 @@ import type { PublishedMap, PublishedStates } from '@leasehold/protocol'
 import { onAbort } from './abort.js'
 import type { AskOptions } from './ask.js'
 import type { Core } from './core.js'
-import { Alarm } from './deadline.js'
+import { Alarm, Timeout } from './deadline.js'
 import { aborted, closed, LeaseholdError } from './errors.js'
 import { type Held, HeldMap } from './heldmap.js'
 import type { MapHolder } from './poolfeed.js'
@@ -93,9 +93,9 @@ export class PoolMirror implements MapHolder {
     this.begin()
     if (this.#map.complete) return
     this.#watch!.hasten()
-    const { calls, clocks, wheel } = this.#options.core()
+    const { calls, wheel } = this.#options.core()
     let stop = () => {}
-    const late = new Alarm(() => {})
+    const late = new Timeout(() => {})
     let waiting: Waiting | null = null
     try {
       await new Promise<void>((done, failed) => {
@@ -103,7 +103,7 @@ export class PoolMirror implements MapHolder {
         this.#waiting.add(waiting)
         calls.setAwake(waiting, true)
         late.due = () => failed(this.#tooLate())
-        wheel.set(late, clocks.monotonicMs() + timeoutMs)
+        wheel.start(late, timeoutMs)
         stop = onAbort(signal, () => failed(aborted(signal!, 'no')))
       })
     } finally {

@@ -26,6 +26,8 @@ export class TestMachine implements Clock {
   #wakeMs = 0
   #stalledMs = 0
   #dead = false
+  /** Became due during a sleep or a stall. Timers run first afterwards, as they do in Node. */
+  readonly #held = { timers: [] as (() => void)[], others: [] as (() => void)[] }
 
   constructor(time: TestTime, options: MachineOptions = {}) {
     this.#time = time
@@ -51,16 +53,20 @@ export class TestMachine implements Clock {
   after(delayMs: number, task: () => void): () => void {
     const dueMs = this.monotonicMs() + Math.max(0, delayMs)
     let cancel = () => {}
+    let canceled = false
     const arm = () => {
       const leftMs = dueMs - this.monotonicMs()
       cancel = this.#time.after(Math.max(leftMs / this.#rate, 0), () => {
         // A sleep held the monotonic clock up. What is left of rounding counts as due.
         if (dueMs - this.monotonicMs() > 1e-6) arm()
-        else this.run(task)
+        else this.#run(() => canceled || task(), this.#held.timers)
       })
     }
     arm()
-    return () => cancel()
+    return () => {
+      canceled = true
+      cancel()
+    }
   }
 
   every(periodMs: number, task: () => void): () => void {
@@ -85,10 +91,26 @@ export class TestMachine implements Clock {
 
   /** Runs a task of this machine: now, or when it wakes; never when it is dead. */
   run(task: () => void): void {
+    this.#run(task, this.#held.others)
+  }
+
+  #run(task: () => void, queue: (() => void)[]): void {
     if (this.#dead) return
     const heldUpMs = Math.max(this.#wakeMs, this.#stalledMs) - this.#time.nowMs
-    if (heldUpMs <= 0) task()
-    else this.#time.after(heldUpMs, () => this.run(task))
+    const { timers, others } = this.#held
+    const first = timers.length + others.length === 0
+    if (heldUpMs <= 0 && first) {
+      task()
+      return
+    }
+    queue.push(task)
+    if (first) this.#time.after(heldUpMs, () => this.#resume())
+  }
+
+  #resume(): void {
+    for (const queue of [this.#held.timers, this.#held.others]) {
+      for (const task of queue.splice(0)) this.#time.soon(() => this.#run(task, queue))
+    }
   }
 
   /** Somebody sets the wall clock forward, or back. */
