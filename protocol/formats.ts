@@ -34,5 +34,8 @@ export const POOL_FORMAT = 3
 /** The first that has keys and roles. */
 export const ACCESS_FORMAT = 3
 
+/** The first in which the state machine checks rights on a quota's parent, and drops waiters that lose access. */
+export const RIGHTS_FORMAT = 4
+
 /** In use in every cluster until all of its members know more. */
 export const FIRST_FORMAT = 1

@@ -227,6 +227,9 @@ class Pending implements Outlet {
       this.#all.queued(this, this.#waiter)
       return
     }
+    // Access may have ended since the last review.
+    this.review()
+    if (this.#done) return
     // The replica tells only who came last; who was replaced is told by that one.
     const replaced = code === ERRORS.OUTCOME_UNKNOWN.wire && this.#waiter !== null
     if (replaced && this.#all.joined(this, this.#waiter)) return

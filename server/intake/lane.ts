@@ -8,6 +8,7 @@ import {
   classOf,
   ERRORS,
   type ErrorCode,
+  type ExceededFields,
   errorOfWire,
   isChange,
   type KeyChange,
@@ -29,7 +30,7 @@ import type { Cause } from './gate.js'
 import type { Intake } from './intake.js'
 import { type Outcome, opName, outcomeOf, reasonOf, type Work } from './journal.js'
 import { GATE } from './limits.js'
-import { demandCommand, demandKeyChange, demandOp, demandTake } from './needs.js'
+import { demandCommand, demandKeyChange, demandOp, demandTake, redactDenial } from './needs.js'
 import type { Pass } from './pass.js'
 import { parseQuery, type Query, type Read, serveReads } from './reads.js'
 import { type Header, isPage, isVital, type Slot, Slots, ticketOf } from './slots.js'
@@ -155,11 +156,13 @@ export class Lane implements Recipient {
       this.#outlet.answer(slot.id, slot.attempt, code, fields)
       return
     }
-    const { id, attempt } = slot
+    const { id, attempt, take } = slot
     this.#finished(slot, code, fields)
     if (slot.op === OP.cancelWait && code === OK && slot.key !== null) this.#slots.dequeue(slot.key)
     this.#slots.release(slot)
-    this.#outlet.answer(id, attempt, code, fields)
+    const denied = take !== null && code === ERRORS.QUOTA_EXCEEDED.wire
+    const shown = denied ? redactDenial(this.#pass, take, fields as ExceededFields, this.#intake.replica.state) : fields
+    this.#outlet.answer(id, attempt, code, shown)
   }
 
   /** What was refused says nothing of how long the log takes. */
@@ -207,7 +210,7 @@ export class Lane implements Recipient {
 
   /** Throws ProtocolError: FORBIDDEN, LIMIT_REACHED for one waiter too many, INVALID_ARGUMENT for what is not served here. */
   #submit(command: ClientCommand, from: Header): void {
-    demandCommand(this.#pass, command)
+    demandCommand(this.#pass, command, this.#intake.replica.state)
     const key = keyOf(command)
     if (command.op === OP.acquire && key !== null) this.#checkWaiters(key)
     const slot = this.#slots.occupy(command.op, from, this.#nowMs)
@@ -233,8 +236,9 @@ export class Lane implements Recipient {
   #takeFrom(request: TakeRequest, from: Header): void {
     demandTake(this.#pass, request)
     this.#usesQuotas = true
-    const ticket = ticketOf(this.#slots.occupy(OP.take, from, this.#nowMs))
-    this.#intake.quotas.take(request, this, ticket, from.attempt, this.#nowMs + from.remainingMs)
+    const slot = this.#slots.occupy(OP.take, from, this.#nowMs)
+    slot.take = request
+    this.#intake.quotas.take(request, this, ticketOf(slot), from.attempt, this.#nowMs + from.remainingMs)
   }
 
   #changeOf(change: KeyChange, from: Header): void {

@@ -2,7 +2,20 @@
  * What each operation needs, over sessions and over HTTP alike. An operation that has no row here does not compile. All of these throw
  * ProtocolError FORBIDDEN or UNAUTHENTICATED.
  */
-import { type ClientCommand, type KeyChange, OP, type Op, TAKE, type TakeRequest, type Verb } from '@leasehold/protocol'
+import {
+  type ClientCommand,
+  type ExceededFields,
+  type KeyChange,
+  missingQuotaRight,
+  OP,
+  type Op,
+  ProtocolError,
+  RIGHTS_FORMAT,
+  TAKE,
+  type TakeRequest,
+  type Verb,
+} from '@leasehold/protocol'
+import type { Replica } from '../replica/index.js'
 import type { Pass } from './pass.js'
 
 export const WATCH_VERBS: readonly Verb[] = ['lease:read', 'quota:read', 'pool:read', 'history:read']
@@ -52,19 +65,37 @@ export function demandOp(pass: Pass, op: Op, name: string): void {
   if (need !== null) pass.demand(need[0], name, need[1])
 }
 
-export function demandCommand(pass: Pass, command: ClientCommand): void {
+export function demandCommand(pass: Pass, command: ClientCommand, state: Replica['state']): void {
   if (command.op === OP.cancelWait) return
   demandOp(pass, command.op, command.op === OP.accessChange ? '' : command.name)
   if (command.op === OP.workerLeave && command.token === 0) pass.demand('pool:set', command.name)
-  if (command.op !== OP.quotaSet) return
-  // Whoever takes from this quota takes from those as well.
-  const { parent, keys } = command.spec
-  if (parent !== null) pass.demand('quota:take', parent, 'quota:set')
-  for (const [, named] of keys) pass.demand('quota:take', named, 'quota:set')
+  if (command.op !== OP.quotaSet && command.op !== OP.quotaDelete) return
+  // During a rolling upgrade the state machine does not check this yet.
+  if (state.format >= RIGHTS_FORMAT) return
+  const after = command.op === OP.quotaSet ? command.spec : null
+  const missing = missingQuotaRight(pass.rights, (name) => state.quota(name)?.spec, command.name, after)
+  if (missing !== null) throw new ProtocolError('FORBIDDEN', `${pass.principal} ${missing}`)
 }
 
 export function demandTake(pass: Pass, { mode, items }: TakeRequest): void {
   for (const { quota } of items) pass.demand('quota:take', quota, mode === TAKE.peek ? 'quota:read' : undefined)
+}
+
+/** A key may be mapped to another quota. If the caller may not read that one, the denial names the quota that it asked for. */
+export function redactDenial(
+  pass: Pass,
+  { items }: TakeRequest,
+  fields: ExceededFields,
+  state: Replica['state'],
+): ExceededFields {
+  const [detail, retryAfterMs, remaining, limit, resetMs, usedUp, windowMs] = fields
+  if (usedUp === undefined || pass.may('quota:read', usedUp) || items.some(({ quota }) => quota === usedUp))
+    return fields
+  const mapped = items.find(({ quota, key }) =>
+    state.quota(quota)?.spec.keys.some((pair) => pair[0] === key && pair[1] === usedUp),
+  )
+  const { quota } = mapped ?? items[0]!
+  return [detail.replace(usedUp, quota), retryAfterMs, remaining, limit, resetMs, quota, windowMs!]
 }
 
 /** Who takes may settle what he took. A fresh start is the operator's to give. */

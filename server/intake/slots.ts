@@ -2,7 +2,16 @@
  * What one lane has on its way: slots that are used over and over, so that a request makes no object of its own; and what they add up
  * to, here and for all lanes. Every count that a slot raises it lowers again, once, however its request ends.
  */
-import { CLASS, type Criticality, classOf, isChange, OP, type Op, type WorkClass } from '@leasehold/protocol'
+import {
+  CLASS,
+  type Criticality,
+  classOf,
+  isChange,
+  OP,
+  type Op,
+  type TakeRequest,
+  type WorkClass,
+} from '@leasehold/protocol'
 import type { Party } from './gate.js'
 import type { Intake } from './intake.js'
 import { TICKETS } from './limits.js'
@@ -40,6 +49,8 @@ export interface Slot {
   workClass: WorkClass | 0
   /** The request token's key, for an acquire; a later attempt of the same request takes its place in the queue over. */
   key: number | string | null
+  /** The request, if it is a take. */
+  take: TakeRequest | null
 }
 
 export class Slots {
@@ -105,6 +116,7 @@ export class Slots {
     slot.op = 0
     slot.waiting = false
     slot.key = null
+    slot.take = null
     slot.generation++
     this.#free.push(slot)
   }
@@ -152,6 +164,7 @@ export class Slots {
       waiting: false,
       workClass: 0,
       key: null,
+      take: null,
     }
     this.#all.push(slot)
     return slot

@@ -57,16 +57,21 @@ export function endFor(state: State, lease: Lease, waiter: Waiter, principal: st
   passOn(state, lease, waiter, 'transfer')
 }
 
+/** Removes a waiter before its deadline. If the request is repeated, it joins the end of the queue. */
+export function evict(state: State, waiter: Waiter, why: string): void {
+  state.waiters.remove(waiter)
+  if (waiter.record !== null) state.records.settle(waiter.record, OUTCOME.lostPlace, waiter.deadlineMs)
+  state.settle(waiter.id, refused('OUTCOME_UNKNOWN', `${why}: repeat it with the same request token`))
+}
+
 /** The waiter leaves the queue without an offer: its deadline has come, or its connection stayed away for too long. */
 export function dismiss(state: State, waiter: Waiter): void {
-  state.waiters.remove(waiter)
-  const { record } = waiter
   if (waiter.endMs < waiter.deadlineMs) {
-    if (record !== null) state.records.settle(record, OUTCOME.lostPlace, waiter.deadlineMs)
-    const detail = 'the wait lost its connection and its place: repeat it with the same request token'
-    state.settle(waiter.id, refused('OUTCOME_UNKNOWN', detail))
+    evict(state, waiter, 'the wait lost its connection and its place')
     return
   }
+  state.waiters.remove(waiter)
+  const { record } = waiter
   const lease = state.leases.get(waiter.name)!
   if (record !== null) state.records.settle(record, OUTCOME.held, lease.endMs, lease.holder, lease.meta)
   state.settle(waiter.id, heldBy(lease.holder, lease.endMs, lease.meta, state.time.nowMs, false))

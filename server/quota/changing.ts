@@ -53,6 +53,8 @@ export class Changing {
     const fault = rules.fault([{ quota, cost: 1, key }])
     if (fault !== null) return fault
     const own = instead(replica, { quota, cost: 1, key }).quota
-    return own === quota ? null : { code: 'INVALID_ARGUMENT', message: `the key has the quota ${own} instead` }
+    return own === quota
+      ? null
+      : { code: 'INVALID_ARGUMENT', message: `the key is mapped to another quota, so ${quota} has no bucket for it` }
   }
 }

@@ -62,9 +62,9 @@ export class Rules {
       }
       const own = instead(this.#replica, item)
       const taken = own.quota === quota ? underPlan(view, own.plan) : this.#replica.state.quota(own.quota)
-      if (taken === null) return { code: 'QUOTA_NOT_FOUND', message: `there is no quota ${own.quota}` }
+      if (taken === null) return { code: 'QUOTA_NOT_FOUND', message: `the key's own quota in ${quota} does not exist` }
       const most = this.mostOf(taken)
-      if (cost > most && !taken.spec.shadow) return never(own.quota, cost, most)
+      if (cost > most && !taken.spec.shadow) return never(quota, cost, most)
     }
     return null
   }

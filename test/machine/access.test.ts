@@ -7,13 +7,16 @@ import {
   errorOfWire,
   OK,
   OP,
+  RIGHTS_FORMAT,
   type Rule,
 } from '@leasehold/protocol'
 import type { Machine } from '@leasehold/server/machine'
 import t from 'tap'
+import { demandCommand } from '#server/intake/needs.js'
+import { Pass } from '#server/intake/pass.js'
 import fc from '../support/fastcheck.js'
 import { Disk } from './disk.js'
-import { stored } from './driver.js'
+import { acquire, request, stored } from './driver.js'
 import { must } from './judge.js'
 import { per, QuotaWorld, remove, set, specOf } from './quotaworld.js'
 
@@ -119,4 +122,50 @@ t.test('a conflict names another quota only to those who may read it', async (t)
   w.do(asked(INIT))
   const told = (principal: string) => w.do({ ...remove('above'), principal }).fields[0]
   t.same([told('admin'), told('other')], ['below uses above', 'another quota uses above'])
+})
+
+t.test('waiters that lose access are evicted from format 4 on, and no others', async (t) => {
+  const cases: [change: AccessChange, remaining: number][] = [
+    [revoke('b'), 2],
+    [revoke('c'), 4],
+    [role('r', HOLD, ['two']), 2],
+    [role('r', [{ prefix: 'a/other', verbs: ['lease:hold'] }]), 1],
+    [role('unrelated', []), 4],
+    [drop('r'), 1],
+  ]
+  for (const format of [RIGHTS_FORMAT - 1, RIGHTS_FORMAT])
+    for (const [change, remaining] of cases) {
+      const w = new QuotaWorld({}, ['n1'], format)
+      const keys = [create('b', 'one', 'r'), create('c', 'two', 'r'), create('d', 'two')]
+      for (const setup of [INIT, role('r', HOLD), ...keys]) w.do(asked(setup))
+      for (const holder of ['admin', 'admin', 'one', 'two']) w.do(acquire('a/x', holder, { waitMs: 60_000 }))
+      w.do(acquire('a/x', 'one', { waitMs: 60_000, request: request(1, w.nowMs) }))
+      w.do(asked(change))
+      t.equal(w.machine.lease('a/x')![6], format < RIGHTS_FORMAT ? 4 : remaining, JSON.stringify(change))
+    }
+})
+
+t.test('detaching a quota is refused by intake before format 4, and by the machine from then on', async (t) => {
+  const spec = specOf([per(1, 1_000, 1)])
+  const rules: Rule[] = [
+    { prefix: 'below', verbs: ['quota:set'] },
+    { prefix: 'above', verbs: ['quota:read'] },
+  ]
+  for (const format of [RIGHTS_FORMAT - 1, RIGHTS_FORMAT])
+    for (const change of [set('below', spec), remove('below')]) {
+      const w = new QuotaWorld({}, ['n1'], format)
+      w.do(set('above', spec))
+      w.do(set('below', { ...spec, parent: 'above' }))
+      for (const setup of [INIT, role('r', rules, ['tenant'])]) w.do(asked(setup))
+      const command = { ...change, principal: 'tenant' }
+      const admit = () => demandCommand(new Pass({ state: w.machine }, 'tenant', { by: 'token' }), command, w.machine)
+      const message = /^tenant lacks quota set on above, which limits below/
+      if (format < RIGHTS_FORMAT) {
+        t.throws(admit, { code: 'FORBIDDEN', message })
+        t.equal(w.do(command).code, OK, 'an old log replays as it did')
+      } else {
+        t.doesNotThrow(admit)
+        t.match(w.do(command).fields[0], message)
+      }
+    }
 })

@@ -121,7 +121,7 @@ t.test('what cannot be changed says why', async (t) => {
     [
       [ERRORS.QUOTA_NOT_FOUND.wire, /no quota none/],
       [ERRORS.INVALID_ARGUMENT.wire, /plain takes no key/],
-      [ERRORS.INVALID_ARGUMENT.wire, /the key has the quota plain instead/],
+      [ERRORS.INVALID_ARGUMENT.wire, /the key is mapped to another quota/],
     ],
   )
   hour.format = 2

@@ -11,12 +11,15 @@ import {
   keyIdOf,
   OK,
   type Reply,
+  RIGHTS_FORMAT,
   type Role,
   ruleFields,
   VERBS,
 } from '@leasehold/protocol'
 import { refused } from '../replies.js'
 import type { State } from '../state.js'
+import { evict } from '../succession.js'
+import type { Waiter } from '../waiter.js'
 
 type Of<Kind> = Extract<AccessChange, { kind: Kind }>
 type Wished = Omit<Role, 'version'>
@@ -75,13 +78,17 @@ function keyCreate(state: State, { hash, owner, roles }: Of<'keyCreate'>, by: st
   return done(putKey(state, hash, owner, by))
 }
 
-function keyRevoke({ access, audit }: State, id: string, by: string): Reply {
+function keyRevoke(state: State, id: string, by: string): Reply {
+  const { access, audit } = state
   const key = access.key(id)
   if (key === null) return refused('KEY_NOT_FOUND', `there is no key ${id}`)
   const others = access.keys().filter((one) => one !== key)
   if (!canManage(others, access.roles())) return LOCKED_OUT
   access.putKey(id, null)
   audit.emitAccess('keyRevoked', key.principal, id, by)
+  // A principal with another key may be rotating: its waiters keep their places for as long as after any lost connection.
+  if (!others.some(({ principal }) => principal === key.principal))
+    evictWaiters(state, ({ principal }) => principal === key.principal)
   return done(key)
 }
 
@@ -93,17 +100,34 @@ function roleSet(state: State, { name, rules, principals }: Of<'roleSet'>, by: s
     return refused('LIMIT_REACHED', `there are ${limits.rolesMax} roles, and no more may be`)
   const role = { name, rules: rules ?? before!.rules, principals: principals ?? before?.principals ?? [] }
   if (!canManage(access.keys(), [...access.roles().filter((one) => one !== before), role])) return LOCKED_OUT
-  return done(putRole(state, role, by))
+  const stored = putRole(state, role, by)
+  if (before !== null) evictFormerHolders(state, before)
+  return done(stored)
 }
 
-function roleDelete({ access, audit }: State, name: string, by: string): Reply {
+function roleDelete(state: State, name: string, by: string): Reply {
+  const { access, audit } = state
   const role = access.role(name)
   if (role === null) return noRole(name)
   const others = access.roles().filter((one) => one !== role)
   if (!canManage(access.keys(), others)) return LOCKED_OUT
   access.putRole(name, null)
   audit.emitAccess('roleDeleted', name, '', by)
+  evictFormerHolders(state, role)
   return done(role)
+}
+
+/** Evicts the waiters that had `role` before it changed, and may no longer hold the lease they wait for. */
+function evictFormerHolders(state: State, role: Role): void {
+  const mayHold = ({ principal, name }: Waiter) => state.access.rightsOf(principal).may('lease:hold', name)
+  evictWaiters(state, (waiter) => !mayHold(waiter) && hasRole(waiter.principal, role))
+}
+
+/** In order of arrival, so that a member restored from a snapshot does the same as the others. */
+function evictWaiters(state: State, lostAccess: (waiter: Waiter) => boolean): void {
+  if (state.meta.row.format < RIGHTS_FORMAT) return
+  const evicted = [...state.waiters.values()].filter(lostAccess).sort((a, b) => a.id - b.id)
+  for (const waiter of evicted) evict(state, waiter, 'the wait lost its access and its place')
 }
 
 /** Certificates and tokens do not count: whether any member takes them is no part of the state. */

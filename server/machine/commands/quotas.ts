@@ -1,5 +1,6 @@
 /** QuotaSet and QuotaDelete: a specification is made, changed as a whole, or deleted. None of these ever adds a token. */
 import {
+  missingQuotaRight,
   OK,
   OP,
   type QuotaDelete,
@@ -8,6 +9,7 @@ import {
   quotaFields,
   RATE_FORMAT,
   type Reply,
+  RIGHTS_FORMAT,
 } from '@leasehold/protocol'
 import { digestOf } from '../digest.js'
 import { blankQuota } from '../quota.js'
@@ -37,12 +39,20 @@ function changedMeanwhile(version: number, { name, ifVersion = version }: QuotaS
   return refused('VERSION_CHANGED', `${now}, and the change was made for ${ifVersion === 0 ? 'none' : ifVersion}`)
 }
 
+/** Checked here because a member's own copy of the quota tree may be stale, and two changes may race. */
+function forbidden(state: State, { name, principal }: QuotaSet | QuotaDelete, after: QuotaSpec | null): Reply | null {
+  const { access, quotas, meta } = state
+  if (!access.on || meta.row.format < RIGHTS_FORMAT) return null
+  const missing = missingQuotaRight(access.rightsOf(principal), (one) => quotas.get(one)?.spec, name, after)
+  return missing === null ? null : refused('FORBIDDEN', `${principal} ${missing}`)
+}
+
 function set(state: State, command: QuotaSet, record: RequestRecord | null): Reply {
   const { name, spec, principal } = command
   const { quotas, limits } = state
   const before = quotas.get(name)
-  const late = changedMeanwhile(before?.version ?? 0, command)
-  if (late !== null) return late
+  const refusal = forbidden(state, command, spec) ?? changedMeanwhile(before?.version ?? 0, command)
+  if (refusal !== null) return refusal
   // What was set before every member knew of the written rate goes on as it was, until it is set again.
   const exact = state.meta.row.format >= RATE_FORMAT
   if (before !== null && before.exact === exact && same(before.spec, spec))
@@ -86,8 +96,8 @@ function remove(state: State, command: QuotaDelete, record: RequestRecord | null
     if (record !== null) state.records.settle(record, OUTCOME.notFound)
     return notFound(name)
   }
-  const late = changedMeanwhile(quota.version, command)
-  if (late !== null) return late
+  const refusal = forbidden(state, command, null) ?? changedMeanwhile(quota.version, command)
+  if (refusal !== null) return refusal
   const use = useOf(state, name, command.principal)
   if (use !== null) return refused('QUOTA_CONFLICT', use)
   quotas.refill(quota)
