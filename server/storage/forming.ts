@@ -7,7 +7,7 @@ import type { Entry } from '../machine/index.js'
 import type { Disk, Volume } from '../ports/index.js'
 import { Writer } from './bytes.js'
 import { writeEntry } from './entries.js'
-import { FORMAT, IDENTITY_FILE, OWNER_FILE, VOLUME_NAME } from './files.js'
+import { FORMAT, IDENTITY_FILE, significantEntries, VOLUME_NAME } from './files.js'
 import { decodeIdentity, encodeIdentity, type IdentityRecord } from './identity.js'
 import { FIRST_LIVE, KIND, LIVE_KEY, plainKey, seqKey } from './layout.js'
 import { emptyMarker, type Marker, writeMarker } from './marker.js'
@@ -29,7 +29,7 @@ export interface NewIdentity extends Forming {
 
 /** Whether a directory is to be formed or opened. Throws StorageRefusal where it is neither. */
 export async function directoryState(disk: Disk): Promise<'empty' | 'formed'> {
-  const names = (await disk.list()).filter((name) => name !== OWNER_FILE && name !== 'lost+found')
+  const names = significantEntries(await disk.list())
   if (names.length === 0) return 'empty'
   const bytes = await disk.readFile(IDENTITY_FILE)
   // What is there without an identity is for openStore to refuse.

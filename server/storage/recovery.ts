@@ -3,7 +3,7 @@
  * does not agree is a refusal that says what to do; opening never repairs, guesses or writes.
  */
 import type { Disk, Volume } from '../ports/index.js'
-import { BEHIND_FILE, IDENTITY_FILE, OWNER_FILE, SIDE_FILE, SWITCHING_FILE, VOLUME_NAME } from './files.js'
+import { BEHIND_FILE, IDENTITY_FILE, SIDE_FILE, SWITCHING_FILE, significantEntries, VOLUME_NAME } from './files.js'
 import { decodeIdentity, type IdentityRecord, sameIdentity } from './identity.js'
 import { KIND, plainKey } from './layout.js'
 import { readLive, readMarkerRow, verifyLiveRows } from './liverows.js'
@@ -46,7 +46,7 @@ async function readIdentity(disk: Disk, memberId: string): Promise<IdentityRecor
   if (bytes === null) {
     const own = names.filter((name) => name === VOLUME_NAME || name === SIDE_FILE)
     if (own.length > 0) throw missing(IDENTITY_FILE)
-    const foreign = names.find((name) => name !== OWNER_FILE && name !== 'lost+found')
+    const [foreign] = significantEntries(names)
     if (foreign === undefined) throw new StorageRefusal('NOT_FORMED', 'The data directory is empty.')
     throw new StorageRefusal('NOT_OURS', `The data directory holds "${foreign}" and nothing of Leasehold's.`)
   }

@@ -7,7 +7,7 @@ import { type LogIndex, logIndex } from '@leasehold/protocol'
 import type { Entry } from '../machine/index.js'
 import type { Disk } from '../ports/index.js'
 import { backupChunks } from './backup.js'
-import { IDENTITY_FILE, OWNER_FILE } from './files.js'
+import { IDENTITY_FILE, significantEntries } from './files.js'
 import { type Begun, type Floors, finishDirectory, type NewBeginning, unfinished } from './finishing.js'
 import { emptyVolume } from './forming.js'
 import { decodeIdentity, encodeIdentity } from './identity.js'
@@ -120,7 +120,7 @@ async function begin(
 }
 
 async function expectFree(disk: Disk): Promise<void> {
-  const names = (await disk.list()).filter((name) => name !== OWNER_FILE && name !== 'lost+found')
+  const names = significantEntries(await disk.list())
   if (names.length === 0) return
   const bytes = await disk.readFile(IDENTITY_FILE)
   if (bytes !== null && decodeIdentity(bytes).state !== 'formed') return
