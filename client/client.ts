@@ -11,6 +11,7 @@ import { ClientPools } from './clientpools.js'
 import { ClientQuotas } from './clientquotas.js'
 import { checkOptions } from './config.js'
 import type { Core } from './core.js'
+import { Timeout } from './deadline.js'
 import { aborted, checked, LeaseHeldError } from './errors.js'
 import { giveBack } from './giveback.js'
 import { Grant, type GrantParts } from './grant.js'
@@ -59,9 +60,9 @@ import { systemWorld, type World } from './world.js'
 
 const CLOSE_OPTIONS: Known<CloseOptions> = { release: true }
 
-/** close() waits no longer than this for cancels and releases to be answered; */
+/** The longest that close() waits for the cluster. */
 const GOODBYE_MS = 1_000
-/** where it gives leases back, for so long, also for a connection, and for the work under them to stop. */
+/** The same if it releases leases, which includes waiting for the work under them to stop. */
 const GIVE_BACK_MS = 2_000
 
 export class Client implements AsyncDisposable {
@@ -122,8 +123,12 @@ export class Client implements AsyncDisposable {
    */
   async withLease<T>(name: string, options: AcquireOptions, work: UnderLease<T>): Promise<T> {
     checkWork(work)
-    await using lease = await this.acquire(name, options)
-    const result = await under(this.#core, lease, options.signal, work)
+    const lease = await this.acquire(name, options)
+    // Not `await using`: after finish() it would wait for an unanswered release a second time.
+    const result = await under(this.#core, lease, options.signal, work).catch(async (error: unknown) => {
+      await lease[Symbol.asyncDispose]()
+      throw error
+    })
     await lease.finish({ timeout: DISPOSE_MS })
     return result
   }
@@ -292,7 +297,7 @@ export class Client implements AsyncDisposable {
   }
 
   async #close(release: boolean): Promise<void> {
-    const { atWork, calls, clocks, closing, grants, contact, watches } = this.#core
+    const { atWork, calls, closing, grants, contact, watches, wheel } = this.#core
     closing.abort()
     const held = release ? grants.held() : []
     for (const grant of held) {
@@ -301,22 +306,28 @@ export class Client implements AsyncDisposable {
         giveBack(this.#core, grant, { timeoutMs: GIVE_BACK_MS }).catch(() => {})
       })
     }
+    // One timeout covers all steps.
+    const timeout = new Timeout(() => {})
+    const expired = new Promise<void>((resolve) => {
+      timeout.due = () => resolve()
+    })
+    wheel.start(timeout, held.length > 0 ? GIVE_BACK_MS : GOODBYE_MS)
     await Promise.all([this.#quotas.close(), this.#pools.close()])
     calls.close(false)
     if ((contact.open || held.length > 0) && calls.size + atWork.awaited > 0) {
-      await new Promise<void>((resolve) => {
-        const timer = clocks.after(held.length > 0 ? GIVE_BACK_MS : GOODBYE_MS, resolve)
-        timer.hold(true)
+      const idle = new Promise<void>((resolve) => {
         calls.whenIdle = () => {
-          if (atWork.awaited > 0) return
-          timer.cancel()
-          resolve()
+          if (atWork.awaited === 0) resolve()
         }
       })
+      calls.setAwake(timeout, true)
+      await Promise.race([idle, expired])
+      calls.setAwake(timeout, false)
     }
     calls.close(true)
     watches.lost()
-    await contact.close()
+    await Promise.race([contact.close(), expired.then(() => contact.drop())])
+    wheel.clear(timeout)
   }
 }
 

@@ -249,6 +249,11 @@ export class Contact {
     await this.#current?.close()
   }
 
+  /** After close(): stops waiting for the member to confirm it. */
+  drop(): void {
+    this.#current?.drop()
+  }
+
   #nowMs(): number {
     return this.#options.world.clocks.monotonicMs()
   }

@@ -69,9 +69,9 @@ export class LeaseLostError extends LeaseholdError {
   readonly reason: LossReason
   readonly token: number
 
-  constructor(leaseName: string, token: number, reason: LossReason, executed: Executed = 'yes') {
+  constructor(leaseName: string, token: number, reason: LossReason, executed: Executed = 'yes', detail?: string) {
     const text = `the grant of ${leaseName} with token ${token} has ended: ${reason}`
-    super('LEASE_LOST', text + (HELP[reason] ?? ''), { executed })
+    super('LEASE_LOST', detail ?? text + (HELP[reason] ?? ''), { executed })
     this.reason = reason
     this.token = token
   }

@@ -114,10 +114,13 @@ class Leading {
     } catch (error) {
       return mendable(error, false)
     }
+    let outcome: Outcome | undefined
     try {
-      return await this.#office(lease)
+      outcome = await this.#office(lease)
+      return outcome
     } finally {
-      await lease[Symbol.asyncDispose]()
+      // On 'stop', finish() has already waited for the release.
+      if (outcome?.stop !== true) await lease[Symbol.asyncDispose]()
     }
   }
 
@@ -145,15 +148,16 @@ class Leading {
     }
   }
 
-  /** Work that stops because it was told to has not failed. */
+  /** Work that stops because of the caller's signal has not failed. A lost lease is reported, but needs no backoff. */
   #threw(lease: Lease, error: unknown): Outcome {
     const told = error instanceof Error && (error.name === 'AbortError' || error.cause instanceof LeaseLostError)
     if (this.#signal?.aborted) {
       if (!told && error !== this.#signal.reason) this.#tell(error)
       throw aborted(this.#signal, 'no')
     }
-    const ofLoss = error instanceof LeaseLostError && error.token === lease.token
-    return ofLoss || (told && lease.lost !== null) ? LOST : { stop: false, failed: true, error }
+    if (error instanceof LeaseLostError && error.token === lease.token) return mendable(error, true)
+    if (told && lease.lost !== null) return mendable(lease.lostSignal().reason, true)
+    return { stop: false, failed: true, error }
   }
 
   /** Work that forgot to return a verdict is called again, but not in a tight loop, and not in silence. */

@@ -82,7 +82,9 @@ export class Lease implements AsyncDisposable {
   assert(min?: Duration): void {
     const leftMs = this.#grant.remainingMs()
     if (this.#grant.lost !== null) throw this.#grant.lost
-    if (min !== undefined && leftMs < this.#minMs(min)) throw new LeaseLostError(this.name, this.token, 'expired', 'no')
+    if (min === undefined || leftMs >= this.#minMs(min)) return
+    const detail = `lease ${this.name} has ${leftMs} ms left, but assert() requires ${this.#minMs(min)} ms; call ensure() first, or raise the \`min\` option of lead()`
+    throw new LeaseLostError(this.name, this.token, 'expired', 'no', detail)
   }
 
   /**
@@ -98,12 +100,12 @@ export class Lease implements AsyncDisposable {
     return this.#ensure(min, options)
   }
 
-  /** Renews now, whatever is left; joins a renewal under way. Rejects as ensure() does. */
-  renew(options?: Pick<WaitOptions, 'signal'>): Promise<void> {
-    if (options?.signal?.aborted) return Promise.reject(aborted(options.signal, 'no'))
+  /** Renews now, whatever is left; joins a renewal under way. Rejects as ensure() does, also if the lease was lost in the meantime. */
+  async renew(options?: Pick<WaitOptions, 'signal'>): Promise<void> {
+    if (options?.signal?.aborted) throw aborted(options.signal, 'no')
     const leftMs = this.#grant.remainingMs()
-    if (this.#grant.lost !== null) return Promise.reject(this.#grant.lost)
-    return unlessAborted(renewal(this.#core, this.#grant, leftMs).wait(), options?.signal)
+    if (this.#grant.lost !== null) throw this.#grant.lost
+    await this.#renew(leftMs, options?.signal)
   }
 
   /** Fires when the lease is lost, or ended here; one timer stands for the local end. Its reason is the LeaseLostError. */
@@ -240,13 +242,16 @@ export class Lease implements AsyncDisposable {
       if (leftMs >= minMs) return this.#enough(leftMs)
       // Answers take too long for it, or this machine's clocks are slow: who went on would ask without end.
       if (renewals === RENEWALS_MAX) throw tooMuch(minMs, leftMs, this.ttlMs)
-      try {
-        await unlessAborted(renewal(this.#core, grant, leftMs).wait(), options?.signal)
-      } catch (error) {
-        // What the check says comes first: by now the local end may have passed.
-        grant.remainingMs()
-        throw grant.lost ?? error
-      }
+      await this.#renew(leftMs, options?.signal)
+    }
+  }
+
+  async #renew(leftMs: number, signal: AbortSignal | undefined): Promise<void> {
+    try {
+      await unlessAborted(renewal(this.#core, this.#grant, leftMs).wait(), signal)
+    } finally {
+      // The lease may have ended while the renewal was in flight. That takes precedence over any answer or error.
+      this.assert()
     }
   }
 
