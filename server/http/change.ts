@@ -137,6 +137,7 @@ function answerBody(command: ClientCommand, code: number, fields: readonly unkno
       return { key, plan, replayed: (fields as QuotaChangedFields)[1] }
     }
     case OP.cancelWait:
+      return { canceled: true }
     case OP.accessChange:
       return {}
     default:

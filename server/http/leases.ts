@@ -1,5 +1,14 @@
 /** The routes of leases: acquire, renew, release, transfer, revoke, read, list. Their shapes are in schemas.ts. */
-import { checkMeta, checkName, checkPrefix, fencingToken, type LeaseView, LIMITS, OP } from '@leasehold/protocol'
+import {
+  checkMeta,
+  checkName,
+  checkPrefix,
+  fencingToken,
+  type LeaseView,
+  LIMITS,
+  OP,
+  ProtocolError,
+} from '@leasehold/protocol'
 import type { FastifyReply, FastifyRequest } from 'fastify'
 import type { Static } from 'typebox'
 import { listLeases } from '../intake/index.js'
@@ -10,6 +19,7 @@ import { sendBody } from './media.js'
 import { readState } from './reading.js'
 import {
   AcquireBody,
+  Canceled,
   Granted,
   Headers,
   KeyedHeaders,
@@ -34,6 +44,7 @@ const RECORDED = ['STALE', 'IDEMPOTENCY_MISMATCH'] as const
 export function leaseRoutes(app: App, context: Context): void {
   acquireRoute(app, context)
   holderRoutes(app, context)
+  cancelRoute(app, context)
   transferRoute(app, context)
   revokeRoute(app, context)
   readRoutes(app, context)
@@ -54,6 +65,30 @@ function acquireRoute(app: App, context: Context): void {
       },
     },
     (request, reply) => acquire(context, request, reply, request.body, request.params.name),
+  )
+}
+
+function cancelRoute(app: App, context: Context): void {
+  app.post(
+    '/v1/leases/:name/cancel',
+    {
+      config: { op: OP.cancelWait },
+      schema: {
+        summary: 'Cancel the acquire that has this Idempotency-Key: leave the queue, or release what it was granted',
+        params: NameParams,
+        querystring: NoQuery,
+        headers: KeyedHeaders,
+        response: responses({ 200: Canceled }, CHANGES),
+      },
+    },
+    (request, reply) => {
+      checkName(request.params.name, 'name')
+      const token = keyOf(context, request)
+      if (token === null)
+        throw new ProtocolError('INVALID_ARGUMENT', 'Idempotency-Key: send the key of the acquire to cancel')
+      const { scope, key } = token
+      return change(context, request, reply, { op: OP.cancelWait, principal: request.unit.principal, scope, key })
+    },
   )
 }
 

@@ -67,6 +67,7 @@ export const Offered = Type.Object({
   claimWithinMs: Ms('Claim it by a renew within this time'),
   replayed: Type.Boolean(),
 })
+export const Canceled = Type.Object({ canceled: Type.Literal(true) })
 export const Released = Type.Object({ released: Type.Literal(true), replayed: Type.Boolean() })
 export const Transferred = Type.Object({
   released: Type.Literal(true),

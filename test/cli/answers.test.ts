@@ -6,7 +6,10 @@ import t, { type Test } from 'tap'
 import { inProcess, startLeasehold } from './process.js'
 
 async function answering(t: Test, listener: RequestListener): Promise<string> {
-  const server = createServer(listener)
+  // The probe that precedes some writes is answered here: failover.test.ts covers it.
+  const server = createServer((request, response) =>
+    request.url === '/healthz' ? response.end('{"ok":true}') : listener(request, response),
+  )
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve))
   t.teardown(() => {
     server.closeAllConnections()
@@ -50,7 +53,7 @@ t.test('a problem document becomes one line and an exit code', async (t) => {
 })
 
 t.test(
-  'a read that is cut off, as by a member that begins to serve just then, is asked once more; a change is not',
+  'a read that is cut off, as by a member that begins to serve just then, is repeated; a change without a key is not',
   async (t) => {
     let asked = 0
     const url = await answering(t, (request, response) => {
@@ -60,7 +63,7 @@ t.test(
     t.equal((await inProcess(['lease', 'list', '--url', url])).code, 0)
     t.equal(asked, 2)
     asked = 0
-    t.match(await inProcess(['lease', 'revoke', 'a', '--url', url]), {
+    t.match(await inProcess(['quota', 'take', 'a', '--url', url]), {
       code: 3,
       err: /closed the connection; .* may or may not/,
     })
@@ -89,7 +92,7 @@ t.test(
     })
     t.same([found.code, JSON.parse(found.out)], [0, lease])
     t.same(asked, ['going', 'alone', 'serving'])
-    const doubt = await inProcess(['lease', 'release', 'a', '--token', '3', '--url', `${unsure},${serving}`])
+    const doubt = await inProcess(['quota', 'take', 'a', '--url', `${unsure},${serving}`])
     t.same([doubt.code, asked.at(-1)], [3, 'unsure'])
     for (const urls of [`${nobody}, ${going}`, `${going}, ${nobody}`]) {
       const none = await inProcess(['lease', 'get', 'a', '--url', urls])
@@ -219,9 +222,13 @@ t.test('a watch prints changes as they come, and says from where to go on', asyn
     cause: 'acquire',
     at: '2026-01-02T03:04:05.678Z',
   }
-  const url = await answering(t, (_request, response) => {
+  const url = await answering(t, (request, response) => {
+    const after = new URL(request.url ?? '', 'http://host').searchParams.get('after')
+    if (after === 'c.8') return always(503, { code: 'SHUTTING_DOWN', detail: 'Stopping' })(request, response)
     response.writeHead(200, { 'content-type': 'text/event-stream' })
-    response.write(`id: c.6\n: from here\n\nid: c.7\nevent: change\ndata: ${JSON.stringify(event)}\n\n`)
+    // The first stream is cut, as by a proxy's idle timeout. The second one ends cleanly.
+    const first = `id: c.6\n: from here\n\nid: c.7\nevent: change\ndata: ${JSON.stringify(event)}\n\n`
+    if (after === null) return void response.write(first, () => request.socket.end())
     response.end(`id: c.8\r\ndata: ${JSON.stringify({ ...event, seq: 8, type: 'expired', reason: 'expired' })}\r\n\r\n`)
   })
   const lines = await inProcess(['lease', 'watch', '--url', url])
@@ -229,7 +236,7 @@ t.test('a watch prints changes as they come, and says from where to go on', asyn
     lines.out,
     '2026-01-02T03:04:05.678Z  granted      a  h  3  acquire\n2026-01-02T03:04:05.678Z  expired      a  h  3  expired\n',
   )
-  t.match(lines, { code: 3, err: /the server ended the stream; go on with --after c\.8/ })
+  t.match(lines, { code: 3, err: /the server ended the stream: Stopping \(SHUTTING_DOWN\); go on with --after c\.8/ })
   const gone = { code: 'CURSOR_COMPACTED', status: 410, detail: 'Too far behind' }
   const behind = await answering(t, (_request, response) => {
     response.writeHead(200, { 'content-type': 'text/event-stream' })

@@ -102,7 +102,7 @@ t.test('an interrupted wait leaves the queue', async (t) => {
   await queued(1)
   waiting.child.kill('SIGINT')
   t.equal((await waiting.done).code, 3)
-  await queued(0)
+  t.equal((await json('lease', 'get', 'q')).body.waiters, 0, 'at once, although its request had a key')
 })
 
 t.test('a watch follows, and goes on from a cursor', async (t) => {

@@ -1,8 +1,9 @@
 /** `leasehold lease ...`: one request each, over HTTP. (Streams of changes are in watch.ts.) */
 
+import { randomUUID } from 'node:crypto'
 import { clientFlags, connect, whoami, wishFlags } from '../clientflags.js'
-import { type Command, command, EXIT, type Io } from '../command.js'
-import type { Answer } from '../http.js'
+import { type CliError, type Command, command, EXIT, type Io } from '../command.js'
+import { type Answer, idempotent, type Query } from '../http.js'
 import { type Listing, list, listFlags } from '../listing.js'
 import { answerLine, pairs, seconds } from '../output.js'
 import { readDuration } from '../textformats.js'
@@ -45,6 +46,14 @@ export function leasePath(name: string, action = ''): string {
   return `/v1/leases/${encodeURIComponent(name)}${action}`
 }
 
+/** The fencing token makes these requests safe to repeat. */
+function byToken(name: string, action: string, body: { readonly token: number }): Query {
+  return { method: 'POST', path: leasePath(name, action), body, repeatable: true }
+}
+
+/** How long an interrupted acquire tries to leave the queue. */
+const CANCEL_TIMEOUT = '1s'
+
 const acquire = command({
   name: 'lease acquire',
   summary: 'take a lease, or wait for it',
@@ -66,11 +75,11 @@ const acquire = command({
   async run({ settings, operands: [name = ''], io }) {
     const http = connect(settings, io)
     const waitMs = readDuration(settings.wait, 'wait')
-    const answer = await http.ask<GrantBody | OfferBody>({
+    const key = settings.key ?? randomUUID()
+    const query: Query = {
       method: 'PUT',
       path: leasePath(name),
       waitMs,
-      headers: settings.key === undefined ? {} : { 'idempotency-key': settings.key },
       body: {
         holder: settings.holder ?? whoami(),
         ttlMs: readDuration(settings.ttl, 'ttl'),
@@ -79,10 +88,21 @@ const acquire = command({
         lockDelayMs: readDuration(settings['lock-delay'], 'lock-delay'),
         ...(settings.meta !== undefined && { meta: settings.meta }),
       },
+    }
+    const answer = await http.ask<GrantBody | OfferBody>(idempotent(query, key)).catch(async (error: CliError) => {
+      // Nobody else knows a generated key, so nobody could come back for the place in the queue or for a late grant.
+      if (io.signal.aborted && settings.key === undefined) {
+        const cancel = idempotent({ method: 'POST', path: leasePath(name, '/cancel') }, key)
+        const uninterrupted = { ...io, signal: new AbortController().signal }
+        await connect({ ...settings, timeout: CANCEL_TIMEOUT }, uninterrupted)
+          .ask(cancel)
+          .catch(() => undefined)
+      }
+      throw error
     })
     if (!('offered' in answer.body)) return printGrant(answer as Answer<GrantBody>, settings.json, io)
     const { token } = answer.body
-    const claimed = await http.ask<GrantBody>({ method: 'POST', path: leasePath(name, '/renew'), body: { token } })
+    const claimed = await http.ask<GrantBody>(byToken(name, '/renew', { token }))
     return printGrant(claimed, settings.json, io)
   },
 })
@@ -95,7 +115,7 @@ const renew = command({
   needs: ['token'],
   async run({ settings, operands: [name = ''], io }) {
     const body = { token: Number(settings.token) }
-    const answer = await connect(settings, io).ask<GrantBody>({ method: 'POST', path: leasePath(name, '/renew'), body })
+    const answer = await connect(settings, io).ask<GrantBody>(byToken(name, '/renew', body))
     return printGrant(answer, settings.json, io)
   },
 })
@@ -108,7 +128,7 @@ const release = command({
   needs: ['token'],
   async run({ settings, operands: [name = ''], io }) {
     const body = { token: Number(settings.token) }
-    const answer = await connect(settings, io).ask({ method: 'POST', path: leasePath(name, '/release'), body })
+    const answer = await connect(settings, io).ask(byToken(name, '/release', body))
     io.out(settings.json ? answerLine(answer) : `released ${name}\n`)
     return EXIT.done
   },
@@ -126,7 +146,7 @@ const transfer = command({
   needs: ['token', 'to'],
   async run({ settings, operands: [name = ''], io }) {
     const body = { token: Number(settings.token), to: settings.to }
-    const answer = await connect(settings, io).ask({ method: 'POST', path: leasePath(name, '/transfer'), body })
+    const answer = await connect(settings, io).ask(byToken(name, '/transfer', body))
     io.out(settings.json ? answerLine(answer) : `released ${name} and offered it to ${settings.to}\n`)
     return EXIT.done
   },
@@ -138,12 +158,8 @@ const revoke = command({
   operands: [NAME],
   flags: { key: keyFlag, ...clientFlags },
   async run({ settings, operands: [name = ''], io }) {
-    const headers = settings.key === undefined ? {} : { 'idempotency-key': settings.key }
-    const answer = await connect(settings, io).ask<{ token?: number }>({
-      method: 'DELETE',
-      path: leasePath(name),
-      headers,
-    })
+    const query = idempotent({ method: 'DELETE', path: leasePath(name) }, settings.key)
+    const answer = await connect(settings, io).ask<{ token?: number }>(query)
     io.out(settings.json ? answerLine(answer) : `revoked ${name}\n`)
     return EXIT.done
   },

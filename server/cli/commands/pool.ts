@@ -3,6 +3,7 @@ import { LIMITS, POOL_DEFAULTS } from '@leasehold/protocol'
 import { clientFlags, connect } from '../clientflags.js'
 import { type Command, command, EXIT, type Settings } from '../command.js'
 import { conditionFlag, conditionHeaders } from '../condition.js'
+import { idempotent } from '../http.js'
 import { answerLine, pairs, seconds } from '../output.js'
 import { readDuration } from '../textformats.js'
 import { described, type PoolBody, poolPath } from './poolbody.js'
@@ -83,7 +84,7 @@ const set = command({
   async run({ settings, operands: [name = ''], io }) {
     const headers = conditionHeaders(settings['if-version'])
     const query = { method: 'PUT', path: poolPath(name), headers, body: specOf(settings) } as const
-    const answer = await connect(settings, io).ask<PoolBody>(query)
+    const answer = await connect(settings, io).ask<PoolBody>(idempotent(query))
     io.out(settings.json ? answerLine(answer) : pairs(described(answer.body), io.color))
     return EXIT.done
   },
@@ -109,7 +110,7 @@ const remove = command({
   flags: { ...conditionFlag('pool'), ...clientFlags },
   async run({ settings, operands: [name = ''], io }) {
     const headers = conditionHeaders(settings['if-version'])
-    const answer = await connect(settings, io).ask({ method: 'DELETE', path: poolPath(name), headers })
+    const answer = await connect(settings, io).ask(idempotent({ method: 'DELETE', path: poolPath(name), headers }))
     io.out(settings.json ? answerLine(answer) : `deleted ${name}\n`)
     return EXIT.done
   },
@@ -145,7 +146,7 @@ const join = command({
       ...(token !== undefined && { token: Number(token) }),
     }
     const path = poolPath(name, 'workers', worker)
-    const answer = await connect(settings, io).ask<GrantBody>({ method: 'PUT', path, body })
+    const answer = await connect(settings, io).ask<GrantBody>(idempotent({ method: 'PUT', path, body }))
     const { token: granted, remainingMs } = answer.body
     const told: [string, string][] = [
       ['worker', worker],

@@ -3,7 +3,7 @@ import { type Bandwidth, CONDITION_FORMAT, FIRST_FORMAT, LIMITS } from '@leaseho
 import { clientFlags, connect } from '../clientflags.js'
 import { CliError, type Command, command, EXIT, type Settings } from '../command.js'
 import { conditionFlag, conditionHeaders } from '../condition.js'
-import type { HttpClient } from '../http.js'
+import { type HttpClient, idempotent } from '../http.js'
 import { answerLine, keyText, pairs, seconds } from '../output.js'
 import { readNamedKey, readPlan, readRate } from '../textformats.js'
 import { described, type QuotaBody, quotaPath } from './quotabody.js'
@@ -106,7 +106,7 @@ const set = command({
     const body = specOf(settings)
     const http = connect(settings, io)
     const headers = await knownCondition(http, settings['if-version'])
-    const answer = await http.ask<QuotaBody>({ method: 'PUT', path: quotaPath(name), headers, body })
+    const answer = await http.ask<QuotaBody>(idempotent({ method: 'PUT', path: quotaPath(name), headers, body }))
     io.out(settings.json ? answerLine(answer) : pairs(described(answer.body), io.color))
     return EXIT.done
   },
@@ -146,7 +146,7 @@ const remove = command({
   async run({ settings, operands: [name = ''], io }) {
     const http = connect(settings, io)
     const headers = await knownCondition(http, settings['if-version'])
-    const answer = await http.ask({ method: 'DELETE', path: quotaPath(name), headers })
+    const answer = await http.ask(idempotent({ method: 'DELETE', path: quotaPath(name), headers }))
     io.out(settings.json ? answerLine(answer) : `deleted ${name}\n`)
     return EXIT.done
   },
@@ -239,8 +239,8 @@ const key = command({
     const http = connect(settings, io)
     const path = quotaPath(name, `/keys/${encodeURIComponent(key)}`)
     const { plan } = settings
-    if (plan !== undefined) await http.ask({ method: 'PUT', path, body: { plan } })
-    if (settings['no-plan']) await http.ask({ method: 'DELETE', path })
+    if (plan !== undefined) await http.ask(idempotent({ method: 'PUT', path, body: { plan } }))
+    if (settings['no-plan']) await http.ask(idempotent({ method: 'DELETE', path }))
     const answer = await http.ask<KeyStateBody>({ method: 'GET', path })
     const { remaining, limit, resetMs, plan: own } = answer.body
     const full = remaining < limit ? `, full in ${seconds(resetMs)}` : ''

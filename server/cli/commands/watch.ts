@@ -1,10 +1,16 @@
 /** `leasehold watch`: the stream of changes as lines, resumable from the cursor that each line carries. */
 
+import { setTimeout as sleep } from 'node:timers/promises'
+import { HTTP_LIMITS } from '../../http/limits.js'
 import { clientFlags, connect } from '../clientflags.js'
 import { CliError, command, EXIT } from '../command.js'
 import { type EventBody, eventLine } from '../events.js'
 import type { HttpClient } from '../http.js'
 import { refusal } from '../problem.js'
+
+/** A stream that has missed a heartbeat by this much is dead: its member is frozen, or a proxy dropped it silently. */
+const IDLE_MS = HTTP_LIMITS.heartbeatMs + 5_000
+const RESUME_MS = 100
 
 export const watch = command({
   name: 'watch',
@@ -39,8 +45,7 @@ export const watch = command({
       seen += 1
       if (seen === settings.count) return EXIT.done
     }
-    if (io.signal.aborted) return EXIT.done
-    throw new CliError(EXIT.unavailable, `the server ended the stream${resume(cursor)}`)
+    return EXIT.done
   },
 })
 
@@ -48,23 +53,31 @@ function resume(cursor: string | undefined): string {
   return cursor === undefined ? '' : `; go on with --after ${cursor}`
 }
 
-/** A stream that ends with its credential is taken up where it was: the file may hold the next one. Where it does not, that is its end. */
+/**
+ * Resumes from the last cursor when the stream ends or breaks, at whichever member serves. A stream that ends with its credential is
+ * resumed too, because the file may hold the next one. Throws CliError if the stream cannot be opened again.
+ */
 async function* following(http: HttpClient, query: URLSearchParams, signal: AbortSignal): AsyncGenerator<Message> {
-  let end: Message | null = null
-  do {
+  let expired: Message | null = null
+  for (let resumed = false; !signal.aborted; resumed = true) {
+    let opened = false
     try {
-      for await (const message of messages(
-        http.lines(`/v1/watch?${query}`, { accept: 'text/event-stream, application/json' }),
-      )) {
+      const lines = http.lines(`/v1/watch?${query}`, { accept: 'text/event-stream, application/json' }, IDLE_MS)
+      for await (const message of messages(lines)) {
+        opened = true
         if (message.id !== '') query.set('after', message.id)
-        end = message.event === 'end' && JSON.parse(message.data).code === 'UNAUTHENTICATED' ? message : null
-        if (end === null) yield message
+        expired = message.event === 'end' && JSON.parse(message.data).code === 'UNAUTHENTICATED' ? message : null
+        if (expired === null) yield message
       }
+      if (!opened && !signal.aborted) throw new CliError(EXIT.unavailable, 'the response was empty')
     } catch (error) {
-      if (end === null) throw error
-      return yield end
+      if (!(error instanceof CliError) || (!opened && !resumed)) throw error
+      if (!opened && expired !== null) return yield expired
+      const text = `the server ended the stream: ${error.message}${resume(query.get('after') ?? undefined)}`
+      if (!opened) throw new CliError(error.exitCode, text, error.body)
     }
-  } while (end !== null && !signal.aborted)
+    await sleep(RESUME_MS, undefined, { signal }).catch(() => undefined)
+  }
 }
 
 interface Message {
