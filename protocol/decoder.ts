@@ -16,7 +16,7 @@ interface Inner extends ExactDecoder {
   decodeUtf8String(byteLength: number, headerOffset: number): string
 }
 
-class Exact extends (Decoder as unknown as new (options: object) => Inner) {
+class Exact extends (Decoder as unknown as new () => Inner) {
   override decodeUtf8String(byteLength: number, headerOffset: number): string {
     const text = super.decodeUtf8String(byteLength, headerOffset)
     const dropped = this.bytes[this.pos - byteLength] === 0xef && utf8Bytes(text) + 3 === byteLength
@@ -24,5 +24,5 @@ class Exact extends (Decoder as unknown as new (options: object) => Inner) {
   }
 }
 
-/** `limits`: the library's own. */
-export const exactDecoder = (limits: Readonly<Record<string, number>> = {}): ExactDecoder => new Exact(limits)
+/** It allocates whatever its input announces: decode through pack.ts, which validates the input first. */
+export const exactDecoder = (): ExactDecoder => new Exact()

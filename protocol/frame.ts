@@ -8,8 +8,9 @@ import { checkArray, checkCount, checkInteger, checkNatural, checkString, checkV
 import { checkCredential } from './credentials.js'
 import { LIMITS } from './limits.js'
 import { checkName } from './names.js'
-import { FRAME_BOUNDS, packShared, unpack } from './pack.js'
+import { BODY_BOUNDS, FRAME_BOUNDS, packShared, unpack } from './pack.js'
 import { ProtocolError } from './refusal.js'
+import type { Bounds } from './scan.js'
 import { describe } from './text.js'
 
 export const WIRE_VERSION = 1
@@ -99,24 +100,28 @@ function encodeFrame(kind: FrameKind, count: number, fields: readonly unknown[])
 }
 
 /** The fields of a frame that must be of this kind, and its count. */
-function decodeFrame(frame: Uint8Array, kind: FrameKind): { count: number; fields: readonly unknown[] } {
+function decodeFrame(
+  frame: Uint8Array,
+  kind: FrameKind,
+  bounds: Bounds,
+): { count: number; fields: readonly unknown[] } {
   const head = openFrame(frame)
   if (head.kind !== kind) {
     throw refuse(`a frame of kind ${KINDS.get(kind)!.name} is expected, not ${KINDS.get(head.kind)!.name}`)
   }
-  return { count: head.count, fields: unpack(frame, HEAD_BYTES, frame.length, FRAME_BOUNDS) }
+  return { count: head.count, fields: unpack(frame, HEAD_BYTES, frame.length, bounds) }
 }
 
 /** One message, `what`, of so many fields. */
 function decodeSingle(frame: Uint8Array, kind: FrameKind, fieldCount: number, what: string): readonly unknown[] {
-  const { count, fields } = decodeFrame(frame, kind)
+  const { count, fields } = decodeFrame(frame, kind, BODY_BOUNDS)
   if (count !== 1) throw refuse(`a ${what} comes alone, not as one of ${count}`)
   checkCount(fields, fieldCount, what)
   return fields
 }
 
 function decodeMany(frame: Uint8Array, kind: FrameKind): readonly unknown[] {
-  const { count, fields } = decodeFrame(frame, kind)
+  const { count, fields } = decodeFrame(frame, kind, FRAME_BOUNDS)
   if (count !== fields.length) throw refuse(`the frame has ${fields.length} messages, but says ${count}`)
   return fields
 }

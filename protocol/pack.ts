@@ -7,24 +7,21 @@ import { exactDecoder } from './decoder.js'
 import { LIMITS } from './limits.js'
 import { PlainWriter } from './plain.js'
 import { PlainReader } from './plainreader.js'
-import { type Bounds, scanArray } from './scan.js'
+import { ProtocolError } from './refusal.js'
+import { type Bounds, scanArray, scanValue } from './scan.js'
 
 const encoder = new Encoder({ maxDepth: 8 })
 const plain = new PlainWriter()
 const plainReader = new PlainReader()
-// scan.ts refuses all of this before; the second lock costs nothing.
-const decoder = exactDecoder({
-  maxStrLength: LIMITS.replyBytesMax,
-  maxBinLength: LIMITS.replyBytesMax,
-  maxArrayLength: LIMITS.replyBytesMax,
-  maxMapLength: 0,
-  maxExtLength: 0,
-})
+const decoder = exactDecoder()
 
 /** Within a request's body. */
 export const BODY_BOUNDS: Bounds = { depthMax: LIMITS.msgpackDepthMax, itemsMax: LIMITS.requestItemsMax }
-/** Of a whole frame, where the frame's and the message's own arrays surround the fields. */
-export const FRAME_BOUNDS: Bounds = { depthMax: LIMITS.msgpackDepthMax + 2, itemsMax: LIMITS.replyBytesMax }
+/**
+ * Of a frame of replies or pushes, whose own arrays surround the fields. Only a frame with a single page exceeds
+ * frameBytesMax, and a page has far fewer values than that.
+ */
+export const FRAME_BOUNDS: Bounds = { depthMax: LIMITS.msgpackDepthMax + 2, itemsMax: LIMITS.frameBytesMax }
 
 /** The encoder's own buffer: valid until the next call, to be copied at once. */
 export function packShared(fields: readonly unknown[]): Uint8Array {
@@ -42,4 +39,28 @@ export function unpack(bytes: Uint8Array, start: number, end: number, bounds: Bo
   if (fields !== null) return fields
   scanArray(bytes, start, end, bounds)
   return decoder.decode(bytes.subarray(start, end)) as readonly unknown[]
+}
+
+/**
+ * Any one value, maps included, as in an HTTP body. Throws ProtocolError INVALID_ARGUMENT, also if a map has the same
+ * key twice.
+ */
+export function unpackDocument(bytes: Uint8Array, depthMax: number): unknown {
+  const items = scanValue(bytes, 0, bytes.length, { depthMax, itemsMax: bytes.length, maps: true })
+  let value: unknown
+  try {
+    value = decoder.decode(bytes)
+  } catch {
+    throw new ProtocolError('INVALID_ARGUMENT', 'a map has a key that is "__proto__", or neither a string nor a number')
+  }
+  // The decoder keeps the last of two equal keys, so only the count shows that there were two.
+  if (countItems(value) !== items) throw new ProtocolError('INVALID_ARGUMENT', 'a map has a key twice')
+  return value
+}
+
+/** Counts as scanValue does. */
+function countItems(value: unknown): number {
+  if (typeof value !== 'object' || value === null || value instanceof Uint8Array) return 1
+  const keyItems = Array.isArray(value) ? 0 : 1
+  return Object.values(value).reduce((sum: number, inner) => sum + keyItems + countItems(inner), 1)
 }

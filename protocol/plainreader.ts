@@ -2,7 +2,7 @@
  * Reads what plain.ts writes, in one pass and without garbage. Must never return anything but what the general decoder would, nor pass what scan.ts
  * refuses: at any other value, and at anything wrong, it gives up, and leaves the word to those two.
  */
-import type { Bounds } from './scan.js'
+import { type Bounds, OBJECTS_MAX } from './scan.js'
 
 const U32 = 2 ** 32
 const NOTHING = new Uint8Array(0)
@@ -15,6 +15,7 @@ export class PlainReader {
   #end = 0
   /** Values that may still be announced. Each takes a byte at least. */
   #itemsLeft = 0
+  #arraysLeft = 0
 
   /** The array in bytes[start, end); null where it is not plain, or not within `bounds`. */
   read(bytes: Uint8Array, start: number, end: number, bounds: Bounds): readonly unknown[] | null {
@@ -22,6 +23,7 @@ export class PlainReader {
     this.#at = start
     this.#end = end
     this.#itemsLeft = Math.min(bounds.itemsMax, end - start) - 1
+    this.#arraysLeft = OBJECTS_MAX
     const value = this.#value(bounds.depthMax)
     this.#bytes = NOTHING
     return this.#at === end && Array.isArray(value) ? value : null
@@ -60,7 +62,7 @@ export class PlainReader {
 
   #array(count: number, depthLeft: number): unknown[] | undefined {
     this.#itemsLeft -= count
-    if (depthLeft === 0 || this.#itemsLeft < 0) return undefined
+    if (depthLeft === 0 || this.#itemsLeft < 0 || --this.#arraysLeft < 0) return undefined
     const values = new Array<unknown>(count)
     for (let i = 0; i < count; i++) {
       const value = this.#value(depthLeft - 1)

@@ -100,6 +100,9 @@ export function decodeMap(frame: Uint8Array): PublishedMap {
   const view = opened(frame, FRAME_KIND.map, WORKERS_AT + 2)
   const spec = readSpec(view)
   if (frame.length !== mapBytesOf(spec)) throw damaged('its size is not that of its pool')
+  if (frame[ZONES_AT]! > LIMITS.zonesPerPoolMax || view.getUint16(WORKERS_AT) > spec.workersMax) {
+    throw damaged('it announces more zones or workers than it can hold')
+  }
   const [high, low] = digestOf(frame)
   if (view.getUint32(AT.digest) !== high || view.getUint32(AT.digest + 4) !== low) throw damaged('its digest is wrong')
   const zones = Array.from({ length: frame[ZONES_AT]! }, (_, i) => readText(frame, ZONES_AT + 1 + i * ZONE_BYTES))

@@ -1,16 +1,24 @@
 /**
- * Looks over MessagePack from outside before anything is built from it: every size lies within the bytes that are
- * there, nesting and items are bounded, and there is neither map nor extension. What passes decodes without an error
- * and without memory out of proportion. Must never recurse, and never allocate.
+ * Validates untrusted MessagePack before it is decoded: every announced length lies within the input, and nesting and
+ * the number of values are bounded. Input that passes decodes into memory proportional to its size. Extension types are
+ * rejected. Must never recurse or allocate.
  */
 import { ProtocolError } from './refusal.js'
 
 export interface Bounds {
   /** An array within an array has depth 2. At most 15. */
   readonly depthMax: number
-  /** Values in all, arrays included. */
+  /** Values in all, including arrays, maps and the keys of maps. */
   readonly itemsMax: number
+  /** Whether maps are accepted. Only HTTP bodies have them. */
+  readonly maps?: boolean
 }
+
+/**
+ * Arrays, maps and byte strings in one input. Each takes a byte or two on the wire and about 100 bytes of heap, so the
+ * input's size alone does not bound them well enough.
+ */
+export const OBJECTS_MAX = 262_144
 
 const DEPTH_MAX = 15
 /** Values still to come at each open level; shared, since a scan never yields. */
@@ -19,17 +27,24 @@ const open = new Uint32Array(DEPTH_MAX + 1)
 const refuse = (detail: string) => new ProtocolError('INVALID_ARGUMENT', `malformed MessagePack: ${detail}`)
 const half = () => refuse('it ends within a value')
 
-/**
- * Checks that bytes[start, end) is exactly one array within `bounds`. Throws ProtocolError INVALID_ARGUMENT.
- * Formats: https://github.com/msgpack/msgpack/blob/master/spec.md
- */
+/** Checks that bytes[start, end) is exactly one array within `bounds`. Throws ProtocolError INVALID_ARGUMENT. */
 export function scanArray(bytes: Uint8Array, start: number, end: number, bounds: Bounds): void {
+  if (start < end && arrayHeadBytes(bytes[start]!) === 0) throw refuse('an array is expected')
+  scanValue(bytes, start, end, bounds)
+}
+
+/**
+ * Checks that bytes[start, end) is exactly one value within `bounds`, and returns the number of values in it, itself
+ * included. Throws ProtocolError INVALID_ARGUMENT. Formats: https://github.com/msgpack/msgpack/blob/master/spec.md
+ */
+export function scanValue(bytes: Uint8Array, start: number, end: number, bounds: Bounds): number {
   if (start >= end) throw refuse('there is nothing')
-  if (arrayHeadBytes(bytes[start]!) === 0) throw refuse('an array is expected')
+  const { depthMax, itemsMax, maps = false } = bounds
   let at = start
   let depth = 0
   let left = 1
   let items = 0
+  let objects = 0
   while (true) {
     if (left === 0) {
       if (depth === 0) break
@@ -37,22 +52,28 @@ export function scanArray(bytes: Uint8Array, start: number, end: number, bounds:
       continue
     }
     if (at >= end) throw half()
-    if (++items > bounds.itemsMax) throw refuse(`more than ${bounds.itemsMax} values`)
+    if (++items > itemsMax) throw refuse(`more than ${itemsMax} values`)
     left--
     const head = bytes[at]!
-    const sizeBytes = arrayHeadBytes(head)
+    const mapBytes = maps ? mapHeadBytes(head) : 0
+    const sizeBytes = mapBytes + arrayHeadBytes(head)
+    if ((sizeBytes > 0 || isBinary(head)) && ++objects > OBJECTS_MAX) {
+      throw refuse(`more than ${OBJECTS_MAX} arrays, maps and byte strings`)
+    }
     if (sizeBytes === 0) {
-      at = scalarEnd(bytes, at, end)
+      at = scalarEnd(bytes, at, end, maps)
       continue
     }
     if (at + sizeBytes > end) throw half()
     const size = sizeBytes === 1 ? head & 0x0f : readSize(bytes, at + 1, sizeBytes - 1)
     at += sizeBytes
-    if (depth === bounds.depthMax) throw refuse(`nested deeper than ${bounds.depthMax}`)
+    if (depth === depthMax) throw refuse(`nested deeper than ${depthMax}`)
     open[depth++] = left
-    left = size
+    left = mapBytes === 0 ? size : 2 * size
+    if (left > end - at) throw half()
   }
-  if (at !== end) throw refuse('bytes follow the array')
+  if (at !== end) throw refuse(`bytes follow the ${maps ? 'value' : 'array'}`)
+  return items
 }
 
 /** Bytes of an array's head; 0 for all else. */
@@ -61,6 +82,15 @@ function arrayHeadBytes(head: number): number {
   if (head === 0xdc) return 3
   return head === 0xdd ? 5 : 0
 }
+
+/** Bytes of a map's head; 0 for all else. */
+function mapHeadBytes(head: number): number {
+  if ((head & 0xf0) === 0x80) return 1
+  if (head === 0xde) return 3
+  return head === 0xdf ? 5 : 0
+}
+
+const isBinary = (head: number): boolean => head >= 0xc4 && head <= 0xc6
 
 /** Big-endian, 1, 2 or 4 bytes, which must be there. */
 function readSize(bytes: Uint8Array, at: number, sizeBytes: number): number {
@@ -73,7 +103,7 @@ function readSize(bytes: Uint8Array, at: number, sizeBytes: number): number {
 const NUMBER_BYTES = [4, 8, 1, 2, 4, 8, 1, 2, 4, 8]
 
 /** Where the scalar at `at` ends. */
-function scalarEnd(bytes: Uint8Array, at: number, end: number): number {
+function scalarEnd(bytes: Uint8Array, at: number, end: number, maps: boolean): number {
   const head = bytes[at]!
   if (head < 0x80 || head >= 0xe0) return at + 1
   if (head >= 0xa0 && head < 0xc0) return textEnd(bytes, at + 1, head & 0x1f, end)
@@ -81,8 +111,9 @@ function scalarEnd(bytes: Uint8Array, at: number, end: number): number {
   let next: number
   if (head >= 0xca && head <= 0xd3) next = at + 1 + NUMBER_BYTES[head - 0xca]!
   else if (head >= 0xd9 && head <= 0xdb) return sizedEnd(bytes, at, 1 << (head - 0xd9), end, true)
-  else if (head >= 0xc4 && head <= 0xc6) return sizedEnd(bytes, at, 1 << (head - 0xc4), end, false)
-  else throw refuse(head === 0xc1 ? 'byte 0xc1 is never used' : 'neither maps nor extensions are expected')
+  else if (isBinary(head)) return sizedEnd(bytes, at, 1 << (head - 0xc4), end, false)
+  else if (head === 0xc1) throw refuse('byte 0xc1 is never used')
+  else throw refuse(maps ? 'extension types are not supported' : 'neither maps nor extensions are expected')
   if (next > end) throw half()
   return next
 }

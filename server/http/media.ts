@@ -2,7 +2,7 @@
  * Content negotiation, both ways: JSON or MessagePack in, JSON or MessagePack out. Must never execute a request whose
  * answer its sender says it cannot read.
  */
-import { exactDecoder, ProtocolError } from '@leasehold/protocol'
+import { ProtocolError, unpackDocument } from '@leasehold/protocol'
 import { encode } from '@msgpack/msgpack'
 import type { FastifyInstance, FastifyReply } from 'fastify'
 import { parseJson } from './json.js'
@@ -49,7 +49,7 @@ export function readBodies(app: FastifyInstance): void {
   })
   for (const type of ['application/msgpack', 'application/x-msgpack', 'application/vnd.msgpack'])
     app.addContentTypeParser(type, { parseAs: 'buffer' }, (_request, body, done) => {
-      parsed(() => parseMsgpack(body as Buffer), done)
+      parsed(() => parseMsgpack(body as Buffer, HTTP_LIMITS.bodyDepthMax), done)
     })
 }
 
@@ -64,29 +64,13 @@ function parsed(parse: () => unknown, done: (error: Error | null, body?: unknown
   done(null, body)
 }
 
-function parseMsgpack(bytes: Buffer): unknown {
-  let body: unknown
+/** Throws ProtocolError INVALID_ARGUMENT. */
+export function parseMsgpack(bytes: Uint8Array, depthMax: number): unknown {
   try {
-    body = exactDecoder().decode(bytes)
-  } catch {
-    throw new ProtocolError('INVALID_ARGUMENT', 'body: is not MessagePack')
+    return unpackDocument(bytes, depthMax)
+  } catch (error) {
+    throw new ProtocolError('INVALID_ARGUMENT', `body: ${(error as Error).message}`)
   }
-  // The decoder keeps the last of two equal keys: only the map's own count shows that there were two.
-  if (isMap(body) && mapSize(bytes) !== Object.keys(body).length)
-    throw new ProtocolError('INVALID_ARGUMENT', 'body: has a key twice')
-  return body
-}
-
-const isMap = (value: unknown): value is object =>
-  typeof value === 'object' && value !== null && !Array.isArray(value) && !(value instanceof Uint8Array)
-
-/** The count in the head of a MessagePack map; -1 for anything else. */
-function mapSize(bytes: Buffer): number {
-  const head = bytes[0] ?? 0
-  if ((head & 0xf0) === 0x80) return head & 0x0f
-  if (head === 0xde) return bytes.readUInt16BE(1)
-  if (head === 0xdf) return bytes.readUInt32BE(1)
-  return -1
 }
 
 /** Sends a body in the medium that its reader asked for. */

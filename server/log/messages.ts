@@ -50,7 +50,7 @@ import { carried, type ReplicaEntry } from './logentry.js'
 export const MESSAGE_LIMITS = {
   /** Of an append. */
   entriesMax: 16_384,
-  /** Of the commands of one entry or forwarded batch: what the decoder takes as one piece. */
+  /** Of the commands of one forwarded batch, or of all entries of an append together. */
   bodyBytesMax: LIMITS.replyBytesMax,
 } as const
 
@@ -215,6 +215,8 @@ function messageOf(f: Fields): Message<ReplicaEntry> {
     case MESSAGE.append: {
       const entries = checkArray(f[5], 'entries')
       if (entries.length > MESSAGE_LIMITS.entriesMax) throw refuse(`${entries.length} entries in one message`)
+      const bodyBytes = entries.reduce((sum: number, entry) => sum + bodyBytesOf(entry), 0)
+      if (bodyBytes > MESSAGE_LIMITS.bodyBytesMax) throw refuse(`${bodyBytes} bytes of commands in one message`)
       const previous = { previousIndex: indexAt(f, 2), previousTerm: termAt(f, 3) }
       return { kind, term, ...previous, commit: indexAt(f, 4), entries: entries.map(entryOf) }
     }
@@ -241,6 +243,12 @@ function messageOf(f: Fields): Message<ReplicaEntry> {
     case MESSAGE.lost:
       return { kind, term, index: indexAt(f, 2) }
   }
+}
+
+/** The size of an entry's commands, before they are decoded. entryOf rejects an entry that has none. */
+function bodyBytesOf(entry: unknown): number {
+  const body: unknown = Array.isArray(entry) ? entry[ENTRY_FIELDS - 1] : null
+  return body instanceof Uint8Array ? body.length : 0
 }
 
 function entryOf(value: unknown): ReplicaEntry {
@@ -285,8 +293,9 @@ function runAt(f: Fields, at: number) {
 
 function bodyAt(f: Fields, at: number): Uint8Array {
   const body = f[at]
-  if (body instanceof Uint8Array) return body
-  throw refuse('a body must be bytes')
+  if (!(body instanceof Uint8Array)) throw refuse('a body must be bytes')
+  if (body.length > MESSAGE_LIMITS.bodyBytesMax) throw refuse(`a body of ${body.length} bytes in one message`)
+  return body
 }
 
 function reasonAt(f: Fields, at: number): RefusalReason {

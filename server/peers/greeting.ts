@@ -7,11 +7,13 @@
  *   dialler: hello              listener: welcome | refused      then link frames (frames.ts), the first one the dialler's `go`
  *   founder: ask                listener: answer  | refused      (forming.ts)
  */
-import { FORMATS, type Formats, type PeerId } from '@leasehold/protocol'
+import { FORMATS, type Formats, type PeerId, ProtocolError, scanJson } from '@leasehold/protocol'
 import { PEER_LIMITS } from './limits.js'
 
 const MAGIC = Buffer.from('LHG1', 'latin1')
 export const GREETING_HEAD_BYTES = 8
+/** Greetings have 4 levels; the rest is for fields of later versions. */
+const DEPTH_MAX = 16
 
 /** Formats that are spoken on a link. */
 export type Versions = Formats
@@ -111,8 +113,10 @@ export function decodeGreeting(bytes: Uint8Array): Greeting {
   const body = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString('utf8', GREETING_HEAD_BYTES)
   let value: unknown
   try {
+    scanJson(body, DEPTH_MAX)
     value = JSON.parse(body)
-  } catch {
+  } catch (error) {
+    if (error instanceof ProtocolError) throw new GreetingError(`sends an invalid greeting (${error.message})`)
     throw new GreetingError('greets with what is no JSON')
   }
   const fields = checkObject(value, 'greeting')

@@ -3,7 +3,7 @@
  * seconds, into one of a few files in turn; before the first is written over, all of it is written down. Whatever of it cannot be read is left out: then keys
  * begin with full buckets.
  */
-import { checkNatural, checkText, LIMITS, pack, unpack } from '@leasehold/protocol'
+import { checkInteger, checkNatural, checkText, LIMITS, pack, unpack } from '@leasehold/protocol'
 import type { Telemetry } from '../ports/index.js'
 import type { Replica } from '../replica/index.js'
 import { type KeyBuckets, type KeyRows, rowBytes } from './keybuckets.js'
@@ -143,7 +143,7 @@ function decoded(bytes: Uint8Array): Kept {
   if (f[0] !== VERSION || !(f[3] instanceof Uint8Array) || f[3].length !== SECRET_BYTES) {
     throw new Error('the file is of another version')
   }
-  const all = Array.from({ length: checkNatural(f[4], 'count') }, (_, i): KeyRows => {
+  const all = Array.from({ length: checkInteger(f[4], 'count', 0, f.length) }, (_, i): KeyRows => {
     const at = 5 + 4 * i
     const [width, rows] = [checkNatural(f[at + 2], 'width'), f[at + 3]]
     if (!(rows instanceof Uint8Array) || rows.length % rowBytes(width) !== 0) throw new Error('rows are not whole')

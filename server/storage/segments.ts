@@ -9,7 +9,7 @@
  *             then per segment: u64 first, u64 last, u32 bytes, u32 names, u32 hash of each name
  */
 
-import { type AuditEvent, type ChainedEvent, eventFromFields, exactDecoder } from '@leasehold/protocol'
+import { type AuditEvent, type ChainedEvent, eventFromFields, unpack } from '@leasehold/protocol'
 import { Reader, Writer } from './bytes.js'
 import { Chain, HASH_BYTES, hexOf } from './chain.js'
 import { KIND, seqKey } from './layout.js'
@@ -20,6 +20,7 @@ import { ROW_HEAD_BYTES, sealRow } from './rows.js'
 const VERSION: Version = { version: 2, readableFrom: 2, readsFrom: 2 }
 export const SEGMENT_EVENTS_MAX = 4_096
 export const SEGMENT_BYTES_MAX = 1_048_576
+const EVENT_BOUNDS = { depthMax: 1, itemsMax: 64 } as const
 /** A block is closed once it has this many events or segments. */
 const BLOCK_EVENTS = 4_096
 const BLOCK_SEGMENTS = 1_024
@@ -119,7 +120,7 @@ export function readSegment(payload: Uint8Array): { head: SegmentHead; events: C
 
 function understood(canonical: Uint8Array): AuditEvent {
   try {
-    return eventFromFields(exactDecoder().decode(canonical) as unknown[])
+    return eventFromFields(unpack(canonical, 0, canonical.length, EVENT_BOUNDS))
   } catch (error) {
     throw new Damage(`An audit event cannot be understood: ${(error as Error).message}.`)
   }

@@ -14,13 +14,23 @@ import type { Marker } from './marker.js'
 import { segmentOf } from './readaudit.js'
 import { Damage } from './refusal.js'
 import { verifyRow } from './rows.js'
-import { encodeBlock, namesIn, OpenBlock } from './segments.js'
+import { encodeBlock, namesIn, OpenBlock, SEGMENT_BYTES_MAX } from './segments.js'
 import { decodeHead, markerOfHead, type SnapshotHead } from './snapshothead.js'
 
 const ROW_HEAD = 6
 const KEY_BYTES_MAX = 4_096
-/** Far more than any row has: a length beyond it is damage. */
-const VALUE_BYTES_MAX = 268_435_456
+/** The largest rows are audit segments, which exceed their limit by the events of one entry. A greater length is damage. */
+const VALUE_BYTES_MAX = 32 * SEGMENT_BYTES_MAX
+
+/** The size of the row whose header begins at `at`, header included. Throws Damage. */
+function rowBytes(bytes: Uint8Array, at: number): number {
+  const keyBytes = (bytes[at]! << 8) | bytes[at + 1]!
+  const valueBytes = getU32(bytes, at + 2)
+  if (keyBytes === 0 || keyBytes > KEY_BYTES_MAX || valueBytes > VALUE_BYTES_MAX) {
+    throw new Damage('The snapshot has a row of an impossible length.')
+  }
+  return ROW_HEAD + keyBytes + valueBytes
+}
 
 export class Staging {
   readonly #live: number
@@ -28,8 +38,9 @@ export class Staging {
   readonly #reader = new ChunkReader()
   #head: SnapshotHead | null = null
   #complete = false
-  /** A row that is not whole yet. */
-  #rest: Uint8Array = new Uint8Array(0)
+  /** A row that spans chunks: first its header alone, then a buffer of its full size, so that each byte is copied once. */
+  #partial: Uint8Array = Buffer.alloc(ROW_HEAD)
+  #held = 0
   #rows = 0
   #bytes = 0
   #lastKey: Uint8Array = new Uint8Array(0)
@@ -72,23 +83,42 @@ export class Staging {
 
   async #addRows(payload: Uint8Array): Promise<void> {
     this.#bytes += payload.length
-    const bytes = this.#rest.length === 0 ? payload : Buffer.concat([this.#rest, payload])
     let at = 0
-    while (bytes.length - at >= ROW_HEAD) {
-      const keyBytes = (bytes[at]! << 8) | bytes[at + 1]!
-      const valueBytes = getU32(bytes, at + 2)
-      if (keyBytes === 0 || keyBytes > KEY_BYTES_MAX || valueBytes > VALUE_BYTES_MAX) {
-        throw new Damage('The snapshot has a row of an impossible length.')
+    while (at < payload.length) {
+      const left = payload.length - at
+      const size = this.#held === 0 && left >= ROW_HEAD ? rowBytes(payload, at) : Number.POSITIVE_INFINITY
+      if (size <= left) {
+        await this.#addWhole(payload.subarray(at, at + size))
+        at += size
+        continue
       }
-      const valueAt = at + ROW_HEAD + keyBytes
-      if (bytes.length - valueAt < valueBytes) break
-      const key = new Uint8Array(1 + keyBytes)
-      key[0] = this.#live
-      key.set(bytes.subarray(at + ROW_HEAD, valueAt), 1)
-      at = valueAt + valueBytes
-      await this.#addRow(key, bytes.subarray(valueAt, at))
+      const count = Math.min(this.#partial.length - this.#held, left)
+      this.#partial.set(payload.subarray(at, at + count), this.#held)
+      this.#held += count
+      at += count
+      if (this.#held === this.#partial.length) await this.#filled()
     }
-    this.#rest = bytes.subarray(at)
+  }
+
+  /** The partial row has its header now, or is whole. */
+  async #filled(): Promise<void> {
+    const row = this.#partial
+    if (row.length === ROW_HEAD) {
+      this.#partial = Buffer.alloc(rowBytes(row, 0))
+      this.#partial.set(row)
+      return
+    }
+    this.#partial = Buffer.alloc(ROW_HEAD)
+    this.#held = 0
+    await this.#addWhole(row)
+  }
+
+  #addWhole(row: Uint8Array): Promise<void> {
+    const valueAt = row.length - getU32(row, 2)
+    const key = new Uint8Array(1 + valueAt - ROW_HEAD)
+    key[0] = this.#live
+    key.set(row.subarray(ROW_HEAD, valueAt), 1)
+    return this.#addRow(key, row.subarray(valueAt))
   }
 
   async #addRow(key: Key, value: Value): Promise<void> {
@@ -119,7 +149,7 @@ export class Staging {
 
   async #finish(end: Chunk): Promise<void> {
     const { rows, bytes } = this.#reader.end(end)
-    if (rows !== this.#rows || bytes !== this.#bytes || this.#rest.length > 0) {
+    if (rows !== this.#rows || bytes !== this.#bytes || this.#held > 0) {
       throw new Damage(
         `The snapshot has ${this.#rows} rows in ${this.#bytes} bytes, and its end names ${rows} in ${bytes}.`,
       )

@@ -2,7 +2,7 @@
  * State rows: what of the machine's tables is written down, and read back. A row's value is the MessagePack array that its
  * table makes of it. Rows are written when they have changed, never all at once; the digest follows.
  */
-import { exactDecoder, packShared } from '@leasehold/protocol'
+import { packShared, unpack } from '@leasehold/protocol'
 import type { StoredTable } from '../machine/index.js'
 import type { Volume, VolumeBatch } from '../ports/index.js'
 import type { Writer } from './bytes.js'
@@ -15,8 +15,8 @@ import { ROW_HEAD_BYTES, sealRow, verifyPacked } from './rows.js'
 export const KEY_BYTES_MAX = 1_024
 const CHUNK_ROWS = 4_096
 
-/** One for all rows: a decoder's warmth is most of its speed. */
-const decoder = exactDecoder()
+/** Rows also come from backups and snapshots, so a correct checksum does not make them safe to decode. */
+const ROW_BOUNDS = { depthMax: 4, itemsMax: 65_536 } as const
 const plain = new PlainRow()
 
 export class StateTables {
@@ -107,7 +107,7 @@ export class StateTables {
 /** The fields stand in `bytes[from, to)`. */
 function loadRow(table: StoredTable, key: string, bytes: Uint8Array, from: number, to: number, mark: number): void {
   try {
-    const fields = plain.read(bytes, from, to) ?? (decoder.decode(bytes.subarray(from, to)) as unknown[])
+    const fields = plain.read(bytes, from, to) ?? unpack(bytes, from, to, ROW_BOUNDS)
     table.load(key, fields, mark)
   } catch (error) {
     // Its checksum is right: it is as some other version wrote it.

@@ -130,13 +130,15 @@ t.test('bodies that are none are refused', async (t) => {
     refused(t, answer, 415, 'UNSUPPORTED_MEDIA_TYPE', /application\/json/, other)
   }
   const msgpack: [body: Uint8Array, says: RegExp][] = [
-    [Buffer.from([0xc1]), /not MessagePack/],
-    [Buffer.from([0x81, 0xa1]), /not MessagePack/],
-    [Buffer.concat([encode({ holder: 'h' }), Buffer.from([0])]), /not MessagePack/],
+    [Buffer.from([0xc1]), /malformed MessagePack/],
+    [Buffer.from([0x81, 0xa1]), /malformed MessagePack/],
+    [Buffer.concat([encode({ holder: 'h' }), Buffer.from([0])]), /malformed MessagePack/],
     [encode(['h']), /body must be object/],
     [encode({ holder: 'h', ttlMs: 1.5 }), /ttlMs/],
     [Buffer.from([0x82, 0xa1, 0x61, 0x01, 0xa1, 0x61, 0x02]), /twice/],
-    [Buffer.alloc(30_000, 0x91), /MessagePack|object/],
+    [Buffer.from([0x81, 0xa1, 0x61, 0x82, 0xa1, 0x62, 0x01, 0xa1, 0x62, 0x02]), /twice/],
+    [Buffer.alloc(30_000, 0x91), /nested deeper than 5/],
+    [Buffer.alloc(9_000, Buffer.from([0xdc, 0xff, 0xff])), /ends within a value/],
   ]
   for (const [body, says] of msgpack) {
     const answer = await exchange(port, request('PUT', '/v1/leases/a', Buffer.from(body), type('application/msgpack')))

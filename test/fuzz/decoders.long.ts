@@ -1,0 +1,5 @@
+/** The fuzz test of the decoders, with more inputs, inputs of the largest size, and a seed that changes with each commit. */
+import t from 'tap'
+import { fuzzDecoders } from './fuzz-decoders.js'
+
+fuzzDecoders(t, 3_000, Number.POSITIVE_INFINITY)

@@ -1,0 +1,82 @@
+/** The decoders of messages between members. */
+
+import { pack } from '@leasehold/protocol'
+import { BULK, decodeBulk, encodeBulk } from '#server/log/bulk.js'
+import { FORWARD } from '#server/log/forwards.js'
+import { decodeForward, decodeMessage } from '#server/log/messages.js'
+import { answerOf, askOf } from '#server/peers/asks.js'
+import { FrameError, FrameReader } from '#server/peers/frames.js'
+import { decodeGreeting, GreetingError, greetingBytes, VERSIONS as versions } from '#server/peers/greeting.js'
+import { PEER_LIMITS } from '#server/peers/limits.js'
+import { decodeKeys, KEYS } from '#server/quota/keymessages.js'
+import { MESSAGE } from '#server/raft/types.js'
+import { BATCH, rejections, type Targets, u32 } from './targets.js'
+
+const { frameBytesMax: bytesMax, greetingBytesMax } = PEER_LIMITS
+const append = (...bodies: Uint8Array[]): Uint8Array =>
+  pack([MESSAGE.append, 2, 7, 2, 7, bodies.map((body, at) => [2, 8 + at, 10, 10, 'n1', 1, 1, body])])
+const greetings = [
+  { kind: 'hello', versions, clusterId: 'c', from: 'n1@d', to: 'n2@d', nonce: '0f' },
+  { kind: 'ask', ask: { versions, peer: 'n1@d', members: ['n1', 'n2'], founds: true } },
+  {
+    kind: 'answer',
+    answer: { kind: 'formed', peer: 'n1@d', facts: { clusterId: 'c', names: ['n1@d'], founding: 'AA==' } },
+  },
+]
+const secret = new Uint8Array(16)
+
+export const TARGETS: Targets = {
+  greeting: {
+    samples: greetings.map((greeting) => Buffer.from(JSON.stringify(greeting))),
+    ...{ bytesMax: greetingBytesMax, rejections: [GreetingError] },
+    wrap: (input) => Buffer.concat([Buffer.from('LHG1'), u32(input.length), input]),
+    decode: (input) => {
+      const greeting = decodeGreeting(input.subarray(0, greetingBytes(input)!))
+      if (greeting.kind === 'ask') askOf(greeting.ask)
+      if (greeting.kind === 'answer') answerOf(greeting.answer)
+    },
+  },
+  'link frames': {
+    ...{ samples: [Buffer.from('00000000100000000201abcd', 'hex')], bytesMax: 65_536, rejections: [FrameError] },
+    decode: (input) => new FrameReader(bytesMax, () => {}).push(input),
+  },
+  'Raft message': {
+    samples: [append(BATCH), pack([MESSAGE.vote, 2, 7, 1, false]), pack([MESSAGE.heartbeat, 2, 7, 1])],
+    ...{ bytesMax, rejections, decode: decodeMessage },
+  },
+  'commands of an entry': {
+    samples: [BATCH],
+    bytesMax: bytesMax / 2,
+    rejections,
+    wrap: append,
+    decode: decodeMessage,
+  },
+  'commands of many entries': {
+    ...{ samples: [BATCH], bytesMax: bytesMax / 16 - 64, rejections, decode: decodeMessage },
+    wrap: (input) => append(...Array<Uint8Array>(input.length < 65_536 ? 2 : 16).fill(input)),
+  },
+  'forwarded message': {
+    samples: [
+      pack([FORWARD.batch, 2, 'n1', 1, 1, BATCH]),
+      pack([FORWARD.standing, 2, 7, false]),
+      pack([FORWARD.draw, 2, 'n1', 1, 1, 1, 'api', 1, 5, 0, 1, 'api', 1, 10, 1, 1]),
+    ],
+    ...{ bytesMax, rejections, decode: decodeForward },
+  },
+  'per-key quota message': {
+    samples: [
+      pack([KEYS.ask, 1, 1, 'api', 'key', 1, 5, 0, 'pro']),
+      pack([KEYS.share, 1, 1, 5, 0, 5, 100, 10]),
+      pack([KEYS.talk, 0.5, 1, 'api', 2.5, 1, 0, 'key', 2.5]),
+      pack([KEYS.buckets, secret, 'api', 1, 1, new Uint8Array(0)]),
+      pack([KEYS.settled, secret, new Uint8Array(16)]),
+    ],
+    ...{ bytesMax: bytesMax / 2, rejections, decode: decodeKeys },
+  },
+  'snapshot transfer': {
+    samples: [encodeBulk(BULK.chunk, 1, 0, BATCH)],
+    bytesMax: 65_536,
+    rejections,
+    decode: decodeBulk,
+  },
+}
