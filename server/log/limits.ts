@@ -43,6 +43,8 @@ export const LOG_LIMITS = {
   // the end of an office
   /** So long a leader that ends waits for another one to have taken over. */
   handoverMsMax: 1_000,
+  /** A damaged leader that keeps running offers leadership to the same voter at most this often. */
+  damagedHandoverAgainMs: 600_000,
   /** Whose directory came back older than it was stays this long, so that its leader learns of it. */
   farewellMs: 1_000,
 } as const

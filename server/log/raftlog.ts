@@ -117,7 +117,7 @@ export class RaftLog implements ReplicatedLog {
     this.#leftOut = new LeftOut(options.clock, () => this.#core.tick())
     this.#resigning = new Resigning(options, {
       status: () => (this.#state === 'live' ? this.#core.status : null),
-      handOver: () => this.handOver(null),
+      handOver: (to) => this.handOver(to),
       fatal: this.#fail,
     })
     this.#fetching = new Fetching({

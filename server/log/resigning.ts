@@ -1,15 +1,15 @@
 /**
- * What a member does that finds its own store damaged while others need what it holds: it must not stay in an office that it cannot
- * fill. It hands leadership to a member that can, or waits for that in vain for a bounded time, and then ends the process. Nothing is lost
- * by that: where no other voter is up to date, nothing can be committed here either.
+ * What a leader does when it cannot read data that another member needs: it transfers leadership, waits a bounded time for a
+ * successor, and exits. Nothing is lost by that: if no other voter is up to date, nothing can be committed here either.
  *
- * It must not end where service needs it: where changes are committed now, and the others that answer could not commit any without it.
- * Such a member hands over and follows; a sole voter stays in office, since it is all there is, and those it cannot serve have no vote.
+ * It must not exit if the quorum depends on it. Such a member keeps running and offers leadership to each other voter at most once per
+ * `damagedHandoverAgainMs`: a voter that gives it back is damaged too, and the two would otherwise pass it back and forth.
  */
+import type { PeerId } from '@leasehold/protocol'
 import type { Clock, Telemetry } from '../ports/index.js'
 import type { RaftStatus } from '../raft/index.js'
 import { LOG_LIMITS } from './limits.js'
-import { areMajority } from './status.js'
+import { areMajority, successorOf } from './status.js'
 
 export interface ResigningOptions {
   readonly clock: Clock
@@ -19,56 +19,71 @@ export interface ResigningOptions {
 export interface ResigningHooks {
   /** Null once the log is closed. */
   status(): RaftStatus | null
-  /** To whoever has most of the log; without effect where nobody can take over now. */
-  handOver(): void
+  /** False if that voter cannot take over now. */
+  handOver(to: PeerId): boolean
   fatal(error: Error): void
 }
 
 export class Resigning {
   readonly #options: ResigningOptions
   readonly #hooks: ResigningHooks
-  /** Why it hands over, and when that is over at the latest; null while all is well. */
+  /** Why it is transferring leadership, and until when at the latest; null while it is not. */
   #reason: Error | null = null
-  #ends = true
   #deadlineMs = 0
+  /** The quorum needed this member when it found damage. Never reset, or damaged members would restart in turn without end. */
+  #staysUp = false
+  /** When each voter was last offered leadership. */
+  readonly #offeredMs = new Map<PeerId, number>()
 
   constructor(options: ResigningOptions, hooks: ResigningHooks) {
     this.#options = options
     this.#hooks = hooks
   }
 
-  /** Something of the own store that another member needs cannot be read. False where this member goes on all the same. */
+  /** Data that another member needs cannot be read. Returns whether the process is going to exit. */
   broken(error: unknown): boolean {
     const status = this.#hooks.status()
     if (status === null) return true
-    if (this.#reason !== null) return this.#ends
+    if (this.#reason !== null) return !this.#staysUp
     const { clock, telemetry } = this.#options
-    this.#ends = !isNeeded(status)
-    telemetry.log('error', 'own data damaged', { reason: String(error), goesOn: !this.#ends })
+    this.#staysUp ||= isNeeded(status)
+    telemetry.log('error', 'own data damaged', { reason: String(error), goesOn: this.#staysUp })
     this.#reason = error instanceof Error ? error : new Error(String(error))
     this.#deadlineMs = clock.monotonicMs() + LOG_LIMITS.handoverMsMax
     this.tick()
-    return this.#ends
+    return !this.#staysUp
   }
 
   tick(): void {
     if (this.#reason === null) return
-    const { clock } = this.#options
+    const nowMs = this.#options.clock.monotonicMs()
     const status = this.#hooks.status()
-    // Its vote may be needed for who takes over.
-    const followed = status?.role !== 'leader' && status?.leader !== null
-    if (!followed && clock.monotonicMs() < this.#deadlineMs) this.#hooks.handOver()
-    else if (this.#ends) this.#hooks.fatal(this.#reason)
-    else this.#reason = null
+    // Until a successor leads, it may need this member's vote.
+    const succeeded = status === null || (status.role !== 'leader' && status.leader !== null)
+    if (!succeeded && nowMs < this.#deadlineMs) this.#offer(status, nowMs)
+    else if (this.#staysUp) this.#reason = null
+    else this.#hooks.fatal(this.#reason)
+  }
+
+  #offer(status: RaftStatus, nowMs: number): void {
+    for (const [peer, offeredMs] of this.#offeredMs)
+      if (nowMs - offeredMs >= LOG_LIMITS.damagedHandoverAgainMs) this.#offeredMs.delete(peer)
+    const successor = successorOf(status, (peer) => !this.#offeredMs.has(peer))
+    if (successor !== null && this.#hooks.handOver(successor) && this.#staysUp) this.#offeredMs.set(successor, nowMs)
   }
 }
 
-/** Of a leader: with it there are majorities that are up to date, and of those that answer there are none without it. */
+/** For a leader: the members that answer can commit with it, and are no majority without it. */
 function isNeeded({ id, role, configuration, progress }: RaftStatus): boolean {
   if (role !== 'leader') return false
-  // Who is being sent a snapshot is linked, and may just not have said anything yet.
-  const there = progress.filter(({ active, state }) => active || state === 'snapshot')
-  const answering = new Map(there.map(({ peer, state }) => [peer, state]))
-  const serves = areMajority(configuration, (peer) => peer === id || answering.get(peer) === 'replicate')
-  return serves && !areMajority(configuration, (peer) => peer !== id && answering.has(peer))
+  // A member that is being sent a snapshot is connected, and may just not have answered yet.
+  const answering = new Set(
+    progress.filter(({ active, state }) => active || state === 'snapshot').map(({ peer }) => peer),
+  )
+  // A new leader is still probing the voters that elected it.
+  const canCommit = new Set(
+    progress.filter(({ active, state }) => active && state !== 'snapshot').map(({ peer }) => peer),
+  )
+  const serves = areMajority(configuration, (peer) => peer === id || canCommit.has(peer))
+  return serves && !areMajority(configuration, (peer) => answering.has(peer))
 }

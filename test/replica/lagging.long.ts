@@ -176,7 +176,7 @@ function office(
     { clock, telemetry: silent },
     {
       status: () => status as unknown as Status,
-      handOver: () => said.push('hand over'),
+      handOver: () => said.push('hand over') > 0,
       fatal: ({ message }) => said.push(message),
     },
   )
@@ -197,7 +197,8 @@ t.test('who finds its own data damaged hands over, waits for who takes over, and
     t.equal(one.resigning.broken(new Error('again')), true)
     await clock.run(LOG_LIMITS.handoverMsMax - 1)
     one.resigning.tick()
-    t.same(one.said, ['hand over', 'hand over'], 'it tries for a while')
+    const hasSuccessor = Object.keys(up).length > 0
+    t.same(one.said, hasSuccessor ? ['hand over', 'hand over'] : [], 'it tries for a while')
     await clock.run(1)
     one.resigning.tick()
     t.equal(one.said.at(-1), 'damaged')
@@ -222,12 +223,18 @@ t.test('who finds its own data damaged goes on where service needs it', async (t
   ] as const) {
     const one = office(clock, [...voters], [...outgoing], up)
     t.equal(one.resigning.broken(new Error('damaged')), false)
-    t.same(one.said, ['hand over'], 'somebody else may serve who cannot be served here')
-    await clock.run(LOG_LIMITS.handoverMsMax)
-    for (let i = 0; i < 3; i++) one.resigning.tick()
-    t.same(one.said, ['hand over'])
+    const successors = voters.filter((peer) => peer in up).length
+    for (let attempt = 0; attempt < 3; attempt++) {
+      for (let i = 0; i < 3; i++) one.resigning.tick()
+      await clock.run(LOG_LIMITS.handoverMsMax)
+      one.resigning.tick()
+      t.same(one.said, Array(successors).fill('hand over'), 'each other voter is offered leadership once')
+      t.equal(one.resigning.broken(new Error('damaged')), false)
+    }
+    await clock.run(LOG_LIMITS.damagedHandoverAgainMs)
+    one.resigning.tick()
     t.equal(one.resigning.broken(new Error('damaged')), false)
-    t.same(one.said, ['hand over', 'hand over'], 'and so at each try')
+    t.equal(one.said.length, successors + Math.min(1, successors), 'and again much later')
   }
 })
 
