@@ -7,6 +7,7 @@ import { checkCost, type DrawnFields } from '@leasehold/protocol'
 import { onAbort } from './abort.js'
 import { outcomeError } from './ask.js'
 import type { Core } from './core.js'
+import { Timeout } from './deadline.js'
 import { Demand } from './demand.js'
 import { aborted, checked, closed, LeaseholdError } from './errors.js'
 import { type Known, WAIT_OPTIONS } from './options.js'
@@ -54,6 +55,11 @@ export class Quota implements AsyncDisposable {
   #before: Tab | null = null
   readonly #teller: Teller
   #drawing: DrawCall | null = null
+  /** The draw in flight has had no answer for UNAVAILABLE_MS, not counting stalls of this process. */
+  #unanswered = false
+  readonly #drawTimeout = new Timeout(() => {
+    this.#unanswered = true
+  })
   readonly #waiting: Waiting[] = []
   readonly #alarm: Alarm
   readonly #facts = new QuotaFacts()
@@ -95,7 +101,13 @@ export class Quota implements AsyncDisposable {
       })
     }
     return new Promise((resolve, reject) => {
-      const stop = onAbort(signal, () => {
+      const timeout = new Timeout((nowMs) => this.#next(nowMs))
+      const stop = () => {
+        stopListening()
+        this.#core.wheel.clear(timeout)
+      }
+      const stopListening = onAbort(signal, () => {
+        stop()
         const at = this.#waiting.indexOf(one)
         if (at < 0) return
         this.#waiting.splice(at, 1)
@@ -104,7 +116,7 @@ export class Quota implements AsyncDisposable {
       })
       const nowMs = this.#core.clocks.monotonicMs()
       const one: Waiting = {
-        ...{ tokens, least: upTo ? 1 : tokens, sinceMs: nowMs, untilMs: nowMs + timeoutMs, criticality },
+        ...{ tokens, least: upTo ? 1 : tokens, sinceMs: nowMs, timeout, criticality },
         scarce: this.#scarcity.leftMs(tokens, nowMs) > 0,
         done: (taken) => {
           stop()
@@ -116,8 +128,9 @@ export class Quota implements AsyncDisposable {
         },
       }
       this.#waiting.push(one)
+      this.#core.wheel.start(timeout, timeoutMs)
       this.#hold(true)
-      this.#next(nowMs)
+      this.#next(this.#core.clocks.monotonicMs())
     })
   }
 
@@ -201,7 +214,7 @@ export class Quota implements AsyncDisposable {
     }
     this.#draw(Math.max(lacking, this.#advance()), lacking, nowMs)
     if (this.#trouble !== null) return this.#troubled(this.#trouble, nowMs)
-    if (this.#unanswered(nowMs)) return this.#unavailable(COLD_RETRY_MS)
+    if (this.#unanswered) return this.#unavailable(COLD_RETRY_MS)
     if (this.#facts.shadow) return this.#shadowed()
     // Nothing says that the limit is used up: more is on its way.
     return denied('cold', COLD_RETRY_MS)
@@ -220,10 +233,6 @@ export class Quota implements AsyncDisposable {
     if (trouble.code === 'QUOTA_NOT_FOUND') return denied('notFound', afterMs)
     if (trouble.retryable || trouble.code === 'CLOSED') return this.#unavailable(afterMs)
     throw trouble
-  }
-
-  #unanswered(nowMs: number): boolean {
-    return this.#drawing !== null && nowMs - this.#drawnMs >= UNAVAILABLE_MS
   }
 
   #unavailable(afterMs: number): TryTaken {
@@ -269,17 +278,24 @@ export class Quota implements AsyncDisposable {
       return [this.name, wanted, Math.min(least, wanted), ...this.#teller.report(asked)]
     }
     const told = (code: number, fields: readonly unknown[], mark: Mark) => {
-      this.#drawing = null
+      this.#drawEnded()
       if (code === 0) this.#answered(fields as DrawnFields, mark, connection, least, nowMs)
       else this.#failed(outcomeError(code, fields))
     }
     const lost = (error: LeaseholdError) => {
-      this.#drawing = null
+      this.#drawEnded()
       this.#failed(error)
     }
     this.#drawing = new DrawCall(body, told, lost, waited)
     this.#drawing.criticality = mostCritical(this.#waiting)
+    this.#core.wheel.start(this.#drawTimeout, UNAVAILABLE_MS)
     calls.submit(this.#drawing, nowMs + DRAW_MS_MAX)
+  }
+
+  #drawEnded(): void {
+    this.#drawing = null
+    this.#unanswered = false
+    this.#core.wheel.clear(this.#drawTimeout)
   }
 
   /** After an error that no waiting mends, who waits asks all the same: a quota that was not there may have been made. */
@@ -324,6 +340,7 @@ export class Quota implements AsyncDisposable {
   #next(nowMs: number): void {
     const { wheel } = this.#core
     const waiting = this.#waiting
+    wheel.checkStall()
     while (waiting.length > 0 && this.#serve(waiting[0]!, nowMs)) waiting.shift()
     this.#giveUpLate(nowMs)
     const [first] = waiting
@@ -338,7 +355,7 @@ export class Quota implements AsyncDisposable {
       this.#draw(this.#lacking(), least, nowMs)
       againMs = nowMs + DRAW_MS_MAX
     }
-    wheel.set(this.#alarm, Math.min(againMs, ...waiting.map(({ untilMs }) => untilMs)))
+    wheel.set(this.#alarm, againMs)
   }
 
   /** False where it has to wait on. */
@@ -382,10 +399,10 @@ export class Quota implements AsyncDisposable {
       const one = this.#waiting[at]!
       const doubtful = this.#facts.exceededBy(one.least)
       const emptyMs = doubtful ? 0 : this.#scarcity.leftMs(this.#lackedBy(one), nowMs)
-      if (one.untilMs > nowMs + emptyMs) continue
+      if (one.timeout.deadlineMs > nowMs + emptyMs) continue
       this.#waiting.splice(at, 1)
       const told = one.scarce || this.#heardMs >= one.sinceMs
-      if (emptyMs > 0 || (told && this.#trouble === null && !this.#unanswered(nowMs))) {
+      if (emptyMs > 0 || (told && this.#trouble === null && !this.#unanswered)) {
         one.failed(exceeded(this.name, Math.max(emptyMs, COLD_RETRY_MS)))
       } else if (this.#facts.lenient) this.#lets(one)
       else one.failed(this.#trouble ?? silent(this.name))

@@ -1,6 +1,7 @@
 /** What a quota hands to the table of calls and to the wheel of deadlines. */
 import { CRITICALITY, type Criticality, OP } from '@leasehold/protocol'
 import { Call } from './call.js'
+import type { Timeout } from './deadline.js'
 import type { LeaseholdError } from './errors.js'
 import type { Taken } from './quotatypes.js'
 import type { Mark } from './validity.js'
@@ -13,7 +14,7 @@ export interface Waiting {
   readonly sinceMs: number
   /** It was known then that there were none. */
   readonly scarce: boolean
-  readonly untilMs: number
+  readonly timeout: Timeout
   /** Null: as the client says. */
   readonly criticality: Criticality | null
   readonly done: (taken: Taken) => void
