@@ -95,6 +95,11 @@ export class Client implements AsyncDisposable {
     return this.#core.holder
   }
 
+  /** Whether close() has been called. */
+  get closed(): boolean {
+    return this.#core.closing.signal.aborted
+  }
+
   /** Resolves once a member answers. Not needed: everything connects by itself. */
   async ready(options: WaitOptions = {}): Promise<void> {
     const asked = waiting(this.#core, 'ready', options)

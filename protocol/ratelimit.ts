@@ -22,14 +22,25 @@ export function rateLimit(
   return `"${name}";r=${Math.max(0, Math.floor(remaining))};t=${wholeSeconds(nextMs)}`
 }
 
+/** Floating-point error in a rate must not change a whole number. */
+const EPSILON = 1e-9
+/** The policy states at least this share of the real rate. */
+const ACCURACY = 0.99
+
 /**
- * `q`: tokens of a full bucket. `w`: seconds in which an empty one fills: in the long run there are q in w; left out where `tokensPerMs` is
- * not known.
+ * The sustained rate, as `q` tokens in `w` seconds: never overstated, and understated by 1% at most. Normally `q` is the
+ * burst and `w` the time in which an empty bucket fills. Both must be integers, so a bucket that fills in a fraction of
+ * a second gets a longer window, with all the tokens of that window. Without a rate, only the burst is stated.
  */
 export function rateLimitPolicy(name: string, limit: number, tokensPerMs: number | null): string {
-  const policy = `"${name}";q=${limit}`
-  // What rounding adds to a whole number of milliseconds is no second more.
-  return tokensPerMs === null ? policy : `${policy};w=${Math.max(1, wholeSeconds(Math.round(limit / tokensPerMs)))}`
+  if (tokensPerMs === null) return `"${name}";q=${limit}`
+  const perSecond = tokensPerMs * 1_000
+  // Ends by 100 tokens, when a lost fraction is less than 1%.
+  for (let tokens = limit; ; tokens++) {
+    const w = Math.max(1, Math.ceil((tokens / perSecond) * (1 - EPSILON)))
+    const q = Math.max(tokens, Math.floor(w * perSecond * (1 + EPSILON)))
+    if (!(q < ACCURACY * w * perSecond)) return `"${name}";q=${q};w=${w}`
+  }
 }
 
 /** Retry-After: whole seconds, one at least. */

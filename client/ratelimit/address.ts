@@ -8,7 +8,7 @@ import { checked } from '../errors.js'
 
 export interface AddressKeyOptions {
   /** Leading bits of an IPv6 address that tell clients apart. 64 by default; 56 or 48 where customers get larger networks. */
-  readonly v6?: number
+  readonly v6?: number | undefined
 }
 
 const MAPPED = [0, 0, 0, 0, 0, 0xffff] as const

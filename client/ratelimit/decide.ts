@@ -14,10 +14,11 @@ import {
 import { LeaseholdError, NeverAdmittedError } from '../errors.js'
 import { ASIDE, heedOptions, type Known } from '../options.js'
 import type { Admission, AdmitOptions, Taken, TakeOptions, TryTaken } from '../quotatypes.js'
-import { told, type Wish, type WishOptions, warn, wishOf } from './wish.js'
+import { told, type Wish, type WishOptions, type WithoutKey, warn, wishOf } from './wish.js'
 
 /** What of a client is needed here. */
 export interface Limiter {
+  readonly closed?: boolean | undefined
   quota(name: string): {
     tryTake(tokens?: number): TryTaken
     take(tokens?: number, options?: TakeOptions): Promise<Taken>
@@ -25,18 +26,18 @@ export interface Limiter {
   admit(name: string, key?: string | null, cost?: number, options?: AdmitOptions): Promise<Admission>
 }
 
-/** What becomes of requests without a key: all of them share one bucket, they pass, or they are answered 400. */
-export type WithoutKey = 'share' | 'pass' | 'refuse'
+/** If the quota does not exist: pass the error to the framework, answer 503, or let the request pass. */
+export type WhenMissing = 'error' | 'deny' | 'allow'
 
 export interface RateLimitOptions<Request> extends WishOptions<Request> {
-  /** Where `key` finds none. `share` by default: nobody gets around a limit by leaving his key out. */
-  readonly withoutKey?: WithoutKey
   /** How long a request may wait for its turn, or for a member's answer. 250 ms by default. */
-  readonly wait?: Duration
-  /** Where nobody can say, or there is no such quota: 503, or let it pass. `deny` by default. */
-  readonly whenUnavailable?: WhenUnavailable
+  readonly wait?: Duration | undefined
+  /** If the cluster gives no decision in time: answer 503 (`deny`, the default), or let the request pass. */
+  readonly whenUnavailable?: WhenUnavailable | undefined
+  /** If the quota does not exist. `error` by default, so that a misspelled name cannot disable the limit. */
+  readonly whenMissing?: WhenMissing | undefined
   /** What a 429 says instead of its problem document: an object is JSON, a string plain text. The headers stay. */
-  readonly body?: object | string | ((problem: Problem, request: Request) => object | string)
+  readonly body?: object | string | ((problem: Problem, request: Request) => object | string) | undefined
 }
 
 /** What a request that does not pass is answered with. */
@@ -80,17 +81,23 @@ const MISTAKES: ReadonlySet<ErrorCode> = new Set(['INVALID_ARGUMENT', 'TOO_LARGE
 
 const OPTIONS: Known<RateLimitOptions<never>> = {
   ...{ cost: true, key: true, plan: true, skip: true },
-  ...{ withoutKey: true, wait: true, whenUnavailable: true, body: true },
+  ...{ withoutKey: true, wait: true, whenUnavailable: true, whenMissing: true, body: true },
 }
-const WITHOUT_KEY: ReadonlySet<unknown> = new Set<WithoutKey>(['share', 'pass', 'refuse'])
+const CHOICES = {
+  withoutKey: ['share', 'pass', 'refuse'] satisfies WithoutKey[],
+  whenMissing: ['error', 'deny', 'allow'] satisfies WhenMissing[],
+}
 
 /** Throws what would otherwise be found out by requests, or by nobody. */
 export function checkOptions(options: RateLimitOptions<never>): void {
   heedOptions(ASIDE, 'a rate limit', options, OPTIONS)
-  const { withoutKey = 'share' } = options
-  if (WITHOUT_KEY.has(withoutKey)) return
-  const message = `withoutKey must be share, pass or refuse, not ${JSON.stringify(withoutKey)}`
-  throw new LeaseholdError('INVALID_ARGUMENT', message, { executed: 'no' })
+  for (const name of ['withoutKey', 'whenMissing'] as const) {
+    const value = options[name]
+    const choices: readonly string[] = CHOICES[name]
+    if (value === undefined || choices.includes(value)) continue
+    const message = `${name} must be one of ${choices.join(', ')}, not ${JSON.stringify(value)}`
+    throw new LeaseholdError('INVALID_ARGUMENT', message, { executed: 'no' })
+  }
 }
 
 /** What a member's decision says in headers: RateLimit, RateLimit-Policy and, where it is a denial, Retry-After. */
@@ -118,7 +125,7 @@ export function written<Request>(
   return typeof text === 'string' ? { headers: { ...headers, 'content-type': JSON_TYPE }, text } : problem
 }
 
-/** At once where this process has the tokens. Throws, or rejects with, LeaseholdError for a mistake of the program: INVALID_ARGUMENT. */
+/** At once where this process has the tokens. Throws, or rejects with, an error of the program's functions, INVALID_ARGUMENT or QUOTA_NOT_FOUND. */
 export function decide<Request>(
   limiter: Limiter,
   name: string,
@@ -160,6 +167,8 @@ function judge(
           })
     return admitted.then((admission) => asked(name, admission), failed)
   }
+  // tryTake() does not tell a closed client from an outage.
+  if (limiter.closed === true) return undecided(name, AFTER_MS)
   const quota = limiter.quota(name)
   const tried = tryTake(quota, cost)
   if (tried?.ok === true) return PASSES
@@ -204,13 +213,23 @@ function outcomeOf(name: string, options: RateLimitOptions<never>, error: unknow
     }
     return refusal('QUOTA_EXCEEDED', `${name} is used up`, headers, afterMs)
   }
-  if (error.code === 'QUOTA_NOT_FOUND') warn('quota', `is not there: ${name}`)
+  if (error.code === 'QUOTA_NOT_FOUND') {
+    const { whenMissing = 'error' } = options
+    if (whenMissing === 'error') throw error
+    warn('quota', `does not exist: ${name}`)
+    return whenMissing === 'allow' ? PASSES : undecided(name, afterMs)
+  }
+  // These last as long as the client does, so `whenUnavailable: 'allow'` would disable the limit for good.
+  if (error.code === 'CLOSED' || error.code === 'WRONG_CLUSTER') return undecided(name, afterMs)
   if (error.code === 'UNAUTHENTICATED' || error.code === 'FORBIDDEN') warn('quota', `may not be used: ${error.message}`)
   return unavailable(name, options, afterMs)
 }
 
 function unavailable(name: string, { whenUnavailable = 'deny' }: RateLimitOptions<never>, afterMs: number): Verdict {
-  if (whenUnavailable === 'allow') return PASSES
+  return whenUnavailable === 'allow' ? PASSES : undecided(name, afterMs)
+}
+
+function undecided(name: string, afterMs: number): Verdict {
   const detail = `nobody can say now whether ${name} admits it`
   return refusal('NO_QUORUM', detail, { 'retry-after': retryAfter(afterMs) }, afterMs)
 }

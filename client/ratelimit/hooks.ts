@@ -3,6 +3,7 @@
  * take a moment: who has been answered meanwhile by somebody else, or has gone, is let alone.
  */
 import { checkOptions, decide, type Limiter, type RateLimitOptions, type Verdict, written } from './decide.js'
+import { mergeHeaders } from './merge-headers.js'
 
 /** What requests of fastify, express and node have in common: what `key`, `cost` and `skip` see, unless they say which request they want. */
 export interface RequestLike {
@@ -19,6 +20,7 @@ export interface ReplyLike {
   readonly sent?: boolean
   code(status: number): ReplyLike
   header(name: string, value: string): ReplyLike
+  getHeader?(name: string): unknown
   send(payload: unknown): unknown
 }
 
@@ -29,6 +31,7 @@ export interface ResponseLike {
   readonly writableEnded?: boolean
   readonly destroyed?: boolean
   setHeader(name: string, value: string): unknown
+  getHeader?(name: string): unknown
   end(body: string): unknown
 }
 
@@ -36,7 +39,7 @@ type Next = (error?: Error) => void
 
 /**
  * An onRequest or preHandler hook. What does not pass is answered with a problem document: 429 where the quota is used up or can never admit the cost, 503
- * where nobody can say. A mistake of the program (a name that is none, a key for a quota without keys) is an error of the request.
+ * where nobody can say. An error thrown by `key`, `cost` or `skip`, and a mistake of the program (a missing quota, a key for a quota without keys), go to `done`.
  */
 export function rateLimitHook<Request = RequestLike, Reply extends ReplyLike = ReplyLike>(
   limiter: Limiter,
@@ -52,7 +55,8 @@ export function rateLimitHook<Request = RequestLike, Reply extends ReplyLike = R
       done,
       (verdict) => {
         const { headers, text } = verdict.passes ? { ...verdict, text: '' } : written(verdict, options, request)
-        for (const [header, value] of Object.entries(headers)) reply.header(header, value)
+        const merged = mergeHeaders(headers, (header) => reply.getHeader?.(header))
+        for (const [header, value] of merged) reply.header(header, value)
         if (verdict.passes) done()
         else reply.code(verdict.status).send(text)
       },
@@ -76,7 +80,8 @@ export function rateLimitMiddleware<Request = RequestLike, Response extends Resp
       next,
       (verdict) => {
         const { headers, text } = verdict.passes ? { ...verdict, text: '' } : written(verdict, options, request)
-        for (const [header, value] of Object.entries(headers)) response.setHeader(header, value)
+        const merged = mergeHeaders(headers, (header) => response.getHeader?.(header))
+        for (const [header, value] of merged) response.setHeader(header, value)
         if (verdict.passes) {
           next()
           return
@@ -92,14 +97,17 @@ export function rateLimitMiddleware<Request = RequestLike, Response extends Resp
 function settle(
   judge: () => Verdict | Promise<Verdict>,
   answered: () => boolean,
-  failed: Next,
+  next: Next,
   settled: (verdict: Verdict) => void,
 ): void {
+  // Frameworks take a falsy error, and express the string 'route', as permission to continue.
+  const failed = (error: unknown) =>
+    next(typeof error === 'object' && error !== null ? (error as Error) : new Error(String(error), { cause: error }))
   let verdict: Verdict | Promise<Verdict>
   try {
     verdict = judge()
   } catch (error) {
-    failed(error as Error)
+    failed(error)
     return
   }
   const unless =

@@ -6,7 +6,7 @@ export {
   type Problem,
   type RateLimitOptions,
   rateLimitHeaders,
-  type WithoutKey,
+  type WhenMissing,
 } from './decide.js'
 export { type ReplyLike, type RequestLike, type ResponseLike, rateLimitHook, rateLimitMiddleware } from './hooks.js'
-export type { Key } from './wish.js'
+export type { Key, WithoutKey } from './wish.js'

@@ -113,8 +113,11 @@ export class Answers {
   }
 }
 
-/** In which an empty bucket fills. */
-const windowOf = ({ spec }: QuotaView): number => Math.max(1, Math.round(burstOf(spec) / tokensPerMsOf(spec)))
+/** Milliseconds in which an empty bucket fills. Keeps its fraction, because RateLimit-Policy derives the rate from it. */
+function windowOf({ spec }: QuotaView): number {
+  const ms = burstOf(spec) / tokensPerMsOf(spec)
+  return Math.abs(ms - Math.round(ms)) < ms * 1e-12 ? Math.round(ms) : ms
+}
 
 /** Until the bucket is full again, as far as is known here. */
 function fullInMs({ spec }: QuotaView, remaining: number): number {

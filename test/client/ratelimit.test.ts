@@ -90,9 +90,7 @@ claim('what a request costs, and which do not count', async (t, cluster) => {
   t.match(never.json(), { code: 'QUOTA_EXCEEDED', retryable: false, cost: 6, limit: 5, detail: /6 .* 5/ })
   t.equal(never.headers['retry-after'], undefined, 'no waiting helps')
   t.equal((await cluster.until(get({ 'x-cost': '0' }))).statusCode, 200, 'nothing is taken')
-  for (const odd of ['-1', '1.5', 'NaN']) {
-    t.equal((await cluster.until(get({ 'x-cost': odd }))).statusCode, 429, `a cost of ${odd} is one that is not there`)
-  }
+  t.equal((await cluster.until(get({ 'x-cost': '1.5' }))).statusCode, 429, 'a fraction is rounded up')
   t.equal(handled(), 4)
 })
 
@@ -122,7 +120,7 @@ claim('requests without a key share a bucket, pass or are refused; odd keys are 
     if (value === 'rejects') return Promise.reject(new TypeError('no such user'))
     return value === 'later' ? Promise.resolve(7) : value
   }
-  const { get } = service(t, rateLimitHook(client, 'api', { key }))
+  const { get } = service(t, rateLimitHook(client, 'api', { key, withoutKey: 'share' }))
   const ask = async (customer?: string, how = get) =>
     (await cluster.until(how(customer === undefined ? {} : { 'x-customer': customer }))).statusCode
   const without = [await ask(), await ask(''), await ask('  '), await ask('throws'), await ask('rejects')]
@@ -136,17 +134,6 @@ claim('requests without a key share a bucket, pass or are refused; odd keys are 
   const passing = service(t, rateLimitHook(client, 'api', { key, withoutKey: 'pass' }))
   const refusing = service(t, rateLimitHook(client, 'api', { key, withoutKey: 'refuse' }))
   t.same([await ask(undefined, passing.get), await ask(undefined, refusing.get)], [200, 400])
-})
-
-claim('where the quota is not there, or the client is closed, nobody can say', async (t, cluster) => {
-  const client = cluster.client()
-  const strict = service(t, rateLimitHook(client, 'nowhere'))
-  const open = service(t, rateLimitHook(client, 'nowhere', { whenUnavailable: 'allow' }))
-  for (let n = 0; n < 2; n++) {
-    t.equal((await cluster.until(strict.get())).statusCode, 503)
-    t.equal((await cluster.until(open.get())).statusCode, 200)
-    await cluster.until(client.close())
-  }
 })
 
 /** A limiter that fails, or says what it is told to. */

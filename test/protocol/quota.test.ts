@@ -257,11 +257,28 @@ t.test('a draw of another member is within its bounds, or refused as too large',
   t.throws(() => drawOfFields(['n1', 1, 1, 2, 'q']), { code: 'INVALID_ARGUMENT' })
 })
 
+t.test('RateLimit-Policy states the sustained rate to within 1%, and never more', async (t) => {
+  const wrong: string[] = []
+  for (const perMs of [1, 7, 100, 400, 999, 1_000, 1_001, 1_500, 10_000, 60_000, 86_400_000]) {
+    for (const tokens of [1, 2, 3, 7, 100, 99_999, 100_000]) {
+      for (const burst of [1, 2, 5, 99, tokens, 10 * tokens]) {
+        const policy = rateLimitPolicy('a', burst, tokens / perMs)
+        const [q = 0, w = 0] = /^"a";q=(\d+);w=(\d+)$/.exec(policy)?.slice(1).map(Number) ?? []
+        const share = (q * perMs) / (w * 1_000 * tokens)
+        const whole = (burst * perMs) % (tokens * 1_000) === 0
+        if (!(share >= 0.99 && share <= 1 + 1e-8 && (whole ? q === burst : q >= burst)))
+          wrong.push(`${tokens} per ${perMs} ms, burst ${burst}: ${policy}`)
+      }
+    }
+  }
+  t.same(wrong, [])
+})
+
 t.test('what headers say of a quota', async (t) => {
   t.equal(rateLimit('a/b', { remaining: 3.9, resetMs: 1 }), '"a/b";r=3;t=1')
   t.equal(rateLimit('a/b', { remaining: -1, resetMs: 0 }), '"a/b";r=0;t=0')
   t.equal(rateLimitPolicy('a', 200, 0.1), '"a";q=200;w=2')
-  t.equal(rateLimitPolicy('a', 1, 10), '"a";q=1;w=1')
+  t.equal(rateLimitPolicy('a', 1, 10), '"a";q=10000;w=1')
   t.equal(rateLimitPolicy('a', 200, null), '"a";q=200')
   t.same([retryAfter(0), retryAfter(1_000), retryAfter(1_001)], ['1', '1', '2'])
 })
