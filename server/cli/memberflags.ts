@@ -35,6 +35,23 @@ export const peerListenFlag = {
   help: "where other members come in (default: this member's address in --cluster; without it nobody does)",
 } as const
 
+/** How a server joins its cluster, and how it treats members that were wiped. */
+export const lifecycleFlags = {
+  bootstrap: {
+    type: 'string',
+    choices: ['auto', 'never'],
+    value: 'WHEN',
+    env: 'LEASEHOLD_BOOTSTRAP',
+    default: 'auto',
+    help: 'whether an empty directory may start a new cluster; set never once the cluster exists',
+  },
+  'auto-replace': {
+    type: 'boolean',
+    env: 'LEASEHOLD_AUTO_REPLACE',
+    help: 'as the leader, replace a voter that was silent for 30 s and is back with an empty directory',
+  },
+} as const satisfies Flags
+
 /** Of a new cluster of one: others that are added later find this one there. What a server listens on need not be reached from elsewhere. */
 export const foundingFlag = {
   'peer-listen': {

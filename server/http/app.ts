@@ -18,7 +18,7 @@ import {
 import { Guard, type GuardOptions } from '../access/index.js'
 import { createIntake, type Intake, type IntakeOptions } from '../intake/index.js'
 import type { Clock, Random, Telemetry } from '../ports/index.js'
-import type { Replica } from '../replica/index.js'
+import type { PeerPort, Replica } from '../replica/index.js'
 import { createSessions, type SessionsOptions } from '../session/index.js'
 import type { ClientPort } from '../tls/index.js'
 import { accessRoutes } from './access.js'
@@ -70,8 +70,8 @@ export interface HttpOptions {
   readonly info: HttpInfo
   /** Served at /metrics; without it there is no such route. */
   readonly metrics?: MetricsSource
-  /** Asks who listens at an address for other members. */
-  readonly whoIsAt?: (address: string) => Promise<string | null>
+  /** Absent if this server has no peer port. */
+  readonly peers?: PeerPort
   /** Begins a backup of this member's state. */
   readonly backup?: () => Promise<NodeJS.ReadableStream>
   /** Where tokens are taken; needed where no intake is given. */
@@ -192,8 +192,8 @@ function contextOf(options: HttpOptions, limits: HttpLimits, app: App): Context 
   const waiting = new Waiting(intake, random, limits)
   const metrics = options.metrics ?? null
   const { version } = info
-  const { whoIsAt, backup } = options
-  const asking = { ...(whoIsAt !== undefined && { whoIsAt }), ...(backup !== undefined && { backup }) }
+  const { peers, backup } = options
+  const asking = { ...(peers !== undefined && { peers }), ...(backup !== undefined && { backup }) }
   const door = { intake, guard: new Guard({ replica, clock, telemetry, ...options.guard }), port: options.port ?? null }
   return { replica, ...door, sessions, waiting, clock, random, telemetry, metrics, limits, version, url, ...asking }
 }

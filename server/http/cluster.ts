@@ -1,23 +1,32 @@
 /**
- * The cluster: what this member knows of it, and changes of its members. Changes are the leader's to make: the others send
- * whoever asks for one to it (307), and answer everything else themselves.
+ * The cluster: what this member knows of it, and changes of its members. The leader makes changes. A follower redirects the caller to it
+ * (307), or forwards the change if the request asks for that: behind one load balancer, a redirect would lead back to the follower.
  */
 import {
   type Configuration,
   checkMemberId,
-  checkPeerId,
   type ErrorCode,
+  FORMATS,
   memberOf,
   type PeerId,
   ProtocolError,
-  peerIdOf,
 } from '@leasehold/protocol'
 import type { FastifyReply, FastifyRequest } from 'fastify'
-import type { MembershipChange } from '../replica/index.js'
+import { type ChangeOutcome, type ClusterChange, executeChange, type PeerPort } from '../replica/index.js'
+import { demandRoute } from './admit.js'
 import type { App } from './app.js'
 import type { Context } from './context.js'
 import { sendBody } from './media.js'
-import { AddBody, Cluster, IdParams, NoQuery, responses, TransferLeadershipBody } from './schemas.js'
+import {
+  AddBody,
+  Cluster,
+  IdParams,
+  NoQuery,
+  ReplaceBody,
+  Replacing,
+  responses,
+  TransferLeadershipBody,
+} from './schemas.js'
 import { sendProblem } from './unit.js'
 
 const CHANGES = ['MEMBER_NOT_FOUND', 'MEMBERSHIP_CONFLICT', 'NO_QUORUM', 'OUTCOME_UNKNOWN'] as const
@@ -25,11 +34,8 @@ const WITH_BODY = ['UNSUPPORTED_MEDIA_TYPE', 'TOO_LARGE'] as const
 /** What a change may answer; another member than the leader sends on to it. */
 const changes = (more: readonly ErrorCode[] = []) => ({
   ...responses({ 200: Cluster }, [...CHANGES, ...more]),
-  307: { description: 'Ask the leader, at the Location' },
+  307: { description: 'Ask the leader, at the Location, or send the header Leasehold-Forward: true' },
 })
-/** How long a transfer of leadership may take, and how often it is looked at. */
-const TRANSFER_MS_MAX = 3_000
-const LOOK_MS = 20
 
 type Reachable = Pick<Context, 'replica' | 'url'>
 
@@ -49,6 +55,7 @@ export function clusterRoutes(app: App, context: Context): void {
     },
   )
   memberRoutes(app, context)
+  replaceRoute(app, context)
   app.post(
     '/v1/cluster/transfer',
     {
@@ -60,8 +67,7 @@ export function clusterRoutes(app: App, context: Context): void {
         response: changes(WITH_BODY),
       },
     },
-    (request, reply) =>
-      byLeader(context, request, reply, () => transfer(context, checkMemberId(request.body.to, 'to'))),
+    (request, reply) => changing(context, request, reply, { kind: 'transfer', member: request.body.to }),
   )
 }
 
@@ -78,11 +84,8 @@ function memberRoutes(app: App, context: Context): void {
       },
     },
     (request, reply) => {
-      const { id, peerUrl, directoryId } = request.body
-      return byLeader(context, request, reply, async () => {
-        const peer = await peerOf(context, checkMemberId(id, 'id'), peerUrl, directoryId)
-        await context.replica.changeMembers({ kind: 'add', peer, address: peerUrl })
-      })
+      const { id: member, peerUrl: address, directoryId } = request.body
+      return changing(context, request, reply, { kind: 'add', member, address, directoryId })
     },
   )
   app.post(
@@ -113,71 +116,72 @@ function memberRoutes(app: App, context: Context): void {
   )
 }
 
-function changing(context: Context, request: FastifyRequest, reply: FastifyReply, change: MembershipChange) {
-  return byLeader(context, request, reply, () => context.replica.changeMembers(change))
+function replaceRoute(app: App, context: Context): void {
+  app.post(
+    '/v1/cluster/members/:id/replace',
+    {
+      config: { needs: 'cluster:operate' },
+      schema: {
+        summary: "Replace a member's lost directory; repeat the request while it answers 202",
+        params: IdParams,
+        querystring: NoQuery,
+        body: ReplaceBody,
+        response: { ...changes(WITH_BODY), ...responses({ 202: Replacing }, [...CHANGES, ...WITH_BODY]) },
+      },
+    },
+    (request, reply) => {
+      const member = checkMemberId(request.params.id, 'id')
+      return changing(context, request, reply, { kind: 'replace', member, address: request.body.peerUrl })
+    },
+  )
 }
 
-/** Does it here, or sends the asker to the leader. Answers with the cluster as it is then. */
-async function byLeader(
+/** Executes the change, forwards it, or redirects the caller. Answers with the cluster as it is afterwards. */
+async function changing(
   context: Context,
   request: FastifyRequest,
   reply: FastifyReply,
-  work: () => Promise<void>,
+  change: ClusterChange,
 ): Promise<FastifyReply> {
-  const { leader, memberId } = context.replica.status
-  if (leader !== memberId) {
-    const url = leader === null ? null : urlOf(context, leader)
-    if (url === null) {
-      const detail =
-        leader === null ? 'nobody leads now' : `ask the leader, ${leader}: it has not said where it is reached`
-      return sendProblem(request, reply, 'NO_QUORUM', detail, {}, context.intake.retryAfterMs())
-    }
-    return reply.redirect(`${url}${request.raw.url}`, 307)
-  }
+  const { leader, memberId, format } = context.replica.status
+  const wanted = request.headers['leasehold-forward'] === 'true' && format >= FORMATS.max
+  const via = wanted && leader !== null && leader !== memberId ? context.peers : undefined
+  if (leader !== memberId && via === undefined) return redirect(context, request, reply, leader)
   const { principal } = request.unit
   const { method, url } = request.raw
   const told = { request: request.id, principal, method, url }
   context.telemetry.log('info', 'cluster change asked for', told)
-  await work()
-  context.telemetry.log('info', 'cluster change done', told)
-  sendBody(reply, request.unit.medium, 200, clusterBody(context))
+  const { pending } = await (via === undefined
+    ? executeChange(context, change)
+    : forward(context, via, request, change))
+  if (pending === null) context.telemetry.log('info', 'cluster change done', told)
+  const body = clusterBody(context)
+  sendBody(reply, request.unit.medium, pending === null ? 200 : 202, pending === null ? body : { ...body, pending })
   return reply
 }
 
-/** The directory that is there, unless it was told. Throws ProtocolError. */
-async function peerOf(context: Context, id: string, address: string, told: string | undefined): Promise<PeerId> {
-  if (told !== undefined) return checkPeerId(peerIdOf(id, told), 'directoryId')
-  if (context.whoIsAt === undefined) {
-    const detail =
-      'this server was started alone, so no other member can reach it: start it again with --peer-listen, and then add'
-    throw new ProtocolError('MEMBERSHIP_CONFLICT', `${detail} ${id}`)
-  }
-  const found = await context.whoIsAt(address)
-  if (found === null) {
-    throw new ProtocolError('MEMBERSHIP_CONFLICT', `no member answers at ${address}: start it there first`)
-  }
-  if (memberOf(found) === id) return checkPeerId(found)
-  throw new ProtocolError('MEMBERSHIP_CONFLICT', `at ${address} is ${memberOf(found)}, not ${id}`)
+function redirect(context: Context, request: FastifyRequest, reply: FastifyReply, leader: string | null): FastifyReply {
+  const url = leader === null ? null : urlOf(context, leader)
+  if (url !== null) return reply.redirect(`${url}${request.raw.url}`, 307)
+  const detail = leader === null ? 'nobody leads now' : `ask the leader, ${leader}: it has not said where it is reached`
+  return sendProblem(request, reply, 'NO_QUORUM', detail, {}, context.intake.retryAfterMs())
 }
 
-async function transfer(context: Context, to: string): Promise<void> {
-  const { replica, clock } = context
-  const { configuration } = replica.state
-  if (configuration === null || !configuration.voters.some((peer) => memberOf(peer) === to)) {
-    throw new ProtocolError('MEMBER_NOT_FOUND', `no voter is named ${to}`)
-  }
-  if (to === replica.status.memberId) return
-  if (!replica.handOver(to)) {
-    throw new ProtocolError(
-      'MEMBERSHIP_CONFLICT',
-      `${to} cannot lead now: it does not answer, or lacks what is committed`,
-    )
-  }
-  const lateMs = clock.monotonicMs() + TRANSFER_MS_MAX
-  while (replica.status.leader !== to) {
-    if (clock.monotonicMs() >= lateMs) throw new ProtocolError('OUTCOME_UNKNOWN', `${to} does not lead yet`)
-    await new Promise<void>((resolve) => clock.after(LOOK_MS, resolve))
-  }
+async function forward(
+  { replica }: Context,
+  peers: PeerPort,
+  request: FastifyRequest,
+  change: ClusterChange,
+): Promise<ChangeOutcome> {
+  // A follower may lag: authorize again with every key and role change that the leader has committed.
+  await replica.readBarrier()
+  demandRoute(request)
+  const leader = replica.leaderPeer
+  if (leader === null) throw new ProtocolError('NO_QUORUM', 'the cluster has no leader')
+  const outcome = await peers.forward(leader, change, request.unit.principal)
+  // So that the response shows the change. The barrier fails if this member was removed, but the change is done.
+  await replica.readBarrier().catch(() => {})
+  return outcome
 }
 
 function clusterBody(context: Context): object {

@@ -3,7 +3,7 @@
 import type { Guard } from '../access/index.js'
 import type { Intake } from '../intake/index.js'
 import type { Clock, Random, Telemetry } from '../ports/index.js'
-import type { Replica } from '../replica/index.js'
+import type { PeerPort, Replica } from '../replica/index.js'
 import type { Sessions } from '../session/index.js'
 import type { ClientPort } from '../tls/index.js'
 import type { HttpLimits } from './limits.js'
@@ -30,8 +30,8 @@ export interface Context {
   readonly metrics: MetricsSource | null
   readonly limits: HttpLimits
   readonly version: string
-  /** The peer that listens there for other members, `member@directory`; null where nobody does. Left out: nobody can tell. */
-  readonly whoIsAt?: (address: string) => Promise<string | null>
+  /** Absent if this server has no peer port. */
+  readonly peers?: PeerPort
   /** A backup of this member's state. Left out: there is no such route. */
   readonly backup?: () => Promise<NodeJS.ReadableStream>
   /** Null until it listens. */

@@ -152,6 +152,9 @@ export const AddBody = Exact({
   peerUrl: Type.String({ description: 'HOST:PORT where it listens for other members' }),
   directoryId: Type.Optional(Type.String({ description: 'Asked for at peerUrl where it is left out' })),
 })
+export const ReplaceBody = Exact({
+  peerUrl: Type.Optional(Type.String({ description: "HOST:PORT of the new directory; default: the member's address" })),
+})
 export const TransferLeadershipBody = Exact({ to: MemberId })
 export const Cluster = Type.Object({
   clusterId: Type.String(),
@@ -167,6 +170,11 @@ export const Cluster = Type.Object({
     minimum: 1,
     description: 'In use by the cluster: one that a newer version brings comes with the last upgraded member',
   }),
+})
+
+export const Replacing = Type.Object({
+  ...Cluster.properties,
+  pending: Type.String({ description: 'What the replacement is waiting for; repeat the request to continue it' }),
 })
 
 export const Healthy = Type.Object({ ok: Type.Literal(true) })

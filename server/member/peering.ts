@@ -14,6 +14,11 @@ export interface Peering {
   readonly advertised: string
 }
 
+/** Thrown if the member cannot take its place in a cluster as it was started. */
+export class PeeringError extends Error {
+  override readonly name = 'PeeringError'
+}
+
 /** A server without other members. */
 export const ALONE: Peering = { cluster: [], listen: null, advertised: '127.0.0.1:7421' }
 

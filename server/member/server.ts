@@ -4,13 +4,12 @@
  */
 import type { AddressInfo } from 'node:net'
 import { Readable } from 'node:stream'
-import { memberOf, peerIdOf } from '@leasehold/protocol'
 import { putFirstKey } from '../access/index.js'
 import type { ServerTelemetry } from '../http/index.js'
 import { LevelDisk } from '../leveldb/disk.js'
 import { RaftLog } from '../log/index.js'
 import { Machine } from '../machine/index.js'
-import { answerAsFormed, Door, type Sockets, TcpTransport } from '../peers/index.js'
+import { Door, type Sockets } from '../peers/index.js'
 import { createPublisher } from '../publish/index.js'
 import { createQuotas } from '../quota/index.js'
 import { type RetentionOptions, Shell } from '../replica/index.js'
@@ -21,18 +20,10 @@ import { portsOf } from './certificates.js'
 import { realClock } from './clock.js'
 import { addressText } from './clusterlist.js'
 import { awaitsOf, type EntranceWish, entranceOf } from './entrance.js'
-import {
-  factsOf,
-  formAlone,
-  formTogether,
-  introduction,
-  isEmpty,
-  type Together,
-  watchListed,
-  whoIsAt,
-} from './forming.js'
+import { isEmpty } from './forming.js'
 import { Lobby } from './lobby.js'
 import { watchLoop } from './loopstall.js'
+import { type LifecycleSettings, MemberLifecycle } from './member-lifecycle.js'
 import { connectionLimits, openFilesMax } from './openfiles.js'
 import { ALONE, type Peering } from './peering.js'
 import { realRandom } from './random.js'
@@ -43,7 +34,7 @@ const GIVE_BACK_MS_MAX = 1_000
 /** Connections that the system keeps until they are taken, as far as it allows: whoever finds no room tries again only a second later. */
 const BACKLOG = 8_192
 
-export interface ServerConfig extends EntranceWish {
+export interface ServerConfig extends EntranceWish, LifecycleSettings {
   readonly memberId: string
   readonly dataPath: string
   /** Of the members' port, authorities included. Left out: members do not prove who they are. */
@@ -73,11 +64,6 @@ export interface RunningServer {
 /** Thrown where the address cannot be listened on. */
 export class ListenError extends Error {
   override readonly name = 'ListenError'
-}
-
-/** Thrown where the other members cannot be reached as this one was started. */
-export class PeeringError extends Error {
-  override readonly name = 'PeeringError'
 }
 
 /** Resolves once it serves. Throws StorageRefusal (the directory), ListenError (the address) or TlsFault (a certificate, a key). */
@@ -115,21 +101,20 @@ async function opened(config: ServerConfig, closing: (close: () => Promise<void>
   const shared = { clock: realClock, random: realRandom, telemetry, memberId }
   const door = await openDoor(peering, sockets, telemetry)
   if (door !== null) closing(() => door.close())
-  const together = togetherOf(config, door, lobby)
+  const lifecycle = lifecycleOf(config, disk, door, lobby)
   const empty = await isEmpty(disk)
   // Whoever is refused goes on to another member at once; who is let in to one that recovers would wait for it.
   if (!empty && config.address.port !== 0) await lobby.close()
   // The longest part of a start besides recovery, which goes on meanwhile; a member that waits for others has it behind it by then.
   const loading = import('../http/index.js')
   if (empty) {
-    if (together === null) await formAlone(disk, memberId, peering.advertised, realRandom)
-    else await formTogether(disk, together)
+    await lifecycle.bootstrapOrJoin()
     lobby.say('starting')
   }
   const store: Store = await openStore(disk, { tables: machine.tables, fatal, memberId })
   closing(() => store.close())
   for (const notice of store.recovered.notices) telemetry.log('warn', 'damage found', { notice })
-  const log = new RaftLog({ store, fatal, ...(await linksOf(store, machine, door, together, lobby)), ...shared })
+  const log = new RaftLog({ store, fatal, ...(await lifecycle.links(store, machine)), ...shared })
   const { createHttp } = await loading
   const replica = new Shell({
     ...{ log, store, machine, fatal, headroom: headroomOf(store, config) },
@@ -138,6 +123,8 @@ async function opened(config: ServerConfig, closing: (close: () => Promise<void>
     ...shared,
   })
   closing(() => replica.close())
+  closing(async () => lifecycle.close())
+  const peers = lifecycle.peerPort(replica)
   const quotas = createQuotas({ replica, ...keysOf(config, disk), ...shared })
   closing(() => quotas.close(realClock.monotonicMs() + GIVE_BACK_MS_MAX))
   const publisher = createPublisher({ replica, ...shared })
@@ -149,19 +136,16 @@ async function opened(config: ServerConfig, closing: (close: () => Promise<void>
     ...(port !== null && { port }),
     limits: connectionLimits(openFilesMax()),
     backup: async () => Readable.from(backupBytes(await store.snapshot()), { objectMode: false }),
-    ...(door !== null && { whoIsAt: (at: string) => whoIsAt(store, door, at) }),
+    ...(peers !== null && { peers }),
     ...shared,
   })
   closing(async () => void (await http.close()))
   watchStalls(telemetry, closing)
   // With everything loaded and made: links to others go down where the loop stands still for long.
-  await replica.start()
+  await lifecycle.start(replica)
   await quotas.load()
-  const stops = [
-    together && watchListed(store, together),
-    firstKey && putFirstKey(firstKey, replica, realClock, telemetry),
-  ]
-  for (const stop of stops) closing(async () => stop?.())
+  const stopFirstKey = firstKey && putFirstKey(firstKey, replica, realClock, telemetry)
+  closing(async () => stopFirstKey?.())
   warnOfGaps(config, replica.state.access.on, door !== null)
   await lobby.close()
   await http.listen({ ...lobby.address, backlog: BACKLOG }).catch(cannotListen(config.address, '--listen'))
@@ -194,11 +178,16 @@ function watchStalls(telemetry: ServerTelemetry, closing: (close: () => Promise<
   telemetry.beforeReading(() => telemetry.gauge('loop_stall_seconds', stall.take()))
 }
 
-/** What forms a cluster with others; null for a server that is alone. */
-function togetherOf({ memberId, peering = ALONE }: ServerConfig, door: Door | null, lobby: Lobby): Together | null {
-  const { cluster } = peering
-  if (door === null || cluster.length < 2) return null
-  return { door, memberId, cluster, random: realRandom, waiting: (what) => lobby.say(`forming: ${what}`) }
+function lifecycleOf(config: ServerConfig, disk: LevelDisk, door: Door | null, lobby: Lobby): MemberLifecycle {
+  return new MemberLifecycle({
+    ...config,
+    disk,
+    door,
+    peering: config.peering ?? ALONE,
+    authenticated: config.peerTls !== undefined,
+    random: realRandom,
+    lobby: { say: (why) => lobby.say(why), open: () => lobby.open().catch(cannotListen(lobby.address, '--listen')) },
+  })
 }
 
 function headroomOf(store: Store, { telemetry, diskLowBytes: lowBytes = HEADROOM.lowBytes }: ServerConfig): Headroom {
@@ -225,30 +214,6 @@ async function openDoor(
   const door = new Door({ listen, clock: realClock, telemetry, ...(sockets !== null && { sockets }) })
   await door.open().catch(cannotListen(listen, '--peer-listen'))
   return door
-}
-
-/** How the log reaches the other members: not at all in a server that is alone. Throws PeeringError where it must and cannot. */
-async function linksOf(store: Store, machine: Machine, door: Door | null, together: Together | null, lobby: Lobby) {
-  const { identity } = store.recovered
-  const { clusterId, memberId, directoryId } = identity
-  const self = peerIdOf(memberId, directoryId)
-  if (door === null) {
-    const others = Object.keys(machine.configuration?.addresses ?? {}).filter((peer) => peer !== self)
-    if (others.length === 0) return { transport: null }
-    throw new PeeringError(
-      `this directory belongs to a cluster with ${others.map(memberOf).join(' and ')}: ` +
-        'say where they reach this member (--peer-listen, or --cluster)',
-    )
-  }
-  const facts = await factsOf(store, machine)
-  door.answerAsk = answerAsFormed(self, facts)
-  const listed = new Map(together?.cluster.map(({ member, address }) => [member, addressText(address)]))
-  const transport = new TcpTransport({ self, clusterId, door, random: realRandom, listed })
-  // Of one that was stopped while it caught up, or was removed, the members that it knows may all be gone by now.
-  if (together === null || facts().names.includes(self)) return { transport }
-  lobby.say('joining: waiting for a member whose cluster names this directory')
-  await lobby.open().catch(cannotListen(lobby.address, '--listen'))
-  return { transport, introduced: await introduction(store, together) }
 }
 
 const schemeOf = ({ tls }: ServerConfig): string => (tls === undefined ? 'http' : 'https')

@@ -13,6 +13,8 @@ export interface Ask {
   readonly members: readonly string[]
   /** It founds a cluster if all answer in this round that they are empty. */
   readonly founds: boolean
+  /** The peer address of a member that waits to be added. */
+  readonly address?: string
 }
 
 /** What a formed directory tells: enough for one that its configuration names to form itself alike. */
@@ -22,6 +24,8 @@ export interface Facts {
   readonly names: readonly PeerId[]
   /** The first entry, as the founder made it; null where it is no longer there. */
   readonly founding: Uint8Array | null
+  /** Whether the cluster has a leader. Older versions omit it. */
+  readonly hasLeader?: boolean
 }
 
 export type Answer =
@@ -36,15 +40,21 @@ export type Answer =
 /** As it stands in the greeting. */
 export function answerFields(answer: Answer): unknown {
   if (answer.kind !== 'formed') return answer
-  const { clusterId, names, founding } = answer.facts
+  const { founding } = answer.facts
   const text = founding === null ? null : Buffer.from(founding).toString('base64')
-  return { kind: answer.kind, peer: answer.peer, facts: { clusterId, names, founding: text } }
+  return { kind: answer.kind, peer: answer.peer, facts: { ...answer.facts, founding: text } }
 }
 
 export function askOf(value: unknown): Ask {
-  const { versions, peer, members, founds } = checkObject(value, 'ask')
+  const { versions, peer, members, founds, address } = checkObject(value, 'ask')
   if (typeof founds !== 'boolean') throw new GreetingError('founds must be true or false')
-  return { versions: checkVersions(versions), peer: checkPeer(peer), members: checkNames(members, 'members'), founds }
+  return {
+    versions: checkVersions(versions),
+    peer: checkPeer(peer),
+    members: checkNames(members, 'members'),
+    founds,
+    ...(address !== undefined && { address: checkName(address, 'address') }),
+  }
 }
 
 export function answerOf(value: unknown): Answer {
@@ -57,10 +67,10 @@ export function answerOf(value: unknown): Answer {
     case 'differs':
       return { kind: 'differs', peer, detail: checkName(fields.detail, 'detail') }
     case 'formed': {
-      const { clusterId, names, founding } = checkObject(fields.facts, 'facts')
+      const { clusterId, names, founding, hasLeader } = checkObject(fields.facts, 'facts')
       const bytes = founding === null ? null : checkBytes(founding)
       const facts = { clusterId: checkName(clusterId, 'clusterId'), names: checkNames(names, 'names'), founding: bytes }
-      return { kind: 'formed', peer, facts }
+      return { kind: 'formed', peer, facts: typeof hasLeader === 'boolean' ? { ...facts, hasLeader } : facts }
     }
     default:
       throw new GreetingError('answers with a kind that is not known here')

@@ -31,7 +31,7 @@ const PASSING: ReadonlySet<string> = new Set([REFUSED.simultaneous, REFUSED.form
 
 export class Contact {
   readonly peer: PeerId
-  /** Where it may be; each attempt that comes to nothing is followed by one at the next of them. */
+  /** Where it may be; each failed attempt moves on to the next one. With none, the peer is never dialed, only accepted. */
   addresses: readonly Address[]
   #turn = 0
   /** Since when attempts come to nothing; null while one has not. */
@@ -60,7 +60,7 @@ export class Contact {
   dial(): void {
     this.#stopPause?.()
     this.#stopPause = null
-    if (this.#closed || this.link !== null || this.#accepting !== null || this.#stopDial !== null) return
+    if (this.#closed || this.connected || this.#stopDial !== null || this.addresses.length === 0) return
     const { clock, sockets, limits } = this.#owner.door
     const address = this.addresses[this.#turn % this.addresses.length]!
     const member = memberOf(this.peer)
@@ -70,6 +70,11 @@ export class Contact {
       { ...options, withinMs: limits.dialMsMax, greets: () => (this.#greeting = true) },
       (outcome) => this.#dialled(outcome),
     )
+  }
+
+  /** A link is up, or is being accepted. */
+  get connected(): boolean {
+    return this.link !== null || this.#accepting !== null
   }
 
   /** True where the peer's attempt is to be refused, since our own is under way and wins. */

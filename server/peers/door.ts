@@ -24,7 +24,7 @@ export interface DoorOptions {
 
 /** Takes over a connection that greeted. `rest` came behind the greeting and is to be read within the call. */
 export type TakeHello = (hello: Hello, socket: Socket, rest: Uint8Array) => void
-/** The answer's object. Throws for what is no question. */
+/** Returns the answer's object, or a promise of it. Throws if the question is malformed. */
 export type AnswerAsk = (ask: unknown) => unknown
 
 export class Door {
@@ -41,6 +41,7 @@ export class Door {
   readonly #server: Server
   /** Oldest first. */
   readonly #strangers = new Set<Socket>()
+  readonly #observers = new Set<(hello: Hello) => void>()
   #opened: Promise<void> | null = null
   #closed: Promise<void> | null = null
 
@@ -92,6 +93,12 @@ export class Door {
     return this.#strangers.size
   }
 
+  /** Calls `observer` with every authenticated hello, accepted or not, until the returned function is called. */
+  observeHellos(observer: (hello: Hello) => void): () => void {
+    this.#observers.add(observer)
+    return () => this.#observers.delete(observer)
+  }
+
   /** Says why and hangs up; `about` names the one that is complained about in the log. */
   refuse(socket: Socket, code: RefusedCode, detail: string, about: string): void {
     this.#strangers.add(socket)
@@ -139,7 +146,7 @@ export class Door {
       const fault = this.#faultOf(greeting, socket)
       if (fault !== null) this.refuse(socket, REFUSED.untrusted, fault, from)
       else if (greeting.kind === 'hello') this.#hello(greeting, socket, rest)
-      else if (greeting.kind === 'ask') this.#ask(greeting.ask, socket, from)
+      else if (greeting.kind === 'ask') void this.#ask(greeting.ask, socket, from)
       else this.refuse(socket, REFUSED.malformed, `a ${greeting.kind} comes from a listener alone`, from)
     })
   }
@@ -152,28 +159,29 @@ export class Door {
   }
 
   #hello(hello: Hello, socket: Socket, rest: Uint8Array): void {
+    for (const observer of this.#observers) observer(hello)
     if (this.takeHello !== null) this.takeHello(hello, socket, rest)
     else this.refuse(socket, REFUSED.forming, 'no cluster is open here yet', hello.from)
   }
 
-  #ask(ask: unknown, socket: Socket, from: string): void {
+  async #ask(ask: unknown, socket: Socket, from: string): Promise<void> {
     if (this.answerAsk === null) {
       this.refuse(socket, REFUSED.forming, 'questions are not answered here yet', from)
       return
     }
+    this.#strangers.add(socket)
+    socket.once('close', () => this.#strangers.delete(socket))
+    socket.resume()
     try {
-      socket.end(encodeGreeting({ kind: 'answer', answer: this.answerAsk(ask) }))
+      const answer = await this.answerAsk(ask)
+      if (socket.destroyed) return
+      socket.end(encodeGreeting({ kind: 'answer', answer }))
     } catch (error) {
-      this.refuse(socket, REFUSED.malformed, (error as Error).message, from)
+      if (!socket.destroyed) this.refuse(socket, REFUSED.malformed, (error as Error).message, from)
       return
     }
-    this.#strangers.add(socket)
-    socket.resume()
     const disarm = this.clock.after(this.limits.greetingMsMax, () => socket.destroy())
-    socket.once('close', () => {
-      this.#strangers.delete(socket)
-      disarm()
-    })
+    socket.once('close', disarm)
   }
 }
 

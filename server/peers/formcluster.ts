@@ -2,7 +2,7 @@
  * Drives the forming of a cluster over short connections: asks everybody round after round, and writes the directory once it is settled
  * what stands in it. Must never answer "formed" for what is not durable yet.
  */
-import type { PeerId } from '@leasehold/protocol'
+import { memberOf, type PeerId } from '@leasehold/protocol'
 import { parseAddress } from './address.js'
 import { answerFields, answerOf, askOf, type Facts } from './asks.js'
 import { dial } from './dial.js'
@@ -24,6 +24,8 @@ export interface FormClusterOptions {
   readonly waiting?: (what: string) => void
   readonly signal?: AbortSignal
   readonly versions?: Versions
+  /** False: it only joins an existing cluster. Default: true. */
+  readonly mayBootstrap?: boolean
 }
 
 /** Milliseconds for the members of a new cluster to start one after the other before anything is said about it. */
@@ -34,13 +36,24 @@ const QUIET_MS = 2_000
  * stranger to the cluster that there is, for somebody to add this member. Rejects with the signal's reason, or where `write` fails.
  */
 export async function formCluster(options: FormClusterOptions): Promise<Facts> {
-  const { door, self, members, found, write, signal, versions } = options
+  const { door, self, members, found, write, signal, versions, mayBootstrap = true } = options
   signal?.throwIfAborted()
-  const forming = new Forming({ self, members: [...members.keys()], ...(versions === undefined ? {} : { versions }) })
+  const address = members.get(memberOf(self))
+  const forming = new Forming({
+    self,
+    members: [...members.keys()],
+    mayBootstrap,
+    ...(address !== undefined && { address }),
+    ...(versions !== undefined && { versions }),
+  })
   door.answerAsk = (ask) => answerFields(forming.asked(askOf(ask)))
   await door.open()
   door.keepAlive(true)
-  const decision = await decide(options, forming).finally(() => door.keepAlive(false))
+  const stopObserving = door.observeHellos((hello) => forming.dialed(hello))
+  const decision = await decide(options, forming).finally(() => {
+    stopObserving()
+    door.keepAlive(false)
+  })
   const facts = decision.kind === 'join' ? decision.facts : { ...found(decision.peers), names: decision.peers }
   await write(facts)
   forming.formed(facts)
@@ -56,12 +69,14 @@ async function decide(options: FormClusterOptions, forming: Forming): Promise<De
   const { door, self, members, waiting, signal } = options
   const { clock, limits } = door
   const startMs = clock.monotonicMs()
+  const listenMs = members.size === 1 ? limits.bootstrapListenMs : limits.listedListenMs
   while (true) {
-    await round(options, forming)
+    const listening = clock.monotonicMs() - startMs < listenMs
+    await round(options, forming, listening)
     signal?.throwIfAborted()
     if (forming.decision !== null) return forming.decision
     waiting?.(waitsFor(forming, members))
-    if (forming.stranger || clock.monotonicMs() - startMs > QUIET_MS) {
+    if (forming.stranger || (!listening && clock.monotonicMs() - startMs > QUIET_MS)) {
       const reason = forming.waitingFor
       door.complaints.say('waiting to form', reason, { peer: self, reason })
     }
@@ -69,8 +84,8 @@ async function decide(options: FormClusterOptions, forming: Forming): Promise<De
   }
 }
 
-function waitsFor({ missing, waitingFor }: Forming, members: ReadonlyMap<string, string>): string {
-  if (missing.length === 0) return 'all members are there'
+function waitsFor({ missing, waitingFor, stranger }: Forming, members: ReadonlyMap<string, string>): string {
+  if (missing.length === 0) return stranger || members.size === 1 ? waitingFor : 'all members are there'
   const places = missing.map((member) => `${member} at ${members.get(member)}`)
   return `waiting for ${places.join(' and ')}: ${waitingFor}`
 }
@@ -84,7 +99,7 @@ export function answerAsFormed(peer: PeerId, facts: () => Facts): AnswerAsk {
 }
 
 /** Asks everybody once. Resolves when all have answered or failed, something is decided, or the signal says so. */
-function round({ door, members, signal }: FormClusterOptions, forming: Forming): Promise<void> {
+function round({ door, members, signal }: FormClusterOptions, forming: Forming, listening: boolean): Promise<void> {
   return new Promise((resolve) => {
     const open = new Map<Poll, () => void>()
     const finish = (): void => {
@@ -94,7 +109,7 @@ function round({ door, members, signal }: FormClusterOptions, forming: Forming):
       resolve()
     }
     signal?.addEventListener('abort', finish)
-    for (const poll of forming.round()) {
+    for (const poll of forming.round(listening)) {
       const stop = dial(
         {
           address: parseAddress(members.get(poll.to)!),

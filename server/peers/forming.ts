@@ -11,17 +11,25 @@
  *   wiped. It asks again, and then hears from those that there are.
  *   (A wiped one that has met a cluster asks as one that founds nothing, or it would keep others from joining.)
  * - A directory that is being formed is neither empty nor formed to others until it is durable.
+ * - A member that an existing cluster has dialed under another directory id was wiped. It takes no part in a new cluster, even if its own
+ *   list names no member of the existing one.
  */
 import { memberOf, type PeerId } from '@leasehold/protocol'
 import type { Answer, Ask, Facts } from './asks.js'
-import { commonVersion, VERSIONS, type Versions } from './greeting.js'
+import { commonVersion, type Hello, VERSIONS, type Versions } from './greeting.js'
 
 export interface FormingOptions {
   readonly self: PeerId
   /** All member ids that were listed, this one included. */
   readonly members: readonly string[]
   readonly versions?: Versions
+  /** False: it only joins an existing cluster (`--bootstrap never`). Default: true. */
+  readonly mayBootstrap?: boolean
+  /** This member's peer address, sent with each question so that a leader can find it. */
+  readonly address?: string
 }
+
+const NEVER = '--bootstrap never'
 
 /** One question under way. */
 export interface Poll {
@@ -43,6 +51,8 @@ export class Forming {
   readonly #members: readonly string[]
   readonly #others: readonly string[]
   readonly #versions: Versions
+  readonly #mayBootstrap: boolean
+  readonly #address: string | undefined
   #round = 0
   #promises = 0
   /** Of this round. */
@@ -53,18 +63,22 @@ export class Forming {
   readonly #willing = new Set<string>()
   /** Members whose latest word is of a cluster that does not name this directory. */
   readonly #foreign = new Set<string>()
+  /** The latest hello from an unlisted member of an existing cluster. That member cannot be asked, so this is never cleared. */
+  #unlisted: Hello | null = null
   /** The questions of this round say that this member founds if all answers are "empty". */
   #founds = false
   #decision: Decision | null = null
   #facts: Facts | null = null
 
-  constructor({ self, members, versions = VERSIONS }: FormingOptions) {
+  constructor({ self, members, versions = VERSIONS, mayBootstrap = true, address }: FormingOptions) {
     this.#self = self
     this.#members = [...new Set(members)].sort()
     this.#others = this.#members.filter((member) => member !== memberOf(self))
     if (this.#others.length === this.#members.length)
       throw new RangeError(`the list of members lacks ${memberOf(self)}`)
     this.#versions = versions
+    this.#mayBootstrap = mayBootstrap
+    this.#address = address
   }
 
   /** What to do to the directory; stays as it is once it is there. Nothing more is asked then. */
@@ -74,17 +88,26 @@ export class Forming {
 
   /** There is a cluster, and it does not know this directory: somebody must add it. */
   get stranger(): boolean {
-    return this.#foreign.size > 0
+    return this.#foreign.size > 0 || this.#unlisted !== null
   }
 
-  /** Starts a round: the questions that go out now. Answers to earlier ones still say what is formed, but not who is empty. */
-  round(): readonly Poll[] {
+  /**
+   * Starts a round: the questions that go out now. Answers to earlier ones still say what is formed, but not who is empty.
+   * `listening`: an existing cluster may not have had time to dial this member yet, so this round bootstraps nothing.
+   */
+  round(listening = false): readonly Poll[] {
     if (this.#decision !== null) return []
     this.#round++
     this.#empty.clear()
-    this.#founds = memberOf(this.#self) === this.#members[0] && !this.stranger
+    this.#founds = this.#mayBootstrap && !listening && memberOf(this.#self) === this.#members[0] && !this.stranger
     this.#decide()
-    const ask = { versions: this.#versions, peer: this.#self, members: this.#members, founds: this.#founds }
+    const ask = {
+      versions: this.#versions,
+      peer: this.#self,
+      members: this.#members,
+      founds: this.#founds,
+      ...(this.#address !== undefined && { address: this.#address }),
+    }
     return this.#decision === null ? this.#others.map((to) => this.#poll(to, ask)) : []
   }
 
@@ -100,8 +123,28 @@ export class Forming {
       const detail = `${memberOf(peer)} lists the members ${this.#members.join(', ')}; ${memberOf(ask.peer)} lists ${ask.members.join(', ')}`
       return { kind: 'differs', peer, detail: detail.slice(0, 500) }
     }
+    if (!this.#mayBootstrap)
+      return {
+        kind: 'differs',
+        peer,
+        detail: `${memberOf(peer)} runs with ${NEVER} and only joins an existing cluster`,
+      }
+    if (this.#unlisted !== null) return { kind: 'differs', peer, detail: listedBy(this.#unlisted).slice(0, 500) }
     if (ask.founds) this.#promises++
     return { kind: 'empty', peer }
+  }
+
+  /** A member of an existing cluster has dialed this one. */
+  dialed(hello: Hello): void {
+    // A listed member is asked in every round, and its answer says more than its hello.
+    if (this.#decision !== null || this.#others.includes(memberOf(hello.from))) return
+    if (hello.to === this.#self) {
+      this.#decision = { kind: 'join', facts: { clusterId: hello.clusterId, names: [this.#self], founding: null } }
+    } else if (memberOf(hello.to) === memberOf(this.#self) || this.#others.length === 0) {
+      // Without a list, another name counts too: a wiped member may have been started without its --name.
+      this.#unlisted = hello
+      this.#founds = false
+    }
   }
 
   answered(poll: Poll, answer: Answer): void {
@@ -141,6 +184,9 @@ export class Forming {
 
   /** What is being waited for, for people. */
   get waitingFor(): string {
+    if (this.#unlisted !== null) return listedBy(this.#unlisted)
+    if (this.#others.length === 0)
+      return this.#mayBootstrap ? 'listening for an existing cluster' : `waiting to be added to a cluster (${NEVER})`
     return this.#others.map((member) => this.#words.get(member) ?? `${member} was not reached yet`).join('; ')
   }
 
@@ -153,8 +199,8 @@ export class Forming {
       this.#foreign.add(poll.to)
       this.#words.set(
         poll.to,
-        `${peer} belongs to the cluster ${facts.clusterId}, which does not name ${this.#self}: to join it, add this member there ` +
-          `(leasehold cluster add); to form a new cluster, give ${memberOf(peer)} an empty data directory`,
+        `${peer} belongs to the cluster ${facts.clusterId}, which does not name ${this.#self}: to join it, run "leasehold cluster add", ` +
+          `or "leasehold cluster replace" if this member lost its directory; to form a new cluster, give ${memberOf(peer)} an empty data directory`,
       )
       return
     }
@@ -168,4 +214,12 @@ export class Forming {
     if (this.#empty.size < this.#others.length) return
     this.#decision = { kind: 'found', peers: [this.#self, ...this.#others.map((member) => this.#empty.get(member)!)] }
   }
+}
+
+function listedBy({ from, to, clusterId }: Hello): string {
+  const member = memberOf(to)
+  return (
+    `the cluster ${clusterId} lists ${to} at this address (${memberOf(from)} connected), and this directory is empty: ` +
+    `to rejoin it, run this member as ${member} and then "leasehold cluster replace ${member}"`
+  )
 }

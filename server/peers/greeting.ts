@@ -28,6 +28,8 @@ export interface Hello {
   readonly to: PeerId
   /** Drawn at each start of the process, hex: a link of another run is another process's. */
   readonly nonce: string
+  /** Whether the dialer's cluster has a leader. Older versions omit it. */
+  readonly hasLeader?: boolean
 }
 
 export interface Welcome {
@@ -129,6 +131,7 @@ export function decodeGreeting(bytes: Uint8Array): Greeting {
         from: checkName(fields.from, 'from'),
         to: checkName(fields.to, 'to'),
         nonce: checkName(fields.nonce, 'nonce'),
+        ...(typeof fields.hasLeader === 'boolean' && { hasLeader: fields.hasLeader }),
       }
     case 'welcome':
       return {

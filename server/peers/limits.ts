@@ -54,6 +54,10 @@ export const PEER_LIMITS = {
   // forming a cluster
   formingRoundMs: 100,
   strangerRoundMs: 1_000,
+  /** How long a member listens for an existing cluster before it starts a cluster of one. */
+  bootstrapListenMs: 3_000,
+  /** The same for a member that lists others. They must all report empty directories too, so one ordinary redial is enough. */
+  listedListenMs: 500,
 } as const
 
 export type PeerLimits = { readonly [K in keyof typeof PEER_LIMITS]: number }
@@ -75,6 +79,11 @@ export function assertPeerLimits(l: PeerLimits): void {
     [l.retryMsMin <= 50, 'a restarted member is found again within a tenth of a second'],
     [l.retryMsMin <= l.retryMsMax && l.retryMsMax <= l.refusedRetryMs, 'pauses grow'],
     [l.formingRoundMs <= l.strangerRoundMs, 'a stranger asks less often than a founder'],
+    [
+      l.bootstrapListenMs > 2 * l.dialMsMax + l.retryMsMax + l.refusedRetryMs,
+      'a member listens for longer than a peer takes to dial both of its addresses',
+    ],
+    [l.listedListenMs > l.retryMsMax, 'a founder listens for longer than a peer waits between two dials'],
   ]
   for (const [holds, claim] of relations) if (!holds) throw new RangeError(`peer limits disagree: ${claim}`)
 }

@@ -35,6 +35,13 @@ export interface TcpTransportOptions {
   readonly listed?: ReadonlyMap<string, string>
   /** The formats that are spoken; another one than this version's is for tests of rolling upgrades. */
   readonly versions?: Versions
+  /** Whether this member knows of a leader. Sent in each hello. */
+  readonly hasLeader?: () => boolean
+  /**
+   * Whether this member's configuration may be out of date. While it is, links are accepted from any member of the cluster that names
+   * this one: the leader may have been added since, and only the leader can deliver the entry that says so.
+   */
+  readonly mayBeOutdated?: () => boolean
 }
 
 /** What a link is, for status pages and tests. */
@@ -61,6 +68,10 @@ export class TcpTransport implements Transport {
   readonly #listed: ReadonlyMap<string, string>
   readonly #links: LinkOwner
   readonly #contacts = new Map<PeerId, Contact>()
+  /** Contacts that were accepted although no known configuration names them. */
+  readonly #unknown = new Set<PeerId>()
+  readonly #hasLeader: (() => boolean) | undefined
+  readonly #mayBeOutdated: () => boolean
   readonly #dirty: Link[] = []
   /** The flush at the end of this turn. */
   #soon: NodeJS.Immediate | null = null
@@ -77,6 +88,8 @@ export class TcpTransport implements Transport {
     this.#versions = options.versions ?? VERSIONS
     this.#door = options.door
     this.#listed = options.listed ?? new Map()
+    this.#hasLeader = options.hasLeader
+    this.#mayBeOutdated = options.mayBeOutdated ?? (() => false)
     this.#clock = options.door.clock
     this.#telemetry = options.door.telemetry
     this.#limits = options.door.limits
@@ -118,11 +131,9 @@ export class TcpTransport implements Transport {
     if (named.size > this.#limits.peersMax) throw new RangeError(`at most ${this.#limits.peersMax} peers are linked`)
     const addresses = new Map([...named].map(([peer, address]) => [peer, this.#placesOf(peer, address)]))
     if (this.#closed !== null) return
-    for (const [peer, contact] of this.#contacts) {
-      if (addresses.has(peer)) continue
-      this.#contacts.delete(peer)
-      // Told afterwards: who calls this is in the midst of something, and expects no event within.
-      if (contact.finish()) queueMicrotask(() => this.#lost(peer, 'it is no peer any more'))
+    for (const peer of this.#contacts.keys()) {
+      if (addresses.has(peer)) this.#unknown.delete(peer)
+      else if (!this.#unknown.has(peer)) this.#drop(peer)
     }
     for (const [peer, places] of addresses) {
       const known = this.#contacts.get(peer)
@@ -134,6 +145,14 @@ export class TcpTransport implements Transport {
         if (this.#door.takeHello !== null) contact.dial()
       }
     }
+  }
+
+  #drop(peer: PeerId): void {
+    const contact = this.#contacts.get(peer)
+    this.#contacts.delete(peer)
+    this.#unknown.delete(peer)
+    // Told afterwards: who calls this is in the midst of something, and expects no event within.
+    if (contact?.finish()) queueMicrotask(() => this.#lost(peer, 'it is no peer any more'))
   }
 
   /** As the configuration says, and as this process was told. */
@@ -194,7 +213,8 @@ export class TcpTransport implements Transport {
 
   #hello(to: PeerId): Hello {
     const { clusterId, nonce, from } = this.#identity
-    return { kind: 'hello', versions: this.#versions, clusterId, from, to, nonce }
+    const hello = { kind: 'hello', versions: this.#versions, clusterId, from, to, nonce } as const
+    return this.#hasLeader === undefined ? hello : { ...hello, hasLeader: this.#hasLeader() }
   }
 
   get #identity() {
@@ -222,8 +242,8 @@ export class TcpTransport implements Transport {
   }
 
   #accept(hello: Hello, version: number, socket: Socket, rest: Uint8Array): void {
-    const contact = this.#contacts.get(hello.from)
-    if (contact === undefined) {
+    const contact = this.#contacts.get(hello.from) ?? this.#admitUnknown(hello.from)
+    if (contact === null) {
       const detail = `no configuration that ${this.#self} knows of names ${hello.from}`
       this.#door.refuse(socket, REFUSED.unknownPeer, detail, hello.from)
       return
@@ -236,6 +256,14 @@ export class TcpTransport implements Transport {
     contact.accept(link)
     socket.write(encodeGreeting({ kind: 'welcome', version, ...this.#identity }))
     link.receive(rest)
+  }
+
+  #admitUnknown(peer: PeerId): Contact | null {
+    if (peer === this.#self || this.#unknown.size >= this.#limits.peersMax || !this.#mayBeOutdated()) return null
+    const contact = new Contact(peer, [], this.#owner)
+    this.#contacts.set(peer, contact)
+    this.#unknown.add(peer)
+    return contact
   }
 
   #welcomed(welcome: Welcome, { socket }: Dialled, contact: Contact): Link | null {
@@ -279,6 +307,9 @@ export class TcpTransport implements Transport {
     const gainMs = Math.min(nowMs - this.#tickedMs, 2 * this.#limits.pingMs)
     this.#tickedMs = nowMs
     for (const contact of this.#contacts.values()) contact.tick(gainMs)
+    for (const peer of this.#unknown) {
+      if (this.#contacts.get(peer)?.connected !== true || !this.#mayBeOutdated()) this.#drop(peer)
+    }
     this.flush()
   }
 }

@@ -1,5 +1,13 @@
 /** What the rooms above see of a replica. */
 export type { Drawn, DrawOutcome } from '../machine/index.js'
+export { AutoReplacer } from './auto-replacer.js'
+export {
+  type ChangeOutcome,
+  type ClusterChange,
+  checkClusterChange,
+  executeChange,
+  type PeerPort,
+} from './cluster-change.js'
 export { DISK_LOW } from './growth.js'
 export { REPLICA_LIMITS } from './limits.js'
 export type { MembershipChange } from './membershipchange.js'

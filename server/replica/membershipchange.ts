@@ -24,6 +24,9 @@ export interface PeerStanding {
   readonly replication: ReplicationState
 }
 
+/** An address to listen on that no other member can dial. */
+const WILDCARD = /^(0\.0\.0\.0|\[::\]):/
+
 const conflict = (detail: string) => new ProtocolError('MEMBERSHIP_CONFLICT', detail)
 
 /**
@@ -34,7 +37,7 @@ export function changed(c: Configuration, change: MembershipChange, standings: r
   if (c.outgoing.length > 0) throw conflict('another change of the voters is under way')
   switch (change.kind) {
     case 'add':
-      return added(c, change.peer, change.address)
+      return added(c, change.peer, change.address, standings)
     case 'promote':
       return promoted(c, targetOf(c, change.member), standings)
     case 'remove':
@@ -57,14 +60,14 @@ export function readdressed(
   for (const { id, peerUrl } of members) {
     const peers = Object.keys(addresses).filter((peer) => memberOf(peer) === id)
     // Of two directories of one member, nobody here knows which one spoke.
-    if (peerUrl === '' || peers.length !== 1 || addresses[peers[0]!] === peerUrl) continue
+    if (peerUrl === '' || WILDCARD.test(peerUrl) || peers.length !== 1 || addresses[peers[0]!] === peerUrl) continue
     addresses[peers[0]!] = peerUrl
     moved = true
   }
   return moved ? checkConfiguration({ ...c, addresses }) : null
 }
 
-function added(c: Configuration, peer: PeerId, address: string): Configuration {
+function added(c: Configuration, peer: PeerId, address: string, standings: readonly PeerStanding[]): Configuration {
   const known = c.addresses[peer]
   if (known === address) return c
   if (known !== undefined) throw conflict(`${peer} is a member already, at ${known}`)
@@ -73,6 +76,11 @@ function added(c: Configuration, peer: PeerId, address: string): Configuration {
   if (learner !== undefined) throw conflict(`${member} learns already, as ${learner}: remove that one first`)
   const taken = Object.entries(c.addresses).find(([one, at]) => at === address && memberOf(one) !== member)
   if (taken !== undefined) throw conflict(`${address} is the address of ${taken[0]}`)
+  // Once the new directory is admitted, a process that still runs on the old one exits.
+  const answers = (one: PeerId) => standings.some((standing) => standing.peer === one && standing.active)
+  const old = c.voters.find((one) => memberOf(one) === member && answers(one))
+  if (old !== undefined && 2 * c.voters.filter((one) => one !== old && answers(one)).length <= c.voters.length)
+    throw conflict(`adding ${peer} would stop ${old}, which the majority needs: give the new member another name`)
   return made(c, { learners: [...c.learners, peer], addresses: { ...c.addresses, [peer]: address } })
 }
 

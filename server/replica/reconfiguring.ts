@@ -24,6 +24,13 @@ interface Asked {
   readonly untilMs: number
 }
 
+/** The leader cannot start a change now; the same request may succeed in a moment. */
+export class ChangeInProgress extends ProtocolError {
+  constructor() {
+    super('MEMBERSHIP_CONFLICT', 'another change is under way, or the leader is new: try again')
+  }
+}
+
 export class Reconfiguring {
   readonly #options: ReconfiguringOptions
   /** A step is on its way into the log, in this reign. */
@@ -43,9 +50,7 @@ export class Reconfiguring {
     const { log, state } = this.#options
     const { configuration } = state()
     if (!log.leading || configuration === null) throw new ProtocolError('NO_QUORUM', 'this member does not lead')
-    if (this.#asked !== null || this.#ordered || !log.mayReconfigure) {
-      throw new ProtocolError('MEMBERSHIP_CONFLICT', 'another change is under way, or the leader is new: try again')
-    }
+    if (this.#asked !== null || this.#ordered || !log.mayReconfigure) throw new ChangeInProgress()
     const next = changed(configuration, change, this.#standings())
     if (next === configuration) return
     const done = new Promise<void>((resolve, reject) => {

@@ -120,6 +120,9 @@ export async function finishDirectory(
   }
 }
 
+/** Stands in for the member's process in a restored directory, until a server has started on it. */
+export const RESTORED_NONCE = 'recovered'
+
 /** Applies what is left, and the entry with which the new cluster begins. */
 async function goOn(
   store: Store,
@@ -177,7 +180,7 @@ function firstEntry(
       { op: INTERNAL_OP.raiseTokens, floor: fencingToken(tokenFloor) },
       // Whoever ran under this name in the old cluster may have known a newer format than the version that will serve from here, and being alone
       // would bring it into use. The server says what it knows when it starts.
-      { op: INTERNAL_OP.admitRun, member: memberId, nonce: 'recovered', url: '', peerUrl: '', formatMax: format },
+      { op: INTERNAL_OP.admitRun, member: memberId, nonce: RESTORED_NONCE, url: '', peerUrl: '', formatMax: format },
       alone(beginning),
     ],
   }

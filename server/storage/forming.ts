@@ -36,6 +36,12 @@ export async function directoryState(disk: Disk): Promise<'empty' | 'formed'> {
   return bytes !== null && decodeIdentity(bytes).state === 'forming' ? 'empty' : 'formed'
 }
 
+/** Whether a formed directory was made by a restore or a recovery, which raise the fencing tokens. */
+export async function wasRestored(disk: Disk): Promise<boolean> {
+  const bytes = await disk.readFile(IDENTITY_FILE)
+  return bytes !== null && decodeIdentity(bytes).tokenFloor > 0
+}
+
 /** Who an unformed directory has said that it is; null where it has said nothing yet. Throws StorageRefusal where it is formed. */
 export async function readForming(disk: Disk): Promise<Forming | null> {
   return refusing(async () => {

@@ -21,8 +21,8 @@ export const resizingFaults: readonly Fault[] = [
   {
     name: 'resizing: who is let go does not hear the last words',
     claim: 'who is no peer any more hears what was said before',
-    find: 'if (contact.finish()) queue',
-    replace: 'if (contact.close()) queue',
+    find: 'if (contact?.finish()) queue',
+    replace: 'if (contact?.close()) queue',
     tests: ['test/peers/tcptransport.test.ts'],
   },
   {
@@ -42,8 +42,8 @@ export const resizingFaults: readonly Fault[] = [
   {
     name: 'resizing: who was removed asks nobody where the cluster is',
     claim: 'one that was removed and is started again waits until it is added again',
-    find: 'facts().names.includes(self)) return',
-    replace: 'facts().names.length > 0) return',
+    find: 'if (!names().includes(self)) {',
+    replace: 'if (names().length === 0) {',
     tests: ['test/cli/membership.long.ts'],
   },
 ]

@@ -1,9 +1,11 @@
 /** `leasehold cluster ...`: who the members are, and changes of them. The leader makes changes; any member may be asked. */
+import { setTimeout as sleep } from 'node:timers/promises'
 import { parseMember } from '../../member/clusterlist.js'
 import { clientFlags, connect } from '../clientflags.js'
-import { type Command, command, EXIT, type Io } from '../command.js'
-import type { Answer, Query } from '../http.js'
+import { CliError, type Command, command, EXIT, type Io } from '../command.js'
+import type { Answer, HttpClient, Query } from '../http.js'
 import { table } from '../output.js'
+import { readDuration } from '../textformats.js'
 
 export interface ClusterBody {
   readonly clusterId: string
@@ -30,7 +32,10 @@ export interface ClusterBody {
 /** A change goes through two majorities, and may wait for a leader to be ready for it. */
 const CHANGE_MS = 15_000
 const NAME = { name: 'NAME', format: 'peer' } as const
-const AFTER = 'Any member may be asked: it sends the question on to the leader.'
+const AFTER = 'Any member may be asked: it forwards the change to the leader.'
+/** A redirect to the leader is of no use if all members share one address. Older servers ignore the header and redirect. */
+const FORWARDED = { waitMs: CHANGE_MS, headers: { 'leasehold-forward': 'true' } } as const
+const REPLACE_POLL_MS = 500
 
 /** Null where a member cannot tell: that is one that has just begun. */
 const STATES = { true: 'answers', false: 'NO ANSWER', null: '-' } as const
@@ -72,7 +77,7 @@ function change(
     notes: [...notes, AFTER],
     async run({ settings, operands: [first = ''], io }) {
       const http = connect(settings, io)
-      return told(await http.ask<ClusterBody>({ waitMs: CHANGE_MS, ...query(first) }), settings.json, io)
+      return told(await http.ask<ClusterBody>({ ...FORWARDED, ...query(first) }), settings.json, io)
     },
   })
 }
@@ -93,6 +98,67 @@ const status = command({
 
 const path = (name: string) => `/v1/cluster/members/${encodeURIComponent(name)}`
 
+const replace = command({
+  name: 'cluster replace',
+  summary: 'replace a member whose directory was lost',
+  operands: [{ name: 'NAME', format: 'memberId' }],
+  flags: {
+    at: {
+      type: 'string',
+      format: 'address',
+      value: 'HOST:PORT',
+      help: "the new directory's peer address (default: the member's current one)",
+    },
+    wait: {
+      type: 'string',
+      format: 'duration',
+      value: 'DURATION',
+      default: '1h',
+      help: 'how long to wait for it to catch up',
+    },
+    ...clientFlags,
+  },
+  notes: [
+    'Start it first under its old name, with an empty directory and --bootstrap never.',
+    'Adds the new directory as a learner, reports progress on stderr, and gives it the old vote once it has caught up.',
+    'If it is interrupted or --wait runs out (exit code 3), run it again: it continues.',
+    AFTER,
+  ],
+  async run({ settings, operands: [name = ''], io }) {
+    const http = connect(settings, io)
+    const body = settings.at === undefined ? {} : { peerUrl: settings.at }
+    const query = { ...FORWARDED, method: 'POST', path: `${path(name)}/replace`, body } as const
+    const deadlineMs = performance.now() + readDuration(settings.wait)
+    for (let shown: string | null = null; ; ) {
+      const answer = await replaceStep(http, query)
+      const pending = answer === null ? 'the outcome of the last step is unknown' : answer.body.pending
+      if (answer !== null && pending === undefined) {
+        if (shown === null) io.err(`${name} is up to date: the directory at its address needs no further step\n`)
+        return told(answer, settings.json, io)
+      }
+      if (pending !== shown) io.err(`replacing ${name}: ${pending}\n`)
+      shown = pending ?? null
+      await sleep(REPLACE_POLL_MS, undefined, { signal: io.signal }).catch(() => {})
+      if (io.signal.aborted || performance.now() >= deadlineMs)
+        throw new CliError(
+          EXIT.unavailable,
+          `${name} is not replaced yet (${pending}): run the command again to continue`,
+        )
+    }
+  },
+})
+
+/** Null if the leader changed or stopped during the step, which is safe to repeat. */
+async function replaceStep(http: HttpClient, query: Query): Promise<Answer<ClusterBody & { pending?: string }> | null> {
+  try {
+    return await http.ask(query)
+  } catch (error) {
+    const { code } = ((error as CliError).body ?? {}) as { readonly code?: string }
+    if (code === 'OUTCOME_UNKNOWN' || code === 'SHUTTING_DOWN') return null
+    throw error
+  }
+}
+
 export const clusterCommands: readonly Command[] = [
   status,
   change(
@@ -100,8 +166,8 @@ export const clusterCommands: readonly Command[] = [
     'add a member, which learns until it is promoted',
     { name: 'NAME=HOST:PORT', format: 'member' },
     [
-      'Start it first, with an empty directory and a --cluster that lists it beside the others: it waits to be added.',
-      'A member whose directory was lost is added under its old name, and promoted as NAME@DIRECTORY (see cluster status).',
+      'Start it first, with an empty directory, --bootstrap never, and a --cluster that lists it beside the others.',
+      'For a member whose directory was lost, use cluster replace.',
     ],
     (operand) => {
       const { member } = parseMember(operand)
@@ -116,11 +182,10 @@ export const clusterCommands: readonly Command[] = [
     'promote',
     'make a learner a voter',
     NAME,
-    [
-      'In the place of an older directory of the same member, where there is one. Refused while it lacks too much of the log.',
-    ],
+    ['In the place of an older directory of the same member, where there is one. Refused until it has caught up.'],
     (name) => ({ method: 'POST', path: `${path(name)}/promote` }),
   ),
+  replace,
   change(
     'remove',
     'remove a member',

@@ -2,14 +2,14 @@
 import closeWithGrace from 'close-with-grace'
 import type { ServerTelemetry } from '../../http/index.js'
 import { type Address, parseAddress } from '../../member/address.js'
-import { type Peering, peeringFaults, peeringOf } from '../../member/peering.js'
+import { type Peering, PeeringError, peeringFaults, peeringOf } from '../../member/peering.js'
 import type { RunningServer } from '../../member/server.js'
 import type { Telemetry } from '../../ports/index.js'
 import { type AccessWish, accessFaults, accessFlags, accessOf } from '../accessflags.js'
 import { CliError, command, EXIT, type Io } from '../command.js'
 import { governHeap } from '../heapgrowth.js'
 import { putHousekeepingLast } from '../housekeeping.js'
-import { memberFlags, peerListenFlag } from '../memberflags.js'
+import { lifecycleFlags, memberFlags, peerListenFlag } from '../memberflags.js'
 import { readDuration } from '../textformats.js'
 import { tlsFaults, tlsFlags, tlsOf } from '../tlsflags.js'
 import { version } from '../version.js'
@@ -59,6 +59,7 @@ export const serve = command({
       env: 'LEASEHOLD_CLUSTER',
       help: 'all members and where they listen for each other; a new cluster is formed once all of them are there',
     },
+    ...lifecycleFlags,
     insecure: {
       type: 'boolean',
       env: 'LEASEHOLD_INSECURE',
@@ -159,6 +160,8 @@ async function telemetryOf(settings: Record<'name' | 'log-level' | 'log-format',
 
 interface Wish extends AccessWish {
   readonly insecure: boolean
+  readonly bootstrap: string
+  readonly 'auto-replace': boolean
   readonly name: string
   readonly data: string
   readonly advertise: string | undefined
@@ -176,7 +179,7 @@ async function start(
   telemetry: ServerTelemetry,
   fatal: (error: unknown) => never,
 ) {
-  const { startServer, ListenError, PeeringError } = await import('../../member/server.js')
+  const { startServer, ListenError } = await import('../../member/server.js')
   const { StorageRefusal } = await import('../../storage/index.js')
   const { TlsFault } = await import('../../tls/index.js')
   try {
@@ -188,6 +191,8 @@ async function start(
       ...tls,
       ...accessOf(wish),
       insecure: wish.insecure,
+      mayBootstrap: wish.bootstrap !== 'never',
+      autoReplace: wish['auto-replace'],
       version: version(),
       telemetry,
       fatal,

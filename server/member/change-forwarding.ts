@@ -1,0 +1,65 @@
+/**
+ * Forwards a membership change from a follower to the leader, as one question on the peer port. The follower has authorized the
+ * caller. The leader trusts the follower as it does for forwarded writes: it must be a member, and over TLS its certificate proves that.
+ */
+import { ERRORS, type ErrorCode, memberOf, type PeerId, ProtocolError } from '@leasehold/protocol'
+import { checkName, checkObject, type Dialled, type Door, dial, parseAddress } from '../peers/index.js'
+import { type ChangeOutcome, type ClusterChange, REPLICA_LIMITS } from '../replica/index.js'
+
+export interface ForwardedChange {
+  /** The follower. The peer port checks this field against the certificate. */
+  readonly peer: PeerId
+  readonly clusterId: string
+  /** Who asked, for the leader's log. */
+  readonly principal: string
+  readonly change: ClusterChange
+}
+
+/** The leader gives up on a change before this. */
+const ANSWER_MS_MAX = REPLICA_LIMITS.changeMsMax + 2_000
+
+export const isForwardedChange = (ask: unknown): boolean => typeof ask === 'object' && ask !== null && 'change' in ask
+
+/** Tries the leader's addresses in turn, but only while the change cannot have been executed. Rejects with ProtocolError. */
+export async function forwardChange(
+  door: Door,
+  leader: PeerId,
+  addresses: readonly string[],
+  ask: ForwardedChange,
+): Promise<ChangeOutcome> {
+  const member = memberOf(leader)
+  let reason = 'its address is unknown'
+  for (const address of addresses) {
+    let sent = false
+    const outcome = await new Promise<Dialled | Error>((resolve) => {
+      const { sockets, clock } = door
+      const target = { address: parseAddress(address), member, sockets, clock, withinMs: ANSWER_MS_MAX }
+      dial({ ...target, greeting: { kind: 'ask', ask }, greets: () => (sent = true) }, resolve)
+    })
+    if (outcome instanceof Error) {
+      if (sent) throw new ProtocolError('OUTCOME_UNKNOWN', `the leader, ${member}, did not answer the forwarded change`)
+      reason = outcome.message
+      continue
+    }
+    const { socket, greeting } = outcome
+    socket.destroy()
+    if (greeting.kind === 'answer') return outcomeOf(greeting.answer)
+    reason = greeting.kind === 'refused' ? greeting.detail : `it sent a ${greeting.kind}`
+  }
+  throw new ProtocolError('NO_QUORUM', `cannot forward the change to the leader, ${member}: ${reason}`)
+}
+
+/** The leader's answer for a change that it has begun to execute. */
+export function answerOfChange(execution: Promise<ChangeOutcome>): Promise<object> {
+  return execution.catch((error: Error) => ({
+    code: error instanceof ProtocolError ? error.code : 'INTERNAL',
+    detail: error.message,
+  }))
+}
+
+function outcomeOf(answer: unknown): ChangeOutcome {
+  const { pending, code, detail } = checkObject(answer, 'answer')
+  if (code === undefined) return { pending: pending === null ? null : String(pending) }
+  const name = checkName(code, 'code')
+  throw new ProtocolError(Object.hasOwn(ERRORS, name) ? (name as ErrorCode) : 'OUTCOME_UNKNOWN', String(detail))
+}

@@ -1,0 +1,107 @@
+/**
+ * Stops a cluster of one that turns out to run beside an existing cluster that lists the same member. Both would grant the same leases.
+ *
+ * Only a sole voter stops. A cluster of several logs a warning instead, or one directory from another cluster, started by mistake,
+ * could take it down.
+ */
+import { memberOf, type PeerId } from '@leasehold/protocol'
+import type { Disk } from '../ports/index.js'
+import { askAt, type Together } from './forming.js'
+import { PeeringError } from './peering.js'
+
+/** Holds the reason. It outlives the process, or each restart by a supervisor would serve until the other cluster dials again. */
+const CONFLICT_FILE = 'second-cluster'
+const CHECK_LISTED_MS = 30_000
+
+export interface GuardOptions {
+  readonly disk: Disk
+  readonly together: Together
+  readonly self: PeerId
+  readonly clusterId: string
+  /** The directory came from a restore or a recovery: the operator has given up the old cluster. */
+  readonly restored: boolean
+  readonly isSoleVoter: () => boolean
+  /** Ends the process. */
+  readonly fatal: (error: Error) => void
+}
+
+/** Throws PeeringError if a guard has stopped this directory. */
+export async function refuseSecondCluster(disk: Disk): Promise<void> {
+  const reason = await disk.readFile(CONFLICT_FILE)
+  if (reason !== null) throw new PeeringError(new TextDecoder().decode(reason))
+}
+
+export class SecondClusterGuard {
+  readonly #options: GuardOptions
+  readonly #stops: (() => void)[]
+  /** Resolves with the reason once it is on disk. */
+  #conflict: Promise<PeeringError> | null = null
+  #serving = false
+
+  constructor(options: GuardOptions) {
+    this.#options = options
+    const { door } = options.together
+    this.#stops = [
+      door.observeHellos(({ clusterId, from, to, hasLeader }) => this.#met(clusterId, from, [to], hasLeader)),
+    ]
+  }
+
+  /** Gives an existing cluster the time to dial this member. Throws PeeringError if one does. */
+  async listen(): Promise<void> {
+    const { door } = this.#options.together
+    door.keepAlive(true)
+    const waited = new Promise<void>((resolve) => door.clock.after(door.limits.bootstrapListenMs, resolve))
+    await Promise.all([waited, this.#checkListed()])
+    door.keepAlive(false)
+    if (this.#conflict !== null) throw await this.#conflict
+  }
+
+  /** From now on, a conflict ends the process. Throws PeeringError if there has been one already. */
+  async start(): Promise<void> {
+    if (this.#conflict !== null) throw await this.#conflict
+    this.#serving = true
+    const { door, members } = this.#options.together
+    if (members.size === 1) return
+    void this.#checkListed()
+    this.#stops.push(door.clock.every(CHECK_LISTED_MS, () => void this.#checkListed()))
+  }
+
+  close(): void {
+    this.#serving = false
+    for (const stop of this.#stops) stop()
+  }
+
+  /** Finds members in `--cluster` that belong to another cluster, for example because one backup was restored for each of them. */
+  async #checkListed(): Promise<void> {
+    const { together, self, clusterId } = this.#options
+    const { door, members, memberId } = together
+    for (const [member, address] of members) {
+      if (member === memberId) continue
+      const answer = await askAt(door, self, address)
+      if (answer?.kind !== 'formed' || answer.facts.clusterId === clusterId) continue
+      const { facts, peer } = answer
+      const reason =
+        `--cluster lists ${member}, which belongs to the cluster ${facts.clusterId}, and this member to ${clusterId}: ` +
+        'let no client use both; a member joins with an empty directory (leasehold cluster add)'
+      door.complaints.say('listed member of another cluster', member, { peer, reason })
+      this.#met(facts.clusterId, peer, facts.names, facts.hasLeader)
+    }
+  }
+
+  #met(otherId: string, from: PeerId, names: readonly PeerId[], hasLeader: boolean | undefined): void {
+    const { self, clusterId, restored, isSoleVoter, disk, fatal } = this.#options
+    const member = memberOf(self)
+    if (this.#conflict !== null || otherId === clusterId || !names.some((peer) => memberOf(peer) === member)) return
+    // A survivor of the old cluster that has no leader grants nothing, and must not stop the recovery.
+    if (!isSoleVoter() || (restored && hasLeader === false)) return
+    const error = new PeeringError(
+      `this directory is a cluster of one (${clusterId}), but ${memberOf(from)} of the cluster ${otherId} also lists ${member}, ` +
+        'and both could grant the same lease. To rejoin that cluster, restart with an empty directory and --bootstrap never, then run ' +
+        `"leasehold cluster replace ${member}". To keep this one, stop the other's members and delete the file "${CONFLICT_FILE}" in the directory`,
+    )
+    const written = disk.replaceFile(CONFLICT_FILE, new TextEncoder().encode(error.message))
+    // It stops even if the write fails.
+    this.#conflict = written.catch(() => {}).then(() => error)
+    void this.#conflict.then(() => this.#serving && fatal(error))
+  }
+}
