@@ -25,12 +25,12 @@ const PACE_MS = 1_000
 
 export interface LeadOptions extends AcquireOptions {
   /** What must be left of the lease before the work is called (again). A quarter of the ttl by default. */
-  readonly min?: Duration
+  readonly min?: Duration | undefined
   /**
    * Hears what the work threw, what kept from acquiring, and of a lease that was lost while the work went on. Without it, these are process
    * warnings. What it throws ends the leading.
    */
-  readonly onError?: (error: unknown) => void
+  readonly onError?: ((error: unknown) => void) | undefined
 }
 
 /** How a candidacy ended. `failed`: the next one comes after a growing pause. */
@@ -80,7 +80,7 @@ class Leading {
   ) {
     this.#core = core
     this.#name = name
-    this.#acquire = () => acquire({ wait: LIMITS.waitMsMax, ...wanted })
+    this.#acquire = () => acquire({ ...wanted, wait: wanted.wait ?? LIMITS.waitMsMax })
     this.#signal = wanted.signal
     this.#minMs = min === undefined ? null : checked(() => durationMs(min, 'min'))
     this.#tell = onError ?? ((error) => core.warn(`leading ${name}: ${textOf(error)}`))
@@ -130,7 +130,7 @@ class Leading {
     for (;;) {
       heed(this.#core, this.#signal)
       try {
-        await lease.ensure(minMs, this.#signal === undefined ? undefined : { signal: this.#signal })
+        await lease.ensure(minMs, { signal: this.#signal })
       } catch (error) {
         return mendable(error, true)
       }

@@ -13,7 +13,7 @@ export interface World {
   /** Tells an operator what is wrong with the setting-up, and does not fail a call by itself. */
   warn?(detail: string): void
   /** Where whoever wants to can hear what clients do. */
-  readonly channels?: Channels
+  readonly channels?: Channels | undefined
 }
 
 export const systemWorld: World = {

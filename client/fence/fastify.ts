@@ -20,7 +20,7 @@ export interface FenceHookOptions<Request extends RequestLike> {
   /** Which resource the request writes to. */
   readonly resource: (request: Request) => string
   /** Lower-case. `fencing-token` by default. */
-  readonly header?: string
+  readonly header?: string | undefined
 }
 
 const TOKEN = /^[1-9][0-9]{0,15}$/

@@ -22,14 +22,14 @@ export interface SqlFenceOptions {
   /** The columns that name one row. */
   readonly key: readonly string[]
   /** The column that keeps the highest token: a BIGINT, NULL while nobody has written. `fencing_token` by default. */
-  readonly tokenColumn?: string
+  readonly tokenColumn?: string | undefined
   /**
    * A BOOLEAN column that marks removed rows, FALSE or NULL in all others: remove() then sets it instead of deleting the row, so that the fence
    * stays shut, and whoever reads leaves marked rows out. Without it a removed row is deleted, and its token forgotten.
    */
-  readonly removedColumn?: string
+  readonly removedColumn?: string | undefined
   /** How parameters are written: `?` (SQLite) or `$1` (PostgreSQL). `?` by default. */
-  readonly parameters?: '?' | '$'
+  readonly parameters?: '?' | '$' | undefined
 }
 
 type Row = Readonly<Record<string, SqlValue>>

@@ -16,16 +16,16 @@ import { TestTime } from './time.js'
 
 export interface TestClusterOptions extends NetworkOptions {
   /** Decides whatever is random: the same seed, the same run. 1 by default. */
-  readonly seed?: number
+  readonly seed?: number | undefined
   /** The clocks of the member. */
-  readonly member?: MachineOptions
+  readonly member?: MachineOptions | undefined
   /** Faults that are planted in it. */
-  readonly tampering?: Tampering
+  readonly tampering?: Tampering | undefined
 }
 
 export interface TestClientOptions extends Omit<ClientOptions, 'endpoints'> {
   /** The machine that the client runs on; one of its own by default. */
-  readonly machine?: TestMachine
+  readonly machine?: TestMachine | undefined
 }
 
 const DIRECTORY_ID = 'd1'
@@ -73,9 +73,9 @@ export class TestCluster implements AsyncDisposable {
 
   /** A client of this cluster. close() closes it, too. */
   client(options: TestClientOptions = {}): Client {
-    const { machine = this.machine(), ...rest } = options
+    const { machine = this.machine(), name = 'test', ...rest } = options
     const client = createClient(
-      { endpoints: [ENDPOINT], name: 'test', ...rest },
+      { endpoints: [ENDPOINT], name, ...rest },
       {
         clocks: machine.clocks(),
         dial: this.network.dialler(machine, () => this.#member),

@@ -8,10 +8,10 @@ import type { TestTime } from './time.js'
 
 export interface MachineOptions {
   /** How fast its clocks run: 1.005 is half a percent fast. */
-  readonly rate?: number
-  readonly monotonicMs?: number
-  readonly wallMs?: number
-  readonly uptimeMs?: number
+  readonly rate?: number | undefined
+  readonly monotonicMs?: number | undefined
+  readonly wallMs?: number | undefined
+  readonly uptimeMs?: number | undefined
 }
 
 export class TestMachine implements Clock {

@@ -16,8 +16,8 @@ export const MEMBER_ID = 'm1'
 
 /** Puts faults into a member on purpose, for simulations that show that they would be noticed. */
 export interface Tampering {
-  readonly log?: (log: ReplicatedLog) => ReplicatedLog
-  readonly replica?: (replica: Replica) => Replica
+  readonly log?: ((log: ReplicatedLog) => ReplicatedLog) | undefined
+  readonly replica?: ((replica: Replica) => Replica) | undefined
 }
 
 export class TestMember implements Acceptor {

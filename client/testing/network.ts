@@ -17,7 +17,7 @@ export interface Acceptor {
 
 export interface NetworkOptions {
   /** How long a message takes; asked for each. 0 by default. */
-  readonly latencyMs?: (direction: Direction, bytes: Uint8Array | null) => number
+  readonly latencyMs?: ((direction: Direction, bytes: Uint8Array | null) => number) | undefined
 }
 
 /** One direction of one connection: in order, one after the other. */
