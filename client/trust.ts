@@ -5,23 +5,41 @@
 import { createPrivateKey, X509Certificate } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { createSecureContext } from 'node:tls'
-import { asciiOfFile, secretlessPath } from '@leasehold/protocol'
+import {
+  type Authorities,
+  asciiOfFile,
+  CertificateReader,
+  type Identity,
+  type PemFile,
+  secretlessPath,
+  TlsFault,
+  trustStoreOf,
+} from '@leasehold/protocol'
 import { LRUCache } from 'lru-cache'
 import { LeaseholdError } from './errors.js'
 import type { TlsOptions } from './types.js'
 
 /** Files are not read more often than this, however many connections are tried. */
 const LOOK_MS = 1_000
-/** One context for all clients of a process that have the same: it takes more memory than a client. */
+/** Clients of one process with the same files share what is made of them: each is larger than a client. */
+const loaded = new LRUCache<string, Loaded>({ max: 8 })
 const contexts = new LRUCache<string, SecureContext>({ max: 8 })
+
+const reader = new CertificateReader({ X509Certificate, createPrivateKey, createSecureContext, atob, btoa })
 
 /** Node's own, without its name: programs that have no types of Node compile as well. */
 export type SecureContext = object
+
+interface Loaded {
+  readonly authorities: Authorities<X509Certificate> | undefined
+  readonly identity: Identity<X509Certificate> | undefined
+}
 
 export class Trust {
   readonly #options: TlsOptions
   readonly #warn: (detail: string) => void
   readonly #nowMs: () => number
+  #loaded: Loaded
   #context: SecureContext
   #lookedMs: number
   #warned = ''
@@ -31,7 +49,13 @@ export class Trust {
     this.#options = options
     this.#warn = warn
     this.#nowMs = nowMs
-    this.#context = contextOf(options)
+    try {
+      this.#loaded = load(options)
+    } catch (error) {
+      if (!(error instanceof TlsFault)) throw error
+      throw new LeaseholdError('INVALID_ARGUMENT', error.message, { executed: 'no' })
+    }
+    this.#context = contextOf(this.#loaded)
     this.#lookedMs = nowMs()
   }
 
@@ -39,97 +63,70 @@ export class Trust {
   get context(): SecureContext {
     if (this.#nowMs() - this.#lookedMs < LOOK_MS) return this.#context
     this.#lookedMs = this.#nowMs()
-    try {
-      this.#context = contextOf(this.#options)
-      this.#warned = ''
-    } catch (error) {
-      const { message } = error as Error
-      if (message !== this.#warned) this.#warn(`${message}; what was read before stays in use`)
-      this.#warned = message
-    }
+    this.#reload()
+    this.#context = contextOf(this.#loaded)
     return this.#context
+  }
+
+  /** The CA file and the certificate are replaced independently, so a fault in one does not hold back the other. */
+  #reload(): void {
+    const faults: string[] = []
+    const reread = <T>(previous: T | undefined, again: (previous: T) => T): T | undefined => {
+      try {
+        return previous && again(previous)
+      } catch (error) {
+        faults.push((error as Error).message)
+        return previous
+      }
+    }
+    const file = (name: keyof TlsOptions) => read(this.#options, name)!
+    const nowMs = Date.now()
+    const authorities = reread(this.#loaded.authorities, (previous) => reader.authorities(file('ca'), nowMs, previous))
+    const identity = reread(this.#loaded.identity, (previous) =>
+      reader.identity(file('cert'), file('key'), { uses: ['client'], nowMs, authorities, previous }),
+    )
+    this.#loaded = { authorities, identity }
+    const message = faults.join('; ')
+    if (message !== '' && message !== this.#warned) this.#warn(`${message}; what was read before stays in use`)
+    this.#warned = message
   }
 }
 
-function contextOf(options: TlsOptions): SecureContext {
-  const texts = { ca: read(options, 'ca'), cert: read(options, 'cert'), key: read(options, 'key') }
-  const name = JSON.stringify(texts)
-  const known = contexts.get(name)
+/** Throws TlsFault. */
+function load(options: TlsOptions): Loaded {
+  const [ca, cert, key] = [read(options, 'ca'), read(options, 'cert'), read(options, 'key')]
+  const name = JSON.stringify([ca, cert, key])
+  const known = loaded.get(name)
   if (known !== undefined) return known
-  const { ca, cert, key } = texts
-  if (ca !== undefined) checkAuthorities(titleOf(options, 'ca'), ca)
-  if (cert !== undefined) {
-    // What stands behind it leads to its authority.
-    const [own] = certificatesOf(titleOf(options, 'cert'), cert)
-    checkTime(titleOf(options, 'cert'), [own!])
-  }
-  let made: SecureContext
-  try {
-    made = createSecureContext({ ...(ca !== undefined && { ca }), ...(cert !== undefined && { cert, key }) })
-  } catch (error) {
-    throw wrong(`${titleOf(options, 'key')}: ${whyNoKey(key ?? '', error as NodeJS.ErrnoException)}`)
-  }
-  // TLS itself passes over a key of another kind, and then shows nothing.
-  if (cert !== undefined && !new X509Certificate(cert).checkPrivateKey(createPrivateKey(key!)))
-    throw wrong(`${titleOf(options, 'key')}: does not fit the certificate`)
-  contexts.set(name, made)
+  const nowMs = Date.now()
+  const authorities = ca && reader.authorities(ca, nowMs)
+  // The extended key usage is left to the server: a client with a credential needs no usable certificate.
+  const made = { authorities, identity: cert && key && reader.identity(cert, key, { uses: [], nowMs, authorities }) }
+  loaded.set(name, made)
   return made
 }
 
-const isPem = (value: string): boolean => value.includes('-----BEGIN ')
-
-/** How people find it: by its path, where it has one. */
-function titleOf(options: TlsOptions, name: keyof TlsOptions): string {
-  const value = options[name] ?? ''
-  return typeof value !== 'string' || isPem(value) ? `tls.${name}` : `tls.${name} ${secretlessPath(value)}`
+function contextOf({ authorities, identity }: Loaded): SecureContext {
+  const options = { ...(authorities && { ca: trustStoreOf(authorities, Date.now()) }), ...identity?.pem }
+  const name = JSON.stringify(options)
+  const context = contexts.get(name) ?? createSecureContext(options)
+  contexts.set(name, context)
+  return context
 }
 
-function read(options: TlsOptions, name: keyof TlsOptions): string | undefined {
+/** Throws TlsFault. */
+function read(options: TlsOptions, name: keyof TlsOptions): PemFile | undefined {
   const value = options[name]
-  if (value instanceof Uint8Array) return asciiOfFile(Buffer.from(value).toString('latin1'))
-  if (value === undefined || isPem(value)) return value
+  if (value === undefined) return undefined
+  const option = `tls.${name}`
+  if (value instanceof Uint8Array) return { path: option, text: asciiOfFile(Buffer.from(value).toString('latin1')) }
+  if (/-----BEGIN |^\s*\{\s*"/.test(value)) return { path: option, text: value }
+  const path = `${option} ${secretlessPath(value)}`
   try {
-    return asciiOfFile(readFileSync(value, 'latin1'))
+    return { path, text: asciiOfFile(readFileSync(value, 'latin1')) }
   } catch (error) {
-    throw wrong(`${titleOf(options, name)}: cannot be read (${(error as NodeJS.ErrnoException).code})`)
+    throw new TlsFault(`${path}: cannot be read (${(error as NodeJS.ErrnoException).code})`)
   }
-}
-
-/** Node passes over authorities that it cannot read, and then trusts nobody. */
-function certificatesOf(title: string, text: string): X509Certificate[] {
-  const blocks = text.split(/(?=-----BEGIN )/).filter(isPem)
-  try {
-    if (blocks.length > 0) return blocks.map((block) => new X509Certificate(block))
-  } catch {
-    // Told below.
-  }
-  throw wrong(`${title}: holds no certificates in PEM form, or not the whole of them`)
-}
-
-function checkAuthorities(title: string, text: string): void {
-  const certificates = certificatesOf(title, text)
-  checkTime(title, certificates)
-  if (!certificates.some(({ subject, issuer }) => subject === issuer))
-    throw wrong(`${title}: holds no root: add the authority at the top of the chain`)
-}
-
-/** One of them has to be good today. */
-function checkTime(title: string, certificates: readonly X509Certificate[]): void {
-  const isOver = ({ validTo }: X509Certificate) => Date.parse(validTo) < Date.now()
-  const isGood = (one: X509Certificate) => !isOver(one) && Date.parse(one.validFrom) <= Date.now()
-  if (certificates.some(isGood)) return
-  const { validFrom, validTo } = certificates[0]!
-  throw wrong(`${title}: ${isOver(certificates[0]!) ? `expired at ${validTo}` : `is not valid before ${validFrom}`}`)
-}
-
-function whyNoKey(key: string, { code, message }: NodeJS.ErrnoException): string {
-  if (code === 'ERR_OSSL_X509_KEY_VALUES_MISMATCH') return 'does not fit the certificate'
-  if (key.includes('ENCRYPTED')) return 'is encrypted, and there is no passphrase: write it without one (openssl pkey)'
-  return `cannot be used: it is damaged, or no private key (${message})`
-}
-
-function wrong(detail: string): LeaseholdError {
-  return new LeaseholdError('INVALID_ARGUMENT', detail, { executed: 'no' })
 }
 
 const UNKNOWN: ReadonlySet<unknown> = new Set([

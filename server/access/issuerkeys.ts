@@ -1,5 +1,6 @@
 /** The public keys of an issuer of tokens, out of a JWK set or PEM. Must never take a secret for a key, nor repeat what the file holds. */
-import { createPublicKey, type JsonWebKey, type KeyObject } from 'node:crypto'
+import { createPublicKey, type JsonWebKey, type KeyObject, X509Certificate } from 'node:crypto'
+import { pemBlocks, pemText } from '@leasehold/protocol'
 import { type PemFile, TlsFault } from '../tls/index.js'
 import { ACCESS_LIMITS } from './limits.js'
 
@@ -20,7 +21,7 @@ export function issuerKeysOf(file: PemFile): readonly IssuerKey[] {
     throw fault("holds a private or shared key: give the issuer's public keys")
   let keys: IssuerKey[]
   try {
-    keys = text.startsWith('{') ? ofJson(text) : ofPem(text)
+    keys = text.startsWith('{') ? ofJson(text) : ofPem(file)
   } catch {
     throw fault('is cut off, or damaged: a key cannot be read')
   }
@@ -29,17 +30,33 @@ export function issuerKeysOf(file: PemFile): readonly IssuerKey[] {
   return keys
 }
 
-/** Sets also hold keys for encryption, and may hold kinds that are not known here. */
+/** Ignores keys that are not for signatures, and keys that cannot be read (RFC 7517, section 5). */
 function ofJson(text: string): IssuerKey[] {
   const parsed = JSON.parse(text) as JsonWebKey & { keys?: JsonWebKey[] }
-  return (parsed.keys ?? [parsed])
-    .filter(({ kty = '', use = 'sig' }) => ['RSA', 'EC', 'OKP'].includes(kty) && use === 'sig')
-    .map((key) => issuerKey(createPublicKey({ key, format: 'jwk' }), key.kid))
+  return (parsed.keys ?? [parsed]).flatMap((jwk) => {
+    try {
+      return verifiesTokens(jwk) ? [issuerKey(createPublicKey({ key: jwk, format: 'jwk' }), jwk.kid)] : []
+    } catch {
+      return []
+    }
+  })
 }
 
-function ofPem(text: string): IssuerKey[] {
-  const blocks = text.split(/(?=-----BEGIN )/).filter((block) => block.startsWith('-----BEGIN '))
-  return blocks.map((block) => issuerKey(createPublicKey(block), undefined))
+/** A SPIFFE bundle marks its token keys with `jwt-svid`. */
+function verifiesTokens({ use = 'sig', key_ops: operations, alg, crv = '' }: JsonWebKey): boolean {
+  if (use !== 'sig' && use !== 'jwt-svid') return false
+  if (operations !== undefined && !(Array.isArray(operations) && operations.includes('verify'))) return false
+  return !/^(RSA-OAEP|RSA1_5|ECDH)/.test(String(alg)) && !/^X(25519|448)$/.test(crv)
+}
+
+function ofPem(file: PemFile): IssuerKey[] {
+  if (!file.text.includes('-----BEGIN ')) return []
+  return pemBlocks(file)
+    .filter(({ label }) => /(PUBLIC KEY|CERTIFICATE)$/.test(label))
+    .map((block) =>
+      block.label.endsWith('KEY') ? createPublicKey(pemText(block)) : new X509Certificate(pemText(block)).publicKey,
+    )
+    .map((key) => issuerKey(key, undefined))
 }
 
 function issuerKey(key: KeyObject, kid: unknown): IssuerKey {

@@ -15,5 +15,8 @@ export function principalIn(realm: keyof typeof REALM, name: unknown): string {
 /** By its first URI (a SPIFFE id, say), else its first DNS name, else its common name. Throws as principalIn does. */
 export function principalOfCertificate(certificate: X509Certificate): string {
   const [name] = [...altNamesOf(certificate, 'URI'), ...altNamesOf(certificate, 'DNS')]
-  return principalIn('certificate', name ?? /^CN=(.*)$/m.exec(certificate.subject ?? '')?.[1])
+  return principalIn('certificate', name ?? commonNameOf(certificate))
 }
+
+/** The first one, unescaped. `subject` is no use here: it escapes commas and other characters. */
+const commonNameOf = (certificate: X509Certificate): unknown => [certificate.toLegacyObject().subject?.CN].flat()[0]

@@ -1,5 +1,7 @@
 /** The certificates with which a command asks. Judged as a server judges its own, so that a wrong one is told before anything is sent. */
 import { resolve } from 'node:path'
+import { trustStoreOf } from '@leasehold/protocol'
+import type { Authorities, Identity } from '../tls/index.js'
 import { CliError, EXIT } from './command.js'
 
 /** Paths. */
@@ -15,24 +17,40 @@ export interface TlsTexts {
   readonly key?: string
 }
 
-/** Throws CliError. Most commands need none of what this loads. */
-export async function readTls({ ca, cert, key }: TlsFiles): Promise<TlsTexts> {
-  if ((ca ?? cert ?? key) === undefined) return {}
-  if ((cert === undefined) !== (key === undefined))
-    throw new CliError(EXIT.usage, '--cert and --cert-key belong together: a certificate, and its key')
-  const { authoritiesOf, identityOf, readPem, TlsFault } = await import('../tls/index.js')
-  try {
-    const texts: { ca?: string; cert?: string; key?: string } = {}
-    if (ca !== undefined) texts.ca = authoritiesOf(await readPem(ca), Date.now()).file.text
-    if (cert !== undefined && key !== undefined) {
-      const own = identityOf(await readPem(cert), await readPem(key), ['client'], Date.now())
-      texts.cert = own.cert.text
-      texts.key = own.key.text
+/**
+ * Returns a function that reads the files for one request, so that a long command such as `watch` follows their renewal.
+ * It throws CliError for a bad file only if it has no good version of that file yet.
+ */
+export function tlsReader({ ca, cert, key }: TlsFiles): () => Promise<TlsTexts> {
+  let authorities: Authorities | undefined
+  let identity: Identity | undefined
+  return async () => {
+    if ((ca ?? cert ?? key) === undefined) return {}
+    if ((cert === undefined) !== (key === undefined))
+      throw new CliError(EXIT.usage, '--cert and --cert-key belong together: a certificate, and its key')
+    // Most commands use no TLS, and start faster without this module.
+    const { certificateReader, readPem, TlsFault } = await import('../tls/index.js')
+    const reread = async <T>(previous: T | undefined, read: () => Promise<T>): Promise<T> => {
+      try {
+        return await read()
+      } catch (error) {
+        if (!(error instanceof TlsFault)) throw error
+        if (previous === undefined) throw new CliError(EXIT.usage, error.message)
+        return previous
+      }
     }
-    return texts
-  } catch (error) {
-    if (error instanceof TlsFault) throw new CliError(EXIT.usage, error.message)
-    throw error
+    const nowMs = Date.now()
+    if (ca !== undefined)
+      authorities = await reread(authorities, async () =>
+        certificateReader.authorities(await readPem(ca), nowMs, authorities),
+      )
+    if (cert !== undefined && key !== undefined) {
+      const check = { uses: ['client'], nowMs, authorities, previous: identity } as const
+      identity = await reread(identity, async () =>
+        certificateReader.identity(await readPem(cert), await readPem(key), check),
+      )
+    }
+    return { ...(authorities && { ca: trustStoreOf(authorities, nowMs) }), ...identity?.pem }
   }
 }
 

@@ -10,7 +10,7 @@ import { lookup } from 'node:dns/promises'
 import { Agent as HttpAgent, type IncomingMessage, request as requestHttp } from 'node:http'
 import { Agent as HttpsAgent, request as requestHttps } from 'node:https'
 import { isIP, type LookupFunction } from 'node:net'
-import { readTls, type TlsFiles, type TlsTexts, tlsFailure } from './clienttls.js'
+import { type TlsFiles, type TlsTexts, tlsFailure, tlsReader } from './clienttls.js'
 import { CliError, EXIT } from './command.js'
 import { type Attempt, type FailoverClock, failover, type Target, type Verdict } from './failover.js'
 import { seconds } from './output.js'
@@ -111,12 +111,14 @@ interface Route extends Target {
 
 export class HttpClient {
   readonly #options: HttpClientOptions
-  #tls: Promise<TlsTexts> | null = null
+  readonly #readTls: () => Promise<TlsTexts>
+  #tls: TlsTexts = {}
   /** The address that answered last. The next request starts there. */
   #preferred: Target | null = null
 
   constructor(options: HttpClientOptions) {
     this.#options = options
+    this.#readTls = tlsReader(options.tls ?? {})
   }
 
   /** Whether it shows who it is. */
@@ -184,8 +186,7 @@ export class HttpClient {
   async #request<T>(query: Query, take: (response: IncomingMessage, url: string) => Promise<T>): Promise<T> {
     const { urls, timeoutMs, signal, clock = systemClock } = this.#options
     const { method, waitMs = 0, repeatable = method === 'GET' } = query
-    this.#tls ??= readTls(this.#options.tls ?? {})
-    await this.#tls
+    this.#tls = await this.#readTls()
     /** Attempts that got past the probe. */
     const sent = new WeakSet<Attempt>()
     const mayExecute = (attempt: Attempt) => method !== 'GET' && sent.has(attempt)
@@ -272,7 +273,6 @@ export class HttpClient {
 
   async #send({ url, address, signal, agent }: Route, query: Query): Promise<IncomingMessage> {
     const target = new URL(url)
-    const tls = await this.#tls
     const body = query.body === undefined ? null : JSON.stringify(query.body)
     return new Promise((resolve, reject) => {
       const send = target.protocol === 'https:' ? requestHttps : requestHttp
@@ -285,7 +285,7 @@ export class HttpClient {
           method: query.method,
           agent,
           ...(address !== null && { lookup: lookupAs(address) }),
-          ...tls,
+          ...this.#tls,
           signal,
           headers: {
             accept: 'application/json',

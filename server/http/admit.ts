@@ -32,9 +32,10 @@ export function admitByRoute(app: App, context: Context): void {
     if (anybody !== true && needs === undefined && !(typeof op === 'number' && url.includes('/:name')))
       throw new Error(`${method} ${url} does not say what it needs`)
   })
-  app.addHook('onRequest', (request, _reply, done) => {
+  app.addHook('onRequest', (request, reply, done) => {
     const { anybody, greets } = request.routeOptions.config
     if (anybody === true || (greets === true && request.ws)) return done()
+    if (needsNewHandshake(context, request)) reply.header('connection', 'close')
     const found = identify(context, request)
     const pending =
       found instanceof Pass ? enter(context, request, found) : found.then((pass) => enter(context, request, pass))
@@ -46,6 +47,13 @@ export function admitByRoute(app: App, context: Context): void {
     if (request.body !== undefined) demandRoute(request)
     done()
   })
+}
+
+/** Whether the request depends on a client certificate that is bad, near its expiry, or possibly replaced by now. */
+function needsNewHandshake({ port, replica, clock }: Context, { raw, headers }: FastifyRequest): boolean {
+  const visitor = port?.visitorOf(raw.socket)
+  if (!visitor || (replica.state.access.on && headers.authorization !== undefined)) return false
+  return clock.wallMs() >= visitor.reconnectMs
 }
 
 function identify(context: Context, request: FastifyRequest): Pass | Promise<Pass> {

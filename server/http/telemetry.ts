@@ -40,7 +40,7 @@ const GAUGES: Readonly<Record<GaugeName, string>> = {
   intake_limit: 'Changes that the front door lets be on their way at a time',
   intake_queue_age_seconds: 'How long changes wait for others: even the quickest of the last ones did',
   connections: 'Open connections of clients, sessions among them',
-  certificate_end_seconds: 'When the first of the certificates in use ends, since 1970; 0 without TLS',
+  certificate_end_seconds: 'Earliest expiry in the certificate chains in use, CAs included, since 1970; 0 without TLS',
   disk_free_bytes: 'Room on the disk of the data directory',
   disk_low: '1 while so little room is left that this member is not ready',
 }

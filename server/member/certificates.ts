@@ -1,4 +1,5 @@
 /** How the ports of a member speak TLS: with which files, and what a member's certificate has to say. */
+import { chainsTo, isCurrent } from '@leasehold/protocol'
 import { type Sockets, tlsSockets } from '../peers/index.js'
 import type { Telemetry } from '../ports/index.js'
 import {
@@ -9,7 +10,6 @@ import {
   dnsNamesOf,
   type Identity,
   namesMember,
-  restsOn,
   TlsFault,
   type TlsPaths,
 } from '../tls/index.js'
@@ -39,17 +39,12 @@ export async function portsOf(
 
 export async function credentialsOf({ memberId, tls, peerTls, telemetry }: Wish, closing: Closing) {
   const all: Credentials[] = []
-  const gauge = () =>
-    telemetry.gauge(
-      'certificate_end_seconds',
-      Math.min(...all.map(({ identity }) => Date.parse(identity.chain[0].validTo))) / 1_000,
-    )
+  const gauge = () => telemetry.gauge('certificate_end_seconds', Math.min(...all.map(({ endMs }) => endMs)) / 1_000)
   const read = async (paths: TlsPaths | undefined, judged: Pick<CredentialsOptions, 'uses' | 'check'>) => {
     if (paths === undefined) return null
-    const credentials = await Credentials.read({ paths, ...judged, clock: realClock, telemetry })
+    const credentials = await Credentials.read({ paths, ...judged, clock: realClock, telemetry, checked: gauge })
     closing(async () => credentials.close())
     all.push(credentials)
-    credentials.listen(gauge)
     gauge()
     return credentials
   }
@@ -70,9 +65,11 @@ export function checkMember(memberId: string, { cert, chain }: Identity, authori
     const wish = `it needs a DNS name (subject alternative name) that is ${memberId}, or begins with "${memberId}."`
     throw new TlsFault(`${cert.path}: names ${names.join(', ') || 'nobody'}, and not this member, ${memberId}: ${wish}`)
   }
-  if (authorities !== null && !restsOn(own, authorities.certificates, others)) {
+  if (authorities === null) return
+  const valid = authorities.certificates.filter((one) => isCurrent(one, realClock.wallMs()))
+  if (!chainsTo(own, valid, others)) {
     throw new TlsFault(
-      `${cert.path}: is of no authority in ${authorities.file.path}, so the other members would refuse it`,
+      `${cert.path}: is of no authority in ${authorities.file.path} that is valid now, so the other members would refuse it`,
     )
   }
 }

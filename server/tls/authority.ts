@@ -13,6 +13,8 @@ export interface Wish {
   readonly toMs?: number
 }
 
+type AuthorityWish = Pick<Wish, 'uses' | 'fromMs' | 'toMs'>
+
 export interface Made {
   readonly cert: string
   readonly key: string
@@ -24,16 +26,22 @@ export class Authority implements Made {
   readonly #name: string
   readonly #keys = keyPair()
 
-  constructor(name: string, wish: Pick<Wish, 'fromMs' | 'toMs'> = {}, above?: Authority) {
+  constructor(name: string, wish: AuthorityWish = {}, above?: Authority) {
     this.#name = name
     this.key = pemOfKey(this.#keys.privateKey)
+    this.cert = this.certify(wish, above)
+  }
+
+  /** A certificate for this CA's name and key: a renewal, or a cross-signature by `above`. */
+  certify({ uses = [], ...times }: AuthorityWish, above: Authority = this): string {
     const extensions = [
       // Critical: it is an authority.
       extension('2.5.29.19', sequence(der(0x01, Buffer.of(0xff))), true),
       // Its key signs certificates: strict clients want that said.
       extension('2.5.29.15', der(0x03, Buffer.of(2, 0x04)), true),
+      ...keyUsage(uses),
     ]
-    this.cert = (above ?? this).#sign(name, this.#keys.publicKey, extensions, wish)
+    return above.#sign(this.#name, this.#keys.publicKey, extensions, times)
   }
 
   /** A certificate of this authority, and its key. */
@@ -45,10 +53,7 @@ export class Authority implements Made {
       ...uris.map((one) => der(0x86, Buffer.from(one))),
       ...addresses.map((one) => der(0x87, one)),
     ]
-    const extensions = [
-      extension('2.5.29.17', sequence(...all)),
-      ...(uses.length > 0 ? [extension('2.5.29.37', sequence(...uses.map((use) => oid(USES[use]))))] : []),
-    ]
+    const extensions = [extension('2.5.29.17', sequence(...all)), ...keyUsage(uses)]
     return { cert: this.#sign(name, publicKey, extensions, times), key: pemOfKey(privateKey) }
   }
 
@@ -71,6 +76,9 @@ export class Authority implements Made {
 }
 
 const USES = { server: '1.3.6.1.5.5.7.3.1', client: '1.3.6.1.5.5.7.3.2' } as const
+
+const keyUsage = (uses: NonNullable<Wish['uses']>): Buffer[] =>
+  uses.length > 0 ? [extension('2.5.29.37', sequence(...uses.map((use) => oid(USES[use]))))] : []
 
 const keyPair = () => generateKeyPairSync('ec', { namedCurve: 'P-256' })
 const pemOfKey = (key: KeyObject): string => key.export({ type: 'pkcs8', format: 'pem' }).toString()

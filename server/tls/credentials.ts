@@ -3,12 +3,13 @@
  * editor writes them again. What was good stays in use until something good takes its place. The authorities are taken by themselves, so that
  * one that was removed is gone also where the certificate is yet to follow.
  */
+import { constants, type X509Certificate } from 'node:crypto'
 import { readFile } from 'node:fs/promises'
-import { asciiOfFile, secretlessPath } from '@leasehold/protocol'
+import { asciiOfFile, endMsOf, pathOf, secretlessPath, titleOf, trustStoreOf, type Use } from '@leasehold/protocol'
 import type { Clock, Telemetry } from '../ports/index.js'
 import { Lasting } from './lasting.js'
-import { type Authorities, authoritiesOf, type Identity, identityOf, type PemFile, TlsFault, type Use } from './pem.js'
-import { lacksAny } from './trust.js'
+import { type Authorities, certificateReader, type Identity, type PemFile, TlsFault } from './pem.js'
+import { AuthoritiesInUse } from './trust.js'
 
 export interface TlsPaths {
   readonly cert: string
@@ -24,6 +25,8 @@ export interface CredentialsOptions {
   readonly telemetry: Telemetry
   /** Throws TlsFault for what is sound, and yet of no use here. */
   readonly check?: (identity: Identity, authorities: Authorities | null) => void
+  /** Called after each check of the files, whether or not they changed. */
+  readonly checked?: () => void
   /** Between two looks at the files. */
   readonly everyMs?: number
 }
@@ -39,17 +42,21 @@ export class Credentials {
   readonly #options: CredentialsOptions
   readonly #listeners = new Set<Changed>()
   readonly #stop: () => void
+  readonly #inUse: AuthoritiesInUse
+  /** The `ca` option that listeners were last notified of. */
+  #trustStore: string | null
   #identity: Identity
   #authorities: Authorities | null
   #looking = false
   readonly #faults = new Lasting()
-  #warned: Identity | null = null
+  /** The fingerprint of the certificate whose expiry was last logged. */
+  #warned = ''
 
   /** Throws TlsFault. */
   static async read(options: CredentialsOptions): Promise<Credentials> {
     const { paths } = options
-    const identity = await readIdentity(options)
     const authorities = paths.ca === undefined ? null : await readAuthorities(options, paths.ca)
+    const identity = await readIdentity(options, authorities)
     options.check?.(identity, authorities)
     return new Credentials(options, identity, authorities)
   }
@@ -58,6 +65,8 @@ export class Credentials {
     this.#options = options
     this.#identity = identity
     this.#authorities = authorities
+    this.#inUse = new AuthoritiesInUse(options.clock)
+    this.#trustStore = this.#trustStoreNow()
     this.#stop = options.clock.every(options.everyMs ?? EVERY_MS, () => void this.look())
     this.#watchEnd()
   }
@@ -70,10 +79,27 @@ export class Credentials {
     return this.#authorities
   }
 
-  /** For contexts and servers of Node. */
-  get context(): { readonly cert: string; readonly key: string; readonly ca?: string } {
-    const { cert, key } = this.#identity
-    return { cert: cert.text, key: key.text, ...(this.#authorities !== null && { ca: this.#authorities.file.text }) }
+  /** Options for Node's TLS contexts and servers. */
+  get context(): {
+    readonly cert: string
+    readonly key: string
+    readonly ca?: string
+    readonly secureOptions?: number
+  } {
+    if (this.#trustStore === null) return this.#identity.pem
+    // A resumed session would keep the client's old certificate, without its chain, after the client has renewed it.
+    return { ...this.#identity.pem, ca: this.#trustStore, secureOptions: constants.SSL_OP_NO_TICKET }
+  }
+
+  /** The earliest expiry in the own chain, its CA included, and among the CAs that peers use. Since 1970. */
+  get endMs(): number {
+    const own = endMsOf(this.#firstToExpire())
+    return this.#authorities === null ? own : Math.min(own, this.#inUse.endMs(this.#authorities))
+  }
+
+  /** Records a connection whose chain TLS has verified. Returns the function to call when it closes. */
+  opened(chain: readonly X509Certificate[]): () => void {
+    return this.#inUse.opened(chain, this.#authorities!)
   }
 
   /** Calls `changed` after each change. Returns a function that ends it. */
@@ -107,9 +133,13 @@ export class Credentials {
       const renewed = await sound(() => this.#lookAtIdentity())
       // The authorities may have changed without it.
       await sound(async () => this.#options.check?.(this.#identity, this.#authorities))
-      if (removed !== null || renewed === true) for (const listener of this.#listeners) listener(removed === true)
+      const trustedBefore = this.#trustStore
+      this.#trustStore = this.#trustStoreNow()
+      if (this.#trustStore !== trustedBefore || renewed === true)
+        for (const listener of this.#listeners) listener(removed === true)
       this.#complain(faults.join('; '))
       this.#watchEnd()
+      this.#options.checked?.()
     } finally {
       this.#looking = false
     }
@@ -122,14 +152,15 @@ export class Credentials {
     const now = await sound(() => readAuthorities(this.#options, before.file.path, before))
     if (now === null || now === before) return null
     this.#authorities = now
-    const removed = lacksAny(now.certificates, before.certificates)
+    const kept = new Set(now.certificates.map(({ fingerprint256 }) => fingerprint256))
+    const removed = before.certificates.some(({ fingerprint256 }) => !kept.has(fingerprint256))
     this.#options.telemetry.log('info', 'authorities read', { file: now.file.path, removed })
     return removed
   }
 
   async #lookAtIdentity(): Promise<boolean> {
     const before = this.#identity
-    const now = await readIdentity(this.#options, before)
+    const now = await readIdentity(this.#options, this.#authorities, before)
     if (now === before) return false
     this.#options.check?.(now, this.#authorities)
     this.#identity = now
@@ -143,31 +174,48 @@ export class Credentials {
       this.#options.telemetry.log('warn', 'certificate files refused', { reason, goesOn: true })
   }
 
-  /** Says once of each certificate that nobody has renewed it. */
+  #trustStoreNow(): string | null {
+    return this.#authorities && trustStoreOf(this.#authorities, this.#options.clock.wallMs())
+  }
+
+  #firstToExpire(): X509Certificate {
+    const { chain } = this.#identity
+    const path = pathOf(chain[0], [...chain, ...(this.#authorities?.certificates ?? [])], this.#options.clock.wallMs())
+    return path.sort((a, b) => endMsOf(a) - endMsOf(b))[0]!
+  }
+
+  /** Warns once per certificate that its renewal is overdue. */
   #watchEnd(): void {
-    const [{ validFrom, validTo }] = this.#identity.chain
+    const first = this.#firstToExpire()
+    const { validFrom, validTo, fingerprint256 } = first
     const [fromMs, toMs] = [Date.parse(validFrom), Date.parse(validTo)]
-    if (this.#warned === this.#identity || this.#options.clock.wallMs() < toMs - (toMs - fromMs) * LATE_SHARE) return
-    this.#warned = this.#identity
-    this.#options.telemetry.log('warn', 'certificate ends soon', { file: this.#identity.cert.path, validTo })
+    if (this.#warned === fingerprint256 || this.#options.clock.wallMs() < toMs - (toMs - fromMs) * LATE_SHARE) return
+    this.#warned = fingerprint256
+    const file = this.#identity.cert.path
+    this.#options.telemetry.log('warn', 'certificate ends soon', { file, subject: titleOf(first), validTo })
   }
 }
 
-/** `before`, where it still is the same. */
-async function readIdentity({ paths, uses, clock }: CredentialsOptions, before?: Identity): Promise<Identity> {
+async function readIdentity(
+  { paths, uses, clock }: CredentialsOptions,
+  authorities: Authorities | null,
+  previous?: Identity,
+): Promise<Identity> {
   const [cert, key] = await Promise.all([readPem(paths.cert), readPem(paths.key)])
-  if (before !== undefined && cert.text === before.cert.text && key.text === before.key.text) return before
-  return identityOf(cert, key, uses, clock.wallMs())
+  return certificateReader.identity(cert, key, {
+    uses,
+    nowMs: clock.wallMs(),
+    authorities: authorities ?? undefined,
+    previous,
+  })
 }
 
 async function readAuthorities(
   { clock }: CredentialsOptions,
   path: string,
-  before?: Authorities,
+  previous?: Authorities,
 ): Promise<Authorities> {
-  const file = await readPem(path)
-  if (before !== undefined && file.text === before.file.text) return before
-  return authoritiesOf(file, clock.wallMs())
+  return certificateReader.authorities(await readPem(path), clock.wallMs(), previous)
 }
 
 const UNREADABLE: Readonly<Record<string, string>> = {

@@ -1,30 +1,51 @@
-/** Whether somebody's certificate rests on authorities that are in use now: they change while connections stand. Pure. */
+/** Tracks which CAs of a bundle peers actually use, so that the expiry of an unused CA raises no alarm. */
 import type { X509Certificate } from 'node:crypto'
+import { endMsOf, pathOf } from '@leasehold/protocol'
+import type { Clock } from '../ports/index.js'
+import type { Authorities } from './pem.js'
 
-/** Longer chains are nobody's. */
-const CHAIN_MAX = 10
+/** A CA counts as in use for this long after its last connection closed, which covers daily jobs. */
+const IN_USE_MS = 25 * 3_600_000
 
-const issued = (authority: X509Certificate, certificate: X509Certificate): boolean =>
-  certificate.checkIssued(authority) && certificate.verify(authority.publicKey)
-
-/** `others`: certificates that may lead from this one to an authority, beside those that it knows itself. */
-export function restsOn(
-  certificate: X509Certificate,
-  authorities: readonly X509Certificate[],
-  others: readonly X509Certificate[] = [],
-): boolean {
-  let at: X509Certificate | undefined = certificate
-  for (let length = 0; at !== undefined && length < CHAIN_MAX; length++) {
-    const one: X509Certificate = at
-    if (authorities.some((authority) => authority.fingerprint256 === one.fingerprint256 || issued(authority, one)))
-      return true
-    at = one.issuerCertificate ?? others.find((other) => other !== one && issued(other, one))
-  }
-  return false
+interface Usage {
+  /** A certificate that the CA issued. It also leads to a renewed CA with the same key. */
+  readonly sample: X509Certificate
+  connections: number
+  closedMs: number
 }
 
-/** Whether an authority of before is missing now. */
-export function lacksAny(now: readonly X509Certificate[], before: readonly X509Certificate[]): boolean {
-  const known = new Set(now.map(({ fingerprint256 }) => fingerprint256))
-  return before.some(({ fingerprint256 }) => !known.has(fingerprint256))
+export class AuthoritiesInUse {
+  readonly #clock: Clock
+  /** By the CA's fingerprint. */
+  readonly #usages = new Map<string, Usage>()
+
+  constructor(clock: Clock) {
+    this.#clock = clock
+  }
+
+  /** Records a connection whose chain TLS has verified. Returns the function to call when it closes. */
+  opened(chain: readonly X509Certificate[], { certificates }: Authorities): () => void {
+    for (const sample of chain) {
+      const ca = certificates.find((one) => sample.checkIssued(one))
+      if (ca === undefined) continue
+      const usage = this.#usages.get(ca.fingerprint256) ?? { sample, connections: 0, closedMs: 0 }
+      this.#usages.set(ca.fingerprint256, usage)
+      usage.connections++
+      return () => {
+        usage.connections--
+        usage.closedMs = this.#clock.monotonicMs()
+      }
+    }
+    return () => {}
+  }
+
+  /** The earliest expiry of a CA in use, and at the latest the time when the bundle's last anchor expires. Since 1970. */
+  endMs({ certificates, anchors }: Authorities): number {
+    const ends = [Math.max(...anchors.map(endMsOf))]
+    for (const [fingerprint, { sample, connections, closedMs }] of this.#usages) {
+      if (connections === 0 && this.#clock.monotonicMs() - closedMs > IN_USE_MS) this.#usages.delete(fingerprint)
+      else ends.push(...pathOf(sample, certificates, this.#clock.wallMs()).slice(1).map(endMsOf))
+    }
+    return Math.min(...ends)
+  }
 }

@@ -4,9 +4,10 @@ import { type JWTPayload, SignJWT, UnsecuredJWT } from 'jose'
 import t from 'tap'
 import { newKey } from '#server/access/index.js'
 import { Issuer } from '#server/access/issuer.js'
+import { issuerKeysOf } from '#server/access/issuerkeys.js'
 import { principalIn } from '#server/access/principals.js'
 import { realClock } from '#server/member/clock.js'
-import { Authority } from '#server/tls/authority.js'
+import { Authority, type Wish } from '#server/tls/authority.js'
 import { inProcess } from '../cli/process.js'
 import { CertificateFiles } from '../support/certificatefiles.js'
 import { RawSession } from '../support/rawsession.js'
@@ -107,6 +108,28 @@ t.test("the issuer's keys follow their file, and what was good stays while the f
   })
 })
 
+t.test('a key set yields its signature keys, whatever else it contains', async (t) => {
+  const jwk = ec.publicKey.export({ format: 'jwk' })
+  const others: [key: object | null, used: boolean][] = [
+    [{ ...jwk, use: 'sig', key_ops: ['verify'] }, true],
+    [{ ...jwk, use: 'jwt-svid' }, true],
+    [{ ...jwk, use: 'x509-svid' }, false],
+    [{ ...jwk, use: 'enc' }, false],
+    [{ ...jwk, key_ops: ['deriveKey'] }, false],
+    [{ ...jwk, alg: 'ECDH-ES' }, false],
+    [{ ...jwk, crv: 'BP-256' }, false],
+    [generateKeyPairSync('x25519').publicKey.export({ format: 'jwk' }), false],
+    [{ kty: 'future' }, false],
+    [null, false],
+  ]
+  for (const [key, used] of others) {
+    const text = JSON.stringify({ keys: [key, jwk] })
+    t.equal(issuerKeysOf({ path: 'keys', text }).length, used ? 2 : 1, JSON.stringify(key))
+  }
+  const text = `issuer\r\n${pem(ec.publicKey).trim()}${new Authority('a').cert.replaceAll('CERT', 'TRUSTED CERT')}`
+  t.equal(issuerKeysOf({ path: 'keys', text }).length, 2)
+})
+
 t.test('different names are different principals, and none is a pattern', async (t) => {
   const principals = ['a b', 'a%20b', 'a*', 'auth0|7', 'é'].map((name) => principalIn('token', name))
   t.same(principals, ['jwt:a%20b', 'jwt:a%2520b', 'jwt:a%2A', 'jwt:auth0|7', 'jwt:%C3%A9'])
@@ -127,6 +150,14 @@ t.test('a certificate names a principal; a key goes before it, and needs none be
   t.equal(await who(null, authority.issue('x', { names: ['admin', 'b'] })), 'cert:admin')
   t.equal(await who(null, authority.issue('Night Job', { names: [] })), 'cert:Night%20Job')
   t.equal(await who(null, authority.issue('x', { uris: ['spiffe://test/ns/a'] })), 'cert:spiffe://test/ns/a')
+  const names: [commonName: string, wish: Wish, principal: string][] = [
+    ['Doe, Jane', { names: [] }, 'cert:Doe%2C%20Jane'],
+    ['#a+b"c\\d;é ', { names: [] }, 'cert:#a+b"c\\d;%C3%A9%20'],
+    ['x', { uris: ["urn:o'neil", 'urn:second'] }, "cert:urn:o'neil"],
+    ['x', { names: ['a, URI:admin'] }, 'cert:a%2C%20URI:admin'],
+  ]
+  for (const [commonName, wish, principal] of names)
+    t.equal(await who(null, authority.issue(commonName, wish)), principal)
   t.same([await who(world.admin), await who(world.admin, billing)], ['admin', 'admin'])
   t.match(await who(newKey(), billing), /the key is not known/)
   t.match(await who(null, new Authority('other').issue('billing')), /authority that is not known/)

@@ -9,30 +9,25 @@ import { CertificateFiles } from '../support/certificatefiles.js'
 import { Remembered } from '../support/real.js'
 import { AccessWorld, soon } from './world.js'
 
-t.test(
-  'chains need their root, and say so; files of Windows and bytes are read; who switches access on is named',
-  async (t) => {
-    const root = new Authority('root')
-    const middle = new Authority('middle', {}, root)
-    const own = middle.issue('n1')
-    const world = new AccessWorld(t)
-    const wide = (text: string) => Buffer.from(`\ufeff${text.replaceAll('\n', '\r\n')}`, 'utf16le')
-    const shown = { cert: world.file('own.crt', own.cert + middle.cert), key: world.file('own.key', wide(own.key)) }
-    const [half, ca] = [world.file('half.crt', middle.cert), world.file('ca.crt', wide(root.cert))]
-    await t.rejects(world.start({ tls: { ...shown, ca: half } }), /half.crt: holds no root/)
-    await world.start({ tls: { ...shown, ca } })
-    t.throws(() => world.client({ tls: { ca: half } }), /half.crt: holds no root/)
-    const key = generateKeyPairSync('ed25519').privateKey.export({ type: 'pkcs8', format: 'pem' })
-    t.throws(() => world.client({ tls: { ...shown, key } }), /does not fit/)
-    await t.resolves(world.client({ tls: { ...shown, ca: Buffer.from(root.cert) } }).ready())
-    const init = JSON.parse(
-      (await world.cli(`access init --json --ca ${ca} --cert ${shown.cert} --cert-key ${shown.key}`)).out,
-    )
-    t.equal(init.createdBy, 'cert:n1')
-    world.ca = root.cert
-    t.match((await world.ask(init.key, 'GET /metrics')).text, /^leasehold_certificate_end_seconds \d{10}$/m)
-  },
-)
+t.test('files of Windows and bytes are read; who switches access on is named', async (t) => {
+  const root = new Authority('root')
+  const middle = new Authority('middle', {}, root)
+  const own = middle.issue('n1')
+  const world = new AccessWorld(t)
+  const wide = (text: string) => Buffer.from(`\ufeff${text.replaceAll('\n', '\r\n')}`, 'utf16le')
+  const shown = { cert: world.file('own.crt', own.cert + middle.cert), key: world.file('own.key', wide(own.key)) }
+  const ca = world.file('ca.crt', wide(root.cert))
+  await world.start({ tls: { ...shown, ca } })
+  const key = generateKeyPairSync('ed25519').privateKey.export({ type: 'pkcs8', format: 'pem' })
+  t.throws(() => world.client({ tls: { ...shown, key } }), /does not fit/)
+  await t.resolves(world.client({ tls: { ...shown, ca: Buffer.from(root.cert) } }).ready())
+  const init = JSON.parse(
+    (await world.cli(`access init --json --ca ${ca} --cert ${shown.cert} --cert-key ${shown.key}`)).out,
+  )
+  t.equal(init.createdBy, 'cert:n1')
+  world.ca = root.cert
+  t.match((await world.ask(init.key, 'GET /metrics')).text, /^leasehold_certificate_end_seconds \d{10}$/m)
+})
 
 t.test('a file of both ports that the members would refuse is not shown to clients either', async (t) => {
   const [files, authority] = [new CertificateFiles(t), new Authority('all')]

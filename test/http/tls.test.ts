@@ -3,11 +3,13 @@
  * is followed while connections stand.
  */
 import { once } from 'node:events'
+import { Agent, get } from 'node:https'
 import { type AddressInfo, connect as connectPlain, createConnection, createServer } from 'node:net'
 import { type ConnectionOptions, connect, type TLSSocket } from 'node:tls'
 import { createClient, type TlsOptions } from '@leasehold/client'
 import t, { type Test } from 'tap'
 import { Authority } from '#server/tls/authority.js'
+import { realClock } from '../support/real.js'
 import { until } from '../support/until.js'
 import { TlsWorld } from './tlsworld.js'
 
@@ -110,7 +112,7 @@ async function speak(world: TlsWorld, options: ConnectionOptions) {
   return { status: Number(text.slice(9, 12)), reused, session }
 }
 
-t.test('a TLS session that is taken up again proves no more than it did', async (t) => {
+t.test('TLS sessions are not resumed, so the certificate presented now is the one that counts', async (t) => {
   const clients = new Authority('clients')
   const world = await TlsWorld.open(t, [clients])
   const strange = new Authority('strangers').issue('c')
@@ -121,9 +123,8 @@ t.test('a TLS session that is taken up again proves no more than it did', async 
   ] as const) {
     const { session, ...first } = await speak(world, made)
     t.match(first, { status, reused: false })
-    // What is shown the second time counts for nothing: the session says who it was.
-    if (session !== undefined) t.match(await speak(world, { ...made, session }), { status, reused: true })
-    else t.fail('no session was given')
+    t.match(await speak(world, { ...made, session }), { status, reused: false })
+    t.match(await speak(world, { ...clients.issue('renewed'), session }), { status: 200, reused: false })
   }
 })
 
@@ -205,6 +206,50 @@ t.test('who rests on an authority that was taken away is cut off, and nobody els
   t.equal((await speak(world, shown)).status, 401)
   t.match(await speak(world, { ...shown, session: session! }), { status: 401, reused: false })
   stays.destroy()
+})
+
+t.test('removing a CA goes by signatures, whatever else a client sends and in whatever order', async (t) => {
+  const [old, kept] = [new Authority('old'), new Authority('kept')]
+  const upper = new Authority('upper', {}, kept)
+  const lower = new Authority('lower', {}, upper)
+  const world = await TlsWorld.open(t, [old, kept])
+  const [stale, good] = [old.issue('c'), lower.issue('c')]
+  const leaves = await standing(world, { ...stale, cert: stale.cert + kept.cert })
+  const stays = await standing(world, { ...good, cert: good.cert + upper.cert + lower.cert })
+  await world.ask('/healthz')
+  world.trust([kept])
+  await world.credentials.look()
+  await until(() => leaves.destroyed)
+  await world.ask('/healthz')
+  t.notOk(stays.destroyed)
+  stays.destroy()
+})
+
+t.test('a kept-alive connection is closed gracefully before its certificate can be refused', async (t) => {
+  const clients = new Authority('clients')
+  const world = await TlsWorld.open(t, [clients])
+  let nowMs = Date.now()
+  t.intercept(realClock, 'wallMs', { value: () => nowMs })
+  const cases: [what: string, shown: object, laterMs: number, responses: string[]][] = [
+    ['young', clients.issue('c'), 59_000, ['200 keep-alive', '200 keep-alive']],
+    ['older than a minute', clients.issue('c'), 61_000, ['200 keep-alive', '200 close']],
+    ['about to expire', clients.issue('c', { toMs: nowMs + 150_000 }), 40_000, ['200 keep-alive', '200 close']],
+    ['of an unknown CA', new Authority('other').issue('c'), 0, ['401 close', '401 close']],
+    ['without a certificate', {}, 0, ['401 close', '401 close']],
+  ]
+  for (const [what, shown, laterMs, responses] of cases) {
+    nowMs = Date.now()
+    const agent = new Agent({ keepAlive: true, maxSockets: 1, ca: world.authority.cert, ...shown })
+    const ask = async () => {
+      const [response] = await once(get(`${world.url}/v1/leases`, { agent }), 'response')
+      await response.toArray()
+      return `${response.statusCode} ${response.headers.connection}`
+    }
+    const first = await ask()
+    nowMs += laterMs
+    t.same([first, await ask()], responses, what)
+    agent.destroy()
+  }
 })
 
 t.test('a connection that never begins its handshake is closed with all others', async (t) => {

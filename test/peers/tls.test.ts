@@ -62,6 +62,26 @@ t.test('a member whose certificate names somebody else is refused, whoever dials
   }
 })
 
+t.test('with an intermediate CA as the anchor, a member of a sibling CA is refused', async (t) => {
+  const files = new CertificateFiles(t)
+  const [ours, theirs] = [new Authority('ours', {}, authority), new Authority('theirs', {}, authority)]
+  const member = async (name: string, issuer: Authority, trusted: Authority) => {
+    const { cert, key } = issuer.issue(name)
+    const credentials = await credentialsOf(files, name, { cert: cert + issuer.cert + authority.cert, key }, [trusted])
+    return tlsSockets(credentials, realClock)
+  }
+  const together = await meeting(t, await member('n1', ours, ours), await member('n2', ours, ours))
+  await together.world.until(together.linked)
+  const { world, said, linked } = await meeting(
+    t,
+    await member('n1', ours, ours),
+    await member('n2', theirs, authority),
+  )
+  await world.until(() => said('peer refused').length > 0 && said('refused by peer').length > 0)
+  t.match(said('peer refused')[0], { code: 'UNTRUSTED', reason: /authority that is not known/ })
+  t.notOk(linked())
+})
+
 t.test('members with TLS and without it do not mix, and both sides say so', async (t) => {
   const files = new CertificateFiles(t)
   const secure = tlsSockets(await credentialsOf(files, 'n1', authority.issue('n1')), realClock)

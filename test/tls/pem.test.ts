@@ -1,6 +1,7 @@
 /** Each thing that can be wrong with a certificate, a key or an authority is told in words that name the file. */
-import { createPrivateKey } from 'node:crypto'
-import { authoritiesOf, dnsNamesOf, identityOf, TlsFault } from '@leasehold/server/tls'
+import { createPrivateKey, X509Certificate } from 'node:crypto'
+import { type Certificate, CertificateReader, titleOf } from '@leasehold/protocol'
+import { certificateReader, dnsNamesOf, TlsFault } from '@leasehold/server/tls'
 import t from 'tap'
 import { Authority, type Made } from '#server/tls/authority.js'
 
@@ -9,12 +10,16 @@ const authority = new Authority('authority')
 const own = authority.issue('n1', { names: ['n1', 'n1.example'] })
 
 const judge = ({ cert, key }: Made, uses: ('server' | 'client')[] = ['server', 'client']) =>
-  identityOf({ path: 'own.crt', text: cert }, { path: 'own.key', text: key }, uses, Date.now())
+  certificateReader.identity(
+    { path: 'own.crt', text: cert },
+    { path: 'own.key', text: key },
+    { uses, nowMs: Date.now() },
+  )
 
 t.test('a good certificate is taken, with what stands behind it', async (t) => {
   const { chain } = judge({ cert: own.cert + authority.cert, key: own.key })
   t.same([chain.length, dnsNamesOf(chain[0])], [2, ['n1', 'n1.example']])
-  t.equal(authoritiesOf({ path: 'ca.crt', text: authority.cert }, Date.now()).certificates.length, 1)
+  t.equal(certificateReader.authorities({ path: 'ca.crt', text: authority.cert }, Date.now()).certificates.length, 1)
   t.ok(judge(authority.issue('n1', { uses: [] })), 'one that says nothing of its use may be used for everything')
 })
 
@@ -55,10 +60,35 @@ t.test('whatever is wrong is told with the name of the file', async (t) => {
 })
 
 t.test('a file of authorities holds authorities, and one at least that is good today', async (t) => {
-  const authorities = (text: string) => authoritiesOf({ path: 'ca.crt', text }, Date.now()).certificates.length
+  const authorities = (text: string) =>
+    certificateReader.authorities({ path: 'ca.crt', text }, Date.now()).certificates.length
   const over = new Authority('old', { fromMs: Date.now() - 2 * HOUR_MS, toMs: Date.now() - HOUR_MS })
   t.throws(() => authorities(over.cert), /^TlsFault: ca.crt: CN=old expired at|^ca.crt: CN=old expired at/)
   t.equal(authorities(over.cert + authority.cert), 2)
   t.throws(() => authorities(own.cert), /CN=n1 is no authority/)
   t.throws(() => authorities(authority.cert.slice(0, 200)), /ca.crt: is cut off/)
+})
+
+t.test('unusable bundles and keys are explained', async (t) => {
+  const [a, b] = [new Authority('a'), new Authority('b')]
+  const bundles: [text: string, message: RegExp][] = [
+    ['{"keys":[', /ca.crt: is cut off, or damaged: expected PEM or a SPIFFE bundle/],
+    ['{"keys":[]}', /ca.crt: the SPIFFE bundle has no key with "use": "x509-svid"/],
+    [a.certify({}, b) + b.certify({}, a), /ca.crt: its CAs only sign each other/],
+  ]
+  for (const [text, message] of bundles)
+    t.throws(() => certificateReader.authorities({ path: 'ca.crt', text }, Date.now()), message)
+  t.throws(() => judge({ ...own, key: own.key.replace(/\n.{64}\n/, '\n') }), /own.key: .* its key cannot be read/)
+  const createSecureContext = () => {
+    throw new Error('ee key too small')
+  }
+  const strict = new CertificateReader({ X509Certificate, createPrivateKey, createSecureContext, atob, btoa })
+  const file = { path: 'own.pem', text: own.cert + own.key }
+  t.throws(
+    () => strict.identity(file, file, { uses: [], nowMs: Date.now() }),
+    /own.pem: cannot be used: ee key too small/,
+  )
+  const unnamed = { subject: undefined, subjectAltName: undefined } as Certificate
+  t.equal(titleOf({ ...unnamed, subjectAltName: 'URI:spiffe://a/b' }), 'URI:spiffe://a/b')
+  t.equal(titleOf(unnamed), 'a certificate without a name')
 })

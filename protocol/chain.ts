@@ -1,0 +1,73 @@
+/** Certificate chains: who issued whom, and for how long. OpenSSL verifies handshakes; this checks files and open connections. */
+
+/** The part of Node's X509Certificate that is used here. */
+export interface Certificate {
+  readonly subject: string | undefined
+  readonly issuer: string | undefined
+  readonly subjectAltName: string | undefined
+  readonly validFrom: string
+  readonly validTo: string
+  readonly ca: boolean
+  /** The extended key usage, as OIDs. Undefined allows every use. */
+  readonly keyUsage: readonly string[] | undefined
+  readonly fingerprint256: string
+  readonly raw: Uint8Array
+  readonly publicKey: unknown
+  checkIssued(issuer: Certificate): boolean
+  checkPrivateKey(key: unknown): boolean
+  verify(publicKey: unknown): boolean
+  toString(): string
+}
+
+// biome-ignore lint/style/noRestrictedGlobals: converts given times; the type leaves no way to read the clock
+const Calendar: { parse(text: string): number; new (ms: number): { toISOString(): string } } = Date
+
+export const endMsOf = ({ validTo }: Certificate): number => Calendar.parse(validTo)
+
+export const isCurrent = (certificate: Certificate, nowMs: number): boolean =>
+  Calendar.parse(certificate.validFrom) <= nowMs && nowMs <= endMsOf(certificate)
+
+/** Says why a certificate is not valid at this time. */
+export function whyNotCurrent(certificate: Certificate, nowMs: number): string {
+  const { validFrom, validTo } = certificate
+  const what = nowMs > endMsOf(certificate) ? `expired at ${validTo}` : `is not valid before ${validFrom}`
+  return `${titleOf(certificate)} ${what}; it is ${new Calendar(nowMs).toISOString()} by this machine's clock`
+}
+
+/** A root CA, or a self-signed server or client certificate. */
+export const isSelfSigned = (certificate: Certificate): boolean =>
+  certificate.subject === certificate.issuer && (!certificate.ca || certificate.checkIssued(certificate))
+
+export const isAuthority = (certificate: Certificate): boolean => certificate.ca || isSelfSigned(certificate)
+
+export const issued = (issuer: Certificate, certificate: Certificate): boolean =>
+  certificate.checkIssued(issuer) && isAuthority(issuer) && certificate.verify(issuer.publicKey)
+
+/** The certificate, then its issuer, and so on. Of several issuers, takes a valid one, and of those the last to expire. */
+export function pathOf<C extends Certificate>(certificate: C, candidates: readonly C[], nowMs: number): C[] {
+  if (isSelfSigned(certificate)) return [certificate]
+  const others = candidates.filter((one) => one.fingerprint256 !== certificate.fingerprint256)
+  const [issuer] = others
+    .filter((one) => issued(one, certificate))
+    .sort((a, b) => Number(isCurrent(b, nowMs)) - Number(isCurrent(a, nowMs)) || endMsOf(b) - endMsOf(a))
+  return issuer === undefined ? [certificate] : [certificate, ...pathOf(issuer, others, nowMs)]
+}
+
+/** Whether signatures lead from the certificate to one of the authorities, through `intermediates` in any order. */
+export function chainsTo(
+  certificate: Certificate,
+  authorities: readonly Certificate[],
+  intermediates: readonly Certificate[],
+): boolean {
+  const reached = new Set([certificate])
+  for (const one of reached) {
+    if (authorities.some((ca) => ca.fingerprint256 === one.fingerprint256 || issued(ca, one))) return true
+    for (const other of intermediates) if (!reached.has(other) && issued(other, one)) reached.add(other)
+  }
+  return false
+}
+
+/** The certificate's subject, for messages. */
+export function titleOf({ subject, subjectAltName }: Certificate): string {
+  return subject?.replaceAll('\n', ', ') || subjectAltName || 'a certificate without a name'
+}

@@ -1,0 +1,45 @@
+/** Finds the blocks of a PEM file, however a tool or an editor wrote it. Messages never repeat the file's content. */
+
+/** A certificate, key or CA file that cannot be used. The message names the file. */
+export class TlsFault extends Error {
+  override readonly name = 'TlsFault'
+}
+
+export interface PemFile {
+  /** How error messages name the file. */
+  readonly path: string
+  readonly text: string
+}
+
+export interface PemBlock {
+  readonly label: string
+  /** Base64, without white space. */
+  readonly body: string
+}
+
+const BLOCK = /-----BEGIN ([A-Z0-9 ]+)-----((?:(?!-----)[\s\S])*)-----END \1-----/g
+
+/**
+ * Accepts what OpenSSL would skip or reject silently: indentation, any line ending, and no line break between blocks.
+ * Ignores lines that start with `#` and text between blocks. Throws TlsFault unless there are blocks and all are complete.
+ */
+export function pemBlocks({ path, text }: PemFile): PemBlock[] {
+  if (text.trim() === '') throw new TlsFault(`${path}: is empty`)
+  const active = text.replaceAll(/^[ \t]*#.*$/gm, '')
+  const begun = active.split('-----BEGIN').length - 1
+  if (begun === 0)
+    throw new TlsFault(
+      `${path}: holds nothing in PEM form (-----BEGIN ...-----): convert a DER file with openssl x509 -inform der`,
+    )
+  const blocks = [...active.matchAll(BLOCK)].map(([, label, body]) => ({
+    label: label!,
+    body: body!.replaceAll(/\s/g, ''),
+  }))
+  if (blocks.length < begun) throw new TlsFault(`${path}: is cut off, or damaged: a part of it has no end`)
+  return blocks
+}
+
+/** The block in the strict form that OpenSSL reads. */
+export function pemText({ label, body }: PemBlock): string {
+  return `-----BEGIN ${label}-----\n${body.replaceAll(/.{1,64}/g, '$&\n')}-----END ${label}-----`
+}
