@@ -87,6 +87,8 @@ interface Description {
   readonly configurable?: boolean
   /** Handles signals, and a standard output that nobody reads any more, by itself. */
   readonly longRunning?: boolean
+  /** Part of its output is of no use, so it fails if standard output is closed early. */
+  readonly needsWholeOutput?: boolean
   readonly notes?: readonly string[]
 }
 

@@ -8,11 +8,12 @@ import { find } from './find.js'
 
 const argv = process.argv.slice(2)
 const stop = new AbortController()
-if (!find(argv)?.command.longRunning) {
+const { longRunning = false, needsWholeOutput = false } = find(argv)?.command ?? {}
+if (!longRunning) {
   for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, () => stop.abort())
   process.stdout.on('error', (error: NodeJS.ErrnoException) => {
     // A reader that has seen enough (`| head`) is no failure; a disk that is full is.
-    if (error.code === 'EPIPE') process.exit(EXIT.done)
+    if (error.code === 'EPIPE' && !needsWholeOutput) process.exit(EXIT.done)
     process.stderr.write(`leasehold: cannot write the result: ${error.message}\n`)
     process.exit(EXIT.refused)
   })
@@ -46,3 +47,5 @@ process.exitCode = await dispatch(argv, {
   color: isatty(1) && process.env.NO_COLOR === undefined,
   signal: stop.signal,
 })
+// Output that nobody reads would keep the process alive.
+if (needsWholeOutput && process.exitCode !== EXIT.done) process.exit()

@@ -1,6 +1,6 @@
 /**
- * A backup as a stream: the state of the last checkpoint with its history, read while the member goes on. One at a time, since an open
- * one keeps the log from being trimmed. What is cut off is no backup: its end proves that none of it is missing.
+ * Streams a backup: the state and history as of a checkpoint that includes every write acknowledged before the request.
+ * Only one at a time, since an open one keeps the log from being trimmed.
  */
 import { ProtocolError } from '@leasehold/protocol'
 import type { App } from './app.js'
@@ -17,9 +17,9 @@ export function backupRoute(app: App, context: Context): void {
       exposeHeadRoute: false,
       config: { anyMedium: true, needs: 'cluster:operate' },
       schema: {
-        summary: "This member's state and history, for `leasehold restore`",
+        summary: "The cluster's current state and history, for `leasehold restore`",
         querystring: NoQuery,
-        response: responses({ 200: Backup }, ['OVERLOADED'], 'application/octet-stream'),
+        response: responses({ 200: Backup }, ['NO_QUORUM', 'OVERLOADED'], 'application/octet-stream'),
       },
     },
     async (request, reply) => {
@@ -31,9 +31,14 @@ export function backupRoute(app: App, context: Context): void {
         streaming = false
         throw error
       })
-      // Who asked sees no more than that it ends too soon: the answer had begun.
-      stream.once('error', (error) => {
-        context.telemetry.log('error', 'backup broken off', { request: request.id, reason: error.message })
+      // The response has begun, so the client only sees that it ends too soon.
+      const brokenOff = (reason: string): void =>
+        context.telemetry.log('error', 'backup broken off', { request: request.id, reason })
+      stream.once('error', (error: Error) => brokenOff(error.message))
+      const { backupStallMs } = context.limits
+      reply.raw.setTimeout(backupStallMs, () => {
+        brokenOff(`no progress for ${backupStallMs} ms`)
+        reply.raw.destroy()
       })
       stream.once('close', () => {
         streaming = false

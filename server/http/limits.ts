@@ -42,6 +42,9 @@ export const HTTP_LIMITS = {
   heartbeatMs: 15_000,
   streamBufferBytes: 1_048_576,
 
+  /** A backup whose reader takes nothing for this long is broken off: it keeps the log from being trimmed. */
+  backupStallMs: 60_000,
+
   // closing: for what was let in to be answered, then for connections to end by themselves
   drainMs: 2_000,
   graceMs: 500,

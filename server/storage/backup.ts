@@ -3,8 +3,8 @@
  * altered anywhere is refused, and said where.
  */
 import { getU32, putU32 } from './bytes.js'
-import { CHUNK_BYTES_MAX } from './chunks.js'
-import { StorageRefusal } from './refusal.js'
+import { CHUNK, CHUNK_BYTES_MAX, ChunkReader } from './chunks.js'
+import { Damage, StorageRefusal } from './refusal.js'
 import type { OutgoingSnapshot } from './store.js'
 
 const MAGIC = Buffer.from('LHBACKUP')
@@ -15,13 +15,37 @@ export async function* backupBytes(snapshot: OutgoingSnapshot): AsyncGenerator<U
   try {
     yield MAGIC
     for await (const chunk of snapshot.chunks()) {
-      const head = new Uint8Array(LENGTH_BYTES)
-      putU32(head, 0, chunk.length)
-      yield head
+      yield lengthOf(chunk)
       yield chunk
     }
   } finally {
     await snapshot.close()
+  }
+}
+
+function lengthOf(chunk: Uint8Array): Uint8Array {
+  const bytes = new Uint8Array(LENGTH_BYTES)
+  putU32(bytes, 0, chunk.length)
+  return bytes
+}
+
+/** The same bytes, each chunk once it has passed its checksum. Throws StorageRefusal unless they are one complete backup. */
+export async function* verifiedBackup(pieces: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+  const reader = new ChunkReader()
+  let magic: Uint8Array = MAGIC
+  let complete = false
+  try {
+    for await (const chunk of backupChunks(pieces)) {
+      if (complete) throw new Damage('The backup continues after its end.')
+      const opened = reader.open(chunk)
+      complete = opened.kind === CHUNK.end
+      if (complete) reader.end(opened)
+      yield Buffer.concat([magic, lengthOf(chunk), chunk])
+      magic = new Uint8Array(0)
+    }
+    if (!complete) throw new Damage('The backup is cut off: its end is missing.')
+  } catch (error) {
+    throw error instanceof Damage ? new StorageRefusal('BAD_COPY', error.message, { cause: error }) : error
   }
 }
 

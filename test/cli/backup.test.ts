@@ -1,5 +1,5 @@
 import { spawnSync } from 'node:child_process'
-import { existsSync, readFileSync, writeFileSync } from 'node:fs'
+import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import t from 'tap'
 import { inProcess as leasehold, MAIN, type Server, scratch, serving } from './process.js'
@@ -10,14 +10,11 @@ t.before(async () => {
   server = await serving(t, join(scratch(t), 'data'))
 })
 
-/** A backup with this in it: one holds what was written down, which is a moment ago. */
-async function backedUp(url: string, folder: string, text: string): Promise<string> {
-  for (let number = 1; ; number++) {
-    const file = join(folder, `backup-${number}`)
-    const { code, err } = await leasehold(['backup', file, '--url', url])
-    if (code !== 0) throw new Error(err)
-    if (readFileSync(file).includes(text)) return file
-  }
+async function backedUp(url: string, folder: string): Promise<string> {
+  const file = join(folder, 'backup')
+  const { code, err } = await leasehold(['backup', file, '--url', url])
+  if (code !== 0) throw new Error(err)
+  return file
 }
 
 t.test('a backup of a running server is restored as another cluster, its holders fenced off', async (t) => {
@@ -25,8 +22,9 @@ t.test('a backup of a running server is restored as another cluster, its holders
   const at = ['--url', server.url]
   for (const name of ['a', 'b'])
     await leasehold(['lease', 'acquire', name, '--ttl', '1h', '--holder', `holder-of-${name}`, ...at])
-  const file = await backedUp(server.url, folder, 'holder-of-b')
-  t.notOk(existsSync(`${file}.partial`))
+  const file = await backedUp(server.url, folder)
+  t.ok(readFileSync(file).includes('holder-of-b'), 'it holds the write that was acknowledged last')
+  t.same(readdirSync(folder), ['backup'])
   t.match(await leasehold(['backup', file, ...at]), { code: 1, err: /exists/ }, 'no file is written over')
 
   const restored = join(folder, 'restored')
@@ -57,7 +55,7 @@ t.test('a backup may go from one command to the next', async (t) => {
 
 t.test('what is no whole backup, and a directory that is not empty, are refused', async (t) => {
   const folder = scratch(t)
-  const file = await backedUp(server.url, folder, 'LHBACKUP')
+  const file = await backedUp(server.url, folder)
   const bytes = readFileSync(file)
   const broken = join(folder, 'broken')
   const cases: [Uint8Array, RegExp][] = [

@@ -30,7 +30,6 @@ t.test('what commands share stands there once, with the commands that lack some 
   const few = commands.filter((command) => ![0, SHARED.length].includes(sharedOf(command).length))
   t.same(Object.fromEntries(few.map((command) => [command.name, sharedOf(command)])), {
     run: ['url', 'client', 'credential-file', 'ca', 'cert', 'cert-key'],
-    backup: ['url', 'client', 'credential-file', 'ca', 'cert', 'cert-key', 'json'],
   })
 })
 

@@ -1,3 +1,5 @@
+import { once } from 'node:events'
+import { connect } from 'node:net'
 import { Readable } from 'node:stream'
 import { createHttp } from '@leasehold/server/http'
 import { StorageRefusal } from '@leasehold/server/storage'
@@ -25,3 +27,28 @@ t.test('a backup that damage breaks off is cut off for who asked, told in the lo
     t.match(told().at(-1), { level: 'error', fields: { reason: /fails its checksum/ } })
   }
 })
+
+for (const reader of ['stops reading', 'disconnects before the response begins'] as const) {
+  t.test(`a backup ends if its client ${reader}`, async (t) => {
+    const stream = new Readable({ read: () => void setImmediate(() => stream.push(Buffer.alloc(1_048_576))) })
+    const app = await createHttp({
+      ...{ replica: new FakeReplica(), clock: realClock, random: realRandom, telemetry: new Remembered() },
+      ...{ info: { version: '0' }, limits: { backupStallMs: reader === 'stops reading' ? 50 : 600_000 } },
+      backup: async () => {
+        if (reader === 'stops reading') return stream
+        client.destroy()
+        const [accepted] = await accepting
+        await new Promise((resolve) => accepted.once('close', resolve))
+        return stream
+      },
+    })
+    t.teardown(() => app.close())
+    const { port } = new URL(await app.listen({ host: '127.0.0.1', port: 0 }))
+    const accepting = once(app.server, 'connection')
+    const client = connect(Number(port), '127.0.0.1').on('error', () => {})
+    client.write('GET /v1/cluster/backup HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n')
+    await until(() => stream.closed)
+    client.destroy()
+    t.pass('the stream is closed, so the next backup can begin')
+  })
+}

@@ -1,28 +1,37 @@
 /** `leasehold backup` and `leasehold restore`: a cluster's state in a file, and a new cluster out of it. */
+import { randomBytes } from 'node:crypto'
 import { createReadStream } from 'node:fs'
-import { access, open, rename, rm } from 'node:fs/promises'
+import { access, link, lstat, open, rename, rm } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { newIdentity } from '../../member/newidentity.js'
 import { clientFlags, connect } from '../clientflags.js'
 import { CliError, command, EXIT, type Io } from '../command.js'
 import { foundingAddress, foundingFaults, foundingFlag, memberFlags } from '../memberflags.js'
+import { seconds } from '../output.js'
 
-const { timeout: _, ...streamFlags } = clientFlags
+/** A reader of standard output may pause this long. The server waits as long. */
+const READER_PAUSE_MS = 60_000
+/** File systems without hard links. */
+const NO_LINKS: ReadonlySet<unknown> = new Set(['EPERM', 'ENOTSUP', 'ENOSYS'])
 
 export const backup = command({
   name: 'backup',
   summary: "write a cluster's state and history into a file, while it runs",
   operands: [{ name: 'FILE', format: 'path' }],
-  flags: streamFlags,
+  flags: clientFlags,
+  needsWholeOutput: true,
   notes: [
-    'It holds what the member that is asked has written down, which is a moment ago. The file appears once it is whole.',
-    'FILE may be -, for standard output; what is said of it goes to standard error then. One that was cut off cannot be restored.',
+    'It holds every write acknowledged before the command began. FILE must not exist, and appears only once it is complete.',
+    'FILE may be -, for standard output; the report then goes to standard error. Use the output only if the exit code is 0.',
   ],
   async run({ settings, operands: [path = ''], io }) {
-    const http = connect({ ...settings, timeout: '10s' }, io)
-    const pieces = http.bytes('/v1/cluster/backup')
-    if (path === '-' && process.stdout.isTTY)
-      throw new CliError(EXIT.usage, 'a backup is nothing for a terminal: send it on (leasehold backup - > FILE)')
+    if (path === '-' && process.stdout.isTTY) {
+      throw new CliError(
+        EXIT.usage,
+        'refusing to write a binary backup to a terminal; redirect it: leasehold backup - > FILE',
+      )
+    }
+    const pieces = verified(connect(settings, io).bytes('/v1/cluster/backup'))
     const bytes = path === '-' ? await pass(pieces, io) : await save(path, pieces)
     const told = settings.json
       ? `${JSON.stringify({ file: path, bytes })}\n`
@@ -33,28 +42,54 @@ export const backup = command({
   },
 })
 
-/** On to standard output, no faster than it is read. Returns its size. */
+/** A proxy can end a response cleanly although the server broke it off, so only the content proves that it is complete. */
+async function* verified(pieces: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+  const { verifiedBackup } = await import('../../storage/backup.js')
+  const { StorageRefusal } = await import('../../storage/refusal.js')
+  try {
+    yield* verifiedBackup(pieces)
+  } catch (error) {
+    if (!(error instanceof StorageRefusal)) throw error
+    throw new CliError(EXIT.unavailable, `the backup did not arrive intact; try again. ${error.message}`)
+  }
+}
+
+/** Writes to standard output, no faster than it is read. Returns the size. */
 async function pass(pieces: AsyncIterable<Uint8Array>, io: Io): Promise<number> {
   let bytes = 0
   for await (const piece of pieces) {
-    await io.out(piece)
+    const drained = io.out(piece)
+    if (drained !== undefined) await unlessStalled(drained, io.signal)
     bytes += piece.length
   }
   return bytes
 }
 
-/** Durable under its name, or not there. Returns its size. */
+function unlessStalled(drained: Promise<void>, signal: AbortSignal): Promise<void> {
+  return new Promise((resolve, reject) => {
+    const end = (error?: CliError): void => {
+      clearTimeout(timer)
+      signal.removeEventListener('abort', interrupted)
+      if (error === undefined) resolve()
+      else reject(error)
+    }
+    const interrupted = (): void => end(new CliError(EXIT.unavailable, 'interrupted'))
+    const stalled = `standard output was not read for ${seconds(READER_PAUSE_MS)}; the backup is incomplete`
+    const timer = setTimeout(() => end(new CliError(EXIT.refused, stalled)), READER_PAUSE_MS)
+    signal.addEventListener('abort', interrupted)
+    if (signal.aborted) interrupted()
+    void drained.then(() => end())
+  })
+}
+
+/** Writes a temporary file, and gives it its name only once it is complete and durable. Returns the size. */
 async function save(path: string, pieces: AsyncIterable<Uint8Array>): Promise<number> {
-  const partial = `${path}.partial`
+  // Unique, so that two backups to the same name cannot write into one file.
+  const partial = `${path}.${randomBytes(4).toString('hex')}.partial`
   let bytes = 0
   try {
-    const taken = await open(path, 'wx')
-    await taken.close()
-  } catch (error) {
-    throw new CliError(EXIT.refused, `${path}: ${(error as Error).message}`)
-  }
-  try {
-    const file = await open(partial, 'w')
+    await expectMissing(path)
+    const file = await open(partial, 'wx')
     try {
       for await (const piece of pieces) {
         await file.writeFile(piece)
@@ -64,16 +99,26 @@ async function save(path: string, pieces: AsyncIterable<Uint8Array>): Promise<nu
     } finally {
       await file.close()
     }
-    await rename(partial, path)
+    // Unlike rename, link fails if the name was taken meanwhile.
+    await link(partial, path).catch(async (error: NodeJS.ErrnoException) => {
+      await expectMissing(path)
+      if (!NO_LINKS.has(error.code)) throw error
+      await rename(partial, path)
+    })
+    await rm(partial, { force: true })
     const folder = await open(dirname(path), 'r')
     await folder.sync().finally(() => folder.close())
     return bytes
   } catch (error) {
-    await rm(partial, { force: true })
-    await rm(path, { force: true })
+    await rm(partial, { force: true }).catch(() => {})
     if (error instanceof CliError) throw error
     throw new CliError(EXIT.refused, `${path}: ${(error as Error).message}`)
   }
+}
+
+async function expectMissing(path: string): Promise<void> {
+  if ((await lstat(path).catch(() => null)) === null) return
+  throw new CliError(EXIT.refused, `${path} already exists; choose another name, or move it away first`)
 }
 
 export const restore = command({
