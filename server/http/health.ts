@@ -1,26 +1,44 @@
 /**
- * Liveness and readiness. Liveness is never shed and says only that the process can still answer; readiness says the
- * truth: it serves, and it is not about to go. Neither asks the disk or anybody else.
+ * Liveness and readiness. `/healthz` says only that the process answers, and is never shed. `/readyz` means "send clients here", and
+ * every 503 names its cause. Neither touches the disk or another member.
  */
 import { memberOf } from '@leasehold/protocol'
-import type { MemberStatus } from '../replica/index.js'
+import type { MemberStatus, Replica } from '../replica/index.js'
 import type { App } from './app.js'
 import type { Context } from './context.js'
 import { sendBody } from './media.js'
 import { Healthy, NoQuery, Ready, responses } from './schemas.js'
 import { sendProblem } from './unit.js'
 
-/** For people: this is where they look first. `guarded`: anybody may ask, and is not to learn of the members. */
-function whyNot(
-  { leader, peers, refusal = null }: Pick<MemberStatus, 'leader' | 'peers' | 'refusal'>,
-  guarded: boolean,
-): string {
-  const said = 'this member does not serve now'
-  if (leader !== null || peers.length < 2) return said
-  if (guarded) return `${said}: nobody leads`
+const DETAILS: Readonly<Record<NonNullable<Replica['unreadyCause']>, string>> = {
+  starting: 'this member is starting',
+  stopping: 'this member is shutting down',
+  removed: 'this member was removed from the cluster; stop it, or restart it and add it again',
+  diskHung: "a write to this member's disk has not finished in time; check the disk",
+  noLeader: 'no leader is known',
+  lagging: 'log entries are waiting to be applied: this member is catching up, or a majority cannot write',
+  diskLow: "this member's disk is nearly full; free some space",
+  notPromoted: 'this member replaces a voter and has no vote yet; run `leasehold cluster promote`',
+}
+
+interface Unready {
+  readonly code: 'SHUTTING_DOWN' | 'NO_QUORUM'
+  readonly detail: string
+}
+
+/** Null if the member is ready. `namesMembers`: the caller may learn the members' names and addresses. */
+export function whyUnready({ intake, replica, guard }: Context, namesMembers = false): Unready | null {
+  const cause = intake.draining ? 'stopping' : replica.unreadyCause
+  if (cause === null) return guard.shut === null ? null : { code: 'NO_QUORUM', detail: guard.shut }
+  const hint = cause === 'noLeader' && namesMembers ? quorumHint(replica.status) : ''
+  return { code: cause === 'stopping' ? 'SHUTTING_DOWN' : 'NO_QUORUM', detail: `${DETAILS[cause]}${hint}` }
+}
+
+function quorumHint({ peers, refusal = null }: MemberStatus): string {
+  if (peers.length < 2) return ''
   const voters = peers.filter(({ voter }) => voter).map(({ peer, address }) => `${memberOf(peer)} at ${address}`)
-  const turnedAway = refusal === null ? '' : `another member turns this one away (${refusal}); `
-  return `${said}: nobody leads; ${turnedAway}most of these have to reach each other: ${voters.join(', ')}`
+  const rejected = refusal === null ? '' : `; another member rejects this one (${refusal})`
+  return `${rejected}; this member must reach a majority of: ${voters.join(', ')}`
 }
 
 export function healthRoutes(app: App, context: Context): void {
@@ -39,22 +57,16 @@ export function healthRoutes(app: App, context: Context): void {
     {
       config: { anyMedium: true, vital: true, anybody: true },
       schema: {
-        summary: 'The member serves, and will go on to',
+        summary: 'Clients should be sent to this member',
         querystring: NoQuery,
         response: responses({ 200: Ready }, ['NO_QUORUM']),
       },
     },
     (request, reply) => {
-      if (context.intake.draining) sendProblem(request, reply, 'SHUTTING_DOWN', 'this member is shutting down')
-      else if (!context.replica.ready || context.replica.status.leader === null)
-        sendProblem(
-          request,
-          reply,
-          'NO_QUORUM',
-          whyNot(context.replica.status, context.replica.state.access.on || context.guard.shut !== null),
-        )
-      else if (context.guard.shut !== null) sendProblem(request, reply, 'NO_QUORUM', context.guard.shut)
-      else sendBody(reply, 'json', 200, { ready: true })
+      const open = !context.replica.state.access.on && context.guard.shut === null
+      const unready = whyUnready(context, open && !request.unit.foreignHost)
+      if (unready === null) sendBody(reply, 'json', 200, { ready: true })
+      else sendProblem(request, reply, unready.code, unready.detail)
     },
   )
 }

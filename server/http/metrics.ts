@@ -3,6 +3,7 @@
 import type { App } from './app.js'
 import type { Connections } from './connections.js'
 import type { Context } from './context.js'
+import { whyUnready } from './health.js'
 import { Exposition, NoQuery, responses } from './schemas.js'
 
 /** Registered only where there is something to expose. */
@@ -26,7 +27,7 @@ export function metricsRoutes(app: App, context: Context, connections: Connectio
       telemetry.gauge('intake_in_flight', gate.inFlight)
       telemetry.gauge('intake_limit', Math.floor(gate.limit))
       telemetry.gauge('intake_queue_age_seconds', gate.queueMs / 1_000)
-      telemetry.gauge('ready', Number(!context.intake.draining && replica.ready && leader !== null))
+      telemetry.gauge('ready', Number(whyUnready(context) === null))
       telemetry.gauge('leading', Number(leader === memberId))
       telemetry.gauge('leases', leases)
       telemetry.gauge('waiters', waiters)

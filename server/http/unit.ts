@@ -31,6 +31,8 @@ export class Unit {
   principal = ''
   trace: Trace | null = null
   medium: Medium = 'json'
+  /** A health probe whose `Host` is not an allowed name: it may come from a web page. */
+  foreignHost = false
   terms: Terms = NO_TERMS
   readonly startMs: number
   /** Requests that were in flight when it came, and how long changes had to wait for others then. */

@@ -21,12 +21,17 @@ export const ON_LOOPBACK: PageRules = { allowed: [], own: [], hosts: true, origi
 const ADDRESS = /^(\d{1,3}(\.\d{1,3}){3}|\[[0-9a-f:.]+\]|localhost)$/
 
 /** `guarded`: access is on. Throws ProtocolError FORBIDDEN. */
-export function checkPage({ headers, ws }: FastifyRequest, rules: PageRules, guarded: boolean): void {
+export function checkPage(request: FastifyRequest, rules: PageRules, guarded: boolean): void {
+  const { headers, ws } = request
   const { origin, host = 'localhost' } = headers
   if (rules.hosts && !guarded) {
     const name = host.toLowerCase().replace(/\.?(:\d*)?$/, '')
-    if (!ADDRESS.test(name) && !rules.allowed.includes(name) && !rules.own.includes(name))
-      throw new ProtocolError('FORBIDDEN', 'Host: must be an IP address, localhost, or a name in --allowed-hosts')
+    if (!ADDRESS.test(name) && !rules.allowed.includes(name) && !rules.own.includes(name)) {
+      // Load balancers probe /healthz and /readyz under names of their own, and send no Origin.
+      if (request.routeOptions.config.anybody !== true || origin !== undefined)
+        throw new ProtocolError('FORBIDDEN', 'Host: must be an IP address, localhost, or a name in --allowed-hosts')
+      request.unit.foreignHost = true
+    }
   }
   if (origin === undefined || !(rules.origins || guarded || ws)) return
   const page = URL.canParse(origin) ? new URL(origin) : null

@@ -88,6 +88,8 @@ export interface LogStatus {
 
 export interface ReplicatedLog {
   readonly status: LogStatus
+  /** As in `status`, but without its cost. */
+  readonly lastIndex: LogIndex
   /** This member leads, and its follower knows. */
   readonly leading: boolean
   /** Of a leader: a quorum has answered lately. Cluster time is gathered only while it is true. */

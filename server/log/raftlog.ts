@@ -134,6 +134,10 @@ export class RaftLog implements ReplicatedLog {
     return statusOf(core, this.#store.recovered, this.#configuration.addresses, this.#options.transport)
   }
 
+  get lastIndex(): LogIndex {
+    return this.#state === 'live' ? this.#core.status.lastIndex : this.#lastIndex
+  }
+
   get leading(): boolean {
     return this.#reign.leading && this.#state === 'live'
   }

@@ -59,7 +59,8 @@ export class Election<E extends LogEntry> {
     const alone = node.membership.isSole(node.id) && node.role === 'follower'
     if (!alone && this.#elapsed < this.#timeout) return
     if (node.promotable) this.campaign()
-    else if (!node.log.reconfigured) this.#redraw()
+    // A learner cannot campaign, but must notice that its leader is gone.
+    else if (!node.log.reconfigured) this.#reign.follow(null)
   }
 
   /** A leader spoke, or the role has changed: no campaign, and time to wait. */

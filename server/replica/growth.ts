@@ -23,7 +23,7 @@ export const DISK_LOW = 'disks are nearly full, so nothing that grows is taken; 
 export interface GrowthOptions {
   readonly self: PeerId
   readonly headroom: Pick<Headroom, 'low'>
-  readonly standings: Pick<Standings, 'low'>
+  readonly standings: Pick<Standings, 'low' | 'heardOf'>
   readonly log: Pick<ReplicatedLog, 'status'>
   readonly configuration: () => Configuration | null
 }
@@ -52,6 +52,13 @@ export class Growth {
   /** This peer has said that it has room: leadership may go there. */
   hasRoom(peer: PeerId): boolean {
     return this.#options.standings.low.get(peer) === false
+  }
+
+  /** The other voters that are connected and have reported free space are a majority. */
+  get othersHaveRoom(): boolean {
+    const { standings, configuration } = this.#options
+    const known = configuration()
+    return known !== null && areMajority(known, (peer) => this.hasRoom(peer) && standings.heardOf.has(peer))
   }
 
   /** These commands, or what takes the place of those that grow. The same array where nothing is refused. */

@@ -12,7 +12,7 @@ export interface Pending {
   /** Within the run. */
   readonly number: number
   /** Null where only the member itself asked for something, and where nobody waits for the answers any more. */
-  batch: Batch | null
+  readonly batch: Batch | null
   /** So many of its commands, the first, are the member's own. */
   readonly own: number
   readonly commands: readonly Command[]
@@ -23,13 +23,13 @@ export interface Pending {
   /** An earlier sending may still come, or have come, into a log. */
   doubt: boolean
   /** Nobody waits for it any more. */
-  abandoned: boolean
+  readonly abandoned: boolean
 }
 
 export class Origin {
   #newest = 0
   /** In order. */
-  readonly #pending: Pending[] = []
+  #pending: Pending[] = []
   #sent = 0
 
   /** Of them, those whose end somebody waits for. */
@@ -124,14 +124,20 @@ export class Origin {
     return over
   }
 
-  /** Those whom somebody waits for, once. They stay on their way: each may have arrived. */
+  /**
+   * Returns the batches that callers wait for, once. Their commands may be in a log already, but are never sent again: a copy that arrived
+   * after the caller's retry on another member would take over its place in a queue. The member's own commands are still sent.
+   */
   abandon(): readonly Batch[] {
-    const batches: Batch[] = []
-    for (const pending of this.#pending) {
-      if (pending.batch !== null) batches.push(pending.batch)
-      pending.batch = null
-      pending.abandoned = true
-    }
+    if (this.#pending.every(({ abandoned }) => abandoned)) return []
+    const batches = this.#pending.flatMap(({ batch }) => batch ?? [])
+    this.#pending = this.#pending
+      .filter(({ own }) => own > 0)
+      .map((pending) => {
+        const commands = pending.commands.slice(0, pending.own)
+        return { ...pending, batch: null, commands, body: encodeCommands(commands), abandoned: true }
+      })
+    this.#sent = this.#pending.filter(({ sent }) => sent).length
     return batches
   }
 }

@@ -65,7 +65,7 @@ export interface OutboundHooks {
  *   in doubt    as closed and sent, but never again refused as not executed because of what a leader says
  *
  * When a later batch of this member is applied first, those in front of it never will be (NO_QUORUM). Where nobody can see any more what
- * became of a batch that was sent (a snapshot took its place, the disk hangs, the member ends), it is OUTCOME_UNKNOWN.
+ * became of a batch that was sent (a snapshot, a hung disk, no leader or no commits, a shutdown), it is OUTCOME_UNKNOWN.
  */
 export class Outbound {
   readonly admission: Admission
@@ -223,7 +223,7 @@ export class Outbound {
     this.#refused = false
     if (this.#leading) {
       if (this.admission.run !== null) this.#beats.tick(nowMs, this.#machine.current.timed)
-    } else if (this.leaderless) this.#refuseGathered()
+    }
     this.gathering.expire(nowMs, this.#late)
     this.advance()
   }
@@ -252,10 +252,6 @@ export class Outbound {
   /** Of batches that were sent nobody knows any more what becomes; what has only gathered is not executed. */
   abandon(): void {
     for (const batch of this.#origin.abandon()) this.#refuseAll(batch, 'OUTCOME_UNKNOWN')
-    this.#refuseGathered()
-  }
-
-  #refuseGathered(): void {
     for (let batch = this.gathering.take(); batch !== null; batch = this.gathering.take()) {
       this.#refuseAll(batch, 'NO_QUORUM')
     }
@@ -317,8 +313,9 @@ export class Outbound {
   #close(nowMs: number, company: boolean): Pending | null {
     if (this.admission.run === null) return null
     if (!company && !this.#beats.wanting && this.#waits(this.gathering.next, nowMs)) return null
-    const batch = this.#takeBatch(nowMs)
     const own = this.#beats.takeOwn()
+    // A report that a waiter was lost must not come after that waiter's retry.
+    const batch = this.#beats.wanting ? null : this.#takeBatch(nowMs)
     if (batch === null && own.length === 0) return null
     if (batch !== null) {
       this.#alone = hurried(batch.commands) <= 1

@@ -52,10 +52,26 @@ export interface Subscriber {
   dropped?(error: Error): void
 }
 
+/** Why new clients should not be sent to a member. */
+export type UnreadyCause =
+  | 'starting'
+  | 'stopping'
+  | 'removed'
+  | 'diskHung'
+  | 'noLeader'
+  /** It is catching up, or the quorum cannot commit. */
+  | 'lagging'
+  /** Only while a majority with free space serves; otherwise every member would be unready although renewals go on. */
+  | 'diskLow'
+  /** A learner that replaces a voter. A rolling restart must wait for its vote. */
+  | 'notPromoted'
+
 export interface Replica {
   readonly status: MemberStatus
-  /** Serves; false while starting, draining, or without a leader. */
+  /** Connected clients should stay. Unlike `unreadyCause`, it tolerates a short election and a pending promotion. */
   readonly ready: boolean
+  /** Null if new clients should be sent here. */
+  readonly unreadyCause: UnreadyCause | null
   /** Queues a command for the next batch. `deadlineMs` is on the monotonic clock: past it when the batch closes, it is refused (OVERLOADED, nothing executed). */
   submit(command: ClientCommand, to: Recipient, id: number, attempt: number, deadlineMs: number): void
   /** The recipient is gone: nothing is sent to it any more, its waiters count as lost (kept a while for the same request). */

@@ -25,6 +25,7 @@ import type { ReplicatedLog } from '../log/index.js'
 import { FORWARD, LOG_LIMITS } from '../log/index.js'
 import type { Clock, Telemetry } from '../ports/index.js'
 import type { EventPage, EventQuery, Headroom, Store } from '../storage/index.js'
+import { ApplyLag } from './apply-lag.js'
 import { ClusterPace } from './clusterpace.js'
 import type { DrawnListener, ToldListener } from './draws.js'
 import type { RevokedListener } from './feed.js'
@@ -35,12 +36,12 @@ import type { ReplicaOptions } from './options.js'
 import { OwnDisk } from './owndisk.js'
 import { Pipeline } from './pipeline.js'
 import { addsToRemembered, REMEMBERS_ENOUGH } from './remembering.js'
-import type { MemberStatus, Recipient, Replica, Subscriber } from './replica.js'
+import type { MemberStatus, Recipient, Replica, Subscriber, UnreadyCause } from './replica.js'
 import { Retention } from './retention.js'
 import type { AppliedState, MachineInUse } from './statemachine.js'
 import { Ticks } from './ticks.js'
 import { Watchdog } from './watchdog.js'
-import { STUCK } from './words.js'
+import { STALLED, STUCK } from './words.js'
 
 const REMOVED = 'this member was removed from its cluster; nothing was executed'
 
@@ -59,6 +60,7 @@ export class Shell implements Replica {
   readonly #retention: Retention
   readonly #watchdog: Watchdog
   readonly #ownDisk: OwnDisk
+  readonly #lag: ApplyLag
   readonly #rememberedMax: number
   readonly #headroom: Pick<Headroom, 'low' | 'check'>
   /** Of this cluster, as far as was applied here: not yet, or one of it, or no longer. */
@@ -92,6 +94,7 @@ export class Shell implements Replica {
     this.#rememberedMax = options.rememberedMax ?? REPLICA_LIMITS.rememberedMax
     this.#watchdog = new Watchdog(nowMs, (error) => this.#die(error))
     this.#ownDisk = new OwnDisk(nowMs)
+    this.#lag = new ApplyLag(nowMs)
     this.#pipeline = new Pipeline(options, {
       admitted: () => this.#admitted(),
       flushed: () => this.#watchdog.progress(),
@@ -133,7 +136,28 @@ export class Shell implements Replica {
 
   get ready(): boolean {
     if (this.#state !== 'serving' || this.#standing === 'removed') return false
-    return this.#pipeline.serving && !this.#watchdog.slow && !this.#headroom.low
+    return this.#pipeline.serving && !this.#watchdog.slow && !this.#lag.lagging && !this.#avoidedForLowDisk
+  }
+
+  get unreadyCause(): UnreadyCause | null {
+    if (this.#state !== 'serving') return this.#state === 'starting' ? 'starting' : 'stopping'
+    if (this.#standing === 'removed') return 'removed'
+    if (this.#watchdog.slow) return 'diskHung'
+    if (this.#log.status.leader === null) return 'noLeader'
+    // A process serves once it has applied its own admission.
+    if (!this.#pipeline.serving || this.#lag.lagging) return 'lagging'
+    if (this.#avoidedForLowDisk) return 'diskLow'
+    return this.#awaitsPromotion ? 'notPromoted' : null
+  }
+
+  get #avoidedForLowDisk(): boolean {
+    return this.#headroom.low && this.#pipeline.growth.othersHaveRoom
+  }
+
+  /** This directory is a learner, and an older directory of the same member still has the vote. */
+  get #awaitsPromotion(): boolean {
+    const { learners = [], voters = [] } = this.state.configuration ?? {}
+    return learners.includes(this.#self) && voters.some((peer) => memberOf(peer) === this.#memberId)
   }
 
   get closedMs(): number {
@@ -149,6 +173,7 @@ export class Shell implements Replica {
       this.#pipeline.refuse(to, id, attempt, this.#state === 'starting' ? 'NO_QUORUM' : 'SHUTTING_DOWN')
     } else if (this.#standing === 'removed') this.#pipeline.refuse(to, id, attempt, 'NO_QUORUM', REMOVED)
     else if (this.#stuck) this.#pipeline.refuse(to, id, attempt, 'NO_QUORUM', STUCK)
+    else if (this.#stalled) this.#pipeline.refuse(to, id, attempt, 'NO_QUORUM', STALLED)
     else if (this.#pipeline.format < formatOf(command)) this.#pipeline.refuse(to, id, attempt, 'UPGRADE_PENDING')
     else if (this.#pipeline.growth.refused && grows(command))
       this.#pipeline.refuse(to, id, attempt, 'OVERLOADED', DISK_LOW)
@@ -160,6 +185,10 @@ export class Shell implements Replica {
   /** Its disk may answer again; one that has failed is no longer asked, nor is anybody told. */
   get #stuck(): boolean {
     return this.#watchdog.stuck && !this.#store.failed
+  }
+
+  get #stalled(): boolean {
+    return this.#lag.stalledAt(this.#pipeline.appliedIndex) && !this.#store.failed
   }
 
   detach(to: Recipient): void {
@@ -234,7 +263,10 @@ export class Shell implements Replica {
     this.#watchdog.tick(nowMs, this.#store.flushing)
     if (this.#state === 'dead') return false
     this.#log.tick(this.#watchdog.slow)
-    if (this.#stuck) this.#pipeline.abandon()
+    const { appliedIndex, standings, serving } = this.#pipeline
+    this.#lag.tick(nowMs, appliedIndex, Math.max(this.#log.lastIndex, standings.appliedMax))
+    // No outcome will be known here soon: callers can retry on another member.
+    if (this.#stuck || this.#stalled || !serving) this.#pipeline.abandon()
     const rests = this.#pipeline.tick(nowMs, nowMs + LOG_LIMITS.tickMs)
     if (this.#state !== 'serving') return false
     this.#lookUp()

@@ -10,6 +10,13 @@ export class Standings {
   /** Who has said something since its link was lost last, if only the greeting. */
   readonly heardOf = new Set<PeerId>()
 
+  /** The highest index that another member has reported as applied. */
+  get appliedMax(): number {
+    let max = 0
+    for (const index of this.applied.values()) max = Math.max(max, index)
+    return max
+  }
+
   /** Of peers that the configuration names; the others are forgotten. */
   heard(from: PeerId, { applied, low }: Standing, configuration: Configuration | null): void {
     const named = configuration?.addresses ?? {}

@@ -6,8 +6,10 @@ export const QUEUE_KEPT =
   'this member shuts down while the request waits; its place is kept for a while: repeat it with the same request token'
 
 export const MISSED =
-  'this member was away while the request waited; its place is kept: repeat it with the same request token'
+  'this member lost track of the queued request; repeat it with the same request token or Idempotency-Key to keep its place'
 
 export const STUCK = "this member's disk does not answer; nothing was executed"
+
+export const STALLED = 'this member cannot commit or apply writes now; nothing was executed; try another member'
 
 export const textOf = (code: ErrorCode) => `${ERRORS[code].title}. ${ERRORS[code].help}`

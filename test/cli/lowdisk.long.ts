@@ -59,7 +59,7 @@ t.test('a disk that fills up under a whole cluster', async (t) => {
   }
   for (const name of NAMES) {
     await until(isDone, () => ask(cluster.url(name), 'POST', 'kept/renew', { token: kept.body.token }))
-    t.equal((await fetch(`${cluster.url(name)}/readyz`)).status, 503, `${name} is not ready`)
+    t.equal((await fetch(`${cluster.url(name)}/readyz`)).status, 200, `${name} stays ready for renewals`)
     t.equal(cluster.running.get(name)!.child.exitCode, null, `${name} runs`)
   }
   await until(isDone, () => ask(cluster.url(NAMES[0]), 'POST', 'kept/release', { token: kept.body.token }))

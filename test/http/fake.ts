@@ -66,6 +66,10 @@ export class FakeReplica implements Replica {
   barriers = 0
   barrier: () => Promise<void> = () => Promise.resolve()
   ready = true
+  get unreadyCause(): Replica['unreadyCause'] {
+    if (this.status.leader === null) return 'noLeader'
+    return this.ready ? null : 'lagging'
+  }
   leader: string | null = 'm1'
   get leaderPeer(): string | null {
     return this.leader === null ? null : `${this.leader}@d1`

@@ -58,10 +58,10 @@ t.test('a member that does not serve says who has to be reached, and who turned 
   const served = await serve({ replica })
   t.teardown(() => served.close())
   const detail = async () => ((await (await fetch(`${served.url}/readyz`)).json()) as { detail: string }).detail
-  const reach = 'most of these have to reach each other: m1 at h1:7421, m2 at h2:7421'
-  t.equal(await detail(), `this member does not serve now: nobody leads; ${reach}`)
+  const reach = 'this member must reach a majority of: m1 at h1:7421, m2 at h2:7421'
+  t.equal(await detail(), `no leader is known; ${reach}`)
   replica.refusal = 'here is m2@d9, not m2@d2'
-  t.match(await detail(), `nobody leads; another member turns this one away (here is m2@d9, not m2@d2); ${reach}`)
+  t.match(await detail(), `no leader is known; another member rejects this one (here is m2@d9, not m2@d2); ${reach}`)
 })
 
 async function counted(t: Test) {

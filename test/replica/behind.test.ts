@@ -1,5 +1,5 @@
 /** A member whose directory comes back older than what it acknowledged is told so by its leader, and takes no part any more. */
-import { OK } from '@leasehold/protocol'
+import { ERRORS, OK } from '@leasehold/protocol'
 import t from 'tap'
 import { Cluster, type Member } from './cluster.js'
 import { acquire, agree } from './commands.js'
@@ -58,7 +58,9 @@ t.test('what it acknowledged before counts no more: with it and the leader alone
   t.equal(leader.replica.state.lease('alone'), null, 'not granted')
   await one.kill()
   await other.start()
-  t.equal((await cluster.until(asked.last)).code, OK, 'as soon as another one is there')
+  t.equal((await cluster.until(asked.last)).code, ERRORS.OUTCOME_UNKNOWN.wire)
+  await cluster.settled()
+  t.equal((await leader.call(acquire('later'))).code, OK, 'as soon as another one is there')
   await cluster.close()
 })
 

@@ -116,9 +116,9 @@ t.test('a leader that is cut off: nobody reads from it what is no longer so, and
   await cluster.settled()
   await cluster.until(old.replica.readBarrier())
   t.equal(old.replica.state.lease('a'), null)
-  t.equal((await cluster.until(stuck.last)).code, OK, 'what was in doubt is settled')
+  t.equal((await cluster.until(stuck.last)).code, ERRORS.OUTCOME_UNKNOWN.wire)
   const events = await agree(t, cluster)
-  t.equal(events.filter(({ name, type }) => name === 'stuck' && type === 'granted').length, 1)
+  t.equal(events.filter(({ name, type }) => name === 'stuck' && type === 'granted').length, 0, 'it is not sent again')
   await cluster.close()
 })
 
@@ -226,13 +226,17 @@ t.test(
     const cluster = await Cluster.of(3)
     const { leader } = cluster
     for (const member of cluster.followers) await member.kill()
-    const doubtful = leader.ask(acquire('doubtful'))
+    const doubtful = acquire('doubtful', 'h', { request: request(1) })
+    leader.ask(doubtful)
     await cluster.run(3_000)
-    t.equal(leader.inbox.replies.length, 0)
+    t.same(
+      leader.inbox.replies.map(({ reply }) => reply.code),
+      [ERRORS.OUTCOME_UNKNOWN.wire],
+    )
     t.equal((await leader.call(acquire('late'))).code, ERRORS.NO_QUORUM.wire)
     for (const member of cluster.members) if (!member.up) await member.start()
     await cluster.settled()
-    t.equal((await cluster.until(doubtful.last)).code, OK)
+    t.equal((await leader.call(doubtful)).code, OK)
     await cluster.close()
   },
 )

@@ -79,10 +79,10 @@ export class Member {
   /** Of its process. */
   telemetry: Telemetry = silent
 
-  constructor(cluster: Cluster, id: string) {
+  constructor(cluster: Cluster, id: string, directoryId = `d-${id}`) {
     this.#cluster = cluster
     this.id = id
-    this.peer = peerIdOf(id, `d-${id}`)
+    this.peer = peerIdOf(id, directoryId)
   }
 
   /** Of a directory that joins: who introduced it. */
@@ -169,11 +169,11 @@ export class Cluster {
   }
 
   /** A new member that the configuration names already: an empty directory, and those who introduced it. */
-  async join(id: string, options: Partial<ReplicaOptions> = {}): Promise<Member> {
-    const member = new Member(this, id)
+  async join(id: string, options: Partial<ReplicaOptions> = {}, directoryId = `d-${id}`): Promise<Member> {
+    const member = new Member(this, id, directoryId)
     this.members.push(member)
     member.introduced = this.leader.replica.state.configuration?.addresses ?? {}
-    await formDirectory(member.disk, { clusterId: 'cluster', memberId: id, directoryId: `d-${id}` }, null)
+    await formDirectory(member.disk, { clusterId: 'cluster', memberId: id, directoryId }, null)
     await member.start(options)
     return member
   }

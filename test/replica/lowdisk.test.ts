@@ -51,7 +51,7 @@ t.test('all disks are low: leadership settles, what grows is refused everywhere,
   t.equal(cluster.leader.id, leader.id)
   t.equal(leader.replica.status.term, term, 'nobody hands over to who has no room either')
   for (const member of cluster.members) {
-    t.equal(member.replica.ready, false)
+    t.equal(member.replica.ready, true, 'renewals go on, and no member is better')
     refused(t, await member.call(acquire(`of/${member.id}`)), member.id)
     refused(t, await member.call(acquire('kept', 'other', { waitMs: 1_000 })), 'nor is there room to wait')
     t.equal((await member.call(renew('kept', token))).code, OK)

@@ -361,7 +361,7 @@ t.test(
     await clock.run(1_100)
     free = 999
     await clock.run(1_100)
-    t.equal(replica.ready, false)
+    t.equal(replica.ready, true, 'the only member still renews leases')
     replica.submit(waitingFor('x'), r, 1, 1, NEVER)
     replica.submit(renewal(), r, 2, 1, NEVER)
     await clock.settle()
@@ -374,10 +374,10 @@ t.test(
     )
     free = 1_100
     await clock.run(1_100)
-    t.equal(replica.ready, false, 'a little more room is not enough')
+    t.equal(headroom.low, true, 'a little more room is not enough')
     free = 1_300
     await clock.run(1_100)
-    t.equal(replica.ready, true)
+    t.equal(headroom.low, false)
     headroom.check = () => Promise.reject(new Error('EIO'))
     await clock.run(1_100)
     t.equal(replica.ready, true, 'what is not known is not held against it')

@@ -1,0 +1,101 @@
+/** A member that cannot commit answers its writes and queued acquires within 2 s, and a retry elsewhere takes effect once. */
+import { ERRORS, OFFERED, OK, QUEUED } from '@leasehold/protocol'
+import t from 'tap'
+import { Cluster, type Member } from './cluster.js'
+import { acquire, agree, release, request, tokenOf } from './commands.js'
+
+const UNKNOWN = ERRORS.OUTCOME_UNKNOWN.wire
+
+function isolate(cluster: Cluster, member: Member, told = false): void {
+  for (const other of cluster.members) if (other !== member) cluster.network.cut(member.peer, other.peer, told)
+}
+
+const memberIn = (cluster: Cluster, role: string): Member =>
+  role === 'leader' ? cluster.leader : cluster.followers[0]!
+
+// After 0.7 ms the write has reached another member, but its outcome has not come back.
+for (const [size, role, cutAfterMs] of [
+  [3, 'leader', 0],
+  [3, 'leader', 0.7],
+  [3, 'follower', 0],
+  [3, 'follower', 0.7],
+  [5, 'leader', 0.7],
+  [5, 'follower', 0],
+] as const) {
+  t.test(`a write at a ${role} of ${size}, partitioned ${cutAfterMs} ms later, is answered within 2 s`, async (t) => {
+    const cluster = await Cluster.of(size)
+    const cutOff = memberIn(cluster, role)
+    const other = cluster.members.find((member) => member !== cutOff)!
+    const command = acquire('a', 'h', { request: request(1) })
+    const write = cutOff.ask(command)
+    await cluster.run(cutAfterMs)
+    isolate(cluster, cutOff)
+    t.equal((await cluster.until(write.last, 2_000)).code, UNKNOWN)
+    t.equal(cutOff.replica.inFlight, 0)
+    t.equal(other.replica.state.lease('a') !== null, cutAfterMs > 0, 'both outcomes occur')
+    const retried = await other.call(command)
+    t.equal(retried.code, OK)
+    t.equal((await other.call(release('a', tokenOf(retried)))).code, OK)
+    cluster.network.heal()
+    await cluster.settled()
+    t.equal((await cutOff.call(acquire('b'))).code, OK)
+    const events = await agree(t, cluster)
+    t.equal(events.filter(({ name, type }) => name === 'a' && type === 'granted').length, 1)
+    t.equal(cutOff.inbox.replies.filter(({ id }) => id === write.id).length, 1, 'one answer')
+    await cluster.close()
+  })
+}
+
+for (const role of ['leader', 'follower']) {
+  t.test(`a queued acquire at a partitioned ${role} keeps its place if it is retried`, async (t) => {
+    const cluster = await Cluster.of(3)
+    const cutOff = memberIn(cluster, role)
+    const other = cluster.members.find((member) => member !== cutOff)!
+    const token = tokenOf(await other.call(acquire('a')))
+    const waiter = (holder: string) => acquire('a', holder, { waitMs: 600_000, request: request(1) })
+    const [gone, retrying] = [cutOff.ask(waiter('gone')), cutOff.ask(waiter('retrying'))]
+    await cluster.until(retrying.first)
+    await cluster.until(other.ask(waiter('later')).first)
+    isolate(cluster, cutOff)
+    const replies = await cluster.until(Promise.all([gone.last, retrying.last]), 2_000)
+    t.same(
+      replies.map(({ code }) => code),
+      [UNKNOWN, UNKNOWN],
+    )
+    const retry = other.ask(waiter('retrying'), 2)
+    t.equal((await cluster.until(retry.first)).code, QUEUED)
+    cluster.network.heal()
+    await cluster.run(6_000)
+    t.equal(other.replica.status.waiters, 3)
+    await other.call(release('a', token))
+    t.equal((await cluster.until(retry.last, 4_000)).code, OFFERED)
+    await cluster.close()
+  })
+}
+
+t.test('a write that waits for followers with hung disks is answered within 2 s', async (t) => {
+  const cluster = await Cluster.of(3)
+  const { leader, followers } = cluster
+  const hung: (() => void)[] = []
+  for (const { disk } of followers) disk.before = () => new Promise<void>((resolve) => void hung.push(resolve))
+  const command = acquire('a', 'h', { request: request(1) })
+  t.equal((await cluster.until(leader.ask(command).last, 2_000)).code, UNKNOWN)
+  t.equal((await cluster.until(leader.ask(acquire('b')).last, 10)).code, ERRORS.NO_QUORUM.wire)
+  for (const { disk } of followers) disk.before = () => {}
+  for (const resolve of hung) resolve()
+  await cluster.settled()
+  t.equal((await leader.call(command)).code, OK)
+  t.equal((await agree(t, cluster)).filter(({ type }) => type === 'granted').length, 1)
+  await cluster.close()
+})
+
+t.test('a write survives a partition that is shorter than that', async (t) => {
+  const cluster = await Cluster.of(3)
+  const cutOff = cluster.leader
+  isolate(cluster, cutOff, true)
+  const write = cutOff.ask(acquire('a'))
+  await cluster.run(1_000)
+  cluster.network.heal()
+  t.equal((await cluster.until(write.last)).code, OK)
+  await cluster.close()
+})

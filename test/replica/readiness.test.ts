@@ -1,0 +1,32 @@
+/** The quick part of the readiness table, and a member that is catching up. */
+import t from 'tap'
+import { Cluster, type Member } from './cluster.js'
+import { acquire } from './commands.js'
+import { testReadiness } from './readiness.js'
+
+testReadiness(1, 'leader')
+testReadiness(3, 'replacement')
+
+t.test('a member that is catching up over a slow link stays unready until it has', async (t) => {
+  const cluster = await Cluster.of(3, 1, { tailEntries: 8 })
+  const { leader } = cluster
+  const [away, other] = cluster.followers as [Member, Member]
+  for (const { peer } of [leader, other]) cluster.network.cut(away.peer, peer)
+  for (let i = 0; i < 100; i++) {
+    await leader.call(acquire(`held/${i}`, 'h', { meta: 'm'.repeat(900) }))
+    await cluster.run(20)
+  }
+  const { commitIndex } = leader.replica.status
+  cluster.network.bandwidth.set(away.peer, 20)
+  cluster.network.heal()
+  const causes = new Set<string | null>()
+  await cluster.run(2_600)
+  while (away.replica.status.appliedIndex < commitIndex) {
+    causes.add(away.replica.unreadyCause)
+    await cluster.run(50)
+  }
+  t.ok(causes.size > 0 && !causes.has(null), [...causes].join())
+  await cluster.run(1_000)
+  t.equal(away.replica.unreadyCause, null)
+  await cluster.close()
+})
