@@ -56,6 +56,7 @@ export class MemberLifecycle {
   readonly #options: LifecycleOptions
   readonly #together: Together | null
   #replica: Replica | null = null
+  #transport: TcpTransport | null = null
   #guard: SecondClusterGuard | null = null
   #autoReplacer: AutoReplacer | null = null
 
@@ -110,6 +111,7 @@ export class MemberLifecycle {
     this.#guard = new SecondClusterGuard({ disk, together, self, clusterId, restored, isSoleVoter, fatal })
     const mayBeOutdated = (): boolean => ![self, leader()].every((peer) => peer !== null && names().includes(peer))
     const transport = new TcpTransport({ self, clusterId, door, random, listed: members, hasLeader, mayBeOutdated })
+    this.#transport = transport
     if (!names().includes(self)) {
       // It was stopped while it caught up, or was removed. The members that it knows may all be gone.
       lobby.say('joining: waiting for a member whose cluster names this directory')
@@ -153,7 +155,8 @@ export class MemberLifecycle {
     const peers = this.peerPort(replica)
     if (autoReplace !== true || door === null || peers === null) return
     const { clock, telemetry } = door
-    this.#autoReplacer = new AutoReplacer({ replica, peers, clock, telemetry, authenticated })
+    const silentMs = (peer: PeerId): number => this.#transport?.silentMs(peer) ?? 0
+    this.#autoReplacer = new AutoReplacer({ replica, peers, clock, telemetry, authenticated, silentMs })
   }
 
   close(): void {

@@ -39,6 +39,8 @@ export class Contact {
   /** What the peer said last, where it turns this member away for good. */
   refusal: string | null = null
   link: Link | null = null
+  /** For how long there has been no link, counting only time in which this process ran. */
+  silentMs = 0
   #accepting: Link | null = null
   #stopDial: (() => void) | null = null
   /** The attempt's greeting is on its way. */
@@ -108,6 +110,7 @@ export class Contact {
   }
 
   tick(gainMs: number): void {
+    if (this.link === null) this.silentMs += gainMs
     this.link?.tick(gainMs)
     this.#accepting?.tick(gainMs)
   }
@@ -132,6 +135,7 @@ export class Contact {
 
   #up(link: Link): void {
     this.link = link
+    this.silentMs = 0
     this.refusal = null
     this.#lostMs = null
     this.#upMs = this.#owner.door.clock.monotonicMs()

@@ -170,6 +170,11 @@ export class TcpTransport implements Transport {
     return (this.#contacts.get(peer)?.link ?? null) !== null
   }
 
+  /** For how long this process has had no link with the peer; 0 if it keeps none with it. */
+  silentMs(peer: PeerId): number {
+    return this.#contacts.get(peer)?.silentMs ?? 0
+  }
+
   get refusal(): string | null {
     for (const { refusal } of this.#contacts.values()) if (refusal !== null) return refusal
     return null

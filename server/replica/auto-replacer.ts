@@ -15,32 +15,27 @@ export interface AutoReplacerOptions extends ChangeParts {
   readonly telemetry: Telemetry
   /** Peer connections use TLS, so whoever answers under a member's name has that member's certificate. */
   readonly authenticated: boolean
+  /** For how long this member has had no link with the peer. */
+  readonly silentMs: (peer: PeerId) => number
 }
 
 /** Longer than a restart or a brief partition. */
 const SILENCE_MS = 30_000
-/** Shorter than the time for which one message makes a peer count as active, so that no message is missed. */
-const CHECK_MS = 200
-/** Between two attempts to find and advance a replacement. */
-const ATTEMPT_MS = 1_000
+const CHECK_MS = 1_000
 
 export class AutoReplacer {
   readonly #options: AutoReplacerOptions
-  /** How long each voter has been silent in this term. */
-  #silentMs = new Map<PeerId, number>()
   /** By member: where a directory that waits to be added last said it listens. */
   readonly #announced = new Map<string, string>()
-  #term = 0
-  #checkedMs: number
-  /** When the next attempt may start; infinite while one is in flight. */
-  #attemptMs = 0
+  /** The last term in which this member was seen to lead, and since when. */
+  #led = { term: 0, sinceMs: 0 }
+  #attempting = false
   /** The last message, so that a state is logged once. */
   #logged = ''
   readonly close: () => void
 
   constructor(options: AutoReplacerOptions) {
     this.#options = options
-    this.#checkedMs = options.clock.monotonicMs()
     this.close = options.clock.every(CHECK_MS, () => this.#check())
   }
 
@@ -53,26 +48,22 @@ export class AutoReplacer {
 
   #check(): void {
     const { replica, clock } = this.#options
-    const nowMs = clock.monotonicMs()
-    // Time during which this process was paused says nothing about the others.
-    const elapsedMs = Math.min(nowMs - this.#checkedMs, 2 * CHECK_MS)
-    this.#checkedMs = nowMs
-    const { term, role, peers } = replica.status
-    const before = term === this.#term ? this.#silentMs : new Map<PeerId, number>()
-    const silent = role === 'leader' ? peers.filter(({ voter, active }) => voter && active === false) : []
-    this.#silentMs = new Map(silent.map(({ peer }) => [peer, (before.get(peer) ?? -elapsedMs) + elapsedMs]))
-    this.#term = term
-    if (nowMs < this.#attemptMs || !silent.some(({ peer }) => this.#isLost(peer))) return
-    this.#attemptMs = Number.POSITIVE_INFINITY
+    const { term, role } = replica.status
+    if (role !== 'leader' || this.#attempting) return
+    if (term !== this.#led.term) this.#led = { term, sinceMs: clock.monotonicMs() }
+    this.#attempting = true
     this.#attempt()
       .catch((error: Error) => this.#log('warn', 'auto-replace failed', { reason: error.message }))
       .finally(() => {
-        this.#attemptMs = clock.monotonicMs() + ATTEMPT_MS
+        this.#attempting = false
       })
   }
 
+  /** Only this term counts: the previous leader may have heard from a voter that this member could not reach. */
   #isLost(voter: PeerId): boolean {
-    return (this.#silentMs.get(voter) ?? 0) >= SILENCE_MS
+    const { replica, clock, silentMs } = this.#options
+    const leadingMs = replica.status.term === this.#led.term ? clock.monotonicMs() - this.#led.sinceMs : 0
+    return Math.min(leadingMs, silentMs(voter)) >= SILENCE_MS
   }
 
   /** The lost voters that may be replaced now: if a replacement has begun, only that one. */
