@@ -10,7 +10,7 @@ import { Network } from './network.js'
 import { THIS, type Version } from './nextversion.js'
 
 /** A clock as one process has it: once that is gone, nothing of it runs any more. */
-class ProcessClock implements Clock {
+export class ProcessClock implements Clock {
   readonly #clock: VirtualClock
   dead = false
   /** The process stands still: what falls due meanwhile runs when it wakes. */
@@ -51,7 +51,7 @@ class ProcessClock implements Clock {
 }
 
 /** Plain pseudo-random numbers, so that a run can be had again. */
-function seeded(seed: number): Random {
+export function seeded(seed: number): Random {
   let state = seed * 2_654_435_761
   const next = () => {
     state = (state + 0x6d2b79f5) | 0

@@ -1,0 +1,381 @@
+/**
+ * Servers as an operator runs them, in simulated time: the real bootstrap, peer port, links, log and membership changes, on disks and
+ * sockets in memory. A client acquires leases at every server all the while, and fails the test if a lease gets two holders or a token
+ * is granted twice.
+ */
+import assert from 'node:assert/strict'
+import { type Configuration, memberOf, OK, type PeerId, ProtocolError, peerIdOf } from '@leasehold/protocol'
+import { areMajority, RaftLog } from '@leasehold/server/log'
+import { Machine } from '@leasehold/server/machine'
+import { Door } from '@leasehold/server/peers'
+import { type ClusterChange, executeChange, Shell } from '@leasehold/server/replica'
+import {
+  backupBytes,
+  MemoryDisk,
+  openStore,
+  recoverLostQuorum,
+  restoreBackup,
+  type Store,
+} from '@leasehold/server/storage'
+import { isEmpty } from '#server/member/forming.js'
+import { type LifecycleSettings, MemberLifecycle } from '#server/member/member-lifecycle.js'
+import { PeeringError, peeringOf } from '#server/member/peering.js'
+import { ProcessClock, seeded } from '../replica/cluster.js'
+import { acquire, tokenOf } from '../replica/commands.js'
+import { Remembered } from '../support/real.js'
+import { VirtualClock } from '../support/virtualclock.js'
+import { Inbox } from '../support/world.js'
+import { MemoryNetwork } from './memory-network.js'
+
+export interface Flags extends LifecycleSettings {
+  /** The servers in `--cluster`. Without any, it runs with `--peer-listen` alone. */
+  readonly cluster?: readonly Host[]
+  /** It has no peer port. */
+  readonly alone?: boolean
+  /** It believes that peer connections use TLS. */
+  readonly authenticated?: boolean
+}
+
+interface Process {
+  readonly clock: ProcessClock
+  serving: { readonly replica: Shell; readonly lifecycle: MemberLifecycle; readonly store: Store } | null
+}
+
+/** A machine, with one directory and at most one server. */
+export class Host {
+  readonly name: string
+  readonly ip: string
+  disk = new MemoryDisk()
+  flags: Flags = {}
+  process: Process | null = null
+  readonly telemetry = new Remembered()
+  /** Why it does not serve: what it waits for, or why it exited. */
+  why = ''
+  readonly #world: OperatedCluster
+
+  constructor(world: OperatedCluster, name: string, ip: string) {
+    this.#world = world
+    this.name = name
+    this.ip = ip
+  }
+
+  get address(): string {
+    return `${this.ip}:7421`
+  }
+  get replica(): Shell | null {
+    return this.process?.serving?.replica ?? null
+  }
+
+  /** Returns at once. Does nothing while a server runs, as the port is in use. */
+  start(flags: Flags = this.flags): void {
+    if (this.process !== null) return
+    this.flags = flags
+    this.why = ''
+    const process: Process = { clock: new ProcessClock(this.#world.clock), serving: null }
+    this.process = process
+    const exit = (error: Error): void => {
+      if (this.process !== process) return
+      const expected = error instanceof PeeringError || /another process runs as/.test(error.message)
+      if (!expected) this.#world.failures.push(error)
+      this.kill()
+      this.why = error.message
+    }
+    this.#serve(process, exit).catch(exit)
+  }
+
+  /** SIGKILL. */
+  kill(): void {
+    if (this.process === null) return
+    this.process.clock.dead = true
+    this.process = null
+    this.#world.network.reset(this.ip)
+    this.disk.crash()
+  }
+
+  /** SIGTERM. */
+  async stop(): Promise<void> {
+    const serving = this.process?.serving
+    serving?.lifecycle.close()
+    if (serving) await this.#world.await(serving.replica.close())
+    this.kill()
+  }
+
+  wipe(): void {
+    this.kill()
+    this.disk = new MemoryDisk()
+  }
+
+  /** The same steps as `startServer`, without HTTP. */
+  async #serve(process: Process, fatal: (error: Error) => void): Promise<void> {
+    const { name: memberId, telemetry, flags } = this
+    const { clock } = process
+    const random = this.#world.random
+    const cluster = flags.cluster?.map(({ name, address }) => `${name}=${address}`).join()
+    const peerListen = flags.alone === true ? undefined : this.address
+    const peering = peeringOf({ name: memberId, listen: '', 'peer-listen': peerListen, cluster, insecure: true })
+    const sockets = this.#world.network.socketsOf(this.ip)
+    const door = peering.listen && new Door({ listen: peering.listen, clock, telemetry, sockets })
+    await door?.open()
+    const disk = this.disk.mount()
+    const say = (why: string): void => {
+      this.why = why
+    }
+    const lobby = { say, open: async () => {} }
+    const parts = { disk, door, memberId, peering, random, lobby, fatal }
+    const lifecycle = new MemberLifecycle({ authenticated: false, ...flags, ...parts })
+    if (await isEmpty(disk)) await lifecycle.bootstrapOrJoin()
+    const machine = new Machine()
+    const store = await openStore(disk, { tables: machine.tables, fatal, memberId })
+    const shared = { store, clock, random, telemetry, fatal }
+    const log = new RaftLog({ ...shared, ...(await lifecycle.links(store, machine)) })
+    const peerUrl = door === null ? '' : peering.advertised
+    // The log is short, so that most new members need a snapshot.
+    const replica = new Shell({ ...shared, log, machine, memberId, peerUrl, tailEntries: 8 })
+    await lifecycle.start(replica)
+    process.serving = { replica, lifecycle, store }
+    this.why = ''
+  }
+}
+
+/** Each world has its own seed, and so its own cluster id. */
+let worlds = 0
+
+const CLIENT_MS = 250
+const STEP_MS = 50
+/** An election, a catch-up and the 3 s that a new directory listens all fit. */
+const PATIENCE_MS = 5_000
+const HOUR_MS = 3_600_000
+
+export class OperatedCluster {
+  readonly clock = new VirtualClock()
+  readonly network = new MemoryNetwork()
+  readonly random = seeded(++worlds)
+  readonly hosts: Host[] = []
+  readonly failures: Error[] = []
+  /** The acknowledged grants: token by lease. */
+  readonly #granted = new Map<string, number>()
+  readonly #tokens = new Set<number>()
+  /** The newest configuration that was seen, by cluster id. */
+  readonly #configurations = new Map<string, { readonly index: number; readonly configuration: Configuration }>()
+  readonly #inbox = new Inbox()
+  #requests = 0
+  #backup: { readonly chunks: readonly Uint8Array[]; readonly leases: ReadonlySet<string> } | null = null
+  /** By the id of a restored cluster: the only leases from before that it must have. */
+  readonly #restored = new Map<string, ReadonlySet<string>>()
+  /** False while a test lets a second cluster serve on purpose. */
+  clientRuns = true
+
+  constructor() {
+    this.clock.every(CLIENT_MS, () => this.#useService())
+  }
+
+  /** `size` members that were started with the same `--cluster`, and serve. */
+  static async listed(size: number, flags: Flags = {}): Promise<OperatedCluster> {
+    const world = new OperatedCluster()
+    const cluster = Array.from({ length: size }, (_, i) => world.host(`n${i + 1}`))
+    for (const host of cluster) host.start({ ...flags, cluster })
+    await world.expectService()
+    await world.allReady()
+    return world
+  }
+
+  /** `size` members, grown from `first` that were started together, or from one with only `--peer-listen`. */
+  static async grown(size: number, first = 1, flags: Flags = {}): Promise<OperatedCluster> {
+    const world = await OperatedCluster.listed(first, flags)
+    if (first === 1) world.hosts[0]!.flags = flags
+    while (world.hosts.length < size) await world.grow(world.host(`n${world.hosts.length + 1}`), flags)
+    return world
+  }
+
+  host(name: string): Host {
+    const host = new Host(this, name, `10.0.0.${this.hosts.length + 1}`)
+    this.hosts.push(host)
+    return host
+  }
+
+  async grow(host: Host, flags: Flags = {}): Promise<void> {
+    host.start({ ...flags, cluster: this.hosts })
+    assert.equal(await this.change({ kind: 'add', member: host.name, address: host.address }), 'done')
+    assert.equal(await this.change({ kind: 'promote', member: host.name }), 'done')
+  }
+
+  get leader(): Host | undefined {
+    return this.hosts.find(({ replica }) => replica?.leads)
+  }
+
+  get followers(): readonly Host[] {
+    return this.hosts.filter((host) => host !== this.leader)
+  }
+
+  /** Starts an empty directory under the name of `old`, on another machine. */
+  duplicate(old: Host): Host {
+    const others = this.hosts.filter((host) => host !== old)
+    const host = this.host(old.name)
+    host.start({ mayBootstrap: false, cluster: [host, ...others] })
+    return host
+  }
+
+  /** There is a leader, every voter runs, and there is no learner. */
+  get isWhole(): boolean {
+    return /^[n\d ]+$/.test(this.members)
+  }
+
+  /** The leader's configuration, as `n1 n2 n3 n4?`; a learner has the question mark, and a directory that does not run an exclamation mark. */
+  get members(): string {
+    const { voters = [], learners = [] } = this.leader?.replica?.state.configuration ?? {}
+    const shown = (peer: PeerId): string => `${memberOf(peer)}${this.#runs(peer) ? '' : '!'}`
+    return [...voters.map(shown), ...learners.map((peer) => `${shown(peer)}?`)].join(' ')
+  }
+
+  async run(ms: number): Promise<void> {
+    await this.clock.run(ms)
+    if (this.failures.length > 0) throw this.failures[0]
+  }
+
+  /** Whether the condition came true in time. */
+  async until(holds: () => boolean, msMax = PATIENCE_MS): Promise<boolean> {
+    await this.run(0)
+    for (let ms = 0; !holds() && ms < msMax; ms += STEP_MS) await this.run(STEP_MS)
+    return holds()
+  }
+
+  async await<T>(promise: Promise<T>): Promise<T> {
+    let settled = false
+    promise.finally(() => (settled = true)).catch(() => {})
+    assert.ok(await this.until(() => settled, 15_000), 'an operation ends in bounded time')
+    return promise
+  }
+
+  allReady(): Promise<boolean> {
+    return this.until(() => this.hosts.every(({ process, replica }) => process === null || replica?.ready === true))
+  }
+
+  /** Sends a change to a follower if there is one, and repeats it for a while. Returns `done`, or the last refusal. */
+  async change(change: ClusterChange, msMax = 2_000): Promise<string> {
+    const deadlineMs = this.clock.monotonicMs() + msMax
+    for (;;) {
+      const outcome = await this.await(this.#send(change)).catch((error: unknown) => {
+        if (error instanceof ProtocolError) return `${error.code}: ${error.message}`
+        throw error
+      })
+      if (outcome === 'done' || this.clock.monotonicMs() >= deadlineMs) return outcome
+      await this.run(200)
+    }
+  }
+
+  async #send(change: ClusterChange): Promise<string> {
+    const led = this.hosts.filter(({ replica }) => replica?.ready === true && replica.leaderPeer !== null)
+    const serving = (led.find(({ replica }) => !replica!.leads) ?? led[0])?.process?.serving
+    if (!serving) return 'NO_QUORUM'
+    const { replica, lifecycle } = serving
+    const peers = lifecycle.peerPort(replica)
+    const { pending } = await (replica.leads
+      ? executeChange({ replica, clock: this.clock, ...(peers !== null && { peers }) }, change)
+      : peers!.forward(replica.leaderPeer!, change, 'operator'))
+    return pending ?? 'done'
+  }
+
+  async backup(): Promise<void> {
+    const leases = new Set(this.#granted.keys())
+    // A backup holds what has been checkpointed.
+    await this.run(1_500)
+    const chunks: Uint8Array[] = []
+    for await (const chunk of backupBytes(await this.leader!.process!.serving!.store.snapshot()))
+      chunks.push(chunk.slice())
+    this.#backup = { chunks, leases }
+  }
+
+  /** Restores the backup, if there is one, for a host whose server is stopped. */
+  async restore(host: Host): Promise<void> {
+    const backup = this.#backup
+    if (backup === null || host.process !== null) return
+    const beginning = this.#beginning(host)
+    host.wipe()
+    const bytes = async function* () {
+      yield* backup.chunks
+    }
+    await restoreBackup(host.disk.mount(), bytes(), beginning)
+    this.#restored.set(beginning.identity.clusterId, backup.leases)
+  }
+
+  /** `recover quorum`, if the host's server is stopped. */
+  async recover(host: Host): Promise<void> {
+    if (host.process !== null) return
+    const fresh = new MemoryDisk()
+    await recoverLostQuorum(host.disk.mount(), fresh.mount(), this.#beginning(host))
+    host.disk = fresh
+  }
+
+  #beginning({ name, address }: Host) {
+    const id = `restored${++this.#requests}`
+    const identity = { clusterId: id, memberId: name, directoryId: id }
+    return { identity, wallMs: this.clock.wallMs(), machine: () => new Machine(), peerAddress: address }
+  }
+
+  /** Whether the directories of a majority of some cluster's voters run. */
+  get hasMajority(): boolean {
+    this.#noteConfigurations()
+    return [...this.#configurations.values()].some(({ configuration }) =>
+      areMajority(configuration, (peer) => this.#runs(peer)),
+    )
+  }
+
+  /** Throws unless a lease is granted soon, and the leader has every grant that was acknowledged. */
+  async expectService(): Promise<void> {
+    const before = this.#tokens.size
+    assert.ok(await this.until(() => this.#tokens.size > before && this.leader !== undefined), 'a lease is granted')
+    const leases = [...this.#granted]
+    const replica = this.leader!.replica!
+    await this.await(replica.readBarrier())
+    for (const [name, token] of leases) assert.equal(replica.state.lease(name)?.[2], token, `${name} is still held`)
+  }
+
+  #runs(peer: PeerId): boolean {
+    return this.hosts.some(({ process }) => {
+      const identity = process?.serving?.store.recovered.identity
+      return identity !== undefined && peerIdOf(identity.memberId, identity.directoryId) === peer
+    })
+  }
+
+  #noteConfigurations(): void {
+    for (const { replica } of this.hosts) {
+      const configuration = replica?.state.configuration
+      if (!configuration) continue
+      const { clusterId, appliedIndex: index } = replica.status
+      if (index > (this.#configurations.get(clusterId)?.index ?? 0))
+        this.#configurations.set(clusterId, { index, configuration })
+    }
+  }
+
+  /** At each server, asks for a new lease and for the oldest one that is held. */
+  #useService(): void {
+    this.#noteConfigurations()
+    if (!this.clientRuns) return
+    for (const { replica } of this.hosts) {
+      if (replica === null) continue
+      this.#forgetLostByRestore(replica.status.clusterId)
+      const [held] = this.#granted.keys()
+      if (held !== undefined) this.#acquire(replica, held)
+      this.#acquire(replica, `lease-${this.#requests}`)
+    }
+  }
+
+  #forgetLostByRestore(clusterId: string): void {
+    const kept = this.#restored.get(clusterId)
+    if (kept === undefined) return
+    this.#restored.delete(clusterId)
+    for (const name of this.#granted.keys()) if (!kept.has(name)) this.#granted.delete(name)
+  }
+
+  #acquire(replica: Shell, name: string): void {
+    const command = acquire(name, `holder-${++this.#requests}`, { ttlMs: HOUR_MS })
+    void this.#inbox.ask(replica, command).last.then((reply) => {
+      if (reply.code !== OK) return
+      const token = tokenOf(reply)
+      if (this.#granted.has(name)) this.failures.push(new Error(`${name} has two holders`))
+      if (this.#tokens.has(token)) this.failures.push(new Error(`token ${token} was granted twice`))
+      this.#granted.set(name, token)
+      this.#tokens.add(token)
+    })
+  }
+}

@@ -1,0 +1,238 @@
+/** The procedures of docs/operations.md as tables of steps, and the sweep that runs them with a step forgotten or repeated. */
+import type { Test } from 'tap'
+import { type Host, OperatedCluster } from './operated-cluster.js'
+
+type Steps = Readonly<Record<string, () => unknown>>
+
+interface Procedure {
+  readonly name: string
+  readonly sizes: readonly number[]
+  /** Default: members that were started with the same `--cluster`. */
+  readonly setUp?: (size: number) => Promise<OperatedCluster>
+  readonly steps: (world: OperatedCluster) => Steps
+  /** How many voters there are afterwards, relative to before. Default: as many. */
+  readonly growth?: number
+}
+
+const NEVER = { mayBootstrap: false } as const
+
+const replace = (world: OperatedCluster, { name }: Host, address?: string) =>
+  world.change({ kind: 'replace', member: name, address }, 4_000)
+
+/** A wiped member that is restarted with the flags that it always had, or with these. */
+function wipedSteps(world: OperatedCluster, host: Host, flags = host.flags): Steps {
+  return {
+    wipe: () => host.wipe(),
+    start: () => host.start(flags),
+    // Long enough for it to bootstrap, if it would.
+    wait: () => world.run(3_500),
+    replace: () => replace(world, host),
+  }
+}
+
+/** Adds the other hosts to a restored or recovered cluster of one. */
+async function regrow(world: OperatedCluster): Promise<void> {
+  for (const host of world.hosts.slice(1)) {
+    if (world.members.split(' ').includes(host.name) && world.leader?.replica?.status.clusterId.startsWith('restored'))
+      continue
+    host.wipe()
+    host.start({ ...NEVER, cluster: world.hosts })
+    if ((await world.change({ kind: 'add', member: host.name, address: host.address })) !== 'done') return
+    if ((await world.change({ kind: 'promote', member: host.name })) !== 'done') return
+  }
+}
+
+async function startFirst(world: OperatedCluster): Promise<void> {
+  const first = world.hosts[0]!
+  first.start()
+  await world.until(() => first.process === null || first.replica !== null)
+}
+
+const PROCEDURES: readonly Procedure[] = [
+  {
+    name: 'add a member',
+    sizes: [1, 3, 5],
+    growth: 1,
+    steps(world) {
+      const host = world.host(`n${world.hosts.length + 1}`)
+      return {
+        start: () => host.start({ ...NEVER, cluster: world.hosts }),
+        add: () => world.change({ kind: 'add', member: host.name, address: host.address }),
+        promote: () => world.change({ kind: 'promote', member: host.name }),
+      }
+    },
+  },
+  {
+    name: 'grow a server that was started without a peer port',
+    sizes: [1],
+    growth: 1,
+    async setUp() {
+      const world = new OperatedCluster()
+      world.host('n1').start({ alone: true })
+      await world.expectService()
+      return world
+    },
+    steps(world) {
+      const [first, second] = [world.hosts[0]!, world.host('n2')]
+      return {
+        stop: () => first.stop(),
+        'start with --peer-listen': () => first.start({}),
+        'start the new member': () => second.start({ ...NEVER, cluster: world.hosts }),
+        add: () => world.change({ kind: 'add', member: 'n2', address: second.address }),
+        promote: () => world.change({ kind: 'promote', member: 'n2' }),
+      }
+    },
+  },
+  ...(['the leader', 'a follower'] as const).map(
+    (whom): Procedure => ({
+      name: `remove ${whom}`,
+      sizes: [3, 5],
+      growth: -1,
+      steps(world) {
+        const host = world.hosts.find((one) => (one === world.leader) === (whom === 'the leader'))!
+        return { remove: () => world.change({ kind: 'remove', member: host.name }), stop: () => host.stop() }
+      },
+    }),
+  ),
+  {
+    name: 'replace a wiped leader, restarted with --bootstrap never',
+    sizes: [3, 5],
+    steps: (world) => wipedSteps(world, world.leader!, { ...NEVER, cluster: world.hosts }),
+  },
+  {
+    name: 'replace the wiped founder, restarted with the original --cluster',
+    sizes: [3, 5],
+    steps: (world) => wipedSteps(world, world.hosts[0]!),
+  },
+  {
+    name: 'replace the wiped first server of a grown cluster, restarted with only --peer-listen',
+    sizes: [3, 5],
+    setUp: (size) => OperatedCluster.grown(size),
+    steps: (world) => wipedSteps(world, world.hosts[0]!),
+  },
+  {
+    name: 'replace a member on another machine',
+    sizes: [3, 5],
+    steps(world) {
+      const [first, old, ...others] = world.hosts as [Host, Host, ...Host[]]
+      const host = world.host(old.name)
+      return {
+        'stop the old one': () => old.kill(),
+        start: () => host.start({ ...NEVER, cluster: [first, host, ...others] }),
+        replace: () => replace(world, host, host.address),
+      }
+    },
+  },
+  {
+    name: 'auto-replace a wiped member',
+    sizes: [3, 5],
+    setUp: (size) => OperatedCluster.listed(size, { autoReplace: true }),
+    steps(world) {
+      const host = world.leader!
+      return {
+        wipe: () => host.wipe(),
+        start: () => host.start(),
+        wait: () => world.until(() => world.isWhole, 35_000),
+      }
+    },
+  },
+  {
+    name: 'maintain the leader',
+    sizes: [1, 3, 5],
+    steps(world) {
+      const host = world.leader!
+      const next = world.hosts.find((one) => one !== host) ?? host
+      return {
+        transfer: () => world.change({ kind: 'transfer', member: next.name }),
+        stop: () => host.stop(),
+        start: () => host.start(),
+      }
+    },
+  },
+  {
+    name: 'restart one member after the other',
+    sizes: [1, 3, 5],
+    steps(world) {
+      const restart = (host: Host) => async () => {
+        await host.stop()
+        host.start()
+        await world.allReady()
+      }
+      const [first, ...others] = world.hosts as [Host, ...Host[]]
+      return {
+        stop: () => first.stop(),
+        start: () => first.start(),
+        'wait for readiness': () => world.allReady(),
+        async 'restart the others'() {
+          for (const host of others) await restart(host)()
+        },
+      }
+    },
+  },
+  {
+    name: 'restore a backup',
+    sizes: [1, 3, 5],
+    steps(world) {
+      const [first, ...others] = world.hosts as [Host, ...Host[]]
+      return {
+        backup: () => world.backup(),
+        'stop the first member': () => first.stop(),
+        'stop the others': () => others.forEach((host) => void host.kill()),
+        restore: () => world.restore(first),
+        start: () => startFirst(world),
+        'add the others': () => regrow(world),
+      }
+    },
+  },
+  {
+    name: 'recover from a lost majority',
+    sizes: [3, 5],
+    steps(world) {
+      const [first, ...others] = world.hosts as [Host, ...Host[]]
+      return {
+        // Of five, one more survives and keeps dialing.
+        'lose the majority': () => others.slice(0, (world.hosts.length + 1) / 2).forEach((host) => void host.wipe()),
+        stop: () => first.kill(),
+        recover: () => world.recover(first),
+        start: () => startFirst(world),
+        'add the others': () => regrow(world),
+      }
+    },
+  },
+]
+
+interface Mistake {
+  readonly kind: 'forgotten' | 'repeated'
+  readonly step: string
+}
+
+/** After every step: the client has seen no conflict, and if a majority runs, it serves and has lost nothing. */
+async function follow(t: Test, procedure: Procedure, size: number, mistake?: Mistake): Promise<readonly string[]> {
+  const world = await (procedure.setUp ?? OperatedCluster.listed)(size)
+  const steps = procedure.steps(world)
+  for (const [name, step] of Object.entries(steps)) {
+    const times = name !== mistake?.step ? 1 : mistake.kind === 'forgotten' ? 0 : 2
+    for (let n = 0; n < times; n++) {
+      await step()
+      await world.run(100)
+      if (world.hasMajority) await world.expectService()
+    }
+  }
+  const title = mistake === undefined ? 'as documented' : `"${mistake.step}" ${mistake.kind}`
+  if (mistake?.kind === 'forgotten') t.pass(title)
+  else t.match(world.members, new RegExp(`^n\\d( n\\d){${size + (procedure.growth ?? 0) - 1}}$`), title)
+  return Object.keys(steps)
+}
+
+/** One test per procedure and size. */
+export function sweep(t: Test, options: { readonly sizes: readonly number[]; readonly mistakes: boolean }): void {
+  for (const procedure of PROCEDURES) {
+    for (const size of procedure.sizes.filter((one) => options.sizes.includes(one))) {
+      t.test(`${procedure.name}: cluster of ${size}`, async (t) => {
+        const steps = await follow(t, procedure, size)
+        for (const step of options.mistakes ? steps : [])
+          for (const kind of ['forgotten', 'repeated'] as const) await follow(t, procedure, size, { kind, step })
+      })
+    }
+  }
+}

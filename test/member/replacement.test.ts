@@ -1,0 +1,91 @@
+import t from 'tap'
+import { type Host, OperatedCluster } from './operated-cluster.js'
+
+t.test('a replacement that is wiped again, or whose leader dies, is continued by the same request', async (t) => {
+  const world = await OperatedCluster.listed(5)
+  const [host] = world.followers as [Host]
+  const change = { kind: 'replace', member: host.name } as const
+  for (const expected of [/^added/, /^removed the lost learner/]) {
+    host.wipe()
+    host.start()
+    await world.run(0)
+    t.match(await world.change(change, 0), expected)
+  }
+  t.match(await world.change(change, 0), /^added/)
+  const leader = world.leader!
+  leader.kill()
+  t.equal(await world.change(change, 5_000), 'done')
+  leader.start()
+  t.ok(await world.until(() => world.isWhole))
+  await world.expectService()
+})
+
+t.test('every member can be replaced in turn, by snapshot, also by members that were replaced', async (t) => {
+  const world = await OperatedCluster.listed(3)
+  await world.run(2_000)
+  for (const host of [...world.hosts, world.hosts[0]!]) {
+    host.wipe()
+    host.start()
+    t.equal(await world.change({ kind: 'replace', member: host.name }, 5_000), 'done')
+    await world.allReady()
+  }
+  t.ok(world.hosts.every(({ telemetry }) => telemetry.logs.some(({ event }) => /snapshot/.test(event))))
+  await world.expectService()
+})
+
+t.test('a member that was away catches up from a leader that was added meanwhile', async (t) => {
+  const world = await OperatedCluster.listed(3)
+  const [away] = world.followers as [Host]
+  away.kill()
+  await world.grow(world.host('n4'))
+  t.equal(await world.change({ kind: 'transfer', member: 'n4' }), 'done')
+  away.start()
+  t.ok(await world.allReady())
+})
+
+t.test('a member that was removed while it was away stays out', async (t) => {
+  const world = await OperatedCluster.listed(3)
+  const [away] = world.followers as [Host]
+  away.kill()
+  t.equal(await world.change({ kind: 'remove', member: away.name }), 'done')
+  away.start()
+  const leader = world.leader!
+  leader.kill()
+  await world.run(2_000)
+  t.equal(world.leader, undefined, 'its vote counts for nothing')
+  leader.start()
+  await world.expectService()
+  await world.run(2_000)
+  t.match(away.replica?.status, { leader: null, refusal: /no configuration/ })
+})
+
+t.test('a change that would stop a running voter, or that no member could dial, is refused', async (t) => {
+  const world = await OperatedCluster.listed(3)
+  const [old, other] = world.followers as [Host, Host]
+  const { name: member, address } = world.duplicate(old)
+  await world.run(0)
+  t.match(await world.change({ kind: 'replace', member, address }, 0), /is still running at .*: stop it/)
+  t.match(await world.change({ kind: 'replace', member: 'n9' }, 0), /^MEMBER_NOT_FOUND/)
+  for (const wrong of ['nowhere', '10.0.0.9:0', '10.0.0.9:99999'])
+    t.match(await world.change({ kind: 'add', member: 'n9', address: wrong, directoryId: 'd' }, 0), /^INVALID_ARGUMENT/)
+  other.kill()
+  await world.run(1_000)
+  t.match(await world.change({ kind: 'add', member, address }, 0), /would stop .*, which the majority needs/)
+  t.match(await world.change({ kind: 'replace', member: other.name }, 0), /no member answers at/)
+  await world.expectService()
+})
+
+t.test('the leader executes forwarded changes only for its own members', async (t) => {
+  const world = await OperatedCluster.listed(3)
+  const [removed, other] = world.followers as [Host, Host]
+  const { replica, lifecycle } = removed.process!.serving!
+  const leader = replica.leaderPeer!
+  const change = { kind: 'remove', member: other.name } as const
+  const port = lifecycle.peerPort(replica)!
+  await t.rejects(port.forward(other.replica!.status.self, change, 'p'), {
+    code: 'NO_QUORUM',
+    message: /not the leader/,
+  })
+  t.equal(await world.change({ kind: 'remove', member: removed.name }), 'done')
+  await t.rejects(port.forward(leader, change, 'p'), { code: 'NO_QUORUM', message: /is not a member/ })
+})
