@@ -42,6 +42,9 @@ export function secretlessPath(path: string): string {
   return secret ? '(a secret, it seems, where the path of its file belongs)' : path
 }
 
-/** The last guard in front of logs and terminals, for keys and tokens that were sent where they do not belong. */
+/** The last guard in front of logs and terminals, for keys and tokens that were sent where they do not belong, also after an escaped line break. */
 export const withoutSecrets = (text: string): string =>
-  text.replaceAll(/\blh_[\w-]{43}(?![\w-])|(?<![\w-])eyJ[\w-]{10,}\.[\w-]+\.[\w-]*/g, '[redacted]')
+  text.replaceAll(
+    /(?:\b|(?<=\\[nrt]))lh_[\w-]{43}(?![\w-])|(?:(?<![\w-])|(?<=\\[nrt]))eyJ[\w-]{10,}\.[\w-]+\.[\w-]*/g,
+    '[redacted]',
+  )

@@ -15,16 +15,20 @@ export interface KeyFile {
 }
 
 export interface FirstKey extends KeyFile {
-  readonly hash: string
+  /** Null if the init file is gone. */
+  readonly hash: string | null
 }
 
-/** Throws TlsFault. */
-export async function readFirstKey(file: KeyFile): Promise<FirstKey> {
+/** If `mayBeUsed`, access may already be on, so an init file that is unreadable or empty is tolerated. Throws TlsFault. */
+export async function readFirstKey(file: KeyFile, mayBeUsed: boolean): Promise<FirstKey> {
+  let text = ''
   try {
-    const key = credentialIn((await readPem(file.path)).text, file.path)
+    text = (await readPem(file.path)).text
+    const key = credentialIn(text, file.path)
     if (isToken(key)) throw new Error(`${file.path}: holds a token`)
     return { ...file, hash: hashOf(key) }
   } catch (error) {
+    if (mayBeUsed && file.kind === 'init' && text === '') return { ...file, hash: null }
     throw new TlsFault(
       `${(error as Error).message}. It is to hold the key of ${ADMIN}: "openssl rand -hex 32" makes one`,
     )
@@ -34,6 +38,7 @@ export async function readFirstKey(file: KeyFile): Promise<FirstKey> {
 /** Tries until the cluster has decided. Returns how to stop. */
 export function putFirstKey(first: FirstKey, replica: Replica, clock: Clock, telemetry: Telemetry): () => void {
   const { kind, hash, path: file } = first
+  if (hash === null) return awaitFirstKey(first, replica, clock, telemetry)
   let disarm = (): void => {}
   let stopped = false
   let toldOfUpgrade = false
@@ -53,14 +58,42 @@ export function putFirstKey(first: FirstKey, replica: Replica, clock: Clock, tel
       }
     },
   }
+  const change = { kind, hash }
   function put(): void {
     if (kind === 'init' && replica.state.access.on) return
-    const command = { op: OP.accessChange, principal: `member:${replica.status.memberId}`, change: { kind, hash } }
+    const command = { op: OP.accessChange, principal: `member:${replica.status.memberId}`, change }
     replica.submit(command, recipient, 0, 1, clock.monotonicMs() + ACCESS_LIMITS.firstKeyWithinMs)
   }
   put()
   return () => {
     stopped = true
     disarm()
+  }
+}
+
+/** The init file is gone. If access turns out to be off, logs that once and waits for the file. Returns how to stop. */
+function awaitFirstKey(file: KeyFile, replica: Replica, clock: Clock, telemetry: Telemetry): () => void {
+  let stop = (): void => {}
+  let stopped = false
+  let logged = false
+  async function check(): Promise<void> {
+    try {
+      await replica.readBarrier()
+      if (replica.state.access.on) return
+      const first = await readFirstKey(file, false)
+      if (!stopped) stop = putFirstKey(first, replica, clock, telemetry)
+    } catch (error) {
+      if (stopped) return
+      if (error instanceof TlsFault && !logged) {
+        logged = true
+        telemetry.log('error', 'access init file missing', { reason: error.message })
+      }
+      stop = clock.after(ACCESS_LIMITS.firstKeyAgainMs, () => void check())
+    }
+  }
+  void check()
+  return () => {
+    stopped = true
+    stop()
   }
 }

@@ -34,7 +34,7 @@ export function settle(
 ): Settled {
   const problems: string[] = []
   const warnings: string[] = []
-  const line = readLine(command, argv, problems)
+  const line = readLine(command, argv, problems, warnings)
   const fromEnv = readEnv(command, env, line.operands[0])
   judgeStrangers(command, env, variables, problems, warnings)
   const path = command.configurable ? (line.values.config ?? fromEnv.config) : undefined
@@ -64,7 +64,7 @@ function absent(flag: Flag): Setting {
 }
 
 /** The command line, with everything wrong about its shape noted. Values are not judged here. */
-function readLine(command: Command, argv: readonly string[], problems: string[]) {
+function readLine(command: Command, argv: readonly string[], problems: string[], warnings: string[]) {
   const options = Object.fromEntries(
     Object.entries(command.flags).map(([key, flag]) => [key, { type: flag.type === 'boolean' ? 'boolean' : 'string' }]),
   ) as Record<string, { type: 'boolean' | 'string' }>
@@ -77,6 +77,14 @@ function readLine(command: Command, argv: readonly string[], problems: string[])
   })
 
   const values: Values = {}
+  // Scripts append flags to override their defaults, so a repeated flag is not an error.
+  const setOnce = (name: string, value: string | boolean): void => {
+    if (Object.hasOwn(values, name) && values[name] !== value)
+      warnings.push(
+        `--${name} takes one value: using ${JSON.stringify(value)} and ignoring ${JSON.stringify(values[name])}`,
+      )
+    values[name] = value
+  }
   const given: string[] = []
   const rest: string[] = []
   let ended = false
@@ -93,11 +101,11 @@ function readLine(command: Command, argv: readonly string[], problems: string[])
         problems.push(`${token.rawName}: there is no such flag${meant(nearFlags(command, token.name))}`)
         doubtfulAt = token.index + 1
       } else if (flag.type === 'boolean') {
-        values[token.name] = token.value === undefined ? true : readSwitch(token.value)
+        setOnce(token.name, token.value === undefined ? true : readSwitch(token.value))
       } else if (token.value === undefined || (!token.inlineValue && looksLikeFlag(token.value))) {
         problems.push(`--${token.name}: needs a value (${flag.value ?? 'VALUE'})`)
       } else if (flag.many) values[token.name] = [...((values[token.name] as string[]) ?? []), token.value]
-      else values[token.name] = token.value
+      else setOnce(token.name, token.value)
     }
   }
   const operands = readOperands(command, given, problems)

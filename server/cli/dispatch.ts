@@ -7,6 +7,7 @@ import { commands } from './commands/index.js'
 import { settle } from './config.js'
 import { find, grouped, groupOf, namingWords, near } from './find.js'
 import { helpOf, overview } from './help.js'
+import { printable, printableOutput } from './output.js'
 import { meant } from './suggest.js'
 import { version } from './version.js'
 
@@ -15,7 +16,11 @@ const VARIABLES = commands.flatMap(({ flags }) => Object.values(flags).flatMap((
 /** The exit code. Never throws what a person could have caused. */
 export async function dispatch(argv: readonly string[], given: Io): Promise<number> {
   // Complaints repeat what was typed, and a key may have been pasted anywhere.
-  const io = { ...given, err: (text: string) => given.err(withoutSecrets(text)) }
+  const io: Io = {
+    ...given,
+    out: (text) => given.out(typeof text === 'string' ? printableOutput(text, given.color) : text),
+    err: (text) => given.err(printableOutput(withoutSecrets(text), false)),
+  }
   const first = argv[0]
   if (first === '--version' || first === 'version') return say(`leasehold ${version()}\n`, io)
   if (first === '__complete') {
@@ -41,7 +46,7 @@ async function run(command: Command, argv: readonly string[], io: Io): Promise<n
     return await command.run({ settings, operands, rest, io })
   } catch (error) {
     if (error instanceof UsageError) {
-      for (const problem of error.problems) io.err(`leasehold: ${problem}\n`)
+      for (const problem of error.problems) io.err(`leasehold: ${printable(problem)}\n`)
       io.err(`Try "leasehold help ${command.name}".\n`)
       return EXIT.usage
     }

@@ -10,7 +10,7 @@ import {
   term,
   wallMs,
 } from '@leasehold/protocol'
-import { keyText } from './output.js'
+import { keyText, printable } from './output.js'
 
 /** One element of `events` in a page of the history, and the data of one message of a watch. */
 export interface EventBody {
@@ -81,5 +81,5 @@ export function cellsWithPrincipal(event: EventBody): string[] {
 
 export function eventLine(event: EventBody): string {
   const [at = '', type = '', ...others] = eventCells(event)
-  return `${at}  ${type.padEnd(11)}  ${others.join('  ')}\n`
+  return `${at}  ${type.padEnd(11)}  ${printable(others.join('  '))}\n`
 }

@@ -14,7 +14,8 @@ export class Columns {
   }
 
   /** More rows, and the head in front of the first ones. */
-  lines(rows: readonly (readonly string[])[]): string {
+  lines(unescaped: readonly (readonly string[])[]): string {
+    const rows = unescaped.map((row) => row.map(printable))
     for (const row of rows)
       for (const [at, cell] of row.entries()) this.#widths[at] = Math.max(this.#widths[at] ?? 0, cell.length)
     const head = this.#head === null ? [] : [this.#line(this.#head)]
@@ -40,7 +41,7 @@ export function table(head: readonly string[], rows: readonly (readonly string[]
 export function pairs(entries: readonly (readonly [string, string])[], color: boolean): string {
   const width = Math.max(...entries.map(([key]) => key.length))
   return entries
-    .map(([key, value]) => `${color ? bold(key.padEnd(width)) : key.padEnd(width)}  ${value}`.trimEnd())
+    .map(([key, value]) => `${color ? bold(key.padEnd(width)) : key.padEnd(width)}  ${printable(value)}`.trimEnd())
     .map((text) => `${text}\n`)
     .join('')
 }
@@ -57,6 +58,26 @@ export function seconds(ms: number): string {
   if (ms < 3_600_000) return `${trim(ms / 60_000)} min`
   if (ms < 172_800_000) return `${trim(ms / 3_600_000)} h`
   return `${trim(ms / 86_400_000)} d`
+}
+
+/** Control characters, line separators and bidirectional overrides: a terminal acts on these instead of showing them. */
+const UNPRINTABLE = /[\p{Cc}\p{Zl}\p{Zp}\p{Bidi_Control}]/gu
+/** The same without line feeds and tabs. The group is a color or bold sequence. */
+const UNPRINTABLE_IN_OUTPUT = new RegExp(`(\x1b\\[[0-9;]*m)|(?![\\n\\t])${UNPRINTABLE.source}`, 'gu')
+
+/** Untrusted text as part of one line. The escapes are JSON's. */
+export function printable(text: string): string {
+  return text.replaceAll(UNPRINTABLE, jsonEscape)
+}
+
+/** The last guard before a stream. Keeps the layout, and styles if `color` is set. JSON keeps its meaning. */
+export function printableOutput(text: string, color: boolean): string {
+  return text.replaceAll(UNPRINTABLE_IN_OUTPUT, (found, style) => (color && style ? found : printable(found)))
+}
+
+function jsonEscape(character: string): string {
+  if (character < ' ') return JSON.stringify(character).slice(1, -1)
+  return `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`
 }
 
 /** Keys and tenants are any text: what a terminal might act on, or what would look like two columns, is shown as JSON has it. */

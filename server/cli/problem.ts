@@ -1,7 +1,7 @@
 /** What a server answers in place of a success, as one line for people and an exit code. Pure. */
 import { ERRORS, type ErrorCode } from '@leasehold/protocol'
 import { CliError, EXIT } from './command.js'
-import { seconds } from './output.js'
+import { printable, seconds } from './output.js'
 
 interface Problem {
   readonly code: ErrorCode
@@ -18,7 +18,7 @@ interface Problem {
 /** A problem document as one line. Exit code 3 where the server is not able to answer now, 1 where it said no. */
 export function refusal(problem: Problem, hint = '', status = problem.status ?? 0): CliError {
   const exit = status >= 500 && problem.code !== 'AUDIT_CORRUPT' ? EXIT.unavailable : EXIT.refused
-  return new CliError(exit, `${sentence(problem)}${hint}`, problem)
+  return new CliError(exit, `${printable(sentence(problem))}${hint}`, problem)
 }
 
 /** `body` is null where the answer is not JSON. */

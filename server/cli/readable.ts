@@ -1,4 +1,5 @@
 /** A line of the server's log, for people at a terminal. Apart from the logger: who only reads lines need not load one. */
+import { printable } from './output.js'
 
 /** `17:03:21.042 info  serving  url=http://127.0.0.1:7420` */
 export function readable(line: string): string {
@@ -6,5 +7,5 @@ export function readable(line: string): string {
   const rest = Object.entries(fields).map(([key, value]) => {
     return `  ${key}=${typeof value === 'string' ? value : JSON.stringify(value)}`
   })
-  return `${String(time).slice(11, 23)} ${String(level).padEnd(5)} ${event}${rest.join('')}\n`
+  return `${String(time).slice(11, 23)} ${String(level).padEnd(5)} ${event}${printable(rest.join(''))}\n`
 }

@@ -1,4 +1,5 @@
 /** What a member's flags and address mean for who comes in: its issuer, its key file, and which web pages are kept out. */
+import { readdir } from 'node:fs/promises'
 import { type FirstKey, type GuardOptions, type IssuerWish, type KeyFile, readFirstKey } from '../access/index.js'
 import type { PageRules } from '../http/webpages.js'
 import type { Telemetry } from '../ports/index.js'
@@ -6,6 +7,7 @@ import type { TlsPaths } from '../tls/index.js'
 import { type Address, isLoopback } from './address.js'
 import type { Closing } from './certificates.js'
 import { realClock } from './clock.js'
+import type { Peering } from './peering.js'
 
 export interface EntranceWish {
   readonly address: Address
@@ -26,9 +28,23 @@ export interface Entrance {
   readonly firstKey: FirstKey | null
 }
 
+interface Origin {
+  readonly dataPath: string
+  readonly peering?: Peering
+}
+
+/** Whether this member has data, or may get it from other members. */
+async function mayHaveState({ dataPath, peering }: Origin): Promise<boolean> {
+  return (peering?.listen ?? null) !== null || (await readdir(dataPath).catch(() => [])).length > 0
+}
+
 /** Throws TlsFault. */
-export async function entranceOf(wish: EntranceWish, telemetry: Telemetry, closing: Closing): Promise<Entrance> {
-  const firstKey = wish.keyFile === undefined ? null : await readFirstKey(wish.keyFile)
+export async function entranceOf(
+  wish: EntranceWish & Origin,
+  telemetry: Telemetry,
+  closing: Closing,
+): Promise<Entrance> {
+  const firstKey = wish.keyFile === undefined ? null : await readFirstKey(wish.keyFile, await mayHaveState(wish))
   const issuer =
     wish.issuer && (await (await import('../access/issuer.js')).Issuer.read(wish.issuer, realClock, telemetry))
   closing(async () => issuer?.close())

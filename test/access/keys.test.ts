@@ -1,5 +1,5 @@
 /** Keys: made, shown, rotated and lost as people do it, and never to be found where they do not belong. */
-import { existsSync, readFileSync, statSync } from 'node:fs'
+import { existsSync, readFileSync, rmSync, statSync } from 'node:fs'
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
@@ -128,6 +128,28 @@ t.test("a file's first key is put in once; a rescue gives admin a new one; both 
   t.match(await world.cli(`restore ${backup} --name n1 --data ${dataPath}`), { code: 0 })
   await world.start({ dataPath })
   t.same([await status(null), await status(first), await status(rescue)], [401, 401, 200])
+})
+
+t.test('the init file is needed only while access is off', async (t) => {
+  const world = new AccessWorld(t)
+  const keyFile = { kind: 'init', path: join(world.folder, 'first') } as const
+  const key = newKey()
+  const status = async (key: string | null) => (await world.ask(key, 'GET /v1/leases')).status
+  await t.rejects(world.start({ keyFile }), /first: there is no such file/, 'a new server does not start without it')
+  await world.start()
+  await world.start({ keyFile })
+  await soon(() => world.log.includes('access init file missing'))
+  t.equal(await status(null), 503, 'a server with data starts, and serves nobody')
+  world.file('first', key)
+  await soon(async () => (await status(key)) === 200)
+  world.log = ''
+  for (const remove of [() => world.file('first', ''), () => rmSync(keyFile.path)]) {
+    remove()
+    await world.start({ keyFile })
+    t.same([await status(key), await status(null)], [200, 401])
+  }
+  t.notMatch(world.log, /init file missing/)
+  await t.rejects(world.start({ keyFile: { ...keyFile, kind: 'rescue' } }), /no such file/)
 })
 
 t.test('planted secrets stand in no log, error, metric, history or backup', async (t) => {
