@@ -65,7 +65,9 @@ t.test('the command line switches access on, and keeps keys and roles', async (t
 })
 
 t.test('a lost answer does not lose the first key', async (t) => {
-  const server = createServer((request) => request.socket.destroy())
+  const server = createServer((request, response) =>
+    request.url === '/healthz' ? response.end('{"ok":true}') : request.socket.destroy(),
+  )
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve))
   const init = ['access', 'init', '--url', `http://127.0.0.1:${(server.address() as AddressInfo).port}`]
   t.match(await inProcess(init), { code: 3, out: /^lh_.{43}\n$/, err: /whether it is good/ })

@@ -25,7 +25,7 @@ t.test('every command escapes user text, in tables, in JSON and in errors', asyn
     [0, 'quota', 'get', 'q'],
     [0, 'quota', 'list', '--all'],
     [1, 'quota', 'set', 'q', '--rate', '1/s', '--per-key', '--key', `${key}=missing`],
-    [1, 'pool', 'shard', 'p', key, '--free'],
+    [0, 'pool', 'shard', 'p', key, '--free'],
     [2, 'lease', 'get', 'a', HOSTILE],
     [2, 'lease', 'get', 'a', `--${HOSTILE}`],
   ]
