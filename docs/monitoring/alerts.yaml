@@ -1,5 +1,6 @@
 # Alert rules for Prometheus. Name the job that scrapes the members of a cluster `leasehold`, or change the one rule that
 # asks for it. Each rule says in `see` what to do: the table "Trouble" in docs/operations.md.
+# If your certificates are valid for less than a week, lower the thresholds of the two certificate rules.
 groups:
   - name: leasehold
     rules:
@@ -50,6 +51,26 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: the disk is nearly full"
           see: docs/operations.md#trouble
+      - alert: LeaseholdCertificateExpiresToday
+        expr: (leasehold_certificate_end_seconds > 0) - time() < 24 * 3600
+        labels: { severity: page }
+        annotations:
+          summary: "A certificate in the chain of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          see: docs/operations.md#trouble
+      - alert: LeaseholdHeapNearlyFull
+        expr: nodejs_heap_size_used_bytes / leasehold_heap_limit_bytes > 0.8
+        for: 5m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its heap limit"
+          see: docs/operations.md#trouble
+      - alert: LeaseholdPoolFrozen
+        expr: max by (job, pool) (leasehold_pool_frozen) > 0
+        for: 5m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.job }}: pool {{ $labels.pool }} is frozen, so its missing workers are not replaced"
+          see: docs/operations.md#trouble
 
       # Tomorrow will do.
       - alert: LeaseholdGreedyClient
@@ -90,7 +111,7 @@ groups:
         expr: (leasehold_certificate_end_seconds > 0) - time() < 7 * 24 * 3600
         labels: { severity: ticket }
         annotations:
-          summary: "The certificate of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}"
+          summary: "A certificate in the chain of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
           see: docs/operations.md#trouble
       - alert: LeaseholdStandsStill
         expr: leasehold_loop_stall_seconds > 0.5
@@ -105,4 +126,39 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.instance }} sees cluster time run fast: somebody corrects a clock"
+          see: docs/operations.md#trouble
+      - alert: LeaseholdVoterUnreachable
+        expr: leasehold_voters - leasehold_voters_live > 0 and leasehold_leading == 1
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.job }}: the leader cannot reach {{ $value }} of the voters"
+          see: docs/operations.md#trouble
+      - alert: LeaseholdFrequentLeaderChanges
+        expr: max by (job) (increase(leasehold_leader_changes_total[15m])) > 5
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.job }}: the leader changed {{ $value | humanize }} times in 15 minutes"
+          see: docs/operations.md#trouble
+      - alert: LeaseholdMemberRestarts
+        expr: changes(process_start_time_seconds[30m]) > 2 and leasehold_ready
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.instance }} restarted {{ $value }} times in 30 minutes"
+          see: docs/operations.md#trouble
+      - alert: LeaseholdHighCpu
+        expr: rate(process_cpu_seconds_total[5m]) > 0.9 and leasehold_ready
+        for: 15m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.instance }} uses {{ $value | humanize }} CPU cores; its event loop can use only one"
+          see: docs/operations.md#trouble
+      - alert: LeaseholdPoolWorkersDown
+        expr: >-
+          max by (job, pool) (leasehold_pool_workers{state="down"})
+          > 0.1 * max by (job, pool) (leasehold_pool_workers{state="up"})
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.job }}: {{ $value }} workers of pool {{ $labels.pool }} are down"
           see: docs/operations.md#trouble

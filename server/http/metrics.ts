@@ -1,9 +1,11 @@
 /** The exposition for Prometheus. */
 
+import { LIMITS } from '@leasehold/protocol'
 import type { App } from './app.js'
 import type { Connections } from './connections.js'
 import type { Context } from './context.js'
 import { whyUnready } from './health.js'
+import { poolMetrics } from './pool-metrics.js'
 import { Exposition, NoQuery, responses } from './schemas.js'
 
 /** Registered only where there is something to expose. */
@@ -20,9 +22,15 @@ export function metricsRoutes(app: App, context: Context, connections: Connectio
         response: responses({ 200: Exposition }, [], 'text/plain'),
       },
     },
-    async (_request, reply) => {
+    async (request, reply) => {
       const { gate } = context.intake
-      const { memberId, leader, leases, waiters, commitIndex, firstIndex, lastIndex, appliedIndex } = replica.status
+      const { status } = replica
+      const { memberId, leader, leases, waiters, commitIndex, firstIndex, lastIndex, appliedIndex } = status
+      const voters = status.peers.filter(({ voter }) => voter)
+      // A leader knows who answers it; other members know which links are up.
+      const live = voters.filter(({ peer, active }) => peer === status.self || (active ?? status.heardOf?.has(peer)))
+      telemetry.gauge('voters', voters.length)
+      telemetry.gauge('voters_live', live.length)
       telemetry.gauge('connections', connections.count)
       telemetry.gauge('intake_in_flight', gate.inFlight)
       telemetry.gauge('intake_limit', Math.floor(gate.limit))
@@ -34,7 +42,10 @@ export function metricsRoutes(app: App, context: Context, connections: Connectio
       telemetry.gauge('apply_lag', Math.max(0, commitIndex - appliedIndex))
       telemetry.gauge('applied_index', appliedIndex)
       telemetry.gauge('log_entries', lastIndex + 1 - firstIndex)
-      return reply.type(metrics.contentType).send(await metrics.text())
+      const all = replica.state.listPools({ prefix: '', after: null, limit: LIMITS.poolsMax }).pools
+      const pools = poolMetrics(all, (name) => request.unit.pass.may('pool:read', name))
+      const text = await metrics.text({ leaderChanges: status.leaderChanges ?? 0, pools })
+      return reply.type(metrics.contentType).send(text)
     },
   )
 }

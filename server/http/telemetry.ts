@@ -2,24 +2,51 @@
  * Telemetry as production has it: counts for prom-client, lines for pino. Requests are counted in plain maps and handed
  * to prom-client when somebody scrapes, because they come by the hundred thousand. Must never throw into its caller.
  */
+import { CLASS, ERRORS, type LossReason, OP } from '@leasehold/protocol'
 import type { Logger } from 'pino'
 import { Counter, Gauge, Histogram, Registry } from 'prom-client'
 import type { ConnectionRefusal, GaugeName, RefusalCause, Stage, Telemetry } from '../ports/index.js'
+import type { PoolMetrics } from './pool-metrics.js'
+import { registerProcessMetrics } from './process-metrics.js'
+
+/** Values that are read from the replica for one scrape, and are not plain gauges. */
+export interface ClusterMetrics {
+  readonly leaderChanges: number
+  readonly pools: readonly PoolMetrics[]
+}
 
 /** What /metrics serves. */
 export interface MetricsSource {
   readonly contentType: string
   /** The exposition, as text. */
-  text(): Promise<string>
+  text(cluster?: ClusterMetrics): Promise<string>
 }
 
 const STAGE_SECONDS = [0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1, 5]
 const FLUSH_COMMANDS = [1, 4, 16, 64, 256, 1_024, 4_096, 16_384]
 
+/** All members of a union: the compiler rejects a call that leaves one out. */
+const valuesOf = <Value extends string>(all: Record<Value, 0>) => Object.keys(all) as Value[]
+
+const STAGES = valuesOf<Stage>({ intake: 0, queue: 0, apply: 0, reply: 0 })
+const REFUSAL_CAUSES = valuesOf<RefusalCause>({ busy: 0, share: 0, deadline: 0, disk: 0, bound: 0, stopping: 0 })
+const CONNECTION_REFUSALS = valuesOf<ConnectionRefusal>({ connections: 0, sessions: 0, slow: 0, credential: 0 })
+const LOSS_REASONS = valuesOf<Exclude<LossReason, 'suspended' | 'unreachable'>>({
+  expired: 0,
+  released: 0,
+  revoked: 0,
+  transferred: 0,
+  superseded: 0,
+  deleted: 0,
+  unknown: 0,
+})
+
 /** With their help. */
 const GAUGES: Readonly<Record<GaugeName, string>> = {
   ready: '1 while this member serves, as /readyz says it',
   leading: '1 at the member that leads',
+  voters: 'Voting members in the configuration',
+  voters_live: 'Voters that this member is in contact with, itself included',
   leases: 'Live leases in the applied state',
   waiters: 'Acquires that stand in a queue',
   sessions: 'Open sessions',
@@ -42,7 +69,7 @@ const GAUGES: Readonly<Record<GaugeName, string>> = {
   connections: 'Open connections of clients, sessions among them',
   certificate_end_seconds: 'Earliest expiry in the certificate chains in use, CAs included, since 1970; 0 without TLS',
   disk_free_bytes: 'Room on the disk of the data directory',
-  disk_low: '1 while so little room is left that this member is not ready',
+  disk_low: '1 while free space is below --disk-low-bytes',
 }
 
 export class ServerTelemetry implements Telemetry, MetricsSource {
@@ -57,6 +84,7 @@ export class ServerTelemetry implements Telemetry, MetricsSource {
   readonly #stages: Histogram<'stage'>
   readonly #flushSeconds: Histogram
   readonly #flushCommands: Histogram
+  readonly #setCluster: (cluster: ClusterMetrics) => void
   readonly #gauges = new Map<string, Gauge>()
   readonly #beforeReading: (() => void)[] = []
 
@@ -111,8 +139,33 @@ export class ServerTelemetry implements Telemetry, MetricsSource {
       buckets: FLUSH_COMMANDS,
       registers,
     })
+    this.#setCluster = registerClusterMetrics(this.#registry)
     for (const [name, help] of Object.entries(GAUGES))
       this.#gauges.set(name, new Gauge({ name: `leasehold_${name}`, help, registers }))
+    registerProcessMetrics(this.#registry)
+    this.#startAtZero()
+  }
+
+  /**
+   * Prometheus misses the first increase of a series that appears with a value above 0. Errors of the caller are left out, apart from lost
+   * leases: there are too many combinations.
+   */
+  #startAtZero(): void {
+    const zero = (counts: Map<string, number>, keys: readonly string[]): void => {
+      for (const key of keys) counts.set(key, 0)
+    }
+    const failures = Object.entries(ERRORS).flatMap(([code, { status }]) => (status >= 500 ? [code] : []))
+    for (const op of [...Object.keys(OP), 'cluster', 'access']) {
+      const outcomes = within(this.#requests, op)
+      zero(within(outcomes, 'ok'), [''])
+      zero(within(outcomes, 'gone'), [''])
+      zero(within(outcomes, 'failed'), failures)
+      if (op === 'acquire') zero(within(outcomes, 'offered'), [''])
+      if (op === 'renew') zero(within(outcomes, 'refused'), LOSS_REASONS)
+    }
+    for (const workClass of Object.keys(CLASS)) zero(within(this.#refusals, workClass), REFUSAL_CAUSES)
+    for (const reason of CONNECTION_REFUSALS) this.#connectionsRefused.inc({ reason }, 0)
+    for (const stage of STAGES) this.#stages.zero({ stage })
   }
 
   get contentType(): string {
@@ -124,8 +177,9 @@ export class ServerTelemetry implements Telemetry, MetricsSource {
     this.#beforeReading.push(task)
   }
 
-  text(): Promise<string> {
+  text(cluster?: ClusterMetrics): Promise<string> {
     for (const task of this.#beforeReading) task()
+    if (cluster !== undefined) this.#setCluster(cluster)
     return this.#registry.metrics()
   }
 
@@ -175,6 +229,36 @@ export class ServerTelemetry implements Telemetry, MetricsSource {
     counter.reset()
     for (const [workClass, causes] of this.#refusals)
       for (const [cause, count] of causes) counter.inc({ class: workClass, cause }, count)
+  }
+}
+
+/** Returns a function that replaces their values, so that a deleted pool leaves no series behind. */
+function registerClusterMetrics(registry: Registry): (cluster: ClusterMetrics) => void {
+  const registers = [registry]
+  const changes = new Counter({
+    name: 'leasehold_leader_changes_total',
+    help: 'Leader changes that this process has seen',
+    registers,
+  })
+  const poolWorkers = new Gauge({
+    name: 'leasehold_pool_workers',
+    help: 'Workers of a pool, by state',
+    labelNames: ['pool', 'state'],
+    registers,
+  })
+  const poolFrozen = new Gauge({
+    name: 'leasehold_pool_frozen',
+    help: '1 while so many workers of a pool are missing that none is replaced',
+    labelNames: ['pool'],
+    registers,
+  })
+  return ({ leaderChanges, pools }) => {
+    for (const metric of [changes, poolWorkers, poolFrozen]) metric.reset()
+    changes.inc(leaderChanges)
+    for (const { pool, frozen, ...workers } of pools) {
+      for (const [state, count] of Object.entries(workers)) poolWorkers.set({ pool, state }, count)
+      poolFrozen.set({ pool }, frozen)
+    }
   }
 }
 

@@ -84,6 +84,8 @@ export interface LogStatus {
   readonly peers: readonly PeerStatus[]
   /** What another member says that turns this one away, for people; null or left out: none does. */
   readonly refusal?: string | null
+  /** Leader changes that this process has seen. */
+  readonly leaderChanges?: number
 }
 
 export interface ReplicatedLog {

@@ -131,7 +131,8 @@ export class RaftLog implements ReplicatedLog {
 
   get status(): LogStatus {
     const core = this.#state === 'live' ? this.#core.status : null
-    return statusOf(core, this.#store.recovered, this.#configuration.addresses, this.#options.transport)
+    const status = statusOf(core, this.#store.recovered, this.#configuration.addresses, this.#options.transport)
+    return { ...status, leaderChanges: this.#reign.leaderChanges }
   }
 
   get lastIndex(): LogIndex {

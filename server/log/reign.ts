@@ -16,6 +16,10 @@ export class Reign {
   readonly #hooks: ReignHooks
   /** What was told last. */
   #told: { readonly term: Term; readonly leader: PeerId | null; readonly leading: boolean } | null = null
+  /** The newest term in which a leader was known; null before the first. */
+  #ledTerm: Term | null = null
+  /** New leaders seen since the first. A leader that is elected again in a later term counts. */
+  leaderChanges = 0
 
   constructor(telemetry: Telemetry, hooks: ReignHooks) {
     this.#telemetry = telemetry
@@ -34,6 +38,10 @@ export class Reign {
   /** `complete`: the end of the log is known here. */
   notice({ id, role, term, leader }: RaftStatus, complete: boolean): void {
     const told = this.#told
+    if (leader !== null && term !== this.#ledTerm) {
+      if (this.#ledTerm !== null) this.leaderChanges++
+      this.#ledTerm = term
+    }
     if (role === 'leader') {
       if (told?.leading && told.term === term) return
       if (told?.leading) this.#follow(term, null)

@@ -4,6 +4,8 @@
 export type GaugeName =
   | 'ready'
   | 'leading'
+  | 'voters'
+  | 'voters_live'
   | 'leases'
   | 'waiters'
   | 'sessions'

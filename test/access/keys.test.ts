@@ -187,7 +187,7 @@ t.test('planted secrets stand in no log, error, metric, history or backup', asyn
   const all = JSON.stringify(said) + world.log
   for (const secret of secrets) t.notOk(all.includes(secret.slice(0, 16)), secret)
   t.match(world.log, /"credential refused","address":"127.0.0.1","count":1,/)
-  t.match(all, /connections_refused_total\{reason=\\"credential\\"\} \d/)
+  t.match(all, /connections_refused_total\{reason=\\"credential\\"\} [1-9]/)
 })
 
 t.test('a flood of wrong keys is counted in full, in few lines', async (t) => {

@@ -9,7 +9,11 @@ const dashboard = read('monitoring/dashboard.json')
 
 /** As they stand in expressions; of a histogram there are several series. */
 const metricsIn = (text: string) =>
-  new Set([...text.matchAll(/\bleasehold_[a-z_]+/g)].map(([name]) => name.replace(/_(?:bucket|sum|count)$/, '')))
+  new Set(
+    [...text.matchAll(/\b(?:leasehold|process|nodejs)_[a-z_]+/g)].map(([name]) =>
+      name.replace(/_(?:bucket|sum|count)$/, ''),
+    ),
+  )
 
 t.test('a server exposes every metric that alerts, the dashboard and the manual name', async (t) => {
   const { url } = await serving(t, `${scratch(t)}/data`)

@@ -65,6 +65,7 @@ for (const { faults, down = 0, changesMax } of CASES) {
     const changes = cluster.leader.replica.status.term - term
     t.ok(changes <= changesMax, `${changes} leader changes`)
     t.equal(failed, 0)
+    t.equal(leader.replica.status.leaderChanges, changes, 'each is counted')
     if (damaged && faults.includes('none')) t.ok(cluster.members.at(-1)!.replica.ready, 'the learner got its snapshot')
     await cluster.close()
   })

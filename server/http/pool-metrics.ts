@@ -1,0 +1,35 @@
+/** Chooses the pools that `/metrics` reports by name, so that the number of series stays bounded. */
+import type { PoolView } from '@leasehold/protocol'
+
+const NAMED_POOLS_MAX = 100
+/** The label of the sum of all pools that are not named. It is not a valid pool name. */
+const OTHER_POOLS = '(other)'
+
+export interface PoolMetrics {
+  readonly pool: string
+  readonly up: number
+  readonly down: number
+  readonly waiting: number
+  /** Number of frozen pools: 0 or 1, except in the sum. */
+  readonly frozen: number
+}
+
+type Pool = Pick<PoolView, 'name' | 'up' | 'down' | 'waiting' | 'frozen'>
+
+/** Unhealthy pools are named first. Those beyond the limit, and those that the caller may not read, are summed. */
+export function poolMetrics(pools: readonly Pool[], mayRead: (name: string) => boolean): PoolMetrics[] {
+  const worstFirst = [...pools].sort((a, b) => Number(b.frozen) - Number(a.frozen) || b.down - a.down)
+  const named: PoolMetrics[] = []
+  const other = { pool: OTHER_POOLS, up: 0, down: 0, waiting: 0, frozen: 0 }
+  for (const { name, up, down, waiting, frozen } of worstFirst) {
+    if (named.length < NAMED_POOLS_MAX && mayRead(name)) {
+      named.push({ pool: name, up, down, waiting, frozen: Number(frozen) })
+      continue
+    }
+    other.up += up
+    other.down += down
+    other.waiting += waiting
+    other.frozen += Number(frozen)
+  }
+  return named.length < pools.length ? [...named, other] : named
+}
