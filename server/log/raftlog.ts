@@ -16,7 +16,7 @@ import {
 } from '@leasehold/protocol'
 import type { Clock, Random, Telemetry, Transport } from '../ports/index.js'
 import type { Raft, RaftLimits, Write } from '../raft/index.js'
-import type { Recovered, SnapshotHead, Store } from '../storage/index.js'
+import type { OutgoingSnapshot, Recovered, SnapshotHead, Store } from '../storage/index.js'
 import { Behind } from './behind.js'
 import { Breath } from './breath.js'
 import { Fetching } from './fetching.js'
@@ -217,6 +217,20 @@ export class RaftLog implements ReplicatedLog {
     return this.#reads.barrier()
   }
 
+  /**
+   * A snapshot that includes every write acknowledged before the call, for a backup. Rejects with NO_QUORUM if this
+   * member cannot confirm that with a majority, or cannot catch up in time.
+   */
+  async currentSnapshot(): Promise<OutgoingSnapshot> {
+    await this.readBarrier()
+    const index = this.#appliedIndex
+    await this.#checkpointed()
+    const snapshot = await this.#options.store.snapshot()
+    if (snapshot.head.index >= index) return snapshot
+    await snapshot.close()
+    throw new ProtocolError('NO_QUORUM', 'this member is installing a snapshot; try again, or use another member')
+  }
+
   trim(through: LogIndex): void {
     const first = logIndex(through + 1)
     // What follows a snapshot that is being handed over stays for its receiver.
@@ -370,15 +384,19 @@ export class RaftLog implements ReplicatedLog {
     this.#follower.linked(peer, change)
   }
 
+  /** Resolves once the state as applied now is on disk, unless a snapshot is being installed. */
+  #checkpointed(): Promise<void> {
+    return this.#flushes.carrying(() => {
+      this.#follower.checkpoint()
+      this.flush()
+    })
+  }
+
   #snapshotsOf(follower: LogFollower): Snapshots {
     const { store, clock, telemetry } = this.#options
     return new Snapshots({
       ...{ store, clock, telemetry, follower, links: this.#links },
-      checkpointed: () =>
-        this.#flushes.carrying(() => {
-          this.#follower.checkpoint()
-          this.flush()
-        }),
+      checkpointed: () => this.#checkpointed(),
       needed: ({ index, term }) => this.#state === 'live' && this.#core.needsSnapshot(index, term),
       paused: async () => {
         this.#installing = true

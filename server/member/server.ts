@@ -3,7 +3,6 @@
  * and closed in the other. Must never answer before it has recovered, nor leave anything open behind when it cannot start.
  */
 import type { AddressInfo } from 'node:net'
-import { Readable } from 'node:stream'
 import { putFirstKey } from '../access/index.js'
 import type { ServerTelemetry } from '../http/index.js'
 import { LevelDisk } from '../leveldb/disk.js'
@@ -13,9 +12,10 @@ import { Door, type Sockets } from '../peers/index.js'
 import { createPublisher } from '../publish/index.js'
 import { createQuotas } from '../quota/index.js'
 import { type RetentionOptions, Shell } from '../replica/index.js'
-import { backupBytes, HEADROOM, Headroom, openStore, type Store } from '../storage/index.js'
+import { HEADROOM, Headroom, openStore, type Store } from '../storage/index.js'
 import type { TlsPaths } from '../tls/index.js'
 import type { Address } from './address.js'
+import { backupStream } from './backup-stream.js'
 import { portsOf } from './certificates.js'
 import { realClock } from './clock.js'
 import { addressText } from './clusterlist.js'
@@ -135,7 +135,7 @@ async function opened(config: ServerConfig, closing: (close: () => Promise<void>
     metrics: telemetry,
     ...(port !== null && { port }),
     limits: connectionLimits(openFilesMax()),
-    backup: async () => Readable.from(backupBytes(await store.snapshot()), { objectMode: false }),
+    backup: async () => backupStream(await log.currentSnapshot()),
     ...(peers !== null && { peers }),
     ...shared,
   })

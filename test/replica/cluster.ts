@@ -1,5 +1,6 @@
 /** Members of the real parts over disks in RAM, linked in memory, under one clock that the test moves. */
 import { type ClientCommand, peerIdOf, type Reply } from '@leasehold/protocol'
+import type { RaftLog } from '@leasehold/server/log'
 import { foundingEntry, type Machine } from '@leasehold/server/machine'
 import { type Clock, type Random, silent, type Telemetry } from '@leasehold/server/ports'
 import type { Replica, ReplicaOptions } from '@leasehold/server/replica'
@@ -72,6 +73,7 @@ export class Member {
   replica!: Replica
   machine!: Machine
   store!: Store
+  log!: RaftLog
   up = false
   starts = 0
   /** Its next start is of this one. */
@@ -107,6 +109,7 @@ export class Member {
     const introduced = this.introduced
     const transport = network.transport(this.peer, formats)
     const log = new RaftLog({ ...shared, transport, ...(introduced !== null && { introduced }) })
+    this.log = log
     const headroom = new Headroom(() => store.freeBytes(), { lowBytes: 1_000_000, enoughBytes: 2_000_000 })
     const starting = createReplica({ ...shared, log, machine, memberId, headroom, freshMachine, ...options })
     let settled = false
