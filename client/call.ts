@@ -5,6 +5,7 @@
 import type { Criticality, ErrorCode, Op } from '@leasehold/protocol'
 import { Deadline } from './deadline.js'
 import type { Executed, LeaseholdError } from './errors.js'
+import type { SendQueue } from './send-queue.js'
 import type { Mark } from './validity.js'
 
 export const STATE = {
@@ -57,9 +58,9 @@ export abstract class Call extends Deadline {
   queued = false
   /** Renewals retry on a budget of their own. */
   readonly renewal: boolean = false
-  /** Waits for its budget where others fail at once. */
+  /** Waits for retry budget even after an OVERLOADED refusal, which fails other calls. */
   readonly patient: boolean = false
-  /** Asked for by a caller who can be told at once to come back later. */
+  /** A caller waits for it, so it is paced, and may be shed under overload. */
   readonly deferrable: boolean = false
   /** Needs the cluster time before it can be sent (it carries a request token). */
   readonly timed: boolean = false
@@ -70,6 +71,10 @@ export abstract class Call extends Deadline {
   /** The last refusal, for the error if there is no better answer. */
   refusal: Refusal | null = null
   table: CallTable | null = null
+  /** Where it waits to be sent, and its neighbors while it does. */
+  queue: SendQueue | null = null
+  ahead: Call | null = null
+  behind: Call | null = null
   #first: Mark | null = null
   readonly #marks: (Mark | undefined)[] = []
 

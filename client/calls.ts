@@ -3,7 +3,10 @@
  * budget and the deadline, and fails what has no answer by then. One layer retries, and this is it.
  */
 import {
+  CLASS,
+  CRITICALITY,
   type Criticality,
+  classOf,
   ERRORS,
   type ErrorCode,
   errorOfWire,
@@ -17,11 +20,11 @@ import { type Call, type CallTable, STATE } from './call.js'
 import type { Clocks, Timeline } from './clocks.js'
 import type { Contact } from './contact.js'
 import type { DeadlineWheel } from './deadline.js'
-import { closed, fateOf, LeaseholdError, noAnswer } from './errors.js'
+import { closed, fateOf, LeaseholdError, noAnswer, overloaded } from './errors.js'
 import type { Journal } from './journal.js'
 import { Outbox } from './outbox.js'
 import { Restraint, weightOf } from './restraint.js'
-import type { RetryBudget } from './retry.js'
+import { BACKOFF_BASE_MS, type RetryBudget } from './retry.js'
 import type { Session } from './session.js'
 import type { Thrift } from './thrift.js'
 import { TurnedBack } from './turnedback.js'
@@ -29,7 +32,9 @@ import { Vigil } from './vigil.js'
 
 /** After so long without an answer, somebody asks whether the member is there at all. */
 const SUSPECT_MS = 250
-/** Unanswered requests of one client. */
+/** A refusal that took this long means that the member stalled, not that it sheds load. */
+const STALL_MS = 1_000
+/** Unanswered requests of one client. Renewals and releases are accepted beyond it. */
 const CALLS_MAX = 65_536
 
 /** A refusal of this member, not of the cluster: another one may do. */
@@ -66,7 +71,6 @@ export class Calls implements CallTable {
   /** Those whose pause is over, and that only lack the budget for their next attempt. */
   readonly #poor = new Set<Call>()
   #lastId = 0
-  #inFlight = 0
   #closed = false
   /** Called when the last request has its answer. */
   whenIdle: (() => void) | null = null
@@ -81,7 +85,6 @@ export class Calls implements CallTable {
     })
     this.#outbox = new Outbox({
       ...parts,
-      inFlight: () => this.#inFlight,
       sent: (call, nowMs) => this.#sent(call, nowMs),
       unsendable: (call, error) =>
         this.#fail(call, new LeaseholdError('INVALID_ARGUMENT', error.message, { executed: call.executed })),
@@ -123,6 +126,7 @@ export class Calls implements CallTable {
     if (call.id === 0 || this.#byId.get(call.id) !== call) return
     this.#remove(call)
     this.#parts.journal.gaveUp(call, 'ABORTED')
+    this.#outbox.schedule()
   }
 
   /** Whether the process stays alive for this call's answer. */
@@ -174,6 +178,7 @@ export class Calls implements CallTable {
   /** There is a connection: what was under way when the last one went is sent again, for one token of each budget. */
   opened(): void {
     this.#restraint.forget()
+    this.#outbox.opened()
     const nowMs = this.#parts.clocks.monotonicMs()
     const paid = new Map<RetryBudget, boolean>()
     for (const call of this.#byId.values()) {
@@ -202,9 +207,10 @@ export class Calls implements CallTable {
   }
 
   replies(replies: readonly WireReply[]): void {
+    const nowMs = this.#parts.clocks.monotonicMs()
     for (const [id, attempt, code, fields] of replies) {
       const call = this.#byId.get(id)
-      if (call !== undefined) this.#reply(call, attempt, code, fields)
+      if (call !== undefined) this.#reply(call, attempt, code, fields, nowMs)
     }
     this.#outbox.schedule()
   }
@@ -220,7 +226,7 @@ export class Calls implements CallTable {
   /** A call's moment has come: its deadline, the end of an attempt's patience, or of a pause. */
   due(call: Call, nowMs: number): void {
     if (nowMs >= call.deadlineMs) {
-      this.#fail(call, this.errorOf(call))
+      this.#expire(call)
       return
     }
     if (call.state === STATE.backoff) {
@@ -235,16 +241,22 @@ export class Calls implements CallTable {
         return
       }
       const waitMs = thrift.waitMs(call, nowMs)
-      if (waitMs === 0) {
-        this.#backOff(call, nowMs, thrift.pauseMs(call, nowMs, 0))
-        return
-      }
-      if (call.patient) {
-        this.#parts.wheel.set(call, Math.min(call.deadlineMs, nowMs + waitMs))
-        return
-      }
+      // Without budget the attempt stays in flight: its answer may still come, and its slot must not admit more.
+      if (waitMs > 0) this.#parts.wheel.set(call, Math.min(call.deadlineMs, nowMs + waitMs))
+      else if (call.patient) this.#backOff(call, nowMs, thrift.pauseMs(call, nowMs, 0))
+      else this.#again(call, nowMs)
+      return
     }
     this.#parts.wheel.set(call, call.deadlineMs)
+  }
+
+  #expire(call: Call): void {
+    if (call.state === STATE.ready && call.queue!.congested && this.#parts.contact.open) {
+      const detail =
+        'timed out in the send queue: the member is overloaded; send fewer requests at once, or raise the timeout'
+      this.#fail(call, overloaded(detail, { executed: call.executed, retryAfterMs: STALL_MS }))
+    } else this.#fail(call, this.errorOf(call))
+    this.#outbox.schedule()
   }
 
   /** Why a call has no answer: the last refusal, or else that nobody answered. */
@@ -252,11 +264,11 @@ export class Calls implements CallTable {
     return noAnswer(call, this.#parts.contact)
   }
 
-  #reply(call: Call, attempt: number, code: number, fields: readonly unknown[]): void {
+  #reply(call: Call, attempt: number, code: number, fields: readonly unknown[], nowMs: number): void {
     const mark = call.markOf(attempt)
     if (mark === null) return
     if (code === QUEUED) {
-      this.#queued(call, attempt)
+      this.#queued(call, attempt, nowMs)
       return
     }
     const error = code === OK || code === OFFERED ? null : errorOfWire(code)
@@ -266,12 +278,18 @@ export class Calls implements CallTable {
     }
     const { contact, journal, thrift } = this.#parts
     thrift.budgetOf(call).success()
-    if (!call.queued) this.#restraint.accepted(call)
+    this.#accepted(call, nowMs)
     contact.served()
     this.#remove(call)
     if (this.#poor.size > 0) this.#relieve()
     journal.answered(call, code)
     call.answered(code, fields, mark)
+  }
+
+  #accepted(call: Call, nowMs: number): void {
+    if (call.queued) return
+    this.#restraint.accepted(call)
+    call.queue!.accepted(nowMs - call.sentMs)
   }
 
   /** The cluster serves again: those who only saved its strength go on together, in one frame. */
@@ -283,15 +301,16 @@ export class Calls implements CallTable {
     this.#poor.clear()
   }
 
-  #queued(call: Call, attempt: number): void {
-    if (!call.queued) this.#restraint.accepted(call)
+  #queued(call: Call, attempt: number, nowMs: number): void {
+    this.#accepted(call, nowMs)
     call.queued = true
     if (attempt !== call.attempt || call.state !== STATE.sent) return
-    this.#leaveFlight(call, STATE.queued)
+    this.#outbox.setState(call, STATE.queued)
     this.#parts.contact.served()
     this.#parts.contact.listen()
+    if (this.#poor.size > 0) this.#relieve()
     const patienceMs = call.queuedForMs() + this.#parts.attemptMs
-    this.#parts.wheel.set(call, Math.min(call.deadlineMs, this.#parts.clocks.monotonicMs() + patienceMs))
+    this.#parts.wheel.set(call, Math.min(call.deadlineMs, nowMs + patienceMs))
   }
 
   #turnedAway(call: Call, attempt: number, code: ErrorCode, fields: readonly unknown[]): void {
@@ -300,9 +319,13 @@ export class Calls implements CallTable {
     const nowMs = this.#parts.clocks.monotonicMs()
     call.refusal = { code, detail, retryAfterMs, more: fields.slice(2) }
     this.#parts.journal.refused(code)
-    if (code === 'OVERLOADED') this.#restraint.refused(call, nowMs)
     if (fateOf(code) === 'no') call.open--
+    if (code === 'OVERLOADED') this.#parts.contact.overloaded()
     if (attempt !== call.attempt || call.state === STATE.backoff || call.state === STATE.ready) return
+    if (code === 'OVERLOADED') {
+      if (this.#requeue(call, nowMs, retryAfterMs)) return
+      this.#restraint.refused(call, nowMs)
+    }
     if (!ERRORS[code].retryable) {
       this.#fail(call, this.errorOf(call))
       return
@@ -312,18 +335,42 @@ export class Calls implements CallTable {
       return
     }
     const { thrift } = this.#parts
-    const pauseMs = thrift.pauseMs(call, nowMs, retryAfterMs)
-    const poor = !call.patient && (thrift.waitMs(call, nowMs) > 0 || this.#restraint.forbidsRetry(call, nowMs))
-    // An answer takes as long as this one did.
-    const answeredMs = nowMs + pauseMs + (nowMs - call.sentMs)
+    // An outage may end at any moment, so the backoff leaves time for another attempt.
+    const pauseMsMax =
+      code === 'OVERLOADED'
+        ? Number.POSITIVE_INFINITY
+        : Math.max((call.deadlineMs - nowMs) / 2, retryAfterMs, BACKOFF_BASE_MS)
+    const pauseMs = Math.min(thrift.pauseMs(call, nowMs, retryAfterMs), pauseMsMax)
+    const poor =
+      !thrift.waitsForBudget(call) && (thrift.waitMs(call, nowMs) > 0 || this.#restraint.forbidsRetry(call, nowMs))
+    // The next answer takes as long as this one did, unless the member stalled.
+    const tookMs = nowMs - call.sentMs
+    const answeredMs = nowMs + pauseMs + (tookMs < STALL_MS ? tookMs : 0)
     if (poor || answeredMs >= call.deadlineMs) this.#fail(call, this.errorOf(call))
     else this.#backOff(call, nowMs, pauseMs)
+  }
+
+  /**
+   * A call that was refused because of this client's own burst, or of a stall, goes back into its queue and costs no budget.
+   * That cannot become a retry storm: the window shrinks, so each further attempt needs an answer or a pause first.
+   */
+  #requeue(call: Call, nowMs: number, retryAfterMs: number): boolean {
+    const { thrift, wheel } = this.#parts
+    if (!this.#outbox.paces(call) || thrift.isOnce(call) || call.criticality === CRITICALITY.sheddable) return false
+    const stalled = nowMs - call.sentMs >= STALL_MS
+    if (!stalled && !call.queue!.bursting) return false
+    const resumeMs = nowMs + thrift.pauseMs(call, nowMs, retryAfterMs)
+    call.refusal = null
+    wheel.set(call, call.deadlineMs)
+    if (call.queue!.bursting) this.#outbox.requeue(call, resumeMs)
+    else this.#outbox.add(call)
+    return true
   }
 
   /** Why it is not even sent, or null. */
   #refusalOf(call: Call): LeaseholdError | null {
     if (this.#closed) return closed('no')
-    if (this.#byId.size >= CALLS_MAX) {
+    if (this.#byId.size >= CALLS_MAX && classOf(call.op, 1) > CLASS.release) {
       const detail = `more than ${CALLS_MAX} requests of this client wait for an answer`
       return new LeaseholdError('LIMIT_REACHED', detail, { executed: 'no' })
     }
@@ -338,7 +385,7 @@ export class Calls implements CallTable {
   }
 
   #backOff(call: Call, nowMs: number, pauseMs: number): void {
-    this.#leaveFlight(call, STATE.backoff)
+    this.#outbox.setState(call, STATE.backoff)
     this.#parts.wheel.set(call, Math.min(call.deadlineMs, nowMs + pauseMs))
   }
 
@@ -348,31 +395,24 @@ export class Calls implements CallTable {
       this.#fail(call, this.errorOf(call))
       return
     }
-    this.#leaveFlight(call, STATE.stranded)
+    this.#outbox.setState(call, STATE.stranded)
     this.#parts.wheel.set(call, call.deadlineMs)
   }
 
-  /** The pause is over: another attempt, if the budget has it. The patient wait for the budget; others fail. */
+  /** The pause is over: another attempt, if the budget has it. Otherwise it waits for the budget, or fails. */
   #again(call: Call, nowMs: number): void {
-    this.#poor.delete(call)
+    const waited = this.#poor.delete(call)
     if (this.#parts.thrift.spend(call, nowMs)) {
       this.#parts.wheel.set(call, call.deadlineMs)
       this.#outbox.add(call)
-    } else if (call.patient) this.#waitForBudget(call, nowMs)
+    } else if (waited || this.#parts.thrift.waitsForBudget(call)) this.#waitForBudget(call, nowMs)
     else this.#fail(call, this.errorOf(call))
   }
 
   #sent(call: Call, nowMs: number): void {
     const { attemptMs, journal, wheel } = this.#parts
-    call.state = STATE.sent
-    this.#inFlight++
     journal.sent(call)
     wheel.set(call, Math.min(call.deadlineMs, nowMs + Math.min(attemptMs, SUSPECT_MS)))
-  }
-
-  #leaveFlight(call: Call, state: Call['state']): void {
-    if (call.state === STATE.sent) this.#inFlight--
-    call.state = state
   }
 
   #fail(call: Call, error: LeaseholdError): void {
@@ -384,7 +424,7 @@ export class Calls implements CallTable {
   #remove(call: Call): void {
     this.#byId.delete(call.id)
     this.#poor.delete(call)
-    this.#leaveFlight(call, STATE.idle)
+    this.#outbox.setState(call, STATE.idle)
     this.#parts.wheel.clear(call)
     if (call.holds) this.#vigil.leave()
     if (this.#byId.size === 0) this.whenIdle?.()

@@ -23,6 +23,7 @@ import {
 import { afterAwake } from './awake.js'
 import type { Timer } from './clocks.js'
 import type { Endpoint } from './endpoints.js'
+import { hedgedDial } from './hedged-dial.js'
 import type { Socket } from './socket.js'
 import type { World } from './world.js'
 
@@ -65,6 +66,7 @@ export class Connection {
   #state: 'dialling' | 'open' | 'closing' | 'over' = 'dialling'
   #heardMs = 0
   #pinged = false
+  #silent = false
   #timer: Pick<Timer, 'cancel'>
   #whenGone: (() => void) | null = null
 
@@ -81,7 +83,8 @@ export class Connection {
     this.#owner = owner
     this.#hello = hello
     this.#timer = afterAwake(world.clocks, greetingMs, () => this.#late(greetingMs))
-    this.#socket = world.dial(endpoint.url, {
+    const dial = alone ? hedgedDial(world.dial, world.clocks) : world.dial
+    this.#socket = dial(endpoint.url, {
       reached: () => alone && this.#wait(LINE_FIRST_WORD_MS),
       inLine: () => queues && this.#wait(LINE_WORD_MS),
       opened: () => this.#greet(),
@@ -96,6 +99,11 @@ export class Connection {
 
   get open(): boolean {
     return this.#state === 'open'
+  }
+
+  /** A ping has found nobody so far. */
+  get silent(): boolean {
+    return this.#silent
   }
 
   send(frame: Uint8Array): void {
@@ -116,6 +124,7 @@ export class Connection {
     this.#socket.ping()
     this.#after(QUIET_MS, () => {
       this.#after(SILENCE_MS - QUIET_MS, () => this.#fail(`${this.endpoint.url} does not answer`))
+      this.#silent = true
       this.#owner.quiet(this)
     })
   }
@@ -162,6 +171,7 @@ export class Connection {
     this.#heardMs = this.#world.clocks.monotonicMs()
     if (!this.#pinged) return
     this.#pinged = false
+    this.#silent = false
     if (this.#state === 'open') this.#timer.cancel()
   }
 

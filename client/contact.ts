@@ -14,7 +14,7 @@ import {
 } from '@leasehold/protocol'
 import type { Timer } from './clocks.js'
 import { Connection, type ConnectionOwner } from './connection.js'
-import type { Endpoint, Endpoints } from './endpoints.js'
+import { type Endpoint, type Endpoints, originOf } from './endpoints.js'
 import type { Journal } from './journal.js'
 import { backoffMs, jitter } from './retry.js'
 import type { World } from './world.js'
@@ -38,9 +38,21 @@ const HEARD_MS = 200
 const AWAY_MS = 10_000
 /** Who stays connected for good looks so often whether the member that it would begin with serves again; or up to twice as seldom. */
 const HOME_MS = 300_000
-/** The jitter of reconnects, and of going home, is that of requests with these numbers. */
+/**
+ * A member that keeps refusing as overloaded is left after a random time between `minMs` and `maxMs`, so its clients leave one by
+ * one, and the rest stay once it has recovered. Each move multiplies that time by `backoff`, so a cluster that is overloaded
+ * everywhere sees few moves.
+ */
+const MOVE = { minMs: 500, maxMs: 2_000, backoff: 4, movesMax: 3 } as const
+/** An overload has ended after this time without a refusal, and the backoff resets after the longer one. */
+const CALM_MS = 2_000
+const RESET_MS = 60_000
+/** A single endpoint may lead to several members. If its member does not serve for 1 to 1.5 times this, it is dialed again. */
+const REDIAL_MS = 1_000
+/** The jitter of reconnects, of going home and of moves is that of requests with these numbers. */
 const CONNECT_REQUEST = 0
 const HOME_REQUEST = 1
+const MOVE_REQUEST = 2
 
 export interface ContactOwner {
   opened(welcome: Welcome): void
@@ -81,6 +93,7 @@ export interface ContactOptions {
  *   pausing   its time is over: dialling, or idle where nobody wants anything any more
  *   dialling  welcomed: open. It fails, or belongs to another cluster: idle
  *   open      its end: idle. leave(), or a ping that finds silence: moving, where there is another member; idle where nobody wants anything
+ *             overloaded(), going home, or one endpoint that does not serve: still open, while one spare connection is dialed
  *   moving    still open for answers, while others are dialled, with pauses as above. One welcomes: open there, and the old connection is
  *             dropped. All were tried in vain: open here again. Nobody wants anything any more: idle. The old connection ends: as without it
  *   closed    by close(), out of any other
@@ -111,6 +124,14 @@ export class Contact {
   #listen: Timer | null = null
   #home: Timer | null = null
   #looks = 0
+  #redial: Timer | null = null
+  /** The member has reported that it cannot serve, and has not served since. */
+  #unavailable = false
+  /** The last OVERLOADED refusal, when to move if they continue, and the moves since the backoff was reset. */
+  #overloadedMs = Number.NEGATIVE_INFINITY
+  #moveAtMs = 0
+  #moves = 0
+  #memberId = ''
   #leaderUrl: string | null = null
   #limits: Welcome['limits'] = { ...LIMITS, inFlightMax: 1 }
   #lastUrl = ''
@@ -178,6 +199,26 @@ export class Contact {
   /** The member has executed something: it serves. */
   served(): void {
     this.#failures = 0
+    this.#unavailable = false
+  }
+
+  /** The member has refused a request as overloaded. If that continues, another member is tried. */
+  overloaded(): void {
+    const nowMs = this.#nowMs()
+    const calmMs = nowMs - this.#overloadedMs
+    this.#overloadedMs = nowMs
+    if (calmMs >= RESET_MS) this.#moves = 0
+    if (calmMs < CALM_MS) {
+      if (nowMs < this.#moveAtMs || !this.open || this.#coming !== null) return
+      const { endpoint } = this.#current!
+      // The only endpoint is the leader's own address, so no other member is behind it.
+      if (this.#options.endpoints.count === 1 && originOf(this.#leaderUrl) === endpoint.url) return
+      this.#moves = Math.min(this.#moves + 1, MOVE.movesMax)
+      endpoint.failedMs = nowMs
+      this.#dialSpare()
+    }
+    const share = jitter(this.#options.seed, MOVE_REQUEST, this.#looks++)
+    this.#moveAtMs = nowMs + (MOVE.minMs + share * (MOVE.maxMs - MOVE.minMs)) * MOVE.backoff ** this.#moves
   }
 
   /** An answer is overdue: asks whether anybody is there. */
@@ -217,18 +258,45 @@ export class Contact {
     const { endpoints, owner } = this.#options
     const { endpoint } = this.#current ?? {}
     if (endpoint === undefined || this.#leaving || this.#coming !== null || !owner.idle()) return
-    if (!endpoints.home(this.#nowMs(), endpoint)) return
-    this.#tried = endpoints.count
+    if (endpoints.home(this.#nowMs(), endpoint)) this.#dialSpare()
+  }
+
+  /** One try at another member. The current connection stays in use until that one has greeted. */
+  #dialSpare(): void {
+    if (this.#closed) return
+    this.#tried = this.#options.endpoints.count
     this.#dial()
+  }
+
+  /** A DNS name or a load balancer may lead to another member the next time. */
+  #redialLater(): void {
+    if (this.#redial !== null || this.#closed) return
+    const { owner, seed, world } = this.#options
+    this.#redial = world.clocks.after(REDIAL_MS * (1 + jitter(seed, MOVE_REQUEST, this.#looks++) / 2), () => {
+      this.#redial = null
+      if (!this.#needsRedial) return
+      if (this.#coming === null && (owner.wanted() || owner.listening())) this.#dialSpare()
+      else if (this.#coming === null) return
+      this.#redialLater()
+    })
+  }
+
+  get #needsRedial(): boolean {
+    return this.#current !== null && (this.#unavailable || this.#current.silent)
   }
 
   /**
    * The member cannot serve now (it shuts down, it has no quorum, it is silent): another one shall. What is under way here may
-   * still be answered until then. False where there is no other one to go to. `leaderUrl`: who would be best, as the member says.
+   * still be answered until then. False if there is only one endpoint: that connection stays in use for now. `leaderUrl`: who would be best, as the member says.
    */
   leave(why: string, leaderUrl: string | null = null): boolean {
-    if (this.#options.endpoints.count === 1 || this.#closed) return false
+    if (this.#closed) return false
     const current = this.#current
+    if (this.#options.endpoints.count === 1) {
+      this.#unavailable ||= current !== null && !current.silent
+      this.#redialLater()
+      return false
+    }
     if (current === null || this.#leaving) return true
     this.#leaving = true
     this.#tried = 0
@@ -245,6 +313,7 @@ export class Contact {
     this.#pause?.cancel()
     this.#listen?.cancel()
     this.#home?.cancel()
+    this.#redial?.cancel()
     this.#coming?.drop()
     await this.#current?.close()
   }
@@ -262,8 +331,9 @@ export class Contact {
     const { endpoints, world, hello } = this.#options
     const endpoint = endpoints.next(this.#nowMs(), this.#current?.endpoint ?? null)
     // Where others have not been tried, nobody stands in line.
-    const alone = endpoints.count === 1
-    const queues = alone || this.#failures >= endpoints.count
+    const spare = this.open
+    const alone = endpoints.count === 1 && !spare
+    const queues = alone || (!spare && this.#failures >= endpoints.count)
     const patience = { greetingMs: queues ? GREETING_MS_MAX : GREETING_MS, queues, alone }
     this.#lastUrl = endpoint.url
     this.#tried++
@@ -293,6 +363,14 @@ export class Contact {
       return
     }
     const before = this.#current
+    if (connection.endpoint === before?.endpoint && welcome.memberId === this.#memberId && !this.#needsRedial) {
+      // The same member again: changing connections would only repeat what is in flight.
+      this.#coming = null
+      connection.drop()
+      return
+    }
+    this.#memberId = welcome.memberId
+    this.#unavailable = false
     this.#awaySinceMs = null
     this.#current = connection
     this.#coming = null
@@ -347,8 +425,9 @@ export class Contact {
 
   /** Nobody else would have this client: better here than nowhere. */
   #stay(): void {
-    this.#leaving = false
     this.#lastUrl = this.#current!.endpoint.url
+    if (!this.#leaving) return
+    this.#leaving = false
     this.#options.owner.stayed()
   }
 

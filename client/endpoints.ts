@@ -61,9 +61,13 @@ export class Endpoints {
 
   /** Who leads, as a member told it: the next one to go to, should it come to that, where it is an endpoint of ours. */
   hint(url: string | null): void {
-    const origin = url !== null && URL.canParse(url) ? new URL(url).origin : null
+    const origin = originOf(url)
     this.#hinted = this.#all.find((endpoint) => endpoint.url === origin) ?? null
   }
+}
+
+export function originOf(url: string | null): string | null {
+  return url !== null && URL.canParse(url) ? new URL(url).origin : null
 }
 
 /** A number from a name (FNV-1a), for seeds. */

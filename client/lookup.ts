@@ -44,3 +44,31 @@ export function patientLookup(find: Find = lookup, nowMs: () => number = () => p
     })
   }
 }
+
+/** Round-robin over the addresses of a name, so that a new connection does not return to the member that the last one reached. */
+export class RotatingLookup {
+  readonly #lookup: LookupFunction
+  /** By host and port. */
+  readonly #last = new LRUCache<string, string>({ max: NAMES_MAX })
+
+  constructor(lookup: LookupFunction) {
+    this.#lookup = lookup
+  }
+
+  connected(host: string, address: string | undefined): void {
+    this.#last.set(host, address)
+  }
+
+  lookupFor(host: string): LookupFunction {
+    return (name, options, found) =>
+      this.#lookup(name, options, (error, all, family) => {
+        if (error !== null || !Array.isArray(all)) return found(error, all, family)
+        const last = all.find(({ address }) => address === this.#last.get(host))
+        if (last === undefined) return found(null, all)
+        // Sorted, because DNS servers rotate their answers too. The family that worked stays first.
+        const same = all.filter((one) => one.family === last.family).sort((a, b) => (a.address < b.address ? -1 : 1))
+        const next = same.indexOf(last) + 1
+        found(null, [...same.slice(next), ...same.slice(0, next), ...all.filter((one) => one.family !== last.family)])
+      })
+  }
+}

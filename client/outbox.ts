@@ -1,15 +1,26 @@
 /**
- * What wants to be sent. Everything asked for in one turn of the loop travels in one frame, the urgent first; the frame
- * is written once the connection is open, and the moment before is its attempts' mark.
- * Never has more in flight than the member allows.
+ * The calls that are ready to be sent. Everything requested in one turn of the event loop travels in one frame, the urgent
+ * first; the frame is written once the connection is open, and the moment before is its attempts' mark.
+ * Never has more in flight than the member allows, and never makes a renewal or a release wait behind other calls.
  */
-import { OP, RequestFrameWriter } from '@leasehold/protocol'
-import { type Call, STATE } from './call.js'
+import { CLASS, CRITICALITY, classOf, isChange, RequestFrameWriter } from '@leasehold/protocol'
+import { type Call, STATE, type State } from './call.js'
 import type { Clocks, Timeline } from './clocks.js'
 import type { Contact } from './contact.js'
-import type { DeadlineWheel } from './deadline.js'
+import { Alarm, type DeadlineWheel } from './deadline.js'
+import { SendQueue } from './send-queue.js'
 import type { Session } from './session.js'
 import type { Mark } from './validity.js'
+
+/** A member serves this many list and history pages of one session at a time. */
+const PAGES_MAX = 16
+/** Paced calls leave this fraction of the member's in-flight limit to renewals and releases. */
+const RESERVED = 1 / 8
+
+/** Members admit reads, pages and writes separately, so each has its own window. */
+const pacedQueues = () => ({ reads: new SendQueue(), pages: new SendQueue(PAGES_MAX), writes: new SendQueue() })
+
+const hasCalls = ({ size }: SendQueue): boolean => size > 0
 
 export interface OutboxParts {
   readonly clocks: Clocks
@@ -17,8 +28,6 @@ export interface OutboxParts {
   readonly wheel: DeadlineWheel
   readonly session: Session
   readonly contact: Contact
-  /** Calls under way (queued ones are not). */
-  readonly inFlight: () => number
   /** An attempt of this call leaves with the frame. */
   readonly sent: (call: Call, nowMs: number) => void
   /** This call cannot be written. */
@@ -30,8 +39,20 @@ export interface OutboxParts {
 export class Outbox {
   readonly #parts: OutboxParts
   readonly #writer = new RequestFrameWriter()
-  #urgent: Call[] = []
-  #normal: Call[] = []
+  readonly #renewals = new SendQueue()
+  /** Releases, cancels, and the library's own requests. */
+  readonly #urgent = new SendQueue()
+  /** By criticality. */
+  readonly #paced = [pacedQueues(), pacedQueues(), pacedQueues()] as const
+  /** In order of priority. */
+  readonly #queues: readonly SendQueue[] = [
+    ...[this.#renewals, this.#urgent],
+    ...[CRITICALITY.critical, CRITICALITY.default, CRITICALITY.sheddable].flatMap((at) =>
+      Object.values(this.#paced[at]),
+    ),
+  ]
+  /** Sent and not yet answered. Acquires that wait in the cluster's queue do not count. */
+  #inFlight = 0
   #untimed: Call[] = []
   #scheduled = false
   /** The last frame carried one request. */
@@ -42,21 +63,56 @@ export class Outbox {
     this.#parts = parts
   }
 
-  /** Sends the call with the frame of this turn. */
+  /** Sends the call with the frame of this turn, or when its queue allows. */
   add(call: Call): void {
-    call.state = STATE.ready
-    if (call.op === OP.acquire || call.op >= OP.get) this.#normal.push(call)
-    else this.#urgent.push(call)
+    this.setState(call, STATE.ready)
+    call.queue ??= this.#queueOf(call)
+    call.queue.add(call)
     this.schedule()
+  }
+
+  /** Takes the call out of its queue, or out of flight. */
+  setState(call: Call, state: State): void {
+    if (call.state === STATE.ready) call.queue!.remove(call)
+    else if (call.state === STATE.sent) {
+      this.#inFlight--
+      call.queue!.inFlight--
+    }
+    call.state = state
+  }
+
+  /** Whether the call is paced by a congestion window. */
+  paces({ queue }: Call): boolean {
+    return queue !== this.#renewals && queue !== this.#urgent
+  }
+
+  /** The member has refused a paced call: queues it again under a smaller window. If no answer is pending, the queue pauses until `resumeMs`. */
+  requeue(call: Call, resumeMs: number): void {
+    const queue = call.queue!
+    this.setState(call, STATE.backoff)
+    queue.refused()
+    this.add(call)
+    if (queue.inFlight > 0 || queue.paused) return
+    queue.paused = true
+    const resume = new Alarm(() => {
+      queue.paused = false
+      this.schedule()
+    })
+    this.#parts.wheel.set(resume, resumeMs)
+  }
+
+  /** There is a new connection. */
+  opened(): void {
+    for (const queue of this.#queues) queue.reset()
   }
 
   /** There is (again) room to send, or a connection. */
   schedule(): void {
-    if (this.#scheduled || this.#urgent.length + this.#normal.length === 0) return
+    if (this.#scheduled || !this.#queues.some(hasCalls)) return
     this.#scheduled = true
-    const { clocks, inFlight } = this.#parts
+    const { clocks } = this.#parts
     // A turn of the loop is worth its time where others come along.
-    if (this.#alone && inFlight() === 0) clocks.next(this.#flushTask)
+    if (this.#alone && this.#inFlight === 0) clocks.next(this.#flushTask)
     else clocks.soon(this.#flushTask)
   }
 
@@ -81,24 +137,33 @@ export class Outbox {
     }
     wheel.checkStall()
     const mark = timeline.mark()
-    this.#urgent = this.#write(this.#urgent, mark)
-    this.#normal = this.#write(this.#normal, mark)
+    for (const queue of this.#queues) if (queue.size > 0) this.#write(queue, mark)
     this.#alone = this.#writer.count === 1
     if (this.#writer.count > 0) contact.send(this.#writer.take())
     if (this.#untimed.length > 0) this.#parts.askTime()
   }
 
-  /** Writes as many as may be in flight; returns the rest. */
-  #write(calls: Call[], mark: Mark): Call[] {
-    const { inFlight, contact, session } = this.#parts
-    let i = 0
-    for (; i < calls.length && inFlight() < contact.limits.inFlightMax; i++) {
-      const call = calls[i]!
-      if (call.state !== STATE.ready) continue
+  #queueOf({ op, deferrable, criticality }: Call): SendQueue {
+    const workClass = classOf(op, 1)
+    if (workClass === CLASS.renew) return this.#renewals
+    if (workClass === CLASS.release || !deferrable) return this.#urgent
+    const { reads, pages, writes } = this.#paced[criticality!]
+    if (isChange(op)) return writes
+    return workClass >= CLASS.staleRead ? pages : reads
+  }
+
+  /** Writes as many as may be in flight. */
+  #write(queue: SendQueue, mark: Mark): void {
+    const { contact, session } = this.#parts
+    const { inFlightMax } = contact.limits
+    const urgent = queue === this.#renewals || queue === this.#urgent
+    const limit = urgent ? inFlightMax : Math.ceil(inFlightMax * (1 - RESERVED))
+    while (this.#inFlight < limit) {
+      const call = queue.take(mark.monotonicMs)
+      if (call === null) return
       if (call.timed && call.attempt === 0 && session.knownMs() === null) this.#untimed.push(call)
       else this.#writeOne(call, mark)
     }
-    return i === calls.length ? [] : calls.slice(i)
   }
 
   #writeOne(call: Call, mark: Mark): void {
@@ -106,8 +171,6 @@ export class Outbox {
     const writer = this.#writer
     const nowMs = mark.monotonicMs
     const remainingMs = Math.ceil(call.deadlineMs - nowMs)
-    // Nobody could answer it in time. Its deadline ends it, with the next turn of the wheel.
-    if (remainingMs <= 0) return
     const criticality = call.criticality!
     try {
       const fields = call.fields()
@@ -121,6 +184,9 @@ export class Outbox {
       return
     }
     call.begin(mark, nowMs)
+    call.state = STATE.sent
+    call.queue!.inFlight++
+    this.#inFlight++
     sent(call, nowMs)
   }
 }

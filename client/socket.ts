@@ -5,11 +5,12 @@
 
 import './lend.js'
 import type { ClientRequest, IncomingMessage } from 'node:http'
+import type { LookupFunction } from 'node:net'
 import type { SecureContext } from 'node:tls'
 import { ERRORS, type ErrorCode, LIMITS, LINE_HEADER, LINE_PROTOCOL } from '@leasehold/protocol'
 import { WebSocket } from 'ws'
 import { takeBack } from './lend.js'
-import { patientLookup } from './lookup.js'
+import { patientLookup, RotatingLookup } from './lookup.js'
 import { distrust, type Trust } from './trust.js'
 
 takeBack()
@@ -50,34 +51,51 @@ const ANSWER_CHARS_MAX = 4_096
 /** Trying again would not help. */
 const UNWELCOME: ReadonlySet<ErrorCode> = new Set(['UNAUTHENTICATED', 'FORBIDDEN'])
 const SESSION_PATH = '/v1/session'
-const lookUp = patientLookup()
 
 interface Holdable {
   ref?(): unknown
   unref?(): unknown
 }
 
-export const dialWebSocket: Dial = (endpoint, events, trust) => {
-  const url = new URL(SESSION_PATH, endpoint)
+/** A `Dial` that resolves names with `lookup`. Each connection to a name starts at the address after the last one used. */
+export function webSocketDialer(lookup: LookupFunction): Dial {
+  const addresses = new RotatingLookup(lookup)
+  return (endpoint, events, trust) => connect(addresses, endpoint, events, trust)
+}
+
+export const dialWebSocket: Dial = webSocketDialer(patientLookup())
+
+function optionsOf(url: URL, addresses: RotatingLookup, events: SocketEvents, trust: Trust | undefined) {
   const isSecure = url.protocol === 'https:' || url.protocol === 'wss:'
-  const options = {
+  return {
     perMessageDeflate: false,
     maxPayload: LIMITS.replyBytesMax,
     skipUTF8Validation: true,
     closeTimeout: CLOSE_MS,
-    lookup: lookUp,
+    lookup: addresses.lookupFor(url.host),
+    // Falls back to the next address if one refuses the connection or is unreachable.
+    autoSelectFamily: true,
     ALPNProtocols: ['http/1.1', LINE_PROTOCOL],
     ...(trust !== undefined && isSecure && { secureContext: trust.context as SecureContext }),
     headers: { [LINE_HEADER]: '1' },
     finishRequest: (request: ClientRequest) => {
-      request.once('socket', (socket) => socket.once('connect', () => events.reached?.()))
+      request.once('socket', (socket) =>
+        socket.once('connect', () => {
+          addresses.connected(url.host, socket.remoteAddress)
+          events.reached?.()
+        }),
+      )
       request.on('information', ({ statusCode }) => {
         if (statusCode === 102) events.inLine?.()
       })
       request.end()
     },
   }
-  const ws = new WebSocket(url, options)
+}
+
+function connect(addresses: RotatingLookup, endpoint: string, events: SocketEvents, trust?: Trust): Socket {
+  const url = new URL(SESSION_PATH, endpoint)
+  const ws = new WebSocket(url, optionsOf(url, addresses, events, trust))
   let raw: Holdable | null = null
   let held = false
   let why = 'closed'

@@ -30,6 +30,11 @@ export class Thrift {
     return this.budgetOf(call).none
   }
 
+  /** Whether it waits for an empty budget to refill. A call that an overloaded member refused fails instead, to shed load. */
+  waitsForBudget(call: Call): boolean {
+    return !this.isOnce(call) && mayProbe(call)
+  }
+
   /** Milliseconds until it may be tried again if nothing succeeds meanwhile. */
   waitMs(call: Call, nowMs: number): number {
     return this.budgetOf(call).waitMs(nowMs, mayProbe(call))

@@ -48,6 +48,7 @@ export interface Script {
   readonly received: Received[]
   frames: number
   readonly inFlightMax: number
+  readonly memberId?: string
   readonly clusterId: string
   readonly clusterMs: number
   readonly leaderUrl: string | null
@@ -81,8 +82,8 @@ export class FakeConnection implements SocketHandle {
 
   welcome(): void {
     const limits = { frameBytesMax: 1_048_576, frameRequestsMax: 1_024, inFlightMax: this.#world.inFlightMax }
-    const { clusterId, clusterMs, leaderUrl } = this.#world
-    this.#socket.send(encodeWelcome({ clusterId, memberId: 'm1', term: 1, leaderUrl, clusterMs, limits }))
+    const { clusterId, clusterMs, leaderUrl, memberId = 'm1' } = this.#world
+    this.#socket.send(encodeWelcome({ clusterId, memberId, term: 1, leaderUrl, clusterMs, limits }))
   }
   refuse(code: ErrorCode): void {
     this.#socket.send(encodeRefused(ERRORS[code].wire, 'go away'))

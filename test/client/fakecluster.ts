@@ -164,6 +164,9 @@ export class FakeMember implements Script {
     this.answer = (request) => state.execute(request)
   }
 
+  get memberId(): string {
+    return new URL(this.url).hostname
+  }
   get dials(): number {
     return this.dialsMs.length
   }
@@ -212,6 +215,8 @@ export class FakeMember implements Script {
 }
 
 export class FakeCluster {
+  /** An endpoint that accepts every connection, and passes it to the members in turn. */
+  static readonly BALANCER = 'http://balancer.test'
   readonly time = new TestTime()
   readonly machine = new TestMachine(this.time)
   readonly state = new FakeState(this.time)
@@ -234,7 +239,11 @@ export class FakeCluster {
       {
         clocks: this.machine.clocks(),
         dial: (url, events) => {
-          const member = this.members.find((one) => one.url === url)!
+          const balanced = url === FakeCluster.BALANCER
+          const member = balanced
+            ? this.members[this.dials % this.members.length]!
+            : this.members.find((one) => one.url === url)!
+          if (balanced) this.time.soon(() => events.reached?.())
           member.dialsMs.push(this.time.nowMs)
           const acceptor = { machine: new TestMachine(this.time), accept: (socket: Socket) => member.accept(socket) }
           return member.network.dialler(this.machine, () => (member.listening ? acceptor : null))(url, events)

@@ -10,20 +10,23 @@ function silent(count: number) {
   const machine = new TestMachine(time)
   const sayWait: (() => void)[] = []
   const reach: (() => void)[] = []
+  /** The numbers of the sockets that the client gave up. */
+  const dropped: number[] = []
   const client = createClient(
     { endpoints: Array.from({ length: count }, (_, i) => `http://m${i}.test`), name: 'billing', timeout: '2m' },
     {
       clocks: machine.clocks(),
       dial: (_url, events) => {
+        const at = sayWait.length
         sayWait.push(() => events.inLine?.())
         reach.push(() => events.reached?.())
-        return { send() {}, ping() {}, close() {}, terminate() {}, hold() {} }
+        return { send() {}, ping() {}, close() {}, terminate: () => void dropped.push(at), hold() {} }
       },
       randomBytes: (bytes) => new Uint8Array(bytes),
     },
   )
   client.ready().catch(() => {})
-  return { time, machine, sayWait, reach, client }
+  return { time, machine, sayWait, reach, dropped, client }
 }
 
 t.test('who is told to wait waits, for as long as he is told so', async (t) => {
@@ -42,17 +45,28 @@ t.test('who is told to wait waits, for as long as he is told so', async (t) => {
 
 t.test('a machine that takes the connection is waited for where there is no other one', async (t) => {
   for (const [count, dials] of [
-    [1, 1],
+    [1, 4],
     [2, 5],
   ] as const) {
-    const { time, reach, sayWait, client } = silent(count)
+    const { time, reach, sayWait, dropped, client } = silent(count)
     for (let second = 0; second < 10; second++) {
       reach.splice(0).forEach((now) => void now())
       await time.advance(1_000)
     }
     t.equal(sayWait.length, dials, `${count} members`)
+    t.equal(dropped.includes(0), count > 1, 'with one endpoint, further sockets are hedges beside the first')
     await time.until(client.close())
   }
+})
+
+t.test('a member that has responded gets no hedge', async (t) => {
+  const { time, reach, sayWait, client } = silent(1)
+  await time.advance(10)
+  reach[0]!()
+  sayWait[0]!()
+  await time.advance(LINE_WORD_MS - 10)
+  t.equal(reach.length, 1)
+  await time.until(client.close())
 })
 
 t.test('where there are other members, these are tried first', async (t) => {
@@ -76,12 +90,12 @@ t.test('a process that stood still does not blame the member, and dial again', a
 })
 
 t.test("a crowd that takes most of a minute does not send its clients to the end of the system's queue", async (t) => {
-  const { time, reach, client } = silent(1)
+  const { time, reach, dropped, client } = silent(1)
   await time.advance(10)
   reach[0]!()
   await time.advance(59_000)
-  t.equal(reach.length, 1)
+  t.same([reach.length, dropped], [6, [1, 2, 3, 4]], 'it keeps its place, and one hedge at a time')
   await time.advance(1_100)
-  t.equal(reach.length, 2)
+  t.same([reach.length, dropped.includes(0)], [7, true])
   await time.until(client.close())
 })

@@ -1,0 +1,104 @@
+/**
+ * Calls of one kind that wait to be sent, and the congestion window that paces them: a refusal shrinks it below what the
+ * member has accepted, and each answer grows it a little. All operations are O(1), and a call that ends leaves nothing behind.
+ *
+ * Normally the order is FIFO. While the member is congested, later arrivals go first (adaptive LIFO): if the overload lasts,
+ * FIFO would send every call just before its deadline. Calls of one event-loop turn always keep their order.
+ */
+import type { Call } from './call.js'
+
+/** A member's admission limit leaves each client about this many requests, unless others overload it. More are a burst. */
+const BURST_MIN = 32
+const DECREASE = 0.75
+/** The window grows by this fraction in a round trip, and by at least one. */
+const INCREASE = 1 / 16
+/** A longer round trip was a stall of the member, and predicts nothing. */
+const ROUND_TRIP_MS_MAX = 500
+
+export class SendQueue {
+  /** Sent and not yet answered. */
+  inFlight = 0
+  /** The member has refused part of a burst, and the backlog has not drained since. */
+  congested = false
+  /** Nothing is sent while it is set. */
+  paused = false
+  readonly #windowMax: number
+  #window: number
+  #roundTripMs = 0
+  #size = 0
+  #first: Call | null = null
+  #last: Call | null = null
+  /** The last call that was put at the front since a call was taken. */
+  #cursor: Call | null = null
+
+  constructor(windowMax = Number.POSITIVE_INFINITY) {
+    this.#windowMax = windowMax
+    this.#window = windowMax
+  }
+
+  get size(): number {
+    return this.#size
+  }
+
+  /** Whether a refusal now is likely due to this client's own concurrency. */
+  get bursting(): boolean {
+    return this.congested || this.#size + this.inFlight > BURST_MIN
+  }
+
+  add(call: Call): void {
+    const front = this.congested || call.attempt > 0
+    const ahead = front ? this.#cursor : this.#last
+    const behind = ahead === null ? this.#first : ahead.behind
+    this.#join(ahead, call)
+    this.#join(call, behind)
+    if (front) this.#cursor = call
+    this.#size++
+  }
+
+  /** Does nothing if the call is not in the queue. */
+  remove(call: Call): void {
+    if (call.ahead === null && this.#first !== call) return
+    if (this.#cursor === call) this.#cursor = call.ahead
+    this.#join(call.ahead, call.behind)
+    call.ahead = null
+    call.behind = null
+    this.#size--
+  }
+
+  /** Removes and returns the next call, if the window allows one. Calls that could not be answered in time are left to expire. */
+  take(nowMs: number): Call | null {
+    this.#cursor = null
+    while (this.#first !== null && !this.paused && this.inFlight + 1 <= this.#window) {
+      const call = this.#first
+      this.remove(call)
+      if (call.deadlineMs - nowMs > (this.congested ? this.#roundTripMs : 0)) return call
+    }
+    return null
+  }
+
+  accepted(roundTripMs: number): void {
+    this.#roundTripMs = Math.min(roundTripMs, ROUND_TRIP_MS_MAX)
+    this.#window = Math.min(this.#window + Math.max(INCREASE, 1 / this.#window), this.#windowMax)
+    if (this.#size === 0) this.congested = false
+  }
+
+  /** Call after the refused call has left `inFlight`. */
+  refused(): void {
+    this.congested = true
+    this.#window = Math.max(1, Math.min(this.#window, DECREASE * this.inFlight))
+  }
+
+  /** Another member has its own capacity. */
+  reset(): void {
+    this.#window = this.#windowMax
+    this.congested = false
+    this.paused = false
+  }
+
+  #join(ahead: Call | null, behind: Call | null): void {
+    if (ahead === null) this.#first = behind
+    else ahead.behind = behind
+    if (behind === null) this.#last = ahead
+    else behind.ahead = ahead
+  }
+}
