@@ -178,7 +178,6 @@ export class Calls implements CallTable {
   /** There is a connection: what was under way when the last one went is sent again, for one token of each budget. */
   opened(): void {
     this.#restraint.forget()
-    this.#outbox.opened()
     const nowMs = this.#parts.clocks.monotonicMs()
     const paid = new Map<RetryBudget, boolean>()
     for (const call of this.#byId.values()) {
@@ -194,6 +193,7 @@ export class Calls implements CallTable {
 
   /** The connection is gone. */
   lost(): void {
+    this.#outbox.lost()
     for (const call of this.#byId.values()) {
       if (call.state === STATE.sent || call.state === STATE.queued) this.#strand(call)
     }
@@ -290,6 +290,8 @@ export class Calls implements CallTable {
     if (call.queued) return
     this.#restraint.accepted(call)
     call.queue!.accepted(nowMs - call.sentMs)
+    // The window avoids refusals, so a backlog behind it is what remains of the overload.
+    if (call.queue!.congested) this.#parts.contact.overloaded()
   }
 
   /** The cluster serves again: those who only saved its strength go on together, in one frame. */

@@ -41,6 +41,8 @@ export interface ConnectionOwner {
   published(frame: Uint8Array): void
   /** A ping has found nobody so far. */
   quiet(connection: Connection): void
+  /** After `quiet`: the member has sent something after all. */
+  recovered(connection: Connection): void
   /** Turned away; `ended` follows. */
   refused(code: ErrorCode, detail: string): void
   /** Once, unless it was given up or closed before. */
@@ -171,8 +173,11 @@ export class Connection {
     this.#heardMs = this.#world.clocks.monotonicMs()
     if (!this.#pinged) return
     this.#pinged = false
+    const wasSilent = this.#silent
     this.#silent = false
-    if (this.#state === 'open') this.#timer.cancel()
+    if (this.#state !== 'open') return
+    this.#timer.cancel()
+    if (wasSilent) this.#owner.recovered(this)
   }
 
   #message(bytes: Uint8Array): void {

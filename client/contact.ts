@@ -95,7 +95,7 @@ export interface ContactOptions {
  *   open      its end: idle. leave(), or a ping that finds silence: moving, where there is another member; idle where nobody wants anything
  *             overloaded(), going home, or one endpoint that does not serve: still open, while one spare connection is dialed
  *   moving    still open for answers, while others are dialled, with pauses as above. One welcomes: open there, and the old connection is
- *             dropped. All were tried in vain: open here again. Nobody wants anything any more: idle. The old connection ends: as without it
+ *             dropped. All were tried in vain, or the silent member answers first: open here again. Nobody wants anything any more: idle. The old connection ends: as without it
  *   closed    by close(), out of any other
  *
  * Whenever a connection that was used is gone, and whenever a try without one has failed, the owner hears lost(), and calls want() where
@@ -199,10 +199,10 @@ export class Contact {
   /** The member has executed something: it serves. */
   served(): void {
     this.#failures = 0
-    this.#unavailable = false
+    if (!this.#leaving) this.#unavailable = false
   }
 
-  /** The member has refused a request as overloaded. If that continues, another member is tried. */
+  /** The member has refused a request as overloaded, or calls still queue up because it did. If that continues, another member is tried. */
   overloaded(): void {
     const nowMs = this.#nowMs()
     const calmMs = nowMs - this.#overloadedMs
@@ -292,8 +292,8 @@ export class Contact {
   leave(why: string, leaderUrl: string | null = null): boolean {
     if (this.#closed) return false
     const current = this.#current
+    this.#unavailable ||= current !== null && !current.silent
     if (this.#options.endpoints.count === 1) {
-      this.#unavailable ||= current !== null && !current.silent
       this.#redialLater()
       return false
     }
@@ -349,6 +349,15 @@ export class Contact {
     published: (frame) => this.#options.owner.published(frame),
     quiet: (connection) => {
       if (connection === this.#current) this.leave(`${connection.endpoint.url} does not answer`)
+    },
+    recovered: (connection) => {
+      // It was only slow, and no other member was faster. Moving would send everything in flight a second time.
+      if (connection !== this.#current || !this.#leaving || this.#unavailable) return
+      this.#coming?.drop()
+      this.#coming = null
+      this.#pause?.cancel()
+      this.#pause = null
+      this.#stay()
     },
     refused: (code, detail) => {
       if (!ERRORS[code].retryable) this.#options.owner.refused(code, detail)

@@ -20,6 +20,7 @@ const RESERVED = 1 / 8
 /** Members admit reads, pages and writes separately, so each has its own window. */
 const pacedQueues = () => ({ reads: new SendQueue(), pages: new SendQueue(PAGES_MAX), writes: new SendQueue() })
 
+const unpacedQueue = () => new SendQueue(Number.POSITIVE_INFINITY, Number.POSITIVE_INFINITY)
 const hasCalls = ({ size }: SendQueue): boolean => size > 0
 
 export interface OutboxParts {
@@ -39,9 +40,9 @@ export interface OutboxParts {
 export class Outbox {
   readonly #parts: OutboxParts
   readonly #writer = new RequestFrameWriter()
-  readonly #renewals = new SendQueue()
+  readonly #renewals = unpacedQueue()
   /** Releases, cancels, and the library's own requests. */
-  readonly #urgent = new SendQueue()
+  readonly #urgent = unpacedQueue()
   /** By criticality. */
   readonly #paced = [pacedQueues(), pacedQueues(), pacedQueues()] as const
   /** In order of priority. */
@@ -101,8 +102,8 @@ export class Outbox {
     this.#parts.wheel.set(resume, resumeMs)
   }
 
-  /** There is a new connection. */
-  opened(): void {
+  /** The connection is gone, and the next member has its own capacity. */
+  lost(): void {
     for (const queue of this.#queues) queue.reset()
   }
 

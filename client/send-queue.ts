@@ -9,8 +9,10 @@ import type { Call } from './call.js'
 
 /** A member's admission limit leaves each client about this many requests, unless others overload it. More are a burst. */
 const BURST_MIN = 32
+/** Slow start: the window of a new connection, which doubles each round trip until the first refusal. */
+const WINDOW_START = 256
 const DECREASE = 0.75
-/** The window grows by this fraction in a round trip, and by at least one. */
+/** After slow start, the window grows by this fraction in a round trip, and by at least one. */
 const INCREASE = 1 / 16
 /** A longer round trip was a stall of the member, and predicts nothing. */
 const ROUND_TRIP_MS_MAX = 500
@@ -23,7 +25,11 @@ export class SendQueue {
   /** Nothing is sent while it is set. */
   paused = false
   readonly #windowMax: number
+  readonly #windowStart: number
   #window: number
+  /** Slow start applies below it: half of what was in flight when the latest run of refusals began. */
+  #threshold = Number.POSITIVE_INFINITY
+  #refusing = false
   #roundTripMs = 0
   #size = 0
   #first: Call | null = null
@@ -31,9 +37,10 @@ export class SendQueue {
   /** The last call that was put at the front since a call was taken. */
   #cursor: Call | null = null
 
-  constructor(windowMax = Number.POSITIVE_INFINITY) {
+  constructor(windowMax = Number.POSITIVE_INFINITY, windowStart = Math.min(WINDOW_START, windowMax)) {
     this.#windowMax = windowMax
-    this.#window = windowMax
+    this.#windowStart = windowStart
+    this.#window = windowStart
   }
 
   get size(): number {
@@ -78,19 +85,24 @@ export class SendQueue {
 
   accepted(roundTripMs: number): void {
     this.#roundTripMs = Math.min(roundTripMs, ROUND_TRIP_MS_MAX)
-    this.#window = Math.min(this.#window + Math.max(INCREASE, 1 / this.#window), this.#windowMax)
+    const increase = this.#window < this.#threshold ? 1 : Math.max(INCREASE, 1 / this.#window)
+    this.#window = Math.min(this.#window + increase, this.#windowMax)
+    this.#refusing = false
     if (this.#size === 0) this.congested = false
   }
 
   /** Call after the refused call has left `inFlight`. */
   refused(): void {
     this.congested = true
+    if (!this.#refusing) this.#threshold = this.inFlight / 2
+    this.#refusing = true
     this.#window = Math.max(1, Math.min(this.#window, DECREASE * this.inFlight))
   }
 
-  /** Another member has its own capacity. */
   reset(): void {
-    this.#window = this.#windowMax
+    this.#window = this.#windowStart
+    this.#threshold = Number.POSITIVE_INFINITY
+    this.#refusing = false
     this.congested = false
     this.paused = false
   }

@@ -122,9 +122,37 @@ t.test('clients leave an overloaded member one by one, and spread over the other
   }
 })
 
+t.test('a client also leaves a slow member whose refusals its window avoids', async (t) => {
+  const cluster = new FakeCluster(3)
+  const client = cluster.client()
+  await cluster.time.until(client.ready())
+  const slow = cluster.used
+  slow.network.latencyMs = () => 100
+  for (const member of cluster.members) admitUpTo(cluster, member, 1_000)
+  slow.refuse('OVERLOADED')
+  cluster.time.after(150, () => admitUpTo(cluster, slow, 1_000))
+  const startMs = cluster.time.nowMs
+  t.same(await failuresOf(cluster, 5_000, (i) => client.get(`n/${i}`)), [])
+  t.ok(cluster.used !== slow && cluster.time.nowMs - startMs < 3_000)
+  await cluster.time.until(client.close())
+})
+
 t.test('if all members are overloaded, moves become rare', async (t) => {
   const cluster = new FakeCluster(3)
   for (const member of cluster.members) member.refuse('OVERLOADED')
   const movesMs = await steadyLoad(cluster, [cluster.client(), cluster.client()], 60_000)
   for (const ofOne of movesMs) t.ok(ofOne.length >= 1 && ofOne.length <= 4, `${ofOne}`)
+})
+
+t.test('if all members respond late, the client stays, and repeats nothing', async (t) => {
+  const cluster = new FakeCluster(3)
+  const client = cluster.client()
+  await cluster.time.until(client.ready())
+  const first = cluster.used
+  // Late enough to look silent, and slower to answer than to greet.
+  for (const member of cluster.members) member.network.latencyMs = () => (member === first ? 350 : 150)
+  for (let round = 0; round < 5; round++)
+    t.same(await failuresOf(cluster, 50, (i) => client.acquire(`${round}/${i}`)), [])
+  t.match(client.stats(), { retries: 0, connections: { opened: 1 } })
+  await cluster.time.until(client.close({ release: false }))
 })

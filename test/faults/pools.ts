@@ -158,8 +158,8 @@ const held: readonly Fault[] = [
   {
     name: 'maps: nobody goes home',
     claim: 'who watches a pool goes back to the member that it began with once that serves again',
-    find: 'if (!endpoints.home(this.#nowMs(), endpoint)) return',
-    replace: 'if (endpoints.home(this.#nowMs(), endpoint)) return',
+    find: 'if (endpoints.home(this.#nowMs(), endpoint)) this.#dialSpare()',
+    replace: 'if (!endpoints.home(this.#nowMs(), endpoint)) this.#dialSpare()',
     tests: client('poolcluster'),
   },
   {
