@@ -19,19 +19,19 @@ export interface Certificate {
   toString(): string
 }
 
-// biome-ignore lint/style/noRestrictedGlobals: converts given times; the type leaves no way to read the clock
-const Calendar: { parse(text: string): number; new (ms: number): { toISOString(): string } } = Date
+// biome-ignore lint/style/noRestrictedGlobals: parsing a date reads no clock
+const parseTime = Date.parse
 
-export const endMsOf = ({ validTo }: Certificate): number => Calendar.parse(validTo)
+export const endMsOf = ({ validTo }: Certificate): number => parseTime(validTo)
 
 export const isCurrent = (certificate: Certificate, nowMs: number): boolean =>
-  Calendar.parse(certificate.validFrom) <= nowMs && nowMs <= endMsOf(certificate)
+  parseTime(certificate.validFrom) <= nowMs && nowMs <= endMsOf(certificate)
 
-/** Says why a certificate is not valid at this time. */
+/** Says why a certificate is not valid at this time. The text omits the time, so that a lasting fault is recognized as the same one. */
 export function whyNotCurrent(certificate: Certificate, nowMs: number): string {
   const { validFrom, validTo } = certificate
   const what = nowMs > endMsOf(certificate) ? `expired at ${validTo}` : `is not valid before ${validFrom}`
-  return `${titleOf(certificate)} ${what}; it is ${new Calendar(nowMs).toISOString()} by this machine's clock`
+  return `${titleOf(certificate)} ${what}, by this machine's clock`
 }
 
 /** A root CA, or a self-signed server or client certificate. */

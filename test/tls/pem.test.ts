@@ -30,8 +30,8 @@ t.test('whatever is wrong is told with the name of the file', async (t) => {
   const at = (fromMs: number, toMs: number) =>
     authority.issue('n1', { fromMs: Date.now() + fromMs, toMs: Date.now() + toMs })
   const faults: readonly [RegExp, Made][] = [
-    [/^own.crt: CN=n1 expired at .* GMT; it is .* by this machine's clock/, at(-2 * HOUR_MS, -HOUR_MS)],
-    [/^own.crt: CN=n1 is not valid before .* GMT; it is/, at(HOUR_MS, 2 * HOUR_MS)],
+    [/^own.crt: CN=n1 expired at .* GMT, by this machine's clock/, at(-2 * HOUR_MS, -HOUR_MS)],
+    [/^own.crt: CN=n1 is not valid before .* GMT, by this/, at(HOUR_MS, 2 * HOUR_MS)],
     [
       /^own.crt: does not allow client use: its extended key usage lacks clientAuth/,
       authority.issue('n1', { uses: ['server'] }),

@@ -1,0 +1,7 @@
+/** The sweeps of certificate files, for everything that connects to a server. */
+import t from 'tap'
+import { sweepFiles } from './file-sweeps.js'
+
+t.setTimeout(180_000)
+
+sweepFiles(['dialing member', 'cli', 'library'])
