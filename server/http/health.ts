@@ -18,7 +18,8 @@ const DETAILS: Readonly<Record<NonNullable<Replica['unreadyCause']>, string>> = 
   noLeader: 'no leader is known',
   lagging: 'log entries are waiting to be applied: this member is catching up, or a majority cannot write',
   diskLow: "this member's disk is nearly full; free some space",
-  notPromoted: 'this member replaces a voter and has no vote yet; run `leasehold cluster promote`',
+  notPromoted:
+    'this member replaces a voter and has no vote yet; run `leasehold cluster replace`, or `cluster promote`',
 }
 
 interface Unready {

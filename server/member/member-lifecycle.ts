@@ -116,7 +116,9 @@ export class MemberLifecycle {
       // It was stopped while it caught up, or was removed. The members that it knows may all be gone.
       lobby.say('joining: waiting for a member whose cluster names this directory')
       await lobby.open()
-      return { transport, introduced: await introduction(self, clusterId, together) }
+      const introduced = await introduction(self, clusterId, together)
+      lobby.say('joining: catching up')
+      return { transport, introduced }
     }
     if (machine.members.some(({ id, nonce }) => id === memberId && nonce === RESTORED_NONCE)) {
       lobby.say('starting: checking that the cluster from which this directory was restored is gone')
@@ -150,7 +152,9 @@ export class MemberLifecycle {
   async start(replica: Replica & { start(): Promise<void> }): Promise<void> {
     const { door, autoReplace, authenticated } = this.#options
     this.#replica = replica
-    await replica.start()
+    // A replica that knows no other member's address starts only once it has caught up. Nothing else keeps the process alive meanwhile.
+    door?.keepAlive(true)
+    await replica.start().finally(() => door?.keepAlive(false))
     await this.#guard?.start()
     const peers = this.peerPort(replica)
     if (autoReplace !== true || door === null || peers === null) return

@@ -49,8 +49,14 @@ export async function formCluster(options: FormClusterOptions): Promise<Facts> {
   door.answerAsk = (ask) => answerFields(forming.asked(askOf(ask)))
   await door.open()
   door.keepAlive(true)
-  const stopObserving = door.observeHellos((hello) => forming.dialed(hello))
-  const decision = await decide(options, forming).finally(() => {
+  const { clock, limits } = door
+  let listenUntilMs = clock.monotonicMs() + (members.size === 1 ? limits.bootstrapListenMs : limits.listedListenMs)
+  const stopObserving = door.observeHellos((hello) => {
+    forming.dialed(hello)
+    // A listed member's name may answer as empty at a new address while its old process still dials.
+    if (memberOf(hello.to) === memberOf(self)) listenUntilMs = clock.monotonicMs() + limits.bootstrapListenMs
+  })
+  const decision = await decide(options, forming, () => clock.monotonicMs() < listenUntilMs).finally(() => {
     stopObserving()
     door.keepAlive(false)
   })
@@ -65,13 +71,12 @@ export async function formCluster(options: FormClusterOptions): Promise<Facts> {
   return facts
 }
 
-async function decide(options: FormClusterOptions, forming: Forming): Promise<Decision> {
+async function decide(options: FormClusterOptions, forming: Forming, isListening: () => boolean): Promise<Decision> {
   const { door, self, members, waiting, signal } = options
   const { clock, limits } = door
   const startMs = clock.monotonicMs()
-  const listenMs = members.size === 1 ? limits.bootstrapListenMs : limits.listedListenMs
   while (true) {
-    const listening = clock.monotonicMs() - startMs < listenMs
+    const listening = isListening()
     await round(options, forming, listening)
     signal?.throwIfAborted()
     if (forming.decision !== null) return forming.decision
@@ -85,7 +90,8 @@ async function decide(options: FormClusterOptions, forming: Forming): Promise<De
 }
 
 function waitsFor({ missing, waitingFor, stranger }: Forming, members: ReadonlyMap<string, string>): string {
-  if (missing.length === 0) return stranger || members.size === 1 ? waitingFor : 'all members are there'
+  if (missing.length === 0)
+    return stranger || members.size === 1 ? waitingFor : 'all members are there; listening for an existing cluster'
   const places = missing.map((member) => `${member} at ${members.get(member)}`)
   return `waiting for ${places.join(' and ')}: ${waitingFor}`
 }

@@ -46,4 +46,25 @@ export const resizingFaults: readonly Fault[] = [
     replace: 'if (names().length === 0) {',
     tests: ['test/cli/membership.long.ts'],
   },
+  {
+    name: 'resizing: an empty directory bootstraps without listening',
+    claim: 'a wiped member does not start a second cluster',
+    find: 'this.#mayBootstrap && !listening &&',
+    replace: 'this.#mayBootstrap &&',
+    tests: ['test/member/second-cluster.test.ts'],
+  },
+  {
+    name: 'resizing: a second cluster serves again after a restart',
+    claim: 'a cluster of one that another cluster has claimed stays stopped',
+    find: 'await refuseSecondCluster(disk)',
+    replace: 'void refuseSecondCluster',
+    tests: ['test/member/second-cluster.test.ts'],
+  },
+  {
+    name: 'resizing: an outdated member refuses a leader that it does not know',
+    claim: 'a member that was away catches up from a leader that was added meanwhile',
+    find: 'this.#contacts.get(hello.from) ?? this.#admitUnknown(hello.from)',
+    replace: 'this.#contacts.get(hello.from) ?? null',
+    tests: ['test/member/replacement.test.ts'],
+  },
 ]

@@ -1,5 +1,5 @@
-import { type Configuration, checkConfiguration, logIndex, ProtocolError, run } from '@leasehold/protocol'
-import type { MemberStatus } from '@leasehold/server/replica'
+import { type Configuration, checkConfiguration, FORMATS, logIndex, ProtocolError, run } from '@leasehold/protocol'
+import type { ChangeOutcome, ClusterChange, MemberStatus, PeerPort } from '@leasehold/server/replica'
 import t, { type Test } from 'tap'
 import { serve } from '../support/member.js'
 import { until } from '../support/until.js'
@@ -17,6 +17,7 @@ const configuration: Configuration = checkConfiguration({
 class Member extends FakeReplica {
   override leader: string | null = 'm1'
   heardOf = new Set(['m2@d2', 'm3@d3'])
+  format = 1
   constructor() {
     super()
     this.state.configuration = configuration
@@ -31,12 +32,20 @@ class Member extends FakeReplica {
       { peer: 'm3@d3', address: 'h3:7421', voter: false, match: logIndex(4), active: false },
     ]
     const standings = new Map([['m2@d2', 7]])
-    return { ...super.status, leader: this.leader, appliedIndex: 8, standings, heardOf: this.heardOf, peers }
+    return {
+      ...super.status,
+      leader: this.leader,
+      format: this.format,
+      appliedIndex: 8,
+      standings,
+      heardOf: this.heardOf,
+      peers,
+    }
   }
 }
 
-async function member(t: Test, replica = new Member()) {
-  const served = await serve({ replica })
+async function member(t: Test, replica = new Member(), peers?: PeerPort) {
+  const served = await serve({ replica, ...(peers !== undefined && { peers }) })
   t.teardown(() => served.close())
   return { replica, served, ask: await asker(t, served) }
 }
@@ -153,3 +162,35 @@ t.test('another member sends who asks for a change on to the leader, if it knows
   }
   t.same(replica.changes, [])
 })
+
+t.test(
+  'a follower forwards a change only on request, when it is up to date, and once every member supports it',
+  async (t) => {
+    const forwarded: ClusterChange[] = []
+    let outcome: ChangeOutcome = { pending: 'added m3@d9 as a learner' }
+    const { ask, replica, served } = await member(t, new Member(), {
+      whoIsAt: async () => null,
+      isAddress: () => true,
+      async forward(_leader, change) {
+        forwarded.push(change)
+        return outcome
+      },
+    })
+    replica.leader = 'm2'
+    const forward = { 'leasehold-forward': 'true' }
+    const statusOf = async (headers: Record<string, string>) =>
+      (await fetch(`${served.url}/v1/cluster/members/m3`, { method: 'DELETE', redirect: 'manual', headers })).status
+    t.equal(await statusOf(forward), 307, 'during an upgrade')
+    replica.format = FORMATS.max
+    t.equal(await statusOf({}), 307, 'without the header')
+    const replace = () => ask('POST', '/v1/cluster/members/m3/replace', { peerUrl: 'h9:7421' }, forward)
+    t.match(await replace(), { status: 202, body: { leader: 'm2', ...outcome } })
+    outcome = { pending: null }
+    t.equal((await replace()).status, 200)
+    replica.barrier = () => Promise.reject(new ProtocolError('NO_QUORUM', 'no leader answers'))
+    t.equal((await replace()).status, 503, 'its keys and roles may be stale')
+    const change = { kind: 'replace', member: 'm3', address: 'h9:7421' }
+    t.same(forwarded, [change, change])
+    t.same(replica.changes, [])
+  },
+)

@@ -140,7 +140,8 @@ export class Host {
 /** Each world has its own seed, and so its own cluster id. */
 let worlds = 0
 
-const CLIENT_MS = 250
+const CLIENT_MS = 400
+const SLICE_MS = 25
 const STEP_MS = 50
 /** An election, a catch-up and the 3 s that a new directory listens all fit. */
 const PATIENCE_MS = 5_000
@@ -228,7 +229,12 @@ export class OperatedCluster {
   }
 
   async run(ms: number): Promise<void> {
-    await this.clock.run(ms)
+    await this.clock.settle()
+    // Settling after every timer, as `clock.run` does, costs three times as much. This way, a message takes up to one slice.
+    for (let passedMs = 0; passedMs < ms; passedMs += SLICE_MS) {
+      this.clock.advance(SLICE_MS)
+      await this.clock.settle()
+    }
     if (this.failures.length > 0) throw this.failures[0]
   }
 

@@ -137,6 +137,21 @@ const PROCEDURES: readonly Procedure[] = [
     },
   },
   {
+    name: 'move a member',
+    sizes: [1, 3],
+    steps(world) {
+      const [old, ...others] = world.hosts as [Host, ...Host[]]
+      const host = world.host(old.name)
+      return {
+        stop: () => old.stop(),
+        'move the directory'() {
+          if (old.process === null) host.disk = old.disk
+        },
+        start: () => host.start({ ...NEVER, cluster: [host, ...others] }),
+      }
+    },
+  },
+  {
     name: 'maintain the leader',
     sizes: [1, 3, 5],
     steps(world) {

@@ -63,6 +63,16 @@ t.test('wiped members that are restarted with their original flags wait', async 
   }
 })
 
+t.test('a wiped founder does not bootstrap with empty namesakes of the members that still dial it', async (t) => {
+  const world = await OperatedCluster.listed(3)
+  const first = world.hosts[0]!
+  first.wipe()
+  const cluster = [first, world.host('n2'), world.host('n3')]
+  for (const host of cluster) host.start({ cluster })
+  await world.run(5_000)
+  t.match(first.why, /listening for an existing cluster/)
+})
+
 t.test('one member with --bootstrap never keeps the listed ones from bootstrapping', async (t) => {
   const world = new OperatedCluster()
   const cluster = ['n1', 'n2', 'n3'].map((name) => world.host(name))

@@ -106,6 +106,7 @@ t.test('a member that moved is known at its new address, once it says so', async
     { id: 'n3', peerUrl: '' },
     { id: 'n9', peerUrl: 'nowhere:1' },
   ])
+  for (const peerUrl of ['0.0.0.0:7421', '[::]:7421']) t.equal(readdressed(three, [{ id: 'n1', peerUrl }]), null)
   t.same(moved?.addresses, { ...three.addresses, 'n2@b': 'elsewhere:1' })
   t.equal(readdressed(three, [{ id: 'n1', peerUrl: 'n1@a:7421' }]), null)
   t.equal(

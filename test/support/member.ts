@@ -45,7 +45,7 @@ export interface Served {
 
 /** Listens on a free port of 127.0.0.1. The replica is a whole one in memory unless it is given. */
 export async function serve(
-  setup: Partial<Pick<HttpOptions, 'replica' | 'limits' | 'quotas' | 'port' | 'guard'>> = {},
+  setup: Partial<Pick<HttpOptions, 'replica' | 'limits' | 'quotas' | 'port' | 'guard' | 'peers'>> = {},
 ): Promise<Served> {
   const telemetry = new Remembered()
   const replica = setup.replica ?? (await memoryReplica({ telemetry }))
@@ -57,6 +57,7 @@ export async function serve(
     info: { version: '0.0.0' },
     limits: { drainMs: 500, graceMs: 100, ...setup.limits },
     ...(setup.quotas !== undefined && { quotas: setup.quotas }),
+    ...(setup.peers !== undefined && { peers: setup.peers }),
     ...(setup.port !== undefined && { port: setup.port }),
     ...(setup.guard !== undefined && { guard: setup.guard }),
   })
