@@ -23,9 +23,11 @@ export class GiveBack extends Call {
   #resolve!: (answer: GivenBack) => void
   #reject!: (error: LeaseholdError) => void
   #callers = 0
+  readonly #disposed: boolean
 
-  constructor(core: Core, grant: Grant) {
+  constructor(core: Core, grant: Grant, disposed: boolean) {
     super()
+    this.#disposed = disposed
     this.#core = core
     this.#grant = grant
     this.op = grant.is.worker === undefined ? OP.release : OP.workerLeave
@@ -39,7 +41,8 @@ export class GiveBack extends Call {
   }
 
   override fields(): readonly unknown[] {
-    return grantKey(this.#grant.is)
+    const key = grantKey(this.#grant.is)
+    return this.#disposed ? [...key, true] : key
   }
 
   override answered(code: number, fields: readonly unknown[]): void {
@@ -68,10 +71,10 @@ export class GiveBack extends Call {
   }
 }
 
-/** Joins what is under way, or begins. The grant has to have ended here before. */
-export function giveBack(core: Core, grant: Grant, options: AskOptions): Promise<GivenBack> {
+/** Joins what is under way, or begins. The grant has to have ended here before. `disposed`: see WorkerLeave. */
+export function giveBack(core: Core, grant: Grant, options: AskOptions, disposed = false): Promise<GivenBack> {
   if (grant.givingBack === null) {
-    const call = new GiveBack(core, grant)
+    const call = new GiveBack(core, grant, disposed)
     grant.givingBack = call
     call.criticality = options.criticality ?? null
     core.calls.submit(call, core.clocks.monotonicMs() + Math.max(grant.is.ttlMs, options.timeoutMs))

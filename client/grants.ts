@@ -33,10 +33,10 @@ export class GrantTable {
     return [...this.#byToken.values()].filter((grant) => grant.remainingMs() > 0)
   }
 
-  /** Somebody else ended it. */
+  /** Somebody else ended it. For a worker, `name` is its pool. */
   ended(name: string, token: number, reason: LossReason): void {
     const grant = this.#byToken.get(token)
-    if (grant !== undefined && grant.is.name === name) grant.endedThere(reason)
+    if (grant !== undefined && (grant.is.worker?.pool ?? grant.is.name) === name) grant.endedThere(reason)
   }
 
   /** This process gives it back: no object that stands for it may be used any more. */

@@ -2,30 +2,36 @@
  * Grants whose end somebody wants to hear of at once. While there is one, a connection is kept, also where nothing else is asked
  * for; and what became of a grant while there was none is asked with the next one. Keeps no process alive, and renews nothing.
  */
-import { type GetFields, LIMITS, OP } from '@leasehold/protocol'
+import { ERRORS, type GetFields, LIMITS, type LossReason, OP, type Op } from '@leasehold/protocol'
 import { isOk } from './ask.js'
 import { Call } from './call.js'
 import type { Core } from './core.js'
-import type { Grant } from './grant.js'
+import { type Grant, grantKey } from './grant.js'
 import { renewal } from './renewals.js'
 
-/** Reads whether the cluster still has the grant. */
+/** Reads whether the cluster still has the grant. For a worker that is a check-in that extends nothing. */
 class Look extends Call {
-  override readonly op = OP.get
+  override readonly op: Op
   override readonly patient = true
   readonly #grant: Grant
   readonly #done: (held: boolean | null) => void
 
   constructor(grant: Grant, done: (held: boolean | null) => void) {
     super()
+    this.op = grant.is.worker === undefined ? OP.get : OP.workerCheckIn
     this.#grant = grant
     this.#done = done
     this.holds = false
   }
   override fields(): readonly unknown[] {
-    return [this.#grant.is.name]
+    return this.op === OP.get ? [this.#grant.is.name] : [...grantKey(this.#grant.is), true]
   }
   override answered(code: number, fields: readonly unknown[]): void {
+    if (this.op === OP.workerCheckIn) {
+      this.#done(null)
+      if (code === ERRORS.LEASE_LOST.wire) this.#grant.endedThere(fields[1] as LossReason)
+      return
+    }
     const lease = isOk(code) ? (fields as GetFields)[0] : null
     this.#done(lease?.[2] === this.#grant.is.token && lease[5] === 'held')
   }

@@ -68,6 +68,6 @@ export class HeldMap {
     this.#clusterMs = states.clusterMs
     this.#confirmedMs = nowMs
     const anybody = held.table.map.workers.some((_, i) => states.stateAt(i) !== WORKER.forgotten)
-    return anybody && held.table.setStates(states.stateAt)
+    return anybody && held.table.setStates(states.stateAt, states.clusterMs)
   }
 }

@@ -2,14 +2,16 @@
  * A pool in the hands of whoever sends work to its workers, or is one of them. Where a tenant's requests go is computed here, from a map that members
  * send at their own pace: without I/O, and while the cluster is away as well.
  */
-import type { PoolSpec } from '@leasehold/protocol'
+import { LIMITS, type PoolSpec } from '@leasehold/protocol'
+import { LRUCache } from 'lru-cache'
 import type { Core } from './core.js'
 import { LeaseholdError } from './errors.js'
+import type { Grant } from './grant.js'
 import { type KeptShard, KeptShards } from './keptshards.js'
 import { heedOptions, type Known } from './options.js'
 import type { PoolListener, PoolMirror } from './poolmirror.js'
 import type { JoinOptions, PoolShard, ShardOptions } from './pooltypes.js'
-import { joinPool, type PoolWorker } from './poolworker.js'
+import { type JoinedGrants, joinPool, type PoolWorker } from './poolworker.js'
 import type { WaitOptions } from './types.js'
 import { waiting } from './waiting.js'
 
@@ -19,6 +21,7 @@ export class Pool {
   readonly #mirror: PoolMirror
   readonly #core: () => Core
   readonly #kept: KeptShards
+  readonly #joined: JoinedGrants = new LRUCache<string, Grant>({ max: LIMITS.poolWorkersMax })
 
   /** Made by Client.pool(). */
   constructor(mirror: PoolMirror, core: () => Core) {
@@ -106,7 +109,7 @@ export class Pool {
    * where the pool has no room for more.
    */
   async join(id: string, options: JoinOptions = {}): Promise<PoolWorker> {
-    return joinPool(this.#core(), this.name, id, options)
+    return joinPool(this.#core(), this.name, id, options, this.#joined)
   }
 
   #shown({ ids }: KeptShard): PoolShard {

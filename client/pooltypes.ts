@@ -3,11 +3,11 @@ import type { Duration, PoolSpec } from '@leasehold/protocol'
 import type { WaitOptions } from './types.js'
 
 /** What a pool is made of, as far as it differs from the defaults. */
-export type PoolWish = Partial<PoolSpec>
+export type PoolWish = { readonly [K in keyof PoolSpec]?: PoolSpec[K] | undefined }
 
 export interface PoolChangeOptions extends WaitOptions {
   /** Only where the pool has this version; 0: where there is none. Otherwise VERSION_CHANGED, and nothing was changed. */
-  readonly ifVersion?: number
+  readonly ifVersion?: number | undefined
 }
 
 /** A pool as the cluster knows it. */
@@ -29,11 +29,11 @@ export interface PoolInfo extends PoolSpec {
 }
 
 export interface PoolListOptions extends WaitOptions {
-  readonly prefix?: string
+  readonly prefix?: string | undefined
   /** The last name of the page before. */
-  readonly after?: string
+  readonly after?: string | undefined
   /** Pools a page: 1 to 1000, 100 by default. */
-  readonly limit?: number
+  readonly limit?: number | undefined
 }
 
 export interface PoolPage {
@@ -47,19 +47,19 @@ export interface PoolOptions {
    * Where the map is kept between runs of this process, so that it can route with the cluster away. One file for each pool; a damaged one
    * is ignored, and a process warning says so.
    */
-  readonly file?: string
+  readonly file?: string | undefined
 }
 
 export interface ShardOptions {
   /** Shards of another layer are drawn anew, and say nothing about this one: '' by default. */
-  readonly layer?: string
+  readonly layer?: string | undefined
   /** Workers of the shard, instead of the pool's `shardSize`. */
-  readonly size?: number
+  readonly size?: number | undefined
   /**
-   * For readers: every worker that was in the tenant's shard at any moment of the pool's `lookbackMs`, as far as it is still there.
-   * What was written under an older shard is found there.
+   * For readers: every worker that `shardOf` could have returned for the tenant within the pool's `lookbackMs`. Workers that have
+   * left since are included, as `down`.
    */
-  readonly lookback?: boolean
+  readonly lookback?: boolean | undefined
 }
 
 export interface ShardWorker {
@@ -92,14 +92,14 @@ export type PoolChange = 'workers' | 'states' | 'stale' | 'fresh' | 'deleted'
 
 export interface JoinOptions extends WaitOptions {
   /** Where it runs: a shard takes its workers from all zones in turn. A name of up to 32 bytes; 'default' by default. */
-  readonly zone?: string
+  readonly zone?: string | undefined
   /** Among the workers of its zone: twice the weight, twice as many tenants. 1 (the default) to 1000. */
-  readonly weight?: number
+  readonly weight?: number | undefined
   /** It is down when it has not checked in for so long. 10 s by default; 100 ms to 1 day. */
-  readonly ttl?: Duration
+  readonly ttl?: Duration | undefined
   /**
    * How long to wait where another process has the id, which may be the last one of this worker, before it was started anew. 0 by default:
    * LeaseHeldError at once.
    */
-  readonly wait?: Duration
+  readonly wait?: Duration | undefined
 }

@@ -25,7 +25,7 @@ class PoolWatchCall extends Call {
   }
   override fields(): readonly unknown[] {
     this.#watch.opening(this)
-    return [this.#watch.name]
+    return this.#watch.withHistory ? [this.#watch.name, true] : [this.#watch.name]
   }
   override answered(code: number, fields: readonly unknown[]): void {
     this.#watch.answered(this, isOk(code) ? null : outcomeError(code, fields))
@@ -44,6 +44,8 @@ export class PoolWatch implements Watching {
   #openId = 0
   #failures = 0
   #ended = false
+  /** Asks for maps with the pool's history, unless the member on this connection has rejected that as unknown. */
+  withHistory = true
 
   /** Begins at once. */
   constructor(core: Core, name: string, refused: (error: LeaseholdError) => void) {
@@ -86,6 +88,7 @@ export class PoolWatch implements Watching {
   }
 
   lost(): void {
+    this.withHistory = true
     this.#openId = 0
     this.#open(0)
   }
@@ -108,7 +111,10 @@ export class PoolWatch implements Watching {
       return
     }
     this.#detach()
-    if (error.code !== 'CLOSED') this.#again(error)
+    if (error.code === 'INVALID_ARGUMENT' && this.withHistory) {
+      this.withHistory = false
+      this.#open(0)
+    } else if (error.code !== 'CLOSED') this.#again(error)
   }
 
   #again(error: LeaseholdError): void {

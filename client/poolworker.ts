@@ -20,9 +20,9 @@ import {
 import { grantError, isOk } from './ask.js'
 import { change } from './change.js'
 import type { Core } from './core.js'
-import { aborted, checked, LeaseHeldError } from './errors.js'
+import { aborted, checked, LeaseHeldError, LeaseholdError } from './errors.js'
 import { giveBack } from './giveback.js'
-import { Grant } from './grant.js'
+import { Grant, type GrantParts } from './grant.js'
 import { DISPOSE_MS } from './lease.js'
 import { type Known, refuseStrange, WAIT_OPTIONS } from './options.js'
 import { pause } from './pause.js'
@@ -41,6 +41,7 @@ export class PoolWorker implements AsyncDisposable {
   readonly #core: Core
   readonly #grant: Grant
   readonly zone: string
+  #leaveCalled = false
 
   /** Made by Pool.join(). */
   constructor(core: Core, grant: Grant, zone: string) {
@@ -84,7 +85,7 @@ export class PoolWorker implements AsyncDisposable {
     if (leftMs < grant.is.ttlMs / 2 && grant.renewal === null) renewal(this.#core, grant, leftMs)
   }
 
-  /** Fires when it is lost, or has left; one timer stands for the local end. Its reason is the LeaseLostError. */
+  /** Fires when the worker expires, leaves, is removed by an operator, or its pool is deleted. Its reason is the LeaseLostError. */
   lostSignal(): AbortSignal {
     return this.#grant.lossSignal()
   }
@@ -98,30 +99,77 @@ export class PoolWorker implements AsyncDisposable {
     if (signal?.aborted) throw aborted(signal, 'no')
     const asked = waiting(this.#core, 'leave', options)
     const grant = this.#grant
+    this.#leaveCalled = true
     if (grant.over && grant.givingBack === null) return false
     this.#core.grants.givenUp(grant)
     return (await giveBack(this.#core, grant, asked)) === null
   }
 
-  /** Leaves, for at most two seconds; never throws. */
+  /**
+   * Takes the worker out of its shards at once. Unless leave() was called, this counts as a crash against `replacementsMax`, because the
+   * block may have thrown. Waits for at most two seconds and never throws.
+   */
   async [Symbol.asyncDispose](): Promise<void> {
-    await this.leave({ timeout: DISPOSE_MS }).catch(() => {})
+    if (this.#leaveCalled) await this.leave({ timeout: DISPOSE_MS }).catch(() => {})
+    // A lost worker is left to expire. After an outage, a whole fleet would otherwise leave its shards just before it joins again.
+    else if (this.#grant.remainingMs() > 0) await this.#dispose().catch(() => {})
+  }
+
+  async #dispose(): Promise<void> {
+    const untilMs = this.#core.clocks.monotonicMs() + DISPOSE_MS
+    this.#core.grants.givenUp(this.#grant)
+    try {
+      await giveBack(this.#core, this.#grant, { timeoutMs: DISPOSE_MS }, true)
+    } catch (error) {
+      if (!isUnsupported(error)) throw error
+      await giveBack(this.#core, this.#grant, { timeoutMs: Math.max(0, untilMs - this.#core.clocks.monotonicMs()) })
+    }
   }
 }
 
+/** The latest grant of each id that was joined through one Pool. */
+export interface JoinedGrants {
+  get(id: string): Grant | undefined
+  set(id: string, grant: Grant): unknown
+}
+
+/** How a cluster that is not fully upgraded answers a request with an extension field. */
+const isUnsupported = (error: unknown): boolean => error instanceof LeaseholdError && error.code === 'INVALID_ARGUMENT'
+
 /** See Pool.join. */
-export async function joinPool(core: Core, pool: string, id: string, options: JoinOptions): Promise<PoolWorker> {
+export async function joinPool(
+  core: Core,
+  pool: string,
+  id: string,
+  options: JoinOptions,
+  joined: JoinedGrants,
+): Promise<PoolWorker> {
   const { signal } = options
   const { waitMs, ...wanted } = checked(() => checkJoin(core, pool, id, options))
   const untilMs = core.clocks.monotonicMs() + waitMs
   for (;;) {
     try {
-      return await join(core, wanted)
+      const grant = await joinOrTakeOver(core, wanted, joined.get(id))
+      joined.set(id, grant)
+      return new PoolWorker(core, grant, wanted.zone)
     } catch (error) {
       const leftMs = untilMs - core.clocks.monotonicMs()
       if (!(error instanceof LeaseHeldError) || leftMs <= 0) throw error
       await pause(core, Math.min(leftMs, Math.max(error.remainingMs, AGAIN_MS_MIN)), signal)
     }
+  }
+}
+
+/** Cluster time stops during an outage, so the cluster may still hold a grant that has ended in this process. A new one then supersedes it. */
+async function joinOrTakeOver(core: Core, wanted: Wanted, previous: Grant | undefined): Promise<Grant> {
+  try {
+    return await join(core, wanted, [])
+  } catch (held) {
+    if (!(held instanceof LeaseHeldError) || previous === undefined || previous.over || previous.remainingMs() > 0)
+      throw held
+    return join(core, wanted, [previous.is.token]).catch((error: unknown) => {
+      throw isUnsupported(error) ? held : error
+    })
   }
 }
 
@@ -141,12 +189,23 @@ function checkJoin(core: Core, pool: string, id: string, options: JoinOptions) {
 
 type Wanted = Omit<ReturnType<typeof checkJoin>, 'waitMs'>
 
-async function join(core: Core, { pool, id, zone, weight, ttlMs, asked }: Wanted): Promise<PoolWorker> {
+async function join(
+  core: Core,
+  { pool, id, zone, weight, ttlMs, asked }: Wanted,
+  supersedes: readonly number[],
+): Promise<Grant> {
   const name = `worker ${id} of ${pool}`
-  const parts = { ...core, heeded: () => {}, ended: (grant: Grant) => core.grants.remove(grant) }
+  const parts: GrantParts = {
+    ...core,
+    heeded: (grant) => core.heed.add(grant),
+    ended: (grant) => {
+      core.grants.remove(grant)
+      core.heed.remove(grant)
+    },
+  }
   const request = {
     op: OP.workerJoin,
-    wanted: [pool, id, zone, weight, ttlMs],
+    wanted: [pool, id, zone, weight, ttlMs, ...supersedes],
     read: (code: number, fields: readonly unknown[], mark: Mark) => {
       if (code === ERRORS.LEASE_HELD.wire) throw heldError(name, fields as HeldFields)
       if (!isOk(code)) throw grantError(name, code, fields)
@@ -158,7 +217,7 @@ async function join(core: Core, { pool, id, zone, weight, ttlMs, asked }: Wanted
     },
   }
   const grant = await change(core, request, asked)
-  return new PoolWorker(core, grant.usable ? grant : await claim(core, grant, ttlMs, asked.signal), zone)
+  return grant.usable ? grant : claim(core, grant, ttlMs, asked.signal)
 }
 
 const heldError = (name: string, [holder, remainingMs, meta]: HeldFields) =>

@@ -3,6 +3,7 @@
  * rests on has changed; nothing depends on that.
  */
 import {
+  type Card,
   checkBoolean,
   checkInteger,
   checkName,
@@ -10,9 +11,11 @@ import {
   Deck,
   LIMITS,
   lookbackOf,
+  NO_HISTORY,
+  type PoolHistory,
   type PoolMap,
   type PoolWorker,
-  type Shard,
+  targetsOf,
   WORKER,
   type WorkerState,
 } from '@leasehold/protocol'
@@ -59,13 +62,16 @@ export class ShardTable {
   readonly #cache: ShardCache
   readonly #deck: Deck
   readonly #decks = new LRUCache<string, Deck>({ max: DECKS_MAX })
-  /** The next cluster time at which some worker has been there for the whole of the lookback: fewer are to be looked at then. */
+  /** The map's history, and what the states have shown since. */
+  #history: PoolHistory
+  /** The next cluster time at which a change leaves the lookback window. */
   #steadyMs = 0
 
   /** The cache is its own for as long as it is in use. */
   constructor(map: PoolMap, cache = new ShardCache()) {
     this.map = map
     this.#cache = cache
+    this.#history = map.history ?? NO_HISTORY
     cache.clear()
     this.#rows = map.workers.map((worker) => ({ ...worker }))
     this.#indexes = new Map(map.workers.map(({ id }, i) => [id, i]))
@@ -74,11 +80,12 @@ export class ShardTable {
   }
 
   /** By the indexes of the map. Whether any of them is another one than before. */
-  setStates(stateAt: (index: number) => WorkerState): boolean {
+  setStates(stateAt: (index: number) => WorkerState, clusterMs: number = this.map.clusterMs): boolean {
     let changed = false
     for (const [i, row] of this.#rows.entries()) {
       const state = stateAt(i)
       if (row.state === state) continue
+      if (state === WORKER.up) this.#recordSpares(clusterMs)
       row.state = state
       changed = true
     }
@@ -86,6 +93,13 @@ export class ShardTable {
     this.#shown = this.#show()
     this.#cache.clear()
     return true
+  }
+
+  /** A worker is back, so spares may have been in use until now. The server records the same, but the next map comes later. */
+  #recordSpares(untilMs: number): void {
+    const value = Math.max(this.#history.spares.value, this.map.spec.replacementsMax)
+    this.#history = { ...this.#history, spares: { value, untilMs: Math.max(untilMs, this.#history.spares.untilMs) } }
+    this.#steadyMs = 0
   }
 
   stateOf(id: string): WorkerState | null {
@@ -132,7 +146,7 @@ export class ShardTable {
       this.#cache.others.clear()
       this.#steadyMs = this.#nextSteadyMs(clusterMs)
     }
-    const key = `${layer} ${size} ${lookback} ${tenant}`
+    const key = `${layer} ${options.size} ${lookback} ${tenant}`
     const kept = this.#cache.others.get(key)
     if (kept !== undefined) return kept
     checked(() => {
@@ -142,7 +156,7 @@ export class ShardTable {
       checkBoolean(lookback, 'lookback')
     })
     const shard = lookback
-      ? this.#lookback(tenant, layer, size, clusterMs)
+      ? this.#lookback(tenant, layer, options.size, clusterMs)
       : this.#deal(this.#deckFor(layer, size), tenant, size)
     this.#cache.others.set(key, shard)
     return shard
@@ -150,30 +164,29 @@ export class ShardTable {
 
   #deal(deck: Deck, tenant: string, size: number): PoolShard {
     const dealt = deck.shardOf(tenant)
-    return this.#shard(this.#targets(dealt, size), dealt)
+    const targets = targetsOf(dealt, this.#rows, size + this.map.spec.replacementsMax, this.#there)
+    return this.#shard(upFirst(targets.map((at) => this.#shown[at]!)), dealt)
   }
 
-  /**
-   * The members. Where all of them are down, those who follow them in the deal: unless they are so many that the tenant would reach most of the pool.
-   */
-  #targets({ members, spares }: Shard, size: number): readonly ShardWorker[] {
-    const own = members.map((member) => this.#shown[member]!)
-    if (own.some(isUp) || 2 * (size + this.map.spec.replacementsMax) > this.#there) return upFirst(own)
-    const others = spares.map((spare) => this.#shown[spare]!).filter(isUp)
-    return others.length > 0 ? others : own
-  }
-
-  #lookback(tenant: string, layer: string, shardSize: number, clusterMs: number): PoolShard {
-    const spec = { ...this.map.spec, shardSize }
-    const found = lookbackOf({ ...this.map, spec, clusterMs, workers: this.#rows }, tenant, layer)
-    const workers = upFirst(found.map((at) => this.#shown[at]!))
-    return this.#shard(workers, { short: workers.length < shardSize, uneven: false })
+  #lookback(tenant: string, layer: string, size: number | undefined, clusterMs: number): PoolShard {
+    const found = lookbackOf(
+      { ...this.map, clusterMs, workers: this.#rows, history: this.#history },
+      tenant,
+      layer,
+      size,
+    )
+    const short = found.filter(({ state }) => state !== WORKER.forgotten).length < (size ?? this.map.spec.shardSize)
+    return this.#shard(upFirst(found.map(shown)), { short, uneven: false })
   }
 
   #nextSteadyMs(clusterMs: number): number {
-    const { lookbackMs } = this.map.spec
-    const steady = this.#rows.map(({ sinceMs }) => sinceMs + lookbackMs).filter((ms) => ms > clusterMs)
-    return Math.min(...steady, Number.MAX_SAFE_INTEGER)
+    const { shardSize, spares, departures } = this.#history
+    const changes = [
+      ...this.#rows.map(({ sinceMs }) => sinceMs),
+      ...[shardSize, spares, ...departures].map(({ untilMs }) => untilMs),
+    ]
+    const ends = changes.map((ms) => Math.ceil(ms / 1_000) * 1_000 + this.map.spec.lookbackMs)
+    return Math.min(...ends.filter((ms) => ms > clusterMs), Number.MAX_SAFE_INTEGER)
   }
 
   #shard(
@@ -200,10 +213,11 @@ export class ShardTable {
 
   #show(): readonly ShardWorker[] {
     this.#there = this.#rows.filter(({ state }) => state !== WORKER.forgotten).length
-    return this.#rows.map(({ id, zone, state }) => ({ id, zone, state: state === WORKER.up ? 'up' : 'down' }))
+    return this.#rows.map(shown)
   }
 }
 
+const shown = ({ id, zone, state }: Card): ShardWorker => ({ id, zone, state: state === WORKER.up ? 'up' : 'down' })
 const isUp = ({ state }: ShardWorker): boolean => state === 'up'
 const upFirst = (workers: readonly ShardWorker[]): readonly ShardWorker[] =>
   workers.every(isUp) ? workers : [...workers.filter(isUp), ...workers.filter((worker) => !isUp(worker))]

@@ -131,6 +131,22 @@ export class Deck {
   }
 }
 
+/**
+ * The workers that a tenant's requests go to: the members of its shard or, if all of them are down, the spares that are up.
+ * Spares are not used if the tenant would then reach more than half of the `serving` workers (those that are not forgotten).
+ */
+export function targetsOf(
+  { members, spares }: Shard,
+  cards: readonly Card[],
+  reach: number,
+  serving: number,
+): readonly number[] {
+  const isUp = (at: number): boolean => cards[at]!.state === WORKER.up
+  if (members.some(isUp) || 2 * reach > serving) return members
+  const others = spares.filter(isUp)
+  return others.length > 0 ? others : members
+}
+
 /** Of the map as it stands. */
 export const deckOf = ({ workers, spec }: Pick<PoolMap, 'workers' | 'spec'>, layer = ''): Deck =>
   new Deck(workers, spec.shardSize, spec.replacementsMax, layer)

@@ -37,5 +37,8 @@ export const ACCESS_FORMAT = 3
 /** The first in which the state machine checks rights on a quota's parent, and drops waiters that lose access. */
 export const RIGHTS_FORMAT = 4
 
+/** The first in which pools track which lost workers were replaced, admit scale-ups in one window, and keep a history for lookback. */
+export const POOL_REPLACEMENT_FORMAT = 4
+
 /** In use in every cluster until all of its members know more. */
 export const FIRST_FORMAT = 1

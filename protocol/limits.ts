@@ -82,6 +82,8 @@ export const LIMITS = {
   lookbackMsMax: 31 * 24 * HOUR_MS,
   /** A worker that was forgotten keeps its place in the deal for so long. */
   forgottenKeptMs: HOUR_MS,
+  /** Former workers that one pool remembers for lookback, if its workersMax is not lower. */
+  departuresMax: 1_000,
 
   // access
   accessKeysMax: 10_000,

@@ -1,19 +1,30 @@
 /**
- * Where to look for what was written under an older shard: a set that contains the tenant's shard at every moment of the pool's lookback
- * window, as far as those workers are still there.
+ * Lookback: a superset of the workers that a tenant's requests could have gone to within the pool's lookback window.
  *
- * Call steady who was in the map throughout the window, with the weight that it has. Whoever else was there only took places from the steady ones; so a steady worker that was
- * ever in the shard is in the shard of the steady ones alone, and any other one is in the shard of the steady ones and itself.
+ * A worker is steady if it was in the map throughout the window with its present weight. Adding workers to a deal only moves the others back.
+ * So a worker that was ever among the first n of the tenant's deal is also among the first n of a deal of just the steady workers and itself.
+ * Here n is the largest shard size of the window, plus the spares if any worker was down or forgotten in it.
  */
-import { zonesOf } from './deal.js'
+import { type Card, zonesOf } from './deal.js'
 import { Draws } from './draws.js'
-import { type PoolMap, type PoolWorker, WORKER } from './pool.js'
+import { NO_HISTORY, type Peak, type PoolMap, WORKER } from './pool.js'
 
-/** Indexes into the workers of the map, in their order. */
-export function lookbackOf({ workers, spec, clusterMs }: PoolMap, tenant: string, layer = ''): number[] {
-  const fromMs = clusterMs - spec.lookbackMs
-  const there = workers.flatMap((worker, at) => (worker.state === WORKER.forgotten ? [] : [{ worker, at }]))
-  const cards = there.map(({ worker }) => worker)
+/** A worker, past or present, with the largest weight that it had in the window. */
+interface Candidate extends Card {
+  readonly steady: boolean
+}
+
+/** Published maps round times up to seconds. Rounding here too gives the server and its clients the same answer. */
+const isAfter = (timeMs: number, fromMs: number): boolean => Math.ceil(timeMs / 1_000) * 1_000 > fromMs
+
+/**
+ * The workers in the order of their ids. Those that are no longer in the pool have the state `forgotten`.
+ * `size` replaces the pool's shard sizes, present and past.
+ */
+export function lookbackOf(map: PoolMap, tenant: string, layer = '', size?: number): Card[] {
+  const fromMs = map.clusterMs - map.spec.lookbackMs
+  const cards = candidatesOf(map, fromMs)
+  const reach = reachOf(map, fromMs, size)
   const zones = zonesOf(cards)
   const draws = drawsOf(
     cards.map(({ id }) => id),
@@ -27,7 +38,7 @@ export function lookbackOf({ workers, spec, clusterMs }: PoolMap, tenant: string
   )
   /** Of each zone, those of the steady ones, the least first. */
   const steady = zones.map(({ cards: of }) => {
-    const steadies = of.filter((card) => cards[card]!.sinceMs <= fromMs)
+    const steadies = of.filter((card) => cards[card]!.steady)
     return Float64Array.from(steadies, (card) => draws[card]! / cards[card]!.weight).sort()
   })
   /** Of the steady ones, so many are dealt before whoever has this draw in this zone. */
@@ -40,19 +51,39 @@ export function lookbackOf({ workers, spec, clusterMs }: PoolMap, tenant: string
     }
     return count
   }
-  const found: number[] = []
+  const found = new Map<string, Card>()
   for (let zone = 0; zone < zones.length; zone++) {
-    for (const card of zones[zone]!.cards) {
-      const least = draws[card]! / Math.max(...weightsOf(cards[card]!, fromMs))
-      if (before(least, zone) < spec.shardSize) found.push(there[card]!.at)
+    for (const at of zones[zone]!.cards) {
+      const card = cards[at]!
+      if (before(draws[at]! / card.weight, zone) < reach) found.set(card.id, card)
     }
   }
-  return found.sort((a, b) => a - b)
+  for (const worker of map.workers) if (found.has(worker.id)) found.set(worker.id, worker)
+  return [...found.values()].sort((a, b) => (a.id < b.id ? -1 : 1))
 }
 
-/** All that it weighed within the window. */
-function weightsOf({ weight, weightBefore, sinceMs }: PoolWorker, fromMs: number): readonly number[] {
-  return sinceMs <= fromMs || weightBefore === 0 ? [weight] : [weight, weightBefore]
+function candidatesOf({ workers, spec, history = NO_HISTORY }: PoolMap, fromMs: number): Candidate[] {
+  const recorded = new Set(history.departures.map(({ id }) => id))
+  const candidates: Candidate[] = []
+  for (const { id, zone, state, weight, weightBefore, sinceMs } of workers) {
+    const forgotten = state === WORKER.forgotten
+    const changed = isAfter(sinceMs, fromMs)
+    // States are published more often than maps, so the history may not have a forgotten worker yet.
+    if (forgotten && (recorded.has(id) || spec.lookbackMs === 0)) continue
+    const largest = changed ? Math.max(weight, weightBefore) : weight
+    candidates.push({ id, zone, state, weight: largest, steady: !forgotten && !changed })
+  }
+  for (const { id, zone, weight, untilMs } of history.departures) {
+    if (isAfter(untilMs, fromMs)) candidates.push({ id, zone, weight, state: WORKER.forgotten, steady: false })
+  }
+  return candidates
+}
+
+/** How far into the deal a shard could have reached within the window. */
+function reachOf({ workers, spec, history = NO_HISTORY }: PoolMap, fromMs: number, size: number | undefined): number {
+  const inWindow = ({ value, untilMs }: Peak): number => (isAfter(untilMs, fromMs) ? value : 0)
+  const spares = workers.some(({ state }) => state !== WORKER.up) ? spec.replacementsMax : 0
+  return (size ?? Math.max(spec.shardSize, inWindow(history.shardSize))) + Math.max(spares, inWindow(history.spares))
 }
 
 /** Of each name, for this tenant. */

@@ -74,18 +74,52 @@ export interface PoolWorker {
   readonly weightBefore: number
 }
 
+/** A worker that was in shards until `untilMs`: it left, was replaced, or moved to another zone. */
+export interface Departure {
+  readonly id: string
+  readonly zone: string
+  /** The largest weight that it had within the lookback window. */
+  readonly weight: number
+  readonly untilMs: number
+}
+
+/** The largest value that a quantity had before `untilMs`. */
+export interface Peak {
+  readonly value: number
+  readonly untilMs: number
+}
+
+/** What lookback needs to know about earlier maps. It changes only together with the pool's version. */
+export interface PoolHistory {
+  /** An earlier, larger `shardSize`. */
+  readonly shardSize: Peak
+  /** The `replacementsMax` in effect while a worker was down or forgotten, so that shards could include spares. */
+  readonly spares: Peak
+  readonly departures: readonly Departure[]
+}
+
+export const NO_PEAK: Peak = { value: 0, untilMs: 0 }
+export const NO_HISTORY: PoolHistory = { shardSize: NO_PEAK, spares: NO_PEAK, departures: [] }
+
+/** Whether a pool with these settings records a history. */
+export const keepsHistory = (spec: PoolSpec): boolean => spec.lookbackMs > 0 && spec.class === 'stateless'
+/** How many departures its history holds. */
+export const departuresMaxOf = (spec: PoolSpec): number => Math.min(spec.workersMax, LIMITS.departuresMax)
+
 /** All that decides which tenant has which workers. */
 export interface PoolMap {
   readonly name: string
   /** Of this pool's life: one that was deleted and made anew has a later one. */
   readonly epoch: number
-  /** Of the table of workers and the specification: grows with each change of them, but not with states. */
+  /** Of the table of workers and the specification: grows with each change of them or of the history, but not with states alone. */
   readonly version: number
   readonly spec: PoolSpec
   /** Cluster time as of which the states are. */
   readonly clusterMs: number
   /** In the order of their ids; those that wait are left out. */
   readonly workers: readonly PoolWorker[]
+  /** Absent if the pool keeps none, or the server is too old to send it. */
+  readonly history?: PoolHistory
 }
 
 /** A pool as readers see it, without its workers. */
@@ -127,7 +161,8 @@ export function checkPoolSpec(value: unknown): PoolSpec {
     if (!Object.hasOwn(POOL_DEFAULTS, field))
       throw new ProtocolError('INVALID_ARGUMENT', `${field} is no field of a pool`)
   }
-  const spec = { ...POOL_DEFAULTS, ...given } as Record<keyof PoolSpec, unknown>
+  const defined = Object.fromEntries(Object.entries(given).filter(([, one]) => one !== undefined))
+  const spec = { ...POOL_DEFAULTS, ...defined } as Record<keyof PoolSpec, unknown>
   const shardSize = checkInteger(spec.shardSize, 'shardSize', 1, LIMITS.shardSizeMax)
   const workersMax = checkInteger(spec.workersMax, 'workersMax', 1, LIMITS.poolWorkersMax)
   if (shardSize > workersMax) {

@@ -4,17 +4,19 @@
  * Bodies of requests:
  *   poolSet       [seq, lowest, knownMs, name, the specification (pool.ts), ifVersion or null]
  *   poolDelete    [seq, lowest, knownMs, name, ifVersion or null]
- *   workerJoin    [seq, lowest, knownMs, name, worker, zone, weight, ttlMs]
- *   workerCheckIn [name, worker, token]                  workerLeave [name, worker, token]
+ *   workerJoin    [seq, lowest, knownMs, name, worker, zone, weight, ttlMs, supersedes?]
+ *   workerCheckIn [name, worker, token, probe?]          workerLeave [name, worker, token, disposed?]
  *   shardAssign   [seq, lowest, knownMs, name, tenant]   shardFree   [seq, lowest, knownMs, name, tenant]
  *   poolGet [name]    poolList [prefix, after, limit]    shardGet [name, tenant]
- *   poolWatch [name]  (the request's id names the watch; frames follow, see poolframes.ts)    poolUnwatch [watchId]
+ *   poolWatch [name, history?]  (the request's id names the watch; frames follow, see poolframes.ts)    poolUnwatch [watchId]
+ *
+ * The fields marked `?` are extensions. A cluster that cannot use one yet answers INVALID_ARGUMENT, and the client continues without it.
  *
  * In the log: the operation, principal and name, then the fields behind `name` above, then scope, key, lowest, knownMs where there is a
  * request token.
  */
 import { clusterMs } from './brands.js'
-import { checkCount, checkInteger, checkNatural, checkText, checkTtlMs } from './checks.js'
+import { checkBoolean, checkCount, checkInteger, checkNatural, checkText, checkToken, checkTtlMs } from './checks.js'
 import type { RequestToken } from './commands.js'
 import { LIMITS } from './limits.js'
 import { checkName } from './names.js'
@@ -43,6 +45,15 @@ const OWN_FIELDS: Readonly<Record<PoolOp, number>> = {
   [OP.shardFree]: 1,
 }
 const REQUEST_FIELDS = 4
+const EXTENSIBLE: ReadonlySet<PoolOp> = new Set([OP.workerJoin, OP.workerCheckIn, OP.workerLeave])
+
+/** The number of fields behind the name, if `count` of them are present beside a request token. */
+const ownCount = (op: PoolOp, count: number): number =>
+  EXTENSIBLE.has(op) && count === OWN_FIELDS[op] + 1 ? count : OWN_FIELDS[op]
+
+/** Whether the command has an extension field, which only POOL_REPLACEMENT_FORMAT and later can read. */
+export const hasPoolExtension = (command: object): boolean =>
+  'supersedes' in command || 'probe' in command || 'disposed' in command
 
 export function isPoolCommand(op: number): op is PoolOp {
   return Object.hasOwn(OWN_FIELDS, op)
@@ -59,7 +70,7 @@ export function parsePoolCommand(
   request: () => RequestToken,
 ): PoolCommand {
   const nameAt = hasRequest(op) ? 3 : 0
-  checkCount(fields, nameAt + 1 + OWN_FIELDS[op], OP_NAMES[op])
+  checkCount(fields, nameAt + 1 + ownCount(op, fields.length - nameAt - 1), OP_NAMES[op])
   const name = checkName(fields[nameAt], 'name')
   return commandOf(op, principal, name, fields.slice(nameAt + 1), hasRequest(op) ? request() : null)
 }
@@ -72,7 +83,7 @@ export function poolCommandFields(c: PoolCommand): readonly unknown[] {
 
 /** Throws ProtocolError for what is no command of this version. */
 export function poolCommandOfFields(op: PoolOp, f: readonly unknown[]): PoolCommand {
-  const end = 3 + OWN_FIELDS[op]
+  const end = 3 + Math.max(ownCount(op, f.length - 3), ownCount(op, f.length - 3 - REQUEST_FIELDS))
   const withRequest = f.length !== end
   checkCount(f, withRequest ? end + REQUEST_FIELDS : end, OP_NAMES[op])
   const key = f[end + 1]
@@ -94,15 +105,21 @@ function ownFields(c: PoolCommand): readonly unknown[] {
     case OP.poolDelete:
       return [c.ifVersion ?? null]
     case OP.workerJoin:
-      return [c.worker, c.zone, c.weight, c.ttlMs]
+      return [c.worker, c.zone, c.weight, c.ttlMs, ...present(c.supersedes)]
     case OP.workerCheckIn:
+      return [c.worker, c.token, ...present(c.probe)]
     case OP.workerLeave:
-      return [c.worker, c.token]
+      return [c.worker, c.token, ...present(c.disposed)]
     case OP.shardAssign:
     case OP.shardFree:
       return [c.tenant]
   }
 }
+
+const present = (value: unknown): readonly unknown[] => (value === undefined ? [] : [value])
+/** An optional boolean field; false if it is absent. */
+const flagAt = (f: readonly unknown[], at: number, field: string): boolean =>
+  f.length > at && checkBoolean(f[at], field)
 
 function commandOf(
   op: PoolOp,
@@ -125,13 +142,16 @@ function commandOf(
         zone: checkZone(f[1]),
         weight: checkWorkerWeight(f[2]),
         ttlMs: checkTtlMs(f[3]),
+        ...(f.length > 4 && { supersedes: checkToken(f[4], 'supersedes') }),
         request,
       }
     case OP.workerCheckIn:
     case OP.workerLeave: {
       const tokenMin = op === OP.workerLeave ? 0 : 1
       const token = checkInteger(f[1], 'token', tokenMin, LIMITS.tokenMax)
-      return { op, ...asked, worker: checkWorkerId(f[0]), token }
+      const grant = { ...asked, worker: checkWorkerId(f[0]), token }
+      if (op === OP.workerLeave) return { op, ...grant, ...(flagAt(f, 2, 'disposed') && { disposed: true }) }
+      return { op, ...grant, ...(flagAt(f, 2, 'probe') && { probe: true }) }
     }
     case OP.shardAssign:
     case OP.shardFree:
@@ -154,8 +174,13 @@ export function parseShardGet(fields: readonly unknown[]): ShardQuery {
   return { name: checkName(fields[0], 'name'), tenant: checkTenant(fields[1]) }
 }
 
-/** The pool's name. */
-export function parsePoolWatch(fields: readonly unknown[]): string {
-  checkCount(fields, 1, 'poolWatch')
-  return checkName(fields[0], 'name')
+export interface PoolWatchQuery {
+  readonly name: string
+  /** The client can read maps that carry the pool's history. */
+  readonly history: boolean
+}
+
+export function parsePoolWatch(fields: readonly unknown[]): PoolWatchQuery {
+  if (fields.length !== 2) checkCount(fields, 1, 'poolWatch')
+  return { name: checkName(fields[0], 'name'), history: flagAt(fields, 1, 'history') }
 }

@@ -34,12 +34,16 @@ export interface WorkerJoin extends OfPool, Once {
   readonly zone: string
   readonly weight: number
   readonly ttlMs: number
+  /** The caller's own earlier token: if that grant still holds the id, it ends and this one takes over. */
+  readonly supersedes?: number
 }
 
 export interface WorkerCheckIn extends OfPool {
   readonly op: typeof OP.workerCheckIn
   readonly worker: string
   readonly token: number
+  /** Only asks whether the grant is still held, without extending it. */
+  readonly probe?: true
 }
 
 /** It is in no shard from now on. Token 0: on behalf of an operator, whoever holds the id. */
@@ -47,6 +51,8 @@ export interface WorkerLeave extends OfPool {
   readonly op: typeof OP.workerLeave
   readonly worker: string
   readonly token: number
+  /** The worker was disposed of without leave(), perhaps by an exception, so it leaves a tombstone. */
+  readonly disposed?: true
 }
 
 /** Gives a tenant a shard in a pool of the isolated class. One that has one keeps it. */

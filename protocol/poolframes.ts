@@ -7,12 +7,28 @@
  *   worker  u8 bytes and id (workerBytesMax), u8 zone, u16 weight, u16 weightBefore, u32 since (in seconds)
  *   states  u8 version, u8 8, u16 0, then f64 epoch, f64 version, u64 digest, f64 clusterMs, two bits for each of workersMax
  *
- * The digest covers what stands behind it in a map but for the time: states belong to the map that has the same one.
+ * For clients that ask for it, the map of a pool with a lookback is followed, in the same frame, by its history:
+ *
+ *   history    u8 shardSize, u32 until, u8 spares, u32 until, u16 count and departures (departuresMax x the size of one); times in seconds
+ *   departure  u8 bytes and id (workerBytesMax), u8 bytes and zone (32), u16 weight, u32 until
+ *
+ * The digest covers the map without its times and its history. States belong to the map that has the same digest.
  */
 
 import { FRAME_KIND, openFrame, WIRE_VERSION } from './frame.js'
 import { LIMITS } from './limits.js'
-import { checkPoolSpec, type PoolMap, type PoolSpec, type PoolWorker, WORKER, type WorkerState } from './pool.js'
+import {
+  checkPoolSpec,
+  departuresMaxOf,
+  keepsHistory,
+  type Peak,
+  type PoolHistory,
+  type PoolMap,
+  type PoolSpec,
+  type PoolWorker,
+  WORKER,
+  type WorkerState,
+} from './pool.js'
 import { ProtocolError } from './refusal.js'
 
 const HEAD_BYTES = 4
@@ -29,6 +45,11 @@ const workerBytes = ({ workerBytesMax }: PoolSpec): number => 1 + workerBytesMax
 
 /** Of a map of this pool, whoever is in it. */
 export const mapBytesOf = (spec: PoolSpec): number => WORKERS_AT + 2 + spec.workersMax * workerBytes(spec)
+const HISTORY_AT = { shardSize: 0, spares: 5, count: 10, departures: 12 } as const
+const departureBytes = ({ workerBytesMax }: PoolSpec): number => 1 + workerBytesMax + ZONE_BYTES + 2 + 4
+/** What the history adds to a map of this pool. */
+export const historyBytesOf = (spec: PoolSpec): number =>
+  keepsHistory(spec) ? HISTORY_AT.departures + departuresMaxOf(spec) * departureBytes(spec) : 0
 export const statesBytesOf = ({ workersMax }: PoolSpec): number => AT.bits + Math.ceil(workersMax / 4)
 
 /** A map, with everybody up: who is not, the states say. */
@@ -80,6 +101,47 @@ export function encodeMap(map: PoolMap, everyMs: number): Uint8Array {
   return bytes
 }
 
+/** The encoded map followed by its history, or `encoded` itself if the pool keeps none. */
+export function appendHistory({ spec, history }: PoolMap, encoded: Uint8Array): Uint8Array {
+  if (history === undefined) return encoded
+  const frame = new Uint8Array(encoded.length + historyBytesOf(spec))
+  frame.set(encoded)
+  const bytes = frame.subarray(encoded.length)
+  const view = new DataView(frame.buffer, encoded.length)
+  for (const peak of ['shardSize', 'spares'] as const) {
+    view.setUint8(HISTORY_AT[peak], history[peak].value)
+    view.setUint32(HISTORY_AT[peak] + 1, Math.ceil(history[peak].untilMs / SECOND_MS))
+  }
+  view.setUint16(HISTORY_AT.count, history.departures.length)
+  for (const [i, { id, zone, weight, untilMs }] of history.departures.entries()) {
+    const at = HISTORY_AT.departures + i * departureBytes(spec)
+    const zoneAt = at + 1 + spec.workerBytesMax
+    writeText(bytes, at, id)
+    writeText(bytes, zoneAt, zone)
+    view.setUint16(zoneAt + ZONE_BYTES, weight)
+    view.setUint32(zoneAt + ZONE_BYTES + 2, Math.ceil(untilMs / SECOND_MS))
+  }
+  return frame
+}
+
+function readHistory(bytes: Uint8Array, spec: PoolSpec): PoolHistory {
+  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length)
+  const count = view.getUint16(HISTORY_AT.count)
+  if (count > departuresMaxOf(spec)) throw damaged(`its history announces ${count} departures, more than fit`)
+  const peakAt = (at: number): Peak => ({ value: view.getUint8(at), untilMs: view.getUint32(at + 1) * SECOND_MS })
+  const departures = Array.from({ length: count }, (_, i) => {
+    const at = HISTORY_AT.departures + i * departureBytes(spec)
+    const zoneAt = at + 1 + spec.workerBytesMax
+    return {
+      id: readText(bytes, at),
+      zone: readText(bytes, zoneAt),
+      weight: view.getUint16(zoneAt + ZONE_BYTES),
+      untilMs: view.getUint32(zoneAt + ZONE_BYTES + 2) * SECOND_MS,
+    }
+  })
+  return { shardSize: peakAt(HISTORY_AT.shardSize), spares: peakAt(HISTORY_AT.spares), departures }
+}
+
 /** `encoded`: the map as it was published. */
 export function encodeStates(map: PoolMap, encoded: Uint8Array): Uint8Array {
   const bytes = new Uint8Array(statesBytesOf(map.spec))
@@ -99,11 +161,13 @@ export function digestOfMap(frame: Uint8Array): string {
 export function decodeMap(frame: Uint8Array): PublishedMap {
   const view = opened(frame, FRAME_KIND.map, WORKERS_AT + 2)
   const spec = readSpec(view)
-  if (frame.length !== mapBytesOf(spec)) throw damaged('its size is not that of its pool')
+  const mapBytes = mapBytesOf(spec)
+  const withHistory = frame.length !== mapBytes
+  if (withHistory && frame.length !== mapBytes + historyBytesOf(spec)) throw damaged('its size is not that of its pool')
   if (frame[ZONES_AT]! > LIMITS.zonesPerPoolMax || view.getUint16(WORKERS_AT) > spec.workersMax) {
     throw damaged('it announces more zones or workers than it can hold')
   }
-  const [high, low] = digestOf(frame)
+  const [high, low] = digestOf(frame.subarray(0, mapBytes))
   if (view.getUint32(AT.digest) !== high || view.getUint32(AT.digest + 4) !== low) throw damaged('its digest is wrong')
   const zones = Array.from({ length: frame[ZONES_AT]! }, (_, i) => readText(frame, ZONES_AT + 1 + i * ZONE_BYTES))
   const workers = Array.from({ length: view.getUint16(WORKERS_AT) }, (_, i) =>
@@ -117,6 +181,7 @@ export function decodeMap(frame: Uint8Array): PublishedMap {
       spec,
       clusterMs: view.getFloat64(AT.clusterMs),
       workers,
+      ...(withHistory && { history: readHistory(frame.subarray(mapBytes), spec) }),
     },
     digest: hexOf(frame),
     everyMs: view.getUint32(AT.everyMs),

@@ -5,7 +5,7 @@ import { Type } from './type.js'
 
 const Version = Type.Integer({
   minimum: 1,
-  description: 'Of the pool and its table of workers. Who is up, down or forgotten does not change it',
+  description: 'Of the pool and its table of workers. Changes of state raise it only in pools with a lookback',
 })
 const Count = (description: string) => Type.Integer({ minimum: 0, description })
 const Tenant = Type.String({ description: `1 to ${LIMITS.tenantBytesMax} bytes of any text` })
@@ -65,7 +65,7 @@ const listed = {
     up: Count('In the map, and checking in'),
     down: Count('Did not check in; still in their shards'),
     waiting: Count('Have joined, and enter the map with the next settle window'),
-    forgotten: Count('Left, or were replaced, within the last hour'),
+    forgotten: Count('Tombstones: crashed or were disposed of within the last hour'),
   }),
   frozen: Type.Boolean({ description: 'So many are down that nobody is replaced' }),
   tenants: Nullable(Count('With a shard of their own; null in the stateless class, where every tenant has one')),
@@ -148,6 +148,13 @@ export const Workers = Type.Object({
 })
 
 export const ShardParams = Type.Object({ name: Name, tenant: Tenant })
+export const ShardQuery = Exact({
+  lookback: Type.Optional(
+    Type.Union([Type.Literal('true'), Type.Literal('false')], {
+      description: "Return every worker that the tenant's requests could have gone to within lookbackMs",
+    }),
+  ),
+})
 const Flags = Type.Array(Type.Union(['short', 'uneven', 'vacant'].map((flag) => Type.Literal(flag))), {
   description: 'Fewer workers than it should have; a zone had too few; a place without a worker',
 })
@@ -155,7 +162,7 @@ export const shard = { tenant: Tenant, workers: Type.Array(Name), version: Versi
 export const AssignedShard = Type.Object(shard)
 export const Shard = Type.Object({
   ...shard,
-  down: Type.Array(Name, { description: 'Those of its workers that did not check in' }),
+  down: Type.Array(Name, { description: 'Those of its workers that did not check in or, with lookback, have left' }),
 })
 export const ShardFreed = Type.Object({ freed: Type.Boolean({ description: 'Whether there was one' }) })
 export const ShardsQuery = Exact({ after: Type.Optional(Tenant), limit: Limit })

@@ -2,11 +2,14 @@
 import {
   checkName,
   checkTenant,
+  deckOf,
   LIMITS,
+  lookbackOf,
   OP,
   type PoolMap,
   ProtocolError,
   type ShardFields,
+  targetsOf,
   WORKER,
 } from '@leasehold/protocol'
 import type { FastifyRequest } from 'fastify'
@@ -17,7 +20,16 @@ import type { Context } from './context.js'
 import { sendBody } from './media.js'
 import { noPool, shardAnswer } from './poolanswers.js'
 import { RECORDED, readPool } from './pools.js'
-import { AssignedShard, ExplainAnswer, Shard, ShardFreed, ShardParams, Shards, ShardsQuery } from './poolschemas.js'
+import {
+  AssignedShard,
+  ExplainAnswer,
+  Shard,
+  ShardFreed,
+  ShardParams,
+  ShardQuery,
+  Shards,
+  ShardsQuery,
+} from './poolschemas.js'
 import { readState } from './reading.js'
 import { Exact, KeyedHeaders, NameParams, NoQuery, responses } from './schemas.js'
 
@@ -38,15 +50,18 @@ function getRoutes(app: App, context: Context): void {
       schema: {
         summary: 'The workers of a tenant',
         params: ShardParams,
-        querystring: NoQuery,
-        response: responses({ 200: Shard }, MISSING),
+        querystring: ShardQuery,
+        response: responses({ 200: Shard }, [...MISSING, 'POOL_CONFLICT']),
       },
     },
     async (request, reply) => {
       const tenant = checkTenant(request.params.tenant)
       const { map, fields } = await readShard(context, request, tenant)
-      const down = new Set(map.workers.filter(({ state }) => state === WORKER.down).map(({ id }) => id))
-      const body = { ...shardAnswer(tenant, fields), down: fields[0].filter((id) => down.has(id)) }
+      const [ids, version, flags] =
+        request.query.lookback === 'true' ? lookback(map, tenant) : routed(map, tenant, fields)
+      const up = new Set(map.workers.filter(({ state }) => state === WORKER.up).map(({ id }) => id))
+      const down = ids.filter((id) => id !== '' && !up.has(id))
+      const body = { ...shardAnswer(tenant, [[...ids.filter((id) => up.has(id)), ...down], version, flags]), down }
       sendBody(reply, request.unit.medium, 200, body)
       return reply
     },
@@ -71,6 +86,30 @@ function getRoutes(app: App, context: Context): void {
       return reply
     },
   )
+}
+
+/** The shard as the library's shardOf returns it: the spares take over if all members are down. */
+function routed(map: PoolMap, tenant: string, fields: ShardFields): ShardFields {
+  const { workers, spec } = map
+  const [members, version, flags] = fields
+  if (spec.class === 'isolated' || workers.some(({ id, state }) => state === WORKER.up && members.includes(id)))
+    return fields
+  const serving = workers.filter(({ state }) => state !== WORKER.forgotten).length
+  const targets = targetsOf(deckOf(map).shardOf(tenant), workers, spec.shardSize + spec.replacementsMax, serving)
+  return [targets.map((at) => workers[at]!.id), version, flags]
+}
+
+/** Throws ProtocolError POOL_CONFLICT for an isolated pool. */
+function lookback(map: PoolMap, tenant: string): ShardFields {
+  if (map.spec.class === 'isolated') {
+    throw new ProtocolError(
+      'POOL_CONFLICT',
+      `lookback needs a stateless pool, and ${map.name} is isolated; ask without it`,
+    )
+  }
+  const found = lookbackOf(map, tenant)
+  const short = found.filter(({ state }) => state !== WORKER.forgotten).length < map.spec.shardSize
+  return [found.map(({ id }) => id), map.version, short ? ['short'] : []]
 }
 
 interface Found {

@@ -50,6 +50,12 @@ export class FieldReader {
     }
   }
 
+  /** The next `count` fields, or as many as are left. */
+  take(count: number): readonly unknown[] {
+    this.#at += count
+    return this.#fields.slice(this.#at - count, this.#at)
+  }
+
   /** All that is left. */
   rest(): readonly unknown[] {
     const rest = this.#fields.slice(this.#at)

@@ -81,6 +81,7 @@ export class Machine {
       state.pools.table,
       state.pools.workers,
       state.pools.shards.table,
+      state.pools.departures,
       state.access.keyTable,
       state.access.roleTable,
     ]

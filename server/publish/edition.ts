@@ -3,8 +3,10 @@
  * pool's limits alone, never on what has changed.
  */
 import {
+  appendHistory,
   encodeMap,
   encodeStates,
+  historyBytesOf,
   mapBytesOf,
   type PoolMap,
   type PoolSpec,
@@ -16,6 +18,8 @@ import type { PublishLimits } from './limits.js'
 export interface Edition {
   readonly table: PoolMap
   readonly map: Uint8Array
+  /** The map for clients that asked for the history too. */
+  readonly mapWithHistory: Uint8Array
   /** A map follows the last one after so long. Whole seconds. */
   readonly everyMs: number
 }
@@ -24,14 +28,15 @@ export interface Edition {
 export function editionOf(table: PoolMap, last: Edition | null, limits: PublishLimits): Edition {
   if (last?.table.epoch === table.epoch && last.table.version === table.version) return last
   const everyMs = everyMsOf(table.spec, limits)
-  return { table, map: encodeMap(table, everyMs), everyMs }
+  const map = encodeMap(table, everyMs)
+  return { table, map, mapWithHistory: appendHistory(table, map), everyMs }
 }
 
 /** As often as a client may be sent the map of such a pool. */
 export function everyMsOf(spec: PoolSpec, limits: PublishLimits): number {
   const { bytesPerSecondMax, mapEveryMsMin, statesEveryMs } = limits
   const leftForMaps = bytesPerSecondMax * (statesEveryMs / 1_000) - statesBytesOf(spec)
-  return Math.max(mapEveryMsMin, Math.ceil(mapBytesOf(spec) / leftForMaps) * statesEveryMs)
+  return Math.max(mapEveryMsMin, Math.ceil((mapBytesOf(spec) + historyBytesOf(spec)) / leftForMaps) * statesEveryMs)
 }
 
 /**

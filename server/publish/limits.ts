@@ -1,5 +1,5 @@
 /** Limits and paces of what is published, and the relations between them, asserted at import. */
-import { LIMITS, mapBytesOf, POOL_DEFAULTS, statesBytesOf } from '@leasehold/protocol'
+import { historyBytesOf, LIMITS, mapBytesOf, POOL_DEFAULTS, statesBytesOf } from '@leasehold/protocol'
 
 export const PUBLISH_LIMITS = {
   /** A map comes so often, or as seldom as its size demands. */
@@ -26,7 +26,10 @@ export function assertPublishLimits(l: PublishLimits): void {
     [l.statesEveryMs % l.slots === 0, 'a slot is a whole number of milliseconds'],
     [l.mapEveryMsMin % l.statesEveryMs === 0, 'a map comes together with states'],
     [2 * statesBytesOf(largest) <= l.bytesPerSecondMax, 'states leave room for maps'],
-    [mapBytesOf(largest) <= LIMITS.frameBytesMax, 'the largest map fits a frame'],
+    [
+      mapBytesOf(largest) + historyBytesOf({ ...largest, lookbackMs: 1 }) <= LIMITS.frameBytesMax,
+      'the largest map fits a frame',
+    ],
   ]
   for (const [holds, claim] of relations) if (!holds) throw new RangeError(`limits of publish/ disagree: ${claim}`)
 }

@@ -37,6 +37,8 @@ export interface PublisherOptions {
 
 interface Watcher {
   readonly reader: PoolReader
+  /** It gets maps with the pool's history, which clients of 0.2.0 cannot read. */
+  readonly history: boolean
   /** Its part of the second, and how many seconds its maps come after those of others. */
   readonly slot: number
   readonly delayS: number
@@ -78,18 +80,26 @@ export class Publisher {
    * The reader is sent the map and the states at once, and then in its turn. `phase` spreads readers: any whole number.
    * Throws ProtocolError POOL_NOT_FOUND, LIMIT_REACHED.
    */
-  watch(name: string, phase: number, reader: PoolReader): PoolWatch {
+  watch(name: string, phase: number, reader: PoolReader, history = false): PoolWatch {
     const { slots, watchesMax } = this.#limits
     if (this.#watches >= watchesMax)
       throw new ProtocolError('LIMIT_REACHED', `at most ${watchesMax} watches of pools on a member`)
     const published = this.#pools.get(name) ?? this.#begin(name)
     const { edition } = published
-    const watcher = { reader, slot: phase % slots, delayS: Math.floor(phase / slots), edition, ahead: false, skips: 0 }
+    const watcher = {
+      reader,
+      history,
+      slot: phase % slots,
+      delayS: Math.floor(phase / slots),
+      edition,
+      ahead: false,
+      skips: 0,
+    }
     const slot = published.slots[watcher.slot]!
     slot.add(watcher)
     this.#watches++
     this.#start()
-    reader.take([edition.map, statesFor(published, edition)])
+    reader.take([mapFor(watcher, edition), statesFor(published, edition)])
     return { epoch: edition.table.epoch, close: () => this.#leave(name, slot, watcher) }
   }
 
@@ -160,7 +170,7 @@ export class Publisher {
       const withMap = sooner || (inTurn && !(watcher.ahead && watcher.edition === edition))
       const its = withMap ? edition : watcher.edition
       const states = statesFor(published, its)
-      if (watcher.reader.take(withMap ? [edition.map, states] : [states])) {
+      if (watcher.reader.take(withMap ? [mapFor(watcher, edition), states] : [states])) {
         watcher.edition = its
         watcher.ahead = sooner || (watcher.ahead && !inTurn)
         watcher.skips = 0
@@ -220,6 +230,8 @@ function isStranded({ now, edition, stranded }: Published, its: Edition): boolea
   }
   return is
 }
+
+const mapFor = ({ history }: Watcher, edition: Edition): Uint8Array => (history ? edition.mapWithHistory : edition.map)
 
 /** Nobody else's: a pool that was deleted and made anew has other workers. */
 function statesFor({ now, edition, states }: Published, wanted: Edition): Uint8Array {

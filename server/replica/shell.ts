@@ -8,6 +8,7 @@ import {
   type ClientCommand,
   CONDITION_FORMAT,
   FIRST_FORMAT,
+  hasPoolExtension,
   INTERNAL_OP,
   isPoolCommand,
   KEY_FORMAT,
@@ -15,6 +16,7 @@ import {
   OP,
   type PeerId,
   POOL_FORMAT,
+  POOL_REPLACEMENT_FORMAT,
   peerIdOf,
   QUOTA_FORMAT,
   type Run,
@@ -175,6 +177,8 @@ export class Shell implements Replica {
     else if (this.#stuck) this.#pipeline.refuse(to, id, attempt, 'NO_QUORUM', STUCK)
     else if (this.#stalled) this.#pipeline.refuse(to, id, attempt, 'NO_QUORUM', STALLED)
     else if (this.#pipeline.format < formatOf(command)) this.#pipeline.refuse(to, id, attempt, 'UPGRADE_PENDING')
+    else if (this.#pipeline.format < POOL_REPLACEMENT_FORMAT && hasPoolExtension(command))
+      this.#pipeline.refuse(to, id, attempt, 'INVALID_ARGUMENT', EXTENSION_PENDING)
     else if (this.#pipeline.growth.refused && grows(command))
       this.#pipeline.refuse(to, id, attempt, 'OVERLOADED', DISK_LOW)
     else if (this.state.rememberedCount >= this.#rememberedMax && addsToRemembered(this.state, command))
@@ -382,6 +386,10 @@ export class Shell implements Replica {
     }
   }
 }
+
+/** Refused with the code that an older member gives, so that clients fall back at once instead of retrying. */
+const EXTENSION_PENDING =
+  'the last field of this worker request needs every member to be upgraded; send the request without it'
 
 /** The first format that has this command. */
 function formatOf(command: ClientCommand): number {

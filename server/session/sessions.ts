@@ -73,8 +73,10 @@ export class Sessions {
       options.clock.every(this.limits.lookMs, () => this.#look()),
       options.clock.every(this.limits.tickMs, () => this.#tick()),
       options.replica.onRevoked((principal, name, token, reason) => {
+        // `name` is that of a lease, or of the pool of a worker.
         for (const session of this.#byClient.get(principal) ?? [])
-          if (session.pass!.may('lease:hold', name)) session.push([['ended', name, token, reason]])
+          if (session.pass!.may('lease:hold', name) || session.pass!.may('pool:join', name))
+            session.push([['ended', name, token, reason]])
       }),
     ]
   }

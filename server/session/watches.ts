@@ -12,6 +12,7 @@ import {
   OK,
   OP,
   type Op,
+  type PoolWatchQuery,
   ProtocolError,
   type Push,
   parsePoolWatch,
@@ -102,14 +103,14 @@ export class SessionWatches {
   }
 
   /** One that was made through another member may not be known here yet. */
-  #ofPool(id: number, attempt: number, name: string): void {
+  #ofPool(id: number, attempt: number, { name, history }: PoolWatchQuery): void {
     const { replica, publisher } = this.#all
     const demand = () => demandOp(this.#session.pass!, OP.poolWatch, name)
     // Now, since a wait would tell that there is no such pool; and again after it.
     demand()
     const open = () => {
       demand()
-      const watch = publisher.watch(name, this.#session.phase, this.#reader(id))
+      const watch = publisher.watch(name, this.#session.phase, this.#reader(id), history)
       this.#open.set(id, { pool: name, close: () => watch.close() })
       return [watch.epoch]
     }

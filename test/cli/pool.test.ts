@@ -52,6 +52,34 @@ t.test('a pool is set, shown, listed and deleted', async (t) => {
   t.match(await text('delete', 'ingest'), { code: 0, out: 'deleted ingest\n' })
 })
 
+t.test('pool set has a flag for the length of worker ids', async (t) => {
+  const { json } = await world(t)
+  t.match((await json('set', 'ingest', '--worker-bytes-max', '100')).body, { workerBytesMax: 100 })
+})
+
+t.test('pool set and pool get warn on stderr if one tenant can reach more than half of the pool', async (t) => {
+  const { text, json, staffed } = await world(t)
+  const warning = /^leasehold: warning: one tenant can crash 4 of the 6 workers of ingest; .* at least 8 workers\n$/
+  await staffed('ingest', 6, '--shard-size', '1')
+  t.equal((await text('get', 'ingest')).err, '')
+  t.match(await text('set', 'ingest', '--shard-size', '2'), { code: 0, err: warning })
+  const { err, body } = await json('get', 'ingest')
+  t.match(err, warning)
+  t.same(body.warnings, [])
+  t.equal((await text('set', 'empty')).err, '')
+  t.match((await text('set', 'empty', '--workers-max', '10')).err, /6 of the 10 workers/)
+})
+
+t.test('pool shard --lookback includes the workers of an earlier, larger shard', async (t) => {
+  const { text, json, staffed } = await world(t)
+  await staffed('ingest', 6, '--lookback', '1h')
+  const before = (await json('shard', 'ingest', 'acme')).body.workers as string[]
+  await text('set', 'ingest', '--shard-size', '1', '--lookback', '1h')
+  const found = (await json('shard', 'ingest', 'acme', '--lookback')).body.workers as string[]
+  t.ok(before.every((id) => found.includes(id)))
+  t.match(await text('shard', 'ingest', 'acme', '--lookback', '--free'), { err: /cannot be combined/ })
+})
+
 t.test('a worker joins, checks in and leaves', async (t) => {
   const { text, json } = await world(t)
   await text('set', 'ingest', '--settle', '0')

@@ -1,5 +1,9 @@
 /** Workers of a pool in their own hands: leases on their ids, under clocks that the test moves. */
+import { OP } from '@leasehold/protocol'
+import type { Recipient } from '@leasehold/server/replica'
 import { claim, failure } from './claim.js'
+
+const NOBODY: Recipient = { reply: () => {}, flush: () => {} }
 
 claim('a worker is one for as long as it checks in from its own loop', async (t, cluster) => {
   const client = cluster.client()
@@ -92,8 +96,6 @@ claim('a worker whose pool was deleted hears that, whatever it does next', async
     Promise.all(['w1', 'w2'].map((id) => client.pool('ingest').join(id, { ttl: '10s' }))),
   )
   await cluster.until(client.deletePool('ingest'))
-  await cluster.advance(6_000)
-  one!.checkIn()
   await cluster.advance(100)
   t.throws(() => one!.checkIn(), { code: 'LEASE_LOST', reason: 'deleted', message: /w1 .* Its pool was deleted/ })
   t.equal(await cluster.until(two!.leave()), false, 'it had none any more')
@@ -111,3 +113,73 @@ claim('a worker that cannot join hears why', async (t, cluster) => {
   const misspelt = { zoen: 'a' } as object
   t.match(await failure(pool.join('w1', misspelt)), { code: 'INVALID_ARGUMENT', message: /no option zoen/ })
 })
+
+claim('disposal leaves a tombstone unless leave() was called', async (t, cluster) => {
+  const client = cluster.client()
+  await cluster.until(client.setPool('ingest', { settleMs: 0 }))
+  const [left, thrown] = await cluster.until(
+    Promise.all(['w1', 'w2', 'w3'].map((id) => client.pool('ingest').join(id))),
+  )
+  await cluster.until(left!.leave())
+  await cluster.until(left![Symbol.asyncDispose]())
+  t.match(await cluster.until(client.getPool('ingest')), { up: 2, forgotten: 0 })
+  await cluster.until(thrown![Symbol.asyncDispose]())
+  t.match(await cluster.until(client.getPool('ingest')), { up: 1, down: 0, forgotten: 1 })
+  t.equal(thrown!.lost, 'released')
+})
+
+claim(
+  'after an outage longer than its ttl, a worker joins again at once and stays in its shards',
+  async (t, cluster) => {
+    const client = cluster.client()
+    await cluster.until(client.setPool('ingest', {}))
+    const pool = client.pool('ingest')
+    const [worker] = await cluster.until(Promise.all([pool.join('w1'), pool.join('w2')]))
+    t.match(
+      await cluster.until(failure(pool.join('w1'))),
+      { code: 'LEASE_HELD' },
+      'a grant that is in use is not taken over',
+    )
+    await cluster.advance(2_000)
+    const { version } = (await cluster.until(client.getPool('ingest')))!
+    await cluster.stop()
+    await cluster.advance(30_000)
+    t.throws(() => worker.checkIn(), { code: 'LEASE_LOST' })
+    await cluster.until(worker[Symbol.asyncDispose]())
+    await cluster.start()
+    const again = await cluster.until(pool.join('w1'))
+    t.ok(again.token > worker.token)
+    t.match(await cluster.until(client.getPool('ingest')), { up: 2, version })
+  },
+)
+
+for (const connected of [true, false]) {
+  claim(`a worker is notified of its removal while ${connected ? 'connected' : 'disconnected'}`, async (t, cluster) => {
+    const client = cluster.client()
+    const join = async (name: string) => {
+      await cluster.until(client.setPool(name, { settleMs: 0 }))
+      return cluster.until(client.pool(name).join('w1', { ttl: '1h' }))
+    }
+    const workers = [await join('removed'), await join('deleted'), await join('kept')]
+    const signals = workers.map((worker) => worker.lostSignal())
+    await cluster.advance(60_000)
+    if (!connected) cluster.network.cut()
+    const { replica } = cluster.member!
+    const operator = { principal: 'operator' }
+    const commands = [
+      { op: OP.workerLeave, ...operator, name: 'removed', worker: 'w1', token: 0 },
+      { op: OP.poolDelete, ...operator, name: 'deleted', request: null },
+    ]
+    for (const command of commands) replica.submit(command, NOBODY, 1, 1, Number.POSITIVE_INFINITY)
+    await cluster.advance(5_000)
+    t.same(
+      signals.map(({ aborted }) => aborted),
+      [true, true, false],
+    )
+    t.same(
+      workers.map(({ lost }) => lost),
+      [connected ? 'revoked' : 'released', 'deleted', null],
+    )
+    t.ok(replica.state.poolWorker('kept', 'w1')!.remainingMs < 3_550_000, 'listening extends nothing')
+  })
+}

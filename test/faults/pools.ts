@@ -123,8 +123,8 @@ const held: readonly Fault[] = [
   {
     name: 'maps: nobody is left where all were forgotten',
     claim: 'states never leave nobody',
-    find: 'return anybody && held.table.setStates(states.stateAt)',
-    replace: 'return (anybody || true) && held.table.setStates(states.stateAt)',
+    find: 'return anybody && held.table.setStates(',
+    replace: 'return (anybody || true) && held.table.setStates(',
     tests: client('heldmap'),
   },
   {
@@ -182,8 +182,8 @@ const shards: readonly Fault[] = [
   {
     name: 'shards: one tenant reaches the whole pool',
     claim: 'one tenant does not reach more than half of a pool',
-    find: '2 * (size + this.map.spec.replacementsMax) > this.#there',
-    replace: '0 * (size + this.map.spec.replacementsMax) > this.#there',
+    find: '2 * reach > serving',
+    replace: '0 * reach > serving',
     tests: client('heldmap'),
   },
   {

@@ -122,7 +122,7 @@ t.test('a fleet that is renewed one by one never shrinks for it, however fast th
 })
 
 t.test(
-  'after a rolling update of a small pool shards are whole, or nearly all of them where workers were just killed',
+  'after a rolling update of a small pool every shard is full, whether the old workers left or were killed',
   async (t) => {
     for (const count of [6, 12, 30]) {
       for (const end of ['leave', 'crash'] as const) {
@@ -134,9 +134,13 @@ t.test(
           w[end](`w${i}`)
           w.pass(100_000, watch.look)
         }
-        t.same([...watch.found], [], `${count}, ${end}: everybody kept a worker`)
+        // While workers are being killed, their k + r tombstones may cover all of a tenant's deal.
+        t.ok(
+          watch.found.size <= (end === 'leave' ? 0 : 0.01 * TENANTS.length),
+          `${count}, ${end}: tenants without a worker`,
+        )
         const short = [...w.shards(TENANTS).values()].filter((shard) => shard.length < 4).length / TENANTS.length
-        t.ok(short <= (end === 'leave' ? 0 : 0.08), `${count}, ${end}: ${short}`)
+        t.equal(short, 0, `${count}, ${end}`)
       }
     }
   },

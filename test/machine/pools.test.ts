@@ -29,7 +29,7 @@ t.test('a pool is made, read, changed for the version it has, and deleted with a
 t.test('requests that come again are answered with what came of them', async (t) => {
   const w = new PoolWorld({ ...AT_ONCE, class: 'isolated' })
   const again = (command: PoolCommand) => [w.do(command), w.do(command)] as const
-  const [set, setAgain] = again(setPool({ ...AT_ONCE, class: 'isolated', forgetMs: 1 }, { request: request(1) }))
+  const [set, setAgain] = again(setPool({ ...AT_ONCE, class: 'isolated', forgetMs: 61_000 }, { request: request(1) }))
   t.same(setAgain.fields, [set.fields[0], true])
   for (let i = 0; i < 6; i++) w.join(`w${i}`)
   const [given, givenAgain] = again({ ...assign('t'), request: request(2) } as PoolCommand)
@@ -103,22 +103,27 @@ t.test('a worker is a lease: a second process is refused, a retry is not, and wh
 })
 
 t.test(
-  'who joins enters the map with the others of its window; a first start at once, later ones a tenth at a time',
+  'workers that join in one settle window enter together; format 3 admitted a tenth of the map at a time',
   async (t) => {
-    const w = new PoolWorld({ workersMax: 200 })
-    for (let i = 0; i < 100; i++) w.join(`w${i}`)
-    t.same([w.view.waiting, w.map.workers.length], [100, 0])
-    w.pass(5_000)
-    t.same([w.view.up, w.view.waiting], [100, 0])
-    const { version } = w.view
-    for (let i = 0; i < 25; i++) w.join(`x${i}`)
-    const sizes: number[] = []
-    w.pass(20_000, () => sizes.push(w.view.up))
-    t.same([...new Set(sizes)], [100, 110, 121, 125])
-    t.ok(w.view.version > version)
-    const settled = w.view.version
-    w.pass(60_000)
-    t.equal(w.view.version, settled, 'nothing changes, the version neither')
+    for (const [format, steps] of [
+      [3, [100, 110, 121, 125]],
+      [4, [100, 125]],
+    ] as const) {
+      const w = new PoolWorld({ workersMax: 200 }, {}, format)
+      for (let i = 0; i < 100; i++) w.join(`w${i}`)
+      t.same([w.view.waiting, w.map.workers.length], [100, 0])
+      w.pass(5_000)
+      t.same([w.view.up, w.view.waiting], [100, 0])
+      const { version } = w.view
+      for (let i = 0; i < 25; i++) w.join(`x${i}`)
+      const sizes: number[] = []
+      w.pass(20_000, () => sizes.push(w.view.up))
+      t.same([...new Set(sizes)], steps)
+      t.ok(w.view.version > version)
+      const settled = w.view.version
+      w.pass(60_000)
+      t.equal(w.view.version, settled, 'nothing changes, the version neither')
+    }
   },
 )
 

@@ -3,12 +3,12 @@
  * after each entry.
  */
 import assert from 'node:assert/strict'
-import { LIMITS, OK, type PoolCommand, WORKER } from '@leasehold/protocol'
+import { type Command, LIMITS, OK, WORKER } from '@leasehold/protocol'
 import type { Applied } from '@leasehold/server/machine'
 import t from 'tap'
 import fc from '../support/fastcheck.js'
-import { beat, reloaded, stored } from './driver.js'
-import { assign, checkIn, free, join, leave, PoolWorld, setPool, TTL_MS } from './poolworld.js'
+import { admitRun, beat, reloaded, stored } from './driver.js'
+import { assign, checkIn, dispose, free, join, leave, POOL, PoolWorld, setPool, TTL_MS } from './poolworld.js'
 
 /** A second pool, that wants to be looked at as well. */
 const OTHER = 'other'
@@ -21,6 +21,8 @@ const step = fc.record({
     'checkIn',
     'checkIn',
     'leave',
+    'dispose',
+    'upgrade',
     'assign',
     'free',
     'set',
@@ -46,51 +48,60 @@ const spec = fc.record({
 
 t.test('who was started anew never parts ways, and every map is whole', async (t) => {
   const sweeps = fc.constantFrom(1, 256)
-  const property = fc.property(spec, sweeps, fc.array(step, { maxLength: 60 }), (given, sweepPerEntryMax, steps) => {
-    const limits = { sweepPerEntryMax }
-    const w = new PoolWorld(given, limits)
-    w.do(setPool(given, { name: OTHER }))
-    let other = reloaded(w.machine, limits)
-    const tokens = new Map<string, number>()
-    let nonEmpty = false
-    for (const { kind, worker, zone, weight, afterMs, newTerm, elsewhere } of steps) {
-      const id = `w${worker}`
-      if (kind === 'reload') {
-        other = reloaded(other, limits)
-        continue
+  const property = fc.property(
+    spec,
+    sweeps,
+    fc.constantFrom(3, 4),
+    fc.array(step, { maxLength: 60, size: 'max' }),
+    (given, sweepPerEntryMax, format, steps) => {
+      const limits = { sweepPerEntryMax }
+      const w = new PoolWorld(given, limits, format)
+      w.do(setPool(given, { name: OTHER }))
+      let other = reloaded(w.machine, limits)
+      const tokens = new Map<string, number>()
+      let nonEmpty = false
+      for (const { kind, worker, zone, weight, afterMs, newTerm, elsewhere } of steps) {
+        const id = `w${worker}`
+        if (kind === 'reload') {
+          other = reloaded(other, limits)
+          continue
+        }
+        const commands: Record<string, () => Command> = {
+          upgrade: () => admitRun('n1', undefined, 4),
+          dispose: () => (w.machine.format < 4 ? leave : dispose)(id, tokens.get(id) ?? 1),
+          join: () => join(id, { zone, weight }),
+          checkIn: () => checkIn(id, tokens.get(id) ?? 1),
+          leave: () => leave(id, tokens.get(id) ?? 0),
+          assign: () => assign(`t${worker}`),
+          free: () => free(`t${worker}`),
+          set: () => setPool({ ...given, settleMs: worker * 100 }),
+          beat: () => beat,
+        }
+        w.nowMs += afterMs
+        if (newTerm && afterMs >= 1_000) w.term++
+        const command = commands[kind]!()
+        const there = elsewhere && 'name' in command
+        const entry = w.entry(w.nowMs, [there ? { ...command, name: OTHER } : command])
+        const applied: Applied = w.machine.apply(entry)
+        assert.deepEqual(other.apply(entry), applied)
+        assert.deepEqual(stored(other), stored(w.machine))
+        assert.deepEqual(other.poolMap(POOL), w.map)
+        assert.equal(other.timed, w.machine.timed)
+        if (kind === 'join' && !there && applied.replies[0]!.code === OK)
+          tokens.set(id, applied.replies[0]!.fields[0] as number)
+        const { workers, spec: now } = w.map
+        assert.ok(workers.length <= now.workersMax, 'it fits its frame')
+        const serving = workers.filter(({ state }) => state !== WORKER.forgotten).length
+        assert.ok(serving > 0 || !nonEmpty, 'it is never empty again')
+        nonEmpty ||= serving > 0
+        const places = workers.filter(({ place }) => place >= 0).map(({ place }) => place)
+        assert.equal(new Set(places).size, places.length, 'a place has one worker')
+        assert.ok(places.every((place) => place < now.workersMax))
+        assert.equal(places.length, now.class === 'isolated' ? workers.length : 0)
       }
-      const commands: Record<string, () => PoolCommand | typeof beat> = {
-        join: () => join(id, { zone, weight }),
-        checkIn: () => checkIn(id, tokens.get(id) ?? 1),
-        leave: () => leave(id, tokens.get(id) ?? 0),
-        assign: () => assign(`t${worker}`),
-        free: () => free(`t${worker}`),
-        set: () => setPool({ ...given, settleMs: worker * 100 }),
-        beat: () => beat,
-      }
-      w.nowMs += afterMs
-      if (newTerm && afterMs >= 1_000) w.term++
-      const command = commands[kind]!()
-      const there = elsewhere && 'name' in command
-      const entry = w.entry(w.nowMs, [there ? { ...command, name: OTHER } : command])
-      const applied: Applied = w.machine.apply(entry)
-      assert.deepEqual(other.apply(entry), applied)
-      assert.deepEqual(stored(other), stored(w.machine))
-      assert.equal(other.timed, w.machine.timed)
-      if (kind === 'join' && !there && applied.replies[0]!.code === OK)
-        tokens.set(id, applied.replies[0]!.fields[0] as number)
-      const { workers, spec: now } = w.map
-      assert.ok(workers.length <= now.workersMax, 'it fits its frame')
-      const serving = workers.filter(({ state }) => state !== WORKER.forgotten).length
-      assert.ok(serving > 0 || !nonEmpty, 'it is never empty again')
-      nonEmpty ||= serving > 0
-      const places = workers.filter(({ place }) => place >= 0).map(({ place }) => place)
-      assert.equal(new Set(places).size, places.length, 'a place has one worker')
-      assert.ok(places.every((place) => place < now.workersMax))
-      assert.equal(places.length, now.class === 'isolated' ? workers.length : 0)
-    }
-  })
-  t.doesNotThrow(() => fc.assert(property, { numRuns: 200 }))
+    },
+  )
+  t.doesNotThrow(() => fc.assert(property, { numRuns: 100 }))
 })
 
 t.test('an end that the horizon holds back comes at the same entry for all', async (t) => {

@@ -2,6 +2,8 @@
 import {
   checkPoolSpec,
   deckOf,
+  FORMATS,
+  INTERNAL_OP,
   OK,
   OP,
   type PoolCommand,
@@ -12,7 +14,7 @@ import {
   WORKER,
 } from '@leasehold/protocol'
 import type { MachineLimits } from '@leasehold/server/machine'
-import { beat, Driver } from './driver.js'
+import { admitRun, beat, Driver } from './driver.js'
 
 export const POOL = 'ingest'
 export const TTL_MS = 10_000
@@ -40,6 +42,9 @@ export const checkIn = (worker: string, token: number): PoolCommand => {
 export const leave = (worker: string, token: number): PoolCommand => {
   return { op: OP.workerLeave, principal, name: POOL, worker, token }
 }
+export const dispose = (worker: string, token: number): PoolCommand => {
+  return { op: OP.workerLeave, principal, name: POOL, worker, token, disposed: true }
+}
 export const assign = (tenant: string): PoolCommand => {
   return { op: OP.shardAssign, principal, name: POOL, tenant, request: null }
 }
@@ -49,12 +54,22 @@ export const free = (tenant: string): PoolCommand => {
 
 export class PoolWorld extends Driver {
   nowMs = 10_000
+  /** Of the workers that join from now on. */
+  ttlMs = TTL_MS
   /** Tokens of those who check in. */
   readonly alive = new Map<string, number>()
 
-  constructor(spec: Partial<PoolSpec> = {}, limits: Partial<MachineLimits> = {}) {
+  constructor(spec: Partial<PoolSpec> = {}, limits: Partial<MachineLimits> = {}, format = FORMATS.max) {
     super(limits)
+    const configuration = { voters: ['n1@d'], outgoing: [], learners: [], addresses: { 'n1@d': 'n1:7421' } }
+    this.at(this.nowMs, { op: INTERNAL_OP.configure, configuration })
+    this.upgrade(format)
     this.do(setPool(spec))
+  }
+
+  /** The only member restarts with a version that knows this format. */
+  upgrade(format: number): void {
+    this.at(this.nowMs, admitRun('n1', undefined, format))
   }
 
   do(command: PoolCommand): Reply {
@@ -62,7 +77,7 @@ export class PoolWorld extends Driver {
   }
 
   join(worker: string, zone = 'a', weight = 1): void {
-    const reply = this.do(join(worker, { zone, weight }))
+    const reply = this.do(join(worker, { zone, weight, ttlMs: this.ttlMs }))
     if (reply.code !== OK) throw new Error(`${worker} did not join: ${reply.fields[0]}`)
     this.alive.set(worker, reply.fields[0] as number)
   }
@@ -77,6 +92,12 @@ export class PoolWorld extends Driver {
     this.alive.delete(worker)
   }
 
+  /** What `await using` does if leave() was not called. */
+  dispose(worker: string): void {
+    this.do(dispose(worker, this.alive.get(worker)!))
+    this.alive.delete(worker)
+  }
+
   /** Time goes by, second by second, with everybody at work. `each` is called after each of them. */
   pass(ms: number, each: () => void = () => {}): void {
     const endMs = this.nowMs + ms
@@ -87,6 +108,12 @@ export class PoolWorld extends Driver {
       this.at(this.nowMs, ...checks)
       each()
     }
+  }
+
+  /** Advances time in one step, which must be shorter than the ttl, and checks every live worker in. */
+  step(ms: number): void {
+    this.nowMs += ms
+    this.at(this.nowMs, beat, ...[...this.alive].map(([worker, token]) => checkIn(worker, token)))
   }
 
   get view(): PoolView {

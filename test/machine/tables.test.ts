@@ -150,6 +150,7 @@ t.test('all that a machine remembers is on disk after a checkpoint, and comes ba
       ['pools', 0],
       ['workers', 0],
       ['assignments', 0],
+      ['departures', 0],
       ['accesskeys', 0],
       ['roles', 0],
     ],

@@ -1,6 +1,15 @@
-/** What was written under an older shard is found: the lookback has every shard of its window, as far as its workers are still there. */
+/** Lookback as a function of one map. test/client/pool-lookback.test.ts checks it against the history that the machine records. */
 import assert from 'node:assert/strict'
-import { type Card, Deck, lookbackOf, POOL_DEFAULTS, type PoolWorker, WORKER } from '@leasehold/protocol'
+import {
+  type Card,
+  Deck,
+  lookbackOf,
+  NO_HISTORY,
+  POOL_DEFAULTS,
+  type PoolMap,
+  type PoolWorker,
+  WORKER,
+} from '@leasehold/protocol'
 import t, { type Test } from 'tap'
 import fc from '../support/fastcheck.js'
 
@@ -49,7 +58,7 @@ t.test('every shard of the window is in the lookback', async (t) => {
         const spec = { ...POOL_DEFAULTS, shardSize: k, lookbackMs: LOOKBACK_MS }
         const now = [...workers.values()]
         const map = { name: 'p', epoch: 1, version: 1, spec, clusterMs: nowMs, workers: now }
-        const found = lookbackOf(map, tenant).map((at) => now[at]!.id)
+        const found = lookbackOf(map, tenant).map(({ id }) => id)
         for (const member of shard()) assert.ok(found.includes(member), 'the shard of now')
         for (const { members, untilMs } of past) {
           if (untilMs <= nowMs - LOOKBACK_MS) continue
@@ -76,16 +85,21 @@ t.test('where nothing has changed it is the shard', async (t) => {
     const { members } = new Deck(workers, 4, 2).shardOf(`t${i}`)
     t.same(
       lookbackOf(map, `t${i}`),
-      members.toSorted((a, b) => a - b),
+      members.toSorted((a, b) => a - b).map((at) => workers[at]),
     )
   }
 })
 
-t.test('who was forgotten is nowhere to be looked for', async (t) => {
+t.test('a forgotten worker is included until the history shows that it left before the window', async (t) => {
   const workers = ['a', 'b', 'c'].map((id): PoolWorker => {
     const state = id === 'b' ? WORKER.forgotten : WORKER.up
     return { id, zone: 'z', weight: 1, state, place: -1, sinceMs: 0, weightBefore: 0 }
   })
   const map = { name: 'p', epoch: 1, version: 1, spec: { ...POOL_DEFAULTS, lookbackMs: 1 }, clusterMs: 5_000, workers }
-  t.same(lookbackOf(map, 'tenant'), [0, 2])
+  const ids = (from: PoolMap) => lookbackOf(from, 'tenant').map(({ id }) => id)
+  const leftAt = (untilMs: number) => ({ ...NO_HISTORY, departures: [{ id: 'b', zone: 'z', weight: 1, untilMs }] })
+  t.same(ids(map), ['a', 'b', 'c'])
+  t.same(ids({ ...map, history: leftAt(5_000) }), ['a', 'b', 'c'])
+  t.same(ids({ ...map, history: leftAt(4_000) }), ['a', 'c'])
+  t.same(ids({ ...map, spec: POOL_DEFAULTS }), ['a', 'c'], 'without a lookback there is no window')
 })

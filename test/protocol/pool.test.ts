@@ -1,5 +1,6 @@
 /** What a pool may be, the two forms of its commands, and its maps on the wire. */
 import {
+  appendHistory,
   type Command,
   checkPoolSpec,
   checkTenant,
@@ -12,8 +13,11 @@ import {
   encodeCommands,
   encodeMap,
   encodeStates,
+  hasPoolExtension,
+  historyBytesOf,
   LIMITS,
   mapBytesOf,
+  NO_HISTORY,
   OP,
   type Op,
   POOL_DEFAULTS,
@@ -30,6 +34,7 @@ import {
 } from '@leasehold/protocol'
 import t from 'tap'
 import fc from '../support/fastcheck.js'
+import { poolMap } from '../support/poolmaps.js'
 import { holds, NOT_WHOLE, refused, same } from './support.js'
 
 const SPEC = checkPoolSpec({})
@@ -87,6 +92,21 @@ const COMMANDS: readonly [Op, readonly unknown[], PoolCommand][] = [
   ],
   [OP.workerCheckIn, ['ingest', 'w1', 17], { op: OP.workerCheckIn, ...asked, worker: 'w1', token: 17 }],
   [OP.workerLeave, ['ingest', 'w1', 0], { op: OP.workerLeave, ...asked, worker: 'w1', token: 0 }],
+  [
+    OP.workerJoin,
+    [...first, 'w1', 'a', 2, 5_000, 17],
+    { op: OP.workerJoin, ...asked, worker: 'w1', zone: 'a', weight: 2, ttlMs: 5_000, supersedes: 17, request },
+  ],
+  [
+    OP.workerCheckIn,
+    ['ingest', 'w1', 17, true],
+    { op: OP.workerCheckIn, ...asked, worker: 'w1', token: 17, probe: true },
+  ],
+  [
+    OP.workerLeave,
+    ['ingest', 'w1', 17, true],
+    { op: OP.workerLeave, ...asked, worker: 'w1', token: 17, disposed: true },
+  ],
   [OP.shardAssign, [...first, 'tenant 1'], { op: OP.shardAssign, ...asked, tenant: 'tenant 1', request }],
   [OP.shardFree, [...first, 'tenant 1'], { op: OP.shardFree, ...asked, tenant: 'tenant 1', request }],
 ]
@@ -95,7 +115,9 @@ t.test('commands come from the wire, and back from the log', async (t) => {
   for (const [op, fields, command] of COMMANDS) {
     t.same(parseCommand(op, fields, sender), command)
     t.same(decodeCommands(encodeCommands([command])), [command])
-    refused(t, () => parseCommand(op, [...fields, 1], sender), 'INVALID_ARGUMENT', /takes \d+ fields, not/)
+    t.equal(hasPoolExtension(command), op >= OP.workerJoin && op <= OP.workerLeave && [4, 9].includes(fields.length))
+    const extra = 'worker' in command && !hasPoolExtension(command) ? [1, 1] : [1]
+    refused(t, () => parseCommand(op, [...fields, ...extra], sender), 'INVALID_ARGUMENT', /takes \d+ fields, not/)
     if (!('request' in command)) continue
     const plain = { ...command, request: null } as Command
     t.same(decodeCommands(encodeCommands([plain])), [plain])
@@ -104,7 +126,8 @@ t.test('commands come from the wire, and back from the log', async (t) => {
   }
   refused(t, () => parseCommand(OP.workerCheckIn, ['ingest', 'w1', 0], sender), 'INVALID_ARGUMENT', /^token must be/)
   t.same(parseShardGet(['ingest', 'ß']), { name: 'ingest', tenant: 'ß' })
-  t.equal(parsePoolWatch(['ingest']), 'ingest')
+  t.same(parsePoolWatch(['ingest']), { name: 'ingest', history: false })
+  t.same(parsePoolWatch(['ingest', true]), { name: 'ingest', history: true })
 })
 
 const worker = fc.record({
@@ -145,6 +168,23 @@ t.test('a map comes back from its frame, its states from theirs, and both have o
       )
     }),
   )
+})
+
+t.test('a history follows its map in one frame of fixed size, under the same digest', async (t) => {
+  const departures = [{ id: 'w'.repeat(48), zone: 'z'.repeat(32), weight: 1_000, untilMs: 7_000 }]
+  const history = { shardSize: { value: 64, untilMs: 5_000 }, spares: { value: 2, untilMs: 6_000 }, departures }
+  const map = poolMap({ spec: { lookbackMs: 60_000, workersMax: 12 }, history })
+  const plain = encodeMap(map, 10_000)
+  const frame = appendHistory(map, plain)
+  t.same(decodeMap(frame), { ...decodeMap(plain), map })
+  t.equal(frame.length, appendHistory({ ...map, history: NO_HISTORY }, plain).length)
+  t.equal(appendHistory(poolMap(), plain), plain, 'a pool without a lookback has none')
+  t.equal(historyBytesOf(SPEC), 0)
+  refused(t, () => decodeMap(frame.with(plain.length + 11, 13)), 'INVALID_ARGUMENT', /13 departures/)
+})
+
+t.test('a setting that is undefined has its default', async (t) => {
+  t.same(checkPoolSpec({ shardSize: undefined, overlapMax: undefined }), SPEC)
 })
 
 t.test('the digest is that of the table: time and states say nothing to it, everything else does', async (t) => {

@@ -1,4 +1,13 @@
-import { decodeMap, decodeStates, FRAME_KIND, openFrame, type PoolMap, WORKER } from '@leasehold/protocol'
+import {
+  decodeMap,
+  decodeStates,
+  FRAME_KIND,
+  mapBytesOf,
+  NO_HISTORY,
+  openFrame,
+  type PoolMap,
+  WORKER,
+} from '@leasehold/protocol'
 import { createPublisher, type PoolReader, PUBLISH_LIMITS, type PublishLimits } from '@leasehold/server/publish'
 import t, { type Test } from 'tap'
 import { EmptyState } from '../support/emptystate.js'
@@ -66,6 +75,18 @@ t.test('who watches a pool has its map and its states at once, out of the same b
   clock.advance(20_000)
   t.equal(new Set([...first.reader.of(FRAME_KIND.map), ...second.reader.of(FRAME_KIND.map)]).size, 1, 'encoded once')
   t.equal(decodeStates(second.reader.frames.at(-1)!).stateAt(3), WORKER.down)
+})
+
+t.test('only watchers that ask for it are sent the history, within the same bandwidth', async (t) => {
+  const map = poolMap({ spec: { lookbackMs: 60_000, workersMax: 500 }, history: NO_HISTORY })
+  const { clock, publisher, watch } = world(t, map)
+  const released = watch().reader
+  const current = new Reader(clock)
+  publisher.watch('ingest', 0, current, true)
+  clock.advance(600_000)
+  t.same(new Set(released.of(FRAME_KIND.map).map(({ length }) => length)), new Set([mapBytesOf(map.spec)]))
+  t.ok(current.of(FRAME_KIND.map).every((frame) => decodeMap(frame).map.history !== undefined))
+  t.ok(current.bytes - current.frames[0]!.length <= 610 * PUBLISH_LIMITS.bytesPerSecondMax)
 })
 
 t.test('bytes and writes are the same whether nothing, one worker or every worker has changed', async (t) => {

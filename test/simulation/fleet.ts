@@ -50,6 +50,7 @@ export class Fleet {
         shardSize: 1 + this.#dice.int(3),
         forgetMs: this.#dice.pick([0, 2_000, 60_000]),
         settleMs: this.#dice.pick([0, 500, 3_000]),
+        lookbackMs: this.#dice.pick([0, 10_000]),
       })
       await client.ask(() => ({ op: OP.poolSet, principal: client.name, name: POOL, spec, request: null }))
       await scheduler.sleep(this.#dice.between(5_000, 40_000))
@@ -75,7 +76,8 @@ export class Fleet {
       }
       if (dice.chance(0.5)) continue
       client.world.holders.quit(token)
-      await client.ask(() => ({ op: OP.workerLeave, ...asked, token }))
+      const disposed = dice.chance(0.5) && ({ disposed: true } as const)
+      await client.ask(() => ({ op: OP.workerLeave, ...asked, token, ...disposed }))
     }
   }
 
@@ -110,8 +112,12 @@ export class Fleet {
   }
 
   /** A version is one table, whoever shows it. */
-  #compare({ version, workers, spec }: PoolMap, member: string): void {
-    const table = JSON.stringify([spec, workers.map(({ id, zone, weight, sinceMs }) => [id, zone, weight, sinceMs])])
+  #compare({ version, workers, spec, history }: PoolMap, member: string): void {
+    const table = JSON.stringify([
+      spec,
+      history,
+      workers.map(({ id, zone, weight, sinceMs }) => [id, zone, weight, sinceMs]),
+    ])
     const known = this.#tables.get(version)
     this.#tables.set(version, known ?? table)
     this.#world.claims.hold(

@@ -1,12 +1,12 @@
 /** `leasehold pool set | delete | join | leave`: one change each, over HTTP. (What reads is in poolreads.ts.) */
-import { LIMITS, POOL_DEFAULTS } from '@leasehold/protocol'
+import { LIMITS, POOL_DEFAULTS, type PoolSpec } from '@leasehold/protocol'
 import { clientFlags, connect } from '../clientflags.js'
 import { type Command, command, EXIT, type Settings } from '../command.js'
 import { conditionFlag, conditionHeaders } from '../condition.js'
 import { idempotent } from '../http.js'
 import { answerLine, pairs, seconds } from '../output.js'
 import { readDuration } from '../textformats.js'
-import { described, type PoolBody, poolPath } from './poolbody.js'
+import { containmentWarning, described, type PoolBody, poolPath } from './poolbody.js'
 import { blastRadius, explain, get, listed, shard, workers } from './poolreads.js'
 import { simulate } from './simulate.js'
 
@@ -43,6 +43,14 @@ const specFlags = {
     value: 'N',
     default: POOL_DEFAULTS.workersMax,
     help: 'the pool has room for so many workers',
+  },
+  'worker-bytes-max': {
+    type: 'integer',
+    min: 1,
+    max: LIMITS.nameBytesMax,
+    value: 'N',
+    default: POOL_DEFAULTS.workerBytesMax,
+    help: 'maximum length of a worker id, in bytes',
   },
   settle: {
     type: 'string',
@@ -84,13 +92,19 @@ const set = command({
   async run({ settings, operands: [name = ''], io }) {
     const headers = conditionHeaders(settings['if-version'])
     const query = { method: 'PUT', path: poolPath(name), headers, body: specOf(settings) } as const
-    const answer = await connect(settings, io).ask<PoolBody>(idempotent(query))
+    const cluster = connect(settings, io)
+    const answer = await cluster.ask<PoolBody>(idempotent(query))
     io.out(settings.json ? answerLine(answer) : pairs(described(answer.body), io.color))
+    // The answer has no worker counts. The change has been made, so a read that fails (without pool:read, say) is not an error.
+    const read = await cluster.ask<PoolBody>({ method: 'GET', path: poolPath(name) }).catch(() => answer)
+    const warning = containmentWarning(read.body)
+    if (warning !== null) io.err(warning)
     return EXIT.done
   },
 })
 
-function specOf(settings: Settings<typeof specFlags>): object {
+/** The return type makes a setting without a flag a compile error. */
+function specOf(settings: Settings<typeof specFlags>): Record<keyof PoolSpec, unknown> {
   return {
     shardSize: settings['shard-size'],
     class: settings.class,
@@ -100,6 +114,7 @@ function specOf(settings: Settings<typeof specFlags>): object {
     forgetMs: readDuration(settings.forget),
     settleMs: readDuration(settings.settle),
     replacementsMax: settings.replacements,
+    workerBytesMax: settings['worker-bytes-max'],
   }
 }
 

@@ -14,6 +14,7 @@ export interface PolicyBody {
   readonly forgetMs: number
   readonly settleMs: number
   readonly replacementsMax: number
+  readonly workerBytesMax: number
 }
 
 /** What a change is answered with lacks the rest. */
@@ -58,6 +59,18 @@ export function described(pool: PoolBody): [string, string][] {
   if (lookbackMs > 0) entries.push(['lookback', seconds(lookbackMs)])
   for (const { detail } of pool.warnings ?? []) entries.push(['warning', detail])
   return entries
+}
+
+/** A line for stderr if one tenant can reach more than half of the pool. An empty pool is judged by its workersMax. */
+export function containmentWarning(pool: PoolBody): string | null {
+  const { up = 0, down = 0, waiting = 0 } = pool.workers ?? {}
+  const size = up + down + waiting || pool.workersMax
+  // Isolated shards are fixed places, so replacementsMax does not widen them.
+  const stateless = pool.class === 'stateless'
+  const reach = pool.shardSize + (stateless ? pool.replacementsMax : 0)
+  if (2 * reach <= size) return null
+  const flags = stateless ? '--shard-size or --replacements' : '--shard-size'
+  return `leasehold: warning: one tenant can crash ${Math.min(reach, size)} of the ${size} workers of ${pool.name}; lower ${flags}, or run at least ${2 * reach} workers\n`
 }
 
 /** `4 workers each`, and how they are kept apart. */

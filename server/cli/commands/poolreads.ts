@@ -5,6 +5,7 @@ import { command, EXIT } from '../command.js'
 import { type Listing, list, listFlags } from '../listing.js'
 import { answerLine, keyText, pairs, seconds, table } from '../output.js'
 import {
+  containmentWarning,
   described,
   describedShard,
   type PoolBody,
@@ -26,6 +27,8 @@ export const get = command({
   async run({ settings, operands: [name = ''], io }) {
     const answer = await connect(settings, io).ask<PoolBody>({ method: 'GET', path: poolPath(name) })
     io.out(settings.json ? answerLine(answer) : pairs(described(answer.body), io.color))
+    const warning = containmentWarning(answer.body)
+    if (warning !== null) io.err(warning)
     return EXIT.done
   },
 })
@@ -72,12 +75,16 @@ export const shard = command({
   flags: {
     assign: { type: 'boolean', help: 'isolated: give the tenant workers, unless it has some' },
     free: { type: 'boolean', help: 'isolated: take them back' },
+    lookback: { type: 'boolean', help: "stateless: every worker that it may have used within the pool's lookback" },
     ...clientFlags,
   },
-  faults: ({ assign, free }) => (assign && free ? ['--assign and --free do not go together'] : []),
+  faults: ({ assign, free, lookback }) => [
+    ...(assign && free ? ['--assign and --free do not go together'] : []),
+    ...(lookback && (assign || free) ? ['--lookback cannot be combined with --assign or --free'] : []),
+  ],
   async run({ settings, operands: [name = '', tenant = ''], io }) {
     const method = settings.assign ? 'PUT' : settings.free ? 'DELETE' : 'GET'
-    const path = poolPath(name, 'shards', tenant)
+    const path = poolPath(name, 'shards', tenant) + (settings.lookback ? '?lookback=true' : '')
     const answer = await connect(settings, io).ask<ShardBody & { freed?: boolean }>({ method, path })
     if (settings.json) io.out(answerLine(answer))
     else if (settings.free) io.out(answer.body.freed ? `freed ${keyText(tenant)}\n` : 'there was none\n')

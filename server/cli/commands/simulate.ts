@@ -95,7 +95,7 @@ export const simulate = command({
     const lost = lostOf(pool.cards, settings)
     const study = await studyOf(pool, lost, settings)
     await lookAt(study, tenants, io.signal)
-    const { tooManyMissing } = await import('../../machine/pools/turn.js')
+    const { tooManyMissing } = await import('../../machine/pools/frozen.js')
     const frozen = lost.size > 0 && tooManyMissing(lost.size, pool.cards.length, pool.spec)
     const found: Simulated = { ...study.outlook, frozen }
     io.out(json ? `${JSON.stringify(found)}\n` : simulatedText(found, io.color))

@@ -1,9 +1,21 @@
 /** PoolSet and PoolDelete: a pool is made, changed as a whole, or deleted with all that is in it. */
-import { OK, OP, type PoolDelete, type PoolSet, type PoolSpec, poolFields, type Reply } from '@leasehold/protocol'
+import {
+  fencingToken,
+  type LossReason,
+  OK,
+  OP,
+  type PoolDelete,
+  type PoolSet,
+  type PoolSpec,
+  poolFields,
+  type Reply,
+  WORKER,
+} from '@leasehold/protocol'
 import { digestOf } from '../digest.js'
+import { recordShardSize, recordSpares } from '../pools/history.js'
 import { freshPool, type Pool } from '../pools/pool.js'
 import { turn } from '../pools/turn.js'
-import { isEntering, isInMap } from '../pools/worker.js'
+import { isEntering, isInMap, isLive, type Worker } from '../pools/worker.js'
 import { refused } from '../replies.js'
 import { OUTCOME, type RequestRecord } from '../requestrecord.js'
 import type { State } from '../state.js'
@@ -20,6 +32,12 @@ export function poolDelete(state: State, command: PoolDelete): Reply {
 }
 
 export const noPool = (name: string): Reply => refused('POOL_NOT_FOUND', `there is no pool ${name}`)
+
+/** Notifies the worker's client that its grant was ended by someone else. */
+export function notifyEnded(state: State, worker: Worker, reason: LossReason): void {
+  const { principal, pool: name, token } = worker
+  if (isLive(worker)) state.revoked.push({ principal, name, token: fencingToken(token), reason })
+}
 
 function changedMeanwhile(version: number, { name, ifVersion = version }: PoolSet | PoolDelete): Reply | null {
   if (version === ifVersion) return null
@@ -43,7 +61,10 @@ function set(state: State, command: PoolSet, record: RequestRecord | null): Repl
   const pool = before ?? freshPool(name, state.nextToken(), state.meta.row.index, spec)
   if (before === null) pools.add(pool)
   else {
+    const was = pool.spec
     pool.spec = spec
+    if (spec.shardSize < was.shardSize) recordShardSize(state, pool, was.shardSize)
+    if (pool.workers.some((one) => one.state > WORKER.up)) recordSpares(state, pool, was.replacementsMax)
     pool.changed = true
     turn(state, pool)
     pools.table.touch(pool)
@@ -54,8 +75,12 @@ function set(state: State, command: PoolSet, record: RequestRecord | null): Repl
 
 /** What the pool has, and the new specification has no room for. */
 function conflictOf(state: State, { name, spec: was, workers }: Pool, spec: PoolSpec): string | null {
-  const there = workers.filter((one) => isInMap(one) || isEntering(one))
-  if (there.length > spec.workersMax) return `${name} has ${there.length} workers, and workersMax is ${spec.workersMax}`
+  // Vacant places are published too, and cannot be dropped while shards name them.
+  const withVacant = state.pools.tracksReplacement && was.class === 'isolated'
+  const there = workers.filter((one) => withVacant || isInMap(one) || isEntering(one))
+  // Replacements that wait for a slot may exceed the present workersMax.
+  if (there.length > spec.workersMax && spec.workersMax < was.workersMax)
+    return `${name} has ${there.length} workers, and workersMax is ${spec.workersMax}`
   const long = there.find(({ id }) => id.length > spec.workerBytesMax)
   if (long !== undefined) return `the id ${long.id} is longer than workerBytesMax, ${spec.workerBytesMax}`
   if (was.class !== spec.class && workers.length > 0) return `${name} has workers: its class cannot change any more`
@@ -73,6 +98,7 @@ function remove(state: State, command: PoolDelete, record: RequestRecord | null)
   }
   const late = changedMeanwhile(pool.version, command)
   if (late !== null) return late
+  for (const worker of pool.workers) notifyEnded(state, worker, 'deleted')
   state.pools.remove(pool)
   state.audit.emitPool('poolDeleted', name, '', pool.version, principal)
   return changed(state, pool.version, record)

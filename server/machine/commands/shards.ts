@@ -3,6 +3,7 @@ import { OK, OP, type Reply, type ShardAssign, type ShardFields, type ShardFree,
 import { digestOf } from '../digest.js'
 import type { Pool } from '../pools/pool.js'
 import type { Assignment } from '../pools/shards.js'
+import { turn } from '../pools/turn.js'
 import { isInMap } from '../pools/worker.js'
 import { refused } from '../replies.js'
 import { OUTCOME, type RequestRecord } from '../requestrecord.js'
@@ -67,6 +68,8 @@ function free(state: State, { name, tenant, principal }: ShardFree, record: Requ
   if (assignment !== null) {
     state.pools.shards.free(assignment, pool.spec)
     state.audit.emitPool('shardFreed', name, tenant, pool.version, principal)
+    // Its workers may now be free to fill vacant places.
+    if (state.pools.tracksReplacement) turn(state, pool)
   }
   if (record !== null) state.records.settle(record, OUTCOME.freed, assignment === null ? 0 : 1)
   return { code: OK, fields: [assignment !== null] }

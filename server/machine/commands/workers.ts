@@ -13,18 +13,28 @@ import {
   type WorkerLeave,
 } from '@leasehold/protocol'
 import { digestOf } from '../digest.js'
+import { recordSpares } from '../pools/history.js'
 import type { Pool } from '../pools/pool.js'
-import { gone, isLastOne, succeed, turn } from '../pools/turn.js'
-import { isEntering, isInMap, isLive, type Worker } from '../pools/worker.js'
+import { recordJoin, recordLoss } from '../pools/tombstones.js'
+import { retire, turn } from '../pools/turn.js'
+import { isInMap, isLive, isTombstone, type Worker } from '../pools/worker.js'
 import { DONE, heldBy, lost, refused, remainingMs } from '../replies.js'
 import { OUTCOME, type RequestRecord } from '../requestrecord.js'
 import type { State } from '../state.js'
 import { once, STALE_DETAIL } from './once.js'
-import { noPool } from './pools.js'
+import { noPool, notifyEnded } from './pools.js'
 
 export function workerJoin(state: State, command: WorkerJoin): Reply {
-  const { name, worker, zone, weight, ttlMs } = command
-  const digest = digestOf([OP.workerJoin, name, worker, zone, weight, ttlMs])
+  const { name, worker, zone, weight, ttlMs, supersedes } = command
+  const digest = digestOf([
+    OP.workerJoin,
+    name,
+    worker,
+    zone,
+    weight,
+    ttlMs,
+    ...(supersedes === undefined ? [] : [supersedes]),
+  ])
   const replay = (_: State, _name: string, record: RequestRecord) => replayed(state, command, record)
   return once(state, command, digest, replay, join)
 }
@@ -44,8 +54,9 @@ function join(state: State, command: WorkerJoin, record: RequestRecord | null): 
   // Whose time is over makes way first.
   turn(state, pool)
   const there = pools.worker(name, id)
-  if (there !== null && isLive(there)) return heldBy(there.principal, there.endMs, null, time.nowMs, false)
-  const refusal = noRoom(pool, there, command)
+  const held = there !== null && isLive(there)
+  if (held && there.token !== command.supersedes) return heldBy(there.principal, there.endMs, null, time.nowMs, false)
+  const refusal = noRoom(state, pool, there, command)
   if (refusal !== null) return refusal
   const worker = there ?? newcomer(name, id, time.nowMs)
   worker.token = state.nextToken()
@@ -54,11 +65,15 @@ function join(state: State, command: WorkerJoin, record: RequestRecord | null): 
   worker.endMs = time.nowMs + ttlMs
   worker.nextZone = zone
   worker.nextWeight = weight
+  worker.disposed = false
+  worker.massLoss = false
   if (there === null) pools.addWorker(pool, worker)
   else if (worker.state === WORKER.down) {
     worker.state = WORKER.up
     worker.goneMs = 0
+    recordSpares(state, pool)
   }
+  if (!held) recordJoin(state, pool)
   pools.workers.touch(worker)
   state.audit.emitPool('workerJoined', name, id, worker.token, principal)
   turn(state, pool)
@@ -81,19 +96,28 @@ function newcomer(pool: string, id: string, sinceMs: number): Worker {
       ttlMs: 0,
     },
     ...{ endMs: 0, place: -1, sinceMs, weightBefore: 0, goneMs: 0, nextZone: '', nextWeight: 0 },
+    ...{ disposed: false, massLoss: false },
   }
 }
 
 /** A map has its size: what would not fit is refused here, and never cut off there. */
-function noRoom({ name, spec, workers }: Pool, there: Worker | null, { worker: id, zone }: WorkerJoin): Reply | null {
+function noRoom(
+  state: State,
+  { name, spec, workers }: Pool,
+  there: Worker | null,
+  { worker: id, zone }: WorkerJoin,
+): Reply | null {
   if (id.length > spec.workerBytesMax) {
     return refused(
       'INVALID_ARGUMENT',
       `worker must be at most ${spec.workerBytesMax} bytes in ${name}, not ${id.length}`,
     )
   }
-  const others = workers.filter((one) => one !== there && (isInMap(one) || isEntering(one)))
-  if (others.length >= spec.workersMax) {
+  // A replacement for a worker that is down may join a full pool, and waits for its slot. Format 3 refused it, so the pool stayed frozen.
+  const counts = (one: Worker): boolean => isLive(one) || (isInMap(one) && !state.pools.tracksReplacement)
+  const others = workers.filter((one) => one !== there && counts(one))
+  const hasSlot = there !== null && (isInMap(there) || isLive(there))
+  if (!hasSlot && others.length >= spec.workersMax) {
     return refused('LIMIT_REACHED', `${name} has ${others.length} workers, as many as its workersMax allows`)
   }
   const zones = new Set([zone, ...workers.flatMap((one) => [one.zone, one.nextZone])])
@@ -102,16 +126,17 @@ function noRoom({ name, spec, workers }: Pool, there: Worker | null, { worker: i
   return refused('LIMIT_REACHED', `${name} has workers in ${LIMITS.zonesPerPoolMax} zones, and no more may be`)
 }
 
-export function workerCheckIn(state: State, { name, worker: id, token }: WorkerCheckIn): Reply {
+export function workerCheckIn(state: State, { name, worker: id, token, probe }: WorkerCheckIn): Reply {
   const worker = state.pools.worker(name, id)
   if (worker === null || worker.token !== token || ended(state, worker))
     return lost(token, whyLost(state.pools.get(name), worker, token))
+  if (probe) return granted(state, worker, false)
   worker.endMs = Math.max(worker.endMs, state.time.nowMs + worker.ttlMs)
   state.pools.workers.touch(worker)
   return granted(state, worker, false)
 }
 
-export function workerLeave(state: State, { name, worker: id, token, principal }: WorkerLeave): Reply {
+export function workerLeave(state: State, { name, worker: id, token, principal, disposed }: WorkerLeave): Reply {
   const pool = state.pools.get(name)
   if (pool === null) return noPool(name)
   turn(state, pool)
@@ -119,16 +144,19 @@ export function workerLeave(state: State, { name, worker: id, token, principal }
   // It has left already, and this is the same request again.
   if (worker === null) return DONE
   if (token !== 0 && worker.token !== token) return lost(token, whyLost(pool, worker, token))
-  if (worker.state === WORKER.forgotten && !isLive(worker)) return DONE
+  const byOperator = token === 0
+  // An operator may remove a tombstone.
+  if (isTombstone(worker) && !(byOperator && state.pools.tracksReplacement)) return DONE
+  if (byOperator) notifyEnded(state, worker, 'revoked')
+  const wasLive = isLive(worker)
   worker.endMs = 0
   worker.ttlMs = 0
+  worker.disposed = disposed === true
   state.audit.emitPool('workerLeft', name, id, worker.token, principal)
-  // An empty map would send tenants nowhere: the last one stays, marked down.
-  if (isInMap(worker)) {
-    succeed(state, pool, worker)
-    gone(state, worker, isLastOne(pool, worker) ? WORKER.down : WORKER.forgotten)
-  } else if (worker.state === WORKER.waiting) state.pools.removeWorker(pool, worker)
+  if (isInMap(worker)) retire(state, pool, worker)
+  else if (worker.state === WORKER.waiting) state.pools.removeWorker(pool, worker)
   else state.pools.workers.touch(worker)
+  if (disposed && wasLive) recordLoss(state, pool, 1)
   turn(state, pool)
   return DONE
 }

@@ -2,20 +2,22 @@
  * All pools with their workers, and what is derived from the rows: who works where, what is due next, the order of names. It keeps these in step;
  * what a change means is decided elsewhere.
  */
-import { type PoolMap, type PoolView, WORKER } from '@leasehold/protocol'
+import { keepsHistory, POOL_REPLACEMENT_FORMAT, type PoolMap, type PoolView, WORKER } from '@leasehold/protocol'
 import { DueQueue } from '../due.js'
 import type { MachineLimits } from '../limits.js'
 import type { MetaTable } from '../meta.js'
 import { OrderedNames } from '../names.js'
 import { Table } from '../table.js'
+import { frozen } from './frozen.js'
+import { departureCodec, historyOf } from './history.js'
 import { indexOfWorker, type Pool, poolCodec } from './pool.js'
 import { Shards } from './shards.js'
-import { frozen, isTimed } from './turn.js'
-import { type Worker, workerCodec, workerKey } from './worker.js'
+import { isLive, type Worker, workerCodec, workerKey } from './worker.js'
 
 export class Pools {
   readonly table = new Table(poolCodec)
   readonly workers = new Table(workerCodec)
+  readonly departures = new Table(departureCodec)
   readonly shards: Shards
   readonly #meta: MetaTable
   readonly #names = new OrderedNames()
@@ -30,6 +32,7 @@ export class Pools {
 
   loaded(): void {
     for (const worker of this.workers.values()) this.#place(this.table.get(worker.pool)!, worker)
+    for (const [key, row] of this.departures.rows()) this.table.get(row.pool)!.departures.set(key, row)
     this.shards.loaded((name) => this.table.get(name)!.spec)
     for (const name of [...this.table.rows()].map(([key]) => key).sort()) {
       const pool = this.table.get(name)!
@@ -37,6 +40,15 @@ export class Pools {
       this.#due.add(pool)
       this.#time(pool)
     }
+  }
+
+  /** Whether the rules of POOL_REPLACEMENT_FORMAT apply. Until then pools behave exactly as in format 3. */
+  get tracksReplacement(): boolean {
+    return this.#meta.row.format >= POOL_REPLACEMENT_FORMAT
+  }
+
+  isFrozen(pool: Pool): boolean {
+    return frozen(pool, this.tracksReplacement)
   }
 
   get(name: string): Pool | null {
@@ -60,6 +72,7 @@ export class Pools {
   /** With its workers and its shards. */
   remove(pool: Pool): void {
     for (const worker of pool.workers) this.workers.remove(workerKey(pool.name, worker.id), worker)
+    for (const [key, row] of pool.departures) this.departures.remove(key, row)
     this.shards.removeAll(pool.name)
     this.#names.delete(pool.name)
     this.#due.remove(pool)
@@ -100,8 +113,11 @@ export class Pools {
     return this.#due.peek(this.#meta.row.timeMs)
   }
 
+  /** Time must advance while a worker may expire, enter or be forgotten. Tombstones can wait for the next entry. */
   #time(pool: Pool): void {
-    if (isTimed(pool)) this.#timed.add(pool)
+    const { workers } = pool
+    const timed = workers.some(isLive) || (workers.some(({ state }) => state === WORKER.down) && !this.isFrozen(pool))
+    if (timed) this.#timed.add(pool)
     else this.#timed.delete(pool)
   }
 
@@ -116,7 +132,7 @@ export class Pools {
     const { waiting, up, down, forgotten } = WORKER
     return {
       ...{ name, epoch, version, spec, waiting: counts[waiting]!, up: counts[up]!, down: counts[down]! },
-      ...{ forgotten: counts[forgotten]!, frozen: frozen(pool), tenants: this.shards.countOf(name) },
+      ...{ forgotten: counts[forgotten]!, frozen: this.isFrozen(pool), tenants: this.shards.countOf(name) },
     }
   }
 
@@ -126,6 +142,7 @@ export class Pools {
     const workers = pool.workers.flatMap(({ id, zone, weight, state, place, sinceMs, weightBefore }) =>
       state === WORKER.waiting ? [] : [{ id, zone, weight, state, place, sinceMs, weightBefore }],
     )
-    return { name, epoch, version, spec, clusterMs: this.#meta.row.timeMs, workers }
+    const map = { name, epoch, version, spec, clusterMs: this.#meta.row.timeMs, workers }
+    return keepsHistory(spec) ? { ...map, history: historyOf(pool) } : map
   }
 }

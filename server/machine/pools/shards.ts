@@ -36,6 +36,8 @@ interface InUse {
   count: number
   /** Sets of overlapMax + 1 places. */
   readonly sets: Set<string>
+  /** The number of tenants of each place. */
+  readonly tenantsAt: number[]
 }
 
 export class Shards {
@@ -58,6 +60,11 @@ export class Shards {
 
   countOf(pool: string): number {
     return this.#inUse.get(pool)?.count ?? 0
+  }
+
+  /** Whether any tenant's shard names this place. */
+  isAssigned(pool: string, place: number): boolean {
+    return (this.#inUse.get(pool)?.tenantsAt[place] ?? 0) > 0
   }
 
   /** Tenants at or after this one, in order. */
@@ -83,6 +90,7 @@ export class Shards {
     const inUse = this.#of(pool)
     inUse.tenants.delete(tenant)
     inUse.count--
+    for (const place of places) inUse.tenantsAt[place]!--
     for (const set of subsets(places, spec.overlapMax! + 1)) inUse.sets.delete(set)
     this.table.remove(assignmentKey(pool, tenant), assignment)
   }
@@ -99,13 +107,14 @@ export class Shards {
     const inUse = this.#of(pool)
     inUse.tenants.add(tenant)
     inUse.count++
+    for (const place of places) inUse.tenantsAt[place] = (inUse.tenantsAt[place] ?? 0) + 1
     for (const set of subsets(places, spec.overlapMax! + 1)) inUse.sets.add(set)
   }
 
   #of(pool: string): InUse {
     let inUse = this.#inUse.get(pool)
     if (inUse === undefined) {
-      inUse = { tenants: new OrderedNames(), count: 0, sets: new Set() }
+      inUse = { tenants: new OrderedNames(), count: 0, sets: new Set(), tenantsAt: [] }
       this.#inUse.set(pool, inUse)
     }
     return inUse

@@ -4,18 +4,16 @@
  * Never may the map be empty where it was not, nor may many be forgotten at once: where many are missing, it may be the cluster that does not
  * see them, and the workers go on with their work.
  */
-import { LIMITS, type PoolSpec, WORKER } from '@leasehold/protocol'
+import { LIMITS, WORKER } from '@leasehold/protocol'
 import type { State } from '../state.js'
+import { recordDeparture, recordSpares, trimHistory } from './history.js'
+import { fillVacancies, placeFor } from './places.js'
 import type { Pool } from './pool.js'
-import { isEntering, isInMap, isLive, type Worker } from './worker.js'
+import { pruneTombstones, recordLoss, roomForNewcomers } from './tombstones.js'
+import { isEntering, isInMap, isLive, isWaiting, type Worker } from './worker.js'
 
-/** Of the map: enter in one settle window, or may be forgotten at a time. */
-const SHARE = 0.1
 /** Of the settle window: the first workers of a pool enter once nobody has joined for so long. */
 const QUIET_SHARE = 0.25
-const SMALL_SHARE = 0.25
-/** With so many missing, and more than one tenant reaches, nobody is forgotten. */
-const MISSING_SHARE = 0.15
 
 /**
  * To be called when the pool is due, and by each command about it. A turn between two moments that are due changes nothing: a member that was started
@@ -26,7 +24,13 @@ export function turn(state: State, pool: Pool): void {
   enter(state, pool)
   forget(state, pool)
   makeRoom(state, pool)
+  if (state.pools.tracksReplacement && pool.workers.some(isWaiting)) {
+    // Slots may have become free for workers that were waiting for one.
+    enter(state, pool)
+    makeRoom(state, pool)
+  }
   if (pool.changed) {
+    trimHistory(state, pool)
     pool.changed = false
     // The number of the entry, or the next one where that has another version already.
     pool.version = Math.max(pool.version + 1, state.meta.row.index)
@@ -36,32 +40,46 @@ export function turn(state: State, pool: Pool): void {
 }
 
 function lose(state: State, pool: Pool): void {
+  let count = 0
   for (const worker of [...pool.workers]) {
     if (!isLive(worker) || !state.time.ended(worker.endMs)) continue
     worker.endMs = 0
+    count++
     state.audit.emitPool('workerLost', pool.name, worker.id, worker.token, worker.principal)
     if (worker.state === WORKER.waiting) state.pools.removeWorker(pool, worker)
-    else if (worker.state === WORKER.up) gone(state, worker, WORKER.down)
+    else if (worker.state === WORKER.up) gone(state, pool, worker, WORKER.down)
     else state.pools.workers.touch(worker)
   }
+  if (count > 0) recordLoss(state, pool, count)
 }
 
-/** In the order in which they joined: a tenth of the map in each window, or all where there are as many as the map has. */
+/** Workers that joined within one settle window enter together. */
 function enter(state: State, pool: Pool): void {
   const { nowMs } = state.time
-  const entering = pool.workers.filter((one) => isEntering(one) && settledMs(pool, one) <= nowMs)
+  const entering = thatFit(
+    state,
+    pool,
+    pool.workers.filter((one) => isEntering(one) && settledMs(pool, one) <= nowMs),
+  )
   const there = pool.workers.filter(isInMap).length
   if (entering.length === 0) setWindow(state, pool, 0)
   else if (there === 0) setWindow(state, pool, firstMs(pool, entering))
   else if (pool.spec.settleMs > 0 && pool.windowMs === 0) setWindow(state, pool, nowMs + pool.spec.settleMs)
   if (entering.length === 0 || pool.windowMs > nowMs) return
-  const all = entering.length >= there || pool.spec.settleMs === 0
-  const now = all
-    ? entering
-    : entering.sort((a, b) => a.token - b.token).slice(0, Math.max(1, Math.floor(SHARE * there)))
+  // Format 3 admitted a tenth of the map in each window, in the order of joining.
+  const all = state.pools.tracksReplacement || entering.length >= there || pool.spec.settleMs === 0
+  const now = all ? entering : entering.sort((a, b) => a.token - b.token).slice(0, Math.max(1, Math.floor(0.1 * there)))
   for (const worker of now) enterOne(state, pool, worker)
   const left = entering.length - now.length
   setWindow(state, pool, left > 0 ? nowMs + pool.spec.settleMs : 0)
+}
+
+/** Drops the newcomers for which the map has no slot yet, the last to join first. Format 3 refused their joins instead. */
+function thatFit(state: State, pool: Pool, entering: Worker[]): Worker[] {
+  if (!state.pools.tracksReplacement || entering.length === 0) return entering
+  const newcomers = entering.filter((one) => one.state === WORKER.waiting).sort((a, b) => a.token - b.token)
+  const blocked = new Set(newcomers.slice(roomForNewcomers(pool)))
+  return entering.filter((one) => !blocked.has(one))
 }
 
 /** Tenants wait for them, and no shard changes: so they gather for no longer than it takes those who start together to have come. */
@@ -71,9 +89,18 @@ function firstMs({ spec }: Pool, entering: readonly Worker[]): number {
   return Math.min(Math.min(...joinedMs) + spec.settleMs, Math.max(...joinedMs) + quietMs)
 }
 
-/** Who waits takes the place of one who leaves at once, in his zone if possible: a fleet that is renewed one by one never shrinks for it. */
-export function succeed(state: State, pool: Pool, left: Worker): void {
-  const waiting = pool.workers.filter((one) => !isInMap(one) && isEntering(one)).sort((a, b) => a.token - b.token)
+/** Takes a worker that has left or was disposed of out of its shards. The last one stays, marked down, because an empty map routes nowhere. */
+export function retire(state: State, pool: Pool, worker: Worker): void {
+  if (!state.pools.tracksReplacement) succeed(state, pool, worker)
+  const stays = mustStay(state, pool, worker)
+  gone(state, pool, worker, stays ? WORKER.down : WORKER.forgotten)
+  // Afterwards, so that the successor can take the worker's slot and place.
+  if (state.pools.tracksReplacement) succeed(state, pool, worker)
+}
+
+/** A waiting worker, of the same zone if possible, enters at once, so a rolling update never shrinks the fleet. */
+function succeed(state: State, pool: Pool, left: Worker): void {
+  const waiting = thatFit(state, pool, pool.workers.filter(isWaiting)).sort((a, b) => a.token - b.token)
   const next = waiting.find(({ nextZone }) => nextZone === left.zone) ?? waiting[0]
   if (next !== undefined) enterOne(state, pool, next)
 }
@@ -85,6 +112,8 @@ const settledMs = ({ spec }: Pool, worker: Worker): number =>
 function enterOne(state: State, pool: Pool, worker: Worker): void {
   const { nowMs } = state.time
   const was = isInMap(worker) && worker.zone === worker.nextZone
+  if (isInMap(worker) && !was) recordDeparture(state, pool, worker)
+  if (worker.state === WORKER.forgotten) recordSpares(state, pool)
   worker.weightBefore = was ? worker.weight : 0
   worker.zone = worker.nextZone
   worker.weight = worker.nextWeight
@@ -96,85 +125,38 @@ function enterOne(state: State, pool: Pool, worker: Worker): void {
   state.pools.workers.touch(worker)
 }
 
-/** The place that has been empty for longest, in its zone if there is one; else a new one. Whoever had it is gone for good. */
-function placeFor(state: State, pool: Pool, newcomer: Worker): number {
-  const empty = pool.workers
-    .filter((one) => one.state === WORKER.forgotten && !isLive(one) && one.place >= 0)
-    .sort((a, b) => a.goneMs - b.goneMs || a.place - b.place)
-  const former = empty.find(({ zone }) => zone === newcomer.zone) ?? empty[0]
-  if (former === undefined) return 1 + Math.max(-1, ...pool.workers.map(({ place }) => place))
-  state.pools.removeWorker(pool, former)
-  return former.place
-}
-
-/** Too many are missing, and no others came instead. */
-export function frozen({ workers, spec }: Pool): boolean {
-  let there = 0
-  let down = 0
-  let sinceMs = Number.POSITIVE_INFINITY
-  for (const { state, goneMs } of workers) {
-    if (state !== WORKER.up && state !== WORKER.down) continue
-    there++
-    if (state === WORKER.up) continue
-    down++
-    sinceMs = Math.min(sinceMs, goneMs)
-  }
-  if (down === 0) return false
-  const isNew = (one: Worker) => !isInMap(one) || (one.sinceMs > sinceMs && one.weightBefore === 0)
-  const came = workers.filter((one) => isLive(one) && isNew(one)).length
-  const missing = down - came
-  return missing > 0 && tooManyMissing(missing, there, spec)
-}
-
-/** Rather than that so many were lost at once, the cluster may not see them. */
-export function tooManyMissing(missing: number, there: number, spec: PoolSpec): boolean {
-  return 2 * missing >= there || (missing > MISSING_SHARE * there && missing > spec.shardSize + spec.replacementsMax)
-}
-
 function forget(state: State, pool: Pool): void {
   const lateMs = state.time.nowMs - pool.spec.forgetMs
   const late = pool.workers.filter((one) => one.state === WORKER.down && one.goneMs <= lateMs)
-  if (late.length === 0 || frozen(pool)) return
+  if (late.length === 0 || state.pools.isFrozen(pool)) return
   for (const worker of late) {
-    if (!isLastOne(pool, worker)) {
-      gone(state, worker, WORKER.forgotten)
-      state.audit.emitPool('workerForgotten', pool.name, worker.id, worker.token, worker.principal)
-    }
+    if (mustStay(state, pool, worker)) continue
+    const last = isLastOne(pool, worker)
+    gone(state, pool, worker, WORKER.forgotten)
+    state.audit.emitPool('workerForgotten', pool.name, worker.id, worker.token, worker.principal)
+    if (last) succeed(state, pool, worker)
   }
 }
 
-/** Nobody else is in the map. */
-export const isLastOne = (pool: Pool, worker: Worker): boolean =>
+const isLastOne = (pool: Pool, worker: Worker): boolean =>
   !pool.workers.some((other) => other !== worker && isInMap(other))
 
+/** Whether the map would be empty without this worker. */
+const mustStay = (state: State, pool: Pool, worker: Worker): boolean =>
+  isLastOne(pool, worker) && !(state.pools.tracksReplacement && pool.workers.some(isWaiting))
+
 /** The worker is down, or forgotten, from now on. */
-export function gone(state: State, worker: Worker, as: typeof WORKER.down | typeof WORKER.forgotten): void {
+function gone(state: State, pool: Pool, worker: Worker, as: typeof WORKER.down | typeof WORKER.forgotten): void {
+  if (as === WORKER.forgotten) recordDeparture(state, pool, worker)
   worker.state = as
   worker.goneMs = state.time.nowMs
   state.pools.workers.touch(worker)
 }
 
-/**
- * Who has left of his own accord leaves the table at once: no tenant has killed him, and he must not take a place in the deal from those who came for him. Those
- * who crashed and were forgotten leave it after an hour, or when there are too many of them, or no room is left: the longest gone first. Of the isolated class all
- * of them stay until somebody takes their place, since shards name it.
- */
+/** Removes the forgotten workers that the pool no longer needs. */
 function makeRoom(state: State, pool: Pool): void {
-  if (pool.spec.class === 'isolated') return
-  const forgotten = pool.workers.filter((one) => one.state === WORKER.forgotten && !isLive(one))
-  forgotten.sort((a, b) => a.goneMs - b.goneMs || a.token - b.token)
-  const most = forgottenMax(pool.workers.filter(isInMap).length, pool.spec)
-  const lateMs = state.time.nowMs - LIMITS.forgottenKeptMs
-  for (const [i, worker] of forgotten.entries()) {
-    const hasLeft = worker.ttlMs === 0
-    if (hasLeft || forgotten.length - i > most || worker.goneMs <= lateMs) state.pools.removeWorker(pool, worker)
-  }
-}
-
-/** All that one tenant can kill are remembered, and a tenth of the map; of a small one so few that others hardly ever have a short shard for it. */
-export function forgottenMax(there: number, { shardSize, replacementsMax, workersMax }: PoolSpec): number {
-  const few = Math.min(shardSize + replacementsMax, Math.max(1, Math.floor(SMALL_SHARE * there)))
-  return Math.min(Math.max(few, Math.floor(SHARE * there)), workersMax - there)
+  if (pool.spec.class === 'stateless') pruneTombstones(state, pool)
+  else if (state.pools.tracksReplacement) fillVacancies(state, pool)
 }
 
 function setWindow(state: State, pool: Pool, windowMs: number): void {
@@ -183,15 +165,11 @@ function setWindow(state: State, pool: Pool, windowMs: number): void {
   state.pools.table.touch(pool)
 }
 
-/** Somebody may end, enter or be forgotten: time must move on. Who is forgotten already can wait for the next entry, whenever that comes. */
-export const isTimed = (pool: Pool): boolean =>
-  pool.workers.some(isLive) || (pool.workers.some(({ state }) => state === WORKER.down) && !frozen(pool))
-
 /** What is frozen is not thawed by time, but by workers that come: their commands look. */
 function nextMs(state: State, pool: Pool): number {
   const { nowMs } = state.time
   const isolated = pool.spec.class === 'isolated'
-  const still = frozen(pool)
+  const still = state.pools.isFrozen(pool)
   let next = pool.windowMs > 0 ? pool.windowMs : Number.MAX_SAFE_INTEGER
   for (const worker of pool.workers) {
     if (isLive(worker)) next = Math.min(next, worker.endMs)

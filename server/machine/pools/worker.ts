@@ -5,7 +5,8 @@
  *   waiting -- does not check in, or leaves --> gone
  *   up, down -- leaves --> gone, or forgotten in the isolated class          down -- joins --> up          forgotten -- joins, settle window --> up
  *
- * Who is forgotten is in no shard, yet keeps its place in the deal, so that whoever kills his workers gets no further ones for it.
+ * A forgotten worker is a tombstone: it is in no shard but keeps its position in the deal, so a tenant that crashes its workers is not
+ * given new ones without limit. A worker that is disposed of without leave() becomes a tombstone at once.
  */
 import { WORKER, type WorkerState } from '@leasehold/protocol'
 import type { Row } from '../changes.js'
@@ -34,13 +35,33 @@ export interface Worker extends Row {
   /** What it said last: enters the map with the next settle window. */
   nextZone: string
   nextWeight: number
+  /** It was disposed of without leave(). Cleared when it joins again. */
+  disposed: boolean
+  /** It was lost together with more workers than one tenant can reach. Cleared when it joins again. */
+  massLoss: boolean
 }
+
+/** Bits of the optional last field of a row. */
+const DISPOSED = 1
+const MASS_LOSS = 2
 
 /** Neither names of pools nor ids of workers have spaces. */
 export const workerKey = (pool: string, id: string): string => `${pool} ${id}`
 
 export const isLive = ({ endMs }: Worker): boolean => endMs > 0
 export const isInMap = ({ state }: Worker): boolean => state === WORKER.up || state === WORKER.down
+/** Has joined and is not in any shard yet. */
+export const isWaiting = (worker: Worker): boolean => isLive(worker) && !isInMap(worker)
+/** Forgotten, and not about to enter again. */
+export const isTombstone = (worker: Worker): boolean => worker.state === WORKER.forgotten && !isLive(worker)
+/** Left through leave(), or was removed by an operator. */
+export const hasLeft = ({ ttlMs, disposed }: Worker): boolean => ttlMs === 0 && !disposed
+
+/** Workers that enter within this time of each other were started together. */
+export const GENERATION_MS = 1_000
+/** Whether `worker` belongs to a later generation than `other`, and so may have been started to replace it. */
+export const isNewer = (worker: Worker, other: Worker): boolean => worker.sinceMs >= other.sinceMs + GENERATION_MS
+
 /** Comes into the map, or changes there, with the next settle window. */
 export function isEntering(worker: Worker): boolean {
   if (!isLive(worker)) return false
@@ -53,6 +74,7 @@ export const workerCodec: Codec<Worker> = {
   encode: (w) => [
     ...[w.zone, w.weight, w.state, w.token, w.principal, w.ttlMs, w.endMs, w.place],
     ...[w.sinceMs, w.weightBefore, w.goneMs, w.nextZone, w.nextWeight],
+    ...(w.disposed || w.massLoss ? [(w.disposed ? DISPOSED : 0) | (w.massLoss ? MASS_LOSS : 0)] : []),
   ],
   decode: (key, fields) => {
     const space = key.indexOf(' ')
@@ -74,6 +96,9 @@ export const workerCodec: Codec<Worker> = {
       goneMs: fields.int(),
       nextZone: fields.text(),
       nextWeight: fields.int(),
+      ...flagsOf(fields.more ? fields.int() : 0),
     }
   },
 }
+
+const flagsOf = (bits: number) => ({ disposed: (bits & DISPOSED) !== 0, massLoss: (bits & MASS_LOSS) !== 0 })

@@ -1,0 +1,62 @@
+/**
+ * Decides whether a pool is frozen. If many workers are down and none were started in their place, the cluster may just be cut off from them,
+ * so they stay in their shards.
+ */
+import { type PoolSpec, WORKER } from '@leasehold/protocol'
+import type { Pool } from './pool.js'
+import { GENERATION_MS, isInMap, isLive, isNewer, isWaiting, type Worker } from './worker.js'
+
+/** A pool freezes if more than this share of its workers is missing, and more than one tenant can reach. */
+const MISSING_SHARE = 0.15
+
+export function tooManyMissing(missing: number, there: number, spec: PoolSpec): boolean {
+  return 2 * missing >= there || (missing > MISSING_SHARE * there && missing > spec.shardSize + spec.replacementsMax)
+}
+
+/** Before POOL_REPLACEMENT_FORMAT (`tracksReplacement` is false), only workers that came after a loss was detected make up for it. */
+export function frozen(pool: Pool, tracksReplacement: boolean): boolean {
+  const down = pool.workers.filter(({ state }) => state === WORKER.down)
+  if (down.length === 0) return false
+  const came = tracksReplacement
+    ? replacementsFor(pool, down)
+    : cameAfter(pool, Math.min(...down.map(({ goneMs }) => goneMs)))
+  const missing = down.length - came
+  return missing > 0 && tooManyMissing(missing, pool.workers.filter(isInMap).length, pool.spec)
+}
+
+/** Roughly the last check-in of a worker that is down or was disposed of. */
+export const lastSeenMs = ({ goneMs, ttlMs }: Worker): number => goneMs - ttlMs
+
+/** The number of live workers that were started in place of these lost ones, after the loss or before it. */
+export function replacementsFor(pool: Pool, lost: readonly Worker[]): number {
+  const lossMs = Math.min(
+    ...lost.map((one) => Math.min(one.goneMs, Math.max(lastSeenMs(one), one.sinceMs + GENERATION_MS))),
+  )
+  const ahead = startedAhead(pool, lost)
+  // In any fleet a few workers happen to be newer than the lost ones. That is a replacement only if it accounts for most of them.
+  return Math.max(cameAfter(pool, lossMs), 2 * ahead > lost.length ? ahead : 0)
+}
+
+function cameAfter({ workers }: Pool, timeMs: number): number {
+  return workers.filter((one) => isWaiting(one) || (isLive(one) && one.sinceMs > timeMs && one.weightBefore === 0))
+    .length
+}
+
+/**
+ * Counts replacements that were up before the old workers stopped. They show as two generations in one zone: the live workers are newer than
+ * all lost ones, or the lost workers are older than all live ones. A zone that is lost as a whole has no live generation.
+ */
+function startedAhead({ workers }: Pool, lost: readonly Worker[]): number {
+  let count = 0
+  for (const zone of new Set(lost.map((one) => one.zone))) {
+    const old = lost.filter((one) => one.zone === zone).sort((a, b) => a.sinceMs - b.sinceMs)
+    const live = workers
+      .filter((one) => one.zone === zone && one.state === WORKER.up)
+      .sort((a, b) => a.sinceMs - b.sinceMs)
+    if (live.length === 0) continue
+    const newer = live.filter((one) => isNewer(one, old.at(-1)!)).length
+    const older = old.filter((one) => isNewer(live[0]!, one)).length
+    count += Math.max(Math.min(newer, old.length), Math.min(older, live.length))
+  }
+  return count
+}

@@ -1,0 +1,90 @@
+/**
+ * Records what lookback needs about a pool's earlier maps: former workers, larger shard sizes, and when spares may have been in use.
+ * Readers filter it by time, so expired entries are dropped only when the pool's version changes anyway.
+ */
+import { type Departure, departuresMaxOf, keepsHistory, type Peak, type PoolHistory, WORKER } from '@leasehold/protocol'
+import type { Row } from '../changes.js'
+import type { State } from '../state.js'
+import type { Codec } from '../table.js'
+import type { Pool } from './pool.js'
+import type { Worker } from './worker.js'
+
+export interface DepartureRow extends Row, Departure {
+  readonly pool: string
+  weight: number
+  untilMs: number
+}
+
+/** Pool names, worker ids and zones contain no spaces. */
+const keyOf = ({ pool, id, zone }: Pick<DepartureRow, 'pool' | 'id' | 'zone'>): string => `${pool} ${id} ${zone}`
+
+export const departureCodec: Codec<DepartureRow> = {
+  name: 'departures',
+  keyOf,
+  encode: ({ weight, untilMs }) => [weight, untilMs],
+  decode: (key, fields) => {
+    const [pool, id, zone] = key.split(' ') as [string, string, string]
+    return { saved: 0, change: -1, pool, id, zone, weight: fields.int(), untilMs: fields.int() }
+  },
+}
+
+const isRecording = (state: State, { spec }: Pool): boolean => state.pools.tracksReplacement && keepsHistory(spec)
+
+/** Clients see times rounded up to seconds, so an entry matters for up to a second longer. */
+const inWindow = (state: State, { spec }: Pool, timeMs: number): boolean =>
+  timeMs + 1_000 > state.time.nowMs - spec.lookbackMs
+
+function raised(state: State, pool: Pool, peak: Peak, value: number): Peak {
+  pool.changed = true
+  return { value: Math.max(value, inWindow(state, pool, peak.untilMs) ? peak.value : 0), untilMs: state.time.nowMs }
+}
+
+/** Until now the pool had this shard size. */
+export function recordShardSize(state: State, pool: Pool, shardSize: number): void {
+  if (isRecording(state, pool)) pool.earlierSize = raised(state, pool, pool.earlierSize, shardSize)
+}
+
+/** Until now a worker was down or forgotten, so shards may have included this many spares. */
+export function recordSpares(state: State, pool: Pool, spares: number = pool.spec.replacementsMax): void {
+  if (isRecording(state, pool)) pool.earlierSpares = raised(state, pool, pool.earlierSpares, spares)
+}
+
+/** Until now the worker was in the map, in its present zone. */
+export function recordDeparture(state: State, pool: Pool, worker: Worker): void {
+  if (!isRecording(state, pool)) return
+  const key = keyOf(worker)
+  let row = pool.departures.get(key)
+  if (row === undefined) {
+    row = { saved: 0, change: -1, pool: pool.name, id: worker.id, zone: worker.zone, weight: 0, untilMs: 0 }
+    pool.departures.set(key, row)
+    state.pools.departures.insert(key, row)
+  }
+  row.weight = Math.max(row.weight, worker.weight, worker.weightBefore)
+  row.untilMs = state.time.nowMs
+  state.pools.departures.touch(row)
+  pool.changed = true
+}
+
+/** Drops the departures that have expired or do not fit the published map. A tombstone's stays, or readers would take it for a recent one. */
+export function trimHistory(state: State, pool: Pool): void {
+  const { spec, name } = pool
+  let room = keepsHistory(spec) ? departuresMaxOf(spec) : 0
+  for (const row of newestFirst(pool)) {
+    const needed = inWindow(state, pool, row.untilMs) || state.pools.worker(name, row.id)?.state === WORKER.forgotten
+    if (needed && row.id.length <= spec.workerBytesMax && room-- > 0) continue
+    pool.departures.delete(keyOf(row))
+    state.pools.departures.remove(keyOf(row), row)
+  }
+}
+
+export function historyOf(pool: Pool): PoolHistory {
+  const departures = newestFirst(pool).map(({ id, zone, weight, untilMs }) => ({ id, zone, weight, untilMs }))
+  return { shardSize: pool.earlierSize, spares: pool.earlierSpares, departures }
+}
+
+/** Ties are broken by key, because the order of the Map differs after a restart. */
+const newestFirst = ({ departures }: Pool): DepartureRow[] =>
+  [...departures.keys()]
+    .sort()
+    .map((key) => departures.get(key)!)
+    .sort((a, b) => b.untilMs - a.untilMs)

@@ -1,0 +1,45 @@
+/** Keeps the places of an isolated pool staffed. Shards name places, so a worker that takes over a place serves all of its tenants. */
+import { WORKER } from '@leasehold/protocol'
+import type { State } from '../state.js'
+import type { Pool } from './pool.js'
+import { isNewer, isTombstone, type Worker } from './worker.js'
+
+/** The former holders of the places without a worker, the longest gone first. */
+const vacancies = ({ workers }: Pool): Worker[] =>
+  workers.filter(isTombstone).sort((a, b) => a.goneMs - b.goneMs || a.place - b.place)
+
+/** The place that has been vacant for longest, in the newcomer's zone if possible, or else the lowest unused one. */
+export function placeFor(state: State, pool: Pool, newcomer: Worker): number {
+  const vacant = vacancies(pool)
+  const former = vacant.find(({ zone }) => zone === newcomer.zone) ?? vacant[0]
+  if (former !== undefined) {
+    state.pools.removeWorker(pool, former)
+    return former.place
+  }
+  const taken = new Set(pool.workers.map(({ place }) => place))
+  let place = 0
+  while (taken.has(place)) place++
+  return place
+}
+
+/**
+ * Drops the vacant places that no shard names, and moves workers without tenants into the others. Such a worker entered before the one
+ * it replaces was gone. It must be of a later generation, and the newest goes first, so a tenant that crashes its workers is not handed one
+ * idle worker after another.
+ */
+export function fillVacancies(state: State, pool: Pool): void {
+  const { pools } = state
+  const hasTenants = ({ place }: Worker): boolean => pools.shards.isAssigned(pool.name, place)
+  const idle = new Set(pool.workers.filter((one) => one.state === WORKER.up && !hasTenants(one)))
+  for (const former of vacancies(pool)) {
+    if (hasTenants(former)) {
+      const newer = [...idle].filter((one) => isNewer(one, former)).sort((a, b) => b.sinceMs - a.sinceMs)
+      const next = newer.find(({ zone }) => zone === former.zone) ?? newer[0]
+      if (next === undefined) continue
+      idle.delete(next)
+      next.place = former.place
+      pools.workers.touch(next)
+    }
+    pools.removeWorker(pool, former)
+  }
+}

@@ -1,0 +1,121 @@
+/**
+ * Decides which tombstones a stateless pool keeps. A tenant's shard comes from the first k + r workers of its deal, tombstones included
+ * (k is shardSize, r is replacementsMax). Keeping a tombstone stops a tenant that crashes its workers from reaching another one; the price
+ * is that other tenants may have short shards. So they are kept for an hour at most, and only as many as containment needs.
+ */
+import { LIMITS, type PoolSpec, WORKER } from '@leasehold/protocol'
+import type { State } from '../state.js'
+import { lastSeenMs, replacementsFor, tooManyMissing } from './frozen.js'
+import { recordSpares } from './history.js'
+import type { Pool } from './pool.js'
+import { hasLeft, isInMap, isLive, isNewer, isTombstone, type Worker } from './worker.js'
+
+/** The most workers that one tenant can reach. */
+const reachOf = ({ shardSize, replacementsMax }: PoolSpec): number => shardSize + replacementsMax
+const tenth = (count: number): number => Math.floor(0.1 * count)
+
+const areAllNewer = (workers: readonly Worker[], than: readonly Worker[]): boolean =>
+  workers.every((one) => than.every((other) => isNewer(one, other)))
+
+/** To be called when `count` workers have just expired or been disposed of. */
+export function recordLoss(state: State, pool: Pool, count: number): void {
+  if (!state.pools.tracksReplacement || pool.spec.class === 'isolated') return
+  const recentMs = state.time.nowMs - pool.spec.forgetMs
+  const lost = pool.workers.filter((one) => one.state === WORKER.down || (one.disposed && one.goneMs >= recentMs))
+  if (lost.length === 0 || !isMassLoss(pool, lost)) {
+    setUnreplaced(state, pool, pool.unreplaced + count)
+    return
+  }
+  for (const worker of lost) {
+    worker.massLoss = true
+    state.pools.workers.touch(worker)
+  }
+  setUnreplaced(state, pool, lost.length - replacementsFor(pool, lost))
+}
+
+/** To be called when a worker has joined, new or returning. */
+export function recordJoin(state: State, pool: Pool): void {
+  setUnreplaced(state, pool, pool.unreplaced - 1)
+}
+
+/**
+ * Whether the loss is large enough to freeze the pool, and cannot be the work of one tenant or took the whole fleet. Workers that entered
+ * after it began do not count, because one tenant can crash those in addition to its k + r.
+ */
+function isMassLoss({ workers, spec }: Pool, lost: readonly Worker[]): boolean {
+  const beganMs = Math.min(...lost.map((one) => Math.max(lastSeenMs(one), one.sinceMs)))
+  const victims = lost.filter(({ sinceMs }) => sinceMs <= beganMs)
+  const survivors = workers.filter((one) => one.state === WORKER.up && one.sinceMs <= beganMs)
+  if (!tooManyMissing(victims.length, victims.length + survivors.length, spec)) return false
+  return victims.length > reachOf(spec) || areAllNewer(survivors, victims)
+}
+
+function setUnreplaced(state: State, pool: Pool, count: number): void {
+  const lost = pool.workers.filter((one) => one.state === WORKER.down || isTombstone(one)).length
+  const unreplaced = Math.max(0, Math.min(count, lost))
+  if (pool.unreplaced === unreplaced) return
+  pool.unreplaced = unreplaced
+  state.pools.table.touch(pool)
+}
+
+/** Removes the tombstones that are not kept, and the workers that have left. */
+export function pruneTombstones(state: State, pool: Pool): void {
+  const all = newestFirst(pool)
+  const lateMs = state.time.nowMs - LIMITS.forgottenKeptMs
+  const kept = new Set(state.pools.tracksReplacement ? toKeep(pool, all, lateMs) : toKeepInFormat3(pool, all, lateMs))
+  for (const worker of all) {
+    if (kept.has(worker)) continue
+    state.pools.removeWorker(pool, worker)
+    recordSpares(state, pool)
+  }
+  setUnreplaced(state, pool, pool.unreplaced)
+}
+
+const newestFirst = ({ workers }: Pool): Worker[] =>
+  workers.filter(isTombstone).sort((a, b) => b.goneMs - a.goneMs || b.token - a.token)
+
+/**
+ * The newest max(k + r, n/10) that one tenant may have caused, replaced or not. Then those that no newcomer has made up for, up to
+ * max(2(k + r), n/10) in all. If a newer generation has replaced the whole fleet, that was a rolling update and no tenant is suspected.
+ */
+function toKeep(pool: Pool, all: readonly Worker[], lateMs: number): Worker[] {
+  const { workers, spec } = pool
+  const eligible = all.filter((one) => !hasLeft(one) && one.goneMs > lateMs && one.id.length <= spec.workerBytesMax)
+  const serving = workers.filter(isInMap)
+  const share = tenth(serving.length)
+  const single = eligible.filter(({ massLoss }) => !massLoss)
+  const rolledOver = single.length >= Math.min(reachOf(spec), serving.length) && areAllNewer(serving, single)
+  const suspect = rolledOver ? [] : single.slice(0, Math.max(reachOf(spec), share))
+  const down = workers.filter(({ state }) => state === WORKER.down).length
+  const unreplaced = eligible.slice(0, Math.max(0, pool.unreplaced - down))
+  return [...new Set([...suspect, ...unreplaced])].slice(
+    0,
+    Math.min(Math.max(2 * reachOf(spec), share), freeSlots(pool)),
+  )
+}
+
+/** Format 3 logs must replay as they were applied: it kept fewer tombstones than containment needs in small pools. */
+function toKeepInFormat3({ workers, spec }: Pool, all: readonly Worker[], lateMs: number): Worker[] {
+  const there = workers.filter(isInMap).length
+  const few = Math.min(reachOf(spec), Math.max(1, Math.floor(there / 4)))
+  const most = Math.min(Math.max(few, tenth(there)), spec.workersMax - there)
+  return all.slice(0, most).filter((one) => !hasLeft(one) && one.goneMs > lateMs)
+}
+
+/** Slots of the published map that are empty or hold a tombstone. A returning worker keeps the slot of its own tombstone. */
+function freeSlots({ workers, spec }: Pool): number {
+  return (
+    spec.workersMax - workers.filter((one) => isInMap(one) || (isLive(one) && one.state === WORKER.forgotten)).length
+  )
+}
+
+/**
+ * How many new workers fit into the map now. The tombstones that containment needs keep their slots, up to a tenth of workersMax;
+ * otherwise each newcomer to a full pool would evict one.
+ */
+export function roomForNewcomers(pool: Pool): number {
+  const { spec } = pool
+  const suspect = pool.workers.filter((one) => isTombstone(one) && !hasLeft(one) && !one.massLoss).length
+  const reserved = spec.class === 'isolated' ? 0 : Math.min(suspect, reachOf(spec), tenth(spec.workersMax))
+  return Math.max(0, freeSlots(pool) - reserved)
+}
