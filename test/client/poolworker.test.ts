@@ -1,5 +1,5 @@
 /** Workers of a pool in their own hands: leases on their ids, under clocks that the test moves. */
-import { OP } from '@leasehold/protocol'
+import { ERRORS, hasPoolExtension, OP } from '@leasehold/protocol'
 import type { Recipient } from '@leasehold/server/replica'
 import { claim, failure } from './claim.js'
 
@@ -183,3 +183,25 @@ for (const connected of [true, false]) {
     t.ok(replica.state.poolWorker('kept', 'w1')!.remainingMs < 3_550_000, 'listening extends nothing')
   })
 }
+
+claim(
+  'a cluster that is not upgraded yet gets a plain leave, and refuses an early rejoin as before',
+  async (t, cluster) => {
+    const client = cluster.client()
+    const { replica } = cluster.member!
+    const submit = replica.submit.bind(replica)
+    replica.submit = (command, to, id, attempt, deadlineMs) => {
+      if (!hasPoolExtension(command)) return submit(command, to, id, attempt, deadlineMs)
+      to.reply(id, attempt, ERRORS.INVALID_ARGUMENT.wire, ['too many fields'])
+      to.flush()
+    }
+    await cluster.until(client.setPool('ingest', { settleMs: 0 }))
+    const pool = client.pool('ingest')
+    const [disposed, lost] = await cluster.until(Promise.all([pool.join('w1'), pool.join('w2', { ttl: '1h' })]))
+    await cluster.until(disposed[Symbol.asyncDispose]())
+    t.match(await cluster.until(client.getPool('ingest')), { up: 1, forgotten: 0 })
+    // The client gives its grant up slightly before the cluster does.
+    await cluster.advance(lost.remainingMs() + 1)
+    t.match(await cluster.until(failure(pool.join('w2'))), { code: 'LEASE_HELD' })
+  },
+)
