@@ -1,9 +1,9 @@
 /**
  * A quota as this process takes from it. Decisions are made here, from tokens that a member has passed on; more are drawn on use, one request
- * at a time, for all who wait. Nothing happens while nobody takes, but that a member hears what became of the tokens (teller.ts). Must never admit from
+ * at a time, for all who wait. Between calls it only reports what became of the tokens (teller.ts), and renews the stock of a recent `tryTake` caller (stock.ts). Must never admit from
  * a tab whose time is over.
  */
-import { checkCost, type DrawnFields } from '@leasehold/protocol'
+import { checkCost, DRAW_STOCK, type DrawnFields, LIMITS } from '@leasehold/protocol'
 import { onAbort } from './abort.js'
 import { outcomeError } from './ask.js'
 import type { Core } from './core.js'
@@ -12,12 +12,14 @@ import { Demand } from './demand.js'
 import { aborted, checked, closed, LeaseholdError } from './errors.js'
 import { type Known, WAIT_OPTIONS } from './options.js'
 import { ALLOWED, denied, exceeded, neverAdmitted, SHADOWED, silent, TAKEN } from './quotaanswers.js'
-import { Alarm, DrawCall, mostCritical, type Waiting } from './quotacall.js'
+import { Alarm, DrawCall } from './quotacall.js'
 import { QuotaFacts } from './quotafacts.js'
 import { Tab } from './quotatab.js'
 import type { QuotaCounts, ReserveOptions, Taken, TakeOptions, TryTaken } from './quotatypes.js'
 import { type Reservation, reserve } from './reserve.js'
 import { Scarcity } from './scarcity.js'
+import { BURST_MS, Stock } from './stock.js'
+import { type QueuedTake, TakeQueue } from './take-queue.js'
 import { Teller } from './teller.js'
 import type { Mark } from './validity.js'
 import { waiting } from './waiting.js'
@@ -30,7 +32,22 @@ const DRAW_MS_MAX = 2_000
 /** A request of which nothing was heard for so long: nobody can say. After nobody answered, the next one is asked after this, too. */
 const UNAVAILABLE_MS = 500
 const COLD_RETRY_MS = 20
-const WAITING_MAX = 16_384
+const WAITING_MAX = 65_536
+/** A stock is renewed this long before it expires: before the Teller returns it. */
+const RENEW_MS = 1_500
+/** Between two requests for stock while the quota is exhausted. */
+const RESTOCK_AGAIN_MS = 1_000
+
+/** What a draw request asked for. */
+interface Asked {
+  /** `queue`: for waiting takes, with a place in the member's queue. `leave`: gives that place up. */
+  readonly kind: 'plain' | 'queue' | 'leave' | 'stock'
+  readonly tokens: number
+  /** Fewer are of no use yet. */
+  readonly least: number
+  /** See DrawRequest.waitMs. */
+  readonly waitMs?: number
+}
 
 /**
  * What tryTake() answers follows from the state; who waits in take() is served in order out of the same.
@@ -60,7 +77,17 @@ export class Quota implements AsyncDisposable {
   readonly #drawTimeout = new Timeout(() => {
     this.#unanswered = true
   })
-  readonly #waiting: Waiting[] = []
+  readonly #waiting = new TakeQueue()
+  /** The take for which this client has a place in the member's queue, and when to ask for it again. */
+  #placed: QueuedTake | null = null
+  #pollMs = 0
+  /** The connection whose member has queues and stocks; those up to 0.2.0 have neither. -1: none. */
+  #capable = -1
+  readonly #stock = new Stock()
+  #restockedMs = Number.NEGATIVE_INFINITY
+  /** When the tokens last ran low or out. */
+  #lowMs = Number.NEGATIVE_INFINITY
+  readonly #stockAlarm = new Alarm((nowMs) => this.#restock(nowMs))
   readonly #alarm: Alarm
   readonly #facts = new QuotaFacts()
   readonly #scarcity = new Scarcity()
@@ -84,7 +111,9 @@ export class Quota implements AsyncDisposable {
 
   /** Whether so many tokens may be used now. No I/O, no waiting; what runs low is drawn alongside. Throws for what can never be admitted. */
   tryTake(tokens = 1): TryTaken {
-    return this.#spends(tokens) ? TAKEN : this.#without(tokens)
+    if (!this.#spends(tokens)) return this.#without(tokens)
+    this.#tried(tokens)
+    return TAKEN
   }
 
   /** Waits for its turn until the tokens are there, or until it is certain that they will not be in time: QUOTA_EXCEEDED. */
@@ -95,42 +124,42 @@ export class Quota implements AsyncDisposable {
     if (signal?.aborted) throw aborted(signal, 'no')
     if (this.#closed) throw closed('no')
     if (this.#spends(tokens) || this.#spendsBefore(tokens)) return { taken: tokens, how: 'exact' }
-    if (this.#waiting.length >= WAITING_MAX) {
+    if (this.#waiting.size >= WAITING_MAX) {
       throw new LeaseholdError('LIMIT_REACHED', `more than ${WAITING_MAX} wait for tokens of ${this.name}`, {
         executed: 'no',
       })
     }
     return new Promise((resolve, reject) => {
-      const timeout = new Timeout((nowMs) => this.#next(nowMs))
-      const stop = () => {
-        stopListening()
-        this.#core.wheel.clear(timeout)
-      }
-      const stopListening = onAbort(signal, () => {
+      const { clocks, wheel } = this.#core
+      const nowMs = clocks.monotonicMs()
+      const leave = () => {
         stop()
-        const at = this.#waiting.indexOf(one)
-        if (at < 0) return
-        this.#waiting.splice(at, 1)
-        if (this.#waiting.length === 0) this.#hold(false)
-        reject(aborted(signal!, 'no'))
-      })
-      const nowMs = this.#core.clocks.monotonicMs()
-      const one: Waiting = {
-        ...{ tokens, least: upTo ? 1 : tokens, sinceMs: nowMs, timeout, criticality },
+        wheel.clear(take.timeout)
+        this.#waiting.remove(take)
+      }
+      const parts = {
+        tokens,
+        least: upTo ? 1 : tokens,
+        sinceMs: nowMs,
+        criticality,
         scarce: this.#scarcity.leftMs(tokens, nowMs) > 0,
-        done: (taken) => {
-          stop()
+        done: (taken: Taken) => {
+          leave()
           resolve(taken)
         },
-        failed: (error) => {
-          stop()
+        failed: (error: LeaseholdError) => {
+          leave()
           reject(error)
         },
       }
-      this.#waiting.push(one)
-      this.#core.wheel.start(timeout, timeoutMs)
+      const take = this.#waiting.add(parts, this.#timedOut)
+      const stop = onAbort(signal, () => {
+        take.failed(aborted(signal!, 'no'))
+        this.#nextSoon()
+      })
+      wheel.start(take.timeout, timeoutMs)
       this.#hold(true)
-      this.#next(this.#core.clocks.monotonicMs())
+      this.#next(clocks.monotonicMs())
     })
   }
 
@@ -159,9 +188,9 @@ export class Quota implements AsyncDisposable {
   async close(): Promise<void> {
     if (this.#closed) return
     this.#closed = true
-    for (const one of this.#waiting.splice(0)) one.failed(closed('no'))
-    this.#hold(false)
-    this.#core.wheel.clear(this.#alarm)
+    while (this.#waiting.first !== null) this.#waiting.first.failed(closed('no'))
+    this.#next(this.#core.clocks.monotonicMs())
+    this.#core.wheel.clear(this.#stockAlarm)
     await new Promise<void>((resolve) => this.#teller.close(resolve))
   }
 
@@ -179,18 +208,25 @@ export class Quota implements AsyncDisposable {
     if (!(tokens >= 1 && Number.isInteger(tokens))) return false
     this.#demand.asked += tokens
     const tab = this.#tab
-    if (tab === null || tab.left < tokens || this.#waiting.length > 0 || !tab.live(this.#core.timeline)) return false
+    if (tab === null || tab.left < tokens || this.#waiting.size > 0 || !tab.live(this.#core.timeline)) return false
     tab.spend(tokens)
     if (this.#teller.quiet) this.#teller.spent()
     if (tab.left < this.#demand.low) this.#ahead()
     return true
   }
 
+  #tried(tokens: number): void {
+    const stock = this.#stock
+    if (stock.asked === 0) this.#checkStockBy(this.#core.clocks.monotonicMs() + BURST_MS)
+    stock.asked += tokens
+    if (tokens > stock.largest) stock.largest = tokens
+  }
+
   // Without tokens at hand
 
   #spendsBefore(tokens: number): boolean {
     const before = this.#before
-    if (before === null || this.#waiting.length > 0) return false
+    if (before === null || this.#waiting.size > 0) return false
     if (!before.live(this.#core.timeline)) this.#before = null
     else if (before.left >= tokens) {
       before.spend(tokens)
@@ -205,6 +241,7 @@ export class Quota implements AsyncDisposable {
     const nowMs = this.#core.clocks.monotonicMs()
     if (this.#closed) return this.#unavailable(UNAVAILABLE_MS)
     if (this.#facts.exceededBy(tokens)) return this.#tooMany(tokens, nowMs)
+    this.#tried(tokens)
     if (this.#spendsBefore(tokens)) return TAKEN
     const lacking = Math.max(1, tokens - this.peek())
     const emptyMs = this.#scarcity.leftMs(lacking, nowMs)
@@ -261,33 +298,46 @@ export class Quota implements AsyncDisposable {
     return Math.max(0, Math.min(this.#demand.ahead, this.#facts.ahead) - this.peek())
   }
 
-  /** `least`: fewer are of no use yet. */
+  /** For `tryTake`. While takes wait, their request draws for it too. */
   #draw(tokens: number, least: number, nowMs: number): void {
     this.#demand.measure(nowMs)
-    const waited = this.#waiting.length > 0
-    if (this.#drawing !== null || this.#closed || this.#pausedUntilMs(waited) > nowMs) return
+    this.#lowMs = nowMs
+    if (this.#waiting.size === 0 && !this.#closed) this.#request(() => ({ kind: 'plain', tokens, least }), nowMs)
+  }
+
+  /** One request at a time. `wish` runs for each attempt as it is sent, and is told whether the member has queues and stocks. */
+  #request(wish: (capable: boolean) => Asked, nowMs: number): void {
+    const waited = this.#waiting.size > 0
+    if (this.#drawing !== null || this.#pausedUntilMs(waited) > nowMs) return
     this.#drawnMs = nowMs
     const { calls, connections } = this.#core
-    let asked: Tab | null = null
+    let asked: Asked
+    let first: QueuedTake | null = null
     let connection = 0
     const body = () => {
       connection = connections.opened
-      asked = this.#tab !== null && this.#tab.connection === connection ? this.#tab : null
-      const { limit } = this.#facts
-      const wanted = limit > 0 ? Math.max(least, Math.min(tokens, limit)) : tokens
-      return [this.name, wanted, Math.min(least, wanted), ...this.#teller.report(asked)]
+      const tab = this.#tab?.connection === connection ? this.#tab : null
+      asked = wish(this.#capable === connection)
+      first = this.#waiting.first
+      // Too few for the first take. Kept, they could block a take of another client that needs the whole burst.
+      if (asked.kind === 'queue') this.#tab?.seal()
+      const { tokens, least, waitMs } = asked
+      const wanted = Math.max(least, Math.min(tokens, this.#facts.limit || LIMITS.quotaTokensMax))
+      return [this.name, wanted, least, ...this.#teller.report(tab), ...(waitMs === undefined ? [] : [waitMs])]
     }
     const told = (code: number, fields: readonly unknown[], mark: Mark) => {
       this.#drawEnded()
-      if (code === 0) this.#answered(fields as DrawnFields, mark, connection, least, nowMs)
+      this.#placed = code === 0 && asked.kind === 'queue' ? first : null
+      if (code === 0) this.#answered(fields as DrawnFields, mark, connection, asked, nowMs)
       else this.#failed(outcomeError(code, fields))
     }
     const lost = (error: LeaseholdError) => {
       this.#drawEnded()
+      this.#placed = null
       this.#failed(error)
     }
     this.#drawing = new DrawCall(body, told, lost, waited)
-    this.#drawing.criticality = mostCritical(this.#waiting)
+    this.#drawing.criticality = this.#waiting.criticality
     this.#core.wheel.start(this.#drawTimeout, UNAVAILABLE_MS)
     calls.submit(this.#drawing, nowMs + DRAW_MS_MAX)
   }
@@ -298,29 +348,95 @@ export class Quota implements AsyncDisposable {
     this.#core.wheel.clear(this.#drawTimeout)
   }
 
+  /** What the waiting takes need now, or that none is left. */
+  readonly #wishOfTakes = (capable: boolean): Asked => {
+    const { first, tokens } = this.#waiting
+    if (first === null) return { kind: 'leave', tokens: 0, least: 0, ...(capable && { waitMs: 0 }) }
+    if (!capable || this.#facts.shadow) {
+      return {
+        kind: 'plain',
+        tokens: tokens + this.#advance() - this.peek(),
+        least: Math.max(1, this.#lackedBy(first)),
+      }
+    }
+    const waitMs = Math.max(1, Math.ceil(first.timeout.deadlineMs - this.#core.clocks.monotonicMs()))
+    return { kind: 'queue', tokens: tokens + this.#advance(), least: first.least, waitMs }
+  }
+
+  get #isCapable(): boolean {
+    return this.#capable === this.#core.connections.opened
+  }
+
+  #checkStockBy(dueMs: number): void {
+    const alarm = this.#stockAlarm
+    if (alarm.slot < 0 || dueMs < alarm.dueMs) this.#core.wheel.set(alarm, dueMs)
+  }
+
+  /** Asks for stock if it is short or about to expire. */
+  #restock(nowMs: number): void {
+    const stock = this.#stock
+    stock.measure(nowMs)
+    if (this.#closed || this.#capable < 0 || !stock.isWarm(nowMs) || this.#trouble?.retryable === false) return
+    const empty = this.#scarcity.leftMs(stock.cost, nowMs) > 0
+    // Stocks never take more than half of a bucket. While it is empty, the request still finds out about a raised limit.
+    if (2 * stock.cost > this.#facts.limit && !empty) return
+    const renewMs = (this.#tab?.leftMs(this.#core.timeline) ?? 0) - RENEW_MS
+    const left = this.peek()
+    if (renewMs > 0 && left > 0 && left >= Math.min(stock.target, stock.allowed)) {
+      this.#checkStockBy(nowMs + renewMs)
+      return
+    }
+    const pauseMs = (empty ? this.#drawnMs + RESTOCK_AGAIN_MS : this.#restockedMs + BURST_MS) - nowMs
+    this.#checkStockBy(nowMs + (pauseMs > 0 ? pauseMs : BURST_MS))
+    if (pauseMs > 0 || this.#waiting.size > 0) return
+    if (this.#drawing === null) this.#restockedMs = nowMs
+    const { target: tokens, cost: least } = stock
+    this.#request(
+      (capable) =>
+        capable ? { kind: 'stock', tokens, least, waitMs: DRAW_STOCK } : { kind: 'plain', tokens: least, least },
+      nowMs,
+    )
+  }
+
   /** After an error that no waiting mends, who waits asks all the same: a quota that was not there may have been made. */
   #pausedUntilMs(waited: boolean): number {
     return waited && this.#trouble?.retryable === false ? 0 : this.#troubleUntilMs
   }
 
-  #answered(fields: DrawnFields, mark: Mark, connection: number, least: number, askedMs: number): void {
+  #answered(fields: DrawnFields, mark: Mark, connection: number, { kind, least }: Asked, askedMs: number): void {
     const nowMs = this.#core.clocks.monotonicMs()
-    const [number, granted, validForMs, retryAfterMs] = fields
+    const [number, granted, validForMs, retryAfterMs, , , , , pollMs, allowed = 0] = fields
     this.#facts.heard(fields, askedMs)
+    this.#capable = pollMs === undefined ? -1 : connection
+    this.#pollMs = nowMs + (pollMs ?? 0)
     this.#heardMs = nowMs
     this.#trouble = null
     this.#troubleUntilMs = 0
     let came = 0
+    let borrowed = false
     if (number !== 0) {
       if (this.#tab?.number !== number || this.#tab.connection !== connection) {
         this.#before = this.#tab
         this.#tab = new Tab(number, connection, mark)
       }
       came = this.#tab.granted(granted, validForMs, this.#core.pace.drift, mark)
-      this.#teller.holds(this.#tab, nowMs)
+      borrowed = kind === 'queue' && (retryAfterMs > 0 || this.#waiting.size === 0)
+      this.#teller.holds(this.#tab, borrowed, nowMs)
     }
-    this.#scarcity.heard(came > 0 ? 1 : least, retryAfterMs, nowMs)
-    this.#next(nowMs)
+    if (came > 0) this.#placed = null
+    // Only a request for tokens that somebody needs now says whether the quota is exhausted.
+    if (kind === 'plain' || kind === 'queue' || came > 0) {
+      const final = kind === 'queue' || pollMs === undefined
+      this.#scarcity.heard(came > 0 ? 1 : least, kind === 'stock' ? 0 : retryAfterMs, final, nowMs)
+    }
+    if (kind === 'stock') this.#stock.allowed = allowed
+    // A caller that keeps running low spends its tokens within moments.
+    const busy = this.#waiting.size > 0 || nowMs - this.#lowMs < BURST_MS
+    const surplus = kind === 'stock' && !busy && this.peek() > allowed
+    if (surplus) this.#tab!.seal(allowed)
+    this.#next(nowMs, this.#scarcity.isCurrent(nowMs))
+    // A small bucket does not refill until it learns that its tokens were spent.
+    if (surplus || (borrowed && came > 0)) this.#teller.hurry(nowMs)
   }
 
   #failed(error: LeaseholdError): void {
@@ -329,37 +445,54 @@ export class Quota implements AsyncDisposable {
     this.#troubleUntilMs = nowMs + Math.max(UNAVAILABLE_MS, error.retryAfterMs ?? 0)
     if (!error.retryable) {
       this.#facts.forget()
-      for (const one of this.#waiting.splice(0)) one.failed(error)
+      while (this.#waiting.first !== null) this.#waiting.first.failed(error)
     }
     this.#next(nowMs)
   }
 
-  // Those who wait
+  // Waiting takes
 
-  /** In order: whoever can be served, is; the first who cannot keeps the others behind him. Then more is drawn, or the moment for that awaited. */
-  #next(nowMs: number): void {
+  /**
+   * Serves takes in order, until one has to wait. Then draws for it, or sets the alarm for when to. `answered`: a member has just
+   * said whether there are tokens.
+   */
+  #next(nowMs: number, answered = false): void {
     const { wheel } = this.#core
     const waiting = this.#waiting
     wheel.checkStall()
-    while (waiting.length > 0 && this.#serve(waiting[0]!, nowMs)) waiting.shift()
-    this.#giveUpLate(nowMs)
-    const [first] = waiting
-    if (first === undefined) {
+    const advance = () => {
+      for (let first = waiting.first; first !== null; first = waiting.first)
+        if (!this.#serve(first, nowMs) && !this.#rejectHopeless(first, nowMs)) return
+    }
+    advance()
+    if (answered && waiting.first !== null) {
+      for (let take = waiting.takeUnchecked(); take !== null; take = waiting.takeUnchecked())
+        this.#rejectHopeless(take, nowMs)
+      advance()
+    }
+    const { first } = waiting
+    if (first === null) {
       this.#hold(false)
       wheel.clear(this.#alarm)
+      if (this.#placed !== null) this.#request(this.#wishOfTakes, nowMs)
       return
     }
-    const least = this.#lackedBy(first)
-    let againMs = Math.max(this.#pausedUntilMs(true), this.#askMs(first, nowMs))
-    if (againMs <= nowMs) {
-      this.#draw(this.#lacking(), least, nowMs)
-      againMs = nowMs + DRAW_MS_MAX
+    const againMs = Math.max(this.#pausedUntilMs(true), this.#askMs(first, nowMs))
+    if (againMs > nowMs) wheel.set(this.#alarm, againMs)
+    else if (this.#drawing === null) {
+      this.#demand.measure(nowMs)
+      this.#request(this.#wishOfTakes, nowMs)
     }
-    wheel.set(this.#alarm, againMs)
+  }
+
+  /** After a take has left: not at once, because the same signal or deadline may be ending the takes behind it. */
+  #nextSoon(): void {
+    if (this.#waiting.size === 0) this.#next(this.#core.clocks.monotonicMs())
+    else this.#core.wheel.set(this.#alarm, 0)
   }
 
   /** False where it has to wait on. */
-  #serve(one: Waiting, nowMs: number): boolean {
+  #serve(one: QueuedTake, nowMs: number): boolean {
     const lacking = this.#lackedBy(one)
     const facts = this.#facts
     if (lacking === 0) {
@@ -378,41 +511,50 @@ export class Quota implements AsyncDisposable {
   }
 
   /** Although nobody can say. */
-  #lets({ tokens, done }: Waiting): void {
+  #lets({ tokens, done }: QueuedTake): void {
     this.counts.unavailable++
     done({ taken: tokens, how: 'unavailable' })
   }
 
   /** So many more, and it is served. */
-  #lackedBy({ least }: Waiting): number {
+  #lackedBy({ least }: QueuedTake): number {
     return Math.max(0, least - this.peek())
   }
 
-  /** When it is time to ask for it. What was known of a limit below it says nothing of when. */
-  #askMs(one: Waiting, nowMs: number): number {
-    return this.#facts.exceededBy(one.least) ? nowMs : this.#scarcity.askMs(this.#lackedBy(one), nowMs)
+  /** When to ask for the first take. */
+  #askMs(first: QueuedTake, nowMs: number): number {
+    if (this.#facts.exceededBy(first.least)) return nowMs
+    if (this.#isCapable && !this.#facts.shadow) return this.#placed === first ? this.#pollMs : nowMs
+    // The limit may have been raised: a take is rejected only on a current answer.
+    return this.#isLate(first, nowMs) ? nowMs : this.#scarcity.askMs(this.#lackedBy(first), nowMs)
   }
 
-  /** Whoever cannot have it in time hears so at once; whose time is over without a word from any member, that nobody can say. */
-  #giveUpLate(nowMs: number): void {
-    for (let at = this.#waiting.length - 1; at >= 0; at--) {
-      const one = this.#waiting[at]!
-      const doubtful = this.#facts.exceededBy(one.least)
-      const emptyMs = doubtful ? 0 : this.#scarcity.leftMs(this.#lackedBy(one), nowMs)
-      if (one.timeout.deadlineMs > nowMs + emptyMs) continue
-      this.#waiting.splice(at, 1)
-      const told = one.scarce || this.#heardMs >= one.sinceMs
-      if (emptyMs > 0 || (told && this.#trouble === null && !this.#unanswered)) {
-        one.failed(exceeded(this.name, Math.max(emptyMs, COLD_RETRY_MS)))
-      } else if (this.#facts.lenient) this.#lets(one)
-      else one.failed(this.#trouble ?? silent(this.name))
-    }
+  /** How long the take's tokens are certain to be missing, by the last answer. */
+  #emptyMs(take: QueuedTake, nowMs: number): number {
+    return this.#facts.exceededBy(take.least) ? 0 : this.#scarcity.leftMs(this.#lackedBy(take), nowMs)
   }
 
-  #lacking(): number {
-    let tokens = this.#advance()
-    for (const one of this.#waiting) tokens += one.tokens
-    return Math.max(1, tokens - this.peek())
+  #isLate(take: QueuedTake, nowMs: number): boolean {
+    const emptyMs = this.#emptyMs(take, nowMs)
+    return emptyMs > 0 && take.timeout.deadlineMs <= nowMs + emptyMs
+  }
+
+  /** Rejects a take early if a current answer shows that its tokens cannot come in time. */
+  #rejectHopeless(take: QueuedTake, nowMs: number): boolean {
+    if (!this.#isLate(take, nowMs) || !this.#scarcity.isCurrent(nowMs)) return false
+    take.failed(exceeded(this.name, Math.max(this.#emptyMs(take, nowMs), COLD_RETRY_MS)))
+    return true
+  }
+
+  /** QUOTA_EXCEEDED if a member said that tokens are missing. Otherwise nobody could say. */
+  readonly #timedOut = (take: QueuedTake, nowMs: number): void => {
+    const emptyMs = this.#emptyMs(take, nowMs)
+    const told = take.scarce || this.#placed !== null || this.#heardMs >= take.sinceMs
+    if (emptyMs > 0 || (told && this.#trouble === null && !this.#unanswered)) {
+      take.failed(exceeded(this.name, Math.max(emptyMs, COLD_RETRY_MS)))
+    } else if (this.#facts.lenient) this.#lets(take)
+    else take.failed(this.#trouble ?? silent(this.name))
+    this.#nextSoon()
   }
 
   /** The process stays alive while somebody waits, also where no request is under way. */

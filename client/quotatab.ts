@@ -55,9 +55,10 @@ export class Tab {
     return back
   }
 
-  /** Nobody spends what is left. */
-  seal(): void {
-    this.returned += this.left
-    this.left = 0
+  /** Gives up what is left beyond `keep` tokens, for good. */
+  seal(keep = 0): void {
+    const back = Math.max(0, this.left - keep)
+    this.returned += back
+    this.left -= back
   }
 }

@@ -17,7 +17,7 @@ export type TryTaken =
 /** `timeout`: how long to wait for its turn. */
 export interface TakeOptions extends WaitOptions {
   /** Fewer will do, one at least. */
-  readonly upTo?: boolean
+  readonly upTo?: boolean | undefined
 }
 
 export interface Taken {
@@ -58,7 +58,7 @@ export type Admission =
 
 export interface AdmitOptions extends WaitOptions {
   /** One of the quota's `plans`, under which the key has its limit. */
-  readonly plan?: string
+  readonly plan?: string | undefined
 }
 
 /** What is there under a key of a `perKey` quota. `limit`: the most at once; `resetMs`: until all of it is there again. */
@@ -75,18 +75,20 @@ export interface ReserveOptions extends AdmitOptions {
 
 export interface QuotaItem {
   readonly quota: string
-  readonly cost?: number
-  readonly key?: string | null
-  readonly plan?: string
+  readonly cost?: number | undefined
+  readonly key?: string | null | undefined
+  readonly plan?: string | undefined
 }
 
 /** What a quota is made of: bandwidths (a burst that is left out is as many as the tokens), and what else differs from the defaults. */
-export interface QuotaWish extends Partial<Omit<QuotaSpec, 'bandwidths' | 'plans'>> {
+export interface QuotaWish extends Optional<Omit<QuotaSpec, 'bandwidths' | 'plans'>> {
   readonly bandwidths: readonly BandwidthWish[]
-  readonly plans?: Readonly<Record<string, { readonly bandwidths: readonly BandwidthWish[] }>>
+  readonly plans?: Readonly<Record<string, { readonly bandwidths: readonly BandwidthWish[] }>> | undefined
 }
 
-type BandwidthWish = Omit<Bandwidth, 'burst'> & { readonly burst?: number }
+type Optional<T> = { readonly [Key in keyof T]?: T[Key] | undefined }
+
+type BandwidthWish = Omit<Bandwidth, 'burst'> & { readonly burst?: number | undefined }
 
 export interface QuotaInfo extends QuotaSpec {
   readonly name: string
@@ -96,10 +98,10 @@ export interface QuotaInfo extends QuotaSpec {
 }
 
 export interface QuotaListOptions extends WaitOptions {
-  readonly prefix?: string
-  readonly after?: string
+  readonly prefix?: string | undefined
+  readonly after?: string | undefined
   /** Quotas a page: 1 to 1000, 100 by default. */
-  readonly limit?: number
+  readonly limit?: number | undefined
 }
 
 export interface QuotaPage {
@@ -109,7 +111,7 @@ export interface QuotaPage {
 
 export interface TopKeysOptions extends WaitOptions {
   /** Keys at most: 1 to 1000, 20 by default. */
-  readonly limit?: number
+  readonly limit?: number | undefined
 }
 
 export interface TopKeys {

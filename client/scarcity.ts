@@ -4,18 +4,27 @@
  */
 
 const ASK_AGAIN_MS = 1_000
+/** For this long an answer is trusted to reject a take without asking again. */
+const CURRENT_MS = 250
 
 export class Scarcity {
   #untilMs = 0
   /** So many were refused; fewer may be there all the same. */
   #tokens = 1
   #againMs = 0
+  #heardMs = Number.NEGATIVE_INFINITY
 
-  /** By a member's answer: whoever wants so many may come back after this. 0: there was enough. */
-  heard(tokens: number, retryAfterMs: number, nowMs: number): void {
+  /** By a member's answer: whoever wants so many may come back after this. 0: there was enough. `final`: see isCurrent. */
+  heard(tokens: number, retryAfterMs: number, final: boolean, nowMs: number): void {
+    this.#heardMs = final ? nowMs : Number.NEGATIVE_INFINITY
     this.#tokens = tokens
     this.#untilMs = nowMs + retryAfterMs
     this.#againMs = nowMs + Math.min(retryAfterMs, ASK_AGAIN_MS)
+  }
+
+  /** Whether a take may be rejected on the last answer: it is recent, and joining the member's queue would not give a better one. */
+  isCurrent(nowMs: number): boolean {
+    return nowMs - this.#heardMs < CURRENT_MS
   }
 
   /** Until there may be so many; 0: there may be now. */

@@ -24,6 +24,9 @@ export class Teller {
   told = 0
   /** All that was spent has been told. Looked at with every token. */
   quiet = true
+  /** The tokens came for queued takes while others lack them: what is left goes back as soon as it lies unused. */
+  #borrowed = false
+  #hurried = false
 
   constructor(core: Core, quota: string, facts: QuotaFacts) {
     this.#core = core
@@ -32,10 +35,18 @@ export class Teller {
     this.#alarm = new Alarm((nowMs) => this.#ring(nowMs))
   }
 
-  /** Tokens of this tab came. */
-  holds(tab: Tab, nowMs: number): void {
+  /** A reply named this tab. `borrowed`: see #borrowed. */
+  holds(tab: Tab, borrowed: boolean, nowMs: number): void {
     this.#tab = tab
+    this.#borrowed = borrowed
     this.#wake(nowMs)
+  }
+
+  /** Reports in the next turn of the event loop, unless a draw has done so by then. */
+  hurry(nowMs: number): void {
+    this.quiet = false
+    this.#hurried = true
+    this.#core.wheel.set(this.#alarm, nowMs)
   }
 
   /** Some were spent, the first since it was quiet. */
@@ -64,14 +75,16 @@ export class Teller {
     const backMs = this.#tab !== null && this.#tab.left > 0 ? Math.max(leftMs / 2, leftMs - GIVE_BACK_MS) : leftMs
     const { limit } = this.#facts
     const tellMs = limit > 0 ? Math.min(TELL_MS, limit * TELL_MS_PER_TOKEN) : TELL_MS
-    const dueMs = this.quiet ? backMs : Math.min(backMs, tellMs)
+    const dueMs = this.quiet && !this.#borrowed ? backMs : Math.min(backMs, tellMs)
     if (leftMs === 0 || (this.quiet && this.#tab!.left === 0)) wheel.clear(this.#alarm)
     else wheel.set(this.#alarm, nowMs + dueMs)
   }
 
   #ring(nowMs: number): void {
     const leftMs = this.#tab?.leftMs(this.#core.timeline) ?? 0
-    const late = leftMs <= GIVE_BACK_MS && (this.#tab?.left ?? 0) > 0
+    const unused = this.#borrowed && this.quiet && !this.#hurried
+    this.#hurried = false
+    const late = (leftMs <= GIVE_BACK_MS || unused) && (this.#tab?.left ?? 0) > 0
     if (late || !this.quiet) this.#tell(late, false, () => {})
     this.#wake(nowMs)
   }

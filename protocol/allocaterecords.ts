@@ -3,22 +3,26 @@
  *
  *   draw       [member, run, seq, reports, then quota, tab, spent, returned of each,
  *               wants, then quota, claims, then tokens, weight, least of each claim]
+ *              between members, if takes are queued, then: [true, count, then the want's index, count, and waitedMs... of each]
  *   allocate   [71, draws, then each draw, then reserved, then quota, tokens of each]
+ *              from format 4 on, if there are priorities, then: [count, then member, quota, cost, credit of each]
  */
 import { run } from './brands.js'
 import { checkCount, checkInteger, checkNatural, checkText } from './checks.js'
-import type { Allocate, Claim, Draw, Reserved, TabReport, Want } from './commands.js'
+import type { Allocate, Claim, Draw, Priority, Reserved, TabReport, Want } from './commands.js'
 import { LIMITS } from './limits.js'
 import { INTERNAL_OP } from './ops.js'
 import { ProtocolError } from './refusal.js'
 
 type Field = string | number
 
-export function allocateFields({ op, draws, reserved }: Allocate): readonly Field[] {
+export function allocateFields({ op, draws, reserved, priorities = [] }: Allocate): readonly Field[] {
   const fields: Field[] = [op, draws.length]
   for (const draw of draws) pushDraw(fields, draw)
   fields.push(reserved.length)
   for (const { quota, tokens } of reserved) fields.push(quota, tokens)
+  if (priorities.length > 0) fields.push(priorities.length)
+  for (const { member, quota, cost, credit } of priorities) fields.push(member, quota, cost, credit)
   return fields
 }
 
@@ -27,19 +31,30 @@ export function allocateOfFields(f: readonly unknown[]): Allocate {
   const reader = new Reader(f, 1)
   const draws = reader.list(() => drawAt(reader))
   const reserved = reader.list((): Reserved => ({ quota: reader.text('quota'), tokens: reader.natural('tokens') }))
+  const priority = (): Priority => ({
+    member: reader.text('member'),
+    quota: reader.text('quota'),
+    cost: reader.positive('cost'),
+    credit: reader.natural('credit'),
+  })
+  const priorities = f[reader.at] ? reader.list(priority) : null
   checkCount(f, reader.at, 'allocate')
-  return { op: INTERNAL_OP.allocate, draws, reserved }
+  return { op: INTERNAL_OP.allocate, draws, reserved, ...(priorities !== null && { priorities }) }
 }
 
-export function drawFields(draw: Draw): readonly Field[] {
+export function drawFields(draw: Draw): readonly (Field | true)[] {
   const fields: Field[] = []
   pushDraw(fields, draw)
-  return fields
+  const waits = draw.wants.flatMap(({ waitedMs }, index) =>
+    waitedMs === undefined ? [] : [[index, waitedMs.length, ...waitedMs]],
+  )
+  return waits.length === 0 ? fields : [...fields, true, waits.length, ...waits.flat()]
 }
 
 /** Of another member: within its bounds; what a later version has behind it is passed over. Throws ProtocolError for what is no draw. */
 export function drawOfFields(f: readonly unknown[]): Draw {
-  const draw = drawAt(new Reader(f, 0))
+  const reader = new Reader(f, 0)
+  const draw = drawAt(reader)
   const { drawQuotasMax, drawClaimsMax, drawRowsMax } = LIMITS
   const most = draw.wants.reduce((sum, { claims }) => Math.max(sum, claims.length), 0)
   if (draw.reports.length > drawQuotasMax || draw.wants.length > drawQuotasMax || most > drawClaimsMax) {
@@ -49,7 +64,12 @@ export function drawOfFields(f: readonly unknown[]): Draw {
     )
   }
   if (rowsOf(draw) > drawRowsMax) throw new ProtocolError('TOO_LARGE', `a draw has at most ${drawRowsMax} rows`)
-  return draw
+  if (f[reader.at++] !== true) return draw
+  const waits = new Map(
+    reader.list(() => [reader.natural('want'), reader.list(() => reader.natural('waitedMs'))] as const),
+  )
+  const wants = draw.wants.map((want, index) => (waits.has(index) ? { ...want, waitedMs: waits.get(index)! } : want))
+  return { ...draw, wants }
 }
 
 /** Reports, wants and claims. */

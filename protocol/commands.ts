@@ -182,6 +182,8 @@ export const IN_ADVANCE = 0
 export interface Want {
   readonly quota: string
   readonly claims: readonly Claim[]
+  /** Present if the first claims are queued takes: how long each has waited. Only the leader reads it; it is not logged. */
+  readonly waitedMs?: readonly number[]
 }
 
 /** All that a member asks for, and reports, at one moment. */
@@ -200,12 +202,27 @@ export interface Reserved {
   readonly tokens: number
 }
 
+/**
+ * A member's oldest queued take of a quota: its first claim, if it draws now. That member's claims on the quota are met whole or not
+ * at all, because a queued take keeps its place and has no use for a part.
+ */
+export interface Priority {
+  readonly member: string
+  readonly quota: string
+  /** What the take needs. */
+  readonly cost: number
+  /** How much of that is set aside for it: no other claim may have these tokens. */
+  readonly credit: number
+}
+
 /** The draws of several members, to be judged together. */
 export interface Allocate {
   readonly op: typeof INTERNAL_OP.allocate
   readonly draws: readonly Draw[]
   /** For others, who are likely to draw soon: it is left where it is. */
   readonly reserved: readonly Reserved[]
+  /** Oldest first. From PRIORITY_FORMAT on. */
+  readonly priorities?: readonly Priority[]
 }
 
 export type InternalCommand = Beat | Sweep | AdmitRun | WaiterLost | TrimAudit | RaiseTokens | Configure | Allocate

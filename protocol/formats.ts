@@ -40,5 +40,8 @@ export const RIGHTS_FORMAT = 4
 /** The first in which pools track which lost workers were replaced, admit scale-ups in one window, and keep a history for lookback. */
 export const POOL_REPLACEMENT_FORMAT = 4
 
+/** The first in which an allocation sets tokens aside for the take that has waited longest. */
+export const PRIORITY_FORMAT = 4
+
 /** In use in every cluster until all of its members know more. */
 export const FIRST_FORMAT = 1

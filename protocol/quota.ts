@@ -115,7 +115,8 @@ export function checkQuotaSpec(value: unknown): QuotaSpec {
       throw new ProtocolError('INVALID_ARGUMENT', `${field} is no field of a quota`)
     }
   }
-  const spec = { ...QUOTA_DEFAULTS, ...given } as Record<keyof QuotaSpec, unknown>
+  const defined = Object.fromEntries(Object.entries(given).filter(([, field]) => field !== undefined))
+  const spec = { ...QUOTA_DEFAULTS, ...defined } as Record<keyof QuotaSpec, unknown>
   return related({
     bandwidths: bandwidthsOf(spec.bandwidths, 'bandwidths'),
     parent: spec.parent === null ? null : checkName(spec.parent, 'parent'),

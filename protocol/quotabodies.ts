@@ -6,6 +6,7 @@
  *   take        [mode, then quota, cost, key of each]    (mode as in TAKE; key is null but for a perKey quota)
  *               [mode + 4, then quota, cost, key, plan of each]    (where any of them names one)
  *   draw        [quota, wanted, least, tab, spent, returned]    (tab 0: the client has none yet; it reports nothing then)
+ *               [the same, then waitMs]    (only to a member whose replies have `pollMs`, see DrawnFields)
  *   keyChange   [quota, key, tokens, request]    (tokens below 0 go back; null: the key begins anew)
  *   quotaGet    [name]          quotaList [prefix, after, limit]          quotaTop [name, limit]
  */
@@ -42,7 +43,15 @@ export interface DrawRequest {
   readonly tab: number
   readonly spent: number
   readonly returned: number
+  /**
+   * Above 0: a take waits for `least` tokens, for this long at most, and the client joins the member's queue or keeps its place.
+   * 0: the client leaves the queue. DRAW_STOCK: it asks for a stock. Absent: a plain draw or report.
+   */
+  readonly waitMs?: number
 }
+
+/** In place of `waitMs`: nothing waits. The client wants to hold `wanted` tokens in all for future tryTake calls that cost up to `least`. */
+export const DRAW_STOCK = -1
 
 /** Puts right what was counted under a key of a perKey quota: once the cost of some work is known, or for a fresh start. */
 export interface KeyChange {
@@ -97,7 +106,7 @@ export function takeItem(quota: unknown, cost: unknown, key: unknown, plan: unkn
 }
 
 export function parseDraw(fields: readonly unknown[]): DrawRequest {
-  checkCount(fields, 6, 'draw')
+  if (fields.length !== 7) checkCount(fields, 6, 'draw')
   const wanted = checkInteger(fields[1], 'wanted', 0, LIMITS.quotaTokensMax)
   return {
     quota: checkName(fields[0], 'quota'),
@@ -106,6 +115,7 @@ export function parseDraw(fields: readonly unknown[]): DrawRequest {
     tab: checkNatural(fields[3], 'tab'),
     spent: checkNatural(fields[4], 'spent'),
     returned: checkNatural(fields[5], 'returned'),
+    ...(fields.length === 7 && { waitMs: checkInteger(fields[6], 'waitMs', DRAW_STOCK, Number.MAX_SAFE_INTEGER) }),
   }
 }
 

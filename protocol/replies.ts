@@ -91,6 +91,8 @@ export type NeverFields = readonly [detail: string, retryAfterMs: number, cost: 
  * draw, code OK: what the client has of this quota from this member. `granted` is cumulative since the tab was opened; all of it
  * may be spent for `validMs` from before the request was sent, less drift. `retryAfterMs`: more is not to be had before. `limit`: the most that can
  * ever be had at once. `ahead`: so many it may ask for in advance; members of earlier versions do not say.
+ * `pollMs`: when a queued client should ask again. Members up to 0.2.0 omit it, and reject DrawRequest.waitMs. `stock`: in reply to
+ * DRAW_STOCK, how many tokens the client may keep; it returns the rest.
  */
 export type DrawnFields = readonly [
   tab: number,
@@ -101,6 +103,8 @@ export type DrawnFields = readonly [
   shadow: boolean,
   whenUnavailable: WhenUnavailable,
   ahead?: number,
+  pollMs?: number,
+  stock?: number,
 ]
 /** poolSet and poolDelete, code OK. `version`: of the pool that stands, or that was deleted. */
 export type PoolChangedFields = readonly [version: number, replayed: boolean]

@@ -73,6 +73,8 @@ export interface DrawOutcome {
   readonly retryAfterMs: number
   /** Whole tokens that it could have had beside. */
   readonly available: number
+  /** Present if a queued take, at any member, lacks tokens of this quota or of one above it. */
+  readonly contended?: true
 }
 
 /** A draw that was executed by this entry; one that came again has nothing here. */

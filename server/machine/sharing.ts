@@ -4,7 +4,7 @@
  * more child, of weight 1. Below that, a quota's own claims share by their weights. Exact weighted max-min at every step; nobody gets
  * more than the quota itself and all above it have. Shares that are of no use to who has them are settled last (wholes.ts).
  */
-import { type Reserved, share, type Want } from '@leasehold/protocol'
+import { type Priority, type Reserved, share, type Want } from '@leasehold/protocol'
 import { availableOf, type Quota } from './quota.js'
 import type { Quotas } from './quotas.js'
 import { settleWholes } from './wholes.js'
@@ -17,6 +17,8 @@ export interface Share {
   lacking: number
   /** Tokens that it could still have had. */
   left: number
+  /** See DrawOutcome.contended. */
+  contended: boolean
 }
 
 const DIRECT_WEIGHT = 1
@@ -28,32 +30,62 @@ export class Sharing {
   readonly #wishes: Wish[] = []
   /** For each want: where it stands. Null: there is no such quota to draw from. */
   readonly #wants: (Node | null)[] = []
+  /** The claims of each want, by member and quota. */
+  readonly #claims = new Map<string, readonly Wish[]>()
 
   constructor(quotas: Quotas) {
     this.#quotas = quotas
   }
 
   /** Wants are numbered from 0 in the order in which they are told. One of a quota that cannot be drawn from gets nothing. */
-  want({ quota: name, claims }: Want): void {
+  want(member: string, { quota: name, claims }: Want): void {
     const quota = this.#quotas.get(name)
     const node = quota === null || quota.spec.perKey ? null : this.#nodeOf(quota)
     const want = this.#wants.push(node) - 1
     if (node === null) return
+    const from = this.#wishes.length
     for (const [tokens, weight, least] of claims) {
       if (tokens === 0) continue
-      const wish = { node, want, tokens, weight, least: Math.min(Math.max(1, least), tokens), granted: 0 }
+      const wish = {
+        node,
+        want,
+        tokens,
+        weight,
+        least: Math.min(Math.max(1, least), tokens),
+        credit: 0,
+        whole: false,
+        granted: 0,
+      }
       node.wishes.push(wish)
       this.#wishes.push(wish)
     }
+    this.#claims.set(`${member} ${name}`, this.#wishes.slice(from))
+  }
+
+  /** Sets tokens aside for one claim. They stay in the buckets until it can be met whole. Call after `want` and before `keep`. */
+  prioritize({ member, quota: name, cost, credit }: Priority): void {
+    const quota = this.#quotas.get(name)
+    if (quota === null || quota.spec.perKey) return
+    const chain = chainOf(this.#nodeOf(quota))
+    const wishes = this.#claims.get(`${member} ${name}`) ?? []
+    for (const one of wishes) one.whole = true
+    const [wish] = wishes
+    const tokens = Math.min(credit, wish?.least ?? cost, ...chain.map(({ has }) => has))
+    for (const node of chain) {
+      if (node.has < cost) node.contended = true
+      node.has -= tokens
+    }
+    if (wish === undefined) return
+    wish.credit += tokens
+    wish.tokens -= tokens
+    wish.least -= tokens
   }
 
   /** Is not there for anybody now. */
   keep({ quota: name, tokens }: Reserved): void {
     const quota = this.#quotas.get(name)
     if (quota === null || quota.spec.perKey) return
-    for (let node: Node | null = this.#nodeOf(quota); node !== null; node = node.parent) {
-      node.has = Math.max(0, node.has - tokens)
-    }
+    for (const node of chainOf(this.#nodeOf(quota))) node.has = Math.max(0, node.has - tokens)
   }
 
   /** For each want. `turn`: another one each time; who is first where not all can be served goes by it. */
@@ -63,13 +95,20 @@ export class Sharing {
       hand(root, root.demand, root.has)
     }
     settleWholes(this.#wishes, turn)
-    const shares = this.#wants.map((node): Share => ({ tokens: 0, lacking: 0, left: node === null ? 0 : leftIn(node) }))
-    for (const { want, tokens, least, granted } of this.#wishes) {
+    const shares = this.#wants.map(
+      (node): Share => ({
+        tokens: 0,
+        lacking: 0,
+        left: node === null ? 0 : leftIn(node),
+        contended: chainOf(node).some(({ contended }) => contended),
+      }),
+    )
+    for (const { want, tokens, least, credit, granted } of this.#wishes) {
       const one = shares[want]!
-      one.tokens += granted
+      one.tokens += granted < least ? granted : granted + credit
       if (granted === tokens) continue
       // Who is greedy comes back later than who is not: of what is drawn too often others find nothing.
-      const lacking = (granted < least ? least : tokens) - granted
+      const lacking = (granted < least ? least + credit : tokens) - granted
       one.lacking = one.lacking === 0 ? lacking : Math.min(one.lacking, lacking)
     }
     return shares
@@ -82,7 +121,7 @@ export class Sharing {
     const parent = above === undefined ? null : this.#nodeOf(above)
     const node: Node = {
       ...{ quota, parent, children: [], wishes: [] },
-      ...{ demand: 0, has: availableOf(quota), left: 0, out: quota.outstanding },
+      ...{ demand: 0, has: availableOf(quota), left: 0, out: quota.outstanding, contended: false },
     }
     this.#nodes.set(quota.name, node)
     ;(parent?.children ?? this.#roots).push(node)
@@ -90,6 +129,7 @@ export class Sharing {
   }
 }
 
+const chainOf = (node: Node | null): readonly Node[] => (node === null ? [] : [node, ...chainOf(node.parent)])
 const sum = (numbers: readonly number[]): number => numbers.reduce((all, one) => all + one, 0)
 const wantedBy = ({ wishes }: Node): number => wishes.reduce((all, { tokens }) => all + tokens, 0)
 

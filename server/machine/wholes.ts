@@ -21,7 +21,7 @@ export function settleWholes(wishes: readonly Wish[], turn: number): void {
   for (const wish of inTurn) if (leftIn(wish.node) >= wish.least) grant(wish, wish.least)
   for (const [at, wish] of inTurn.entries()) {
     const part = Math.min(fair[at]!, leftIn(wish.node))
-    if (wish.granted === 0 && part > 0 && follows(wish, wish.least - part)) grant(wish, part)
+    if (!wish.whole && wish.granted === 0 && part > 0 && follows(wish, wish.least - part)) grant(wish, part)
   }
 }
 

@@ -6,9 +6,14 @@ export interface Wish {
   readonly node: Node
   /** The number of the want that it is of. */
   readonly want: number
-  readonly tokens: number
+  /** `tokens` and `least` exclude the credit. */
+  tokens: number
   readonly weight: number
-  readonly least: number
+  least: number
+  /** Set aside for this claim: it gets them if it is also granted `least`. */
+  credit: number
+  /** It has no use for less than `least`, even if the rest follows soon. */
+  whole: boolean
   granted: number
 }
 
@@ -25,6 +30,8 @@ export interface Node {
   left: number
   /** Tokens that are out, with those that are granted by now. */
   out: number
+  /** A queued take needs more than this quota has. */
+  contended: boolean
 }
 
 /** So many more (or fewer) for one claim, out of its quota and all above it. */

@@ -1,15 +1,25 @@
 /**
- * What this member has of one quota. Of the tokens in its tab each is in one place: free (to be spent or passed on here), passed on to clients,
+ * What this member has of one quota. Of the tokens in its tab each is in one place: free (to be spent or passed on here), assigned to a queued client, passed on to clients,
  * spent, or returned. Only what nobody can spend any more is ever reported as spent or returned; whatever is left when the tab ends is lost.
  *
- * drawn = free + passed on + spent + returned, always.
+ * drawn = free + assigned + passed on + spent + returned, always.
  */
-import { burstOf, type Flow, MICRO, type QuotaView, rateOf, type TabReport, tokensPerMsOf } from '@leasehold/protocol'
+import {
+  type Bandwidth,
+  burstOf,
+  type Flow,
+  MICRO,
+  type QuotaView,
+  rateOf,
+  type TabReport,
+  tokensPerMsOf,
+} from '@leasehold/protocol'
 import type { DrawOutcome } from '../replica/index.js'
 import type { ClientTab } from './clienttabs.js'
 import { waitOf } from './flows.js'
 import { QUOTA_LIMITS as L } from './limits.js'
 import type { Purse } from './purse.js'
+import { WaitQueue } from './wait-queue.js'
 
 const FEW = 4
 
@@ -17,6 +27,12 @@ export class Account implements Purse {
   readonly how = 'exact'
   readonly name: string
   view: QuotaView
+  /** The newest version of the quota and those above it, and all their bandwidths. */
+  version = 0
+  bandwidths: readonly Bandwidth[] = []
+  /** Tokens per millisecond of the slowest of those. */
+  refillPerMs = 0
+  readonly queue = new WaitQueue(this)
   /** 0: none. */
   tab = 0
   drawn = 0
@@ -27,11 +43,16 @@ export class Account implements Purse {
   endMs = 0
   /** Clients that have tokens of this tab. */
   readonly clients = new Set<ClientTab>()
+  /** The sessions that have had a reply, and so know that they can join the queue. */
+  readonly answered = new WeakSet<object>()
   #reportedSpent = 0
   #reportedReturned = 0
   /** That the cluster had left to be drawn, as of the last draw; and when that was. */
   available = 0
-  #toldMs = Number.NEGATIVE_INFINITY
+  toldMs = Number.NEGATIVE_INFINITY
+  /** When that draw was sent. */
+  sentMs = Number.NEGATIVE_INFINITY
+  #contended = false
   /** The buckets that all this comes out of, as of then. */
   #flows: readonly Flow[] = []
   /** Of the last draw, the claim that lacked least can be met then. */
@@ -60,12 +81,18 @@ export class Account implements Purse {
     this.view = view
     this.#measuredMs = nowMs
     this.askedMs = this.usedMs = nowMs
-    this.see(view)
   }
 
-  /** The specification as it is now. */
-  see(view: QuotaView): void {
+  /** The quota, or one above it, was changed. `chain`: the quota first. What the last draw said about the buckets no longer holds. */
+  see(chain: readonly QuotaView[], version: number): void {
+    const view = chain[0]!
     this.view = view
+    this.version = version
+    this.bandwidths = chain.flatMap(({ spec }) => spec.bandwidths)
+    this.refillPerMs = Math.min(...chain.map(({ spec }) => tokensPerMsOf(spec)))
+    this.exhaustedUntilMs = 0
+    this.#flows = []
+    this.queue.wake()
     this.#flowPerMs = Math.min(...view.spec.bandwidths.map(rateOf).map(({ num, den }) => num / den / MICRO))
     const [burst, tokenMs] = [burstOf(view.spec), 1 / tokensPerMsOf(view.spec)]
     // A bucket of a few tokens fills only once it is known that they were spent: soon enough that steady traffic at the limit passes.
@@ -97,13 +124,23 @@ export class Account implements Purse {
     const lacking = tokens - this.free - this.available
     // Where nothing is left, and nobody was refused, the next one who asks may have his share of what others want, too.
     if (lacking <= 0 || this.exhaustedUntilMs === 0) return 0
-    return Math.max(this.exhaustedUntilMs, this.#toldMs + waitOf(this.#flows, tokens - this.free))
+    return Math.max(this.exhaustedUntilMs, this.toldMs + this.refillMs(tokens))
+  }
+
+  /** How long after the last draw the buckets have so many tokens, with those that are free here, if nobody takes any. */
+  refillMs(tokens: number): number {
+    return waitOf(this.#flows, tokens - this.free)
+  }
+
+  /** A queued take lacks tokens, here or at another member. */
+  isContended(nowMs: number): boolean {
+    return this.queue.blocked || (this.#contended && nowMs - this.toldMs < L.idleMs)
   }
 
   /** Until one more token is left than now; 0: no more can be. */
   nextMs(nowMs: number): number {
     if (this.remaining >= burstOf(this.view.spec)) return 0
-    return Math.max(1, Math.ceil(this.#toldMs + waitOf(this.#flows, this.available + 1) - nowMs))
+    return Math.max(1, Math.ceil(this.toldMs + waitOf(this.#flows, this.available + 1) - nowMs))
   }
 
   /** So many are free. */
@@ -118,17 +155,22 @@ export class Account implements Purse {
   end(): void {
     for (const client of this.clients) client.over = true
     this.clients.clear()
+    this.queue.expire()
     // Nobody can spend any of it any more, and nobody knows what clients did: it counts as spent, as it will in the cluster.
     this.spent = this.drawn - this.returned
     this.free = this.endMs = 0
   }
 
   /** A draw was executed. */
-  took(outcome: DrawOutcome, flows: readonly Flow[], endMs: number, nowMs: number): void {
-    const { tab, granted, drawn, available, retryAfterMs } = outcome
+  took(outcome: DrawOutcome, flows: readonly Flow[], sentMs: number, endMs: number, nowMs: number): void {
+    const { tab, granted, drawn, available, contended = false } = outcome
+    // What a queued take lacks says nothing about smaller requests.
+    const retryAfterMs = this.queue.claiming ? Math.min(outcome.retryAfterMs, this.cycleMs) : outcome.retryAfterMs
+    this.#contended = contended
+    this.sentMs = sentMs
     this.available = available
     this.#flows = flows
-    this.#toldMs = nowMs
+    this.toldMs = nowMs
     // Not before the next draw is due, either: what flows in meanwhile is drawn with it.
     this.exhaustedUntilMs = retryAfterMs > 0 ? Math.max(nowMs + retryAfterMs, this.drawnMs + this.cycleMs) : 0
     if (granted === 0) return
@@ -186,6 +228,11 @@ export class Account implements Purse {
     return this.spent !== this.#reportedSpent || this.returned !== this.#reportedReturned
   }
 
+  /** Tokens that the cluster counts as outstanding, and that are free here or no longer held by anybody. */
+  get unheld(): number {
+    return this.free + this.spent - this.#reportedSpent + this.returned - this.#reportedReturned
+  }
+
   /** What is to be said with the next draw; null: nothing new. */
   report(): TabReport | null {
     if (this.tab === 0 || !this.unreported) return null
@@ -223,6 +270,7 @@ export class Account implements Purse {
       this.endMs !== 0 ||
       this.unreported ||
       this.waiting > 0 ||
+      this.queue.isActive(nowMs) ||
       this.#demandPerMs > 0 ||
       nowMs - this.askedMs < L.forgetMs
     )

@@ -8,6 +8,8 @@ export interface Need {
   readonly tokens: number
   /** Fewer will not do. As many as `tokens` where several quotas are asked for. */
   readonly least: number
+  /** Of a request for a stock: the client wants to hold `tokens` in all, for calls that cost up to `cost`. */
+  readonly stock?: { readonly tokens: number; readonly cost: number }
 }
 
 export interface Ask {

@@ -1,5 +1,5 @@
-/** What a draw asks for: one claim for each request that waits, and one for what a busy quota wants in advance. */
-import { type Claim, IN_ADVANCE, LIMITS } from '@leasehold/protocol'
+/** What a draw asks for: one claim for each queued client and each request that waits, and one for what a busy quota wants in advance. */
+import { type Claim, IN_ADVANCE, LIMITS, type Want } from '@leasehold/protocol'
 import { Account } from './account.js'
 import { type Ask, OWED } from './asks.js'
 import { QUOTA_LIMITS as L } from './limits.js'
@@ -9,16 +9,24 @@ interface Claims {
   readonly list: Claim[]
   /** Of what is free here, so much is not spoken for yet. */
   free: number
+  /** See Want.waitedMs. */
+  waitedMs?: readonly number[]
 }
 
 /** What one draw asks for, and for whom; the others wait for the next one. */
 export interface Claimed {
-  readonly claims: ReadonlyMap<Account, readonly Claim[]>
+  readonly wants: ReadonlyMap<Account, Want>
   readonly asks: readonly Ask[]
 }
 
 /** Nobody claims what is here already. Beyond a bound those who came later are one claim together, that counts as many. */
-export function claimsOf(asks: readonly Ask[], accounts: Iterable<Account>, members: number, nowMs: number): Claimed {
+export function claimsOf(
+  queued: Iterable<Account>,
+  asks: readonly Ask[],
+  accounts: Iterable<Account>,
+  members: number,
+  nowMs: number,
+): Claimed {
   const claims = new Map<Account, Claims>()
   const on = (account: Account): Claims => {
     const known = claims.get(account)
@@ -29,6 +37,20 @@ export function claimsOf(asks: readonly Ask[], accounts: Iterable<Account>, memb
   }
   const claimed: Ask[] = []
   let count = 0
+  for (const account of queued) {
+    if (claims.size >= LIMITS.drawQuotasMax || count + LIMITS.drawClaimsMax > L.claimsPerDrawMax) break
+    const waiters = account.queue.claim(nowMs)
+    if (waiters.length === 0) {
+      on(account)
+      continue
+    }
+    // What is free here serves no waiter. Kept, it would take up space in the buckets that a take at another member may need.
+    if (account.freeAt(nowMs) > 0) account.giveBack()
+    const own = on(account)
+    own.waitedMs = waiters.slice(0, L.announcedMax).map(({ sinceMs }) => Math.floor(nowMs - sinceMs))
+    for (const { tokens, cost } of waiters) add(own.list, [tokens, 1, cost])
+    count += own.list.length
+  }
   for (const ask of asks) {
     if (ask.seq !== 0 || (ask.owed & OWED.draw) === 0) continue
     const room = claims.size + ask.needs.length <= LIMITS.drawQuotasMax
@@ -45,10 +67,15 @@ export function claimsOf(asks: readonly Ask[], accounts: Iterable<Account>, memb
   }
   for (const account of accounts) {
     if (account.exhaustedUntilMs > nowMs || account.freeAt(nowMs) >= account.lowTokens) continue
+    // A want without the queue's claims would tell the leader that nobody is queued.
+    if (account.queue.blocked) continue
     const ahead = account.aheadOf(members)
     if (ahead > 0 && claims.size < LIMITS.drawQuotasMax) on(account).list.push([ahead, 1, IN_ADVANCE])
   }
-  return { claims: new Map([...claims].map(([account, { list }]) => [account, list])), asks: claimed }
+  const wants = new Map<Account, Want>()
+  for (const [account, { list, waitedMs }] of claims)
+    wants.set(account, { quota: account.name, claims: list, ...(waitedMs !== undefined && { waitedMs }) })
+  return { wants, asks: claimed }
 }
 
 function add(list: Claim[], [tokens, weight, least]: Claim): void {

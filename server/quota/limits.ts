@@ -39,6 +39,15 @@ export const QUOTA_LIMITS = {
   jitterShare: 0.02,
   jitterMsMax: 1_000,
 
+  // queued takes
+  /** A queued client's request is held this long at most. */
+  holdMs: 200,
+  /** A queued client asks again within this, and loses its place if it is late by as much again. */
+  pollMsMax: 1_000,
+  /** The leader is reminded this often of a queue's oldest waiters, and of so many of them. */
+  announceMs: 500,
+  announcedMax: 16,
+
   // keys
   /** Active keys that have a bucket each: some 40 bytes of memory. */
   keyBucketsMax: 1_000_000,
@@ -96,6 +105,7 @@ export function assertQuotaLimits(l: { readonly [K in keyof typeof QUOTA_LIMITS]
     [l.aheadMs < l.idleMs, 'what is drawn in advance is not idle'],
     [l.passOnMsMin < LIMITS.quotaGrantMs, 'a fresh tab can be passed on'],
     [l.idleMs + l.unavailableMs < LIMITS.quotaGrantMs, 'what is idle goes back before it ends'],
+    [l.announceMs < REPLICA_LIMITS.drawLatelyMs, 'the leader does not forget a waiter'],
     [l.tabsPerSessionMax <= l.tabsMax, 'one client does not exceed all'],
     [l.waitingMax < l.keyAccountsMax, 'a key for which nobody waits can always make way'],
     [l.keyRowsBytes + 1_024 < REPLICA_LIMITS.toldBytesMax, 'a part of the buckets fits a message'],

@@ -4,6 +4,7 @@
  * as this member's clock, less drift, has it. Must never say that a token was spent or returned which somebody may still spend.
  */
 import {
+  DRAW_STOCK,
   type DrawRequest,
   type KeyChange,
   LIMITS,
@@ -12,7 +13,6 @@ import {
   type TakeItem,
   type TakeRequest,
   type TopQuery,
-  type Want,
 } from '@leasehold/protocol'
 import type { Clock, Random, Telemetry } from '../ports/index.js'
 import type { Drawn, Recipient, Replica } from '../replica/index.js'
@@ -30,6 +30,7 @@ import { QUOTA_LIMITS as L } from './limits.js'
 import { instead } from './namedkeys.js'
 import { Peeks } from './peeks.js'
 import { underPlan } from './plans.js'
+import { QueueService } from './queue-service.js'
 import { Rules } from './rules.js'
 import { Serving } from './serving.js'
 import { CROWDED, GOING, LATE } from './words.js'
@@ -55,6 +56,7 @@ export class MemberQuotas implements QuotaDesk {
   readonly #rules: Rules
   readonly #doubts: Doubts
   readonly #serving: Serving
+  readonly #queues: QueueService
   readonly #keys: Keys
   readonly #peeks: Peeks
   readonly #changing: Changing
@@ -63,6 +65,9 @@ export class MemberQuotas implements QuotaDesk {
   #seq = 0
   #drawnMs = 0
   #disarm: (() => void) | null = null
+  /** The timer of the next draw that a queue needs, and when it fires. */
+  #disarmQueues: (() => void) | null = null
+  #queuesDueMs = Number.POSITIVE_INFINITY
   #ticking: (() => void) | null = null
   #draining = false
   #closed = false
@@ -77,6 +82,7 @@ export class MemberQuotas implements QuotaDesk {
     this.#rules = new Rules(replica)
     this.#doubts = new Doubts(replica, this.#answers)
     this.#serving = new Serving(this.#answers, this.#rules)
+    this.#queues = new QueueService(this.#serving, this.#rules)
     this.#telemetry = telemetry
     const shared = (seq: number) => this.#shared(seq)
     this.#keys = new Keys({ ...options, keysMax, files: keyFiles ?? null, asks: this.#asks, shared })
@@ -138,7 +144,7 @@ export class MemberQuotas implements QuotaDesk {
     sure = false,
   ): void {
     const nowMs = this.#clock.monotonicMs()
-    const { quota, least, tab: number, spent, returned } = request
+    const { quota, least, tab: number, spent, returned, waitMs } = request
     const fault = this.#draining && request.wanted > 0 ? GOING : this.#rules.drawFault(quota, Math.max(1, least))
     // Who asks for more than there can ever be hears how much that is: others of the same client may want less.
     const never = fault?.never !== undefined
@@ -155,16 +161,28 @@ export class MemberQuotas implements QuotaDesk {
     // Its client has let go of it, and would take what it had then for new tokens.
     else if (tab !== null && tab.granted === tab.spent + tab.returned) tab.over = true
     this.#tick()
-    const need = { account, tokens: wanted, least: Math.max(1, Math.min(least, wanted)) }
+    const plain = { account, tokens: wanted, least: Math.max(1, Math.min(least, wanted)) }
+    const need = waitMs === DRAW_STOCK && wanted > 0 ? this.#stockNeed(account, session, plain, nowMs) : plain
     const ask = newAsk([need], to, id, attempt, deadlineMs, nowMs, session)
-    if (wanted === 0 || never) {
-      this.#serving.answerClient(ask, 0, nowMs)
-      return
-    }
-    account.asks(wanted, need.least, nowMs)
-    if (this.#serving.mayServe(ask) && account.free >= wanted && account.endMs - nowMs >= L.passOnMsMin)
-      this.#serving.serve(ask, nowMs)
+    const empty = need.tokens === 0 || never
+    const queues = waitMs !== undefined && waitMs > 0 && !empty && !account.view.spec.shadow
+    if (!queues && (wanted > 0 || waitMs !== undefined)) this.#queues.leave(account, session, nowMs)
+    if (!empty && need === plain) account.asks(wanted, need.least, nowMs)
+    const here = account.free >= need.tokens && account.endMs - nowMs >= L.passOnMsMin
+    if (empty) this.#serving.answerClient(ask, 0, nowMs)
+    else if (queues && (here || !this.#cannotSay(nowMs))) this.#queues.join(account, ask, waitMs, nowMs)
+    else if (here && this.#serving.mayServe(ask)) this.#serving.serve(ask, nowMs)
     else this.#wait(ask, nowMs)
+    if (this.#queues.accounts.has(account)) this.#schedule(account, nowMs)
+  }
+
+  /** What to draw so that a client holds its stock. One token at least, because only a grant extends the tab. */
+  #stockNeed(account: Account, session: object, { tokens, least }: Need, nowMs: number): Need {
+    const stock = { tokens, cost: least }
+    const allowed = this.#serving.stockOf(account, session, stock, nowMs)
+    if (allowed === 0) return { account, tokens: 0, least: 1, stock }
+    if (account.endMs - nowMs < LIMITS.quotaGrantMs / 2) account.giveBack()
+    return { account, tokens: Math.max(1, allowed - this.#serving.heldBy(account, session)), least: 1, stock }
   }
 
   change(change: KeyChange, to: Recipient, id: number, attempt: number): void {
@@ -174,6 +192,7 @@ export class MemberQuotas implements QuotaDesk {
 
   detach(to: Recipient): void {
     this.#asks.settle((ask) => ask.to === to)
+    this.#queues.detach(to)
     this.#serving.tabs.forget(to)
     this.#doubts.forget(to)
     this.#answers.forget(to)
@@ -195,6 +214,7 @@ export class MemberQuotas implements QuotaDesk {
       this.#answers.refuse(ask.to, ask.id, ask.attempt, GOING.code, GOING.message)
       return true
     })
+    this.#queues.clear((ask) => this.#answers.refuse(ask.to, ask.id, ask.attempt, GOING.code, GOING.message))
     this.#answers.flush()
     for (const account of this.#accounts.all()) if (account.freeAt(nowMs) > 0) account.giveBack()
     const owes = () => this.#seq !== 0 || [...this.#accounts.all()].some((account) => account.unreported)
@@ -214,6 +234,7 @@ export class MemberQuotas implements QuotaDesk {
     }
     this.#closed = true
     this.#disarm?.()
+    this.#disarmQueues?.()
     this.#ticking?.()
     for (const stop of this.#stops) stop()
     await this.#keys.close(this.#clock.monotonicMs())
@@ -238,15 +259,24 @@ export class MemberQuotas implements QuotaDesk {
   }
 
   #wait(ask: Ask, nowMs: number): void {
-    if (this.#deniedFor(ask, nowMs)) return
+    const rides = this.#ridesWithQueue(ask, nowMs)
+    if (!rides && this.#deniedFor(ask, nowMs)) return
     if ((ask.owed & OWED.draw) !== 0 && this.#cannotSay(nowMs)) this.#serving.withoutLeader(ask)
     else if (this.#asks.count >= L.waitingMax) this.#answers.refuse(ask.to, ask.id, ask.attempt, 'OVERLOADED', CROWDED)
     else {
       this.#asks.add(ask)
-      if ((ask.owed & OWED.draw) !== 0) this.#soon()
+      if ((ask.owed & OWED.draw) !== 0 && !rides) this.#soon()
       else this.#tick()
       if ((ask.owed & OWED.keys) !== 0) this.#keys.soon()
     }
+  }
+
+  /** A queue of the same quota draws soon. The request competes in that draw; between such draws it would never find a token. */
+  #ridesWithQueue({ needs, session }: Ask, nowMs: number): boolean {
+    const { account } = needs[0]!
+    if (needs.length > 1 || !(account instanceof Account) || !this.#queues.accounts.has(account)) return false
+    if (session !== null && !account.answered.has(session)) return false
+    return account.exhaustedUntilMs > 0 && account.queue.dueMs <= nowMs + L.cycleMsMax
   }
 
   /** It is known that there is not enough before a moment: no draw is needed for that. */
@@ -282,26 +312,44 @@ export class MemberQuotas implements QuotaDesk {
     this.#send(this.#clock.monotonicMs())
   }
 
-  /** Asks for all that is waited for and wanted in advance, and says what became of what was drawn. */
-  #send(nowMs: number): void {
+  /** Arms the timer for the draw that this queue needs, unless it is armed for an earlier one. */
+  #schedule({ queue }: Account, nowMs: number): void {
+    const gatherMs = queue.paceMs < L.cycleMsMin ? 0 : L.drawGatherMs
+    const dueMs = Math.max(queue.dueMs, nowMs + gatherMs)
+    if (this.#seq !== 0 || this.#closed || dueMs >= this.#queuesDueMs) return
+    this.#disarmQueues?.()
+    this.#queuesDueMs = dueMs
+    const fire = () => {
+      this.#queuesDueMs = Number.POSITIVE_INFINITY
+      this.#send(this.#clock.monotonicMs(), dueMs)
+    }
+    // A timer takes a millisecond even for no delay, which a bucket of one token would lose with every take.
+    if (dueMs > nowMs) this.#disarmQueues = this.#clock.after(dueMs - nowMs, fire)
+    else this.#clock.next(fire)
+  }
+
+  /** Asks for all that is waited for and wanted in advance, and says what became of what was drawn. Includes the queues that are due by `dueMs`. */
+  #send(nowMs: number, dueMs = nowMs): void {
     const { run, drawing, state } = this.#replica
     if (this.#seq !== 0 || this.#closed || drawing || run === null || state.format < QUOTA_FORMAT) return
     const members = Math.max(1, state.configuration?.voters.length ?? 1)
     const busy = this.#draining ? [] : this.#accounts.all()
-    const { claims, asks } = claimsOf(this.#asks.all, busy, members, nowMs)
-    const wants = [...claims].map(([account, list]): Want => ({ quota: account.name, claims: list }))
+    const queued = [...this.#queues.accounts].filter(
+      ({ queue, waiting }) => waiting > 0 || queue.dueMs <= Math.max(nowMs, dueMs),
+    )
+    const { wants, asks } = claimsOf(queued, this.#asks.all, busy, members, nowMs)
     const reports = []
     for (const account of this.#accounts.all()) {
       account.freeAt(nowMs)
       if (reports.length >= LIMITS.drawQuotasMax) break
       const report = account.report()
       if (report !== null) reports.push(report)
-      if (report !== null || claims.has(account)) account.drawnMs = nowMs
+      if (report !== null || wants.has(account)) account.drawnMs = nowMs
     }
-    if (wants.length === 0 && reports.length === 0) return
+    if (wants.size === 0 && reports.length === 0) return
     // Validity counts from here, whenever and however often it is sent.
     this.#drawnMs = nowMs
-    this.#seq = this.#replica.draw(reports, wants)
+    this.#seq = this.#replica.draw(reports, [...wants.values()])
     for (const ask of asks) ask.seq = this.#seq
   }
 
@@ -313,7 +361,8 @@ export class MemberQuotas implements QuotaDesk {
     this.#answers.outside = false
     this.#answers.flush()
     this.#idle?.()
-    if (this.#asks.count > 0 || this.#owed(nowMs)) this.#soon()
+    if (this.#asks.all.some((ask) => !this.#ridesWithQueue(ask, nowMs)) || this.#owed(nowMs)) this.#soon()
+    for (const account of this.#queues.accounts) this.#schedule(account, nowMs)
   }
 
   #outcome({ outcomes }: Drawn, nowMs: number): void {
@@ -323,10 +372,14 @@ export class MemberQuotas implements QuotaDesk {
       const account = this.#accounts.get(outcome.quota)
       if (account === undefined) continue
       const endMs = this.#drawnMs + Math.floor(outcome.validMs * (1 - this.#replica.drift)) - 2
-      account.took(outcome, this.#replica.state.flowsOf(outcome.quota), endMs, nowMs)
+      account.took(outcome, this.#replica.state.flowsOf(outcome.quota), this.#drawnMs, endMs, nowMs)
     }
     const asked = this.#asks.all.filter((ask) => ask.seq === seq)
     for (const ask of asked) ask.owed &= ~OWED.draw
+    for (const { quota } of outcomes) {
+      const account = this.#accounts.get(quota)
+      if (account !== undefined && this.#queues.accounts.has(account)) this.#queues.serve(account, asked, nowMs)
+    }
     this.#serving.shareOut(this.#asks, asked, nowMs)
   }
 
@@ -347,6 +400,7 @@ export class MemberQuotas implements QuotaDesk {
     const seq = this.#seq
     this.#seq = 0
     for (const ask of this.#asks.all) if (ask.seq === seq) ask.seq = 0
+    for (const { queue } of this.#queues.accounts) queue.lost()
     for (const account of this.#accounts.all()) account.freeAt(nowMs)
   }
 
@@ -367,19 +421,26 @@ export class MemberQuotas implements QuotaDesk {
       else return false
       return true
     })
+    if (silent) this.#queues.clear((ask) => this.#serving.withoutLeader(ask))
+    this.#queues.tick(nowMs)
     this.#answers.outside = false
     this.#answers.flush()
     this.#keys.look(nowMs)
     let active = this.#seq !== 0 || this.#asks.count > 0 || this.#keys.waiting
     for (const account of this.#accounts.all()) {
       account.measure(nowMs)
-      if (nowMs - account.usedMs >= L.idleMs && account.freeAt(nowMs) > 0) account.giveBack()
+      const idleMs = account.isContended(nowMs) ? L.cycleMsMax : L.idleMs
+      if (nowMs - account.usedMs >= idleMs && account.freeAt(nowMs) > 0) account.giveBack()
       if (account.isActive(nowMs)) active = true
       else this.#accounts.forget(account)
     }
     this.#telemetry.gauge('quota_admitted_shadow', this.#serving.shadowed)
     this.#telemetry.gauge('quota_admitted_unavailable', this.#serving.unavailable)
+    const unclaimed =
+      this.#seq === 0 && this.#asks.all.some((ask) => (ask.owed & OWED.draw) !== 0 && !this.#ridesWithQueue(ask, nowMs))
     if (this.#owed(nowMs)) this.#send(nowMs)
+    else if (unclaimed) this.#soon()
+    for (const account of this.#queues.accounts) this.#schedule(account, nowMs)
     if (active) return
     this.#ticking?.()
     this.#ticking = null

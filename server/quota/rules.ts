@@ -12,6 +12,7 @@ import {
 } from '@leasehold/protocol'
 import type { Replica } from '../replica/index.js'
 import { Account } from './account.js'
+import { chainOf } from './accounts.js'
 import type { Need } from './asks.js'
 import { KeyAccount } from './keyaccount.js'
 import { instead } from './namedkeys.js'
@@ -87,13 +88,23 @@ export class Rules {
   /** Tokens that the quota and all above it had left, by what was applied here last. */
   left(name: string): number {
     let left = Number.MAX_SAFE_INTEGER
-    for (let at: string | null = name; at !== null; ) {
-      const view: QuotaView | null = this.#replica.state.quota(at)
-      if (view === null) break
-      left = Math.min(left, view.available)
-      at = view.spec.parent
-    }
+    for (const { available } of chainOf(this.#replica, name)) left = Math.min(left, available)
     return left
+  }
+
+  /** Tokens that clients and other members hold, and may still return. */
+  held({ name, unheld }: Account): number {
+    return Math.max(0, ...chainOf(this.#replica, name).map(({ outstanding }) => outstanding - unheld))
+  }
+
+  /** The largest stock for a client that holds `own` tokens: all clients together leave half of what there is in every bucket. */
+  stockMax(account: Account, own: number): number {
+    let most = Number.MAX_SAFE_INTEGER
+    for (const { available, outstanding } of chainOf(this.#replica, account.name)) {
+      const others = Math.max(0, outstanding - account.unheld - own)
+      most = Math.min(most, Math.floor((available + account.free + own + others) / 2) - others)
+    }
+    return most
   }
 
   /** That can ever be taken at once, here and above. */

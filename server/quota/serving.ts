@@ -13,6 +13,12 @@ import type { Rules } from './rules.js'
 
 const UNAVAILABLE = 'nobody can say now whether there are tokens; nothing was taken'
 
+/** What a queued client is told: see DrawnFields. */
+export interface QueueAdvice {
+  readonly retryAfterMs: number
+  readonly pollMs: number
+}
+
 export class Serving {
   readonly tabs = new ClientTabs()
   readonly #answers: Answers
@@ -90,10 +96,11 @@ export class Serving {
   }
 
   /** What the client has from now on, after `tokens` more were passed on to it. */
-  answerClient(ask: Ask, tokens: number, nowMs: number): void {
+  answerClient(ask: Ask, tokens: number, nowMs: number, queued?: QueueAdvice): void {
     const { to, id, attempt, session } = ask
     const account = ask.needs[0]!.account as Account
     const { spec } = account.view
+    account.answered.add(session!)
     const leftMs = Math.max(0, Math.floor(account.endMs - nowMs))
     const tab = this.tabs.find(session!, account) ?? (tokens > 0 ? this.tabs.open(session!, account) : null)
     if (tab === null && tokens > 0) {
@@ -105,10 +112,28 @@ export class Serving {
     const left = tokens > 0 && account.available > 0
     const emptyMs = left ? 0 : account.exhaustedUntilMs
     const untilMs = tokens > 0 || ask.needs[0]!.tokens === 0 ? emptyMs : this.#hopeMs(ask, nowMs)
-    const retryAfterMs = Math.max(0, Math.ceil(untilMs - nowMs))
+    const retryAfterMs = queued?.retryAfterMs ?? Math.max(0, Math.ceil(untilMs - nowMs))
     const most = this.#rules.mostOf(account.view)
     const fields = [tab?.number ?? 0, tab?.granted ?? 0, tab === null ? 0 : leftMs, retryAfterMs, most]
-    this.#answers.reply(to, id, attempt, OK, [...fields, spec.shadow, spec.whenUnavailable, account.spare])
+    const { stock } = ask.needs[0]!
+    const advice = [
+      account.spare,
+      queued?.pollMs ?? 0,
+      stock === undefined ? 0 : this.stockOf(account, session!, stock, nowMs),
+    ]
+    this.#answers.reply(to, id, attempt, OK, [...fields, spec.shadow, spec.whenUnavailable, ...advice])
+  }
+
+  /** Tokens that a client holds and has not reported as spent or returned. */
+  heldBy(account: Account, session: object): number {
+    const tab = this.tabs.find(session, account)
+    return tab === null ? 0 : tab.granted - tab.spent - tab.returned
+  }
+
+  /** How many tokens a client may keep in stock. None while a queued take lacks tokens. */
+  stockOf(account: Account, session: object, { tokens, cost }: NonNullable<Need['stock']>, nowMs: number): number {
+    const most = Math.min(tokens, this.#rules.stockMax(account, this.heldBy(account, session)))
+    return most < cost || account.isContended(nowMs) ? 0 : most
   }
 
   /** Of those who have heard now: each as much as is fair, then in order whoever can be served with what is left; the others hear when to come back. */

@@ -5,16 +5,19 @@
  */
 import {
   type Allocate,
+  burstOf,
   type Draw,
   INTERNAL_OP,
   LIMITS,
   memberOf,
   type PeerId,
+  PRIORITY_FORMAT,
   type QuotaView,
   type Run,
   rowsOf,
   type TabReport,
   type Term,
+  tokensPerMsOf,
   type Want,
 } from '@leasehold/protocol'
 import { FORWARD, type ForwardedDraw, type Told } from '../log/index.js'
@@ -33,6 +36,8 @@ export interface DrawsParts {
   readonly send: (to: PeerId, message: ForwardedDraw) => void
   /** By the state that is applied here. */
   readonly quota: (name: string) => QuotaView | null
+  /** The format in use. */
+  readonly format: () => number
   /** Of a leader: into the log. */
   readonly order: (command: Allocate) => void
   /** What throws in here ends the process. */
@@ -136,10 +141,11 @@ export class Draws {
 
   /** By an entry that was applied here. */
   applied(all: readonly Drawn[]): void {
-    const { self, run } = this.#parts
+    const { self, run, clock } = this.#parts
     const memberId = memberOf(self)
     for (const drawn of all) {
       this.#advances.applied(drawn)
+      this.#reserves.applied(drawn, clock.monotonicMs())
       if (drawn.member !== memberId || drawn.run !== run()) continue
       if (drawn.seq === this.#own?.seq) this.#own = null
       this.#tell(drawn)
@@ -183,8 +189,20 @@ export class Draws {
     const nowMs = clock.monotonicMs()
     this.#lately.set(draw.member, nowMs)
     this.#gathered.set(draw.member, draw)
-    if (this.#everybody(nowMs)) this.#close()
+    if (this.#everybody(nowMs) || this.#isUrgent(draw)) this.#close()
     else this.#disarm ??= clock.after(REPLICA_LIMITS.drawGatherMs, () => guard(() => this.#close()))
+  }
+
+  /** Waiting for other members would cost a small bucket a noticeable part of its rate: it stops refilling meanwhile. */
+  #isUrgent({ reports, wants }: Draw): boolean {
+    const urgent = wants.length === 0 ? reports : wants.filter(({ waitedMs }) => waitedMs !== undefined)
+    return urgent.some(({ quota }) => {
+      for (let view = this.#parts.quota(quota); view !== null; ) {
+        if (burstOf(view.spec) / tokensPerMsOf(view.spec) < REPLICA_LIMITS.drawUrgentFillMs) return true
+        view = view.spec.parent === null ? null : this.#parts.quota(view.spec.parent)
+      }
+      return false
+    })
   }
 
   /** Nobody who drew lately is still to be expected. */
@@ -217,8 +235,14 @@ export class Draws {
   }
 
   #order(draws: readonly Draw[]): void {
-    const { clock, order } = this.#parts
+    const { clock, format, order } = this.#parts
     const reserved = this.#reserves.beside(draws, clock.monotonicMs())
-    order({ op: INTERNAL_OP.allocate, draws: this.#advances.behind(draws), reserved })
+    const priorities = format() < PRIORITY_FORMAT ? [] : this.#reserves.priorities(draws, clock.monotonicMs())
+    order({
+      op: INTERNAL_OP.allocate,
+      draws: this.#advances.behind(draws),
+      reserved,
+      ...(priorities.length > 0 && { priorities }),
+    })
   }
 }

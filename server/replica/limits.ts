@@ -43,6 +43,8 @@ export const REPLICA_LIMITS = {
   /** A leader waits so long for those who drew within `drawLatelyMs`, so that all are judged together. */
   drawGatherMs: 10,
   drawLatelyMs: 1_000,
+  /** It does not wait with reports and queued takes of a bucket that fills faster than this. */
+  drawUrgentFillMs: 500,
   /** Of so many quotas something is kept for those who are away. */
   reservedMax: 256,
   /** A draw of which nothing came is sent again after this. */

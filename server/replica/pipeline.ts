@@ -107,6 +107,7 @@ export class Pipeline implements LogFollower {
       run: () => this.#outbound.admission.run,
       send: (to, message) => void options.log.send(to, message),
       quota: (name) => this.#machine.current.quota(name),
+      format: () => this.format,
       order: (command) => this.#outbound.order(command),
       guard: (step) => this.#guard(step),
     })

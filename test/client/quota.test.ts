@@ -310,6 +310,8 @@ claim(
   async (t, cluster) => {
     const clients = Array.from({ length: 3 }, () => cluster.client())
     await quotaOf(cluster, clients[0]!, { bandwidths: [{ tokens: 5, perMs: 1_000, burst: 1 }] })
+    // The initial burst goes to whoever asks first, before anybody waits.
+    await cluster.until(clients[0]!.admit('api'))
     const taken = clients.map(() => 0)
     const ended = new AbortController()
     const loops = clients.map(async (client, at) => {

@@ -120,8 +120,8 @@ export const quotaFaults: readonly Fault[] = [
   {
     name: 'quotas: a client keeps what it does not use',
     claim: 'what a client has drawn and not used goes back before its time is over',
-    find: 'const late = leftMs <= GIVE_BACK_MS &&',
-    replace: 'const late = leftMs <= -GIVE_BACK_MS &&',
+    find: 'const late = (leftMs <= GIVE_BACK_MS ||',
+    replace: 'const late = (leftMs <= -GIVE_BACK_MS ||',
     tests: ['test/client/quota.test.ts'],
   },
   {

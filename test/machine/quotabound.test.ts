@@ -110,7 +110,10 @@ class Story {
         if (key.startsWith(name)) reports.push({ quota: of, tab, spent, returned })
       return this.world.of(name, own, reports)
     })
-    const applied = this.world.allocate(...draws)
+    const priorities = wants
+      .filter(({ tokens }) => tokens % 2 === 1)
+      .map(({ member, quota, tokens }) => ({ member, quota, cost: tokens, credit: this.world.nowMs % (tokens + 5) }))
+    const applied = this.world.at(this.world.nowMs, { op: INTERNAL_OP.allocate, draws, reserved: [], priorities })
     for (const { member: name, outcomes } of applied.drawn) {
       for (const { quota: of, tab, granted, endMs } of outcomes) {
         if (granted > 0) this.#has(`${name} ${of}`, of, tab, granted, endMs)

@@ -1,6 +1,6 @@
 /** How tokens are shared out where there are not enough for all: fairly, whole where a part is of no use, and with regard to who is away. */
 
-import type { Claim, QuotaSpec } from '@leasehold/protocol'
+import { type Claim, INTERNAL_OP, PRIORITY_FORMAT, type Priority, type QuotaSpec } from '@leasehold/protocol'
 import t from 'tap'
 import { per, QuotaWorld, set, specOf } from './quotaworld.js'
 
@@ -98,4 +98,25 @@ t.test('what is kept for others is left where it is, here and above', async (t) 
   t.same(granted('a', 10, ['b', 40]), [10, 20], 'who wants little notices nothing')
   t.same(granted('b', 90), [60, 0], 'and then it is there')
   t.equal(granted('b', 1, ['b', 500])![0], 0)
+})
+
+t.test('credit is set aside for a queued take until it can be met whole', async (t) => {
+  const outcomes = (initial: number, priority: Partial<Priority>, wants: Record<string, readonly Claim[]>) => {
+    const w = new QuotaWorld({}, ['n1', 'n2'], PRIORITY_FORMAT)
+    w.do(set('p', specOf([per(100, 1_000, 100)], { initial })))
+    w.do(set('q', specOf([per(100, 1_000, 100)], { parent: 'p' })))
+    w.do(set('keyed', specOf([per(100, 1_000, 100)], { perKey: true })))
+    const draws = Object.entries(wants).map(([member, claims]) => w.of(member, { q: claims }))
+    const priorities = [{ member: 'n1', quota: 'q', cost: 50, credit: 30, ...priority }]
+    const { drawn } = w.at(w.nowMs, { op: INTERNAL_OP.allocate, draws, reserved: [], priorities })
+    return drawn.map(({ outcomes: [one] }) => [one!.granted, one!.retryAfterMs, one!.contended ?? false])
+  }
+  const large: Claim[] = [[50, 1, 50]]
+  const greedy: Claim[] = [[100, 1, 1]]
+  t.match(outcomes(40, {}, { n2: greedy }), [{ 0: 10, 2: true }], 'while its member is away')
+  t.match(outcomes(20, {}, { n2: greedy }), [{ 0: 0 }], 'all there is, if that is less')
+  t.same(outcomes(40, {}, { n1: large }), [[0, 100, true]], 'it gets no part, and learns when all will be there')
+  t.match(outcomes(70, {}, { n1: large, n2: greedy }), [[50, 0, false], [20]], 'it competes for the rest')
+  t.match(outcomes(50, { credit: 50 }, { n1: large, n2: greedy }), [[50], [0]], 'with full credit it goes first')
+  for (const quota of ['gone', 'keyed']) t.match(outcomes(40, { quota }, { n2: greedy }), [{ 0: 40, 2: false }])
 })

@@ -155,6 +155,9 @@ t.test('takes, draws and their kin are read as they were written', async (t) => 
   t.equal(planOf({ ...KEYED, plans: manyPlans(1) }, 'toString'), undefined)
   t.same(takeItem('a', 3, 'k'), { quota: 'a', cost: 3, key: 'k' })
   t.same(parseDraw(['a', 7, 5, 1, 2, 3]), { quota: 'a', wanted: 7, least: 5, tab: 1, spent: 2, returned: 3 })
+  t.match(parseDraw(['a', 7, 5, 1, 2, 3, 900]), { least: 5, waitMs: 900 })
+  refused(t, () => parseDraw(['a', 7, 5, 1, 2, 3, -2]), 'INVALID_ARGUMENT', /^waitMs must be/)
+  t.same(checkQuotaSpec({ bandwidths: KEYED.bandwidths, parent: undefined, weight: undefined }).weight, 1)
   refused(t, () => parseDraw(['a', 7, 8, 1, 2, 3]), 'INVALID_ARGUMENT', /^least must be/)
   t.same(parseTop(['a', 20]), { name: 'a', limit: 20 })
   t.same(parseKeyChange(['a', 'k', -3, 'r']), { quota: 'a', key: 'k', tokens: -3, request: 'r' })
@@ -229,6 +232,17 @@ t.test('draws come back as they were, in the log and between members', async (t)
     wants: [{ quota: 'a', claims: [[1, 1, 1]] }],
   })
   refused(t, () => drawOfFields(one.slice(0, -3)), 'INVALID_ARGUMENT', /ends too early/)
+})
+
+t.test('waiting times travel between members, and priorities in the log', async (t) => {
+  const plain: Want = { quota: 'a', claims: [[1, 1, 1]] }
+  const draw: Draw = { member: 'n1', run: run(1), seq: 1, reports: [], wants: [plain, { ...plain, quota: 'b' }] }
+  const waiting: Draw = { ...draw, wants: [plain, { ...plain, quota: 'b', waitedMs: [70, 0] }] }
+  t.same(drawOfFields(drawFields(waiting)), waiting)
+  t.same(drawFields(waiting).slice(0, drawFields(draw).length), drawFields(draw), 'older members ignore the rest')
+  const priorities = [{ member: 'n2', quota: 'b', cost: 9, credit: 0 }]
+  const allocate: Allocate = { op: INTERNAL_OP.allocate, draws: [draw], reserved: [], priorities }
+  t.same(decodeCommands(encodeCommands([{ ...allocate, draws: [waiting] }])), [allocate])
 })
 
 t.test('a draw of another member is within its bounds, or refused as too large', async (t) => {

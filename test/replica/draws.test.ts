@@ -6,6 +6,7 @@ import {
   drawFields,
   drawOfFields,
   ERRORS,
+  FORMATS,
   LIMITS,
   logIndex,
   OK,
@@ -41,6 +42,7 @@ function alone(t: Test) {
     run: () => run(7),
     send: (to, message) => sent.push({ to, message }),
     quota: () => null,
+    format: () => FORMATS.max,
     order: (command) => ordered.push(command),
     guard: (step) => step(),
   })

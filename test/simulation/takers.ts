@@ -6,6 +6,7 @@
 import { validityMs } from '@leasehold/client/internals'
 import {
   type Bandwidth,
+  DRAW_STOCK,
   type DrawnFields,
   ERRORS,
   LIMITS,
@@ -239,7 +240,8 @@ export class Takers {
       if (connection === null) continue
       const { number: id, spent, returned } = tab.reports(dice)
       const wanted = this.#lull ? 0 : dice.int(12)
-      const request = { quota, wanted, least: dice.chance(0.3) ? wanted : 0, tab: id, spent, returned }
+      const kind = dice.pick([{}, {}, { waitMs: 2_000 }, { waitMs: 0 }, { waitMs: DRAW_STOCK }])
+      const request = { quota, wanted, least: dice.chance(0.3) ? wanted : 0, tab: id, spent, returned, ...kind }
       const sentMs = scheduler.nowMs
       const asked = ++this.#ids
       connection.quotas(

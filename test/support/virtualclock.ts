@@ -119,6 +119,23 @@ export class VirtualClock implements Clock {
     }
   }
 
+  /** Like run, several times faster, for worlds whose only asynchrony is promises and this clock. */
+  async runPromises(ms: number): Promise<void> {
+    const endMs = this.#monotonicMs + ms
+    for (;;) {
+      do {
+        this.runSoon()
+        // From within a microtask, the next tick comes once no microtask is left.
+        await new Promise((resolve) => process.nextTick(resolve))
+      } while (this.#soon.length > 0)
+      const next = this.#next(endMs)
+      if (next === undefined) break
+      this.#moveTo(next.dueMs)
+      this.#fire(next)
+    }
+    this.#moveTo(endMs)
+  }
+
   #add(delayMs: number, everyMs: number, task: () => void): () => void {
     const timer: Timer = {
       task,

@@ -11,11 +11,11 @@ import type { State } from '../state.js'
 
 const RETRY_MS_MAX = 3_600_000
 
-export function allocate(state: State, { draws, reserved }: Allocate): Reply {
+export function allocate(state: State, { draws, reserved, priorities = [] }: Allocate): Reply {
   const { quotas } = state
   const taken = draws.filter((draw) => quotas.takes(draw))
   const touched = taken.flatMap(({ reports, wants }): readonly { quota: string }[] => [...reports, ...wants])
-  for (const { quota } of [...touched, ...reserved]) {
+  for (const { quota } of [...touched, ...reserved, ...priorities]) {
     const row = quotas.table.get(quota)
     if (row !== undefined) quotas.refill(row)
   }
@@ -26,7 +26,8 @@ export function allocate(state: State, { draws, reserved }: Allocate): Reply {
     }
   }
   const sharing = new Sharing(quotas)
-  for (const draw of taken) for (const want of draw.wants) sharing.want(want)
+  for (const draw of taken) for (const want of draw.wants) sharing.want(draw.member, want)
+  for (const priority of priorities) sharing.prioritize(priority)
   for (const one of reserved) sharing.keep(one)
   const shares = sharing.shares(state.time.nowMs)
   let at = 0
@@ -37,7 +38,7 @@ export function allocate(state: State, { draws, reserved }: Allocate): Reply {
   return DONE
 }
 
-function grant(state: State, draw: Draw, name: string, { tokens, lacking, left }: Share): DrawOutcome {
+function grant(state: State, draw: Draw, name: string, { tokens, lacking, left, contended }: Share): DrawOutcome {
   const { quotas, limits } = state
   const validMs = limits.quotaGrantMs
   const quota = quotas.get(name)
@@ -66,6 +67,7 @@ function grant(state: State, draw: Draw, name: string, { tokens, lacking, left }
     validMs,
     retryAfterMs: lacking === 0 ? 0 : retryAfterMs(chain, lacking),
     available: left,
+    ...(contended && { contended }),
   }
 }
 

@@ -1,0 +1,184 @@
+/** Real clients of one or more real members, in simulated time, and a record of every admission to check the bound against. */
+import { type Client, createClient, type Quota, type QuotaWish } from '@leasehold/client'
+import { SeededRandom, TestMachine, TestNetwork, TestTime } from '@leasehold/client/testing'
+import { createIntake } from '@leasehold/server/intake'
+import { silent } from '@leasehold/server/ports'
+import { createPublisher } from '@leasehold/server/publish'
+import { createQuotas } from '@leasehold/server/quota'
+import { createSessions, type Sessions } from '@leasehold/server/session'
+import type { Test } from 'tap'
+import { Cluster } from '../replica/cluster.js'
+import type { VirtualClock } from '../support/virtualclock.js'
+
+/** One way between a client and its member. Members are 0.5 ms apart, and disks take no time. */
+export const LATENCY_MS = 0.25
+/** A bucket holds this fraction of a token beyond its burst (server/machine/quota.ts). */
+const SPARE = 0.05
+
+/** The members' clock, as the clients' machines and network see it. */
+class SharedTime extends TestTime {
+  readonly #clock: VirtualClock
+  constructor(clock: VirtualClock) {
+    super()
+    this.#clock = clock
+  }
+  override get nowMs(): number {
+    return this.#clock.monotonicMs()
+  }
+  override after(delayMs: number, run: () => void): () => void {
+    return this.#clock.after(delayMs, run)
+  }
+  override soon(task: () => void): void {
+    this.#clock.soon(task)
+  }
+}
+
+interface Admitted {
+  readonly quota: string
+  readonly atMs: number
+  tokens: number
+}
+
+export class Fleet {
+  readonly cluster: Cluster
+  readonly random = new SeededRandom(1)
+  readonly admin: Client
+  /** Messages that clients have sent. */
+  messages = 0
+  /** How often clients have read their clocks: a measure of their work. */
+  clockReads = 0
+  readonly #time: SharedTime
+  readonly #network: TestNetwork
+  readonly #sessions: readonly Sessions[]
+  readonly #wishes = new Map<string, QuotaWish>()
+  #admitted: Admitted[] = []
+  #clients = 0
+
+  private constructor(cluster: Cluster) {
+    this.cluster = cluster
+    this.#time = new SharedTime(cluster.clock)
+    this.#network = new TestNetwork(this.#time, {
+      latencyMs: (direction, bytes) => {
+        if (direction === 'up' && bytes !== null) this.messages++
+        return LATENCY_MS
+      },
+    })
+    const { random } = this
+    this.#sessions = cluster.members.map(({ replica, clock }) => {
+      const shared = { replica, clock, telemetry: silent }
+      const intake = createIntake({ ...shared, random, quotas: createQuotas({ ...shared, random }) })
+      return createSessions({ ...shared, intake, publisher: createPublisher(shared), info: { leaderUrl: null } })
+    })
+    this.admin = this.client()
+  }
+
+  static async of(members: number): Promise<Fleet> {
+    return new Fleet(await Cluster.of(members))
+  }
+
+  get nowMs(): number {
+    return this.#time.nowMs
+  }
+
+  /** Clients connect to the members in turn. */
+  client(): Client {
+    const sessions = this.#sessions[this.#clients++ % this.#sessions.length]!
+    const machine = new TestMachine(this.#time)
+    const acceptor = { machine: new TestMachine(this.#time), accept: sessions.accept.bind(sessions) }
+    const dial = this.#network.dialler(machine, () => acceptor)
+    const monotonicMs = () => {
+      this.clockReads++
+      return machine.monotonicMs()
+    }
+    const world = {
+      clocks: { ...machine.clocks(), monotonicMs },
+      dial,
+      randomBytes: (count: number) => this.random.bytes(count),
+    }
+    return createClient({ endpoints: ['http://member.test:7420'], name: `client-${this.#clients}` }, world)
+  }
+
+  /** The bound is checked from the last change of a quota on. */
+  async set(name: string, wish: QuotaWish): Promise<void> {
+    this.#wishes.set(name, wish)
+    this.#admitted = []
+    await this.until(this.admin.setQuota(name, wish))
+  }
+
+  async run(ms: number): Promise<void> {
+    await this.cluster.clock.runPromises(ms)
+    const [error] = this.cluster.fatals
+    if (error !== undefined) throw error
+  }
+
+  async until<T>(promise: Promise<T>, msMax = 20_000): Promise<T> {
+    let done = false
+    promise.finally(() => (done = true)).catch(() => {})
+    for (const startMs = this.nowMs; !done; await this.run(5)) {
+      if (this.nowMs - startMs > msMax) throw new Error(`not settled within ${msMax} ms`)
+    }
+    return promise
+  }
+
+  sleep(ms: number): Promise<void> {
+    return new Promise((resolve) => this.#time.after(ms, resolve))
+  }
+
+  record(quota: string, tokens: number): void {
+    const last = this.#admitted.at(-1)
+    if (last?.atMs === this.nowMs && last.quota === quota) last.tokens += tokens
+    else this.#admitted.push({ quota, atMs: this.nowMs, tokens })
+  }
+
+  tryTake(quota: Quota, cost = 1): boolean {
+    const { ok } = quota.tryTake(cost)
+    if (ok) this.record(quota.name, cost)
+    return ok
+  }
+
+  async take(quota: Quota, cost = 1, options: Parameters<Quota['take']>[1] = { timeout: '1h' }): Promise<void> {
+    this.record(quota.name, (await quota.take(cost, options)).taken)
+  }
+
+  /** A new client that takes in `loops` loops for ever, pausing after each take. The result counts its tokens. */
+  worker(name: string, cost = 1, loops = 1, pauseMs = 0): { tokens: number } {
+    const quota = this.client().quota(name)
+    const count = { tokens: 0 }
+    const loop = async () => {
+      for (;;) {
+        await this.take(quota, cost)
+        count.tokens += cost
+        if (pauseMs > 0) await this.sleep(pauseMs)
+      }
+    }
+    for (let index = 0; index < loops; index++) void loop()
+    return count
+  }
+
+  /** In every interval of length t, each quota and those below it admitted at most burst + rate × t. */
+  assertBound(t: Test): void {
+    let excess = Number.NEGATIVE_INFINITY
+    for (const [name, { bandwidths }] of this.#wishes) {
+      const admitted = this.#admitted.filter(({ quota }) => this.#isWithin(quota, name))
+      for (const { tokens: refill, perMs, burst = refill } of bandwidths) {
+        let [level, levelMs] = [0, 0]
+        for (const { atMs, tokens } of admitted) {
+          level = Math.max(0, level - ((atMs - levelMs) * refill) / perMs) + tokens
+          levelMs = atMs
+          // Cluster time has whole milliseconds.
+          excess = Math.max(excess, level - burst - SPARE - refill / perMs)
+        }
+      }
+    }
+    t.ok(excess <= 0, `the bound holds (largest excess: ${excess.toFixed(2)} tokens)`)
+  }
+
+  #isWithin(quota: string | null | undefined, ancestor: string): boolean {
+    return (
+      typeof quota === 'string' && (quota === ancestor || this.#isWithin(this.#wishes.get(quota)?.parent, ancestor))
+    )
+  }
+}
+
+/** A bandwidth of `rate` tokens a second. */
+export const perSecond = (rate: number, burst: number) => ({ tokens: Math.round(rate * 10), perMs: 10_000, burst })
