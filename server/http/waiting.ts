@@ -155,8 +155,13 @@ export class Waiting {
   #tick(): void {
     this.#own.tick()
     const nowMs = this.#intake.clock.monotonicMs()
+    if (this.#open.size === 0) return
+    // Sessions are told to move to another member. An HTTP request can only be answered.
+    const { ready, unreadyCause } = this.#intake.replica
+    const cutOff = !ready && (unreadyCause === 'noLeader' || unreadyCause === 'lagging')
     for (const pending of [...this.#open]) {
       if (pending.dueMs <= nowMs) pending.unknown()
+      else if (cutOff) pending.cutOff()
       else pending.review()
     }
   }
@@ -240,6 +245,14 @@ class Pending implements Outlet {
 
   unknown(): void {
     this.#settle(ERRORS.OUTCOME_UNKNOWN.wire, ['no answer came in time; the request may or may not be executed', 0])
+  }
+
+  /** Ends a wait whose turn this member would not see in time. */
+  cutOff(): void {
+    if (this.#waiter === null) return
+    const detail =
+      'this member lost its quorum while the request waited; repeat it with the same Idempotency-Key to keep its place'
+    this.#settle(ERRORS.OUTCOME_UNKNOWN.wire, [detail, this.#intake.retryAfterMs()])
   }
 
   /** Ends a wait that could not begin now. */

@@ -8,8 +8,6 @@ import { REPLICA_LIMITS } from './limits.js'
 
 export class ApplyLag {
   #tickedMs: number
-  #applied = 0
-  #stalledMs = 0
   /** The newest entry that was known when the current round began. The round ends once it is applied. */
   #target = 0
   #roundMs = 0
@@ -24,18 +22,11 @@ export class ApplyLag {
     return Math.max(this.#roundMs, this.#lastRoundMs) >= REPLICA_LIMITS.stuckMsMax
   }
 
-  /** Entries have been waiting for too long, and none was applied meanwhile. */
-  stalledAt(applied: number): boolean {
-    return this.#stalledMs >= REPLICA_LIMITS.stuckMsMax && applied === this.#applied
-  }
-
   /** `newest`: the last entry known to exist, in this member's log or applied by another member. */
   tick(nowMs: number, applied: number, newest: number): void {
     const gainMs = Math.min(nowMs - this.#tickedMs, LOG_LIMITS.gainMsMax)
     this.#tickedMs = nowMs
     const waiting = applied < newest
-    this.#stalledMs = waiting && applied === this.#applied ? this.#stalledMs + gainMs : 0
-    this.#applied = applied
     if (waiting && applied < this.#target) {
       this.#roundMs += gainMs
       return

@@ -20,7 +20,7 @@ import {
   wallMs,
 } from '@leasehold/protocol'
 import type { Draft, ReplicatedLog } from '../log/index.js'
-import { FORWARD, type ForwardedBatch, type ForwardRefusal, REFUSAL } from '../log/index.js'
+import { FORWARD, type ForwardedBatch, type ForwardRefusal, LOG_LIMITS, REFUSAL } from '../log/index.js'
 import type { Applied, Entry } from '../machine/index.js'
 import type { Clock, Telemetry } from '../ports/index.js'
 import { Admission, askerOf } from './admission.js'
@@ -89,6 +89,9 @@ export class Outbound {
   #term: Term | null = null
   #leader: PeerId | null = null
   #leaderlessMs: number
+  /** How long commands have been in flight without any entry being applied. Counted in clamped ticks: a pause is no stall. */
+  #stalledMs = 0
+  #tickedMs: number
   /** The leader refused a batch that is to be sent again: not before the next tick. */
   #refused = false
   /** A close is already set for this turn. */
@@ -113,7 +116,7 @@ export class Outbound {
     const over = () => hooks.guard(() => this.advance())
     this.#patience = new Patience(options.clock, taken, over)
     this.#returning = new Returning(options.clock, over)
-    this.#leaderlessMs = options.clock.monotonicMs()
+    this.#leaderlessMs = this.#tickedMs = options.clock.monotonicMs()
     this.admission = new Admission(askerOf(options))
   }
 
@@ -224,12 +227,18 @@ export class Outbound {
     if (this.#leading) {
       if (this.admission.run !== null) this.#beats.tick(nowMs, this.#machine.current.timed)
     }
+    const gainMs = Math.min(nowMs - this.#tickedMs, LOG_LIMITS.gainMsMax)
+    this.#tickedMs = nowMs
+    this.#stalledMs = this.inFlight > 0 ? this.#stalledMs + gainMs : 0
+    // No outcome will be known here soon: callers can retry on another member.
+    if (this.leaderless || this.#stalledMs >= REPLICA_LIMITS.stuckMsMax) this.abandon()
     this.gathering.expire(nowMs, this.#late)
     this.advance()
   }
 
   /** An entry was applied: what of this member is to be answered now, if it was its batch. */
   applied(entry: Entry, { executed, replies, moreDue }: Applied): Pending | null {
+    this.#stalledMs = 0
     this.admission.applied(entry, replies)
     if (moreDue && this.#leading) this.#beats.sweepDue()
     if (entry.batch === 0 || entry.member !== this.#memberId || entry.run !== this.admission.run) return null
@@ -251,6 +260,7 @@ export class Outbound {
 
   /** Of batches that were sent nobody knows any more what becomes; what has only gathered is not executed. */
   abandon(): void {
+    this.#stalledMs = 0
     for (const batch of this.#origin.abandon()) this.#refuseAll(batch, 'OUTCOME_UNKNOWN')
     for (let batch = this.gathering.take(); batch !== null; batch = this.gathering.take()) {
       this.#refuseAll(batch, 'NO_QUORUM')

@@ -43,7 +43,7 @@ import { Retention } from './retention.js'
 import type { AppliedState, MachineInUse } from './statemachine.js'
 import { Ticks } from './ticks.js'
 import { Watchdog } from './watchdog.js'
-import { STALLED, STUCK } from './words.js'
+import { STUCK } from './words.js'
 
 const REMOVED = 'this member was removed from its cluster; nothing was executed'
 
@@ -175,7 +175,6 @@ export class Shell implements Replica {
       this.#pipeline.refuse(to, id, attempt, this.#state === 'starting' ? 'NO_QUORUM' : 'SHUTTING_DOWN')
     } else if (this.#standing === 'removed') this.#pipeline.refuse(to, id, attempt, 'NO_QUORUM', REMOVED)
     else if (this.#stuck) this.#pipeline.refuse(to, id, attempt, 'NO_QUORUM', STUCK)
-    else if (this.#stalled) this.#pipeline.refuse(to, id, attempt, 'NO_QUORUM', STALLED)
     else if (this.#pipeline.format < formatOf(command)) this.#pipeline.refuse(to, id, attempt, 'UPGRADE_PENDING')
     else if (this.#pipeline.format < POOL_REPLACEMENT_FORMAT && hasPoolExtension(command))
       this.#pipeline.refuse(to, id, attempt, 'INVALID_ARGUMENT', EXTENSION_PENDING)
@@ -189,10 +188,6 @@ export class Shell implements Replica {
   /** Its disk may answer again; one that has failed is no longer asked, nor is anybody told. */
   get #stuck(): boolean {
     return this.#watchdog.stuck && !this.#store.failed
-  }
-
-  get #stalled(): boolean {
-    return this.#lag.stalledAt(this.#pipeline.appliedIndex) && !this.#store.failed
   }
 
   detach(to: Recipient): void {
@@ -267,10 +262,9 @@ export class Shell implements Replica {
     this.#watchdog.tick(nowMs, this.#store.flushing)
     if (this.#state === 'dead') return false
     this.#log.tick(this.#watchdog.slow)
-    const { appliedIndex, standings, serving } = this.#pipeline
+    const { appliedIndex, standings } = this.#pipeline
     this.#lag.tick(nowMs, appliedIndex, Math.max(this.#log.lastIndex, standings.appliedMax))
-    // No outcome will be known here soon: callers can retry on another member.
-    if (this.#stuck || this.#stalled || !serving) this.#pipeline.abandon()
+    if (this.#stuck) this.#pipeline.abandon()
     const rests = this.#pipeline.tick(nowMs, nowMs + LOG_LIMITS.tickMs)
     if (this.#state !== 'serving') return false
     this.#lookUp()

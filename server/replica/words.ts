@@ -10,6 +10,4 @@ export const MISSED =
 
 export const STUCK = "this member's disk does not answer; nothing was executed"
 
-export const STALLED = 'this member cannot commit or apply writes now; nothing was executed; try another member'
-
 export const textOf = (code: ErrorCode) => `${ERRORS[code].title}. ${ERRORS[code].help}`

@@ -141,6 +141,20 @@ t.test('a full front door says when to come back, and that nothing was executed'
   t.same([intake.inFlight, intake.inFlightBytes], [0, 0])
 })
 
+t.test('a wait outlasts an election, and ends with OUTCOME_UNKNOWN once the member has no quorum', async (t) => {
+  const { send, replica, came, clock } = await scripted(t)
+  const waiting = send({ waitMs: 600_000 }, { 'idempotency-key': 'k' })
+  await came(1)
+  replica.answer(QUEUED, [waiterId(1)], 0)
+  replica.leader = null
+  clock.advance(1_000)
+  t.equal(replica.detached.length, 0)
+  replica.ready = false
+  clock.advance(1_000)
+  t.match((await waiting).json(), { status: 504, code: 'OUTCOME_UNKNOWN', detail: /lost its quorum/ })
+  t.equal(replica.detached.length, 1, 'the waiter is reported lost, so it blocks nobody if it does not come back')
+})
+
 t.test('bytes are counted, too, and waits apart', async (t) => {
   const { send, came, replica, intake } = await scripted(t, { inFlightBytesMax: 1_000, waitingMax: 1 })
   const large = send({ meta: 'm'.repeat(900) })

@@ -1,4 +1,4 @@
-/** A member that cannot commit answers its writes and queued acquires within 2 s, and a retry elsewhere takes effect once. */
+/** A member that cannot commit answers its writes within 2 s, and a retry elsewhere takes effect once. */
 import { ERRORS, OFFERED, OK, QUEUED } from '@leasehold/protocol'
 import t from 'tap'
 import { Cluster, type Member } from './cluster.js'
@@ -47,28 +47,27 @@ for (const [size, role, cutAfterMs] of [
 }
 
 for (const role of ['leader', 'follower']) {
-  t.test(`a queued acquire at a partitioned ${role} keeps its place if it is retried`, async (t) => {
+  t.test(`an acquire queued through a partitioned ${role} keeps its place, whether or not it is retried`, async (t) => {
     const cluster = await Cluster.of(3)
     const cutOff = memberIn(cluster, role)
     const other = cluster.members.find((member) => member !== cutOff)!
     const token = tokenOf(await other.call(acquire('a')))
     const waiter = (holder: string) => acquire('a', holder, { waitMs: 600_000, request: request(1) })
-    const [gone, retrying] = [cutOff.ask(waiter('gone')), cutOff.ask(waiter('retrying'))]
-    await cluster.until(retrying.first)
+    const [, staying] = [cutOff.ask(waiter('retrying')), cutOff.ask(waiter('staying'))]
+    await cluster.until(staying.first)
     await cluster.until(other.ask(waiter('later')).first)
     isolate(cluster, cutOff)
-    const replies = await cluster.until(Promise.all([gone.last, retrying.last]), 2_000)
-    t.same(
-      replies.map(({ code }) => code),
-      [UNKNOWN, UNKNOWN],
-    )
+    await cluster.run(2_000)
     const retry = other.ask(waiter('retrying'), 2)
     t.equal((await cluster.until(retry.first)).code, QUEUED)
     cluster.network.heal()
-    await cluster.run(6_000)
+    await cluster.settled()
     t.equal(other.replica.status.waiters, 3)
     await other.call(release('a', token))
-    t.equal((await cluster.until(retry.last, 4_000)).code, OFFERED)
+    const offer = await cluster.until(retry.last, 100)
+    t.equal(offer.code, OFFERED)
+    await other.call(release('a', tokenOf(offer)))
+    t.equal((await cluster.until(staying.last, 100)).code, OFFERED)
     await cluster.close()
   })
 }
@@ -80,7 +79,6 @@ t.test('a write that waits for followers with hung disks is answered within 2 s'
   for (const { disk } of followers) disk.before = () => new Promise<void>((resolve) => void hung.push(resolve))
   const command = acquire('a', 'h', { request: request(1) })
   t.equal((await cluster.until(leader.ask(command).last, 2_000)).code, UNKNOWN)
-  t.equal((await cluster.until(leader.ask(acquire('b')).last, 10)).code, ERRORS.NO_QUORUM.wire)
   for (const { disk } of followers) disk.before = () => {}
   for (const resolve of hung) resolve()
   await cluster.settled()
