@@ -53,7 +53,8 @@ const NEEDS: Readonly<Record<Op, readonly [Verb, Verb?] | null>> = {
   [OP.poolWatch]: ['pool:read'],
   [OP.shardGet]: ['pool:read'],
   [OP.accessChange]: ['access:manage'],
-  [OP.cancelWait]: null,
+  // For the HTTP route, which has a name. On a session a cancel has none, and needs nothing.
+  [OP.cancelWait]: ['lease:hold'],
   [OP.unwatch]: null,
   [OP.poolUnwatch]: null,
   [OP.time]: null,
