@@ -2,7 +2,7 @@
 import type { Client } from '@leasehold/client'
 import { OP } from '@leasehold/protocol'
 import t from 'tap'
-import { failure } from './claim.js'
+import { claim, failure } from './claim.js'
 import { FakeWorld } from './fake.js'
 
 const LATENCY_MS = 10
@@ -57,6 +57,19 @@ for (const [name, prepare] of Object.entries(CALLS)) {
     t.same(failed, [])
   })
 }
+
+claim("waiting for a pool's map succeeds", async (t, cluster) => {
+  const worker = cluster.client()
+  await cluster.until(worker.setPool('p', { settleMs: 0 }))
+  await cluster.until(worker.pool('p').join('w1', { ttl: '1h' }))
+  cluster.network.latencyMs = () => LATENCY_MS
+  for (const lengthMs of [1_990, 2_010, 12_000]) {
+    const machine = cluster.machine()
+    const ready = cluster.client({ machine }).pool('p').ready({ timeout: '2s' })
+    machine.stall(lengthMs)
+    await t.resolves(cluster.until(ready), `${lengthMs} ms`)
+  }
+})
 
 t.test('a stall that ends just before a long timeout leaves the request time to be sent', async (t) => {
   for (const timeout of [1_000, 1_020, 2_000, 10_000, 60_000]) {

@@ -1,0 +1,146 @@
+/**
+ * Every optional property of every public option type accepts `undefined`, and treats it as absent. Each object below
+ * must list all optional properties of its type, or this file does not compile.
+ */
+import { readFileSync } from 'node:fs'
+import type * as Main from '@leasehold/client'
+import type * as Fence from '@leasehold/client/fence'
+import { createFence, fenceHook, memoryFenceStore, sqlFence } from '@leasehold/client/fence'
+import type * as RateLimit from '@leasehold/client/ratelimit'
+import { addressKey, rateLimitMiddleware } from '@leasehold/client/ratelimit'
+import type * as Testing from '@leasehold/client/testing'
+import { createTestCluster } from '@leasehold/client/testing'
+import t from 'tap'
+
+type OptionalKeys<T> = { [K in keyof T]-?: object extends Pick<T, K> ? K : never }[keyof T]
+
+/** Requires every optional property of T, with the value `undefined` if T accepts that. */
+type Unset<T> = { [K in OptionalKeys<T>]: Record<K, undefined> extends Pick<T, K> ? undefined : never }
+
+const _ = undefined
+// @ts-expect-error: the option does not accept undefined
+void ({ strict: _ } satisfies Unset<{ strict?: string }>)
+// @ts-expect-error: the option is not listed
+void ({} satisfies Unset<{ added?: string | undefined }>)
+
+const wait: Unset<Main.WaitOptions> = { signal: _, timeout: _, criticality: _ }
+const page = { ...wait, prefix: _, after: _, limit: _ }
+const tryAcquire: Unset<Main.TryAcquireOptions> = { ...wait, ttl: _, holder: _, lockDelay: _, meta: _ }
+const acquire: Unset<Main.AcquireOptions> = { ...tryAcquire, wait: _, priority: _ }
+const lead: Unset<Main.LeadOptions> = { ...acquire, min: _, onError: _ }
+const handover: Unset<Main.HandoverOptions> = { ...wait, drain: _, to: _ }
+const get: Unset<Main.GetOptions> = { ...wait, maxAge: _, maxStale: _ }
+const list: Unset<Main.ListOptions> = page
+const history: Unset<Main.HistoryOptions> = { ...page, name: _, pools: _ }
+const watch: Unset<Main.WatchOptions> = { prefix: _, after: _, pools: _, signal: _ }
+const close: Unset<Main.CloseOptions> = { release: _ }
+const retries: Unset<Main.RetryOptions> = { start: _, max: _, perSuccess: _, pause: _, pauseMax: _ }
+const tls: Unset<Main.TlsOptions> = { ca: _, cert: _, key: _ }
+const clientOptions: Unset<Main.ClientOptions> = {
+  ...{ name: _, holder: _, credential: _, credentialFile: _, drift: _, timeout: _, attemptTimeout: _ },
+  ...{ retries: _, criticality: _, cache: _, tls: _ },
+}
+
+const bandwidth: Unset<Main.QuotaWish['bandwidths'][number]> = { burst: _ }
+const quotaWish: Unset<Main.QuotaWish> = {
+  ...{ parent: _, weight: _, guaranteedPercent: _, borrow: _, initial: _ },
+  ...{ perKey: _, shadow: _, whenUnavailable: _, keys: _, plans: _ },
+}
+const take: Unset<Main.TakeOptions> = { ...wait, upTo: _ }
+const admit: Unset<Main.AdmitOptions> = { ...wait, plan: _ }
+const reserve: Unset<Main.ReserveOptions> = admit
+const item: Unset<Main.QuotaItem> = { cost: _, key: _, plan: _ }
+const quotaList: Unset<Main.QuotaListOptions> = page
+const topKeys: Unset<Main.TopKeysOptions> = { ...wait, limit: _ }
+
+const poolWish: Unset<Main.PoolWish> = {
+  ...{ shardSize: _, class: _, overlapMax: _, workersMax: _, workerBytesMax: _ },
+  ...{ replacementsMax: _, forgetMs: _, settleMs: _, lookbackMs: _ },
+}
+const poolChange: Unset<Main.PoolChangeOptions> = { ...wait, ifVersion: _ }
+const poolList: Unset<Main.PoolListOptions> = page
+const poolOptions: Unset<Main.PoolOptions> = { file: _ }
+const join: Unset<Main.JoinOptions> = { ...wait, zone: _, weight: _, ttl: _, wait: _ }
+const shard: Unset<Main.ShardOptions> = { layer: _, size: _, lookback: _ }
+
+const skip = _
+const rateLimit: Unset<RateLimit.RateLimitOptions<unknown>> = {
+  ...{ cost: _, key: _, plan: _, skip, withoutKey: _ },
+  ...{ wait: _, whenUnavailable: _, whenMissing: _, body: _ },
+}
+const address: Unset<RateLimit.AddressKeyOptions> = { v6: _ }
+const hook: Unset<Fence.FenceHookOptions<Fence.RequestLike>> = { header: _ }
+const sql: Unset<Fence.SqlFenceOptions> = { tokenColumn: _, removedColumn: _, parameters: _ }
+
+const machine: Unset<Testing.MachineOptions> = { rate: _, monotonicMs: _, wallMs: _, uptimeMs: _ }
+const network: Unset<Testing.NetworkOptions> = { latencyMs: _ }
+const tampering: Unset<Testing.Tampering> = { log: _, replica: _ }
+const clusterOptions: Unset<Testing.TestClusterOptions> = { ...network, seed: _, member: _, tampering: _ }
+const testClient: Unset<Testing.TestClientOptions> = { ...clientOptions, machine: _ }
+
+/** Uses every option type once, with its options passed through `o`. Returns what can be observed. */
+async function useAll(o: <T extends object>(options: T) => Partial<T>): Promise<unknown[]> {
+  await using cluster = await createTestCluster({ ...o(clusterOptions), member: o(machine), tampering: o(tampering) })
+  const client = cluster.client(o(testClient))
+  const other = cluster.client({ retries: o(retries), tls: o(tls), holder: 'other' })
+  const seen: unknown[] = []
+  const see = async (result: Promise<unknown>) => seen.push(await cluster.until(result))
+
+  const change = client.watch(o(watch)).next()
+  await cluster.until(client.ready(o(wait)))
+  const lease = await cluster.until(client.acquire('a', o(acquire)))
+  await see(change)
+  await see(other.tryAcquire('a', o(tryAcquire)))
+  await see(client.get('a', o(get)))
+  await see(client.list(o(list)))
+  const waitedFromMs = cluster.time.nowMs
+  const errors: unknown[] = []
+  const leading = other.lead('a', o(lead), async () => 'stop').catch((error) => errors.push(error))
+  await cluster.advance(100)
+  await see(client.get('a').then((info) => info?.waiters))
+  await see(lease.handover(o(handover)))
+  await see(leading.then(() => [errors, cluster.time.nowMs - waitedFromMs]))
+  await see(client.history(o(history)).next())
+
+  const bandwidths = [{ tokens: 10, perMs: 60_000, ...o(bandwidth) }]
+  await see(client.setQuota('q', { bandwidths, ...o(quotaWish) }))
+  await see(client.setQuota('k', { bandwidths, perKey: true, plans: { pro: { bandwidths } } }))
+  await see(client.admit('k', 'acme', 1, o(admit)))
+  await see(client.takeAll([{ quota: 'q', ...o(item) }]))
+  await see(client.quota('q').take(1, o(take)))
+  await see(client.quota('k').reserve(2, { key: 'acme', ...o(reserve) }))
+  await see(client.listQuotas(o(quotaList)))
+  await see(client.topKeys('k', o(topKeys)))
+  const response = { statusCode: 200, setHeader() {}, end() {} }
+  await see(new Promise((next) => rateLimitMiddleware(client, 'q', o(rateLimit))({ headers: {} }, response, next)))
+
+  await see(client.setPool('p', o(poolWish), o(poolChange)))
+  const pool = client.pool('p', o(poolOptions))
+  await see(pool.join('w1', o(join)).then((worker) => worker.remainingMs()))
+  await see(pool.ready().then(() => pool.shardOf('acme', o(shard))))
+  await see(client.listPools(o(poolList)))
+  await see(client.close(o(close)))
+
+  const reply: Fence.ReplyLike = { code: () => reply, header: () => reply, send: (problem) => problem }
+  await see(fenceHook(createFence(memoryFenceStore()), { resource: () => 'r', ...o(hook) })({ headers: {} }, reply))
+  seen.push(sqlFence({ table: 't', key: ['id'], ...o(sql) }).remove({ id: 1 }, 1))
+  seen.push(addressKey('2001:db8::1', o(address)))
+  return seen
+}
+
+t.test('an option that is undefined behaves like one that is absent', async (t) => {
+  t.strictSame(await useAll((options) => options), await useAll(() => ({})))
+})
+
+t.test('this file covers every exported option type', async (t) => {
+  const read = (path: string) => readFileSync(new URL(`../../../${path}`, import.meta.url), 'utf8')
+  const own = read('test/client/optional-options.test.ts')
+  const exported = ['', 'fence/', 'ratelimit/', 'testing/'].flatMap(
+    (entry) => read(`client/${entry}index.ts`).match(/\b[A-Z]\w*(?:Options|Wish)\b/g) ?? [],
+  )
+  t.ok(exported.length > 20)
+  t.same(
+    exported.filter((name) => !new RegExp(`Unset<\\w+\\.${name}\\b`).test(own)),
+    [],
+  )
+})
