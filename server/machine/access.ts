@@ -1,4 +1,5 @@
 /** Keys and roles. Access is on as soon as there is one of either, and no command takes the last of them away. */
+
 import {
   type AccessKey,
   hasRole,
@@ -9,6 +10,7 @@ import {
   rulesOfFields,
 } from '@leasehold/protocol'
 import type { Row } from './changes.js'
+import { ROW_BYTES, roleBytes, textBytes } from './heap-bytes.js'
 import { type Codec, Table } from './table.js'
 
 /** Certificates and tokens may bring any number of principals. */
@@ -22,6 +24,7 @@ const kept = <T>(value: T): Kept<T> => ({ saved: 0, change: -1, value })
 const keyCodec: Codec<Kept<AccessKey>> = {
   name: 'accesskeys',
   keyOf: ({ value }) => value.id,
+  bytesOf: ({ value }) => ROW_BYTES.accessKey + textBytes(value.principal) + textBytes(value.createdBy),
   encode: ({ value }) => [value.hash, value.principal, value.createdBy, value.createdMs],
   decode: (id, f) => kept({ id, hash: f.text(), principal: f.text(), createdBy: f.text(), createdMs: f.int() }),
 }
@@ -29,6 +32,7 @@ const keyCodec: Codec<Kept<AccessKey>> = {
 const roleCodec: Codec<Kept<Role>> = {
   name: 'roles',
   keyOf: ({ value }) => value.name,
+  bytesOf: ({ value }) => roleBytes(value),
   encode: ({ value }) => [value.version, value.principals.join(' '), ...ruleFields(value.rules)],
   decode: (name, f) =>
     kept({ name, version: f.int(), principals: principalsOf(f.text()), rules: rulesOfFields(f.rest()) }),

@@ -2,8 +2,10 @@
  * Endings that are stored together. A busy member has its 131,072 all the time, and as objects they would be most of what its garbage collector walks
  * over. So a row is one list of numbers and one text, and takes the list over from the row that it ousts.
  */
+
 import type { LossReason } from '@leasehold/protocol'
 import type { Row } from './changes.js'
+import { ROW_BYTES } from './heap-bytes.js'
 import type { Codec } from './table.js'
 
 export interface Ending {
@@ -35,6 +37,10 @@ export class EndingRow implements Row {
   constructor(number: number, ousted?: EndingRow) {
     this.number = number
     this.#numbers = ousted === undefined ? [] : ousted.#numbers
+  }
+
+  get bytes(): number {
+    return this.size * ROW_BYTES.ending + this.#text.length
   }
 
   get lastMs(): number {
@@ -84,6 +90,7 @@ export class EndingRow implements Row {
 export const endingCodec: Codec<EndingRow> = {
   name: 'endings',
   keyOf: (row) => String(row.number),
+  bytesOf: (row) => row.bytes,
   encode: (row) => {
     const fields: (number | string | null)[] = []
     for (let place = 0; place < row.size; place++) {

@@ -1,6 +1,6 @@
 /**
  * What became of ended grants, so that whoever comes with an old token learns why it is old. Kept for an hour, and for
- * the last 131,072 grants at most; after that a token is unknown. They are stored 256 to a row, in the order in which
+ * the last 131,072 grants at most (fewer under a small memory budget); after that a token is unknown. They are stored 256 to a row, in the order in which
  * they ended, so that a release costs no row of its own.
  */
 import { type Ending, EndingRow, endingCodec } from './endingrow.js'
@@ -35,7 +35,9 @@ export class Endings {
       this.#newest = row
       this.table.insert(String(row.number), row)
     }
+    const bytesBefore = row.bytes
     row.add(ending)
+    this.table.resized(row, bytesBefore)
     this.#link(row, row.size - 1)
     this.table.touch(row)
   }

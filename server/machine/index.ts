@@ -1,6 +1,7 @@
 export type { AccessView } from './access.js'
 export * from './entry.js'
 export { foundingEntry } from './founding.js'
+export { roleBytes, specBytes } from './heap-bytes.js'
 export { MACHINE_LIMITS, type MachineLimits } from './limits.js'
 export { Machine } from './machine.js'
 export type { MemberView } from './members.js'

@@ -10,6 +10,8 @@ export abstract class Kept<R extends Row & Linked<R>> {
   protected readonly changes: Changes<R>
   protected readonly line = new Fifo<R>()
   protected count = 0
+  /** The estimated heap size of all rows. */
+  bytes = 0
 
   constructor(limits: MachineLimits, meta: MetaTable, keyOf: (row: R) => string) {
     this.limits = limits

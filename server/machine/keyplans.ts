@@ -1,5 +1,7 @@
 /** Keys that have a plan of their own in a quota with a limit for each key: whoever takes under them has it, whatever plan he names. */
+
 import type { Row } from './changes.js'
+import { ROW_BYTES, textBytes } from './heap-bytes.js'
 import { type Codec, Table } from './table.js'
 
 export interface KeyPlan extends Row {
@@ -14,6 +16,7 @@ const rowKey = (quota: string, key: string): string => `${quota} ${key}`
 const codec: Codec<KeyPlan> = {
   name: 'keyplans',
   keyOf: ({ quota, key }) => rowKey(quota, key),
+  bytesOf: ({ quota, key }) => ROW_BYTES.keyPlan + 2 * textBytes(rowKey(quota, key)),
   encode: ({ plan }) => [plan],
   decode: (key, fields) => {
     const space = key.indexOf(' ')

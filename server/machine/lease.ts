@@ -1,6 +1,8 @@
 /** One name's row: a grant, an offer of one, or the delay after an unclean end. A name without a row is free. */
+
 import type { Row } from './changes.js'
 import type { Due } from './due.js'
+import { nameBytes, ROW_BYTES, textBytes } from './heap-bytes.js'
 import type { Codec } from './table.js'
 
 /** Numbers are stored; never reuse one. */
@@ -37,6 +39,12 @@ export interface Lease extends Row, Due {
 export const leaseCodec: Codec<Lease> = {
   name: 'leases',
   keyOf: (lease) => lease.name,
+  bytesOf: (lease) =>
+    ROW_BYTES.lease +
+    nameBytes(lease.name) +
+    nameBytes(lease.holder) +
+    nameBytes(lease.principal) +
+    textBytes(lease.meta),
   encode: (lease) => [
     lease.state,
     lease.token,

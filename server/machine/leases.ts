@@ -74,7 +74,9 @@ export class Leases {
     lease.token = token
     lease.renewals = 0
     this.renewals.forget(lease)
+    const bytesBefore = this.table.bytesOf(lease)
     this.#fill(lease, grant)
+    this.table.resized(lease, bytesBefore)
     this.#tokens.ended()
     this.#tokens.add(lease)
     this.#moveEnd(lease, endMs)

@@ -54,6 +54,7 @@ export class Machine {
   #derived = false
   /** Everything that storage writes down and loads. */
   readonly tables: readonly StoredTable[]
+  readonly #sized: readonly { readonly bytes: number }[]
 
   /**
    * Limits other than the usual are for tests: they are part of the state's meaning, the same on every member for
@@ -64,7 +65,7 @@ export class Machine {
     assertMachineLimits(all)
     const state = new State(all, formatMax)
     this.#rows = state
-    this.tables = [
+    const tables = [
       state.meta,
       state.leases.table,
       state.leases.renewals.table,
@@ -85,6 +86,8 @@ export class Machine {
       state.access.keyTable,
       state.access.roleTable,
     ]
+    this.tables = tables
+    this.#sized = tables
   }
 
   /** Builds what is derived from loaded rows. Safe to call twice; the first use of the machine calls it, too. */
@@ -269,6 +272,17 @@ export class Machine {
   }
   get waiterCount(): number {
     return this.#state.waiters.size
+  }
+  /** The estimated heap size of the whole state (heap-bytes.ts). */
+  get stateBytes(): number {
+    let bytes = this.#state.pools.shards.indexBytes
+    for (const table of this.#sized) bytes += table.bytes
+    return bytes
+  }
+  /** Of the tombstones of ended grants. */
+  get endingsSize(): { readonly rows: number; readonly bytes: number } {
+    const { size, bytes } = this.#state.endings.table
+    return { rows: size, bytes }
   }
   /** Records of requests, and marks of sessions. */
   get rememberedCount(): number {

@@ -3,6 +3,7 @@
  * happens, level + outstanding <= burst: refill stops at what is not outstanding, and whatever changes a level, what is outstanding, the rate or the
  * burst refills first, under what held until then.
  */
+
 import {
   type Bandwidth,
   type Flow,
@@ -21,6 +22,7 @@ import {
 import type { Row } from './changes.js'
 import type { Due } from './due.js'
 import type { FieldReader } from './fields.js'
+import { nameBytes, ROW_BYTES, specBytes } from './heap-bytes.js'
 import type { Codec } from './table.js'
 
 export interface Bucket extends Level {
@@ -143,6 +145,7 @@ const MADE = 4
 export const quotaCodec: Codec<Quota> = {
   name: 'quotas',
   keyOf: (quota) => quota.name,
+  bytesOf: (quota) => ROW_BYTES.quota + nameBytes(quota.name) + specBytes(quota.spec),
   encode: (quota) => {
     const fields: unknown[] = [quota.version, quota.refilledMs, quota.outstanding, flagsOf(quota)]
     if (quota.made > 0) fields.push(quota.made)

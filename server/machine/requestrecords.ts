@@ -3,8 +3,10 @@
  * passes them, or after the retention, counted from their outcome. No live record makes room for another: who fills his
  * bound is refused.
  */
+
 import type { StoredTable } from './entry.js'
 import { FieldReader } from './fields.js'
+import { nameBytes, ROW_BYTES, textBytes } from './heap-bytes.js'
 import { Kept } from './kept.js'
 import type { MachineLimits } from './limits.js'
 import type { MetaTable } from './meta.js'
@@ -35,6 +37,7 @@ export class RequestRecords extends Kept<RequestRecord> implements StoredTable<R
     scope.records.set(key, record)
     scope.principal.count++
     this.count++
+    this.bytes += bytesOf(record)
     this.changes.insert(record)
     return record
   }
@@ -57,8 +60,10 @@ export class RequestRecords extends Kept<RequestRecord> implements StoredTable<R
     this.#unsettle(record)
     record.outcome = outcome
     record.ref = ref
+    this.bytes -= outcomeBytes(record)
     record.holder = holder
     record.meta = meta
+    this.bytes += outcomeBytes(record)
     record.order = ++this.meta.row.order
     record.atMs = this.meta.row.timeMs
     this.line.append(record)
@@ -108,6 +113,7 @@ export class RequestRecords extends Kept<RequestRecord> implements StoredTable<R
     scope.records.set(record.key, record)
     scope.principal.count++
     this.count++
+    this.bytes += bytesOf(record)
   }
   *rows(): Generator<readonly [string, RequestRecord], void> {
     for (const scope of this.#scopes.all()) {
@@ -135,6 +141,7 @@ export class RequestRecords extends Kept<RequestRecord> implements StoredTable<R
     record.scope.records.delete(record.key)
     record.scope.principal.count--
     this.count--
+    this.bytes -= bytesOf(record)
     this.changes.remove(record)
   }
 
@@ -147,6 +154,12 @@ export class RequestRecords extends Kept<RequestRecord> implements StoredTable<R
   protected stale(record: RequestRecord): boolean {
     return record.order > 0 && this.past(record.atMs)
   }
+}
+
+const outcomeBytes = ({ holder, meta }: RequestRecord): number => textBytes(holder) + textBytes(meta)
+
+function bytesOf(record: RequestRecord): number {
+  return ROW_BYTES.record + (typeof record.key === 'string' ? nameBytes(record.key) : 0) + outcomeBytes(record)
 }
 
 function fresh(scope: Scope, key: number | string, digest: number): RequestRecord {

@@ -8,10 +8,14 @@
 import { ChurnMap } from './churnmap.js'
 import type { StoredTable } from './entry.js'
 import { FieldReader } from './fields.js'
+import { nameBytes, ROW_BYTES } from './heap-bytes.js'
 import { Kept } from './kept.js'
 import type { MachineLimits } from './limits.js'
 import type { MetaTable } from './meta.js'
 import { type Mark, markKey, type Principal, type Scope } from './requestrecord.js'
+
+/** Includes its mark. */
+const bytesOf = ({ principal, name }: Scope): number => ROW_BYTES.scope + nameBytes(principal.name) + nameBytes(name)
 
 /** In line are the marks, in the order of raises. */
 export class Scopes extends Kept<Mark> implements StoredTable<Mark> {
@@ -36,6 +40,7 @@ export class Scopes extends Kept<Mark> implements StoredTable<Mark> {
     if (scope === undefined) {
       scope = { principal: owner, name, records: new ChurnMap(), mark: null }
       owner.scopes.set(name, scope)
+      this.bytes += bytesOf(scope)
     }
     return scope
   }
@@ -82,6 +87,7 @@ export class Scopes extends Kept<Mark> implements StoredTable<Mark> {
   close(scope: Scope): void {
     if (scope.mark !== null || scope.records.now.size > 0) return
     scope.principal.scopes.delete(scope.name)
+    this.bytes -= bytesOf(scope)
     if (scope.principal.scopes.size === 0) this.#principals.delete(scope.principal.name)
   }
 

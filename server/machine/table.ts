@@ -2,15 +2,19 @@
  * A table of the machine's state: a Map that remembers which rows changed since storage last asked. The set of changed
  * rows is what gets written down, so no snapshot ever stops the world. Rows are changed in place and then touched.
  */
+
 import { type Change, Changes, type Row } from './changes.js'
 import { ChurnMap } from './churnmap.js'
 import type { StoredTable } from './entry.js'
 import { FieldReader } from './fields.js'
+import { ROW_BYTES } from './heap-bytes.js'
 
 /** How the rows of one table are stored. The key is not repeated among the fields. */
 export interface Codec<R extends Row> {
   readonly name: string
   keyOf(row: R): string
+  /** The row's estimated heap size (heap-bytes.ts); ROW_BYTES.other if left out. If it changes, call `resized`. */
+  bytesOf?(row: R): number
   encode(row: R): readonly unknown[]
   decode(key: string, fields: FieldReader): R
 }
@@ -20,6 +24,7 @@ export class Table<R extends Row> implements StoredTable<R> {
   readonly #rows = new ChurnMap<string, R>()
   readonly #changes: Changes<R>
   readonly #reader = new FieldReader()
+  #bytes = 0
 
   constructor(codec: Codec<R>) {
     this.#codec = codec
@@ -31,6 +36,10 @@ export class Table<R extends Row> implements StoredTable<R> {
   }
   get size(): number {
     return this.#rows.now.size
+  }
+  /** The estimated heap size of all rows. */
+  get bytes(): number {
+    return this.#bytes
   }
   get changeCount(): number {
     return this.#changes.count
@@ -45,6 +54,7 @@ export class Table<R extends Row> implements StoredTable<R> {
   insert(key: string, row: R): void {
     this.#rows.set(key, row)
     this.#changes.insert(row)
+    this.#bytes += this.bytesOf(row)
   }
   /** Says that the row was changed in place. */
   touch(row: R): void {
@@ -53,6 +63,14 @@ export class Table<R extends Row> implements StoredTable<R> {
   remove(key: string, row: R): void {
     this.#rows.delete(key)
     this.#changes.remove(row)
+    this.#bytes -= this.bytesOf(row)
+  }
+  bytesOf(row: R): number {
+    return this.#codec.bytesOf?.(row) ?? ROW_BYTES.other
+  }
+  /** The row was changed in place, and had this size before. */
+  resized(row: R, bytesBefore: number): void {
+    this.#bytes += this.bytesOf(row) - bytesBefore
   }
   /** No row must be removed meanwhile. */
   values(): IterableIterator<R> {
@@ -71,6 +89,7 @@ export class Table<R extends Row> implements StoredTable<R> {
     reader.done()
     row.saved = saved
     this.#rows.set(key, row)
+    this.#bytes += this.bytesOf(row)
   }
   rows(): IterableIterator<readonly [string, R]> {
     return this.#rows.now.entries()

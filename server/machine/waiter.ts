@@ -1,6 +1,8 @@
 /** A queued acquire: what was asked for, and until when it waits. */
+
 import type { Row } from './changes.js'
 import type { Due } from './due.js'
+import { nameBytes, ROW_BYTES, textBytes } from './heap-bytes.js'
 import type { RequestRecord } from './requestrecord.js'
 import type { Codec } from './table.js'
 
@@ -29,6 +31,8 @@ export interface Waiter extends Row, Due {
 export const waiterCodec: Codec<Waiter> = {
   name: 'waiters',
   keyOf: (waiter) => String(waiter.id),
+  bytesOf: (w) =>
+    ROW_BYTES.waiter + nameBytes(w.name) + nameBytes(w.holder) + nameBytes(w.principal) + textBytes(w.meta),
   encode: (w) => [
     w.name,
     w.holder,

@@ -12,6 +12,8 @@ export class EmptyState implements AppliedState {
   leaseCount = 0
   waiterCount = 0
   rememberedCount = 0
+  stateBytes = 0
+  endingsSize = { rows: 0, bytes: 0 }
   remembered: AppliedState['remembered'] = () => 'nothing'
   readonly format: number = 1
   lease: AppliedState['lease'] = () => null

@@ -77,7 +77,9 @@ function set(state: State, command: QuotaSet, record: RequestRecord | null): Rep
     quota.retired = buckets.retired
   }
   if (!spec.perKey) state.keyPlans.removeAll(name)
+  const bytesBefore = quotas.table.bytesOf(quota)
   quota.spec = spec
+  quotas.table.resized(quota, bytesBefore)
   quota.exact = exact
   // A deleted one stands under its old version until it is taken out.
   if (before === null) quotas.add(quota)

@@ -2,8 +2,10 @@
  * Shards of the isolated class: which places each tenant has, and an index of the sets of places that no other tenant may have. No two
  * tenants of a pool share more than overlapMax places: so no set of overlapMax + 1 places is within two shards.
  */
+
 import { Draws, type PoolSpec } from '@leasehold/protocol'
 import type { Row } from '../changes.js'
+import { ROW_BYTES, textBytes } from '../heap-bytes.js'
 import type { MachineLimits } from '../limits.js'
 import { OrderedNames } from '../names.js'
 import { type Codec, Table } from '../table.js'
@@ -21,6 +23,7 @@ const assignmentKey = (pool: string, tenant: string): string => `${pool} ${tenan
 const codec: Codec<Assignment> = {
   name: 'assignments',
   keyOf: ({ pool, tenant }) => assignmentKey(pool, tenant),
+  bytesOf: ({ pool, tenant }) => ROW_BYTES.assignment + 2 * textBytes(assignmentKey(pool, tenant)),
   encode: ({ places }) => places,
   decode: (key, fields) => {
     const space = key.indexOf(' ')
@@ -45,9 +48,16 @@ export class Shards {
   readonly #limits: MachineLimits
   /** By the names of pools. */
   readonly #inUse = new Map<string, InUse>()
+  /** In the `sets` of all pools. */
+  #setCount = 0
 
   constructor(limits: MachineLimits) {
     this.#limits = limits
+  }
+
+  /** The estimated heap size of the index of sets, which the table's own does not include. */
+  get indexBytes(): number {
+    return this.#setCount * ROW_BYTES.placeSet
   }
 
   loaded(specOf: (pool: string) => PoolSpec): void {
@@ -91,7 +101,9 @@ export class Shards {
     inUse.tenants.delete(tenant)
     inUse.count--
     for (const place of places) inUse.tenantsAt[place]!--
+    const before = inUse.sets.size
     for (const set of subsets(places, spec.overlapMax! + 1)) inUse.sets.delete(set)
+    this.#setCount += inUse.sets.size - before
     this.table.remove(assignmentKey(pool, tenant), assignment)
   }
 
@@ -100,6 +112,7 @@ export class Shards {
       const key = assignmentKey(pool, tenant)
       this.table.remove(key, this.table.get(key)!)
     }
+    this.#setCount -= this.#of(pool).sets.size
     this.#inUse.delete(pool)
   }
 
@@ -108,7 +121,9 @@ export class Shards {
     inUse.tenants.add(tenant)
     inUse.count++
     for (const place of places) inUse.tenantsAt[place] = (inUse.tenantsAt[place] ?? 0) + 1
+    const before = inUse.sets.size
     for (const set of subsets(places, spec.overlapMax! + 1)) inUse.sets.add(set)
+    this.#setCount += inUse.sets.size - before
   }
 
   #of(pool: string): InUse {

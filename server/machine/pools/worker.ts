@@ -8,8 +8,10 @@
  * A forgotten worker is a tombstone: it is in no shard but keeps its position in the deal, so a tenant that crashes its workers is not
  * given new ones without limit. A worker that is disposed of without leave() becomes a tombstone at once.
  */
+
 import { WORKER, type WorkerState } from '@leasehold/protocol'
 import type { Row } from '../changes.js'
+import { nameBytes, ROW_BYTES } from '../heap-bytes.js'
 import type { Codec } from '../table.js'
 
 export interface Worker extends Row {
@@ -71,6 +73,7 @@ export function isEntering(worker: Worker): boolean {
 export const workerCodec: Codec<Worker> = {
   name: 'workers',
   keyOf: (worker) => workerKey(worker.pool, worker.id),
+  bytesOf: ({ pool, id }) => ROW_BYTES.worker + 2 * (nameBytes(pool) + nameBytes(id)),
   encode: (w) => [
     ...[w.zone, w.weight, w.state, w.token, w.principal, w.ttlMs, w.endMs, w.place],
     ...[w.sinceMs, w.weightBefore, w.goneMs, w.nextZone, w.nextWeight],

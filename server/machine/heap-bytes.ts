@@ -1,0 +1,58 @@
+/**
+ * Estimates of the heap that the state takes, for the memory budget. They cover a row together with its share of the
+ * derived indexes, on 64-bit V8, and assume that no string is shared, so they err on the high side. `apply` never
+ * reads them: they can change without a new format.
+ */
+import type { QuotaSpec, Role } from '@leasehold/protocol'
+
+/** Per row, excluding its strings. */
+export const ROW_BYTES = {
+  lease: 360,
+  waiter: 480,
+  ending: 112,
+  record: 256,
+  scope: 768,
+  quota: 2_048,
+  /** Includes the longest plan name, since the plan changes in place. */
+  keyPlan: 512,
+  /** Includes the longest principal and zones, since they change in place. */
+  worker: 768,
+  assignment: 320,
+  /** One entry of the index that keeps isolated shards apart. */
+  placeSet: 80,
+  accessKey: 512,
+  /** Rows of the remaining tables, such as pools and renewals. */
+  other: 1_536,
+} as const
+
+/** A string's header and padding. */
+const STRING_BYTES = 24
+/** A small object or array, and the slot that refers to it. */
+const OBJECT_BYTES = 96
+const BEYOND_LATIN_1 = /[\u0100-\uffff]/
+
+/** Of a name, which is ASCII. */
+export const nameBytes = (name: string): number => STRING_BYTES + name.length
+
+/** Of free text. V8 uses two bytes for every character if any of them is beyond Latin-1. */
+export function textBytes(text: string | null): number {
+  if (text === null) return 0
+  return STRING_BYTES + (BEYOND_LATIN_1.test(text) ? 2 : 1) * text.length
+}
+
+/** Of the parts of a quota's specification whose size varies. */
+export function specBytes({ keys, plans }: QuotaSpec): number {
+  let bytes = 0
+  for (const [key, quota] of keys) bytes += OBJECT_BYTES + textBytes(key) + nameBytes(quota)
+  for (const [name, { bandwidths }] of Object.entries(plans)) {
+    bytes += nameBytes(name) + (3 + bandwidths.length) * OBJECT_BYTES
+  }
+  return bytes
+}
+
+export function roleBytes({ name, principals, rules }: Omit<Role, 'version'>): number {
+  let bytes = ROW_BYTES.other + nameBytes(name)
+  for (const principal of principals) bytes += OBJECT_BYTES + textBytes(principal)
+  for (const { prefix } of rules) bytes += 3 * OBJECT_BYTES + nameBytes(prefix)
+  return bytes
+}

@@ -1,0 +1,64 @@
+/** The estimated size of the state is at least the heap that it takes, as applied and as loaded, and not far above. */
+import { setFlagsFromString } from 'node:v8'
+import { runInNewContext } from 'node:vm'
+import { decodeCommands, encodeCommands, pack, unpack } from '@leasehold/protocol'
+import { Machine } from '@leasehold/server/machine'
+import t from 'tap'
+import { GROWTH, type Growth, TOMBSTONES } from '../replica/fill-state.js'
+import { Driver } from './driver.js'
+
+setFlagsFromString('--expose-gc')
+const gc = runInNewContext('gc') as () => void
+const BYTES = 8 * 1_048_576
+const COMMANDS_MAX = 80_000
+
+function heapBytes(): number {
+  gc()
+  gc()
+  return process.memoryUsage().heapUsed
+}
+
+function filled({ setup = [], command }: Growth): Machine {
+  const driver = new Driver({ poolsMax: COMMANDS_MAX, rolesMax: COMMANDS_MAX, accessKeysMax: COMMANDS_MAX })
+  const { machine } = driver
+  driver.at(10_000, ...setup)
+  driver.at(20_000)
+  for (let n = 0; n < COMMANDS_MAX && machine.stateBytes < BYTES; n += 100) {
+    // Through the log's encoding, so that every string is a copy of its own, as in a server.
+    driver.at(20_000, ...decodeCommands(encodeCommands(Array.from({ length: 100 }, (_, at) => command(n + at)))))
+    for (const table of machine.tables) for (const { row } of table.takeChanges()) table.encode(row)
+  }
+  return machine
+}
+
+function loaded(from: Machine): Machine {
+  const machine = new Machine()
+  for (const [at, table] of from.tables.entries()) {
+    for (const [key, row] of table.rows()) {
+      const bytes = pack(table.encode(row))
+      machine.tables[at]!.load(
+        Buffer.from(key).toString(),
+        unpack(bytes, 0, bytes.length, { depthMax: 4, itemsMax: 65_536 }),
+        1,
+      )
+    }
+  }
+  machine.loaded()
+  return machine
+}
+
+const kept: Machine[] = []
+for (const [what, growth] of Object.entries({ ...GROWTH, tombstones: TOMBSTONES })) {
+  t.test(what, async (t) => {
+    kept.length = 0
+    const ratios = [() => filled(growth), () => loaded(kept[0]!)].map((make) => {
+      const before = heapBytes()
+      kept.push(make())
+      return (heapBytes() - before) / kept.at(-1)!.stateBytes
+    })
+    t.ok(kept[0]!.stateBytes >= BYTES, 'the commands grew the state')
+    t.equal(kept[1]!.stateBytes, kept[0]!.stateBytes, 'a restart arrives at the same estimate')
+    const worst = Math.max(...ratios)
+    t.ok(worst <= 1.05 && worst >= 0.25, `heap per estimated byte: ${ratios.map((ratio) => ratio.toFixed(2))}`)
+  })
+}
