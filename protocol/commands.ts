@@ -147,6 +147,11 @@ export interface TrimAudit {
   readonly op: typeof INTERNAL_OP.trimAudit
   readonly through: AuditSeq
 }
+/** Drops the oldest tombstones of ended grants, to keep them within their share of the memory budget. */
+export interface TrimEndings {
+  readonly op: typeof INTERNAL_OP.trimEndings
+  readonly keepRows: number
+}
 /** After a restore or an accepted loss: no token below this floor is ever granted again. */
 export interface RaiseTokens {
   readonly op: typeof INTERNAL_OP.raiseTokens
@@ -225,7 +230,16 @@ export interface Allocate {
   readonly priorities?: readonly Priority[]
 }
 
-export type InternalCommand = Beat | Sweep | AdmitRun | WaiterLost | TrimAudit | RaiseTokens | Configure | Allocate
+export type InternalCommand =
+  | Beat
+  | Sweep
+  | AdmitRun
+  | WaiterLost
+  | TrimAudit
+  | TrimEndings
+  | RaiseTokens
+  | Configure
+  | Allocate
 export type Command = ClientCommand | InternalCommand
 
 export type { Run }

@@ -43,5 +43,8 @@ export const POOL_REPLACEMENT_FORMAT = 4
 /** The first in which an allocation sets tokens aside for the take that has waited longest. */
 export const PRIORITY_FORMAT = 4
 
+/** The first in which the leader can drop old tombstones of grants to stay within the memory budget. */
+export const TRIM_ENDINGS_FORMAT = 4
+
 /** In use in every cluster until all of its members know more. */
 export const FIRST_FORMAT = 1

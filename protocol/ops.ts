@@ -49,6 +49,7 @@ export const INTERNAL_OP = {
   raiseTokens: 69,
   configure: 70,
   allocate: 71,
+  trimEndings: 72,
 } as const
 
 export type Op = (typeof OP)[keyof typeof OP]

@@ -14,6 +14,7 @@
  *   waiterLost [67, waiter]      trimAudit [68, through]        raiseTokens [69, floor]
  *   configure  [70, then peer, address, roles of each peer (peers.ts)]
  *   allocate   [71, then draws (allocaterecords.ts)]
+ *   trimEndings [72, keepRows]
  *
  * A command without a request token ends before `scope`; a quotaSet or quotaDelete that was made for one version has that behind all else; and an admitRun of a process that knows the first format alone before `formatMax`.
  */
@@ -86,6 +87,8 @@ function commandFields(c: Command): readonly unknown[] {
       return [c.op, ...memberFields(c)]
     case INTERNAL_OP.waiterLost:
       return [c.op, c.waiter]
+    case INTERNAL_OP.trimEndings:
+      return [c.op, c.keepRows]
     case INTERNAL_OP.trimAudit:
       return [c.op, c.through]
     case INTERNAL_OP.raiseTokens:
@@ -200,6 +203,9 @@ function internalOfFields(f: readonly unknown[]): Command {
     case INTERNAL_OP.waiterLost:
       checkCount(f, 2, 'waiterLost')
       return { op, waiter: waiterId(checkNatural(f[1], 'waiter')) }
+    case INTERNAL_OP.trimEndings:
+      checkCount(f, 2, 'trimEndings')
+      return { op: INTERNAL_OP.trimEndings, keepRows: checkNatural(f[1], 'keepRows') }
     case INTERNAL_OP.trimAudit:
       checkCount(f, 2, 'trimAudit')
       return { op, through: auditSeq(checkNatural(f[1], 'through')) }

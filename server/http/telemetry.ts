@@ -49,6 +49,8 @@ const GAUGES: Readonly<Record<GaugeName, string>> = {
   voters_live: 'Voters that this member is in contact with, itself included',
   leases: 'Live leases in the applied state',
   waiters: 'Acquires that stand in a queue',
+  state_bytes: 'Estimated heap size of the replicated state',
+  state_budget_bytes: 'The smallest memory budget among the members; past it, writes that grow the state are refused',
   sessions: 'Open sessions',
   sessions_in_line: 'Clients that wait for a session, since many came at once',
   cluster_pace: "Cluster time against this member's clock, over the last minute: 1 where all is well",

@@ -48,6 +48,8 @@ export interface Standing {
   readonly applied: LogIndex
   /** Its disk is low: whether growth is taken, and who is to lead, depends on it. */
   readonly low: boolean
+  /** Its own memory budget for the state, if it has one. */
+  readonly budgetBytes?: number
 }
 
 /** A member's draw, for the leader of this term. Sent again until it is seen applied: nobody answers it. */

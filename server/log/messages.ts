@@ -17,7 +17,7 @@
  *   forwarded batch          [kind, term, member, run, batch, body, true where access is on]
  *   draw                     [kind, term, then the draw (allocaterecords.ts of the protocol)]
  *   something told           [kind, term, body]
- *   refusal of one           [kind, term, run, batch, reason]      standing        [kind, term, applied, low]
+ *   refusal of one           [kind, term, run, batch, reason]      standing        [kind, term, applied, low, budgetBytes if any]
  *
  * A message may have more fields than these: a later version's, which say more and change nothing, are passed over. Not so an entry: all
  * members must hold the same, so one that has more, or commands that are not known here, is NewerEntry.
@@ -90,7 +90,13 @@ export function encodeForward(forward: Forward): Uint8Array {
     case FORWARD.refusal:
       return pack([forward.kind, forward.term, forward.run, forward.batch, forward.reason])
     case FORWARD.standing:
-      return pack([forward.kind, forward.term, forward.applied, forward.low])
+      return pack([
+        forward.kind,
+        forward.term,
+        forward.applied,
+        forward.low,
+        ...(forward.budgetBytes === undefined ? [] : [forward.budgetBytes]),
+      ])
     case FORWARD.draw:
       return pack([forward.kind, forward.term, ...drawFields(forward.draw)])
     case FORWARD.told:
@@ -124,7 +130,13 @@ export function decodeForward(bytes: Uint8Array): Forward {
       }
     case FORWARD.standing:
       checkAtLeast(f, 4, 'a standing')
-      return { kind: FORWARD.standing, term: termAt(f, 1), applied: indexAt(f, 2), low: checkBoolean(f[3], 'low') }
+      return {
+        kind: FORWARD.standing,
+        term: termAt(f, 1),
+        applied: indexAt(f, 2),
+        low: checkBoolean(f[3], 'low'),
+        ...(f.length > 4 && { budgetBytes: checkNatural(f[4], 'budgetBytes') }),
+      }
     case FORWARD.draw:
       return { kind: FORWARD.draw, term: termAt(f, 1), draw: drawOfFields(f.slice(2)) }
     case FORWARD.told:

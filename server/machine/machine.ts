@@ -32,7 +32,7 @@ import { accessChange } from './commands/access.js'
 import { acquire } from './commands/acquire.js'
 import { allocate } from './commands/allocate.js'
 import { cancelWait } from './commands/cancel.js'
-import { admitRun, configure, raiseTokens, trimAudit, waiterLost } from './commands/internal.js'
+import { admitRun, configure, raiseTokens, trimAudit, trimEndings, waiterLost } from './commands/internal.js'
 import { keyPlanSet } from './commands/keyplan.js'
 import { poolDelete, poolSet } from './commands/pools.js'
 import { quotaDelete, quotaSet } from './commands/quotas.js'
@@ -346,6 +346,8 @@ function execute(state: State, command: Command): Reply {
       return waiterLost(state, command)
     case INTERNAL_OP.trimAudit:
       return trimAudit(state, command)
+    case INTERNAL_OP.trimEndings:
+      return trimEndings(state, command)
     case INTERNAL_OP.raiseTokens:
       return raiseTokens(state, command)
     case INTERNAL_OP.configure:

@@ -11,7 +11,7 @@ import { Machine } from '../machine/index.js'
 import { Door, type Sockets } from '../peers/index.js'
 import { createPublisher } from '../publish/index.js'
 import { createQuotas } from '../quota/index.js'
-import { type RetentionOptions, Shell } from '../replica/index.js'
+import { defaultBudgetBytes, type RetentionOptions, Shell } from '../replica/index.js'
 import { HEADROOM, Headroom, openStore, type Store } from '../storage/index.js'
 import type { TlsPaths } from '../tls/index.js'
 import type { Address } from './address.js'
@@ -21,6 +21,7 @@ import { realClock } from './clock.js'
 import { addressText } from './clusterlist.js'
 import { awaitsOf, type EntranceWish, entranceOf } from './entrance.js'
 import { isEmpty } from './forming.js'
+import { oldGenerationBytes } from './heap-limit.js'
 import { Lobby } from './lobby.js'
 import { watchLoop } from './loopstall.js'
 import { type LifecycleSettings, MemberLifecycle } from './member-lifecycle.js'
@@ -48,6 +49,8 @@ export interface ServerConfig extends EntranceWish, LifecycleSettings {
   readonly auditBytes?: number
   /** With less room on the disk nothing that grows is taken; the default is storage's. */
   readonly diskLowBytes?: number
+  /** This member's memory budget for the replicated state. Default: a share of its heap. */
+  readonly stateBytesMax?: number
   /** Keys of quotas that have a bucket at a time. */
   readonly quotaKeysMax?: number
   /** The server cannot go on (a failed write, a hung disk): nothing it said is in doubt, but the process must end. */
@@ -120,6 +123,7 @@ async function opened(config: ServerConfig, closing: (close: () => Promise<void>
     ...{ log, store, machine, fatal, headroom: headroomOf(store, config) },
     ...{ url: advertisedUrl(config, lobby.address), peerUrl: door === null ? '' : peering.advertised },
     ...retentionOf(config),
+    stateBytesMax: config.stateBytesMax ?? defaultBudgetBytes(oldGenerationBytes()),
     ...shared,
   })
   closing(() => replica.close())

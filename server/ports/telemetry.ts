@@ -8,6 +8,8 @@ export type GaugeName =
   | 'voters_live'
   | 'leases'
   | 'waiters'
+  | 'state_bytes'
+  | 'state_budget_bytes'
   | 'sessions'
   | 'sessions_in_line'
   | 'cluster_pace'

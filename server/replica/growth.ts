@@ -8,12 +8,13 @@
  * nothing, every member applies the same, and the origin sees by it that its command was not executed. So a batch is still executed
  * at most once, whoever leads when it is sent again, and the renewals in it are executed with it.
  */
-import { type Command, type Configuration, INTERNAL_OP, OP, type PeerId } from '@leasehold/protocol'
+import { type Command, INTERNAL_OP, OP, type PeerId } from '@leasehold/protocol'
 import type { ReplicatedLog } from '../log/index.js'
 import { areMajority } from '../log/index.js'
 import type { Headroom } from '../storage/index.js'
 import type { Batch } from './batch.js'
 import { BEAT } from './beats.js'
+import { isRemembered } from './remembering.js'
 import type { Standings } from './standings.js'
 import type { AppliedState } from './statemachine.js'
 import { SWITCHED_OVER } from './switchover.js'
@@ -25,7 +26,7 @@ export interface GrowthOptions {
   readonly headroom: Pick<Headroom, 'low'>
   readonly standings: Pick<Standings, 'low' | 'heardOf'>
   readonly log: Pick<ReplicatedLog, 'status'>
-  readonly configuration: () => Configuration | null
+  readonly state: () => AppliedState
 }
 
 export class Growth {
@@ -56,23 +57,24 @@ export class Growth {
 
   /** The other voters that are connected and have reported free space are a majority. */
   get othersHaveRoom(): boolean {
-    const { standings, configuration } = this.#options
-    const known = configuration()
+    const { standings, state } = this.#options
+    const known = state().configuration
     return known !== null && areMajority(known, (peer) => this.hasRoom(peer) && standings.heardOf.has(peer))
   }
 
-  /** These commands, or what takes the place of those that grow. The same array where nothing is refused. */
+  /** These commands, or what takes the place of those that grow and are no retries. The same array where nothing is refused. */
   admitted(commands: readonly Command[]): readonly Command[] {
     if (!this.refused || !commands.some(grows)) return commands
-    return commands.map((command) => (grows(command) ? BEAT : command))
+    const state = this.#options.state()
+    return commands.map((command) => (grows(command) && !isRemembered(state, command) ? BEAT : command))
   }
 
   #verdict(): boolean {
-    const { self, headroom, standings, log, configuration } = this.#options
+    const { self, headroom, standings, log, state } = this.#options
     const low = (peer: PeerId) => (peer === self ? headroom.low : standings.low.get(peer) === true)
     if (!headroom.low && ![...standings.low.values()].includes(true)) return false
     if (this.#leader !== null && low(this.#leader)) return true
-    const known = configuration()
+    const known = state().configuration
     if (known === null) return headroom.low
     // Who answers only a leader knows; the others leave it to it.
     const silent = new Set(log.status.peers.filter(({ active }) => active === false).map(({ peer }) => peer))

@@ -20,6 +20,8 @@ export interface ReplicaOptions extends GatheringOptions, CheckpointOptions, Ret
   readonly headroom?: Pick<Headroom, 'low' | 'check'>
   /** Left out: that of the limits. */
   readonly rememberedMax?: number
+  /** This member's memory budget for the state (state-budget.ts). Default: the largest there can be. */
+  readonly stateBytesMax?: number
   /** For a snapshot to be loaded into; left out: the usual one. */
   readonly freshMachine?: () => FreshMachine
   /** Where clients and members reach this one, for the others to tell; '' or left out: nothing is said. */

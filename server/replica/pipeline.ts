@@ -96,7 +96,7 @@ export class Pipeline implements LogFollower {
     this.#self = peerIdOf(identity.memberId, identity.directoryId)
     this.growth = new Growth({
       ...{ self: this.#self, headroom: options.headroom, standings: this.standings, log: options.log },
-      configuration: () => options.machine.current.configuration,
+      state: () => options.machine.current,
     })
     this.#outbound = new Outbound(options, this.growth, {
       refuse: (to, id, attempt, code) => this.refuse(to, id, attempt, code),
@@ -218,8 +218,9 @@ export class Pipeline implements LogFollower {
   /** Tells the other members how this one is. */
   announce(): void {
     const { term, peers } = this.#log.status
-    const { low } = this.#options.headroom
-    const message = { kind: FORWARD.standing, term, applied: this.#appliedIndex, low } as const
+    const { headroom, stateBytesMax } = this.#options
+    const budget = stateBytesMax === undefined ? {} : { budgetBytes: stateBytesMax }
+    const message = { kind: FORWARD.standing, term, applied: this.#appliedIndex, low: headroom.low, ...budget } as const
     for (const { peer } of peers) this.#log.send(peer, message)
   }
 

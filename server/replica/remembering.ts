@@ -3,7 +3,7 @@
  * it has applied, so the bound is no part of the state's meaning, and is passed by what is on its way.
  * Must never refuse a request that is remembered: its sender asks what came of it.
  */
-import { type ClientCommand, OP } from '@leasehold/protocol'
+import { type ClientCommand, type Command, OP } from '@leasehold/protocol'
 import type { AppliedState } from './statemachine.js'
 
 export const REMEMBERS_ENOUGH = 'the cluster remembers as many requests as it may; nothing was executed'
@@ -16,4 +16,10 @@ export function addsToRemembered(state: Pick<AppliedState, 'remembered'>, comman
   const known = state.remembered(command.principal, scope, key)
   // A session that has all its answers lets the old ones go with this request.
   return known === 'session' ? key !== lowest : known === 'nothing'
+}
+
+/** Whether the command repeats a request that has a record. */
+export function isRemembered(state: Pick<AppliedState, 'remembered'>, command: Command): boolean {
+  if (!('request' in command) || command.request === null) return false
+  return state.remembered(command.principal, command.request.scope, command.request.key) === 'request'
 }

@@ -31,15 +31,14 @@ import { ApplyLag } from './apply-lag.js'
 import { ClusterPace } from './clusterpace.js'
 import type { DrawnListener, ToldListener } from './draws.js'
 import type { RevokedListener } from './feed.js'
-import { DISK_LOW, grows } from './growth.js'
 import { REPLICA_LIMITS } from './limits.js'
 import type { MembershipChange } from './membershipchange.js'
 import type { ReplicaOptions } from './options.js'
 import { OwnDisk } from './owndisk.js'
 import { Pipeline } from './pipeline.js'
-import { addsToRemembered, REMEMBERS_ENOUGH } from './remembering.js'
 import type { MemberStatus, Recipient, Replica, Subscriber, UnreadyCause } from './replica.js'
 import { Retention } from './retention.js'
+import { StateLimits } from './state-limits.js'
 import type { AppliedState, MachineInUse } from './statemachine.js'
 import { Ticks } from './ticks.js'
 import { Watchdog } from './watchdog.js'
@@ -63,7 +62,7 @@ export class Shell implements Replica {
   readonly #watchdog: Watchdog
   readonly #ownDisk: OwnDisk
   readonly #lag: ApplyLag
-  readonly #rememberedMax: number
+  readonly #limits: StateLimits
   readonly #headroom: Pick<Headroom, 'low' | 'check'>
   /** Of this cluster, as far as was applied here: not yet, or one of it, or no longer. */
   #standing: 'unknown' | 'member' | 'removed' = 'unknown'
@@ -93,7 +92,6 @@ export class Shell implements Replica {
     this.#auditCheckedMs = nowMs
     this.#retention = new Retention(options.store, options)
     this.#headroom = headroom
-    this.#rememberedMax = options.rememberedMax ?? REPLICA_LIMITS.rememberedMax
     this.#watchdog = new Watchdog(nowMs, (error) => this.#die(error))
     this.#ownDisk = new OwnDisk(nowMs)
     this.#lag = new ApplyLag(nowMs)
@@ -102,6 +100,7 @@ export class Shell implements Replica {
       flushed: () => this.#watchdog.progress(),
       fatal: (error) => this.#die(error),
     })
+    this.#limits = new StateLimits(options, this.#pipeline, (...asked) => this.submit(...asked))
     this.#machine.current.loaded()
     this.#ticks = new Ticks(options.clock, () => this.#tick())
   }
@@ -178,11 +177,7 @@ export class Shell implements Replica {
     else if (this.#pipeline.format < formatOf(command)) this.#pipeline.refuse(to, id, attempt, 'UPGRADE_PENDING')
     else if (this.#pipeline.format < POOL_REPLACEMENT_FORMAT && hasPoolExtension(command))
       this.#pipeline.refuse(to, id, attempt, 'INVALID_ARGUMENT', EXTENSION_PENDING)
-    else if (this.#pipeline.growth.refused && grows(command))
-      this.#pipeline.refuse(to, id, attempt, 'OVERLOADED', DISK_LOW)
-    else if (this.state.rememberedCount >= this.#rememberedMax && addsToRemembered(this.state, command))
-      this.#pipeline.refuse(to, id, attempt, 'LIMIT_REACHED', REMEMBERS_ENOUGH)
-    else this.#pipeline.submit(command, to, id, attempt, deadlineMs)
+    else this.#limits.submit(command, to, id, attempt, deadlineMs)
   }
 
   /** Its disk may answer again; one that has failed is no longer asked, nor is anybody told. */
@@ -191,6 +186,7 @@ export class Shell implements Replica {
   }
 
   detach(to: Recipient): void {
+    this.#limits.detach(to)
     this.#pipeline.detach(to)
   }
 
@@ -268,6 +264,7 @@ export class Shell implements Replica {
     const rests = this.#pipeline.tick(nowMs, nowMs + LOG_LIMITS.tickMs)
     if (this.#state !== 'serving') return false
     this.#lookUp()
+    this.#limits.tick()
     if (this.#ownDisk.tick(nowMs, this.#watchdog.flushingMs, this.#isAlone) && this.#giveWay())
       this.#telemetry.log('warn', 'disk too slow to lead')
     if (this.#log.leading && nowMs - this.#auditCheckedMs >= REPLICA_LIMITS.auditCheckMs) this.#checkAudit(nowMs)
@@ -291,9 +288,7 @@ export class Shell implements Replica {
     void this.#checkDisk()
     this.#pace.look(nowMs, this.state.timed ? this.state.timeMs : null)
     this.#pipeline.announce()
-    // Only an entry forgets what is old, and where all are refused there may be no other.
-    if (this.#log.leading && this.state.rememberedCount >= this.#rememberedMax)
-      this.#pipeline.want({ op: INTERNAL_OP.sweep })
+    this.#limits.report()
     this.#telemetry.gauge('leases', this.state.leaseCount)
     this.#telemetry.gauge('waiters', this.state.waiterCount)
     const { commitIndex, firstIndex, lastIndex } = this.#log.status

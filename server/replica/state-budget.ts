@@ -34,31 +34,26 @@ export function defaultBudgetBytes(heapBytes: number): number {
 }
 
 export class StateBudget {
-  /** This member's own budget. */
-  readonly ownBytes: number
+  readonly #ownBytes: number
   /** The budget in force. */
   bytes: number
 
   constructor(ownBytes: number = STATE_BUDGET.bytesMax) {
-    this.ownBytes = ownBytes
+    this.#ownBytes = ownBytes
     this.bytes = ownBytes
   }
 
   /** `announced`: the budgets that other members sent last. Those of removed members are ignored. */
   update(announced: ReadonlyMap<PeerId, number>, { configuration }: AppliedState): void {
-    this.bytes = this.ownBytes
+    this.bytes = this.#ownBytes
     for (const [peer, bytes] of announced) {
       if (configuration?.addresses[peer] !== undefined) this.bytes = Math.min(this.bytes, bytes)
     }
   }
 
-  reached(state: AppliedState): boolean {
-    return state.stateBytes >= this.bytes
-  }
-
   /** Whether the command must be refused, unless it repeats a request that was already executed. */
   refuses(state: AppliedState, command: ClientCommand): boolean {
-    if (command.op === OP.renew || command.op === OP.release || !this.reached(state)) return false
+    if (command.op === OP.renew || command.op === OP.release || state.stateBytes < this.bytes) return false
     if (addsRows(state, command)) return true
     if (state.stateBytes < this.bytes * (1 + STATE_BUDGET.recordsShare)) return false
     // Revoking leaked leases is the way out, so it is never refused.

@@ -26,6 +26,8 @@ export class TestCluster {
   readonly running = new Map<string, Started>()
   /** Sent with requests for the cluster's status. */
   headers: Record<string, string> = {}
+  /** For the members that `start` starts. */
+  nodeFlags: readonly string[] = []
 
   /** `flags`: more of them, for every member. */
   constructor(t: Test, flags: readonly string[] | ((name: string) => readonly string[]) = []) {
@@ -78,7 +80,7 @@ export class TestCluster {
     const flags = { name, data: this.data(name), listen, 'peer-listen': this.peerAddress(name), cluster }
     const args = Object.entries(flags).flatMap(([flag, value]) => (value === '' ? [] : [`--${flag}`, value]))
     const more = typeof this.#flags === 'function' ? this.#flags(name) : this.#flags
-    const started = startLeasehold(['serve', ...args, ...more])
+    const started = startLeasehold(['serve', ...args, ...more], {}, undefined, this.nodeFlags)
     this.running.set(name, started)
     return started
   }

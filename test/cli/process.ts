@@ -40,9 +40,14 @@ function environment(extra: Env): NodeJS.ProcessEnv {
   return { ...Object.fromEntries(clean), ...extra }
 }
 
-export function startLeasehold(args: readonly string[], env: Env = {}, cwd?: string): Started {
+export function startLeasehold(
+  args: readonly string[],
+  env: Env = {},
+  cwd?: string,
+  nodeFlags: readonly string[] = [],
+): Started {
   const [program, ...before] = WITHOUT_RUNNER
-  const child = spawn(program, [...before, process.execPath, MAIN, ...args], {
+  const child = spawn(program, [...before, process.execPath, ...nodeFlags, MAIN, ...args], {
     env: environment(env),
     stdio: ['ignore', 'pipe', 'pipe'],
     ...(cwd !== undefined && { cwd }),

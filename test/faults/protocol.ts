@@ -35,8 +35,8 @@ export const protocolFaults: readonly Fault[] = [
   {
     name: 'protocol: nesting one deeper than allowed',
     claim: 'every way to be no such array is refused',
-    find: 'if (depth === bounds.depthMax)',
-    replace: 'if (depth > bounds.depthMax)',
+    find: 'if (depth === depthMax)',
+    replace: 'if (depth > depthMax)',
     tests: [test('requests')],
   },
   {
@@ -49,8 +49,8 @@ export const protocolFaults: readonly Fault[] = [
   {
     name: 'protocol: maps are let in',
     claim: 'every way to be no such array is refused',
-    find: "else throw refuse(head === 0xc1 ? 'byte",
-    replace: "else if (head === 0x80) return at + 1\n  else throw refuse(head === 0xc1 ? 'byte",
+    find: 'itemsMax, maps = false } = bounds',
+    replace: 'itemsMax, maps = true } = bounds',
     tests: [test('requests')],
   },
   {

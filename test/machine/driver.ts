@@ -108,6 +108,8 @@ export function reloaded(machine: Machine, limits: Partial<MachineLimits> = {}, 
     next.tables.find((table) => table.name === name)!.load(key, fields, 1)
   }
   next.loaded()
+  if (next.stateBytes !== machine.stateBytes)
+    throw new Error(`the size estimate drifted: ${machine.stateBytes}, reloaded ${next.stateBytes}`)
   return next
 }
 

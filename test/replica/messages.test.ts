@@ -107,7 +107,7 @@ const forwards: fc.Arbitrary<Forward> = fc.oneof(
     batch: natural,
     reason: fc.constantFrom(...Object.values(REFUSAL)),
   }),
-  fc.record({ kind: kinds(FORWARD.standing), term: terms, applied: indexes, low: fc.boolean() }),
+  fc.record({ kind: kinds(FORWARD.standing), term: terms, applied: indexes, low: fc.boolean(), budgetBytes: fc.nat() }),
 )
 
 const unpack = (bytes: Uint8Array) => decodeFields(bytes, 0, bytes.length, { depthMax: 3, itemsMax: 1_000 })
@@ -253,6 +253,12 @@ t.test('a refusal names what is wrong', async (t) => {
   for (const [fields, sentence] of cases) refused(t, () => decodeMessage(pack(fields)), 'INVALID_ARGUMENT', sentence)
   refused(t, () => decodeForward(pack([9, 1])), 'INVALID_ARGUMENT', /kind/)
   refused(t, () => decodeForward(pack([FORWARD.refusal, 1, 1, 1, 77])), 'INVALID_ARGUMENT', /reason 77/)
+})
+
+t.test('a standing of 0.2.0 has no budget', async (t) => {
+  const standing = decodeForward(pack([FORWARD.standing, 1, 2, false]))
+  t.strictSame(standing, { kind: FORWARD.standing, term: 1, applied: 2, low: false })
+  t.same(unpack(encodeForward(standing)), [FORWARD.standing, 1, 2, false])
 })
 
 t.test('what a later version says besides is passed over, but never of an entry', async (t) => {

@@ -342,7 +342,16 @@ t.test('stages are reported once per batch', async (t) => {
   await clock.settle()
   t.same(stages, ['queue', 'apply', 'reply'])
   t.same(flushed, [50])
-  t.same([...gauges].sort(), ['apply_lag', 'cluster_pace', 'disk_low', 'leases', 'log_entries', 'waiters'])
+  t.same([...gauges].sort(), [
+    'apply_lag',
+    'cluster_pace',
+    'disk_low',
+    'leases',
+    'log_entries',
+    'state_budget_bytes',
+    'state_bytes',
+    'waiters',
+  ])
 })
 
 t.test('status names the member, its cluster and where it stands', async (t) => {

@@ -88,6 +88,14 @@ export const serve = command({
       env: 'LEASEHOLD_DISK_LOW_BYTES',
       help: 'with less room on the disk nothing that grows is taken (default: 128 MiB)',
     },
+    'state-bytes': {
+      type: 'integer',
+      min: 1_048_576,
+      max: 3_221_225_472,
+      value: 'BYTES',
+      env: 'LEASEHOLD_STATE_BYTES',
+      help: 'memory budget for leases and other state; past it, writes that add state are refused (default: about a third of the heap)',
+    },
     'quota-keys': {
       type: 'integer',
       min: 1_000,
@@ -168,6 +176,7 @@ interface Wish extends AccessWish {
   readonly 'audit-age': string | undefined
   readonly 'audit-bytes': number | undefined
   readonly 'disk-low-bytes': number | undefined
+  readonly 'state-bytes': number | undefined
   readonly 'quota-keys': number | undefined
 }
 
@@ -200,6 +209,7 @@ async function start(
       ...(wish['audit-age'] !== undefined && { auditAgeMs: readDuration(wish['audit-age']) }),
       ...(wish['audit-bytes'] !== undefined && { auditBytes: wish['audit-bytes'] }),
       ...(wish['disk-low-bytes'] !== undefined && { diskLowBytes: wish['disk-low-bytes'] }),
+      ...(wish['state-bytes'] !== undefined && { stateBytesMax: wish['state-bytes'] }),
       ...(wish['quota-keys'] !== undefined && { quotaKeysMax: wish['quota-keys'] }),
     })
   } catch (error) {

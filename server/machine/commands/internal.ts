@@ -1,5 +1,5 @@
 /** The commands that only members put into the log. */
-import type { AdmitRun, Configure, RaiseTokens, Reply, TrimAudit, WaiterLost } from '@leasehold/protocol'
+import type { AdmitRun, Configure, RaiseTokens, Reply, TrimAudit, TrimEndings, WaiterLost } from '@leasehold/protocol'
 import { checkConfiguration, memberOf, OK, peersOf } from '@leasehold/protocol'
 import { raiseFormat } from '../format.js'
 import { DONE, refused } from '../replies.js'
@@ -50,6 +50,12 @@ export function waiterLost(state: State, command: WaiterLost): Reply {
 export function trimAudit(state: State, command: TrimAudit): Reply {
   const meta = state.meta.row
   meta.auditFirst = Math.max(meta.auditFirst, Math.min(command.through, meta.auditLast) + 1)
+  return DONE
+}
+
+/** The newest row always stays. */
+export function trimEndings({ endings }: State, { keepRows }: TrimEndings): Reply {
+  while (endings.table.size > Math.max(keepRows, 1)) endings.sweepOne()
   return DONE
 }
 
