@@ -46,5 +46,8 @@ export const PRIORITY_FORMAT = 4
 /** The first in which the leader can drop old tombstones of grants to stay within the memory budget. */
 export const TRIM_ENDINGS_FORMAT = 4
 
+/** The first in which a follower can forward a membership change to the leader. */
+export const FORWARDED_CHANGE_FORMAT = 4
+
 /** In use in every cluster until all of its members know more. */
 export const FIRST_FORMAT = 1

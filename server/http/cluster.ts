@@ -6,7 +6,7 @@ import {
   type Configuration,
   checkMemberId,
   type ErrorCode,
-  FORMATS,
+  FORWARDED_CHANGE_FORMAT,
   memberOf,
   type PeerId,
   ProtocolError,
@@ -144,7 +144,7 @@ async function changing(
   change: ClusterChange,
 ): Promise<FastifyReply> {
   const { leader, memberId, format } = context.replica.status
-  const wanted = request.headers['leasehold-forward'] === 'true' && format >= FORMATS.max
+  const wanted = request.headers['leasehold-forward'] === 'true' && format >= FORWARDED_CHANGE_FORMAT
   const via = wanted && leader !== null && leader !== memberId ? context.peers : undefined
   if (leader !== memberId && via === undefined) return redirect(context, request, reply, leader)
   const { principal } = request.unit
