@@ -18,10 +18,10 @@ type OptionalKeys<T> = { [K in keyof T]-?: object extends Pick<T, K> ? K : never
 type Unset<T> = { [K in OptionalKeys<T>]: Record<K, undefined> extends Pick<T, K> ? undefined : never }
 
 const _ = undefined
-// @ts-expect-error: the option does not accept undefined
-void ({ strict: _ } satisfies Unset<{ strict?: string }>)
-// @ts-expect-error: the option is not listed
-void ({} satisfies Unset<{ added?: string | undefined }>)
+// Unset rejects an option that does not accept undefined, and one that is not listed.
+type Fits<Value, T> = Value extends Unset<T> ? true : false
+void (false satisfies Fits<{ strict: undefined }, { strict?: string }>)
+void (false satisfies Fits<{ old: undefined }, { old?: undefined; added?: string | undefined }>)
 
 const wait: Unset<Main.WaitOptions> = { signal: _, timeout: _, criticality: _ }
 const page = { ...wait, prefix: _, after: _, limit: _ }
