@@ -71,6 +71,13 @@ groups:
         annotations:
           summary: "{{ $labels.job }}: pool {{ $labels.pool }} is frozen, so its missing workers are not replaced"
           see: docs/operations.md#trouble
+      - alert: LeaseholdStateBudgetExhausted
+        expr: max by (job) (leasehold_state_bytes / leasehold_state_budget_bytes) > 0.95
+        for: 1m
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.job }}: the state uses {{ $value | humanizePercentage }} of its budget; at 100%, acquires are refused"
+          see: docs/operations.md#trouble
 
       # Tomorrow will do.
       - alert: LeaseholdGreedyClient
@@ -161,4 +168,11 @@ groups:
         labels: { severity: ticket }
         annotations:
           summary: "{{ $labels.job }}: {{ $value }} workers of pool {{ $labels.pool }} are down"
+          see: docs/operations.md#trouble
+      - alert: LeaseholdStateBudgetNearlyUsed
+        expr: max by (job) (leasehold_state_bytes / leasehold_state_budget_bytes) > 0.8
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $labels.job }}: the state uses {{ $value | humanizePercentage }} of its budget"
           see: docs/operations.md#trouble

@@ -2,7 +2,6 @@
  * CPU and memory of the process, under the standard Prometheus names. They are read only during a scrape: prom-client's default
  * metrics would sample the event loop and observe the garbage collector all the time.
  */
-import { getHeapStatistics } from 'node:v8'
 import { Counter, Gauge, type Registry } from 'prom-client'
 
 export function registerProcessMetrics(registry: Registry): void {
@@ -24,9 +23,8 @@ export function registerProcessMetrics(registry: Registry): void {
       'Start time of the process, in Unix time',
       () => Math.round(performance.timeOrigin / 1_000),
     ],
-    ['nodejs_heap_size_used_bytes', 'JavaScript heap in use', () => getHeapStatistics().used_heap_size],
-    ['nodejs_heap_size_total_bytes', 'JavaScript heap allocated', () => getHeapStatistics().total_heap_size],
-    ['leasehold_heap_limit_bytes', 'Maximum size of the JavaScript heap', () => getHeapStatistics().heap_size_limit],
+    ['nodejs_heap_size_used_bytes', 'JavaScript heap in use', () => process.memoryUsage().heapUsed],
+    ['nodejs_heap_size_total_bytes', 'JavaScript heap allocated', () => process.memoryUsage().heapTotal],
   ]
   for (const [name, help, read] of gauges) {
     const gauge: Gauge = new Gauge({ name, help, registers, collect: () => gauge.set(read()) })

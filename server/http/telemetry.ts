@@ -49,6 +49,7 @@ const GAUGES: Readonly<Record<GaugeName, string>> = {
   voters_live: 'Voters that this member is in contact with, itself included',
   leases: 'Live leases in the applied state',
   waiters: 'Acquires that stand in a queue',
+  heap_limit_bytes: 'Heap limit for long-lived objects (--max-old-space-size)',
   state_bytes: 'Estimated heap size of the replicated state',
   state_budget_bytes: 'The smallest memory budget among the members; past it, writes that grow the state are refused',
   sessions: 'Open sessions',

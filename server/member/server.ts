@@ -144,7 +144,7 @@ async function opened(config: ServerConfig, closing: (close: () => Promise<void>
     ...shared,
   })
   closing(async () => void (await http.close()))
-  watchStalls(telemetry, closing)
+  watchProcess(telemetry, closing)
   // With everything loaded and made: links to others go down where the loop stands still for long.
   await lifecycle.start(replica)
   await quotas.load()
@@ -176,7 +176,8 @@ function warnOfGaps(config: ServerConfig, on: boolean, linked: boolean): void {
     telemetry.log('warn', 'whoever reaches the port for members gets around access', { help: '--peer-tls-cert' })
 }
 
-function watchStalls(telemetry: ServerTelemetry, closing: (close: () => Promise<void>) => void): void {
+function watchProcess(telemetry: ServerTelemetry, closing: (close: () => Promise<void>) => void): void {
+  telemetry.gauge('heap_limit_bytes', oldGenerationBytes())
   const stall = watchLoop(realClock)
   closing(async () => stall.close())
   telemetry.beforeReading(() => telemetry.gauge('loop_stall_seconds', stall.take()))

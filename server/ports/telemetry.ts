@@ -8,6 +8,7 @@ export type GaugeName =
   | 'voters_live'
   | 'leases'
   | 'waiters'
+  | 'heap_limit_bytes'
   | 'state_bytes'
   | 'state_budget_bytes'
   | 'sessions'

@@ -228,6 +228,7 @@ export const replicaFaults: readonly Fault[] = [
     name: 'replica: a pause of the leader counts as silence of its own disk',
     claim: 'a leader whose reads hang is no better than one whose data is damaged; one that was paused is',
     find: 'Math.min(nowMs - this.#tickedMs, LOG_LIMITS.gainMsMax)',
+    beside: 'class Sending',
     replace: 'nowMs - this.#tickedMs',
     tests: [LAGGING],
   },

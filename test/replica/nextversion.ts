@@ -81,8 +81,8 @@ const CHANGES: readonly Change[] = [
   { find: 'meta: null', beside: LEASE_ROW, replace: 'meta: null, tally: 0' },
   {
     // Each batch of clients' commands counts on the lease of its first one.
-    find: 'const own = this.#beats.takeOwn();',
-    replace: `const own = this.#beats.takeOwn();
+    find: 'const batch = this.#beats.wanting ? null : this.#takeBatch(nowMs);',
+    replace: `const batch = this.#beats.wanting ? null : this.#takeBatch(nowMs);
         if (batch !== null && this.#machine.current.format >= ${NEXT}) own.push({ op: ${TALLY}, name: batch.commands[0].name });`,
   },
   {
