@@ -240,9 +240,14 @@ export class Draws {
     const priorities = format() < PRIORITY_FORMAT ? [] : this.#reserves.priorities(draws, clock.monotonicMs())
     order({
       op: INTERNAL_OP.allocate,
-      draws: this.#advances.behind(draws),
+      draws: this.#advances.behind(draws.map(asLogged)),
       reserved,
       ...(priorities.length > 0 && { priorities }),
     })
   }
+}
+
+/** Without what only the leader reads: it applies the command itself, and every other member what the log has. */
+function asLogged(draw: Draw): Draw {
+  return { ...draw, wants: draw.wants.map(({ quota, claims }) => ({ quota, claims })) }
 }

@@ -11,6 +11,7 @@ import {
   logIndex,
   OK,
   OP,
+  PRIORITY_FORMAT,
   type QuotaSet,
   run,
   term,
@@ -30,7 +31,7 @@ const WANT = [{ quota: 'q', claims: [[5, 1, 1]] as const }]
 const MANY = Array.from({ length: 2_000 }, (_, n) => ({ quota: `q${n}`, claims: [[1, 1, 1]] as const }))
 
 /** The draws of one member alone, with what it sends and orders. */
-function alone(t: Test) {
+function alone(t: Test, format = FORMATS.max) {
   const clock = new VirtualClock()
   const sent: { to: string; message: ForwardedDraw }[] = []
   const ordered: Allocate[] = []
@@ -42,7 +43,7 @@ function alone(t: Test) {
     run: () => run(7),
     send: (to, message) => sent.push({ to, message }),
     quota: () => null,
-    format: () => FORMATS.max,
+    format: () => format,
     order: (command) => ordered.push(command),
     guard: (step) => step(),
   })
@@ -282,4 +283,16 @@ t.test('quotas come into use once every member knows them, and no former member 
   await c.settled()
   t.match(drawer.replica.state.quota('q'), { outstanding: 5 }, 'it is there after a start')
   await c.close()
+})
+
+t.test('priorities enter the log only once every member knows them', async (t) => {
+  const priorities = (format: number) => {
+    const { draws, ordered } = alone(t, format)
+    draws.lead(term(3))
+    draws.draw([], [{ quota: 'q', claims: [[5, 1, 5]], waitedMs: [40] }])
+    t.strictSame(ordered[0]!.draws[0]!.wants, [{ quota: 'q', claims: [[5, 1, 5]] }])
+    return ordered[0]!.priorities
+  }
+  t.equal(priorities(PRIORITY_FORMAT - 1), undefined)
+  t.match(priorities(PRIORITY_FORMAT), [{ member: 'n1', quota: 'q', cost: 5 }])
 })
