@@ -302,7 +302,8 @@ export class Quota implements AsyncDisposable {
   #draw(tokens: number, least: number, nowMs: number): void {
     this.#demand.measure(nowMs)
     this.#lowMs = nowMs
-    if (this.#waiting.size === 0 && !this.#closed) this.#request(() => ({ kind: 'plain', tokens, least }), nowMs)
+    if (this.#waiting.size === 0 && !this.#closed)
+      this.#request((capable) => ({ kind: 'plain', tokens, least, ...(capable && { waitMs: 0 }) }), nowMs)
   }
 
   /** One request at a time. `wish` runs for each attempt as it is sent, and is told whether the member has queues and stocks. */

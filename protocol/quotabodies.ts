@@ -45,7 +45,8 @@ export interface DrawRequest {
   readonly returned: number
   /**
    * Above 0: a take waits for `least` tokens, for this long at most, and the client joins the member's queue or keeps its place.
-   * 0: the client leaves the queue. DRAW_STOCK: it asks for a stock. Absent: a plain draw or report.
+   * 0: nothing waits, and the client leaves the queue. DRAW_STOCK: it asks for a stock. Absent: a report, a connection's first draw,
+   * or a client of 0.2.0 or earlier.
    */
   readonly waitMs?: number
 }

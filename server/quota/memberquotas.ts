@@ -144,7 +144,7 @@ export class MemberQuotas implements QuotaDesk {
     sure = false,
   ): void {
     const nowMs = this.#clock.monotonicMs()
-    const { quota, least, tab: number, spent, returned, waitMs } = request
+    const { quota, least, tab: number, spent, returned } = request
     const fault = this.#draining && request.wanted > 0 ? GOING : this.#rules.drawFault(quota, Math.max(1, least))
     // Who asks for more than there can ever be hears how much that is: others of the same client may want less.
     const never = fault?.never !== undefined
@@ -161,6 +161,7 @@ export class MemberQuotas implements QuotaDesk {
     // Its client has let go of it, and would take what it had then for new tokens.
     else if (tab !== null && tab.granted === tab.spent + tab.returned) tab.over = true
     this.#tick()
+    const waitMs = request.waitMs ?? this.#impliedWaitMs(account, session, wanted, nowMs)
     const plain = { account, tokens: wanted, least: Math.max(1, Math.min(least, wanted)) }
     const need = waitMs === DRAW_STOCK && wanted > 0 ? this.#stockNeed(account, session, plain, nowMs) : plain
     const ask = newAsk([need], to, id, attempt, deadlineMs, nowMs, session)
@@ -174,6 +175,12 @@ export class MemberQuotas implements QuotaDesk {
     else if (here && this.#serving.mayServe(ask)) this.#serving.serve(ask, nowMs)
     else this.#wait(ask, nowMs)
     if (this.#queues.accounts.has(account)) this.#schedule(account, nowMs)
+  }
+
+  /** A client of 0.2.0 cannot ask for a place. It is given one while others wait, or they would get every token. */
+  #impliedWaitMs(account: Account, session: object, wanted: number, nowMs: number): number | undefined {
+    if (wanted === 0 || !account.answered.has(session)) return undefined
+    return account.isContended(nowMs) || account.queue.get(session) !== undefined ? Number.POSITIVE_INFINITY : undefined
   }
 
   /** What to draw so that a client holds its stock. One token at least, because only a grant extends the tab. */

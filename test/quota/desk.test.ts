@@ -1,5 +1,5 @@
 /** A member's desk over a replica that does what the test says: who waits for a draw, what he gets of it, and what is told of it. */
-import { ERRORS, LIMITS, OK, TAKE } from '@leasehold/protocol'
+import { type DrawnFields, ERRORS, LIMITS, OK, TAKE } from '@leasehold/protocol'
 import { QUOTA_LIMITS } from '@leasehold/server/quota'
 import t from 'tap'
 import { isDenied, KeyWorld } from './keyworld.js'
@@ -206,4 +206,36 @@ t.test('of several quotas all are taken, or none; and the time that a request ha
   const lost = w.take(0, [['r', null, 50]])
   w.clock.advance(QUOTA_LIMITS.unavailableMs + 100)
   t.match(lost.outcome, { code: ERRORS.NO_QUORUM.wire }, 'nobody executes anything')
+})
+
+t.test('a client that cannot ask for a place gets one while others wait', async (t) => {
+  const { w, replica } = world()
+  const client = (queue: { waitMs?: number }) => {
+    const to = {
+      granted: 0,
+      reply: (_id: number, _attempt: number, _code: number, fields: readonly unknown[]) => {
+        to.granted = (fields as DrawnFields)[1]
+      },
+      flush: () => {},
+      draw: () =>
+        w.desks[0]!.draw(
+          { quota: 'q', wanted: 1, least: 1, tab: 0, spent: 0, returned: 0, ...queue },
+          to,
+          to,
+          1,
+          1,
+          w.nowMs + 2_000,
+        ),
+    }
+    return to
+  }
+  const [old, first, second] = [client({}), client({ waitMs: 10_000 }), client({ waitMs: 10_000 })]
+  old.draw()
+  first.draw()
+  w.clock.advance(QUOTA_LIMITS.drawGatherMs)
+  replica.executed({}, 10)
+  for (const one of [first, old, old, second, second]) one.draw()
+  w.clock.advance(QUOTA_LIMITS.cycleMsMax)
+  replica.executed({ q: 2 })
+  t.same([first.granted, old.granted, second.granted], [1, 1, 0])
 })

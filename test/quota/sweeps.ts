@@ -83,12 +83,12 @@ export const saturatedTakes = sweep<Takers>('waiting takes get the full rate, in
   const achievable = Math.min(rate, burst / (largest / rate + roundTripMs / 1_000))
   const expected = 0.95 * achievable * seconds - 2 * largest
   t.ok(sum(workers) >= expected, `${sum(workers)} tokens of ${rate * seconds}; at least ${Math.round(expected)}`)
-  const counts = workers.map(({ tokens }) => tokens)
-  const mean = sum(workers) / workers.length
-  // Clients take exact turns if each is back in the queue before its next turn. Otherwise the nearer ones get more.
-  const equal = costs.every((cost) => cost === largest) && (1_000 * largest * costs.length) / rate > roundTripMs
-  const least = equal ? 0.8 * mean - largest : 0.2 * mean
-  t.ok(Math.min(...counts) >= least, `each client got from ${Math.min(...counts)} to ${Math.max(...counts)}`)
+  const turns = workers.map(({ tokens }, index) => tokens / costs[index]!)
+  const rounds = sum(workers) / costs.reduce((all, cost) => all + cost, 0)
+  // Turns are exact if costs are equal and each client is back in the queue before its next turn.
+  const exact = costs.every((cost) => cost === largest) && (1_000 * largest * costs.length) / rate > roundTripMs
+  const least = exact ? 0.8 * rounds - 1 : 0.25 * rounds
+  t.ok(Math.min(...turns) >= least, `each client had from ${Math.min(...turns)} to ${Math.max(...turns)} turns`)
 })
 
 interface Large {
