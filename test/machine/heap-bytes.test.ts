@@ -1,0 +1,32 @@
+/** The estimate of the state's size follows every change, and old tombstones can be dropped. */
+import { INTERNAL_OP } from '@leasehold/protocol'
+import t from 'tap'
+import { GROWTH, TOMBSTONES } from '../replica/fill-state.js'
+import { Driver, reloaded } from './driver.js'
+
+for (const [what, { setup = [], command }] of Object.entries(GROWTH)) {
+  t.test(`${what} count, and count the same after a restart`, async (t) => {
+    const driver = new Driver()
+    driver.at(10_000, ...setup)
+    driver.at(20_000)
+    const before = driver.machine.stateBytes
+    driver.at(20_000, command(0), command(1))
+    t.ok(driver.machine.stateBytes > before)
+    t.equal(reloaded(driver.machine).stateBytes, driver.machine.stateBytes)
+  })
+}
+
+t.test('trimEndings drops the oldest rows of tombstones, but never the newest', async (t) => {
+  const driver = new Driver({ endingsPerRow: 2 })
+  driver.at(10_000, ...Array.from({ length: 16 }, (_, n) => TOMBSTONES.command(n)))
+  const rowBytes = driver.machine.endingsSize.bytes / 4
+  for (const [keepRows, rows] of [
+    [9, 4],
+    [2, 2],
+    [2, 2],
+    [0, 1],
+  ] as const) {
+    driver.at(10_000, { op: INTERNAL_OP.trimEndings, keepRows })
+    t.same(driver.machine.endingsSize, { rows, bytes: rows * rowBytes })
+  }
+})
