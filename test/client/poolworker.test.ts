@@ -162,7 +162,7 @@ for (const connected of [true, false]) {
     }
     const workers = [await join('removed'), await join('deleted'), await join('kept')]
     const signals = workers.map((worker) => worker.lostSignal())
-    await cluster.advance(60_000)
+    await cluster.advance(10_000)
     if (!connected) cluster.network.cut()
     const { replica } = cluster.member!
     const operator = { principal: 'operator' }
@@ -180,7 +180,7 @@ for (const connected of [true, false]) {
       workers.map(({ lost }) => lost),
       [connected ? 'revoked' : 'released', 'deleted', null],
     )
-    t.ok(replica.state.poolWorker('kept', 'w1')!.remainingMs < 3_550_000, 'listening extends nothing')
+    t.ok(replica.state.poolWorker('kept', 'w1')!.remainingMs < 3_590_000, 'listening extends nothing')
   })
 }
 
@@ -197,7 +197,7 @@ claim(
     }
     await cluster.until(client.setPool('ingest', { settleMs: 0 }))
     const pool = client.pool('ingest')
-    const [disposed, lost] = await cluster.until(Promise.all([pool.join('w1'), pool.join('w2', { ttl: '1h' })]))
+    const [disposed, lost] = await cluster.until(Promise.all([pool.join('w1'), pool.join('w2', { ttl: '20s' })]))
     await cluster.until(disposed[Symbol.asyncDispose]())
     t.match(await cluster.until(client.getPool('ingest')), { up: 1, forgotten: 0 })
     // The client gives its grant up slightly before the cluster does.
