@@ -45,6 +45,8 @@ export abstract class Call extends Deadline {
   abstract readonly op: Op
   /** Names the request on the wire. 0: not handed in. */
   id = 0
+  /** The time that it had when it was submitted. */
+  timeoutMs = 0
   /** Attempts sent so far. */
   attempt = 0
   state: State = STATE.idle

@@ -110,6 +110,7 @@ export class Calls implements CallTable {
     call.id = this.#newId()
     call.table = this
     call.deadlineMs = deadlineMs
+    call.timeoutMs = deadlineMs - this.#parts.clocks.monotonicMs()
     this.#byId.set(call.id, call)
     if (call.holds) this.#vigil.enter()
     if (startMs > 0) {
@@ -226,7 +227,7 @@ export class Calls implements CallTable {
   /** A call's moment has come: its deadline, the end of an attempt's patience, or of a pause. */
   due(call: Call, nowMs: number): void {
     if (nowMs >= call.deadlineMs) {
-      this.#expire(call)
+      this.#expire(call, nowMs)
       return
     }
     if (call.state === STATE.backoff) {
@@ -250,8 +251,10 @@ export class Calls implements CallTable {
     this.#parts.wheel.set(call, call.deadlineMs)
   }
 
-  #expire(call: Call): void {
-    if (call.state === STATE.ready && call.queue!.congested && this.#parts.contact.open) {
+  #expire(call: Call, nowMs: number): void {
+    const congested = call.queue?.congested === true && this.#parts.contact.open
+    if (congested) this.#outbox.expired(call, nowMs)
+    if (congested && call.state === STATE.ready) {
       const detail =
         'timed out in the send queue: the member is overloaded; send fewer requests at once, or raise the timeout'
       this.#fail(call, overloaded(detail, { executed: call.executed, retryAfterMs: STALL_MS }))
@@ -325,6 +328,7 @@ export class Calls implements CallTable {
     if (code === 'OVERLOADED') this.#parts.contact.overloaded()
     if (attempt !== call.attempt || call.state === STATE.backoff || call.state === STATE.ready) return
     if (code === 'OVERLOADED') {
+      this.#outbox.refused(nowMs)
       if (this.#requeue(call, nowMs, retryAfterMs)) return
       this.#restraint.refused(call, nowMs)
     }

@@ -17,6 +17,11 @@ const PAGES_MAX = 16
 /** Paced calls leave this fraction of the member's in-flight limit to renewals and releases. */
 const RESERVED = 1 / 8
 
+/** An overload has ended after this time without a refusal. */
+const CALM_MS = 2_000
+/** Equal timeouts differ by the time that it took to submit their calls. */
+const TIMEOUT_TOLERANCE = 1.1
+
 /** Members admit reads, pages and writes separately, so each has its own window. */
 const pacedQueues = () => ({ reads: new SendQueue(), pages: new SendQueue(PAGES_MAX), writes: new SendQueue() })
 
@@ -43,17 +48,22 @@ export class Outbox {
   readonly #renewals = unpacedQueue()
   /** Releases, cancels, and the library's own requests. */
   readonly #urgent = unpacedQueue()
+  /** Calls for which waiting has proved useless: see `expired`. */
+  readonly #unpaced = unpacedQueue()
   /** By criticality. */
   readonly #paced = [pacedQueues(), pacedQueues(), pacedQueues()] as const
   /** In order of priority. */
   readonly #queues: readonly SendQueue[] = [
-    ...[this.#renewals, this.#urgent],
+    ...[this.#renewals, this.#urgent, this.#unpaced],
     ...[CRITICALITY.critical, CRITICALITY.default, CRITICALITY.sheddable].flatMap((at) =>
       Object.values(this.#paced[at]),
     ),
   ]
   /** Sent and not yet answered. Acquires that wait in the cluster's queue do not count. */
   #inFlight = 0
+  /** The longest timeout that ran out in a congested queue, and when that overload counts as ended. */
+  #outlastedMs = 0
+  #calmAtMs = Number.NEGATIVE_INFINITY
   #untimed: Call[] = []
   #scheduled = false
   /** The last frame carried one request. */
@@ -84,7 +94,21 @@ export class Outbox {
 
   /** Whether the call is paced by a congestion window. */
   paces({ queue }: Call): boolean {
-    return queue !== this.#renewals && queue !== this.#urgent
+    return queue !== this.#renewals && queue !== this.#urgent && queue !== this.#unpaced
+  }
+
+  /**
+   * The call has timed out in a congested queue, so this is a lasting overload and not a burst. Until it ends, calls with no longer
+   * a timeout skip the queue: they are served or refused at once, instead of late.
+   */
+  expired({ timeoutMs }: Call, nowMs: number): void {
+    this.#outlastedMs = Math.max(nowMs < this.#calmAtMs ? this.#outlastedMs : 0, timeoutMs)
+    this.#calmAtMs = nowMs + CALM_MS
+  }
+
+  /** The member has refused a call as overloaded. */
+  refused(nowMs: number): void {
+    if (nowMs < this.#calmAtMs) this.#calmAtMs = nowMs + CALM_MS
   }
 
   /** The member has refused a paced call: queues it again under a smaller window. If no answer is pending, the queue pauses until `resumeMs`. */
@@ -144,13 +168,15 @@ export class Outbox {
     if (this.#untimed.length > 0) this.#parts.askTime()
   }
 
-  #queueOf({ op, deferrable, criticality }: Call): SendQueue {
+  #queueOf({ op, deferrable, criticality, timeoutMs }: Call): SendQueue {
     const workClass = classOf(op, 1)
     if (workClass === CLASS.renew) return this.#renewals
     if (workClass === CLASS.release || !deferrable) return this.#urgent
     const { reads, pages, writes } = this.#paced[criticality!]
-    if (isChange(op)) return writes
-    return workClass >= CLASS.staleRead ? pages : reads
+    if (workClass >= CLASS.staleRead) return pages
+    if (timeoutMs <= this.#outlastedMs * TIMEOUT_TOLERANCE && this.#parts.clocks.monotonicMs() < this.#calmAtMs)
+      return this.#unpaced
+    return isChange(op) ? writes : reads
   }
 
   /** Writes as many as may be in flight. */

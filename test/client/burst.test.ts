@@ -71,19 +71,24 @@ t.test('a burst that is refused entirely waits without a retry storm, and times 
   await cluster.time.until(client.close())
 })
 
-t.test('under lasting overload, goodput stays high and served calls stay fast', async (t) => {
+t.test('an overload that outlasts a timeout is shed instead of queued, until it ends', async (t) => {
   const cluster = new FakeCluster(1)
-  const client = cluster.client({ timeout: '1s' })
+  const client = cluster.client({ timeout: '500ms' })
   admitUpTo(cluster, cluster.members[0]!, 20)
   const tookMs: number[] = []
-  for (let tick = 0; tick < 150; tick++) {
+  let patient: Promise<unknown> = Promise.resolve()
+  for (let tick = 0; tick < 250; tick++) {
     const startMs = cluster.time.nowMs
-    const served = () => tick >= 50 && tookMs.push(cluster.time.nowMs - startMs)
-    for (let i = 0; i < 60; i++) client.get('n').then(served, () => {})
+    const served = () => tick >= 150 && tookMs.push(cluster.time.nowMs - startMs)
+    for (let i = 0; i < 40; i++) client.get('n').then(served, () => {})
+    if (tick === 0) patient = client.get('n', { timeout: '1m' })
     await cluster.time.advance(10)
   }
-  t.ok(tookMs.length >= 0.8 * 100 * 20, `${tookMs.length} served in the last second`)
-  t.ok(tookMs.sort((a, b) => a - b)[tookMs.length >> 1]! <= 50)
+  t.ok(tookMs.length >= 0.6 * 100 * 20, `${tookMs.length} served in the last second`)
+  t.equal(Math.max(...tookMs), 10, 'none of them waited')
+  await t.resolves(cluster.time.until(patient))
+  await cluster.time.advance(3_000)
+  t.same(await failuresOf(cluster, 200, () => client.get('n')), [], 'the next burst is queued again')
   await cluster.time.until(client.close())
 })
 
