@@ -189,7 +189,7 @@ t.test('a take exits 0 where it is admitted, 1 where it is denied, 3 where nobod
   t.match(await text('take', 'api'), { code: 3, err: /busy \(OVERLOADED\)/ })
   const words = [['NO_QUORUM', 'nobody leads'] as const, ['SHUTTING_DOWN', 'it ends'] as const]
   desk.decide = () => {
-    const [code, detail] = words.shift()!
+    const [code, detail] = words.length > 1 ? words.shift()! : words[0]!
     return { code: ERRORS[code].wire, fields: [detail, 0] }
   }
   t.match(await text('take', 'api'), { code: 3, err: /it ends \(SHUTTING_DOWN\)/ }, 'asked again while nobody leads')
