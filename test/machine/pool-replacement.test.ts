@@ -151,3 +151,26 @@ t.test('a join supersedes only the grant that it names, and a probe extends noth
   w.nowMs += 4_000
   t.match(w.do({ ...checkIn('w1', token), probe: true } as PoolCommand).fields, [token, TTL_MS, TTL_MS - 4_000])
 })
+
+t.test('in format 3 the places of an isolated pool have no gaps, so a new place is the highest plus one', async (t) => {
+  const w = new PoolWorld({ settleMs: 0 }, {}, 3)
+  const isolate = () => w.do(setPool({ class: 'isolated', settleMs: 0 })).fields[0]
+  for (const id of ['a', 'b']) w.join(id)
+  w.join('c')
+  w.crash('c')
+  w.pass(80_000)
+  t.equal(w.stateOf('c'), 'forgotten')
+  t.match(isolate(), /its class cannot change/, 'so no row without a place reaches an isolated pool')
+
+  const isolated = new PoolWorld({ class: 'isolated', settleMs: 0 }, {}, 3)
+  for (const id of ['a', 'b', 'c']) isolated.join(id)
+  isolated.leave('b')
+  isolated.do(leave('b', 0))
+  isolated.pass(2_000)
+  t.equal(isolated.stateOf('b'), 'forgotten', 'a vacant place is never dropped')
+  for (const id of ['d', 'e']) isolated.join(id)
+  t.same(
+    isolated.map.workers.map(({ id, place }) => `${id}${place}`),
+    ['a0', 'c2', 'd1', 'e3'],
+  )
+})

@@ -4,11 +4,14 @@ import type { State } from '../state.js'
 import type { Pool } from './pool.js'
 import { isNewer, isTombstone, type Worker } from './worker.js'
 
-/** The former holders of the places without a worker, the longest gone first. */
+/** The former holders of the places without a worker, the longest gone first. Each has a place, because a pool with rows cannot change its class. */
 const vacancies = ({ workers }: Pool): Worker[] =>
   workers.filter(isTombstone).sort((a, b) => a.goneMs - b.goneMs || a.place - b.place)
 
-/** The place that has been vacant for longest, in the newcomer's zone if possible, or else the lowest unused one. */
+/**
+ * The place that has been vacant for longest, in the newcomer's zone if possible, or else the lowest unused one. Format 3 never drops a
+ * place, so there the lowest unused one is the highest plus one, as its logs require.
+ */
 export function placeFor(state: State, pool: Pool, newcomer: Worker): number {
   const vacant = vacancies(pool)
   const former = vacant.find(({ zone }) => zone === newcomer.zone) ?? vacant[0]
