@@ -5,7 +5,7 @@
  * it was sent before.
  */
 import { type PublishedMap, type PublishedStates, WORKER } from '@leasehold/protocol'
-import { ShardCache, ShardTable } from './shardtable.js'
+import { isServing, ShardCache, ShardTable } from './shardtable.js'
 
 /** Cluster time comes every second. Where it has stood still for so long, nobody vouches for the map. */
 export const STALE_MS = 5_000
@@ -67,7 +67,7 @@ export class HeldMap {
     if (held?.digest !== states.digest || states.clusterMs <= this.#clusterMs) return false
     this.#clusterMs = states.clusterMs
     this.#confirmedMs = nowMs
-    const anybody = held.table.map.workers.some((_, i) => states.stateAt(i) !== WORKER.forgotten)
+    const anybody = held.table.map.workers.some((_, i) => isServing(states.stateAt(i)))
     return anybody && held.table.setStates(states.stateAt, states.clusterMs)
   }
 }

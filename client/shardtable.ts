@@ -15,6 +15,7 @@ import {
   type PoolHistory,
   type PoolMap,
   type PoolWorker,
+  REMOVED,
   targetsOf,
   WORKER,
   type WorkerState,
@@ -47,20 +48,26 @@ export class ShardCache {
   }
 }
 
-/** Decks hold on to it: the state alone ever changes. */
-type Row = Omit<PoolWorker, 'state'> & { state: WorkerState }
+/** A worker of the map, updated by the states. */
+type Row = Omit<PoolWorker, 'state' | 'sinceMs'> & { state: WorkerState; sinceMs: number }
+
+/** Whether a worker in this published state is in shards. */
+export const isServing = (state: WorkerState): boolean => state === WORKER.up || state === WORKER.down
 
 export class ShardTable {
   readonly map: PoolMap
   readonly #rows: readonly Row[]
   readonly #indexes: ReadonlyMap<string, number>
-  /** What callers are shown of each. */
-  #shown: readonly ShardWorker[]
+  /** The rows that are not REMOVED. Decks return indexes into this. */
+  #cards: readonly Row[] = []
+  /** What callers are shown of each card. */
+  #shown: readonly ShardWorker[] = []
   /** Not forgotten. */
   #there = 0
   #stale = true
   readonly #cache: ShardCache
-  readonly #deck: Deck
+  /** For the pool's own size and no layer. Built on first use. */
+  #deck: Deck | null = null
   readonly #decks = new LRUCache<string, Deck>({ max: DECKS_MAX })
   /** The map's history, and what the states have shown since. */
   #history: PoolHistory
@@ -72,11 +79,9 @@ export class ShardTable {
     this.map = map
     this.#cache = cache
     this.#history = map.history ?? NO_HISTORY
-    cache.clear()
     this.#rows = map.workers.map((worker) => ({ ...worker }))
     this.#indexes = new Map(map.workers.map(({ id }, i) => [id, i]))
-    this.#shown = this.#show()
-    this.#deck = this.#newDeck('', map.spec.shardSize)
+    this.#refresh()
   }
 
   /** By the indexes of the map. Whether any of them is another one than before. */
@@ -86,13 +91,18 @@ export class ShardTable {
       const state = stateAt(i)
       if (row.state === state) continue
       if (state === WORKER.up) this.#recordSpares(clusterMs)
+      if (row.state === REMOVED) this.#recordReturn(row, clusterMs)
       row.state = state
       changed = true
     }
-    if (!changed) return false
-    this.#shown = this.#show()
-    this.#cache.clear()
-    return true
+    if (changed) this.#refresh()
+    return changed
+  }
+
+  /** Other workers took its position while it was removed, so lookback must treat it as a newcomer. */
+  #recordReturn(row: Row, clusterMs: number): void {
+    row.sinceMs = Math.max(row.sinceMs, clusterMs)
+    this.#steadyMs = 0
   }
 
   /** A worker is back, so spares may have been in use until now. The server records the same, but the next map comes later. */
@@ -110,7 +120,7 @@ export class ShardTable {
   /** Whether it is there, and in shards. */
   has(id: string): boolean {
     const state = this.stateOf(id)
-    return state !== null && state !== WORKER.forgotten
+    return state !== null && isServing(state)
   }
 
   /** Throws LeaseholdError INVALID_ARGUMENT. */
@@ -128,13 +138,15 @@ export class ShardTable {
     const workers = ids.flatMap((id): ShardWorker[] => {
       const at = this.#indexes.get(id)
       if (at === undefined) return id === '' ? [] : [{ id, zone: '', state: 'up' }]
-      return this.#rows[at]!.state === WORKER.forgotten ? [] : [this.#shown[at]!]
+      const row = this.#rows[at]!
+      return isServing(row.state) ? [shown(row)] : []
     })
     return this.#shard(upFirst(workers), { short: workers.length < ids.length, uneven: false }, stale)
   }
 
   #plain(tenant: string): PoolShard {
     checked(() => checkTenant(tenant))
+    this.#deck ??= this.#newDeck('', this.map.spec.shardSize)
     const shard = this.#deal(this.#deck, tenant, this.map.spec.shardSize)
     this.#cache.plain.set(tenant, shard)
     return shard
@@ -164,17 +176,14 @@ export class ShardTable {
 
   #deal(deck: Deck, tenant: string, size: number): PoolShard {
     const dealt = deck.shardOf(tenant)
-    const targets = targetsOf(dealt, this.#rows, size + this.map.spec.replacementsMax, this.#there)
+    const targets = targetsOf(dealt, this.#cards, size + this.map.spec.replacementsMax, this.#there)
     return this.#shard(upFirst(targets.map((at) => this.#shown[at]!)), dealt)
   }
 
   #lookback(tenant: string, layer: string, size: number | undefined, clusterMs: number): PoolShard {
-    const found = lookbackOf(
-      { ...this.map, clusterMs, workers: this.#rows, history: this.#history },
-      tenant,
-      layer,
-      size,
-    )
+    // Removed workers may still hold a tenant's data, and are not in the history until the next map.
+    const workers = this.#rows.map((row) => (row.state === REMOVED ? { ...row, state: WORKER.forgotten } : row))
+    const found = lookbackOf({ ...this.map, clusterMs, workers, history: this.#history }, tenant, layer, size)
     const short = found.filter(({ state }) => state !== WORKER.forgotten).length < (size ?? this.map.spec.shardSize)
     return this.#shard(upFirst(found.map(shown)), { short, uneven: false })
   }
@@ -208,12 +217,17 @@ export class ShardTable {
   }
 
   #newDeck(layer: string, size: number): Deck {
-    return new Deck(this.#rows, size, this.map.spec.replacementsMax, layer)
+    return new Deck(this.#cards, size, this.map.spec.replacementsMax, layer)
   }
 
-  #show(): readonly ShardWorker[] {
-    this.#there = this.#rows.filter(({ state }) => state !== WORKER.forgotten).length
-    return this.#rows.map(shown)
+  /** Recomputes or drops everything that is derived from the states. */
+  #refresh(): void {
+    this.#cards = this.#rows.filter(({ state }) => state !== REMOVED)
+    this.#shown = this.#cards.map(shown)
+    this.#there = this.#cards.filter(({ state }) => isServing(state)).length
+    this.#deck = null
+    this.#decks.clear()
+    this.#cache.clear()
   }
 }
 

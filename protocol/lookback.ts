@@ -15,7 +15,8 @@ interface Candidate extends Card {
 }
 
 /** Published maps round times up to seconds. Rounding here too gives the server and its clients the same answer. */
-const isAfter = (timeMs: number, fromMs: number): boolean => Math.ceil(timeMs / 1_000) * 1_000 > fromMs
+const roundedUp = (timeMs: number): number => Math.ceil(timeMs / 1_000) * 1_000
+const isAfter = (timeMs: number, fromMs: number): boolean => roundedUp(timeMs) > fromMs
 
 /**
  * The workers in the order of their ids. Those that are no longer in the pool have the state `forgotten`.
@@ -63,13 +64,15 @@ export function lookbackOf(map: PoolMap, tenant: string, layer = '', size?: numb
 }
 
 function candidatesOf({ workers, spec, history = NO_HISTORY }: PoolMap, fromMs: number): Candidate[] {
-  const recorded = new Set(history.departures.map(({ id }) => id))
+  const departedMs = new Map<string, number>()
+  for (const { id, untilMs } of history.departures) departedMs.set(id, Math.max(untilMs, departedMs.get(id) ?? 0))
   const candidates: Candidate[] = []
   for (const { id, zone, state, weight, weightBefore, sinceMs } of workers) {
     const forgotten = state === WORKER.forgotten
     const changed = isAfter(sinceMs, fromMs)
-    // States are published more often than maps, so the history may not have a forgotten worker yet.
-    if (forgotten && (recorded.has(id) || spec.lookbackMs === 0)) continue
+    // States are published more often than maps, so the history may not have a forgotten worker's latest departure yet.
+    const recorded = isAfter(departedMs.get(id) ?? 0, roundedUp(sinceMs))
+    if (forgotten && (recorded || spec.lookbackMs === 0)) continue
     const largest = changed ? Math.max(weight, weightBefore) : weight
     candidates.push({ id, zone, state, weight: largest, steady: !forgotten && !changed })
   }

@@ -12,6 +12,8 @@
  *   history    u8 shardSize, u32 until, u8 spares, u32 until, u16 count and departures (departuresMax x the size of one); times in seconds
  *   departure  u8 bytes and id (workerBytesMax), u8 bytes and zone (32), u16 weight, u32 until
  *
+ * The same clients get the state REMOVED for a worker that is no longer in the pool's current map. The others get `forgotten`.
+ *
  * The digest covers the map without its times and its history. States belong to the map that has the same digest.
  */
 
@@ -40,6 +42,12 @@ const ZONE_BYTES = 1 + LIMITS.zoneBytesMax
 const WORKERS_AT = ZONES_AT + 1 + LIMITS.zonesPerPoolMax * ZONE_BYTES
 const NO_OVERLAP = 255
 const SECOND_MS = 1_000
+
+/**
+ * The published state of a worker that is no longer in the pool's current map. Unlike a tombstone, it has no position in the deal.
+ * Maps never include waiting workers, so that value is free.
+ */
+export const REMOVED = WORKER.waiting
 
 const workerBytes = ({ workerBytesMax }: PoolSpec): number => 1 + workerBytesMax + 1 + 2 + 2 + 4
 

@@ -12,6 +12,7 @@ import {
   type PoolSpec,
   statesBytesOf,
   WORKER,
+  type WorkerState,
 } from '@leasehold/protocol'
 import type { PublishLimits } from './limits.js'
 
@@ -40,13 +41,13 @@ export function everyMsOf(spec: PoolSpec, limits: PublishLimits): number {
 }
 
 /**
- * The states of an edition's workers as the pool has them now. For one that was replaced meanwhile, too: whoever has no later map yet is told who of
- * his workers is gone, and need not send anything there until the next map.
+ * The current states of an edition's workers. The edition may be outdated: workers that the pool no longer has get the state `missing`,
+ * so a client stops routing to them before its next map arrives.
  */
-export function statesOf({ table, map }: Edition, now: PoolMap): Uint8Array {
+export function statesOf({ table, map }: Edition, now: PoolMap, missing: WorkerState): Uint8Array {
   if (table.version === now.version) return encodeStates(now, map)
   const states = new Map(now.workers.map(({ id, state }) => [id, state]))
-  const workers = table.workers.map((worker) => ({ ...worker, state: states.get(worker.id) ?? WORKER.forgotten }))
+  const workers = table.workers.map((worker) => ({ ...worker, state: states.get(worker.id) ?? missing }))
   return encodeStates({ ...table, clusterMs: now.clusterMs, workers }, map)
 }
 

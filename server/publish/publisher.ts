@@ -5,7 +5,7 @@
  * Only the latest counts. A reader that has not taken the last frames gets none, and is given up after a while: nothing is ever queued
  * for it.
  */
-import { type ErrorCode, type PoolMap, ProtocolError } from '@leasehold/protocol'
+import { type ErrorCode, type PoolMap, ProtocolError, REMOVED, WORKER } from '@leasehold/protocol'
 import type { Clock, Telemetry } from '../ports/index.js'
 import type { Replica } from '../replica/index.js'
 import { type Edition, editionOf, hasAnybody, statesOf } from './edition.js'
@@ -37,8 +37,8 @@ export interface PublisherOptions {
 
 interface Watcher {
   readonly reader: PoolReader
-  /** It gets maps with the pool's history, which clients of 0.2.0 cannot read. */
-  readonly history: boolean
+  /** It gets maps with the pool's history and states with REMOVED. Clients of 0.2.0 can read neither. */
+  readonly extended: boolean
   /** Its part of the second, and how many seconds its maps come after those of others. */
   readonly slot: number
   readonly delayS: number
@@ -54,7 +54,7 @@ interface Published {
   now: PoolMap
   edition: Edition
   /** Of this second, for each edition that somebody has. */
-  states: Map<Edition, Uint8Array>
+  states: Map<Edition, { readonly basic: Uint8Array; readonly extended: Uint8Array }>
   /** Of this second: whether nobody of an edition is left. */
   stranded: Map<Edition, boolean>
   /** By their part of the second. */
@@ -80,7 +80,7 @@ export class Publisher {
    * The reader is sent the map and the states at once, and then in its turn. `phase` spreads readers: any whole number.
    * Throws ProtocolError POOL_NOT_FOUND, LIMIT_REACHED.
    */
-  watch(name: string, phase: number, reader: PoolReader, history = false): PoolWatch {
+  watch(name: string, phase: number, reader: PoolReader, extended = false): PoolWatch {
     const { slots, watchesMax } = this.#limits
     if (this.#watches >= watchesMax)
       throw new ProtocolError('LIMIT_REACHED', `at most ${watchesMax} watches of pools on a member`)
@@ -88,7 +88,7 @@ export class Publisher {
     const { edition } = published
     const watcher = {
       reader,
-      history,
+      extended,
       slot: phase % slots,
       delayS: Math.floor(phase / slots),
       edition,
@@ -99,7 +99,7 @@ export class Publisher {
     slot.add(watcher)
     this.#watches++
     this.#start()
-    reader.take([mapFor(watcher, edition), statesFor(published, edition)])
+    reader.take([mapFor(watcher, edition), statesFor(watcher, published, edition)])
     return { epoch: edition.table.epoch, close: () => this.#leave(name, slot, watcher) }
   }
 
@@ -169,7 +169,7 @@ export class Publisher {
       // Who had this very map ahead of his turn has had his turn: so he, too, gets as many maps as anybody.
       const withMap = sooner || (inTurn && !(watcher.ahead && watcher.edition === edition))
       const its = withMap ? edition : watcher.edition
-      const states = statesFor(published, its)
+      const states = statesFor(watcher, published, its)
       if (watcher.reader.take(withMap ? [mapFor(watcher, edition), states] : [states])) {
         watcher.edition = its
         watcher.ahead = sooner || (watcher.ahead && !inTurn)
@@ -231,17 +231,18 @@ function isStranded({ now, edition, stranded }: Published, its: Edition): boolea
   return is
 }
 
-const mapFor = ({ history }: Watcher, edition: Edition): Uint8Array => (history ? edition.mapWithHistory : edition.map)
+const mapFor = ({ extended }: Watcher, edition: Edition): Uint8Array =>
+  extended ? edition.mapWithHistory : edition.map
 
 /** Nobody else's: a pool that was deleted and made anew has other workers. */
-function statesFor({ now, edition, states }: Published, wanted: Edition): Uint8Array {
+function statesFor({ extended }: Watcher, { now, edition, states }: Published, wanted: Edition): Uint8Array {
   const of = wanted.table.epoch === now.epoch ? wanted : edition
   let encoded = states.get(of)
   if (encoded === undefined) {
-    encoded = statesOf(of, now)
+    encoded = { basic: statesOf(of, now, WORKER.forgotten), extended: statesOf(of, now, REMOVED) }
     states.set(of, encoded)
   }
-  return encoded
+  return extended ? encoded.extended : encoded.basic
 }
 
 export const createPublisher = (options: PublisherOptions): Publisher => new Publisher(options)
