@@ -88,7 +88,9 @@ export class Replication<E extends LogEntry> {
     if (!reply.installed) this.snapshotFailed(progress)
     // A reply to an earlier offer says nothing of this one. One that comes after the snapshot was given up is welcome.
     else if (reply.index >= progress.offered && reply.index <= this.#node.log.last) {
-      progress.probe(logIndex(Math.max(progress.match, reply.index) + 1))
+      const next = logIndex(Math.max(progress.match, reply.index) + 1)
+      // Every reminder is answered. Probing again for each could find the log trimmed meanwhile, and send a needless snapshot.
+      if (progress.state !== 'probe' || progress.next !== next) progress.probe(next)
       progress.retryTick = 0
     }
   }
