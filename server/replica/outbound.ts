@@ -73,6 +73,7 @@ export class Outbound {
   readonly #hooks: OutboundHooks
   readonly #growth: Pick<Growth, 'admitted'>
   readonly #log: ReplicatedLog
+  readonly #store: PartsOptions['store']
   readonly #machine: MachineInUse
   readonly #clock: Clock
   readonly #telemetry: Telemetry
@@ -105,6 +106,7 @@ export class Outbound {
     this.#hooks = hooks
     this.#growth = growth
     this.#log = options.log
+    this.#store = options.store
     this.#machine = options.machine
     this.#clock = options.clock
     this.#telemetry = options.telemetry
@@ -231,7 +233,8 @@ export class Outbound {
     this.#tickedMs = nowMs
     this.#stalledMs = this.inFlight > 0 ? this.#stalledMs + gainMs : 0
     // No outcome will be known here soon: callers can retry on another member.
-    if (this.leaderless || this.#stalledMs >= REPLICA_LIMITS.stuckMsMax) this.abandon()
+    const stalled = this.#stalledMs >= REPLICA_LIMITS.stuckMsMax && !this.#store.failed
+    if (this.leaderless || stalled) this.abandon()
     this.gathering.expire(nowMs, this.#late)
     this.advance()
   }
