@@ -239,7 +239,8 @@ export class Quota implements AsyncDisposable {
   #without(tokens: number): TryTaken {
     checked(() => checkCost(tokens, 'tokens'))
     const nowMs = this.#core.clocks.monotonicMs()
-    if (this.#closed) return this.#unavailable(UNAVAILABLE_MS)
+    // A closed quota never reopens, so `whenUnavailable: 'allow'` would disable the limit for good.
+    if (this.#closed) return denied('unavailable', UNAVAILABLE_MS)
     if (this.#facts.exceededBy(tokens)) return this.#tooMany(tokens, nowMs)
     this.#tried(tokens)
     if (this.#spendsBefore(tokens)) return TAKEN

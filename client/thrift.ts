@@ -2,8 +2,11 @@
  * On whose account a request is tried again, and after which pause. Those that nobody else would repeat (renewals, releases, cancels, a place in a queue)
  * go on also where a client is to try nothing again.
  */
+import type { ErrorCode } from '@leasehold/protocol'
 import type { Call } from './call.js'
 import { backoffMs, hintedMs, RENEWAL_PAUSE_MS_MAX, RetryBudget, type RetryPolicy } from './retry.js'
+
+const OUTAGE: ReadonlySet<ErrorCode> = new Set(['NO_QUORUM', 'SHUTTING_DOWN', 'OUTCOME_UNKNOWN'])
 
 export class Thrift {
   readonly #seed: number
@@ -30,9 +33,9 @@ export class Thrift {
     return this.budgetOf(call).none
   }
 
-  /** Whether it waits for an empty budget to refill. A call that an overloaded member refused fails instead, to shed load. */
+  /** Whether it waits for an empty budget to refill, as it does through an outage. After any other refusal it fails, so that the caller learns why. */
   waitsForBudget(call: Call): boolean {
-    return !this.isOnce(call) && mayProbe(call)
+    return !this.isOnce(call) && (call.patient || call.refusal === null || OUTAGE.has(call.refusal.code))
   }
 
   /** Milliseconds until it may be tried again if nothing succeeds meanwhile. */

@@ -92,5 +92,22 @@ t.test('retries: how many, how soon, and none at all', async (t) => {
   t.same(await attempts({ retries: false }, 'busy'), { code: 'OVERLOADED', tookMs: 0, sent: 1 })
   t.same(await attempts({ retries: false }, 'silent'), { code: 'UNREACHABLE', tookMs: 4_000, sent: 1 })
   t.same(await attempts({ retries: false }, 'cut'), { code: 'UNREACHABLE', tookMs: 1, sent: 1 })
-  t.match(await attempts({ attemptTimeout: '500ms' }, 'silent'), { code: 'UNREACHABLE', sent: 6 })
+  t.match(await attempts({ attemptTimeout: '500ms' }, 'silent'), { code: 'UNREACHABLE', sent: 8 })
+})
+
+t.test('a long wait outlasts an outage, but reports a limit that the cluster has reached', async (t) => {
+  for (const [code, outcome] of [
+    ['NO_QUORUM', 'waiting'],
+    ['LIMIT_REACHED', 'LIMIT_REACHED'],
+    ['UPGRADE_PENDING', 'UPGRADE_PENDING'],
+  ] as const) {
+    const world = new FakeWorld()
+    const client = world.client()
+    world.answer = () => error(code, 'refused', 0)
+    let state: string = 'waiting'
+    void failure(client.acquire('n', { wait: '1h' })).then((failed) => (state = failed.code))
+    await world.time.advance(30_000)
+    t.equal(state, outcome, code)
+    await world.time.until(client.close())
+  }
 })

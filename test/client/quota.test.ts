@@ -108,6 +108,13 @@ claim('who cannot have it in time hears so at once; who gives up takes nothing',
   t.match(await cluster.until(failure(client.quota('nobody').take())), { code: 'QUOTA_NOT_FOUND' })
 })
 
+claim('a closed quota refuses, even if it allows when the cluster is unavailable', async (t, cluster) => {
+  const quota = await quotaOf(cluster, cluster.client(), { ...SMALL, whenUnavailable: 'allow' })
+  await cluster.until(quota.take())
+  await cluster.until(quota.close())
+  t.match(quota.tryTake(), { ok: false, reason: 'unavailable' })
+})
+
 claim('tokens that were not used are given back, and go back to all when the quota is closed', async (t, cluster) => {
   const [a, b] = [cluster.client({ name: 'a' }), cluster.client({ name: 'b' })]
   const quota = await quotaOf(cluster, a, { bandwidths: [{ tokens: 1, perMs: 60_000, burst: 100 }] })
