@@ -35,12 +35,13 @@ const ACCURACY = 0.99
 export function rateLimitPolicy(name: string, limit: number, tokensPerMs: number | null): string {
   if (tokensPerMs === null) return `"${name}";q=${limit}`
   const perSecond = tokensPerMs * 1_000
+  let [tokens, q, w] = [limit, 0, 0]
   // Ends by 100 tokens, when a lost fraction is less than 1%.
-  for (let tokens = limit; ; tokens++) {
-    const w = Math.max(1, Math.ceil((tokens / perSecond) * (1 - EPSILON)))
-    const q = Math.max(tokens, Math.floor(w * perSecond * (1 + EPSILON)))
-    if (!(q < ACCURACY * w * perSecond)) return `"${name}";q=${q};w=${w}`
-  }
+  do {
+    w = Math.max(1, Math.ceil((tokens / perSecond) * (1 - EPSILON)))
+    q = Math.max(tokens++, Math.floor(w * perSecond * (1 + EPSILON)))
+  } while (q < ACCURACY * w * perSecond)
+  return `"${name}";q=${q};w=${w}`
 }
 
 /** Retry-After: whole seconds, one at least. */

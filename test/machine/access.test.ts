@@ -166,6 +166,7 @@ t.test('detaching a quota is refused by intake before format 4, and by the machi
       } else {
         t.doesNotThrow(admit)
         t.match(w.do(command).fields[0], message)
+        t.equal(w.do({ ...change, principal: 'admin' }).code, OK)
       }
     }
 })

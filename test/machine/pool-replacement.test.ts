@@ -1,5 +1,5 @@
 /** Which lost workers a pool replaces, and which tombstones it keeps. pool-sweeps.long.ts covers the whole range of sizes. */
-import { OK, OP, type PoolCommand, WORKER } from '@leasehold/protocol'
+import { lookbackOf, OK, OP, type PoolCommand, WORKER } from '@leasehold/protocol'
 import t from 'tap'
 import { codeOf, reloaded, request, stored } from './driver.js'
 import {
@@ -173,4 +173,16 @@ t.test('in format 3 the places of an isolated pool have no gaps, so a new place 
     isolated.map.workers.map(({ id, place }) => `${id}${place}`),
     ['a0', 'c2', 'd1', 'e3'],
   )
+})
+
+t.test('lookback keeps the workers of a larger shard size until the window has passed', async (t) => {
+  const spec = { settleMs: 0, lookbackMs: 60_000 }
+  const w = new PoolWorld({ ...spec, shardSize: 4 })
+  for (let at = 0; at < 12; at++) w.join(`w${at}`)
+  w.pass(61_000)
+  w.do(setPool({ ...spec, shardSize: 2 }))
+  w.pass(59_000)
+  t.equal(lookbackOf(w.map, 'acme').length, 4)
+  w.pass(2_000)
+  t.equal(lookbackOf(w.map, 'acme').length, 2)
 })

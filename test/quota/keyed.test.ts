@@ -306,7 +306,7 @@ t.test('a key with a quota of its own is drawn from that', async (t) => {
   await settled()
   t.match(
     [much.outcome?.code, much.outcome?.fields[0]],
-    [ERRORS.INVALID_ARGUMENT.wire, /never be admitted: gold admits 500/],
+    [ERRORS.INVALID_ARGUMENT.wire, /never be admitted: q admits 500/],
   )
   t.same(
     world.take(1, [['q', 'vip']], { mode: TAKE.peek }).outcome?.fields.slice(2, 5),
