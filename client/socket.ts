@@ -57,9 +57,12 @@ interface Holdable {
   unref?(): unknown
 }
 
+/** Node's `LookupFunction`, without its name, so that programs without Node's types compile. */
+type Lookup = (hostname: string, options: never, found: never) => void
+
 /** A `Dial` that resolves names with `lookup`. Each connection to a name starts at the address after the last one used. */
-export function webSocketDialer(lookup: LookupFunction): Dial {
-  const addresses = new RotatingLookup(lookup)
+export function webSocketDialer(lookup: Lookup): Dial {
+  const addresses = new RotatingLookup(lookup as LookupFunction)
   return (endpoint, events, trust) => connect(addresses, endpoint, events, trust)
 }
 

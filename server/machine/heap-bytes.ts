@@ -16,7 +16,7 @@ export const ROW_BYTES = {
   /** Includes the longest plan name, since the plan changes in place. */
   keyPlan: 512,
   /** Includes the longest principal and zones, since they change in place. */
-  worker: 768,
+  worker: 1_024,
   assignment: 320,
   /** One entry of the index that keeps isolated shards apart. */
   placeSet: 80,
