@@ -2,12 +2,13 @@
  * Runs one scenario, repeat by repeat, each with fresh servers and with the raw limits measured before and after.
  * Whatever it opened is closed when a repeat ends, however it ends.
  */
-import { Cluster } from './cluster.js'
-import type { Network } from './network.js'
-import type { Picture } from './picture.js'
-import { RawLimits } from './raw.js'
-import { type Repeat, type ScenarioReport, scenarioReport } from './report.js'
+
+import { RawLimits } from './measure/baseline.js'
+import { type Repeat, type ScenarioReport, scenarioReport } from './report/report.js'
+import type { Picture } from './report/svg-chart.js'
 import type { Scenario } from './scenario.js'
+import { Cluster } from './system/cluster.js'
+import type { Network } from './system/network.js'
 
 export interface RunOptions {
   readonly seconds: number

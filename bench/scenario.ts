@@ -1,9 +1,10 @@
 /** What a scenario is, and what it is given. */
-import type { Cluster } from './cluster.js'
-import type { Network } from './network.js'
-import type { Picture } from './picture.js'
-import type { Figure } from './report.js'
-import type { ServerProcess } from './server.js'
+
+import type { Figure } from './report/report.js'
+import type { Picture } from './report/svg-chart.js'
+import type { Cluster } from './system/cluster.js'
+import type { Network } from './system/network.js'
+import type { ServerProcess } from './system/server.js'
 
 export interface Bench {
   readonly seconds: number

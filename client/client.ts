@@ -3,25 +3,26 @@
  * no process alive but for what somebody waits for.
  */
 import { checkName, checkToken, ERRORS, OP, type RevokedFields, type TimeFields } from '@leasehold/protocol'
-import { acquire, checkAcquire } from './acquire.js'
-import { ask, isOk, outcomeError } from './ask.js'
-import { assemble } from './assemble.js'
-import { change } from './change.js'
-import { ClientPools } from './clientpools.js'
-import { ClientQuotas } from './clientquotas.js'
-import { checkOptions } from './config.js'
-import type { Core } from './core.js'
-import { Timeout } from './deadline.js'
+import { assemble } from './core/assemble.js'
+import { waiting } from './core/call-options.js'
+import { checkOptions } from './core/config.js'
+import type { Core } from './core/context.js'
+import { systemWorld, type World } from './core/environment.js'
+import { heedOptions, type Known } from './core/unknown-options.js'
 import { aborted, checked, LeaseHeldError } from './errors.js'
-import { giveBack } from './giveback.js'
-import { Grant, type GrantParts } from './grant.js'
-import { history } from './history.js'
-import { type LeadOptions, lead, type Work } from './lead.js'
-import { DISPOSE_MS, Lease } from './lease.js'
-import { heedOptions, type Known } from './options.js'
-import type { Pool } from './pool.js'
-import type { PoolChangeOptions, PoolInfo, PoolListOptions, PoolOptions, PoolPage, PoolWish } from './pooltypes.js'
-import type { Quota } from './quota.js'
+import { acquire, checkAcquire } from './lease/acquire.js'
+import { Grant, type GrantParts } from './lease/grant.js'
+import { type LeadOptions, lead, type Work } from './lease/lead.js'
+import { DISPOSE_MS, Lease } from './lease/lease.js'
+import { list, Reads } from './lease/reads.js'
+import { giveBack } from './lease/release.js'
+import { claim } from './lease/renewals.js'
+import { checkWork, type UnderLease, under } from './lease/with-lease.js'
+import type { Pool } from './pool/pool.js'
+import { ClientPools } from './pool/pool-api.js'
+import type { PoolChangeOptions, PoolInfo, PoolListOptions, PoolOptions, PoolPage, PoolWish } from './pool/types.js'
+import type { Quota } from './quota/quota.js'
+import { ClientQuotas } from './quota/quota-api.js'
 import type {
   Admission,
   AdmitOptions,
@@ -33,12 +34,13 @@ import type {
   QuotaWish,
   TopKeys,
   TopKeysOptions,
-} from './quotatypes.js'
-import { list, Reads } from './reads.js'
-import { claim } from './renewals.js'
-import { statsOf } from './stats.js'
-import type { ClientStats } from './statstypes.js'
-import { Trust } from './trust.js'
+} from './quota/types.js'
+import { change } from './rpc/mutation.js'
+import { ask, isOk, outcomeError } from './rpc/request.js'
+import { statsOf } from './stats/snapshot.js'
+import type { ClientStats } from './stats/types.js'
+import { Timeout } from './time/timer-wheel.js'
+import { Trust } from './transport/tls-context.js'
 import type {
   AcquireOptions,
   ClientOptions,
@@ -53,10 +55,8 @@ import type {
   WaitOptions,
   WatchOptions,
 } from './types.js'
-import { checkWork, type UnderLease, under } from './under.js'
-import { waiting } from './waiting.js'
-import { Watch } from './watch.js'
-import { systemWorld, type World } from './world.js'
+import { history } from './watch/history.js'
+import { Watch } from './watch/watch.js'
 
 const CLOSE_OPTIONS: Known<CloseOptions> = { release: true }
 
@@ -138,7 +138,7 @@ export class Client implements AsyncDisposable {
     return result
   }
 
-  /** Leads under the name until the work says 'stop' or the signal fires. See lead.ts. */
+  /** Leads under the name until the work says 'stop' or the signal fires. See lease/lead.ts. */
   async lead(name: string, options: LeadOptions, work: Work): Promise<void> {
     checkWork(work)
     const { min: _min, onError: _onError, ...wanted } = options

@@ -3,10 +3,10 @@
  * Never says `executed: 'no'` unless every attempt of the request was refused, or none was sent.
  */
 import { ERRORS, type ErrorCode, type LossReason, ProtocolError } from '@leasehold/protocol'
-import type { Call, Refusal } from './call.js'
-import type { Contact } from './contact.js'
-import { shareKind } from './kinds.js'
-import type { Lease } from './lease.js'
+import { shareKind } from './error-brand.js'
+import type { Lease } from './lease/lease.js'
+import type { Call, Refusal } from './rpc/call.js'
+import type { Contact } from './transport/connection-manager.js'
 
 /**
  * Whether the cluster executed the request. `yes`: it did, and this error is its outcome. `no`: every attempt was

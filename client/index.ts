@@ -12,7 +12,7 @@ export type {
   TakenHow,
 } from '@leasehold/protocol'
 export { Client, createClient } from './client.js'
-export type { Clocks, Timer } from './clocks.js'
+export { systemWorld, type World } from './core/environment.js'
 export {
   type Executed,
   LeaseHeldError,
@@ -21,9 +21,10 @@ export {
   NeverAdmittedError,
   NotTransferredError,
 } from './errors.js'
-export type { LeadOptions, Work } from './lead.js'
-export type { Lease } from './lease.js'
-export type { Pool } from './pool.js'
+export type { LeadOptions, Work } from './lease/lead.js'
+export type { Lease } from './lease/lease.js'
+export type { UnderLease } from './lease/with-lease.js'
+export type { Pool } from './pool/pool.js'
 export type {
   JoinOptions,
   PoolChange,
@@ -36,9 +37,10 @@ export type {
   PoolWish,
   ShardOptions,
   ShardWorker,
-} from './pooltypes.js'
-export type { PoolWorker } from './poolworker.js'
-export type { Quota } from './quota.js'
+} from './pool/types.js'
+export type { PoolWorker } from './pool/worker.js'
+export type { Quota } from './quota/quota.js'
+export type { Reservation } from './quota/reservation.js'
 export type {
   Admission,
   AdmitOptions,
@@ -55,9 +57,7 @@ export type {
   TopKeys,
   TopKeysOptions,
   TryTaken,
-} from './quotatypes.js'
-export type { Reservation } from './reserve.js'
-export type { Dial, Socket, SocketEvents } from './socket.js'
+} from './quota/types.js'
 export type {
   CacheStats,
   Channel,
@@ -67,7 +67,9 @@ export type {
   LeaseChange,
   RequestEvent,
   RetryEvent,
-} from './statstypes.js'
+} from './stats/types.js'
+export type { Clocks, Timer } from './time/clocks.js'
+export type { Dial, Socket, SocketEvents } from './transport/socket.js'
 export type {
   AcquireOptions,
   ClientOptions,
@@ -87,6 +89,4 @@ export type {
   WaitOptions,
   WatchOptions,
 } from './types.js'
-export type { UnderLease } from './under.js'
-export type { Watch } from './watch.js'
-export { systemWorld, type World } from './world.js'
+export type { Watch } from './watch/watch.js'

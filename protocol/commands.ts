@@ -1,14 +1,14 @@
 /**
  * The commands that the log carries and the machine applies. In memory they are objects of fixed shape; on the wire
- * and in the log they are MessagePack arrays (see bodies.ts for the clients' part).
+ * and in the log they are MessagePack arrays (see wire/bodies.ts for the clients' part).
  */
 
-import type { AccessCommand } from './accessrecords.js'
+import type { AccessCommand } from './access/records.js'
 import type { AuditSeq, ClusterMs, FencingToken, Run, WaiterId } from './brands.js'
 import type { INTERNAL_OP, OP } from './ops.js'
 import type { Configuration, MemberFields } from './peers.js'
-import type { PoolCommand } from './poolcommands.js'
-import type { QuotaSpec } from './quota.js'
+import type { PoolCommand } from './pool/commands.js'
+import type { QuotaSpec } from './quota/spec.js'
 
 /**
  * Names one request, whatever the attempt.

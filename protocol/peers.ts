@@ -5,11 +5,12 @@
  *
  * On the wire and in a row: [peer, address, roles] of each peer, in the order of their names, without arrays within.
  */
-import { checkInteger, checkString, checkText, checkVisible } from './checks.js'
+
 import { FIRST_FORMAT } from './formats.js'
 import { LIMITS } from './limits.js'
-import { checkName } from './names.js'
-import { ProtocolError } from './refusal.js'
+import { ProtocolError } from './protocol-error.js'
+import { checkInteger, checkString, checkText, checkVisible } from './validate/checks.js'
+import { checkName } from './validate/names.js'
 
 /**
  * `memberId@directoryId`: a wiped directory is another peer, so it neither votes nor counts before a configuration names

@@ -5,7 +5,7 @@
  */
 import type { ClusterMs, FencingToken, WaiterId } from './brands.js'
 import type { LossReason } from './errors.js'
-import type { WhenUnavailable } from './quota.js'
+import type { WhenUnavailable } from './quota/spec.js'
 
 /**
  * acquire and renew, code OK. ttlMs and remainingMs in milliseconds. `holder` is the grant's. `stampMs`: the cluster time at which it was
@@ -138,7 +138,7 @@ export type PoolRow = readonly [
 export type PoolListFields = readonly [pools: readonly PoolRow[], next: string | null]
 /** shardFree, code OK: whether there was one. */
 export type FreedFields = readonly [freed: boolean]
-/** poolWatch, code OK: maps follow as frames of their own (poolframes.ts), which name the pool by this epoch. */
+/** poolWatch, code OK: maps follow as frames of their own (pool/frames.ts), which name the pool by this epoch. */
 export type PoolWatchFields = readonly [epoch: number]
 
 /** One quota as readers see it: its specification as quotaFields has it. */

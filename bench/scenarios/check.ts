@@ -1,7 +1,7 @@
 /** The check on a service's critical path: `lease.remainingMs()` against the clock readings that it cannot do without. */
 import { createClient } from '@leasehold/client'
-import { median } from '../latency.js'
 import { BENCH } from '../limits.js'
+import { median } from '../measure/latency.js'
 import type { Scenario } from '../scenario.js'
 
 const ROUNDS = 60

@@ -4,15 +4,15 @@
  */
 import { mkdtemp, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { type Certificate, certificateIn } from '../certificate.js'
-import { CpuLimit, cpuLimitMissing } from '../cpulimit.js'
-import { Guests } from '../guests.js'
-import type { GuestsTold } from '../guestsmain.js'
-import { Holders } from '../holders.js'
-import type { HoldersTold } from '../holdersmain.js'
-import { Latency } from '../latency.js'
-import type { Figure, Target } from '../report.js'
+import type { GuestsTold } from '../clients/connection-burst.child.js'
+import { Guests } from '../clients/connection-burst.js'
+import type { HoldersTold } from '../clients/holders.child.js'
+import { Holders } from '../clients/holders.js'
+import { Latency } from '../measure/latency.js'
+import type { Figure, Target } from '../report/report.js'
 import type { Bench, Scenario } from '../scenario.js'
+import { type Certificate, certificateIn } from '../system/certificate.js'
+import { CpuLimit, cpuLimitMissing } from '../system/cpu-limit.js'
 
 const GUESTS = 5_000
 const WITHIN_MS = 1_000

@@ -1,8 +1,8 @@
 /** Many clients on one name, waiting in the queue: how soon the successor works once its predecessor lets go. */
 import { setMaxListeners } from 'node:events'
 import { type Client, createClient } from '@leasehold/client'
-import { Latency } from '../latency.js'
 import { BENCH } from '../limits.js'
+import { Latency } from '../measure/latency.js'
 import type { Scenario } from '../scenario.js'
 import { ofOneServer } from './notes.js'
 

@@ -4,11 +4,11 @@
  */
 import { createClient } from '@leasehold/client'
 import { ERRORS, OK } from '@leasehold/protocol'
-import type { Cluster } from '../cluster.js'
-import { MemberSessions } from '../membersessions.js'
-import { GONE } from '../rawsession.js'
-import type { Figure } from '../report.js'
+import { MemberSessions } from '../raw/member-sessions.js'
+import { GONE } from '../raw/session.js'
+import type { Figure } from '../report/report.js'
 import type { Bench, Scenario } from '../scenario.js'
+import type { Cluster } from '../system/cluster.js'
 
 const CUSTOMERS = 300_000
 const QUOTA = 'bench/customers'

@@ -4,13 +4,13 @@
  */
 import { lstat, readdir } from 'node:fs/promises'
 import { join } from 'node:path'
-import { fill } from '../fill.js'
 import { BENCH } from '../limits.js'
-import { rawCycles } from '../rawcycles.js'
-import { openSessions } from '../rawsession.js'
-import type { Figure } from '../report.js'
+import { fill } from '../load/fill.js'
+import { rawCycles } from '../raw/cycles.js'
+import { openSessions } from '../raw/session.js'
+import type { Figure } from '../report/report.js'
 import type { Scenario } from '../scenario.js'
-import type { ServerProcess } from '../server.js'
+import type { ServerProcess } from '../system/server.js'
 
 const EARLY_COMMANDS = 2_000_000
 const LATE_COMMANDS = 10_000_000

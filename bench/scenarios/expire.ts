@@ -2,13 +2,14 @@
  * A hundred thousand leases due in the same second: how soon all have ended, and what the others feel of it. Renewals of
  * other leases go on in an open loop over raw sessions, first while nothing is due, then while the sweep works.
  */
-import { type LoadResult, openLoop } from '../driver.js'
-import { Latency } from '../latency.js'
+
 import { BENCH } from '../limits.js'
-import { RawLeases } from '../rawleases.js'
-import { openSessions, type RawSession } from '../rawsession.js'
+import { type LoadResult, openLoop } from '../load/driver.js'
+import { Latency } from '../measure/latency.js'
+import { RawLeases } from '../raw/leases.js'
+import { openSessions, type RawSession } from '../raw/session.js'
 import type { Bench, Scenario } from '../scenario.js'
-import type { ServerProcess } from '../server.js'
+import type { ServerProcess } from '../system/server.js'
 
 const DUE = 100_000
 const DUE_WITHIN_MS = 1_000

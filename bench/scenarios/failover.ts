@@ -4,12 +4,12 @@
  * still reach it. The clients are the library's, with its defaults, and know all members.
  */
 import { type Client, createClient } from '@leasehold/client'
-import type { Cluster } from '../cluster.js'
-import { gapMs } from '../gaps.js'
-import { median } from '../latency.js'
-import type { Figure } from '../report.js'
+import { gapMs } from '../measure/gaps.js'
+import { median } from '../measure/latency.js'
+import type { Figure } from '../report/report.js'
 import type { Bench, Scenario } from '../scenario.js'
-import type { ServerProcess } from '../server.js'
+import type { Cluster } from '../system/cluster.js'
+import type { ServerProcess } from '../system/server.js'
 
 const TIMES = 20
 const CLIENTS = 8

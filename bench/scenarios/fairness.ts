@@ -3,12 +3,12 @@
  * parent feel when one of them asks for a hundred times its share.
  */
 import { type Client, createClient, LeaseholdError, type Quota } from '@leasehold/client'
-import { Admissions } from '../admissions.js'
-import type { Cluster } from '../cluster.js'
-import { type LoadResult, openLoop, type Unit } from '../driver.js'
-import { openSessions } from '../rawsession.js'
-import type { Figure } from '../report.js'
+import { type LoadResult, openLoop, type Unit } from '../load/driver.js'
+import { Admissions } from '../measure/admissions.js'
+import { openSessions } from '../raw/session.js'
+import type { Figure } from '../report/report.js'
 import type { Bench, Scenario } from '../scenario.js'
+import type { Cluster } from '../system/cluster.js'
 
 const CLIENTS = 6
 /** B >= 2 (rate x draw cycle + what is parked), by far. */

@@ -5,9 +5,9 @@
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import { mergeTalkers, QUOTA_LIMITS, type Summary, Talkers } from '@leasehold/server/quota'
-import { zipf } from '../keys.js'
-import { median } from '../latency.js'
-import type { Figure } from '../report.js'
+import { zipf } from '../measure/keys.js'
+import { median } from '../measure/latency.js'
+import type { Figure } from '../report/report.js'
 import type { Bench, Scenario } from '../scenario.js'
 
 /** A full collection, so that what is held can be told from what is garbage. */

@@ -2,10 +2,11 @@
  * What a cluster costs that nobody uses: processor time and memory of each member, first with an empty state, then with one lease held, which
  * keeps cluster time going. Members compile what they run often for a while after their start: that does not count.
  */
-import type { Cluster } from '../cluster.js'
-import type { Figure } from '../report.js'
+
+import type { Figure } from '../report/report.js'
 import type { Bench, Scenario } from '../scenario.js'
-import type { ServerProcess } from '../server.js'
+import type { Cluster } from '../system/cluster.js'
+import type { ServerProcess } from '../system/server.js'
 
 /** Processor time comes in steps of 10 ms, and a second of a member at rest takes about as much: so each look lasts this many times as long as a load. */
 const LONGER = 12

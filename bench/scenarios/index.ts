@@ -1,7 +1,7 @@
 /** All scenarios, in the order in which `all` runs them. */
 import type { Scenario } from '../scenario.js'
 import { access } from './access.js'
-import { catchup } from './catchup.js'
+import { catchup } from './catch-up.js'
 import { check } from './check.js'
 import { connections } from './connections.js'
 import { contend64 } from './contend.js'
@@ -23,7 +23,7 @@ import { quota } from './quota.js'
 import { reads } from './reads.js'
 import { renew } from './renew.js'
 import { shards } from './shards.js'
-import { slowdisk } from './slowdisk.js'
+import { slowdisk } from './slow-disk.js'
 import { storm } from './storm.js'
 
 export const SCENARIOS: readonly Scenario[] = [

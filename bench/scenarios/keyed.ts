@@ -5,13 +5,13 @@
 
 import { createClient } from '@leasehold/client'
 import { ERRORS, OK } from '@leasehold/protocol'
-import type { Cluster } from '../cluster.js'
-import { Keys, zipf } from '../keys.js'
-import { MemberSessions } from '../membersessions.js'
-import { GONE } from '../rawsession.js'
-import type { Figure } from '../report.js'
+import { Keys, zipf } from '../measure/keys.js'
+import { MemberSessions } from '../raw/member-sessions.js'
+import { GONE } from '../raw/session.js'
+import type { Figure } from '../report/report.js'
 import type { Bench, Scenario } from '../scenario.js'
-import type { ServerProcess } from '../server.js'
+import type { Cluster } from '../system/cluster.js'
+import type { ServerProcess } from '../system/server.js'
 
 const KEYS = 10_000_000
 const QUOTA = 'bench/per-key'

@@ -1,8 +1,8 @@
 /** Acquire and release of distinct names through the client library: what an uncontended lease costs. */
 import { type Client, createClient, type Lease } from '@leasehold/client'
-import { costed, costFigures } from '../cpu.js'
-import { closedLoop, type Done, openLoop, type Unit } from '../driver.js'
 import { BENCH } from '../limits.js'
+import { closedLoop, type Done, openLoop, type Unit } from '../load/driver.js'
+import { costed, costFigures } from '../measure/cpu.js'
 import type { Scenario } from '../scenario.js'
 import { loadNote, ofOneServer } from './notes.js'
 

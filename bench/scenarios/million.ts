@@ -3,13 +3,13 @@
  * an empty server. Raw sessions. Everything that is alive stays alive: the ttl is an hour.
  */
 import { OK } from '@leasehold/protocol'
-import { closedLoop } from '../driver.js'
-import { median } from '../latency.js'
 import { BENCH } from '../limits.js'
-import { RawLeases } from '../rawleases.js'
-import { openSessions, RawSession } from '../rawsession.js'
+import { closedLoop } from '../load/driver.js'
+import { median } from '../measure/latency.js'
+import { RawLeases } from '../raw/leases.js'
+import { openSessions, RawSession } from '../raw/session.js'
 import type { Bench, Scenario } from '../scenario.js'
-import type { ServerProcess } from '../server.js'
+import type { ServerProcess } from '../system/server.js'
 import { loadNote } from './notes.js'
 
 const LEASES = 1_000_000

@@ -1,7 +1,8 @@
 /** What every load says about itself, and the one rule that all of them share: failed units are a failed run. */
-import type { LoadResult } from '../driver.js'
+
 import { BENCH } from '../limits.js'
-import type { Target } from '../report.js'
+import type { LoadResult } from '../load/driver.js'
+import type { Target } from '../report/report.js'
 import type { Bench } from '../scenario.js'
 
 /** Notes how the load was put on. Throws when a load's units failed: throughput of failures is no figure. */

@@ -3,8 +3,8 @@
  * among them. Every admission is written down on the one clock of this process, which stands outside, and judged over every window.
  */
 import { type Client, createClient } from '@leasehold/client'
-import { Admissions } from '../admissions.js'
-import type { Figure } from '../report.js'
+import { Admissions } from '../measure/admissions.js'
+import type { Figure } from '../report/report.js'
 import type { Bench, Scenario } from '../scenario.js'
 
 const CLIENTS = 6

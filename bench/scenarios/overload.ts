@@ -3,20 +3,21 @@
  * hundred times as much as each of the others. It is held to a quarter of a core, so that the rest of the machine is able to offer that much.
  * Meanwhile a thousand others hold leases, which they have to keep.
  */
-import type { Cluster } from '../cluster.js'
-import { CpuLimit, cpuLimitMissing } from '../cpulimit.js'
-import { closedLoop, type LoadResult, openLoop, type Unit } from '../driver.js'
-import { firstAnswers } from '../firstanswers.js'
-import { Fleet } from '../fleet.js'
-import { backAfterMs, Holders } from '../holders.js'
-import type { HoldersTold } from '../holdersmain.js'
-import { median, type Percentiles } from '../latency.js'
-import { ENDS, RawFlood } from '../rawflood.js'
-import type { Figure, Target } from '../report.js'
+
+import { Fleet } from '../clients/fleet.js'
+import type { HoldersTold } from '../clients/holders.child.js'
+import { backAfterMs, Holders } from '../clients/holders.js'
+import { closedLoop, type LoadResult, openLoop, type Unit } from '../load/driver.js'
+import { firstAnswers } from '../measure/first-attempt-latency.js'
+import { median, type Percentiles } from '../measure/latency.js'
+import { wallMs } from '../measure/wall-clock.js'
+import { ENDS, RawFlood } from '../raw/flood.js'
+import type { Figure, Target } from '../report/report.js'
 import type { Bench, Scenario } from '../scenario.js'
-import { wallMs } from '../wallclock.js'
+import type { Cluster } from '../system/cluster.js'
+import { CpuLimit, cpuLimitMissing } from '../system/cpu-limit.js'
 import { ofOneServer, skips } from './notes.js'
-import { type Point, pictures } from './overloadpictures.js'
+import { type Point, pictures } from './overload-charts.js'
 
 const CORES = 0.25
 const HOLDERS = 1_000

@@ -3,14 +3,15 @@
  * under names of their own, and renewals. Every service has three members, each with its data on the same volume, and all
  * load goes to its leader. Services that are not installed are named and left out.
  */
-import { closedLoop, type LoadResult, type Unit } from '../driver.js'
+
+import type { Peer, PeerCluster } from '../competitors/competitor.js'
+import { PEERS } from '../competitors/index.js'
 import { BENCH } from '../limits.js'
-import { PEERS } from '../peers/index.js'
-import type { Peer, PeerCluster } from '../peers/peer.js'
-import { rawCycles } from '../rawcycles.js'
-import { RawLeases } from '../rawleases.js'
-import { openSessions } from '../rawsession.js'
-import type { Figure } from '../report.js'
+import { closedLoop, type LoadResult, type Unit } from '../load/driver.js'
+import { rawCycles } from '../raw/cycles.js'
+import { RawLeases } from '../raw/leases.js'
+import { openSessions } from '../raw/session.js'
+import type { Figure } from '../report/report.js'
 import type { Bench, Scenario } from '../scenario.js'
 
 const IN_FLIGHT = [64, 512] as const

@@ -3,11 +3,11 @@
  * worker or all of them change. Then a member is killed, and its clients come back elsewhere.
  */
 import { type Client, createClient, type PoolWorker } from '@leasehold/client'
-import type { Cluster } from '../cluster.js'
-import { PoolWatchers } from '../poolwatchers.js'
-import type { Figure } from '../report.js'
+import { PoolWatchers } from '../clients/pool-watchers.js'
+import type { Figure } from '../report/report.js'
 import type { Bench, Scenario } from '../scenario.js'
-import type { ServerProcess } from '../server.js'
+import type { Cluster } from '../system/cluster.js'
+import type { ServerProcess } from '../system/server.js'
 
 const POOL = 'bench/push'
 const CLIENTS = 10_000

@@ -4,14 +4,14 @@
  */
 import { type Client, createClient } from '@leasehold/client'
 import { ERRORS, OK } from '@leasehold/protocol'
-import { closedLoop, type Done, type LoadResult, openLoop, type Unit } from '../driver.js'
-import { median } from '../latency.js'
+import { RedisBuckets } from '../competitors/redis.js'
 import { BENCH } from '../limits.js'
-import { RedisBuckets } from '../peers/redis.js'
-import { openSessions, type RawSession } from '../rawsession.js'
-import type { Figure, Target } from '../report.js'
+import { closedLoop, type Done, type LoadResult, openLoop, type Unit } from '../load/driver.js'
+import { median } from '../measure/latency.js'
+import { openSessions, type RawSession } from '../raw/session.js'
+import type { Figure, Target } from '../report/report.js'
 import type { Bench, Scenario } from '../scenario.js'
-import type { ServerProcess } from '../server.js'
+import type { ServerProcess } from '../system/server.js'
 
 const ROUNDS = 60
 const WARM_ROUNDS = 10

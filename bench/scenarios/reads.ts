@@ -3,11 +3,11 @@
  * read barrier: what it says was so at some moment after it was sent.
  */
 import { OK } from '@leasehold/protocol'
-import { closedLoop, type Done, type Unit } from '../driver.js'
 import { BENCH } from '../limits.js'
-import { RawLeases } from '../rawleases.js'
-import { openSessions, type RawSession } from '../rawsession.js'
-import type { Figure } from '../report.js'
+import { closedLoop, type Done, type Unit } from '../load/driver.js'
+import { RawLeases } from '../raw/leases.js'
+import { openSessions, type RawSession } from '../raw/session.js'
+import type { Figure } from '../report/report.js'
 import type { Bench, Scenario } from '../scenario.js'
 import { loadNote } from './notes.js'
 

@@ -1,9 +1,10 @@
 /** Renewals of held leases, over the raw session: the library itself renews only when half of a ttl is gone. */
-import { costed, costFigures } from '../cpu.js'
-import { closedLoop, openLoop } from '../driver.js'
+
 import { BENCH } from '../limits.js'
-import { RawLeases } from '../rawleases.js'
-import { openSessions } from '../rawsession.js'
+import { closedLoop, openLoop } from '../load/driver.js'
+import { costed, costFigures } from '../measure/cpu.js'
+import { RawLeases } from '../raw/leases.js'
+import { openSessions } from '../raw/session.js'
 import type { Scenario } from '../scenario.js'
 import { loadNote, ofOneServer } from './notes.js'
 

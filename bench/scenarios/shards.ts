@@ -1,8 +1,8 @@
 /** Assignments of tenants to workers: how many a second, what a client's look-up costs, and who moves when somebody joins. */
 import { createClient } from '@leasehold/client'
 import { type Card, Deck, WORKER } from '@leasehold/protocol'
-import { median } from '../latency.js'
-import type { Figure } from '../report.js'
+import { median } from '../measure/latency.js'
+import type { Figure } from '../report/report.js'
 import type { Bench, Scenario } from '../scenario.js'
 
 const POOL = 'bench/shards'

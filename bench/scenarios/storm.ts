@@ -2,16 +2,17 @@
  * A member has less of its processor for a while, and then as much as before: how soon it serves as before. What could keep it from that is what has piled
  * up, and those who ask again and again. So it is done twice: with clients of the library, and with some that were written in a hurry.
  */
-import type { Cluster } from '../cluster.js'
-import { type Callers, type Course, courseFigures, goodputPicture, takeCourse } from '../course.js'
-import { CpuLimit, cpuLimitMissing } from '../cpulimit.js'
-import { closedLoop } from '../driver.js'
-import { Fleet } from '../fleet.js'
-import { Hasty } from '../hasty.js'
-import { Keepers } from '../keepers.js'
-import { ENDS } from '../rawflood.js'
-import type { Figure } from '../report.js'
+
+import { Fleet } from '../clients/fleet.js'
+import { Keepers } from '../clients/library-holders.js'
+import { Hasty } from '../clients/retry-storm.js'
+import { type Callers, type Course, courseFigures, goodputPicture, takeCourse } from '../load/disturbed-load.js'
+import { closedLoop } from '../load/driver.js'
+import { ENDS } from '../raw/flood.js'
+import type { Figure } from '../report/report.js'
 import type { Bench, Scenario } from '../scenario.js'
+import type { Cluster } from '../system/cluster.js'
+import { CpuLimit, cpuLimitMissing } from '../system/cpu-limit.js'
 import { skips } from './notes.js'
 
 const CORES = 0.5

@@ -4,8 +4,8 @@
  * The store must keep the token with the resource, and raise it atomically.
  */
 import { checkToken } from '@leasehold/protocol'
+import { shareKind } from '../error-brand.js'
 import { checked, LeaseLostError } from '../errors.js'
-import { shareKind } from '../kinds.js'
 
 export interface FenceStore {
   /**

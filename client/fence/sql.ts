@@ -6,8 +6,9 @@
  * The token is kept in the row, so it goes with the row: after a DELETE an older holder could write it again. Where rows are removed and may
  * be written again, they are therefore marked as removed, and stay.
  */
+
+import { ASIDE, heedOptions, type Known } from '../core/unknown-options.js'
 import { LeaseholdError } from '../errors.js'
-import { ASIDE, heedOptions, type Known } from '../options.js'
 import { checkedToken } from './fence.js'
 
 export type SqlValue = string | number | bigint | boolean | null | Uint8Array

@@ -11,10 +11,10 @@ import {
   retryAfter,
   type WhenUnavailable,
 } from '@leasehold/protocol'
+import { ASIDE, heedOptions, type Known } from '../core/unknown-options.js'
 import { LeaseholdError, NeverAdmittedError } from '../errors.js'
-import { ASIDE, heedOptions, type Known } from '../options.js'
-import type { Admission, AdmitOptions, Taken, TakeOptions, TryTaken } from '../quotatypes.js'
-import { told, type Wish, type WishOptions, type WithoutKey, warn, wishOf } from './wish.js'
+import type { Admission, AdmitOptions, Taken, TakeOptions, TryTaken } from '../quota/types.js'
+import { told, type Wish, type WishOptions, type WithoutKey, warn, wishOf } from './key-and-cost.js'
 
 /** What of a client is needed here. */
 export interface Limiter {

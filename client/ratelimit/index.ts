@@ -9,4 +9,4 @@ export {
   type WhenMissing,
 } from './decide.js'
 export { type ReplyLike, type RequestLike, type ResponseLike, rateLimitHook, rateLimitMiddleware } from './hooks.js'
-export type { Key, WithoutKey } from './wish.js'
+export type { Key, WithoutKey } from './key-and-cost.js'

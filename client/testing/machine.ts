@@ -3,7 +3,7 @@
  * clock, and the machine may sleep, while the monotonic clock stands still and nothing of it runs.
  */
 import type { Clock } from '@leasehold/server/ports'
-import type { Clocks, Timer } from '../clocks.js'
+import type { Clocks, Timer } from '../time/clocks.js'
 import type { TestTime } from './time.js'
 
 export interface MachineOptions {

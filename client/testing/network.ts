@@ -3,7 +3,7 @@
  * and may be cut (both sides notice, what is on its way is lost) or held up by a partition (nobody notices anything).
  */
 import type { Socket as MemberSocket, SocketHandle } from '@leasehold/server/session'
-import type { Dial, Socket, SocketEvents } from '../socket.js'
+import type { Dial, Socket, SocketEvents } from '../transport/socket.js'
 import type { TestMachine } from './machine.js'
 import type { TestTime } from './time.js'
 

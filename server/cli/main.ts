@@ -2,9 +2,9 @@
 /** The `leasehold` process: its streams, its signals and its exit code around one command. */
 import { writeSync } from 'node:fs'
 import { isatty } from 'node:tty'
-import { EXIT } from './command.js'
-import { dispatch } from './dispatch.js'
-import { find } from './find.js'
+import { EXIT } from './framework/command.js'
+import { dispatch } from './framework/dispatch.js'
+import { find } from './framework/find-command.js'
 
 const argv = process.argv.slice(2)
 const stop = new AbortController()

@@ -6,9 +6,9 @@ import type { Clock, Random, Telemetry } from '../ports/index.js'
 import type { PeerPort, Replica } from '../replica/index.js'
 import type { Sessions } from '../session/index.js'
 import type { ClientPort } from '../tls/index.js'
+import type { Waiting } from './dispatch/pending-requests.js'
 import type { HttpLimits } from './limits.js'
-import type { MetricsSource } from './telemetry.js'
-import type { Waiting } from './waiting.js'
+import type { MetricsSource } from './observability/telemetry.js'
 
 export interface HttpInfo {
   readonly version: string

@@ -7,12 +7,12 @@ import { OP, type Op, type Sender } from '@leasehold/protocol'
 import type { Clock, Random, Telemetry } from '../ports/index.js'
 import type { QuotaDesk } from '../quota/index.js'
 import type { Replica } from '../replica/index.js'
-import { Gate } from './gate.js'
-import { Journal } from './journal.js'
-import { Lane, type Outlet } from './lane.js'
+import { Pass } from './auth-context.js'
+import { Gate } from './limiter/concurrency-limiter.js'
 import { INTAKE_LIMITS } from './limits.js'
-import { Pass } from './pass.js'
-import { TenantShards } from './tenantshards.js'
+import { Lane, type Outlet } from './request-dispatcher.js'
+import { Journal } from './request-log.js'
+import { TenantShards } from './tenant-shards.js'
 
 export interface IntakeOptions {
   readonly replica: Replica

@@ -35,7 +35,7 @@ export const INTAKE_LIMITS = {
   eventsPerSecondMax: 50,
 } as const
 
-/** How the gate follows what it measures: gate.ts. */
+/** How the gate follows what it measures: limiter/concurrency-limiter.ts. */
 export const GATE = {
   /** Changes on their way at a time, where nothing says that this is too much, */
   inFlightMax: INTAKE_LIMITS.inFlightMax,

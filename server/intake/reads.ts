@@ -28,11 +28,11 @@ import {
   type TopQuery,
 } from '@leasehold/protocol'
 import type { Recipient } from '../replica/index.js'
+import type { Pass } from './auth-context.js'
+import { historyPage } from './history-pages.js'
 import type { Intake } from './intake.js'
-import { listLeases, listPools, listQuotas } from './lists.js'
-import { demandOp } from './needs.js'
-import { historyPage } from './pages.js'
-import type { Pass } from './pass.js'
+import { listLeases, listPools, listQuotas } from './name-pages.js'
+import { demandOp } from './permissions.js'
 
 export type Query =
   | { readonly op: typeof OP.get; readonly name: string }

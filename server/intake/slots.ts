@@ -12,8 +12,8 @@ import {
   type TakeRequest,
   type WorkClass,
 } from '@leasehold/protocol'
-import type { Party } from './gate.js'
 import type { Intake } from './intake.js'
+import type { Party } from './limiter/concurrency-limiter.js'
 import { TICKETS } from './limits.js'
 
 /** What the header of a request says of it, beside what it asks for. */

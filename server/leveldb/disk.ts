@@ -10,8 +10,8 @@ import type { Disk, Slots, Volume } from '../ports/index.js'
 import { OWNER_FILE, StorageRefusal, VOLUME_NAME } from '../storage/index.js'
 import { diskRefusal } from './errors.js'
 import { isLocked } from './lock.js'
-import { makeFolder } from './makefolder.js'
-import { verifyTables } from './sortedtables.js'
+import { makeFolder } from './make-directory.js'
+import { verifyTables } from './verify-tables.js'
 import { LevelVolume } from './volume.js'
 
 /** Directories that this process has open. */

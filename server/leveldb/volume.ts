@@ -3,8 +3,8 @@ import { dirname } from 'node:path'
 import { Level } from 'level'
 import type { Key, PackedRows, Value, Volume, VolumeBatch, VolumeRange, VolumeView } from '../ports/index.js'
 import { packRows } from '../storage/index.js'
-import { ReadingApart } from './apart.js'
 import { diskRefusal } from './errors.js'
+import { ReadingApart } from './worker-scan.js'
 
 const MIB = 1_048_576
 

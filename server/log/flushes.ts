@@ -2,7 +2,7 @@
 import type { Clock, Telemetry } from '../ports/index.js'
 import type { Write } from '../raft/index.js'
 import type { Store } from '../storage/index.js'
-import type { ReplicaEntry } from './logentry.js'
+import type { ReplicaEntry } from './log-entry.js'
 
 export interface FlushesOptions {
   readonly store: Store

@@ -12,6 +12,6 @@ export {
 } from './forwards.js'
 export { LOG_LIMITS } from './limits.js'
 export type { Draft, LogFollower, LogStatus, ReplicatedLog, ReplicationState } from './log.js'
-export type { ReplicaEntry } from './logentry.js'
-export { RaftLog } from './raftlog.js'
+export type { ReplicaEntry } from './log-entry.js'
+export { RaftLog } from './raft-log.js'
 export { areMajority } from './status.js'

@@ -7,7 +7,7 @@ import { type Configuration, FIRST_FORMAT, FORMATS, type PeerId, ProtocolError, 
 import { CHANNEL, type Channel, type Telemetry, type Transport, type TransportListener } from '../ports/index.js'
 import type { Addressed, Message } from '../raft/index.js'
 import type { Forward } from './forwards.js'
-import type { ReplicaEntry } from './logentry.js'
+import type { ReplicaEntry } from './log-entry.js'
 import { decodeForward, decodeMessage, encodeForward, encodeMessage, NewerEntry } from './messages.js'
 
 export interface LinksOptions {

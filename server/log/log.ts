@@ -7,7 +7,7 @@ import type { StoredTable } from '../machine/index.js'
 import type { Role } from '../raft/index.js'
 import type { Recovered } from '../storage/index.js'
 import type { Forward } from './forwards.js'
-import type { ReplicaEntry } from './logentry.js'
+import type { ReplicaEntry } from './log-entry.js'
 
 /** An entry to be: what the log adds is its term and its index. */
 export interface Draft {

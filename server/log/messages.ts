@@ -45,7 +45,7 @@ import {
 } from '@leasehold/protocol'
 import { MESSAGE, type Message } from '../raft/index.js'
 import { FORWARD, type Forward, REFUSAL, type RefusalReason } from './forwards.js'
-import { carried, type ReplicaEntry } from './logentry.js'
+import { carried, type ReplicaEntry } from './log-entry.js'
 
 export const MESSAGE_LIMITS = {
   /** Of an append. */

@@ -9,9 +9,9 @@ import {
   ruleFields,
   rulesOfFields,
 } from '@leasehold/protocol'
-import type { Row } from './changes.js'
 import { ROW_BYTES, roleBytes, textBytes } from './heap-bytes.js'
-import { type Codec, Table } from './table.js'
+import type { Row } from './tables/dirty-rows.js'
+import { type Codec, Table } from './tables/table.js'
 
 /** Certificates and tokens may bring any number of principals. */
 const CACHED_MAX = 20_000

@@ -28,12 +28,13 @@ import {
   type WorkerView,
 } from '@leasehold/protocol'
 import type { AccessView } from './access.js'
+import type { MemberView } from './cluster/members.js'
 import { accessChange } from './commands/access.js'
 import { acquire } from './commands/acquire.js'
 import { allocate } from './commands/allocate.js'
 import { cancelWait } from './commands/cancel.js'
 import { admitRun, configure, raiseTokens, trimAudit, trimEndings, waiterLost } from './commands/internal.js'
-import { keyPlanSet } from './commands/keyplan.js'
+import { keyPlanSet } from './commands/key-plan.js'
 import { poolDelete, poolSet } from './commands/pools.js'
 import { quotaDelete, quotaSet } from './commands/quotas.js'
 import { revoke } from './commands/revoke.js'
@@ -42,7 +43,6 @@ import { release, renew, transfer } from './commands/tokens.js'
 import { workerCheckIn, workerJoin, workerLeave } from './commands/workers.js'
 import type { Applied, Entry, StoredTable, TabView } from './entry.js'
 import { assertMachineLimits, MACHINE_LIMITS, type MachineLimits } from './limits.js'
-import type { MemberView } from './members.js'
 import { DONE } from './replies.js'
 import { State } from './state.js'
 import { sweep, sweepDue } from './sweep.js'
@@ -136,7 +136,7 @@ export class Machine {
     return this.#state.time.horizonMs
   }
 
-  /** The format in use (format.ts): nothing newer may be written. */
+  /** The format in use (cluster/format.ts): nothing newer may be written. */
   get format(): number {
     return this.#state.meta.row.format
   }

@@ -20,7 +20,7 @@ import {
   type TransferredFields,
   waiterId,
 } from '@leasehold/protocol'
-import type { Lease } from './lease.js'
+import type { Lease } from './leases/lease.js'
 
 /** During a hold of the horizon an end may lie behind the stamp. */
 export const remainingMs = (endMs: number, nowMs: number) => Math.max(0, endMs - nowMs)

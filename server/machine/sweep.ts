@@ -2,9 +2,10 @@
  * Ends what has ended, a bounded number of steps an entry: first leases, offers and delays, then waits, then what is
  * remembered, then what was drawn from quotas, then workers of pools. The order is a function of the state alone, or members would part ways.
  */
+
+import { dismiss, settle } from './leases/succession.js'
 import { turn } from './pools/turn.js'
 import type { State } from './state.js'
-import { dismiss, settle } from './succession.js'
 
 export function sweep(state: State): void {
   const { horizonMs, nowMs } = state.time

@@ -7,9 +7,9 @@
  * retention run on time.
  */
 import type { ClusterMs } from '@leasehold/protocol'
+import type { MetaTable } from './cluster/meta.js'
 import type { Entry } from './entry.js'
 import type { MachineLimits } from './limits.js'
-import type { MetaTable } from './meta.js'
 
 export class Time {
   readonly #meta: MetaTable

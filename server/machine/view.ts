@@ -8,7 +8,7 @@ import {
   type WorkerView,
 } from '@leasehold/protocol'
 import { shardOf } from './commands/shards.js'
-import { LEASE_STATE, type Lease } from './lease.js'
+import { LEASE_STATE, type Lease } from './leases/lease.js'
 import type { Pool } from './pools/pool.js'
 import type { Worker } from './pools/worker.js'
 import { remainingMs } from './replies.js'

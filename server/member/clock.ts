@@ -1,6 +1,6 @@
 /** The process's real clocks, behind the port. */
 import type { Clock } from '../ports/index.js'
-import { Rounds } from './rounds.js'
+import { Rounds } from './coalesced-timers.js'
 
 function after(delayMs: number, task: () => void): () => void {
   const timer = setTimeout(task, delayMs).unref()

@@ -17,8 +17,8 @@ import {
 } from '../replica/index.js'
 import { RESTORED_NONCE, type Store, wasRestored } from '../storage/index.js'
 import { addressText, parseAddress } from './address.js'
+import { askAt, formAlone, formTogether, foundingOf, introduction, type Together } from './bootstrap.js'
 import { answerOfChange, forwardChange, isForwardedChange } from './change-forwarding.js'
-import { askAt, formAlone, formTogether, foundingOf, introduction, type Together } from './forming.js'
 import { type Peering, PeeringError } from './peering.js'
 import { refuseSecondCluster, SecondClusterGuard } from './second-cluster-guard.js'
 

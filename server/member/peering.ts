@@ -3,7 +3,7 @@
  * that does not go together is named at once. Pure.
  */
 import { type Address, isLoopback, parseAddress } from './address.js'
-import { addressText, type ListedMember, parseCluster } from './clusterlist.js'
+import { addressText, type ListedMember, parseCluster } from './cluster-list.js'
 
 export interface Peering {
   /** The members that form a new cluster, this one among them; of a cluster that is formed already, where to find others. */

@@ -6,7 +6,7 @@
  */
 import { memberOf, type PeerId } from '@leasehold/protocol'
 import type { Disk } from '../ports/index.js'
-import { askAt, type Together } from './forming.js'
+import { askAt, type Together } from './bootstrap.js'
 import { PeeringError } from './peering.js'
 
 /** Holds the reason. It outlives the process, or each restart by a supervisor would serve until the other cluster dials again. */

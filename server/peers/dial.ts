@@ -2,8 +2,8 @@
 import { isIP, type Socket } from 'node:net'
 import type { Clock } from '../ports/index.js'
 import type { Address } from './address.js'
-import { type Greeted, readGreeting } from './greeter.js'
-import { encodeGreeting, type Greeting, GreetingError } from './greeting.js'
+import { encodeGreeting, type Greeting, GreetingError } from './handshake.js'
+import { type Greeted, readGreeting } from './handshake-reader.js'
 import type { Sockets } from './sockets.js'
 
 /** A system's resolver may ask three nameservers in turn, twice, for five seconds each. */

@@ -1,5 +1,5 @@
 /**
- * Where connections come from. Everything else in this room sees sockets alone, so that another factory (tlssockets.ts) takes this one's place
+ * Where connections come from. Everything else in this room sees sockets alone, so that another factory (tls-sockets.ts) takes this one's place
  * without a change anywhere else.
  */
 import { connect, createServer, type Server, type Socket } from 'node:net'

@@ -1,6 +1,6 @@
-/** Counters and events as rooms emit them. In production they go to pino and prom-client (http/telemetry.ts), in tests to arrays. */
+/** Counters and events as rooms emit them. In production they go to pino and prom-client (server/http/observability/telemetry.ts), in tests to arrays. */
 
-/** Every gauge there is. Each has its help in http/telemetry.ts, or nothing compiles: so none is set that nobody reads. */
+/** Every gauge there is. Each has its help in server/http/observability/telemetry.ts, or nothing compiles: so none is set that nobody reads. */
 export type GaugeName =
   | 'ready'
   | 'leading'

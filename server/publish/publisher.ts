@@ -8,8 +8,8 @@
 import { type ErrorCode, type PoolMap, ProtocolError, REMOVED, WORKER } from '@leasehold/protocol'
 import type { Clock, Telemetry } from '../ports/index.js'
 import type { Replica } from '../replica/index.js'
-import { type Edition, editionOf, hasAnybody, statesOf } from './edition.js'
 import { PUBLISH_LIMITS, type PublishLimits } from './limits.js'
+import { type Edition, editionOf, hasAnybody, statesOf } from './published-pool.js'
 
 /** Who watches a pool. */
 export interface PoolReader {

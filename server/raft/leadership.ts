@@ -5,10 +5,10 @@
  * It must never commit an entry of an earlier term by counting: only what commits after it in its own term commits it (Raft 5.4.2).
  */
 import { type LogIndex, logIndex, type PeerId } from '@leasehold/protocol'
-import { Cohort } from './cohort.js'
-import { Handover } from './handover.js'
+import { Handover } from './leadership-transfer.js'
 import type { Node } from './node.js'
 import type { Progress } from './progress.js'
+import { Cohort } from './progress-tracker.js'
 import { ReadRounds } from './reads.js'
 import { Replication } from './replication.js'
 import {

@@ -3,15 +3,14 @@
  * (who leads), leadership (one reign), following, reads, and the outbox (what leaves when).
  */
 import type { LogIndex, PeerId, Term } from '@leasehold/protocol'
+import { OwnReading } from './committed-entry-reader.js'
 import { Election } from './election.js'
-import { Following } from './following.js'
+import { Following } from './follower.js'
 import { Leadership } from './leadership.js'
 import { assertRaftLimits, RAFT_LIMITS, type RaftLimits } from './limits.js'
 import { Membership } from './membership.js'
 import { Node } from './node.js'
-import { OwnReading } from './ownreading.js'
 import { ReadRequests } from './reads.js'
-import { isSound } from './sound.js'
 import { StatusView } from './status.js'
 import {
   type Addressed,
@@ -30,6 +29,7 @@ import {
   type SnapshotOffer,
   type Write,
 } from './types.js'
+import { isSound } from './validate-message.js'
 
 export class Raft<E extends LogEntry> implements RaftCore<E> {
   readonly #node: Node<E>

@@ -6,9 +6,9 @@
  * round that began after the read.
  */
 import { logIndex, type PeerId } from '@leasehold/protocol'
-import type { Cohort } from './cohort.js'
 import type { Node } from './node.js'
 import type { Progress } from './progress.js'
+import type { Cohort } from './progress-tracker.js'
 import { type LogEntry, MESSAGE, type ReadIndexReply } from './types.js'
 
 const REFUSED = logIndex(0)

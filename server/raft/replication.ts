@@ -5,9 +5,9 @@
  * It must never send more than a follower's window holds, and never take an answer to an old question for one to the last.
  */
 import { type LogIndex, logIndex, type PeerId, term } from '@leasehold/protocol'
-import type { Cohort } from './cohort.js'
 import type { Node } from './node.js'
 import type { Progress } from './progress.js'
+import type { Cohort } from './progress-tracker.js'
 import { type Append, type AppendReply, type Fetch, type LogEntry, MESSAGE, type SnapshotReply } from './types.js'
 
 const NO_TERM = term(0)

@@ -2,7 +2,7 @@
  * The words of the consensus core: peers, configurations, messages, and what goes in and out of it. Types only.
  *
  * The core is pure and synchronous. It never reads a clock or a disk; randomness is handed in. It compares the ids of peers, and knows nothing else about them.
- * Whoever drives it (`server/log/raftlog.ts`) calls one of its inputs, and then takes what has come of it:
+ * Whoever drives it (`server/log/raft-log.ts`) calls one of its inputs, and then takes what has come of it:
  *
  *   each tick:                   raft.tick()
  *   a message has come:          raft.step(from, message)

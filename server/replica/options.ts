@@ -3,10 +3,10 @@
 import type { ReplicatedLog } from '../log/index.js'
 import type { Clock, Random, Telemetry } from '../ports/index.js'
 import type { Headroom, Store } from '../storage/index.js'
-import type { CheckpointOptions } from './checkpoint.js'
-import type { GatheringOptions } from './gathering.js'
-import type { RetentionOptions } from './retention.js'
-import type { FreshMachine, MachineInUse, StateMachine } from './statemachine.js'
+import type { CheckpointOptions } from './apply/checkpoint.js'
+import type { RetentionOptions } from './apply/history-retention.js'
+import type { GatheringOptions } from './propose/batch-queue.js'
+import type { FreshMachine, MachineInUse, StateMachine } from './state-machine.js'
 
 export interface ReplicaOptions extends GatheringOptions, CheckpointOptions, RetentionOptions {
   readonly log: ReplicatedLog
@@ -16,11 +16,11 @@ export interface ReplicaOptions extends GatheringOptions, CheckpointOptions, Ret
   readonly random: Random
   readonly telemetry: Telemetry
   readonly memberId: string
-  /** Watches the disk: what that is for, growth.ts says. Left out: nobody watches. */
+  /** Watches the disk: what that is for, disk/space-guard.ts says. Left out: nobody watches. */
   readonly headroom?: Pick<Headroom, 'low' | 'check'>
   /** Left out: that of the limits. */
   readonly rememberedMax?: number
-  /** This member's memory budget for the state (state-budget.ts). Default: the largest there can be. */
+  /** This member's memory budget for the state (propose/state-budget.ts). Default: the largest there can be. */
   readonly stateBytesMax?: number
   /** For a snapshot to be loaded into; left out: the usual one. */
   readonly freshMachine?: () => FreshMachine

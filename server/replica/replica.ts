@@ -16,9 +16,9 @@ import type {
 import type { LogStatus } from '../log/index.js'
 import type { Drawn } from '../machine/index.js'
 import type { EventPage, EventQuery } from '../storage/index.js'
-import type { ToldListener } from './draws.js'
-import type { MembershipChange } from './membershipchange.js'
-import type { AppliedState } from './statemachine.js'
+import type { ToldListener } from './draws/draw-coordinator.js'
+import type { MembershipChange } from './membership/plan-change.js'
+import type { AppliedState } from './state-machine.js'
 
 /** Somebody who is owed replies: a session, an HTTP request. */
 export interface Recipient {

@@ -15,10 +15,10 @@ import {
   type Push,
 } from '@leasehold/protocol'
 import type { Identify, Lane, Outlet, Pass } from '../intake/index.js'
-import { Outbox } from './outbox.js'
+import { Thrift } from './rejection-batcher.js'
+import { Outbox } from './reply-buffer.js'
 import type { Sessions } from './sessions.js'
 import { CLOSE, type Socket, type SocketHandle } from './socket.js'
-import { Thrift } from './thrift.js'
 import { isAboutWatches, SessionWatches } from './watches.js'
 
 export class Session implements SocketHandle, Outlet {

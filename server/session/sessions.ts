@@ -7,12 +7,12 @@ import { type Identify, type Intake, Pass } from '../intake/index.js'
 import type { Clock, Telemetry } from '../ports/index.js'
 import type { Publisher } from '../publish/index.js'
 import type { Replica } from '../replica/index.js'
-import { Away } from './away.js'
+import { Away } from './go-away-notifier.js'
 import { SESSION_LIMITS, type SessionLimits } from './limits.js'
-import { Rests } from './rests.js'
+import { Rests } from './paused-sessions.js'
 import { Session } from './session.js'
 import { CLOSE, type Socket } from './socket.js'
-import { WatchFeed } from './watchfeed.js'
+import { WatchFeed } from './watch-feed.js'
 
 export interface SessionInfo {
   /** The address at which clients reach the leader; null while it is not known. */

@@ -26,7 +26,7 @@ import type { PoolReader } from '../publish/index.js'
 import type { Session } from './session.js'
 import type { Sessions } from './sessions.js'
 import { CLOSE } from './socket.js'
-import type { WatchSink } from './watchfeed.js'
+import type { WatchSink } from './watch-feed.js'
 
 /** An attempt that speaks of what this member has not applied yet. */
 interface Coming {

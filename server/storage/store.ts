@@ -4,8 +4,8 @@
  */
 import type { AuditEvent, AuditSeq, ChainedEvent, ClusterMs, LogIndex, Term } from '@leasehold/protocol'
 import type { Entry, StoredTable } from '../machine/index.js'
-import type { StorageRefusal } from './refusal.js'
-import type { SnapshotHead } from './snapshothead.js'
+import type { StorageRefusal } from './errors.js'
+import type { SnapshotHead } from './snapshot/header.js'
 
 export interface Identity {
   readonly clusterId: string

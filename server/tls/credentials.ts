@@ -7,7 +7,7 @@ import { constants, type X509Certificate } from 'node:crypto'
 import { readFile } from 'node:fs/promises'
 import { asciiOfFile, endMsOf, pathOf, secretlessPath, titleOf, trustStoreOf, type Use } from '@leasehold/protocol'
 import type { Clock, Telemetry } from '../ports/index.js'
-import { Lasting } from './lasting.js'
+import { Lasting } from './error-debounce.js'
 import { type Authorities, certificateReader, type Identity, type PemFile, TlsFault } from './pem.js'
 import { AuthoritiesInUse } from './trust.js'
 

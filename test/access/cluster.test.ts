@@ -5,7 +5,7 @@ import { join } from 'node:path'
 import { type AccessChange, type ClientCommand, ERRORS, keyIdOf, OK, OP } from '@leasehold/protocol'
 import t, { type Test } from 'tap'
 import { hashOf, newKey } from '#server/access/index.js'
-import { scratch } from '../cli/process.js'
+import { scratch } from '../cli/support/process.js'
 import { Trio, type TrioMember } from '../support/trio.js'
 
 const [FIRST, SECOND] = [newKey(), newKey()]

@@ -1,7 +1,7 @@
 /** What a principal is shown, and what he cannot learn of names that are not his. */
 import { text } from 'node:stream/consumers'
 import t from 'tap'
-import { AccessWorld, QUOTA, soon } from './world.js'
+import { AccessWorld, QUOTA, soon } from './fixture.js'
 
 const HOLD = { holder: 'h', ttlMs: 600_000 }
 

@@ -1,6 +1,6 @@
 /** Rights along the quota tree: what a tenant may change of its own quota, and which names its errors show. */
 import t from 'tap'
-import { AccessWorld, QUOTA } from './world.js'
+import { AccessWorld, QUOTA } from './fixture.js'
 
 const FASTER = { bandwidths: [{ tokens: 2_000, perMs: 1_000 }] }
 const path = (name: string) => `/v1/quotas/${encodeURIComponent(name)}`

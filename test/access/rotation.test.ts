@@ -3,11 +3,11 @@ import { generateKeyPairSync } from 'node:crypto'
 import { dispatch } from '@leasehold/server/cli'
 import t from 'tap'
 import { credentialsOf } from '#server/member/certificates.js'
-import { Authority } from '#server/tls/authority.js'
-import { leasehold } from '../cli/process.js'
-import { CertificateFiles } from '../support/certificatefiles.js'
+import { Authority } from '#server/tls/certificate-authority.js'
+import { leasehold } from '../cli/support/process.js'
+import { CertificateFiles } from '../support/certificate-files.js'
 import { Remembered } from '../support/real.js'
-import { AccessWorld, soon } from './world.js'
+import { AccessWorld, soon } from './fixture.js'
 
 t.test('files of Windows and bytes are read; who switches access on is named', async (t) => {
   const root = new Authority('root')

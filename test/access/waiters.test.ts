@@ -1,6 +1,6 @@
 /** Waiters whose key is revoked, or whose role is taken away, leave their queues and are never offered the lease. */
 import t from 'tap'
-import { AccessWorld, soon } from './world.js'
+import { AccessWorld, soon } from './fixture.js'
 
 const HOLD = { holder: 'h', ttlMs: 600_000 }
 const WAIT = { ...HOLD, waitMs: 600_000 }

@@ -1,8 +1,8 @@
 /** The judge of admissions says the same as looking at every window by itself. */
 
 import t from 'tap'
-import { Admissions } from '#bench/admissions.js'
-import fc from '../support/fastcheck.js'
+import { Admissions } from '#bench/measure/admissions.js'
+import fc from '../support/fast-check.js'
 
 const BANDWIDTH = { tokens: 3, perMs: 10, burst: 20 }
 /** A twentieth of a token is allowed beside the burst. */

@@ -1,5 +1,5 @@
 import t from 'tap'
-import { closedLoop, type Done, openLoop } from '#bench/driver.js'
+import { closedLoop, type Done, openLoop } from '#bench/load/driver.js'
 import { VirtualTiming } from './virtual.js'
 
 /** A target that serves one unit after the other, each `serviceMs` long, and does nothing from `stallMs` to `untilMs`. */

@@ -1,6 +1,6 @@
 /** When a load is served as before again: a judgement that every figure of recovery rests on. */
 import t from 'tap'
-import { Goodput } from '#bench/goodput.js'
+import { Goodput } from '#bench/measure/goodput.js'
 
 /** From 1000 on, 100 units a second that are served, but for those within these times. */
 function served(...without: readonly (readonly [fromMs: number, untilMs: number])[]): Goodput {

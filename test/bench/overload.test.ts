@@ -1,8 +1,8 @@
 /** What the overload scenarios work out from what they saw. */
 import t from 'tap'
-import { backAfterMs } from '#bench/holders.js'
+import { backAfterMs } from '#bench/clients/holders.js'
 import { ceilingPerS } from '#bench/scenarios/overload.js'
-import { pictures } from '#bench/scenarios/overloadpictures.js'
+import { pictures } from '#bench/scenarios/overload-charts.js'
 
 t.test(
   'what refusals leave: each second of the processor goes to what is served, or to what is turned away',

@@ -1,7 +1,7 @@
 import { once } from 'node:events'
 import { createServer } from 'node:net'
 import t from 'tap'
-import { freePorts } from '#bench/ports.js'
+import { freePorts } from '#bench/system/ports.js'
 
 const EPHEMERAL_FROM = 32_768
 

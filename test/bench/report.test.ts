@@ -1,7 +1,6 @@
 import t from 'tap'
-import type { Percentiles } from '#bench/latency.js'
-import { median } from '#bench/latency.js'
-import { drawn, type Picture } from '#bench/picture.js'
+import type { Percentiles } from '#bench/measure/latency.js'
+import { median } from '#bench/measure/latency.js'
 import {
   type Figure,
   meets,
@@ -11,7 +10,8 @@ import {
   scenarioReport,
   scenarioText,
   summarise,
-} from '#bench/report.js'
+} from '#bench/report/report.js'
+import { drawn, type Picture } from '#bench/report/svg-chart.js'
 
 const at = (p50: number): Percentiles => ({ count: 1, p50, p90: p50, p99: p50, p999: p50, max: p50 })
 const repeat = (syncedMs: number, tripMs: number, figures: Figure[]): Repeat => ({

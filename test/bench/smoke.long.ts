@@ -1,7 +1,7 @@
 import t from 'tap'
-import { cpuLimitMissing } from '#bench/cpulimit.js'
 import { SCENARIOS } from '#bench/scenarios/index.js'
-import { slowSyncsMissing } from '#bench/slowsyncs.js'
+import { cpuLimitMissing } from '#bench/system/cpu-limit.js'
+import { slowSyncsMissing } from '#bench/system/slow-fsync.js'
 import { judged, runTiny } from './tiny.js'
 
 // A dozen of them start servers, one after the other.

@@ -2,8 +2,8 @@
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import t from 'tap'
-import { inOwnProcess } from '#bench/ownprocess.js'
-import { WITHOUT_RUNNER } from '../support/withoutrunner.js'
+import { inOwnProcess } from '#bench/system/isolate.js'
+import { WITHOUT_RUNNER } from '../support/without-runner.js'
 import { judged, runTiny, TINY } from './tiny.js'
 
 t.test('a scenario runs in a process of its own, and leaves nothing behind', async (t) =>

@@ -3,9 +3,9 @@ import { mkdtemp, readdir, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import type { Test } from 'tap'
-import { inOwnProcess } from '#bench/ownprocess.js'
-import type { ScenarioReport } from '#bench/report.js'
-import { WITHOUT_RUNNER } from '../support/withoutrunner.js'
+import type { ScenarioReport } from '#bench/report/report.js'
+import { inOwnProcess } from '#bench/system/isolate.js'
+import { WITHOUT_RUNNER } from '../support/without-runner.js'
 
 export const TINY = { seconds: 0.1, repeats: 1, shrink: 1_000, members: 1, rawSamples: 10, profile: undefined }
 

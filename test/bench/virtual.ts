@@ -1,5 +1,5 @@
 /** Time that stands still between tasks: the driver's arithmetic is then exact. */
-import type { Timing } from '#bench/driver.js'
+import type { Timing } from '#bench/load/driver.js'
 
 export class VirtualTiming implements Timing {
   #nowMs = 0

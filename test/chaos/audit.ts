@@ -1,7 +1,7 @@
 /** The whole audit as one member has it, page by page. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { type ChainedEvent, chainedFromFields, type HistoryFields, OK, OP } from '@leasehold/protocol'
-import { RawSession } from '../support/rawsession.js'
+import { RawSession } from '../support/raw-session.js'
 import type { Member } from './member.js'
 
 const PAGE = 1_000

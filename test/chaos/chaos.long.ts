@@ -4,7 +4,7 @@ import { once } from 'node:events'
 import { fileURLToPath } from 'node:url'
 import t from 'tap'
 import { SEED } from '../support/seed.js'
-import { WITHOUT_RUNNER } from '../support/withoutrunner.js'
+import { WITHOUT_RUNNER } from '../support/without-runner.js'
 
 const MINUTES = 6
 t.setTimeout(1_200_000)

@@ -3,8 +3,8 @@
  * long, and now and then when it is refused. It keeps its session, so that a request sent twice is known as one.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { Over, type PlayersClient } from '../kill/players.js'
-import { RawSession } from '../support/rawsession.js'
+import { Over, type PlayersClient } from '../kill/workload.js'
+import { RawSession } from '../support/raw-session.js'
 
 /** Nothing came for so long, though something is owed: longer than any wait in a queue that the players ask for. */
 const SILENCE_MS_MAX = 4_000

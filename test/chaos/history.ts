@@ -4,7 +4,7 @@
  */
 import { LIMITS } from '@leasehold/protocol'
 import type { Asked, Look } from '../kill/history.js'
-import { type Told, writeLines } from '../linearizability/writelines.js'
+import { type Told, writeLines } from '../linearizability/write-lines.js'
 
 export interface ChaosLook extends Look {
   readonly holder: string | null
@@ -15,7 +15,7 @@ export interface ChaosHistory {
   readonly looks: readonly ChaosLook[]
 }
 
-/** Names by what they are judged by; see lives.ts. */
+/** Names by what they are judged by; see workloads.ts. */
 export const PREFIX = { lease: 'chaos/lease/', register: 'chaos/register/', rival: 'chaos/rival/' } as const
 /** How long rivals wait for their name. */
 export const RIVAL_WAIT_MS = 2_000

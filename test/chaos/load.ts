@@ -3,13 +3,13 @@
  * is four times a second, a line of JSON each; at SIGTERM it writes the whole history to the file and ends.
  */
 import { writeFileSync } from 'node:fs'
-import { Over, seeded } from '../kill/players.js'
 import { Recorder } from '../kill/recorder.js'
+import { Over, seeded } from '../kill/workload.js'
 import { ChaosClient } from './client.js'
 import { type ChaosHistory, type ChaosLook, PREFIX, REGISTER_TTL_MS } from './history.js'
-import { Life, leaseLife, registerLife, rivalLife } from './lives.js'
-import { Takers } from './takers.js'
-import type { Take } from './takes.js'
+import type { Take } from './quota-checker.js'
+import { Takers } from './quota-workload.js'
+import { Life, leaseLife, registerLife, rivalLife } from './workloads.js'
 
 export interface LoadConfig {
   readonly urls: readonly string[]

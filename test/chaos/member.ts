@@ -2,8 +2,8 @@
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { MAIN } from '../support/serverprocess.js'
-import { WITHOUT_RUNNER } from '../support/withoutrunner.js'
+import { MAIN } from '../support/server-process.js'
+import { WITHOUT_RUNNER } from '../support/without-runner.js'
 import { endWithUs } from './leftovers.js'
 
 const READY_MS_MAX = 30_000

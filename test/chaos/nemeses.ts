@@ -3,9 +3,9 @@
  * the world's mending.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
+import type { World } from './cluster.js'
 import type { Member } from './member.js'
 import { inject } from './strace.js'
-import type { World } from './world.js'
 
 export type Need = 'three members' | 'network' | 'small disks' | 'strace'
 

@@ -2,9 +2,9 @@
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import t, { type Test } from 'tap'
-import { memberAddress, memberSpace, Network, NetworkMaker, networkMissing } from '#bench/network.js'
+import { memberAddress, memberSpace, Network, NetworkMaker, networkMissing } from '#bench/system/network.js'
 import { until } from '../support/until.js'
-import { WITHOUT_RUNNER } from '../support/withoutrunner.js'
+import { WITHOUT_RUNNER } from '../support/without-runner.js'
 
 const PORT = 7_420
 const why = networkMissing()

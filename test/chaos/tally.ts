@@ -1,6 +1,6 @@
 /** What a whole run did, added up from its scenes: how often each kind of trouble, what clients saw of it. Pure. */
 import { MIXED, type Nemesis, type Struck } from './nemeses.js'
-import type { SceneResult } from './scene.js'
+import type { SceneResult } from './scenario.js'
 
 const STRUCK: readonly Struck[] = ['leader', 'follower', 'several']
 

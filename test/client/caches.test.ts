@@ -3,8 +3,8 @@ import type { Client, Pool } from '@leasehold/client'
 import type { TestCluster } from '@leasehold/client/testing'
 import { OP } from '@leasehold/protocol'
 import t from 'tap'
-import { claim, failure } from './claim.js'
-import { type Answer, error, FakeWorld } from './fake.js'
+import { claim, failure } from './support/assertions.js'
+import { type Answer, error, FakeWorld } from './support/fake.js'
 
 const seen = (name: unknown): Answer => [0, [name, 'h', 5, 10_000, 8_000, 'held', 0, null]]
 

@@ -16,7 +16,7 @@ import {
 import fastify, { type FastifyRequest } from 'fastify'
 import { Level } from 'level'
 import t from 'tap'
-import fc from '../support/fastcheck.js'
+import fc from '../support/fast-check.js'
 
 t.test('no token passes after a higher one, whatever the order', async () => {
   const asks = fc.array(fc.record({ resource: fc.constantFrom('a', 'b'), token: fc.integer({ min: 1, max: 30 }) }))

@@ -2,8 +2,8 @@
 import type { AcquireOptions, ClientOptions, QuotaItem } from '@leasehold/client'
 import { OP } from '@leasehold/protocol'
 import t from 'tap'
-import { claim, failure } from './claim.js'
-import { error, FakeWorld } from './fake.js'
+import { claim, failure } from './support/assertions.js'
+import { error, FakeWorld } from './support/fake.js'
 
 claim('an option that is misspelt is refused, wherever it stands', async (t, cluster) => {
   const client = cluster.client()

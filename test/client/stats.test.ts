@@ -3,8 +3,8 @@ import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import type { RequestEvent } from '@leasehold/client'
 import { OP } from '@leasehold/protocol'
 import t from 'tap'
-import { failure } from './claim.js'
-import { error, FakeWorld } from './fake.js'
+import { failure } from './support/assertions.js'
+import { error, FakeWorld } from './support/fake.js'
 
 t.test('a client counts what it does', async (t) => {
   const world = new FakeWorld()

@@ -13,8 +13,8 @@ import {
   wallMs,
 } from '@leasehold/protocol'
 import t from 'tap'
-import { failure } from './claim.js'
-import { FakeWorld, type Received } from './fake.js'
+import { failure } from './support/assertions.js'
+import { FakeWorld, type Received } from './support/fake.js'
 
 const event = (seq: number): ChainedEvent => ({
   ...{ seq: auditSeq(seq), type: 'granted', name: 'n', holder: 'h', token: fencingToken(seq), reason: null },

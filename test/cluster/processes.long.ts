@@ -2,7 +2,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { type Client, createClient } from '@leasehold/client'
 import t from 'tap'
-import { TestCluster } from '../cli/cluster.js'
+import { TestCluster } from '../cli/support/cluster.js'
 
 const NAMES = ['n1', 'n2', 'n3'] as const
 

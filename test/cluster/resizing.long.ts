@@ -5,9 +5,9 @@
 import { type Client, createClient } from '@leasehold/client'
 import t, { type Test } from 'tap'
 import { wholeAudits } from '../chaos/audit.js'
-import { judgeChaos } from '../chaos/judge.js'
-import { TestCluster } from '../cli/cluster.js'
-import { RecordedLoad } from './recordedload.js'
+import { judgeChaos } from '../chaos/checker.js'
+import { TestCluster } from '../cli/support/cluster.js'
+import { RecordedLoad } from './recorded-load.js'
 
 // Starts of real processes take their time on a machine that does much else.
 t.setTimeout(180_000)

@@ -4,7 +4,7 @@
  */
 import { ERRORS, type ErrorCode, OFFERED, OK, type Reply } from '@leasehold/protocol'
 import type { Test } from 'tap'
-import { Client, type ContractWorld } from './world.js'
+import { Client, type ContractWorld } from './target.js'
 
 const TTL_MS = 400
 const LONG_MS = 60_000

@@ -17,7 +17,7 @@ import {
 import { Machine } from '@leasehold/server/machine'
 import t from 'tap'
 import { leaseContract } from './leases.js'
-import type { Asked, Connection, ContractWorld } from './world.js'
+import type { Asked, Connection, ContractWorld } from './target.js'
 
 class MachineWorld implements ContractWorld {
   readonly #machine = new Machine()

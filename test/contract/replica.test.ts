@@ -2,9 +2,9 @@
 import { auditSeq, parseCommand } from '@leasehold/protocol'
 import { REPLICA_LIMITS } from '@leasehold/server/replica'
 import t from 'tap'
-import { Inbox, World } from '../support/world.js'
+import { Inbox, World } from '../support/replica-fixture.js'
 import { leaseContract } from './leases.js'
-import type { Connection, ContractWorld } from './world.js'
+import type { Connection, ContractWorld } from './target.js'
 
 class ReplicaWorld implements ContractWorld {
   readonly #world: World

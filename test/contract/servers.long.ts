@@ -1,6 +1,6 @@
 /** The contract, held by three real servers: every connection is at another one, and comes back at the next. */
 import t from 'tap'
-import { TestCluster } from '../cli/cluster.js'
+import { TestCluster } from '../cli/support/cluster.js'
 import { leaseContract } from './leases.js'
 import { WireWorld } from './wire.js'
 

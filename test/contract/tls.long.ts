@@ -2,10 +2,10 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { createClient } from '@leasehold/client'
 import t from 'tap'
-import { Authority } from '#server/tls/authority.js'
-import { TestCluster } from '../cli/cluster.js'
-import { inProcess } from '../cli/process.js'
-import { CertificateFiles } from '../support/certificatefiles.js'
+import { Authority } from '#server/tls/certificate-authority.js'
+import { TestCluster } from '../cli/support/cluster.js'
+import { inProcess } from '../cli/support/process.js'
+import { CertificateFiles } from '../support/certificate-files.js'
 
 const NAMES = ['n1', 'n2', 'n3'] as const
 

@@ -1,10 +1,10 @@
 /** The contract, held by three whole members in one world: every client is at another member, and at the next one when it comes back. */
 import { auditSeq, type LeaseView, parseCommand } from '@leasehold/protocol'
 import t from 'tap'
+import { Inbox } from '../support/replica-fixture.js'
 import { Trio } from '../support/trio.js'
-import { Inbox } from '../support/world.js'
 import { leaseContract } from './leases.js'
-import type { Connection, ContractWorld } from './world.js'
+import type { Connection, ContractWorld } from './target.js'
 
 /** More than a request takes through two members and back. */
 const STEP_MS = 25

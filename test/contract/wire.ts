@@ -11,8 +11,8 @@ import {
   OP,
   type Reply,
 } from '@leasehold/protocol'
-import { RawSession, type Shown } from '../support/rawsession.js'
-import type { Connection, ContractWorld } from './world.js'
+import { RawSession, type Shown } from '../support/raw-session.js'
+import type { Connection, ContractWorld } from './target.js'
 
 const ADVANCE_STEP_MS = 40
 

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { checkPoolSpec, deckOf, type PoolView, type PoolWorker, WORKER } from '@leasehold/protocol'
 import { Census, explain, movedBetween, warningsOf } from '@leasehold/server/forecast'
 import t from 'tap'
-import fc from '../support/fastcheck.js'
+import fc from '../support/fast-check.js'
 
 const worker = (id: string, zone = 'a', state: PoolWorker['state'] = WORKER.up, weight = 1): PoolWorker => ({
   ...{ id, zone, weight, state, place: -1, sinceMs: 0, weightBefore: 0 },

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { type Card, Deck, WORKER, zonesOf } from '@leasehold/protocol'
 import { Census, expectedLoss, expectedOverlap, madeUpTenants } from '@leasehold/server/forecast'
 import t from 'tap'
-import fc from '../support/fastcheck.js'
+import fc from '../support/fast-check.js'
 
 const fleet = (sizes: readonly number[]): Card[] =>
   sizes.flatMap((size, zone) =>

@@ -1,9 +1,9 @@
 /** The decoders of HTTP request bodies. */
 
 import { encode } from '@msgpack/msgpack'
-import { parseJson } from '#server/http/json.js'
 import { HTTP_LIMITS } from '#server/http/limits.js'
-import { parseMsgpack } from '#server/http/media.js'
+import { parseMsgpack } from '#server/http/request/content-negotiation.js'
+import { parseJson } from '#server/http/request/strict-json.js'
 import { rejections, SPEC, type Targets } from './targets.js'
 
 const { bodyBytesMax: bytesMax, bodyDepthMax } = HTTP_LIMITS

@@ -1,14 +1,14 @@
 /** The decoders of messages between members. */
 
 import { pack } from '@leasehold/protocol'
-import { BULK, decodeBulk, encodeBulk } from '#server/log/bulk.js'
 import { FORWARD } from '#server/log/forwards.js'
 import { decodeForward, decodeMessage } from '#server/log/messages.js'
-import { answerOf, askOf } from '#server/peers/asks.js'
+import { BULK, decodeBulk, encodeBulk } from '#server/log/snapshot/messages.js'
+import { answerOf, askOf } from '#server/peers/bootstrap/messages.js'
 import { FrameError, FrameReader } from '#server/peers/frames.js'
-import { decodeGreeting, GreetingError, greetingBytes, VERSIONS as versions } from '#server/peers/greeting.js'
+import { decodeGreeting, GreetingError, greetingBytes, VERSIONS as versions } from '#server/peers/handshake.js'
 import { PEER_LIMITS } from '#server/peers/limits.js'
-import { decodeKeys, KEYS } from '#server/quota/keymessages.js'
+import { decodeKeys, KEYS } from '#server/quota/keyed/messages.js'
 import { MESSAGE } from '#server/raft/types.js'
 import { BATCH, rejections, type Targets, u32 } from './targets.js'
 

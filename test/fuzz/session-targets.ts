@@ -1,7 +1,7 @@
 /** The decoders of session frames, in both directions. */
 import * as protocol from '@leasehold/protocol'
 import { FRAME_KIND, LIMITS, OP, pack } from '@leasehold/protocol'
-import { poolMap } from '../support/poolmaps.js'
+import { poolMap } from '../support/pool-maps.js'
 import { rejections, type Target, type Targets, u32 } from './targets.js'
 
 /** Mutates what follows the frame's header. */

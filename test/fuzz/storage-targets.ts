@@ -11,13 +11,13 @@ import {
   restoreBackup,
   StorageRefusal,
 } from '@leasehold/server/storage'
-import { Writer } from '#server/storage/bytes.js'
-import { Chain } from '#server/storage/chain.js'
-import { CHUNK, CHUNK_BYTES_MAX, ChunkReader, ChunkWriter } from '#server/storage/chunks.js'
-import { FIRST_LIVE, tablePrefix } from '#server/storage/layout.js'
-import { Damage } from '#server/storage/refusal.js'
-import { readSegment, writeSegment } from '#server/storage/segments.js'
-import { StateTables } from '#server/storage/tables.js'
+import { Damage } from '#server/storage/errors.js'
+import { Writer } from '#server/storage/format/bytes.js'
+import { FIRST_LIVE, tablePrefix } from '#server/storage/format/key-layout.js'
+import { Chain } from '#server/storage/history/hash-chain.js'
+import { readSegment, writeSegment } from '#server/storage/history/segments.js'
+import { CHUNK, CHUNK_BYTES_MAX, ChunkReader, ChunkWriter } from '#server/storage/snapshot/chunks.js'
+import { StateTables } from '#server/storage/state/tables.js'
 import { BATCH, type Target, type Targets, u32 } from './targets.js'
 
 const identity = { clusterId: 'c', memberId: 'n1', directoryId: 'd1' }

@@ -6,7 +6,7 @@ import { StorageRefusal } from '@leasehold/server/storage'
 import t from 'tap'
 import { Remembered, realClock, realRandom } from '../support/real.js'
 import { until } from '../support/until.js'
-import { FakeReplica } from './fake.js'
+import { FakeReplica } from './support/fake-replica.js'
 
 t.test('a backup that damage breaks off is cut off for who asked, told in the log, and stops no other', async (t) => {
   const telemetry = new Remembered()

@@ -3,8 +3,8 @@ import type { ChangeOutcome, ClusterChange, MemberStatus, PeerPort } from '@leas
 import t, { type Test } from 'tap'
 import { serve } from '../support/member.js'
 import { until } from '../support/until.js'
-import { asker } from './ask.js'
-import { FakeReplica } from './fake.js'
+import { FakeReplica } from './support/fake-replica.js'
+import { asker } from './support/request.js'
 
 const configuration: Configuration = checkConfiguration({
   voters: ['m1@d1', 'm2@d2'],

@@ -2,10 +2,10 @@
 import { connect, type Socket } from 'node:net'
 import { createHttp } from '@leasehold/server/http'
 import t, { type Test } from 'tap'
-import { RawSession } from '../support/rawsession.js'
+import { RawSession } from '../support/raw-session.js'
 import { Remembered, realClock, realRandom } from '../support/real.js'
 import { until } from '../support/until.js'
-import { FakeReplica } from './fake.js'
+import { FakeReplica } from './support/fake-replica.js'
 
 async function crowded(t: Test) {
   const telemetry = new Remembered()

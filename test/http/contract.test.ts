@@ -1,8 +1,8 @@
 import t from 'tap'
 import { serve } from '../support/member.js'
 import { until } from '../support/until.js'
-import { asker, documentOf, judgeBy } from './ask.js'
-import { FakeReplica } from './fake.js'
+import { FakeReplica } from './support/fake-replica.js'
+import { asker, documentOf, judgeBy } from './support/request.js'
 
 const URL = '/v1/leases/billing%2Fleader'
 

@@ -2,8 +2,8 @@
 import { readFileSync } from 'node:fs'
 import t from 'tap'
 import { serve } from '../support/member.js'
-import { documentOf } from './ask.js'
-import { FakeReplica } from './fake.js'
+import { FakeReplica } from './support/fake-replica.js'
+import { documentOf } from './support/request.js'
 
 t.test('docs/http.md lists every route, and no other', async (t) => {
   const served = await serve({ replica: new FakeReplica() })

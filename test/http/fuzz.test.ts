@@ -4,10 +4,10 @@ import { createPublisher } from '@leasehold/server/publish'
 import { createQuotas } from '@leasehold/server/quota'
 import { createSessions } from '@leasehold/server/session'
 import t from 'tap'
-import fc from '../support/fastcheck.js'
+import fc from '../support/fast-check.js'
 import { memoryReplica, serve } from '../support/member.js'
 import { hello, Peer } from '../support/pair.js'
-import { exchange, request } from '../support/rawhttp.js'
+import { exchange, request } from '../support/raw-http.js'
 import { Remembered, realClock, realRandom } from '../support/real.js'
 
 const RUNS = { numRuns: 400 }

@@ -3,8 +3,8 @@ import { createHttp } from '@leasehold/server/http'
 import type { MemberStatus, Replica } from '@leasehold/server/replica'
 import t, { type Test } from 'tap'
 import { Remembered, realRandom } from '../support/real.js'
-import { VirtualClock } from '../support/virtualclock.js'
-import { FakeReplica } from './fake.js'
+import { VirtualClock } from '../support/virtual-clock.js'
+import { FakeReplica } from './support/fake-replica.js'
 
 type Cause = Replica['unreadyCause']
 

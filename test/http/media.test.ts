@@ -1,7 +1,7 @@
 import { decode, encode } from '@msgpack/msgpack'
 import t from 'tap'
 import { serve } from '../support/member.js'
-import { FakeReplica } from './fake.js'
+import { FakeReplica } from './support/fake-replica.js'
 
 t.test('JSON or MessagePack, both ways, as headers ask', async (t) => {
   const served = await serve({ replica: new FakeReplica() })

@@ -4,10 +4,10 @@ import { createHttp, ServerTelemetry } from '@leasehold/server/http'
 import type { MemberStatus } from '@leasehold/server/replica'
 import { pino } from 'pino'
 import t from 'tap'
-import { poolMetrics } from '#server/http/pool-metrics.js'
+import { poolMetrics } from '#server/http/observability/pool-metrics.js'
 import { realRandom } from '../support/real.js'
-import { VirtualClock } from '../support/virtualclock.js'
-import { FakeReplica } from './fake.js'
+import { VirtualClock } from '../support/virtual-clock.js'
+import { FakeReplica } from './support/fake-replica.js'
 
 class ClusterReplica extends FakeReplica {
   overrides: Partial<MemberStatus> = {}

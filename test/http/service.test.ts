@@ -6,11 +6,11 @@ import type { MemberStatus } from '@leasehold/server/replica'
 import { pino } from 'pino'
 import t, { type Test } from 'tap'
 import { serve } from '../support/member.js'
-import { RawSession } from '../support/rawsession.js'
+import { RawSession } from '../support/raw-session.js'
 import { Remembered, realClock, realRandom } from '../support/real.js'
 import { until } from '../support/until.js'
-import { VirtualClock } from '../support/virtualclock.js'
-import { FakeReplica } from './fake.js'
+import { VirtualClock } from '../support/virtual-clock.js'
+import { FakeReplica } from './support/fake-replica.js'
 
 t.test('liveness asks nobody, readiness says the truth', async (t) => {
   const replica = new FakeReplica()

@@ -8,10 +8,10 @@ import { type AddressInfo, connect as connectPlain, createConnection, createServ
 import { type ConnectionOptions, connect, type TLSSocket } from 'node:tls'
 import { createClient, type TlsOptions } from '@leasehold/client'
 import t, { type Test } from 'tap'
-import { Authority } from '#server/tls/authority.js'
+import { Authority } from '#server/tls/certificate-authority.js'
 import { realClock } from '../support/real.js'
 import { until } from '../support/until.js'
-import { TlsWorld } from './tlsworld.js'
+import { TlsWorld } from './support/tls-fixture.js'
 
 function clientOf(t: Test, world: TlsWorld, tls: TlsOptions = {}, url = world.url) {
   const client = createClient({ endpoints: [url], name: 'c', timeout: '5s', tls: { ca: world.authority.cert, ...tls } })

@@ -5,8 +5,8 @@ import t, { type Test } from 'tap'
 import { memoryReplica, type Served, serve } from '../support/member.js'
 import { Remembered, realRandom } from '../support/real.js'
 import { until } from '../support/until.js'
-import { VirtualClock } from '../support/virtualclock.js'
-import { FakeReplica } from './fake.js'
+import { VirtualClock } from '../support/virtual-clock.js'
+import { FakeReplica } from './support/fake-replica.js'
 
 /** A command with a request token. */
 interface Named {

@@ -6,7 +6,7 @@ import { event } from '../support/event.js'
 import { sentEvents } from '../support/events.js'
 import { type Served, serve } from '../support/member.js'
 import { until } from '../support/until.js'
-import { FakeReplica } from './fake.js'
+import { FakeReplica } from './support/fake-replica.js'
 
 async function stream(t: Test, served: Served, query: string, headers = {}) {
   const gone = new AbortController()

@@ -2,7 +2,7 @@
 import { existsSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import t from 'tap'
-import { emptyFolder, pack, repository, run, serve, tools, works } from './workshop.js'
+import { emptyFolder, pack, repository, run, serve, tools, works } from './fixture.js'
 
 t.setTimeout(1_400_000)
 const source = await repository()

@@ -2,7 +2,7 @@
 import { type ClientCommand, CRITICALITY, ERRORS, OK } from '@leasehold/protocol'
 import { createIntake } from '@leasehold/server/intake'
 import t from 'tap'
-import { fakeWorld, waitingFor } from '../replica/fakes.js'
+import { fakeWorld, waitingFor } from '../replica/support/fakes.js'
 import { Remembered, realRandom } from '../support/real.js'
 
 const OVERLOADED = ERRORS.OVERLOADED.wire

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import t from 'tap'
-import { MAIN } from '../support/serverprocess.js'
+import { MAIN } from '../support/server-process.js'
 import { ACKNOWLEDGED_MIN, surviveKills } from './killed.js'
 import { killRounds } from './rounds.js'
 

@@ -12,11 +12,11 @@ import {
   OK,
   OP,
 } from '@leasehold/protocol'
-import { RawSession } from '../support/rawsession.js'
-import { ServerProcess } from '../support/serverprocess.js'
+import { RawSession } from '../support/raw-session.js'
+import { ServerProcess } from '../support/server-process.js'
 import type { KillHistory } from './history.js'
-import { KillClient, Over, Player, rivalLife, seeded, soloLife } from './players.js'
 import { Recorder } from './recorder.js'
+import { KillClient, Over, Player, rivalLife, seeded, soloLife } from './workload.js'
 
 const CLIENTS = 4
 const SOLOS = 8

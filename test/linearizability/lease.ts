@@ -7,7 +7,7 @@
  * What cannot be known is left open, never guessed: whoever waits may have left the queue at any moment. But who was passed over has
  * left it: a grant to it later is wrong.
  */
-import { type Holding, type LeaseAct, read, UNTOLD } from './leaseacts.js'
+import { type Holding, type LeaseAct, read, UNTOLD } from './lease-operations.js'
 import type { Model, Moment } from './model.js'
 
 /** Rates of the service's clock and of the recording one may both be off by half a percent, to either side of each other. */

@@ -1,5 +1,5 @@
 import t from 'tap'
-import fc from '../support/fastcheck.js'
+import fc from '../support/fast-check.js'
 import { parseExactly, textOf } from './exact.js'
 import { pairUp } from './history.js'
 import { LINE_BYTES_MAX, readLines } from './lines.js'

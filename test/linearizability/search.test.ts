@@ -1,7 +1,7 @@
 import t from 'tap'
-import { seeded } from '../kill/players.js'
-import fc from '../support/fastcheck.js'
-import { bruteForce } from './brute.js'
+import { seeded } from '../kill/workload.js'
+import fc from '../support/fast-check.js'
+import { bruteForce } from './brute-force.js'
 import {
   leaseResult,
   leaseWish,
@@ -14,7 +14,7 @@ import {
   trueLease,
   trueRegister,
 } from './generate.js'
-import { QueuedLease, queueResult, queueWishes } from './generatequeue.js'
+import { QueuedLease, queueResult, queueWishes } from './generate-queue.js'
 import { lease } from './lease.js'
 import type { Model } from './model.js'
 import type { Operation } from './operation.js'

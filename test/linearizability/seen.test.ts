@@ -1,5 +1,5 @@
 import t from 'tap'
-import fc from '../support/fastcheck.js'
+import fc from '../support/fast-check.js'
 import { Seen } from './seen.js'
 
 const used = (...counts: number[]) => Uint32Array.from(counts)

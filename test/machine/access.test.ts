@@ -12,13 +12,13 @@ import {
 } from '@leasehold/protocol'
 import type { Machine } from '@leasehold/server/machine'
 import t from 'tap'
-import { demandCommand } from '#server/intake/needs.js'
-import { Pass } from '#server/intake/pass.js'
-import fc from '../support/fastcheck.js'
+import { Pass } from '#server/intake/auth-context.js'
+import { demandCommand } from '#server/intake/permissions.js'
+import fc from '../support/fast-check.js'
 import { Disk } from './disk.js'
 import { acquire, request, stored } from './driver.js'
-import { must } from './judge.js'
-import { per, QuotaWorld, remove, set, specOf } from './quotaworld.js'
+import { must } from './model/invariants.js'
+import { per, QuotaWorld, remove, set, specOf } from './quotas/fixture.js'
 
 const hash = (digit: string) => digit.repeat(64)
 const MANAGE: Rule[] = [{ prefix: '', verbs: ['access:manage'] }]

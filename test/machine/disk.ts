@@ -1,6 +1,6 @@
 /** What storage does with a machine's tables, as a Map: takes what changed, and loads it into a new one. */
 import { Machine, type MachineLimits } from '@leasehold/server/machine'
-import { must } from './judge.js'
+import { must } from './model/invariants.js'
 
 interface Stored {
   readonly table: string

@@ -4,7 +4,7 @@ import { runInNewContext } from 'node:vm'
 import { decodeCommands, encodeCommands, pack, unpack } from '@leasehold/protocol'
 import { Machine } from '@leasehold/server/machine'
 import t from 'tap'
-import { GROWTH, type Growth, TOMBSTONES } from '../replica/fill-state.js'
+import { GROWTH, type Growth, TOMBSTONES } from '../replica/support/fill-state.js'
 import { Driver } from './driver.js'
 
 setFlagsFromString('--expose-gc')

@@ -1,5 +1,5 @@
 import t from 'tap'
-import { liveLives } from './trial.js'
+import { liveLives } from './model/trial.js'
 
 t.setTimeout(900_000)
 

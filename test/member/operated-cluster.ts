@@ -17,14 +17,14 @@ import {
   restoreBackup,
   type Store,
 } from '@leasehold/server/storage'
-import { isEmpty } from '#server/member/forming.js'
+import { isEmpty } from '#server/member/bootstrap.js'
 import { type LifecycleSettings, MemberLifecycle } from '#server/member/member-lifecycle.js'
 import { PeeringError, peeringOf } from '#server/member/peering.js'
-import { ProcessClock, seeded } from '../replica/cluster.js'
-import { acquire, tokenOf } from '../replica/commands.js'
+import { ProcessClock, seeded } from '../replica/support/cluster.js'
+import { acquire, tokenOf } from '../replica/support/commands.js'
 import { Remembered } from '../support/real.js'
-import { VirtualClock } from '../support/virtualclock.js'
-import { Inbox } from '../support/world.js'
+import { Inbox } from '../support/replica-fixture.js'
+import { VirtualClock } from '../support/virtual-clock.js'
 import { MemoryNetwork } from './memory-network.js'
 
 export interface Flags extends LifecycleSettings {

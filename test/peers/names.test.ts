@@ -2,7 +2,7 @@
 import { Socket } from 'node:net'
 import { dial, plainSockets } from '@leasehold/server/peers'
 import t, { type Test } from 'tap'
-import { VirtualClock } from '../support/virtualclock.js'
+import { VirtualClock } from '../support/virtual-clock.js'
 
 const ASK = { kind: 'ask', ask: {} } as const
 

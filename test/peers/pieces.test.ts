@@ -28,9 +28,9 @@ import { REPLICA_LIMITS } from '@leasehold/server/replica'
 import t from 'tap'
 import { MESSAGE_LIMITS } from '#server/log/messages.js'
 import { holds, same } from '../protocol/support.js'
-import fc from '../support/fastcheck.js'
+import fc from '../support/fast-check.js'
 import { Remembered } from '../support/real.js'
-import { VirtualClock } from '../support/virtualclock.js'
+import { VirtualClock } from '../support/virtual-clock.js'
 
 const name = fc.string({ minLength: 1, maxLength: 40, unit: 'grapheme' })
 const version = fc.integer({ min: 1, max: 9 })

@@ -18,7 +18,7 @@ import {
   withoutSecrets,
 } from '@leasehold/protocol'
 import t from 'tap'
-import fc from '../support/fastcheck.js'
+import fc from '../support/fast-check.js'
 
 const KEY = `lh_${'k'.repeat(43)}`
 const TOKEN = `eyJ${'h'.repeat(20)}.${'p'.repeat(20)}.s`

@@ -12,7 +12,7 @@ import {
   waitMs,
 } from '@leasehold/protocol'
 import t from 'tap'
-import fc from '../support/fastcheck.js'
+import fc from '../support/fast-check.js'
 
 const bandwidth = fc.record({
   tokens: fc.oneof(fc.integer({ min: 1, max: 1_000 }), fc.constantFrom(1, LIMITS.quotaTokensMax)),

@@ -2,8 +2,8 @@
 import { decodeCommands, decodeMap, encodeMap, scanJson, unpack, unpackDocument } from '@leasehold/protocol'
 import { encode } from '@msgpack/msgpack'
 import t from 'tap'
-import { OBJECTS_MAX } from '#protocol/scan.js'
-import { poolMap } from '../support/poolmaps.js'
+import { OBJECTS_MAX } from '#protocol/codec/scan.js'
+import { poolMap } from '../support/pool-maps.js'
 import { refused } from './support.js'
 
 const hex = (text: string): Buffer => Buffer.from(text, 'hex')

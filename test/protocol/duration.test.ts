@@ -1,6 +1,6 @@
 import { durationMs } from '@leasehold/protocol'
 import t from 'tap'
-import fc from '../support/fastcheck.js'
+import fc from '../support/fast-check.js'
 import { holds, refused } from './support.js'
 
 t.test('durations are whole milliseconds, rounded up, read as decimal digits', async (t) => {

@@ -17,7 +17,7 @@ import {
 } from '@leasehold/protocol'
 import { encode } from '@msgpack/msgpack'
 import t from 'tap'
-import fc from '../support/fastcheck.js'
+import fc from '../support/fast-check.js'
 import { holds, names, naturals, refused, same, texts } from './support.js'
 
 const hello = {

@@ -27,7 +27,7 @@ import {
   RequestReader,
 } from '@leasehold/protocol'
 import t from 'tap'
-import fc from '../support/fastcheck.js'
+import fc from '../support/fast-check.js'
 import { commands, holds } from './support.js'
 
 // Tens of thousands of refusals: nobody reads their stacks.

@@ -1,4 +1,4 @@
-/** Lookback as a function of one map. test/client/pool-lookback.test.ts checks it against the history that the machine records. */
+/** Lookback as a function of one map. test/client/pool/lookback.test.ts checks it against the history that the machine records. */
 import assert from 'node:assert/strict'
 import {
   type Card,
@@ -11,7 +11,7 @@ import {
   WORKER,
 } from '@leasehold/protocol'
 import t, { type Test } from 'tap'
-import fc from '../support/fastcheck.js'
+import fc from '../support/fast-check.js'
 
 const LOOKBACK_MS = 60_000
 

@@ -1,6 +1,6 @@
 import { checkName, checkPrefix, describe, isWellFormed, utf8Bytes } from '@leasehold/protocol'
 import t from 'tap'
-import fc from '../support/fastcheck.js'
+import fc from '../support/fast-check.js'
 import { holds, names, refused } from './support.js'
 
 t.test('a name of allowed segments is taken as it is', async (t) => {

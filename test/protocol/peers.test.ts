@@ -11,7 +11,7 @@ import {
   peersOf,
 } from '@leasehold/protocol'
 import t from 'tap'
-import fc from '../support/fastcheck.js'
+import fc from '../support/fast-check.js'
 import { configurations, holds, memberIds, NOT_WHOLE, refused, same } from './support.js'
 
 const three: Configuration = {

@@ -33,8 +33,8 @@ import {
   WORKER,
 } from '@leasehold/protocol'
 import t from 'tap'
-import fc from '../support/fastcheck.js'
-import { poolMap } from '../support/poolmaps.js'
+import fc from '../support/fast-check.js'
+import { poolMap } from '../support/pool-maps.js'
 import { holds, NOT_WHOLE, refused, same } from './support.js'
 
 const SPEC = checkPoolSpec({})

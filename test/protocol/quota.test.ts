@@ -38,7 +38,7 @@ import {
   type Want,
 } from '@leasehold/protocol'
 import t from 'tap'
-import fc from '../support/fastcheck.js'
+import fc from '../support/fast-check.js'
 import { refused } from './support.js'
 
 const BANDWIDTH = { tokens: 100, perMs: 1_000, burst: 200 }

@@ -23,7 +23,7 @@ import {
 } from '@leasehold/protocol'
 import { decode, encode } from '@msgpack/msgpack'
 import t from 'tap'
-import fc from '../support/fastcheck.js'
+import fc from '../support/fast-check.js'
 import { commands, events, holds, names, naturals, refused, same } from './support.js'
 
 const hex = (bytes: Uint8Array) => Buffer.from(bytes).toString('hex')

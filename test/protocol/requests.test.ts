@@ -1,7 +1,7 @@
 import { CLASS, CRITICALITY, encodeRefused, LIMITS, OP, RequestFrameWriter, RequestReader } from '@leasehold/protocol'
 import { encode } from '@msgpack/msgpack'
 import t from 'tap'
-import fc from '../support/fastcheck.js'
+import fc from '../support/fast-check.js'
 import { holds, naturals, refused, same, texts } from './support.js'
 
 const hex = (bytes: Uint8Array) => Buffer.from(bytes).toString('hex')

@@ -21,7 +21,7 @@ import {
   wallMs,
 } from '@leasehold/protocol'
 import type { Test } from 'tap'
-import fc from '../support/fastcheck.js'
+import fc from '../support/fast-check.js'
 
 /** `act` throws a ProtocolError of this code, whose sentence matches. */
 export function refused(

@@ -10,10 +10,10 @@ import {
 } from '@leasehold/protocol'
 import { createPublisher, type PoolReader, PUBLISH_LIMITS, type PublishLimits } from '@leasehold/server/publish'
 import t, { type Test } from 'tap'
-import { EmptyState } from '../support/emptystate.js'
-import { poolMap, worker, workers } from '../support/poolmaps.js'
+import { EmptyState } from '../support/empty-state.js'
+import { poolMap, worker, workers } from '../support/pool-maps.js'
 import { Remembered } from '../support/real.js'
-import { VirtualClock } from '../support/virtualclock.js'
+import { VirtualClock } from '../support/virtual-clock.js'
 
 class Reader implements PoolReader {
   readonly taken: { frames: readonly Uint8Array[]; atMs: number }[] = []

@@ -7,12 +7,12 @@ import { createPublisher } from '@leasehold/server/publish'
 import { createQuotas } from '@leasehold/server/quota'
 import { createSessions, type Sessions } from '@leasehold/server/session'
 import type { Test } from 'tap'
-import { Cluster } from '../replica/cluster.js'
-import type { VirtualClock } from '../support/virtualclock.js'
+import { Cluster } from '../replica/support/cluster.js'
+import type { VirtualClock } from '../support/virtual-clock.js'
 
 /** One way between a client and its member. Members are 0.5 ms apart, and disks take no time. */
 export const LATENCY_MS = 0.25
-/** A bucket holds this fraction of a token beyond its burst (server/machine/quota.ts). */
+/** A bucket holds this fraction of a token beyond its burst (server/machine/quotas/quota.ts). */
 const SPARE = 0.05
 
 /** The members' clock, as the clients' machines and network see it. */

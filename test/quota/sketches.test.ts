@@ -1,8 +1,8 @@
 /** What the sketches promise, against exact counts: never too little, and too much by no more than is said. */
 import { mergeTalkers, Talkers } from '@leasehold/server/quota'
 import t from 'tap'
-import { Counters } from '#server/quota/counters.js'
-import fc from '../support/fastcheck.js'
+import { Counters } from '#server/quota/top-keys/counter-heap.js'
+import fc from '../support/fast-check.js'
 
 const HALF_LIFE_MS = 1_000
 const key = fc.integer({ min: 0, max: 40 }).map((n) => `k${n}`)

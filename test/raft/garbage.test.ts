@@ -3,7 +3,7 @@
 import { type LogIndex, logIndex, term } from '@leasehold/protocol'
 import { MESSAGE, type Message, type Raft } from '@leasehold/server/raft'
 import t from 'tap'
-import fc from '../support/fastcheck.js'
+import fc from '../support/fast-check.js'
 import { formed, type Item, item } from './cluster.js'
 
 const of = { voters: ['a', 'b', 'c'], outgoing: [], learners: ['d'] }

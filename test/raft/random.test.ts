@@ -3,7 +3,7 @@
  * names its seed.
  */
 import t from 'tap'
-import { type Member, World } from './world.js'
+import { type Member, World } from './simulation.js'
 
 const STEPS = 2_000
 /** Steps of calm, and then of storm. */

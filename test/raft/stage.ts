@@ -9,9 +9,9 @@ import {
   type Write,
 } from '@leasehold/server/raft'
 import { type Item, item } from './cluster.js'
+import { messageInWords, stateInWords, writeInWords } from './describe.js'
+import { TIGHT } from './simulation.js'
 import { Volume } from './volume.js'
-import { messageInWords, stateInWords, writeInWords } from './wording.js'
-import { TIGHT } from './world.js'
 
 const BYTES_MAX = 1_000
 

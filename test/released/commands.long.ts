@@ -2,7 +2,7 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import t, { type Test } from 'tap'
-import { inProcess, leasehold, type Server, scratch, serving } from '../cli/process.js'
+import { inProcess, leasehold, type Server, scratch, serving } from '../cli/support/process.js'
 
 t.setTimeout(300_000)
 

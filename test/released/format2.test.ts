@@ -1,9 +1,9 @@
 /** Data that a release wrote (write.ts) opens whole: every lease, quota and change that was to be seen is there, and goes on. */
 import { join } from 'node:path'
 import t from 'tap'
-import { inProcess, scratch, serving } from '../cli/process.js'
-import { stateAt } from './life.js'
+import { inProcess, scratch, serving } from '../cli/support/process.js'
 import { getsAccess, goesOn, ReleasedData, same } from './opened.js'
+import { stateAt } from './workload.js'
 
 t.setTimeout(120_000)
 

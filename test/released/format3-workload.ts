@@ -1,7 +1,7 @@
 /** What format 3 added (pools, per-key usage and plans, API keys and roles): written through HTTP, and read back to be compared. */
 import { createHash } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { ADMIN_KEY, ask, type Body, DAY_MS } from './life.js'
+import { ADMIN_KEY, ask, type Body, DAY_MS } from './workload.js'
 
 /** The API key of the principal `billing`, whose role covers only leases under `billing/`. */
 export const BILLING_KEY = 'billing-key-of-the-test-data-0123456789abcdef'

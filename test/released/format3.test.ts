@@ -1,10 +1,10 @@
 /** Data that 0.2.0 wrote (write.ts) opens whole, with its pools, per-key usage, API keys and roles. */
 import { join } from 'node:path'
 import t from 'tap'
-import { inProcess, scratch, serving } from '../cli/process.js'
+import { inProcess, scratch, serving } from '../cli/support/process.js'
 import { type Format3State, format3StateAt } from './format3-workload.js'
-import { type State, stateAt } from './life.js'
 import { goesOn, ReleasedData, same, sameFormat3 } from './opened.js'
+import { type State, stateAt } from './workload.js'
 
 t.setTimeout(120_000)
 

@@ -1,6 +1,6 @@
 /** Requests as users of the release wrote them, against its documents: every route, with the fields and codes that were promised. */
 import t, { type Test } from 'tap'
-import { scratch, serving } from '../cli/process.js'
+import { scratch, serving } from '../cli/support/process.js'
 
 t.setTimeout(300_000)
 

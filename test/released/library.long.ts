@@ -21,7 +21,7 @@ import {
 import { rateLimitHeaders, rateLimitHook, rateLimitMiddleware } from '@leasehold/client/ratelimit'
 import { createTestCluster } from '@leasehold/client/testing'
 import t from 'tap'
-import { scratch, serving } from '../cli/process.js'
+import { scratch, serving } from '../cli/support/process.js'
 
 t.setTimeout(300_000)
 

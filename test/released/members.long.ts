@@ -1,9 +1,9 @@
 /** Three members whose data a release wrote continue as one cluster, at new addresses. */
 import t, { type Test } from 'tap'
-import { TestCluster } from '../cli/cluster.js'
+import { TestCluster } from '../cli/support/cluster.js'
 import type { Format3State } from './format3-workload.js'
-import { ADMIN_KEY, type State } from './life.js'
 import { goesOn, ReleasedData, same, sameFormat3 } from './opened.js'
+import { ADMIN_KEY, type State } from './workload.js'
 
 t.setTimeout(300_000)
 

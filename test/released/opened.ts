@@ -5,9 +5,9 @@ import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { gunzipSync } from 'node:zlib'
 import type { Test } from 'tap'
-import { inProcess } from '../cli/process.js'
+import { inProcess } from '../cli/support/process.js'
 import { BILLING_KEY, type Format3State, format3StateAt } from './format3-workload.js'
-import { ADMIN_KEY, ask, type State, stateAt } from './life.js'
+import { ADMIN_KEY, ask, type State, stateAt } from './workload.js'
 
 /** The data that one release wrote, and the state that it served at the time. */
 export class ReleasedData<S extends State = State> {

@@ -9,9 +9,9 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { gzipSync } from 'node:zlib'
-import { freePorts } from '#bench/ports.js'
+import { freePorts } from '#bench/system/ports.js'
 import { enableAccess, format3StateAt, runPools, useKeys } from './format3-workload.js'
-import { ADMIN_KEY, live, type State, stateAt } from './life.js'
+import { ADMIN_KEY, live, type State, stateAt } from './workload.js'
 
 const [checkout, folder, format] = process.argv.slice(2)
 if (checkout === undefined || folder === undefined || (format !== '2' && format !== '3'))

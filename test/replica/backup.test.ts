@@ -5,8 +5,8 @@ import { MemoryDisk, openStore, restoreBackup } from '@leasehold/server/storage'
 import t from 'tap'
 import { backupStream } from '#server/member/backup-stream.js'
 import { until } from '../support/until.js'
-import { Cluster, type Member } from './cluster.js'
-import { acquire } from './commands.js'
+import { Cluster, type Member } from './support/cluster.js'
+import { acquire } from './support/commands.js'
 
 /** The state of a cluster that is restored from this member's backup. */
 async function restored(cluster: Cluster, member: Member): Promise<Machine> {

@@ -5,8 +5,8 @@ import { CHANNEL } from '@leasehold/server/ports'
 import { REPLICA_LIMITS } from '@leasehold/server/replica'
 import t from 'tap'
 import { decodeForward } from '#server/log/messages.js'
-import { Cluster, type Member } from './cluster.js'
-import { acquire, agree, release, renew, request, tokenOf } from './commands.js'
+import { Cluster, type Member } from './support/cluster.js'
+import { acquire, agree, release, renew, request, tokenOf } from './support/commands.js'
 
 t.test('a command at any member is executed, and seen at every other', async (t) => {
   const cluster = await Cluster.of(3)

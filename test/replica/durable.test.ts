@@ -2,9 +2,9 @@
 import { type ClientCommand, ERRORS, fencingToken, OFFERED, OK, QUEUED, type Reply } from '@leasehold/protocol'
 import { ChainCheck } from '@leasehold/server/cli'
 import t from 'tap'
-import fc from '../support/fastcheck.js'
-import { Inbox, World } from '../support/world.js'
-import { acquire, history, release, renew, request, tokenOf } from './commands.js'
+import fc from '../support/fast-check.js'
+import { Inbox, World } from '../support/replica-fixture.js'
+import { acquire, history, release, renew, request, tokenOf } from './support/commands.js'
 
 async function ask(world: World, command: ClientCommand): Promise<Reply> {
   const { last } = new Inbox().ask(world.replica, command)

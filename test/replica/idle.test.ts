@@ -2,12 +2,12 @@
 import { LIMITS } from '@leasehold/protocol'
 import { LOG_LIMITS } from '@leasehold/server/log'
 import t from 'tap'
-import { LeftOut } from '#server/log/leftout.js'
+import { LeftOut } from '#server/log/skipped-tick.js'
 import { Ticks } from '#server/replica/ticks.js'
-import fc from '../support/fastcheck.js'
-import { VirtualClock } from '../support/virtualclock.js'
-import { Cluster } from './cluster.js'
-import { acquire } from './commands.js'
+import fc from '../support/fast-check.js'
+import { VirtualClock } from '../support/virtual-clock.js'
+import { Cluster } from './support/cluster.js'
+import { acquire } from './support/commands.js'
 
 const { tickMs } = LOG_LIMITS
 

@@ -4,10 +4,10 @@ import { ERRORS, logIndex, OK } from '@leasehold/protocol'
 import { LOG_LIMITS } from '@leasehold/server/log'
 import { CHANNEL, silent } from '@leasehold/server/ports'
 import t, { type Test } from 'tap'
-import { Resigning, type ResigningHooks } from '#server/log/resigning.js'
-import { VirtualClock } from '../support/virtualclock.js'
-import { Cluster, type Member } from './cluster.js'
-import { acquire, agree, release, tokenOf } from './commands.js'
+import { Resigning, type ResigningHooks } from '#server/log/corruption-step-down.js'
+import { VirtualClock } from '../support/virtual-clock.js'
+import { Cluster, type Member } from './support/cluster.js'
+import { acquire, agree, release, tokenOf } from './support/commands.js'
 
 /** The kind of a bulk message that says that a snapshot was given up. */
 const REFUSED = 3

@@ -1,8 +1,8 @@
 /** A member that cannot commit answers its writes within 2 s, and a retry elsewhere takes effect once. */
 import { ERRORS, OFFERED, OK, QUEUED } from '@leasehold/protocol'
 import t from 'tap'
-import { Cluster, type Member } from './cluster.js'
-import { acquire, agree, release, request, tokenOf } from './commands.js'
+import { Cluster, type Member } from './support/cluster.js'
+import { acquire, agree, release, request, tokenOf } from './support/commands.js'
 
 const UNKNOWN = ERRORS.OUTCOME_UNKNOWN.wire
 

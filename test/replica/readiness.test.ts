@@ -1,8 +1,8 @@
 /** The quick part of the readiness table, and a member that is catching up. */
 import t from 'tap'
-import { Cluster, type Member } from './cluster.js'
-import { acquire } from './commands.js'
-import { testReadiness } from './readiness.js'
+import { Cluster, type Member } from './support/cluster.js'
+import { acquire } from './support/commands.js'
+import { testReadiness } from './support/readiness.js'
 
 testReadiness(1, 'leader')
 testReadiness(3, 'replacement')

@@ -8,11 +8,11 @@ import { foundingEntry } from '@leasehold/server/machine'
 import { CHANNEL } from '@leasehold/server/ports'
 import { MESSAGE } from '@leasehold/server/raft'
 import t, { type Test } from 'tap'
-import { carried } from '#server/log/logentry.js'
+import { carried } from '#server/log/log-entry.js'
 import { encodeMessage } from '#server/log/messages.js'
-import { Cluster, type Member } from './cluster.js'
-import { acquire, agree, renew, tokenOf } from './commands.js'
-import { nextVersion, TALLY, THIS, type Version } from './nextversion.js'
+import { Cluster, type Member } from './support/cluster.js'
+import { acquire, agree, renew, tokenOf } from './support/commands.js'
+import { nextVersion, TALLY, THIS, type Version } from './support/next-version.js'
 
 const NEXT = await nextVersion(t)
 /** The newest formats of this version and of the next one. */

@@ -20,11 +20,11 @@ import { Headroom } from '@leasehold/server/storage'
 import t from 'tap'
 import type { ReplicatedLog } from '#server/log/index.js'
 import type { Entry } from '#server/machine/index.js'
-import { Checkpoint } from '#server/replica/checkpoint.js'
+import { Checkpoint } from '#server/replica/apply/checkpoint.js'
+import { Retention } from '#server/replica/apply/history-retention.js'
+import { LogRetention } from '#server/replica/apply/log-retention.js'
 import { assertReplicaLimits } from '#server/replica/limits.js'
-import { LogRetention } from '#server/replica/logretention.js'
-import { Retention } from '#server/replica/retention.js'
-import { fakeWorld, Recorder, renewal, waitingFor } from './fakes.js'
+import { fakeWorld, Recorder, renewal, waitingFor } from './support/fakes.js'
 
 const NEVER = Number.POSITIVE_INFINITY
 

@@ -7,7 +7,7 @@
 import { readdirSync, rmSync } from 'node:fs'
 import { resolve } from 'node:path'
 import t from 'tap'
-import { WITHOUT_RUNNER } from '../support/withoutrunner.js'
+import { WITHOUT_RUNNER } from '../support/without-runner.js'
 
 /** The rooms that must be covered to the last branch. Measured, tests that start processes would take far longer. */
 const COVERED: ReadonlySet<string> = new Set(['machine', 'protocol'])
@@ -50,5 +50,5 @@ function run(name: string, args: readonly string[], env: NodeJS.ProcessEnv = pat
 for (const file of alone) run(`${FOLDER}/${file}`, [`${FOLDER}/${file}`])
 for (const room of rooms) {
   const env = COVERED.has(room) ? { ...patient, NODE_V8_COVERAGE: COVERAGE } : patient
-  run(`${FOLDER}/${room}`, [`${FOLDER}/runner/room.js`, room], env)
+  run(`${FOLDER}/${room}`, [`${FOLDER}/runner/folder.js`, room], env)
 }

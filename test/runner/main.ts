@@ -13,8 +13,8 @@ const SHELL = process.platform === 'win32'
 const LONG = [
   '--include=test/dist/**/*.long.js',
   // Quick, and their generated values are others for each commit.
-  ...['machine', 'protocol', 'linearizability', 'raft'].map((room) => `--include=test/dist/${room}/*.test.js`),
-  '--include=test/dist/http/*fuzz.test.js',
+  ...['machine', 'protocol', 'linearizability', 'raft'].map((room) => `--include=test/dist/${room}/**/*.test.js`),
+  '--include=test/dist/http/**/fuzz.test.js',
   '--exclude=none',
   // Two simulate without a pause. What needs the machine to itself, since its claims are of real time, runs alone.
   '--jobs=2',
@@ -56,7 +56,7 @@ async function quick(args: readonly string[]): Promise<boolean> {
   if (args.length > 0) return conclude('tests', [await tap(args)], again)
   const all = await run('node', ['test/dist/runner/files.js'])
   spawnSync('tap', ['report'], { stdio: ['ignore', 'ignore', 'inherit'], shell: SHELL })
-  const { status } = spawnSync('node', ['test/dist/house/coverage.js'], { stdio: 'inherit', shell: SHELL })
+  const { status } = spawnSync('node', ['test/dist/repo/coverage.js'], { stdio: 'inherit', shell: SHELL })
   return conclude('tests', [all], again) && status === 0
 }
 

@@ -3,10 +3,10 @@ import { ERRORS } from '@leasehold/protocol'
 import { createIntake } from '@leasehold/server/intake'
 import { createSessions } from '@leasehold/server/session'
 import t, { type Test } from 'tap'
-import { FakeReplica } from '../http/fake.js'
+import { FakeReplica } from '../http/support/fake-replica.js'
 import { hello, Peer } from '../support/pair.js'
 import { Remembered, realRandom } from '../support/real.js'
-import { VirtualClock } from '../support/virtualclock.js'
+import { VirtualClock } from '../support/virtual-clock.js'
 
 function world(t: Test) {
   const clock = new VirtualClock()

@@ -5,11 +5,11 @@ import { createPublisher } from '@leasehold/server/publish'
 import { createSessions, type SessionLimits } from '@leasehold/server/session'
 import t from 'tap'
 import { SESSION_LIMITS } from '#server/session/limits.js'
-import { FakeReplica } from '../http/fake.js'
+import { FakeReplica } from '../http/support/fake-replica.js'
 import { hello, Peer } from '../support/pair.js'
-import { poolMap } from '../support/poolmaps.js'
+import { poolMap } from '../support/pool-maps.js'
 import { Remembered, realRandom } from '../support/real.js'
-import { VirtualClock } from '../support/virtualclock.js'
+import { VirtualClock } from '../support/virtual-clock.js'
 
 interface Bound {
   readonly what: string

@@ -14,7 +14,7 @@ import t, { type Test } from 'tap'
 import { WebSocket } from 'ws'
 import { type Served, serve } from '../support/member.js'
 import { hello } from '../support/pair.js'
-import { RawSession } from '../support/rawsession.js'
+import { RawSession } from '../support/raw-session.js'
 
 interface End {
   readonly code: number

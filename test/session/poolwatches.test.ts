@@ -3,11 +3,11 @@ import { createIntake } from '@leasehold/server/intake'
 import { createPublisher } from '@leasehold/server/publish'
 import { createSessions } from '@leasehold/server/session'
 import t, { type Test } from 'tap'
-import { FakeReplica } from '../http/fake.js'
+import { FakeReplica } from '../http/support/fake-replica.js'
 import { Peer } from '../support/pair.js'
-import { poolMap } from '../support/poolmaps.js'
+import { poolMap } from '../support/pool-maps.js'
 import { Remembered, realRandom } from '../support/real.js'
-import { VirtualClock } from '../support/virtualclock.js'
+import { VirtualClock } from '../support/virtual-clock.js'
 
 const turns = async () => {
   for (let i = 0; i < 5; i++) await new Promise((resolve) => setImmediate(resolve))

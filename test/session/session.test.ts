@@ -2,10 +2,10 @@ import { ERRORS, fencingToken, OFFERED, OK, OP, ProtocolError, QUEUED, waiterId 
 import { createIntake, type IntakeLimits } from '@leasehold/server/intake'
 import { createSessions, type SessionLimits } from '@leasehold/server/session'
 import t, { type Test } from 'tap'
-import { FakeReplica } from '../http/fake.js'
+import { FakeReplica } from '../http/support/fake-replica.js'
 import { hello, Peer } from '../support/pair.js'
 import { Remembered } from '../support/real.js'
-import { VirtualClock } from '../support/virtualclock.js'
+import { VirtualClock } from '../support/virtual-clock.js'
 
 const turn = () => new Promise((resolve) => setImmediate(resolve))
 

@@ -2,12 +2,12 @@ import { chainedFromFields, ERRORS, OK, OP, ProtocolError } from '@leasehold/pro
 import { createIntake, Pass } from '@leasehold/server/intake'
 import { createSessions, type SessionLimits } from '@leasehold/server/session'
 import t, { type Test } from 'tap'
-import { FakeReplica } from '../http/fake.js'
+import { FakeReplica } from '../http/support/fake-replica.js'
 import { event } from '../support/event.js'
-import fc from '../support/fastcheck.js'
+import fc from '../support/fast-check.js'
 import { Peer } from '../support/pair.js'
 import { Remembered, realRandom } from '../support/real.js'
-import { VirtualClock } from '../support/virtualclock.js'
+import { VirtualClock } from '../support/virtual-clock.js'
 
 const MIB = 1_048_576
 

@@ -6,9 +6,9 @@
 import { writeFileSync } from 'node:fs'
 import { availableParallelism } from 'node:os'
 import { parseArgs } from 'node:util'
-import { Lane } from './lane.js'
 import { type PlayOptions, report, SIZES, Summary } from './seeds.js'
-import type { Outcome } from './world.js'
+import type { Outcome } from './simulation.js'
+import { Lane } from './worker-pool.js'
 
 const SHOWN_MAX = 10
 const LANES_MAX = 64

@@ -1,8 +1,8 @@
 /** What a seed makes of its world: how many members and clients, which faults, what limits. Worlds differ, so that each looks elsewhere. */
 import { MACHINE_LIMITS, type MachineLimits } from '@leasehold/server/machine'
 import type { RaftLimits } from '@leasehold/server/raft'
-import type { Dice } from './dice.js'
-import { BETWEEN_MEMBERS, BY_THEMSELVES, FAULTS, type FaultKind } from './faultkinds.js'
+import type { Dice } from './env/prng.js'
+import { BETWEEN_MEMBERS, BY_THEMSELVES, FAULTS, type FaultKind } from './nemesis/fault-kinds.js'
 
 export interface Plan {
   readonly members: number

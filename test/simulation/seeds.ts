@@ -1,8 +1,8 @@
 /** Plays many seeds and sums up: what failed and how to see it again, and how often each kind of fault was injected. */
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { FAULTS, type FaultKind } from './faultkinds.js'
-import { OPERATIONS_MIN, type Outcome, play } from './world.js'
+import { FAULTS, type FaultKind } from './nemesis/fault-kinds.js'
+import { OPERATIONS_MIN, type Outcome, play } from './simulation.js'
 
 /** What every world must have lived through. */
 export const SIMULATED_MS_MIN = 120_000

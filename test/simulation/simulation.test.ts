@@ -1,8 +1,8 @@
-/** What a world's clients saw, judged by itself, and how worlds are summed up. Those that are always played: worlds.test.ts. */
+/** What a world's clients saw, judged by itself, and how worlds are summed up. Those that are always played: fixed-seeds.test.ts. */
 import t from 'tap'
-import { Dues } from './dues.js'
-import { FAULTS, type FaultKind } from './faultkinds.js'
-import { judged } from './history.js'
+import { Dues } from './checkers/expiry.js'
+import { judged } from './checkers/history.js'
+import { FAULTS, type FaultKind } from './nemesis/fault-kinds.js'
 import { EVERY_KIND_SEEDS, playSeed, replayOf, report, SIZES, Summary, WHOLE_RUN_SEEDS } from './seeds.js'
 
 /** A world whose history is short, and is judged in few steps. */

@@ -4,8 +4,8 @@
  */
 import t from 'tap'
 import { SEED } from '../support/seed.js'
-import { Lane } from './lane.js'
 import { report, SIZES, Summary } from './seeds.js'
+import { Lane } from './worker-pool.js'
 
 /** At least EVERY_KIND_SEEDS: every kind of fault must show in each slice. */
 const SLICE_SEEDS = 50

@@ -1,9 +1,9 @@
 /** A crash at every step that touches the disk, and damage of every single row, on a disk in RAM. */
 import { type DiskStep, directoryState, formDirectory, MemoryDisk, StorageRefusal } from '@leasehold/server/storage'
 import t from 'tap'
-import { seeded } from './damage.js'
-import { type Durable, judged, Member } from './member.js'
-import { entryOf, formed, IDENTITY, openOn } from './support.js'
+import { seeded } from './support/damage.js'
+import { entryOf, formed, IDENTITY, openOn } from './support/fixtures.js'
+import { type Durable, judged, Member } from './support/member.js'
 
 /** A life with elections, lost elections, checkpoints, trims, and restarts. */
 async function live(member: Member): Promise<void> {

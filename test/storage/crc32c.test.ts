@@ -1,6 +1,6 @@
 import { crc32c } from '@leasehold/server/storage'
 import t from 'tap'
-import fc from '../support/fastcheck.js'
+import fc from '../support/fast-check.js'
 
 /** The definition, bit by bit. */
 function plain(bytes: Uint8Array): number {

@@ -4,9 +4,9 @@
  */
 import { type DiskStep, diskError, MemoryDisk } from '@leasehold/server/storage'
 import t from 'tap'
-import { seeded } from './damage.js'
-import { judged, Member } from './member.js'
-import { formed } from './support.js'
+import { seeded } from './support/damage.js'
+import { formed } from './support/fixtures.js'
+import { judged, Member } from './support/member.js'
 
 const SEEDS = 15
 const ROUNDS = 12

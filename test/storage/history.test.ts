@@ -2,7 +2,7 @@
 import { auditSeq, type ProtocolError } from '@leasehold/protocol'
 import { MemoryDisk, type Store } from '@leasehold/server/storage'
 import t from 'tap'
-import { allEvents, eventOf, formed, openOn } from './support.js'
+import { allEvents, eventOf, formed, openOn } from './support/fixtures.js'
 
 const EVENTS = 20_000
 const BATCH = 50

@@ -8,8 +8,8 @@ import type { Entry } from '@leasehold/server/machine'
 import type { Disk } from '@leasehold/server/ports'
 import { MemoryDisk, type Store } from '@leasehold/server/storage'
 import t from 'tap'
-import fc from '../support/fastcheck.js'
-import { allEntries, entryOf, formed, openOn } from './support.js'
+import fc from '../support/fast-check.js'
+import { allEntries, entryOf, formed, openOn } from './support/fixtures.js'
 
 /** Entries `from` to `to` of a term. */
 function run(of: number, from: number, to: number): Entry[] {

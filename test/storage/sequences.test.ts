@@ -5,9 +5,9 @@ import { LevelDisk } from '@leasehold/server/leveldb'
 import type { Disk } from '@leasehold/server/ports'
 import { MemoryDisk } from '@leasehold/server/storage'
 import t from 'tap'
-import fc from '../support/fastcheck.js'
-import { Member } from './member.js'
-import { formed } from './support.js'
+import fc from '../support/fast-check.js'
+import { formed } from './support/fixtures.js'
+import { Member } from './support/member.js'
 
 type Step =
   | { readonly do: 'append' | 'work'; readonly entries: number; readonly commands: number }

@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto'
 import { clusterMs, eventBytes, logIndex, term } from '@leasehold/protocol'
 import { MemoryDisk } from '@leasehold/server/storage'
 import t from 'tap'
-import { allEntries, allEvents, entryOf, eventOf, formed, openOn, PlainTable } from './support.js'
+import { allEntries, allEvents, entryOf, eventOf, formed, openOn, PlainTable } from './support/fixtures.js'
 
 t.test('a new directory opens empty', async (t) => {
   const { store } = await openOn(await formed(new MemoryDisk()))

@@ -13,7 +13,7 @@ import {
   SIDE_FILE,
 } from '@leasehold/server/storage'
 import t, { type Test } from 'tap'
-import { recoverDirectory } from '#server/member/recoverdirectory.js'
+import { recoverDirectory } from '#server/member/recover-directory.js'
 
 const SYSTEM_ENTRIES = [
   ...['lost+found', '.snapshot', '.snapshots', '.zfs', '@eaDir', '#recycle', 'aquota.user', '.nfs000000000012abcd'],

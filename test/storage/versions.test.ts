@@ -6,8 +6,8 @@ import { createHash } from 'node:crypto'
 import { clusterMs, logIndex } from '@leasehold/protocol'
 import { crc32c, MemoryDisk } from '@leasehold/server/storage'
 import t from 'tap'
-import { chunksOf, Peer, received, source } from './copies.js'
-import { allEntries, allEvents, entryOf, eventOf, formed, openOn, PlainTable } from './support.js'
+import { chunksOf, Peer, received, source } from './support/copies.js'
+import { allEntries, allEvents, entryOf, eventOf, formed, openOn, PlainTable } from './support/fixtures.js'
 
 const sha256 = (...parts: Uint8Array[]) => createHash('sha256').update(Buffer.concat(parts)).digest()
 const HEAD_BYTES = 4

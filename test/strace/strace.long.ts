@@ -1,6 +1,6 @@
 import { fileURLToPath } from 'node:url'
 import t from 'tap'
-import { MAIN } from '../support/serverprocess.js'
+import { MAIN } from '../support/server-process.js'
 import { CONNECTIONS, skip, TURNS, traced } from './traced.js'
 
 const plant = (name: string): string => fileURLToPath(new URL(`../../strace/${name}.mjs`, import.meta.url))

@@ -1,5 +1,5 @@
 import t from 'tap'
-import { MAIN } from '../support/serverprocess.js'
+import { MAIN } from '../support/server-process.js'
 import { CONNECTIONS, skip, TURNS, traced } from './traced.js'
 
 t.test('every reply follows a sync that began after its request', { skip }, async (t) => {

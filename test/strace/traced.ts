@@ -7,8 +7,8 @@ import { mkdtemp, readFile, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { OK, OP } from '@leasehold/protocol'
-import { RawSession } from '../support/rawsession.js'
-import { ServerProcess } from '../support/serverprocess.js'
+import { RawSession } from '../support/raw-session.js'
+import { ServerProcess } from '../support/server-process.js'
 import { judgeTrace, type Verdict } from './trace.js'
 
 export const CONNECTIONS = 6

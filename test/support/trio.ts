@@ -14,7 +14,7 @@ import { createReplica, type Replica } from '@leasehold/server/replica'
 import { createSessions, type Sessions, type Socket, type SocketHandle } from '@leasehold/server/session'
 import { formDirectory, MemoryDisk, openStore, type Store } from '@leasehold/server/storage'
 import { Guard } from '#server/access/index.js'
-import { VirtualNetwork } from './virtualnetwork.js'
+import { VirtualNetwork } from './virtual-network.js'
 
 const NAMES = ['n1', 'n2', 'n3'] as const
 const directoryOf = (name: string): string => `d-${name}`

@@ -78,7 +78,7 @@ export const innocent: readonly Sample[] = [
   { path: 'server/cli/x.ts', text: 'const t = Date.now() + Math.random()' },
   { path: TEST, text: "t.test('x', { skip: linux ? false : 'needs Linux' }, async () => {})" },
   { path: TEST, text: "t.test('x', { skip: missing() ?? false }, async () => {})" },
-  { path: TEST, text: "import fc from '../support/fastcheck.js'" },
+  { path: TEST, text: "import fc from '../support/fast-check.js'" },
   { path: 'test/x/model.ts', text: 'const x = { skip: n }' },
 ]
 

@@ -101,7 +101,7 @@ export function roomOf(path: string): string {
   const two = segments.slice(0, 2).join('/')
   if (two in ROOMS) return two
   const one = segments[0]!
-  return one in ROOMS && (one !== 'protocol' || segments.length === 2) ? one : two
+  return one in ROOMS ? one : two
 }
 
 const allows = (list: readonly string[], name: string) =>

@@ -8,9 +8,9 @@ import { Trust } from '@leasehold/client/internals'
 import { pemText } from '@leasehold/protocol'
 import { Credentials } from '@leasehold/server/tls'
 import t from 'tap'
-import { tlsReader } from '#server/cli/clienttls.js'
-import { Authority, type Made } from '#server/tls/authority.js'
-import { CertificateFiles } from '../support/certificatefiles.js'
+import { tlsReader } from '#server/cli/api/tls.js'
+import { Authority, type Made } from '#server/tls/certificate-authority.js'
+import { CertificateFiles } from '../support/certificate-files.js'
 import { Remembered, realClock } from '../support/real.js'
 
 const HOUR_MS = 3_600_000

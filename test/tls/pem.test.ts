@@ -3,7 +3,7 @@ import { createPrivateKey, X509Certificate } from 'node:crypto'
 import { type Certificate, CertificateReader, titleOf } from '@leasehold/protocol'
 import { certificateReader, dnsNamesOf, TlsFault } from '@leasehold/server/tls'
 import t from 'tap'
-import { Authority, type Made } from '#server/tls/authority.js'
+import { Authority, type Made } from '#server/tls/certificate-authority.js'
 
 const HOUR_MS = 3_600_000
 const authority = new Authority('authority')

@@ -2,7 +2,7 @@
 import { type ChildProcess, spawn } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'
-import { WITHOUT_RUNNER } from '../support/withoutrunner.js'
+import { WITHOUT_RUNNER } from '../support/without-runner.js'
 
 /** Far longer than any block takes on a busy machine, and less than the whole chapter may. */
 const BLOCK_MS_MAX = 60_000

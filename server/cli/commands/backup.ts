@@ -3,11 +3,11 @@ import { randomBytes } from 'node:crypto'
 import { createReadStream } from 'node:fs'
 import { access, link, lstat, open, rename, rm } from 'node:fs/promises'
 import { dirname } from 'node:path'
-import { newIdentity } from '../../member/newidentity.js'
-import { clientFlags, connect } from '../clientflags.js'
-import { CliError, command, EXIT, type Io } from '../command.js'
-import { foundingAddress, foundingFaults, foundingFlag, memberFlags } from '../memberflags.js'
-import { seconds } from '../output.js'
+import { newIdentity } from '../../member/new-identity.js'
+import { clientFlags, connect } from '../flags/client.js'
+import { foundingAddress, foundingFaults, foundingFlag, memberFlags } from '../flags/member.js'
+import { CliError, command, EXIT, type Io } from '../framework/command.js'
+import { seconds } from '../io/output.js'
 
 /** A reader of standard output may pause this long. The server waits as long. */
 const READER_PAUSE_MS = 60_000
@@ -44,8 +44,8 @@ export const backup = command({
 
 /** A proxy can end a response cleanly although the server broke it off, so only the content proves that it is complete. */
 async function* verified(pieces: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
-  const { verifiedBackup } = await import('../../storage/backup.js')
-  const { StorageRefusal } = await import('../../storage/refusal.js')
+  const { verifiedBackup } = await import('../../storage/restore/backup.js')
+  const { StorageRefusal } = await import('../../storage/errors.js')
   try {
     yield* verifiedBackup(pieces)
   } catch (error) {

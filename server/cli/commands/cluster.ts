@@ -1,11 +1,11 @@
 /** `leasehold cluster ...`: who the members are, and changes of them. The leader makes changes; any member may be asked. */
 import { setTimeout as sleep } from 'node:timers/promises'
-import { parseMember } from '../../member/clusterlist.js'
-import { clientFlags, connect } from '../clientflags.js'
-import { CliError, type Command, command, EXIT, type Io } from '../command.js'
-import type { Answer, HttpClient, Query } from '../http.js'
-import { table } from '../output.js'
-import { readDuration } from '../textformats.js'
+import { parseMember } from '../../member/cluster-list.js'
+import type { Answer, HttpClient, Query } from '../api/http-client.js'
+import { clientFlags, connect } from '../flags/client.js'
+import { CliError, type Command, command, EXIT, type Io } from '../framework/command.js'
+import { readDuration } from '../framework/value-parsers.js'
+import { table } from '../io/output.js'
 
 export interface ClusterBody {
   readonly clusterId: string

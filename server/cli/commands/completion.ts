@@ -1,5 +1,5 @@
-/** `leasehold completion`: what a shell needs to complete command lines. It asks `leasehold __complete` at every key (candidates.ts). */
-import { command, EXIT } from '../command.js'
+/** `leasehold completion`: what a shell needs to complete command lines. It asks `leasehold __complete` at every key (framework/completion.ts). */
+import { command, EXIT } from '../framework/command.js'
 
 const BASH = `# leasehold: completion for bash. In ~/.bashrc: source <(leasehold completion bash)
 _leasehold() {

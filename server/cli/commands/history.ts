@@ -1,13 +1,13 @@
 /** `leasehold history`: the audit, page by page, and its check. */
 
 import type { Rule } from '@leasehold/protocol'
-import { clientFlags, connect } from '../clientflags.js'
-import { CliError, command, EXIT, type Io } from '../command.js'
-import { cellsWithPrincipal, type EventBody, eventCells, type HistoryBody } from '../events.js'
-import type { HttpClient } from '../http.js'
-import { answerLine, Columns, seconds } from '../output.js'
-import { readMoment } from '../textformats.js'
-import { ChainCheck } from '../verify.js'
+import type { HttpClient } from '../api/http-client.js'
+import { ChainCheck } from '../api/verify-chain.js'
+import { clientFlags, connect } from '../flags/client.js'
+import { CliError, command, EXIT, type Io } from '../framework/command.js'
+import { readMoment } from '../framework/value-parsers.js'
+import { cellsWithPrincipal, type EventBody, eventCells, type HistoryBody } from '../io/events.js'
+import { answerLine, Columns, seconds } from '../io/output.js'
 import { leasePath } from './lease.js'
 
 const PAGE = 1_000

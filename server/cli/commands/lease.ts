@@ -1,12 +1,12 @@
 /** `leasehold lease ...`: one request each, over HTTP. (Streams of changes are in watch.ts.) */
 
 import { randomUUID } from 'node:crypto'
-import { clientFlags, connect, whoami, wishFlags } from '../clientflags.js'
-import { type CliError, type Command, command, EXIT, type Io } from '../command.js'
-import { type Answer, idempotent, type Query } from '../http.js'
-import { type Listing, list, listFlags } from '../listing.js'
-import { answerLine, pairs, seconds } from '../output.js'
-import { readDuration } from '../textformats.js'
+import { type Answer, idempotent, type Query } from '../api/http-client.js'
+import { type Listing, list, listFlags } from '../api/pagination.js'
+import { clientFlags, connect, whoami, wishFlags } from '../flags/client.js'
+import { type CliError, type Command, command, EXIT, type Io } from '../framework/command.js'
+import { readDuration } from '../framework/value-parsers.js'
+import { answerLine, pairs, seconds } from '../io/output.js'
 
 interface GrantBody {
   readonly name: string

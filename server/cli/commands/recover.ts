@@ -1,9 +1,9 @@
 /** `leasehold recover`: gives up what a damaged data directory has lost, so that a server can start from what is left. */
 
-import { newId } from '../../member/newidentity.js'
-import type { Recovery } from '../../member/recoverdirectory.js'
-import { CliError, command, EXIT, type Io } from '../command.js'
-import { foundingAddress, foundingFaults, foundingFlag, memberFlags } from '../memberflags.js'
+import { newId } from '../../member/new-identity.js'
+import type { Recovery } from '../../member/recover-directory.js'
+import { foundingAddress, foundingFaults, foundingFlag, memberFlags } from '../flags/member.js'
+import { CliError, command, EXIT, type Io } from '../framework/command.js'
 
 /** Of the machine's tables, those whose rows need no other table. */
 const STANDALONE = ['meta', 'leases', 'configuration', 'accesskeys', 'roles']
@@ -43,7 +43,7 @@ export const recover = command({
 })
 
 async function recovery(path: string, memberId: string, peerAddress: string): Promise<Recovery> {
-  const { recoverDirectory } = await import('../../member/recoverdirectory.js')
+  const { recoverDirectory } = await import('../../member/recover-directory.js')
   const { Machine } = await import('../../machine/index.js')
   return recoverDirectory(path, {
     memberId,

@@ -1,8 +1,8 @@
 /** `leasehold run NAME -- CMD`: what it takes and promises. What it does is in hold.ts, which no other command loads. */
 
-import { clientFlags, whoami, wishFlags } from '../clientflags.js'
-import { command } from '../command.js'
-import { readDuration } from '../textformats.js'
+import { clientFlags, whoami, wishFlags } from '../flags/client.js'
+import { command } from '../framework/command.js'
+import { readDuration } from '../framework/value-parsers.js'
 
 export const run = command({
   name: 'run',

@@ -5,13 +5,13 @@ import { type Address, parseAddress } from '../../member/address.js'
 import { type Peering, PeeringError, peeringFaults, peeringOf } from '../../member/peering.js'
 import type { RunningServer } from '../../member/server.js'
 import type { Telemetry } from '../../ports/index.js'
-import { type AccessWish, accessFaults, accessFlags, accessOf } from '../accessflags.js'
-import { CliError, command, EXIT, type Io } from '../command.js'
-import { governHeap } from '../heapgrowth.js'
-import { putHousekeepingLast } from '../housekeeping.js'
-import { lifecycleFlags, memberFlags, peerListenFlag } from '../memberflags.js'
-import { readDuration } from '../textformats.js'
-import { tlsFaults, tlsFlags, tlsOf } from '../tlsflags.js'
+import { type AccessWish, accessFaults, accessFlags, accessOf } from '../flags/access.js'
+import { lifecycleFlags, memberFlags, peerListenFlag } from '../flags/member.js'
+import { tlsFaults, tlsFlags, tlsOf } from '../flags/tls.js'
+import { CliError, command, EXIT, type Io } from '../framework/command.js'
+import { readDuration } from '../framework/value-parsers.js'
+import { putHousekeepingLast } from '../process/compaction-priority.js'
+import { governHeap } from '../process/heap-growth.js'
 import { version } from '../version.js'
 
 /** A clean shutdown takes no longer; what is not done by then is cut off. */
@@ -159,8 +159,8 @@ export const serve = command({
 
 /** Only a server needs the libraries behind this, and those behind `start`. */
 async function telemetryOf(settings: Record<'name' | 'log-level' | 'log-format', string>, io: Io) {
-  const { ServerTelemetry } = await import('../../http/telemetry.js')
-  const { createLogger } = await import('../logger.js')
+  const { ServerTelemetry } = await import('../../http/observability/telemetry.js')
+  const { createLogger } = await import('../process/logger.js')
   const format = settings['log-format'] === 'auto' ? (process.stdout.isTTY ? 'text' : 'json') : settings['log-format']
   const level = settings['log-level']
   return new ServerTelemetry(createLogger({ level, format, memberId: settings.name, write: io.out }))

@@ -1,8 +1,8 @@
 /** `leasehold status`: is the server up, does it serve, and what does it hold. */
 
-import { clientFlags, connect } from '../clientflags.js'
-import { command, EXIT } from '../command.js'
-import { pairs, seconds } from '../output.js'
+import { clientFlags, connect } from '../flags/client.js'
+import { command, EXIT } from '../framework/command.js'
+import { pairs, seconds } from '../io/output.js'
 import { type ClusterBody, membersTable } from './cluster.js'
 
 export const status = command({

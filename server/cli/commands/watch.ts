@@ -2,11 +2,11 @@
 
 import { setTimeout as sleep } from 'node:timers/promises'
 import { HTTP_LIMITS } from '../../http/limits.js'
-import { clientFlags, connect } from '../clientflags.js'
-import { CliError, command, EXIT } from '../command.js'
-import { type EventBody, eventLine } from '../events.js'
-import type { HttpClient } from '../http.js'
-import { refusal } from '../problem.js'
+import type { HttpClient } from '../api/http-client.js'
+import { refusal } from '../api/problem.js'
+import { clientFlags, connect } from '../flags/client.js'
+import { CliError, command, EXIT } from '../framework/command.js'
+import { type EventBody, eventLine } from '../io/events.js'
 
 /** A stream that has missed a heartbeat by this much is dead: its member is frozen, or a proxy dropped it silently. */
 const IDLE_MS = HTTP_LIMITS.heartbeatMs + 5_000

@@ -13,16 +13,17 @@ import {
   LeaseholdError,
   LeaseLostError,
 } from '@leasehold/client'
-import { type TlsFiles, tlsEnvironment } from '../clienttls.js'
-import { CliError, EXIT, type Io } from '../command.js'
-import { readCredential } from '../credential.js'
-import { readUrls } from '../textformats.js'
+import { readCredential } from '../api/credential.js'
+import { type TlsFiles, tlsEnvironment } from '../api/tls.js'
+import { CliError, EXIT, type Io } from '../framework/command.js'
+import { readUrls } from '../framework/value-parsers.js'
+import { GIVEN_AWAY, Vigil } from './command-monitor.js'
 import { inherited, startedByNohup } from './descriptors.js'
-import { Family } from './family.js'
-import { Guardian } from './guardian.js'
-import { keepFor } from './keepfor.js'
+import { Witness } from './group-signal-probe.js'
+import { keepFor } from './keep-lease.js'
+import { Family } from './process-tree.js'
 import { processOf } from './processes.js'
-import { Ear, ENDING } from './relay.js'
+import { Ear, ENDING } from './signal-relay.js'
 import {
   checkCommand,
   codeOf,
@@ -32,9 +33,8 @@ import {
   neverRan,
   StartError,
   startCommand,
-} from './startcommand.js'
-import { GIVEN_AWAY, Vigil } from './vigil.js'
-import { Witness } from './witness.js'
+} from './start-command.js'
+import { Guardian } from './watchdog.js'
 
 /** From sysexits.h EX_TEMPFAIL, the next one, and EX_NOPERM. */
 const EXIT_RUN = { notAcquired: 75, lost: 76, notAllowed: 77 } as const

@@ -16,10 +16,10 @@ import {
   ruleFields,
   VERBS,
 } from '@leasehold/protocol'
+import { evict } from '../leases/succession.js'
+import type { Waiter } from '../leases/waiter.js'
 import { refused } from '../replies.js'
 import type { State } from '../state.js'
-import { evict } from '../succession.js'
-import type { Waiter } from '../waiter.js'
 
 type Of<Kind> = Extract<AccessChange, { kind: Kind }>
 type Wished = Omit<Role, 'version'>

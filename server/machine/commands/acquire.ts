@@ -1,11 +1,11 @@
 /** Acquire: a free name is granted at once; for any other one waits, or is told who has it. */
 import { type Acquire, OP, type Reply } from '@leasehold/protocol'
-import { digestOf } from '../digest.js'
-import { LEASE_STATE } from '../lease.js'
+import { digestOf } from '../idempotency/parameter-digest.js'
+import { OUTCOME, type RequestRecord } from '../idempotency/record.js'
+import { LEASE_STATE } from '../leases/lease.js'
+import { dismiss, touch } from '../leases/succession.js'
 import { granted, heldBy, lost, offered, queued, refused } from '../replies.js'
-import { OUTCOME, type RequestRecord } from '../requestrecord.js'
 import type { State } from '../state.js'
-import { dismiss, touch } from '../succession.js'
 import { once, STALE_DETAIL } from './once.js'
 import { isGrant, whyLost } from './tokens.js'
 

@@ -4,9 +4,9 @@
  */
 import { type Allocate, type ClusterMs, type Draw, MICRO, type Reply, waitMs } from '@leasehold/protocol'
 import type { DrawOutcome } from '../entry.js'
-import type { Quota } from '../quota.js'
+import { type Share, Sharing } from '../quotas/fair-share.js'
+import type { Quota } from '../quotas/quota.js'
 import { DONE } from '../replies.js'
-import { type Share, Sharing } from '../sharing.js'
 import type { State } from '../state.js'
 
 const RETRY_MS_MAX = 3_600_000

@@ -3,10 +3,10 @@
  * given back; and the request is remembered as given up, so that a late retry of it is never granted.
  */
 import type { CancelWait, Reply } from '@leasehold/protocol'
+import { OUTCOME, type RequestRecord } from '../idempotency/record.js'
+import { end, touch } from '../leases/succession.js'
 import { DONE, refused } from '../replies.js'
-import { OUTCOME, type RequestRecord } from '../requestrecord.js'
 import type { State } from '../state.js'
-import { end, touch } from '../succession.js'
 import { full, STALE_DETAIL } from './once.js'
 import { isGrant } from './tokens.js'
 

@@ -1,10 +1,10 @@
 /** The commands that only members put into the log. */
 import type { AdmitRun, Configure, RaiseTokens, Reply, TrimAudit, TrimEndings, WaiterLost } from '@leasehold/protocol'
 import { checkConfiguration, memberOf, OK, peersOf } from '@leasehold/protocol'
-import { raiseFormat } from '../format.js'
+import { raiseFormat } from '../cluster/format.js'
+import type { Waiter } from '../leases/waiter.js'
 import { DONE, refused } from '../replies.js'
 import type { State } from '../state.js'
-import type { Waiter } from '../waiter.js'
 
 /** The answer's one field is the run's number: a new one for a new nonce. LIMIT_REACHED where too many members ask. */
 export function admitRun(state: State, command: AdmitRun): Reply {

@@ -4,8 +4,8 @@
  * executed.
  */
 import type { ClientCommand, Reply, RequestToken } from '@leasehold/protocol'
+import { OUTCOME, type RequestRecord, type Scope } from '../idempotency/record.js'
 import { refused } from '../replies.js'
-import { OUTCOME, type RequestRecord, type Scope } from '../requestrecord.js'
 import type { State } from '../state.js'
 
 /** A command that has a request token. */

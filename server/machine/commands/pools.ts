@@ -11,13 +11,13 @@ import {
   type Reply,
   WORKER,
 } from '@leasehold/protocol'
-import { digestOf } from '../digest.js'
+import { digestOf } from '../idempotency/parameter-digest.js'
+import { OUTCOME, type RequestRecord } from '../idempotency/record.js'
 import { recordShardSize, recordSpares } from '../pools/history.js'
 import { freshPool, type Pool } from '../pools/pool.js'
 import { turn } from '../pools/turn.js'
 import { isEntering, isInMap, isLive, type Worker } from '../pools/worker.js'
 import { refused } from '../replies.js'
-import { OUTCOME, type RequestRecord } from '../requestrecord.js'
 import type { State } from '../state.js'
 import { once, STALE_DETAIL } from './once.js'
 

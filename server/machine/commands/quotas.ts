@@ -11,12 +11,12 @@ import {
   type Reply,
   RIGHTS_FORMAT,
 } from '@leasehold/protocol'
-import { digestOf } from '../digest.js'
-import { blankQuota } from '../quota.js'
-import { conflictOf, useOf } from '../quotatree.js'
-import { rebucket } from '../rebucket.js'
+import { digestOf } from '../idempotency/parameter-digest.js'
+import { OUTCOME, type RequestRecord } from '../idempotency/record.js'
+import { blankQuota } from '../quotas/quota.js'
+import { conflictOf, useOf } from '../quotas/quota-tree.js'
+import { rebucket } from '../quotas/rebucket.js'
 import { refused } from '../replies.js'
-import { OUTCOME, type RequestRecord } from '../requestrecord.js'
 import type { State } from '../state.js'
 import { once, STALE_DETAIL } from './once.js'
 

@@ -1,11 +1,11 @@
 /** Revoke: an operator ends whatever grant or offer a name has. */
 import { fencingToken, OP, type Reply, type Revoke } from '@leasehold/protocol'
-import { digestOf } from '../digest.js'
-import { LEASE_STATE } from '../lease.js'
+import { digestOf } from '../idempotency/parameter-digest.js'
+import { OUTCOME, type RequestRecord } from '../idempotency/record.js'
+import { LEASE_STATE } from '../leases/lease.js'
+import { end, touch } from '../leases/succession.js'
 import { refused, revoked } from '../replies.js'
-import { OUTCOME, type RequestRecord } from '../requestrecord.js'
 import type { State } from '../state.js'
-import { end, touch } from '../succession.js'
 import { once, STALE_DETAIL } from './once.js'
 
 export function revoke(state: State, command: Revoke): Reply {

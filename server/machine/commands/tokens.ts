@@ -3,10 +3,10 @@
  * no record.
  */
 import type { LossReason, Release, Renew, Reply, Transfer } from '@leasehold/protocol'
-import { LEASE_STATE, type Lease } from '../lease.js'
+import { LEASE_STATE, type Lease } from '../leases/lease.js'
+import { end, endFor, present, touch } from '../leases/succession.js'
 import { granted, lost, passedOn, refused } from '../replies.js'
 import type { State } from '../state.js'
-import { end, endFor, present, touch } from '../succession.js'
 
 export function renew(state: State, command: Renew): Reply {
   const lease = touchUnder(state, command.name, command.token)

@@ -12,14 +12,14 @@ import {
   type WorkerJoin,
   type WorkerLeave,
 } from '@leasehold/protocol'
-import { digestOf } from '../digest.js'
+import { digestOf } from '../idempotency/parameter-digest.js'
+import { OUTCOME, type RequestRecord } from '../idempotency/record.js'
 import { recordSpares } from '../pools/history.js'
 import type { Pool } from '../pools/pool.js'
 import { recordJoin, recordLoss } from '../pools/tombstones.js'
 import { retire, turn } from '../pools/turn.js'
 import { isInMap, isLive, isTombstone, type Worker } from '../pools/worker.js'
 import { DONE, heldBy, lost, refused, remainingMs } from '../replies.js'
-import { OUTCOME, type RequestRecord } from '../requestrecord.js'
 import type { State } from '../state.js'
 import { once, STALE_DETAIL } from './once.js'
 import { noPool, notifyEnded } from './pools.js'

@@ -3,9 +3,9 @@
  * Readers filter it by time, so expired entries are dropped only when the pool's version changes anyway.
  */
 import { type Departure, departuresMaxOf, keepsHistory, type Peak, type PoolHistory, WORKER } from '@leasehold/protocol'
-import type { Row } from '../changes.js'
 import type { State } from '../state.js'
-import type { Codec } from '../table.js'
+import type { Row } from '../tables/dirty-rows.js'
+import type { Codec } from '../tables/table.js'
 import type { Pool } from './pool.js'
 import type { Worker } from './worker.js'
 

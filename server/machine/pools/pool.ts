@@ -1,9 +1,9 @@
 /** One pool: its specification, and its workers in the order of their ids. */
 import { NO_PEAK, type Peak, POOL_FIELDS, type PoolSpec, poolFields, poolOfFields } from '@leasehold/protocol'
-import type { Row } from '../changes.js'
-import type { Due } from '../due.js'
-import type { FieldReader } from '../fields.js'
-import type { Codec } from '../table.js'
+import type { Due } from '../collections/timer-wheel.js'
+import type { Row } from '../tables/dirty-rows.js'
+import type { FieldReader } from '../tables/field-reader.js'
+import type { Codec } from '../tables/table.js'
 import type { DepartureRow } from './history.js'
 import type { Worker } from './worker.js'
 

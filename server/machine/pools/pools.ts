@@ -3,11 +3,11 @@
  * what a change means is decided elsewhere.
  */
 import { keepsHistory, POOL_REPLACEMENT_FORMAT, type PoolMap, type PoolView, WORKER } from '@leasehold/protocol'
-import { DueQueue } from '../due.js'
+import type { MetaTable } from '../cluster/meta.js'
+import { DueQueue } from '../collections/timer-wheel.js'
+import { OrderedNames } from '../leases/ordered-names.js'
 import type { MachineLimits } from '../limits.js'
-import type { MetaTable } from '../meta.js'
-import { OrderedNames } from '../names.js'
-import { Table } from '../table.js'
+import { Table } from '../tables/table.js'
 import { frozen } from './frozen.js'
 import { departureCodec, historyOf } from './history.js'
 import { indexOfWorker, type Pool, poolCodec } from './pool.js'

@@ -4,11 +4,11 @@
  */
 
 import { Draws, type PoolSpec } from '@leasehold/protocol'
-import type { Row } from '../changes.js'
 import { ROW_BYTES, textBytes } from '../heap-bytes.js'
+import { OrderedNames } from '../leases/ordered-names.js'
 import type { MachineLimits } from '../limits.js'
-import { OrderedNames } from '../names.js'
-import { type Codec, Table } from '../table.js'
+import type { Row } from '../tables/dirty-rows.js'
+import { type Codec, Table } from '../tables/table.js'
 
 export interface Assignment extends Row {
   readonly pool: string

@@ -10,9 +10,9 @@
  */
 
 import { WORKER, type WorkerState } from '@leasehold/protocol'
-import type { Row } from '../changes.js'
 import { nameBytes, ROW_BYTES } from '../heap-bytes.js'
-import type { Codec } from '../table.js'
+import type { Row } from '../tables/dirty-rows.js'
+import type { Codec } from '../tables/table.js'
 
 export interface Worker extends Row {
   readonly pool: string

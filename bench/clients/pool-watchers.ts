@@ -1,0 +1,68 @@
+/** Thousands of clients that watch one pool, over a few processes. */
+import { type ChildProcess, fork } from 'node:child_process'
+import { once } from 'node:events'
+import { fileURLToPath } from 'node:url'
+import type { WatchersAsked, WatchersTold } from './pool-watchers.child.js'
+
+const MAIN = fileURLToPath(new URL('./pool-watchers.child.js', import.meta.url))
+const READY_MS_MAX = 120_000
+
+const sleep = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms))
+
+export class PoolWatchers {
+  readonly #children: readonly ChildProcess[]
+  /** Ends only by a process that ended before its time, which nobody would answer for. */
+  readonly #gone: Promise<never>
+  readonly count: number
+
+  constructor(asked: WatchersAsked, processes: number) {
+    const each = Math.ceil(asked.count / processes)
+    this.count = each * processes
+    this.#children = Array.from({ length: processes }, () => {
+      const child = fork(MAIN, { stdio: 'inherit' })
+      child.send({ ...asked, count: each })
+      return child
+    })
+    this.#gone = Promise.race(this.#children.map((child) => once(child, 'exit'))).then(([code]) => {
+      throw new Error(`a process of watchers ended with ${code}`)
+    })
+    this.#gone.catch(() => {})
+  }
+
+  /** Of all of them together. */
+  async told(): Promise<WatchersTold> {
+    const all = await Promise.all(
+      this.#children.map(async (child) => {
+        const answer = once(child, 'message')
+        child.send('tell')
+        return (await Promise.race([answer, this.#gone]))[0] as WatchersTold
+      }),
+    )
+    const sum = (of: (one: WatchersTold) => number) => all.reduce((total, one) => total + of(one), 0)
+    return {
+      frames: sum(({ frames }) => frames),
+      bytes: sum(({ bytes }) => bytes),
+      reads: sum(({ reads }) => reads),
+      open: sum(({ open }) => open),
+      dials: sum(({ dials }) => dials),
+      versions: all.flatMap(({ versions }) => versions),
+    }
+  }
+
+  /** When the last client had a map of this version or a later one, as `Date.now()` tells. Throws where some have none in time. */
+  async lastToHave(version: number): Promise<number> {
+    const untilMs = Date.now() + READY_MS_MAX
+    for (;;) {
+      const { versions } = await this.told()
+      const later = versions.filter(([one]) => one >= version)
+      const clients = later.reduce((total, [, count]) => total + count, 0)
+      if (clients >= this.count) return Math.max(...later.map(([, , lastMs]) => lastMs))
+      if (Date.now() > untilMs) throw new Error(`${clients} of ${this.count} clients have map ${version}`)
+      await sleep(200)
+    }
+  }
+
+  close(): void {
+    for (const child of this.#children) child.kill('SIGKILL')
+  }
+}

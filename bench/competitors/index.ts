@@ -1,0 +1,7 @@
+/** The services that this one is measured beside. */
+
+import type { Peer } from './competitor.js'
+import { etcd } from './etcd.js'
+import { zookeeper } from './zookeeper.js'
+
+export const PEERS: readonly Peer[] = [etcd, zookeeper]

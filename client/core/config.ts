@@ -1,0 +1,169 @@
+/** What createClient was asked for, checked. Nothing else reads options. */
+import { hostname } from 'node:os'
+import {
+  CRITICALITY,
+  type Criticality,
+  checkCredential,
+  checkName,
+  type Duration,
+  durationMs,
+  LIMITS,
+} from '@leasehold/protocol'
+import { checked, LeaseholdError } from '../errors.js'
+import { NO_RETRIES, RETRIES, type RetryPolicy } from '../rpc/retry-budget.js'
+import { checkDrift } from '../time/validity.js'
+import { credentialFrom } from '../transport/credential.js'
+import type { ClientOptions, RetryOptions, TlsOptions } from '../types.js'
+import { criticalityOf } from './call-options.js'
+import { ASIDE, heedOptions, type Known, refuseStrange } from './unknown-options.js'
+
+export interface Config {
+  /** Origins, without a path. */
+  readonly endpoints: readonly string[]
+  readonly name: string
+  /** Null: made from the name and the session. */
+  readonly holder: string | null
+  /** For a connection that is made now. */
+  readonly credential: () => string | null
+  /** What it shows may be replaced in its file. */
+  readonly renewable: boolean
+  readonly drift: number
+  readonly timeoutMs: number
+  /** An attempt without an answer for so long is made again. */
+  readonly attemptMs: number
+  readonly retries: RetryPolicy
+  /** Of requests that say nothing of their own. */
+  readonly criticality: Criticality
+  readonly cache: boolean
+  /** Null: nothing was said of it. */
+  readonly tls: TlsOptions | null
+}
+
+const ENDPOINTS_MAX = 16
+const TIMEOUT_MS = 10_000
+const TIMEOUT_MS_MAX = LIMITS.waitMsMax
+const ATTEMPT_MS = 2_000
+const ATTEMPT_MS_MIN = 50
+const MINUTE_MS = 60_000
+const RETRIES_MAX = 1_000
+
+const KNOWN: Known<ClientOptions> = {
+  ...{ endpoints: true, name: true, holder: true, credential: true, drift: true, timeout: true },
+  ...{ attemptTimeout: true, retries: true, criticality: true, cache: true, tls: true, credentialFile: true },
+}
+const TLS_OPTIONS: Known<TlsOptions> = { ca: true, cert: true, key: true }
+const RETRY_OPTIONS: Known<RetryOptions> = { start: true, max: true, perSuccess: true, pause: true, pauseMax: true }
+
+/** Throws LeaseholdError INVALID_ARGUMENT naming the option. */
+export function checkOptions(options: ClientOptions, warn: (detail: string) => void = () => {}): Config {
+  heedOptions(ASIDE, 'createClient', options, KNOWN)
+  return checked(() => ({
+    endpoints: checkEndpoints(options.endpoints),
+    name: checkName(options.name ?? machineName(), 'name'),
+    holder: options.holder === undefined ? null : checkName(options.holder, 'holder'),
+    credential: checkShown(options, warn),
+    renewable: (options.credentialFile ?? options.tls?.cert) !== undefined,
+    drift: checkDrift(options.drift ?? LIMITS.driftMin),
+    timeoutMs: checkMs(options.timeout ?? TIMEOUT_MS, 'timeout', 1, TIMEOUT_MS_MAX),
+    attemptMs: checkMs(options.attemptTimeout ?? ATTEMPT_MS, 'attemptTimeout', ATTEMPT_MS_MIN, MINUTE_MS),
+    retries: checkRetries(options.retries),
+    criticality: criticalityOf(options.criticality) ?? CRITICALITY.default,
+    cache: checkSwitch(options.cache ?? true, 'cache'),
+    tls: options.tls === undefined ? null : checkTls(options.tls),
+  }))
+}
+
+function checkShown(
+  { credential, credentialFile }: ClientOptions,
+  warn: (detail: string) => void,
+): Config['credential'] {
+  if (credentialFile === undefined) {
+    // Secrets often come with the end of their line.
+    const given = typeof credential === 'string' ? credential.trim() : credential
+    const fixed = given === undefined ? null : checkCredential(given)
+    return () => fixed
+  }
+  if (credential !== undefined) throw wrong('give credential or credentialFile, not both')
+  if (typeof credentialFile !== 'string' || credentialFile === '') throw wrong('credentialFile must be a path')
+  return credentialFrom(credentialFile, warn)
+}
+
+function checkRetries(options: RetryOptions | false | undefined): RetryPolicy {
+  if (options === undefined) return RETRIES
+  if (options === false) return NO_RETRIES
+  if (typeof options !== 'object' || options === null)
+    throw wrong(`retries must be false, or an object such as { max: 20 }, not ${String(options)}`)
+  refuseStrange('retries', options, RETRY_OPTIONS)
+  const { start, perSuccess = RETRIES.perSuccess, pause, pauseMax } = options
+  const max = checkWithin(options.max ?? RETRIES.max, 'retries.max', 1, RETRIES_MAX)
+  const pauseMsMax = checkMs(pauseMax ?? RETRIES.pauseMsMax, 'retries.pauseMax', 1, MINUTE_MS)
+  return {
+    start: checkWithin(start ?? Math.min(RETRIES.start, max), 'retries.start', 0, max),
+    max,
+    perSuccess: checkWithin(perSuccess, 'retries.perSuccess', 0, 1),
+    pauseMs: checkMs(pause ?? Math.min(RETRIES.pauseMs, pauseMsMax), 'retries.pause', 1, pauseMsMax),
+    pauseMsMax,
+  }
+}
+
+function checkTls(tls: TlsOptions): TlsOptions {
+  if (typeof tls !== 'object' || tls === null) throw wrong("tls must be an object such as { ca: 'ca.crt' }")
+  refuseStrange('tls', tls, TLS_OPTIONS)
+  for (const [name, value] of Object.entries(tls)) {
+    if (value !== undefined && !(value instanceof Uint8Array) && (typeof value !== 'string' || value === ''))
+      throw wrong(`tls.${name} must be a path, or a text in PEM form`)
+  }
+  if ((tls.cert === undefined) !== (tls.key === undefined)) throw wrong('tls.cert and tls.key belong together')
+  return tls
+}
+
+function wrong(detail: string): LeaseholdError {
+  return new LeaseholdError('INVALID_ARGUMENT', detail, { executed: 'no' })
+}
+
+function checkMs(value: Duration, option: string, leastMs: number, mostMs: number): number {
+  const ms = durationMs(value, option)
+  if (ms >= leastMs && ms <= mostMs) return ms
+  throw wrong(`${option} must be ${leastMs} ms to ${mostMs} ms, not ${ms} ms`)
+}
+
+function checkWithin(value: unknown, option: string, least: number, most: number): number {
+  if (typeof value === 'number' && value >= least && value <= most) return value
+  throw wrong(`${option} must be a number from ${least} to ${most}, not ${String(value)}`)
+}
+
+function checkSwitch(value: unknown, option: string): boolean {
+  if (typeof value === 'boolean') return value
+  throw wrong(`${option} must be true or false, not ${String(value)}`)
+}
+
+function checkEndpoints(endpoints: unknown): readonly string[] {
+  if (!Array.isArray(endpoints) || endpoints.length === 0 || endpoints.length > ENDPOINTS_MAX)
+    throw wrong(`endpoints must be an array of 1 to ${ENDPOINTS_MAX} addresses such as 'http://127.0.0.1:7420'`)
+  return endpoints.map((endpoint, i) => origin(endpoint, `endpoints[${i}]`))
+}
+
+function origin(endpoint: unknown, field: string): string {
+  // A session is a WebSocket, so some write it that way.
+  const text = typeof endpoint === 'string' ? endpoint.replace(/^ws(?=s?:)/i, 'http') : ''
+  const url = URL.canParse(text) ? new URL(text) : null
+  const http = url !== null && (url.protocol === 'http:' || url.protocol === 'https:')
+  if (
+    !http ||
+    url.pathname !== '/' ||
+    url.search !== '' ||
+    url.hash !== '' ||
+    url.username !== '' ||
+    url.password !== ''
+  )
+    throw wrong(`${field} must be an address such as 'http://127.0.0.1:7420', without path, query or password`)
+  return url.origin
+}
+
+/** The machine's name, as far as it is a valid name. */
+function machineName(): string {
+  const name = hostname()
+    .replaceAll(/[^A-Za-z0-9_-]+/g, '-')
+    .slice(0, 63)
+  return name === '' ? 'client' : name
+}

@@ -1,0 +1,101 @@
+/**
+ * Options as callers write them. In plain JavaScript nobody else notices one that does not exist, and `ttlMs` for `ttl` would mean a lease of ten
+ * seconds. So one that is misspelt is refused. Others are told of, once each, and do no harm: programs may keep other things in the same object.
+ * Where all is well it costs a look at each name, and nothing is made.
+ */
+import { LeaseholdError } from '../errors.js'
+import type { WaitOptions } from '../types.js'
+
+/** The names of a call's options: as many as its type has, or it does not compile. */
+export type Known<Options> = { readonly [Name in keyof Required<Options>]: true }
+
+export const WAIT_OPTIONS: Known<WaitOptions> = { signal: true, timeout: true, criticality: true }
+
+/** Strange options that are remembered, so that each is told of once. */
+const STRANGE_MAX = 100
+
+/** Whom it is told, and what has been. */
+export interface Told {
+  readonly strange: Set<string>
+  readonly warn: (detail: string) => void
+}
+
+/** For what is made without a client. */
+export const ASIDE: Told = {
+  strange: new Set(),
+  warn: (detail) => process.emitWarning(detail, 'LeaseholdWarning'),
+}
+
+/** Throws INVALID_ARGUMENT for a misspelt option. `call`: what has these options, for people. */
+export function heedOptions<Options extends object>(
+  told: Told,
+  call: string,
+  options: Options,
+  known: Known<Options>,
+): void {
+  for (const option in options) if (known[option] !== true) meet(told, call, option, options, known)
+}
+
+/** For what is made once: there nothing else is kept in the same object, and whatever does not exist is refused. */
+export function refuseStrange<Options extends object>(what: string, options: Options, known: Known<Options>): void {
+  for (const option of Object.keys(options)) {
+    if (!Object.hasOwn(known, option)) throw wrong(what, option, nearest(option, Object.keys(known)))
+  }
+}
+
+function meet({ strange, warn }: Told, call: string, option: string, options: object, known: object): void {
+  const names = Object.keys(known)
+  const isNone = names.includes(option) || !Object.hasOwn(options, option)
+  if (isNone || (options as Record<string, unknown>)[option] === undefined) return
+  const meant = nearest(option, names)
+  if (meant !== null && !Object.hasOwn(options, meant)) throw wrong(call, option, meant)
+  const name = `${call} ${option}`
+  if (strange.has(name) || strange.size >= STRANGE_MAX) return
+  strange.add(name)
+  warn(`${call} has no option ${option}, and goes on without it; there are ${names.join(', ')}`)
+}
+
+function wrong(what: string, option: string, meant: string | null): LeaseholdError {
+  const help = meant === null ? '' : `: did you mean ${meant}?`
+  return new LeaseholdError('INVALID_ARGUMENT', `${what} has no option ${option}${help}`, { executed: 'no' })
+}
+
+/** The one that was meant, or null. Slips keep the first letter: `host` is not meant as `cost`. */
+function nearest(option: string, names: readonly string[]): string | null {
+  const plain = plainly(option)
+  let best: string | null = null
+  let fewest = Number.POSITIVE_INFINITY
+  for (const name of names) {
+    const other = plainly(name)
+    const slips = plain[0] === other[0] ? slipsBetween(plain, other) : Number.POSITIVE_INFINITY
+    if (slips > Math.max(1, Math.floor(other.length / 4)) || slips >= fewest) continue
+    best = name
+    fewest = slips
+  }
+  return best
+}
+
+/** As people write it in other places: without a unit, in any case, with or without hyphens. */
+const plainly = (name: string): string =>
+  name
+    .replace(/(?<=[a-z])(?:Ms|Millis|Seconds|_ms)$/, '')
+    .replace(/[-_]/g, '')
+    .toLowerCase()
+
+/** Letters that are missing, that are too many or wrong, and neighbours that changed places. */
+function slipsBetween(a: string, b: string): number {
+  let before: number[] = []
+  let last = Array.from({ length: b.length + 1 }, (_, j) => j)
+  for (let i = 1; i <= a.length; i++) {
+    const row = [i]
+    for (let j = 1; j <= b.length; j++) {
+      const same = a[i - 1] === b[j - 1]
+      row[j] = Math.min(last[j]! + 1, row[j - 1]! + 1, last[j - 1]! + (same ? 0 : 1))
+      const swapped = i > 1 && j > 1 && a[i - 1] === b[j - 2] && a[i - 2] === b[j - 1]
+      if (swapped) row[j] = Math.min(row[j]!, before[j - 2]! + 1)
+    }
+    before = last
+    last = row
+  }
+  return last[b.length]!
+}

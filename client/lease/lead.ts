@@ -1,0 +1,197 @@
+/**
+ * Leading: wait for the lease, do the work while it is held, step down when the work says so or throws, and begin again
+ * when the lease is lost. The lease is renewed between two calls of the work, and by the work itself; never beside it.
+ * Nothing that goes wrong is kept to itself, and nothing goes round without a pause but work that wants to.
+ */
+import { type Duration, durationMs, LIMITS } from '@leasehold/protocol'
+import type { Core } from '../core/context.js'
+import { aborted, checked, LeaseholdError, LeaseLostError } from '../errors.js'
+import { jitter } from '../rpc/retry-budget.js'
+import { heed, pause } from '../time/sleep.js'
+import type { AcquireOptions, LeadVerdict } from '../types.js'
+import { DISPOSE_MS, type Lease } from './lease.js'
+import { under } from './with-lease.js'
+
+/**
+ * What a leader does: called with the lease while it is held, again and again. The signal fires when the lease is lost, and when
+ * the one that lead() was given does: work that takes long should heed it.
+ */
+export type Work = (lease: Lease, signal: AbortSignal) => Promise<LeadVerdict>
+
+const PAUSE_BASE_MS = 500
+const PAUSE_MAX_MS = 30_000
+/** From one candidacy to the next, where the first one came to nothing at once; and between two calls of work that does not say what it wants. */
+const PACE_MS = 1_000
+
+export interface LeadOptions extends AcquireOptions {
+  /** What must be left of the lease before the work is called (again). A quarter of the ttl by default. */
+  readonly min?: Duration | undefined
+  /**
+   * Hears what the work threw, what kept from acquiring, and of a lease that was lost while the work went on. Without it, these are process
+   * warnings. What it throws ends the leading.
+   */
+  readonly onError?: ((error: unknown) => void) | undefined
+}
+
+/** How a candidacy ended. `failed`: the next one comes after a growing pause. */
+interface Outcome {
+  readonly stop: boolean
+  readonly failed: boolean
+  /** What nobody has been told yet. */
+  readonly error: unknown
+}
+
+const LOST: Outcome = { stop: false, failed: false, error: null }
+const STOP: Outcome = { stop: true, failed: false, error: null }
+
+/**
+ * Resolves when the work says 'stop'; rejects with ABORTED when the signal fires, and with what no waiting can mend.
+ * Work that throws costs the office: the lease is released, and the next try comes after a pause that doubles (500 ms
+ * to 30 s, with full jitter), so that another candidate goes first.
+ */
+export async function lead(
+  core: Core,
+  name: string,
+  acquire: (options: AcquireOptions) => Promise<Lease>,
+  options: LeadOptions,
+  work: Work,
+): Promise<void> {
+  await new Leading(core, name, acquire, options, work).run()
+}
+
+class Leading {
+  readonly #core: Core
+  readonly #name: string
+  readonly #acquire: () => Promise<Lease>
+  readonly #signal: AbortSignal | undefined
+  readonly #minMs: number | null
+  readonly #tell: (error: unknown) => void
+  readonly #work: Work
+  /** Candidacies that failed since the work last came to its end. */
+  #failures = 0
+  #toldOfVerdict = false
+
+  constructor(
+    core: Core,
+    name: string,
+    acquire: (options: AcquireOptions) => Promise<Lease>,
+    { min, onError, ...wanted }: LeadOptions,
+    work: Work,
+  ) {
+    this.#core = core
+    this.#name = name
+    this.#acquire = () => acquire({ ...wanted, wait: wanted.wait ?? LIMITS.waitMsMax })
+    this.#signal = wanted.signal
+    this.#minMs = min === undefined ? null : checked(() => durationMs(min, 'min'))
+    this.#tell = onError ?? ((error) => core.warn(`leading ${name}: ${textOf(error)}`))
+    this.#work = work
+  }
+
+  async run(): Promise<void> {
+    const { clocks, session } = this.#core
+    for (let round = 1; ; round++) {
+      const fromMs = clocks.monotonicMs()
+      const { stop, failed, error } = await this.#candidacy()
+      if (error !== null) this.#tell(error)
+      if (stop) return
+      const draw = jitter(session.seed, round, this.#failures)
+      if (failed)
+        await pause(
+          this.#core,
+          draw * Math.min(PAUSE_MAX_MS, PAUSE_BASE_MS * 2 ** Math.min(this.#failures++, 16)),
+          this.#signal,
+        )
+      else await pause(this.#core, fromMs + PACE_MS * (1 - draw / 2) - clocks.monotonicMs(), this.#signal)
+    }
+  }
+
+  /** One try to be elected and, that done, one term of office. */
+  async #candidacy(): Promise<Outcome> {
+    heed(this.#core, this.#signal)
+    let lease: Lease
+    try {
+      lease = await this.#acquire()
+    } catch (error) {
+      return mendable(error, false)
+    }
+    let outcome: Outcome | undefined
+    try {
+      outcome = await this.#office(lease)
+      return outcome
+    } finally {
+      // On 'stop', finish() has already waited for the release.
+      if (outcome?.stop !== true) await lease[Symbol.asyncDispose]()
+    }
+  }
+
+  /** Until the work stops, throws, or the lease is lost. */
+  async #office(lease: Lease): Promise<Outcome> {
+    const minMs = this.#minMs ?? Math.floor(lease.ttlMs / 4)
+    for (;;) {
+      heed(this.#core, this.#signal)
+      try {
+        await lease.ensure(minMs, { signal: this.#signal })
+      } catch (error) {
+        return mendable(error, true)
+      }
+      let verdict: unknown
+      try {
+        verdict = await under(this.#core, lease, this.#signal, this.#work)
+      } catch (error) {
+        return this.#threw(lease, error)
+      }
+      this.#failures = 0
+      if (verdict === 'stop') return await finished(lease)
+      if (verdict === 'again')
+        await new Promise<void>((resolve) => this.#core.clocks.soon(resolve)) // others have their turn
+      else await this.#unclear(verdict, lease)
+    }
+  }
+
+  /** Work that stops because of the caller's signal has not failed. A lost lease is reported, but needs no backoff. */
+  #threw(lease: Lease, error: unknown): Outcome {
+    const told = error instanceof Error && (error.name === 'AbortError' || error.cause instanceof LeaseLostError)
+    if (this.#signal?.aborted) {
+      if (!told && error !== this.#signal.reason) this.#tell(error)
+      throw aborted(this.#signal, 'no')
+    }
+    if (error instanceof LeaseLostError && error.token === lease.token) return mendable(error, true)
+    if (told && lease.lost !== null) return mendable(lease.lostSignal().reason, true)
+    return { stop: false, failed: true, error }
+  }
+
+  /** Work that forgot to return a verdict is called again, but not in a tight loop, and not in silence. */
+  async #unclear(verdict: unknown, lease: Lease): Promise<void> {
+    if (!this.#toldOfVerdict) {
+      const detail = `leading ${this.#name}: the work must return 'again' or 'stop', not ${String(verdict)}: it is called again after a pause`
+      this.#core.warn(detail)
+    }
+    this.#toldOfVerdict = true
+    await pause(this.#core, Math.min(PACE_MS, lease.ttlMs / 4), this.#signal)
+  }
+}
+
+/** The work has said 'stop': it is told of where it worked on without the lease. */
+async function finished(lease: Lease): Promise<Outcome> {
+  try {
+    await lease.finish({ timeout: DISPOSE_MS })
+    return STOP
+  } catch (error) {
+    return { ...STOP, error }
+  }
+}
+
+/** What comes of a lease that could not be had or kept; throws what no waiting can mend. */
+function mendable(error: unknown, held: boolean): Outcome {
+  if (!(error instanceof LeaseholdError)) throw error
+  if (error.code === 'LEASE_HELD') return LOST
+  if (error.code === 'LEASE_LOST') return held && !givenUp(error) ? { ...LOST, error } : LOST
+  if (error.retryable) return { stop: false, failed: true, error }
+  throw error
+}
+
+/** Work may pass the lease on, or give it back, and want to lead again. */
+const givenUp = (error: LeaseholdError) =>
+  error instanceof LeaseLostError && (error.reason === 'released' || error.reason === 'transferred')
+
+const textOf = (error: unknown): string => (error instanceof Error ? (error.stack ?? error.message) : String(error))

@@ -1,0 +1,279 @@
+/**
+ * A lease in the hands of its holder. Checks are local and cost two readings of a clock; a renewal happens because
+ * somebody used the lease. Never renews in the background, and is marked ended before anything that ends it is sent.
+ */
+import { checkName, type Duration, durationMs, ERRORS, LIMITS, type LossReason, OK, OP } from '@leasehold/protocol'
+import { waiting } from '../core/call-options.js'
+import type { Core } from '../core/context.js'
+import { heedOptions, type Known, WAIT_OPTIONS } from '../core/unknown-options.js'
+import { aborted, checked, LeaseholdError, LeaseLostError, NotTransferredError } from '../errors.js'
+import { type AskOptions, ask, grantError, outcomeError } from '../rpc/request.js'
+import { cachedDurationMs, knownDurationMs } from '../time/timer-wheel.js'
+import { validityMs } from '../time/validity.js'
+import type { HandoverOptions, WaitOptions } from '../types.js'
+import { Drain } from './drain.js'
+import type { Grant } from './grant.js'
+import { type GivenBack, giveBack } from './release.js'
+import { renewal, unlessAborted } from './renewals.js'
+
+const HANDOVER_OPTIONS: Known<HandoverOptions> = { ...WAIT_OPTIONS, drain: true, to: true }
+
+const DONE: Promise<void> = Promise.resolve()
+const DRAIN_MS = 10_000
+/** An ensure() that still has less than it wants after so many renewals gives up. */
+const RENEWALS_MAX = 3
+
+const tooMuch = (minMs: number, mostMs: number, ttlMs: number) =>
+  new LeaseholdError('INVALID_ARGUMENT', `min must be at most ${mostMs} ms with a ttl of ${ttlMs} ms, not ${minMs}`, {
+    executed: 'no',
+  })
+
+/** `await using` waits no longer than this for the release. */
+export const DISPOSE_MS = 2_000
+
+export class Lease implements AsyncDisposable {
+  readonly #core: Core
+  readonly #grant: Grant
+  readonly #drain: Drain
+  readonly #fullMs: number
+  /** Given back or passed on by its holder. */
+  #givenUp = false
+  /** The grant as it was before a transfer whose outcome is not known: the transfer may be repeated. */
+  #passing: Grant | null = null
+  #handover: Promise<boolean> | null = null
+
+  /** Made by acquire(). */
+  constructor(core: Core, grant: Grant) {
+    this.#core = core
+    this.#grant = grant
+    this.#drain = new Drain(core)
+    this.#fullMs = validityMs(grant.is.ttlMs, core.drift)
+    core.grants.add(grant)
+    core.journal.lease(grant.is, 'held')
+  }
+
+  get name(): string {
+    return this.#grant.is.name
+  }
+  /** The fencing token: grows with every grant of the cluster. Send it along with whatever the lease protects. */
+  get token(): number {
+    return this.#grant.is.token
+  }
+  get holder(): string {
+    return this.#grant.is.holder
+  }
+  get meta(): string | null {
+    return this.#grant.is.meta
+  }
+  get ttlMs(): number {
+    return this.#grant.is.ttlMs
+  }
+  /** Why it has ended, or null while it has not, as far as a check has found. Checks nothing itself. */
+  get lost(): LossReason | null {
+    return this.#grant.lossReason
+  }
+
+  /** Whole milliseconds for which the lease may still be relied on; 0 once it is lost. Local; never throws. */
+  remainingMs(): number {
+    return this.#grant.remainingMs()
+  }
+
+  /** Throws LeaseLostError when lost, or when less than `min` is left. Local. */
+  assert(min?: Duration): void {
+    const leftMs = this.#grant.remainingMs()
+    if (this.#grant.lost !== null) throw this.#grant.lost
+    if (min === undefined || leftMs >= this.#minMs(min)) return
+    const detail = `lease ${this.name} has ${leftMs} ms left, but assert() requires ${this.#minMs(min)} ms; call ensure() first, or raise the \`min\` option of lead()`
+    throw new LeaseLostError(this.name, this.token, 'expired', 'no', detail)
+  }
+
+  /**
+   * Resolves once at least `min` (1 ms by default) of the lease is left. Enough left: at once, with no I/O; less than half
+   * the ttl left: renews alongside. Not enough: waits for the renewal. Rejects with LeaseLostError, ABORTED, or, while
+   * the lease is not lost yet, with what kept the renewal from its answer.
+   */
+  ensure(min: Duration = 1, options?: Pick<WaitOptions, 'signal'>): Promise<void> {
+    if (options?.signal?.aborted) return Promise.reject(aborted(options.signal, 'no'))
+    const minMs = knownDurationMs(min)
+    const leftMs = this.#grant.remainingMs()
+    if (leftMs > 0 && minMs >= 0 && leftMs >= minMs) return this.#enough(leftMs)
+    return this.#ensure(min, options)
+  }
+
+  /** Renews now, whatever is left; joins a renewal under way. Rejects as ensure() does, also if the lease was lost in the meantime. */
+  async renew(options?: Pick<WaitOptions, 'signal'>): Promise<void> {
+    if (options?.signal?.aborted) throw aborted(options.signal, 'no')
+    const leftMs = this.#grant.remainingMs()
+    if (this.#grant.lost !== null) throw this.#grant.lost
+    await this.#renew(leftMs, options?.signal)
+  }
+
+  /** Fires when the lease is lost, or ended here; one timer stands for the local end. Its reason is the LeaseLostError. */
+  lostSignal(): AbortSignal {
+    return this.#grant.lossSignal()
+  }
+
+  /** Counts as work in flight until disposed (once). Throws LeaseLostError when lost, and when a handover has begun. */
+  hold(): Disposable {
+    this.assert()
+    if (this.#drain.closed) throw new LeaseholdError('CLOSED', `${this.name} is being handed over`, { executed: 'no' })
+    this.#drain.enter()
+    this.#core.atWork.enter(this.token)
+    let held = true
+    return {
+      [Symbol.dispose]: () => {
+        if (!held) return
+        held = false
+        this.#drain.leave()
+        this.#core.atWork.leave(this.token)
+      },
+    }
+  }
+
+  /** Runs work that a handover waits for. Throws what hold() throws, or what the work throws. */
+  async run<T>(work: (signal: AbortSignal) => Promise<T> | T): Promise<T> {
+    const hold = this.hold()
+    try {
+      return await work(this.lostSignal())
+    } finally {
+      hold[Symbol.dispose]()
+    }
+  }
+
+  /**
+   * Gives the lease back. It has ended here from the call on. True: it was this holder's until now; false: it had
+   * already ended. Repeating it gives the same answer. Rejects with a LeaseholdError where that cannot be learned in time;
+   * the client then goes on giving it back, and repeating the call waits for that.
+   */
+  async release(options: WaitOptions = {}): Promise<boolean> {
+    return (await this.#giveBack(this.#waiting('release', options))) === null
+  }
+
+  /**
+   * Gives the lease back after work that needed it to its end: rejects with LeaseLostError where it had ended before, and somebody
+   * else may have worked at the same time. Where the cluster does not answer, the lease's own clock decides.
+   */
+  async finish(options: WaitOptions = {}): Promise<void> {
+    const asked = this.#waiting('finish', options)
+    const kept = this.#grant.remainingMs() > 0
+    const { lost } = this.#grant
+    const byHolder = this.#givenUp
+    const ended = await this.#giveBack(asked).catch(() => (kept ? null : 'unreachable'))
+    // Time that ran out on the way back ran out after the work.
+    if (byHolder || ended === null || (kept && ended === 'expired')) return
+    throw lost ?? new LeaseLostError(this.name, this.token, ended)
+  }
+
+  /**
+   * Hands the lease to the one who waits under the holder name `to`. It has ended here from the call on. Where nobody
+   * waits so: NotTransferredError, with the lease that the cluster kept. LeaseLostError where it had already ended.
+   * Without an answer it may be repeated, or the lease released.
+   */
+  async transfer(to: string, options: WaitOptions = {}): Promise<void> {
+    const taker = checked(() => checkName(to, 'to'))
+    const asked = this.#waiting('transfer', options)
+    if (this.#passing === null) this.assert()
+    const grant = this.#grant
+    const kept = this.#passing ?? grant.again()
+    this.#passing = kept
+    this.#givenUp = true
+    grant.lose('transferred')
+    const { name, token } = this
+    const read = (code: number, fields: readonly unknown[]) => {
+      this.#passing = null
+      if (code === ERRORS.NO_SUCH_WAITER.wire)
+        throw new NotTransferredError(outcomeError(code, fields).message, new Lease(this.#core, kept))
+      if (code !== OK && code !== ERRORS.LEASE_LOST.wire) throw outcomeError(code, fields)
+      grant.over = true
+      if (code !== OK) throw grantError(name, code, fields)
+    }
+    await ask<void>(this.#core, { op: OP.transfer, body: () => [name, token, taker], read }, asked)
+  }
+
+  /**
+   * Steps down in order: takes no new work (see run and hold), waits for the work in flight, at most `drain` and at
+   * most until the lease is lost, then releases or transfers. True: all work had stopped before. A signal that fires
+   * before calls it off (ABORTED). Asked twice, it is one handover, the first one's.
+   */
+  handover(options: HandoverOptions = {}): Promise<boolean> {
+    if (options.signal?.aborted) return Promise.reject(aborted(options.signal, 'no'))
+    this.#handover ??= this.#stepDown(options).finally(() => {
+      this.#handover = null
+    })
+    return this.#handover
+  }
+
+  async #stepDown(options: HandoverOptions): Promise<boolean> {
+    heedOptions(this.#core, 'handover', options, HANDOVER_OPTIONS)
+    const { to, drain = DRAIN_MS, ...others } = options
+    const drainMs = checked(() => durationMs(drain, 'drain'))
+    if (drainMs > LIMITS.handoverDrainMsMax)
+      throw new LeaseholdError('INVALID_ARGUMENT', `drain must be at most ${LIMITS.handoverDrainMsMax} ms`, {
+        executed: 'no',
+      })
+    if (to !== undefined) checked(() => checkName(to, 'to'))
+    const drained = await this.#drain.close(drainMs, [this.lostSignal(), options.signal])
+    if (options.signal?.aborted) {
+      this.#drain.reopen()
+      throw aborted(options.signal, 'no')
+    }
+    if (to === undefined) await this.release(others)
+    else await this.transfer(to, others)
+    return drained
+  }
+
+  /** Releases, for at most two seconds; never throws. */
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.release({ timeout: DISPOSE_MS }).catch(() => {})
+  }
+
+  #enough(leftMs: number): Promise<void> {
+    const grant = this.#grant
+    if (leftMs < grant.is.ttlMs / 2 && grant.renewal === null) renewal(this.#core, grant, leftMs)
+    return DONE
+  }
+
+  async #ensure(min: Duration, options: Pick<WaitOptions, 'signal'> | undefined): Promise<void> {
+    const minMs = this.#minMs(min)
+    const grant = this.#grant
+    for (let renewals = 0; ; renewals++) {
+      const leftMs = grant.remainingMs()
+      if (grant.lost !== null) throw grant.lost
+      if (leftMs >= minMs) return this.#enough(leftMs)
+      // Answers take too long for it, or this machine's clocks are slow: who went on would ask without end.
+      if (renewals === RENEWALS_MAX) throw tooMuch(minMs, leftMs, this.ttlMs)
+      await this.#renew(leftMs, options?.signal)
+    }
+  }
+
+  async #renew(leftMs: number, signal: AbortSignal | undefined): Promise<void> {
+    try {
+      await unlessAborted(renewal(this.#core, this.#grant, leftMs).wait(), signal)
+    } finally {
+      // The lease may have ended while the renewal was in flight. That takes precedence over any answer or error.
+      this.assert()
+    }
+  }
+
+  /** `min` in milliseconds; INVALID_ARGUMENT where no renewal could ever give as much. */
+  #minMs(min: Duration): number {
+    const minMs = checked(() => cachedDurationMs(min, 'min'))
+    if (minMs <= this.#fullMs) return minMs
+    throw tooMuch(minMs, this.#fullMs, this.ttlMs)
+  }
+
+  /** Ended here first, in every object that stands for it. */
+  async #giveBack(options: AskOptions): Promise<GivenBack> {
+    const grant = this.#grant
+    this.#givenUp = true
+    if (grant.over && grant.givingBack === null) return grant.lossReason
+    this.#core.grants.givenUp(grant)
+    return giveBack(this.#core, grant, options)
+  }
+
+  /** Throws where the signal has fired already: then nothing has changed. */
+  #waiting(call: string, options: WaitOptions): AskOptions {
+    if (options.signal?.aborted) throw aborted(options.signal, 'no')
+    return waiting(this.#core, call, options)
+  }
+}

@@ -1,0 +1,83 @@
+/**
+ * Giving a grant back. The request goes on until the cluster has answered, or the grant's time there is over, however long its
+ * callers wait: a lease that nobody uses any more must not stay held because of one lost answer. Keeps no process alive
+ * but for those who wait.
+ */
+import { ERRORS, type LossReason, OK, OP, type Op } from '@leasehold/protocol'
+import type { Core } from '../core/context.js'
+import type { LeaseholdError } from '../errors.js'
+import { Call } from '../rpc/call.js'
+import { type AskOptions, grantError } from '../rpc/request.js'
+import { within } from '../time/sleep.js'
+import { type Grant, grantKey } from './grant.js'
+
+/** Null: it was this holder's until now. Else why it had ended before. */
+export type GivenBack = LossReason | null
+
+export class GiveBack extends Call {
+  override readonly op: Op
+  override readonly patient = true
+  readonly #core: Core
+  readonly #grant: Grant
+  readonly #answer: Promise<GivenBack>
+  #resolve!: (answer: GivenBack) => void
+  #reject!: (error: LeaseholdError) => void
+  #callers = 0
+  readonly #disposed: boolean
+
+  constructor(core: Core, grant: Grant, disposed: boolean) {
+    super()
+    this.#disposed = disposed
+    this.#core = core
+    this.#grant = grant
+    this.op = grant.is.worker === undefined ? OP.release : OP.workerLeave
+    this.holds = false
+    this.#answer = new Promise((resolve, reject) => {
+      this.#resolve = resolve
+      this.#reject = reject
+    })
+    // Nobody may be waiting any more.
+    this.#answer.catch(() => {})
+  }
+
+  override fields(): readonly unknown[] {
+    const key = grantKey(this.#grant.is)
+    return this.#disposed ? [...key, true] : key
+  }
+
+  override answered(code: number, fields: readonly unknown[]): void {
+    if (code === OK) this.#resolve(null)
+    else if (code === ERRORS.LEASE_LOST.wire) this.#resolve(fields[1] as LossReason)
+    else if (code === ERRORS.POOL_NOT_FOUND.wire) this.#resolve('deleted')
+    else this.failed(grantError(this.#grant.is.name, code, fields))
+  }
+
+  /** It may be tried again. */
+  override failed(error: LeaseholdError): void {
+    this.#grant.givingBack = null
+    this.#reject(error)
+  }
+
+  /** The answer, for one caller: who gives up waiting does not call it off. */
+  async wait(options: AskOptions): Promise<GivenBack> {
+    const { calls } = this.#core
+    if (this.#callers++ === 0) calls.setHolds(this, true)
+    try {
+      const late = () => calls.errorOf(this)
+      return await within(this.#core, this.#answer, options, late, () => this.executed)
+    } finally {
+      if (--this.#callers === 0) calls.setHolds(this, false)
+    }
+  }
+}
+
+/** Joins what is under way, or begins. The grant has to have ended here before. `disposed`: see WorkerLeave. */
+export function giveBack(core: Core, grant: Grant, options: AskOptions, disposed = false): Promise<GivenBack> {
+  if (grant.givingBack === null) {
+    const call = new GiveBack(core, grant, disposed)
+    grant.givingBack = call
+    call.criticality = options.criticality ?? null
+    core.calls.submit(call, core.clocks.monotonicMs() + Math.max(grant.is.ttlMs, options.timeoutMs))
+  }
+  return grant.givingBack.wait(options)
+}

@@ -1,0 +1,224 @@
+/**
+ * A worker of a pool, in its own hands: a lease on its id. It checks in from its own loop, and nothing does so beside it: a worker that is stuck stops
+ * checking in, and others serve its tenants.
+ */
+import {
+  checkName,
+  checkTtlMs,
+  checkWaitMs,
+  checkWorkerId,
+  checkWorkerWeight,
+  checkZone,
+  durationMs,
+  ERRORS,
+  type GrantedFields,
+  type HeldFields,
+  LIMITS,
+  type LossReason,
+  OP,
+} from '@leasehold/protocol'
+import { waiting } from '../core/call-options.js'
+import type { Core } from '../core/context.js'
+import { type Known, refuseStrange, WAIT_OPTIONS } from '../core/unknown-options.js'
+import { aborted, checked, LeaseHeldError, LeaseholdError } from '../errors.js'
+import { Grant, type GrantParts } from '../lease/grant.js'
+import { DISPOSE_MS } from '../lease/lease.js'
+import { giveBack } from '../lease/release.js'
+import { claim, renewal } from '../lease/renewals.js'
+import { change } from '../rpc/mutation.js'
+import { grantError, isOk } from '../rpc/request.js'
+import { pause } from '../time/sleep.js'
+import type { Mark } from '../time/validity.js'
+import type { WaitOptions } from '../types.js'
+import type { JoinOptions } from './types.js'
+
+const ZONE = 'default'
+const OPTIONS: Known<JoinOptions> = { ...WAIT_OPTIONS, zone: true, weight: true, ttl: true, wait: true }
+/** Who waits for an id asks no more often. */
+const AGAIN_MS_MIN = 100
+
+export class PoolWorker implements AsyncDisposable {
+  readonly #core: Core
+  readonly #grant: Grant
+  readonly zone: string
+  #leaveCalled = false
+
+  /** Made by Pool.join(). */
+  constructor(core: Core, grant: Grant, zone: string) {
+    this.#core = core
+    this.#grant = grant
+    this.zone = zone
+    core.grants.add(grant)
+  }
+
+  get pool(): string {
+    return this.#grant.is.worker!.pool
+  }
+  get id(): string {
+    return this.#grant.is.worker!.id
+  }
+  /** The fencing token: a later process under this id has a higher one. */
+  get token(): number {
+    return this.#grant.is.token
+  }
+  get ttlMs(): number {
+    return this.#grant.is.ttlMs
+  }
+  /** Why it is no worker any more, or null while it is, as far as a check has found. Checks nothing itself. */
+  get lost(): LossReason | null {
+    return this.#grant.lossReason
+  }
+
+  /** Whole milliseconds until it counts as down, unless it checks in; 0 once it is lost. Local; never throws. */
+  remainingMs(): number {
+    return this.#grant.remainingMs()
+  }
+
+  /**
+   * To be called from the worker's own loop, as often as it likes: says that it works on. Local where more than half of the ttl is left; else the cluster hears
+   * of it, and nobody waits for the answer. Throws LeaseLostError once another may have the id: join again.
+   */
+  checkIn(): void {
+    const grant = this.#grant
+    const leftMs = grant.remainingMs()
+    if (grant.lost !== null) throw grant.lost
+    if (leftMs < grant.is.ttlMs / 2 && grant.renewal === null) renewal(this.#core, grant, leftMs)
+  }
+
+  /** Fires when the worker expires, leaves, is removed by an operator, or its pool is deleted. Its reason is the LeaseLostError. */
+  lostSignal(): AbortSignal {
+    return this.#grant.lossSignal()
+  }
+
+  /**
+   * It is in no shard from now on. Clients hear of it within a second or two, and may send work until then. False where it was lost already. Rejects with a LeaseholdError where that cannot be
+   * learned in time; the client goes on telling the cluster.
+   */
+  async leave(options: WaitOptions = {}): Promise<boolean> {
+    const { signal } = options
+    if (signal?.aborted) throw aborted(signal, 'no')
+    const asked = waiting(this.#core, 'leave', options)
+    const grant = this.#grant
+    this.#leaveCalled = true
+    if (grant.over && grant.givingBack === null) return false
+    this.#core.grants.givenUp(grant)
+    return (await giveBack(this.#core, grant, asked)) === null
+  }
+
+  /**
+   * Takes the worker out of its shards at once. Unless leave() was called, this counts as a crash against `replacementsMax`, because the
+   * block may have thrown. Waits for at most two seconds and never throws.
+   */
+  async [Symbol.asyncDispose](): Promise<void> {
+    if (this.#leaveCalled) await this.leave({ timeout: DISPOSE_MS }).catch(() => {})
+    // A lost worker is left to expire. After an outage, a whole fleet would otherwise leave its shards just before it joins again.
+    else if (this.#grant.remainingMs() > 0) await this.#dispose().catch(() => {})
+  }
+
+  async #dispose(): Promise<void> {
+    const untilMs = this.#core.clocks.monotonicMs() + DISPOSE_MS
+    this.#core.grants.givenUp(this.#grant)
+    try {
+      await giveBack(this.#core, this.#grant, { timeoutMs: DISPOSE_MS }, true)
+    } catch (error) {
+      if (!isUnsupported(error)) throw error
+      await giveBack(this.#core, this.#grant, { timeoutMs: Math.max(0, untilMs - this.#core.clocks.monotonicMs()) })
+    }
+  }
+}
+
+/** The latest grant of each id that was joined through one Pool. */
+export interface JoinedGrants {
+  get(id: string): Grant | undefined
+  set(id: string, grant: Grant): unknown
+}
+
+/** How a cluster that is not fully upgraded answers a request with an extension field. */
+const isUnsupported = (error: unknown): boolean => error instanceof LeaseholdError && error.code === 'INVALID_ARGUMENT'
+
+/** See Pool.join. */
+export async function joinPool(
+  core: Core,
+  pool: string,
+  id: string,
+  options: JoinOptions,
+  joined: JoinedGrants,
+): Promise<PoolWorker> {
+  const { signal } = options
+  const { waitMs, ...wanted } = checked(() => checkJoin(core, pool, id, options))
+  const untilMs = core.clocks.monotonicMs() + waitMs
+  for (;;) {
+    try {
+      const grant = await joinOrTakeOver(core, wanted, joined.get(id))
+      joined.set(id, grant)
+      return new PoolWorker(core, grant, wanted.zone)
+    } catch (error) {
+      const leftMs = untilMs - core.clocks.monotonicMs()
+      if (!(error instanceof LeaseHeldError) || leftMs <= 0) throw error
+      await pause(core, Math.min(leftMs, Math.max(error.remainingMs, AGAIN_MS_MIN)), signal)
+    }
+  }
+}
+
+/** Cluster time stops during an outage, so the cluster may still hold a grant that has ended in this process. A new one then supersedes it. */
+async function joinOrTakeOver(core: Core, wanted: Wanted, previous: Grant | undefined): Promise<Grant> {
+  try {
+    return await join(core, wanted, [])
+  } catch (held) {
+    if (!(held instanceof LeaseHeldError) || previous === undefined || previous.over || previous.remainingMs() > 0)
+      throw held
+    return join(core, wanted, [previous.is.token]).catch((error: unknown) => {
+      throw isUnsupported(error) ? held : error
+    })
+  }
+}
+
+function checkJoin(core: Core, pool: string, id: string, options: JoinOptions) {
+  // A zone that was misspelt would be the default one, and a worker alone in its zone is in nearly every shard.
+  refuseStrange('join', options, OPTIONS)
+  return {
+    pool: checkName(pool, 'pool'),
+    id: checkWorkerId(id, 'id'),
+    zone: checkZone(options.zone ?? ZONE),
+    weight: checkWorkerWeight(options.weight ?? 1),
+    ttlMs: checkTtlMs(durationMs(options.ttl ?? LIMITS.ttlMsDefault, 'ttl'), 'ttl'),
+    waitMs: checkWaitMs(durationMs(options.wait ?? 0, 'wait'), 'wait'),
+    asked: waiting(core, 'join', options, OPTIONS),
+  }
+}
+
+type Wanted = Omit<ReturnType<typeof checkJoin>, 'waitMs'>
+
+async function join(
+  core: Core,
+  { pool, id, zone, weight, ttlMs, asked }: Wanted,
+  supersedes: readonly number[],
+): Promise<Grant> {
+  const name = `worker ${id} of ${pool}`
+  const parts: GrantParts = {
+    ...core,
+    heeded: (grant) => core.heed.add(grant),
+    ended: (grant) => {
+      core.grants.remove(grant)
+      core.heed.remove(grant)
+    },
+  }
+  const request = {
+    op: OP.workerJoin,
+    wanted: [pool, id, zone, weight, ttlMs, ...supersedes],
+    read: (code: number, fields: readonly unknown[], mark: Mark) => {
+      if (code === ERRORS.LEASE_HELD.wire) throw heldError(name, fields as HeldFields)
+      if (!isOk(code)) throw grantError(name, code, fields)
+      // WorkerFields have the same places as GrantedFields.
+      const [token] = fields as GrantedFields
+      const grant = new Grant(parts, { name, token, holder: core.name, meta: null, ttlMs, worker: { pool, id } }, mark)
+      grant.renewed(mark, fields as GrantedFields)
+      return grant
+    },
+  }
+  const grant = await change(core, request, asked)
+  return grant.usable ? grant : claim(core, grant, ttlMs, asked.signal)
+}
+
+const heldError = (name: string, [holder, remainingMs, meta]: HeldFields) =>
+  new LeaseHeldError(name, holder, remainingMs, meta)

@@ -1,0 +1,32 @@
+/** What a quota says to who takes from it. The common answers are made once: they are on the hot path. */
+import { LeaseholdError, NeverAdmittedError } from '../errors.js'
+import type { TryTaken } from './types.js'
+
+export const TAKEN: TryTaken = Object.freeze({ ok: true, how: 'exact' })
+export const SHADOWED: TryTaken = Object.freeze({ ok: true, how: 'shadow' })
+export const ALLOWED: TryTaken = Object.freeze({ ok: true, how: 'unavailable' })
+
+export function denied(reason: Exclude<TryTaken, { ok: true }>['reason'], retryAfterMs: number): TryTaken {
+  return { ok: false, reason, retryAfterMs: Math.ceil(retryAfterMs) }
+}
+
+export function exceeded(name: string, retryAfterMs: number): LeaseholdError {
+  const afterMs = Math.max(1, Math.ceil(retryAfterMs))
+  const detail = `${name} is used up for ${afterMs} ms; nothing was taken`
+  return new LeaseholdError('QUOTA_EXCEEDED', detail, { executed: 'no', retryAfterMs: afterMs })
+}
+
+export function neverAdmitted(name: string, tokens: number, limit: number): LeaseholdError {
+  return new NeverAdmittedError(
+    `${tokens} tokens can never be admitted: ${name} admits ${limit} at once`,
+    tokens,
+    limit,
+  )
+}
+
+/** The time was over before any member had said anything. */
+export function silent(name: string): LeaseholdError {
+  return new LeaseholdError('UNREACHABLE', `no member said in time whether there are tokens of ${name}`, {
+    executed: 'no',
+  })
+}

@@ -1,0 +1,55 @@
+/**
+ * How many tokens to keep on hand for `tryTake`, which cannot wait for a draw. Demand (demand-estimator.ts) covers a steady high rate. The stock
+ * covers rare calls and bursts: twice the largest recent burst, for as long as calls keep coming.
+ */
+
+/** Calls within this count as one burst. Also the shortest time between two requests for stock. */
+export const BURST_MS = 250
+/** A burst is remembered for one to two of these. After one without a call, no stock is kept. */
+const WARM_MS = 30_000
+
+interface Peak {
+  tokens: number
+  cost: number
+}
+
+export class Stock {
+  /** Tokens asked for in the current burst, and the largest cost among them. `tryTake` updates both directly. */
+  asked = 0
+  largest = 0
+  /** The most that the member last allowed. */
+  allowed = Number.POSITIVE_INFINITY
+  #current: Peak = { tokens: 0, cost: 0 }
+  #previous: Peak = { tokens: 0, cost: 0 }
+  #currentSinceMs = Number.NEGATIVE_INFINITY
+  #usedMs = Number.NEGATIVE_INFINITY
+
+  /** Ends the current burst. */
+  measure(nowMs: number): void {
+    if (this.asked === 0) return
+    if (nowMs - this.#currentSinceMs >= WARM_MS) {
+      this.#previous = this.isWarm(nowMs) ? this.#current : { tokens: 0, cost: 0 }
+      this.#current = { tokens: 0, cost: 0 }
+      this.#currentSinceMs = nowMs
+    }
+    const peak = this.#current
+    peak.tokens = Math.max(peak.tokens, this.asked)
+    peak.cost = Math.max(peak.cost, this.largest)
+    this.asked = this.largest = 0
+    this.#usedMs = nowMs
+  }
+
+  isWarm(nowMs: number): boolean {
+    return nowMs - this.#usedMs < WARM_MS
+  }
+
+  /** Tokens to hold: enough for the burst that triggers a refill, and for one more until the refill arrives. */
+  get target(): number {
+    return 2 * Math.max(this.#current.tokens, this.#previous.tokens)
+  }
+
+  /** A smaller stock would not cover the most expensive call. */
+  get cost(): number {
+    return Math.max(this.#current.cost, this.#previous.cost)
+  }
+}

@@ -1,0 +1,93 @@
+/** The takes of one quota that wait in this process, oldest first. Every operation takes constant time. */
+import { CRITICALITY, type Criticality } from '@leasehold/protocol'
+import type { LeaseholdError } from '../errors.js'
+import { Timeout } from '../time/timer-wheel.js'
+import type { Taken } from './types.js'
+
+export interface TakeParts {
+  readonly tokens: number
+  /** Fewer are of no use to it. */
+  readonly least: number
+  readonly sinceMs: number
+  /** The quota was known to be exhausted when it arrived. */
+  readonly scarce: boolean
+  /** Null: the client's default. */
+  readonly criticality: Criticality | null
+  readonly done: (taken: Taken) => void
+  readonly failed: (error: LeaseholdError) => void
+}
+
+export interface QueuedTake extends TakeParts {
+  readonly timeout: Timeout
+  older: QueuedTake | null
+  newer: QueuedTake | null
+}
+
+export class TakeQueue {
+  first: QueuedTake | null = null
+  #last: QueuedTake | null = null
+  /** The oldest take that `takeUnchecked` has not returned yet. */
+  #unchecked: QueuedTake | null = null
+  size = 0
+  /** What all of them want. */
+  tokens = 0
+  #critical = 0
+  #default = 0
+  #sheddable = 0
+
+  add(parts: TakeParts, timedOut: (take: QueuedTake, nowMs: number) => void): QueuedTake {
+    const { tokens, least, sinceMs, scarce, criticality, done, failed } = parts
+    const timeout = new Timeout((nowMs) => timedOut(take, nowMs))
+    const take: QueuedTake = {
+      tokens,
+      least,
+      sinceMs,
+      scarce,
+      criticality,
+      done,
+      failed,
+      timeout,
+      older: this.#last,
+      newer: null,
+    }
+    if (this.#last === null) this.first = take
+    else this.#last.newer = take
+    this.#last = take
+    this.#unchecked ??= take
+    this.#count(take, 1)
+    return take
+  }
+
+  /** `take` must be in the queue. */
+  remove(take: QueuedTake): void {
+    const { older, newer } = take
+    if (older === null) this.first = newer
+    else older.newer = newer
+    if (newer === null) this.#last = older
+    else newer.older = older
+    if (this.#unchecked === take) this.#unchecked = newer
+    this.#count(take, -1)
+  }
+
+  /** Returns each take once, oldest first. */
+  takeUnchecked(): QueuedTake | null {
+    const take = this.#unchecked
+    this.#unchecked = take?.newer ?? null
+    return take
+  }
+
+  /** One request draws for all of them, so it is as critical as the most critical one. Null: the client's default. */
+  get criticality(): Criticality | null {
+    if (this.#critical > 0) return CRITICALITY.critical
+    if (this.#default > 0) return CRITICALITY.default
+    return this.size > 0 && this.#sheddable === this.size ? CRITICALITY.sheddable : null
+  }
+
+  #count({ tokens, criticality }: QueuedTake, sign: 1 | -1): void {
+    this.size += sign
+    this.tokens += sign * tokens
+    if (criticality === CRITICALITY.critical) this.#critical += sign
+    if (criticality === CRITICALITY.default) this.#default += sign
+    if (criticality === CRITICALITY.sheddable) this.#sheddable += sign
+  }
+}

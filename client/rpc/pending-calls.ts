@@ -1,0 +1,444 @@
+/**
+ * The requests that are not yet answered: hands them to the outbox, matches answers to attempts, tries again within the
+ * budget and the deadline, and fails what has no answer by then. One layer retries, and this is it.
+ */
+import {
+  CLASS,
+  CRITICALITY,
+  type Criticality,
+  classOf,
+  ERRORS,
+  type ErrorCode,
+  errorOfWire,
+  OFFERED,
+  OK,
+  OP,
+  QUEUED,
+  type WireReply,
+} from '@leasehold/protocol'
+import { closed, fateOf, LeaseholdError, noAnswer, overloaded } from '../errors.js'
+import type { Journal } from '../stats/recorder.js'
+import type { Clocks, Timeline } from '../time/clocks.js'
+import type { DeadlineWheel } from '../time/timer-wheel.js'
+import type { Contact } from '../transport/connection-manager.js'
+import { Restraint, weightOf } from './adaptive-throttle.js'
+import { type Call, type CallTable, STATE } from './call.js'
+import { TurnedBack } from './local-rejections.js'
+import { Outbox } from './outbox.js'
+import { Vigil } from './process-keep-alive.js'
+import { BACKOFF_BASE_MS, type RetryBudget } from './retry-budget.js'
+import type { Thrift } from './retry-controller.js'
+import type { Session } from './session.js'
+
+/** After so long without an answer, somebody asks whether the member is there at all. */
+const SUSPECT_MS = 250
+/** A refusal that took this long means that the member stalled, not that it sheds load. */
+const STALL_MS = 1_000
+/** Unanswered requests of one client. Renewals and releases are accepted beyond it. */
+const CALLS_MAX = 65_536
+
+/** A refusal of this member, not of the cluster: another one may do. */
+const ELSEWHERE: ReadonlySet<ErrorCode> = new Set(['NO_QUORUM', 'SHUTTING_DOWN'])
+
+/** Sent while the client closes. */
+const GOODBYES: ReadonlySet<number> = new Set([OP.cancelWait, OP.release, OP.workerLeave])
+
+export interface CallsParts {
+  readonly clocks: Clocks
+  readonly timeline: Timeline
+  readonly wheel: DeadlineWheel
+  readonly session: Session
+  readonly contact: Contact
+  readonly thrift: Thrift
+  readonly journal: Journal
+  /** An attempt without an answer for so long is made again, budget permitting. */
+  readonly attemptMs: number
+  /** Of requests that say nothing of their own. */
+  readonly criticality: Criticality
+  /** Calls wait for the cluster time: ask for it, then call timed(). */
+  readonly askTime: () => void
+}
+
+export class Calls implements CallTable {
+  readonly #parts: CallsParts
+  readonly #outbox: Outbox
+  readonly #byId = new Map<number, Call>()
+  /** Ids that answers still refer to after their request was answered: watches. */
+  readonly #reserved = new Set<number>()
+  readonly #vigil: Vigil
+  readonly #turnedBack: TurnedBack
+  readonly #restraint: Restraint
+  /** Those whose pause is over, and that only lack the budget for their next attempt. */
+  readonly #poor = new Set<Call>()
+  #lastId = 0
+  #closed = false
+  /** Called when the last request has its answer. */
+  whenIdle: (() => void) | null = null
+
+  constructor(parts: CallsParts) {
+    this.#parts = parts
+    this.#restraint = new Restraint(parts.session.seed)
+    this.#turnedBack = new TurnedBack(parts.clocks)
+    this.#vigil = new Vigil((on) => {
+      parts.contact.hold(on)
+      parts.wheel.hold(on)
+    })
+    this.#outbox = new Outbox({
+      ...parts,
+      sent: (call, nowMs) => this.#sent(call, nowMs),
+      unsendable: (call, error) =>
+        this.#fail(call, new LeaseholdError('INVALID_ARGUMENT', error.message, { executed: call.executed })),
+    })
+  }
+
+  /** Requests without an answer. */
+  get size(): number {
+    return this.#byId.size
+  }
+
+  /** Hands a call in. `startMs`: not before then (it is itself a retry, and pays for it). Its end is told by answered() or failed(), later. */
+  submit(call: Call, deadlineMs: number, startMs = 0): void {
+    const { criticality, journal } = this.#parts
+    journal.asked(call)
+    call.criticality = weightOf(call.op, call.criticality ?? criticality)
+    const refusal = this.#refusalOf(call)
+    if (refusal !== null) {
+      journal.gaveUp(call, refusal.code)
+      this.#turnedBack.add(call, refusal)
+      return
+    }
+    call.id = this.#newId()
+    call.table = this
+    call.deadlineMs = deadlineMs
+    call.timeoutMs = deadlineMs - this.#parts.clocks.monotonicMs()
+    this.#byId.set(call.id, call)
+    if (call.holds) this.#vigil.enter()
+    if (startMs > 0) {
+      call.state = STATE.backoff
+      this.#parts.wheel.set(call, Math.min(startMs, deadlineMs))
+    } else {
+      this.#parts.wheel.set(call, deadlineMs)
+      this.#outbox.add(call)
+    }
+  }
+
+  /** Its caller gives up: no answer is told. Safe for a call that has ended. */
+  withdraw(call: Call): void {
+    if (call.id === 0 || this.#byId.get(call.id) !== call) return
+    this.#remove(call)
+    this.#parts.journal.gaveUp(call, 'ABORTED')
+    this.#outbox.schedule()
+  }
+
+  /** Whether the process stays alive for this call's answer. */
+  setHolds(call: Call, on: boolean): void {
+    if (call.holds === on) return
+    call.holds = on
+    if (this.#byId.get(call.id) !== call) return
+    on ? this.#vigil.enter() : this.#vigil.leave()
+  }
+
+  /** Keeps the process alive as long as somebody waits for what no request stands for: the next event of a watch. */
+  setAwake(who: object, on: boolean): void {
+    if (this.#vigil.set(who, on) && on) this.#parts.contact.listen()
+  }
+
+  /** The cluster time is known, or cannot be had. */
+  timed(error: LeaseholdError | null): void {
+    if (error === null) {
+      this.#outbox.timed()
+      return
+    }
+    const { code, message, retryAfterMs } = error
+    for (const call of this.#outbox.takeUntimed())
+      this.#fail(call, new LeaseholdError(code, message, { executed: call.executed, retryAfterMs }))
+  }
+
+  /** Keeps a watch's id from being given to another request. */
+  reserve(id: number): void {
+    this.#reserved.add(id)
+  }
+  free(id: number): void {
+    this.#reserved.delete(id)
+  }
+
+  /** Whether a request stands in a queue, or somebody waits for an event: the member has the word. */
+  get listening(): boolean {
+    if (this.#vigil.any) return true
+    for (const call of this.#byId.values()) if (call.state === STATE.queued) return true
+    return false
+  }
+
+  /** Nobody waits for anything but to be told of pools. */
+  get idle(): boolean {
+    if (this.#vigil.any) return false
+    for (const call of this.#byId.values()) if (call.op !== OP.poolWatch) return false
+    return true
+  }
+
+  /** There is a connection: what was under way when the last one went is sent again, for one token of each budget. */
+  opened(): void {
+    this.#restraint.forget()
+    const nowMs = this.#parts.clocks.monotonicMs()
+    const paid = new Map<RetryBudget, boolean>()
+    for (const call of this.#byId.values()) {
+      if (call.state !== STATE.stranded) continue
+      const budget = this.#parts.thrift.budgetOf(call)
+      if (!paid.has(budget)) paid.set(budget, budget.spend(nowMs))
+      if (paid.get(budget)) this.#outbox.add(call)
+      else this.#waitForBudget(call, nowMs)
+    }
+    this.#outbox.timed()
+    this.#outbox.schedule()
+  }
+
+  /** The connection is gone. */
+  lost(): void {
+    this.#outbox.lost()
+    for (const call of this.#byId.values()) {
+      if (call.state === STATE.sent || call.state === STATE.queued) this.#strand(call)
+    }
+    if (this.#byId.size > 0) this.#parts.contact.want()
+  }
+
+  /** The cluster will not have this client. */
+  refused(code: ErrorCode, detail: string, retryable: boolean): void {
+    for (const call of [...this.#byId.values()])
+      this.#fail(call, new LeaseholdError(code, detail, { executed: call.executed, retryable }))
+  }
+
+  replies(replies: readonly WireReply[]): void {
+    const nowMs = this.#parts.clocks.monotonicMs()
+    for (const [id, attempt, code, fields] of replies) {
+      const call = this.#byId.get(id)
+      if (call !== undefined) this.#reply(call, attempt, code, fields, nowMs)
+    }
+    this.#outbox.schedule()
+  }
+
+  /** Fails every call; those that say goodbye (cancels, releases) only with `all`, after which none is taken any more. */
+  close(all: boolean): void {
+    this.#closed = all
+    for (const call of [...this.#byId.values()]) {
+      if (all || !GOODBYES.has(call.op)) this.#fail(call, closed(call.executed))
+    }
+  }
+
+  /** A call's moment has come: its deadline, the end of an attempt's patience, or of a pause. */
+  due(call: Call, nowMs: number): void {
+    if (nowMs >= call.deadlineMs) {
+      this.#expire(call, nowMs)
+      return
+    }
+    if (call.state === STATE.backoff) {
+      this.#again(call, nowMs)
+      return
+    }
+    if (call.state === STATE.sent || call.state === STATE.queued) {
+      this.#parts.contact.suspect()
+      const { attemptMs, thrift } = this.#parts
+      if (call.state === STATE.sent && nowMs < call.sentMs + attemptMs) {
+        this.#parts.wheel.set(call, Math.min(call.deadlineMs, call.sentMs + attemptMs, nowMs + SUSPECT_MS))
+        return
+      }
+      const waitMs = thrift.waitMs(call, nowMs)
+      // Without budget the attempt stays in flight: its answer may still come, and its slot must not admit more.
+      if (waitMs > 0) this.#parts.wheel.set(call, Math.min(call.deadlineMs, nowMs + waitMs))
+      else if (call.patient) this.#backOff(call, nowMs, thrift.pauseMs(call, nowMs, 0))
+      else this.#again(call, nowMs)
+      return
+    }
+    this.#parts.wheel.set(call, call.deadlineMs)
+  }
+
+  #expire(call: Call, nowMs: number): void {
+    const congested = call.queue?.congested === true && this.#parts.contact.open
+    if (congested) this.#outbox.expired(call, nowMs)
+    if (congested && call.state === STATE.ready) {
+      const detail =
+        'timed out in the send queue: the member is overloaded; send fewer requests at once, or raise the timeout'
+      this.#fail(call, overloaded(detail, { executed: call.executed, retryAfterMs: STALL_MS }))
+    } else this.#fail(call, this.errorOf(call))
+    this.#outbox.schedule()
+  }
+
+  /** Why a call has no answer: the last refusal, or else that nobody answered. */
+  errorOf(call: Call): LeaseholdError {
+    return noAnswer(call, this.#parts.contact)
+  }
+
+  #reply(call: Call, attempt: number, code: number, fields: readonly unknown[], nowMs: number): void {
+    const mark = call.markOf(attempt)
+    if (mark === null) return
+    if (code === QUEUED) {
+      this.#queued(call, attempt, nowMs)
+      return
+    }
+    const error = code === OK || code === OFFERED ? null : errorOfWire(code)
+    if (error !== null && fateOf(error) !== 'yes') {
+      this.#turnedAway(call, attempt, error, fields)
+      return
+    }
+    const { contact, journal, thrift } = this.#parts
+    thrift.budgetOf(call).success()
+    this.#accepted(call, nowMs)
+    contact.served()
+    this.#remove(call)
+    if (this.#poor.size > 0) this.#relieve()
+    journal.answered(call, code)
+    call.answered(code, fields, mark)
+  }
+
+  #accepted(call: Call, nowMs: number): void {
+    if (call.queued) return
+    this.#restraint.accepted(call)
+    call.queue!.accepted(nowMs - call.sentMs)
+    // The window avoids refusals, so a backlog behind it is what remains of the overload.
+    if (call.queue!.congested) this.#parts.contact.overloaded()
+  }
+
+  /** The cluster serves again: those who only saved its strength go on together, in one frame. */
+  #relieve(): void {
+    for (const call of this.#poor) {
+      this.#parts.wheel.set(call, call.deadlineMs)
+      this.#outbox.add(call)
+    }
+    this.#poor.clear()
+  }
+
+  #queued(call: Call, attempt: number, nowMs: number): void {
+    this.#accepted(call, nowMs)
+    call.queued = true
+    if (attempt !== call.attempt || call.state !== STATE.sent) return
+    this.#outbox.setState(call, STATE.queued)
+    this.#parts.contact.served()
+    this.#parts.contact.listen()
+    if (this.#poor.size > 0) this.#relieve()
+    const patienceMs = call.queuedForMs() + this.#parts.attemptMs
+    this.#parts.wheel.set(call, Math.min(call.deadlineMs, nowMs + patienceMs))
+  }
+
+  #turnedAway(call: Call, attempt: number, code: ErrorCode, fields: readonly unknown[]): void {
+    const detail = typeof fields[0] === 'string' ? fields[0] : ''
+    const retryAfterMs = typeof fields[1] === 'number' && fields[1] > 0 ? fields[1] : 0
+    const nowMs = this.#parts.clocks.monotonicMs()
+    call.refusal = { code, detail, retryAfterMs, more: fields.slice(2) }
+    this.#parts.journal.refused(code)
+    if (fateOf(code) === 'no') call.open--
+    if (code === 'OVERLOADED') this.#parts.contact.overloaded()
+    if (attempt !== call.attempt || call.state === STATE.backoff || call.state === STATE.ready) return
+    if (code === 'OVERLOADED') {
+      this.#outbox.refused(nowMs)
+      if (this.#requeue(call, nowMs, retryAfterMs)) return
+      this.#restraint.refused(call, nowMs)
+    }
+    if (!ERRORS[code].retryable) {
+      this.#fail(call, this.errorOf(call))
+      return
+    }
+    if (ELSEWHERE.has(code) && this.#parts.contact.leave(detail)) {
+      this.#strand(call)
+      return
+    }
+    const { thrift } = this.#parts
+    // An outage may end at any moment, so the backoff leaves time for another attempt.
+    const pauseMsMax =
+      code === 'OVERLOADED'
+        ? Number.POSITIVE_INFINITY
+        : Math.max((call.deadlineMs - nowMs) / 2, retryAfterMs, BACKOFF_BASE_MS)
+    const pauseMs = Math.min(thrift.pauseMs(call, nowMs, retryAfterMs), pauseMsMax)
+    const poor =
+      !thrift.waitsForBudget(call) && (thrift.waitMs(call, nowMs) > 0 || this.#restraint.forbidsRetry(call, nowMs))
+    // The next answer takes as long as this one did, unless the member stalled.
+    const tookMs = nowMs - call.sentMs
+    const answeredMs = nowMs + pauseMs + (tookMs < STALL_MS ? tookMs : 0)
+    if (poor || answeredMs >= call.deadlineMs) this.#fail(call, this.errorOf(call))
+    else this.#backOff(call, nowMs, pauseMs)
+  }
+
+  /**
+   * A call that was refused because of this client's own burst, or of a stall, goes back into its queue and costs no budget.
+   * That cannot become a retry storm: the window shrinks, so each further attempt needs an answer or a pause first.
+   */
+  #requeue(call: Call, nowMs: number, retryAfterMs: number): boolean {
+    const { thrift, wheel } = this.#parts
+    if (!this.#outbox.paces(call) || thrift.isOnce(call) || call.criticality === CRITICALITY.sheddable) return false
+    const stalled = nowMs - call.sentMs >= STALL_MS
+    if (!stalled && !call.queue!.bursting) return false
+    const resumeMs = nowMs + thrift.pauseMs(call, nowMs, retryAfterMs)
+    call.refusal = null
+    wheel.set(call, call.deadlineMs)
+    if (call.queue!.bursting) this.#outbox.requeue(call, resumeMs)
+    else this.#outbox.add(call)
+    return true
+  }
+
+  /** Why it is not even sent, or null. */
+  #refusalOf(call: Call): LeaseholdError | null {
+    if (this.#closed) return closed('no')
+    if (this.#byId.size >= CALLS_MAX && classOf(call.op, 1) > CLASS.release) {
+      const detail = `more than ${CALLS_MAX} requests of this client wait for an answer`
+      return new LeaseholdError('LIMIT_REACHED', detail, { executed: 'no' })
+    }
+    const heldBack = this.#restraint.judge(call, this.#parts.clocks)
+    if (heldBack !== null) this.#parts.journal.heldBack++
+    return heldBack
+  }
+
+  #waitForBudget(call: Call, nowMs: number): void {
+    this.#backOff(call, nowMs, this.#parts.thrift.budgetOf(call).waitMs(nowMs))
+    this.#poor.add(call)
+  }
+
+  #backOff(call: Call, nowMs: number, pauseMs: number): void {
+    this.#outbox.setState(call, STATE.backoff)
+    this.#parts.wheel.set(call, Math.min(call.deadlineMs, nowMs + pauseMs))
+  }
+
+  /** It is sent again with the next connection, if at all. */
+  #strand(call: Call): void {
+    if (this.#parts.thrift.isOnce(call)) {
+      this.#fail(call, this.errorOf(call))
+      return
+    }
+    this.#outbox.setState(call, STATE.stranded)
+    this.#parts.wheel.set(call, call.deadlineMs)
+  }
+
+  /** The pause is over: another attempt, if the budget has it. Otherwise it waits for the budget, or fails. */
+  #again(call: Call, nowMs: number): void {
+    const waited = this.#poor.delete(call)
+    if (this.#parts.thrift.spend(call, nowMs)) {
+      this.#parts.wheel.set(call, call.deadlineMs)
+      this.#outbox.add(call)
+    } else if (waited || this.#parts.thrift.waitsForBudget(call)) this.#waitForBudget(call, nowMs)
+    else this.#fail(call, this.errorOf(call))
+  }
+
+  #sent(call: Call, nowMs: number): void {
+    const { attemptMs, journal, wheel } = this.#parts
+    journal.sent(call)
+    wheel.set(call, Math.min(call.deadlineMs, nowMs + Math.min(attemptMs, SUSPECT_MS)))
+  }
+
+  #fail(call: Call, error: LeaseholdError): void {
+    this.#remove(call)
+    this.#parts.journal.gaveUp(call, error.code)
+    call.failed(error)
+  }
+
+  #remove(call: Call): void {
+    this.#byId.delete(call.id)
+    this.#poor.delete(call)
+    this.#outbox.setState(call, STATE.idle)
+    this.#parts.wheel.clear(call)
+    if (call.holds) this.#vigil.leave()
+    if (this.#byId.size === 0) this.whenIdle?.()
+  }
+
+  #newId(): number {
+    do this.#lastId = (this.#lastId + 1) >>> 0
+    while (this.#lastId === 0 || this.#byId.has(this.#lastId) || this.#reserved.has(this.#lastId))
+    return this.#lastId
+  }
+}

@@ -1,0 +1,80 @@
+/**
+ * Dials an endpoint that has no alternative. If it accepts the connection and stays silent, it is either a member working through
+ * a crowd, or a frozen one behind a load balancer or a DNS name. So the first socket keeps its place, a second one is tried at
+ * doubling intervals, and the first to get a response is used.
+ */
+import type { Clocks, Timer } from '../time/clocks.js'
+import type { Dial, Socket, SocketEvents } from './socket.js'
+
+/** A busy member sends its first response sooner than this. */
+const HEDGE_MS = 2_000
+
+export function hedgedDial(dial: Dial, clocks: Clocks): Dial {
+  return (endpoint, events) => {
+    let held = false
+    let timer: Timer | null = null
+    let hedge: Socket | null = null
+    /** The socket whose events count: the first one, until the hedge gets a response. */
+    let current = open()
+
+    function open(): Socket {
+      const responded = (): boolean => {
+        if (socket === hedge) [current, hedge] = [hedge, current]
+        if (socket === current) stopHedging()
+        return socket === current
+      }
+      const filtered: SocketEvents = {
+        reached: () => {
+          if (socket !== current) return
+          hedgeAfter(HEDGE_MS, HEDGE_MS)
+          events.reached?.()
+        },
+        inLine: () => responded() && events.inLine?.(),
+        opened: () => responded() && events.opened(),
+        refused: (code, detail) => responded() && events.refused?.(code, detail),
+        message: (bytes) => socket === current && events.message(bytes),
+        pong: () => socket === current && events.pong(),
+        ended: (why) => {
+          if (socket !== current) return
+          stopHedging()
+          events.ended(why)
+        },
+      }
+      const socket = dial(endpoint, filtered)
+      socket.hold(held)
+      return socket
+    }
+
+    function hedgeAfter(delayMs: number, elapsedMs: number): void {
+      timer = clocks.after(delayMs, () => {
+        hedge?.terminate()
+        hedge = open()
+        hedgeAfter(elapsedMs, 2 * elapsedMs)
+      })
+    }
+
+    function stopHedging(): void {
+      timer?.cancel()
+      hedge?.terminate()
+      hedge = null
+    }
+
+    return {
+      send: (bytes) => current.send(bytes),
+      ping: () => current.ping(),
+      close: () => {
+        stopHedging()
+        current.close()
+      },
+      terminate: () => {
+        stopHedging()
+        current.terminate()
+      },
+      hold: (on) => {
+        held = on
+        current.hold(on)
+        hedge?.hold(on)
+      },
+    }
+  }
+}

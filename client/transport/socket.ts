@@ -1,0 +1,169 @@
+/**
+ * A WebSocket behind the few words that a connection needs, so that tests and simulations can bring sockets of their own.
+ * Never keeps a process alive unless it is told to, and never compresses.
+ */
+
+import './require-shim.js'
+import type { ClientRequest, IncomingMessage } from 'node:http'
+import type { LookupFunction } from 'node:net'
+import type { SecureContext } from 'node:tls'
+import { ERRORS, type ErrorCode, LIMITS, LINE_HEADER, LINE_PROTOCOL } from '@leasehold/protocol'
+import { WebSocket } from 'ws'
+import { patientLookup, RotatingLookup } from './dns-lookup.js'
+import { takeBack } from './require-shim.js'
+import { distrust, type Trust } from './tls-context.js'
+
+takeBack()
+
+export interface SocketEvents {
+  /** The machine has taken the connection: somebody may greet, or not. */
+  reached?(): void
+  /** The member says that this client stands in line, and is to wait. */
+  inLine?(): void
+  opened(): void
+  /** One binary message. Bytes are the receiver's own. */
+  message(bytes: Uint8Array): void
+  pong(): void
+  /** The member will not have this client; `ended` follows. */
+  refused?(code: ErrorCode, detail: string): void
+  /** Once, at the end, whatever happened before. Nothing follows. */
+  ended(why: string): void
+}
+
+export interface Socket {
+  /** Ignored when the socket is not open. The bytes belong to the socket from now on. */
+  send(bytes: Uint8Array): void
+  ping(): void
+  /** Says goodbye; `ended` follows. Safe to call twice. */
+  close(): void
+  /** Ends at once; `ended` follows. Safe to call twice. */
+  terminate(): void
+  /** Whether this socket keeps the process alive. */
+  hold(on: boolean): void
+}
+
+/** Begins to connect to a member's session. Never throws, and calls no event before it has returned. `trust`: over TLS. */
+export type Dial = (endpoint: string, events: SocketEvents, trust?: Trust) => Socket
+
+const CLOSE_MS = 1_000
+/** Of an answer that is no session, so much is read. */
+const ANSWER_CHARS_MAX = 4_096
+/** Trying again would not help. */
+const UNWELCOME: ReadonlySet<ErrorCode> = new Set(['UNAUTHENTICATED', 'FORBIDDEN'])
+const SESSION_PATH = '/v1/session'
+
+interface Holdable {
+  ref?(): unknown
+  unref?(): unknown
+}
+
+/** Node's `LookupFunction`, without its name, so that programs without Node's types compile. */
+type Lookup = (hostname: string, options: never, found: never) => void
+
+/** A `Dial` that resolves names with `lookup`. Each connection to a name starts at the address after the last one used. */
+export function webSocketDialer(lookup: Lookup): Dial {
+  const addresses = new RotatingLookup(lookup as LookupFunction)
+  return (endpoint, events, trust) => connect(addresses, endpoint, events, trust)
+}
+
+export const dialWebSocket: Dial = webSocketDialer(patientLookup())
+
+function optionsOf(url: URL, addresses: RotatingLookup, events: SocketEvents, trust: Trust | undefined) {
+  const isSecure = url.protocol === 'https:' || url.protocol === 'wss:'
+  return {
+    perMessageDeflate: false,
+    maxPayload: LIMITS.replyBytesMax,
+    skipUTF8Validation: true,
+    closeTimeout: CLOSE_MS,
+    lookup: addresses.lookupFor(url.host),
+    // Falls back to the next address if one refuses the connection or is unreachable.
+    autoSelectFamily: true,
+    ALPNProtocols: ['http/1.1', LINE_PROTOCOL],
+    ...(trust !== undefined && isSecure && { secureContext: trust.context as SecureContext }),
+    headers: { [LINE_HEADER]: '1' },
+    finishRequest: (request: ClientRequest) => {
+      request.once('socket', (socket) =>
+        socket.once('connect', () => {
+          addresses.connected(url.host, socket.remoteAddress)
+          events.reached?.()
+        }),
+      )
+      request.on('information', ({ statusCode }) => {
+        if (statusCode === 102) events.inLine?.()
+      })
+      request.end()
+    },
+  }
+}
+
+function connect(addresses: RotatingLookup, endpoint: string, events: SocketEvents, trust?: Trust): Socket {
+  const url = new URL(SESSION_PATH, endpoint)
+  const ws = new WebSocket(url, optionsOf(url, addresses, events, trust))
+  let raw: Holdable | null = null
+  let held = false
+  let why = 'closed'
+  /** The member itself said why. */
+  let told = false
+  const hold = (on: boolean) => {
+    held = on
+    if (on) raw?.ref?.()
+    else raw?.unref?.()
+  }
+  ws.on('upgrade', (response) => {
+    raw = response.socket
+    hold(held)
+  })
+  ws.on('open', () => events.opened())
+  ws.on('message', (data, isBinary) => {
+    if (isBinary && data instanceof Uint8Array) return events.message(data)
+    why = 'the server sent text'
+    ws.terminate()
+  })
+  ws.on('pong', () => events.pong())
+  ws.on('error', (error) => {
+    if (!told) why = distrust(error) ?? (error.message || String((error as { code?: unknown }).code ?? error.name))
+  })
+  ws.on('unexpected-response', (_request, response) => {
+    heard(response, (code, detail) => {
+      if (code !== null && UNWELCOME.has(code)) events.refused?.(code, detail)
+      ws.terminate()
+      why = detail
+      told = true
+    })
+  })
+  ws.on('close', (code) => events.ended(code === 1006 || code === 1005 ? why : `${why} (${code})`))
+  return {
+    send: (bytes) => {
+      if (ws.readyState === WebSocket.OPEN) ws.send(bytes)
+    },
+    ping: () => {
+      if (ws.readyState === WebSocket.OPEN) ws.ping()
+    },
+    close: () => ws.close(),
+    terminate: () => ws.terminate(),
+    hold,
+  }
+}
+
+/** What a member says that opens no session: mostly a problem document. Calls `done` once. */
+function heard(response: IncomingMessage, done: (code: ErrorCode | null, detail: string) => void): void {
+  let text = ''
+  response.setEncoding('utf8')
+  response.on('data', (chunk: string) => {
+    text = (text + chunk).slice(0, ANSWER_CHARS_MAX)
+  })
+  response.on('error', () => {})
+  response.once('close', () => {
+    const { code, detail = text.trim() } = problemIn(text)
+    const known = code !== undefined && Object.hasOwn(ERRORS, code) ? (code as ErrorCode) : null
+    done(known, `the server answered ${response.statusCode}${detail === '' ? '' : `: ${detail}`}`)
+  })
+}
+
+function problemIn(text: string): { readonly code?: string; readonly detail?: string } {
+  try {
+    return JSON.parse(text) ?? {}
+  } catch {
+    return {}
+  }
+}

@@ -1,0 +1,143 @@
+/**
+ * Whom a client trusts, and what it shows of itself, over TLS. Files are read again when a connection is made; what was good before stays in use.
+ * Never reads anything between connections.
+ */
+import { createPrivateKey, X509Certificate } from 'node:crypto'
+import { readFileSync } from 'node:fs'
+import { createSecureContext } from 'node:tls'
+import {
+  type Authorities,
+  asciiOfFile,
+  CertificateReader,
+  type Identity,
+  type PemFile,
+  secretlessPath,
+  TlsFault,
+  trustStoreOf,
+} from '@leasehold/protocol'
+import { LRUCache } from 'lru-cache'
+import { LeaseholdError } from '../errors.js'
+import type { TlsOptions } from '../types.js'
+
+/** Files are not read more often than this, however many connections are tried. */
+const LOOK_MS = 1_000
+/** Clients of one process with the same files share what is made of them: each is larger than a client. */
+const loaded = new LRUCache<string, Loaded>({ max: 8 })
+const contexts = new LRUCache<string, SecureContext>({ max: 8 })
+
+const reader = new CertificateReader({ X509Certificate, createPrivateKey, createSecureContext, atob, btoa })
+
+/** Node's own, without its name: programs that have no types of Node compile as well. */
+export type SecureContext = object
+
+interface Loaded {
+  readonly authorities: Authorities<X509Certificate> | undefined
+  readonly identity: Identity<X509Certificate> | undefined
+}
+
+export class Trust {
+  readonly #options: TlsOptions
+  readonly #warn: (detail: string) => void
+  readonly #nowMs: () => number
+  #loaded: Loaded
+  #context: SecureContext
+  #lookedMs: number
+  #warned = ''
+
+  /** Throws INVALID_ARGUMENT, which names the file. */
+  constructor(options: TlsOptions, warn: (detail: string) => void, nowMs: () => number) {
+    this.#options = options
+    this.#warn = warn
+    this.#nowMs = nowMs
+    try {
+      this.#loaded = load(options)
+    } catch (error) {
+      if (!(error instanceof TlsFault)) throw error
+      throw new LeaseholdError('INVALID_ARGUMENT', error.message, { executed: 'no' })
+    }
+    this.#context = contextOf(this.#loaded)
+    this.#lookedMs = nowMs()
+  }
+
+  /** For a connection that is made now. */
+  get context(): SecureContext {
+    if (this.#nowMs() - this.#lookedMs < LOOK_MS) return this.#context
+    this.#lookedMs = this.#nowMs()
+    this.#reload()
+    this.#context = contextOf(this.#loaded)
+    return this.#context
+  }
+
+  /** The CA file and the certificate are replaced independently, so a fault in one does not hold back the other. */
+  #reload(): void {
+    const faults: string[] = []
+    const reread = <T>(previous: T | undefined, again: (previous: T) => T): T | undefined => {
+      try {
+        return previous && again(previous)
+      } catch (error) {
+        faults.push((error as Error).message)
+        return previous
+      }
+    }
+    const file = (name: keyof TlsOptions) => read(this.#options, name)!
+    const nowMs = Date.now()
+    const authorities = reread(this.#loaded.authorities, (previous) => reader.authorities(file('ca'), nowMs, previous))
+    const identity = reread(this.#loaded.identity, (previous) =>
+      reader.identity(file('cert'), file('key'), { uses: ['client'], nowMs, authorities, previous }),
+    )
+    this.#loaded = { authorities, identity }
+    const message = faults.join('; ')
+    if (message !== '' && message !== this.#warned) this.#warn(`${message}; what was read before stays in use`)
+    this.#warned = message
+  }
+}
+
+/** Throws TlsFault. */
+function load(options: TlsOptions): Loaded {
+  const [ca, cert, key] = [read(options, 'ca'), read(options, 'cert'), read(options, 'key')]
+  const name = JSON.stringify([ca, cert, key])
+  const known = loaded.get(name)
+  if (known !== undefined) return known
+  const nowMs = Date.now()
+  const authorities = ca && reader.authorities(ca, nowMs)
+  // The extended key usage is left to the server: a client with a credential needs no usable certificate.
+  const made = { authorities, identity: cert && key && reader.identity(cert, key, { uses: [], nowMs, authorities }) }
+  loaded.set(name, made)
+  return made
+}
+
+function contextOf({ authorities, identity }: Loaded): SecureContext {
+  const options = { ...(authorities && { ca: trustStoreOf(authorities, Date.now()) }), ...identity?.pem }
+  const name = JSON.stringify(options)
+  const context = contexts.get(name) ?? createSecureContext(options)
+  contexts.set(name, context)
+  return context
+}
+
+/** Throws TlsFault. */
+function read(options: TlsOptions, name: keyof TlsOptions): PemFile | undefined {
+  const value = options[name]
+  if (value === undefined) return undefined
+  const option = `tls.${name}`
+  if (value instanceof Uint8Array) return { path: option, text: asciiOfFile(Buffer.from(value).toString('latin1')) }
+  if (/-----BEGIN |^\s*\{\s*"/.test(value)) return { path: option, text: value }
+  const path = `${option} ${secretlessPath(value)}`
+  try {
+    return { path, text: asciiOfFile(readFileSync(value, 'latin1')) }
+  } catch (error) {
+    throw new TlsFault(`${path}: cannot be read (${(error as NodeJS.ErrnoException).code})`)
+  }
+}
+
+const UNKNOWN: ReadonlySet<unknown> = new Set([
+  ...['DEPTH_ZERO_SELF_SIGNED_CERT', 'SELF_SIGNED_CERT_IN_CHAIN', 'UNABLE_TO_VERIFY_LEAF_SIGNATURE'],
+  ...['UNABLE_TO_GET_ISSUER_CERT', 'UNABLE_TO_GET_ISSUER_CERT_LOCALLY', 'CERT_SIGNATURE_FAILURE'],
+])
+
+/** Why a connection failed, where the words of TLS do not say what to do; null where they do, or it is about something else. */
+export function distrust(error: Error): string | null {
+  const { code, message } = error as NodeJS.ErrnoException
+  if (UNKNOWN.has(code))
+    return `the member's certificate is of an authority that is not known here: name it in tls.ca (${message})`
+  return code === 'EPROTO' && /wrong version|too long/.test(message) ? 'the member speaks no TLS: say http://' : null
+}

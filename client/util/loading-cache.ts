@@ -1,0 +1,104 @@
+/**
+ * A cache: what was asked for, kept for a while. A key is asked for once at a time for all who want it, and each of them waits no longer than he wants to.
+ * How old an answer may be is for its users to say. Nothing depends on it: it is bounded, and without it the same questions are asked more often.
+ */
+import { LRUCache } from 'lru-cache'
+import type { Core } from '../core/context.js'
+import { LeaseholdError, noAnswer } from '../errors.js'
+import type { AskOptions } from '../rpc/request.js'
+import type { CacheCounts } from '../stats/recorder.js'
+import { within } from '../time/sleep.js'
+
+/** After a question beside the use of an old answer has failed, no other is asked so for as long: somebody has too much to do already. */
+const REST_MS = 1_000
+
+/** One question for all who wait for its answer. It is called off when nobody does any more. */
+interface Flight<Entry> {
+  readonly answer: Promise<Entry>
+  readonly stop: AbortController
+  waiting: number
+}
+
+export interface ShelfParts<Entry> {
+  readonly core: () => Core
+  readonly max: number
+  readonly counts: CacheCounts
+  readonly ask: (key: string, options: AskOptions) => Promise<Entry>
+}
+
+/** Bounds a cache as `max` does, which would take the room for all entries at once: most clients never use theirs. */
+export const atMost = (entries: number) => ({ maxSize: entries, sizeCalculation: () => 1 })
+
+export class Shelf<Entry extends object> {
+  readonly #parts: ShelfParts<Entry>
+  readonly #kept: LRUCache<string, Entry>
+  readonly #flights = new Map<string, Flight<Entry>>()
+  #restUntilMs = Number.NEGATIVE_INFINITY
+
+  constructor(parts: ShelfParts<Entry>) {
+    this.#parts = parts
+    this.#kept = new LRUCache(atMost(parts.max))
+  }
+
+  get size(): number {
+    return this.#kept.size
+  }
+
+  get(key: string): Entry | undefined {
+    return this.#kept.get(key)
+  }
+  set(key: string, entry: Entry): void {
+    this.#kept.set(key, entry)
+  }
+
+  /** What was kept does. */
+  hit(): void {
+    this.#parts.counts.hits++
+  }
+
+  /** It does not: asks, or waits for the answer that is on its way. */
+  async fetch(key: string, options: AskOptions): Promise<Entry> {
+    this.#parts.counts.misses++
+    const core = this.#parts.core()
+    const flight = this.#flights.get(key) ?? this.#begin(key, options)
+    flight.waiting++
+    try {
+      const late = () => noAnswer({ executed: 'unknown', refusal: null }, core.contact)
+      return await within(core, flight.answer, options, late, () => 'unknown')
+    } finally {
+      if (--flight.waiting === 0) this.#callOff(key, flight)
+    }
+  }
+
+  /** What was kept does, and will soon be too old: asks beside its use. */
+  refresh(key: string): void {
+    const { clocks, timeoutMs } = this.#parts.core()
+    if (this.#flights.has(key) || clocks.monotonicMs() < this.#restUntilMs) return
+    const flight = this.#begin(key, { timeoutMs })
+    flight.waiting++
+    flight.answer.catch((error: unknown) => {
+      if (error instanceof LeaseholdError && error.retryable) this.#restUntilMs = clocks.monotonicMs() + REST_MS
+    })
+  }
+
+  #begin(key: string, { timeoutMs, criticality }: AskOptions): Flight<Entry> {
+    const stop = new AbortController()
+    // Others may join, and have more time than the first.
+    const untilMs = Math.max(timeoutMs, this.#parts.core().timeoutMs)
+    const answer = this.#parts.ask(key, { signal: stop.signal, timeoutMs: untilMs, criticality })
+    const flight = { answer, stop, waiting: 0 }
+    this.#flights.set(key, flight)
+    const landed = () => this.#land(key, flight)
+    answer.then(landed, landed)
+    return flight
+  }
+
+  #callOff(key: string, flight: Flight<Entry>): void {
+    this.#land(key, flight)
+    flight.stop.abort()
+  }
+
+  #land(key: string, flight: Flight<Entry>): void {
+    if (this.#flights.get(key) === flight) this.#flights.delete(key)
+  }
+}

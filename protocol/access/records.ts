@@ -1,0 +1,100 @@
+/**
+ * Changes of keys and roles, and how the log holds them. Each is safe to repeat, so none has a request token.
+ *
+ *   [34, principal, 'init' or 'rescue', hash]        [34, principal, 'keyCreate', hash, owner, then its roles]
+ *   [34, principal, 'keyRevoke', id]                 [34, principal, 'roleDelete', name]
+ *   [34, principal, 'roleSet', name, principals with spaces between or null, then prefix and bits of each rule, or null]
+ */
+
+import { OP } from '../ops.js'
+import { ProtocolError } from '../protocol-error.js'
+import { checkCount, checkInteger, checkText } from '../validate/checks.js'
+import { describe } from '../validate/text.js'
+import { type Rule, VERBS } from './access.js'
+
+export type AccessChange =
+  /** Gives `admin` this key and every right: `init` only while access is off, `rescue` at any time. */
+  | { readonly kind: 'init' | 'rescue'; readonly hash: string }
+  /** The owner gets these roles beside those that he has. */
+  | { readonly kind: 'keyCreate'; readonly hash: string; readonly owner: string; readonly roles: readonly string[] }
+  | { readonly kind: 'keyRevoke'; readonly id: string }
+  | {
+      readonly kind: 'roleSet'
+      readonly name: string
+      /** Null: they stay. */
+      readonly rules: readonly Rule[] | null
+      /** Null: those who have it keep it. */
+      readonly principals: readonly string[] | null
+    }
+  | { readonly kind: 'roleDelete'; readonly name: string }
+
+export interface AccessCommand {
+  readonly op: typeof OP.accessChange
+  readonly principal: string
+  readonly change: AccessChange
+}
+
+export function accessFields({ op, principal, change }: AccessCommand): readonly unknown[] {
+  const head = [op, principal, change.kind]
+  switch (change.kind) {
+    case 'init':
+    case 'rescue':
+      return [...head, change.hash]
+    case 'keyCreate':
+      return [...head, change.hash, change.owner, ...change.roles]
+    case 'keyRevoke':
+      return [...head, change.id]
+    case 'roleSet':
+      return [
+        ...head,
+        change.name,
+        change.principals?.join(' ') ?? null,
+        ...(change.rules === null ? [null] : ruleFields(change.rules)),
+      ]
+    case 'roleDelete':
+      return [...head, change.name]
+  }
+}
+
+/** Throws ProtocolError for what is no change of this version. */
+export function accessOfFields(f: readonly unknown[]): AccessCommand {
+  return { op: OP.accessChange, principal: checkText(f[1], 'principal'), change: changeOf(f) }
+}
+
+function changeOf(f: readonly unknown[]): AccessChange {
+  const kind = f[2]
+  const which = checkText(f[3], 'key or role')
+  if (kind === 'keyCreate') {
+    const roles = f.slice(5).map((role) => checkText(role, 'role'))
+    return { kind, hash: which, owner: checkText(f[4], 'owner'), roles }
+  }
+  if (kind === 'roleSet') {
+    const principals = f[4] === null ? null : principalsOf(checkText(f[4], 'principals'))
+    return { kind, name: which, principals, rules: f.length === 6 && f[5] === null ? null : rulesOfFields(f.slice(5)) }
+  }
+  checkCount(f, 4, 'accessChange')
+  if (kind === 'init' || kind === 'rescue') return { kind, hash: which }
+  if (kind === 'keyRevoke') return { kind, id: which }
+  if (kind === 'roleDelete') return { kind, name: which }
+  throw new ProtocolError('INVALID_ARGUMENT', `a change of access that this version does not know: ${describe(kind)}`)
+}
+
+/** Of a text with spaces between them. */
+export const principalsOf = (text: string): string[] => (text === '' ? [] : text.split(' '))
+
+export function ruleFields(rules: readonly Rule[]): readonly unknown[] {
+  return rules.flatMap(({ prefix, verbs }) => [
+    prefix,
+    verbs.reduce((bits, verb) => bits | (1 << VERBS.indexOf(verb)), 0),
+  ])
+}
+
+/** Throws ProtocolError, also for a verb that this version does not know. */
+export function rulesOfFields(f: readonly unknown[]): Rule[] {
+  const rules: Rule[] = []
+  for (let at = 0; at < f.length; at += 2) {
+    const bits = checkInteger(f[at + 1], 'verbs', 1, 2 ** VERBS.length - 1)
+    rules.push({ prefix: checkText(f[at], 'prefix'), verbs: VERBS.filter((_, i) => (bits & (1 << i)) !== 0) })
+  }
+  return rules
+}

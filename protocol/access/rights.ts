@@ -1,0 +1,79 @@
+/** What one principal may do, by all roles that he has. Whatever no rule allows is denied. */
+
+import type { QuotaSpec } from '../quota/spec.js'
+import type { Role, Verb } from './access.js'
+
+const NONE: readonly string[] = []
+
+export const hasRole = (principal: string, { principals }: Pick<Role, 'principals'>): boolean =>
+  principals.some((one) => (one.endsWith('*') ? principal.startsWith(one.slice(0, -1)) : one === principal))
+
+export class Rights {
+  readonly roles: readonly Role[]
+  /** In order, and none begins with another. */
+  readonly #prefixes = new Map<Verb, string[]>()
+
+  constructor(roles: readonly Role[]) {
+    this.roles = roles
+    const rules = roles.flatMap((role) => role.rules).sort((a, b) => (a.prefix < b.prefix ? -1 : 1))
+    for (const { prefix, verbs } of rules)
+      for (const verb of verbs) {
+        const known = this.#prefixes.get(verb)
+        if (known === undefined) this.#prefixes.set(verb, [prefix])
+        else if (!prefix.startsWith(known.at(-1)!)) known.push(prefix)
+      }
+  }
+
+  may(verb: Verb, name: string): boolean {
+    const prefixes = this.#prefixes.get(verb) ?? NONE
+    // Only the last prefix that does not stand behind the name can begin it.
+    let low = 0
+    for (let high = prefixes.length; low < high; ) {
+      const middle = (low + high) >> 1
+      if (prefixes[middle]! <= name) low = middle + 1
+      else high = middle
+    }
+    return low > 0 && name.startsWith(prefixes[low - 1]!)
+  }
+
+  /** The allowed ones of the names that begin with `prefix`: as prefixes in order, of which no two share a name. */
+  within(verb: Verb, prefix: string): readonly string[] {
+    if (this.may(verb, prefix)) return [prefix]
+    return (this.#prefixes.get(verb) ?? NONE).filter((one) => one.startsWith(prefix))
+  }
+}
+
+/**
+ * Checks the rights that a quota change needs on other quotas. `after` is null for a deletion. Returns the missing right
+ * as the rest of a sentence about the principal, or null. The text names a quota only if the caller named it or may read it.
+ */
+export function missingQuotaRight(
+  rights: Rights,
+  specOf: (name: string) => QuotaSpec | undefined,
+  name: string,
+  after: QuotaSpec | null,
+): string | null {
+  const before = specOf(name)
+  // Takes from this quota also drain its parent and the quotas of its keys. A link that is unchanged needs no right.
+  const linked = (after?.keys ?? [])
+    .filter(([key, quota]) => !before?.keys.some((old) => old[0] === key && old[1] === quota))
+    .map(([, quota]) => quota)
+  if (after?.parent && !SHARE.every((field) => before?.[field] === after[field])) linked.push(after.parent)
+  const unusable = linked.find((quota) => !rights.may('quota:take', quota) && !rights.may('quota:set', quota))
+  if (unusable !== undefined) return `lacks quota take on ${unusable}`
+
+  // A shadow quota never denies, so it escapes the limits above it just as a detached one does.
+  const stillLimited = after !== null && (!after.shadow || before?.shadow === true)
+  const kept = stillLimited ? ancestorsOf(specOf, after) : []
+  const left = ancestorsOf(specOf, before).find((quota) => !kept.includes(quota) && !rights.may('quota:set', quota))
+  if (left === undefined) return null
+  const which = rights.may('quota:read', left) ? left : 'a parent quota'
+  return `lacks quota set on ${which}, which limits ${name}: ${name} must keep its parent, and cannot be deleted or put in shadow mode`
+}
+
+/** The fields that decide how much of its parent a quota gets. */
+const SHARE = ['parent', 'weight', 'guaranteedPercent', 'borrow', 'whenUnavailable'] as const
+
+function ancestorsOf(specOf: (name: string) => QuotaSpec | undefined, spec: QuotaSpec | undefined): string[] {
+  return spec?.parent ? [spec.parent, ...ancestorsOf(specOf, specOf(spec.parent))] : []
+}

@@ -1,0 +1,95 @@
+/**
+ * Reads what fast-writer.ts writes, in one pass and without garbage. Must never return anything but what the general decoder would, nor pass what scan.ts
+ * refuses: at any other value, and at anything wrong, it gives up, and leaves the word to those two.
+ */
+import { type Bounds, OBJECTS_MAX } from './scan.js'
+
+const U32 = 2 ** 32
+const NOTHING = new Uint8Array(0)
+/** For each length of a text up to 255, the list that it is made from. */
+const UNITS = new Array<number[] | undefined>(256)
+
+export class PlainReader {
+  #bytes: Uint8Array = NOTHING
+  #at = 0
+  #end = 0
+  /** Values that may still be announced. Each takes a byte at least. */
+  #itemsLeft = 0
+  #arraysLeft = 0
+
+  /** The array in bytes[start, end); null where it is not plain, or not within `bounds`. */
+  read(bytes: Uint8Array, start: number, end: number, bounds: Bounds): readonly unknown[] | null {
+    this.#bytes = bytes
+    this.#at = start
+    this.#end = end
+    this.#itemsLeft = Math.min(bounds.itemsMax, end - start) - 1
+    this.#arraysLeft = OBJECTS_MAX
+    const value = this.#value(bounds.depthMax)
+    this.#bytes = NOTHING
+    return this.#at === end && Array.isArray(value) ? value : null
+  }
+
+  /** Undefined gives up. A value that reaches past the end is found out by whoever reads on. */
+  #value(depthLeft: number): unknown {
+    if (this.#at >= this.#end) return undefined
+    const head = this.#bytes[this.#at++]!
+    if (head < 0x80) return head
+    if ((head & 0xe0) === 0xa0) return this.#text(head & 0x1f)
+    if ((head & 0xf0) === 0x90) return this.#array(head & 0x0f, depthLeft)
+    switch (head) {
+      case 0xc0:
+        return null
+      case 0xc2:
+        return false
+      case 0xc3:
+        return true
+      case 0xcc:
+        return this.#natural(1)
+      case 0xcd:
+        return this.#natural(2)
+      case 0xce:
+        return this.#natural(4)
+      case 0xcf:
+        return this.#natural(4) * U32 + this.#natural(4)
+      case 0xd9:
+        return this.#text(this.#natural(1))
+      case 0xdc:
+        return this.#array(this.#natural(2), depthLeft)
+      default:
+        return undefined
+    }
+  }
+
+  #array(count: number, depthLeft: number): unknown[] | undefined {
+    this.#itemsLeft -= count
+    if (depthLeft === 0 || this.#itemsLeft < 0 || --this.#arraysLeft < 0) return undefined
+    const values = new Array<unknown>(count)
+    for (let i = 0; i < count; i++) {
+      const value = this.#value(depthLeft - 1)
+      if (value === undefined) return undefined
+      values[i] = value
+    }
+    return values
+  }
+
+  #text(count: number): string | undefined {
+    const bytes = this.#bytes
+    const from = this.#at
+    this.#at += count
+    if (this.#at > this.#end) return undefined
+    UNITS[count] ??= Array.from({ length: count }, () => 0)
+    const units = UNITS[count]
+    for (let i = 0; i < count; i++) {
+      const unit = bytes[from + i]!
+      if (unit > 0x7f) return undefined
+      units[i] = unit
+    }
+    return String.fromCharCode.apply(null, units)
+  }
+
+  #natural(count: number): number {
+    let value = 0
+    for (let i = 0; i < count; i++) value = (value << 8) | this.#bytes[this.#at++]!
+    return value >>> 0
+  }
+}

@@ -1,0 +1,305 @@
+/**
+ * What is published of a pool: constant work. A map has the size that its pool's limits give it, whoever is in it; so do the states, a few bytes
+ * that come in between. Both are encoded once, and the same bytes go to every client. All numbers are big-endian.
+ *
+ *   map     u8 version, u8 7, u16 0, then f64 epoch, f64 version, u64 digest, f64 clusterMs, u32 everyMs
+ *           u8 bytes and name (255), the specification, u8 count and zones (32 x 33), u16 count and workers (workersMax x the size of one)
+ *   worker  u8 bytes and id (workerBytesMax), u8 zone, u16 weight, u16 weightBefore, u32 since (in seconds)
+ *   states  u8 version, u8 8, u16 0, then f64 epoch, f64 version, u64 digest, f64 clusterMs, two bits for each of workersMax
+ *
+ * For clients that ask for it, the map of a pool with a lookback is followed, in the same frame, by its history:
+ *
+ *   history    u8 shardSize, u32 until, u8 spares, u32 until, u16 count and departures (departuresMax x the size of one); times in seconds
+ *   departure  u8 bytes and id (workerBytesMax), u8 bytes and zone (32), u16 weight, u32 until
+ *
+ * The same clients get the state REMOVED for a worker that is no longer in the pool's current map. The others get `forgotten`.
+ *
+ * The digest covers the map without its times and its history. States belong to the map that has the same digest.
+ */
+
+import { LIMITS } from '../limits.js'
+import { ProtocolError } from '../protocol-error.js'
+import { FRAME_KIND, openFrame, WIRE_VERSION } from '../wire/frame.js'
+import {
+  checkPoolSpec,
+  departuresMaxOf,
+  keepsHistory,
+  type Peak,
+  type PoolHistory,
+  type PoolMap,
+  type PoolSpec,
+  type PoolWorker,
+  WORKER,
+  type WorkerState,
+} from './spec.js'
+
+const HEAD_BYTES = 4
+const AT = { epoch: 4, version: 12, digest: 20, clusterMs: 28, bits: 36, everyMs: 36, name: 40 } as const
+const SPEC_AT = AT.name + 1 + LIMITS.nameBytesMax
+const SPEC_BYTES = 2 + 1 + 1 + 2 + 1 + 2 + 3 * 4
+const ZONES_AT = SPEC_AT + SPEC_BYTES
+const ZONE_BYTES = 1 + LIMITS.zoneBytesMax
+const WORKERS_AT = ZONES_AT + 1 + LIMITS.zonesPerPoolMax * ZONE_BYTES
+const NO_OVERLAP = 255
+const SECOND_MS = 1_000
+
+/**
+ * The published state of a worker that is no longer in the pool's current map. Unlike a tombstone, it has no position in the deal.
+ * Maps never include waiting workers, so that value is free.
+ */
+export const REMOVED = WORKER.waiting
+
+const workerBytes = ({ workerBytesMax }: PoolSpec): number => 1 + workerBytesMax + 1 + 2 + 2 + 4
+
+/** Of a map of this pool, whoever is in it. */
+export const mapBytesOf = (spec: PoolSpec): number => WORKERS_AT + 2 + spec.workersMax * workerBytes(spec)
+const HISTORY_AT = { shardSize: 0, spares: 5, count: 10, departures: 12 } as const
+const departureBytes = ({ workerBytesMax }: PoolSpec): number => 1 + workerBytesMax + ZONE_BYTES + 2 + 4
+/** What the history adds to a map of this pool. */
+export const historyBytesOf = (spec: PoolSpec): number =>
+  keepsHistory(spec) ? HISTORY_AT.departures + departuresMaxOf(spec) * departureBytes(spec) : 0
+export const statesBytesOf = ({ workersMax }: PoolSpec): number => AT.bits + Math.ceil(workersMax / 4)
+
+/** A map, with everybody up: who is not, the states say. */
+export interface PublishedMap {
+  readonly map: PoolMap
+  readonly digest: string
+  /** The next one comes after so long. */
+  readonly everyMs: number
+}
+
+export interface PublishedStates {
+  readonly epoch: number
+  readonly version: number
+  readonly digest: string
+  readonly clusterMs: number
+  /** Of the workers of the map that has this digest, in its order. */
+  stateAt(index: number): WorkerState
+}
+
+/** Throws RangeError for a map that is larger than its own limits: it was checked before it came into being. */
+export function encodeMap(map: PoolMap, everyMs: number): Uint8Array {
+  const { spec, workers } = map
+  const bytes = new Uint8Array(mapBytesOf(spec))
+  const view = new DataView(bytes.buffer)
+  const zones = [...new Set(workers.map(({ zone }) => zone))].sort()
+  if (workers.length > spec.workersMax || zones.length > LIMITS.zonesPerPoolMax) {
+    throw new RangeError(`${map.name}: ${workers.length} workers in ${zones.length} zones do not fit its map`)
+  }
+  begin(view, FRAME_KIND.map, map)
+  view.setUint32(AT.everyMs, everyMs)
+  writeText(bytes, AT.name, map.name)
+  writeSpec(view, spec)
+  bytes[ZONES_AT] = zones.length
+  for (const [i, zone] of zones.entries()) writeText(bytes, ZONES_AT + 1 + i * ZONE_BYTES, zone)
+  view.setUint16(WORKERS_AT, workers.length)
+  let at = WORKERS_AT + 2
+  for (const worker of workers) {
+    writeText(bytes, at, worker.id)
+    const rest = at + 1 + spec.workerBytesMax
+    bytes[rest] = zones.indexOf(worker.zone)
+    view.setUint16(rest + 1, worker.weight)
+    view.setUint16(rest + 3, worker.weightBefore)
+    view.setUint32(rest + 5, Math.ceil(worker.sinceMs / SECOND_MS))
+    at += workerBytes(spec)
+  }
+  const [high, low] = digestOf(bytes)
+  view.setUint32(AT.digest, high)
+  view.setUint32(AT.digest + 4, low)
+  return bytes
+}
+
+/** The encoded map followed by its history, or `encoded` itself if the pool keeps none. */
+export function appendHistory({ spec, history }: PoolMap, encoded: Uint8Array): Uint8Array {
+  if (history === undefined) return encoded
+  const frame = new Uint8Array(encoded.length + historyBytesOf(spec))
+  frame.set(encoded)
+  const bytes = frame.subarray(encoded.length)
+  const view = new DataView(frame.buffer, encoded.length)
+  for (const peak of ['shardSize', 'spares'] as const) {
+    view.setUint8(HISTORY_AT[peak], history[peak].value)
+    view.setUint32(HISTORY_AT[peak] + 1, Math.ceil(history[peak].untilMs / SECOND_MS))
+  }
+  view.setUint16(HISTORY_AT.count, history.departures.length)
+  for (const [i, { id, zone, weight, untilMs }] of history.departures.entries()) {
+    const at = HISTORY_AT.departures + i * departureBytes(spec)
+    const zoneAt = at + 1 + spec.workerBytesMax
+    writeText(bytes, at, id)
+    writeText(bytes, zoneAt, zone)
+    view.setUint16(zoneAt + ZONE_BYTES, weight)
+    view.setUint32(zoneAt + ZONE_BYTES + 2, Math.ceil(untilMs / SECOND_MS))
+  }
+  return frame
+}
+
+function readHistory(bytes: Uint8Array, spec: PoolSpec): PoolHistory {
+  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length)
+  const count = view.getUint16(HISTORY_AT.count)
+  if (count > departuresMaxOf(spec)) throw damaged(`its history announces ${count} departures, more than fit`)
+  const peakAt = (at: number): Peak => ({ value: view.getUint8(at), untilMs: view.getUint32(at + 1) * SECOND_MS })
+  const departures = Array.from({ length: count }, (_, i) => {
+    const at = HISTORY_AT.departures + i * departureBytes(spec)
+    const zoneAt = at + 1 + spec.workerBytesMax
+    return {
+      id: readText(bytes, at),
+      zone: readText(bytes, zoneAt),
+      weight: view.getUint16(zoneAt + ZONE_BYTES),
+      untilMs: view.getUint32(zoneAt + ZONE_BYTES + 2) * SECOND_MS,
+    }
+  })
+  return { shardSize: peakAt(HISTORY_AT.shardSize), spares: peakAt(HISTORY_AT.spares), departures }
+}
+
+/** `encoded`: the map as it was published. */
+export function encodeStates(map: PoolMap, encoded: Uint8Array): Uint8Array {
+  const bytes = new Uint8Array(statesBytesOf(map.spec))
+  begin(new DataView(bytes.buffer), FRAME_KIND.states, map)
+  bytes.set(encoded.subarray(AT.digest, AT.digest + 8), AT.digest)
+  for (let i = 0; i < map.workers.length; i++) bytes[AT.bits + (i >> 2)]! |= map.workers[i]!.state << (2 * (i & 3))
+  return bytes
+}
+
+/** Of a map, read without a look at the rest: who has one of that digest needs no other. Throws ProtocolError. */
+export function digestOfMap(frame: Uint8Array): string {
+  opened(frame, FRAME_KIND.map, WORKERS_AT + 2)
+  return hexOf(frame)
+}
+
+/** Throws ProtocolError for what is no whole and sound map. */
+export function decodeMap(frame: Uint8Array): PublishedMap {
+  const view = opened(frame, FRAME_KIND.map, WORKERS_AT + 2)
+  const spec = readSpec(view)
+  const mapBytes = mapBytesOf(spec)
+  const withHistory = frame.length !== mapBytes
+  if (withHistory && frame.length !== mapBytes + historyBytesOf(spec)) throw damaged('its size is not that of its pool')
+  if (frame[ZONES_AT]! > LIMITS.zonesPerPoolMax || view.getUint16(WORKERS_AT) > spec.workersMax) {
+    throw damaged('it announces more zones or workers than it can hold')
+  }
+  const [high, low] = digestOf(frame.subarray(0, mapBytes))
+  if (view.getUint32(AT.digest) !== high || view.getUint32(AT.digest + 4) !== low) throw damaged('its digest is wrong')
+  const zones = Array.from({ length: frame[ZONES_AT]! }, (_, i) => readText(frame, ZONES_AT + 1 + i * ZONE_BYTES))
+  const workers = Array.from({ length: view.getUint16(WORKERS_AT) }, (_, i) =>
+    readWorker(view, frame, WORKERS_AT + 2 + i * workerBytes(spec), spec, zones),
+  )
+  return {
+    map: {
+      name: readText(frame, AT.name),
+      epoch: view.getFloat64(AT.epoch),
+      version: view.getFloat64(AT.version),
+      spec,
+      clusterMs: view.getFloat64(AT.clusterMs),
+      workers,
+      ...(withHistory && { history: readHistory(frame.subarray(mapBytes), spec) }),
+    },
+    digest: hexOf(frame),
+    everyMs: view.getUint32(AT.everyMs),
+  }
+}
+
+/** Throws ProtocolError. */
+export function decodeStates(frame: Uint8Array): PublishedStates {
+  const view = opened(frame, FRAME_KIND.states, AT.bits)
+  return {
+    epoch: view.getFloat64(AT.epoch),
+    version: view.getFloat64(AT.version),
+    digest: hexOf(frame),
+    clusterMs: view.getFloat64(AT.clusterMs),
+    stateAt: (index) => ((frame[AT.bits + (index >> 2)]! >> (2 * (index & 3))) & 3) as WorkerState,
+  }
+}
+
+function begin(view: DataView, kind: number, { epoch, version, clusterMs }: PoolMap): void {
+  view.setUint8(0, WIRE_VERSION)
+  view.setUint8(1, kind)
+  view.setFloat64(AT.epoch, epoch)
+  view.setFloat64(AT.version, version)
+  view.setFloat64(AT.clusterMs, clusterMs)
+}
+
+function opened(frame: Uint8Array, kind: number, bytesMin: number): DataView {
+  if (openFrame(frame).kind !== kind) throw damaged('it is of another kind')
+  if (frame.length < bytesMin) throw damaged('it ends too early')
+  return new DataView(frame.buffer, frame.byteOffset, frame.length)
+}
+
+function writeSpec(view: DataView, spec: PoolSpec): void {
+  let at = SPEC_AT
+  view.setUint16(at, spec.shardSize)
+  view.setUint8(at + 2, spec.class === 'isolated' ? 1 : 0)
+  view.setUint8(at + 3, spec.overlapMax ?? NO_OVERLAP)
+  view.setUint16(at + 4, spec.workersMax)
+  view.setUint8(at + 6, spec.workerBytesMax)
+  view.setUint16(at + 7, spec.replacementsMax)
+  at += 9
+  for (const ms of [spec.forgetMs, spec.settleMs, spec.lookbackMs]) {
+    view.setUint32(at, ms)
+    at += 4
+  }
+}
+
+function readSpec(view: DataView): PoolSpec {
+  const at = SPEC_AT
+  const overlap = view.getUint8(at + 3)
+  return checkPoolSpec({
+    shardSize: view.getUint16(at),
+    class: view.getUint8(at + 2) === 1 ? 'isolated' : 'stateless',
+    overlapMax: overlap === NO_OVERLAP ? null : overlap,
+    workersMax: view.getUint16(at + 4),
+    workerBytesMax: view.getUint8(at + 6),
+    replacementsMax: view.getUint16(at + 7),
+    forgetMs: view.getUint32(at + 9),
+    settleMs: view.getUint32(at + 13),
+    lookbackMs: view.getUint32(at + 17),
+  })
+}
+
+function readWorker(
+  view: DataView,
+  frame: Uint8Array,
+  at: number,
+  spec: PoolSpec,
+  zones: readonly string[],
+): PoolWorker {
+  const rest = at + 1 + spec.workerBytesMax
+  return {
+    id: readText(frame, at),
+    zone: zones[frame[rest]!]!,
+    weight: view.getUint16(rest + 1),
+    state: WORKER.up,
+    place: -1,
+    weightBefore: view.getUint16(rest + 3),
+    sinceMs: view.getUint32(rest + 5) * SECOND_MS,
+  }
+}
+
+/** Names are ASCII: a byte each. */
+function writeText(bytes: Uint8Array, at: number, text: string): void {
+  bytes[at] = text.length
+  for (let i = 0; i < text.length; i++) bytes[at + 1 + i] = text.charCodeAt(i)
+}
+
+function readText(bytes: Uint8Array, at: number): string {
+  return String.fromCharCode(...bytes.subarray(at + 1, at + 1 + bytes[at]!))
+}
+
+function hexOf(frame: Uint8Array): string {
+  let hex = ''
+  for (let i = AT.digest; i < AT.digest + 8; i++) hex += frame[i]!.toString(16).padStart(2, '0')
+  return hex
+}
+
+/** Two lanes over the epoch and all that stands behind the times: it finds what was mixed up or cut off, and is no signature. */
+function digestOf(bytes: Uint8Array): readonly [high: number, low: number] {
+  let a = 0x811c9dc5 | 0
+  let b = 0x2545f491 | 0
+  for (let i = HEAD_BYTES; i < bytes.length; i++) {
+    if (i === AT.digest) i = AT.name
+    a = Math.imul(a ^ bytes[i]!, 0x01000193)
+    b = Math.imul(b ^ bytes[i]!, 0x5bd1e995) + (a >>> 15)
+  }
+  return [a >>> 0, (b ^ (b >>> 13)) >>> 0]
+}
+
+function damaged(why: string): ProtocolError {
+  return new ProtocolError('INVALID_ARGUMENT', `the map of a pool cannot be read: ${why}`)
+}

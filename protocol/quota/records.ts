@@ -1,0 +1,134 @@
+/**
+ * Draws as the log and the links between members hold them: flat, so that an entry stays an array of plain values.
+ *
+ *   draw       [member, run, seq, reports, then quota, tab, spent, returned of each,
+ *               wants, then quota, claims, then tokens, weight, least of each claim]
+ *              between members, if takes are queued, then: [true, count, then the want's index, count, and waitedMs... of each]
+ *   allocate   [71, draws, then each draw, then reserved, then quota, tokens of each]
+ *              from format 4 on, if there are priorities, then: [count, then member, quota, cost, credit of each]
+ */
+import { run } from '../brands.js'
+import type { Allocate, Claim, Draw, Priority, Reserved, TabReport, Want } from '../commands.js'
+import { LIMITS } from '../limits.js'
+import { INTERNAL_OP } from '../ops.js'
+import { ProtocolError } from '../protocol-error.js'
+import { checkCount, checkInteger, checkNatural, checkText } from '../validate/checks.js'
+
+type Field = string | number
+
+export function allocateFields({ op, draws, reserved, priorities = [] }: Allocate): readonly Field[] {
+  const fields: Field[] = [op, draws.length]
+  for (const draw of draws) pushDraw(fields, draw)
+  fields.push(reserved.length)
+  for (const { quota, tokens } of reserved) fields.push(quota, tokens)
+  if (priorities.length > 0) fields.push(priorities.length)
+  for (const { member, quota, cost, credit } of priorities) fields.push(member, quota, cost, credit)
+  return fields
+}
+
+/** Throws ProtocolError for what is no allocate of this version. */
+export function allocateOfFields(f: readonly unknown[]): Allocate {
+  const reader = new Reader(f, 1)
+  const draws = reader.list(() => drawAt(reader))
+  const reserved = reader.list((): Reserved => ({ quota: reader.text('quota'), tokens: reader.natural('tokens') }))
+  const priority = (): Priority => ({
+    member: reader.text('member'),
+    quota: reader.text('quota'),
+    cost: reader.positive('cost'),
+    credit: reader.natural('credit'),
+  })
+  const priorities = f[reader.at] ? reader.list(priority) : null
+  checkCount(f, reader.at, 'allocate')
+  return { op: INTERNAL_OP.allocate, draws, reserved, ...(priorities !== null && { priorities }) }
+}
+
+export function drawFields(draw: Draw): readonly (Field | true)[] {
+  const fields: Field[] = []
+  pushDraw(fields, draw)
+  const waits = draw.wants.flatMap(({ waitedMs }, index) =>
+    waitedMs === undefined ? [] : [[index, waitedMs.length, ...waitedMs]],
+  )
+  return waits.length === 0 ? fields : [...fields, true, waits.length, ...waits.flat()]
+}
+
+/** Of another member: within its bounds; what a later version has behind it is passed over. Throws ProtocolError for what is no draw. */
+export function drawOfFields(f: readonly unknown[]): Draw {
+  const reader = new Reader(f, 0)
+  const draw = drawAt(reader)
+  const { drawQuotasMax, drawClaimsMax, drawRowsMax } = LIMITS
+  const most = draw.wants.reduce((sum, { claims }) => Math.max(sum, claims.length), 0)
+  if (draw.reports.length > drawQuotasMax || draw.wants.length > drawQuotasMax || most > drawClaimsMax) {
+    throw new ProtocolError(
+      'TOO_LARGE',
+      `a draw has at most ${drawQuotasMax} quotas, and ${drawClaimsMax} claims on each`,
+    )
+  }
+  if (rowsOf(draw) > drawRowsMax) throw new ProtocolError('TOO_LARGE', `a draw has at most ${drawRowsMax} rows`)
+  if (f[reader.at++] !== true) return draw
+  const waits = new Map(
+    reader.list(() => [reader.natural('want'), reader.list(() => reader.natural('waitedMs'))] as const),
+  )
+  const wants = draw.wants.map((want, index) => (waits.has(index) ? { ...want, waitedMs: waits.get(index)! } : want))
+  return { ...draw, wants }
+}
+
+/** Reports, wants and claims. */
+export function rowsOf({ reports, wants }: Draw): number {
+  return wants.reduce((sum, { claims }) => sum + 1 + claims.length, reports.length)
+}
+
+function pushDraw(fields: Field[], { member, run, seq, reports, wants }: Draw): void {
+  fields.push(member, run, seq, reports.length)
+  for (const { quota, tab, spent, returned } of reports) fields.push(quota, tab, spent, returned)
+  fields.push(wants.length)
+  for (const { quota, claims } of wants) {
+    fields.push(quota, claims.length)
+    for (const [tokens, weight, least] of claims) fields.push(tokens, weight, least)
+  }
+}
+
+function drawAt(reader: Reader): Draw {
+  const claim = (): Claim => [reader.natural('tokens'), reader.positive('weight'), reader.natural('least')]
+  return {
+    member: reader.text('member'),
+    run: run(reader.natural('run')),
+    seq: reader.natural('seq'),
+    reports: reader.list(
+      (): TabReport => ({
+        quota: reader.text('quota'),
+        tab: reader.natural('tab'),
+        spent: reader.natural('spent'),
+        returned: reader.natural('returned'),
+      }),
+    ),
+    wants: reader.list((): Want => ({ quota: reader.text('quota'), claims: reader.list(claim) })),
+  }
+}
+
+class Reader {
+  readonly #fields: readonly unknown[]
+  at: number
+
+  constructor(fields: readonly unknown[], at: number) {
+    this.#fields = fields
+    this.at = at
+  }
+
+  text(field: string): string {
+    return checkText(this.#fields[this.at++], field)
+  }
+  natural(field: string): number {
+    return checkNatural(this.#fields[this.at++], field)
+  }
+  positive(field: string): number {
+    return checkInteger(this.#fields[this.at++], field, 1, Number.MAX_SAFE_INTEGER)
+  }
+  list<T>(item: () => T): readonly T[] {
+    const items: T[] = []
+    for (let left = this.natural('count'); left > 0; left--) {
+      if (this.at >= this.#fields.length) throw new ProtocolError('INVALID_ARGUMENT', 'a draw ends too early')
+      items.push(item())
+    }
+    return items
+  }
+}

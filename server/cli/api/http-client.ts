@@ -1,0 +1,382 @@
+/**
+ * The HTTP client of the commands: one request, answered by the first member that serves (`failover.ts` picks the addresses).
+ * A request that is safe to repeat is sent to the next member if one is silent. Any other is sent only on a connection that has just
+ * answered a probe, and is never repeated once it may have been executed. Every failure is a CliError: one line and an exit code.
+ * Not `fetch`: it gives up on a response after five minutes, and a wait may last an hour.
+ */
+import { randomUUID } from 'node:crypto'
+import { ADDRCONFIG } from 'node:dns'
+import { lookup } from 'node:dns/promises'
+import { Agent as HttpAgent, type IncomingMessage, request as requestHttp } from 'node:http'
+import { Agent as HttpsAgent, request as requestHttps } from 'node:https'
+import { isIP, type LookupFunction } from 'node:net'
+import { CliError, EXIT } from '../framework/command.js'
+import { seconds } from '../io/output.js'
+import { type Attempt, type FailoverClock, failover, type Target, type Verdict } from './failover.js'
+import { refusalOf } from './problem.js'
+import { type TlsFiles, type TlsTexts, tlsFailure, tlsReader } from './tls.js'
+
+/** An answer may hold a page of events, each under 4 KiB. */
+const ANSWER_BYTES_MAX = 16 * 1024 * 1024
+
+/** Temporary Redirect: the same request at another place. Leadership may change twice before it gives up. */
+const ELSEWHERE = 307
+const HOPS_MAX = 3
+
+const PROBE: Query = { method: 'GET', path: '/healthz' }
+/** What a proxy responds when the member behind it failed or was too slow. */
+const GATEWAY_STATUSES: ReadonlySet<unknown> = new Set([502, 503, 504])
+const GATEWAY = 'BAD_GATEWAY'
+/** The connection or the member failed midway; the next attempt at the same address may succeed. */
+const RETRYABLE: ReadonlySet<unknown> = new Set(['ECONNRESET', 'EPIPE', 'ETIMEDOUT', GATEWAY, 'OUTCOME_UNKNOWN'])
+/** No connection was made, so nothing was executed. */
+const UNREACHABLE: ReadonlySet<unknown> = new Set([
+  'ECONNREFUSED',
+  'ENOTFOUND',
+  'EHOSTUNREACH',
+  'ENETUNREACH',
+  'EAI_AGAIN',
+])
+/** Refusals by one member that another may not share. Nothing was executed. */
+const MEMBER_REFUSALS: ReadonlyMap<unknown, Verdict> = new Map([
+  ['NO_QUORUM', 'transient'],
+  ['SHUTTING_DOWN', 'retry'],
+  ['OVERLOADED', 'skip'],
+])
+
+const IN_DOUBT = '; the request may or may not have been executed'
+
+/** Plain timers: Node 20 may garbage-collect an `AbortSignal.timeout` inside `AbortSignal.any`, and then it never fires. */
+const systemClock: FailoverClock = {
+  monotonicMs: () => performance.now(),
+  after(delayMs, task) {
+    const timer = setTimeout(task, Math.min(delayMs, 2 ** 31 - 1))
+    return () => clearTimeout(timer)
+  },
+}
+
+/** Whether a request that failed so may have had its effect: also where a proxy answered in the server's place. */
+export function inDoubt(failure: CliError): boolean {
+  if (failure.exitCode !== EXIT.unavailable) return false
+  if (failure.body !== undefined) return (failure.body as { executed?: boolean }).executed !== false
+  return failure.cause === undefined || failure.message.endsWith(IN_DOUBT)
+}
+
+export interface HttpClientOptions {
+  /** Members of one cluster, one at least. */
+  readonly urls: readonly string[]
+  readonly clientName: string
+  readonly timeoutMs: number
+  readonly signal: AbortSignal
+  readonly tls?: TlsFiles
+  /** Asked for each request. */
+  readonly credential?: (() => string) | undefined
+  /** The addresses of a host name. Default: the system's resolver. */
+  readonly resolve?: (hostname: string) => Promise<readonly string[]>
+  readonly clock?: FailoverClock
+}
+
+export interface Query {
+  readonly method: 'GET' | 'PUT' | 'POST' | 'DELETE'
+  /** Already percent-encoded. */
+  readonly path: string
+  readonly body?: unknown
+  readonly headers?: Readonly<Record<string, string>>
+  /** Whether executing it twice does no harm. Default: true for GET, false otherwise. See also `idempotent`. */
+  readonly repeatable?: boolean
+  /** Comes on top of the client's timeout. */
+  readonly waitMs?: number
+  /** Statuses that are answers although they are no success. */
+  readonly expect?: readonly number[]
+}
+
+export interface Answer<Body> {
+  readonly status: number
+  readonly body: Body
+  /** The body as it came. */
+  readonly text: string
+}
+
+/** Makes a write safe to repeat by giving it an Idempotency-Key. Only for routes that honor that header. */
+export function idempotent(query: Query, key: string = randomUUID()): Query {
+  return { ...query, headers: { ...query.headers, 'idempotency-key': key }, repeatable: true }
+}
+
+/** How one attempt reaches its member. */
+interface Route extends Target {
+  readonly signal: AbortSignal
+  /** Holds the probed connection; false opens a new one. */
+  readonly agent: HttpAgent | false
+}
+
+export class HttpClient {
+  readonly #options: HttpClientOptions
+  readonly #readTls: () => Promise<TlsTexts>
+  #tls: TlsTexts = {}
+  /** The address that answered last. The next request starts there. */
+  #preferred: Target | null = null
+
+  constructor(options: HttpClientOptions) {
+    this.#options = options
+    this.#readTls = tlsReader(options.tls ?? {})
+  }
+
+  /** Whether it shows who it is. */
+  get identified(): boolean {
+    return (this.#options.credential ?? this.#options.tls?.cert) !== undefined
+  }
+
+  /** Throws CliError for refusals (exit code 1), and if no member answers within the timeout (3). */
+  ask<Body>(query: Query): Promise<Answer<Body>> {
+    return this.#request(query, (response, url) => answerOf<Body>(response, url, query.expect))
+  }
+
+  /**
+   * The bytes of a response as they arrive. Only one member is asked to produce it. Throws CliError, also if the response is cut off,
+   * or if no byte arrives for as long as the timeout.
+   */
+  bytes(path: string, headers: Readonly<Record<string, string>> = {}): AsyncGenerator<Uint8Array> {
+    return this.#stream({ method: 'GET', path, headers, repeatable: false }, this.#options.timeoutMs)
+  }
+
+  /** The lines of a stream, until the server or the signal ends it. Throws CliError, also after `idleMs` without a byte. */
+  async *lines(path: string, headers: Readonly<Record<string, string>>, idleMs: number): AsyncGenerator<string> {
+    const text = new TextDecoder()
+    let rest = ''
+    try {
+      for await (const chunk of this.#stream({ method: 'GET', path, headers }, idleMs)) {
+        const lines = (rest + text.decode(chunk, { stream: true })).split('\n')
+        rest = lines.pop() ?? ''
+        if (rest.length > ANSWER_BYTES_MAX) throw new CliError(EXIT.unavailable, 'a line of the stream is too long')
+        for (const line of lines) yield line.endsWith('\r') ? line.slice(0, -1) : line
+      }
+    } catch (error) {
+      if (!this.#options.signal.aborted) throw error
+    }
+  }
+
+  async *#stream(query: Query, idleMs: number): AsyncGenerator<Uint8Array> {
+    const { signal, clock = systemClock } = this.#options
+    const { response, url } = await this.#request(query, async (response, url) => {
+      const { statusCode = 0 } = response
+      if (statusCode !== 200) throw refusalOf(statusCode, (await answerOf(response, url)).body, url)
+      return { response, url }
+    })
+    const interrupt = () => response.destroy(new CliError(EXIT.unavailable, 'interrupted'))
+    const stalled = () => response.destroy(new CliError(EXIT.unavailable, `${url} sent nothing for ${seconds(idleMs)}`))
+    signal.addEventListener('abort', interrupt)
+    if (signal.aborted) interrupt()
+    let cancel = clock.after(idleMs, stalled)
+    try {
+      for await (const chunk of response as AsyncIterable<Uint8Array>) {
+        // The time that the consumer takes is not the server's.
+        cancel()
+        yield chunk
+        cancel = clock.after(idleMs, stalled)
+      }
+    } catch (error) {
+      throw failureOf(error as Error, url, false)
+    } finally {
+      cancel()
+      signal.removeEventListener('abort', interrupt)
+    }
+  }
+
+  /** `take` reads the response, and throws if it is no success. Throws CliError. */
+  async #request<T>(query: Query, take: (response: IncomingMessage, url: string) => Promise<T>): Promise<T> {
+    const { urls, timeoutMs, signal, clock = systemClock } = this.#options
+    const { method, waitMs = 0, repeatable = method === 'GET' } = query
+    this.#tls = await this.#readTls()
+    /** Attempts that got past the probe. */
+    const sent = new WeakSet<Attempt>()
+    const mayExecute = (attempt: Attempt) => method !== 'GET' && sent.has(attempt)
+    /** The most telling failure so far: a write in doubt, else the latest refusal by a member, else the first. */
+    let worst: { readonly failure: CliError; readonly rank: number } | null = null
+    const first = Math.max(0, urls.indexOf(this.#preferred?.url ?? ''))
+    return failover({
+      ...{ urls: [...urls.slice(first), ...urls.slice(0, first)], timeoutMs, waitMs, signal, clock },
+      attempt: async (attempt) => {
+        const { url } = attempt.target
+        try {
+          const route = await this.#connect(attempt, !repeatable)
+          if (!repeatable) attempt.commit()
+          sent.add(attempt)
+          const result = await take(await this.#follow(route, query), url)
+          this.#preferred = { url, address: route.address }
+          return result
+        } catch (error) {
+          throw failureOf(error as Error, url, mayExecute(attempt))
+        }
+      },
+      judge: (error, attempt) => {
+        const failure = error as CliError
+        const code = codeOf(failure)
+        const doubt = mayExecute(attempt) && !MEMBER_REFUSALS.has(code) && inDoubt(failure)
+        const rank = doubt ? 2 : Number(failure.body !== undefined)
+        if (worst === null || rank >= Math.max(worst.rank, 1)) worst = { failure, rank }
+        const { retryAfterMs = 0 } = (failure.body ?? {}) as { readonly retryAfterMs?: number }
+        // A wait must be repeated before it loses its place, whatever the server suggests.
+        return { verdict: doubt && !repeatable ? 'final' : verdictOf(failure), retryAfterMs: doubt ? 0 : retryAfterMs }
+      },
+      giveUp: (open) => {
+        const doubt = open.some(mayExecute) || worst?.rank === 2
+        const failed = (text: string) =>
+          new CliError(EXIT.unavailable, text + (doubt ? IN_DOUBT : ''), undefined, { cause: new Error(text) })
+        if (signal.aborted) return failed('interrupted')
+        if (worst !== null && (open.length === 0 || (!doubt && worst.rank > 0))) return worst.failure
+        const silent = [...new Set(open.map(({ target }) => target.url))].join(', ')
+        return failed(`no answer from ${silent} within ${seconds(timeoutMs + waitMs)}`)
+      },
+    })
+  }
+
+  /** Picks the attempt's address. `probe`: also opens the connection, and waits until the member responds on it. */
+  async #connect(attempt: Attempt, probe: boolean): Promise<Route> {
+    const { target, signal } = attempt
+    const { url } = target
+    if (target.address === null) attempt.resolved(await this.#addresses(url))
+    signal.throwIfAborted()
+    if (!probe) return { url, address: target.address, signal, agent: false }
+    const agent = new (url.startsWith('https:') ? HttpsAgent : HttpAgent)({ keepAlive: true, maxSockets: 1 })
+    signal.addEventListener('abort', () => agent.destroy())
+    const route = { url, address: target.address, signal, agent }
+    const response = await this.#send(route, PROBE)
+    const { statusCode = 0 } = response
+    const body = parseBody(await readAll(response))
+    if (GATEWAY_STATUSES.has(statusCode) && !isProblem(body)) throw gatewayFailure(statusCode, url)
+    return route
+  }
+
+  async #addresses(url: string): Promise<readonly string[]> {
+    const hostname = hostnameOf(new URL(url))
+    if (isIP(hostname) !== 0) return [hostname]
+    const addresses = await (this.#options.resolve ?? resolveBySystem)(hostname)
+    const rank = (address: string) => Number(address !== this.#preferred?.address)
+    return [...addresses].sort((a, b) => rank(a) - rank(b))
+  }
+
+  /** Members send changes that are the leader's on to it. */
+  async #follow(route: Route, query: Query): Promise<IncomingMessage> {
+    let response = await this.#send(route, query)
+    for (let hops = 0; response.statusCode === ELSEWHERE && hops < HOPS_MAX; hops++) {
+      const { location } = response.headers
+      if (location === undefined || !URL.canParse(location)) break
+      response.resume()
+      const { origin, pathname, search } = new URL(location)
+      if (this.#options.credential !== undefined && route.url.startsWith('https:') && !origin.startsWith('https:'))
+        throw new CliError(EXIT.refused, `the leader is at ${origin}, and the credential is not sent on without TLS`)
+      const leader = { url: origin, address: null, signal: route.signal, agent: false } as const
+      response = await this.#send(leader, { ...query, path: pathname + search })
+    }
+    return response
+  }
+
+  async #send({ url, address, signal, agent }: Route, query: Query): Promise<IncomingMessage> {
+    const target = new URL(url)
+    const body = query.body === undefined ? null : JSON.stringify(query.body)
+    return new Promise((resolve, reject) => {
+      const send = target.protocol === 'https:' ? requestHttps : requestHttp
+      const request = send(
+        {
+          protocol: target.protocol,
+          hostname: hostnameOf(target),
+          port: target.port,
+          path: target.pathname.replace(/\/$/, '') + query.path,
+          method: query.method,
+          agent,
+          ...(address !== null && { lookup: lookupAs(address) }),
+          ...this.#tls,
+          signal,
+          headers: {
+            accept: 'application/json',
+            connection: query === PROBE ? 'keep-alive' : 'close',
+            'leasehold-client': this.#options.clientName,
+            ...(this.#options.credential !== undefined && { authorization: `Bearer ${this.#options.credential()}` }),
+            ...(body !== null && { 'content-type': 'application/json', 'content-length': Buffer.byteLength(body) }),
+            ...query.headers,
+          },
+        },
+        resolve,
+      )
+      request.on('error', reject)
+      request.end(body)
+    })
+  }
+}
+
+async function resolveBySystem(hostname: string): Promise<readonly string[]> {
+  return (await lookup(hostname, { all: true, hints: ADDRCONFIG })).map(({ address }) => address)
+}
+
+/** Connects to one address of a host, while TLS and the Host header keep its name. */
+function lookupAs(address: string): LookupFunction {
+  const family = isIP(address)
+  return (_hostname, { all }, found) => process.nextTick(found, null, all ? [{ address, family }] : address, family)
+}
+
+function hostnameOf({ hostname }: URL): string {
+  return hostname.replaceAll(/[[\]]/g, '')
+}
+
+/** Why an attempt has no answer. `mayExecute`: it is a write, and may have been sent. */
+function failureOf(error: NodeJS.ErrnoException, url: string, mayExecute: boolean): CliError {
+  const executed = mayExecute ? IN_DOUBT : ''
+  const failed = (text: string) => new CliError(EXIT.unavailable, text, undefined, { cause: error })
+  if (error instanceof CliError) return error
+  const { code } = error
+  if (code === GATEWAY) return failed(`${error.message}${executed}`)
+  if (code === 'ECONNREFUSED') return failed(`nothing listens at ${url}: start a server with "leasehold serve"`)
+  if (code === 'ECONNRESET') return failed(`${url} closed the connection${executed}`)
+  const aboutTls = tlsFailure(url, error)
+  if (aboutTls !== null) return failed(aboutTls)
+  return failed(`cannot reach ${url}: ${error.message || code}${UNREACHABLE.has(code) ? '' : executed}`)
+}
+
+function gatewayFailure(status: number, url: string): Error {
+  return Object.assign(new Error(refusalOf(status, null, url).message), { code: GATEWAY })
+}
+
+/** Of a problem document, or of the system. */
+function codeOf({ body, cause }: CliError): unknown {
+  return ((body ?? cause ?? {}) as { readonly code?: unknown }).code
+}
+
+/** For a request that is safe to send again. */
+function verdictOf(failure: CliError): Verdict {
+  const code = codeOf(failure)
+  if (RETRYABLE.has(code)) return 'retry'
+  if (failure.body !== undefined) return MEMBER_REFUSALS.get(code) ?? 'final'
+  return failure.exitCode === EXIT.unavailable && failure.cause !== undefined ? 'skip' : 'final'
+}
+
+function isProblem(body: unknown): boolean {
+  return typeof body === 'object' && body !== null && 'code' in body
+}
+
+async function answerOf<Body>(response: IncomingMessage, url: string, expect: readonly number[] = []) {
+  const { statusCode: status = 0 } = response
+  const text = await readAll(response)
+  const body = parseBody(text)
+  if (GATEWAY_STATUSES.has(status) && !isProblem(body)) throw gatewayFailure(status, url)
+  if ((status < 200 || status >= 300) && !expect.includes(status)) throw refusalOf(status, body, url)
+  return { status, body: body as Body, text }
+}
+
+async function readAll(response: IncomingMessage): Promise<string> {
+  const chunks: Buffer[] = []
+  let bytes = 0
+  for await (const chunk of response as AsyncIterable<Buffer>) {
+    bytes += chunk.length
+    if (bytes > ANSWER_BYTES_MAX) throw new Error(`the answer is over ${ANSWER_BYTES_MAX} bytes`)
+    chunks.push(chunk)
+  }
+  return Buffer.concat(chunks).toString('utf8')
+}
+
+function parseBody(text: string): unknown {
+  try {
+    return JSON.parse(text)
+  } catch {
+    return null
+  }
+}

@@ -1,0 +1,47 @@
+/** Lists by name, page after page: what `lease list` and `quota list` share. */
+import { LIMITS } from '@leasehold/protocol'
+import { clientFlags, connect } from '../flags/client.js'
+import { EXIT, type Io, type Settings } from '../framework/command.js'
+import { answerLine, Columns } from '../io/output.js'
+
+export const listFlags = {
+  prefix: { type: 'string', format: 'prefix', value: 'PREFIX', help: 'only names that begin so' },
+  limit: { type: 'integer', min: 1, max: LIMITS.pageMax, value: 'N', default: 100, help: 'at most so many' },
+  after: { type: 'string', value: 'NAME', help: 'go on behind this one, where a page ended' },
+  all: { type: 'boolean', help: 'all pages (with --json: one line for each)' },
+  ...clientFlags,
+} as const
+
+export interface Listing<Row> {
+  readonly path: string
+  /** The field of the answer that holds the rows. */
+  readonly field: string
+  readonly head: readonly string[]
+  readonly cells: (row: Row) => readonly string[]
+}
+
+export async function list<Row>(
+  { path, field, head, cells }: Listing<Row>,
+  settings: Settings<typeof listFlags>,
+  io: Io,
+): Promise<number> {
+  const http = connect(settings, io)
+  const columns = new Columns(head, io.color)
+  const query = new URLSearchParams({ limit: String(settings.all ? LIMITS.pageMax : settings.limit) })
+  if (settings.prefix !== undefined) query.set('prefix', settings.prefix)
+  if (settings.after !== undefined) query.set('after', settings.after)
+  for (;;) {
+    const answer = await http.ask<Record<string, unknown>>({ method: 'GET', path: `${path}?${query}` })
+    const rows = answer.body[field] as readonly Row[]
+    const next = answer.body.next as string | null
+    if (!settings.json) await io.out(columns.lines(rows.map(cells)))
+    else if (settings.all) await io.out(rows.map((row) => `${JSON.stringify(row)}\n`).join(''))
+    else await io.out(answerLine(answer))
+    if (next === null) return EXIT.done
+    if (!settings.all) {
+      if (!settings.json) io.err(`more: --after ${next}, or --all\n`)
+      return EXIT.done
+    }
+    query.set('after', next)
+  }
+}

@@ -1,0 +1,37 @@
+/** The certificates and the first key of `dev --secure`. The authority's own key is never written down, so nothing more can be issued by it. */
+import { X509Certificate } from 'node:crypto'
+import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import { dirname } from 'node:path'
+import { newKey } from '../../../access/keys.js'
+import { Authority } from '../../../tls/certificate-authority.js'
+import { CliError, EXIT } from '../../framework/command.js'
+import type { SecretFiles } from './plan.js'
+
+const DAY_MS = 86_400_000
+const LIFE_MS = 365 * DAY_MS
+const RENEW_MS = 30 * DAY_MS
+
+/** Makes what is missing, and certificates that end soon. Throws CliError. */
+export function makeSecrets(files: SecretFiles, members: readonly string[]): void {
+  const write = (path: string, text: string) => writeFileSync(path, text, { mode: 0o600, flush: true })
+  try {
+    mkdirSync(dirname(files.ca), { recursive: true, mode: 0o700 })
+    if (!existsSync(files.admin)) write(files.admin, `${newKey()}\n`)
+    if (Object.values(files).every(existsSync) && endOf(files.ca) > Date.now() + RENEW_MS) return
+    // The authority goes first and comes last: a set that was cut short is made anew.
+    rmSync(files.ca, { force: true })
+    const toMs = Date.now() + LIFE_MS
+    const authority = new Authority('leasehold dev', { toMs })
+    const own = authority.issue('members', { names: [...members, 'localhost'], toMs })
+    const client = authority.issue('client', { uses: ['client'], toMs })
+    write(files.cert, own.cert)
+    write(files.key, own.key)
+    write(files.clientCert, client.cert)
+    write(files.clientKey, client.key)
+    write(files.ca, authority.cert)
+  } catch (error) {
+    throw new CliError(EXIT.refused, `${dirname(files.ca)}: ${(error as Error).message}`)
+  }
+}
+
+const endOf = (path: string): number => Date.parse(new X509Certificate(readFileSync(path)).validTo)

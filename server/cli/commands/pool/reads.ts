@@ -1,0 +1,181 @@
+/** `leasehold pool get | list | workers | shard | explain | blast-radius`: who works in a pool, who has which workers, and why. */
+
+import { type Listing, list, listFlags } from '../../api/pagination.js'
+import { clientFlags, connect } from '../../flags/client.js'
+import { command, EXIT } from '../../framework/command.js'
+import { type Bar, bars, named } from '../../io/chart.js'
+import { answerLine, keyText, pairs, seconds, table } from '../../io/output.js'
+import {
+  containmentWarning,
+  described,
+  describedShard,
+  type PoolBody,
+  poolPath,
+  type ShardBody,
+  shardsText,
+  type WorkerBody,
+  workersText,
+} from './format.js'
+
+const NAME = { name: 'NAME', format: 'name' } as const
+const TENANT = { name: 'TENANT', format: 'tenant' } as const
+
+export const get = command({
+  name: 'pool get',
+  summary: 'show a pool, how many work in it, and what should be mended',
+  operands: [NAME],
+  flags: clientFlags,
+  async run({ settings, operands: [name = ''], io }) {
+    const answer = await connect(settings, io).ask<PoolBody>({ method: 'GET', path: poolPath(name) })
+    io.out(settings.json ? answerLine(answer) : pairs(described(answer.body), io.color))
+    const warning = containmentWarning(answer.body)
+    if (warning !== null) io.err(warning)
+    return EXIT.done
+  },
+})
+
+export const listed = command({
+  name: 'pool list',
+  summary: 'list the pools, in order of their names',
+  operands: [],
+  flags: listFlags,
+  run: ({ settings, io }) => list(POOLS, settings, io),
+})
+
+const POOLS: Listing<PoolBody> = {
+  path: '/v1/pools',
+  field: 'pools',
+  head: ['NAME', 'SHARDS', 'WORKERS'],
+  cells: (pool) => [pool.name, shardsText(pool), workersText(pool.workers!)],
+}
+
+export const workers = command({
+  name: 'pool workers',
+  summary: 'show who works in a pool',
+  operands: [NAME],
+  flags: clientFlags,
+  async run({ settings, operands: [name = ''], io }) {
+    const path = poolPath(name, 'workers')
+    const answer = await connect(settings, io).ask<{ workers: readonly WorkerBody[] }>({ method: 'GET', path })
+    if (settings.json) {
+      io.out(answerLine(answer))
+      return EXIT.done
+    }
+    const rows = answer.body.workers.map(({ id, zone, weight, state, remainingMs, token, principal }) => {
+      return [id, zone, String(weight), state, remainingMs > 0 ? seconds(remainingMs) : '-', String(token), principal]
+    })
+    io.out(table(['WORKER', 'ZONE', 'WEIGHT', 'STATE', 'LEFT', 'TOKEN', 'JOINED BY'], rows, io.color))
+    return EXIT.done
+  },
+})
+
+export const shard = command({
+  name: 'pool shard',
+  summary: 'show the workers of a tenant, or give it some',
+  operands: [NAME, TENANT],
+  flags: {
+    assign: { type: 'boolean', help: 'isolated: give the tenant workers, unless it has some' },
+    free: { type: 'boolean', help: 'isolated: take them back' },
+    lookback: { type: 'boolean', help: "stateless: every worker that it may have used within the pool's lookback" },
+    ...clientFlags,
+  },
+  faults: ({ assign, free, lookback }) => [
+    ...(assign && free ? ['--assign and --free do not go together'] : []),
+    ...(lookback && (assign || free) ? ['--lookback cannot be combined with --assign or --free'] : []),
+  ],
+  async run({ settings, operands: [name = '', tenant = ''], io }) {
+    const method = settings.assign ? 'PUT' : settings.free ? 'DELETE' : 'GET'
+    const path = poolPath(name, 'shards', tenant) + (settings.lookback ? '?lookback=true' : '')
+    const answer = await connect(settings, io).ask<ShardBody & { freed?: boolean }>({ method, path })
+    if (settings.json) io.out(answerLine(answer))
+    else if (settings.free) io.out(answer.body.freed ? `freed ${keyText(tenant)}\n` : 'there was none\n')
+    else io.out(pairs(describedShard(answer.body), io.color))
+    return EXIT.done
+  },
+})
+
+interface ExplainBody extends ShardBody {
+  readonly zones: readonly { readonly zone: string; readonly workers: number }[]
+  readonly deal: readonly {
+    readonly worker: string
+    readonly zone: string
+    readonly round: number
+    readonly draw: number
+    readonly as: string
+  }[]
+}
+
+const ROLES: Readonly<Record<string, string>> = {
+  member: 'in the shard',
+  spare: 'for when all of them are down',
+  forgotten: 'passed over: it left, or was replaced',
+}
+
+export const explain = command({
+  name: 'pool explain',
+  summary: 'show why a tenant has its workers',
+  operands: [NAME, TENANT],
+  flags: clientFlags,
+  notes: ['Zones take turns. In its turn a zone gives the worker for which the tenant drew least.'],
+  async run({ settings, operands: [name = '', tenant = ''], io }) {
+    const path = poolPath(name, 'explain', tenant)
+    const answer = await connect(settings, io).ask<ExplainBody>({ method: 'GET', path })
+    if (settings.json) {
+      io.out(answerLine(answer))
+      return EXIT.done
+    }
+    const { zones, deal } = answer.body
+    const shown = describedShard(answer.body)
+    if (zones.length > 0) shown.push(['zones', zones.map(({ zone }) => zone).join(' ')])
+    io.out(pairs(shown, io.color))
+    const rows = deal.map(({ round, zone, worker, draw, as }) => {
+      return [String(round), zone, worker, draw.toFixed(3), ROLES[as] ?? as]
+    })
+    if (rows.length > 0) io.out(`\n${table(['ROUND', 'ZONE', 'WORKER', 'DRAW', 'THEREFORE'], rows, io.color)}`)
+    else if (answer.body.workers.length === 0) io.err(`${name} has no workers to give\n`)
+    else io.err('these workers were assigned, and are kept until they are freed\n')
+    return EXIT.done
+  },
+})
+
+interface BlastBody {
+  readonly lost: readonly string[]
+  readonly tenants: { readonly sample: number; readonly all: number }
+  readonly loss: readonly Bar[]
+}
+
+export const blastRadius = command({
+  name: 'pool blast-radius',
+  summary: 'show how many tenants the loss of some workers touches',
+  operands: [NAME],
+  flags: {
+    workers: { type: 'string', format: 'workers', value: 'WORKER,...', help: 'these are lost' },
+    zone: { type: 'string', format: 'zone', value: 'ZONE', help: 'all workers of this zone are lost' },
+    tenant: { type: 'string', format: 'tenant', value: 'TENANT', help: 'this tenant brings down all of its workers' },
+    sample: { type: 'integer', min: 1, max: 10_000, value: 'N', default: 2_000, help: 'tenants to look at' },
+    ...clientFlags,
+  },
+  faults: ({ workers: ids, zone, tenant }) =>
+    (ids ?? zone ?? tenant) === undefined ? ['say who is lost: --workers, --zone or --tenant'] : [],
+  async run({ settings, operands: [name = ''], io }) {
+    const query = new URLSearchParams({ sample: String(settings.sample) })
+    for (const key of ['workers', 'zone', 'tenant'] as const) {
+      const value = settings[key]
+      if (value !== undefined) query.set(key, value)
+    }
+    const path = `${poolPath(name, 'blast-radius')}?${query}`
+    const answer = await connect(settings, io).ask<BlastBody>({ method: 'GET', path })
+    if (settings.json) {
+      io.out(answerLine(answer))
+      return EXIT.done
+    }
+    const { lost, loss, tenants } = answer.body
+    if (lost.length === 0) {
+      io.err(`nothing is lost: the tenant has no workers in ${name}\n`)
+      return EXIT.done
+    }
+    io.out(`Without ${named(lost)}, a tenant loses:\n${bars(loss, io.color)}`)
+    io.err(`${tenants.all} of ${tenants.sample} tenants have no other worker\n`)
+    return EXIT.done
+  },
+})

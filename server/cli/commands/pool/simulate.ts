@@ -1,0 +1,168 @@
+/**
+ * `leasehold pool simulate`: what a pool would do to its tenants, computed here. It takes the pool from a server, or makes one up: so
+ * numbers can be chosen before there is any server.
+ */
+import {
+  type Card,
+  checkPoolSpec,
+  LIMITS,
+  POOL_DEFAULTS,
+  type PoolSpec,
+  ProtocolError,
+  WORKER,
+} from '@leasehold/protocol'
+import type { Study } from '../../../forecast/index.js'
+import { clientFlags, connect } from '../../flags/client.js'
+import { CliError, command, EXIT, type Io, type Settings, UsageError } from '../../framework/command.js'
+import { readWorkers } from '../../framework/value-parsers.js'
+import { readTenants } from '../../io/tenant-file.js'
+import { type PolicyBody, poolPath, type WorkerBody } from './format.js'
+import { type Simulated, simulatedText } from './simulation-report.js'
+
+/** What a pool of the server has by itself. */
+const madeUpFlags = {
+  workers: { type: 'integer', min: 1, max: LIMITS.poolWorkersMax, value: 'N', help: 'a made-up pool with so many' },
+  zones: { type: 'integer', min: 1, max: LIMITS.zonesPerPoolMax, value: 'N', help: 'its zones (default: 1)' },
+  'shard-size': {
+    type: 'integer',
+    min: 1,
+    max: LIMITS.shardSizeMax,
+    value: 'N',
+    help: `workers of one tenant (default: ${POOL_DEFAULTS.shardSize})`,
+  },
+  overlap: {
+    type: 'integer',
+    min: 0,
+    max: LIMITS.isolatedShardMax - 1,
+    value: 'N',
+    help: 'isolated: so many workers two tenants may share; says how many tenants fit',
+  },
+} as const
+
+const flags = {
+  ...madeUpFlags,
+  lose: {
+    type: 'string',
+    format: 'workers',
+    value: 'WORKER,...',
+    help: 'what if these are lost (made-up ones are w1, w2 ...)',
+  },
+  'lose-zone': {
+    type: 'string',
+    format: 'zone',
+    value: 'ZONE',
+    help: 'what if this zone is lost (made-up ones are z1, z2 ...)',
+  },
+  add: { type: 'integer', min: 1, max: LIMITS.poolWorkersMax, value: 'N', help: 'what if so many workers join' },
+  resize: {
+    type: 'integer',
+    min: 1,
+    max: LIMITS.shardSizeMax,
+    value: 'N',
+    help: 'what if each tenant gets so many workers',
+  },
+  sample: { type: 'integer', min: 2, max: 1_000_000, value: 'N', default: 10_000, help: 'made-up tenants to look at' },
+  tenants: {
+    type: 'string',
+    format: 'path',
+    value: 'FILE',
+    help: 'look at these tenants instead, one a line; - is standard input',
+  },
+  ...clientFlags,
+} as const
+
+type Asked = Settings<typeof flags>
+
+/** Tenants that are looked at without a rest. */
+const STRETCH = 200
+
+interface Pool {
+  readonly cards: readonly Card[]
+  readonly spec: PoolSpec
+}
+
+export const simulate = command({
+  name: 'pool simulate',
+  summary: 'show how much tenants share, and what a loss or a change would do',
+  operands: [{ name: 'NAME', format: 'name', optional: true }],
+  flags,
+  notes: ['With NAME it takes the pool from the server. With --workers it makes one up, and needs no server.'],
+  async run({ settings, operands: [name = ''], io }) {
+    const pool = name === '' ? await madeUp(settings) : await poolOf(name, settings, io)
+    const { json, sample, tenants: path } = settings
+    const { madeUpTenants } = await import('../../../forecast/index.js')
+    const tenants = path === undefined ? madeUpTenants(sample) : await readTenants(path)
+    const lost = lostOf(pool.cards, settings)
+    const study = await studyOf(pool, lost, settings)
+    await lookAt(study, tenants, io.signal)
+    const { tooManyMissing } = await import('../../../machine/pools/frozen.js')
+    const frozen = lost.size > 0 && tooManyMissing(lost.size, pool.cards.length, pool.spec)
+    const found: Simulated = { ...study.outlook, frozen }
+    io.out(json ? `${JSON.stringify(found)}\n` : simulatedText(found, io.color))
+    return EXIT.done
+  },
+})
+
+/** Throws UsageError. */
+async function madeUp(settings: Asked): Promise<Pool> {
+  const { workers, zones = 1, overlap, 'shard-size': shardSize = POOL_DEFAULTS.shardSize } = settings
+  if (workers === undefined)
+    throw new UsageError(['say NAME, for a pool of the server, or --workers, for a made-up one'])
+  const { madeUpWorkers } = await import('../../../forecast/index.js')
+  const isolated = overlap === undefined ? {} : { class: 'isolated', overlapMax: overlap }
+  try {
+    return {
+      cards: madeUpWorkers(workers, zones),
+      spec: checkPoolSpec({ shardSize, workersMax: workers, ...isolated }),
+    }
+  } catch (error) {
+    throw error instanceof ProtocolError ? new UsageError([error.message]) : error
+  }
+}
+
+/** Throws UsageError, CliError. */
+async function poolOf(name: string, settings: Asked, io: Io): Promise<Pool> {
+  const odd = Object.keys(madeUpFlags).filter((key) => settings[key as keyof typeof madeUpFlags] !== undefined)
+  if (odd.length > 0) throw new UsageError(odd.map((flag) => `--${flag}: ${name} has its own; see --add and --resize`))
+  const query = { method: 'GET', path: poolPath(name, 'map') } as const
+  const { body } = await connect(settings, io).ask<{ workers: readonly WorkerBody[]; policy: PolicyBody }>(query)
+  const all = body.workers.map((worker) => ({ ...worker, state: WORKER[worker.state] }))
+  const cards = all.filter(({ state }) => state !== WORKER.forgotten)
+  if (cards.length === 0) throw new CliError(EXIT.refused, `${name} has no workers yet: make some up with --workers`)
+  return { cards, spec: checkPoolSpec(body.policy) }
+}
+
+/** Throws UsageError. */
+async function studyOf({ cards, spec }: Pool, lost: ReadonlySet<string>, settings: Asked): Promise<Study> {
+  const { add: added = 0, resize: shardSize = spec.shardSize } = settings
+  const { DealtStudy, KeptStudy } = await import('../../../forecast/index.js')
+  if (spec.class === 'stateless') return new DealtStudy(cards, spec, { lost, added, shardSize })
+  if (added > 0 || shardSize !== spec.shardSize)
+    throw new UsageError(['--add and --resize: shards of the isolated class are kept, so nobody moves'])
+  const { MACHINE_LIMITS } = await import('../../../machine/limits.js')
+  const { Shards } = await import('../../../machine/pools/shards.js')
+  const shards = new Shards(MACHINE_LIMITS)
+  const places = cards.map((_, place) => place)
+  return new KeptStudy(cards, spec, lost, (tenant) => shards.assign('', spec, tenant, places)?.places ?? null)
+}
+
+/** Rests now and then: who never does hears no Ctrl-C. Throws CliError. */
+async function lookAt(study: Study, tenants: Iterable<string>, signal: AbortSignal): Promise<void> {
+  let count = 0
+  for (const tenant of tenants) {
+    if (!study.add(tenant)) return
+    if (++count % STRETCH > 0) continue
+    await new Promise((resolve) => setImmediate(resolve))
+    if (signal.aborted) throw new CliError(EXIT.unavailable, 'interrupted')
+  }
+}
+
+/** Throws CliError for who is not there. */
+function lostOf(cards: readonly Card[], { lose, 'lose-zone': zone }: Asked): ReadonlySet<string> {
+  const ids = lose === undefined ? [] : readWorkers(lose)
+  const stranger = ids.find((id) => !cards.some((card) => card.id === id))
+  if (stranger !== undefined) throw new CliError(EXIT.refused, `--lose: there is no worker ${stranger}`)
+  const inZone = cards.filter((card) => card.zone === zone).map(({ id }) => id)
+  if (zone !== undefined && inZone.length === 0) throw new CliError(EXIT.refused, `--lose-zone: nobody is in ${zone}`)
+  return new Set([...ids, ...inZone])
+}

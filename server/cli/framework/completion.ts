@@ -1,0 +1,124 @@
+/** What may stand where the cursor is, for the shells' completion: from the same table of commands as the help, and names from the server. */
+
+import { followCredential } from '../api/credential.js'
+import { HttpClient } from '../api/http-client.js'
+import { commands } from '../commands/index.js'
+import { poolPath } from '../commands/pool/format.js'
+import { clientFlags, DEFAULT_URL } from '../flags/client.js'
+import type { Command, Flag, Io, Operand } from './command.js'
+import { find, nextWords } from './find-command.js'
+import { readUrls } from './value-parsers.js'
+
+/** Whoever presses a key waits for it. */
+const ANSWER_MS = 1_000
+const NAMES_MAX = 200
+
+/** A word, and what it is; or one of the two below. */
+export type Candidate = readonly [word: string, about: string]
+/** The shell knows these better. */
+const FILES: readonly Candidate[] = [[':files', '']]
+const PROGRAMS: readonly Candidate[] = [[':programs', '']]
+
+/** Tells what may stand in the place of the last word, one a line, with a tab before what it is. */
+export async function tellCandidates(words: readonly string[], io: Io): Promise<void> {
+  for (const [word, about] of await candidates(words, io)) io.out(`${word}\t${about}\n`)
+}
+
+export async function candidates(words: readonly string[], io: Io): Promise<readonly Candidate[]> {
+  const typed = words.at(-1) ?? ''
+  const before = words.slice(0, -1)
+  const [head, value] = /^--[^=]+=/.test(typed) ? [typed.slice(0, typed.indexOf('=') + 1), true] : ['', false]
+  const all = value
+    ? (await ofValue(flagOf(before, head.slice(0, -1)), before, io)).map(
+        ([word, about]) => [head + word, about] as const,
+      )
+    : await ofPlace(before, typed, io)
+  return all.filter(([word]) => word.startsWith(':') || word.startsWith(typed))
+}
+
+async function ofPlace(before: readonly string[], typed: string, io: Io): Promise<readonly Candidate[]> {
+  const found = find(before)
+  if (before.includes('--')) return found?.command.takesCommand ? (before.at(-1) === '--' ? PROGRAMS : FILES) : []
+  const flag = flagOf(before, before.at(-1) ?? '')
+  if (flag !== undefined && flag.type !== 'boolean') return ofValue(flag, before, io)
+  if (typed.startsWith('-')) {
+    return Object.entries(found?.command.flags ?? clientFlags).map(([name, { help }]) => [`--${name}`, help])
+  }
+  const named = before.filter((word) => !word.startsWith('-'))
+  const longer = ofCommands(named)
+  if (found === null) return named[0] === 'help' ? ofCommands(named.slice(1)) : longer
+  const given = operandsIn(found.rest, found.command)
+  const operand = found.command.operands[given.length]
+  return operand === undefined ? longer : [...longer, ...(await ofOperand(operand, found.command, given, before, io))]
+}
+
+/** The words that may follow these in the name of a command. */
+function ofCommands(named: readonly string[]): readonly Candidate[] {
+  const words =
+    named.length > 0 ? nextWords(named.join(' ')) : [...new Set(commands.map(({ name }) => name.split(' ')[0]!))]
+  const all = words.map((word): Candidate => {
+    const whole = [...named, word].join(' ')
+    return [word, commands.find(({ name }) => name === whole)?.summary ?? `${word} ${nextWords(whole).join(' | ')}`]
+  })
+  return named.length > 0 ? all : [...all, ['help', 'show the flags of a command']]
+}
+
+function flagOf(before: readonly string[], word: string): Flag | undefined {
+  const flags: Readonly<Record<string, Flag>> = find(before)?.command.flags ?? clientFlags
+  return word.startsWith('--') && Object.hasOwn(flags, word.slice(2)) ? flags[word.slice(2)] : undefined
+}
+
+/** Operands that stand there already. */
+function operandsIn(rest: readonly string[], { flags }: Command): readonly string[] {
+  const isValue = (at: number) => {
+    const flag = flags[rest[at - 1]?.replace(/^--/, '') ?? '']
+    return rest[at - 1]?.startsWith('--') === true && flag !== undefined && flag.type !== 'boolean'
+  }
+  return rest.filter((word, at) => !word.startsWith('-') && !isValue(at))
+}
+
+async function ofValue(flag: Flag | undefined, before: readonly string[], io: Io): Promise<readonly Candidate[]> {
+  if (flag?.choices !== undefined) return flag.choices.map((choice) => [choice, ''])
+  if (flag?.format === 'path') return FILES
+  if (flag?.value === 'ROLE') return names('/v1/access/roles', 'roles', before, io)
+  return flag?.value === 'QUOTA' ? names('/v1/quotas', 'quotas', before, io) : []
+}
+
+async function ofOperand(
+  { name: operand, format, choices }: Operand,
+  { name }: Command,
+  [first = '']: readonly string[],
+  before: readonly string[],
+  io: Io,
+): Promise<readonly Candidate[]> {
+  if (choices !== undefined) return choices.map((choice) => [choice, ''])
+  if (format === 'path') return FILES
+  if (format === 'peer') return names('/v1/cluster', 'members', before, io)
+  if (format === 'keyId') return names('/v1/access/keys', 'keys', before, io)
+  if (operand === 'ROLE') return names('/v1/access/roles', 'roles', before, io)
+  if (format !== 'name' || operand === 'PRINCIPAL') return []
+  if (operand === 'WORKER') return names(poolPath(first, 'workers'), 'workers', before, io)
+  const plural = ['quotas', 'pools'].find((noun) => name.startsWith(`${noun.slice(0, -1)} `)) ?? 'leases'
+  return names(`/v1/${plural}`, plural, before, io)
+}
+
+/** Of those that the server knows; none where nobody answers at once. */
+async function names(path: string, field: string, before: readonly string[], io: Io): Promise<readonly Candidate[]> {
+  const told = before[before.indexOf('--url') + 1]
+  const url = (before.includes('--url') ? told : io.env.LEASEHOLD_URL) || DEFAULT_URL
+  try {
+    const credential = followCredential(io.env.LEASEHOLD_CREDENTIAL_FILE, io.env)
+    const options = { clientName: 'completion', credential, timeoutMs: ANSWER_MS, signal: io.signal }
+    const { LEASEHOLD_CA: ca, LEASEHOLD_CERT: cert, LEASEHOLD_CERT_KEY: key } = io.env
+    const http = new HttpClient({ ...options, tls: { ca, cert, key }, urls: readUrls(url) })
+    const query = path === `/v1/${field}` ? `?limit=${NAMES_MAX}` : ''
+    const { body } = await http.ask<Record<string, unknown>>({ method: 'GET', path: `${path}${query}` })
+    const rows = body[field] as readonly Partial<Record<string, string>>[]
+    return rows.map(({ name, id, holder, role, zone, principal }) => [
+      name ?? id ?? '',
+      holder ?? role ?? zone ?? principal ?? '',
+    ])
+  } catch {
+    return []
+  }
+}

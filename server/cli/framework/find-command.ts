@@ -1,0 +1,87 @@
+/** Which command a line names, wherever its flags stand; and what somebody may have meant where there is none. */
+
+import { commands } from '../commands/index.js'
+import type { Command } from './command.js'
+import { COMMANDS_ELSEWHERE } from './foreign-aliases.js'
+import { nearest } from './suggest.js'
+
+export interface Found {
+  readonly command: Command
+  /** The line without the command's words. */
+  readonly rest: readonly string[]
+}
+
+/** By as many of the first words that are no flags as name one. */
+export function find(argv: readonly string[]): Found | null {
+  const places = wordsOf(argv)
+  for (const count of [3, 2, 1]) {
+    const taken = places.slice(0, count)
+    const name = taken.map((at) => argv[at]).join(' ')
+    const command = taken.length === count ? commands.find((one) => one.name === name || one.also === name) : undefined
+    if (command !== undefined) return { command, rest: argv.filter((_, at) => !taken.includes(at)) }
+  }
+  return null
+}
+
+/** The words that may name a command, flags and their values left out. */
+export function namingWords(argv: readonly string[]): readonly string[] {
+  return wordsOf(argv).map((at) => argv[at]!)
+}
+
+function wordsOf(argv: readonly string[]): readonly number[] {
+  const places: number[] = []
+  for (let at = 0; at < argv.length && argv[at] !== '--' && places.length < 3; at++) {
+    const word = argv[at]!
+    if (!word.startsWith('-') || word === '-') places.push(at)
+    else if (takesValue(word)) at++
+  }
+  return places
+}
+
+/** What stands behind it is its value. A flag means the same with every command, or at least looks the same. */
+function takesValue(word: string): boolean {
+  const name = word.slice(2)
+  const flag = commands.find(({ flags }) => Object.hasOwn(flags, name))?.flags[name]
+  return word.startsWith('--') && flag !== undefined && flag.type !== 'boolean'
+}
+
+export const groupOf = (word: string | undefined): readonly Command[] =>
+  commands.filter(({ name }) => name.startsWith(`${word} `))
+
+/** The words that may follow in the name of a command, each once. */
+export const nextWords = (group: string): readonly string[] => [
+  ...new Set(groupOf(group).map(({ name }) => name.slice(group.length + 1).split(' ')[0]!)),
+]
+
+/** The same words, of which the first two are one where they name a group within a group. */
+export function grouped(words: readonly string[]): readonly string[] {
+  const two = words.slice(0, 2).join(' ')
+  return groupOf(two).length > 0 ? [two, ...words.slice(2)] : words
+}
+
+/** Commands that these words may have been meant for; none where they are like none. */
+export function near([first = '', second = '', third = '']: readonly string[]): readonly string[] {
+  if (groupOf(`${first} ${second}`).length > 0) return nearWithin(`${first} ${second}`, third)
+  const names = commands.map(({ name }) => name)
+  const groups = new Set(names.filter((name) => name.includes(' ')).map((name) => name.split(' ')[0]!))
+  const meantGroups = nearest(first, groups)
+  const within = meantGroups.flatMap((group) => nearWithin(group, second))
+  if (within.length > 0) return within
+  const single = nearest(
+    first,
+    names.filter((name) => !name.includes(' ')),
+  )
+  if (single.length > 0) return single
+  const tails = names.filter((name) => name.endsWith(` ${first}`))
+  if (tails.length > 0) return tails
+  const known = elsewhere(first)
+  return known.length > 0 ? known : meantGroups.filter((group) => group !== first)
+}
+
+function nearWithin(group: string, word: string): readonly string[] {
+  const names = groupOf(group).map(({ name }) => name)
+  const meant = nearest(word, nextWords(group)).map((tail) => `${group} ${tail}`)
+  return meant.length > 0 ? meant : elsewhere(word).filter((name) => names.includes(name))
+}
+
+const elsewhere = (word: string) => (Object.hasOwn(COMMANDS_ELSEWHERE, word) ? COMMANDS_ELSEWHERE[word]! : [])

@@ -1,0 +1,264 @@
+/**
+ * From a command line, the environment and a configuration file to a command's settings: a flag goes over the
+ * environment, that over the file, that over the default. Every source is checked whole, overridden values too, and all
+ * that is wrong is named at once. Reads the file that `--config` names; otherwise pure.
+ */
+import { createRequire } from 'node:module'
+import { parseArgs } from 'node:util'
+import type { envSchema as EnvSchema } from 'env-schema'
+import { type Command, type Flag, type Flags, type Setting, UsageError } from './command.js'
+import { readConfigFile } from './config-file.js'
+import { type Env, strangers } from './environment.js'
+import { FLAGS_ELSEWHERE } from './foreign-aliases.js'
+import { meant, nearest } from './suggest.js'
+import { type FormatName, fault, TEXT_FORMATS } from './value-parsers.js'
+
+type Values = Record<string, unknown>
+
+export interface Settled {
+  readonly settings: Readonly<Record<string, Setting>>
+  readonly operands: readonly string[]
+  readonly rest: readonly string[]
+  /** What is odd, and stands in nobody's way: one sentence each. */
+  readonly warnings: readonly string[]
+}
+
+const require = createRequire(import.meta.url)
+
+/** `variables` are those that other commands read. Throws UsageError. */
+export function settle(
+  command: Command,
+  argv: readonly string[],
+  env: Env,
+  variables: readonly string[] = [],
+): Settled {
+  const problems: string[] = []
+  const warnings: string[] = []
+  const line = readLine(command, argv, problems, warnings)
+  const fromEnv = readEnv(command, env, line.operands[0])
+  judgeStrangers(command, env, variables, problems, warnings)
+  const path = command.configurable ? (line.values.config ?? fromEnv.config) : undefined
+  const fromFile = typeof path === 'string' ? readFile(command, path, problems) : {}
+
+  checkSource(command.flags, fromFile, (key) => `"${key}" in ${path}`, problems)
+  checkSource(command.flags, fromEnv, (key) => command.flags[key]?.env ?? key, problems)
+  checkSource(command.flags, line.values, (key) => `--${key}`, problems)
+  for (const key of command.needs ?? []) {
+    if ((line.values[key] ?? fromEnv[key] ?? fromFile[key]) === undefined) problems.push(`--${key}: is missing`)
+  }
+  if (problems.length > 0) throw new UsageError(problems)
+
+  const settings: Record<string, Setting> = {}
+  for (const [key, flag] of Object.entries(command.flags)) {
+    const given = line.values[key] ?? fromEnv[key] ?? fromFile[key] ?? flag.default
+    settings[key] = (given as Setting) ?? absent(flag)
+  }
+  const faults = command.faults?.(settings) ?? []
+  if (faults.length > 0) throw new UsageError(faults)
+  return { settings, operands: line.operands, rest: line.rest, warnings }
+}
+
+function absent(flag: Flag): Setting {
+  if (flag.type === 'boolean') return false
+  return flag.many ? [] : undefined
+}
+
+/** The command line, with everything wrong about its shape noted. Values are not judged here. */
+function readLine(command: Command, argv: readonly string[], problems: string[], warnings: string[]) {
+  const options = Object.fromEntries(
+    Object.entries(command.flags).map(([key, flag]) => [key, { type: flag.type === 'boolean' ? 'boolean' : 'string' }]),
+  ) as Record<string, { type: 'boolean' | 'string' }>
+  const { tokens } = parseArgs({
+    args: twoDashes(argv, command.flags),
+    options,
+    strict: false,
+    allowPositionals: true,
+    tokens: true,
+  })
+
+  const values: Values = {}
+  // Scripts append flags to override their defaults, so a repeated flag is not an error.
+  const setOnce = (name: string, value: string | boolean): void => {
+    if (Object.hasOwn(values, name) && values[name] !== value)
+      warnings.push(
+        `--${name} takes one value: using ${JSON.stringify(value)} and ignoring ${JSON.stringify(values[name])}`,
+      )
+    values[name] = value
+  }
+  const given: string[] = []
+  const rest: string[] = []
+  let ended = false
+  // What stands behind a flag that is not known may be its value: one complaint is enough for both.
+  let doubtfulAt = -1
+  for (const token of tokens) {
+    if (token.kind === 'option-terminator') ended = true
+    else if (token.index === doubtfulAt && token.kind === 'positional' && given.length >= command.operands.length)
+      continue
+    else if (token.kind === 'positional') (ended && command.takesCommand ? rest : given).push(token.value)
+    else {
+      const flag = command.flags[token.name]
+      if (flag === undefined || !token.rawName.startsWith('--')) {
+        problems.push(`${token.rawName}: there is no such flag${meant(nearFlags(command, token.name))}`)
+        doubtfulAt = token.index + 1
+      } else if (flag.type === 'boolean') {
+        setOnce(token.name, token.value === undefined ? true : readSwitch(token.value))
+      } else if (token.value === undefined || (!token.inlineValue && looksLikeFlag(token.value))) {
+        problems.push(`--${token.name}: needs a value (${flag.value ?? 'VALUE'})`)
+      } else if (flag.many) values[token.name] = [...((values[token.name] as string[]) ?? []), token.value]
+      else setOnce(token.name, token.value)
+    }
+  }
+  const operands = readOperands(command, given, problems)
+  if (!rest[0] && command.takesCommand) problems.push('-- CMD: the command to run is missing')
+  return { values, operands, rest }
+}
+
+/** No flag is a single letter, so `-json`, as some tools write it, can mean one thing only. */
+function twoDashes(argv: readonly string[], flags: Flags): string[] {
+  const end = argv.includes('--') ? argv.indexOf('--') : argv.length
+  const known = (word: string) => /^-[a-z]/.test(word) && Object.hasOwn(flags, word.slice(1).replace(/=.*$/s, ''))
+  return argv.map((word, at) => (at < end && known(word) ? `-${word}` : word))
+}
+
+function nearFlags({ flags }: Command, name: string): readonly string[] {
+  const meantElsewhere = Object.hasOwn(FLAGS_ELSEWHERE, name) ? FLAGS_ELSEWHERE[name]! : []
+  const near = nearest(name, Object.keys(flags))
+  const names = near.length > 0 ? near : meantElsewhere.filter((other) => Object.hasOwn(flags, other))
+  return names.map((other) => `--${other}`)
+}
+
+/** A negative number is a value (mostly a wrong one, and judged as such). */
+function looksLikeFlag(value: string): boolean {
+  return value.startsWith('-') && value.length > 1 && !/^-[0-9.]/.test(value)
+}
+
+function readOperands(command: Command, given: readonly string[], problems: string[]): string[] {
+  const operands: string[] = []
+  for (const [at, operand] of command.operands.entries()) {
+    const value = given[at]
+    if (value === undefined && !operand.optional) problems.push(`${operand.name}: is missing`)
+    const wrong = value !== undefined && operand.format !== undefined ? fault(operand.format, value) : null
+    if (wrong !== null) problems.push(`${operand.name} ${wrong}`)
+    if (value !== undefined && operand.choices?.includes(value) === false)
+      problems.push(`${operand.name} expects one of ${operand.choices.join(', ')}, got "${value}"`)
+    operands.push(value ?? '')
+  }
+  const surplus = given[command.operands.length]
+  if (surplus !== undefined) {
+    problems.push(`"${surplus}": ${command.takesCommand ? 'put -- before the command to run' : 'one operand too many'}`)
+  }
+  return operands
+}
+
+/** The environment's share. An empty variable counts as absent: that is how compose files and shells leave one out. */
+function readEnv(command: Command, env: Env, name: string | undefined): Values {
+  const values: Values = {}
+  for (const [key, flag] of Object.entries(command.flags)) {
+    if (flag.env === undefined) continue
+    const value = env[flag.env]
+    if (value === undefined || value === '') continue
+    // Inside `leasehold run` this variable names the lease that is held, and no member.
+    if (flag.env === 'LEASEHOLD_NAME' && env.LEASEHOLD_TOKEN !== undefined) continue
+    // And its token is no other lease's.
+    if (flag.env === 'LEASEHOLD_TOKEN' && env.LEASEHOLD_RUN !== undefined && env.LEASEHOLD_NAME !== name) continue
+    values[key] = flag.type === 'boolean' ? readSwitch(value) : value
+  }
+  return values
+}
+
+/**
+ * A server that passes over a misspelt setting may begin an empty life in the wrong folder, so it does not start. Where the variable is like none
+ * of ours it is told, and no more: people have variables of their own. Other commands do what they are asked, and tell of misspelt ones.
+ */
+function judgeStrangers(
+  command: Command,
+  env: Env,
+  variables: readonly string[],
+  problems: string[],
+  warnings: string[],
+): void {
+  const own = Object.values(command.flags).flatMap((flag) => flag.env ?? [])
+  for (const { name, meant: near } of strangers(env, [...own, ...variables])) {
+    const told = `${name}: there is no such environment variable${meant(near)}`
+    if (command.configurable && near.length > 0) problems.push(told)
+    else if (command.configurable || near.length > 0)
+      warnings.push(`${told}${near.length > 0 ? '' : '; it changes nothing'}`)
+  }
+}
+
+function readSwitch(value: string): boolean | string {
+  if (value === '1' || value === 'true') return true
+  return value === '0' || value === 'false' ? false : value
+}
+
+function readFile(command: Command, path: string, problems: string[]): Values {
+  let parsed: Readonly<Record<string, unknown>>
+  try {
+    parsed = readConfigFile(path)
+  } catch (error) {
+    problems.push(`--config ${path}: ${(error as Error).message}`)
+    return {}
+  }
+  const values: Values = {}
+  for (const [key, value] of Object.entries(parsed)) {
+    if (key === 'config' || !Object.hasOwn(command.flags, key)) {
+      const others = Object.keys(command.flags).filter((flag) => flag !== 'config')
+      problems.push(`"${key}" in ${path}: there is no such key${meant(nearest(key, others))}`)
+    } else values[key] = value
+  }
+  return values
+}
+
+/** Judges one source by the schema of the flags; env-schema turns texts into numbers and booleans in `values` on the way. */
+function checkSource(flags: Flags, values: Values, label: (key: string) => string, problems: string[]): void {
+  const properties = Object.fromEntries(Object.keys(values).map((key) => [key, schemaOf(flags[key]!)]))
+  // Mostly: a validator costs more than a command does.
+  if (Object.keys(properties).length === 0) return
+  const { envSchema } = require('env-schema') as { envSchema: typeof EnvSchema }
+  try {
+    const schema = { type: 'object', properties }
+    Object.assign(values, envSchema({ schema, data: values, env: false, ajv: { customOptions: addFormats } }))
+  } catch (error) {
+    const errors = (error as { errors?: { instancePath: string }[] }).errors
+    if (errors === undefined) throw error
+    const seen = new Set<string>()
+    for (const { instancePath } of errors) {
+      const [, key = '', at] = instancePath.split('/')
+      if (seen.has(key)) continue
+      seen.add(key)
+      problems.push(
+        `${label(key)} ${explain(flags[key]!, at === undefined ? values[key] : (values[key] as unknown[])[Number(at)])}`,
+      )
+    }
+  }
+}
+
+/** Typed by shape: the validator behind env-schema is not this package's to import. */
+function addFormats<V extends { addFormat(name: string, check: (text: string) => boolean): unknown }>(validator: V): V {
+  for (const name of Object.keys(TEXT_FORMATS) as FormatName[]) {
+    validator.addFormat(name, (text) => fault(name, text) === null)
+  }
+  return validator
+}
+
+function schemaOf(flag: Flag): Record<string, unknown> {
+  if (flag.type === 'boolean') return { type: 'boolean' }
+  if (flag.type === 'integer') {
+    return { type: 'integer', minimum: flag.min ?? 0, maximum: flag.max ?? Number.MAX_SAFE_INTEGER }
+  }
+  if (flag.choices) return { type: 'string', enum: flag.choices }
+  const text = { type: 'string', minLength: 1, ...(flag.format && { format: flag.format }) }
+  return flag.many ? { type: 'array', items: text } : text
+}
+
+function explain(flag: Flag, value: unknown): string {
+  const got = `got ${JSON.stringify(value)}`
+  if (flag.type === 'boolean') return `expects true or false, ${got}`
+  if (flag.type === 'integer') {
+    return `expects a whole number from ${flag.min ?? 0} to ${flag.max ?? Number.MAX_SAFE_INTEGER}, ${got}`
+  }
+  if (typeof value !== 'string') return `expects a text, ${got}`
+  if (flag.choices) return `expects one of ${flag.choices.join(', ')}, ${got}`
+  if (value === '') return 'must not be empty'
+  return (flag.format && fault(flag.format, value)) ?? `cannot be ${JSON.stringify(value)}`
+}

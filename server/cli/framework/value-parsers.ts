@@ -1,0 +1,189 @@
+/** What strings on the command line, in the environment and in configuration files must look like. Pure. */
+import {
+  type Bandwidth,
+  checkIdempotencyKey,
+  checkInteger,
+  checkKeyId,
+  checkLockDelayMs,
+  checkMemberId,
+  checkMeta,
+  checkName,
+  checkPeerId,
+  checkPrefix,
+  checkPrincipal,
+  checkQuotaKey,
+  checkTenant,
+  checkTtlMs,
+  checkWaitMs,
+  checkZone,
+  durationMs,
+  LIMITS,
+  ProtocolError,
+} from '@leasehold/protocol'
+import { parseAddress } from '../../member/address.js'
+import { parseCluster, parseMember } from '../../member/cluster-list.js'
+import { readRule } from '../flags/role-rules.js'
+
+/** Throws an Error whose message says what is wrong with the text. */
+type Check = (text: string) => unknown
+
+const url: Check = (text) => {
+  const parsed = URL.canParse(text) ? new URL(text) : null
+  if (parsed === null || (parsed.protocol !== 'http:' && parsed.protocol !== 'https:')) {
+    throw new Error(`expects a URL such as http://127.0.0.1:7420, got "${text}"`)
+  }
+}
+
+/** The members of one cluster. Throws as `url` does. */
+export function readUrls(text: string): readonly string[] {
+  const urls = text.split(',').map((one) => one.trim())
+  for (const one of urls) url(one)
+  return urls
+}
+
+const token: Check = (text) => {
+  const value = Number(text)
+  if (!/^[0-9]+$/.test(text) || value < 1 || value > LIMITS.tokenMax) {
+    throw new Error(`expects a fencing token (1 to ${LIMITS.tokenMax}), got "${text}"`)
+  }
+}
+
+/** Without the text: it may be the key itself. */
+const keyId: Check = (text) => {
+  try {
+    checkKeyId(text)
+  } catch {
+    throw new Error('expects the 16 hex digits that "access key list" shows, not the key itself')
+  }
+}
+
+/** Units that are written out begin with the letter that stands for them. */
+const UNIT_WORDS = /(sec(ond)?|min(ute)?|hour|day)s?(?![a-z])/g
+
+/** Milliseconds of `10s`, `250ms`, `1h30m`, `5min`, `2days`, or a bare `5000`. Throws ProtocolError. */
+export function readDuration(written: string, field = 'it'): number {
+  const text = written.replace(UNIT_WORDS, ([letter = '']) => letter)
+  const parts = text.match(/\d+(\.\d+)?[a-z]+/g) ?? []
+  if (parts.length > 1 && parts.join('') === text) return parts.reduce((ms, part) => ms + durationMs(part, field), 0)
+  return durationMs(/^[0-9]+(\.[0-9]+)?$/.test(text) ? Number(text) : text, field)
+}
+
+const DAY = /^(\d{4})-(\d\d)-(\d\d)$/
+const CLOCK = /^\d\d:\d\d(:\d\d(\.\d+)?)?(Z|[+-]\d\d:\d\d)?$/i
+
+const AGO = /^(\d+(\.\d+)?(ms|[smhd]|(sec(ond)?|min(ute)?|hour|day)s?))+$/
+const HOUR = /^([01]?\d|2[0-3]):([0-5]\d)$/
+
+/**
+ * Milliseconds since 1970 of `1h` (ago), `03:00` (when it last was), `2026-11-22`, `2026-11-22 18:18` (all here, where no zone is given)
+ * or `2026-11-22T18:18:05Z`.
+ * Throws an Error that follows the flag's name.
+ */
+export function readMoment(text: string, nowMs = Date.now()): number {
+  if (AGO.test(text)) return nowMs - readDuration(text)
+  const [isHour, hour, minute] = HOUR.exec(text) ?? []
+  if (isHour !== undefined) {
+    const moment = new Date(nowMs)
+    moment.setHours(Number(hour), Number(minute), 0, 0)
+    if (moment.getTime() > nowMs) moment.setDate(moment.getDate() - 1)
+    return moment.getTime()
+  }
+  const [day = '', clock = '00:00', ...more] = text.trim().split(/[Tt ]+/)
+  const [, year, month, date] = DAY.exec(day) ?? []
+  // The engine takes 30 February for 2 March.
+  const isDay = new Date(Date.UTC(Number(year), Number(month) - 1, Number(date))).getUTCDate() === Number(date)
+  const ms = isDay && CLOCK.test(clock) && more.length === 0 ? Date.parse(`${day}T${clock.toUpperCase()}`) : Number.NaN
+  if (Number.isNaN(ms)) {
+    throw new Error(`expects 1h (ago), 03:00, 2026-11-22, "2026-11-22 18:18" or 2026-11-22T18:18:05Z, got "${text}"`)
+  }
+  return ms
+}
+
+const RATE = /^(\d+)\/([^:]+)(?::(\d+))?$/
+
+/** A bandwidth, of `100/s`, `1000/1h` or `1000/1h:50` (a burst of 50); its burst is 0 where it says none. Throws ProtocolError, or an Error that follows the flag's name. */
+export function readRate(text: string): Bandwidth {
+  const [, tokens, per = '', burst] = RATE.exec(text) ?? []
+  if (tokens === undefined) throw new Error(`expects TOKENS/TIME or TOKENS/TIME:BURST, such as 100/s, got "${text}"`)
+  const perMs = readPer(per)
+  checkInteger(perMs, 'its time', 1, LIMITS.quotaPerMsMax)
+  const whole = (digits: string, field: string) => checkInteger(Number(digits), field, 1, LIMITS.quotaTokensMax)
+  return { tokens: whole(tokens, 'its tokens'), perMs, burst: burst === undefined ? 0 : whole(burst, 'its burst') }
+}
+
+function readPer(text: string): number {
+  try {
+    return readDuration(/^\d/.test(text) ? text : `1${text}`)
+  } catch {
+    const wish = `its time must be s, min, h or day, or a duration such as 250ms, 10s or 2h, not "${text}"`
+    throw new ProtocolError('INVALID_ARGUMENT', wish)
+  }
+}
+
+/** `KEY=QUOTA`: the name of a quota has no `=`, a key may have. Throws as readRate does. */
+export function readNamedKey(text: string): readonly [key: string, quota: string] {
+  const at = text.lastIndexOf('=')
+  if (at < 0) throw new Error(`expects KEY=QUOTA, got "${text}"`)
+  return [checkQuotaKey(text.slice(0, at), 'its key'), checkName(text.slice(at + 1), 'its quota')]
+}
+
+/** `NAME=RATE`: the name of a plan has no `=`. Throws as readRate does. */
+export function readPlan(text: string): readonly [name: string, bandwidth: Bandwidth] {
+  const at = text.indexOf('=')
+  if (at < 0) throw new Error(`expects NAME=RATE, got "${text}"`)
+  return [checkName(text.slice(0, at), 'its name'), readRate(text.slice(at + 1))]
+}
+
+/** `w1,w2`. Throws ProtocolError. */
+export const readWorkers = (text: string): readonly string[] => text.split(',').map((id) => checkName(id, 'a worker'))
+
+/** What is not UTF-8 comes as this character, and would name another file than was meant. */
+const path: Check = (text) => {
+  if (/[\uFFFD\0]/.test(text)) throw new Error(`expects a path in UTF-8, got ${JSON.stringify(text)}`)
+}
+
+export const TEXT_FORMATS = {
+  path,
+  name: (text) => checkName(text, 'it'),
+  memberId: (text) => checkMemberId(text, 'it'),
+  /** A member's name, or MEMBER@DIRECTORY. */
+  peer: (text) => (text.includes('@') ? checkPeerId(text, 'it') : checkMemberId(text, 'it')),
+  member: parseMember,
+  cluster: parseCluster,
+  prefix: (text) => checkPrefix(text, 'it'),
+  duration: (text) => readDuration(text),
+  moment: (text) => readMoment(text),
+  ttl: (text) => checkTtlMs(readDuration(text), 'it'),
+  wait: (text) => checkWaitMs(readDuration(text), 'it'),
+  lockDelay: (text) => checkLockDelayMs(readDuration(text), 'it'),
+  meta: (text) => checkMeta(text, 'it'),
+  idempotencyKey: (text) => checkIdempotencyKey(text, 'it'),
+  rate: readRate,
+  quotaKey: (text) => checkQuotaKey(text, 'it'),
+  namedKey: readNamedKey,
+  plan: readPlan,
+  tenant: (text) => checkTenant(text, 'it'),
+  zone: (text) => checkZone(text, 'it'),
+  rule: readRule,
+  principal: checkPrincipal,
+  principals: (text) => text.split(',').map(checkPrincipal),
+  keyId,
+  workers: readWorkers,
+  address: parseAddress,
+  url,
+  urls: readUrls,
+  token,
+} as const satisfies Record<string, Check>
+
+export type FormatName = keyof typeof TEXT_FORMATS
+
+/** Null where the text has the format; else what is wrong with it, in words that follow the flag's name. */
+export function fault(format: FormatName, text: string): string | null {
+  try {
+    TEXT_FORMATS[format](text)
+    return null
+  } catch (error) {
+    const message = (error as Error).message
+    return error instanceof ProtocolError ? `"${text}": ${message}` : message
+  }
+}

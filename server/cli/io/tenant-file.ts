@@ -1,0 +1,33 @@
+/** The names of tenants, one a line: from a file, or from standard input. */
+import { checkTenant, ProtocolError } from '@leasehold/protocol'
+import { CliError, EXIT } from '../framework/command.js'
+import { decodeText, readTextFile } from './text-file.js'
+
+/** Each once. Throws CliError, which names the line that is none. */
+export async function readTenants(path: string): Promise<readonly string[]> {
+  const file = path === '-' ? 'standard input' : path
+  let text: string
+  try {
+    text = path === '-' ? decodeText(await standardInput()) : readTextFile(path)
+  } catch (error) {
+    throw new CliError(EXIT.refused, `${file}: ${(error as Error).message}`)
+  }
+  const tenants = new Set<string>()
+  for (const [at, line] of text.split(/\r?\n/).entries()) {
+    if (line === '') continue
+    try {
+      tenants.add(checkTenant(line, 'a tenant'))
+    } catch (error) {
+      if (!(error instanceof ProtocolError)) throw error
+      throw new CliError(EXIT.refused, `${file}, line ${at + 1}: ${error.message}`)
+    }
+  }
+  if (tenants.size === 0) throw new CliError(EXIT.refused, `${file}: names no tenant`)
+  return [...tenants]
+}
+
+async function standardInput(): Promise<Uint8Array> {
+  const chunks: Buffer[] = []
+  for await (const chunk of process.stdin as AsyncIterable<Buffer>) chunks.push(chunk)
+  return Buffer.concat(chunks)
+}

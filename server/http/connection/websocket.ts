@@ -1,0 +1,170 @@
+/**
+ * WebSocket connections as sockets of sessions: binary messages in and out, pings, back
+ * pressure both ways. Knows nothing of frames.
+ */
+import websocket from '@fastify/websocket'
+import { LIMITS, ProtocolError } from '@leasehold/protocol'
+import type { FastifyRequest } from 'fastify'
+import type { WebSocket } from 'ws'
+import type { Caller } from '../../access/index.js'
+import type { Clock } from '../../ports/index.js'
+import type { Socket } from '../../session/index.js'
+import type { App } from '../app.js'
+import type { Context } from '../context.js'
+import { sendProblem } from '../observability/request-span.js'
+import { callerOf } from '../request/authenticate.js'
+import { ignoreOtherUpgrades } from './other-upgrades.js'
+import { Line } from './upgrade-queue.js'
+
+/** Before all other hooks: of a handshake that one of them refuses, only then does the connection end. */
+export async function takeUpgrades(app: App, context: Context): Promise<void> {
+  await app.register(websocket, {
+    options: { maxPayload: LIMITS.frameBytesMax, perMessageDeflate: false, skipUTF8Validation: true },
+    errorHandler: (error, socket) => {
+      context.telemetry.log('debug', 'session.socket', { error: error.message })
+      socket.terminate()
+    },
+    preClose: (done) => done(),
+  })
+  const line = new Line(context.clock, context.telemetry, context.limits)
+  ignoreOtherUpgrades(app.server, line)
+  app.addHook('preClose', async () => line.close())
+}
+
+export function sessionRoute(app: App, context: Context): void {
+  const pinger = new Pinger(context.clock, context.limits)
+  app.addHook('preClose', () => pinger.close(context.limits.graceMs))
+  app.addHook('onRequest', async (request) => {
+    if (request.ws) checkHandshake(request)
+  })
+  app.route({
+    method: 'GET',
+    url: '/v1/session',
+    exposeHeadRoute: false,
+    config: { anyMedium: true, needs: 'principal', greets: true },
+    schema: { hide: true },
+    handler: (request, reply) => {
+      reply.header('upgrade', 'websocket')
+      sendProblem(request, reply, 'INVALID_ARGUMENT', 'this route is a WebSocket: ask for an upgrade')
+    },
+    wsHandler: (socket, request) => {
+      attach(context, socket, callerOf(context, request), pinger)
+    },
+  })
+}
+
+const WEBSOCKET_KEY = /^[A-Za-z0-9+/]{22}==$/
+
+/** What the handshake itself would refuse, refused as everything else is. Throws ProtocolError INVALID_ARGUMENT. */
+function checkHandshake(request: FastifyRequest): void {
+  const { url } = request.routeOptions
+  if (url !== undefined && url !== '/v1/session')
+    throw new ProtocolError('INVALID_ARGUMENT', 'only /v1/session is a WebSocket')
+  const version = Number(request.headers['sec-websocket-version'])
+  if (version !== 13 && version !== 8) throw new ProtocolError('INVALID_ARGUMENT', 'Sec-WebSocket-Version: must be 13')
+  if (!WEBSOCKET_KEY.test(request.headers['sec-websocket-key'] ?? ''))
+    throw new ProtocolError('INVALID_ARGUMENT', 'Sec-WebSocket-Key: must be 16 bytes in base64')
+}
+
+function attach(context: Context, socket: WebSocket, caller: Caller, pinger: Pinger): void {
+  socket.binaryType = 'nodebuffer'
+  const handle = context.sessions.accept(
+    socketOf(socket, () => handle?.drained()),
+    (credential, name) => context.guard.identify(caller, credential, name),
+  )
+  pinger.add(socket, handle)
+  socket.on('message', (data, isBinary) => {
+    pinger.alive(socket)
+    handle.message(isBinary ? (data as Buffer) : '')
+  })
+  socket.on('pong', () => pinger.alive(socket))
+  socket.once('close', () => {
+    pinger.remove(socket)
+    handle.closed()
+  })
+}
+
+function socketOf(socket: WebSocket, drained: () => void): Socket {
+  const sent = (): void => drained()
+  return {
+    send: (bytes, left) => {
+      const done = (error?: Error | null): void => {
+        if (!error) left?.()
+        drained()
+      }
+      socket.send(bytes, { binary: true, compress: false }, left === undefined ? sent : done)
+    },
+    close: (code, reason) => socket.close(code, reason.slice(0, 120)),
+    drop: () => socket.terminate(),
+    get bufferedBytes() {
+      return socket.bufferedAmount
+    },
+    pause: () => socket.pause(),
+    resume: () => socket.resume(),
+  }
+}
+
+interface Peer {
+  readonly waits: boolean
+}
+
+/** Pings every connection now and then, and those of who waits often; one that was not heard of for two rounds is gone. */
+class Pinger {
+  readonly #silentRounds = new Map<WebSocket, number>()
+  readonly #peers = new Map<WebSocket, Peer>()
+  readonly #clock: Clock
+  readonly #stops: readonly (() => void)[]
+  #gone: () => void = () => {}
+
+  constructor(clock: Clock, { pingMs, waitingPingMs }: Context['limits']) {
+    this.#clock = clock
+    this.#stops = [
+      clock.every(pingMs, () => this.#round(() => true)),
+      clock.every(waitingPingMs, () => this.#round((socket) => this.#peers.get(socket)!.waits)),
+    ]
+  }
+
+  add(socket: WebSocket, peer: Peer): void {
+    this.#silentRounds.set(socket, 0)
+    this.#peers.set(socket, peer)
+  }
+
+  alive(socket: WebSocket): void {
+    if (this.#silentRounds.get(socket) !== 0) this.#silentRounds.set(socket, 0)
+  }
+
+  remove(socket: WebSocket): void {
+    this.#silentRounds.delete(socket)
+    this.#peers.delete(socket)
+    if (this.#silentRounds.size === 0) this.#gone()
+  }
+
+  /** Resolves once every connection has ended, by itself or at the end of its grace. */
+  close(graceMs: number): Promise<void> {
+    for (const stop of this.#stops) stop()
+    return new Promise((resolve) => {
+      if (this.#silentRounds.size === 0) {
+        resolve()
+        return
+      }
+      const disarm = this.#clock.after(graceMs, () => {
+        for (const socket of this.#silentRounds.keys()) socket.terminate()
+      })
+      this.#gone = () => {
+        disarm()
+        resolve()
+      }
+    })
+  }
+
+  #round(asked: (socket: WebSocket) => boolean): void {
+    for (const [socket, rounds] of this.#silentRounds) {
+      if (!asked(socket)) continue
+      if (rounds >= 2 && !socket.isPaused) socket.terminate()
+      else {
+        this.#silentRounds.set(socket, rounds + 1)
+        if (socket.readyState === socket.OPEN) socket.ping()
+      }
+    }
+  }
+}

@@ -1,0 +1,157 @@
+/**
+ * One change over HTTP: its name (the client's key), its way through the front door, and its answer
+ * by the contract. Must never answer before the replica has.
+ */
+import {
+  type ClientCommand,
+  checkIdempotencyKey,
+  ERRORS,
+  errorOfWire,
+  type GrantedFields,
+  type HeldFields,
+  type LostFields,
+  OFFERED,
+  type OfferedFields,
+  OK,
+  OP,
+  type QuotaChangedFields,
+  type QuotaSpec,
+  type ReleasedFields,
+  type RequestToken,
+  type RevokedFields,
+  type TransferredFields,
+} from '@leasehold/protocol'
+import type { FastifyReply, FastifyRequest } from 'fastify'
+import type { Context } from '../context.js'
+import { sendProblem } from '../observability/request-span.js'
+import { sendBody } from '../request/content-negotiation.js'
+import { etagOf } from '../request/preconditions.js'
+import { poolAnswer } from '../routes/pool-responses.js'
+import type { Asker } from './pending-requests.js'
+
+/** What names this request: the client's key, or null. Throws ProtocolError INVALID_ARGUMENT. */
+export function keyOf(context: Context, request: FastifyRequest): RequestToken | null {
+  const header = request.headers['idempotency-key']
+  if (header === undefined) return null
+  const knownMs = context.replica.status.clusterMs
+  return { scope: `p:${request.unit.principal}`, key: checkIdempotencyKey(header), lowest: 0, knownMs }
+}
+
+/** Submits a checked command and answers with what became of it. */
+export async function change(
+  context: Context,
+  request: FastifyRequest,
+  reply: FastifyReply,
+  command: ClientCommand,
+): Promise<FastifyReply> {
+  const { unit } = request
+  unit.readMs = context.clock.monotonicMs()
+  const answer = await context.waiting.submit(command, askerOf(request))
+  unit.answeredMs = context.clock.monotonicMs()
+  if (answer === null) return reply.hijack()
+  unit.waited = answer.waited
+  unit.outcome(answer.code, answer.fields)
+  return sendAnswer(request, reply, command, answer.code, answer.fields)
+}
+
+/** Whoever sent this request. */
+export function askerOf(request: FastifyRequest): Asker {
+  const { socket } = request.raw
+  return {
+    pass: request.unit.pass,
+    bytes: Number(request.headers['content-length'] ?? 0),
+    terms: request.unit.terms,
+    onGone: (listener) => {
+      // Requests that follow each other on a connection all listen to it; how many is the front door's to say.
+      socket.setMaxListeners(0)
+      socket.once('close', listener)
+      // It may have gone while its credential was checked.
+      if (socket.closed) queueMicrotask(listener)
+      return () => socket.off('close', listener)
+    },
+  }
+}
+
+function sendAnswer(
+  request: FastifyRequest,
+  reply: FastifyReply,
+  command: ClientCommand,
+  code: number,
+  fields: readonly unknown[],
+): FastifyReply {
+  if (code === OK || code === OFFERED) {
+    if (command.op === OP.quotaSet || command.op === OP.poolSet)
+      reply.header('etag', etagOf((fields as QuotaChangedFields)[0]))
+    sendBody(reply, request.unit.medium, code === OK ? 200 : 202, answerBody(command, code, fields))
+    return reply
+  }
+  const error = errorOfWire(code)
+  if (error === 'LEASE_HELD') {
+    const [holder, remainingMs, meta, replayed] = fields as HeldFields
+    return sendProblem(request, reply, error, heldDetail(command, holder), { holder, remainingMs, meta, replayed })
+  }
+  if (error === 'LEASE_LOST') {
+    const [token, reason] = fields as LostFields
+    const help =
+      command.op === OP.workerCheckIn ? 'The reason says how. Join anew, without a token.' : ERRORS[error].help
+    return sendProblem(request, reply, error, help, { token, reason })
+  }
+  const [detail, retryAfterMs] = fields as readonly [string, number]
+  return sendProblem(request, reply, error, detail, {}, retryAfterMs)
+}
+
+const heldDetail = (command: ClientCommand, holder: string): string =>
+  command.op === OP.workerJoin
+    ? `${holder} works as ${command.worker} already: check in with its token, or join under another id`
+    : `held by ${holder}`
+
+function answerBody(command: ClientCommand, code: number, fields: readonly unknown[]): object {
+  switch (command.op) {
+    case OP.acquire:
+      if (code === OFFERED) {
+        const [token, claimWithinMs, ttlMs, replayed] = fields as OfferedFields
+        const { name, holder } = command
+        return { name, holder, offered: true, token, ttlMs, claimWithinMs, replayed }
+      }
+      return grantBody(command.name, fields as GrantedFields)
+    case OP.renew:
+      return grantBody(command.name, fields as GrantedFields)
+    case OP.release:
+      return { released: true, replayed: (fields as ReleasedFields)[0] }
+    case OP.transfer:
+      return { released: true, offered: true, replayed: (fields as TransferredFields)[0] }
+    case OP.revoke: {
+      const [token, replayed] = fields as RevokedFields
+      return { revoked: true, token, replayed }
+    }
+    case OP.quotaSet: {
+      const [version, replayed] = fields as QuotaChangedFields
+      return { name: command.name, version, ...specBody(command.spec), replayed }
+    }
+    case OP.quotaDelete: {
+      const [version, replayed] = fields as QuotaChangedFields
+      return { deleted: true, version, replayed }
+    }
+    case OP.keyPlanSet: {
+      const { key, plan } = command
+      return { key, plan, replayed: (fields as QuotaChangedFields)[1] }
+    }
+    case OP.cancelWait:
+      return { canceled: true }
+    case OP.accessChange:
+      return {}
+    default:
+      return poolAnswer(command, fields)
+  }
+}
+
+function grantBody(name: string, [token, ttlMs, remainingMs, replayed, holder]: GrantedFields): object {
+  return { name, holder, token, ttlMs, remainingMs, replayed }
+}
+
+/** A specification as people write it, in this order, with all its fields; plans only where there are any, as members of former versions take none. */
+export function specBody(spec: QuotaSpec): object {
+  const { bandwidths, parent, weight, guaranteedPercent, borrow, initial, perKey, shadow, whenUnavailable, keys } = spec
+  const body = { bandwidths, parent, weight, guaranteedPercent, borrow, initial, perKey, shadow, whenUnavailable, keys }
+  return Object.keys(spec.plans).length > 0 ? { ...body, plans: spec.plans } : body
+}

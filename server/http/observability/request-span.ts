@@ -1,0 +1,171 @@
+/**
+ * One HTTP request as a unit of work: who asks, for what, how it went and where its time went. Filled in on the way,
+ * told once, when the answer has left or its reader has.
+ */
+import { CLASS, checkName, classOf, ERRORS, type ErrorCode, OK, type Op, ProtocolError } from '@leasehold/protocol'
+import type { FastifyReply, FastifyRequest } from 'fastify'
+import { CAUSES, DETAILS, opName, outcomeOf, type Pass, reasonOf } from '../../intake/index.js'
+import type { Context } from '../context.js'
+import { acceptedMedium, type Medium, sendBody } from '../request/content-negotiation.js'
+import { NO_TERMS, type Terms, termsOf } from '../request/load-shedding-headers.js'
+import { problem } from '../request/problem.js'
+import { type Trace, traceOf, traceparentOf } from './traceparent.js'
+
+/** What a client may ask for, and what only people and their tools ask: the view of the cluster, of keys and roles. */
+export type RouteOp = Op | 'cluster' | 'access'
+
+declare module 'fastify' {
+  interface FastifyRequest {
+    unit: Unit
+  }
+  interface FastifyContextConfig {
+    /** What the route does; routes without one are not units of work (health, metrics, documents). */
+    op?: RouteOp
+    /** The route answers in a form of its own, whatever is accepted. */
+    anyMedium?: boolean
+  }
+}
+
+export class Unit {
+  op: RouteOp | null = null
+  principal = ''
+  trace: Trace | null = null
+  medium: Medium = 'json'
+  /** A health probe whose `Host` is not an allowed name: it may come from a web page. */
+  foreignHost = false
+  terms: Terms = NO_TERMS
+  readonly startMs: number
+  /** Requests that were in flight when it came, and how long changes had to wait for others then. */
+  readonly depth: number
+  readonly queueMs: number
+  /** When the request had been read and checked; 0: never. */
+  readMs = 0
+  /** When the replica had answered; 0: never. */
+  answeredMs = 0
+  /** Stood in a queue: its time says nothing of the service. */
+  waited = false
+  /** Its connection ended before its answer had left. */
+  gone = false
+  /** Nothing is told twice. */
+  told = false
+  code: number = OK
+  fields: readonly unknown[] = []
+  #pass: Pass | null = null
+
+  constructor(startMs: number, depth: number, queueMs: number) {
+    this.startMs = startMs
+    this.depth = depth
+    this.queueMs = queueMs
+  }
+
+  /** It is known who asks. */
+  admit(pass: Pass): void {
+    this.#pass = pass
+    this.principal = pass.principal
+  }
+
+  /** Throws on a route that is answered to anybody. */
+  get pass(): Pass {
+    if (this.#pass === null) throw new Error('nobody was admitted')
+    return this.#pass
+  }
+
+  /** Notes how the request went. */
+  outcome(code: number, fields: readonly unknown[]): void {
+    this.code = code
+    this.fields = fields
+  }
+}
+
+/** What the headers say, before anything is read. Throws ProtocolError INVALID_ARGUMENT, NOT_ACCEPTABLE. */
+export function openUnit(request: FastifyRequest): void {
+  const { unit } = request
+  const { anyMedium } = request.routeOptions.config
+  unit.trace = traceOf(request.raw)
+  const medium = acceptedMedium(request.headers.accept)
+  unit.medium = medium ?? 'json'
+  if (medium === null && anyMedium !== true) throw new ProtocolError('NOT_ACCEPTABLE', ERRORS.NOT_ACCEPTABLE.help)
+  unit.principal = principalOf(request)
+  unit.terms = termsOf(request.headers)
+}
+
+/** Turns a request away before its body is read, where it would be anyway. Throws ProtocolError OVERLOADED. */
+export function judgeUnit({ intake, limits }: Context, { unit }: FastifyRequest): void {
+  const { op, principal, terms } = unit
+  if (typeof op !== 'number') return
+  const cause = intake.gate.glance(
+    op,
+    terms.attempt,
+    terms.criticality,
+    principal,
+    terms.remainingMs ?? limits.deadlineMs,
+  )
+  if (cause === null) return
+  intake.journal.refused(op, terms.attempt, CAUSES[cause], unit)
+  throw new ProtocolError('OVERLOADED', DETAILS[cause])
+}
+
+/** The client's name where it gives one, else its address (without the zone of a link-local one). */
+function principalOf(request: FastifyRequest): string {
+  const named = request.headers['leasehold-client']
+  if (named !== undefined) return checkName(named, 'Leasehold-Client')
+  return request.ip.replace(/%.*$/, '')
+}
+
+/** Answers with a problem document, and notes it. */
+export function sendProblem(
+  request: FastifyRequest,
+  reply: FastifyReply,
+  code: ErrorCode,
+  detail: string,
+  extra: Readonly<Record<string, unknown>> = {},
+  retryAfterMs = 0,
+): FastifyReply {
+  const { unit } = request
+  if (unit.code === OK) unit.outcome(ERRORS[code].wire, [detail, retryAfterMs])
+  const body = problem(code, detail, { requestId: request.id, ...extra }, retryAfterMs)
+  if (code === 'UNAUTHENTICATED') reply.header('www-authenticate', 'Bearer realm="leasehold"')
+  if (retryAfterMs > 0) reply.header('retry-after', Math.ceil(retryAfterMs / 1_000))
+  sendBody(reply, unit.medium, body.status, body, true)
+  return reply
+}
+
+/** Tells of the request, once. */
+export function closeUnit(context: Context, request: FastifyRequest, status: number): void {
+  const { unit } = request
+  const { journal, telemetry } = context.intake
+  if (unit.told) return
+  unit.told = true
+  const op = unit.op === null ? 'none' : typeof unit.op === 'string' ? unit.op : opName(unit.op)
+  if (unit.op === null) {
+    if (unit.code === OK) return
+    telemetry.received(1)
+  }
+  const outcome = unit.gone ? 'gone' : outcomeOf(unit.code)
+  const reason = unit.gone ? '' : reasonOf(unit.code, unit.fields)
+  telemetry.request(op, outcome, reason)
+  const total = context.clock.monotonicMs() - unit.startMs
+  if (!journal.deserves(outcome, unit.waited ? 0 : total, reason)) return
+  journal.emit({
+    op,
+    class: typeof unit.op === 'number' ? classOf(unit.op, unit.terms.attempt) : CLASS.read,
+    outcome,
+    reason,
+    principal: unit.principal,
+    request: request.id,
+    ...(unit.trace !== null && { traceparent: traceparentOf(unit.trace, context.random) }),
+    status,
+    ms: stages(unit, total),
+    depth: unit.depth,
+    queueMs: rounded(unit.queueMs),
+  })
+}
+
+function stages(unit: Unit, total: number): Record<string, number> & { total: number } {
+  const ms: Record<string, number> & { total: number } = { total: rounded(total) }
+  if (unit.readMs > 0) ms.read = rounded(unit.readMs - unit.startMs)
+  if (unit.readMs > 0 && unit.answeredMs > 0) ms.answer = rounded(unit.answeredMs - unit.readMs)
+  return ms
+}
+
+const rounded = (ms: number): number => Math.round(ms * 1_000) / 1_000

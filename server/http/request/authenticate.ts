@@ -1,0 +1,107 @@
+/**
+ * Who asks over HTTP, and whether he may use the route. Every route needs a principal, unless it says `anybody`. It needs what its operation needs on the
+ * name in its path, unless it says otherwise; one that has neither cannot be registered.
+ */
+import { checkCredential, type Op, ProtocolError, type Verb } from '@leasehold/protocol'
+import type { FastifyRequest } from 'fastify'
+import type { Caller } from '../../access/index.js'
+import { demandOp, Pass } from '../../intake/index.js'
+import type { App } from '../app.js'
+import type { Context } from '../context.js'
+
+declare module 'fastify' {
+  interface FastifyContextConfig {
+    /** Answered to whoever asks. */
+    anybody?: boolean
+    /** A verb about the whole cluster. `principal`: none. `by name`: the front door judges each name that the request turns out to be about. */
+    needs?: Verb | 'principal' | 'by name'
+    /** Who opens a WebSocket here shows his credential in its greeting. */
+    greets?: boolean
+    /** Switches access on: a member that waits for that takes it from its own machine. */
+    opens?: boolean
+  }
+}
+
+export function callerOf({ port }: Context, { raw: { socket } }: FastifyRequest): Caller {
+  return { address: socket.remoteAddress ?? 'unknown', visitor: port?.visitorOf(socket) ?? null }
+}
+
+/** Before the routes, and behind the hook that opens the unit. Nobody's body is read before he is let in. */
+export function admitByRoute(app: App, context: Context): void {
+  app.addHook('onRoute', ({ method, url, config: { anybody, needs, op } = {} }) => {
+    if (anybody !== true && needs === undefined && !(typeof op === 'number' && url.includes('/:name')))
+      throw new Error(`${method} ${url} does not say what it needs`)
+  })
+  app.addHook('onRequest', (request, reply, done) => {
+    const { anybody, greets } = request.routeOptions.config
+    if (anybody === true || (greets === true && request.ws)) return done()
+    if (needsNewHandshake(context, request)) reply.header('connection', 'close')
+    const found = identify(context, request)
+    const pending =
+      found instanceof Pass ? enter(context, request, found) : found.then((pass) => enter(context, request, pass))
+    if (pending === null) done()
+    else pending.then(() => done(), done)
+  })
+  // A body may have taken its time.
+  app.addHook('preHandler', (request, _reply, done) => {
+    if (request.body !== undefined) demandRoute(request)
+    done()
+  })
+}
+
+/** Whether the request depends on a client certificate that is bad, near its expiry, or possibly replaced by now. */
+function needsNewHandshake({ port, replica, clock }: Context, { raw, headers }: FastifyRequest): boolean {
+  const visitor = port?.visitorOf(raw.socket)
+  if (!visitor || (replica.state.access.on && headers.authorization !== undefined)) return false
+  return clock.wallMs() >= visitor.reconnectMs
+}
+
+function identify(context: Context, request: FastifyRequest): Pass | Promise<Pass> {
+  const { guard, replica } = context
+  const { principal } = request.unit
+  if (request.routeOptions.config.opens === true && guard.awaitsOperator && isLocal(request))
+    return new Pass(replica, principal)
+  const caller = callerOf(context, request)
+  // Until he has shown who he is, no log calls him by the name that he claims.
+  if (replica.state.access.on) request.unit.principal = caller.address
+  return guard.identify(caller, credentialOf(request, replica.state.access.on), principal)
+}
+
+/** Null where he may go on at once. A role that he lacks may have been given at another member a moment ago. */
+function enter({ replica }: Context, request: FastifyRequest, pass: Pass): Promise<void> | null {
+  request.unit.admit(pass)
+  try {
+    demandRoute(request)
+    return null
+  } catch {
+    const again = () => demandRoute(request)
+    return replica.readBarrier().then(again, again)
+  }
+}
+
+/** Throws ProtocolError FORBIDDEN, UNAUTHENTICATED. */
+export function demandRoute(request: FastifyRequest): void {
+  const { needs, op, anybody } = request.routeOptions.config
+  if (anybody === true) return
+  const { pass } = request.unit
+  pass.demandValid()
+  if (request.is404 || needs === 'principal' || needs === 'by name') return
+  if (needs === undefined) demandOp(pass, op as Op, (request.params as { name: string }).name)
+  else pass.demand(needs, '')
+}
+
+/** While access is off, the header may be meant for a proxy in front. Throws ProtocolError UNAUTHENTICATED. */
+function credentialOf({ headers: { authorization } }: FastifyRequest, strictly: boolean): string | null {
+  if (authorization === undefined) return null
+  try {
+    return checkCredential(/^Bearer +(.*)$/i.exec(authorization)?.[1])
+  } catch {
+    if (!strictly) return null
+    throw new ProtocolError('UNAUTHENTICATED', 'Authorization: must be "Bearer", a space, and a key or a token')
+  }
+}
+
+function isLocal({ raw: { socket } }: FastifyRequest): boolean {
+  const from = socket.remoteAddress
+  return from !== undefined && (from === socket.localAddress || /^(::1$|(::ffff:)?127\.)/.test(from))
+}

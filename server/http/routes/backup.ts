@@ -1,0 +1,49 @@
+/**
+ * Streams a backup: the state and history as of a checkpoint that includes every write acknowledged before the request.
+ * Only one at a time, since an open one keeps the log from being trimmed.
+ */
+import { ProtocolError } from '@leasehold/protocol'
+import type { App } from '../app.js'
+import type { Context } from '../context.js'
+import { Backup, NoQuery, responses } from '../schemas/common.js'
+
+export function backupRoute(app: App, context: Context): void {
+  const { backup } = context
+  if (backup === undefined) return
+  let streaming = false
+  app.get(
+    '/v1/cluster/backup',
+    {
+      exposeHeadRoute: false,
+      config: { anyMedium: true, needs: 'cluster:operate' },
+      schema: {
+        summary: "The cluster's current state and history, for `leasehold restore`",
+        querystring: NoQuery,
+        response: responses({ 200: Backup }, ['NO_QUORUM', 'OVERLOADED'], 'application/octet-stream'),
+      },
+    },
+    async (request, reply) => {
+      if (streaming) throw new ProtocolError('OVERLOADED', 'another backup is being taken of this member')
+      streaming = true
+      const { principal } = request.unit
+      context.telemetry.log('info', 'backup asked for', { request: request.id, principal })
+      const stream = await backup().catch((error) => {
+        streaming = false
+        throw error
+      })
+      // The response has begun, so the client only sees that it ends too soon.
+      const brokenOff = (reason: string): void =>
+        context.telemetry.log('error', 'backup broken off', { request: request.id, reason })
+      stream.once('error', (error: Error) => brokenOff(error.message))
+      const { backupStallMs } = context.limits
+      reply.raw.setTimeout(backupStallMs, () => {
+        brokenOff(`no progress for ${backupStallMs} ms`)
+        reply.raw.destroy()
+      })
+      stream.once('close', () => {
+        streaming = false
+      })
+      return reply.type('application/octet-stream').send(stream)
+    },
+  )
+}

@@ -1,0 +1,231 @@
+/**
+ * The cluster: what this member knows of it, and changes of its members. The leader makes changes. A follower redirects the caller to it
+ * (307), or forwards the change if the request asks for that: behind one load balancer, a redirect would lead back to the follower.
+ */
+import {
+  type Configuration,
+  checkMemberId,
+  type ErrorCode,
+  FORWARDED_CHANGE_FORMAT,
+  memberOf,
+  type PeerId,
+  ProtocolError,
+} from '@leasehold/protocol'
+import type { FastifyReply, FastifyRequest } from 'fastify'
+import { type ChangeOutcome, type ClusterChange, executeChange, type PeerPort } from '../../replica/index.js'
+import type { App } from '../app.js'
+import type { Context } from '../context.js'
+import { sendProblem } from '../observability/request-span.js'
+import { demandRoute } from '../request/authenticate.js'
+import { sendBody } from '../request/content-negotiation.js'
+import {
+  AddBody,
+  Cluster,
+  IdParams,
+  NoQuery,
+  ReplaceBody,
+  Replacing,
+  responses,
+  TransferLeadershipBody,
+} from '../schemas/common.js'
+
+const CHANGES = ['MEMBER_NOT_FOUND', 'MEMBERSHIP_CONFLICT', 'NO_QUORUM', 'OUTCOME_UNKNOWN'] as const
+const WITH_BODY = ['UNSUPPORTED_MEDIA_TYPE', 'TOO_LARGE'] as const
+/** What a change may answer; another member than the leader sends on to it. */
+const changes = (more: readonly ErrorCode[] = []) => ({
+  ...responses({ 200: Cluster }, [...CHANGES, ...more]),
+  307: { description: 'Ask the leader, at the Location, or send the header Leasehold-Forward: true' },
+})
+
+type Reachable = Pick<Context, 'replica' | 'url'>
+
+export function clusterRoutes(app: App, context: Context): void {
+  app.get(
+    '/v1/cluster',
+    {
+      config: { op: 'cluster', needs: 'cluster:read' },
+      schema: {
+        summary: 'Members, leader, term and time of the cluster',
+        querystring: NoQuery,
+        response: responses({ 200: Cluster }),
+      },
+    },
+    (request, reply) => {
+      sendBody(reply, request.unit.medium, 200, clusterBody(context))
+    },
+  )
+  memberRoutes(app, context)
+  replaceRoute(app, context)
+  app.post(
+    '/v1/cluster/transfer',
+    {
+      config: { needs: 'cluster:operate' },
+      schema: {
+        summary: 'Hand leadership to another member',
+        querystring: NoQuery,
+        body: TransferLeadershipBody,
+        response: changes(WITH_BODY),
+      },
+    },
+    (request, reply) => changing(context, request, reply, { kind: 'transfer', member: request.body.to }),
+  )
+}
+
+function memberRoutes(app: App, context: Context): void {
+  app.post(
+    '/v1/cluster/members',
+    {
+      config: { needs: 'cluster:operate' },
+      schema: {
+        summary: 'Add a member, which learns until it is promoted',
+        querystring: NoQuery,
+        body: AddBody,
+        response: changes(WITH_BODY),
+      },
+    },
+    (request, reply) => {
+      const { id: member, peerUrl: address, directoryId } = request.body
+      return changing(context, request, reply, { kind: 'add', member, address, directoryId })
+    },
+  )
+  app.post(
+    '/v1/cluster/members/:id/promote',
+    {
+      config: { needs: 'cluster:operate' },
+      schema: {
+        summary: 'Make a learner a voter',
+        params: IdParams,
+        querystring: NoQuery,
+        response: changes(),
+      },
+    },
+    (request, reply) => changing(context, request, reply, { kind: 'promote', member: request.params.id }),
+  )
+  app.delete(
+    '/v1/cluster/members/:id',
+    {
+      config: { needs: 'cluster:operate' },
+      schema: {
+        summary: 'Remove a member',
+        params: IdParams,
+        querystring: NoQuery,
+        response: changes(),
+      },
+    },
+    (request, reply) => changing(context, request, reply, { kind: 'remove', member: request.params.id }),
+  )
+}
+
+function replaceRoute(app: App, context: Context): void {
+  app.post(
+    '/v1/cluster/members/:id/replace',
+    {
+      config: { needs: 'cluster:operate' },
+      schema: {
+        summary: "Replace a member's lost directory; repeat the request while it answers 202",
+        params: IdParams,
+        querystring: NoQuery,
+        body: ReplaceBody,
+        response: { ...changes(WITH_BODY), ...responses({ 202: Replacing }, [...CHANGES, ...WITH_BODY]) },
+      },
+    },
+    (request, reply) => {
+      const member = checkMemberId(request.params.id, 'id')
+      return changing(context, request, reply, { kind: 'replace', member, address: request.body.peerUrl })
+    },
+  )
+}
+
+/** Executes the change, forwards it, or redirects the caller. Answers with the cluster as it is afterwards. */
+async function changing(
+  context: Context,
+  request: FastifyRequest,
+  reply: FastifyReply,
+  change: ClusterChange,
+): Promise<FastifyReply> {
+  const { leader, memberId, format } = context.replica.status
+  const wanted = request.headers['leasehold-forward'] === 'true' && format >= FORWARDED_CHANGE_FORMAT
+  const via = wanted && leader !== null && leader !== memberId ? context.peers : undefined
+  if (leader !== memberId && via === undefined) return redirect(context, request, reply, leader)
+  const { principal } = request.unit
+  const { method, url } = request.raw
+  const told = { request: request.id, principal, method, url }
+  context.telemetry.log('info', 'cluster change asked for', told)
+  const { pending } = await (via === undefined
+    ? executeChange(context, change)
+    : forward(context, via, request, change))
+  if (pending === null) context.telemetry.log('info', 'cluster change done', told)
+  const body = clusterBody(context)
+  sendBody(reply, request.unit.medium, pending === null ? 200 : 202, pending === null ? body : { ...body, pending })
+  return reply
+}
+
+function redirect(context: Context, request: FastifyRequest, reply: FastifyReply, leader: string | null): FastifyReply {
+  const url = leader === null ? null : urlOf(context, leader)
+  if (url !== null) return reply.redirect(`${url}${request.raw.url}`, 307)
+  const detail = leader === null ? 'nobody leads now' : `ask the leader, ${leader}: it has not said where it is reached`
+  return sendProblem(request, reply, 'NO_QUORUM', detail, {}, context.intake.retryAfterMs())
+}
+
+async function forward(
+  { replica }: Context,
+  peers: PeerPort,
+  request: FastifyRequest,
+  change: ClusterChange,
+): Promise<ChangeOutcome> {
+  // A follower may lag: authorize again with every key and role change that the leader has committed.
+  await replica.readBarrier()
+  demandRoute(request)
+  const leader = replica.leaderPeer
+  if (leader === null) throw new ProtocolError('NO_QUORUM', 'the cluster has no leader')
+  const outcome = await peers.forward(leader, change, request.unit.principal)
+  // So that the response shows the change. The barrier fails if this member was removed, but the change is done.
+  await replica.readBarrier().catch(() => {})
+  return outcome
+}
+
+function clusterBody(context: Context): object {
+  const { clusterId, leader, term, commitIndex, clusterMs, format, leases, waiters } = context.replica.status
+  const { version } = context
+  const members = membersBody(context)
+  return { clusterId, leader, term, commitIndex, clusterMs, members, leases, waiters, version, format }
+}
+
+function membersBody(context: Context): object[] {
+  const { memberId, self, leader, appliedIndex, standings, heardOf, peers } = context.replica.status
+  const { configuration, members } = context.replica.state
+  const known = new Map(peers.map((one) => [one.peer, one]))
+  const named = configuration === null ? [self] : Object.keys(configuration.addresses).sort()
+  return named.map((peer) => {
+    const id = memberOf(peer)
+    const voter = configuration === null || configuration.voters.includes(peer) || configuration.outgoing.includes(peer)
+    return {
+      id,
+      role: leader === id && voter ? 'leader' : voter ? 'follower' : 'learner',
+      url: id === memberId ? context.url() : urlOf(context, id),
+      peerUrl: addressOf(configuration, peer),
+      voter,
+      appliedIndex: peer === self ? appliedIndex : (standings.get(peer) ?? known.get(peer)?.match ?? null),
+      directoryId: peer.slice(id.length + 1),
+      reached: peer === self ? true : (known.get(peer)?.active ?? heardOf?.has(peer) ?? null),
+      format: members.find((member) => member.id === id)?.formatMax ?? null,
+    }
+  })
+}
+
+function addressOf(configuration: Configuration | null, peer: PeerId): string | null {
+  return configuration?.addresses[peer] ?? null
+}
+
+/** Where clients reach the member, as it has said. */
+function urlOf(context: Reachable, id: string): string | null {
+  if (id === context.replica.status.memberId) return context.url()
+  const url = context.replica.state.members.find((member) => member.id === id)?.url
+  return url === undefined || url === '' ? null : url
+}
+
+/** Where clients find the leader; null where nobody leads, or it has not said. */
+export function leaderUrlOf(context: Reachable): string | null {
+  const { leader } = context.replica.status
+  return leader === null ? null : urlOf(context, leader)
+}

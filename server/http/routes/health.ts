@@ -1,0 +1,73 @@
+/**
+ * Liveness and readiness. `/healthz` says only that the process answers, and is never shed. `/readyz` means "send clients here", and
+ * every 503 names its cause. Neither touches the disk or another member.
+ */
+import { memberOf } from '@leasehold/protocol'
+import type { MemberStatus, Replica } from '../../replica/index.js'
+import type { App } from '../app.js'
+import type { Context } from '../context.js'
+import { sendProblem } from '../observability/request-span.js'
+import { sendBody } from '../request/content-negotiation.js'
+import { Healthy, NoQuery, Ready, responses } from '../schemas/common.js'
+
+const DETAILS: Readonly<Record<NonNullable<Replica['unreadyCause']>, string>> = {
+  starting: 'this member is starting',
+  stopping: 'this member is shutting down',
+  removed: 'this member was removed from the cluster; stop it, or restart it and add it again',
+  diskHung: "a write to this member's disk has not finished in time; check the disk",
+  noLeader: 'no leader is known',
+  lagging: 'log entries are waiting to be applied: this member is catching up, or a majority cannot write',
+  diskLow: "this member's disk is nearly full; free some space",
+  notPromoted:
+    'this member replaces a voter and has no vote yet; run `leasehold cluster replace`, or `cluster promote`',
+}
+
+interface Unready {
+  readonly code: 'SHUTTING_DOWN' | 'NO_QUORUM'
+  readonly detail: string
+}
+
+/** Null if the member is ready. `namesMembers`: the caller may learn the members' names and addresses. */
+export function whyUnready({ intake, replica, guard }: Context, namesMembers = false): Unready | null {
+  const cause = intake.draining ? 'stopping' : replica.unreadyCause
+  if (cause === null) return guard.shut === null ? null : { code: 'NO_QUORUM', detail: guard.shut }
+  const hint = cause === 'noLeader' && namesMembers ? quorumHint(replica.status) : ''
+  return { code: cause === 'stopping' ? 'SHUTTING_DOWN' : 'NO_QUORUM', detail: `${DETAILS[cause]}${hint}` }
+}
+
+function quorumHint({ peers, refusal = null }: MemberStatus): string {
+  if (peers.length < 2) return ''
+  const voters = peers.filter(({ voter }) => voter).map(({ peer, address }) => `${memberOf(peer)} at ${address}`)
+  const rejected = refusal === null ? '' : `; another member rejects this one (${refusal})`
+  return `${rejected}; this member must reach a majority of: ${voters.join(', ')}`
+}
+
+export function healthRoutes(app: App, context: Context): void {
+  app.get(
+    '/healthz',
+    {
+      config: { anyMedium: true, vital: true, anybody: true },
+      schema: { summary: 'The process lives', querystring: NoQuery, response: responses({ 200: Healthy }) },
+    },
+    (_request, reply) => {
+      sendBody(reply, 'json', 200, { ok: true })
+    },
+  )
+  app.get(
+    '/readyz',
+    {
+      config: { anyMedium: true, vital: true, anybody: true },
+      schema: {
+        summary: 'Clients should be sent to this member',
+        querystring: NoQuery,
+        response: responses({ 200: Ready }, ['NO_QUORUM']),
+      },
+    },
+    (request, reply) => {
+      const open = !context.replica.state.access.on && context.guard.shut === null
+      const unready = whyUnready(context, open && !request.unit.foreignHost)
+      if (unready === null) sendBody(reply, 'json', 200, { ready: true })
+      else sendProblem(request, reply, unready.code, unready.detail)
+    },
+  )
+}

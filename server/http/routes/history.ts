@@ -1,0 +1,112 @@
+/** The audit over HTTP: of one lease, and of all. Pages are as the replica reads them; nothing is cached. */
+import { type ChainedEvent, checkName, checkPrefix, encodeCursor, LIMITS, OP, ProtocolError } from '@leasehold/protocol'
+import type { FastifyReply, FastifyRequest } from 'fastify'
+import { historyPage, type PageQuery } from '../../intake/index.js'
+import type { App } from '../app.js'
+import type { Context } from '../context.js'
+import { readState } from '../dispatch/read.js'
+import { sendBody } from '../request/content-negotiation.js'
+import { AllEventsQuery, Events, EventsQuery, NameParams, responses } from '../schemas/common.js'
+
+const FAILURES = ['CURSOR_COMPACTED', 'AUDIT_CORRUPT', 'NO_QUORUM'] as const
+
+export function historyRoutes(app: App, context: Context): void {
+  app.get(
+    '/v1/leases/:name/history',
+    {
+      config: { op: OP.history },
+      schema: {
+        summary: 'What happened to a lease',
+        params: NameParams,
+        querystring: EventsQuery,
+        response: responses({ 200: Events }, FAILURES),
+      },
+    },
+    (request, reply) => {
+      const name = checkName(request.params.name, 'name')
+      return page(context, request, reply, { name, prefix: null, ...position(request.query) })
+    },
+  )
+  app.get(
+    '/v1/history',
+    {
+      config: { op: OP.history, needs: 'by name' },
+      schema: {
+        summary: 'What happened to all leases, or to those of a prefix',
+        querystring: AllEventsQuery,
+        response: responses({ 200: Events }, FAILURES),
+      },
+    },
+    (request, reply) => {
+      const { prefix } = request.query
+      const checked = prefix === undefined || prefix === '' ? null : checkPrefix(prefix, 'prefix')
+      return page(context, request, reply, { name: null, prefix: checked, ...position(request.query) })
+    },
+  )
+}
+
+interface Position {
+  readonly after?: string
+  readonly limit?: number
+  readonly since?: string
+  readonly until?: string
+  readonly order?: 'oldest' | 'newest'
+}
+
+const position = ({ after, limit, since, until, order }: Position) => ({
+  cursor: after ?? null,
+  pools: true,
+  access: true,
+  limit: limit ?? LIMITS.pageDefault,
+  sinceMs: since === undefined ? undefined : instantMs(since, 'since'),
+  untilMs: until === undefined ? undefined : instantMs(until, 'until'),
+  newestFirst: order === 'newest',
+})
+
+const INSTANT = /^\d{4}-\d\d-\d\dT\d\d:\d\d(:\d\d(\.\d+)?)?(Z|[+-]\d\d:\d\d)$/i
+
+/** Without its zone a time would be another one at every member. Throws ProtocolError. */
+function instantMs(text: string, field: string): number {
+  const ms = INSTANT.test(text) ? Date.parse(text) : Number.NaN
+  if (Number.isNaN(ms))
+    throw new ProtocolError('INVALID_ARGUMENT', `${field}: must be a time with its zone, such as 2026-11-22T18:18:05Z`)
+  return ms
+}
+
+async function page(
+  context: Context,
+  request: FastifyRequest,
+  reply: FastifyReply,
+  query: PageQuery,
+): Promise<FastifyReply> {
+  const { clusterId } = context.replica.status
+  const { events, next } = await readState(
+    context,
+    request,
+    () => historyPage(context.intake, request.unit.pass, query),
+    {
+      barrier: false,
+    },
+  )
+  sendBody(reply, request.unit.medium, 200, { events: events.map((event) => eventBody(event, clusterId)), next })
+  return reply
+}
+
+/** An event as readers over HTTP get it. */
+export function eventBody(event: ChainedEvent, clusterId: string): object {
+  const { seq, type, name, holder, token, reason, cause, principal, wallMs, clusterMs, ...rest } = event
+  return {
+    seq,
+    cursor: encodeCursor(clusterId, seq),
+    type,
+    name,
+    holder,
+    token,
+    reason,
+    cause,
+    principal,
+    at: new Date(wallMs).toISOString(),
+    clusterMs,
+    ...rest,
+  }
+}

@@ -1,0 +1,51 @@
+/** The exposition for Prometheus. */
+
+import { LIMITS } from '@leasehold/protocol'
+import type { App } from '../app.js'
+import type { Connections } from '../connection/connection-limit.js'
+import type { Context } from '../context.js'
+import { poolMetrics } from '../observability/pool-metrics.js'
+import { Exposition, NoQuery, responses } from '../schemas/common.js'
+import { whyUnready } from './health.js'
+
+/** Registered only where there is something to expose. */
+export function metricsRoutes(app: App, context: Context, connections: Connections): void {
+  const { metrics, replica, telemetry } = context
+  if (metrics === null) return
+  app.get(
+    '/metrics',
+    {
+      config: { anyMedium: true, vital: true, needs: 'cluster:read' },
+      schema: {
+        summary: 'Metrics for Prometheus',
+        querystring: NoQuery,
+        response: responses({ 200: Exposition }, [], 'text/plain'),
+      },
+    },
+    async (request, reply) => {
+      const { gate } = context.intake
+      const { status } = replica
+      const { memberId, leader, leases, waiters, commitIndex, firstIndex, lastIndex, appliedIndex } = status
+      const voters = status.peers.filter(({ voter }) => voter)
+      // A leader knows who answers it; other members know which links are up.
+      const live = voters.filter(({ peer, active }) => peer === status.self || (active ?? status.heardOf?.has(peer)))
+      telemetry.gauge('voters', voters.length)
+      telemetry.gauge('voters_live', live.length)
+      telemetry.gauge('connections', connections.count)
+      telemetry.gauge('intake_in_flight', gate.inFlight)
+      telemetry.gauge('intake_limit', Math.floor(gate.limit))
+      telemetry.gauge('intake_queue_age_seconds', gate.queueMs / 1_000)
+      telemetry.gauge('ready', Number(whyUnready(context) === null))
+      telemetry.gauge('leading', Number(leader === memberId))
+      telemetry.gauge('leases', leases)
+      telemetry.gauge('waiters', waiters)
+      telemetry.gauge('apply_lag', Math.max(0, commitIndex - appliedIndex))
+      telemetry.gauge('applied_index', appliedIndex)
+      telemetry.gauge('log_entries', lastIndex + 1 - firstIndex)
+      const all = replica.state.listPools({ prefix: '', after: null, limit: LIMITS.poolsMax }).pools
+      const pools = poolMetrics(all, (name) => request.unit.pass.may('pool:read', name))
+      const text = await metrics.text({ leaderChanges: status.leaderChanges ?? 0, pools })
+      return reply.type(metrics.contentType).send(text)
+    },
+  )
+}

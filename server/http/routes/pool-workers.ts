@@ -1,0 +1,137 @@
+/** The routes of a pool's workers: how one joins, checks in and leaves, and who is there. */
+import {
+  checkName,
+  checkWorkerId,
+  checkWorkerWeight,
+  checkZone,
+  OP,
+  ProtocolError,
+  type WorkerView,
+} from '@leasehold/protocol'
+import type { App } from '../app.js'
+import type { Context } from '../context.js'
+import { change, keyOf } from '../dispatch/mutation.js'
+import { readState } from '../dispatch/read.js'
+import { sendBody } from '../request/content-negotiation.js'
+import { Headers, KeyedHeaders, NameParams, NoQuery, responses } from '../schemas/common.js'
+import {
+  LeaveQuery,
+  WORKER_DEFAULTS,
+  WorkerAnswer,
+  WorkerBody,
+  WorkerLeft,
+  WorkerParams,
+  Workers,
+} from '../schemas/pool.js'
+import { noPool, stateWord } from './pool-responses.js'
+import { RECORDED } from './pools.js'
+
+export function workerRoutes(app: App, context: Context): void {
+  putRoute(app, context)
+  deleteRoute(app, context)
+  listRoute(app, context)
+}
+
+function putRoute(app: App, context: Context): void {
+  app.put(
+    '/v1/pools/:name/workers/:worker',
+    {
+      config: { op: OP.workerJoin },
+      // All fields may be left out, and so may the body.
+      preValidation: async (request) => {
+        if (request.body === undefined) request.body = {}
+      },
+      schema: {
+        summary: 'Join a pool as a worker; with a token: check in',
+        params: WorkerParams,
+        querystring: NoQuery,
+        headers: KeyedHeaders,
+        body: WorkerBody,
+        response: responses({ 200: WorkerAnswer }, [
+          ...['POOL_NOT_FOUND' as const, 'POOL_CONFLICT' as const, 'LEASE_HELD' as const, 'LEASE_LOST' as const],
+          ...RECORDED,
+        ]),
+      },
+    },
+    (request, reply) => {
+      const name = checkName(request.params.name, 'name')
+      const worker = checkWorkerId(request.params.worker)
+      const { unit, body } = request
+      const { principal } = unit
+      if (body.token !== undefined) {
+        unit.op = OP.workerCheckIn
+        checkUnchanged(context.replica.state.poolWorker(name, worker), body)
+        return change(context, request, reply, { op: unit.op, principal, name, worker, token: body.token })
+      }
+      const { zone, weight, ttlMs } = { ...WORKER_DEFAULTS, ...body }
+      return change(context, request, reply, {
+        ...{ op: OP.workerJoin, principal, name, worker, ttlMs },
+        ...{ zone: checkZone(zone), weight: checkWorkerWeight(weight), request: keyOf(context, request) },
+      })
+    },
+  )
+}
+
+type Said = { readonly [K in 'zone' | 'weight' | 'ttlMs' | 'token']?: unknown }
+
+/** Who checks in stays what he joined as: what he says besides must not be passed over in silence. Throws ProtocolError POOL_CONFLICT. */
+function checkUnchanged(there: WorkerView | null, said: Said): void {
+  if (there === null || there.token !== said.token) return
+  for (const field of ['zone', 'weight', 'ttlMs'] as const) {
+    if (said[field] === undefined || said[field] === there[field]) continue
+    const detail = `${there.id} has joined with ${field} ${there[field]}, not ${said[field]}: leave, and join anew`
+    throw new ProtocolError('POOL_CONFLICT', detail)
+  }
+}
+
+function deleteRoute(app: App, context: Context): void {
+  app.delete(
+    '/v1/pools/:name/workers/:worker',
+    {
+      config: { op: OP.workerLeave },
+      schema: {
+        summary: 'Take a worker out of a pool at once',
+        description: 'With its token it leaves by itself; without one an operator takes it out, whoever holds the id.',
+        params: WorkerParams,
+        querystring: LeaveQuery,
+        headers: Headers,
+        response: responses({ 200: WorkerLeft }, [
+          ...(['UNSUPPORTED_MEDIA_TYPE', 'TOO_LARGE', 'POOL_NOT_FOUND', 'LEASE_LOST'] as const),
+          ...(['NO_QUORUM', 'OUTCOME_UNKNOWN', 'UPGRADE_PENDING'] as const),
+        ]),
+      },
+    },
+    (request, reply) => {
+      const name = checkName(request.params.name, 'name')
+      const worker = checkWorkerId(request.params.worker)
+      const { principal } = request.unit
+      const { token = 0 } = request.query
+      return change(context, request, reply, { op: OP.workerLeave, principal, name, worker, token })
+    },
+  )
+}
+
+function listRoute(app: App, context: Context): void {
+  app.get(
+    '/v1/pools/:name/workers',
+    {
+      config: { op: OP.poolGet },
+      schema: {
+        summary: 'Who works in a pool, in the order of their ids',
+        params: NameParams,
+        querystring: NoQuery,
+        response: responses({ 200: Workers }, ['POOL_NOT_FOUND', 'NO_QUORUM']),
+      },
+    },
+    async (request, reply) => {
+      const name = checkName(request.params.name, 'name')
+      const workers = await readState(context, request, () => {
+        const { state } = context.replica
+        if (state.pool(name) === null) throw new ProtocolError('POOL_NOT_FOUND', noPool(name))
+        return state.poolWorkers(name).map((worker) => ({ ...worker, state: stateWord(worker.state) }))
+      })
+      sendBody(reply, request.unit.medium, 200, { workers })
+      return reply
+    },
+  )
+}

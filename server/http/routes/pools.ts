@@ -1,0 +1,175 @@
+/** The routes of pools as they are set, read and deleted, and of their maps. Who works in them is in pool-workers.ts, who has which of them in pool-shards.ts. */
+import {
+  checkName,
+  checkPoolSpec,
+  checkPrefix,
+  LIMITS,
+  OP,
+  type PoolMap,
+  type PoolView,
+  ProtocolError,
+} from '@leasehold/protocol'
+import type { FastifyRequest } from 'fastify'
+import { warningsOf } from '../../forecast/index.js'
+import { listPools } from '../../intake/index.js'
+import type { App } from '../app.js'
+import type { Context } from '../context.js'
+import { change, keyOf } from '../dispatch/mutation.js'
+import { readState } from '../dispatch/read.js'
+import { sendBody } from '../request/content-negotiation.js'
+import { ConditionalHeaders, conditionOf, etagOf } from '../request/preconditions.js'
+import { ListQuery, NameParams, NoQuery, responses } from '../schemas/common.js'
+import { Pool, PoolBody, PoolDeleted, PoolMapAnswer, PoolSetAnswer, Pools } from '../schemas/pool.js'
+import { noPool, policyBody, stateWord } from './pool-responses.js'
+
+const BODIES = ['UNSUPPORTED_MEDIA_TYPE', 'TOO_LARGE'] as const
+/** Of changes that keep a record. */
+export const RECORDED = [
+  ...BODIES,
+  ...(['NO_QUORUM', 'OUTCOME_UNKNOWN', 'LIMIT_REACHED', 'UPGRADE_PENDING', 'STALE', 'IDEMPOTENCY_MISMATCH'] as const),
+] as const
+
+export function poolRoutes(app: App, context: Context): void {
+  setRoute(app, context)
+  deleteRoute(app, context)
+  readRoutes(app, context)
+}
+
+function setRoute(app: App, context: Context): void {
+  app.put(
+    '/v1/pools/:name',
+    {
+      config: { op: OP.poolSet },
+      schema: {
+        summary: 'Make a pool of workers, or change it as a whole',
+        params: NameParams,
+        querystring: NoQuery,
+        headers: ConditionalHeaders,
+        body: PoolBody,
+        response: responses({ 200: PoolSetAnswer }, ['POOL_CONFLICT', 'VERSION_CHANGED', ...RECORDED]),
+      },
+    },
+    (request, reply) => {
+      const name = checkName(request.params.name, 'name')
+      const spec = checkPoolSpec(request.body)
+      const { principal } = request.unit
+      const command = { op: OP.poolSet, principal, name, spec, request: keyOf(context, request) } as const
+      return change(context, request, reply, { ...command, ...conditionOf(request) })
+    },
+  )
+}
+
+function deleteRoute(app: App, context: Context): void {
+  app.delete(
+    '/v1/pools/:name',
+    {
+      config: { op: OP.poolDelete },
+      schema: {
+        summary: 'Delete a pool, with its workers and shards',
+        params: NameParams,
+        querystring: NoQuery,
+        headers: ConditionalHeaders,
+        response: responses({ 200: PoolDeleted }, ['POOL_NOT_FOUND', 'VERSION_CHANGED', ...RECORDED]),
+      },
+    },
+    (request, reply) => {
+      const name = checkName(request.params.name, 'name')
+      const { principal } = request.unit
+      const command = { op: OP.poolDelete, principal, name, request: keyOf(context, request) } as const
+      return change(context, request, reply, { ...command, ...conditionOf(request) })
+    },
+  )
+}
+
+function readRoutes(app: App, context: Context): void {
+  app.get(
+    '/v1/pools/:name',
+    {
+      config: { op: OP.poolGet },
+      schema: {
+        summary: 'A pool, how many work in it, and what should be mended',
+        params: NameParams,
+        querystring: NoQuery,
+        response: responses({ 200: Pool }, ['POOL_NOT_FOUND', 'NO_QUORUM']),
+      },
+    },
+    async (request, reply) => {
+      const { view, map } = await readPool(context, request, request.params.name)
+      reply.header('etag', etagOf(view.version))
+      sendBody(reply, request.unit.medium, 200, { ...viewBody(view), warnings: warningsOf(view, map.workers) })
+      return reply
+    },
+  )
+  app.get(
+    '/v1/pools',
+    {
+      config: { op: OP.poolList, needs: 'by name' },
+      schema: {
+        summary: 'Pools in order of their names',
+        querystring: ListQuery,
+        response: responses({ 200: Pools }, ['NO_QUORUM']),
+      },
+    },
+    async (request, reply) => {
+      const { prefix, after, limit } = request.query
+      const query = {
+        prefix: checkPrefix(prefix ?? '', 'prefix'),
+        after: after === undefined ? null : checkName(after, 'after'),
+        limit: limit ?? LIMITS.pageDefault,
+      }
+      const page = await readState(context, request, () => listPools(context.replica.state, request.unit.pass, query))
+      sendBody(reply, request.unit.medium, 200, { pools: page.rows.map(viewBody), next: page.next })
+      return reply
+    },
+  )
+  app.get(
+    '/v1/pools/:name/map',
+    {
+      config: { op: OP.poolGet },
+      schema: {
+        summary: 'All that decides which tenant has which workers',
+        params: NameParams,
+        querystring: NoQuery,
+        response: responses({ 200: PoolMapAnswer }, ['POOL_NOT_FOUND', 'NO_QUORUM']),
+      },
+    },
+    async (request, reply) => {
+      const { map } = await readPool(context, request, request.params.name)
+      sendBody(reply, request.unit.medium, 200, mapBody(map))
+      return reply
+    },
+  )
+}
+
+/** As of one moment. Throws ProtocolError POOL_NOT_FOUND, and what readState throws. */
+export function readPool(
+  context: Context,
+  request: FastifyRequest,
+  given: string,
+): Promise<{ view: PoolView; map: PoolMap }> {
+  const name = checkName(given, 'name')
+  return readState(context, request, () => {
+    const { state } = context.replica
+    const view = state.pool(name)
+    const map = state.poolMap(name)
+    if (view === null || map === null) throw new ProtocolError('POOL_NOT_FOUND', noPool(name))
+    return { view, map }
+  })
+}
+
+function viewBody({ name, epoch, version, spec, up, down, waiting, forgotten, frozen, tenants }: PoolView): object {
+  return {
+    ...{ name, epoch, version, ...policyBody(spec), workers: { up, down, waiting, forgotten }, frozen },
+    tenants: spec.class === 'isolated' ? tenants : null,
+  }
+}
+
+function mapBody({ name, epoch, version, clusterMs, workers, spec }: PoolMap): object {
+  return {
+    ...{ name, epoch, version, clusterMs },
+    workers: workers.map(({ id, zone, weight, state, place, sinceMs }) => ({
+      ...{ id, zone, weight, state: stateWord(state), place: place < 0 ? null : place, sinceMs },
+    })),
+    policy: policyBody(spec),
+  }
+}

@@ -1,0 +1,179 @@
+/**
+ * One key of a limit by key over HTTP: what is left, a fresh start, and the cost of its work once that is known. Whoever leads has the count, so the answers
+ * are the same at every member.
+ */
+import {
+  checkIdempotencyKey,
+  checkName,
+  checkQuotaKey,
+  ERRORS,
+  type ExceededFields,
+  errorOfWire,
+  type KeyChange,
+  type KeyChangedFields,
+  OK,
+  OP,
+  TAKE,
+  type TakenFields,
+  takeItem,
+} from '@leasehold/protocol'
+import type { FastifyReply, FastifyRequest } from 'fastify'
+import type { App } from '../app.js'
+import type { Context } from '../context.js'
+import { askerOf, keyOf, change as submit } from '../dispatch/mutation.js'
+import type { Answer } from '../dispatch/pending-requests.js'
+import { readState } from '../dispatch/read.js'
+import { sendProblem } from '../observability/request-span.js'
+import { sendBody } from '../request/content-negotiation.js'
+import { Headers, KeyedHeaders, NameParams, NoQuery, responses } from '../schemas/common.js'
+import { KeyChanged, KeyParams, KeyPlan, KeyPlanBody, KeyQuery, KeyState, SettleBody } from '../schemas/quota.js'
+import { RECORDED } from './quotas.js'
+
+const READ = ['QUOTA_NOT_FOUND', 'NO_QUORUM', 'UPGRADE_PENDING', 'OUTCOME_UNKNOWN', 'TOO_LARGE'] as const
+const PLANNED = [...RECORDED, 'UNSUPPORTED_MEDIA_TYPE', 'TOO_LARGE', 'QUOTA_NOT_FOUND', 'QUOTA_CONFLICT'] as const
+const CHANGED = [...READ, 'UNSUPPORTED_MEDIA_TYPE'] as const
+
+export function keyRoutes(app: App, context: Context): void {
+  planRoutes(app, context)
+  app.get(
+    '/v1/quotas/:name/keys/:key',
+    {
+      config: { op: OP.take },
+      schema: {
+        summary: 'What is left under a key',
+        params: KeyParams,
+        querystring: KeyQuery,
+        headers: Headers,
+        response: responses({ 200: KeyState }, READ),
+      },
+    },
+    async (request, reply) => {
+      const { name, key } = request.params
+      const peek = { mode: TAKE.peek, items: [takeItem(name, 1, checkQuotaKey(key), request.query.plan ?? null)] }
+      // A plan that the key was given at another member is known here then.
+      await readState(context, request, () => undefined)
+      const answer = await answered(context, request, () => context.waiting.take(peek, askerOf(request)))
+      if (answer === null) return reply.hijack()
+      const { code, fields } = answer
+      // One that is used up is read like any other.
+      if (code !== OK && code !== ERRORS.QUOTA_EXCEEDED.wire) return refused(request, reply, answer)
+      const [, remaining, limit, resetMs] = code === OK ? (fields as TakenFields) : (fields as ExceededFields).slice(1)
+      const plan = context.replica.state.keyPlan(name, key)
+      sendBody(reply, request.unit.medium, 200, { key, remaining, limit, resetMs, plan })
+      return reply
+    },
+  )
+  app.post(
+    '/v1/quotas/:name/keys/:key/reset',
+    {
+      config: { op: OP.keyChange },
+      schema: {
+        summary: 'Let a key begin anew, with a full bucket',
+        params: KeyParams,
+        querystring: NoQuery,
+        headers: KeyedHeaders,
+        response: responses({ 200: KeyChanged }, CHANGED),
+      },
+    },
+    (request, reply) => {
+      const { name, key } = request.params
+      return change(context, request, reply, { quota: name, key, tokens: null })
+    },
+  )
+  app.post(
+    '/v1/quotas/:name/settle',
+    {
+      config: { op: OP.keyChange },
+      schema: {
+        summary: 'Say what work has cost for which tokens were taken under a key',
+        params: NameParams,
+        querystring: NoQuery,
+        headers: KeyedHeaders,
+        body: SettleBody,
+        response: responses({ 200: KeyChanged }, CHANGED),
+      },
+    },
+    (request, reply) => {
+      const { key, reserved, actual } = request.body
+      return change(context, request, reply, { quota: request.params.name, key, tokens: actual - reserved })
+    },
+  )
+}
+
+/** Up to 100,000 keys have a plan of their own: that is kept as quotas are. */
+function planRoutes(app: App, context: Context): void {
+  const set = (request: FastifyRequest<{ Params: { name: string; key: string } }>, plan: string | null) => ({
+    ...{ op: OP.keyPlanSet, principal: request.unit.principal, name: checkName(request.params.name, 'name') },
+    ...{ key: checkQuotaKey(request.params.key), plan, request: keyOf(context, request) },
+  })
+  app.put(
+    '/v1/quotas/:name/keys/:key',
+    {
+      config: { op: OP.keyPlanSet },
+      schema: {
+        summary: 'Give a key a plan of its own',
+        params: KeyParams,
+        querystring: NoQuery,
+        headers: KeyedHeaders,
+        body: KeyPlanBody,
+        response: responses({ 200: KeyPlan }, PLANNED),
+      },
+    },
+    (request, reply) => submit(context, request, reply, set(request, checkName(request.body.plan, 'plan'))),
+  )
+  app.delete(
+    '/v1/quotas/:name/keys/:key',
+    {
+      config: { op: OP.keyPlanSet },
+      schema: {
+        summary: 'The key has no plan of its own any more',
+        params: KeyParams,
+        querystring: NoQuery,
+        headers: KeyedHeaders,
+        response: responses({ 200: KeyPlan }, PLANNED),
+      },
+    },
+    (request, reply) => submit(context, request, reply, set(request, null)),
+  )
+}
+
+async function change(
+  context: Context,
+  request: FastifyRequest,
+  reply: FastifyReply,
+  wanted: Omit<KeyChange, 'request'>,
+): Promise<FastifyReply> {
+  const { quota, key } = takeItem(wanted.quota, 1, checkQuotaKey(wanted.key))
+  const made = { ...wanted, quota, key: key!, request: nameOf(context, request) }
+  const answer = await answered(context, request, () => context.waiting.changeKey(made, askerOf(request)))
+  if (answer === null) return reply.hijack()
+  if (answer.code !== OK) return refused(request, reply, answer)
+  const [remaining, limit, resetMs, replayed] = answer.fields as KeyChangedFields
+  sendBody(reply, request.unit.medium, 200, { key, remaining, limit, resetMs, replayed })
+  return reply
+}
+
+/** By the client's own key; without one by a name of its own, so that members can repeat it among themselves. Throws ProtocolError INVALID_ARGUMENT. */
+function nameOf({ random }: Context, request: FastifyRequest): string {
+  const header = request.headers['idempotency-key']
+  if (header === undefined) return Buffer.from(random.bytes(16)).toString('hex')
+  return `${request.unit.principal}!${checkIdempotencyKey(header)}`
+}
+
+async function answered(
+  context: Context,
+  request: FastifyRequest,
+  ask: () => Promise<Answer | null>,
+): Promise<Answer | null> {
+  const { unit } = request
+  unit.readMs = context.clock.monotonicMs()
+  const answer = await ask()
+  unit.answeredMs = context.clock.monotonicMs()
+  if (answer !== null) unit.outcome(answer.code, answer.fields)
+  return answer
+}
+
+function refused(request: FastifyRequest, reply: FastifyReply, { code, fields }: Answer): FastifyReply {
+  const [detail, retryAfterMs] = fields as readonly [string, number]
+  return sendProblem(request, reply, errorOfWire(code), detail, {}, retryAfterMs)
+}

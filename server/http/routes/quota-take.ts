@@ -1,0 +1,141 @@
+/**
+ * Taking from quotas over HTTP: from one, or from several at once. The member's desk decides; here its answer gets its shape and
+ * its headers. Must never say how much is left without saying of which quota.
+ */
+import {
+  ERRORS,
+  type ExceededFields,
+  errorOfWire,
+  OK,
+  OP,
+  ProtocolError,
+  type RateLimitState,
+  rateLimit,
+  rateLimitPolicy,
+  TAKE,
+  type TakeMode,
+  type TakenFields,
+  type TakeRequest,
+  takeItem,
+  tokensPerMsOf,
+} from '@leasehold/protocol'
+import type { FastifyReply, FastifyRequest } from 'fastify'
+import type { App } from '../app.js'
+import type { Context } from '../context.js'
+import { askerOf } from '../dispatch/mutation.js'
+import { sendProblem } from '../observability/request-span.js'
+import { sendBody } from '../request/content-negotiation.js'
+import { Headers, NameParams, NoQuery, responses } from '../schemas/common.js'
+import { TakeBody, TakeManyBody, Taken } from '../schemas/quota.js'
+
+const REFUSALS = [
+  ...(['UNSUPPORTED_MEDIA_TYPE', 'TOO_LARGE', 'QUOTA_NOT_FOUND', 'QUOTA_EXCEEDED'] as const),
+  ...(['NO_QUORUM', 'LIMIT_REACHED', 'UPGRADE_PENDING', 'OUTCOME_UNKNOWN'] as const),
+] as const
+
+export function takeRoutes(app: App, context: Context): void {
+  app.post(
+    '/v1/quotas/:name/take',
+    {
+      config: { op: OP.take },
+      // All fields may be left out, and so may the body.
+      preValidation: async (request) => {
+        if (request.body === undefined) request.body = {}
+      },
+      schema: {
+        summary: 'Take from a quota',
+        description: 'Answers with the headers RateLimit and RateLimit-Policy; a refusal has Retry-After, too.',
+        params: NameParams,
+        querystring: NoQuery,
+        headers: Headers,
+        body: TakeBody,
+        response: responses({ 200: Taken }, REFUSALS),
+      },
+    },
+    (request, reply) => {
+      const { cost, key, plan, upTo = false, peek = false } = request.body
+      const item = takeItem(request.params.name, cost ?? 1, key ?? null, plan ?? null)
+      return take(context, request, reply, { mode: modeOf(upTo, peek), items: [item] }, item.quota)
+    },
+  )
+  app.post(
+    '/v1/quotas/take',
+    {
+      config: { op: OP.take, needs: 'by name' },
+      schema: {
+        summary: 'Take from several quotas, all or nothing',
+        querystring: NoQuery,
+        headers: Headers,
+        body: TakeManyBody,
+        response: responses({ 200: Taken }, REFUSALS),
+      },
+    },
+    (request, reply) => {
+      const items = request.body.items.map(({ quota, cost, key, plan }) =>
+        takeItem(quota, cost ?? 1, key ?? null, plan ?? null),
+      )
+      const [first] = items
+      return take(context, request, reply, { mode: TAKE.all, items }, items.length === 1 ? first!.quota : null)
+    },
+  )
+}
+
+/** Throws ProtocolError INVALID_ARGUMENT. */
+function modeOf(upTo: boolean, peek: boolean): TakeMode {
+  if (upTo && peek) throw new ProtocolError('INVALID_ARGUMENT', 'upTo and peek do not go together')
+  return upTo ? TAKE.upTo : peek ? TAKE.peek : TAKE.all
+}
+
+/** `alone`: the quota that the answer speaks of; null where there are several. */
+async function take(
+  context: Context,
+  request: FastifyRequest,
+  reply: FastifyReply,
+  asked: TakeRequest,
+  alone: string | null,
+): Promise<FastifyReply> {
+  const { unit } = request
+  unit.readMs = context.clock.monotonicMs()
+  const answer = await context.waiting.take(asked, askerOf(request))
+  unit.answeredMs = context.clock.monotonicMs()
+  if (answer === null) return reply.hijack()
+  const { code, fields } = answer
+  unit.outcome(code, fields)
+  if (code === OK) {
+    const [taken, remaining, limit, resetMs, how, nextMs, windowMs] = fields as TakenFields
+    limits(context, reply, alone, { remaining, limit, resetMs, nextMs }, windowMs)
+    sendBody(reply, unit.medium, 200, { admitted: true, taken, remaining, limit, resetMs, how })
+    return reply
+  }
+  if (code === ERRORS.QUOTA_EXCEEDED.wire) {
+    const [detail, retryAfterMs, remaining, limit, resetMs, quota, windowMs] = fields as ExceededFields
+    limits(context, reply, alone, { remaining, limit, resetMs, nextMs: Math.max(1, retryAfterMs) }, windowMs)
+    return sendProblem(
+      request,
+      reply,
+      'QUOTA_EXCEEDED',
+      detail,
+      { remaining, limit, resetMs, ...(quota === undefined ? {} : { quota }) },
+      Math.max(1, retryAfterMs),
+    )
+  }
+  const [detail, retryAfterMs] = fields as readonly [string, number]
+  return sendProblem(request, reply, errorOfWire(code), detail, {}, retryAfterMs)
+}
+
+/** `windowMs`: in which what was taken from fills, which is the limit of a plan where the key has one. */
+function limits(
+  context: Context,
+  reply: FastifyReply,
+  name: string | null,
+  state: RateLimitState,
+  windowMs: number | undefined,
+): void {
+  if (name === null) return
+  const { limit } = state
+  reply.header('ratelimit', rateLimit(name, state))
+  const quota = context.replica.state.quota(name)
+  if (quota === null) return
+  const tokensPerMs = windowMs === undefined ? tokensPerMsOf(quota.spec) : limit / windowMs
+  reply.header('ratelimit-policy', rateLimitPolicy(name, limit, tokensPerMs))
+}

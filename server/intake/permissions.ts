@@ -1,0 +1,105 @@
+/**
+ * What each operation needs, over sessions and over HTTP alike. An operation that has no row here does not compile. All of these throw
+ * ProtocolError FORBIDDEN or UNAUTHENTICATED.
+ */
+import {
+  type ClientCommand,
+  type ExceededFields,
+  type KeyChange,
+  missingQuotaRight,
+  OP,
+  type Op,
+  ProtocolError,
+  RIGHTS_FORMAT,
+  TAKE,
+  type TakeRequest,
+  type Verb,
+} from '@leasehold/protocol'
+import type { Replica } from '../replica/index.js'
+import type { Pass } from './auth-context.js'
+
+export const WATCH_VERBS: readonly Verb[] = ['lease:read', 'quota:read', 'pool:read', 'history:read']
+
+/** The verb on the name that is asked about, and one that does as well. Null: it is about the asker's own requests, or about nothing. */
+const NEEDS: Readonly<Record<Op, readonly [Verb, Verb?] | null>> = {
+  [OP.acquire]: ['lease:hold'],
+  [OP.renew]: ['lease:hold'],
+  [OP.release]: ['lease:hold'],
+  [OP.transfer]: ['lease:hold'],
+  [OP.revoke]: ['lease:operate'],
+  // A holder asks whether it still holds, and an acquire would tell it who does.
+  [OP.get]: ['lease:read', 'lease:hold'],
+  [OP.list]: ['lease:read'],
+  [OP.watch]: ['lease:read'],
+  [OP.history]: ['history:read'],
+  [OP.quotaSet]: ['quota:set'],
+  [OP.quotaDelete]: ['quota:set'],
+  [OP.keyPlanSet]: ['quota:set'],
+  [OP.keyChange]: ['quota:take', 'quota:set'],
+  [OP.take]: ['quota:take', 'quota:read'],
+  [OP.draw]: ['quota:take'],
+  [OP.quotaGet]: ['quota:read'],
+  [OP.quotaList]: ['quota:read'],
+  [OP.quotaTop]: ['quota:read'],
+  [OP.poolSet]: ['pool:set'],
+  [OP.poolDelete]: ['pool:set'],
+  [OP.shardAssign]: ['pool:set'],
+  [OP.shardFree]: ['pool:set'],
+  [OP.workerJoin]: ['pool:join'],
+  [OP.workerCheckIn]: ['pool:join'],
+  [OP.workerLeave]: ['pool:join', 'pool:set'],
+  [OP.poolGet]: ['pool:read'],
+  [OP.poolList]: ['pool:read'],
+  [OP.poolWatch]: ['pool:read'],
+  [OP.shardGet]: ['pool:read'],
+  [OP.accessChange]: ['access:manage'],
+  // For the HTTP route, which has a name. On a session a cancel has none, and needs nothing.
+  [OP.cancelWait]: ['lease:hold'],
+  [OP.unwatch]: null,
+  [OP.poolUnwatch]: null,
+  [OP.time]: null,
+}
+
+/** What can be told without the body. Commands, takes and changes of keys may need more: see below. */
+export function demandOp(pass: Pass, op: Op, name: string): void {
+  const need = NEEDS[op]
+  if (need !== null) pass.demand(need[0], name, need[1])
+}
+
+export function demandCommand(pass: Pass, command: ClientCommand, state: Replica['state']): void {
+  if (command.op === OP.cancelWait) return
+  demandOp(pass, command.op, command.op === OP.accessChange ? '' : command.name)
+  if (command.op === OP.workerLeave && command.token === 0) pass.demand('pool:set', command.name)
+  if (command.op !== OP.quotaSet && command.op !== OP.quotaDelete) return
+  // During a rolling upgrade the state machine does not check this yet.
+  if (state.format >= RIGHTS_FORMAT) return
+  const after = command.op === OP.quotaSet ? command.spec : null
+  const missing = missingQuotaRight(pass.rights, (name) => state.quota(name)?.spec, command.name, after)
+  if (missing !== null) throw new ProtocolError('FORBIDDEN', `${pass.principal} ${missing}`)
+}
+
+export function demandTake(pass: Pass, { mode, items }: TakeRequest): void {
+  for (const { quota } of items) pass.demand('quota:take', quota, mode === TAKE.peek ? 'quota:read' : undefined)
+}
+
+/** A key may be mapped to another quota. If the caller may not read that one, the denial names the quota that it asked for. */
+export function redactDenial(
+  pass: Pass,
+  { items }: TakeRequest,
+  fields: ExceededFields,
+  state: Replica['state'],
+): ExceededFields {
+  const [detail, retryAfterMs, remaining, limit, resetMs, usedUp, windowMs] = fields
+  if (usedUp === undefined || pass.may('quota:read', usedUp) || items.some(({ quota }) => quota === usedUp))
+    return fields
+  const mapped = items.find(({ quota, key }) =>
+    state.quota(quota)?.spec.keys.some((pair) => pair[0] === key && pair[1] === usedUp),
+  )
+  const { quota } = mapped ?? items[0]!
+  return [detail.replace(usedUp, quota), retryAfterMs, remaining, limit, resetMs, quota, windowMs!]
+}
+
+/** Who takes may settle what he took. A fresh start is the operator's to give. */
+export function demandKeyChange(pass: Pass, { quota, tokens }: KeyChange): void {
+  pass.demand(tokens === null ? 'quota:set' : 'quota:take', quota)
+}

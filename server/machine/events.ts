@@ -1,0 +1,78 @@
+/** Emits the audit's events in the order of the changes. Hashing them is storage's work. */
+import type { AccessEvent, AuditCause, AuditEvent, AuditType, LossReason, PoolEvent } from '@leasehold/protocol'
+import { auditSeq, fencingToken } from '@leasehold/protocol'
+import type { MetaTable } from './cluster/meta.js'
+import type { Entry } from './entry.js'
+import type { Lease } from './leases/lease.js'
+
+export class Audit {
+  readonly #meta: MetaTable
+  #entry: Entry | null = null
+  #events: AuditEvent[] = []
+
+  constructor(meta: MetaTable) {
+    this.#meta = meta
+  }
+
+  begin(entry: Entry): void {
+    this.#entry = entry
+    this.#events = []
+  }
+
+  /** The row as it was before an end, or as it is after a grant or an offer. */
+  emit(
+    type: AuditType,
+    lease: Lease,
+    reason: LossReason | null,
+    cause: AuditCause,
+    principal: string,
+    vacant: boolean,
+  ): void {
+    const entry = this.#entry!
+    this.#events.push({
+      seq: auditSeq(++this.#meta.row.auditLast),
+      type,
+      name: lease.name,
+      holder: lease.holder,
+      token: fencingToken(lease.token),
+      reason,
+      cause,
+      principal,
+      wallMs: entry.wallMs,
+      clusterMs: entry.timeMs,
+      member: entry.member,
+      term: entry.term,
+      renewals: lease.renewals,
+      vacant,
+    })
+  }
+
+  /** A quota's specification was set, or deleted; `holder`: the key that was given a plan of its own, or has none any more. */
+  emitQuota(type: 'quotaSet' | 'quotaDeleted', name: string, version: number, principal: string, holder = ''): void {
+    this.#emitOther({ type, name, holder, cause: 'quota', principal }, version)
+  }
+
+  /** Of a pool, or of a worker or a tenant in it. */
+  emitPool(type: PoolEvent, name: string, holder: string, token: number, principal: string): void {
+    this.#emitOther({ type, name, holder, cause: 'pool', principal }, token)
+  }
+
+  /** Of a key or a role. Its token is the place of the change in the log. */
+  emitAccess(type: AccessEvent, name: string, holder: string, principal: string): AuditEvent {
+    return this.#emitOther({ type, name, holder, cause: 'access', principal }, this.#entry!.index)
+  }
+
+  #emitOther(what: Pick<AuditEvent, 'type' | 'name' | 'holder' | 'cause' | 'principal'>, token: number): AuditEvent {
+    const { type, name, holder, cause, principal } = what
+    const { wallMs, timeMs: clusterMs, member, term } = this.#entry!
+    const seq = auditSeq(++this.#meta.row.auditLast)
+    const which = { seq, type, name, holder, token: fencingToken(token), reason: null, cause, principal }
+    const event = { ...which, wallMs, clusterMs, member, term, renewals: 0, vacant: false }
+    this.#events.push(event)
+    return event
+  }
+
+  end(): readonly AuditEvent[] {
+    return this.#events
+  }
+}

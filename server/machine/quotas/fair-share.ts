@@ -1,0 +1,170 @@
+/**
+ * Who gets how much of what there is: from the top of each tree of quotas down. A quota's tokens are shared among its children, each as one
+ * that wants what all below it want, by weight; what a child is guaranteed comes first. Who draws on a quota itself counts as one
+ * more child, of weight 1. Below that, a quota's own claims share by their weights. Exact weighted max-min at every step; nobody gets
+ * more than the quota itself and all above it have. Shares that are of no use to who has them are settled last (minimum-grant.ts).
+ */
+import { type Priority, type Reserved, share, type Want } from '@leasehold/protocol'
+import { grant, leftIn, type Node, type Wish } from './claim-tree.js'
+import { settleWholes } from './minimum-grant.js'
+import { availableOf, type Quota } from './quota.js'
+import type { Quotas } from './quotas.js'
+
+/** What became of one want. */
+export interface Share {
+  tokens: number
+  /** So many more and one of its claims, the most modest, would have been met. 0: all were. */
+  lacking: number
+  /** Tokens that it could still have had. */
+  left: number
+  /** See DrawOutcome.contended. */
+  contended: boolean
+}
+
+const DIRECT_WEIGHT = 1
+
+export class Sharing {
+  readonly #quotas: Quotas
+  readonly #nodes = new Map<string, Node>()
+  readonly #roots: Node[] = []
+  readonly #wishes: Wish[] = []
+  /** For each want: where it stands. Null: there is no such quota to draw from. */
+  readonly #wants: (Node | null)[] = []
+  /** The claims of each want, by member and quota. */
+  readonly #claims = new Map<string, readonly Wish[]>()
+
+  constructor(quotas: Quotas) {
+    this.#quotas = quotas
+  }
+
+  /** Wants are numbered from 0 in the order in which they are told. One of a quota that cannot be drawn from gets nothing. */
+  want(member: string, { quota: name, claims }: Want): void {
+    const quota = this.#quotas.get(name)
+    const node = quota === null || quota.spec.perKey ? null : this.#nodeOf(quota)
+    const want = this.#wants.push(node) - 1
+    if (node === null) return
+    const from = this.#wishes.length
+    for (const [tokens, weight, least] of claims) {
+      if (tokens === 0) continue
+      const wish = {
+        node,
+        want,
+        tokens,
+        weight,
+        least: Math.min(Math.max(1, least), tokens),
+        credit: 0,
+        whole: false,
+        granted: 0,
+      }
+      node.wishes.push(wish)
+      this.#wishes.push(wish)
+    }
+    this.#claims.set(`${member} ${name}`, this.#wishes.slice(from))
+  }
+
+  /** Sets tokens aside for one claim. They stay in the buckets until it can be met whole. Call after `want` and before `keep`. */
+  prioritize({ member, quota: name, cost, credit }: Priority): void {
+    const quota = this.#quotas.get(name)
+    if (quota === null || quota.spec.perKey) return
+    const chain = chainOf(this.#nodeOf(quota))
+    const wishes = this.#claims.get(`${member} ${name}`) ?? []
+    for (const one of wishes) one.whole = true
+    const [wish] = wishes
+    const tokens = Math.min(credit, wish?.least ?? cost, ...chain.map(({ has }) => has))
+    for (const node of chain) {
+      if (node.has < cost) node.contended = true
+      node.has -= tokens
+    }
+    if (wish === undefined) return
+    wish.credit += tokens
+    wish.tokens -= tokens
+    wish.least -= tokens
+  }
+
+  /** Is not there for anybody now. */
+  keep({ quota: name, tokens }: Reserved): void {
+    const quota = this.#quotas.get(name)
+    if (quota === null || quota.spec.perKey) return
+    for (const node of chainOf(this.#nodeOf(quota))) node.has = Math.max(0, node.has - tokens)
+  }
+
+  /** For each want. `turn`: another one each time; who is first where not all can be served goes by it. */
+  shares(turn: number): readonly Share[] {
+    for (const root of this.#roots) {
+      measure(root)
+      hand(root, root.demand, root.has)
+    }
+    settleWholes(this.#wishes, turn)
+    const shares = this.#wants.map(
+      (node): Share => ({
+        tokens: 0,
+        lacking: 0,
+        left: node === null ? 0 : leftIn(node),
+        contended: chainOf(node).some(({ contended }) => contended),
+      }),
+    )
+    for (const { want, tokens, least, credit, granted } of this.#wishes) {
+      const one = shares[want]!
+      one.tokens += granted < least ? granted : granted + credit
+      if (granted === tokens) continue
+      // Who is greedy comes back later than who is not: of what is drawn too often others find nothing.
+      const lacking = (granted < least ? least + credit : tokens) - granted
+      one.lacking = one.lacking === 0 ? lacking : Math.min(one.lacking, lacking)
+    }
+    return shares
+  }
+
+  #nodeOf(quota: Quota): Node {
+    const known = this.#nodes.get(quota.name)
+    if (known !== undefined) return known
+    const [, above] = this.#quotas.chain(quota)
+    const parent = above === undefined ? null : this.#nodeOf(above)
+    const node: Node = {
+      ...{ quota, parent, children: [], wishes: [] },
+      ...{ demand: 0, has: availableOf(quota), left: 0, out: quota.outstanding, contended: false },
+    }
+    this.#nodes.set(quota.name, node)
+    ;(parent?.children ?? this.#roots).push(node)
+    return node
+  }
+}
+
+const chainOf = (node: Node | null): readonly Node[] => (node === null ? [] : [node, ...chainOf(node.parent)])
+const sum = (numbers: readonly number[]): number => numbers.reduce((all, one) => all + one, 0)
+const wantedBy = ({ wishes }: Node): number => wishes.reduce((all, { tokens }) => all + tokens, 0)
+
+/** From the leaves up: nobody asks for more than there can be. */
+function measure(node: Node): void {
+  let wanted = wantedBy(node)
+  for (const child of node.children) {
+    measure(child)
+    wanted += child.demand
+  }
+  node.demand = Math.min(wanted, node.has)
+}
+
+/** So many tokens, no more than are wanted here and below. `most`: that there could be. */
+function hand(node: Node, tokens: number, most: number): void {
+  const { children, wishes } = node
+  node.left = most
+  const base = tokens < node.demand ? tokens : node.has
+  const guaranteed = children.map(({ quota }) => floorPercent(base, quota.spec.guaranteedPercent))
+  const first = children.map(({ demand }, at) => Math.min(demand, guaranteed[at]!))
+  const more = children.map(({ quota, demand }, at) => (quota.spec.borrow ? demand - first[at]! : 0))
+  const weights = children.map(({ quota }) => quota.spec.weight)
+  const direct = Math.min(wantedBy(node), tokens)
+  const rest = share(tokens - sum(first), [...more, direct], [...weights, DIRECT_WEIGHT])
+  for (const [at, child] of children.entries()) {
+    const most = child.quota.spec.borrow ? child.has : Math.min(child.has, guaranteed[at]!)
+    hand(child, first[at]! + rest[at]!, most)
+  }
+  const own = share(
+    rest[children.length]!,
+    wishes.map((wish) => wish.tokens),
+    wishes.map(({ weight }) => weight),
+  )
+  for (const [at, wish] of wishes.entries()) grant(wish, own[at]!)
+}
+
+/** Exact: percent x tokens stays below 2^53 for any bucket. */
+const floorPercent = (tokens: number, percent: number): number => Math.floor((tokens * percent) / 100)

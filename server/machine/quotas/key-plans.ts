@@ -1,0 +1,68 @@
+/** Keys that have a plan of their own in a quota with a limit for each key: whoever takes under them has it, whatever plan he names. */
+
+import { ROW_BYTES, textBytes } from '../heap-bytes.js'
+import type { Row } from '../tables/dirty-rows.js'
+import { type Codec, Table } from '../tables/table.js'
+
+export interface KeyPlan extends Row {
+  readonly quota: string
+  readonly key: string
+  plan: string
+}
+
+/** Names of quotas have no spaces; keys may. */
+const rowKey = (quota: string, key: string): string => `${quota} ${key}`
+
+const codec: Codec<KeyPlan> = {
+  name: 'keyplans',
+  keyOf: ({ quota, key }) => rowKey(quota, key),
+  bytesOf: ({ quota, key }) => ROW_BYTES.keyPlan + 2 * textBytes(rowKey(quota, key)),
+  encode: ({ plan }) => [plan],
+  decode: (key, fields) => {
+    const space = key.indexOf(' ')
+    return { saved: 0, change: -1, quota: key.slice(0, space), key: key.slice(space + 1), plan: fields.text() }
+  },
+}
+
+export class KeyPlans {
+  readonly table = new Table(codec)
+  /** How many each quota has. */
+  readonly #counts = new Map<string, number>()
+
+  loaded(): void {
+    for (const { quota } of this.table.values()) this.#count(quota, 1)
+  }
+
+  get(quota: string, key: string): string | null {
+    return this.table.get(rowKey(quota, key))?.plan ?? null
+  }
+
+  set(quota: string, key: string, plan: string): void {
+    const row = this.table.get(rowKey(quota, key))
+    if (row === undefined) {
+      this.table.insert(rowKey(quota, key), { saved: 0, change: -1, quota, key, plan })
+      this.#count(quota, 1)
+    } else {
+      row.plan = plan
+      this.table.touch(row)
+    }
+  }
+
+  /** It has one. */
+  remove(quota: string, key: string): void {
+    this.table.remove(rowKey(quota, key), this.table.get(rowKey(quota, key))!)
+    this.#count(quota, -1)
+  }
+
+  /** Of a quota that has no keys any more. */
+  removeAll(quota: string): void {
+    if (!this.#counts.has(quota)) return
+    for (const row of [...this.table.values()]) if (row.quota === quota) this.remove(quota, row.key)
+  }
+
+  #count(quota: string, more: number): void {
+    const count = (this.#counts.get(quota) ?? 0) + more
+    if (count === 0) this.#counts.delete(quota)
+    else this.#counts.set(quota, count)
+  }
+}

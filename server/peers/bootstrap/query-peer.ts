@@ -1,0 +1,36 @@
+/** One question to whoever listens at an address: who is there, and of which cluster. */
+import { memberOf } from '@leasehold/protocol'
+import { parseAddress } from '../address.js'
+import { dial } from '../dial.js'
+import type { Door } from '../peer-listener.js'
+import { type Answer, type Ask, answerOf } from './messages.js'
+
+/** Rejects where nobody answers in time, or not as the member that he says he is. The door need not be open. */
+export function askPeer(
+  { sockets, clock, limits }: Pick<Door, 'sockets' | 'clock' | 'limits'>,
+  address: string,
+  ask: Ask,
+): Promise<Answer> {
+  return new Promise((resolve, reject) => {
+    const greeting = { kind: 'ask', ask } as const
+    const options = { greeting, member: null, sockets, clock, withinMs: limits.dialMsMax }
+    dial({ address: parseAddress(address), ...options }, (outcome) => {
+      if (outcome instanceof Error) {
+        reject(outcome)
+        return
+      }
+      const { greeting: said, socket } = outcome
+      try {
+        if (said.kind === 'answer') {
+          const answer = answerOf(said.answer)
+          const fault = sockets.faultOf(socket, memberOf(answer.peer))
+          if (fault === null) resolve(answer)
+          else reject(new Error(fault))
+        } else reject(new Error(said.kind === 'refused' ? said.detail : `it sent a ${said.kind}`))
+      } catch (error) {
+        reject(error)
+      }
+      socket.destroy()
+    })
+  })
+}

@@ -1,0 +1,60 @@
+/** Changes of what was counted under a key, as they are asked for and answered: a key begins anew, or the cost of its work is known by now. */
+import { ERRORS, type ErrorCode, KEY_FORMAT, type KeyChange } from '@leasehold/protocol'
+import type { Recipient } from '../../replica/index.js'
+import type { Doubts } from '../confirmed-rejections.js'
+import { CROWDED } from '../messages.js'
+import type { PeeksParts } from '../peek.js'
+import type { Fault } from '../validation.js'
+import type { ChangeOutcome } from './adjustment-forwarder.js'
+import { instead } from './key-overrides.js'
+
+export interface ChangingParts extends PeeksParts {
+  readonly doubts: Doubts
+}
+
+/** What is said where whoever leads has said nothing. */
+const SILENCE: Readonly<Record<Extract<ChangeOutcome, string>, readonly [ErrorCode, string]>> = {
+  unsent: ['NO_QUORUM', 'nobody leads now; nothing was changed'],
+  unheard: ['OUTCOME_UNKNOWN', 'whoever leads has not answered; repeat the request under its name'],
+  crowded: ['OVERLOADED', CROWDED],
+}
+
+export class Changing {
+  readonly #parts: ChangingParts
+
+  constructor(parts: ChangingParts) {
+    this.#parts = parts
+  }
+
+  /** `sure`: this member knows everything that was acknowledged when it was asked. */
+  change(change: KeyChange, to: Recipient, id: number, attempt: number, nowMs: () => number, sure = false): void {
+    const { answers, doubts, keys } = this.#parts
+    const fault = this.#fault(change)
+    if (fault !== null) {
+      const again = sure ? null : () => this.change(change, to, id, attempt, nowMs, true)
+      doubts.refuse(fault, to, id, attempt, again)
+      return
+    }
+    let own = true
+    keys.change(change, nowMs(), (outcome) => {
+      const { outside } = answers
+      if (!own) answers.outside = true
+      if (typeof outcome === 'string') answers.refuse(to, id, attempt, ...SILENCE[outcome])
+      else answers.changed(to, id, attempt, outcome)
+      answers.outside = outside
+      if (!own && !outside) answers.flush()
+    })
+    own = false
+  }
+
+  #fault({ quota, key }: KeyChange): Fault | null {
+    const { replica, rules } = this.#parts
+    if (replica.state.format < KEY_FORMAT) return { code: 'UPGRADE_PENDING', message: ERRORS.UPGRADE_PENDING.help }
+    const fault = rules.fault([{ quota, cost: 1, key }])
+    if (fault !== null) return fault
+    const own = instead(replica, { quota, cost: 1, key }).quota
+    return own === quota
+      ? null
+      : { code: 'INVALID_ARGUMENT', message: `the key is mapped to another quota, so ${quota} has no bucket for it` }
+  }
+}

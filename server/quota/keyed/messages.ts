@@ -1,0 +1,296 @@
+/**
+ * What members say to each other about keys (`Replica.tell`): flat arrays, a kind first. Any of them may be lost. Later fields are passed over.
+ *
+ *   ask     [1, seq, count, then quota, key, least, wanted, back, plan or 0 of each]    to whoever leads
+ *   share   [2, seq, count, then granted, retryAfterMs, remaining of each, then fullMs, limit of each]    its answer, in the order of the ask
+ *   buckets [5, secret, quota, version, width, rows]     of whoever tells (keyed/replication/leader-catch-up.ts): buckets that have changed (KeyRows), from format 3 on
+ *   change  [6, count, then number, quota, key, tokens, request of each]     to whoever leads (KeyChange), from format 3 on
+ *   changed [7, count, then number, remaining, fullMs, limit, replayed of each]             its answer, of those that it knows
+ *   settled [8, secret, names]     of the same: changes that were executed, 8 bytes each
+ *   sum     [9, round, messages, edition, whole]     after these: how many of them there were in this round, and whether it has told everything
+ *   again   [10]     tell everything, in a new round
+ *   seek    [11]     of a new leader: how new is your copy?
+ *   edition [12, edition]     its answer
+ *   talk    [4, errorPerS, totals, then quota, ratePerS of each, rows, then index of the quota's total, key, ratePerS of each]
+ */
+import {
+  checkBoolean,
+  checkInteger,
+  checkNatural,
+  checkQuotaKey,
+  checkText,
+  type KeyChange,
+  LIMITS,
+  ProtocolError,
+  pack,
+  parseKeyChange,
+  unpack,
+} from '@leasehold/protocol'
+import { QUOTA_LIMITS as L } from '../limits.js'
+import type { Summary } from '../top-keys/space-saving.js'
+import type { Changed } from './adjustment-forwarder.js'
+import { type KeyAsk, type KeyRows, type KeyShare, rowBytes } from './store/bucket-store.js'
+import { SECRET_BYTES } from './store/siphash.js'
+
+/** 3: members of former versions tell which keys have buckets. Nobody needs to know any more. */
+export const KEYS = {
+  ask: 1,
+  share: 2,
+  listed: 3,
+  talk: 4,
+  buckets: 5,
+  change: 6,
+  changed: 7,
+  settled: 8,
+  sum: 9,
+  again: 10,
+  seek: 11,
+  edition: 12,
+} as const
+
+export interface NamedAsk extends KeyAsk {
+  readonly quota: string
+  readonly key: string
+}
+
+export interface KeyAskMessage {
+  readonly kind: typeof KEYS.ask
+  readonly seq: number
+  readonly asks: readonly NamedAsk[]
+}
+
+export interface KeyShareMessage {
+  readonly kind: typeof KEYS.share
+  readonly seq: number
+  readonly shares: readonly KeyShare[]
+}
+
+export interface ListedMessage {
+  readonly kind: typeof KEYS.listed
+}
+
+export interface BucketsMessage extends KeyRows {
+  readonly kind: typeof KEYS.buckets
+  readonly secret: Uint8Array
+}
+
+export interface TalkMessage {
+  readonly kind: typeof KEYS.talk
+  readonly summary: Summary
+}
+
+export interface NamedChange extends KeyChange {
+  readonly number: number
+}
+
+export interface KeyChangeMessage {
+  readonly kind: typeof KEYS.change
+  readonly changes: readonly NamedChange[]
+}
+
+export interface KeyChangedMessage {
+  readonly kind: typeof KEYS.changed
+  readonly changed: readonly (Changed & { readonly number: number })[]
+}
+
+export interface SettledMessage {
+  readonly kind: typeof KEYS.settled
+  readonly secret: Uint8Array
+  readonly names: readonly number[]
+}
+
+export interface SumMessage {
+  readonly kind: typeof KEYS.sum
+  readonly round: number
+  readonly messages: number
+  readonly edition: number
+  readonly whole: boolean
+}
+
+/** Those by which members keep copies of the buckets. */
+export type CopyMessage =
+  | BucketsMessage
+  | SettledMessage
+  | SumMessage
+  | { readonly kind: typeof KEYS.again }
+  | { readonly kind: typeof KEYS.seek }
+  | { readonly kind: typeof KEYS.edition; readonly edition: number }
+
+export type KeyMessage =
+  | KeyAskMessage
+  | KeyShareMessage
+  | ListedMessage
+  | TalkMessage
+  | KeyChangeMessage
+  | KeyChangedMessage
+  | CopyMessage
+
+const BOUNDS = { depthMax: 1, itemsMax: 65_536 } as const
+
+export function encodeKeys(message: KeyMessage): Uint8Array {
+  return pack(fieldsOf(message))
+}
+
+/** Throws ProtocolError. */
+export function decodeKeys(bytes: Uint8Array): KeyMessage {
+  const f = unpack(bytes, 0, bytes.length, BOUNDS)
+  switch (f[0]) {
+    case KEYS.ask: {
+      const asks = rowsOf(f, 2, 6, L.keyAsksMax, (at) => ({
+        quota: checkText(f[at], 'quota'),
+        key: checkQuotaKey(f[at + 1]),
+        least: checkNatural(f[at + 2], 'least'),
+        wanted: checkNatural(f[at + 3], 'wanted'),
+        back: checkNatural(f[at + 4], 'back'),
+        ...(f[at + 5] === 0 ? {} : { plan: checkText(f[at + 5], 'plan') }),
+      }))
+      return { kind: KEYS.ask, seq: checkNatural(f[1], 'seq'), asks }
+    }
+    case KEYS.share: {
+      const fullsAt = 3 + 3 * Number(f[2])
+      const shares = rowsOf(f, 2, 3, L.keyAsksMax, (at) => ({
+        granted: checkNatural(f[at], 'granted'),
+        retryAfterMs: checkNatural(f[at + 1], 'retryAfterMs'),
+        remaining: checkNatural(f[at + 2], 'remaining'),
+        // Members of former versions do not say.
+        fullMs: checkNatural(f[fullsAt + (2 * (at - 3)) / 3] ?? 0, 'fullMs'),
+        limit: checkNatural(f[fullsAt + 1 + (2 * (at - 3)) / 3] ?? 0, 'limit'),
+      }))
+      return { kind: KEYS.share, seq: checkNatural(f[1], 'seq'), shares }
+    }
+    case KEYS.listed:
+      return { kind: KEYS.listed }
+    case KEYS.buckets:
+      return bucketsOf(f)
+    case KEYS.sum:
+      return sumOf(f)
+    case KEYS.again:
+    case KEYS.seek:
+      return { kind: f[0] }
+    case KEYS.edition:
+      return { kind: KEYS.edition, edition: checkNatural(f[1], 'edition') }
+    case KEYS.talk:
+      return { kind: KEYS.talk, summary: summaryOf(f) }
+    case KEYS.change: {
+      const changes = rowsOf(f, 1, 5, L.keyAsksMax, (at) => ({
+        number: checkNatural(f[at], 'number'),
+        ...parseKeyChange(f.slice(at + 1, at + 5)),
+      }))
+      return { kind: KEYS.change, changes }
+    }
+    case KEYS.changed: {
+      const changed = rowsOf(f, 1, 5, L.keyAsksMax, (at) => ({
+        number: checkNatural(f[at], 'number'),
+        remaining: checkNatural(f[at + 1], 'remaining'),
+        fullMs: checkNatural(f[at + 2], 'fullMs'),
+        limit: checkNatural(f[at + 3], 'limit'),
+        replayed: checkBoolean(f[at + 4], 'replayed'),
+      }))
+      return { kind: KEYS.changed, changed }
+    }
+    case KEYS.settled:
+      return { kind: KEYS.settled, secret: secretOf(f[1]), names: namesOf(f[2]) }
+    default:
+      throw refuse('a message about keys has a kind that this version does not know')
+  }
+}
+
+function fieldsOf(m: KeyMessage): readonly unknown[] {
+  const f: unknown[] = [m.kind]
+  switch (m.kind) {
+    case KEYS.ask:
+      f.push(m.seq, m.asks.length)
+      for (const { quota, key, least, wanted, back, plan } of m.asks) f.push(quota, key, least, wanted, back, plan ?? 0)
+      return f
+    case KEYS.share:
+      f.push(m.seq, m.shares.length)
+      for (const { granted, retryAfterMs, remaining } of m.shares) f.push(granted, retryAfterMs, remaining)
+      for (const { fullMs, limit } of m.shares) f.push(fullMs, limit)
+      return f
+    case KEYS.listed:
+    case KEYS.again:
+    case KEYS.seek:
+      return f
+    case KEYS.edition:
+      f.push(m.edition)
+      return f
+    case KEYS.sum:
+      f.push(m.round, m.messages, m.edition, m.whole)
+      return f
+    case KEYS.buckets:
+      f.push(m.secret, m.quota, m.version, m.width, m.rows)
+      return f
+    case KEYS.change:
+      f.push(m.changes.length)
+      for (const { number, quota, key, tokens, request } of m.changes) f.push(number, quota, key, tokens, request)
+      return f
+    case KEYS.changed:
+      f.push(m.changed.length)
+      for (const { number, remaining, fullMs, limit, replayed } of m.changed)
+        f.push(number, remaining, fullMs, limit, replayed)
+      return f
+    case KEYS.settled:
+      f.push(m.secret, bytesOfNames(m.names))
+      return f
+    case KEYS.talk: {
+      const { errorPerS, rows, totals } = m.summary
+      const index = new Map(totals.map(([quota], at) => [quota, at]))
+      f.push(errorPerS, totals.length)
+      for (const [quota, ratePerS] of totals) f.push(quota, ratePerS)
+      f.push(rows.length)
+      for (const [quota, key, ratePerS] of rows) f.push(index.get(quota)!, key, ratePerS)
+      return f
+    }
+  }
+}
+
+function sumOf(f: readonly unknown[]): SumMessage {
+  const [round, messages] = [checkNatural(f[1], 'round'), checkNatural(f[2], 'messages')]
+  return { kind: KEYS.sum, round, messages, edition: checkNatural(f[3], 'edition'), whole: checkBoolean(f[4], 'whole') }
+}
+
+function summaryOf(f: readonly unknown[]): Summary {
+  const totals = rowsOf(f, 2, 2, L.talkersToldMax, (at) => [checkText(f[at], 'quota'), rateAt(f, at + 1)] as const)
+  const rows = rowsOf(f, 3 + 2 * totals.length, 3, L.talkersToldMax, (at) => {
+    const [quota] = totals[checkInteger(f[at], 'index', 0, totals.length - 1)]!
+    return [quota, checkQuotaKey(f[at + 1]), rateAt(f, at + 2)] as const
+  })
+  return { errorPerS: rateAt(f, 1), rows, totals }
+}
+
+/** A count at `from`, and so many rows of `width` behind it. */
+function rowsOf<T>(f: readonly unknown[], from: number, width: number, most: number, row: (at: number) => T): T[] {
+  const count = checkInteger(f[from], 'count', 0, most)
+  if (from + 1 + count * width > f.length) throw refuse('a message about keys ends too early')
+  return Array.from({ length: count }, (_, index) => row(from + 1 + index * width))
+}
+
+function rateAt(f: readonly unknown[], at: number): number {
+  const rate = f[at]
+  if (typeof rate === 'number' && rate >= 0 && rate < Number.POSITIVE_INFINITY) return rate
+  throw refuse('a rate is no number from 0 on')
+}
+
+function bucketsOf(f: readonly unknown[]): BucketsMessage {
+  const [, secret, quota, version, width, rows] = f
+  const widths = checkInteger(width, 'width', 1, LIMITS.quotaBandwidthsMax)
+  if (!(rows instanceof Uint8Array) || rows.length % rowBytes(widths) !== 0)
+    throw refuse('rows of buckets are not whole')
+  const named = { quota: checkText(quota, 'quota'), version: checkNatural(version, 'version') }
+  return { kind: KEYS.buckets, secret: secretOf(secret), ...named, width: widths, rows }
+}
+
+function secretOf(secret: unknown): Uint8Array {
+  if (secret instanceof Uint8Array && secret.length === SECRET_BYTES) return secret
+  throw refuse('a secret has another size')
+}
+
+export const bytesOfNames = (names: readonly number[]): Uint8Array => new Uint8Array(Float64Array.from(names).buffer)
+
+export function namesOf(bytes: unknown): readonly number[] {
+  if (!(bytes instanceof Uint8Array) || bytes.length % 8 !== 0) throw refuse('names of changes are not whole')
+  // A copy: what comes from a socket is a Buffer, a part of a larger one wherever it happens to begin, and its slice() is one as well.
+  return [...new Float64Array(new Uint8Array(bytes).buffer)]
+}
+
+const refuse = (detail: string) => new ProtocolError('INVALID_ARGUMENT', detail)

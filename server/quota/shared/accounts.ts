@@ -1,0 +1,53 @@
+/** The accounts that a member has of quotas: one for each that was asked for lately, which knows the specification as it is now. */
+import type { QuotaView } from '@leasehold/protocol'
+import type { Replica } from '../../replica/index.js'
+import { Account } from './account.js'
+
+export class Accounts {
+  readonly #replica: Replica
+  readonly #byName = new Map<string, Account>()
+
+  constructor(replica: Replica) {
+    this.#replica = replica
+  }
+
+  /** There is such a quota. */
+  of(name: string, nowMs: number): Account {
+    const { state } = this.#replica
+    const view = state.quota(name)!
+    let account = this.#byName.get(name)
+    if (account === undefined) {
+      account = new Account(view, nowMs)
+      this.#byName.set(name, account)
+    }
+    if (view.spec.parent === null && view.version === account.version) return account
+    const chain = chainOf(this.#replica, name)
+    const version = Math.max(...chain.map((one) => one.version))
+    if (version !== account.version) account.see(chain, version)
+    return account
+  }
+
+  get(name: string): Account | undefined {
+    return this.#byName.get(name)
+  }
+
+  all(): IterableIterator<Account> {
+    return this.#byName.values()
+  }
+
+  forget({ name }: Account): void {
+    this.#byName.delete(name)
+  }
+}
+
+/** The quota, its parent, and so on, by the state that is applied here. */
+export function chainOf({ state }: Replica, name: string): readonly QuotaView[] {
+  const chain: QuotaView[] = []
+  for (
+    let view = state.quota(name);
+    view !== null;
+    view = view.spec.parent === null ? null : state.quota(view.spec.parent)
+  )
+    chain.push(view)
+  return chain
+}

@@ -1,6 +1,0 @@
-/** What is said to those who get no tokens for another reason than the limit. */
-import type { Fault } from './rules.js'
-
-export const GOING: Fault = { code: 'SHUTTING_DOWN', message: 'this member is shutting down; nothing was taken' }
-export const CROWDED = 'too many requests wait for tokens; nothing was taken'
-export const LATE = 'the deadline passed while the request waited for tokens; nothing was taken'

@@ -1,0 +1,38 @@
+/**
+ * Detects that entries exist which this member does not get to apply: the quorum cannot commit them, or this member is catching up.
+ * Knowing a leader proves neither wrong, since members with hung disks still answer heartbeats. Time is counted in clamped ticks, so
+ * that a pause of this process is not mistaken for lag.
+ */
+import { LOG_LIMITS } from '../../log/index.js'
+import { REPLICA_LIMITS } from '../limits.js'
+
+export class ApplyLag {
+  #tickedMs: number
+  /** The newest entry that was known when the current round began. The round ends once it is applied. */
+  #target = 0
+  #roundMs = 0
+  #lastRoundMs = 0
+
+  constructor(nowMs: number) {
+    this.#tickedMs = nowMs
+  }
+
+  /** Entries wait too long to be applied here: a renewal would too. */
+  get lagging(): boolean {
+    return Math.max(this.#roundMs, this.#lastRoundMs) >= REPLICA_LIMITS.stuckMsMax
+  }
+
+  /** `newest`: the last entry known to exist, in this member's log or applied by another member. */
+  tick(nowMs: number, applied: number, newest: number): void {
+    const gainMs = Math.min(nowMs - this.#tickedMs, LOG_LIMITS.gainMsMax)
+    this.#tickedMs = nowMs
+    const waiting = applied < newest
+    if (waiting && applied < this.#target) {
+      this.#roundMs += gainMs
+      return
+    }
+    this.#lastRoundMs = waiting ? this.#roundMs : 0
+    this.#roundMs = 0
+    this.#target = newest
+  }
+}

@@ -1,0 +1,173 @@
+/**
+ * The operator's requests to a cluster, as the leader executes them: add, promote, remove, replace and transfer. Each is idempotent, so
+ * a caller that does not learn the outcome sends it again.
+ */
+import { checkMemberId, checkPeerId, memberOf, type PeerId, ProtocolError, peerIdOf } from '@leasehold/protocol'
+import type { Clock } from '../../ports/index.js'
+import type { Replica } from '../replica.js'
+import { ChangeInProgress } from './reconfigurer.js'
+
+export interface ClusterChange {
+  readonly kind: 'add' | 'promote' | 'remove' | 'replace' | 'transfer'
+  /** A member's name; for promote and remove also `member@directory`. */
+  readonly member: string
+  /** The peer address. Required for add; replace defaults to the member's current one. */
+  readonly address?: string | undefined
+  /** For add. Default: the directory that answers at the address. */
+  readonly directoryId?: string | undefined
+}
+
+export interface ChangeOutcome {
+  /** What a replacement is waiting for: repeat the request to continue it. Null once the change is complete. */
+  readonly pending: string | null
+}
+
+/** Access to other members' peer ports, outside the links. */
+export interface PeerProbe {
+  /** The directory that listens at an address, and its cluster (null while it is empty). Null if nothing answers. */
+  whoIsAt(address: string): Promise<{ readonly peer: PeerId; readonly clusterId: string | null } | null>
+  /** Whether members could dial this address. */
+  isAddress(address: string): boolean
+}
+
+export interface PeerPort extends PeerProbe {
+  /** Has the leader execute a change that this member has authorized. Rejects as `executeChange` does. */
+  forward(leader: PeerId, change: ClusterChange, principal: string): Promise<ChangeOutcome>
+}
+
+export interface ChangeParts {
+  readonly replica: Pick<Replica, 'status' | 'state' | 'changeMembers' | 'handOver'>
+  readonly clock: Clock
+  /** Absent if this server has no peer port. */
+  readonly peers?: PeerProbe
+}
+
+/** How long a transfer of leadership may take, and how often it is checked. */
+const TRANSFER_MS_MAX = 3_000
+const TRANSFER_POLL_MS = 20
+
+const KINDS = ['add', 'promote', 'remove', 'replace', 'transfer'] as const
+const DONE: ChangeOutcome = { pending: null }
+
+const conflict = (detail: string) => new ProtocolError('MEMBERSHIP_CONFLICT', detail)
+
+/** Validates a change that another member forwarded. Throws ProtocolError. */
+export function checkClusterChange(value: unknown): ClusterChange {
+  const { kind, member, address, directoryId } = (value ?? {}) as Readonly<Record<string, unknown>>
+  const known = KINDS.find((one) => one === kind)
+  const optional = (text: unknown): text is string | undefined => text === undefined || typeof text === 'string'
+  if (known === undefined || typeof member !== 'string' || !optional(address) || !optional(directoryId))
+    throw new ProtocolError('INVALID_ARGUMENT', 'the forwarded membership change is malformed')
+  return { kind: known, member, address, directoryId }
+}
+
+/** Rejects with ProtocolError: those of `Replica.changeMembers`, and INVALID_ARGUMENT. */
+export async function executeChange(parts: ChangeParts, change: ClusterChange): Promise<ChangeOutcome> {
+  const { replica } = parts
+  const { kind, member, address, directoryId } = change
+  if (replica.status.leader !== replica.status.memberId)
+    throw new ProtocolError('NO_QUORUM', 'this member is not the leader')
+  // Every member parses the addresses in a committed configuration, so a malformed one must never reach the log.
+  if (address !== undefined && parts.peers?.isAddress(address) === false)
+    throw new ProtocolError('INVALID_ARGUMENT', 'peerUrl: must be HOST:PORT, such as 10.0.0.4:7421')
+  if (kind === 'replace') return replace(parts, checkMemberId(member, 'id'), address)
+  if (kind === 'transfer') await transfer(parts, checkMemberId(member, 'to'))
+  else if (kind === 'add') await add(parts, checkMemberId(member, 'id'), address ?? '', directoryId)
+  else await replica.changeMembers({ kind, member })
+  return DONE
+}
+
+async function add(parts: ChangeParts, member: string, address: string, directoryId?: string): Promise<void> {
+  const peer =
+    directoryId === undefined
+      ? await directoryAt(parts, member, address)
+      : checkPeerId(peerIdOf(member, directoryId), 'directoryId')
+  if (peer === null) throw nobodyAt(address)
+  await parts.replica.changeMembers({ kind: 'add', peer, address })
+}
+
+const nobodyAt = (address: string) => conflict(`no member answers at ${address}: start it there first`)
+
+/** The member's directory that listens at the address; null if nothing answers. Throws if something else is there. */
+async function directoryAt({ peers, replica }: ChangeParts, member: string, address: string): Promise<PeerId | null> {
+  if (peers === undefined) {
+    throw conflict(
+      `this server was started alone, so no other member can reach it: start it again with --peer-listen, and then add ${member}`,
+    )
+  }
+  const found = await peers.whoIsAt(address)
+  if (found === null) return null
+  if (memberOf(found.peer) !== member) throw conflict(`at ${address} is ${memberOf(found.peer)}, not ${member}`)
+  if (found.clusterId !== null && found.clusterId !== replica.status.clusterId) {
+    throw conflict(
+      `${member} at ${address} belongs to another cluster, ${found.clusterId}: restart it with an empty directory and --bootstrap never`,
+    )
+  }
+  return checkPeerId(found.peer)
+}
+
+/** The member's directories in the applied configuration. */
+export function directoriesOf({ state }: ChangeParts['replica'], member: string) {
+  const { voters = [], learners = [], addresses = {} } = state.configuration ?? {}
+  const ofMember = (peer: PeerId): boolean => memberOf(peer) === member
+  return { voter: voters.find(ofMember), learner: learners.find(ofMember), addresses }
+}
+
+async function replace(parts: ChangeParts, member: string, given: string | undefined): Promise<ChangeOutcome> {
+  const { voter, learner, addresses } = directoriesOf(parts.replica, member)
+  const known = learner ?? voter
+  if (known === undefined)
+    throw new ProtocolError('MEMBER_NOT_FOUND', `the cluster has no member ${member}: use "leasehold cluster add"`)
+  const address = given ?? addresses[known]!
+  // A learner that is restarting does not answer, but is still the replacement.
+  const peer =
+    (await directoryAt(parts, member, address)) ?? (address === addresses[known] ? learner : undefined) ?? null
+  if (peer === null) throw nobodyAt(address)
+  const running = parts.replica.status.peers.some((one) => one.peer === voter && one.active === true)
+  if (running && peer !== voter && peer !== learner && address !== addresses[voter!])
+    throw conflict(`${voter} is still running at ${addresses[voter!]}: stop it before you replace it`)
+  return advanceReplacement(parts.replica, peer, address)
+}
+
+/**
+ * Takes the next step toward making `peer` its member's only directory: removes an earlier replacement that was lost too, adds `peer` as
+ * a learner, or promotes it. All progress is in the configuration, so any leader can continue. A member that had no vote gets none.
+ */
+export async function advanceReplacement(
+  replica: ChangeParts['replica'],
+  peer: PeerId,
+  address: string,
+): Promise<ChangeOutcome> {
+  const { voter, learner } = directoriesOf(replica, memberOf(peer))
+  if (replica.state.configuration?.outgoing.length !== 0) return { pending: 'a change of the voters is in progress' }
+  try {
+    if (learner !== undefined && learner !== peer) {
+      await replica.changeMembers({ kind: 'remove', member: learner })
+      if (voter !== undefined) return { pending: `removed the lost learner ${learner}` }
+    }
+    if (peer === voter) return DONE
+    if (peer !== learner) {
+      await replica.changeMembers({ kind: 'add', peer, address })
+      return { pending: `added ${peer} as a learner` }
+    }
+    if (voter !== undefined) await replica.changeMembers({ kind: 'promote', member: peer })
+    return DONE
+  } catch (error) {
+    // A refused promotion means that the learner, or a majority, has not caught up yet.
+    const early = peer === learner && error instanceof ProtocolError && error.code === 'MEMBERSHIP_CONFLICT'
+    if (early || error instanceof ChangeInProgress) return { pending: error.message.replace(/: [^:]*$/, '') }
+    throw error
+  }
+}
+
+async function transfer({ replica, clock }: ChangeParts, to: string): Promise<void> {
+  if (directoriesOf(replica, to).voter === undefined)
+    throw new ProtocolError('MEMBER_NOT_FOUND', `no voter is named ${to}`)
+  if (to === replica.status.memberId) return
+  if (!replica.handOver(to)) throw conflict(`${to} cannot lead now: it does not answer, or lacks what is committed`)
+  const deadlineMs = clock.monotonicMs() + TRANSFER_MS_MAX
+  while (replica.status.leader !== to) {
+    if (clock.monotonicMs() >= deadlineMs) throw new ProtocolError('OUTCOME_UNKNOWN', `${to} does not lead yet`)
+    await new Promise<void>((resolve) => clock.after(TRANSFER_POLL_MS, resolve))
+  }
+}

@@ -1,0 +1,115 @@
+/**
+ * Where commands gather while the log is busy: a short queue of bounded batches. The first one closes next, the last
+ * one grows. Renewals join the first that has room: no lease ends because others ask for much. Bounded in count and bytes; whoever finds it full is refused at once.
+ */
+import { type ClientCommand, OP } from '@leasehold/protocol'
+import { REPLICA_LIMITS } from '../limits.js'
+import type { Recipient } from '../replica.js'
+import type { MachineInUse } from '../state-machine.js'
+import { Batch, type Refuse } from './batch.js'
+
+/** About what a command takes in the log: enough to bound it, never exact. */
+export function roughBytes(command: ClientCommand): number {
+  const bytes = 48 + command.principal.length
+  switch (command.op) {
+    case OP.acquire:
+      return bytes + 64 + command.name.length + command.holder.length + (command.meta?.length ?? 0) * 3
+    case OP.transfer:
+      return bytes + command.name.length + command.to.length
+    case OP.cancelWait:
+      return bytes + command.scope.length + 32
+    case OP.quotaSet:
+      return bytes + 256 + command.name.length + 600 * command.spec.keys.length
+    case OP.keyPlanSet:
+      return bytes + 256 + command.name.length + 3 * command.key.length
+    case OP.accessChange:
+      return bytes + JSON.stringify(command.change).length
+    default:
+      return bytes + command.name.length
+  }
+}
+
+const MEASURED_COMMANDS_MIN = 64
+/** The average is of about so many. */
+const MEASURED_ENTRIES = 8
+
+export interface GatheringOptions {
+  readonly batchCommandsMax?: number
+  readonly batchBytesMax?: number
+  readonly batchesMax?: number
+}
+
+export class Gathering {
+  readonly #commandsMax: number
+  readonly #bytesMax: number
+  readonly #batchesMax: number
+  readonly #machine: MachineInUse | undefined
+  readonly #batches: Batch[] = []
+  /** What applying a command has taken lately. */
+  #commandMs = 0
+  /** Number of the newest batch that was ever opened. */
+  newest = 0
+
+  constructor(options: GatheringOptions & { readonly machine?: MachineInUse } = {}) {
+    this.#machine = options.machine
+    this.#commandsMax = options.batchCommandsMax ?? REPLICA_LIMITS.batchCommandsMax
+    this.#bytesMax = options.batchBytesMax ?? REPLICA_LIMITS.batchBytesMax
+    this.#batchesMax = options.batchesMax ?? REPLICA_LIMITS.batchesMax
+  }
+
+  get empty(): boolean {
+    return this.#batches.length === 0
+  }
+
+  /** The batch that closes next, as it has gathered so far. */
+  get next(): Batch | null {
+    return this.#batches[0] ?? null
+  }
+
+  /** False, with nothing added, when everything is full. */
+  add(command: ClientCommand, to: Recipient, id: number, attempt: number, deadlineMs: number, nowMs: () => number) {
+    const bytes = roughBytes(command)
+    let batch = command.op === OP.renew ? this.#firstWithRoom(bytes) : this.#lastWithRoom(bytes)
+    if (batch === null) {
+      if (this.#batches.length >= this.#batchesMax) return false
+      batch = new Batch(++this.newest)
+      batch.openedMs = nowMs()
+      batch.guarded = this.#machine?.current.access.on === true
+      this.#batches.push(batch)
+    }
+    batch.add(command, bytes, to, id, attempt, deadlineMs)
+    return true
+  }
+
+  #firstWithRoom(bytes: number): Batch | null {
+    for (const batch of this.#batches)
+      if (batch.count < this.#commandsMax && batch.bytes + bytes <= this.#bytesMax) return batch
+    return null
+  }
+
+  #lastWithRoom(bytes: number): Batch | null {
+    const last = this.#batches.at(-1)
+    if (last === undefined || last.bytes + bytes > this.#bytesMax) return null
+    const { renewalsShare, batchCommandsMin, batchApplyMs } = REPLICA_LIMITS
+    if (last.count >= this.#commandsMax * (1 - renewalsShare)) return null
+    const long = last.count >= batchCommandsMin && last.count * this.#commandMs >= batchApplyMs
+    // Nobody is refused for the sake of short batches.
+    return long && this.#batches.length < this.#batchesMax / 2 ? null : last
+  }
+
+  /** An entry with so many commands held the loop for so long. Small ones say little of large ones. */
+  applied(commands: number, tookMs: number): void {
+    if (commands >= MEASURED_COMMANDS_MIN) this.#commandMs += (tookMs / commands - this.#commandMs) / MEASURED_ENTRIES
+  }
+
+  /** Nothing closes for now: what is past its deadline by this time is refused, and need not wait any longer. */
+  expire(nowMs: number, refuse: Refuse): void {
+    for (const batch of this.#batches) batch.expire(nowMs, refuse)
+    while (this.#batches.length > 0 && this.#batches[0]!.count === 0) this.#batches.shift()
+  }
+
+  /** The batch that closes next leaves; null where nothing has gathered. */
+  take(): Batch | null {
+    return this.#batches.shift() ?? null
+  }
+}

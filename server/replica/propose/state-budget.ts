@@ -1,0 +1,111 @@
+/**
+ * The memory budget of the replicated state. Every member holds the whole state, so the smallest budget among the
+ * configured members applies. A member enforces it before a command enters the log, by the state it has applied: the
+ * budget is no part of the state machine, and commands that are already in flight can exceed it.
+ */
+import { type AccessChange, type ClientCommand, keyIdOf, OP, type PeerId } from '@leasehold/protocol'
+import { roleBytes, specBytes } from '../../machine/index.js'
+import type { AppliedState } from '../state-machine.js'
+import { addsToRemembered } from './dedup-limit.js'
+
+const MIB = 1_048_576
+
+export const STATE_BUDGET = {
+  /** Heap for code, connections and requests in flight. */
+  reservedBytes: 48 * MIB,
+  /**
+   * Of the remaining heap. A member that installs a snapshot holds the old and the new state at once, and the garbage
+   * collector needs the rest.
+   */
+  heapShare: 1 / 3,
+  bytesMin: 4 * MIB,
+  /** Keeps every table below 2^23 rows: a larger Map fails to grow after deletions, whatever the heap. */
+  bytesMax: 3_072 * MIB,
+  /** Beyond the budget, for the idempotency records of commands that add nothing else, such as deletions. */
+  recordsShare: 1 / 8,
+  /** For the tombstones of ended grants. They come from releases, which are never refused, so old ones are dropped. */
+  endingsShare: 1 / 4,
+} as const
+
+/** The default budget of a process whose old generation may grow to `heapBytes`. */
+export function defaultBudgetBytes(heapBytes: number): number {
+  const { reservedBytes, heapShare, bytesMin, bytesMax } = STATE_BUDGET
+  return Math.min(Math.max(Math.floor((heapBytes - reservedBytes) * heapShare), bytesMin), bytesMax)
+}
+
+export class StateBudget {
+  readonly #ownBytes: number
+  /** The budget in force. */
+  bytes: number
+
+  constructor(ownBytes: number = STATE_BUDGET.bytesMax) {
+    this.#ownBytes = ownBytes
+    this.bytes = ownBytes
+  }
+
+  /** `announced`: the budgets that other members sent last. Those of removed members are ignored. */
+  update(announced: ReadonlyMap<PeerId, number>, { configuration }: AppliedState): void {
+    this.bytes = this.#ownBytes
+    for (const [peer, bytes] of announced) {
+      if (configuration?.addresses[peer] !== undefined) this.bytes = Math.min(this.bytes, bytes)
+    }
+  }
+
+  /** Whether the command must be refused, unless it repeats a request that was already executed. */
+  refuses(state: AppliedState, command: ClientCommand): boolean {
+    if (command.op === OP.renew || command.op === OP.release || state.stateBytes < this.bytes) return false
+    if (addsRows(state, command)) return true
+    if (state.stateBytes < this.bytes * (1 + STATE_BUDGET.recordsShare)) return false
+    // Revoking leaked leases is the way out, so it is never refused.
+    return addsToRemembered(state, command) && !(command.op === OP.revoke && state.lease(command.name) !== null)
+  }
+
+  refusal({ stateBytes, leaseCount, waiterCount, rememberedCount }: AppliedState): string {
+    const mib = (bytes: number): string => `${(bytes / MIB).toFixed(1)} MiB`
+    return (
+      `the cluster's state has reached its memory budget (${mib(stateBytes)} of ${mib(this.bytes)}: ` +
+      `${leaseCount} leases, ${waiterCount} waiters, ${rememberedCount} idempotency records); nothing was executed. ` +
+      'Release or revoke unused leases, or give every member a larger heap (--max-old-space-size) or --state-bytes'
+    )
+  }
+
+  /** How many rows of tombstones to keep; null if they are within their share. */
+  endingRowsToKeep({ endingsSize: { rows, bytes } }: AppliedState): number | null {
+    const bytesMax = this.bytes * STATE_BUDGET.endingsShare
+    return bytes > bytesMax && rows > 1 ? Math.floor((rows * bytesMax) / bytes) : null
+  }
+}
+
+/** Whether the command may add or enlarge a row, apart from its idempotency record. */
+function addsRows(state: AppliedState, command: ClientCommand): boolean {
+  switch (command.op) {
+    case OP.acquire:
+      return true
+    case OP.quotaSet: {
+      const quota = state.quota(command.name)
+      return quota === null || specBytes(command.spec) > specBytes(quota.spec)
+    }
+    case OP.keyPlanSet:
+      return command.plan !== null && state.keyPlan(command.name, command.key) === null
+    case OP.poolSet:
+      return state.pool(command.name) === null
+    case OP.workerJoin:
+      return state.poolWorker(command.name, command.worker) === null
+    case OP.shardAssign:
+      return state.shard(command.name, command.tenant) === null
+    case OP.accessChange:
+      return addsAccessRows(state, command.change)
+    default:
+      return false
+  }
+}
+
+/** Turning access control on, and regaining it, are never refused. */
+function addsAccessRows({ access }: AppliedState, change: AccessChange): boolean {
+  if (change.kind === 'keyCreate') return access.key(keyIdOf(change.hash)) === null
+  if (change.kind !== 'roleSet') return false
+  const role = access.role(change.name)
+  if (role === null) return true
+  const changed = { ...role, rules: change.rules ?? role.rules, principals: change.principals ?? role.principals }
+  return roleBytes(changed) > roleBytes(role)
+}

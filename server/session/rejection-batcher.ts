@@ -1,0 +1,55 @@
+/**
+ * Makes a session's refusals cheap while the member refuses much. A write costs as much as dozens of them, so frames that were read together are answered
+ * together; and the session of a greedy client, or of a flood, is not read for a moment after it was refused. Must never hold anything back at a member that refuses little.
+ */
+import type { Intake } from '../intake/index.js'
+import { SESSION_LIMITS } from './limits.js'
+import type { Rests } from './paused-sessions.js'
+
+export class Thrift {
+  readonly #intake: Intake
+  readonly #goOn: () => void
+  readonly #rests: Rests
+  #greedyBefore = 0
+  /** As of the first of the frames that were read together. */
+  #refusedBefore = 0
+  /** Answers are not to be sent yet. */
+  gathers = false
+  /** The session is not to be read. */
+  rests = false
+
+  /** `goOn`: one of the two has ended. */
+  constructor(intake: Intake, rests: Rests, goOn: () => void) {
+    this.#intake = intake
+    this.#rests = rests
+    this.#goOn = goOn
+  }
+
+  beforeFrame(): void {
+    const { gate, clock } = this.#intake
+    this.#greedyBefore = gate.greedyRefused
+    if (this.gathers || !gate.refusesMuch) return
+    this.gathers = true
+    this.#refusedBefore = gate.refused
+    clock.next(() => {
+      this.gathers = false
+      this.#goOn()
+    })
+  }
+
+  afterFrame(): void {
+    const { gate, clock } = this.#intake
+    if (!this.gathers || this.rests) return
+    const { restMs, floodRefusals, floodStillMs } = SESSION_LIMITS
+    const floods = gate.refused - this.#refusedBefore >= floodRefusals
+    if (gate.greedyRefused > this.#greedyBefore) clock.after(restMs, this.#rested)
+    else if (floods && gate.stillForMs(clock.monotonicMs()) >= floodStillMs) this.#rests.add(this.#rested)
+    else return
+    this.rests = true
+  }
+
+  readonly #rested = (): void => {
+    this.rests = false
+    this.#goOn()
+  }
+}

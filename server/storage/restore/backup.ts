@@ -1,0 +1,83 @@
+/**
+ * A backup is a snapshot in a file: eight bytes that say what it is, then chunk after chunk, each behind its length. What is cut off or
+ * altered anywhere is refused, and said where.
+ */
+
+import { Damage, StorageRefusal } from '../errors.js'
+import { getU32, putU32 } from '../format/bytes.js'
+import { CHUNK, CHUNK_BYTES_MAX, ChunkReader } from '../snapshot/chunks.js'
+import type { OutgoingSnapshot } from '../store.js'
+
+const MAGIC = Buffer.from('LHBACKUP')
+const LENGTH_BYTES = 4
+
+/** The bytes of a backup. The snapshot is closed at the end, or when the loop over it is left. */
+export async function* backupBytes(snapshot: OutgoingSnapshot): AsyncGenerator<Uint8Array> {
+  try {
+    yield MAGIC
+    for await (const chunk of snapshot.chunks()) {
+      yield lengthOf(chunk)
+      yield chunk
+    }
+  } finally {
+    await snapshot.close()
+  }
+}
+
+function lengthOf(chunk: Uint8Array): Uint8Array {
+  const bytes = new Uint8Array(LENGTH_BYTES)
+  putU32(bytes, 0, chunk.length)
+  return bytes
+}
+
+/** The same bytes, each chunk once it has passed its checksum. Throws StorageRefusal unless they are one complete backup. */
+export async function* verifiedBackup(pieces: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+  const reader = new ChunkReader()
+  let magic: Uint8Array = MAGIC
+  let complete = false
+  try {
+    for await (const chunk of backupChunks(pieces)) {
+      if (complete) throw new Damage('The backup continues after its end.')
+      const opened = reader.open(chunk)
+      complete = opened.kind === CHUNK.end
+      if (complete) reader.end(opened)
+      yield Buffer.concat([magic, lengthOf(chunk), chunk])
+      magic = new Uint8Array(0)
+    }
+    if (!complete) throw new Damage('The backup is cut off: its end is missing.')
+  } catch (error) {
+    throw error instanceof Damage ? new StorageRefusal('BAD_COPY', error.message, { cause: error }) : error
+  }
+}
+
+/** The chunks in a backup's bytes, however these are cut into pieces. Throws StorageRefusal BAD_COPY. */
+export async function* backupChunks(pieces: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+  let bytes: Buffer = Buffer.alloc(0)
+  let known = false
+  let read = 0
+  for await (const piece of pieces) {
+    bytes = bytes.length === 0 ? Buffer.from(piece) : Buffer.concat([bytes, piece])
+    if (!known) {
+      if (bytes.length < MAGIC.length) continue
+      if (Buffer.compare(bytes.subarray(0, MAGIC.length), MAGIC) !== 0) {
+        throw new StorageRefusal('BAD_COPY', 'This is not a backup of Leasehold.')
+      }
+      known = true
+      read = MAGIC.length
+      bytes = bytes.subarray(MAGIC.length)
+    }
+    while (bytes.length >= LENGTH_BYTES) {
+      const length = getU32(bytes, 0)
+      if (length === 0 || length > CHUNK_BYTES_MAX) {
+        throw new StorageRefusal('BAD_COPY', `The backup is damaged at byte ${read}.`)
+      }
+      if (bytes.length < LENGTH_BYTES + length) break
+      yield bytes.subarray(LENGTH_BYTES, LENGTH_BYTES + length)
+      bytes = bytes.subarray(LENGTH_BYTES + length)
+      read += LENGTH_BYTES + length
+    }
+  }
+  if (!known) throw new StorageRefusal('BAD_COPY', 'This is not a backup of Leasehold.')
+  if (bytes.length > 0)
+    throw new StorageRefusal('BAD_COPY', `The backup is cut off: it ends at byte ${read + bytes.length}.`)
+}

@@ -1,0 +1,167 @@
+/**
+ * What is received of a snapshot, written under a prefix that is not live, in bounded batches. Every row is checked as it comes; at the end
+ * the whole is compared with what the head and the end of the snapshot name: counts, the digest of the state, the audit's
+ * chain. The fingerprints of the audit are made anew. Nothing of it counts before the live prefix is switched.
+ */
+import type { Key, Value, Volume } from '../../ports/index.js'
+import { Damage } from '../errors.js'
+import { getU32 } from '../format/bytes.js'
+import { KIND, SEQ_KEY_BYTES, seqKey, seqOfKey } from '../format/key-layout.js'
+import { verifyRow } from '../format/rows.js'
+import type { Marker } from '../format/superblock.js'
+import { hexOf } from '../history/hash-chain.js'
+import { segmentOf } from '../history/read-rows.js'
+import { encodeBlock, namesIn, OpenBlock, SEGMENT_BYTES_MAX } from '../history/segments.js'
+import { Digest, markOf } from '../state/digest.js'
+import { Filling } from './bulk-loader.js'
+import { CHUNK, type Chunk, ChunkReader } from './chunks.js'
+import { decodeHead, markerOfHead, type SnapshotHead } from './header.js'
+
+const ROW_HEAD = 6
+const KEY_BYTES_MAX = 4_096
+/** The largest rows are audit segments, which exceed their limit by the events of one entry. A greater length is damage. */
+const VALUE_BYTES_MAX = 32 * SEGMENT_BYTES_MAX
+
+/** The size of the row whose header begins at `at`, header included. Throws Damage. */
+function rowBytes(bytes: Uint8Array, at: number): number {
+  const keyBytes = (bytes[at]! << 8) | bytes[at + 1]!
+  const valueBytes = getU32(bytes, at + 2)
+  if (keyBytes === 0 || keyBytes > KEY_BYTES_MAX || valueBytes > VALUE_BYTES_MAX) {
+    throw new Damage('The snapshot has a row of an impossible length.')
+  }
+  return ROW_HEAD + keyBytes + valueBytes
+}
+
+export class Staging {
+  readonly #live: number
+  readonly #filling: Filling
+  readonly #reader = new ChunkReader()
+  #head: SnapshotHead | null = null
+  #complete = false
+  /** A row that spans chunks: first its header alone, then a buffer of its full size, so that each byte is copied once. */
+  #partial: Uint8Array = Buffer.alloc(ROW_HEAD)
+  #held = 0
+  #rows = 0
+  #bytes = 0
+  #lastKey: Uint8Array = new Uint8Array(0)
+  readonly #digest = new Digest()
+  readonly #open = new OpenBlock()
+  /** Where the audit goes on; null before its first segment. */
+  #next: { readonly seq: number; readonly hash: string } | null = null
+
+  /** The prefix must be empty. */
+  constructor(volume: Volume, live: number) {
+    this.#live = live
+    this.#filling = new Filling(volume)
+  }
+
+  get head(): SnapshotHead | null {
+    return this.#head
+  }
+  /** The end has come, and the whole is what it should be, durably. */
+  get complete(): boolean {
+    return this.#complete
+  }
+  /** Of the rows that were staged, once they are complete. */
+  get marker(): Marker {
+    const marker = markerOfHead(this.#head!)
+    marker.audit.openFirst = this.#open.first ?? marker.audit.last + 1
+    return marker
+  }
+
+  /** The next chunk. Throws Damage, or what the volume throws; all is in vain then. */
+  async add(chunk: Uint8Array): Promise<void> {
+    if (this.#complete) throw new Damage('The snapshot goes on after its end.')
+    const opened = this.#reader.open(chunk)
+    const { kind, payload } = opened
+    if (kind === CHUNK.head && this.#head === null) this.#head = decodeHead(payload)
+    else if (this.#head === null) throw new Damage('The snapshot does not begin with its head.')
+    else if (kind === CHUNK.rows) await this.#addRows(payload)
+    else if (kind === CHUNK.end) await this.#finish(opened)
+    else if (kind < CHUNK.optional) throw new Damage(`The snapshot has a chunk of the unknown kind ${kind}.`)
+  }
+
+  async #addRows(payload: Uint8Array): Promise<void> {
+    this.#bytes += payload.length
+    let at = 0
+    while (at < payload.length) {
+      const left = payload.length - at
+      const size = this.#held === 0 && left >= ROW_HEAD ? rowBytes(payload, at) : Number.POSITIVE_INFINITY
+      if (size <= left) {
+        await this.#addWhole(payload.subarray(at, at + size))
+        at += size
+        continue
+      }
+      const count = Math.min(this.#partial.length - this.#held, left)
+      this.#partial.set(payload.subarray(at, at + count), this.#held)
+      this.#held += count
+      at += count
+      if (this.#held === this.#partial.length) await this.#filled()
+    }
+  }
+
+  /** The partial row has its header now, or is whole. */
+  async #filled(): Promise<void> {
+    const row = this.#partial
+    if (row.length === ROW_HEAD) {
+      this.#partial = Buffer.alloc(rowBytes(row, 0))
+      this.#partial.set(row)
+      return
+    }
+    this.#partial = Buffer.alloc(ROW_HEAD)
+    this.#held = 0
+    await this.#addWhole(row)
+  }
+
+  #addWhole(row: Uint8Array): Promise<void> {
+    const valueAt = row.length - getU32(row, 2)
+    const key = new Uint8Array(1 + valueAt - ROW_HEAD)
+    key[0] = this.#live
+    key.set(row.subarray(ROW_HEAD, valueAt), 1)
+    return this.#addRow(key, row.subarray(valueAt))
+  }
+
+  async #addRow(key: Key, value: Value): Promise<void> {
+    if (Buffer.compare(key, this.#lastKey) <= 0) throw new Damage('The rows of the snapshot are out of order.')
+    this.#lastKey = key
+    this.#rows += 1
+    if (key[1] === KIND.state) this.#digest.add(markOf(verifyRow(key, value, 'A row of the state')))
+    else if (key[1] === KIND.segment && key.length === SEQ_KEY_BYTES) await this.#addSegment(key, value)
+    else throw new Damage('The snapshot has a row that belongs to no snapshot.')
+    await this.#filling.put(key, value)
+  }
+
+  async #addSegment(key: Key, value: Value): Promise<void> {
+    const { head, events, bytes } = segmentOf(key, value)
+    const { auditFirst, auditLast } = this.#head!
+    const begins = this.#next === null && head.first <= auditFirst && head.last >= auditFirst
+    const follows = head.first === this.#next?.seq && head.previous === this.#next.hash
+    if (!(begins || follows) || head.first !== seqOfKey(key) || head.last > auditLast) {
+      throw new Damage(`The audit's chain breaks at event ${head.first}.`)
+    }
+    this.#next = { seq: head.last + 1, hash: head.hash }
+    const { first, last, firstMs, lastMs } = head
+    this.#open.add({ first, last, bytes, names: namesIn(events) }, firstMs, lastMs)
+    if (!this.#open.full) return
+    const block = this.#open.close()
+    await this.#filling.put(seqKey(this.#live, KIND.block, block.first), encodeBlock(this.#live, block).value)
+  }
+
+  async #finish(end: Chunk): Promise<void> {
+    const { rows, bytes } = this.#reader.end(end)
+    if (rows !== this.#rows || bytes !== this.#bytes || this.#held > 0) {
+      throw new Damage(
+        `The snapshot has ${this.#rows} rows in ${this.#bytes} bytes, and its end names ${rows} in ${bytes}.`,
+      )
+    }
+    const head = this.#head!
+    if (!this.#digest.agrees(head)) throw new Damage('The state is not the one that the head of the snapshot names.')
+    if (head.auditFirst <= head.auditLast) {
+      const reached = this.#next?.seq === head.auditLast + 1 && this.#next.hash === hexOf(head.auditHash)
+      if (!reached)
+        throw new Damage(`Audit event ${head.auditLast} is not the one that the head of the snapshot names.`)
+    }
+    await this.#filling.end()
+    this.#complete = true
+  }
+}

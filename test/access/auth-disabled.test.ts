@@ -1,0 +1,62 @@
+/** While access is off: web pages stay out, and a member that other machines reach serves nobody. */
+import t from 'tap'
+import { awaitsOf, pagesOf } from '#server/member/auth-config.js'
+import { Authority } from '#server/tls/certificate-authority.js'
+import { CertificateFiles } from '../support/certificate-files.js'
+import { serve } from '../support/member.js'
+import { AccessWorld } from './fixture.js'
+
+t.test('on loopback all is as it was, but for pages of other origins and under other names', async (t) => {
+  const world = new AccessWorld(t)
+  await world.start({ allowedHosts: ['proxy.test'] })
+  const status = async (route: string, headers: Record<string, string>) =>
+    (await world.ask(null, route, undefined, { headers })).status
+  const hosts = ['localhost', 'LOCALHOST.:80', '[::1]:7420', '127.0.0.2', 'Proxy.test:443'].map((host) => ({ host }))
+  for (const headers of [
+    ...hosts,
+    { origin: world.url },
+    { origin: 'https://proxy.test' },
+    { authorization: 'Basic eDp5' },
+  ])
+    t.equal(await status('GET /v1/leases', headers), 200, JSON.stringify(headers))
+  const foreign = [
+    ...['page.test', '127.0.0.1.page.test', 'localhost.page.test:7420'].map((host) => ({
+      host,
+      origin: `http://${host}`,
+    })),
+    ...['http://page.test', 'null', 'http://127.0.0.1:1'].map((origin) => ({ origin })),
+  ]
+  for (const route of ['POST /v1/access/init', 'POST /v1/quotas/q/take', 'GET /healthz', 'GET /nowhere'])
+    for (const headers of foreign) t.equal(await status(route, headers), 403, `${route} ${JSON.stringify(headers)}`)
+  await world.init()
+  t.equal(await status('GET /healthz', { host: 'page.test' }), 200, 'a page has no key')
+})
+
+t.test('what --insecure served under any name, it serves on', async (t) => {
+  const wish = { address: { host: '0.0.0.0', port: 1 }, insecure: true }
+  t.match(pagesOf(wish), { hosts: false, origins: false })
+  t.equal(awaitsOf({ ...wish, tls: { cert: 'c', key: 'k' } }), undefined)
+})
+
+t.test('with TLS on an open address nobody is served until access is switched on from its own machine', async (t) => {
+  const authority = new Authority('all')
+  const { cert, key } = new CertificateFiles(t).write('own', authority.issue('n1'), [])
+  const world = new AccessWorld(t)
+  world.ca = authority.cert
+  await world.start({ tls: { cert, key }, address: { host: '0.0.0.0', port: 0 } })
+  t.match(await world.ask(null, 'GET /v1/leases'), { status: 401, text: /leasehold access init/ })
+  t.equal((await world.ask(null, 'GET /readyz')).status, 503)
+  await t.rejects(world.client({ tls: { ca: authority.cert } }).acquire('a'), { code: 'UNAUTHENTICATED' })
+  await world.init()
+  t.equal((await world.ask(world.admin, 'GET /v1/leases')).status, 200)
+
+  const served = await serve({ guard: { awaits: 'operator' } })
+  t.teardown(() => served.close())
+  const init = (remoteAddress: string) => served.app.inject({ method: 'POST', url: '/v1/access/init', remoteAddress })
+  t.equal((await init('192.0.2.1')).statusCode, 401, 'and from no other')
+  t.equal(
+    (await init('127.0.0.1')).json().code,
+    'UPGRADE_PENDING',
+    'nor while the format of an older version is in use',
+  )
+})

@@ -1,0 +1,178 @@
+/** Walks the OpenAPI document and the table of operations: whatever is added later is tried here, without anybody thinking of it. */
+import { once } from 'node:events'
+import {
+  checkPoolSpec,
+  checkQuotaSpec,
+  decodeRefused,
+  errorOfWire,
+  OP,
+  poolFields,
+  quotaFields,
+  RequestFrameWriter,
+  VERBS,
+  type Verb,
+} from '@leasehold/protocol'
+import { fastify } from 'fastify'
+import t from 'tap'
+import { WebSocket } from 'ws'
+import { newKey } from '#server/access/index.js'
+import { admitByRoute } from '#server/http/request/authenticate.js'
+import { hello } from '../support/pair.js'
+import { RawSession } from '../support/raw-session.js'
+import { AccessWorld, QUOTA } from './fixture.js'
+
+const HEALTH = / \/(healthz|readyz)$/
+
+async function routesOf(world: AccessWorld): Promise<string[]> {
+  const { paths } = await world.must('GET /openapi.json')
+  return Object.entries<object>(paths).flatMap(([path, methods]) =>
+    Object.keys(methods).map((method) => `${method.toUpperCase()} ${path.replaceAll(/\{\w+\}/g, 'x')}`),
+  )
+}
+
+async function statusOf(world: AccessWorld, ...what: Parameters<AccessWorld['open']>) {
+  const response = await world.open(...what)
+  response.destroy()
+  return response.statusCode
+}
+
+t.test('no route answers anything but health without a principal', async (t) => {
+  const world = await AccessWorld.guarded(t)
+  const routes = await routesOf(world)
+  t.ok(routes.length > 50)
+  for (const route of [
+    ...routes,
+    'GET /openapi.json',
+    'GET /v1/session',
+    'HEAD /metrics',
+    'GET /nowhere',
+    'PATCH /v1/leases/x',
+  ])
+    for (const credential of [null, newKey()]) {
+      const headers = { 'leasehold-client': 'admin' }
+      t.equal(await statusOf(world, credential, route, undefined, { headers }), HEALTH.test(route) ? 200 : 401, route)
+    }
+  t.match((await world.ask(null, 'GET /metrics')).headers, { 'www-authenticate': /^Bearer / })
+})
+
+t.test('every right on other names opens no route, but for who one is', async (t) => {
+  const world = await AccessWorld.guarded(t)
+  const { key } = await world.key('other', `${VERBS.slice(0, -3)}=y`)
+  for (const route of await routesOf(world)) {
+    if (HEALTH.test(route) || route.endsWith('/whoami')) continue
+    const list = / \/v1\/\w+$/.test(route) ? '?prefix=x' : ''
+    const query = route.endsWith('/check') ? '?principal=admin&verb=lease:read' : list
+    const body = route.endsWith('/quotas/take') ? { items: [{ quota: 'y' }, { quota: 'x' }] } : undefined
+    t.equal(await statusOf(world, key, route + query, body), 403, route)
+  }
+})
+
+t.test('who may read everything changes nothing, and gets no backup', async (t) => {
+  const world = await AccessWorld.guarded(t)
+  const { key } = await world.key('reader', VERBS.filter((verb) => verb.endsWith(':read')).join())
+  const changes = (await routesOf(world)).filter((route) => !/^(GET|HEAD) /.test(route))
+  for (const route of [...changes, 'GET /v1/cluster/backup', 'GET /v1/access/keys', 'GET /v1/access/roles']) {
+    const body = route.endsWith('/quotas/take') ? { items: [{ quota: 'x' }] } : undefined
+    t.equal(await statusOf(world, key, route, body), 403, route)
+  }
+  for (const route of ['GET /metrics', 'GET /v1/cluster']) t.equal(await statusOf(world, key, route), 200, route)
+})
+
+t.test('a route that does not say what it needs cannot be registered', async (t) => {
+  const app = fastify()
+  admitByRoute(app as never, {} as never)
+  t.throws(() => app.get('/v1/new', () => 1), /does not say what it needs/)
+  t.throws(() => app.get('/v1/newer', { config: { op: OP.get } }, () => 1), /does not say what it needs/)
+})
+
+t.test('no frame is answered on a session that has shown nothing, or something wrong', async (t) => {
+  const world = await AccessWorld.guarded(t)
+  const writer = new RequestFrameWriter()
+  for (const op of Object.values(OP)) writer.add(op, 1, op, 1_000, [])
+  const requests = writer.take()
+  const greetings = [hello({ clientName: 'admin' }), hello({ credential: newKey() }), requests]
+  for (const greeting of greetings) {
+    const socket = new WebSocket(`${world.url}/v1/session`)
+    const heard: string[] = []
+    socket.on('message', (frame: Buffer) => heard.push(errorOfWire(decodeRefused(frame).code)))
+    await once(socket, 'open')
+    socket.send(greeting)
+    socket.send(requests)
+    await once(socket, 'close')
+    t.same(heard, [greeting === requests ? 'INVALID_ARGUMENT' : 'UNAUTHENTICATED'])
+  }
+})
+
+const ONCE = [1, 1, 0, 'x']
+const PAGE = ['x', null, 10]
+type Case = readonly [fields: readonly unknown[], ...enough: Verb[]]
+
+/** Bodies about the name x, each with the verbs of which one is enough. No verb: anybody who is let in may. */
+const CASES: Record<keyof typeof OP, readonly Case[]> = {
+  acquire: [[[...ONCE, 'h', 1_000, 0, 0, 0, null], 'lease:hold']],
+  renew: [[['x', 1], 'lease:hold']],
+  release: [[['x', 1], 'lease:hold']],
+  transfer: [[['x', 1, 'h'], 'lease:hold']],
+  revoke: [[ONCE, 'lease:operate']],
+  get: [[['x'], 'lease:read', 'lease:hold']],
+  list: [[PAGE, 'lease:read']],
+  history: [
+    [['x', null, null, 10], 'history:read'],
+    [[null, 'x', null, 10], 'history:read'],
+  ],
+  watch: [[['x', null], 'lease:read', 'quota:read', 'pool:read', 'history:read']],
+  quotaSet: [[[...ONCE, ...quotaFields(checkQuotaSpec(QUOTA))], 'quota:set']],
+  quotaDelete: [[ONCE, 'quota:set']],
+  keyPlanSet: [[[...ONCE, 'k', null], 'quota:set']],
+  keyChange: [
+    [['x', 'k', 1, 'r'], 'quota:take'],
+    [['x', 'k', null, 'r'], 'quota:set'],
+  ],
+  take: [
+    [[0, 'y', 1, null, 'x', 1, null], 'quota:take'],
+    [[2, 'x', 1, null], 'quota:read', 'quota:take'],
+  ],
+  draw: [[['x', 1, 1, 0, 0, 0], 'quota:take']],
+  quotaGet: [[['x'], 'quota:read']],
+  quotaList: [[PAGE, 'quota:read']],
+  quotaTop: [[['x', 10], 'quota:read']],
+  poolSet: [[[...ONCE, ...poolFields(checkPoolSpec({ shardSize: 2 })), null], 'pool:set']],
+  poolDelete: [[[...ONCE, null], 'pool:set']],
+  workerJoin: [[[...ONCE, 'w', 'a', 1, 10_000], 'pool:join']],
+  workerCheckIn: [[['x', 'w', 1], 'pool:join']],
+  workerLeave: [
+    [['x', 'w', 1], 'pool:join', 'pool:set'],
+    [['x', 'w', 0], 'pool:set'],
+  ],
+  shardAssign: [[[...ONCE, 't'], 'pool:set']],
+  shardFree: [[[...ONCE, 't'], 'pool:set']],
+  poolGet: [[['x'], 'pool:read']],
+  poolList: [[PAGE, 'pool:read']],
+  shardGet: [[['x', 't'], 'pool:read']],
+  poolWatch: [[['x'], 'pool:read']],
+  cancelWait: [[[9]]],
+  unwatch: [[[1]]],
+  poolUnwatch: [[[1]]],
+  time: [[[]]],
+  accessChange: [],
+}
+
+t.test('each operation of a session needs its verb on its name, by the role as it is now', async (t) => {
+  const world = await AccessWorld.guarded(t)
+  const { key } = await world.key('one')
+  const session = await RawSession.connect(world.url, 'admin', 'a'.repeat(32), { credential: key })
+  t.teardown(() => session.terminate())
+  const named = VERBS.slice(0, -3)
+  for (const verb of named) {
+    await world.allow('one', `${verb}=x`, `${named}=y`, VERBS.slice(-3).join())
+    const wrong: string[] = []
+    for (const [name, op] of Object.entries(OP))
+      for (const [fields, ...enough] of CASES[name as keyof typeof OP]) {
+        const reply = await session.send(op, fields).last
+        const allowed = enough.length === 0 || enough.includes(verb)
+        if (allowed === (errorOfWire(reply.code) === 'FORBIDDEN')) wrong.push(`${name}: ${reply.fields[0]}`)
+      }
+    t.same(wrong, [], verb)
+  }
+  t.equal(errorOfWire((await session.send(OP.accessChange, ['rescue', 'a'.repeat(64)]).last).code), 'INVALID_ARGUMENT')
+})

@@ -1,0 +1,146 @@
+/** A real server in this process, with everything that it logs, and ways to ask it as somebody. */
+import { writeFileSync } from 'node:fs'
+import { type IncomingHttpHeaders, type IncomingMessage, request as plain } from 'node:http'
+import { type RequestOptions, request as secure } from 'node:https'
+import { join } from 'node:path'
+import { text } from 'node:stream/consumers'
+import { type Client, type ClientOptions, createClient } from '@leasehold/client'
+import type { Test } from 'tap'
+import { readRule } from '#server/cli/flags/role-rules.js'
+import { createLogger } from '#server/cli/process/logger.js'
+import { ServerTelemetry } from '#server/http/observability/telemetry.js'
+import { type RunningServer, type ServerConfig, startServer } from '#server/member/server.js'
+import { inProcess, scratch } from '../cli/support/process.js'
+
+export interface Answer {
+  readonly status: number
+  readonly headers: IncomingHttpHeaders
+  readonly text: string
+  readonly body: ReturnType<typeof JSON.parse>
+}
+
+export const QUOTA = { bandwidths: [{ tokens: 1_000, perMs: 1_000 }] }
+
+export class AccessWorld {
+  readonly folder: string
+  readonly #t: Test
+  #server: RunningServer | null = null
+  log = ''
+  /** The first key. */
+  admin = ''
+  /** Whom its clients trust. */
+  ca: string | undefined
+
+  constructor(t: Test) {
+    this.#t = t
+    this.folder = scratch(t)
+    t.teardown(() => this.stop())
+  }
+
+  /** With access on. */
+  static async guarded(t: Test, config: Partial<ServerConfig> = {}): Promise<AccessWorld> {
+    const world = new AccessWorld(t)
+    await world.start(config)
+    await world.init()
+    return world
+  }
+
+  get url(): string {
+    return this.#server!.url.replace('0.0.0.0', '127.0.0.1')
+  }
+
+  /** Or again, on the same data. */
+  async start(config: Partial<ServerConfig> = {}): Promise<void> {
+    await this.stop()
+    const write = (line: string) => {
+      this.log += line
+    }
+    this.#server = await startServer({
+      ...{ memberId: 'n1', dataPath: join(this.folder, 'data'), address: { host: '127.0.0.1', port: 0 }, version: '0' },
+      telemetry: new ServerTelemetry(createLogger({ level: 'debug', format: 'json', memberId: 'n1', write })),
+      fatal: (error) => this.#t.error(error),
+      ...config,
+    })
+  }
+
+  async stop(): Promise<void> {
+    await this.#server?.close()
+  }
+
+  async init(options: RequestOptions = {}): Promise<void> {
+    this.admin = (await this.ask(null, 'POST /v1/access/init', undefined, options)).body.key
+  }
+
+  /** Returns its path. */
+  file(name: string, content: string | Uint8Array): string {
+    writeFileSync(join(this.folder, name), content)
+    return join(this.folder, name)
+  }
+
+  /** `route`: method and path. Resolves once the answer begins. */
+  open(
+    credential: string | null,
+    route: string,
+    body?: unknown,
+    options: RequestOptions = {},
+  ): Promise<IncomingMessage> {
+    const [method, path] = route.split(' ')
+    const headers = {
+      ...(credential !== null && { authorization: `Bearer ${credential}` }),
+      ...(body !== undefined && { 'content-type': 'application/json' }),
+      ...options.headers,
+    }
+    const send = this.url.startsWith('https') ? secure : plain
+    return new Promise((resolve, reject) => {
+      send(this.url + path, { method, ca: this.ca, agent: false, ...options, headers }, resolve)
+        .on('error', reject)
+        .end(JSON.stringify(body))
+    })
+  }
+
+  async ask(...what: Parameters<AccessWorld['open']>): Promise<Answer> {
+    const response = await this.open(...what)
+    const { statusCode: status = 0, headers } = response
+    const all = await text(response)
+    return { status, headers, text: all, body: all.startsWith('{') ? JSON.parse(all) : null }
+  }
+
+  /** As admin. Throws unless it is done. */
+  async must(route: string, body?: unknown): Promise<Answer['body']> {
+    const answer = await this.ask(this.admin, route, body)
+    if (answer.status !== 200) throw new Error(`${route}: ${answer.text}`)
+    return answer.body
+  }
+
+  /** From now on the principal has these rules, as the command line writes them, and no others. */
+  async allow(principal: string, ...rules: string[]): Promise<void> {
+    await this.must(`PUT /v1/access/roles/${principal.replaceAll(/\W/g, '-')}`, {
+      rules: rules.map(readRule),
+      principals: [principal],
+    })
+  }
+
+  /** One more key; with rules, they are the principal's from now on. */
+  async key(principal: string, ...rules: string[]): Promise<{ key: string; id: string }> {
+    if (rules.length > 0) await this.allow(principal, ...rules)
+    return this.must('POST /v1/access/keys', { principal })
+  }
+
+  client(options: Partial<ClientOptions>): Client {
+    const client = createClient({ endpoints: [this.url], timeout: '1m', ...options })
+    this.#t.teardown(() => client.close())
+    return client
+  }
+
+  cli(line: string, credential = this.admin) {
+    return inProcess(line.split(' '), { LEASEHOLD_URL: this.url, LEASEHOLD_CREDENTIAL: credential })
+  }
+}
+
+/** Throws where it does not come about within a time that no machine needs. */
+export async function soon(holds: () => boolean | Promise<boolean>): Promise<void> {
+  for (let tries = 0; !(await holds()); tries++) {
+    if (tries === 3_000) throw new Error(`never came about: ${holds}`)
+    await new Promise((resolve) => setTimeout(resolve, 10))
+  }
+}

@@ -1,0 +1,29 @@
+import { mkdtemp, readdir, rm } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import t from 'tap'
+import { PEERS } from '#bench/competitors/index.js'
+import { closedLoop } from '#bench/load/driver.js'
+
+// Three processes of each service start here, Java among them.
+t.setTimeout(600_000)
+
+for (const peer of PEERS) {
+  t.test(`${peer.name} does the same work, and leaves nothing behind`, { skip: peer.missing() ?? false }, async (t) => {
+    const parent = await mkdtemp(join(tmpdir(), 'leasehold-peers-'))
+    t.teardown(() => rm(parent, { recursive: true, force: true }))
+    const cluster = await peer.start(parent, 2)
+    try {
+      const cycles = await closedLoop({ unit: cluster.cycles('test'), inFlight: 8, seconds: 0.3 })
+      t.ok(cycles.units > 0 && cycles.failed === 0, `${cycles.units} cycles, ${cycles.failed} failed`)
+      const unit = await cluster.renewals(8)
+      if (unit !== null) {
+        const renewals = await closedLoop({ unit, inFlight: 8, seconds: 0.3 })
+        t.ok(renewals.units > 0 && renewals.failed === 0, `${renewals.units} renewals, ${renewals.failed} failed`)
+      }
+    } finally {
+      await cluster.close()
+    }
+    t.same(await readdir(parent), [])
+  })
+}

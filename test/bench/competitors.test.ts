@@ -1,0 +1,24 @@
+import t from 'tap'
+import { fieldOf, message } from '#bench/competitors/protobuf.js'
+import fc from '../support/fast-check.js'
+
+t.test('fields of a message come back as they went', async () => {
+  const value = fc.oneof(fc.nat(Number.MAX_SAFE_INTEGER), fc.uint8Array({ maxLength: 300 }))
+  fc.assert(
+    fc.property(fc.array(value, { minLength: 1, maxLength: 20 }), (values) => {
+      const bytes = message(...values.map((one, i) => [i + 1, one] as const))
+      for (const [i, one] of values.entries()) {
+        const back = fieldOf(bytes, i + 1)
+        const same = typeof one === 'number' ? back === BigInt(one) : Buffer.compare(back as Uint8Array, one) === 0
+        if (!same) throw new Error(`field ${i + 1}: ${back}`)
+      }
+      if (fieldOf(bytes, values.length + 1) !== undefined) throw new Error('a field too many')
+    }),
+  )
+})
+
+t.test('half a message is refused', async (t) => {
+  const bytes = message([1, 'abc'], [2, 300])
+  t.throws(() => fieldOf(bytes.subarray(0, 3), 2))
+  t.throws(() => fieldOf(bytes.subarray(0, -1), 2))
+})

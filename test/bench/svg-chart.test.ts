@@ -1,0 +1,125 @@
+/** Pictures of a report: they are XML, and each point stands where the numbers beside the axes say. */
+import t from 'tap'
+import { drawn, type Picture } from '#bench/report/svg-chart.js'
+
+const SLOW: Picture = {
+  title: 'p99 <under> "load" & more',
+  x: { label: 'offered, /s' },
+  y: { label: 'ms', scale: 'log' },
+  lines: [
+    {
+      name: 'served & <soon>',
+      points: [
+        [800, 12],
+        [2_000, Number.NaN],
+        [5_000, 40],
+        [10_000, 700],
+      ],
+    },
+    {
+      name: 'refused',
+      points: [
+        [0, 0],
+        [10_000, 3],
+      ],
+    },
+  ],
+  marks: [{ at: 1_000, name: 'C' }],
+}
+
+interface Tag {
+  readonly name: string
+  readonly of: Readonly<Record<string, string>>
+  text: string
+}
+
+/** Reads what is well-formed, and throws for all else. */
+function tagsOf(xml: string): Tag[] {
+  const tags: Tag[] = []
+  const open: Tag[] = []
+  let rest = xml.trim()
+  while (rest !== '') {
+    const text = /^[^<>]+/.exec(rest)?.[0] ?? ''
+    if (/&(?!amp;|lt;|gt;|quot;)/.test(text)) throw new Error(`a bare & in ${text}`)
+    if (text !== '' && open.length === 0) throw new Error(`text outside of the picture: ${text}`)
+    if (open.length > 0) open.at(-1)!.text += text
+    rest = rest.slice(text.length)
+    if (rest === '') break
+    const tag = /^<(\/?)([a-z]+)((?: [a-z-]+="[^"<&]*")*)(\/?)>/i.exec(rest)
+    if (tag === null) throw new Error(`no tag: ${rest.slice(0, 80)}`)
+    const [all, closes, name, attributes, empty] = tag as unknown as [string, string, string, string, string]
+    rest = rest.slice(all.length)
+    if (closes !== '') {
+      if (open.pop()?.name !== name) throw new Error(`</${name}> closes another`)
+      continue
+    }
+    const of = Object.fromEntries(
+      [...attributes.matchAll(/ ([a-z-]+)="([^"]*)"/gi)].map(([, key, value]) => [key, value]),
+    )
+    const one = { name, of, text: '' }
+    tags.push(one)
+    if (empty === '') open.push(one)
+  }
+  if (open.length > 0) throw new Error(`${open[0]!.name} stays open`)
+  return tags
+}
+
+/** The value that an axis says is at a place, from its first and last number. */
+function valueAt(tags: readonly Tag[], axis: 'x' | 'y', place: number, log = false): number {
+  const numbers = tags.filter(({ of }) => of.class === axis)
+  const seen = ({ of, text }: Tag) => [Number(of[axis]), Number(text.replaceAll(',', ''))] as const
+  const [[from, low], [to, high]] = [seen(numbers[0]!), seen(numbers.at(-1)!)]
+  const share = (place - from) / (to - from)
+  return log ? low * (high / low) ** share : low + share * (high - low)
+}
+
+t.test('a picture is well-formed, with its title, axes and legend, whatever they say', async (t) => {
+  const tags = tagsOf(drawn(SLOW))
+  const texts = tags.filter(({ name }) => name === 'text').map(({ text }) => text)
+  for (const text of [
+    'p99 &lt;under&gt; &quot;load&quot; &amp; more',
+    'offered, /s',
+    'ms',
+    'served &amp; &lt;soon&gt;',
+    'refused',
+    'C',
+  ])
+    t.ok(texts.includes(text), text)
+  t.match(drawn(SLOW), 'prefers-color-scheme:dark')
+})
+
+t.test('points are where the figures say, and what was not measured is a gap', async (t) => {
+  for (const scale of ['log', 'linear'] as const) {
+    const tags = tagsOf(drawn({ ...SLOW, y: { label: 'ms', scale } }))
+    const dots = tags.filter(({ name, of }) => name === 'circle' && of.class === 'd0')
+    const seen = dots.map(({ of }) => [
+      valueAt(tags, 'x', Number(of.cx)),
+      valueAt(tags, 'y', Number(of.cy), scale === 'log'),
+    ])
+    t.equal(seen.length, 3)
+    for (const [i, [x, y]] of [
+      [800, 12],
+      [5_000, 40],
+      [10_000, 700],
+    ].entries()) {
+      t.ok(Math.abs(seen[i]![0]! / x! - 1) < 0.01, `${seen[i]![0]} is ${x}`)
+      t.ok(Math.abs(seen[i]![1]! - y!) < (scale === 'log' ? y! / 100 : 2), `${seen[i]![1]} is ${y}`)
+    }
+    const line = tags.find(({ name, of }) => name === 'path' && of.class === 'line l0' && /M.*M/.test(of.d!))
+    t.ok(line !== undefined, 'its line is broken where nothing was measured')
+  }
+})
+
+t.test('there is a picture of nothing, of zeros and of one point', async (t) => {
+  for (const scale of ['log', 'linear'] as const)
+    for (const points of [[], [[0, 0]], [[1, 5]], [[Number.NaN, 1]]] as [number, number][][]) {
+      const picture = { title: '', x: { label: '', scale }, y: { label: '', scale }, lines: [{ name: 'one', points }] }
+      t.notMatch(drawn(picture), /NaN|Infinity|undefined/)
+      tagsOf(drawn(picture))
+    }
+})
+
+t.test('lines that could not be told apart are refused', async (t) => {
+  const lines = Array.from({ length: 7 }, (_, i) => ({ name: `${i}`, points: [] }))
+  t.throws(() => drawn({ ...SLOW, lines }), RangeError)
+})

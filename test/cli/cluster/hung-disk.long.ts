@@ -1,0 +1,43 @@
+/** Real members whose disk hangs: whoever asks them has an answer within two seconds, and clients go on elsewhere. */
+import { createClient } from '@leasehold/client'
+import t from 'tap'
+import { inject, straceMissing } from '../../chaos/strace.js'
+import { TestCluster } from '../support/cluster.js'
+
+t.setTimeout(300_000)
+
+const NAMES = ['n1', 'n2', 'n3']
+/** The two seconds that are promised, and what a busy machine adds. */
+const WITHIN_MS = 3_000
+
+const missing = straceMissing()
+
+t.test('a leader, and a follower, whose disk hangs', { skip: missing ?? false }, async (t) => {
+  const cluster = new TestCluster(t)
+  await cluster.plan(...NAMES)
+  for (const name of NAMES) cluster.start(name)
+  for (const role of ['leader', 'follower']) {
+    const leader = await cluster.settled(...NAMES)
+    const stuck = role === 'leader' ? leader : NAMES.find((name) => name !== leader)!
+    const client = createClient({
+      endpoints: [stuck, ...NAMES.filter((name) => name !== stuck)].map((name) => cluster.url(name)),
+    })
+    await client.acquire(`${role}-before`)
+    const injection = await inject(cluster.running.get(stuck)!.pid, 'delay_enter=12000000')
+    const asked = async (method: string, name: string) => {
+      const startedMs = performance.now()
+      const body = method === 'PUT' ? { body: '{"holder":"h","ttlMs":60000}' } : {}
+      const headers = { 'content-type': 'application/json' }
+      const { status } = await fetch(`${cluster.url(stuck)}/v1/leases/${role}-${name}`, { method, headers, ...body })
+      return { status, ms: performance.now() - startedMs }
+    }
+    const answers = await Promise.all([asked('PUT', 'a'), asked('PUT', 'b'), asked('GET', 'before')])
+    for (const { status, ms } of answers) t.ok(ms < WITHIN_MS, `${role}: ${status} after ${Math.round(ms)} ms`)
+    const lease = await client.acquire(`${role}-after`)
+    t.ok(lease.remainingMs() > 0, 'a client goes on at another member')
+    await injection.stop()
+    await client.close()
+  }
+  await cluster.settled(...NAMES)
+  t.pass('and is back as soon as its disk is')
+})

@@ -1,0 +1,35 @@
+/** One backup restored for each of several members, as other services want it: here that makes several clusters, and each says so. */
+import { join } from 'node:path'
+import t from 'tap'
+import { TestCluster } from '../support/cluster.js'
+import { leasehold } from '../support/process.js'
+
+t.setTimeout(300_000)
+
+t.test(
+  'members that are listed together and belong to different clusters say so, and grant different tokens',
+  async (t) => {
+    const cluster = new TestCluster(t)
+    await cluster.plan('n1', 'n2')
+    const first = cluster.startAlone('n1')
+    await first.said('"event":"serving"')
+    const file = join(cluster.folder, 'backup')
+    t.equal((await leasehold(['backup', file, '--url', cluster.url('n1')])).code, 0)
+    await cluster.kill('n1')
+    const floors = new Set<number>()
+    for (const name of ['n1', 'n2']) {
+      const data = join(cluster.folder, `restored-${name}`)
+      const at = ['--data', data, '--name', name, '--peer-listen', cluster.peerAddress(name)]
+      const { out } = await leasehold(['restore', file, ...at, '--json'])
+      floors.add((JSON.parse(out) as { tokenFloor: number }).tokenFloor)
+      const list = ['n1', 'n2'].map((one) => `${one}=${cluster.peerAddress(one)}`).join()
+      cluster.startRestored(name, data, '--cluster', list)
+    }
+    t.equal(floors.size, 2)
+    await Promise.any(
+      ['n1', 'n2'].map((name) =>
+        cluster.running.get(name)!.said(/--cluster lists n[12], which belongs to the cluster/),
+      ),
+    )
+  },
+)

@@ -1,0 +1,110 @@
+/** Whatever fails during `leasehold backup`, it ends with a non-zero exit code and leaves nothing under the final name. */
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs'
+import { createServer, type ServerResponse } from 'node:http'
+import type { AddressInfo } from 'node:net'
+import { join } from 'node:path'
+import { backupBytes, MemoryDisk } from '@leasehold/server/storage'
+import t, { type Test } from 'tap'
+import { Peer } from '../../storage/support/copies.js'
+import { until } from '../../support/until.js'
+import { inProcess, MAIN, scratch, startLeasehold } from '../support/process.js'
+
+const peer = await Peer.formed(new MemoryDisk(), 'n1')
+await peer.vote(1, 'n1')
+// More than a pipe holds.
+peer.table.set('large', 'x'.repeat(1_000_000))
+await peer.live(1, 1, 1, true)
+const parts: Uint8Array[] = []
+for await (const part of backupBytes(await peer.store.snapshot())) parts.push(Uint8Array.from(part))
+const WHOLE = Buffer.concat(parts)
+const WITHOUT_END = Buffer.concat(parts.slice(0, -2))
+
+/** A server that answers the request for a backup in this way. Returns the flag that names it. */
+async function serving(t: Test, respond: (response: ServerResponse) => void): Promise<string[]> {
+  const server = createServer((request, response) => {
+    if (request.url === '/v1/cluster/backup') respond(response)
+    else response.end('{}')
+  })
+  t.teardown(() => void server.close().closeAllConnections())
+  await once(server.listen(0, '127.0.0.1'), 'listening')
+  return ['--url', `http://127.0.0.1:${(server.address() as AddressInfo).port}`]
+}
+
+const FREEZES = ['--timeout', '200ms']
+const faults: [what: string, respond: (response: ServerResponse) => void, message: RegExp, flags?: string[]][] = [
+  ['freezes before it responds', () => {}, /no answer/, FREEZES],
+  ['freezes in the middle', (response) => response.write(WITHOUT_END), /sent nothing|no answer/, FREEZES],
+  ['cuts the connection', (response) => response.write(WITHOUT_END, () => response.destroy()), /closed/],
+  ['ends the response between chunks', (response) => response.end(WITHOUT_END), /its end is missing/],
+  ['ends the response within a chunk', (response) => response.end(WHOLE.subarray(0, -1)), /cut off/],
+  ['sends a damaged chunk', (response) => response.end(WHOLE.with(5_000, 0)), /fails its checksum/],
+  ['sends more after the end', (response) => response.end(Buffer.concat([WHOLE, ...parts.slice(-2)])), /after its end/],
+  ['sends a web page', (response) => response.end('<html>Sign in</html>'), /not a backup/],
+  ['sends nothing', (response) => response.end(), /not a backup/],
+]
+
+for (const [what, respond, message, flags = []] of faults) {
+  t.test(`the backup fails if the server ${what}`, async (t) => {
+    const folder = scratch(t)
+    const at = await serving(t, respond)
+    for (const file of [join(folder, 'backup'), '-']) {
+      t.match(await inProcess(['backup', file, ...at, ...flags]), { code: 3, err: message }, file)
+    }
+    t.same(readdirSync(folder), [])
+  })
+}
+
+t.test('a file that appears under the name meanwhile is kept', async (t) => {
+  const file = join(scratch(t), 'backup')
+  const at = await serving(t, (response) => {
+    writeFileSync(file, 'another backup')
+    response.end(WHOLE)
+  })
+  t.match(await inProcess(['backup', file, ...at]), { code: 1, err: /already exists/ })
+  t.equal(readFileSync(file, 'utf8'), 'another backup')
+})
+
+for (const signal of ['SIGINT', 'SIGKILL'] as const) {
+  t.test(`${signal} leaves nothing under the final name, and the next backup succeeds`, async (t) => {
+    const folder = scratch(t)
+    const file = join(folder, 'backup')
+    const { child, done } = startLeasehold([
+      'backup',
+      file,
+      ...(await serving(t, (response) => response.write(WITHOUT_END))),
+    ])
+    await until(() => readdirSync(folder).some((name) => statSync(join(folder, name)).size > 0))
+    child.kill(signal)
+    t.not((await done).code, 0)
+    t.same(
+      readdirSync(folder).filter((name) => signal === 'SIGINT' || !name.endsWith('.partial')),
+      [],
+    )
+    t.equal((await inProcess(['backup', file, ...(await serving(t, (response) => response.end(WHOLE)))])).code, 0)
+    t.ok(readFileSync(file).equals(WHOLE))
+  })
+}
+
+t.test('a file that cannot be written to its end is removed', async (t) => {
+  const folder = scratch(t)
+  const args = [MAIN, 'backup', join(folder, 'backup'), ...(await serving(t, (response) => response.end(WHOLE)))]
+  const child = spawn('/bin/sh', ['-c', 'ulimit -f 100; exec "$@"', 'sh', process.execPath, ...args], { env: {} })
+  t.same(await once(child, 'exit'), [1, null])
+  t.same(readdirSync(folder), [])
+})
+
+for (const [what, code] of [
+  ['closes it early', 1],
+  ['stalls, and the command is interrupted', 3],
+] as const) {
+  t.test(`a backup to standard output fails if the reader ${what}`, async (t) => {
+    const at = await serving(t, (response) => response.end(WHOLE))
+    const child = spawn(process.execPath, [MAIN, 'backup', '-', ...at], { env: {} })
+    await once(child.stdout, 'readable')
+    if (code === 1) child.stdout.destroy()
+    else child.kill('SIGINT')
+    t.same(await once(child, 'exit'), [code, null])
+  })
+}

@@ -1,0 +1,79 @@
+import { spawnSync } from 'node:child_process'
+import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import t from 'tap'
+import { inProcess as leasehold, MAIN, type Server, scratch, serving } from '../support/process.js'
+
+t.setTimeout(600_000)
+let server: Server
+t.before(async () => {
+  server = await serving(t, join(scratch(t), 'data'))
+})
+
+async function backedUp(url: string, folder: string): Promise<string> {
+  const file = join(folder, 'backup')
+  const { code, err } = await leasehold(['backup', file, '--url', url])
+  if (code !== 0) throw new Error(err)
+  return file
+}
+
+t.test('a backup of a running server is restored as another cluster, its holders fenced off', async (t) => {
+  const folder = scratch(t)
+  const at = ['--url', server.url]
+  for (const name of ['a', 'b'])
+    await leasehold(['lease', 'acquire', name, '--ttl', '1h', '--holder', `holder-of-${name}`, ...at])
+  const file = await backedUp(server.url, folder)
+  t.ok(readFileSync(file).includes('holder-of-b'), 'it holds the write that was acknowledged last')
+  t.same(readdirSync(folder), ['backup'])
+  t.match(await leasehold(['backup', file, ...at]), { code: 1, err: /exists/ }, 'no file is written over')
+
+  const restored = join(folder, 'restored')
+  const report = await leasehold(['restore', file, '--data', restored, '--json'])
+  t.equal(report.code, 0, report.err)
+  const { clusterId, tokenFloor } = JSON.parse(report.out) as { clusterId: string; tokenFloor: number }
+  t.ok(tokenFloor > 2 ** 40)
+  const second = await serving(t, restored)
+  const body = (await (await fetch(`${second.url}/v1/cluster`)).json()) as { clusterId: string }
+  t.equal(body.clusterId, clusterId)
+  t.match(await leasehold(['lease', 'get', 'a', '--url', second.url]), { code: 0, out: /holder +holder-of-a/ })
+  const next = await leasehold(['lease', 'acquire', 'c', '--url', second.url, '--json'])
+  t.ok((JSON.parse(next.out) as { token: number }).token >= tokenFloor)
+  t.match(await leasehold(['history', '--verify', '--url', second.url]), { code: 0 })
+})
+
+t.test('a backup may go from one command to the next', async (t) => {
+  const folder = scratch(t)
+  const restored = join(folder, 'restored')
+  const pipe = '"$0" "$1" backup - --url "$2" | "$0" "$1" restore - --data "$3"'
+  const { status, stdout, stderr } = spawnSync('sh', ['-c', pipe, process.execPath, MAIN, server.url, restored], {
+    encoding: 'utf8',
+  })
+  t.equal(status, 0, stderr)
+  t.match(stdout, /The server can be started\.\n$/)
+  t.match(stderr, /^\d+ bytes\n$/, 'what is said of it stands beside it')
+})
+
+t.test('what is no whole backup, and a directory that is not empty, are refused', async (t) => {
+  const folder = scratch(t)
+  const file = await backedUp(server.url, folder)
+  const bytes = readFileSync(file)
+  const broken = join(folder, 'broken')
+  const cases: [Uint8Array, RegExp][] = [
+    [bytes.subarray(0, bytes.length - 1), /cut off/],
+    [Buffer.from('something else entirely'), /not a backup/],
+    [bytes.map((byte, at) => (at === bytes.length - 20 ? byte ^ 1 : byte)), /broken: /],
+  ]
+  for (const [content, sentence] of cases) {
+    writeFileSync(broken, content)
+    t.match(await leasehold(['restore', broken, '--data', join(folder, 'new')]), { code: 1, err: sentence })
+  }
+  t.equal(
+    (await leasehold(['restore', file, '--data', join(folder, 'new')])).code,
+    0,
+    'the directory can still be used',
+  )
+  t.match(await leasehold(['restore', file, '--data', join(folder, 'new')]), { code: 1, err: /not empty/ })
+  t.match(await leasehold(['restore', join(folder, 'nowhere')]), { code: 1, err: /no such file/ })
+  t.equal((await leasehold(['backup', join(folder, 'x'), '--url', 'http://127.0.0.1:1'])).code, 3)
+  t.notOk(existsSync(join(folder, 'x')), 'nothing is left behind')
+})

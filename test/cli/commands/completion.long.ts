@@ -1,0 +1,24 @@
+/** Completion in a real zsh, typed at a terminal of its own. */
+import { spawnSync } from 'node:child_process'
+import t from 'tap'
+import { MAIN } from '../support/process.js'
+
+const TYPED = `
+  zmodload zsh/zpty
+  zpty z "zsh -f -i"
+  until_said() { local out; said=; while [[ $said != *$1* ]]; do zpty -r z out || return 1; said+=$out; done }
+  zpty -w z 'leasehold() { "$NODE" "$MAIN" "$@"; }'
+  zpty -w z 'autoload -U compinit; compinit -u -D; source <(leasehold completion zsh); print rea""dy'
+  until_said ready
+  zpty -w -n z $'leasehold quota \\t'
+  until_said 'delete a quota'
+  print -r -- $said
+  zpty -d z`
+
+t.test('zsh lists commands with what they do', async (t) => {
+  const env = { ...process.env, NODE: process.execPath, MAIN }
+  const { error, stdout } = spawnSync('zsh', ['-f', '-c', TYPED], { encoding: 'utf8', env, timeout: 60_000 })
+  if ((error as NodeJS.ErrnoException | undefined)?.code === 'ENOENT')
+    return t.comment('NOT TRIED: there is no zsh here')
+  t.match(stdout, /delete +-- delete a quota/)
+})

@@ -1,0 +1,40 @@
+/** docs/cli.md shows the help of every command as it is. Flags of all that ask a server stand there once. */
+import { readFileSync } from 'node:fs'
+import { commands, helpOf, overview } from '@leasehold/server/cli'
+import t from 'tap'
+import { clientFlags } from '#server/cli/flags/client.js'
+
+const page = readFileSync(new URL('../../../../docs/cli.md', import.meta.url), 'utf8')
+
+type Command = (typeof commands)[number]
+
+const SHARED = Object.entries(clientFlags)
+const sharedOf = ({ flags }: Command) => SHARED.filter(([name, flag]) => flags[name] === flag).map(([name]) => name)
+
+/** As the page shows it: without the flags that the command shares. */
+function shown(command: Command): string {
+  const shared = sharedOf(command)
+  const flags = Object.entries(command.flags).filter(([name]) => !shared.includes(name))
+  return helpOf({ ...command, flags: Object.fromEntries(flags) })
+}
+
+t.test('docs/cli.md shows every help text word for word', async (t) => {
+  t.ok(page.includes(`\`\`\`text\n${overview(commands)}\`\`\``), 'the overview')
+  for (const command of commands) t.ok(page.includes(`\`\`\`text\n${shown(command)}\`\`\``), command.name)
+})
+
+t.test('what commands share stands there once, with the commands that lack some of it', async (t) => {
+  const [status] = commands.filter(({ name }) => name === 'status')
+  const flags = helpOf(status!).split('\n\n').at(-1)!
+  t.equal(page.split(`\`\`\`text\n${flags}\`\`\``).length, 2, flags)
+  const few = commands.filter((command) => ![0, SHARED.length].includes(sharedOf(command).length))
+  t.same(Object.fromEntries(few.map((command) => [command.name, sharedOf(command)])), {
+    run: ['url', 'client', 'credential-file', 'ca', 'cert', 'cert-key'],
+  })
+})
+
+t.test('every variable that a command reads is named there', async (t) => {
+  for (const command of commands) {
+    for (const { env } of Object.values(command.flags)) if (env !== undefined) t.ok(page.includes(env), env)
+  }
+})

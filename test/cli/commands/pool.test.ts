@@ -1,0 +1,225 @@
+/** `leasehold pool ...` against the real HTTP interface of a cluster of one. */
+import { execFileSync } from 'node:child_process'
+import { writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { dispatch } from '@leasehold/server/cli'
+import t, { type Test } from 'tap'
+import { memoryReplica, serve } from '../../support/member.js'
+import { inProcess, MAIN, scratch } from '../support/process.js'
+
+async function world(t: Test) {
+  const served = await serve({ replica: await memoryReplica({ formed: true }) })
+  t.teardown(() => served.close())
+  const text = (...args: string[]) => inProcess(['pool', ...args, '--url', served.url])
+  const json = async (...args: string[]) => {
+    const { code, out, err } = await text(...args, '--json')
+    return { code, body: JSON.parse(out), err }
+  }
+  const staffed = async (name: string, count: number, ...flags: string[]) => {
+    t.equal((await text('set', name, '--settle', '0', ...flags)).code, 0)
+    const ids = Array.from({ length: count }, (_, i) => `w${i + 1}`)
+    await Promise.all(ids.map((id, i) => text('join', name, id, '--ttl', '1h', '--zone', `z${1 + (i % 3)}`)))
+  }
+  return { served, text, json, staffed }
+}
+
+const line = (key: string, value: string) => new RegExp(`^${key} +${value}$`, 'm')
+
+t.test('a pool is set, shown, listed and deleted', async (t) => {
+  const { text, json } = await world(t)
+  t.match(await text('get', 'ingest'), { code: 1, err: /there is no pool ingest \(POOL_NOT_FOUND\)/ })
+  const made = await json('set', 'ingest')
+  t.match(made, { code: 0, body: { shardSize: 4, class: 'stateless', settleMs: 5_000, forgetMs: 60_000 } })
+  const flags = ['--shard-size', '3', '--class', 'isolated', '--overlap', '1', '--workers-max', '50']
+  const more = ['--settle', '0', '--forget', '10s', '--replacements', '1', '--lookback', '1h']
+  t.match((await json('set', 'ingest', ...flags, ...more)).body, {
+    ...{ shardSize: 3, class: 'isolated', overlapMax: 1, workersMax: 50, lookbackMs: 3_600_000, forgetMs: 10_000 },
+    ...{ settleMs: 0, replacementsMax: 1 },
+  })
+  const { out } = await text('get', 'ingest')
+  for (const [key, value] of [
+    ['name', 'ingest'],
+    ['shards', '3 workers each, 1 of them shared at most'],
+    ['workers', 'none'],
+    ['room', '50 workers'],
+    ['tenants', '0'],
+    ['lookback', '1 h'],
+  ] as const)
+    t.match(out, line(key, value))
+  t.match(await text('list'), { code: 0, out: /^NAME +SHARDS +WORKERS\ningest +3 workers each, .* +none\n$/ })
+  t.match(await text('set', 'ingest', '--if-version', '1'), { code: 1, err: /VERSION_CHANGED/ })
+  t.match(await text('delete', 'ingest', '--if-version', '0'), { code: 1, err: /VERSION_CHANGED/ })
+  t.match(await text('delete', 'ingest'), { code: 0, out: 'deleted ingest\n' })
+})
+
+t.test('pool set has a flag for the length of worker ids', async (t) => {
+  const { json } = await world(t)
+  t.match((await json('set', 'ingest', '--worker-bytes-max', '100')).body, { workerBytesMax: 100 })
+})
+
+t.test('pool set and pool get warn on stderr if one tenant can reach more than half of the pool', async (t) => {
+  const { text, json, staffed } = await world(t)
+  const warning = /^leasehold: warning: one tenant can crash 4 of the 6 workers of ingest; .* at least 8 workers\n$/
+  await staffed('ingest', 6, '--shard-size', '1')
+  t.equal((await text('get', 'ingest')).err, '')
+  t.match(await text('set', 'ingest', '--shard-size', '2'), { code: 0, err: warning })
+  const { err, body } = await json('get', 'ingest')
+  t.match(err, warning)
+  t.same(body.warnings, [])
+  t.equal((await text('set', 'empty')).err, '')
+  t.match((await text('set', 'empty', '--workers-max', '10')).err, /6 of the 10 workers/)
+})
+
+t.test('pool shard --lookback includes the workers of an earlier, larger shard', async (t) => {
+  const { text, json, staffed } = await world(t)
+  await staffed('ingest', 6, '--lookback', '1h')
+  const before = (await json('shard', 'ingest', 'acme')).body.workers as string[]
+  await text('set', 'ingest', '--shard-size', '1', '--lookback', '1h')
+  const found = (await json('shard', 'ingest', 'acme', '--lookback')).body.workers as string[]
+  t.ok(before.every((id) => found.includes(id)))
+  t.match(await text('shard', 'ingest', 'acme', '--lookback', '--free'), { err: /cannot be combined/ })
+})
+
+t.test('a worker joins, checks in and leaves', async (t) => {
+  const { text, json } = await world(t)
+  await text('set', 'ingest', '--settle', '0')
+  const { body } = await json('join', 'ingest', 'w1', '--zone', 'a', '--weight', '2', '--ttl', '1h')
+  t.match(body, { worker: 'w1', ttlMs: 3_600_000 })
+  const token = String(body.token)
+  t.match(await text('join', 'ingest', 'w1'), { code: 1, err: /LEASE_HELD/ })
+  t.match(await text('join', 'ingest', 'w1', '--token', token), { code: 0, out: line('token', token) })
+  t.match(await text('workers', 'ingest'), { out: new RegExp(`\\nw1 +a +2 +up +[\\d.]+ (h|min) +${token} +\\S+@`) })
+  const warned = await text('get', 'ingest')
+  t.match(warned.out, line('warning', 'a tenant should have 4 workers, and there are 1'))
+  t.match(await text('leave', 'ingest', 'w1', '--token', '999999'), { code: 1, err: /LEASE_LOST/ })
+  t.match(await text('leave', 'ingest', 'w1'), { code: 0, out: 'w1 has left ingest\n' })
+})
+
+t.test('the workers of a tenant, why it has them, and whom a loss touches', async (t) => {
+  const { text, json, staffed } = await world(t)
+  await staffed('ingest', 9)
+  const { body } = await json('shard', 'ingest', 'tenant 42')
+  const shown = await text('shard', 'ingest', 'tenant 42')
+  t.match(shown.out, /^tenant +"tenant 42"\nworkers +w\d w\d w\d w\d\nversion +\d+\n$/)
+  const why = await text('explain', 'ingest', 'tenant 42')
+  t.match(why.out, /^zones +(z\d ?){3}$/m)
+  for (const [at, id] of (body.workers as string[]).entries())
+    t.match(why.out, new RegExp(`^${1 + Math.floor(at / 3)} +z\\d +${id} +[\\d.]+ +in the shard$`, 'm'))
+  t.equal(why.out.match(/for when all of them are down/g)?.length, 2)
+  const blast = await text('blast-radius', 'ingest', '--zone', 'z1')
+  t.match(blast, {
+    code: 0,
+    out: /^Without w1 w4 w7, a tenant loses:\nWORKERS +TENANTS +FORMULA\n0 +0 +0\n1 +6\d\.\d %/,
+  })
+  t.equal(blast.err, '0 of 2000 tenants have no other worker\n')
+  t.match((await json('blast-radius', 'ingest', '--workers', 'w1,w2', '--sample', '10')).body, { lost: ['w1', 'w2'] })
+  t.match(await text('blast-radius', 'ingest', '--workers', 'w99'), { code: 1, err: /w99 is not in the map/ })
+
+  const same = await json('simulate', 'ingest', '--lose-zone', 'z1', '--add', '3')
+  t.match(same.body, { workers: 9, zones: 3, shardSize: 4, lost: ['w1', 'w4', 'w7'], tenants: 10_000 })
+})
+
+t.test('of a pool without workers nothing is made up', async (t) => {
+  const { text } = await world(t)
+  await text('set', 'empty')
+  t.match(await text('explain', 'empty', 'acme'), { code: 0, err: 'empty has no workers to give\n' })
+  const lost = await text('blast-radius', 'empty', '--tenant', 'acme')
+  t.match(lost, { code: 0, out: '', err: 'nothing is lost: the tenant has no workers in empty\n' })
+  t.match(await text('simulate', 'empty'), { code: 1, out: '', err: /empty has no workers yet: .*--workers/ })
+})
+
+t.test('shards of the isolated class are assigned and freed', async (t) => {
+  const { text, staffed } = await world(t)
+  await staffed('state', 5, '--class', 'isolated', '--shard-size', '2', '--overlap', '0')
+  t.match(await text('shard', 'state', 'a'), { code: 1, err: /"a" has no shard in state: assign one first/ })
+  t.match(await text('shard', 'state', 'a', '--assign'), { code: 0, out: /^workers +w\d w\d$/m })
+  t.match(await text('shard', 'state', 'b', '--assign'), { code: 0 })
+  t.match(await text('shard', 'state', 'c', '--assign'), { code: 1, err: /POOL_FULL/ })
+  t.match(await text('explain', 'state', 'a'), { code: 0, err: /were assigned/ })
+  t.match(await text('simulate', 'state'), {
+    code: 0,
+    out: /^2 tenants fit, if two of them share 0 at most; .* than 2$/m,
+  })
+  t.match(await text('simulate', 'state', '--add', '1'), { code: 2, err: /nobody moves/ })
+  t.match(await text('shard', 'state', 'a', '--free'), { code: 0, out: 'freed a\n' })
+  t.match(await text('shard', 'state', 'a', '--free'), { code: 0, out: 'there was none\n' })
+})
+
+t.test('where some member does not know pools yet, nothing is done', async (t) => {
+  const served = await serve()
+  t.teardown(() => served.close())
+  const { code, err } = await inProcess(['pool', 'set', 'ingest', '--url', served.url])
+  t.equal(code, 3)
+  t.match(err, /Finish the upgrade.*\(UPGRADE_PENDING\)/)
+})
+
+t.test('what is wrong with a line is named at once', async (t) => {
+  const cases: [args: string[], says: RegExp][] = [
+    [['set', 'a', '--shard-size', '0'], /--shard-size expects a whole number from 1 to 64/],
+    [['set', 'a', '--class', 'shared'], /--class expects one of stateless, isolated/],
+    [['set', 'a', '--settle', 'soon'], /--settle "soon"/],
+    [['join', 'a'], /WORKER: is missing/],
+    [['join', 'a', 'w', '--weight', '0'], /--weight expects/],
+    [['join', 'a', 'w', '--weight', '1001'], /--weight expects/],
+    [['join', 'a', 'w', '--zone', 'z'.repeat(33)], /--zone .*at most 32 bytes/],
+    [['shard', 'a', ''], /TENANT "": it must not be empty/],
+    [['shard', 'a', 't'.repeat(10_240)], /TENANT .*at most 255 bytes/],
+    [['shard', 'a', 't', '--assign', '--free'], /do not go together/],
+    [['blast-radius', 'a'], /say who is lost/],
+    [['blast-radius', 'a', '--workers', 'w1,,w2'], /--workers "w1,,w2": a worker must not be empty/],
+    [['simulate'], /say NAME, for a pool of the server, or --workers/],
+    [['simulate', 'a', '--workers', '5'], /--workers: a has its own/],
+    [['simulate', '--workers', '3'], /shardSize must be at most workersMax, 3, not 4/],
+    [['simulate', '--workers', '20', '--shard-size', '2', '--overlap', '2'], /overlapMax must be/],
+  ]
+  for (const [args, says] of cases) {
+    const { code, out, err } = await inProcess(['pool', ...args])
+    t.same([code, out], [2, ''], args.join(' ').slice(0, 60))
+    t.match(err, says)
+  }
+})
+
+t.test('a made-up pool needs no server', async (t) => {
+  const simulate = (...args: string[]) => inProcess(['pool', 'simulate', '--sample', '2000', ...args])
+  const plain = await simulate('--workers', '100', '--zones', '3', '--shard-size', '4')
+  t.match(plain.out, /^100 workers in 3 zones, 4 for each tenant\n2,000 tenants: a worker has \d+ to \d+ of them\n/)
+  t.match(plain.out, /^4 +0 +1 in 1,795,383$/m, 'the formula knows what a sample does not show')
+  t.notMatch(plain.out, /Without|Afterwards/)
+  const lost = await simulate('--workers', '40', '--zones', '2', '--lose-zone', 'z2')
+  t.match(lost.out, /^Without w2 w4 w6 w8 w10 and 15 more, a tenant loses:$/m)
+  t.match(lost.out, /^2 +100 % +100 % +█{40}$/m)
+  t.match(lost.out, /none is replaced before others join/)
+  const grown = JSON.parse((await simulate('--workers', '100', '--add', '10', '--json')).out)
+  t.ok(Math.abs(grown.moved[1].sample - 0.3) < 0.05, 'one in eleven of their workers is a new one')
+  const resized = JSON.parse((await simulate('--workers', '100', '--resize', '6', '--json')).out)
+  t.equal(resized.moved[2].sample, 1, 'two more for everybody, and nobody moves otherwise')
+  const isolated = await simulate('--workers', '20', '--overlap', '2')
+  t.match(isolated.out, /^2\d\d tenants fit, if two of them share 2 at most; .* more than 285$/m)
+  t.match(isolated.out, /^3 +0$/m)
+  t.match((await simulate('--workers', '20', '--overlap', '2', '--sample', '50')).out, /^All of them fit/m)
+  t.match(await simulate('--workers', '9', '--lose', 'w10'), { code: 1, err: /there is no worker w10/ })
+  t.match(await simulate('--workers', '9', '--lose-zone', 'mars'), { code: 1, err: /nobody is in mars/ })
+})
+
+t.test('a long simulation hears that it shall end', async (t) => {
+  const said: string[] = []
+  const io = { out: () => {}, err: (text: string) => void said.push(text), env: {}, color: false }
+  const args = ['pool', 'simulate', '--workers', '2000', '--sample', '1000000']
+  t.equal(await dispatch(args, { ...io, signal: AbortSignal.abort() }), 3)
+  t.same(said, ['leasehold: interrupted\n'])
+})
+
+t.test('tenants of a file, or of standard input, are looked at instead', async (t) => {
+  const folder = scratch(t)
+  const file = join(folder, 'tenants')
+  const simulate = async (text: string | Buffer) => {
+    writeFileSync(file, text)
+    return inProcess(['pool', 'simulate', '--workers', '9', '--json', '--tenants', file])
+  }
+  t.equal(JSON.parse((await simulate('acme\r\nglobex\n\n日本\nacme\n')).out).tenants, 3, 'each once')
+  t.match(await simulate(`a\n${'t'.repeat(256)}`), { code: 1, err: /line 2: a tenant must be at most 255 bytes/ })
+  t.match(await simulate('\n'), { code: 1, err: /names no tenant/ })
+  t.match(await simulate(Buffer.of(0xff, 0x0a)), { code: 1, err: /is not UTF-8/ })
+  const args = [MAIN, 'pool', 'simulate', '--workers', '9', '--json', '--tenants', '-']
+  t.equal(JSON.parse(execFileSync(process.execPath, args, { input: 'a\nb\n', encoding: 'utf8' })).tenants, 2)
+})

@@ -1,0 +1,242 @@
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { command, settle, UsageError } from '@leasehold/server/cli'
+import t from 'tap'
+import { readMoment } from '#server/cli/framework/value-parsers.js'
+import { inProcess, leasehold } from '../support/process.js'
+
+const sample = command({
+  name: 'sample',
+  summary: 'a command for tests',
+  operands: [{ name: 'NAME', format: 'name', optional: true }],
+  configurable: true,
+  flags: {
+    listen: { type: 'string', format: 'address', env: 'LEASEHOLD_LISTEN', default: '127.0.0.1:7420', help: 'where' },
+    keep: { type: 'string', format: 'duration', env: 'LEASEHOLD_KEEP', default: '7h', help: 'how long' },
+    count: { type: 'integer', min: -5, max: 5, env: 'LEASEHOLD_COUNT', default: 1, help: 'how many' },
+    level: { type: 'string', choices: ['info', 'debug'], env: 'LEASEHOLD_LEVEL', default: 'info', help: 'how loud' },
+    insecure: { type: 'boolean', env: 'LEASEHOLD_INSECURE', help: 'whether' },
+    config: { type: 'string', env: 'LEASEHOLD_CONFIG', help: 'a file' },
+  },
+  run: async () => 0,
+})
+
+function problems(argv: string[], env: Record<string, string> = {}, of = sample): readonly string[] {
+  try {
+    settle(of, argv, env)
+    return []
+  } catch (error) {
+    if (error instanceof UsageError) return error.problems
+    throw error
+  }
+}
+
+t.test('an hour without a day is when it last was', async (t) => {
+  const now = new Date(2026, 4, 2, 3, 30).getTime()
+  t.equal(readMoment('03:00', now), new Date(2026, 4, 2, 3, 0).getTime())
+  t.equal(readMoment('3:30', now), now)
+  t.equal(readMoment('23:05', now), new Date(2026, 4, 1, 23, 5).getTime())
+  t.equal(readMoment('1h30m', now), now - 5_400_000)
+  for (const wrong of ['24:00', '3am', '3', '1x', 'yesterday'])
+    t.throws(() => readMoment(wrong, now), { message: /^expects 1h \(ago\), 03:00,/ }, wrong)
+})
+
+t.test('a flag goes over the environment, that over the file, that over the default', async (t) => {
+  const directory = mkdtempSync(join(tmpdir(), 'leasehold-config-'))
+  t.teardown(() => rmSync(directory, { recursive: true }))
+  const file = join(directory, 'c.json')
+  writeFileSync(file, JSON.stringify({ keep: '1h', count: 2, level: 'debug' }))
+  const env = { LEASEHOLD_CONFIG: file, LEASEHOLD_COUNT: '3', LEASEHOLD_KEEP: '2h' }
+  const { settings } = settle(sample, ['--keep', '3h', '--insecure'], env)
+  t.same(settings, { listen: '127.0.0.1:7420', keep: '3h', count: 3, level: 'debug', insecure: true, config: file })
+
+  writeFileSync(file, JSON.stringify({ keeep: '1h', count: 'many', insecure: 'perhaps', config: 'x' }))
+  t.same(problems(['--config', file]), [
+    `"keeep" in ${file}: there is no such key; did you mean keep?`,
+    `"config" in ${file}: there is no such key`,
+    `"count" in ${file} expects a whole number from -5 to 5, got "many"`,
+    `"insecure" in ${file} expects true or false, got "perhaps"`,
+  ])
+  writeFileSync(file, '[1]')
+  t.same(problems(['--config', file]), [`--config ${file}: expects one JSON object`])
+  writeFileSync(file, '{"a":')
+  t.match(problems(['--config', file])[0], /^--config .*JSON/)
+  t.match(problems(['--config', join(directory, 'none')])[0], /ENOENT/)
+})
+
+t.test('a file is read as editors save it, or refused with its name and the cause', async (t) => {
+  const directory = mkdtempSync(join(tmpdir(), 'leasehold-config-'))
+  t.teardown(() => rmSync(directory, { recursive: true }))
+  const file = join(directory, 'c.json')
+  const text = '{\r\n  "keep": "1h",\r\n  "level": "debug"\r\n}\r\n'
+  const utf16 = Buffer.from(`\ufeff${text}`, 'utf16le')
+  const readable = { plain: text, marked: `\ufeff${text}`, utf16, swapped: Buffer.from(utf16).swap16() }
+  for (const [how, content] of Object.entries(readable)) {
+    writeFileSync(file, content)
+    t.match(settle(sample, ['--config', file], {}).settings, { keep: '1h', level: 'debug' }, how)
+  }
+  const refused: [string | Buffer, RegExp][] = [
+    [Buffer.from('{"keep":"1h",\n"level":"caf\xe9"}', 'latin1'), /: is not UTF-8, line 2: save it as UTF-8$/],
+    [Buffer.from(text, 'utf16le'), /: is no text: it holds zero bytes/],
+    ['', /: is empty: expects one JSON object$/],
+    ['{"keep":"1h","keep":"2h"}', /: has the key "keep" twice$/],
+    ['{\n  // an hour\n  "keep":"1h"}', /JSON.* JSON has no comments/],
+    ['{"keep":"1h",}', /JSON.* no comma after the last entry$/],
+  ]
+  for (const [content, why] of refused) {
+    writeFileSync(file, content)
+    const [problem = '', ...others] = problems(['--config', file])
+    t.same([problem.startsWith(`--config ${file}: `), others], [true, []])
+    t.match(problem, why)
+  }
+  t.same(problems(['--config', directory]), [`--config ${directory}: is a folder, not a file`])
+})
+
+t.test('everything wrong is named at once, whatever its source, overridden values too', async (t) => {
+  const env = { LEASEHOLD_LISTEN: '1.2.3:x', LEASEHOLD_COUNT: '1.5', LEASEHOLD_INSECURE: 'maybe', LEASEHOLD_LEVLE: 'x' }
+  const line = ['--listen', '[::1]:1', '--level', 'loud', '--nope', '--count', '9', '--keep', '--config', 'a b', 'c']
+  t.same(problems(line, env), [
+    '--nope: there is no such flag',
+    '--keep: needs a value (VALUE)',
+    'NAME "a b": it may only have A-Z a-z 0-9 . _ : @ / -, not " " (U+0020) at 1',
+    '"c": one operand too many',
+    'LEASEHOLD_LEVLE: there is no such environment variable; did you mean LEASEHOLD_LEVEL?',
+    'LEASEHOLD_LISTEN expects HOST:PORT, such as 127.0.0.1:7420 or [::1]:7420, got "1.2.3:x"',
+    'LEASEHOLD_COUNT expects a whole number from -5 to 5, got "1.5"',
+    'LEASEHOLD_INSECURE expects true or false, got "maybe"',
+    '--level expects one of info, debug, got "loud"',
+    '--count expects a whole number from -5 to 5, got "9"',
+  ])
+  t.match(problems(['--keep', '-1'])[0], /^--keep "-1": it must be milliseconds or a duration/)
+})
+
+t.test('a flag that may be given more than once has all that was given, in order', async (t) => {
+  const many = command({
+    name: 'many',
+    summary: 'a command for tests',
+    operands: [],
+    flags: { rate: { type: 'string', many: true, format: 'duration', value: 'TIME', help: 'how often' } },
+    run: async () => 0,
+  })
+  t.same(settle(many, ['--rate', '1s', '--rate=2s', '--rate', '1s'], {}).settings, { rate: ['1s', '2s', '1s'] })
+  t.same(settle(many, [], {}).settings, { rate: [] }, 'none, and not absent')
+  t.match(problems(['--rate', '1s', '--rate', 'soon', '--rate', 'x'], {}, many), [/^--rate "soon": it must be/])
+  t.same(problems(['--rate', '1s', '--rate', ''], {}, many), ['--rate must not be empty'])
+  t.same(problems(['--rate', '1s', '--rate'], {}, many), ['--rate: needs a value (TIME)'])
+})
+
+t.test('odd spellings', async (t) => {
+  t.equal(settle(sample, ['--count', '-5'], {}).settings.count, -5, 'a negative number is a value')
+  t.equal(settle(sample, ['--keep=5000'], {}).settings.keep, '5000', 'a bare number is milliseconds')
+  t.equal(settle(sample, [], { LEASEHOLD_LISTEN: '' }).settings.listen, '127.0.0.1:7420', 'empty counts as absent')
+  t.equal(settle(sample, [], { LEASEHOLD_INSECURE: '1' }).settings.insecure, true)
+  t.equal(settle(sample, ['--insecure=false'], { LEASEHOLD_INSECURE: '1' }).settings.insecure, false)
+  t.equal(settle(sample, ['-keep', '1m', '-level=debug'], {}).settings.keep, '1m', 'one dash, as some tools have it')
+  t.same(settle(sample, ['--count', '2', '--', '-x'], {}).operands, ['-x'], 'after -- nothing is a flag')
+  t.same(problems(['--insecure=perhaps', '-x', '--cuont', '1h30', '--', 'ls']), [
+    '-x: there is no such flag',
+    '--cuont: there is no such flag; did you mean --count?',
+    '"ls": one operand too many',
+    '--insecure expects true or false, got "perhaps"',
+  ])
+  t.same(
+    problems(['a', '-o', 'wide']),
+    ['-o: there is no such flag'],
+    'what may be its value is no complaint of its own',
+  )
+  t.same(problems(['--listen', '']), ['--listen must not be empty'])
+  for (const listen of ['1.2.3.4', ':80', '1.2.3.4:65536', '[1.2.3.4]:1', 'fe80::1:80', '999.1.1.1:80', 'a b:1']) {
+    t.equal(problems(['--listen', listen]).length, 1, listen)
+  }
+  for (const listen of ['0.0.0.0:0', 'localhost:65535', '[fe80::1]:80', 'host-1.example:1']) {
+    t.same(problems(['--listen', listen]), [], listen)
+  }
+})
+
+t.test('variables of services are left alone, misspelt ones refused, others told of', async (t) => {
+  const links = {
+    LEASEHOLD_SERVICE_HOST: '10.0.0.1',
+    LEASEHOLD_PORT: 'tcp://10.0.0.1:7420',
+    LEASEHOLD_PORT_7420_TCP: 'x',
+    LEASEHOLD_N1_SERVICE_HOST: '10.0.0.1',
+    LEASEHOLD_N1_SERVICE_PORT: '7420',
+    LEASEHOLD_N1_SERVICE_PORT_PEERS: '7421',
+    LEASEHOLD_N1_PORT: 'tcp://10.0.0.1:7420',
+    LEASEHOLD_N1_PORT_7420_TCP: 'tcp://10.0.0.1:7420',
+    LEASEHOLD_N1_PORT_7420_TCP_PROTO: 'tcp',
+    LEASEHOLD_N1_PORT_7420_TCP_ADDR: '10.0.0.1',
+    LEASEHOLD_LISTEN_SERVICE_HOST: '10.0.0.2',
+  }
+  t.same(settle(sample, [], links).warnings, [], "a Kubernetes service's own variables")
+  const own = { LEASEHOLD_IMAGE_TAG: '1.2', LEASEHOLD_PORT: '7500' }
+  t.same(settle(sample, [], own).warnings, [
+    'LEASEHOLD_IMAGE_TAG: there is no such environment variable; it changes nothing',
+    'LEASEHOLD_PORT: there is no such environment variable; it changes nothing',
+  ])
+  t.same(problems([], { LEASEHOLD_CONFIG_FILE: 'x' }), [
+    'LEASEHOLD_CONFIG_FILE: there is no such environment variable; did you mean LEASEHOLD_CONFIG?',
+  ])
+  const asked = await inProcess(['lease', 'get', 'a//b'], { LEASEHOLD_ULR: 'x', LEASEHOLD_IMAGE_TAG: '1.2' })
+  t.notMatch(asked.err, /ULR|IMAGE/, 'what is wrong with the line comes first')
+})
+
+t.test('the command line says what is wrong and exits 2', async (t) => {
+  const bare = await leasehold([])
+  t.equal(bare.code, 2)
+  t.match(bare.err, /usage: leasehold COMMAND/)
+  const unknown = await leasehold(['lease', 'steal'])
+  t.equal(unknown.code, 2)
+  t.match(unknown.err, /there is no command "lease steal"/)
+  t.match(unknown.err, /lease revoke NAME/, 'those of the group are listed')
+  const wrong = await leasehold(['lease', 'renew', 'a//b', '--token', '0', '--url', 'ftp://x'])
+  t.equal(wrong.code, 2)
+  t.equal(wrong.out, '')
+  t.match(wrong.err, /NAME "a\/\/b"/)
+  t.match(wrong.err, /--token expects a fencing token/)
+  t.match(wrong.err, /--url expects a URL/)
+  t.match((await leasehold(['lease', 'renew', 'a'])).err, /--token: is missing/)
+})
+
+t.test('help exits 0', async (t) => {
+  const asked = [['help'], ['--help'], ['-h'], ['help', 'lease'], ['lease', '--help'], ['quota', '-h'], ['--version']]
+  for (const args of [...asked, ['version'], ['lease', 'acquire', 'x', '--help'], ['help', 'lease', 'get']]) {
+    const { code, out, err } = await inProcess(args)
+    t.equal(code, 0, args.join(' '))
+    t.not(out, '')
+    t.equal(err, '')
+  }
+  t.match((await inProcess(['lease', '--help'])).out, /^usage: leasehold lease COMMAND/)
+})
+
+t.test('a word that is no command is answered with what may have been meant, and exits 2', async (t) => {
+  const meant: [string, string][] = [
+    ['help nosuch', 'there is no command "nosuch"\n'],
+    ['help lease gte', 'did you mean lease get?'],
+    ['stauts', 'did you mean status?'],
+    ['laese get x', 'did you mean lease get?'],
+    ['acquire x', 'did you mean lease acquire?'],
+    ['member list', 'did you mean cluster status?'],
+    ['leases', 'there is no command "leases"; did you mean lease list?'],
+    ['pools --all', 'did you mean pool list?'],
+    ['qouta', 'did you mean quota?'],
+    ['lease ls', 'did you mean lease list?'],
+    ['lease', 'which command of lease?'],
+  ]
+  for (const [line, says] of meant) {
+    const { code, out, err } = await inProcess(line.split(' '))
+    t.same([code, out], [2, ''], line)
+    t.ok(err.includes(says), `${line}: ${err}`)
+  }
+})
+
+t.test('flags may stand before the command, too', async (t) => {
+  const { code, err } = await inProcess(['--json', '--url', 'ftp://x', 'lease', '--timeout=1s', 'get', 'a'])
+  t.same(
+    [code, err],
+    [
+      2,
+      'leasehold: --url expects a URL such as http://127.0.0.1:7420, got "ftp://x"\nTry "leasehold help lease get".\n',
+    ],
+  )
+})

@@ -1,0 +1,74 @@
+/** Whom the signals of `leasehold run` reach: pure decisions over lists of processes that a test makes up. */
+import t from 'tap'
+import { Family } from '#server/cli/run/process-tree.js'
+import { listed, type Process } from '#server/cli/run/processes.js'
+
+const KIN = { pid: 10, started: 5, mark: 'nowhere to be found', group: 1, session: 1 }
+
+/** `run` is 5, and the shell that started it is 1; the command is 10. */
+function family(...more: Partial<Process>[]) {
+  const list: Process[] = [{ pid: 10 }, ...more].map((one) => ({
+    parent: 5,
+    group: 1,
+    session: 1,
+    started: 6,
+    pid: 0,
+    ...one,
+  }))
+  const sent: string[] = []
+  const gone = new Set<number>()
+  const deliver = (pid: number, signal: NodeJS.Signals) => {
+    sent.push(`${signal} ${pid}`)
+    if (signal === 'SIGKILL') gone.add(pid)
+  }
+  const alive = () => list.filter(({ pid }) => !gone.has(pid))
+  return { family: new Family(KIN, alive, deliver), list, sent }
+}
+const SHELL = { pid: 1, parent: 0, started: 1 }
+const RUN = { pid: 5, parent: 1, started: 5 }
+
+t.test('what the command started is found by descent, and stays known when its parent is gone', async (t) => {
+  const { family: found, list } = family(SHELL, RUN, { pid: 11, parent: 10 }, { pid: 12, parent: 11, session: 12 })
+  const pids = () => found.members().map(({ pid }) => pid)
+  t.same(pids(), [10, 11, 12])
+  t.same(
+    found.atHome().map(({ pid }) => pid),
+    [10, 11],
+  )
+  list.splice(0, list.length, { ...list[4]!, parent: 1 }, { pid: 11, parent: 1, group: 1, session: 1, started: 99 })
+  t.same(pids(), [12], 'a process id that is used again is a stranger')
+})
+
+t.test('a signal reaches everybody once, and never the shell', async (t) => {
+  const others = [SHELL, RUN, { pid: 11, parent: 10 }]
+  // As of timeout(1): a group of its own, to which it passes signals on itself.
+  const apart = [
+    { pid: 12, parent: 10, group: 12 },
+    { pid: 13, parent: 12, group: 12 },
+  ]
+  const alone = family(...others, ...apart)
+  alone.family.pass('SIGTERM', false)
+  t.same(alone.sent, ['SIGTERM 10', 'SIGTERM 11', 'SIGTERM 12'])
+  const whole = family(...others, ...apart)
+  whole.family.pass('SIGINT', true)
+  t.same(whole.sent, ['SIGINT 12'])
+})
+
+t.test('all stand still before the first is killed, also one that is started meanwhile', async (t) => {
+  const { family: killed, sent, list } = family(RUN, { pid: 11, parent: 10 })
+  const late: Process = { pid: 12, parent: 11, group: 1, session: 1, started: 7 }
+  let looks = 0
+  killed.kill(() => {
+    if (looks++ === 1) list.push(late)
+    return killed.members()
+  })
+  t.same(sent, ['SIGSTOP 10', 'SIGSTOP 11', 'SIGSTOP 12', 'SIGKILL 10', 'SIGKILL 11', 'SIGKILL 12'])
+  t.same(killed.members(), [])
+})
+
+t.test('the list of ps is read, without those that wait to be buried', async (t) => {
+  t.same(listed('    1     0     1 Ss\n   17     1    17 Z+\n  230    17    17 R+\n'), [
+    { pid: 1, parent: 0, group: 1, session: 0, started: 0 },
+    { pid: 230, parent: 17, group: 17, session: 0, started: 0 },
+  ])
+})

@@ -1,0 +1,189 @@
+/** `leasehold run` where it takes seconds: leases that run out, processes that are frozen or killed, terminals. */
+import { type ChildProcess, execFileSync, spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { existsSync, readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+import t, { type Test } from 'tap'
+import { WITHOUT_RUNNER } from '../../support/without-runner.js'
+import { leasehold, MAIN, type Server, scratch, serving, startLeasehold } from '../support/process.js'
+import { atWork, Runs, until } from '../support/runs.js'
+
+let server: Server
+t.setTimeout(1_200_000)
+t.before(async () => {
+  server = await serving(t, join(scratch(t), 'data'))
+})
+const runs = new Runs(() => server)
+
+async function clusterMs(): Promise<number> {
+  return ((await (await fetch(`${server.url}/v1/cluster`)).json()) as { clusterMs: number }).clusterMs
+}
+
+/** As a shell with job control starts it: in a process group of its own. */
+function asJob(name: string, flags: string[], ...cmd: string[]): { child: ChildProcess; out: () => string } {
+  const [env, ...before] = WITHOUT_RUNNER
+  const args = [...before, process.execPath, MAIN, 'run', name, '--url', server.url, ...flags, '--', ...cmd]
+  const child = spawn(env, args, { detached: true, stdio: ['ignore', 'pipe', 'inherit'] })
+  let out = ''
+  child.stdout.on('data', (text) => {
+    out += text
+  })
+  return { child, out: () => out }
+}
+
+t.test('it renews while the command lives, and passes signals on', async (t) => {
+  const script = "trap 'echo got USR1; exit 5' USR1; echo ready; while :; do sleep 0.05; done"
+  const ttlMs = 3_000
+  const running = runs.start('long', ['--ttl', `${ttlMs}ms`], 'sh', '-c', script)
+  await running.said('ready')
+  const first = await runs.lease('long')
+  const seenMs = await clusterMs()
+  // By the cluster's clock: it alone ends leases, and it may lag where the machine is busy.
+  while ((await clusterMs()) < seenMs + 3 * ttlMs) await sleep(100)
+  t.equal((await runs.lease('long'))?.token, first?.token, 'the same grant, three ttls later')
+  running.child.kill('SIGUSR1')
+  t.match(await running.done, { code: 5, out: 'ready\ngot USR1\n' })
+  t.ok(((await runs.history('long')).at(-1)?.renewals ?? 0) >= 3)
+})
+
+t.test('what the command leaves behind ends before the lease does, except servers', async (t) => {
+  const script = 'sleep 600 & a=$!; timeout 600 sleep 599 & b=$!; setsid sleep 600 & echo $a $b $!; exit 0'
+  const running = runs.start('rest', [], 'sh', '-c', script)
+  const [, a, b, server] = await running.said(/^(\d+) (\d+) (\d+)\n/)
+  await until(async () => (await runs.lease('rest')) === null)
+  t.same(atWork(a, b), [])
+  t.same(atWork(server), [server], 'it has made itself a session of its own')
+  process.kill(Number(server), 'SIGKILL')
+  t.equal((await running.done).code, 0)
+})
+
+t.test('a command that gives its lease back itself goes on without it', async (t) => {
+  const script = `"$@" lease release given; sleep 5; exit 7`
+  const running = runs.start('given', [], 'sh', '-c', script, 'sh', process.execPath, MAIN)
+  t.match(await running.done, { code: 7, err: '' })
+})
+
+/** A command that renewals are taken away from, by stopping the server. */
+async function unrenewed(t: Test, script: string) {
+  const own = await serving(t, join(scratch(t), 'data'))
+  const running = startLeasehold(['run', 'x', '--ttl', '6s', '--url', own.url, '--', 'sh', '-c', script])
+  await running.said('ready')
+  own.child.kill('SIGSTOP')
+  const outcome = await running.done
+  own.child.kill('SIGCONT')
+  return { outcome }
+}
+
+t.test('76 when renewals fail: told with TERM first, and what obeys is not killed', async (t) => {
+  const note = join(scratch(t), 'note')
+  const script = `trap 'echo tidy > ${note}; exit 0' TERM; echo ready; while :; do sleep 0.05; done`
+  const { outcome } = await unrenewed(t, script)
+  t.equal(outcome.code, 76)
+  t.match(outcome.err, /leasehold: x could not be renewed, \d+ ms left: told the command to end \(TERM\)\n/)
+  t.notMatch(outcome.err, /killed/)
+  t.equal(readFileSync(note, 'utf8'), 'tidy\n')
+})
+
+t.test('what does not obey is killed, with all that it started, before the lease ends', async (t) => {
+  const note = join(scratch(t), 'note')
+  const script = `trap '' TERM; (sleep 30; echo late > ${note}) & echo ready $$ $!; sleep 30; echo late > ${note}`
+  const { outcome } = await unrenewed(t, script)
+  t.equal(outcome.code, 76)
+  t.match(
+    outcome.err,
+    /told the command to end \(TERM\)\n(?:.*\n)*leasehold: x could not be renewed, \d+ ms left: killed the command\n$/,
+  )
+  const [, ...pids] = /ready (\d+) (\d+)/.exec(outcome.out) ?? []
+  t.equal(pids.length, 2)
+  t.same(atWork(...pids), [])
+  t.notOk(existsSync(note))
+})
+
+const COUNT = `
+  let count = 0
+  for (const signal of ['SIGINT', 'SIGTERM']) process.on(signal, () => { count += 1 })
+  console.log('ready', process.pid)
+  setTimeout(() => console.log('signals', count), 3000)`
+
+t.test('a signal comes once, whether it was sent to the group or to `run` alone', async (t) => {
+  for (const [name, whole] of Object.entries({ group: true, one: false })) {
+    const { child, out } = asJob(name, [], process.execPath, '-e', COUNT)
+    await until(() => out().includes('ready'))
+    for (const signal of ['SIGINT', 'SIGTERM'] as const) {
+      process.kill(whole ? -child.pid! : child.pid!, signal)
+      await sleep(500)
+    }
+    await once(child, 'close')
+    t.match(out(), /signals 2\n/, name)
+  }
+})
+
+t.test('a hang-up ends the command of a terminal that is gone, and none that nohup started', async (t) => {
+  const script = 'echo ready; sleep 2; echo done'
+  const left = asJob('hangup', [], 'sh', '-c', script)
+  await until(() => left.out().includes('ready'))
+  process.kill(-left.child.pid!, 'SIGHUP')
+  t.same(await once(left.child, 'close'), [null, 'SIGHUP'])
+
+  const kept = spawn(
+    'nohup',
+    [...WITHOUT_RUNNER, process.execPath, MAIN, 'run', 'nohup', '--url', server.url, '--', 'sh', '-c', script],
+    { detached: true, stdio: ['ignore', 'pipe', 'inherit'], env: { ...process.env, _: '/usr/bin/nohup' } },
+  )
+  const [first] = await once(kept.stdout!, 'data')
+  t.equal(String(first), 'ready\n')
+  process.kill(-kept.pid!, 'SIGHUP')
+  t.same(await once(kept, 'close'), [0, null])
+})
+
+t.test('nobody can take away the guard: a `run` that is frozen or killed leaves no command behind', async (t) => {
+  const script = 'echo $$; while :; do sleep 0.1; done'
+  const frozen = runs.start('frozen', ['--ttl', '3s'], 'sh', '-c', script)
+  const [, one] = await frozen.said(/^(\d+)\n/)
+  frozen.child.kill('SIGSTOP')
+  t.equal((await leasehold(['lease', 'acquire', 'frozen', '--wait', '1m', '--url', server.url])).code, 0)
+  t.same(atWork(one), [], 'the next one has the lease, and it is at work no more')
+  frozen.child.kill('SIGCONT')
+  t.match(await frozen.done, { code: 76 })
+
+  const killed = runs.start('killed', ['--ttl', '1h'], 'sh', '-c', script)
+  const [, other] = await killed.said(/^(\d+)\n/)
+  killed.child.kill('SIGKILL')
+  await until(async () => (await runs.lease('killed')) === null)
+  t.same(atWork(other), [])
+})
+
+t.test('Ctrl-Z: the command goes on where the lease lasts, and is gone where it does not', async (t) => {
+  const folder = scratch(t)
+  const run = (ttl: string, script: string) =>
+    `${WITHOUT_RUNNER.join(' ')} '${process.execPath}' ${MAIN} run z --ttl ${ttl} --url ${server.url} -- sh -c '${script}'`
+  const typed = `set -m
+    ${run('20s', 'echo 1; sleep 1; echo 2; sleep 1; echo 3')} &
+    read line; kill -TSTP %1; sleep 3; echo woken; fg; echo "code $?"
+    ${run('2s', 'echo $$; while :; do sleep 0.1; done')} &
+    read line; kill -TSTP %1; sleep 4; fg; echo "code $?"`
+  writeFileSync(join(folder, 'typed'), typed)
+  const shell = spawn('bash', [join(folder, 'typed')], { stdio: ['pipe', 'pipe', 'ignore'] })
+  let out = ''
+  shell.stdout.on('data', (text) => {
+    out += text
+  })
+  await until(() => out.includes('1\n'))
+  shell.stdin.write('\n')
+  await until(() => /code \d+\n[\s\S]*^\d+\n/m.test(out))
+  shell.stdin.write('\n')
+  await once(shell, 'close')
+  t.match(out, /1\n(2\n)?woken\n[\s\S]*3\ncode 0\n/)
+  t.match(out, /code 76\n$/)
+})
+
+t.test('open files and sockets of a service manager are handed on', async (t) => {
+  const folder = scratch(t)
+  const run = `${WITHOUT_RUNNER.join(' ')} '${process.execPath}' ${MAIN} run files --url ${server.url} --`
+  const script = `cd ${folder}; echo three > in
+    ${run} sh -c 'cat <&3; echo nine >&9' 3<in 9>out; cat out
+    ${run} cat <(echo substituted)
+    export LISTEN_FDS=1; LISTEN_PID=$$ exec ${run} sh -c '[ "$LISTEN_PID" = $$ ] && cat <&3' 3<in`
+  t.equal(execFileSync('bash', ['-c', script], { encoding: 'utf8' }), 'three\nnine\nsubstituted\nthree\n')
+})

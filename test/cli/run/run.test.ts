@@ -1,0 +1,93 @@
+/** `leasehold run`: a lease around a command. Real processes; what takes seconds is in run.long.ts. */
+import { closeSync, copyFileSync, openSync } from 'node:fs'
+import { join } from 'node:path'
+import t from 'tap'
+import { inProcess, type Server, scratch, serving } from '../support/process.js'
+import { atWork, Runs, until } from '../support/runs.js'
+
+let server: Server
+t.setTimeout(600_000)
+// Mostly they wait for a process to start.
+t.jobs = 4
+t.before(async () => {
+  server = await serving(t, join(scratch(t), 'data'))
+})
+const runs = new Runs(() => server)
+
+t.test('the command finds the token, its exit code is kept, and the lease is released', async (t) => {
+  const script = 'echo "$LEASEHOLD_NAME $LEASEHOLD_TOKEN $LEASEHOLD_HOLDER $LEASEHOLD_URL $1"; exit 7'
+  const { code, out, err } = await runs.start('env', ['--holder', 'me'], 'sh', '-c', script, 'sh', '--ttl').done
+  t.equal(code, 7)
+  t.match(out, new RegExp(`^env [0-9]+ me ${server.url} --ttl\n$`))
+  t.equal(err, '')
+  t.match(await runs.history('env'), [{ type: 'granted' }, { type: 'released' }])
+  t.match(await runs.start('env', [], 'sh', '-c', 'kill -TERM $$').done, { code: null, signal: 'SIGTERM' })
+  t.equal(await runs.lease('env'), null)
+})
+
+t.test('no lease is kept for a command that cannot be started', async (t) => {
+  t.match(await runs.start('none', [], 'no-such-command-here').done, { code: 127, err: /no-such-command-here/ })
+  t.match(await runs.start('none', [], '/etc/passwd').done, { code: 126, err: /EACCES/ })
+  t.same(await runs.history('none'), [], 'none was asked for')
+  const busy = join(scratch(t), 'busy')
+  copyFileSync('/bin/true', busy)
+  const writing = openSync(busy, 'r+')
+  const anHour = ['--ttl', '1h', '--at-least', '1h']
+  t.match(await runs.start('none', anHour, busy).done, { code: 126, err: /ETXTBSY/ })
+  t.equal(await runs.lease('none'), null)
+  // A shell starts it there.
+  const nohup = { _: '/usr/bin/nohup' }
+  t.match(await runs.startIn(nohup, 'none', anHour, busy).done, { code: 126, err: /busy cannot be run/ })
+  t.equal(await runs.lease('none'), null)
+  closeSync(writing)
+  t.equal((await runs.startIn(nohup, 'ran', anHour, 'sh', '-c', 'exit 126').done).code, 126)
+  t.ok(await runs.lease('ran'), 'one that has run may say the same')
+  t.match(await runs.start('none', []).done, { code: 2, err: /-- CMD: the command to run is missing/ })
+})
+
+t.test('75 when it is not acquired: held, waited in vain, told to stop, or nobody answers', async (t) => {
+  const holder = runs.start('held', [], 'sleep', '600')
+  await until(() => runs.lease('held'))
+  t.match(await runs.start('held', [], 'true').done, { code: 75, err: /held not acquired: held is held by / })
+  const waiting = runs.start('held', ['--wait', '1h'], 'true')
+  await until(async () => (await runs.lease('held'))?.waiters === 1)
+  waiting.child.kill('SIGTERM')
+  t.match(await waiting.done, { code: 75, err: /interrupted by SIGTERM/ })
+  await until(async () => (await runs.lease('held'))?.waiters === 0)
+
+  const next = runs.start('held', ['--wait', '1h'], 'echo', 'my turn')
+  await until(async () => (await runs.lease('held'))?.waiters === 1)
+  holder.child.kill('SIGTERM')
+  t.equal((await holder.done).signal, 'SIGTERM', 'a signal is passed on, and both end of it')
+  t.match(await next.done, { code: 0, out: 'my turn\n' })
+})
+
+t.test('what has left the process group ends with the rest', async (t) => {
+  const running = runs.start('apart', [], 'sh', '-c', "timeout 600 sh -c 'echo $$; exec sleep 600'; true")
+  const [, pid] = await running.said(/^(\d+)\n/)
+  running.child.kill('SIGTERM')
+  t.equal((await running.done).signal, 'SIGTERM')
+  t.same(atWork(pid), [])
+  t.equal(await runs.lease('apart'), null)
+})
+
+t.test('76 when the lease is revoked: all that the command started is killed at once', async (t) => {
+  const script = "trap '' TERM; sleep 600 & a=$!; setsid sleep 600 & echo $$ $a $!; sleep 600"
+  const running = runs.start('revoked', ['--ttl', '1h'], 'sh', '-c', script)
+  const [, ...pids] = await running.said(/^(\d+) (\d+) (\d+)\n/)
+  t.same(atWork(...pids), pids)
+  t.equal((await inProcess(['lease', 'revoke', 'revoked', '--url', server.url])).code, 0)
+  t.match(await running.done, { code: 76, err: /revoked is lost \(revoked\): killed the command/ })
+  t.same(atWork(...pids), [])
+})
+
+t.test('--at-least keeps the lease for so long, and nobody waits for that', async (t) => {
+  for (const ttl of ['1s', '1h']) {
+    const name = `minute-${ttl}`
+    t.equal((await runs.start(name, ['--ttl', ttl, '--at-least', '1m'], 'sh', '-c', 'exit 3').done).code, 3)
+    const { remainingMs = 0 } = (await runs.lease(name)) ?? {}
+    t.ok(remainingMs > 0 && remainingMs <= 60_000, `${remainingMs} ms are left`)
+    t.equal((await runs.start(name, [], 'true').done).code, 75)
+    t.match(await runs.start(name, ['--skip-held'], 'echo', 'ran').done, { code: 0, out: '', err: '' })
+  }
+})

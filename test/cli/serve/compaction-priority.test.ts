@@ -1,0 +1,30 @@
+/** Which threads of a server stand back. */
+import { execFile, spawnSync } from 'node:child_process'
+import { readFileSync } from 'node:fs'
+import { promisify } from 'node:util'
+import t from 'tap'
+
+const PROGRAM = `
+import { readdirSync } from 'node:fs'
+import { getPriority } from 'node:os'
+import { Worker } from 'node:worker_threads'
+import { putHousekeepingLast } from '${import.meta.resolve('#server/cli/process/compaction-priority.js')}'
+
+const before = getPriority()
+await putHousekeepingLast(10)
+new Worker('setInterval(() => {}, 1000)', { eval: true })
+setInterval(() => {
+  const nicer = readdirSync('/proc/self/task').filter((thread) => getPriority(Number(thread)) > before)
+  if (nicer.length === 0) return
+  console.log(JSON.stringify([nicer.length, getPriority() - before]))
+  process.exit()
+}, 10)`
+
+const skip = spawnSync('taskset', ['--version']).status === 0 ? false : 'needs Linux, and taskset'
+
+t.test('on one processor a thread that begins later stands back, and no other one does', { skip }, async (t) => {
+  const processor = /Cpus_allowed_list:\s*(\d+)/.exec(readFileSync('/proc/self/status', 'utf8'))![1]!
+  const command = ['--cpu-list', processor, process.execPath, '--input-type=module', '--eval', PROGRAM]
+  const { stdout } = await promisify(execFile)('taskset', command, { timeout: 30_000 })
+  t.same(JSON.parse(stdout), [1, 0])
+})

@@ -1,0 +1,54 @@
+/** What the alert rules and the dashboard ask for, a server has to tell; and where they send people, there has to be something to read. */
+import { readFileSync } from 'node:fs'
+import t from 'tap'
+import { scratch, serving } from '../support/process.js'
+
+const read = (path: string) => readFileSync(new URL(`../../../../docs/${path}`, import.meta.url), 'utf8')
+const alerts = read('monitoring/alerts.yaml')
+const dashboard = read('monitoring/dashboard.json')
+
+/** As they stand in expressions; of a histogram there are several series. */
+const metricsIn = (text: string) =>
+  new Set(
+    [...text.matchAll(/\b(?:leasehold|process|nodejs)_[a-z_]+/g)].map(([name]) =>
+      name.replace(/_(?:bucket|sum|count)$/, ''),
+    ),
+  )
+
+t.test('a server exposes every metric that alerts, the dashboard and the manual name', async (t) => {
+  const { url } = await serving(t, `${scratch(t)}/data`)
+  const exposition = await (await fetch(`${url}/metrics`)).text()
+  const exposed = new Set([...exposition.matchAll(/^# TYPE (\w+) /gm)].map(([, name]) => name!))
+  for (const [where, text, atLeast] of [
+    ['alerts.yaml', alerts, 12],
+    ['dashboard.json', dashboard, 12],
+    ['operations.md', read('operations.md'), 20],
+  ] as const) {
+    const named = metricsIn(text)
+    t.ok(named.size >= atLeast, `${where} names ${named.size}`)
+    t.same(
+      [...named].filter((name) => !exposed.has(name)),
+      [],
+      where,
+    )
+  }
+})
+
+t.test('each alert says what is wrong, how urgent it is, and where it stands what to do', async (t) => {
+  const rules = alerts.split('- alert: ').slice(1)
+  t.equal(new Set(rules.map((rule) => rule.split('\n')[0])).size, rules.length, 'each has its own name')
+  for (const rule of rules)
+    t.match(
+      rule,
+      /^Leasehold\w+\n {8}expr: (?:.|\n)+\n {8}labels: \{ severity: (?:page|ticket) \}\n {8}annotations:\n {10}summary: ".+"\n {10}see: docs\/operations\.md#trouble\n/,
+    )
+  t.match(read('operations.md'), /^## Trouble$/m)
+})
+
+t.test('each panel of the dashboard answers one question', async (t) => {
+  const { panels } = JSON.parse(dashboard) as { panels: { title: string; targets: { expr: string }[] }[] }
+  for (const { title, targets } of panels) {
+    t.match(title, /\?$/)
+    t.ok(targets.length > 0 && targets.every(({ expr }) => expr.includes('job="$job"')), title)
+  }
+})

@@ -1,0 +1,53 @@
+/** How a server starts and ends where the disk takes nothing. */
+import { execFileSync } from 'node:child_process'
+import { mkdirSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import t from 'tap'
+import { mounted, scratch, serving } from '../support/process.js'
+import { refused } from '../support/refused.js'
+import { acquire } from '../support/stopping.js'
+
+t.setTimeout(600_000)
+
+t.test('a directory that cannot be written', async (t) => {
+  const data = join(scratch(t), 'data')
+  const server = await serving(t, data)
+  server.child.kill('SIGTERM')
+  await server.done
+  // Not by permissions: they do not stop root.
+  if (!mounted(t, '--bind', data, data)) return
+  execFileSync('mount', ['-o', 'remount,ro,bind', data])
+  await refused(t, data, /cannot be written .*Make the directory writable/)
+})
+
+t.test('a full disk: nothing that was acknowledged is lost', async (t) => {
+  const disk = join(scratch(t), 'disk')
+  mkdirSync(disk)
+  if (!mounted(t, '-t', 'tmpfs', '-o', 'size=1m', 'tmpfs', disk)) return
+  const data = join(disk, 'data')
+  const ballast = join(disk, 'ballast')
+  writeFileSync(ballast, Buffer.alloc(512 * 1024))
+  // Below any watermark from the beginning: what is looked at is the write that fails.
+  const server = await serving(t, data, ['--disk-low-bytes', '0'])
+  const granted: number[] = []
+  const meta = 'x'.repeat(1_000)
+  for (let n = 0; n < 5_000 && server.child.exitCode === null; n++) {
+    const answer = await acquire(server.url, `full/${n}`, { meta }).catch(() => null)
+    if (answer?.status !== 200) break
+    granted.push(n)
+  }
+  const { code, err } = await server.done
+  t.equal(code, 70)
+  t.match(err, /cannot go on: /)
+  t.ok(granted.length > 0)
+  await refused(t, data, /full.*Make room/)
+  writeFileSync(ballast, '')
+  const again = await serving(t, data, ['--disk-low-bytes', '0'])
+  const body = (await (await fetch(`${again.url}/v1/leases?limit=1000`)).json()) as { leases: { name: string }[] }
+  const names = new Set(body.leases.map((lease) => lease.name))
+  t.same(
+    granted.filter((n) => !names.has(`full/${n}`)),
+    [],
+    'after room was made, everything is there',
+  )
+})

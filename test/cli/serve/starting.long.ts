@@ -1,0 +1,125 @@
+/** How a server starts, refuses to start, stops, and comes back. Real processes, real directories. Disks that refuse: serve.long.ts. */
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
+import type { AddressInfo } from 'node:net'
+import { createServer } from 'node:net'
+import { join } from 'node:path'
+import t from 'tap'
+import { inProcess, scratch, serving, startLeasehold } from '../support/process.js'
+import { PORT, refused } from '../support/refused.js'
+import { acquire } from '../support/stopping.js'
+
+// Nearly every test here starts processes one after the other.
+t.setTimeout(600_000)
+
+t.test('an address that is in use, not of this machine, or unknown', async (t) => {
+  const data = join(scratch(t), 'data')
+  const other = createServer().listen(0, '127.0.0.1')
+  await new Promise((resolve) => other.once('listening', resolve))
+  t.teardown(() => other.close())
+  const { port } = other.address() as AddressInfo
+  await refused(t, data, /127\.0\.0\.1:\d+ is in use: end the process .* \(--listen\)/, [
+    '--listen',
+    `127.0.0.1:${port}`,
+  ])
+  await refused(t, data, /192\.0\.2\.1:0 is no address of this machine/, ['--listen', '192.0.2.1:0', '--insecure'])
+  t.notOk(existsSync(data), 'no directory is left behind')
+})
+
+t.test('other machines are let in only when told so', async (t) => {
+  const data = join(scratch(t), 'data')
+  for (const listen of ['0.0.0.0:0', '[::]:0', 'example.org:0']) {
+    const { code, err } = await inProcess(['serve', '--data', data, '--listen', listen])
+    t.equal(code, 2, listen)
+    t.match(err, /can be reached from other machines.*--insecure/)
+  }
+  t.notOk(existsSync(data))
+})
+
+t.test('a data directory that is in use, or of another member', async (t) => {
+  const data = join(scratch(t), 'data')
+  const server = await serving(t, data)
+  await refused(t, data, new RegExp(`is in use by process ${server.pid}\\. Stop that process`))
+  await refused(t, data, /is in use by process/)
+  t.equal((await inProcess(['status', '--url', server.url])).code, 0, 'the first one is not disturbed')
+  server.child.kill('SIGTERM')
+  await server.done
+  await refused(t, data, /belongs to member "n1"; this server is "n2"/, [...PORT, '--name', 'n2'])
+})
+
+t.test('what is not ours', async (t) => {
+  const folder = scratch(t)
+  const foreign = join(folder, 'foreign')
+  mkdirSync(foreign)
+  writeFileSync(join(foreign, 'thesis.txt'), 'years of work')
+  await refused(t, foreign, /holds "thesis\.txt" and nothing of Leasehold's\. Choose/)
+  t.equal(readFileSync(join(foreign, 'thesis.txt'), 'utf8'), 'years of work')
+  await refused(t, join(foreign, 'thesis.txt'), /is not a directory/)
+
+  const ours = join(folder, 'ours')
+  const server = await serving(t, ours)
+  server.child.kill('SIGTERM')
+  await server.done
+  const identity = readFileSync(join(ours, 'identity'))
+  const newer = Buffer.from(identity)
+  newer.writeUInt16BE(0x0909, 4 + 2 + 'leasehold'.length)
+  newer.writeUInt32BE(crc32c(newer.subarray(4)))
+  t.equal(crc32c(identity.subarray(4)), identity.readUInt32BE(), 'the test knows the checksum')
+  writeFileSync(join(ours, 'identity'), newer)
+  await refused(
+    t,
+    ours,
+    /has format 9, .*; this one reads 2\. Start the version of Leasehold that wrote it, or a newer one/,
+  )
+  writeFileSync(join(ours, 'identity'), identity)
+  const again = await serving(t, ours)
+  t.equal((await inProcess(['status', '--url', again.url])).code, 0)
+})
+
+/** CRC-32C (Castagnoli), bit by bit: the test's own. */
+function crc32c(bytes: Uint8Array): number {
+  let crc = 0xffffffff
+  for (const byte of bytes) {
+    crc ^= byte
+    for (let bit = 0; bit < 8; bit++) crc = crc & 1 ? (crc >>> 1) ^ 0x82f63b78 : crc >>> 1
+  }
+  return (crc ^ 0xffffffff) >>> 0
+}
+
+t.test('a directory that cannot be made', { skip: process.platform === 'linux' ? false : 'needs /proc' }, async (t) => {
+  await refused(t, '/proc/data', /cannot be made .*Make the directory writable/)
+})
+
+t.test('killed with -9 and started again: the lease, its token and its history are where they were', async (t) => {
+  const data = join(scratch(t), 'data')
+  const server = await serving(t, data)
+  const granted = (await (await acquire(server.url, 'a/b')).json()) as { token: number }
+  server.child.kill('SIGKILL')
+  await server.done
+  const again = await serving(t, data)
+  const lease = (await (await fetch(`${again.url}/v1/leases/a%2Fb`)).json()) as { token: number; remainingMs: number }
+  t.equal(lease.token, granted.token)
+  t.ok(lease.remainingMs > 590_000)
+  const renewed = await inProcess(['lease', 'renew', 'a/b', '--token', String(granted.token), '--url', again.url])
+  t.equal(renewed.code, 0)
+  t.match(await inProcess(['history', '--verify', '--url', again.url]), { code: 0, out: /^verified 1 change / })
+  const next = (await (await acquire(again.url, 'a/c')).json()) as { token: number }
+  t.ok(next.token > granted.token)
+})
+
+t.test('its log is JSON lines, or text when told so, as loud as told', async (t) => {
+  const folder = scratch(t)
+  const server = await serving(t, join(folder, 'a'), ['--listen', '0.0.0.0:0', '--insecure'], {
+    LEASEHOLD_LOG_LEVEL: 'info',
+  })
+  server.child.kill('SIGINT')
+  const { out } = await server.done
+  const events = out
+    .trim()
+    .split('\n')
+    .map((line) => JSON.parse(line).event)
+  t.same(events, ['leading', 'format in use', 'serving', 'stopping', 'stopped'])
+  const text = startLeasehold(['serve', '--data', join(folder, 'b'), ...PORT, '--log-format', 'text'])
+  await text.said(/^\d\d:\d\d:\d\d\.\d{3} info {2}serving {2}url=http:/m)
+  text.child.kill('SIGTERM')
+  t.equal((await text.done).code, 0)
+})

@@ -1,0 +1,202 @@
+/** A client's clocks against the cluster's: whoever corrects them, a grant is never used for longer than the cluster keeps it. */
+import { type Clocks, type Mark, Pace, Timeline, validityMs } from '@leasehold/client/internals'
+import t from 'tap'
+import fc from '../../support/fast-check.js'
+
+const DRIFT = 0.015
+
+/** True time, the cluster's clock, and those of one machine: each at a rate of its own. */
+class World implements Clocks {
+  trueMs = 0
+  #clusterMs = 1e6
+  #ownMs = 0
+  #wallMs = 1.7e12
+  clusterRate = 1
+  ownRate = 1
+  readonly warnings: string[] = []
+  readonly timeline = new Timeline(this)
+  readonly pace = new Pace(this.timeline, DRIFT, (detail) => this.warnings.push(detail))
+
+  monotonicMs = () => 5_000 + this.#ownMs
+  wallMs = () => Math.floor(this.#wallMs + this.#ownMs)
+  uptimeMs = () => Math.floor((90_000 + this.#ownMs) / 10) * 10
+  after = () => ({ cancel: () => {}, hold: () => {} })
+  next = () => {}
+  soon = () => {}
+
+  get clusterMs(): number {
+    return Math.floor(this.#clusterMs)
+  }
+  pass(ms: number): void {
+    this.trueMs += ms
+    this.#clusterMs += ms * this.clusterRate
+    this.#ownMs += ms * this.ownRate
+  }
+  /** The cluster has no leader: its time stands still. */
+  leaderless(ms: number): void {
+    this.trueMs += ms
+    this.#ownMs += ms * this.ownRate
+  }
+  /** All clocks of the machine stand still, as those of a virtual one do. */
+  paused(ms: number): void {
+    this.trueMs += ms
+    this.#clusterMs += ms * this.clusterRate
+  }
+  setWall(byMs: number): void {
+    this.#wallMs += byMs
+  }
+
+  /** A renewal: what is granted ends at the cluster at `endMs`. */
+  renew(ttlMs: number, toMs = 2, backMs = 2): Grant {
+    const sent = this.timeline.mark()
+    this.pass(toMs)
+    const stampMs = this.clusterMs
+    this.pass(backMs)
+    const mark = this.pace.answered(sent, stampMs)
+    return { mark, validityMs: validityMs(ttlMs, this.pace.drift), endMs: stampMs + ttlMs }
+  }
+  leftMs(grant: Grant): number {
+    return this.timeline.leftMs(grant.mark, grant.validityMs)
+  }
+  /** Runs on until the grant is over here; how much earlier than at the cluster. */
+  sparedMs(grant: Grant): number {
+    while (this.leftMs(grant) >= 1) this.pass(Math.max(0.5, this.leftMs(grant) / 2))
+    return grant.endMs - this.clusterMs
+  }
+}
+
+interface Grant {
+  readonly mark: Mark
+  readonly validityMs: number
+  readonly endMs: number
+}
+
+t.test(
+  'a clock that is slewed by as much as chrony does it unless told otherwise is found out, and said so',
+  async (t) => {
+    const world = new World()
+    for (let i = 0; i < 4; i++) {
+      world.renew(10_000)
+      world.pass(5_000)
+    }
+    world.ownRate = 1 - 0.08333
+    world.renew(10_000)
+    world.pass(5_000)
+    t.ok(world.sparedMs(world.renew(10_000)) >= 0, 'one answer later nothing is used for too long')
+    for (let i = 0; i < 8; i++) {
+      t.ok(world.pace.drift > 0.08333 && world.pace.drift < 0.11, `${world.pace.drift}`)
+      world.pass(5_000)
+      world.renew(10_000)
+    }
+    t.match(world.warnings, [/clocks of this machine go 8\.\d % slower than the cluster's/])
+    world.ownRate = 1
+    for (let i = 0; i < 8; i++) {
+      world.pass(5_000)
+      world.renew(10_000)
+    }
+    t.equal(world.pace.drift, DRIFT, 'and it is over when it is over')
+    t.equal(world.warnings.length, 1)
+  },
+)
+
+t.test(
+  'a virtual machine that was paused learns it from the next answer, whoever puts its clock right, and when',
+  async (t) => {
+    const world = new World()
+    world.renew(60_000)
+    world.pass(5_000)
+    const before = world.renew(60_000)
+    world.paused(61_000)
+    t.ok(world.leftMs(before) > 50_000, 'nothing here can know')
+    const after = world.renew(10_000)
+    t.ok(world.leftMs(before) <= 0)
+    t.ok(world.timeline.suspended(before.mark, before.validityMs))
+    t.ok(world.leftMs(after) > 9_800, 'what is granted now loses nothing by it')
+    world.paused(61_000)
+    world.pace.told(world.clusterMs)
+    t.ok(world.leftMs(after) <= 0, 'a greeting tells as well')
+  },
+)
+
+t.test('a cluster whose time stands still proves nothing, and older members say nothing', async (t) => {
+  const world = new World()
+  for (let i = 0; i < 10; i++) {
+    world.renew(10_000, 50, 1)
+    world.leaderless(4_000)
+    world.pass(1_000)
+  }
+  t.equal(world.pace.drift, DRIFT)
+  const mark = world.timeline.mark()
+  t.equal(world.pace.answered(mark, undefined), mark)
+})
+
+const ms = (max: number) => fc.double({ min: 0, max, noNaN: true })
+const step = fc.oneof(
+  fc.record({ kind: fc.constant('pass' as const), ms: ms(8_000) }),
+  fc.record({ kind: fc.constant('leaderless' as const), ms: ms(5_000) }),
+  fc.record({ kind: fc.constant('setWall' as const), ms: fc.double({ min: -90, max: 90, noNaN: true }) }),
+  fc.record({
+    kind: fc.constant('renew' as const),
+    toMs: ms(80),
+    backMs: ms(80),
+    ttlMs: fc.integer({ min: 100, max: 20_000 }),
+  }),
+)
+const rate = fc.constantFrom(0.995, 0.998, 1, 1.002, 1.005)
+
+t.test(
+  'with clocks as good as assumed nobody is warned, nothing is called suspended, and nothing used for too long',
+  async () => {
+    fc.assert(
+      fc.property(fc.array(step, { minLength: 5, maxLength: 60 }), rate, rate, (steps, own, cluster) => {
+        const world = new World()
+        world.ownRate = own
+        world.clusterRate = cluster
+        let grant = world.renew(10_000)
+        let over = false
+        for (const one of steps) {
+          if (one.kind === 'renew') {
+            grant = world.renew(one.ttlMs, one.toMs, one.backMs)
+            over = false
+          } else world[one.kind](one.ms)
+          const leftMs: number = over ? Math.min(0, world.leftMs(grant)) : world.leftMs(grant)
+          if (leftMs >= 1 && world.clusterMs >= grant.endMs) throw new Error(`${leftMs} ms left after the end`)
+          if (leftMs < 1 && !over && world.timeline.suspended(grant.mark, grant.validityMs))
+            throw new Error('suspended')
+          over = leftMs < 1
+        }
+        return world.warnings.length === 0 && world.pace.drift < 0.025
+      }),
+      { numRuns: 1_500 },
+    )
+  },
+)
+
+t.test(
+  'whatever rate its clocks take on, a client that has renewed twice since then uses nothing for too long',
+  async () => {
+    fc.assert(
+      fc.property(
+        fc.double({ min: 0.915, max: 1.085, noNaN: true }),
+        rate,
+        fc.integer({ min: 3_000, max: 60_000 }),
+        fc.double({ min: 0, max: 0.002, noNaN: true }),
+        (own, cluster, ttlMs, way) => {
+          const world = new World()
+          world.clusterRate = cluster
+          for (let i = 0; i < 5; i++) {
+            world.renew(ttlMs)
+            world.pass(ttlMs / 2)
+          }
+          world.ownRate = own
+          for (let i = 0; i < 2; i++) {
+            world.renew(ttlMs, ttlMs * way, ttlMs * way)
+            world.pass(ttlMs / 2)
+          }
+          return world.sparedMs(world.renew(ttlMs, ttlMs * way, ttlMs * way)) >= 0
+        },
+      ),
+      { numRuns: 1_000 },
+    )
+  },
+)

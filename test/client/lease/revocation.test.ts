@@ -1,0 +1,91 @@
+/** Hearing of an end: whoever listens to a lost signal hears within seconds what ended while his connection was gone. */
+import { ERRORS, OK, OP } from '@leasehold/protocol'
+import t from 'tap'
+import { FakeWorld } from '../support/fake.js'
+
+/** A client with a lease of an hour and nothing else to do; `ended`: the cluster revoked it. */
+async function holding(ended: () => boolean) {
+  const world = new FakeWorld()
+  const client = world.client()
+  const lease = await client.acquire('n', { ttl: '1h' })
+  world.answer = (request) => {
+    if (request.op === OP.get && !ended())
+      return [OK, ['n', 'holder', lease.token, 3_600_000, 3_000_000, 'held', 0, null]]
+    if (request.op === OP.renew && ended()) return [ERRORS.LEASE_LOST.wire, lease.token, 'revoked']
+    return world.obliging(request)
+  }
+  return { world, client, lease }
+}
+
+t.test('a holder who listens hears of a revocation that fell into a gap of his connection', async (t) => {
+  let revoked = false
+  const { world, client, lease } = await holding(() => revoked)
+  const signal = lease.lostSignal()
+  world.listening = false
+  world.network.cut()
+  await world.time.advance(30_000)
+  t.notOk(signal.aborted)
+  revoked = true
+  world.listening = true
+  await world.time.advance(2_000)
+  t.match(signal, { aborted: true, reason: { reason: 'revoked' } })
+  await world.time.advance(1_000)
+  const { dials } = world
+  world.network.cut()
+  await world.time.advance(10_000)
+  t.equal(world.dials, dials, 'nobody listens any more, and no connection is kept')
+  await world.time.until(client.close())
+})
+
+t.test('a member that has fallen silent is noticed by a holder who listens', async (t) => {
+  let revoked = false
+  const { world, client, lease } = await holding(() => revoked)
+  const signal = lease.lostSignal()
+  await world.time.advance(10_000)
+  world.partition(true)
+  revoked = true
+  await world.time.advance(4_500)
+  world.partition(false)
+  await world.time.advance(1_500)
+  t.ok(signal.aborted)
+  await world.time.until(client.close())
+})
+
+t.test('a lease that still stands is not renewed by a new connection', async (t) => {
+  const { world, client, lease } = await holding(() => false)
+  lease.lostSignal()
+  for (let i = 0; i < 5; i++) {
+    world.network.cut()
+    await world.time.advance(2_000)
+  }
+  t.equal(world.connections.length, 6)
+  t.equal(world.got(OP.get).length, 5)
+  t.equal(world.got(OP.renew).length, 0)
+  t.ok(lease.remainingMs() > 0)
+  await world.time.until(client.close())
+})
+
+t.test('who begins to listen hears what ended before, while nobody did', async (t) => {
+  let revoked = false
+  const { world, client, lease } = await holding(() => revoked)
+  world.network.cut()
+  revoked = true
+  await world.time.advance(10_000)
+  t.equal(world.dials, 1, 'a lease alone needs no connection')
+  const signal = lease.lostSignal()
+  await world.time.advance(10)
+  t.ok(signal.aborted)
+  await world.time.until(client.close())
+})
+
+t.test('so does he whose client has made another connection meanwhile', async (t) => {
+  let revoked = false
+  const { world, client, lease } = await holding(() => revoked)
+  world.network.cut()
+  revoked = true
+  await world.time.until(client.ready())
+  const signal = lease.lostSignal()
+  await world.time.advance(10)
+  t.ok(signal.aborted)
+  await world.time.until(client.close())
+})

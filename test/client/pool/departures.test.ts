@@ -1,0 +1,145 @@
+/** What a client computes between two maps when workers leave: the machine, the publisher and the client's map, in simulated time. */
+import { HeldMap } from '@leasehold/client/internals'
+import {
+  decodeMap,
+  decodeStates,
+  FRAME_KIND,
+  LIMITS,
+  openFrame,
+  POOL_DEFAULTS,
+  type PoolSpec,
+  WORKER,
+} from '@leasehold/protocol'
+import { createPublisher } from '@leasehold/server/publish'
+import t, { type Test } from 'tap'
+import { leave, POOL, PoolWorld } from '../../machine/pools/fixture.js'
+import { EmptyState } from '../../support/empty-state.js'
+import { Remembered } from '../../support/real.js'
+import { VirtualClock } from '../../support/virtual-clock.js'
+
+const R = POOL_DEFAULTS.replacementsMax
+const LOOKBACK_MS = 60_000
+const TENANTS = Array.from({ length: 40 }, (_, i) => `t${i}`)
+const idsUpTo = (count: number): string[] => Array.from({ length: count }, (_, i) => `w${i}`)
+
+/** A pool whose workers have been up for longer than its lookback. */
+function fleet(size: number, spec: Partial<PoolSpec> = {}): PoolWorld {
+  const w = new PoolWorld({ settleMs: 0, lookbackMs: LOOKBACK_MS, workersMax: 200, ...spec })
+  w.ttlMs = 2 * LIMITS.forgottenKeptMs
+  for (const [i, id] of idsUpTo(size).entries()) w.join(id, 'abc'[i % 3])
+  w.step(2 * LOOKBACK_MS)
+  return w
+}
+
+/** A client that has the pool's current map, and gets no other for nine seconds. */
+function watch(t: Test, w: PoolWorld, extended = true) {
+  const clock = new VirtualClock()
+  const state = new EmptyState()
+  state.poolMap = () => w.map
+  const publisher = createPublisher({ replica: { state }, clock, telemetry: new Remembered() })
+  t.teardown(() => publisher.close())
+  const held = new HeldMap()
+  const sizes: number[] = []
+  const take = (frames: readonly Uint8Array[]): boolean => {
+    for (const frame of frames) {
+      sizes.push(frame.length)
+      if (openFrame(frame).kind === FRAME_KIND.map) held.takeMap(decodeMap(frame), 'c1')
+      else held.takeStates(decodeStates(frame), clock.monotonicMs())
+    }
+    return true
+  }
+  publisher.watch(POOL, 0, { take, tooSlow: () => {}, ended: () => {} }, extended)
+  const ids = (tenant: string, options?: object): string[] =>
+    held.held!.table.shardOf(tenant, options, false, held.clusterMs).workers.map(({ id }) => id)
+  const second = (): void => {
+    w.step(1_000)
+    clock.advance(1_000)
+  }
+  const shards = (options?: object) => new Map(TENANTS.map((tenant) => [tenant, ids(tenant, options)]))
+  /** Members of these earlier shards that lookback does not return. */
+  const missed = (...earlier: Map<string, string[]>[]): string[] =>
+    TENANTS.flatMap((tenant) => {
+      const found = ids(tenant, { lookback: true })
+      return earlier.flatMap((one) => one.get(tenant)!).filter((id) => !found.includes(id))
+    })
+  return { held, sizes, second, shards, missed }
+}
+
+for (const size of [4, 8, 32, 200]) {
+  for (const batch of new Set([1, R, R + 1, size / 2, size - 1])) {
+    t.test(`a second after ${batch} of ${size} workers leave, the client has the server's shards`, async (t) => {
+      const w = fleet(size)
+      const client = watch(t, w)
+      const before = client.shards()
+      client.shards({ size: 4 })
+      for (const id of idsUpTo(batch)) w.leave(id)
+      client.second()
+      t.same(client.shards(), w.shards(TENANTS))
+      t.same(client.shards({ size: 4 }), w.shards(TENANTS), 'with options too')
+      t.same(client.missed(before, client.shards()), [], 'lookback has the earlier and the current members')
+      t.same(client.sizes.slice(2), [client.sizes[1]], 'one frame of states, of the usual size, was enough')
+    })
+  }
+}
+
+for (const how of ['expire', 'are removed'] as const) {
+  t.test(`tombstones keep their positions until they ${how}, and no longer`, async (t) => {
+    const w = fleet(16)
+    const crashed = idsUpTo(6)
+    for (const id of crashed) w.dispose(id)
+    const client = watch(t, w)
+    const before = client.shards()
+    t.same(before, w.shards(TENANTS))
+    t.ok([...before.values()].some(({ length }) => length < 4))
+    if (how === 'expire') w.step(LIMITS.forgottenKeptMs)
+    else for (const id of crashed) w.do(leave(id, 0))
+    client.second()
+    t.same(client.shards(), w.shards(TENANTS))
+    t.ok([...client.shards().values()].every(({ length }) => length === 4))
+    t.same(client.missed(before, client.shards()), [])
+  })
+}
+
+t.test('lookback keeps the stand-ins of workers that left and returned between two maps', async (t) => {
+  const w = fleet(32)
+  const client = watch(t, w)
+  const before = client.shards()
+  for (const id of idsUpTo(16)) w.leave(id)
+  client.second()
+  const during = client.shards()
+  t.same(client.missed(before, during), [])
+  for (const [i, id] of idsUpTo(16).entries()) w.join(id, 'abc'[i % 3])
+  client.second()
+  t.same(client.shards(), before)
+  t.same(client.missed(before, during), [])
+})
+
+t.test('lookback keeps a worker that leaves again long after its recorded departure', async (t) => {
+  const w = fleet(8)
+  w.leave('w0')
+  w.join('w0')
+  w.step(2 * LOOKBACK_MS)
+  const client = watch(t, w)
+  const before = client.shards()
+  w.leave('w0')
+  client.second()
+  t.same(client.missed(before), [])
+})
+
+t.test('a 0.2.0 client still sees a worker that left as forgotten', async (t) => {
+  const w = fleet(8)
+  const client = watch(t, w, false)
+  w.leave('w0')
+  client.second()
+  t.equal(client.held.held!.table.stateOf('w0'), WORKER.forgotten)
+})
+
+t.test('a client keeps its shards if all of its workers are removed before the next map', async (t) => {
+  const w = fleet(8, { workersMax: 2_000 })
+  const client = watch(t, w)
+  const before = client.shards()
+  w.join('new')
+  for (const id of idsUpTo(8)) w.leave(id)
+  client.second()
+  t.same(client.shards(), before)
+})

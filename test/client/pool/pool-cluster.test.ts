@@ -1,0 +1,252 @@
+/** The maps of pools through members that come and go: scripted ones, so that each may say what a real one says only on a bad day. */
+
+import { readFileSync, writeFileSync } from 'node:fs'
+import { STALE_MS } from '@leasehold/client/internals'
+import { ERRORS, encodeMap, encodeStates, OK, OP, type PoolMap } from '@leasehold/protocol'
+import t, { type Test } from 'tap'
+import { poolMap, workers } from '../../support/pool-maps.js'
+import { error, type Received } from '../support/fake.js'
+import { FakeCluster, type FakeMember } from '../support/fake-cluster.js'
+
+/** Members that publish a map each. */
+function publishing(t: Test, count: number) {
+  const cluster = new FakeCluster(count)
+  const client = cluster.client()
+  t.teardown(async () => {
+    for (const member of cluster.members) member.freeze(false)
+    await cluster.time.until(client.close())
+  })
+  const maps = new Map<FakeMember, PoolMap>(cluster.members.map((member) => [member, poolMap()]))
+  const send = (member: FakeMember) => {
+    const encoded = encodeMap(maps.get(member)!, 10_000)
+    for (const connection of member.open) {
+      connection.send(encoded)
+      connection.send(encodeStates({ ...maps.get(member)!, clusterMs: cluster.time.nowMs + 1 }, encoded))
+    }
+  }
+  for (const member of cluster.members) {
+    const other = member.answer
+    member.answer = (request: Received) => {
+      if (request.op !== OP.poolWatch) return other(request)
+      cluster.time.soon(() => send(member))
+      return [OK, maps.get(member)!.epoch]
+    }
+  }
+  /** What members do every second, as far as they can. */
+  const advance = async (seconds: number) => {
+    for (let i = 0; i < seconds; i++) {
+      for (const member of cluster.members) send(member)
+      await cluster.time.advance(1_000)
+    }
+  }
+  return { cluster, client, maps, send, advance, pool: client.pool('ingest') }
+}
+
+t.test('the next member is asked for the map at once, and one that lags behind takes nobody back', async (t) => {
+  const { cluster, pool, maps, advance } = publishing(t, 3)
+  await cluster.time.until(pool.ready())
+  const { used, unused } = cluster
+  for (const member of unused) maps.set(member, poolMap({ version: 5 }))
+  maps.set(used, poolMap({ version: 12 }))
+  await advance(2)
+  t.equal(pool.version, 12)
+  used.kill()
+  await advance(3)
+  t.equal(cluster.used.got(OP.poolWatch).length, 1)
+  t.equal(pool.version, 12)
+  await advance(STALE_MS / 1_000)
+  t.equal(pool.stale, true, 'nobody vouches for it')
+  maps.set(cluster.used, poolMap({ version: 13 }))
+  await advance(2)
+  t.match(pool, { version: 13, stale: false })
+})
+
+t.test('a member that has gone silent is noticed, though nobody asks it for anything', async (t) => {
+  const { cluster, pool, advance } = publishing(t, 2)
+  await cluster.time.until(pool.ready())
+  const silent = cluster.used
+  silent.freeze()
+  await advance(4)
+  t.ok(cluster.members.find((member) => member !== silent)!.got(OP.poolWatch).length > 0)
+  t.equal(pool.stale, false)
+})
+
+t.test('what cannot be read is passed over: the connection and the last map stay', async (t) => {
+  const { cluster, pool, advance } = publishing(t, 1)
+  await cluster.time.until(pool.ready())
+  const [connection] = cluster.used.open
+  const broken = encodeMap(poolMap({ version: 20 }), 10_000)
+  broken[2_000]! ^= 1
+  connection!.send(broken)
+  connection!.send(encodeMap(poolMap({ version: 21, workers: [] }), 10_000))
+  connection!.send(encodeMap(poolMap({ name: 'other', version: 22 }), 10_000).subarray(0, 1_500))
+  await advance(1)
+  t.equal(pool.version, 9)
+  t.equal(pool.shardOf('x').workers.length, 4)
+  t.equal(connection!.gone, false)
+  t.match(cluster.warnings, [/cannot be read, and is passed over/])
+})
+
+t.test('where all members are of another cluster, its map is taken whatever its version; leases are not', async (t) => {
+  const { cluster, client, pool, maps, advance } = publishing(t, 2)
+  await cluster.time.until(pool.ready())
+  await advance(1)
+  const restored = poolMap({ epoch: 2, version: 3, workers: workers(5) })
+  for (const member of cluster.members) {
+    member.clusterId = 'c2'
+    maps.set(member, restored)
+  }
+  const [first, second] = cluster.members as [FakeMember, FakeMember]
+  first.kill()
+  second.kill()
+  await advance(3)
+  t.equal(pool.version, 9)
+  second.listening = true
+  await advance(15)
+  t.equal(pool.version, 9, 'the other member may still be of the cluster that it was')
+  first.listening = true
+  await advance(20)
+  t.match(pool, { version: 3, stale: false })
+  t.match(await cluster.time.until(client.get('lease').catch((reason) => reason)), { code: 'WRONG_CLUSTER' })
+  t.ok(cluster.warnings.some((warning) => /maps of pools are taken from there/.test(warning)))
+})
+
+t.test('shards that the cluster keeps are asked for once, by however many, and anew beside their use', async (t) => {
+  const { cluster, pool, maps, advance } = publishing(t, 1)
+  const [member] = cluster.members as [FakeMember]
+  maps.set(member, poolMap({ spec: { class: 'isolated' } }))
+  const { answer } = member
+  let workers = ['w0001', 'w0002']
+  member.answer = (request) => (request.op === OP.shardGet ? [OK, workers, 9, []] : answer(request))
+  const asked = () => member.got(OP.shardGet).length
+  await cluster.time.until(pool.ready())
+  const finds = Array.from({ length: 10 }, () => pool.find('a'))
+  t.equal(new Set((await cluster.time.until(Promise.all(finds))).map((one) => one?.workers[0]?.id)).size, 1)
+  await advance(50)
+  await pool.find('a')
+  t.equal(asked(), 1)
+  workers = ['w0003', 'w0004']
+  await advance(11)
+  t.match(await pool.find('a'), { workers: [{ id: 'w0001' }, {}] }, 'nobody waits for it')
+  await cluster.time.advance(10)
+  t.match(await pool.find('a'), { workers: [{ id: 'w0003' }, {}] })
+  t.equal(asked(), 2)
+})
+
+t.test('a pool that is gone is looked for now and then, and a refused watch is no reason to forget', async (t) => {
+  const { cluster, pool, advance } = publishing(t, 1)
+  await cluster.time.until(pool.ready())
+  const member = cluster.used
+  const { answer } = member
+  member.answer = (request) => (request.op === OP.poolWatch ? error('POOL_NOT_FOUND') : answer(request))
+  const [{ id }] = member.got(OP.poolWatch) as [Received]
+  member.open[0]!.push(['watchEnd', id, ERRORS.POOL_NOT_FOUND.wire, 'deleted'])
+  await cluster.time.advance(60_000)
+  const tries = member.got(OP.poolWatch).length
+  t.ok(tries >= 5 && tries <= 40, `${tries} tries in a minute`)
+  t.match(pool, { version: 9, stale: true })
+  member.answer = answer
+  await advance(11)
+  t.equal(pool.stale, false)
+})
+
+t.test(
+  'a file that is damaged, of another layout or of another pool is passed over, and an operator hears of it',
+  async (t) => {
+    const file = `${t.testdir()}/map`
+    const { cluster, client, pool, advance } = publishing(t, 1)
+    client.pool('ingest', { file })
+    await cluster.time.until(pool.ready())
+    await advance(1)
+    await client.close()
+    const whole = readFileSync(file, 'utf8')
+    cluster.members[0]!.kill()
+    const others = [
+      [whole.slice(0, 900), /cannot be used/],
+      [whole.replace(/A(?=\w{0,9}=*"\],"hash")/, 'B'), /: it is damaged/],
+      [whole.replace('"layout":1', '"layout":2'), /layout is 2/],
+    ] as const
+    for (const [text, says] of others) {
+      writeFileSync(file, text)
+      const started = cluster.client()
+      const { version } = started.pool('ingest', { file })
+      t.equal(version, 0)
+      t.match(cluster.warnings.pop(), says)
+      await started.close()
+    }
+    writeFileSync(file, whole)
+    const started = cluster.client()
+    t.equal(started.pool('other', { file }).version, 0)
+    t.match(cluster.warnings.pop(), /holds the map of ingest, not of other/)
+    t.equal(started.pool('ingest', { file }).version, 9)
+    await started.close()
+  },
+)
+
+t.test(
+  'who watches a pool goes back to the member that it began with once that serves again, each at his own time',
+  async (t) => {
+    const { cluster, client, pool, send } = publishing(t, 3)
+    await cluster.time.until(pool.ready())
+    const home = cluster.used
+    const others = Array.from({ length: 20 }, () => cluster.client())
+    await cluster.time.until(Promise.all(others.map((one) => one.pool('ingest').ready())))
+    const before = home.open.length
+    const minute = async () => {
+      for (const member of cluster.members) send(member)
+      await cluster.time.advance(60_000)
+      return home.open.length
+    }
+    for (let i = 0; i < 12; i++) t.equal(await minute(), before, 'nobody moves while all serve')
+    home.kill()
+    for (let i = 0; i < 12; i++) await minute()
+    t.equal(cluster.members.flatMap(({ open }) => open).length, 21)
+    home.listening = true
+    const back: number[] = []
+    for (let i = 0; i < 11; i++) back.push(await minute())
+    t.equal(back.at(-1), before, 'those that began there')
+    t.ok(new Set(back).size >= 4, back.join())
+    t.equal(cluster.members.flatMap(({ open }) => open).length, 21)
+    t.equal(await cluster.time.until(client.get('a')), null)
+    await Promise.all(others.map((one) => one.close()))
+  },
+)
+
+t.test('those who only watch come back little by little; who waits for an answer does at once', async (t) => {
+  const { cluster, client, pool } = publishing(t, 1)
+  const others = Array.from({ length: 50 }, () => cluster.client())
+  await cluster.time.until(Promise.all([pool, ...others.map((one) => one.pool('ingest'))].map((one) => one.ready())))
+  const [member] = cluster.members as [FakeMember]
+  const dialled = async (ms: number) => {
+    const before = member.dials
+    await cluster.time.advance(ms)
+    return member.dials - before
+  }
+  member.network.cut()
+  const first = [await dialled(500), await dialled(500), await dialled(500), await dialled(500)]
+  t.ok(Math.max(...first) < 25, first.join())
+  t.equal(member.open.length, 51)
+  member.kill()
+  await cluster.time.advance(120_000)
+  const perMinute = await dialled(60_000)
+  t.ok(perMinute < 51 * 12, `${perMinute} tries in a minute`)
+  member.listening = true
+  const asked = client.get('a')
+  t.equal(await cluster.time.until(asked, 1_100), null)
+  t.ok(member.open.length < 25, `${member.open.length} are back`)
+  await cluster.time.advance(15_000)
+  t.equal(member.open.length, 51)
+  await Promise.all(others.map((one) => one.close()))
+})
+
+t.test('who watches none stays with the member that serves', async (t) => {
+  const { cluster, client } = publishing(t, 3)
+  await cluster.time.until(client.get('a'))
+  const home = cluster.used
+  home.kill()
+  await cluster.time.until(client.get('a'))
+  home.listening = true
+  await cluster.time.advance(3_600_000)
+  t.not(cluster.used, home)
+  t.equal(cluster.dials, 2)
+})

@@ -1,0 +1,366 @@
+/** A quota in front of routes: as a hook of fastify, as middleware over node's own requests, and the headers alone. */
+import { createServer } from 'node:http'
+import type { AddressInfo } from 'node:net'
+import { type Admission, LeaseholdError, type QuotaWish } from '@leasehold/client'
+import {
+  addressKey,
+  type Limiter,
+  type RateLimitOptions,
+  rateLimitHeaders,
+  rateLimitHook,
+  rateLimitMiddleware,
+} from '@leasehold/client/ratelimit'
+import type { TestCluster } from '@leasehold/client/testing'
+import fastify, { type FastifyRequest } from 'fastify'
+import t, { type Test } from 'tap'
+import { claim } from '../support/assertions.js'
+
+const FIVE = { bandwidths: [{ tokens: 5, perMs: 60_000 }] }
+
+/** A service with one route, behind whatever the hook is. */
+function service(t: Test, hook: (request: FastifyRequest, reply: never, done: (error?: Error) => void) => void) {
+  const app = fastify()
+  t.teardown(() => app.close())
+  let handled = 0
+  app.addHook('onRequest', hook as never)
+  app.get('/', async () => ({ handled: ++handled }))
+  return {
+    get: (headers: Record<string, string> = {}) => app.inject({ method: 'GET', url: '/', headers }),
+    handled: () => handled,
+  }
+}
+
+async function limited(cluster: TestCluster, wish: QuotaWish = FIVE, name = 'api') {
+  const client = cluster.client()
+  await cluster.until(client.setQuota(name, wish))
+  return client
+}
+
+claim('a hook lets as many pass as the quota admits, and answers the others', async (t, cluster) => {
+  const client = await limited(cluster)
+  const { get, handled } = service(t, rateLimitHook(client, 'api'))
+  for (let n = 1; n <= 5; n++) t.equal((await cluster.until(get())).statusCode, 200, `request ${n}`)
+  const denied = await cluster.until(get())
+  t.equal(denied.statusCode, 429)
+  t.match(denied.headers['content-type'], /application\/problem\+json/)
+  t.match(denied.json(), { status: 429, code: 'QUOTA_EXCEEDED', retryable: true, detail: 'api is used up' })
+  const after = Number(denied.headers['retry-after'])
+  t.ok(after >= 1 && after <= 16, `${after} s: one flows in each 12 s`)
+  t.match(denied.headers.ratelimit, /^"api";r=0;t=\d+$/)
+  t.equal(handled(), 5)
+  await cluster.advance(after * 1_000)
+  t.equal((await cluster.until(get())).statusCode, 200)
+})
+
+claim('a route has a limit of its own, and what follows by type', async (t, cluster) => {
+  const client = await limited(cluster)
+  const app = fastify()
+  t.teardown(() => app.close())
+  const cost = ({ params }: FastifyRequest<{ Params: { cost: string } }>) => Number(params.cost)
+  app.get<{ Params: { cost: string } }>('/:cost', { preHandler: rateLimitHook(client, 'api', { cost }) }, async () => 1)
+  app.get(
+    '/free',
+    { onRequest: [rateLimitHook(client, 'api', { skip: (request: FastifyRequest) => request.url === '/free' })] },
+    async () => 1,
+  )
+  for (const [url, status] of [
+    ['/5', 200],
+    ['/1', 429],
+    ['/free', 200],
+  ] as const)
+    t.equal((await cluster.until(app.inject({ method: 'GET', url }))).statusCode, status)
+})
+
+claim('what a request costs, and which do not count', async (t, cluster) => {
+  const client = await limited(cluster)
+  const { get, handled } = service(
+    t,
+    rateLimitHook(client, 'api', {
+      cost: (request: FastifyRequest) => Number(request.headers['x-cost'] ?? 1),
+      skip: (request: FastifyRequest) => request.headers['x-probe'] === 'yes',
+    }),
+  )
+  t.equal((await cluster.until(get({ 'x-cost': '4' }))).statusCode, 200)
+  t.equal((await cluster.until(get({ 'x-cost': '2' }))).statusCode, 429)
+  t.equal((await cluster.until(get({ 'x-probe': 'yes', 'x-cost': '9' }))).statusCode, 200)
+  t.equal((await cluster.until(get())).statusCode, 200)
+  t.equal((await cluster.until(get())).statusCode, 429)
+  const never = await cluster.until(get({ 'x-cost': '6' }))
+  t.equal(never.statusCode, 429)
+  t.match(never.json(), { code: 'QUOTA_EXCEEDED', retryable: false, cost: 6, limit: 5, detail: /6 .* 5/ })
+  t.equal(never.headers['retry-after'], undefined, 'no waiting helps')
+  t.equal((await cluster.until(get({ 'x-cost': '0' }))).statusCode, 200, 'nothing is taken')
+  t.equal((await cluster.until(get({ 'x-cost': '1.5' }))).statusCode, 429, 'a fraction is rounded up')
+  t.equal(handled(), 4)
+})
+
+claim('a key has a bucket of its own, and its headers say how full it is', async (t, cluster) => {
+  const client = await limited(cluster, { ...FIVE, perKey: true })
+  const { get } = service(
+    t,
+    rateLimitHook(client, 'api', { key: (request: FastifyRequest) => String(request.headers['x-customer']) }),
+  )
+  const acme = { 'x-customer': 'acme' }
+  for (let left = 4; left >= 0; left--) {
+    const { statusCode, headers } = await cluster.until(get(acme))
+    t.equal(statusCode, 200)
+    t.match(headers, { ratelimit: new RegExp(`^"api";r=${left};t=\\d+$`), 'ratelimit-policy': '"api";q=5;w=60' })
+  }
+  const denied = await cluster.until(get(acme))
+  t.equal(denied.statusCode, 429)
+  t.match(denied.headers, { 'retry-after': /^1\d$/, 'ratelimit-policy': '"api";q=5;w=60' })
+  t.equal((await cluster.until(get({ 'x-customer': 'globex' }))).statusCode, 200)
+})
+
+claim('requests without a key share a bucket, pass or are refused; odd keys are keys', async (t, cluster) => {
+  const client = await limited(cluster, { ...FIVE, perKey: true })
+  const key = (request: FastifyRequest) => {
+    const value = request.headers['x-customer']
+    if (value === 'throws') throw new TypeError('no such user')
+    if (value === 'rejects') return Promise.reject(new TypeError('no such user'))
+    return value === 'later' ? Promise.resolve(7) : value
+  }
+  const { get } = service(t, rateLimitHook(client, 'api', { key, withoutKey: 'share' }))
+  const ask = async (customer?: string, how = get) =>
+    (await cluster.until(how(customer === undefined ? {} : { 'x-customer': customer }))).statusCode
+  const without = [await ask(), await ask(''), await ask('  '), await ask('throws'), await ask('rejects')]
+  t.same(without, [200, 200, 200, 200, 200])
+  t.same([await ask(), await ask('')], [429, 429], 'five for all of them')
+  const long = 'x'.repeat(10_000)
+  for (const odd of [long, `${long}y`, 'ключ', 'later', '%00', 'a, b'])
+    t.same([await ask(odd), await ask(odd)], [200, 200], `${odd.slice(0, 9)}`)
+  for (let n = 0; n < 3; n++) t.equal(await ask(long), 200)
+  t.same([await ask(long), await ask(`${long}y`)], [429, 200], 'each has a bucket of its own')
+  const passing = service(t, rateLimitHook(client, 'api', { key, withoutKey: 'pass' }))
+  const refusing = service(t, rateLimitHook(client, 'api', { key, withoutKey: 'refuse' }))
+  t.same([await ask(undefined, passing.get), await ask(undefined, refusing.get)], [200, 400])
+})
+
+/** A limiter that fails, or says what it is told to. */
+function limiter(outcome: Admission | Error): Limiter & { readonly asked: unknown[][] } {
+  const asked: unknown[][] = []
+  const settle = async () => {
+    if (outcome instanceof Error) throw outcome
+    return outcome
+  }
+  return {
+    asked,
+    quota: (name) => ({
+      tryTake: () => ({ ok: false, reason: 'cold', retryAfterMs: 20 }),
+      take: async (...args) => {
+        asked.push([name, ...args])
+        await settle()
+        return { taken: 1, how: 'exact' }
+      },
+    }),
+    admit: async (...args) => {
+      asked.push(args)
+      return settle()
+    },
+  }
+}
+
+const unavailable = new LeaseholdError('NO_QUORUM', null, { executed: 'no', retryAfterMs: 2_500 })
+
+const ADMITTED: Admission = { admitted: true, taken: 1, remaining: 7, limit: 10, resetMs: 2_100, how: 'key' }
+const DENIED: Admission = { admitted: false, retryAfterMs: 1_200, remaining: 0, limit: 10, resetMs: 9_000 }
+
+t.test('where nobody can say, the request is denied, or passes if that was asked for', async (t) => {
+  for (const key of [undefined, () => 'k']) {
+    const denying = service(t, rateLimitHook(limiter(unavailable), 'api', key === undefined ? {} : { key }))
+    const denied = await denying.get()
+    t.equal(denied.statusCode, 503)
+    t.equal(denied.headers['retry-after'], '3')
+    t.match(denied.json(), { code: 'NO_QUORUM', status: 503, retryable: true })
+    const more = key === undefined ? {} : { key }
+    const allowing = service(t, rateLimitHook(limiter(unavailable), 'api', { whenUnavailable: 'allow', ...more }))
+    t.equal((await allowing.get()).statusCode, 200)
+  }
+})
+
+t.test('what is no error of the library, and a mistake of the program, is an error of the request', async (t) => {
+  const mistake = new LeaseholdError('INVALID_ARGUMENT', 'api takes no key', { executed: 'no' })
+  for (const error of [mistake, new TypeError('a defect')]) {
+    const { get } = service(t, rateLimitHook(limiter(error), 'api', { whenUnavailable: 'allow' }))
+    t.equal((await get()).statusCode, 500)
+  }
+})
+
+t.test('who has been answered meanwhile, or has gone, is let alone', async (t) => {
+  let decide = (_: Admission | Error) => {}
+  const slow: Limiter = {
+    ...limiter(DENIED),
+    admit: () =>
+      new Promise((resolve, reject) => {
+        decide = (outcome) => (outcome instanceof Error ? reject(outcome) : resolve(outcome))
+      }),
+  }
+  const touched: string[] = []
+  for (const gone of [{ headersSent: true }, { writableEnded: true }, { destroyed: true }]) {
+    for (const outcome of [ADMITTED, DENIED, new TypeError('a defect')]) {
+      const response = { statusCode: 200, setHeader: () => touched.push('header'), end: () => touched.push('end') }
+      rateLimitMiddleware(slow, 'api', { key: () => 'k' })({ headers: {} }, response, () => touched.push('next'))
+      Object.assign(response, gone)
+      decide(outcome)
+      await new Promise((resolve) => setImmediate(resolve))
+    }
+  }
+  t.same(touched, [])
+  const reply = { sent: false, code: () => reply, header: () => reply, send: () => touched.push('send') }
+  rateLimitHook(slow, 'api', { key: () => 'k' })({ headers: {} }, reply, () => touched.push('done'))
+  reply.sent = true
+  decide(DENIED)
+  await new Promise((resolve) => setImmediate(resolve))
+  t.same(touched, [])
+})
+
+t.test('a request says its plan', async (t) => {
+  const admits = limiter(ADMITTED)
+  const plans = [() => 'pro', async () => 'pro', () => undefined]
+  for (const plan of plans) await service(t, rateLimitHook(admits, 'api', { key: () => 'k', plan })).get()
+  const wait = { timeout: '250ms' }
+  t.same(admits.asked, [
+    ['api', 'k', 1, { ...wait, plan: 'pro' }],
+    ['api', 'k', 1, { ...wait, plan: 'pro' }],
+    ['api', 'k', 1, wait],
+  ])
+})
+
+t.test('what is to become of requests without a key is one of three things', async (t) => {
+  const options = { withoutKey: 'deny' } as unknown as RateLimitOptions<never>
+  const refused = { code: 'INVALID_ARGUMENT', message: /not "deny"/ }
+  t.throws(() => rateLimitHook(limiter(ADMITTED), 'api', options), refused)
+  t.throws(() => rateLimitMiddleware(limiter(ADMITTED), 'api', options), refused)
+})
+
+t.test('lists that differ are different keys, and a list of nothing is none', async (t) => {
+  const admits = limiter(ADMITTED)
+  const lists = [['a, b', 'c'], ['a', 'b, c'], ['a', 'b', 'c'], ['a%2C b', 'c'], ['acme'], ['', ' '], []]
+  for (const list of lists) await service(t, rateLimitHook(admits, 'api', { key: () => list })).get()
+  const keys = admits.asked.map((asked) => (asked as unknown[])[1])
+  t.equal(new Set(keys.slice(0, 4)).size, 4)
+  t.same(keys.slice(4), ['acme', '(no key)', '(no key)'])
+})
+
+claim('a plan that the quota has not is no error: the quota itself is the limit then', async (t, cluster) => {
+  const plans = { pro: { bandwidths: [{ tokens: 9, perMs: 60_000 }] } }
+  const client = await limited(cluster, { ...FIVE, perKey: true, plans })
+  const plan = (request: FastifyRequest) => request.headers['x-plan'] as string
+  const { get } = service(t, rateLimitHook(client, 'api', { key: () => 'acme', plan }))
+  const ask = async (named: string) => (await cluster.until(get({ 'x-plan': named }))).headers.ratelimit
+  t.match(await ask('pro'), /r=8;/)
+  for (const [at, odd] of ['free', 'no name at all', 'x'.repeat(300)].entries()) t.match(await ask(odd), `r=${3 - at};`)
+})
+
+t.test('a denial has the words of the program, and the problem document where it has none', async (t) => {
+  const DENYING = limiter(DENIED)
+  const key = () => 'k'
+  const own = async (body: RateLimitOptions<FastifyRequest>['body']) => {
+    const answer = await service(t, rateLimitHook(DENYING, 'api', { key, ...(body && { body }) })).get()
+    t.match([answer.statusCode, answer.headers['retry-after']], [429, '2'])
+    return [answer.headers['content-type'], answer.body]
+  }
+  t.same(await own({ error: 'slow down' }), ['application/json; charset=utf-8', '{"error":"slow down"}'])
+  t.same(await own('slow down'), ['text/plain; charset=utf-8', 'slow down'])
+  t.same(await own(({ retryAfterMs }, { url }) => ({ url, retryAfterMs })), [
+    'application/json; charset=utf-8',
+    '{"url":"/","retryAfterMs":1200}',
+  ])
+  const throwing = () => {
+    throw new TypeError('no words')
+  }
+  for (const none of [undefined, throwing, () => undefined as unknown as object])
+    t.match(await own(none), [/problem\+json/, /"code":"QUOTA_EXCEEDED"/])
+  const away = service(t, rateLimitHook(limiter(unavailable), 'api', { key, body: 'slow down' }))
+  t.match((await away.get()).json(), { code: 'NO_QUORUM' }, 'it is said of a used up limit alone')
+})
+
+t.test('an address is one client, however it is written, and a network of IPv6 is one', async (t) => {
+  const cases: [address: string | undefined, key: string | null][] = [
+    ['203.0.113.7', '203.0.113.7'],
+    ['203.0.113.7:8080', '203.0.113.7'],
+    ['::ffff:203.0.113.7', '203.0.113.7'],
+    ['::FFFF:cb00:7107', '203.0.113.7'],
+    ['[::ffff:203.0.113.7]:443', '203.0.113.7'],
+    ['2001:db8:1:2:3:4:5:6', '2001:db8:1:2::/64'],
+    ['[2001:0DB8:1:2::9]:443', '2001:db8:1:2::/64'],
+    ['2001:db8::1:0:0:1', '2001:db8::/64'],
+    ['fe80::1%eth0', 'fe80::/64'],
+    ['::1', '::/64'],
+    ['64:ff9b::192.0.2.1', '64:ff9b::/64'],
+    ...['', 'unknown', '1.2.3', '203.0.113.7, 10.0.0.1', '[1::2', undefined].map((odd): [string | undefined, null] => [
+      odd,
+      null,
+    ]),
+  ]
+  for (const [address, key] of cases) t.equal(addressKey(address), key, `${address}`)
+  t.equal(addressKey('2001:db8:1:2ff:3:4:5:6', { v6: 56 }), '2001:db8:1:200::/56')
+  t.equal(addressKey('2001:db8:1:2:3:4:5:6', { v6: 128 }), '2001:db8:1:2:3:4:5:6/128')
+  t.equal(addressKey('2001:db8:1:2:3:4:5:6', { v6: 47 }), '2001:db8::/47')
+  t.throws(() => addressKey('::1', { v6: 0 }), { code: 'INVALID_ARGUMENT' })
+})
+
+t.test('the headers alone, for those who answer by themselves', async (t) => {
+  t.same(rateLimitHeaders('a/b', ADMITTED), { ratelimit: '"a/b";r=7;t=3', 'ratelimit-policy': '"a/b";q=10' })
+  t.same(rateLimitHeaders('a/b', DENIED), {
+    ratelimit: '"a/b";r=0;t=2',
+    'ratelimit-policy': '"a/b";q=10',
+    'retry-after': '2',
+  })
+  const { 'ratelimit-policy': policy } = rateLimitHeaders('a/b', { ...ADMITTED, windowMs: 86_400_000 })
+  t.equal(policy, '"a/b";q=10;w=86400', 'members of earlier versions do not say it')
+})
+
+t.test("middleware over node's own requests: passes on, answers, or hands an error to next", async (t) => {
+  let outcome: Admission | Error = ADMITTED
+  const seen: unknown[][] = []
+  const middleware = rateLimitMiddleware(
+    {
+      quota: () => {
+        throw new LeaseholdError('INVALID_ARGUMENT', 'name must not be empty', { executed: 'no' })
+      },
+      admit: async (...args) => {
+        seen.push(args)
+        if (outcome instanceof Error) throw outcome
+        return outcome
+      },
+    },
+    'api',
+    { key: (request: { url?: string | undefined }) => request.url ?? '', cost: 2, wait: '1s' },
+  )
+  const server = createServer((request, response) => {
+    middleware(request, response, (error) => {
+      response.statusCode = error === undefined ? 200 : 500
+      response.end(error?.message ?? 'handled')
+    })
+  })
+  await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve))
+  t.teardown(() => server.close())
+  const get = () => fetch(`http://127.0.0.1:${(server.address() as AddressInfo).port}/me`)
+
+  const passed = await get()
+  t.equal(await passed.text(), 'handled')
+  t.equal(passed.headers.get('ratelimit'), '"api";r=7;t=3')
+  t.same(seen, [['api', '/me', 2, { timeout: '1s' }]], 'asked once')
+  outcome = DENIED
+  const denied = await get()
+  t.equal(denied.status, 429)
+  t.match(await denied.json(), { code: 'QUOTA_EXCEEDED', retryAfterMs: 1_200 })
+  t.equal(denied.headers.get('retry-after'), '2')
+  outcome = new LeaseholdError('INVALID_ARGUMENT', 'api takes no key', { executed: 'yes' })
+  t.equal(await (await get()).text(), 'api takes no key')
+  t.equal(seen.length, 3)
+
+  const thrown: unknown[] = []
+  const broken = rateLimitMiddleware(
+    {
+      ...limiter(ADMITTED),
+      quota: () => {
+        throw outcome
+      },
+    },
+    '',
+  )
+  broken({ headers: {} }, { statusCode: 0, setHeader() {}, end() {} }, (error) => thrown.push(error))
+  t.same(thrown, [outcome], 'what is thrown at once goes to next, too')
+})

@@ -1,0 +1,163 @@
+/** The client queues and paces a burst, waits out a pause, and leaves a member that stays overloaded. All in simulated time. */
+import { createTestCluster } from '@leasehold/client/testing'
+import { OP } from '@leasehold/protocol'
+import t from 'tap'
+import { FakeCluster } from '../support/fake-cluster.js'
+import { admitUpTo, failuresOf, sweep } from './burst-sweep.js'
+
+t.test('concurrent calls survive any pause that ends a second before their timeout', async (t) => {
+  t.same(await sweep([1, 40], [0, 3_000, 9_000]), [])
+})
+
+t.test('the same holds with the real server, also for requests that it had accepted before the pause', async (t) => {
+  await using cluster = await createTestCluster({ latencyMs: () => 1 })
+  const client = cluster.client()
+  await cluster.until(client.ready())
+  for (const pauseMs of [1_500, 3_000, 9_000])
+    for (const afterMs of [0, 1]) {
+      const all = Array.from({ length: 30 }, (_, i) => client.acquire(`${pauseMs}/${afterMs}/${i}`, { ttl: '1m' }))
+      cluster.time.after(afterMs + 1e-3, () => cluster.member!.machine.stall(pauseMs))
+      await t.resolves(cluster.until(Promise.all(all)))
+    }
+  await t.resolves(cluster.until(Promise.all(Array.from({ length: 200 }, () => client.list({ limit: 1 })))))
+  t.same(client.stats().refusals, {}, 'pages are paced without a refusal')
+})
+
+t.test('a burst is paced to any admission limit, with few refusals', async (t) => {
+  for (const [count, limit] of [
+    [100, 1],
+    [1_000, 30],
+    [5_000, 500],
+  ] as const)
+    for (const kind of count > 1_000 ? ['acquire'] : ['acquire', 'get']) {
+      const cluster = new FakeCluster(1)
+      const client = cluster.client({ timeout: '1m' })
+      admitUpTo(cluster, cluster.members[0]!, limit)
+      const call = (i: number) => (kind === 'get' ? client.get(`n/${i}`) : client.acquire(`n/${i}`))
+      t.same(await failuresOf(cluster, count, call), [], `${count} x ${kind}, limit ${limit}`)
+      const { retries } = client.stats()
+      t.ok(retries <= Math.min(count, 4_096) + count / Math.min(limit, 10), `${retries} retries`)
+      await cluster.time.until(client.close({ release: false }))
+    }
+})
+
+t.test('renewals, releases and reads do not wait behind a burst', async (t) => {
+  const cluster = new FakeCluster(1)
+  const [member] = cluster.members
+  member!.inFlightMax = 64
+  const client = cluster.client({ timeout: '1m' })
+  const [kept, freed] = await cluster.time.until(Promise.all([client.acquire('kept'), client.acquire('freed')]))
+  member!.answer = (request) => (request.op === OP.acquire ? null : cluster.state.execute(request))
+  for (let i = 0; i < 500; i++) client.acquire(`n/${i}`).catch(() => {})
+  await cluster.time.advance(100)
+  const startMs = cluster.time.nowMs
+  await cluster.time.until(Promise.all([kept.renew(), freed.release()]))
+  t.equal(cluster.time.nowMs, startMs, 'even if acquires take all the slots that they may')
+  admitUpTo(cluster, member!, 5)
+  await cluster.time.advance(3_000)
+  const readMs = cluster.time.nowMs
+  await cluster.time.until(client.get('kept'))
+  t.ok(cluster.time.nowMs - readMs < 1_000 && client.stats().inFlight > 100)
+  await cluster.time.until(client.close({ release: false }))
+})
+
+t.test('a burst that is refused entirely waits without a retry storm, and times out as OVERLOADED', async (t) => {
+  const cluster = new FakeCluster(1)
+  const client = cluster.client()
+  admitUpTo(cluster, cluster.members[0]!, 0)
+  const failures = await failuresOf(cluster, 1_000, (i) => client.acquire(`n/${i}`))
+  t.same([failures.length, [...new Set(failures)], cluster.time.nowMs], [1_000, ['OVERLOADED'], 10_000])
+  t.ok(client.stats().retries < 50, `${client.stats().retries} retries`)
+  await cluster.time.until(client.close())
+})
+
+t.test('an overload that outlasts a timeout is shed instead of queued, until it ends', async (t) => {
+  const cluster = new FakeCluster(1)
+  const client = cluster.client({ timeout: '500ms' })
+  admitUpTo(cluster, cluster.members[0]!, 20)
+  const tookMs: number[] = []
+  let patient: Promise<unknown> = Promise.resolve()
+  for (let tick = 0; tick < 250; tick++) {
+    const startMs = cluster.time.nowMs
+    const served = () => tick >= 150 && tookMs.push(cluster.time.nowMs - startMs)
+    for (let i = 0; i < 40; i++) client.get('n').then(served, () => {})
+    if (tick === 0) patient = client.get('n', { timeout: '1m' })
+    await cluster.time.advance(10)
+  }
+  t.ok(tookMs.length >= 0.6 * 100 * 20, `${tookMs.length} served in the last second`)
+  t.equal(Math.max(...tookMs), 10, 'none of them waited')
+  await t.resolves(cluster.time.until(patient))
+  await cluster.time.advance(3_000)
+  t.same(await failuresOf(cluster, 200, () => client.get('n')), [], 'the next burst is queued again')
+  await cluster.time.until(client.close())
+})
+
+/** Clients that each send one read per 100 ms. Resolves to when each of them changed its member. */
+async function steadyLoad(cluster: FakeCluster, clients: ReturnType<FakeCluster['client']>[], forMs: number) {
+  const movesMs = clients.map((): number[] => [])
+  const opened = clients.map(() => 1)
+  for (let atMs = 0; atMs < forMs; atMs += 100) {
+    for (const client of clients) client.get('n').catch(() => {})
+    await cluster.time.advance(100)
+    for (const [i, client] of clients.entries())
+      for (; opened[i]! < client.stats().connections.opened; opened[i]!++) movesMs[i]!.push(atMs)
+  }
+  await cluster.time.until(Promise.all(clients.map((client) => client.close())))
+  return movesMs
+}
+
+t.test('clients leave an overloaded member one by one, and spread over the others', async (t) => {
+  for (const endpoints of [undefined, [FakeCluster.BALANCER]]) {
+    const cluster = new FakeCluster(3)
+    const clients = Array.from({ length: 30 }, () => cluster.client({ ...(endpoints && { endpoints }) }))
+    await cluster.time.until(Promise.all(clients.map((client) => client.ready())))
+    const [busy, ...idle] = cluster.members
+    const [there, ...before] = cluster.members.map(({ open }) => open.length)
+    busy!.refuse('OVERLOADED')
+    const done = steadyLoad(cluster, clients, 12_000)
+    let after: number[] = []
+    cluster.time.after(11_900, () => {
+      after = cluster.members.map(({ open }) => open.length)
+    })
+    const movesMs = (await done).flat()
+    t.ok(after[0]! <= (endpoints ? 2 : 0), `${after[0]} of ${there} stayed`)
+    t.equal(movesMs.length, there! - after[0]!, 'nobody else moves, and nobody twice')
+    t.ok(new Set(movesMs).size >= 5, 'at different times')
+    t.ok(idle.every((_, i) => after[i + 1]! > before[i]!))
+  }
+})
+
+t.test('a client also leaves a slow member whose refusals its window avoids', async (t) => {
+  const cluster = new FakeCluster(3)
+  const client = cluster.client()
+  await cluster.time.until(client.ready())
+  const slow = cluster.used
+  slow.network.latencyMs = () => 100
+  for (const member of cluster.members) admitUpTo(cluster, member, 1_000)
+  slow.refuse('OVERLOADED')
+  cluster.time.after(150, () => admitUpTo(cluster, slow, 1_000))
+  const startMs = cluster.time.nowMs
+  t.same(await failuresOf(cluster, 5_000, (i) => client.get(`n/${i}`)), [])
+  t.ok(cluster.used !== slow && cluster.time.nowMs - startMs < 3_000)
+  await cluster.time.until(client.close())
+})
+
+t.test('if all members are overloaded, moves become rare', async (t) => {
+  const cluster = new FakeCluster(3)
+  for (const member of cluster.members) member.refuse('OVERLOADED')
+  const movesMs = await steadyLoad(cluster, [cluster.client(), cluster.client()], 60_000)
+  for (const ofOne of movesMs) t.ok(ofOne.length >= 1 && ofOne.length <= 4, `${ofOne}`)
+})
+
+t.test('if all members respond late, the client stays, and repeats nothing', async (t) => {
+  const cluster = new FakeCluster(3)
+  const client = cluster.client()
+  await cluster.time.until(client.ready())
+  const first = cluster.used
+  // Late enough to look silent, and slower to answer than to greet.
+  for (const member of cluster.members) member.network.latencyMs = () => (member === first ? 350 : 150)
+  for (let round = 0; round < 5; round++)
+    t.same(await failuresOf(cluster, 50, (i) => client.acquire(`${round}/${i}`)), [])
+  t.match(client.stats(), { retries: 0, connections: { opened: 1 } })
+  await cluster.time.until(client.close({ release: false }))
+})

@@ -1,0 +1,63 @@
+/** What becomes of leases when the cluster could not decide anything for a while, and can again. */
+import { OP } from '@leasehold/protocol'
+import t from 'tap'
+import { type Answer, error, FakeWorld } from '../support/fake.js'
+
+const LEASES = 20
+
+/** How it is, how long the last of them may take once it is over, and how it begins. */
+const outages: readonly [string, number, (world: FakeWorld) => void][] = [
+  [
+    'there is no quorum',
+    2_000,
+    (world) => {
+      world.answer = () => error('NO_QUORUM', 'most members are away', 75)
+    },
+  ],
+  // Whoever asked last waits for that answer first.
+  [
+    'nobody answers',
+    4_000,
+    (world) => {
+      world.answer = (): Answer | null => null
+    },
+  ],
+  [
+    'nobody is there',
+    2_000,
+    (world) => {
+      world.listening = false
+      for (const connection of world.connections) connection.close()
+    },
+  ],
+]
+
+for (const [what, withinMs, begin] of outages) {
+  t.test(`after 30 s in which ${what}, all renewals go on within ${withinMs / 1_000} s`, async (t) => {
+    const world = new FakeWorld()
+    const client = world.client()
+    const names = Array.from({ length: LEASES }, (_, at) => `n${at}`)
+    const leases = await world.time.until(Promise.all(names.map((name) => client.acquire(name, { ttl: '2m' }))))
+    begin(world)
+    let over = false
+    const used = leases.map(async (lease) => {
+      while (!over) {
+        await lease.ensure('100s').catch(() => {})
+        await new Promise<void>((resolve) => void world.time.after(500, resolve))
+      }
+    })
+    await world.time.advance(30_000)
+    const tried = world.got(OP.renew).length
+    t.ok(tried < LEASES * 12, `the budget keeps them from asking without end (${tried})`)
+    world.answer = (request) => world.obliging(request)
+    world.listening = true
+    await world.time.advance(withinMs)
+    t.same(
+      leases.filter((lease) => lease.remainingMs() < 110_000).map(({ name }) => name),
+      [],
+    )
+    over = true
+    await world.time.until(Promise.all(used))
+    await world.time.until(client.close())
+  })
+}

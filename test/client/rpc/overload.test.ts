@@ -1,0 +1,251 @@
+/** What a client does not do to a member that has too much to do: ask it again and again, all at the same moment, or for what comes too late. */
+import type { Client } from '@leasehold/client'
+import { CRITICALITY, OP } from '@leasehold/protocol'
+import t from 'tap'
+import { failure } from '../support/assertions.js'
+import { error, FakeWorld, type Received } from '../support/fake.js'
+
+t.test('each request says how much it would be missed; what frees something is never let go first', async (t) => {
+  const world = new FakeWorld()
+  const client = world.client({ criticality: 'sheddable' })
+  const lease = await client.acquire('n', { criticality: 'critical' })
+  await client.get('n')
+  await client.get('n', { criticality: 'default' })
+  await client.admit('q', null, 1, { criticality: 'critical' }).catch(() => {})
+  await lease.renew()
+  await lease.release({ criticality: 'sheddable' })
+  const said = (op: number) => world.got(op).map(({ criticality }) => criticality)
+  t.same(said(OP.acquire), [CRITICALITY.critical])
+  t.same(said(OP.get), [CRITICALITY.sheddable, CRITICALITY.default])
+  t.same(said(OP.take), [CRITICALITY.critical])
+  t.same([...said(OP.renew), ...said(OP.release)], [CRITICALITY.default, CRITICALITY.default])
+  t.match(await failure(client.get('n', { criticality: 'urgent' as 'critical' })), {
+    code: 'INVALID_ARGUMENT',
+    message: /default, critical, sheddable, not urgent/,
+  })
+  await world.time.until(client.close())
+})
+
+/** One request after the other, for so long. */
+async function insist(world: FakeWorld, client: Client, forMs: number): Promise<number> {
+  let asked = 0
+  for (const untilMs = world.time.nowMs + forMs; world.time.nowMs < untilMs; asked++) {
+    await world.time.until(client.get('n').catch(() => {}))
+    await world.time.advance(20)
+  }
+  return asked
+}
+
+t.test(
+  'where every answer is a refusal for a minute, a client makes no more retries than its budget has',
+  async (t) => {
+    for (const hintMs of [0, 100]) {
+      const world = new FakeWorld()
+      const client = world.client()
+      await client.ready()
+      world.answer = () => error('OVERLOADED', 'busy', hintMs)
+      const asked = await insist(world, client, 60_000)
+      t.ok(asked > 100, `${asked} were asked for`)
+      t.equal(world.got(OP.get).filter(({ attempt }) => attempt > 1).length, 10)
+      world.answer = (request) => world.obliging(request)
+      await world.time.until(client.close())
+    }
+  },
+)
+
+/** The largest part of these moments that one tenth of a second has. */
+function densest(atMs: readonly number[]): number {
+  const sorted = [...atMs].sort((a, b) => a - b)
+  let most = 0
+  for (let first = 0, last = 0; last < sorted.length; last++) {
+    while (sorted[last]! - sorted[first]! >= 100) first++
+    most = Math.max(most, last - first + 1)
+  }
+  return most / sorted.length
+}
+
+t.test('a thousand who are refused together, with the same hint, do not come back together', async (t) => {
+  for (const hintMs of [20, 300, 2_000]) {
+    const world = new FakeWorld()
+    const clients = Array.from({ length: 1_000 }, () => world.client())
+    await Promise.all(clients.map((client) => client.ready()))
+    world.answer = (request) => (request.attempt === 1 ? error('OVERLOADED', 'busy', hintMs) : world.obliging(request))
+    const refusedMs = world.time.nowMs
+    await world.time.until(Promise.all(clients.map((client) => client.get('n'))))
+    const again = world.got(OP.get).filter(({ attempt }) => attempt === 2)
+    const afterMs = again.map(({ atMs }) => atMs - refusedMs)
+    t.equal(again.length, 1_000)
+    t.ok(Math.min(...afterMs) >= hintMs, `none sooner than after ${hintMs} ms`)
+    t.ok(densest(afterMs) <= 0.2, `${Math.round(100 * densest(afterMs))} % within 100 ms`)
+    await world.time.until(Promise.all(clients.map((client) => client.close())))
+  }
+})
+
+t.test('what could not be answered in time is not sent', async (t) => {
+  const world = new FakeWorld()
+  const client = world.client()
+  await client.ready()
+  const slow: Received[] = []
+  world.answer = (request) => {
+    slow.push(request)
+    world.time.after(400, () => {
+      const [code, ...fields] = error('OVERLOADED', 'busy', 300)
+      request.connection.reply([request.id, request.attempt, code, fields])
+    })
+    return null
+  }
+  const asked = failure(client.get('n', { timeout: 1_000 }))
+  const startMs = world.time.nowMs
+  t.match(await world.time.until(asked), { code: 'OVERLOADED', retryAfterMs: 300, executed: 'no' })
+  t.equal(world.time.nowMs - startMs, 400, 'at 700 there is no time left for an answer that takes 400')
+  t.equal(slow.length, 1)
+  const sent = world.received.length
+  const late = failure(client.get('n', { timeout: 0 }))
+  t.match(await world.time.until(late), { code: 'UNREACHABLE', executed: 'no' })
+  t.equal(world.received.length, sent)
+  await world.time.until(client.close())
+})
+
+t.test('a client whose requests are mostly refused holds back, and is itself again within seconds', async (t) => {
+  const world = new FakeWorld()
+  const client = world.client({ retries: false })
+  const lease = await client.acquire('mine', { ttl: '10m' })
+  /** Each 10 ms one request: what became of them. */
+  const ask = async (count: number) => {
+    const outcomes: string[] = []
+    const sent = world.got(OP.get).length
+    const all = Array.from({ length: count }, async () => {
+      outcomes.push(
+        await client.get('n').then(
+          () => 'ok',
+          ({ code }) => code,
+        ),
+      )
+    })
+    await world.time.until(Promise.all(all))
+    return { sent: world.got(OP.get).length - sent, refused: outcomes.filter((code) => code === 'OVERLOADED').length }
+  }
+  const second = async () => {
+    let sent = 0
+    for (let n = 0; n < 100; n++) {
+      sent += (await ask(1)).sent
+      await world.time.advance(10)
+    }
+    return sent
+  }
+  t.equal(await second(), 100)
+  let gets = 0
+  world.answer = (request) =>
+    request.op === OP.get && gets++ % 10 > 0 ? error('OVERLOADED', 'busy', 100) : world.obliging(request)
+  for (let n = 0; n < 5; n++) await second()
+  const held = await second()
+  t.ok(held < 60, `${held} of 100 were sent`)
+  await lease.renew()
+  t.equal(world.got(OP.renew).length, 1, 'renewals always are')
+  t.ok(await client.acquire('other'), 'and other work has an account of its own')
+  t.ok(client.stats().heldBack > 0)
+  world.answer = (request) => world.obliging(request)
+  for (let n = 0; n < 5; n++) await second()
+  t.ok((await second()) > 95)
+  await world.time.until(client.close())
+})
+
+/** So many requests at once. Resolves to how many of them were served. */
+async function burst(world: FakeWorld, client: Client, count: number): Promise<number> {
+  const ends = await world.time.until(Promise.allSettled(Array.from({ length: count }, () => client.get('n'))))
+  return ends.filter(({ status }) => status === 'fulfilled').length
+}
+
+t.test('so is a client that asks in bursts', async (t) => {
+  for (const pauseMs of [300, 1_000, 3_000]) {
+    const world = new FakeWorld()
+    const client = world.client({ retries: false })
+    world.answer = () => error('OVERLOADED', 'busy', 100)
+    await burst(world, client, 500)
+    world.answer = (request) => world.obliging(request)
+    let served = 0
+    for (let ms = 0; ms < 3_000; ms += pauseMs) {
+      await world.time.advance(pauseMs)
+      served = await burst(world, client, 500)
+    }
+    t.equal(served, 500, `every ${pauseMs} ms`)
+    await world.time.until(client.close())
+  }
+})
+
+t.test('an acquire that may wait outlasts the holding back, unless its caller gives up', async (t) => {
+  const world = new FakeWorld()
+  const client = world.client({ retries: false })
+  await client.ready()
+  world.answer = () => error('OVERLOADED', 'busy', 100)
+  await world.time.until(Promise.all(Array.from({ length: 1_000 }, () => failure(client.acquire('n')))))
+  world.answer = (request) => world.obliging(request)
+  const giving = new AbortController()
+  const patient = client.acquire('patient', { wait: '1m' })
+  const brief = failure(client.acquire('brief', { wait: 100 }))
+  const given = failure(client.acquire('given', { wait: '1m', signal: giving.signal }))
+  t.match(await world.time.until(brief), { code: 'OVERLOADED' })
+  t.equal(client.stats().heldBack, 3)
+  giving.abort()
+  t.match(await world.time.until(given), { code: 'ABORTED', executed: 'no' })
+  t.equal((await world.time.until(patient)).name, 'patient')
+  t.equal(world.got(OP.acquire).length, 1_001)
+  await world.time.until(client.close())
+})
+
+t.test('a client that holds back sends little more than is served, in whole frames, and no retries', async (t) => {
+  const world = new FakeWorld()
+  const client = world.client()
+  await client.ready()
+  let room = 0
+  world.answer = (request) => {
+    if (room === 0) return error('OVERLOADED', 'busy', 100)
+    room--
+    return world.obliging(request)
+  }
+  // It asks for 800 a second, and the member has room for 200.
+  for (let tick = 0; tick < 800; tick++) {
+    room += 2
+    for (let i = 0; i < 8; i++) client.get('n').catch(() => {})
+    await world.time.advance(10)
+  }
+  const sent = world.got(OP.get).filter(({ atMs }) => atMs >= world.time.nowMs - 4_000)
+  t.ok(sent.length >= 4 * 200 && sent.length < 4 * 320, `${sent.length} in four seconds`)
+  t.equal(sent.length, 8 * new Set(sent.map(({ atMs }) => atMs)).size)
+  t.equal(sent.filter(({ attempt }) => attempt > 1).length, 0)
+  await world.time.until(client.close())
+})
+
+t.test('who is held back hears it in the next turn of the loop, by an error that costs no stack trace', async (t) => {
+  const world = new FakeWorld()
+  const client = world.client({ retries: false })
+  const { stackTraceLimit } = Error
+  await client.get('n')
+  world.answer = () => error('OVERLOADED', 'busy', 100)
+  const many = () => Array.from({ length: 200 }, () => failure(client.get('n')))
+  await world.time.until(Promise.all(many()))
+  let turned = false
+  setImmediate(() => {
+    turned = true
+  })
+  const refusal = await Promise.race(many())
+  t.ok(client.stats().heldBack > 100)
+  t.ok(turned, 'or else callers who ask again at once would keep the process from its connections')
+  t.match(refusal, { code: 'OVERLOADED', stack: /^[^\n]*$/ })
+  t.equal(Error.stackTraceLimit, stackTraceLimit, 'other errors keep theirs')
+  await world.time.until(client.close())
+})
+
+t.test('a refusal does not say that nothing was executed while another attempt has no answer', async (t) => {
+  const world = new FakeWorld()
+  const client = world.client({ attemptTimeout: '1s' })
+  world.answer = (request) => {
+    if (request.op !== OP.acquire) return world.obliging(request)
+    return request.attempt === 1 ? null : error('OVERLOADED', 'busy; nothing was executed', 60_000)
+  }
+  t.match(await world.time.until(failure(client.acquire('n'))), {
+    executed: 'unknown',
+    message: 'busy; another attempt may have been executed',
+  })
+  await world.time.until(client.close())
+})

@@ -1,0 +1,93 @@
+/** One endpoint that leads to several members, as a load balancer or a DNS name does, and a proxy that cuts connections. */
+import { once } from 'node:events'
+import { type AddressInfo, createServer, type LookupFunction } from 'node:net'
+import { webSocketDialer } from '@leasehold/client/internals'
+import { OP } from '@leasehold/protocol'
+import t from 'tap'
+import { FakeCluster } from '../support/fake-cluster.js'
+
+const endpoints = [FakeCluster.BALANCER]
+
+t.test('the first connection gets past frozen members behind a load balancer', async (t) => {
+  for (const [frozen, withinMs] of [
+    [1, 2_000],
+    [2, 4_000],
+  ] as const) {
+    const cluster = new FakeCluster(5)
+    for (const member of cluster.members.slice(0, frozen)) member.freeze()
+    const client = cluster.client({ endpoints })
+    await cluster.time.until(client.acquire('n'))
+    t.equal(cluster.time.nowMs, withinMs)
+    for (const member of cluster.members) member.freeze(false)
+    await cluster.time.advance(60_000)
+    t.same(
+      [cluster.dials, cluster.members.flatMap(({ open }) => open).length],
+      [frozen + 1, 1],
+      'the others are closed',
+    )
+    await cluster.time.until(client.close())
+  }
+})
+
+t.test('a wait leaves a member behind a load balancer that freezes or loses its quorum', async (t) => {
+  for (const how of ['freezes', 'loses its quorum']) {
+    const cluster = new FakeCluster(3)
+    cluster.state.hold('n')
+    const client = cluster.client({ endpoints })
+    const waiting = client.acquire('n', { wait: '1m' })
+    await cluster.time.advance(5_000)
+    if (how === 'freezes') cluster.used.freeze()
+    else cluster.used.sendAway('NO_QUORUM')
+    await cluster.time.advance(4_000)
+    t.same([cluster.members[1]!.got(OP.acquire).length, cluster.state.waiting.size], [1, 1], how)
+    cluster.state.free('n')
+    await cluster.time.until(waiting)
+    await cluster.time.until(client.close())
+  }
+})
+
+t.test('waits and watches outlive a proxy that keeps closing their connection', async (t) => {
+  for (const everyMs of [1_500, 60_000]) {
+    const cluster = new FakeCluster(1)
+    const [member] = cluster.members
+    const client = cluster.client()
+    const names = Array.from({ length: 20 }, (_, i) => `n/${i}`)
+    for (const name of names) cluster.state.hold(name)
+    const waiting = Promise.all(names.map((name) => client.acquire(name, { wait: '1h' })))
+    const next = client.watch().next()
+    for (let cuts = 0; cuts < 15; cuts++) {
+      await cluster.time.advance(everyMs)
+      member!.network.cut()
+    }
+    await cluster.time.advance(1_000)
+    t.equal(
+      new Set(member!.got(OP.acquire).map(({ fields }) => fields[0])).size,
+      20,
+      'each is the same request throughout',
+    )
+    for (const name of names) cluster.state.free(name)
+    cluster.state.event('e')
+    await cluster.time.until(Promise.all([waiting, next]), 1_000)
+    await cluster.time.until(client.close())
+  }
+})
+
+t.test('connections to one name go round its addresses, and skip a dead one', async (t) => {
+  const reached: string[] = []
+  let port = 0
+  for (const address of ['127.0.0.2', '127.0.0.4']) {
+    const server = createServer((socket) => {
+      reached.push(address)
+      socket.once('data', () => socket.destroy())
+    })
+    await once(server.listen(port, address), 'listening')
+    port = (server.address() as AddressInfo).port
+    t.teardown(() => server.close())
+  }
+  const all = ['127.0.0.2', '127.0.0.3', '127.0.0.4'].map((address) => ({ address, family: 4 }))
+  const lookup: LookupFunction = (_name, _options, found) => process.nextTick(found, null, all)
+  const dial = webSocketDialer(lookup)
+  for (let i = 0; i < 4; i++)
+    await new Promise((ended) => dial(`http://members.test:${port}`, { opened() {}, message() {}, pong() {}, ended }))
+  t.same(reached, ['127.0.0.2', '127.0.0.4', '127.0.0.2', '127.0.0.4'])
+})

@@ -1,0 +1,270 @@
+import { Deck, type PoolView, type PoolWorker, WORKER as STATE, type WorkerState } from '@leasehold/protocol'
+import { createHttp } from '@leasehold/server/http'
+import type { Clock } from '@leasehold/server/ports'
+import { decode, encode } from '@msgpack/msgpack'
+import t from 'tap'
+import { serve } from '../../support/member.js'
+import { Remembered, realClock, realRandom } from '../../support/real.js'
+import { FakeReplica } from '../support/fake-replica.js'
+import { POOL, WORKER, world } from '../support/pool-fixture.js'
+import { asker, documentOf } from '../support/request.js'
+
+const SPEC = {
+  ...{ shardSize: 4, class: 'stateless', overlapMax: null, workersMax: 100, lookbackMs: 0, forgetMs: 60_000 },
+  ...{ settleMs: 5_000, replacementsMax: 2, workerBytesMax: 48 },
+}
+
+/** A pool of which a fake replica tells. */
+const VIEW: PoolView = {
+  ...{ name: 'ingest', epoch: 1, version: 9, spec: { ...SPEC, class: 'stateless' } },
+  ...{ up: 3, down: 1, waiting: 0, forgotten: 1, frozen: true, tenants: 0 },
+}
+const worker = (id: string, state: WorkerState = STATE.up): PoolWorker => ({
+  ...{ id, zone: 'a', weight: 1, state, place: -1, sinceMs: 0, weightBefore: 0 },
+})
+
+t.test('the contract by example: a pool is set, read, listed and deleted', async (t) => {
+  const { ask } = await world(t)
+  const made = await ask('PUT', '/v1/pools/jobs%2Fingest', {})
+  t.match(made.body, { name: 'jobs/ingest', version: Number, ...SPEC, replayed: false }, 'with defaults for all')
+  const { version } = made.body
+  t.equal(made.headers.get('etag'), `"${version}"`)
+  const whole = { ...SPEC, shardSize: 3, workersMax: 50, lookbackMs: 60_000, forgetMs: 0, settleMs: 0 }
+  const changed = await ask('PUT', '/v1/pools/jobs%2Fingest', whole, { 'idempotency-key': 'k' })
+  t.match(changed.body, { ...whole, replayed: false }, 'every field arrives')
+  const again = await ask('PUT', '/v1/pools/jobs%2Fingest', whole, { 'idempotency-key': 'k' })
+  t.same(again.body, { ...changed.body, replayed: true })
+
+  const read = await ask('GET', '/v1/pools/jobs%2Fingest')
+  const nobody = { up: 0, down: 0, waiting: 0, forgotten: 0 }
+  t.match(read.body, { name: 'jobs/ingest', epoch: Number, version: changed.body.version, ...whole })
+  t.match(read.body, { workers: nobody, frozen: false, tenants: null })
+  t.match(read.body.warnings, [{ kind: 'short', detail: 'a tenant should have 3 workers, and there are 0' }])
+  t.equal(read.headers.get('etag'), `"${changed.body.version}"`)
+  await ask('PUT', '/v1/pools/jobs%2Fother', {})
+  await ask('PUT', '/v1/pools/zebra', { class: 'isolated' })
+  const names = (body: object) => (body as { pools: { name: string }[] }).pools.map(({ name }) => name)
+  const page = await ask('GET', '/v1/pools?prefix=jobs%2F&limit=1')
+  t.same([names(page.body), page.body.next], [['jobs/ingest'], 'jobs/ingest'])
+  const rest = await ask('GET', '/v1/pools?prefix=jobs%2F&limit=1&after=jobs%2Fingest')
+  t.same([names(rest.body), rest.body.next], [['jobs/other'], null])
+
+  const late = await ask('DELETE', '/v1/pools/jobs%2Fingest', undefined, { 'if-match': `"${version}"` })
+  t.match(late, { status: 412, body: { code: 'VERSION_CHANGED' } })
+  t.match(await ask('DELETE', '/v1/pools/jobs%2Fingest'), { status: 200, body: { deleted: true, replayed: false } })
+  for (const path of ['', '/map', '/workers', '/shards', '/shards/t', '/explain/t', '/blast-radius?zone=a'])
+    t.match(await ask('GET', `/v1/pools/jobs%2Fingest${path}`), { status: 404, body: { code: 'POOL_NOT_FOUND' } }, path)
+  t.match(await ask('DELETE', '/v1/pools/jobs%2Fingest'), { status: 404, body: { code: 'POOL_NOT_FOUND' } })
+  const existing = await ask('PUT', '/v1/pools/zebra', {}, { 'if-none-match': '*' })
+  t.match(existing, { status: 412, body: { code: 'VERSION_CHANGED' } })
+})
+
+t.test('a worker joins, checks in and leaves; a second process under its id is refused', async (t) => {
+  const { ask } = await world(t)
+  const url = '/v1/pools/ingest/workers/w1'
+  t.match(await ask('PUT', url), { status: 404, body: { code: 'POOL_NOT_FOUND' } })
+  await ask('PUT', '/v1/pools/ingest', POOL)
+  const joined = await ask('PUT', url, undefined, { 'leasehold-client': 'host-1' })
+  const { token } = joined.body
+  const granted = { pool: 'ingest', worker: 'w1', token, ttlMs: 15_000, remainingMs: 15_000, replayed: false }
+  t.same([joined.status, joined.body], [200, granted])
+  const second = await ask('PUT', url, WORKER)
+  t.match(second, {
+    status: 409,
+    body: { code: 'LEASE_HELD', holder: 'host-1', detail: /^host-1 works as w1 already/ },
+  })
+  t.match(await ask('PUT', url, { token }), { status: 200, body: { token } }, 'its token checks in')
+  const same = { token, zone: 'default', weight: 1, ttlMs: 15_000 }
+  t.match(await ask('PUT', url, same), { status: 200, body: { token } }, 'also with all that it joined with')
+  const heavier = await ask('PUT', url, { token, weight: 2 })
+  t.match(heavier, { status: 409, body: { code: 'POOL_CONFLICT', detail: /joined with weight 1, not 2/ } })
+  const { workers } = (await ask('GET', '/v1/pools/ingest/workers')).body
+  t.match(workers, [{ id: 'w1', zone: 'default', weight: 1, state: 'up', token, principal: 'host-1', ttlMs: 15_000 }])
+
+  const stranger = await ask('DELETE', `${url}?token=999999`)
+  t.match(stranger, { status: 410, body: { code: 'LEASE_LOST', token: 999_999 } })
+  t.match(await ask('DELETE', `${url}?token=${token}`), { status: 200, body: { left: true } })
+  const late = await ask('PUT', url, { token })
+  t.match(late, { status: 410, body: { code: 'LEASE_LOST', token, detail: /Join anew, without a token/ } })
+  await ask('PUT', '/v1/pools/ingest/workers/w2', WORKER)
+  t.match(await ask('DELETE', '/v1/pools/ingest/workers/w2'), { status: 200, body: { left: true } }, 'an operator')
+})
+
+t.test('a shard is what the map says, to whoever computes it', async (t) => {
+  const { ask, staffed } = await world(t)
+  await staffed('ingest', 9, {}, ['a', 'b', 'c'])
+  const { version, workers, policy } = (await ask('GET', '/v1/pools/ingest/map')).body as unknown as {
+    version: number
+    workers: { id: string; zone: string; weight: number; state: string }[]
+    policy: { shardSize: number; replacementsMax: number }
+  }
+  t.match(policy, { ...SPEC, ...POOL })
+  const cards = workers.map((worker) => ({ ...worker, state: STATE[worker.state as 'up'] }))
+  const deck = new Deck(cards, policy.shardSize, policy.replacementsMax)
+  for (const tenant of ['tenant-42', 'a/b', 'ß %2F ?#', '👩‍🚀', ' ', '\u0000', 'a'.repeat(255)]) {
+    const ids = deck.shardOf(tenant).members.map((at) => cards[at]!.id)
+    const { body } = await ask('GET', `/v1/pools/ingest/shards/${encodeURIComponent(tenant)}`)
+    t.same(body, { tenant, workers: ids, version, flags: [], down: [] })
+    const why = await ask('GET', `/v1/pools/ingest/explain/${encodeURIComponent(tenant)}`)
+    t.match(why.body, { tenant, workers: ids, zones: { length: 3 }, deal: { length: 6 } })
+  }
+  const kept = await ask('PUT', '/v1/pools/ingest/shards/t')
+  t.match(kept, { status: 409, body: { code: 'POOL_CONFLICT', detail: /computed from the map/ } })
+  t.match(await ask('GET', '/v1/pools/ingest/shards'), { status: 404, body: { code: 'SHARD_NOT_FOUND' } })
+})
+
+t.test('shards of the isolated class are assigned, listed and freed, until the pool is full', async (t) => {
+  const { ask, staffed } = await world(t)
+  await staffed('state', 6, { class: 'isolated' })
+  const url = '/v1/pools/state/shards'
+  t.match(await ask('GET', `${url}/t0`), { status: 404, body: { code: 'SHARD_NOT_FOUND' } })
+  const first = await ask('PUT', `${url}/t0`, {})
+  t.match(first, { status: 200, body: { tenant: 't0', workers: { length: 4 }, flags: [] } })
+  t.same((await ask('PUT', `${url}/t0`)).body, first.body, 'who has one keeps it')
+  t.match((await ask('GET', `${url}/t0`)).body, first.body)
+  t.match((await ask('GET', '/v1/pools/state/explain/t0')).body, { ...first.body, zones: [], deal: [] })
+  let tenants = 1
+  while ((await ask('PUT', `${url}/t${tenants}`)).status === 200) tenants++
+  const full = await ask('PUT', `${url}/t${tenants}`)
+  t.match(full, { status: 409, body: { code: 'POOL_FULL', detail: /share at most 2/ } })
+  t.match((await ask('GET', '/v1/pools/state')).body, { tenants })
+  const page = await ask('GET', `${url}?limit=1`)
+  t.match(page.body, { shards: [first.body], next: 't0' })
+  t.match((await ask('GET', `${url}?after=t0`)).body, { shards: { length: tenants - 1 }, next: null })
+
+  const resized = await ask('PUT', '/v1/pools/state', { ...POOL, class: 'isolated', shardSize: 3 })
+  t.match(resized, { status: 409, body: { code: 'POOL_CONFLICT', detail: /have shards of 4: free them first/ } })
+  const blast = await ask('GET', `/v1/pools/state/blast-radius?tenant=t0`)
+  t.match(blast.body, { tenants: { sample: tenants - 1, none: 0, all: 0 }, overlap: [{ formula: null }] })
+  await ask('DELETE', `/v1/pools/state/workers/${(first.body.workers as string[])[0]}`)
+  t.match(
+    (await ask('GET', `${url}/t0`)).body,
+    { workers: { length: 3 }, flags: ['vacant'] },
+    'nobody is named who left',
+  )
+  t.match((await ask('GET', '/v1/pools/state')).body.warnings, [{ kind: 'vacant' }])
+  t.same((await ask('DELETE', `${url}/t0`)).body, { freed: true })
+  t.same((await ask('DELETE', `${url}/t0`)).body, { freed: false })
+})
+
+t.test('the blast radius of workers, a zone and a tenant, beside the formula', async (t) => {
+  const { ask, staffed } = await world(t)
+  await staffed('ingest', 12, {}, ['a', 'b', 'c'])
+  const blast = async (query: string) =>
+    (await ask('GET', `/v1/pools/ingest/blast-radius?${query}`)).body as unknown as {
+      lost: string[]
+      tenants: { sample: number; none: number; one: number; some: number; all: number }
+      loss: { workers: number; sample: number; formula: number }[]
+    }
+  const zone = await blast('zone=a&sample=300')
+  t.same(zone.lost, ['w0', 'w3', 'w6', 'w9'])
+  t.match(zone.tenants, { sample: 300, none: 0, all: 0 }, 'nobody has workers of one zone alone')
+  t.equal(zone.tenants.one + zone.tenants.some, 300)
+  t.same((await blast('workers=w1,w2&zone=a&sample=1')).lost, ['w0', 'w1', 'w2', 'w3', 'w6', 'w9'])
+  const tenant = await blast('tenant=tenant-1')
+  t.equal(tenant.tenants.sample, 1_999, 'it is not its own victim')
+  for (const { sample, formula, workers } of tenant.loss)
+    t.ok(Math.abs(sample - formula) < 0.05, `${workers} lost: ${sample}, by the formula ${formula}`)
+})
+
+t.test('whoever renews is served while tenants are counted', async (t) => {
+  const replica = new FakeReplica()
+  const workers = [worker('w0'), worker('w1')]
+  replica.state.pool = () => VIEW
+  replica.state.poolMap = (name) => ({ name, epoch: 1, version: 9, spec: VIEW.spec, clusterMs: 5, workers })
+  let rests = 0
+  let nowMs = 0
+  const clock: Clock = {
+    ...realClock,
+    monotonicMs: () => ++nowMs,
+    soon(task) {
+      rests++
+      realClock.soon(task)
+    },
+  }
+  const telemetry = new Remembered()
+  const app = await createHttp({ replica, clock, random: realRandom, telemetry, info: { version: '0' } })
+  t.teardown(() => app.close())
+  const { body } = await app.inject('/v1/pools/ingest/blast-radius?workers=w0,w0&sample=60')
+  t.match(JSON.parse(body), { lost: ['w0'], tenants: { sample: 60, one: 60 } })
+  t.ok(rests >= 20, `each tenant takes a millisecond here: ${rests} rests`)
+})
+
+t.test('a shard names those who are down', async (t) => {
+  const replica = new FakeReplica()
+  const served = await serve({ replica })
+  t.teardown(() => served.close())
+  const ask = await asker(t, served)
+  const { state } = replica
+  const states = [STATE.up, STATE.down, STATE.up, STATE.forgotten, STATE.up]
+  const workers = states.map((one, i) => worker(`w${i}`, one))
+  state.pool = () => VIEW
+  state.poolMap = (name) => ({ name, epoch: 1, version: 9, spec: VIEW.spec, clusterMs: 5, workers })
+  const { body } = await ask('GET', '/v1/pools/ingest/shards/t')
+  t.same([new Set(body.workers as string[]), body.down], [new Set(['w0', 'w1', 'w2', 'w4']), ['w1']])
+  const { deal } = (await ask('GET', '/v1/pools/ingest/explain/t')).body as { deal: { worker: string; as: string }[] }
+  t.equal(deal.find(({ worker }) => worker === 'w3')?.as, 'forgotten')
+  t.match((await ask('GET', '/v1/pools/ingest')).body.warnings, [
+    { kind: 'frozen', detail: /^1 of 4 workers are down/ },
+  ])
+})
+
+t.test('what some member does not know yet is refused as such', async (t) => {
+  const served = await serve()
+  t.teardown(() => served.close())
+  const ask = await asker(t, served)
+  const url = '/v1/pools/ingest'
+  for (const [method, path, body] of [
+    ['PUT', url, {}],
+    ['DELETE', url, undefined],
+    ['PUT', `${url}/workers/w1`, {}],
+    ['PUT', `${url}/workers/w1`, { token: 1 }],
+    ['DELETE', `${url}/workers/w1`, undefined],
+    ['PUT', `${url}/shards/t`, {}],
+    ['DELETE', `${url}/shards/t`, undefined],
+  ] as const) {
+    const answer = await ask(method, path, body)
+    t.match(answer, { status: 503, body: { code: 'UPGRADE_PENDING', executed: false } }, `${method} ${path}`)
+  }
+})
+
+t.test('MessagePack, both ways; the history has every change of a pool', async (t) => {
+  const { served, ask } = await world(t)
+  const type = 'application/msgpack'
+  const headers = { 'content-type': type, accept: type }
+  const send = async (url: string, body: unknown) => {
+    const answer = await served.app.inject({ method: 'PUT', url, headers, payload: Buffer.from(encode(body)) })
+    return { status: answer.statusCode, type: answer.headers['content-type'], body: decode(answer.rawPayload) }
+  }
+  t.match(await send('/v1/pools/a', { ...POOL, class: 'isolated', shardSize: 1 }), {
+    status: 200,
+    type,
+    body: { name: 'a' },
+  })
+  t.match(await send('/v1/pools/a/workers/w', WORKER), { status: 200, type, body: { worker: 'w' } })
+  t.match(await send('/v1/pools/a/shards/t', {}), { status: 200, type, body: { workers: ['w'] } })
+  await ask('DELETE', '/v1/pools/a/shards/t')
+  await ask('DELETE', '/v1/pools/a/workers/w')
+  await ask('DELETE', '/v1/pools/a')
+  const { events } = (await ask('GET', '/v1/history')).body as { events: { type: string; holder: string }[] }
+  t.same(
+    events.map(({ type, holder }) => `${type} ${holder}`),
+    ['poolSet ', 'workerJoined w', 'shardAssigned t', 'shardFreed t', 'workerLeft w', 'poolDeleted '],
+  )
+})
+
+t.test('the document has all of it', async (t) => {
+  const { served } = await world(t)
+  const paths = Object.entries((await documentOf(served)).paths).filter(([path]) => path.startsWith('/v1/pools'))
+  t.same(Object.fromEntries(paths.map(([path, operations]) => [path, Object.keys(operations).sort().join()])), {
+    '/v1/pools/{name}': 'delete,get,put',
+    '/v1/pools': 'get',
+    '/v1/pools/{name}/map': 'get',
+    '/v1/pools/{name}/workers/{worker}': 'delete,put',
+    '/v1/pools/{name}/workers': 'get',
+    '/v1/pools/{name}/shards/{tenant}': 'delete,get,put',
+    '/v1/pools/{name}/shards': 'get',
+    '/v1/pools/{name}/explain/{tenant}': 'get',
+    '/v1/pools/{name}/blast-radius': 'get',
+  })
+})

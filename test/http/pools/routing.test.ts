@@ -1,0 +1,49 @@
+/** HTTP and the library give a tenant the same workers, in the same order, with and without lookback. */
+import { ShardTable } from '@leasehold/client/internals'
+import { type PoolMap, type PoolView, WORKER, type WorkerState } from '@leasehold/protocol'
+import t from 'tap'
+import { serve } from '../../support/member.js'
+import { poolMap, worker, workers } from '../../support/pool-maps.js'
+import { FakeReplica } from '../support/fake-replica.js'
+import { asker } from '../support/request.js'
+
+const { up, down, forgotten } = WORKER
+const STATES: Readonly<Record<string, (i: number) => WorkerState>> = {
+  'all up': () => up,
+  'most down': (i) => (i % 3 === 0 ? up : down),
+  'some forgotten': (i) => ([up, down, down, forgotten] as const)[i % 4]!,
+}
+const history = {
+  shardSize: { value: 3, untilMs: 59_000 },
+  spares: { value: 0, untilMs: 0 },
+  departures: [{ id: 'gone', zone: 'a', weight: 9, untilMs: 59_000 }],
+}
+
+t.test('the shard of a tenant', async (t) => {
+  let map: PoolMap = poolMap()
+  const replica = new FakeReplica()
+  replica.state.poolMap = () => map
+  replica.state.pool = (): PoolView => ({ ...map, up: 0, down: 0, waiting: 0, forgotten: 0, frozen: false, tenants: 0 })
+  const served = await serve({ replica })
+  t.teardown(() => served.close())
+  const ask = await asker(t, served)
+  for (const [name, stateAt] of Object.entries(STATES)) {
+    const fleet = workers(12).map((_, i) => worker(i, { state: stateAt(i) }))
+    map = poolMap({ version: map.version + 1, spec: { shardSize: 2, lookbackMs: 10_000 }, workers: fleet, history })
+    const table = new ShardTable(map)
+    for (const tenant of ['a', 'b', 'c', 'd', 'e', 'f']) {
+      for (const lookback of [false, true]) {
+        const shard = table.shardOf(tenant, { lookback }, false, map.clusterMs).workers
+        const body = (await ask('GET', `/v1/pools/ingest/shards/${tenant}?lookback=${lookback}`)).body as Record<
+          string,
+          unknown
+        >
+        const expected = [shard, shard.filter(({ state }) => state === 'down')].map((some) => some.map(({ id }) => id))
+        t.same([body.workers, body.down], expected, `${name}, ${tenant}, lookback ${lookback}`)
+      }
+    }
+  }
+  map = poolMap({ spec: { class: 'isolated' } })
+  replica.state.shard = () => [['w0001'], 1, []]
+  t.match(await ask('GET', '/v1/pools/ingest/shards/a?lookback=true'), { status: 409, body: { code: 'POOL_CONFLICT' } })
+})

@@ -1,0 +1,225 @@
+/**
+ * What came and what became of it add up: every request is counted once when it comes and once when it ends, however that is. Over sessions
+ * and over HTTP, on real connections, in front of a replica that answers when the test says so.
+ */
+import { connect } from 'node:net'
+import { ERRORS, encodeCursor, OFFERED, OK, OP, QUEUED, waiterId } from '@leasehold/protocol'
+import { createHttp } from '@leasehold/server/http'
+import { createIntake, type IntakeLimits } from '@leasehold/server/intake'
+import { DISK_LOW } from '@leasehold/server/replica'
+import t, { type Test } from 'tap'
+import { RawSession } from '../support/raw-session.js'
+import { Remembered, realClock, realRandom } from '../support/real.js'
+import { until } from '../support/until.js'
+import { FakeReplica } from './support/fake-replica.js'
+
+const acquire = (seq: number, name: string, waitMs = 0) => [seq, 1, 0, name, 'h', 10_000, waitMs, 0, 0, null]
+const OVERLOADED = ERRORS.OVERLOADED.wire
+
+async function member(t: Test, limits: Partial<IntakeLimits> = {}) {
+  const replica = new FakeReplica()
+  const telemetry = new Remembered()
+  const shared = { replica, clock: realClock, random: realRandom, telemetry }
+  const intake = createIntake({ ...shared, limits })
+  const app = await createHttp({
+    ...shared,
+    intake,
+    info: { version: '0' },
+    limits: { drainMs: 100, graceMs: 50 },
+  })
+  const url = await app.listen({ host: '127.0.0.1', port: 0 })
+  t.teardown(() => app.close())
+  const { requests, refusals } = telemetry
+  let came = 0
+  /** With nothing in flight, these have ended since the last look, and no others have come. */
+  const ended = async (outcomes: string[], causes: string[] = []) => {
+    await until(() => requests.length >= outcomes.length && intake.inFlight + intake.waiting === 0)
+    const told = requests.splice(0).map(([op, outcome, reason]) => [op, outcome, reason].filter(Boolean).join(' '))
+    t.same(told.sort(), outcomes.sort())
+    t.equal(telemetry.came - came, outcomes.length, 'as many have come')
+    t.same(
+      refusals
+        .splice(0)
+        .map((refusal) => refusal.join(' '))
+        .sort(),
+      causes.sort(),
+    )
+    came = telemetry.came
+  }
+  const put = (body: object, init: RequestInit = {}) =>
+    fetch(`${url}/v1/leases/a`, {
+      method: 'PUT',
+      body: JSON.stringify({ holder: 'h', ...body }),
+      ...init,
+      headers: { 'content-type': 'application/json', ...init.headers },
+    }).then(
+      async (response) => ((await response.json()) as { code?: string }).code ?? response.status,
+      () => 'gone',
+    )
+  const session = (n = 1) => RawSession.connect(url, 'billing', `${n}`.repeat(32))
+  const submitted = (count: number) => until(() => replica.submitted.length === count)
+  const arrived = (count: number) => until(() => telemetry.came - came === count)
+  return { replica, telemetry, intake, url, port: Number(new URL(url).port), ended, arrived, put, session, submitted }
+}
+
+t.test('what is served or refused by the state', async (t) => {
+  const { replica, session, put, url, ended } = await member(t)
+  const one = await session()
+  await Promise.all([one.send(OP.acquire, acquire(1, 'a')).last, one.send(OP.time, []).last])
+  t.equal(await put({}), 200)
+  t.equal((await fetch(`${url}/v1/leases/nobody`)).status, 404)
+  replica.respond = () => ({ code: ERRORS.LEASE_HELD.wire, fields: ['x', 1, null, false] })
+  await one.send(OP.acquire, acquire(2, 'a')).last
+  await ended(['acquire ok', 'time ok', 'acquire ok', 'get refused LEASE_NOT_FOUND', 'acquire refused LEASE_HELD'])
+})
+
+t.test('what nobody can understand, and what is no unit of work', async (t) => {
+  const { session, put, url, ended } = await member(t)
+  const one = await session()
+  await Promise.all([one.send(OP.renew, ['a', 0]).last, one.send(99 as typeof OP.get, []).last])
+  t.equal(await put({ ttlMs: 1 }), 'INVALID_ARGUMENT')
+  t.equal((await fetch(`${url}/nowhere`)).status, 404)
+  t.equal((await fetch(`${url}/healthz`)).status, 200)
+  await ended([
+    'renew refused INVALID_ARGUMENT',
+    'unknown refused INVALID_ARGUMENT',
+    'acquire refused INVALID_ARGUMENT',
+    'none refused ROUTE_NOT_FOUND',
+  ])
+})
+
+t.test('what is refused by its header: too late, too much, too much of one client', async (t) => {
+  const { replica, intake, session, put, ended } = await member(t, { inFlightPerLaneMax: 2 })
+  replica.respond = () => null
+  const one = await session()
+  await one.send(OP.renew, ['a', 7], 1, 0).last
+  await ended(['renew failed OVERLOADED'], ['renew deadline'])
+
+  const sent = [1, 2, 3].map((seq) => one.send(OP.renew, ['a', seq]).last)
+  t.match(await sent[2], { code: OVERLOADED })
+  for (const at of [0, 1]) replica.answer(OK, [7, 10_000, 10_000, false, 'h'], at)
+  await Promise.all(sent)
+  await ended(['renew ok', 'renew ok', 'renew failed OVERLOADED'], ['renew bound'])
+
+  for (const cause of ['busy', 'share', 'late'] as const) {
+    intake.gate.judge = () => cause
+    t.match(await one.send(OP.acquire, acquire(1, 'a')).last, { code: OVERLOADED })
+    t.equal(await put({}), 'OVERLOADED')
+    const counted = `acquire ${cause === 'late' ? 'deadline' : cause}`
+    await ended(['acquire failed OVERLOADED', 'acquire failed OVERLOADED'], [counted, counted])
+  }
+})
+
+t.test('what is let in and refused later: in the queue, after its deadline, for want of room on disks', async (t) => {
+  const { replica, session, put, ended, submitted } = await member(t)
+  const one = await session()
+  for (const [detail, cause] of [
+    ['full', 'busy'],
+    [DISK_LOW, 'disk'],
+  ]) {
+    replica.respond = () => ({ code: OVERLOADED, fields: [detail, 5] })
+    await one.send(OP.renew, ['a', 7]).last
+    t.equal(await put({}), 'OVERLOADED')
+    await ended(['renew failed OVERLOADED', 'acquire failed OVERLOADED'], [`renew ${cause}`, `acquire ${cause}`])
+  }
+  replica.respond = () => null
+  replica.submitted.length = 0
+  const late = one.send(OP.renew, ['a', 7], 1, 1).last
+  await submitted(1)
+  await until(() => realClock.monotonicMs() > replica.submitted[0]!.deadlineMs)
+  replica.answer(OVERLOADED, ['late', 5])
+  await late
+  await ended(['renew failed OVERLOADED'], ['renew deadline'])
+})
+
+t.test('what nobody waits for any more, since its connection is gone', async (t) => {
+  const { replica, telemetry, session, put, port, ended, arrived, submitted } = await member(t)
+  replica.respond = () => null
+  const one = await session()
+  one.send(OP.renew, ['a', 7])
+  one.send(OP.acquire, acquire(1, 'a', 60_000))
+  await submitted(2)
+  replica.answer(QUEUED, [waiterId(1)])
+  one.terminate()
+  await ended(['renew gone', 'acquire gone'])
+
+  const leaving = new AbortController()
+  const left = put({}, { signal: leaving.signal })
+  await submitted(3)
+  leaving.abort()
+  t.equal(await left, 'gone')
+  await ended(['acquire gone'])
+
+  // Reads that wait for the barrier, one behind the other on a connection; and a body that never comes.
+  const passes: (() => void)[] = []
+  replica.barrier = () => new Promise((resolve) => passes.push(resolve))
+  const read = 'GET /v1/leases/a HTTP/1.1\r\nHost: localhost\r\n\r\n'
+  const half =
+    'PUT /v1/leases/a HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: 99\r\n\r\n{'
+  for (const [bytes, outcomes] of [
+    [read + read, ['get gone', 'get gone']],
+    [half, ['acquire gone']],
+  ] as const) {
+    const before = replica.barriers
+    const socket = connect(port, '127.0.0.1').on('error', () => {})
+    socket.write(bytes)
+    if (bytes === half) await arrived(1)
+    else await until(() => replica.barriers === before + 2)
+    socket.destroy()
+    await until(() => telemetry.requests.length === outcomes.length)
+    // What was told of is not told again.
+    for (const pass of passes.splice(0)) pass()
+    await ended([...outcomes])
+  }
+})
+
+t.test('acquires that stand in a queue, however they leave it', async (t) => {
+  const { replica, session, ended, submitted } = await member(t)
+  replica.respond = () => null
+  const one = await session()
+  const wait = async (seq: number, attempt = 1) => {
+    const count = replica.submitted.length
+    const request = one.send(OP.acquire, acquire(seq, 'a', 60_000), attempt)
+    await submitted(count + 1)
+    replica.answer(QUEUED, [waiterId(seq)])
+    await request.first
+    return request
+  }
+  const offered = await wait(1)
+  replica.answer(OFFERED, [8, 3_000, 10_000, false])
+  await offered.last
+  await ended(['acquire offered'])
+
+  await wait(2)
+  await wait(2, 2)
+  const cancel = one.send(OP.cancelWait, [2]).last
+  await submitted(4)
+  replica.answer(OK, [])
+  await cancel
+  await ended(['acquire gone', 'acquire gone', 'cancelWait ok'])
+})
+
+t.test('watches, also those that end before they have begun', async (t) => {
+  const { replica, session, ended } = await member(t)
+  const one = await session()
+  await one.send(OP.watch, ['', null]).last
+  await ended(['watch ok'])
+  replica.barrier = () => new Promise(() => {})
+  one.send(OP.watch, ['', encodeCursor(replica.status.clusterId, 9)])
+  await until(() => replica.barriers > 0)
+  one.terminate()
+  await ended(['watch gone'])
+})
+
+t.test('what comes while the member shuts down', async (t) => {
+  const { intake, session, put, url, ended } = await member(t)
+  const one = await session()
+  intake.drain()
+  t.match(await one.send(OP.renew, ['a', 7]).last, { code: ERRORS.SHUTTING_DOWN.wire })
+  t.equal(await put({}), 'SHUTTING_DOWN')
+  t.equal((await fetch(`${url}/v1/leases/a`)).status, 503)
+  await ended(
+    ['renew failed SHUTTING_DOWN', 'acquire failed SHUTTING_DOWN', 'get failed SHUTTING_DOWN'],
+    ['renew stopping', 'acquire stopping', 'read stopping'],
+  )
+})

@@ -1,0 +1,130 @@
+/** Thousands who want a session at once: they are let in one after the other, and whoever is here already does not wait for them. */
+import { EventEmitter } from 'node:events'
+import type { IncomingMessage } from 'node:http'
+import { connect, type Socket } from 'node:net'
+import { LINE_HEADER, OP } from '@leasehold/protocol'
+import { HTTP_LIMITS, type HttpLimits } from '@leasehold/server/http'
+import t, { type Test } from 'tap'
+import { Line } from '#server/http/connection/upgrade-queue.js'
+import { serve } from '../support/member.js'
+import { RawSession } from '../support/raw-session.js'
+import { Remembered } from '../support/real.js'
+import { until } from '../support/until.js'
+import { VirtualClock } from '../support/virtual-clock.js'
+
+class FakeSocket extends EventEmitter {
+  readonly written: string[] = []
+  destroyed = false
+  write(text: string): void {
+    this.written.push(text)
+  }
+  destroy(): void {
+    this.destroyed = true
+  }
+}
+
+/** Opening a session takes `openMs`. */
+function line(limits: Partial<HttpLimits> = {}, openMs = 2) {
+  const clock = new VirtualClock()
+  const telemetry = new Remembered()
+  const door = new Line(clock, telemetry, { ...HTTP_LIMITS, ...limits })
+  const opened: number[] = []
+  const sockets: FakeSocket[] = []
+  const come = (count: number, headers = {}) => {
+    for (let i = 0; i < count; i++) {
+      const [socket, number] = [new FakeSocket(), sockets.length]
+      sockets.push(socket)
+      door.enter({ headers } as IncomingMessage, socket as unknown as Socket, () => {
+        opened.push(number)
+        clock.setMonotonic(clock.monotonicMs() + openMs)
+      })
+    }
+  }
+  return { clock, telemetry, door, opened, sockets, come }
+}
+
+t.test('one is let in at once, a crowd in turns of some milliseconds, in the order in which it came', async (t) => {
+  const { clock, door, opened, come } = line({ lineServeMs: 5 })
+  come(1)
+  t.same(opened, [0])
+  come(7)
+  t.same([opened, door.length], [[0], 7], 'the rest of this turn is for those who are here')
+  const turns: number[] = []
+  const { soon } = clock
+  clock.soon = (task) => {
+    turns.push(opened.length)
+    soon.call(clock, task)
+  }
+  clock.runSoon()
+  t.same(opened, [0, 1, 2, 3, 4, 5, 6, 7])
+  t.same(turns, [4, 7, 8])
+})
+
+t.test('who has left is not let in, and nothing of him stays', async (t) => {
+  const { clock, door, opened, sockets, come } = line()
+  come(5)
+  for (const [i, event] of ['error', 'end', 'close'].entries()) sockets[i + 1]!.emit(event, new Error('gone'))
+  t.equal(door.length, 1)
+  clock.runSoon()
+  t.same(opened, [0, 4])
+  t.ok(sockets.slice(1, 4).every(({ destroyed }) => destroyed))
+  t.same(sockets[4]!.eventNames(), [], 'the next one to have it hears of its end alone')
+})
+
+t.test('who waits for long is told so, again and again, where he understands it', async (t) => {
+  const { clock, telemetry, sockets, come } = line({ lineLong: 3, lineSoonMs: 1_000, lineAgainMs: 5_000, lineWords: 2 })
+  clock.soon = () => {}
+  come(1)
+  come(5, { [LINE_HEADER]: '1' })
+  come(1)
+  const words = () => sockets.slice(1).map(({ written }) => written.length)
+  t.same(words(), [0, 0, 0, 1, 1, 0], 'behind many others at once')
+  clock.advance(1_000)
+  t.same(words(), [1, 1, 0, 1, 1, 0], 'few at a time')
+  t.equal(telemetry.gauges.get('sessions_in_line'), 6)
+  clock.advance(1_000)
+  t.same(words(), [1, 1, 1, 1, 1, 0])
+  clock.advance(5_000)
+  t.same(words(), [2, 2, 2, 2, 2, 0])
+  t.equal(sockets[1]!.written[0], 'HTTP/1.1 102 Processing\r\n\r\n')
+})
+
+t.test('a member that shuts down sends them away', async (t) => {
+  const { clock, door, opened, sockets, come } = line()
+  come(3)
+  door.close()
+  come(1)
+  clock.runSoon()
+  t.same(opened, [0])
+  t.same(
+    sockets.map(({ destroyed }) => destroyed),
+    [false, true, true, true],
+  )
+  t.equal(clock.timers, 0)
+})
+
+/** Sends the beginning of a handshake, and leaves. */
+function knock(port: number): Promise<void> {
+  const socket = connect(port, '127.0.0.1')
+  socket.on('error', () => {})
+  socket.write(
+    'GET /v1/session HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\n' +
+      'Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n',
+    () => socket.destroy(),
+  )
+  return new Promise((resolve) => socket.once('close', () => resolve()))
+}
+
+t.test('a real crowd comes in, whoever of it leaves', async (t: Test) => {
+  const served = await serve()
+  t.teardown(() => served.close())
+  const ids = Array.from({ length: 60 }, (_, i) => `${i}`.padStart(32, '0'))
+  const [sessions] = await Promise.all([
+    Promise.all(ids.map((id) => RawSession.connect(served.url, 'crowd', id))),
+    ...ids.map(() => knock(served.port)),
+  ])
+  const replies = await Promise.all(sessions.map((session) => session.send(OP.time, []).last))
+  t.equal(replies.length, 60)
+  await until(() => served.telemetry.gauges.get('sessions') === 60)
+  for (const session of sessions) session.terminate()
+})

@@ -1,0 +1,101 @@
+/** What holds of the gate after any history of loads, processors and disks. */
+import assert from 'node:assert/strict'
+import { CRITICALITY, OP } from '@leasehold/protocol'
+import t from 'tap'
+import { GATE } from '#server/intake/limits.js'
+import fc from '../support/fast-check.js'
+import { GateWorld } from './simulated-load.js'
+
+/** The member can do 2,000 a second. */
+const WELL = { changeMs: 0.5, flushMs: 1 }
+const CAPACITY = 1_000 / WELL.changeMs
+const RUNS = { numRuns: 40 }
+
+const histories = fc.array(
+  fc.record({
+    seconds: fc.constantFrom(0.1, 0.5, 2, 5),
+    times: fc.constantFrom(0.01, 0.5, 1, 2, 10),
+    principals: fc.constantFrom(1, 2, 12),
+    changeMs: fc.constantFrom(0.25, 0.5, 1.5),
+    flushMs: fc.constantFrom(1, 30, 200),
+  }),
+  { minLength: 1, maxLength: 5 },
+)
+type History = typeof histories extends fc.Arbitrary<infer T> ? T : never
+
+const loadOf = (times: number, principals: number) =>
+  Array.from({ length: principals }, (_, i) => ({ perS: (times * CAPACITY) / principals, principal: `p${i}` }))
+
+/** A member that is well again after it. `each` is called after each step. */
+function after(history: History, each: (world: GateWorld) => void = () => {}): GateWorld {
+  const world = new GateWorld({ ...WELL, refusalMs: 0.005, batchCommands: 384, queuedMsMax: GATE.queuedMsMax })
+  for (const { principal } of loadOf(1, 12)) world.gate.join(principal)
+  for (const { seconds, times, principals, ...member } of history) {
+    Object.assign(world, member).run(seconds, loadOf(times, principals))
+    each(world)
+  }
+  return Object.assign(world, WELL)
+}
+
+t.test(
+  'the limit stays within its bounds, renewals and releases pass, and who matters more is never worse off',
+  async () => {
+    const check = ({ gate }: GateWorld) => {
+      assert(gate.limit >= GATE.inFlightMin && gate.limit <= GATE.inFlightMax, `a limit of ${gate.limit}`)
+      for (const op of [OP.renew, OP.release]) assert.equal(gate.glance(op, 1, CRITICALITY.sheddable, 'p0', 1), null)
+      const passes = [CRITICALITY.sheddable, CRITICALITY.default, CRITICALITY.critical].map(
+        (criticality) => gate.glance(OP.acquire, 1, criticality, 'p0', 10_000) === null,
+      )
+      assert.deepEqual(passes, passes.toSorted())
+    }
+    fc.assert(
+      fc.property(histories, (history) => void after(history, check)),
+      RUNS,
+    )
+  },
+)
+
+t.test('ten seconds after anything, nothing is refused at 0.8 of what the member can do', async () => {
+  fc.assert(
+    fc.property(histories, fc.constantFrom(1, 12), (history, principals) => {
+      const world = after(history)
+      world.run(10, loadOf(0.8, principals))
+      assert.equal(world.run(2, loadOf(0.8, principals)).refused, 0)
+    }),
+    RUNS,
+  )
+})
+
+t.test('and offered five times as much, it serves four fifths of what it can in time', async () => {
+  fc.assert(
+    fc.property(histories, fc.constantFrom(1, 12), (history, principals) => {
+      const world = after(history)
+      world.run(10, loadOf(5, principals))
+      const { inTimePerS } = world.run(4, loadOf(5, principals))
+      assert(inTimePerS >= 0.8 * CAPACITY, `${inTimePerS} a second`)
+    }),
+    RUNS,
+  )
+})
+
+t.test('a load that was served before a slow moment is served again after it, however uneven it is', async () => {
+  const shapes = fc.record({
+    perS: fc.constantFrom(300, 3_000, 9_000),
+    burst: fc.constantFrom(1, 100, 1_000),
+    others: fc.constantFrom(0, 1, 20),
+    othersPerS: fc.constantFrom(100, 1_000, 4_000),
+    flushMs: fc.constantFrom(1, 15, 60),
+    slowS: fc.constantFrom(1, 5),
+  })
+  const property = fc.property(shapes, ({ perS, burst, others, othersPerS, flushMs, slowS }) => {
+    const changeMs = 0.04
+    const load = [{ perS, burst, principal: 'large' }, ...loadOf(othersPerS / CAPACITY, others)]
+    const world = new GateWorld({ changeMs, batchCommands: 2_048, queuedMsMax: GATE.queuedMsMax })
+    for (const { principal } of load) world.gate.join(principal)
+    assert.equal(world.run(2, load).refused, 0, 'before')
+    Object.assign(world, { changeMs: 25 * changeMs }).run(slowS, load)
+    Object.assign(world, { changeMs, flushMs }).run(10, load)
+    assert.equal(world.run(4, load).refused, 0)
+  })
+  fc.assert(property, RUNS)
+})

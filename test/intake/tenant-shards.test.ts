@@ -1,0 +1,68 @@
+import { deckOf, type PoolMap, type PoolView, type ShardFields, WORKER } from '@leasehold/protocol'
+import { TenantShards } from '@leasehold/server/intake'
+import t from 'tap'
+import { EmptyState } from '../support/empty-state.js'
+import { poolMap, worker, workers } from '../support/pool-maps.js'
+
+class State extends EmptyState {
+  readonly maps = new Map<string, PoolMap>()
+  looks = 0
+  override poolMap = (name: string) => {
+    this.looks++
+    return this.maps.get(name) ?? null
+  }
+  override pool = (name: string): PoolView | null => {
+    const map = this.maps.get(name)
+    if (map === undefined) return null
+    const forgotten = map.workers.filter(({ state }) => state === WORKER.forgotten).length
+    return { ...map, up: 0, down: 0, waiting: 0, forgotten, frozen: false, tenants: 0 }
+  }
+  override shard = (_: string, tenant: string): ShardFields | null =>
+    tenant === 'a' ? [['w1', ''], 9, ['vacant']] : null
+}
+
+t.test('a member deals as every client does, by the pool as it is now', async (t) => {
+  const state = new State()
+  const shards = new TenantShards({ state })
+  const dealt = (map: PoolMap, tenant: string) =>
+    deckOf(map)
+      .shardOf(tenant)
+      .members.map((at) => map.workers[at]!.id)
+  const holds = (map: PoolMap) => {
+    state.maps.set('ingest', map)
+    for (const tenant of ['x', 'y', 'z', 'ä b']) {
+      t.same(shards.find({ name: 'ingest', tenant }), [dealt(map, tenant), map.version, []])
+    }
+  }
+  holds(poolMap())
+  t.equal(state.looks, 1, 'what deals need is made once')
+  const gone = dealt(poolMap(), 'x')[0]!
+  holds(poolMap({ workers: workers(12).map((one) => (one.id === gone ? { ...one, state: WORKER.forgotten } : one)) }))
+  holds(poolMap({ version: 10, workers: workers(8) }))
+  holds(poolMap({ epoch: 20, version: 20, workers: workers(7) }))
+  state.maps.set('ingest', poolMap({ workers: [...workers(3, { zone: 'a' }), worker(3, { zone: 'b' })] }))
+  t.same(shards.find({ name: 'ingest', tenant: 'x' })[2], ['uneven'])
+  state.maps.set('ingest', poolMap({ version: 30, workers: workers(2) }))
+  t.same(shards.find({ name: 'ingest', tenant: 'x' })[2], ['short'])
+})
+
+t.test('shards that are kept are told as they are; what is not there is refused by name', async (t) => {
+  const state = new State()
+  const shards = new TenantShards({ state })
+  t.throws(() => shards.find({ name: 'ingest', tenant: 'a' }), { code: 'POOL_NOT_FOUND' })
+  state.maps.set('ingest', poolMap({ spec: { class: 'isolated' } }))
+  t.same(shards.find({ name: 'ingest', tenant: 'a' }), [['w1', ''], 9, ['vacant']])
+  t.throws(() => shards.find({ name: 'ingest', tenant: 'b' }), { code: 'SHARD_NOT_FOUND' })
+})
+
+t.test('it keeps what deals need of the last few pools alone', async (t) => {
+  const state = new State()
+  const shards = new TenantShards({ state })
+  const names = Array.from({ length: 65 }, (_, i) => `p${i}`)
+  for (const name of names) state.maps.set(name, poolMap({ name }))
+  for (const name of names) shards.find({ name, tenant: 'x' })
+  shards.find({ name: 'p64', tenant: 'x' })
+  t.equal(state.looks, 65)
+  shards.find({ name: 'p0', tenant: 'x' })
+  t.equal(state.looks, 66)
+})

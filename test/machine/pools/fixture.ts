@@ -1,0 +1,141 @@
+/** A machine with pools as tests like to speak of them: workers that check in, crash, leave and come back. */
+import {
+  checkPoolSpec,
+  deckOf,
+  FORMATS,
+  INTERNAL_OP,
+  OK,
+  OP,
+  type PoolCommand,
+  type PoolMap,
+  type PoolSpec,
+  type PoolView,
+  type Reply,
+  WORKER,
+} from '@leasehold/protocol'
+import type { MachineLimits } from '@leasehold/server/machine'
+import { admitRun, beat, Driver } from '../driver.js'
+
+export const POOL = 'ingest'
+export const TTL_MS = 10_000
+const principal = 'p'
+
+type Command<Op extends PoolCommand['op']> = Extract<PoolCommand, { readonly op: Op }>
+
+export const setPool = (spec: Partial<PoolSpec> = {}, more: Partial<Command<typeof OP.poolSet>> = {}) => {
+  const command: Command<typeof OP.poolSet> = {
+    ...{ op: OP.poolSet, principal, name: POOL, spec: checkPoolSpec(spec), request: null },
+    ...more,
+  }
+  return command
+}
+export const join = (worker: string, more: Partial<Command<typeof OP.workerJoin>> = {}) => {
+  const command: Command<typeof OP.workerJoin> = {
+    ...{ op: OP.workerJoin, principal, name: POOL, worker, zone: 'a', weight: 1, ttlMs: TTL_MS, request: null },
+    ...more,
+  }
+  return command
+}
+export const checkIn = (worker: string, token: number): PoolCommand => {
+  return { op: OP.workerCheckIn, principal, name: POOL, worker, token }
+}
+export const leave = (worker: string, token: number): PoolCommand => {
+  return { op: OP.workerLeave, principal, name: POOL, worker, token }
+}
+export const dispose = (worker: string, token: number): PoolCommand => {
+  return { op: OP.workerLeave, principal, name: POOL, worker, token, disposed: true }
+}
+export const assign = (tenant: string): PoolCommand => {
+  return { op: OP.shardAssign, principal, name: POOL, tenant, request: null }
+}
+export const free = (tenant: string): PoolCommand => {
+  return { op: OP.shardFree, principal, name: POOL, tenant, request: null }
+}
+
+export class PoolWorld extends Driver {
+  nowMs = 10_000
+  /** Of the workers that join from now on. */
+  ttlMs = TTL_MS
+  /** Tokens of those who check in. */
+  readonly alive = new Map<string, number>()
+
+  constructor(spec: Partial<PoolSpec> = {}, limits: Partial<MachineLimits> = {}, format = FORMATS.max) {
+    super(limits)
+    const configuration = { voters: ['n1@d'], outgoing: [], learners: [], addresses: { 'n1@d': 'n1:7421' } }
+    this.at(this.nowMs, { op: INTERNAL_OP.configure, configuration })
+    this.upgrade(format)
+    this.do(setPool(spec))
+  }
+
+  /** The only member restarts with a version that knows this format. */
+  upgrade(format: number): void {
+    this.at(this.nowMs, admitRun('n1', undefined, format))
+  }
+
+  do(command: PoolCommand): Reply {
+    return this.ask(this.nowMs, command)
+  }
+
+  join(worker: string, zone = 'a', weight = 1): void {
+    const reply = this.do(join(worker, { zone, weight, ttlMs: this.ttlMs }))
+    if (reply.code !== OK) throw new Error(`${worker} did not join: ${reply.fields[0]}`)
+    this.alive.set(worker, reply.fields[0] as number)
+  }
+
+  /** It does not check in any more, and nobody is told. */
+  crash(worker: string): void {
+    this.alive.delete(worker)
+  }
+
+  leave(worker: string): void {
+    this.do(leave(worker, this.alive.get(worker)!))
+    this.alive.delete(worker)
+  }
+
+  /** What `await using` does if leave() was not called. */
+  dispose(worker: string): void {
+    this.do(dispose(worker, this.alive.get(worker)!))
+    this.alive.delete(worker)
+  }
+
+  /** Time goes by, second by second, with everybody at work. `each` is called after each of them. */
+  pass(ms: number, each: () => void = () => {}): void {
+    const endMs = this.nowMs + ms
+    while (this.nowMs < endMs) {
+      this.nowMs = Math.min(endMs, this.nowMs + 1_000)
+      const due = Math.round(this.nowMs / 1_000) % 3 === 0
+      const checks = due ? [...this.alive].map(([worker, token]) => checkIn(worker, token)) : [beat]
+      this.at(this.nowMs, ...checks)
+      each()
+    }
+  }
+
+  /** Advances time in one step, which must be shorter than the ttl, and checks every live worker in. */
+  step(ms: number): void {
+    this.nowMs += ms
+    this.at(this.nowMs, beat, ...[...this.alive].map(([worker, token]) => checkIn(worker, token)))
+  }
+
+  get view(): PoolView {
+    return this.machine.pool(POOL)!
+  }
+  get map(): PoolMap {
+    return this.machine.poolMap(POOL)!
+  }
+
+  stateOf(worker: string): string | undefined {
+    const state = this.map.workers.find(({ id }) => id === worker)?.state
+    return Object.entries(WORKER).find(([, one]) => one === state)?.[0]
+  }
+
+  /** The shards of many, by one deck. */
+  shards(tenants: readonly string[]): Map<string, string[]> {
+    const { map } = this
+    const deck = deckOf(map)
+    return new Map(tenants.map((one) => [one, deck.shardOf(one).members.map((at) => map.workers[at]!.id)]))
+  }
+
+  shard(tenant: string): string[] {
+    return this.shards([tenant]).get(tenant)!
+  }
+}

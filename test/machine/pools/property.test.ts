@@ -1,0 +1,124 @@
+/**
+ * Lives of pools, at random: a machine that was loaded from disk at any moment does what the others do, to the last row, and what a pool promises holds
+ * after each entry.
+ */
+import assert from 'node:assert/strict'
+import { type Command, LIMITS, OK, WORKER } from '@leasehold/protocol'
+import type { Applied } from '@leasehold/server/machine'
+import t from 'tap'
+import fc from '../../support/fast-check.js'
+import { admitRun, beat, reloaded, stored } from '../driver.js'
+import { assign, checkIn, dispose, free, join, leave, POOL, PoolWorld, setPool, TTL_MS } from './fixture.js'
+
+/** A second pool, that wants to be looked at as well. */
+const OTHER = 'other'
+
+const step = fc.record({
+  kind: fc.constantFrom(
+    'join',
+    'join',
+    'join',
+    'checkIn',
+    'checkIn',
+    'leave',
+    'dispose',
+    'upgrade',
+    'assign',
+    'free',
+    'set',
+    'beat',
+    'reload',
+  ),
+  worker: fc.nat(11),
+  zone: fc.constantFrom('a', 'b', 'c'),
+  weight: fc.constantFrom(1, 1, 3),
+  afterMs: fc.constantFrom(0, 1, 90, 500, 1_000, 4_000, 11_000, 70_000, 3_700_000),
+  newTerm: fc.boolean(),
+  elsewhere: fc.boolean(),
+})
+const spec = fc.record({
+  class: fc.constantFrom('stateless' as const, 'isolated' as const),
+  shardSize: fc.integer({ min: 1, max: 4 }),
+  workersMax: fc.constantFrom(4, 8, 100),
+  replacementsMax: fc.nat(2),
+  forgetMs: fc.constantFrom(0, 1_000, 60_000),
+  settleMs: fc.constantFrom(0, 300, 5_000),
+  lookbackMs: fc.constantFrom(0, 20_000),
+})
+
+t.test('who was started anew never parts ways, and every map is whole', async (t) => {
+  const sweeps = fc.constantFrom(1, 256)
+  const property = fc.property(
+    spec,
+    sweeps,
+    fc.constantFrom(3, 4),
+    fc.array(step, { maxLength: 60, size: 'max' }),
+    (given, sweepPerEntryMax, format, steps) => {
+      const limits = { sweepPerEntryMax }
+      const w = new PoolWorld(given, limits, format)
+      w.do(setPool(given, { name: OTHER }))
+      let other = reloaded(w.machine, limits)
+      const tokens = new Map<string, number>()
+      let nonEmpty = false
+      for (const { kind, worker, zone, weight, afterMs, newTerm, elsewhere } of steps) {
+        const id = `w${worker}`
+        if (kind === 'reload') {
+          other = reloaded(other, limits)
+          continue
+        }
+        const commands: Record<string, () => Command> = {
+          upgrade: () => admitRun('n1', undefined, 4),
+          dispose: () => (w.machine.format < 4 ? leave : dispose)(id, tokens.get(id) ?? 1),
+          join: () => join(id, { zone, weight }),
+          checkIn: () => checkIn(id, tokens.get(id) ?? 1),
+          leave: () => leave(id, tokens.get(id) ?? 0),
+          assign: () => assign(`t${worker}`),
+          free: () => free(`t${worker}`),
+          set: () => setPool({ ...given, settleMs: worker * 100 }),
+          beat: () => beat,
+        }
+        w.nowMs += afterMs
+        if (newTerm && afterMs >= 1_000) w.term++
+        const command = commands[kind]!()
+        const there = elsewhere && 'name' in command
+        const entry = w.entry(w.nowMs, [there ? { ...command, name: OTHER } : command])
+        const applied: Applied = w.machine.apply(entry)
+        assert.deepEqual(other.apply(entry), applied)
+        assert.deepEqual(stored(other), stored(w.machine))
+        assert.deepEqual(other.poolMap(POOL), w.map)
+        assert.equal(other.timed, w.machine.timed)
+        if (kind === 'join' && !there && applied.replies[0]!.code === OK)
+          tokens.set(id, applied.replies[0]!.fields[0] as number)
+        const { workers, spec: now } = w.map
+        assert.ok(workers.length <= now.workersMax, 'it fits its frame')
+        const serving = workers.filter(({ state }) => state !== WORKER.forgotten).length
+        assert.ok(serving > 0 || !nonEmpty, 'it is never empty again')
+        nonEmpty ||= serving > 0
+        const places = workers.filter(({ place }) => place >= 0).map(({ place }) => place)
+        assert.equal(new Set(places).size, places.length, 'a place has one worker')
+        assert.ok(places.every((place) => place < now.workersMax))
+        assert.equal(places.length, now.class === 'isolated' ? workers.length : 0)
+      }
+    },
+  )
+  t.doesNotThrow(() => fc.assert(property, { numRuns: 100 }))
+})
+
+t.test('an end that the horizon holds back comes at the same entry for all', async (t) => {
+  const w = new PoolWorld({ settleMs: 0 })
+  w.join('w1')
+  w.join('w2')
+  w.term++
+  w.nowMs += TTL_MS + 5
+  w.at(w.nowMs, beat)
+  t.equal(w.stateOf('w1'), 'up', 'a new leader gives them a second')
+  w.nowMs += LIMITS.holdMs - 1
+  w.at(w.nowMs, beat)
+  t.equal(w.stateOf('w1'), 'up')
+  const other = reloaded(w.machine)
+  const entry = w.entry(w.nowMs + 1, [beat])
+  w.machine.apply(entry)
+  other.apply(entry)
+  t.equal(w.stateOf('w1'), 'down')
+  t.same(stored(other), stored(w.machine))
+})

@@ -1,0 +1,79 @@
+import t from 'tap'
+import { Rounds } from '#server/member/coalesced-timers.js'
+import { VirtualClock } from '../support/virtual-clock.js'
+
+function world() {
+  const clock = new VirtualClock({ monotonicMs: 0 })
+  let wakes = 0
+  const after = (delayMs: number, task: () => void) =>
+    clock.after(delayMs, () => {
+      wakes++
+      task()
+    })
+  const rounds = new Rounds({ nowMs: () => clock.monotonicMs(), after })
+  const every = (periodMs: number, lateMs?: number) => {
+    const at: number[] = []
+    return { at, stop: rounds.every(periodMs, () => at.push(clock.monotonicMs()), lateMs) }
+  }
+  return { clock, rounds, every, wakes: () => wakes }
+}
+
+t.test('what may wait is done when the process wakes up anyway', async (t) => {
+  const { clock, every, wakes } = world()
+  const tick = every(30, 0)
+  const others = [50, 100, 1_000, 1_000].map((periodMs) => every(periodMs))
+  clock.advance(60_000)
+  t.equal(tick.at.length, 2_000)
+  t.equal(wakes(), 2_000, 'the ticks alone wake it')
+  t.strictSame(
+    others.map(({ at }) => at.length),
+    [1_000, 500, 58, 58],
+  )
+})
+
+t.test('nothing is early, and nothing later than a quarter of its period', async (t) => {
+  const { clock, every } = world()
+  for (const periodMs of [20, 30, 50, 70, 110, 300, 1_000, 15_000]) {
+    const { at, stop } = every(periodMs)
+    clock.advance(40 * periodMs)
+    const gaps = at.map((ms, i) => ms - (at[i - 1] ?? at[0]! - periodMs))
+    t.ok(Math.min(...gaps) >= periodMs - 1, `${periodMs} ms: not early`)
+    t.ok(Math.max(...gaps) <= periodMs * 1.25, `${periodMs} ms: not late`)
+    stop()
+  }
+  t.equal(clock.timers, 0, 'who has nothing to do sleeps')
+})
+
+t.test('a timer of another kind takes along what is due', async (t) => {
+  const { clock, rounds, every, wakes } = world()
+  const { at } = every(1_000)
+  for (let i = 0; i < 40; i++) {
+    clock.advance(250)
+    rounds.look()
+  }
+  t.strictSame([at.length, wakes()], [10, 0])
+})
+
+t.test('a pause is followed by one turn of each, not by all that were missed', async (t) => {
+  const { clock, every } = world()
+  const [tick, look] = [every(30, 0), every(100)]
+  clock.stall(10_000)
+  clock.advance(0)
+  t.strictSame([tick.at, look.at], [[10_000], [10_000]])
+  clock.advance(29)
+  t.equal(tick.at.length, 1)
+})
+
+t.test('a task that throws, ends itself or begins another keeps nobody else from his turn', async (t) => {
+  const { clock, rounds, every } = world()
+  let begun = 0
+  const stop = rounds.every(100, () => {
+    stop()
+    rounds.every(100, () => begun++)
+    throw new Error('once')
+  })
+  const { at } = every(100)
+  t.throws(() => clock.advance(130), /once/)
+  clock.advance(1_000)
+  t.ok(begun >= 8 && at.length >= 8, `${begun} and ${at.length}`)
+})

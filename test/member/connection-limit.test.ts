@@ -1,0 +1,50 @@
+/** A crowd of connections takes no file from the data: the member goes on. */
+import { once } from 'node:events'
+import { connect, type Socket } from 'node:net'
+import t from 'tap'
+import { connectionLimits, openFilesMax } from '#server/member/connection-limit.js'
+import { ServerProcess } from '../support/server-process.js'
+
+t.test('connections leave room for files', async (t) => {
+  for (const [files, connectionsMax, connectionsOverMax] of [
+    [null, 25_000, 256],
+    [1_048_576, 25_000, 256],
+    [20_000, 17_696, 256],
+    [1_024, 448, 64],
+    [200, 87, 13],
+  ] as const)
+    t.same(connectionLimits(files), { connectionsMax, connectionsOverMax }, `${files}`)
+  if (process.platform === 'linux') t.ok(openFilesMax()! > 0)
+})
+
+t.test(
+  'a member with few files turns connections away, and writes on',
+  { skip: process.platform === 'linux' ? false : 'open files are told by Linux alone' },
+  async (t) => {
+    const under = ['sh', '-c', 'ulimit -n 200; exec "$@"', 'sh']
+    const server = await ServerProcess.start({ dataPath: t.testdir(), under })
+    t.teardown(() => server.end('SIGKILL'))
+    const port = Number(new URL(server.url).port)
+    const crowd: Socket[] = []
+    for (let i = 0; i < 300; i++) {
+      const socket = connect(port, '127.0.0.1')
+      socket.on('error', () => {})
+      await once(socket, 'connect')
+      crowd.push(socket)
+    }
+    const put = () =>
+      fetch(`${server.url}/v1/leases/a`, {
+        method: 'PUT',
+        headers: { 'content-type': 'application/json' },
+        body: '{"holder":"h"}',
+      })
+    const refused = await put()
+    t.match([refused.status, await refused.json()], [503, { code: 'LIMIT_REACHED', detail: /at most 87 connections/ }])
+    t.equal((await fetch(`${server.url}/healthz`)).status, 200)
+    for (const socket of crowd) socket.destroy()
+    let answer = await put()
+    while (answer.status === 503) answer = await put()
+    t.equal(answer.status, 200)
+    t.same(await server.end('SIGTERM'), { code: 0, signal: null })
+  },
+)

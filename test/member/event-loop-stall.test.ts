@@ -1,0 +1,73 @@
+import t from 'tap'
+import { type Monitor, StallWatch } from '#server/member/event-loop-stall.js'
+import { VirtualClock } from '../support/virtual-clock.js'
+
+const NS_PER_MS = 1e6
+
+/** A monitor of which the test says what it saw. */
+class Played implements Monitor {
+  readonly resolutionMs: number
+  on = false
+  max = 0
+
+  constructor(resolutionMs: number) {
+    this.resolutionMs = resolutionMs
+  }
+  stalled(ms: number): void {
+    this.max = (this.resolutionMs + ms) * NS_PER_MS
+  }
+  enable(): void {
+    this.on = true
+    this.max = 0
+  }
+  disable(): void {
+    this.on = false
+  }
+  reset(): void {
+    this.max = 0
+  }
+}
+
+function watched() {
+  const clock = new VirtualClock()
+  const monitors: Played[] = []
+  const loop = { load: 0 }
+  const watch = new StallWatch({
+    clock,
+    monitor: (resolutionMs) => {
+      const monitor = new Played(resolutionMs)
+      monitors.push(monitor)
+      return monitor
+    },
+    load: () => loop.load,
+  })
+  const on = () => monitors.filter((monitor) => monitor.on)
+  return { clock, loop, watch, on }
+}
+
+t.test('who works is watched closely, and who rests is left to rest', async (t) => {
+  const { clock, loop, watch, on } = watched()
+  const resolutions = () => on().map(({ resolutionMs }) => resolutionMs)
+  t.strictSame(resolutions(), [10], 'a start is work')
+  clock.advance(1_000)
+  t.strictSame(resolutions(), [100])
+  loop.load = 0.5
+  clock.advance(1_000)
+  t.strictSame(resolutions(), [10])
+  watch.close()
+  t.strictSame([on().length, clock.timers], [0, 0])
+})
+
+t.test('the longest stall is told once, whatever came after it', async (t) => {
+  const { clock, loop, watch, on } = watched()
+  on()[0]!.stalled(80)
+  clock.advance(1_000)
+  on()[0]!.stalled(30)
+  loop.load = 0.5
+  clock.advance(1_000)
+  on()[0]!.stalled(20)
+  t.equal(watch.take(), 0.08)
+  t.equal(watch.take(), 0)
+  on()[0]!.stalled(20)
+  t.equal(watch.take(), 0.02)
+})

@@ -1,0 +1,140 @@
+/** The runner of planted faults, on a workshop of paper; and the tables, held to the sources that they speak of. */
+import { existsSync } from 'node:fs'
+import { join } from 'node:path'
+import t from 'tap'
+import { faults } from './index.js'
+import { compiled, type Fault } from './mutant.js'
+import { Places, placesIn } from './place.js'
+import { checkSound, judge, type Workshop } from './runner.js'
+
+const root = join(import.meta.dirname, '..', '..', '..')
+const fault: Fault = {
+  name: 'x: one',
+  claim: 'one is one',
+  find: 'one',
+  replace: 'two',
+  tests: ['test/x/a.test.ts', 'test/x/b.test.ts'],
+}
+
+/** A tree of one file; `outcome` says what a test makes of its text. */
+function paper(
+  outcome: (file: string, text: string) => 'passed' | 'failed' | 'timed out',
+  build: (text: string) => string | null = () => null,
+  output = '',
+): Workshop & { text: string } {
+  return {
+    text: 'is one',
+    places: new Places(new Map([['x.ts', 'is one']])),
+    write(_file, text) {
+      this.text = text
+    },
+    build() {
+      return Promise.resolve(build(this.text))
+    },
+    test(file) {
+      return Promise.resolve({ outcome: outcome(file, this.text), output })
+    },
+  }
+}
+
+t.test('a fault that any of its tests notices is caught, and is gone afterwards', async (t) => {
+  const noticing = paper((file, text) => (file === 'test/dist/x/b.test.js' && text === 'is two' ? 'failed' : 'passed'))
+  t.match(await judge(noticing, fault), { verdict: 'caught', detail: 'test/x/b.test.ts failed' })
+  t.equal(noticing.text, 'is one')
+  const hanging = paper(() => 'timed out')
+  t.match(await judge(hanging, fault), { verdict: 'caught', detail: 'test/x/a.test.ts timed out' })
+})
+
+t.test('of simulated worlds the seed that noticed is told', async (t) => {
+  const printed = 'not ok 1 - seed 47 fails at step 12, 3.456 ms: a read\n  1.000 fault\n'
+  const worlds = paper(
+    () => 'failed',
+    () => null,
+    printed,
+  )
+  const detail = 'test/x/a.test.ts failed: seed 47 fails at step 12, 3.456 ms: a read'
+  t.match(await judge(worlds, fault), { verdict: 'caught', detail })
+})
+
+t.test('a fault that nothing notices survives', async (t) => {
+  t.match(
+    await judge(
+      paper(() => 'passed'),
+      fault,
+    ),
+    { verdict: 'survived' },
+  )
+  t.match(
+    await judge(
+      paper(() => 'failed'),
+      { ...fault, tests: [] },
+    ),
+    { verdict: 'survived', detail: /^no test/ },
+  )
+})
+
+t.test('a fault that does not compile, or has no place, proves nothing', async (t) => {
+  const unbuilt = paper(
+    () => 'failed',
+    (text) => (text === 'is two' ? 'x.ts(1,1): error' : null),
+  )
+  t.match(await judge(unbuilt, fault), { verdict: 'broken', detail: /^does not compile: x\.ts/ })
+  t.equal(unbuilt.text, 'is one')
+  t.match(
+    await judge(
+      paper(() => 'failed'),
+      { ...fault, find: 'gone' },
+    ),
+    { verdict: 'broken', detail: /stands 0 times/ },
+  )
+})
+
+t.test('the place of a fault is its text, wherever that stands and however it is laid out', async (t) => {
+  const plant = (files: Record<string, string>, over: Partial<Fault> = {}) =>
+    new Places(new Map(Object.entries(files))).plant({ ...fault, find: 'call(one, two)', replace: '$&$1', ...over })
+  t.match(plant({ a: 'x', 'moved/b': 'is call(\n  one,\n  two,\n) still' }), { file: 'moved/b', text: 'is $&$1 still' })
+  t.throws(() => plant({ a: 'call(one, two)', b: 'call(one,two)' }), /stands 2 times, not once: in a, in b/)
+  t.match(plant({ a: 'call(one, two)', b: 'class B { call(one,two) }' }, { beside: 'class B' }), { file: 'b' })
+  t.throws(() => plant({ a: 'call(one)' }), /stands 0 times/)
+  t.throws(() => plant({ a: 'one' }, { find: ' ' }), /stands everywhere/)
+  t.throws(() => plant({ a: 'one' }, { find: 'one', replace: 'one' }), /changes nothing/)
+})
+
+t.test('nothing is judged before the tree is seen to be sound', async (t) => {
+  t.equal(
+    await checkSound(
+      paper(() => 'passed'),
+      [fault],
+    ),
+    null,
+  )
+  t.match(
+    await checkSound(
+      paper(() => 'failed'),
+      [fault],
+    ),
+    /^test\/x\/a\.test\.ts failed with nothing planted/,
+  )
+  t.match(
+    await checkSound(
+      paper(
+        () => 'passed',
+        () => 'error',
+      ),
+      [fault],
+    ),
+    /does not build as it is/,
+  )
+})
+
+t.test('every fault of the tables has one place in its source, and tests that exist', async (t) => {
+  t.equal(new Set(faults.map(({ name }) => name)).size, faults.length, 'names are unique')
+  const places = placesIn(root)
+  for (const one of faults) {
+    t.doesNotThrow(() => places.plant(one), one.name)
+    t.not(one.tests.length, 0, one.name)
+    for (const test of one.tests) {
+      t.ok(existsSync(join(root, test)) && existsSync(join(root, compiled(test))), `${one.name}: ${test}`)
+    }
+  }
+})

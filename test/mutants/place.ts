@@ -1,0 +1,91 @@
+/**
+ * Finds where a fault belongs. Its text is compared without white space, and without the comma that a formatter puts behind the last of
+ * several lines: so it is found again after its file has moved, or was laid out anew.
+ */
+import { readdirSync, readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import type { Fault } from './mutant.js'
+
+/** A source with the fault in it, and as it was. */
+export interface Planted {
+  readonly file: string
+  readonly text: string
+  readonly sound: string
+}
+
+interface Source {
+  readonly file: string
+  readonly text: string
+  readonly bare: Bare
+}
+
+/** What is left of a text, and where each character of it stood. */
+interface Bare {
+  readonly text: string
+  readonly at: readonly number[]
+}
+
+const CLOSING = new Set([')', ']', '}'])
+
+function bareOf(text: string): Bare {
+  const at: number[] = []
+  let bare = ''
+  for (let i = 0; i < text.length; i++) {
+    const char = text[i]!
+    if (char.trim() === '') continue
+    if (CLOSING.has(char) && bare.endsWith(',')) {
+      bare = bare.slice(0, -1)
+      at.pop()
+    }
+    bare += char
+    at.push(i)
+  }
+  return { text: bare, at }
+}
+
+/** What faults may be planted in: the product, and what judges it. Not this folder, which has all their texts. */
+const ROOMS = ['protocol', 'server', 'client', 'test']
+const LEFT_OUT = /(?:^|\/)(?:dist|node_modules|\.tap|mutants)\//
+
+export function placesIn(root: string): Places {
+  const files = ROOMS.flatMap((room) =>
+    readdirSync(join(root, room), { recursive: true, encoding: 'utf8' }).map(
+      (path) => `${room}/${path.replaceAll('\\', '/')}`,
+    ),
+  ).filter((path) => path.endsWith('.ts') && !path.endsWith('.d.ts') && !LEFT_OUT.test(path))
+  return new Places(new Map(files.map((file) => [file, readFileSync(join(root, file), 'utf8')])))
+}
+
+export class Places {
+  readonly #sources: readonly Source[]
+
+  /** Of all files in which faults may be planted, by their paths. */
+  constructor(files: ReadonlyMap<string, string>) {
+    this.#sources = [...files].map(([file, text]) => ({ file, text, bare: bareOf(text) }))
+  }
+
+  /** Throws where the place is missing or not the only one, or where the fault changes nothing. */
+  plant({ name, find, beside = '', replace }: Pick<Fault, 'name' | 'find' | 'beside' | 'replace'>): Planted {
+    const wanted = bareOf(find).text
+    if (wanted === '') throw new Error(`${name}: its text stands everywhere`)
+    if (find === replace) throw new Error(`${name}: it changes nothing`)
+    const witness = bareOf(beside).text
+    const places = this.#sources.flatMap((source) =>
+      source.bare.text.includes(witness) ? startsOf(source.bare.text, wanted).map((start) => ({ source, start })) : [],
+    )
+    if (places.length !== 1) {
+      const where = places.map(({ source }) => ` in ${source.file}`).join()
+      throw new Error(`${name}: ${JSON.stringify(find)} stands ${places.length} times, not once:${where}`)
+    }
+    const { source, start } = places[0]!
+    const { file, text: sound, bare } = source
+    const text = sound.slice(0, bare.at[start]) + replace + sound.slice(bare.at[start + wanted.length - 1]! + 1)
+    return { file, text, sound }
+  }
+}
+
+function startsOf(text: string, wanted: string): number[] {
+  const starts: number[] = []
+  for (let at = text.indexOf(wanted); at !== -1; at = text.indexOf(wanted, at + 1)) starts.push(at)
+  return starts
+}

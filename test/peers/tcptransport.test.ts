@@ -1,4 +1,0 @@
-import { complies } from './compliance.js'
-import { TcpWorld } from './tcpworld.js'
-
-complies('tcp', async () => new TcpWorld())

@@ -1,0 +1,257 @@
+/** An exact bucket for each key, against a plain model of token buckets; what is passed on and kept; what happens where there is no room. */
+import { randomBytes } from 'node:crypto'
+import { SeededRandom } from '@leasehold/client/testing'
+import { checkQuotaSpec, type QuotaView } from '@leasehold/protocol'
+import { silent } from '@leasehold/server/ports'
+import { KeyBuckets, MARK, SipHash } from '@leasehold/server/quota'
+import t from 'tap'
+import { KeyTable } from '#server/quota/keyed/store/gcra-table.js'
+import { KeyKeeper } from '#server/quota/keyed/store/persistence.js'
+import fc from '../../support/fast-check.js'
+import { Files } from './fixture.js'
+
+const SECRET = Uint8Array.from({ length: 16 }, (_, at) => at)
+const viewOf = (bandwidths: readonly object[], version = 1, name = 'q'): QuotaView => {
+  return { name, version, spec: checkQuotaSpec({ bandwidths, perKey: true }), available: 0, outstanding: 0 }
+}
+const want = (tokens: number, least = tokens) => ({ least, wanted: tokens, back: 0 })
+const TEN = viewOf([{ tokens: 10, perMs: 1_000, burst: 10 }])
+const DAY = viewOf([{ tokens: 10, perMs: 86_400_000 }], 1, 'day')
+
+const bandwidths = fc.uniqueArray(
+  fc.record({
+    tokens: fc.integer({ min: 1, max: 500 }),
+    perMs: fc.integer({ min: 1, max: 5_000 }),
+    burst: fc.integer({ min: 1, max: 500 }),
+  }),
+  { minLength: 1, maxLength: 3, selector: ({ perMs }) => perMs },
+)
+const steps = fc.array(
+  fc.record({
+    ms: fc.integer({ min: 0, max: 500 }),
+    tokens: fc.integer({ min: 1, max: 60 }),
+    key: fc.integer({ min: 0, max: 30 }),
+    what: fc.constantFrom('take', 'take', 'take', 'take', 'settle', 'reset', 'sweep', 'pass on'),
+  }),
+  { maxLength: 150 },
+)
+
+t.test('any sequence does what one plain bucket for each key does, at whichever member the buckets are', async (t) => {
+  const property = fc.property(bandwidths, steps, (limits, all) => {
+    let buckets = new KeyBuckets(1_000, SECRET)
+    const view = viewOf(limits)
+    const [{ tokens: per, perMs }] = limits as [(typeof limits)[0]]
+    const levels = new Map<number, { levels: number[]; atMs: number }>()
+    const rate = ({ tokens, perMs: ms }: (typeof limits)[0]) => tokens / ms
+    const levelsOf = (key: number, nowMs: number): number[] => {
+      const known = levels.get(key) ?? { levels: limits.map(({ burst }) => burst), atMs: nowMs }
+      const now = known.levels.map((level, at) =>
+        Math.min(limits[at]!.burst, level + (nowMs - known.atMs) * rate(limits[at]!)),
+      )
+      levels.set(key, { levels: now, atMs: nowMs })
+      return now
+    }
+    let nowMs = 0
+    for (const { ms, tokens, key, what } of all) {
+      nowMs += ms
+      const model = levelsOf(key, nowMs)
+      if (what === 'sweep') buckets.sweep(nowMs)
+      else if (what === 'settle') {
+        buckets.settle(view, `k${key}`, tokens, nowMs)
+        for (const at of model.keys()) model[at]! -= tokens
+      } else if (what === 'reset') {
+        buckets.reset(view, `k${key}`, nowMs)
+        levels.delete(key)
+      } else if (what === 'pass on') {
+        const next = new KeyBuckets(1_000, randomBytes(16))
+        next.adopt(buckets.secret)
+        buckets.remark(MARK.members)
+        for (const rows of buckets.changes(MARK.members, 10_000, 0, nowMs)) next.take(rows, view, 0, nowMs)
+        buckets = next
+      } else {
+        const { granted, retryAfterMs } = buckets.ask(view, `k${key}`, want(tokens), nowMs)
+        const least = Math.min(...model)
+        // A token counts as there a little before it is; what a rounded number may be off by is none.
+        const early = Math.max(...limits.map((one) => Math.min(0.05, 1_000 * rate(one))))
+        if (granted > 0 && tokens > least + early + 1e-3) return false
+        if (granted === 0 && tokens <= least - 1e-3) return false
+        if ((granted === 0) !== retryAfterMs > 0) return false
+        if (granted > 0) for (const at of model.keys()) model[at]! -= granted
+      }
+    }
+    return buckets.count <= 31 && per > 0 && perMs > 0
+  })
+  t.doesNotThrow(() => fc.assert(property, { numRuns: 500 }))
+})
+
+t.test('steady traffic at the limit passes, and comes to no more than the limit', async (t) => {
+  const buckets = new KeyBuckets(10, SECRET)
+  const view = viewOf([{ tokens: 1, perMs: 1_000 }])
+  let [admitted, nowMs] = [0, 0]
+  for (let n = 0; n < 1_000; n++, nowMs += 1_000 + (n % 2 === 0 ? 20 : -20)) {
+    admitted += buckets.ask(view, 'steady', want(1), nowMs).granted
+  }
+  t.equal(admitted, 1_000)
+  for (let n = 0; n < 100_000; n++, nowMs += 10) admitted += buckets.ask(view, 'hot', want(1), nowMs).granted
+  t.ok(admitted <= 2_001, `${admitted}`)
+})
+
+t.test('as many keys as there is room for have a bucket each; a full one goes, and leaves nothing', async (t) => {
+  const buckets = new KeyBuckets(200_000, SECRET)
+  let given = 0
+  for (let n = 0; n < 200_000; n++) given += buckets.ask(DAY, `customer-${n}`, want(10), 0).granted
+  t.equal(given, 2_000_000)
+  let more = 0
+  for (let n = 0; n < 200_000; n += 7) more += buckets.ask(DAY, `customer-${n}`, want(1), 1_000).granted
+  t.same([more, buckets.count, buckets.evicted], [0, 200_000, 0])
+  buckets.changes(MARK.members, Number.POSITIVE_INFINITY, 0, 0)
+  for (let turn = 0; turn < 8; turn++) buckets.sweep(90_000_000)
+  t.equal(buckets.count, 0)
+})
+
+t.test('where there is no room the fullest make way: a flood displaces itself', async (t) => {
+  const buckets = new KeyBuckets(1_000, SECRET)
+  for (let n = 0; n < 500; n++) buckets.ask(DAY, `customer-${n}`, want(10), 0)
+  for (let n = 0; n < 20_000; n++) buckets.ask(DAY, `flood-${n}`, want(1), 1)
+  t.equal(buckets.count, 1_000)
+  t.ok(buckets.evicted >= 19_000)
+  let forgotten = 0
+  for (let n = 0; n < 500; n++) forgotten += buckets.ask(DAY, `customer-${n}`, want(1), 2).granted
+  t.ok(forgotten < 50, `${forgotten} of 500 customers were forgotten`)
+})
+
+t.test('a changed limit adds nothing to what is left, whenever the key comes back', async (t) => {
+  for (const backMs of [0, 40]) {
+    const buckets = new KeyBuckets(10, SECRET)
+    buckets.ask(TEN, 'k', want(10), 0)
+    const large = viewOf([{ tokens: 100, perMs: 1_000, burst: 100 }], 2)
+    buckets.ask(large, 'other', want(1), 0)
+    t.match(buckets.ask(large, 'k', want(100), backMs), { granted: 0, remaining: 90 + backMs / 10 })
+    const two = viewOf(
+      [
+        { tokens: 10, perMs: 1_000, burst: 10 },
+        { tokens: 20, perMs: 60_000 },
+      ],
+      3,
+    )
+    t.equal(buckets.ask(two, 'k', want(11, 1), backMs).granted <= 10, true)
+  }
+})
+
+t.test('members tell what has changed, once, and the slow alone is kept on disk', async (t) => {
+  const buckets = new KeyBuckets(100, SECRET)
+  buckets.ask(TEN, 'fast', want(2), 0)
+  buckets.ask(DAY, 'slow', want(2), 0)
+  const names = (mark: number, soonMs: number) => buckets.changes(mark, 1_000, soonMs, 0).map(({ quota }) => quota)
+  t.same(names(MARK.members, 1_000), ['day'], 'what is full again in a moment is not worth a word')
+  t.same(names(MARK.members, 1_000), [])
+  t.same(names(MARK.disk, 60_000), ['day'])
+  buckets.reset(DAY, 'slow', 0)
+  t.same(names(MARK.members, 1_000), ['day'], 'a reset is told, though the bucket is full')
+  buckets.keep((quota) => quota === 'q')
+  t.equal(buckets.count, 1)
+})
+
+t.test('however many change each turn, everybody is told of before long', async (t) => {
+  const buckets = new KeyBuckets(2_000, SECRET)
+  const busy = viewOf([{ tokens: 1_000, perMs: 86_400_000 }], 1, 'busy')
+  const told = new Set<string>()
+  for (let turn = 0; turn < 20; turn++) {
+    for (let n = 0; n < 1_000; n++) buckets.ask(busy, `k${n}`, want(1), 0)
+    if (turn === 0) buckets.ask(DAY, 'seldom', want(1), 0)
+    const changes = buckets.changes(MARK.members, 100, 0, 0)
+    const rows = changes.reduce((sum, { rows, width }) => sum + rows.length / (9 + 8 * width), 0)
+    t.ok(rows < 150, `${rows} at once`)
+    for (const { quota } of changes) told.add(quota)
+  }
+  t.same([...told], ['busy', 'day'])
+})
+
+t.test('what was used under the keys of a quota goes with it, also where it is made anew at once', async (t) => {
+  const buckets = new KeyBuckets(10, SECRET)
+  buckets.ask(DAY, 'k', want(10), 0)
+  const [told] = buckets.changes(MARK.members, 10, 0, 0)
+  const changed = { ...DAY, version: 2, made: 1 }
+  t.equal(buckets.ask(changed, 'k', want(1), 0).granted, 0, 'a change forgets nothing')
+  const anew = { ...DAY, version: 4, made: 4 }
+  t.equal(buckets.ask(anew, 'k', want(8), 0).granted, 8)
+  t.equal(buckets.count, 1)
+  buckets.take(told!, anew, 0, 0)
+  t.match(buckets.left(anew, 'k', 0), { remaining: 2 }, 'nor is it learned from those who have not heard')
+})
+
+t.test('what was kept on disk is there after a start, through many files, and damage is left out', async (t) => {
+  const files = new Files()
+  const replica = (clusterMs: number, view: QuotaView) => ({ state: { timeMs: clusterMs, quota: () => view } }) as never
+  const begin = async (clusterMs: number, view = DAY) => {
+    const buckets = new KeyBuckets(1_000, randomBytes(16))
+    const keeper = new KeyKeeper(files, replica(clusterMs, view), buckets, silent)
+    return { buckets, keeper, found: await keeper.load(0) }
+  }
+  const first = await begin(0)
+  t.equal(first.found, false)
+  for (let n = 0; n < 40; n++) {
+    first.buckets.ask(DAY, `k${n}`, want(10), 0)
+    await first.keeper.close(0)
+  }
+  t.ok(files.all.size <= 17)
+  const second = await begin(8_640_000)
+  t.equal(second.found, true)
+  for (let n = 0; n < 40; n++) t.equal(second.buckets.ask(DAY, `k${n}`, want(2), 0).granted, 0)
+  const later = await begin(9_000_000)
+  t.equal(later.buckets.ask(DAY, 'k7', want(2, 1), 0).granted, 1, 'a tenth of a day has passed')
+  const fifteen = viewOf([{ tokens: 15, perMs: 86_400_000 }], 2, 'day')
+  const changed = await begin(8_640_000, fifteen)
+  t.match(
+    changed.buckets.ask(fifteen, 'k7', want(15, 1), 0),
+    { granted: 6 },
+    'ten of fifteen are used, and one came back',
+  )
+  const before = await begin(8_640_000, viewOf([{ tokens: 5, perMs: 86_400_000 }], 0, 'day'))
+  t.match(before.buckets.ask(DAY, 'k7', want(10, 1), 8_640_000), { granted: 1 }, 'the state was behind what was kept')
+  for (const bytes of files.all.values()) bytes[20]! ^= 1
+  t.equal((await begin(0)).found, false)
+})
+
+t.test('whoever does not know the secret cannot find two keys that are taken for one', async (t) => {
+  const [one, other] = [new SipHash(SECRET), new SipHash(randomBytes(16))]
+  const seen = new Set<string>()
+  let same = 0
+  for (let n = 0; n < 50_000; n++) {
+    const { high, low } = one.of(`customer-${n}`)
+    seen.add(`${high}/${low}`)
+    if (other.of(`customer-${n}`).low === low) same++
+  }
+  t.same([seen.size, same < 3], [50_000, true])
+  // By its definition in 64-bit arithmetic, over the text's 16-bit units.
+  t.same([one.of('abc').high, one.low], [3_980_526_749, 4_215_119_086])
+  t.same([one.of('customer-42').high, one.low], [335_782_735, 3_068_360_536])
+  t.throws(() => new SipHash(new Uint8Array(3)), /16 bytes/)
+})
+
+t.test('in a segment every key is found until it is removed, whoever went before', async (t) => {
+  const table = new KeyTable(TEN, 0)
+  const hash = new SipHash(SECRET)
+  const there = new Map<string, number>()
+  const random = new SeededRandom(7)
+  let wrong = 0
+  for (let step = 0; step < 40_000; step++) {
+    const key = `k${Math.floor(random.next() * 3_000)}`
+    const low = hash.of(key).low
+    // All in one segment.
+    const segment = table.opened(7)
+    const slot = segment.find(7, low)
+    if (slot >= 0 !== there.has(key)) wrong++
+    if (slot < 0) {
+      const added = segment.add(7, low, 0)
+      segment.fullMs[added] = step
+      there.set(key, step)
+    } else {
+      if (segment.lastMs(slot) !== there.get(key)) wrong++
+      segment.remove(slot)
+      there.delete(key)
+    }
+    if (step % 5_000 === 0) segment.tighten()
+  }
+  t.same([wrong, table.count], [0, there.size])
+})

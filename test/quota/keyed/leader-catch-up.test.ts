@@ -1,0 +1,147 @@
+/** Members that were away, or begin anew from their files, and lead at any moment: the newest copy of the buckets counts. */
+import assert from 'node:assert/strict'
+import { OK, TAKE } from '@leasehold/protocol'
+import { QUOTA_LIMITS } from '@leasehold/server/quota'
+import t from 'tap'
+import fc from '../../support/fast-check.js'
+import { Files, KeyWorld, PER_KEY } from './fixture.js'
+
+const LIMIT = 100
+
+/** Members with files, and a limit of which nothing flows in while a test lasts. */
+async function cluster() {
+  const world = new KeyWorld()
+  world.set('q', { ...PER_KEY, bandwidths: [{ tokens: 1, perMs: 86_400_000, burst: LIMIT }] })
+  const files = world.desks.map(() => new Files())
+  const restart = (at: number, kept = files[at]!) => {
+    files[at] = kept
+    return world.restartWith(at, kept)
+  }
+  for (const at of files.keys()) await restart(at)
+  const wait = async (seconds: number) => {
+    for (let n = 0; n < seconds; n++) {
+      world.clock.advance(1_005)
+      await new Promise(setImmediate)
+    }
+  }
+  const left = (key: string) => {
+    const leader = world.replicas.findIndex(({ leads }) => leads)
+    const { code, fields } = world.take(leader, [['q', key]], { mode: TAKE.peek }).outcome!
+    return fields[code === OK ? 1 : 2]
+  }
+  return { world, restart, wait, left }
+}
+
+t.test('a reset, and the name of a settlement, outlast a restart of all members', async (t) => {
+  for (const next of [0, 1]) {
+    const { world, restart, wait, left } = await cluster()
+    const keys = Array.from({ length: 20 }, (_, n) => `reset-${n}`)
+    for (const key of keys) world.admits(0, key, 60)
+    await wait(12)
+    for (const key of keys) world.change(0, key, null, 'r')
+    world.change(0, 'settled', 20, 's')
+    await wait(12)
+    world.lead(null)
+    for (const at of [0, 1, 2]) await restart(at)
+    world.lead(next)
+    t.same(new Set(keys.map(left)), new Set([LIMIT]))
+    t.match(world.change(next, 'settled', 20, 's').outcome!.fields, [80, LIMIT, Number, true])
+  }
+})
+
+t.test('who was away knows what was used and reset meanwhile, however soon it leads', async (t) => {
+  for (const seconds of [0, 1, 5]) {
+    const { world, wait, left } = await cluster()
+    world.admits(0, 'reset', LIMIT)
+    world.admits(0, 'used', 10)
+    await wait(2)
+    world.replicas[1]!.apart = true
+    world.change(0, 'reset', null, 'r')
+    world.admits(0, 'used', 80)
+    await wait(25)
+    world.replicas[1]!.apart = false
+    await wait(seconds)
+    world.replicas[0]!.apart = true
+    world.lead(1)
+    t.ok(world.admits(1, 'new', 30), 'it decides meanwhile')
+    await wait(2)
+    t.same(['reset', 'used', 'new'].map(left), [LIMIT, 10, 70], `after ${seconds} s`)
+  }
+})
+
+t.test(
+  'a leader without any bucket inherits more than a turn holds, also where its first source is lost',
+  async (t) => {
+    const { world, wait, left } = await cluster()
+    const count = 2.2 * QUOTA_LIMITS.keyRowsPerTurn
+    for (let n = 0; n < count; n++) world.admits(0, `k${n}`, 7)
+    await wait(7)
+    world.restart(1)
+    world.lead(1)
+    world.admits(1, 'first')
+    world.clock.advance(10)
+    world.replicas[0]!.apart = true
+    await wait(8)
+    t.same(new Set(Array.from({ length: 200 }, (_, n) => left(`k${n * 500}`))), new Set([93]))
+  },
+)
+
+t.test('a leader that is back at once fetches the fast limits, which its files lack', async (t) => {
+  const { world, restart, wait, left } = await cluster()
+  world.set('q', { ...PER_KEY, bandwidths: [{ tokens: 1, perMs: 20_000, burst: LIMIT }] })
+  world.admits(0, 'fast', 2)
+  await wait(2)
+  world.admits(0, 'slow', 50)
+  await restart(0)
+  world.lead(0)
+  await wait(2)
+  t.same(['fast', 'slow'].map(left), [98, 50])
+})
+
+t.test('a leader that stops tells its last second', async (t) => {
+  const { world, wait, left } = await cluster()
+  world.admits(0, 'k', 1)
+  await wait(1)
+  world.admits(0, 'k', 40)
+  world.restart(0)
+  world.clock.advance(2)
+  world.lead(1)
+  t.equal(left('k'), 59)
+})
+
+const steps = fc.array(
+  fc.record({
+    what: fc.constantFrom('take', 'take', 'settle', 'reset', 'away', 'restart', 'wipe', 'lead', 'all', 'wait'),
+    at: fc.nat(2),
+    key: fc.nat(2),
+    tokens: fc.integer({ min: 1, max: 40 }),
+  }),
+  { minLength: 10, maxLength: 30 },
+)
+
+t.test('with one member in trouble at a time, nothing that is some seconds old is ever forgotten', async () => {
+  const property = fc.asyncProperty(steps, async (all) => {
+    const { world, restart, wait, left } = await cluster()
+    const model = [LIMIT, LIMIT, LIMIT]
+    let leader = 0
+    for (const [step, { what, at, key, tokens }] of all.entries()) {
+      if (what === 'take') model[key]! -= world.admits(leader, `k${key}`, tokens) ? tokens : 0
+      else if (what === 'settle' || what === 'reset') {
+        world.change(leader, `k${key}`, what === 'reset' ? null : -tokens, `change-${step}`)
+        model[key] = what === 'reset' ? LIMIT : Math.min(LIMIT, model[key]! + tokens)
+      } else if (what === 'wait') await wait(tokens)
+      else {
+        for (const replica of world.replicas) replica.apart = false
+        leader = what === 'away' ? (at + 1) % 3 : key
+        world.lead(null)
+        world.replicas[at]!.apart = what === 'away'
+        if (what === 'wipe') await restart(at, new Files())
+        for (const one of what === 'all' ? [0, 1, 2] : what === 'restart' ? [at] : []) await restart(one)
+        world.lead(leader)
+      }
+      await wait(4)
+      assert.deepEqual(['k0', 'k1', 'k2'].map(left), model)
+    }
+  })
+  await fc.assert(property, { numRuns: 40 })
+})

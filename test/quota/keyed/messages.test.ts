@@ -1,0 +1,126 @@
+/** What members say to each other about keys: everything survives the trip, later fields are passed over, and garbage is refused. */
+import { isDeepStrictEqual } from 'node:util'
+import { ProtocolError, pack, unpack } from '@leasehold/protocol'
+import { decodeKeys, encodeKeys, KEYS, type KeyMessage, QUOTA_LIMITS } from '@leasehold/server/quota'
+import t from 'tap'
+import fc from '../../support/fast-check.js'
+
+const natural = fc.maxSafeNat()
+const text = fc.string({ minLength: 1, maxLength: 20 })
+const rate = fc.double({ min: 0, max: 1e12, noNaN: true })
+const ask = fc.record(
+  { quota: text, key: text, least: natural, wanted: natural, back: natural, plan: text },
+  { requiredKeys: ['quota', 'key', 'least', 'wanted', 'back'] },
+)
+const share = fc.record({
+  granted: natural,
+  retryAfterMs: natural,
+  remaining: natural,
+  fullMs: natural,
+  limit: natural,
+})
+const change = fc.record({
+  ...{ number: natural, quota: fc.constantFrom('a', 'b/c'), key: text, request: fc.constantFrom('1', 'p!k') },
+  tokens: fc.option(fc.integer({ min: -1_000, max: 1_000 })),
+})
+const changed = fc.record({
+  number: natural,
+  remaining: natural,
+  fullMs: natural,
+  limit: natural,
+  replayed: fc.boolean(),
+})
+const talk = fc.uniqueArray(text, { minLength: 1, maxLength: 5 }).chain((names) =>
+  fc.record({
+    errorPerS: rate,
+    totals: fc.tuple(...names.map((name) => fc.tuple(fc.constant(name), rate))),
+    rows: fc.array(fc.tuple(fc.constantFrom(...names), text, rate), { maxLength: 20 }),
+  }),
+)
+const message: fc.Arbitrary<KeyMessage> = fc.oneof(
+  fc.record({ kind: fc.constant(KEYS.ask), seq: natural, asks: fc.array(ask, { maxLength: 20 }) }),
+  fc.record({ kind: fc.constant(KEYS.share), seq: natural, shares: fc.array(share, { maxLength: 20 }) }),
+  fc.record({ kind: fc.constant(KEYS.listed) }),
+  fc.record({
+    ...{ kind: fc.constant(KEYS.buckets), secret: fc.uint8Array({ minLength: 16, maxLength: 16 }), quota: text },
+    ...{
+      version: natural,
+      width: fc.constant(2),
+      rows: fc.constantFrom(new Uint8Array(0), new Uint8Array(50).fill(7)),
+    },
+  }),
+  fc.record({ kind: fc.constant(KEYS.sum), round: natural, messages: natural, edition: natural, whole: fc.boolean() }),
+  fc.record({ kind: fc.constant(KEYS.seek) }),
+  fc.record({ kind: fc.constant(KEYS.edition), edition: natural }),
+  fc.record({ kind: fc.constant(KEYS.again) }),
+  fc.record({ kind: fc.constant(KEYS.talk), summary: talk }),
+  fc.record({ kind: fc.constant(KEYS.change), changes: fc.array(change, { maxLength: 20 }) }),
+  fc.record({ kind: fc.constant(KEYS.changed), changed: fc.array(changed, { maxLength: 20 }) }),
+  fc.record({
+    ...{ kind: fc.constant(KEYS.settled), secret: fc.uint8Array({ minLength: 16, maxLength: 16 }) },
+    names: fc.array(natural, { maxLength: 20 }),
+  }),
+)
+
+t.test('what is said is heard, also by who knows less', async () => {
+  fc.assert(
+    fc.property(message, (said) => {
+      const bytes = encodeKeys(said)
+      const later = pack([...unpack(bytes, 0, bytes.length, { depthMax: 2, itemsMax: 100_000 }), 'new'])
+      return [bytes, later].every((all) => isDeepStrictEqual(decodeKeys(all), structuredClone(said)))
+    }),
+    { numRuns: 200 },
+  )
+})
+
+t.test('what comes from a socket is heard, wherever in its buffer it begins', async (t) => {
+  for (const said of fc.sample(message, { numRuns: 200, seed: 1 })) {
+    const bytes = encodeKeys(said)
+    for (const before of [1, 8]) {
+      const heard = decodeKeys(Buffer.concat([Buffer.alloc(before), bytes, Buffer.alloc(3)]).subarray(before, -3))
+      t.ok(isDeepStrictEqual(encodeKeys(heard), bytes))
+    }
+  }
+})
+
+t.test('members of a former version do not say when a key is full', async (t) => {
+  t.match(decodeKeys(pack([KEYS.share, 1, 1, 2, 3, 4])), { shares: [{ remaining: 4, fullMs: 0 }] })
+})
+
+t.test('what is no such message is refused, and nothing else happens', async (t) => {
+  for (const fields of [
+    [],
+    [99],
+    [KEYS.ask],
+    [KEYS.ask, 1, 2, 'q', 'k', 1, 1, 0, 0],
+    [KEYS.ask, 1, 1, 'q', '', 1, 1, 0, 0],
+    [KEYS.ask, 1, 1, 'q', 'k', -1, 1, 0, 0],
+    [KEYS.ask, 1, QUOTA_LIMITS.keyAsksMax + 1],
+    [KEYS.share, 1, 1, 1, 1.5, 1],
+    [KEYS.buckets, new Uint8Array(15), 'q', 1, 1, new Uint8Array(16)],
+    [KEYS.buckets, new Uint8Array(16), 'q', 1, 5, new Uint8Array(49)],
+    [KEYS.buckets, new Uint8Array(16), 'q', 1, 1, new Uint8Array(18)],
+    [KEYS.buckets, new Uint8Array(16), 'q', 1, 1, 'rows'],
+    [KEYS.change, 1, 1, 'q', 'k', 1.5, 'name'],
+    [KEYS.change, 1, 1, 'q', 'k', 1, ''],
+    [KEYS.changed, 1, 1, 5, 5, 5, 'yes'],
+    [KEYS.settled, new Uint8Array(15), new Uint8Array(8)],
+    [KEYS.settled, new Uint8Array(16), new Uint8Array(9)],
+    [KEYS.talk, Number.NaN, 0, 0],
+    [KEYS.talk, 1, 1, 'q', 1, 1, 1, 'k', 1],
+    [KEYS.talk, 1, 1, 'q', 1, 1, 0, 'k', -1],
+  ]) {
+    t.throws(() => decodeKeys(pack(fields)), ProtocolError, JSON.stringify(fields))
+  }
+  fc.assert(
+    fc.property(fc.uint8Array({ maxLength: 60 }), (bytes) => {
+      try {
+        decodeKeys(bytes)
+        return true
+      } catch (error) {
+        return error instanceof ProtocolError
+      }
+    }),
+    { numRuns: 2_000 },
+  )
+})

@@ -1,0 +1,189 @@
+/** A limit chosen with each request: a key has one bucket, whatever its plan. */
+import { ERRORS, OK, TAKE } from '@leasehold/protocol'
+import { QUOTA_LIMITS } from '@leasehold/server/quota'
+import t from 'tap'
+import { KeyWorld, type Options, PER_KEY } from './fixture.js'
+
+const HOUR_MS = 3_600_000
+const hourly = (tokens: number) => ({ tokens, perMs: HOUR_MS })
+const PLANS = {
+  ...PER_KEY,
+  bandwidths: [hourly(10)],
+  plans: {
+    pro: { bandwidths: [hourly(100)] },
+    burst: { bandwidths: [hourly(100), { tokens: 20, perMs: 60_000 }] },
+  },
+}
+
+const settled = () => new Promise((resolve) => setImmediate(resolve))
+
+function world() {
+  const made = new KeyWorld()
+  made.set('q', PLANS)
+  const take = (at: number, cost: number, plan?: string, options: Options = {}) => {
+    const asked = made.take(at, [['q', 'k', cost, plan]], options)
+    for (let ms = 0; asked.outcome === null && ms < 1_000; ms++) made.clock.advance(1)
+    return asked.outcome!
+  }
+  const left = (at: number, plan?: string) => {
+    const { code, fields } = take(at, 1, plan, { mode: TAKE.peek })
+    return (code === OK ? fields.slice(1, 3) : fields.slice(2, 4)) as number[]
+  }
+  return { made, take, left }
+}
+
+t.test('what was used still counts after a change of plan, at whichever member, and for the next leader', async (t) => {
+  for (const at of [0, 1]) {
+    const { made, take, left } = world()
+    t.match(take(at, 10), { code: OK, fields: [10, 0, 10] })
+    t.match(take(at, 1), { code: ERRORS.QUOTA_EXCEEDED.wire })
+    t.match(take(at, 60, 'pro'), { code: OK, fields: [60, 30, 100] }, 'ten were used before')
+    t.same(
+      [left(2), left(2, 'pro'), left(1, 'burst')],
+      [
+        [0, 10],
+        [30, 100],
+        [20, 20],
+      ],
+    )
+    t.match(take(at, 1), { code: ERRORS.QUOTA_EXCEEDED.wire }, 'with the lower plan nothing is left')
+    t.same(left(2, 'pro'), [30, 100], 'and having asked for it costs nothing')
+    made.clock.advance(QUOTA_LIMITS.exchangeMs)
+    made.lead(2)
+    t.same(left(0, 'pro'), [30, 100])
+    made.clock.advance(0.65 * HOUR_MS)
+    t.same(
+      [left(1), left(1, 'pro')],
+      [
+        [5, 10],
+        [95, 100],
+      ],
+      'it fills as its last plan has it',
+    )
+    t.match(take(1, 5), { code: OK })
+    t.same(
+      [left(2), left(2, 'pro')],
+      [
+        [0, 10],
+        [90, 100],
+      ],
+    )
+  }
+})
+
+t.test('a plan that has gone is that of nobody, and what was used stays used', async (t) => {
+  const { made, take, left } = world()
+  t.match(take(1, 4, 'pro'), { code: OK })
+  made.set('q', { ...PLANS, plans: { burst: PLANS.plans.burst } })
+  t.same(
+    [left(1), left(2, 'burst')],
+    [
+      [6, 10],
+      [20, 20],
+    ],
+  )
+  t.match(take(0, 6), { code: OK })
+  t.match(take(0, 1), { code: ERRORS.QUOTA_EXCEEDED.wire })
+})
+
+t.test('what a plan never admits, and a plan that is none, are refused', async (t) => {
+  const { made, take } = world()
+  t.match(take(1, 100, 'pro'), { code: OK })
+  const asked = [made.take(1, [['q', 'k', 101, 'pro']]), made.take(1, [['q', 'k', 1, 'gold']])]
+  await settled()
+  t.match(
+    asked.map(({ outcome }) => outcome!.fields[0]),
+    [/q admits 100 at once/, /q has no plan gold/],
+  )
+})
+
+t.test('a key that has a plan of its own has that one, whatever a take names', async (t) => {
+  const { made, take, left } = world()
+  made.keyPlans.set('q k', 'pro')
+  t.same(
+    [left(1), left(2, 'burst')],
+    [
+      [100, 100],
+      [100, 100],
+    ],
+  )
+  t.match(take(1, 90), { code: OK, fields: [90, 10, 100] })
+  made.keyPlans.clear()
+  t.match(take(0, 1), { code: ERRORS.QUOTA_EXCEEDED.wire })
+})
+
+t.test('a change of a key is answered as its last plan has it', async (t) => {
+  const { made, take } = world()
+  t.match(take(0, 40, 'pro'), { code: OK })
+  t.match(made.change(0, 'k', -30, 'a').outcome, { code: OK, fields: [90, 100, Number, false] })
+})
+
+t.test('who is refused under a lower plan comes back when there are tokens, and not before', async (t) => {
+  for (const [at, mode] of [
+    [0, TAKE.peek],
+    [1, TAKE.all],
+  ] as const) {
+    const { made, take } = world()
+    t.match(take(at, 60, 'pro'), { code: OK })
+    const { code, fields } = take(at, 1, undefined, { mode })
+    const [, retryAfterMs, remaining, , resetMs] = fields as [string, number, number, number, number]
+    t.match([code, remaining], [ERRORS.QUOTA_EXCEEDED.wire, 0])
+    t.ok(Math.abs(resetMs - 0.6 * HOUR_MS) < 2_000, 'all of them are there when pro has them')
+    made.clock.advance(0.5 * HOUR_MS)
+    t.match(take(at, 1), { code: ERRORS.QUOTA_EXCEEDED.wire }, 'ten are still missing')
+    made.clock.advance(retryAfterMs - 0.5 * HOUR_MS)
+    t.match(take(at, 1), { code: OK })
+  }
+})
+
+const daily = (tokens: number) => ({ tokens, perMs: 24 * HOUR_MS })
+const SECOND = { tokens: 100, perMs: 1_000 }
+
+t.test('what was used today counts in the day of a better plan, and not in its second', async (t) => {
+  const { made, take, left } = world()
+  made.set('q', { ...PER_KEY, bandwidths: [daily(10_000)], plans: { pro: { bandwidths: [SECOND, daily(10_130)] } } })
+  take(1, 10_000)
+  t.match(take(1, 100, 'pro'), { code: OK })
+  made.clock.advance(1_000)
+  t.same(left(2, 'pro'), [30, 100])
+})
+
+t.test('who is refused under a better plan waits at its pace', async (t) => {
+  const { made, take } = world()
+  made.set('q', { ...PER_KEY, bandwidths: [daily(100)], plans: { pro: { bandwidths: [SECOND] } } })
+  take(0, 100)
+  const retryAfterMs = take(0, 50, 'pro').fields[1] as number
+  t.ok(retryAfterMs >= 499 && retryAfterMs <= 510, `${retryAfterMs} ms`)
+  made.clock.advance(retryAfterMs)
+  t.match(take(0, 50, 'pro'), { code: OK })
+})
+
+t.test('a changed limit holds for a key that nobody asks for, and forgives no debt', async (t) => {
+  const { made, left } = world()
+  const hours = () => Math.round((made.change(0, 'k', 0, 'look').outcome!.fields[2] as number) / HOUR_MS)
+  made.change(0, 'k', 100, 'debt')
+  made.set('q', { ...PLANS, plans: {} })
+  t.equal(hours(), 10)
+  made.set('q', { ...PER_KEY, bandwidths: [hourly(1)] })
+  t.equal(hours(), 10, 'nor does it take longer under a lower limit')
+  made.set('q', PER_KEY)
+  made.clock.advance(3_000)
+  t.same(left(0), [100, 100])
+})
+
+t.test('an admission says when all rates are full again, and when the one that holds it up has more', async (t) => {
+  for (const at of [0, 1]) {
+    const { made, take } = world()
+    made.set('q', { ...PER_KEY, bandwidths: [SECOND, daily(240)] })
+    const times = (cost: number) => {
+      const [, remaining, , resetMs, , nextMs] = take(at, cost).fields as number[]
+      made.clock.advance(1_000)
+      return [remaining, Math.round(resetMs! / HOUR_MS), nextMs]
+    }
+    t.same([100, 100, 10].map(times), [
+      [0, 10, 10],
+      [0, 20, 10],
+      [30, 21, 360_000],
+    ])
+  }
+})

@@ -1,0 +1,241 @@
+/** A member's desk over a replica that does what the test says: who waits for a draw, what he gets of it, and what is told of it. */
+import { type DrawnFields, ERRORS, LIMITS, OK, TAKE } from '@leasehold/protocol'
+import { QUOTA_LIMITS } from '@leasehold/server/quota'
+import t from 'tap'
+import { isDenied, KeyWorld } from './keyed/fixture.js'
+
+const PLAIN = { bandwidths: [{ tokens: 100, perMs: 1_000, burst: 100 }] }
+
+function world() {
+  const w = new KeyWorld(1)
+  w.set('q', PLAIN)
+  w.set('r', PLAIN)
+  const [replica] = w.replicas as [(typeof w.replicas)[0]]
+  const take = (cost: number, mode?: (typeof TAKE)[keyof typeof TAKE], withinMs?: number) =>
+    w.take(0, [['q', null, cost]], {
+      ...(mode === undefined ? {} : { mode }),
+      ...(withinMs === undefined ? {} : { withinMs }),
+    })
+  return { w, replica, take }
+}
+
+t.test('all who wait are in one draw, and share what comes: fairly, and whole where they need it whole', async (t) => {
+  const { w, replica, take } = world()
+  const asked = [take(10), take(2), take(50, TAKE.upTo), take(30)]
+  w.clock.advance(QUOTA_LIMITS.drawGatherMs)
+  t.same(replica.wants, [
+    {
+      quota: 'q',
+      claims: [
+        [10, 1, 10],
+        [2, 1, 2],
+        [50, 1, 1],
+        [30, 1, 30],
+      ],
+    },
+  ])
+  replica.executed({ q: 40 }, 300)
+  const [ten, two, upTo, thirty] = asked.map(({ outcome }) => outcome!)
+  t.match(
+    [ten, two],
+    [
+      { code: OK, fields: [10] },
+      { code: OK, fields: [2] },
+    ],
+  )
+  t.match(upTo, { code: OK, fields: [14] }, 'its fair share of 40: as much as who wants thirty')
+  t.ok(isDenied(thirty!), 'a part is of no use to it')
+  t.match(replica.wants, [{ quota: 'q' }], 'one draw')
+  t.equal(w.draws, 1)
+})
+
+t.test('who is denied hears when to come back; until then nobody draws, and what is free is spent', async (t) => {
+  const { w, replica, take } = world()
+  take(20)
+  w.clock.advance(QUOTA_LIMITS.drawGatherMs)
+  replica.executed({ q: 15 }, 700)
+  const later = take(20)
+  t.ok(isDenied(later.outcome!), 'at once')
+  const [, retryAfterMs] = later.outcome!.fields as [string, number]
+  t.ok(retryAfterMs > 600 && retryAfterMs <= 700 * (1 + QUOTA_LIMITS.jitterShare), `${retryAfterMs}`)
+  t.match(take(15).outcome, { code: OK, fields: [15] }, 'those that were granted are here')
+  t.equal(w.draws, 1)
+  w.clock.advance(750)
+  take(1)
+  w.clock.advance(QUOTA_LIMITS.drawGatherMs)
+  t.ok(w.draws > 1)
+  t.match(replica.reports, [{ quota: 'q', tab: 1, spent: 15, returned: 0 }])
+})
+
+t.test('who wants less than what was refused is not refused for that, and nobody claims what is here', async (t) => {
+  const { w, replica, take } = world()
+  take(50)
+  w.clock.advance(QUOTA_LIMITS.drawGatherMs)
+  replica.left('q', 30)
+  replica.executed({ q: 4 }, 200)
+  const asked = [take(60), take(20)]
+  t.ok(isDenied(asked[0]!.outcome!), 'there are not so many')
+  const [, retryAfterMs] = asked[0]!.outcome!.fields as [string, number]
+  t.ok(
+    retryAfterMs > 250 && retryAfterMs <= 262 * (1 + QUOTA_LIMITS.jitterShare),
+    `26 flow in until then: ${retryAfterMs}`,
+  )
+  t.equal(asked[1]!.outcome, null, 'thirty are left')
+  w.clock.advance(QUOTA_LIMITS.cycleMsMax)
+  t.match(replica.wants, [{ quota: 'q', claims: [[16, 1, 16]] }])
+  replica.executed({ q: 16 })
+  t.match(asked[1]!.outcome, { code: OK, fields: [20] })
+})
+
+t.test('tokens that come back are there again, whatever was said of the time until more flow in', async (t) => {
+  const { w, replica, take } = world()
+  take(50)
+  w.clock.advance(QUOTA_LIMITS.drawGatherMs)
+  replica.executed({}, 3_000_000)
+  t.ok(isDenied(take(50).outcome!))
+  replica.left('q', 50)
+  w.clock.advance(QUOTA_LIMITS.cycleMsMax)
+  t.equal(take(50).outcome, null)
+  w.clock.advance(QUOTA_LIMITS.drawGatherMs)
+  replica.executed({ q: 50 })
+  t.equal(w.draws, 2)
+})
+
+t.test('what nobody asks for any more goes back, and so does all at the end', async (t) => {
+  const { w, replica, take } = world()
+  take(5)
+  w.clock.advance(QUOTA_LIMITS.drawGatherMs)
+  replica.executed({ q: 9 })
+  w.clock.advance(200)
+  t.same(replica.reports, [{ quota: 'q', tab: 1, spent: 5, returned: 0 }])
+  replica.executed({})
+  w.clock.advance(QUOTA_LIMITS.idleMs + 200)
+  t.same(replica.reports, [{ quota: 'q', tab: 1, spent: 5, returned: 4 }])
+  replica.executed({})
+  take(8)
+  w.clock.advance(QUOTA_LIMITS.drawGatherMs)
+  replica.executed({ q: 10 })
+  const closed = w.desks[0]!.close(w.nowMs + 1_000)
+  t.same(replica.reports, [{ quota: 'q', tab: 1, spent: 13, returned: 6 }])
+  t.match(take(1).outcome, { code: ERRORS.SHUTTING_DOWN.wire })
+  replica.executed({})
+  await closed
+  t.equal(w.clock.timers, 0)
+})
+
+t.test(
+  'a snapshot in between loses what was drawn and not heard of, and those who wait are asked for again',
+  async (t) => {
+    const { w, replica, take } = world()
+    const asked = take(5)
+    w.clock.advance(QUOTA_LIMITS.drawGatherMs)
+    replica.executed(null)
+    t.equal(asked.outcome, null)
+    w.clock.advance(50)
+    t.equal(w.draws, 2)
+    t.same(replica.wants, [{ quota: 'q', claims: [[5, 1, 5]] }])
+    replica.executed({ q: 5 })
+    t.match(asked.outcome, { code: OK, fields: [5] })
+  },
+)
+
+t.test('what could not be given back in time is not spent any more', async (t) => {
+  const { w, replica, take } = world()
+  take(5)
+  w.clock.advance(QUOTA_LIMITS.drawGatherMs)
+  replica.executed({ q: 50 })
+  // It is in use all the time, and the next draw, which says what was spent, is executed by nobody.
+  const [endMs, everyMs] = [w.nowMs + LIMITS.quotaGrantMs, QUOTA_LIMITS.idleMs / 4]
+  let admitted = 0
+  for (; w.nowMs < endMs; w.clock.advance(everyMs)) if (take(1).outcome?.code === OK) admitted++
+  t.equal(admitted, LIMITS.quotaGrantMs / everyMs)
+  t.not(take(1).outcome?.code, OK)
+})
+
+t.test('more than fit into one draw are asked for by the next ones, and nobody is refused for that', async (t) => {
+  const { w, replica } = world()
+  w.set('big', { bandwidths: [{ tokens: 100_000, perMs: 1_000 }] })
+  const names = Array.from({ length: LIMITS.drawQuotasMax + 10 }, (_, n) => `q${n}`)
+  for (const name of names) w.set(name, PLAIN)
+  const asked = Array.from({ length: QUOTA_LIMITS.claimsPerDrawMax + 100 }, () => w.take(0, [['big', null]]))
+  asked.push(...names.map((name) => w.take(0, [[name, null]])))
+  w.clock.advance(QUOTA_LIMITS.drawGatherMs)
+  for (let draws = 1; draws < 4; draws++) {
+    const wanted = replica.wants.map(({ quota, claims }) => [quota, claims.reduce((sum, [tokens]) => sum + tokens, 0)])
+    t.ok(wanted.length <= LIMITS.drawQuotasMax, `${wanted.length} quotas`)
+    replica.executed(Object.fromEntries(wanted))
+    w.clock.advance(QUOTA_LIMITS.drawGatherMs)
+  }
+  t.equal(asked.filter(({ outcome }) => outcome?.code === OK).length, asked.length)
+})
+
+t.test('a peek is answered as a take would be, here and above, and takes nothing', async (t) => {
+  const { w, replica } = world()
+  w.set('child', { ...PLAIN, parent: 'q' })
+  w.set('shadow', { ...PLAIN, shadow: true })
+  replica.left('q', 30)
+  replica.left('child', 80)
+  const peek = (quota: string, cost: number) => w.take(0, [[quota, null, cost]], { mode: TAKE.peek }).outcome
+  t.match(peek('child', 30), { code: OK, fields: [0, 30, 100, 700, 'exact'] })
+  t.match(peek('child', 40), { code: ERRORS.QUOTA_EXCEEDED.wire, fields: [/used up/, /^1\d\d$/, 30] })
+  t.match(peek('shadow', 1), { code: OK, fields: [0, 0, 100, 1_000, 'shadow'] })
+  w.clock.advance(1_000)
+  t.equal(w.draws, 0)
+})
+
+t.test('of several quotas all are taken, or none; and the time that a request has is kept', async (t) => {
+  const { w, replica, take } = world()
+  const both = w.take(0, [
+    ['q', null, 5],
+    ['r', null, 5],
+    ['q', null, 2],
+  ])
+  w.clock.advance(QUOTA_LIMITS.drawGatherMs)
+  t.same(replica.wants, [
+    { quota: 'q', claims: [[7, 1, 7]] },
+    { quota: 'r', claims: [[5, 1, 5]] },
+  ])
+  replica.executed({ q: 7, r: 4 }, 100)
+  t.ok(isDenied(both.outcome!))
+  t.match(take(7).outcome, { code: OK }, 'what the one had is there for others')
+  w.clock.advance(150)
+  const late = take(3, TAKE.all, 60)
+  w.clock.advance(200)
+  t.match(late.outcome, { code: ERRORS.OVERLOADED.wire }, 'its draw was not executed in time')
+  replica.left('r', 100)
+  const lost = w.take(0, [['r', null, 50]])
+  w.clock.advance(QUOTA_LIMITS.unavailableMs + 100)
+  t.match(lost.outcome, { code: ERRORS.NO_QUORUM.wire }, 'nobody executes anything')
+})
+
+t.test('a client that cannot ask for a place gets one while others wait', async (t) => {
+  const { w, replica } = world()
+  const client = (queue: { waitMs?: number }) => {
+    const to = {
+      granted: 0,
+      reply: (_id: number, _attempt: number, _code: number, fields: readonly unknown[]) => {
+        to.granted = (fields as DrawnFields)[1]
+      },
+      flush: () => {},
+      draw: () =>
+        w.desks[0]!.draw(
+          { quota: 'q', wanted: 1, least: 1, tab: 0, spent: 0, returned: 0, ...queue },
+          to,
+          to,
+          1,
+          1,
+          w.nowMs + 2_000,
+        ),
+    }
+    return to
+  }
+  const [old, first, second] = [client({}), client({ waitMs: 10_000 }), client({ waitMs: 10_000 })]
+  old.draw()
+  first.draw()
+  w.clock.advance(QUOTA_LIMITS.drawGatherMs)
+  replica.executed({}, 10)
+  for (const one of [first, old, old, second, second]) one.draw()
+  w.clock.advance(QUOTA_LIMITS.cycleMsMax)
+  replica.executed({ q: 2 })
+  t.same([first.granted, old.granted, second.granted], [1, 1, 0])
+})

@@ -1,0 +1,102 @@
+/** A member whose disk does not answer: whoever asks it is told within two seconds, whatever it is, and goes on elsewhere. */
+import { ERRORS, OK, ProtocolError, QUEUED, type Reply } from '@leasehold/protocol'
+import type { MemoryDisk } from '@leasehold/server/storage'
+import t from 'tap'
+import { World } from '../../support/replica-fixture.js'
+import { Cluster, type Member } from '../support/cluster.js'
+import { acquire, request } from '../support/commands.js'
+
+/** A disk that hangs until it is told to go on. */
+function hang({ disk }: { readonly disk: MemoryDisk }): () => void {
+  const held: (() => void)[] = []
+  disk.before = () => new Promise<void>((resolve) => void held.push(resolve))
+  return () => {
+    disk.before = () => {}
+    for (const go of held) go()
+  }
+}
+
+/** What a barrier comes to: nothing, or a code. */
+const read = (member: Pick<Member, 'replica'>) =>
+  member.replica.readBarrier().then(
+    () => null,
+    (error) => (error instanceof ProtocolError ? error.code : String(error)),
+  )
+
+for (const role of ['leader', 'follower'] as const) {
+  t.test(`at a ${role} whose disk hangs, changes, waits and reads are answered within 2 s`, async (t) => {
+    const cluster = await Cluster.of(3)
+    t.equal((await cluster.leader.call(acquire('held'))).code, OK)
+    const stuck = role === 'leader' ? cluster.leader : cluster.followers[0]!
+    const waiting = stuck.ask(acquire('held', 'w', { waitMs: 600_000, request: request(1) }))
+    t.equal((await cluster.until(waiting.first)).code, QUEUED)
+    const goOn = hang(stuck)
+    const [change, another] = [stuck.ask(acquire('a')), stuck.ask(acquire('b'))]
+    const reads: (string | null)[] = []
+    // Reads without end must not keep a leader in office.
+    for (let ms = 0; ms < 2_000; ms += 50) {
+      void read(stuck).then((came) => reads.push(came))
+      await cluster.run(50)
+    }
+    const codes = new Map(stuck.inbox.replies.map(({ id, reply }) => [id, reply.code]))
+    for (const { id } of [change, another, waiting]) {
+      t.ok([ERRORS.OUTCOME_UNKNOWN.wire, ERRORS.NO_QUORUM.wire].includes(codes.get(id)!), `${id}: ${codes.get(id)}`)
+    }
+    t.ok(reads.length > 0, `${reads.length} reads have an answer`)
+    const late = stuck.ask(acquire('late'))
+    await cluster.run(1)
+    t.equal(stuck.inbox.replies.find(({ id }) => id === late.id)?.reply.code, ERRORS.NO_QUORUM.wire, 'at once')
+    await cluster.run(2_000)
+    t.equal(reads.length, 40, 'all of them')
+
+    const other = cluster.living.find((member) => member !== stuck)!
+    t.equal((await other.call(acquire('c'))).code, OK, 'the others go on')
+    t.not(cluster.leader, stuck)
+    const again = other.ask(acquire('held', 'w', { waitMs: 600_000, request: request(1) }), 2)
+    t.equal((await cluster.until(again.first)).code, QUEUED)
+    t.equal(other.replica.status.waiters, 1, 'who waited has kept his place')
+    goOn()
+    await cluster.settled()
+    await cluster.close()
+  })
+}
+
+t.test('once the disk answers again, the member serves as before, and nothing was done twice', async (t) => {
+  const cluster = await Cluster.of(3)
+  const stuck = cluster.leader
+  const goOn = hang(stuck)
+  const doubtful = stuck.ask(acquire('a', 'h', { request: request(1) }))
+  t.equal((await cluster.until(doubtful.last)).code, ERRORS.OUTCOME_UNKNOWN.wire)
+  const other = cluster.living.find((member) => member !== stuck)!
+  const repeated: Reply = await other.call(acquire('a', 'h', { request: request(1) }))
+  t.equal(repeated.code, OK)
+  goOn()
+  await cluster.settled()
+  t.same(await cluster.until(read(stuck)), null)
+  t.equal((await stuck.call(acquire('b'))).code, OK)
+  t.equal(stuck.replica.state.lease('a')?.[2], repeated.fields[0], 'one grant')
+  t.equal(stuck.replica.inFlight, 0)
+  await cluster.close()
+  t.same(cluster.fatals, [])
+})
+
+t.test('a single server whose disk hangs goes on reading, and refuses changes within 2 s', async (t) => {
+  const world = await World.serving()
+  const goOn = hang(world)
+  const codes: number[] = []
+  const to = { reply: (_id: number, _attempt: number, code: number) => codes.push(code), flush: () => {} }
+  world.replica.submit(acquire('a'), to, 1, 1, Number.POSITIVE_INFINITY)
+  await world.clock.run(10)
+  world.replica.submit(acquire('b'), to, 2, 1, Number.POSITIVE_INFINITY)
+  await world.clock.run(1_900)
+  t.same(codes, [ERRORS.OUTCOME_UNKNOWN.wire, ERRORS.NO_QUORUM.wire], 'what may be written, and what will not be')
+  const reading = read(world)
+  await world.clock.run(100)
+  t.equal(await reading, null)
+  goOn()
+  await world.clock.run(200)
+  world.replica.submit(acquire('c'), to, 3, 1, Number.POSITIVE_INFINITY)
+  await world.clock.run(100)
+  t.equal(codes[2], OK)
+  await world.close()
+})

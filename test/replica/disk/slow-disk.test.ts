@@ -1,0 +1,62 @@
+/** A disk that answers, but slowly: the cluster must not go at its pace for longer than it has to, nor change its leader for nothing. */
+import { OK } from '@leasehold/protocol'
+import { REPLICA_LIMITS } from '@leasehold/server/replica'
+import t from 'tap'
+import { Cluster, type Member } from '../support/cluster.js'
+import { acquire } from '../support/commands.js'
+
+/** Each write takes so much longer from now on. */
+function slow(cluster: Cluster, { disk }: Member, byMs: number): void {
+  disk.before = (step) =>
+    step.kind === 'commit' ? new Promise<void>((resolve) => void cluster.clock.after(byMs, resolve)) : undefined
+}
+
+/** One acquire after the other through this member. Returns how many were granted. */
+async function work(cluster: Cluster, member: Member, name: string, forMs: number): Promise<number> {
+  let granted = 0
+  const untilMs = cluster.clock.monotonicMs() + forMs
+  while (cluster.clock.monotonicMs() < untilMs) {
+    if ((await member.call(acquire(`${name}/${granted}`))).code !== OK) break
+    granted++
+  }
+  return granted
+}
+
+t.test('a leader whose disk is slow hands over to one whose disk is not', async (t) => {
+  const cluster = await Cluster.of(3)
+  const [first, other] = [cluster.leader, cluster.followers[0]!]
+  await cluster.run(2_000)
+  slow(cluster, first, 100)
+  await work(cluster, other, 'meanwhile', 3_000)
+  const second = cluster.leader
+  t.not(second, first)
+  const granted = await work(cluster, other, 'afterwards', 2_000)
+  t.ok(granted > 100, `${granted} in two seconds, one after the other: nobody waits for the slow disk`)
+  await cluster.run(REPLICA_LIMITS.handoverAgainMs - 2_000)
+  await work(cluster, other, 'much later', 2_000)
+  t.equal(cluster.leader, second, 'it stays there')
+  await cluster.close()
+})
+
+t.test('it goes on leading where the other disks are as slow, or after a single long write', async (t) => {
+  const cluster = await Cluster.of(3)
+  const { leader, followers } = cluster
+  const { term } = leader.replica.status
+  await cluster.run(2_000)
+  slow(cluster, leader, 250)
+  await work(cluster, leader, 'once', 100)
+  leader.disk.before = () => {}
+  await work(cluster, leader, 'again', 3_000)
+  for (const member of [leader, ...followers]) slow(cluster, member, 100)
+  const granted = await work(cluster, leader, 'all', 10_000)
+  t.ok(granted > 20, `${granted} granted`)
+  t.equal(leader.replica.status.term, term)
+  await cluster.close()
+})
+
+t.test('a member that is alone has nobody to hand over to', async (t) => {
+  const cluster = await Cluster.of(1)
+  slow(cluster, cluster.leader, 100)
+  t.ok((await work(cluster, cluster.leader, 'alone', 5_000)) > 20)
+  await cluster.close()
+})

@@ -1,0 +1,42 @@
+/** What members want in advance is cut to what is left beside all who wait. */
+import { type Claim, checkQuotaSpec, type Draw, IN_ADVANCE, type QuotaView, run } from '@leasehold/protocol'
+import t from 'tap'
+import { Advances } from '#server/replica/draws/prefetch-limiter.js'
+
+function world(available: Readonly<Record<string, number>>) {
+  const view = (name: string): QuotaView | null => {
+    const parent = name === 'top' ? null : 'top'
+    const spec = checkQuotaSpec({ bandwidths: [{ tokens: 10, perMs: 1_000 }], parent })
+    return available[name] === undefined ? null : { name, version: 1, spec, available: available[name], outstanding: 0 }
+  }
+  const advances = new Advances(view)
+  const draw = (member: string, seq: number, quota: string, ...claims: Claim[]): Draw => ({
+    ...{ member, run: run(1), seq, reports: [], wants: [{ quota, claims }] },
+  })
+  /** The tokens of all claims, in order. */
+  const ordered = (...draws: Draw[]) =>
+    advances.behind(draws).flatMap(({ wants }) => wants.flatMap(({ claims }) => claims.map(([tokens]) => tokens)))
+  return { advances, draw, ordered }
+}
+
+t.test('who waits comes first, at whichever member; what is wanted in advance has the rest', async (t) => {
+  const { draw, ordered } = world({ top: 10, a: 10 })
+  t.same(ordered(draw('n1', 1, 'a', [6, 1, IN_ADVANCE]), draw('n2', 1, 'a', [5, 1, 5], [4, 1, 1])), [1, 5, 4])
+})
+
+t.test('a quota beside has the same parent; one that is gone has nothing to do with it', async (t) => {
+  const { draw, ordered } = world({ top: 10, a: 8, b: 8 })
+  t.same(ordered(draw('n1', 1, 'a', [8, 1, IN_ADVANCE]), draw('n2', 1, 'b', [7, 1, 7])), [3, 7])
+  t.same(ordered(draw('n1', 2, 'gone', [8, 1, IN_ADVANCE])), [8])
+})
+
+t.test('what was ordered and is not applied yet is not there for anybody', async (t) => {
+  const { advances, draw, ordered } = world({ top: 10, a: 10 })
+  t.same(ordered(draw('n1', 1, 'a', [7, 1, 7])), [7])
+  t.same(ordered(draw('n2', 1, 'a', [5, 1, IN_ADVANCE])), [3])
+  t.same(ordered(draw('n1', 1, 'a', [7, 1, 7]), draw('n2', 1, 'a', [5, 1, IN_ADVANCE])), [7, 3], 'sent again')
+  advances.applied({ member: 'n1', seq: 1 })
+  t.same(ordered(draw('n2', 2, 'a', [15, 1, IN_ADVANCE])), [10])
+  advances.clear()
+  t.same(ordered(draw('n1', 3, 'a', [15, 1, IN_ADVANCE])), [10])
+})

@@ -1,0 +1,203 @@
+/** The memory budget: whatever grows the state is refused past it, everything else continues, and the cluster recovers. */
+import { type ClientCommand, ERRORS, LIMITS, OK, type Reply } from '@leasehold/protocol'
+import { CHANNEL } from '@leasehold/server/ports'
+import { REPLICA_LIMITS } from '@leasehold/server/replica'
+import t from 'tap'
+import { oldGenerationBytes } from '#server/member/heap-limit.js'
+import { defaultBudgetBytes } from '#server/replica/propose/state-budget.js'
+import { reloaded } from '../../machine/driver.js'
+import { Remembered } from '../../support/real.js'
+import { Cluster, type Member } from '../support/cluster.js'
+import { acquire, agree, release, renew, request, tokenOf } from '../support/commands.js'
+import { GROWTH, idempotencyKey, poolSet, quotaSet, revoke, roleSet, workerJoin } from '../support/fill-state.js'
+
+const MIB = 1_048_576
+const BUDGET = 200_000
+const FULL = ERRORS.LIMIT_REACHED.wire
+/** Until every member has announced its budget. */
+const ANNOUNCED_MS = 2 * REPLICA_LIMITS.gaugeMs + 100
+const leak = (n: number, ttlMs = 3_600_000): ClientCommand =>
+  acquire(`leak/${n}`, 'h', { ttlMs, meta: 'm'.repeat(1_000) })
+
+/** Sends commands, ten at a time, until one is refused for the budget. Returns the replies before that one. */
+async function fill(cluster: Cluster, member: Member, command: (n: number) => ClientCommand = leak): Promise<Reply[]> {
+  const replies: Reply[] = []
+  while (replies.length < 2_000) {
+    const asked = Array.from({ length: 10 }, (_, at) => member.ask(command(replies.length + at)).first)
+    for (const reply of await cluster.until(Promise.all(asked))) {
+      if (reply.code === FULL && /memory budget/.test(String(reply.fields[0]))) return replies
+      replies.push(reply)
+    }
+  }
+  throw new Error('nothing was refused')
+}
+
+for (const [what, { setup = [], command }] of Object.entries(GROWTH)) {
+  t.test(`${what}: growth stops at the budget, also after a restart`, async (t) => {
+    const cluster = await Cluster.of(1)
+    const member = cluster.leader
+    await cluster.until(Promise.all(setup.map((one) => member.ask(one).first)))
+    await cluster.run(1_500)
+    const stateBytesMax = member.machine.stateBytes + BUDGET / 2
+    await member.kill()
+    await member.start({ stateBytesMax })
+    const { length } = await fill(cluster, member, command)
+    const { stateBytes } = member.machine
+    t.ok(stateBytes >= stateBytesMax, 'nothing is refused below the budget')
+    t.ok(stateBytes <= 1.125 * stateBytesMax + 10 * 30_000, 'it is exceeded only by what was in flight')
+    t.equal(reloaded(member.machine).stateBytes, stateBytes, 'the estimate does not drift')
+    await member.kill()
+    await member.start({ stateBytesMax })
+    t.equal((await member.call(command(length + 100))).code, FULL)
+  })
+}
+
+for (const count of [1, 3, 5]) {
+  t.test(`${count} members: renewals, releases and reads continue, and releasing ends the refusals`, async (t) => {
+    const cluster = await Cluster.of(count, 1, { stateBytesMax: BUDGET })
+    const tokens = (await fill(cluster, cluster.members[0]!)).map(tokenOf)
+    await agree(t, cluster)
+    for (const member of cluster.members) {
+      const message = /memory budget \(0\.2 MiB of 0\.2 MiB: \d+ leases.*nothing was executed.*--state-bytes/
+      t.match(await member.call(acquire('new')), { code: FULL, fields: [message] })
+      t.equal((await member.call(renew('leak/0', tokens[0]!))).code, OK)
+      t.ok(member.replica.ready)
+    }
+    for (let n = 0; n < 20; n++) t.equal((await cluster.leader.call(release(`leak/${n}`, tokens[n]!))).code, OK)
+    await agree(t, cluster)
+    for (const member of cluster.members) t.equal((await member.call(acquire(member.id))).code, OK)
+  })
+}
+
+t.test('refusals end when leases expire, and when idempotency records do in an idle cluster', async (t) => {
+  const cluster = await Cluster.of(1, 1, { stateBytesMax: BUDGET })
+  await fill(cluster, cluster.leader, (n) => leak(n, 5_000))
+  await cluster.run(7_000)
+  t.equal(cluster.leader.machine.leaseCount, 0)
+  await fill(cluster, cluster.leader, GROWTH['records of revocations']!.command)
+  t.equal((await cluster.leader.call(acquire('new'))).code, FULL)
+  await cluster.run(LIMITS.retentionMs + 5_000)
+  t.equal((await cluster.leader.call(acquire('new'))).code, OK)
+})
+
+t.test('past the budget, operators can still change and remove what exists', async (t) => {
+  const cluster = await Cluster.of(1, 1, { stateBytesMax: BUDGET })
+  const { leader } = cluster
+  const setup = [quotaSet('api'), poolSet('p'), workerJoin('p', 'w'), ...GROWTH.roles!.setup!, roleSet('r', ['a', 'b'])]
+  for (const command of setup) t.equal((await leader.call(command)).code, OK)
+  await fill(cluster, leader)
+  const slower = quotaSet('api', { bandwidths: [{ tokens: 1, perMs: 1_000 }] })
+  const cases: [string, ClientCommand, refused: boolean][] = [
+    ['change a rate', slower, false],
+    ['change a pool', poolSet('p', { workersMax: 50 }), false],
+    ['rejoin', workerJoin('p', 'w'), false],
+    ['take a role away', roleSet('r', ['a']), false],
+    ['enlarge a role', roleSet('r', ['a', 'b', 'c']), true],
+    ['enlarge a quota', quotaSet('api', { perKey: true, keys: [['key', 'other']] }), true],
+  ]
+  for (const [what, command, refused] of cases) t.equal((await leader.call(command)).code === FULL, refused, what)
+  await fill(cluster, leader, GROWTH['records of revocations']!.command)
+  t.equal(
+    (await leader.call(revoke('leak/0', idempotencyKey('last')))).code,
+    OK,
+    'revoke, even with no room for records',
+  )
+})
+
+const retries: [string, object, attempt: number][] = [
+  ['a second attempt', request(1), 2],
+  ['an Idempotency-Key', idempotencyKey('k'), 1],
+]
+for (const [what, token, attempt] of retries) {
+  for (const limit of ['budget', 'disk'] as const) {
+    t.test(`${limit}: ${what} gets its grant, even from a member that has not applied it yet`, async (t) => {
+      const cluster = await Cluster.of(3, 1, { stateBytesMax: BUDGET })
+      const { leader } = cluster
+      const behind = cluster.followers[0]!
+      const wanted = acquire('wanted', 'h', { request: token })
+      const tokens = limit === 'budget' ? (await fill(cluster, leader)).map(tokenOf) : []
+      await agree(t, cluster)
+      if (limit === 'disk') {
+        // Only the member that is asked for the retry knows that the disks are low.
+        cluster.network.swallow = ({ to, channel }) => to === leader.peer && channel === CHANNEL.forward
+        for (const member of cluster.followers) member.disk.capacityBytes = 900_000
+        await cluster.run(ANNOUNCED_MS)
+        t.equal((await behind.call(acquire('new'))).code, ERRORS.OVERLOADED.wire)
+      }
+      cluster.network.swallow = ({ to }) => to === behind.peer
+      await cluster.until(Promise.all(tokens.slice(0, 20).map((one, n) => leader.ask(release(`leak/${n}`, one)).first)))
+      const granted = await leader.call(wanted)
+      t.equal(granted.code, OK)
+      t.equal(behind.machine.lease('wanted'), null)
+      const { first } = behind.ask(wanted, attempt)
+      cluster.network.swallow = () => false
+      t.match(await cluster.until(first), { code: OK, fields: [tokenOf(granted)] })
+      await cluster.run(ANNOUNCED_MS)
+      t.match(await cluster.until(leader.ask(wanted, attempt).first), { code: OK, fields: [tokenOf(granted)] })
+    })
+  }
+}
+
+t.test('the smallest budget applies on every member, until its member is removed', async (t) => {
+  const cluster = await Cluster.of(3, 1, { stateBytesMax: 100 * BUDGET })
+  const [small, other] = cluster.followers as [Member, Member]
+  const telemetry = new Remembered()
+  other.telemetry = telemetry
+  for (const [member, stateBytesMax] of [
+    [small, BUDGET],
+    [other, 100 * BUDGET],
+  ] as const) {
+    await member.kill()
+    await member.start({ stateBytesMax })
+    await cluster.settled()
+  }
+  await cluster.run(ANNOUNCED_MS)
+  await fill(cluster, other)
+  await cluster.run(ANNOUNCED_MS)
+  t.equal(telemetry.gauges.get('state_budget_bytes'), BUDGET)
+  t.equal(telemetry.gauges.get('state_bytes'), other.machine.stateBytes)
+  t.equal(telemetry.logs.filter(({ event }) => event === 'state budget reached').length, 1)
+  t.equal((await cluster.leader.call(acquire('new'))).code, FULL)
+  await cluster.until(cluster.leader.replica.changeMembers({ kind: 'remove', member: small.id }))
+  await cluster.run(100)
+  t.equal((await other.call(acquire('new'))).code, OK)
+})
+
+t.test('tombstones never fill the budget: the oldest are dropped on every member alike', async (t) => {
+  const cluster = await Cluster.of(3, 1, { stateBytesMax: 2 * BUDGET })
+  const { leader } = cluster
+  const ask = (commands: ClientCommand[]) => cluster.until(Promise.all(commands.map((one) => leader.ask(one).first)))
+  const codes = new Set<number>()
+  for (let round = 0; round < 20; round++) {
+    const names = Array.from({ length: 100 }, (_, n) => `${round}/${n}/`.padEnd(255, 'x'))
+    const grants = await ask(names.map((name) => acquire(name)))
+    for (const { code } of [...grants, ...(await ask(names.map((name, n) => release(name, tokenOf(grants[n]!)))))])
+      codes.add(code)
+    await cluster.run(50)
+  }
+  t.same([...codes], [OK])
+  await agree(t, cluster)
+  t.ok(leader.machine.endingsSize.bytes <= BUDGET / 2)
+  for (const { machine } of cluster.members) t.same(machine.endingsSize, leader.machine.endingsSize)
+})
+
+t.test('the default budget follows the heap, from the smallest to the largest', async (t) => {
+  const cases: [flags: string, heapMib: number, budgetMib: number][] = [
+    ['--max-old-space-size=32', 80, 4],
+    ['--max-old-space-size=96', 288, 16],
+    ['--max-old-space-size=4096 --max_old_space_size=96 --max-semi-space-size=64', 288, 16],
+    ['--max-semi-space-size=64', 2_240, 666],
+    ['', 4_144, 1_349],
+    ['--max-old-space-size=65536', 65_584, 3_072],
+  ]
+  for (const [flags, heapMib, budgetMib] of cases) {
+    t.equal(Math.floor(defaultBudgetBytes(oldGenerationBytes(flags, heapMib * MIB)) / MIB), budgetMib, flags)
+  }
+})
+
+t.test("the benchmark's million leases fit the default budget of a 2 GiB heap", async (t) => {
+  const cluster = await Cluster.of(1)
+  const before = cluster.leader.machine.stateBytes
+  await cluster.leader.call(acquire('x'.repeat(40), 'holder-999999', { principal: 'bench-million-63' }))
+  t.ok(1_000_000 * (cluster.leader.machine.stateBytes - before) < 0.8 * defaultBudgetBytes(2_048 * MIB))
+})

@@ -1,0 +1,128 @@
+/**
+ * A made-up next version of Leasehold: the code that was built, copied, with a few lines of it changed, and loaded beside this version's
+ * in one process. It knows one more format, which has a command `tally`, which counts on a lease; rows of leases have that
+ * count as one more field; heartbeats have one more field, too, from the start.
+ */
+import { cpSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { pathToFileURL } from 'node:url'
+import { FORMATS, type Formats } from '@leasehold/protocol'
+import { RaftLog } from '@leasehold/server/log'
+import { Machine } from '@leasehold/server/machine'
+import { createReplica } from '@leasehold/server/replica'
+import { Headroom, openStore } from '@leasehold/server/storage'
+import type { Test } from 'tap'
+import { Places } from '../../mutants/place.js'
+
+/** What a member is made of. */
+export interface Version {
+  readonly formats: Formats
+  readonly Machine: typeof Machine
+  readonly createReplica: typeof createReplica
+  readonly RaftLog: typeof RaftLog
+  readonly Headroom: typeof Headroom
+  readonly openStore: typeof openStore
+}
+
+export const THIS: Version = { formats: FORMATS, Machine, createReplica, RaftLog, Headroom, openStore }
+
+/** The operation's number. */
+export const TALLY = 72
+
+const root = join(import.meta.dirname, '..', '..', '..', '..')
+
+interface Change {
+  readonly find: string
+  readonly beside?: string
+  readonly replace: string
+}
+
+/** Where the rows of leases are written and read. */
+const LEASE_ROW = 'const leaseCodec'
+
+const NEXT = FORMATS.max + 1
+const KNOWN = `min: 1, max: ${FORMATS.max}`
+
+const CHANGES: readonly Change[] = [
+  { find: KNOWN, replace: `min: 1, max: ${NEXT}` },
+  {
+    find: 'case INTERNAL_OP.waiterLost:\n            return',
+    beside: 'function encodeCommands',
+    replace: `case ${TALLY}:\n            return [c.op, c.name]\n        case INTERNAL_OP.waiterLost:\n            return`,
+  },
+  {
+    find: 'case INTERNAL_OP.waiterLost:\n            checkCount',
+    replace: `case ${TALLY}:\n            return { op, name: f[1] }\n        case INTERNAL_OP.waiterLost:\n            checkCount`,
+  },
+  {
+    find: 'case INTERNAL_OP.waiterLost:',
+    beside: 'class Machine {',
+    replace: `case ${TALLY}: {
+            const lease = state.leases.get(command.name)
+            if (lease === undefined) return DONE
+            lease.tally++
+            state.leases.table.touch(lease)
+            return DONE
+        }
+        case INTERNAL_OP.waiterLost:`,
+  },
+  {
+    find: 'lease.renewals]',
+    beside: LEASE_ROW,
+    replace: 'lease.renewals, ...(lease.tally > 0 ? [lease.tally] : [])]',
+  },
+  {
+    find: 'lease.renewals = fields.int(); return lease;',
+    beside: LEASE_ROW,
+    replace:
+      'lease.renewals = fields.int()\n        if (fields.more) lease.tally = fields.int()\n        return lease;',
+  },
+  { find: 'meta: null', beside: LEASE_ROW, replace: 'meta: null, tally: 0' },
+  {
+    // Each batch of clients' commands counts on the lease of its first one.
+    find: 'const batch = this.#beats.wanting ? null : this.#takeBatch(nowMs);',
+    replace: `const batch = this.#beats.wanting ? null : this.#takeBatch(nowMs);
+        if (batch !== null && this.#machine.current.format >= ${NEXT}) own.push({ op: ${TALLY}, name: batch.commands[0].name });`,
+  },
+  {
+    find: 'return [m.kind, m.term, m.commit, m.round];',
+    replace: "return [m.kind, m.term, m.commit, m.round, 'more'];",
+  },
+]
+
+export const nextVersion = (t: Test): Promise<Version> => built(t, { min: 1, max: NEXT }, CHANGES)
+
+/** This one, as if it did not know the format that brought quotas: it is not told of anything that is new in that, or it ends. */
+export const formerVersion = (t: Test): Promise<Version> =>
+  built(t, { min: 1, max: 1 }, [{ find: KNOWN, replace: 'min: 1, max: 1' }])
+
+/** Built anew; gone with the test. */
+async function built(t: Test, formats: Formats, changes: readonly Change[]): Promise<Version> {
+  const directory = mkdtempSync(join(tmpdir(), 'leasehold-next-'))
+  t.teardown(() => rmSync(directory, { recursive: true, force: true }))
+  const packages = join(directory, 'node_modules')
+  mkdirSync(join(packages, '@leasehold'), { recursive: true })
+  for (const name of readdirSync(join(root, 'node_modules'))) {
+    if (name !== '@leasehold') symlinkSync(join(root, 'node_modules', name), join(packages, name))
+  }
+  for (const name of ['protocol', 'server']) {
+    for (const part of ['package.json', 'dist'])
+      cpSync(join(root, name, part), join(directory, name, part), { recursive: true })
+    symlinkSync(join(directory, name), join(packages, '@leasehold', name))
+  }
+  const compiled = ['protocol', 'server'].flatMap((name) =>
+    readdirSync(join(directory, name, 'dist'), { recursive: true, encoding: 'utf8' })
+      .filter((path) => path.endsWith('.js'))
+      .map((path) => join(directory, name, 'dist', path)),
+  )
+  const files = new Map(compiled.map((file) => [file, readFileSync(file, 'utf8')]))
+  for (const change of changes) {
+    const { file, text } = new Places(files).plant({ name: 'another version', ...change })
+    files.set(file, text)
+    writeFileSync(file, text)
+  }
+  const room = (name: string) => import(pathToFileURL(join(directory, 'server', 'dist', name, 'index.js')).href)
+  const rooms = await Promise.all(['machine', 'replica', 'storage', 'log'].map(room))
+  return Object.assign({ formats }, ...rooms)
+}

@@ -1,0 +1,60 @@
+import { LIMITS } from '@leasehold/protocol'
+import { silent, type Telemetry } from '@leasehold/server/ports'
+import t from 'tap'
+import { ClusterPace } from '#server/replica/time/clock-rate-monitor.js'
+
+/** A member that looks once a second at cluster time that goes at `rate`, and is up to a beat late. */
+class Watcher {
+  readonly gauges: number[] = []
+  readonly warnings: unknown[] = []
+  readonly pace: ClusterPace
+  nowMs = 5_000
+  clusterMs = 1e6
+  #looks = 0
+
+  constructor() {
+    const telemetry: Telemetry = {
+      ...silent,
+      gauge: (_, value) => void this.gauges.push(value),
+      log: (_, event, fields) => void this.warnings.push([event, fields]),
+    }
+    this.pace = new ClusterPace(telemetry)
+  }
+
+  watch(forMs: number, rate: number): void {
+    for (let ms = 0; ms < forMs; ms += 1_000) {
+      this.nowMs += 1_000
+      this.clusterMs += 1_000 * rate
+      this.pace.look(this.nowMs, Math.floor(this.clusterMs - ((this.#looks++ * 97) % 280)))
+    }
+  }
+}
+
+t.test('a leader whose clock runs fast is noticed by those who follow, said once, and allowed for', async (t) => {
+  const watcher = new Watcher()
+  watcher.watch(200_000, 1.004)
+  t.same(watcher.warnings, [])
+  t.equal(watcher.pace.drift, LIMITS.driftMin)
+  watcher.watch(200_000, 1.0833)
+  t.match(watcher.warnings, [['cluster time is fast', { pace: Number }]])
+  t.ok(Math.abs(watcher.gauges.at(-1)! - 1.0833) < 0.003, `${watcher.gauges.at(-1)}`)
+  t.ok(watcher.pace.drift > 0.0833)
+  watcher.watch(200_000, 1)
+  t.equal(watcher.pace.drift, LIMITS.driftMin)
+  t.equal(watcher.warnings.length, 1)
+})
+
+t.test('time that stands still, rests or is caught up with is no fast clock', async (t) => {
+  const watcher = new Watcher()
+  watcher.watch(100_000, 1)
+  watcher.watch(20_000, 0)
+  watcher.watch(100_000, 0.5)
+  t.ok(watcher.gauges.at(-1)! < 0.6, 'a starved leader shows')
+  watcher.pace.look(watcher.nowMs, null)
+  watcher.clusterMs += 3_600_000
+  watcher.watch(200_000, 1)
+  watcher.watch(60_000, 40)
+  watcher.watch(200_000, 1)
+  t.same(watcher.warnings, [])
+  t.equal(watcher.pace.drift, LIMITS.driftMin)
+})
