@@ -41,8 +41,16 @@ function declareLibs(file) {
 /** Module by module. Their types were checked when they were compiled. */
 function toCommonJs(from, into) {
   const compilerOptions = {
-    ...{ allowJs: true, noCheck: true, noResolve: true, types: [], removeComments: true },
-    ...{ target: 'es2023', module: 'commonjs', moduleResolution: 'bundler', rootDir: '.', outDir: into },
+    allowJs: true,
+    noCheck: true,
+    noResolve: true,
+    types: [],
+    removeComments: true,
+    target: 'es2023',
+    module: 'commonjs',
+    moduleResolution: 'bundler',
+    rootDir: '.',
+    outDir: into,
   }
   writeFileSync(join(from, 'tsconfig.json'), JSON.stringify({ compilerOptions, include: ['**/*.js'], exclude: [] }))
   const tsc = createRequire(import.meta.url)

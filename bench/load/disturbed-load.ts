@@ -66,7 +66,11 @@ export async function takeCourse({ callers, keepers, ratePerS, seconds, begin, e
       if (ok && latencyMs <= SOON_MS) goodput.count(intendedMs)
       if (intendedMs >= troubleMs) latencies[kind]!.record(latencyMs)
     },
-    ...{ kinds: ENDS, ratePerS, inFlightMax: SLOTS, seconds: before + trouble + after, warmSeconds: before / 2 },
+    kinds: ENDS,
+    ratePerS,
+    inFlightMax: SLOTS,
+    seconds: before + trouble + after,
+    warmSeconds: before / 2,
   })
   const befall = async () => {
     await until(troubleMs)
@@ -80,7 +84,10 @@ export async function takeCourse({ callers, keepers, ratePerS, seconds, begin, e
   const [moments] = await Promise.all([befall(), load])
   const [requests, attempts] = [callers.made.requests - made.requests, callers.made.attempts - made.attempts]
   return {
-    ...{ ...moments, goodput, fromMs, overMs },
+    ...moments,
+    goodput,
+    fromMs,
+    overMs,
     beforePerS: goodput.perS(fromMs, troubleMs),
     ends: Object.fromEntries(ENDS.map((name, i) => [name, latencies[i]!.percentiles()])) as Course['ends'],
     attemptsPerRequest: attempts / Math.max(1, requests),
@@ -120,7 +127,9 @@ export function courseFigures(
   const { goodput, beganMs, endedMs, overMs, beforePerS, ends } = course
   const backMs = goodput.backAfterMs(AS_BEFORE * beforePerS, sinceMs, untilMs, stretchMs)
   const figure = (what: string, value: number, unit: Figure['unit'], atMost?: number): Figure => ({
-    ...{ name: `${name}: ${what}`, value, unit },
+    name: `${name}: ${what}`,
+    value,
+    unit,
     ...(atMost === undefined ? {} : { target: { sense: 'at most', times: atMost, of: 'absolute' } }),
   })
   return [

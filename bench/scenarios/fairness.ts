@@ -96,7 +96,10 @@ function pace(quota: Quota, ratePerS: number, seconds: number): Promise<LoadResu
           () => done(false),
         )
     },
-    ...{ ratePerS, inFlightMax: IN_FLIGHT, seconds, warmSeconds: seconds / 2 },
+    ratePerS,
+    inFlightMax: IN_FLIGHT,
+    seconds,
+    warmSeconds: seconds / 2,
   })
 }
 

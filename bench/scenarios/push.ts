@@ -128,7 +128,9 @@ export const push: Scenario = {
       }
       const [quiet, , busy] = bytes as [number, number, number]
       figures.push({
-        ...{ name: 'bytes while all change / while nothing does', value: busy / quiet, unit: 'x' },
+        name: 'bytes while all change / while nothing does',
+        value: busy / quiet,
+        unit: 'x',
         target: { sense: 'at most', times: 1.05, of: 'absolute' },
       })
       figures.push(...(await memberKilled(stage)))

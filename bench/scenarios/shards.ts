@@ -38,7 +38,9 @@ function joined(tenants: number): Figure[] {
   return [
     { name: 'one joins 100 workers: tenants with another shard', value: moved / tenants, unit: 'x' },
     {
-      ...{ name: 'members of any shard that changed', value: most, unit: '' },
+      name: 'members of any shard that changed',
+      value: most,
+      unit: '',
       target: { sense: 'at most', times: 1, of: 'absolute' },
     },
   ]
@@ -71,11 +73,15 @@ async function looked(bench: Bench): Promise<Figure[]> {
     return [
       { name: 'shardOf(), cached', value: median(cached), unit: 'ns' },
       {
-        ...{ name: 'cached / performance.now()', value: median(cached.map((ns, i) => ns / clock[i]!)), unit: 'x' },
+        name: 'cached / performance.now()',
+        value: median(cached.map((ns, i) => ns / clock[i]!)),
+        unit: 'x',
         target: { sense: 'at most', times: 6, of: 'absolute' },
       },
       {
-        ...{ name: 'shardOf() of 100 workers, uncached', value: median(fresh) / 1_000, unit: 'us' },
+        name: 'shardOf() of 100 workers, uncached',
+        value: median(fresh) / 1_000,
+        unit: 'us',
         target: { sense: 'at most', times: 20, of: 'absolute' },
       },
     ]
@@ -100,7 +106,9 @@ export const shards: Scenario = {
     return [
       { name: '100 workers', value: hundred.perS, unit: '/s' },
       {
-        ...{ name: `${tenants} tenants, 100 workers`, value: hundred.ms / 1_000, unit: 's' },
+        name: `${tenants} tenants, 100 workers`,
+        value: hundred.ms / 1_000,
+        unit: 's',
         target: { sense: 'at most', times: 5 / bench.shrink, of: 'absolute' },
       },
       { name: '2000 workers', value: dealt(2_000, Math.round(tenants / 20)).perS, unit: '/s' },

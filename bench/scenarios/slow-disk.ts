@@ -116,7 +116,9 @@ export const slowdisk: Scenario = {
         const member = await whom(cluster, trouble)
         let mend = async () => {}
         const course = await takeCourse({
-          ...{ callers, keepers, ratePerS: OFFERED * perS },
+          callers,
+          keepers,
+          ratePerS: OFFERED * perS,
           seconds: [seconds, LASTS * seconds, seconds],
           begin: async () => {
             mend = await trouble.begin(member, held)

@@ -62,7 +62,9 @@ async function weather(bench: Bench, { cluster, limit, keepers }: Scene, kind: K
     })
     say(`${kind.name}: can do ${Math.round(able.perS)} cycles/s (p99 ${able.latency.p99.toFixed(0)} ms)`)
     const course = await takeCourse({
-      ...{ callers, keepers, ratePerS: OFFERED * able.perS },
+      callers,
+      keepers,
+      ratePerS: OFFERED * able.perS,
       seconds: [seconds, LASTS * seconds, kind.watched * seconds],
       begin: async () => limit.set(LEFT * CORES),
       end: async () => limit.set(CORES),

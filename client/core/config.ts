@@ -48,8 +48,18 @@ const MINUTE_MS = 60_000
 const RETRIES_MAX = 1_000
 
 const KNOWN: Known<ClientOptions> = {
-  ...{ endpoints: true, name: true, holder: true, credential: true, drift: true, timeout: true },
-  ...{ attemptTimeout: true, retries: true, criticality: true, cache: true, tls: true, credentialFile: true },
+  endpoints: true,
+  name: true,
+  holder: true,
+  credential: true,
+  drift: true,
+  timeout: true,
+  attemptTimeout: true,
+  retries: true,
+  criticality: true,
+  cache: true,
+  tls: true,
+  credentialFile: true,
 }
 const TLS_OPTIONS: Known<TlsOptions> = { ca: true, cert: true, key: true }
 const RETRY_OPTIONS: Known<RetryOptions> = { start: true, max: true, perSuccess: true, pause: true, pauseMax: true }

@@ -47,7 +47,11 @@ export interface SqlFence {
 }
 
 const OPTIONS: Known<SqlFenceOptions> = {
-  ...{ table: true, key: true, tokenColumn: true, removedColumn: true, parameters: true },
+  table: true,
+  key: true,
+  tokenColumn: true,
+  removedColumn: true,
+  parameters: true,
 }
 
 const IDENTIFIER = /^[A-Za-z_][A-Za-z0-9_]{0,62}$/

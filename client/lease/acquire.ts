@@ -46,7 +46,12 @@ export interface Wanted {
 }
 
 const OPTIONS: Known<AcquireOptions> = {
-  ...{ ttl: true, wait: true, priority: true, holder: true, lockDelay: true, meta: true },
+  ttl: true,
+  wait: true,
+  priority: true,
+  holder: true,
+  lockDelay: true,
+  meta: true,
   ...WAIT_OPTIONS,
 }
 

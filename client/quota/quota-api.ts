@@ -152,7 +152,8 @@ export class ClientQuotas {
   async setKeyPlan(name: string, key: string, plan: string | null, options: WaitOptions): Promise<void> {
     const asked = waiting(this.#core, 'setKeyPlan', options)
     const wanted = checked(() => [
-      ...[checkName(name, 'name'), checkQuotaKey(key)],
+      checkName(name, 'name'),
+      checkQuotaKey(key),
       plan === null ? null : checkName(plan, 'plan'),
     ])
     await this.#change(OP.keyPlanSet, wanted, asked, null)

@@ -80,8 +80,15 @@ const AFTER_MS = 1_000
 const MISTAKES: ReadonlySet<ErrorCode> = new Set(['INVALID_ARGUMENT', 'TOO_LARGE'])
 
 const OPTIONS: Known<RateLimitOptions<never>> = {
-  ...{ cost: true, key: true, plan: true, skip: true },
-  ...{ withoutKey: true, wait: true, whenUnavailable: true, whenMissing: true, body: true },
+  cost: true,
+  key: true,
+  plan: true,
+  skip: true,
+  withoutKey: true,
+  wait: true,
+  whenUnavailable: true,
+  whenMissing: true,
+  body: true,
 }
 const CHOICES = {
   withoutKey: ['share', 'pass', 'refuse'] satisfies WithoutKey[],

@@ -54,7 +54,9 @@ export class Outbox {
   readonly #paced = [pacedQueues(), pacedQueues(), pacedQueues()] as const
   /** In order of priority. */
   readonly #queues: readonly SendQueue[] = [
-    ...[this.#renewals, this.#urgent, this.#unpaced],
+    this.#renewals,
+    this.#urgent,
+    this.#unpaced,
     ...[CRITICALITY.critical, CRITICALITY.default, CRITICALITY.sheddable].flatMap((at) =>
       Object.values(this.#paced[at]),
     ),

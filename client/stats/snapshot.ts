@@ -7,7 +7,10 @@ import type { CacheStats, ClientStats } from './types.js'
 export function statsOf({ calls, contact, journal, thrift }: Core, leases: number, shards: number): ClientStats {
   const { requests, attempts, retries, heldBack, opened, failed } = journal
   return Object.freeze({
-    ...{ requests, attempts, retries, heldBack },
+    requests,
+    attempts,
+    retries,
+    heldBack,
     refusals: Object.freeze({ ...journal.refusals }),
     inFlight: calls.size,
     budgets: Object.freeze({

@@ -18,7 +18,11 @@ import { poolsField } from './watch.js'
 
 const OPTIONS: Known<HistoryOptions> = {
   ...WAIT_OPTIONS,
-  ...{ name: true, prefix: true, after: true, limit: true, pools: true },
+  name: true,
+  prefix: true,
+  after: true,
+  limit: true,
+  pools: true,
 }
 
 /** Pages until the end of what is there now. Throws CURSOR_COMPACTED where it cannot go on from `after`. */

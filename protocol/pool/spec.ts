@@ -227,8 +227,14 @@ export const POOL_FIELDS = 9
 export function poolOfFields(f: readonly unknown[], from: number): PoolSpec {
   if (f.length < from + POOL_FIELDS) throw new ProtocolError('INVALID_ARGUMENT', 'pool ends too early')
   return checkPoolSpec({
-    ...{ shardSize: f[from], class: f[from + 1], overlapMax: f[from + 2], workersMax: f[from + 3] },
-    ...{ workerBytesMax: f[from + 4], replacementsMax: f[from + 5], forgetMs: f[from + 6], settleMs: f[from + 7] },
+    shardSize: f[from],
+    class: f[from + 1],
+    overlapMax: f[from + 2],
+    workersMax: f[from + 3],
+    workerBytesMax: f[from + 4],
+    replacementsMax: f[from + 5],
+    forgetMs: f[from + 6],
+    settleMs: f[from + 7],
     lookbackMs: f[from + 8],
   })
 }

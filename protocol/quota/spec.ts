@@ -183,9 +183,17 @@ export function quotaOfFields(f: readonly unknown[], from: number): { readonly s
   }
   if (at > f.length) throw new ProtocolError('INVALID_ARGUMENT', 'quota ends too early')
   const spec = checkQuotaSpec({
-    ...{ plans: Object.fromEntries(plans) },
-    ...{ bandwidths, keys, parent: f[from], weight: f[from + 1], guaranteedPercent: f[from + 2], borrow: f[from + 3] },
-    ...{ initial: f[from + 4], perKey: f[from + 5], shadow: f[from + 6], whenUnavailable: f[from + 7] },
+    plans: Object.fromEntries(plans),
+    bandwidths,
+    keys,
+    parent: f[from],
+    weight: f[from + 1],
+    guaranteedPercent: f[from + 2],
+    borrow: f[from + 3],
+    initial: f[from + 4],
+    perKey: f[from + 5],
+    shadow: f[from + 6],
+    whenUnavailable: f[from + 7],
   })
   return { spec, end: at }
 }

@@ -46,7 +46,9 @@ export function explain(map: Pick<PoolMap, 'workers' | 'spec'>, tenant: string):
     tenant,
   )
   return {
-    ...{ short, uneven, deal },
+    short,
+    uneven,
+    deal,
     zones: zones
       .map(({ name, cards }, at) => ({ zone: name, draw: turns[at]!, workers: cards.length }))
       .sort((a, b) => a.draw - b.draw),

@@ -149,9 +149,14 @@ function toldOf(cards: Cards, shardSize: number, lost: ReadonlySet<string>, cens
   const { tenants, loads } = census
   const mean = loads.reduce((sum, load) => sum + load, 0) / Math.max(1, cards.length)
   return {
-    ...{ workers: cards.length, zones: zonesOf(cards).length, shardSize, tenants },
+    workers: cards.length,
+    zones: zonesOf(cards).length,
+    shardSize,
+    tenants,
     load: { least: Math.min(...loads), mean: Math.round(mean), most: Math.max(...loads) },
-    ...{ overlap: rowsOf(census.shared, null), lost: [...lost], loss: rowsOf(census.lost, null) },
+    overlap: rowsOf(census.shared, null),
+    lost: [...lost],
+    loss: rowsOf(census.lost, null),
   }
 }
 
@@ -180,6 +185,8 @@ export function lossRows(
 export function rowsOf(counts: readonly number[], formula: readonly number[] | null): readonly Row[] {
   const all = counts.reduce((sum, count) => sum + count, 0)
   return counts.map((count, workers) => ({
-    ...{ workers, sample: all === 0 ? 0 : count / all, formula: formula === null ? null : (formula[workers] ?? 0) },
+    workers,
+    sample: all === 0 ? 0 : count / all,
+    formula: formula === null ? null : (formula[workers] ?? 0),
   }))
 }

@@ -186,7 +186,11 @@ function contextOf(options: HttpOptions, limits: HttpLimits, app: App): Context 
     },
   }
   const sessions = createSessions({
-    ...{ replica, intake, clock, telemetry, info: leader },
+    replica,
+    intake,
+    clock,
+    telemetry,
+    info: leader,
     ...(publisher !== undefined && { publisher }),
   })
   const waiting = new Waiting(intake, random, limits)

@@ -99,8 +99,13 @@ export async function serveReads(intake: Intake, reads: readonly Read[], to: Rec
 /** Leases, quotas and pools as they are now: whoever reads them sees everything that was acknowledged before, by whichever member. */
 const ofState = ({ op }: Query): boolean => OF_STATE.has(op)
 const OF_STATE: ReadonlySet<Op> = new Set([
-  ...[OP.get, OP.list, OP.quotaGet, OP.quotaList],
-  ...[OP.poolGet, OP.poolList, OP.shardGet],
+  OP.get,
+  OP.list,
+  OP.quotaGet,
+  OP.quotaList,
+  OP.poolGet,
+  OP.poolList,
+  OP.shardGet,
 ])
 
 /** Rights are judged behind the barrier, by the state that is read. Throws ProtocolError. */

@@ -316,8 +316,15 @@ export class Lane implements Recipient {
     const { principal, scope } = this.#sender
     const op = of.op as Op
     this.#intake.journal.emit({
-      ...{ op: opName(op), class: classOf(op, of.attempt), outcome, reason, principal },
-      ...{ request: `${scope}/${of.id}.${of.attempt}`, ms, depth: of.depth, queueMs: rounded(of.queueMs) },
+      op: opName(op),
+      class: classOf(op, of.attempt),
+      outcome,
+      reason,
+      principal,
+      request: `${scope}/${of.id}.${of.attempt}`,
+      ms,
+      depth: of.depth,
+      queueMs: rounded(of.queueMs),
     })
   }
 }

@@ -121,7 +121,8 @@ export class RaftLog implements ReplicatedLog {
       fatal: this.#fail,
     })
     this.#fetching = new Fetching({
-      ...{ store: options.store, self: this.#self },
+      store: options.store,
+      self: this.#self,
       fetched: (to, entries) => this.#input(() => this.#core.fetched(to, entries)),
       failed: (to) => this.#input(() => this.#core.fetchFailed(to)),
       broken: (error) => this.#resigning.broken(error),
@@ -395,7 +396,11 @@ export class RaftLog implements ReplicatedLog {
   #snapshotsOf(follower: LogFollower): Snapshots {
     const { store, clock, telemetry } = this.#options
     return new Snapshots({
-      ...{ store, clock, telemetry, follower, links: this.#links },
+      store,
+      clock,
+      telemetry,
+      follower,
+      links: this.#links,
       checkpointed: () => this.#checkpointed(),
       needed: ({ index, term }) => this.#state === 'live' && this.#core.needsSnapshot(index, term),
       paused: async () => {

@@ -120,8 +120,13 @@ async function opened(config: ServerConfig, closing: (close: () => Promise<void>
   const log = new RaftLog({ store, fatal, ...(await lifecycle.links(store, machine)), ...shared })
   const { createHttp } = await loading
   const replica = new Shell({
-    ...{ log, store, machine, fatal, headroom: headroomOf(store, config) },
-    ...{ url: advertisedUrl(config, lobby.address), peerUrl: door === null ? '' : peering.advertised },
+    log,
+    store,
+    machine,
+    fatal,
+    headroom: headroomOf(store, config),
+    url: advertisedUrl(config, lobby.address),
+    peerUrl: door === null ? '' : peering.advertised,
     ...retentionOf(config),
     stateBytesMax: config.stateBytesMax ?? defaultBudgetBytes(oldGenerationBytes()),
     ...shared,
@@ -134,7 +139,10 @@ async function opened(config: ServerConfig, closing: (close: () => Promise<void>
   const publisher = createPublisher({ replica, ...shared })
   closing(async () => publisher.close())
   const http = await createHttp({
-    ...{ replica, quotas, publisher, ...entrance },
+    replica,
+    quotas,
+    publisher,
+    ...entrance,
     info: { version: config.version, ...(config.advertise !== undefined && { url: config.advertise }) },
     metrics: telemetry,
     ...(port !== null && { port }),

@@ -85,7 +85,13 @@ export class Answers {
     // All tokens are never there before those that were asked for.
     const fullMs = Math.max(laterMs, resetMs ?? fullInMs(view, remaining))
     this.reply(to, id, attempt, ERRORS.QUOTA_EXCEEDED.wire, [
-      ...[detail, Math.max(1, laterMs), remaining, burstOf(view.spec), fullMs, view.name, windowOf(view)],
+      detail,
+      Math.max(1, laterMs),
+      remaining,
+      burstOf(view.spec),
+      fullMs,
+      view.name,
+      windowOf(view),
     ])
   }
 

@@ -63,9 +63,11 @@ export class Authority implements Made {
     const body = sequence(
       der(0xa0, der(0x02, Buffer.of(2))),
       der(0x02, createHash('sha256').update(name).update(keyId(key)).digest().subarray(0, 8).fill(1, 0, 1)),
-      ...[ECDSA, nameOf(this.#name)],
+      ECDSA,
+      nameOf(this.#name),
       sequence(time(fromMs ?? Date.now() - DAY_MS), time(toMs ?? Date.now() + DAY_MS)),
-      ...[nameOf(name), key.export({ type: 'spki', format: 'der' })],
+      nameOf(name),
+      key.export({ type: 'spki', format: 'der' }),
       der(0xa3, sequence(...extensions, own, issuer)),
     )
     const signature = sign('sha256', body, this.#keys.privateKey)

@@ -19,12 +19,18 @@ const HANDSHAKES_MAX = 8_192
 
 const PLAIN = JSON.stringify({
   title: ERRORS.INVALID_ARGUMENT.title,
-  ...{ status: 400, detail: 'this port speaks TLS: say https:// instead of http://' },
-  ...{ code: 'INVALID_ARGUMENT', retryable: false },
+  status: 400,
+  detail: 'this port speaks TLS: say https:// instead of http://',
+  code: 'INVALID_ARGUMENT',
+  retryable: false,
 })
 const ANSWER = [
-  ...['HTTP/1.1 400 Bad Request', 'Content-Type: application/problem+json', 'Connection: close'],
-  ...[`Content-Length: ${PLAIN.length}`, '', PLAIN],
+  'HTTP/1.1 400 Bad Request',
+  'Content-Type: application/problem+json',
+  'Connection: close',
+  `Content-Length: ${PLAIN.length}`,
+  '',
+  PLAIN,
 ].join('\r\n')
 
 /** Puts the line in front of Node's own listener, which begins the handshake. */

@@ -56,7 +56,10 @@ export class AccessWorld {
       this.log += line
     }
     this.#server = await startServer({
-      ...{ memberId: 'n1', dataPath: join(this.folder, 'data'), address: { host: '127.0.0.1', port: 0 }, version: '0' },
+      memberId: 'n1',
+      dataPath: join(this.folder, 'data'),
+      address: { host: '127.0.0.1', port: 0 },
+      version: '0',
       telemetry: new ServerTelemetry(createLogger({ level: 'debug', format: 'json', memberId: 'n1', write })),
       fatal: (error) => this.#t.error(error),
       ...config,

@@ -37,14 +37,31 @@ const close: Unset<Main.CloseOptions> = { release: _ }
 const retries: Unset<Main.RetryOptions> = { start: _, max: _, perSuccess: _, pause: _, pauseMax: _ }
 const tls: Unset<Main.TlsOptions> = { ca: _, cert: _, key: _ }
 const clientOptions: Unset<Main.ClientOptions> = {
-  ...{ name: _, holder: _, credential: _, credentialFile: _, drift: _, timeout: _, attemptTimeout: _ },
-  ...{ retries: _, criticality: _, cache: _, tls: _ },
+  name: _,
+  holder: _,
+  credential: _,
+  credentialFile: _,
+  drift: _,
+  timeout: _,
+  attemptTimeout: _,
+  retries: _,
+  criticality: _,
+  cache: _,
+  tls: _,
 }
 
 const bandwidth: Unset<Main.QuotaWish['bandwidths'][number]> = { burst: _ }
 const quotaWish: Unset<Main.QuotaWish> = {
-  ...{ parent: _, weight: _, guaranteedPercent: _, borrow: _, initial: _ },
-  ...{ perKey: _, shadow: _, whenUnavailable: _, keys: _, plans: _ },
+  parent: _,
+  weight: _,
+  guaranteedPercent: _,
+  borrow: _,
+  initial: _,
+  perKey: _,
+  shadow: _,
+  whenUnavailable: _,
+  keys: _,
+  plans: _,
 }
 const take: Unset<Main.TakeOptions> = { ...wait, upTo: _ }
 const admit: Unset<Main.AdmitOptions> = { ...wait, plan: _ }
@@ -54,8 +71,15 @@ const quotaList: Unset<Main.QuotaListOptions> = page
 const topKeys: Unset<Main.TopKeysOptions> = { ...wait, limit: _ }
 
 const poolWish: Unset<Main.PoolWish> = {
-  ...{ shardSize: _, class: _, overlapMax: _, workersMax: _, workerBytesMax: _ },
-  ...{ replacementsMax: _, forgetMs: _, settleMs: _, lookbackMs: _ },
+  shardSize: _,
+  class: _,
+  overlapMax: _,
+  workersMax: _,
+  workerBytesMax: _,
+  replacementsMax: _,
+  forgetMs: _,
+  settleMs: _,
+  lookbackMs: _,
 }
 const poolChange: Unset<Main.PoolChangeOptions> = { ...wait, ifVersion: _ }
 const poolList: Unset<Main.PoolListOptions> = page
@@ -65,8 +89,15 @@ const shard: Unset<Main.ShardOptions> = { layer: _, size: _, lookback: _ }
 
 const skip = _
 const rateLimit: Unset<RateLimit.RateLimitOptions<unknown>> = {
-  ...{ cost: _, key: _, plan: _, skip, withoutKey: _ },
-  ...{ wait: _, whenUnavailable: _, whenMissing: _, body: _ },
+  cost: _,
+  key: _,
+  plan: _,
+  skip,
+  withoutKey: _,
+  wait: _,
+  whenUnavailable: _,
+  whenMissing: _,
+  body: _,
 }
 const address: Unset<RateLimit.AddressKeyOptions> = { v6: _ }
 const hook: Unset<Fence.FenceHookOptions<Fence.RequestLike>> = { header: _ }

@@ -18,7 +18,10 @@ t.test('a client counts what it does', async (t) => {
   await world.time.settle()
   const stats = client.stats()
   t.same(stats, {
-    ...{ requests: 3, attempts: 4, retries: 1, heldBack: 0 },
+    requests: 3,
+    attempts: 4,
+    retries: 1,
+    heldBack: 0,
     refusals: { OVERLOADED: 1 },
     inFlight: 1,
     budgets: { requests: 9, renewals: 10 },

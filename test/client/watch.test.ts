@@ -17,9 +17,22 @@ import { failure } from './support/assertions.js'
 import { FakeWorld, type Received } from './support/fake.js'
 
 const event = (seq: number): ChainedEvent => ({
-  ...{ seq: auditSeq(seq), type: 'granted', name: 'n', holder: 'h', token: fencingToken(seq), reason: null },
-  ...{ cause: 'acquire', principal: 'p', wallMs: wallMs(1), clusterMs: clusterMs(1), member: 'm', term: term(1) },
-  ...{ renewals: 0, vacant: false, previousHash: '00', hash: '00' },
+  seq: auditSeq(seq),
+  type: 'granted',
+  name: 'n',
+  holder: 'h',
+  token: fencingToken(seq),
+  reason: null,
+  cause: 'acquire',
+  principal: 'p',
+  wallMs: wallMs(1),
+  clusterMs: clusterMs(1),
+  member: 'm',
+  term: term(1),
+  renewals: 0,
+  vacant: false,
+  previousHash: '00',
+  hash: '00',
 })
 
 const push = (request: Received, seq: number): Push => ['event', request.id, `c1.${seq}`, chainedFields(event(seq))]

@@ -6,7 +6,13 @@ import t from 'tap'
 import fc from '../support/fast-check.js'
 
 const worker = (id: string, zone = 'a', state: PoolWorker['state'] = WORKER.up, weight = 1): PoolWorker => ({
-  ...{ id, zone, weight, state, place: -1, sinceMs: 0, weightBefore: 0 },
+  id,
+  zone,
+  weight,
+  state,
+  place: -1,
+  sinceMs: 0,
+  weightBefore: 0,
 })
 const crew = (count: number, zone = 'a', state: PoolWorker['state'] = WORKER.up) =>
   Array.from({ length: count }, (_, i) => worker(`${zone}${i}${state}`, zone, state))
@@ -47,8 +53,17 @@ t.test('whoever is a member by the explanation is one by the deal, in its order'
 })
 
 const view = (over: Partial<PoolView> = {}, spec: object = {}): PoolView => ({
-  ...{ name: 'p', epoch: 1, version: 1, spec: checkPoolSpec(spec), up: 0, down: 0, waiting: 0, forgotten: 0 },
-  ...{ frozen: false, tenants: 0, ...over },
+  name: 'p',
+  epoch: 1,
+  version: 1,
+  spec: checkPoolSpec(spec),
+  up: 0,
+  down: 0,
+  waiting: 0,
+  forgotten: 0,
+  frozen: false,
+  tenants: 0,
+  ...over,
 })
 const kinds = (...args: Parameters<typeof warningsOf>) => warningsOf(...args).map(({ kind }) => kind)
 

@@ -28,7 +28,8 @@ const secret = new Uint8Array(16)
 export const TARGETS: Targets = {
   greeting: {
     samples: greetings.map((greeting) => Buffer.from(JSON.stringify(greeting))),
-    ...{ bytesMax: greetingBytesMax, rejections: [GreetingError] },
+    bytesMax: greetingBytesMax,
+    rejections: [GreetingError],
     wrap: (input) => Buffer.concat([Buffer.from('LHG1'), u32(input.length), input]),
     decode: (input) => {
       const greeting = decodeGreeting(input.subarray(0, greetingBytes(input)!))
@@ -37,12 +38,16 @@ export const TARGETS: Targets = {
     },
   },
   'link frames': {
-    ...{ samples: [Buffer.from('00000000100000000201abcd', 'hex')], bytesMax: 65_536, rejections: [FrameError] },
+    samples: [Buffer.from('00000000100000000201abcd', 'hex')],
+    bytesMax: 65_536,
+    rejections: [FrameError],
     decode: (input) => new FrameReader(bytesMax, () => {}).push(input),
   },
   'Raft message': {
     samples: [append(BATCH), pack([MESSAGE.vote, 2, 7, 1, false]), pack([MESSAGE.heartbeat, 2, 7, 1])],
-    ...{ bytesMax, rejections, decode: decodeMessage },
+    bytesMax,
+    rejections,
+    decode: decodeMessage,
   },
   'commands of an entry': {
     samples: [BATCH],
@@ -52,7 +57,10 @@ export const TARGETS: Targets = {
     decode: decodeMessage,
   },
   'commands of many entries': {
-    ...{ samples: [BATCH], bytesMax: bytesMax / 16 - 64, rejections, decode: decodeMessage },
+    samples: [BATCH],
+    bytesMax: bytesMax / 16 - 64,
+    rejections,
+    decode: decodeMessage,
     wrap: (input) => append(...Array<Uint8Array>(input.length < 65_536 ? 2 : 16).fill(input)),
   },
   'forwarded message': {
@@ -61,7 +69,9 @@ export const TARGETS: Targets = {
       pack([FORWARD.standing, 2, 7, false]),
       pack([FORWARD.draw, 2, 'n1', 1, 1, 1, 'api', 1, 5, 0, 1, 'api', 1, 10, 1, 1]),
     ],
-    ...{ bytesMax, rejections, decode: decodeForward },
+    bytesMax,
+    rejections,
+    decode: decodeForward,
   },
   'per-key quota message': {
     samples: [
@@ -71,7 +81,9 @@ export const TARGETS: Targets = {
       pack([KEYS.buckets, secret, 'api', 1, 1, new Uint8Array(0)]),
       pack([KEYS.settled, secret, new Uint8Array(16)]),
     ],
-    ...{ bytesMax: bytesMax / 2, rejections, decode: decodeKeys },
+    bytesMax: bytesMax / 2,
+    rejections,
+    decode: decodeKeys,
   },
   'snapshot transfer': {
     samples: [encodeBulk(BULK.chunk, 1, 0, BATCH)],

@@ -6,7 +6,10 @@ import { rejections, type Target, type Targets, u32 } from './targets.js'
 
 /** Mutates what follows the frame's header. */
 const framed = (frame: Uint8Array, bytesMax: number, decode: Target['decode']): Target => ({
-  ...{ samples: [frame.subarray(4)], bytesMax: bytesMax - 4, rejections, decode },
+  samples: [frame.subarray(4)],
+  bytesMax: bytesMax - 4,
+  rejections,
+  decode,
   wrap: (input) => Buffer.concat([frame.subarray(0, 4), input]),
 })
 const reader = new protocol.RequestReader()
@@ -41,7 +44,10 @@ export const TARGETS: Targets = {
   hello: framed(hello, frameBytesMax, protocol.decodeHello),
   requests: framed(requests, frameBytesMax, readRequests),
   'request body': {
-    ...{ samples: [pack(acquire)], bytesMax: frameBytesMax - 20, rejections, decode: readRequests },
+    samples: [pack(acquire)],
+    bytesMax: frameBytesMax - 20,
+    rejections,
+    decode: readRequests,
     wrap: (input) => Buffer.concat([requests.subarray(0, 16), u32(input.length), input]),
   },
   welcome: framed(welcome, frameBytesMax, protocol.decodeWelcome),

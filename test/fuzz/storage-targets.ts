@@ -64,7 +64,8 @@ const sealed = (headBytes: Uint8Array, rowBytes: Uint8Array): Buffer => {
 }
 const beginning = { identity, wallMs: 10, machine: () => new Machine(), peerAddress: 'host-1:7421' }
 const restoring = {
-  ...{ bytesMax: CHUNK_BYTES_MAX - 64, rejections: [StorageRefusal] },
+  bytesMax: CHUNK_BYTES_MAX - 64,
+  rejections: [StorageRefusal],
   decode: (input: Uint8Array) => restoreBackup(new MemoryDisk(), once(input), beginning),
 }
 const rowTargets = machine.tables.flatMap((table): [string, Target][] => {
@@ -86,7 +87,10 @@ export const TARGETS: Targets = {
   'snapshot head': { ...restoring, samples: [head], wrap: (input) => sealed(input, rows) },
   'snapshot rows': { ...restoring, samples: [rows], wrap: (input) => sealed(head, input) },
   'audit event': {
-    ...{ samples: [protocol.eventBytes(events[0]!)], bytesMax: 1_048_576, rejections: [Damage], decode: readSegment },
+    samples: [protocol.eventBytes(events[0]!)],
+    bytesMax: 1_048_576,
+    rejections: [Damage],
+    decode: readSegment,
     wrap: (input) => {
       const [writer, previous] = [new Writer(256), '00'.repeat(32)]
       const hashes = { previous, hash: new Chain(previous).add(input) }

@@ -15,7 +15,11 @@ t.test('a backup that damage breaks off is cut off for who asked, told in the lo
     throw new StorageRefusal('DAMAGED', 'A segment of the audit fails its checksum.')
   }
   const app = await createHttp({
-    ...{ replica: new FakeReplica(), clock: realClock, random: realRandom, telemetry, info: { version: '0' } },
+    replica: new FakeReplica(),
+    clock: realClock,
+    random: realRandom,
+    telemetry,
+    info: { version: '0' },
     backup: async () => Readable.from(pieces(), { objectMode: false }),
   })
   t.teardown(() => app.close())
@@ -32,8 +36,12 @@ for (const reader of ['stops reading', 'disconnects before the response begins']
   t.test(`a backup ends if its client ${reader}`, async (t) => {
     const stream = new Readable({ read: () => void setImmediate(() => stream.push(Buffer.alloc(1_048_576))) })
     const app = await createHttp({
-      ...{ replica: new FakeReplica(), clock: realClock, random: realRandom, telemetry: new Remembered() },
-      ...{ info: { version: '0' }, limits: { backupStallMs: reader === 'stops reading' ? 50 : 600_000 } },
+      replica: new FakeReplica(),
+      clock: realClock,
+      random: realRandom,
+      telemetry: new Remembered(),
+      info: { version: '0' },
+      limits: { backupStallMs: reader === 'stops reading' ? 50 : 600_000 },
       backup: async () => {
         if (reader === 'stops reading') return stream
         client.destroy()

@@ -17,8 +17,17 @@ class ClusterReplica extends FakeReplica {
 }
 
 const pool = (name: string, over: Partial<PoolView> = {}): PoolView => ({
-  ...{ name, epoch: 1, version: 1, spec: checkPoolSpec({}), tenants: 0 },
-  ...{ up: 4, down: 0, waiting: 0, forgotten: 0, frozen: false, ...over },
+  name,
+  epoch: 1,
+  version: 1,
+  spec: checkPoolSpec({}),
+  tenants: 0,
+  up: 4,
+  down: 0,
+  waiting: 0,
+  forgotten: 0,
+  frozen: false,
+  ...over,
 })
 
 t.test('/metrics', async (t) => {

@@ -49,7 +49,11 @@ t.test('a member that does not serve says who has to be reached, and who turned 
     refusal: string | null = null
     override get status(): MemberStatus {
       const peers = ['m1@d1', 'm2@d2'].map((peer, at) => ({
-        ...{ peer, address: `h${at + 1}:7421`, voter: true, match: null, active: null },
+        peer,
+        address: `h${at + 1}:7421`,
+        voter: true,
+        match: null,
+        active: null,
       }))
       return { ...super.status, leader: null, peers, refusal: this.refusal }
     }

@@ -88,7 +88,8 @@ t.test('where certificates are asked for, nobody does anything without a good on
       .acquire('b')
       .catch((e) => e),
     {
-      ...{ code: 'UNAUTHENTICATED', executed: 'no' },
+      code: 'UNAUTHENTICATED',
+      executed: 'no',
       message: /asks for a client certificate: no certificate was shown/,
     },
   )

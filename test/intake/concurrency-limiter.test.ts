@@ -11,7 +11,11 @@ const CAPACITY = 4_000
 
 /** The same as it was measured: large batches are cheaper, and garbage is collected. */
 const CONTAINER: WorldOptions = {
-  ...{ changeMs: 0.028, batchMs: 1.2, refusalMs: 0.003, elseEveryMs: 700, elseMs: 20 },
+  changeMs: 0.028,
+  batchMs: 1.2,
+  refusalMs: 0.003,
+  elseEveryMs: 700,
+  elseMs: 20,
   runMs: 25,
 }
 /** The same share, in shorter pieces. */

@@ -189,7 +189,10 @@ t.test('a setting that is undefined has its default', async (t) => {
 
 t.test('the digest is that of the table: time and states say nothing to it, everything else does', async (t) => {
   const one: PoolWorker = {
-    ...{ id: 'w1', zone: 'a', weight: 1, state: WORKER.up },
+    id: 'w1',
+    zone: 'a',
+    weight: 1,
+    state: WORKER.up,
     place: -1,
     sinceMs: 0,
     weightBefore: 0,
@@ -211,7 +214,10 @@ t.test('the digest is that of the table: time and states say nothing to it, ever
 
 t.test('a map that was cut, mixed up or made too large is refused', async (t) => {
   const one: PoolWorker = {
-    ...{ id: 'w1', zone: 'a', weight: 1, state: WORKER.up },
+    id: 'w1',
+    zone: 'a',
+    weight: 1,
+    state: WORKER.up,
     place: -1,
     sinceMs: 0,
     weightBefore: 0,

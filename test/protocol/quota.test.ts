@@ -252,7 +252,10 @@ t.test('a draw of another member is within its bounds, or refused as too large',
       claims: Array.from({ length: claims }, (): Claim => [1, 1, 1]),
     }))
   const draw = (wants: readonly Want[], reports = 0): Draw => ({
-    ...{ member: 'n1', run: run(1), seq: 1, wants },
+    member: 'n1',
+    run: run(1),
+    seq: 1,
+    wants,
     reports: Array.from({ length: reports }, (_, n) => ({ quota: `q${n}`, tab: 1, spent: 0, returned: 0 })),
   })
   const { drawQuotasMax, drawClaimsMax, drawRowsMax } = LIMITS

@@ -4,8 +4,13 @@ import { checkPoolSpec, type PoolMap, type PoolSpec, type PoolWorker, WORKER } f
 const ZONES = ['a', 'b', 'c']
 
 export const worker = (i: number, from: Partial<PoolWorker> = {}): PoolWorker => ({
-  ...{ id: `w${String(i).padStart(4, '0')}`, zone: ZONES[i % ZONES.length]!, weight: 1, state: WORKER.up, place: -1 },
-  ...{ sinceMs: 0, weightBefore: 0 },
+  id: `w${String(i).padStart(4, '0')}`,
+  zone: ZONES[i % ZONES.length]!,
+  weight: 1,
+  state: WORKER.up,
+  place: -1,
+  sinceMs: 0,
+  weightBefore: 0,
   ...from,
 })
 

@@ -24,14 +24,14 @@ export const planted: readonly Violation[] = [
   ...violations('useFilenamingConvention', 'server/x/twoWords.ts', ['/** Why. */\n']),
   ...violations('noExplicitAny', MACHINE, ['const x = y as any', 'function f(x: any) {}', 'new Map<any, string>()']),
   ...violations('suppressions/parse', MACHINE, [`// biome-${'ignore'} lint/a/b\nx()`]),
-  ...violations('fewer than 70 lines', MACHINE, [
-    `function long() {\n${body(68)}}`,
-    `class A {\n  async #long(a: () => void): Promise<Map<string, number>> {\n${body(68)}}\n}`,
-    `const long = (a: number) => {\n${body(68)}}`,
-    `function long<T>(\n  a: T,\n  b: string,\n): T[] {\n${body(65)}}`,
-    `function long() {\n  if (x) {\n${body(66)}  }\n}`,
-    `t.test('long', async (t) => {\n${body(68)}})`,
-    `const a = {\n  get long() {\n${body(68)}  },\n}`,
+  ...violations('fewer than 100 lines', MACHINE, [
+    `function long() {\n${body(98)}}`,
+    `class A {\n  async #long(a: () => void): Promise<Map<string, number>> {\n${body(98)}}\n}`,
+    `const long = (a: number) => {\n${body(98)}}`,
+    `function long<T>(\n  a: T,\n  b: string,\n): T[] {\n${body(95)}}`,
+    `function long() {\n  if (x) {\n${body(96)}  }\n}`,
+    `t.test('long', async (t) => {\n${body(98)}})`,
+    `const a = {\n  get long() {\n${body(98)}  },\n}`,
   ]),
   ...violations('noRestrictedGlobals', MACHINE, [
     'const now = Date.now()',
@@ -71,7 +71,7 @@ export const planted: readonly Violation[] = [
 
 export const innocent: readonly Sample[] = [
   { path: 'server/x/two-words.ts', text: '/** Why. */\n' },
-  { path: MACHINE, text: `function short() {\n${body(67)}}` },
+  { path: MACHINE, text: `function short() {\n${body(97)}}` },
   { path: MACHINE, text: `class A {\n${'  short() {\n    step()\n  }\n'.repeat(40)}}` },
   { path: MACHINE, text: `interface A {\n${'  a: () => void\n'.repeat(100)}}` },
   { path: MACHINE, text: '// Date.now() as any\nconst s = "await Promise"\nconst o = { Date: updateDate(x.process) }' },

@@ -25,7 +25,10 @@ t.test('a good certificate is taken, with what stands behind it', async (t) => {
 
 t.test('whatever is wrong is told with the name of the file', async (t) => {
   const encrypted = createPrivateKey(own.key).export({
-    ...{ type: 'pkcs8', format: 'pem', cipher: 'aes-128-cbc', passphrase: 'x' },
+    type: 'pkcs8',
+    format: 'pem',
+    cipher: 'aes-128-cbc',
+    passphrase: 'x',
   } as never) as unknown as string
   const at = (fromMs: number, toMs: number) =>
     authority.issue('n1', { fromMs: Date.now() + fromMs, toMs: Date.now() + toMs })

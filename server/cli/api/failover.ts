@@ -134,7 +134,10 @@ class Failover<T> {
     const { clock } = this.#plan
     const controller = new AbortController()
     const attempt: OpenAttempt = {
-      ...{ target, controller, signal: controller.signal, startedMs: clock.monotonicMs() },
+      target,
+      controller,
+      signal: controller.signal,
+      startedMs: clock.monotonicMs(),
       resolved: (addresses) => this.#resolved(target, addresses),
       commit: () => {
         controller.signal.throwIfAborted()

@@ -194,7 +194,11 @@ export class HttpClient {
     let worst: { readonly failure: CliError; readonly rank: number } | null = null
     const first = Math.max(0, urls.indexOf(this.#preferred?.url ?? ''))
     return failover({
-      ...{ urls: [...urls.slice(first), ...urls.slice(0, first)], timeoutMs, waitMs, signal, clock },
+      urls: [...urls.slice(first), ...urls.slice(0, first)],
+      timeoutMs,
+      waitMs,
+      signal,
+      clock,
       attempt: async (attempt) => {
         const { url } = attempt.target
         try {

@@ -165,7 +165,12 @@ async function around(lease: Lease, plan: Plan, hands: Hands): Promise<Ending> {
   const kin = { mark, group, session, started }
   // First of all: from its first moment on, the command is not alone.
   const guardian = new Guardian({
-    ...{ ...kin, pid: 0, name, token, url, release: atLeastMs === 0 },
+    ...kin,
+    pid: 0,
+    name,
+    token,
+    url,
+    release: atLeastMs === 0,
     env: tlsEnvironment(plan.tls),
   })
   guardian.lasts(lease.remainingMs())

@@ -47,8 +47,15 @@ export const shardAnswer = (tenant: string, [workers, version, flags]: ShardFiel
 export function policyBody(spec: PoolSpec): object {
   const { shardSize, overlapMax, workersMax, lookbackMs, forgetMs, settleMs, replacementsMax, workerBytesMax } = spec
   return {
-    ...{ shardSize, class: spec.class, overlapMax, workersMax, lookbackMs, forgetMs, settleMs },
-    ...{ replacementsMax, workerBytesMax },
+    shardSize,
+    class: spec.class,
+    overlapMax,
+    workersMax,
+    lookbackMs,
+    forgetMs,
+    settleMs,
+    replacementsMax,
+    workerBytesMax,
   }
 }
 

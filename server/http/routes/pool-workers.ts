@@ -48,7 +48,10 @@ function putRoute(app: App, context: Context): void {
         headers: KeyedHeaders,
         body: WorkerBody,
         response: responses({ 200: WorkerAnswer }, [
-          ...['POOL_NOT_FOUND' as const, 'POOL_CONFLICT' as const, 'LEASE_HELD' as const, 'LEASE_LOST' as const],
+          'POOL_NOT_FOUND' as const,
+          'POOL_CONFLICT' as const,
+          'LEASE_HELD' as const,
+          'LEASE_LOST' as const,
           ...RECORDED,
         ]),
       },
@@ -65,8 +68,14 @@ function putRoute(app: App, context: Context): void {
       }
       const { zone, weight, ttlMs } = { ...WORKER_DEFAULTS, ...body }
       return change(context, request, reply, {
-        ...{ op: OP.workerJoin, principal, name, worker, ttlMs },
-        ...{ zone: checkZone(zone), weight: checkWorkerWeight(weight), request: keyOf(context, request) },
+        op: OP.workerJoin,
+        principal,
+        name,
+        worker,
+        ttlMs,
+        zone: checkZone(zone),
+        weight: checkWorkerWeight(weight),
+        request: keyOf(context, request),
       })
     },
   )

@@ -159,16 +159,29 @@ export function readPool(
 
 function viewBody({ name, epoch, version, spec, up, down, waiting, forgotten, frozen, tenants }: PoolView): object {
   return {
-    ...{ name, epoch, version, ...policyBody(spec), workers: { up, down, waiting, forgotten }, frozen },
+    name,
+    epoch,
+    version,
+    ...policyBody(spec),
+    workers: { up, down, waiting, forgotten },
+    frozen,
     tenants: spec.class === 'isolated' ? tenants : null,
   }
 }
 
 function mapBody({ name, epoch, version, clusterMs, workers, spec }: PoolMap): object {
   return {
-    ...{ name, epoch, version, clusterMs },
+    name,
+    epoch,
+    version,
+    clusterMs,
     workers: workers.map(({ id, zone, weight, state, place, sinceMs }) => ({
-      ...{ id, zone, weight, state: stateWord(state), place: place < 0 ? null : place, sinceMs },
+      id,
+      zone,
+      weight,
+      state: stateWord(state),
+      place: place < 0 ? null : place,
+      sinceMs,
     })),
     policy: policyBody(spec),
   }

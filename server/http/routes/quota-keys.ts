@@ -103,8 +103,12 @@ export function keyRoutes(app: App, context: Context): void {
 /** Up to 100,000 keys have a plan of their own: that is kept as quotas are. */
 function planRoutes(app: App, context: Context): void {
   const set = (request: FastifyRequest<{ Params: { name: string; key: string } }>, plan: string | null) => ({
-    ...{ op: OP.keyPlanSet, principal: request.unit.principal, name: checkName(request.params.name, 'name') },
-    ...{ key: checkQuotaKey(request.params.key), plan, request: keyOf(context, request) },
+    op: OP.keyPlanSet,
+    principal: request.unit.principal,
+    name: checkName(request.params.name, 'name'),
+    key: checkQuotaKey(request.params.key),
+    plan,
+    request: keyOf(context, request),
   })
   app.put(
     '/v1/quotas/:name/keys/:key',

@@ -41,7 +41,9 @@ function setRoute(app: App, context: Context): void {
         headers: ConditionalHeaders,
         body: QuotaBody,
         response: responses({ 200: QuotaSetAnswer }, [
-          ...['UNSUPPORTED_MEDIA_TYPE' as const, 'TOO_LARGE' as const, 'QUOTA_CONFLICT' as const],
+          'UNSUPPORTED_MEDIA_TYPE' as const,
+          'TOO_LARGE' as const,
+          'QUOTA_CONFLICT' as const,
           ...RECORDED,
         ]),
       },
@@ -73,12 +75,10 @@ function deleteRoute(app: App, context: Context): void {
         querystring: NoQuery,
         headers: ConditionalHeaders,
         response: responses({ 200: QuotaDeleted }, [
-          ...[
-            'UNSUPPORTED_MEDIA_TYPE' as const,
-            'TOO_LARGE' as const,
-            'QUOTA_NOT_FOUND' as const,
-            'QUOTA_CONFLICT' as const,
-          ],
+          'UNSUPPORTED_MEDIA_TYPE' as const,
+          'TOO_LARGE' as const,
+          'QUOTA_NOT_FOUND' as const,
+          'QUOTA_CONFLICT' as const,
           ...RECORDED,
         ]),
       },

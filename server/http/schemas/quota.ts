@@ -66,7 +66,10 @@ export const QuotaBody = Exact({
 })
 
 const told = {
-  ...{ name: Name, version: Version, bandwidths: Type.Array(Type.Object({ ...bandwidth, burst })), ...spec },
+  name: Name,
+  version: Version,
+  bandwidths: Type.Array(Type.Object({ ...bandwidth, burst })),
+  ...spec,
   plans: Type.Optional(plans),
 }
 

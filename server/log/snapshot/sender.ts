@@ -54,8 +54,15 @@ export class Sending {
     for (const to of peers) {
       this.#giveUp(this.#streams.get(to))
       const stream: Stream = {
-        ...{ to, id: ++this.#lastId, sent: 0, taken: 0, whole: false, over: false },
-        ...{ reading: true, idleMs: 0, wake: () => {} },
+        to,
+        id: ++this.#lastId,
+        sent: 0,
+        taken: 0,
+        whole: false,
+        over: false,
+        reading: true,
+        idleMs: 0,
+        wake: () => {},
       }
       this.#streams.set(to, stream)
       // The stream stands: where this member goes on all the same, it is tried again as one that has stalled, seldom.

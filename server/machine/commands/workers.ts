@@ -83,20 +83,25 @@ function join(state: State, command: WorkerJoin, record: RequestRecord | null): 
 
 function newcomer(pool: string, id: string, sinceMs: number): Worker {
   return {
-    ...{
-      saved: 0,
-      change: -1,
-      pool,
-      id,
-      zone: '',
-      weight: 0,
-      state: WORKER.waiting,
-      token: 0,
-      principal: '',
-      ttlMs: 0,
-    },
-    ...{ endMs: 0, place: -1, sinceMs, weightBefore: 0, goneMs: 0, nextZone: '', nextWeight: 0 },
-    ...{ disposed: false, massLoss: false },
+    saved: 0,
+    change: -1,
+    pool,
+    id,
+    zone: '',
+    weight: 0,
+    state: WORKER.waiting,
+    token: 0,
+    principal: '',
+    ttlMs: 0,
+    endMs: 0,
+    place: -1,
+    sinceMs,
+    weightBefore: 0,
+    goneMs: 0,
+    nextZone: '',
+    nextWeight: 0,
+    disposed: false,
+    massLoss: false,
   }
 }
 

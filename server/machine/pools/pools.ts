@@ -131,8 +131,16 @@ export class Pools {
     for (const { state } of workers) counts[state]!++
     const { waiting, up, down, forgotten } = WORKER
     return {
-      ...{ name, epoch, version, spec, waiting: counts[waiting]!, up: counts[up]!, down: counts[down]! },
-      ...{ forgotten: counts[forgotten]!, frozen: this.isFrozen(pool), tenants: this.shards.countOf(name) },
+      name,
+      epoch,
+      version,
+      spec,
+      waiting: counts[waiting]!,
+      up: counts[up]!,
+      down: counts[down]!,
+      forgotten: counts[forgotten]!,
+      frozen: this.isFrozen(pool),
+      tenants: this.shards.countOf(name),
     }
   }
 

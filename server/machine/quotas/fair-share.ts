@@ -120,8 +120,15 @@ export class Sharing {
     const [, above] = this.#quotas.chain(quota)
     const parent = above === undefined ? null : this.#nodeOf(above)
     const node: Node = {
-      ...{ quota, parent, children: [], wishes: [] },
-      ...{ demand: 0, has: availableOf(quota), left: 0, out: quota.outstanding, contended: false },
+      quota,
+      parent,
+      children: [],
+      wishes: [],
+      demand: 0,
+      has: availableOf(quota),
+      left: 0,
+      out: quota.outstanding,
+      contended: false,
     }
     this.#nodes.set(quota.name, node)
     ;(parent?.children ?? this.#roots).push(node)

@@ -43,7 +43,11 @@ const NOTHING: KeyShare = { granted: 0, retryAfterMs: L.keyPauseMs, remaining: 0
 
 /** Wants nothing: only to hear when there is as much as it would cost. */
 export const peekOf = ({ quota, key, cost, plan }: TakeItem): NamedAsk => ({
-  ...{ quota, key: key!, least: cost, wanted: 0, back: 0 },
+  quota,
+  key: key!,
+  least: cost,
+  wanted: 0,
+  back: 0,
   ...(plan !== undefined && { plan }),
 })
 

@@ -95,7 +95,10 @@ export class Pipeline implements LogFollower {
     const { identity } = options.store.recovered
     this.#self = peerIdOf(identity.memberId, identity.directoryId)
     this.growth = new Growth({
-      ...{ self: this.#self, headroom: options.headroom, standings: this.standings, log: options.log },
+      self: this.#self,
+      headroom: options.headroom,
+      standings: this.standings,
+      log: options.log,
       state: () => options.machine.current,
     })
     this.#outbound = new Outbound(options, this.growth, {
@@ -103,7 +106,9 @@ export class Pipeline implements LogFollower {
       guard: (step) => this.#guard(step),
     })
     this.draws = new Draws({
-      ...{ self: this.#self, clock: options.clock, telemetry: options.telemetry },
+      self: this.#self,
+      clock: options.clock,
+      telemetry: options.telemetry,
       run: () => this.#outbound.admission.run,
       send: (to, message) => void options.log.send(to, message),
       quota: (name) => this.#machine.current.quota(name),

@@ -20,15 +20,41 @@ export const SWITCHING_FILE = 'switching'
 /** What file systems, storage appliances and operating systems create in the root of a volume, in lower case. */
 const SYSTEM_ENTRIES: ReadonlySet<string> = new Set([
   // file systems and their quota files
-  ...['lost+found', '.zfs', '.snap', '.snapshots', '.sujournal', '.lustre', '.trashcan'],
-  ...['aquota.user', 'aquota.group', 'quota.user', 'quota.group'],
+  'lost+found',
+  '.zfs',
+  '.snap',
+  '.snapshots',
+  '.sujournal',
+  '.lustre',
+  '.trashcan',
+  'aquota.user',
+  'aquota.group',
+  'quota.user',
+  'quota.group',
   // network storage
-  ...['.snapshot', '~snapshot', '#snapshot', '#recycle', '@eadir', '@recycle', '@recently-snapshot', '.ckpt', '.etc'],
+  '.snapshot',
+  '~snapshot',
+  '#snapshot',
+  '#recycle',
+  '@eadir',
+  '@recycle',
+  '@recently-snapshot',
+  '.ckpt',
+  '.etc',
   // macOS
-  ...['.ds_store', '.fseventsd', '.spotlight-v100', '.trashes', '.temporaryitems', '.documentrevisions-v100'],
-  ...['.volumeicon.icns', '.metadata_never_index'],
+  '.ds_store',
+  '.fseventsd',
+  '.spotlight-v100',
+  '.trashes',
+  '.temporaryitems',
+  '.documentrevisions-v100',
+  '.volumeicon.icns',
+  '.metadata_never_index',
   // Windows
-  ...['system volume information', '$recycle.bin', 'desktop.ini', 'thumbs.db'],
+  'system volume information',
+  '$recycle.bin',
+  'desktop.ini',
+  'thumbs.db',
 ])
 /** Desktop trash folders, AppleDouble files, and files that were deleted while open on NFS or FUSE. */
 const SYSTEM_PATTERN = /^(\.trash(-\d+)?|\._.+|\.(nfs|fuse_hidden)[0-9a-f]+)$/

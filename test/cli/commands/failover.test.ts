@@ -15,7 +15,11 @@ async function simulate(urls: string[], behave: (url: string, n: number) => Beha
   const run = { result: '', endedMs: -1, starts: [] as number[], open: 0, openMax: 0, timers: 0 }
   const end = (result: unknown) => Object.assign(run, { result: String(result), endedMs: clock.monotonicMs() })
   failover({
-    ...{ urls, timeoutMs, waitMs, clock, signal: new AbortController().signal },
+    urls,
+    timeoutMs,
+    waitMs,
+    clock,
+    signal: new AbortController().signal,
     attempt: ({ target, signal }) =>
       new Promise<string>((resolve, reject) => {
         const behavior = behave(target.url, run.starts.push(clock.monotonicMs()) - 1)

@@ -33,8 +33,14 @@ t.test('a pool is set, shown, listed and deleted', async (t) => {
   const flags = ['--shard-size', '3', '--class', 'isolated', '--overlap', '1', '--workers-max', '50']
   const more = ['--settle', '0', '--forget', '10s', '--replacements', '1', '--lookback', '1h']
   t.match((await json('set', 'ingest', ...flags, ...more)).body, {
-    ...{ shardSize: 3, class: 'isolated', overlapMax: 1, workersMax: 50, lookbackMs: 3_600_000, forgetMs: 10_000 },
-    ...{ settleMs: 0, replacementsMax: 1 },
+    shardSize: 3,
+    class: 'isolated',
+    overlapMax: 1,
+    workersMax: 50,
+    lookbackMs: 3_600_000,
+    forgetMs: 10_000,
+    settleMs: 0,
+    replacementsMax: 1,
   })
   const { out } = await text('get', 'ingest')
   for (const [key, value] of [

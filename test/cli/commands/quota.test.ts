@@ -64,8 +64,16 @@ t.test('a quota is set from its rates', async (t) => {
       { tokens: 100, perMs: 1_000, burst: 200 },
       { tokens: 1_000, perMs: 3_600_000, burst: 50 },
     ],
-    ...{ parent: 'all', weight: 7, guaranteedPercent: 20, borrow: false, initial: 0, perKey: false, shadow: true },
-    ...{ whenUnavailable: 'allow', keys: [], plans: {} },
+    parent: 'all',
+    weight: 7,
+    guaranteedPercent: 20,
+    borrow: false,
+    initial: 0,
+    perKey: false,
+    shadow: true,
+    whenUnavailable: 'allow',
+    keys: [],
+    plans: {},
   })
   t.equal(
     set.out,
@@ -220,7 +228,9 @@ t.test('a key begins anew', async (t) => {
 t.test('the keys that take most are shown so that no terminal acts on them', async (t) => {
   const { text, json, desk } = await world(t)
   const keys = ['203.0.113.7', '日本', 'a b', '\u001b[2J', '\u202egnp'].map((key, at) => ({
-    ...{ key, ratePerS: 40 - at, errorPerS: 0.25 },
+    key,
+    ratePerS: 40 - at,
+    errorPerS: 0.25,
   }))
   desk.top = ({ limit }) => ({ keys: keys.slice(0, limit), totalPerS: 200 })
   t.match(await text('top', 'api'), {
@@ -245,9 +255,21 @@ t.test('the keys that take most are shown so that no terminal acts on them', asy
 t.test('the history tells who set a quota, and which version it was', async (t) => {
   const { replica, served } = await world(t)
   const event = {
-    ...{ seq: auditSeq(1), name: 'api', holder: '', token: fencingToken(3), reason: null, cause: 'quota' as const },
-    ...{ principal: 'ops', wallMs: wallMs(0), clusterMs: clusterMs(5), member: 'm1', term: term(1), renewals: 0 },
-    ...{ vacant: false, previousHash: '0'.repeat(64), hash: '1'.repeat(64) },
+    seq: auditSeq(1),
+    name: 'api',
+    holder: '',
+    token: fencingToken(3),
+    reason: null,
+    cause: 'quota' as const,
+    principal: 'ops',
+    wallMs: wallMs(0),
+    clusterMs: clusterMs(5),
+    member: 'm1',
+    term: term(1),
+    renewals: 0,
+    vacant: false,
+    previousHash: '0'.repeat(64),
+    hash: '1'.repeat(64),
   }
   replica.events.push({ ...event, type: 'quotaSet' }, { ...event, type: 'quotaDeleted', seq: auditSeq(2) })
   const { out } = await inProcess(['history', '--url', served.url])

@@ -5,8 +5,18 @@ claim('a pool is made, changed for the version that was read, listed and deleted
   const client = cluster.client()
   const version = await cluster.until(client.setPool('ingest', { shardSize: 3 }, { ifVersion: 0 }))
   t.match(await cluster.until(client.getPool('ingest')), {
-    ...{ name: 'ingest', epoch: Number, version, shardSize: 3, class: 'stateless', workersMax: 100 },
-    ...{ up: 0, down: 0, waiting: 0, forgotten: 0, frozen: false, tenants: 0 },
+    name: 'ingest',
+    epoch: Number,
+    version,
+    shardSize: 3,
+    class: 'stateless',
+    workersMax: 100,
+    up: 0,
+    down: 0,
+    waiting: 0,
+    forgotten: 0,
+    frozen: false,
+    tenants: 0,
   })
   t.match(await cluster.until(failure(client.setPool('ingest', {}, { ifVersion: 0 }))), { code: 'VERSION_CHANGED' })
   const next = await cluster.until(client.setPool('ingest', { shardSize: 2 }, { ifVersion: version }))

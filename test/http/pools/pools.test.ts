@@ -10,17 +10,38 @@ import { POOL, WORKER, world } from '../support/pool-fixture.js'
 import { asker, documentOf } from '../support/request.js'
 
 const SPEC = {
-  ...{ shardSize: 4, class: 'stateless', overlapMax: null, workersMax: 100, lookbackMs: 0, forgetMs: 60_000 },
-  ...{ settleMs: 5_000, replacementsMax: 2, workerBytesMax: 48 },
+  shardSize: 4,
+  class: 'stateless',
+  overlapMax: null,
+  workersMax: 100,
+  lookbackMs: 0,
+  forgetMs: 60_000,
+  settleMs: 5_000,
+  replacementsMax: 2,
+  workerBytesMax: 48,
 }
 
 /** A pool of which a fake replica tells. */
 const VIEW: PoolView = {
-  ...{ name: 'ingest', epoch: 1, version: 9, spec: { ...SPEC, class: 'stateless' } },
-  ...{ up: 3, down: 1, waiting: 0, forgotten: 1, frozen: true, tenants: 0 },
+  name: 'ingest',
+  epoch: 1,
+  version: 9,
+  spec: { ...SPEC, class: 'stateless' },
+  up: 3,
+  down: 1,
+  waiting: 0,
+  forgotten: 1,
+  frozen: true,
+  tenants: 0,
 }
 const worker = (id: string, state: WorkerState = STATE.up): PoolWorker => ({
-  ...{ id, zone: 'a', weight: 1, state, place: -1, sinceMs: 0, weightBefore: 0 },
+  id,
+  zone: 'a',
+  weight: 1,
+  state,
+  place: -1,
+  sinceMs: 0,
+  weightBefore: 0,
 })
 
 t.test('the contract by example: a pool is set, read, listed and deleted', async (t) => {

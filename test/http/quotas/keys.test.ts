@@ -10,7 +10,10 @@ t.test('what is left under a key is read, also where it is used up', async (t) =
   const { replica, desk, ask } = await world(t)
   desk.decide = () => ({ code: 0, fields: [0, 150, 200, 500, 'key', 10] })
   t.same((await ask('GET', KEY)).body, {
-    ...{ key: 'a/b é', remaining: 150, limit: 200, resetMs: 500 },
+    key: 'a/b é',
+    remaining: 150,
+    limit: 200,
+    resetMs: 500,
     plan: null,
   })
   t.equal(replica.barriers, 1, 'with the plan that it was given at any member')
@@ -52,7 +55,10 @@ t.test('a key is given a plan of its own', async (t) => {
   const given = { key: 'a/b é', plan: 'pro', replayed: false }
   t.match(await ask('PUT', KEY, { plan: 'pro' }, { 'idempotency-key': 'k1' }), { status: 200, body: given })
   t.match(replica.submitted[0]!.command, {
-    ...{ op: OP.keyPlanSet, name: 'api/search', key: 'a/b é', plan: 'pro' },
+    op: OP.keyPlanSet,
+    name: 'api/search',
+    key: 'a/b é',
+    plan: 'pro',
     request: { key: 'k1' },
   })
   t.match(await ask('DELETE', KEY), { status: 200, body: { ...given, plan: null } })

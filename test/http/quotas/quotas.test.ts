@@ -17,7 +17,10 @@ t.test('the contract by example: set, read, list, delete', async (t) => {
   const short = await ask('PUT', URL, BODY, { 'idempotency-key': 'k1', 'leasehold-client': 'ops' })
   t.same(short.body, made.body, 'what is left out has its default')
   t.match(replica.submitted.at(-1)?.command, {
-    ...{ op: OP.quotaSet, principal: 'ops', name: 'api/search', spec: WHOLE },
+    op: OP.quotaSet,
+    principal: 'ops',
+    name: 'api/search',
+    spec: WHOLE,
     request: { scope: 'p:ops', key: 'k1', lowest: 0, knownMs: 5_000 },
   })
   const child = {
@@ -25,8 +28,15 @@ t.test('the contract by example: set, read, list, delete', async (t) => {
       { tokens: 10, perMs: 1_000, burst: 10 },
       { tokens: 1_000, perMs: 3_600_000, burst: 50 },
     ],
-    ...{ parent: 'api', weight: 7, guaranteedPercent: 20, borrow: false, initial: 0 },
-    ...{ perKey: false, shadow: true, whenUnavailable: 'allow', keys: [] },
+    parent: 'api',
+    weight: 7,
+    guaranteedPercent: 20,
+    borrow: false,
+    initial: 0,
+    perKey: false,
+    shadow: true,
+    whenUnavailable: 'allow',
+    keys: [],
   }
   t.match((await ask('PUT', '/v1/quotas/api%2Fchild', child)).body, child, 'every field arrives')
   const unburst = await ask('PUT', URL, { bandwidths: [{ tokens: 9, perMs: 1_000 }] })
@@ -298,9 +308,23 @@ t.test('the document has all of it', async (t) => {
   t.equal(judge('POST', `${URL}/take`, 200, 'application/json', taken), null)
   t.match(judge('POST', `${URL}/take`, 200, 'application/json', { ...taken, how: 'magic' }), /not as described/)
   const event = {
-    ...{ seq: 1, cursor: 'c1.1', type: 'quotaSet', name: 'api/search', holder: '', token: 3, reason: null },
-    ...{ cause: 'quota', principal: 'ops', at: '2026-01-02T03:04:05.678Z', clusterMs: 5, member: 'm1', term: 1 },
-    ...{ renewals: 0, vacant: false, previousHash: 'a', hash: 'b' },
+    seq: 1,
+    cursor: 'c1.1',
+    type: 'quotaSet',
+    name: 'api/search',
+    holder: '',
+    token: 3,
+    reason: null,
+    cause: 'quota',
+    principal: 'ops',
+    at: '2026-01-02T03:04:05.678Z',
+    clusterMs: 5,
+    member: 'm1',
+    term: 1,
+    renewals: 0,
+    vacant: false,
+    previousHash: 'a',
+    hash: 'b',
   }
   const page = (type: string) => ({ events: [{ ...event, type }], next: null })
   for (const type of ['quotaSet', 'quotaDeleted'])

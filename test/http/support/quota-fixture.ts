@@ -10,8 +10,15 @@ export const QUOTA_URL = '/v1/quotas/api%2Fsearch'
 export const BODY = { bandwidths: [{ tokens: 100, perMs: 1_000, burst: 200 }] }
 export const WHOLE = {
   ...BODY,
-  ...{ parent: null, weight: 1, guaranteedPercent: 0, borrow: true, initial: null },
-  ...{ perKey: false, shadow: false, whenUnavailable: 'deny', keys: [] },
+  parent: null,
+  weight: 1,
+  guaranteedPercent: 0,
+  borrow: true,
+  initial: null,
+  perKey: false,
+  shadow: false,
+  whenUnavailable: 'deny',
+  keys: [],
 }
 
 export function view(name: string, spec: QuotaSpec = checkQuotaSpec(BODY), version = 3): QuotaView {

@@ -24,14 +24,25 @@ type Command<Op extends PoolCommand['op']> = Extract<PoolCommand, { readonly op:
 
 export const setPool = (spec: Partial<PoolSpec> = {}, more: Partial<Command<typeof OP.poolSet>> = {}) => {
   const command: Command<typeof OP.poolSet> = {
-    ...{ op: OP.poolSet, principal, name: POOL, spec: checkPoolSpec(spec), request: null },
+    op: OP.poolSet,
+    principal,
+    name: POOL,
+    spec: checkPoolSpec(spec),
+    request: null,
     ...more,
   }
   return command
 }
 export const join = (worker: string, more: Partial<Command<typeof OP.workerJoin>> = {}) => {
   const command: Command<typeof OP.workerJoin> = {
-    ...{ op: OP.workerJoin, principal, name: POOL, worker, zone: 'a', weight: 1, ttlMs: TTL_MS, request: null },
+    op: OP.workerJoin,
+    principal,
+    name: POOL,
+    worker,
+    zone: 'a',
+    weight: 1,
+    ttlMs: TTL_MS,
+    request: null,
     ...more,
   }
   return command

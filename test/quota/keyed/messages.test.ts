@@ -20,7 +20,10 @@ const share = fc.record({
   limit: natural,
 })
 const change = fc.record({
-  ...{ number: natural, quota: fc.constantFrom('a', 'b/c'), key: text, request: fc.constantFrom('1', 'p!k') },
+  number: natural,
+  quota: fc.constantFrom('a', 'b/c'),
+  key: text,
+  request: fc.constantFrom('1', 'p!k'),
   tokens: fc.option(fc.integer({ min: -1_000, max: 1_000 })),
 })
 const changed = fc.record({
@@ -42,12 +45,13 @@ const message: fc.Arbitrary<KeyMessage> = fc.oneof(
   fc.record({ kind: fc.constant(KEYS.share), seq: natural, shares: fc.array(share, { maxLength: 20 }) }),
   fc.record({ kind: fc.constant(KEYS.listed) }),
   fc.record({
-    ...{ kind: fc.constant(KEYS.buckets), secret: fc.uint8Array({ minLength: 16, maxLength: 16 }), quota: text },
-    ...{
-      version: natural,
-      width: fc.constant(2),
-      rows: fc.constantFrom(new Uint8Array(0), new Uint8Array(50).fill(7)),
-    },
+    kind: fc.constant(KEYS.buckets),
+    secret: fc.uint8Array({ minLength: 16, maxLength: 16 }),
+    quota: text,
+
+    version: natural,
+    width: fc.constant(2),
+    rows: fc.constantFrom(new Uint8Array(0), new Uint8Array(50).fill(7)),
   }),
   fc.record({ kind: fc.constant(KEYS.sum), round: natural, messages: natural, edition: natural, whole: fc.boolean() }),
   fc.record({ kind: fc.constant(KEYS.seek) }),
@@ -57,7 +61,8 @@ const message: fc.Arbitrary<KeyMessage> = fc.oneof(
   fc.record({ kind: fc.constant(KEYS.change), changes: fc.array(change, { maxLength: 20 }) }),
   fc.record({ kind: fc.constant(KEYS.changed), changed: fc.array(changed, { maxLength: 20 }) }),
   fc.record({
-    ...{ kind: fc.constant(KEYS.settled), secret: fc.uint8Array({ minLength: 16, maxLength: 16 }) },
+    kind: fc.constant(KEYS.settled),
+    secret: fc.uint8Array({ minLength: 16, maxLength: 16 }),
     names: fc.array(natural, { maxLength: 20 }),
   }),
 )

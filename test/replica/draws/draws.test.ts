@@ -55,7 +55,11 @@ function alone(t: Test, format = FORMATS.max) {
 }
 
 const drawOf = (member: string, over: Partial<Draw> = {}): Draw => ({
-  ...{ member, run: run(7), seq: 1, reports: [], wants: WANT },
+  member,
+  run: run(7),
+  seq: 1,
+  reports: [],
+  wants: WANT,
   ...over,
 })
 const offered = (draw: Draw, of = 3): ForwardedDraw => ({ kind: FORWARD.draw, term: term(of), draw })

@@ -11,7 +11,11 @@ function world(available: Readonly<Record<string, number>>) {
   }
   const advances = new Advances(view)
   const draw = (member: string, seq: number, quota: string, ...claims: Claim[]): Draw => ({
-    ...{ member, run: run(1), seq, reports: [], wants: [{ quota, claims }] },
+    member,
+    run: run(1),
+    seq,
+    reports: [],
+    wants: [{ quota, claims }],
   })
   /** The tokens of all claims, in order. */
   const ordered = (...draws: Draw[]) =>

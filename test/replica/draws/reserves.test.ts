@@ -23,7 +23,10 @@ function world() {
     beside: (wants: Readonly<Record<string, Readonly<Record<string, number | readonly [number, number]>>>>) => {
       const draws = Object.entries(wants).map(
         ([member, quotas]): Draw => ({
-          ...{ member, run: run(1), seq: 1, reports: [] },
+          member,
+          run: run(1),
+          seq: 1,
+          reports: [],
           wants: Object.entries(quotas).map(([quota, want]) => {
             const [tokens, least] = typeof want === 'number' ? [want, 1] : want
             return { quota, claims: tokens === 0 ? [] : [[tokens, 1, least]] }

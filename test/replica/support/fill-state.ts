@@ -30,19 +30,32 @@ export const idempotencyKey = (key: string, scope = 'p:h'): RequestToken => ({
 })
 
 export const quotaSet = (name: string, spec: object = {}): ClientCommand => ({
-  ...{ op: OP.quotaSet, principal, name, request: null },
+  op: OP.quotaSet,
+  principal,
+  name,
+  request: null,
   spec: checkQuotaSpec({ bandwidths, ...spec }),
 })
 export const poolSet = (name: string, spec: object = {}): ClientCommand => ({
-  ...{ op: OP.poolSet, principal, name, request: null },
+  op: OP.poolSet,
+  principal,
+  name,
+  request: null,
   spec: checkPoolSpec({ workersMax: 100, ...spec }),
 })
 export const workerJoin = (name: string, worker: string): ClientCommand => ({
-  ...{ op: OP.workerJoin, principal, name, worker, request: null },
-  ...{ zone: 'a', weight: 1, ...LONG },
+  op: OP.workerJoin,
+  principal,
+  name,
+  worker,
+  request: null,
+  zone: 'a',
+  weight: 1,
+  ...LONG,
 })
 export const roleSet = (name: string, principals: readonly string[], rules = 1): ClientCommand => ({
-  ...{ op: OP.accessChange, principal: 'admin' },
+  op: OP.accessChange,
+  principal: 'admin',
   change: {
     kind: 'roleSet',
     name,

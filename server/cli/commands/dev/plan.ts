@@ -24,8 +24,12 @@ export type SecretFiles = ReturnType<typeof secretFilesIn>
 export function secretFilesIn(data: string) {
   const path = (name: string) => join(data, 'secure', name)
   return {
-    ...{ ca: path('ca.crt'), cert: path('members.crt'), key: path('members.key'), admin: path('admin.key') },
-    ...{ clientCert: path('client.crt'), clientKey: path('client.key') },
+    ca: path('ca.crt'),
+    cert: path('members.crt'),
+    key: path('members.key'),
+    admin: path('admin.key'),
+    clientCert: path('client.crt'),
+    clientKey: path('client.key'),
   }
 }
 

@@ -157,7 +157,9 @@ const join = command({
   async run({ settings, operands: [name = '', worker = ''], io }) {
     const { zone, weight, ttl, token } = settings
     const body = {
-      ...{ zone, weight, ttlMs: ttl === undefined ? undefined : readDuration(ttl) },
+      zone,
+      weight,
+      ttlMs: ttl === undefined ? undefined : readDuration(ttl),
       ...(token !== undefined && { token: Number(token) }),
     }
     const path = poolPath(name, 'workers', worker)
@@ -192,6 +194,15 @@ const leave = command({
 })
 
 export const poolCommands: readonly Command[] = [
-  ...[set, get, listed, remove, join, leave, workers],
-  ...[shard, explain, blastRadius, simulate],
+  set,
+  get,
+  listed,
+  remove,
+  join,
+  leave,
+  workers,
+  shard,
+  explain,
+  blastRadius,
+  simulate,
 ]
