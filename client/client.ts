@@ -4,20 +4,20 @@
  */
 import { checkName, checkToken, ERRORS, OP, type RevokedFields, type TimeFields } from '@leasehold/protocol'
 import { assemble } from './core/assemble.js'
-import { waiting } from './core/call-options.js'
+import { parseCallOptions } from './core/call-options.js'
 import { checkOptions } from './core/config.js'
 import type { Core } from './core/context.js'
 import { systemWorld, type World } from './core/environment.js'
 import { heedOptions, type Known } from './core/unknown-options.js'
 import { aborted, checked, LeaseHeldError } from './errors.js'
 import { acquire, checkAcquire } from './lease/acquire.js'
-import { Grant, type GrantParts } from './lease/grant.js'
+import { Grant, type GrantDeps } from './lease/grant.js'
 import { type LeadOptions, lead, type Work } from './lease/lead.js'
 import { DISPOSE_MS, Lease } from './lease/lease.js'
 import { list, Reads } from './lease/reads.js'
 import { giveBack } from './lease/release.js'
 import { claim } from './lease/renewals.js'
-import { checkWork, type UnderLease, under } from './lease/with-lease.js'
+import { checkWork, runWithLease, type UnderLease } from './lease/with-lease.js'
 import type { Pool } from './pool/pool.js'
 import { ClientPools } from './pool/pool-api.js'
 import type { PoolChangeOptions, PoolInfo, PoolListOptions, PoolOptions, PoolPage, PoolWish } from './pool/types.js'
@@ -40,7 +40,7 @@ import { ask, isOk, outcomeError } from './rpc/request.js'
 import { statsOf } from './stats/snapshot.js'
 import type { ClientStats } from './stats/types.js'
 import { Timeout } from './time/timer-wheel.js'
-import { Trust } from './transport/tls-context.js'
+import { TlsContext } from './transport/tls-context.js'
 import type {
   AcquireOptions,
   ClientOptions,
@@ -67,7 +67,7 @@ const GIVE_BACK_MS = 2_000
 
 export class Client implements AsyncDisposable {
   readonly #core: Core
-  readonly #grantParts: GrantParts
+  readonly #grantParts: GrantDeps
   readonly #reads: Reads
   readonly #quotas: ClientQuotas
   readonly #pools: ClientPools
@@ -102,7 +102,7 @@ export class Client implements AsyncDisposable {
 
   /** Resolves once a member answers. Not needed: everything connects by itself. */
   async ready(options: WaitOptions = {}): Promise<void> {
-    const asked = waiting(this.#core, 'ready', options)
+    const asked = parseCallOptions(this.#core, 'ready', options)
     const read = (_: number, fields: readonly unknown[]) => this.#core.session.learn((fields as TimeFields)[0])
     await ask(this.#core, { op: OP.time, body: () => [], read }, asked)
   }
@@ -130,7 +130,7 @@ export class Client implements AsyncDisposable {
     checkWork(work)
     const lease = await this.acquire(name, options)
     // Not `await using`: after finish() it would wait for an unanswered release a second time.
-    const result = await under(this.#core, lease, options.signal, work).catch(async (error: unknown) => {
+    const result = await runWithLease(this.#core, lease, options.signal, work).catch(async (error: unknown) => {
       await lease[Symbol.asyncDispose]()
       throw error
     })
@@ -152,7 +152,7 @@ export class Client implements AsyncDisposable {
    */
   async resume(name: string, token: number, options: WaitOptions = {}): Promise<Lease> {
     const core = this.#core
-    const { signal, timeoutMs } = waiting(core, 'resume', options)
+    const { signal, timeoutMs } = parseCallOptions(core, 'resume', options)
     if (signal?.aborted) throw aborted(signal, 'no')
     const is = checked(() => ({
       name: checkName(name, 'name'),
@@ -168,7 +168,7 @@ export class Client implements AsyncDisposable {
   /** Ends whatever grant the name has: for operators. Null where there was none; else the token that was ended. */
   async revoke(name: string, options: WaitOptions = {}): Promise<number | null> {
     const core = this.#core
-    const asked = waiting(core, 'revoke', options)
+    const asked = parseCallOptions(core, 'revoke', options)
     const checkedName = checked(() => checkName(name, 'name'))
     const read = (code: number, fields: readonly unknown[]) => {
       if (isOk(code)) return (fields as RevokedFields)[0] as number
@@ -344,6 +344,6 @@ export function createClient(options: ClientOptions, world: World = systemWorld)
   const warn = (detail: string) => world.warn?.(detail)
   const config = checkOptions(options, warn)
   if (config.tls === null) return new Client(assemble(config, world))
-  const trust = new Trust(config.tls, warn, () => world.clocks.monotonicMs())
+  const trust = new TlsContext(config.tls, warn, () => world.clocks.monotonicMs())
   return new Client(assemble(config, { ...world, dial: (endpoint, events) => world.dial(endpoint, events, trust) }))
 }

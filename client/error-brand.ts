@@ -6,7 +6,7 @@
 type ErrorClass = abstract new (...args: never[]) => Error
 
 /** From now on `error instanceof kind` holds for what any copy's class of that name made. Classes derived from it are judged as ever. */
-export function shareKind(kind: ErrorClass, name: string): void {
+export function brandError(kind: ErrorClass, name: string): void {
   const mark = Symbol.for(`leasehold.${name}`)
   Object.defineProperty(kind.prototype, mark, { value: true })
   Object.defineProperty(kind, Symbol.hasInstance, {

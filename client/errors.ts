@@ -3,10 +3,10 @@
  * Never says `executed: 'no'` unless every attempt of the request was refused, or none was sent.
  */
 import { ERRORS, type ErrorCode, type LossReason, ProtocolError } from '@leasehold/protocol'
-import { shareKind } from './error-brand.js'
+import { brandError } from './error-brand.js'
 import type { Lease } from './lease/lease.js'
 import type { Call, Refusal } from './rpc/call.js'
-import type { Contact } from './transport/connection-manager.js'
+import type { ConnectionManager } from './transport/connection-manager.js'
 
 /**
  * Whether the cluster executed the request. `yes`: it did, and this error is its outcome. `no`: every attempt was
@@ -103,11 +103,11 @@ export class NotTransferredError extends LeaseholdError {
   }
 }
 
-shareKind(LeaseholdError, 'LeaseholdError')
-shareKind(LeaseHeldError, 'LeaseHeldError')
-shareKind(LeaseLostError, 'LeaseLostError')
-shareKind(NeverAdmittedError, 'NeverAdmittedError')
-shareKind(NotTransferredError, 'NotTransferredError')
+brandError(LeaseholdError, 'LeaseholdError')
+brandError(LeaseHeldError, 'LeaseHeldError')
+brandError(LeaseLostError, 'LeaseLostError')
+brandError(NeverAdmittedError, 'NeverAdmittedError')
+brandError(NotTransferredError, 'NotTransferredError')
 
 /** What checks of arguments say, or what they refuse as an error of this library. Nothing was sent. */
 export function checked<T>(check: () => T): T {
@@ -143,7 +143,10 @@ function refusalError({ code, detail: said, retryAfterMs, more }: Refusal, execu
 }
 
 /** Why a request has no answer: the last refusal, or else that nobody answered. */
-export function noAnswer({ executed, refusal }: Pick<Call, 'executed' | 'refusal'>, contact: Contact): LeaseholdError {
+export function noAnswer(
+  { executed, refusal }: Pick<Call, 'executed' | 'refusal'>,
+  contact: ConnectionManager,
+): LeaseholdError {
   if (refusal !== null) return refusalError(refusal, executed)
   const why = contact.open ? `${contact.endpoint} did not answer in time` : contact.trouble
   return new LeaseholdError('UNREACHABLE', `No member could be reached in time: ${why}`, { executed })

@@ -1,15 +1,15 @@
 /** Parts of the library for its own tests and simulations. No part of its surface: may change with any version. */
 
 export { Grant } from './lease/grant.js'
-export { HeldMap, STALE_MS } from './pool/map-state.js'
+export { PoolMapState, STALE_MS } from './pool/map-state.js'
 export { ShardCache, ShardTable } from './pool/shard-table.js'
 export { BACKOFF_BASE_MS, BACKOFF_MAX_MS, backoffMs, jitter, PROBE_EVERY_MS, RetryBudget } from './rpc/retry-budget.js'
 export { Session } from './rpc/session.js'
-export { Pace } from './time/clock-rate-monitor.js'
+export { ClockRateMonitor } from './time/clock-rate-monitor.js'
 export { type Clocks, Timeline, type Timer } from './time/clocks.js'
 export { DeadlineWheel, Due } from './time/timer-wheel.js'
 export { checkDrift, type Mark, PARTING_MS, validityMs } from './time/validity.js'
 export { patientLookup } from './transport/dns-lookup.js'
 export { webSocketDialer } from './transport/socket.js'
-export { Trust } from './transport/tls-context.js'
+export { TlsContext } from './transport/tls-context.js'
 export { onAbort } from './util/abort.js'

@@ -7,7 +7,7 @@ import type { GuestsAsked, GuestsTask, GuestsTold } from './connection-burst.chi
 const MAIN = fileURLToPath(new URL('./connection-burst.child.js', import.meta.url))
 const PROCESSES = 2
 
-export class Guests {
+export class ConnectionBurst {
   readonly #children: readonly ChildProcess[]
   /** Ends only by a process that ended before its time, which nobody would answer for. */
   readonly #gone: Promise<never>
@@ -23,8 +23,8 @@ export class Guests {
   }
 
   /** Resolves once all of them could come. */
-  static async start(urls: readonly string[], count: number, curve?: string): Promise<Guests> {
-    const guests = new Guests()
+  static async start(urls: readonly string[], count: number, curve?: string): Promise<ConnectionBurst> {
+    const guests = new ConnectionBurst()
     const all = Array.from({ length: count }, (_, i) => i)
     const numbersOf = (process: number) => all.filter((number) => number % PROCESSES === process)
     await Promise.all(guests.#children.map((child, i) => guests.#answer(child, { urls, numbers: numbersOf(i), curve })))

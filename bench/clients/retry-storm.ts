@@ -17,7 +17,7 @@ const FAILED = ENDS.indexOf('failed')
 
 type Ask = (session: RawSession, attempt: number, answer: Answer) => void
 
-export class Hasty implements Callers {
+export class RetryStorm implements Callers {
   readonly made = { requests: 0, attempts: 0 }
   readonly #lines: readonly Redialed[]
   readonly #prefix: string
@@ -28,9 +28,9 @@ export class Hasty implements Callers {
     this.#prefix = prefix
   }
 
-  static async open(urls: readonly string[], count: number, name: string): Promise<Hasty> {
+  static async open(urls: readonly string[], count: number, name: string): Promise<RetryStorm> {
     const one = (_: unknown, i: number) => Redialed.open(urlsFrom(urls, i), `bench-${name}-${i}`, PATIENCE_MS)
-    return new Hasty(await Promise.all(Array.from({ length: count }, one)), `bench/${name}/`)
+    return new RetryStorm(await Promise.all(Array.from({ length: count }, one)), `bench/${name}/`)
   }
 
   readonly cycle: Unit = (_slot: number, done: Done) => {

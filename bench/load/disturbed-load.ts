@@ -27,7 +27,7 @@ export interface CoursePlan {
   readonly end: () => Promise<void>
 }
 
-export interface Course {
+export interface DisturbedLoad {
   /** Of cycles that were served soon. */
   readonly goodput: Goodput
   readonly fromMs: number
@@ -52,7 +52,14 @@ const AS_BEFORE = 0.95
 const until = (atMs: number) => new Promise((resolve) => setTimeout(resolve, atMs - performance.now()))
 
 /** Warms up for half of `before`, and then counts. */
-export async function takeCourse({ callers, keepers, ratePerS, seconds, begin, end }: CoursePlan): Promise<Course> {
+export async function takeCourse({
+  callers,
+  keepers,
+  ratePerS,
+  seconds,
+  begin,
+  end,
+}: CoursePlan): Promise<DisturbedLoad> {
   const [before, trouble, after] = seconds
   const [made, lostBefore] = [{ ...callers.made }, keepers.lost]
   const fromMs = performance.now() + before * 500
@@ -89,14 +96,14 @@ export async function takeCourse({ callers, keepers, ratePerS, seconds, begin, e
     fromMs,
     overMs,
     beforePerS: goodput.perS(fromMs, troubleMs),
-    ends: Object.fromEntries(ENDS.map((name, i) => [name, latencies[i]!.percentiles()])) as Course['ends'],
+    ends: Object.fromEntries(ENDS.map((name, i) => [name, latencies[i]!.percentiles()])) as DisturbedLoad['ends'],
     attemptsPerRequest: attempts / Math.max(1, requests),
     leasesLost: keepers.lost - lostBefore,
   }
 }
 
 /** Goodput over time. */
-export function goodputPicture(title: string, courses: ReadonlyMap<string, Course>, stretchMs: number): Picture {
+export function goodputPicture(title: string, courses: ReadonlyMap<string, DisturbedLoad>, stretchMs: number): Picture {
   const [first] = courses.values()
   return {
     title,
@@ -121,7 +128,7 @@ export interface Judgement {
 
 export function courseFigures(
   name: string,
-  course: Course,
+  course: DisturbedLoad,
   { sinceMs, backS, untilMs, stretchMs }: Judgement,
 ): Figure[] {
   const { goodput, beganMs, endedMs, overMs, beforePerS, ends } = course

@@ -5,7 +5,7 @@
 import { mkdtemp, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { GuestsTold } from '../clients/connection-burst.child.js'
-import { Guests } from '../clients/connection-burst.js'
+import { ConnectionBurst } from '../clients/connection-burst.js'
 import type { HoldersTold } from '../clients/holders.child.js'
 import { Holders } from '../clients/holders.js'
 import { Latency } from '../measure/latency.js'
@@ -86,10 +86,10 @@ async function meet(bench: Bench, { name, cores, curve }: Way, certificate: Cert
   const rss = async () => most(await Promise.all(servers.map((server) => server.rssBytes())))
   const limits: CpuLimit[] = []
   let holders: Holders | undefined
-  let guests: Guests | undefined
+  let guests: ConnectionBurst | undefined
   try {
     holders = await Holders.start({ urls, count: Math.ceil(HOLDERS / bench.shrink), ttlMs: TTL_MS, renewMs: RENEW_MS })
-    guests = await Guests.start(urls, Math.max(4, Math.round(GUESTS / bench.shrink)), curve)
+    guests = await ConnectionBurst.start(urls, Math.max(4, Math.round(GUESTS / bench.shrink)), curve)
     if (cores !== null) for (const server of servers) limits.push(new CpuLimit(server.pid, cores))
     const during = async (act: () => Promise<GuestsTold>) => {
       await holders!.told()

@@ -4,7 +4,7 @@
  */
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
-import { mergeTalkers, QUOTA_LIMITS, type Summary, Talkers } from '@leasehold/server/quota'
+import { mergeTalkers, QUOTA_LIMITS, SpaceSaving, type Summary } from '@leasehold/server/quota'
 import { zipf } from '../measure/keys.js'
 import { median } from '../measure/latency.js'
 import type { Figure } from '../report/report.js'
@@ -70,7 +70,7 @@ class Exact {
 function talkersOver(bench: Bench, stream: Stream, updates: number): Figure[] {
   const members = Array.from(
     { length: MEMBERS },
-    () => new Talkers(QUOTA_LIMITS.talkers, QUOTA_LIMITS.talkersHalfLifeMs, 0),
+    () => new SpaceSaving(QUOTA_LIMITS.talkers, QUOTA_LIMITS.talkersHalfLifeMs, 0),
   )
   const exact = new Exact(QUOTA_LIMITS.talkersHalfLifeMs)
   let nowMs = 0
@@ -132,7 +132,7 @@ function speed(keys: number, updates: number): Figure[] {
   const before = process.memoryUsage()
   let held = 0
   for (let round = 0; round < ROUNDS; round++) {
-    const talkers = new Talkers(QUOTA_LIMITS.talkers, QUOTA_LIMITS.talkersHalfLifeMs, 0)
+    const talkers = new SpaceSaving(QUOTA_LIMITS.talkers, QUOTA_LIMITS.talkersHalfLifeMs, 0)
     const group = talkers.group('q')
     const startMs = performance.now()
     for (const [n, key] of all.entries()) {

@@ -5,7 +5,7 @@
 
 import { Fleet } from '../clients/fleet.js'
 import { Keepers } from '../clients/library-holders.js'
-import { type Course, courseFigures, goodputPicture, takeCourse } from '../load/disturbed-load.js'
+import { courseFigures, type DisturbedLoad, goodputPicture, takeCourse } from '../load/disturbed-load.js'
 import { closedLoop } from '../load/driver.js'
 import { ENDS } from '../raw/flood.js'
 import type { Figure } from '../report/report.js'
@@ -105,7 +105,7 @@ export const slowdisk: Scenario = {
       const { perS, latency } = await able()
       bench.say(`can do ${Math.round(perS)} cycles/s (p99 ${latency.p99.toFixed(0)} ms)`)
       const all: Figure[] = [{ name: 'C, cycles of acquire and release', value: perS, unit: '/s' }]
-      const courses = new Map<string, Course>()
+      const courses = new Map<string, DisturbedLoad>()
       for (const trouble of TROUBLES) {
         // Each trouble finds the cluster as it was measured: all members warm, and the clients spread over them.
         held.release()

@@ -5,8 +5,8 @@
 
 import { Fleet } from '../clients/fleet.js'
 import { Keepers } from '../clients/library-holders.js'
-import { Hasty } from '../clients/retry-storm.js'
-import { type Callers, type Course, courseFigures, goodputPicture, takeCourse } from '../load/disturbed-load.js'
+import { RetryStorm } from '../clients/retry-storm.js'
+import { type Callers, courseFigures, type DisturbedLoad, goodputPicture, takeCourse } from '../load/disturbed-load.js'
 import { closedLoop } from '../load/driver.js'
 import { ENDS } from '../raw/flood.js'
 import type { Figure } from '../report/report.js'
@@ -37,7 +37,7 @@ interface Kind {
 
 const KINDS: readonly Kind[] = [
   { name: 'library', open: Fleet.open, backS: 10, watched: 3 },
-  { name: 'naive', open: Hasty.open, backS: 30, watched: 7 },
+  { name: 'naive', open: RetryStorm.open, backS: 30, watched: 7 },
 ]
 
 interface Scene {
@@ -49,7 +49,11 @@ interface Scene {
 /** What is judged stretch by stretch, of a run with this many `seconds`. */
 const stretchMsOf = ({ seconds }: Bench): number => seconds * 200
 
-async function weather(bench: Bench, { cluster, limit, keepers }: Scene, kind: Kind): Promise<[Figure[], Course]> {
+async function weather(
+  bench: Bench,
+  { cluster, limit, keepers }: Scene,
+  kind: Kind,
+): Promise<[Figure[], DisturbedLoad]> {
   const { seconds, shrink, say } = bench
   const callers = await kind.open(cluster.urls, Math.ceil(CLIENTS / shrink), `storm-${kind.name}`)
   try {
@@ -100,7 +104,7 @@ export const storm: Scenario = {
     const limit = new CpuLimit(cluster.servers[0]!.pid, CORES)
     try {
       const all: Figure[] = []
-      const courses = new Map<string, Course>()
+      const courses = new Map<string, DisturbedLoad>()
       for (const kind of KINDS) {
         const [figures, course] = await weather(bench, { cluster, limit, keepers }, kind)
         all.push(...figures)

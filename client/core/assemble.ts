@@ -3,21 +3,21 @@
 import { type Hello, type LossReason, OP, type Push, type TimeFields } from '@leasehold/protocol'
 import type { LeaseholdError } from '../errors.js'
 import { Cancels } from '../lease/acquire-cancellation.js'
-import { AtWork } from '../lease/active-work.js'
-import { Lookout } from '../lease/expiry-poller.js'
+import { ActiveWork } from '../lease/active-work.js'
+import { ExpiryPoller } from '../lease/expiry-poller.js'
 import { GrantTable } from '../lease/grant-table.js'
-import { Heed } from '../lease/revocation-tracker.js'
+import { RevocationTracker } from '../lease/revocation-tracker.js'
 import { PoolFeed } from '../pool/frame-router.js'
-import { Calls } from '../rpc/pending-calls.js'
+import { PendingCalls } from '../rpc/pending-calls.js'
 import { ask } from '../rpc/request.js'
-import { Thrift } from '../rpc/retry-controller.js'
+import { RetryController } from '../rpc/retry-controller.js'
 import { Session } from '../rpc/session.js'
-import { Journal } from '../stats/recorder.js'
-import { Pace } from '../time/clock-rate-monitor.js'
+import { StatsRecorder } from '../stats/recorder.js'
+import { ClockRateMonitor } from '../time/clock-rate-monitor.js'
 import { Timeline } from '../time/clocks.js'
 import { DeadlineWheel } from '../time/timer-wheel.js'
-import { Rebuffs } from '../transport/auth-retry-window.js'
-import { Contact, type ContactOwner } from '../transport/connection-manager.js'
+import { AuthRetryWindow } from '../transport/auth-retry-window.js'
+import { ConnectionManager, type ContactOwner } from '../transport/connection-manager.js'
 import { Endpoints, seedOf } from '../transport/endpoints.js'
 import { Watches } from '../watch/watch-registry.js'
 import type { Config } from './config.js'
@@ -25,21 +25,21 @@ import type { Core } from './context.js'
 import type { World } from './environment.js'
 
 /** `journal`: of the client, where it has one already. */
-export function assemble(config: Config, world: World, journal = new Journal(config.name, world)): Core {
+export function assemble(config: Config, world: World, journal = new StatsRecorder(config.name, world)): Core {
   const { clocks } = world
   const { attemptMs, criticality } = config
   const timeline = new Timeline(clocks)
   const wheel = new DeadlineWheel(clocks)
-  const lookout = new Lookout(clocks, timeline)
+  const lookout = new ExpiryPoller(clocks, timeline)
   const warn = (detail: string) => world.warn?.(detail)
-  const pace = new Pace(timeline, config.drift, warn)
+  const pace = new ClockRateMonitor(timeline, config.drift, warn)
   const session = new Session(world.randomBytes(16), timeline)
   const grants = new GrantTable()
   const watches = new Watches()
-  const heed = new Heed(() => core)
+  const heed = new RevocationTracker(() => core)
   const pools = new PoolFeed(warn)
   const connections = { opened: 0 }
-  const rebuffs = new Rebuffs(clocks, config.renewable)
+  const rebuffs = new AuthRetryWindow(clocks, config.renewable)
   const owner: ContactOwner = {
     opened(welcome) {
       connections.opened++
@@ -68,9 +68,9 @@ export function assemble(config: Config, world: World, journal = new Journal(con
   }
   const hello = () => helloOf(config, session)
   const endpoints = new Endpoints(config.endpoints, session.seed ^ seedOf(config.name))
-  const contact = new Contact({ world, endpoints, seed: session.seed, hello, owner, journal })
-  const thrift = new Thrift(session.seed, config.retries)
-  const calls = new Calls({
+  const contact = new ConnectionManager({ world, endpoints, seed: session.seed, hello, owner, journal })
+  const thrift = new RetryController(session.seed, config.retries)
+  const calls = new PendingCalls({
     clocks,
     timeline,
     wheel,
@@ -105,7 +105,7 @@ export function assemble(config: Config, world: World, journal = new Journal(con
     watches,
     pools,
     connections,
-    atWork: new AtWork(),
+    atWork: new ActiveWork(),
     closing: new AbortController(),
     strange: new Set(),
     warn,

@@ -20,7 +20,7 @@ export function timeoutOf({ timeoutMs }: Core, { timeout }: WaitOptions): number
 }
 
 /** Throws INVALID_ARGUMENT. `call`: what was called, for people. `known`: its options, where it has others than every call. */
-export function waiting<Options extends WaitOptions>(
+export function parseCallOptions<Options extends WaitOptions>(
   core: Core,
   call: string,
   options: Options,

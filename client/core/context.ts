@@ -1,19 +1,19 @@
 /** What the parts of one client share. Made once, by createClient; opens nothing. */
 
 import type { Cancels } from '../lease/acquire-cancellation.js'
-import type { AtWork } from '../lease/active-work.js'
-import type { Lookout } from '../lease/expiry-poller.js'
+import type { ActiveWork } from '../lease/active-work.js'
+import type { ExpiryPoller } from '../lease/expiry-poller.js'
 import type { GrantTable } from '../lease/grant-table.js'
-import type { Heed } from '../lease/revocation-tracker.js'
+import type { RevocationTracker } from '../lease/revocation-tracker.js'
 import type { PoolFeed } from '../pool/frame-router.js'
-import type { Calls } from '../rpc/pending-calls.js'
-import type { Thrift } from '../rpc/retry-controller.js'
+import type { PendingCalls } from '../rpc/pending-calls.js'
+import type { RetryController } from '../rpc/retry-controller.js'
 import type { Session } from '../rpc/session.js'
-import type { Journal } from '../stats/recorder.js'
-import type { Pace } from '../time/clock-rate-monitor.js'
+import type { StatsRecorder } from '../stats/recorder.js'
+import type { ClockRateMonitor } from '../time/clock-rate-monitor.js'
 import type { Clocks, Timeline } from '../time/clocks.js'
 import type { DeadlineWheel } from '../time/timer-wheel.js'
-import type { Contact } from '../transport/connection-manager.js'
+import type { ConnectionManager } from '../transport/connection-manager.js'
 import type { Watches } from '../watch/watch-registry.js'
 
 export interface Core {
@@ -26,17 +26,17 @@ export interface Core {
   readonly clocks: Clocks
   readonly timeline: Timeline
   readonly wheel: DeadlineWheel
-  readonly lookout: Lookout
-  readonly pace: Pace
+  readonly lookout: ExpiryPoller
+  readonly pace: ClockRateMonitor
   readonly session: Session
-  readonly contact: Contact
-  readonly thrift: Thrift
-  readonly journal: Journal
-  readonly calls: Calls
+  readonly contact: ConnectionManager
+  readonly thrift: RetryController
+  readonly journal: StatsRecorder
+  readonly calls: PendingCalls
   readonly cancels: Cancels
   readonly grants: GrantTable
-  readonly atWork: AtWork
-  readonly heed: Heed
+  readonly atWork: ActiveWork
+  readonly heed: RevocationTracker
   readonly watches: Watches
   readonly pools: PoolFeed
   /** Connections that were opened so far: what a member remembers of one, no other knows. */

@@ -4,7 +4,7 @@
  * The store must keep the token with the resource, and raise it atomically.
  */
 import { checkToken } from '@leasehold/protocol'
-import { shareKind } from '../error-brand.js'
+import { brandError } from '../error-brand.js'
 import { checked, LeaseLostError } from '../errors.js'
 
 export interface FenceStore {
@@ -29,7 +29,7 @@ export class FencedError extends LeaseLostError {
   }
 }
 
-shareKind(FencedError, 'FencedError')
+brandError(FencedError, 'FencedError')
 
 export interface Fence {
   /** Resolves where the token is the highest so far, or the same again; throws FencedError otherwise, INVALID_ARGUMENT for what is no token. */

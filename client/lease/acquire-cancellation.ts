@@ -4,7 +4,7 @@
  */
 import { LIMITS, OP } from '@leasehold/protocol'
 import { Call } from '../rpc/call.js'
-import type { Calls } from '../rpc/pending-calls.js'
+import type { PendingCalls } from '../rpc/pending-calls.js'
 import type { Session } from '../rpc/session.js'
 import type { Clocks, Timeline } from '../time/clocks.js'
 import type { Mark } from '../time/validity.js'
@@ -14,11 +14,11 @@ const CANCEL_MS = 5_000
 const FORGET_MS = LIMITS.retentionMs + 60_000
 const OWED_MAX = 65_536
 
-export interface CancelsParts {
+export interface AcquireCancellationDeps {
   readonly clocks: Clocks
   readonly timeline: Timeline
   readonly session: Session
-  readonly calls: Calls
+  readonly calls: PendingCalls
 }
 
 class Owed {
@@ -53,10 +53,10 @@ class CancelCall extends Call {
 }
 
 export class Cancels {
-  readonly #parts: CancelsParts
+  readonly #parts: AcquireCancellationDeps
   readonly #owed = new Map<number, Owed>()
 
-  constructor(parts: CancelsParts) {
+  constructor(parts: AcquireCancellationDeps) {
     this.#parts = parts
   }
 

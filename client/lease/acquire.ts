@@ -19,7 +19,7 @@ import {
   type OfferedFields,
   OP,
 } from '@leasehold/protocol'
-import { waiting } from '../core/call-options.js'
+import { parseCallOptions } from '../core/call-options.js'
 import type { Core } from '../core/context.js'
 import { type Known, WAIT_OPTIONS } from '../core/unknown-options.js'
 import { aborted, checked, LeaseHeldError, LeaseholdError } from '../errors.js'
@@ -29,7 +29,7 @@ import { pause } from '../time/sleep.js'
 import type { Mark } from '../time/validity.js'
 import type { AcquireOptions } from '../types.js'
 import { onAbort } from '../util/abort.js'
-import { Grant, type GrantParts } from './grant.js'
+import { Grant, type GrantDeps } from './grant.js'
 import { Lease } from './lease.js'
 import { claim } from './renewals.js'
 
@@ -57,7 +57,7 @@ const OPTIONS: Known<AcquireOptions> = {
 
 /** Throws INVALID_ARGUMENT or TOO_LARGE naming the field. */
 export function checkAcquire(core: Core, name: unknown, options: AcquireOptions): Wanted {
-  const asked = waiting(core, 'acquire', options, OPTIONS)
+  const asked = parseCallOptions(core, 'acquire', options, OPTIONS)
   return checked(() => ({
     name: checkName(name, 'name'),
     holder: checkName(options.holder ?? core.holder, 'holder'),
@@ -135,7 +135,7 @@ class AcquireCall extends Call {
 }
 
 /** Resolves with the lease, or throws LeaseHeldError, LeaseLostError, ABORTED, or what kept it from an answer. */
-export async function acquire(core: Core, parts: GrantParts, wanted: Wanted): Promise<Lease> {
+export async function acquire(core: Core, parts: GrantDeps, wanted: Wanted): Promise<Lease> {
   const waitEndMs = core.clocks.monotonicMs() + wanted.waitMs
   for (;;) {
     const { call, answer } = await request(core, wanted, waitEndMs)
@@ -191,7 +191,7 @@ function request(core: Core, wanted: Wanted, waitEndMs: number): Promise<{ call:
   })
 }
 
-function grantOf(parts: GrantParts, wanted: Wanted, answer: Answer): Grant {
+function grantOf(parts: GrantDeps, wanted: Wanted, answer: Answer): Grant {
   const { name, meta } = wanted
   const [token, second] = answer.fields as GrantedFields
   const offered = answer.code === OFFERED

@@ -2,7 +2,7 @@
  * Work that goes on under leases, by their tokens. A client that closes and gives back what it holds waits for it: whoever
  * were let in earlier would work beside it.
  */
-export class AtWork {
+export class ActiveWork {
   readonly #pieces = new Map<number, number>()
   readonly #whenLeft = new Map<number, () => void>()
 

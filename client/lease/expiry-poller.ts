@@ -13,7 +13,7 @@ export interface Waiting {
   leapt(): void
 }
 
-export class Lookout {
+export class ExpiryPoller {
   readonly #clocks: Clocks
   readonly #timeline: Timeline
   readonly #waiting = new Set<Waiting>()

@@ -4,20 +4,20 @@
  */
 import type { GrantedFields, LossReason } from '@leasehold/protocol'
 import { LeaseLostError } from '../errors.js'
-import type { Pace } from '../time/clock-rate-monitor.js'
+import type { ClockRateMonitor } from '../time/clock-rate-monitor.js'
 import type { Timeline } from '../time/clocks.js'
 import { type DeadlineWheel, Due } from '../time/timer-wheel.js'
 import { type Mark, validityMs } from '../time/validity.js'
-import type { Lookout, Waiting } from './expiry-poller.js'
-import type { GiveBack } from './release.js'
+import type { ExpiryPoller, Waiting } from './expiry-poller.js'
+import type { ReleaseCall } from './release.js'
 import type { Renewal } from './renewals.js'
 
 /** What is the same for all grants of a client. */
-export interface GrantParts {
+export interface GrantDeps {
   readonly timeline: Timeline
   readonly wheel: DeadlineWheel
-  readonly lookout: Lookout
-  readonly pace: Pace
+  readonly lookout: ExpiryPoller
+  readonly pace: ClockRateMonitor
   readonly connections: { readonly opened: number }
   /** Somebody listens to its lost signal from now on. */
   heeded(grant: Grant): void
@@ -42,7 +42,7 @@ export const grantKey = ({ name, token, worker }: Granted): readonly unknown[] =
 /** In the wheel it stands for its lost signal, at its local end. */
 export class Grant extends Due implements Waiting {
   is: Granted
-  readonly #parts: GrantParts
+  readonly #parts: GrantDeps
   #mark: Mark
   #validityMs = 0
   /** Why it has ended. The error is made when somebody wants it: most grants end by a release, and nobody does. */
@@ -56,14 +56,14 @@ export class Grant extends Due implements Waiting {
   /** The renewal under way. */
   renewal: Renewal | null = null
   /** Its release: under way, or answered. */
-  givingBack: GiveBack | null = null
+  givingBack: ReleaseCall | null = null
   /** Renewals that failed since the last that succeeded. */
   failures = 0
   /** The next renewal is not sent before this moment. */
   notBeforeMs = 0
 
   /** Not usable before a reply says so: see renewed(). */
-  constructor(parts: GrantParts, is: Granted, mark: Mark) {
+  constructor(parts: GrantDeps, is: Granted, mark: Mark) {
     super()
     this.#parts = parts
     this.is = is

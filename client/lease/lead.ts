@@ -10,7 +10,7 @@ import { jitter } from '../rpc/retry-budget.js'
 import { heed, pause } from '../time/sleep.js'
 import type { AcquireOptions, LeadVerdict } from '../types.js'
 import { DISPOSE_MS, type Lease } from './lease.js'
-import { under } from './with-lease.js'
+import { runWithLease } from './with-lease.js'
 
 /**
  * What a leader does: called with the lease while it is held, again and again. The signal fires when the lease is lost, and when
@@ -136,7 +136,7 @@ class Leading {
       }
       let verdict: unknown
       try {
-        verdict = await under(this.#core, lease, this.#signal, this.#work)
+        verdict = await runWithLease(this.#core, lease, this.#signal, this.#work)
       } catch (error) {
         return this.#threw(lease, error)
       }

@@ -3,7 +3,7 @@
  * somebody used the lease. Never renews in the background, and is marked ended before anything that ends it is sent.
  */
 import { checkName, type Duration, durationMs, ERRORS, LIMITS, type LossReason, OK, OP } from '@leasehold/protocol'
-import { waiting } from '../core/call-options.js'
+import { parseCallOptions } from '../core/call-options.js'
 import type { Core } from '../core/context.js'
 import { heedOptions, type Known, WAIT_OPTIONS } from '../core/unknown-options.js'
 import { aborted, checked, LeaseholdError, LeaseLostError, NotTransferredError } from '../errors.js'
@@ -274,6 +274,6 @@ export class Lease implements AsyncDisposable {
   /** Throws where the signal has fired already: then nothing has changed. */
   #waiting(call: string, options: WaitOptions): AskOptions {
     if (options.signal?.aborted) throw aborted(options.signal, 'no')
-    return waiting(this.#core, call, options)
+    return parseCallOptions(this.#core, call, options)
   }
 }

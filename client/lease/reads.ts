@@ -14,14 +14,14 @@ import {
   type ListFields,
   OP,
 } from '@leasehold/protocol'
-import { waiting } from '../core/call-options.js'
+import { parseCallOptions } from '../core/call-options.js'
 import type { Core } from '../core/context.js'
 import { type Known, WAIT_OPTIONS } from '../core/unknown-options.js'
 import { aborted, checked, LeaseholdError } from '../errors.js'
 import { type AskOptions, ask, isOk, outcomeError } from '../rpc/request.js'
 import type { Mark } from '../time/validity.js'
 import type { GetOptions, LeaseInfo, LeasePage, ListOptions } from '../types.js'
-import { Shelf } from '../util/loading-cache.js'
+import { LoadingCache } from '../util/loading-cache.js'
 
 const GET_OPTIONS: Known<GetOptions> = { ...WAIT_OPTIONS, maxAge: true, maxStale: true }
 const LIST_OPTIONS: Known<ListOptions> = { ...WAIT_OPTIONS, prefix: true, after: true, limit: true }
@@ -46,12 +46,12 @@ export function leaseInfo(view: LeaseView): LeaseInfo {
 
 export class Reads {
   readonly #core: Core
-  readonly #shelf: Shelf<Entry>
+  readonly #shelf: LoadingCache<Entry>
 
   constructor(core: Core) {
     this.#core = core
     const ask = (name: string, options: AskOptions) => this.#ask(name, options)
-    this.#shelf = new Shelf({ core: () => core, max: ENTRIES_MAX, counts: core.journal.leases, ask })
+    this.#shelf = new LoadingCache({ core: () => core, max: ENTRIES_MAX, counts: core.journal.leases, ask })
   }
 
   /** Leases that are remembered. */
@@ -61,7 +61,7 @@ export class Reads {
 
   /** The lease, or null where nobody has the name. */
   async get(name: string, options: GetOptions): Promise<LeaseInfo | null> {
-    const asked = waiting(this.#core, 'get', options, GET_OPTIONS)
+    const asked = parseCallOptions(this.#core, 'get', options, GET_OPTIONS)
     const { maxAgeMs, maxStaleMs } = checked(() => ({
       name: checkName(name, 'name'),
       maxAgeMs: durationMs(options.maxAge ?? 0, 'maxAge'),
@@ -111,7 +111,7 @@ export class Reads {
 
 /** One page of leases by name. */
 export async function list(core: Core, options: ListOptions): Promise<LeasePage> {
-  const asked = waiting(core, 'list', options, LIST_OPTIONS)
+  const asked = parseCallOptions(core, 'list', options, LIST_OPTIONS)
   const body = checked(() => {
     const after = options.after === undefined ? null : checkName(options.after, 'after')
     return [checkPrefix(options.prefix ?? '', 'prefix'), after, checkLimit(options.limit ?? LIMITS.pageDefault)]

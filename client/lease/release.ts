@@ -14,7 +14,7 @@ import { type Grant, grantKey } from './grant.js'
 /** Null: it was this holder's until now. Else why it had ended before. */
 export type GivenBack = LossReason | null
 
-export class GiveBack extends Call {
+export class ReleaseCall extends Call {
   override readonly op: Op
   override readonly patient = true
   readonly #core: Core
@@ -74,7 +74,7 @@ export class GiveBack extends Call {
 /** Joins what is under way, or begins. The grant has to have ended here before. `disposed`: see WorkerLeave. */
 export function giveBack(core: Core, grant: Grant, options: AskOptions, disposed = false): Promise<GivenBack> {
   if (grant.givingBack === null) {
-    const call = new GiveBack(core, grant, disposed)
+    const call = new ReleaseCall(core, grant, disposed)
     grant.givingBack = call
     call.criticality = options.criticality ?? null
     core.calls.submit(call, core.clocks.monotonicMs() + Math.max(grant.is.ttlMs, options.timeoutMs))

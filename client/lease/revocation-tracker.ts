@@ -40,7 +40,7 @@ class Look extends Call {
   }
 }
 
-export class Heed {
+export class RevocationTracker {
   readonly #core: () => Core
   /** With the look that is under way. */
   readonly #grants = new Map<Grant, Look | null>()

@@ -16,7 +16,7 @@ export function checkWork(work: unknown): void {
   })
 }
 
-export async function under<T>(
+export async function runWithLease<T>(
   { atWork }: Core,
   lease: Lease,
   caller: AbortSignal | undefined,

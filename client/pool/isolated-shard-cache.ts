@@ -7,7 +7,7 @@ import type { Core } from '../core/context.js'
 import { aborted, checked, LeaseholdError } from '../errors.js'
 import { change } from '../rpc/mutation.js'
 import { type AskOptions, ask, isOk, outcomeError } from '../rpc/request.js'
-import { Shelf } from '../util/loading-cache.js'
+import { LoadingCache } from '../util/loading-cache.js'
 import type { Held } from './map-state.js'
 import type { ShardTable } from './shard-table.js'
 
@@ -34,17 +34,17 @@ interface Entry {
   readonly atMs: number
 }
 
-export class KeptShards {
+export class IsolatedShardCache {
   readonly #pool: string
   readonly #core: () => Core
-  readonly #shelf: Shelf<Entry>
+  readonly #shelf: LoadingCache<Entry>
 
   constructor(pool: string, core: () => Core) {
     this.#pool = pool
     this.#core = core
     const { shards: counts } = core().journal
     const ask = (tenant: string, options: AskOptions) => this.#ask(tenant, options)
-    this.#shelf = new Shelf({ core, max: TENANTS_MAX, counts, ask })
+    this.#shelf = new LoadingCache({ core, max: TENANTS_MAX, counts, ask })
   }
 
   /** Tenants that are remembered. */

@@ -10,7 +10,7 @@ import { Alarm, Timeout } from '../time/timer-wheel.js'
 import { onAbort } from '../util/abort.js'
 import type { MapHolder } from './frame-router.js'
 import type { PoolFile } from './map-file.js'
-import { type Held, HeldMap } from './map-state.js'
+import { type Held, PoolMapState } from './map-state.js'
 import { PoolWatch } from './subscription.js'
 import type { PoolChange } from './types.js'
 
@@ -32,7 +32,7 @@ interface Waiting {
 export class PoolMirror implements MapHolder {
   readonly name: string
   readonly #options: MirrorOptions
-  readonly #map = new HeldMap()
+  readonly #map = new PoolMapState()
   #watch: PoolWatch | null = null
   #closed = false
   readonly #waiting = new Set<Waiting>()

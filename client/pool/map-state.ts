@@ -17,7 +17,7 @@ export interface Held {
   readonly table: ShardTable
 }
 
-export class HeldMap {
+export class PoolMapState {
   #held: Held | null = null
   readonly #cache = new ShardCache()
   /** Of the last states; -1: there were none. */

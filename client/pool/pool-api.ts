@@ -15,7 +15,7 @@ import {
   poolFields,
   poolOfFields,
 } from '@leasehold/protocol'
-import { waiting } from '../core/call-options.js'
+import { parseCallOptions } from '../core/call-options.js'
 import type { Core } from '../core/context.js'
 import { heedOptions, type Known, WAIT_OPTIONS } from '../core/unknown-options.js'
 import { checked, LeaseholdError } from '../errors.js'
@@ -102,19 +102,19 @@ export class ClientPools {
   }
 
   async set(name: string, wish: PoolWish, options: PoolChangeOptions): Promise<number> {
-    const asked = waiting(this.#core, 'setPool', options, CHANGE_OPTIONS)
+    const asked = parseCallOptions(this.#core, 'setPool', options, CHANGE_OPTIONS)
     const wanted = checked(() => [checkName(name, 'name'), ...poolFields(checkPoolSpec(wish)), conditionOf(options)])
     return (await this.#change(OP.poolSet, wanted, asked))!
   }
 
   async delete(name: string, options: PoolChangeOptions): Promise<boolean> {
-    const asked = waiting(this.#core, 'deletePool', options, CHANGE_OPTIONS)
+    const asked = parseCallOptions(this.#core, 'deletePool', options, CHANGE_OPTIONS)
     const wanted = checked(() => [checkName(name, 'name'), conditionOf(options)])
     return (await this.#change(OP.poolDelete, wanted, asked)) !== null
   }
 
   async get(name: string, options: WaitOptions): Promise<PoolInfo | null> {
-    const asked = waiting(this.#core, 'getPool', options)
+    const asked = parseCallOptions(this.#core, 'getPool', options)
     const checkedName = checked(() => checkName(name, 'name'))
     const read = (code: number, fields: readonly unknown[]) => {
       if (isOk(code)) return infoOf((fields as readonly [PoolRow])[0])
@@ -125,7 +125,7 @@ export class ClientPools {
   }
 
   async list(options: PoolListOptions): Promise<PoolPage> {
-    const asked = waiting(this.#core, 'listPools', options, LIST_OPTIONS)
+    const asked = parseCallOptions(this.#core, 'listPools', options, LIST_OPTIONS)
     const { prefix = '', after = null, limit = LIMITS.pageDefault } = options
     const query = checked(() => [
       checkPrefix(prefix, 'prefix'),

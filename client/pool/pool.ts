@@ -4,13 +4,13 @@
  */
 import { LIMITS, type PoolSpec } from '@leasehold/protocol'
 import { LRUCache } from 'lru-cache'
-import { waiting } from '../core/call-options.js'
+import { parseCallOptions } from '../core/call-options.js'
 import type { Core } from '../core/context.js'
 import { heedOptions, type Known } from '../core/unknown-options.js'
 import { LeaseholdError } from '../errors.js'
 import type { Grant } from '../lease/grant.js'
 import type { WaitOptions } from '../types.js'
-import { type KeptShard, KeptShards } from './isolated-shard-cache.js'
+import { IsolatedShardCache, type KeptShard } from './isolated-shard-cache.js'
 import type { PoolListener, PoolMirror } from './map-mirror.js'
 import type { JoinOptions, PoolShard, ShardOptions } from './types.js'
 import { type JoinedGrants, joinPool, type PoolWorker } from './worker.js'
@@ -20,14 +20,14 @@ const SHARD_OPTIONS: Known<ShardOptions> = { layer: true, size: true, lookback: 
 export class Pool {
   readonly #mirror: PoolMirror
   readonly #core: () => Core
-  readonly #kept: KeptShards
+  readonly #kept: IsolatedShardCache
   readonly #joined: JoinedGrants = new LRUCache<string, Grant>({ max: LIMITS.poolWorkersMax })
 
   /** Made by Client.pool(). */
   constructor(mirror: PoolMirror, core: () => Core) {
     this.#mirror = mirror
     this.#core = core
-    this.#kept = new KeptShards(mirror.name, core)
+    this.#kept = new IsolatedShardCache(mirror.name, core)
   }
 
   get name(): string {
@@ -55,7 +55,7 @@ export class Pool {
    * or the pool has no workers yet.
    */
   async ready(options: WaitOptions = {}): Promise<void> {
-    await this.#mirror.ready(waiting(this.#core(), 'ready', options))
+    await this.#mirror.ready(parseCallOptions(this.#core(), 'ready', options))
   }
 
   /**
@@ -76,7 +76,7 @@ export class Pool {
    * without asking, and on while the cluster is away.
    */
   async find(tenant: string, options: WaitOptions = {}): Promise<PoolShard | null> {
-    const asked = waiting(this.#core(), 'find', options)
+    const asked = parseCallOptions(this.#core(), 'find', options)
     await this.#mirror.ready(asked)
     if (this.spec!.class === 'stateless') return this.shardOf(tenant)
     const shard = await this.#kept.find(tenant, asked, this.#mirror.held!)
@@ -88,7 +88,7 @@ export class Pool {
    * where no such set of workers is left.
    */
   async assign(tenant: string, options: WaitOptions = {}): Promise<PoolShard> {
-    const asked = waiting(this.#core(), 'assign', options)
+    const asked = parseCallOptions(this.#core(), 'assign', options)
     const shard = await this.#kept.assign(tenant, asked)
     await this.#mirror.ready(asked)
     return this.#shown(shard)
@@ -96,7 +96,7 @@ export class Pool {
 
   /** Of the isolated class: its workers may be others' from now on. False where the tenant had no shard. */
   async free(tenant: string, options: WaitOptions = {}): Promise<boolean> {
-    return this.#kept.free(tenant, waiting(this.#core(), 'free', options))
+    return this.#kept.free(tenant, parseCallOptions(this.#core(), 'free', options))
   }
 
   /** Calls the listener when the map or the state of a worker changes, and when the cluster goes away or comes back. Returns how to stop. */

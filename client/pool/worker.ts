@@ -17,11 +17,11 @@ import {
   type LossReason,
   OP,
 } from '@leasehold/protocol'
-import { waiting } from '../core/call-options.js'
+import { parseCallOptions } from '../core/call-options.js'
 import type { Core } from '../core/context.js'
 import { type Known, refuseStrange, WAIT_OPTIONS } from '../core/unknown-options.js'
 import { aborted, checked, LeaseHeldError, LeaseholdError } from '../errors.js'
-import { Grant, type GrantParts } from '../lease/grant.js'
+import { Grant, type GrantDeps } from '../lease/grant.js'
 import { DISPOSE_MS } from '../lease/lease.js'
 import { giveBack } from '../lease/release.js'
 import { claim, renewal } from '../lease/renewals.js'
@@ -97,7 +97,7 @@ export class PoolWorker implements AsyncDisposable {
   async leave(options: WaitOptions = {}): Promise<boolean> {
     const { signal } = options
     if (signal?.aborted) throw aborted(signal, 'no')
-    const asked = waiting(this.#core, 'leave', options)
+    const asked = parseCallOptions(this.#core, 'leave', options)
     const grant = this.#grant
     this.#leaveCalled = true
     if (grant.over && grant.givingBack === null) return false
@@ -183,7 +183,7 @@ function checkJoin(core: Core, pool: string, id: string, options: JoinOptions) {
     weight: checkWorkerWeight(options.weight ?? 1),
     ttlMs: checkTtlMs(durationMs(options.ttl ?? LIMITS.ttlMsDefault, 'ttl'), 'ttl'),
     waitMs: checkWaitMs(durationMs(options.wait ?? 0, 'wait'), 'wait'),
-    asked: waiting(core, 'join', options, OPTIONS),
+    asked: parseCallOptions(core, 'join', options, OPTIONS),
   }
 }
 
@@ -195,7 +195,7 @@ async function join(
   supersedes: readonly number[],
 ): Promise<Grant> {
   const name = `worker ${id} of ${pool}`
-  const parts: GrantParts = {
+  const parts: GrantDeps = {
     ...core,
     heeded: (grant) => core.heed.add(grant),
     ended: (grant) => {

@@ -7,7 +7,7 @@ import type { DrawnFields, WhenUnavailable } from '@leasehold/protocol'
 /** So long a limit is taken for what it was. */
 const LIMIT_MS = 250
 
-export class QuotaFacts {
+export class CachedQuotaSpec {
   /** The most that can be had at once; 0: not known. */
   limit = 0
   shadow = false

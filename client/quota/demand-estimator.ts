@@ -6,7 +6,7 @@ const MEASURE_MS = 20
 /** Of what was measured lately, against what was known before. */
 const SHARE = 0.5
 
-export class Demand {
+export class DemandEstimator {
   /** Tokens, since the last measurement. Whoever asks adds to it: it is on the hot path. */
   asked = 0
   /** With fewer at hand it is time to draw. */

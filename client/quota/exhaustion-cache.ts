@@ -7,7 +7,7 @@ const ASK_AGAIN_MS = 1_000
 /** For this long an answer is trusted to reject a take without asking again. */
 const CURRENT_MS = 250
 
-export class Scarcity {
+export class ExhaustionCache {
   #untilMs = 0
   /** So many were refused; fewer may be there all the same. */
   #tokens = 1

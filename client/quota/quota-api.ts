@@ -18,7 +18,7 @@ import {
   TAKE,
 } from '@leasehold/protocol'
 import { LRUCache } from 'lru-cache'
-import { waiting } from '../core/call-options.js'
+import { parseCallOptions } from '../core/call-options.js'
 import type { Core } from '../core/context.js'
 import { type Known, WAIT_OPTIONS } from '../core/unknown-options.js'
 import { checked } from '../errors.js'
@@ -76,28 +76,28 @@ export class ClientQuotas {
   }
 
   admit(quota: string, key: string | null, cost: number, options: AdmitOptions): Promise<Admission> {
-    const asked = waiting(this.#core, 'admit', options, ADMIT_OPTIONS)
+    const asked = parseCallOptions(this.#core, 'admit', options, ADMIT_OPTIONS)
     return decide(this.#core, TAKE.all, [{ quota, key, cost, ...planOf(options) }], asked)
   }
 
   takeAll(items: readonly QuotaItem[], options: WaitOptions): Promise<Admission> {
-    return decide(this.#core, TAKE.all, items, waiting(this.#core, 'takeAll', options))
+    return decide(this.#core, TAKE.all, items, parseCallOptions(this.#core, 'takeAll', options))
   }
 
   async set(name: string, wish: QuotaWish, options: WaitOptions): Promise<number> {
-    const asked = waiting(this.#core, 'setQuota', options)
+    const asked = parseCallOptions(this.#core, 'setQuota', options)
     const wanted = checked(() => [checkName(name, 'name'), ...quotaFields(checkQuotaSpec(wish))])
     return this.#change(OP.quotaSet, wanted, asked, null)
   }
 
   async delete(name: string, options: WaitOptions): Promise<boolean> {
-    const asked = waiting(this.#core, 'deleteQuota', options)
+    const asked = parseCallOptions(this.#core, 'deleteQuota', options)
     const wanted = checked(() => [checkName(name, 'name')])
     return (await this.#change(OP.quotaDelete, wanted, asked, 0)) !== 0
   }
 
   get(name: string, options: WaitOptions): Promise<QuotaInfo | null> {
-    const asked = waiting(this.#core, 'getQuota', options)
+    const asked = parseCallOptions(this.#core, 'getQuota', options)
     const checkedName = checked(() => checkName(name, 'name'))
     const read = (code: number, fields: readonly unknown[]) => {
       if (isOk(code)) return infoOf((fields as QuotaGetFields)[0])
@@ -108,7 +108,7 @@ export class ClientQuotas {
   }
 
   list(options: QuotaListOptions): Promise<QuotaPage> {
-    const asked = waiting(this.#core, 'listQuotas', options, LIST_OPTIONS)
+    const asked = parseCallOptions(this.#core, 'listQuotas', options, LIST_OPTIONS)
     const { prefix = '', after = null, limit = 100 } = options
     const query = checked(() => [
       checkPrefix(prefix, 'prefix'),
@@ -124,7 +124,7 @@ export class ClientQuotas {
   }
 
   top(name: string, options: TopKeysOptions): Promise<TopKeys> {
-    const asked = waiting(this.#core, 'topKeys', options, TOP_OPTIONS)
+    const asked = parseCallOptions(this.#core, 'topKeys', options, TOP_OPTIONS)
     const { limit = 20 } = options
     const query = checked(() => [checkName(name, 'name'), checkLimit(limit)])
     const read = (code: number, fields: readonly unknown[]): TopKeys => {
@@ -137,20 +137,20 @@ export class ClientQuotas {
 
   /** What is left under a key, as whoever leads has it. */
   async getKey(name: string, key: string, options: AdmitOptions): Promise<KeyInfo> {
-    const asked = waiting(this.#core, 'getKey', options, ADMIT_OPTIONS)
+    const asked = parseCallOptions(this.#core, 'getKey', options, ADMIT_OPTIONS)
     const items = [{ quota: name, key, ...planOf(options) }]
     const { remaining, limit, resetMs } = await decide(this.#core, TAKE.peek, items, asked)
     return { remaining, limit, resetMs }
   }
 
   resetKey(name: string, key: string, options: WaitOptions): Promise<KeyInfo> {
-    const asked = waiting(this.#core, 'resetKey', options)
+    const asked = parseCallOptions(this.#core, 'resetKey', options)
     return changeKey(this.#core, name, key, null, nameOfChange(this.#core), asked)
   }
 
   /** `plan`: null where it is to have none of its own any more. */
   async setKeyPlan(name: string, key: string, plan: string | null, options: WaitOptions): Promise<void> {
-    const asked = waiting(this.#core, 'setKeyPlan', options)
+    const asked = parseCallOptions(this.#core, 'setKeyPlan', options)
     const wanted = checked(() => [
       checkName(name, 'name'),
       checkQuotaKey(key),

@@ -4,7 +4,7 @@
  * a tab whose time is over.
  */
 import { checkCost, DRAW_STOCK, type DrawnFields, LIMITS } from '@leasehold/protocol'
-import { waiting } from '../core/call-options.js'
+import { parseCallOptions } from '../core/call-options.js'
 import type { Core } from '../core/context.js'
 import { type Known, WAIT_OPTIONS } from '../core/unknown-options.js'
 import { aborted, checked, closed, LeaseholdError } from '../errors.js'
@@ -13,16 +13,16 @@ import { Timeout } from '../time/timer-wheel.js'
 import type { Mark } from '../time/validity.js'
 import { onAbort } from '../util/abort.js'
 import { Tab } from './allotment.js'
-import { QuotaFacts } from './cached-spec.js'
-import { Demand } from './demand-estimator.js'
+import { CachedQuotaSpec } from './cached-spec.js'
+import { DemandEstimator } from './demand-estimator.js'
 import { Alarm, DrawCall } from './draw-call.js'
-import { Scarcity } from './exhaustion-cache.js'
+import { ExhaustionCache } from './exhaustion-cache.js'
 import { type Reservation, reserve } from './reservation.js'
 import { ALLOWED, denied, exceeded, neverAdmitted, SHADOWED, silent, TAKEN } from './results.js'
 import { BURST_MS, Stock } from './stock.js'
 import { type QueuedTake, TakeQueue } from './take-queue.js'
 import type { QuotaCounts, ReserveOptions, Taken, TakeOptions, TryTaken } from './types.js'
-import { Teller } from './usage-reporter.js'
+import { UsageReporter } from './usage-reporter.js'
 
 const OPTIONS: Known<TakeOptions> = { ...WAIT_OPTIONS, upTo: true }
 
@@ -70,7 +70,7 @@ export class Quota implements AsyncDisposable {
   #tab: Tab | null = null
   /** The one before, of another member: what is left of it is good until its end. */
   #before: Tab | null = null
-  readonly #teller: Teller
+  readonly #teller: UsageReporter
   #drawing: DrawCall | null = null
   /** The draw in flight has had no answer for UNAVAILABLE_MS, not counting stalls of this process. */
   #unanswered = false
@@ -89,14 +89,14 @@ export class Quota implements AsyncDisposable {
   #lowMs = Number.NEGATIVE_INFINITY
   readonly #stockAlarm = new Alarm((nowMs) => this.#restock(nowMs))
   readonly #alarm: Alarm
-  readonly #facts = new QuotaFacts()
-  readonly #scarcity = new Scarcity()
+  readonly #facts = new CachedQuotaSpec()
+  readonly #scarcity = new ExhaustionCache()
   /** When a member has answered last. */
   #heardMs = Number.NEGATIVE_INFINITY
   /** Why there was no answer to the last request, or one that no waiting mends; null: there was one. Asked again from the moment below on. */
   #trouble: LeaseholdError | null = null
   #troubleUntilMs = 0
-  readonly #demand: Demand
+  readonly #demand: DemandEstimator
   #drawnMs = Number.NEGATIVE_INFINITY
   #closed = false
 
@@ -104,8 +104,8 @@ export class Quota implements AsyncDisposable {
   constructor(core: Core, name: string) {
     this.#core = core
     this.name = name
-    this.#teller = new Teller(core, name, this.#facts)
-    this.#demand = new Demand(core.clocks.monotonicMs())
+    this.#teller = new UsageReporter(core, name, this.#facts)
+    this.#demand = new DemandEstimator(core.clocks.monotonicMs())
     this.#alarm = new Alarm((nowMs) => this.#next(nowMs))
   }
 
@@ -118,7 +118,7 @@ export class Quota implements AsyncDisposable {
 
   /** Waits for its turn until the tokens are there, or until it is certain that they will not be in time: QUOTA_EXCEEDED. */
   async take(tokens = 1, options: TakeOptions = {}): Promise<Taken> {
-    const { signal, timeoutMs, criticality = null } = waiting(this.#core, 'take', options, OPTIONS)
+    const { signal, timeoutMs, criticality = null } = parseCallOptions(this.#core, 'take', options, OPTIONS)
     const { upTo = false } = options
     checked(() => checkCost(tokens, 'tokens'))
     if (signal?.aborted) throw aborted(signal, 'no')

@@ -1,6 +1,6 @@
 /** Tokens for work whose cost is known only afterwards: so many are taken before it, and what it came to is settled then. Settled once, however often it is said. */
 import { checkInteger, LIMITS, TAKE } from '@leasehold/protocol'
-import { waiting } from '../core/call-options.js'
+import { parseCallOptions } from '../core/call-options.js'
 import type { Core } from '../core/context.js'
 import { type Known, WAIT_OPTIONS } from '../core/unknown-options.js'
 import { checked, LeaseholdError } from '../errors.js'
@@ -33,7 +33,7 @@ export class Reservation {
    * nothing. After an error it can be called again: it counts once.
    */
   async settle(actual: number, options: WaitOptions = {}): Promise<KeyInfo> {
-    const asked = waiting(this.#core, 'settle', options)
+    const asked = parseCallOptions(this.#core, 'settle', options)
     checked(() => checkInteger(actual, 'actual', 0, LIMITS.quotaTokensMax))
     return changeKey(this.#core, this.quota, this.key, actual - this.tokens, this.#name, asked)
   }
@@ -51,7 +51,7 @@ export async function reserve(core: Core, quota: string, tokens: number, wish: R
     core,
     TAKE.all,
     [{ quota, key, cost: tokens, ...(plan !== undefined && { plan }) }],
-    waiting(core, 'reserve', wish, OPTIONS),
+    parseCallOptions(core, 'reserve', wish, OPTIONS),
   )
   if (!admission.admitted) throw exceeded(quota, admission.retryAfterMs)
   const { how, taken } = admission

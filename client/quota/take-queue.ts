@@ -4,7 +4,7 @@ import type { LeaseholdError } from '../errors.js'
 import { Timeout } from '../time/timer-wheel.js'
 import type { Taken } from './types.js'
 
-export interface TakeParts {
+export interface TakeQueueDeps {
   readonly tokens: number
   /** Fewer are of no use to it. */
   readonly least: number
@@ -17,7 +17,7 @@ export interface TakeParts {
   readonly failed: (error: LeaseholdError) => void
 }
 
-export interface QueuedTake extends TakeParts {
+export interface QueuedTake extends TakeQueueDeps {
   readonly timeout: Timeout
   older: QueuedTake | null
   newer: QueuedTake | null
@@ -35,7 +35,7 @@ export class TakeQueue {
   #default = 0
   #sheddable = 0
 
-  add(parts: TakeParts, timedOut: (take: QueuedTake, nowMs: number) => void): QueuedTake {
+  add(parts: TakeQueueDeps, timedOut: (take: QueuedTake, nowMs: number) => void): QueuedTake {
     const { tokens, least, sinceMs, scarce, criticality, done, failed } = parts
     const timeout = new Timeout((nowMs) => timedOut(take, nowMs))
     const take: QueuedTake = {

@@ -4,7 +4,7 @@
  */
 import type { Core } from '../core/context.js'
 import type { Tab } from './allotment.js'
-import type { QuotaFacts } from './cached-spec.js'
+import type { CachedQuotaSpec } from './cached-spec.js'
 import { Alarm, DrawCall } from './draw-call.js'
 
 const TELL_MS = 250
@@ -14,10 +14,10 @@ const TELL_MS_PER_TOKEN = 16
 const GIVE_BACK_MS = 1_000
 const ANSWER_MS_MAX = 500
 
-export class Teller {
+export class UsageReporter {
   readonly #core: Core
   readonly #quota: string
-  readonly #facts: QuotaFacts
+  readonly #facts: CachedQuotaSpec
   readonly #alarm: Alarm
   #tab: Tab | null = null
   /** Of the tab: so many were told as spent. */
@@ -28,7 +28,7 @@ export class Teller {
   #borrowed = false
   #hurried = false
 
-  constructor(core: Core, quota: string, facts: QuotaFacts) {
+  constructor(core: Core, quota: string, facts: CachedQuotaSpec) {
     this.#core = core
     this.#quota = quota
     this.#facts = facts

@@ -14,7 +14,7 @@ import {
 import { ASIDE, heedOptions, type Known } from '../core/unknown-options.js'
 import { LeaseholdError, NeverAdmittedError } from '../errors.js'
 import type { Admission, AdmitOptions, Taken, TakeOptions, TryTaken } from '../quota/types.js'
-import { told, type Wish, type WishOptions, type WithoutKey, warn, wishOf } from './key-and-cost.js'
+import { type KeyAndCost, told, type WishOptions, type WithoutKey, warn, wishOf } from './key-and-cost.js'
 
 /** What of a client is needed here. */
 export interface Limiter {
@@ -149,7 +149,7 @@ function judge(
   limiter: Limiter,
   name: string,
   options: RateLimitOptions<never>,
-  { cost, key, plan }: Wish,
+  { cost, key, plan }: KeyAndCost,
 ): Verdict | Promise<Verdict> {
   if (cost === 0) return PASSES
   const timeout = options.wait ?? WAIT

@@ -6,7 +6,7 @@ import { createHash } from 'node:crypto'
 import { isWellFormed, LIMITS, utf8Bytes } from '@leasehold/protocol'
 import { LeaseholdError } from '../errors.js'
 
-const SKIPPED: Wish = Object.freeze({ cost: 0, key: undefined })
+const SKIPPED: KeyAndCost = Object.freeze({ cost: 0, key: undefined })
 
 type Maybe<T> = T | PromiseLike<T>
 
@@ -33,20 +33,20 @@ export interface WishOptions<Request> {
 }
 
 /** `key`: null where the request has none, undefined where none is asked for. */
-export interface Wish {
+export interface KeyAndCost {
   readonly cost: number
   readonly key: string | null | undefined
   readonly plan?: string | undefined
 }
 
 /** Synchronous if the program's functions are and none of them throws. */
-export function wishOf<Request>(options: WishOptions<Request>, request: Request): Wish | Promise<Wish> {
+export function wishOf<Request>(options: WishOptions<Request>, request: Request): KeyAndCost | Promise<KeyAndCost> {
   const unlessSkipped = (skip: unknown) => (skip === true ? SKIPPED : countedWish(options, request))
   const skip = options.skip?.(request)
   return isPromise(skip) ? Promise.resolve(skip).then(unlessSkipped) : unlessSkipped(skip)
 }
 
-function countedWish<Request>(options: WishOptions<Request>, request: Request): Wish | Promise<Wish> {
+function countedWish<Request>(options: WishOptions<Request>, request: Request): KeyAndCost | Promise<KeyAndCost> {
   const { cost, key, plan, withoutKey } = options
   const parts = [
     evaluate(() => (typeof cost === 'function' ? cost(request) : (cost ?? 1)), costOf, rethrow),
@@ -57,9 +57,9 @@ function countedWish<Request>(options: WishOptions<Request>, request: Request): 
   return wishFrom(parts as Parts)
 }
 
-type Parts = readonly [cost: number, key: Wish['key'], plan: Wish['plan']]
+type Parts = readonly [cost: number, key: KeyAndCost['key'], plan: KeyAndCost['plan']]
 
-const wishFrom = ([cost, key, plan]: Parts): Wish => ({ cost, key, plan })
+const wishFrom = ([cost, key, plan]: Parts): KeyAndCost => ({ cost, key, plan })
 
 /** Calls a function of the program and converts its result. `recover` handles an error of either step. Never throws. */
 function evaluate<T>(

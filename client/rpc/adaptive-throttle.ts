@@ -36,7 +36,7 @@ export function weightOf(op: Op, criticality: Criticality): Criticality {
 /** The account that a request belongs to. */
 const kindOf = ({ op, criticality }: Call): number => classOf(op, 1) * CRITICALITIES + criticality!
 
-export class Restraint {
+export class AdaptiveThrottle {
   /** Answered, refused, and held back. */
   readonly #asked = new Float64Array(KINDS)
   readonly #accepted = new Float64Array(KINDS)

@@ -7,7 +7,7 @@ import type { LeaseholdError } from '../errors.js'
 import type { Clocks } from '../time/clocks.js'
 import type { Call } from './call.js'
 
-export class TurnedBack {
+export class LocalRejections {
   readonly #clocks: Clocks
   #waiting: { readonly call: Call; readonly error: LeaseholdError }[] = []
 

@@ -7,7 +7,7 @@ import { CLASS, CRITICALITY, classOf, isChange, RequestFrameWriter } from '@leas
 import type { Clocks, Timeline } from '../time/clocks.js'
 import { Alarm, type DeadlineWheel } from '../time/timer-wheel.js'
 import type { Mark } from '../time/validity.js'
-import type { Contact } from '../transport/connection-manager.js'
+import type { ConnectionManager } from '../transport/connection-manager.js'
 import { type Call, STATE, type State } from './call.js'
 import { SendQueue } from './send-queue.js'
 import type { Session } from './session.js'
@@ -28,12 +28,12 @@ const pacedQueues = () => ({ reads: new SendQueue(), pages: new SendQueue(PAGES_
 const unpacedQueue = () => new SendQueue(Number.POSITIVE_INFINITY, Number.POSITIVE_INFINITY)
 const hasCalls = ({ size }: SendQueue): boolean => size > 0
 
-export interface OutboxParts {
+export interface OutboxDeps {
   readonly clocks: Clocks
   readonly timeline: Timeline
   readonly wheel: DeadlineWheel
   readonly session: Session
-  readonly contact: Contact
+  readonly contact: ConnectionManager
   /** An attempt of this call leaves with the frame. */
   readonly sent: (call: Call, nowMs: number) => void
   /** This call cannot be written. */
@@ -43,7 +43,7 @@ export interface OutboxParts {
 }
 
 export class Outbox {
-  readonly #parts: OutboxParts
+  readonly #parts: OutboxDeps
   readonly #writer = new RequestFrameWriter()
   readonly #renewals = unpacedQueue()
   /** Releases, cancels, and the library's own requests. */
@@ -72,7 +72,7 @@ export class Outbox {
   #alone = false
   readonly #flushTask = () => this.#flush()
 
-  constructor(parts: OutboxParts) {
+  constructor(parts: OutboxDeps) {
     this.#parts = parts
   }
 

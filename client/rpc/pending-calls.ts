@@ -17,17 +17,17 @@ import {
   type WireReply,
 } from '@leasehold/protocol'
 import { closed, fateOf, LeaseholdError, noAnswer, overloaded } from '../errors.js'
-import type { Journal } from '../stats/recorder.js'
+import type { StatsRecorder } from '../stats/recorder.js'
 import type { Clocks, Timeline } from '../time/clocks.js'
 import type { DeadlineWheel } from '../time/timer-wheel.js'
-import type { Contact } from '../transport/connection-manager.js'
-import { Restraint, weightOf } from './adaptive-throttle.js'
+import type { ConnectionManager } from '../transport/connection-manager.js'
+import { AdaptiveThrottle, weightOf } from './adaptive-throttle.js'
 import { type Call, type CallTable, STATE } from './call.js'
-import { TurnedBack } from './local-rejections.js'
+import { LocalRejections } from './local-rejections.js'
 import { Outbox } from './outbox.js'
-import { Vigil } from './process-keep-alive.js'
+import { ProcessKeepAlive } from './process-keep-alive.js'
 import { BACKOFF_BASE_MS, type RetryBudget } from './retry-budget.js'
-import type { Thrift } from './retry-controller.js'
+import type { RetryController } from './retry-controller.js'
 import type { Session } from './session.js'
 
 /** After so long without an answer, somebody asks whether the member is there at all. */
@@ -43,14 +43,14 @@ const ELSEWHERE: ReadonlySet<ErrorCode> = new Set(['NO_QUORUM', 'SHUTTING_DOWN']
 /** Sent while the client closes. */
 const GOODBYES: ReadonlySet<number> = new Set([OP.cancelWait, OP.release, OP.workerLeave])
 
-export interface CallsParts {
+export interface PendingCallsDeps {
   readonly clocks: Clocks
   readonly timeline: Timeline
   readonly wheel: DeadlineWheel
   readonly session: Session
-  readonly contact: Contact
-  readonly thrift: Thrift
-  readonly journal: Journal
+  readonly contact: ConnectionManager
+  readonly thrift: RetryController
+  readonly journal: StatsRecorder
   /** An attempt without an answer for so long is made again, budget permitting. */
   readonly attemptMs: number
   /** Of requests that say nothing of their own. */
@@ -59,15 +59,15 @@ export interface CallsParts {
   readonly askTime: () => void
 }
 
-export class Calls implements CallTable {
-  readonly #parts: CallsParts
+export class PendingCalls implements CallTable {
+  readonly #parts: PendingCallsDeps
   readonly #outbox: Outbox
   readonly #byId = new Map<number, Call>()
   /** Ids that answers still refer to after their request was answered: watches. */
   readonly #reserved = new Set<number>()
-  readonly #vigil: Vigil
-  readonly #turnedBack: TurnedBack
-  readonly #restraint: Restraint
+  readonly #vigil: ProcessKeepAlive
+  readonly #turnedBack: LocalRejections
+  readonly #restraint: AdaptiveThrottle
   /** Those whose pause is over, and that only lack the budget for their next attempt. */
   readonly #poor = new Set<Call>()
   #lastId = 0
@@ -75,11 +75,11 @@ export class Calls implements CallTable {
   /** Called when the last request has its answer. */
   whenIdle: (() => void) | null = null
 
-  constructor(parts: CallsParts) {
+  constructor(parts: PendingCallsDeps) {
     this.#parts = parts
-    this.#restraint = new Restraint(parts.session.seed)
-    this.#turnedBack = new TurnedBack(parts.clocks)
-    this.#vigil = new Vigil((on) => {
+    this.#restraint = new AdaptiveThrottle(parts.session.seed)
+    this.#turnedBack = new LocalRejections(parts.clocks)
+    this.#vigil = new ProcessKeepAlive((on) => {
       parts.contact.hold(on)
       parts.wheel.hold(on)
     })

@@ -1,5 +1,5 @@
 /** What keeps the process alive: requests whose callers wait, and whoever waits for what no request stands for. */
-export class Vigil {
+export class ProcessKeepAlive {
   readonly #hold: (on: boolean) => void
   readonly #awake = new Set<object>()
   #count = 0

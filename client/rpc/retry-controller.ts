@@ -8,7 +8,7 @@ import { backoffMs, hintedMs, RENEWAL_PAUSE_MS_MAX, RetryBudget, type RetryPolic
 
 const OUTAGE: ReadonlySet<ErrorCode> = new Set(['NO_QUORUM', 'SHUTTING_DOWN', 'OUTCOME_UNKNOWN'])
 
-export class Thrift {
+export class RetryController {
   readonly #seed: number
   readonly #policy: RetryPolicy
   readonly requests: RetryBudget

@@ -25,7 +25,7 @@ export class CacheCounts {
   misses = 0
 }
 
-export class Journal {
+export class StatsRecorder {
   readonly #client: string
   readonly #clocks: Clocks
   readonly #channels: Channels

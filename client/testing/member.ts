@@ -4,7 +4,7 @@ import { RaftLog, type ReplicatedLog } from '@leasehold/server/log'
 import { Machine } from '@leasehold/server/machine'
 import { silent } from '@leasehold/server/ports'
 import { createPublisher, type Publisher } from '@leasehold/server/publish'
-import { createQuotas, type QuotaDesk } from '@leasehold/server/quota'
+import { createQuotas, type QuotaService } from '@leasehold/server/quota'
 import { createReplica, type Replica } from '@leasehold/server/replica'
 import { createSessions, type Sessions, type Socket, type SocketHandle } from '@leasehold/server/session'
 import { type MemoryDisk, openStore, type Store } from '@leasehold/server/storage'
@@ -25,7 +25,7 @@ export class TestMember implements Acceptor {
   readonly replica: Replica
   readonly #store: Store
   readonly #intake: Intake
-  readonly #quotas: QuotaDesk
+  readonly #quotas: QuotaService
   readonly #publisher: Publisher
   readonly #sessions: Sessions
 

@@ -76,7 +76,7 @@ class Stretch {
   }
 }
 
-export class Pace {
+export class ClockRateMonitor {
   readonly #timeline: Timeline
   readonly #drift: number
   readonly #warn: (detail: string) => void

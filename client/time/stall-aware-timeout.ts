@@ -7,7 +7,7 @@ import type { Clocks, Timer } from './clocks.js'
 /** A timer that is this late was delayed by its own process. */
 const STALLED_MS = 100
 
-export function afterAwake(clocks: Clocks, delayMs: number, task: () => void): Pick<Timer, 'cancel'> {
+export function stallAwareTimeout(clocks: Clocks, delayMs: number, task: () => void): Pick<Timer, 'cancel'> {
   const dueMs = clocks.monotonicMs() + delayMs
   let canceled = false
   const expire = () => clocks.soon(() => canceled || task())

@@ -7,7 +7,7 @@ import type { Clocks } from '../time/clocks.js'
 
 const HOPE_MS = 60_000
 
-export class Rebuffs {
+export class AuthRetryWindow {
   readonly #clocks: Clocks
   readonly #renewable: boolean
   /** Null: the last greeting was a welcome. */

@@ -14,7 +14,7 @@ import {
 } from '@leasehold/protocol'
 import type { World } from '../core/environment.js'
 import { backoffMs, jitter } from '../rpc/retry-budget.js'
-import type { Journal } from '../stats/recorder.js'
+import type { StatsRecorder } from '../stats/recorder.js'
 import type { Timer } from '../time/clocks.js'
 import { Connection, type ConnectionOwner } from './connection.js'
 import { type Endpoint, type Endpoints, originOf } from './endpoints.js'
@@ -83,7 +83,7 @@ export interface ContactOptions {
   readonly seed: number
   readonly hello: () => Hello
   readonly owner: ContactOwner
-  readonly journal: Journal
+  readonly journal: StatsRecorder
 }
 
 /**
@@ -101,7 +101,7 @@ export interface ContactOptions {
  * Whenever a connection that was used is gone, and whenever a try without one has failed, the owner hears lost(), and calls want() where
  * somebody still waits.
  */
-export class Contact {
+export class ConnectionManager {
   readonly #options: ContactOptions
   /** Greeted. */
   #current: Connection | null = null

@@ -22,7 +22,7 @@ import {
 } from '@leasehold/protocol'
 import type { World } from '../core/environment.js'
 import type { Timer } from '../time/clocks.js'
-import { afterAwake } from '../time/stall-aware-timeout.js'
+import { stallAwareTimeout } from '../time/stall-aware-timeout.js'
 import type { Endpoint } from './endpoints.js'
 import { hedgedDial } from './hedged-dial.js'
 import type { Socket } from './socket.js'
@@ -84,7 +84,7 @@ export class Connection {
     this.#world = world
     this.#owner = owner
     this.#hello = hello
-    this.#timer = afterAwake(world.clocks, greetingMs, () => this.#late(greetingMs))
+    this.#timer = stallAwareTimeout(world.clocks, greetingMs, () => this.#late(greetingMs))
     const dial = alone ? hedgedDial(world.dial, world.clocks) : world.dial
     this.#socket = dial(endpoint.url, {
       reached: () => alone && this.#wait(LINE_FIRST_WORD_MS),
@@ -162,7 +162,7 @@ export class Connection {
 
   #after(delayMs: number, task: () => void): void {
     this.#timer.cancel()
-    this.#timer = afterAwake(this.#world.clocks, delayMs, task)
+    this.#timer = stallAwareTimeout(this.#world.clocks, delayMs, task)
   }
 
   #greet(): void {

@@ -11,7 +11,7 @@ import { ERRORS, type ErrorCode, LIMITS, LINE_HEADER, LINE_PROTOCOL } from '@lea
 import { WebSocket } from 'ws'
 import { patientLookup, RotatingLookup } from './dns-lookup.js'
 import { takeBack } from './require-shim.js'
-import { distrust, type Trust } from './tls-context.js'
+import { distrust, type TlsContext } from './tls-context.js'
 
 takeBack()
 
@@ -43,7 +43,7 @@ export interface Socket {
 }
 
 /** Begins to connect to a member's session. Never throws, and calls no event before it has returned. `trust`: over TLS. */
-export type Dial = (endpoint: string, events: SocketEvents, trust?: Trust) => Socket
+export type Dial = (endpoint: string, events: SocketEvents, trust?: TlsContext) => Socket
 
 const CLOSE_MS = 1_000
 /** Of an answer that is no session, so much is read. */
@@ -68,7 +68,7 @@ export function webSocketDialer(lookup: Lookup): Dial {
 
 export const dialWebSocket: Dial = webSocketDialer(patientLookup())
 
-function optionsOf(url: URL, addresses: RotatingLookup, events: SocketEvents, trust: Trust | undefined) {
+function optionsOf(url: URL, addresses: RotatingLookup, events: SocketEvents, trust: TlsContext | undefined) {
   const isSecure = url.protocol === 'https:' || url.protocol === 'wss:'
   return {
     perMessageDeflate: false,
@@ -96,7 +96,7 @@ function optionsOf(url: URL, addresses: RotatingLookup, events: SocketEvents, tr
   }
 }
 
-function connect(addresses: RotatingLookup, endpoint: string, events: SocketEvents, trust?: Trust): Socket {
+function connect(addresses: RotatingLookup, endpoint: string, events: SocketEvents, trust?: TlsContext): Socket {
   const url = new URL(SESSION_PATH, endpoint)
   const ws = new WebSocket(url, optionsOf(url, addresses, events, trust))
   let raw: Holdable | null = null

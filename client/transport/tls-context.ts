@@ -35,7 +35,7 @@ interface Loaded {
   readonly identity: Identity<X509Certificate> | undefined
 }
 
-export class Trust {
+export class TlsContext {
   readonly #options: TlsOptions
   readonly #warn: (detail: string) => void
   readonly #nowMs: () => number

@@ -19,7 +19,7 @@ interface Flight<Entry> {
   waiting: number
 }
 
-export interface ShelfParts<Entry> {
+export interface LoadingCacheOptions<Entry> {
   readonly core: () => Core
   readonly max: number
   readonly counts: CacheCounts
@@ -29,13 +29,13 @@ export interface ShelfParts<Entry> {
 /** Bounds a cache as `max` does, which would take the room for all entries at once: most clients never use theirs. */
 export const atMost = (entries: number) => ({ maxSize: entries, sizeCalculation: () => 1 })
 
-export class Shelf<Entry extends object> {
-  readonly #parts: ShelfParts<Entry>
+export class LoadingCache<Entry extends object> {
+  readonly #parts: LoadingCacheOptions<Entry>
   readonly #kept: LRUCache<string, Entry>
   readonly #flights = new Map<string, Flight<Entry>>()
   #restUntilMs = Number.NEGATIVE_INFINITY
 
-  constructor(parts: ShelfParts<Entry>) {
+  constructor(parts: LoadingCacheOptions<Entry>) {
     this.#parts = parts
     this.#kept = new LRUCache(atMost(parts.max))
   }

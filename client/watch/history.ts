@@ -8,7 +8,7 @@ import {
   LIMITS,
   OP,
 } from '@leasehold/protocol'
-import { waiting } from '../core/call-options.js'
+import { parseCallOptions } from '../core/call-options.js'
 import type { Core } from '../core/context.js'
 import { type Known, WAIT_OPTIONS } from '../core/unknown-options.js'
 import { checked } from '../errors.js'
@@ -28,7 +28,7 @@ const OPTIONS: Known<HistoryOptions> = {
 /** Pages until the end of what is there now. Throws CURSOR_COMPACTED where it cannot go on from `after`. */
 export async function* history(core: Core, options: HistoryOptions): AsyncGenerator<HistoryPage, void, undefined> {
   let after = options.after ?? null
-  const asked = waiting(core, 'history', options, OPTIONS)
+  const asked = parseCallOptions(core, 'history', options, OPTIONS)
   const query = check(options)
   for (;;) {
     const cursor = after

@@ -2,7 +2,7 @@
 import type { Clock, Telemetry } from '../ports/index.js'
 import { ACCESS_LIMITS } from './limits.js'
 
-export class WrongOnes {
+export class AuthFailureLog {
   readonly #clock: Clock
   readonly #telemetry: Telemetry
   /** Those that were not logged yet, and why the last one was wrong. */

@@ -8,11 +8,11 @@
  * Must never fall back on the certificate for a wrong credential, nor call a key wrong only because this member has not heard of it yet.
  */
 import { isToken, ProtocolError } from '@leasehold/protocol'
-import { NO_CREDENTIAL, Pass } from '../intake/index.js'
+import { AuthContext, NO_CREDENTIAL } from '../intake/index.js'
 import type { Clock, Telemetry } from '../ports/index.js'
 import type { Replica } from '../replica/index.js'
 import type { Visitor } from '../tls/index.js'
-import { WrongOnes } from './auth-failure-log.js'
+import { AuthFailureLog } from './auth-failure-log.js'
 import type { Bearer, Issuer } from './issuer.js'
 import { findKey } from './keys.js'
 import { ACCESS_LIMITS } from './limits.js'
@@ -43,15 +43,15 @@ const SHUT = {
 
 const refuse = (detail: string) => new ProtocolError('UNAUTHENTICATED', detail)
 
-export class Guard {
+export class Authenticator {
   readonly #options: GuardOptions
-  readonly #wrong: WrongOnes
-  readonly #certified = new WeakMap<Visitor, Pass>()
+  readonly #wrong: AuthFailureLog
+  readonly #certified = new WeakMap<Visitor, AuthContext>()
   #checks = 0
 
   constructor(options: GuardOptions) {
     this.#options = options
-    this.#wrong = new WrongOnes(options.clock, options.telemetry)
+    this.#wrong = new AuthFailureLog(options.clock, options.telemetry)
   }
 
   /** Why nobody comes in; null where somebody may. */
@@ -65,7 +65,7 @@ export class Guard {
   }
 
   /** `name`: what he calls himself. Throws, or rejects with, ProtocolError UNAUTHENTICATED, NO_QUORUM, OVERLOADED. */
-  identify(caller: Caller, credential: string | null, name: string): Pass | Promise<Pass> {
+  identify(caller: Caller, credential: string | null, name: string): AuthContext | Promise<AuthContext> {
     const pass = this.#atOnce(caller, credential, name)
     if (pass !== null) return pass
     if (this.#checks >= ACCESS_LIMITS.checksMax)
@@ -85,10 +85,10 @@ export class Guard {
   }
 
   /** For whoever is known here, and comes in. Null says nothing yet. */
-  #atOnce({ visitor }: Caller, credential: string | null, name: string): Pass | null {
+  #atOnce({ visitor }: Caller, credential: string | null, name: string): AuthContext | null {
     const { replica, issuer, awaits } = this.#options
-    if (!replica.state.access.on) return awaits === undefined && !visitor?.fault ? new Pass(replica, name) : null
-    let pass: Pass | null | undefined
+    if (!replica.state.access.on) return awaits === undefined && !visitor?.fault ? new AuthContext(replica, name) : null
+    let pass: AuthContext | null | undefined
     if (credential === null) pass = visitor && this.#certified.get(visitor)
     else if (!isToken(credential)) pass = this.#byKey(credential)
     else {
@@ -98,7 +98,7 @@ export class Guard {
     return pass && !pass.isVoid() ? pass : null
   }
 
-  async #thoroughly({ visitor }: Caller, credential: string | null): Promise<Pass> {
+  async #thoroughly({ visitor }: Caller, credential: string | null): Promise<AuthContext> {
     const { replica, awaits } = this.#options
     // This member may be catching up.
     if (!replica.state.access.on && (awaits !== undefined || credential !== null)) await replica.readBarrier()
@@ -111,7 +111,7 @@ export class Guard {
     return pass
   }
 
-  async #byCredential(credential: string): Promise<Pass> {
+  async #byCredential(credential: string): Promise<AuthContext> {
     const { replica, issuer } = this.#options
     if (isToken(credential)) {
       if (issuer === undefined) throw refuse('this member takes no tokens: it was started without --jwt-keys')
@@ -124,23 +124,23 @@ export class Guard {
     return pass
   }
 
-  #byKey(credential: string): Pass | null {
+  #byKey(credential: string): AuthContext | null {
     const { replica } = this.#options
     const key = findKey(replica.state.access, credential)
-    return key === null ? null : new Pass(replica, key.principal, { by: 'key', key: key.id })
+    return key === null ? null : new AuthContext(replica, key.principal, { by: 'key', key: key.id })
   }
 
-  #byToken({ principal, lapsed }: Bearer): Pass {
-    return new Pass(this.#options.replica, principal, { by: 'token', lapsed })
+  #byToken({ principal, lapsed }: Bearer): AuthContext {
+    return new AuthContext(this.#options.replica, principal, { by: 'token', lapsed })
   }
 
-  #byCertificate(visitor: Visitor | null): Pass {
+  #byCertificate(visitor: Visitor | null): AuthContext {
     if (visitor === null || visitor.certificate === null) throw refuse(NO_CREDENTIAL)
     if (visitor.fault !== null) throw refuse(visitor.fault)
     const { replica, clock } = this.#options
     const endMs = Date.parse(visitor.certificate.validTo)
     const lapsed = () => (clock.wallMs() > endMs ? `the certificate of ${visitor.title} has expired` : null)
-    const pass = new Pass(replica, principalOfCertificate(visitor.certificate), { by: 'certificate', lapsed })
+    const pass = new AuthContext(replica, principalOfCertificate(visitor.certificate), { by: 'certificate', lapsed })
     this.#certified.set(visitor, pass)
     return pass
   }

@@ -6,13 +6,13 @@ import { ProtocolError } from '@leasehold/protocol'
 import { decodeProtectedHeader, errors, type JWTPayload, jwtVerify } from 'jose'
 import { LRUCache } from 'lru-cache'
 import type { Clock, Telemetry } from '../ports/index.js'
-import { Lasting, type PemFile, readPem } from '../tls/index.js'
+import { ErrorDebounce, type PemFile, readPem } from '../tls/index.js'
 import { type IssuerKey, issuerKeysOf } from './issuer-keys.js'
 import { hashOf } from './keys.js'
 import { ACCESS_LIMITS } from './limits.js'
 import { principalIn } from './principals.js'
 
-export interface IssuerWish {
+export interface IssuerOptions {
   readonly keysPath: string
   readonly issuer: string
   readonly audience: string
@@ -35,12 +35,12 @@ const EXPIRED = 'the token has expired'
 const refuse = (detail: string) => new ProtocolError('UNAUTHENTICATED', detail)
 
 export class Issuer {
-  readonly #wish: IssuerWish
+  readonly #wish: IssuerOptions
   readonly #clock: Clock
   readonly #telemetry: Telemetry
   /** By the hash of their token. */
   readonly #verified = new LRUCache<string, Bearer>({ max: ACCESS_LIMITS.tokensKeptMax })
-  readonly #faults = new Lasting()
+  readonly #faults = new ErrorDebounce()
   #text: string
   #keys: readonly IssuerKey[]
   #looking = false
@@ -48,11 +48,11 @@ export class Issuer {
   readonly close: () => void
 
   /** Throws TlsFault. */
-  static async read(wish: IssuerWish, clock: Clock, telemetry: Telemetry): Promise<Issuer> {
+  static async read(wish: IssuerOptions, clock: Clock, telemetry: Telemetry): Promise<Issuer> {
     return new Issuer(wish, await readPem(wish.keysPath), clock, telemetry)
   }
 
-  private constructor(wish: IssuerWish, file: PemFile, clock: Clock, telemetry: Telemetry) {
+  private constructor(wish: IssuerOptions, file: PemFile, clock: Clock, telemetry: Telemetry) {
     this.#wish = wish
     this.#clock = clock
     this.#telemetry = telemetry

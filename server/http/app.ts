@@ -15,7 +15,7 @@ import {
   type RawRequestDefaultExpression,
   type RawServerDefault,
 } from 'fastify'
-import { Guard, type GuardOptions } from '../access/index.js'
+import { Authenticator, type GuardOptions } from '../access/index.js'
 import { createIntake, type Intake, type IntakeOptions } from '../intake/index.js'
 import type { Clock, Random, Telemetry } from '../ports/index.js'
 import type { PeerPort, Replica } from '../replica/index.js'
@@ -25,15 +25,15 @@ import { Connections } from './connection/connection-limit.js'
 import { isWebSocket, upgradeOptions } from './connection/other-upgrades.js'
 import { sessionRoute, takeUpgrades } from './connection/websocket.js'
 import type { Context, HttpInfo } from './context.js'
-import { Waiting } from './dispatch/pending-requests.js'
+import { PendingRequests } from './dispatch/pending-requests.js'
 import { HTTP_LIMITS, type HttpLimits } from './limits.js'
-import { judgeUnit, openUnit, sendProblem, Unit } from './observability/request-span.js'
-import { Ledger } from './observability/request-tracker.js'
+import { judgeUnit, openUnit, RequestSpan, sendProblem } from './observability/request-span.js'
+import { RequestTracker } from './observability/request-tracker.js'
 import type { MetricsSource } from './observability/telemetry.js'
 import { admitByRoute } from './request/authenticate.js'
 import { refuseExpectation, refuseRaw } from './request/client-error.js'
 import { readBodies } from './request/content-negotiation.js'
-import { checkPage, ON_LOOPBACK, type PageRules } from './request/origin-check.js'
+import { checkOrigin, ON_LOOPBACK, type PageRules } from './request/origin-check.js'
 import { checkHost, checkUrl, RouteTable } from './request/paths.js'
 import { problemOf } from './request/problem.js'
 import { accessRoutes } from './routes/access.js'
@@ -160,7 +160,7 @@ function harden(limits: HttpLimits, { clock, random, port }: HttpOptions): App {
     }),
     clientErrorHandler: refuseRaw,
     frameworkErrors: (error, request, reply) => {
-      request.unit ??= new Unit(clock.monotonicMs(), 0, 0)
+      request.unit ??= new RequestSpan(clock.monotonicMs(), 0, 0)
       reply.header('x-request-id', request.id)
       // No hook sees it, and so nobody else ends the connection of a handshake.
       if (isWebSocket(request.raw)) reply.raw.once('finish', () => request.raw.socket.destroySoon())
@@ -193,12 +193,16 @@ function contextOf(options: HttpOptions, limits: HttpLimits, app: App): Context 
     info: leader,
     ...(publisher !== undefined && { publisher }),
   })
-  const waiting = new Waiting(intake, random, limits)
+  const waiting = new PendingRequests(intake, random, limits)
   const metrics = options.metrics ?? null
   const { version } = info
   const { peers, backup } = options
   const asking = { ...(peers !== undefined && { peers }), ...(backup !== undefined && { backup }) }
-  const door = { intake, guard: new Guard({ replica, clock, telemetry, ...options.guard }), port: options.port ?? null }
+  const door = {
+    intake,
+    guard: new Authenticator({ replica, clock, telemetry, ...options.guard }),
+    port: options.port ?? null,
+  }
   return { replica, ...door, sessions, waiting, clock, random, telemetry, metrics, limits, version, url, ...asking }
 }
 
@@ -211,10 +215,10 @@ function listeningUrl(app: App, scheme: string): string | null {
 
 function hooks(app: App, context: Context, connections: Connections, pages: PageRules): void {
   const { intake, clock } = context
-  const ledger = new Ledger(context)
+  const ledger = new RequestTracker(context)
   app.decorateRequest('unit')
   app.addHook('onRequest', (request, reply, done) => {
-    request.unit = new Unit(clock.monotonicMs(), intake.inFlight, intake.gate.queueMs)
+    request.unit = new RequestSpan(clock.monotonicMs(), intake.inFlight, intake.gate.queueMs)
     ledger.begin(request)
     reply.headers({ 'x-request-id': request.id, 'cache-control': 'no-store', 'x-content-type-options': 'nosniff' })
     if (intake.draining || connections.isOver(request)) reply.header('connection', 'close')
@@ -222,7 +226,7 @@ function hooks(app: App, context: Context, connections: Connections, pages: Page
       connections.check(request)
       checkUrl(request.raw.url ?? '')
       checkHost(request)
-      checkPage(request, pages, context.replica.state.access.on)
+      checkOrigin(request, pages, context.replica.state.access.on)
       openUnit(request)
     } catch (error) {
       done(error as Error)

@@ -1,12 +1,12 @@
 /** What the routes share. Made once, by createHttp. */
 
-import type { Guard } from '../access/index.js'
+import type { Authenticator } from '../access/index.js'
 import type { Intake } from '../intake/index.js'
 import type { Clock, Random, Telemetry } from '../ports/index.js'
 import type { PeerPort, Replica } from '../replica/index.js'
 import type { Sessions } from '../session/index.js'
 import type { ClientPort } from '../tls/index.js'
-import type { Waiting } from './dispatch/pending-requests.js'
+import type { PendingRequests } from './dispatch/pending-requests.js'
 import type { HttpLimits } from './limits.js'
 import type { MetricsSource } from './observability/telemetry.js'
 
@@ -19,11 +19,11 @@ export interface HttpInfo {
 export interface Context {
   readonly replica: Replica
   readonly intake: Intake
-  readonly guard: Guard
+  readonly guard: Authenticator
   /** Null: plain HTTP. */
   readonly port: ClientPort | null
   readonly sessions: Sessions
-  readonly waiting: Waiting
+  readonly waiting: PendingRequests
   readonly clock: Clock
   readonly random: Random
   readonly telemetry: Telemetry

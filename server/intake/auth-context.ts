@@ -19,7 +19,7 @@ export const NO_CREDENTIAL = 'access is on: show a key, a token or a client cert
 const EVERYTHING = new Rights([{ name: '', version: 0, principals: [], rules: [{ prefix: '', verbs: VERBS }] }])
 const NOTHING = new Rights([])
 
-export class Pass {
+export class AuthContext {
   readonly principal: string
   /** Null: he came in while access was off, under whatever name he liked. */
   readonly proof: Proof | null
@@ -100,4 +100,4 @@ export class Pass {
 }
 
 /** Finds out who shows this credential, or none, under this name. Throws, or rejects with, ProtocolError. */
-export type Identify = (credential: string | null, name: string) => Pass | Promise<Pass>
+export type Identify = (credential: string | null, name: string) => AuthContext | Promise<AuthContext>

@@ -14,7 +14,7 @@ import {
 } from '@leasehold/protocol'
 import type { Replica } from '../replica/index.js'
 import type { EventPage, EventQuery } from '../storage/index.js'
-import type { Pass } from './auth-context.js'
+import type { AuthContext } from './auth-context.js'
 import type { Intake } from './intake.js'
 
 /**
@@ -54,7 +54,7 @@ const LOOK_BACK = 4_096
  */
 export async function historyPage(
   intake: Intake,
-  pass: Pass,
+  pass: AuthContext,
   query: PageQuery,
 ): Promise<{ events: readonly ChainedEvent[]; next: string | null }> {
   const { replica } = intake

@@ -5,19 +5,19 @@
  */
 import { OP, type Op, type Sender } from '@leasehold/protocol'
 import type { Clock, Random, Telemetry } from '../ports/index.js'
-import type { QuotaDesk } from '../quota/index.js'
+import type { QuotaService } from '../quota/index.js'
 import type { Replica } from '../replica/index.js'
-import { Pass } from './auth-context.js'
-import { Gate } from './limiter/concurrency-limiter.js'
+import { AuthContext } from './auth-context.js'
+import { ConcurrencyLimiter } from './limiter/concurrency-limiter.js'
 import { INTAKE_LIMITS } from './limits.js'
-import { Lane, type Outlet } from './request-dispatcher.js'
-import { Journal } from './request-log.js'
+import { type Outlet, RequestDispatcher } from './request-dispatcher.js'
+import { RequestLog } from './request-log.js'
 import { TenantShards } from './tenant-shards.js'
 
 export interface IntakeOptions {
   readonly replica: Replica
   /** Left out: nothing can be taken here. */
-  readonly quotas?: QuotaDesk
+  readonly quotas?: QuotaService
   readonly clock: Clock
   readonly random: Random
   readonly telemetry: Telemetry
@@ -35,11 +35,11 @@ export class Intake {
   readonly clock: Clock
   readonly telemetry: Telemetry
   readonly limits: IntakeLimits
-  readonly gate = new Gate(() => this.clock.idleMs?.() ?? 0)
-  readonly journal: Journal
+  readonly gate = new ConcurrencyLimiter(() => this.clock.idleMs?.() ?? 0)
+  readonly journal: RequestLog
   readonly shards: TenantShards
   readonly #random: Random
-  readonly #quotas: QuotaDesk | null
+  readonly #quotas: QuotaService | null
   #draining = false
 
   // shared counts; only lanes change them, each by what it let in itself
@@ -55,12 +55,12 @@ export class Intake {
     this.telemetry = options.telemetry
     this.#random = options.random
     this.limits = { ...INTAKE_LIMITS, ...options.limits }
-    this.journal = new Journal(options.clock, options.telemetry)
+    this.journal = new RequestLog(options.clock, options.telemetry)
     this.shards = new TenantShards(options.replica)
   }
 
   /** Throws where this front door was made without quotas. */
-  get quotas(): QuotaDesk {
+  get quotas(): QuotaService {
     if (this.#quotas === null) throw new Error('there is no desk for quotas here')
     return this.#quotas
   }
@@ -78,9 +78,9 @@ export class Intake {
    * A way in for one sender. Its answers go to `outlet`. A quiet one leaves it to its owner to tell of its requests.
    * One without a pass is good while access is off.
    */
-  lane(sender: Sender, outlet: Outlet, options: { quiet?: boolean; pass?: Pass } = {}): Lane {
-    const { quiet = false, pass = new Pass(this.replica, sender.principal) } = options
-    return new Lane(this, sender, pass, outlet, quiet)
+  lane(sender: Sender, outlet: Outlet, options: { quiet?: boolean; pass?: AuthContext } = {}): RequestDispatcher {
+    const { quiet = false, pass = new AuthContext(this.replica, sender.principal) } = options
+    return new RequestDispatcher(this, sender, pass, outlet, quiet)
   }
 
   /**

@@ -4,25 +4,25 @@
  */
 import type { ListQuery, Verb } from '@leasehold/protocol'
 import type { AppliedState } from '../replica/index.js'
-import type { Pass } from './auth-context.js'
+import type { AuthContext } from './auth-context.js'
 
 const nameOf = ({ name }: { readonly name: string }): string => name
 
-export function listLeases(state: AppliedState, pass: Pass, query: ListQuery) {
+export function listLeases(state: AppliedState, pass: AuthContext, query: ListQuery) {
   const read = (part: ListQuery) => state.list(part).leases
   return pageOf(pass, 'lease:read', query, read, (lease) => lease[0])
 }
 
-export function listQuotas(state: AppliedState, pass: Pass, query: ListQuery) {
+export function listQuotas(state: AppliedState, pass: AuthContext, query: ListQuery) {
   return pageOf(pass, 'quota:read', query, (part) => state.listQuotas(part).quotas, nameOf)
 }
 
-export function listPools(state: AppliedState, pass: Pass, query: ListQuery) {
+export function listPools(state: AppliedState, pass: AuthContext, query: ListQuery) {
   return pageOf(pass, 'pool:read', query, (part) => state.listPools(part).pools, nameOf)
 }
 
 function pageOf<Row>(
-  pass: Pass,
+  pass: AuthContext,
   verb: Verb,
   { prefix, after, limit }: ListQuery,
   read: (part: ListQuery) => readonly Row[],

@@ -16,7 +16,7 @@ import {
   type Verb,
 } from '@leasehold/protocol'
 import type { Replica } from '../replica/index.js'
-import type { Pass } from './auth-context.js'
+import type { AuthContext } from './auth-context.js'
 
 export const WATCH_VERBS: readonly Verb[] = ['lease:read', 'quota:read', 'pool:read', 'history:read']
 
@@ -61,12 +61,12 @@ const NEEDS: Readonly<Record<Op, readonly [Verb, Verb?] | null>> = {
 }
 
 /** What can be told without the body. Commands, takes and changes of keys may need more: see below. */
-export function demandOp(pass: Pass, op: Op, name: string): void {
+export function demandOp(pass: AuthContext, op: Op, name: string): void {
   const need = NEEDS[op]
   if (need !== null) pass.demand(need[0], name, need[1])
 }
 
-export function demandCommand(pass: Pass, command: ClientCommand, state: Replica['state']): void {
+export function demandCommand(pass: AuthContext, command: ClientCommand, state: Replica['state']): void {
   if (command.op === OP.cancelWait) return
   demandOp(pass, command.op, command.op === OP.accessChange ? '' : command.name)
   if (command.op === OP.workerLeave && command.token === 0) pass.demand('pool:set', command.name)
@@ -78,13 +78,13 @@ export function demandCommand(pass: Pass, command: ClientCommand, state: Replica
   if (missing !== null) throw new ProtocolError('FORBIDDEN', `${pass.principal} ${missing}`)
 }
 
-export function demandTake(pass: Pass, { mode, items }: TakeRequest): void {
+export function demandTake(pass: AuthContext, { mode, items }: TakeRequest): void {
   for (const { quota } of items) pass.demand('quota:take', quota, mode === TAKE.peek ? 'quota:read' : undefined)
 }
 
 /** A key may be mapped to another quota. If the caller may not read that one, the denial names the quota that it asked for. */
 export function redactDenial(
-  pass: Pass,
+  pass: AuthContext,
   { items }: TakeRequest,
   fields: ExceededFields,
   state: Replica['state'],
@@ -100,6 +100,6 @@ export function redactDenial(
 }
 
 /** Who takes may settle what he took. A fresh start is the operator's to give. */
-export function demandKeyChange(pass: Pass, { quota, tokens }: KeyChange): void {
+export function demandKeyChange(pass: AuthContext, { quota, tokens }: KeyChange): void {
   pass.demand(tokens === null ? 'quota:set' : 'quota:take', quota)
 }

@@ -28,7 +28,7 @@ import {
   type TopQuery,
 } from '@leasehold/protocol'
 import type { Recipient } from '../replica/index.js'
-import type { Pass } from './auth-context.js'
+import type { AuthContext } from './auth-context.js'
 import { historyPage } from './history-pages.js'
 import type { Intake } from './intake.js'
 import { listLeases, listPools, listQuotas } from './name-pages.js'
@@ -50,7 +50,7 @@ export interface Read {
   readonly ticket: number
   readonly attempt: number
   readonly query: Query
-  readonly pass: Pass
+  readonly pass: AuthContext
 }
 
 /** Throws ProtocolError INVALID_ARGUMENT for a body, or an operation, that is none. */
@@ -111,7 +111,7 @@ const OF_STATE: ReadonlySet<Op> = new Set([
 /** Rights are judged behind the barrier, by the state that is read. Throws ProtocolError. */
 function fieldsOf(
   intake: Intake,
-  pass: Pass,
+  pass: AuthContext,
   query: Exclude<Query, { op: typeof OP.history }>,
 ): readonly unknown[] | Fault {
   const { state } = intake.replica

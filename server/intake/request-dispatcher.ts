@@ -26,7 +26,7 @@ import {
 } from '@leasehold/protocol'
 import type { RefusalCause } from '../ports/index.js'
 import { DISK_LOW, type Recipient } from '../replica/index.js'
-import type { Pass } from './auth-context.js'
+import type { AuthContext } from './auth-context.js'
 import type { Intake } from './intake.js'
 import type { Cause } from './limiter/concurrency-limiter.js'
 import { GATE } from './limits.js'
@@ -47,10 +47,10 @@ export interface Incoming extends Header {
   fields(): readonly unknown[]
 }
 
-export class Lane implements Recipient {
+export class RequestDispatcher implements Recipient {
   readonly #intake: Intake
   readonly #sender: Sender
-  readonly #pass: Pass
+  readonly #pass: AuthContext
   readonly #outlet: Outlet
   /** Its owner tells of its requests itself. */
   readonly #quiet: boolean
@@ -62,7 +62,7 @@ export class Lane implements Recipient {
   /** Has taken or drawn: the desk may keep something for it. */
   #usesQuotas = false
 
-  constructor(intake: Intake, sender: Sender, pass: Pass, outlet: Outlet, quiet: boolean) {
+  constructor(intake: Intake, sender: Sender, pass: AuthContext, outlet: Outlet, quiet: boolean) {
     this.#intake = intake
     this.#sender = sender
     this.#pass = pass

@@ -59,7 +59,7 @@ export interface Work {
   readonly queueMs: number
 }
 
-export class Journal {
+export class RequestLog {
   readonly #telemetry: Telemetry
   readonly #stop: () => void
   #untilSample = 1

@@ -7,7 +7,7 @@ import { open, readdir, readFile, realpath, rename, rm, stat, statfs, writeFile 
 import { join } from 'node:path'
 import { promisify } from 'node:util'
 import type { Disk, Slots, Volume } from '../ports/index.js'
-import { OWNER_FILE, StorageRefusal, VOLUME_NAME } from '../storage/index.js'
+import { OWNER_FILE, StorageError, VOLUME_NAME } from '../storage/index.js'
 import { diskRefusal } from './errors.js'
 import { isLocked } from './lock.js'
 import { makeFolder } from './make-directory.js'
@@ -36,13 +36,13 @@ export class LevelDisk implements Disk {
       const path = join(this.path, VOLUME_NAME)
       if (options.create) await makeFolder(path)
       const current = await exists(join(path, 'CURRENT'))
-      if (options.create && current) throw new StorageRefusal('EXISTS', `There is a volume in ${this.path} already.`)
+      if (options.create && current) throw new StorageError('EXISTS', `There is a volume in ${this.path} already.`)
       if (!options.create && !current) {
-        throw new StorageRefusal('MISSING_FILES', `${join(path, 'CURRENT')} is missing.`)
+        throw new StorageError('MISSING_FILES', `${join(path, 'CURRENT')} is missing.`)
       }
       await this.#take()
       try {
-        if (await isLocked(path)) throw new StorageRefusal('IN_USE', `The data directory ${this.path} is in use.`)
+        if (await isLocked(path)) throw new StorageError('IN_USE', `The data directory ${this.path} is in use.`)
         // Before LevelDB opens it: it merges tables at once, and would write anew what is damaged as if it were whole.
         if (options.salvage !== true) await verifyTables(path)
         this.#volume = await LevelVolume.open(path, options, {
@@ -63,7 +63,7 @@ export class LevelDisk implements Disk {
   async #take(): Promise<void> {
     const real = await realpath(this.path)
     if (taken.has(real)) {
-      throw new StorageRefusal('IN_USE', `The data directory ${this.path} is in use by this very process.`)
+      throw new StorageError('IN_USE', `The data directory ${this.path} is in use by this very process.`)
     }
     taken.add(real)
     this.#taken = real
@@ -76,12 +76,12 @@ export class LevelDisk implements Disk {
   }
 
   /** Names the process that has the directory. */
-  async #named(refusal: StorageRefusal): Promise<StorageRefusal> {
+  async #named(refusal: StorageError): Promise<StorageError> {
     if (refusal.code !== 'IN_USE') return refusal
     const owner = await readFile(join(this.path, OWNER_FILE), 'utf8').catch(() => '')
     if (!/^\d+\n$/.test(owner)) return refusal
     const found = `The data directory ${this.path} is in use by process ${owner.trim()}.`
-    return new StorageRefusal('IN_USE', found, { cause: refusal })
+    return new StorageError('IN_USE', found, { cause: refusal })
   }
 
   readFile(name: string): Promise<Uint8Array | null> {
@@ -120,7 +120,7 @@ export class LevelDisk implements Disk {
     return guarded(this.path, async () => {
       const path = join(this.path, name)
       if (!(await exists(path))) {
-        if (!options.create) throw new StorageRefusal('MISSING_FILES', `${path} is missing.`)
+        if (!options.create) throw new StorageError('MISSING_FILES', `${path} is missing.`)
         await this.replaceFile(name, options.initial)
       }
       return openSlots(path, this.path)

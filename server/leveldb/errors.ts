@@ -1,5 +1,5 @@
 /** What an error of the system or of LevelDB means for a data directory. */
-import { type RefusalCode, StorageRefusal } from '../storage/index.js'
+import { type RefusalCode, StorageError } from '../storage/index.js'
 
 /** In LevelDB's texts, and as the system's codes. The first one that is found counts. */
 const MEANINGS: readonly [RegExp, RefusalCode, string][] = [
@@ -14,12 +14,12 @@ const MEANINGS: readonly [RegExp, RefusalCode, string][] = [
 ]
 
 /** The refusal that an error amounts to; refusals stay as they are. */
-export function diskRefusal(error: unknown, path: string): StorageRefusal {
-  if (error instanceof StorageRefusal) return error
+export function diskRefusal(error: unknown, path: string): StorageError {
+  if (error instanceof StorageError) return error
   const { text, reason } = describe(error)
   const meaning = MEANINGS.find(([pattern]) => pattern.test(text))
   const [code, what] = meaning ? [meaning[1], meaning[2]] : (['DISK_FAILED', 'could not be used'] as const)
-  return new StorageRefusal(code, `The data directory ${path} ${what} (${reason}).`, { cause: error })
+  return new StorageError(code, `The data directory ${path} ${what} (${reason}).`, { cause: error })
 }
 
 /** Codes and messages down the chain of causes, to search in; and the innermost message, to show. */

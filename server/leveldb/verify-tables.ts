@@ -7,7 +7,7 @@
  */
 import { open, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
-import { StorageRefusal } from '../storage/index.js'
+import { StorageError } from '../storage/index.js'
 import { liveTables } from './manifest.js'
 import { tableDamage } from './sorted-table.js'
 
@@ -66,8 +66,8 @@ async function bytesOf(path: string, length: number, spare: Uint8Array | undefin
   }
 }
 
-function damaged(path: string, what: string): StorageRefusal {
-  return new StorageRefusal('DAMAGED', `The table ${path} is damaged: ${what}.`)
+function damaged(path: string, what: string): StorageError {
+  return new StorageError('DAMAGED', `The table ${path} is damaged: ${what}.`)
 }
 
 async function unlessMissing<T>(work: Promise<T>): Promise<T | null> {

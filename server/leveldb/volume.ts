@@ -4,7 +4,7 @@ import { Level } from 'level'
 import type { Key, PackedRows, Value, Volume, VolumeBatch, VolumeRange, VolumeView } from '../ports/index.js'
 import { packRows } from '../storage/index.js'
 import { diskRefusal } from './errors.js'
-import { ReadingApart } from './worker-scan.js'
+import { WorkerScan } from './worker-scan.js'
 
 const MIB = 1_048_576
 
@@ -59,7 +59,7 @@ export class LevelVolume implements Volume {
   readonly #hooks: VolumeHooks
   /** The data directory. */
   readonly #path: string
-  readonly #apart = new Set<ReadingApart>()
+  readonly #apart = new Set<WorkerScan>()
   #closing: Promise<void> | null = null
 
   private constructor(database: Database, path: string, hooks: VolumeHooks) {
@@ -111,7 +111,7 @@ export class LevelVolume implements Volume {
   async *#scanApart({ chunkRows = SCAN_ROWS }: VolumeRange, { gte, lt }: Bounds<string>): AsyncGenerator<PackedRows> {
     if (this.#closing !== null) throw new Error('the volume is closed')
     const path = this.#database.location
-    const reading = new ReadingApart({ path, gte, lt, chunkRows, chunkBytesMax: SCAN_BYTES_MAX })
+    const reading = new WorkerScan({ path, gte, lt, chunkRows, chunkBytesMax: SCAN_BYTES_MAX })
     this.#apart.add(reading)
     try {
       yield* reading.rows()

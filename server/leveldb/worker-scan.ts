@@ -7,7 +7,7 @@ import { Worker } from 'node:worker_threads'
 import type { PackedRows } from '../ports/index.js'
 import { errorOf, type Reading, type Wish, type Word } from './scan-messages.js'
 
-export class ReadingApart {
+export class WorkerScan {
   readonly #worker: Worker
   readonly #words: AsyncIterable<[Word]>
   readonly #gone: Promise<unknown>

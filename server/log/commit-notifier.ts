@@ -7,7 +7,7 @@ import type { Clock } from '../ports/index.js'
 import { LOG_LIMITS } from './limits.js'
 import type { ReplicaEntry } from './log-entry.js'
 
-export class Notices {
+export class CommitNotifier {
   readonly #clock: Clock
   readonly #memberId: string
   readonly #due: () => void

@@ -24,7 +24,7 @@ export interface ResigningHooks {
   fatal(error: Error): void
 }
 
-export class Resigning {
+export class CorruptionStepDown {
   readonly #options: ResigningOptions
   readonly #hooks: ResigningHooks
   /** Why it is transferring leadership, and until when at the latest; null while it is not. */

@@ -17,7 +17,7 @@ export interface FetchingOptions {
   fatal(error: Error): void
 }
 
-export class Fetching {
+export class EntryLoader {
   readonly #options: FetchingOptions
   #closed = false
 

@@ -11,7 +11,7 @@ export interface ReignHooks {
   follow(term: Term, leader: PeerId | null): void
 }
 
-export class Reign {
+export class LeadershipNotifier {
   readonly #telemetry: Telemetry
   readonly #hooks: ReignHooks
   /** What was told last. */

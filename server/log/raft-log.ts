@@ -17,23 +17,23 @@ import {
 import type { Clock, Random, Telemetry, Transport } from '../ports/index.js'
 import type { Raft, RaftLimits, Write } from '../raft/index.js'
 import type { OutgoingSnapshot, Recovered, SnapshotHead, Store } from '../storage/index.js'
-import { Notices } from './commit-notifier.js'
-import { Resigning } from './corruption-step-down.js'
-import { Fetching } from './entry-loader.js'
+import { CommitNotifier } from './commit-notifier.js'
+import { CorruptionStepDown } from './corruption-step-down.js'
+import { EntryLoader } from './entry-loader.js'
 import { Flushes } from './flushes.js'
 import type { Forward } from './forwards.js'
-import { Reign } from './leadership-notifier.js'
+import { LeadershipNotifier } from './leadership-notifier.js'
 import { LOG_LIMITS } from './limits.js'
 import { Links } from './links.js'
 import type { Draft, LogFollower, LogStatus, ReplicatedLog } from './log.js'
 import { commandsOf, entered, type ReplicaEntry, spent } from './log-entry.js'
 import { coreOf, FORMING, formingEntry, reconfigurationsAfter } from './open-log.js'
 import { firstRead, Reads } from './reads.js'
-import { Behind } from './rollback-guard.js'
-import { LeftOut } from './skipped-tick.js'
+import { RollbackGuard } from './rollback-guard.js'
+import { SkippedTick } from './skipped-tick.js'
 import { Snapshots } from './snapshot/snapshots.js'
 import { areMajority, beginning, statusOf, successorOf } from './status.js'
-import { Breath } from './time-slicer.js'
+import { TimeSlicer } from './time-slicer.js'
 
 export interface RaftLogOptions {
   readonly store: Store
@@ -55,15 +55,15 @@ export class RaftLog implements ReplicatedLog {
   readonly #self: PeerId
   readonly #links: Links
   readonly #reads: Reads
-  readonly #fetching: Fetching
+  readonly #fetching: EntryLoader
   readonly #flushes: Flushes
   /** Null where nobody else is to hear. */
-  readonly #notices: Notices | null
-  readonly #reign: Reign
-  readonly #resigning: Resigning
-  readonly #behind: Behind
-  readonly #breath: Breath
-  readonly #leftOut: LeftOut
+  readonly #notices: CommitNotifier | null
+  readonly #reign: LeadershipNotifier
+  readonly #resigning: CorruptionStepDown
+  readonly #behind: RollbackGuard
+  readonly #breath: TimeSlicer
+  readonly #leftOut: SkippedTick
   #snapshots: Snapshots | null = null
   #core!: Raft<ReplicaEntry>
   #follower!: LogFollower
@@ -103,24 +103,25 @@ export class RaftLog implements ReplicatedLog {
       ask: (read) => this.#input(() => this.#core.readIndex(read)),
       applied: () => this.#appliedIndex,
     })
-    this.#reign = new Reign(options.telemetry, {
+    this.#reign = new LeadershipNotifier(options.telemetry, {
       lead: (term) => this.#follower.lead(term, this.#lastTimeMs),
       follow: (term, leader) => {
         this.#snapshots?.follow()
         this.#follower.follow(term, leader)
       },
     })
-    this.#notices = options.transport && new Notices(options.clock, identity.memberId, () => this.#input(() => {}))
+    this.#notices =
+      options.transport && new CommitNotifier(options.clock, identity.memberId, () => this.#input(() => {}))
     this.#flushes = new Flushes(options, (write) => this.#flushed(write))
-    this.#behind = new Behind(options, this.#fail)
-    this.#breath = new Breath(options.clock, () => this.#input(() => {}))
-    this.#leftOut = new LeftOut(options.clock, () => this.#core.tick())
-    this.#resigning = new Resigning(options, {
+    this.#behind = new RollbackGuard(options, this.#fail)
+    this.#breath = new TimeSlicer(options.clock, () => this.#input(() => {}))
+    this.#leftOut = new SkippedTick(options.clock, () => this.#core.tick())
+    this.#resigning = new CorruptionStepDown(options, {
       status: () => (this.#state === 'live' ? this.#core.status : null),
       handOver: (to) => this.handOver(to),
       fatal: this.#fail,
     })
-    this.#fetching = new Fetching({
+    this.#fetching = new EntryLoader({
       store: options.store,
       self: this.#self,
       fetched: (to, entries) => this.#input(() => this.#core.fetched(to, entries)),

@@ -17,7 +17,7 @@ export interface BehindOptions {
   readonly telemetry: Telemetry
 }
 
-export class Behind {
+export class RollbackGuard {
   readonly #options: BehindOptions
   readonly #fatal: (error: Error) => void
   /** Since this member knows it of itself, or null. */

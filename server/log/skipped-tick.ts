@@ -7,7 +7,7 @@ import { LOG_LIMITS } from './limits.js'
 
 const NONE = Number.POSITIVE_INFINITY
 
-export class LeftOut {
+export class SkippedTick {
   readonly #clock: Pick<Clock, 'monotonicMs'>
   readonly #tick: () => void
   #dueMs = NONE

@@ -6,7 +6,7 @@
 import type { Clock } from '../ports/index.js'
 import { LOG_LIMITS } from './limits.js'
 
-export class Breath {
+export class TimeSlicer {
   readonly #clock: Clock
   readonly #over: () => void
   #resting = false

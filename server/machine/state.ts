@@ -12,7 +12,7 @@ import { Audit } from './events.js'
 import { RequestRecords } from './idempotency/records.js'
 import { Scopes } from './idempotency/scopes.js'
 import { Leases } from './leases/leases.js'
-import { Endings } from './leases/tombstones.js'
+import { Tombstones } from './leases/tombstones.js'
 import { Waiters } from './leases/wait-queue.js'
 import type { MachineLimits } from './limits.js'
 import { Pools } from './pools/pools.js'
@@ -27,7 +27,7 @@ export class State {
   readonly waiters = new Waiters()
   readonly audit: Audit
   readonly time: Time
-  readonly endings: Endings
+  readonly endings: Tombstones
   readonly scopes: Scopes
   readonly records: RequestRecords
   readonly members: Members
@@ -48,7 +48,7 @@ export class State {
     this.audit = new Audit(this.meta)
     this.leases = new Leases(limits)
     this.time = new Time(this.meta, limits)
-    this.endings = new Endings(limits)
+    this.endings = new Tombstones(limits)
     this.scopes = new Scopes(limits, this.meta)
     this.records = new RequestRecords(limits, this.meta, this.scopes)
     this.members = new Members(limits, this.meta)

@@ -1,6 +1,6 @@
 /** What a member's flags and address mean for who comes in: its issuer, its key file, and which web pages are kept out. */
 import { readdir } from 'node:fs/promises'
-import { type FirstKey, type GuardOptions, type IssuerWish, type KeyFile, readFirstKey } from '../access/index.js'
+import { type FirstKey, type GuardOptions, type IssuerOptions, type KeyFile, readFirstKey } from '../access/index.js'
 import type { PageRules } from '../http/request/origin-check.js'
 import type { Telemetry } from '../ports/index.js'
 import type { TlsPaths } from '../tls/index.js'
@@ -9,7 +9,7 @@ import type { Closing } from './certificates.js'
 import { realClock } from './clock.js'
 import type { Peering } from './peering.js'
 
-export interface EntranceWish {
+export interface AuthOptions {
   readonly address: Address
   /** Where clients reach this member, where that is elsewhere. */
   readonly advertise?: string
@@ -18,11 +18,11 @@ export interface EntranceWish {
   /** Other machines are served while access is off. */
   readonly insecure?: boolean
   readonly allowedHosts?: readonly string[]
-  readonly issuer?: IssuerWish
+  readonly issuer?: IssuerOptions
   readonly keyFile?: KeyFile
 }
 
-export interface Entrance {
+export interface AuthConfig {
   readonly guard: Pick<GuardOptions, 'issuer' | 'awaits'>
   readonly pages: PageRules
   readonly firstKey: FirstKey | null
@@ -40,10 +40,10 @@ async function mayHaveState({ dataPath, peering }: Origin): Promise<boolean> {
 
 /** Throws TlsFault. */
 export async function entranceOf(
-  wish: EntranceWish & Origin,
+  wish: AuthOptions & Origin,
   telemetry: Telemetry,
   closing: Closing,
-): Promise<Entrance> {
+): Promise<AuthConfig> {
   const firstKey = wish.keyFile === undefined ? null : await readFirstKey(wish.keyFile, await mayHaveState(wish))
   const issuer =
     wish.issuer && (await (await import('../access/issuer.js')).Issuer.read(wish.issuer, realClock, telemetry))
@@ -52,13 +52,13 @@ export async function entranceOf(
 }
 
 /** Nothing but access would keep other machines out. Without TLS such a member does not start (peering.ts). */
-export function awaitsOf({ keyFile, address, tls, insecure }: EntranceWish): GuardOptions['awaits'] {
+export function awaitsOf({ keyFile, address, tls, insecure }: AuthOptions): GuardOptions['awaits'] {
   if (keyFile !== undefined) return 'file'
   return tls !== undefined && tls.ca === undefined && insecure !== true && !isLoopback(address) ? 'operator' : undefined
 }
 
 /** Over TLS no page can lend its name to this member. One that is open to a network has names and proxies that it does not know of. */
-export function pagesOf({ address, advertise, tls, allowedHosts = [] }: EntranceWish): PageRules {
+export function pagesOf({ address, advertise, tls, allowedHosts = [] }: AuthOptions): PageRules {
   const hosts = allowedHosts.length > 0 || (isLoopback(address) && tls === undefined)
   const own = advertise === undefined ? [] : [new URL(advertise).hostname]
   return { allowed: allowedHosts, own, hosts, origins: hosts || tls !== undefined }

@@ -14,7 +14,7 @@ import {
   peersOf,
 } from '@leasehold/protocol'
 import { foundingEntry } from '../machine/index.js'
-import { type Answer, askPeer, type Door, formCluster, VERSIONS } from '../peers/index.js'
+import { type Answer, askPeer, formCluster, type PeerListener, VERSIONS } from '../peers/index.js'
 import type { Disk, Random } from '../ports/index.js'
 import { directoryState, formDirectory, readForming, type Store, writeForming } from '../storage/index.js'
 
@@ -51,7 +51,7 @@ async function directoryIdOf(disk: Disk, memberId: string, random: Random): Prom
 }
 
 export interface Together {
-  readonly door: Door
+  readonly door: PeerListener
   readonly memberId: string
   /** Peer addresses by member id: those in `--cluster`, and always this member's own. */
   readonly members: ReadonlyMap<string, string>
@@ -105,7 +105,7 @@ export async function foundingOf(store: Store): Promise<{ bytes: Uint8Array; con
 }
 
 /** Asks which directory listens at a peer address, and in which cluster. Null if nothing answers. */
-export function askAt(door: Door, self: PeerId, address: string): Promise<Answer | null> {
+export function askAt(door: PeerListener, self: PeerId, address: string): Promise<Answer | null> {
   const ask = { versions: VERSIONS, peer: self, members: [memberOf(self)], founds: false }
   return askPeer(door, address, ask).catch(() => null)
 }

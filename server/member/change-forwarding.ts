@@ -3,7 +3,7 @@
  * caller. The leader trusts the follower as it does for forwarded writes: it must be a member, and over TLS its certificate proves that.
  */
 import { ERRORS, type ErrorCode, memberOf, type PeerId, ProtocolError } from '@leasehold/protocol'
-import { checkName, checkObject, type Dialled, type Door, dial, parseAddress } from '../peers/index.js'
+import { checkName, checkObject, type Dialled, dial, type PeerListener, parseAddress } from '../peers/index.js'
 import { type ChangeOutcome, type ClusterChange, REPLICA_LIMITS } from '../replica/index.js'
 
 export interface ForwardedChange {
@@ -22,7 +22,7 @@ export const isForwardedChange = (ask: unknown): boolean => typeof ask === 'obje
 
 /** Tries the leader's addresses in turn, but only while the change cannot have been executed. Rejects with ProtocolError. */
 export async function forwardChange(
-  door: Door,
+  door: PeerListener,
   leader: PeerId,
   addresses: readonly string[],
   ask: ForwardedChange,

@@ -1,13 +1,13 @@
 /** The process's real clocks, behind the port. */
 import type { Clock } from '../ports/index.js'
-import { Rounds } from './coalesced-timers.js'
+import { CoalescedTimers } from './coalesced-timers.js'
 
 function after(delayMs: number, task: () => void): () => void {
   const timer = setTimeout(task, delayMs).unref()
   return () => clearTimeout(timer)
 }
 
-const rounds = new Rounds({ nowMs: () => performance.now(), after })
+const rounds = new CoalescedTimers({ nowMs: () => performance.now(), after })
 
 export const realClock: Clock = {
   monotonicMs: () => performance.now(),

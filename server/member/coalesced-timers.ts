@@ -15,19 +15,19 @@ interface Round {
   dueMs: number
 }
 
-export interface RoundsParts {
+export interface CoalescedTimersDeps {
   readonly nowMs: () => number
   readonly after: (delayMs: number, task: () => void) => () => void
 }
 
-export class Rounds {
-  readonly #parts: RoundsParts
+export class CoalescedTimers {
+  readonly #parts: CoalescedTimersDeps
   readonly #rounds = new Set<Round>()
   #disarm: () => void = () => {}
   /** The first of them is due. */
   #dueMs = Number.POSITIVE_INFINITY
 
-  constructor(parts: RoundsParts) {
+  constructor(parts: CoalescedTimersDeps) {
     this.#parts = parts
   }
 

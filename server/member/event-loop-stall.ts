@@ -31,7 +31,7 @@ export interface Monitor {
   reset(): void
 }
 
-export interface LoopParts {
+export interface EventLoopStallDeps {
   readonly clock: Pick<Clock, 'every'>
   readonly monitor: (resolutionMs: number) => Monitor
   /** The share of the time since the last call in which the loop worked. */
@@ -45,7 +45,7 @@ export class StallWatch implements LoopStall {
   #isBusy = true
   #worstMs = 0
 
-  constructor({ clock, monitor, load }: LoopParts) {
+  constructor({ clock, monitor, load }: EventLoopStallDeps) {
     this.#idle = monitor(IDLE_RESOLUTION_MS)
     this.#busy = monitor(BUSY_RESOLUTION_MS)
     this.#busy.enable()

@@ -4,7 +4,7 @@
  */
 import { type Configuration, memberOf, type PeerId, peerIdOf, peersOf } from '@leasehold/protocol'
 import type { Machine } from '../machine/index.js'
-import { answerAsFormed, askOf, checkName, checkObject, type Door, TcpTransport } from '../peers/index.js'
+import { answerAsFormed, askOf, checkName, checkObject, type PeerListener, TcpTransport } from '../peers/index.js'
 import type { Disk, Random, Transport } from '../ports/index.js'
 import {
   AutoReplacer,
@@ -33,7 +33,7 @@ export interface LifecycleSettings {
 export interface LifecycleOptions extends LifecycleSettings {
   readonly disk: Disk
   /** The open peer port; null if the server has none. */
-  readonly door: Door | null
+  readonly door: PeerListener | null
   readonly memberId: string
   readonly peering: Peering
   /** Peer connections use TLS. */

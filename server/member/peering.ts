@@ -22,7 +22,7 @@ export class PeeringError extends Error {
 /** A server without other members. */
 export const ALONE: Peering = { cluster: [], listen: null, advertised: '127.0.0.1:7421' }
 
-export interface PeeringWish {
+export interface PeeringOptions {
   readonly name: string
   readonly listen: string
   readonly 'peer-listen': string | undefined
@@ -35,7 +35,7 @@ export interface PeeringWish {
 }
 
 /** The values must have their formats. */
-export function peeringOf(wish: PeeringWish): Peering {
+export function peeringOf(wish: PeeringOptions): Peering {
   const cluster = wish.cluster === undefined ? [] : parseCluster(wish.cluster)
   const own = cluster.find(({ member }) => member === wish.name)
   const told = wish['peer-listen'] === undefined ? undefined : parseAddress(wish['peer-listen'])
@@ -45,7 +45,7 @@ export function peeringOf(wish: PeeringWish): Peering {
 }
 
 /** Everything about the addresses that does not go together, one sentence each. The values must have their formats. */
-export function peeringFaults(wish: PeeringWish): string[] {
+export function peeringFaults(wish: PeeringOptions): string[] {
   const { cluster, listen } = peeringOf(wish)
   const faults: string[] = []
   if (cluster.length > 0 && !cluster.some(({ member }) => member === wish.name)) {

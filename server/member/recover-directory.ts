@@ -16,7 +16,7 @@ import {
   openStore,
   type RefusalCode,
   SIDE_FILE,
-  StorageRefusal,
+  StorageError,
   SWITCHING_FILE,
   VOLUME_NAME,
 } from '../storage/index.js'
@@ -72,10 +72,10 @@ async function expectDamage(path: string, options: RecoverOptions): Promise<void
     })
     await store.close()
   } catch (error) {
-    if (error instanceof StorageRefusal && RECOVERABLE.has(error.code)) return
+    if (error instanceof StorageError && RECOVERABLE.has(error.code)) return
     throw error
   }
-  throw new StorageRefusal('NOTHING_LOST', 'The data directory is whole.')
+  throw new StorageError('NOTHING_LOST', 'The data directory is whole.')
 }
 
 /** A copy to read from, repaired by LevelDB where it cannot be opened as it is. */

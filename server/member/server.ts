@@ -8,14 +8,14 @@ import type { ServerTelemetry } from '../http/index.js'
 import { LevelDisk } from '../leveldb/disk.js'
 import { RaftLog } from '../log/index.js'
 import { Machine } from '../machine/index.js'
-import { Door, type Sockets } from '../peers/index.js'
+import { PeerListener, type Sockets } from '../peers/index.js'
 import { createPublisher } from '../publish/index.js'
 import { createQuotas } from '../quota/index.js'
-import { defaultBudgetBytes, type RetentionOptions, Shell } from '../replica/index.js'
+import { defaultBudgetBytes, ReplicaLifecycle, type RetentionOptions } from '../replica/index.js'
 import { HEADROOM, Headroom, openStore, type Store } from '../storage/index.js'
 import type { TlsPaths } from '../tls/index.js'
 import type { Address } from './address.js'
-import { awaitsOf, type EntranceWish, entranceOf } from './auth-config.js'
+import { type AuthOptions, awaitsOf, entranceOf } from './auth-config.js'
 import { backupStream } from './backup-stream.js'
 import { isEmpty } from './bootstrap.js'
 import { portsOf } from './certificates.js'
@@ -27,7 +27,7 @@ import { oldGenerationBytes } from './heap-limit.js'
 import { type LifecycleSettings, MemberLifecycle } from './member-lifecycle.js'
 import { ALONE, type Peering } from './peering.js'
 import { realRandom } from './random.js'
-import { Lobby } from './startup-responder.js'
+import { StartupResponder } from './startup-responder.js'
 
 /** A member that stops waits so long at most until what it has not spent is back. */
 const GIVE_BACK_MS_MAX = 1_000
@@ -35,7 +35,7 @@ const GIVE_BACK_MS_MAX = 1_000
 /** Connections that the system keeps until they are taken, as far as it allows: whoever finds no room tries again only a second later. */
 const BACKLOG = 8_192
 
-export interface ServerConfig extends EntranceWish, LifecycleSettings {
+export interface ServerConfig extends AuthOptions, LifecycleSettings {
   readonly memberId: string
   readonly dataPath: string
   /** Of the members' port, authorities included. Left out: members do not prove who they are. */
@@ -95,7 +95,7 @@ async function opened(config: ServerConfig, closing: (close: () => Promise<void>
   // Before the directory is touched: a port in use should not leave a new directory behind.
   const { port, sockets } = await portsOf(config, closing)
   const { firstKey, ...entrance } = await entranceOf(config, telemetry, closing)
-  const lobby = new Lobby(config.address, port)
+  const lobby = new StartupResponder(config.address, port)
   await lobby.open().catch(cannotListen(config.address, '--listen'))
   closing(() => lobby.close())
   const machine = new Machine()
@@ -119,7 +119,7 @@ async function opened(config: ServerConfig, closing: (close: () => Promise<void>
   for (const notice of store.recovered.notices) telemetry.log('warn', 'damage found', { notice })
   const log = new RaftLog({ store, fatal, ...(await lifecycle.links(store, machine)), ...shared })
   const { createHttp } = await loading
-  const replica = new Shell({
+  const replica = new ReplicaLifecycle({
     log,
     store,
     machine,
@@ -191,7 +191,12 @@ function watchProcess(telemetry: ServerTelemetry, closing: (close: () => Promise
   telemetry.beforeReading(() => telemetry.gauge('loop_stall_seconds', stall.take()))
 }
 
-function lifecycleOf(config: ServerConfig, disk: LevelDisk, door: Door | null, lobby: Lobby): MemberLifecycle {
+function lifecycleOf(
+  config: ServerConfig,
+  disk: LevelDisk,
+  door: PeerListener | null,
+  lobby: StartupResponder,
+): MemberLifecycle {
   return new MemberLifecycle({
     ...config,
     disk,
@@ -222,9 +227,9 @@ async function openDoor(
   { listen }: Peering,
   sockets: Sockets | null,
   telemetry: ServerTelemetry,
-): Promise<Door | null> {
+): Promise<PeerListener | null> {
   if (listen === null) return null
-  const door = new Door({ listen, clock: realClock, telemetry, ...(sockets !== null && { sockets }) })
+  const door = new PeerListener({ listen, clock: realClock, telemetry, ...(sockets !== null && { sockets }) })
   await door.open().catch(cannotListen(listen, '--peer-listen'))
   return door
 }

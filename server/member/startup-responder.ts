@@ -15,7 +15,7 @@ import type { Address } from './address.js'
 const RETRY_AFTER_MS = 1_000
 const HEADERS = { 'cache-control': 'no-store', 'x-content-type-options': 'nosniff', connection: 'close' } as const
 
-export class Lobby {
+export class StartupResponder {
   readonly #host: string
   /** As asked for until it listened; then the port that the system chose, for good. */
   #port: number

@@ -2,7 +2,7 @@
 import { isIP, type Socket } from 'node:net'
 import type { Clock } from '../ports/index.js'
 import type { Address } from './address.js'
-import { encodeGreeting, type Greeting, GreetingError } from './handshake.js'
+import { encodeGreeting, type Greeting, HandshakeError } from './handshake.js'
 import { type Greeted, readGreeting } from './handshake-reader.js'
 import type { Sockets } from './sockets.js'
 
@@ -38,7 +38,7 @@ export function dial(options: DialOptions, done: (outcome: Dialled | Error) => v
     ready = true
     const fault = sockets.faultOf(socket, member)
     if (fault !== null) {
-      socket.destroy(new GreetingError(fault))
+      socket.destroy(new HandshakeError(fault))
       return
     }
     greets?.()

@@ -3,7 +3,7 @@
  */
 import type { Socket } from 'node:net'
 import type { Clock } from '../ports/index.js'
-import { decodeGreeting, type Greeting, GreetingError, greetingBytes } from './handshake.js'
+import { decodeGreeting, type Greeting, greetingBytes, HandshakeError } from './handshake.js'
 
 export interface Greeted {
   readonly greeting: Greeting
@@ -38,7 +38,7 @@ export function readGreeting(
     socket.destroy()
     done(error)
   }
-  const ended = (): void => fail(new GreetingError('closed the connection before its greeting'))
+  const ended = (): void => fail(new HandshakeError('closed the connection before its greeting'))
   const data = (chunk: Buffer): void => {
     pieces.push(chunk)
     held += chunk.length
@@ -57,8 +57,8 @@ export function readGreeting(
     stop()
     done(greeted)
   }
-  const late = (): void => fail(new GreetingError(`did not greet within ${withinMs} ms`))
-  const nameless = (): void => fail(new GreetingError(`its name was not found within ${lookUpMs} ms`))
+  const late = (): void => fail(new HandshakeError(`did not greet within ${withinMs} ms`))
+  const nameless = (): void => fail(new HandshakeError(`its name was not found within ${lookUpMs} ms`))
   const found = (): void => {
     disarm()
     disarm = clock.after(withinMs, late)

@@ -75,7 +75,7 @@ export interface AnswerFrame {
 
 export type Greeting = Hello | Welcome | Refused | AskFrame | AnswerFrame
 
-export class GreetingError extends Error {
+export class HandshakeError extends Error {
   override readonly name = 'GreetingError'
 }
 
@@ -103,10 +103,10 @@ function foreign(bytes: Uint8Array): string {
 /** Length of the greeting that begins the bytes, head included; null where too little is there to tell. Throws as soon as it can be none. */
 export function greetingBytes(bytes: Uint8Array): number | null {
   const seen = Math.min(bytes.length, MAGIC.length)
-  if (MAGIC.compare(bytes, 0, seen, 0, seen) !== 0) throw new GreetingError(foreign(bytes))
+  if (MAGIC.compare(bytes, 0, seen, 0, seen) !== 0) throw new HandshakeError(foreign(bytes))
   if (bytes.length < GREETING_HEAD_BYTES) return null
   const body = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).readUInt32BE(MAGIC.length)
-  if (body > PEER_LIMITS.greetingBytesMax) throw new GreetingError(`announces a greeting of ${body} bytes`)
+  if (body > PEER_LIMITS.greetingBytesMax) throw new HandshakeError(`announces a greeting of ${body} bytes`)
   return GREETING_HEAD_BYTES + body
 }
 
@@ -118,8 +118,8 @@ export function decodeGreeting(bytes: Uint8Array): Greeting {
     scanJson(body, DEPTH_MAX)
     value = JSON.parse(body)
   } catch (error) {
-    if (error instanceof ProtocolError) throw new GreetingError(`sends an invalid greeting (${error.message})`)
-    throw new GreetingError('greets with what is no JSON')
+    if (error instanceof ProtocolError) throw new HandshakeError(`sends an invalid greeting (${error.message})`)
+    throw new HandshakeError('greets with what is no JSON')
   }
   const fields = checkObject(value, 'greeting')
   switch (fields.kind) {
@@ -152,7 +152,7 @@ export function decodeGreeting(bytes: Uint8Array): Greeting {
     case 'answer':
       return { kind: 'answer', answer: fields.answer }
     default:
-      throw new GreetingError('greets with a kind that is not known here')
+      throw new HandshakeError('greets with a kind that is not known here')
   }
 }
 
@@ -164,18 +164,18 @@ export function commonVersion(a: Versions, b: Versions): number | null {
 
 export function checkObject(value: unknown, what: string): Readonly<Record<string, unknown>> {
   if (typeof value === 'object' && value !== null && !Array.isArray(value)) return value as Record<string, unknown>
-  throw new GreetingError(`${what} must be an object`)
+  throw new HandshakeError(`${what} must be an object`)
 }
 
 /** Text of 1 to 512 characters: a name, an id, a sentence. */
 export function checkName(value: unknown, what: string): string {
   if (typeof value === 'string' && value.length > 0 && value.length <= PEER_LIMITS.nameBytesMax) return value
-  throw new GreetingError(`${what} must be a short text`)
+  throw new HandshakeError(`${what} must be a short text`)
 }
 
 function checkVersion(value: unknown): number {
   if (typeof value === 'number' && Number.isSafeInteger(value) && value > 0) return value
-  throw new GreetingError('a version must be a whole number from 1')
+  throw new HandshakeError('a version must be a whole number from 1')
 }
 
 export function checkVersions(value: unknown): Versions {

@@ -14,22 +14,22 @@ import { Retries } from './backoff.js'
 import { type Dialled, dial } from './dial.js'
 import { type Hello, REFUSED, type Welcome } from './handshake.js'
 import type { Link } from './link.js'
-import type { Door } from './peer-listener.js'
+import type { PeerListener } from './peer-listener.js'
 
 export interface ContactOwner {
   readonly self: PeerId
-  readonly door: Door
+  readonly door: PeerListener
   random(): number
   hello(to: PeerId): Hello
   /** The link, or null where this listener does not belong to us (and that was said). */
-  welcomed(welcome: Welcome, dialled: Dialled, contact: Contact): Link | null
-  up(contact: Contact, link: Link): void
-  down(contact: Contact, reason: string): void
+  welcomed(welcome: Welcome, dialled: Dialled, contact: PeerConnection): Link | null
+  up(contact: PeerConnection, link: Link): void
+  down(contact: PeerConnection, reason: string): void
 }
 
 const PASSING: ReadonlySet<string> = new Set([REFUSED.simultaneous, REFUSED.forming, REFUSED.closing])
 
-export class Contact {
+export class PeerConnection {
   readonly peer: PeerId
   /** Where it may be; each failed attempt moves on to the next one. With none, the peer is never dialed, only accepted. */
   addresses: readonly Address[]

@@ -10,7 +10,7 @@ import type { Address } from './address.js'
 import { encodeGreeting, type Greeting, type Hello, REFUSED, type RefusedCode } from './handshake.js'
 import { readGreeting } from './handshake-reader.js'
 import { PEER_LIMITS, type PeerLimits } from './limits.js'
-import { Complaints } from './rate-limited-log.js'
+import { RateLimitedLog } from './rate-limited-log.js'
 import { plainSockets, type Sockets } from './sockets.js'
 
 export interface DoorOptions {
@@ -27,12 +27,12 @@ export type TakeHello = (hello: Hello, socket: Socket, rest: Uint8Array) => void
 /** Returns the answer's object, or a promise of it. Throws if the question is malformed. */
 export type AnswerAsk = (ask: unknown) => unknown
 
-export class Door {
+export class PeerListener {
   /** Null: no cluster yet. */
   takeHello: TakeHello | null = null
   /** Null: questions are refused. */
   answerAsk: AnswerAsk | null = null
-  readonly complaints: Complaints
+  readonly complaints: RateLimitedLog
   readonly limits: PeerLimits
   readonly sockets: Sockets
   readonly clock: Clock
@@ -51,7 +51,7 @@ export class Door {
     this.telemetry = options.telemetry
     this.limits = options.limits ?? PEER_LIMITS
     this.sockets = options.sockets ?? plainSockets
-    this.complaints = new Complaints(options.clock, options.telemetry, this.limits)
+    this.complaints = new RateLimitedLog(options.clock, options.telemetry, this.limits)
     this.#server = this.sockets.server(
       (socket) => this.#came(socket),
       (from, reason) => this.complaints.say('peer refused', `${from} ${reason}`, { from, reason }),

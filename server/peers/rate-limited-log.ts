@@ -10,7 +10,7 @@ interface Complaint {
   unsaid: number
 }
 
-export class Complaints {
+export class RateLimitedLog {
   readonly #clock: Clock
   readonly #telemetry: Telemetry
   readonly #limits: PeerLimits

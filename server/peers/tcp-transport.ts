@@ -22,14 +22,14 @@ import {
 } from './handshake.js'
 import type { PeerLimits } from './limits.js'
 import { Link, type LinkOwner } from './link.js'
-import { Contact, type ContactOwner } from './peer-connection.js'
-import type { Door } from './peer-listener.js'
+import { type ContactOwner, PeerConnection } from './peer-connection.js'
+import type { PeerListener } from './peer-listener.js'
 
 export interface TcpTransportOptions {
   readonly self: PeerId
   readonly clusterId: string
   /** Where others come in. It may be open already; closing the transport closes it. */
-  readonly door: Door
+  readonly door: PeerListener
   readonly random: Random
   /** Where members are by what this process was told, by member id. They are looked for there, too: all of them may have moved while they were down. */
   readonly listed?: ReadonlyMap<string, string>
@@ -60,14 +60,14 @@ export class TcpTransport implements Transport {
   readonly #clusterId: string
   readonly #nonce: string
   #versions: Versions
-  readonly #door: Door
+  readonly #door: PeerListener
   readonly #clock: Clock
   readonly #telemetry: Telemetry
   readonly #limits: PeerLimits
   readonly #owner: ContactOwner
   readonly #listed: ReadonlyMap<string, string>
   readonly #links: LinkOwner
-  readonly #contacts = new Map<PeerId, Contact>()
+  readonly #contacts = new Map<PeerId, PeerConnection>()
   /** Contacts that were accepted although no known configuration names them. */
   readonly #unknown = new Set<PeerId>()
   readonly #hasLeader: (() => boolean) | undefined
@@ -140,7 +140,7 @@ export class TcpTransport implements Transport {
       // A link that stands is not given up for an address: it leads to that very peer.
       if (known !== undefined) known.addresses = places
       else {
-        const contact = new Contact(peer, places, this.#owner)
+        const contact = new PeerConnection(peer, places, this.#owner)
         this.#contacts.set(peer, contact)
         if (this.#door.takeHello !== null) contact.dial()
       }
@@ -190,7 +190,7 @@ export class TcpTransport implements Transport {
       if (link !== null && link.version >= this.#versions.min) continue
       // What was agreed on before, or is being agreed on, is begun anew. Told afterwards, as in peers().
       if (contact.close()) queueMicrotask(() => this.#lost(peer, `the cluster uses format ${format}`))
-      const again = new Contact(peer, addresses, this.#owner)
+      const again = new PeerConnection(peer, addresses, this.#owner)
       this.#contacts.set(peer, again)
       if (this.#door.takeHello !== null) again.dial()
     }
@@ -263,15 +263,15 @@ export class TcpTransport implements Transport {
     link.receive(rest)
   }
 
-  #admitUnknown(peer: PeerId): Contact | null {
+  #admitUnknown(peer: PeerId): PeerConnection | null {
     if (peer === this.#self || this.#unknown.size >= this.#limits.peersMax || !this.#mayBeOutdated()) return null
-    const contact = new Contact(peer, [], this.#owner)
+    const contact = new PeerConnection(peer, [], this.#owner)
     this.#contacts.set(peer, contact)
     this.#unknown.add(peer)
     return contact
   }
 
-  #welcomed(welcome: Welcome, { socket }: Dialled, contact: Contact): Link | null {
+  #welcomed(welcome: Welcome, { socket }: Dialled, contact: PeerConnection): Link | null {
     const { version, clusterId, from, nonce } = welcome
     const spoken = version >= this.#versions.min && version <= this.#versions.max
     if (clusterId !== this.#clusterId || from !== contact.peer || !spoken) {
@@ -282,7 +282,7 @@ export class TcpTransport implements Transport {
     return new Link(socket, { peer: from, nonce, version }, true, this.#links, this.#limits)
   }
 
-  #up(contact: Contact, link: Link): void {
+  #up(contact: PeerConnection, link: Link): void {
     this.#telemetry.log('info', 'peer linked', { peer: contact.peer, version: link.version })
     this.#listener?.linkUp(contact.peer)
   }

@@ -4,8 +4,8 @@
  */
 import { connect, createSecureContext, createServer, type TLSSocket } from 'node:tls'
 import type { Clock } from '../ports/index.js'
-import { type Credentials, Handshakes, namesMember, Visitors } from '../tls/index.js'
-import { encodeGreeting, GreetingError, REFUSED } from './handshake.js'
+import { type Credentials, Handshakes, namesMember, PeerCertificates } from '../tls/index.js'
+import { encodeGreeting, HandshakeError, REFUSED } from './handshake.js'
 import { PEER_LIMITS, type PeerLimits } from './limits.js'
 import type { Sockets } from './sockets.js'
 
@@ -17,7 +17,7 @@ const SPOKEN_PLAINLY = new Set([
 ])
 
 export function tlsSockets(credentials: Credentials, clock: Clock, limits: PeerLimits = PEER_LIMITS): Sockets {
-  const visitors = new Visitors(credentials, clock, limits.greetingMsMax)
+  const visitors = new PeerCertificates(credentials, clock, limits.greetingMsMax)
   let secureContext = createSecureContext(credentials.context)
   credentials.listen(() => {
     secureContext = createSecureContext(credentials.context)
@@ -66,6 +66,6 @@ export function tlsSockets(credentials: Credentials, clock: Clock, limits: PeerL
 
 function handshakeFault(error: NodeJS.ErrnoException): string {
   if (error.code === 'EPROTO') return MIXED
-  const ended = error.code === 'ECONNRESET' || (error instanceof GreetingError && error.message.startsWith('closed'))
+  const ended = error.code === 'ECONNRESET' || (error instanceof HandshakeError && error.message.startsWith('closed'))
   return ended ? `no TLS came about (${error.message}): does it run without? ${MIXED}` : error.message
 }

@@ -15,7 +15,7 @@ interface Doubt {
   readonly again: () => void
 }
 
-export class Doubts {
+export class ConfirmedRejections {
   readonly #replica: Replica
   readonly #answers: Answers
   /** Those who have come since the last barrier was asked for: they share the next one. */

@@ -16,21 +16,21 @@ import {
 } from '@leasehold/protocol'
 import type { Clock, Random, Telemetry } from '../ports/index.js'
 import type { Drawn, Recipient, Replica } from '../replica/index.js'
-import { Doubts } from './confirmed-rejections.js'
-import { Changing } from './keyed/adjustment-handler.js'
-import { instead } from './keyed/key-overrides.js'
-import { Keys } from './keyed/keyed-limiter.js'
+import { ConfirmedRejections } from './confirmed-rejections.js'
+import { AdjustmentHandler } from './keyed/adjustment-handler.js'
+import { resolveKeyOverride } from './keyed/key-overrides.js'
+import { KeyedLimiter } from './keyed/keyed-limiter.js'
 import { underPlan } from './keyed/plans.js'
 import type { KeyFiles } from './keyed/store/persistence.js'
 import { QUOTA_LIMITS as L } from './limits.js'
 import { CROWDED, GOING, LATE } from './messages.js'
 import { Peeks } from './peek.js'
-import type { QuotaDesk, Top } from './quota-service.js'
+import type { QuotaService, Top } from './quota-service.js'
 import { Answers } from './replies.js'
 import { Account } from './shared/account.js'
 import { Accounts } from './shared/accounts.js'
 import { claimsOf } from './shared/claims.js'
-import { Serving } from './shared/dispenser.js'
+import { Dispenser } from './shared/dispenser.js'
 import { type Ask, Asks, type Need, newAsk, OWED } from './shared/pending-requests.js'
 import { QueueService } from './shared/queue-service.js'
 import { Rules } from './validation.js'
@@ -46,7 +46,7 @@ export interface QuotasOptions {
   readonly keyFiles?: KeyFiles
 }
 
-export class MemberQuotas implements QuotaDesk {
+export class MemberQuotas implements QuotaService {
   readonly #replica: Replica
   readonly #clock: Clock
   readonly #telemetry: Telemetry
@@ -54,12 +54,12 @@ export class MemberQuotas implements QuotaDesk {
   readonly #asks = new Asks()
   readonly #answers: Answers
   readonly #rules: Rules
-  readonly #doubts: Doubts
-  readonly #serving: Serving
+  readonly #doubts: ConfirmedRejections
+  readonly #serving: Dispenser
   readonly #queues: QueueService
-  readonly #keys: Keys
+  readonly #keys: KeyedLimiter
   readonly #peeks: Peeks
-  readonly #changing: Changing
+  readonly #changing: AdjustmentHandler
   readonly #stops: (() => void)[]
   /** The draw under way, and when it was asked for; 0: none. */
   #seq = 0
@@ -80,15 +80,15 @@ export class MemberQuotas implements QuotaDesk {
     this.#accounts = new Accounts(replica)
     this.#answers = new Answers(random)
     this.#rules = new Rules(replica)
-    this.#doubts = new Doubts(replica, this.#answers)
-    this.#serving = new Serving(this.#answers, this.#rules)
+    this.#doubts = new ConfirmedRejections(replica, this.#answers)
+    this.#serving = new Dispenser(this.#answers, this.#rules)
     this.#queues = new QueueService(this.#serving, this.#rules)
     this.#telemetry = telemetry
     const shared = (seq: number) => this.#shared(seq)
-    this.#keys = new Keys({ ...options, keysMax, files: keyFiles ?? null, asks: this.#asks, shared })
+    this.#keys = new KeyedLimiter({ ...options, keysMax, files: keyFiles ?? null, asks: this.#asks, shared })
     const parts = { replica, accounts: this.#accounts, answers: this.#answers, rules: this.#rules, keys: this.#keys }
     this.#peeks = new Peeks(parts)
-    this.#changing = new Changing({ ...parts, doubts: this.#doubts })
+    this.#changing = new AdjustmentHandler({ ...parts, doubts: this.#doubts })
     this.#stops = [replica.onDrawn((drawn) => this.#drawn(drawn))]
   }
 
@@ -109,7 +109,7 @@ export class MemberQuotas implements QuotaDesk {
       this.#tick()
       return
     }
-    const alone = items.length === 1 ? instead(this.#replica, items[0]!) : null
+    const alone = items.length === 1 ? resolveKeyOverride(this.#replica, items[0]!) : null
     if (alone !== null && alone.key !== null) {
       const view = this.#replica.state.quota(alone.quota)!
       this.#keys.count(alone, nowMs)
@@ -252,7 +252,7 @@ export class MemberQuotas implements QuotaDesk {
     const needs: Need[] = []
     this.#tick()
     for (const item of items) {
-      const taken = instead(this.#replica, item)
+      const taken = resolveKeyOverride(this.#replica, item)
       const { quota, key, cost } = taken
       const purse = key === null ? this.#accounts.of(quota, nowMs) : this.#keys.account(taken, nowMs)
       if (purse === null) return null

@@ -1,33 +1,33 @@
 /** Says what a take would be answered, and takes nothing. */
 import type { TakeItem } from '@leasehold/protocol'
 import type { Recipient, Replica } from '../replica/index.js'
-import { instead } from './keyed/key-overrides.js'
-import type { Keys } from './keyed/keyed-limiter.js'
+import { resolveKeyOverride } from './keyed/key-overrides.js'
+import type { KeyedLimiter } from './keyed/keyed-limiter.js'
 import { underPlan } from './keyed/plans.js'
 import type { Answers } from './replies.js'
 import type { Accounts } from './shared/accounts.js'
 import { waitOf } from './shared/refill-wait.js'
 import type { Rules } from './validation.js'
 
-export interface PeeksParts {
+export interface PeekDeps {
   readonly replica: Replica
   readonly accounts: Accounts
   readonly answers: Answers
   readonly rules: Rules
-  readonly keys: Keys
+  readonly keys: KeyedLimiter
 }
 
 export class Peeks {
-  readonly #parts: PeeksParts
+  readonly #parts: PeekDeps
 
-  constructor(parts: PeeksParts) {
+  constructor(parts: PeekDeps) {
     this.#parts = parts
   }
 
   /** Of a key, whoever leads knows: where that is another member, the answer comes later. */
   peek(item: TakeItem, to: Recipient, id: number, attempt: number, nowMs: number): void {
     const { replica, accounts, answers, rules, keys } = this.#parts
-    const taken = instead(replica, item)
+    const taken = resolveKeyOverride(replica, item)
     const { quota, key, cost, plan } = taken
     const whole = replica.state.quota(quota)!
     const view = underPlan(whole, plan)

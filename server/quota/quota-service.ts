@@ -2,7 +2,7 @@
 import type { DrawRequest, KeyChange, TakeRequest, TopQuery } from '@leasehold/protocol'
 import type { Recipient } from '../replica/index.js'
 
-export interface QuotaDesk {
+export interface QuotaService {
   /**
    * Decides, at once where this member has the tokens or knows that there are none, else once it has drawn. Answers OK with TakenFields,
    * QUOTA_EXCEEDED with ExceededFields, or an error: QUOTA_NOT_FOUND, INVALID_ARGUMENT (a cost that can never be admitted, a key too much or

@@ -12,7 +12,7 @@ import {
 } from '@leasehold/protocol'
 import type { Replica } from '../replica/index.js'
 import { KeyAccount } from './keyed/key-account.js'
-import { instead } from './keyed/key-overrides.js'
+import { resolveKeyOverride } from './keyed/key-overrides.js'
 import { underPlan } from './keyed/plans.js'
 import { Account } from './shared/account.js'
 import { chainOf } from './shared/accounts.js'
@@ -61,7 +61,7 @@ export class Rules {
       if (plan !== undefined && planOf(view.spec, plan) === undefined) {
         return { code: 'INVALID_ARGUMENT', message: `${quota} has no plan ${plan}` }
       }
-      const own = instead(this.#replica, item)
+      const own = resolveKeyOverride(this.#replica, item)
       const taken = own.quota === quota ? underPlan(view, own.plan) : this.#replica.state.quota(own.quota)
       if (taken === null) return { code: 'QUOTA_NOT_FOUND', message: `the key's own quota in ${quota} does not exist` }
       const most = this.mostOf(taken)

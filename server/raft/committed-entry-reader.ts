@@ -6,7 +6,7 @@ import { type LogIndex, logIndex } from '@leasehold/protocol'
 import type { Node } from './node.js'
 import type { Fetch, LogEntry } from './types.js'
 
-export class OwnReading<E extends LogEntry> {
+export class CommittedEntryReader<E extends LogEntry> {
   readonly #node: Node<E>
   /** Read back, not handed over yet. They continue what was handed over last. */
   #entries: readonly E[] = []

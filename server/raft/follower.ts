@@ -10,7 +10,7 @@ import { type Append, type Heartbeat, type LogEntry, MESSAGE, type Reminder, typ
 
 const NOTHING = logIndex(0)
 
-export class Following<E extends LogEntry> {
+export class Follower<E extends LogEntry> {
   readonly #node: Node<E>
   /** Up to here this log is the log of the leader of `#term`. */
   #agreed: LogIndex = NOTHING

@@ -4,17 +4,17 @@
  */
 import type { PeerId } from '@leasehold/protocol'
 import type { Node } from './node.js'
-import type { Cohort } from './progress-tracker.js'
+import type { ProgressTracker } from './progress-tracker.js'
 import { type LogEntry, MESSAGE } from './types.js'
 
 export class Handover<E extends LogEntry> {
   readonly #node: Node<E>
-  readonly #cohort: Cohort<E>
+  readonly #cohort: ProgressTracker<E>
   #to: PeerId | null = null
   #deadlineTick = 0
   #told = false
 
-  constructor(node: Node<E>, cohort: Cohort<E>) {
+  constructor(node: Node<E>, cohort: ProgressTracker<E>) {
     this.#node = node
     this.#cohort = cohort
   }

@@ -8,7 +8,7 @@ import { type LogIndex, logIndex, type PeerId } from '@leasehold/protocol'
 import { Handover } from './leadership-transfer.js'
 import type { Node } from './node.js'
 import type { Progress } from './progress.js'
-import { Cohort } from './progress-tracker.js'
+import { ProgressTracker } from './progress-tracker.js'
 import { ReadRounds } from './reads.js'
 import { Replication } from './replication.js'
 import {
@@ -26,7 +26,7 @@ const presentOf = (progress: Progress) => progress.presentTick
 
 export class Leadership<E extends LogEntry> {
   readonly #node: Node<E>
-  readonly #cohort: Cohort<E>
+  readonly #cohort: ProgressTracker<E>
   readonly #replication: Replication<E>
   readonly #handover: Handover<E>
   readonly reads: ReadRounds<E>
@@ -44,7 +44,7 @@ export class Leadership<E extends LogEntry> {
     this.#node = node
     this.#electedAt = node.log.last
     this.#recentCommits = new Float64Array(node.limits.electionTicksMin)
-    this.#cohort = new Cohort(node)
+    this.#cohort = new ProgressTracker(node)
     this.#replication = new Replication(node, this.#cohort)
     this.#handover = new Handover(node, this.#cohort)
     this.reads = new ReadRounds(node, this.#cohort)

@@ -7,7 +7,7 @@ import type { LogEntry } from './types.js'
 
 const ALWAYS = Number.POSITIVE_INFINITY
 
-export class Cohort<E extends LogEntry> {
+export class ProgressTracker<E extends LogEntry> {
   readonly #node: Node<E>
   readonly #byPeer = new Map<PeerId, Progress>()
   /** This peer's own: it hears itself at all times, and its match is what its disk has. */

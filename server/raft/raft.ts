@@ -3,9 +3,9 @@
  * (who leads), leadership (one reign), following, reads, and the outbox (what leaves when).
  */
 import type { LogIndex, PeerId, Term } from '@leasehold/protocol'
-import { OwnReading } from './committed-entry-reader.js'
+import { CommittedEntryReader } from './committed-entry-reader.js'
 import { Election } from './election.js'
-import { Following } from './follower.js'
+import { Follower } from './follower.js'
 import { Leadership } from './leadership.js'
 import { assertRaftLimits, RAFT_LIMITS, type RaftLimits } from './limits.js'
 import { Membership } from './membership.js'
@@ -29,14 +29,14 @@ import {
   type SnapshotOffer,
   type Write,
 } from './types.js'
-import { isSound } from './validate-message.js'
+import { isWellFormed } from './validate-message.js'
 
 export class Raft<E extends LogEntry> implements RaftCore<E> {
   readonly #node: Node<E>
   readonly #election: Election<E>
-  readonly #following: Following<E>
+  readonly #following: Follower<E>
   readonly #requests: ReadRequests<E>
-  readonly #own: OwnReading<E>
+  readonly #own: CommittedEntryReader<E>
   /** While it leads; null otherwise. */
   #leadership: Leadership<E> | null = null
   readonly status: RaftStatus
@@ -45,9 +45,9 @@ export class Raft<E extends LogEntry> implements RaftCore<E> {
   constructor(start: RaftStart, limits: RaftLimits = RAFT_LIMITS) {
     assertRaftLimits(limits)
     this.#node = new Node<E>(start, limits)
-    this.#following = new Following(this.#node)
+    this.#following = new Follower(this.#node)
     this.#requests = new ReadRequests(this.#node)
-    this.#own = new OwnReading(this.#node)
+    this.#own = new CommittedEntryReader(this.#node)
     this.#election = new Election(this.#node, {
       lead: (supporters) => this.#lead(supporters),
       follow: (leader) => this.#follow(leader),
@@ -75,7 +75,7 @@ export class Raft<E extends LogEntry> implements RaftCore<E> {
 
   step(from: PeerId, message: Message<E>): void {
     const node = this.#node
-    if (from === node.id || !isSound(message, node.limits)) return
+    if (from === node.id || !isWellFormed(message, node.limits)) return
     // Who speaks is there.
     if (node.unlinked.has(from)) this.linkUp(from)
     if (message.kind === MESSAGE.reminder) this.#reminded(from, message)

@@ -8,7 +8,7 @@
 import { logIndex, type PeerId } from '@leasehold/protocol'
 import type { Node } from './node.js'
 import type { Progress } from './progress.js'
-import type { Cohort } from './progress-tracker.js'
+import type { ProgressTracker } from './progress-tracker.js'
 import { type LogEntry, MESSAGE, type ReadIndexReply } from './types.js'
 
 const REFUSED = logIndex(0)
@@ -23,7 +23,7 @@ interface Asked {
 /** A leader's part. Lives for one reign. */
 export class ReadRounds<E extends LogEntry> {
   readonly #node: Node<E>
-  readonly #cohort: Cohort<E>
+  readonly #cohort: ProgressTracker<E>
   /** Wait for the next round. */
   #gathering: Asked[] = []
   /** Wait for the round under way. */
@@ -31,7 +31,7 @@ export class ReadRounds<E extends LogEntry> {
   #index = REFUSED
   #round = 0
 
-  constructor(node: Node<E>, cohort: Cohort<E>) {
+  constructor(node: Node<E>, cohort: ProgressTracker<E>) {
     this.#node = node
     this.#cohort = cohort
   }

@@ -7,14 +7,14 @@
 import { type LogIndex, logIndex, type PeerId, term } from '@leasehold/protocol'
 import type { Node } from './node.js'
 import type { Progress } from './progress.js'
-import type { Cohort } from './progress-tracker.js'
+import type { ProgressTracker } from './progress-tracker.js'
 import { type Append, type AppendReply, type Fetch, type LogEntry, MESSAGE, type SnapshotReply } from './types.js'
 
 const NO_TERM = term(0)
 
 export class Replication<E extends LogEntry> {
   readonly #node: Node<E>
-  readonly #cohort: Cohort<E>
+  readonly #cohort: ProgressTracker<E>
   #fetches: Fetch[] = []
   #snapshots: PeerId[] = []
   #nowTick = 0
@@ -22,7 +22,7 @@ export class Replication<E extends LogEntry> {
   /** Followers that stand at the same place are sent the same append. Good within one pump: nothing changes the log meanwhile. */
   #same: Append<E> | null = null
 
-  constructor(node: Node<E>, cohort: Cohort<E>) {
+  constructor(node: Node<E>, cohort: ProgressTracker<E>) {
     this.#node = node
     this.#cohort = cohort
   }

@@ -8,7 +8,7 @@ import { type Append, type LogEntry, MESSAGE, type Message } from './types.js'
 const within = (n: number, max: number) => Number.isSafeInteger(n) && n >= 0 && n <= max
 const isFlag = (value: unknown) => typeof value === 'boolean'
 
-export function isSound<E extends LogEntry>(message: Message<E>, limits: RaftLimits): boolean {
+export function isWellFormed<E extends LogEntry>(message: Message<E>, limits: RaftLimits): boolean {
   const max = limits.numberMax
   const m = message
   // Nobody leads or campaigns in term 0. A peer that was never formed may refuse from there.

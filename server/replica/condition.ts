@@ -1,7 +1,7 @@
 /** Waiting for the end of something within a member. Who waits looks again whenever anything has moved. */
 import type { Clock } from '../ports/index.js'
 
-export class Moves {
+export class Condition {
   readonly #clock: Clock
   #look: () => void = () => {}
   #over = false

@@ -27,11 +27,11 @@ import type { ReplicatedLog } from '../log/index.js'
 import { FORWARD, LOG_LIMITS } from '../log/index.js'
 import type { Clock, Telemetry } from '../ports/index.js'
 import type { EventPage, EventQuery, Headroom, Store } from '../storage/index.js'
-import { Pipeline } from './apply/applier.js'
+import { Applier } from './apply/applier.js'
 import { ApplyLag } from './apply/apply-lag.js'
 import type { RevokedListener } from './apply/event-feed.js'
 import { Retention } from './apply/history-retention.js'
-import { OwnDisk } from './disk/slow-leader-detector.js'
+import { SlowLeaderDetector } from './disk/slow-leader-detector.js'
 import { Watchdog } from './disk/stall-watchdog.js'
 import type { DrawnListener, ToldListener } from './draws/draw-coordinator.js'
 import { REPLICA_LIMITS } from './limits.js'
@@ -48,7 +48,7 @@ const REMOVED = 'this member was removed from its cluster; nothing was executed'
 
 type State = 'starting' | 'serving' | 'draining' | 'closed' | 'dead'
 
-export class Shell implements Replica {
+export class ReplicaLifecycle implements Replica {
   readonly #log: ReplicatedLog
   readonly #store: Store
   readonly #machine: MachineInUse
@@ -57,10 +57,10 @@ export class Shell implements Replica {
   readonly #memberId: string
   readonly #self: PeerId
   readonly #fatal: (error: Error) => void
-  readonly #pipeline: Pipeline
+  readonly #pipeline: Applier
   readonly #retention: Retention
   readonly #watchdog: Watchdog
-  readonly #ownDisk: OwnDisk
+  readonly #ownDisk: SlowLeaderDetector
   readonly #lag: ApplyLag
   readonly #limits: StateLimits
   readonly #headroom: Pick<Headroom, 'low' | 'check'>
@@ -93,9 +93,9 @@ export class Shell implements Replica {
     this.#retention = new Retention(options.store, options)
     this.#headroom = headroom
     this.#watchdog = new Watchdog(nowMs, (error) => this.#die(error))
-    this.#ownDisk = new OwnDisk(nowMs)
+    this.#ownDisk = new SlowLeaderDetector(nowMs)
     this.#lag = new ApplyLag(nowMs)
-    this.#pipeline = new Pipeline(options, {
+    this.#pipeline = new Applier(options, {
       admitted: () => this.#admitted(),
       flushed: () => this.#watchdog.progress(),
       fatal: (error) => this.#die(error),
@@ -227,11 +227,11 @@ export class Shell implements Replica {
   onDrawn(listener: DrawnListener): () => void {
     return this.#pipeline.draws.onDrawn(listener)
   }
-  tell(peer: PeerId, body: Uint8Array): boolean {
+  sendToPeer(peer: PeerId, body: Uint8Array): boolean {
     if (this.#pipeline.format < QUOTA_FORMAT || body.length > REPLICA_LIMITS.toldBytesMax) return false
     return this.#log.send(peer, { kind: FORWARD.told, term: this.#log.status.term, body })
   }
-  onTold(listener: ToldListener): () => void {
+  onPeerMessage(listener: ToldListener): () => void {
     return this.#pipeline.draws.onTold(listener)
   }
   readEvents(query: EventQuery): Promise<EventPage> {
@@ -392,7 +392,7 @@ function formatOf(command: ClientCommand): number {
 
 /** Resolves once the replica serves. Rejects where the log cannot be replayed. */
 export async function createReplica(options: ReplicaOptions): Promise<Replica> {
-  const shell = new Shell(options)
+  const shell = new ReplicaLifecycle(options)
   await shell.start()
   return shell
 }

@@ -115,9 +115,9 @@ export interface Replica {
   /** Of this member's draws alone. Null: a snapshot took the state's place; what was drawn, `state` tells. */
   onDrawn(listener: (drawn: Drawn | null) => void): () => void
   /** Says something to the quotas of another member; at most 128 KiB. False, with nothing sent, where there is no link or no room. */
-  tell(peer: PeerId, message: Uint8Array): boolean
+  sendToPeer(peer: PeerId, message: Uint8Array): boolean
   /** What a member says that has not heard of this one's term is not passed on. */
-  onTold(listener: ToldListener): () => void
+  onPeerMessage(listener: ToldListener): () => void
   readEvents(query: EventQuery): Promise<EventPage>
   readonly audit: { readonly first: AuditSeq; readonly last: AuditSeq }
   /** Live events from now on. Returns how to stop. */

@@ -10,7 +10,7 @@ export interface Movable {
   push(pushes: readonly Push[]): void
 }
 
-export interface AwayParts {
+export interface GoAwayNotifierDeps {
   readonly replica: Pick<Replica, 'ready' | 'leaderPeer' | 'leads'>
   readonly awayAfterMs: number
   /** Those that have greeted. */
@@ -19,8 +19,8 @@ export interface AwayParts {
   readonly leaderUrl: () => string | null
 }
 
-export class Away {
-  readonly #parts: AwayParts
+export class GoAwayNotifier {
+  readonly #parts: GoAwayNotifierDeps
   readonly #told = new WeakSet<Movable>()
   /** It led when somebody was last known to lead. */
   #led = false
@@ -28,7 +28,7 @@ export class Away {
   #leaderlessMs: number | null = null
   #anyTold = false
 
-  constructor(parts: AwayParts) {
+  constructor(parts: GoAwayNotifierDeps) {
     this.#parts = parts
   }
 

@@ -5,7 +5,7 @@
 import type { Clock } from '../ports/index.js'
 import { SESSION_LIMITS } from './limits.js'
 
-export class Rests {
+export class PausedSessions {
   readonly #clock: Clock
   readonly #waiting: (() => void)[] = []
 

@@ -4,12 +4,12 @@
  */
 import type { Intake } from '../intake/index.js'
 import { SESSION_LIMITS } from './limits.js'
-import type { Rests } from './paused-sessions.js'
+import type { PausedSessions } from './paused-sessions.js'
 
-export class Thrift {
+export class RejectionBatcher {
   readonly #intake: Intake
   readonly #goOn: () => void
-  readonly #rests: Rests
+  readonly #rests: PausedSessions
   #greedyBefore = 0
   /** As of the first of the frames that were read together. */
   #refusedBefore = 0
@@ -19,7 +19,7 @@ export class Thrift {
   rests = false
 
   /** `goOn`: one of the two has ended. */
-  constructor(intake: Intake, rests: Rests, goOn: () => void) {
+  constructor(intake: Intake, rests: PausedSessions, goOn: () => void) {
     this.#intake = intake
     this.#rests = rests
     this.#goOn = goOn

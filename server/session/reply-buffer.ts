@@ -5,7 +5,7 @@
 import { encodeReplies, LIMITS, type WireReply } from '@leasehold/protocol'
 import { SESSION_LIMITS } from './limits.js'
 
-export class Outbox {
+export class ReplyBuffer {
   #replies: WireReply[] = []
 
   get empty(): boolean {

@@ -14,9 +14,9 @@ import {
   ProtocolError,
   type Push,
 } from '@leasehold/protocol'
-import type { Identify, Lane, Outlet, Pass } from '../intake/index.js'
-import { Thrift } from './rejection-batcher.js'
-import { Outbox } from './reply-buffer.js'
+import type { AuthContext, Identify, Outlet, RequestDispatcher } from '../intake/index.js'
+import { RejectionBatcher } from './rejection-batcher.js'
+import { ReplyBuffer } from './reply-buffer.js'
 import type { Sessions } from './sessions.js'
 import { CLOSE, type Socket, type SocketHandle } from './socket.js'
 import { isAboutWatches, SessionWatches } from './watches.js'
@@ -24,13 +24,13 @@ import { isAboutWatches, SessionWatches } from './watches.js'
 export class Session implements SocketHandle, Outlet {
   readonly #all: Sessions
   readonly #socket: Socket
-  readonly #outbox = new Outbox()
+  readonly #outbox = new ReplyBuffer()
   readonly #watches: SessionWatches
-  readonly #thrift: Thrift
+  readonly #thrift: RejectionBatcher
   readonly #send: (frame: Uint8Array) => void
   readonly #identify: Identify
-  #lane: Lane | null = null
-  #pass: Pass | null = null
+  #lane: RequestDispatcher | null = null
+  #pass: AuthContext | null = null
   /** Frames that came while the credential is being checked; null: none is. Reading has stopped, so they are few. */
   #early: Uint8Array[] | null = null
   #hello: Hello | null = null
@@ -46,7 +46,7 @@ export class Session implements SocketHandle, Outlet {
     this.#socket = socket
     this.openedMs = openedMs
     this.#watches = new SessionWatches(all, this)
-    this.#thrift = new Thrift(all.intake, all.rests, () => this.flush())
+    this.#thrift = new RejectionBatcher(all.intake, all.rests, () => this.flush())
     this.#send = (frame) => socket.send(frame)
   }
 
@@ -56,7 +56,7 @@ export class Session implements SocketHandle, Outlet {
   }
 
   /** Null before the greeting. */
-  get pass(): Pass | null {
+  get pass(): AuthContext | null {
     return this.#pass
   }
 
@@ -164,7 +164,7 @@ export class Session implements SocketHandle, Outlet {
       .catch((error) => this.#failed(error))
   }
 
-  #welcome(hello: Hello, pass: Pass): void {
+  #welcome(hello: Hello, pass: AuthContext): void {
     if (this.#closed) return
     this.#hello = { ...hello, credential: null }
     this.#pass = pass
@@ -176,7 +176,7 @@ export class Session implements SocketHandle, Outlet {
     for (const frame of early) this.message(frame)
   }
 
-  #requests(frame: Uint8Array, lane: Lane): void {
+  #requests(frame: Uint8Array, lane: RequestDispatcher): void {
     const { reader, intake, clock } = this.#all
     // Its requests come again with the next connection, and do not fail for a credential that was replaced.
     if (this.#pass!.isVoid()) {

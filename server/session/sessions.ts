@@ -3,13 +3,13 @@
  * do not come. Must never let one session's end touch another's.
  */
 import { type Hello, LIMITS, RequestReader, type Welcome } from '@leasehold/protocol'
-import { type Identify, type Intake, Pass } from '../intake/index.js'
+import { AuthContext, type Identify, type Intake } from '../intake/index.js'
 import type { Clock, Telemetry } from '../ports/index.js'
 import type { Publisher } from '../publish/index.js'
 import type { Replica } from '../replica/index.js'
-import { Away } from './go-away-notifier.js'
+import { GoAwayNotifier } from './go-away-notifier.js'
 import { SESSION_LIMITS, type SessionLimits } from './limits.js'
-import { Rests } from './paused-sessions.js'
+import { PausedSessions } from './paused-sessions.js'
 import { Session } from './session.js'
 import { CLOSE, type Socket } from './socket.js'
 import { WatchFeed } from './watch-feed.js'
@@ -38,7 +38,7 @@ export class Sessions {
   readonly telemetry: Telemetry
   readonly limits: SessionLimits
   readonly feed: WatchFeed
-  readonly rests: Rests
+  readonly rests: PausedSessions
   /** One for all: frames are read one after the other, each to its end. */
   readonly reader = new RequestReader()
   readonly #publisher: Publisher | null
@@ -46,7 +46,7 @@ export class Sessions {
   readonly #open = new Set<Session>()
   readonly #byId = new Map<string, Session>()
   readonly #byClient = new Map<string, Set<Session>>()
-  readonly #away: Away
+  readonly #away: GoAwayNotifier
   readonly #stops: (() => void)[]
   #welcome: Welcome | null = null
   /** Of keys and roles, when all sessions were last held against them. */
@@ -57,13 +57,13 @@ export class Sessions {
     this.replica = options.replica
     this.intake = options.intake
     this.clock = options.clock
-    this.rests = new Rests(this.clock)
+    this.rests = new PausedSessions(this.clock)
     this.telemetry = options.telemetry
     this.limits = { ...SESSION_LIMITS, ...options.limits }
     this.#publisher = options.publisher ?? null
     this.#info = options.info
     this.feed = new WatchFeed(options.replica, options.telemetry, this.limits)
-    this.#away = new Away({
+    this.#away = new GoAwayNotifier({
       replica: options.replica,
       awayAfterMs: this.limits.awayAfterMs,
       sessions: () => this.#byId.values(),
@@ -92,7 +92,7 @@ export class Sessions {
   }
 
   /** Takes a connection over. One that is not welcome is told so and closed at once. Without `identify` it is good while access is off. */
-  accept(socket: Socket, identify: Identify = (_, name) => new Pass(this.replica, name)): Session {
+  accept(socket: Socket, identify: Identify = (_, name) => new AuthContext(this.replica, name)): Session {
     const session = new Session(this, socket, this.clock.monotonicMs(), identify)
     this.#open.add(session)
     if (this.#closed || this.intake.draining)
@@ -144,7 +144,7 @@ export class Sessions {
   // for sessions
 
   /** A session has its name. An older connection of the same session gives way: its waiters go over to the retries. */
-  greeted(session: Session, hello: Hello, pass: Pass): void {
+  greeted(session: Session, hello: Hello, pass: AuthContext): void {
     const id = idOf(hello, pass)
     this.#byId.get(id)?.close(CLOSE.policy, 'the session goes on on a newer connection')
     this.#byId.set(id, session)
@@ -199,11 +199,11 @@ export class Sessions {
 }
 
 /** Nobody takes over the session of another principal. */
-const idOf = ({ sessionId }: Hello, { principal, proof }: Pass): string =>
+const idOf = ({ sessionId }: Hello, { principal, proof }: AuthContext): string =>
   proof === null ? sessionId : `${sessionId} ${principal}`
 
 /** A lease that was taken before access was on stands under the client's name. */
-const namesOf = ({ clientName }: Hello, { principal }: Pass): readonly string[] => [principal, clientName]
+const namesOf = ({ clientName }: Hello, { principal }: AuthContext): readonly string[] => [principal, clientName]
 
 export function createSessions(options: SessionsOptions): Sessions {
   return new Sessions(options)

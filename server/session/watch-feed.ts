@@ -13,7 +13,7 @@ import {
   ProtocolError,
   type WatchQuery,
 } from '@leasehold/protocol'
-import { isKnown, type Known, type Pass, WATCH_VERBS } from '../intake/index.js'
+import { type AuthContext, isKnown, type Known, WATCH_VERBS } from '../intake/index.js'
 import type { Telemetry } from '../ports/index.js'
 import type { Replica } from '../replica/index.js'
 import type { SessionLimits } from './limits.js'
@@ -21,7 +21,7 @@ import type { SessionLimits } from './limits.js'
 /** Who reads a watch. */
 export interface WatchSink {
   /** Says which events the reader is shown. */
-  readonly pass: Pass
+  readonly pass: AuthContext
   /** In order, never empty. */
   events(events: readonly ChainedEvent[]): void
   /** The watch is over: nothing follows. */

@@ -21,7 +21,7 @@ import {
   type RequestReader,
   type WatchQuery,
 } from '@leasehold/protocol'
-import { caughtUp, demandOp, type Pass } from '../intake/index.js'
+import { type AuthContext, caughtUp, demandOp } from '../intake/index.js'
 import type { PoolReader } from '../publish/index.js'
 import type { Session } from './session.js'
 import type { Sessions } from './sessions.js'
@@ -78,7 +78,7 @@ export class SessionWatches {
   }
 
   /** Ends the watches of pools that may not be read any more. The feed does so for its own. */
-  review(pass: Pass): void {
+  review(pass: AuthContext): void {
     for (const [id, watch] of this.#open) {
       if (watch.pool === undefined || pass.may('pool:read', watch.pool)) continue
       const { code, message } = pass.refusal('pool:read', watch.pool)

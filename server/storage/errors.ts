@@ -31,7 +31,7 @@ const ADVICE = {
 export type RefusalCode = keyof typeof ADVICE
 
 /** A data directory that cannot be used as it is. `code` is stable; `message` says what was found and what to do. */
-export class StorageRefusal extends Error {
+export class StorageError extends Error {
   override readonly name = 'StorageRefusal'
   readonly code: RefusalCode
   /** What was found, without the advice. */
@@ -45,14 +45,14 @@ export class StorageRefusal extends Error {
 }
 
 /** One row, record or file that fails its checks. Whoever reads decides what that means: a refusal, or AUDIT_CORRUPT. */
-export class Damage extends Error {
+export class CorruptionError extends Error {
   override readonly name = 'Damage'
 }
 
 /** The refusal that an error met while opening amounts to. */
-export function asRefusal(error: unknown): StorageRefusal {
-  if (error instanceof StorageRefusal) return error
+export function asRefusal(error: unknown): StorageError {
+  if (error instanceof StorageError) return error
   const reason = error instanceof Error ? error.message : String(error)
-  if (error instanceof Damage) return new StorageRefusal('DAMAGED', reason, { cause: error })
-  return new StorageRefusal('DISK_FAILED', `The data directory could not be read: ${reason}.`, { cause: error })
+  if (error instanceof CorruptionError) return new StorageError('DAMAGED', reason, { cause: error })
+  return new StorageError('DISK_FAILED', `The data directory could not be read: ${reason}.`, { cause: error })
 }

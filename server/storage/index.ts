@@ -1,6 +1,6 @@
 /** The storage module's interface to the other modules. */
 
-export { type RefusalCode, StorageRefusal } from './errors.js'
+export { type RefusalCode, StorageError } from './errors.js'
 export { crc32c } from './format/crc32c.js'
 export { IDENTITY_FILE, OWNER_FILE, SIDE_FILE, SWITCHING_FILE, VOLUME_NAME } from './format/files.js'
 export { packRows } from './format/packed-rows.js'

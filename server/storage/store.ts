@@ -4,7 +4,7 @@
  */
 import type { AuditEvent, AuditSeq, ChainedEvent, ClusterMs, LogIndex, Term } from '@leasehold/protocol'
 import type { Entry, StoredTable } from '../machine/index.js'
-import type { StorageRefusal } from './errors.js'
+import type { StorageError } from './errors.js'
 import type { SnapshotHead } from './snapshot/header.js'
 
 export interface Identity {
@@ -104,7 +104,7 @@ export interface Store {
    * Others have shown that this directory came back older than it was: every later opening refuses it with BEHIND, and what was found, in
    * one sentence. Resolves to that refusal once the directory is marked. Rejects where the disk does.
    */
-  disown(found: string): Promise<StorageRefusal>
+  disown(found: string): Promise<StorageError>
   /** Bytes that may still be written. */
   freeBytes(): Promise<number>
   /** Waits for the flush in flight, then gives up the directory. Safe to call twice. */

@@ -14,14 +14,14 @@ import {
 } from '@leasehold/protocol'
 import type { Entry } from '../machine/index.js'
 import type { Disk, Volume, VolumeBatch } from '../ports/index.js'
-import { StorageRefusal } from './errors.js'
+import { StorageError } from './errors.js'
 import { Writer } from './format/bytes.js'
 import { BEHIND_FILE } from './format/files.js'
 import { encodeIdentity, type IdentityRecord } from './format/identity.js'
 import { KIND, LIVE_KEY, plainKey, seqKey } from './format/key-layout.js'
 import { ROW_HEAD_BYTES, sealRow, wrapRow } from './format/rows.js'
 import { type SideFile, type SideRecord, sideOf } from './format/side-file.js'
-import { type Marker, writeMarker } from './format/superblock.js'
+import { type Superblock, writeMarker } from './format/superblock.js'
 import { AuditReader } from './history/history-reader.js'
 import { forgetBlock } from './history/trim.js'
 import { LogTail } from './log/log-tail.js'
@@ -257,7 +257,7 @@ export class VolumeStore implements Store {
   }
 
   /** Puts the marker of the next batch into it. */
-  #mark(batch: VolumeBatch, live: number, marker: Marker): void {
+  #mark(batch: VolumeBatch, live: number, marker: Superblock): void {
     marker.flush += 1
     const key = plainKey(live, KIND.marker)
     const from = this.#arena.length
@@ -304,7 +304,7 @@ export class VolumeStore implements Store {
   async #switchTo(rows: LiveRows): Promise<Recovered> {
     while (this.#inFlight !== null) await this.#inFlight
     if (this.#failed || this.#closing !== null)
-      throw new StorageRefusal('BAD_COPY', 'It came to a store that is being closed.')
+      throw new StorageError('BAD_COPY', 'It came to a store that is being closed.')
     const { live, marker } = rows
     const old = this.#rows.marker
     if (marker.term > old.term)
@@ -342,9 +342,9 @@ export class VolumeStore implements Store {
     this.#syncedFlush = rows.marker.flush
   }
 
-  async disown(found: string): Promise<StorageRefusal> {
+  async disown(found: string): Promise<StorageError> {
     await this.#opened.disk.replaceFile(BEHIND_FILE, new TextEncoder().encode(found))
-    return new StorageRefusal('BEHIND', found)
+    return new StorageError('BEHIND', found)
   }
 
   freeBytes(): Promise<number> {

@@ -7,7 +7,7 @@ import { constants, type X509Certificate } from 'node:crypto'
 import { readFile } from 'node:fs/promises'
 import { asciiOfFile, endMsOf, pathOf, secretlessPath, titleOf, trustStoreOf, type Use } from '@leasehold/protocol'
 import type { Clock, Telemetry } from '../ports/index.js'
-import { Lasting } from './error-debounce.js'
+import { ErrorDebounce } from './error-debounce.js'
 import { type Authorities, certificateReader, type Identity, type PemFile, TlsFault } from './pem.js'
 import { AuthoritiesInUse } from './trust.js'
 
@@ -48,7 +48,7 @@ export class Credentials {
   #identity: Identity
   #authorities: Authorities | null
   #looking = false
-  readonly #faults = new Lasting()
+  readonly #faults = new ErrorDebounce()
   /** The fingerprint of the certificate whose expiry was last logged. */
   #warned = ''
 

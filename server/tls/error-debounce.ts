@@ -1,5 +1,5 @@
 /** A file may be half written, and one of two changed already: only a fault that is found a second time is told, once. */
-export class Lasting {
+export class ErrorDebounce {
   #found = ''
   #told = ''
 

@@ -11,7 +11,7 @@ import type { Clock } from '../ports/index.js'
 import type { Credentials } from './credentials.js'
 import { HandshakeLine } from './handshake-queue.js'
 import { Handshakes } from './handshakes.js'
-import { type Visitor, Visitors } from './peer-certificates.js'
+import { PeerCertificates, type Visitor } from './peer-certificates.js'
 
 const HANDSHAKE_MS = 10_000
 /** Many clients that lost a member come at once. */
@@ -48,12 +48,12 @@ export class ClientPort {
   readonly #credentials: Credentials
   readonly #clock: Clock
   /** Null: nobody is asked for a certificate. */
-  readonly #visitors: Visitors | null
+  readonly #visitors: PeerCertificates | null
 
   constructor(credentials: Credentials, clock: Clock) {
     this.#credentials = credentials
     this.#clock = clock
-    this.#visitors = credentials.authorities === null ? null : new Visitors(credentials, clock, HANDSHAKE_MS)
+    this.#visitors = credentials.authorities === null ? null : new PeerCertificates(credentials, clock, HANDSHAKE_MS)
   }
 
   /** As node's, with TLS. */

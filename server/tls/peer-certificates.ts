@@ -51,7 +51,7 @@ const RECONNECT_AFTER_MS = 60_000
 /** Of so many connections a turn of the loop checks the authority. */
 const CHECKED_AT_ONCE = 100
 
-export class Visitors {
+export class PeerCertificates {
   readonly #credentials: Credentials
   readonly #clock: Clock
   readonly #handshakeMs: number

@@ -5,7 +5,7 @@ import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import { createClient } from '@leasehold/client'
 import t from 'tap'
-import { WrongOnes } from '#server/access/auth-failure-log.js'
+import { AuthFailureLog } from '#server/access/auth-failure-log.js'
 import { hashOf, newKey } from '#server/access/index.js'
 import { inProcess } from '../cli/support/process.js'
 import { RawSession } from '../support/raw-session.js'
@@ -192,7 +192,7 @@ t.test('planted secrets stand in no log, error, metric, history or backup', asyn
 
 t.test('a flood of wrong keys is counted in full, in few lines', async (t) => {
   const telemetry = new Remembered()
-  const wrong = new WrongOnes(realClock, telemetry)
+  const wrong = new AuthFailureLog(realClock, telemetry)
   for (let i = 0; i < 5_000; i++) wrong.count(`address ${i % 500}`, 'wrong')
   wrong.flush()
   const lines = telemetry.logs.map(({ fields }) => fields as { address: string; count: number })

@@ -6,7 +6,7 @@ import { decodeForward, decodeMessage } from '#server/log/messages.js'
 import { BULK, decodeBulk, encodeBulk } from '#server/log/snapshot/messages.js'
 import { answerOf, askOf } from '#server/peers/bootstrap/messages.js'
 import { FrameError, FrameReader } from '#server/peers/frames.js'
-import { decodeGreeting, GreetingError, greetingBytes, VERSIONS as versions } from '#server/peers/handshake.js'
+import { decodeGreeting, greetingBytes, HandshakeError, VERSIONS as versions } from '#server/peers/handshake.js'
 import { PEER_LIMITS } from '#server/peers/limits.js'
 import { decodeKeys, KEYS } from '#server/quota/keyed/messages.js'
 import { MESSAGE } from '#server/raft/types.js'
@@ -29,7 +29,7 @@ export const TARGETS: Targets = {
   greeting: {
     samples: greetings.map((greeting) => Buffer.from(JSON.stringify(greeting))),
     bytesMax: greetingBytesMax,
-    rejections: [GreetingError],
+    rejections: [HandshakeError],
     wrap: (input) => Buffer.concat([Buffer.from('LHG1'), u32(input.length), input]),
     decode: (input) => {
       const greeting = decodeGreeting(input.subarray(0, greetingBytes(input)!))

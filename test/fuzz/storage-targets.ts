@@ -9,9 +9,9 @@ import {
   MemoryDisk,
   openStore,
   restoreBackup,
-  StorageRefusal,
+  StorageError,
 } from '@leasehold/server/storage'
-import { Damage } from '#server/storage/errors.js'
+import { CorruptionError } from '#server/storage/errors.js'
 import { Writer } from '#server/storage/format/bytes.js'
 import { FIRST_LIVE, tablePrefix } from '#server/storage/format/key-layout.js'
 import { Chain } from '#server/storage/history/hash-chain.js'
@@ -65,7 +65,7 @@ const sealed = (headBytes: Uint8Array, rowBytes: Uint8Array): Buffer => {
 const beginning = { identity, wallMs: 10, machine: () => new Machine(), peerAddress: 'host-1:7421' }
 const restoring = {
   bytesMax: CHUNK_BYTES_MAX - 64,
-  rejections: [StorageRefusal],
+  rejections: [StorageError],
   decode: (input: Uint8Array) => restoreBackup(new MemoryDisk(), once(input), beginning),
 }
 const rowTargets = machine.tables.flatMap((table): [string, Target][] => {
@@ -77,7 +77,7 @@ const rowTargets = machine.tables.flatMap((table): [string, Target][] => {
   return [
     [
       `row of ${table.name}`,
-      { samples: [pack(table.encode(first[1]))], bytesMax: 65_536, rejections: [StorageRefusal], decode },
+      { samples: [pack(table.encode(first[1]))], bytesMax: 65_536, rejections: [StorageError], decode },
     ],
   ]
 })
@@ -89,7 +89,7 @@ export const TARGETS: Targets = {
   'audit event': {
     samples: [protocol.eventBytes(events[0]!)],
     bytesMax: 1_048_576,
-    rejections: [Damage],
+    rejections: [CorruptionError],
     decode: readSegment,
     wrap: (input) => {
       const [writer, previous] = [new Writer(256), '00'.repeat(32)]

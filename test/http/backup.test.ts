@@ -2,7 +2,7 @@ import { once } from 'node:events'
 import { connect } from 'node:net'
 import { Readable } from 'node:stream'
 import { createHttp } from '@leasehold/server/http'
-import { StorageRefusal } from '@leasehold/server/storage'
+import { StorageError } from '@leasehold/server/storage'
 import t from 'tap'
 import { Remembered, realClock, realRandom } from '../support/real.js'
 import { until } from '../support/until.js'
@@ -12,7 +12,7 @@ t.test('a backup that damage breaks off is cut off for who asked, told in the lo
   const telemetry = new Remembered()
   const pieces = async function* () {
     yield Buffer.from('LHBACKUP')
-    throw new StorageRefusal('DAMAGED', 'A segment of the audit fails its checksum.')
+    throw new StorageError('DAMAGED', 'A segment of the audit fails its checksum.')
   }
   const app = await createHttp({
     replica: new FakeReplica(),

@@ -1,7 +1,7 @@
 /** The gate in front of a member in miniature, in virtual time: what it lets through when more is asked than can be done, and for whom. */
 import { CRITICALITY, OP } from '@leasehold/protocol'
 import t from 'tap'
-import { Gate } from '#server/intake/limiter/concurrency-limiter.js'
+import { ConcurrencyLimiter } from '#server/intake/limiter/concurrency-limiter.js'
 import { GATE } from '#server/intake/limits.js'
 import { GateWorld, type WorldOptions } from './simulated-load.js'
 
@@ -78,7 +78,7 @@ t.test('it is itself again seconds after the load has gone', async (t) => {
 })
 
 t.test('a burst after a pause is let in, whatever the burst before came to', async (t) => {
-  const gate = new Gate()
+  const gate = new ConcurrencyLimiter()
   const party = gate.join('one')
   for (const atMs of [0, 5_000, 10_000]) {
     gate.wake(atMs)
@@ -173,7 +173,7 @@ t.test('of a sudden surge no more is let in than is served in time', async (t) =
 })
 
 t.test('renewals that pass a queue do not hide it', async (t) => {
-  const gate = new Gate()
+  const gate = new ConcurrencyLimiter()
   const party = gate.join('one')
   for (let i = 0; i < 900; i++) gate.begin(party, 4)
   for (let nowMs = 0; nowMs < 1_000; nowMs++) {
@@ -201,8 +201,8 @@ t.test('a disk that became slow during an overload does not keep the door shut a
 })
 
 /** A gate that takes so many, of which `inFlight` are on their way for others. */
-function fullGate(limit: number, inFlight: number): Gate {
-  const gate = new Gate()
+function fullGate(limit: number, inFlight: number): ConcurrencyLimiter {
+  const gate = new ConcurrencyLimiter()
   gate.limit = limit
   const others = Array.from({ length: 4 }, (_, i) => gate.join(`other-${i}`))
   for (let i = 0; i < inFlight; i++) gate.begin(others[i % 4]!, 4)
@@ -261,7 +261,7 @@ t.test('the largest client has all that he asks for again, once the member has r
 })
 
 t.test('what could not be answered in time is not begun', async (t) => {
-  const gate = new Gate()
+  const gate = new ConcurrencyLimiter()
   const party = gate.join('one')
   const judge = (remainingMs: number) => gate.judge(OP.acquire, 1, CRITICALITY.default, party, remainingMs)
   for (let i = 0; i < 100; i++) gate.begin(party, 4)
@@ -275,7 +275,7 @@ t.test('what could not be answered in time is not begun', async (t) => {
 })
 
 t.test('principals are forgotten with their last lane', async (t) => {
-  const gate = new Gate()
+  const gate = new ConcurrencyLimiter()
   const party = gate.join('one')
   t.equal(gate.join('one'), party)
   gate.part(party)

@@ -1,21 +1,27 @@
 /** What a greedy principal may have on its way follows what the others feel. */
 import t from 'tap'
-import { Leash } from '#server/intake/limiter/heavy-client-cap.js'
+import { HeavyClientCap } from '#server/intake/limiter/heavy-client-cap.js'
 import { GATE } from '#server/intake/limits.js'
 
-function after(leash: Leash, windows: number, quickestMs: number, meanMs: number, queued = false): Leash {
+function after(
+  leash: HeavyClientCap,
+  windows: number,
+  quickestMs: number,
+  meanMs: number,
+  queued = false,
+): HeavyClientCap {
   for (let i = 0; i < windows; i++) leash.follow(quickestMs, meanMs, 1_000, queued)
   return leash
 }
 
 t.test('it is short within a second where changes wait, and let out within seconds where they do not', async (t) => {
-  const leash = after(new Leash(), 10, 1, 40)
+  const leash = after(new HeavyClientCap(), 10, 1, 40)
   t.same([leash.length, leash.short], [GATE.leashMin, true])
   after(leash, 40, 1, 3)
   t.same([leash.length, leash.short], [GATE.inFlightMax, false])
 })
 
 t.test('a slow disk does not keep it short; a queue does', async (t) => {
-  t.equal(after(new Leash(), 50, 60, 90).length, GATE.inFlightMax)
-  t.equal(after(new Leash(), 50, 60, 90, true).length, GATE.leashMin)
+  t.equal(after(new HeavyClientCap(), 50, 60, 90).length, GATE.inFlightMax)
+  t.equal(after(new HeavyClientCap(), 50, 60, 90, true).length, GATE.leashMin)
 })

@@ -4,7 +4,7 @@
  * container. So the gate can be judged by what it brings about, in milliseconds of real time.
  */
 import { OP } from '@leasehold/protocol'
-import { Gate, type Party } from '#server/intake/limiter/concurrency-limiter.js'
+import { ConcurrencyLimiter, type Party } from '#server/intake/limiter/concurrency-limiter.js'
 import { SESSION_LIMITS } from '#server/session/limits.js'
 
 export interface Load {
@@ -64,7 +64,7 @@ export interface Outcome {
 }
 
 export class GateWorld {
-  readonly gate = new Gate(() => this.#idleMs)
+  readonly gate = new ConcurrencyLimiter(() => this.#idleMs)
   nowMs = 1
   changeMs: number
   flushMs: number

@@ -1,13 +1,13 @@
 /** When the news of a commit leaves: with the next entries, after a while, or at once where somebody elsewhere waits for it. */
 import { LOG_LIMITS, type ReplicaEntry } from '@leasehold/server/log'
 import t from 'tap'
-import { Notices } from '#server/log/commit-notifier.js'
+import { CommitNotifier } from '#server/log/commit-notifier.js'
 import { VirtualClock } from '../support/virtual-clock.js'
 
 function world() {
   const clock = new VirtualClock()
   const told = { due: 0 }
-  const notices = new Notices(clock, 'n1', () => told.due++)
+  const notices = new CommitNotifier(clock, 'n1', () => told.due++)
   return { clock, told, notices }
 }
 

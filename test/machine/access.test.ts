@@ -12,7 +12,7 @@ import {
 } from '@leasehold/protocol'
 import type { Machine } from '@leasehold/server/machine'
 import t from 'tap'
-import { Pass } from '#server/intake/auth-context.js'
+import { AuthContext } from '#server/intake/auth-context.js'
 import { demandCommand } from '#server/intake/permissions.js'
 import fc from '../support/fast-check.js'
 import { Disk } from './disk.js'
@@ -158,7 +158,8 @@ t.test('detaching a quota is refused by intake before format 4, and by the machi
       w.do(set('below', { ...spec, parent: 'above' }))
       for (const setup of [INIT, role('r', rules, ['tenant'])]) w.do(asked(setup))
       const command = { ...change, principal: 'tenant' }
-      const admit = () => demandCommand(new Pass({ state: w.machine }, 'tenant', { by: 'token' }), command, w.machine)
+      const admit = () =>
+        demandCommand(new AuthContext({ state: w.machine }, 'tenant', { by: 'token' }), command, w.machine)
       const message = /^tenant lacks quota set on above, which limits below/
       if (format < RIGHTS_FORMAT) {
         t.throws(admit, { code: 'FORBIDDEN', message })

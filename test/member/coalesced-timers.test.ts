@@ -1,5 +1,5 @@
 import t from 'tap'
-import { Rounds } from '#server/member/coalesced-timers.js'
+import { CoalescedTimers } from '#server/member/coalesced-timers.js'
 import { VirtualClock } from '../support/virtual-clock.js'
 
 function world() {
@@ -10,7 +10,7 @@ function world() {
       wakes++
       task()
     })
-  const rounds = new Rounds({ nowMs: () => clock.monotonicMs(), after })
+  const rounds = new CoalescedTimers({ nowMs: () => clock.monotonicMs(), after })
   const every = (periodMs: number, lateMs?: number) => {
     const at: number[] = []
     return { at, stop: rounds.every(periodMs, () => at.push(clock.monotonicMs()), lateMs) }

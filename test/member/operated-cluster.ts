@@ -7,8 +7,8 @@ import assert from 'node:assert/strict'
 import { type Configuration, memberOf, OK, type PeerId, ProtocolError, peerIdOf } from '@leasehold/protocol'
 import { areMajority, RaftLog } from '@leasehold/server/log'
 import { Machine } from '@leasehold/server/machine'
-import { Door } from '@leasehold/server/peers'
-import { type ClusterChange, executeChange, Shell } from '@leasehold/server/replica'
+import { PeerListener } from '@leasehold/server/peers'
+import { type ClusterChange, executeChange, ReplicaLifecycle } from '@leasehold/server/replica'
 import {
   backupBytes,
   MemoryDisk,
@@ -38,7 +38,7 @@ export interface Flags extends LifecycleSettings {
 
 interface Process {
   readonly clock: ProcessClock
-  serving: { readonly replica: Shell; readonly lifecycle: MemberLifecycle; readonly store: Store } | null
+  serving: { readonly replica: ReplicaLifecycle; readonly lifecycle: MemberLifecycle; readonly store: Store } | null
 }
 
 /** A machine, with one directory and at most one server. */
@@ -62,7 +62,7 @@ export class Host {
   get address(): string {
     return `${this.ip}:7421`
   }
-  get replica(): Shell | null {
+  get replica(): ReplicaLifecycle | null {
     return this.process?.serving?.replica ?? null
   }
 
@@ -114,7 +114,7 @@ export class Host {
     const peerListen = flags.alone === true ? undefined : this.address
     const peering = peeringOf({ name: memberId, listen: '', 'peer-listen': peerListen, cluster, insecure: true })
     const sockets = this.#world.network.socketsOf(this.ip)
-    const door = peering.listen && new Door({ listen: peering.listen, clock, telemetry, sockets })
+    const door = peering.listen && new PeerListener({ listen: peering.listen, clock, telemetry, sockets })
     await door?.open()
     const disk = this.disk.mount()
     const say = (why: string): void => {
@@ -130,7 +130,7 @@ export class Host {
     const log = new RaftLog({ ...shared, ...(await lifecycle.links(store, machine)) })
     const peerUrl = door === null ? '' : peering.advertised
     // The log is short, so that most new members need a snapshot.
-    const replica = new Shell({ ...shared, log, machine, memberId, peerUrl, tailEntries: 8 })
+    const replica = new ReplicaLifecycle({ ...shared, log, machine, memberId, peerUrl, tailEntries: 8 })
     await lifecycle.start(replica)
     process.serving = { replica, lifecycle, store }
     this.why = ''
@@ -373,7 +373,7 @@ export class OperatedCluster {
     for (const name of this.#granted.keys()) if (!kept.has(name)) this.#granted.delete(name)
   }
 
-  #acquire(replica: Shell, name: string): void {
+  #acquire(replica: ReplicaLifecycle, name: string): void {
     const command = acquire(name, `holder-${++this.#requests}`, { ttlMs: HOUR_MS })
     void this.#inbox.ask(replica, command).last.then((reply) => {
       if (reply.code !== OK) return

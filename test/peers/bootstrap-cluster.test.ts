@@ -1,4 +1,4 @@
-import { answerAsFormed, Door, type Facts, formCluster, TcpTransport, VERSIONS } from '@leasehold/server/peers'
+import { answerAsFormed, type Facts, formCluster, PeerListener, TcpTransport, VERSIONS } from '@leasehold/server/peers'
 import t, { type Test } from 'tap'
 import { Remembered, realClock, realRandom } from '../support/real.js'
 import { until } from '../support/until.js'
@@ -14,7 +14,7 @@ class Founder {
   written: Facts | null = null
   /** What a running process does before its directory is durable. */
   beforeWrite: () => Promise<void> = async () => {}
-  door: Door
+  door: PeerListener
   port = 0
   #stop = new AbortController()
 
@@ -50,8 +50,12 @@ class Founder {
     this.#stop = new AbortController()
     this.door = this.#newDoor()
   }
-  #newDoor(): Door {
-    return new Door({ listen: { host: '127.0.0.1', port: this.port }, clock: realClock, telemetry: this.telemetry })
+  #newDoor(): PeerListener {
+    return new PeerListener({
+      listen: { host: '127.0.0.1', port: this.port },
+      clock: realClock,
+      telemetry: this.telemetry,
+    })
   }
 }
 

@@ -1,7 +1,7 @@
 /** The door stands open to whoever knows its port. */
 import { connect, type Socket } from 'node:net'
 import { SeededRandom } from '@leasehold/client/testing'
-import { Door, PEER_LIMITS, type PeerLimits, TcpTransport } from '@leasehold/server/peers'
+import { PEER_LIMITS, type PeerLimits, PeerListener, TcpTransport } from '@leasehold/server/peers'
 import { CHANNEL } from '@leasehold/server/ports'
 import t, { type Test } from 'tap'
 import { Remembered, realClock, realRandom } from '../support/real.js'
@@ -14,13 +14,13 @@ const B = 'n2@d2'
 
 interface Served extends Member {
   readonly transport: TcpTransport
-  readonly door: Door
+  readonly door: PeerListener
   readonly telemetry: Remembered
 }
 
 async function serve(t: Test, self = A, over: Partial<PeerLimits> = {}): Promise<Served> {
   const telemetry = new Remembered()
-  const door = new Door({
+  const door = new PeerListener({
     listen: { host: '127.0.0.1', port: 0 },
     clock: realClock,
     telemetry,

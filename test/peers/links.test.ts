@@ -1,7 +1,14 @@
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import type { Socket } from 'node:net'
-import { Door, PEER_LIMITS, plainSockets, type Sockets, TcpTransport, type Versions } from '@leasehold/server/peers'
+import {
+  PEER_LIMITS,
+  PeerListener,
+  plainSockets,
+  type Sockets,
+  TcpTransport,
+  type Versions,
+} from '@leasehold/server/peers'
 import { CHANNEL, type Clock } from '@leasehold/server/ports'
 import t, { type Test } from 'tap'
 import { Remembered, realClock, realRandom } from '../support/real.js'
@@ -24,7 +31,7 @@ interface Setup {
 
 async function member(t: Test, peer: string, setup: Setup = {}): Promise<Member & { transport: TcpTransport }> {
   const { versions, sockets = plainSockets, clock = realClock, telemetry = new Remembered(), port = 0 } = setup
-  const door = new Door({ listen: { host: '127.0.0.1', port }, clock, telemetry, sockets })
+  const door = new PeerListener({ listen: { host: '127.0.0.1', port }, clock, telemetry, sockets })
   const options = { self: peer, clusterId: 'c', door, random: realRandom }
   const transport = new TcpTransport(versions === undefined ? options : { ...options, versions })
   const seen = new Recorder()
@@ -60,7 +67,9 @@ t.test(
   async (t) => {
     const gone = '127.0.0.1:1'
     const telemetry = new Remembered()
-    const doors = [A, B].map(() => new Door({ listen: { host: '127.0.0.1', port: 0 }, clock: realClock, telemetry }))
+    const doors = [A, B].map(
+      () => new PeerListener({ listen: { host: '127.0.0.1', port: 0 }, clock: realClock, telemetry }),
+    )
     await Promise.all(doors.map((door) => door.open()))
     const listed = new Map([A, B].map((peer, at) => [peer.slice(0, 2), `127.0.0.1:${doors[at]!.port}`]))
     const transports = [A, B].map(

@@ -8,18 +8,18 @@ import {
   answerOf,
   askOf,
   assertPeerLimits,
-  Complaints,
   commonVersion,
   decodeGreeting,
   encodeGreeting,
   FrameError,
   FrameReader,
   type Greeting,
-  GreetingError,
   greetingBytes,
+  HandshakeError,
   Outbox,
   PEER_LIMITS,
   putHead,
+  RateLimitedLog,
   REFUSED,
   Retries,
 } from '@leasehold/server/peers'
@@ -82,7 +82,7 @@ t.test('a greeting comes back as it was, whatever stands behind it', async (t) =
   )
   const hello = encodeGreeting({ kind: 'refused', code: 'VERSION', detail: 'x' })
   for (let end = 0; end < 8; end++) t.equal(greetingBytes(hello.subarray(0, end)), null)
-  t.throws(() => greetingBytes(Uint8Array.of(0x4c, 0x48, 0x48)), GreetingError)
+  t.throws(() => greetingBytes(Uint8Array.of(0x4c, 0x48, 0x48)), HandshakeError)
   t.throws(() => greetingBytes(Buffer.from('HTTP/1.1 400 Bad Request')), /but HTTP: members come in at --peer-listen/)
   t.throws(() => encodeGreeting({ kind: 'ask', ask: 'x'.repeat(70_000) }), RangeError)
 })
@@ -123,12 +123,12 @@ t.test('greetings, questions and answers of any shape are taken or refused, and 
   )
   holds(
     t,
-    fc.property(fc.uint8Array(), (bytes) => tame(() => decodeGreeting(framed(bytes)), GreetingError)),
+    fc.property(fc.uint8Array(), (bytes) => tame(() => decodeGreeting(framed(bytes)), HandshakeError)),
     1_000,
   )
   holds(
     t,
-    fc.property(fc.uint8Array(), (bytes) => tame(() => greetingBytes(bytes), GreetingError)),
+    fc.property(fc.uint8Array(), (bytes) => tame(() => greetingBytes(bytes), HandshakeError)),
     1_000,
   )
   const text = new TextEncoder()
@@ -137,7 +137,7 @@ t.test('greetings, questions and answers of any shape are taken or refused, and 
     fc.property(fc.oneof(near, fc.jsonValue()), (value) => {
       const bytes = framed(text.encode(JSON.stringify(value)))
       for (const read of [() => decodeGreeting(bytes), () => askOf(value), () => answerOf(value)])
-        tame(read, GreetingError)
+        tame(read, HandshakeError)
     }),
     2_000,
   )
@@ -301,7 +301,7 @@ t.test(
 t.test('a complaint is repeated after a while, and says how often it was not', async (t) => {
   const clock = new VirtualClock()
   const telemetry = new Remembered()
-  const complaints = new Complaints(clock, telemetry)
+  const complaints = new RateLimitedLog(clock, telemetry)
   for (let i = 0; i < 5; i++) complaints.say('refused', 'n1', { code: 'X' })
   complaints.say('refused', 'n2', { code: 'Y' })
   clock.advance(PEER_LIMITS.complaintEveryMs)

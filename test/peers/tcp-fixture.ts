@@ -3,9 +3,9 @@
 import { connect, createServer, type Server, type Socket } from 'node:net'
 import { memberOf, type PeerId } from '@leasehold/protocol'
 import {
-  Door,
   PEER_LIMITS,
   type PeerLimits,
+  PeerListener,
   plainSockets,
   type Sockets,
   TcpTransport,
@@ -101,11 +101,11 @@ export class TcpWorld implements PeersWorld {
     return this.limits.silenceMsMax
   }
 
-  door(peer = ''): Door {
+  door(peer = ''): PeerListener {
     const { limits } = this
     const shared = { clock: realClock, telemetry: this.#telemetry, limits }
     const sockets = this.#sockets?.(memberOf(peer)) ?? plainSockets
-    return new Door({ listen: { host: '127.0.0.1', port: 0 }, ...shared, sockets })
+    return new PeerListener({ listen: { host: '127.0.0.1', port: 0 }, ...shared, sockets })
   }
 
   async member(

@@ -1,5 +1,5 @@
 /** What the sketches promise, against exact counts: never too little, and too much by no more than is said. */
-import { mergeTalkers, Talkers } from '@leasehold/server/quota'
+import { mergeTalkers, SpaceSaving } from '@leasehold/server/quota'
 import t from 'tap'
 import { Counters } from '#server/quota/top-keys/counter-heap.js'
 import fc from '../support/fast-check.js'
@@ -40,7 +40,7 @@ const ABOUT = 1 + 1e-9
 t.test('whoever asks for much is counted, and by no more than a share of all too much', async () => {
   fc.assert(
     fc.property(takes, fc.integer({ min: 1, max: 12 }), (all, counters) => {
-      const talkers = new Talkers(counters, HALF_LIFE_MS, 0)
+      const talkers = new SpaceSaving(counters, HALF_LIFE_MS, 0)
       const exact = new Exact()
       let nowMs = 0
       for (const { key, weight, ms } of all) {
@@ -66,7 +66,7 @@ t.test('whoever asks for much is counted, and by no more than a share of all too
 })
 
 t.test('nobody is hidden by a flood of others, each of whom asks once', async (t) => {
-  const talkers = new Talkers(64, 30_000, 0)
+  const talkers = new SpaceSaving(64, 30_000, 0)
   const group = talkers.group('q')
   let nowMs = 0
   for (let n = 0; n < 200_000; n++) {
@@ -83,7 +83,7 @@ t.test('nobody is hidden by a flood of others, each of whom asks once', async (t
 })
 
 t.test('a summary cut short says so with its error, and several add up', async (t) => {
-  const members = [0, 1, 2].map(() => new Talkers(100, 30_000, 0))
+  const members = [0, 1, 2].map(() => new SpaceSaving(100, 30_000, 0))
   for (const [at, talkers] of members.entries()) {
     const group = talkers.group('q')
     for (let n = 1; n <= 20; n++) for (let times = 0; times < n; times++) talkers.add(group, `k${n}`, at + 1, 1_000)

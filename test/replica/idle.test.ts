@@ -2,7 +2,7 @@
 import { LIMITS } from '@leasehold/protocol'
 import { LOG_LIMITS } from '@leasehold/server/log'
 import t from 'tap'
-import { LeftOut } from '#server/log/skipped-tick.js'
+import { SkippedTick } from '#server/log/skipped-tick.js'
 import { Ticks } from '#server/replica/ticks.js'
 import fc from '../support/fast-check.js'
 import { VirtualClock } from '../support/virtual-clock.js'
@@ -36,7 +36,7 @@ t.test('whatever comes in finds as many ticks behind it as if none were left out
       const clock = new VirtualClock({ monotonicMs: 0 })
       let ticks = 0
       let rests = false
-      const leftOut = new LeftOut(clock, () => ticks++)
+      const leftOut = new SkippedTick(clock, () => ticks++)
       const timer = new Ticks(clock, () => {
         leftOut.makeUp()
         leftOut.next()

@@ -4,7 +4,7 @@ import { ERRORS, logIndex, OK } from '@leasehold/protocol'
 import { LOG_LIMITS } from '@leasehold/server/log'
 import { CHANNEL, silent } from '@leasehold/server/ports'
 import t, { type Test } from 'tap'
-import { Resigning, type ResigningHooks } from '#server/log/corruption-step-down.js'
+import { CorruptionStepDown, type ResigningHooks } from '#server/log/corruption-step-down.js'
 import { VirtualClock } from '../support/virtual-clock.js'
 import { Cluster, type Member } from './support/cluster.js'
 import { acquire, agree, release, tokenOf } from './support/commands.js'
@@ -172,7 +172,7 @@ function office(
   const configuration = { voters, outgoing, learners: ['n9@d'], addresses: {} }
   const progress = Object.entries(up).map(([peer, state]) => ({ peer, state, active: true }))
   const status = { id: 'n1@a', role: 'leader', leader: 'n1@a' as string | null, configuration, progress }
-  const resigning = new Resigning(
+  const resigning = new CorruptionStepDown(
     { clock, telemetry: silent },
     {
       status: () => status as unknown as Status,

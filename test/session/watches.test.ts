@@ -1,5 +1,5 @@
 import { chainedFromFields, ERRORS, OK, OP, ProtocolError } from '@leasehold/protocol'
-import { createIntake, Pass } from '@leasehold/server/intake'
+import { AuthContext, createIntake } from '@leasehold/server/intake'
 import { createSessions, type SessionLimits } from '@leasehold/server/session'
 import t, { type Test } from 'tap'
 import { FakeReplica } from '../http/support/fake-replica.js'
@@ -216,7 +216,7 @@ t.test('a reader that fails ends its own watch, and no other', async (t) => {
   sessions.feed.open(
     { prefix: '', cursor: null, pools: false },
     {
-      pass: new Pass(replica, 'reader'),
+      pass: new AuthContext(replica, 'reader'),
       congested: false,
       events: () => {
         seen++

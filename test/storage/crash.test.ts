@@ -1,5 +1,5 @@
 /** A crash at every step that touches the disk, and damage of every single row, on a disk in RAM. */
-import { type DiskStep, directoryState, formDirectory, MemoryDisk, StorageRefusal } from '@leasehold/server/storage'
+import { type DiskStep, directoryState, formDirectory, MemoryDisk, StorageError } from '@leasehold/server/storage'
 import t from 'tap'
 import { seeded } from './support/damage.js'
 import { entryOf, formed, IDENTITY, openOn } from './support/fixtures.js'
@@ -99,8 +99,8 @@ async function endured(disk: MemoryDisk, durable: Durable): Promise<{ verdict: s
       if (wrong !== null) return { verdict: 'wrong', wrong }
       verdicts.push('exact')
     } catch (error) {
-      const code = error instanceof StorageRefusal ? error.code : (error as { code?: string }).code
-      if (!(error instanceof StorageRefusal) && code !== 'AUDIT_CORRUPT') return { verdict: 'error', wrong: `${error}` }
+      const code = error instanceof StorageError ? error.code : (error as { code?: string }).code
+      if (!(error instanceof StorageError) && code !== 'AUDIT_CORRUPT') return { verdict: 'error', wrong: `${error}` }
       verdicts.push(code!)
     }
   }

@@ -4,7 +4,7 @@ import { closeSync, openSync, readdirSync, writeSync } from 'node:fs'
 import { join } from 'node:path'
 import { LevelDisk } from '@leasehold/server/leveldb'
 import type { Disk, Volume } from '@leasehold/server/ports'
-import { MemoryDisk, StorageRefusal } from '@leasehold/server/storage'
+import { MemoryDisk, StorageError } from '@leasehold/server/storage'
 import t from 'tap'
 
 const bytes = (text: string) => new Uint8Array(Buffer.from(text))
@@ -101,8 +101,8 @@ t.test(
     await volume.close()
     await t.rejects(async () => {
       while ((await chunks.next()).done !== true);
-    }, StorageRefusal)
-    await t.rejects(packed(volume, 10), StorageRefusal)
+    }, StorageError)
+    await t.rejects(packed(volume, 10), StorageError)
     await (await disk.openVolume({ create: false })).close()
   },
 )

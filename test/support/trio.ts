@@ -13,7 +13,7 @@ import { silent } from '@leasehold/server/ports'
 import { createReplica, type Replica } from '@leasehold/server/replica'
 import { createSessions, type Sessions, type Socket, type SocketHandle } from '@leasehold/server/session'
 import { formDirectory, MemoryDisk, openStore, type Store } from '@leasehold/server/storage'
-import { Guard } from '#server/access/index.js'
+import { Authenticator } from '#server/access/index.js'
 import { VirtualNetwork } from './virtual-network.js'
 
 const NAMES = ['n1', 'n2', 'n3'] as const
@@ -33,7 +33,7 @@ class Running implements Acceptor {
   readonly replica: Replica
   readonly intake: Intake
   readonly sessions: Sessions
-  readonly #guard: Guard
+  readonly #guard: Authenticator
 
   constructor(machine: TestMachine, state: Machine, store: Store, replica: Replica, random: SeededRandom) {
     this.machine = machine
@@ -42,7 +42,7 @@ class Running implements Acceptor {
     this.replica = replica
     const shared = { replica, clock: machine, telemetry: silent }
     this.intake = createIntake({ ...shared, random })
-    this.#guard = new Guard(shared)
+    this.#guard = new Authenticator(shared)
     const info = {
       get leaderUrl() {
         return replica.state.members.find(({ id }) => id === replica.status.leader)?.url ?? null

@@ -4,7 +4,7 @@ import { once } from 'node:events'
 import { writeFileSync } from 'node:fs'
 import type { AddressInfo } from 'node:net'
 import { type ConnectionOptions, connect, createServer, type SecureContext, type TlsOptions } from 'node:tls'
-import { Trust } from '@leasehold/client/internals'
+import { TlsContext } from '@leasehold/client/internals'
 import { pemText } from '@leasehold/protocol'
 import { Credentials } from '@leasehold/server/tls'
 import t from 'tap'
@@ -55,7 +55,7 @@ const CONSUMERS: Readonly<Record<string, Consumer>> = {
   },
   async library() {
     let nowMs = 0
-    const trust = new Trust(
+    const trust = new TlsContext(
       paths,
       () => {},
       () => (nowMs += HOUR_MS),

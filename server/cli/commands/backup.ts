@@ -45,11 +45,11 @@ export const backup = command({
 /** A proxy can end a response cleanly although the server broke it off, so only the content proves that it is complete. */
 async function* verified(pieces: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
   const { verifiedBackup } = await import('../../storage/restore/backup.js')
-  const { StorageRefusal } = await import('../../storage/errors.js')
+  const { StorageError } = await import('../../storage/errors.js')
   try {
     yield* verifiedBackup(pieces)
   } catch (error) {
-    if (!(error instanceof StorageRefusal)) throw error
+    if (!(error instanceof StorageError)) throw error
     throw new CliError(EXIT.unavailable, `the backup did not arrive intact; try again. ${error.message}`)
   }
 }
@@ -144,7 +144,7 @@ export const restore = command({
       await access(path).catch((error: Error) => {
         throw new CliError(EXIT.refused, `${path}: ${error.message}`)
       })
-    const { restoreBackup, StorageRefusal } = await import('../../storage/index.js')
+    const { restoreBackup, StorageError } = await import('../../storage/index.js')
     const { LevelDisk } = await import('../../leveldb/disk.js')
     const { Machine } = await import('../../machine/index.js')
     const identity = newIdentity(settings.name)
@@ -169,10 +169,10 @@ export const restore = command({
       }
       return EXIT.done
     } catch (error) {
-      if (error instanceof StorageRefusal && error.code === 'BAD_COPY') {
+      if (error instanceof StorageError && error.code === 'BAD_COPY') {
         throw new CliError(EXIT.refused, `${path}: ${error.message}`)
       }
-      if (error instanceof StorageRefusal) throw new CliError(EXIT.refused, `${settings.data}: ${error.message}`)
+      if (error instanceof StorageError) throw new CliError(EXIT.refused, `${settings.data}: ${error.message}`)
       throw error
     }
   },

@@ -39,7 +39,7 @@ export const recoverQuorum = command({
       ...(settings['accept-loss'] ? [] : ['--accept-loss: is missing; what the others alone knew is given up']),
     ]
     if (into === undefined || missing.length > 0) throw new UsageError(missing)
-    const { recoverLostQuorum, StorageRefusal } = await import('../../storage/index.js')
+    const { recoverLostQuorum, StorageError } = await import('../../storage/index.js')
     const { LevelDisk } = await import('../../leveldb/disk.js')
     const { Machine } = await import('../../machine/index.js')
     const identity = newIdentity(name)
@@ -58,7 +58,7 @@ export const recoverQuorum = command({
       }
       return EXIT.done
     } catch (error) {
-      if (error instanceof StorageRefusal) throw new CliError(EXIT.refused, `${data} into ${into}: ${error.message}`)
+      if (error instanceof StorageError) throw new CliError(EXIT.refused, `${data} into ${into}: ${error.message}`)
       throw error
     }
   },

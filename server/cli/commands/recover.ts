@@ -31,12 +31,12 @@ export const recover = command({
     if (!settings['accept-loss']) {
       throw new CliError(EXIT.usage, 'say --accept-loss: this gives up whatever the damaged files no longer tell')
     }
-    const { StorageRefusal } = await import('../../storage/index.js')
+    const { StorageError } = await import('../../storage/index.js')
     try {
       print(await recovery(settings.data, settings.name, foundingAddress(settings)), settings.json, io)
       return EXIT.done
     } catch (error) {
-      if (error instanceof StorageRefusal) throw new CliError(EXIT.refused, `${settings.data}: ${error.message}`)
+      if (error instanceof StorageError) throw new CliError(EXIT.refused, `${settings.data}: ${error.message}`)
       throw error
     }
   },

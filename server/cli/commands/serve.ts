@@ -189,7 +189,7 @@ async function start(
   fatal: (error: unknown) => never,
 ) {
   const { startServer, ListenError } = await import('../../member/server.js')
-  const { StorageRefusal } = await import('../../storage/index.js')
+  const { StorageError } = await import('../../storage/index.js')
   const { TlsFault } = await import('../../tls/index.js')
   try {
     return await startServer({
@@ -215,7 +215,7 @@ async function start(
   } catch (error) {
     if (error instanceof PeeringError) throw new CliError(EXIT.refused, about(wish.data, error.message))
     if (error instanceof ListenError || error instanceof TlsFault) throw new CliError(EXIT.refused, error.message)
-    if (error instanceof StorageRefusal) throw new CliError(EXIT.refused, about(wish.data, error.message))
+    if (error instanceof StorageError) throw new CliError(EXIT.refused, about(wish.data, error.message))
     throw error
   }
 }

@@ -1,5 +1,5 @@
 /** The flags of `serve` that say who may come in, beside those of TLS. */
-import type { EntranceWish } from '../../member/auth-config.js'
+import type { AuthOptions } from '../../member/auth-config.js'
 import { fileFlag } from './tls.js'
 
 const text = (value: string, env: string, help: string) => ({ type: 'string', value, env, help }) as const
@@ -32,7 +32,7 @@ const hostsOf = (wish: AccessWish): string[] =>
   wish['allowed-hosts']?.split(',').map((host) => host.trim().toLowerCase()) ?? []
 
 /** What accessFaults has nothing against. */
-export function accessOf(wish: AccessWish): Pick<EntranceWish, 'allowedHosts' | 'issuer' | 'keyFile'> {
+export function accessOf(wish: AccessWish): Pick<AuthOptions, 'allowedHosts' | 'issuer' | 'keyFile'> {
   const [keysPath, issuer, audience] = JWT.map((name) => wish[name])
   const kind = wish['access-rescue-file'] === undefined ? 'init' : 'rescue'
   const path = wish[`access-${kind}-file`]

@@ -37,7 +37,7 @@ export interface Stranger {
 }
 
 /** Variables that begin like ours, and that nothing reads. */
-export function strangers(env: Env, ours: Iterable<string>): readonly Stranger[] {
+export function unknownVariables(env: Env, ours: Iterable<string>): readonly Stranger[] {
   const known = new Set([...ours, ...TOLD])
   const names = Object.keys(env).filter((name) => name.startsWith(PREFIX) && !known.has(name))
   const bare = (name: string) => name.slice(PREFIX.length)

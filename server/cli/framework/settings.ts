@@ -8,7 +8,7 @@ import { parseArgs } from 'node:util'
 import type { envSchema as EnvSchema } from 'env-schema'
 import { type Command, type Flag, type Flags, type Setting, UsageError } from './command.js'
 import { readConfigFile } from './config-file.js'
-import { type Env, strangers } from './environment.js'
+import { type Env, unknownVariables } from './environment.js'
 import { FLAGS_ELSEWHERE } from './foreign-aliases.js'
 import { meant, nearest } from './suggest.js'
 import { type FormatName, fault, TEXT_FORMATS } from './value-parsers.js'
@@ -178,7 +178,7 @@ function judgeStrangers(
   warnings: string[],
 ): void {
   const own = Object.values(command.flags).flatMap((flag) => flag.env ?? [])
-  for (const { name, meant: near } of strangers(env, [...own, ...variables])) {
+  for (const { name, meant: near } of unknownVariables(env, [...own, ...variables])) {
     const told = `${name}: there is no such environment variable${meant(near)}`
     if (command.configurable && near.length > 0) problems.push(told)
     else if (command.configurable || near.length > 0)

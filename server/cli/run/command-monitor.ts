@@ -6,12 +6,12 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Client, Lease } from '@leasehold/client'
 import type { Io } from '../framework/command.js'
-import type { Witness } from './group-signal-probe.js'
-import type { Family } from './process-tree.js'
+import type { GroupSignalProbe } from './group-signal-probe.js'
+import type { ProcessTree } from './process-tree.js'
 import type { Process } from './processes.js'
 import { type Ear, Relay } from './signal-relay.js'
 import { type Stage, Supervisor } from './supervise.js'
-import type { Guardian } from './watchdog.js'
+import type { Watchdog } from './watchdog.js'
 
 /** So long may what the command left behind go on, before it is killed and the lease released. */
 const LEFTOVERS_MS = 2_000
@@ -25,15 +25,15 @@ export const GIVEN_AWAY: ReadonlySet<string | null> = new Set(['released', 'tran
 export interface VigilOptions {
   readonly client: Client
   readonly lease: Lease
-  readonly family: Family
-  readonly guardian: Guardian
+  readonly family: ProcessTree
+  readonly guardian: Watchdog
   readonly ear: Ear
-  readonly witness: Witness
+  readonly witness: GroupSignalProbe
   readonly nohup: boolean
   readonly io: Io
 }
 
-export class Vigil {
+export class CommandMonitor {
   readonly #options: VigilOptions
   readonly #supervisor: Supervisor
   readonly #relay: Relay

@@ -17,7 +17,7 @@ const SILENT_MS = 100
 
 type Cat = ChildProcessByStdio<Writable, Readable, null>
 
-export class Witness {
+export class GroupSignalProbe {
   #cat: Cat = this.#begin()
   #questions = 0
   #closed = false

@@ -17,11 +17,11 @@ import { readCredential } from '../api/credential.js'
 import { type TlsFiles, tlsEnvironment } from '../api/tls.js'
 import { CliError, EXIT, type Io } from '../framework/command.js'
 import { readUrls } from '../framework/value-parsers.js'
-import { GIVEN_AWAY, Vigil } from './command-monitor.js'
+import { CommandMonitor, GIVEN_AWAY } from './command-monitor.js'
 import { inherited, startedByNohup } from './descriptors.js'
-import { Witness } from './group-signal-probe.js'
+import { GroupSignalProbe } from './group-signal-probe.js'
 import { keepFor } from './keep-lease.js'
-import { Family } from './process-tree.js'
+import { ProcessTree } from './process-tree.js'
 import { processOf } from './processes.js'
 import { Ear, ENDING } from './signal-relay.js'
 import {
@@ -34,7 +34,7 @@ import {
   StartError,
   startCommand,
 } from './start-command.js'
-import { Guardian } from './watchdog.js'
+import { Watchdog } from './watchdog.js'
 
 /** From sysexits.h EX_TEMPFAIL, the next one, and EX_NOPERM. */
 const EXIT_RUN = { notAcquired: 75, lost: 76, notAllowed: 77 } as const
@@ -65,7 +65,7 @@ export interface Plan {
 interface Hands {
   readonly client: Client
   readonly ear: Ear
-  readonly witness: Witness
+  readonly witness: GroupSignalProbe
   readonly nohup: boolean
   readonly stdio: ReturnType<typeof inherited>
 }
@@ -102,7 +102,7 @@ export async function hold(plan: Plan): Promise<number> {
   const nohup = startedByNohup(plan.io.env)
   const client = clientOf(plan)
   const ear = new Ear()
-  const witness = new Witness()
+  const witness = new GroupSignalProbe()
   let ending: Ending
   try {
     checkCommand(plan.command[0] ?? '', plan.io.env)
@@ -164,7 +164,7 @@ async function around(lease: Lease, plan: Plan, hands: Hands): Promise<Ending> {
   const { group = 0, session = 0, started = 0 } = processOf(process.pid) ?? {}
   const kin = { mark, group, session, started }
   // First of all: from its first moment on, the command is not alone.
-  const guardian = new Guardian({
+  const guardian = new Watchdog({
     ...kin,
     pid: 0,
     name,
@@ -181,7 +181,13 @@ async function around(lease: Lease, plan: Plan, hands: Hands): Promise<Ending> {
     })
     const ending = ended(child)
     guardian.guards(child.pid!)
-    const vigil = new Vigil({ ...hands, lease, family: new Family({ ...kin, pid: child.pid! }), guardian, io })
+    const vigil = new CommandMonitor({
+      ...hands,
+      lease,
+      family: new ProcessTree({ ...kin, pid: child.pid! }),
+      guardian,
+      io,
+    })
     const held = await vigil.until(ending)
     vigil.close()
     if (neverRan(await ending)) {

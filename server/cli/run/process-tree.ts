@@ -20,7 +20,7 @@ export interface Kin {
   readonly session: number
 }
 
-export class Family {
+export class ProcessTree {
   readonly #kin: Kin
   readonly #list: () => Process[]
   readonly #send: (pid: number, signal: NodeJS.Signals) => void

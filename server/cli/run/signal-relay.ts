@@ -5,8 +5,8 @@
 
 import { setTimeout as sleep } from 'node:timers/promises'
 import { isatty } from 'node:tty'
-import type { Witness } from './group-signal-probe.js'
-import type { Family } from './process-tree.js'
+import type { GroupSignalProbe } from './group-signal-probe.js'
+import type { ProcessTree } from './process-tree.js'
 import { processOf, treats } from './processes.js'
 
 /** Not STOP and KILL, which nobody can pass on. */
@@ -34,8 +34,8 @@ export class Ear {
 }
 
 export interface RelayOptions {
-  readonly family: Family
-  readonly witness: Witness
+  readonly family: ProcessTree
+  readonly witness: GroupSignalProbe
   /** Started by nohup: hang-ups are none of its business. */
   readonly nohup: boolean
   /** This process stood still. False: the command may not go on. */

@@ -4,7 +4,7 @@
  */
 import { createInterface } from 'node:readline'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { Family } from './process-tree.js'
+import { ProcessTree } from './process-tree.js'
 import { SHARES } from './supervise.js'
 import { type Charge, steadyMs } from './watchdog.js'
 
@@ -42,7 +42,7 @@ lines.on('close', () => {
 })
 
 function kill(charge: Charge): void {
-  new Family(charge).kill()
+  new ProcessTree(charge).kill()
 }
 
 async function ask(charge: Charge): Promise<void> {
@@ -54,7 +54,7 @@ async function ask(charge: Charge): Promise<void> {
 
 async function orphaned(charge: Charge): Promise<void> {
   const { name, token, url, endMs } = charge
-  const family = new Family(charge)
+  const family = new ProcessTree(charge)
   // One that was being started just then is marked by now.
   await sleep(LOOK_MS)
   const untilMs = Math.min(endMs, steadyMs() + TIDY_MS)

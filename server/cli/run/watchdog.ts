@@ -20,7 +20,7 @@ export interface Charge extends Kin {
   readonly endMs: number
 }
 
-export class Guardian {
+export class Watchdog {
   readonly #child: ChildProcess
 
   constructor(charge: Omit<Charge, 'endMs'>) {

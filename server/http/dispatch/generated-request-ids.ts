@@ -17,7 +17,7 @@ const AGAIN_MAX = 256
 /** A request that is older is STALE wherever it turns up. */
 const FORGET_MS = LIMITS.retentionMs + 60_000
 
-export class OwnRequests {
+export class GeneratedRequestIds {
   readonly #intake: Intake
   readonly #deadlineMs: number
   readonly #scope: string
@@ -92,12 +92,12 @@ export class OwnRequests {
 }
 
 class Cancel implements Outlet {
-  readonly #all: OwnRequests
+  readonly #all: GeneratedRequestIds
   readonly principal: string
   readonly key: number | string
   readonly forgetMs: number
 
-  constructor(all: OwnRequests, principal: string, key: number | string, forgetMs: number) {
+  constructor(all: GeneratedRequestIds, principal: string, key: number | string, forgetMs: number) {
     this.#all = all
     this.principal = principal
     this.key = key

@@ -13,11 +13,11 @@ import {
   type TakeRequest,
   type WaiterId,
 } from '@leasehold/protocol'
-import type { Header, Intake, Lane, Outlet, Pass } from '../../intake/index.js'
+import type { AuthContext, Header, Intake, Outlet, RequestDispatcher } from '../../intake/index.js'
 import type { Random } from '../../ports/index.js'
 import type { HttpLimits } from '../limits.js'
-import { NO_TERMS, type Terms } from '../request/load-shedding-headers.js'
-import { OwnRequests } from './generated-request-ids.js'
+import { type LoadSheddingHeaders, NO_TERMS } from '../request/load-shedding-headers.js'
+import { GeneratedRequestIds } from './generated-request-ids.js'
 
 export interface Answer {
   readonly code: number
@@ -27,9 +27,9 @@ export interface Answer {
 }
 
 export interface Asker {
-  readonly pass: Pass
+  readonly pass: AuthContext
   readonly bytes: number
-  readonly terms: Terms
+  readonly terms: LoadSheddingHeaders
   /** Calls back when the connection is gone. Returns how to stop listening. */
   onGone(listener: () => void): () => void
 }
@@ -50,18 +50,18 @@ interface Changing {
 
 type Asked = ClientCommand | Take | Changing
 
-export class Waiting {
+export class PendingRequests {
   readonly #intake: Intake
   readonly #limits: HttpLimits
   readonly #open = new Set<Pending>()
   readonly #queued = new Map<WaiterId, Pending[]>()
-  readonly #own: OwnRequests
+  readonly #own: GeneratedRequestIds
   readonly #stop: () => void
 
   constructor(intake: Intake, random: Random, limits: HttpLimits) {
     this.#intake = intake
     this.#limits = limits
-    this.#own = new OwnRequests(intake, random, limits.deadlineMs)
+    this.#own = new GeneratedRequestIds(intake, random, limits.deadlineMs)
     this.#stop = intake.clock.every(1_000, () => this.#tick())
   }
 
@@ -168,14 +168,14 @@ export class Waiting {
 }
 
 class Pending implements Outlet {
-  readonly #all: Waiting
+  readonly #all: PendingRequests
   readonly #intake: Intake
   readonly #asked: Asked
   /** Where its name was made; null where its client made it, or it has none. */
-  readonly #own: OwnRequests | null
+  readonly #own: GeneratedRequestIds | null
   readonly #resolve: (answer: Answer | null) => void
-  #lane: Lane | null = null
-  #pass: Pass | null = null
+  #lane: RequestDispatcher | null = null
+  #pass: AuthContext | null = null
   #waiter: WaiterId | null = null
   #done = false
   #header: Header = { id: 0, bodyBytes: 0, ...NO_TERMS, remainingMs: 0 }
@@ -184,10 +184,10 @@ class Pending implements Outlet {
   dueMs = Number.POSITIVE_INFINITY
 
   constructor(
-    all: Waiting,
+    all: PendingRequests,
     intake: Intake,
     asked: Asked,
-    own: OwnRequests | null,
+    own: GeneratedRequestIds | null,
     resolve: (answer: Answer | null) => void,
   ) {
     this.#all = all
@@ -300,7 +300,7 @@ class Pending implements Outlet {
   }
 
   /** Without an outcome it is given up: nobody else can name it, so nobody can come back for it. */
-  #endOwn(own: OwnRequests, answer: Answer | null): void {
+  #endOwn(own: GeneratedRequestIds, answer: Answer | null): void {
     const { principal, request } = this.#asked as Acquire
     if (answer === null || !isOutcome(answer)) own.giveUp(principal, request!.key)
     else own.answered(principal, request!.key)

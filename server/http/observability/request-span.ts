@@ -4,10 +4,10 @@
  */
 import { CLASS, checkName, classOf, ERRORS, type ErrorCode, OK, type Op, ProtocolError } from '@leasehold/protocol'
 import type { FastifyReply, FastifyRequest } from 'fastify'
-import { CAUSES, DETAILS, opName, outcomeOf, type Pass, reasonOf } from '../../intake/index.js'
+import { type AuthContext, CAUSES, DETAILS, opName, outcomeOf, reasonOf } from '../../intake/index.js'
 import type { Context } from '../context.js'
 import { acceptedMedium, type Medium, sendBody } from '../request/content-negotiation.js'
-import { NO_TERMS, type Terms, termsOf } from '../request/load-shedding-headers.js'
+import { type LoadSheddingHeaders, NO_TERMS, termsOf } from '../request/load-shedding-headers.js'
 import { problem } from '../request/problem.js'
 import { type Trace, traceOf, traceparentOf } from './traceparent.js'
 
@@ -16,7 +16,7 @@ export type RouteOp = Op | 'cluster' | 'access'
 
 declare module 'fastify' {
   interface FastifyRequest {
-    unit: Unit
+    unit: RequestSpan
   }
   interface FastifyContextConfig {
     /** What the route does; routes without one are not units of work (health, metrics, documents). */
@@ -26,14 +26,14 @@ declare module 'fastify' {
   }
 }
 
-export class Unit {
+export class RequestSpan {
   op: RouteOp | null = null
   principal = ''
   trace: Trace | null = null
   medium: Medium = 'json'
   /** A health probe whose `Host` is not an allowed name: it may come from a web page. */
   foreignHost = false
-  terms: Terms = NO_TERMS
+  terms: LoadSheddingHeaders = NO_TERMS
   readonly startMs: number
   /** Requests that were in flight when it came, and how long changes had to wait for others then. */
   readonly depth: number
@@ -50,7 +50,7 @@ export class Unit {
   told = false
   code: number = OK
   fields: readonly unknown[] = []
-  #pass: Pass | null = null
+  #pass: AuthContext | null = null
 
   constructor(startMs: number, depth: number, queueMs: number) {
     this.startMs = startMs
@@ -59,13 +59,13 @@ export class Unit {
   }
 
   /** It is known who asks. */
-  admit(pass: Pass): void {
+  admit(pass: AuthContext): void {
     this.#pass = pass
     this.principal = pass.principal
   }
 
   /** Throws on a route that is answered to anybody. */
-  get pass(): Pass {
+  get pass(): AuthContext {
     if (this.#pass === null) throw new Error('nobody was admitted')
     return this.#pass
   }
@@ -161,7 +161,7 @@ export function closeUnit(context: Context, request: FastifyRequest, status: num
   })
 }
 
-function stages(unit: Unit, total: number): Record<string, number> & { total: number } {
+function stages(unit: RequestSpan, total: number): Record<string, number> & { total: number } {
   const ms: Record<string, number> & { total: number } = { total: rounded(total) }
   if (unit.readMs > 0) ms.read = rounded(unit.readMs - unit.startMs)
   if (unit.readMs > 0 && unit.answeredMs > 0) ms.answer = rounded(unit.answeredMs - unit.readMs)

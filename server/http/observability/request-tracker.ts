@@ -7,7 +7,7 @@ import type { FastifyRequest } from 'fastify'
 import type { Context } from '../context.js'
 import { closeUnit } from './request-span.js'
 
-export class Ledger {
+export class RequestTracker {
   readonly #context: Context
   /** Requests without an answer, by connection: there may be several, one behind the other. */
   readonly #open = new WeakMap<Socket, Set<FastifyRequest>>()

@@ -5,7 +5,7 @@
 import { checkCredential, type Op, ProtocolError, type Verb } from '@leasehold/protocol'
 import type { FastifyRequest } from 'fastify'
 import type { Caller } from '../../access/index.js'
-import { demandOp, Pass } from '../../intake/index.js'
+import { AuthContext, demandOp } from '../../intake/index.js'
 import type { App } from '../app.js'
 import type { Context } from '../context.js'
 
@@ -38,7 +38,9 @@ export function admitByRoute(app: App, context: Context): void {
     if (needsNewHandshake(context, request)) reply.header('connection', 'close')
     const found = identify(context, request)
     const pending =
-      found instanceof Pass ? enter(context, request, found) : found.then((pass) => enter(context, request, pass))
+      found instanceof AuthContext
+        ? enter(context, request, found)
+        : found.then((pass) => enter(context, request, pass))
     if (pending === null) done()
     else pending.then(() => done(), done)
   })
@@ -56,11 +58,11 @@ function needsNewHandshake({ port, replica, clock }: Context, { raw, headers }: 
   return clock.wallMs() >= visitor.reconnectMs
 }
 
-function identify(context: Context, request: FastifyRequest): Pass | Promise<Pass> {
+function identify(context: Context, request: FastifyRequest): AuthContext | Promise<AuthContext> {
   const { guard, replica } = context
   const { principal } = request.unit
   if (request.routeOptions.config.opens === true && guard.awaitsOperator && isLocal(request))
-    return new Pass(replica, principal)
+    return new AuthContext(replica, principal)
   const caller = callerOf(context, request)
   // Until he has shown who he is, no log calls him by the name that he claims.
   if (replica.state.access.on) request.unit.principal = caller.address
@@ -68,7 +70,7 @@ function identify(context: Context, request: FastifyRequest): Pass | Promise<Pas
 }
 
 /** Null where he may go on at once. A role that he lacks may have been given at another member a moment ago. */
-function enter({ replica }: Context, request: FastifyRequest, pass: Pass): Promise<void> | null {
+function enter({ replica }: Context, request: FastifyRequest, pass: AuthContext): Promise<void> | null {
   request.unit.admit(pass)
   try {
     demandRoute(request)

@@ -6,17 +6,17 @@
 import type { IncomingHttpHeaders } from 'node:http'
 import { CRITICALITY, type Criticality, type CriticalityName, LIMITS, ProtocolError } from '@leasehold/protocol'
 
-export interface Terms {
+export interface LoadSheddingHeaders {
   /** Null where the caller does not say. */
   readonly remainingMs: number | null
   readonly attempt: number
   readonly criticality: Criticality
 }
 
-export const NO_TERMS: Terms = { remainingMs: null, attempt: 1, criticality: CRITICALITY.default }
+export const NO_TERMS: LoadSheddingHeaders = { remainingMs: null, attempt: 1, criticality: CRITICALITY.default }
 
 /** Throws ProtocolError INVALID_ARGUMENT. */
-export function termsOf(headers: IncomingHttpHeaders): Terms {
+export function termsOf(headers: IncomingHttpHeaders): LoadSheddingHeaders {
   const remaining = headers['leasehold-remaining-ms']
   const attempt = headers['leasehold-attempt']
   const criticality = headers['leasehold-criticality']

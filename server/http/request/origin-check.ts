@@ -21,7 +21,7 @@ export const ON_LOOPBACK: PageRules = { allowed: [], own: [], hosts: true, origi
 const ADDRESS = /^(\d{1,3}(\.\d{1,3}){3}|\[[0-9a-f:.]+\]|localhost)$/
 
 /** `guarded`: access is on. Throws ProtocolError FORBIDDEN. */
-export function checkPage(request: FastifyRequest, rules: PageRules, guarded: boolean): void {
+export function checkOrigin(request: FastifyRequest, rules: PageRules, guarded: boolean): void {
   const { headers, ws } = request
   const { origin, host = 'localhost' } = headers
   if (rules.hosts && !guarded) {

@@ -12,7 +12,7 @@ import {
   ProtocolError,
 } from '@leasehold/protocol'
 import type { FastifyReply, FastifyRequest } from 'fastify'
-import { caughtUp, type Pass } from '../../intake/index.js'
+import { type AuthContext, caughtUp } from '../../intake/index.js'
 import type { Watch, WatchSink } from '../../session/index.js'
 import type { App } from '../app.js'
 import type { Context } from '../context.js'
@@ -129,7 +129,7 @@ class Stream implements WatchSink {
     raw.on('error', () => this.#end())
   }
 
-  get pass(): Pass {
+  get pass(): AuthContext {
     return this.#request.unit.pass
   }
 

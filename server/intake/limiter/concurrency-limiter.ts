@@ -15,9 +15,9 @@
  */
 import { CLASS, CRITICALITY, type Criticality, classOf, isChange, type Op, type WorkClass } from '@leasehold/protocol'
 import { GATE } from '../limits.js'
-import { Leash } from './heavy-client-cap.js'
-import { Leisure } from './idle-ratio.js'
-import { type Asker, Demand } from './request-rates.js'
+import { HeavyClientCap } from './heavy-client-cap.js'
+import { IdleRatio } from './idle-ratio.js'
+import { type Asker, RequestRates } from './request-rates.js'
 
 /** Why a request is turned away by its header. */
 export type Cause =
@@ -45,7 +45,7 @@ const NOBODY: Party = { principal: '', lanes: 0, inFlight: 0, asked: 0, period: 
  *   closing       the limit falls to what is finished soon. One comes through in time: open, or pressed where many are refused
  *   pressed       the limit gives way before there is a queue, and grows only while it is used. Few are refused for some seconds, or there is time to spare: open
  */
-export class Gate {
+export class ConcurrencyLimiter {
   /** Changes that may be on their way at a time. */
   limit: number = GATE.inFlightMax
   /** Changes that are on their way, waiting ones not counted. */
@@ -57,9 +57,9 @@ export class Gate {
   /** Those that have something on its way. */
   #busyParties = 0
   readonly #ofClass = new Int32Array(CLASS.audit + 1)
-  readonly #demand = new Demand()
-  readonly #leash = new Leash()
-  readonly #leisure: Leisure
+  readonly #demand = new RequestRates()
+  readonly #leash = new HeavyClientCap()
+  readonly #leisure: IdleRatio
 
   // of this window
   #sinceMs = 0
@@ -96,7 +96,7 @@ export class Gate {
 
   /** `idleMs`: as the clock has it. */
   constructor(idleMs: () => number = () => 0) {
-    this.#leisure = new Leisure(idleMs)
+    this.#leisure = new IdleRatio(idleMs)
   }
 
   /** How many principals are here. */

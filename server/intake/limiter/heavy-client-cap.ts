@@ -4,7 +4,7 @@
  */
 import { GATE } from '../limits.js'
 
-export class Leash {
+export class HeavyClientCap {
   length: number = GATE.inFlightMax
   /** What the quickest change takes that has no greedy one in front of it. */
   #aloneMs = 0

@@ -4,7 +4,7 @@
  */
 import { GATE } from '../limits.js'
 
-export class Leisure {
+export class IdleRatio {
   readonly #idleMs: () => number
   #lookedMs = 0
   #idleBeforeMs = 0

@@ -11,7 +11,7 @@ export interface Asker {
   period: number
 }
 
-export class Demand {
+export class RequestRates {
   #period = 0
   /** Of the one who asks for most, and of all. */
   #most = 0

@@ -32,7 +32,7 @@ interface Stream {
   work: Promise<void>
 }
 
-export class Receiving {
+export class SnapshotReceiver {
   readonly #options: ReceivingOptions
   #stream: Stream | null = null
 

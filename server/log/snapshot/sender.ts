@@ -39,7 +39,7 @@ interface Stream {
   wake: () => void
 }
 
-export class Sending {
+export class SnapshotSender {
   readonly #options: SendingOptions
   readonly #streams = new Map<PeerId, Stream>()
   #lastId = 0

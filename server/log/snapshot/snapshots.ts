@@ -8,8 +8,8 @@ import type { IncomingSnapshot, Recovered, SnapshotHead, Store } from '../../sto
 import type { Links } from '../links.js'
 import type { LogFollower } from '../log.js'
 import { BULK, decodeBulk } from './messages.js'
-import { Receiving } from './receiver.js'
-import { Sending } from './sender.js'
+import { SnapshotReceiver } from './receiver.js'
+import { SnapshotSender } from './sender.js'
 
 export interface SnapshotsOptions {
   readonly store: Store
@@ -33,16 +33,16 @@ export interface SnapshotsOptions {
 
 export class Snapshots {
   readonly #options: SnapshotsOptions
-  readonly #sending: Sending
-  readonly #receiving: Receiving
+  readonly #sending: SnapshotSender
+  readonly #receiving: SnapshotReceiver
 
   constructor(options: SnapshotsOptions) {
     this.#options = options
     const { store, clock, telemetry, links, checkpointed, needed, failed, broken } = options
     const send = (to: PeerId, bytes: Uint8Array) => links.bulk(to, bytes)
     const nowMs = () => clock.monotonicMs()
-    this.#sending = new Sending({ store, telemetry, nowMs, checkpointed, send, failed, broken })
-    this.#receiving = new Receiving({
+    this.#sending = new SnapshotSender({ store, telemetry, nowMs, checkpointed, send, failed, broken })
+    this.#receiving = new SnapshotReceiver({
       store,
       telemetry,
       clock,

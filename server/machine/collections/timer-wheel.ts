@@ -33,7 +33,7 @@ function bucketOf<T>(ring: Ring<T>, at: number): T[] {
   return ring[at]
 }
 
-export class DueQueue<T extends Due> {
+export class TimerWheel<T extends Due> {
   /** Breaks ties of equal ends; unique among the items. */
   readonly #serialOf: (item: T) => number
   /** Binary heap of the items in fine buckets up to #fine. */

@@ -5,7 +5,7 @@ import { Fifo, type Linked } from '../collections/fifo.js'
 import type { MachineLimits } from '../limits.js'
 import { type Change, Changes, type Row } from '../tables/dirty-rows.js'
 
-export abstract class Kept<R extends Row & Linked<R>> {
+export abstract class ExpiringTable<R extends Row & Linked<R>> {
   protected readonly limits: MachineLimits
   protected readonly meta: MetaTable
   protected readonly changes: Changes<R>

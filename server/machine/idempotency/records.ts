@@ -9,12 +9,12 @@ import type { StoredTable } from '../entry.js'
 import { nameBytes, ROW_BYTES, textBytes } from '../heap-bytes.js'
 import type { MachineLimits } from '../limits.js'
 import { FieldReader } from '../tables/field-reader.js'
-import { Kept } from './expiring-table.js'
+import { ExpiringTable } from './expiring-table.js'
 import { OUTCOME, type RequestRecord, recordKey, type Scope } from './record.js'
 import type { Scopes } from './scopes.js'
 
 /** In line are those with an outcome, in its order. */
-export class RequestRecords extends Kept<RequestRecord> implements StoredTable<RequestRecord> {
+export class RequestRecords extends ExpiringTable<RequestRecord> implements StoredTable<RequestRecord> {
   readonly name = 'records'
   readonly #scopes: Scopes
 

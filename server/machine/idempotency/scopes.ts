@@ -11,14 +11,14 @@ import type { StoredTable } from '../entry.js'
 import { nameBytes, ROW_BYTES } from '../heap-bytes.js'
 import type { MachineLimits } from '../limits.js'
 import { FieldReader } from '../tables/field-reader.js'
-import { Kept } from './expiring-table.js'
+import { ExpiringTable } from './expiring-table.js'
 import { type Mark, markKey, type Principal, type Scope } from './record.js'
 
 /** Includes its mark. */
 const bytesOf = ({ principal, name }: Scope): number => ROW_BYTES.scope + nameBytes(principal.name) + nameBytes(name)
 
 /** In line are the marks, in the order of raises. */
-export class Scopes extends Kept<Mark> implements StoredTable<Mark> {
+export class Scopes extends ExpiringTable<Mark> implements StoredTable<Mark> {
   readonly name = 'marks'
   readonly #principals = new Map<string, Principal>()
 

@@ -4,7 +4,7 @@
  */
 
 import { Interner } from '../collections/intern.js'
-import { DueQueue } from '../collections/timer-wheel.js'
+import { TimerWheel } from '../collections/timer-wheel.js'
 import type { MachineLimits } from '../limits.js'
 import { Table } from '../tables/table.js'
 import { blankLease, LEASE_STATE, type Lease, leaseCodec } from './lease.js'
@@ -24,7 +24,7 @@ export interface Grant {
 export class Leases {
   readonly table = new Table(leaseCodec)
   readonly renewals: Renewals
-  readonly #due = new DueQueue<Lease>((lease) => lease.token)
+  readonly #due = new TimerWheel<Lease>((lease) => lease.token)
   readonly #names = new OrderedNames()
   readonly #tokens = new LiveTokens()
   readonly #principals = new Interner()

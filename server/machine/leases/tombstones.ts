@@ -11,7 +11,7 @@ import { type Ending, EndingRow, endingCodec } from './tombstone-row.js'
 /** Endings in one chain, on average, where as many are kept as may be. */
 const CHAIN = 16
 
-export class Endings {
+export class Tombstones {
   readonly table = new Table(endingCodec)
   readonly #limits: MachineLimits
   /**

@@ -2,7 +2,7 @@
  * Who waits for which name: by priority, then first come first served. A queue holds at most 10,000 waiters (whoever
  * adds one checks that), so a sorted array with a binary search serves it.
  */
-import { DueQueue } from '../collections/timer-wheel.js'
+import { TimerWheel } from '../collections/timer-wheel.js'
 import { Table } from '../tables/table.js'
 import { type Waiter, waiterCodec } from './waiter.js'
 
@@ -23,7 +23,7 @@ function placeOf(queue: readonly Waiter[], waiter: Waiter): number {
 
 export class Waiters {
   readonly table = new Table(waiterCodec)
-  readonly #due = new DueQueue<Waiter>((waiter) => waiter.id)
+  readonly #due = new TimerWheel<Waiter>((waiter) => waiter.id)
   /** No empty queues. */
   readonly #queues = new Map<string, Waiter[]>()
 

@@ -4,7 +4,7 @@
  */
 import { keepsHistory, POOL_REPLACEMENT_FORMAT, type PoolMap, type PoolView, WORKER } from '@leasehold/protocol'
 import type { MetaTable } from '../cluster/meta.js'
-import { DueQueue } from '../collections/timer-wheel.js'
+import { TimerWheel } from '../collections/timer-wheel.js'
 import { OrderedNames } from '../leases/ordered-names.js'
 import type { MachineLimits } from '../limits.js'
 import { Table } from '../tables/table.js'
@@ -23,7 +23,7 @@ export class Pools {
   readonly #names = new OrderedNames()
   /** In which time must move on. */
   readonly #timed = new Set<Pool>()
-  readonly #due = new DueQueue<Pool>((pool) => pool.epoch)
+  readonly #due = new TimerWheel<Pool>((pool) => pool.epoch)
 
   constructor(limits: MachineLimits, meta: MetaTable) {
     this.shards = new Shards(limits)

@@ -6,7 +6,7 @@
  */
 import { type Priority, type Reserved, share, type Want } from '@leasehold/protocol'
 import { grant, leftIn, type Node, type Wish } from './claim-tree.js'
-import { settleWholes } from './minimum-grant.js'
+import { enforceMinimumGrant } from './minimum-grant.js'
 import { availableOf, type Quota } from './quota.js'
 import type { Quotas } from './quotas.js'
 
@@ -94,7 +94,7 @@ export class Sharing {
       measure(root)
       hand(root, root.demand, root.has)
     }
-    settleWholes(this.#wishes, turn)
+    enforceMinimumGrant(this.#wishes, turn)
     const shares = this.#wants.map(
       (node): Share => ({
         tokens: 0,

@@ -11,7 +11,7 @@ import { grant, leftIn, type Node, type Wish } from './claim-tree.js'
 const SOON_MS = 750
 
 /** `turn`: with whom it begins. */
-export function settleWholes(wishes: readonly Wish[], turn: number): void {
+export function enforceMinimumGrant(wishes: readonly Wish[], turn: number): void {
   const unmet = wishes.filter(({ granted, least }) => granted < least)
   if (unmet.length === 0) return
   const first = turn % unmet.length

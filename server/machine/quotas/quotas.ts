@@ -5,7 +5,7 @@
 import { type ClusterMs, type Draw, type Flow, MICRO, type QuotaView, type Run } from '@leasehold/protocol'
 import type { Members } from '../cluster/members.js'
 import type { MetaTable } from '../cluster/meta.js'
-import { DueQueue } from '../collections/timer-wheel.js'
+import { TimerWheel } from '../collections/timer-wheel.js'
 import type { TabView } from '../entry.js'
 import { OrderedNames } from '../leases/ordered-names.js'
 import type { MachineLimits } from '../limits.js'
@@ -22,8 +22,8 @@ export class Quotas {
   readonly #members: Members
   /** Of those that are not deleted. */
   readonly #names = new OrderedNames()
-  readonly #ending = new DueQueue<Tab>((tab) => tab.serial)
-  readonly #deleted = new DueQueue<Quota>((quota) => quota.version)
+  readonly #ending = new TimerWheel<Tab>((tab) => tab.serial)
+  readonly #deleted = new TimerWheel<Quota>((quota) => quota.version)
   /** By then every bucket is full, if nothing more is taken. */
   #fullMs = 0
 

@@ -6,13 +6,13 @@ import { memberOf, type PeerId } from '@leasehold/protocol'
 import { parseAddress } from '../address.js'
 import { dial } from '../dial.js'
 import type { Greeting, Versions } from '../handshake.js'
-import type { AnswerAsk, Door } from '../peer-listener.js'
+import type { AnswerAsk, PeerListener } from '../peer-listener.js'
 import { answerFields, answerOf, askOf, type Facts } from './messages.js'
 import { type Decision, Forming, type Poll } from './protocol.js'
 
 export interface FormClusterOptions {
   /** Opened here where it is not open yet; it stays open, and tells those that ask later what was formed. */
-  readonly door: Door
+  readonly door: PeerListener
   readonly self: PeerId
   /** Address of each listed member by its id, this one included. */
   readonly members: ReadonlyMap<string, string>
@@ -151,7 +151,7 @@ function take(forming: Forming, poll: Poll, greeting: Greeting): void {
 }
 
 /** Lets `ms` pass. Rejects with the signal's reason. */
-function pause({ clock }: Door, ms: number, signal: AbortSignal | undefined): Promise<void> {
+function pause({ clock }: PeerListener, ms: number, signal: AbortSignal | undefined): Promise<void> {
   return new Promise((resolve, reject) => {
     const aborted = (): void => {
       disarm()

@@ -3,7 +3,7 @@
  * Reading throws GreetingError for what is none.
  */
 import type { PeerId } from '@leasehold/protocol'
-import { checkName, checkObject, checkVersions, GreetingError, type Versions } from '../handshake.js'
+import { checkName, checkObject, checkVersions, HandshakeError, type Versions } from '../handshake.js'
 import { PEER_LIMITS } from '../limits.js'
 
 export interface Ask {
@@ -47,7 +47,7 @@ export function answerFields(answer: Answer): unknown {
 
 export function askOf(value: unknown): Ask {
   const { versions, peer, members, founds, address } = checkObject(value, 'ask')
-  if (typeof founds !== 'boolean') throw new GreetingError('founds must be true or false')
+  if (typeof founds !== 'boolean') throw new HandshakeError('founds must be true or false')
   return {
     versions: checkVersions(versions),
     peer: checkPeer(peer),
@@ -73,23 +73,23 @@ export function answerOf(value: unknown): Answer {
       return { kind: 'formed', peer, facts: typeof hasLeader === 'boolean' ? { ...facts, hasLeader } : facts }
     }
     default:
-      throw new GreetingError('answers with a kind that is not known here')
+      throw new HandshakeError('answers with a kind that is not known here')
   }
 }
 
 function checkPeer(value: unknown): PeerId {
   const peer = checkName(value, 'peer')
   if (peer.indexOf('@') > 0) return peer
-  throw new GreetingError('peer must be MEMBER@DIRECTORY')
+  throw new HandshakeError('peer must be MEMBER@DIRECTORY')
 }
 
 function checkNames(value: unknown, what: string): readonly string[] {
   if (!Array.isArray(value) || value.length > PEER_LIMITS.peersMax)
-    throw new GreetingError(`${what} must be a short list`)
+    throw new HandshakeError(`${what} must be a short list`)
   return value.map((one) => checkName(one, what))
 }
 
 function checkBytes(value: unknown): Uint8Array {
   if (typeof value === 'string' && /^[A-Za-z0-9+/]*={0,2}$/.test(value)) return Buffer.from(value, 'base64')
-  throw new GreetingError('founding must be base64')
+  throw new HandshakeError('founding must be base64')
 }

@@ -2,12 +2,12 @@
 import { memberOf } from '@leasehold/protocol'
 import { parseAddress } from '../address.js'
 import { dial } from '../dial.js'
-import type { Door } from '../peer-listener.js'
+import type { PeerListener } from '../peer-listener.js'
 import { type Answer, type Ask, answerOf } from './messages.js'
 
 /** Rejects where nobody answers in time, or not as the member that he says he is. The door need not be open. */
 export function askPeer(
-  { sockets, clock, limits }: Pick<Door, 'sockets' | 'clock' | 'limits'>,
+  { sockets, clock, limits }: Pick<PeerListener, 'sockets' | 'clock' | 'limits'>,
   address: string,
   ask: Ask,
 ): Promise<Answer> {

@@ -4,7 +4,7 @@
  */
 import { QUOTA_LIMITS as L } from '../limits.js'
 
-export class Settled {
+export class AdjustmentDedup {
   /** Until when each is remembered; oldest first. */
   readonly #untilMs = new Map<number, number>()
   /** Not told to other members yet. */

@@ -5,7 +5,7 @@
 import { KEY_FORMAT, type KeyChange, type PeerId, utf8Bytes } from '@leasehold/protocol'
 import type { Replica } from '../../replica/index.js'
 import { QUOTA_LIMITS as L } from '../limits.js'
-import type { Keyed } from './key-accounts.js'
+import type { KeyAccounts } from './key-accounts.js'
 import { encodeKeys, KEYS, type KeyChangedMessage, type KeyChangeMessage, type NamedChange } from './messages.js'
 
 /** What is there under the key after it. `replayed`: it had been executed before. */
@@ -30,12 +30,12 @@ interface Open {
 
 export class KeyChanges {
   readonly #replica: Replica
-  readonly #keyed: Keyed
+  readonly #keyed: KeyAccounts
   /** By their numbers, in order. */
   readonly #open = new Map<number, Open>()
   #last = 0
 
-  constructor(replica: Replica, keyed: Keyed) {
+  constructor(replica: Replica, keyed: KeyAccounts) {
     this.#replica = replica
     this.#keyed = keyed
   }
@@ -72,7 +72,7 @@ export class KeyChanges {
         due.push({ ...change, number })
       }
     }
-    if (due.length > 0) this.#replica.tell(to!, encodeKeys({ kind: KEYS.change, changes: due }))
+    if (due.length > 0) this.#replica.sendToPeer(to!, encodeKeys({ kind: KEYS.change, changes: due }))
   }
 
   /** Of another member: they are executed if this one leads. */
@@ -82,7 +82,7 @@ export class KeyChanges {
     // Of a quota that is not known here yet nothing is said: it comes again.
     const known = changes.filter(({ quota }) => state.quota(quota)?.spec.perKey === true)
     const changed = known.map((change) => ({ number: change.number, ...this.#execute(change, nowMs) }))
-    this.#replica.tell(from, encodeKeys({ kind: KEYS.changed, changed }))
+    this.#replica.sendToPeer(from, encodeKeys({ kind: KEYS.changed, changed }))
   }
 
   answered(from: PeerId, { changed }: KeyChangedMessage): void {

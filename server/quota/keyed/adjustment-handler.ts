@@ -1,15 +1,15 @@
 /** Changes of what was counted under a key, as they are asked for and answered: a key begins anew, or the cost of its work is known by now. */
 import { ERRORS, type ErrorCode, KEY_FORMAT, type KeyChange } from '@leasehold/protocol'
 import type { Recipient } from '../../replica/index.js'
-import type { Doubts } from '../confirmed-rejections.js'
+import type { ConfirmedRejections } from '../confirmed-rejections.js'
 import { CROWDED } from '../messages.js'
-import type { PeeksParts } from '../peek.js'
+import type { PeekDeps } from '../peek.js'
 import type { Fault } from '../validation.js'
 import type { ChangeOutcome } from './adjustment-forwarder.js'
-import { instead } from './key-overrides.js'
+import { resolveKeyOverride } from './key-overrides.js'
 
-export interface ChangingParts extends PeeksParts {
-  readonly doubts: Doubts
+export interface AdjustmentHandlerDeps extends PeekDeps {
+  readonly doubts: ConfirmedRejections
 }
 
 /** What is said where whoever leads has said nothing. */
@@ -19,10 +19,10 @@ const SILENCE: Readonly<Record<Extract<ChangeOutcome, string>, readonly [ErrorCo
   crowded: ['OVERLOADED', CROWDED],
 }
 
-export class Changing {
-  readonly #parts: ChangingParts
+export class AdjustmentHandler {
+  readonly #parts: AdjustmentHandlerDeps
 
-  constructor(parts: ChangingParts) {
+  constructor(parts: AdjustmentHandlerDeps) {
     this.#parts = parts
   }
 
@@ -52,7 +52,7 @@ export class Changing {
     if (replica.state.format < KEY_FORMAT) return { code: 'UPGRADE_PENDING', message: ERRORS.UPGRADE_PENDING.help }
     const fault = rules.fault([{ quota, cost: 1, key }])
     if (fault !== null) return fault
-    const own = instead(replica, { quota, cost: 1, key }).quota
+    const own = resolveKeyOverride(replica, { quota, cost: 1, key }).quota
     return own === quota
       ? null
       : { code: 'INVALID_ARGUMENT', message: `the key is mapped to another quota, so ${quota} has no bucket for it` }

@@ -1,12 +1,12 @@
 /** What this member knows of one key: tokens that whoever leads has granted from its bucket, and until when there are none. */
 import type { QuotaView, TakeItem } from '@leasehold/protocol'
 import { QUOTA_LIMITS as L } from '../limits.js'
-import type { Purse } from '../shared/token-balance.js'
+import type { TokenBalance } from '../shared/token-balance.js'
 import type { KeyedQuota } from './keyed-quota.js'
 import { underPlan } from './plans.js'
 import type { KeyShare } from './store/bucket-store.js'
 
-export class KeyAccount implements Purse {
+export class KeyAccount implements TokenBalance {
   readonly how = 'key'
   readonly of: KeyedQuota
   readonly key: string

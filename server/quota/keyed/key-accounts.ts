@@ -2,7 +2,7 @@
 import type { QuotaView, TakeItem } from '@leasehold/protocol'
 import type { Replica } from '../../replica/index.js'
 import { QUOTA_LIMITS as L } from '../limits.js'
-import { Talkers } from '../top-keys/space-saving.js'
+import { SpaceSaving } from '../top-keys/space-saving.js'
 import { KeyAccount } from './key-account.js'
 import { KeyedQuota } from './keyed-quota.js'
 import type { KeyBuckets } from './store/bucket-store.js'
@@ -14,12 +14,12 @@ const ROOM_TRIES = 64
 const nameOf = ({ key, plan }: { readonly key: string | null; readonly plan?: string | undefined }): string =>
   plan === undefined ? key! : `${plan}\n${key}`
 
-export class Keyed {
+export class KeyAccounts {
   readonly #replica: Replica
   readonly #quotas = new Map<string, KeyedQuota>()
   /** Oldest first, but for those that were passed over lately. */
   readonly #accounts = new Set<KeyAccount>()
-  #talkers: Talkers | null = null
+  #talkers: SpaceSaving | null = null
   /** Exact where this member leads; elsewhere what it was told, for the time when it may lead. */
   readonly buckets: KeyBuckets
   /** When somebody asked by key last. */
@@ -36,8 +36,8 @@ export class Keyed {
     this.buckets = buckets
   }
 
-  talkers(nowMs: number): Talkers {
-    this.#talkers ??= new Talkers(L.talkers, L.talkersHalfLifeMs, nowMs, this.buckets.secret)
+  talkers(nowMs: number): SpaceSaving {
+    this.#talkers ??= new SpaceSaving(L.talkers, L.talkersHalfLifeMs, nowMs, this.buckets.secret)
     return this.#talkers
   }
 

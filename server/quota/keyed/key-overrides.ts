@@ -7,7 +7,7 @@ const NONE: ReadonlyMap<string, string> = new Map()
 const known = new WeakMap<QuotaSpec, ReadonlyMap<string, string>>()
 
 /** The item as it is taken: from the quota, or under the plan, that its key may have. */
-export function instead(replica: Replica, item: TakeItem): TakeItem {
+export function resolveKeyOverride(replica: Replica, item: TakeItem): TakeItem {
   if (item.key === null) return item
   const { state } = replica
   const spec = state.quota(item.quota)?.spec

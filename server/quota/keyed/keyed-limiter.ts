@@ -15,15 +15,15 @@ import { type Ask, type Asks, OWED } from '../shared/pending-requests.js'
 import { mergeTalkers } from '../top-keys/space-saving.js'
 import { type ChangeOutcome, KeyChanges } from './adjustment-forwarder.js'
 import { KeyAccount } from './key-account.js'
-import { Keyed } from './key-accounts.js'
+import { KeyAccounts } from './key-accounts.js'
 import { KeyAsks, peekOf } from './leader-requests.js'
 import { decodeKeys, KEYS, type KeyMessage } from './messages.js'
 import { Exchange } from './replication/periodic-sync.js'
 import { KeyBuckets, type KeyShare } from './store/bucket-store.js'
-import { type KeyFiles, KeyKeeper } from './store/persistence.js'
+import { BucketPersistence, type KeyFiles } from './store/persistence.js'
 import { SECRET_BYTES } from './store/siphash.js'
 
-export interface KeysParts {
+export interface KeyedLimiterDeps {
   readonly replica: Replica
   readonly clock: Clock
   readonly random: Random
@@ -38,26 +38,26 @@ export interface KeysParts {
   readonly shared: (seq: number) => void
 }
 
-export class Keys {
-  readonly #parts: KeysParts
-  readonly #keyed: Keyed
+export class KeyedLimiter {
+  readonly #parts: KeyedLimiterDeps
+  readonly #keyed: KeyAccounts
   readonly #asks: KeyAsks
   readonly #changes: KeyChanges
   readonly #exchange: Exchange
-  readonly #keeper: KeyKeeper
+  readonly #keeper: BucketPersistence
   readonly #unhear: () => void
   #disarm: (() => void) | null = null
 
-  constructor(parts: KeysParts) {
+  constructor(parts: KeyedLimiterDeps) {
     const { replica, clock, random, telemetry, keysMax, files } = parts
     const buckets = new KeyBuckets(keysMax, random.bytes(SECRET_BYTES))
     this.#parts = parts
-    this.#keyed = new Keyed(replica, buckets, () => this.soon())
+    this.#keyed = new KeyAccounts(replica, buckets, () => this.soon())
     this.#asks = new KeyAsks(replica, this.#keyed, random)
     this.#changes = new KeyChanges(replica, this.#keyed)
-    this.#keeper = new KeyKeeper(files, replica, buckets, telemetry)
+    this.#keeper = new BucketPersistence(files, replica, buckets, telemetry)
     this.#exchange = new Exchange(replica, this.#keyed, this.#keeper, clock, telemetry)
-    this.#unhear = replica.onTold((from, message) => this.#told(from, message))
+    this.#unhear = replica.onPeerMessage((from, message) => this.#told(from, message))
   }
 
   /** What was kept on disk. To be called before anybody asks. */

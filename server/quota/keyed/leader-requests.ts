@@ -9,7 +9,7 @@ import type { Replica } from '../../replica/index.js'
 import { QUOTA_LIMITS as L } from '../limits.js'
 import { type Asks, OWED } from '../shared/pending-requests.js'
 import { KeyAccount } from './key-account.js'
-import type { Keyed } from './key-accounts.js'
+import type { KeyAccounts } from './key-accounts.js'
 import { encodeKeys, KEYS, type KeyAskMessage, type KeyShareMessage, type NamedAsk } from './messages.js'
 import type { KeyAsk, KeyShare } from './store/bucket-store.js'
 
@@ -53,7 +53,7 @@ export const peekOf = ({ quota, key, cost, plan }: TakeItem): NamedAsk => ({
 
 export class KeyAsks {
   readonly #replica: Replica
-  readonly #keyed: Keyed
+  readonly #keyed: KeyAccounts
   /** Begins anywhere: whoever leads must not take an ask for one of this member's last run. */
   #seq: number
   #sent: Sent | null = null
@@ -61,7 +61,7 @@ export class KeyAsks {
   /** Not asked yet. */
   #peeks: Peek[] = []
 
-  constructor(replica: Replica, keyed: Keyed, random: Random) {
+  constructor(replica: Replica, keyed: KeyAccounts, random: Random) {
     this.#seq = Math.floor(random.next() * SEQ_BEGINS_MAX)
     this.#replica = replica
     this.#keyed = keyed
@@ -130,7 +130,7 @@ export class KeyAsks {
     const message = encodeKeys({ kind: KEYS.ask, seq, asks: named })
     this.#sent = { seq, to, message, sentMs: nowMs, accounts: [...wishes.keys()], peeks }
     // Where there is no link it is as good as lost.
-    this.#replica.tell(to, message)
+    this.#replica.sendToPeer(to, message)
   }
 
   /** Of another member: it is answered if this one leads. */
@@ -138,7 +138,7 @@ export class KeyAsks {
     if (!this.#replica.leads) return
     const before = this.#answered.get(from)
     if (before?.seq === seq) {
-      this.#replica.tell(from, before.message)
+      this.#replica.sendToPeer(from, before.message)
       return
     }
     const shares = asks.map((ask) => {
@@ -149,7 +149,7 @@ export class KeyAsks {
     this.#answered.delete(from)
     this.#answered.set(from, { seq, message })
     if (this.#answered.size > LIMITS.peersMax) this.#answered.delete(this.#answered.keys().next().value!)
-    this.#replica.tell(from, message)
+    this.#replica.sendToPeer(from, message)
   }
 
   /** The answer to an ask of this member; the ask's number, or 0 where nobody waits for it any more. */
@@ -177,7 +177,7 @@ export class KeyAsks {
     if (this.#replica.leaderPeer === sent.to) {
       if (nowMs - sent.sentMs < L.keyAgainMs) return false
       sent.sentMs = nowMs
-      this.#replica.tell(sent.to, sent.message)
+      this.#replica.sendToPeer(sent.to, sent.message)
       return false
     }
     this.#sent = null

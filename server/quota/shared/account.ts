@@ -18,12 +18,12 @@ import type { DrawOutcome } from '../../replica/index.js'
 import { QUOTA_LIMITS as L } from '../limits.js'
 import type { ClientTab } from './client-allotments.js'
 import { waitOf } from './refill-wait.js'
-import type { Purse } from './token-balance.js'
+import type { TokenBalance } from './token-balance.js'
 import { WaitQueue } from './wait-queue.js'
 
 const FEW = 4
 
-export class Account implements Purse {
+export class Account implements TokenBalance {
   readonly how = 'exact'
   readonly name: string
   view: QuotaView

@@ -9,7 +9,7 @@ import type { Rules } from '../validation.js'
 import type { Account } from './account.js'
 import { ClientTabs } from './client-allotments.js'
 import type { Ask, Asks, Need } from './pending-requests.js'
-import type { Purse } from './token-balance.js'
+import type { TokenBalance } from './token-balance.js'
 
 const UNAVAILABLE = 'nobody can say now whether there are tokens; nothing was taken'
 
@@ -19,7 +19,7 @@ export interface QueueAdvice {
   readonly pollMs: number
 }
 
-export class Serving {
+export class Dispenser {
   readonly tabs = new ClientTabs()
   readonly #answers: Answers
   readonly #rules: Rules
@@ -140,7 +140,7 @@ export class Serving {
   shareOut(asks: Asks, heard: readonly Ask[], nowMs: number): void {
     const asked = this.#inTurn(heard)
     const answered = new Set<Ask>()
-    const byAccount = new Map<Purse, Ask[]>()
+    const byAccount = new Map<TokenBalance, Ask[]>()
     for (const ask of asked) {
       if (ask.needs.length > 1) continue
       const { account } = ask.needs[0]!
@@ -179,7 +179,7 @@ export class Serving {
 
   /** Who came meanwhile, to be decided here, needs no draw of his own where enough is left, and nobody in front of him waits for it. */
   #serveLater(asks: readonly Ask[], answered: Set<Ask>, nowMs: number): void {
-    const waitedFor = new Set<Purse>()
+    const waitedFor = new Set<TokenBalance>()
     for (const ask of asks) {
       if (answered.has(ask)) continue
       const fresh = ask.session === null && ask.seq === 0 && ask.keySeq === 0
@@ -195,7 +195,7 @@ export class Serving {
 }
 
 /** Of those that lack tokens, the one that will be the last to have them. */
-function emptiest(needs: readonly Need[]): Purse {
+function emptiest(needs: readonly Need[]): TokenBalance {
   let [{ account: found }] = needs as readonly [Need, ...Need[]]
   let latestMs = Number.NEGATIVE_INFINITY
   for (const { account, least } of needs) {

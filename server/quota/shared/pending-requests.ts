@@ -1,10 +1,10 @@
 /** Requests that wait for tokens, in the order in which they came. A request is taken out once, with its answer. */
 import type { Recipient } from '../../replica/index.js'
-import type { Purse } from './token-balance.js'
+import type { TokenBalance } from './token-balance.js'
 
 /** Tokens of one quota. */
 export interface Need {
-  readonly account: Purse
+  readonly account: TokenBalance
   readonly tokens: number
   /** Fewer will not do. As many as `tokens` where several quotas are asked for. */
   readonly least: number

@@ -6,17 +6,17 @@ import { LIMITS, share } from '@leasehold/protocol'
 import { QUOTA_LIMITS as L } from '../limits.js'
 import type { Rules } from '../validation.js'
 import type { Account } from './account.js'
-import type { Serving } from './dispenser.js'
+import type { Dispenser } from './dispenser.js'
 import type { Ask } from './pending-requests.js'
 import type { Waiter } from './wait-queue.js'
 
 export class QueueService {
   /** The accounts whose queues are active. */
   readonly accounts = new Set<Account>()
-  readonly #serving: Serving
+  readonly #serving: Dispenser
   readonly #rules: Rules
 
-  constructor(serving: Serving, rules: Rules) {
+  constructor(serving: Dispenser, rules: Rules) {
     this.#serving = serving
     this.#rules = rules
   }

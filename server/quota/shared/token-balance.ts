@@ -1,7 +1,7 @@
 /** Tokens that this member has and may spend: of a quota, or of one key of it. */
 import type { QuotaView } from '@leasehold/protocol'
 
-export interface Purse {
+export interface TokenBalance {
   /** Of the quota. */
   readonly name: string
   readonly view: QuotaView

@@ -24,7 +24,7 @@ export interface Summary {
   readonly totals: readonly (readonly [quota: string, ratePerS: number])[]
 }
 
-export class Talkers {
+export class SpaceSaving {
   readonly #counters: Counters<TalkerGroup>
   readonly #decay: Decay
   readonly #beganMs: number

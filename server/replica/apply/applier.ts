@@ -23,22 +23,22 @@ import { FORWARD, type Forward, type LogFollower, type ReplicaEntry, type Replic
 import { type Applied, Machine, type StoredTable } from '../../machine/index.js'
 import type { Clock } from '../../ports/index.js'
 import type { Recovered, Store } from '../../storage/index.js'
-import { Moves } from '../condition.js'
+import { Condition } from '../condition.js'
 import { Growth, wasRefused, whyRefused } from '../disk/space-guard.js'
-import { Draws } from '../draws/draw-coordinator.js'
+import { DrawCoordinator } from '../draws/draw-coordinator.js'
 import { REPLICA_LIMITS } from '../limits.js'
-import { Standings } from '../membership/peer-health.js'
+import { PeerHealth } from '../membership/peer-health.js'
 import { Reconfiguring } from '../membership/reconfigurer.js'
 import { MISSED, QUEUE_KEPT, textOf } from '../messages.js'
 import type { PartsOptions } from '../options.js'
 import type { Batch } from '../propose/batch.js'
-import { Outbound } from '../propose/proposer.js'
+import { Proposer } from '../propose/proposer.js'
 import type { Recipient } from '../replica.js'
 import type { FreshMachine, MachineInUse } from '../state-machine.js'
 import { Checkpoint } from './checkpoint.js'
-import { Feed } from './event-feed.js'
-import { Answers } from './reply-dispatcher.js'
-import { Waiting } from './waiter-registry.js'
+import { EventFeed } from './event-feed.js'
+import { ReplyDispatcher } from './reply-dispatcher.js'
+import { WaiterRegistry } from './waiter-registry.js'
 
 export interface PipelineHooks {
   /** This run has been admitted: commands may come. */
@@ -48,22 +48,22 @@ export interface PipelineHooks {
   fatal(error: Error): void
 }
 
-export class Pipeline implements LogFollower {
-  readonly feed: Feed
+export class Applier implements LogFollower {
+  readonly feed: EventFeed
   readonly reconfiguring: Reconfiguring
   readonly growth: Growth
-  readonly standings = new Standings()
-  readonly draws: Draws
+  readonly standings = new PeerHealth()
+  readonly draws: DrawCoordinator
   readonly #self: PeerId
-  readonly #outbound: Outbound
+  readonly #outbound: Proposer
   readonly #log: ReplicatedLog
   readonly #store: Store
   readonly #machine: MachineInUse
   readonly #options: PartsOptions
   readonly #clock: Clock
   readonly #hooks: PipelineHooks
-  readonly #waiting = new Waiting()
-  readonly #answers: Answers
+  readonly #waiting = new WaiterRegistry()
+  readonly #answers: ReplyDispatcher
   #checkpoint: Checkpoint
   /** The next flush carries a checkpoint, whatever is due. */
   #checkpointWanted = false
@@ -74,7 +74,7 @@ export class Pipeline implements LogFollower {
   #appliedIndex: LogIndex
   /** A flush of refusals is already set for this turn. */
   #refusing = false
-  readonly #moves: Moves
+  readonly #moves: Condition
   /** As of the last tick. */
   #seenIndex = 0
   /** Of the batch that was answered last. */
@@ -87,9 +87,9 @@ export class Pipeline implements LogFollower {
     this.#machine = options.machine
     this.#clock = options.clock
     this.#hooks = hooks
-    this.#moves = new Moves(options.clock)
-    this.feed = new Feed(options.telemetry)
-    this.#answers = new Answers((to, error) => this.#recipientFailed(to, error))
+    this.#moves = new Condition(options.clock)
+    this.feed = new EventFeed(options.telemetry)
+    this.#answers = new ReplyDispatcher((to, error) => this.#recipientFailed(to, error))
     this.#checkpoint = new Checkpoint(options.store, options.log, options.machine.current.tables, options)
     this.#appliedIndex = options.store.recovered.checkpointIndex
     const { identity } = options.store.recovered
@@ -101,11 +101,11 @@ export class Pipeline implements LogFollower {
       log: options.log,
       state: () => options.machine.current,
     })
-    this.#outbound = new Outbound(options, this.growth, {
+    this.#outbound = new Proposer(options, this.growth, {
       refuse: (to, id, attempt, code) => this.refuse(to, id, attempt, code),
       guard: (step) => this.#guard(step),
     })
-    this.draws = new Draws({
+    this.draws = new DrawCoordinator({
       self: this.#self,
       clock: options.clock,
       telemetry: options.telemetry,

@@ -11,7 +11,7 @@ import type { Subscriber } from '../replica.js'
 
 export type RevokedListener = (principal: string, name: string, token: FencingToken, reason: string) => void
 
-export class Feed {
+export class EventFeed {
   readonly #telemetry: Telemetry
   readonly #subscribers = new Set<Subscriber>()
   readonly #listeners = new Set<RevokedListener>()

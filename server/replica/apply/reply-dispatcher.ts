@@ -4,7 +4,7 @@
  */
 import type { Recipient } from '../replica.js'
 
-export class Answers {
+export class ReplyDispatcher {
   #touched = new Set<Recipient>()
   /** Of them, those who are flushed before the others. */
   readonly #first = new Set<Recipient>()

@@ -11,7 +11,7 @@ export interface Attached {
   readonly attempt: number
 }
 
-export class Waiting {
+export class WaiterRegistry {
   readonly #byWaiter = new Map<WaiterId, Attached>()
   readonly #byRecipient = new Map<Recipient, Set<WaiterId>>()
 

@@ -10,7 +10,7 @@ import { REPLICA_LIMITS } from '../limits.js'
 /** What was waited for so long ago counts half. */
 const HALF_LIFE_MS = 1_000
 
-export class OwnDisk {
+export class SlowLeaderDetector {
   #seenMs: number
   #waitedMs = 0
 

@@ -12,7 +12,7 @@ import { type Command, INTERNAL_OP, OP, type PeerId } from '@leasehold/protocol'
 import type { ReplicatedLog } from '../../log/index.js'
 import { areMajority } from '../../log/index.js'
 import type { Headroom } from '../../storage/index.js'
-import type { Standings } from '../membership/peer-health.js'
+import type { PeerHealth } from '../membership/peer-health.js'
 import { SWITCHED_OVER } from '../propose/auth-barrier.js'
 import type { Batch } from '../propose/batch.js'
 import { isRemembered } from '../propose/dedup-limit.js'
@@ -24,7 +24,7 @@ export const DISK_LOW = 'disks are nearly full, so nothing that grows is taken; 
 export interface GrowthOptions {
   readonly self: PeerId
   readonly headroom: Pick<Headroom, 'low'>
-  readonly standings: Pick<Standings, 'low' | 'heardOf'>
+  readonly standings: Pick<PeerHealth, 'low' | 'heardOf'>
   readonly log: Pick<ReplicatedLog, 'status'>
   readonly state: () => AppliedState
 }

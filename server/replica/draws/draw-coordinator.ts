@@ -25,9 +25,9 @@ import type { Drawn } from '../../machine/index.js'
 import type { Clock, Telemetry } from '../../ports/index.js'
 import { REPLICA_LIMITS } from '../limits.js'
 import { Reserves } from './absent-member-reserve.js'
-import { Advances } from './prefetch-limiter.js'
+import { PrefetchLimiter } from './prefetch-limiter.js'
 
-export interface DrawsParts {
+export interface DrawCoordinatorDeps {
   readonly self: PeerId
   readonly clock: Clock
   readonly telemetry: Telemetry
@@ -48,8 +48,8 @@ export type DrawnListener = (drawn: Drawn | null) => void
 /** What the quotas of another member say. */
 export type ToldListener = (from: PeerId, message: Uint8Array) => void
 
-export class Draws {
-  readonly #parts: DrawsParts
+export class DrawCoordinator {
+  readonly #parts: DrawCoordinatorDeps
   readonly #listeners = new Set<DrawnListener>()
   readonly #hearers = new Set<ToldListener>()
   #seq = 0
@@ -64,13 +64,13 @@ export class Draws {
   /** When each member has drawn last, in this reign. */
   readonly #lately = new Map<string, number>()
   readonly #reserves: Reserves
-  readonly #advances: Advances
+  readonly #advances: PrefetchLimiter
   #disarm: (() => void) | null = null
 
-  constructor(parts: DrawsParts) {
+  constructor(parts: DrawCoordinatorDeps) {
     this.#parts = parts
     this.#reserves = new Reserves(parts.quota)
-    this.#advances = new Advances(parts.quota)
+    this.#advances = new PrefetchLimiter(parts.quota)
   }
 
   /** Of this process; null before it was admitted. */

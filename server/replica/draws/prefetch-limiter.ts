@@ -6,7 +6,7 @@
 import { type Claim, type Draw, IN_ADVANCE, type QuotaView, type Want } from '@leasehold/protocol'
 import type { Drawn } from '../../machine/index.js'
 
-export class Advances {
+export class PrefetchLimiter {
   readonly #view: (quota: string) => QuotaView | null
   /** Ordered, and not applied here yet: of each member the last one. */
   readonly #ordered = new Map<string, Draw>()

@@ -8,9 +8,9 @@
  */
 import { memberOf, type PeerId } from '@leasehold/protocol'
 import type { Telemetry } from '../../ports/index.js'
-import { advanceReplacement, type ChangeParts, directoriesOf, type PeerProbe } from './cluster-change.js'
+import { advanceReplacement, type ClusterChangeDeps, directoriesOf, type PeerProbe } from './cluster-change.js'
 
-export interface AutoReplacerOptions extends ChangeParts {
+export interface AutoReplacerOptions extends ClusterChangeDeps {
   readonly peers: PeerProbe
   readonly telemetry: Telemetry
   /** Peer connections use TLS, so whoever answers under a member's name has that member's certificate. */

@@ -35,7 +35,7 @@ export interface PeerPort extends PeerProbe {
   forward(leader: PeerId, change: ClusterChange, principal: string): Promise<ChangeOutcome>
 }
 
-export interface ChangeParts {
+export interface ClusterChangeDeps {
   readonly replica: Pick<Replica, 'status' | 'state' | 'changeMembers' | 'handOver'>
   readonly clock: Clock
   /** Absent if this server has no peer port. */
@@ -62,7 +62,7 @@ export function checkClusterChange(value: unknown): ClusterChange {
 }
 
 /** Rejects with ProtocolError: those of `Replica.changeMembers`, and INVALID_ARGUMENT. */
-export async function executeChange(parts: ChangeParts, change: ClusterChange): Promise<ChangeOutcome> {
+export async function executeChange(parts: ClusterChangeDeps, change: ClusterChange): Promise<ChangeOutcome> {
   const { replica } = parts
   const { kind, member, address, directoryId } = change
   if (replica.status.leader !== replica.status.memberId)
@@ -77,7 +77,7 @@ export async function executeChange(parts: ChangeParts, change: ClusterChange): 
   return DONE
 }
 
-async function add(parts: ChangeParts, member: string, address: string, directoryId?: string): Promise<void> {
+async function add(parts: ClusterChangeDeps, member: string, address: string, directoryId?: string): Promise<void> {
   const peer =
     directoryId === undefined
       ? await directoryAt(parts, member, address)
@@ -89,7 +89,11 @@ async function add(parts: ChangeParts, member: string, address: string, director
 const nobodyAt = (address: string) => conflict(`no member answers at ${address}: start it there first`)
 
 /** The member's directory that listens at the address; null if nothing answers. Throws if something else is there. */
-async function directoryAt({ peers, replica }: ChangeParts, member: string, address: string): Promise<PeerId | null> {
+async function directoryAt(
+  { peers, replica }: ClusterChangeDeps,
+  member: string,
+  address: string,
+): Promise<PeerId | null> {
   if (peers === undefined) {
     throw conflict(
       `this server was started alone, so no other member can reach it: start it again with --peer-listen, and then add ${member}`,
@@ -107,13 +111,13 @@ async function directoryAt({ peers, replica }: ChangeParts, member: string, addr
 }
 
 /** The member's directories in the applied configuration. */
-export function directoriesOf({ state }: ChangeParts['replica'], member: string) {
+export function directoriesOf({ state }: ClusterChangeDeps['replica'], member: string) {
   const { voters = [], learners = [], addresses = {} } = state.configuration ?? {}
   const ofMember = (peer: PeerId): boolean => memberOf(peer) === member
   return { voter: voters.find(ofMember), learner: learners.find(ofMember), addresses }
 }
 
-async function replace(parts: ChangeParts, member: string, given: string | undefined): Promise<ChangeOutcome> {
+async function replace(parts: ClusterChangeDeps, member: string, given: string | undefined): Promise<ChangeOutcome> {
   const { voter, learner, addresses } = directoriesOf(parts.replica, member)
   const known = learner ?? voter
   if (known === undefined)
@@ -134,7 +138,7 @@ async function replace(parts: ChangeParts, member: string, given: string | undef
  * a learner, or promotes it. All progress is in the configuration, so any leader can continue. A member that had no vote gets none.
  */
 export async function advanceReplacement(
-  replica: ChangeParts['replica'],
+  replica: ClusterChangeDeps['replica'],
   peer: PeerId,
   address: string,
 ): Promise<ChangeOutcome> {
@@ -160,7 +164,7 @@ export async function advanceReplacement(
   }
 }
 
-async function transfer({ replica, clock }: ChangeParts, to: string): Promise<void> {
+async function transfer({ replica, clock }: ClusterChangeDeps, to: string): Promise<void> {
   if (directoriesOf(replica, to).voter === undefined)
     throw new ProtocolError('MEMBER_NOT_FOUND', `no voter is named ${to}`)
   if (to === replica.status.memberId) return

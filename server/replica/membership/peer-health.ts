@@ -2,7 +2,7 @@
 import type { Configuration, LogIndex, PeerId } from '@leasehold/protocol'
 import type { Standing } from '../../log/index.js'
 
-export class Standings {
+export class PeerHealth {
   /** How far each was. */
   readonly applied = new Map<PeerId, LogIndex>()
   /** Whether its disk was low. Of whom nothing was heard, nothing is known. */

@@ -39,7 +39,7 @@ export interface GatheringOptions {
   readonly batchesMax?: number
 }
 
-export class Gathering {
+export class BatchQueue {
   readonly #commandsMax: number
   readonly #bytesMax: number
   readonly #batchesMax: number

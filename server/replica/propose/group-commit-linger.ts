@@ -8,7 +8,7 @@
 import type { Clock } from '../../ports/index.js'
 import { REPLICA_LIMITS } from '../limits.js'
 
-export class Returning {
+export class GroupCommitLinger {
   readonly #clock: Clock
   readonly #over: () => void
   /** Commands that were answered since the last batch closed, and when the last of them were. */

@@ -25,7 +25,7 @@ export function askerOf({ memberId: member, url = '', peerUrl = '', random }: Pa
   return { member, nonce, url, peerUrl, formatMax: FORMATS.max }
 }
 
-export class Admission {
+export class Incarnation {
   readonly command: AdmitRun
   readonly body: Uint8Array
   /** Null before it is known. */

@@ -10,7 +10,7 @@ import { REPLICA_LIMITS } from '../limits.js'
 export const BEAT: Command = { op: INTERNAL_OP.beat }
 const SWEEP: Command = { op: INTERNAL_OP.sweep }
 
-export class Beats {
+export class InternalCommands {
   readonly #beatMs: number
   #pending: InternalCommand[] = []
   #sweepDue = false

@@ -26,7 +26,7 @@ export interface Pending {
   readonly abandoned: boolean
 }
 
-export class Origin {
+export class PendingBatches {
   #newest = 0
   /** In order. */
   #pending: Pending[] = []

@@ -31,13 +31,13 @@ import type { MachineInUse } from '../state-machine.js'
 import { ClusterClock } from '../time/cluster-clock.js'
 import { withoutClients } from './auth-barrier.js'
 import type { Batch } from './batch.js'
-import { Gathering } from './batch-queue.js'
+import { BatchQueue } from './batch-queue.js'
 import { InboundQueue } from './forwarded-queue.js'
-import { Returning } from './group-commit-linger.js'
-import { Admission, askerOf } from './incarnation.js'
-import { BEAT, Beats } from './internal-commands.js'
-import { Origin, type Pending } from './pending-batches.js'
-import { hurried, Patience } from './waiter-linger.js'
+import { GroupCommitLinger } from './group-commit-linger.js'
+import { askerOf, Incarnation } from './incarnation.js'
+import { BEAT, InternalCommands } from './internal-commands.js'
+import { type Pending, PendingBatches } from './pending-batches.js'
+import { hurried, WaiterLinger } from './waiter-linger.js'
 
 const NO_RUN = run(0)
 
@@ -67,9 +67,9 @@ export interface OutboundHooks {
  * When a later batch of this member is applied first, those in front of it never will be (NO_QUORUM). Where nobody can see any more what
  * became of a batch that was sent (a snapshot, a hung disk, no leader or no commits, a shutdown), it is OUTCOME_UNKNOWN.
  */
-export class Outbound {
-  readonly admission: Admission
-  readonly gathering: Gathering
+export class Proposer {
+  readonly admission: Incarnation
+  readonly gathering: BatchQueue
   readonly #hooks: OutboundHooks
   readonly #growth: Pick<Growth, 'admitted'>
   readonly #log: ReplicatedLog
@@ -79,11 +79,11 @@ export class Outbound {
   readonly #telemetry: Telemetry
   readonly #memberId: string
   readonly #cluster: ClusterClock
-  readonly #origin = new Origin()
+  readonly #origin = new PendingBatches()
   readonly #inbound: InboundQueue
-  readonly #beats = new Beats()
-  readonly #patience: Patience
-  readonly #returning: Returning
+  readonly #beats = new InternalCommands()
+  readonly #patience: WaiterLinger
+  readonly #returning: GroupCommitLinger
   /** Of a leader's own: nothing of a client is in them, and they are not counted. */
   #orders: Command[] = []
   #leading = false
@@ -111,15 +111,15 @@ export class Outbound {
     this.#clock = options.clock
     this.#telemetry = options.telemetry
     this.#memberId = options.memberId
-    this.gathering = new Gathering(options)
+    this.gathering = new BatchQueue(options)
     this.#cluster = new ClusterClock(options.clock, () => options.log.quorumFresh)
     this.#inbound = new InboundQueue((to, refusal) => void options.log.send(to, refusal))
     const taken = (name: string) => options.machine.current.lease(name) !== null
     const over = () => hooks.guard(() => this.advance())
-    this.#patience = new Patience(options.clock, taken, over)
-    this.#returning = new Returning(options.clock, over)
+    this.#patience = new WaiterLinger(options.clock, taken, over)
+    this.#returning = new GroupCommitLinger(options.clock, over)
     this.#leaderlessMs = this.#tickedMs = options.clock.monotonicMs()
-    this.admission = new Admission(askerOf(options))
+    this.admission = new Incarnation(askerOf(options))
   }
 
   get leading(): boolean {

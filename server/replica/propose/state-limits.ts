@@ -4,7 +4,7 @@
  * that was already executed: its sender would be told that it failed.
  */
 import { type ClientCommand, type ErrorCode, INTERNAL_OP, TRIM_ENDINGS_FORMAT } from '@leasehold/protocol'
-import type { Pipeline } from '../apply/applier.js'
+import type { Applier } from '../apply/applier.js'
 import { DISK_LOW, grows } from '../disk/space-guard.js'
 import { REPLICA_LIMITS } from '../limits.js'
 import type { PartsOptions } from '../options.js'
@@ -13,11 +13,11 @@ import { addsToRemembered, isRemembered, REMEMBERS_ENOUGH } from './dedup-limit.
 import { StateBudget } from './state-budget.js'
 
 type Refusal = readonly [code: ErrorCode, detail: string]
-type Submit = Pipeline['submit']
+type Submit = Applier['submit']
 
 export class StateLimits {
   readonly #options: PartsOptions
-  readonly #pipeline: Pipeline
+  readonly #pipeline: Applier
   readonly #resubmit: Submit
   readonly #budget: StateBudget
   readonly #rememberedMax: number
@@ -28,7 +28,7 @@ export class StateLimits {
   #trimmedAt = 0
 
   /** `resubmit` takes a command that turned out to be a retry, through all other checks again. */
-  constructor(options: PartsOptions, pipeline: Pipeline, resubmit: Submit) {
+  constructor(options: PartsOptions, pipeline: Applier, resubmit: Submit) {
     this.#options = options
     this.#pipeline = pipeline
     this.#resubmit = resubmit

@@ -10,7 +10,7 @@ import type { Clock } from '../../ports/index.js'
 import { REPLICA_LIMITS } from '../limits.js'
 import type { Batch } from './batch.js'
 
-export class Patience {
+export class WaiterLinger {
   readonly #clock: Clock
   readonly #taken: (name: string) => boolean
   readonly #over: () => void

@@ -3,7 +3,7 @@
  * grown writer continues in a new buffer and leaves the old one to its views. A reader never reads past its end.
  * Integers are big-endian, so that keys sort by number; counts up to 2^53 take eight bytes.
  */
-import { Damage } from '../errors.js'
+import { CorruptionError } from '../errors.js'
 
 const WORD = 2 ** 32
 
@@ -111,7 +111,7 @@ export class Reader {
 
   #take(count: number): number {
     const at = this.#at
-    if (at + count > this.#bytes.length) throw new Damage('A record ends before its fields do.')
+    if (at + count > this.#bytes.length) throw new CorruptionError('A record ends before its fields do.')
     this.#at = at + count
     return at
   }
@@ -131,7 +131,7 @@ export class Reader {
 
   u64(): number {
     const value = getU64(this.#bytes, this.#take(8))
-    if (!Number.isSafeInteger(value)) throw new Damage('A record holds a number that is out of range.')
+    if (!Number.isSafeInteger(value)) throw new CorruptionError('A record holds a number that is out of range.')
     return value
   }
 
@@ -150,6 +150,6 @@ export class Reader {
 
   /** Every byte of a record has a meaning. */
   end(): void {
-    if (this.left > 0) throw new Damage('A record goes on after its fields.')
+    if (this.left > 0) throw new CorruptionError('A record goes on after its fields.')
   }
 }

@@ -4,7 +4,7 @@
  * file: nothing was ever promised in it, and it may be formed again. So does one whose restoring was.
  */
 
-import { Damage, StorageRefusal } from '../errors.js'
+import { CorruptionError, StorageError } from '../errors.js'
 import type { Identity } from '../store.js'
 import { getU32, putU32, Reader, Writer } from './bytes.js'
 import { crc32c } from './crc32c.js'
@@ -41,10 +41,10 @@ export function encodeIdentity(identity: IdentityRecord): Uint8Array {
 /** Throws StorageRefusal: DAMAGED, or NEWER_VERSION. */
 export function decodeIdentity(bytes: Uint8Array): IdentityRecord {
   if (bytes.length < 4 || getU32(bytes, 0) !== crc32c(bytes, 4) >>> 0) {
-    throw new StorageRefusal('DAMAGED', 'The identity of the data directory fails its checksum.')
+    throw new StorageError('DAMAGED', 'The identity of the data directory fails its checksum.')
   }
   const reader = new Reader(bytes.subarray(4))
-  if (reader.text() !== MAGIC) throw new Damage('The identity of the data directory is of another kind.')
+  if (reader.text() !== MAGIC) throw new CorruptionError('The identity of the data directory is of another kind.')
   const format = readVersion(reader, FORMAT, 'The data directory')
   const identity = {
     format,
@@ -60,7 +60,7 @@ export function decodeIdentity(bytes: Uint8Array): IdentityRecord {
 
 function stateOf(code: number): IdentityState {
   const state = STATES[code]
-  if (state === undefined) throw new Damage('The identity of the data directory is in no state that is known.')
+  if (state === undefined) throw new CorruptionError('The identity of the data directory is in no state that is known.')
   return state
 }
 

@@ -8,7 +8,7 @@
  * only once no member of version N is left. A reader never guesses: what says that it cannot read it, it refuses.
  */
 
-import { StorageRefusal } from '../errors.js'
+import { StorageError } from '../errors.js'
 import type { Reader, Writer } from './bytes.js'
 
 export interface Version {
@@ -30,11 +30,11 @@ export function readVersion(reader: Reader, known: Version, what: string): numbe
   const readableFrom = reader.u8()
   if (readableFrom > known.version) {
     const found = `${what} has format ${version}, for versions of Leasehold that read format ${readableFrom}; this one reads ${known.version}.`
-    throw new StorageRefusal('NEWER_VERSION', found)
+    throw new StorageError('NEWER_VERSION', found)
   }
   if (version < known.readsFrom) {
     const found = `${what} has format ${version}; this version of Leasehold reads formats from ${known.readsFrom} on.`
-    throw new StorageRefusal('OLDER_VERSION', found)
+    throw new StorageError('OLDER_VERSION', found)
   }
   return version
 }

@@ -3,7 +3,7 @@
  * The live prefix is left out of the checksum: the same row has the same checksum in every directory.
  */
 
-import { Damage } from '../errors.js'
+import { CorruptionError } from '../errors.js'
 import { getU32, putU32 } from './bytes.js'
 import { crc32c } from './crc32c.js'
 
@@ -33,7 +33,7 @@ export function wrapRow(key: Uint8Array, payload: Uint8Array): Uint8Array {
 export function verifyRow(key: Uint8Array, value: Uint8Array, what: string): number {
   const checksum = rowChecksum(key, value)
   if (value.length < ROW_HEAD_BYTES || getU32(value, 0) !== checksum >>> 0)
-    throw new Damage(`${what} fails its checksum.`)
+    throw new CorruptionError(`${what} fails its checksum.`)
   return checksum
 }
 
@@ -41,7 +41,7 @@ export function verifyRow(key: Uint8Array, value: Uint8Array, what: string): num
 export function verifyPacked(bytes: Uint8Array, from: number, valueFrom: number, to: number, what: string): number {
   const checksum = crc32c(bytes, valueFrom + ROW_HEAD_BYTES, to, crc32c(bytes, from + 1, valueFrom))
   if (to - valueFrom < ROW_HEAD_BYTES || getU32(bytes, valueFrom) !== checksum >>> 0)
-    throw new Damage(`${what} fails its checksum.`)
+    throw new CorruptionError(`${what} fails its checksum.`)
   return checksum
 }
 

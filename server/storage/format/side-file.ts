@@ -6,7 +6,7 @@
  * synced, and all go to the other slot. So the slot that was fsynced last is never overwritten before the next is fsynced.
  */
 import type { Disk, Slots } from '../../ports/index.js'
-import { Damage } from '../errors.js'
+import { CorruptionError } from '../errors.js'
 import { getU32, putU32, putU64, Reader, Writer } from './bytes.js'
 import { crc32c } from './crc32c.js'
 import { SIDE_FILE } from './files.js'
@@ -51,13 +51,13 @@ function decodeSlot(bytes: Uint8Array): (SideRecord & { synced: boolean }) | nul
 
 /** The newest record of a side file's bytes. Throws Damage where no slot verifies. */
 export function readSide(bytes: Uint8Array): SideRecord & { slot: number; synced: boolean } {
-  if (bytes.length !== SLOTS * SLOT_BYTES) throw new Damage(`The file "${SIDE_FILE}" has a wrong length.`)
+  if (bytes.length !== SLOTS * SLOT_BYTES) throw new CorruptionError(`The file "${SIDE_FILE}" has a wrong length.`)
   let newest: (SideRecord & { slot: number; synced: boolean }) | null = null
   for (let slot = 0; slot < SLOTS; slot += 1) {
     const record = decodeSlot(bytes.subarray(slot * SLOT_BYTES, (slot + 1) * SLOT_BYTES))
     if (record !== null && (newest === null || record.flush > newest.flush)) newest = { ...record, slot }
   }
-  if (newest === null) throw new Damage(`The file "${SIDE_FILE}" fails its checksums.`)
+  if (newest === null) throw new CorruptionError(`The file "${SIDE_FILE}" fails its checksums.`)
   return newest
 }
 

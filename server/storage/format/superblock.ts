@@ -8,7 +8,7 @@ import { Reader, type Writer } from './bytes.js'
 import { FORMAT } from './files.js'
 import { endRecord, readVersion, writeVersion } from './record-version.js'
 
-export interface Marker {
+export interface Superblock {
   /** Numbers the batches: 1, 2, 3 ... */
   flush: number
   term: number
@@ -44,7 +44,7 @@ export interface Marker {
   }
 }
 
-export function emptyMarker(): Marker {
+export function emptyMarker(): Superblock {
   return {
     flush: 0,
     term: 0,
@@ -55,7 +55,7 @@ export function emptyMarker(): Marker {
   }
 }
 
-export function writeMarker(writer: Writer, marker: Marker): void {
+export function writeMarker(writer: Writer, marker: Superblock): void {
   const { log, checkpoint, audit } = marker
   writeVersion(writer, FORMAT)
   writer.u64(marker.flush)
@@ -83,14 +83,14 @@ export function writeMarker(writer: Writer, marker: Marker): void {
 }
 
 /** The marker of a row that passed its checksum. Throws Damage, or StorageRefusal (NEWER_VERSION, OLDER_VERSION). */
-export function readMarker(payload: Uint8Array): Marker {
+export function readMarker(payload: Uint8Array): Superblock {
   const reader = new Reader(payload)
   const version = readVersion(reader, FORMAT, 'The data directory')
   const flush = reader.u64()
   const term = reader.u64()
   const voted = reader.u8() === 1
   const vote = reader.text()
-  const marker: Marker = {
+  const marker: Superblock = {
     flush,
     term,
     votedFor: voted ? vote : null,

@@ -5,7 +5,7 @@
  */
 import { auditSeq, type ChainedEvent, ProtocolError } from '@leasehold/protocol'
 import type { Volume } from '../../ports/index.js'
-import { Damage, type RefusalCode, StorageRefusal } from '../errors.js'
+import { CorruptionError, type RefusalCode, StorageError } from '../errors.js'
 import type { EventPage, EventQuery } from '../store.js'
 import type { AuditTail, BlockSummary } from './history-tail.js'
 import { blockAt, type ReadSegment, segmentAt, segmentsFrom } from './read-rows.js'
@@ -121,7 +121,8 @@ export class AuditReader {
         await this.#readSpan(page, Math.min(mention.last, durable))
       } else if (mention.names.includes(hash)) {
         const segment: ReadSegment = await segmentAt(this.#volume, this.#live, mention.first)
-        if (segment.head.last !== mention.last) throw new Damage(`The audit from event ${mention.first} on is damaged.`)
+        if (segment.head.last !== mention.last)
+          throw new CorruptionError(`The audit from event ${mention.first} on is damaged.`)
         page.look(segment.events)
       } else {
         page.covered = mention.last
@@ -140,7 +141,7 @@ export class AuditReader {
 
 /** Damage of the audit, and nothing else, is AUDIT_CORRUPT. */
 function corrupt(error: unknown): unknown {
-  const damaged = error instanceof Damage || (error instanceof StorageRefusal && DAMAGES.has(error.code))
+  const damaged = error instanceof CorruptionError || (error instanceof StorageError && DAMAGES.has(error.code))
   return damaged ? new ProtocolError('AUDIT_CORRUPT', (error as Error).message) : error
 }
 

@@ -4,11 +4,11 @@
  */
 import { type AuditEvent, type AuditSeq, auditSeq, type ChainedEvent, sharedEventBytes } from '@leasehold/protocol'
 import type { VolumeBatch } from '../../ports/index.js'
-import { StorageRefusal } from '../errors.js'
+import { StorageError } from '../errors.js'
 import { Writer } from '../format/bytes.js'
 import { KIND, seqKey } from '../format/key-layout.js'
 import { sealRow } from '../format/rows.js'
-import type { Marker } from '../format/superblock.js'
+import type { Superblock } from '../format/superblock.js'
 import { Chain, hexOf } from './hash-chain.js'
 import {
   type Block,
@@ -56,7 +56,7 @@ export class AuditTail {
   /** Events of the batch in flight, at the head of `#pending`. */
   #inFlight = 0
 
-  constructor(live: number, marker: Marker) {
+  constructor(live: number, marker: Superblock) {
     const { checkpoint, audit } = marker
     this.#live = live
     const behind = checkpoint.auditSeq < audit.last
@@ -97,8 +97,8 @@ export class AuditTail {
     return this.#meeting !== null
   }
   /** The refusal of a replay that came to its end and is behind. */
-  shortfall(): StorageRefusal {
-    return new StorageRefusal(
+  shortfall(): StorageError {
+    return new StorageError(
       'DAMAGED',
       `Replaying the log brings forth the audit up to event ${this.#last} only; it is stored up to event ${this.#stored}.`,
     )
@@ -145,7 +145,7 @@ export class AuditTail {
   #meet(meeting: { readonly seq: number; readonly hash: string }): void {
     if (this.#last < meeting.seq) return
     if (this.#chain.head !== meeting.hash) {
-      throw new StorageRefusal(
+      throw new StorageError(
         'DAMAGED',
         `Replaying the log brings forth another audit than the stored one, at or before event ${meeting.seq}.`,
       )
@@ -206,7 +206,7 @@ export class AuditTail {
   }
 
   /** Writes its part of the marker. Everything gathered must have been sealed. */
-  mark(marker: Marker['audit']): void {
+  mark(marker: Superblock['audit']): void {
     marker.first = this.#first
     marker.last = this.#stored
     if (this.#meeting === null) marker.lastHash = Buffer.from(this.#chain.head, 'hex')

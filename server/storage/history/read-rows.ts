@@ -1,7 +1,7 @@
 /** Reading single rows of the audit back. Whatever is not as it was written is Damage, a missing row included. */
 import type { ChainedEvent } from '@leasehold/protocol'
 import type { VolumeReader } from '../../ports/index.js'
-import { Damage } from '../errors.js'
+import { CorruptionError } from '../errors.js'
 import { KIND, seqKey, seqOfKey } from '../format/key-layout.js'
 import { readRow } from '../format/rows.js'
 import { type Block, readBlock, readSegment, type SegmentHead } from './segments.js'
@@ -20,18 +20,19 @@ export function segmentOf(key: Uint8Array, value: Uint8Array): ReadSegment {
 export async function segmentAt(volume: VolumeReader, live: number, first: number): Promise<ReadSegment> {
   const key = seqKey(live, KIND.segment, first)
   const value = await volume.get(key)
-  if (value === undefined) throw new Damage(`The audit from event ${first} on is missing.`)
+  if (value === undefined) throw new CorruptionError(`The audit from event ${first} on is missing.`)
   const segment = segmentOf(key, value)
-  if (segment.head.first !== first) throw new Damage(`Audit event ${first} is not where it belongs.`)
+  if (segment.head.first !== first) throw new CorruptionError(`Audit event ${first} is not where it belongs.`)
   return segment
 }
 
 export async function blockAt(volume: VolumeReader, live: number, first: number): Promise<Block> {
   const key = seqKey(live, KIND.block, first)
   const value = await volume.get(key)
-  if (value === undefined) throw new Damage(`The fingerprints of audit event ${first} are missing.`)
+  if (value === undefined) throw new CorruptionError(`The fingerprints of audit event ${first} are missing.`)
   const block = readBlock(readRow(key, value, 'A block of the audit'))
-  if (block.first !== first) throw new Damage(`The fingerprints of audit event ${first} are not where they belong.`)
+  if (block.first !== first)
+    throw new CorruptionError(`The fingerprints of audit event ${first} are not where they belong.`)
   return block
 }
 
@@ -50,14 +51,14 @@ export async function* segmentsFrom(
       const segment = segmentOf(key, value)
       const { head } = segment
       if (next === null ? head.first > from || head.last < from : head.first !== next) {
-        throw new Damage(`The audit from event ${next ?? from} on is missing.`)
+        throw new CorruptionError(`The audit from event ${next ?? from} on is missing.`)
       }
       next = head.last + 1
       yield segment
       if (next > to) return
     }
   }
-  throw new Damage(`The audit from event ${next ?? from} on is missing.`)
+  throw new CorruptionError(`The audit from event ${next ?? from} on is missing.`)
 }
 
 /** The last segment that begins at or before event `seq`. */
@@ -70,5 +71,5 @@ export async function lastSegment(volume: VolumeReader, live: number, seq: numbe
 export async function firstSegmentKey(volume: VolumeReader, live: number, seq: number): Promise<Uint8Array> {
   const range = { from: seqKey(live, KIND.segment, 0), to: seqKey(live, KIND.segment, seq + 1), reverse: true }
   for await (const chunk of volume.scan({ ...range, chunkRows: 1 })) if (chunk.length > 0) return chunk[0]![0]
-  throw new Damage(`The audit from event ${seq} on is missing.`)
+  throw new CorruptionError(`The audit from event ${seq} on is missing.`)
 }

@@ -10,7 +10,7 @@
  */
 
 import { type AuditEvent, type ChainedEvent, eventFromFields, unpack } from '@leasehold/protocol'
-import { Damage } from '../errors.js'
+import { CorruptionError } from '../errors.js'
 import { Reader, Writer } from '../format/bytes.js'
 import { KIND, seqKey } from '../format/key-layout.js'
 import { endRecord, readVersion, type Version, writeVersion } from '../format/record-version.js'
@@ -101,7 +101,8 @@ export function readSegment(payload: Uint8Array): { head: SegmentHead; events: C
   const reader = new Reader(payload)
   const version = readVersion(reader, VERSION, 'An audit segment')
   const head = readHead(reader)
-  if (head.count === 0 || head.last !== head.first + head.count - 1) throw new Damage('An audit segment miscounts.')
+  if (head.count === 0 || head.last !== head.first + head.count - 1)
+    throw new CorruptionError('An audit segment miscounts.')
   const chain = new Chain(head.previous)
   const events: ChainedEvent[] = []
   for (let seq = head.first; seq <= head.last; seq += 1) {
@@ -109,12 +110,13 @@ export function readSegment(payload: Uint8Array): { head: SegmentHead; events: C
     const previousHash = chain.head
     const hash = chain.add(canonical)
     const event = understood(canonical)
-    if (event.seq !== seq) throw new Damage(`Audit event ${seq} is not where it belongs.`)
+    if (event.seq !== seq) throw new CorruptionError(`Audit event ${seq} is not where it belongs.`)
     // Not spread: of an object that may have any shape that is a walk over its names, and costs more than all the rest.
     events.push(Object.assign(event, { previousHash, hash }))
   }
   endRecord(reader, version, VERSION)
-  if (chain.head !== head.hash) throw new Damage(`The audit's chain breaks between ${head.first} and ${head.last}.`)
+  if (chain.head !== head.hash)
+    throw new CorruptionError(`The audit's chain breaks between ${head.first} and ${head.last}.`)
   return { head, events }
 }
 
@@ -122,7 +124,7 @@ function understood(canonical: Uint8Array): AuditEvent {
   try {
     return eventFromFields(unpack(canonical, 0, canonical.length, EVENT_BOUNDS))
   } catch (error) {
-    throw new Damage(`An audit event cannot be understood: ${(error as Error).message}.`)
+    throw new CorruptionError(`An audit event cannot be understood: ${(error as Error).message}.`)
   }
 }
 
@@ -175,12 +177,12 @@ export function readBlock(payload: Uint8Array): Block {
   let next = first
   for (let left = reader.u32(); left > 0; left -= 1) {
     const segment = { first: reader.u64(), last: reader.u64(), bytes: reader.u32(), names: readNames(reader) }
-    if (segment.first !== next || segment.last < segment.first) throw new Damage('An audit block has a gap.')
+    if (segment.first !== next || segment.last < segment.first) throw new CorruptionError('An audit block has a gap.')
     next = segment.last + 1
     segments.push(segment)
   }
   endRecord(reader, version, VERSION)
-  if (next !== last + 1) throw new Damage('An audit block has a gap.')
+  if (next !== last + 1) throw new CorruptionError('An audit block has a gap.')
   return { first, last, firstMs, lastMs, segments }
 }
 

@@ -3,10 +3,10 @@
  * that no fingerprints cover yet. Damage before the end is remembered, and found again by whoever reads that page.
  */
 import type { VolumeReader } from '../../ports/index.js'
-import { Damage, StorageRefusal } from '../errors.js'
+import { CorruptionError, StorageError } from '../errors.js'
 import { KIND, kindEnd, seqKey, seqOfKey } from '../format/key-layout.js'
 import { readRow } from '../format/rows.js'
-import type { Marker } from '../format/superblock.js'
+import type { Superblock } from '../format/superblock.js'
 import { hexOf } from './hash-chain.js'
 import type { AuditTail } from './history-tail.js'
 import { lastSegment, type ReadSegment, segmentOf } from './read-rows.js'
@@ -20,14 +20,14 @@ const SPAN_EVENTS = 8_192
 export async function findAudit(
   volume: VolumeReader,
   live: number,
-  marker: Marker,
+  marker: Superblock,
   audit: AuditTail,
 ): Promise<string[]> {
   const end = marker.audit
   if (end.last < end.first) return []
   const tail = await lastSegment(volume, live, end.last)
   if (tail.head.last !== end.last || tail.head.hash !== hexOf(end.lastHash)) {
-    throw new Damage(`Audit event ${end.last} is not the one that the marker names.`)
+    throw new CorruptionError(`Audit event ${end.last} is not the one that the marker names.`)
   }
   const notices = await findBlocks(volume, live, end, audit)
   if (end.openFirst <= end.last) notices.push(...(await findOpen(volume, live, end, audit)))
@@ -37,7 +37,7 @@ export async function findAudit(
 async function findBlocks(
   volume: VolumeReader,
   live: number,
-  end: Marker['audit'],
+  end: Superblock['audit'],
   audit: AuditTail,
 ): Promise<string[]> {
   const notices: string[] = []
@@ -76,7 +76,12 @@ function blockOrNull(key: Uint8Array, value: Uint8Array): Block | null {
   }
 }
 
-async function findOpen(volume: VolumeReader, live: number, end: Marker['audit'], audit: AuditTail): Promise<string[]> {
+async function findOpen(
+  volume: VolumeReader,
+  live: number,
+  end: Superblock['audit'],
+  audit: AuditTail,
+): Promise<string[]> {
   const notices: string[] = []
   let next = end.openFirst
   let hash: string | null = null
@@ -95,7 +100,7 @@ async function findOpen(volume: VolumeReader, live: number, end: Marker['audit']
         const { head, events, bytes } = segment
         gap(head.first - 1)
         if (hash !== null && head.previous !== hash)
-          throw new Damage(`The audit's chain breaks at event ${head.first}.`)
+          throw new CorruptionError(`The audit's chain breaks at event ${head.first}.`)
         audit.foundOpen(
           { first: head.first, last: head.last, bytes, names: namesIn(events) },
           head.firstMs,
@@ -124,6 +129,6 @@ async function tolerant(scan: () => Promise<void>): Promise<void> {
   try {
     await scan()
   } catch (error) {
-    if (!(error instanceof StorageRefusal) || error.code !== 'DAMAGED') throw error
+    if (!(error instanceof StorageError) || error.code !== 'DAMAGED') throw error
   }
 }

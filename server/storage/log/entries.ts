@@ -8,7 +8,7 @@
  */
 import { clusterMs, decodeCommands, encodeCommands, logIndex, run, term, wallMs } from '@leasehold/protocol'
 import type { Entry } from '../../machine/index.js'
-import { StorageRefusal } from '../errors.js'
+import { StorageError } from '../errors.js'
 import { Reader, type Writer } from '../format/bytes.js'
 import { endRecord, readVersion, type Version, writeVersion } from '../format/record-version.js'
 import { HASH_BYTES, sha256 } from '../history/hash-chain.js'
@@ -67,6 +67,6 @@ export function entryOf(record: EntryRecord): Entry {
     return { index, term, timeMs, wallMs, member, run, batch, commands: decodeCommands(record.commands) }
   } catch (error) {
     const reason = (error as Error).message
-    throw new StorageRefusal('NEWER_VERSION', `This version does not understand log entry ${index}: ${reason}.`)
+    throw new StorageError('NEWER_VERSION', `This version does not understand log entry ${index}: ${reason}.`)
   }
 }

@@ -7,7 +7,7 @@ import type { VolumeBatch } from '../../ports/index.js'
 import type { Writer } from '../format/bytes.js'
 import { KIND, seqKey } from '../format/key-layout.js'
 import { ROW_HEAD_BYTES, sealRow } from '../format/rows.js'
-import type { Marker } from '../format/superblock.js'
+import type { Superblock } from '../format/superblock.js'
 import { writeEntry } from './entries.js'
 import type { Terms } from './term-index.js'
 
@@ -25,13 +25,13 @@ export interface FoundLog {
 
 interface Found {
   readonly live: number
-  readonly marker: Marker
+  readonly marker: Superblock
   readonly log: FoundLog
 }
 
 export class LogTail {
   readonly #live: number
-  readonly #marker: Marker
+  readonly #marker: Superblock
   /** From the synced checkpoint on, in order, without a gap. The last one is the log's end. */
   #links: Link[]
   readonly #terms: Terms

@@ -1,7 +1,7 @@
 /** Reading log entries back: checksum, sequence and chain of each one are verified before it is handed out. */
 import type { Entry } from '../../machine/index.js'
 import type { VolumeReader } from '../../ports/index.js'
-import { Damage } from '../errors.js'
+import { CorruptionError } from '../errors.js'
 import { KIND, seqKey } from '../format/key-layout.js'
 import { readRow } from '../format/rows.js'
 import { type EntryRecord, entryOf, readEntry } from './entries.js'
@@ -27,9 +27,9 @@ export async function* readRecords(
       const records: EntryRecord[] = []
       for (const [key, value] of chunk) {
         const record = readEntry(readRow(key, value, `Log entry ${next}`))
-        if (record.index !== next) throw new Damage(`Log entry ${next} is missing.`)
+        if (record.index !== next) throw new CorruptionError(`Log entry ${next} is missing.`)
         if (previous !== null && Buffer.compare(previous, record.previous) !== 0) {
-          throw new Damage(`The log's chain breaks at entry ${next}.`)
+          throw new CorruptionError(`The log's chain breaks at entry ${next}.`)
         }
         previous = record.hash
         next += 1
@@ -38,7 +38,7 @@ export async function* readRecords(
       yield records
     }
   }
-  if (next !== to + 1) throw new Damage(`Log entry ${next} is missing.`)
+  if (next !== to + 1) throw new CorruptionError(`Log entry ${next} is missing.`)
 }
 
 /** The entries of a range, in chunks. Throws Damage as readRecords does. */

@@ -7,7 +7,7 @@
  * A process of the simulated world opens its store on `mount()`: after a crash that one is dead, whatever still runs in it.
  */
 import type { Disk, Key, Slots, Value, Volume, VolumeBatch, VolumeRange } from '../../ports/index.js'
-import { StorageRefusal } from '../errors.js'
+import { StorageError } from '../errors.js'
 import { VOLUME_NAME } from '../format/files.js'
 import { packRows } from '../format/packed-rows.js'
 import { MemoryRows, type RowChange } from './memory-rows.js'
@@ -49,9 +49,9 @@ interface InFlight {
 }
 
 /** What the real disk would throw: an error of the device, or a volume without room. */
-export function diskError(code: 'EIO' | 'ENOSPC'): StorageRefusal {
-  if (code === 'ENOSPC') return new StorageRefusal('DISK_FULL', 'There is no room left on the volume.')
-  return new StorageRefusal('DISK_FAILED', 'The disk failed: EIO.')
+export function diskError(code: 'EIO' | 'ENOSPC'): StorageError {
+  if (code === 'ENOSPC') return new StorageError('DISK_FULL', 'There is no room left on the volume.')
+  return new StorageError('DISK_FAILED', 'The disk failed: EIO.')
 }
 
 export class MemoryDisk implements Disk {
@@ -119,10 +119,10 @@ export class MemoryDisk implements Disk {
 
   async openVolume(options: { create: boolean }): Promise<Volume> {
     await null
-    if (this.#holder !== null) throw new StorageRefusal('IN_USE', 'The data directory is in use by this very process.')
-    if (options.create && this.#rows !== null) throw new StorageRefusal('EXISTS', 'There is a volume already.')
+    if (this.#holder !== null) throw new StorageError('IN_USE', 'The data directory is in use by this very process.')
+    if (options.create && this.#rows !== null) throw new StorageError('EXISTS', 'There is a volume already.')
     if (!options.create && this.#rows === null) {
-      throw new StorageRefusal('MISSING_FILES', `The folder "${VOLUME_NAME}" is missing from the data directory.`)
+      throw new StorageError('MISSING_FILES', `The folder "${VOLUME_NAME}" is missing from the data directory.`)
     }
     this.#rows ??= new MemoryRows()
     const rows = this.#rows
@@ -226,7 +226,7 @@ export class MemoryDisk implements Disk {
   async openSlots(name: string, options: { create: boolean; initial: Uint8Array }): Promise<Slots> {
     if (!this.#files.has(name)) {
       if (!options.create) {
-        throw new StorageRefusal('MISSING_FILES', `The file "${name}" is missing from the data directory.`)
+        throw new StorageError('MISSING_FILES', `The file "${name}" is missing from the data directory.`)
       }
       await this.replaceFile(name, options.initial)
     }

@@ -5,14 +5,14 @@
  */
 import type { Entry } from '../../machine/index.js'
 import type { Disk, Volume } from '../../ports/index.js'
-import { asRefusal, StorageRefusal } from '../errors.js'
+import { asRefusal, StorageError } from '../errors.js'
 import { Writer } from '../format/bytes.js'
 import { FORMAT, IDENTITY_FILE, significantEntries, VOLUME_NAME } from '../format/files.js'
 import { decodeIdentity, encodeIdentity, type IdentityRecord } from '../format/identity.js'
 import { FIRST_LIVE, KIND, LIVE_KEY, plainKey, seqKey } from '../format/key-layout.js'
 import { ROW_HEAD_BYTES, sealRow, wrapRow } from '../format/rows.js'
 import { SideFile } from '../format/side-file.js'
-import { emptyMarker, type Marker, writeMarker } from '../format/superblock.js'
+import { emptyMarker, type Superblock, writeMarker } from '../format/superblock.js'
 import { writeEntry } from '../log/entries.js'
 
 const CLEARED_ROWS = 512
@@ -79,7 +79,7 @@ export async function formDirectory(disk: Disk, identity: NewIdentity, bootstrap
 
 async function expectEmpty(disk: Disk): Promise<void> {
   if ((await directoryState(disk)) === 'empty') return
-  throw new StorageRefusal('EXISTS', 'The data directory is not empty.')
+  throw new StorageError('EXISTS', 'The data directory is not empty.')
 }
 
 async function refusing<T>(work: () => Promise<T>): Promise<T> {
@@ -91,7 +91,7 @@ async function refusing<T>(work: () => Promise<T>): Promise<T> {
 }
 
 /** The row comes to count with the marker that names it. */
-async function writeFirst(volume: Volume, entry: Entry, marker: Marker): Promise<void> {
+async function writeFirst(volume: Volume, entry: Entry, marker: Superblock): Promise<void> {
   if (entry.index !== 1 || entry.term !== 1) throw new RangeError('a log begins with entry 1 of term 1')
   const writer = new Writer(1_024)
   writer.length = ROW_HEAD_BYTES
@@ -111,7 +111,7 @@ async function writeFirst(volume: Volume, entry: Entry, marker: Marker): Promise
 export async function writeDirectory(
   disk: Disk,
   identity: IdentityRecord,
-  marker: Marker,
+  marker: Superblock,
   fill: (volume: Volume) => Promise<void> = async () => {},
 ): Promise<void> {
   const formed = { ...identity, state: 'formed' as const }
@@ -152,7 +152,7 @@ async function openOrCreate(disk: Disk): Promise<Volume> {
   try {
     return await disk.openVolume({ create: false })
   } catch (error) {
-    if (error instanceof StorageRefusal && error.code !== 'MISSING_FILES') throw error
+    if (error instanceof StorageError && error.code !== 'MISSING_FILES') throw error
     return disk.openVolume({ create: true })
   }
 }

@@ -3,7 +3,7 @@
  * does not agree is a refusal that says what to do; opening never repairs, guesses or writes.
  */
 import type { Disk, Volume } from '../../ports/index.js'
-import { asRefusal, Damage, StorageRefusal } from '../errors.js'
+import { asRefusal, CorruptionError, StorageError } from '../errors.js'
 import {
   BEHIND_FILE,
   IDENTITY_FILE,
@@ -16,7 +16,7 @@ import { decodeIdentity, type IdentityRecord, sameIdentity } from '../format/ide
 import { KIND, plainKey } from '../format/key-layout.js'
 import { readRow } from '../format/rows.js'
 import { SideFile, type SideRecord } from '../format/side-file.js'
-import type { Marker } from '../format/superblock.js'
+import type { Superblock } from '../format/superblock.js'
 import type { Store, StoreOptions } from '../store.js'
 import { VolumeStore } from '../volume-store.js'
 import { readLive, readMarkerRow, verifyLiveRows } from './verify-rows.js'
@@ -47,56 +47,57 @@ export async function openStore(disk: Disk, options: StoreOptions): Promise<Stor
 async function readIdentity(disk: Disk, memberId: string): Promise<IdentityRecord> {
   const names = await disk.list()
   if (names.includes(SWITCHING_FILE)) {
-    throw new StorageRefusal('MISSING_FILES', 'A recovery of the data directory was cut short: run it again.')
+    throw new StorageError('MISSING_FILES', 'A recovery of the data directory was cut short: run it again.')
   }
   const bytes = await disk.readFile(IDENTITY_FILE)
   if (bytes === null) {
     const own = names.filter((name) => name === VOLUME_NAME || name === SIDE_FILE)
     if (own.length > 0) throw missing(IDENTITY_FILE)
     const [foreign] = significantEntries(names)
-    if (foreign === undefined) throw new StorageRefusal('NOT_FORMED', 'The data directory is empty.')
-    throw new StorageRefusal('NOT_OURS', `The data directory holds "${foreign}" and nothing of Leasehold's.`)
+    if (foreign === undefined) throw new StorageError('NOT_FORMED', 'The data directory is empty.')
+    throw new StorageError('NOT_OURS', `The data directory holds "${foreign}" and nothing of Leasehold's.`)
   }
   const identity = decodeIdentity(bytes)
   if (identity.state === 'unfinished') {
-    throw new StorageRefusal('UNFINISHED', 'A restore into the data directory was cut short.')
+    throw new StorageError('UNFINISHED', 'A restore into the data directory was cut short.')
   }
   if (identity.state === 'forming')
-    throw new StorageRefusal('NOT_FORMED', 'The forming of the data directory was cut short.')
+    throw new StorageError('NOT_FORMED', 'The forming of the data directory was cut short.')
   if (identity.memberId !== memberId) {
-    throw new StorageRefusal(
+    throw new StorageError(
       'NOT_OURS',
       `The data directory belongs to member "${identity.memberId}"; this server is "${memberId}".`,
     )
   }
   const behind = names.includes(BEHIND_FILE) ? await disk.readFile(BEHIND_FILE) : null
-  if (behind !== null) throw new StorageRefusal('BEHIND', new TextDecoder().decode(behind))
+  if (behind !== null) throw new StorageError('BEHIND', new TextDecoder().decode(behind))
   for (const name of [SIDE_FILE, VOLUME_NAME]) if (!names.includes(name)) throw missing(name)
   return identity
 }
 
-function missing(name: string): StorageRefusal {
-  return new StorageRefusal('MISSING_FILES', `"${name}" is missing from the data directory.`)
+function missing(name: string): StorageError {
+  return new StorageError('MISSING_FILES', `"${name}" is missing from the data directory.`)
 }
 
 async function compareIdentity(volume: Volume, live: number, identity: IdentityRecord): Promise<void> {
   const key = plainKey(live, KIND.identity)
   const value = await volume.get(key)
-  if (value === undefined) throw new Damage('The identity row is missing.')
+  if (value === undefined) throw new CorruptionError('The identity row is missing.')
   if (!sameIdentity(decodeIdentity(readRow(key, value, 'The identity row')), identity)) {
-    throw new StorageRefusal('NOT_OURS', `The file "${IDENTITY_FILE}" and the volume are of different directories.`)
+    throw new StorageError('NOT_OURS', `The file "${IDENTITY_FILE}" and the volume are of different directories.`)
   }
 }
 
 /** The side file is written after its batch has synced: it is never ahead, and where it is level, it is equal. */
-function compareSide(side: SideRecord, marker: Marker): void {
+function compareSide(side: SideRecord, marker: Superblock): void {
   if (side.flush > marker.flush) {
-    throw new StorageRefusal(
+    throw new StorageError(
       'LOST_TAIL',
       `The newest batch in the volume is ${marker.flush}, but batch ${side.flush} was written: its end is lost.`,
     )
   }
   const level = side.flush === marker.flush
   const differs = level && (side.term !== marker.term || side.votedFor !== marker.votedFor)
-  if (differs || side.term > marker.term) throw new Damage(`The file "${SIDE_FILE}" disagrees with the volume.`)
+  if (differs || side.term > marker.term)
+    throw new CorruptionError(`The file "${SIDE_FILE}" disagrees with the volume.`)
 }

@@ -5,10 +5,10 @@
 import { clusterMs, logIndex, term } from '@leasehold/protocol'
 import type { StoredTable } from '../../machine/index.js'
 import type { Volume, VolumeReader } from '../../ports/index.js'
-import { asRefusal, Damage } from '../errors.js'
+import { asRefusal, CorruptionError } from '../errors.js'
 import { KIND, LIVE_KEY, plainKey } from '../format/key-layout.js'
 import { readRow } from '../format/rows.js'
-import { type Marker, readMarker } from '../format/superblock.js'
+import { readMarker, type Superblock } from '../format/superblock.js'
 import { AuditTail } from '../history/history-tail.js'
 import { findAudit } from '../history/verify-on-open.js'
 import type { EntryRecord } from '../log/entries.js'
@@ -20,7 +20,7 @@ import type { Identity, Recovered } from '../store.js'
 
 export interface LiveRows {
   readonly live: number
-  readonly marker: Marker
+  readonly marker: Superblock
   readonly log: FoundLog
   /** Damaged entries that are no longer needed. */
   readonly dropped: LogRange | null
@@ -34,7 +34,7 @@ export interface LiveRows {
 export async function verifyLiveRows(
   volume: Volume,
   live: number,
-  marker: Marker,
+  marker: Superblock,
   tables: readonly StoredTable[],
 ): Promise<LiveRows> {
   const { log, dropped } = await verifyLog(volume, live, marker)
@@ -47,16 +47,16 @@ export async function verifyLiveRows(
 
 export async function readLive(volume: VolumeReader): Promise<number> {
   const value = await volume.get(LIVE_KEY)
-  if (value === undefined) throw new Damage('The row that names the live rows is missing.')
+  if (value === undefined) throw new CorruptionError('The row that names the live rows is missing.')
   const payload = readRow(LIVE_KEY, value, 'The row that names the live rows')
-  if (payload.length !== 1) throw new Damage('The row that names the live rows is of another kind.')
+  if (payload.length !== 1) throw new CorruptionError('The row that names the live rows is of another kind.')
   return payload[0]!
 }
 
-export async function readMarkerRow(volume: VolumeReader, live: number): Promise<Marker> {
+export async function readMarkerRow(volume: VolumeReader, live: number): Promise<Superblock> {
   const key = plainKey(live, KIND.marker)
   const value = await volume.get(key)
-  if (value === undefined) throw new Damage('The marker is missing.')
+  if (value === undefined) throw new CorruptionError('The marker is missing.')
   return readMarker(readRow(key, value, 'The marker'))
 }
 
@@ -67,11 +67,11 @@ export async function readMarkerRow(volume: VolumeReader, live: number): Promise
 async function verifyLog(
   volume: Volume,
   live: number,
-  marker: Marker,
+  marker: Superblock,
 ): Promise<{ log: FoundLog; dropped: LogRange | null }> {
   const { log, checkpoint } = marker
   if (checkpoint.index > log.last || checkpoint.index < log.first - 1)
-    throw new Damage('The marker contradicts itself.')
+    throw new CorruptionError('The marker contradicts itself.')
   const kept = { from: log.first, to: checkpoint.index }
   let terms = new Terms(log.first - 1, log.baseTerm)
   const below = await verifyRange(volume, live, kept, (record) => follow(terms, record)).catch((error: unknown) => {
@@ -83,7 +83,7 @@ async function verifyLog(
     log.baseTerm = checkpoint.term
     terms = new Terms(checkpoint.index, checkpoint.term)
   }
-  if (terms.at(checkpoint.index) !== checkpoint.term) throw new Damage('The log contradicts the marker.')
+  if (terms.at(checkpoint.index) !== checkpoint.term) throw new CorruptionError('The log contradicts the marker.')
   const links: { index: number; hash: Uint8Array }[] = []
   const range = { from: checkpoint.index + 1, to: log.last }
   const above = await verifyRange(volume, live, range, (record) => {
@@ -92,18 +92,18 @@ async function verifyLog(
   })
   const base = below?.hash ?? above.previous ?? log.lastHash
   if (above.previous !== null && Buffer.compare(above.previous, base) !== 0) {
-    throw new Damage(`The log's chain breaks at entry ${range.from}.`)
+    throw new CorruptionError(`The log's chain breaks at entry ${range.from}.`)
   }
   links.unshift({ index: checkpoint.index, hash: base })
   if (Buffer.compare(links.at(-1)!.hash, log.lastHash) !== 0) {
-    throw new Damage(`Log entry ${log.last} is not the one that the marker names.`)
+    throw new CorruptionError(`Log entry ${log.last} is not the one that the marker names.`)
   }
   return { log: { links, terms }, dropped: below === null ? kept : null }
 }
 
 function follow(terms: Terms, { index, term }: EntryRecord): void {
   if (term < terms.at(index - 1))
-    throw new Damage(`Log entry ${index} is of an older term than the one in front of it.`)
+    throw new CorruptionError(`Log entry ${index} is of an older term than the one in front of it.`)
   terms.add(index, term)
 }
 
@@ -123,13 +123,13 @@ async function verifyRange(volume: Volume, live: number, range: LogRange, each: 
 async function loadState(
   volume: Volume,
   live: number,
-  marker: Marker,
+  marker: Superblock,
   tables: readonly StoredTable[],
 ): Promise<StateTables> {
   const state = new StateTables(tables, live)
   await state.load(volume)
   if (!state.digest.agrees(marker.checkpoint)) {
-    throw new Damage(
+    throw new CorruptionError(
       `The state has ${state.digest.rows} rows, and they are not the ${marker.checkpoint.rows} that the marker names.`,
     )
   }

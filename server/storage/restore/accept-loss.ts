@@ -10,16 +10,16 @@
 import { type Configuration, memberOf, peersOf } from '@leasehold/protocol'
 import type { Entry, StoredTable } from '../../machine/index.js'
 import type { Disk, Value, Volume } from '../../ports/index.js'
-import { asRefusal, StorageRefusal } from '../errors.js'
+import { asRefusal, StorageError } from '../errors.js'
 import { IDENTITY_FILE } from '../format/files.js'
 import { encodeIdentity } from '../format/identity.js'
 import { FIRST_LIVE, KIND, seqKey } from '../format/key-layout.js'
-import { emptyMarker, type Marker } from '../format/superblock.js'
+import { emptyMarker, type Superblock } from '../format/superblock.js'
 import { NO_HASH } from '../history/hash-chain.js'
 import { emptyVolume } from '../open/bootstrap.js'
-import { Filling } from '../snapshot/bulk-loader.js'
+import { BulkLoader } from '../snapshot/bulk-loader.js'
 import { Digest } from '../state/digest.js'
-import { finishDirectory, type NewBeginning, type RecoveryMachine, unfinished } from './finalize.js'
+import { finalizeRestore, type NewBeginning, type RecoveryMachine, unfinished } from './finalize.js'
 import { Salvage } from './salvage.js'
 import { auditPlan, copyAudit } from './salvage-history.js'
 
@@ -100,7 +100,7 @@ async function rescue(salvage: Salvage, fresh: Disk, options: LossOptions): Prom
   await writeLog(volume, plan, marker)
   const { first: auditFirst, last: auditLast } = marker.audit
   const kept = { stateRows: marker.checkpoint.rows, logEntries: plan.entries.length, auditFirst, auditLast }
-  const { tokenFloor } = await finishDirectory(fresh, volume, marker, none(), { ...options, identity }, floors)
+  const { tokenFloor } = await finalizeRestore(fresh, volume, marker, none(), { ...options, identity }, floors)
   return { lost: salvage.losses.all(), kept, tokenFloor }
 }
 
@@ -109,7 +109,7 @@ function expectAlone({ configuration }: Plan): void {
   const peers = configuration === null ? [] : peersOf(configuration)
   if (peers.length <= 1) return
   const others = `This member is one of the ${peers.length} in its cluster (${peers.map(memberOf).join(', ')}).`
-  throw new StorageRefusal('NOT_ALONE', others)
+  throw new StorageError('NOT_ALONE', others)
 }
 
 /** Finds the largest part that fits together, by trying it on a machine. */
@@ -175,11 +175,11 @@ async function copyState(
   volume: Volume,
   tables: readonly StoredTable[],
   plan: Plan,
-  marker: Marker,
+  marker: Superblock,
 ): Promise<void> {
   const kept = tables.filter(({ name }) => plan.tables.includes(name))
   const digest = new Digest()
-  const filling = new Filling(volume)
+  const filling = new BulkLoader(volume)
   for await (const { key, value, mark } of salvage.stateRows(kept)) {
     digest.add(mark)
     await filling.putUnder(FIRST_LIVE, key, value)
@@ -196,8 +196,8 @@ async function copyState(
   })
 }
 
-async function writeLog(volume: Volume, plan: Plan, marker: Marker): Promise<void> {
-  const filling = new Filling(volume)
+async function writeLog(volume: Volume, plan: Plan, marker: Superblock): Promise<void> {
+  const filling = new BulkLoader(volume)
   const { log } = marker
   log.first = plan.base + 1
   log.baseTerm = plan.baseTerm

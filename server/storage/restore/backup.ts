@@ -3,7 +3,7 @@
  * altered anywhere is refused, and said where.
  */
 
-import { Damage, StorageRefusal } from '../errors.js'
+import { CorruptionError, StorageError } from '../errors.js'
 import { getU32, putU32 } from '../format/bytes.js'
 import { CHUNK, CHUNK_BYTES_MAX, ChunkReader } from '../snapshot/chunks.js'
 import type { OutgoingSnapshot } from '../store.js'
@@ -37,16 +37,16 @@ export async function* verifiedBackup(pieces: AsyncIterable<Uint8Array>): AsyncG
   let complete = false
   try {
     for await (const chunk of backupChunks(pieces)) {
-      if (complete) throw new Damage('The backup continues after its end.')
+      if (complete) throw new CorruptionError('The backup continues after its end.')
       const opened = reader.open(chunk)
       complete = opened.kind === CHUNK.end
       if (complete) reader.end(opened)
       yield Buffer.concat([magic, lengthOf(chunk), chunk])
       magic = new Uint8Array(0)
     }
-    if (!complete) throw new Damage('The backup is cut off: its end is missing.')
+    if (!complete) throw new CorruptionError('The backup is cut off: its end is missing.')
   } catch (error) {
-    throw error instanceof Damage ? new StorageRefusal('BAD_COPY', error.message, { cause: error }) : error
+    throw error instanceof CorruptionError ? new StorageError('BAD_COPY', error.message, { cause: error }) : error
   }
 }
 
@@ -60,7 +60,7 @@ export async function* backupChunks(pieces: AsyncIterable<Uint8Array>): AsyncGen
     if (!known) {
       if (bytes.length < MAGIC.length) continue
       if (Buffer.compare(bytes.subarray(0, MAGIC.length), MAGIC) !== 0) {
-        throw new StorageRefusal('BAD_COPY', 'This is not a backup of Leasehold.')
+        throw new StorageError('BAD_COPY', 'This is not a backup of Leasehold.')
       }
       known = true
       read = MAGIC.length
@@ -69,7 +69,7 @@ export async function* backupChunks(pieces: AsyncIterable<Uint8Array>): AsyncGen
     while (bytes.length >= LENGTH_BYTES) {
       const length = getU32(bytes, 0)
       if (length === 0 || length > CHUNK_BYTES_MAX) {
-        throw new StorageRefusal('BAD_COPY', `The backup is damaged at byte ${read}.`)
+        throw new StorageError('BAD_COPY', `The backup is damaged at byte ${read}.`)
       }
       if (bytes.length < LENGTH_BYTES + length) break
       yield bytes.subarray(LENGTH_BYTES, LENGTH_BYTES + length)
@@ -77,7 +77,7 @@ export async function* backupChunks(pieces: AsyncIterable<Uint8Array>): AsyncGen
       read += LENGTH_BYTES + length
     }
   }
-  if (!known) throw new StorageRefusal('BAD_COPY', 'This is not a backup of Leasehold.')
+  if (!known) throw new StorageError('BAD_COPY', 'This is not a backup of Leasehold.')
   if (bytes.length > 0)
-    throw new StorageRefusal('BAD_COPY', `The backup is cut off: it ends at byte ${read + bytes.length}.`)
+    throw new StorageError('BAD_COPY', `The backup is cut off: it ends at byte ${read + bytes.length}.`)
 }

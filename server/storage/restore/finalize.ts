@@ -24,13 +24,13 @@ import {
 } from '@leasehold/protocol'
 import type { Entry, StoredTable } from '../../machine/index.js'
 import type { Disk, Volume } from '../../ports/index.js'
-import { StorageRefusal } from '../errors.js'
+import { StorageError } from '../errors.js'
 import { FORMAT, IDENTITY_FILE } from '../format/files.js'
 import { encodeIdentity, type IdentityRecord } from '../format/identity.js'
 import { FIRST_LIVE, KIND, LIVE_KEY, plainKey } from '../format/key-layout.js'
 import { wrapRow } from '../format/rows.js'
 import { SideFile, sideOf } from '../format/side-file.js'
-import type { Marker } from '../format/superblock.js'
+import type { Superblock } from '../format/superblock.js'
 import type { NewIdentity } from '../open/bootstrap.js'
 import { verifyLiveRows } from '../open/verify-rows.js'
 import type { Store } from '../store.js'
@@ -85,10 +85,10 @@ export function unfinished(identity: NewIdentity): IdentityRecord {
  * `volume` holds the rows that `marker` speaks of, under the first live prefix, and `entries` follow its log. Closes the disk. Throws Damage,
  * or StorageRefusal; the directory is unfinished then.
  */
-export async function finishDirectory(
+export async function finalizeRestore(
   disk: Disk,
   volume: Volume,
-  marker: Marker,
+  marker: Superblock,
   entries: AsyncIterable<readonly Entry[]>,
   beginning: NewBeginning,
   floors: Floors = NO_FLOORS,
@@ -142,7 +142,7 @@ async function goOn(
     end = chunk.at(-1) ?? end
   }
   const tokenFloor = nextTokenFloor(Math.max(machine.position.token, floors.token), beginning.wallMs)
-  if (tokenFloor > LIMITS.tokenMax) throw new StorageRefusal('DAMAGED', 'The fencing tokens are used up.')
+  if (tokenFloor > LIMITS.tokenMax) throw new StorageError('DAMAGED', 'The fencing tokens are used up.')
   const entry = firstEntry(end, tokenFloor, machine, beginning, floors)
   store.stageHardState({ term: term(Math.max(entry.term, hardState.term)), votedFor: null })
   store.stageEntries([entry])

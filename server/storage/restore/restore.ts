@@ -6,7 +6,7 @@
 import { type LogIndex, logIndex } from '@leasehold/protocol'
 import type { Entry } from '../../machine/index.js'
 import type { Disk } from '../../ports/index.js'
-import { asRefusal, Damage, StorageRefusal } from '../errors.js'
+import { asRefusal, CorruptionError, StorageError } from '../errors.js'
 import { IDENTITY_FILE, significantEntries } from '../format/files.js'
 import { decodeIdentity, encodeIdentity } from '../format/identity.js'
 import { FIRST_LIVE } from '../format/key-layout.js'
@@ -15,7 +15,7 @@ import { openStore } from '../open/open-store.js'
 import type { SnapshotHead } from '../snapshot/header.js'
 import { Staging } from '../snapshot/staging.js'
 import { backupChunks } from './backup.js'
-import { type Begun, type Floors, finishDirectory, type NewBeginning, unfinished } from './finalize.js'
+import { type Begun, type Floors, finalizeRestore, type NewBeginning, unfinished } from './finalize.js'
 
 export interface RestoreReport extends Begun {
   /** What the backup is of. */
@@ -105,14 +105,14 @@ async function begin(
     try {
       const staging = new Staging(volume, FIRST_LIVE)
       for await (const chunk of chunks) await staging.add(chunk)
-      if (!staging.complete) throw new Damage('It is cut off: its end is missing.')
-      const begun = await finishDirectory(disk, volume, staging.marker, entries, beginning, floors)
+      if (!staging.complete) throw new CorruptionError('It is cut off: its end is missing.')
+      const begun = await finalizeRestore(disk, volume, staging.marker, entries, beginning, floors)
       return { ...begun, head: staging.head! }
     } finally {
       await volume.close()
     }
   } catch (error) {
-    if (error instanceof Damage) throw new StorageRefusal('BAD_COPY', error.message, { cause: error })
+    if (error instanceof CorruptionError) throw new StorageError('BAD_COPY', error.message, { cause: error })
     throw asRefusal(error)
   } finally {
     await disk.close()
@@ -124,5 +124,5 @@ async function expectFree(disk: Disk): Promise<void> {
   if (names.length === 0) return
   const bytes = await disk.readFile(IDENTITY_FILE)
   if (bytes !== null && decodeIdentity(bytes).state !== 'formed') return
-  throw new StorageRefusal('EXISTS', 'The data directory is not empty.')
+  throw new StorageError('EXISTS', 'The data directory is not empty.')
 }

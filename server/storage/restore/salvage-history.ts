@@ -4,11 +4,11 @@
  */
 import type { Volume } from '../../ports/index.js'
 import { FIRST_LIVE, KIND, seqKey } from '../format/key-layout.js'
-import type { Marker } from '../format/superblock.js'
+import type { Superblock } from '../format/superblock.js'
 import { NO_HASH } from '../history/hash-chain.js'
 import { encodeBlock, namesIn, OpenBlock } from '../history/segments.js'
 import { cutAfter } from '../history/truncate-segment.js'
-import { Filling } from '../snapshot/bulk-loader.js'
+import { BulkLoader } from '../snapshot/bulk-loader.js'
 import type { Salvage } from './salvage.js'
 
 export interface AuditPlan {
@@ -53,8 +53,8 @@ export async function auditPlan(salvage: Salvage, last: number): Promise<AuditPl
   return { from: reaches ? run.from : last + 1, first, last, ...seen }
 }
 
-export async function copyAudit(salvage: Salvage, volume: Volume, plan: AuditPlan, marker: Marker): Promise<void> {
-  const filling = new Filling(volume)
+export async function copyAudit(salvage: Salvage, volume: Volume, plan: AuditPlan, marker: Superblock): Promise<void> {
+  const filling = new BulkLoader(volume)
   const open = new OpenBlock()
   let hash = NO_HASH
   for await (const { segment, value } of salvage.segments()) {

@@ -4,13 +4,13 @@
  */
 import type { Entry, StoredTable } from '../../machine/index.js'
 import type { Disk, Key, Value, Volume } from '../../ports/index.js'
-import { StorageRefusal } from '../errors.js'
+import { StorageError } from '../errors.js'
 import { IDENTITY_FILE, SIDE_FILE } from '../format/files.js'
 import { decodeIdentity, type IdentityRecord } from '../format/identity.js'
 import { FIRST_LIVE, KIND, kindEnd, LIVE_KEY, plainKey, seqKey } from '../format/key-layout.js'
 import { readRow, verifyRow } from '../format/rows.js'
 import { readSide, type SideRecord } from '../format/side-file.js'
-import { type Marker, readMarker } from '../format/superblock.js'
+import { readMarker, type Superblock } from '../format/superblock.js'
 import { type ReadSegment, segmentOf } from '../history/read-rows.js'
 import { entryOf, readEntry } from '../log/entries.js'
 import { Digest, markOf } from '../state/digest.js'
@@ -38,7 +38,7 @@ export class Losses {
 export class Salvage {
   readonly losses = new Losses()
   readonly identity: IdentityRecord
-  readonly marker: Marker | null
+  readonly marker: Superblock | null
   readonly side: SideRecord | null
   readonly #volume: Volume | null
   readonly live: number
@@ -47,7 +47,7 @@ export class Salvage {
     identity: IdentityRecord,
     volume: Volume | null,
     live: number,
-    marker: Marker | null,
+    marker: Superblock | null,
     side: SideRecord | null,
   ) {
     this.identity = identity
@@ -71,7 +71,7 @@ export class Salvage {
       file ?? (volume && (await attempt(lost, 'The identity row is lost', () => identityOf(volume, live))))
     if (!identity) {
       await volume?.close()
-      throw new StorageRefusal('NOT_OURS', 'Neither the identity file nor the volume tells whose directory this was.')
+      throw new StorageError('NOT_OURS', 'Neither the identity file nor the volume tells whose directory this was.')
     }
     const marker = volume && (await attempt(lost, 'The marker is lost', () => markerOf(volume, live)))
     const side = await attempt(lost, `The file "${SIDE_FILE}" is lost`, async () => {
@@ -161,9 +161,8 @@ async function attempt<T>(lost: string[], what: string, work: () => Promise<T>):
   try {
     return await work()
   } catch (error) {
-    if (error instanceof StorageRefusal && ['IN_USE', 'NEWER_VERSION', 'OLDER_VERSION'].includes(error.code))
-      throw error
-    if (what !== '') lost.push(`${what}: ${error instanceof StorageRefusal ? error.found : (error as Error).message}`)
+    if (error instanceof StorageError && ['IN_USE', 'NEWER_VERSION', 'OLDER_VERSION'].includes(error.code)) throw error
+    if (what !== '') lost.push(`${what}: ${error instanceof StorageError ? error.found : (error as Error).message}`)
     return null
   }
 }
@@ -183,7 +182,7 @@ async function identityOf(volume: Volume, live: number): Promise<IdentityRecord>
   return decodeIdentity(readRow(key, some(await volume.get(key)), 'The identity row'))
 }
 
-async function markerOf(volume: Volume, live: number): Promise<Marker> {
+async function markerOf(volume: Volume, live: number): Promise<Superblock> {
   const key = plainKey(live, KIND.marker)
   return readMarker(readRow(key, some(await volume.get(key)), 'The marker'))
 }

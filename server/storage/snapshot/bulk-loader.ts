@@ -4,7 +4,7 @@ import type { Key, Value, Volume, VolumeBatch } from '../../ports/index.js'
 const BATCH_ROWS = 2_000
 const BATCH_BYTES = 1_048_576
 
-export class Filling {
+export class BulkLoader {
   readonly #volume: Volume
   #batch: VolumeBatch
   #rows = 0

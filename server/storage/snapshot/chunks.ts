@@ -10,7 +10,7 @@
  * A later version may bring kinds of its own; those from 128 on are passed over by who does not know them.
  */
 import { createHash, type Hash } from 'node:crypto'
-import { Damage } from '../errors.js'
+import { CorruptionError } from '../errors.js'
 import { getU32, putU32, Reader, Writer } from '../format/bytes.js'
 import { crc32c } from '../format/crc32c.js'
 import { endRecord, readVersion, type Version, writeVersion } from '../format/record-version.js'
@@ -86,13 +86,14 @@ export class ChunkReader {
   /** The next chunk, checked. Throws Damage, or StorageRefusal (NEWER_VERSION, OLDER_VERSION). */
   open(chunk: Uint8Array): Chunk {
     const what = `Chunk ${this.#number} of the snapshot`
-    if (chunk.length < HEAD_BYTES || chunk.length > CHUNK_BYTES_MAX) throw new Damage(`${what} has a wrong length.`)
-    if (getU32(chunk, 0) !== crc32c(chunk, 4) >>> 0) throw new Damage(`${what} fails its checksum.`)
+    if (chunk.length < HEAD_BYTES || chunk.length > CHUNK_BYTES_MAX)
+      throw new CorruptionError(`${what} has a wrong length.`)
+    if (getU32(chunk, 0) !== crc32c(chunk, 4) >>> 0) throw new CorruptionError(`${what} fails its checksum.`)
     const reader = new Reader(chunk.subarray(4))
     const version = readVersion(reader, this.#known, WHAT)
     const kind = reader.u8()
     const number = reader.u32()
-    if (number !== this.#number) throw new Damage(`${what} is missing: chunk ${number} came in its place.`)
+    if (number !== this.#number) throw new CorruptionError(`${what} is missing: chunk ${number} came in its place.`)
     const payload = reader.bytes(reader.left)
     if (kind === CHUNK.end) return { version, kind, payload }
     this.#hash.update(chunk)
@@ -108,7 +109,7 @@ export class ChunkReader {
     const hash = reader.bytes(HASH_BYTES)
     endRecord(reader, version, this.#known)
     if (chunks !== this.#number || Buffer.compare(hash, this.#hash.digest()) !== 0) {
-      throw new Damage(`${WHAT} is not the one that its end names.`)
+      throw new CorruptionError(`${WHAT} is not the one that its end names.`)
     }
     return totals
   }

@@ -17,7 +17,7 @@ import {
 } from '@leasehold/protocol'
 import { Reader, Writer } from '../format/bytes.js'
 import { endRecord, readVersion, type Version, writeVersion } from '../format/record-version.js'
-import { emptyMarker, type Marker } from '../format/superblock.js'
+import { emptyMarker, type Superblock } from '../format/superblock.js'
 import { HASH_BYTES, NO_HASH } from '../history/hash-chain.js'
 import type { Identity } from '../store.js'
 import { SNAPSHOT_VERSION } from './chunks.js'
@@ -42,7 +42,7 @@ export interface SnapshotHead {
 }
 
 /** Of what stands in a directory. */
-export function snapshotHead(identity: Identity, { checkpoint, audit }: Marker): SnapshotHead {
+export function snapshotHead(identity: Identity, { checkpoint, audit }: Superblock): SnapshotHead {
   const { clusterId, memberId, directoryId } = identity
   return {
     clusterId,
@@ -62,7 +62,7 @@ export function snapshotHead(identity: Identity, { checkpoint, audit }: Marker):
 }
 
 /** The marker of a directory that holds nothing but the snapshot: its log is empty, and goes on after it. */
-export function markerOfHead(head: SnapshotHead): Marker {
+export function markerOfHead(head: SnapshotHead): Superblock {
   const { index, term, timeMs, rows, digestLow, digestHigh } = head
   const [auditSeq, auditHash] = [head.auditLast, head.auditHash]
   return {

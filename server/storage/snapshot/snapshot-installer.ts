@@ -4,7 +4,7 @@
  */
 import type { StoredTable } from '../../machine/index.js'
 import type { Volume } from '../../ports/index.js'
-import { asRefusal, Damage, StorageRefusal } from '../errors.js'
+import { asRefusal, CorruptionError, StorageError } from '../errors.js'
 import { type LiveRows, verifyLiveRows } from '../open/verify-rows.js'
 import type { IncomingSnapshot, Recovered } from '../store.js'
 import { clearPrefix } from './clear-prefix.js'
@@ -25,7 +25,7 @@ export interface Host {
   readonly over: () => void
 }
 
-export class Incoming implements IncomingSnapshot {
+export class SnapshotInstaller implements IncomingSnapshot {
   readonly #host: Host
   readonly #live: number
   readonly #staging: Staging
@@ -60,21 +60,25 @@ export class Incoming implements IncomingSnapshot {
     const head = this.#staging.head!
     const { clusterId } = this.#host
     if (head.clusterId !== clusterId) {
-      throw new Damage(`The snapshot is of cluster ${head.clusterId}, and this directory belongs to ${clusterId}.`)
+      throw new CorruptionError(
+        `The snapshot is of cluster ${head.clusterId}, and this directory belongs to ${clusterId}.`,
+      )
     }
     const applied = this.#host.appliedIndex()
     if (head.index <= applied) {
-      throw new Damage(`The snapshot ends at entry ${head.index}, and the state here is as of entry ${applied}.`)
+      throw new CorruptionError(
+        `The snapshot ends at entry ${head.index}, and the state here is as of entry ${applied}.`,
+      )
     }
   }
 
   install(tables: readonly StoredTable[]): Promise<Recovered> {
     return this.#next(async () => {
-      if (!this.#staging.complete) throw new Damage('The snapshot has not come to its end.')
+      if (!this.#staging.complete) throw new CorruptionError('The snapshot has not come to its end.')
       this.#expectOurs()
       // Read back and verified as opening would, while the old state still stands.
       const rows = await verifyLiveRows(this.#host.volume, this.#live, this.#staging.marker, tables)
-      if (rows.notices.length > 0) throw new Damage(rows.notices[0]!)
+      if (rows.notices.length > 0) throw new CorruptionError(rows.notices[0]!)
       const recovered = await this.#host.switchTo(rows)
       this.#end()
       return recovered
@@ -83,7 +87,7 @@ export class Incoming implements IncomingSnapshot {
 
   #next<T>(work: () => Promise<T>): Promise<T> {
     const next = this.#work.then(() => {
-      if (this.#ended) throw new StorageRefusal('BAD_COPY', 'The snapshot was given up.')
+      if (this.#ended) throw new StorageError('BAD_COPY', 'The snapshot was given up.')
       return this.#try(work)
     })
     this.#work = next
@@ -96,14 +100,15 @@ export class Incoming implements IncomingSnapshot {
     try {
       return await work()
     } catch (error) {
-      const damaged = error instanceof Damage || (error instanceof StorageRefusal && COPY_REFUSALS.has(error.code))
+      const damaged =
+        error instanceof CorruptionError || (error instanceof StorageError && COPY_REFUSALS.has(error.code))
       if (!damaged) {
         this.#ended = true
         this.#host.fatal(error as Error)
         throw asRefusal(error)
       }
       this.#end()
-      throw error instanceof Damage ? new StorageRefusal('BAD_COPY', error.message, { cause: error }) : error
+      throw error instanceof CorruptionError ? new StorageError('BAD_COPY', error.message, { cause: error }) : error
     }
   }
 

@@ -3,7 +3,7 @@
  * read as it is asked for. Every row is checked before it is sent: a member never passes its own damage on.
  */
 import type { Key, Value, VolumeReader, VolumeView } from '../../ports/index.js'
-import { asRefusal, Damage } from '../errors.js'
+import { asRefusal, CorruptionError } from '../errors.js'
 import { Writer } from '../format/bytes.js'
 import { KIND, kindEnd, plainKey, seqKey } from '../format/key-layout.js'
 import { readRow, verifyRow } from '../format/rows.js'
@@ -20,7 +20,7 @@ import { encodeHead, type SnapshotHead, snapshotHead } from './header.js'
 const STATE_ROWS = 256
 const SEGMENT_ROWS = 4
 
-export class Outgoing implements OutgoingSnapshot {
+export class SnapshotReader implements OutgoingSnapshot {
   readonly head: SnapshotHead
   readonly #view: VolumeView
   readonly #live: number
@@ -36,11 +36,11 @@ export class Outgoing implements OutgoingSnapshot {
   }
 
   /** Of the volume as it is now. Throws StorageRefusal. `closed` is called once. */
-  static async open(view: VolumeView, identity: Identity, closed: () => void): Promise<Outgoing> {
+  static async open(view: VolumeView, identity: Identity, closed: () => void): Promise<SnapshotReader> {
     try {
       const live = await readLive(view)
       const marker = await readMarkerRow(view, live)
-      return new Outgoing(view, live, snapshotHead(identity, marker), closed)
+      return new SnapshotReader(view, live, snapshotHead(identity, marker), closed)
     } catch (error) {
       await view.close()
       closed()
@@ -77,7 +77,7 @@ export class Outgoing implements OutgoingSnapshot {
         yield row
       }
     }
-    if (!digest.agrees(this.head)) throw new Damage('The state is not the one that the marker names.')
+    if (!digest.agrees(this.head)) throw new CorruptionError('The state is not the one that the marker names.')
   }
 
   /** Until then the log keeps what follows. */
@@ -104,19 +104,20 @@ async function* auditRows(
   for await (const chunk of view.scan({ from, to: seqKey(live, KIND.segment, last + 1), chunkRows: SEGMENT_ROWS })) {
     for (const row of chunk) {
       const head = headOf(readRow(row[0], row[1], 'A segment of the audit'))
-      if (head.first > (next ?? first)) throw new Damage(`The audit from event ${next ?? first} on is missing.`)
+      if (head.first > (next ?? first))
+        throw new CorruptionError(`The audit from event ${next ?? first} on is missing.`)
       next = head.last + 1
       if (head.last > last) {
         const { segment, value } = cutAfter(segmentOf(row[0], row[1]), last)
         if (segment.head.hash !== hexOf(auditHash))
-          throw new Damage(`Audit event ${last} is not the one that the marker names.`)
+          throw new CorruptionError(`Audit event ${last} is not the one that the marker names.`)
         yield [row[0], value]
       } else {
         yield row
       }
     }
   }
-  if (next === null || next <= last) throw new Damage(`The audit from event ${next ?? first} on is missing.`)
+  if (next === null || next <= last) throw new CorruptionError(`The audit from event ${next ?? first} on is missing.`)
 }
 
 /** The rows as one stream of bytes, cut into pieces that fit a chunk. */

@@ -7,8 +7,8 @@ import type { IdentityRecord } from '../format/identity.js'
 import type { LiveRows } from '../open/verify-rows.js'
 import type { IncomingSnapshot, OutgoingSnapshot, Recovered } from '../store.js'
 import { clearPrefix, otherLive } from './clear-prefix.js'
-import { Incoming } from './snapshot-installer.js'
-import { Outgoing } from './snapshot-reader.js'
+import { SnapshotInstaller } from './snapshot-installer.js'
+import { SnapshotReader } from './snapshot-reader.js'
 
 /** What it needs of its store. */
 export interface SnapshotsOwner {
@@ -23,8 +23,8 @@ export interface SnapshotsOwner {
 
 export class Snapshots {
   readonly #store: SnapshotsOwner
-  readonly #outgoing = new Set<Outgoing>()
-  #incoming: Incoming | null = null
+  readonly #outgoing = new Set<SnapshotReader>()
+  #incoming: SnapshotInstaller | null = null
   #clearing: Promise<void> = Promise.resolve()
   #closed = false
 
@@ -42,7 +42,9 @@ export class Snapshots {
 
   async send(): Promise<OutgoingSnapshot> {
     const { volume, identity } = this.#store
-    const snapshot: Outgoing = await Outgoing.open(volume.view(), identity, () => this.#outgoing.delete(snapshot))
+    const snapshot: SnapshotReader = await SnapshotReader.open(volume.view(), identity, () =>
+      this.#outgoing.delete(snapshot),
+    )
     this.#outgoing.add(snapshot)
     return snapshot
   }
@@ -54,7 +56,7 @@ export class Snapshots {
       if (this.#incoming === incoming) this.#incoming = null
       this.#clear()
     }
-    const incoming = new Incoming({ ...this.#store, clusterId, over }, otherLive(this.#store.live()), before)
+    const incoming = new SnapshotInstaller({ ...this.#store, clusterId, over }, otherLive(this.#store.live()), before)
     this.#incoming = incoming
     return incoming
   }

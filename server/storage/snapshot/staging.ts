@@ -4,16 +4,16 @@
  * chain. The fingerprints of the audit are made anew. Nothing of it counts before the live prefix is switched.
  */
 import type { Key, Value, Volume } from '../../ports/index.js'
-import { Damage } from '../errors.js'
+import { CorruptionError } from '../errors.js'
 import { getU32 } from '../format/bytes.js'
 import { KIND, SEQ_KEY_BYTES, seqKey, seqOfKey } from '../format/key-layout.js'
 import { verifyRow } from '../format/rows.js'
-import type { Marker } from '../format/superblock.js'
+import type { Superblock } from '../format/superblock.js'
 import { hexOf } from '../history/hash-chain.js'
 import { segmentOf } from '../history/read-rows.js'
 import { encodeBlock, namesIn, OpenBlock, SEGMENT_BYTES_MAX } from '../history/segments.js'
 import { Digest, markOf } from '../state/digest.js'
-import { Filling } from './bulk-loader.js'
+import { BulkLoader } from './bulk-loader.js'
 import { CHUNK, type Chunk, ChunkReader } from './chunks.js'
 import { decodeHead, markerOfHead, type SnapshotHead } from './header.js'
 
@@ -27,14 +27,14 @@ function rowBytes(bytes: Uint8Array, at: number): number {
   const keyBytes = (bytes[at]! << 8) | bytes[at + 1]!
   const valueBytes = getU32(bytes, at + 2)
   if (keyBytes === 0 || keyBytes > KEY_BYTES_MAX || valueBytes > VALUE_BYTES_MAX) {
-    throw new Damage('The snapshot has a row of an impossible length.')
+    throw new CorruptionError('The snapshot has a row of an impossible length.')
   }
   return ROW_HEAD + keyBytes + valueBytes
 }
 
 export class Staging {
   readonly #live: number
-  readonly #filling: Filling
+  readonly #filling: BulkLoader
   readonly #reader = new ChunkReader()
   #head: SnapshotHead | null = null
   #complete = false
@@ -52,7 +52,7 @@ export class Staging {
   /** The prefix must be empty. */
   constructor(volume: Volume, live: number) {
     this.#live = live
-    this.#filling = new Filling(volume)
+    this.#filling = new BulkLoader(volume)
   }
 
   get head(): SnapshotHead | null {
@@ -63,7 +63,7 @@ export class Staging {
     return this.#complete
   }
   /** Of the rows that were staged, once they are complete. */
-  get marker(): Marker {
+  get marker(): Superblock {
     const marker = markerOfHead(this.#head!)
     marker.audit.openFirst = this.#open.first ?? marker.audit.last + 1
     return marker
@@ -71,14 +71,14 @@ export class Staging {
 
   /** The next chunk. Throws Damage, or what the volume throws; all is in vain then. */
   async add(chunk: Uint8Array): Promise<void> {
-    if (this.#complete) throw new Damage('The snapshot goes on after its end.')
+    if (this.#complete) throw new CorruptionError('The snapshot goes on after its end.')
     const opened = this.#reader.open(chunk)
     const { kind, payload } = opened
     if (kind === CHUNK.head && this.#head === null) this.#head = decodeHead(payload)
-    else if (this.#head === null) throw new Damage('The snapshot does not begin with its head.')
+    else if (this.#head === null) throw new CorruptionError('The snapshot does not begin with its head.')
     else if (kind === CHUNK.rows) await this.#addRows(payload)
     else if (kind === CHUNK.end) await this.#finish(opened)
-    else if (kind < CHUNK.optional) throw new Damage(`The snapshot has a chunk of the unknown kind ${kind}.`)
+    else if (kind < CHUNK.optional) throw new CorruptionError(`The snapshot has a chunk of the unknown kind ${kind}.`)
   }
 
   async #addRows(payload: Uint8Array): Promise<void> {
@@ -122,12 +122,12 @@ export class Staging {
   }
 
   async #addRow(key: Key, value: Value): Promise<void> {
-    if (Buffer.compare(key, this.#lastKey) <= 0) throw new Damage('The rows of the snapshot are out of order.')
+    if (Buffer.compare(key, this.#lastKey) <= 0) throw new CorruptionError('The rows of the snapshot are out of order.')
     this.#lastKey = key
     this.#rows += 1
     if (key[1] === KIND.state) this.#digest.add(markOf(verifyRow(key, value, 'A row of the state')))
     else if (key[1] === KIND.segment && key.length === SEQ_KEY_BYTES) await this.#addSegment(key, value)
-    else throw new Damage('The snapshot has a row that belongs to no snapshot.')
+    else throw new CorruptionError('The snapshot has a row that belongs to no snapshot.')
     await this.#filling.put(key, value)
   }
 
@@ -137,7 +137,7 @@ export class Staging {
     const begins = this.#next === null && head.first <= auditFirst && head.last >= auditFirst
     const follows = head.first === this.#next?.seq && head.previous === this.#next.hash
     if (!(begins || follows) || head.first !== seqOfKey(key) || head.last > auditLast) {
-      throw new Damage(`The audit's chain breaks at event ${head.first}.`)
+      throw new CorruptionError(`The audit's chain breaks at event ${head.first}.`)
     }
     this.#next = { seq: head.last + 1, hash: head.hash }
     const { first, last, firstMs, lastMs } = head
@@ -150,16 +150,17 @@ export class Staging {
   async #finish(end: Chunk): Promise<void> {
     const { rows, bytes } = this.#reader.end(end)
     if (rows !== this.#rows || bytes !== this.#bytes || this.#held > 0) {
-      throw new Damage(
+      throw new CorruptionError(
         `The snapshot has ${this.#rows} rows in ${this.#bytes} bytes, and its end names ${rows} in ${bytes}.`,
       )
     }
     const head = this.#head!
-    if (!this.#digest.agrees(head)) throw new Damage('The state is not the one that the head of the snapshot names.')
+    if (!this.#digest.agrees(head))
+      throw new CorruptionError('The state is not the one that the head of the snapshot names.')
     if (head.auditFirst <= head.auditLast) {
       const reached = this.#next?.seq === head.auditLast + 1 && this.#next.hash === hexOf(head.auditHash)
       if (!reached)
-        throw new Damage(`Audit event ${head.auditLast} is not the one that the head of the snapshot names.`)
+        throw new CorruptionError(`Audit event ${head.auditLast} is not the one that the head of the snapshot names.`)
     }
     await this.#filling.end()
     this.#complete = true

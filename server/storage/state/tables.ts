@@ -5,7 +5,7 @@
 import { packShared, unpack } from '@leasehold/protocol'
 import type { StoredTable } from '../../machine/index.js'
 import type { Volume, VolumeBatch } from '../../ports/index.js'
-import { StorageRefusal } from '../errors.js'
+import { StorageError } from '../errors.js'
 import type { Writer } from '../format/bytes.js'
 import { KIND, kindEnd, plainKey, tablePrefix } from '../format/key-layout.js'
 import { ROW_HEAD_BYTES, sealRow, verifyPacked } from '../format/rows.js'
@@ -100,7 +100,7 @@ export class StateTables {
     const found = this.#tables.find(({ prefix }) => startsWith(key, prefix))
     if (found) return found
     const name = Buffer.from(key.subarray(2, Math.max(2, key.indexOf(0, 2)))).toString('utf8')
-    throw new StorageRefusal('NEWER_VERSION', `The state holds rows of "${name}", which this version does not know.`)
+    throw new StorageError('NEWER_VERSION', `The state holds rows of "${name}", which this version does not know.`)
   }
 }
 
@@ -111,7 +111,7 @@ function loadRow(table: StoredTable, key: string, bytes: Uint8Array, from: numbe
     table.load(key, fields, mark)
   } catch (error) {
     // Its checksum is right: it is as some other version wrote it.
-    throw new StorageRefusal('NEWER_VERSION', `This version does not understand a row: ${(error as Error).message}.`)
+    throw new StorageError('NEWER_VERSION', `This version does not understand a row: ${(error as Error).message}.`)
   }
 }
 

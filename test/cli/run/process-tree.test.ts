@@ -1,6 +1,6 @@
 /** Whom the signals of `leasehold run` reach: pure decisions over lists of processes that a test makes up. */
 import t from 'tap'
-import { Family } from '#server/cli/run/process-tree.js'
+import { ProcessTree } from '#server/cli/run/process-tree.js'
 import { listed, type Process } from '#server/cli/run/processes.js'
 
 const KIN = { pid: 10, started: 5, mark: 'nowhere to be found', group: 1, session: 1 }
@@ -22,7 +22,7 @@ function family(...more: Partial<Process>[]) {
     if (signal === 'SIGKILL') gone.add(pid)
   }
   const alive = () => list.filter(({ pid }) => !gone.has(pid))
-  return { family: new Family(KIN, alive, deliver), list, sent }
+  return { family: new ProcessTree(KIN, alive, deliver), list, sent }
 }
 const SHELL = { pid: 1, parent: 0, started: 1 }
 const RUN = { pid: 5, parent: 1, started: 5 }

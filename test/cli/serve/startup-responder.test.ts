@@ -2,16 +2,16 @@
 import { request } from 'node:http'
 import { connect } from 'node:net'
 import t, { type Test } from 'tap'
-import { Lobby } from '#server/member/startup-responder.js'
+import { StartupResponder } from '#server/member/startup-responder.js'
 
-async function open(t: Test): Promise<Lobby> {
-  const lobby = new Lobby({ host: '127.0.0.1', port: 0 })
+async function open(t: Test): Promise<StartupResponder> {
+  const lobby = new StartupResponder({ host: '127.0.0.1', port: 0 })
   await lobby.open()
   t.teardown(() => lobby.close())
   return lobby
 }
 
-const urlOf = ({ address: { host, port } }: Lobby) => `http://${host}:${port}`
+const urlOf = ({ address: { host, port } }: StartupResponder) => `http://${host}:${port}`
 
 t.test('it lives, it is not ready, and it says why', async (t) => {
   const lobby = await open(t)
@@ -71,7 +71,7 @@ t.test('it lets go of its port at once, and takes the same one again', async (t)
   idle.resume()
   await Promise.all([lobby.close(), lobby.close()])
   await gone
-  const next = new Lobby({ host: '127.0.0.1', port })
+  const next = new StartupResponder({ host: '127.0.0.1', port })
   await next.open()
   await t.rejects(lobby.open(), { code: 'EADDRINUSE' })
   await next.close()

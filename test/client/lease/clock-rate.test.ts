@@ -1,5 +1,5 @@
 /** A client's clocks against the cluster's: whoever corrects them, a grant is never used for longer than the cluster keeps it. */
-import { type Clocks, type Mark, Pace, Timeline, validityMs } from '@leasehold/client/internals'
+import { ClockRateMonitor, type Clocks, type Mark, Timeline, validityMs } from '@leasehold/client/internals'
 import t from 'tap'
 import fc from '../../support/fast-check.js'
 
@@ -15,7 +15,7 @@ class World implements Clocks {
   ownRate = 1
   readonly warnings: string[] = []
   readonly timeline = new Timeline(this)
-  readonly pace = new Pace(this.timeline, DRIFT, (detail) => this.warnings.push(detail))
+  readonly pace = new ClockRateMonitor(this.timeline, DRIFT, (detail) => this.warnings.push(detail))
 
   monotonicMs = () => 5_000 + this.#ownMs
   wallMs = () => Math.floor(this.#wallMs + this.#ownMs)

@@ -1,5 +1,5 @@
 /** What a client computes between two maps when workers leave: the machine, the publisher and the client's map, in simulated time. */
-import { HeldMap } from '@leasehold/client/internals'
+import { PoolMapState } from '@leasehold/client/internals'
 import {
   decodeMap,
   decodeStates,
@@ -38,7 +38,7 @@ function watch(t: Test, w: PoolWorld, extended = true) {
   state.poolMap = () => w.map
   const publisher = createPublisher({ replica: { state }, clock, telemetry: new Remembered() })
   t.teardown(() => publisher.close())
-  const held = new HeldMap()
+  const held = new PoolMapState()
   const sizes: number[] = []
   const take = (frames: readonly Uint8Array[]): boolean => {
     for (const frame of frames) {

@@ -1,5 +1,5 @@
 /** Which maps and states a client takes, and what it makes of them. */
-import { HeldMap, ShardTable, STALE_MS } from '@leasehold/client/internals'
+import { PoolMapState, ShardTable, STALE_MS } from '@leasehold/client/internals'
 import {
   decodeMap,
   decodeStates,
@@ -19,7 +19,7 @@ const statesOf = (map: PoolMap) => decodeStates(encodeStates(map, encodeMap(map,
 const inState = (state: WorkerState) => (one: PoolWorker) => ({ ...one, state })
 
 t.test('a map never makes way for an older one, or an empty one, but for any of another cluster', async (t) => {
-  const held = new HeldMap()
+  const held = new PoolMapState()
   t.equal(held.takeMap(published(poolMap({ workers: [] })), 'c1'), 'empty')
   t.equal(held.held, null)
   t.equal(held.takeMap(published(poolMap({ epoch: 7, version: 20 })), 'c1'), null)
@@ -33,7 +33,7 @@ t.test('a map never makes way for an older one, or an empty one, but for any of 
 })
 
 t.test('states belong to the map of their digest, never go back, and never leave nobody', async (t) => {
-  const held = new HeldMap()
+  const held = new PoolMapState()
   const map = poolMap({ clusterMs: 60_000 })
   held.takeMap(published(map), 'c1')
   t.equal(held.complete, false)
@@ -62,7 +62,7 @@ t.test('whatever comes in whatever order, the version of one cluster never goes 
   })
   fc.assert(
     fc.property(fc.array(frame, { maxLength: 40 }), (frames) => {
-      const held = new HeldMap()
+      const held = new PoolMapState()
       let last = [0, 0]
       for (const { epoch, version, size } of frames) {
         held.takeMap(published(poolMap({ epoch, version: 10 * epoch + version, workers: workers(size) })), 'c1')

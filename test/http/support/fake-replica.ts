@@ -169,10 +169,10 @@ export class FakeReplica implements Replica {
   onDrawn(): () => void {
     return () => {}
   }
-  tell(): boolean {
+  sendToPeer(): boolean {
     return false
   }
-  onTold(): () => void {
+  onPeerMessage(): () => void {
     return () => {}
   }
   get audit() {

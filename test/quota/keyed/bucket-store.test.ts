@@ -6,7 +6,7 @@ import { silent } from '@leasehold/server/ports'
 import { KeyBuckets, MARK, SipHash } from '@leasehold/server/quota'
 import t from 'tap'
 import { KeyTable } from '#server/quota/keyed/store/gcra-table.js'
-import { KeyKeeper } from '#server/quota/keyed/store/persistence.js'
+import { BucketPersistence } from '#server/quota/keyed/store/persistence.js'
 import fc from '../../support/fast-check.js'
 import { Files } from './fixture.js'
 
@@ -185,7 +185,7 @@ t.test('what was kept on disk is there after a start, through many files, and da
   const replica = (clusterMs: number, view: QuotaView) => ({ state: { timeMs: clusterMs, quota: () => view } }) as never
   const begin = async (clusterMs: number, view = DAY) => {
     const buckets = new KeyBuckets(1_000, randomBytes(16))
-    const keeper = new KeyKeeper(files, replica(clusterMs, view), buckets, silent)
+    const keeper = new BucketPersistence(files, replica(clusterMs, view), buckets, silent)
     return { buckets, keeper, found: await keeper.load(0) }
   }
   const first = await begin(0)

@@ -23,7 +23,7 @@ import {
   type Want,
 } from '@leasehold/protocol'
 import { silent } from '@leasehold/server/ports'
-import { createQuotas, type QuotaDesk } from '@leasehold/server/quota'
+import { createQuotas, type QuotaService } from '@leasehold/server/quota'
 import type { Drawn, DrawOutcome, Recipient, Replica } from '@leasehold/server/replica'
 import type { KeyFiles } from '#server/quota/keyed/store/persistence.js'
 import { VirtualClock } from '../../support/virtual-clock.js'
@@ -141,7 +141,7 @@ export class KeyWorld {
   /** By quota and key. */
   readonly keyPlans = new Map<string, string>()
   readonly replicas: readonly KeyReplica[]
-  readonly desks: QuotaDesk[]
+  readonly desks: QuotaService[]
   readonly told: { from: PeerId; to: PeerId; bytes: Uint8Array }[] = []
   leader: PeerId | null
   term = 1

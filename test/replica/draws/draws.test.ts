@@ -21,7 +21,7 @@ import { silent } from '@leasehold/server/ports'
 import { type Drawn, REPLICA_LIMITS } from '@leasehold/server/replica'
 import t, { type Test } from 'tap'
 import { decodeForward, encodeForward } from '#server/log/messages.js'
-import { Draws } from '#server/replica/draws/draw-coordinator.js'
+import { DrawCoordinator } from '#server/replica/draws/draw-coordinator.js'
 import { VirtualClock } from '../../support/virtual-clock.js'
 import { Cluster } from '../support/cluster.js'
 import { acquire } from '../support/commands.js'
@@ -36,7 +36,7 @@ function alone(t: Test, format = FORMATS.max) {
   const sent: { to: string; message: ForwardedDraw }[] = []
   const ordered: Allocate[] = []
   const logged: string[] = []
-  const draws = new Draws({
+  const draws = new DrawCoordinator({
     self: 'n1@d',
     clock,
     telemetry: { ...silent, log: (_level, event) => logged.push(event) },
@@ -269,7 +269,7 @@ t.test('quotas come into use once every member knows them, and no former member 
     if (c.living.some(({ version }) => version !== THIS)) {
       t.throws(() => member.replica.draw([], WANT), /before every member knows of quotas/)
       t.equal((await member.call(quotaSet('q'))).code, ERRORS.UPGRADE_PENDING.wire)
-      early += Number(member.replica.tell(c.leader.peer, new Uint8Array(3)))
+      early += Number(member.replica.sendToPeer(c.leader.peer, new Uint8Array(3)))
     }
   }
   t.equal(early, 0, 'nothing is told before')

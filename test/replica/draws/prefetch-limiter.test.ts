@@ -1,7 +1,7 @@
 /** What members want in advance is cut to what is left beside all who wait. */
 import { type Claim, checkQuotaSpec, type Draw, IN_ADVANCE, type QuotaView, run } from '@leasehold/protocol'
 import t from 'tap'
-import { Advances } from '#server/replica/draws/prefetch-limiter.js'
+import { PrefetchLimiter } from '#server/replica/draws/prefetch-limiter.js'
 
 function world(available: Readonly<Record<string, number>>) {
   const view = (name: string): QuotaView | null => {
@@ -9,7 +9,7 @@ function world(available: Readonly<Record<string, number>>) {
     const spec = checkQuotaSpec({ bandwidths: [{ tokens: 10, perMs: 1_000 }], parent })
     return available[name] === undefined ? null : { name, version: 1, spec, available: available[name], outstanding: 0 }
   }
-  const advances = new Advances(view)
+  const advances = new PrefetchLimiter(view)
   const draw = (member: string, seq: number, quota: string, ...claims: Claim[]): Draw => ({
     member,
     run: run(1),

@@ -2,12 +2,12 @@
 import type { ClientCommand } from '@leasehold/protocol'
 import t from 'tap'
 import { INTAKE_LIMITS } from '#server/intake/limits.js'
-import { Gathering } from '#server/replica/propose/batch-queue.js'
+import { BatchQueue } from '#server/replica/propose/batch-queue.js'
 import { Inbox } from '../../support/replica-fixture.js'
 import { acquire, renew } from '../support/commands.js'
 
 t.test('renewals leave with the next batch, whatever has gathered, as far as there is room for them', async (t) => {
-  const gathering = new Gathering({ batchCommandsMax: 16 })
+  const gathering = new BatchQueue({ batchCommandsMax: 16 })
   const add = (command: ClientCommand, id: number) => gathering.add(command, new Inbox(), id, 1, 1_000, () => 0)
   for (let i = 0; i < 40; i++) add(acquire(`n${i}`), 0)
   for (const id of [1, 2, 3]) add(renew('held', 1), id)
@@ -17,7 +17,7 @@ t.test('renewals leave with the next batch, whatever has gathered, as far as the
 
 t.test('a slow processor gets short batches, and takes all that the front door lets in', async (t) => {
   const sizesAt = (commandMs: number) => {
-    const gathering = new Gathering()
+    const gathering = new BatchQueue()
     for (let i = 0; i < 100; i++) {
       gathering.applied(500, 500 * commandMs)
       gathering.applied(1, 50)

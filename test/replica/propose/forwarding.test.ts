@@ -5,7 +5,7 @@ import { REPLICA_LIMITS } from '@leasehold/server/replica'
 import t from 'tap'
 import { Batch } from '#server/replica/propose/batch.js'
 import { InboundQueue } from '#server/replica/propose/forwarded-queue.js'
-import { Origin } from '#server/replica/propose/pending-batches.js'
+import { PendingBatches } from '#server/replica/propose/pending-batches.js'
 import { Recorder, renewal } from '../support/fakes.js'
 
 const NEVER = Number.POSITIVE_INFINITY
@@ -75,7 +75,7 @@ t.test('nobody speaks for another member', async (t) => {
 })
 
 function sent(count: number) {
-  const origin = new Origin()
+  const origin = new PendingBatches()
   for (let n = 1; n <= count; n++) {
     const one = new Batch(n)
     one.add(renewal(), 10, new Recorder(), n, 1, NEVER)

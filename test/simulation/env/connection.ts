@@ -4,7 +4,7 @@
  */
 import type { ClientCommand, LeaseView } from '@leasehold/protocol'
 import { ERRORS } from '@leasehold/protocol'
-import type { QuotaDesk } from '@leasehold/server/quota'
+import type { QuotaService } from '@leasehold/server/quota'
 import type { Recipient, Replica } from '@leasehold/server/replica'
 import type { Ledger } from '../checkers/committed-log.js'
 import type { Claims } from '../checkers/invariant.js'
@@ -23,7 +23,7 @@ export interface Host {
   readonly name: string
   readonly process: Process
   readonly replica: Replica
-  readonly desk: QuotaDesk
+  readonly desk: QuotaService
   monotonicMs(): number
 }
 
@@ -135,7 +135,7 @@ export class Connection implements Recipient {
   /** Asks the member's quotas. `given`: as the answer leaves the member; `arrived`: at the client, if ever. */
   quotas(
     id: number,
-    ask: (desk: QuotaDesk, to: Recipient, nowMs: number) => void,
+    ask: (desk: QuotaService, to: Recipient, nowMs: number) => void,
     given: Told,
     arrived: Told = () => {},
   ): void {

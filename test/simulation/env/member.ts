@@ -8,7 +8,7 @@ import { foundingEntry, type MachineLimits } from '@leasehold/server/machine'
 import { silent, type Telemetry, type Transport } from '@leasehold/server/ports'
 import { createQuotas } from '@leasehold/server/quota'
 import { createReplica, type Replica } from '@leasehold/server/replica'
-import { formDirectory, openStore, StorageRefusal, type Store } from '@leasehold/server/storage'
+import { formDirectory, openStore, StorageError, type Store } from '@leasehold/server/storage'
 import type { VirtualNetwork } from '../../support/virtual-network.js'
 import { type Ledger, WatchedMachine } from '../checkers/committed-log.js'
 import { Durable, tampered } from '../checkers/durable.js'
@@ -270,7 +270,7 @@ export class Member {
   #failed(process: Process, error: unknown): void {
     if (!process.alive) return
     const why = error instanceof Error ? error.message : String(error)
-    const refused = error instanceof StorageRefusal
+    const refused = error instanceof StorageError
     const sound = this.repair === null && !this.disk.full
     this.#parts.claims.hold(!(refused && sound), `${this.name} refuses a sound disk: ${why}`)
     if (refused) this.refusal = why

@@ -5,16 +5,16 @@ import { closeSync, existsSync, openSync, readdirSync, readFileSync, rmSync, wri
 import { join } from 'node:path'
 import { clusterMs, logIndex } from '@leasehold/protocol'
 import { LevelDisk } from '@leasehold/server/leveldb'
-import { crc32c, StorageRefusal } from '@leasehold/server/storage'
+import { crc32c, StorageError } from '@leasehold/server/storage'
 import t from 'tap'
 import { allEntries, entryOf, formed, openOn, PlainTable } from '../support/fixtures.js'
 
-async function refusal(work: Promise<unknown>): Promise<StorageRefusal> {
+async function refusal(work: Promise<unknown>): Promise<StorageError> {
   const error = await work.then(
     () => new Error('nothing was refused'),
     (reason: unknown) => reason,
   )
-  if (!(error instanceof StorageRefusal)) throw error
+  if (!(error instanceof StorageError)) throw error
   return error
 }
 

@@ -2,7 +2,7 @@
 import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { LevelDisk } from '@leasehold/server/leveldb'
-import { StorageRefusal } from '@leasehold/server/storage'
+import { StorageError } from '@leasehold/server/storage'
 import { Level } from 'level'
 import t from 'tap'
 import { unpackSnappy } from '#server/leveldb/snappy.js'
@@ -24,7 +24,7 @@ async function opening(path: string): Promise<string> {
     await (await new LevelDisk(path).openVolume({ create: false })).close()
     return 'opened'
   } catch (error) {
-    if (!(error instanceof StorageRefusal)) throw error
+    if (!(error instanceof StorageError)) throw error
     return error.code
   }
 }

@@ -12,7 +12,7 @@ import { join } from 'node:path'
 import { clusterMs, fencingToken, INTERNAL_OP, LIMITS, logIndex, OP, run, term, wallMs } from '@leasehold/protocol'
 import { LevelDisk } from '@leasehold/server/leveldb'
 import { type Entry, Machine } from '@leasehold/server/machine'
-import { openStore, StorageRefusal, type Store } from '@leasehold/server/storage'
+import { openStore, StorageError, type Store } from '@leasehold/server/storage'
 import { Level } from 'level'
 import t, { type Test } from 'tap'
 import { recoverDirectory } from '#server/member/recover-directory.js'
@@ -92,7 +92,7 @@ async function written(path: string): Promise<void> {
 
 /** The damaged directory is refused, recovered, and then serves; returns the report and what serves. */
 async function recovered(t: Test, path: string) {
-  await t.rejects(start(path), StorageRefusal)
+  await t.rejects(start(path), StorageError)
   const { report, damagedPath } = await recoverDirectory(path, OPTIONS)
   t.ok(existsSync(damagedPath), 'the damaged files are kept')
   const running = await start(path)

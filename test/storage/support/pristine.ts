@@ -5,7 +5,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { type ChainedEvent, clusterMs, logIndex, type ProtocolError, term } from '@leasehold/protocol'
 import { LevelDisk } from '@leasehold/server/leveldb'
 import type { Entry } from '@leasehold/server/machine'
-import { StorageRefusal, type Store } from '@leasehold/server/storage'
+import { StorageError, type Store } from '@leasehold/server/storage'
 import { Level } from 'level'
 import { seeded } from './damage.js'
 import { allEntries, allEvents, entryOf, eventOf, formed, openOn, PlainTable } from './fixtures.js'
@@ -93,7 +93,7 @@ export async function judge(path: string, written: Written): Promise<Judgement> 
   try {
     opened = await openOn(new LevelDisk(path), tables)
   } catch (error) {
-    if (error instanceof StorageRefusal) return refused(error.code, null)
+    if (error instanceof StorageError) return refused(error.code, null)
     return refused('error', `not a refusal: ${error}`)
   }
   try {

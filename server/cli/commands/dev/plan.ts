@@ -9,7 +9,7 @@ export interface PlannedMember {
   readonly args: readonly string[]
 }
 
-export interface DevWish {
+export interface DevOptions {
   readonly members: number
   /** Clients of the first member come in here, members at the next one; so on for the other members. */
   readonly port: number
@@ -42,11 +42,11 @@ const HOST = '127.0.0.1'
 const PORTS_PER_MEMBER = 2
 
 /** The last port that is used. */
-export function lastPort({ members, port }: Pick<DevWish, 'members' | 'port'>): number {
+export function lastPort({ members, port }: Pick<DevOptions, 'members' | 'port'>): number {
   return port + PORTS_PER_MEMBER * members - 1
 }
 
-export function planOf(wish: DevWish): readonly PlannedMember[] {
+export function planOf(wish: DevOptions): readonly PlannedMember[] {
   const places = Array.from({ length: wish.members }, (_, at) => {
     const port = wish.port + PORTS_PER_MEMBER * at
     return { name: `n${at + 1}`, address: `${HOST}:${port}`, peerAddress: `${HOST}:${port + 1}` }

@@ -9,8 +9,8 @@ import { QUOTA_LIMITS as L } from '../../limits.js'
 import { type CopyMessage, encodeKeys, KEYS, type SumMessage } from '../messages.js'
 import type { KeyBuckets } from '../store/bucket-store.js'
 import { MARK } from '../store/gcra-table.js'
-import { Hearing } from './receiver.js'
-import { Telling } from './sender.js'
+import { BucketReceiver } from './receiver.js'
+import { BucketSender } from './sender.js'
 
 /** Two years of turns. */
 const EDITIONS_PER_TERM = 2 ** 26
@@ -29,11 +29,11 @@ type State =
   | { readonly is: 'inheriting'; readonly from: PeerId; readonly sinceMs: number }
   | { readonly is: 'telling' }
 
-export class Copies {
+export class LeaderCatchUp {
   readonly #replica: Replica
   readonly #buckets: KeyBuckets
-  readonly #telling: Telling
-  readonly #hearing: Hearing
+  readonly #telling: BucketSender
+  readonly #hearing: BucketReceiver
   #state: State = { is: 'following', heir: null }
   /** In which this member led last. */
   #term = 0
@@ -41,8 +41,8 @@ export class Copies {
   constructor(replica: Replica, buckets: KeyBuckets) {
     this.#replica = replica
     this.#buckets = buckets
-    this.#telling = new Telling(buckets)
-    this.#hearing = new Hearing(buckets)
+    this.#telling = new BucketSender(buckets)
+    this.#hearing = new BucketReceiver(buckets)
   }
 
   /** This member itself is among them, and has no link. */
@@ -127,11 +127,11 @@ export class Copies {
 
   /** Returns those who could be asked. */
   #ask(): readonly PeerId[] {
-    return this.peers.filter((peer) => this.#replica.tell(peer, encodeKeys({ kind: KEYS.seek })))
+    return this.peers.filter((peer) => this.#replica.sendToPeer(peer, encodeKeys({ kind: KEYS.seek })))
   }
 
   #offer(to: PeerId): void {
-    this.#replica.tell(to, encodeKeys({ kind: KEYS.edition, edition: this.#buckets.edition }))
+    this.#replica.sendToPeer(to, encodeKeys({ kind: KEYS.edition, edition: this.#buckets.edition }))
   }
 
   #offered(from: PeerId, edition: number, nowMs: number): void {
@@ -147,7 +147,7 @@ export class Copies {
     this.#telling.anew = true
     this.#state = from === undefined ? { is: 'telling' } : { is: 'inheriting', from, sinceMs: nowMs }
     if (from === undefined) this.passOn(nowMs)
-    else this.#replica.tell(from, encodeKeys({ kind: KEYS.again }))
+    else this.#replica.sendToPeer(from, encodeKeys({ kind: KEYS.again }))
   }
 
   #again(from: PeerId, nowMs: number): void {
@@ -161,12 +161,12 @@ export class Copies {
   #sum(from: PeerId, sum: SumMessage, nowMs: number): void {
     const state = this.#state
     if (state.is === 'following') state.heir = null
-    if (!this.#hearing.sum(from, sum, nowMs)) this.#replica.tell(from, encodeKeys({ kind: KEYS.again }))
+    if (!this.#hearing.sum(from, sum, nowMs)) this.#replica.sendToPeer(from, encodeKeys({ kind: KEYS.again }))
     else if (state.is === 'inheriting' && sum.whole) this.#state = { is: 'telling' }
   }
 
   #tell(peers: readonly PeerId[], nowMs: number): void {
     const messages = this.#telling.turn(nowMs)
-    for (const peer of peers) for (const message of messages) this.#replica.tell(peer, message)
+    for (const peer of peers) for (const message of messages) this.#replica.sendToPeer(peer, message)
   }
 }

@@ -7,27 +7,27 @@ import type { Clock, Telemetry } from '../../../ports/index.js'
 import type { Replica } from '../../../replica/index.js'
 import { QUOTA_LIMITS as L } from '../../limits.js'
 import type { Summary } from '../../top-keys/space-saving.js'
-import type { Keyed } from '../key-accounts.js'
+import type { KeyAccounts } from '../key-accounts.js'
 import { type CopyMessage, encodeKeys, KEYS, type TalkMessage } from '../messages.js'
-import type { KeyKeeper } from '../store/persistence.js'
-import { Copies } from './leader-catch-up.js'
+import type { BucketPersistence } from '../store/persistence.js'
+import { LeaderCatchUp } from './leader-catch-up.js'
 
 export class Exchange {
   readonly #replica: Replica
-  readonly #keyed: Keyed
-  readonly #keeper: KeyKeeper
+  readonly #keyed: KeyAccounts
+  readonly #keeper: BucketPersistence
   readonly #clock: Clock
   readonly #telemetry: Telemetry
   readonly #talks = new Map<PeerId, { readonly summary: Summary; readonly atMs: number }>()
-  readonly #copies: Copies
+  readonly #copies: LeaderCatchUp
   #evicted = 0
   #stop: (() => void) | null = null
 
-  constructor(replica: Replica, keyed: Keyed, keeper: KeyKeeper, clock: Clock, telemetry: Telemetry) {
+  constructor(replica: Replica, keyed: KeyAccounts, keeper: BucketPersistence, clock: Clock, telemetry: Telemetry) {
     this.#replica = replica
     this.#keyed = keyed
     this.#keeper = keeper
-    this.#copies = new Copies(replica, keyed.buckets)
+    this.#copies = new LeaderCatchUp(replica, keyed.buckets)
     this.#clock = clock
     this.#telemetry = telemetry
   }
@@ -70,7 +70,7 @@ export class Exchange {
     const summary = this.#keyed.talkers(nowMs).summary(L.talkersToldMax, L.keyBytesMax, nowMs)
     if (summary.rows.length > 0) {
       const talk = encodeKeys({ kind: KEYS.talk, summary })
-      for (const peer of this.#copies.peers) this.#replica.tell(peer, talk)
+      for (const peer of this.#copies.peers) this.#replica.sendToPeer(peer, talk)
     }
     this.#copies.turn(nowMs)
     buckets.sweep(nowMs)

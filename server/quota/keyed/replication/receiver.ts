@@ -7,7 +7,7 @@ import { QUOTA_LIMITS as L } from '../../limits.js'
 import type { BucketsMessage, SettledMessage, SumMessage } from '../messages.js'
 import type { KeyBuckets } from '../store/bucket-store.js'
 
-export class Hearing {
+export class BucketReceiver {
   readonly #buckets: KeyBuckets
   /** The one whose beginning was heard last. */
   #round: { readonly from: PeerId; readonly number: number; messages: number; whole: boolean } | null = null

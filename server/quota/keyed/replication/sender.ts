@@ -11,7 +11,7 @@ import { MARK } from '../store/gcra-table.js'
 const countOf = (all: readonly KeyRows[]): number =>
   all.reduce((sum, { rows, width }) => sum + rows.length / rowBytes(width), 0)
 
-export class Telling {
+export class BucketSender {
   readonly #buckets: KeyBuckets
   #round = 0
   #messages = 0

@@ -4,7 +4,7 @@
  */
 import type { KeyChange, QuotaView } from '@leasehold/protocol'
 import { QUOTA_LIMITS as L } from '../../limits.js'
-import { Settled } from '../adjustment-dedup.js'
+import { AdjustmentDedup } from '../adjustment-dedup.js'
 import { KeyTable, MARK, type Segment } from './gcra-table.js'
 import { SipHash } from './siphash.js'
 
@@ -57,7 +57,7 @@ export class KeyBuckets {
   #next = 0
   #probe = 1
   /** Changes that were executed: by the same secret. */
-  readonly settled = new Settled()
+  readonly settled = new AdjustmentDedup()
   /** Buckets of all quotas. */
   count = 0
   /** Of them, those that had to make way before they were full. */

@@ -32,7 +32,7 @@ export function wayOf(before: readonly Pace[], after: readonly Pace[]): Way {
 }
 
 /** What was taken stays taken, up to the new burst. A debt stays as well, and takes no longer to pay than before. */
-export function carry(
+export function convertUsage(
   { before, after, sources }: Way,
   from: Float64Array,
   at: number,
@@ -60,6 +60,6 @@ export function carried(
   nowMs: number,
 ): Float64Array {
   const fullMs = new Float64Array(after.length)
-  carry(wayOf(before, after), old, 0, fullMs, 0, nowMs)
+  convertUsage(wayOf(before, after), old, 0, fullMs, 0, nowMs)
   return fullMs
 }

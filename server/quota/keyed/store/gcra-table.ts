@@ -6,7 +6,7 @@
  * Open addressing with linear probing, in many small segments: each grows by itself, so that no growth is a pause.
  */
 import type { Bandwidth, QuotaView } from '@leasehold/protocol'
-import { carried, carry, type Pace, wayOf } from './convert-usage.js'
+import { carried, convertUsage, type Pace, wayOf } from './convert-usage.js'
 
 /** Under which specification moments are meant, and since when. */
 interface Era {
@@ -135,7 +135,7 @@ export class Segment {
     for (let slot = 0; slot < this.slots; slot++) {
       if (this.hashes[2 * slot] === 0 && this.hashes[2 * slot + 1] === 0) continue
       const plan = this.plans[slot]!
-      carry(ways[plan]!, this.fullMs, slot * was, fullMs, slot * era.width, era.sinceMs)
+      convertUsage(ways[plan]!, this.fullMs, slot * was, fullMs, slot * era.width, era.sinceMs)
       this.plans[slot] = to[plan]!
       this.marks[slot]! |= MARK.disk
     }

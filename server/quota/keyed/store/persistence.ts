@@ -38,7 +38,7 @@ const EDITIONS_BEHIND = 3
 const SUM_BYTES = 4
 const BOUNDS = { depthMax: 1, itemsMax: 8 + 4 * LIMITS.quotasMax } as const
 
-export class KeyKeeper {
+export class BucketPersistence {
   readonly #files: KeyFiles | null
   readonly #replica: Replica
   readonly #buckets: KeyBuckets
