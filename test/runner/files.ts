@@ -25,14 +25,14 @@ const files = readdirSync(FOLDER, { recursive: true, encoding: 'utf8' })
   .map((file) => file.replaceAll('\\', '/'))
   .filter((file) => file.endsWith('.test.js'))
   .sort()
-const roomOf = (file: string): string => file.slice(0, file.indexOf('/'))
+const folderOf = (file: string): string => file.slice(0, file.indexOf('/'))
 const alone = files
-  .filter((file) => ALONE.has(roomOf(file)))
+  .filter((file) => ALONE.has(folderOf(file)))
   .sort((a, b) => Number(/^cli/.test(a)) - Number(/^cli/.test(b)))
 const sizes = new Map<string, number>()
-for (const room of files.map(roomOf)) if (!ALONE.has(room)) sizes.set(room, (sizes.get(room) ?? 0) + 1)
+for (const folder of files.map(folderOf)) if (!ALONE.has(folder)) sizes.set(folder, (sizes.get(folder) ?? 0) + 1)
 // Large ones first: begun last, they would be waited for alone.
-const rooms = [...sizes].sort(([, one], [, other]) => other - one).map(([room]) => room)
+const rooms = [...sizes].sort(([, one], [, other]) => other - one).map(([folder]) => folder)
 
 // With the report of the last run, so that none stands in for a missing one.
 for (const old of [COVERAGE, resolve('.tap/report')]) rmSync(old, { recursive: true, force: true })
@@ -48,7 +48,7 @@ function run(name: string, args: readonly string[], env: NodeJS.ProcessEnv = pat
 }
 
 for (const file of alone) run(`${FOLDER}/${file}`, [`${FOLDER}/${file}`])
-for (const room of rooms) {
-  const env = COVERED.has(room) ? { ...patient, NODE_V8_COVERAGE: COVERAGE } : patient
-  run(`${FOLDER}/${room}`, [`${FOLDER}/runner/folder.js`, room], env)
+for (const folder of rooms) {
+  const env = COVERED.has(folder) ? { ...patient, NODE_V8_COVERAGE: COVERAGE } : patient
+  run(`${FOLDER}/${folder}`, [`${FOLDER}/runner/folder.js`, folder], env)
 }

@@ -38,7 +38,7 @@ ok 3 - test/dist/c.test.js # time=9ms`.split('\n')
 t.test('claims are counted, and a file that failed for another reason fails as such', async (t) => {
   const tally = talliedTap(RUN)
   t.match(tally, { passed: 2, failed: 2, skipped: 1 })
-  t.same([...tally.broken.keys()], ['test/dist/a.test.js', 'test/dist/b.test.js'])
+  t.same([...tally.failedFiles.keys()], ['test/dist/a.test.js', 'test/dist/b.test.js'])
   t.match(joined([tally, tally]), { passed: 4, failed: 4, skipped: 2 })
 })
 

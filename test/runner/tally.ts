@@ -5,7 +5,7 @@ export interface Tally {
   readonly failed: number
   readonly skipped: number
   /** Files that failed, each with what it said of it: its claims that did not hold, and under them why. */
-  readonly broken: ReadonlyMap<string, readonly string[]>
+  readonly failedFiles: ReadonlyMap<string, readonly string[]>
 }
 
 /** A claim is what a file says at its top level: four blanks in, below the line of the file itself. */
@@ -50,18 +50,18 @@ export function talliedTap(lines: readonly string[]): Tally {
       said = []
     }
   }
-  return { ...count, broken }
+  return { ...count, failedFiles: broken }
 }
 
 export function joined(tallies: readonly Tally[]): Tally {
   const sum = (of: 'passed' | 'failed' | 'skipped') => tallies.reduce((total, tally) => total + tally[of], 0)
-  const broken = new Map(tallies.flatMap((tally) => [...tally.broken]))
-  return { passed: sum('passed'), failed: sum('failed'), skipped: sum('skipped'), broken }
+  const broken = new Map(tallies.flatMap((tally) => [...tally.failedFiles]))
+  return { passed: sum('passed'), failed: sum('failed'), skipped: sum('skipped'), failedFiles: broken }
 }
 
 /** The last lines of a run. */
 export function conclusion(what: string, tally: Tally, again: (file: string) => string): string[] {
-  const { passed, failed, skipped, broken } = tally
+  const { passed, failed, skipped, failedFiles: broken } = tally
   return [
     ...[...broken].flatMap(([file, said]) => [`failed: ${file}`, ...said, `  again: ${again(file)}`]),
     `${what}: ${passed} passed, ${failed} failed${skipped === 0 ? '' : `, ${skipped} skipped`}`,
