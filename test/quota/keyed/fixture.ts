@@ -37,7 +37,10 @@ export interface Outcome {
   readonly atMs: number
 }
 
-class KeyReplica {
+type Peering = Pick<Replica, 'leaderPeer' | 'leads' | 'ready' | 'readBarrier' | 'onPeerMessage' | 'sendToPeer'>
+type Drawing = Pick<Replica, 'drawing' | 'drift' | 'onDrawn' | 'draw'>
+
+class KeyReplica implements Peering, Drawing {
   readonly peer: PeerId
   readonly #world: KeyWorld
   readonly #hearers = new Set<(from: PeerId, message: Uint8Array) => void>()
@@ -118,11 +121,11 @@ class KeyReplica {
   }
   /** What was drawn of each, all told. */
   readonly #tabs = new Map<string, number>()
-  onTold(hearer: (from: PeerId, message: Uint8Array) => void): () => void {
+  onPeerMessage(hearer: (from: PeerId, message: Uint8Array) => void): () => void {
     this.#hearers.add(hearer)
     return () => this.#hearers.delete(hearer)
   }
-  tell(to: PeerId, message: Uint8Array): boolean {
+  sendToPeer(to: PeerId, message: Uint8Array): boolean {
     const other = this.#world.replicas.find(({ peer }) => peer === to)
     if (other === undefined || other === this || this.apart || other.apart) return false
     const bytes = message.slice()
