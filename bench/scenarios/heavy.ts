@@ -4,7 +4,7 @@
  */
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
-import { mergeTalkers, QUOTA_LIMITS, SpaceSaving, type Summary } from '@leasehold/server/quota'
+import { mergeSummaries, QUOTA_LIMITS, SpaceSaving, type Summary } from '@leasehold/server/quota'
 import { zipf } from '../measure/keys.js'
 import { median } from '../measure/latency.js'
 import type { Figure } from '../report/report.js'
@@ -70,9 +70,9 @@ class Exact {
 function talkersOver(bench: Bench, stream: Stream, updates: number): Figure[] {
   const members = Array.from(
     { length: MEMBERS },
-    () => new SpaceSaving(QUOTA_LIMITS.talkers, QUOTA_LIMITS.talkersHalfLifeMs, 0),
+    () => new SpaceSaving(QUOTA_LIMITS.topKeyCounters, QUOTA_LIMITS.topKeyHalfLifeMs, 0),
   )
-  const exact = new Exact(QUOTA_LIMITS.talkersHalfLifeMs)
+  const exact = new Exact(QUOTA_LIMITS.topKeyHalfLifeMs)
   let nowMs = 0
   for (let n = 0; n < updates; n++) {
     nowMs = (n * 1_000) / PER_S
@@ -81,16 +81,16 @@ function talkersOver(bench: Bench, stream: Stream, updates: number): Figure[] {
     talkers.add(talkers.group('q'), `customer-${key}`, 1, nowMs)
     exact.add(key)
   }
-  const meanS = QUOTA_LIMITS.talkersHalfLifeMs / Math.LN2 / 1_000
+  const meanS = QUOTA_LIMITS.topKeyHalfLifeMs / Math.LN2 / 1_000
   const perS = 1 / (meanS * (1 - Math.exp(-Math.max(1, nowMs / 1_000) / meanS)))
-  const { talkersToldMax, keyBytesMax } = QUOTA_LIMITS
+  const { topKeysSentMax: talkersToldMax, keyBytesMax } = QUOTA_LIMITS
   // As one member sees them: its own, and what the others tell.
   const summaries: Summary[] = members.map((one, at) =>
     at === 0
-      ? one.summary(QUOTA_LIMITS.talkers, Number.POSITIVE_INFINITY, nowMs)
+      ? one.summary(QUOTA_LIMITS.topKeyCounters, Number.POSITIVE_INFINITY, nowMs)
       : one.summary(talkersToldMax, keyBytesMax, nowMs),
   )
-  const { keys } = mergeTalkers(summaries, 'q', TOP)
+  const { keys } = mergeSummaries(summaries, 'q', TOP)
   const found = new Set(keys.map(({ key }) => key))
   const errorPerS = keys[0]?.errorPerS ?? 0
   // Only who is heavier than what may be missed has to be found; with fewer than the top there is nobody else to be told from.
@@ -107,7 +107,7 @@ function talkersOver(bench: Bench, stream: Stream, updates: number): Figure[] {
     if (rate > ratePerS * 1.001 || rate < (ratePerS - error) * 0.999) outside++
     worst = Math.max(worst, Math.abs(ratePerS - rate))
   }
-  const bound = (exact.all * perS) / QUOTA_LIMITS.talkers
+  const bound = (exact.all * perS) / QUOTA_LIMITS.topKeyCounters
   bench.note(
     `${stream.name}: ${updates} requests, as if ${PER_S} a second over ${MEMBERS} members. Of the ${TOP} heaviest, ${truly.length} ask for more than the error that is told.`,
   )
@@ -132,7 +132,7 @@ function speed(keys: number, updates: number): Figure[] {
   const before = process.memoryUsage()
   let held = 0
   for (let round = 0; round < ROUNDS; round++) {
-    const talkers = new SpaceSaving(QUOTA_LIMITS.talkers, QUOTA_LIMITS.talkersHalfLifeMs, 0)
+    const talkers = new SpaceSaving(QUOTA_LIMITS.topKeyCounters, QUOTA_LIMITS.topKeyHalfLifeMs, 0)
     const group = talkers.group('q')
     const startMs = performance.now()
     for (const [n, key] of all.entries()) {

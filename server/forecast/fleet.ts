@@ -6,7 +6,7 @@ export function* madeUpTenants(count: number): Generator<string, void> {
 }
 
 /** `w1`, `w2`, ... in turn in `z1`, `z2`, ... */
-export const madeUpWorkers = (count: number, zones: number): readonly Card[] =>
+export const syntheticWorkers = (count: number, zones: number): readonly Card[] =>
   Array.from({ length: count }, (_, i) => cardOf(`w${i + 1}`, `z${1 + (i % zones)}`))
 
 /** And so many more workers, each in the smallest zone. */

@@ -14,7 +14,7 @@ export interface Row {
   readonly formula: number | null
 }
 
-export interface Outlook {
+export interface Forecast {
   readonly workers: number
   readonly zones: number
   readonly shardSize: number
@@ -30,12 +30,12 @@ export interface Outlook {
   readonly loss: readonly Row[]
 }
 
-export interface Changed extends Outlook {
+export interface StatelessForecast extends Forecast {
   /** Tenants, by how many of their workers are others afterwards. */
   readonly moved: readonly Row[]
 }
 
-export interface Fitted extends Outlook {
+export interface IsolatedForecast extends Forecast {
   readonly overlapMax: number
   /** Somebody found no room. */
   readonly full: boolean
@@ -55,14 +55,14 @@ export interface Change {
 }
 
 /** Looks at one tenant after the other: whoever has many of them may rest in between. */
-export interface Study {
+export interface Forecaster {
   /** False where there is no room for this tenant, nor for any other. */
   add(tenant: string): boolean
-  readonly outlook: Changed | Fitted
+  readonly forecast: StatelessForecast | IsolatedForecast
 }
 
 /** Of a pool of the stateless class. */
-export class DealtStudy implements Study {
+export class StatelessForecaster implements Forecaster {
   readonly #cards: Cards
   readonly #after: Cards
   readonly #before: Deck
@@ -94,7 +94,7 @@ export class DealtStudy implements Study {
     return true
   }
 
-  get outlook(): Changed {
+  get forecast(): StatelessForecast {
     return {
       ...toldOf(this.#cards, this.#shardSize, this.#lost, this.#census),
       overlap: overlapRows(this.#census, this.#cards, this.#shardSize),
@@ -107,7 +107,7 @@ export class DealtStudy implements Study {
 }
 
 /** Of a pool of the isolated class. */
-export class KeptStudy implements Study {
+export class IsolatedForecaster implements Forecaster {
   readonly #cards: Cards
   readonly #spec: Pick<PoolSpec, 'shardSize' | 'overlapMax'>
   readonly #lost: ReadonlySet<string>
@@ -136,7 +136,7 @@ export class KeptStudy implements Study {
     return members !== null
   }
 
-  get outlook(): Fitted {
+  get forecast(): IsolatedForecast {
     const { shardSize, overlapMax } = this.#spec
     const shared = overlapMax! + 1
     const tenantsMax = Math.floor(choose(this.#cards.length, shared) / choose(shardSize, shared))
@@ -145,7 +145,7 @@ export class KeptStudy implements Study {
   }
 }
 
-function toldOf(cards: Cards, shardSize: number, lost: ReadonlySet<string>, census: Census): Outlook {
+function toldOf(cards: Cards, shardSize: number, lost: ReadonlySet<string>, census: Census): Forecast {
   const { tenants, loads } = census
   const mean = loads.reduce((sum, load) => sum + load, 0) / Math.max(1, cards.length)
   return {

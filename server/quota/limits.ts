@@ -87,9 +87,9 @@ export const QUOTA_LIMITS = {
   exchangedMs: 5_000,
   /** Nothing is exchanged where nobody has asked by key for so long. */
   exchangeIdleMs: 120_000,
-  talkers: 8_192,
-  talkersHalfLifeMs: 30_000,
-  talkersToldMax: 1_024,
+  topKeyCounters: 8_192,
+  topKeyHalfLifeMs: 30_000,
+  topKeysSentMax: 1_024,
 } as const
 
 /** Throws RangeError. */

@@ -8,7 +8,7 @@ import { answerOf, askOf } from '#server/peers/bootstrap/messages.js'
 import { FrameError, FrameReader } from '#server/peers/frames.js'
 import { decodeGreeting, greetingBytes, HandshakeError, VERSIONS as versions } from '#server/peers/handshake.js'
 import { PEER_LIMITS } from '#server/peers/limits.js'
-import { decodeKeys, KEYS } from '#server/quota/keyed/messages.js'
+import { decodeKeyMessage, KEY_MESSAGE } from '#server/quota/keyed/messages.js'
 import { MESSAGE } from '#server/raft/types.js'
 import { BATCH, rejections, type Targets, u32 } from './targets.js'
 
@@ -75,15 +75,15 @@ export const TARGETS: Targets = {
   },
   'per-key quota message': {
     samples: [
-      pack([KEYS.ask, 1, 1, 'api', 'key', 1, 5, 0, 'pro']),
-      pack([KEYS.share, 1, 1, 5, 0, 5, 100, 10]),
-      pack([KEYS.talk, 0.5, 1, 'api', 2.5, 1, 0, 'key', 2.5]),
-      pack([KEYS.buckets, secret, 'api', 1, 1, new Uint8Array(0)]),
-      pack([KEYS.settled, secret, new Uint8Array(16)]),
+      pack([KEY_MESSAGE.request, 1, 1, 'api', 'key', 1, 5, 0, 'pro']),
+      pack([KEY_MESSAGE.response, 1, 1, 5, 0, 5, 100, 10]),
+      pack([KEY_MESSAGE.topKeys, 0.5, 1, 'api', 2.5, 1, 0, 'key', 2.5]),
+      pack([KEY_MESSAGE.buckets, secret, 'api', 1, 1, new Uint8Array(0)]),
+      pack([KEY_MESSAGE.dedup, secret, new Uint8Array(16)]),
     ],
     bytesMax: bytesMax / 2,
     rejections,
-    decode: decodeKeys,
+    decode: decodeKeyMessage,
   },
   'snapshot transfer': {
     samples: [encodeBulk(BULK.chunk, 1, 0, BATCH)],

@@ -1,5 +1,5 @@
 /** What the sketches promise, against exact counts: never too little, and too much by no more than is said. */
-import { mergeTalkers, SpaceSaving } from '@leasehold/server/quota'
+import { mergeSummaries, SpaceSaving } from '@leasehold/server/quota'
 import t from 'tap'
 import { Counters } from '#server/quota/top-keys/counter-heap.js'
 import fc from '../support/fast-check.js'
@@ -73,7 +73,7 @@ t.test('nobody is hidden by a flood of others, each of whom asks once', async (t
     nowMs += 0.1
     talkers.add(group, n % 40 === 0 ? 'heavy' : `flood-${n}`, 1, nowMs)
   }
-  const { keys } = mergeTalkers([talkers.summary(64, 1e6, nowMs)], 'q', 3)
+  const { keys } = mergeSummaries([talkers.summary(64, 1e6, nowMs)], 'q', 3)
   t.equal(keys[0]!.key, 'heavy')
   const { ratePerS, errorPerS } = keys[0]!
   t.ok(
@@ -89,7 +89,7 @@ t.test('a summary cut short says so with its error, and several add up', async (
     for (let n = 1; n <= 20; n++) for (let times = 0; times < n; times++) talkers.add(group, `k${n}`, at + 1, 1_000)
     talkers.add(talkers.group('other'), 'k20', 1_000, 1_000)
   }
-  const whole = mergeTalkers(
+  const whole = mergeSummaries(
     members.map((one) => one.summary(100, 1e6, 1_000)),
     'q',
     5,
@@ -100,7 +100,7 @@ t.test('a summary cut short says so with its error, and several add up', async (
   )
   t.equal(whole.keys[0]!.errorPerS, 0)
   t.ok(Math.abs(whole.totalPerS - whole.keys[0]!.ratePerS * (210 / 20)) < 1e-6)
-  const cut = mergeTalkers(
+  const cut = mergeSummaries(
     members.map((one) => one.summary(6, 1e6, 1_000)),
     'q',
     100,

@@ -6,7 +6,13 @@ import { KEY_FORMAT, type KeyChange, type PeerId, utf8Bytes } from '@leasehold/p
 import type { Replica } from '../../replica/index.js'
 import { QUOTA_LIMITS as L } from '../limits.js'
 import type { KeyAccounts } from './key-accounts.js'
-import { encodeKeys, KEYS, type KeyChangedMessage, type KeyChangeMessage, type NamedChange } from './messages.js'
+import {
+  encodeKeyMessage,
+  KEY_MESSAGE,
+  type KeyChangedMessage,
+  type KeyChangeMessage,
+  type NamedChange,
+} from './messages.js'
 
 /** What is there under the key after it. `replayed`: it had been executed before. */
 export interface Changed {
@@ -72,7 +78,7 @@ export class KeyChanges {
         due.push({ ...change, number })
       }
     }
-    if (due.length > 0) this.#replica.sendToPeer(to!, encodeKeys({ kind: KEYS.change, changes: due }))
+    if (due.length > 0) this.#replica.sendToPeer(to!, encodeKeyMessage({ kind: KEY_MESSAGE.change, changes: due }))
   }
 
   /** Of another member: they are executed if this one leads. */
@@ -82,7 +88,7 @@ export class KeyChanges {
     // Of a quota that is not known here yet nothing is said: it comes again.
     const known = changes.filter(({ quota }) => state.quota(quota)?.spec.perKey === true)
     const changed = known.map((change) => ({ number: change.number, ...this.#execute(change, nowMs) }))
-    this.#replica.sendToPeer(from, encodeKeys({ kind: KEYS.changed, changed }))
+    this.#replica.sendToPeer(from, encodeKeyMessage({ kind: KEY_MESSAGE.changed, changed }))
   }
 
   answered(from: PeerId, { changed }: KeyChangedMessage): void {

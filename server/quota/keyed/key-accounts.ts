@@ -37,7 +37,7 @@ export class KeyAccounts {
   }
 
   talkers(nowMs: number): SpaceSaving {
-    this.#talkers ??= new SpaceSaving(L.talkers, L.talkersHalfLifeMs, nowMs, this.buckets.secret)
+    this.#talkers ??= new SpaceSaving(L.topKeyCounters, L.topKeyHalfLifeMs, nowMs, this.buckets.secret)
     return this.#talkers
   }
 

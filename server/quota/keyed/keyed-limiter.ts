@@ -12,12 +12,12 @@ import type { Replica } from '../../replica/index.js'
 import { QUOTA_LIMITS as L } from '../limits.js'
 import type { Top } from '../quota-service.js'
 import { type Ask, type Asks, OWED } from '../shared/pending-requests.js'
-import { mergeTalkers } from '../top-keys/space-saving.js'
+import { mergeSummaries } from '../top-keys/space-saving.js'
 import { type ChangeOutcome, KeyChanges } from './adjustment-forwarder.js'
 import { KeyAccount } from './key-account.js'
 import { KeyAccounts } from './key-accounts.js'
 import { KeyAsks, peekOf } from './leader-requests.js'
-import { decodeKeys, KEYS, type KeyMessage } from './messages.js'
+import { decodeKeyMessage, KEY_MESSAGE, type KeyMessage } from './messages.js'
 import { Exchange } from './replication/periodic-sync.js'
 import { KeyBuckets, type KeyShare } from './store/bucket-store.js'
 import { BucketPersistence, type KeyFiles } from './store/persistence.js'
@@ -137,7 +137,7 @@ export class KeyedLimiter {
     const view = this.#parts.replica.state.quota(name)
     if (view === null) throw new ProtocolError('QUOTA_NOT_FOUND', `there is no quota ${name}`)
     if (!view.spec.perKey) throw new ProtocolError('INVALID_ARGUMENT', `${name} has no keys`)
-    return mergeTalkers(this.#exchange.summaries(nowMs), name, limit)
+    return mergeSummaries(this.#exchange.summaries(nowMs), name, limit)
   }
 
   async close(nowMs: number): Promise<void> {
@@ -165,29 +165,29 @@ export class KeyedLimiter {
     const heard = this.#decoded(from, message)
     if (heard === null) return
     switch (heard.kind) {
-      case KEYS.ask:
+      case KEY_MESSAGE.request:
         // Who answers has buckets to tell of.
         this.#exchange.start(nowMs)
         this.#asks.asked(from, heard, nowMs)
         break
-      case KEYS.share: {
+      case KEY_MESSAGE.response: {
         const seq = this.#asks.answered(from, heard, nowMs)
         if (seq === 0) break
         this.#parts.shared(seq)
         this.#asks.send(this.#parts.asks, nowMs)
         break
       }
-      case KEYS.talk:
+      case KEY_MESSAGE.topKeys:
         this.#exchange.heardTalk(from, heard, nowMs)
         break
-      case KEYS.change:
+      case KEY_MESSAGE.change:
         this.#exchange.start(nowMs)
         this.#changes.asked(from, heard, nowMs)
         break
-      case KEYS.changed:
+      case KEY_MESSAGE.changed:
         this.#changes.answered(from, heard)
         break
-      case KEYS.listed:
+      case KEY_MESSAGE.listed:
         break
       default:
         this.#exchange.heardOfCopies(from, heard, nowMs)
@@ -197,7 +197,7 @@ export class KeyedLimiter {
   /** Null, with a word in the log: what another member sends must not end this one. */
   #decoded(from: PeerId, message: Uint8Array): KeyMessage | null {
     try {
-      return decodeKeys(message)
+      return decodeKeyMessage(message)
     } catch (error) {
       if (!(error instanceof ProtocolError)) throw error
       this.#parts.telemetry.log('warn', 'message about keys not understood', { from, error: error.message })

@@ -10,7 +10,7 @@ import { QUOTA_LIMITS as L } from '../limits.js'
 import { type Asks, OWED } from '../shared/pending-requests.js'
 import { KeyAccount } from './key-account.js'
 import type { KeyAccounts } from './key-accounts.js'
-import { encodeKeys, KEYS, type KeyAskMessage, type KeyShareMessage, type NamedAsk } from './messages.js'
+import { encodeKeyMessage, KEY_MESSAGE, type KeyAskMessage, type KeyShareMessage, type NamedAsk } from './messages.js'
 import type { KeyAsk, KeyShare } from './store/bucket-store.js'
 
 /** Somebody asks what is left, and takes nothing. */
@@ -127,7 +127,7 @@ export class KeyAsks {
     })
     for (const { item } of peeks) named.push(peekOf(item))
     this.#seq = seq
-    const message = encodeKeys({ kind: KEYS.ask, seq, asks: named })
+    const message = encodeKeyMessage({ kind: KEY_MESSAGE.request, seq, asks: named })
     this.#sent = { seq, to, message, sentMs: nowMs, accounts: [...wishes.keys()], peeks }
     // Where there is no link it is as good as lost.
     this.#replica.sendToPeer(to, message)
@@ -145,7 +145,7 @@ export class KeyAsks {
       const view = this.#replica.state.quota(ask.quota)
       return view?.spec.perKey === true ? this.#share(view, ask.key, ask, nowMs) : NOTHING
     })
-    const message = encodeKeys({ kind: KEYS.share, seq, shares })
+    const message = encodeKeyMessage({ kind: KEY_MESSAGE.response, seq, shares })
     this.#answered.delete(from)
     this.#answered.set(from, { seq, message })
     if (this.#answered.size > LIMITS.peersMax) this.#answered.delete(this.#answered.keys().next().value!)

@@ -33,15 +33,15 @@ import { type KeyAsk, type KeyRows, type KeyShare, rowBytes } from './store/buck
 import { SECRET_BYTES } from './store/siphash.js'
 
 /** 3: members of former versions tell which keys have buckets. Nobody needs to know any more. */
-export const KEYS = {
-  ask: 1,
-  share: 2,
+export const KEY_MESSAGE = {
+  request: 1,
+  response: 2,
   listed: 3,
-  talk: 4,
+  topKeys: 4,
   buckets: 5,
   change: 6,
   changed: 7,
-  settled: 8,
+  dedup: 8,
   sum: 9,
   again: 10,
   seek: 11,
@@ -54,28 +54,28 @@ export interface NamedAsk extends KeyAsk {
 }
 
 export interface KeyAskMessage {
-  readonly kind: typeof KEYS.ask
+  readonly kind: typeof KEY_MESSAGE.request
   readonly seq: number
   readonly asks: readonly NamedAsk[]
 }
 
 export interface KeyShareMessage {
-  readonly kind: typeof KEYS.share
+  readonly kind: typeof KEY_MESSAGE.response
   readonly seq: number
   readonly shares: readonly KeyShare[]
 }
 
 export interface ListedMessage {
-  readonly kind: typeof KEYS.listed
+  readonly kind: typeof KEY_MESSAGE.listed
 }
 
 export interface BucketsMessage extends KeyRows {
-  readonly kind: typeof KEYS.buckets
+  readonly kind: typeof KEY_MESSAGE.buckets
   readonly secret: Uint8Array
 }
 
 export interface TalkMessage {
-  readonly kind: typeof KEYS.talk
+  readonly kind: typeof KEY_MESSAGE.topKeys
   readonly summary: Summary
 }
 
@@ -84,23 +84,23 @@ export interface NamedChange extends KeyChange {
 }
 
 export interface KeyChangeMessage {
-  readonly kind: typeof KEYS.change
+  readonly kind: typeof KEY_MESSAGE.change
   readonly changes: readonly NamedChange[]
 }
 
 export interface KeyChangedMessage {
-  readonly kind: typeof KEYS.changed
+  readonly kind: typeof KEY_MESSAGE.changed
   readonly changed: readonly (Changed & { readonly number: number })[]
 }
 
 export interface SettledMessage {
-  readonly kind: typeof KEYS.settled
+  readonly kind: typeof KEY_MESSAGE.dedup
   readonly secret: Uint8Array
   readonly names: readonly number[]
 }
 
 export interface SumMessage {
-  readonly kind: typeof KEYS.sum
+  readonly kind: typeof KEY_MESSAGE.sum
   readonly round: number
   readonly messages: number
   readonly edition: number
@@ -112,9 +112,9 @@ export type CopyMessage =
   | BucketsMessage
   | SettledMessage
   | SumMessage
-  | { readonly kind: typeof KEYS.again }
-  | { readonly kind: typeof KEYS.seek }
-  | { readonly kind: typeof KEYS.edition; readonly edition: number }
+  | { readonly kind: typeof KEY_MESSAGE.again }
+  | { readonly kind: typeof KEY_MESSAGE.seek }
+  | { readonly kind: typeof KEY_MESSAGE.edition; readonly edition: number }
 
 export type KeyMessage =
   | KeyAskMessage
@@ -127,15 +127,15 @@ export type KeyMessage =
 
 const BOUNDS = { depthMax: 1, itemsMax: 65_536 } as const
 
-export function encodeKeys(message: KeyMessage): Uint8Array {
+export function encodeKeyMessage(message: KeyMessage): Uint8Array {
   return pack(fieldsOf(message))
 }
 
 /** Throws ProtocolError. */
-export function decodeKeys(bytes: Uint8Array): KeyMessage {
+export function decodeKeyMessage(bytes: Uint8Array): KeyMessage {
   const f = unpack(bytes, 0, bytes.length, BOUNDS)
   switch (f[0]) {
-    case KEYS.ask: {
+    case KEY_MESSAGE.request: {
       const asks = rowsOf(f, 2, 6, L.keyAsksMax, (at) => ({
         quota: checkText(f[at], 'quota'),
         key: checkQuotaKey(f[at + 1]),
@@ -144,9 +144,9 @@ export function decodeKeys(bytes: Uint8Array): KeyMessage {
         back: checkNatural(f[at + 4], 'back'),
         ...(f[at + 5] === 0 ? {} : { plan: checkText(f[at + 5], 'plan') }),
       }))
-      return { kind: KEYS.ask, seq: checkNatural(f[1], 'seq'), asks }
+      return { kind: KEY_MESSAGE.request, seq: checkNatural(f[1], 'seq'), asks }
     }
-    case KEYS.share: {
+    case KEY_MESSAGE.response: {
       const fullsAt = 3 + 3 * Number(f[2])
       const shares = rowsOf(f, 2, 3, L.keyAsksMax, (at) => ({
         granted: checkNatural(f[at], 'granted'),
@@ -156,29 +156,29 @@ export function decodeKeys(bytes: Uint8Array): KeyMessage {
         fullMs: checkNatural(f[fullsAt + (2 * (at - 3)) / 3] ?? 0, 'fullMs'),
         limit: checkNatural(f[fullsAt + 1 + (2 * (at - 3)) / 3] ?? 0, 'limit'),
       }))
-      return { kind: KEYS.share, seq: checkNatural(f[1], 'seq'), shares }
+      return { kind: KEY_MESSAGE.response, seq: checkNatural(f[1], 'seq'), shares }
     }
-    case KEYS.listed:
-      return { kind: KEYS.listed }
-    case KEYS.buckets:
+    case KEY_MESSAGE.listed:
+      return { kind: KEY_MESSAGE.listed }
+    case KEY_MESSAGE.buckets:
       return bucketsOf(f)
-    case KEYS.sum:
+    case KEY_MESSAGE.sum:
       return sumOf(f)
-    case KEYS.again:
-    case KEYS.seek:
+    case KEY_MESSAGE.again:
+    case KEY_MESSAGE.seek:
       return { kind: f[0] }
-    case KEYS.edition:
-      return { kind: KEYS.edition, edition: checkNatural(f[1], 'edition') }
-    case KEYS.talk:
-      return { kind: KEYS.talk, summary: summaryOf(f) }
-    case KEYS.change: {
+    case KEY_MESSAGE.edition:
+      return { kind: KEY_MESSAGE.edition, edition: checkNatural(f[1], 'edition') }
+    case KEY_MESSAGE.topKeys:
+      return { kind: KEY_MESSAGE.topKeys, summary: summaryOf(f) }
+    case KEY_MESSAGE.change: {
       const changes = rowsOf(f, 1, 5, L.keyAsksMax, (at) => ({
         number: checkNatural(f[at], 'number'),
         ...parseKeyChange(f.slice(at + 1, at + 5)),
       }))
-      return { kind: KEYS.change, changes }
+      return { kind: KEY_MESSAGE.change, changes }
     }
-    case KEYS.changed: {
+    case KEY_MESSAGE.changed: {
       const changed = rowsOf(f, 1, 5, L.keyAsksMax, (at) => ({
         number: checkNatural(f[at], 'number'),
         remaining: checkNatural(f[at + 1], 'remaining'),
@@ -186,10 +186,10 @@ export function decodeKeys(bytes: Uint8Array): KeyMessage {
         limit: checkNatural(f[at + 3], 'limit'),
         replayed: checkBoolean(f[at + 4], 'replayed'),
       }))
-      return { kind: KEYS.changed, changed }
+      return { kind: KEY_MESSAGE.changed, changed }
     }
-    case KEYS.settled:
-      return { kind: KEYS.settled, secret: secretOf(f[1]), names: namesOf(f[2]) }
+    case KEY_MESSAGE.dedup:
+      return { kind: KEY_MESSAGE.dedup, secret: secretOf(f[1]), names: namesOf(f[2]) }
     default:
       throw refuse('a message about keys has a kind that this version does not know')
   }
@@ -198,41 +198,41 @@ export function decodeKeys(bytes: Uint8Array): KeyMessage {
 function fieldsOf(m: KeyMessage): readonly unknown[] {
   const f: unknown[] = [m.kind]
   switch (m.kind) {
-    case KEYS.ask:
+    case KEY_MESSAGE.request:
       f.push(m.seq, m.asks.length)
       for (const { quota, key, least, wanted, back, plan } of m.asks) f.push(quota, key, least, wanted, back, plan ?? 0)
       return f
-    case KEYS.share:
+    case KEY_MESSAGE.response:
       f.push(m.seq, m.shares.length)
       for (const { granted, retryAfterMs, remaining } of m.shares) f.push(granted, retryAfterMs, remaining)
       for (const { fullMs, limit } of m.shares) f.push(fullMs, limit)
       return f
-    case KEYS.listed:
-    case KEYS.again:
-    case KEYS.seek:
+    case KEY_MESSAGE.listed:
+    case KEY_MESSAGE.again:
+    case KEY_MESSAGE.seek:
       return f
-    case KEYS.edition:
+    case KEY_MESSAGE.edition:
       f.push(m.edition)
       return f
-    case KEYS.sum:
+    case KEY_MESSAGE.sum:
       f.push(m.round, m.messages, m.edition, m.whole)
       return f
-    case KEYS.buckets:
+    case KEY_MESSAGE.buckets:
       f.push(m.secret, m.quota, m.version, m.width, m.rows)
       return f
-    case KEYS.change:
+    case KEY_MESSAGE.change:
       f.push(m.changes.length)
       for (const { number, quota, key, tokens, request } of m.changes) f.push(number, quota, key, tokens, request)
       return f
-    case KEYS.changed:
+    case KEY_MESSAGE.changed:
       f.push(m.changed.length)
       for (const { number, remaining, fullMs, limit, replayed } of m.changed)
         f.push(number, remaining, fullMs, limit, replayed)
       return f
-    case KEYS.settled:
+    case KEY_MESSAGE.dedup:
       f.push(m.secret, bytesOfNames(m.names))
       return f
-    case KEYS.talk: {
+    case KEY_MESSAGE.topKeys: {
       const { errorPerS, rows, totals } = m.summary
       const index = new Map(totals.map(([quota], at) => [quota, at]))
       f.push(errorPerS, totals.length)
@@ -246,12 +246,18 @@ function fieldsOf(m: KeyMessage): readonly unknown[] {
 
 function sumOf(f: readonly unknown[]): SumMessage {
   const [round, messages] = [checkNatural(f[1], 'round'), checkNatural(f[2], 'messages')]
-  return { kind: KEYS.sum, round, messages, edition: checkNatural(f[3], 'edition'), whole: checkBoolean(f[4], 'whole') }
+  return {
+    kind: KEY_MESSAGE.sum,
+    round,
+    messages,
+    edition: checkNatural(f[3], 'edition'),
+    whole: checkBoolean(f[4], 'whole'),
+  }
 }
 
 function summaryOf(f: readonly unknown[]): Summary {
-  const totals = rowsOf(f, 2, 2, L.talkersToldMax, (at) => [checkText(f[at], 'quota'), rateAt(f, at + 1)] as const)
-  const rows = rowsOf(f, 3 + 2 * totals.length, 3, L.talkersToldMax, (at) => {
+  const totals = rowsOf(f, 2, 2, L.topKeysSentMax, (at) => [checkText(f[at], 'quota'), rateAt(f, at + 1)] as const)
+  const rows = rowsOf(f, 3 + 2 * totals.length, 3, L.topKeysSentMax, (at) => {
     const [quota] = totals[checkInteger(f[at], 'index', 0, totals.length - 1)]!
     return [quota, checkQuotaKey(f[at + 1]), rateAt(f, at + 2)] as const
   })
@@ -277,7 +283,7 @@ function bucketsOf(f: readonly unknown[]): BucketsMessage {
   if (!(rows instanceof Uint8Array) || rows.length % rowBytes(widths) !== 0)
     throw refuse('rows of buckets are not whole')
   const named = { quota: checkText(quota, 'quota'), version: checkNatural(version, 'version') }
-  return { kind: KEYS.buckets, secret: secretOf(secret), ...named, width: widths, rows }
+  return { kind: KEY_MESSAGE.buckets, secret: secretOf(secret), ...named, width: widths, rows }
 }
 
 function secretOf(secret: unknown): Uint8Array {

@@ -113,7 +113,7 @@ export interface Talker {
 }
 
 /** Summaries of several members as one, for one quota: rates and errors add up (Agarwal and others, 2012). Heaviest first. */
-export function mergeTalkers(summaries: readonly Summary[], quota: string, most: number) {
+export function mergeSummaries(summaries: readonly Summary[], quota: string, most: number) {
   const sums = new Map<string, number>()
   let errorPerS = 0
   let totalPerS = 0

@@ -1,7 +1,7 @@
 /** What members say to each other about keys: everything survives the trip, later fields are passed over, and garbage is refused. */
 import { isDeepStrictEqual } from 'node:util'
 import { ProtocolError, pack, unpack } from '@leasehold/protocol'
-import { decodeKeys, encodeKeys, KEYS, type KeyMessage, QUOTA_LIMITS } from '@leasehold/server/quota'
+import { decodeKeyMessage, encodeKeyMessage, KEY_MESSAGE, type KeyMessage, QUOTA_LIMITS } from '@leasehold/server/quota'
 import t from 'tap'
 import fc from '../../support/fast-check.js'
 
@@ -41,11 +41,11 @@ const talk = fc.uniqueArray(text, { minLength: 1, maxLength: 5 }).chain((names) 
   }),
 )
 const message: fc.Arbitrary<KeyMessage> = fc.oneof(
-  fc.record({ kind: fc.constant(KEYS.ask), seq: natural, asks: fc.array(ask, { maxLength: 20 }) }),
-  fc.record({ kind: fc.constant(KEYS.share), seq: natural, shares: fc.array(share, { maxLength: 20 }) }),
-  fc.record({ kind: fc.constant(KEYS.listed) }),
+  fc.record({ kind: fc.constant(KEY_MESSAGE.request), seq: natural, asks: fc.array(ask, { maxLength: 20 }) }),
+  fc.record({ kind: fc.constant(KEY_MESSAGE.response), seq: natural, shares: fc.array(share, { maxLength: 20 }) }),
+  fc.record({ kind: fc.constant(KEY_MESSAGE.listed) }),
   fc.record({
-    kind: fc.constant(KEYS.buckets),
+    kind: fc.constant(KEY_MESSAGE.buckets),
     secret: fc.uint8Array({ minLength: 16, maxLength: 16 }),
     quota: text,
 
@@ -53,15 +53,21 @@ const message: fc.Arbitrary<KeyMessage> = fc.oneof(
     width: fc.constant(2),
     rows: fc.constantFrom(new Uint8Array(0), new Uint8Array(50).fill(7)),
   }),
-  fc.record({ kind: fc.constant(KEYS.sum), round: natural, messages: natural, edition: natural, whole: fc.boolean() }),
-  fc.record({ kind: fc.constant(KEYS.seek) }),
-  fc.record({ kind: fc.constant(KEYS.edition), edition: natural }),
-  fc.record({ kind: fc.constant(KEYS.again) }),
-  fc.record({ kind: fc.constant(KEYS.talk), summary: talk }),
-  fc.record({ kind: fc.constant(KEYS.change), changes: fc.array(change, { maxLength: 20 }) }),
-  fc.record({ kind: fc.constant(KEYS.changed), changed: fc.array(changed, { maxLength: 20 }) }),
   fc.record({
-    kind: fc.constant(KEYS.settled),
+    kind: fc.constant(KEY_MESSAGE.sum),
+    round: natural,
+    messages: natural,
+    edition: natural,
+    whole: fc.boolean(),
+  }),
+  fc.record({ kind: fc.constant(KEY_MESSAGE.seek) }),
+  fc.record({ kind: fc.constant(KEY_MESSAGE.edition), edition: natural }),
+  fc.record({ kind: fc.constant(KEY_MESSAGE.again) }),
+  fc.record({ kind: fc.constant(KEY_MESSAGE.topKeys), summary: talk }),
+  fc.record({ kind: fc.constant(KEY_MESSAGE.change), changes: fc.array(change, { maxLength: 20 }) }),
+  fc.record({ kind: fc.constant(KEY_MESSAGE.changed), changed: fc.array(changed, { maxLength: 20 }) }),
+  fc.record({
+    kind: fc.constant(KEY_MESSAGE.dedup),
     secret: fc.uint8Array({ minLength: 16, maxLength: 16 }),
     names: fc.array(natural, { maxLength: 20 }),
   }),
@@ -70,9 +76,9 @@ const message: fc.Arbitrary<KeyMessage> = fc.oneof(
 t.test('what is said is heard, also by who knows less', async () => {
   fc.assert(
     fc.property(message, (said) => {
-      const bytes = encodeKeys(said)
+      const bytes = encodeKeyMessage(said)
       const later = pack([...unpack(bytes, 0, bytes.length, { depthMax: 2, itemsMax: 100_000 }), 'new'])
-      return [bytes, later].every((all) => isDeepStrictEqual(decodeKeys(all), structuredClone(said)))
+      return [bytes, later].every((all) => isDeepStrictEqual(decodeKeyMessage(all), structuredClone(said)))
     }),
     { numRuns: 200 },
   )
@@ -80,47 +86,47 @@ t.test('what is said is heard, also by who knows less', async () => {
 
 t.test('what comes from a socket is heard, wherever in its buffer it begins', async (t) => {
   for (const said of fc.sample(message, { numRuns: 200, seed: 1 })) {
-    const bytes = encodeKeys(said)
+    const bytes = encodeKeyMessage(said)
     for (const before of [1, 8]) {
-      const heard = decodeKeys(Buffer.concat([Buffer.alloc(before), bytes, Buffer.alloc(3)]).subarray(before, -3))
-      t.ok(isDeepStrictEqual(encodeKeys(heard), bytes))
+      const heard = decodeKeyMessage(Buffer.concat([Buffer.alloc(before), bytes, Buffer.alloc(3)]).subarray(before, -3))
+      t.ok(isDeepStrictEqual(encodeKeyMessage(heard), bytes))
     }
   }
 })
 
 t.test('members of a former version do not say when a key is full', async (t) => {
-  t.match(decodeKeys(pack([KEYS.share, 1, 1, 2, 3, 4])), { shares: [{ remaining: 4, fullMs: 0 }] })
+  t.match(decodeKeyMessage(pack([KEY_MESSAGE.response, 1, 1, 2, 3, 4])), { shares: [{ remaining: 4, fullMs: 0 }] })
 })
 
 t.test('what is no such message is refused, and nothing else happens', async (t) => {
   for (const fields of [
     [],
     [99],
-    [KEYS.ask],
-    [KEYS.ask, 1, 2, 'q', 'k', 1, 1, 0, 0],
-    [KEYS.ask, 1, 1, 'q', '', 1, 1, 0, 0],
-    [KEYS.ask, 1, 1, 'q', 'k', -1, 1, 0, 0],
-    [KEYS.ask, 1, QUOTA_LIMITS.keyAsksMax + 1],
-    [KEYS.share, 1, 1, 1, 1.5, 1],
-    [KEYS.buckets, new Uint8Array(15), 'q', 1, 1, new Uint8Array(16)],
-    [KEYS.buckets, new Uint8Array(16), 'q', 1, 5, new Uint8Array(49)],
-    [KEYS.buckets, new Uint8Array(16), 'q', 1, 1, new Uint8Array(18)],
-    [KEYS.buckets, new Uint8Array(16), 'q', 1, 1, 'rows'],
-    [KEYS.change, 1, 1, 'q', 'k', 1.5, 'name'],
-    [KEYS.change, 1, 1, 'q', 'k', 1, ''],
-    [KEYS.changed, 1, 1, 5, 5, 5, 'yes'],
-    [KEYS.settled, new Uint8Array(15), new Uint8Array(8)],
-    [KEYS.settled, new Uint8Array(16), new Uint8Array(9)],
-    [KEYS.talk, Number.NaN, 0, 0],
-    [KEYS.talk, 1, 1, 'q', 1, 1, 1, 'k', 1],
-    [KEYS.talk, 1, 1, 'q', 1, 1, 0, 'k', -1],
+    [KEY_MESSAGE.request],
+    [KEY_MESSAGE.request, 1, 2, 'q', 'k', 1, 1, 0, 0],
+    [KEY_MESSAGE.request, 1, 1, 'q', '', 1, 1, 0, 0],
+    [KEY_MESSAGE.request, 1, 1, 'q', 'k', -1, 1, 0, 0],
+    [KEY_MESSAGE.request, 1, QUOTA_LIMITS.keyAsksMax + 1],
+    [KEY_MESSAGE.response, 1, 1, 1, 1.5, 1],
+    [KEY_MESSAGE.buckets, new Uint8Array(15), 'q', 1, 1, new Uint8Array(16)],
+    [KEY_MESSAGE.buckets, new Uint8Array(16), 'q', 1, 5, new Uint8Array(49)],
+    [KEY_MESSAGE.buckets, new Uint8Array(16), 'q', 1, 1, new Uint8Array(18)],
+    [KEY_MESSAGE.buckets, new Uint8Array(16), 'q', 1, 1, 'rows'],
+    [KEY_MESSAGE.change, 1, 1, 'q', 'k', 1.5, 'name'],
+    [KEY_MESSAGE.change, 1, 1, 'q', 'k', 1, ''],
+    [KEY_MESSAGE.changed, 1, 1, 5, 5, 5, 'yes'],
+    [KEY_MESSAGE.dedup, new Uint8Array(15), new Uint8Array(8)],
+    [KEY_MESSAGE.dedup, new Uint8Array(16), new Uint8Array(9)],
+    [KEY_MESSAGE.topKeys, Number.NaN, 0, 0],
+    [KEY_MESSAGE.topKeys, 1, 1, 'q', 1, 1, 1, 'k', 1],
+    [KEY_MESSAGE.topKeys, 1, 1, 'q', 1, 1, 0, 'k', -1],
   ]) {
-    t.throws(() => decodeKeys(pack(fields)), ProtocolError, JSON.stringify(fields))
+    t.throws(() => decodeKeyMessage(pack(fields)), ProtocolError, JSON.stringify(fields))
   }
   fc.assert(
     fc.property(fc.uint8Array({ maxLength: 60 }), (bytes) => {
       try {
-        decodeKeys(bytes)
+        decodeKeyMessage(bytes)
         return true
       } catch (error) {
         return error instanceof ProtocolError

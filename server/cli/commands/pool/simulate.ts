@@ -11,7 +11,7 @@ import {
   ProtocolError,
   WORKER,
 } from '@leasehold/protocol'
-import type { Study } from '../../../forecast/index.js'
+import type { Forecaster } from '../../../forecast/index.js'
 import { clientFlags, connect } from '../../flags/client.js'
 import { CliError, command, EXIT, type Io, type Settings, UsageError } from '../../framework/command.js'
 import { readWorkers } from '../../framework/value-parsers.js'
@@ -97,7 +97,7 @@ export const simulate = command({
     await lookAt(study, tenants, io.signal)
     const { tooManyMissing } = await import('../../../machine/pools/frozen.js')
     const frozen = lost.size > 0 && tooManyMissing(lost.size, pool.cards.length, pool.spec)
-    const found: Simulated = { ...study.outlook, frozen }
+    const found: Simulated = { ...study.forecast, frozen }
     io.out(json ? `${JSON.stringify(found)}\n` : simulatedText(found, io.color))
     return EXIT.done
   },
@@ -108,11 +108,11 @@ async function madeUp(settings: Asked): Promise<Pool> {
   const { workers, zones = 1, overlap, 'shard-size': shardSize = POOL_DEFAULTS.shardSize } = settings
   if (workers === undefined)
     throw new UsageError(['say NAME, for a pool of the server, or --workers, for a made-up one'])
-  const { madeUpWorkers } = await import('../../../forecast/index.js')
+  const { syntheticWorkers } = await import('../../../forecast/index.js')
   const isolated = overlap === undefined ? {} : { class: 'isolated', overlapMax: overlap }
   try {
     return {
-      cards: madeUpWorkers(workers, zones),
+      cards: syntheticWorkers(workers, zones),
       spec: checkPoolSpec({ shardSize, workersMax: workers, ...isolated }),
     }
   } catch (error) {
@@ -133,21 +133,21 @@ async function poolOf(name: string, settings: Asked, io: Io): Promise<Pool> {
 }
 
 /** Throws UsageError. */
-async function studyOf({ cards, spec }: Pool, lost: ReadonlySet<string>, settings: Asked): Promise<Study> {
+async function studyOf({ cards, spec }: Pool, lost: ReadonlySet<string>, settings: Asked): Promise<Forecaster> {
   const { add: added = 0, resize: shardSize = spec.shardSize } = settings
-  const { DealtStudy, KeptStudy } = await import('../../../forecast/index.js')
-  if (spec.class === 'stateless') return new DealtStudy(cards, spec, { lost, added, shardSize })
+  const { StatelessForecaster, IsolatedForecaster } = await import('../../../forecast/index.js')
+  if (spec.class === 'stateless') return new StatelessForecaster(cards, spec, { lost, added, shardSize })
   if (added > 0 || shardSize !== spec.shardSize)
     throw new UsageError(['--add and --resize: shards of the isolated class are kept, so nobody moves'])
   const { MACHINE_LIMITS } = await import('../../../machine/limits.js')
   const { Shards } = await import('../../../machine/pools/shards.js')
   const shards = new Shards(MACHINE_LIMITS)
   const places = cards.map((_, place) => place)
-  return new KeptStudy(cards, spec, lost, (tenant) => shards.assign('', spec, tenant, places)?.places ?? null)
+  return new IsolatedForecaster(cards, spec, lost, (tenant) => shards.assign('', spec, tenant, places)?.places ?? null)
 }
 
 /** Rests now and then: who never does hears no Ctrl-C. Throws CliError. */
-async function lookAt(study: Study, tenants: Iterable<string>, signal: AbortSignal): Promise<void> {
+async function lookAt(study: Forecaster, tenants: Iterable<string>, signal: AbortSignal): Promise<void> {
   let count = 0
   for (const tenant of tenants) {
     if (!study.add(tenant)) return

@@ -1,9 +1,9 @@
 /** What `pool simulate` has found, as people read it. Pure. */
-import type { Changed, Fitted } from '../../../forecast/index.js'
+import type { IsolatedForecast, StatelessForecast } from '../../../forecast/index.js'
 import { bars, named, wholeText } from '../../io/chart.js'
 
 /** `frozen`: so many are lost that the cluster would replace nobody. */
-export type Simulated = (Changed | Fitted) & { readonly frozen: boolean }
+export type Simulated = (StatelessForecast | IsolatedForecast) & { readonly frozen: boolean }
 
 export function simulatedText(found: Simulated, color: boolean): string {
   const { workers, zones, shardSize, tenants, load, overlap, lost, loss, frozen } = found
@@ -23,7 +23,7 @@ export function simulatedText(found: Simulated, color: boolean): string {
   return parts.join('')
 }
 
-function fitText({ tenants, full, tenantsMax, overlapMax }: Fitted): string {
+function fitText({ tenants, full, tenantsMax, overlapMax }: IsolatedForecast): string {
   const apart = `if two of them share ${overlapMax} at most`
   return full
     ? `${wholeText(tenants)} tenants fit, ${apart}; no choice of workers has room for more than ${wholeText(tenantsMax)}\n`

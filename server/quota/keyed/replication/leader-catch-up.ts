@@ -6,7 +6,7 @@
 import { KEY_FORMAT, type PeerId, peersOf } from '@leasehold/protocol'
 import type { Replica } from '../../../replica/index.js'
 import { QUOTA_LIMITS as L } from '../../limits.js'
-import { type CopyMessage, encodeKeys, KEYS, type SumMessage } from '../messages.js'
+import { type CopyMessage, encodeKeyMessage, KEY_MESSAGE, type SumMessage } from '../messages.js'
 import type { KeyBuckets } from '../store/bucket-store.js'
 import { MARK } from '../store/gcra-table.js'
 import { BucketReceiver } from './receiver.js'
@@ -90,12 +90,12 @@ export class LeaderCatchUp {
     const state = this.#state
     // What any other one says is of a time that is over.
     const counts = from === (state.is === 'inheriting' ? state.from : this.#replica.leaderPeer)
-    if (message.kind === KEYS.seek) this.#offer(from)
-    else if (message.kind === KEYS.edition) this.#offered(from, message.edition, nowMs)
-    else if (message.kind === KEYS.again) this.#again(from, nowMs)
+    if (message.kind === KEY_MESSAGE.seek) this.#offer(from)
+    else if (message.kind === KEY_MESSAGE.edition) this.#offered(from, message.edition, nowMs)
+    else if (message.kind === KEY_MESSAGE.again) this.#again(from, nowMs)
     else if (!counts) return
-    else if (message.kind === KEYS.sum) this.#sum(from, message, nowMs)
-    else if (message.kind === KEYS.settled) this.#hearing.settled(message, nowMs)
+    else if (message.kind === KEY_MESSAGE.sum) this.#sum(from, message, nowMs)
+    else if (message.kind === KEY_MESSAGE.dedup) this.#hearing.settled(message, nowMs)
     else {
       const view = this.#replica.state.quota(message.quota)
       if (view !== null) this.#hearing.rows(message, view, nowMs)
@@ -127,11 +127,11 @@ export class LeaderCatchUp {
 
   /** Returns those who could be asked. */
   #ask(): readonly PeerId[] {
-    return this.peers.filter((peer) => this.#replica.sendToPeer(peer, encodeKeys({ kind: KEYS.seek })))
+    return this.peers.filter((peer) => this.#replica.sendToPeer(peer, encodeKeyMessage({ kind: KEY_MESSAGE.seek })))
   }
 
   #offer(to: PeerId): void {
-    this.#replica.sendToPeer(to, encodeKeys({ kind: KEYS.edition, edition: this.#buckets.edition }))
+    this.#replica.sendToPeer(to, encodeKeyMessage({ kind: KEY_MESSAGE.edition, edition: this.#buckets.edition }))
   }
 
   #offered(from: PeerId, edition: number, nowMs: number): void {
@@ -147,7 +147,7 @@ export class LeaderCatchUp {
     this.#telling.anew = true
     this.#state = from === undefined ? { is: 'telling' } : { is: 'inheriting', from, sinceMs: nowMs }
     if (from === undefined) this.passOn(nowMs)
-    else this.#replica.sendToPeer(from, encodeKeys({ kind: KEYS.again }))
+    else this.#replica.sendToPeer(from, encodeKeyMessage({ kind: KEY_MESSAGE.again }))
   }
 
   #again(from: PeerId, nowMs: number): void {
@@ -161,7 +161,8 @@ export class LeaderCatchUp {
   #sum(from: PeerId, sum: SumMessage, nowMs: number): void {
     const state = this.#state
     if (state.is === 'following') state.heir = null
-    if (!this.#hearing.sum(from, sum, nowMs)) this.#replica.sendToPeer(from, encodeKeys({ kind: KEYS.again }))
+    if (!this.#hearing.sum(from, sum, nowMs))
+      this.#replica.sendToPeer(from, encodeKeyMessage({ kind: KEY_MESSAGE.again }))
     else if (state.is === 'inheriting' && sum.whole) this.#state = { is: 'telling' }
   }
 

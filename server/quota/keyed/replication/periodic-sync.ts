@@ -8,7 +8,7 @@ import type { Replica } from '../../../replica/index.js'
 import { QUOTA_LIMITS as L } from '../../limits.js'
 import type { Summary } from '../../top-keys/space-saving.js'
 import type { KeyAccounts } from '../key-accounts.js'
-import { type CopyMessage, encodeKeys, KEYS, type TalkMessage } from '../messages.js'
+import { type CopyMessage, encodeKeyMessage, KEY_MESSAGE, type TalkMessage } from '../messages.js'
 import type { BucketPersistence } from '../store/persistence.js'
 import { LeaderCatchUp } from './leader-catch-up.js'
 
@@ -47,7 +47,7 @@ export class Exchange {
 
   /** This member's own, and what others have told lately. */
   summaries(nowMs: number): readonly Summary[] {
-    const own = this.#keyed.talkers(nowMs).summary(L.talkers, Number.POSITIVE_INFINITY, nowMs)
+    const own = this.#keyed.talkers(nowMs).summary(L.topKeyCounters, Number.POSITIVE_INFINITY, nowMs)
     const summaries = [own]
     for (const { summary, atMs } of this.#talks.values()) if (nowMs - atMs < L.exchangedMs) summaries.push(summary)
     return summaries
@@ -67,9 +67,9 @@ export class Exchange {
     const nowMs = this.#clock.monotonicMs()
     const { buckets } = this.#keyed
     this.#keyed.sweep(nowMs)
-    const summary = this.#keyed.talkers(nowMs).summary(L.talkersToldMax, L.keyBytesMax, nowMs)
+    const summary = this.#keyed.talkers(nowMs).summary(L.topKeysSentMax, L.keyBytesMax, nowMs)
     if (summary.rows.length > 0) {
-      const talk = encodeKeys({ kind: KEYS.talk, summary })
+      const talk = encodeKeyMessage({ kind: KEY_MESSAGE.topKeys, summary })
       for (const peer of this.#copies.peers) this.#replica.sendToPeer(peer, talk)
     }
     this.#copies.turn(nowMs)

@@ -4,7 +4,7 @@
  */
 
 import { QUOTA_LIMITS as L } from '../../limits.js'
-import { encodeKeys, KEYS } from '../messages.js'
+import { encodeKeyMessage, KEY_MESSAGE } from '../messages.js'
 import { type KeyBuckets, type KeyRows, rowBytes } from '../store/bucket-store.js'
 import { MARK } from '../store/gcra-table.js'
 
@@ -47,7 +47,7 @@ export class BucketSender {
 
   #sum(whole: boolean): Uint8Array {
     const { edition } = this.#buckets
-    return encodeKeys({ kind: KEYS.sum, round: this.#round, messages: this.#messages, edition, whole })
+    return encodeKeyMessage({ kind: KEY_MESSAGE.sum, round: this.#round, messages: this.#messages, edition, whole })
   }
 
   /** What has just changed goes first: so the next leader lacks a second of it at most, however much there is to be told again. */
@@ -65,7 +65,7 @@ export class BucketSender {
     const { secret } = this.#buckets
     const most = L.keyRowsBytes / 8
     return Array.from({ length: Math.ceil(names.length / most) }, (_, part) =>
-      encodeKeys({ kind: KEYS.settled, secret, names: names.slice(part * most, (part + 1) * most) }),
+      encodeKeyMessage({ kind: KEY_MESSAGE.dedup, secret, names: names.slice(part * most, (part + 1) * most) }),
     )
   }
 
@@ -74,7 +74,7 @@ export class BucketSender {
     const most = Math.floor(L.keyRowsBytes / rowBytes(all.width)) * rowBytes(all.width)
     return Array.from({ length: Math.ceil(all.rows.length / most) }, (_, part) => {
       const rows = all.rows.subarray(part * most, (part + 1) * most)
-      return encodeKeys({ kind: KEYS.buckets, secret, ...all, rows })
+      return encodeKeyMessage({ kind: KEY_MESSAGE.buckets, secret, ...all, rows })
     })
   }
 }
