@@ -160,7 +160,7 @@ function harden(limits: HttpLimits, { clock, random, port }: HttpOptions): App {
     }),
     clientErrorHandler: refuseRaw,
     frameworkErrors: (error, request, reply) => {
-      request.unit ??= new RequestSpan(clock.monotonicMs(), 0, 0)
+      request.span ??= new RequestSpan(clock.monotonicMs(), 0, 0)
       reply.header('x-request-id', request.id)
       // No hook sees it, and so nobody else ends the connection of a handshake.
       if (isWebSocket(request.raw)) reply.raw.once('finish', () => request.raw.socket.destroySoon())
@@ -216,9 +216,9 @@ function listeningUrl(app: App, scheme: string): string | null {
 function hooks(app: App, context: Context, connections: Connections, pages: PageRules): void {
   const { intake, clock } = context
   const ledger = new RequestTracker(context)
-  app.decorateRequest('unit')
+  app.decorateRequest('span')
   app.addHook('onRequest', (request, reply, done) => {
-    request.unit = new RequestSpan(clock.monotonicMs(), intake.inFlight, intake.gate.queueMs)
+    request.span = new RequestSpan(clock.monotonicMs(), intake.inFlight, intake.gate.queueMs)
     ledger.begin(request)
     reply.headers({ 'x-request-id': request.id, 'cache-control': 'no-store', 'x-content-type-options': 'nosniff' })
     if (intake.draining || connections.isOver(request)) reply.header('connection', 'close')

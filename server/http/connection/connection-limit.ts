@@ -13,7 +13,7 @@ import { arrivalOf } from './ready-event.js'
 declare module 'fastify' {
   interface FastifyContextConfig {
     /** Answered also where there is no room for anything else. */
-    vital?: boolean
+    ignoresConnectionLimit?: boolean
   }
 }
 
@@ -42,7 +42,7 @@ export class Connections {
 
   /** Throws ProtocolError LIMIT_REACHED where a connection that is one too many asks for what has to wait. */
   check(request: FastifyRequest): void {
-    if (!this.isOver(request) || request.routeOptions.config.vital === true) return
+    if (!this.isOver(request) || request.routeOptions.config.ignoresConnectionLimit === true) return
     this.#telemetry.connectionRefused('connections')
     throw new ProtocolError('LIMIT_REACHED', `at most ${this.#limits.connectionsMax} connections; this one is closed`)
   }

@@ -41,7 +41,7 @@ export function sessionRoute(app: App, context: Context): void {
     method: 'GET',
     url: '/v1/session',
     exposeHeadRoute: false,
-    config: { anyMedium: true, needs: 'principal', greets: true },
+    config: { ignoresAccept: true, needs: 'principal', authInHandshake: true },
     schema: { hide: true },
     handler: (request, reply) => {
       reply.header('upgrade', 'websocket')

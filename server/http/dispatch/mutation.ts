@@ -34,7 +34,7 @@ export function keyOf(context: Context, request: FastifyRequest): RequestToken |
   const header = request.headers['idempotency-key']
   if (header === undefined) return null
   const knownMs = context.replica.status.clusterMs
-  return { scope: `p:${request.unit.principal}`, key: checkIdempotencyKey(header), lowest: 0, knownMs }
+  return { scope: `p:${request.span.principal}`, key: checkIdempotencyKey(header), lowest: 0, knownMs }
 }
 
 /** Submits a checked command and answers with what became of it. */
@@ -44,13 +44,13 @@ export async function change(
   reply: FastifyReply,
   command: ClientCommand,
 ): Promise<FastifyReply> {
-  const { unit } = request
-  unit.readMs = context.clock.monotonicMs()
+  const { span } = request
+  span.readMs = context.clock.monotonicMs()
   const answer = await context.waiting.submit(command, askerOf(request))
-  unit.answeredMs = context.clock.monotonicMs()
+  span.answeredMs = context.clock.monotonicMs()
   if (answer === null) return reply.hijack()
-  unit.waited = answer.waited
-  unit.outcome(answer.code, answer.fields)
+  span.waited = answer.waited
+  span.outcome(answer.code, answer.fields)
   return sendAnswer(request, reply, command, answer.code, answer.fields)
 }
 
@@ -58,9 +58,9 @@ export async function change(
 export function askerOf(request: FastifyRequest): Asker {
   const { socket } = request.raw
   return {
-    pass: request.unit.pass,
+    pass: request.span.pass,
     bytes: Number(request.headers['content-length'] ?? 0),
-    terms: request.unit.terms,
+    terms: request.span.terms,
     onGone: (listener) => {
       // Requests that follow each other on a connection all listen to it; how many is the front door's to say.
       socket.setMaxListeners(0)
@@ -82,7 +82,7 @@ function sendAnswer(
   if (code === OK || code === OFFERED) {
     if (command.op === OP.quotaSet || command.op === OP.poolSet)
       reply.header('etag', etagOf((fields as QuotaChangedFields)[0]))
-    sendBody(reply, request.unit.medium, code === OK ? 200 : 202, answerBody(command, code, fields))
+    sendBody(reply, request.span.medium, code === OK ? 200 : 202, answerBody(command, code, fields))
     return reply
   }
   const error = errorOfWire(code)

@@ -5,11 +5,11 @@ import type { Context } from '../context.js'
 import { demandRoute } from '../request/authenticate.js'
 
 /** Throws ProtocolError OVERLOADED, SHUTTING_DOWN where a read is not let in. */
-export function admit({ intake, limits }: Context, { unit }: FastifyRequest, detail: string): void {
-  const refusal = intake.judge(unit.op as Op, 0, limits.deadlineMs)
+export function admit({ intake, limits }: Context, { span }: FastifyRequest, detail: string): void {
+  const refusal = intake.judge(span.op as Op, 0, limits.deadlineMs)
   if (refusal === null) return
-  if (typeof unit.op === 'number')
-    intake.journal.refused(unit.op, unit.terms.attempt, refusal === 'OVERLOADED' ? 'bound' : 'stopping', unit)
+  if (typeof span.op === 'number')
+    intake.journal.refused(span.op, span.terms.attempt, refusal === 'OVERLOADED' ? 'bound' : 'stopping', span)
   throw new ProtocolError(refusal, detail)
 }
 
@@ -21,8 +21,8 @@ export async function readState<T>(
   options: { barrier: boolean } = { barrier: true },
 ): Promise<T> {
   const { intake, replica, clock } = context
-  const { unit } = request
-  unit.readMs = clock.monotonicMs()
+  const { span } = request
+  span.readMs = clock.monotonicMs()
   admit(context, request, 'nothing was read; come back')
   intake.inFlight++
   try {
@@ -32,6 +32,6 @@ export async function readState<T>(
     return await read()
   } finally {
     intake.inFlight--
-    unit.answeredMs = clock.monotonicMs()
+    span.answeredMs = clock.monotonicMs()
   }
 }

@@ -16,13 +16,13 @@ export type RouteOp = Op | 'cluster' | 'access'
 
 declare module 'fastify' {
   interface FastifyRequest {
-    unit: RequestSpan
+    span: RequestSpan
   }
   interface FastifyContextConfig {
     /** What the route does; routes without one are not units of work (health, metrics, documents). */
     op?: RouteOp
     /** The route answers in a form of its own, whatever is accepted. */
-    anyMedium?: boolean
+    ignoresAccept?: boolean
   }
 }
 
@@ -79,19 +79,19 @@ export class RequestSpan {
 
 /** What the headers say, before anything is read. Throws ProtocolError INVALID_ARGUMENT, NOT_ACCEPTABLE. */
 export function openUnit(request: FastifyRequest): void {
-  const { unit } = request
-  const { anyMedium } = request.routeOptions.config
-  unit.trace = traceOf(request.raw)
+  const { span } = request
+  const { ignoresAccept } = request.routeOptions.config
+  span.trace = traceOf(request.raw)
   const medium = acceptedMedium(request.headers.accept)
-  unit.medium = medium ?? 'json'
-  if (medium === null && anyMedium !== true) throw new ProtocolError('NOT_ACCEPTABLE', ERRORS.NOT_ACCEPTABLE.help)
-  unit.principal = principalOf(request)
-  unit.terms = termsOf(request.headers)
+  span.medium = medium ?? 'json'
+  if (medium === null && ignoresAccept !== true) throw new ProtocolError('NOT_ACCEPTABLE', ERRORS.NOT_ACCEPTABLE.help)
+  span.principal = principalOf(request)
+  span.terms = termsOf(request.headers)
 }
 
 /** Turns a request away before its body is read, where it would be anyway. Throws ProtocolError OVERLOADED. */
-export function judgeUnit({ intake, limits }: Context, { unit }: FastifyRequest): void {
-  const { op, principal, terms } = unit
+export function judgeUnit({ intake, limits }: Context, { span }: FastifyRequest): void {
+  const { op, principal, terms } = span
   if (typeof op !== 'number') return
   const cause = intake.gate.glance(
     op,
@@ -101,7 +101,7 @@ export function judgeUnit({ intake, limits }: Context, { unit }: FastifyRequest)
     terms.remainingMs ?? limits.deadlineMs,
   )
   if (cause === null) return
-  intake.journal.refused(op, terms.attempt, CAUSES[cause], unit)
+  intake.journal.refused(op, terms.attempt, CAUSES[cause], span)
   throw new ProtocolError('OVERLOADED', DETAILS[cause])
 }
 
@@ -121,50 +121,50 @@ export function sendProblem(
   extra: Readonly<Record<string, unknown>> = {},
   retryAfterMs = 0,
 ): FastifyReply {
-  const { unit } = request
-  if (unit.code === OK) unit.outcome(ERRORS[code].wire, [detail, retryAfterMs])
+  const { span } = request
+  if (span.code === OK) span.outcome(ERRORS[code].wire, [detail, retryAfterMs])
   const body = problem(code, detail, { requestId: request.id, ...extra }, retryAfterMs)
   if (code === 'UNAUTHENTICATED') reply.header('www-authenticate', 'Bearer realm="leasehold"')
   if (retryAfterMs > 0) reply.header('retry-after', Math.ceil(retryAfterMs / 1_000))
-  sendBody(reply, unit.medium, body.status, body, true)
+  sendBody(reply, span.medium, body.status, body, true)
   return reply
 }
 
 /** Tells of the request, once. */
 export function closeUnit(context: Context, request: FastifyRequest, status: number): void {
-  const { unit } = request
+  const { span } = request
   const { journal, telemetry } = context.intake
-  if (unit.told) return
-  unit.told = true
-  const op = unit.op === null ? 'none' : typeof unit.op === 'string' ? unit.op : opName(unit.op)
-  if (unit.op === null) {
-    if (unit.code === OK) return
+  if (span.told) return
+  span.told = true
+  const op = span.op === null ? 'none' : typeof span.op === 'string' ? span.op : opName(span.op)
+  if (span.op === null) {
+    if (span.code === OK) return
     telemetry.received(1)
   }
-  const outcome = unit.gone ? 'gone' : outcomeOf(unit.code)
-  const reason = unit.gone ? '' : reasonOf(unit.code, unit.fields)
+  const outcome = span.gone ? 'gone' : outcomeOf(span.code)
+  const reason = span.gone ? '' : reasonOf(span.code, span.fields)
   telemetry.request(op, outcome, reason)
-  const total = context.clock.monotonicMs() - unit.startMs
-  if (!journal.deserves(outcome, unit.waited ? 0 : total, reason)) return
+  const total = context.clock.monotonicMs() - span.startMs
+  if (!journal.deserves(outcome, span.waited ? 0 : total, reason)) return
   journal.emit({
     op,
-    class: typeof unit.op === 'number' ? classOf(unit.op, unit.terms.attempt) : CLASS.read,
+    class: typeof span.op === 'number' ? classOf(span.op, span.terms.attempt) : CLASS.read,
     outcome,
     reason,
-    principal: unit.principal,
+    principal: span.principal,
     request: request.id,
-    ...(unit.trace !== null && { traceparent: traceparentOf(unit.trace, context.random) }),
+    ...(span.trace !== null && { traceparent: traceparentOf(span.trace, context.random) }),
     status,
-    ms: stages(unit, total),
-    depth: unit.depth,
-    queueMs: rounded(unit.queueMs),
+    ms: stages(span, total),
+    depth: span.depth,
+    queueMs: rounded(span.queueMs),
   })
 }
 
-function stages(unit: RequestSpan, total: number): Record<string, number> & { total: number } {
+function stages(span: RequestSpan, total: number): Record<string, number> & { total: number } {
   const ms: Record<string, number> & { total: number } = { total: rounded(total) }
-  if (unit.readMs > 0) ms.read = rounded(unit.readMs - unit.startMs)
-  if (unit.readMs > 0 && unit.answeredMs > 0) ms.answer = rounded(unit.answeredMs - unit.readMs)
+  if (span.readMs > 0) ms.read = rounded(span.readMs - span.startMs)
+  if (span.readMs > 0 && span.answeredMs > 0) ms.answer = rounded(span.answeredMs - span.readMs)
   return ms
 }
 

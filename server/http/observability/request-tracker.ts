@@ -20,7 +20,7 @@ export class RequestTracker {
   begin(request: FastifyRequest): void {
     const { op } = request.routeOptions.config
     if (op === undefined) return
-    request.unit.op = op
+    request.span.op = op
     this.#context.telemetry.received(1)
     this.#of(request.raw.socket).add(request)
   }
@@ -42,7 +42,7 @@ export class RequestTracker {
 
   #gone(open: Set<FastifyRequest>): void {
     for (const request of open) {
-      request.unit.gone = true
+      request.span.gone = true
       closeUnit(this.#context, request, 0)
     }
     open.clear()

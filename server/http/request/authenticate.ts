@@ -12,13 +12,13 @@ import type { Context } from '../context.js'
 declare module 'fastify' {
   interface FastifyContextConfig {
     /** Answered to whoever asks. */
-    anybody?: boolean
+    anonymous?: boolean
     /** A verb about the whole cluster. `principal`: none. `by name`: the front door judges each name that the request turns out to be about. */
     needs?: Verb | 'principal' | 'by name'
     /** Who opens a WebSocket here shows his credential in its greeting. */
-    greets?: boolean
+    authInHandshake?: boolean
     /** Switches access on: a member that waits for that takes it from its own machine. */
-    opens?: boolean
+    enablesAuth?: boolean
   }
 }
 
@@ -28,13 +28,13 @@ export function callerOf({ port }: Context, { raw: { socket } }: FastifyRequest)
 
 /** Before the routes, and behind the hook that opens the unit. Nobody's body is read before he is let in. */
 export function admitByRoute(app: App, context: Context): void {
-  app.addHook('onRoute', ({ method, url, config: { anybody, needs, op } = {} }) => {
-    if (anybody !== true && needs === undefined && !(typeof op === 'number' && url.includes('/:name')))
+  app.addHook('onRoute', ({ method, url, config: { anonymous, needs, op } = {} }) => {
+    if (anonymous !== true && needs === undefined && !(typeof op === 'number' && url.includes('/:name')))
       throw new Error(`${method} ${url} does not say what it needs`)
   })
   app.addHook('onRequest', (request, reply, done) => {
-    const { anybody, greets } = request.routeOptions.config
-    if (anybody === true || (greets === true && request.ws)) return done()
+    const { anonymous, authInHandshake } = request.routeOptions.config
+    if (anonymous === true || (authInHandshake === true && request.ws)) return done()
     if (needsNewHandshake(context, request)) reply.header('connection', 'close')
     const found = identify(context, request)
     const pending =
@@ -60,18 +60,18 @@ function needsNewHandshake({ port, replica, clock }: Context, { raw, headers }: 
 
 function identify(context: Context, request: FastifyRequest): AuthContext | Promise<AuthContext> {
   const { guard, replica } = context
-  const { principal } = request.unit
-  if (request.routeOptions.config.opens === true && guard.awaitsOperator && isLocal(request))
+  const { principal } = request.span
+  if (request.routeOptions.config.enablesAuth === true && guard.awaitsOperator && isLocal(request))
     return new AuthContext(replica, principal)
   const caller = callerOf(context, request)
   // Until he has shown who he is, no log calls him by the name that he claims.
-  if (replica.state.access.on) request.unit.principal = caller.address
+  if (replica.state.access.on) request.span.principal = caller.address
   return guard.identify(caller, credentialOf(request, replica.state.access.on), principal)
 }
 
 /** Null where he may go on at once. A role that he lacks may have been given at another member a moment ago. */
 function enter({ replica }: Context, request: FastifyRequest, pass: AuthContext): Promise<void> | null {
-  request.unit.admit(pass)
+  request.span.admit(pass)
   try {
     demandRoute(request)
     return null
@@ -83,9 +83,9 @@ function enter({ replica }: Context, request: FastifyRequest, pass: AuthContext)
 
 /** Throws ProtocolError FORBIDDEN, UNAUTHENTICATED. */
 export function demandRoute(request: FastifyRequest): void {
-  const { needs, op, anybody } = request.routeOptions.config
-  if (anybody === true) return
-  const { pass } = request.unit
+  const { needs, op, anonymous } = request.routeOptions.config
+  if (anonymous === true) return
+  const { pass } = request.span
   pass.demandValid()
   if (request.is404 || needs === 'principal' || needs === 'by name') return
   if (needs === undefined) demandOp(pass, op as Op, (request.params as { name: string }).name)

@@ -28,9 +28,9 @@ export function checkOrigin(request: FastifyRequest, rules: PageRules, guarded: 
     const name = host.toLowerCase().replace(/\.?(:\d*)?$/, '')
     if (!ADDRESS.test(name) && !rules.allowed.includes(name) && !rules.own.includes(name)) {
       // Load balancers probe /healthz and /readyz under names of their own, and send no Origin.
-      if (request.routeOptions.config.anybody !== true || origin !== undefined)
+      if (request.routeOptions.config.anonymous !== true || origin !== undefined)
         throw new ProtocolError('FORBIDDEN', 'Host: must be an IP address, localhost, or a name in --allowed-hosts')
-      request.unit.foreignHost = true
+      request.span.foreignHost = true
     }
   }
   if (origin === undefined || !(rules.origins || guarded || ws)) return

@@ -65,7 +65,7 @@ function initRoute(app: App, context: Context): void {
   app.post(
     '/v1/access/init',
     {
-      config: { ...CHANGING, opens: true },
+      config: { ...CHANGING, enablesAuth: true },
       preValidation: async (request) => {
         if (request.body === undefined) request.body = {}
       },
@@ -79,8 +79,8 @@ function initRoute(app: App, context: Context): void {
     (request, reply) => {
       const { visitor } = callerOf(context, request)
       // Access is still off, and yet it is known who does this.
-      if (request.unit.pass.proof === null && visitor?.fault === null)
-        request.unit.principal = principalOfCertificate(visitor.certificate!)
+      if (request.span.pass.proof === null && visitor?.fault === null)
+        request.span.principal = principalOfCertificate(visitor.certificate!)
       const { hash, shown } = keyFor(request.body)
       return change(context, request, reply, { kind: 'init', hash }, shown)
     },
@@ -206,13 +206,13 @@ function askingRoutes(app: App, context: Context): void {
     async (request, reply) => {
       // Without a quorum it tells what this member goes by.
       await context.replica.readBarrier().catch(() => {})
-      request.unit.pass.demandValid()
+      request.span.pass.demandValid()
       const { on } = context.replica.state.access
-      const { principal, proof, rights } = request.unit.pass
+      const { principal, proof, rights } = request.span.pass
       const roles = on ? rights.roles.map(({ name }) => name) : []
       const rules = rights.roles.flatMap((role) => role.rules)
       const shown = { by: proof?.by ?? null, keyId: proof?.key ?? null }
-      sendBody(reply, request.unit.medium, 200, { access: on ? 'on' : 'off', principal, ...shown, roles, rules })
+      sendBody(reply, request.span.medium, 200, { access: on ? 'on' : 'off', principal, ...shown, roles, rules })
       return reply
     },
   )
@@ -229,8 +229,8 @@ function askingRoutes(app: App, context: Context): void {
     },
     (request, reply) =>
       read(context, request, reply, (access) => {
-        const { query, unit } = request
-        if (query.principal !== unit.principal) unit.pass.demand('access:manage', '')
+        const { query, span } = request
+        if (query.principal !== span.principal) span.pass.demand('access:manage', '')
         const [verb, name] = [checkVerb(query.verb), checkPrefix(query.name ?? '', 'name')]
         const { roles } = access.rightsOf(checkPrincipal(query.principal))
         const allowing = roles.filter((role) => new Rights([role]).may(verb, name)).map((role) => role.name)
@@ -257,7 +257,7 @@ async function change<About>(
   change: AccessChange,
   shown: (about: About) => object,
 ): Promise<FastifyReply> {
-  const { principal, pass, medium } = request.unit
+  const { principal, pass, medium } = request.span
   // The machine cannot tell: by its turn somebody else may have switched access on.
   if (pass.proof === null && change.kind !== 'init')
     throw new ProtocolError('ACCESS_CONFLICT', 'access is off: switch it on first (leasehold access init)')
@@ -277,6 +277,6 @@ async function read(
   reply: FastifyReply,
   body: (access: AppliedState['access']) => object,
 ): Promise<FastifyReply> {
-  sendBody(reply, request.unit.medium, 200, await readState(context, request, () => body(context.replica.state.access)))
+  sendBody(reply, request.span.medium, 200, await readState(context, request, () => body(context.replica.state.access)))
   return reply
 }

@@ -15,7 +15,7 @@ export function backupRoute(app: App, context: Context): void {
     '/v1/cluster/backup',
     {
       exposeHeadRoute: false,
-      config: { anyMedium: true, needs: 'cluster:operate' },
+      config: { ignoresAccept: true, needs: 'cluster:operate' },
       schema: {
         summary: "The cluster's current state and history, for `leasehold restore`",
         querystring: NoQuery,
@@ -25,7 +25,7 @@ export function backupRoute(app: App, context: Context): void {
     async (request, reply) => {
       if (streaming) throw new ProtocolError('OVERLOADED', 'another backup is being taken of this member')
       streaming = true
-      const { principal } = request.unit
+      const { principal } = request.span
       context.telemetry.log('info', 'backup asked for', { request: request.id, principal })
       const stream = await backup().catch((error) => {
         streaming = false

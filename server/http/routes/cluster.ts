@@ -51,7 +51,7 @@ export function clusterRoutes(app: App, context: Context): void {
       },
     },
     (request, reply) => {
-      sendBody(reply, request.unit.medium, 200, clusterBody(context))
+      sendBody(reply, request.span.medium, 200, clusterBody(context))
     },
   )
   memberRoutes(app, context)
@@ -147,7 +147,7 @@ async function changing(
   const wanted = request.headers['leasehold-forward'] === 'true' && format >= FORWARDED_CHANGE_FORMAT
   const via = wanted && leader !== null && leader !== memberId ? context.peers : undefined
   if (leader !== memberId && via === undefined) return redirect(context, request, reply, leader)
-  const { principal } = request.unit
+  const { principal } = request.span
   const { method, url } = request.raw
   const told = { request: request.id, principal, method, url }
   context.telemetry.log('info', 'cluster change asked for', told)
@@ -156,7 +156,7 @@ async function changing(
     : forward(context, via, request, change))
   if (pending === null) context.telemetry.log('info', 'cluster change done', told)
   const body = clusterBody(context)
-  sendBody(reply, request.unit.medium, pending === null ? 200 : 202, pending === null ? body : { ...body, pending })
+  sendBody(reply, request.span.medium, pending === null ? 200 : 202, pending === null ? body : { ...body, pending })
   return reply
 }
 
@@ -178,7 +178,7 @@ async function forward(
   demandRoute(request)
   const leader = replica.leaderPeer
   if (leader === null) throw new ProtocolError('NO_QUORUM', 'the cluster has no leader')
-  const outcome = await peers.forward(leader, change, request.unit.principal)
+  const outcome = await peers.forward(leader, change, request.span.principal)
   // So that the response shows the change. The barrier fails if this member was removed, but the change is done.
   await replica.readBarrier().catch(() => {})
   return outcome

@@ -46,7 +46,7 @@ export function healthRoutes(app: App, context: Context): void {
   app.get(
     '/healthz',
     {
-      config: { anyMedium: true, vital: true, anybody: true },
+      config: { ignoresAccept: true, ignoresConnectionLimit: true, anonymous: true },
       schema: { summary: 'The process lives', querystring: NoQuery, response: responses({ 200: Healthy }) },
     },
     (_request, reply) => {
@@ -56,7 +56,7 @@ export function healthRoutes(app: App, context: Context): void {
   app.get(
     '/readyz',
     {
-      config: { anyMedium: true, vital: true, anybody: true },
+      config: { ignoresAccept: true, ignoresConnectionLimit: true, anonymous: true },
       schema: {
         summary: 'Clients should be sent to this member',
         querystring: NoQuery,
@@ -65,7 +65,7 @@ export function healthRoutes(app: App, context: Context): void {
     },
     (request, reply) => {
       const open = !context.replica.state.access.on && context.guard.shut === null
-      const unready = whyUnready(context, open && !request.unit.foreignHost)
+      const unready = whyUnready(context, open && !request.span.foreignHost)
       if (unready === null) sendBody(reply, 'json', 200, { ready: true })
       else sendProblem(request, reply, unready.code, unready.detail)
     },

@@ -83,12 +83,12 @@ async function page(
   const { events, next } = await readState(
     context,
     request,
-    () => historyPage(context.intake, request.unit.pass, query),
+    () => historyPage(context.intake, request.span.pass, query),
     {
       barrier: false,
     },
   )
-  sendBody(reply, request.unit.medium, 200, { events: events.map((event) => eventBody(event, clusterId)), next })
+  sendBody(reply, request.span.medium, 200, { events: events.map((event) => eventBody(event, clusterId)), next })
   return reply
 }
 

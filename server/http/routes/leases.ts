@@ -87,7 +87,7 @@ function cancelRoute(app: App, context: Context): void {
       if (token === null)
         throw new ProtocolError('INVALID_ARGUMENT', 'Idempotency-Key: send the key of the acquire to cancel')
       const { scope, key } = token
-      return change(context, request, reply, { op: OP.cancelWait, principal: request.unit.principal, scope, key })
+      return change(context, request, reply, { op: OP.cancelWait, principal: request.span.principal, scope, key })
     },
   )
 }
@@ -110,7 +110,7 @@ function holderRoutes(app: App, context: Context): void {
     (request, reply) => {
       const name = checkName(request.params.name, 'name')
       const token = fencingToken(request.body.token)
-      return change(context, request, reply, { op: OP.renew, principal: request.unit.principal, name, token })
+      return change(context, request, reply, { op: OP.renew, principal: request.span.principal, name, token })
     },
   )
   app.post(
@@ -129,7 +129,7 @@ function holderRoutes(app: App, context: Context): void {
     (request, reply) => {
       const name = checkName(request.params.name, 'name')
       const token = fencingToken(request.body.token)
-      return change(context, request, reply, { op: OP.release, principal: request.unit.principal, name, token })
+      return change(context, request, reply, { op: OP.release, principal: request.span.principal, name, token })
     },
   )
 }
@@ -152,7 +152,7 @@ function transferRoute(app: App, context: Context): void {
       const name = checkName(request.params.name, 'name')
       const to = checkName(request.body.to, 'to')
       const token = fencingToken(request.body.token)
-      return change(context, request, reply, { op: OP.transfer, principal: request.unit.principal, name, token, to })
+      return change(context, request, reply, { op: OP.transfer, principal: request.span.principal, name, token, to })
     },
   )
 }
@@ -175,7 +175,7 @@ function revokeRoute(app: App, context: Context): void {
       const token = keyOf(context, request)
       return change(context, request, reply, {
         op: OP.revoke,
-        principal: request.unit.principal,
+        principal: request.span.principal,
         name,
         request: token,
       })
@@ -199,7 +199,7 @@ function readRoutes(app: App, context: Context): void {
       const name = checkName(request.params.name, 'name')
       const lease = await readState(context, request, () => context.replica.state.lease(name))
       if (lease === null) return sendProblem(request, reply, 'LEASE_NOT_FOUND', `nobody holds ${name}`)
-      sendBody(reply, request.unit.medium, 200, leaseBody(lease))
+      sendBody(reply, request.span.medium, 200, leaseBody(lease))
       return reply
     },
   )
@@ -220,8 +220,8 @@ function readRoutes(app: App, context: Context): void {
         after: after === undefined ? null : checkName(after, 'after'),
         limit: limit ?? LIMITS.pageDefault,
       }
-      const page = await readState(context, request, () => listLeases(context.replica.state, request.unit.pass, query))
-      sendBody(reply, request.unit.medium, 200, { leases: page.rows.map(leaseBody), next: page.next })
+      const page = await readState(context, request, () => listLeases(context.replica.state, request.span.pass, query))
+      sendBody(reply, request.span.medium, 200, { leases: page.rows.map(leaseBody), next: page.next })
       return reply
     },
   )
@@ -236,7 +236,7 @@ async function acquire(
 ): Promise<FastifyReply> {
   return change(context, request, reply, {
     op: OP.acquire,
-    principal: request.unit.principal,
+    principal: request.span.principal,
     name: checkName(lease, 'name'),
     holder: checkName(body.holder, 'holder'),
     ttlMs: body.ttlMs ?? LIMITS.ttlMsDefault,

@@ -15,7 +15,7 @@ export function metricsRoutes(app: App, context: Context, connections: Connectio
   app.get(
     '/metrics',
     {
-      config: { anyMedium: true, vital: true, needs: 'cluster:read' },
+      config: { ignoresAccept: true, ignoresConnectionLimit: true, needs: 'cluster:read' },
       schema: {
         summary: 'Metrics for Prometheus',
         querystring: NoQuery,
@@ -43,7 +43,7 @@ export function metricsRoutes(app: App, context: Context, connections: Connectio
       telemetry.gauge('applied_index', appliedIndex)
       telemetry.gauge('log_entries', lastIndex + 1 - firstIndex)
       const all = replica.state.listPools({ prefix: '', after: null, limit: LIMITS.poolsMax }).pools
-      const pools = poolMetrics(all, (name) => request.unit.pass.may('pool:read', name))
+      const pools = poolMetrics(all, (name) => request.span.pass.may('pool:read', name))
       const text = await metrics.text({ leaderChanges: status.leaderChanges ?? 0, pools })
       return reply.type(metrics.contentType).send(text)
     },

@@ -20,7 +20,7 @@ export function describeRoutes(app: App, { version }: Context): () => Promise<st
 export function openapiRoute(app: App, document: () => Promise<string>): void {
   app.get(
     '/openapi.json',
-    { config: { anyMedium: true, needs: 'principal' }, schema: { hide: true } },
+    { config: { ignoresAccept: true, needs: 'principal' }, schema: { hide: true } },
     async (_request, reply) => reply.type('application/json').send(await document()),
   )
 }

@@ -44,7 +44,7 @@ export function blastRoute(app: App, context: Context): void {
       const lost = await lostOf(context, request, map)
       const census = new Census(map.workers.length, map.spec.shardSize, (worker) => lost.has(worker))
       await count(context, map, census, sample, request.query.tenant)
-      sendBody(reply, request.unit.medium, 200, answerOf(map, lost, census))
+      sendBody(reply, request.span.medium, 200, answerOf(map, lost, census))
       return reply
     },
   )

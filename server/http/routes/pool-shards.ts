@@ -62,7 +62,7 @@ function getRoutes(app: App, context: Context): void {
       const up = new Set(map.workers.filter(({ state }) => state === WORKER.up).map(({ id }) => id))
       const down = ids.filter((id) => id !== '' && !up.has(id))
       const body = { ...shardAnswer(tenant, [[...ids.filter((id) => up.has(id)), ...down], version, flags]), down }
-      sendBody(reply, request.unit.medium, 200, body)
+      sendBody(reply, request.span.medium, 200, body)
       return reply
     },
   )
@@ -82,7 +82,7 @@ function getRoutes(app: App, context: Context): void {
       const tenant = checkTenant(request.params.tenant)
       const { map, fields } = await readShard(context, request, tenant)
       const { zones, deal } = map.spec.class === 'isolated' ? { zones: [], deal: [] } : explain(map, tenant)
-      sendBody(reply, request.unit.medium, 200, { ...shardAnswer(tenant, fields), zones, deal })
+      sendBody(reply, request.span.medium, 200, { ...shardAnswer(tenant, fields), zones, deal })
       return reply
     },
   )
@@ -153,7 +153,7 @@ function listRoute(app: App, context: Context): void {
           `${name} is of the stateless class: every tenant has a shard, and none is kept`,
         )
       })
-      sendBody(reply, request.unit.medium, 200, {
+      sendBody(reply, request.span.medium, 200, {
         shards: shards.map(({ tenant, shard }) => shardAnswer(tenant, shard)),
         next,
       })
@@ -184,7 +184,7 @@ function assignRoute(app: App, context: Context): void {
     (request, reply) => {
       const name = checkName(request.params.name, 'name')
       const tenant = checkTenant(request.params.tenant)
-      const { principal } = request.unit
+      const { principal } = request.span
       const command = { op: OP.shardAssign, principal, name, tenant, request: keyOf(context, request) } as const
       return change(context, request, reply, command)
     },
@@ -207,7 +207,7 @@ function freeRoute(app: App, context: Context): void {
     (request, reply) => {
       const name = checkName(request.params.name, 'name')
       const tenant = checkTenant(request.params.tenant)
-      const { principal } = request.unit
+      const { principal } = request.span
       const command = { op: OP.shardFree, principal, name, tenant, request: keyOf(context, request) } as const
       return change(context, request, reply, command)
     },

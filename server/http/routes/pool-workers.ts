@@ -59,12 +59,12 @@ function putRoute(app: App, context: Context): void {
     (request, reply) => {
       const name = checkName(request.params.name, 'name')
       const worker = checkWorkerId(request.params.worker)
-      const { unit, body } = request
-      const { principal } = unit
+      const { span, body } = request
+      const { principal } = span
       if (body.token !== undefined) {
-        unit.op = OP.workerCheckIn
+        span.op = OP.workerCheckIn
         checkUnchanged(context.replica.state.poolWorker(name, worker), body)
-        return change(context, request, reply, { op: unit.op, principal, name, worker, token: body.token })
+        return change(context, request, reply, { op: span.op, principal, name, worker, token: body.token })
       }
       const { zone, weight, ttlMs } = { ...WORKER_DEFAULTS, ...body }
       return change(context, request, reply, {
@@ -113,7 +113,7 @@ function deleteRoute(app: App, context: Context): void {
     (request, reply) => {
       const name = checkName(request.params.name, 'name')
       const worker = checkWorkerId(request.params.worker)
-      const { principal } = request.unit
+      const { principal } = request.span
       const { token = 0 } = request.query
       return change(context, request, reply, { op: OP.workerLeave, principal, name, worker, token })
     },
@@ -139,7 +139,7 @@ function listRoute(app: App, context: Context): void {
         if (state.pool(name) === null) throw new ProtocolError('POOL_NOT_FOUND', noPool(name))
         return state.poolWorkers(name).map((worker) => ({ ...worker, state: stateWord(worker.state) }))
       })
-      sendBody(reply, request.unit.medium, 200, { workers })
+      sendBody(reply, request.span.medium, 200, { workers })
       return reply
     },
   )

@@ -52,7 +52,7 @@ function setRoute(app: App, context: Context): void {
     (request, reply) => {
       const name = checkName(request.params.name, 'name')
       const spec = checkPoolSpec(request.body)
-      const { principal } = request.unit
+      const { principal } = request.span
       const command = { op: OP.poolSet, principal, name, spec, request: keyOf(context, request) } as const
       return change(context, request, reply, { ...command, ...conditionOf(request) })
     },
@@ -74,7 +74,7 @@ function deleteRoute(app: App, context: Context): void {
     },
     (request, reply) => {
       const name = checkName(request.params.name, 'name')
-      const { principal } = request.unit
+      const { principal } = request.span
       const command = { op: OP.poolDelete, principal, name, request: keyOf(context, request) } as const
       return change(context, request, reply, { ...command, ...conditionOf(request) })
     },
@@ -96,7 +96,7 @@ function readRoutes(app: App, context: Context): void {
     async (request, reply) => {
       const { view, map } = await readPool(context, request, request.params.name)
       reply.header('etag', etagOf(view.version))
-      sendBody(reply, request.unit.medium, 200, { ...viewBody(view), warnings: warningsOf(view, map.workers) })
+      sendBody(reply, request.span.medium, 200, { ...viewBody(view), warnings: warningsOf(view, map.workers) })
       return reply
     },
   )
@@ -117,8 +117,8 @@ function readRoutes(app: App, context: Context): void {
         after: after === undefined ? null : checkName(after, 'after'),
         limit: limit ?? LIMITS.pageDefault,
       }
-      const page = await readState(context, request, () => listPools(context.replica.state, request.unit.pass, query))
-      sendBody(reply, request.unit.medium, 200, { pools: page.rows.map(viewBody), next: page.next })
+      const page = await readState(context, request, () => listPools(context.replica.state, request.span.pass, query))
+      sendBody(reply, request.span.medium, 200, { pools: page.rows.map(viewBody), next: page.next })
       return reply
     },
   )
@@ -135,7 +135,7 @@ function readRoutes(app: App, context: Context): void {
     },
     async (request, reply) => {
       const { map } = await readPool(context, request, request.params.name)
-      sendBody(reply, request.unit.medium, 200, mapBody(map))
+      sendBody(reply, request.span.medium, 200, mapBody(map))
       return reply
     },
   )

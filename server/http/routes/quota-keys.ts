@@ -59,7 +59,7 @@ export function keyRoutes(app: App, context: Context): void {
       if (code !== OK && code !== ERRORS.QUOTA_EXCEEDED.wire) return refused(request, reply, answer)
       const [, remaining, limit, resetMs] = code === OK ? (fields as TakenFields) : (fields as ExceededFields).slice(1)
       const plan = context.replica.state.keyPlan(name, key)
-      sendBody(reply, request.unit.medium, 200, { key, remaining, limit, resetMs, plan })
+      sendBody(reply, request.span.medium, 200, { key, remaining, limit, resetMs, plan })
       return reply
     },
   )
@@ -104,7 +104,7 @@ export function keyRoutes(app: App, context: Context): void {
 function planRoutes(app: App, context: Context): void {
   const set = (request: FastifyRequest<{ Params: { name: string; key: string } }>, plan: string | null) => ({
     op: OP.keyPlanSet,
-    principal: request.unit.principal,
+    principal: request.span.principal,
     name: checkName(request.params.name, 'name'),
     key: checkQuotaKey(request.params.key),
     plan,
@@ -153,7 +153,7 @@ async function change(
   if (answer === null) return reply.hijack()
   if (answer.code !== OK) return refused(request, reply, answer)
   const [remaining, limit, resetMs, replayed] = answer.fields as KeyChangedFields
-  sendBody(reply, request.unit.medium, 200, { key, remaining, limit, resetMs, replayed })
+  sendBody(reply, request.span.medium, 200, { key, remaining, limit, resetMs, replayed })
   return reply
 }
 
@@ -161,7 +161,7 @@ async function change(
 function nameOf({ random }: Context, request: FastifyRequest): string {
   const header = request.headers['idempotency-key']
   if (header === undefined) return Buffer.from(random.bytes(16)).toString('hex')
-  return `${request.unit.principal}!${checkIdempotencyKey(header)}`
+  return `${request.span.principal}!${checkIdempotencyKey(header)}`
 }
 
 async function answered(
@@ -169,11 +169,11 @@ async function answered(
   request: FastifyRequest,
   ask: () => Promise<Answer | null>,
 ): Promise<Answer | null> {
-  const { unit } = request
-  unit.readMs = context.clock.monotonicMs()
+  const { span } = request
+  span.readMs = context.clock.monotonicMs()
   const answer = await ask()
-  unit.answeredMs = context.clock.monotonicMs()
-  if (answer !== null) unit.outcome(answer.code, answer.fields)
+  span.answeredMs = context.clock.monotonicMs()
+  if (answer !== null) span.outcome(answer.code, answer.fields)
   return answer
 }
 

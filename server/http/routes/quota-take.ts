@@ -94,17 +94,17 @@ async function take(
   asked: TakeRequest,
   alone: string | null,
 ): Promise<FastifyReply> {
-  const { unit } = request
-  unit.readMs = context.clock.monotonicMs()
+  const { span } = request
+  span.readMs = context.clock.monotonicMs()
   const answer = await context.waiting.take(asked, askerOf(request))
-  unit.answeredMs = context.clock.monotonicMs()
+  span.answeredMs = context.clock.monotonicMs()
   if (answer === null) return reply.hijack()
   const { code, fields } = answer
-  unit.outcome(code, fields)
+  span.outcome(code, fields)
   if (code === OK) {
     const [taken, remaining, limit, resetMs, how, nextMs, windowMs] = fields as TakenFields
     limits(context, reply, alone, { remaining, limit, resetMs, nextMs }, windowMs)
-    sendBody(reply, unit.medium, 200, { admitted: true, taken, remaining, limit, resetMs, how })
+    sendBody(reply, span.medium, 200, { admitted: true, taken, remaining, limit, resetMs, how })
     return reply
   }
   if (code === ERRORS.QUOTA_EXCEEDED.wire) {

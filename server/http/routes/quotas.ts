@@ -51,7 +51,7 @@ function setRoute(app: App, context: Context): void {
     (request, reply) => {
       const name = checkName(request.params.name, 'name')
       const spec = checkQuotaSpec(request.body)
-      const { principal } = request.unit
+      const { principal } = request.span
       return change(context, request, reply, {
         op: OP.quotaSet,
         principal,
@@ -85,7 +85,7 @@ function deleteRoute(app: App, context: Context): void {
     },
     (request, reply) => {
       const name = checkName(request.params.name, 'name')
-      const { principal } = request.unit
+      const { principal } = request.span
       return change(context, request, reply, {
         op: OP.quotaDelete,
         principal,
@@ -114,7 +114,7 @@ function getRoute(app: App, context: Context): void {
       const quota = await readState(context, request, () => context.replica.state.quota(name))
       if (quota === null) return sendProblem(request, reply, 'QUOTA_NOT_FOUND', `there is no quota ${name}`)
       reply.header('etag', etagOf(quota.version))
-      sendBody(reply, request.unit.medium, 200, viewBody(quota))
+      sendBody(reply, request.span.medium, 200, viewBody(quota))
       return reply
     },
   )
@@ -138,8 +138,8 @@ function listRoute(app: App, context: Context): void {
         after: after === undefined ? null : checkName(after, 'after'),
         limit: limit ?? LIMITS.pageDefault,
       }
-      const page = await readState(context, request, () => listQuotas(context.replica.state, request.unit.pass, query))
-      sendBody(reply, request.unit.medium, 200, { quotas: page.rows.map(viewBody), next: page.next })
+      const page = await readState(context, request, () => listQuotas(context.replica.state, request.span.pass, query))
+      sendBody(reply, request.span.medium, 200, { quotas: page.rows.map(viewBody), next: page.next })
       return reply
     },
   )
@@ -160,7 +160,7 @@ function topRoute(app: App, context: Context): void {
     async (request, reply) => {
       const query = { name: checkName(request.params.name, 'name'), limit: request.query.limit ?? TOP_DEFAULT }
       const top = await readState(context, request, () => context.intake.quotas.top(query))
-      sendBody(reply, request.unit.medium, 200, top)
+      sendBody(reply, request.span.medium, 200, top)
       return reply
     },
   )

@@ -35,7 +35,7 @@ export function watchRoutes(app: App, context: Context): void {
     '/v1/watch',
     {
       exposeHeadRoute: false,
-      config: { op: OP.watch, needs: 'by name', anyMedium: true },
+      config: { op: OP.watch, needs: 'by name', ignoresAccept: true },
       schema: {
         summary: 'Changes as server-sent events, from a cursor or from now on',
         description: 'Resumes behind the header Last-Event-ID, which goes before the parameter after.',
@@ -56,7 +56,7 @@ export function watchRoutes(app: App, context: Context): void {
         // Its reader may have gone meanwhile, and then nothing would ever end the stream.
         if (request.raw.socket.closed) return reply.hijack()
         admit(context, request, 'nothing is streamed; come back')
-        request.unit.waited = true
+        request.span.waited = true
         const stream = new Stream(context, request, reply, () => streams.delete(stream))
         streams.add(stream)
         stream.open(prefix, cursor)
@@ -79,7 +79,7 @@ function comeBack(
   const passing = error instanceof ProtocolError && ERRORS[error.code].status === 503
   if (!passing || !readsEventsAlone(request.headers.accept)) throw error
   const retryAfterMs = context.intake.retryAfterMs()
-  request.unit.outcome(ERRORS[error.code].wire, [error.message, retryAfterMs])
+  request.span.outcome(ERRORS[error.code].wire, [error.message, retryAfterMs])
   const refusal = problem(error.code, error.message, { requestId: request.id }, retryAfterMs)
   return reply.type('text/event-stream; charset=utf-8').send(refusingStream(refusal, cursor))
 }
@@ -130,7 +130,7 @@ class Stream implements WatchSink {
   }
 
   get pass(): AuthContext {
-    return this.#request.unit.pass
+    return this.#request.span.pass
   }
 
   /** Only where a drain will be told: nothing else wakes the watch. */
