@@ -21,21 +21,21 @@ import type { Clock, Random, Telemetry } from '../ports/index.js'
 import type { PeerPort, Replica } from '../replica/index.js'
 import { createSessions, type SessionsOptions } from '../session/index.js'
 import type { ClientPort } from '../tls/index.js'
-import { Connections } from './connection/connection-limit.js'
+import { ConnectionLimit } from './connection/connection-limit.js'
 import { isWebSocket, upgradeOptions } from './connection/other-upgrades.js'
-import { sessionRoute, takeUpgrades } from './connection/websocket.js'
+import { registerWebSockets, sessionRoute } from './connection/websocket.js'
 import type { Context, HttpInfo } from './context.js'
 import { PendingRequests } from './dispatch/pending-requests.js'
 import { HTTP_LIMITS, type HttpLimits } from './limits.js'
-import { judgeUnit, openUnit, RequestSpan, sendProblem } from './observability/request-span.js'
+import { RequestSpan, readRequestHeaders, sendProblem, shedEarly } from './observability/request-span.js'
 import { RequestTracker } from './observability/request-tracker.js'
 import type { MetricsSource } from './observability/telemetry.js'
-import { admitByRoute } from './request/authenticate.js'
-import { refuseExpectation, refuseRaw } from './request/client-error.js'
-import { readBodies } from './request/content-negotiation.js'
-import { checkOrigin, ON_LOOPBACK, type PageRules } from './request/origin-check.js'
+import { addAuthHooks } from './request/authenticate.js'
+import { handleClientError, rejectExpectation } from './request/client-error.js'
+import { addBodyParsers } from './request/content-negotiation.js'
+import { checkOrigin, LOOPBACK_RULES, type OriginRules } from './request/origin-check.js'
 import { checkHost, checkUrl, RouteTable } from './request/paths.js'
-import { problemOf } from './request/problem.js'
+import { classifyError } from './request/problem.js'
 import { accessRoutes } from './routes/access.js'
 import { backupRoute } from './routes/backup.js'
 import { clusterRoutes, leaderUrlOf } from './routes/cluster.js'
@@ -44,7 +44,7 @@ import { historyRoutes } from './routes/history.js'
 import { leaseRoutes } from './routes/leases.js'
 import { metricsRoutes } from './routes/metrics.js'
 import { describeRoutes, openapiRoute } from './routes/openapi.js'
-import { blastRoute } from './routes/pool-blast-radius.js'
+import { blastRadiusRoute } from './routes/pool-blast-radius.js'
 import { shardRoutes } from './routes/pool-shards.js'
 import { workerRoutes } from './routes/pool-workers.js'
 import { poolRoutes } from './routes/pools.js'
@@ -82,7 +82,7 @@ export interface HttpOptions {
   readonly port?: ClientPort
   readonly guard?: Pick<GuardOptions, 'issuer' | 'awaits'>
   /** Left out: as on loopback. */
-  readonly pages?: PageRules
+  readonly pages?: OriginRules
   /** Made here where it is not given. */
   readonly intake?: Intake
   /** Limits to use instead: of connections by what the system allows, of others in tests. */
@@ -91,17 +91,17 @@ export interface HttpOptions {
 
 export async function createHttp(options: HttpOptions): Promise<App> {
   const limits = { ...HTTP_LIMITS, ...options.limits }
-  const app = harden(limits, options)
-  const context = contextOf(options, limits, app)
-  const connections = new Connections(app.server, limits, options.telemetry)
+  const app = createApp(limits, options)
+  const context = createContext(options, limits, app)
+  const connections = new ConnectionLimit(app.server, limits, options.telemetry)
   const table = new RouteTable(app)
-  readBodies(app)
+  addBodyParsers(app)
   app.setValidatorCompiler(validatorCompiler)
   // Answers are made by hand and sent as bytes: the schemas of responses describe them, they do not shape them.
   app.setSerializerCompiler(() => JSON.stringify)
-  await takeUpgrades(app, context)
-  hooks(app, context, connections, options.pages ?? ON_LOOPBACK)
-  refusals(app, context, table)
+  await registerWebSockets(app, context)
+  addLifecycleHooks(app, context, connections, options.pages ?? LOOPBACK_RULES)
+  addErrorHandlers(app, context, table)
   const document = describeRoutes(app, context)
   sessionRoute(app, context)
   leaseRoutes(app, context)
@@ -111,7 +111,7 @@ export async function createHttp(options: HttpOptions): Promise<App> {
   poolRoutes(app, context)
   workerRoutes(app, context)
   shardRoutes(app, context)
-  blastRoute(app, context)
+  blastRadiusRoute(app, context)
   historyRoutes(app, context)
   watchRoutes(app, context)
   clusterRoutes(app, context)
@@ -128,7 +128,7 @@ export async function createHttp(options: HttpOptions): Promise<App> {
   return app
 }
 
-function harden(limits: HttpLimits, { clock, random, port }: HttpOptions): App {
+function createApp(limits: HttpLimits, { clock, random, port }: HttpOptions): App {
   const prefix = Buffer.from(random.bytes(6)).toString('hex')
   let count = 0
   const http = {
@@ -139,11 +139,11 @@ function harden(limits: HttpLimits, { clock, random, port }: HttpOptions): App {
     requireHostHeader: false,
     ...upgradeOptions,
   }
-  const times = { requestTimeout: limits.requestMs, keepAliveTimeout: limits.keepAliveMs }
+  const timeouts = { requestTimeout: limits.requestMs, keepAliveTimeout: limits.keepAliveMs }
   const app = fastify({
     logger: false,
     bodyLimit: limits.bodyBytesMax,
-    ...times,
+    ...timeouts,
     // A waiting acquire keeps its request open for up to an hour, a stream for ever: no limit on silence.
     connectionTimeout: 0,
     forceCloseConnections: 'idle',
@@ -156,9 +156,9 @@ function harden(limits: HttpLimits, { clock, random, port }: HttpOptions): App {
     http,
     // Typed as a plain one: what is used of it they have in common.
     ...(port !== undefined && {
-      serverFactory: (listener: RequestListener) => port.createServer({ ...http, ...times }, listener) as Server,
+      serverFactory: (listener: RequestListener) => port.createServer({ ...http, ...timeouts }, listener) as Server,
     }),
-    clientErrorHandler: refuseRaw,
+    clientErrorHandler: handleClientError,
     frameworkErrors: (error, request, reply) => {
       request.span ??= new RequestSpan(clock.monotonicMs(), 0, 0)
       reply.header('x-request-id', request.id)
@@ -167,14 +167,14 @@ function harden(limits: HttpLimits, { clock, random, port }: HttpOptions): App {
       sendProblem(request, reply, 'INVALID_ARGUMENT', error.message)
     },
   }).withTypeProvider<TypeBoxTypeProvider>()
-  app.server.on('checkExpectation', refuseExpectation)
+  app.server.on('checkExpectation', rejectExpectation)
   return app
 }
 
 const isRequestId = (text: string): boolean =>
   text.length <= HTTP_LIMITS.requestIdBytesMax && /^[\x21-\x7e]+$/.test(text)
 
-function contextOf(options: HttpOptions, limits: HttpLimits, app: App): Context {
+function createContext(options: HttpOptions, limits: HttpLimits, app: App): Context {
   const { replica, clock, random, telemetry, info } = options
   const { quotas, publisher } = options
   const intake =
@@ -193,17 +193,17 @@ function contextOf(options: HttpOptions, limits: HttpLimits, app: App): Context 
     info: leader,
     ...(publisher !== undefined && { publisher }),
   })
-  const waiting = new PendingRequests(intake, random, limits)
+  const pending = new PendingRequests(intake, random, limits)
   const metrics = options.metrics ?? null
   const { version } = info
   const { peers, backup } = options
   const asking = { ...(peers !== undefined && { peers }), ...(backup !== undefined && { backup }) }
   const door = {
     intake,
-    guard: new Authenticator({ replica, clock, telemetry, ...options.guard }),
+    authenticator: new Authenticator({ replica, clock, telemetry, ...options.guard }),
     port: options.port ?? null,
   }
-  return { replica, ...door, sessions, waiting, clock, random, telemetry, metrics, limits, version, url, ...asking }
+  return { replica, ...door, sessions, pending, clock, random, telemetry, metrics, limits, version, url, ...asking }
 }
 
 function listeningUrl(app: App, scheme: string): string | null {
@@ -213,63 +213,63 @@ function listeningUrl(app: App, scheme: string): string | null {
   return `${scheme}://${host}:${address.port}`
 }
 
-function hooks(app: App, context: Context, connections: Connections, pages: PageRules): void {
+function addLifecycleHooks(app: App, context: Context, connections: ConnectionLimit, originRules: OriginRules): void {
   const { intake, clock } = context
-  const ledger = new RequestTracker(context)
+  const tracker = new RequestTracker(context)
   app.decorateRequest('span')
   app.addHook('onRequest', (request, reply, done) => {
     request.span = new RequestSpan(clock.monotonicMs(), intake.inFlight, intake.gate.queueMs)
-    ledger.begin(request)
+    tracker.begin(request)
     reply.headers({ 'x-request-id': request.id, 'cache-control': 'no-store', 'x-content-type-options': 'nosniff' })
-    if (intake.draining || connections.isOver(request)) reply.header('connection', 'close')
+    if (intake.draining || connections.isOverLimit(request)) reply.header('connection', 'close')
     try {
       connections.check(request)
       checkUrl(request.raw.url ?? '')
       checkHost(request)
-      checkOrigin(request, pages, context.replica.state.access.on)
-      openUnit(request)
+      checkOrigin(request, originRules, context.replica.state.access.on)
+      readRequestHeaders(request)
     } catch (error) {
       done(error as Error)
       return
     }
     done()
   })
-  admitByRoute(app, context)
+  addAuthHooks(app, context)
   app.addHook('onRequest', (request, _reply, done) => {
-    judgeUnit(context, request)
+    shedEarly(context, request)
     done()
   })
   app.addHook('onResponse', (request, reply, done) => {
-    ledger.end(request, reply.statusCode)
+    tracker.end(request, reply.statusCode)
     done()
   })
   app.addHook('preClose', async () => {
     intake.drain()
     context.sessions.drain()
-    context.waiting.drain()
-    await answered(context)
-    context.waiting.close()
+    context.pending.drain()
+    await waitForInFlight(context)
+    context.pending.close()
     context.sessions.close()
   })
   app.addHook('onClose', async () => {
     intake.close()
-    context.guard.close()
+    context.authenticator.close()
   })
 }
 
 /** Resolves once everything that was let in has its answer, or the time for it is over. */
-function answered({ intake, clock, limits }: Context): Promise<void> {
-  const lateMs = clock.monotonicMs() + limits.drainMs
+function waitForInFlight({ intake, clock, limits }: Context): Promise<void> {
+  const deadlineMs = clock.monotonicMs() + limits.drainMs
   return new Promise((resolve) => {
-    const look = (): void => {
-      if (intake.inFlight === 0 || clock.monotonicMs() >= lateMs) resolve()
-      else clock.after(5, look)
+    const poll = (): void => {
+      if (intake.inFlight === 0 || clock.monotonicMs() >= deadlineMs) resolve()
+      else clock.after(5, poll)
     }
-    look()
+    poll()
   })
 }
 
-function refusals(app: App, context: Context, table: RouteTable): void {
+function addErrorHandlers(app: App, context: Context, table: RouteTable): void {
   app.setNotFoundHandler((request, reply) => {
     const allow = table.methodsOf(request.raw.url ?? '')
     if (allow === null) return sendProblem(request, reply, 'ROUTE_NOT_FOUND', ERRORS.ROUTE_NOT_FOUND.help)
@@ -282,7 +282,7 @@ function refusals(app: App, context: Context, table: RouteTable): void {
     )
   })
   app.setErrorHandler((error: FastifyError | Error, request, reply) => {
-    const known = problemOf(error)
+    const known = classifyError(error)
     if (known !== null) {
       const retryAfterMs = ERRORS[known.code].status === 503 ? context.intake.retryAfterMs() : 0
       return sendProblem(request, reply, known.code, known.detail, {}, retryAfterMs)

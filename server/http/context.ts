@@ -19,11 +19,11 @@ export interface HttpInfo {
 export interface Context {
   readonly replica: Replica
   readonly intake: Intake
-  readonly guard: Authenticator
+  readonly authenticator: Authenticator
   /** Null: plain HTTP. */
   readonly port: ClientPort | null
   readonly sessions: Sessions
-  readonly waiting: PendingRequests
+  readonly pending: PendingRequests
   readonly clock: Clock
   readonly random: Random
   readonly telemetry: Telemetry

@@ -23,16 +23,16 @@ export const HTTP_LIMITS = {
 
   // those who want a session, while many do
   /** Of each turn of the loop, so much is for opening sessions. */
-  lineServeMs: 5,
+  upgradeSliceMs: 5,
   /** Behind so many others a client is told at once that it has to wait, */
-  lineLong: 256,
+  upgradeQueueLong: 256,
   /** and else after this time, */
-  lineSoonMs: 1_000,
+  upgradeFirstNoticeMs: 1_000,
   /** and again and again. */
-  lineAgainMs: 5_000,
+  upgradeNoticeIntervalMs: 5_000,
   /** How often it is looked who is to be told, and how many are at a time: each word costs a write. */
-  lineLookMs: 250,
-  lineWords: 256,
+  upgradeNoticeCheckMs: 250,
+  upgradeNoticesPerCheck: 256,
 
   // what a change may take before its outcome is called unknown; time spent waiting for a lease is not counted
   deadlineMs: 10_000,
@@ -56,7 +56,7 @@ export function assertHttpLimits(l: HttpLimits): void {
   const relations: [boolean, string][] = [
     [l.urlBytesMax < l.headerBytesMax, 'a URL fits the header'],
     [l.urlBytesMax > 3 * LIMITS.nameBytesMax + 2 * LIMITS.cursorBytesMax + 64, 'the longest name fits a URL, encoded'],
-    [2 * l.lineAgainMs < LINE_WORD_MS, 'who is told to wait hears of it again in time'],
+    [2 * l.upgradeNoticeIntervalMs < LINE_WORD_MS, 'who is told to wait hears of it again in time'],
     [l.headersMs <= l.requestMs, 'the header is part of the request'],
     [3 * l.waitingPingMs <= LIMITS.claimWithinMs, 'of those who are gone, one offer at most goes by unclaimed'],
     [l.deadlineMs < l.answerMs, 'a refusal comes before the outcome is called unknown'],

@@ -1,7 +1,7 @@
 /** What a member's flags and address mean for who comes in: its issuer, its key file, and which web pages are kept out. */
 import { readdir } from 'node:fs/promises'
 import { type FirstKey, type GuardOptions, type IssuerOptions, type KeyFile, readFirstKey } from '../access/index.js'
-import type { PageRules } from '../http/request/origin-check.js'
+import type { OriginRules } from '../http/request/origin-check.js'
 import type { Telemetry } from '../ports/index.js'
 import type { TlsPaths } from '../tls/index.js'
 import { type Address, isLoopback } from './address.js'
@@ -24,7 +24,7 @@ export interface AuthOptions {
 
 export interface AuthConfig {
   readonly guard: Pick<GuardOptions, 'issuer' | 'awaits'>
-  readonly pages: PageRules
+  readonly pages: OriginRules
   readonly firstKey: FirstKey | null
 }
 
@@ -58,7 +58,7 @@ export function awaitsOf({ keyFile, address, tls, insecure }: AuthOptions): Guar
 }
 
 /** Over TLS no page can lend its name to this member. One that is open to a network has names and proxies that it does not know of. */
-export function pagesOf({ address, advertise, tls, allowedHosts = [] }: AuthOptions): PageRules {
+export function pagesOf({ address, advertise, tls, allowedHosts = [] }: AuthOptions): OriginRules {
   const hosts = allowedHosts.length > 0 || (isLoopback(address) && tls === undefined)
   const own = advertise === undefined ? [] : [new URL(advertise).hostname]
   return { allowed: allowedHosts, own, hosts, origins: hosts || tls !== undefined }

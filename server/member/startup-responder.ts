@@ -6,8 +6,8 @@ import { createServer, type IncomingMessage, type Server, type ServerResponse } 
 import type { Server as HttpsServer } from 'node:https'
 import type { AddressInfo } from 'node:net'
 import { HTTP_LIMITS } from '../http/limits.js'
-import { refuseExpectation, refuseRaw } from '../http/request/client-error.js'
-import { problem, readsEventsAlone, refusingStream } from '../http/request/problem.js'
+import { handleClientError, rejectExpectation } from '../http/request/client-error.js'
+import { acceptsOnlyEventStream, problem, problemAsEventStream } from '../http/request/problem.js'
 import type { ClientPort } from '../tls/index.js'
 import type { Address } from './address.js'
 
@@ -49,8 +49,8 @@ export class StartupResponder {
     }
     const server = this.#front?.createServer(options, listener) ?? createServer(options, listener)
     server.maxConnections = HTTP_LIMITS.connectionsMax
-    server.on('checkExpectation', refuseExpectation)
-    server.on('clientError', refuseRaw)
+    server.on('checkExpectation', rejectExpectation)
+    server.on('clientError', handleClientError)
     // It keeps no process alive: what is waited for does.
     server.unref()
     await new Promise<void>((resolve, reject) => {
@@ -89,9 +89,9 @@ export class StartupResponder {
     // No key can be checked yet: over TLS nobody is refused for good, and only who has a good certificate learns of the members.
     const trusted = this.#front === null || this.#front.visitorOf(request.socket)?.fault === null
     const refusal = problem('NO_QUORUM', trusted ? this.#why : this.#why.replace(/:.*/s, ''), {}, RETRY_AFTER_MS)
-    if (path === '/v1/watch' && readsEventsAlone(request.headers.accept)) {
+    if (path === '/v1/watch' && acceptsOnlyEventStream(request.headers.accept)) {
       const resumed = request.headers['last-event-id']
-      const text = refusingStream(refusal, typeof resumed === 'string' ? resumed : null)
+      const text = problemAsEventStream(refusal, typeof resumed === 'string' ? resumed : null)
       response.writeHead(200, { ...HEADERS, 'content-type': 'text/event-stream; charset=utf-8' }).end(text)
       return
     }

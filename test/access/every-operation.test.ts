@@ -16,7 +16,7 @@ import { fastify } from 'fastify'
 import t from 'tap'
 import { WebSocket } from 'ws'
 import { newKey } from '#server/access/index.js'
-import { admitByRoute } from '#server/http/request/authenticate.js'
+import { addAuthHooks } from '#server/http/request/authenticate.js'
 import { hello } from '../support/pair.js'
 import { RawSession } from '../support/raw-session.js'
 import { AccessWorld, QUOTA } from './fixture.js'
@@ -80,7 +80,7 @@ t.test('who may read everything changes nothing, and gets no backup', async (t) 
 
 t.test('a route that does not say what it needs cannot be registered', async (t) => {
   const app = fastify()
-  admitByRoute(app as never, {} as never)
+  addAuthHooks(app as never, {} as never)
   t.throws(() => app.get('/v1/new', () => 1), /does not say what it needs/)
   t.throws(() => app.get('/v1/newer', { config: { op: OP.get } }, () => 1), /does not say what it needs/)
 })

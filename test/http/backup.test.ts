@@ -10,7 +10,7 @@ import { FakeReplica } from './support/fake-replica.js'
 
 t.test('a backup that damage breaks off is cut off for who asked, told in the log, and stops no other', async (t) => {
   const telemetry = new Remembered()
-  const pieces = async function* () {
+  const chunks = async function* () {
     yield Buffer.from('LHBACKUP')
     throw new StorageError('DAMAGED', 'A segment of the audit fails its checksum.')
   }
@@ -20,15 +20,15 @@ t.test('a backup that damage breaks off is cut off for who asked, told in the lo
     random: realRandom,
     telemetry,
     info: { version: '0' },
-    backup: async () => Readable.from(pieces(), { objectMode: false }),
+    backup: async () => Readable.from(chunks(), { objectMode: false }),
   })
   t.teardown(() => app.close())
   const url = await app.listen({ host: '127.0.0.1', port: 0 })
   for (const times of [1, 2]) {
     await t.rejects(fetch(`${url}/v1/cluster/backup`).then((response) => response.arrayBuffer()))
-    const told = () => telemetry.logs.filter(({ event }) => event === 'backup broken off')
-    await until(() => told().length === times)
-    t.match(told().at(-1), { level: 'error', fields: { reason: /fails its checksum/ } })
+    const logged = () => telemetry.logs.filter(({ event }) => event === 'backup broken off')
+    await until(() => logged().length === times)
+    t.match(logged().at(-1), { level: 'error', fields: { reason: /fails its checksum/ } })
   }
 })
 

@@ -3,25 +3,32 @@ import t, { type Test } from 'tap'
 import { type Served, serve } from '../support/member.js'
 import { exchange, type RawAnswer, request } from '../support/raw-http.js'
 
-const QUICK = { headersMs: 300, requestMs: 600, checkConnectionsMs: 50 }
-const FINE = '{"holder":"h"}'
+const SHORT_TIMEOUTS = { headersMs: 300, requestMs: 600, checkConnectionsMs: 50 }
+const VALID_BODY = '{"holder":"h"}'
 
 /** A refusal is a problem document with the code's own status, and names what is wrong. */
-function refused(t: Test, answer: RawAnswer, status: number, code: string, says: RegExp, claim: string): void {
-  t.equal(answer.status, status, claim)
-  t.match(answer.head, /content-type: application\/problem\+json/i, claim)
+function assertProblem(
+  t: Test,
+  answer: RawAnswer,
+  status: number,
+  code: string,
+  pattern: RegExp,
+  message: string,
+): void {
+  t.equal(answer.status, status, message)
+  t.match(answer.head, /content-type: application\/problem\+json/i, message)
   const problem = JSON.parse(answer.body) as Record<string, unknown>
-  t.match(problem, { code, status, title: String, detail: says, retryable: Boolean }, claim)
+  t.match(problem, { code, status, title: String, detail: pattern, retryable: Boolean }, message)
 }
 
-async function served(t: Test, limits = {}): Promise<Served> {
-  const world = await serve({ limits })
-  t.teardown(() => world.close())
-  return world
+async function start(t: Test, limits = {}): Promise<Served> {
+  const server = await serve({ limits })
+  t.teardown(() => server.close())
+  return server
 }
 
 t.test('names that are none are refused, names at the limit work', async (t) => {
-  const { port } = await served(t)
+  const { port } = await start(t)
   const bad: [path: string, says: RegExp][] = [
     ['', /name must not be empty/],
     ['..', /segment/],
@@ -42,20 +49,27 @@ t.test('names that are none are refused, names at the limit work', async (t) => 
     ['a'.repeat(256), /at most 255 bytes/],
     ['%61'.repeat(256), /at most 255 bytes/],
   ]
-  for (const [path, says] of bad)
-    refused(t, await exchange(port, request('PUT', `/v1/leases/${path}`, FINE)), 400, 'INVALID_ARGUMENT', says, path)
+  for (const [path, pattern] of bad)
+    assertProblem(
+      t,
+      await exchange(port, request('PUT', `/v1/leases/${path}`, VALID_BODY)),
+      400,
+      'INVALID_ARGUMENT',
+      pattern,
+      path,
+    )
   const dots = await exchange(port, request('GET', '/v1/leases/../leases'))
-  refused(t, dots, 400, 'INVALID_ARGUMENT', /segment/, 'a path is never folded')
+  assertProblem(t, dots, 400, 'INVALID_ARGUMENT', /segment/, 'a path is never folded')
   const long = await exchange(port, request('GET', `/v1/leases/${'a'.repeat(5_000)}`))
-  refused(t, long, 413, 'TOO_LARGE', /url/, 'a URL over the limit')
+  assertProblem(t, long, 413, 'TOO_LARGE', /url/, 'a URL over the limit')
   for (const name of ['a'.repeat(255), '%62'.repeat(255), 'a%2Fb%2Fc.d_e%3Af%40g-1'])
-    t.equal((await exchange(port, request('PUT', `/v1/leases/${name}`, FINE))).status, 200, name.slice(0, 20))
-  const encoded = await exchange(port, request('PUT', `/v1/leases/${'%61'.repeat(255)}`, FINE))
+    t.equal((await exchange(port, request('PUT', `/v1/leases/${name}`, VALID_BODY))).status, 200, name.slice(0, 20))
+  const encoded = await exchange(port, request('PUT', `/v1/leases/${'%61'.repeat(255)}`, VALID_BODY))
   t.equal(encoded.status, 409, 'encoded or not, it is the same name')
 })
 
 t.test('fields out of their bounds are refused by name', async (t) => {
-  const { port, replica } = await served(t)
+  const { port, replica } = await start(t)
   const acquire: [body: string, says: RegExp][] = [
     ...['0', '-1', '99', '86400001', '1e309', '-1e309', '1.5', '"10"', 'true', 'null', '[]'].map(
       (ttl): [string, RegExp] => [`{"holder":"h","ttlMs":${ttl}}`, /ttlMs/],
@@ -72,14 +86,14 @@ t.test('fields out of their bounds are refused by name', async (t) => {
     ['{}', /"holder"/],
     ['{"holder":"h","ttl":5,"color":"red"}', /unknown field: "ttl", "color"/],
   ]
-  for (const [body, says] of acquire)
-    refused(t, await exchange(port, request('PUT', '/v1/leases/a', body)), 400, 'INVALID_ARGUMENT', says, body)
+  for (const [body, pattern] of acquire)
+    assertProblem(t, await exchange(port, request('PUT', '/v1/leases/a', body)), 400, 'INVALID_ARGUMENT', pattern, body)
   const meta = await exchange(port, request('PUT', '/v1/leases/a', `{"holder":"h","meta":"${'é'.repeat(513)}"}`))
-  refused(t, meta, 413, 'TOO_LARGE', /meta must be at most 1024 bytes/, 'bytes are counted, not characters')
+  assertProblem(t, meta, 413, 'TOO_LARGE', /meta must be at most 1024 bytes/, 'bytes are counted, not characters')
   for (const token of ['0', '-1', '1.5', '9007199254740992', '1e400', '"1"', 'null', 'true', '[1]']) {
     const body = `{"token":${token}}`
     for (const verb of ['renew', 'release'])
-      refused(
+      assertProblem(
         t,
         await exchange(port, request('POST', `/v1/leases/a/${verb}`, body)),
         400,
@@ -89,12 +103,12 @@ t.test('fields out of their bounds are refused by name', async (t) => {
       )
   }
   const to = await exchange(port, request('POST', '/v1/leases/a/transfer', '{"token":1,"to":".."}'))
-  refused(t, to, 400, 'INVALID_ARGUMENT', /to must not/, 'transfer')
+  assertProblem(t, to, 400, 'INVALID_ARGUMENT', /to must not/, 'transfer')
   t.equal(replica.status.leases, 0, 'nothing was executed')
 })
 
 t.test('bodies that are none are refused', async (t) => {
-  const { port } = await served(t)
+  const { port } = await start(t)
   const bad: [body: string | Buffer, says: RegExp][] = [
     ['', /empty/],
     ['{', /not JSON/],
@@ -113,21 +127,21 @@ t.test('bodies that are none are refused', async (t) => {
     ['{"holder":"h","__proto__":{"ttlMs":5}}', /__proto__/],
     ['{"holder":"h","constructor":{"prototype":{}}}', /constructor/],
   ]
-  for (const [body, says] of bad)
-    refused(
+  for (const [body, pattern] of bad)
+    assertProblem(
       t,
       await exchange(port, request('PUT', '/v1/leases/a', body)),
       400,
       'INVALID_ARGUMENT',
-      says,
+      pattern,
       String(body).slice(0, 30),
     )
   const large = await exchange(port, request('PUT', '/v1/leases/a', `{"holder":"${'h'.repeat(65_536)}"}`))
-  refused(t, large, 413, 'TOO_LARGE', /too large/i, 'over 64 KiB')
+  assertProblem(t, large, 413, 'TOO_LARGE', /too large/i, 'over 64 KiB')
   const type = (contentType: string) => [`Content-Type: ${contentType}`]
   for (const other of ['application/x-www-form-urlencoded', 'text/plain', 'application/xml', ';;']) {
-    const answer = await exchange(port, request('PUT', '/v1/leases/a', FINE, type(other)))
-    refused(t, answer, 415, 'UNSUPPORTED_MEDIA_TYPE', /application\/json/, other)
+    const answer = await exchange(port, request('PUT', '/v1/leases/a', VALID_BODY, type(other)))
+    assertProblem(t, answer, 415, 'UNSUPPORTED_MEDIA_TYPE', /application\/json/, other)
   }
   const msgpack: [body: Uint8Array, says: RegExp][] = [
     [Buffer.from([0xc1]), /malformed MessagePack/],
@@ -140,15 +154,15 @@ t.test('bodies that are none are refused', async (t) => {
     [Buffer.alloc(30_000, 0x91), /nested deeper than 5/],
     [Buffer.alloc(9_000, Buffer.from([0xdc, 0xff, 0xff])), /ends within a value/],
   ]
-  for (const [body, says] of msgpack) {
+  for (const [body, pattern] of msgpack) {
     const answer = await exchange(port, request('PUT', '/v1/leases/a', Buffer.from(body), type('application/msgpack')))
-    refused(t, answer, 400, 'INVALID_ARGUMENT', says, Buffer.from(body).toString('hex').slice(0, 20))
+    assertProblem(t, answer, 400, 'INVALID_ARGUMENT', pattern, Buffer.from(body).toString('hex').slice(0, 20))
   }
 })
 
 t.test('query parameters and headers are held to the contract, too', async (t) => {
-  const { port } = await served(t)
-  for (const [query, says] of [
+  const { port } = await start(t)
+  for (const [query, pattern] of [
     ['limit=0', /limit/],
     ['limit=1001', /limit/],
     ['limit=1e3', /limit/],
@@ -159,26 +173,40 @@ t.test('query parameters and headers are held to the contract, too', async (t) =
     ['prefix=%zz', /prefix may only have/],
     ['after=', /after must not be empty/],
   ] as const)
-    refused(t, await exchange(port, request('GET', `/v1/leases?${query}`)), 400, 'INVALID_ARGUMENT', says, query)
-  const onPut = await exchange(port, request('PUT', '/v1/leases/a?ttlMs=5', FINE))
-  refused(t, onPut, 400, 'INVALID_ARGUMENT', /unknown query parameter: "ttlMs"/, 'also where there are none')
-  for (const [header, says] of [
+    assertProblem(
+      t,
+      await exchange(port, request('GET', `/v1/leases?${query}`)),
+      400,
+      'INVALID_ARGUMENT',
+      pattern,
+      query,
+    )
+  const onPut = await exchange(port, request('PUT', '/v1/leases/a?ttlMs=5', VALID_BODY))
+  assertProblem(t, onPut, 400, 'INVALID_ARGUMENT', /unknown query parameter: "ttlMs"/, 'also where there are none')
+  for (const [header, pattern] of [
     ['Leasehold-Client: a b', /Leasehold-Client/],
     ['Idempotency-Key: a b', /Idempotency-Key/],
     [`Idempotency-Key: ${'k'.repeat(256)}`, /Idempotency-Key/],
     ['Idempotency-Key:', /Idempotency-Key/],
   ] as const) {
-    const answer = await exchange(port, request('PUT', '/v1/leases/a', FINE, [header]))
-    refused(t, answer, 400, 'INVALID_ARGUMENT', says, header)
+    const answer = await exchange(port, request('PUT', '/v1/leases/a', VALID_BODY, [header]))
+    assertProblem(t, answer, 400, 'INVALID_ARGUMENT', pattern, header)
   }
   const html = await exchange(port, request('GET', '/v1/leases', undefined, ['Accept: text/html']))
-  refused(t, html, 406, 'NOT_ACCEPTABLE', /application\/json/, 'nothing is executed for who cannot read the answer')
+  assertProblem(
+    t,
+    html,
+    406,
+    'NOT_ACCEPTABLE',
+    /application\/json/,
+    'nothing is executed for who cannot read the answer',
+  )
 })
 
 t.test('unknown routes and methods', async (t) => {
-  const { port } = await served(t)
+  const { port } = await start(t)
   for (const path of ['/', '/v1', '/v2/leases', '/v1/leases/a/b', '//v1/leases', '/V1/leases', '/v1/leases/a/renew/'])
-    refused(t, await exchange(port, request('GET', path)), 404, 'ROUTE_NOT_FOUND', /openapi/, path)
+    assertProblem(t, await exchange(port, request('GET', path)), 404, 'ROUTE_NOT_FOUND', /openapi/, path)
   for (const [method, path, allow] of [
     ['PATCH', '/v1/leases/a', 'DELETE, GET, HEAD, PUT'],
     ['POST', '/v1/leases/a%2Fb', 'DELETE, GET, HEAD, PUT'],
@@ -189,14 +217,14 @@ t.test('unknown routes and methods', async (t) => {
     ['POST', '/healthz', 'GET, HEAD'],
   ] as const) {
     const answer = await exchange(port, request(method, path))
-    refused(t, answer, 405, 'METHOD_NOT_ALLOWED', /not allowed here/, `${method} ${path}`)
+    assertProblem(t, answer, 405, 'METHOD_NOT_ALLOWED', /not allowed here/, `${method} ${path}`)
     t.match(answer.head.toLowerCase(), `allow: ${allow.toLowerCase()}`)
   }
 })
 
 t.test('what is no HTTP, or comes too slowly, is answered and closed', async (t) => {
-  const { port } = await served(t, QUICK)
-  for (const [bytes, status, says] of [
+  const { port } = await start(t, SHORT_TIMEOUTS)
+  for (const [bytes, status, pattern] of [
     ['\x16\x03\x01garbage\r\n\r\n', 400, /no HTTP/],
     ['FOO /v1/leases HTTP/1.1\r\n\r\n', 400, /no HTTP/],
     ['GET /healthz HTTP/1.1\r\nConnection: close\r\n\r\n', 400, /Host/],
@@ -214,22 +242,29 @@ t.test('what is no HTTP, or comes too slowly, is answered and closed', async (t)
       /in time/,
     ],
   ] as const)
-    refused(t, await exchange(port, bytes), status, 'INVALID_ARGUMENT', says, JSON.stringify(bytes.slice(0, 40)))
+    assertProblem(
+      t,
+      await exchange(port, bytes),
+      status,
+      'INVALID_ARGUMENT',
+      pattern,
+      JSON.stringify(bytes.slice(0, 40)),
+    )
   const header = await exchange(port, request('GET', '/healthz', undefined, [`X-Large: ${'x'.repeat(20_000)}`]))
-  refused(t, header, 413, 'TOO_LARGE', /header/, 'a header over the limit')
-  const expects = await exchange(port, request('PUT', '/v1/leases/a', FINE, ['Expect: the-unexpected']))
+  assertProblem(t, header, 413, 'TOO_LARGE', /header/, 'a header over the limit')
+  const expects = await exchange(port, request('PUT', '/v1/leases/a', VALID_BODY, ['Expect: the-unexpected']))
   t.equal(expects.status, 400)
   t.equal((await exchange(port, request('GET', '/healthz'))).status, 200, 'and everybody else is served')
 })
 
 t.test('an offer to go on in another protocol is passed over', async (t) => {
-  const { port } = await served(t)
+  const { port } = await start(t)
   const offer = ['Connection: Upgrade, HTTP2-Settings', 'Upgrade: h2c', 'HTTP2-Settings: AAMAAABkAAQAAP__']
-  const answer = await exchange(port, request('PUT', '/v1/leases/a', FINE, offer), 300)
+  const answer = await exchange(port, request('PUT', '/v1/leases/a', VALID_BODY, offer), 300)
   t.equal(answer.status, 200)
   const webSocket = ['Connection: Upgrade', 'Upgrade: websocket', 'Sec-WebSocket-Version: 13']
   const key = 'Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ=='
-  for (const [path, headers, status, code, says] of [
+  for (const [path, headers, status, code, pattern] of [
     ['/v1/leases', [...webSocket, key], 400, 'INVALID_ARGUMENT', /only \/v1\/session/],
     ['/v1/session', webSocket, 400, 'INVALID_ARGUMENT', /Sec-WebSocket-Key/],
     ['/v1/session', [...webSocket.slice(0, 2), key], 400, 'INVALID_ARGUMENT', /Sec-WebSocket-Version/],
@@ -240,6 +275,6 @@ t.test('an offer to go on in another protocol is passed over', async (t) => {
     const bytes = request('GET', path, undefined, headers)
       .toString()
       .replace('Connection: close\r\n', headers.length > 0 ? '' : 'Connection: close\r\n')
-    refused(t, await exchange(port, bytes, 1_000), status, code, says, `${path} ${headers.length}`)
+    assertProblem(t, await exchange(port, bytes, 1_000), status, code, pattern, `${path} ${headers.length}`)
   }
 })

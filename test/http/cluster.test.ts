@@ -4,7 +4,7 @@ import t, { type Test } from 'tap'
 import { serve } from '../support/member.js'
 import { until } from '../support/until.js'
 import { FakeReplica } from './support/fake-replica.js'
-import { asker } from './support/request.js'
+import { createApiClient } from './support/request.js'
 
 const configuration: Configuration = checkConfiguration({
   voters: ['m1@d1', 'm2@d2'],
@@ -44,15 +44,15 @@ class Member extends FakeReplica {
   }
 }
 
-async function member(t: Test, replica = new Member(), peers?: PeerPort) {
+async function start(t: Test, replica = new Member(), peers?: PeerPort) {
   const served = await serve({ replica, ...(peers !== undefined && { peers }) })
   t.teardown(() => served.close())
-  return { replica, served, ask: await asker(t, served) }
+  return { replica, served, api: await createApiClient(t, served) }
 }
 
 t.test('the cluster shows each member with its role, addresses and progress', async (t) => {
-  const { ask, served } = await member(t)
-  const { body } = await ask('GET', '/v1/cluster')
+  const { api, served } = await start(t)
+  const { body } = await api('GET', '/v1/cluster')
   t.same(body.members, [
     {
       id: 'm1',
@@ -92,37 +92,37 @@ t.test('the cluster shows each member with its role, addresses and progress', as
 
 t.test('who was not heard since its link was lost is not reached, whatever it said before', async (t) => {
   const replica = new Member()
-  const { ask } = await member(t, replica)
+  const { api } = await start(t, replica)
   replica.heardOf.delete('m2@d2')
-  t.match((await ask('GET', '/v1/cluster')).body.members, [{}, { id: 'm2', appliedIndex: 7, reached: false }])
+  t.match((await api('GET', '/v1/cluster')).body.members, [{}, { id: 'm2', appliedIndex: 7, reached: false }])
 })
 
 t.test('who looks at the cluster is told of as doing that', async (t) => {
-  const { ask, served } = await member(t)
-  await ask('GET', '/v1/cluster')
+  const { api, served } = await start(t)
+  await api('GET', '/v1/cluster')
   await until(() => served.telemetry.requests.length > 0)
   t.same(served.telemetry.requests, [['cluster', 'ok', '']])
 })
 
 t.test('a leader carries changes through, and answers with the cluster', async (t) => {
-  const { ask, replica } = await member(t)
-  t.equal((await ask('POST', '/v1/cluster/members', { id: 'm4', peerUrl: 'h4:7421', directoryId: 'd4' })).status, 200)
-  t.equal((await ask('POST', '/v1/cluster/members/m3/promote')).status, 200)
-  t.equal((await ask('DELETE', '/v1/cluster/members/m3%40d3')).status, 200)
+  const { api, replica } = await start(t)
+  t.equal((await api('POST', '/v1/cluster/members', { id: 'm4', peerUrl: 'h4:7421', directoryId: 'd4' })).status, 200)
+  t.equal((await api('POST', '/v1/cluster/members/m3/promote')).status, 200)
+  t.equal((await api('DELETE', '/v1/cluster/members/m3%40d3')).status, 200)
   t.same(replica.changes, [
     { kind: 'add', peer: 'm4@d4', address: 'h4:7421' },
     { kind: 'promote', member: 'm3' },
     { kind: 'remove', member: 'm3@d3' },
   ])
   replica.changed = () => Promise.reject(new ProtocolError('MEMBERSHIP_CONFLICT', 'another change is under way'))
-  t.match(await ask('DELETE', '/v1/cluster/members/m2'), {
+  t.match(await api('DELETE', '/v1/cluster/members/m2'), {
     status: 409,
     body: { code: 'MEMBERSHIP_CONFLICT', retryable: true, detail: 'another change is under way' },
   })
 })
 
 t.test('what is asked for wrongly is refused before anything is changed', async (t) => {
-  const { ask, replica } = await member(t)
+  const { api, replica } = await start(t)
   const wrong: [string, unknown, number, string][] = [
     ['/v1/cluster/members', { id: 'm4', peerUrl: 'h4:7421' }, 409, 'MEMBERSHIP_CONFLICT'],
     ['/v1/cluster/members', { id: 'm@4', peerUrl: 'h4:7421' }, 400, 'INVALID_ARGUMENT'],
@@ -131,34 +131,34 @@ t.test('what is asked for wrongly is refused before anything is changed', async 
     ['/v1/cluster/transfer', { to: 'm3' }, 404, 'MEMBER_NOT_FOUND'],
     ['/v1/cluster/transfer', { to: 'm2' }, 409, 'MEMBERSHIP_CONFLICT'],
   ]
-  for (const [path, body, status, code] of wrong) t.match(await ask('POST', path, body), { status, body: { code } })
+  for (const [path, body, status, code] of wrong) t.match(await api('POST', path, body), { status, body: { code } })
   t.match(
-    (await ask('POST', ...(wrong[0]!.slice(0, 2) as [string, unknown]))).body.detail,
+    (await api('POST', ...(wrong[0]!.slice(0, 2) as [string, unknown]))).body.detail,
     /started alone.*--peer-listen/,
   )
   t.same(replica.changes, [])
 })
 
 t.test('leadership is handed over once the other one leads', async (t) => {
-  const { ask, replica } = await member(t)
+  const { api, replica } = await start(t)
   replica.transferred = (to) => {
     setTimeout(() => (replica.leader = to), 30)
     return true
   }
-  t.match(await ask('POST', '/v1/cluster/transfer', { to: 'm1' }), { status: 200 }, 'it leads already')
-  t.match(await ask('POST', '/v1/cluster/transfer', { to: 'm2' }), { status: 200, body: { leader: 'm2' } })
+  t.match(await api('POST', '/v1/cluster/transfer', { to: 'm1' }), { status: 200 }, 'it leads already')
+  t.match(await api('POST', '/v1/cluster/transfer', { to: 'm2' }), { status: 200, body: { leader: 'm2' } })
   t.same(replica.transfers, ['m2'])
 })
 
 t.test('another member sends who asks for a change on to the leader, if it knows where that is', async (t) => {
-  const { ask, replica, served } = await member(t)
+  const { api, replica, served } = await start(t)
   replica.leader = 'm2'
   const path = '/v1/cluster/members/m3/promote'
   const sent = await fetch(served.url + path, { method: 'POST', redirect: 'manual' })
   t.same([sent.status, sent.headers.get('location')], [307, `http://h2:7420${path}`])
   for (const leader of [null, 'm3']) {
     replica.leader = leader
-    t.match(await ask('POST', path), { status: 503, body: { code: 'NO_QUORUM', executed: false } })
+    t.match(await api('POST', path), { status: 503, body: { code: 'NO_QUORUM', executed: false } })
   }
   t.same(replica.changes, [])
 })
@@ -168,7 +168,7 @@ t.test(
   async (t) => {
     const forwarded: ClusterChange[] = []
     let outcome: ChangeOutcome = { pending: 'added m3@d9 as a learner' }
-    const { ask, replica, served } = await member(t, new Member(), {
+    const { api, replica, served } = await start(t, new Member(), {
       whoIsAt: async () => null,
       isAddress: () => true,
       async forward(_leader, change) {
@@ -183,7 +183,7 @@ t.test(
     t.equal(await statusOf(forward), 307, 'during an upgrade')
     replica.format = FORMATS.max
     t.equal(await statusOf({}), 307, 'without the header')
-    const replace = () => ask('POST', '/v1/cluster/members/m3/replace', { peerUrl: 'h9:7421' }, forward)
+    const replace = () => api('POST', '/v1/cluster/members/m3/replace', { peerUrl: 'h9:7421' }, forward)
     t.match(await replace(), { status: 202, body: { leader: 'm2', ...outcome } })
     outcome = { pending: null }
     t.equal((await replace()).status, 200)

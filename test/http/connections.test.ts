@@ -7,7 +7,7 @@ import { Remembered, realClock, realRandom } from '../support/real.js'
 import { until } from '../support/until.js'
 import { FakeReplica } from './support/fake-replica.js'
 
-async function crowded(t: Test) {
+async function startAtLimit(t: Test) {
   const telemetry = new Remembered()
   const shared = { replica: new FakeReplica(), clock: realClock, random: realRandom, telemetry }
   const limits = { connectionsMax: 2, connectionsOverMax: 3, drainMs: 100, graceMs: 50 }
@@ -19,7 +19,7 @@ async function crowded(t: Test) {
 }
 
 /** All that comes until the other side closes. */
-function heard(socket: Socket): Promise<string> {
+function readUntilClosed(socket: Socket): Promise<string> {
   let text = ''
   socket.on('data', (bytes) => {
     text += bytes.toString()
@@ -29,7 +29,7 @@ function heard(socket: Socket): Promise<string> {
 }
 
 t.test('a full member says that it lives, and to all others that there is no room', async (t) => {
-  const { telemetry, url, port, sessions } = await crowded(t)
+  const { telemetry, url, port, sessions } = await startAtLimit(t)
   for (const [path, status] of [
     ['/healthz', 200],
     ['/readyz', 200],
@@ -37,7 +37,7 @@ t.test('a full member says that it lives, and to all others that there is no roo
   ] as const) {
     const socket = connect(port, '127.0.0.1')
     socket.write(`GET ${path} HTTP/1.1\r\nHost: localhost\r\n\r\n`)
-    const text = await heard(socket)
+    const text = await readUntilClosed(socket)
     t.match(text, new RegExp(`^HTTP/1.1 ${status} `))
     t.match(text, /\r\nconnection: close\r\n/i, 'and its connection makes way')
     if (status === 503) t.match(text, /at most 2 connections.*LIMIT_REACHED/s)
@@ -49,17 +49,17 @@ t.test('a full member says that it lives, and to all others that there is no roo
 })
 
 t.test('of those who are too many and say nothing, the oldest makes way', async (t) => {
-  const { telemetry, port } = await crowded(t)
+  const { telemetry, port } = await startAtLimit(t)
   const silent = Array.from({ length: 4 }, () => connect(port, '127.0.0.1'))
   const ended: number[] = []
-  silent.forEach((socket, i) => void heard(socket).then(() => ended.push(i)))
+  silent.forEach((socket, i) => void readUntilClosed(socket).then(() => ended.push(i)))
   await until(() => ended.length > 0)
   t.same([ended, telemetry.connectionsRefused], [[0], ['connections']])
   for (const socket of silent) socket.destroy()
 })
 
 t.test('a handshake that is refused leaves no connection behind, whoever refuses it', async (t) => {
-  const { app, port, sessions } = await crowded(t)
+  const { app, port, sessions } = await startAtLimit(t)
   for (const session of sessions) session.terminate()
   const open = () => new Promise((resolve) => app.server.getConnections((_error, count) => resolve(count)))
   while ((await open()) !== 0) await new Promise((resolve) => setTimeout(resolve, 5))
@@ -71,7 +71,7 @@ t.test('a handshake that is refused leaves no connection behind, whoever refuses
   ]) {
     const socket = connect(port, '127.0.0.1')
     socket.write(`GET ${path} HTTP/1.1\r\nHost: localhost\r\n${upgrade}${headers}\r\n`)
-    t.match(await heard(socket), /^HTTP\/1.1 4\d\d /)
+    t.match(await readUntilClosed(socket), /^HTTP\/1.1 4\d\d /)
   }
   t.equal(await open(), 0)
 })

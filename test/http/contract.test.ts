@@ -2,20 +2,20 @@ import t from 'tap'
 import { serve } from '../support/member.js'
 import { until } from '../support/until.js'
 import { FakeReplica } from './support/fake-replica.js'
-import { asker, documentOf, judgeBy } from './support/request.js'
+import { createApiClient, createChecker, fetchDocument } from './support/request.js'
 
 const URL = '/v1/leases/billing%2Fleader'
 
 t.test('the contract by example, over the real thing', async (t) => {
   const served = await serve()
   t.teardown(() => served.close())
-  const ask = await asker(t, served)
-  const told = (status: number, answer: { status: number; body: object }, body: object, claim: string) => {
-    t.equal(answer.status, status, claim)
-    t.match(answer.body, body, claim)
+  const api = await createApiClient(t, served)
+  const expect = (status: number, response: { status: number; body: object }, body: object, message: string) => {
+    t.equal(response.status, status, message)
+    t.match(response.body, body, message)
   }
 
-  const granted = await ask('PUT', URL, { holder: 'host-1', ttlMs: 10_000, waitMs: 0, priority: 0 })
+  const granted = await api('PUT', URL, { holder: 'host-1', ttlMs: 10_000, waitMs: 0, priority: 0 })
   t.equal(granted.status, 200)
   t.same(granted.body, {
     name: 'billing/leader',
@@ -29,64 +29,69 @@ t.test('the contract by example, over the real thing', async (t) => {
 
   const problem = { title: String, detail: String, retryable: true }
   const held = { ...problem, code: 'LEASE_HELD', holder: 'host-1', remainingMs: Number }
-  told(409, await ask('PUT', URL, { holder: 'host-2' }), held, 'held by somebody else')
-  told(409, await ask('PUT', URL, { holder: 'host-2', waitMs: 20 }), held, 'still held when the wait is over')
-  told(
+  expect(409, await api('PUT', URL, { holder: 'host-2' }), held, 'held by somebody else')
+  expect(409, await api('PUT', URL, { holder: 'host-2', waitMs: 20 }), held, 'still held when the wait is over')
+  expect(
     200,
-    await ask('POST', `${URL}/renew`, { token: 1 }),
+    await api('POST', `${URL}/renew`, { token: 1 }),
     { token: 1, remainingMs: 10_000, holder: 'host-1' },
     'renewed',
   )
-  told(410, await ask('POST', `${URL}/renew`, { token: 99 }), { code: 'LEASE_LOST', reason: 'unknown' }, 'never issued')
-  told(200, await ask('GET', URL), { name: 'billing/leader', holder: 'host-1', token: 1, state: 'held' }, 'read')
-  told(
+  expect(
+    410,
+    await api('POST', `${URL}/renew`, { token: 99 }),
+    { code: 'LEASE_LOST', reason: 'unknown' },
+    'never issued',
+  )
+  expect(200, await api('GET', URL), { name: 'billing/leader', holder: 'host-1', token: 1, state: 'held' }, 'read')
+  expect(
     409,
-    await ask('POST', `${URL}/transfer`, { token: 1, to: 'nobody' }),
+    await api('POST', `${URL}/transfer`, { token: 1, to: 'nobody' }),
     { code: 'NO_SUCH_WAITER' },
     'nobody there',
   )
 
-  const waiting = ask('PUT', URL, { holder: 'host-2', waitMs: 10_000 })
+  const waiting = api('PUT', URL, { holder: 'host-2', waitMs: 10_000 })
   await until(() => served.replica.status.waiters === 1)
-  const handed = await ask('POST', `${URL}/transfer`, { token: 1, to: 'host-2' })
-  told(200, handed, { released: true, offered: true }, 'handed over')
-  told(202, await waiting, { offered: true, token: 2, claimWithinMs: 3_000 }, 'offered')
-  told(200, await ask('GET', URL), { state: 'offered', token: 2 }, 'an offer is visible')
-  told(
+  const transferred = await api('POST', `${URL}/transfer`, { token: 1, to: 'host-2' })
+  expect(200, transferred, { released: true, offered: true }, 'handed over')
+  expect(202, await waiting, { offered: true, token: 2, claimWithinMs: 3_000 }, 'offered')
+  expect(200, await api('GET', URL), { state: 'offered', token: 2 }, 'an offer is visible')
+  expect(
     410,
-    await ask('POST', `${URL}/renew`, { token: 1 }),
+    await api('POST', `${URL}/renew`, { token: 1 }),
     { code: 'LEASE_LOST', reason: 'transferred' },
     'handed over',
   )
-  told(200, await ask('POST', `${URL}/renew`, { token: 2 }), { token: 2, remainingMs: 10_000 }, 'claimed')
-  told(200, await ask('POST', `${URL}/release`, { token: 2 }), { released: true, replayed: false }, 'released')
-  told(200, await ask('POST', `${URL}/release`, { token: 2 }), { released: true, replayed: true }, 'as before')
-  told(410, await ask('POST', `${URL}/renew`, { token: 2 }), { code: 'LEASE_LOST', reason: 'released' }, 'released')
-  told(404, await ask('GET', URL), { code: 'LEASE_NOT_FOUND', retryable: false }, 'nobody holds it')
-  told(404, await ask('DELETE', URL), { code: 'LEASE_NOT_FOUND' }, 'nothing to revoke')
+  expect(200, await api('POST', `${URL}/renew`, { token: 2 }), { token: 2, remainingMs: 10_000 }, 'claimed')
+  expect(200, await api('POST', `${URL}/release`, { token: 2 }), { released: true, replayed: false }, 'released')
+  expect(200, await api('POST', `${URL}/release`, { token: 2 }), { released: true, replayed: true }, 'as before')
+  expect(410, await api('POST', `${URL}/renew`, { token: 2 }), { code: 'LEASE_LOST', reason: 'released' }, 'released')
+  expect(404, await api('GET', URL), { code: 'LEASE_NOT_FOUND', retryable: false }, 'nobody holds it')
+  expect(404, await api('DELETE', URL), { code: 'LEASE_NOT_FOUND' }, 'nothing to revoke')
 
-  await ask('PUT', URL, { holder: 'host-3', lockDelayMs: 60_000 })
-  told(200, await ask('DELETE', URL), { revoked: true, token: 3 }, 'revoked')
-  told(410, await ask('POST', `${URL}/renew`, { token: 3 }), { code: 'LEASE_LOST', reason: 'revoked' }, 'revoked')
-  told(200, await ask('GET', URL), { state: 'delayed' }, 'nobody may have it yet')
+  await api('PUT', URL, { holder: 'host-3', lockDelayMs: 60_000 })
+  expect(200, await api('DELETE', URL), { revoked: true, token: 3 }, 'revoked')
+  expect(410, await api('POST', `${URL}/renew`, { token: 3 }), { code: 'LEASE_LOST', reason: 'revoked' }, 'revoked')
+  expect(200, await api('GET', URL), { state: 'delayed' }, 'nobody may have it yet')
 })
 
 t.test('a request with a key is executed once', async (t) => {
   const served = await serve()
   t.teardown(() => served.close())
-  const ask = await asker(t, served)
+  const api = await createApiClient(t, served)
   const key = { 'idempotency-key': 'order-66' }
-  const first = await ask('PUT', URL, { holder: 'host-1' }, key)
-  const again = await ask('PUT', URL, { holder: 'host-1' }, key)
+  const first = await api('PUT', URL, { holder: 'host-1' }, key)
+  const again = await api('PUT', URL, { holder: 'host-1' }, key)
   t.match(first.body, { token: 1, replayed: false })
   t.match(again.body, { token: 1, replayed: true })
-  const other = await ask('PUT', URL, { holder: 'host-9' }, key)
+  const other = await api('PUT', URL, { holder: 'host-9' }, key)
   t.equal(other.status, 422)
   t.match(other.body, { code: 'IDEMPOTENCY_MISMATCH' })
-  const stranger = await ask('PUT', URL, { holder: 'host-1' }, { ...key, 'leasehold-client': 'somebody' })
-  t.equal(stranger.status, 409, 'another client has keys of its own')
-  await ask('POST', `${URL}/release`, { token: 1 })
-  const late = await ask('PUT', URL, { holder: 'host-1' }, key)
+  const otherClient = await api('PUT', URL, { holder: 'host-1' }, { ...key, 'leasehold-client': 'somebody' })
+  t.equal(otherClient.status, 409, 'another client has keys of its own')
+  await api('POST', `${URL}/release`, { token: 1 })
+  const late = await api('PUT', URL, { holder: 'host-1' }, key)
   t.equal(late.status, 410, 'a late retry never gets a second grant')
   t.match(late.body, { code: 'LEASE_LOST', token: 1, reason: 'released' })
 })
@@ -94,12 +99,12 @@ t.test('a request with a key is executed once', async (t) => {
 t.test('listings and histories come in pages that lose nothing', async (t) => {
   const served = await serve()
   t.teardown(() => served.close())
-  const ask = await asker(t, served)
+  const api = await createApiClient(t, served)
   const names = ['a/1', 'a/2', 'a/3', 'b/1']
-  for (const name of names) await ask('PUT', `/v1/leases/${encodeURIComponent(name)}`, { holder: 'h' })
+  for (const name of names) await api('PUT', `/v1/leases/${encodeURIComponent(name)}`, { holder: 'h' })
   const seen: unknown[] = []
   for (let after: unknown = ''; after !== null; ) {
-    const page = await ask(
+    const page = await api(
       'GET',
       `/v1/leases?prefix=a%2F&limit=2${after === '' ? '' : `&after=${encodeURIComponent(String(after))}`}`,
     )
@@ -108,10 +113,10 @@ t.test('listings and histories come in pages that lose nothing', async (t) => {
   }
   t.same(seen, ['a/1', 'a/2', 'a/3'])
 
-  await ask('POST', '/v1/leases/a%2F1/release', { token: 1 })
+  await api('POST', '/v1/leases/a%2F1/release', { token: 1 })
   const events: Record<string, unknown>[] = []
   for (let cursor: unknown = ''; cursor !== null; ) {
-    const page = await ask('GET', `/v1/history?limit=2${cursor === '' ? '' : `&after=${cursor}`}`)
+    const page = await api('GET', `/v1/history?limit=2${cursor === '' ? '' : `&after=${cursor}`}`)
     events.push(...(page.body.events as Record<string, unknown>[]))
     cursor = page.body.next
   }
@@ -139,12 +144,12 @@ t.test('listings and histories come in pages that lose nothing', async (t) => {
     previousHash: events[3]?.hash as string,
     vacant: true,
   })
-  const one = await ask('GET', '/v1/leases/a%2F1/history')
+  const one = await api('GET', '/v1/leases/a%2F1/history')
   t.same(
     (one.body.events as { seq: number }[]).map(({ seq }) => seq),
     [1, 5],
   )
-  const prefixed = await ask('GET', '/v1/history?prefix=b%2F')
+  const prefixed = await api('GET', '/v1/history?prefix=b%2F')
   t.same(
     (prefixed.body.events as { seq: number }[]).map(({ seq }) => seq),
     [4],
@@ -154,34 +159,34 @@ t.test('listings and histories come in pages that lose nothing', async (t) => {
 t.test('a history is read from its end, too, and from a time on', async (t) => {
   const served = await serve()
   t.teardown(() => served.close())
-  const ask = await asker(t, served)
+  const api = await createApiClient(t, served)
   for (const name of ['a', 'b', 'a/1', 'c', 'a/2']) {
     // Each at a time of its own.
     for (const beforeMs = Date.now(); Date.now() === beforeMs; ) await new Promise((resolve) => setTimeout(resolve, 1))
-    await ask('PUT', `/v1/leases/${encodeURIComponent(name)}`, { holder: 'h', ttlMs: 600_000 })
+    await api('PUT', `/v1/leases/${encodeURIComponent(name)}`, { holder: 'h', ttlMs: 600_000 })
   }
   const seqs = ({ body }: { body: Record<string, unknown> }) => (body.events as { seq: number }[]).map(({ seq }) => seq)
   const all: number[] = []
   for (let next = ''; next !== 'null'; ) {
-    const page = await ask('GET', `/v1/history?order=newest&limit=2${next && `&after=${next}`}`)
+    const page = await api('GET', `/v1/history?order=newest&limit=2${next && `&after=${next}`}`)
     all.push(...seqs(page))
     next = String(page.body.next)
   }
   t.same(all, [5, 4, 3, 2, 1])
-  t.same(seqs(await ask('GET', '/v1/history?order=newest&prefix=a&limit=2')), [5, 3])
-  t.same(seqs(await ask('GET', '/v1/leases/b/history?order=newest')), [2])
-  const at = (await ask('GET', '/v1/history')).body.events as { at: string }[]
-  t.same(seqs(await ask('GET', `/v1/history?since=${at[2]!.at}`)), [3, 4, 5])
-  t.same(seqs(await ask('GET', `/v1/history?since=${at[2]!.at}&prefix=a&limit=1&order=newest`)), [5])
-  t.same(seqs(await ask('GET', `/v1/history?since=${at[3]!.at}&order=newest`)), [5, 4])
-  t.same(seqs(await ask('GET', '/v1/history?since=2999-01-01T00:00:00Z')), [])
-  t.same(seqs(await ask('GET', `/v1/history?until=${at[2]!.at}`)), [1, 2])
-  t.same(seqs(await ask('GET', `/v1/history?since=${at[1]!.at}&until=${at[4]!.at}&order=newest`)), [4, 3, 2])
-  t.match(await ask('GET', `/v1/history?until=${at[2]!.at}&limit=2`), { body: { next: null } })
-  t.same(seqs(await ask('GET', `/v1/leases/a/history?until=${at[4]!.at}&limit=1&order=newest`)), [1])
-  t.same(seqs(await ask('GET', '/v1/history?until=2001-01-01T00:00:00Z&order=newest')), [])
+  t.same(seqs(await api('GET', '/v1/history?order=newest&prefix=a&limit=2')), [5, 3])
+  t.same(seqs(await api('GET', '/v1/leases/b/history?order=newest')), [2])
+  const at = (await api('GET', '/v1/history')).body.events as { at: string }[]
+  t.same(seqs(await api('GET', `/v1/history?since=${at[2]!.at}`)), [3, 4, 5])
+  t.same(seqs(await api('GET', `/v1/history?since=${at[2]!.at}&prefix=a&limit=1&order=newest`)), [5])
+  t.same(seqs(await api('GET', `/v1/history?since=${at[3]!.at}&order=newest`)), [5, 4])
+  t.same(seqs(await api('GET', '/v1/history?since=2999-01-01T00:00:00Z')), [])
+  t.same(seqs(await api('GET', `/v1/history?until=${at[2]!.at}`)), [1, 2])
+  t.same(seqs(await api('GET', `/v1/history?since=${at[1]!.at}&until=${at[4]!.at}&order=newest`)), [4, 3, 2])
+  t.match(await api('GET', `/v1/history?until=${at[2]!.at}&limit=2`), { body: { next: null } })
+  t.same(seqs(await api('GET', `/v1/leases/a/history?until=${at[4]!.at}&limit=1&order=newest`)), [1])
+  t.same(seqs(await api('GET', '/v1/history?until=2001-01-01T00:00:00Z&order=newest')), [])
   for (const wrong of ['since=yesterday', 'until=3', 'since=2026-01-02T03:04', 'since=', 'order=up'])
-    t.equal((await ask('GET', `/v1/history?${wrong}`)).status, 400, wrong)
+    t.equal((await api('GET', `/v1/history?${wrong}`)).status, 400, wrong)
 })
 
 t.test('a cursor that cannot be followed says so', async (t) => {
@@ -189,24 +194,24 @@ t.test('a cursor that cannot be followed says so', async (t) => {
   replica.first = 10
   const served = await serve({ replica })
   t.teardown(() => served.close())
-  const ask = await asker(t, served)
+  const api = await createApiClient(t, served)
   for (const [cursor, status, code] of [
     ['c1.3', 410, 'CURSOR_COMPACTED'],
     ['c2.12', 410, 'CURSOR_COMPACTED'],
     ['c1.1000000', 410, 'CURSOR_COMPACTED'],
     ['nonsense', 400, 'INVALID_ARGUMENT'],
   ] as const) {
-    const answer = await ask('GET', `/v1/history?after=${cursor}`)
-    t.equal(answer.status, status, cursor)
-    t.match(answer.body, { code }, cursor)
+    const response = await api('GET', `/v1/history?after=${cursor}`)
+    t.equal(response.status, status, cursor)
+    t.match(response.body, { code }, cursor)
   }
 })
 
 t.test('the cluster, as this member knows it', async (t) => {
   const served = await serve()
   t.teardown(() => served.close())
-  const ask = await asker(t, served)
-  const { status, body } = await ask('GET', '/v1/cluster')
+  const api = await createApiClient(t, served)
+  const { status, body } = await api('GET', '/v1/cluster')
   t.equal(status, 200)
   t.match(body, {
     clusterId: 'c0ffee',
@@ -221,10 +226,10 @@ t.test('the cluster, as this member knows it', async (t) => {
 t.test('the document judges: what it does not describe is found', async (t) => {
   const served = await serve({ replica: new FakeReplica() })
   t.teardown(() => served.close())
-  const judge = judgeBy(await documentOf(served))
+  const check = createChecker(await fetchDocument(served))
   const granted = { name: 'a', holder: 'h', token: 7, ttlMs: 1, remainingMs: 1, replayed: false }
-  t.equal(judge('PUT', '/v1/leases/a', 200, 'application/json', granted), null)
-  t.match(judge('PUT', '/v1/leases/a', 200, 'application/json', { ...granted, token: '7' }), /not as described/)
-  t.match(judge('PUT', '/v1/leases/a', 204, 'application/json', granted), /not described/)
-  t.match(judge('PUT', '/v1/leases', 200, 'application/json', granted), /not described/)
+  t.equal(check('PUT', '/v1/leases/a', 200, 'application/json', granted), null)
+  t.match(check('PUT', '/v1/leases/a', 200, 'application/json', { ...granted, token: '7' }), /not as described/)
+  t.match(check('PUT', '/v1/leases/a', 204, 'application/json', granted), /not described/)
+  t.match(check('PUT', '/v1/leases', 200, 'application/json', granted), /not described/)
 })

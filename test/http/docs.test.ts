@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs'
 import t from 'tap'
 import { serve } from '../support/member.js'
 import { FakeReplica } from './support/fake-replica.js'
-import { documentOf } from './support/request.js'
+import { fetchDocument } from './support/request.js'
 
 t.test('docs/http.md lists every route, and no other', async (t) => {
   const served = await serve({ replica: new FakeReplica() })
@@ -12,7 +12,7 @@ t.test('docs/http.md lists every route, and no other', async (t) => {
   const listed = [...page.matchAll(/^\| `(GET|PUT|POST|DELETE) (\/v1\/[^`?]+)/gm)].map(
     ([, method, path]) => `${method} ${path}`,
   )
-  const described = Object.entries((await documentOf(served)).paths).flatMap(([path, operations]) =>
+  const described = Object.entries((await fetchDocument(served)).paths).flatMap(([path, operations]) =>
     Object.keys(operations).map((method) => `${method.toUpperCase()} ${path}`),
   )
   const known = described.filter((route) => route.includes(' /v1/') && !/^(HEAD|OPTIONS) /.test(route))

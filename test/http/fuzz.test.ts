@@ -11,7 +11,7 @@ import { exchange, request } from '../support/raw-http.js'
 import { Remembered, realClock, realRandom } from '../support/real.js'
 
 const RUNS = { numRuns: 400 }
-const DEFECT = /defect|failed/
+const ERROR_EVENT = /defect|failed/
 
 /** Mostly fields that exist, with values of any kind: what a careless or hostile client would send. */
 const bodies = fc.oneof(
@@ -49,10 +49,10 @@ t.test('whatever is sent over HTTP, it is answered, and never with a defect', as
     }),
     RUNS,
   )
-  t.notOk(served.telemetry.logs.some(({ event }) => DEFECT.test(event)))
+  t.notOk(served.telemetry.logs.some(({ event }) => ERROR_EVENT.test(event)))
 })
 
-async function sessions() {
+async function startSessions() {
   const telemetry = new Remembered()
   const replica = await memoryReplica({ telemetry })
   const quotas = createQuotas({ replica, clock: realClock, random: realRandom, telemetry })
@@ -88,7 +88,7 @@ const requests = fc.array(
 )
 
 t.test('every request of every frame is answered once, whatever is in it', async (t) => {
-  const { all, intake, telemetry, close } = await sessions()
+  const { all, intake, telemetry, close } = await startSessions()
   t.teardown(close)
   const peer = new Peer(all)
   let id = 0
@@ -116,11 +116,11 @@ t.test('every request of every frame is answered once, whatever is in it', async
     RUNS,
   )
   t.same([intake.inFlight, intake.inFlightBytes, intake.waiting], [0, 0, 0])
-  t.notOk(telemetry.logs.some(({ event }) => DEFECT.test(event)))
+  t.notOk(telemetry.logs.some(({ event }) => ERROR_EVENT.test(event)))
 })
 
 t.test('bytes that are no frames end their own session and no other', async (t) => {
-  const { all, intake, telemetry, close } = await sessions()
+  const { all, intake, telemetry, close } = await startSessions()
   t.teardown(close)
   const bystander = new Peer(all, hello({ sessionId: 'b'.repeat(32) }))
   const valid = new RequestFrameWriter()
@@ -133,11 +133,11 @@ t.test('bytes that are no frames end their own session and no other', async (t) 
     return bytes
   })
   fc.assert(
-    fc.property(fc.oneof(fc.uint8Array({ maxLength: 64 }), damaged), fc.boolean(), (bytes, greeted) => {
-      const peer = new Peer(all, greeted ? hello() : null)
+    fc.property(fc.oneof(fc.uint8Array({ maxLength: 64 }), damaged), fc.boolean(), (bytes, afterHandshake) => {
+      const peer = new Peer(all, afterHandshake ? hello() : null)
       peer.handle.message(bytes)
       if (peer.closedWith !== null && peer.refused === null) throw new Error('closed without a word')
-      if (peer.closedWith === null && !greeted) throw new Error('let in without a greeting')
+      if (peer.closedWith === null && !afterHandshake) throw new Error('let in without a greeting')
       peer.close(1000)
     }),
     RUNS,
@@ -146,5 +146,5 @@ t.test('bytes that are no frames end their own session and no other', async (t) 
   t.equal(all.count, 1)
   await new Promise((resolve) => setImmediate(resolve))
   t.same([intake.inFlight, intake.inFlightBytes], [0, 0])
-  t.notOk(telemetry.logs.some(({ event }) => DEFECT.test(event)))
+  t.notOk(telemetry.logs.some(({ event }) => ERROR_EVENT.test(event)))
 })

@@ -27,8 +27,8 @@ class UnreadyReplica extends FakeReplica {
 
 async function start(t: Test) {
   const replica = new UnreadyReplica()
-  const parts = { clock: new VirtualClock(), random: realRandom, telemetry: new Remembered() }
-  const app = await createHttp({ ...parts, replica, info: { version: '0' } })
+  const deps = { clock: new VirtualClock(), random: realRandom, telemetry: new Remembered() }
+  const app = await createHttp({ ...deps, replica, info: { version: '0' } })
   t.teardown(() => app.close())
   return { app, replica }
 }

@@ -33,8 +33,8 @@ const pool = (name: string, over: Partial<PoolView> = {}): PoolView => ({
 t.test('/metrics', async (t) => {
   const telemetry = new ServerTelemetry(pino({ enabled: false }))
   const replica = new ClusterReplica()
-  const parts = { clock: new VirtualClock(), random: realRandom, telemetry, metrics: telemetry }
-  const app = await createHttp({ ...parts, replica, info: { version: '0' } })
+  const deps = { clock: new VirtualClock(), random: realRandom, telemetry, metrics: telemetry }
+  const app = await createHttp({ ...deps, replica, info: { version: '0' } })
   t.teardown(() => app.close())
   const scrape = async (): Promise<Map<string, number>> => {
     const lines = (await app.inject('/metrics')).body.split('\n').filter((line) => /^\w/.test(line))
@@ -82,15 +82,15 @@ t.test('/metrics', async (t) => {
   t.test('a pool has series while it exists', async (t) => {
     let pools = [pool('ingest', { down: 3, frozen: true })]
     Object.assign(replica.state, { listPools: () => ({ pools, next: null }) })
-    const ofPools = async () => [...(await scrape())].filter(([series]) => series.includes('{pool='))
-    t.same(await ofPools(), [
+    const poolSeries = async () => [...(await scrape())].filter(([series]) => series.includes('{pool='))
+    t.same(await poolSeries(), [
       ['leasehold_pool_workers{pool="ingest",state="up"}', 4],
       ['leasehold_pool_workers{pool="ingest",state="down"}', 3],
       ['leasehold_pool_workers{pool="ingest",state="waiting"}', 0],
       ['leasehold_pool_frozen{pool="ingest"}', 1],
     ])
     pools = []
-    t.same(await ofPools(), [])
+    t.same(await poolSeries(), [])
   })
 })
 

@@ -16,7 +16,7 @@ import { FakeReplica } from './support/fake-replica.js'
 const acquire = (seq: number, name: string, waitMs = 0) => [seq, 1, 0, name, 'h', 10_000, waitMs, 0, 0, null]
 const OVERLOADED = ERRORS.OVERLOADED.wire
 
-async function member(t: Test, limits: Partial<IntakeLimits> = {}) {
+async function start(t: Test, limits: Partial<IntakeLimits> = {}) {
   const replica = new FakeReplica()
   const telemetry = new Remembered()
   const shared = { replica, clock: realClock, random: realRandom, telemetry }
@@ -30,13 +30,13 @@ async function member(t: Test, limits: Partial<IntakeLimits> = {}) {
   const url = await app.listen({ host: '127.0.0.1', port: 0 })
   t.teardown(() => app.close())
   const { requests, refusals } = telemetry
-  let came = 0
+  let receivedBefore = 0
   /** With nothing in flight, these have ended since the last look, and no others have come. */
   const ended = async (outcomes: string[], causes: string[] = []) => {
     await until(() => requests.length >= outcomes.length && intake.inFlight + intake.waiting === 0)
-    const told = requests.splice(0).map(([op, outcome, reason]) => [op, outcome, reason].filter(Boolean).join(' '))
-    t.same(told.sort(), outcomes.sort())
-    t.equal(telemetry.came - came, outcomes.length, 'as many have come')
+    const finished = requests.splice(0).map(([op, outcome, reason]) => [op, outcome, reason].filter(Boolean).join(' '))
+    t.same(finished.sort(), outcomes.sort())
+    t.equal(telemetry.came - receivedBefore, outcomes.length, 'as many have come')
     t.same(
       refusals
         .splice(0)
@@ -44,7 +44,7 @@ async function member(t: Test, limits: Partial<IntakeLimits> = {}) {
         .sort(),
       causes.sort(),
     )
-    came = telemetry.came
+    receivedBefore = telemetry.came
   }
   const put = (body: object, init: RequestInit = {}) =>
     fetch(`${url}/v1/leases/a`, {
@@ -58,25 +58,25 @@ async function member(t: Test, limits: Partial<IntakeLimits> = {}) {
     )
   const session = (n = 1) => RawSession.connect(url, 'billing', `${n}`.repeat(32))
   const submitted = (count: number) => until(() => replica.submitted.length === count)
-  const arrived = (count: number) => until(() => telemetry.came - came === count)
+  const arrived = (count: number) => until(() => telemetry.came - receivedBefore === count)
   return { replica, telemetry, intake, url, port: Number(new URL(url).port), ended, arrived, put, session, submitted }
 }
 
 t.test('what is served or refused by the state', async (t) => {
-  const { replica, session, put, url, ended } = await member(t)
-  const one = await session()
-  await Promise.all([one.send(OP.acquire, acquire(1, 'a')).last, one.send(OP.time, []).last])
+  const { replica, session, put, url, ended } = await start(t)
+  const client = await session()
+  await Promise.all([client.send(OP.acquire, acquire(1, 'a')).last, client.send(OP.time, []).last])
   t.equal(await put({}), 200)
   t.equal((await fetch(`${url}/v1/leases/nobody`)).status, 404)
   replica.respond = () => ({ code: ERRORS.LEASE_HELD.wire, fields: ['x', 1, null, false] })
-  await one.send(OP.acquire, acquire(2, 'a')).last
+  await client.send(OP.acquire, acquire(2, 'a')).last
   await ended(['acquire ok', 'time ok', 'acquire ok', 'get refused LEASE_NOT_FOUND', 'acquire refused LEASE_HELD'])
 })
 
 t.test('what nobody can understand, and what is no unit of work', async (t) => {
-  const { session, put, url, ended } = await member(t)
-  const one = await session()
-  await Promise.all([one.send(OP.renew, ['a', 0]).last, one.send(99 as typeof OP.get, []).last])
+  const { session, put, url, ended } = await start(t)
+  const client = await session()
+  await Promise.all([client.send(OP.renew, ['a', 0]).last, client.send(99 as typeof OP.get, []).last])
   t.equal(await put({ ttlMs: 1 }), 'INVALID_ARGUMENT')
   t.equal((await fetch(`${url}/nowhere`)).status, 404)
   t.equal((await fetch(`${url}/healthz`)).status, 200)
@@ -89,13 +89,13 @@ t.test('what nobody can understand, and what is no unit of work', async (t) => {
 })
 
 t.test('what is refused by its header: too late, too much, too much of one client', async (t) => {
-  const { replica, intake, session, put, ended } = await member(t, { inFlightPerLaneMax: 2 })
+  const { replica, intake, session, put, ended } = await start(t, { inFlightPerLaneMax: 2 })
   replica.respond = () => null
-  const one = await session()
-  await one.send(OP.renew, ['a', 7], 1, 0).last
+  const client = await session()
+  await client.send(OP.renew, ['a', 7], 1, 0).last
   await ended(['renew failed OVERLOADED'], ['renew deadline'])
 
-  const sent = [1, 2, 3].map((seq) => one.send(OP.renew, ['a', seq]).last)
+  const sent = [1, 2, 3].map((seq) => client.send(OP.renew, ['a', seq]).last)
   t.match(await sent[2], { code: OVERLOADED })
   for (const at of [0, 1]) replica.answer(OK, [7, 10_000, 10_000, false, 'h'], at)
   await Promise.all(sent)
@@ -103,7 +103,7 @@ t.test('what is refused by its header: too late, too much, too much of one clien
 
   for (const cause of ['busy', 'share', 'late'] as const) {
     intake.gate.judge = () => cause
-    t.match(await one.send(OP.acquire, acquire(1, 'a')).last, { code: OVERLOADED })
+    t.match(await client.send(OP.acquire, acquire(1, 'a')).last, { code: OVERLOADED })
     t.equal(await put({}), 'OVERLOADED')
     const counted = `acquire ${cause === 'late' ? 'deadline' : cause}`
     await ended(['acquire failed OVERLOADED', 'acquire failed OVERLOADED'], [counted, counted])
@@ -111,20 +111,20 @@ t.test('what is refused by its header: too late, too much, too much of one clien
 })
 
 t.test('what is let in and refused later: in the queue, after its deadline, for want of room on disks', async (t) => {
-  const { replica, session, put, ended, submitted } = await member(t)
-  const one = await session()
+  const { replica, session, put, ended, submitted } = await start(t)
+  const client = await session()
   for (const [detail, cause] of [
     ['full', 'busy'],
     [DISK_LOW, 'disk'],
   ]) {
     replica.respond = () => ({ code: OVERLOADED, fields: [detail, 5] })
-    await one.send(OP.renew, ['a', 7]).last
+    await client.send(OP.renew, ['a', 7]).last
     t.equal(await put({}), 'OVERLOADED')
     await ended(['renew failed OVERLOADED', 'acquire failed OVERLOADED'], [`renew ${cause}`, `acquire ${cause}`])
   }
   replica.respond = () => null
   replica.submitted.length = 0
-  const late = one.send(OP.renew, ['a', 7], 1, 1).last
+  const late = client.send(OP.renew, ['a', 7], 1, 1).last
   await submitted(1)
   await until(() => realClock.monotonicMs() > replica.submitted[0]!.deadlineMs)
   replica.answer(OVERLOADED, ['late', 5])
@@ -133,14 +133,14 @@ t.test('what is let in and refused later: in the queue, after its deadline, for 
 })
 
 t.test('what nobody waits for any more, since its connection is gone', async (t) => {
-  const { replica, telemetry, session, put, port, ended, arrived, submitted } = await member(t)
+  const { replica, telemetry, session, put, port, ended, arrived, submitted } = await start(t)
   replica.respond = () => null
-  const one = await session()
-  one.send(OP.renew, ['a', 7])
-  one.send(OP.acquire, acquire(1, 'a', 60_000))
+  const client = await session()
+  client.send(OP.renew, ['a', 7])
+  client.send(OP.acquire, acquire(1, 'a', 60_000))
   await submitted(2)
   replica.answer(QUEUED, [waiterId(1)])
-  one.terminate()
+  client.terminate()
   await ended(['renew gone', 'acquire gone'])
 
   const leaving = new AbortController()
@@ -151,8 +151,8 @@ t.test('what nobody waits for any more, since its connection is gone', async (t)
   await ended(['acquire gone'])
 
   // Reads that wait for the barrier, one behind the other on a connection; and a body that never comes.
-  const passes: (() => void)[] = []
-  replica.barrier = () => new Promise((resolve) => passes.push(resolve))
+  const barriers: (() => void)[] = []
+  replica.barrier = () => new Promise((resolve) => barriers.push(resolve))
   const read = 'GET /v1/leases/a HTTP/1.1\r\nHost: localhost\r\n\r\n'
   const half =
     'PUT /v1/leases/a HTTP/1.1\r\nHost: localhost\r\nContent-Type: application/json\r\nContent-Length: 99\r\n\r\n{'
@@ -168,18 +168,18 @@ t.test('what nobody waits for any more, since its connection is gone', async (t)
     socket.destroy()
     await until(() => telemetry.requests.length === outcomes.length)
     // What was told of is not told again.
-    for (const pass of passes.splice(0)) pass()
+    for (const release of barriers.splice(0)) release()
     await ended([...outcomes])
   }
 })
 
 t.test('acquires that stand in a queue, however they leave it', async (t) => {
-  const { replica, session, ended, submitted } = await member(t)
+  const { replica, session, ended, submitted } = await start(t)
   replica.respond = () => null
-  const one = await session()
+  const client = await session()
   const wait = async (seq: number, attempt = 1) => {
     const count = replica.submitted.length
-    const request = one.send(OP.acquire, acquire(seq, 'a', 60_000), attempt)
+    const request = client.send(OP.acquire, acquire(seq, 'a', 60_000), attempt)
     await submitted(count + 1)
     replica.answer(QUEUED, [waiterId(seq)])
     await request.first
@@ -192,7 +192,7 @@ t.test('acquires that stand in a queue, however they leave it', async (t) => {
 
   await wait(2)
   await wait(2, 2)
-  const cancel = one.send(OP.cancelWait, [2]).last
+  const cancel = client.send(OP.cancelWait, [2]).last
   await submitted(4)
   replica.answer(OK, [])
   await cancel
@@ -200,22 +200,22 @@ t.test('acquires that stand in a queue, however they leave it', async (t) => {
 })
 
 t.test('watches, also those that end before they have begun', async (t) => {
-  const { replica, session, ended } = await member(t)
-  const one = await session()
-  await one.send(OP.watch, ['', null]).last
+  const { replica, session, ended } = await start(t)
+  const client = await session()
+  await client.send(OP.watch, ['', null]).last
   await ended(['watch ok'])
   replica.barrier = () => new Promise(() => {})
-  one.send(OP.watch, ['', encodeCursor(replica.status.clusterId, 9)])
+  client.send(OP.watch, ['', encodeCursor(replica.status.clusterId, 9)])
   await until(() => replica.barriers > 0)
-  one.terminate()
+  client.terminate()
   await ended(['watch gone'])
 })
 
 t.test('what comes while the member shuts down', async (t) => {
-  const { intake, session, put, url, ended } = await member(t)
-  const one = await session()
+  const { intake, session, put, url, ended } = await start(t)
+  const client = await session()
   intake.drain()
-  t.match(await one.send(OP.renew, ['a', 7]).last, { code: ERRORS.SHUTTING_DOWN.wire })
+  t.match(await client.send(OP.renew, ['a', 7]).last, { code: ERRORS.SHUTTING_DOWN.wire })
   t.equal(await put({}), 'SHUTTING_DOWN')
   t.equal((await fetch(`${url}/v1/leases/a`)).status, 503)
   await ended(

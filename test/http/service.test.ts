@@ -45,7 +45,7 @@ t.test('liveness asks nobody, readiness says the truth', async (t) => {
 })
 
 t.test('a member that does not serve says who has to be reached, and who turned it away', async (t) => {
-  class Alone extends FakeReplica {
+  class IsolatedReplica extends FakeReplica {
     refusal: string | null = null
     override get status(): MemberStatus {
       const peers = ['m1@d1', 'm2@d2'].map((peer, at) => ({
@@ -58,7 +58,7 @@ t.test('a member that does not serve says who has to be reached, and who turned 
       return { ...super.status, leader: null, peers, refusal: this.refusal }
     }
   }
-  const replica = new Alone()
+  const replica = new IsolatedReplica()
   const served = await serve({ replica })
   t.teardown(() => served.close())
   const detail = async () => ((await (await fetch(`${served.url}/readyz`)).json()) as { detail: string }).detail
@@ -68,7 +68,7 @@ t.test('a member that does not serve says who has to be reached, and who turned 
   t.match(await detail(), `no leader is known; another member rejects this one (here is m2@d9, not m2@d2); ${reach}`)
 })
 
-async function counted(t: Test) {
+async function startWithTelemetry(t: Test) {
   const lines: string[] = []
   const telemetry = new ServerTelemetry(pino({ base: null }, { write: (line: string) => lines.push(line) }))
   const replica = new FakeReplica()
@@ -87,7 +87,7 @@ async function counted(t: Test) {
 }
 
 t.test('metrics count by operation, outcome and reason, under their settled names', async (t) => {
-  const { app, replica, telemetry } = await counted(t)
+  const { app, replica, telemetry } = await startWithTelemetry(t)
   const put = (payload: object) => app.inject({ method: 'PUT', url: '/v1/leases/a', payload })
   await put({ holder: 'h' })
   await put({ holder: 'h' })
@@ -123,7 +123,7 @@ t.test('metrics count by operation, outcome and reason, under their settled name
 })
 
 t.test('one event tells of a unit of work, with what a person needs to find it', async (t) => {
-  const { app, events } = await counted(t)
+  const { app, events } = await startWithTelemetry(t)
   const traceparent = '00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01'
   const answer = await app.inject({
     method: 'PUT',
@@ -151,7 +151,7 @@ t.test('one event tells of a unit of work, with what a person needs to find it',
 })
 
 t.test('successes are sampled, errors told, floods cut and counted', async (t) => {
-  const { app, events, clock } = await counted(t)
+  const { app, events, clock } = await startWithTelemetry(t)
   const put = (payload: object) => app.inject({ method: 'PUT', url: '/v1/leases/a', payload })
   for (let i = 0; i < 250; i++) await put({ holder: 'h' })
   t.same(
@@ -170,7 +170,7 @@ t.test('successes are sampled, errors told, floods cut and counted', async (t) =
 })
 
 t.test('a defect is a 500 that tells nothing of the inside', async (t) => {
-  const { app, replica, events } = await counted(t)
+  const { app, replica, events } = await startWithTelemetry(t)
   replica.state.lease = () => {
     throw new TypeError('the inside')
   }

@@ -11,48 +11,53 @@ import t, { type Test } from 'tap'
 import { Authority } from '#server/tls/certificate-authority.js'
 import { realClock } from '../support/real.js'
 import { until } from '../support/until.js'
-import { TlsWorld } from './support/tls-fixture.js'
+import { TlsFixture } from './support/tls-fixture.js'
 
-function clientOf(t: Test, world: TlsWorld, tls: TlsOptions = {}, url = world.url) {
-  const client = createClient({ endpoints: [url], name: 'c', timeout: '5s', tls: { ca: world.authority.cert, ...tls } })
+function connectClient(t: Test, fixture: TlsFixture, tls: TlsOptions = {}, url = fixture.url) {
+  const client = createClient({
+    endpoints: [url],
+    name: 'c',
+    timeout: '5s',
+    tls: { ca: fixture.authority.cert, ...tls },
+  })
   t.teardown(() => client.close())
   return client
 }
 
 t.test('leases, quotas and HTTP are over TLS what they are without', async (t) => {
-  const world = await TlsWorld.open(t)
-  const client = clientOf(t, world, {}, world.url.replace('https', 'wss'))
+  const fixture = await TlsFixture.open(t)
+  const client = connectClient(t, fixture, {}, fixture.url.replace('https', 'wss'))
   const lease = await client.acquire('billing', { ttl: '5s' })
   await lease.renew()
-  t.match(await world.ask('/v1/leases/billing'), { status: 200, text: /"token":1/ })
+  t.match(await fixture.get('/v1/leases/billing'), { status: 200, text: /"token":1/ })
   const offer = { connection: 'upgrade, http2-settings', upgrade: 'h2c', 'http2-settings': 'AAMAAABk' }
-  t.match(await world.ask('/v1/leases/billing', { headers: offer }), { status: 200, text: /"token":1/ })
+  t.match(await fixture.get('/v1/leases/billing', { headers: offer }), { status: 200, text: /"token":1/ })
   await lease.release()
-  t.match(await world.ask('/readyz'), { status: 200 })
+  t.match(await fixture.get('/readyz'), { status: 200 })
 })
 
 t.test('whoever speaks no TLS is told, and disturbs nobody', async (t) => {
-  const world = await TlsWorld.open(t)
-  const plain = await fetch(world.url.replace('https', 'http'))
+  const fixture = await TlsFixture.open(t)
+  const plain = await fetch(fixture.url.replace('https', 'http'))
   t.match([plain.status, await plain.json()], [400, { code: 'INVALID_ARGUMENT', detail: /say https/ }])
-  const garbage = connectPlain(world.served.port, '127.0.0.1').resume()
+  const garbage = connectPlain(fixture.served.port, '127.0.0.1').resume()
   garbage.on('error', () => {})
   garbage.write('\x16\x03\x01\x02\x00garbage'.repeat(100))
   await once(garbage, 'close')
-  const error = await clientOf(t, world, {}, world.url.replace('https', 'http'))
+  const error = await connectClient(t, fixture, {}, fixture.url.replace('https', 'http'))
     .get('a', { timeout: 500 })
     .catch((e) => e)
   t.match(error.message, /say https/)
-  t.match(await world.ask('/healthz'), { status: 200 })
+  t.match(await fixture.get('/healthz'), { status: 200 })
 })
 
 t.test('a client does not speak to a server that it cannot trust, and says why', async (t) => {
-  const world = await TlsWorld.open(t)
-  const other = clientOf(t, world, { ca: new Authority('other').cert })
+  const fixture = await TlsFixture.open(t)
+  const other = connectClient(t, fixture, { ca: new Authority('other').cert })
   t.match(await other.get('a', { timeout: 500 }).catch((e) => e), { message: /authority.*tls.ca/ })
-  world.write(world.authority.issue('elsewhere', { names: ['elsewhere'] }))
-  const elsewhere = clientOf(t, world, {}, world.url.replace('127.0.0.1', 'localhost'))
-  await world.credentials.look()
+  fixture.write(fixture.authority.issue('elsewhere', { names: ['elsewhere'] }))
+  const elsewhere = connectClient(t, fixture, {}, fixture.url.replace('127.0.0.1', 'localhost'))
+  await fixture.credentials.look()
   t.match(await elsewhere.get('a', { timeout: 500 }).catch((e) => e), {
     message: /localhost. is not in the cert's altnames/,
   })
@@ -60,31 +65,31 @@ t.test('a client does not speak to a server that it cannot trust, and says why',
 
 t.test('where certificates are asked for, nobody does anything without a good one', async (t) => {
   const clients = new Authority('clients')
-  const world = await TlsWorld.open(t, [clients])
+  const fixture = await TlsFixture.open(t, [clients])
   const day = 86_400_000
-  const shown = {
+  const presented = {
     'no certificate was shown': {},
     'of an authority that is not known': new Authority('strangers').issue('c'),
     'has expired': clients.issue('c', { fromMs: Date.now() - 3 * day, toMs: Date.now() - 2 * day }),
     'is not valid yet': clients.issue('c', { fromMs: Date.now() + day, toMs: Date.now() + 2 * day }),
     'extended key usage': clients.issue('c', { uses: ['server'] }),
   }
-  for (const [why, made] of Object.entries(shown)) {
-    t.match(await world.ask('/healthz', made), { status: 200 }, `${why}: probes have none`)
-    t.match(await world.ask('/readyz', made), { status: 200 })
+  for (const [why, certificate] of Object.entries(presented)) {
+    t.match(await fixture.get('/healthz', certificate), { status: 200 }, `${why}: probes have none`)
+    t.match(await fixture.get('/readyz', certificate), { status: 200 })
     for (const path of ['/v1/leases/a', '/v1/leases', '/metrics', '/openapi.json', '/v1/cluster', '/nowhere']) {
       t.match(
-        await world.ask(path, made),
+        await fixture.get(path, certificate),
         { status: 401, text: new RegExp(`${why}.*UNAUTHENTICATED`) },
         `${why}: ${path}`,
       )
     }
   }
   const good = clients.issue('c')
-  t.match(await world.ask('/v1/leases', good), { status: 200 })
-  await clientOf(t, world, good).acquire('a')
+  t.match(await fixture.get('/v1/leases', good), { status: 200 })
+  await connectClient(t, fixture, good).acquire('a')
   t.match(
-    await clientOf(t, world)
+    await connectClient(t, fixture)
       .acquire('b')
       .catch((e) => e),
     {
@@ -96,8 +101,8 @@ t.test('where certificates are asked for, nobody does anything without a good on
 })
 
 /** What comes back for a request on a connection of its own, and the session that another one may go on with. */
-async function speak(world: TlsWorld, options: ConnectionOptions) {
-  const socket = connect({ port: world.served.port, host: '127.0.0.1', ca: world.authority.cert, ...options })
+async function requestOnce(fixture: TlsFixture, options: ConnectionOptions) {
+  const socket = connect({ port: fixture.served.port, host: '127.0.0.1', ca: fixture.authority.cert, ...options })
   let session: Buffer | undefined
   socket.on('session', (given) => {
     session = given
@@ -115,25 +120,25 @@ async function speak(world: TlsWorld, options: ConnectionOptions) {
 
 t.test('TLS sessions are not resumed, so the certificate presented now is the one that counts', async (t) => {
   const clients = new Authority('clients')
-  const world = await TlsWorld.open(t, [clients])
-  const strange = new Authority('strangers').issue('c')
-  for (const [made, status] of [
+  const fixture = await TlsFixture.open(t, [clients])
+  const untrusted = new Authority('strangers').issue('c')
+  for (const [certificate, status] of [
     [{}, 401],
-    [strange, 401],
+    [untrusted, 401],
     [clients.issue('c'), 200],
   ] as const) {
-    const { session, ...first } = await speak(world, made)
+    const { session, ...first } = await requestOnce(fixture, certificate)
     t.match(first, { status, reused: false })
-    t.match(await speak(world, { ...made, session }), { status, reused: false })
-    t.match(await speak(world, { ...clients.issue('renewed'), session }), { status: 200, reused: false })
+    t.match(await requestOnce(fixture, { ...certificate, session }), { status, reused: false })
+    t.match(await requestOnce(fixture, { ...clients.issue('renewed'), session }), { status: 200, reused: false })
   }
 })
 
 /** A way on which the client's first words arrive at once, and all others when they are let go: so a handshake takes as long as a test wants. */
-async function slowly(t: Test, port: number): Promise<{ port: number; release(): void }> {
+async function startStallingProxy(t: Test, port: number): Promise<{ port: number; release(): void }> {
   const held: Buffer[] = []
   let release = () => {}
-  const way = createServer((near) => {
+  const proxy = createServer((near) => {
     const far = connectPlain(port, '127.0.0.1')
     for (const socket of [near, far]) socket.on('error', () => {})
     far.pipe(near)
@@ -146,71 +151,75 @@ async function slowly(t: Test, port: number): Promise<{ port: number; release():
       }
     })
   })
-  way.listen(0, '127.0.0.1')
-  await once(way, 'listening')
-  t.teardown(() => way.close())
-  return { port: (way.address() as AddressInfo).port, release: () => release() }
+  proxy.listen(0, '127.0.0.1')
+  await once(proxy, 'listening')
+  t.teardown(() => proxy.close())
+  return { port: (proxy.address() as AddressInfo).port, release: () => release() }
 }
 
-async function standing(world: TlsWorld, options: ConnectionOptions): Promise<TLSSocket> {
-  const socket = connect({ port: world.served.port, host: '127.0.0.1', ca: world.authority.cert, ...options })
+async function openConnection(fixture: TlsFixture, options: ConnectionOptions): Promise<TLSSocket> {
+  const socket = connect({ port: fixture.served.port, host: '127.0.0.1', ca: fixture.authority.cert, ...options })
   await once(socket, 'secureConnect')
   socket.resume().on('error', () => {})
   return socket
 }
 
 t.test('a new certificate is shown without a restart, and a broken one never', async (t) => {
-  const world = await TlsWorld.open(t)
+  const fixture = await TlsFixture.open(t)
   const serial = async () => {
-    const socket = await standing(world, {})
+    const socket = await openConnection(fixture, {})
     const { serialNumber } = socket.getPeerCertificate()
     socket.destroy()
     return serialNumber
   }
   const before = await serial()
-  const held = await clientOf(t, world).acquire('a')
-  const next = world.authority.issue('member')
-  world.write({ ...next, cert: next.cert.slice(0, 300) })
-  await world.credentials.look()
+  const held = await connectClient(t, fixture).acquire('a')
+  const next = fixture.authority.issue('member')
+  fixture.write({ ...next, cert: next.cert.slice(0, 300) })
+  await fixture.credentials.look()
   t.equal(await serial(), before)
-  t.same(world.said, [], 'it may be complete a moment later')
-  await world.credentials.look()
-  await world.credentials.look()
-  t.match(world.said, [['certificate files refused', { reason: /own.crt: is cut off/, goesOn: true }]])
-  t.equal(world.said.length, 1, 'said once')
-  world.write(world.authority.issue('member', { fromMs: 0, toMs: 1_000 }))
-  await world.credentials.look()
+  t.same(fixture.logs, [], 'it may be complete a moment later')
+  await fixture.credentials.look()
+  await fixture.credentials.look()
+  t.match(fixture.logs, [['certificate files refused', { reason: /own.crt: is cut off/, goesOn: true }]])
+  t.equal(fixture.logs.length, 1, 'said once')
+  fixture.write(fixture.authority.issue('member', { fromMs: 0, toMs: 1_000 }))
+  await fixture.credentials.look()
   t.intercept(realClock, 'wallMs', { value: () => Date.now() + 5_000 })
-  await world.credentials.look()
-  t.match(world.said[1], ['certificate files refused', { reason: /expired at/ }], 'an expired one is logged too')
-  world.write(next)
-  await world.credentials.look()
+  await fixture.credentials.look()
+  t.match(fixture.logs[1], ['certificate files refused', { reason: /expired at/ }], 'an expired one is logged too')
+  fixture.write(next)
+  await fixture.credentials.look()
   t.not(await serial(), before)
   await t.resolves(held.renew(), 'whoever was connected goes on')
 })
 
 t.test('who rests on an authority that was taken away is cut off, and nobody else', async (t) => {
   const [old, kept] = [new Authority('old'), new Authority('kept')]
-  const world = await TlsWorld.open(t, [old, kept])
-  const shown = old.issue('c')
-  const [leaves, stays] = [await standing(world, shown), await standing(world, kept.issue('c'))]
-  const { session } = await speak(world, shown)
+  const fixture = await TlsFixture.open(t, [old, kept])
+  const presented = old.issue('c')
+  const [leaves, stays] = [await openConnection(fixture, presented), await openConnection(fixture, kept.issue('c'))]
+  const { session } = await requestOnce(fixture, presented)
   const fresh = new Authority('fresh')
-  world.trust([old, kept, fresh])
-  await world.credentials.look()
-  t.same([leaves.destroyed, (await speak(world, fresh.issue('c'))).status], [false, 200], 'one more hurts nobody')
-  const slow = await slowly(t, world.served.port)
-  const late = connect({ port: slow.port, host: '127.0.0.1', ca: world.authority.cert, ...shown }).resume()
+  fixture.trust([old, kept, fresh])
+  await fixture.credentials.look()
+  t.same(
+    [leaves.destroyed, (await requestOnce(fixture, fresh.issue('c'))).status],
+    [false, 200],
+    'one more hurts nobody',
+  )
+  const slow = await startStallingProxy(t, fixture.served.port)
+  const late = connect({ port: slow.port, host: '127.0.0.1', ca: fixture.authority.cert, ...presented }).resume()
   late.on('error', () => {})
   await once(late, 'secureConnect')
-  world.trust([kept, fresh])
-  await world.credentials.look()
+  fixture.trust([kept, fresh])
+  await fixture.credentials.look()
   await until(() => leaves.destroyed)
   slow.release()
   await until(() => late.destroyed)
   t.notOk(stays.destroyed)
-  t.equal((await speak(world, shown)).status, 401)
-  t.match(await speak(world, { ...shown, session: session! }), { status: 401, reused: false })
+  t.equal((await requestOnce(fixture, presented)).status, 401)
+  t.match(await requestOnce(fixture, { ...presented, session: session! }), { status: 401, reused: false })
   stays.destroy()
 })
 
@@ -218,22 +227,22 @@ t.test('removing a CA goes by signatures, whatever else a client sends and in wh
   const [old, kept] = [new Authority('old'), new Authority('kept')]
   const upper = new Authority('upper', {}, kept)
   const lower = new Authority('lower', {}, upper)
-  const world = await TlsWorld.open(t, [old, kept])
+  const fixture = await TlsFixture.open(t, [old, kept])
   const [stale, good] = [old.issue('c'), lower.issue('c')]
-  const leaves = await standing(world, { ...stale, cert: stale.cert + kept.cert })
-  const stays = await standing(world, { ...good, cert: good.cert + upper.cert + lower.cert })
-  await world.ask('/healthz')
-  world.trust([kept])
-  await world.credentials.look()
+  const leaves = await openConnection(fixture, { ...stale, cert: stale.cert + kept.cert })
+  const stays = await openConnection(fixture, { ...good, cert: good.cert + upper.cert + lower.cert })
+  await fixture.get('/healthz')
+  fixture.trust([kept])
+  await fixture.credentials.look()
   await until(() => leaves.destroyed)
-  await world.ask('/healthz')
+  await fixture.get('/healthz')
   t.notOk(stays.destroyed)
   stays.destroy()
 })
 
 t.test('a kept-alive connection is closed gracefully before its certificate can be refused', async (t) => {
   const clients = new Authority('clients')
-  const world = await TlsWorld.open(t, [clients])
+  const fixture = await TlsFixture.open(t, [clients])
   let nowMs = Date.now()
   t.intercept(realClock, 'wallMs', { value: () => nowMs })
   const cases: [what: string, shown: object, laterMs: number, responses: string[]][] = [
@@ -243,23 +252,23 @@ t.test('a kept-alive connection is closed gracefully before its certificate can 
     ['of an unknown CA', new Authority('other').issue('c'), 0, ['401 close', '401 close']],
     ['without a certificate', {}, 0, ['401 close', '401 close']],
   ]
-  for (const [what, shown, laterMs, responses] of cases) {
+  for (const [what, presented, laterMs, responses] of cases) {
     nowMs = Date.now()
-    const agent = new Agent({ keepAlive: true, maxSockets: 1, ca: world.authority.cert, ...shown })
-    const ask = async () => {
-      const [response] = await once(get(`${world.url}/v1/leases`, { agent }), 'response')
+    const agent = new Agent({ keepAlive: true, maxSockets: 1, ca: fixture.authority.cert, ...presented })
+    const send = async () => {
+      const [response] = await once(get(`${fixture.url}/v1/leases`, { agent }), 'response')
       await response.toArray()
       return `${response.statusCode} ${response.headers.connection}`
     }
-    const first = await ask()
+    const first = await send()
     nowMs += laterMs
-    t.same([first, await ask()], responses, what)
+    t.same([first, await send()], responses, what)
     agent.destroy()
   }
 })
 
 t.test('a connection that never begins its handshake is closed with all others', async (t) => {
-  const { served } = await TlsWorld.open(t)
+  const { served } = await TlsFixture.open(t)
   const silent = createConnection(served.port, '127.0.0.1').on('error', () => {})
   t.teardown(() => silent.destroy())
   const [taken] = await once(served.app.server, 'connection')

@@ -1,4 +1,4 @@
-import { traceOf, traceparentOf } from '@leasehold/server/http'
+import { createTraceparent, parseTraceparent } from '@leasehold/server/http'
 import t from 'tap'
 import { realRandom } from '../support/real.js'
 
@@ -6,10 +6,10 @@ const TRACE = '0af7651916cd43dd8448eb211c80319c'
 const PARENT = 'b7ad6b7169203331'
 
 /** What is told of a request with these headers. */
-function told(...headers: string[]): string | null {
+function loggedTraceparent(...headers: string[]): string | null {
   const joined = headers.length === 0 ? {} : { traceparent: headers.join(', ') }
-  const trace = traceOf({ headers: joined, rawHeaders: headers.flatMap((header) => ['TraceParent', header]) })
-  return trace === null ? null : traceparentOf(trace, realRandom)
+  const trace = parseTraceparent({ headers: joined, rawHeaders: headers.flatMap((header) => ['TraceParent', header]) })
+  return trace === null ? null : createTraceparent(trace, realRandom)
 }
 
 t.test('a valid header gives its trace to a span of its own', async (t) => {
@@ -21,12 +21,16 @@ t.test('a valid header gives its trace to a span of its own', async (t) => {
     [`cc-${TRACE}-${PARENT}-01-what-the-future-will-be-like`, '01'],
   ]
   for (const [header, flags] of valid) {
-    const [version, trace, span, sampled] = told(header)!.split('-')
+    const [version, trace, span, sampled] = loggedTraceparent(header)!.split('-')
     t.same([version, trace, sampled], ['00', TRACE, flags], header)
     t.match(span, /^[0-9a-f]{16}$/)
     t.not(span, PARENT)
   }
-  t.not(told(`00-${TRACE}-${PARENT}-01`), told(`00-${TRACE}-${PARENT}-01`), 'two requests are two spans')
+  t.not(
+    loggedTraceparent(`00-${TRACE}-${PARENT}-01`),
+    loggedTraceparent(`00-${TRACE}-${PARENT}-01`),
+    'two requests are two spans',
+  )
 })
 
 t.test('anything else is as if it had not come: a new trace begins', async (t) => {
@@ -44,9 +48,9 @@ t.test('anything else is as if it had not come: a new trace begins', async (t) =
     [`cc-${TRACE}-${PARENT}-01-x`, `cc-${TRACE}-${PARENT}-01-x`],
   ]
   for (const headers of invalid) {
-    const [, trace] = told(...headers)!.split('-')
+    const [, trace] = loggedTraceparent(...headers)!.split('-')
     t.match(trace, /^(?!0{32})[0-9a-f]{32}$/, headers.join())
     t.not(trace, TRACE, headers.join())
   }
-  t.equal(told(), null, 'who does not trace is told nothing of traces')
+  t.equal(loggedTraceparent(), null, 'who does not trace is told nothing of traces')
 })

@@ -5,7 +5,7 @@ import { connect, type Socket } from 'node:net'
 import { LINE_HEADER, OP } from '@leasehold/protocol'
 import { HTTP_LIMITS, type HttpLimits } from '@leasehold/server/http'
 import t, { type Test } from 'tap'
-import { Line } from '#server/http/connection/upgrade-queue.js'
+import { UpgradeQueue } from '#server/http/connection/upgrade-queue.js'
 import { serve } from '../support/member.js'
 import { RawSession } from '../support/raw-session.js'
 import { Remembered } from '../support/real.js'
@@ -24,31 +24,31 @@ class FakeSocket extends EventEmitter {
 }
 
 /** Opening a session takes `openMs`. */
-function line(limits: Partial<HttpLimits> = {}, openMs = 2) {
+function createQueue(limits: Partial<HttpLimits> = {}, openMs = 2) {
   const clock = new VirtualClock()
   const telemetry = new Remembered()
-  const door = new Line(clock, telemetry, { ...HTTP_LIMITS, ...limits })
+  const queue = new UpgradeQueue(clock, telemetry, { ...HTTP_LIMITS, ...limits })
   const opened: number[] = []
   const sockets: FakeSocket[] = []
-  const come = (count: number, headers = {}) => {
+  const arrive = (count: number, headers = {}) => {
     for (let i = 0; i < count; i++) {
       const [socket, number] = [new FakeSocket(), sockets.length]
       sockets.push(socket)
-      door.enter({ headers } as IncomingMessage, socket as unknown as Socket, () => {
+      queue.enqueue({ headers } as IncomingMessage, socket as unknown as Socket, () => {
         opened.push(number)
         clock.setMonotonic(clock.monotonicMs() + openMs)
       })
     }
   }
-  return { clock, telemetry, door, opened, sockets, come }
+  return { clock, telemetry, queue, opened, sockets, arrive }
 }
 
 t.test('one is let in at once, a crowd in turns of some milliseconds, in the order in which it came', async (t) => {
-  const { clock, door, opened, come } = line({ lineServeMs: 5 })
-  come(1)
+  const { clock, queue, opened, arrive } = createQueue({ upgradeSliceMs: 5 })
+  arrive(1)
   t.same(opened, [0])
-  come(7)
-  t.same([opened, door.length], [[0], 7], 'the rest of this turn is for those who are here')
+  arrive(7)
+  t.same([opened, queue.length], [[0], 7], 'the rest of this turn is for those who are here')
   const turns: number[] = []
   const { soon } = clock
   clock.soon = (task) => {
@@ -61,10 +61,10 @@ t.test('one is let in at once, a crowd in turns of some milliseconds, in the ord
 })
 
 t.test('who has left is not let in, and nothing of him stays', async (t) => {
-  const { clock, door, opened, sockets, come } = line()
-  come(5)
+  const { clock, queue, opened, sockets, arrive } = createQueue()
+  arrive(5)
   for (const [i, event] of ['error', 'end', 'close'].entries()) sockets[i + 1]!.emit(event, new Error('gone'))
-  t.equal(door.length, 1)
+  t.equal(queue.length, 1)
   clock.runSoon()
   t.same(opened, [0, 4])
   t.ok(sockets.slice(1, 4).every(({ destroyed }) => destroyed))
@@ -72,28 +72,33 @@ t.test('who has left is not let in, and nothing of him stays', async (t) => {
 })
 
 t.test('who waits for long is told so, again and again, where he understands it', async (t) => {
-  const { clock, telemetry, sockets, come } = line({ lineLong: 3, lineSoonMs: 1_000, lineAgainMs: 5_000, lineWords: 2 })
+  const { clock, telemetry, sockets, arrive } = createQueue({
+    upgradeQueueLong: 3,
+    upgradeFirstNoticeMs: 1_000,
+    upgradeNoticeIntervalMs: 5_000,
+    upgradeNoticesPerCheck: 2,
+  })
   clock.soon = () => {}
-  come(1)
-  come(5, { [LINE_HEADER]: '1' })
-  come(1)
-  const words = () => sockets.slice(1).map(({ written }) => written.length)
-  t.same(words(), [0, 0, 0, 1, 1, 0], 'behind many others at once')
+  arrive(1)
+  arrive(5, { [LINE_HEADER]: '1' })
+  arrive(1)
+  const notices = () => sockets.slice(1).map(({ written }) => written.length)
+  t.same(notices(), [0, 0, 0, 1, 1, 0], 'behind many others at once')
   clock.advance(1_000)
-  t.same(words(), [1, 1, 0, 1, 1, 0], 'few at a time')
+  t.same(notices(), [1, 1, 0, 1, 1, 0], 'few at a time')
   t.equal(telemetry.gauges.get('sessions_in_line'), 6)
   clock.advance(1_000)
-  t.same(words(), [1, 1, 1, 1, 1, 0])
+  t.same(notices(), [1, 1, 1, 1, 1, 0])
   clock.advance(5_000)
-  t.same(words(), [2, 2, 2, 2, 2, 0])
+  t.same(notices(), [2, 2, 2, 2, 2, 0])
   t.equal(sockets[1]!.written[0], 'HTTP/1.1 102 Processing\r\n\r\n')
 })
 
 t.test('a member that shuts down sends them away', async (t) => {
-  const { clock, door, opened, sockets, come } = line()
-  come(3)
-  door.close()
-  come(1)
+  const { clock, queue, opened, sockets, arrive } = createQueue()
+  arrive(3)
+  queue.close()
+  arrive(1)
   clock.runSoon()
   t.same(opened, [0])
   t.same(
@@ -104,7 +109,7 @@ t.test('a member that shuts down sends them away', async (t) => {
 })
 
 /** Sends the beginning of a handshake, and leaves. */
-function knock(port: number): Promise<void> {
+function connectAndLeave(port: number): Promise<void> {
   const socket = connect(port, '127.0.0.1')
   socket.on('error', () => {})
   socket.write(
@@ -121,7 +126,7 @@ t.test('a real crowd comes in, whoever of it leaves', async (t: Test) => {
   const ids = Array.from({ length: 60 }, (_, i) => `${i}`.padStart(32, '0'))
   const [sessions] = await Promise.all([
     Promise.all(ids.map((id) => RawSession.connect(served.url, 'crowd', id))),
-    ...ids.map(() => knock(served.port)),
+    ...ids.map(() => connectAndLeave(served.port)),
   ])
   const replies = await Promise.all(sessions.map((session) => session.send(OP.time, []).last))
   t.equal(replies.length, 60)

@@ -9,23 +9,27 @@ import { VirtualClock } from '../support/virtual-clock.js'
 import { FakeReplica } from './support/fake-replica.js'
 
 /** A command with a request token. */
-interface Named {
+interface CommandWithToken {
   readonly request: RequestToken
 }
 
-interface Told {
+interface JsonResponse {
   readonly status: number
   readonly body: Readonly<Record<string, unknown>>
 }
 
-async function world(t: Test): Promise<Served> {
+async function start(t: Test): Promise<Served> {
   const served = await serve()
   t.teardown(() => served.close())
   return served
 }
 
 /** One request, which `signal` breaks off. */
-async function put(served: Served, body: object, options: { key?: string; signal?: AbortSignal } = {}): Promise<Told> {
+async function put(
+  served: Served,
+  body: object,
+  options: { key?: string; signal?: AbortSignal } = {},
+): Promise<JsonResponse> {
   const response = await fetch(`${served.url}/v1/leases/a`, {
     method: 'PUT',
     body: JSON.stringify({ ttlMs: 60_000, ...body }),
@@ -36,7 +40,7 @@ async function put(served: Served, body: object, options: { key?: string; signal
     },
     ...(options.signal !== undefined && { signal: options.signal }),
   })
-  return { status: response.status, body: (await response.json()) as Told['body'] }
+  return { status: response.status, body: (await response.json()) as JsonResponse['body'] }
 }
 
 async function release(served: Served, token: unknown): Promise<void> {
@@ -50,7 +54,7 @@ async function release(served: Served, token: unknown): Promise<void> {
 const waiters = (served: Served, count: number) => until(() => served.replica.status.waiters === count)
 
 t.test('a closed connection without a key gives its place up at once', async (t) => {
-  const served = await world(t)
+  const served = await start(t)
   const first = await put(served, { holder: 'h1' })
   const gone = new AbortController()
   const left = put(served, { holder: 'h2', waitMs: 60_000 }, { signal: gone.signal })
@@ -63,7 +67,7 @@ t.test('a closed connection without a key gives its place up at once', async (t)
 })
 
 t.test('a closed connection with a key is waited for, and comes back to its place', async (t) => {
-  const served = await world(t)
+  const served = await start(t)
   const first = await put(served, { holder: 'h1' })
   const gone = new AbortController()
   const left = put(served, { holder: 'h2', waitMs: 60_000 }, { key: 'k', signal: gone.signal })
@@ -81,7 +85,7 @@ t.test('a closed connection with a key is waited for, and comes back to its plac
 })
 
 t.test('two attempts of one request share a place, and both are answered', async (t) => {
-  const served = await world(t)
+  const served = await start(t)
   const first = await put(served, { holder: 'h1' })
   const gone = new AbortController()
   const attempts = [1, 2, 3].map((n) =>
@@ -100,7 +104,7 @@ t.test('two attempts of one request share a place, and both are answered', async
 })
 
 t.test('a member that shuts down breaks waits off, each as it may come back', async (t) => {
-  const served = await world(t)
+  const served = await start(t)
   await put(served, { holder: 'h1' })
   const keyed = put(served, { holder: 'h2', waitMs: 60_000 }, { key: 'k' })
   const bare = put(served, { holder: 'h3', waitMs: 60_000 })
@@ -112,7 +116,7 @@ t.test('a member that shuts down breaks waits off, each as it may come back', as
   t.match(await bare, { status: 503, body: { code: 'SHUTTING_DOWN', executed: false } })
 })
 
-async function scripted(t: Test, limits = {}) {
+async function startScripted(t: Test, limits = {}) {
   const replica = new FakeReplica()
   replica.respond = () => null
   const clock = new VirtualClock()
@@ -122,14 +126,14 @@ async function scripted(t: Test, limits = {}) {
   t.teardown(() => app.close())
   const send = (payload: object, headers = {}) =>
     app.inject({ method: 'PUT', url: '/v1/leases/a', payload: { holder: 'h', ...payload }, headers })
-  const came = (count: number) => until(() => replica.submitted.length === count)
-  return { app, replica, clock, intake, telemetry, send, came }
+  const submitted = (count: number) => until(() => replica.submitted.length === count)
+  return { app, replica, clock, intake, telemetry, send, submitted }
 }
 
 t.test('a full front door says when to come back, and that nothing was executed', async (t) => {
-  const { send, replica, came, intake } = await scripted(t, { inFlightMax: 2 })
+  const { send, replica, submitted, intake } = await startScripted(t, { inFlightMax: 2 })
   const first = [send({}), send({})]
-  await came(2)
+  await submitted(2)
   const refused = await send({})
   t.equal(refused.statusCode, 503)
   t.match(refused.json(), { code: 'OVERLOADED', executed: false, retryable: true, retryAfterMs: Number })
@@ -142,9 +146,9 @@ t.test('a full front door says when to come back, and that nothing was executed'
 })
 
 t.test('a wait outlasts an election, and ends with OUTCOME_UNKNOWN once the member has no quorum', async (t) => {
-  const { send, replica, came, clock } = await scripted(t)
+  const { send, replica, submitted, clock } = await startScripted(t)
   const waiting = send({ waitMs: 600_000 }, { 'idempotency-key': 'k' })
-  await came(1)
+  await submitted(1)
   replica.answer(QUEUED, [waiterId(1)], 0)
   replica.leader = null
   clock.advance(1_000)
@@ -156,14 +160,14 @@ t.test('a wait outlasts an election, and ends with OUTCOME_UNKNOWN once the memb
 })
 
 t.test('bytes are counted, too, and waits apart', async (t) => {
-  const { send, came, replica, intake } = await scripted(t, { inFlightBytesMax: 1_000, waitingMax: 1 })
+  const { send, submitted, replica, intake } = await startScripted(t, { inFlightBytesMax: 1_000, waitingMax: 1 })
   const large = send({ meta: 'm'.repeat(900) })
-  await came(1)
+  await submitted(1)
   t.match((await send({ meta: 'm'.repeat(900) })).json(), { code: 'OVERLOADED' })
   replica.answer(ERRORS.LEASE_HELD.wire, ['other', 5, null, false])
   await large
   const waiting = send({ waitMs: 1_000 })
-  await came(2)
+  await submitted(2)
   replica.answer(QUEUED, [waiterId(1)])
   t.same([intake.inFlight, intake.waiting], [0, 1])
   t.match((await send({ waitMs: 1_000 })).json(), { code: 'LIMIT_REACHED', executed: false })
@@ -173,10 +177,10 @@ t.test('bytes are counted, too, and waits apart', async (t) => {
 })
 
 t.test('an answer that does not come is an unknown outcome, but never while it waits', async (t) => {
-  const { send, came, replica, clock } = await scripted(t)
+  const { send, submitted, replica, clock } = await startScripted(t)
   const stuck = send({})
   const waits = send({ waitMs: 3_600_000 })
-  await came(2)
+  await submitted(2)
   replica.answer(QUEUED, [waiterId(1)], 1)
   clock.advance(31_000)
   const answer = await stuck
@@ -189,12 +193,12 @@ t.test('an answer that does not come is an unknown outcome, but never while it w
 })
 
 t.test('what the replica refuses is told as the error table has it', async (t) => {
-  const { send, came, replica } = await scripted(t)
+  const { send, submitted, replica } = await startScripted(t)
   for (const [at, code] of (
     ['NO_QUORUM', 'SHUTTING_DOWN', 'LIMIT_REACHED', 'STALE', 'OUTCOME_UNKNOWN'] as const
   ).entries()) {
     const answer = send({})
-    await came(at + 1)
+    await submitted(at + 1)
     replica.answer(ERRORS[code].wire, ['because', 1_500])
     const { statusCode, headers } = await answer
     t.equal(statusCode, ERRORS[code].status)
@@ -217,7 +221,7 @@ t.test('waits without a key are not remembered once they are answered, however m
       headers: { 'leasehold-client': client },
     })
   t.equal((await send(0, 'patient', 0)).statusCode, 200)
-  const patient = send(0, 'patient', 9_000)
+  const longWait = send(0, 'patient', 9_000)
   await waiters(served, 1)
   for (let n = 1; n <= 2 * STORM.recordsPerPrincipalMax; n++) {
     const { statusCode, body } = await send(n, 'busy', 1_000)
@@ -225,11 +229,11 @@ t.test('waits without a key are not remembered once they are answered, however m
   }
   t.equal(replica.status.waiters, 1, 'and a wait of somebody else goes on')
   await served.app.inject({ method: 'POST', url: '/v1/leases/0/release', payload: { token: 1 } })
-  t.equal((await patient).statusCode, 202)
+  t.equal((await longWait).statusCode, 202)
 })
 
 t.test('a wait is named by the server where its client does not, so that it can be given up', async (t) => {
-  const { app, replica, clock, came } = await scripted(t)
+  const { app, replica, clock, submitted } = await startScripted(t)
   await app.listen({ host: '127.0.0.1', port: 0 })
   const url = app.listeningOrigin
   const wait = (client: string, signal?: AbortSignal) =>
@@ -241,11 +245,11 @@ t.test('a wait is named by the server where its client does not, so that it can 
     })
   const gone = new AbortController()
   const left = wait('tester', gone.signal)
-  await came(1)
+  await submitted(1)
   gone.abort()
   await t.rejects(left)
-  await came(2)
-  const [acquire, cancel] = replica.submitted.map(({ command }) => command as Named)
+  await submitted(2)
+  const [acquire, cancel] = replica.submitted.map(({ command }) => command as CommandWithToken)
   t.match(acquire, { op: OP.acquire, request: { scope: /^m:[0-9a-f]{32}$/, key: 1, lowest: 1, knownMs: 5_000 } })
   const { scope } = acquire!.request
   t.match(cancel, { op: OP.cancelWait, principal: 'tester', scope, key: 1 })
@@ -253,8 +257,8 @@ t.test('a wait is named by the server where its client does not, so that it can 
   const answerAll = async (client: string) => {
     const count = replica.submitted.length
     const waiting = wait(client)
-    await came(count + 1)
-    const { request } = replica.submitted.at(-1)!.command as Named
+    await submitted(count + 1)
+    const { request } = replica.submitted.at(-1)!.command as CommandWithToken
     replica.answer(ERRORS.LEASE_HELD.wire, ['other', 5, null, false])
     t.equal((await waiting).status, 409)
     return request
@@ -264,23 +268,23 @@ t.test('a wait is named by the server where its client does not, so that it can 
   replica.answer(ERRORS.OVERLOADED.wire, ['busy', 5], 1)
   t.match(await answerAll('tester'), { key: 4, lowest: 1 }, 'a cancel that is refused')
   clock.advance(1_000)
-  await came(6)
+  await submitted(6)
   t.match(replica.submitted[5]!.command, { op: OP.cancelWait, scope, key: 1 }, 'is sent again')
   replica.answer(OK, [], 5)
   t.match(await answerAll('tester'), { key: 5, lowest: 5 })
 })
 
 t.test('a wait without a key whose outcome is not known is given up', async (t) => {
-  const { send, came, replica, clock } = await scripted(t)
+  const { send, submitted, replica, clock } = await startScripted(t)
   const stuck = send({ waitMs: 1_000 })
-  await came(1)
+  await submitted(1)
   clock.advance(31_000)
   t.match((await stuck).json(), { code: 'OUTCOME_UNKNOWN' })
-  await came(2)
+  await submitted(2)
   t.match(replica.submitted[1]!.command, { op: OP.cancelWait, key: 1 })
   replica.answer(OK, [], 1)
   const keyed = send({ waitMs: 1_000 }, { 'idempotency-key': 'k' })
-  await came(3)
+  await submitted(3)
   clock.advance(31_000)
   t.match((await keyed).json(), { code: 'OUTCOME_UNKNOWN' })
   t.equal(replica.submitted.length, 3, 'with a key its client may ask again')

@@ -33,9 +33,9 @@ t.test('a watch tells of what happens from now on, of its prefix alone', async (
   t.match(await watch.next(), { id: 'c0ffee.1', comment: 'from here' }, 'a reader that is cut off at once can resume')
   await acquire(served, 'b/1')
   await acquire(served, 'a/1')
-  const told = await watch.next()
-  t.match(told, { id: 'c0ffee.3', event: 'granted' })
-  t.match(JSON.parse(told?.data ?? ''), { seq: 3, cursor: 'c0ffee.3', type: 'granted', name: 'a/1', hash: String })
+  const received = await watch.next()
+  t.match(received, { id: 'c0ffee.3', event: 'granted' })
+  t.match(JSON.parse(received?.data ?? ''), { seq: 3, cursor: 'c0ffee.3', type: 'granted', name: 'a/1', hash: String })
 })
 
 t.test('a watch resumes behind a cursor, from the header before the parameter', async (t) => {
@@ -91,8 +91,8 @@ t.test('nothing piles up for a reader that does not read, and it still gets ever
   const before = reads
   let seen = 0
   for (; seen < all; seen++) {
-    const told = await watch.next()
-    if (told?.id !== `c1.${seen + 1}`) return t.equal(told?.id, `c1.${seen + 1}`, 'in order')
+    const received = await watch.next()
+    if (received?.id !== `c1.${seen + 1}`) return t.equal(received?.id, `c1.${seen + 1}`, 'in order')
   }
   t.equal(seen, all)
   t.ok(reads > before, 'what it was behind was read from the history')
@@ -140,9 +140,9 @@ t.test('a browser that comes while nothing can be streamed is told to come back,
   const browser = { accept: 'text/event-stream', 'last-event-id': 'c1.99' }
   const { response, next } = await stream(t, served, '', browser)
   t.equal(response.status, 200, 'after any other one it would stay away')
-  const told = await next()
-  t.match(told, { id: 'c1.99', event: 'end' })
-  t.match(JSON.parse(told?.data ?? ''), { code: 'NO_QUORUM', status: 503 })
+  const received = await next()
+  t.match(received, { id: 'c1.99', event: 'end' })
+  t.match(JSON.parse(received?.data ?? ''), { code: 'NO_QUORUM', status: 503 })
   t.equal(await next(), null)
   t.match(served.telemetry.requests, [['watch', 'failed', 'NO_QUORUM']])
   for (const accept of ['*/*', 'text/event-stream, application/json']) {

@@ -8,7 +8,7 @@ import { ProtocolError } from '@leasehold/protocol'
 import type { FastifyRequest } from 'fastify'
 import type { Telemetry } from '../../ports/index.js'
 import type { HttpLimits } from '../limits.js'
-import { arrivalOf } from './ready-event.js'
+import { readyEventOf } from './ready-event.js'
 
 declare module 'fastify' {
   interface FastifyContextConfig {
@@ -17,7 +17,7 @@ declare module 'fastify' {
   }
 }
 
-export class Connections {
+export class ConnectionLimit {
   readonly #limits: HttpLimits
   readonly #telemetry: Telemetry
   readonly #in = new Set<Socket>()
@@ -27,7 +27,7 @@ export class Connections {
   constructor(server: Server, limits: HttpLimits, telemetry: Telemetry) {
     this.#limits = limits
     this.#telemetry = telemetry
-    server.on(arrivalOf(server), (socket: Socket) => this.#opened(socket))
+    server.on(readyEventOf(server), (socket: Socket) => this.#opened(socket))
   }
 
   /** Open ones, those past the cap as well. */
@@ -36,13 +36,13 @@ export class Connections {
   }
 
   /** Whether this connection is one too many: it is closed with its first answer. */
-  isOver({ raw }: FastifyRequest): boolean {
+  isOverLimit({ raw }: FastifyRequest): boolean {
     return this.#over.has(raw.socket)
   }
 
   /** Throws ProtocolError LIMIT_REACHED where a connection that is one too many asks for what has to wait. */
   check(request: FastifyRequest): void {
-    if (!this.isOver(request) || request.routeOptions.config.ignoresConnectionLimit === true) return
+    if (!this.isOverLimit(request) || request.routeOptions.config.ignoresConnectionLimit === true) return
     this.#telemetry.connectionRefused('connections')
     throw new ProtocolError('LIMIT_REACHED', `at most ${this.#limits.connectionsMax} connections; this one is closed`)
   }
@@ -50,9 +50,9 @@ export class Connections {
   #opened(socket: Socket): void {
     // One that was handed back is announced again.
     if (this.#in.has(socket) || this.#over.has(socket)) return
-    const place = this.#in.size < this.#limits.connectionsMax ? this.#in : this.#over
-    place.add(socket)
-    socket.once('close', () => place.delete(socket))
+    const group = this.#in.size < this.#limits.connectionsMax ? this.#in : this.#over
+    group.add(socket)
+    socket.once('close', () => group.delete(socket))
     if (this.#over.size > this.#limits.connectionsOverMax) this.#dropOldest()
   }
 

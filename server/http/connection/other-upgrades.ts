@@ -5,8 +5,8 @@
  */
 import type { IncomingMessage, Server } from 'node:http'
 import type { Socket } from 'node:net'
-import { arrivalOf } from './ready-event.js'
-import type { Line } from './upgrade-queue.js'
+import { readyEventOf } from './ready-event.js'
+import type { UpgradeQueue } from './upgrade-queue.js'
 
 type UpgradeListener = (request: IncomingMessage, socket: Socket, head: Buffer) => void
 
@@ -21,26 +21,26 @@ export function isWebSocket(request: IncomingMessage): boolean {
 }
 
 /** After the WebSocket's listener was added: puts itself, and the line, in front of it. */
-export function ignoreOtherUpgrades(server: Server, line: Line): void {
+export function interceptUpgrades(server: Server, queue: UpgradeQueue): void {
   const listeners = server.listeners('upgrade') as UpgradeListener[]
   server.removeAllListeners('upgrade')
   server.on('upgrade', (request: IncomingMessage, socket: Socket, head: Buffer) => {
-    if (!isWebSocket(request)) handBack(server, request, socket, head)
+    if (!isWebSocket(request)) reinjectAsPlainRequest(server, request, socket, head)
     else
-      line.enter(request, socket, () => {
+      queue.enqueue(request, socket, () => {
         for (const listener of listeners) listener.call(server, request, socket, head)
       })
   })
 }
 
-const OFFER = new Set(['upgrade', 'connection', 'http2-settings'])
+const UPGRADE_HEADERS = new Set(['upgrade', 'connection', 'http2-settings'])
 
-function handBack(server: Server, request: IncomingMessage, socket: Socket, head: Buffer): void {
+function reinjectAsPlainRequest(server: Server, request: IncomingMessage, socket: Socket, head: Buffer): void {
   const lines = [`${request.method} ${request.url} HTTP/1.1`]
   for (let i = 0; i < request.rawHeaders.length; i += 2) {
     const [name, value] = [request.rawHeaders[i]!, request.rawHeaders[i + 1]!]
-    if (!OFFER.has(name.toLowerCase())) lines.push(`${name}: ${value}`)
+    if (!UPGRADE_HEADERS.has(name.toLowerCase())) lines.push(`${name}: ${value}`)
   }
   socket.unshift(Buffer.concat([Buffer.from(`${lines.join('\r\n')}\r\n\r\n`, 'latin1'), head]))
-  server.emit(arrivalOf(server), socket)
+  server.emit(readyEventOf(server), socket)
 }

@@ -10,24 +10,24 @@ import { LINE_HEADER } from '@leasehold/protocol'
 import type { Clock, Telemetry } from '../../ports/index.js'
 import type { HttpLimits } from '../limits.js'
 
-interface Waiting {
+interface QueuedUpgrade {
   readonly socket: Socket
   readonly open: () => void
-  readonly leave: () => void
+  readonly onEnd: () => void
   /** Understands that it is to wait. */
-  readonly patient: boolean
+  readonly acceptsNotices: boolean
   /** When it is to be told to wait, the next time. */
-  wordMs: number
+  nextNoticeMs: number
 }
 
-const WORD = 'HTTP/1.1 102 Processing\r\n\r\n'
+const PROCESSING_RESPONSE = 'HTTP/1.1 102 Processing\r\n\r\n'
 
-export class Line {
+export class UpgradeQueue {
   readonly #clock: Clock
   readonly #telemetry: Telemetry
   readonly #limits: HttpLimits
   /** In the order in which they came. */
-  readonly #waiting = new Set<Waiting>()
+  readonly #waiting = new Set<QueuedUpgrade>()
   /** This turn of the loop has opened what it may. */
   #rests = false
   #stop: (() => void) | null = null
@@ -44,7 +44,7 @@ export class Line {
   }
 
   /** `open` is called when its turn has come: at once where nobody is before it. */
-  enter({ headers }: IncomingMessage, socket: Socket, open: () => void): void {
+  enqueue({ headers }: IncomingMessage, socket: Socket, open: () => void): void {
     if (this.#closed) {
       socket.destroy()
       return
@@ -54,14 +54,20 @@ export class Line {
       this.#rest()
       return
     }
-    const leave = () => this.#left(one)
+    const onEnd = () => this.#left(entry)
     const nowMs = this.#clock.monotonicMs()
-    const patient = headers[LINE_HEADER] !== undefined
-    const one: Waiting = { socket, open, leave, patient, wordMs: nowMs + this.#limits.lineSoonMs }
-    if (this.#waiting.size >= this.#limits.lineLong) this.#tell(one, nowMs)
-    this.#waiting.add(one)
-    for (const event of ENDS) socket.on(event, leave)
-    this.#stop ??= this.#clock.every(this.#limits.lineLookMs, () => this.#look())
+    const acceptsNotices = headers[LINE_HEADER] !== undefined
+    const entry: QueuedUpgrade = {
+      socket,
+      open,
+      onEnd,
+      acceptsNotices,
+      nextNoticeMs: nowMs + this.#limits.upgradeFirstNoticeMs,
+    }
+    if (this.#waiting.size >= this.#limits.upgradeQueueLong) this.#tell(entry, nowMs)
+    this.#waiting.add(entry)
+    for (const event of END_EVENTS) socket.on(event, onEnd)
+    this.#stop ??= this.#clock.every(this.#limits.upgradeNoticeCheckMs, () => this.#look())
   }
 
   /** Nobody is let in any more: those in line go to another member. */
@@ -81,25 +87,25 @@ export class Line {
   }
 
   #serve(): void {
-    const untilMs = this.#clock.monotonicMs() + this.#limits.lineServeMs
-    for (const one of this.#waiting) {
-      this.#remove(one)
-      one.open()
+    const untilMs = this.#clock.monotonicMs() + this.#limits.upgradeSliceMs
+    for (const entry of this.#waiting) {
+      this.#remove(entry)
+      entry.open()
       if (this.#clock.monotonicMs() >= untilMs) break
     }
     this.#rest()
   }
 
-  #left(one: Waiting): void {
-    this.#remove(one)
+  #left(entry: QueuedUpgrade): void {
+    this.#remove(entry)
     // Nobody else would end it: it is no request of the server's any more.
-    one.socket.on('error', () => {})
-    one.socket.destroy()
+    entry.socket.on('error', () => {})
+    entry.socket.destroy()
   }
 
-  #remove(one: Waiting): void {
-    this.#waiting.delete(one)
-    for (const event of ENDS) one.socket.removeListener(event, one.leave)
+  #remove(entry: QueuedUpgrade): void {
+    this.#waiting.delete(entry)
+    for (const event of END_EVENTS) entry.socket.removeListener(event, entry.onEnd)
   }
 
   #look(): void {
@@ -110,18 +116,18 @@ export class Line {
       this.#stop = null
       return
     }
-    let words = 0
-    for (const one of this.#waiting) {
-      if (one.wordMs > nowMs) continue
-      this.#tell(one, nowMs)
-      if (++words === this.#limits.lineWords) return
+    let notices = 0
+    for (const entry of this.#waiting) {
+      if (entry.nextNoticeMs > nowMs) continue
+      this.#tell(entry, nowMs)
+      if (++notices === this.#limits.upgradeNoticesPerCheck) return
     }
   }
 
-  #tell(one: Waiting, nowMs: number): void {
-    one.wordMs = nowMs + this.#limits.lineAgainMs
-    if (one.patient) one.socket.write(WORD)
+  #tell(entry: QueuedUpgrade, nowMs: number): void {
+    entry.nextNoticeMs = nowMs + this.#limits.upgradeNoticeIntervalMs
+    if (entry.acceptsNotices) entry.socket.write(PROCESSING_RESPONSE)
   }
 }
 
-const ENDS = ['error', 'end', 'close'] as const
+const END_EVENTS = ['error', 'end', 'close'] as const

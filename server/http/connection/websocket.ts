@@ -13,11 +13,11 @@ import type { App } from '../app.js'
 import type { Context } from '../context.js'
 import { sendProblem } from '../observability/request-span.js'
 import { callerOf } from '../request/authenticate.js'
-import { ignoreOtherUpgrades } from './other-upgrades.js'
-import { Line } from './upgrade-queue.js'
+import { interceptUpgrades } from './other-upgrades.js'
+import { UpgradeQueue } from './upgrade-queue.js'
 
 /** Before all other hooks: of a handshake that one of them refuses, only then does the connection end. */
-export async function takeUpgrades(app: App, context: Context): Promise<void> {
+export async function registerWebSockets(app: App, context: Context): Promise<void> {
   await app.register(websocket, {
     options: { maxPayload: LIMITS.frameBytesMax, perMessageDeflate: false, skipUTF8Validation: true },
     errorHandler: (error, socket) => {
@@ -26,9 +26,9 @@ export async function takeUpgrades(app: App, context: Context): Promise<void> {
     },
     preClose: (done) => done(),
   })
-  const line = new Line(context.clock, context.telemetry, context.limits)
-  ignoreOtherUpgrades(app.server, line)
-  app.addHook('preClose', async () => line.close())
+  const queue = new UpgradeQueue(context.clock, context.telemetry, context.limits)
+  interceptUpgrades(app.server, queue)
+  app.addHook('preClose', async () => queue.close())
 }
 
 export function sessionRoute(app: App, context: Context): void {
@@ -69,30 +69,30 @@ function checkHandshake(request: FastifyRequest): void {
 function attach(context: Context, socket: WebSocket, caller: Caller, pinger: Pinger): void {
   socket.binaryType = 'nodebuffer'
   const handle = context.sessions.accept(
-    socketOf(socket, () => handle?.drained()),
-    (credential, name) => context.guard.identify(caller, credential, name),
+    toSessionSocket(socket, () => handle?.drained()),
+    (credential, name) => context.authenticator.identify(caller, credential, name),
   )
   pinger.add(socket, handle)
   socket.on('message', (data, isBinary) => {
-    pinger.alive(socket)
+    pinger.markAlive(socket)
     handle.message(isBinary ? (data as Buffer) : '')
   })
-  socket.on('pong', () => pinger.alive(socket))
+  socket.on('pong', () => pinger.markAlive(socket))
   socket.once('close', () => {
     pinger.remove(socket)
     handle.closed()
   })
 }
 
-function socketOf(socket: WebSocket, drained: () => void): Socket {
+function toSessionSocket(socket: WebSocket, drained: () => void): Socket {
   const sent = (): void => drained()
   return {
-    send: (bytes, left) => {
+    send: (bytes, onSent) => {
       const done = (error?: Error | null): void => {
-        if (!error) left?.()
+        if (!error) onSent?.()
         drained()
       }
-      socket.send(bytes, { binary: true, compress: false }, left === undefined ? sent : done)
+      socket.send(bytes, { binary: true, compress: false }, onSent === undefined ? sent : done)
     },
     close: (code, reason) => socket.close(code, reason.slice(0, 120)),
     drop: () => socket.terminate(),
@@ -129,7 +129,7 @@ class Pinger {
     this.#peers.set(socket, peer)
   }
 
-  alive(socket: WebSocket): void {
+  markAlive(socket: WebSocket): void {
     if (this.#silentRounds.get(socket) !== 0) this.#silentRounds.set(socket, 0)
   }
 
@@ -147,19 +147,19 @@ class Pinger {
         resolve()
         return
       }
-      const disarm = this.#clock.after(graceMs, () => {
+      const cancelTimer = this.#clock.after(graceMs, () => {
         for (const socket of this.#silentRounds.keys()) socket.terminate()
       })
       this.#gone = () => {
-        disarm()
+        cancelTimer()
         resolve()
       }
     })
   }
 
-  #round(asked: (socket: WebSocket) => boolean): void {
+  #round(shouldPing: (socket: WebSocket) => boolean): void {
     for (const [socket, rounds] of this.#silentRounds) {
-      if (!asked(socket)) continue
+      if (!shouldPing(socket)) continue
       if (rounds >= 2 && !socket.isPaused) socket.terminate()
       else {
         this.#silentRounds.set(socket, rounds + 1)

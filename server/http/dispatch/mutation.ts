@@ -26,11 +26,11 @@ import type { Context } from '../context.js'
 import { sendProblem } from '../observability/request-span.js'
 import { sendBody } from '../request/content-negotiation.js'
 import { etagOf } from '../request/preconditions.js'
-import { poolAnswer } from '../routes/pool-responses.js'
+import { poolResultBody } from '../routes/pool-responses.js'
 import type { Asker } from './pending-requests.js'
 
 /** What names this request: the client's key, or null. Throws ProtocolError INVALID_ARGUMENT. */
-export function keyOf(context: Context, request: FastifyRequest): RequestToken | null {
+export function parseRequestToken(context: Context, request: FastifyRequest): RequestToken | null {
   const header = request.headers['idempotency-key']
   if (header === undefined) return null
   const knownMs = context.replica.status.clusterMs
@@ -38,7 +38,7 @@ export function keyOf(context: Context, request: FastifyRequest): RequestToken |
 }
 
 /** Submits a checked command and answers with what became of it. */
-export async function change(
+export async function submitCommand(
   context: Context,
   request: FastifyRequest,
   reply: FastifyReply,
@@ -46,21 +46,21 @@ export async function change(
 ): Promise<FastifyReply> {
   const { span } = request
   span.readMs = context.clock.monotonicMs()
-  const answer = await context.waiting.submit(command, askerOf(request))
+  const result = await context.pending.submit(command, requesterOf(request))
   span.answeredMs = context.clock.monotonicMs()
-  if (answer === null) return reply.hijack()
-  span.waited = answer.waited
-  span.outcome(answer.code, answer.fields)
-  return sendAnswer(request, reply, command, answer.code, answer.fields)
+  if (result === null) return reply.hijack()
+  span.waited = result.waited
+  span.setOutcome(result.code, result.fields)
+  return sendResult(request, reply, command, result.code, result.fields)
 }
 
 /** Whoever sent this request. */
-export function askerOf(request: FastifyRequest): Asker {
+export function requesterOf(request: FastifyRequest): Asker {
   const { socket } = request.raw
   return {
-    pass: request.span.pass,
+    pass: request.span.auth,
     bytes: Number(request.headers['content-length'] ?? 0),
-    terms: request.span.terms,
+    terms: request.span.loadShedding,
     onGone: (listener) => {
       // Requests that follow each other on a connection all listen to it; how many is the front door's to say.
       socket.setMaxListeners(0)
@@ -72,7 +72,7 @@ export function askerOf(request: FastifyRequest): Asker {
   }
 }
 
-function sendAnswer(
+function sendResult(
   request: FastifyRequest,
   reply: FastifyReply,
   command: ClientCommand,
@@ -82,7 +82,7 @@ function sendAnswer(
   if (code === OK || code === OFFERED) {
     if (command.op === OP.quotaSet || command.op === OP.poolSet)
       reply.header('etag', etagOf((fields as QuotaChangedFields)[0]))
-    sendBody(reply, request.span.medium, code === OK ? 200 : 202, answerBody(command, code, fields))
+    sendBody(reply, request.span.medium, code === OK ? 200 : 202, resultBody(command, code, fields))
     return reply
   }
   const error = errorOfWire(code)
@@ -105,7 +105,7 @@ const heldDetail = (command: ClientCommand, holder: string): string =>
     ? `${holder} works as ${command.worker} already: check in with its token, or join under another id`
     : `held by ${holder}`
 
-function answerBody(command: ClientCommand, code: number, fields: readonly unknown[]): object {
+function resultBody(command: ClientCommand, code: number, fields: readonly unknown[]): object {
   switch (command.op) {
     case OP.acquire:
       if (code === OFFERED) {
@@ -141,7 +141,7 @@ function answerBody(command: ClientCommand, code: number, fields: readonly unkno
     case OP.accessChange:
       return {}
     default:
-      return poolAnswer(command, fields)
+      return poolResultBody(command, fields)
   }
 }
 

@@ -2,15 +2,15 @@
 import { type Op, ProtocolError } from '@leasehold/protocol'
 import type { FastifyRequest } from 'fastify'
 import type { Context } from '../context.js'
-import { demandRoute } from '../request/authenticate.js'
+import { authorizeRoute } from '../request/authenticate.js'
 
 /** Throws ProtocolError OVERLOADED, SHUTTING_DOWN where a read is not let in. */
-export function admit({ intake, limits }: Context, { span }: FastifyRequest, detail: string): void {
-  const refusal = intake.judge(span.op as Op, 0, limits.deadlineMs)
-  if (refusal === null) return
+export function admitRead({ intake, limits }: Context, { span }: FastifyRequest, detail: string): void {
+  const rejection = intake.judge(span.op as Op, 0, limits.deadlineMs)
+  if (rejection === null) return
   if (typeof span.op === 'number')
-    intake.journal.refused(span.op, span.terms.attempt, refusal === 'OVERLOADED' ? 'bound' : 'stopping', span)
-  throw new ProtocolError(refusal, detail)
+    intake.journal.refused(span.op, span.loadShedding.attempt, rejection === 'OVERLOADED' ? 'bound' : 'stopping', span)
+  throw new ProtocolError(rejection, detail)
 }
 
 /** Throws ProtocolError OVERLOADED, SHUTTING_DOWN, NO_QUORUM, and what `read` throws. */
@@ -23,12 +23,12 @@ export async function readState<T>(
   const { intake, replica, clock } = context
   const { span } = request
   span.readMs = clock.monotonicMs()
-  admit(context, request, 'nothing was read; come back')
+  admitRead(context, request, 'nothing was read; come back')
   intake.inFlight++
   try {
     if (options.barrier) await replica.readBarrier()
     // Rights are judged once more, by the state that is read.
-    demandRoute(request)
+    authorizeRoute(request)
     return await read()
   } finally {
     intake.inFlight--

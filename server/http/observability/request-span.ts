@@ -7,9 +7,9 @@ import type { FastifyReply, FastifyRequest } from 'fastify'
 import { type AuthContext, CAUSES, DETAILS, opName, outcomeOf, reasonOf } from '../../intake/index.js'
 import type { Context } from '../context.js'
 import { acceptedMedium, type Medium, sendBody } from '../request/content-negotiation.js'
-import { type LoadSheddingHeaders, NO_TERMS, termsOf } from '../request/load-shedding-headers.js'
+import { type LoadSheddingHeaders, NO_TERMS, parseLoadSheddingHeaders } from '../request/load-shedding-headers.js'
 import { problem } from '../request/problem.js'
-import { type Trace, traceOf, traceparentOf } from './traceparent.js'
+import { createTraceparent, parseTraceparent, type Trace } from './traceparent.js'
 
 /** What a client may ask for, and what only people and their tools ask: the view of the cluster, of keys and roles. */
 export type RouteOp = Op | 'cluster' | 'access'
@@ -33,7 +33,7 @@ export class RequestSpan {
   medium: Medium = 'json'
   /** A health probe whose `Host` is not an allowed name: it may come from a web page. */
   foreignHost = false
-  terms: LoadSheddingHeaders = NO_TERMS
+  loadShedding: LoadSheddingHeaders = NO_TERMS
   readonly startMs: number
   /** Requests that were in flight when it came, and how long changes had to wait for others then. */
   readonly depth: number
@@ -45,9 +45,9 @@ export class RequestSpan {
   /** Stood in a queue: its time says nothing of the service. */
   waited = false
   /** Its connection ended before its answer had left. */
-  gone = false
+  disconnected = false
   /** Nothing is told twice. */
-  told = false
+  finished = false
   code: number = OK
   fields: readonly unknown[] = []
   #pass: AuthContext | null = null
@@ -59,56 +59,56 @@ export class RequestSpan {
   }
 
   /** It is known who asks. */
-  admit(pass: AuthContext): void {
-    this.#pass = pass
-    this.principal = pass.principal
+  setAuth(auth: AuthContext): void {
+    this.#pass = auth
+    this.principal = auth.principal
   }
 
   /** Throws on a route that is answered to anybody. */
-  get pass(): AuthContext {
+  get auth(): AuthContext {
     if (this.#pass === null) throw new Error('nobody was admitted')
     return this.#pass
   }
 
   /** Notes how the request went. */
-  outcome(code: number, fields: readonly unknown[]): void {
+  setOutcome(code: number, fields: readonly unknown[]): void {
     this.code = code
     this.fields = fields
   }
 }
 
 /** What the headers say, before anything is read. Throws ProtocolError INVALID_ARGUMENT, NOT_ACCEPTABLE. */
-export function openUnit(request: FastifyRequest): void {
+export function readRequestHeaders(request: FastifyRequest): void {
   const { span } = request
   const { ignoresAccept } = request.routeOptions.config
-  span.trace = traceOf(request.raw)
+  span.trace = parseTraceparent(request.raw)
   const medium = acceptedMedium(request.headers.accept)
   span.medium = medium ?? 'json'
   if (medium === null && ignoresAccept !== true) throw new ProtocolError('NOT_ACCEPTABLE', ERRORS.NOT_ACCEPTABLE.help)
   span.principal = principalOf(request)
-  span.terms = termsOf(request.headers)
+  span.loadShedding = parseLoadSheddingHeaders(request.headers)
 }
 
 /** Turns a request away before its body is read, where it would be anyway. Throws ProtocolError OVERLOADED. */
-export function judgeUnit({ intake, limits }: Context, { span }: FastifyRequest): void {
-  const { op, principal, terms } = span
+export function shedEarly({ intake, limits }: Context, { span }: FastifyRequest): void {
+  const { op, principal, loadShedding } = span
   if (typeof op !== 'number') return
   const cause = intake.gate.glance(
     op,
-    terms.attempt,
-    terms.criticality,
+    loadShedding.attempt,
+    loadShedding.criticality,
     principal,
-    terms.remainingMs ?? limits.deadlineMs,
+    loadShedding.remainingMs ?? limits.deadlineMs,
   )
   if (cause === null) return
-  intake.journal.refused(op, terms.attempt, CAUSES[cause], span)
+  intake.journal.refused(op, loadShedding.attempt, CAUSES[cause], span)
   throw new ProtocolError('OVERLOADED', DETAILS[cause])
 }
 
 /** The client's name where it gives one, else its address (without the zone of a link-local one). */
 function principalOf(request: FastifyRequest): string {
-  const named = request.headers['leasehold-client']
-  if (named !== undefined) return checkName(named, 'Leasehold-Client')
+  const clientName = request.headers['leasehold-client']
+  if (clientName !== undefined) return checkName(clientName, 'Leasehold-Client')
   return request.ip.replace(/%.*$/, '')
 }
 
@@ -122,7 +122,7 @@ export function sendProblem(
   retryAfterMs = 0,
 ): FastifyReply {
   const { span } = request
-  if (span.code === OK) span.outcome(ERRORS[code].wire, [detail, retryAfterMs])
+  if (span.code === OK) span.setOutcome(ERRORS[code].wire, [detail, retryAfterMs])
   const body = problem(code, detail, { requestId: request.id, ...extra }, retryAfterMs)
   if (code === 'UNAUTHENTICATED') reply.header('www-authenticate', 'Bearer realm="leasehold"')
   if (retryAfterMs > 0) reply.header('retry-after', Math.ceil(retryAfterMs / 1_000))
@@ -131,41 +131,41 @@ export function sendProblem(
 }
 
 /** Tells of the request, once. */
-export function closeUnit(context: Context, request: FastifyRequest, status: number): void {
+export function finishSpan(context: Context, request: FastifyRequest, status: number): void {
   const { span } = request
   const { journal, telemetry } = context.intake
-  if (span.told) return
-  span.told = true
+  if (span.finished) return
+  span.finished = true
   const op = span.op === null ? 'none' : typeof span.op === 'string' ? span.op : opName(span.op)
   if (span.op === null) {
     if (span.code === OK) return
     telemetry.received(1)
   }
-  const outcome = span.gone ? 'gone' : outcomeOf(span.code)
-  const reason = span.gone ? '' : reasonOf(span.code, span.fields)
+  const outcome = span.disconnected ? 'gone' : outcomeOf(span.code)
+  const reason = span.disconnected ? '' : reasonOf(span.code, span.fields)
   telemetry.request(op, outcome, reason)
   const total = context.clock.monotonicMs() - span.startMs
   if (!journal.deserves(outcome, span.waited ? 0 : total, reason)) return
   journal.emit({
     op,
-    class: typeof span.op === 'number' ? classOf(span.op, span.terms.attempt) : CLASS.read,
+    class: typeof span.op === 'number' ? classOf(span.op, span.loadShedding.attempt) : CLASS.read,
     outcome,
     reason,
     principal: span.principal,
     request: request.id,
-    ...(span.trace !== null && { traceparent: traceparentOf(span.trace, context.random) }),
+    ...(span.trace !== null && { traceparent: createTraceparent(span.trace, context.random) }),
     status,
-    ms: stages(span, total),
+    ms: stageTimes(span, total),
     depth: span.depth,
-    queueMs: rounded(span.queueMs),
+    queueMs: roundMs(span.queueMs),
   })
 }
 
-function stages(span: RequestSpan, total: number): Record<string, number> & { total: number } {
-  const ms: Record<string, number> & { total: number } = { total: rounded(total) }
-  if (span.readMs > 0) ms.read = rounded(span.readMs - span.startMs)
-  if (span.readMs > 0 && span.answeredMs > 0) ms.answer = rounded(span.answeredMs - span.readMs)
+function stageTimes(span: RequestSpan, total: number): Record<string, number> & { total: number } {
+  const ms: Record<string, number> & { total: number } = { total: roundMs(total) }
+  if (span.readMs > 0) ms.read = roundMs(span.readMs - span.startMs)
+  if (span.readMs > 0 && span.answeredMs > 0) ms.answer = roundMs(span.answeredMs - span.readMs)
   return ms
 }
 
-const rounded = (ms: number): number => Math.round(ms * 1_000) / 1_000
+const roundMs = (ms: number): number => Math.round(ms * 1_000) / 1_000

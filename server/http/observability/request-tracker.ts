@@ -5,7 +5,7 @@
 import type { Socket } from 'node:net'
 import type { FastifyRequest } from 'fastify'
 import type { Context } from '../context.js'
-import { closeUnit } from './request-span.js'
+import { finishSpan } from './request-span.js'
 
 export class RequestTracker {
   readonly #context: Context
@@ -27,7 +27,7 @@ export class RequestTracker {
 
   end(request: FastifyRequest, status: number): void {
     this.#open.get(request.raw.socket)?.delete(request)
-    closeUnit(this.#context, request, status)
+    finishSpan(this.#context, request, status)
   }
 
   #of(socket: Socket): Set<FastifyRequest> {
@@ -42,8 +42,8 @@ export class RequestTracker {
 
   #gone(open: Set<FastifyRequest>): void {
     for (const request of open) {
-      request.span.gone = true
-      closeUnit(this.#context, request, 0)
+      request.span.disconnected = true
+      finishSpan(this.#context, request, 0)
     }
     open.clear()
   }

@@ -159,14 +159,14 @@ export class ServerTelemetry implements Telemetry, MetricsSource {
     }
     const failures = Object.entries(ERRORS).flatMap(([code, { status }]) => (status >= 500 ? [code] : []))
     for (const op of [...Object.keys(OP), 'cluster', 'access']) {
-      const outcomes = within(this.#requests, op)
-      zero(within(outcomes, 'ok'), [''])
-      zero(within(outcomes, 'gone'), [''])
-      zero(within(outcomes, 'failed'), failures)
-      if (op === 'acquire') zero(within(outcomes, 'offered'), [''])
-      if (op === 'renew') zero(within(outcomes, 'refused'), LOSS_REASONS)
+      const outcomes = getOrCreate(this.#requests, op)
+      zero(getOrCreate(outcomes, 'ok'), [''])
+      zero(getOrCreate(outcomes, 'gone'), [''])
+      zero(getOrCreate(outcomes, 'failed'), failures)
+      if (op === 'acquire') zero(getOrCreate(outcomes, 'offered'), [''])
+      if (op === 'renew') zero(getOrCreate(outcomes, 'refused'), LOSS_REASONS)
     }
-    for (const workClass of Object.keys(CLASS)) zero(within(this.#refusals, workClass), REFUSAL_CAUSES)
+    for (const workClass of Object.keys(CLASS)) zero(getOrCreate(this.#refusals, workClass), REFUSAL_CAUSES)
     for (const reason of CONNECTION_REFUSALS) this.#connectionsRefused.inc({ reason }, 0)
     for (const stage of STAGES) this.#stages.zero({ stage })
   }
@@ -191,7 +191,7 @@ export class ServerTelemetry implements Telemetry, MetricsSource {
   }
 
   request(op: string, outcome: string, reason: string): void {
-    const reasons = within(within(this.#requests, op), outcome)
+    const reasons = getOrCreate(getOrCreate(this.#requests, op), outcome)
     reasons.set(reason, (reasons.get(reason) ?? 0) + 1)
   }
 
@@ -200,7 +200,7 @@ export class ServerTelemetry implements Telemetry, MetricsSource {
   }
 
   refused(workClass: string, cause: RefusalCause): void {
-    const causes = within(this.#refusals, workClass)
+    const causes = getOrCreate(this.#refusals, workClass)
     causes.set(cause, (causes.get(cause) ?? 0) + 1)
   }
 
@@ -266,7 +266,7 @@ function registerClusterMetrics(registry: Registry): (cluster: ClusterMetrics) =
 }
 
 /** The map behind `key`, made where there is none. */
-function within<Value>(all: Map<string, Map<string, Value>>, key: string): Map<string, Value> {
+function getOrCreate<Value>(all: Map<string, Map<string, Value>>, key: string): Map<string, Value> {
   let found = all.get(key)
   if (found === undefined) {
     found = new Map()

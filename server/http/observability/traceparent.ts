@@ -16,7 +16,7 @@ const HEADER = /^([0-9a-f]{2})-([0-9a-f]{32})-([0-9a-f]{16})-([0-9a-f]{2})(-.*)?
 const UNTRACED: Trace = { traceId: null, sampled: false }
 
 /** Null where there is no such header: whoever does not trace is told nothing of traces. */
-export function traceOf(request: Pick<IncomingMessage, 'headers' | 'rawHeaders'>): Trace | null {
+export function parseTraceparent(request: Pick<IncomingMessage, 'headers' | 'rawHeaders'>): Trace | null {
   const header = request.headers.traceparent
   if (header === undefined) return null
   // Of several headers Node makes one.
@@ -29,12 +29,12 @@ export function traceOf(request: Pick<IncomingMessage, 'headers' | 'rawHeaders'>
 }
 
 /** The header for what is told, or asked for, on behalf of the request. */
-export function traceparentOf({ traceId, sampled }: Trace, random: Random): string {
-  return `00-${traceId ?? idOf(random, 16)}-${idOf(random, 8)}-${sampled ? '01' : '00'}`
+export function createTraceparent({ traceId, sampled }: Trace, random: Random): string {
+  return `00-${traceId ?? randomId(random, 16)}-${randomId(random, 8)}-${sampled ? '01' : '00'}`
 }
 
 /** Never all zeros, which stands for none. */
-function idOf(random: Random, bytes: number): string {
+function randomId(random: Random, bytes: number): string {
   const id = Buffer.from(random.bytes(bytes)).toString('hex')
   return /^0+$/.test(id) ? id.replace(/.$/, '1') : id
 }

@@ -27,7 +27,7 @@ export function callerOf({ port }: Context, { raw: { socket } }: FastifyRequest)
 }
 
 /** Before the routes, and behind the hook that opens the unit. Nobody's body is read before he is let in. */
-export function admitByRoute(app: App, context: Context): void {
+export function addAuthHooks(app: App, context: Context): void {
   app.addHook('onRoute', ({ method, url, config: { anonymous, needs, op } = {} }) => {
     if (anonymous !== true && needs === undefined && !(typeof op === 'number' && url.includes('/:name')))
       throw new Error(`${method} ${url} does not say what it needs`)
@@ -36,17 +36,17 @@ export function admitByRoute(app: App, context: Context): void {
     const { anonymous, authInHandshake } = request.routeOptions.config
     if (anonymous === true || (authInHandshake === true && request.ws)) return done()
     if (needsNewHandshake(context, request)) reply.header('connection', 'close')
-    const found = identify(context, request)
+    const identified = identify(context, request)
     const pending =
-      found instanceof AuthContext
-        ? enter(context, request, found)
-        : found.then((pass) => enter(context, request, pass))
+      identified instanceof AuthContext
+        ? authorize(context, request, identified)
+        : identified.then((auth) => authorize(context, request, auth))
     if (pending === null) done()
     else pending.then(() => done(), done)
   })
   // A body may have taken its time.
   app.addHook('preHandler', (request, _reply, done) => {
-    if (request.body !== undefined) demandRoute(request)
+    if (request.body !== undefined) authorizeRoute(request)
     done()
   })
 }
@@ -59,46 +59,46 @@ function needsNewHandshake({ port, replica, clock }: Context, { raw, headers }: 
 }
 
 function identify(context: Context, request: FastifyRequest): AuthContext | Promise<AuthContext> {
-  const { guard, replica } = context
+  const { authenticator: guard, replica } = context
   const { principal } = request.span
   if (request.routeOptions.config.enablesAuth === true && guard.awaitsOperator && isLocal(request))
     return new AuthContext(replica, principal)
   const caller = callerOf(context, request)
   // Until he has shown who he is, no log calls him by the name that he claims.
   if (replica.state.access.on) request.span.principal = caller.address
-  return guard.identify(caller, credentialOf(request, replica.state.access.on), principal)
+  return guard.identify(caller, parseCredential(request, replica.state.access.on), principal)
 }
 
 /** Null where he may go on at once. A role that he lacks may have been given at another member a moment ago. */
-function enter({ replica }: Context, request: FastifyRequest, pass: AuthContext): Promise<void> | null {
-  request.span.admit(pass)
+function authorize({ replica }: Context, request: FastifyRequest, auth: AuthContext): Promise<void> | null {
+  request.span.setAuth(auth)
   try {
-    demandRoute(request)
+    authorizeRoute(request)
     return null
   } catch {
-    const again = () => demandRoute(request)
-    return replica.readBarrier().then(again, again)
+    const recheck = () => authorizeRoute(request)
+    return replica.readBarrier().then(recheck, recheck)
   }
 }
 
 /** Throws ProtocolError FORBIDDEN, UNAUTHENTICATED. */
-export function demandRoute(request: FastifyRequest): void {
+export function authorizeRoute(request: FastifyRequest): void {
   const { needs, op, anonymous } = request.routeOptions.config
   if (anonymous === true) return
-  const { pass } = request.span
-  pass.demandValid()
+  const { auth } = request.span
+  auth.demandValid()
   if (request.is404 || needs === 'principal' || needs === 'by name') return
-  if (needs === undefined) demandOp(pass, op as Op, (request.params as { name: string }).name)
-  else pass.demand(needs, '')
+  if (needs === undefined) demandOp(auth, op as Op, (request.params as { name: string }).name)
+  else auth.demand(needs, '')
 }
 
 /** While access is off, the header may be meant for a proxy in front. Throws ProtocolError UNAUTHENTICATED. */
-function credentialOf({ headers: { authorization } }: FastifyRequest, strictly: boolean): string | null {
+function parseCredential({ headers: { authorization } }: FastifyRequest, isStrict: boolean): string | null {
   if (authorization === undefined) return null
   try {
     return checkCredential(/^Bearer +(.*)$/i.exec(authorization)?.[1])
   } catch {
-    if (!strictly) return null
+    if (!isStrict) return null
     throw new ProtocolError('UNAUTHENTICATED', 'Authorization: must be "Bearer", a space, and a key or a token')
   }
 }

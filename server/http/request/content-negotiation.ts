@@ -19,30 +19,30 @@ const RANGES: Readonly<Record<Medium, readonly string[]>> = {
 export function acceptedMedium(accept: string | undefined): Medium | null {
   if (accept === undefined || accept.trim() === '') return 'json'
   if (accept.length > HTTP_LIMITS.acceptBytesMax) return null
-  const liking = new Map<string, number>()
+  const qualities = new Map<string, number>()
   for (const part of accept.split(',')) {
     const [range, ...parameters] = part.split(';').map((s) => s.trim().toLowerCase())
     const weight = parameters.find((s) => s.startsWith('q='))
     const q = weight === undefined ? 1 : Number(weight.slice(2))
-    if (range !== undefined && q >= 0 && q <= 1) liking.set(range, Math.max(q, liking.get(range) ?? 0))
+    if (range !== undefined && q >= 0 && q <= 1) qualities.set(range, Math.max(q, qualities.get(range) ?? 0))
   }
-  const json = likingOf('json', liking)
-  const msgpack = likingOf('msgpack', liking)
+  const json = qualityOf('json', qualities)
+  const msgpack = qualityOf('msgpack', qualities)
   if (json === 0 && msgpack === 0) return null
   return msgpack > json ? 'msgpack' : 'json'
 }
 
 /** The most specific range that matches decides. */
-function likingOf(medium: Medium, liking: ReadonlyMap<string, number>): number {
+function qualityOf(medium: Medium, qualities: ReadonlyMap<string, number>): number {
   for (const range of RANGES[medium]) {
-    const q = liking.get(range)
+    const q = qualities.get(range)
     if (q !== undefined) return q
   }
   return 0
 }
 
 /** Registers the two body parsers, and no other. */
-export function readBodies(app: FastifyInstance): void {
+export function addBodyParsers(app: FastifyInstance): void {
   app.removeAllContentTypeParsers()
   app.addContentTypeParser('application/json', { parseAs: 'buffer' }, (_request, body, done) => {
     parsed(() => parseJson(body as Buffer, HTTP_LIMITS.bodyDepthMax), done)

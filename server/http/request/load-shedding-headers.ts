@@ -16,25 +16,26 @@ export interface LoadSheddingHeaders {
 export const NO_TERMS: LoadSheddingHeaders = { remainingMs: null, attempt: 1, criticality: CRITICALITY.default }
 
 /** Throws ProtocolError INVALID_ARGUMENT. */
-export function termsOf(headers: IncomingHttpHeaders): LoadSheddingHeaders {
+export function parseLoadSheddingHeaders(headers: IncomingHttpHeaders): LoadSheddingHeaders {
   const remaining = headers['leasehold-remaining-ms']
   const attempt = headers['leasehold-attempt']
   const criticality = headers['leasehold-criticality']
   if (remaining === undefined && attempt === undefined && criticality === undefined) return NO_TERMS
   return {
-    remainingMs: remaining === undefined ? null : whole(remaining, 'Leasehold-Remaining-Ms', 0, LIMITS.waitMsMax),
-    attempt: attempt === undefined ? 1 : whole(attempt, 'Leasehold-Attempt', 1, 65_535),
-    criticality: criticality === undefined ? CRITICALITY.default : named(criticality),
+    remainingMs:
+      remaining === undefined ? null : parseInteger(remaining, 'Leasehold-Remaining-Ms', 0, LIMITS.waitMsMax),
+    attempt: attempt === undefined ? 1 : parseInteger(attempt, 'Leasehold-Attempt', 1, 65_535),
+    criticality: criticality === undefined ? CRITICALITY.default : parseCriticality(criticality),
   }
 }
 
-function whole(text: string | string[], name: string, min: number, max: number): number {
+function parseInteger(text: string | string[], name: string, min: number, max: number): number {
   const value = typeof text === 'string' && /^\d{1,9}$/.test(text) ? Number(text) : Number.NaN
   if (value >= min && value <= max) return value
   throw new ProtocolError('INVALID_ARGUMENT', `${name}: must be a whole number from ${min} to ${max}`)
 }
 
-function named(text: string | string[]): Criticality {
+function parseCriticality(text: string | string[]): Criticality {
   const value = Object.hasOwn(CRITICALITY, String(text)) ? CRITICALITY[text as CriticalityName] : undefined
   if (value !== undefined) return value
   throw new ProtocolError('INVALID_ARGUMENT', `Leasehold-Criticality: must be ${Object.keys(CRITICALITY).join(', ')}`)

@@ -5,7 +5,7 @@
 import { ProtocolError } from '@leasehold/protocol'
 import type { FastifyRequest } from 'fastify'
 
-export interface PageRules {
+export interface OriginRules {
   /** Names that are this member's as well, in lower case. Their pages are no foreign ones. */
   readonly allowed: readonly string[]
   /** Names that may stand in `Host`, and no more: pages at their other ports are foreign. */
@@ -16,15 +16,15 @@ export interface PageRules {
   readonly origins: boolean
 }
 
-export const ON_LOOPBACK: PageRules = { allowed: [], own: [], hosts: true, origins: true }
+export const LOOPBACK_RULES: OriginRules = { allowed: [], own: [], hosts: true, origins: true }
 
 const ADDRESS = /^(\d{1,3}(\.\d{1,3}){3}|\[[0-9a-f:.]+\]|localhost)$/
 
 /** `guarded`: access is on. Throws ProtocolError FORBIDDEN. */
-export function checkOrigin(request: FastifyRequest, rules: PageRules, guarded: boolean): void {
+export function checkOrigin(request: FastifyRequest, rules: OriginRules, isAuthEnabled: boolean): void {
   const { headers, ws } = request
   const { origin, host = 'localhost' } = headers
-  if (rules.hosts && !guarded) {
+  if (rules.hosts && !isAuthEnabled) {
     const name = host.toLowerCase().replace(/\.?(:\d*)?$/, '')
     if (!ADDRESS.test(name) && !rules.allowed.includes(name) && !rules.own.includes(name)) {
       // Load balancers probe /healthz and /readyz under names of their own, and send no Origin.
@@ -33,7 +33,7 @@ export function checkOrigin(request: FastifyRequest, rules: PageRules, guarded: 
       request.span.foreignHost = true
     }
   }
-  if (origin === undefined || !(rules.origins || guarded || ws)) return
+  if (origin === undefined || !(rules.origins || isAuthEnabled || ws)) return
   const page = URL.canParse(origin) ? new URL(origin) : null
   if (page === null || (page.host !== host.toLowerCase() && !rules.allowed.includes(page.hostname)))
     throw new ProtocolError('FORBIDDEN', 'this server is not open to pages of another origin (see --allowed-hosts)')

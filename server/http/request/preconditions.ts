@@ -2,10 +2,10 @@
 import { LIMITS, ProtocolError } from '@leasehold/protocol'
 import type { FastifyRequest } from 'fastify'
 import { Type } from '../schemas/builder.js'
-import { KeyedHeaders } from '../schemas/common.js'
+import { IdempotentHeaders } from '../schemas/common.js'
 
 export const ConditionalHeaders = Type.Object({
-  ...KeyedHeaders.properties,
+  ...IdempotentHeaders.properties,
   'if-match': Type.Optional(Type.String({ description: 'The ETag of what the change is made for' })),
   'if-none-match': Type.Optional(Type.String({ description: '* makes it only where there is none' })),
 })
@@ -14,7 +14,7 @@ export const ConditionalHeaders = Type.Object({
 export const etagOf = (version: number): string => `"${version}"`
 
 /** For a command. Throws ProtocolError INVALID_ARGUMENT: a condition that is not understood must not be passed over. */
-export function conditionOf({ headers }: FastifyRequest): { ifVersion?: number } {
+export function parsePrecondition({ headers }: FastifyRequest): { ifVersion?: number } {
   const { 'if-match': match, 'if-none-match': none } = headers
   if (none !== undefined) {
     if (none.trim() === '*' && match === undefined) return { ifVersion: 0 }

@@ -38,17 +38,17 @@ export function problem(
   }
 }
 
-const FASTIFY: Readonly<Record<string, ErrorCode>> = {
+const FASTIFY_CODES: Readonly<Record<string, ErrorCode>> = {
   FST_ERR_CTP_BODY_TOO_LARGE: 'TOO_LARGE',
   FST_ERR_CTP_INVALID_MEDIA_TYPE: 'UNSUPPORTED_MEDIA_TYPE',
   FST_ERR_CTP_EMPTY_TYPE: 'UNSUPPORTED_MEDIA_TYPE',
 }
 
 /** The problem that an error thrown on the way through fastify stands for; null for a defect. */
-export function problemOf(error: FastifyError | Error): { code: ErrorCode; detail: string } | null {
+export function classifyError(error: FastifyError | Error): { code: ErrorCode; detail: string } | null {
   if (error instanceof ProtocolError) return { code: error.code, detail: error.message }
   const { code, statusCode } = error as Partial<FastifyError>
-  const known = code === undefined ? undefined : FASTIFY[code]
+  const known = code === undefined ? undefined : FASTIFY_CODES[code]
   if (known !== undefined) return { code: known, detail: known === 'TOO_LARGE' ? error.message : ERRORS[known].help }
   if (statusCode !== undefined && statusCode >= 400 && statusCode < 500)
     return { code: 'INVALID_ARGUMENT', detail: error.message }
@@ -59,11 +59,11 @@ export function problemOf(error: FastifyError | Error): { code: ErrorCode; detai
  * Whether a refusal must come as a stream of events. Browsers that follow one take nothing else, and come back after a stream that ended, but never
  * after any other status than 200.
  */
-export const readsEventsAlone = (accept: string | undefined): boolean =>
+export const acceptsOnlyEventStream = (accept: string | undefined): boolean =>
   /^\s*text\/event-stream\s*(;[^,]*)?$/i.test(accept ?? '')
 
 /** Such a stream, at its end already. It names the place where its reader was, who would forget it otherwise. */
-export function refusingStream(refusal: Problem, cursor: string | null): string {
+export function problemAsEventStream(rejection: Problem, cursor: string | null): string {
   const id = cursor !== null && /^[\x21-\x7e]+$/.test(cursor) ? `id: ${cursor}\n` : ''
-  return `retry: ${Math.max(1_000, refusal.retryAfterMs ?? 0)}\n${id}event: end\ndata: ${JSON.stringify(refusal)}\n\n`
+  return `retry: ${Math.max(1_000, rejection.retryAfterMs ?? 0)}\n${id}event: end\ndata: ${JSON.stringify(rejection)}\n\n`
 }

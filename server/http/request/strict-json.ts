@@ -6,21 +6,21 @@ import { ProtocolError, scanJson } from '@leasehold/protocol'
 
 const utf8 = new TextDecoder('utf-8', { fatal: true })
 
-const refuse = (detail: string): ProtocolError => new ProtocolError('INVALID_ARGUMENT', detail)
+const invalid = (detail: string): ProtocolError => new ProtocolError('INVALID_ARGUMENT', detail)
 
 /** Throws ProtocolError INVALID_ARGUMENT. */
 export function parseJson(bytes: Uint8Array, depthMax: number): unknown {
-  if (bytes.byteLength === 0) throw refuse('body: is empty')
+  if (bytes.byteLength === 0) throw invalid('body: is empty')
   let text: string
   try {
     text = utf8.decode(bytes)
   } catch {
-    throw refuse('body: is not UTF-8')
+    throw invalid('body: is not UTF-8')
   }
   try {
     scanJson(text, depthMax)
     return JSON.parse(text)
   } catch (error) {
-    throw refuse(`body: ${error instanceof ProtocolError ? error.message : 'is not JSON'}`)
+    throw invalid(`body: ${error instanceof ProtocolError ? error.message : 'is not JSON'}`)
   }
 }

@@ -20,13 +20,13 @@ import { hashOf, newKey, principalOfCertificate } from '../../access/index.js'
 import type { AppliedState } from '../../replica/index.js'
 import type { App } from '../app.js'
 import type { Context } from '../context.js'
-import { askerOf } from '../dispatch/mutation.js'
+import { requesterOf } from '../dispatch/mutation.js'
 import { readState } from '../dispatch/read.js'
 import { callerOf } from '../request/authenticate.js'
 import { sendBody } from '../request/content-negotiation.js'
 import {
-  Checked,
   CheckQuery,
+  CheckResult,
   InitBody,
   Key,
   KeyBody,
@@ -41,7 +41,7 @@ import {
 } from '../schemas/access.js'
 import { NameParams, NoQuery, responses } from '../schemas/common.js'
 
-const CHANGES = [
+const WRITE_ERRORS = [
   'ACCESS_CONFLICT',
   'UNSUPPORTED_MEDIA_TYPE',
   'TOO_LARGE',
@@ -50,22 +50,22 @@ const CHANGES = [
   'UPGRADE_PENDING',
   'OUTCOME_UNKNOWN',
 ] as const
-const CHANGING = { op: OP.accessChange, needs: 'access:manage' } as const
-const READING = { op: 'access', needs: 'access:manage' } as const
-const OWN = { op: 'access', needs: 'principal' } as const
+const WRITE_CONFIG = { op: OP.accessChange, needs: 'access:manage' } as const
+const READ_CONFIG = { op: 'access', needs: 'access:manage' } as const
+const SELF_CONFIG = { op: 'access', needs: 'principal' } as const
 
 export function accessRoutes(app: App, context: Context): void {
   initRoute(app, context)
-  keyRoutes(app, context)
+  apiKeyRoutes(app, context)
   roleRoutes(app, context)
-  askingRoutes(app, context)
+  introspectionRoutes(app, context)
 }
 
 function initRoute(app: App, context: Context): void {
   app.post(
     '/v1/access/init',
     {
-      config: { ...CHANGING, enablesAuth: true },
+      config: { ...WRITE_CONFIG, enablesAuth: true },
       preValidation: async (request) => {
         if (request.body === undefined) request.body = {}
       },
@@ -73,43 +73,43 @@ function initRoute(app: App, context: Context): void {
         summary: 'Switch access on, for good, and make the key of admin',
         querystring: NoQuery,
         body: InitBody,
-        response: responses({ 200: NewKey }, CHANGES),
+        response: responses({ 200: NewKey }, WRITE_ERRORS),
       },
     },
     (request, reply) => {
       const { visitor } = callerOf(context, request)
       // Access is still off, and yet it is known who does this.
-      if (request.span.pass.proof === null && visitor?.fault === null)
+      if (request.span.auth.proof === null && visitor?.fault === null)
         request.span.principal = principalOfCertificate(visitor.certificate!)
-      const { hash, shown } = keyFor(request.body)
-      return change(context, request, reply, { kind: 'init', hash }, shown)
+      const { hash, shown: toBody } = prepareKey(request.body)
+      return submitChange(context, request, reply, { kind: 'init', hash }, toBody)
     },
   )
 }
 
-function keyRoutes(app: App, context: Context): void {
+function apiKeyRoutes(app: App, context: Context): void {
   app.post(
     '/v1/access/keys',
     {
-      config: CHANGING,
+      config: WRITE_CONFIG,
       schema: {
         summary: 'Make a key for a principal',
         querystring: NoQuery,
         body: KeyBody,
-        response: responses({ 200: NewKey }, [...CHANGES, 'ROLE_NOT_FOUND']),
+        response: responses({ 200: NewKey }, [...WRITE_ERRORS, 'ROLE_NOT_FOUND']),
       },
     },
     (request, reply) => {
       const owner = checkOwner(request.body.principal)
       const roles = (request.body.roles ?? []).map((role) => checkName(role, 'role'))
-      const { hash, shown } = keyFor(request.body)
-      return change(context, request, reply, { kind: 'keyCreate', hash, owner, roles }, shown)
+      const { hash, shown: toBody } = prepareKey(request.body)
+      return submitChange(context, request, reply, { kind: 'keyCreate', hash, owner, roles }, toBody)
     },
   )
   app.get(
     '/v1/access/keys',
     {
-      config: READING,
+      config: READ_CONFIG,
       schema: {
         summary: 'Whose keys there are',
         querystring: KeysQuery,
@@ -117,7 +117,7 @@ function keyRoutes(app: App, context: Context): void {
       },
     },
     (request, reply) =>
-      read(context, request, reply, (access) => {
+      sendState(context, request, reply, (access) => {
         const { principal } = request.query
         const keys = access.keys().filter((key) => principal === undefined || key.principal === principal)
         return { keys: keys.sort((a, b) => a.createdMs - b.createdMs).map(keyBody) }
@@ -126,48 +126,48 @@ function keyRoutes(app: App, context: Context): void {
   app.delete(
     '/v1/access/keys/:id',
     {
-      config: CHANGING,
+      config: WRITE_CONFIG,
       schema: {
         summary: 'Revoke a key, and end its sessions',
         params: KeyIdParams,
         querystring: NoQuery,
-        response: responses({ 200: Key }, [...CHANGES, 'KEY_NOT_FOUND']),
+        response: responses({ 200: Key }, [...WRITE_ERRORS, 'KEY_NOT_FOUND']),
       },
     },
     (request, reply) =>
-      change(context, request, reply, { kind: 'keyRevoke', id: checkKeyId(request.params.id) }, keyBody),
+      submitChange(context, request, reply, { kind: 'keyRevoke', id: checkKeyId(request.params.id) }, keyBody),
   )
 }
 
 function roleRoutes(app: App, context: Context): void {
   const named = { params: NameParams, querystring: NoQuery }
-  const itself = (role: object) => role
+  const identity = (role: object) => role
   app.put(
     '/v1/access/roles/:name',
     {
-      config: CHANGING,
+      config: WRITE_CONFIG,
       schema: {
         summary: 'Make a role, or change it',
         ...named,
         body: RoleBody,
-        response: responses({ 200: Role }, [...CHANGES, 'ROLE_NOT_FOUND']),
+        response: responses({ 200: Role }, [...WRITE_ERRORS, 'ROLE_NOT_FOUND']),
       },
     },
     (request, reply) => {
       const name = checkName(request.params.name, 'name')
       const rules = request.body.rules?.map(checkRule) ?? null
       const principals = request.body.principals?.map(checkPrincipal) ?? null
-      return change(context, request, reply, { kind: 'roleSet', name, rules, principals }, itself)
+      return submitChange(context, request, reply, { kind: 'roleSet', name, rules, principals }, identity)
     },
   )
   app.get(
     '/v1/access/roles/:name',
     {
-      config: READING,
+      config: READ_CONFIG,
       schema: { summary: 'A role', ...named, response: responses({ 200: Role }, ['ROLE_NOT_FOUND', 'NO_QUORUM']) },
     },
     (request, reply) =>
-      read(context, request, reply, (access) => {
+      sendState(context, request, reply, (access) => {
         const role = access.role(checkName(request.params.name, 'name'))
         if (role === null) throw new ProtocolError('ROLE_NOT_FOUND', `there is no role ${request.params.name}`)
         return role
@@ -176,61 +176,67 @@ function roleRoutes(app: App, context: Context): void {
   app.get(
     '/v1/access/roles',
     {
-      config: READING,
+      config: READ_CONFIG,
       schema: { summary: 'All roles', querystring: NoQuery, response: responses({ 200: Roles }, ['NO_QUORUM']) },
     },
-    (request, reply) => read(context, request, reply, (access) => ({ roles: access.roles() })),
+    (request, reply) => sendState(context, request, reply, (access) => ({ roles: access.roles() })),
   )
   app.delete(
     '/v1/access/roles/:name',
     {
-      config: CHANGING,
+      config: WRITE_CONFIG,
       schema: {
         summary: 'Delete a role',
         ...named,
-        response: responses({ 200: Role }, [...CHANGES, 'ROLE_NOT_FOUND']),
+        response: responses({ 200: Role }, [...WRITE_ERRORS, 'ROLE_NOT_FOUND']),
       },
     },
     (request, reply) =>
-      change(context, request, reply, { kind: 'roleDelete', name: checkName(request.params.name, 'name') }, itself),
+      submitChange(
+        context,
+        request,
+        reply,
+        { kind: 'roleDelete', name: checkName(request.params.name, 'name') },
+        identity,
+      ),
   )
 }
 
-function askingRoutes(app: App, context: Context): void {
+function introspectionRoutes(app: App, context: Context): void {
   app.get(
     '/v1/access/whoami',
     {
-      config: OWN,
+      config: SELF_CONFIG,
       schema: { summary: 'Who asks, and what he may', querystring: NoQuery, response: responses({ 200: WhoAmI }) },
     },
     async (request, reply) => {
       // Without a quorum it tells what this member goes by.
       await context.replica.readBarrier().catch(() => {})
-      request.span.pass.demandValid()
+      request.span.auth.demandValid()
       const { on } = context.replica.state.access
-      const { principal, proof, rights } = request.span.pass
+      const { principal, proof, rights } = request.span.auth
       const roles = on ? rights.roles.map(({ name }) => name) : []
       const rules = rights.roles.flatMap((role) => role.rules)
-      const shown = { by: proof?.by ?? null, keyId: proof?.key ?? null }
-      sendBody(reply, request.span.medium, 200, { access: on ? 'on' : 'off', principal, ...shown, roles, rules })
+      const toBody = { by: proof?.by ?? null, keyId: proof?.key ?? null }
+      sendBody(reply, request.span.medium, 200, { access: on ? 'on' : 'off', principal, ...toBody, roles, rules })
       return reply
     },
   )
   app.get(
     '/v1/access/check',
     {
-      config: OWN,
+      config: SELF_CONFIG,
       schema: {
         summary: 'Whether a principal may do something',
         description: 'Asking about others needs access:manage.',
         querystring: CheckQuery,
-        response: responses({ 200: Checked }, ['NO_QUORUM']),
+        response: responses({ 200: CheckResult }, ['NO_QUORUM']),
       },
     },
     (request, reply) =>
-      read(context, request, reply, (access) => {
+      sendState(context, request, reply, (access) => {
         const { query, span } = request
-        if (query.principal !== span.principal) span.pass.demand('access:manage', '')
+        if (query.principal !== span.principal) span.auth.demand('access:manage', '')
         const [verb, name] = [checkVerb(query.verb), checkPrefix(query.name ?? '', 'name')]
         const { roles } = access.rightsOf(checkPrincipal(query.principal))
         const allowing = roles.filter((role) => new Rights([role]).may(verb, name)).map((role) => role.name)
@@ -240,38 +246,38 @@ function askingRoutes(app: App, context: Context): void {
 }
 
 /** The caller's own key, or a new one that the answer shows. */
-function keyFor({ hash }: { readonly hash?: string }) {
+function prepareKey({ hash }: { readonly hash?: string }) {
   if (hash !== undefined) return { hash, shown: keyBody }
   const key = newKey()
-  return { hash: hashOf(key), shown: (kept: AccessKey) => ({ ...keyBody(kept), key }) }
+  return { hash: hashOf(key), shown: (stored: AccessKey) => ({ ...keyBody(stored), key }) }
 }
 
 function keyBody({ id, principal, createdBy, createdMs }: AccessKey): object {
   return { id, principal, createdBy, createdAt: new Date(createdMs).toISOString() }
 }
 
-async function change<About>(
+async function submitChange<About>(
   context: Context,
   request: FastifyRequest,
   reply: FastifyReply,
   change: AccessChange,
-  shown: (about: About) => object,
+  toBody: (about: About) => object,
 ): Promise<FastifyReply> {
-  const { principal, pass, medium } = request.span
+  const { principal, auth, medium } = request.span
   // The machine cannot tell: by its turn somebody else may have switched access on.
-  if (pass.proof === null && change.kind !== 'init')
+  if (auth.proof === null && change.kind !== 'init')
     throw new ProtocolError('ACCESS_CONFLICT', 'access is off: switch it on first (leasehold access init)')
-  const answer = await context.waiting.submit({ op: OP.accessChange, principal, change }, askerOf(request))
-  if (answer === null) return reply.hijack()
-  if (answer.code !== OK) throw new ProtocolError(errorOfWire(answer.code), answer.fields[0] as string)
+  const result = await context.pending.submit({ op: OP.accessChange, principal, change }, requesterOf(request))
+  if (result === null) return reply.hijack()
+  if (result.code !== OK) throw new ProtocolError(errorOfWire(result.code), result.fields[0] as string)
   // The history says who changed a role, and this says to what.
-  const role = change.kind === 'roleSet' ? { role: answer.fields[0] } : {}
+  const role = change.kind === 'roleSet' ? { role: result.fields[0] } : {}
   context.telemetry.log('info', 'access changed', { request: request.id, principal, change: change.kind, ...role })
-  sendBody(reply, medium, 200, shown(answer.fields[0] as About))
+  sendBody(reply, medium, 200, toBody(result.fields[0] as About))
   return reply
 }
 
-async function read(
+async function sendState(
   context: Context,
   request: FastifyRequest,
   reply: FastifyReply,

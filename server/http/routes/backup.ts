@@ -32,12 +32,12 @@ export function backupRoute(app: App, context: Context): void {
         throw error
       })
       // The response has begun, so the client only sees that it ends too soon.
-      const brokenOff = (reason: string): void =>
+      const logAborted = (reason: string): void =>
         context.telemetry.log('error', 'backup broken off', { request: request.id, reason })
-      stream.once('error', (error: Error) => brokenOff(error.message))
+      stream.once('error', (error: Error) => logAborted(error.message))
       const { backupStallMs } = context.limits
       reply.raw.setTimeout(backupStallMs, () => {
-        brokenOff(`no progress for ${backupStallMs} ms`)
+        logAborted(`no progress for ${backupStallMs} ms`)
         reply.raw.destroy()
       })
       stream.once('close', () => {

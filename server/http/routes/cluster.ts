@@ -16,7 +16,7 @@ import { type ChangeOutcome, type ClusterChange, executeChange, type PeerPort } 
 import type { App } from '../app.js'
 import type { Context } from '../context.js'
 import { sendProblem } from '../observability/request-span.js'
-import { demandRoute } from '../request/authenticate.js'
+import { authorizeRoute } from '../request/authenticate.js'
 import { sendBody } from '../request/content-negotiation.js'
 import {
   AddBody,
@@ -24,20 +24,20 @@ import {
   IdParams,
   NoQuery,
   ReplaceBody,
-  Replacing,
+  ReplacementPending,
   responses,
   TransferLeadershipBody,
 } from '../schemas/common.js'
 
-const CHANGES = ['MEMBER_NOT_FOUND', 'MEMBERSHIP_CONFLICT', 'NO_QUORUM', 'OUTCOME_UNKNOWN'] as const
-const WITH_BODY = ['UNSUPPORTED_MEDIA_TYPE', 'TOO_LARGE'] as const
+const CHANGE_ERRORS = ['MEMBER_NOT_FOUND', 'MEMBERSHIP_CONFLICT', 'NO_QUORUM', 'OUTCOME_UNKNOWN'] as const
+const BODY_ERRORS = ['UNSUPPORTED_MEDIA_TYPE', 'TOO_LARGE'] as const
 /** What a change may answer; another member than the leader sends on to it. */
-const changes = (more: readonly ErrorCode[] = []) => ({
-  ...responses({ 200: Cluster }, [...CHANGES, ...more]),
+const changeResponses = (more: readonly ErrorCode[] = []) => ({
+  ...responses({ 200: Cluster }, [...CHANGE_ERRORS, ...more]),
   307: { description: 'Ask the leader, at the Location, or send the header Leasehold-Forward: true' },
 })
 
-type Reachable = Pick<Context, 'replica' | 'url'>
+type UrlContext = Pick<Context, 'replica' | 'url'>
 
 export function clusterRoutes(app: App, context: Context): void {
   app.get(
@@ -64,10 +64,10 @@ export function clusterRoutes(app: App, context: Context): void {
         summary: 'Hand leadership to another member',
         querystring: NoQuery,
         body: TransferLeadershipBody,
-        response: changes(WITH_BODY),
+        response: changeResponses(BODY_ERRORS),
       },
     },
-    (request, reply) => changing(context, request, reply, { kind: 'transfer', member: request.body.to }),
+    (request, reply) => handleChange(context, request, reply, { kind: 'transfer', member: request.body.to }),
   )
 }
 
@@ -80,12 +80,12 @@ function memberRoutes(app: App, context: Context): void {
         summary: 'Add a member, which learns until it is promoted',
         querystring: NoQuery,
         body: AddBody,
-        response: changes(WITH_BODY),
+        response: changeResponses(BODY_ERRORS),
       },
     },
     (request, reply) => {
       const { id: member, peerUrl: address, directoryId } = request.body
-      return changing(context, request, reply, { kind: 'add', member, address, directoryId })
+      return handleChange(context, request, reply, { kind: 'add', member, address, directoryId })
     },
   )
   app.post(
@@ -96,10 +96,10 @@ function memberRoutes(app: App, context: Context): void {
         summary: 'Make a learner a voter',
         params: IdParams,
         querystring: NoQuery,
-        response: changes(),
+        response: changeResponses(),
       },
     },
-    (request, reply) => changing(context, request, reply, { kind: 'promote', member: request.params.id }),
+    (request, reply) => handleChange(context, request, reply, { kind: 'promote', member: request.params.id }),
   )
   app.delete(
     '/v1/cluster/members/:id',
@@ -109,10 +109,10 @@ function memberRoutes(app: App, context: Context): void {
         summary: 'Remove a member',
         params: IdParams,
         querystring: NoQuery,
-        response: changes(),
+        response: changeResponses(),
       },
     },
-    (request, reply) => changing(context, request, reply, { kind: 'remove', member: request.params.id }),
+    (request, reply) => handleChange(context, request, reply, { kind: 'remove', member: request.params.id }),
   )
 }
 
@@ -126,35 +126,38 @@ function replaceRoute(app: App, context: Context): void {
         params: IdParams,
         querystring: NoQuery,
         body: ReplaceBody,
-        response: { ...changes(WITH_BODY), ...responses({ 202: Replacing }, [...CHANGES, ...WITH_BODY]) },
+        response: {
+          ...changeResponses(BODY_ERRORS),
+          ...responses({ 202: ReplacementPending }, [...CHANGE_ERRORS, ...BODY_ERRORS]),
+        },
       },
     },
     (request, reply) => {
       const member = checkMemberId(request.params.id, 'id')
-      return changing(context, request, reply, { kind: 'replace', member, address: request.body.peerUrl })
+      return handleChange(context, request, reply, { kind: 'replace', member, address: request.body.peerUrl })
     },
   )
 }
 
 /** Executes the change, forwards it, or redirects the caller. Answers with the cluster as it is afterwards. */
-async function changing(
+async function handleChange(
   context: Context,
   request: FastifyRequest,
   reply: FastifyReply,
   change: ClusterChange,
 ): Promise<FastifyReply> {
   const { leader, memberId, format } = context.replica.status
-  const wanted = request.headers['leasehold-forward'] === 'true' && format >= FORWARDED_CHANGE_FORMAT
-  const via = wanted && leader !== null && leader !== memberId ? context.peers : undefined
+  const canForward = request.headers['leasehold-forward'] === 'true' && format >= FORWARDED_CHANGE_FORMAT
+  const via = canForward && leader !== null && leader !== memberId ? context.peers : undefined
   if (leader !== memberId && via === undefined) return redirect(context, request, reply, leader)
   const { principal } = request.span
   const { method, url } = request.raw
-  const told = { request: request.id, principal, method, url }
-  context.telemetry.log('info', 'cluster change asked for', told)
+  const logFields = { request: request.id, principal, method, url }
+  context.telemetry.log('info', 'cluster change asked for', logFields)
   const { pending } = await (via === undefined
     ? executeChange(context, change)
     : forward(context, via, request, change))
-  if (pending === null) context.telemetry.log('info', 'cluster change done', told)
+  if (pending === null) context.telemetry.log('info', 'cluster change done', logFields)
   const body = clusterBody(context)
   sendBody(reply, request.span.medium, pending === null ? 200 : 202, pending === null ? body : { ...body, pending })
   return reply
@@ -175,7 +178,7 @@ async function forward(
 ): Promise<ChangeOutcome> {
   // A follower may lag: authorize again with every key and role change that the leader has committed.
   await replica.readBarrier()
-  demandRoute(request)
+  authorizeRoute(request)
   const leader = replica.leaderPeer
   if (leader === null) throw new ProtocolError('NO_QUORUM', 'the cluster has no leader')
   const outcome = await peers.forward(leader, change, request.span.principal)
@@ -194,9 +197,9 @@ function clusterBody(context: Context): object {
 function membersBody(context: Context): object[] {
   const { memberId, self, leader, appliedIndex, standings, heardOf, peers } = context.replica.status
   const { configuration, members } = context.replica.state
-  const known = new Map(peers.map((one) => [one.peer, one]))
-  const named = configuration === null ? [self] : Object.keys(configuration.addresses).sort()
-  return named.map((peer) => {
+  const known = new Map(peers.map((status) => [status.peer, status]))
+  const peerIds = configuration === null ? [self] : Object.keys(configuration.addresses).sort()
+  return peerIds.map((peer) => {
     const id = memberOf(peer)
     const voter = configuration === null || configuration.voters.includes(peer) || configuration.outgoing.includes(peer)
     return {
@@ -218,14 +221,14 @@ function addressOf(configuration: Configuration | null, peer: PeerId): string | 
 }
 
 /** Where clients reach the member, as it has said. */
-function urlOf(context: Reachable, id: string): string | null {
+function urlOf(context: UrlContext, id: string): string | null {
   if (id === context.replica.status.memberId) return context.url()
   const url = context.replica.state.members.find((member) => member.id === id)?.url
   return url === undefined || url === '' ? null : url
 }
 
 /** Where clients find the leader; null where nobody leads, or it has not said. */
-export function leaderUrlOf(context: Reachable): string | null {
+export function leaderUrlOf(context: UrlContext): string | null {
   const { leader } = context.replica.status
   return leader === null ? null : urlOf(context, leader)
 }

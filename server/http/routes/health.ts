@@ -28,10 +28,13 @@ interface Unready {
 }
 
 /** Null if the member is ready. `namesMembers`: the caller may learn the members' names and addresses. */
-export function whyUnready({ intake, replica, guard }: Context, namesMembers = false): Unready | null {
+export function checkReadiness(
+  { intake, replica, authenticator: guard }: Context,
+  mayNameMembers = false,
+): Unready | null {
   const cause = intake.draining ? 'stopping' : replica.unreadyCause
   if (cause === null) return guard.shut === null ? null : { code: 'NO_QUORUM', detail: guard.shut }
-  const hint = cause === 'noLeader' && namesMembers ? quorumHint(replica.status) : ''
+  const hint = cause === 'noLeader' && mayNameMembers ? quorumHint(replica.status) : ''
   return { code: cause === 'stopping' ? 'SHUTTING_DOWN' : 'NO_QUORUM', detail: `${DETAILS[cause]}${hint}` }
 }
 
@@ -64,8 +67,8 @@ export function healthRoutes(app: App, context: Context): void {
       },
     },
     (request, reply) => {
-      const open = !context.replica.state.access.on && context.guard.shut === null
-      const unready = whyUnready(context, open && !request.span.foreignHost)
+      const open = !context.replica.state.access.on && context.authenticator.shut === null
+      const unready = checkReadiness(context, open && !request.span.foreignHost)
       if (unready === null) sendBody(reply, 'json', 200, { ready: true })
       else sendProblem(request, reply, unready.code, unready.detail)
     },

@@ -8,7 +8,7 @@ import { readState } from '../dispatch/read.js'
 import { sendBody } from '../request/content-negotiation.js'
 import { AllEventsQuery, Events, EventsQuery, NameParams, responses } from '../schemas/common.js'
 
-const FAILURES = ['CURSOR_COMPACTED', 'AUDIT_CORRUPT', 'NO_QUORUM'] as const
+const READ_ERRORS = ['CURSOR_COMPACTED', 'AUDIT_CORRUPT', 'NO_QUORUM'] as const
 
 export function historyRoutes(app: App, context: Context): void {
   app.get(
@@ -19,12 +19,12 @@ export function historyRoutes(app: App, context: Context): void {
         summary: 'What happened to a lease',
         params: NameParams,
         querystring: EventsQuery,
-        response: responses({ 200: Events }, FAILURES),
+        response: responses({ 200: Events }, READ_ERRORS),
       },
     },
     (request, reply) => {
       const name = checkName(request.params.name, 'name')
-      return page(context, request, reply, { name, prefix: null, ...position(request.query) })
+      return sendPage(context, request, reply, { name, prefix: null, ...toPageQuery(request.query) })
     },
   )
   app.get(
@@ -34,18 +34,18 @@ export function historyRoutes(app: App, context: Context): void {
       schema: {
         summary: 'What happened to all leases, or to those of a prefix',
         querystring: AllEventsQuery,
-        response: responses({ 200: Events }, FAILURES),
+        response: responses({ 200: Events }, READ_ERRORS),
       },
     },
     (request, reply) => {
       const { prefix } = request.query
       const checked = prefix === undefined || prefix === '' ? null : checkPrefix(prefix, 'prefix')
-      return page(context, request, reply, { name: null, prefix: checked, ...position(request.query) })
+      return sendPage(context, request, reply, { name: null, prefix: checked, ...toPageQuery(request.query) })
     },
   )
 }
 
-interface Position {
+interface PageParams {
   readonly after?: string
   readonly limit?: number
   readonly since?: string
@@ -53,27 +53,27 @@ interface Position {
   readonly order?: 'oldest' | 'newest'
 }
 
-const position = ({ after, limit, since, until, order }: Position) => ({
+const toPageQuery = ({ after, limit, since, until, order }: PageParams) => ({
   cursor: after ?? null,
   pools: true,
   access: true,
   limit: limit ?? LIMITS.pageDefault,
-  sinceMs: since === undefined ? undefined : instantMs(since, 'since'),
-  untilMs: until === undefined ? undefined : instantMs(until, 'until'),
+  sinceMs: since === undefined ? undefined : parseInstantMs(since, 'since'),
+  untilMs: until === undefined ? undefined : parseInstantMs(until, 'until'),
   newestFirst: order === 'newest',
 })
 
 const INSTANT = /^\d{4}-\d\d-\d\dT\d\d:\d\d(:\d\d(\.\d+)?)?(Z|[+-]\d\d:\d\d)$/i
 
 /** Without its zone a time would be another one at every member. Throws ProtocolError. */
-function instantMs(text: string, field: string): number {
+function parseInstantMs(text: string, field: string): number {
   const ms = INSTANT.test(text) ? Date.parse(text) : Number.NaN
   if (Number.isNaN(ms))
     throw new ProtocolError('INVALID_ARGUMENT', `${field}: must be a time with its zone, such as 2026-11-22T18:18:05Z`)
   return ms
 }
 
-async function page(
+async function sendPage(
   context: Context,
   request: FastifyRequest,
   reply: FastifyReply,
@@ -83,7 +83,7 @@ async function page(
   const { events, next } = await readState(
     context,
     request,
-    () => historyPage(context.intake, request.span.pass, query),
+    () => historyPage(context.intake, request.span.auth, query),
     {
       barrier: false,
     },

@@ -14,7 +14,7 @@ import type { Static } from 'typebox'
 import { listLeases } from '../../intake/index.js'
 import type { App } from '../app.js'
 import type { Context } from '../context.js'
-import { change, keyOf } from '../dispatch/mutation.js'
+import { parseRequestToken, submitCommand } from '../dispatch/mutation.js'
 import { readState } from '../dispatch/read.js'
 import { sendProblem } from '../observability/request-span.js'
 import { sendBody } from '../request/content-negotiation.js'
@@ -23,7 +23,7 @@ import {
   Canceled,
   Granted,
   Headers,
-  KeyedHeaders,
+  IdempotentHeaders,
   Lease,
   Leases,
   ListQuery,
@@ -38,8 +38,8 @@ import {
   Transferred,
 } from '../schemas/common.js'
 
-const CHANGES = ['UNSUPPORTED_MEDIA_TYPE', 'TOO_LARGE', 'LIMIT_REACHED', 'NO_QUORUM', 'OUTCOME_UNKNOWN'] as const
-const RECORDED = ['STALE', 'IDEMPOTENCY_MISMATCH'] as const
+const WRITE_ERRORS = ['UNSUPPORTED_MEDIA_TYPE', 'TOO_LARGE', 'LIMIT_REACHED', 'NO_QUORUM', 'OUTCOME_UNKNOWN'] as const
+const IDEMPOTENCY_ERRORS = ['STALE', 'IDEMPOTENCY_MISMATCH'] as const
 
 export function leaseRoutes(app: App, context: Context): void {
   acquireRoute(app, context)
@@ -59,9 +59,14 @@ function acquireRoute(app: App, context: Context): void {
         summary: 'Acquire a lease, waiting for it if asked to',
         params: NameParams,
         querystring: NoQuery,
-        headers: KeyedHeaders,
+        headers: IdempotentHeaders,
         body: AcquireBody,
-        response: responses({ 200: Granted, 202: Offered }, [...CHANGES, ...RECORDED, 'LEASE_HELD', 'LEASE_LOST']),
+        response: responses({ 200: Granted, 202: Offered }, [
+          ...WRITE_ERRORS,
+          ...IDEMPOTENCY_ERRORS,
+          'LEASE_HELD',
+          'LEASE_LOST',
+        ]),
       },
     },
     (request, reply) => acquire(context, request, reply, request.body, request.params.name),
@@ -77,17 +82,22 @@ function cancelRoute(app: App, context: Context): void {
         summary: 'Cancel the acquire that has this Idempotency-Key: leave the queue, or release what it was granted',
         params: NameParams,
         querystring: NoQuery,
-        headers: KeyedHeaders,
-        response: responses({ 200: Canceled }, CHANGES),
+        headers: IdempotentHeaders,
+        response: responses({ 200: Canceled }, WRITE_ERRORS),
       },
     },
     (request, reply) => {
       checkName(request.params.name, 'name')
-      const token = keyOf(context, request)
+      const token = parseRequestToken(context, request)
       if (token === null)
         throw new ProtocolError('INVALID_ARGUMENT', 'Idempotency-Key: send the key of the acquire to cancel')
       const { scope, key } = token
-      return change(context, request, reply, { op: OP.cancelWait, principal: request.span.principal, scope, key })
+      return submitCommand(context, request, reply, {
+        op: OP.cancelWait,
+        principal: request.span.principal,
+        scope,
+        key,
+      })
     },
   )
 }
@@ -104,13 +114,13 @@ function holderRoutes(app: App, context: Context): void {
         querystring: NoQuery,
         headers: Headers,
         body: TokenBody,
-        response: responses({ 200: Granted }, [...CHANGES, 'LEASE_LOST']),
+        response: responses({ 200: Granted }, [...WRITE_ERRORS, 'LEASE_LOST']),
       },
     },
     (request, reply) => {
       const name = checkName(request.params.name, 'name')
       const token = fencingToken(request.body.token)
-      return change(context, request, reply, { op: OP.renew, principal: request.span.principal, name, token })
+      return submitCommand(context, request, reply, { op: OP.renew, principal: request.span.principal, name, token })
     },
   )
   app.post(
@@ -123,13 +133,13 @@ function holderRoutes(app: App, context: Context): void {
         querystring: NoQuery,
         headers: Headers,
         body: TokenBody,
-        response: responses({ 200: Released }, [...CHANGES, 'LEASE_LOST']),
+        response: responses({ 200: Released }, [...WRITE_ERRORS, 'LEASE_LOST']),
       },
     },
     (request, reply) => {
       const name = checkName(request.params.name, 'name')
       const token = fencingToken(request.body.token)
-      return change(context, request, reply, { op: OP.release, principal: request.span.principal, name, token })
+      return submitCommand(context, request, reply, { op: OP.release, principal: request.span.principal, name, token })
     },
   )
 }
@@ -145,14 +155,20 @@ function transferRoute(app: App, context: Context): void {
         querystring: NoQuery,
         headers: Headers,
         body: TransferBody,
-        response: responses({ 200: Transferred }, [...CHANGES, 'LEASE_LOST', 'NO_SUCH_WAITER']),
+        response: responses({ 200: Transferred }, [...WRITE_ERRORS, 'LEASE_LOST', 'NO_SUCH_WAITER']),
       },
     },
     (request, reply) => {
       const name = checkName(request.params.name, 'name')
       const to = checkName(request.body.to, 'to')
       const token = fencingToken(request.body.token)
-      return change(context, request, reply, { op: OP.transfer, principal: request.span.principal, name, token, to })
+      return submitCommand(context, request, reply, {
+        op: OP.transfer,
+        principal: request.span.principal,
+        name,
+        token,
+        to,
+      })
     },
   )
 }
@@ -166,14 +182,14 @@ function revokeRoute(app: App, context: Context): void {
         summary: 'Revoke a lease, whoever holds it',
         params: NameParams,
         querystring: NoQuery,
-        headers: KeyedHeaders,
-        response: responses({ 200: Revoked }, [...CHANGES, ...RECORDED, 'LEASE_NOT_FOUND']),
+        headers: IdempotentHeaders,
+        response: responses({ 200: Revoked }, [...WRITE_ERRORS, ...IDEMPOTENCY_ERRORS, 'LEASE_NOT_FOUND']),
       },
     },
     (request, reply) => {
       const name = checkName(request.params.name, 'name')
-      const token = keyOf(context, request)
-      return change(context, request, reply, {
+      const token = parseRequestToken(context, request)
+      return submitCommand(context, request, reply, {
         op: OP.revoke,
         principal: request.span.principal,
         name,
@@ -220,7 +236,7 @@ function readRoutes(app: App, context: Context): void {
         after: after === undefined ? null : checkName(after, 'after'),
         limit: limit ?? LIMITS.pageDefault,
       }
-      const page = await readState(context, request, () => listLeases(context.replica.state, request.span.pass, query))
+      const page = await readState(context, request, () => listLeases(context.replica.state, request.span.auth, query))
       sendBody(reply, request.span.medium, 200, { leases: page.rows.map(leaseBody), next: page.next })
       return reply
     },
@@ -234,7 +250,7 @@ async function acquire(
   body: Static<typeof AcquireBody>,
   lease: string,
 ): Promise<FastifyReply> {
-  return change(context, request, reply, {
+  return submitCommand(context, request, reply, {
     op: OP.acquire,
     principal: request.span.principal,
     name: checkName(lease, 'name'),
@@ -244,7 +260,7 @@ async function acquire(
     priority: body.priority ?? 0,
     lockDelayMs: body.lockDelayMs ?? 0,
     meta: checkMeta(body.meta ?? null),
-    request: keyOf(context, request),
+    request: parseRequestToken(context, request),
   })
 }
 

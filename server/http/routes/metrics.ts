@@ -2,14 +2,14 @@
 
 import { LIMITS } from '@leasehold/protocol'
 import type { App } from '../app.js'
-import type { Connections } from '../connection/connection-limit.js'
+import type { ConnectionLimit } from '../connection/connection-limit.js'
 import type { Context } from '../context.js'
 import { poolMetrics } from '../observability/pool-metrics.js'
 import { Exposition, NoQuery, responses } from '../schemas/common.js'
-import { whyUnready } from './health.js'
+import { checkReadiness } from './health.js'
 
 /** Registered only where there is something to expose. */
-export function metricsRoutes(app: App, context: Context, connections: Connections): void {
+export function metricsRoutes(app: App, context: Context, connections: ConnectionLimit): void {
   const { metrics, replica, telemetry } = context
   if (metrics === null) return
   app.get(
@@ -35,7 +35,7 @@ export function metricsRoutes(app: App, context: Context, connections: Connectio
       telemetry.gauge('intake_in_flight', gate.inFlight)
       telemetry.gauge('intake_limit', Math.floor(gate.limit))
       telemetry.gauge('intake_queue_age_seconds', gate.queueMs / 1_000)
-      telemetry.gauge('ready', Number(whyUnready(context) === null))
+      telemetry.gauge('ready', Number(checkReadiness(context) === null))
       telemetry.gauge('leading', Number(leader === memberId))
       telemetry.gauge('leases', leases)
       telemetry.gauge('waiters', waiters)
@@ -43,7 +43,7 @@ export function metricsRoutes(app: App, context: Context, connections: Connectio
       telemetry.gauge('applied_index', appliedIndex)
       telemetry.gauge('log_entries', lastIndex + 1 - firstIndex)
       const all = replica.state.listPools({ prefix: '', after: null, limit: LIMITS.poolsMax }).pools
-      const pools = poolMetrics(all, (name) => request.span.pass.may('pool:read', name))
+      const pools = poolMetrics(all, (name) => request.span.auth.may('pool:read', name))
       const text = await metrics.text({ leaderChanges: status.leaderChanges ?? 0, pools })
       return reply.type(metrics.contentType).send(text)
     },

@@ -12,7 +12,7 @@ export function describeRoutes(app: App, { version }: Context): () => Promise<st
   app.addHook('onRoute', (route) => void routes.push(route))
   let document: Promise<string> | undefined
   return () => {
-    document ??= documentOf(routes, version)
+    document ??= buildDocument(routes, version)
     return document
   }
 }
@@ -26,7 +26,7 @@ export function openapiRoute(app: App, document: () => Promise<string>): void {
 }
 
 /** By a server that never listens, with the same routes. */
-async function documentOf(routes: readonly RouteOptions[], version: string): Promise<string> {
+async function buildDocument(routes: readonly RouteOptions[], version: string): Promise<string> {
   const { default: swagger } = await import('@fastify/swagger')
   const app = fastify({ exposeHeadRoutes: false })
   app.setValidatorCompiler(() => () => true)

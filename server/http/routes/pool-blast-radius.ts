@@ -18,14 +18,14 @@ import type { App } from '../app.js'
 import type { Context } from '../context.js'
 import { sendBody } from '../request/content-negotiation.js'
 import { NameParams, responses } from '../schemas/common.js'
-import { BlastAnswer, BlastQuery, SAMPLE } from '../schemas/pool.js'
+import { BlastRadiusQuery, BlastRadiusResponse, SAMPLE } from '../schemas/pool.js'
 import { readShard } from './pool-shards.js'
 import { readPool } from './pools.js'
 
-const STRETCH_MS = 2
-const PAGE = 500
+const TIME_SLICE_MS = 2
+const PAGE_SIZE = 500
 
-export function blastRoute(app: App, context: Context): void {
+export function blastRadiusRoute(app: App, context: Context): void {
   app.get(
     '/v1/pools/:name/blast-radius',
     {
@@ -34,40 +34,44 @@ export function blastRoute(app: App, context: Context): void {
         summary: 'Which part of the tenants the loss of some workers touches',
         description: 'Of these workers, of a zone, of all workers of one tenant, or of them together.',
         params: NameParams,
-        querystring: BlastQuery,
-        response: responses({ 200: BlastAnswer }, ['POOL_NOT_FOUND', 'SHARD_NOT_FOUND', 'NO_QUORUM']),
+        querystring: BlastRadiusQuery,
+        response: responses({ 200: BlastRadiusResponse }, ['POOL_NOT_FOUND', 'SHARD_NOT_FOUND', 'NO_QUORUM']),
       },
     },
     async (request, reply) => {
       const { sample = SAMPLE.default } = request.query
       const { map } = await readPool(context, request, request.params.name)
-      const lost = await lostOf(context, request, map)
+      const lost = await resolveLostWorkers(context, request, map)
       const census = new Census(map.workers.length, map.spec.shardSize, (worker) => lost.has(worker))
-      await count(context, map, census, sample, request.query.tenant)
-      sendBody(reply, request.span.medium, 200, answerOf(map, lost, census))
+      await countShards(context, map, census, sample, request.query.tenant)
+      sendBody(reply, request.span.medium, 200, blastRadiusBody(map, lost, census))
       return reply
     },
   )
 }
 
-type Asked = FastifyRequest<{
+type BlastRadiusRequest = FastifyRequest<{
   Params: { name: string }
   Querystring: { workers?: string; zone?: string; tenant?: string }
 }>
 
 /** Indexes of the workers that are taken for lost. Throws ProtocolError INVALID_ARGUMENT for those who are not there. */
-async function lostOf(context: Context, request: Asked, { name, workers }: PoolMap): Promise<ReadonlySet<number>> {
+async function resolveLostWorkers(
+  context: Context,
+  request: BlastRadiusRequest,
+  { name, workers }: PoolMap,
+): Promise<ReadonlySet<number>> {
   const { workers: ids, zone, tenant } = request.query
   if (ids === undefined && zone === undefined && tenant === undefined)
     throw new ProtocolError('INVALID_ARGUMENT', 'say who is lost: workers=, zone= or tenant=')
   const named = ids === undefined ? [] : ids.split(',').map((id) => checkWorkerId(id, 'workers'))
   if (tenant !== undefined) named.push(...(await readShard(context, request, checkTenant(tenant))).fields[0])
-  const places = new Map(workers.map(({ id }, at) => [id, at]))
+  const indexById = new Map(workers.map(({ id }, at) => [id, at]))
   const lost = new Set<number>()
   for (const id of named.filter((one) => one !== '')) {
-    const place = places.get(id)
-    if (place === undefined) throw new ProtocolError('INVALID_ARGUMENT', `workers: ${id} is not in the map of ${name}`)
-    lost.add(place)
+    const index = indexById.get(id)
+    if (index === undefined) throw new ProtocolError('INVALID_ARGUMENT', `workers: ${id} is not in the map of ${name}`)
+    lost.add(index)
   }
   if (zone === undefined) return lost
   const inZone = zonesOf(workers).find((one) => one.name === checkZone(zone))
@@ -77,38 +81,38 @@ async function lostOf(context: Context, request: Asked, { name, workers }: PoolM
 }
 
 /** Whoever brings down his own workers is none of those who suffer from it. */
-async function count(
+async function countShards(
   { clock, replica }: Context,
   map: PoolMap,
   census: Census,
   sample: number,
-  but: string | undefined,
+  excludedTenant: string | undefined,
 ): Promise<void> {
-  const shards = map.spec.class === 'isolated' ? kept(replica, map, sample) : dealt(map, sample)
-  let restMs = clock.monotonicMs() + STRETCH_MS
+  const shards = map.spec.class === 'isolated' ? assignedShards(replica, map, sample) : computedShards(map, sample)
+  let yieldAtMs = clock.monotonicMs() + TIME_SLICE_MS
   for (const [tenant, members] of shards) {
-    if (tenant !== but) census.add(members)
-    if (clock.monotonicMs() < restMs) continue
+    if (tenant !== excludedTenant) census.add(members)
+    if (clock.monotonicMs() < yieldAtMs) continue
     await new Promise<void>((resolve) => clock.soon(resolve))
-    restMs = clock.monotonicMs() + STRETCH_MS
+    yieldAtMs = clock.monotonicMs() + TIME_SLICE_MS
   }
 }
 
 type Shards = Generator<readonly [tenant: string, members: readonly number[]], void>
 
-function* dealt(map: PoolMap, sample: number): Shards {
+function* computedShards(map: PoolMap, sample: number): Shards {
   const deck = deckOf(map)
   for (const tenant of madeUpTenants(sample)) yield [tenant, deck.shardOf(tenant).members]
 }
 
 /** The applied state may be another object after each rest. */
-function* kept(replica: Context['replica'], { name, workers }: PoolMap, sample: number): Shards {
-  const places = new Map(workers.map(({ id }, at) => [id, at]))
+function* assignedShards(replica: Context['replica'], { name, workers }: PoolMap, sample: number): Shards {
+  const indexById = new Map(workers.map(({ id }, at) => [id, at]))
   let left = sample
-  for (let after: string | null = null; left > 0; left -= PAGE) {
-    const page = replica.state.listShards(name, { after, limit: Math.min(PAGE, left) })
+  for (let after: string | null = null; left > 0; left -= PAGE_SIZE) {
+    const page = replica.state.listShards(name, { after, limit: Math.min(PAGE_SIZE, left) })
     for (const { tenant, shard } of page.shards) {
-      const members = shard[0].map((id) => places.get(id))
+      const members = shard[0].map((id) => indexById.get(id))
       yield [tenant, members.filter((member) => member !== undefined)]
     }
     after = page.next
@@ -116,7 +120,7 @@ function* kept(replica: Context['replica'], { name, workers }: PoolMap, sample: 
   }
 }
 
-function answerOf({ version, workers, spec }: PoolMap, lost: ReadonlySet<number>, census: Census): object {
+function blastRadiusBody({ version, workers, spec }: PoolMap, lost: ReadonlySet<number>, census: Census): object {
   const { shardSize } = spec
   const isolated = spec.class === 'isolated'
   return {

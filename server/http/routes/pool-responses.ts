@@ -11,7 +11,7 @@ import {
   type WorkerState,
 } from '@leasehold/protocol'
 
-export function poolAnswer(command: PoolCommand, fields: readonly unknown[]): object {
+export function poolResultBody(command: PoolCommand, fields: readonly unknown[]): object {
   switch (command.op) {
     case OP.poolSet: {
       const [version, replayed] = fields as PoolChangedFields
@@ -29,14 +29,14 @@ export function poolAnswer(command: PoolCommand, fields: readonly unknown[]): ob
     case OP.workerLeave:
       return { left: true }
     case OP.shardAssign:
-      return shardAnswer(command.tenant, fields as ShardFields)
+      return shardBody(command.tenant, fields as ShardFields)
     case OP.shardFree:
       return { freed: (fields as FreedFields)[0] }
   }
 }
 
 /** Without the places where nobody is: whoever goes through the list must find workers alone. The flag `vacant` tells of them. */
-export const shardAnswer = (tenant: string, [workers, version, flags]: ShardFields): object => ({
+export const shardBody = (tenant: string, [workers, version, flags]: ShardFields): object => ({
   tenant,
   workers: workers.filter((id) => id !== ''),
   version,
@@ -59,9 +59,9 @@ export function policyBody(spec: PoolSpec): object {
   }
 }
 
-export const noPool = (name: string): string => `there is no pool ${name}`
+export const poolNotFoundDetail = (name: string): string => `there is no pool ${name}`
 
-const STATE_WORDS = new Map<WorkerState, string>(
-  Object.entries(WORKER).map(([word, state]) => [state as WorkerState, word]),
+const STATE_NAMES = new Map<WorkerState, string>(
+  Object.entries(WORKER).map(([name, state]) => [state as WorkerState, name]),
 )
-export const stateWord = (state: WorkerState): string => STATE_WORDS.get(state)!
+export const stateName = (state: WorkerState): string => STATE_NAMES.get(state)!

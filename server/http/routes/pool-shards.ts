@@ -16,13 +16,13 @@ import type { FastifyRequest } from 'fastify'
 import { explain } from '../../forecast/index.js'
 import type { App } from '../app.js'
 import type { Context } from '../context.js'
-import { change, keyOf } from '../dispatch/mutation.js'
+import { parseRequestToken, submitCommand } from '../dispatch/mutation.js'
 import { readState } from '../dispatch/read.js'
 import { sendBody } from '../request/content-negotiation.js'
-import { Exact, KeyedHeaders, NameParams, NoQuery, responses } from '../schemas/common.js'
+import { Exact, IdempotentHeaders, NameParams, NoQuery, responses } from '../schemas/common.js'
 import {
   AssignedShard,
-  ExplainAnswer,
+  ExplainResponse,
   Shard,
   ShardFreed,
   ShardParams,
@@ -30,10 +30,10 @@ import {
   Shards,
   ShardsQuery,
 } from '../schemas/pool.js'
-import { noPool, shardAnswer } from './pool-responses.js'
-import { RECORDED, readPool } from './pools.js'
+import { poolNotFoundDetail, shardBody } from './pool-responses.js'
+import { POOL_WRITE_ERRORS, readPool } from './pools.js'
 
-const MISSING = ['POOL_NOT_FOUND', 'SHARD_NOT_FOUND', 'NO_QUORUM'] as const
+const LOOKUP_ERRORS = ['POOL_NOT_FOUND', 'SHARD_NOT_FOUND', 'NO_QUORUM'] as const
 
 export function shardRoutes(app: App, context: Context): void {
   getRoutes(app, context)
@@ -51,17 +51,17 @@ function getRoutes(app: App, context: Context): void {
         summary: 'The workers of a tenant',
         params: ShardParams,
         querystring: ShardQuery,
-        response: responses({ 200: Shard }, [...MISSING, 'POOL_CONFLICT']),
+        response: responses({ 200: Shard }, [...LOOKUP_ERRORS, 'POOL_CONFLICT']),
       },
     },
     async (request, reply) => {
       const tenant = checkTenant(request.params.tenant)
       const { map, fields } = await readShard(context, request, tenant)
       const [ids, version, flags] =
-        request.query.lookback === 'true' ? lookback(map, tenant) : routed(map, tenant, fields)
+        request.query.lookback === 'true' ? lookbackTargets(map, tenant) : routingTargets(map, tenant, fields)
       const up = new Set(map.workers.filter(({ state }) => state === WORKER.up).map(({ id }) => id))
       const down = ids.filter((id) => id !== '' && !up.has(id))
-      const body = { ...shardAnswer(tenant, [[...ids.filter((id) => up.has(id)), ...down], version, flags]), down }
+      const body = { ...shardBody(tenant, [[...ids.filter((id) => up.has(id)), ...down], version, flags]), down }
       sendBody(reply, request.span.medium, 200, body)
       return reply
     },
@@ -75,21 +75,21 @@ function getRoutes(app: App, context: Context): void {
         description: 'Of the isolated class, whose shards are kept as they were assigned, there is no deal to tell of.',
         params: ShardParams,
         querystring: NoQuery,
-        response: responses({ 200: ExplainAnswer }, MISSING),
+        response: responses({ 200: ExplainResponse }, LOOKUP_ERRORS),
       },
     },
     async (request, reply) => {
       const tenant = checkTenant(request.params.tenant)
       const { map, fields } = await readShard(context, request, tenant)
       const { zones, deal } = map.spec.class === 'isolated' ? { zones: [], deal: [] } : explain(map, tenant)
-      sendBody(reply, request.span.medium, 200, { ...shardAnswer(tenant, fields), zones, deal })
+      sendBody(reply, request.span.medium, 200, { ...shardBody(tenant, fields), zones, deal })
       return reply
     },
   )
 }
 
 /** The shard as the library's shardOf returns it: the spares take over if all members are down. */
-function routed(map: PoolMap, tenant: string, fields: ShardFields): ShardFields {
+function routingTargets(map: PoolMap, tenant: string, fields: ShardFields): ShardFields {
   const { workers, spec } = map
   const [members, version, flags] = fields
   if (spec.class === 'isolated' || workers.some(({ id, state }) => state === WORKER.up && members.includes(id)))
@@ -100,7 +100,7 @@ function routed(map: PoolMap, tenant: string, fields: ShardFields): ShardFields 
 }
 
 /** Throws ProtocolError POOL_CONFLICT for an isolated pool. */
-function lookback(map: PoolMap, tenant: string): ShardFields {
+function lookbackTargets(map: PoolMap, tenant: string): ShardFields {
   if (map.spec.class === 'isolated') {
     throw new ProtocolError(
       'POOL_CONFLICT',
@@ -112,7 +112,7 @@ function lookback(map: PoolMap, tenant: string): ShardFields {
   return [found.map(({ id }) => id), map.version, short ? ['short'] : []]
 }
 
-interface Found {
+interface ShardLookup {
   readonly map: PoolMap
   readonly fields: ShardFields
 }
@@ -122,7 +122,7 @@ export async function readShard(
   context: Context,
   request: FastifyRequest<{ Params: { name: string } }>,
   tenant: string,
-): Promise<Found> {
+): Promise<ShardLookup> {
   const { map } = await readPool(context, request, request.params.name)
   return { map, fields: context.intake.shards.find({ name: map.name, tenant }) }
 }
@@ -136,7 +136,7 @@ function listRoute(app: App, context: Context): void {
         summary: 'Shards that were assigned, in the order of the tenants',
         params: NameParams,
         querystring: ShardsQuery,
-        response: responses({ 200: Shards }, MISSING),
+        response: responses({ 200: Shards }, LOOKUP_ERRORS),
       },
     },
     async (request, reply) => {
@@ -146,7 +146,7 @@ function listRoute(app: App, context: Context): void {
       const { shards, next } = await readState(context, request, () => {
         const { state } = context.replica
         const pool = state.pool(name)
-        if (pool === null) throw new ProtocolError('POOL_NOT_FOUND', noPool(name))
+        if (pool === null) throw new ProtocolError('POOL_NOT_FOUND', poolNotFoundDetail(name))
         if (pool.spec.class === 'isolated') return state.listShards(name, query)
         throw new ProtocolError(
           'SHARD_NOT_FOUND',
@@ -154,7 +154,7 @@ function listRoute(app: App, context: Context): void {
         )
       })
       sendBody(reply, request.span.medium, 200, {
-        shards: shards.map(({ tenant, shard }) => shardAnswer(tenant, shard)),
+        shards: shards.map(({ tenant, shard }) => shardBody(tenant, shard)),
         next,
       })
       return reply
@@ -176,17 +176,28 @@ function assignRoute(app: App, context: Context): void {
         description: 'Of the isolated class. A tenant that has a shard keeps it.',
         params: ShardParams,
         querystring: NoQuery,
-        headers: KeyedHeaders,
+        headers: IdempotentHeaders,
         body: Exact({}),
-        response: responses({ 200: AssignedShard }, ['POOL_NOT_FOUND', 'POOL_CONFLICT', 'POOL_FULL', ...RECORDED]),
+        response: responses({ 200: AssignedShard }, [
+          'POOL_NOT_FOUND',
+          'POOL_CONFLICT',
+          'POOL_FULL',
+          ...POOL_WRITE_ERRORS,
+        ]),
       },
     },
     (request, reply) => {
       const name = checkName(request.params.name, 'name')
       const tenant = checkTenant(request.params.tenant)
       const { principal } = request.span
-      const command = { op: OP.shardAssign, principal, name, tenant, request: keyOf(context, request) } as const
-      return change(context, request, reply, command)
+      const command = {
+        op: OP.shardAssign,
+        principal,
+        name,
+        tenant,
+        request: parseRequestToken(context, request),
+      } as const
+      return submitCommand(context, request, reply, command)
     },
   )
 }
@@ -200,16 +211,22 @@ function freeRoute(app: App, context: Context): void {
         summary: 'Take the shard of a tenant back',
         params: ShardParams,
         querystring: NoQuery,
-        headers: KeyedHeaders,
-        response: responses({ 200: ShardFreed }, ['POOL_NOT_FOUND', ...RECORDED]),
+        headers: IdempotentHeaders,
+        response: responses({ 200: ShardFreed }, ['POOL_NOT_FOUND', ...POOL_WRITE_ERRORS]),
       },
     },
     (request, reply) => {
       const name = checkName(request.params.name, 'name')
       const tenant = checkTenant(request.params.tenant)
       const { principal } = request.span
-      const command = { op: OP.shardFree, principal, name, tenant, request: keyOf(context, request) } as const
-      return change(context, request, reply, command)
+      const command = {
+        op: OP.shardFree,
+        principal,
+        name,
+        tenant,
+        request: parseRequestToken(context, request),
+      } as const
+      return submitCommand(context, request, reply, command)
     },
   )
 }

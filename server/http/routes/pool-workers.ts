@@ -10,21 +10,21 @@ import {
 } from '@leasehold/protocol'
 import type { App } from '../app.js'
 import type { Context } from '../context.js'
-import { change, keyOf } from '../dispatch/mutation.js'
+import { parseRequestToken, submitCommand } from '../dispatch/mutation.js'
 import { readState } from '../dispatch/read.js'
 import { sendBody } from '../request/content-negotiation.js'
-import { Headers, KeyedHeaders, NameParams, NoQuery, responses } from '../schemas/common.js'
+import { Headers, IdempotentHeaders, NameParams, NoQuery, responses } from '../schemas/common.js'
 import {
   LeaveQuery,
   WORKER_DEFAULTS,
-  WorkerAnswer,
   WorkerBody,
   WorkerLeft,
   WorkerParams,
+  WorkerResponse,
   Workers,
 } from '../schemas/pool.js'
-import { noPool, stateWord } from './pool-responses.js'
-import { RECORDED } from './pools.js'
+import { poolNotFoundDetail, stateName } from './pool-responses.js'
+import { POOL_WRITE_ERRORS } from './pools.js'
 
 export function workerRoutes(app: App, context: Context): void {
   putRoute(app, context)
@@ -45,14 +45,14 @@ function putRoute(app: App, context: Context): void {
         summary: 'Join a pool as a worker; with a token: check in',
         params: WorkerParams,
         querystring: NoQuery,
-        headers: KeyedHeaders,
+        headers: IdempotentHeaders,
         body: WorkerBody,
-        response: responses({ 200: WorkerAnswer }, [
+        response: responses({ 200: WorkerResponse }, [
           'POOL_NOT_FOUND' as const,
           'POOL_CONFLICT' as const,
           'LEASE_HELD' as const,
           'LEASE_LOST' as const,
-          ...RECORDED,
+          ...POOL_WRITE_ERRORS,
         ]),
       },
     },
@@ -64,10 +64,10 @@ function putRoute(app: App, context: Context): void {
       if (body.token !== undefined) {
         span.op = OP.workerCheckIn
         checkUnchanged(context.replica.state.poolWorker(name, worker), body)
-        return change(context, request, reply, { op: span.op, principal, name, worker, token: body.token })
+        return submitCommand(context, request, reply, { op: span.op, principal, name, worker, token: body.token })
       }
       const { zone, weight, ttlMs } = { ...WORKER_DEFAULTS, ...body }
-      return change(context, request, reply, {
+      return submitCommand(context, request, reply, {
         op: OP.workerJoin,
         principal,
         name,
@@ -75,20 +75,20 @@ function putRoute(app: App, context: Context): void {
         ttlMs,
         zone: checkZone(zone),
         weight: checkWorkerWeight(weight),
-        request: keyOf(context, request),
+        request: parseRequestToken(context, request),
       })
     },
   )
 }
 
-type Said = { readonly [K in 'zone' | 'weight' | 'ttlMs' | 'token']?: unknown }
+type CheckInBody = { readonly [K in 'zone' | 'weight' | 'ttlMs' | 'token']?: unknown }
 
 /** Who checks in stays what he joined as: what he says besides must not be passed over in silence. Throws ProtocolError POOL_CONFLICT. */
-function checkUnchanged(there: WorkerView | null, said: Said): void {
-  if (there === null || there.token !== said.token) return
+function checkUnchanged(current: WorkerView | null, body: CheckInBody): void {
+  if (current === null || current.token !== body.token) return
   for (const field of ['zone', 'weight', 'ttlMs'] as const) {
-    if (said[field] === undefined || said[field] === there[field]) continue
-    const detail = `${there.id} has joined with ${field} ${there[field]}, not ${said[field]}: leave, and join anew`
+    if (body[field] === undefined || body[field] === current[field]) continue
+    const detail = `${current.id} has joined with ${field} ${current[field]}, not ${body[field]}: leave, and join anew`
     throw new ProtocolError('POOL_CONFLICT', detail)
   }
 }
@@ -115,7 +115,7 @@ function deleteRoute(app: App, context: Context): void {
       const worker = checkWorkerId(request.params.worker)
       const { principal } = request.span
       const { token = 0 } = request.query
-      return change(context, request, reply, { op: OP.workerLeave, principal, name, worker, token })
+      return submitCommand(context, request, reply, { op: OP.workerLeave, principal, name, worker, token })
     },
   )
 }
@@ -136,8 +136,8 @@ function listRoute(app: App, context: Context): void {
       const name = checkName(request.params.name, 'name')
       const workers = await readState(context, request, () => {
         const { state } = context.replica
-        if (state.pool(name) === null) throw new ProtocolError('POOL_NOT_FOUND', noPool(name))
-        return state.poolWorkers(name).map((worker) => ({ ...worker, state: stateWord(worker.state) }))
+        if (state.pool(name) === null) throw new ProtocolError('POOL_NOT_FOUND', poolNotFoundDetail(name))
+        return state.poolWorkers(name).map((worker) => ({ ...worker, state: stateName(worker.state) }))
       })
       sendBody(reply, request.span.medium, 200, { workers })
       return reply

@@ -14,17 +14,17 @@ import { warningsOf } from '../../forecast/index.js'
 import { listPools } from '../../intake/index.js'
 import type { App } from '../app.js'
 import type { Context } from '../context.js'
-import { change, keyOf } from '../dispatch/mutation.js'
+import { parseRequestToken, submitCommand } from '../dispatch/mutation.js'
 import { readState } from '../dispatch/read.js'
 import { sendBody } from '../request/content-negotiation.js'
-import { ConditionalHeaders, conditionOf, etagOf } from '../request/preconditions.js'
+import { ConditionalHeaders, etagOf, parsePrecondition } from '../request/preconditions.js'
 import { ListQuery, NameParams, NoQuery, responses } from '../schemas/common.js'
-import { Pool, PoolBody, PoolDeleted, PoolMapAnswer, PoolSetAnswer, Pools } from '../schemas/pool.js'
-import { noPool, policyBody, stateWord } from './pool-responses.js'
+import { Pool, PoolBody, PoolDeleted, PoolMapResponse, PoolSetResponse, Pools } from '../schemas/pool.js'
+import { policyBody, poolNotFoundDetail, stateName } from './pool-responses.js'
 
 const BODIES = ['UNSUPPORTED_MEDIA_TYPE', 'TOO_LARGE'] as const
 /** Of changes that keep a record. */
-export const RECORDED = [
+export const POOL_WRITE_ERRORS = [
   ...BODIES,
   ...(['NO_QUORUM', 'OUTCOME_UNKNOWN', 'LIMIT_REACHED', 'UPGRADE_PENDING', 'STALE', 'IDEMPOTENCY_MISMATCH'] as const),
 ] as const
@@ -46,15 +46,15 @@ function setRoute(app: App, context: Context): void {
         querystring: NoQuery,
         headers: ConditionalHeaders,
         body: PoolBody,
-        response: responses({ 200: PoolSetAnswer }, ['POOL_CONFLICT', 'VERSION_CHANGED', ...RECORDED]),
+        response: responses({ 200: PoolSetResponse }, ['POOL_CONFLICT', 'VERSION_CHANGED', ...POOL_WRITE_ERRORS]),
       },
     },
     (request, reply) => {
       const name = checkName(request.params.name, 'name')
       const spec = checkPoolSpec(request.body)
       const { principal } = request.span
-      const command = { op: OP.poolSet, principal, name, spec, request: keyOf(context, request) } as const
-      return change(context, request, reply, { ...command, ...conditionOf(request) })
+      const command = { op: OP.poolSet, principal, name, spec, request: parseRequestToken(context, request) } as const
+      return submitCommand(context, request, reply, { ...command, ...parsePrecondition(request) })
     },
   )
 }
@@ -69,14 +69,14 @@ function deleteRoute(app: App, context: Context): void {
         params: NameParams,
         querystring: NoQuery,
         headers: ConditionalHeaders,
-        response: responses({ 200: PoolDeleted }, ['POOL_NOT_FOUND', 'VERSION_CHANGED', ...RECORDED]),
+        response: responses({ 200: PoolDeleted }, ['POOL_NOT_FOUND', 'VERSION_CHANGED', ...POOL_WRITE_ERRORS]),
       },
     },
     (request, reply) => {
       const name = checkName(request.params.name, 'name')
       const { principal } = request.span
-      const command = { op: OP.poolDelete, principal, name, request: keyOf(context, request) } as const
-      return change(context, request, reply, { ...command, ...conditionOf(request) })
+      const command = { op: OP.poolDelete, principal, name, request: parseRequestToken(context, request) } as const
+      return submitCommand(context, request, reply, { ...command, ...parsePrecondition(request) })
     },
   )
 }
@@ -117,7 +117,7 @@ function readRoutes(app: App, context: Context): void {
         after: after === undefined ? null : checkName(after, 'after'),
         limit: limit ?? LIMITS.pageDefault,
       }
-      const page = await readState(context, request, () => listPools(context.replica.state, request.span.pass, query))
+      const page = await readState(context, request, () => listPools(context.replica.state, request.span.auth, query))
       sendBody(reply, request.span.medium, 200, { pools: page.rows.map(viewBody), next: page.next })
       return reply
     },
@@ -130,7 +130,7 @@ function readRoutes(app: App, context: Context): void {
         summary: 'All that decides which tenant has which workers',
         params: NameParams,
         querystring: NoQuery,
-        response: responses({ 200: PoolMapAnswer }, ['POOL_NOT_FOUND', 'NO_QUORUM']),
+        response: responses({ 200: PoolMapResponse }, ['POOL_NOT_FOUND', 'NO_QUORUM']),
       },
     },
     async (request, reply) => {
@@ -152,7 +152,7 @@ export function readPool(
     const { state } = context.replica
     const view = state.pool(name)
     const map = state.poolMap(name)
-    if (view === null || map === null) throw new ProtocolError('POOL_NOT_FOUND', noPool(name))
+    if (view === null || map === null) throw new ProtocolError('POOL_NOT_FOUND', poolNotFoundDetail(name))
     return { view, map }
   })
 }
@@ -179,7 +179,7 @@ function mapBody({ name, epoch, version, clusterMs, workers, spec }: PoolMap): o
       id,
       zone,
       weight,
-      state: stateWord(state),
+      state: stateName(state),
       place: place < 0 ? null : place,
       sinceMs,
     })),

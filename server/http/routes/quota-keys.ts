@@ -20,18 +20,24 @@ import {
 import type { FastifyReply, FastifyRequest } from 'fastify'
 import type { App } from '../app.js'
 import type { Context } from '../context.js'
-import { askerOf, keyOf, change as submit } from '../dispatch/mutation.js'
+import { parseRequestToken, requesterOf, submitCommand as submit } from '../dispatch/mutation.js'
 import type { Answer } from '../dispatch/pending-requests.js'
 import { readState } from '../dispatch/read.js'
 import { sendProblem } from '../observability/request-span.js'
 import { sendBody } from '../request/content-negotiation.js'
-import { Headers, KeyedHeaders, NameParams, NoQuery, responses } from '../schemas/common.js'
+import { Headers, IdempotentHeaders, NameParams, NoQuery, responses } from '../schemas/common.js'
 import { KeyChanged, KeyParams, KeyPlan, KeyPlanBody, KeyQuery, KeyState, SettleBody } from '../schemas/quota.js'
-import { RECORDED } from './quotas.js'
+import { QUOTA_WRITE_ERRORS } from './quotas.js'
 
-const READ = ['QUOTA_NOT_FOUND', 'NO_QUORUM', 'UPGRADE_PENDING', 'OUTCOME_UNKNOWN', 'TOO_LARGE'] as const
-const PLANNED = [...RECORDED, 'UNSUPPORTED_MEDIA_TYPE', 'TOO_LARGE', 'QUOTA_NOT_FOUND', 'QUOTA_CONFLICT'] as const
-const CHANGED = [...READ, 'UNSUPPORTED_MEDIA_TYPE'] as const
+const READ_ERRORS = ['QUOTA_NOT_FOUND', 'NO_QUORUM', 'UPGRADE_PENDING', 'OUTCOME_UNKNOWN', 'TOO_LARGE'] as const
+const PLAN_ERRORS = [
+  ...QUOTA_WRITE_ERRORS,
+  'UNSUPPORTED_MEDIA_TYPE',
+  'TOO_LARGE',
+  'QUOTA_NOT_FOUND',
+  'QUOTA_CONFLICT',
+] as const
+const ADJUST_ERRORS = [...READ_ERRORS, 'UNSUPPORTED_MEDIA_TYPE'] as const
 
 export function keyRoutes(app: App, context: Context): void {
   planRoutes(app, context)
@@ -44,7 +50,7 @@ export function keyRoutes(app: App, context: Context): void {
         params: KeyParams,
         querystring: KeyQuery,
         headers: Headers,
-        response: responses({ 200: KeyState }, READ),
+        response: responses({ 200: KeyState }, READ_ERRORS),
       },
     },
     async (request, reply) => {
@@ -52,11 +58,11 @@ export function keyRoutes(app: App, context: Context): void {
       const peek = { mode: TAKE.peek, items: [takeItem(name, 1, checkQuotaKey(key), request.query.plan ?? null)] }
       // A plan that the key was given at another member is known here then.
       await readState(context, request, () => undefined)
-      const answer = await answered(context, request, () => context.waiting.take(peek, askerOf(request)))
-      if (answer === null) return reply.hijack()
-      const { code, fields } = answer
+      const result = await answered(context, request, () => context.pending.take(peek, requesterOf(request)))
+      if (result === null) return reply.hijack()
+      const { code, fields } = result
       // One that is used up is read like any other.
-      if (code !== OK && code !== ERRORS.QUOTA_EXCEEDED.wire) return refused(request, reply, answer)
+      if (code !== OK && code !== ERRORS.QUOTA_EXCEEDED.wire) return refused(request, reply, result)
       const [, remaining, limit, resetMs] = code === OK ? (fields as TakenFields) : (fields as ExceededFields).slice(1)
       const plan = context.replica.state.keyPlan(name, key)
       sendBody(reply, request.span.medium, 200, { key, remaining, limit, resetMs, plan })
@@ -71,13 +77,13 @@ export function keyRoutes(app: App, context: Context): void {
         summary: 'Let a key begin anew, with a full bucket',
         params: KeyParams,
         querystring: NoQuery,
-        headers: KeyedHeaders,
-        response: responses({ 200: KeyChanged }, CHANGED),
+        headers: IdempotentHeaders,
+        response: responses({ 200: KeyChanged }, ADJUST_ERRORS),
       },
     },
     (request, reply) => {
       const { name, key } = request.params
-      return change(context, request, reply, { quota: name, key, tokens: null })
+      return adjustKey(context, request, reply, { quota: name, key, tokens: null })
     },
   )
   app.post(
@@ -88,27 +94,27 @@ export function keyRoutes(app: App, context: Context): void {
         summary: 'Say what work has cost for which tokens were taken under a key',
         params: NameParams,
         querystring: NoQuery,
-        headers: KeyedHeaders,
+        headers: IdempotentHeaders,
         body: SettleBody,
-        response: responses({ 200: KeyChanged }, CHANGED),
+        response: responses({ 200: KeyChanged }, ADJUST_ERRORS),
       },
     },
     (request, reply) => {
       const { key, reserved, actual } = request.body
-      return change(context, request, reply, { quota: request.params.name, key, tokens: actual - reserved })
+      return adjustKey(context, request, reply, { quota: request.params.name, key, tokens: actual - reserved })
     },
   )
 }
 
 /** Up to 100,000 keys have a plan of their own: that is kept as quotas are. */
 function planRoutes(app: App, context: Context): void {
-  const set = (request: FastifyRequest<{ Params: { name: string; key: string } }>, plan: string | null) => ({
+  const planCommand = (request: FastifyRequest<{ Params: { name: string; key: string } }>, plan: string | null) => ({
     op: OP.keyPlanSet,
     principal: request.span.principal,
     name: checkName(request.params.name, 'name'),
     key: checkQuotaKey(request.params.key),
     plan,
-    request: keyOf(context, request),
+    request: parseRequestToken(context, request),
   })
   app.put(
     '/v1/quotas/:name/keys/:key',
@@ -118,12 +124,12 @@ function planRoutes(app: App, context: Context): void {
         summary: 'Give a key a plan of its own',
         params: KeyParams,
         querystring: NoQuery,
-        headers: KeyedHeaders,
+        headers: IdempotentHeaders,
         body: KeyPlanBody,
-        response: responses({ 200: KeyPlan }, PLANNED),
+        response: responses({ 200: KeyPlan }, PLAN_ERRORS),
       },
     },
-    (request, reply) => submit(context, request, reply, set(request, checkName(request.body.plan, 'plan'))),
+    (request, reply) => submit(context, request, reply, planCommand(request, checkName(request.body.plan, 'plan'))),
   )
   app.delete(
     '/v1/quotas/:name/keys/:key',
@@ -133,32 +139,32 @@ function planRoutes(app: App, context: Context): void {
         summary: 'The key has no plan of its own any more',
         params: KeyParams,
         querystring: NoQuery,
-        headers: KeyedHeaders,
-        response: responses({ 200: KeyPlan }, PLANNED),
+        headers: IdempotentHeaders,
+        response: responses({ 200: KeyPlan }, PLAN_ERRORS),
       },
     },
-    (request, reply) => submit(context, request, reply, set(request, null)),
+    (request, reply) => submit(context, request, reply, planCommand(request, null)),
   )
 }
 
-async function change(
+async function adjustKey(
   context: Context,
   request: FastifyRequest,
   reply: FastifyReply,
   wanted: Omit<KeyChange, 'request'>,
 ): Promise<FastifyReply> {
   const { quota, key } = takeItem(wanted.quota, 1, checkQuotaKey(wanted.key))
-  const made = { ...wanted, quota, key: key!, request: nameOf(context, request) }
-  const answer = await answered(context, request, () => context.waiting.changeKey(made, askerOf(request)))
-  if (answer === null) return reply.hijack()
-  if (answer.code !== OK) return refused(request, reply, answer)
-  const [remaining, limit, resetMs, replayed] = answer.fields as KeyChangedFields
+  const made = { ...wanted, quota, key: key!, request: adjustmentId(context, request) }
+  const result = await answered(context, request, () => context.pending.changeKey(made, requesterOf(request)))
+  if (result === null) return reply.hijack()
+  if (result.code !== OK) return refused(request, reply, result)
+  const [remaining, limit, resetMs, replayed] = result.fields as KeyChangedFields
   sendBody(reply, request.span.medium, 200, { key, remaining, limit, resetMs, replayed })
   return reply
 }
 
 /** By the client's own key; without one by a name of its own, so that members can repeat it among themselves. Throws ProtocolError INVALID_ARGUMENT. */
-function nameOf({ random }: Context, request: FastifyRequest): string {
+function adjustmentId({ random }: Context, request: FastifyRequest): string {
   const header = request.headers['idempotency-key']
   if (header === undefined) return Buffer.from(random.bytes(16)).toString('hex')
   return `${request.span.principal}!${checkIdempotencyKey(header)}`
@@ -171,10 +177,10 @@ async function answered(
 ): Promise<Answer | null> {
   const { span } = request
   span.readMs = context.clock.monotonicMs()
-  const answer = await ask()
+  const result = await ask()
   span.answeredMs = context.clock.monotonicMs()
-  if (answer !== null) span.outcome(answer.code, answer.fields)
-  return answer
+  if (result !== null) span.setOutcome(result.code, result.fields)
+  return result
 }
 
 function refused(request: FastifyRequest, reply: FastifyReply, { code, fields }: Answer): FastifyReply {

@@ -22,13 +22,13 @@ import {
 import type { FastifyReply, FastifyRequest } from 'fastify'
 import type { App } from '../app.js'
 import type { Context } from '../context.js'
-import { askerOf } from '../dispatch/mutation.js'
+import { requesterOf } from '../dispatch/mutation.js'
 import { sendProblem } from '../observability/request-span.js'
 import { sendBody } from '../request/content-negotiation.js'
 import { Headers, NameParams, NoQuery, responses } from '../schemas/common.js'
 import { TakeBody, TakeManyBody, Taken } from '../schemas/quota.js'
 
-const REFUSALS = [
+const TAKE_ERRORS = [
   ...(['UNSUPPORTED_MEDIA_TYPE', 'TOO_LARGE', 'QUOTA_NOT_FOUND', 'QUOTA_EXCEEDED'] as const),
   ...(['NO_QUORUM', 'LIMIT_REACHED', 'UPGRADE_PENDING', 'OUTCOME_UNKNOWN'] as const),
 ] as const
@@ -49,13 +49,13 @@ export function takeRoutes(app: App, context: Context): void {
         querystring: NoQuery,
         headers: Headers,
         body: TakeBody,
-        response: responses({ 200: Taken }, REFUSALS),
+        response: responses({ 200: Taken }, TAKE_ERRORS),
       },
     },
     (request, reply) => {
       const { cost, key, plan, upTo = false, peek = false } = request.body
       const item = takeItem(request.params.name, cost ?? 1, key ?? null, plan ?? null)
-      return take(context, request, reply, { mode: modeOf(upTo, peek), items: [item] }, item.quota)
+      return take(context, request, reply, { mode: takeMode(upTo, peek), items: [item] }, item.quota)
     },
   )
   app.post(
@@ -67,7 +67,7 @@ export function takeRoutes(app: App, context: Context): void {
         querystring: NoQuery,
         headers: Headers,
         body: TakeManyBody,
-        response: responses({ 200: Taken }, REFUSALS),
+        response: responses({ 200: Taken }, TAKE_ERRORS),
       },
     },
     (request, reply) => {
@@ -81,7 +81,7 @@ export function takeRoutes(app: App, context: Context): void {
 }
 
 /** Throws ProtocolError INVALID_ARGUMENT. */
-function modeOf(upTo: boolean, peek: boolean): TakeMode {
+function takeMode(upTo: boolean, peek: boolean): TakeMode {
   if (upTo && peek) throw new ProtocolError('INVALID_ARGUMENT', 'upTo and peek do not go together')
   return upTo ? TAKE.upTo : peek ? TAKE.peek : TAKE.all
 }
@@ -91,25 +91,31 @@ async function take(
   context: Context,
   request: FastifyRequest,
   reply: FastifyReply,
-  asked: TakeRequest,
-  alone: string | null,
+  takeRequest: TakeRequest,
+  soleQuota: string | null,
 ): Promise<FastifyReply> {
   const { span } = request
   span.readMs = context.clock.monotonicMs()
-  const answer = await context.waiting.take(asked, askerOf(request))
+  const result = await context.pending.take(takeRequest, requesterOf(request))
   span.answeredMs = context.clock.monotonicMs()
-  if (answer === null) return reply.hijack()
-  const { code, fields } = answer
-  span.outcome(code, fields)
+  if (result === null) return reply.hijack()
+  const { code, fields } = result
+  span.setOutcome(code, fields)
   if (code === OK) {
     const [taken, remaining, limit, resetMs, how, nextMs, windowMs] = fields as TakenFields
-    limits(context, reply, alone, { remaining, limit, resetMs, nextMs }, windowMs)
+    setRateLimitHeaders(context, reply, soleQuota, { remaining, limit, resetMs, nextMs }, windowMs)
     sendBody(reply, span.medium, 200, { admitted: true, taken, remaining, limit, resetMs, how })
     return reply
   }
   if (code === ERRORS.QUOTA_EXCEEDED.wire) {
     const [detail, retryAfterMs, remaining, limit, resetMs, quota, windowMs] = fields as ExceededFields
-    limits(context, reply, alone, { remaining, limit, resetMs, nextMs: Math.max(1, retryAfterMs) }, windowMs)
+    setRateLimitHeaders(
+      context,
+      reply,
+      soleQuota,
+      { remaining, limit, resetMs, nextMs: Math.max(1, retryAfterMs) },
+      windowMs,
+    )
     return sendProblem(
       request,
       reply,
@@ -124,7 +130,7 @@ async function take(
 }
 
 /** `windowMs`: in which what was taken from fills, which is the limit of a plan where the key has one. */
-function limits(
+function setRateLimitHeaders(
   context: Context,
   reply: FastifyReply,
   name: string | null,

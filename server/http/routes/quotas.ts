@@ -3,15 +3,24 @@ import { checkName, checkPrefix, checkQuotaSpec, LIMITS, OP, type QuotaView } fr
 import { listQuotas } from '../../intake/index.js'
 import type { App } from '../app.js'
 import type { Context } from '../context.js'
-import { change, keyOf, specBody } from '../dispatch/mutation.js'
+import { parseRequestToken, specBody, submitCommand } from '../dispatch/mutation.js'
 import { readState } from '../dispatch/read.js'
 import { sendProblem } from '../observability/request-span.js'
 import { sendBody } from '../request/content-negotiation.js'
-import { ConditionalHeaders, conditionOf, etagOf } from '../request/preconditions.js'
+import { ConditionalHeaders, etagOf, parsePrecondition } from '../request/preconditions.js'
 import { ListQuery, NameParams, NoQuery, responses } from '../schemas/common.js'
-import { Quota, QuotaBody, QuotaDeleted, QuotaSetAnswer, Quotas, TOP_DEFAULT, Top, TopQuery } from '../schemas/quota.js'
+import {
+  Quota,
+  QuotaBody,
+  QuotaDeleted,
+  QuotaSetResponse,
+  Quotas,
+  TOP_DEFAULT,
+  Top,
+  TopQuery,
+} from '../schemas/quota.js'
 
-export const RECORDED = [
+export const QUOTA_WRITE_ERRORS = [
   'NO_QUORUM',
   'OUTCOME_UNKNOWN',
   'LIMIT_REACHED',
@@ -40,11 +49,11 @@ function setRoute(app: App, context: Context): void {
         querystring: NoQuery,
         headers: ConditionalHeaders,
         body: QuotaBody,
-        response: responses({ 200: QuotaSetAnswer }, [
+        response: responses({ 200: QuotaSetResponse }, [
           'UNSUPPORTED_MEDIA_TYPE' as const,
           'TOO_LARGE' as const,
           'QUOTA_CONFLICT' as const,
-          ...RECORDED,
+          ...QUOTA_WRITE_ERRORS,
         ]),
       },
     },
@@ -52,13 +61,13 @@ function setRoute(app: App, context: Context): void {
       const name = checkName(request.params.name, 'name')
       const spec = checkQuotaSpec(request.body)
       const { principal } = request.span
-      return change(context, request, reply, {
+      return submitCommand(context, request, reply, {
         op: OP.quotaSet,
         principal,
         name,
         spec,
-        request: keyOf(context, request),
-        ...conditionOf(request),
+        request: parseRequestToken(context, request),
+        ...parsePrecondition(request),
       })
     },
   )
@@ -79,19 +88,19 @@ function deleteRoute(app: App, context: Context): void {
           'TOO_LARGE' as const,
           'QUOTA_NOT_FOUND' as const,
           'QUOTA_CONFLICT' as const,
-          ...RECORDED,
+          ...QUOTA_WRITE_ERRORS,
         ]),
       },
     },
     (request, reply) => {
       const name = checkName(request.params.name, 'name')
       const { principal } = request.span
-      return change(context, request, reply, {
+      return submitCommand(context, request, reply, {
         op: OP.quotaDelete,
         principal,
         name,
-        request: keyOf(context, request),
-        ...conditionOf(request),
+        request: parseRequestToken(context, request),
+        ...parsePrecondition(request),
       })
     },
   )
@@ -138,7 +147,7 @@ function listRoute(app: App, context: Context): void {
         after: after === undefined ? null : checkName(after, 'after'),
         limit: limit ?? LIMITS.pageDefault,
       }
-      const page = await readState(context, request, () => listQuotas(context.replica.state, request.span.pass, query))
+      const page = await readState(context, request, () => listQuotas(context.replica.state, request.span.auth, query))
       sendBody(reply, request.span.medium, 200, { quotas: page.rows.map(viewBody), next: page.next })
       return reply
     },

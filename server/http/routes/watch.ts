@@ -16,14 +16,14 @@ import { type AuthContext, caughtUp } from '../../intake/index.js'
 import type { Watch, WatchSink } from '../../session/index.js'
 import type { App } from '../app.js'
 import type { Context } from '../context.js'
-import { admit } from '../dispatch/read.js'
-import { closeUnit } from '../observability/request-span.js'
-import { problem, readsEventsAlone, refusingStream } from '../request/problem.js'
+import { admitRead } from '../dispatch/read.js'
+import { finishSpan } from '../observability/request-span.js'
+import { acceptsOnlyEventStream, problem, problemAsEventStream } from '../request/problem.js'
 import { EventStream, responses, WatchQuery } from '../schemas/common.js'
 import { eventBody } from './history.js'
 
 export function watchRoutes(app: App, context: Context): void {
-  const streams = new Set<Stream>()
+  const streams = new Set<WatchStream>()
   const stop = context.clock.every(context.limits.heartbeatMs, () => {
     for (const stream of streams) stream.heartbeat()
   })
@@ -55,39 +55,39 @@ export function watchRoutes(app: App, context: Context): void {
         await caughtUp(context.replica, cursor)
         // Its reader may have gone meanwhile, and then nothing would ever end the stream.
         if (request.raw.socket.closed) return reply.hijack()
-        admit(context, request, 'nothing is streamed; come back')
+        admitRead(context, request, 'nothing is streamed; come back')
         request.span.waited = true
-        const stream = new Stream(context, request, reply, () => streams.delete(stream))
+        const stream = new WatchStream(context, request, reply, () => streams.delete(stream))
         streams.add(stream)
         stream.open(prefix, cursor)
         return reply
       } catch (error) {
-        return comeBack(context, request, reply, cursor, error)
+        return sendRetryableStream(context, request, reply, cursor, error)
       }
     },
   )
 }
 
 /** Of what is over in a while, a reader of events alone is told so that it comes back. Throws the rest on. */
-function comeBack(
+function sendRetryableStream(
   context: Context,
   request: FastifyRequest,
   reply: FastifyReply,
   cursor: string | null,
   error: unknown,
 ): FastifyReply {
-  const passing = error instanceof ProtocolError && ERRORS[error.code].status === 503
-  if (!passing || !readsEventsAlone(request.headers.accept)) throw error
+  const isTransient = error instanceof ProtocolError && ERRORS[error.code].status === 503
+  if (!isTransient || !acceptsOnlyEventStream(request.headers.accept)) throw error
   const retryAfterMs = context.intake.retryAfterMs()
-  request.span.outcome(ERRORS[error.code].wire, [error.message, retryAfterMs])
-  const refusal = problem(error.code, error.message, { requestId: request.id }, retryAfterMs)
-  return reply.type('text/event-stream; charset=utf-8').send(refusingStream(refusal, cursor))
+  request.span.setOutcome(ERRORS[error.code].wire, [error.message, retryAfterMs])
+  const rejection = problem(error.code, error.message, { requestId: request.id }, retryAfterMs)
+  return reply.type('text/event-stream; charset=utf-8').send(problemAsEventStream(rejection, cursor))
 }
 
 /** Heartbeats that a reader may let pass. */
-const STUCK_BEATS = 2
+const STALLED_HEARTBEATS_MAX = 2
 
-class Stream implements WatchSink {
+class WatchStream implements WatchSink {
   readonly #context: Context
   readonly #request: FastifyRequest
   readonly #reply: FastifyReply
@@ -96,11 +96,11 @@ class Stream implements WatchSink {
   /** Heartbeats in a row that found its reader behind, and nothing read since the one before. */
   #stuck = 0
 
-  constructor(context: Context, request: FastifyRequest, reply: FastifyReply, closed: () => void) {
+  constructor(context: Context, request: FastifyRequest, reply: FastifyReply, onClosed: () => void) {
     this.#context = context
     this.#request = request
     this.#reply = reply
-    this.#closed = closed
+    this.#closed = onClosed
   }
 
   /** Throws ProtocolError, with nothing sent, for a cursor from which it cannot begin. */
@@ -130,7 +130,7 @@ class Stream implements WatchSink {
   }
 
   get pass(): AuthContext {
-    return this.#request.span.pass
+    return this.#request.span.auth
   }
 
   /** Only where a drain will be told: nothing else wakes the watch. */
@@ -156,7 +156,7 @@ class Stream implements WatchSink {
   heartbeat(): void {
     const { raw } = this.#reply
     if (!this.congested) raw.write(': still here\n\n')
-    else if (++this.#stuck > STUCK_BEATS) {
+    else if (++this.#stuck > STALLED_HEARTBEATS_MAX) {
       this.#context.telemetry.connectionRefused('slow')
       raw.destroy()
     }
@@ -172,7 +172,7 @@ class Stream implements WatchSink {
     if (this.#watch === null) return
     this.#watch.close()
     this.#watch = null
-    closeUnit(this.#context, this.#request, 200)
+    finishSpan(this.#context, this.#request, 200)
     this.#closed()
   }
 }

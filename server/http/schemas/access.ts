@@ -69,7 +69,7 @@ export const WhoAmI = Type.Object({
   rules: Rules,
 })
 export const CheckQuery = Exact({ principal: Principal, verb: Verb, name: Type.Optional(Type.String()) })
-export const Checked = Type.Object({
+export const CheckResult = Type.Object({
   access,
   allowed: Type.Boolean(),
   roles: Type.Array(Name, { description: 'Those that allow it' }),

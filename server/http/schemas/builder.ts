@@ -4,7 +4,7 @@
  */
 import type { TSchema, Type as TypeBox } from 'typebox'
 
-type Makers =
+type Builders =
   | 'Array'
   | 'Boolean'
   | 'Integer'
@@ -48,4 +48,4 @@ export const Type = {
   },
   String: plain('string'),
   Union: (anyOf: readonly TSchema[], options?: Options) => ({ anyOf, ...options }),
-} as unknown as Pick<typeof TypeBox, Makers>
+} as unknown as Pick<typeof TypeBox, Builders>

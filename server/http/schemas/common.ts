@@ -189,7 +189,7 @@ export const Cluster = Type.Object({
   }),
 })
 
-export const Replacing = Type.Object({
+export const ReplacementPending = Type.Object({
   ...Cluster.properties,
   pending: Type.String({ description: 'What the replacement is waiting for; repeat the request to continue it' }),
 })
@@ -229,7 +229,7 @@ const extras: Partial<Record<ErrorCode, TProperties>> = {
   },
 }
 
-const ANYWHERE = [
+const COMMON_ERRORS = [
   'INVALID_ARGUMENT',
   'UNAUTHENTICATED',
   'FORBIDDEN',
@@ -251,7 +251,7 @@ export const Headers = Type.Object({
     Type.String({ description: 'Whether it would be missed: critical, default or sheddable' }),
   ),
 })
-export const KeyedHeaders = Type.Object({
+export const IdempotentHeaders = Type.Object({
   ...Headers.properties,
   'idempotency-key': Type.Optional(
     Type.String({ description: 'Names this request, whatever the attempt: 1 to 255 visible ASCII characters' }),
@@ -267,7 +267,7 @@ export function responses(
   type = 'application/json',
 ): Record<number, object> {
   const byStatus = new Map<number, TSchema[]>()
-  for (const code of new Set([...codes, ...ANYWHERE])) {
+  for (const code of new Set([...codes, ...COMMON_ERRORS])) {
     const { status, title } = ERRORS[code]
     const schema = Type.Object({ code: Type.Literal(code), ...problemFields, ...extras[code] }, { title })
     byStatus.set(status, [...(byStatus.get(status) ?? []), schema])

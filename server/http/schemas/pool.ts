@@ -10,11 +10,11 @@ const Version = Type.Integer({
 const Count = (description: string) => Type.Integer({ minimum: 0, description })
 const Tenant = Type.String({ description: `1 to ${LIMITS.tenantBytesMax} bytes of any text` })
 
-const whole = (minimum: number, maximum: number, initial: number, description: string) =>
+const IntegerField = (minimum: number, maximum: number, initial: number, description: string) =>
   Type.Integer({ minimum, maximum, default: initial, description })
 
 const spec = {
-  shardSize: whole(1, LIMITS.shardSizeMax, POOL_DEFAULTS.shardSize, 'Workers of one tenant'),
+  shardSize: IntegerField(1, LIMITS.shardSizeMax, POOL_DEFAULTS.shardSize, 'Workers of one tenant'),
   class: Type.Union([Type.Literal('stateless'), Type.Literal('isolated')], {
     default: POOL_DEFAULTS.class,
     description: 'Shards are computed from the map, or kept by the cluster',
@@ -27,17 +27,27 @@ const spec = {
         'Of the isolated class: so many workers two tenants may share; half of the shard where it is left out',
     }),
   ),
-  workersMax: whole(1, LIMITS.poolWorkersMax, POOL_DEFAULTS.workersMax, 'The map has room for so many'),
-  lookbackMs: whole(0, LIMITS.lookbackMsMax, POOL_DEFAULTS.lookbackMs, 'Readers look for older shards so far back'),
-  forgetMs: whole(0, LIMITS.poolPaceMsMax, POOL_DEFAULTS.forgetMs, 'Who does not check in is replaced after so long'),
-  settleMs: whole(
+  workersMax: IntegerField(1, LIMITS.poolWorkersMax, POOL_DEFAULTS.workersMax, 'The map has room for so many'),
+  lookbackMs: IntegerField(
+    0,
+    LIMITS.lookbackMsMax,
+    POOL_DEFAULTS.lookbackMs,
+    'Readers look for older shards so far back',
+  ),
+  forgetMs: IntegerField(
+    0,
+    LIMITS.poolPaceMsMax,
+    POOL_DEFAULTS.forgetMs,
+    'Who does not check in is replaced after so long',
+  ),
+  settleMs: IntegerField(
     0,
     LIMITS.poolPaceMsMax,
     POOL_DEFAULTS.settleMs,
     'Who joins enters the map with others, once in so long',
   ),
-  replacementsMax: whole(0, LIMITS.shardSizeMax, POOL_DEFAULTS.replacementsMax, 'Of one shard, within an hour'),
-  workerBytesMax: whole(1, LIMITS.nameBytesMax, POOL_DEFAULTS.workerBytesMax, 'The longest id of a worker'),
+  replacementsMax: IntegerField(0, LIMITS.shardSizeMax, POOL_DEFAULTS.replacementsMax, 'Of one shard, within an hour'),
+  workerBytesMax: IntegerField(1, LIMITS.nameBytesMax, POOL_DEFAULTS.workerBytesMax, 'The longest id of a worker'),
 }
 
 export const PoolBody = Exact({
@@ -53,10 +63,10 @@ export const PoolBody = Exact({
 })
 
 const Replayed = Type.Boolean({ description: 'An earlier attempt of the same request had this outcome' })
-export const PoolSetAnswer = Type.Object({ name: Name, version: Version, ...spec, replayed: Replayed })
+export const PoolSetResponse = Type.Object({ name: Name, version: Version, ...spec, replayed: Replayed })
 export const PoolDeleted = Type.Object({ deleted: Type.Literal(true), version: Version, replayed: Type.Boolean() })
 
-const listed = {
+const summary = {
   name: Name,
   epoch: Type.Integer({ minimum: 1, description: 'Of this life of the pool: one that is made anew has a higher one' }),
   version: Version,
@@ -75,10 +85,10 @@ const Warning = Type.Object({
   detail: Type.String(),
 })
 export const Pool = Type.Object({
-  ...listed,
+  ...summary,
   warnings: Type.Array(Warning, { description: 'What should be mended, in a sentence each' }),
 })
-export const Pools = Type.Object({ pools: Type.Array(Type.Object(listed)), next: Nullable(Type.String()) })
+export const Pools = Type.Object({ pools: Type.Array(Type.Object(summary)), next: Nullable(Type.String()) })
 
 const State = Type.Union(['waiting', 'up', 'down', 'forgotten'].map((state) => Type.Literal(state)))
 const Zone = Type.String({ description: `A name of at most ${LIMITS.zoneBytesMax} bytes` })
@@ -90,9 +100,9 @@ const Weight = Type.Integer({
 })
 export const WORKER_DEFAULTS = { zone: 'default', weight: 1, ttlMs: 15_000 } as const
 
-export const PoolMapAnswer = Type.Object({
+export const PoolMapResponse = Type.Object({
   name: Name,
-  epoch: listed.epoch,
+  epoch: summary.epoch,
   version: Version,
   clusterMs: Ms('Cluster time as of which the states are'),
   workers: Type.Array(
@@ -122,7 +132,7 @@ export const WorkerBody = Exact({
   ),
   token: Type.Optional(Type.Integer({ ...Token, description: 'Checks in; without it somebody joins' })),
 })
-export const WorkerAnswer = Type.Object({
+export const WorkerResponse = Type.Object({
   pool: Name,
   worker: Name,
   token: Token,
@@ -168,10 +178,10 @@ export const ShardFreed = Type.Object({ freed: Type.Boolean({ description: 'Whet
 export const ShardsQuery = Exact({ after: Type.Optional(Tenant), limit: Limit })
 export const Shards = Type.Object({ shards: Type.Array(AssignedShard), next: Nullable(Type.String()) })
 
-const Draw = Type.Number({ minimum: 0, description: 'The least comes first' })
-export const ExplainAnswer = Type.Object({
+const Score = Type.Number({ minimum: 0, description: 'The least comes first' })
+export const ExplainResponse = Type.Object({
   ...shard,
-  zones: Type.Array(Type.Object({ zone: Zone, draw: Draw, workers: Count('In this zone') }), {
+  zones: Type.Array(Type.Object({ zone: Zone, draw: Score, workers: Count('In this zone') }), {
     description: 'In the order of their turns',
   }),
   deal: Type.Array(
@@ -179,7 +189,7 @@ export const ExplainAnswer = Type.Object({
       worker: Name,
       zone: Zone,
       round: Type.Integer({ minimum: 1, description: 'Each zone has one turn in a round' }),
-      draw: Draw,
+      draw: Score,
       as: Type.Union(
         ['member', 'forgotten', 'spare'].map((role) => Type.Literal(role)),
         {
@@ -192,7 +202,7 @@ export const ExplainAnswer = Type.Object({
 })
 
 export const SAMPLE = { default: 2_000, max: 10_000 } as const
-export const BlastQuery = Exact({
+export const BlastRadiusQuery = Exact({
   workers: Type.Optional(Type.String({ description: 'Ids, with commas between them' })),
   zone: Type.Optional(Zone),
   tenant: Type.Optional(Tenant),
@@ -201,7 +211,7 @@ export const BlastQuery = Exact({
   ),
 })
 const Share = (description: string) => Type.Number({ minimum: 0, maximum: 1, description })
-export const BlastAnswer = Type.Object({
+export const BlastRadiusResponse = Type.Object({
   version: Version,
   lost: Type.Array(Name, { description: 'The workers that are taken for lost' }),
   tenants: Type.Object({

@@ -6,7 +6,7 @@ import { Exact, Ms, Name, Nullable } from './common.js'
 const Tokens = (description: string) => Type.Integer({ minimum: 1, maximum: LIMITS.quotaTokensMax, description })
 const Flag = (value: boolean, description: string) => Type.Boolean({ default: value, description })
 const Version = Type.Integer({ minimum: 1, description: 'Of the specification: every change brings a higher one' })
-const Whole = (description: string) => Type.Integer({ minimum: 0, description })
+const Count = (description: string) => Type.Integer({ minimum: 0, description })
 const Rate = (description: string) => Type.Number({ minimum: 0, description })
 
 const bandwidth = {
@@ -65,7 +65,7 @@ export const QuotaBody = Exact({
   plans: Type.Optional(plans),
 })
 
-const told = {
+const storedSpec = {
   name: Name,
   version: Version,
   bandwidths: Type.Array(Type.Object({ ...bandwidth, burst })),
@@ -73,14 +73,14 @@ const told = {
   plans: Type.Optional(plans),
 }
 
-export const QuotaSetAnswer = Type.Object({
-  ...told,
+export const QuotaSetResponse = Type.Object({
+  ...storedSpec,
   replayed: Type.Boolean({ description: 'An earlier attempt of the same request had this outcome' }),
 })
 export const Quota = Type.Object({
-  ...told,
-  available: Whole('Whole tokens of the emptiest bandwidth; 0 for a perKey quota'),
-  outstanding: Whole('Tokens that members and clients hold and have not reported as spent'),
+  ...storedSpec,
+  available: Count('Whole tokens of the emptiest bandwidth; 0 for a perKey quota'),
+  outstanding: Count('Tokens that members and clients hold and have not reported as spent'),
 })
 export const Quotas = Type.Object({ quotas: Type.Array(Quota), next: Nullable(Type.String()) })
 export const QuotaDeleted = Type.Object({ deleted: Type.Literal(true), version: Version, replayed: Type.Boolean() })
@@ -113,9 +113,9 @@ export const TakeManyBody = Exact({
 })
 export const Taken = Type.Object({
   admitted: Type.Literal(true),
-  taken: Whole('Tokens'),
-  remaining: Whole('Whole tokens, as far as this member knows'),
-  limit: Whole('The most that can be taken at once'),
+  taken: Count('Tokens'),
+  remaining: Count('Whole tokens, as far as this member knows'),
+  limit: Count('The most that can be taken at once'),
   resetMs: Ms('Until it is full again, if nobody takes'),
   how: Type.Union(
     ['exact', 'key', 'shadow', 'unavailable'].map((how) => Type.Literal(how)),
@@ -135,8 +135,8 @@ export const KeyPlanBody = Exact({ plan: Type.String({ description: 'One of the 
 export const KeyPlan = Type.Object({ key: Type.String(), plan: OwnPlan, replayed: Type.Boolean() })
 const keyState = {
   key: Type.String(),
-  remaining: Whole('Whole tokens that are there'),
-  limit: Whole('The most that can be taken at once'),
+  remaining: Count('Whole tokens that are there'),
+  limit: Count('The most that can be taken at once'),
   resetMs: Ms('Until it is full again, if nobody takes'),
 }
 export const KeyState = Type.Object({ ...keyState, plan: OwnPlan })

@@ -8,7 +8,7 @@ import type { TSchema } from 'typebox'
 import { Compile } from 'typebox/schema'
 
 /** What is known of an error of typebox; the rest of it depends on its keyword. */
-interface Fault {
+interface SchemaViolation {
   readonly keyword: string
   readonly instancePath: string
   readonly params: object
@@ -18,44 +18,50 @@ interface Fault {
 export const validatorCompiler: FastifySchemaCompiler<TSchema> = ({ schema, httpPart }) => {
   const check = Compile(schema)
   return (value: unknown) => {
-    const judged = httpPart === 'querystring' ? numbered(value, schema) : value
-    if (check.Check(judged)) return { value: judged }
-    return { error: new ProtocolError('INVALID_ARGUMENT', explain(check.Errors(judged)[1], httpPart ?? 'body')) }
+    const input = httpPart === 'querystring' ? coerceIntegers(value, schema) : value
+    if (check.Check(input)) return { value: input }
+    return {
+      error: new ProtocolError('INVALID_ARGUMENT', describeViolations(check.Errors(input)[1], httpPart ?? 'body')),
+    }
   }
 }
 
 /** Query strings know no numbers: whole ones are made where the schema asks for one. Anything else is left to be refused. */
-function numbered(query: unknown, schema: TSchema): unknown {
+function coerceIntegers(query: unknown, schema: TSchema): unknown {
   const { properties } = schema as { properties?: Readonly<Record<string, { type?: unknown }>> }
   if (typeof query !== 'object' || query === null || properties === undefined) return query
-  const judged: Record<string, unknown> = { ...query }
+  const input: Record<string, unknown> = { ...query }
   for (const [name, { type }] of Object.entries(properties)) {
-    const value = judged[name]
-    if (type === 'integer' && typeof value === 'string' && /^-?\d{1,16}$/.test(value)) judged[name] = Number(value)
+    const value = input[name]
+    if (type === 'integer' && typeof value === 'string' && /^-?\d{1,16}$/.test(value)) input[name] = Number(value)
   }
-  return judged
+  return input
 }
 
-function explain(faults: readonly Fault[], part: string): string {
+function describeViolations(violations: readonly SchemaViolation[], part: string): string {
   const kind = part === 'querystring' ? 'query parameter' : 'field'
-  for (const { keyword, params } of faults) {
+  for (const { keyword, params } of violations) {
     if (keyword === 'additionalProperties' && 'additionalProperties' in params)
-      return `unknown ${kind}: ${listed(params.additionalProperties)}`
+      return `unknown ${kind}: ${formatNames(params.additionalProperties)}`
   }
-  for (const { keyword, params } of faults) {
+  for (const { keyword, params } of violations) {
     if (keyword === 'required' && 'requiredProperties' in params)
-      return `${kind} is missing: ${listed(params.requiredProperties)}`
+      return `${kind} is missing: ${formatNames(params.requiredProperties)}`
   }
-  const [first] = faults
+  const [first] = violations
   if (first === undefined) return `${part}: is not valid`
   const path = first.instancePath.slice(1).replaceAll('/', '.')
-  const about = faults.filter((fault) => fault.instancePath === first.instancePath && fault.keyword !== 'anyOf')
-  const types = about.map((fault) => fault.message.replace(/^must be /, ''))
-  const says = faults.some((fault) => fault.keyword === 'anyOf') ? `must be ${types.join(' or ')}` : first.message
-  return `${path === '' ? part : path} ${says}`
+  const related = violations.filter(
+    (violation) => violation.instancePath === first.instancePath && violation.keyword !== 'anyOf',
+  )
+  const types = related.map((violation) => violation.message.replace(/^must be /, ''))
+  const message = violations.some((violation) => violation.keyword === 'anyOf')
+    ? `must be ${types.join(' or ')}`
+    : first.message
+  return `${path === '' ? part : path} ${message}`
 }
 
-function listed(names: unknown): string {
+function formatNames(names: unknown): string {
   if (!Array.isArray(names)) return ''
   const shown = names.slice(0, 5).map((name) => JSON.stringify(String(name).slice(0, 64)))
   return names.length > 5 ? `${shown.join(', ')} and ${names.length - 5} more` : shown.join(', ')

@@ -13,14 +13,14 @@ import {
   wallMs,
 } from '@leasehold/protocol'
 import t, { type Test } from 'tap'
-import { FakeDesk } from '../../http/support/fake-quota-service.js'
+import { FakeQuotaService } from '../../http/support/fake-quota-service.js'
 import { FakeReplica } from '../../http/support/fake-replica.js'
 import { serve } from '../../support/member.js'
 import { inProcess, startLeasehold } from '../support/process.js'
 
 async function world(t: Test) {
   const replica = new FakeReplica()
-  const desk = new FakeDesk()
+  const desk = new FakeQuotaService()
   const served = await serve({ replica, quotas: desk })
   t.teardown(() => served.close())
   const text = (...args: string[]) => inProcess(['quota', ...args, '--url', served.url])
@@ -146,7 +146,7 @@ t.test('what is wrong with a line is named at once, and nothing is sent', async 
     t.match(err, says)
   }
   t.match((await text('steal', 'api')).err, /there is no command "quota steal"/)
-  t.same([replica.submitted.length, desk.asked.length], [0, 0])
+  t.same([replica.submitted.length, desk.takes.length], [0, 0])
 })
 
 t.test('a quota is shown, listed and deleted', async (t) => {
@@ -177,9 +177,9 @@ t.test('a take exits 0 where it is admitted, 1 where it is denied, 3 where nobod
   t.match(await text('take', 'api'), { code: 0, out: 'took 1; 199 of 200 left, full in 10 ms\n', err: '' })
   t.match(await json('take', 'api', '--cost', '5'), { code: 0, body: { admitted: true, taken: 5, remaining: 195 } })
   await text('take', 'api', '--key', 'k', '--plan', 'pro')
-  t.match(desk.asked.at(-1)?.request, { items: [{ key: 'k', plan: 'pro' }] })
+  t.match(desk.takes.at(-1)?.request, { items: [{ key: 'k', plan: 'pro' }] })
   await text('take', 'api', '--cost', '9', '--key', '203.0.113.7', '--up-to')
-  t.same(desk.asked.at(-1)?.request, { mode: 1, items: [{ quota: 'api', cost: 9, key: '203.0.113.7' }] })
+  t.same(desk.takes.at(-1)?.request, { mode: 1, items: [{ quota: 'api', cost: 9, key: '203.0.113.7' }] })
   for (const [how, taken, said] of [
     ['exact', 0, '3 would be admitted; 200 of 200 left\n'],
     ['shadow', 0, '3 would be admitted; 200 of 200 left; it would have been denied, but for --shadow\n'],
@@ -188,7 +188,7 @@ t.test('a take exits 0 where it is admitted, 1 where it is denied, 3 where nobod
     desk.decide = () => ({ code: OK, fields: [taken, 200, 200, 0, how] })
     t.match(await text('take', 'api', '--cost', '3', '--peek'), { code: 0, out: said })
   }
-  t.equal(desk.asked.at(-1)?.request.mode, 2)
+  t.equal(desk.takes.at(-1)?.request.mode, 2)
   desk.decide = () => ({ code: ERRORS.QUOTA_EXCEEDED.wire, fields: ['api is used up', 80, 0, 200, 2_000] })
   const said = 'leasehold: api is used up (QUOTA_EXCEEDED); try again in 80 ms\n'
   t.match(await text('take', 'api'), { code: 1, out: '', err: said })

@@ -1,10 +1,10 @@
 import t from 'tap'
 import fc from '../../support/fast-check.js'
 import { exchange, request } from '../../support/raw-http.js'
-import { world } from '../support/pool-fixture.js'
+import { poolFixture } from '../support/pool-fixture.js'
 
 const RUNS = { numRuns: 200 }
-const DEFECT = /defect|failed/
+const ERROR_EVENT = /defect|failed/
 
 const values = fc.oneof(
   fc.jsonValue({ maxDepth: 1 }),
@@ -28,8 +28,8 @@ const paths = fc.oneof(
 const methods = fc.constantFrom('GET' as const, 'PUT' as const, 'DELETE' as const)
 
 t.test('whatever is asked of pools over HTTP, it is answered, and never with a defect', async (t) => {
-  const { served, staffed } = await world(t)
-  await staffed('a', 3)
+  const { served, createPool } = await poolFixture(t)
+  await createPool('a', 3)
   await fc.assert(
     fc.asyncProperty(methods, paths, bodies, async (method, path, body) => {
       const answer = await exchange(served.port, request(method, `/v1/pools${path}`, body))
@@ -42,5 +42,5 @@ t.test('whatever is asked of pools over HTTP, it is answered, and never with a d
     }),
     RUNS,
   )
-  t.notOk(served.telemetry.logs.some(({ event }) => DEFECT.test(event)))
+  t.notOk(served.telemetry.logs.some(({ event }) => ERROR_EVENT.test(event)))
 })

@@ -3,11 +3,11 @@ import t, { type Test } from 'tap'
 import { serve } from '../../support/member.js'
 import { exchange, type RawAnswer, request } from '../../support/raw-http.js'
 import { FakeReplica } from '../support/fake-replica.js'
-import { world } from '../support/pool-fixture.js'
+import { poolFixture } from '../support/pool-fixture.js'
 
 const URL = '/v1/pools/ingest'
 
-async function deaf(t: Test) {
+async function startWithFakeReplica(t: Test) {
   const replica = new FakeReplica()
   const served = await serve({ replica })
   t.teardown(() => served.close())
@@ -16,13 +16,17 @@ async function deaf(t: Test) {
   return { replica, send }
 }
 
-function refused(t: Test, answer: RawAnswer, says: RegExp, claim: string, status = 400): void {
-  t.equal(answer.status, status, claim)
-  t.match(JSON.parse(answer.body), { code: status === 413 ? 'TOO_LARGE' : 'INVALID_ARGUMENT', detail: says }, claim)
+function assertRejected(t: Test, answer: RawAnswer, pattern: RegExp, message: string, status = 400): void {
+  t.equal(answer.status, status, message)
+  t.match(
+    JSON.parse(answer.body),
+    { code: status === 413 ? 'TOO_LARGE' : 'INVALID_ARGUMENT', detail: pattern },
+    message,
+  )
 }
 
 t.test('a pool that is none is refused by the field that is wrong', async (t) => {
-  const { replica, send } = await deaf(t)
+  const { replica, send } = await startWithFakeReplica(t)
   const isolated = { class: 'isolated' }
   const cases: [body: object, says: RegExp][] = [
     ...[0, -1, 1.5, 65, 1e9, '4', null].map((shardSize): [object, RegExp] => [{ shardSize }, /shardSize/]),
@@ -41,16 +45,16 @@ t.test('a pool that is none is refused by the field that is wrong', async (t) =>
     [{ size: 4 }, /unknown field: "size"/],
     [[], /body must be object/],
   ]
-  for (const [body, says] of cases) refused(t, await send('PUT', URL, body), says, JSON.stringify(body))
+  for (const [body, pattern] of cases) assertRejected(t, await send('PUT', URL, body), pattern, JSON.stringify(body))
   for (const name of ['a%20b', 'a%2F%2Fb', '%2e%2e', '%00', '%C3%A9'])
-    refused(t, await send('PUT', `/v1/pools/${name}`, {}), /./, name)
+    assertRejected(t, await send('PUT', `/v1/pools/${name}`, {}), /./, name)
   for (const query of ['limit=0', 'limit=1001', 'after=', 'prefix=%zz', 'color=1'])
-    refused(t, await send('GET', `/v1/pools?${query}`), /./, query)
+    assertRejected(t, await send('GET', `/v1/pools?${query}`), /./, query)
   t.equal(replica.submitted.length, 0, 'nothing was executed')
 })
 
 t.test('a worker that is none is refused by the field that is wrong', async (t) => {
-  const { replica, send } = await deaf(t)
+  const { replica, send } = await startWithFakeReplica(t)
   const cases: [body: object, says: RegExp][] = [
     ...[0, -1, 1_001, 1e18, 1.5, '1'].map((weight): [object, RegExp] => [{ weight }, /weight/]),
     ...[0, 99, 86_400_001, '15s'].map((ttlMs): [object, RegExp] => [{ ttlMs }, /ttlMs/]),
@@ -58,42 +62,54 @@ t.test('a worker that is none is refused by the field that is wrong', async (t) 
     ...[0, -1, 1.5, '7', null].map((token): [object, RegExp] => [{ token }, /token/]),
     [{ wait: 5 }, /unknown field: "wait"/],
   ]
-  for (const [body, says] of cases) refused(t, await send('PUT', `${URL}/workers/w`, body), says, JSON.stringify(body))
+  for (const [body, pattern] of cases)
+    assertRejected(t, await send('PUT', `${URL}/workers/w`, body), pattern, JSON.stringify(body))
   for (const id of ['a%20b', '%20', 'a%2C', 'w'.repeat(256)])
-    refused(t, await send('PUT', `${URL}/workers/${id}`, {}), /worker/, id.slice(0, 20))
+    assertRejected(t, await send('PUT', `${URL}/workers/${id}`, {}), /worker/, id.slice(0, 20))
   for (const token of ['0', '-1', 'x', ''])
-    refused(t, await send('DELETE', `${URL}/workers/w?token=${token}`), /token/, `token=${token}`)
+    assertRejected(t, await send('DELETE', `${URL}/workers/w?token=${token}`), /token/, `token=${token}`)
   t.equal(replica.submitted.length, 0, 'nothing was executed')
 })
 
 t.test('a tenant is any text of 1 to 255 bytes', async (t) => {
-  const { replica, send } = await deaf(t)
+  const { replica, send } = await startWithFakeReplica(t)
   for (const method of ['GET', 'PUT', 'DELETE']) {
-    refused(t, await send(method, `${URL}/shards/${'t'.repeat(10_240)}`), /url: at most/, '10 KB', 413)
-    refused(t, await send(method, `${URL}/shards/${'t'.repeat(256)}`), /tenant/, '256 bytes', 413)
-    refused(t, await send(method, `${URL}/shards/${encodeURIComponent('é'.repeat(128))}`), /tenant/, 'bytes count', 413)
-    refused(t, await send(method, `${URL}/shards/%FF`), /not a valid url component/, 'no UTF-8')
-    refused(t, await send(method, `${URL}/shards/..`), /segment/, 'a dot segment')
+    assertRejected(t, await send(method, `${URL}/shards/${'t'.repeat(10_240)}`), /url: at most/, '10 KB', 413)
+    assertRejected(t, await send(method, `${URL}/shards/${'t'.repeat(256)}`), /tenant/, '256 bytes', 413)
+    assertRejected(
+      t,
+      await send(method, `${URL}/shards/${encodeURIComponent('é'.repeat(128))}`),
+      /tenant/,
+      'bytes count',
+      413,
+    )
+    assertRejected(t, await send(method, `${URL}/shards/%FF`), /not a valid url component/, 'no UTF-8')
+    assertRejected(t, await send(method, `${URL}/shards/..`), /segment/, 'a dot segment')
   }
-  refused(t, await send('PUT', `${URL}/shards/`, {}), /tenant must not be empty/, 'empty')
-  refused(t, await send('PUT', `${URL}/shards/t`, { workers: ['w1'] }), /unknown field: "workers"/, 'nobody chooses')
+  assertRejected(t, await send('PUT', `${URL}/shards/`, {}), /tenant must not be empty/, 'empty')
+  assertRejected(
+    t,
+    await send('PUT', `${URL}/shards/t`, { workers: ['w1'] }),
+    /unknown field: "workers"/,
+    'nobody chooses',
+  )
   t.equal(replica.submitted.length, 0, 'nothing was executed')
 })
 
 t.test('what the pool has no room for is refused when it is asked for', async (t) => {
-  const { ask, staffed } = await world(t)
-  await staffed('ingest', 2, { shardSize: 2, workersMax: 2, workerBytesMax: 5 })
-  const third = await ask('PUT', `${URL}/workers/w2`, {})
+  const { api, createPool } = await poolFixture(t)
+  await createPool('ingest', 2, { shardSize: 2, workersMax: 2, workerBytesMax: 5 })
+  const third = await api('PUT', `${URL}/workers/w2`, {})
   const detail = 'ingest has 2 workers, as many as its workersMax allows'
   t.match(third, { status: 503, body: { code: 'LIMIT_REACHED', detail, executed: false } })
-  const long = await ask('PUT', `${URL}/workers/worker`, {})
+  const long = await api('PUT', `${URL}/workers/worker`, {})
   t.match(long, { status: 400, body: { detail: /at most 5 bytes/ } })
-  const smaller = await ask('PUT', URL, { shardSize: 1, workersMax: 1 })
+  const smaller = await api('PUT', URL, { shardSize: 1, workersMax: 1 })
   t.match(smaller, {
     status: 409,
     body: { code: 'POOL_CONFLICT', detail: 'ingest has 2 workers, and workersMax is 1' },
   })
-  for (const [query, says] of [
+  for (const [query, pattern] of [
     ['', /say who is lost/],
     ['workers=w9', /w9 is not in the map of ingest/],
     ['workers=', /workers must not be empty/],
@@ -104,5 +120,5 @@ t.test('what the pool has no room for is refused when it is asked for', async (t
     ['zone=default&sample=0', /sample/],
     ['zone=default&sample=10001', /sample/],
   ] as const)
-    t.match(await ask('GET', `${URL}/blast-radius?${query}`), { status: 400, body: { detail: says } }, query)
+    t.match(await api('GET', `${URL}/blast-radius?${query}`), { status: 400, body: { detail: pattern } }, query)
 })

@@ -6,8 +6,8 @@ import t from 'tap'
 import { serve } from '../../support/member.js'
 import { Remembered, realClock, realRandom } from '../../support/real.js'
 import { FakeReplica } from '../support/fake-replica.js'
-import { POOL, WORKER, world } from '../support/pool-fixture.js'
-import { asker, documentOf } from '../support/request.js'
+import { POOL, poolFixture, WORKER } from '../support/pool-fixture.js'
+import { createApiClient, fetchDocument } from '../support/request.js'
 
 const SPEC = {
   shardSize: 4,
@@ -45,76 +45,76 @@ const worker = (id: string, state: WorkerState = STATE.up): PoolWorker => ({
 })
 
 t.test('the contract by example: a pool is set, read, listed and deleted', async (t) => {
-  const { ask } = await world(t)
-  const made = await ask('PUT', '/v1/pools/jobs%2Fingest', {})
-  t.match(made.body, { name: 'jobs/ingest', version: Number, ...SPEC, replayed: false }, 'with defaults for all')
-  const { version } = made.body
-  t.equal(made.headers.get('etag'), `"${version}"`)
-  const whole = { ...SPEC, shardSize: 3, workersMax: 50, lookbackMs: 60_000, forgetMs: 0, settleMs: 0 }
-  const changed = await ask('PUT', '/v1/pools/jobs%2Fingest', whole, { 'idempotency-key': 'k' })
-  t.match(changed.body, { ...whole, replayed: false }, 'every field arrives')
-  const again = await ask('PUT', '/v1/pools/jobs%2Fingest', whole, { 'idempotency-key': 'k' })
+  const { api } = await poolFixture(t)
+  const created = await api('PUT', '/v1/pools/jobs%2Fingest', {})
+  t.match(created.body, { name: 'jobs/ingest', version: Number, ...SPEC, replayed: false }, 'with defaults for all')
+  const { version } = created.body
+  t.equal(created.headers.get('etag'), `"${version}"`)
+  const fullSpec = { ...SPEC, shardSize: 3, workersMax: 50, lookbackMs: 60_000, forgetMs: 0, settleMs: 0 }
+  const changed = await api('PUT', '/v1/pools/jobs%2Fingest', fullSpec, { 'idempotency-key': 'k' })
+  t.match(changed.body, { ...fullSpec, replayed: false }, 'every field arrives')
+  const again = await api('PUT', '/v1/pools/jobs%2Fingest', fullSpec, { 'idempotency-key': 'k' })
   t.same(again.body, { ...changed.body, replayed: true })
 
-  const read = await ask('GET', '/v1/pools/jobs%2Fingest')
-  const nobody = { up: 0, down: 0, waiting: 0, forgotten: 0 }
-  t.match(read.body, { name: 'jobs/ingest', epoch: Number, version: changed.body.version, ...whole })
-  t.match(read.body, { workers: nobody, frozen: false, tenants: null })
+  const read = await api('GET', '/v1/pools/jobs%2Fingest')
+  const noWorkers = { up: 0, down: 0, waiting: 0, forgotten: 0 }
+  t.match(read.body, { name: 'jobs/ingest', epoch: Number, version: changed.body.version, ...fullSpec })
+  t.match(read.body, { workers: noWorkers, frozen: false, tenants: null })
   t.match(read.body.warnings, [{ kind: 'short', detail: 'a tenant should have 3 workers, and there are 0' }])
   t.equal(read.headers.get('etag'), `"${changed.body.version}"`)
-  await ask('PUT', '/v1/pools/jobs%2Fother', {})
-  await ask('PUT', '/v1/pools/zebra', { class: 'isolated' })
+  await api('PUT', '/v1/pools/jobs%2Fother', {})
+  await api('PUT', '/v1/pools/zebra', { class: 'isolated' })
   const names = (body: object) => (body as { pools: { name: string }[] }).pools.map(({ name }) => name)
-  const page = await ask('GET', '/v1/pools?prefix=jobs%2F&limit=1')
+  const page = await api('GET', '/v1/pools?prefix=jobs%2F&limit=1')
   t.same([names(page.body), page.body.next], [['jobs/ingest'], 'jobs/ingest'])
-  const rest = await ask('GET', '/v1/pools?prefix=jobs%2F&limit=1&after=jobs%2Fingest')
+  const rest = await api('GET', '/v1/pools?prefix=jobs%2F&limit=1&after=jobs%2Fingest')
   t.same([names(rest.body), rest.body.next], [['jobs/other'], null])
 
-  const late = await ask('DELETE', '/v1/pools/jobs%2Fingest', undefined, { 'if-match': `"${version}"` })
+  const late = await api('DELETE', '/v1/pools/jobs%2Fingest', undefined, { 'if-match': `"${version}"` })
   t.match(late, { status: 412, body: { code: 'VERSION_CHANGED' } })
-  t.match(await ask('DELETE', '/v1/pools/jobs%2Fingest'), { status: 200, body: { deleted: true, replayed: false } })
+  t.match(await api('DELETE', '/v1/pools/jobs%2Fingest'), { status: 200, body: { deleted: true, replayed: false } })
   for (const path of ['', '/map', '/workers', '/shards', '/shards/t', '/explain/t', '/blast-radius?zone=a'])
-    t.match(await ask('GET', `/v1/pools/jobs%2Fingest${path}`), { status: 404, body: { code: 'POOL_NOT_FOUND' } }, path)
-  t.match(await ask('DELETE', '/v1/pools/jobs%2Fingest'), { status: 404, body: { code: 'POOL_NOT_FOUND' } })
-  const existing = await ask('PUT', '/v1/pools/zebra', {}, { 'if-none-match': '*' })
+    t.match(await api('GET', `/v1/pools/jobs%2Fingest${path}`), { status: 404, body: { code: 'POOL_NOT_FOUND' } }, path)
+  t.match(await api('DELETE', '/v1/pools/jobs%2Fingest'), { status: 404, body: { code: 'POOL_NOT_FOUND' } })
+  const existing = await api('PUT', '/v1/pools/zebra', {}, { 'if-none-match': '*' })
   t.match(existing, { status: 412, body: { code: 'VERSION_CHANGED' } })
 })
 
 t.test('a worker joins, checks in and leaves; a second process under its id is refused', async (t) => {
-  const { ask } = await world(t)
+  const { api } = await poolFixture(t)
   const url = '/v1/pools/ingest/workers/w1'
-  t.match(await ask('PUT', url), { status: 404, body: { code: 'POOL_NOT_FOUND' } })
-  await ask('PUT', '/v1/pools/ingest', POOL)
-  const joined = await ask('PUT', url, undefined, { 'leasehold-client': 'host-1' })
+  t.match(await api('PUT', url), { status: 404, body: { code: 'POOL_NOT_FOUND' } })
+  await api('PUT', '/v1/pools/ingest', POOL)
+  const joined = await api('PUT', url, undefined, { 'leasehold-client': 'host-1' })
   const { token } = joined.body
   const granted = { pool: 'ingest', worker: 'w1', token, ttlMs: 15_000, remainingMs: 15_000, replayed: false }
   t.same([joined.status, joined.body], [200, granted])
-  const second = await ask('PUT', url, WORKER)
+  const second = await api('PUT', url, WORKER)
   t.match(second, {
     status: 409,
     body: { code: 'LEASE_HELD', holder: 'host-1', detail: /^host-1 works as w1 already/ },
   })
-  t.match(await ask('PUT', url, { token }), { status: 200, body: { token } }, 'its token checks in')
+  t.match(await api('PUT', url, { token }), { status: 200, body: { token } }, 'its token checks in')
   const same = { token, zone: 'default', weight: 1, ttlMs: 15_000 }
-  t.match(await ask('PUT', url, same), { status: 200, body: { token } }, 'also with all that it joined with')
-  const heavier = await ask('PUT', url, { token, weight: 2 })
+  t.match(await api('PUT', url, same), { status: 200, body: { token } }, 'also with all that it joined with')
+  const heavier = await api('PUT', url, { token, weight: 2 })
   t.match(heavier, { status: 409, body: { code: 'POOL_CONFLICT', detail: /joined with weight 1, not 2/ } })
-  const { workers } = (await ask('GET', '/v1/pools/ingest/workers')).body
+  const { workers } = (await api('GET', '/v1/pools/ingest/workers')).body
   t.match(workers, [{ id: 'w1', zone: 'default', weight: 1, state: 'up', token, principal: 'host-1', ttlMs: 15_000 }])
 
-  const stranger = await ask('DELETE', `${url}?token=999999`)
-  t.match(stranger, { status: 410, body: { code: 'LEASE_LOST', token: 999_999 } })
-  t.match(await ask('DELETE', `${url}?token=${token}`), { status: 200, body: { left: true } })
-  const late = await ask('PUT', url, { token })
+  const wrongToken = await api('DELETE', `${url}?token=999999`)
+  t.match(wrongToken, { status: 410, body: { code: 'LEASE_LOST', token: 999_999 } })
+  t.match(await api('DELETE', `${url}?token=${token}`), { status: 200, body: { left: true } })
+  const late = await api('PUT', url, { token })
   t.match(late, { status: 410, body: { code: 'LEASE_LOST', token, detail: /Join anew, without a token/ } })
-  await ask('PUT', '/v1/pools/ingest/workers/w2', WORKER)
-  t.match(await ask('DELETE', '/v1/pools/ingest/workers/w2'), { status: 200, body: { left: true } }, 'an operator')
+  await api('PUT', '/v1/pools/ingest/workers/w2', WORKER)
+  t.match(await api('DELETE', '/v1/pools/ingest/workers/w2'), { status: 200, body: { left: true } }, 'an operator')
 })
 
 t.test('a shard is what the map says, to whoever computes it', async (t) => {
-  const { ask, staffed } = await world(t)
-  await staffed('ingest', 9, {}, ['a', 'b', 'c'])
-  const { version, workers, policy } = (await ask('GET', '/v1/pools/ingest/map')).body as unknown as {
+  const { api, createPool } = await poolFixture(t)
+  await createPool('ingest', 9, {}, ['a', 'b', 'c'])
+  const { version, workers, policy } = (await api('GET', '/v1/pools/ingest/map')).body as unknown as {
     version: number
     workers: { id: string; zone: string; weight: number; state: string }[]
     policy: { shardSize: number; replacementsMax: number }
@@ -124,55 +124,55 @@ t.test('a shard is what the map says, to whoever computes it', async (t) => {
   const deck = new Deck(cards, policy.shardSize, policy.replacementsMax)
   for (const tenant of ['tenant-42', 'a/b', 'ß %2F ?#', '👩‍🚀', ' ', '\u0000', 'a'.repeat(255)]) {
     const ids = deck.shardOf(tenant).members.map((at) => cards[at]!.id)
-    const { body } = await ask('GET', `/v1/pools/ingest/shards/${encodeURIComponent(tenant)}`)
+    const { body } = await api('GET', `/v1/pools/ingest/shards/${encodeURIComponent(tenant)}`)
     t.same(body, { tenant, workers: ids, version, flags: [], down: [] })
-    const why = await ask('GET', `/v1/pools/ingest/explain/${encodeURIComponent(tenant)}`)
+    const why = await api('GET', `/v1/pools/ingest/explain/${encodeURIComponent(tenant)}`)
     t.match(why.body, { tenant, workers: ids, zones: { length: 3 }, deal: { length: 6 } })
   }
-  const kept = await ask('PUT', '/v1/pools/ingest/shards/t')
+  const kept = await api('PUT', '/v1/pools/ingest/shards/t')
   t.match(kept, { status: 409, body: { code: 'POOL_CONFLICT', detail: /computed from the map/ } })
-  t.match(await ask('GET', '/v1/pools/ingest/shards'), { status: 404, body: { code: 'SHARD_NOT_FOUND' } })
+  t.match(await api('GET', '/v1/pools/ingest/shards'), { status: 404, body: { code: 'SHARD_NOT_FOUND' } })
 })
 
 t.test('shards of the isolated class are assigned, listed and freed, until the pool is full', async (t) => {
-  const { ask, staffed } = await world(t)
-  await staffed('state', 6, { class: 'isolated' })
+  const { api, createPool } = await poolFixture(t)
+  await createPool('state', 6, { class: 'isolated' })
   const url = '/v1/pools/state/shards'
-  t.match(await ask('GET', `${url}/t0`), { status: 404, body: { code: 'SHARD_NOT_FOUND' } })
-  const first = await ask('PUT', `${url}/t0`, {})
+  t.match(await api('GET', `${url}/t0`), { status: 404, body: { code: 'SHARD_NOT_FOUND' } })
+  const first = await api('PUT', `${url}/t0`, {})
   t.match(first, { status: 200, body: { tenant: 't0', workers: { length: 4 }, flags: [] } })
-  t.same((await ask('PUT', `${url}/t0`)).body, first.body, 'who has one keeps it')
-  t.match((await ask('GET', `${url}/t0`)).body, first.body)
-  t.match((await ask('GET', '/v1/pools/state/explain/t0')).body, { ...first.body, zones: [], deal: [] })
+  t.same((await api('PUT', `${url}/t0`)).body, first.body, 'who has one keeps it')
+  t.match((await api('GET', `${url}/t0`)).body, first.body)
+  t.match((await api('GET', '/v1/pools/state/explain/t0')).body, { ...first.body, zones: [], deal: [] })
   let tenants = 1
-  while ((await ask('PUT', `${url}/t${tenants}`)).status === 200) tenants++
-  const full = await ask('PUT', `${url}/t${tenants}`)
+  while ((await api('PUT', `${url}/t${tenants}`)).status === 200) tenants++
+  const full = await api('PUT', `${url}/t${tenants}`)
   t.match(full, { status: 409, body: { code: 'POOL_FULL', detail: /share at most 2/ } })
-  t.match((await ask('GET', '/v1/pools/state')).body, { tenants })
-  const page = await ask('GET', `${url}?limit=1`)
+  t.match((await api('GET', '/v1/pools/state')).body, { tenants })
+  const page = await api('GET', `${url}?limit=1`)
   t.match(page.body, { shards: [first.body], next: 't0' })
-  t.match((await ask('GET', `${url}?after=t0`)).body, { shards: { length: tenants - 1 }, next: null })
+  t.match((await api('GET', `${url}?after=t0`)).body, { shards: { length: tenants - 1 }, next: null })
 
-  const resized = await ask('PUT', '/v1/pools/state', { ...POOL, class: 'isolated', shardSize: 3 })
+  const resized = await api('PUT', '/v1/pools/state', { ...POOL, class: 'isolated', shardSize: 3 })
   t.match(resized, { status: 409, body: { code: 'POOL_CONFLICT', detail: /have shards of 4: free them first/ } })
-  const blast = await ask('GET', `/v1/pools/state/blast-radius?tenant=t0`)
+  const blast = await api('GET', `/v1/pools/state/blast-radius?tenant=t0`)
   t.match(blast.body, { tenants: { sample: tenants - 1, none: 0, all: 0 }, overlap: [{ formula: null }] })
-  await ask('DELETE', `/v1/pools/state/workers/${(first.body.workers as string[])[0]}`)
+  await api('DELETE', `/v1/pools/state/workers/${(first.body.workers as string[])[0]}`)
   t.match(
-    (await ask('GET', `${url}/t0`)).body,
+    (await api('GET', `${url}/t0`)).body,
     { workers: { length: 3 }, flags: ['vacant'] },
     'nobody is named who left',
   )
-  t.match((await ask('GET', '/v1/pools/state')).body.warnings, [{ kind: 'vacant' }])
-  t.same((await ask('DELETE', `${url}/t0`)).body, { freed: true })
-  t.same((await ask('DELETE', `${url}/t0`)).body, { freed: false })
+  t.match((await api('GET', '/v1/pools/state')).body.warnings, [{ kind: 'vacant' }])
+  t.same((await api('DELETE', `${url}/t0`)).body, { freed: true })
+  t.same((await api('DELETE', `${url}/t0`)).body, { freed: false })
 })
 
 t.test('the blast radius of workers, a zone and a tenant, beside the formula', async (t) => {
-  const { ask, staffed } = await world(t)
-  await staffed('ingest', 12, {}, ['a', 'b', 'c'])
+  const { api, createPool } = await poolFixture(t)
+  await createPool('ingest', 12, {}, ['a', 'b', 'c'])
   const blast = async (query: string) =>
-    (await ask('GET', `/v1/pools/ingest/blast-radius?${query}`)).body as unknown as {
+    (await api('GET', `/v1/pools/ingest/blast-radius?${query}`)).body as unknown as {
       lost: string[]
       tenants: { sample: number; none: number; one: number; some: number; all: number }
       loss: { workers: number; sample: number; formula: number }[]
@@ -193,13 +193,13 @@ t.test('whoever renews is served while tenants are counted', async (t) => {
   const workers = [worker('w0'), worker('w1')]
   replica.state.pool = () => VIEW
   replica.state.poolMap = (name) => ({ name, epoch: 1, version: 9, spec: VIEW.spec, clusterMs: 5, workers })
-  let rests = 0
+  let yields = 0
   let nowMs = 0
   const clock: Clock = {
     ...realClock,
     monotonicMs: () => ++nowMs,
     soon(task) {
-      rests++
+      yields++
       realClock.soon(task)
     },
   }
@@ -208,24 +208,24 @@ t.test('whoever renews is served while tenants are counted', async (t) => {
   t.teardown(() => app.close())
   const { body } = await app.inject('/v1/pools/ingest/blast-radius?workers=w0,w0&sample=60')
   t.match(JSON.parse(body), { lost: ['w0'], tenants: { sample: 60, one: 60 } })
-  t.ok(rests >= 20, `each tenant takes a millisecond here: ${rests} rests`)
+  t.ok(yields >= 20, `each tenant takes a millisecond here: ${yields} rests`)
 })
 
 t.test('a shard names those who are down', async (t) => {
   const replica = new FakeReplica()
   const served = await serve({ replica })
   t.teardown(() => served.close())
-  const ask = await asker(t, served)
+  const api = await createApiClient(t, served)
   const { state } = replica
   const states = [STATE.up, STATE.down, STATE.up, STATE.forgotten, STATE.up]
   const workers = states.map((one, i) => worker(`w${i}`, one))
   state.pool = () => VIEW
   state.poolMap = (name) => ({ name, epoch: 1, version: 9, spec: VIEW.spec, clusterMs: 5, workers })
-  const { body } = await ask('GET', '/v1/pools/ingest/shards/t')
+  const { body } = await api('GET', '/v1/pools/ingest/shards/t')
   t.same([new Set(body.workers as string[]), body.down], [new Set(['w0', 'w1', 'w2', 'w4']), ['w1']])
-  const { deal } = (await ask('GET', '/v1/pools/ingest/explain/t')).body as { deal: { worker: string; as: string }[] }
+  const { deal } = (await api('GET', '/v1/pools/ingest/explain/t')).body as { deal: { worker: string; as: string }[] }
   t.equal(deal.find(({ worker }) => worker === 'w3')?.as, 'forgotten')
-  t.match((await ask('GET', '/v1/pools/ingest')).body.warnings, [
+  t.match((await api('GET', '/v1/pools/ingest')).body.warnings, [
     { kind: 'frozen', detail: /^1 of 4 workers are down/ },
   ])
 })
@@ -233,7 +233,7 @@ t.test('a shard names those who are down', async (t) => {
 t.test('what some member does not know yet is refused as such', async (t) => {
   const served = await serve()
   t.teardown(() => served.close())
-  const ask = await asker(t, served)
+  const api = await createApiClient(t, served)
   const url = '/v1/pools/ingest'
   for (const [method, path, body] of [
     ['PUT', url, {}],
@@ -244,13 +244,13 @@ t.test('what some member does not know yet is refused as such', async (t) => {
     ['PUT', `${url}/shards/t`, {}],
     ['DELETE', `${url}/shards/t`, undefined],
   ] as const) {
-    const answer = await ask(method, path, body)
+    const answer = await api(method, path, body)
     t.match(answer, { status: 503, body: { code: 'UPGRADE_PENDING', executed: false } }, `${method} ${path}`)
   }
 })
 
 t.test('MessagePack, both ways; the history has every change of a pool', async (t) => {
-  const { served, ask } = await world(t)
+  const { served, api } = await poolFixture(t)
   const type = 'application/msgpack'
   const headers = { 'content-type': type, accept: type }
   const send = async (url: string, body: unknown) => {
@@ -264,10 +264,10 @@ t.test('MessagePack, both ways; the history has every change of a pool', async (
   })
   t.match(await send('/v1/pools/a/workers/w', WORKER), { status: 200, type, body: { worker: 'w' } })
   t.match(await send('/v1/pools/a/shards/t', {}), { status: 200, type, body: { workers: ['w'] } })
-  await ask('DELETE', '/v1/pools/a/shards/t')
-  await ask('DELETE', '/v1/pools/a/workers/w')
-  await ask('DELETE', '/v1/pools/a')
-  const { events } = (await ask('GET', '/v1/history')).body as { events: { type: string; holder: string }[] }
+  await api('DELETE', '/v1/pools/a/shards/t')
+  await api('DELETE', '/v1/pools/a/workers/w')
+  await api('DELETE', '/v1/pools/a')
+  const { events } = (await api('GET', '/v1/history')).body as { events: { type: string; holder: string }[] }
   t.same(
     events.map(({ type, holder }) => `${type} ${holder}`),
     ['poolSet ', 'workerJoined w', 'shardAssigned t', 'shardFreed t', 'workerLeft w', 'poolDeleted '],
@@ -275,8 +275,8 @@ t.test('MessagePack, both ways; the history has every change of a pool', async (
 })
 
 t.test('the document has all of it', async (t) => {
-  const { served } = await world(t)
-  const paths = Object.entries((await documentOf(served)).paths).filter(([path]) => path.startsWith('/v1/pools'))
+  const { served } = await poolFixture(t)
+  const paths = Object.entries((await fetchDocument(served)).paths).filter(([path]) => path.startsWith('/v1/pools'))
   t.same(Object.fromEntries(paths.map(([path, operations]) => [path, Object.keys(operations).sort().join()])), {
     '/v1/pools/{name}': 'delete,get,put',
     '/v1/pools': 'get',

@@ -5,7 +5,7 @@ import t from 'tap'
 import { serve } from '../../support/member.js'
 import { poolMap, worker, workers } from '../../support/pool-maps.js'
 import { FakeReplica } from '../support/fake-replica.js'
-import { asker } from '../support/request.js'
+import { createApiClient } from '../support/request.js'
 
 const { up, down, forgotten } = WORKER
 const STATES: Readonly<Record<string, (i: number) => WorkerState>> = {
@@ -26,7 +26,7 @@ t.test('the shard of a tenant', async (t) => {
   replica.state.pool = (): PoolView => ({ ...map, up: 0, down: 0, waiting: 0, forgotten: 0, frozen: false, tenants: 0 })
   const served = await serve({ replica })
   t.teardown(() => served.close())
-  const ask = await asker(t, served)
+  const api = await createApiClient(t, served)
   for (const [name, stateAt] of Object.entries(STATES)) {
     const fleet = workers(12).map((_, i) => worker(i, { state: stateAt(i) }))
     map = poolMap({ version: map.version + 1, spec: { shardSize: 2, lookbackMs: 10_000 }, workers: fleet, history })
@@ -34,7 +34,7 @@ t.test('the shard of a tenant', async (t) => {
     for (const tenant of ['a', 'b', 'c', 'd', 'e', 'f']) {
       for (const lookback of [false, true]) {
         const shard = table.shardOf(tenant, { lookback }, false, map.clusterMs).workers
-        const body = (await ask('GET', `/v1/pools/ingest/shards/${tenant}?lookback=${lookback}`)).body as Record<
+        const body = (await api('GET', `/v1/pools/ingest/shards/${tenant}?lookback=${lookback}`)).body as Record<
           string,
           unknown
         >
@@ -45,5 +45,5 @@ t.test('the shard of a tenant', async (t) => {
   }
   map = poolMap({ spec: { class: 'isolated' } })
   replica.state.shard = () => [['w0001'], 1, []]
-  t.match(await ask('GET', '/v1/pools/ingest/shards/a?lookback=true'), { status: 409, body: { code: 'POOL_CONFLICT' } })
+  t.match(await api('GET', '/v1/pools/ingest/shards/a?lookback=true'), { status: 409, body: { code: 'POOL_CONFLICT' } })
 })

@@ -1,10 +1,10 @@
 import t from 'tap'
 import fc from '../../support/fast-check.js'
 import { exchange, request } from '../../support/raw-http.js'
-import { world } from '../support/quota-fixture.js'
+import { quotaFixture } from '../support/quota-fixture.js'
 
 const RUNS = { numRuns: 400 }
-const DEFECT = /defect|failed/
+const ERROR_EVENT = /defect|failed/
 
 const values = fc.oneof(
   fc.jsonValue({ maxDepth: 2 }),
@@ -35,7 +35,7 @@ const methods = fc.constantFrom('GET' as const, 'PUT' as const, 'POST' as const,
 const types = fc.constantFrom('application/json', 'application/json', 'application/msgpack')
 
 t.test('whatever is asked of quotas over HTTP, it is answered, and never with a defect', async (t) => {
-  const { served, replica, desk } = await world(t)
+  const { served, replica, quotaService } = await quotaFixture(t)
   const { port } = served
   await fc.assert(
     fc.asyncProperty(methods, paths, bodies, types, async (method, path, body, type) => {
@@ -52,8 +52,8 @@ t.test('whatever is asked of quotas over HTTP, it is answered, and never with a 
     exchange(port, request(method, path, JSON.stringify(body), ['Content-Type: application/json']))
   await good('PUT', '/v1/quotas/a', { bandwidths: [{ tokens: 5, perMs: 1_000 }] })
   await good('POST', '/v1/quotas/a/take', {})
-  t.notOk(served.telemetry.logs.some(({ event }) => DEFECT.test(event)))
-  t.ok(replica.submitted.length > 0 && desk.asked.length > 0, 'what is good is let in')
-  for (const { request } of desk.asked)
+  t.notOk(served.telemetry.logs.some(({ event }) => ERROR_EVENT.test(event)))
+  t.ok(replica.submitted.length > 0 && quotaService.takes.length > 0, 'what is good is let in')
+  for (const { request } of quotaService.takes)
     for (const { cost } of request.items) if (!Number.isSafeInteger(cost) || cost < 1) t.fail(`cost ${cost}`)
 })

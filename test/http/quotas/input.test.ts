@@ -1,15 +1,19 @@
 import t, { type Test } from 'tap'
 import { exchange, type RawAnswer, request } from '../../support/raw-http.js'
-import { BODY, QUOTA_URL as URL, world } from '../support/quota-fixture.js'
+import { BODY, quotaFixture, QUOTA_URL as URL } from '../support/quota-fixture.js'
 
 /** A refusal is a problem document that names what is wrong. */
-function refused(t: Test, answer: RawAnswer, status: number, says: RegExp, claim: string): void {
-  t.equal(answer.status, status, claim)
-  t.match(JSON.parse(answer.body), { code: status === 413 ? 'TOO_LARGE' : 'INVALID_ARGUMENT', detail: says }, claim)
+function assertRejected(t: Test, answer: RawAnswer, status: number, pattern: RegExp, message: string): void {
+  t.equal(answer.status, status, message)
+  t.match(
+    JSON.parse(answer.body),
+    { code: status === 413 ? 'TOO_LARGE' : 'INVALID_ARGUMENT', detail: pattern },
+    message,
+  )
 }
 
 t.test('a quota that is none is refused by the field that is wrong', async (t) => {
-  const { served, replica } = await world(t)
+  const { served, replica } = await quotaFixture(t)
   const spec = (more: object) => JSON.stringify({ ...BODY, ...more })
   const rate = (more: object) => JSON.stringify({ bandwidths: [{ tokens: 1, perMs: 1_000, ...more }] })
   const cases: [body: string, says: RegExp][] = [
@@ -60,17 +64,17 @@ t.test('a quota that is none is refused by the field that is wrong', async (t) =
       /keys must differ/,
     ],
   ]
-  for (const [body, says] of cases)
-    refused(t, await exchange(served.port, request('PUT', URL, body)), 400, says, body.slice(0, 80))
+  for (const [body, pattern] of cases)
+    assertRejected(t, await exchange(served.port, request('PUT', URL, body)), 400, pattern, body.slice(0, 80))
   for (const name of ['a%20b', 'a%2F%2Fb', '%2e%2e', '%00', '%C3%A9'])
-    refused(t, await exchange(served.port, request('PUT', `/v1/quotas/${name}`, spec({}))), 400, /./, name)
+    assertRejected(t, await exchange(served.port, request('PUT', `/v1/quotas/${name}`, spec({}))), 400, /./, name)
   for (const query of ['limit=0', 'limit=1001', 'limit=x', 'after=', 'prefix=%zz', 'color=1'])
-    refused(t, await exchange(served.port, request('GET', `/v1/quotas?${query}`)), 400, /./, query)
+    assertRejected(t, await exchange(served.port, request('GET', `/v1/quotas?${query}`)), 400, /./, query)
   t.equal(replica.submitted.length, 0, 'nothing was executed')
 })
 
 t.test('a take that is none is refused, and takes nothing', async (t) => {
-  const { served, desk } = await world(t)
+  const { served, quotaService } = await quotaFixture(t)
   const cases: [body: string, says: RegExp][] = [
     ...['0', '-1', '1.5', '1000000001', '1e400', '"1"', 'null', '[1]'].map((cost): [string, RegExp] => [
       `{"cost":${cost}}`,
@@ -86,11 +90,17 @@ t.test('a take that is none is refused, and takes nothing', async (t) => {
     ['[]', /body must be object/],
     ['{"cost":1,"cost":2}', /twice/],
   ]
-  for (const [body, says] of cases)
-    refused(t, await exchange(served.port, request('POST', `${URL}/take`, body)), 400, says, body)
+  for (const [body, pattern] of cases)
+    assertRejected(t, await exchange(served.port, request('POST', `${URL}/take`, body)), 400, pattern, body)
   const long = (key: string) => request('POST', `${URL}/take`, JSON.stringify({ key }))
-  refused(t, await exchange(served.port, long('k'.repeat(10_240))), 413, /key must be at most 255 bytes/, '10 KB')
-  refused(t, await exchange(served.port, long('é'.repeat(128))), 413, /key/, 'bytes are counted')
+  assertRejected(
+    t,
+    await exchange(served.port, long('k'.repeat(10_240))),
+    413,
+    /key must be at most 255 bytes/,
+    '10 KB',
+  )
+  assertRejected(t, await exchange(served.port, long('é'.repeat(128))), 413, /key/, 'bytes are counted')
   const many: [body: object, says: RegExp][] = [
     [{}, /items/],
     [{ items: [] }, /items/],
@@ -100,15 +110,15 @@ t.test('a take that is none is refused, and takes nothing', async (t) => {
     [{ items: [{ quota: 'a', cost: 0 }] }, /cost/],
     [{ items: [{ quota: 'a', upTo: true }] }, /unknown field: "upTo"/],
   ]
-  for (const [body, says] of many) {
+  for (const [body, pattern] of many) {
     const answer = await exchange(served.port, request('POST', '/v1/quotas/take', JSON.stringify(body)))
-    refused(t, answer, 400, says, JSON.stringify(body).slice(0, 60))
+    assertRejected(t, answer, 400, pattern, JSON.stringify(body).slice(0, 60))
   }
   for (const query of ['limit=0', 'limit=1001', 'limit=1.5', 'prefix=a'])
-    refused(t, await exchange(served.port, request('GET', `${URL}/top?${query}`)), 400, /./, query)
-  t.equal(desk.asked.length, 0)
+    assertRejected(t, await exchange(served.port, request('GET', `${URL}/top?${query}`)), 400, /./, query)
+  t.equal(quotaService.takes.length, 0)
   for (const key of ['\u0000\u001b[2J', 'a b\n', '日本', 'k'.repeat(255)]) {
     t.equal((await exchange(served.port, long(key))).status, 200, JSON.stringify(key).slice(0, 20))
-    t.equal(desk.asked.at(-1)?.request.items[0]?.key, key, 'any text is a key')
+    t.equal(quotaService.takes.at(-1)?.request.items[0]?.key, key, 'any text is a key')
   }
 })

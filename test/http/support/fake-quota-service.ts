@@ -3,9 +3,9 @@ import { type KeyChange, OK, type Reply, type TakeRequest } from '@leasehold/pro
 import type { IntakeOptions } from '@leasehold/server/intake'
 import type { Recipient } from '@leasehold/server/replica'
 
-type Desk = NonNullable<IntakeOptions['quotas']>
+type QuotaService = NonNullable<IntakeOptions['quotas']>
 
-export interface Asked {
+export interface RecordedTake {
   readonly request: TakeRequest
   readonly to: Recipient
   readonly id: number
@@ -13,18 +13,18 @@ export interface Asked {
   readonly deadlineMs: number
 }
 
-export class FakeDesk implements Desk {
-  readonly asked: Asked[] = []
+export class FakeQuotaService implements QuotaService {
+  readonly takes: RecordedTake[] = []
   readonly detached: Recipient[] = []
   /** Null leaves a take unanswered. */
   decide: (request: TakeRequest) => Reply | null = ({ items }) => {
     const taken = items.reduce((sum, { cost }) => sum + cost, 0)
     return { code: OK, fields: [taken, 200 - taken, 200, taken * 10, 'exact'] }
   }
-  top: Desk['top'] = () => ({ keys: [], totalPerS: 0 })
+  top: QuotaService['top'] = () => ({ keys: [], totalPerS: 0 })
 
   take(request: TakeRequest, to: Recipient, id: number, attempt: number, deadlineMs: number): void {
-    this.asked.push({ request, to, id, attempt, deadlineMs })
+    this.takes.push({ request, to, id, attempt, deadlineMs })
     const reply = this.decide(request)
     if (reply === null) return
     setImmediate(() => {
@@ -35,13 +35,13 @@ export class FakeDesk implements Desk {
   readonly changes: KeyChange[] = []
   change(change: KeyChange, to: Recipient, id: number, attempt: number): void {
     this.changes.push(change)
-    const { code, fields } = this.changed(change)
+    const { code, fields } = this.respondToChange(change)
     setImmediate(() => {
       to.reply(id, attempt, code, fields)
       to.flush()
     })
   }
-  changed: (change: KeyChange) => Reply = () => ({ code: OK, fields: [150, 200, 500, false] })
+  respondToChange: (change: KeyChange) => Reply = () => ({ code: OK, fields: [150, 200, 500, false] })
   draw(): void {
     throw new Error('nobody draws over HTTP')
   }

@@ -79,7 +79,7 @@ export class FakeReplica implements Replica {
   }
   first = 1
   /** Answers a command; null leaves it unanswered for the test to answer. */
-  respond: (command: ClientCommand) => Reply | null = granting
+  respond: (command: ClientCommand) => Reply | null = grantEverything
   readEvents: (query: EventQuery) => Promise<EventPage> = async (query) => {
     const matching = this.events.filter(
       (event) =>
@@ -190,7 +190,7 @@ export class FakeReplica implements Replica {
 }
 
 /** Every acquire and renew is granted with token 7, every quota has version 3, everything else is fine. */
-export function granting(command: ClientCommand): Reply {
+export function grantEverything(command: ClientCommand): Reply {
   switch (command.op) {
     case OP.acquire:
       return { code: OK, fields: [fencingToken(7), command.ttlMs, command.ttlMs, false, command.holder] }

@@ -2,13 +2,13 @@
 import { checkQuotaSpec, type QuotaSpec, type QuotaView } from '@leasehold/protocol'
 import type { Test } from 'tap'
 import { serve } from '../../support/member.js'
-import { FakeDesk } from './fake-quota-service.js'
+import { FakeQuotaService } from './fake-quota-service.js'
 import { FakeReplica } from './fake-replica.js'
-import { asker } from './request.js'
+import { createApiClient } from './request.js'
 
 export const QUOTA_URL = '/v1/quotas/api%2Fsearch'
 export const BODY = { bandwidths: [{ tokens: 100, perMs: 1_000, burst: 200 }] }
-export const WHOLE = {
+export const FULL_SPEC = {
   ...BODY,
   parent: null,
   weight: 1,
@@ -25,10 +25,10 @@ export function view(name: string, spec: QuotaSpec = checkQuotaSpec(BODY), versi
   return { name, version, spec, available: 120, outstanding: 5 }
 }
 
-export async function world(t: Test) {
+export async function quotaFixture(t: Test) {
   const replica = new FakeReplica()
-  const desk = new FakeDesk()
-  const served = await serve({ replica, quotas: desk, limits: { deadlineMs: 5_000 } })
+  const quotaService = new FakeQuotaService()
+  const served = await serve({ replica, quotas: quotaService, limits: { deadlineMs: 5_000 } })
   t.teardown(() => served.close())
-  return { replica, desk, served, ask: await asker(t, served) }
+  return { replica, quotaService, served, api: await createApiClient(t, served) }
 }

@@ -6,15 +6,20 @@ import type { Test } from 'tap'
 import { Compile } from 'typebox/schema'
 import type { Served } from '../../support/member.js'
 
-export interface Answer {
+export interface CheckedResponse {
   readonly status: number
   readonly headers: Headers
   readonly body: Readonly<Record<string, unknown>>
 }
 
-export type Ask = (method: string, path: string, body?: unknown, headers?: Record<string, string>) => Promise<Answer>
+export type ApiClient = (
+  method: string,
+  path: string,
+  body?: unknown,
+  headers?: Record<string, string>,
+) => Promise<CheckedResponse>
 
-interface Described {
+interface OpenApiDocument {
   readonly paths: Readonly<Record<string, Readonly<Record<string, { responses?: Readonly<Record<string, Content>> }>>>>
 }
 interface Content {
@@ -22,9 +27,15 @@ interface Content {
 }
 
 /** What is wrong with an answer by the document, or null. */
-export type Judge = (method: string, path: string, status: number, type: string, body: unknown) => string | null
+export type ResponseChecker = (
+  method: string,
+  path: string,
+  status: number,
+  type: string,
+  body: unknown,
+) => string | null
 
-export function judgeBy(document: Described): Judge {
+export function createChecker(document: OpenApiDocument): ResponseChecker {
   const checks = new Map<object, ReturnType<typeof Compile>>()
   return (method, path, status, type, body) => {
     const schema = schemaOf(document, method, path, status, type)
@@ -38,27 +49,33 @@ export function judgeBy(document: Described): Judge {
   }
 }
 
-export async function documentOf(served: Served): Promise<Described> {
-  return (await (await fetch(`${served.url}/openapi.json`)).json()) as Described
+export async function fetchDocument(served: Served): Promise<OpenApiDocument> {
+  return (await (await fetch(`${served.url}/openapi.json`)).json()) as OpenApiDocument
 }
 
-export async function asker(t: Test, served: Served): Promise<Ask> {
-  const judge = judgeBy(await documentOf(served))
+export async function createApiClient(t: Test, served: Served): Promise<ApiClient> {
+  const checkResponse = createChecker(await fetchDocument(served))
   return async (method, path, body, headers = {}) => {
     const response = await fetch(served.url + path, {
       method,
       ...(body !== undefined && { body: JSON.stringify(body) }),
       headers: { ...(body !== undefined && { 'content-type': 'application/json' }), ...headers },
     })
-    const answer = (await response.json()) as Answer['body']
+    const answer = (await response.json()) as CheckedResponse['body']
     const type = response.headers.get('content-type')?.replace(/;.*$/, '') ?? ''
-    const wrong = judge(method, path, response.status, type, answer)
+    const wrong = checkResponse(method, path, response.status, type, answer)
     if (wrong !== null) t.fail(wrong)
     return { status: response.status, headers: response.headers, body: answer }
   }
 }
 
-function schemaOf(document: Described, method: string, path: string, status: number, type: string): object | null {
+function schemaOf(
+  document: OpenApiDocument,
+  method: string,
+  path: string,
+  status: number,
+  type: string,
+): object | null {
   const plain = path.replace(/\?.*$/, '')
   const template = Object.keys(document.paths).find(
     (each) =>

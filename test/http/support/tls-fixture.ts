@@ -10,12 +10,12 @@ import { Remembered, realClock } from '../../support/real.js'
 /** Looked at by the tests themselves. */
 const NEVER_MS = 3_600_000
 
-export interface Answer {
+export interface TextResponse {
   readonly status: number | undefined
   readonly text: string
 }
 
-export class TlsWorld {
+export class TlsFixture {
   /** Of the members. */
   readonly authority = new Authority('members')
   readonly telemetry = new Remembered()
@@ -26,18 +26,18 @@ export class TlsWorld {
   served!: Served
 
   /** With `clients`, these need a certificate of one of those. */
-  static async open(t: Test, clients: readonly Authority[] = []): Promise<TlsWorld> {
-    const world = new TlsWorld(t, clients)
-    const { ca, ...own } = world.#write()
-    const watching = { clock: realClock, telemetry: world.telemetry, everyMs: NEVER_MS }
+  static async open(t: Test, clients: readonly Authority[] = []): Promise<TlsFixture> {
+    const fixture = new TlsFixture(t, clients)
+    const { ca, ...own } = fixture.#write()
+    const watching = { clock: realClock, telemetry: fixture.telemetry, everyMs: NEVER_MS }
     const paths: TlsPaths = clients.length > 0 ? { ...own, ca } : own
-    world.credentials = await Credentials.read({ paths, uses: ['server'], ...watching })
-    world.served = await serve({ port: new ClientPort(world.credentials, realClock) })
+    fixture.credentials = await Credentials.read({ paths, uses: ['server'], ...watching })
+    fixture.served = await serve({ port: new ClientPort(fixture.credentials, realClock) })
     t.teardown(async () => {
-      world.credentials.close()
-      await world.served.close()
+      fixture.credentials.close()
+      await fixture.served.close()
     })
-    return world
+    return fixture
   }
 
   private constructor(t: Test, clients: readonly Authority[]) {
@@ -61,21 +61,21 @@ export class TlsWorld {
   }
 
   /** What the log said of certificates. */
-  get said(): readonly unknown[] {
+  get logs(): readonly unknown[] {
     return this.telemetry.logs.map(({ event, fields }) => [event, fields])
   }
 
-  ask(path: string, options: RequestOptions = {}): Promise<Answer> {
+  get(path: string, options: RequestOptions = {}): Promise<TextResponse> {
     return new Promise((resolve, reject) => {
-      const wish = { ca: this.authority.cert, agent: false, ...options }
-      const asked = request(new URL(path, this.url), wish, (response) => {
+      const requestOptions = { ca: this.authority.cert, agent: false, ...options }
+      const outgoing = request(new URL(path, this.url), requestOptions, (response) => {
         let text = ''
         response.setEncoding('utf8').on('data', (chunk) => {
           text += chunk
         })
         response.on('end', () => resolve({ status: response.statusCode, text }))
       })
-      asked.on('error', reject).end()
+      outgoing.on('error', reject).end()
     })
   }
 
