@@ -3,14 +3,12 @@
  * session, one per HTTP request) asks here before anything is decoded. Must never queue: what it lets in goes straight
  * on to the replica, what it does not is answered at once.
  */
-import { OP, type Op, type Sender } from '@leasehold/protocol'
+import { OP, type Op } from '@leasehold/protocol'
 import type { Clock, Random, Telemetry } from '../ports/index.js'
 import type { QuotaService } from '../quota/index.js'
 import type { Replica } from '../replica/index.js'
-import { AuthContext } from './auth-context.js'
 import { ConcurrencyLimiter } from './limiter/concurrency-limiter.js'
 import { INTAKE_LIMITS } from './limits.js'
-import { type Outlet, RequestDispatcher } from './request-dispatcher.js'
 import { RequestLog } from './request-log.js'
 import { TenantShards } from './tenant-shards.js'
 
@@ -72,15 +70,6 @@ export class Intake {
 
   get draining(): boolean {
     return this.#draining
-  }
-
-  /**
-   * A way in for one sender. Its answers go to `outlet`. A quiet one leaves it to its owner to tell of its requests.
-   * One without a pass is good while access is off.
-   */
-  lane(sender: Sender, outlet: Outlet, options: { quiet?: boolean; pass?: AuthContext } = {}): RequestDispatcher {
-    const { quiet = false, pass = new AuthContext(this.replica, sender.principal) } = options
-    return new RequestDispatcher(this, sender, pass, outlet, quiet)
   }
 
   /**

@@ -26,7 +26,7 @@ import {
 } from '@leasehold/protocol'
 import type { RefusalCause } from '../ports/index.js'
 import { DISK_LOW, type Recipient } from '../replica/index.js'
-import type { AuthContext } from './auth-context.js'
+import { AuthContext } from './auth-context.js'
 import type { Intake } from './intake.js'
 import type { Cause } from './limiter/concurrency-limiter.js'
 import { GATE } from './limits.js'
@@ -62,12 +62,12 @@ export class RequestDispatcher implements Recipient {
   /** Has taken or drawn: the desk may keep something for it. */
   #usesQuotas = false
 
-  constructor(intake: Intake, sender: Sender, pass: AuthContext, outlet: Outlet, quiet: boolean) {
+  constructor(intake: Intake, sender: Sender, outlet: Outlet, options: { quiet?: boolean; auth?: AuthContext } = {}) {
     this.#intake = intake
     this.#sender = sender
-    this.#pass = pass
+    this.#pass = options.auth ?? new AuthContext(intake.replica, sender.principal)
     this.#outlet = outlet
-    this.#quiet = quiet
+    this.#quiet = options.quiet ?? false
     this.#slots = new Slots(intake, sender.principal, (slot) => this.#gone(slot))
   }
 

@@ -14,7 +14,7 @@ import {
   ProtocolError,
   type Push,
 } from '@leasehold/protocol'
-import type { AuthContext, Identify, Outlet, RequestDispatcher } from '../intake/index.js'
+import { type AuthContext, type Identify, type Outlet, RequestDispatcher } from '../intake/index.js'
 import { RejectionBatcher } from './rejection-batcher.js'
 import { ReplyBuffer } from './reply-buffer.js'
 import type { Sessions } from './sessions.js'
@@ -168,7 +168,8 @@ export class Session implements SocketHandle, Outlet {
     if (this.#closed) return
     this.#hello = { ...hello, credential: null }
     this.#pass = pass
-    this.#lane = this.#all.intake.lane({ principal: pass.principal, scope: `s:${hello.sessionId}` }, this, { pass })
+    const sender = { principal: pass.principal, scope: `s:${hello.sessionId}` }
+    this.#lane = new RequestDispatcher(this.#all.intake, sender, this, { auth: pass })
     this.#all.greeted(this, hello, pass)
     this.#socket.send(encodeWelcome(this.#all.welcome()))
     const early = this.#early ?? []

@@ -1,6 +1,6 @@
 /** What nobody waits for any more costs the log nothing: its entries are counted. In virtual time, on a disk that takes as long as it is told. */
 import { type ClientCommand, CRITICALITY, ERRORS, OK } from '@leasehold/protocol'
-import { createIntake } from '@leasehold/server/intake'
+import { createIntake, RequestDispatcher } from '@leasehold/server/intake'
 import t from 'tap'
 import { fakeWorld, waitingFor } from '../replica/support/fakes.js'
 import { Remembered, realRandom } from '../support/real.js'
@@ -16,7 +16,7 @@ async function door() {
     answer: (id: number, _attempt: number, code: number) => void answers.push([id, code]),
     flush: () => {},
   }
-  const lane = intake.lane({ principal: 'one', scope: 's' } as Parameters<typeof intake.lane>[0], outlet)
+  const lane = new RequestDispatcher(intake, { principal: 'one', scope: 's' }, outlet)
   let last = 0
   const ask = (count: number, remainingMs: number) => {
     lane.begin()

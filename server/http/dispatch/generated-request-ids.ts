@@ -5,7 +5,7 @@
  * cancel is answered: a grant that raced it could no longer be found and given back.
  */
 import { type ClusterMs, LIMITS, OK, OP, type RequestToken } from '@leasehold/protocol'
-import type { Intake, Outlet } from '../../intake/index.js'
+import { type Intake, type Outlet, RequestDispatcher } from '../../intake/index.js'
 import type { Random } from '../../ports/index.js'
 import { NO_TERMS } from '../request/load-shedding-headers.js'
 
@@ -83,7 +83,7 @@ export class GeneratedRequestIds {
 
   #send(cancel: Cancel): void {
     const { principal, key } = cancel
-    const lane = this.#intake.lane({ principal, scope: this.#scope }, cancel, { quiet: true })
+    const lane = new RequestDispatcher(this.#intake, { principal, scope: this.#scope }, cancel, { quiet: true })
     lane.begin()
     const header = { id: 0, bodyBytes: 0, ...NO_TERMS, remainingMs: this.#deadlineMs }
     lane.change({ op: OP.cancelWait, principal, scope: this.#scope, key }, header)

@@ -13,7 +13,7 @@ import {
   type TakeRequest,
   type WaiterId,
 } from '@leasehold/protocol'
-import type { AuthContext, Header, Intake, Outlet, RequestDispatcher } from '../../intake/index.js'
+import { type AuthContext, type Header, type Intake, type Outlet, RequestDispatcher } from '../../intake/index.js'
 import type { Random } from '../../ports/index.js'
 import type { HttpLimits } from '../limits.js'
 import { type LoadSheddingHeaders, NO_TERMS } from '../request/load-shedding-headers.js'
@@ -216,7 +216,7 @@ class Pending implements Outlet {
     if (this.#done) return
     this.#lane?.close()
     const { principal } = this.#asked
-    this.#lane = this.#intake.lane({ principal, scope: `p:${principal}` }, this, { quiet: true, pass: this.#pass! })
+    this.#lane = new RequestDispatcher(this.#intake, { principal, scope: `p:${principal}` }, this, { quiet: true, auth: this.#pass! })
     this.#lane.begin()
     if (this.#asked.op === OP.take) this.#lane.takeTokens(this.#asked.request, this.#header)
     else if (this.#asked.op === OP.keyChange) this.#lane.changeKey(this.#asked.change, this.#header)
