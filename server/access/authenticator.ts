@@ -95,7 +95,7 @@ export class Authenticator {
       const bearer = issuer?.known(credential)
       pass = bearer && this.#byToken(bearer)
     }
-    return pass && !pass.isVoid() ? pass : null
+    return pass && !pass.isInvalid() ? pass : null
   }
 
   async #thoroughly({ visitor }: Caller, credential: string | null): Promise<AuthContext> {
@@ -107,7 +107,7 @@ export class Authenticator {
       throw refuse(this.shut ?? `this server asks for a client certificate: ${visitor?.fault}`)
     }
     const pass = credential === null ? this.#byCertificate(visitor) : await this.#byCredential(credential)
-    pass.demandValid()
+    pass.assertValid()
     return pass
   }
 
@@ -131,7 +131,7 @@ export class Authenticator {
   }
 
   #byToken({ principal, lapsed }: Bearer): AuthContext {
-    return new AuthContext(this.#options.replica, principal, { by: 'token', lapsed })
+    return new AuthContext(this.#options.replica, principal, { by: 'token', invalidReason: lapsed })
   }
 
   #byCertificate(visitor: Visitor | null): AuthContext {
@@ -140,7 +140,10 @@ export class Authenticator {
     const { replica, clock } = this.#options
     const endMs = Date.parse(visitor.certificate.validTo)
     const lapsed = () => (clock.wallMs() > endMs ? `the certificate of ${visitor.title} has expired` : null)
-    const pass = new AuthContext(replica, principalOfCertificate(visitor.certificate), { by: 'certificate', lapsed })
+    const pass = new AuthContext(replica, principalOfCertificate(visitor.certificate), {
+      by: 'certificate',
+      invalidReason: lapsed,
+    })
     this.#certified.set(visitor, pass)
     return pass
   }

@@ -218,7 +218,7 @@ function addLifecycleHooks(app: App, context: Context, connections: ConnectionLi
   const tracker = new RequestTracker(context)
   app.decorateRequest('span')
   app.addHook('onRequest', (request, reply, done) => {
-    request.span = new RequestSpan(clock.monotonicMs(), intake.inFlight, intake.gate.queueMs)
+    request.span = new RequestSpan(clock.monotonicMs(), intake.inFlight, intake.limiter.queueMs)
     tracker.begin(request)
     reply.headers({ 'x-request-id': request.id, 'cache-control': 'no-store', 'x-content-type-options': 'nosniff' })
     if (intake.draining || connections.isOverLimit(request)) reply.header('connection', 'close')

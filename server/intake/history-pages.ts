@@ -22,21 +22,21 @@ import type { Intake } from './intake.js'
  * since its reader comes from another one, resolves once everything is here that was committed by now.
  * Throws ProtocolError INVALID_ARGUMENT, CURSOR_COMPACTED; rejects with NO_QUORUM.
  */
-export function caughtUp(replica: Replica, cursor: string | null): Promise<void> | null {
+export function catchUpTo(replica: Replica, cursor: string | null): Promise<void> | null {
   if (cursor === null || decodeCursor(cursor, replica.status.clusterId) <= replica.audit.last) return null
   return replica.readBarrier()
 }
 
 /** Which events a reader can understand, beside those of leases and quotas. */
-export interface Known {
+export interface EventSupport {
   readonly pools: boolean
   readonly access?: boolean
 }
 
-export const isKnown = ({ pools, access = false }: Known, event: ChainedEvent): boolean =>
+export const isSupported = ({ pools, access = false }: EventSupport, event: ChainedEvent): boolean =>
   event.cause === 'access' ? access : pools || !isOfPool(event)
 
-export interface PageQuery extends HistoryQuery, Known {
+export interface PageQuery extends HistoryQuery, EventSupport {
   /** By the leaders' wall clocks, which people go by. */
   readonly sinceMs?: number | undefined
   /** What happened then is no longer part of it. */
@@ -46,61 +46,65 @@ export interface PageQuery extends HistoryQuery, Known {
 }
 
 /** Events that a page looks through, where the newest come first and only some are wanted. */
-const LOOK_BACK = 4_096
+const BACKWARD_SCAN_EVENTS = 4_096
 
 /**
  * One page of the audit; `next` is the cursor where more follow. A page may be short, even empty, and yet have a next.
  * Throws ProtocolError FORBIDDEN, INVALID_ARGUMENT, CURSOR_COMPACTED, AUDIT_CORRUPT, OVERLOADED, NO_QUORUM.
  */
-export async function historyPage(
+export async function readHistoryPage(
   intake: Intake,
-  pass: AuthContext,
+  auth: AuthContext,
   query: PageQuery,
 ): Promise<{ events: readonly ChainedEvent[]; next: string | null }> {
   const { replica } = intake
   const { clusterId } = replica.status
-  if (query.name === null) pass.demandSome(['history:read'], query.prefix ?? '')
-  else pass.demand('history:read', query.name)
-  await caughtUp(replica, query.cursor)
+  if (query.name === null) auth.authorizeAny(['history:read'], query.prefix ?? '')
+  else auth.authorize('history:read', query.name)
+  await catchUpTo(replica, query.cursor)
   const { first, last } = replica.audit
-  const told = query.cursor === null ? null : decodeCursor(query.cursor, clusterId)
-  if (told !== null && told + 1 < first)
+  const cursorSeq = query.cursor === null ? null : decodeCursor(query.cursor, clusterId)
+  if (cursorSeq !== null && cursorSeq + 1 < first)
     throw new ProtocolError('CURSOR_COMPACTED', 'cursor: events after it were trimmed; start over without a cursor')
-  if (told !== null && told > last)
+  if (cursorSeq !== null && cursorSeq > last)
     throw new ProtocolError('CURSOR_COMPACTED', 'cursor: it is ahead of this cluster; start over without a cursor')
   if (intake.historyReads >= intake.limits.historyReadsMax)
     throw new ProtocolError('OVERLOADED', 'too many pages of history are being read; nothing was executed')
   intake.historyReads++
   try {
-    const page = query.newestFirst ? await pageBefore(replica, query, told) : await pageAfter(replica, query, told)
-    const events = page.events.filter((event) => pass.reads(event))
+    const page = query.newestFirst
+      ? await readBackward(replica, query, cursorSeq)
+      : await readForward(replica, query, cursorSeq)
+    const events = page.events.filter((event) => auth.mayReadEvent(event))
     return { events, next: page.next === null ? null : encodeCursor(clusterId, page.next) }
   } finally {
     intake.historyReads--
   }
 }
 
-async function pageAfter(replica: Replica, query: PageQuery, told: number | null): Promise<EventPage> {
-  const end = await endOf(replica, query)
-  const { events, next } = await replica.readEvents(eventQuery(query, told ?? (await firstOf(replica, query)) - 1))
+async function readForward(replica: Replica, query: PageQuery, cursorSeq: number | null): Promise<EventPage> {
+  const end = await findEndSeq(replica, query)
+  const { events, next } = await replica.readEvents(
+    eventQuery(query, cursorSeq ?? (await findFirstSeq(replica, query)) - 1),
+  )
   return {
-    events: events.filter((event) => event.seq < end && isKnown(query, event)),
+    events: events.filter((event) => event.seq < end && isSupported(query, event)),
     next: next !== null && next + 1 < end ? next : null,
   }
 }
 
 /** Where the history begins, or what is wanted of it. */
-async function firstOf(replica: Replica, { sinceMs }: PageQuery): Promise<number> {
-  return sinceMs === undefined ? Math.max(1, replica.audit.first) : firstAt(replica, sinceMs)
+async function findFirstSeq(replica: Replica, { sinceMs }: PageQuery): Promise<number> {
+  return sinceMs === undefined ? Math.max(1, replica.audit.first) : findSeqAtTime(replica, sinceMs)
 }
 
 /** The number behind the last event that is wanted. */
-async function endOf(replica: Replica, { untilMs }: PageQuery): Promise<number> {
-  return untilMs === undefined ? Number.POSITIVE_INFINITY : firstAt(replica, untilMs)
+async function findEndSeq(replica: Replica, { untilMs }: PageQuery): Promise<number> {
+  return untilMs === undefined ? Number.POSITIVE_INFINITY : findSeqAtTime(replica, untilMs)
 }
 
 /** The first event of this time or a later one; the number of the next one where there is none. */
-async function firstAt(replica: Replica, wallMs: number): Promise<number> {
+async function findSeqAtTime(replica: Replica, wallMs: number): Promise<number> {
   // By halves: time goes on as the numbers of events do.
   let before = Math.max(1, replica.audit.first) - 1
   let notBefore = replica.audit.last + 1
@@ -114,16 +118,16 @@ async function firstAt(replica: Replica, wallMs: number): Promise<number> {
 }
 
 /** The storage reads forwards: a stretch that ends in front of the cursor is read whole, and turned round. */
-async function pageBefore(replica: Replica, query: PageQuery, told: number | null): Promise<EventPage> {
+async function readBackward(replica: Replica, query: PageQuery, cursorSeq: number | null): Promise<EventPage> {
   const { limit } = query
-  const first = await firstOf(replica, query)
-  const end = Math.min(told ?? replica.audit.last + 1, await endOf(replica, query))
-  const stretch = query.name === null && query.prefix === null ? limit : LOOK_BACK
-  const start = Math.max(first, end - stretch)
+  const first = await findFirstSeq(replica, query)
+  const end = Math.min(cursorSeq ?? replica.audit.last + 1, await findEndSeq(replica, query))
+  const span = query.name === null && query.prefix === null ? limit : BACKWARD_SCAN_EVENTS
+  const start = Math.max(first, end - span)
   const events: ChainedEvent[] = []
   for (let after: number | null = start - 1; after !== null && after + 1 < end; ) {
     const page: EventPage = await replica.readEvents(eventQuery({ ...query, limit: LIMITS.pageMax }, after))
-    events.push(...page.events.filter((event) => event.seq < end && isKnown(query, event)))
+    events.push(...page.events.filter((event) => event.seq < end && isSupported(query, event)))
     after = page.next
   }
   const page = events.reverse().slice(0, limit)

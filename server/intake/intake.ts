@@ -26,15 +26,15 @@ export interface IntakeOptions {
 export type IntakeLimits = { readonly [K in keyof typeof INTAKE_LIMITS]: number }
 
 /** Why a request is not let in. */
-export type Refusal = 'OVERLOADED' | 'SHUTTING_DOWN'
+export type Rejection = 'OVERLOADED' | 'SHUTTING_DOWN'
 
 export class Intake {
   readonly replica: Replica
   readonly clock: Clock
   readonly telemetry: Telemetry
   readonly limits: IntakeLimits
-  readonly gate = new ConcurrencyLimiter(() => this.clock.idleMs?.() ?? 0)
-  readonly journal: RequestLog
+  readonly limiter = new ConcurrencyLimiter(() => this.clock.idleMs?.() ?? 0)
+  readonly requestLog: RequestLog
   readonly shards: TenantShards
   readonly #random: Random
   readonly #quotas: QuotaService | null
@@ -53,7 +53,7 @@ export class Intake {
     this.telemetry = options.telemetry
     this.#random = options.random
     this.limits = { ...INTAKE_LIMITS, ...options.limits }
-    this.journal = new RequestLog(options.clock, options.telemetry)
+    this.requestLog = new RequestLog(options.clock, options.telemetry)
     this.shards = new TenantShards(options.replica)
   }
 
@@ -77,7 +77,7 @@ export class Intake {
    * Giving up a wait is let in even while draining: it only ever makes room. So is a draw: it may give tokens back, and the desk
    * knows how long it gives any.
    */
-  judge(op: Op, bytes: number, remainingMs: number): Refusal | null {
+  check(op: Op, bytes: number, remainingMs: number): Rejection | null {
     if (this.#draining && op !== OP.cancelWait && op !== OP.draw) return 'SHUTTING_DOWN'
     if (remainingMs <= 0) return 'OVERLOADED'
     if (this.inFlight >= this.limits.inFlightMax) return 'OVERLOADED'
@@ -88,12 +88,12 @@ export class Intake {
   /** When a refused client may come back, in whole milliseconds, drawn anew for each; later where many are refused. */
   retryAfterMs(): number {
     const { retryAfterMsMin: min, retryAfterMsMax: max } = this.limits
-    return Math.round((min + this.#random.next() * (max - min)) * this.gate.pressure)
+    return Math.round((min + this.#random.next() * (max - min)) * this.limiter.retryAfterFactor)
   }
 
   close(): void {
     this.#draining = true
-    this.journal.close()
+    this.requestLog.close()
   }
 }
 

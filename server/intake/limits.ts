@@ -3,30 +3,30 @@ import { LIMITS } from '@leasehold/protocol'
 
 export const INTAKE_LIMITS = {
   // accepted and not yet answered; waiting acquires are counted apart
-  inFlightPerLaneMax: 4_096,
-  inFlightBytesPerLaneMax: 4_194_304,
+  inFlightPerSessionMax: 4_096,
+  inFlightBytesPerSessionMax: 4_194_304,
   inFlightMax: 32_768,
   inFlightBytesMax: 67_108_864,
 
   // acquires that stand in a queue
-  waitingPerLaneMax: 16_384,
+  waitingPerSessionMax: 16_384,
   waitingMax: 200_000,
 
   // a page is up to a thousand rows: few at a time, and those of the audit are read from disk
-  pagesPerLaneMax: 16,
+  pagesPerSessionMax: 16,
   historyReadsMax: 64,
 
   /** Pools of which it is kept what deals need: the others are looked at anew for each tenant. */
-  dealersMax: 64,
+  cachedDecksMax: 64,
 
   // what a refused client is told; drawn anew for each, so that they do not come back together
   retryAfterMsMin: 25,
   retryAfterMsMax: 250,
 
   // now and then it is said who is refused: of so many clients those with most refusals
-  refusedSayS: 10,
-  refusedClientsMax: 1_024,
-  refusedToldMax: 5,
+  overloadReportS: 10,
+  rejectedClientsTrackedMax: 1_024,
+  rejectedClientsReportedMax: 5,
 
   // one structured event per unit of work, as far as it is affordable
   eventsOfOneKindMax: 30,
@@ -36,7 +36,7 @@ export const INTAKE_LIMITS = {
 } as const
 
 /** How the gate follows what it measures: limiter/concurrency-limiter.ts. */
-export const GATE = {
+export const LIMITER = {
   /** Changes on their way at a time, where nothing says that this is too much, */
   inFlightMax: INTAKE_LIMITS.inFlightMax,
   /** and where everything does. */
@@ -69,7 +69,7 @@ export const GATE = {
   /** So many answers in a window tell what a member can do. Where more than a window's work waits, it lets in that of this time, and so many at least. */
   surgeAnswers: 256,
   surgeRoomMs: 400,
-  surgeRoomMin: INTAKE_LIMITS.inFlightPerLaneMax,
+  surgeRoomMin: INTAKE_LIMITS.inFlightPerSessionMax,
   /** Where so many are turned away for each that is finished, the limit gives way where changes wait for more than this part of what they may. */
   pressedExcess: 0.05,
   pressedShare: 0.45,
@@ -108,21 +108,24 @@ export const GATE = {
 /** The relations that hold between these limits and the wire's. Throws RangeError. */
 export function assertIntakeLimits(l: { readonly [K in keyof typeof INTAKE_LIMITS]: number }): void {
   const relations: [boolean, string][] = [
-    [LIMITS.frameRequestsMax <= l.inFlightPerLaneMax, 'a full frame fits an idle lane'],
-    [LIMITS.frameBytesMax <= l.inFlightBytesPerLaneMax, 'the largest frame fits an idle lane'],
-    [l.inFlightPerLaneMax <= l.inFlightMax, 'one lane does not exceed all lanes'],
-    [l.inFlightPerLaneMax + l.waitingPerLaneMax < TICKETS, 'every slot of a lane has its number'],
-    [l.pagesPerLaneMax <= l.historyReadsMax, 'one lane does not exceed all lanes in pages'],
+    [LIMITS.frameRequestsMax <= l.inFlightPerSessionMax, 'a full frame fits an idle lane'],
+    [LIMITS.frameBytesMax <= l.inFlightBytesPerSessionMax, 'the largest frame fits an idle lane'],
+    [l.inFlightPerSessionMax <= l.inFlightMax, 'one lane does not exceed all lanes'],
+    [l.inFlightPerSessionMax + l.waitingPerSessionMax < SLOTS_MAX, 'every slot of a lane has its number'],
+    [l.pagesPerSessionMax <= l.historyReadsMax, 'one lane does not exceed all lanes in pages'],
     [l.eventsOfOneKindMax < l.eventsPerSecondMax, 'a flood of one kind of event leaves room for the others'],
-    [l.refusedToldMax <= l.refusedClientsMax, 'who is told of was counted'],
+    [l.rejectedClientsReportedMax <= l.rejectedClientsTrackedMax, 'who is told of was counted'],
     [l.retryAfterMsMin < l.retryAfterMsMax, 'there is room for jitter'],
-    [l.retryAfterMsMax * (1 + GATE.excessMax) <= 10_000, 'nobody is sent away for longer than a lease usually lasts'],
-    [GATE.inFlightMin * GATE.floorShare > 1, 'the smallest floor is a request at least'],
+    [
+      l.retryAfterMsMax * (1 + LIMITER.excessMax) <= 10_000,
+      'nobody is sent away for longer than a lease usually lasts',
+    ],
+    [LIMITER.inFlightMin * LIMITER.floorShare > 1, 'the smallest floor is a request at least'],
   ]
   for (const [holds, claim] of relations) if (!holds) throw new RangeError(`intake limits disagree: ${claim}`)
 }
 
 /** Slots of one lane; a request's ticket is its slot and how often the slot was used before. */
-export const TICKETS = 32_768
+export const SLOTS_MAX = 32_768
 
 assertIntakeLimits(INTAKE_LIMITS)

@@ -8,29 +8,29 @@ import type { AuthContext } from './auth-context.js'
 
 const nameOf = ({ name }: { readonly name: string }): string => name
 
-export function listLeases(state: AppliedState, pass: AuthContext, query: ListQuery) {
-  const read = (part: ListQuery) => state.list(part).leases
-  return pageOf(pass, 'lease:read', query, read, (lease) => lease[0])
+export function listLeases(state: AppliedState, auth: AuthContext, query: ListQuery) {
+  const read = (subquery: ListQuery) => state.list(subquery).leases
+  return listAllowed(auth, 'lease:read', query, read, (lease) => lease[0])
 }
 
-export function listQuotas(state: AppliedState, pass: AuthContext, query: ListQuery) {
-  return pageOf(pass, 'quota:read', query, (part) => state.listQuotas(part).quotas, nameOf)
+export function listQuotas(state: AppliedState, auth: AuthContext, query: ListQuery) {
+  return listAllowed(auth, 'quota:read', query, (subquery) => state.listQuotas(subquery).quotas, nameOf)
 }
 
-export function listPools(state: AppliedState, pass: AuthContext, query: ListQuery) {
-  return pageOf(pass, 'pool:read', query, (part) => state.listPools(part).pools, nameOf)
+export function listPools(state: AppliedState, auth: AuthContext, query: ListQuery) {
+  return listAllowed(auth, 'pool:read', query, (subquery) => state.listPools(subquery).pools, nameOf)
 }
 
-function pageOf<Row>(
-  pass: AuthContext,
+function listAllowed<Row>(
+  auth: AuthContext,
   verb: Verb,
   { prefix, after, limit }: ListQuery,
-  read: (part: ListQuery) => readonly Row[],
+  read: (subquery: ListQuery) => readonly Row[],
   name: (row: Row) => string,
 ): { readonly rows: readonly Row[]; readonly next: string | null } {
-  pass.demandSome([verb], prefix)
+  auth.authorizeAny([verb], prefix)
   const rows: Row[] = []
-  for (const allowed of pass.rights.within(verb, prefix)) {
+  for (const allowed of auth.rights.within(verb, prefix)) {
     // One more than fits tells that the listing goes on.
     rows.push(...read({ prefix: allowed, after, limit: limit + 1 - rows.length }))
     if (rows.length > limit) return { rows: rows.slice(0, limit), next: name(rows[limit - 1]!) }

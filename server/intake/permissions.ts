@@ -21,7 +21,7 @@ import type { AuthContext } from './auth-context.js'
 export const WATCH_VERBS: readonly Verb[] = ['lease:read', 'quota:read', 'pool:read', 'history:read']
 
 /** The verb on the name that is asked about, and one that does as well. Null: it is about the asker's own requests, or about nothing. */
-const NEEDS: Readonly<Record<Op, readonly [Verb, Verb?] | null>> = {
+const REQUIRED_VERBS: Readonly<Record<Op, readonly [Verb, Verb?] | null>> = {
   [OP.acquire]: ['lease:hold'],
   [OP.renew]: ['lease:hold'],
   [OP.release]: ['lease:hold'],
@@ -61,36 +61,36 @@ const NEEDS: Readonly<Record<Op, readonly [Verb, Verb?] | null>> = {
 }
 
 /** What can be told without the body. Commands, takes and changes of keys may need more: see below. */
-export function demandOp(pass: AuthContext, op: Op, name: string): void {
-  const need = NEEDS[op]
-  if (need !== null) pass.demand(need[0], name, need[1])
+export function authorizeOp(auth: AuthContext, op: Op, name: string): void {
+  const verbs = REQUIRED_VERBS[op]
+  if (verbs !== null) auth.authorize(verbs[0], name, verbs[1])
 }
 
-export function demandCommand(pass: AuthContext, command: ClientCommand, state: Replica['state']): void {
+export function authorizeCommand(auth: AuthContext, command: ClientCommand, state: Replica['state']): void {
   if (command.op === OP.cancelWait) return
-  demandOp(pass, command.op, command.op === OP.accessChange ? '' : command.name)
-  if (command.op === OP.workerLeave && command.token === 0) pass.demand('pool:set', command.name)
+  authorizeOp(auth, command.op, command.op === OP.accessChange ? '' : command.name)
+  if (command.op === OP.workerLeave && command.token === 0) auth.authorize('pool:set', command.name)
   if (command.op !== OP.quotaSet && command.op !== OP.quotaDelete) return
   // During a rolling upgrade the state machine does not check this yet.
   if (state.format >= RIGHTS_FORMAT) return
   const after = command.op === OP.quotaSet ? command.spec : null
-  const missing = missingQuotaRight(pass.rights, (name) => state.quota(name)?.spec, command.name, after)
-  if (missing !== null) throw new ProtocolError('FORBIDDEN', `${pass.principal} ${missing}`)
+  const missing = missingQuotaRight(auth.rights, (name) => state.quota(name)?.spec, command.name, after)
+  if (missing !== null) throw new ProtocolError('FORBIDDEN', `${auth.principal} ${missing}`)
 }
 
-export function demandTake(pass: AuthContext, { mode, items }: TakeRequest): void {
-  for (const { quota } of items) pass.demand('quota:take', quota, mode === TAKE.peek ? 'quota:read' : undefined)
+export function authorizeTake(auth: AuthContext, { mode, items }: TakeRequest): void {
+  for (const { quota } of items) auth.authorize('quota:take', quota, mode === TAKE.peek ? 'quota:read' : undefined)
 }
 
 /** A key may be mapped to another quota. If the caller may not read that one, the denial names the quota that it asked for. */
 export function redactDenial(
-  pass: AuthContext,
+  auth: AuthContext,
   { items }: TakeRequest,
   fields: ExceededFields,
   state: Replica['state'],
 ): ExceededFields {
   const [detail, retryAfterMs, remaining, limit, resetMs, usedUp, windowMs] = fields
-  if (usedUp === undefined || pass.may('quota:read', usedUp) || items.some(({ quota }) => quota === usedUp))
+  if (usedUp === undefined || auth.may('quota:read', usedUp) || items.some(({ quota }) => quota === usedUp))
     return fields
   const mapped = items.find(({ quota, key }) =>
     state.quota(quota)?.spec.keys.some((pair) => pair[0] === key && pair[1] === usedUp),
@@ -100,6 +100,6 @@ export function redactDenial(
 }
 
 /** Who takes may settle what he took. A fresh start is the operator's to give. */
-export function demandKeyChange(pass: AuthContext, { quota, tokens }: KeyChange): void {
-  pass.demand(tokens === null ? 'quota:set' : 'quota:take', quota)
+export function authorizeKeyChange(auth: AuthContext, { quota, tokens }: KeyChange): void {
+  auth.authorize(tokens === null ? 'quota:set' : 'quota:take', quota)
 }

@@ -29,10 +29,10 @@ import {
 } from '@leasehold/protocol'
 import type { Recipient } from '../replica/index.js'
 import type { AuthContext } from './auth-context.js'
-import { historyPage } from './history-pages.js'
+import { readHistoryPage } from './history-pages.js'
 import type { Intake } from './intake.js'
 import { listLeases, listPools, listQuotas } from './name-pages.js'
-import { demandOp } from './permissions.js'
+import { authorizeOp } from './permissions.js'
 
 export type Query =
   | { readonly op: typeof OP.get; readonly name: string }
@@ -50,7 +50,7 @@ export interface Read {
   readonly ticket: number
   readonly attempt: number
   readonly query: Query
-  readonly pass: AuthContext
+  readonly auth: AuthContext
 }
 
 /** Throws ProtocolError INVALID_ARGUMENT for a body, or an operation, that is none. */
@@ -80,25 +80,26 @@ export function parseQuery(op: Op, fields: readonly unknown[]): Query {
   }
 }
 
-export async function serveReads(intake: Intake, reads: readonly Read[], to: Recipient): Promise<void> {
-  let barrier: Fault | null = null
-  if (reads.some((read) => ofState(read.query))) barrier = await faultOf(intake, intake.replica.readBarrier())
-  const later: Promise<void>[] = []
+export async function serveReads(intake: Intake, reads: readonly Read[], recipient: Recipient): Promise<void> {
+  let barrierFailure: ReadFailure | null = null
+  if (reads.some((read) => needsBarrier(read.query)))
+    barrierFailure = await catchFailure(intake, intake.replica.readBarrier())
+  const historyReads: Promise<void>[] = []
   for (const read of reads) {
-    const { query, pass } = read
-    if (ofState(query) && barrier !== null) refuse(to, read, barrier)
-    else if (query.op === OP.history) later.push(serveHistory(intake, read, query.query, to))
-    else answer(to, read, () => fieldsOf(intake, pass, query))
+    const { query, auth } = read
+    if (needsBarrier(query) && barrierFailure !== null) reject(recipient, read, barrierFailure)
+    else if (query.op === OP.history) historyReads.push(serveHistory(intake, read, query.query, recipient))
+    else respond(recipient, read, () => executeRead(intake, auth, query))
   }
-  to.flush()
-  if (later.length === 0) return
-  await Promise.all(later)
-  to.flush()
+  recipient.flush()
+  if (historyReads.length === 0) return
+  await Promise.all(historyReads)
+  recipient.flush()
 }
 
 /** Leases, quotas and pools as they are now: whoever reads them sees everything that was acknowledged before, by whichever member. */
-const ofState = ({ op }: Query): boolean => OF_STATE.has(op)
-const OF_STATE: ReadonlySet<Op> = new Set([
+const needsBarrier = ({ op }: Query): boolean => LINEARIZABLE_OPS.has(op)
+const LINEARIZABLE_OPS: ReadonlySet<Op> = new Set([
   OP.get,
   OP.list,
   OP.quotaGet,
@@ -109,41 +110,41 @@ const OF_STATE: ReadonlySet<Op> = new Set([
 ])
 
 /** Rights are judged behind the barrier, by the state that is read. Throws ProtocolError. */
-function fieldsOf(
+function executeRead(
   intake: Intake,
-  pass: AuthContext,
+  auth: AuthContext,
   query: Exclude<Query, { op: typeof OP.history }>,
-): readonly unknown[] | Fault {
+): readonly unknown[] | ReadFailure {
   const { state } = intake.replica
-  if ('name' in query) demandOp(pass, query.op, query.name)
-  else if ('query' in query && 'name' in query.query) demandOp(pass, query.op, query.query.name)
+  if ('name' in query) authorizeOp(auth, query.op, query.name)
+  else if ('query' in query && 'name' in query.query) authorizeOp(auth, query.op, query.query.name)
   switch (query.op) {
     case OP.time:
       return [intake.replica.status.clusterMs]
     case OP.get: {
       const lease = state.lease(query.name)
-      return lease === null ? missing('LEASE_NOT_FOUND', `nobody holds ${query.name}`) : [lease]
+      return lease === null ? notFound('LEASE_NOT_FOUND', `nobody holds ${query.name}`) : [lease]
     }
     case OP.list: {
-      const { rows, next } = listLeases(state, pass, query.query)
+      const { rows, next } = listLeases(state, auth, query.query)
       return [rows, next]
     }
     case OP.quotaGet: {
       const quota = state.quota(query.name)
-      return quota === null ? missing('QUOTA_NOT_FOUND', `there is no quota ${query.name}`) : [quotaRow(quota)]
+      return quota === null ? notFound('QUOTA_NOT_FOUND', `there is no quota ${query.name}`) : [quotaRow(quota)]
     }
     case OP.quotaList: {
-      const { rows, next } = listQuotas(state, pass, query.query)
+      const { rows, next } = listQuotas(state, auth, query.query)
       return [rows.map(quotaRow), next]
     }
     case OP.quotaTop:
       return topFields(intake, query.query)
     case OP.poolGet: {
       const pool = state.pool(query.name)
-      return pool === null ? missing('POOL_NOT_FOUND', `there is no pool ${query.name}`) : [poolRow(pool)]
+      return pool === null ? notFound('POOL_NOT_FOUND', `there is no pool ${query.name}`) : [poolRow(pool)]
     }
     case OP.poolList: {
-      const { rows, next } = listPools(state, pass, query.query)
+      const { rows, next } = listPools(state, auth, query.query)
       return [rows.map(poolRow), next]
     }
     case OP.shardGet:
@@ -152,17 +153,17 @@ function fieldsOf(
 }
 
 /** An everyday answer, which is not worth the stack of an exception. */
-const missing = (code: ErrorCode, detail: string): Fault => ({ code, detail, retryAfterMs: 0 })
+const notFound = (code: ErrorCode, detail: string): ReadFailure => ({ code, detail, retryAfterMs: 0 })
 
 /** What throws a ProtocolError is refused with it. */
-function answer(to: Recipient, read: Read, fields: () => readonly unknown[] | Fault): void {
+function respond(recipient: Recipient, read: Read, fields: () => readonly unknown[] | ReadFailure): void {
   try {
     const found = fields()
-    if ('code' in found) refuse(to, read, found)
-    else to.reply(read.ticket, read.attempt, OK, found)
+    if ('code' in found) reject(recipient, read, found)
+    else recipient.reply(read.ticket, read.attempt, OK, found)
   } catch (error) {
     if (!(error instanceof ProtocolError)) throw error
-    refuse(to, read, { code: error.code, detail: error.message, retryAfterMs: 0 })
+    reject(recipient, read, { code: error.code, detail: error.message, retryAfterMs: 0 })
   }
 }
 
@@ -179,25 +180,25 @@ function quotaRow({ name, version, available, outstanding, spec }: QuotaView): Q
   return [name, version, available, outstanding, quotaFields(spec)]
 }
 
-async function serveHistory(intake: Intake, read: Read, query: HistoryQuery, to: Recipient): Promise<void> {
-  const page = historyPage(intake, read.pass, query)
-  const fault = await faultOf(intake, page)
-  if (fault !== null) {
-    refuse(to, read, fault)
+async function serveHistory(intake: Intake, read: Read, query: HistoryQuery, recipient: Recipient): Promise<void> {
+  const page = readHistoryPage(intake, read.auth, query)
+  const failure = await catchFailure(intake, page)
+  if (failure !== null) {
+    reject(recipient, read, failure)
     return
   }
   const { events, next } = await page
-  to.reply(read.ticket, read.attempt, OK, [events.map(chainedFields), next])
+  recipient.reply(read.ticket, read.attempt, OK, [events.map(chainedFields), next])
 }
 
-interface Fault {
+interface ReadFailure {
   readonly code: ErrorCode
   readonly detail: string
   readonly retryAfterMs: number
 }
 
 /** Null once `work` is done; what to answer where it failed. A failure that is no answer is a defect, and is logged. */
-async function faultOf(intake: Intake, work: Promise<unknown>): Promise<Fault | null> {
+async function catchFailure(intake: Intake, work: Promise<unknown>): Promise<ReadFailure | null> {
   try {
     await work
     return null
@@ -211,6 +212,6 @@ async function faultOf(intake: Intake, work: Promise<unknown>): Promise<Fault | 
   }
 }
 
-function refuse(to: Recipient, read: Read, fault: Fault): void {
-  to.reply(read.ticket, read.attempt, ERRORS[fault.code].wire, [fault.detail, fault.retryAfterMs])
+function reject(recipient: Recipient, read: Read, failure: ReadFailure): void {
+  recipient.reply(read.ticket, read.attempt, ERRORS[failure.code].wire, [failure.detail, failure.retryAfterMs])
 }

@@ -28,21 +28,21 @@ import type { RefusalCause } from '../ports/index.js'
 import { DISK_LOW, type Recipient } from '../replica/index.js'
 import { AuthContext } from './auth-context.js'
 import type { Intake } from './intake.js'
-import type { Cause } from './limiter/concurrency-limiter.js'
-import { GATE } from './limits.js'
-import { demandCommand, demandKeyChange, demandOp, demandTake, redactDenial } from './permissions.js'
+import type { LimiterRejection } from './limiter/concurrency-limiter.js'
+import { LIMITER } from './limits.js'
+import { authorizeCommand, authorizeKeyChange, authorizeOp, authorizeTake, redactDenial } from './permissions.js'
 import { parseQuery, type Query, type Read, serveReads } from './reads.js'
-import { type Outcome, opName, outcomeOf, reasonOf, type Work } from './request-log.js'
-import { type Header, isPage, isVital, type Slot, Slots, ticketOf } from './slots.js'
+import { type Outcome, opName, outcomeOf, type RequestEvent, reasonOf } from './request-log.js'
+import { type Header, isPaged, isVital, type Slot, Slots, ticketOf } from './slots.js'
 
 /** Where a lane's answers go. `flush`: nothing more for now, send them. */
-export interface Outlet {
+export interface ReplySink {
   answer(id: number, attempt: number, code: number, fields: readonly unknown[]): void
   flush(): void
 }
 
 /** A request as the wire brings it: the header is there, the body is decoded when asked for. */
-export interface Incoming extends Header {
+export interface WireRequest extends Header {
   readonly op: number
   fields(): readonly unknown[]
 }
@@ -51,7 +51,7 @@ export class RequestDispatcher implements Recipient {
   readonly #intake: Intake
   readonly #sender: Sender
   readonly #pass: AuthContext
-  readonly #outlet: Outlet
+  readonly #outlet: ReplySink
   /** Its owner tells of its requests itself. */
   readonly #quiet: boolean
   readonly #slots: Slots
@@ -62,11 +62,11 @@ export class RequestDispatcher implements Recipient {
   /** Has taken or drawn: the desk may keep something for it. */
   #usesQuotas = false
 
-  constructor(intake: Intake, sender: Sender, outlet: Outlet, options: { quiet?: boolean; auth?: AuthContext } = {}) {
+  constructor(intake: Intake, sender: Sender, sink: ReplySink, options: { quiet?: boolean; auth?: AuthContext } = {}) {
     this.#intake = intake
     this.#sender = sender
     this.#pass = options.auth ?? new AuthContext(intake.replica, sender.principal)
-    this.#outlet = outlet
+    this.#outlet = sink
     this.#quiet = options.quiet ?? false
     this.#slots = new Slots(intake, sender.principal, (slot) => this.#gone(slot))
   }
@@ -82,18 +82,19 @@ export class RequestDispatcher implements Recipient {
 
   /** True while the sender should not be read from: it has as much in flight as it may. */
   get full(): boolean {
-    const { inFlightPerLaneMax, inFlightBytesPerLaneMax } = this.#intake.limits
+    const { inFlightPerSessionMax: inFlightPerLaneMax, inFlightBytesPerSessionMax: inFlightBytesPerLaneMax } =
+      this.#intake.limits
     return this.#slots.inFlight >= inFlightPerLaneMax || this.#slots.inFlightBytes >= inFlightBytesPerLaneMax
   }
 
   /** Before the requests of a frame: one reading of the clock for all of them. */
-  begin(): void {
+  beginFrame(): void {
     this.#nowMs = this.#intake.clock.monotonicMs()
-    this.#intake.gate.wake(this.#nowMs)
+    this.#intake.limiter.noteArrival(this.#nowMs)
   }
 
   /** One request off the wire. Whatever is wrong with it is its own answer, never an exception. */
-  take(request: Incoming): void {
+  dispatch(request: WireRequest): void {
     const op = request.op as Op
     if (!this.#admits(op, request)) return
     try {
@@ -109,7 +110,7 @@ export class RequestDispatcher implements Recipient {
   }
 
   /** One checked command, from HTTP. Where it is not let in, that is its answer. */
-  change(command: ClientCommand, header: Header): void {
+  submitCommand(command: ClientCommand, header: Header): void {
     this.#checked(command.op, header, () => this.#submit(command, header))
   }
 
@@ -123,10 +124,10 @@ export class RequestDispatcher implements Recipient {
     this.#checked(OP.keyChange, header, () => this.#changeOf(change, header))
   }
 
-  #checked(op: Op, header: Header, handOn: () => void): void {
+  #checked(op: Op, header: Header, forward: () => void): void {
     if (!this.#admits(op, header)) return
     try {
-      handOn()
+      forward()
     } catch (error) {
       if (!(error instanceof ProtocolError)) throw error
       this.#refuse(op, header.id, header.attempt, error.code, error.message)
@@ -134,7 +135,7 @@ export class RequestDispatcher implements Recipient {
   }
 
   /** The requests of a frame are over: starts its reads, all behind one barrier, and sends what is answered already. */
-  end(): void {
+  endFrame(): void {
     if (this.#reads.length > 0) {
       const reads = this.#reads
       this.#reads = []
@@ -146,7 +147,7 @@ export class RequestDispatcher implements Recipient {
   }
 
   reply(ticket: number, _attempt: number, code: number, fields: readonly unknown[]): void {
-    const slot = this.#slots.of(ticket)
+    const slot = this.#slots.find(ticket)
     if (this.#closed || slot === undefined) return
     if (this.#nowMs === 0) this.#nowMs = this.#intake.clock.monotonicMs()
     this.#unsent = true
@@ -168,7 +169,7 @@ export class RequestDispatcher implements Recipient {
   /** What was refused says nothing of how long the log takes. */
   #executed(slot: Slot, code: number): void {
     if (!isExecuted(code)) return
-    this.#intake.gate.finished(this.#nowMs, this.#nowMs - slot.startMs, slot.op === OP.renew)
+    this.#intake.limiter.recordLatency(this.#nowMs, this.#nowMs - slot.startMs, slot.op === OP.renew)
   }
 
   flush(): void {
@@ -189,77 +190,77 @@ export class RequestDispatcher implements Recipient {
 
   /** Judges a request by its header alone. Where it is not let in, that is its answer. */
   #admits(op: Op, header: Header): boolean {
-    const refusal = this.#judge(op, header)
-    if (refusal === null) return true
-    const code = refusal === 'SHUTTING_DOWN' ? refusal : 'OVERLOADED'
-    this.#intake.journal.refused(op, header.attempt, CAUSES[refusal], this.#sender)
-    this.#refuse(op, header.id, header.attempt, code, DETAILS[refusal])
+    const rejection = this.#judge(op, header)
+    if (rejection === null) return true
+    const code = rejection === 'SHUTTING_DOWN' ? rejection : 'OVERLOADED'
+    this.#intake.requestLog.countRejected(op, header.attempt, REJECTION_CAUSES[rejection], this.#sender)
+    this.#refuse(op, header.id, header.attempt, code, REJECTION_DETAILS[rejection])
     return false
   }
 
-  #judge(op: Op, { bodyBytes, remainingMs, attempt, criticality }: Header): keyof typeof DETAILS | null {
-    const { limits, gate } = this.#intake
-    const { inFlight, inFlightBytes, pages, party } = this.#slots
-    if (inFlight >= limits.inFlightPerLaneMax) return 'full'
-    if (inFlightBytes + bodyBytes > limits.inFlightBytesPerLaneMax) return 'full'
-    if (isPage(op) && pages >= limits.pagesPerLaneMax) return 'full'
-    const refusal = this.#intake.judge(op, bodyBytes, remainingMs)
-    if (refusal === 'OVERLOADED') return remainingMs <= 0 ? 'past' : 'full'
-    return refusal ?? gate.judge(op, attempt, criticality, party, remainingMs)
+  #judge(op: Op, { bodyBytes, remainingMs, attempt, criticality }: Header): keyof typeof REJECTION_DETAILS | null {
+    const { limits, limiter: gate } = this.#intake
+    const { inFlight, inFlightBytes, pages, load: party } = this.#slots
+    if (inFlight >= limits.inFlightPerSessionMax) return 'full'
+    if (inFlightBytes + bodyBytes > limits.inFlightBytesPerSessionMax) return 'full'
+    if (isPaged(op) && pages >= limits.pagesPerSessionMax) return 'full'
+    const rejection = this.#intake.check(op, bodyBytes, remainingMs)
+    if (rejection === 'OVERLOADED') return remainingMs <= 0 ? 'past' : 'full'
+    return rejection ?? gate.check(op, attempt, criticality, party, remainingMs)
   }
 
   /** Throws ProtocolError: FORBIDDEN, LIMIT_REACHED for one waiter too many, INVALID_ARGUMENT for what is not served here. */
-  #submit(command: ClientCommand, from: Header): void {
-    demandCommand(this.#pass, command, this.#intake.replica.state)
-    const key = keyOf(command)
+  #submit(command: ClientCommand, header: Header): void {
+    authorizeCommand(this.#pass, command, this.#intake.replica.state)
+    const key = waiterKey(command)
     if (command.op === OP.acquire && key !== null) this.#checkWaiters(key)
-    const slot = this.#slots.occupy(command.op, from, this.#nowMs)
+    const slot = this.#slots.occupy(command.op, header, this.#nowMs)
     slot.key = key
     // Whatever its deadline, nobody is served by an answer to what was asked long ago; those who keep a lease alive or give it back are.
-    if (!isVital(slot.workClass)) slot.dueMs = Math.min(slot.dueMs, this.#nowMs + GATE.queuedMsMax)
-    this.#intake.replica.submit(command, this, ticketOf(slot), from.attempt, slot.dueMs)
+    if (!isVital(slot.workClass)) slot.dueMs = Math.min(slot.dueMs, this.#nowMs + LIMITER.queuedMsMax)
+    this.#intake.replica.submit(command, this, ticketOf(slot), header.attempt, slot.dueMs)
   }
 
   /** Throws ProtocolError for a body that is none. */
-  #quotas(op: typeof OP.take | typeof OP.draw, fields: readonly unknown[], from: Incoming): void {
+  #quotas(op: typeof OP.take | typeof OP.draw, fields: readonly unknown[], header: WireRequest): void {
     if (op === OP.take) {
-      this.#takeFrom(parseTake(fields), from)
+      this.#takeFrom(parseTake(fields), header)
       return
     }
     const request = parseDraw(fields)
-    demandOp(this.#pass, op, request.quota)
+    authorizeOp(this.#pass, op, request.quota)
     this.#usesQuotas = true
-    const ticket = ticketOf(this.#slots.occupy(OP.draw, from, this.#nowMs))
-    this.#intake.quotas.draw(request, this, this, ticket, from.attempt, this.#nowMs + from.remainingMs)
+    const ticket = ticketOf(this.#slots.occupy(OP.draw, header, this.#nowMs))
+    this.#intake.quotas.draw(request, this, this, ticket, header.attempt, this.#nowMs + header.remainingMs)
   }
 
-  #takeFrom(request: TakeRequest, from: Header): void {
-    demandTake(this.#pass, request)
+  #takeFrom(request: TakeRequest, header: Header): void {
+    authorizeTake(this.#pass, request)
     this.#usesQuotas = true
-    const slot = this.#slots.occupy(OP.take, from, this.#nowMs)
+    const slot = this.#slots.occupy(OP.take, header, this.#nowMs)
     slot.take = request
-    this.#intake.quotas.take(request, this, ticketOf(slot), from.attempt, this.#nowMs + from.remainingMs)
+    this.#intake.quotas.take(request, this, ticketOf(slot), header.attempt, this.#nowMs + header.remainingMs)
   }
 
-  #changeOf(change: KeyChange, from: Header): void {
-    demandKeyChange(this.#pass, change)
+  #changeOf(change: KeyChange, header: Header): void {
+    authorizeKeyChange(this.#pass, change)
     this.#usesQuotas = true
-    const ticket = ticketOf(this.#slots.occupy(OP.keyChange, from, this.#nowMs))
-    this.#intake.quotas.change(change, this, ticket, from.attempt)
+    const ticket = ticketOf(this.#slots.occupy(OP.keyChange, header, this.#nowMs))
+    this.#intake.quotas.change(change, this, ticket, header.attempt)
   }
 
   /** A place in a queue that is taken over is no new one. */
   #checkWaiters(key: number | string): void {
     const { limits, waiting } = this.#intake
-    if (this.#slots.waiting < limits.waitingPerLaneMax && waiting < limits.waitingMax) return
+    if (this.#slots.waiting < limits.waitingPerSessionMax && waiting < limits.waitingMax) return
     if (this.#slots.isQueued(key)) return
-    this.#intake.journal.refused(OP.acquire, 1, 'bound', this.#sender)
+    this.#intake.requestLog.countRejected(OP.acquire, 1, 'bound', this.#sender)
     throw new ProtocolError('LIMIT_REACHED', 'too many acquires are waiting; nothing was executed')
   }
 
-  #read(op: Op, query: Query, from: Incoming): void {
-    const slot = this.#slots.occupy(op, from, this.#nowMs)
-    this.#reads.push({ ticket: ticketOf(slot), attempt: from.attempt, query, pass: this.#pass })
+  #read(op: Op, query: Query, header: WireRequest): void {
+    const slot = this.#slots.occupy(op, header, this.#nowMs)
+    this.#reads.push({ ticket: ticketOf(slot), attempt: header.attempt, query, auth: this.#pass })
   }
 
   #refuse(op: Op, id: number, attempt: number, code: ErrorCode, detail: string): void {
@@ -268,15 +269,16 @@ export class RequestDispatcher implements Recipient {
     const { wire } = ERRORS[code]
     this.#unsent = true
     this.#outlet.answer(id, attempt, wire, fields)
-    if (this.#quiet || !this.#intake.journal.count(op, wire, fields, 0, false)) return
-    const { inFlight: depth, gate } = this.#intake
+    if (this.#quiet || !this.#intake.requestLog.count(op, wire, fields, 0, false)) return
+    const { inFlight: depth, limiter: gate } = this.#intake
     this.#emit({ op, id, attempt, depth, queueMs: gate.queueMs }, outcomeOf(wire), reasonOf(wire, fields), { total: 0 })
   }
 
   #finished(slot: Slot, code: number, fields: readonly unknown[]): void {
-    const { journal } = this.#intake
+    const { requestLog: journal } = this.#intake
     const op = slot.op as Op
-    if (code === ERRORS.OVERLOADED.wire) journal.refused(op, slot.attempt, this.#causeOf(slot, fields), this.#sender)
+    if (code === ERRORS.OVERLOADED.wire)
+      journal.countRejected(op, slot.attempt, this.#causeOf(slot, fields), this.#sender)
     if (this.#quiet) return
     const totalMs = this.#nowMs - slot.startMs
     if (journal.count(op, code, fields, totalMs, slot.waiting))
@@ -294,12 +296,12 @@ export class RequestDispatcher implements Recipient {
     if (this.#quiet) return
     const nowMs = this.#nowMs === 0 ? this.#intake.clock.monotonicMs() : this.#nowMs
     const totalMs = nowMs - slot.startMs
-    if (this.#intake.journal.gone(slot.op as Op, slot.waiting ? 0 : totalMs))
+    if (this.#intake.requestLog.countAbandoned(slot.op as Op, slot.waiting ? 0 : totalMs))
       this.#emit(slot, 'gone', '', { total: rounded(totalMs) })
   }
 
   /** Of a change that was executed: how long it waited for its turn, and how long it took from then on. */
-  #stagesOf(slot: Slot, code: number): Work['ms'] {
+  #stagesOf(slot: Slot, code: number): RequestEvent['ms'] {
     const totalMs = this.#nowMs - slot.startMs
     const total = rounded(totalMs)
     if (!isChange(slot.op) || slot.waiting || !isExecuted(code)) return { total }
@@ -308,29 +310,29 @@ export class RequestDispatcher implements Recipient {
   }
 
   #emit(
-    of: Pick<Slot, 'op' | 'id' | 'attempt' | 'depth' | 'queueMs'>,
+    request: Pick<Slot, 'op' | 'id' | 'attempt' | 'depth' | 'queueMs'>,
     outcome: Outcome,
     reason: string,
-    ms: Work['ms'],
+    ms: RequestEvent['ms'],
   ) {
     const { principal, scope } = this.#sender
-    const op = of.op as Op
-    this.#intake.journal.emit({
+    const op = request.op as Op
+    this.#intake.requestLog.emit({
       op: opName(op),
-      class: classOf(op, of.attempt),
+      class: classOf(op, request.attempt),
       outcome,
       reason,
       principal,
-      request: `${scope}/${of.id}.${of.attempt}`,
+      request: `${scope}/${request.id}.${request.attempt}`,
       ms,
-      depth: of.depth,
-      queueMs: rounded(of.queueMs),
+      depth: request.depth,
+      queueMs: rounded(request.queueMs),
     })
   }
 }
 
 /** What names a waiter, for those who wait and those who give a wait up. */
-function keyOf(command: ClientCommand): number | string | null {
+function waiterKey(command: ClientCommand): number | string | null {
   if (command.op === OP.cancelWait) return command.key
   return command.op === OP.acquire && command.waitMs > 0 ? (command.request?.key ?? null) : null
 }
@@ -340,10 +342,10 @@ const isExecuted = (code: number): boolean => code <= QUEUED || ERRORS[errorOfWi
 
 const rounded = (ms: number): number => Math.round(ms * 1_000) / 1_000
 
-type Refused = Cause | 'SHUTTING_DOWN' | 'past' | 'full'
+type RejectionReason = LimiterRejection | 'SHUTTING_DOWN' | 'past' | 'full'
 
 /** As it is counted. */
-export const CAUSES: Readonly<Record<Refused, RefusalCause>> = {
+export const REJECTION_CAUSES: Readonly<Record<RejectionReason, RefusalCause>> = {
   SHUTTING_DOWN: 'stopping',
   past: 'deadline',
   late: 'deadline',
@@ -353,7 +355,7 @@ export const CAUSES: Readonly<Record<Refused, RefusalCause>> = {
 }
 
 /** What a refused sender is told, by why it was refused. */
-export const DETAILS: Readonly<Record<Refused, string>> = {
+export const REJECTION_DETAILS: Readonly<Record<RejectionReason, string>> = {
   SHUTTING_DOWN: 'this member is shutting down; nothing was executed',
   past: 'the deadline had passed when the request came; nothing was executed',
   late: 'this member is busy and could not answer before the deadline; nothing was executed',

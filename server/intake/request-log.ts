@@ -43,7 +43,7 @@ export function reasonOf(code: number, fields: readonly unknown[]): string {
 }
 
 /** A unit of work as the event has it. */
-export interface Work {
+export interface RequestEvent {
   readonly op: string
   readonly class: WorkClass
   readonly outcome: Outcome
@@ -84,26 +84,26 @@ export class RequestLog {
     const outcome = outcomeOf(code)
     const reason = reasonOf(code, fields)
     this.#telemetry.request(opName(op), outcome, reason)
-    return this.deserves(outcome, waited ? 0 : totalMs, reason)
+    return this.shouldLog(outcome, waited ? 0 : totalMs, reason)
   }
 
   /** Counts a request whose answer nobody waits for any more; true when it also deserves an event. */
-  gone(op: Op, totalMs: number): boolean {
+  countAbandoned(op: Op, totalMs: number): boolean {
     this.#telemetry.request(opName(op), 'gone', '')
-    return this.deserves('gone', totalMs)
+    return this.shouldLog('gone', totalMs)
   }
 
   /** Notes why the front door refused a request, and whose it was. It is counted as finished besides. */
-  refused(op: Op, attempt: number, cause: RefusalCause, { principal }: Pick<Sender, 'principal'>): void {
+  countRejected(op: Op, attempt: number, cause: RefusalCause, { principal }: Pick<Sender, 'principal'>): void {
     this.#telemetry.refused(classNames.get(classOf(op, attempt)) ?? 'unknown', cause)
     if (cause === 'stopping') return
-    add(this.#causes, cause)
-    if (this.#clients.size < INTAKE_LIMITS.refusedClientsMax || this.#clients.has(principal))
-      add(this.#clients, principal)
+    increment(this.#causes, cause)
+    if (this.#clients.size < INTAKE_LIMITS.rejectedClientsTrackedMax || this.#clients.has(principal))
+      increment(this.#clients, principal)
   }
 
   /** Whether a unit of work with this outcome is worth an event now. */
-  deserves(outcome: Outcome, totalMs: number, reason = ''): boolean {
+  shouldLog(outcome: Outcome, totalMs: number, reason = ''): boolean {
     if (totalMs >= INTAKE_LIMITS.slowMs) return this.#afford(reason === '' ? 'slow' : reason)
     if (outcome === 'gone') return false
     if (outcome !== 'ok' && outcome !== 'offered') return this.#afford(reason)
@@ -113,11 +113,11 @@ export class RequestLog {
     return this.#afford('usual')
   }
 
-  emit(work: Work): void {
-    const usual = (work.outcome === 'ok' || work.outcome === 'offered') && work.ms.total < INTAKE_LIMITS.slowMs
-    this.#telemetry.log(work.outcome === 'failed' ? 'warn' : 'info', 'request', {
-      ...work,
-      sampled: usual ? 1 / INTAKE_LIMITS.sampleEvery : 1,
+  emit(event: RequestEvent): void {
+    const isSampled = (event.outcome === 'ok' || event.outcome === 'offered') && event.ms.total < INTAKE_LIMITS.slowMs
+    this.#telemetry.log(event.outcome === 'failed' ? 'warn' : 'info', 'request', {
+      ...event,
+      sampled: isSampled ? 1 / INTAKE_LIMITS.sampleEvery : 1,
     })
   }
 
@@ -131,10 +131,10 @@ export class RequestLog {
   #afford(kind: string): boolean {
     if (this.#left > 0 && (this.#told.get(kind) ?? 0) < INTAKE_LIMITS.eventsOfOneKindMax) {
       this.#left--
-      add(this.#told, kind)
+      increment(this.#told, kind)
       return true
     }
-    add(this.#cut, kind)
+    increment(this.#cut, kind)
     return false
   }
 
@@ -145,25 +145,27 @@ export class RequestLog {
       this.#telemetry.log('warn', 'requests.cut', { events: sum(this.#cut), kinds: Object.fromEntries(this.#cut) })
       this.#cut.clear()
     }
-    if (this.#causes.size > 0 && ++this.#seconds >= INTAKE_LIMITS.refusedSayS) this.#tellRefused()
+    if (this.#causes.size > 0 && ++this.#seconds >= INTAKE_LIMITS.overloadReportS) this.#tellRefused()
   }
 
   /** By whom the member is asked for too much: whoever asks for most is refused most. */
   #tellRefused(): void {
     this.#seconds = 0
     if (this.#causes.size === 0) return
-    const most = [...this.#clients].sort(([, one], [, other]) => other - one).slice(0, INTAKE_LIMITS.refusedToldMax)
+    const top = [...this.#clients]
+      .sort(([, one], [, other]) => other - one)
+      .slice(0, INTAKE_LIMITS.rejectedClientsReportedMax)
     this.#telemetry.log('warn', 'overloaded', {
       refused: sum(this.#causes),
       causes: Object.fromEntries(this.#causes),
-      clients: most.map(([client, refused]) => ({ client, refused })),
+      clients: top.map(([client, refused]) => ({ client, refused })),
     })
     this.#causes.clear()
     this.#clients.clear()
   }
 }
 
-const add = <Key>(counts: Map<Key, number>, key: Key): void => void counts.set(key, (counts.get(key) ?? 0) + 1)
+const increment = <Key>(counts: Map<Key, number>, key: Key): void => void counts.set(key, (counts.get(key) ?? 0) + 1)
 
 function sum(counts: ReadonlyMap<unknown, number>): number {
   let all = 0

@@ -13,8 +13,8 @@ import {
   type WorkClass,
 } from '@leasehold/protocol'
 import type { Intake } from './intake.js'
-import type { Party } from './limiter/concurrency-limiter.js'
-import { TICKETS } from './limits.js'
+import type { PrincipalLoad } from './limiter/concurrency-limiter.js'
+import { SLOTS_MAX } from './limits.js'
 
 /** What the header of a request says of it, beside what it asks for. */
 export interface Header {
@@ -54,7 +54,7 @@ export interface Slot {
 }
 
 export class Slots {
-  readonly party: Party
+  readonly load: PrincipalLoad
   readonly #intake: Intake
   readonly #gone: (slot: Slot) => void
   readonly #all: Slot[] = []
@@ -67,15 +67,15 @@ export class Slots {
   pages = 0
 
   /** `gone`: told of each request that is freed without an answer. */
-  constructor(intake: Intake, principal: string, gone: (slot: Slot) => void) {
+  constructor(intake: Intake, principal: string, onAbandoned: (slot: Slot) => void) {
     this.#intake = intake
-    this.#gone = gone
-    this.party = intake.gate.join(principal)
+    this.#gone = onAbandoned
+    this.load = intake.limiter.register(principal)
   }
 
   /** The slot that a ticket stands for; undefined once its request has had its answer. */
-  of(ticket: number): Slot | undefined {
-    const slot = this.#all[ticket % TICKETS]
+  find(ticket: number): Slot | undefined {
+    const slot = this.#all[ticket % SLOTS_MAX]
     return slot !== undefined && slot.op !== 0 && ticketOf(slot) === ticket ? slot : undefined
   }
 
@@ -84,21 +84,21 @@ export class Slots {
     return this.#queued.has(key)
   }
 
-  occupy(op: Op, from: Header, nowMs: number): Slot {
+  occupy(op: Op, header: Header, nowMs: number): Slot {
     const slot = this.#free.pop() ?? this.#newSlot()
-    slot.id = from.id
-    slot.attempt = from.attempt
+    slot.id = header.id
+    slot.attempt = header.attempt
     slot.op = op
-    slot.bytes = from.bodyBytes
+    slot.bytes = header.bodyBytes
     slot.startMs = nowMs
-    slot.dueMs = nowMs + from.remainingMs
+    slot.dueMs = nowMs + header.remainingMs
     slot.depth = this.#intake.inFlight
-    slot.queueMs = this.#intake.gate.queueMs
+    slot.queueMs = this.#intake.limiter.queueMs
     if (isChange(op)) {
-      slot.workClass = classOf(op, from.attempt)
-      this.#intake.gate.begin(this.party, slot.workClass)
+      slot.workClass = classOf(op, header.attempt)
+      this.#intake.limiter.begin(this.load, slot.workClass)
     }
-    if (isPage(op)) this.pages++
+    if (isPaged(op)) this.pages++
     this.inFlight++
     this.inFlightBytes += slot.bytes
     this.#intake.inFlight++
@@ -112,7 +112,7 @@ export class Slots {
       this.#intake.waiting--
       if (slot.key !== null && this.#queued.get(slot.key) === slot) this.#queued.delete(slot.key)
     } else this.#leaveFlight(slot)
-    if (isPage(slot.op)) this.pages--
+    if (isPaged(slot.op)) this.pages--
     slot.op = 0
     slot.waiting = false
     slot.key = null
@@ -141,7 +141,7 @@ export class Slots {
   /** Frees all of them. */
   close(): void {
     for (const slot of this.#all) if (slot.op !== 0) this.#leave(slot)
-    this.#intake.gate.part(this.party)
+    this.#intake.limiter.unregister(this.load)
   }
 
   #leave(slot: Slot): void {
@@ -171,7 +171,7 @@ export class Slots {
   }
 
   #leaveFlight(slot: Slot): void {
-    if (slot.workClass !== 0) this.#intake.gate.end(this.party, slot.workClass)
+    if (slot.workClass !== 0) this.#intake.limiter.end(this.load, slot.workClass)
     slot.workClass = 0
     this.inFlight--
     this.inFlightBytes -= slot.bytes
@@ -180,10 +180,10 @@ export class Slots {
   }
 }
 
-export const ticketOf = (slot: Slot): number => slot.generation * TICKETS + slot.index
+export const ticketOf = (slot: Slot): number => slot.generation * SLOTS_MAX + slot.index
 
-const PAGES: ReadonlySet<Op | 0> = new Set([OP.list, OP.history, OP.quotaList, OP.quotaTop, OP.poolList])
-export const isPage = (op: Op | 0): boolean => PAGES.has(op)
+const PAGED_OPS: ReadonlySet<Op | 0> = new Set([OP.list, OP.history, OP.quotaList, OP.quotaTop, OP.poolList])
+export const isPaged = (op: Op | 0): boolean => PAGED_OPS.has(op)
 
 /** Whether it keeps a lease alive, or gives it back: such requests are not turned away while the member can take them at all. */
 export const isVital = (workClass: WorkClass | 0): boolean => workClass !== 0 && workClass <= CLASS.release

@@ -13,7 +13,7 @@ import {
 import type { AppliedState, Replica } from '../replica/index.js'
 import { INTAKE_LIMITS } from './limits.js'
 
-interface Dealer {
+interface CachedDeck {
   /** Of the pool as it was then. Within a version workers are only ever forgotten, so their count tells whether it still is. */
   readonly epoch: number
   readonly version: number
@@ -24,7 +24,7 @@ interface Dealer {
 
 export class TenantShards {
   readonly #replica: Pick<Replica, 'state'>
-  readonly #dealers = new Map<string, Dealer>()
+  readonly #dealers = new Map<string, CachedDeck>()
 
   constructor(replica: Pick<Replica, 'state'>) {
     this.#replica = replica
@@ -36,30 +36,31 @@ export class TenantShards {
     const pool = state.pool(name)
     if (pool === null) throw new ProtocolError('POOL_NOT_FOUND', `there is no pool ${name}`)
     if (pool.spec.class === 'isolated') {
-      const kept = state.shard(name, tenant)
-      if (kept === null)
+      const stored = state.shard(name, tenant)
+      if (stored === null)
         throw new ProtocolError(
           'SHARD_NOT_FOUND',
           `${JSON.stringify(tenant)} has no shard in ${name}: assign one first`,
         )
-      return kept
+      return stored
     }
-    const known = this.#dealers.get(name)
-    const same = known?.epoch === pool.epoch && known.version === pool.version && known.forgotten === pool.forgotten
-    const { deck, ids } = same ? known : this.#dealer(state, name)
+    const cached = this.#dealers.get(name)
+    const isCurrent =
+      cached?.epoch === pool.epoch && cached.version === pool.version && cached.forgotten === pool.forgotten
+    const { deck, ids } = isCurrent ? cached : this.#dealer(state, name)
     const { members, short, uneven } = deck.shardOf(tenant)
     const flags: ShardFlag[] = [...(short ? ['short' as const] : []), ...(uneven ? ['uneven' as const] : [])]
     return [members.map((member) => ids[member]!), pool.version, flags]
   }
 
-  #dealer(state: AppliedState, name: string): Dealer {
+  #dealer(state: AppliedState, name: string): CachedDeck {
     const map = state.poolMap(name)!
     const { forgotten } = state.pool(name)!
     const ids = map.workers.map(({ id }) => id)
-    const dealer = { epoch: map.epoch, version: map.version, forgotten, deck: deckOf(map), ids }
+    const entry = { epoch: map.epoch, version: map.version, forgotten, deck: deckOf(map), ids }
     this.#dealers.delete(name)
-    if (this.#dealers.size >= INTAKE_LIMITS.dealersMax) this.#dealers.delete(this.#dealers.keys().next().value!)
-    this.#dealers.set(name, dealer)
-    return dealer
+    if (this.#dealers.size >= INTAKE_LIMITS.cachedDecksMax) this.#dealers.delete(this.#dealers.keys().next().value!)
+    this.#dealers.set(name, entry)
+    return entry
   }
 }

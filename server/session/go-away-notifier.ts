@@ -6,7 +6,7 @@ import { ERRORS, type ErrorCode, type Push } from '@leasehold/protocol'
 import type { Replica } from '../replica/index.js'
 
 /** A session, as far as it can be told. */
-export interface Movable {
+export interface PushTarget {
   push(pushes: readonly Push[]): void
 }
 
@@ -14,22 +14,22 @@ export interface GoAwayNotifierDeps {
   readonly replica: Pick<Replica, 'ready' | 'leaderPeer' | 'leads'>
   readonly awayAfterMs: number
   /** Those that have greeted. */
-  readonly sessions: () => Iterable<Movable>
+  readonly sessions: () => Iterable<PushTarget>
   /** The address of the leader; null while it is not known. */
   readonly leaderUrl: () => string | null
 }
 
 export class GoAwayNotifier {
   readonly #parts: GoAwayNotifierDeps
-  readonly #told = new WeakSet<Movable>()
+  readonly #told = new WeakSet<PushTarget>()
   /** It led when somebody was last known to lead. */
   #led = false
   /** Since when nobody is; null: somebody leads. */
   #leaderlessMs: number | null = null
   #anyTold = false
 
-  constructor(parts: GoAwayNotifierDeps) {
-    this.#parts = parts
+  constructor(deps: GoAwayNotifierDeps) {
+    this.#parts = deps
   }
 
   /**
@@ -37,18 +37,18 @@ export class GoAwayNotifier {
    * leader that has lost its quorum does not wait: its clients have waited for it already, and the others are electing
    * somebody else, or have.
    */
-  look(nowMs: number): void {
+  poll(nowMs: number): void {
     const { replica, awayAfterMs } = this.#parts
     const { leaderPeer: leader } = replica
     this.#leaderlessMs = leader === null ? (this.#leaderlessMs ?? nowMs) : null
     if (leader !== null) this.#led = replica.leads
     const deposed = this.#led && this.#leaderlessMs !== null && nowMs - this.#leaderlessMs >= awayAfterMs
-    if (!replica.ready || deposed) this.tell('NO_QUORUM', 'this member has no quorum now')
+    if (!replica.ready || deposed) this.notify('NO_QUORUM', 'this member has no quorum now')
     else if (this.#anyTold && leader !== null) this.#forget()
   }
 
   /** Tells all who have not been told yet. */
-  tell(code: ErrorCode, detail: string): void {
+  notify(code: ErrorCode, detail: string): void {
     const push: Push = ['away', ERRORS[code].wire, this.#parts.leaderUrl(), detail]
     for (const session of this.#parts.sessions()) {
       if (this.#told.has(session)) continue

@@ -4,19 +4,19 @@ import { LIMITS } from '@leasehold/protocol'
 export const SESSION_LIMITS = {
   sessionsMax: 20_000,
   /** From the connection to its whole greeting. */
-  greetingMs: 10_000,
+  handshakeTimeoutMs: 10_000,
   /** How often greetings and slow readers are looked at. */
   tickMs: 1_000,
   /** How often it is looked at whether this member serves. */
-  lookMs: 100,
+  pollMs: 100,
   /** A leader that has lost its office, and hears of no other leader for so long, sends its sessions elsewhere. */
   awayAfterMs: 100,
   /** So long a greedy client's session is not read once it was refused: less than a client waits for the answer to a ping. */
-  restMs: 200,
+  heavyClientPauseMs: 200,
   /** So many refusals in one read are a flood. Where nothing was finished for so long, so many such sessions are read in a turn. */
-  floodRefusals: 32,
-  floodStillMs: 100,
-  floodsPerTurn: 4,
+  floodRejections: 32,
+  floodStallMs: 100,
+  resumesPerIteration: 4,
   /** Reading stops while this much waits to be sent. */
   pauseBytes: 2_097_152,
   /** So long may that much wait before the reader counts as gone. */
@@ -35,8 +35,8 @@ export function assertSessionLimits(l: SessionLimits): void {
   const relations: [boolean, string][] = [
     [l.pauseBytes >= 2 * LIMITS.frameBytesMax, 'two frames may wait before reading stops'],
     [l.outBytesMax >= 8 * l.pauseBytes, 'reading stops long before a reader is closed'],
-    [l.tickMs < l.greetingMs, 'a greeting is looked at before it is late'],
-    [l.lookMs <= l.awayAfterMs, 'one look may come too early, two do not'],
+    [l.tickMs < l.handshakeTimeoutMs, 'a greeting is looked at before it is late'],
+    [l.pollMs <= l.awayAfterMs, 'one look may come too early, two do not'],
     [l.repliesPerFrameMax <= 65_535, 'the count of a frame is a u16'],
     [l.watchPage <= LIMITS.pageMax, 'a page of a watch is a page'],
   ]

@@ -19,7 +19,7 @@ export class PausedSessions {
   }
 
   readonly #turn = (): void => {
-    const due = this.#waiting.splice(0, SESSION_LIMITS.floodsPerTurn)
+    const due = this.#waiting.splice(0, SESSION_LIMITS.resumesPerIteration)
     if (this.#waiting.length > 0) this.#clock.soon(this.#turn)
     for (const over of due) over()
   }

@@ -26,11 +26,11 @@ export class RejectionBatcher {
   }
 
   beforeFrame(): void {
-    const { gate, clock } = this.#intake
-    this.#greedyBefore = gate.greedyRefused
-    if (this.gathers || !gate.refusesMuch) return
+    const { limiter: gate, clock } = this.#intake
+    this.#greedyBefore = gate.heavyRejected
+    if (this.gathers || !gate.rejectingHeavily) return
     this.gathers = true
-    this.#refusedBefore = gate.refused
+    this.#refusedBefore = gate.rejected
     clock.next(() => {
       this.gathers = false
       this.#goOn()
@@ -38,12 +38,12 @@ export class RejectionBatcher {
   }
 
   afterFrame(): void {
-    const { gate, clock } = this.#intake
+    const { limiter: gate, clock } = this.#intake
     if (!this.gathers || this.rests) return
-    const { restMs, floodRefusals, floodStillMs } = SESSION_LIMITS
-    const floods = gate.refused - this.#refusedBefore >= floodRefusals
-    if (gate.greedyRefused > this.#greedyBefore) clock.after(restMs, this.#rested)
-    else if (floods && gate.stillForMs(clock.monotonicMs()) >= floodStillMs) this.#rests.add(this.#rested)
+    const { heavyClientPauseMs: restMs, floodRejections: floodRefusals, floodStallMs: floodStillMs } = SESSION_LIMITS
+    const floods = gate.rejected - this.#refusedBefore >= floodRefusals
+    if (gate.heavyRejected > this.#greedyBefore) clock.after(restMs, this.#rested)
+    else if (floods && gate.stalledForMs(clock.monotonicMs()) >= floodStillMs) this.#rests.add(this.#rested)
     else return
     this.rests = true
   }

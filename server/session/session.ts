@@ -14,21 +14,21 @@ import {
   ProtocolError,
   type Push,
 } from '@leasehold/protocol'
-import { type AuthContext, type Identify, type Outlet, RequestDispatcher } from '../intake/index.js'
+import { type AuthContext, type Authenticate, type ReplySink, RequestDispatcher } from '../intake/index.js'
 import { RejectionBatcher } from './rejection-batcher.js'
 import { ReplyBuffer } from './reply-buffer.js'
 import type { Sessions } from './sessions.js'
 import { CLOSE, type Socket, type SocketHandle } from './socket.js'
-import { isAboutWatches, SessionWatches } from './watches.js'
+import { isWatchOp, SessionWatches } from './watches.js'
 
-export class Session implements SocketHandle, Outlet {
+export class Session implements SocketHandle, ReplySink {
   readonly #all: Sessions
   readonly #socket: Socket
   readonly #outbox = new ReplyBuffer()
   readonly #watches: SessionWatches
   readonly #thrift: RejectionBatcher
   readonly #send: (frame: Uint8Array) => void
-  readonly #identify: Identify
+  readonly #identify: Authenticate
   #lane: RequestDispatcher | null = null
   #pass: AuthContext | null = null
   /** Frames that came while the credential is being checked; null: none is. Reading has stopped, so they are few. */
@@ -40,13 +40,13 @@ export class Session implements SocketHandle, Outlet {
   #closed = false
   readonly openedMs: number
 
-  constructor(all: Sessions, socket: Socket, openedMs: number, identify: Identify) {
-    this.#identify = identify
-    this.#all = all
+  constructor(context: Sessions, socket: Socket, openedMs: number, authenticate: Authenticate) {
+    this.#identify = authenticate
+    this.#all = context
     this.#socket = socket
     this.openedMs = openedMs
-    this.#watches = new SessionWatches(all, this)
-    this.#thrift = new RejectionBatcher(all.intake, all.rests, () => this.flush())
+    this.#watches = new SessionWatches(context, this)
+    this.#thrift = new RejectionBatcher(context.intake, context.pausedSessions, () => this.flush())
     this.#send = (frame) => socket.send(frame)
   }
 
@@ -56,12 +56,12 @@ export class Session implements SocketHandle, Outlet {
   }
 
   /** Null before the greeting. */
-  get pass(): AuthContext | null {
+  get auth(): AuthContext | null {
     return this.#pass
   }
 
   /** Whether somebody waits in a queue here. */
-  get waits(): boolean {
+  get hasWaiters(): boolean {
     return (this.#lane?.waiting ?? 0) > 0
   }
 
@@ -69,9 +69,9 @@ export class Session implements SocketHandle, Outlet {
     if (this.#closed) return
     try {
       if (typeof data === 'string')
-        this.refuse('INVALID_ARGUMENT', 'frame: must be binary, not text', CLOSE.unsupported)
+        this.reject('INVALID_ARGUMENT', 'frame: must be binary, not text', CLOSE.unsupported)
       else if (data.byteLength > LIMITS.frameBytesMax)
-        this.refuse('TOO_LARGE', `frame: ${data.byteLength} bytes, at most ${LIMITS.frameBytesMax}`, CLOSE.tooBig)
+        this.reject('TOO_LARGE', `frame: ${data.byteLength} bytes, at most ${LIMITS.frameBytesMax}`, CLOSE.tooBig)
       else if (this.#early !== null) this.#early.push(Uint8Array.from(data))
       else if (this.#lane === null) this.#greet(decodeHello(data))
       else this.#requests(data, this.#lane)
@@ -93,10 +93,10 @@ export class Session implements SocketHandle, Outlet {
   }
 
   /** Ends what its pass is not good for any more. Nobody is refused here: the client comes back, and may have a newer credential by then. */
-  review(): void {
+  reauthorize(): void {
     if (this.#pass === null) return
-    if (this.#pass.isVoid()) this.close(CLOSE.policy, 'show a credential anew')
-    else this.#watches.review(this.#pass)
+    if (this.#pass.isInvalid()) this.close(CLOSE.policy, 'show a credential anew')
+    else this.#watches.reauthorize(this.#pass)
   }
 
   closed(): void {
@@ -104,7 +104,7 @@ export class Session implements SocketHandle, Outlet {
   }
 
   /** Says why, and closes. */
-  refuse(code: ErrorCode, detail: string, closeCode: number): void {
+  reject(code: ErrorCode, detail: string, closeCode: number): void {
     if (this.#closed) return
     this.#socket.send(encodeRefused(ERRORS[code].wire, detail))
     this.close(closeCode, code)
@@ -135,9 +135,9 @@ export class Session implements SocketHandle, Outlet {
   }
 
   /** Frames that others get as well. `left`: they are out. */
-  publish(frames: readonly Uint8Array[], left: () => void): void {
+  publish(frames: readonly Uint8Array[], onSent: () => void): void {
     if (this.#closed) return
-    for (const [i, frame] of frames.entries()) this.#socket.send(frame, i === frames.length - 1 ? left : undefined)
+    for (const [i, frame] of frames.entries()) this.#socket.send(frame, i === frames.length - 1 ? onSent : undefined)
   }
 
   /** Spreads sessions over time: the same for all connections of one. */
@@ -151,52 +151,52 @@ export class Session implements SocketHandle, Outlet {
   }
 
   #greet(hello: Hello): void {
-    const found = this.#identify(hello.credential, hello.clientName)
-    if (!(found instanceof Promise)) {
-      this.#welcome(hello, found)
+    const result = this.#identify(hello.credential, hello.clientName)
+    if (!(result instanceof Promise)) {
+      this.#welcome(hello, result)
       return
     }
     this.#early = []
     this.#socket.pause()
-    found
+    result
       .finally(() => this.#socket.resume())
-      .then((pass) => this.#welcome(hello, pass))
+      .then((auth) => this.#welcome(hello, auth))
       .catch((error) => this.#failed(error))
   }
 
-  #welcome(hello: Hello, pass: AuthContext): void {
+  #welcome(hello: Hello, auth: AuthContext): void {
     if (this.#closed) return
     this.#hello = { ...hello, credential: null }
-    this.#pass = pass
-    const sender = { principal: pass.principal, scope: `s:${hello.sessionId}` }
-    this.#lane = new RequestDispatcher(this.#all.intake, sender, this, { auth: pass })
-    this.#all.greeted(this, hello, pass)
+    this.#pass = auth
+    const sender = { principal: auth.principal, scope: `s:${hello.sessionId}` }
+    this.#lane = new RequestDispatcher(this.#all.intake, sender, this, { auth: auth })
+    this.#all.register(this, hello, auth)
     this.#socket.send(encodeWelcome(this.#all.welcome()))
     const early = this.#early ?? []
     this.#early = null
     for (const frame of early) this.message(frame)
   }
 
-  #requests(frame: Uint8Array, lane: RequestDispatcher): void {
+  #requests(frame: Uint8Array, dispatcher: RequestDispatcher): void {
     const { reader, intake, clock } = this.#all
     // Its requests come again with the next connection, and do not fail for a credential that was replaced.
-    if (this.#pass!.isVoid()) {
-      this.review()
+    if (this.#pass!.isInvalid()) {
+      this.reauthorize()
       return
     }
     intake.telemetry.received(reader.open(frame))
-    lane.begin()
+    dispatcher.beginFrame()
     this.#thrift.beforeFrame()
     const startMs = clock.monotonicMs()
     while (reader.next()) {
-      if (isAboutWatches(reader.op)) this.#watches.take(reader)
-      else lane.take(reader)
+      if (isWatchOp(reader.op)) this.#watches.dispatch(reader)
+      else dispatcher.dispatch(reader)
     }
-    lane.end()
+    dispatcher.endFrame()
     this.#thrift.afterFrame()
     if (!this.#outbox.empty) this.flush()
     intake.telemetry.stage('intake', (clock.monotonicMs() - startMs) / 1_000)
-    if (lane.full) this.#pace()
+    if (dispatcher.full) this.#pace()
   }
 
   /** Reads on, or not: by what is in flight, and by what the peer has not taken yet. */
@@ -225,11 +225,11 @@ export class Session implements SocketHandle, Outlet {
   #failed(error: unknown): void {
     if (!(error instanceof ProtocolError)) {
       this.#all.telemetry.log('error', 'session.defect', { client: this.#hello?.clientName, error })
-      this.refuse('INTERNAL', 'the frame could not be handled', CLOSE.internal)
-    } else if (error.code === 'TOO_LARGE') this.refuse(error.code, error.message, CLOSE.tooBig)
-    else if (error.code === 'UNAUTHENTICATED') this.refuse(error.code, error.message, CLOSE.policy)
-    else if (ERRORS[error.code].status === 503) this.refuse(error.code, error.message, CLOSE.tryAgainLater)
-    else this.refuse(error.code, error.message, CLOSE.protocolError)
+      this.reject('INTERNAL', 'the frame could not be handled', CLOSE.internal)
+    } else if (error.code === 'TOO_LARGE') this.reject(error.code, error.message, CLOSE.tooBig)
+    else if (error.code === 'UNAUTHENTICATED') this.reject(error.code, error.message, CLOSE.policy)
+    else if (ERRORS[error.code].status === 503) this.reject(error.code, error.message, CLOSE.tryAgainLater)
+    else this.reject(error.code, error.message, CLOSE.protocolError)
   }
 
   #end(): void {
@@ -238,6 +238,6 @@ export class Session implements SocketHandle, Outlet {
     this.#watches.close()
     this.#lane?.close()
     this.#outbox.clear()
-    this.#all.ended(this)
+    this.#all.unregister(this)
   }
 }

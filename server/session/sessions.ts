@@ -3,7 +3,7 @@
  * do not come. Must never let one session's end touch another's.
  */
 import { type Hello, LIMITS, RequestReader, type Welcome } from '@leasehold/protocol'
-import { AuthContext, type Identify, type Intake } from '../intake/index.js'
+import { AuthContext, type Authenticate, type Intake } from '../intake/index.js'
 import type { Clock, Telemetry } from '../ports/index.js'
 import type { Publisher } from '../publish/index.js'
 import type { Replica } from '../replica/index.js'
@@ -38,7 +38,7 @@ export class Sessions {
   readonly telemetry: Telemetry
   readonly limits: SessionLimits
   readonly feed: WatchFeed
-  readonly rests: PausedSessions
+  readonly pausedSessions: PausedSessions
   /** One for all: frames are read one after the other, each to its end. */
   readonly reader = new RequestReader()
   readonly #publisher: Publisher | null
@@ -57,7 +57,7 @@ export class Sessions {
     this.replica = options.replica
     this.intake = options.intake
     this.clock = options.clock
-    this.rests = new PausedSessions(this.clock)
+    this.pausedSessions = new PausedSessions(this.clock)
     this.telemetry = options.telemetry
     this.limits = { ...SESSION_LIMITS, ...options.limits }
     this.#publisher = options.publisher ?? null
@@ -70,12 +70,12 @@ export class Sessions {
       leaderUrl: () => options.info.leaderUrl,
     })
     this.#stops = [
-      options.clock.every(this.limits.lookMs, () => this.#look()),
+      options.clock.every(this.limits.pollMs, () => this.#look()),
       options.clock.every(this.limits.tickMs, () => this.#tick()),
       options.replica.onRevoked((principal, name, token, reason) => {
         // `name` is that of a lease, or of the pool of a worker.
         for (const session of this.#byClient.get(principal) ?? [])
-          if (session.pass!.may('lease:hold', name) || session.pass!.may('pool:join', name))
+          if (session.auth!.may('lease:hold', name) || session.auth!.may('pool:join', name))
             session.push([['ended', name, token, reason]])
       }),
     ]
@@ -92,14 +92,14 @@ export class Sessions {
   }
 
   /** Takes a connection over. One that is not welcome is told so and closed at once. Without `identify` it is good while access is off. */
-  accept(socket: Socket, identify: Identify = (_, name) => new AuthContext(this.replica, name)): Session {
-    const session = new Session(this, socket, this.clock.monotonicMs(), identify)
+  accept(socket: Socket, authenticate: Authenticate = (_, name) => new AuthContext(this.replica, name)): Session {
+    const session = new Session(this, socket, this.clock.monotonicMs(), authenticate)
     this.#open.add(session)
     if (this.#closed || this.intake.draining)
-      session.refuse('SHUTTING_DOWN', 'this member is shutting down', CLOSE.goingAway)
+      session.reject('SHUTTING_DOWN', 'this member is shutting down', CLOSE.goingAway)
     else if (this.#open.size > this.limits.sessionsMax) {
       this.telemetry.connectionRefused('sessions')
-      session.refuse('LIMIT_REACHED', `at most ${this.limits.sessionsMax} sessions`, CLOSE.tryAgainLater)
+      session.reject('LIMIT_REACHED', `at most ${this.limits.sessionsMax} sessions`, CLOSE.tryAgainLater)
     }
     this.#gauge()
     return session
@@ -122,14 +122,14 @@ export class Sessions {
       limits: {
         frameBytesMax: LIMITS.frameBytesMax,
         frameRequestsMax: LIMITS.frameRequestsMax,
-        inFlightMax: this.intake.limits.inFlightPerLaneMax,
+        inFlightMax: this.intake.limits.inFlightPerSessionMax,
       },
     }
   }
 
   /** This member goes: all are told, so that they move before anything is refused. What is under way is still answered. */
   drain(): void {
-    this.#away.tell('SHUTTING_DOWN', 'this member is shutting down')
+    this.#away.notify('SHUTTING_DOWN', 'this member is shutting down')
   }
 
   /** Says goodbye to all of them. Safe to call twice. */
@@ -144,21 +144,21 @@ export class Sessions {
   // for sessions
 
   /** A session has its name. An older connection of the same session gives way: its waiters go over to the retries. */
-  greeted(session: Session, hello: Hello, pass: AuthContext): void {
-    const id = idOf(hello, pass)
+  register(session: Session, hello: Hello, auth: AuthContext): void {
+    const id = sessionKey(hello, auth)
     this.#byId.get(id)?.close(CLOSE.policy, 'the session goes on on a newer connection')
     this.#byId.set(id, session)
-    for (const name of namesOf(hello, pass))
+    for (const name of holderNames(hello, auth))
       this.#byClient.set(name, (this.#byClient.get(name) ?? new Set()).add(session))
   }
 
-  ended(session: Session): void {
+  unregister(session: Session): void {
     this.#open.delete(session)
-    const { hello, pass } = session
-    if (hello !== null && pass !== null) {
-      const id = idOf(hello, pass)
+    const { hello, auth } = session
+    if (hello !== null && auth !== null) {
+      const id = sessionKey(hello, auth)
       if (this.#byId.get(id) === session) this.#byId.delete(id)
-      for (const name of namesOf(hello, pass)) {
+      for (const name of holderNames(hello, auth)) {
         const named = this.#byClient.get(name)
         named?.delete(session)
         if (named?.size === 0) this.#byClient.delete(name)
@@ -170,25 +170,25 @@ export class Sessions {
   #look(): void {
     this.#welcome = null
     if (this.replica.state.access.edition !== this.#edition) this.#review()
-    if (!this.intake.draining) this.#away.look(this.clock.monotonicMs())
+    if (!this.intake.draining) this.#away.poll(this.clock.monotonicMs())
   }
 
   /** Sessions first: the watches of one that comes back go on. */
   #review(): void {
     this.#edition = this.replica.state.access.edition
-    for (const session of this.#open) session.review()
-    this.feed.review()
+    for (const session of this.#open) session.reauthorize()
+    this.feed.reauthorize()
   }
 
   #tick(): void {
     // Tokens and certificates run out without any change of the state.
     if (this.replica.state.access.on) this.#review()
     const nowMs = this.clock.monotonicMs()
-    const lateMs = nowMs - this.limits.greetingMs
+    const lateMs = nowMs - this.limits.handshakeTimeoutMs
     for (const session of [...this.#open]) {
       // Where thousands come at once, an honest client may be as slow: it is to come again.
       if (session.hello === null && session.openedMs <= lateMs)
-        session.refuse('OVERLOADED', `no greeting within ${this.limits.greetingMs} ms`, CLOSE.tryAgainLater)
+        session.reject('OVERLOADED', `no greeting within ${this.limits.handshakeTimeoutMs} ms`, CLOSE.tryAgainLater)
       else session.tick(nowMs)
     }
   }
@@ -199,11 +199,11 @@ export class Sessions {
 }
 
 /** Nobody takes over the session of another principal. */
-const idOf = ({ sessionId }: Hello, { principal, proof }: AuthContext): string =>
+const sessionKey = ({ sessionId }: Hello, { principal, authentication: proof }: AuthContext): string =>
   proof === null ? sessionId : `${sessionId} ${principal}`
 
 /** A lease that was taken before access was on stands under the client's name. */
-const namesOf = ({ clientName }: Hello, { principal }: AuthContext): readonly string[] => [principal, clientName]
+const holderNames = ({ clientName }: Hello, { principal }: AuthContext): readonly string[] => [principal, clientName]
 
 export function createSessions(options: SessionsOptions): Sessions {
   return new Sessions(options)

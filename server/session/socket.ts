@@ -7,7 +7,7 @@ export interface Socket {
    * Queues one binary message. Must not throw, also not after the connection is gone. `left` is called once all of it is out: later than now,
    * and never where the connection ends first.
    */
-  send(bytes: Uint8Array, left?: () => void): void
+  send(bytes: Uint8Array, onSent?: () => void): void
   /** Closes with a WebSocket code. Safe to call twice. What was sent before still goes out. */
   close(code: number, reason: string): void
   /** Gives up on a peer that does not read. */

@@ -13,7 +13,7 @@ import {
   ProtocolError,
   type WatchQuery,
 } from '@leasehold/protocol'
-import { type AuthContext, isKnown, type Known, WATCH_VERBS } from '../intake/index.js'
+import { type AuthContext, type EventSupport, isSupported, WATCH_VERBS } from '../intake/index.js'
 import type { Telemetry } from '../ports/index.js'
 import type { Replica } from '../replica/index.js'
 import type { SessionLimits } from './limits.js'
@@ -21,7 +21,7 @@ import type { SessionLimits } from './limits.js'
 /** Who reads a watch. */
 export interface WatchSink {
   /** Says which events the reader is shown. */
-  readonly pass: AuthContext
+  readonly auth: AuthContext
   /** In order, never empty. */
   events(events: readonly ChainedEvent[]): void
   /** The watch is over: nothing follows. */
@@ -30,9 +30,9 @@ export interface WatchSink {
   readonly congested: boolean
 }
 
-type Wanted = Pick<WatchQuery, 'prefix'> & Known
+type WatchFilter = Pick<WatchQuery, 'prefix'> & EventSupport
 
-const PAGES_AT_ONCE = 8
+const CONCURRENT_PAGES_MAX = 8
 
 export class WatchFeed {
   readonly replica: Replica
@@ -56,8 +56,8 @@ export class WatchFeed {
    * From behind the cursor, or from now on where it is null. What is ahead of this member must be waited for first (`caughtUp`).
    * Throws ProtocolError FORBIDDEN, INVALID_ARGUMENT (no cursor), CURSOR_COMPACTED, LIMIT_REACHED.
    */
-  open(query: WatchQuery & Known, sink: WatchSink): Watch {
-    sink.pass.demandSome(WATCH_VERBS, query.prefix)
+  open(query: WatchQuery & EventSupport, sink: WatchSink): Watch {
+    sink.auth.authorizeAny(WATCH_VERBS, query.prefix)
     if (this.#count >= this.limits.watchesMax)
       throw new ProtocolError('LIMIT_REACHED', `at most ${this.limits.watchesMax} watches on a member`)
     const watch = new Watch(this, query, this.#start(query.cursor), sink)
@@ -70,8 +70,8 @@ export class WatchFeed {
   }
 
   /** Ends the watches that could not be opened now. */
-  review(): void {
-    for (const group of this.#groups.values()) for (const watch of group) watch.review()
+  reauthorize(): void {
+    for (const group of this.#groups.values()) for (const watch of group) watch.reauthorize()
   }
 
   /** Ends every watch without a word: their connections say goodbye themselves. */
@@ -90,17 +90,17 @@ export class WatchFeed {
   }
 
   /** Queues one page for a watch that is behind; the next one queues again, behind the others. */
-  due(watch: Watch): void {
+  schedulePage(watch: Watch): void {
     this.#due.push(watch)
     this.#read()
   }
 
   #read(): void {
-    while (this.#reading < PAGES_AT_ONCE) {
+    while (this.#reading < CONCURRENT_PAGES_MAX) {
       const watch = this.#due.shift()
       if (watch === undefined) return
       this.#reading++
-      void watch.page().finally(() => {
+      void watch.readPage().finally(() => {
         this.#reading--
         this.#read()
       })
@@ -120,10 +120,10 @@ export class WatchFeed {
     const last = events.at(-1)
     if (last === undefined) return
     for (const group of this.#groups.values()) {
-      let wanted: readonly ChainedEvent[] | null = null
+      let matching: readonly ChainedEvent[] | null = null
       for (const watch of group) {
-        wanted ??= watch.wantedOf(events)
-        watch.live(wanted, last.seq)
+        matching ??= watch.filter(events)
+        watch.deliverLive(matching, last.seq)
       }
     }
   }
@@ -132,14 +132,14 @@ export class WatchFeed {
 export class Watch {
   /** The same for all that want the same events. */
   readonly group: string
-  readonly #query: Wanted
+  readonly #query: WatchFilter
   readonly #feed: WatchFeed
   readonly #sink: WatchSink
   /** Every event up to here was delivered, or is of another prefix. */
   #seq: AuditSeq
   #state: 'live' | 'behind' | 'paging' | 'closed' = 'behind'
 
-  constructor(feed: WatchFeed, query: Wanted, seq: AuditSeq, sink: WatchSink) {
+  constructor(feed: WatchFeed, query: WatchFilter, seq: AuditSeq, sink: WatchSink) {
     this.#feed = feed
     this.#query = query
     this.group = `${query.pools} ${query.access} ${query.prefix}`
@@ -160,7 +160,7 @@ export class Watch {
       return
     }
     this.#state = 'paging'
-    this.#feed.due(this)
+    this.#feed.schedulePage(this)
   }
 
   /** Safe to call twice. */
@@ -171,20 +171,20 @@ export class Watch {
 
   // for the feed
 
-  review(): void {
-    const { pass } = this.#sink
+  reauthorize(): void {
+    const { auth } = this.#sink
     const { prefix } = this.#query
-    if (!pass.isVoid() && pass.maySome(WATCH_VERBS, prefix)) return
-    const { code, message } = pass.refusal('lease:read', prefix)
+    if (!auth.isInvalid() && auth.mayAny(WATCH_VERBS, prefix)) return
+    const { code, message } = auth.deniedError('lease:read', prefix)
     this.#end(code, message)
   }
 
   /** Without those that its reader cannot know. */
-  wantedOf(events: readonly ChainedEvent[]): readonly ChainedEvent[] {
-    return events.filter((event) => event.name.startsWith(this.#query.prefix) && isKnown(this.#query, event))
+  filter(events: readonly ChainedEvent[]): readonly ChainedEvent[] {
+    return events.filter((event) => event.name.startsWith(this.#query.prefix) && isSupported(this.#query, event))
   }
 
-  live(events: readonly ChainedEvent[], through: AuditSeq): void {
+  deliverLive(events: readonly ChainedEvent[], through: AuditSeq): void {
     if (this.#state !== 'live' || through <= this.#seq) return
     if (this.#sink.congested) {
       this.#state = 'behind'
@@ -197,7 +197,7 @@ export class Watch {
   }
 
   /** Reads and delivers one page. Never rejects. */
-  async page(): Promise<void> {
+  async readPage(): Promise<void> {
     if (this.#state !== 'paging') return
     const { replica } = this.#feed
     const { prefix } = this.#query
@@ -215,7 +215,7 @@ export class Watch {
       if (this.#state !== 'paging') return
       this.#seq = page.next ?? auditSeq(Math.max(through, this.#seq, page.events.at(-1)?.seq ?? 0))
       this.#state = 'behind'
-      const events = this.wantedOf(page.events)
+      const events = this.filter(page.events)
       if (events.length > 0) this.#deliver(events)
       if (!this.#sink.congested) this.wake()
     } catch (error) {
@@ -229,8 +229,8 @@ export class Watch {
 
   /** A sink that fails ends its own watch, not the feed of all others. */
   #deliver(events: readonly ChainedEvent[]): void {
-    const { pass } = this.#sink
-    const shown = pass.may('history:read', '') ? events : events.filter((event) => pass.hears(event))
+    const { auth } = this.#sink
+    const shown = auth.may('history:read', '') ? events : events.filter((event) => auth.mayWatchEvent(event))
     try {
       if (shown.length > 0) this.#sink.events(shown)
     } catch (error) {

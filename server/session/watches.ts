@@ -21,7 +21,7 @@ import {
   type RequestReader,
   type WatchQuery,
 } from '@leasehold/protocol'
-import { type AuthContext, caughtUp, demandOp } from '../intake/index.js'
+import { type AuthContext, authorizeOp, catchUpTo } from '../intake/index.js'
 import type { PoolReader } from '../publish/index.js'
 import type { Session } from './session.js'
 import type { Sessions } from './sessions.js'
@@ -29,35 +29,35 @@ import { CLOSE } from './socket.js'
 import type { WatchSink } from './watch-feed.js'
 
 /** An attempt that speaks of what this member has not applied yet. */
-interface Coming {
+interface PendingWatch {
   readonly op: Op
   readonly attempt: number
 }
 
-interface Open {
+interface OpenWatch {
   close(): void
   wake?(): void
   /** Of a watch of a pool: its name. */
   readonly pool?: string
 }
 
-const WATCHES: ReadonlySet<number> = new Set([OP.watch, OP.unwatch, OP.poolWatch, OP.poolUnwatch])
-export const isAboutWatches = (op: number): boolean => WATCHES.has(op)
+const WATCH_OPS: ReadonlySet<number> = new Set([OP.watch, OP.unwatch, OP.poolWatch, OP.poolUnwatch])
+export const isWatchOp = (op: number): boolean => WATCH_OPS.has(op)
 
 export class SessionWatches {
   readonly #all: Sessions
   readonly #session: Session
-  readonly #open = new Map<number, Open>()
+  readonly #open = new Map<number, OpenWatch>()
   /** By the id of their watch. */
-  readonly #coming = new Map<number, Coming>()
+  readonly #coming = new Map<number, PendingWatch>()
 
-  constructor(all: Sessions, session: Session) {
-    this.#all = all
+  constructor(context: Sessions, session: Session) {
+    this.#all = context
     this.#session = session
   }
 
   /** A watch or unwatch off the wire, answered at once; a watch of what this member does not know yet, once it has caught up. */
-  take(request: RequestReader): void {
+  dispatch(request: RequestReader): void {
     const { id, attempt } = request
     const op = request.op as Op
     try {
@@ -78,10 +78,10 @@ export class SessionWatches {
   }
 
   /** Ends the watches of pools that may not be read any more. The feed does so for its own. */
-  review(pass: AuthContext): void {
+  reauthorize(auth: AuthContext): void {
     for (const [id, watch] of this.#open) {
-      if (watch.pool === undefined || pass.may('pool:read', watch.pool)) continue
-      const { code, message } = pass.refusal('pool:read', watch.pool)
+      if (watch.pool === undefined || auth.may('pool:read', watch.pool)) continue
+      const { code, message } = auth.deniedError('pool:read', watch.pool)
       watch.close()
       this.#ended(id, code, message)
     }
@@ -99,17 +99,17 @@ export class SessionWatches {
       this.#open.set(id, watch)
       return [watch.cursor]
     }
-    this.#begin(OP.watch, id, attempt, caughtUp(this.#all.replica, query.cursor), open)
+    this.#begin(OP.watch, id, attempt, catchUpTo(this.#all.replica, query.cursor), open)
   }
 
   /** One that was made through another member may not be known here yet. */
   #ofPool(id: number, attempt: number, { name, history }: PoolWatchQuery): void {
     const { replica, publisher } = this.#all
-    const demand = () => demandOp(this.#session.pass!, OP.poolWatch, name)
+    const authorize = () => authorizeOp(this.#session.auth!, OP.poolWatch, name)
     // Now, since a wait would tell that there is no such pool; and again after it.
-    demand()
+    authorize()
     const open = () => {
-      demand()
+      authorize()
       const watch = publisher.watch(name, this.#session.phase, this.#reader(id), history)
       this.#open.set(id, { pool: name, close: () => watch.close() })
       return [watch.epoch]
@@ -118,15 +118,15 @@ export class SessionWatches {
   }
 
   /** `open` gives the fields of the answer; `behind`: not before then. A repeated request replaces its own watch. */
-  #begin(op: Op, id: number, attempt: number, behind: Promise<void> | null, open: () => readonly unknown[]): void {
+  #begin(op: Op, id: number, attempt: number, barrier: Promise<void> | null, open: () => readonly unknown[]): void {
     this.#unwatch(id)
     this.#checkRoom()
-    if (behind === null) {
+    if (barrier === null) {
       this.#answer(op, id, attempt, OK, open())
       return
     }
     this.#coming.set(id, { op, attempt })
-    void behind.then(
+    void barrier.then(
       () => this.#caughtUp(op, id, attempt, () => this.#answer(op, id, attempt, OK, open())),
       (error) => this.#caughtUp(op, id, attempt, () => this.#refuse(op, id, attempt, this.#told(error))),
     )
@@ -159,7 +159,7 @@ export class SessionWatches {
 
   #answer(op: Op, id: number, attempt: number, code: number, fields: readonly unknown[]): void {
     this.#session.answer(id, attempt, code, fields)
-    this.#all.intake.journal.count(op, code, fields, 0, false)
+    this.#all.intake.requestLog.count(op, code, fields, 0, false)
   }
 
   #checkRoom(): void {
@@ -172,16 +172,16 @@ export class SessionWatches {
   #unwatch(id: number): void {
     this.#open.get(id)?.close()
     this.#open.delete(id)
-    const coming = this.#coming.get(id)
-    if (coming === undefined) return
+    const pending = this.#coming.get(id)
+    if (pending === undefined) return
     this.#coming.delete(id)
-    this.#all.intake.journal.gone(coming.op, 0)
+    this.#all.intake.requestLog.countAbandoned(pending.op, 0)
   }
 
   #sink(id: number): WatchSink {
     const session = this.#session
     return {
-      pass: session.pass!,
+      auth: session.auth!,
       events: (events) => this.#push(id, events),
       end: (code, detail) => this.#ended(id, code, detail),
       get congested() {
@@ -192,19 +192,19 @@ export class SessionWatches {
 
   /** Has one edition on its way at a time. */
   #reader(id: number): PoolReader {
-    let underWay = false
+    let sending = false
     return {
       take: (frames) => {
-        if (underWay) return false
-        underWay = true
+        if (sending) return false
+        sending = true
         this.#session.publish(frames, () => {
-          underWay = false
+          sending = false
         })
         return true
       },
       tooSlow: (detail) => {
         this.#all.telemetry.connectionRefused('slow')
-        this.#session.refuse('OVERLOADED', detail, CLOSE.tryAgainLater)
+        this.#session.reject('OVERLOADED', detail, CLOSE.tryAgainLater)
       },
       ended: (code, detail) => this.#ended(id, code, detail),
     }

@@ -89,7 +89,7 @@ t.test('what nobody can understand, and what is no unit of work', async (t) => {
 })
 
 t.test('what is refused by its header: too late, too much, too much of one client', async (t) => {
-  const { replica, intake, session, put, ended } = await start(t, { inFlightPerLaneMax: 2 })
+  const { replica, intake, session, put, ended } = await start(t, { inFlightPerSessionMax: 2 })
   replica.respond = () => null
   const client = await session()
   await client.send(OP.renew, ['a', 7], 1, 0).last
@@ -102,7 +102,7 @@ t.test('what is refused by its header: too late, too much, too much of one clien
   await ended(['renew ok', 'renew ok', 'renew failed OVERLOADED'], ['renew bound'])
 
   for (const cause of ['busy', 'share', 'late'] as const) {
-    intake.gate.judge = () => cause
+    intake.limiter.check = () => cause
     t.match(await client.send(OP.acquire, acquire(1, 'a')).last, { code: OVERLOADED })
     t.equal(await put({}), 'OVERLOADED')
     const counted = `acquire ${cause === 'late' ? 'deadline' : cause}`

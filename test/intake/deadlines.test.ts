@@ -8,23 +8,29 @@ import { Remembered, realRandom } from '../support/real.js'
 const OVERLOADED = ERRORS.OVERLOADED.wire
 
 /** A front door, and how many entries the log has had since the last look. */
-async function door() {
+async function setup() {
   const { clock, store, replica, machine } = await fakeWorld()
   const intake = createIntake({ replica, clock, random: realRandom, telemetry: new Remembered() })
   const answers: [id: number, code: number][] = []
-  const outlet = {
+  const sink = {
     answer: (id: number, _attempt: number, code: number) => void answers.push([id, code]),
     flush: () => {},
   }
-  const lane = new RequestDispatcher(intake, { principal: 'one', scope: 's' }, outlet)
+  const dispatcher = new RequestDispatcher(intake, { principal: 'one', scope: 's' }, sink)
   let last = 0
-  const ask = (count: number, remainingMs: number) => {
-    lane.begin()
+  const send = (count: number, remainingMs: number) => {
+    dispatcher.beginFrame()
     for (let i = 0; i < count; i++) {
       const command = { ...waitingFor(`n${last}`), waitMs: 0 } as ClientCommand
-      lane.change(command, { id: ++last, attempt: 1, remainingMs, bodyBytes: 50, criticality: CRITICALITY.default })
+      dispatcher.submitCommand(command, {
+        id: ++last,
+        attempt: 1,
+        remainingMs,
+        bodyBytes: 50,
+        criticality: CRITICALITY.default,
+      })
     }
-    lane.end()
+    dispatcher.endFrame()
   }
   machine.applied.length = 0
   let seen = replica.status.lastIndex
@@ -34,29 +40,29 @@ async function door() {
     return seen - before
   }
   const codes = () => answers.splice(0).map(([, code]) => code)
-  return { clock, store, machine, ask, entries, codes }
+  return { clock, store, machine, ask: send, entries, codes }
 }
 
 t.test('requests whose time was over when they came make no entry', async (t) => {
-  const { clock, ask, entries, codes } = await door()
-  ask(1_000, 0)
+  const { clock, ask: send, entries, codes } = await setup()
+  send(1_000, 0)
   await clock.run(1_000)
   t.same(new Set(codes()), new Set([OVERLOADED]))
   t.equal(entries(), 0)
-  ask(1, 100)
+  send(1, 100)
   await clock.settle()
   t.same(codes(), [OK])
   t.equal(entries(), 1, 'one that is in time does')
 })
 
 t.test('nor do those whose time ends while the disk is busy with others', async (t) => {
-  const { clock, store, machine, ask, entries, codes } = await door()
+  const { clock, store, machine, ask: send, entries, codes } = await setup()
   store.held = true
-  ask(1, 1_000)
+  send(1, 1_000)
   await clock.settle()
   t.equal(entries(), 1, 'it is being written')
-  ask(500, 100)
-  ask(1, 1_000)
+  send(500, 100)
+  send(1, 1_000)
   await clock.run(300)
   store.held = false
   store.release()

@@ -1,7 +1,7 @@
 /** What a greedy principal may have on its way follows what the others feel. */
 import t from 'tap'
 import { HeavyClientCap } from '#server/intake/limiter/heavy-client-cap.js'
-import { GATE } from '#server/intake/limits.js'
+import { LIMITER } from '#server/intake/limits.js'
 
 function after(
   leash: HeavyClientCap,
@@ -16,12 +16,12 @@ function after(
 
 t.test('it is short within a second where changes wait, and let out within seconds where they do not', async (t) => {
   const leash = after(new HeavyClientCap(), 10, 1, 40)
-  t.same([leash.length, leash.short], [GATE.leashMin, true])
+  t.same([leash.length, leash.short], [LIMITER.leashMin, true])
   after(leash, 40, 1, 3)
-  t.same([leash.length, leash.short], [GATE.inFlightMax, false])
+  t.same([leash.length, leash.short], [LIMITER.inFlightMax, false])
 })
 
 t.test('a slow disk does not keep it short; a queue does', async (t) => {
-  t.equal(after(new HeavyClientCap(), 50, 60, 90).length, GATE.inFlightMax)
-  t.equal(after(new HeavyClientCap(), 50, 60, 90, true).length, GATE.leashMin)
+  t.equal(after(new HeavyClientCap(), 50, 60, 90).length, LIMITER.inFlightMax)
+  t.equal(after(new HeavyClientCap(), 50, 60, 90, true).length, LIMITER.leashMin)
 })

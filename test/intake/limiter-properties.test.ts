@@ -2,13 +2,13 @@
 import assert from 'node:assert/strict'
 import { CRITICALITY, OP } from '@leasehold/protocol'
 import t from 'tap'
-import { GATE } from '#server/intake/limits.js'
+import { LIMITER } from '#server/intake/limits.js'
 import fc from '../support/fast-check.js'
-import { GateWorld } from './simulated-load.js'
+import { SimulatedMember } from './simulated-load.js'
 
 /** The member can do 2,000 a second. */
-const WELL = { changeMs: 0.5, flushMs: 1 }
-const CAPACITY = 1_000 / WELL.changeMs
+const HEALTHY = { changeMs: 0.5, flushMs: 1 }
+const CAPACITY = 1_000 / HEALTHY.changeMs
 const RUNS = { numRuns: 40 }
 
 const histories = fc.array(
@@ -23,33 +23,42 @@ const histories = fc.array(
 )
 type History = typeof histories extends fc.Arbitrary<infer T> ? T : never
 
-const loadOf = (times: number, principals: number) =>
+const evenLoad = (times: number, principals: number) =>
   Array.from({ length: principals }, (_, i) => ({ perS: (times * CAPACITY) / principals, principal: `p${i}` }))
 
 /** A member that is well again after it. `each` is called after each step. */
-function after(history: History, each: (world: GateWorld) => void = () => {}): GateWorld {
-  const world = new GateWorld({ ...WELL, refusalMs: 0.005, batchCommands: 384, queuedMsMax: GATE.queuedMsMax })
-  for (const { principal } of loadOf(1, 12)) world.gate.join(principal)
-  for (const { seconds, times, principals, ...member } of history) {
-    Object.assign(world, member).run(seconds, loadOf(times, principals))
-    each(world)
+function replay(history: History, afterStep: (member: SimulatedMember) => void = () => {}): SimulatedMember {
+  const member = new SimulatedMember({
+    ...HEALTHY,
+    rejectionMs: 0.005,
+    batchCommands: 384,
+    queuedMsMax: LIMITER.queuedMsMax,
+  })
+  for (const { principal } of evenLoad(1, 12)) member.limiter.register(principal)
+  for (const { seconds, times, principals, ...conditions } of history) {
+    Object.assign(member, conditions).run(seconds, evenLoad(times, principals))
+    afterStep(member)
   }
-  return Object.assign(world, WELL)
+  return Object.assign(member, HEALTHY)
 }
 
 t.test(
   'the limit stays within its bounds, renewals and releases pass, and who matters more is never worse off',
   async () => {
-    const check = ({ gate }: GateWorld) => {
-      assert(gate.limit >= GATE.inFlightMin && gate.limit <= GATE.inFlightMax, `a limit of ${gate.limit}`)
-      for (const op of [OP.renew, OP.release]) assert.equal(gate.glance(op, 1, CRITICALITY.sheddable, 'p0', 1), null)
+    const check = ({ limiter }: SimulatedMember) => {
+      assert(
+        limiter.limit >= LIMITER.inFlightMin && limiter.limit <= LIMITER.inFlightMax,
+        `a limit of ${limiter.limit}`,
+      )
+      for (const op of [OP.renew, OP.release])
+        assert.equal(limiter.precheck(op, 1, CRITICALITY.sheddable, 'p0', 1), null)
       const passes = [CRITICALITY.sheddable, CRITICALITY.default, CRITICALITY.critical].map(
-        (criticality) => gate.glance(OP.acquire, 1, criticality, 'p0', 10_000) === null,
+        (criticality) => limiter.precheck(OP.acquire, 1, criticality, 'p0', 10_000) === null,
       )
       assert.deepEqual(passes, passes.toSorted())
     }
     fc.assert(
-      fc.property(histories, (history) => void after(history, check)),
+      fc.property(histories, (history) => void replay(history, check)),
       RUNS,
     )
   },
@@ -58,9 +67,9 @@ t.test(
 t.test('ten seconds after anything, nothing is refused at 0.8 of what the member can do', async () => {
   fc.assert(
     fc.property(histories, fc.constantFrom(1, 12), (history, principals) => {
-      const world = after(history)
-      world.run(10, loadOf(0.8, principals))
-      assert.equal(world.run(2, loadOf(0.8, principals)).refused, 0)
+      const member = replay(history)
+      member.run(10, evenLoad(0.8, principals))
+      assert.equal(member.run(2, evenLoad(0.8, principals)).rejected, 0)
     }),
     RUNS,
   )
@@ -69,10 +78,10 @@ t.test('ten seconds after anything, nothing is refused at 0.8 of what the member
 t.test('and offered five times as much, it serves four fifths of what it can in time', async () => {
   fc.assert(
     fc.property(histories, fc.constantFrom(1, 12), (history, principals) => {
-      const world = after(history)
-      world.run(10, loadOf(5, principals))
-      const { inTimePerS } = world.run(4, loadOf(5, principals))
-      assert(inTimePerS >= 0.8 * CAPACITY, `${inTimePerS} a second`)
+      const member = replay(history)
+      member.run(10, evenLoad(5, principals))
+      const { goodputPerS } = member.run(4, evenLoad(5, principals))
+      assert(goodputPerS >= 0.8 * CAPACITY, `${goodputPerS} a second`)
     }),
     RUNS,
   )
@@ -89,13 +98,13 @@ t.test('a load that was served before a slow moment is served again after it, ho
   })
   const property = fc.property(shapes, ({ perS, burst, others, othersPerS, flushMs, slowS }) => {
     const changeMs = 0.04
-    const load = [{ perS, burst, principal: 'large' }, ...loadOf(othersPerS / CAPACITY, others)]
-    const world = new GateWorld({ changeMs, batchCommands: 2_048, queuedMsMax: GATE.queuedMsMax })
-    for (const { principal } of load) world.gate.join(principal)
-    assert.equal(world.run(2, load).refused, 0, 'before')
-    Object.assign(world, { changeMs: 25 * changeMs }).run(slowS, load)
-    Object.assign(world, { changeMs, flushMs }).run(10, load)
-    assert.equal(world.run(4, load).refused, 0)
+    const load = [{ perS, burst, principal: 'large' }, ...evenLoad(othersPerS / CAPACITY, others)]
+    const member = new SimulatedMember({ changeMs, batchCommands: 2_048, queuedMsMax: LIMITER.queuedMsMax })
+    for (const { principal } of load) member.limiter.register(principal)
+    assert.equal(member.run(2, load).rejected, 0, 'before')
+    Object.assign(member, { changeMs: 25 * changeMs }).run(slowS, load)
+    Object.assign(member, { changeMs, flushMs }).run(10, load)
+    assert.equal(member.run(4, load).rejected, 0)
   })
   fc.assert(property, RUNS)
 })

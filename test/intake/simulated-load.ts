@@ -4,7 +4,7 @@
  * container. So the gate can be judged by what it brings about, in milliseconds of real time.
  */
 import { OP } from '@leasehold/protocol'
-import { ConcurrencyLimiter, type Party } from '#server/intake/limiter/concurrency-limiter.js'
+import { ConcurrencyLimiter, type PrincipalLoad } from '#server/intake/limiter/concurrency-limiter.js'
 import { SESSION_LIMITS } from '#server/session/limits.js'
 
 export interface Load {
@@ -15,10 +15,10 @@ export interface Load {
   readonly burst?: number
 }
 
-export interface WorldOptions {
+export interface MemberOptions {
   /** Processor time of a change, and of a refusal. */
   readonly changeMs: number
-  readonly refusalMs?: number
+  readonly rejectionMs?: number
   /** Of each batch, while the processor is free: a synced write, and the way to other members. */
   readonly flushMs?: number
   /** Processor time of each batch, beside that of its changes: large ones are cheaper. */
@@ -27,8 +27,8 @@ export interface WorldOptions {
   readonly periodMs?: number
   readonly runMs?: number
   /** Now and then the thread has something else to do for so long: it collects garbage. */
-  readonly elseEveryMs?: number
-  readonly elseMs?: number
+  readonly gcEveryMs?: number
+  readonly gcMs?: number
   readonly batchCommands?: number
   /** What has waited in front of the log for so long is refused there. */
   readonly queuedMsMax?: number
@@ -36,72 +36,72 @@ export interface WorldOptions {
   readonly deadlineMs?: number
 }
 
-interface Change {
+interface Write {
   readonly atMs: number
   /** From when on the gate counts. */
   readonly seenMs: number
-  readonly party: Party
+  readonly party: PrincipalLoad
 }
 
 interface Sender {
-  readonly party: Party
+  readonly party: PrincipalLoad
   readonly burst: number
   readonly everyMs: number
   nextMs: number
   /** As a greedy client's session does. */
-  restsUntilMs: number
+  pausedUntilMs: number
 }
 
-const readableMs = ({ nextMs, restsUntilMs }: Sender): number => Math.max(nextMs, restsUntilMs)
+const readableMs = ({ nextMs, pausedUntilMs }: Sender): number => Math.max(nextMs, pausedUntilMs)
 
 export interface Outcome {
-  readonly inTimePerS: number
-  readonly refused: number
+  readonly goodputPerS: number
+  readonly rejected: number
   readonly latencyMs: readonly number[]
   /** The longest that each principal waited. */
-  readonly worstMsOf: ReadonlyMap<string, number>
-  readonly inTimeOf: ReadonlyMap<string, number>
+  readonly worstMsByPrincipal: ReadonlyMap<string, number>
+  readonly servedByPrincipal: ReadonlyMap<string, number>
 }
 
-export class GateWorld {
-  readonly gate = new ConcurrencyLimiter(() => this.#idleMs)
+export class SimulatedMember {
+  readonly limiter = new ConcurrencyLimiter(() => this.#idleMs)
   nowMs = 1
   changeMs: number
   flushMs: number
-  readonly #options: Required<WorldOptions>
-  #queue: Change[] = []
-  #flushing: Change[] = []
+  readonly #options: Required<MemberOptions>
+  #queue: Write[] = []
+  #flushing: Write[] = []
   #flushedMs = 0
   #idleMs = 0
   #elseAtMs: number
 
-  constructor(options: WorldOptions) {
-    const usual = {
-      refusalMs: 0,
+  constructor(options: MemberOptions) {
+    const defaults = {
+      rejectionMs: 0,
       flushMs: 1,
       batchMs: 0,
       periodMs: 100,
-      elseEveryMs: Number.POSITIVE_INFINITY,
-      elseMs: 0,
+      gcEveryMs: Number.POSITIVE_INFINITY,
+      gcMs: 0,
       batchCommands: 2_048,
       queuedMsMax: Number.POSITIVE_INFINITY,
     }
-    this.#options = { ...usual, runMs: options.periodMs ?? usual.periodMs, deadlineMs: 1_000, ...options }
-    this.#elseAtMs = this.#options.elseEveryMs
+    this.#options = { ...defaults, runMs: options.periodMs ?? defaults.periodMs, deadlineMs: 1_000, ...options }
+    this.#elseAtMs = this.#options.gcEveryMs
     this.flushMs = this.#options.flushMs
     this.changeMs = options.changeMs
   }
 
   /** Plays so many seconds of these loads. */
   run(seconds: number, loads: readonly Load[]): Outcome {
-    const { gate } = this
+    const { limiter: gate } = this
     const startMs = this.nowMs
     const untilMs = startMs + seconds * 1_000
     const senders = loads.map(({ perS, principal = 'one', burst = 1 }) => ({
-      party: gate.join(principal),
+      party: gate.register(principal),
       burst,
       everyMs: (1_000 * burst) / perS,
-      restsUntilMs: 0,
+      pausedUntilMs: 0,
       nextMs: startMs,
     }))
     const latencyMs: number[] = []
@@ -111,7 +111,7 @@ export class GateWorld {
     while (this.nowMs < untilMs) {
       this.#idle(Math.min(...senders.map(readableMs)))
       const readMs = this.nowMs
-      if (senders.some((one) => readableMs(one) <= readMs)) gate.wake(readMs)
+      if (senders.some((one) => readableMs(one) <= readMs)) gate.noteArrival(readMs)
       for (const sender of senders) if (readableMs(sender) <= readMs) refused += this.#read(sender, readMs)
       refused += this.#expire()
       for (const { atMs, party } of this.#turn()) {
@@ -122,49 +122,55 @@ export class GateWorld {
         inTimeOf.set(party.principal, (inTimeOf.get(party.principal) ?? 0) + 1)
       }
     }
-    for (const { party } of senders) gate.part(party)
+    for (const { party } of senders) gate.unregister(party)
     latencyMs.sort((a, b) => a - b)
-    return { inTimePerS: latencyMs.length / seconds, refused, latencyMs, inTimeOf, worstMsOf }
+    return {
+      goodputPerS: latencyMs.length / seconds,
+      rejected: refused,
+      latencyMs,
+      servedByPrincipal: inTimeOf,
+      worstMsByPrincipal: worstMsOf,
+    }
   }
 
   /** Returns how many were refused. */
   #read(sender: Sender, readMs: number): number {
-    const { gate } = this
-    const { refused, greedyRefused } = gate
+    const { limiter: gate } = this
+    const { rejected: refused, heavyRejected: greedyRefused } = gate
     const { party } = sender
     for (; sender.nextMs <= readMs; sender.nextMs += sender.everyMs) {
       for (let i = 0; i < sender.burst; i++) {
-        if (gate.judge(OP.acquire, 1, 0, party, this.#options.deadlineMs) === null) {
+        if (gate.check(OP.acquire, 1, 0, party, this.#options.deadlineMs) === null) {
           gate.begin(party, 4)
           this.#queue.push({ atMs: sender.nextMs, seenMs: readableMs(sender), party })
-        } else this.#work(this.#options.refusalMs)
+        } else this.#work(this.#options.rejectionMs)
       }
     }
-    if (gate.greedyRefused > greedyRefused) sender.restsUntilMs = this.nowMs + SESSION_LIMITS.restMs
-    return gate.refused - refused
+    if (gate.heavyRejected > greedyRefused) sender.pausedUntilMs = this.nowMs + SESSION_LIMITS.heavyClientPauseMs
+    return gate.rejected - refused
   }
 
   #expire(): number {
     const fresh = this.#queue.findIndex(({ atMs }) => this.nowMs - atMs < this.#options.queuedMsMax)
     const stale = this.#queue.splice(0, fresh === -1 ? this.#queue.length : fresh)
-    for (const { party } of stale) this.gate.end(party, 4)
+    for (const { party } of stale) this.limiter.end(party, 4)
     return stale.length
   }
 
   /** Answers the batch whose write is over, and writes the next one. */
-  #turn(): readonly Change[] {
+  #turn(): readonly Write[] {
     if (this.nowMs < this.#flushedMs) return []
     const batch = this.#flushing
     this.#flushing = this.#queue.splice(0, this.#options.batchCommands)
     this.#flushedMs = this.nowMs + this.flushMs
     if (this.nowMs >= this.#elseAtMs) {
-      this.#elseAtMs = this.nowMs + this.#options.elseEveryMs
-      this.#work(this.#options.elseMs)
+      this.#elseAtMs = this.nowMs + this.#options.gcEveryMs
+      this.#work(this.#options.gcMs)
     }
     if (batch.length > 0) this.#work(this.#options.batchMs + batch.length * this.changeMs)
     for (const { seenMs, party } of batch) {
-      this.gate.finished(this.nowMs, this.nowMs - seenMs)
-      this.gate.end(party, 4)
+      this.limiter.recordLatency(this.nowMs, this.nowMs - seenMs)
+      this.limiter.end(party, 4)
     }
     return batch
   }

@@ -6,9 +6,9 @@ import { poolMap, worker, workers } from '../support/pool-maps.js'
 
 class State extends EmptyState {
   readonly maps = new Map<string, PoolMap>()
-  looks = 0
+  mapReads = 0
   override poolMap = (name: string) => {
-    this.looks++
+    this.mapReads++
     return this.maps.get(name) ?? null
   }
   override pool = (name: string): PoolView | null => {
@@ -28,18 +28,20 @@ t.test('a member deals as every client does, by the pool as it is now', async (t
     deckOf(map)
       .shardOf(tenant)
       .members.map((at) => map.workers[at]!.id)
-  const holds = (map: PoolMap) => {
+  const checkAgainst = (map: PoolMap) => {
     state.maps.set('ingest', map)
     for (const tenant of ['x', 'y', 'z', 'ä b']) {
       t.same(shards.find({ name: 'ingest', tenant }), [dealt(map, tenant), map.version, []])
     }
   }
-  holds(poolMap())
-  t.equal(state.looks, 1, 'what deals need is made once')
+  checkAgainst(poolMap())
+  t.equal(state.mapReads, 1, 'what deals need is made once')
   const gone = dealt(poolMap(), 'x')[0]!
-  holds(poolMap({ workers: workers(12).map((one) => (one.id === gone ? { ...one, state: WORKER.forgotten } : one)) }))
-  holds(poolMap({ version: 10, workers: workers(8) }))
-  holds(poolMap({ epoch: 20, version: 20, workers: workers(7) }))
+  checkAgainst(
+    poolMap({ workers: workers(12).map((one) => (one.id === gone ? { ...one, state: WORKER.forgotten } : one)) }),
+  )
+  checkAgainst(poolMap({ version: 10, workers: workers(8) }))
+  checkAgainst(poolMap({ epoch: 20, version: 20, workers: workers(7) }))
   state.maps.set('ingest', poolMap({ workers: [...workers(3, { zone: 'a' }), worker(3, { zone: 'b' })] }))
   t.same(shards.find({ name: 'ingest', tenant: 'x' })[2], ['uneven'])
   state.maps.set('ingest', poolMap({ version: 30, workers: workers(2) }))
@@ -62,7 +64,7 @@ t.test('it keeps what deals need of the last few pools alone', async (t) => {
   for (const name of names) state.maps.set(name, poolMap({ name }))
   for (const name of names) shards.find({ name, tenant: 'x' })
   shards.find({ name: 'p64', tenant: 'x' })
-  t.equal(state.looks, 65)
+  t.equal(state.mapReads, 65)
   shards.find({ name: 'p0', tenant: 'x' })
-  t.equal(state.looks, 66)
+  t.equal(state.mapReads, 66)
 })

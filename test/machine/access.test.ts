@@ -13,7 +13,7 @@ import {
 import type { Machine } from '@leasehold/server/machine'
 import t from 'tap'
 import { AuthContext } from '#server/intake/auth-context.js'
-import { demandCommand } from '#server/intake/permissions.js'
+import { authorizeCommand } from '#server/intake/permissions.js'
 import fc from '../support/fast-check.js'
 import { Disk } from './disk.js'
 import { acquire, request, stored } from './driver.js'
@@ -159,7 +159,7 @@ t.test('detaching a quota is refused by intake before format 4, and by the machi
       for (const setup of [INIT, role('r', rules, ['tenant'])]) w.do(asked(setup))
       const command = { ...change, principal: 'tenant' }
       const admit = () =>
-        demandCommand(new AuthContext({ state: w.machine }, 'tenant', { by: 'token' }), command, w.machine)
+        authorizeCommand(new AuthContext({ state: w.machine }, 'tenant', { by: 'token' }), command, w.machine)
       const message = /^tenant lacks quota set on above, which limits below/
       if (format < RIGHTS_FORMAT) {
         t.throws(admit, { code: 'FORBIDDEN', message })

@@ -8,7 +8,7 @@ import { hello, Peer } from '../support/pair.js'
 import { Remembered, realRandom } from '../support/real.js'
 import { VirtualClock } from '../support/virtual-clock.js'
 
-function world(t: Test) {
+function setup(t: Test) {
   const clock = new VirtualClock()
   const replica = new FakeReplica()
   const telemetry = new Remembered()
@@ -27,7 +27,7 @@ function world(t: Test) {
 const NO_QUORUM = ['away', ERRORS.NO_QUORUM.wire, 'http://leader', 'this member has no quorum now']
 
 t.test('a follower whose leader is gone sends nobody away while it is ready', async (t) => {
-  const { clock, replica, join } = world(t)
+  const { clock, replica, join } = setup(t)
   replica.leader = 'm2'
   const peer = join()
   clock.advance(1_000)
@@ -41,7 +41,7 @@ t.test('a follower whose leader is gone sends nobody away while it is ready', as
 })
 
 t.test('a member that is not ready tells every session once, also those that come later', async (t) => {
-  const { clock, replica, join, info } = world(t)
+  const { clock, replica, join, info } = setup(t)
   replica.leader = 'm2'
   const first = join()
   clock.advance(1_000)
@@ -61,7 +61,7 @@ t.test('a member that is not ready tells every session once, also those that com
 })
 
 t.test('a leader that has lost its quorum tells its sessions at once: they have waited for it already', async (t) => {
-  const { clock, replica, join } = world(t)
+  const { clock, replica, join } = setup(t)
   const peer = join()
   clock.advance(1_000)
   replica.leader = null
@@ -72,7 +72,7 @@ t.test('a leader that has lost its quorum tells its sessions at once: they have 
 })
 
 t.test('a leader that hands its office over sends nobody away', async (t) => {
-  const { clock, replica, join } = world(t)
+  const { clock, replica, join } = setup(t)
   const peer = join()
   clock.advance(950)
   replica.leader = null
@@ -85,9 +85,9 @@ t.test('a leader that hands its office over sends nobody away', async (t) => {
 })
 
 t.test('a member that drains tells its sessions, and not those who have not said who they are', async (t) => {
-  const { clock, replica, intake, sessions, join } = world(t)
+  const { clock, replica, intake, sessions, join } = setup(t)
   const peer = join()
-  const nameless = new Peer(sessions, null)
+  const beforeHandshake = new Peer(sessions, null)
   intake.drain()
   sessions.drain()
   sessions.drain()
@@ -95,7 +95,7 @@ t.test('a member that drains tells its sessions, and not those who have not said
   replica.ready = false
   clock.advance(2_000)
   t.equal(peer.pushes.length, 1, 'once is enough')
-  t.same(nameless.pushes, [])
+  t.same(beforeHandshake.pushes, [])
   const late = join()
   t.equal(late.refused?.code, ERRORS.SHUTTING_DOWN.wire)
 })

@@ -96,9 +96,9 @@ for (const { what, limits, op, fields, code, detail } of BOUNDS) {
     t.ok((first!.replyTo(1)?.[2] ?? OK) <= QUEUED, 'the first one is let in')
     second!.ask(op, 1, fields).go()
     await turns()
-    const [, , wire, [said, retryAfterMs]] = second!.replyTo(1)!
+    const [, , wire, [message, retryAfterMs]] = second!.replyTo(1)!
     t.equal(errorOfWire(wire), code)
-    t.match(said, detail)
+    t.match(message, detail)
     t.ok(ERRORS[code].retryable && Number(retryAfterMs) > 0, 'and when to come back')
     t.equal(telemetry.requests.at(-1)?.[2], code, 'it is counted')
   })
@@ -118,17 +118,17 @@ t.test(
       return peer.frames.length
     }
     t.equal(await writes(), 3)
-    Object.defineProperty(intake.gate, 'pressed', { value: true })
+    Object.defineProperty(intake.limiter, 'overloaded', { value: true })
     t.equal(await writes(), 1)
     t.same([peer.replies.length, peer.paused], [6, false])
-    intake.gate.judge = () => {
-      intake.gate.greedyRefused++
+    intake.limiter.check = () => {
+      intake.limiter.heavyRejected++
       return 'share'
     }
     peer.ask(OP.acquire, 4, acquire).go()
     await clock.settle()
     t.same([peer.replies.length, peer.paused], [7, true], 'he hears of it at once, and is not read')
-    await clock.run(SESSION_LIMITS.restMs)
+    await clock.run(SESSION_LIMITS.heavyClientPauseMs)
     t.notOk(peer.paused)
   },
 )
@@ -141,9 +141,9 @@ t.test(
     const intake = createIntake({ ...shared, random: realRandom })
     const sessions = createSessions({ ...shared, intake, info: { leaderUrl: null } })
     const peers = Array.from({ length: 10 }, (_, n) => new Peer(sessions, hello({ sessionId: String(n).repeat(32) })))
-    intake.gate.limit = 0
-    intake.gate.wake(clock.monotonicMs())
-    intake.gate.begin(intake.gate.join('earlier'), 4)
+    intake.limiter.limit = 0
+    intake.limiter.noteArrival(clock.monotonicMs())
+    intake.limiter.begin(intake.limiter.register('earlier'), 4)
     const turns: (() => void)[] = []
     clock.next = queueMicrotask
     clock.soon = (task) => void turns.push(task)
@@ -157,7 +157,7 @@ t.test(
     }
     await flood()
     t.equal(paused(), 0, 'it has only just begun')
-    await clock.run(SESSION_LIMITS.floodStillMs)
+    await clock.run(SESSION_LIMITS.floodStallMs)
     await flood()
     t.same([peers[0]!.paused, peers[9]!.replies.length], [false, 100])
     const seen = [paused()]

@@ -22,7 +22,7 @@ interface End {
 }
 
 /** Opens a connection, sends these messages as they are, and tells how it ended. */
-function ended(served: Served, messages: readonly (Uint8Array | string)[], limitMs = 60_000): Promise<End> {
+function sendUntilClosed(served: Served, messages: readonly (Uint8Array | string)[], limitMs = 60_000): Promise<End> {
   return new Promise((resolve, reject) => {
     const socket = new WebSocket(`${served.url.replace('http', 'ws')}/v1/session`)
     let refused: End['refused'] = null
@@ -44,13 +44,13 @@ function ended(served: Served, messages: readonly (Uint8Array | string)[], limit
   })
 }
 
-async function world(t: Test): Promise<Served> {
+async function setup(t: Test): Promise<Served> {
   const served = await serve()
   t.teardown(() => served.close())
   return served
 }
 
-const greeting = () => hello({ sessionId: randomBytes(16).toString('hex') })
+const randomHello = () => hello({ sessionId: randomBytes(16).toString('hex') })
 
 function frameOf(count: number): Buffer {
   const writer = new RequestFrameWriter()
@@ -59,7 +59,7 @@ function frameOf(count: number): Buffer {
 }
 
 t.test('a frame that breaks the contract ends its session with a word that says why', async (t) => {
-  const served = await world(t)
+  const served = await setup(t)
   const bystander = await RawSession.connect(served.url, 'bystander', 'b'.repeat(32))
   t.teardown(() => bystander.close())
   const whole = frameOf(3)
@@ -77,42 +77,42 @@ t.test('a frame that breaks the contract ends its session with a word that says 
     says: RegExp,
   ][] = [
     ['text instead of a greeting', ['hello'], 1003, 'INVALID_ARGUMENT', /binary/],
-    ['text in a session', [greeting(), 'hello'], 1003, 'INVALID_ARGUMENT', /binary/],
+    ['text in a session', [randomHello(), 'hello'], 1003, 'INVALID_ARGUMENT', /binary/],
     ['requests before the greeting', [whole], 1002, 'INVALID_ARGUMENT', /hello is expected/],
-    ['a second greeting', [greeting(), greeting()], 1002, 'INVALID_ARGUMENT', /requests is expected/],
-    ['an empty frame', [greeting(), Buffer.alloc(0)], 1002, 'INVALID_ARGUMENT', /at least 4 bytes/],
-    ['garbage', [greeting(), Buffer.alloc(100, 0xff)], 1002, 'INVALID_ARGUMENT', /version/],
-    ['another version', [greeting(), version], 1002, 'INVALID_ARGUMENT', /version 9/],
-    ['an unknown kind', [greeting(), kind], 1002, 'INVALID_ARGUMENT', /kind 77/],
-    ['half a frame', [greeting(), whole.subarray(0, 30)], 1002, 'INVALID_ARGUMENT', /half a frame/],
+    ['a second greeting', [randomHello(), randomHello()], 1002, 'INVALID_ARGUMENT', /requests is expected/],
+    ['an empty frame', [randomHello(), Buffer.alloc(0)], 1002, 'INVALID_ARGUMENT', /at least 4 bytes/],
+    ['garbage', [randomHello(), Buffer.alloc(100, 0xff)], 1002, 'INVALID_ARGUMENT', /version/],
+    ['another version', [randomHello(), version], 1002, 'INVALID_ARGUMENT', /version 9/],
+    ['an unknown kind', [randomHello(), kind], 1002, 'INVALID_ARGUMENT', /kind 77/],
+    ['half a frame', [randomHello(), whole.subarray(0, 30)], 1002, 'INVALID_ARGUMENT', /half a frame/],
     [
       'bytes behind the last request',
-      [greeting(), Buffer.concat([whole, Buffer.of(1)])],
+      [randomHello(), Buffer.concat([whole, Buffer.of(1)])],
       1002,
       'INVALID_ARGUMENT',
       /follow/,
     ],
-    ['10,000 requests in one frame', [greeting(), overCount], 1009, 'TOO_LARGE', /at most 1024 requests, not 10000/],
+    ['10,000 requests in one frame', [randomHello(), overCount], 1009, 'TOO_LARGE', /at most 1024 requests, not 10000/],
     ['a name that is none', [hello({ clientName: 'a b' })], 1002, 'INVALID_ARGUMENT', /clientName/],
   ]
-  for (const [claim, messages, code, error, says] of cases) {
-    const end = await ended(served, messages)
+  for (const [claim, messages, code, error, detail] of cases) {
+    const end = await sendUntilClosed(served, messages)
     t.equal(end.code, code, claim)
-    t.match(end.refused, { code: ERRORS[error].wire, detail: says }, claim)
+    t.match(end.refused, { code: ERRORS[error].wire, detail: detail }, claim)
   }
-  const large = await ended(served, [greeting(), Buffer.alloc(LIMITS.frameBytesMax + 1)])
+  const large = await sendUntilClosed(served, [randomHello(), Buffer.alloc(LIMITS.frameBytesMax + 1)])
   t.equal(large.code, 1009, 'over 1 MiB nothing is read at all')
   t.match(await bystander.send(OP.time, []).last, { code: OK }, 'other sessions have not noticed')
 })
 
 t.test('a full frame of the largest count is served', async (t) => {
-  const served = await world(t)
+  const served = await setup(t)
   const session = await RawSession.connect(served.url, 'busy', 'b'.repeat(32))
   t.teardown(() => session.close())
-  const asked = Array.from({ length: LIMITS.frameRequestsMax }, (_, i) =>
+  const requests = Array.from({ length: LIMITS.frameRequestsMax }, (_, i) =>
     session.send(OP.acquire, [i + 1, 1, 0, `n${i}`, 'h', 10_000, 0, 0, 0, null]),
   )
-  const replies = await Promise.all(asked.map(({ last }) => last))
+  const replies = await Promise.all(requests.map(({ last }) => last))
   t.ok(replies.every(({ code }) => code === OK))
   t.same(
     replies.map(({ fields }) => fields[0]),
@@ -132,7 +132,7 @@ t.test(
     const mute = new WebSocket(`${served.url.replace('http', 'ws')}/v1/session`, { autoPong: false })
     const gone = new Promise((resolve) => mute.once('close', resolve))
     await new Promise((resolve) => mute.once('open', resolve))
-    mute.send(greeting())
+    mute.send(randomHello())
     const writer = new RequestFrameWriter()
     writer.add(OP.acquire, 1, 1, 60_000, acquire(1, 60_000))
     mute.send(writer.take())
@@ -151,7 +151,7 @@ t.test('a connection that no longer answers pings is given up, one that does is 
   const mute = new WebSocket(`${served.url.replace('http', 'ws')}/v1/session`, { autoPong: false })
   const gone = new Promise((resolve) => mute.once('close', resolve))
   await new Promise((resolve) => mute.once('open', resolve))
-  mute.send(greeting())
+  mute.send(randomHello())
   t.equal(await gone, 1006)
   t.match(await alive.send(OP.time, []).last, { code: OK })
   await alive.close()

@@ -13,14 +13,14 @@ const turns = async () => {
   for (let i = 0; i < 5; i++) await new Promise((resolve) => setImmediate(resolve))
 }
 
-function world(t: Test) {
+function setup(t: Test) {
   const clock = new VirtualClock()
   const replica = new FakeReplica()
   const telemetry = new Remembered()
   const shared = { replica, clock, telemetry }
-  const there = { pool: true }
-  replica.state.poolMap = () => (there.pool ? poolMap() : null)
-  replica.state.pool = () => (there.pool ? ({} as never) : null)
+  const exists = { pool: true }
+  replica.state.poolMap = () => (exists.pool ? poolMap() : null)
+  replica.state.pool = () => (exists.pool ? ({} as never) : null)
   const intake = createIntake({ ...shared, random: realRandom })
   const publisher = createPublisher(shared)
   const sessions = createSessions({ ...shared, intake, publisher, info: { leaderUrl: null } })
@@ -29,14 +29,14 @@ function world(t: Test) {
     publisher.close()
     intake.close()
   })
-  return { clock, replica, there, intake, telemetry, peer: new Peer(sessions) }
+  return { clock, replica, there: exists, intake, telemetry, peer: new Peer(sessions) }
 }
 
 const kinds = (peer: Peer) => peer.frames.map((frame) => openFrame(frame).kind)
 const published = (peer: Peer) => kinds(peer).filter((kind) => kind === FRAME_KIND.map || kind === FRAME_KIND.states)
 
 t.test('a session watches a pool until it says that it does not any more, or ends', async (t) => {
-  const { clock, peer } = world(t)
+  const { clock, peer } = setup(t)
   peer.ask(OP.poolWatch, 1, ['ingest']).go()
   t.same(peer.replyTo(1), [1, 1, OK, [7]])
   t.same(published(peer), [FRAME_KIND.map, FRAME_KIND.states])
@@ -59,16 +59,16 @@ t.test('a session watches a pool until it says that it does not any more, or end
 })
 
 t.test('a pool that is not known here is looked for once this member has caught up', async (t) => {
-  const { replica, there, peer } = world(t)
-  there.pool = false
+  const { replica, there: exists, peer } = setup(t)
+  exists.pool = false
   replica.barrier = async () => {
-    there.pool = true
+    exists.pool = true
   }
   peer.ask(OP.poolWatch, 1, ['ingest']).go()
   t.equal(peer.replyTo(1), undefined)
   await turns()
   t.equal(peer.replyTo(1)?.[2], OK)
-  there.pool = false
+  exists.pool = false
   replica.barrier = async () => {}
   peer.ask(OP.poolWatch, 2, ['gone']).go()
   replica.barrier = () => Promise.reject(new ProtocolError('NO_QUORUM', 'alone'))
@@ -78,15 +78,15 @@ t.test('a pool that is not known here is looked for once this member has caught 
 })
 
 t.test('a pool that is deleted ends its watch with a word', async (t) => {
-  const { clock, there, peer } = world(t)
+  const { clock, there: exists, peer } = setup(t)
   peer.ask(OP.poolWatch, 1, ['ingest']).go()
-  there.pool = false
+  exists.pool = false
   clock.advance(1_000)
   t.match(peer.pushes, [['watchEnd', 1, ERRORS.POOL_NOT_FOUND.wire, /deleted/]])
 })
 
 t.test('who does not read its maps is closed with a reason, and nothing has queued', async (t) => {
-  const { clock, peer } = world(t)
+  const { clock, peer } = setup(t)
   peer.ask(OP.poolWatch, 1, ['ingest']).go()
   clock.advance(9_000)
   t.equal(peer.closedWith, null)
@@ -97,7 +97,7 @@ t.test('who does not read its maps is closed with a reason, and nothing has queu
 })
 
 t.test('nobody begins to watch at a member that shuts down', async (t) => {
-  const { intake, peer } = world(t)
+  const { intake, peer } = setup(t)
   intake.drain()
   peer.ask(OP.poolWatch, 1, ['ingest']).go()
   t.equal(peer.replyTo(1)?.[2], ERRORS.SHUTTING_DOWN.wire)

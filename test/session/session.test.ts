@@ -9,7 +9,7 @@ import { VirtualClock } from '../support/virtual-clock.js'
 
 const turn = () => new Promise((resolve) => setImmediate(resolve))
 
-function world(t: Test, limits: Partial<IntakeLimits> = {}, sessionLimits: Partial<SessionLimits> = {}) {
+function setup(t: Test, limits: Partial<IntakeLimits> = {}, sessionLimits: Partial<SessionLimits> = {}) {
   const clock = new VirtualClock()
   const replica = new FakeReplica()
   const telemetry = new Remembered()
@@ -27,7 +27,7 @@ function world(t: Test, limits: Partial<IntakeLimits> = {}, sessionLimits: Parti
 const acquire = (seq: number, name: string, waitMs = 0) => [seq, 1, 0, name, 'host-1', 10_000, waitMs, 0, 0, null]
 
 t.test('a session greets, asks and is answered, in frames', async (t) => {
-  const { sessions, replica, telemetry } = world(t)
+  const { sessions, replica, telemetry } = setup(t)
   const peer = new Peer(sessions)
   t.match(peer.welcome, { clusterId: 'c1', memberId: 'm1', leaderUrl: 'http://here', limits: { inFlightMax: 4_096 } })
   peer.ask(OP.acquire, 1, acquire(1, 'a')).ask(OP.renew, 2, ['a', 7]).ask(OP.release, 3, ['a', 7]).go()
@@ -55,10 +55,10 @@ t.test('a session greets, asks and is answered, in frames', async (t) => {
 })
 
 t.test('a change took as long as the log took, whatever else came in its frame', async (t) => {
-  const { clock, sessions, replica, intake } = world(t)
+  const { clock, sessions, replica, intake } = setup(t)
   replica.respond = () => null
   const took: number[] = []
-  intake.gate.finished = (_nowMs, tookMs) => void took.push(tookMs)
+  intake.limiter.recordLatency = (_nowMs, tookMs) => void took.push(tookMs)
   const peer = new Peer(sessions)
   peer.ask(OP.renew, 1, ['a', 7]).go()
   clock.advance(250)
@@ -67,7 +67,7 @@ t.test('a change took as long as the log took, whatever else came in its frame',
 })
 
 t.test('a waiting acquire is told that it is queued, and later how it went', async (t) => {
-  const { sessions, replica, intake } = world(t)
+  const { sessions, replica, intake } = setup(t)
   replica.respond = () => null
   const peer = new Peer(sessions)
   peer.ask(OP.acquire, 9, acquire(1, 'a', 60_000)).go()
@@ -83,7 +83,7 @@ t.test('a waiting acquire is told that it is queued, and later how it went', asy
 })
 
 t.test('one bad request in a frame is answered for itself, the others are executed', async (t) => {
-  const { sessions } = world(t)
+  const { sessions } = setup(t)
   const peer = new Peer(sessions)
   peer
     .ask(OP.renew, 1, ['a', 0])
@@ -101,7 +101,7 @@ t.test('one bad request in a frame is answered for itself, the others are execut
 })
 
 t.test('a reconnect takes the session over', async (t) => {
-  const { sessions, replica } = world(t)
+  const { sessions, replica } = setup(t)
   replica.respond = () => null
   const older = new Peer(sessions)
   older.ask(OP.acquire, 1, acquire(1, 'a', 60_000)).go()
@@ -116,7 +116,7 @@ t.test('a reconnect takes the session over', async (t) => {
 })
 
 t.test('a retry of a queued acquire takes its place over; giving up frees it', async (t) => {
-  const { sessions, replica, intake } = world(t)
+  const { sessions, replica, intake } = setup(t)
   replica.respond = () => null
   const peer = new Peer(sessions)
   peer.ask(OP.acquire, 1, acquire(1, 'a', 60_000)).go()
@@ -135,7 +135,7 @@ t.test('a retry of a queued acquire takes its place over; giving up frees it', a
 })
 
 t.test('an answer to a request that was dropped never reaches the next one in its slot', async (t) => {
-  const { sessions, replica } = world(t)
+  const { sessions, replica } = setup(t)
   replica.respond = () => null
   const peer = new Peer(sessions)
   peer.ask(OP.renew, 1, ['a', 1]).go()
@@ -148,7 +148,7 @@ t.test('an answer to a request that was dropped never reaches the next one in it
 })
 
 t.test('a session that has all it may in flight is not read from, until there is room', async (t) => {
-  const { sessions, replica, intake } = world(t, { inFlightPerLaneMax: 1_024 })
+  const { sessions, replica, intake } = setup(t, { inFlightPerSessionMax: 1_024 })
   replica.respond = () => null
   const peer = new Peer(sessions)
   for (let id = 0; id < 1_024; id++) peer.ask(OP.renew, id, ['a', 1])
@@ -165,7 +165,7 @@ t.test('a session that has all it may in flight is not read from, until there is
 })
 
 t.test('a peer that does not read is not read from, then dropped', async (t) => {
-  const { sessions, clock } = world(t)
+  const { sessions, clock } = setup(t)
   const peer = new Peer(sessions)
   peer.bufferedBytes = 3 * 1_048_576
   peer.ask(OP.time, 1, []).go()
@@ -187,7 +187,7 @@ t.test('a peer that does not read is not read from, then dropped', async (t) => 
 })
 
 t.test('who does not greet in time is told and closed, who is one too many at once', async (t) => {
-  const { sessions, clock, intake } = world(t, {}, { sessionsMax: 2 })
+  const { sessions, clock, intake } = setup(t, {}, { sessionsMax: 2 })
   const slow = new Peer(sessions, null)
   const prompt = new Peer(sessions)
   clock.advance(4_000)
@@ -208,7 +208,7 @@ t.test('who does not greet in time is told and closed, who is one too many at on
 })
 
 t.test('while draining, requests are refused and giving up is let in', async (t) => {
-  const { sessions, intake } = world(t)
+  const { sessions, intake } = setup(t)
   const peer = new Peer(sessions)
   intake.drain()
   peer.ask(OP.renew, 1, ['a', 1]).ask(OP.get, 2, ['a']).ask(OP.watch, 3, ['', null]).ask(OP.cancelWait, 4, [1]).go()
@@ -218,7 +218,7 @@ t.test('while draining, requests are refused and giving up is let in', async (t)
 })
 
 t.test('reads of a frame share one barrier, and fail for themselves', async (t) => {
-  const { sessions, replica, telemetry } = world(t)
+  const { sessions, replica, telemetry } = setup(t)
   replica.state.leases.set('a', ['a', 'h', fencingToken(4), 10, 5, 'held', 0, null])
   const peer = new Peer(sessions)
   peer.ask(OP.get, 1, ['a']).ask(OP.get, 2, ['b']).ask(OP.list, 3, ['', null, 10]).ask(OP.time, 4, [])
@@ -243,7 +243,7 @@ t.test('reads of a frame share one barrier, and fail for themselves', async (t) 
 })
 
 t.test('pages are large: a session has few of them in flight', async (t) => {
-  const { sessions } = world(t)
+  const { sessions } = setup(t)
   const peer = new Peer(sessions)
   for (let id = 0; id < 20; id++) peer.ask(OP.list, id, ['', null, 1_000])
   peer.go()
@@ -257,7 +257,7 @@ t.test('pages are large: a session has few of them in flight', async (t) => {
 })
 
 t.test('replies are split where a frame could not hold them', async (t) => {
-  const { sessions, replica } = world(t)
+  const { sessions, replica } = setup(t)
   for (let i = 0; i < 1_000; i++) {
     const name = `n${String(i).padStart(4, '0')}`
     replica.state.leases.set(name, [name, 'h'.repeat(255), fencingToken(i + 1), 10, 5, 'held', 0, 'm'.repeat(400)])
@@ -272,7 +272,7 @@ t.test('replies are split where a frame could not hold them', async (t) => {
 })
 
 t.test('the holder of a revoked lease is told at once, on every session of its name', async (t) => {
-  const { sessions, replica } = world(t)
+  const { sessions, replica } = setup(t)
   const one = new Peer(sessions)
   const two = new Peer(sessions, hello({ sessionId: 'f'.repeat(32) }))
   const other = new Peer(sessions, hello({ sessionId: 'e'.repeat(32), clientName: 'other' }))
@@ -282,7 +282,7 @@ t.test('the holder of a revoked lease is told at once, on every session of its n
 })
 
 t.test('the units of work of a session are sampled, errors are told', async (t) => {
-  const { sessions, telemetry } = world(t)
+  const { sessions, telemetry } = setup(t)
   const peer = new Peer(sessions)
   for (let id = 0; id < 300; id++) peer.ask(OP.renew, id, ['a', 1])
   peer.ask(OP.renew, 999, ['a', 0]).go()
@@ -305,7 +305,7 @@ t.test('the units of work of a session are sampled, errors are told', async (t) 
 })
 
 t.test('a defect ends its session, and is logged', async (t) => {
-  const { sessions, replica, telemetry } = world(t)
+  const { sessions, replica, telemetry } = setup(t)
   const bystander = new Peer(sessions, hello({ sessionId: 'f'.repeat(32) }))
   const peer = new Peer(sessions)
   replica.respond = () => {
@@ -319,7 +319,7 @@ t.test('a defect ends its session, and is logged', async (t) => {
 })
 
 t.test('waiters are bounded; who does not wait, or takes his own place over, is let in', async (t) => {
-  const { sessions, replica } = world(t, { waitingPerLaneMax: 1 })
+  const { sessions, replica } = setup(t, { waitingPerSessionMax: 1 })
   replica.respond = () => null
   const peer = new Peer(sessions)
   peer.ask(OP.acquire, 1, acquire(1, 'a', 60_000)).go()

@@ -15,7 +15,7 @@ async function turns(count = 20): Promise<void> {
   for (let i = 0; i < count; i++) await new Promise((resolve) => setImmediate(resolve))
 }
 
-function world(t: Test, limits: Partial<SessionLimits> = {}) {
+function setup(t: Test, limits: Partial<SessionLimits> = {}) {
   const clock = new VirtualClock()
   const replica = new FakeReplica()
   const telemetry = new Remembered()
@@ -29,11 +29,11 @@ function world(t: Test, limits: Partial<SessionLimits> = {}) {
 }
 
 /** The sequence numbers that a watch was told of. */
-const told = (peer: Peer, watch: number): number[] =>
+const received = (peer: Peer, watch: number): number[] =>
   peer.pushes.flatMap((push) => (push[0] === 'event' && push[1] === watch ? [chainedFromFields(push[3]).seq] : []))
 
 t.test('a watch begins now, or behind its cursor, and is told of its prefix', async (t) => {
-  const { replica, peer } = world(t)
+  const { replica, peer } = setup(t)
   for (let seq = 1; seq <= 700; seq++) replica.events.push(event(seq))
   peer.ask(OP.watch, 1, ['', null]).ask(OP.watch, 2, ['', 'c1.5']).ask(OP.watch, 3, ['n70', 'c1.690']).go()
   t.same(peer.replyTo(1), [1, 1, OK, ['c1.700']])
@@ -41,22 +41,22 @@ t.test('a watch begins now, or behind its cursor, and is told of its prefix', as
   await turns()
   replica.publish(event(701), event(702, 'other'))
   await turns()
-  t.same(told(peer, 1), [701, 702])
+  t.same(received(peer, 1), [701, 702])
   t.same(
-    told(peer, 2),
+    received(peer, 2),
     Array.from({ length: 697 }, (_, i) => i + 6),
   )
-  t.same(told(peer, 3), [700, 701])
+  t.same(received(peer, 3), [700, 701])
   t.match(peer.pushes.at(-1), ['event', Number, /^c1\.70[12]$/, Array])
   t.same(chainedFromFields(peer.pushes[0]![3] as unknown[]), event(Number(String(peer.pushes[0]![2]).slice(3))))
   peer.ask(OP.unwatch, 4, [1]).ask(OP.unwatch, 5, [77]).go()
   t.same([peer.replyTo(4)?.[2], peer.replyTo(5)?.[2]], [OK, OK])
   replica.publish(event(703))
-  t.same(told(peer, 1), [701, 702])
+  t.same(received(peer, 1), [701, 702])
 })
 
 t.test('a watch that cannot begin is refused; repeating one replaces it', async (t) => {
-  const { replica, peer } = world(t, { watchesPerSessionMax: 2 })
+  const { replica, peer } = setup(t, { watchesPerSessionMax: 2 })
   replica.first = 10
   for (let seq = 10; seq <= 20; seq++) replica.events.push(event(seq))
   peer.ask(OP.watch, 1, ['', 'c1.3']).ask(OP.watch, 2, ['', 'c2.15']).ask(OP.watch, 3, ['', 'c1.21'])
@@ -68,11 +68,11 @@ t.test('a watch that cannot begin is refused; repeating one replaces it', async 
   peer.ask(OP.watch, 7, ['', null]).go()
   t.equal(peer.replyTo(7)?.[2], ERRORS.LIMIT_REACHED.wire)
   replica.publish(event(21))
-  t.same(told(peer, 5), [21], 'once')
+  t.same(received(peer, 5), [21], 'once')
 })
 
 t.test('a cursor ahead of this member waits until it has caught up: its reader comes from another one', async (t) => {
-  const { replica, peer } = world(t)
+  const { replica, peer } = setup(t)
   for (let seq = 1; seq <= 3; seq++) replica.events.push(event(seq))
   let caughtUp = (): void => {}
   replica.barrier = () => new Promise((resolve) => (caughtUp = resolve))
@@ -84,7 +84,7 @@ t.test('a cursor ahead of this member waits until it has caught up: its reader c
   await turns()
   t.same(peer.replyTo(1), [1, 1, OK, ['c1.5']])
   replica.publish(event(7))
-  t.same(told(peer, 1), [6, 7], 'no gap and no duplicate')
+  t.same(received(peer, 1), [6, 7], 'no gap and no duplicate')
 
   peer.ask(OP.watch, 2, ['', 'c1.99']).go()
   caughtUp()
@@ -101,7 +101,7 @@ t.test('a cursor ahead of this member waits until it has caught up: its reader c
 t.test(
   'a watch that waits for this member counts, is replaced by its repetition, and ends with its session',
   async (t) => {
-    const { replica, peer } = world(t, { watchesPerSessionMax: 2 })
+    const { replica, peer } = setup(t, { watchesPerSessionMax: 2 })
     const waiting: (() => void)[] = []
     replica.barrier = () => new Promise((resolve) => waiting.push(resolve))
     peer.ask(OP.watch, 1, ['', 'c1.2']).ask(OP.watch, 2, ['', 'c1.2']).ask(OP.watch, 3, ['', 'c1.2']).go()
@@ -119,7 +119,7 @@ t.test(
       ],
     )
     replica.publish(event(3))
-    t.same([told(peer, 1), told(peer, 2)], [[3], []])
+    t.same([received(peer, 1), received(peer, 2)], [[3], []])
     peer.ask(OP.watch, 5, ['', 'c1.9']).go()
     peer.handle.closed()
     for (const resolve of waiting) resolve()
@@ -129,7 +129,7 @@ t.test(
 )
 
 t.test('events of pools go to those who say that they know them, live and from the audit', async (t) => {
-  const { replica, peer } = world(t)
+  const { replica, peer } = setup(t)
   const joined = (seq: number) => ({ ...event(seq), type: 'workerJoined' as const, cause: 'pool' as const })
   replica.events.push(event(1), joined(2), event(3))
   peer.ask(OP.watch, 1, ['', 'c1.0']).ask(OP.watch, 2, ['', 'c1.0', true]).ask(OP.watch, 3, ['', null, false]).go()
@@ -139,7 +139,7 @@ t.test('events of pools go to those who say that they know them, live and from t
   replica.publish(event(7))
   await turns()
   t.same(
-    [told(peer, 1), told(peer, 2), told(peer, 3)],
+    [received(peer, 1), received(peer, 2), received(peer, 3)],
     [
       [1, 3, 5, 7],
       [1, 2, 3, 4, 5, 6, 7],
@@ -159,7 +159,7 @@ t.test('events of pools go to those who say that they know them, live and from t
 })
 
 t.test('a watch that falls behind what is kept is told and ended', async (t) => {
-  const { replica, peer } = world(t)
+  const { replica, peer } = setup(t)
   peer.ask(OP.watch, 1, ['', null]).go()
   peer.bufferedBytes = 3 * MIB
   replica.publish(event(1))
@@ -182,7 +182,7 @@ t.test('whatever the socket does, a watch skips nothing, repeats nothing, and qu
   )
   await fc.assert(
     fc.asyncProperty(fc.array(step, { maxLength: 30 }), fc.nat(50), async (steps, from) => {
-      const { replica, peer, sessions } = world(t)
+      const { replica, peer, sessions } = setup(t)
       for (let seq = 1; seq <= 50; seq++) replica.events.push(event(seq))
       peer.ask(OP.watch, 1, ['', `c1.${from}`]).go()
       let seq = 50
@@ -202,7 +202,7 @@ t.test('whatever the socket does, a watch skips nothing, repeats nothing, and qu
       peer.bufferedBytes = 0
       peer.ask(OP.time, 2, []).go()
       await turns()
-      const seen = told(peer, 1)
+      const seen = received(peer, 1)
       if (seen.length !== seq - from || seen.some((each, i) => each !== from + 1 + i)) throw new Error(`saw ${seen}`)
       sessions.close()
     }),
@@ -211,12 +211,12 @@ t.test('whatever the socket does, a watch skips nothing, repeats nothing, and qu
 })
 
 t.test('a reader that fails ends its own watch, and no other', async (t) => {
-  const { replica, peer, sessions } = world(t)
+  const { replica, peer, sessions } = setup(t)
   let seen = 0
   sessions.feed.open(
     { prefix: '', cursor: null, pools: false },
     {
-      pass: new AuthContext(replica, 'reader'),
+      auth: new AuthContext(replica, 'reader'),
       congested: false,
       events: () => {
         seen++
@@ -229,5 +229,5 @@ t.test('a reader that fails ends its own watch, and no other', async (t) => {
   replica.publish(event(1))
   replica.publish(event(2))
   t.equal(seen, 1)
-  t.same(told(peer, 1), [1, 2])
+  t.same(received(peer, 1), [1, 2])
 })

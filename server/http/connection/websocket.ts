@@ -105,7 +105,7 @@ function toSessionSocket(socket: WebSocket, drained: () => void): Socket {
 }
 
 interface Peer {
-  readonly waits: boolean
+  readonly hasWaiters: boolean
 }
 
 /** Pings every connection now and then, and those of who waits often; one that was not heard of for two rounds is gone. */
@@ -120,7 +120,7 @@ class Pinger {
     this.#clock = clock
     this.#stops = [
       clock.every(pingMs, () => this.#round(() => true)),
-      clock.every(waitingPingMs, () => this.#round((socket) => this.#peers.get(socket)!.waits)),
+      clock.every(waitingPingMs, () => this.#round((socket) => this.#peers.get(socket)!.hasWaiters)),
     ]
   }
 

@@ -5,7 +5,7 @@
  * cancel is answered: a grant that raced it could no longer be found and given back.
  */
 import { type ClusterMs, LIMITS, OK, OP, type RequestToken } from '@leasehold/protocol'
-import { type Intake, type Outlet, RequestDispatcher } from '../../intake/index.js'
+import { type Intake, type ReplySink, RequestDispatcher } from '../../intake/index.js'
 import type { Random } from '../../ports/index.js'
 import { NO_TERMS } from '../request/load-shedding-headers.js'
 
@@ -84,14 +84,14 @@ export class GeneratedRequestIds {
   #send(cancel: Cancel): void {
     const { principal, key } = cancel
     const lane = new RequestDispatcher(this.#intake, { principal, scope: this.#scope }, cancel, { quiet: true })
-    lane.begin()
+    lane.beginFrame()
     const header = { id: 0, bodyBytes: 0, ...NO_TERMS, remainingMs: this.#deadlineMs }
-    lane.change({ op: OP.cancelWait, principal, scope: this.#scope, key }, header)
-    lane.end()
+    lane.submitCommand({ op: OP.cancelWait, principal, scope: this.#scope, key }, header)
+    lane.endFrame()
   }
 }
 
-class Cancel implements Outlet {
+class Cancel implements ReplySink {
   readonly #all: GeneratedRequestIds
   readonly principal: string
   readonly key: number | string

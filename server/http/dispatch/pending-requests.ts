@@ -13,7 +13,7 @@ import {
   type TakeRequest,
   type WaiterId,
 } from '@leasehold/protocol'
-import { type AuthContext, type Header, type Intake, type Outlet, RequestDispatcher } from '../../intake/index.js'
+import { type AuthContext, type Header, type Intake, type ReplySink, RequestDispatcher } from '../../intake/index.js'
 import type { Random } from '../../ports/index.js'
 import type { HttpLimits } from '../limits.js'
 import { type LoadSheddingHeaders, NO_TERMS } from '../request/load-shedding-headers.js'
@@ -167,7 +167,7 @@ export class PendingRequests {
   }
 }
 
-class Pending implements Outlet {
+class Pending implements ReplySink {
   readonly #all: PendingRequests
   readonly #intake: Intake
   readonly #asked: Asked
@@ -216,12 +216,15 @@ class Pending implements Outlet {
     if (this.#done) return
     this.#lane?.close()
     const { principal } = this.#asked
-    this.#lane = new RequestDispatcher(this.#intake, { principal, scope: `p:${principal}` }, this, { quiet: true, auth: this.#pass! })
-    this.#lane.begin()
+    this.#lane = new RequestDispatcher(this.#intake, { principal, scope: `p:${principal}` }, this, {
+      quiet: true,
+      auth: this.#pass!,
+    })
+    this.#lane.beginFrame()
     if (this.#asked.op === OP.take) this.#lane.takeTokens(this.#asked.request, this.#header)
     else if (this.#asked.op === OP.keyChange) this.#lane.changeKey(this.#asked.change, this.#header)
-    else this.#lane.change(this.#asked, this.#header)
-    this.#lane.end()
+    else this.#lane.submitCommand(this.#asked, this.#header)
+    this.#lane.endFrame()
   }
 
   answer(_id: number, _attempt: number, code: number, fields: readonly unknown[]): void {
@@ -260,8 +263,8 @@ class Pending implements Outlet {
     if (this.#waiter === null) return
     const pass = this.#pass!
     const { name } = this.#asked as Acquire
-    if (!pass.isVoid() && pass.may('lease:hold', name)) return
-    const { code, message } = pass.refusal('lease:hold', name)
+    if (!pass.isInvalid() && pass.may('lease:hold', name)) return
+    const { code, message } = pass.deniedError('lease:hold', name)
     // Those who share its place have passes of their own.
     this.#finish({ code: ERRORS[code].wire, fields: [message, 0], waited: true })
     this.#all.left(this, this.#waiter)

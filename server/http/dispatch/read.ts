@@ -6,10 +6,15 @@ import { authorizeRoute } from '../request/authenticate.js'
 
 /** Throws ProtocolError OVERLOADED, SHUTTING_DOWN where a read is not let in. */
 export function admitRead({ intake, limits }: Context, { span }: FastifyRequest, detail: string): void {
-  const rejection = intake.judge(span.op as Op, 0, limits.deadlineMs)
+  const rejection = intake.check(span.op as Op, 0, limits.deadlineMs)
   if (rejection === null) return
   if (typeof span.op === 'number')
-    intake.journal.refused(span.op, span.loadShedding.attempt, rejection === 'OVERLOADED' ? 'bound' : 'stopping', span)
+    intake.requestLog.countRejected(
+      span.op,
+      span.loadShedding.attempt,
+      rejection === 'OVERLOADED' ? 'bound' : 'stopping',
+      span,
+    )
   throw new ProtocolError(rejection, detail)
 }
 

@@ -4,7 +4,14 @@
  */
 import { CLASS, checkName, classOf, ERRORS, type ErrorCode, OK, type Op, ProtocolError } from '@leasehold/protocol'
 import type { FastifyReply, FastifyRequest } from 'fastify'
-import { type AuthContext, CAUSES, DETAILS, opName, outcomeOf, reasonOf } from '../../intake/index.js'
+import {
+  type AuthContext,
+  opName,
+  outcomeOf,
+  REJECTION_CAUSES,
+  REJECTION_DETAILS,
+  reasonOf,
+} from '../../intake/index.js'
 import type { Context } from '../context.js'
 import { acceptedMedium, type Medium, sendBody } from '../request/content-negotiation.js'
 import { type LoadSheddingHeaders, NO_TERMS, parseLoadSheddingHeaders } from '../request/load-shedding-headers.js'
@@ -93,7 +100,7 @@ export function readRequestHeaders(request: FastifyRequest): void {
 export function shedEarly({ intake, limits }: Context, { span }: FastifyRequest): void {
   const { op, principal, loadShedding } = span
   if (typeof op !== 'number') return
-  const cause = intake.gate.glance(
+  const cause = intake.limiter.precheck(
     op,
     loadShedding.attempt,
     loadShedding.criticality,
@@ -101,8 +108,8 @@ export function shedEarly({ intake, limits }: Context, { span }: FastifyRequest)
     loadShedding.remainingMs ?? limits.deadlineMs,
   )
   if (cause === null) return
-  intake.journal.refused(op, loadShedding.attempt, CAUSES[cause], span)
-  throw new ProtocolError('OVERLOADED', DETAILS[cause])
+  intake.requestLog.countRejected(op, loadShedding.attempt, REJECTION_CAUSES[cause], span)
+  throw new ProtocolError('OVERLOADED', REJECTION_DETAILS[cause])
 }
 
 /** The client's name where it gives one, else its address (without the zone of a link-local one). */
@@ -133,7 +140,7 @@ export function sendProblem(
 /** Tells of the request, once. */
 export function finishSpan(context: Context, request: FastifyRequest, status: number): void {
   const { span } = request
-  const { journal, telemetry } = context.intake
+  const { requestLog: journal, telemetry } = context.intake
   if (span.finished) return
   span.finished = true
   const op = span.op === null ? 'none' : typeof span.op === 'string' ? span.op : opName(span.op)
@@ -145,7 +152,7 @@ export function finishSpan(context: Context, request: FastifyRequest, status: nu
   const reason = span.disconnected ? '' : reasonOf(span.code, span.fields)
   telemetry.request(op, outcome, reason)
   const total = context.clock.monotonicMs() - span.startMs
-  if (!journal.deserves(outcome, span.waited ? 0 : total, reason)) return
+  if (!journal.shouldLog(outcome, span.waited ? 0 : total, reason)) return
   journal.emit({
     op,
     class: typeof span.op === 'number' ? classOf(span.op, span.loadShedding.attempt) : CLASS.read,

@@ -5,7 +5,7 @@
 import { checkCredential, type Op, ProtocolError, type Verb } from '@leasehold/protocol'
 import type { FastifyRequest } from 'fastify'
 import type { Caller } from '../../access/index.js'
-import { AuthContext, demandOp } from '../../intake/index.js'
+import { AuthContext, authorizeOp } from '../../intake/index.js'
 import type { App } from '../app.js'
 import type { Context } from '../context.js'
 
@@ -86,10 +86,10 @@ export function authorizeRoute(request: FastifyRequest): void {
   const { needs, op, anonymous } = request.routeOptions.config
   if (anonymous === true) return
   const { auth } = request.span
-  auth.demandValid()
+  auth.assertValid()
   if (request.is404 || needs === 'principal' || needs === 'by name') return
-  if (needs === undefined) demandOp(auth, op as Op, (request.params as { name: string }).name)
-  else auth.demand(needs, '')
+  if (needs === undefined) authorizeOp(auth, op as Op, (request.params as { name: string }).name)
+  else auth.authorize(needs, '')
 }
 
 /** While access is off, the header may be meant for a proxy in front. Throws ProtocolError UNAUTHENTICATED. */

@@ -79,7 +79,7 @@ function initRoute(app: App, context: Context): void {
     (request, reply) => {
       const { visitor } = callerOf(context, request)
       // Access is still off, and yet it is known who does this.
-      if (request.span.auth.proof === null && visitor?.fault === null)
+      if (request.span.auth.authentication === null && visitor?.fault === null)
         request.span.principal = principalOfCertificate(visitor.certificate!)
       const { hash, shown: toBody } = prepareKey(request.body)
       return submitChange(context, request, reply, { kind: 'init', hash }, toBody)
@@ -212,9 +212,9 @@ function introspectionRoutes(app: App, context: Context): void {
     async (request, reply) => {
       // Without a quorum it tells what this member goes by.
       await context.replica.readBarrier().catch(() => {})
-      request.span.auth.demandValid()
+      request.span.auth.assertValid()
       const { on } = context.replica.state.access
-      const { principal, proof, rights } = request.span.auth
+      const { principal, authentication: proof, rights } = request.span.auth
       const roles = on ? rights.roles.map(({ name }) => name) : []
       const rules = rights.roles.flatMap((role) => role.rules)
       const toBody = { by: proof?.by ?? null, keyId: proof?.key ?? null }
@@ -236,7 +236,7 @@ function introspectionRoutes(app: App, context: Context): void {
     (request, reply) =>
       sendState(context, request, reply, (access) => {
         const { query, span } = request
-        if (query.principal !== span.principal) span.auth.demand('access:manage', '')
+        if (query.principal !== span.principal) span.auth.authorize('access:manage', '')
         const [verb, name] = [checkVerb(query.verb), checkPrefix(query.name ?? '', 'name')]
         const { roles } = access.rightsOf(checkPrincipal(query.principal))
         const allowing = roles.filter((role) => new Rights([role]).may(verb, name)).map((role) => role.name)
@@ -265,7 +265,7 @@ async function submitChange<About>(
 ): Promise<FastifyReply> {
   const { principal, auth, medium } = request.span
   // The machine cannot tell: by its turn somebody else may have switched access on.
-  if (auth.proof === null && change.kind !== 'init')
+  if (auth.authentication === null && change.kind !== 'init')
     throw new ProtocolError('ACCESS_CONFLICT', 'access is off: switch it on first (leasehold access init)')
   const result = await context.pending.submit({ op: OP.accessChange, principal, change }, requesterOf(request))
   if (result === null) return reply.hijack()

@@ -1,7 +1,7 @@
 /** The audit over HTTP: of one lease, and of all. Pages are as the replica reads them; nothing is cached. */
 import { type ChainedEvent, checkName, checkPrefix, encodeCursor, LIMITS, OP, ProtocolError } from '@leasehold/protocol'
 import type { FastifyReply, FastifyRequest } from 'fastify'
-import { historyPage, type PageQuery } from '../../intake/index.js'
+import { type PageQuery, readHistoryPage } from '../../intake/index.js'
 import type { App } from '../app.js'
 import type { Context } from '../context.js'
 import { readState } from '../dispatch/read.js'
@@ -83,7 +83,7 @@ async function sendPage(
   const { events, next } = await readState(
     context,
     request,
-    () => historyPage(context.intake, request.span.auth, query),
+    () => readHistoryPage(context.intake, request.span.auth, query),
     {
       barrier: false,
     },

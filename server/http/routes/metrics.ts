@@ -23,7 +23,7 @@ export function metricsRoutes(app: App, context: Context, connections: Connectio
       },
     },
     async (request, reply) => {
-      const { gate } = context.intake
+      const { limiter: gate } = context.intake
       const { status } = replica
       const { memberId, leader, leases, waiters, commitIndex, firstIndex, lastIndex, appliedIndex } = status
       const voters = status.peers.filter(({ voter }) => voter)

@@ -12,7 +12,7 @@ import {
   ProtocolError,
 } from '@leasehold/protocol'
 import type { FastifyReply, FastifyRequest } from 'fastify'
-import { type AuthContext, caughtUp } from '../../intake/index.js'
+import { type AuthContext, catchUpTo } from '../../intake/index.js'
 import type { Watch, WatchSink } from '../../session/index.js'
 import type { App } from '../app.js'
 import type { Context } from '../context.js'
@@ -52,7 +52,7 @@ export function watchRoutes(app: App, context: Context): void {
       const resumed = request.headers['last-event-id']
       const cursor = (typeof resumed === 'string' && resumed !== '' ? resumed : request.query.after) ?? null
       try {
-        await caughtUp(context.replica, cursor)
+        await catchUpTo(context.replica, cursor)
         // Its reader may have gone meanwhile, and then nothing would ever end the stream.
         if (request.raw.socket.closed) return reply.hijack()
         admitRead(context, request, 'nothing is streamed; come back')
@@ -129,7 +129,7 @@ class WatchStream implements WatchSink {
     raw.on('error', () => this.#end())
   }
 
-  get pass(): AuthContext {
+  get auth(): AuthContext {
     return this.#request.span.auth
   }
 

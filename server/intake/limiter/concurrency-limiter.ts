@@ -14,13 +14,13 @@
  * Renewals and releases are never turned away here: they are few, keep leases alive, and make room.
  */
 import { CLASS, CRITICALITY, type Criticality, classOf, isChange, type Op, type WorkClass } from '@leasehold/protocol'
-import { GATE } from '../limits.js'
+import { LIMITER } from '../limits.js'
 import { HeavyClientCap } from './heavy-client-cap.js'
 import { IdleRatio } from './idle-ratio.js'
 import { type Asker, RequestRates } from './request-rates.js'
 
 /** Why a request is turned away by its header. */
-export type Cause =
+export type LimiterRejection =
   /** As much is on its way as this member finishes soon. */
   | 'busy'
   /** The same, and most of it is of this principal. */
@@ -29,13 +29,13 @@ export type Cause =
   | 'late'
 
 /** One principal, over all its lanes. */
-export interface Party extends Asker {
+export interface PrincipalLoad extends Asker {
   readonly principal: string
-  lanes: number
+  dispatchers: number
   inFlight: number
 }
 
-const NOBODY: Party = { principal: '', lanes: 0, inFlight: 0, asked: 0, period: 0 }
+const UNKNOWN_PRINCIPAL: PrincipalLoad = { principal: '', dispatchers: 0, inFlight: 0, asked: 0, period: 0 }
 
 /**
  * Each state, and what leads out of it:
@@ -47,13 +47,13 @@ const NOBODY: Party = { principal: '', lanes: 0, inFlight: 0, asked: 0, period: 
  */
 export class ConcurrencyLimiter {
   /** Changes that may be on their way at a time. */
-  limit: number = GATE.inFlightMax
+  limit: number = LIMITER.inFlightMax
   /** Changes that are on their way, waiting ones not counted. */
   inFlight = 0
   /** How often somebody was turned away; and how often for crowding others out, on a short leash. */
-  refused = 0
-  greedyRefused = 0
-  readonly #parties = new Map<string, Party>()
+  rejected = 0
+  heavyRejected = 0
+  readonly #parties = new Map<string, PrincipalLoad>()
   /** Those that have something on its way. */
   #busyParties = 0
   readonly #ofClass = new Int32Array(CLASS.audit + 1)
@@ -100,7 +100,7 @@ export class ConcurrencyLimiter {
   }
 
   /** How many principals are here. */
-  get parties(): number {
+  get principalCount(): number {
     return this.#parties.size
   }
 
@@ -111,111 +111,123 @@ export class ConcurrencyLimiter {
 
   /** Longer than this nobody should have to wait for others. */
   get patienceMs(): number {
-    const stillMs = Math.min(Math.max(this.#stillMs, this.#stillBeforeMs), GATE.stillMsMax)
-    return Math.min(GATE.patienceMs + 2 * (this.#usualMs + stillMs), GATE.patienceMsMax)
+    const stillMs = Math.min(Math.max(this.#stillMs, this.#stillBeforeMs), LIMITER.stillMsMax)
+    return Math.min(LIMITER.patienceMs + 2 * (this.#usualMs + stillMs), LIMITER.patienceMsMax)
   }
 
   /** How many times as long as usual those who are turned away should stay away. */
-  get pressure(): number {
-    return 1 + Math.min(this.#excess, GATE.excessMax)
+  get retryAfterFactor(): number {
+    return 1 + Math.min(this.#excess, LIMITER.excessMax)
   }
 
   /** It has been turning many away, and has no time to spare. */
-  get pressed(): boolean {
-    return this.#meanExcess > GATE.pressedExcess && !this.#leisure.ample
+  get overloaded(): boolean {
+    return this.#meanExcess > LIMITER.pressedExcess && !this.#leisure.ample
   }
 
   /** The same, or it has just begun to: no window ends while nothing is finished. */
-  get refusesMuch(): boolean {
-    return this.pressed || (this.inFlight > 0 && this.#turnedAway >= GATE.surgeAnswers)
+  get rejectingHeavily(): boolean {
+    return this.overloaded || (this.inFlight > 0 && this.#turnedAway >= LIMITER.surgeAnswers)
   }
 
   /** For how long changes have been on their way, and none was finished. */
-  stillForMs(nowMs: number): number {
+  stalledForMs(nowMs: number): number {
     return this.inFlight === 0 ? 0 : nowMs - this.#lastMs
   }
 
   /** One more lane of this principal. To be given back by part(). */
-  join(principal: string): Party {
-    let party = this.#parties.get(principal)
-    if (party === undefined) {
-      party = { principal, lanes: 0, inFlight: 0, asked: 0, period: 0 }
-      this.#parties.set(principal, party)
+  register(principal: string): PrincipalLoad {
+    let load = this.#parties.get(principal)
+    if (load === undefined) {
+      load = { principal, dispatchers: 0, inFlight: 0, asked: 0, period: 0 }
+      this.#parties.set(principal, load)
     }
-    party.lanes++
-    return party
+    load.dispatchers++
+    return load
   }
 
-  part(party: Party): void {
-    party.lanes--
-    if (party.lanes === 0 && this.#parties.get(party.principal) === party) this.#parties.delete(party.principal)
+  unregister(load: PrincipalLoad): void {
+    load.dispatchers--
+    if (load.dispatchers === 0 && this.#parties.get(load.principal) === load) this.#parties.delete(load.principal)
   }
 
   /** Null lets it in. */
-  judge(op: Op, attempt: number, criticality: Criticality, party: Party, remainingMs: number): Cause | null {
+  check(
+    op: Op,
+    attempt: number,
+    criticality: Criticality,
+    load: PrincipalLoad,
+    remainingMs: number,
+  ): LimiterRejection | null {
     if (!isChange(op)) return this.#judgeOther(op, criticality)
     const workClass = classOf(op, attempt)
     if (workClass <= CLASS.release) return null
-    if (party !== NOBODY) this.#demand.count(party)
+    if (load !== UNKNOWN_PRINCIPAL) this.#demand.count(load)
     if (this.inFlight > 0 && remainingMs < this.#soonestMs) return this.#away('late')
-    if (criticality !== CRITICALITY.critical && this.#crowdsOut(party)) {
-      if (this.#leash.short) this.greedyRefused++
+    if (criticality !== CRITICALITY.critical && this.#crowdsOut(load)) {
+      if (this.#leash.short) this.heavyRejected++
       return this.#away('share')
     }
     const room = this.limit * shareOf(workClass, criticality)
-    if (this.inFlight + party.inFlight < room) return null
+    if (this.inFlight + load.inFlight < room) return null
     const matters = criticality !== CRITICALITY.sheddable
-    if (matters && (this.#owed(party, room) || this.#spared(party, workClass))) return null
+    if (matters && (this.#owed(load, room) || this.#spared(load, workClass))) return null
     return this.#away(this.inFlight < room ? 'share' : 'busy')
   }
 
   /** Who has less on its way than twice its equal part, or half of all, is let in however much others have: requests come in bursts. */
-  #owed(party: Party, room: number): boolean {
-    const busy = party.inFlight === 0 ? this.#busyParties + 1 : this.#busyParties
-    return party.inFlight < Math.floor(room * Math.min(2 / busy, 0.5))
+  #owed(load: PrincipalLoad, room: number): boolean {
+    const busy = load.inFlight === 0 ? this.#busyParties + 1 : this.#busyParties
+    return load.inFlight < Math.floor(room * Math.min(2 / busy, 0.5))
   }
 
   /** A greedy one has what the others leave, and no queue of his own making for them to stand in. */
-  #crowdsOut(party: Party): boolean {
-    if (party.inFlight < this.#leash.length) return false
-    const bearableMs = this.#leisure.ample ? this.patienceMs : GATE.patienceMs + this.#usualMs
-    return (this.pressed || this.queueMs > bearableMs) && this.#demand.isGreedy(party)
+  #crowdsOut(load: PrincipalLoad): boolean {
+    if (load.inFlight < this.#leash.length) return false
+    const bearableMs = this.#leisure.ample ? this.patienceMs : LIMITER.patienceMs + this.#usualMs
+    return (this.overloaded || this.queueMs > bearableMs) && this.#demand.isGreedy(load)
   }
 
   /** No class starves, and nobody pays for another's greed. */
-  #spared(party: Party, workClass: WorkClass): boolean {
-    if (this.#ofClass[workClass]! < this.limit * GATE.floorShare) return true
-    return this.#demand.isModest(party) && this.inFlight < this.#meanPerMs * GATE.modestMs
+  #spared(load: PrincipalLoad, workClass: WorkClass): boolean {
+    if (this.#ofClass[workClass]! < this.limit * LIMITER.floorShare) return true
+    return this.#demand.isModest(load) && this.inFlight < this.#meanPerMs * LIMITER.modestMs
   }
 
   /** The same for one who has no lane yet. */
-  glance(op: Op, attempt: number, criticality: Criticality, principal: string, remainingMs: number): Cause | null {
-    return this.judge(op, attempt, criticality, this.#parties.get(principal) ?? NOBODY, remainingMs)
+  precheck(
+    op: Op,
+    attempt: number,
+    criticality: Criticality,
+    principal: string,
+    remainingMs: number,
+  ): LimiterRejection | null {
+    return this.check(op, attempt, criticality, this.#parties.get(principal) ?? UNKNOWN_PRINCIPAL, remainingMs)
   }
 
   /** What does not go through the log costs hardly more than its refusal. So only what its caller can do without is turned away. */
-  #judgeOther(op: Op, criticality: Criticality): Cause | null {
+  #judgeOther(op: Op, criticality: Criticality): LimiterRejection | null {
     if (criticality !== CRITICALITY.sheddable || classOf(op, 1) <= CLASS.release) return null
-    return this.inFlight < this.limit * GATE.sheddableShare ? null : this.#away('busy')
+    return this.inFlight < this.limit * LIMITER.sheddableShare ? null : this.#away('busy')
   }
 
-  #away(cause: Cause): Cause {
+  #away(cause: LimiterRejection): LimiterRejection {
     this.#turnedAway++
-    this.refused++
+    this.rejected++
     return cause
   }
 
   /** A change was let in. */
-  begin(party: Party, workClass: WorkClass): void {
-    if (party.inFlight++ === 0) this.#busyParties++
+  begin(load: PrincipalLoad, workClass: WorkClass): void {
+    if (load.inFlight++ === 0) this.#busyParties++
     this.#ofClass[workClass]!++
     this.inFlight++
     if (this.inFlight > this.#most) this.#most = this.inFlight
   }
 
   /** It is answered, or stands in a lease's queue, or its sender is gone. */
-  end(party: Party, workClass: WorkClass): void {
-    if (--party.inFlight === 0) this.#busyParties--
+  end(load: PrincipalLoad, workClass: WorkClass): void {
+    if (--load.inFlight === 0) this.#busyParties--
     this.#ofClass[workClass]!--
     this.inFlight--
   }
@@ -224,21 +236,21 @@ export class ConcurrencyLimiter {
    * Requests come. As long as nothing was on its way there was no queue: that time is no part of a window, and the limit has risen with it.
    * Or else a burst after a pause would be judged by the burst before.
    */
-  wake(nowMs: number): void {
+  noteArrival(nowMs: number): void {
     this.#leisure.at(nowMs)
     if (this.inFlight > 0) return
     const idleMs = nowMs - this.#lastMs
     this.#lastMs = nowMs
     this.#sinceMs += idleMs
     this.#soonestMs = Math.min(this.#soonestMs, this.#usualMs)
-    this.#meanExcess *= Math.max(0, 1 - idleMs / GATE.averageMs)
-    if (this.pressed && idleMs < GATE.windowMs) return
-    this.limit = Math.min(this.limit * GATE.growthMax ** (idleMs / GATE.windowMs), GATE.inFlightMax)
+    this.#meanExcess *= Math.max(0, 1 - idleMs / LIMITER.averageMs)
+    if (this.overloaded && idleMs < LIMITER.windowMs) return
+    this.limit = Math.min(this.limit * LIMITER.growthMax ** (idleMs / LIMITER.windowMs), LIMITER.inFlightMax)
   }
 
   /** A change was executed `tookMs` after it came. */
-  finished(nowMs: number, tookMs: number, renewal = false): void {
-    if (nowMs - this.#sinceMs >= GATE.windowMs) this.#turn(nowMs)
+  recordLatency(nowMs: number, tookMs: number, renewal = false): void {
+    if (nowMs - this.#sinceMs >= LIMITER.windowMs) this.#turn(nowMs)
     this.#done++
     this.#tookMs += tookMs
     // Before this change came, there may have been nothing to do.
@@ -253,14 +265,14 @@ export class ConcurrencyLimiter {
 
   #turn(nowMs: number): void {
     const forMs = nowMs - this.#sinceMs
-    const few = this.#done < GATE.answersMin
-    if (few && forMs < GATE.windowMsMax) return
+    const few = this.#done < LIMITER.answersMin
+    if (few && forMs < LIMITER.windowMsMax) return
     const quickestMs = [this.#quickestInLineMs, this.#quickestMs].find(Number.isFinite) ?? 0
-    if (this.#most <= GATE.inFlightMin || quickestMs < this.#usualMs) this.#usualMs = quickestMs
+    if (this.#most <= LIMITER.inFlightMin || quickestMs < this.#usualMs) this.#usualMs = quickestMs
     if (!few && quickestMs > this.patienceMs) this.#shrink(nowMs, forMs, quickestMs)
     else this.#follow(quickestMs - this.#usualMs)
-    if (this.#done >= GATE.surgeAnswers && !this.#leisure.lasts) this.#stem(this.#done / forMs)
-    const queued = quickestMs - this.#usualMs > this.patienceMs * GATE.pressedShare
+    if (this.#done >= LIMITER.surgeAnswers && !this.#leisure.lasts) this.#stem(this.#done / forMs)
+    const queued = quickestMs - this.#usualMs > this.patienceMs * LIMITER.pressedShare
     this.#leash.follow(quickestMs, this.#tookMs / Math.max(this.#done, 1), this.#most, queued)
     this.#soonestMs = few ? 0 : quickestMs
     this.#excess = this.#turnedAway / Math.max(this.#done, 1)
@@ -280,13 +292,13 @@ export class ConcurrencyLimiter {
 
   /** By the time that a surge shows in what changes took, seconds of work would be in. It shows sooner in how many are on their way. */
   #stem(perMs: number): void {
-    if (this.inFlight < perMs * (GATE.windowMs + 2 * this.#usualMs)) return
-    const room = Math.max(perMs, this.#meanPerMs) * (GATE.surgeRoomMs + 4 * this.#usualMs)
-    this.limit = Math.min(this.limit, this.#limitFor(Math.max(room, GATE.surgeRoomMin)))
+    if (this.inFlight < perMs * (LIMITER.windowMs + 2 * this.#usualMs)) return
+    const room = Math.max(perMs, this.#meanPerMs) * (LIMITER.surgeRoomMs + 4 * this.#usualMs)
+    this.limit = Math.min(this.limit, this.#limitFor(Math.max(room, LIMITER.surgeRoomMin)))
   }
 
   #remember(nowMs: number, forMs: number): void {
-    const weight = Math.min(forMs / GATE.averageMs, 1)
+    const weight = Math.min(forMs / LIMITER.averageMs, 1)
     this.#meanPerMs += weight * (this.#done / forMs - this.#meanPerMs)
     this.#meanExcess += weight * (Math.min(this.#excess, 1) - this.#meanExcess)
     if (this.#turnedAway > 0) this.#refusedMs = nowMs
@@ -296,46 +308,46 @@ export class ConcurrencyLimiter {
   /** After a window in which somebody came through in time. */
   #follow(waitedMs: number): void {
     this.#fallingSinceMs = null
-    if (this.pressed && waitedMs > this.patienceMs * GATE.pressedShare) {
+    if (this.overloaded && waitedMs > this.patienceMs * LIMITER.pressedShare) {
       // No shorter queue is to be had: it is the way through the log that is long.
-      if (this.limit <= GATE.inFlightMin) this.#usualMs += waitedMs
-      this.limit = Math.max(this.limit / GATE.growth, GATE.inFlightMin)
+      if (this.limit <= LIMITER.inFlightMin) this.#usualMs += waitedMs
+      this.limit = Math.max(this.limit / LIMITER.growth, LIMITER.inFlightMin)
       return
     }
     // A limit that nobody uses does not grow: those who were sent away come back together.
-    if (this.pressed && this.#most < this.limit / 4) return
-    const atEase = waitedMs < GATE.patienceMs / 8
-    this.limit = Math.min(this.limit * (atEase ? GATE.growthMax : GATE.growth), GATE.inFlightMax)
+    if (this.overloaded && this.#most < this.limit / 4) return
+    const atEase = waitedMs < LIMITER.patienceMs / 8
+    this.limit = Math.min(this.limit * (atEase ? LIMITER.growthMax : LIMITER.growth), LIMITER.inFlightMax)
   }
 
   #shrink(nowMs: number, forMs: number, quickestMs: number): void {
     if (this.#fallingSinceMs === null) {
       this.#fallingSinceMs = nowMs
-      this.#hiccupLimit = Math.min(this.limit, this.#meanPerMs * GATE.hiccupRoomMs)
+      this.#hiccupLimit = Math.min(this.limit, this.#meanPerMs * LIMITER.hiccupRoomMs)
     }
-    const calm = this.#turnedAway === 0 && nowMs - this.#refusedMs >= GATE.calmMs
-    if (this.#hiccupLimit > 0 && (!calm || nowMs - this.#fallingSinceMs >= GATE.hiccupMs)) {
+    const calm = this.#turnedAway === 0 && nowMs - this.#refusedMs >= LIMITER.calmMs
+    if (this.#hiccupLimit > 0 && (!calm || nowMs - this.#fallingSinceMs >= LIMITER.hiccupMs)) {
       this.#hiccupLimit = 0
       this.#fallingSinceMs = nowMs
     }
     // There is no queue left that this could be: it is the way through the log that is long.
-    const drained = this.limit <= GATE.inFlightMin && this.#limitFor(this.#most) <= 2 * GATE.inFlightMin
-    if (drained || nowMs - this.#fallingSinceMs >= GATE.fallingMsMax) this.#usualMs = quickestMs
-    const held = Math.min(this.limit, this.#limitFor(this.#most)) * GATE.decay ** (forMs / GATE.windowMs)
+    const drained = this.limit <= LIMITER.inFlightMin && this.#limitFor(this.#most) <= 2 * LIMITER.inFlightMin
+    if (drained || nowMs - this.#fallingSinceMs >= LIMITER.fallingMsMax) this.#usualMs = quickestMs
+    const held = Math.min(this.limit, this.#limitFor(this.#most)) * LIMITER.decay ** (forMs / LIMITER.windowMs)
     const soon = (this.#done / forMs) * this.patienceMs
     // It falls in any case: a queue that stayed as it is would soon be taken for a long way.
     this.limit = Math.max(
-      Math.min(soon, this.limit * GATE.decayLeast ** (forMs / GATE.windowMs)),
+      Math.min(soon, this.limit * LIMITER.decayLeast ** (forMs / LIMITER.windowMs)),
       held,
       this.#hiccupLimit,
-      GATE.inFlightMin,
+      LIMITER.inFlightMin,
     )
   }
 }
 
 /** Up to which part of the limit a request is let in: those that matter less find the door closed sooner. */
 function shareOf(workClass: WorkClass, criticality: Criticality): number {
-  if (criticality === CRITICALITY.sheddable) return GATE.sheddableShare
-  if (criticality === CRITICALITY.critical) return GATE.criticalShare
-  return workClass === CLASS.retried ? 1 : GATE.usualShare
+  if (criticality === CRITICALITY.sheddable) return LIMITER.sheddableShare
+  if (criticality === CRITICALITY.critical) return LIMITER.criticalShare
+  return workClass === CLASS.retried ? 1 : LIMITER.usualShare
 }

@@ -2,7 +2,7 @@
  * Whether the member has time to spare. Refusals do not tell: a gate that is strict because it refuses would refuse because it is strict, long after
  * the overload has gone.
  */
-import { GATE } from '../limits.js'
+import { LIMITER } from '../limits.js'
 
 export class IdleRatio {
   readonly #idleMs: () => number
@@ -19,7 +19,7 @@ export class IdleRatio {
   }
 
   get ample(): boolean {
-    return this.#share > GATE.leisureShare
+    return this.#share > LIMITER.leisureShare
   }
 
   /** The same, and no surge has just ended it. */
@@ -29,10 +29,10 @@ export class IdleRatio {
 
   at(nowMs: number): void {
     const forMs = nowMs - this.#lookedMs
-    if (forMs < GATE.windowMs) return
+    if (forMs < LIMITER.windowMs) return
     const idleMs = this.#idleMs()
-    this.#share += Math.min(forMs / GATE.leisureMs, 1) * ((idleMs - this.#idleBeforeMs) / forMs - this.#share)
-    this.#idled = idleMs - this.#idleBeforeMs > (forMs * GATE.leisureShare) / 2
+    this.#share += Math.min(forMs / LIMITER.leisureMs, 1) * ((idleMs - this.#idleBeforeMs) / forMs - this.#share)
+    this.#idled = idleMs - this.#idleBeforeMs > (forMs * LIMITER.leisureShare) / 2
     this.#lookedMs = nowMs
     this.#idleBeforeMs = idleMs
   }

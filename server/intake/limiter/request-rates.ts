@@ -2,7 +2,7 @@
  * Who asks for how much lately, whether it was let in or not. What a principal has on its way does not tell: one who asks for little has a whole burst
  * there after each standstill, and one who is mostly refused has next to nothing. Must never walk over all principals.
  */
-import { GATE } from '../limits.js'
+import { LIMITER } from '../limits.js'
 
 export interface Asker {
   /** Its requests: each period halves those before it. */
@@ -21,7 +21,7 @@ export class RequestRates {
   #askersBefore = 0
 
   at(nowMs: number): void {
-    const period = Math.floor(nowMs / GATE.demandMs)
+    const period = Math.floor(nowMs / LIMITER.demandMs)
     if (period <= this.#period) return
     const left = 0.5 ** (period - this.#period)
     this.#most *= left
@@ -44,12 +44,12 @@ export class RequestRates {
   /** This one asks for a large part of all, and for many times as much as the others do on average, who matter together. */
   isGreedy({ asked }: Asker): boolean {
     const rest = this.#all - asked
-    if (asked < this.#all * GATE.greedyShare || rest < this.#all * GATE.othersShare) return false
-    return asked * (Math.max(this.#askers, this.#askersBefore) - 1) >= rest * GATE.greedyTimes
+    if (asked < this.#all * LIMITER.greedyShare || rest < this.#all * LIMITER.othersShare) return false
+    return asked * (Math.max(this.#askers, this.#askersBefore) - 1) >= rest * LIMITER.greedyTimes
   }
 
   /** Another one asks for a large part of all, and for many times as much as this one. */
   isModest({ asked }: Asker): boolean {
-    return this.#most >= this.#all * GATE.greedyShare && asked * GATE.greedyTimes <= this.#most
+    return this.#most >= this.#all * LIMITER.greedyShare && asked * LIMITER.greedyTimes <= this.#most
   }
 }
