@@ -134,7 +134,7 @@ function relativeFault(path: string, from: string, rules: Room, one: Import): st
 }
 
 function packageFault(from: string, rules: Room, one: Import): string | null {
-  if (one.from === '@leasehold/protocol' && from !== 'protocol') return null
+  if (/^@leasehold\/protocol(?:\/core)?$/.test(one.from) && from !== 'protocol') return null
   if (one.typeOnly && allows(rules.types, one.from)) return null
   return allows(rules.packages, one.from) ? null : `${from} must not import ${one.from}`
 }

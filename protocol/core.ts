@@ -1,0 +1,20 @@
+/**
+ * `@leasehold/protocol/core`: what a client needs to open a session and hold leases. The client's lease-only entry
+ * point imports this instead of the index, so that it does not load the modules for quotas, pools, history and the log.
+ */
+export * from './access/credentials.js'
+export * from './errors.js'
+export * from './limits.js'
+export * from './ops.js'
+export * from './protocol-error.js'
+export type * from './replies.js'
+export * from './tls/certificate-reader.js'
+export * from './tls/chain.js'
+export * from './tls/pem.js'
+export * from './validate/checks.js'
+export * from './validate/duration.js'
+export * from './validate/names.js'
+export * from './validate/text.js'
+export * from './wire/frame.js'
+export * from './wire/request-frames.js'
+export { LINE_FIRST_WORD_MS, LINE_HEADER, LINE_PROTOCOL, LINE_WORD_MS } from './wire/upgrade-queue.js'
