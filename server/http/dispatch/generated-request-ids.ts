@@ -7,13 +7,13 @@
 import { type ClusterMs, LIMITS, OK, OP, type RequestToken } from '@leasehold/protocol'
 import { type Intake, type ReplySink, RequestDispatcher } from '../../intake/index.js'
 import type { Random } from '../../ports/index.js'
-import { NO_TERMS } from '../request/load-shedding-headers.js'
+import { DEFAULT_LOAD_SHEDDING } from '../request/load-shedding-headers.js'
 
 const SCOPE_BYTES = 16
 /** Cancels that were refused and are tried again; past it the oldest is forgotten. */
-const OWED_MAX = 65_536
+const RETRY_QUEUE_MAX = 65_536
 /** Of them, so many are tried again at a time. */
-const AGAIN_MAX = 256
+const RETRIES_PER_TICK_MAX = 256
 /** A request that is older is STALE wherever it turns up. */
 const FORGET_MS = LIMITS.retentionMs + 60_000
 
@@ -24,7 +24,7 @@ export class GeneratedRequestIds {
   /** Of each principal that has any, in rising order. */
   readonly #unanswered = new Map<string, Set<number>>()
   /** Cancels that were refused, in the order of their last attempts. */
-  readonly #owed = new Set<Cancel>()
+  readonly #owed = new Set<CancelAttempt>()
   #last = 0
 
   constructor(intake: Intake, random: Random, deadlineMs: number) {
@@ -47,7 +47,7 @@ export class GeneratedRequestIds {
   }
 
   /** The request has its outcome. */
-  answered(principal: string, key: number | string): void {
+  complete(principal: string, key: number | string): void {
     const unanswered = this.#unanswered.get(principal)
     if (unanswered === undefined) return
     unanswered.delete(key as number)
@@ -55,58 +55,58 @@ export class GeneratedRequestIds {
   }
 
   /** Nobody waits for its outcome any more: it leaves the queue, and gives back a grant that raced it. */
-  giveUp(principal: string, key: number | string): void {
-    this.#send(new Cancel(this, principal, key, this.#intake.clock.monotonicMs() + FORGET_MS))
+  cancel(principal: string, key: number | string): void {
+    this.#send(new CancelAttempt(this, principal, key, this.#intake.clock.monotonicMs() + FORGET_MS))
   }
 
   /** Tries again what was refused. Called about once a second. */
   tick(): void {
     const nowMs = this.#intake.clock.monotonicMs()
-    let left = AGAIN_MAX
+    let left = RETRIES_PER_TICK_MAX
     for (const cancel of [...this.#owed]) {
       if (left-- === 0) return
       this.#owed.delete(cancel)
-      if (cancel.forgetMs <= nowMs) this.answered(cancel.principal, cancel.key)
+      if (cancel.forgetMs <= nowMs) this.complete(cancel.principal, cancel.key)
       else this.#send(cancel)
     }
   }
 
   /** For its cancels. */
-  refused(cancel: Cancel): void {
+  scheduleRetry(cancel: CancelAttempt): void {
     const [oldest] = this.#owed
-    if (oldest !== undefined && this.#owed.size >= OWED_MAX) {
+    if (oldest !== undefined && this.#owed.size >= RETRY_QUEUE_MAX) {
       this.#owed.delete(oldest)
-      this.answered(oldest.principal, oldest.key)
+      this.complete(oldest.principal, oldest.key)
     }
     this.#owed.add(cancel)
   }
 
-  #send(cancel: Cancel): void {
+  #send(cancel: CancelAttempt): void {
     const { principal, key } = cancel
-    const lane = new RequestDispatcher(this.#intake, { principal, scope: this.#scope }, cancel, { quiet: true })
-    lane.beginFrame()
-    const header = { id: 0, bodyBytes: 0, ...NO_TERMS, remainingMs: this.#deadlineMs }
-    lane.submitCommand({ op: OP.cancelWait, principal, scope: this.#scope, key }, header)
-    lane.endFrame()
+    const dispatcher = new RequestDispatcher(this.#intake, { principal, scope: this.#scope }, cancel, { quiet: true })
+    dispatcher.beginFrame()
+    const header = { id: 0, bodyBytes: 0, ...DEFAULT_LOAD_SHEDDING, remainingMs: this.#deadlineMs }
+    dispatcher.submitCommand({ op: OP.cancelWait, principal, scope: this.#scope, key }, header)
+    dispatcher.endFrame()
   }
 }
 
-class Cancel implements ReplySink {
+class CancelAttempt implements ReplySink {
   readonly #all: GeneratedRequestIds
   readonly principal: string
   readonly key: number | string
   readonly forgetMs: number
 
-  constructor(all: GeneratedRequestIds, principal: string, key: number | string, forgetMs: number) {
-    this.#all = all
+  constructor(ids: GeneratedRequestIds, principal: string, key: number | string, forgetMs: number) {
+    this.#all = ids
     this.principal = principal
     this.key = key
     this.forgetMs = forgetMs
   }
 
   answer(_id: number, _attempt: number, code: number): void {
-    if (code === OK) this.#all.answered(this.principal, this.key)
-    else this.#all.refused(this)
+    if (code === OK) this.#all.complete(this.principal, this.key)
+    else this.#all.scheduleRetry(this)
   }
 
   flush(): void {}

@@ -27,7 +27,7 @@ import { sendProblem } from '../observability/request-span.js'
 import { sendBody } from '../request/content-negotiation.js'
 import { etagOf } from '../request/preconditions.js'
 import { poolResultBody } from '../routes/pool-responses.js'
-import type { Asker } from './pending-requests.js'
+import type { Requester } from './pending-requests.js'
 
 /** What names this request: the client's key, or null. Throws ProtocolError INVALID_ARGUMENT. */
 export function parseRequestToken(context: Context, request: FastifyRequest): RequestToken | null {
@@ -55,13 +55,13 @@ export async function submitCommand(
 }
 
 /** Whoever sent this request. */
-export function requesterOf(request: FastifyRequest): Asker {
+export function requesterOf(request: FastifyRequest): Requester {
   const { socket } = request.raw
   return {
-    pass: request.span.auth,
+    auth: request.span.auth,
     bytes: Number(request.headers['content-length'] ?? 0),
-    terms: request.span.loadShedding,
-    onGone: (listener) => {
+    loadShedding: request.span.loadShedding,
+    onDisconnect: (listener) => {
       // Requests that follow each other on a connection all listen to it; how many is the front door's to say.
       socket.setMaxListeners(0)
       socket.once('close', listener)

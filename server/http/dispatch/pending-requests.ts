@@ -16,22 +16,22 @@ import {
 import { type AuthContext, type Header, type Intake, type ReplySink, RequestDispatcher } from '../../intake/index.js'
 import type { Random } from '../../ports/index.js'
 import type { HttpLimits } from '../limits.js'
-import { type LoadSheddingHeaders, NO_TERMS } from '../request/load-shedding-headers.js'
+import { DEFAULT_LOAD_SHEDDING, type LoadSheddingHeaders } from '../request/load-shedding-headers.js'
 import { GeneratedRequestIds } from './generated-request-ids.js'
 
-export interface Answer {
+export interface CommandResult {
   readonly code: number
   readonly fields: readonly unknown[]
   /** It stood in a queue before. */
   readonly waited: boolean
 }
 
-export interface Asker {
-  readonly pass: AuthContext
+export interface Requester {
+  readonly auth: AuthContext
   readonly bytes: number
-  readonly terms: LoadSheddingHeaders
+  readonly loadShedding: LoadSheddingHeaders
   /** Calls back when the connection is gone. Returns how to stop listening. */
-  onGone(listener: () => void): () => void
+  onDisconnect(listener: () => void): () => void
 }
 
 /** A take as a command of its own: it goes to the quotas of this member, and not into the log. */
@@ -42,19 +42,19 @@ interface Take {
 }
 
 /** The same of a change of what was counted under a key. */
-interface Changing {
+interface KeyAdjustment {
   readonly op: typeof OP.keyChange
   readonly principal: string
   readonly change: KeyChange
 }
 
-type Asked = ClientCommand | Take | Changing
+type Operation = ClientCommand | Take | KeyAdjustment
 
 export class PendingRequests {
   readonly #intake: Intake
   readonly #limits: HttpLimits
-  readonly #open = new Set<Pending>()
-  readonly #queued = new Map<WaiterId, Pending[]>()
+  readonly #open = new Set<PendingRequest>()
+  readonly #queued = new Map<WaiterId, PendingRequest[]>()
   readonly #own: GeneratedRequestIds
   readonly #stop: () => void
 
@@ -69,52 +69,55 @@ export class PendingRequests {
    * Hands a checked command in. Resolves with its final answer, or with null when its connection is gone: it is then
    * given up where nobody could come back for it, else kept a while for the same Idempotency-Key to come back.
    */
-  submit(command: ClientCommand, asker: Asker): Promise<Answer | null> {
+  submit(command: ClientCommand, requester: Requester): Promise<CommandResult | null> {
     return new Promise((resolve) => {
-      const unnamed = command.op === OP.acquire && command.waitMs > 0 && command.request === null
-      const pending = unnamed
-        ? new Pending(this, this.#intake, this.#named(command), this.#own, resolve)
-        : new Pending(this, this.#intake, command, null, resolve)
-      this.#begin(pending, asker)
+      const needsToken = command.op === OP.acquire && command.waitMs > 0 && command.request === null
+      const pending = needsToken
+        ? new PendingRequest(this, this.#intake, this.#named(command), this.#own, resolve)
+        : new PendingRequest(this, this.#intake, command, null, resolve)
+      this.#begin(pending, requester)
     })
   }
 
   /** Asks the quotas of this member, in the same way. What is not answered when its connection goes is not taken. */
-  take(request: TakeRequest, asker: Asker): Promise<Answer | null> {
-    const { principal } = asker.pass
+  take(request: TakeRequest, requester: Requester): Promise<CommandResult | null> {
+    const { principal } = requester.auth
     return new Promise((resolve) => {
-      this.#begin(new Pending(this, this.#intake, { op: OP.take, principal, request }, null, resolve), asker)
+      this.#begin(new PendingRequest(this, this.#intake, { op: OP.take, principal, request }, null, resolve), requester)
     })
   }
 
   /** The same for a change of what was counted under a key: it may be executed although its connection has gone. */
-  changeKey(change: KeyChange, asker: Asker): Promise<Answer | null> {
-    const { principal } = asker.pass
+  changeKey(change: KeyChange, requester: Requester): Promise<CommandResult | null> {
+    const { principal } = requester.auth
     return new Promise((resolve) => {
-      this.#begin(new Pending(this, this.#intake, { op: OP.keyChange, principal, change }, null, resolve), asker)
+      this.#begin(
+        new PendingRequest(this, this.#intake, { op: OP.keyChange, principal, change }, null, resolve),
+        requester,
+      )
     })
   }
 
   /** Ends all waits: called when the member drains. The requests are answered, each as its wait allows. */
   drain(): void {
-    for (const pending of [...this.#open]) pending.breakOff()
+    for (const pending of [...this.#open]) pending.abortForShutdown()
   }
 
   close(): void {
     this.#stop()
-    for (const pending of [...this.#open]) pending.unknown()
+    for (const pending of [...this.#open]) pending.failAsUnknown()
   }
 
   // for the requests
 
-  queued(pending: Pending, waiter: WaiterId): void {
+  addToGroup(pending: PendingRequest, waiter: WaiterId): void {
     const group = this.#queued.get(waiter)
     if (group === undefined) this.#queued.set(waiter, [pending])
     else if (!group.includes(pending)) group.push(pending)
   }
 
   /** The answer of a place in the queue is the answer of all who share it. */
-  settled(pending: Pending, waiter: WaiterId | null, code: number, fields: readonly unknown[]): void {
+  settleGroup(pending: PendingRequest, waiter: WaiterId | null, code: number, fields: readonly unknown[]): void {
     this.#open.delete(pending)
     if (waiter === null) return
     const group = this.#queued.get(waiter)
@@ -124,13 +127,13 @@ export class PendingRequests {
   }
 
   /** Whether a later request shares its place, and will tell it. */
-  joined(pending: Pending, waiter: WaiterId | null): boolean {
+  isSuperseded(pending: PendingRequest, waiter: WaiterId | null): boolean {
     const group = waiter === null ? undefined : this.#queued.get(waiter)
     return group !== undefined && group.at(-1) !== pending && group.includes(pending)
   }
 
   /** Leaves its place. Who came last is who is told: when that one leaves, the one before asks again. */
-  left(pending: Pending, waiter: WaiterId | null): void {
+  leaveGroup(pending: PendingRequest, waiter: WaiterId | null): void {
     this.#open.delete(pending)
     if (waiter === null) return
     const group = this.#queued.get(waiter) ?? []
@@ -138,13 +141,13 @@ export class PendingRequests {
     if (others.length === 0) this.#queued.delete(waiter)
     else {
       this.#queued.set(waiter, others)
-      if (group.at(-1) === pending) others.at(-1)?.again()
+      if (group.at(-1) === pending) others.at(-1)?.dispatch()
     }
   }
 
-  #begin(pending: Pending, asker: Asker): void {
+  #begin(pending: PendingRequest, requester: Requester): void {
     this.#open.add(pending)
-    pending.begin(asker, this.#intake.clock.monotonicMs() + this.#limits.answerMs, this.#limits.deadlineMs)
+    pending.begin(requester, this.#intake.clock.monotonicMs() + this.#limits.answerMs, this.#limits.deadlineMs)
   }
 
   /** A request that waits needs a name, so that it can be given up. */
@@ -158,61 +161,61 @@ export class PendingRequests {
     if (this.#open.size === 0) return
     // Sessions are told to move to another member. An HTTP request can only be answered.
     const { ready, unreadyCause } = this.#intake.replica
-    const cutOff = !ready && (unreadyCause === 'noLeader' || unreadyCause === 'lagging')
+    const lostQuorum = !ready && (unreadyCause === 'noLeader' || unreadyCause === 'lagging')
     for (const pending of [...this.#open]) {
-      if (pending.dueMs <= nowMs) pending.unknown()
-      else if (cutOff) pending.cutOff()
-      else pending.review()
+      if (pending.timeoutAtMs <= nowMs) pending.failAsUnknown()
+      else if (lostQuorum) pending.failWithoutQuorum()
+      else pending.reauthorize()
     }
   }
 }
 
-class Pending implements ReplySink {
+class PendingRequest implements ReplySink {
   readonly #all: PendingRequests
   readonly #intake: Intake
-  readonly #asked: Asked
+  readonly #asked: Operation
   /** Where its name was made; null where its client made it, or it has none. */
   readonly #own: GeneratedRequestIds | null
-  readonly #resolve: (answer: Answer | null) => void
+  readonly #resolve: (answer: CommandResult | null) => void
   #lane: RequestDispatcher | null = null
   #pass: AuthContext | null = null
   #waiter: WaiterId | null = null
   #done = false
-  #header: Header = { id: 0, bodyBytes: 0, ...NO_TERMS, remainingMs: 0 }
+  #header: Header = { id: 0, bodyBytes: 0, ...DEFAULT_LOAD_SHEDDING, remainingMs: 0 }
   #stopListening = (): void => {}
   /** When its outcome is called unknown; never while it stands in a queue. */
-  dueMs = Number.POSITIVE_INFINITY
+  timeoutAtMs = Number.POSITIVE_INFINITY
 
   constructor(
-    all: PendingRequests,
+    registry: PendingRequests,
     intake: Intake,
-    asked: Asked,
-    own: GeneratedRequestIds | null,
-    resolve: (answer: Answer | null) => void,
+    operation: Operation,
+    generatedIds: GeneratedRequestIds | null,
+    resolve: (answer: CommandResult | null) => void,
   ) {
-    this.#all = all
+    this.#all = registry
     this.#intake = intake
-    this.#asked = asked
-    this.#own = own
+    this.#asked = operation
+    this.#own = generatedIds
     this.#resolve = resolve
   }
 
-  begin(asker: Asker, dueMs: number, deadlineMs: number): void {
-    this.dueMs = dueMs
-    const { bytes, terms, pass } = asker
-    this.#pass = pass
+  begin(requester: Requester, timeoutAtMs: number, deadlineMs: number): void {
+    this.timeoutAtMs = timeoutAtMs
+    const { bytes, loadShedding, auth } = requester
+    this.#pass = auth
     this.#header = {
       id: 0,
       bodyBytes: bytes,
-      ...terms,
-      remainingMs: Math.min(terms.remainingMs ?? deadlineMs, deadlineMs),
+      ...loadShedding,
+      remainingMs: Math.min(loadShedding.remainingMs ?? deadlineMs, deadlineMs),
     }
-    this.#stopListening = asker.onGone(() => this.#gone())
-    this.again()
+    this.#stopListening = requester.onDisconnect(() => this.#gone())
+    this.dispatch()
   }
 
   /** Hands it in, under a lane of its own. */
-  again(): void {
+  dispatch(): void {
     if (this.#done) return
     this.#lane?.close()
     const { principal } = this.#asked
@@ -231,27 +234,27 @@ class Pending implements ReplySink {
     if (this.#done) return
     if (code === QUEUED) {
       this.#waiter = fields[0] as WaiterId
-      this.dueMs = Number.POSITIVE_INFINITY
-      this.#all.queued(this, this.#waiter)
+      this.timeoutAtMs = Number.POSITIVE_INFINITY
+      this.#all.addToGroup(this, this.#waiter)
       return
     }
     // Access may have ended since the last review.
-    this.review()
+    this.reauthorize()
     if (this.#done) return
     // The replica tells only who came last; who was replaced is told by that one.
     const replaced = code === ERRORS.OUTCOME_UNKNOWN.wire && this.#waiter !== null
-    if (replaced && this.#all.joined(this, this.#waiter)) return
+    if (replaced && this.#all.isSuperseded(this, this.#waiter)) return
     this.#settle(code, fields)
   }
 
   flush(): void {}
 
-  unknown(): void {
+  failAsUnknown(): void {
     this.#settle(ERRORS.OUTCOME_UNKNOWN.wire, ['no answer came in time; the request may or may not be executed', 0])
   }
 
   /** Ends a wait whose turn this member would not see in time. */
-  cutOff(): void {
+  failWithoutQuorum(): void {
     if (this.#waiter === null) return
     const detail =
       'this member lost its quorum while the request waited; repeat it with the same Idempotency-Key to keep its place'
@@ -259,19 +262,19 @@ class Pending implements ReplySink {
   }
 
   /** Ends a wait that could not begin now. */
-  review(): void {
+  reauthorize(): void {
     if (this.#waiter === null) return
-    const pass = this.#pass!
+    const auth = this.#pass!
     const { name } = this.#asked as Acquire
-    if (!pass.isInvalid() && pass.may('lease:hold', name)) return
-    const { code, message } = pass.deniedError('lease:hold', name)
+    if (!auth.isInvalid() && auth.may('lease:hold', name)) return
+    const { code, message } = auth.deniedError('lease:hold', name)
     // Those who share its place have passes of their own.
     this.#finish({ code: ERRORS[code].wire, fields: [message, 0], waited: true })
-    this.#all.left(this, this.#waiter)
+    this.#all.leaveGroup(this, this.#waiter)
   }
 
   /** The member shuts down: a wait that nobody can come back for is given up, any other is left to its key. */
-  breakOff(): void {
+  abortForShutdown(): void {
     if (this.#waiter === null) return
     if (this.#own === null) {
       const detail = 'the member shuts down while the request waits; repeat it with the same Idempotency-Key'
@@ -285,16 +288,16 @@ class Pending implements ReplySink {
   #settle(code: number, fields: readonly unknown[]): void {
     if (this.#done) return
     this.#finish({ code, fields, waited: this.#waiter !== null })
-    this.#all.settled(this, this.#waiter, code, fields)
+    this.#all.settleGroup(this, this.#waiter, code, fields)
   }
 
   #gone(): void {
     if (this.#done) return
     this.#finish(null)
-    this.#all.left(this, this.#waiter)
+    this.#all.leaveGroup(this, this.#waiter)
   }
 
-  #finish(answer: Answer | null): void {
+  #finish(answer: CommandResult | null): void {
     this.#done = true
     this.#stopListening()
     if (this.#own !== null) this.#endOwn(this.#own, answer)
@@ -303,17 +306,17 @@ class Pending implements ReplySink {
   }
 
   /** Without an outcome it is given up: nobody else can name it, so nobody can come back for it. */
-  #endOwn(own: GeneratedRequestIds, answer: Answer | null): void {
+  #endOwn(generatedIds: GeneratedRequestIds, answer: CommandResult | null): void {
     const { principal, request } = this.#asked as Acquire
-    if (answer === null || !isOutcome(answer)) own.giveUp(principal, request!.key)
-    else own.answered(principal, request!.key)
+    if (answer === null || !isFinalForCluster(answer)) generatedIds.cancel(principal, request!.key)
+    else generatedIds.complete(principal, request!.key)
   }
 }
 
-const BROKEN_OFF = [ERRORS.SHUTTING_DOWN.wire, ERRORS.UNAUTHENTICATED.wire, ERRORS.FORBIDDEN.wire]
+const INTERRUPTED_CODES = [ERRORS.SHUTTING_DOWN.wire, ERRORS.UNAUTHENTICATED.wire, ERRORS.FORBIDDEN.wire]
 
 /** Whether it is over for the cluster, too. A refusal is, unless it came to a request that stood in a queue. */
-function isOutcome({ code, waited }: Answer): boolean {
+function isFinalForCluster({ code, waited }: CommandResult): boolean {
   if (code === ERRORS.OUTCOME_UNKNOWN.wire) return false
-  return !(waited && BROKEN_OFF.includes(code))
+  return !(waited && INTERRUPTED_CODES.includes(code))
 }

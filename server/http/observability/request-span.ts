@@ -14,7 +14,11 @@ import {
 } from '../../intake/index.js'
 import type { Context } from '../context.js'
 import { acceptedMedium, type Medium, sendBody } from '../request/content-negotiation.js'
-import { type LoadSheddingHeaders, NO_TERMS, parseLoadSheddingHeaders } from '../request/load-shedding-headers.js'
+import {
+  DEFAULT_LOAD_SHEDDING,
+  type LoadSheddingHeaders,
+  parseLoadSheddingHeaders,
+} from '../request/load-shedding-headers.js'
 import { problem } from '../request/problem.js'
 import { createTraceparent, parseTraceparent, type Trace } from './traceparent.js'
 
@@ -40,7 +44,7 @@ export class RequestSpan {
   medium: Medium = 'json'
   /** A health probe whose `Host` is not an allowed name: it may come from a web page. */
   foreignHost = false
-  loadShedding: LoadSheddingHeaders = NO_TERMS
+  loadShedding: LoadSheddingHeaders = DEFAULT_LOAD_SHEDDING
   readonly startMs: number
   /** Requests that were in flight when it came, and how long changes had to wait for others then. */
   readonly depth: number

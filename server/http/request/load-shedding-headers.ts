@@ -13,14 +13,18 @@ export interface LoadSheddingHeaders {
   readonly criticality: Criticality
 }
 
-export const NO_TERMS: LoadSheddingHeaders = { remainingMs: null, attempt: 1, criticality: CRITICALITY.default }
+export const DEFAULT_LOAD_SHEDDING: LoadSheddingHeaders = {
+  remainingMs: null,
+  attempt: 1,
+  criticality: CRITICALITY.default,
+}
 
 /** Throws ProtocolError INVALID_ARGUMENT. */
 export function parseLoadSheddingHeaders(headers: IncomingHttpHeaders): LoadSheddingHeaders {
   const remaining = headers['leasehold-remaining-ms']
   const attempt = headers['leasehold-attempt']
   const criticality = headers['leasehold-criticality']
-  if (remaining === undefined && attempt === undefined && criticality === undefined) return NO_TERMS
+  if (remaining === undefined && attempt === undefined && criticality === undefined) return DEFAULT_LOAD_SHEDDING
   return {
     remainingMs:
       remaining === undefined ? null : parseInteger(remaining, 'Leasehold-Remaining-Ms', 0, LIMITS.waitMsMax),

@@ -21,7 +21,7 @@ import type { FastifyReply, FastifyRequest } from 'fastify'
 import type { App } from '../app.js'
 import type { Context } from '../context.js'
 import { parseRequestToken, requesterOf, submitCommand as submit } from '../dispatch/mutation.js'
-import type { Answer } from '../dispatch/pending-requests.js'
+import type { CommandResult } from '../dispatch/pending-requests.js'
 import { readState } from '../dispatch/read.js'
 import { sendProblem } from '../observability/request-span.js'
 import { sendBody } from '../request/content-negotiation.js'
@@ -173,8 +173,8 @@ function adjustmentId({ random }: Context, request: FastifyRequest): string {
 async function answered(
   context: Context,
   request: FastifyRequest,
-  ask: () => Promise<Answer | null>,
-): Promise<Answer | null> {
+  ask: () => Promise<CommandResult | null>,
+): Promise<CommandResult | null> {
   const { span } = request
   span.readMs = context.clock.monotonicMs()
   const result = await ask()
@@ -183,7 +183,7 @@ async function answered(
   return result
 }
 
-function refused(request: FastifyRequest, reply: FastifyReply, { code, fields }: Answer): FastifyReply {
+function refused(request: FastifyRequest, reply: FastifyReply, { code, fields }: CommandResult): FastifyReply {
   const [detail, retryAfterMs] = fields as readonly [string, number]
   return sendProblem(request, reply, errorOfWire(code), detail, {}, retryAfterMs)
 }
