@@ -1,7 +1,8 @@
 /**
- * The HTTP front of a member: fastify with its hardening, the routes, and the session's upgrade. `createHttp` resolves
- * to an instance that is ready to listen; closing it ends readiness first, then sessions, waits and streams, within
- * bounded time. Must never keep a shutdown waiting for a peer.
+ * Builds a member's HTTP server: a hardened Fastify app with all routes and the WebSocket upgrade.
+ *
+ * Closing the app first fails readiness, then ends sessions, waiting requests and streams. It takes bounded time: no
+ * client can delay a shutdown.
  */
 import type { RequestListener, Server } from 'node:http'
 import type { TypeBoxTypeProvider } from '@fastify/type-provider-typebox'
@@ -68,27 +69,28 @@ export interface HttpOptions {
   readonly random: Random
   readonly telemetry: Telemetry
   readonly info: HttpInfo
-  /** Served at /metrics; without it there is no such route. */
+  /** Served at /metrics. Without it, the route is not registered. */
   readonly metrics?: MetricsSource
   /** Absent if this server has no peer port. */
   readonly peers?: PeerPort
-  /** Begins a backup of this member's state. */
+  /** Starts a backup of this member's state. Without it, the route is not registered. */
   readonly backup?: () => Promise<NodeJS.ReadableStream>
-  /** Where tokens are taken; needed where no intake is given. */
+  /** The quota service. Used only if `intake` is not given. */
   readonly quotas?: IntakeOptions['quotas']
-  /** Left out: no pool can be watched here. */
+  /** Publishes pool maps. Without it, pools cannot be watched on this member. */
   readonly publisher?: SessionsOptions['publisher']
-  /** Left out: plain HTTP. */
+  /** The TLS listener. Default: plain HTTP. */
   readonly port?: ClientPort
   readonly guard?: Pick<GuardOptions, 'issuer' | 'awaits'>
-  /** Left out: as on loopback. */
+  /** Default: the rules for a member that listens on loopback. */
   readonly pages?: OriginRules
-  /** Made here where it is not given. */
+  /** Admission control. Default: a new instance. */
   readonly intake?: Intake
-  /** Limits to use instead: of connections by what the system allows, of others in tests. */
+  /** Overrides of `HTTP_LIMITS`. Production only lowers the connection limits, to fit the open-file limit. */
   readonly limits?: Partial<HttpLimits>
 }
 
+/** Resolves to an app that is ready to listen. */
 export async function createHttp(options: HttpOptions): Promise<App> {
   const limits = { ...HTTP_LIMITS, ...options.limits }
   const app = createApp(limits, options)
@@ -97,7 +99,7 @@ export async function createHttp(options: HttpOptions): Promise<App> {
   const table = new RouteTable(app)
   addBodyParsers(app)
   app.setValidatorCompiler(validatorCompiler)
-  // Answers are made by hand and sent as bytes: the schemas of responses describe them, they do not shape them.
+  // Handlers serialize their own bodies. Response schemas only document them.
   app.setSerializerCompiler(() => JSON.stringify)
   await registerWebSockets(app, context)
   addLifecycleHooks(app, context, connections, options.pages ?? LOOPBACK_RULES)
@@ -120,7 +122,7 @@ export async function createHttp(options: HttpOptions): Promise<App> {
   healthRoutes(app, context)
   metricsRoutes(app, context, connections)
   openapiRoute(app, document)
-  // The last hook before the server stops listening: whoever still holds a connection, slow or silent, soon loses it.
+  // The last preClose hook: connections that are still open after the grace period are closed by force.
   app.addHook('preClose', async () => {
     options.clock.after(limits.graceMs, () => app.server.closeAllConnections())
   })
@@ -135,7 +137,7 @@ function createApp(limits: HttpLimits, { clock, random, port }: HttpOptions): Ap
     maxHeaderSize: limits.headerBytesMax,
     headersTimeout: limits.headersMs,
     connectionsCheckingInterval: limits.checkConnectionsMs,
-    // Checked with the URL instead, so that its refusal is a problem document, too.
+    // checkHost does this instead, so that the error is a problem document.
     requireHostHeader: false,
     ...upgradeOptions,
   }
@@ -144,7 +146,7 @@ function createApp(limits: HttpLimits, { clock, random, port }: HttpOptions): Ap
     logger: false,
     bodyLimit: limits.bodyBytesMax,
     ...timeouts,
-    // A waiting acquire keeps its request open for up to an hour, a stream for ever: no limit on silence.
+    // No idle timeout: a waiting acquire is silent for up to an hour, and a stream stays open indefinitely.
     connectionTimeout: 0,
     forceCloseConnections: 'idle',
     return503OnClosing: false,
@@ -154,7 +156,7 @@ function createApp(limits: HttpLimits, { clock, random, port }: HttpOptions): Ap
     },
     routerOptions: { maxParamLength: limits.headerBytesMax },
     http,
-    // Typed as a plain one: what is used of it they have in common.
+    // The cast is safe: we use only what HTTP and HTTPS servers have in common.
     ...(port !== undefined && {
       serverFactory: (listener: RequestListener) => port.createServer({ ...http, ...timeouts }, listener) as Server,
     }),
@@ -162,7 +164,7 @@ function createApp(limits: HttpLimits, { clock, random, port }: HttpOptions): Ap
     frameworkErrors: (error, request, reply) => {
       request.span ??= new RequestSpan(clock.monotonicMs(), 0, 0)
       reply.header('x-request-id', request.id)
-      // No hook sees it, and so nobody else ends the connection of a handshake.
+      // No hook runs for these errors, so nothing else would close the socket of a WebSocket handshake.
       if (isWebSocket(request.raw)) reply.raw.once('finish', () => request.raw.socket.destroySoon())
       sendProblem(request, reply, 'INVALID_ARGUMENT', error.message)
     },
@@ -257,7 +259,7 @@ function addLifecycleHooks(app: App, context: Context, connections: ConnectionLi
   })
 }
 
-/** Resolves once everything that was let in has its answer, or the time for it is over. */
+/** Resolves when no admitted request is in flight, or after `drainMs`. */
 function waitForInFlight({ intake, clock, limits }: Context): Promise<void> {
   const deadlineMs = clock.monotonicMs() + limits.drainMs
   return new Promise((resolve) => {
@@ -274,12 +276,7 @@ function addErrorHandlers(app: App, context: Context, table: RouteTable): void {
     const allow = table.methodsOf(request.raw.url ?? '')
     if (allow === null) return sendProblem(request, reply, 'ROUTE_NOT_FOUND', ERRORS.ROUTE_NOT_FOUND.help)
     reply.header('allow', allow)
-    return sendProblem(
-      request,
-      reply,
-      'METHOD_NOT_ALLOWED',
-      `${request.method} is not allowed here; these are: ${allow}`,
-    )
+    return sendProblem(request, reply, 'METHOD_NOT_ALLOWED', `${request.method} is not allowed here; use ${allow}`)
   })
   app.setErrorHandler((error: FastifyError | Error, request, reply) => {
     const known = classifyError(error)

@@ -1,4 +1,4 @@
-/** What the routes share. Made once, by createHttp. */
+/** The types that all routes share. `createHttp` builds the one `Context`. */
 
 import type { Authenticator } from '../access/index.js'
 import type { Intake } from '../intake/index.js'
@@ -12,7 +12,7 @@ import type { MetricsSource } from './observability/telemetry.js'
 
 export interface HttpInfo {
   readonly version: string
-  /** The address at which clients reach this member, where it was told; else the one that is listened on. */
+  /** The URL advertised to clients. Default: the listen address. */
   readonly url?: string
 }
 
@@ -20,7 +20,7 @@ export interface Context {
   readonly replica: Replica
   readonly intake: Intake
   readonly authenticator: Authenticator
-  /** Null: plain HTTP. */
+  /** The TLS listener, or null for plain HTTP. */
   readonly port: ClientPort | null
   readonly sessions: Sessions
   readonly pending: PendingRequests
@@ -32,8 +32,8 @@ export interface Context {
   readonly version: string
   /** Absent if this server has no peer port. */
   readonly peers?: PeerPort
-  /** A backup of this member's state. Left out: there is no such route. */
+  /** Starts a backup of this member's state. Without it, the route is not registered. */
   readonly backup?: () => Promise<NodeJS.ReadableStream>
-  /** Null until it listens. */
+  /** The URL at which clients reach this member. Null if none is advertised and the server is not listening yet. */
   readonly url: () => string | null
 }

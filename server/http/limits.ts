@@ -1,9 +1,9 @@
-/** Limits of the HTTP front. The body's limit is the protocol's. */
+/** Size limits and timeouts of the HTTP server. */
 import { LIMITS, LINE_WORD_MS } from '@leasehold/protocol'
 
 export const HTTP_LIMITS = {
   connectionsMax: 25_000,
-  /** More than that many may still ask one thing each. */
+  /** Extra connections beyond `connectionsMax` that may send one request each. */
   connectionsOverMax: 256,
   headerBytesMax: 16_384,
   urlBytesMax: 4_096,
@@ -12,41 +12,44 @@ export const HTTP_LIMITS = {
   bodyBytesMax: LIMITS.httpBodyBytesMax,
   bodyDepthMax: 5,
 
-  // slow and idle peers
+  // Slow and idle clients
   headersMs: 10_000,
   requestMs: 20_000,
   keepAliveMs: 65_000,
   checkConnectionsMs: 1_000,
   pingMs: 15_000,
-  /** Of those who wait for a lease: who is gone would keep it from the next one. */
+  /** Ping interval for sessions that wait for a lease. A dead waiter would delay the next one. */
   waitingPingMs: 1_000,
 
-  // those who want a session, while many do
-  /** Of each turn of the loop, so much is for opening sessions. */
+  // The queue of WebSocket upgrades
+  /** Time spent opening sessions in one event-loop iteration. */
   upgradeSliceMs: 5,
-  /** Behind so many others a client is told at once that it has to wait, */
+  /** Queue length from which a new client gets its first `102 Processing` notice immediately. */
   upgradeQueueLong: 256,
-  /** and else after this time, */
+  /** Delay before the first notice if the queue is shorter than `upgradeQueueLong`. */
   upgradeFirstNoticeMs: 1_000,
-  /** and again and again. */
+  /** Interval between notices to one client. */
   upgradeNoticeIntervalMs: 5_000,
-  /** How often it is looked who is to be told, and how many are at a time: each word costs a write. */
+  /** How often the queue is scanned for due notices. */
   upgradeNoticeCheckMs: 250,
+  /** Maximum notices per scan. Each costs a socket write. */
   upgradeNoticesPerCheck: 256,
 
-  // what a change may take before its outcome is called unknown; time spent waiting for a lease is not counted
+  /** Default and maximum time within which a request must start executing. */
   deadlineMs: 10_000,
+  /** Time after which a write fails with OUTCOME_UNKNOWN. It does not apply while waiting for a lease. */
   answerMs: 30_000,
 
-  // server-sent events
+  // Server-sent events
   heartbeatMs: 15_000,
   streamBufferBytes: 1_048_576,
 
-  /** A backup whose reader takes nothing for this long is broken off: it keeps the log from being trimmed. */
+  /** A backup is aborted if the client reads nothing for this long, because it keeps the log from being trimmed. */
   backupStallMs: 60_000,
 
-  // closing: for what was let in to be answered, then for connections to end by themselves
+  /** At shutdown, how long to wait for in-flight requests. */
   drainMs: 2_000,
+  /** At shutdown, how long to wait for connections to close by themselves. */
   graceMs: 500,
 } as const
 
@@ -54,15 +57,15 @@ export type HttpLimits = { readonly [K in keyof typeof HTTP_LIMITS]: number }
 
 export function assertHttpLimits(l: HttpLimits): void {
   const relations: [boolean, string][] = [
-    [l.urlBytesMax < l.headerBytesMax, 'a URL fits the header'],
-    [l.urlBytesMax > 3 * LIMITS.nameBytesMax + 2 * LIMITS.cursorBytesMax + 64, 'the longest name fits a URL, encoded'],
-    [2 * l.upgradeNoticeIntervalMs < LINE_WORD_MS, 'who is told to wait hears of it again in time'],
-    [l.headersMs <= l.requestMs, 'the header is part of the request'],
-    [3 * l.waitingPingMs <= LIMITS.claimWithinMs, 'of those who are gone, one offer at most goes by unclaimed'],
-    [l.deadlineMs < l.answerMs, 'a refusal comes before the outcome is called unknown'],
-    [l.drainMs + 2 * l.graceMs <= 4_000, 'closing leaves time to flush within five seconds'],
+    [l.urlBytesMax < l.headerBytesMax, 'a URL must fit in the header'],
+    [l.urlBytesMax > 3 * LIMITS.nameBytesMax + 2 * LIMITS.cursorBytesMax + 64, 'the longest name must fit in a URL'],
+    [2 * l.upgradeNoticeIntervalMs < LINE_WORD_MS, 'notices must repeat before a queued client times out'],
+    [l.headersMs <= l.requestMs, 'the request timeout must include the header timeout'],
+    [3 * l.waitingPingMs <= LIMITS.claimWithinMs, 'a dead waiter must waste at most one offer'],
+    [l.deadlineMs < l.answerMs, 'a rejection must come before OUTCOME_UNKNOWN'],
+    [l.drainMs + 2 * l.graceMs <= 4_000, 'closing must leave time to flush within five seconds'],
   ]
-  for (const [holds, claim] of relations) if (!holds) throw new RangeError(`http limits disagree: ${claim}`)
+  for (const [holds, claim] of relations) if (!holds) throw new RangeError(`inconsistent HTTP limits: ${claim}`)
 }
 
 assertHttpLimits(HTTP_LIMITS)

@@ -19,7 +19,7 @@ t.test('the command line switches access on, and keeps keys and roles', async (t
   await world.start()
   const path = join(world.folder, 'admin.key')
   t.match(await world.cli('access whoami'), { code: 0, out: /access is off/ })
-  t.match(await world.cli('access key create one'), { code: 1, out: /^$/, err: /access is off/ })
+  t.match(await world.cli('access key create one'), { code: 1, out: /^$/, err: /authentication is not enabled/ })
   t.match(await world.cli(`access init --out ${path} --credential-file ${path}`), { code: 0, out: /^$/ })
   t.equal(statSync(path).mode & 0o777, 0o600)
   t.match(await world.cli('lease list'), { code: 1, err: /UNAUTHENTICATED.*--credential-file/ })

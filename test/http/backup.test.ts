@@ -8,7 +8,7 @@ import { Remembered, realClock, realRandom } from '../support/real.js'
 import { until } from '../support/until.js'
 import { FakeReplica } from './support/fake-replica.js'
 
-t.test('a backup that damage breaks off is cut off for who asked, told in the log, and stops no other', async (t) => {
+t.test('corruption aborts a backup for its client, is logged, and does not block the next backup', async (t) => {
   const telemetry = new Remembered()
   const chunks = async function* () {
     yield Buffer.from('LHBACKUP')

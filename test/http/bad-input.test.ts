@@ -6,7 +6,7 @@ import { exchange, type RawAnswer, request } from '../support/raw-http.js'
 const SHORT_TIMEOUTS = { headersMs: 300, requestMs: 600, checkConnectionsMs: 50 }
 const VALID_BODY = '{"holder":"h"}'
 
-/** A refusal is a problem document with the code's own status, and names what is wrong. */
+/** Asserts that the response is a problem document with this status and code, and a matching detail. */
 function assertProblem(
   t: Test,
   answer: RawAnswer,
@@ -27,7 +27,7 @@ async function start(t: Test, limits = {}): Promise<Served> {
   return server
 }
 
-t.test('names that are none are refused, names at the limit work', async (t) => {
+t.test('invalid names are rejected, and names at the length limit are accepted', async (t) => {
   const { port } = await start(t)
   const bad: [path: string, says: RegExp][] = [
     ['', /name must not be empty/],
@@ -59,7 +59,7 @@ t.test('names that are none are refused, names at the limit work', async (t) => 
       path,
     )
   const dots = await exchange(port, request('GET', '/v1/leases/../leases'))
-  assertProblem(t, dots, 400, 'INVALID_ARGUMENT', /segment/, 'a path is never folded')
+  assertProblem(t, dots, 400, 'INVALID_ARGUMENT', /segment/, 'a path is never normalized')
   const long = await exchange(port, request('GET', `/v1/leases/${'a'.repeat(5_000)}`))
   assertProblem(t, long, 413, 'TOO_LARGE', /url/, 'a URL over the limit')
   for (const name of ['a'.repeat(255), '%62'.repeat(255), 'a%2Fb%2Fc.d_e%3Af%40g-1'])
@@ -68,7 +68,7 @@ t.test('names that are none are refused, names at the limit work', async (t) => 
   t.equal(encoded.status, 409, 'encoded or not, it is the same name')
 })
 
-t.test('fields out of their bounds are refused by name', async (t) => {
+t.test('out-of-range fields are rejected with an error that names the field', async (t) => {
   const { port, replica } = await start(t)
   const acquire: [body: string, says: RegExp][] = [
     ...['0', '-1', '99', '86400001', '1e309', '-1e309', '1.5', '"10"', 'true', 'null', '[]'].map(
@@ -107,7 +107,7 @@ t.test('fields out of their bounds are refused by name', async (t) => {
   t.equal(replica.status.leases, 0, 'nothing was executed')
 })
 
-t.test('bodies that are none are refused', async (t) => {
+t.test('malformed bodies are rejected', async (t) => {
   const { port } = await start(t)
   const bad: [body: string | Buffer, says: RegExp][] = [
     ['', /empty/],
@@ -160,7 +160,7 @@ t.test('bodies that are none are refused', async (t) => {
   }
 })
 
-t.test('query parameters and headers are held to the contract, too', async (t) => {
+t.test('query parameters and headers are validated', async (t) => {
   const { port } = await start(t)
   for (const [query, pattern] of [
     ['limit=0', /limit/],
@@ -182,7 +182,14 @@ t.test('query parameters and headers are held to the contract, too', async (t) =
       query,
     )
   const onPut = await exchange(port, request('PUT', '/v1/leases/a?ttlMs=5', VALID_BODY))
-  assertProblem(t, onPut, 400, 'INVALID_ARGUMENT', /unknown query parameter: "ttlMs"/, 'also where there are none')
+  assertProblem(
+    t,
+    onPut,
+    400,
+    'INVALID_ARGUMENT',
+    /unknown query parameter: "ttlMs"/,
+    'on a route without query parameters',
+  )
   for (const [header, pattern] of [
     ['Leasehold-Client: a b', /Leasehold-Client/],
     ['Idempotency-Key: a b', /Idempotency-Key/],
@@ -193,17 +200,10 @@ t.test('query parameters and headers are held to the contract, too', async (t) =
     assertProblem(t, answer, 400, 'INVALID_ARGUMENT', pattern, header)
   }
   const html = await exchange(port, request('GET', '/v1/leases', undefined, ['Accept: text/html']))
-  assertProblem(
-    t,
-    html,
-    406,
-    'NOT_ACCEPTABLE',
-    /application\/json/,
-    'nothing is executed for who cannot read the answer',
-  )
+  assertProblem(t, html, 406, 'NOT_ACCEPTABLE', /application\/json/, 'unsupported Accept header')
 })
 
-t.test('unknown routes and methods', async (t) => {
+t.test('unknown routes get 404 and unsupported methods get 405', async (t) => {
   const { port } = await start(t)
   for (const path of ['/', '/v1', '/v2/leases', '/v1/leases/a/b', '//v1/leases', '/V1/leases', '/v1/leases/a/renew/'])
     assertProblem(t, await exchange(port, request('GET', path)), 404, 'ROUTE_NOT_FOUND', /openapi/, path)
@@ -222,11 +222,11 @@ t.test('unknown routes and methods', async (t) => {
   }
 })
 
-t.test('what is no HTTP, or comes too slowly, is answered and closed', async (t) => {
+t.test('malformed or slow requests get an error and their connection is closed', async (t) => {
   const { port } = await start(t, SHORT_TIMEOUTS)
   for (const [bytes, status, pattern] of [
-    ['\x16\x03\x01garbage\r\n\r\n', 400, /no HTTP/],
-    ['FOO /v1/leases HTTP/1.1\r\n\r\n', 400, /no HTTP/],
+    ['\x16\x03\x01garbage\r\n\r\n', 400, /malformed HTTP/],
+    ['FOO /v1/leases HTTP/1.1\r\n\r\n', 400, /malformed HTTP/],
     ['GET /healthz HTTP/1.1\r\nConnection: close\r\n\r\n', 400, /Host/],
     [
       'PUT /v1/leases/a HTTP/1.1\r\nHost: localhost\r\nTransfer-Encoding: chunked\r\nContent-Length: 2\r\n\r\n0\r\n\r\n',
@@ -254,10 +254,10 @@ t.test('what is no HTTP, or comes too slowly, is answered and closed', async (t)
   assertProblem(t, header, 413, 'TOO_LARGE', /header/, 'a header over the limit')
   const expects = await exchange(port, request('PUT', '/v1/leases/a', VALID_BODY, ['Expect: the-unexpected']))
   t.equal(expects.status, 400)
-  t.equal((await exchange(port, request('GET', '/healthz'))).status, 200, 'and everybody else is served')
+  t.equal((await exchange(port, request('GET', '/healthz'))).status, 200, 'other clients are still served')
 })
 
-t.test('an offer to go on in another protocol is passed over', async (t) => {
+t.test('a non-WebSocket upgrade is ignored, and a bad WebSocket handshake is rejected', async (t) => {
   const { port } = await start(t)
   const offer = ['Connection: Upgrade, HTTP2-Settings', 'Upgrade: h2c', 'HTTP2-Settings: AAMAAABkAAQAAP__']
   const answer = await exchange(port, request('PUT', '/v1/leases/a', VALID_BODY, offer), 300)

@@ -13,7 +13,7 @@ const configuration: Configuration = checkConfiguration({
   addresses: { 'm1@d1': 'h1:7421', 'm2@d2': 'h2:7421', 'm3@d3': 'h3:7421' },
 })
 
-/** One of three members; the others have said where they are, except for m3. */
+/** Member m1 of three. m2 has published its client URL, and m3 has not. */
 class Member extends FakeReplica {
   override leader: string | null = 'm1'
   heardOf = new Set(['m2@d2', 'm3@d3'])
@@ -90,21 +90,21 @@ t.test('the cluster shows each member with its role, addresses and progress', as
   ])
 })
 
-t.test('who was not heard since its link was lost is not reached, whatever it said before', async (t) => {
+t.test('a member whose link is down is reported as not reached, with its last applied index', async (t) => {
   const replica = new Member()
   const { api } = await start(t, replica)
   replica.heardOf.delete('m2@d2')
   t.match((await api('GET', '/v1/cluster')).body.members, [{}, { id: 'm2', appliedIndex: 7, reached: false }])
 })
 
-t.test('who looks at the cluster is told of as doing that', async (t) => {
+t.test('GET /v1/cluster is counted under the operation "cluster"', async (t) => {
   const { api, served } = await start(t)
   await api('GET', '/v1/cluster')
   await until(() => served.telemetry.requests.length > 0)
   t.same(served.telemetry.requests, [['cluster', 'ok', '']])
 })
 
-t.test('a leader carries changes through, and answers with the cluster', async (t) => {
+t.test('the leader executes membership changes and responds with the cluster status', async (t) => {
   const { api, replica } = await start(t)
   t.equal((await api('POST', '/v1/cluster/members', { id: 'm4', peerUrl: 'h4:7421', directoryId: 'd4' })).status, 200)
   t.equal((await api('POST', '/v1/cluster/members/m3/promote')).status, 200)
@@ -114,14 +114,14 @@ t.test('a leader carries changes through, and answers with the cluster', async (
     { kind: 'promote', member: 'm3' },
     { kind: 'remove', member: 'm3@d3' },
   ])
-  replica.changed = () => Promise.reject(new ProtocolError('MEMBERSHIP_CONFLICT', 'another change is under way'))
+  replica.changed = () => Promise.reject(new ProtocolError('MEMBERSHIP_CONFLICT', 'another change is in progress'))
   t.match(await api('DELETE', '/v1/cluster/members/m2'), {
     status: 409,
-    body: { code: 'MEMBERSHIP_CONFLICT', retryable: true, detail: 'another change is under way' },
+    body: { code: 'MEMBERSHIP_CONFLICT', retryable: true, detail: 'another change is in progress' },
   })
 })
 
-t.test('what is asked for wrongly is refused before anything is changed', async (t) => {
+t.test('invalid membership requests are rejected before anything changes', async (t) => {
   const { api, replica } = await start(t)
   const wrong: [string, unknown, number, string][] = [
     ['/v1/cluster/members', { id: 'm4', peerUrl: 'h4:7421' }, 409, 'MEMBERSHIP_CONFLICT'],
@@ -139,18 +139,18 @@ t.test('what is asked for wrongly is refused before anything is changed', async 
   t.same(replica.changes, [])
 })
 
-t.test('leadership is handed over once the other one leads', async (t) => {
+t.test('a leadership transfer responds once the target is the leader', async (t) => {
   const { api, replica } = await start(t)
   replica.transferred = (to) => {
     setTimeout(() => (replica.leader = to), 30)
     return true
   }
-  t.match(await api('POST', '/v1/cluster/transfer', { to: 'm1' }), { status: 200 }, 'it leads already')
+  t.match(await api('POST', '/v1/cluster/transfer', { to: 'm1' }), { status: 200 }, 'already the leader')
   t.match(await api('POST', '/v1/cluster/transfer', { to: 'm2' }), { status: 200, body: { leader: 'm2' } })
   t.same(replica.transfers, ['m2'])
 })
 
-t.test('another member sends who asks for a change on to the leader, if it knows where that is', async (t) => {
+t.test("a follower redirects a change to the leader if it knows the leader's URL", async (t) => {
   const { api, replica, served } = await start(t)
   replica.leader = 'm2'
   const path = '/v1/cluster/members/m3/promote'

@@ -1,4 +1,4 @@
-/** Where more connect than there is room for: who asks how a member does is told, and the others hear why they are not served. */
+/** At the connection limit, health probes are still served and other requests get a clear error. */
 import { connect, type Socket } from 'node:net'
 import { createHttp } from '@leasehold/server/http'
 import t, { type Test } from 'tap'
@@ -18,7 +18,6 @@ async function startAtLimit(t: Test) {
   return { app, telemetry, url, port: Number(new URL(url).port), sessions }
 }
 
-/** All that comes until the other side closes. */
 function readUntilClosed(socket: Socket): Promise<string> {
   let text = ''
   socket.on('data', (bytes) => {
@@ -28,7 +27,7 @@ function readUntilClosed(socket: Socket): Promise<string> {
   return new Promise((resolve) => socket.once('close', () => resolve(text)))
 }
 
-t.test('a full member says that it lives, and to all others that there is no room', async (t) => {
+t.test('at the connection limit, probes succeed and other requests get LIMIT_REACHED', async (t) => {
   const { telemetry, url, port, sessions } = await startAtLimit(t)
   for (const [path, status] of [
     ['/healthz', 200],
@@ -39,7 +38,7 @@ t.test('a full member says that it lives, and to all others that there is no roo
     socket.write(`GET ${path} HTTP/1.1\r\nHost: localhost\r\n\r\n`)
     const text = await readUntilClosed(socket)
     t.match(text, new RegExp(`^HTTP/1.1 ${status} `))
-    t.match(text, /\r\nconnection: close\r\n/i, 'and its connection makes way')
+    t.match(text, /\r\nconnection: close\r\n/i, 'the connection is closed')
     if (status === 503) t.match(text, /at most 2 connections.*LIMIT_REACHED/s)
   }
   await t.rejects(RawSession.connect(url, 'billing', '3'.repeat(32)), /503/)
@@ -48,7 +47,7 @@ t.test('a full member says that it lives, and to all others that there is no roo
   while ((await fetch(`${url}/v1/leases/a`)).status !== 404) await new Promise((resolve) => setTimeout(resolve, 5))
 })
 
-t.test('of those who are too many and say nothing, the oldest makes way', async (t) => {
+t.test('the oldest idle connection over the limit is closed first', async (t) => {
   const { telemetry, port } = await startAtLimit(t)
   const silent = Array.from({ length: 4 }, () => connect(port, '127.0.0.1'))
   const ended: number[] = []
@@ -58,7 +57,7 @@ t.test('of those who are too many and say nothing, the oldest makes way', async 
   for (const socket of silent) socket.destroy()
 })
 
-t.test('a handshake that is refused leaves no connection behind, whoever refuses it', async (t) => {
+t.test('a rejected WebSocket handshake closes its connection, whichever check rejects it', async (t) => {
   const { app, port, sessions } = await startAtLimit(t)
   for (const session of sessions) session.terminate()
   const open = () => new Promise((resolve) => app.server.getConnections((_error, count) => resolve(count)))

@@ -6,7 +6,7 @@ import { createApiClient, createChecker, fetchDocument } from './support/request
 
 const URL = '/v1/leases/billing%2Fleader'
 
-t.test('the contract by example, over the real thing', async (t) => {
+t.test('the lease API works end to end against a real replica', async (t) => {
   const served = await serve()
   t.teardown(() => served.close())
   const api = await createApiClient(t, served)
@@ -29,7 +29,7 @@ t.test('the contract by example, over the real thing', async (t) => {
 
   const problem = { title: String, detail: String, retryable: true }
   const held = { ...problem, code: 'LEASE_HELD', holder: 'host-1', remainingMs: Number }
-  expect(409, await api('PUT', URL, { holder: 'host-2' }), held, 'held by somebody else')
+  expect(409, await api('PUT', URL, { holder: 'host-2' }), held, 'held by another holder')
   expect(409, await api('PUT', URL, { holder: 'host-2', waitMs: 20 }), held, 'still held when the wait is over')
   expect(
     200,
@@ -48,35 +48,35 @@ t.test('the contract by example, over the real thing', async (t) => {
     409,
     await api('POST', `${URL}/transfer`, { token: 1, to: 'nobody' }),
     { code: 'NO_SUCH_WAITER' },
-    'nobody there',
+    'no such waiter',
   )
 
   const waiting = api('PUT', URL, { holder: 'host-2', waitMs: 10_000 })
   await until(() => served.replica.status.waiters === 1)
   const transferred = await api('POST', `${URL}/transfer`, { token: 1, to: 'host-2' })
-  expect(200, transferred, { released: true, offered: true }, 'handed over')
+  expect(200, transferred, { released: true, offered: true }, 'transferred')
   expect(202, await waiting, { offered: true, token: 2, claimWithinMs: 3_000 }, 'offered')
   expect(200, await api('GET', URL), { state: 'offered', token: 2 }, 'an offer is visible')
   expect(
     410,
     await api('POST', `${URL}/renew`, { token: 1 }),
     { code: 'LEASE_LOST', reason: 'transferred' },
-    'handed over',
+    'transferred',
   )
   expect(200, await api('POST', `${URL}/renew`, { token: 2 }), { token: 2, remainingMs: 10_000 }, 'claimed')
   expect(200, await api('POST', `${URL}/release`, { token: 2 }), { released: true, replayed: false }, 'released')
-  expect(200, await api('POST', `${URL}/release`, { token: 2 }), { released: true, replayed: true }, 'as before')
+  expect(200, await api('POST', `${URL}/release`, { token: 2 }), { released: true, replayed: true }, 'replayed')
   expect(410, await api('POST', `${URL}/renew`, { token: 2 }), { code: 'LEASE_LOST', reason: 'released' }, 'released')
-  expect(404, await api('GET', URL), { code: 'LEASE_NOT_FOUND', retryable: false }, 'nobody holds it')
+  expect(404, await api('GET', URL), { code: 'LEASE_NOT_FOUND', retryable: false }, 'not held')
   expect(404, await api('DELETE', URL), { code: 'LEASE_NOT_FOUND' }, 'nothing to revoke')
 
   await api('PUT', URL, { holder: 'host-3', lockDelayMs: 60_000 })
   expect(200, await api('DELETE', URL), { revoked: true, token: 3 }, 'revoked')
   expect(410, await api('POST', `${URL}/renew`, { token: 3 }), { code: 'LEASE_LOST', reason: 'revoked' }, 'revoked')
-  expect(200, await api('GET', URL), { state: 'delayed' }, 'nobody may have it yet')
+  expect(200, await api('GET', URL), { state: 'delayed' }, 'in its lock-delay')
 })
 
-t.test('a request with a key is executed once', async (t) => {
+t.test('a request with an Idempotency-Key is executed once', async (t) => {
   const served = await serve()
   t.teardown(() => served.close())
   const api = await createApiClient(t, served)
@@ -89,14 +89,14 @@ t.test('a request with a key is executed once', async (t) => {
   t.equal(other.status, 422)
   t.match(other.body, { code: 'IDEMPOTENCY_MISMATCH' })
   const otherClient = await api('PUT', URL, { holder: 'host-1' }, { ...key, 'leasehold-client': 'somebody' })
-  t.equal(otherClient.status, 409, 'another client has keys of its own')
+  t.equal(otherClient.status, 409, 'keys are scoped by principal')
   await api('POST', `${URL}/release`, { token: 1 })
   const late = await api('PUT', URL, { holder: 'host-1' }, key)
   t.equal(late.status, 410, 'a late retry never gets a second grant')
   t.match(late.body, { code: 'LEASE_LOST', token: 1, reason: 'released' })
 })
 
-t.test('listings and histories come in pages that lose nothing', async (t) => {
+t.test('paging through leases and history skips nothing', async (t) => {
   const served = await serve()
   t.teardown(() => served.close())
   const api = await createApiClient(t, served)
@@ -156,12 +156,12 @@ t.test('listings and histories come in pages that lose nothing', async (t) => {
   )
 })
 
-t.test('a history is read from its end, too, and from a time on', async (t) => {
+t.test('history can be read newest first and filtered by time', async (t) => {
   const served = await serve()
   t.teardown(() => served.close())
   const api = await createApiClient(t, served)
   for (const name of ['a', 'b', 'a/1', 'c', 'a/2']) {
-    // Each at a time of its own.
+    // Give each event a distinct timestamp.
     for (const beforeMs = Date.now(); Date.now() === beforeMs; ) await new Promise((resolve) => setTimeout(resolve, 1))
     await api('PUT', `/v1/leases/${encodeURIComponent(name)}`, { holder: 'h', ttlMs: 600_000 })
   }
@@ -189,7 +189,7 @@ t.test('a history is read from its end, too, and from a time on', async (t) => {
     t.equal((await api('GET', `/v1/history?${wrong}`)).status, 400, wrong)
 })
 
-t.test('a cursor that cannot be followed says so', async (t) => {
+t.test('an unusable cursor is rejected with the reason', async (t) => {
   const replica = new FakeReplica()
   replica.first = 10
   const served = await serve({ replica })
@@ -207,7 +207,7 @@ t.test('a cursor that cannot be followed says so', async (t) => {
   }
 })
 
-t.test('the cluster, as this member knows it', async (t) => {
+t.test("GET /v1/cluster returns this member's view of the cluster", async (t) => {
   const served = await serve()
   t.teardown(() => served.close())
   const api = await createApiClient(t, served)
@@ -223,7 +223,7 @@ t.test('the cluster, as this member knows it', async (t) => {
   })
 })
 
-t.test('the document judges: what it does not describe is found', async (t) => {
+t.test('the OpenAPI response checker detects undocumented responses', async (t) => {
   const served = await serve({ replica: new FakeReplica() })
   t.teardown(() => served.close())
   const check = createChecker(await fetchDocument(served))

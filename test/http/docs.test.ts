@@ -1,4 +1,4 @@
-/** docs/http.md names every route that the interface describes. */
+/** Checks the route table in docs/http.md against the OpenAPI document. */
 import { readFileSync } from 'node:fs'
 import t from 'tap'
 import { serve } from '../support/member.js'
@@ -21,7 +21,7 @@ t.test('docs/http.md lists every route, and no other', async (t) => {
     [],
     'described, and not listed',
   )
-  // The WebSocket and the backup, which this server was not given, are no part of the document.
+  // The WebSocket route is hidden from the document, and this server has no backup route.
   const others = ['GET /v1/session', 'GET /v1/cluster/backup']
   t.same(
     listed.filter((route) => !known.includes(route) && !others.includes(route)),

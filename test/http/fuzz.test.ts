@@ -13,7 +13,7 @@ import { Remembered, realClock, realRandom } from '../support/real.js'
 const RUNS = { numRuns: 400 }
 const ERROR_EVENT = /defect|failed/
 
-/** Mostly fields that exist, with values of any kind: what a careless or hostile client would send. */
+/** Mostly known field names with arbitrary values, as a careless or hostile client would send. */
 const bodies = fc.oneof(
   fc.string(),
   fc.uint8Array({ maxLength: 200 }).map((bytes) => Buffer.from(bytes)),
@@ -34,7 +34,7 @@ const paths = fc.oneof(
 const types = fc.constantFrom('application/json', 'application/msgpack', 'text/plain', '')
 const methods = fc.constantFrom('GET' as const, 'PUT' as const, 'POST' as const, 'DELETE' as const, 'PATCH' as const)
 
-t.test('whatever is sent over HTTP, it is answered, and never with a defect', async (t) => {
+t.test('any HTTP request gets a well-formed response and no internal error', async (t) => {
   const served = await serve()
   t.teardown(() => served.close())
   await fc.assert(
@@ -45,7 +45,7 @@ t.test('whatever is sent over HTTP, it is answered, and never with a defect', as
       if (status < 400) return
       const problem = JSON.parse(text)
       if (typeof problem.code !== 'string' || typeof problem.detail !== 'string' || problem.status !== status)
-        throw new Error(`no problem document: ${text}`)
+        throw new Error(`not a problem document: ${text}`)
     }),
     RUNS,
   )
@@ -87,7 +87,7 @@ const requests = fc.array(
   { maxLength: 12 },
 )
 
-t.test('every request of every frame is answered once, whatever is in it', async (t) => {
+t.test('every request in a frame gets exactly one reply, whatever its content', async (t) => {
   const { all, intake, telemetry, close } = await startSessions()
   t.teardown(close)
   const peer = new Peer(all)
@@ -96,7 +96,7 @@ t.test('every request of every frame is answered once, whatever is in it', async
     fc.asyncProperty(requests, async (frame) => {
       const before = peer.replies.length
       const writer = new RequestFrameWriter()
-      // A waiting acquire is answered later: its fields are kept from waiting.
+      // Set waitMs to 0, because a waiting acquire would not be answered in time.
       for (const { op, attempt, remainingMs, fields } of frame)
         writer.add(
           op as Op,
@@ -119,7 +119,7 @@ t.test('every request of every frame is answered once, whatever is in it', async
   t.notOk(telemetry.logs.some(({ event }) => ERROR_EVENT.test(event)))
 })
 
-t.test('bytes that are no frames end their own session and no other', async (t) => {
+t.test('a malformed frame closes only its own session', async (t) => {
   const { all, intake, telemetry, close } = await startSessions()
   t.teardown(close)
   const bystander = new Peer(all, hello({ sessionId: 'b'.repeat(32) }))
@@ -136,8 +136,8 @@ t.test('bytes that are no frames end their own session and no other', async (t) 
     fc.property(fc.oneof(fc.uint8Array({ maxLength: 64 }), damaged), fc.boolean(), (bytes, afterHandshake) => {
       const peer = new Peer(all, afterHandshake ? hello() : null)
       peer.handle.message(bytes)
-      if (peer.closedWith !== null && peer.refused === null) throw new Error('closed without a word')
-      if (peer.closedWith === null && !afterHandshake) throw new Error('let in without a greeting')
+      if (peer.closedWith !== null && peer.refused === null) throw new Error('closed without an error frame')
+      if (peer.closedWith === null && !afterHandshake) throw new Error('accepted without a handshake')
       peer.close(1000)
     }),
     RUNS,

@@ -52,13 +52,16 @@ t.test('every 503 of /readyz names its cause', async (t) => {
   }
 })
 
-t.test('only the health routes are exempt from the Host check, and they name no member then', async (t) => {
-  const { app, replica } = await start(t)
-  const get = (url: string, more = {}) => app.inject({ url, headers: { host: 'balancer.example:80', ...more } })
-  for (const url of ['/healthz', '/readyz']) t.equal((await get(url)).statusCode, 200, url)
-  for (const url of ['/v1/cluster', '/v1/leases', '/openapi.json', '/readyz/x'])
-    t.equal((await get(url)).statusCode, 403, url)
-  t.equal((await get('/readyz', { origin: 'http://page.example' })).statusCode, 403)
-  replica.cause = 'noLeader'
-  t.equal((await get('/readyz')).json().detail, 'no leader is known')
-})
+t.test(
+  'only the health routes are exempt from the Host check, and they hide member names from a foreign Host',
+  async (t) => {
+    const { app, replica } = await start(t)
+    const get = (url: string, more = {}) => app.inject({ url, headers: { host: 'balancer.example:80', ...more } })
+    for (const url of ['/healthz', '/readyz']) t.equal((await get(url)).statusCode, 200, url)
+    for (const url of ['/v1/cluster', '/v1/leases', '/openapi.json', '/readyz/x'])
+      t.equal((await get(url)).statusCode, 403, url)
+    t.equal((await get('/readyz', { origin: 'http://page.example' })).statusCode, 403)
+    replica.cause = 'noLeader'
+    t.equal((await get('/readyz')).json().detail, 'no leader is known')
+  },
+)

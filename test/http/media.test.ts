@@ -3,7 +3,7 @@ import t from 'tap'
 import { serve } from '../support/member.js'
 import { FakeReplica } from './support/fake-replica.js'
 
-t.test('JSON or MessagePack, both ways, as headers ask', async (t) => {
+t.test('Content-Type and Accept select JSON or MessagePack', async (t) => {
   const served = await serve({ replica: new FakeReplica() })
   t.teardown(() => served.close())
   const send = (headers: Record<string, string>, body: Uint8Array | string) =>
@@ -33,10 +33,10 @@ t.test('JSON or MessagePack, both ways, as headers ask', async (t) => {
   t.equal(utf8.statusCode, 200)
   const problem = await send({ ...json, accept: 'application/msgpack' }, '{}')
   t.equal(problem.headers['content-type'], 'application/msgpack')
-  t.match(decode(problem.rawPayload), { code: 'INVALID_ARGUMENT' }, 'who cannot read JSON can read what is wrong')
+  t.match(decode(problem.rawPayload), { code: 'INVALID_ARGUMENT' }, 'errors use MessagePack too')
 })
 
-t.test('nothing is executed for a reader that could not read the answer', async (t) => {
+t.test('a request with an unsupported Accept header is not executed', async (t) => {
   const replica = new FakeReplica()
   const served = await serve({ replica })
   t.teardown(() => served.close())

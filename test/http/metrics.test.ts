@@ -1,4 +1,4 @@
-/** What alert rules depend on: series that exist from the first scrape, live voters, leader changes, the process, and pools. */
+/** Checks the series that alert rules depend on: initial zeros, live voters, leader changes, process and pools. */
 import { checkPoolSpec, LIMITS, logIndex, type PoolView } from '@leasehold/protocol'
 import { createHttp, ServerTelemetry } from '@leasehold/server/http'
 import type { MemberStatus } from '@leasehold/server/replica'
@@ -59,7 +59,7 @@ t.test('/metrics', async (t) => {
   })
 
   t.test(
-    'live voters are those that answer a leader, or are connected to a follower; learners do not count',
+    'live voters are those that respond to a leader or are connected to a follower; learners do not count',
     async (t) => {
       const peers = (active: readonly (boolean | null)[]) =>
         active.map((one, i) => ({ peer: `m${i + 1}@d1`, address: '', voter: i < 3, match: logIndex(1), active: one }))

@@ -1,6 +1,6 @@
 /**
- * What came and what became of it add up: every request is counted once when it comes and once when it ends, however that is. Over sessions
- * and over HTTP, on real connections, in front of a replica that answers when the test says so.
+ * Every request is counted once when it is received and once when it finishes, however it ends. Covers sessions and
+ * HTTP over real connections, with a replica whose replies the test controls.
  */
 import { connect } from 'node:net'
 import { ERRORS, encodeCursor, OFFERED, OK, OP, QUEUED, waiterId } from '@leasehold/protocol'
@@ -31,12 +31,12 @@ async function start(t: Test, limits: Partial<IntakeLimits> = {}) {
   t.teardown(() => app.close())
   const { requests, refusals } = telemetry
   let receivedBefore = 0
-  /** With nothing in flight, these have ended since the last look, and no others have come. */
+  /** Waits until nothing is in flight, then asserts that exactly these requests ran since the previous call. */
   const ended = async (outcomes: string[], causes: string[] = []) => {
     await until(() => requests.length >= outcomes.length && intake.inFlight + intake.waiting === 0)
     const finished = requests.splice(0).map(([op, outcome, reason]) => [op, outcome, reason].filter(Boolean).join(' '))
     t.same(finished.sort(), outcomes.sort())
-    t.equal(telemetry.came - receivedBefore, outcomes.length, 'as many have come')
+    t.equal(telemetry.came - receivedBefore, outcomes.length, 'received equals finished')
     t.same(
       refusals
         .splice(0)
@@ -62,7 +62,7 @@ async function start(t: Test, limits: Partial<IntakeLimits> = {}) {
   return { replica, telemetry, intake, url, port: Number(new URL(url).port), ended, arrived, put, session, submitted }
 }
 
-t.test('what is served or refused by the state', async (t) => {
+t.test('counts requests that the state machine executes or rejects', async (t) => {
   const { replica, session, put, url, ended } = await start(t)
   const client = await session()
   await Promise.all([client.send(OP.acquire, acquire(1, 'a')).last, client.send(OP.time, []).last])
@@ -73,7 +73,7 @@ t.test('what is served or refused by the state', async (t) => {
   await ended(['acquire ok', 'time ok', 'acquire ok', 'get refused LEASE_NOT_FOUND', 'acquire refused LEASE_HELD'])
 })
 
-t.test('what nobody can understand, and what is no unit of work', async (t) => {
+t.test('counts malformed requests and unknown routes, but not health probes', async (t) => {
   const { session, put, url, ended } = await start(t)
   const client = await session()
   await Promise.all([client.send(OP.renew, ['a', 0]).last, client.send(99 as typeof OP.get, []).last])
@@ -88,29 +88,32 @@ t.test('what nobody can understand, and what is no unit of work', async (t) => {
   ])
 })
 
-t.test('what is refused by its header: too late, too much, too much of one client', async (t) => {
-  const { replica, intake, session, put, ended } = await start(t, { inFlightPerSessionMax: 2 })
-  replica.respond = () => null
-  const client = await session()
-  await client.send(OP.renew, ['a', 7], 1, 0).last
-  await ended(['renew failed OVERLOADED'], ['renew deadline'])
+t.test(
+  "counts requests rejected at admission: past their deadline, over a limit, or over the client's share",
+  async (t) => {
+    const { replica, intake, session, put, ended } = await start(t, { inFlightPerSessionMax: 2 })
+    replica.respond = () => null
+    const client = await session()
+    await client.send(OP.renew, ['a', 7], 1, 0).last
+    await ended(['renew failed OVERLOADED'], ['renew deadline'])
 
-  const sent = [1, 2, 3].map((seq) => client.send(OP.renew, ['a', seq]).last)
-  t.match(await sent[2], { code: OVERLOADED })
-  for (const at of [0, 1]) replica.answer(OK, [7, 10_000, 10_000, false, 'h'], at)
-  await Promise.all(sent)
-  await ended(['renew ok', 'renew ok', 'renew failed OVERLOADED'], ['renew bound'])
+    const sent = [1, 2, 3].map((seq) => client.send(OP.renew, ['a', seq]).last)
+    t.match(await sent[2], { code: OVERLOADED })
+    for (const at of [0, 1]) replica.answer(OK, [7, 10_000, 10_000, false, 'h'], at)
+    await Promise.all(sent)
+    await ended(['renew ok', 'renew ok', 'renew failed OVERLOADED'], ['renew bound'])
 
-  for (const cause of ['busy', 'share', 'late'] as const) {
-    intake.limiter.check = () => cause
-    t.match(await client.send(OP.acquire, acquire(1, 'a')).last, { code: OVERLOADED })
-    t.equal(await put({}), 'OVERLOADED')
-    const counted = `acquire ${cause === 'late' ? 'deadline' : cause}`
-    await ended(['acquire failed OVERLOADED', 'acquire failed OVERLOADED'], [counted, counted])
-  }
-})
+    for (const cause of ['busy', 'share', 'late'] as const) {
+      intake.limiter.check = () => cause
+      t.match(await client.send(OP.acquire, acquire(1, 'a')).last, { code: OVERLOADED })
+      t.equal(await put({}), 'OVERLOADED')
+      const counted = `acquire ${cause === 'late' ? 'deadline' : cause}`
+      await ended(['acquire failed OVERLOADED', 'acquire failed OVERLOADED'], [counted, counted])
+    }
+  },
+)
 
-t.test('what is let in and refused later: in the queue, after its deadline, for want of room on disks', async (t) => {
+t.test('counts requests rejected after admission: queue full, disk low, or deadline passed', async (t) => {
   const { replica, session, put, ended, submitted } = await start(t)
   const client = await session()
   for (const [detail, cause] of [
@@ -132,7 +135,7 @@ t.test('what is let in and refused later: in the queue, after its deadline, for 
   await ended(['renew failed OVERLOADED'], ['renew deadline'])
 })
 
-t.test('what nobody waits for any more, since its connection is gone', async (t) => {
+t.test('counts requests whose connection closed before the reply', async (t) => {
   const { replica, telemetry, session, put, port, ended, arrived, submitted } = await start(t)
   replica.respond = () => null
   const client = await session()
@@ -150,7 +153,7 @@ t.test('what nobody waits for any more, since its connection is gone', async (t)
   t.equal(await left, 'gone')
   await ended(['acquire gone'])
 
-  // Reads that wait for the barrier, one behind the other on a connection; and a body that never comes.
+  // Two pipelined reads blocked on the barrier, and a request whose body never arrives.
   const barriers: (() => void)[] = []
   replica.barrier = () => new Promise((resolve) => barriers.push(resolve))
   const read = 'GET /v1/leases/a HTTP/1.1\r\nHost: localhost\r\n\r\n'
@@ -167,13 +170,13 @@ t.test('what nobody waits for any more, since its connection is gone', async (t)
     else await until(() => replica.barriers === before + 2)
     socket.destroy()
     await until(() => telemetry.requests.length === outcomes.length)
-    // What was told of is not told again.
+    // Releasing the barrier must not count them a second time.
     for (const release of barriers.splice(0)) release()
     await ended([...outcomes])
   }
 })
 
-t.test('acquires that stand in a queue, however they leave it', async (t) => {
+t.test('counts waiting acquires, however they leave the queue', async (t) => {
   const { replica, session, ended, submitted } = await start(t)
   replica.respond = () => null
   const client = await session()
@@ -199,7 +202,7 @@ t.test('acquires that stand in a queue, however they leave it', async (t) => {
   await ended(['acquire gone', 'acquire gone', 'cancelWait ok'])
 })
 
-t.test('watches, also those that end before they have begun', async (t) => {
+t.test('counts watches, including those that end before they start', async (t) => {
   const { replica, session, ended } = await start(t)
   const client = await session()
   await client.send(OP.watch, ['', null]).last
@@ -211,7 +214,7 @@ t.test('watches, also those that end before they have begun', async (t) => {
   await ended(['watch gone'])
 })
 
-t.test('what comes while the member shuts down', async (t) => {
+t.test('counts requests that arrive during shutdown', async (t) => {
   const { intake, session, put, url, ended } = await start(t)
   const client = await session()
   intake.drain()

@@ -12,7 +12,7 @@ import { until } from '../support/until.js'
 import { VirtualClock } from '../support/virtual-clock.js'
 import { FakeReplica } from './support/fake-replica.js'
 
-t.test('liveness asks nobody, readiness says the truth', async (t) => {
+t.test("/healthz always succeeds, while /readyz reflects the replica's state and shutdown", async (t) => {
   const replica = new FakeReplica()
   const intake = createIntake({ replica, clock: realClock, random: realRandom, telemetry: new Remembered() })
   const app = await createHttp({
@@ -44,7 +44,7 @@ t.test('liveness asks nobody, readiness says the truth', async (t) => {
   t.equal(replica.submitted.length, 0)
 })
 
-t.test('a member that does not serve says who has to be reached, and who turned it away', async (t) => {
+t.test('without a leader, /readyz lists the voters and any rejection by a peer', async (t) => {
   class IsolatedReplica extends FakeReplica {
     refusal: string | null = null
     override get status(): MemberStatus {
@@ -86,7 +86,7 @@ async function startWithTelemetry(t: Test) {
   return { app, replica, clock, telemetry, events }
 }
 
-t.test('metrics count by operation, outcome and reason, under their settled names', async (t) => {
+t.test('metrics count by operation, outcome and reason, under stable names', async (t) => {
   const { app, replica, telemetry } = await startWithTelemetry(t)
   const put = (payload: object) => app.inject({ method: 'PUT', url: '/v1/leases/a', payload })
   await put({ holder: 'h' })
@@ -122,7 +122,7 @@ t.test('metrics count by operation, outcome and reason, under their settled name
   }
 })
 
-t.test('one event tells of a unit of work, with what a person needs to find it', async (t) => {
+t.test('a request is logged as one event with its ID, principal and trace, but no credential', async (t) => {
   const { app, events } = await startWithTelemetry(t)
   const traceparent = '00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01'
   const answer = await app.inject({
@@ -150,38 +150,38 @@ t.test('one event tells of a unit of work, with what a person needs to find it',
   t.notMatch(JSON.stringify(events()), /secret/)
 })
 
-t.test('successes are sampled, errors told, floods cut and counted', async (t) => {
+t.test('successes are sampled, errors are logged, and floods are suppressed and counted', async (t) => {
   const { app, events, clock } = await startWithTelemetry(t)
   const put = (payload: object) => app.inject({ method: 'PUT', url: '/v1/leases/a', payload })
   for (let i = 0; i < 250; i++) await put({ holder: 'h' })
   t.same(
     events().map(({ sampled }) => sampled),
     [0.01, 0.01, 0.01],
-    'one in a hundred, and it says so',
+    '1% are logged, with the sampling rate',
   )
   for (let i = 0; i < 120; i++) await put({})
-  t.equal(events().length, 3 + 30, 'one kind leaves room for the others')
+  t.equal(events().length, 3 + 30, 'one kind of error cannot use the whole log budget')
   await app.inject('/v1/leases/nobody')
   t.match(events().at(-1), { op: 'get', reason: 'LEASE_NOT_FOUND' })
   clock.advance(1_000)
   t.match(events().at(-1), { event: 'requests.cut', events: 90, kinds: { INVALID_ARGUMENT: 90 } })
   await put({})
-  t.match(events().at(-1), { event: 'request', outcome: 'refused' }, 'and then they are told again')
+  t.match(events().at(-1), { event: 'request', outcome: 'refused' }, 'logging resumes')
 })
 
-t.test('a defect is a 500 that tells nothing of the inside', async (t) => {
+t.test('an unexpected error returns 500 without internal details', async (t) => {
   const { app, replica, events } = await startWithTelemetry(t)
   replica.state.lease = () => {
-    throw new TypeError('the inside')
+    throw new TypeError('internal detail')
   }
   const answer = await app.inject('/v1/leases/a')
   t.equal(answer.statusCode, 500)
   t.match(answer.json(), { code: 'INTERNAL', retryable: false })
-  t.notMatch(answer.body, /inside/)
+  t.notMatch(answer.body, /internal detail/)
   t.match(events()[0], { event: 'request.defect', request: answer.json().requestId })
 })
 
-t.test('closing twice is fine, and is bounded with connections open', async (t) => {
+t.test('closing is idempotent, and takes bounded time with connections open', async (t) => {
   const served = await serve({ limits: { drainMs: 100 } })
   const idle = await fetch(`${served.url}/healthz`)
   await idle.text()
@@ -193,10 +193,10 @@ t.test('closing twice is fine, and is bounded with connections open', async (t) 
   } as RequestInit).catch((error: Error) => error)
   await new Promise((resolve) => setTimeout(resolve, 50))
   await Promise.all([served.close(), served.close()])
-  t.type(await stuck, Error, 'a request that never ends does not hold a shutdown up')
+  t.type(await stuck, Error, 'a request that never ends does not block shutdown')
 })
 
-t.test('what was let in before the shutdown is answered, over both fronts', async (t) => {
+t.test('requests admitted before shutdown are answered, over both HTTP and sessions', async (t) => {
   const replica = new FakeReplica()
   const served = await serve({ replica, limits: { drainMs: 3_500, graceMs: 200 } })
   const session = await RawSession.connect(served.url, 'busy', 'b'.repeat(32))
@@ -214,14 +214,14 @@ t.test('what was let in before the shutdown is answered, over both fronts', asyn
   await until(() => replica.submitted.length === 2 && session.open)
   await new Promise((resolve) => setTimeout(resolve, 30))
   const late = session.send(OP.renew, ['a', 1])
-  t.match(await late.last, { code: ERRORS.SHUTTING_DOWN.wire }, 'what comes later is not let in')
+  t.match(await late.last, { code: ERRORS.SHUTTING_DOWN.wire }, 'later requests are rejected')
   for (const { to, id, attempt, command } of replica.submitted) {
     to.reply(id, attempt, OK, [7, 10, 10, false, `for ${command.op}`])
     to.flush()
   }
   t.equal((await put).status, 200)
   t.match(await renewal.last, { code: OK })
-  // A silent connection does not hold it up.
+  // An idle connection does not delay the shutdown.
   await closed
   t.equal(session.open, false)
   silent.destroy()

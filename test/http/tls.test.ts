@@ -1,7 +1,4 @@
-/**
- * The clients' port over TLS: all that it is without, and nobody who is to show a certificate comes in without a good one. What changes on the disk
- * is followed while connections stand.
- */
+/** TLS on the client port: parity with plain HTTP, client certificates, and reloading with connections open. */
 import { once } from 'node:events'
 import { Agent, get } from 'node:https'
 import { type AddressInfo, connect as connectPlain, createConnection, createServer } from 'node:net'
@@ -24,7 +21,7 @@ function connectClient(t: Test, fixture: TlsFixture, tls: TlsOptions = {}, url =
   return client
 }
 
-t.test('leases, quotas and HTTP are over TLS what they are without', async (t) => {
+t.test('sessions and HTTP requests work over TLS', async (t) => {
   const fixture = await TlsFixture.open(t)
   const client = connectClient(t, fixture, {}, fixture.url.replace('https', 'wss'))
   const lease = await client.acquire('billing', { ttl: '5s' })
@@ -36,7 +33,7 @@ t.test('leases, quotas and HTTP are over TLS what they are without', async (t) =
   t.match(await fixture.get('/readyz'), { status: 200 })
 })
 
-t.test('whoever speaks no TLS is told, and disturbs nobody', async (t) => {
+t.test('a plaintext client gets a helpful error and does not affect others', async (t) => {
   const fixture = await TlsFixture.open(t)
   const plain = await fetch(fixture.url.replace('https', 'http'))
   t.match([plain.status, await plain.json()], [400, { code: 'INVALID_ARGUMENT', detail: /say https/ }])
@@ -51,7 +48,7 @@ t.test('whoever speaks no TLS is told, and disturbs nobody', async (t) => {
   t.match(await fixture.get('/healthz'), { status: 200 })
 })
 
-t.test('a client does not speak to a server that it cannot trust, and says why', async (t) => {
+t.test('the client rejects an untrusted server and explains why', async (t) => {
   const fixture = await TlsFixture.open(t)
   const other = connectClient(t, fixture, { ca: new Authority('other').cert })
   t.match(await other.get('a', { timeout: 500 }).catch((e) => e), { message: /authority.*tls.ca/ })
@@ -63,7 +60,7 @@ t.test('a client does not speak to a server that it cannot trust, and says why',
   })
 })
 
-t.test('where certificates are asked for, nobody does anything without a good one', async (t) => {
+t.test('if client certificates are required, only health probes work without a valid one', async (t) => {
   const clients = new Authority('clients')
   const fixture = await TlsFixture.open(t, [clients])
   const day = 86_400_000
@@ -75,7 +72,7 @@ t.test('where certificates are asked for, nobody does anything without a good on
     'extended key usage': clients.issue('c', { uses: ['server'] }),
   }
   for (const [why, certificate] of Object.entries(presented)) {
-    t.match(await fixture.get('/healthz', certificate), { status: 200 }, `${why}: probes have none`)
+    t.match(await fixture.get('/healthz', certificate), { status: 200 }, `${why}: probes need no certificate`)
     t.match(await fixture.get('/readyz', certificate), { status: 200 })
     for (const path of ['/v1/leases/a', '/v1/leases', '/metrics', '/openapi.json', '/v1/cluster', '/nowhere']) {
       t.match(
@@ -100,7 +97,7 @@ t.test('where certificates are asked for, nobody does anything without a good on
   )
 })
 
-/** What comes back for a request on a connection of its own, and the session that another one may go on with. */
+/** Sends one request on a new connection. Returns the status, and the TLS session for a resumption attempt. */
 async function requestOnce(fixture: TlsFixture, options: ConnectionOptions) {
   const socket = connect({ port: fixture.served.port, host: '127.0.0.1', ca: fixture.authority.cert, ...options })
   let session: Buffer | undefined
@@ -134,7 +131,7 @@ t.test('TLS sessions are not resumed, so the certificate presented now is the on
   }
 })
 
-/** A way on which the client's first words arrive at once, and all others when they are let go: so a handshake takes as long as a test wants. */
+/** A proxy that forwards the ClientHello and holds all later client data until `release`, to stall a handshake. */
 async function startStallingProxy(t: Test, port: number): Promise<{ port: number; release(): void }> {
   const held: Buffer[] = []
   let release = () => {}
@@ -164,7 +161,7 @@ async function openConnection(fixture: TlsFixture, options: ConnectionOptions): 
   return socket
 }
 
-t.test('a new certificate is shown without a restart, and a broken one never', async (t) => {
+t.test('a new certificate is served without a restart, and an invalid one is never served', async (t) => {
   const fixture = await TlsFixture.open(t)
   const serial = async () => {
     const socket = await openConnection(fixture, {})
@@ -178,11 +175,11 @@ t.test('a new certificate is shown without a restart, and a broken one never', a
   fixture.write({ ...next, cert: next.cert.slice(0, 300) })
   await fixture.credentials.look()
   t.equal(await serial(), before)
-  t.same(fixture.logs, [], 'it may be complete a moment later')
+  t.same(fixture.logs, [], 'not logged yet: the file may be half written')
   await fixture.credentials.look()
   await fixture.credentials.look()
   t.match(fixture.logs, [['certificate files refused', { reason: /own.crt: is cut off/, goesOn: true }]])
-  t.equal(fixture.logs.length, 1, 'said once')
+  t.equal(fixture.logs.length, 1, 'logged once')
   fixture.write(fixture.authority.issue('member', { fromMs: 0, toMs: 1_000 }))
   await fixture.credentials.look()
   t.intercept(realClock, 'wallMs', { value: () => Date.now() + 5_000 })
@@ -191,10 +188,10 @@ t.test('a new certificate is shown without a restart, and a broken one never', a
   fixture.write(next)
   await fixture.credentials.look()
   t.not(await serial(), before)
-  await t.resolves(held.renew(), 'whoever was connected goes on')
+  await t.resolves(held.renew(), 'existing sessions continue')
 })
 
-t.test('who rests on an authority that was taken away is cut off, and nobody else', async (t) => {
+t.test('removing a CA closes only the connections that depend on it', async (t) => {
   const [old, kept] = [new Authority('old'), new Authority('kept')]
   const fixture = await TlsFixture.open(t, [old, kept])
   const presented = old.issue('c')
@@ -206,7 +203,7 @@ t.test('who rests on an authority that was taken away is cut off, and nobody els
   t.same(
     [leaves.destroyed, (await requestOnce(fixture, fresh.issue('c'))).status],
     [false, 200],
-    'one more hurts nobody',
+    'adding a CA closes no connection',
   )
   const slow = await startStallingProxy(t, fixture.served.port)
   const late = connect({ port: slow.port, host: '127.0.0.1', ca: fixture.authority.cert, ...presented }).resume()
@@ -223,7 +220,7 @@ t.test('who rests on an authority that was taken away is cut off, and nobody els
   stays.destroy()
 })
 
-t.test('removing a CA goes by signatures, whatever else a client sends and in whatever order', async (t) => {
+t.test('removing a CA is decided by signatures, regardless of extra certificates or their order', async (t) => {
   const [old, kept] = [new Authority('old'), new Authority('kept')]
   const upper = new Authority('upper', {}, kept)
   const lower = new Authority('lower', {}, upper)
@@ -240,7 +237,7 @@ t.test('removing a CA goes by signatures, whatever else a client sends and in wh
   stays.destroy()
 })
 
-t.test('a kept-alive connection is closed gracefully before its certificate can be refused', async (t) => {
+t.test('a keep-alive connection is closed gracefully before its certificate can be rejected', async (t) => {
   const clients = new Authority('clients')
   const fixture = await TlsFixture.open(t, [clients])
   let nowMs = Date.now()

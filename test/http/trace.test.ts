@@ -5,14 +5,14 @@ import { realRandom } from '../support/real.js'
 const TRACE = '0af7651916cd43dd8448eb211c80319c'
 const PARENT = 'b7ad6b7169203331'
 
-/** What is told of a request with these headers. */
+/** The traceparent that would be logged for a request with these headers. */
 function loggedTraceparent(...headers: string[]): string | null {
   const joined = headers.length === 0 ? {} : { traceparent: headers.join(', ') }
   const trace = parseTraceparent({ headers: joined, rawHeaders: headers.flatMap((header) => ['TraceParent', header]) })
   return trace === null ? null : createTraceparent(trace, realRandom)
 }
 
-t.test('a valid header gives its trace to a span of its own', async (t) => {
+t.test('a valid header keeps its trace ID and gets a new span ID', async (t) => {
   const valid: [string, string][] = [
     [`00-${TRACE}-${PARENT}-01`, '01'],
     [`00-${TRACE}-${PARENT}-00`, '00'],
@@ -33,7 +33,7 @@ t.test('a valid header gives its trace to a span of its own', async (t) => {
   )
 })
 
-t.test('anything else is as if it had not come: a new trace begins', async (t) => {
+t.test('an invalid header starts a new trace', async (t) => {
   const invalid = [
     [''],
     [TRACE],
@@ -52,5 +52,5 @@ t.test('anything else is as if it had not come: a new trace begins', async (t) =
     t.match(trace, /^(?!0{32})[0-9a-f]{32}$/, headers.join())
     t.not(trace, TRACE, headers.join())
   }
-  t.equal(loggedTraceparent(), null, 'who does not trace is told nothing of traces')
+  t.equal(loggedTraceparent(), null, 'no header, no trace')
 })

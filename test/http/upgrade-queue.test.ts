@@ -1,4 +1,4 @@
-/** Thousands who want a session at once: they are let in one after the other, and whoever is here already does not wait for them. */
+/** A burst of WebSocket upgrades is served in order, without delaying existing sessions. */
 import { EventEmitter } from 'node:events'
 import type { IncomingMessage } from 'node:http'
 import { connect, type Socket } from 'node:net'
@@ -43,12 +43,12 @@ function createQueue(limits: Partial<HttpLimits> = {}, openMs = 2) {
   return { clock, telemetry, queue, opened, sockets, arrive }
 }
 
-t.test('one is let in at once, a crowd in turns of some milliseconds, in the order in which it came', async (t) => {
+t.test('the first upgrade opens immediately, and the rest in time slices in arrival order', async (t) => {
   const { clock, queue, opened, arrive } = createQueue({ upgradeSliceMs: 5 })
   arrive(1)
   t.same(opened, [0])
   arrive(7)
-  t.same([opened, queue.length], [[0], 7], 'the rest of this turn is for those who are here')
+  t.same([opened, queue.length], [[0], 7], 'the rest wait for the next event-loop iteration')
   const turns: number[] = []
   const { soon } = clock
   clock.soon = (task) => {
@@ -60,7 +60,7 @@ t.test('one is let in at once, a crowd in turns of some milliseconds, in the ord
   t.same(turns, [4, 7, 8])
 })
 
-t.test('who has left is not let in, and nothing of him stays', async (t) => {
+t.test('a client that disconnects is removed from the queue and never opened', async (t) => {
   const { clock, queue, opened, sockets, arrive } = createQueue()
   arrive(5)
   for (const [i, event] of ['error', 'end', 'close'].entries()) sockets[i + 1]!.emit(event, new Error('gone'))
@@ -68,10 +68,10 @@ t.test('who has left is not let in, and nothing of him stays', async (t) => {
   clock.runSoon()
   t.same(opened, [0, 4])
   t.ok(sockets.slice(1, 4).every(({ destroyed }) => destroyed))
-  t.same(sockets[4]!.eventNames(), [], 'the next one to have it hears of its end alone')
+  t.same(sockets[4]!.eventNames(), [], 'the queue removes its listeners')
 })
 
-t.test('who waits for long is told so, again and again, where he understands it', async (t) => {
+t.test('waiting clients get repeated 102 notices if they support them', async (t) => {
   const { clock, telemetry, sockets, arrive } = createQueue({
     upgradeQueueLong: 3,
     upgradeFirstNoticeMs: 1_000,
@@ -83,9 +83,9 @@ t.test('who waits for long is told so, again and again, where he understands it'
   arrive(5, { [LINE_HEADER]: '1' })
   arrive(1)
   const notices = () => sockets.slice(1).map(({ written }) => written.length)
-  t.same(notices(), [0, 0, 0, 1, 1, 0], 'behind many others at once')
+  t.same(notices(), [0, 0, 0, 1, 1, 0], 'immediate notice in a long queue')
   clock.advance(1_000)
-  t.same(notices(), [1, 1, 0, 1, 1, 0], 'few at a time')
+  t.same(notices(), [1, 1, 0, 1, 1, 0], 'notices per scan are limited')
   t.equal(telemetry.gauges.get('sessions_in_line'), 6)
   clock.advance(1_000)
   t.same(notices(), [1, 1, 1, 1, 1, 0])
@@ -94,7 +94,7 @@ t.test('who waits for long is told so, again and again, where he understands it'
   t.equal(sockets[1]!.written[0], 'HTTP/1.1 102 Processing\r\n\r\n')
 })
 
-t.test('a member that shuts down sends them away', async (t) => {
+t.test('closing the queue closes queued and new connections', async (t) => {
   const { clock, queue, opened, sockets, arrive } = createQueue()
   arrive(3)
   queue.close()
@@ -108,7 +108,7 @@ t.test('a member that shuts down sends them away', async (t) => {
   t.equal(clock.timers, 0)
 })
 
-/** Sends the beginning of a handshake, and leaves. */
+/** Sends a WebSocket handshake and disconnects without waiting for the response. */
 function connectAndLeave(port: number): Promise<void> {
   const socket = connect(port, '127.0.0.1')
   socket.on('error', () => {})
@@ -120,7 +120,7 @@ function connectAndLeave(port: number): Promise<void> {
   return new Promise((resolve) => socket.once('close', () => resolve()))
 }
 
-t.test('a real crowd comes in, whoever of it leaves', async (t: Test) => {
+t.test('a burst of real clients all connect, even if others disconnect in the queue', async (t: Test) => {
   const served = await serve()
   t.teardown(() => served.close())
   const ids = Array.from({ length: 60 }, (_, i) => `${i}`.padStart(32, '0'))

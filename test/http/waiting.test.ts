@@ -24,7 +24,7 @@ async function start(t: Test): Promise<Served> {
   return served
 }
 
-/** One request, which `signal` breaks off. */
+/** Sends an acquire, which `signal` can abort. */
 async function put(
   served: Served,
   body: object,
@@ -53,7 +53,7 @@ async function release(served: Served, token: unknown): Promise<void> {
 
 const waiters = (served: Served, count: number) => until(() => served.replica.status.waiters === count)
 
-t.test('a closed connection without a key gives its place up at once', async (t) => {
+t.test('a waiter without an Idempotency-Key leaves the queue when its connection closes', async (t) => {
   const served = await start(t)
   const first = await put(served, { holder: 'h1' })
   const gone = new AbortController()
@@ -63,10 +63,10 @@ t.test('a closed connection without a key gives its place up at once', async (t)
   await t.rejects(left)
   await waiters(served, 0)
   await release(served, first.body.token)
-  t.equal(served.replica.state.lease('a'), null, 'nobody is offered what nobody waits for')
+  t.equal(served.replica.state.lease('a'), null, 'no offer is made')
 })
 
-t.test('a closed connection with a key is waited for, and comes back to its place', async (t) => {
+t.test('a waiter with an Idempotency-Key keeps its place when it reconnects', async (t) => {
   const served = await start(t)
   const first = await put(served, { holder: 'h1' })
   const gone = new AbortController()
@@ -103,18 +103,21 @@ t.test('two attempts of one request share a place, and both are answered', async
   t.equal(three?.status, 'rejected')
 })
 
-t.test('a member that shuts down breaks waits off, each as it may come back', async (t) => {
-  const served = await start(t)
-  await put(served, { holder: 'h1' })
-  const keyed = put(served, { holder: 'h2', waitMs: 60_000 }, { key: 'k' })
-  const bare = put(served, { holder: 'h3', waitMs: 60_000 })
-  await waiters(served, 2)
-  const startMs = performance.now()
-  await served.close()
-  t.ok(performance.now() - startMs < 30_000, 'half of what they would have waited, even on a busy machine')
-  t.match(await keyed, { status: 504, body: { code: 'OUTCOME_UNKNOWN', retryable: true } })
-  t.match(await bare, { status: 503, body: { code: 'SHUTTING_DOWN', executed: false } })
-})
+t.test(
+  'shutdown fails a wait with OUTCOME_UNKNOWN if it has an Idempotency-Key, and SHUTTING_DOWN otherwise',
+  async (t) => {
+    const served = await start(t)
+    await put(served, { holder: 'h1' })
+    const keyed = put(served, { holder: 'h2', waitMs: 60_000 }, { key: 'k' })
+    const bare = put(served, { holder: 'h3', waitMs: 60_000 })
+    await waiters(served, 2)
+    const startMs = performance.now()
+    await served.close()
+    t.ok(performance.now() - startMs < 30_000, 'well before waitMs, even on a busy machine')
+    t.match(await keyed, { status: 504, body: { code: 'OUTCOME_UNKNOWN', retryable: true } })
+    t.match(await bare, { status: 503, body: { code: 'SHUTTING_DOWN', executed: false } })
+  },
+)
 
 async function startScripted(t: Test, limits = {}) {
   const replica = new FakeReplica()
@@ -130,7 +133,7 @@ async function startScripted(t: Test, limits = {}) {
   return { app, replica, clock, intake, telemetry, send, submitted }
 }
 
-t.test('a full front door says when to come back, and that nothing was executed', async (t) => {
+t.test('an overload response has a retry delay and executed: false', async (t) => {
   const { send, replica, submitted, intake } = await startScripted(t, { inFlightMax: 2 })
   const first = [send({}), send({})]
   await submitted(2)
@@ -156,10 +159,10 @@ t.test('a wait outlasts an election, and ends with OUTCOME_UNKNOWN once the memb
   replica.ready = false
   clock.advance(1_000)
   t.match((await waiting).json(), { status: 504, code: 'OUTCOME_UNKNOWN', detail: /lost its quorum/ })
-  t.equal(replica.detached.length, 1, 'the waiter is reported lost, so it blocks nobody if it does not come back')
+  t.equal(replica.detached.length, 1, 'the waiter is reported lost, so it cannot block the queue')
 })
 
-t.test('bytes are counted, too, and waits apart', async (t) => {
+t.test('in-flight bytes and waiting requests have separate limits', async (t) => {
   const { send, submitted, replica, intake } = await startScripted(t, { inFlightBytesMax: 1_000, waitingMax: 1 })
   const large = send({ meta: 'm'.repeat(900) })
   await submitted(1)
@@ -176,7 +179,7 @@ t.test('bytes are counted, too, and waits apart', async (t) => {
   t.equal(intake.waiting, 0)
 })
 
-t.test('an answer that does not come is an unknown outcome, but never while it waits', async (t) => {
+t.test('a request times out with OUTCOME_UNKNOWN, except while it waits for a lease', async (t) => {
   const { send, submitted, replica, clock } = await startScripted(t)
   const stuck = send({})
   const waits = send({ waitMs: 3_600_000 })
@@ -186,13 +189,13 @@ t.test('an answer that does not come is an unknown outcome, but never while it w
   const answer = await stuck
   t.equal(answer.statusCode, 504)
   t.match(answer.json(), { code: 'OUTCOME_UNKNOWN', retryable: true })
-  t.notOk('executed' in answer.json(), 'nobody knows')
+  t.notOk('executed' in answer.json(), 'execution is unknown')
   clock.advance(3_000_000)
   replica.answer(OFFERED, [3, 3_000, 10_000, false], 1)
   t.equal((await waits).statusCode, 202)
 })
 
-t.test('what the replica refuses is told as the error table has it', async (t) => {
+t.test('replica errors are mapped to responses by the error table', async (t) => {
   const { send, submitted, replica } = await startScripted(t)
   for (const [at, code] of (
     ['NO_QUORUM', 'SHUTTING_DOWN', 'LIMIT_REACHED', 'STALE', 'OUTCOME_UNKNOWN'] as const
@@ -209,7 +212,7 @@ t.test('what the replica refuses is told as the error table has it', async (t) =
 
 const STORM = { recordsPerPrincipalMax: 20 }
 
-t.test('waits without a key are not remembered once they are answered, however many they are', async (t) => {
+t.test("answered waits without an Idempotency-Key do not use up the principal's idempotency records", async (t) => {
   const replica = await memoryReplica({ machine: STORM })
   const served = await serve({ replica })
   t.teardown(() => served.close())
@@ -227,12 +230,12 @@ t.test('waits without a key are not remembered once they are answered, however m
     const { statusCode, body } = await send(n, 'busy', 1_000)
     if (statusCode !== 200) t.fail(`number ${n}: ${body}`)
   }
-  t.equal(replica.status.waiters, 1, 'and a wait of somebody else goes on')
+  t.equal(replica.status.waiters, 1, 'the wait of another principal continues')
   await served.app.inject({ method: 'POST', url: '/v1/leases/0/release', payload: { token: 1 } })
   t.equal((await longWait).statusCode, 202)
 })
 
-t.test('a wait is named by the server where its client does not, so that it can be given up', async (t) => {
+t.test('the server generates a request token for a wait that has none, and uses it to cancel', async (t) => {
   const { app, replica, clock, submitted } = await startScripted(t)
   await app.listen({ host: '127.0.0.1', port: 0 })
   const url = app.listeningOrigin
@@ -253,7 +256,7 @@ t.test('a wait is named by the server where its client does not, so that it can 
   t.match(acquire, { op: OP.acquire, request: { scope: /^m:[0-9a-f]{32}$/, key: 1, lowest: 1, knownMs: 5_000 } })
   const { scope } = acquire!.request
   t.match(cancel, { op: OP.cancelWait, principal: 'tester', scope, key: 1 })
-  t.equal(replica.detached.length, 1, 'and nothing is sent to it any more')
+  t.equal(replica.detached.length, 1, 'the request is detached from the replica')
   const answerAll = async (client: string) => {
     const count = replica.submitted.length
     const waiting = wait(client)
@@ -263,18 +266,18 @@ t.test('a wait is named by the server where its client does not, so that it can 
     t.equal((await waiting).status, 409)
     return request
   }
-  t.match(await answerAll('tester'), { scope, key: 2, lowest: 1 }, 'it counts as unanswered until its cancel is not')
-  t.match(await answerAll('other'), { scope, key: 3, lowest: 3 }, 'with its own principal only')
+  t.match(await answerAll('tester'), { scope, key: 2, lowest: 1 }, 'unanswered until its cancel succeeds')
+  t.match(await answerAll('other'), { scope, key: 3, lowest: 3 }, 'lowest is tracked per principal')
   replica.answer(ERRORS.OVERLOADED.wire, ['busy', 5], 1)
-  t.match(await answerAll('tester'), { key: 4, lowest: 1 }, 'a cancel that is refused')
+  t.match(await answerAll('tester'), { key: 4, lowest: 1 }, 'still unanswered after a rejected cancel')
   clock.advance(1_000)
   await submitted(6)
-  t.match(replica.submitted[5]!.command, { op: OP.cancelWait, scope, key: 1 }, 'is sent again')
+  t.match(replica.submitted[5]!.command, { op: OP.cancelWait, scope, key: 1 }, 'the cancel is retried')
   replica.answer(OK, [], 5)
   t.match(await answerAll('tester'), { key: 5, lowest: 5 })
 })
 
-t.test('a wait without a key whose outcome is not known is given up', async (t) => {
+t.test('a wait without an Idempotency-Key is canceled if its outcome is unknown', async (t) => {
   const { send, submitted, replica, clock } = await startScripted(t)
   const stuck = send({ waitMs: 1_000 })
   await submitted(1)
@@ -287,5 +290,5 @@ t.test('a wait without a key whose outcome is not known is given up', async (t) 
   await submitted(3)
   clock.advance(31_000)
   t.match((await keyed).json(), { code: 'OUTCOME_UNKNOWN' })
-  t.equal(replica.submitted.length, 3, 'with a key its client may ask again')
+  t.equal(replica.submitted.length, 3, 'not canceled: the client can retry with its key')
 })

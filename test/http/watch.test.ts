@@ -24,13 +24,13 @@ async function acquire(served: Served, name: string): Promise<void> {
   })
 }
 
-t.test('a watch tells of what happens from now on, of its prefix alone', async (t) => {
+t.test('a watch streams new events that match its prefix', async (t) => {
   const served = await serve()
   t.teardown(() => served.close())
   await acquire(served, 'a/before')
   const watch = await stream(t, served, '?prefix=a%2F')
   t.equal(watch.response.headers.get('content-type'), 'text/event-stream; charset=utf-8')
-  t.match(await watch.next(), { id: 'c0ffee.1', comment: 'from here' }, 'a reader that is cut off at once can resume')
+  t.match(await watch.next(), { id: 'c0ffee.1', comment: 'from here' }, 'the stream starts with a cursor')
   await acquire(served, 'b/1')
   await acquire(served, 'a/1')
   const received = await watch.next()
@@ -38,7 +38,7 @@ t.test('a watch tells of what happens from now on, of its prefix alone', async (
   t.match(JSON.parse(received?.data ?? ''), { seq: 3, cursor: 'c0ffee.3', type: 'granted', name: 'a/1', hash: String })
 })
 
-t.test('a watch resumes behind a cursor, from the header before the parameter', async (t) => {
+t.test('a watch resumes after a cursor, and Last-Event-ID takes precedence over the parameter', async (t) => {
   const served = await serve()
   t.teardown(() => served.close())
   for (let i = 1; i <= 600; i++)
@@ -56,7 +56,7 @@ t.test('a watch resumes behind a cursor, from the header before the parameter', 
   t.match(await watch.next(), { id: 'c0ffee.601' }, 'and then it is live')
 })
 
-t.test('a cursor that cannot be resumed is refused before the stream begins', async (t) => {
+t.test('a cursor that cannot be resumed is rejected before the stream begins', async (t) => {
   const served = await serve({ replica: new FakeReplica() })
   t.teardown(() => served.close())
   for (const [query, status, _code] of [
@@ -71,7 +71,7 @@ t.test('a cursor that cannot be resumed is refused before the stream begins', as
   }
 })
 
-t.test('nothing piles up for a reader that does not read, and it still gets everything', async (t) => {
+t.test('buffering for a slow client is bounded, and it still gets every event', async (t) => {
   const replica = new FakeReplica()
   const served = await serve({ replica, limits: { streamBufferBytes: 100_000 } })
   t.teardown(() => served.close())
@@ -95,10 +95,10 @@ t.test('nothing piles up for a reader that does not read, and it still gets ever
     if (received?.id !== `c1.${seen + 1}`) return t.equal(received?.id, `c1.${seen + 1}`, 'in order')
   }
   t.equal(seen, all)
-  t.ok(reads > before, 'what it was behind was read from the history')
+  t.ok(reads > before, 'the backlog was read from the history')
 })
 
-t.test('a reader that reads nothing for long is given up, and what waited for it with it', async (t) => {
+t.test('a client that stops reading is disconnected', async (t) => {
   const replica = new FakeReplica()
   const served = await serve({ replica, limits: { streamBufferBytes: 100_000, heartbeatMs: 50 } })
   t.teardown(() => served.close())
@@ -115,7 +115,7 @@ t.test('a reader that reads nothing for long is given up, and what waited for it
   socket.destroy()
 })
 
-t.test('a watch whose place is trimmed away is told and ended', async (t) => {
+t.test('a watch whose cursor is compacted ends with CURSOR_COMPACTED', async (t) => {
   const replica = new FakeReplica()
   const served = await serve({ replica })
   t.teardown(() => served.close())
@@ -132,14 +132,14 @@ t.test('a watch whose place is trimmed away is told and ended', async (t) => {
   t.equal(await watch.next(), null, 'nothing follows')
 })
 
-t.test('a browser that comes while nothing can be streamed is told to come back, with its place', async (t) => {
+t.test('a browser gets a transient error as an event stream that keeps its cursor', async (t) => {
   const replica = new FakeReplica()
   const served = await serve({ replica })
   t.teardown(() => served.close())
-  replica.barrier = () => Promise.reject(new ProtocolError('NO_QUORUM', 'nobody leads'))
+  replica.barrier = () => Promise.reject(new ProtocolError('NO_QUORUM', 'no leader'))
   const browser = { accept: 'text/event-stream', 'last-event-id': 'c1.99' }
   const { response, next } = await stream(t, served, '', browser)
-  t.equal(response.status, 200, 'after any other one it would stay away')
+  t.equal(response.status, 200, 'a browser reconnects only after a 200')
   const received = await next()
   t.match(received, { id: 'c1.99', event: 'end' })
   t.match(JSON.parse(received?.data ?? ''), { code: 'NO_QUORUM', status: 503 })
@@ -147,11 +147,11 @@ t.test('a browser that comes while nothing can be streamed is told to come back,
   t.match(served.telemetry.requests, [['watch', 'failed', 'NO_QUORUM']])
   for (const accept of ['*/*', 'text/event-stream, application/json']) {
     const { response } = await stream(t, served, '?after=c1.99', { accept })
-    t.equal(response.status, 503, `who accepts ${accept} can read why`)
+    t.equal(response.status, 503, `Accept: ${accept} gets a plain 503`)
   }
 })
 
-t.test('heartbeats keep a quiet stream, a closed one leaves nothing behind, a shutdown ends it', async (t) => {
+t.test('an idle stream gets heartbeats, and ends on disconnect or shutdown', async (t) => {
   const served = await serve({ limits: { heartbeatMs: 20 } })
   t.teardown(() => served.close())
   const watch = await stream(t, served, '')
@@ -166,5 +166,5 @@ t.test('heartbeats keep a quiet stream, a closed one leaves nothing behind, a sh
   let last = await other.next()
   while (last !== null) last = await other.next()
   await closed
-  t.pass('the stream came to its end')
+  t.pass('the stream ended')
 })

@@ -1,6 +1,7 @@
 /**
- * Counts connections. Past the cap one may still ask a single thing, and is then closed: whether the member lives, or how it does, it is told; of all
- * else it hears that there is no room. Must never let a full house keep a probe out, which opens a connection for each question.
+ * Limits the number of client connections. A connection over the limit may send one request and is then closed. Health
+ * and metrics requests are served, and all others get LIMIT_REACHED. Probes open a new connection for each request, so
+ * a full member must still accept them.
  */
 import type { Server } from 'node:http'
 import type { Socket } from 'node:net'
@@ -12,7 +13,7 @@ import { readyEventOf } from './ready-event.js'
 
 declare module 'fastify' {
   interface FastifyContextConfig {
-    /** Answered also where there is no room for anything else. */
+    /** Serve this route even on a connection that is over the limit. */
     ignoresConnectionLimit?: boolean
   }
 }
@@ -20,46 +21,46 @@ declare module 'fastify' {
 export class ConnectionLimit {
   readonly #limits: HttpLimits
   readonly #telemetry: Telemetry
-  readonly #in = new Set<Socket>()
-  /** Those past the cap, the oldest first. */
-  readonly #over = new Set<Socket>()
+  readonly #withinLimit = new Set<Socket>()
+  /** Connections over the limit, oldest first. */
+  readonly #overLimit = new Set<Socket>()
 
   constructor(server: Server, limits: HttpLimits, telemetry: Telemetry) {
     this.#limits = limits
     this.#telemetry = telemetry
-    server.on(readyEventOf(server), (socket: Socket) => this.#opened(socket))
+    server.on(readyEventOf(server), (socket: Socket) => this.#onConnection(socket))
   }
 
-  /** Open ones, those past the cap as well. */
+  /** Open connections, including those over the limit. */
   get count(): number {
-    return this.#in.size + this.#over.size
+    return this.#withinLimit.size + this.#overLimit.size
   }
 
-  /** Whether this connection is one too many: it is closed with its first answer. */
+  /** Whether the request's connection is over the limit, and must be closed after its first response. */
   isOverLimit({ raw }: FastifyRequest): boolean {
-    return this.#over.has(raw.socket)
+    return this.#overLimit.has(raw.socket)
   }
 
-  /** Throws ProtocolError LIMIT_REACHED where a connection that is one too many asks for what has to wait. */
+  /** Throws ProtocolError LIMIT_REACHED if the connection is over the limit and the route is not exempt. */
   check(request: FastifyRequest): void {
     if (!this.isOverLimit(request) || request.routeOptions.config.ignoresConnectionLimit === true) return
     this.#telemetry.connectionRefused('connections')
-    throw new ProtocolError('LIMIT_REACHED', `at most ${this.#limits.connectionsMax} connections; this one is closed`)
+    throw new ProtocolError('LIMIT_REACHED', `this member allows at most ${this.#limits.connectionsMax} connections`)
   }
 
-  #opened(socket: Socket): void {
-    // One that was handed back is announced again.
-    if (this.#in.has(socket) || this.#over.has(socket)) return
-    const group = this.#in.size < this.#limits.connectionsMax ? this.#in : this.#over
+  #onConnection(socket: Socket): void {
+    // A socket that is reinjected after an ignored upgrade emits the event a second time.
+    if (this.#withinLimit.has(socket) || this.#overLimit.has(socket)) return
+    const group = this.#withinLimit.size < this.#limits.connectionsMax ? this.#withinLimit : this.#overLimit
     group.add(socket)
     socket.once('close', () => group.delete(socket))
-    if (this.#over.size > this.#limits.connectionsOverMax) this.#dropOldest()
+    if (this.#overLimit.size > this.#limits.connectionsOverMax) this.#dropOldest()
   }
 
-  /** Whoever has said nothing for longest makes way. */
+  /** Closes the oldest connection over the limit: it has been idle the longest. */
   #dropOldest(): void {
-    const [oldest] = this.#over
-    this.#over.delete(oldest!)
+    const [oldest] = this.#overLimit
+    this.#overLimit.delete(oldest!)
     this.#telemetry.connectionRefused('connections')
     oldest!.destroy()
   }

@@ -1,7 +1,7 @@
 /**
- * Requests that offer to go on in another protocol than WebSocket (HTTP/2 in the clear, say: some client libraries
- * always offer it) are the plain requests that they also are. Node hands every such connection over as an upgrade; here
- * it is handed back, without the offer. Must never see a request twice.
+ * Serves requests that offer an upgrade other than WebSocket as plain HTTP requests. Some client libraries always offer
+ * h2c, for example. Node emits `upgrade` for these, so we strip the offer and feed the connection back to the server.
+ * Each request is still handled only once.
  */
 import type { IncomingMessage, Server } from 'node:http'
 import type { Socket } from 'node:net'
@@ -11,8 +11,8 @@ import type { UpgradeQueue } from './upgrade-queue.js'
 type UpgradeListener = (request: IncomingMessage, socket: Socket, head: Buffer) => void
 
 /**
- * For the options of the HTTP server. Node from 24.9 on asks whether to take up an offer, and hands over only those; older
- * ones know no such option, and leave it to ignoreOtherUpgrades.
+ * Options for the HTTP server. From 24.9 on, Node emits `upgrade` only if this callback returns true. Older versions
+ * ignore the option and rely on `interceptUpgrades`.
  */
 export const upgradeOptions = { shouldUpgradeCallback: isWebSocket }
 
@@ -20,7 +20,7 @@ export function isWebSocket(request: IncomingMessage): boolean {
   return request.headers.upgrade?.toLowerCase() === 'websocket'
 }
 
-/** After the WebSocket's listener was added: puts itself, and the line, in front of it. */
+/** Wraps the existing `upgrade` listeners with the filter and the queue. Call it after the WebSocket plugin loads. */
 export function interceptUpgrades(server: Server, queue: UpgradeQueue): void {
   const listeners = server.listeners('upgrade') as UpgradeListener[]
   server.removeAllListeners('upgrade')

@@ -1,4 +1,4 @@
-/** The event at which a connection may speak. Behind TLS that is another one: the usual one comes before the handshake. */
+/** The server event that signals a connection ready for HTTP. With TLS, `connection` fires before the handshake. */
 import type { Server } from 'node:http'
 
 export const readyEventOf = (server: Server): 'connection' | 'secureConnection' =>

@@ -1,8 +1,10 @@
 /**
- * Where clients that want a session stand in line when thousands come at once. Each turn of the loop opens as many sessions as take a few
- * milliseconds; then those who are here already have their turn, so that no renewal waits for the crowd. Whoever stands here for long is told that his turn
- * will come. If he gave up and came again, the member would be busy with those who have left, and never get to the end.
- * Must never open a session for one who has left, nor for anybody before those who came sooner.
+ * FIFO queue for WebSocket upgrades, which absorbs thousands of clients connecting at once.
+ *
+ * Each event-loop iteration opens sessions for a few milliseconds only, so renewals on existing sessions are not
+ * delayed. Clients that wait long get `102 Processing` notices. Without them they would time out and reconnect, and the
+ * member would spend its time on abandoned connections and never catch up. No session is opened for a client that has
+ * disconnected.
  */
 import type { IncomingMessage } from 'node:http'
 import type { Socket } from 'node:net'
@@ -14,9 +16,9 @@ interface QueuedUpgrade {
   readonly socket: Socket
   readonly open: () => void
   readonly onEnd: () => void
-  /** Understands that it is to wait. */
+  /** The client sent LINE_HEADER, so it understands `102 Processing`. */
   readonly acceptsNotices: boolean
-  /** When it is to be told to wait, the next time. */
+  /** When the next notice is due. */
   nextNoticeMs: number
 }
 
@@ -26,11 +28,11 @@ export class UpgradeQueue {
   readonly #clock: Clock
   readonly #telemetry: Telemetry
   readonly #limits: HttpLimits
-  /** In the order in which they came. */
-  readonly #waiting = new Set<QueuedUpgrade>()
-  /** This turn of the loop has opened what it may. */
-  #rests = false
-  #stop: (() => void) | null = null
+  /** In arrival order. */
+  readonly #queue = new Set<QueuedUpgrade>()
+  /** This event-loop iteration has used up its time for opening sessions. */
+  #isYielding = false
+  #stopTimer: (() => void) | null = null
   #closed = false
 
   constructor(clock: Clock, telemetry: Telemetry, limits: HttpLimits) {
@@ -40,21 +42,21 @@ export class UpgradeQueue {
   }
 
   get length(): number {
-    return this.#waiting.size
+    return this.#queue.size
   }
 
-  /** `open` is called when its turn has come: at once where nobody is before it. */
+  /** Calls `open` when it is this connection's turn, or immediately if the queue is idle. */
   enqueue({ headers }: IncomingMessage, socket: Socket, open: () => void): void {
     if (this.#closed) {
       socket.destroy()
       return
     }
-    if (!this.#rests) {
+    if (!this.#isYielding) {
       open()
-      this.#rest()
+      this.#yield()
       return
     }
-    const onEnd = () => this.#left(entry)
+    const onEnd = () => this.#onDisconnect(entry)
     const nowMs = this.#clock.monotonicMs()
     const acceptsNotices = headers[LINE_HEADER] !== undefined
     const entry: QueuedUpgrade = {
@@ -64,67 +66,67 @@ export class UpgradeQueue {
       acceptsNotices,
       nextNoticeMs: nowMs + this.#limits.upgradeFirstNoticeMs,
     }
-    if (this.#waiting.size >= this.#limits.upgradeQueueLong) this.#tell(entry, nowMs)
-    this.#waiting.add(entry)
+    if (this.#queue.size >= this.#limits.upgradeQueueLong) this.#sendNotice(entry, nowMs)
+    this.#queue.add(entry)
     for (const event of END_EVENTS) socket.on(event, onEnd)
-    this.#stop ??= this.#clock.every(this.#limits.upgradeNoticeCheckMs, () => this.#look())
+    this.#stopTimer ??= this.#clock.every(this.#limits.upgradeNoticeCheckMs, () => this.#sendDueNotices())
   }
 
-  /** Nobody is let in any more: those in line go to another member. */
+  /** Closes queued connections and rejects new ones, so that their clients try another member. */
   close(): void {
     this.#closed = true
-    for (const { socket } of [...this.#waiting]) socket.destroy()
-    this.#waiting.clear()
-    this.#stop?.()
+    for (const { socket } of [...this.#queue]) socket.destroy()
+    this.#queue.clear()
+    this.#stopTimer?.()
   }
 
-  #rest(): void {
-    this.#rests = true
+  #yield(): void {
+    this.#isYielding = true
     this.#clock.soon(() => {
-      this.#rests = false
-      if (this.#waiting.size > 0) this.#serve()
+      this.#isYielding = false
+      if (this.#queue.size > 0) this.#openBatch()
     })
   }
 
-  #serve(): void {
+  #openBatch(): void {
     const untilMs = this.#clock.monotonicMs() + this.#limits.upgradeSliceMs
-    for (const entry of this.#waiting) {
+    for (const entry of this.#queue) {
       this.#remove(entry)
       entry.open()
       if (this.#clock.monotonicMs() >= untilMs) break
     }
-    this.#rest()
+    this.#yield()
   }
 
-  #left(entry: QueuedUpgrade): void {
+  #onDisconnect(entry: QueuedUpgrade): void {
     this.#remove(entry)
-    // Nobody else would end it: it is no request of the server's any more.
+    // The HTTP server no longer manages an upgraded socket, so we must close it.
     entry.socket.on('error', () => {})
     entry.socket.destroy()
   }
 
   #remove(entry: QueuedUpgrade): void {
-    this.#waiting.delete(entry)
+    this.#queue.delete(entry)
     for (const event of END_EVENTS) entry.socket.removeListener(event, entry.onEnd)
   }
 
-  #look(): void {
+  #sendDueNotices(): void {
     const nowMs = this.#clock.monotonicMs()
-    this.#telemetry.gauge('sessions_in_line', this.#waiting.size)
-    if (this.#waiting.size === 0) {
-      this.#stop?.()
-      this.#stop = null
+    this.#telemetry.gauge('sessions_in_line', this.#queue.size)
+    if (this.#queue.size === 0) {
+      this.#stopTimer?.()
+      this.#stopTimer = null
       return
     }
     let notices = 0
-    for (const entry of this.#waiting) {
+    for (const entry of this.#queue) {
       if (entry.nextNoticeMs > nowMs) continue
-      this.#tell(entry, nowMs)
+      this.#sendNotice(entry, nowMs)
       if (++notices === this.#limits.upgradeNoticesPerCheck) return
     }
   }
 
-  #tell(entry: QueuedUpgrade, nowMs: number): void {
+  #sendNotice(entry: QueuedUpgrade, nowMs: number): void {
     entry.nextNoticeMs = nowMs + this.#limits.upgradeNoticeIntervalMs
     if (entry.acceptsNotices) entry.socket.write(PROCESSING_RESPONSE)
   }

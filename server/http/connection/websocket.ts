@@ -1,6 +1,6 @@
 /**
- * WebSocket connections as sockets of sessions: binary messages in and out, pings, back
- * pressure both ways. Knows nothing of frames.
+ * Adapts WebSocket connections to the session module's `Socket`: binary messages, pings, and backpressure in both
+ * directions. Frames are opaque here.
  */
 import websocket from '@fastify/websocket'
 import { LIMITS, ProtocolError } from '@leasehold/protocol'
@@ -16,7 +16,7 @@ import { callerOf } from '../request/authenticate.js'
 import { interceptUpgrades } from './other-upgrades.js'
 import { UpgradeQueue } from './upgrade-queue.js'
 
-/** Before all other hooks: of a handshake that one of them refuses, only then does the connection end. */
+/** Call before adding other hooks. Otherwise the connection stays open when one of them rejects a handshake. */
 export async function registerWebSockets(app: App, context: Context): Promise<void> {
   await app.register(websocket, {
     options: { maxPayload: LIMITS.frameBytesMax, perMessageDeflate: false, skipUTF8Validation: true },
@@ -45,7 +45,7 @@ export function sessionRoute(app: App, context: Context): void {
     schema: { hide: true },
     handler: (request, reply) => {
       reply.header('upgrade', 'websocket')
-      sendProblem(request, reply, 'INVALID_ARGUMENT', 'this route is a WebSocket: ask for an upgrade')
+      sendProblem(request, reply, 'INVALID_ARGUMENT', 'this route requires a WebSocket upgrade')
     },
     wsHandler: (socket, request) => {
       attach(context, socket, callerOf(context, request), pinger)
@@ -55,7 +55,7 @@ export function sessionRoute(app: App, context: Context): void {
 
 const WEBSOCKET_KEY = /^[A-Za-z0-9+/]{22}==$/
 
-/** What the handshake itself would refuse, refused as everything else is. Throws ProtocolError INVALID_ARGUMENT. */
+/** Validates the handshake before `ws` does, to respond with a problem document. Throws INVALID_ARGUMENT. */
 function checkHandshake(request: FastifyRequest): void {
   const { url } = request.routeOptions
   if (url !== undefined && url !== '/v1/session')
@@ -108,19 +108,22 @@ interface Peer {
   readonly hasWaiters: boolean
 }
 
-/** Pings every connection now and then, and those of who waits often; one that was not heard of for two rounds is gone. */
+/**
+ * Pings every connection, and more often those that wait for a lease. Terminates a connection that has been silent for
+ * two rounds, unless we have paused reading from it.
+ */
 class Pinger {
   readonly #silentRounds = new Map<WebSocket, number>()
   readonly #peers = new Map<WebSocket, Peer>()
   readonly #clock: Clock
-  readonly #stops: readonly (() => void)[]
-  #gone: () => void = () => {}
+  readonly #stopTimers: readonly (() => void)[]
+  #onEmpty: () => void = () => {}
 
   constructor(clock: Clock, { pingMs, waitingPingMs }: Context['limits']) {
     this.#clock = clock
-    this.#stops = [
-      clock.every(pingMs, () => this.#round(() => true)),
-      clock.every(waitingPingMs, () => this.#round((socket) => this.#peers.get(socket)!.hasWaiters)),
+    this.#stopTimers = [
+      clock.every(pingMs, () => this.#pingRound(() => true)),
+      clock.every(waitingPingMs, () => this.#pingRound((socket) => this.#peers.get(socket)!.hasWaiters)),
     ]
   }
 
@@ -136,12 +139,12 @@ class Pinger {
   remove(socket: WebSocket): void {
     this.#silentRounds.delete(socket)
     this.#peers.delete(socket)
-    if (this.#silentRounds.size === 0) this.#gone()
+    if (this.#silentRounds.size === 0) this.#onEmpty()
   }
 
-  /** Resolves once every connection has ended, by itself or at the end of its grace. */
+  /** Resolves when all connections have closed. Terminates those still open after `graceMs`. */
   close(graceMs: number): Promise<void> {
-    for (const stop of this.#stops) stop()
+    for (const stop of this.#stopTimers) stop()
     return new Promise((resolve) => {
       if (this.#silentRounds.size === 0) {
         resolve()
@@ -150,14 +153,14 @@ class Pinger {
       const cancelTimer = this.#clock.after(graceMs, () => {
         for (const socket of this.#silentRounds.keys()) socket.terminate()
       })
-      this.#gone = () => {
+      this.#onEmpty = () => {
         cancelTimer()
         resolve()
       }
     })
   }
 
-  #round(shouldPing: (socket: WebSocket) => boolean): void {
+  #pingRound(shouldPing: (socket: WebSocket) => boolean): void {
     for (const [socket, rounds] of this.#silentRounds) {
       if (!shouldPing(socket)) continue
       if (rounds >= 2 && !socket.isPaused) socket.terminate()

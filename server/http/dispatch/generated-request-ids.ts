@@ -1,8 +1,9 @@
 /**
- * The names of waits that their clients did not name: this process is to the cluster what a session of the library is,
- * with a scope that nobody can guess, numbers, and for each principal the lowest number that is still unanswered, so that
- * what is answered need not be remembered. Must never let that lowest pass a request that was given up before its
- * cancel is answered: a grant that raced it could no longer be found and given back.
+ * Generates request tokens for waiting acquires that have no Idempotency-Key, so that they can be canceled.
+ *
+ * The process acts like a client session: it has an unguessable scope, numbers its requests, and reports the lowest
+ * unanswered number of each principal so that the cluster can forget earlier ones. An abandoned request counts as
+ * unanswered until its cancel succeeds. Otherwise a grant that raced the cancel could no longer be found and released.
  */
 import { type ClusterMs, LIMITS, OK, OP, type RequestToken } from '@leasehold/protocol'
 import { type Intake, type ReplySink, RequestDispatcher } from '../../intake/index.js'
@@ -10,22 +11,21 @@ import type { Random } from '../../ports/index.js'
 import { DEFAULT_LOAD_SHEDDING } from '../request/load-shedding-headers.js'
 
 const SCOPE_BYTES = 16
-/** Cancels that were refused and are tried again; past it the oldest is forgotten. */
+/** Maximum number of failed cancels kept for retry. Beyond it, the oldest is dropped. */
 const RETRY_QUEUE_MAX = 65_536
-/** Of them, so many are tried again at a time. */
 const RETRIES_PER_TICK_MAX = 256
-/** A request that is older is STALE wherever it turns up. */
+/** The cluster rejects a request older than this as STALE, so it no longer needs a cancel. */
 const FORGET_MS = LIMITS.retentionMs + 60_000
 
 export class GeneratedRequestIds {
   readonly #intake: Intake
   readonly #deadlineMs: number
   readonly #scope: string
-  /** Of each principal that has any, in rising order. */
+  /** Unanswered request numbers by principal, ascending. No set is empty. */
   readonly #unanswered = new Map<string, Set<number>>()
-  /** Cancels that were refused, in the order of their last attempts. */
-  readonly #owed = new Set<CancelAttempt>()
-  #last = 0
+  /** Failed cancels, in the order of their last attempt. */
+  readonly #retryQueue = new Set<CancelAttempt>()
+  #lastKey = 0
 
   constructor(intake: Intake, random: Random, deadlineMs: number) {
     this.#intake = intake
@@ -33,9 +33,9 @@ export class GeneratedRequestIds {
     this.#scope = `m:${Buffer.from(random.bytes(SCOPE_BYTES)).toString('hex')}`
   }
 
-  /** Names a request that is handed in now. It is unanswered until one of the two below is called for it. */
+  /** Returns the token for a new request, which stays unanswered until `complete` or a successful `cancel`. */
   open(principal: string, knownMs: ClusterMs): RequestToken {
-    const key = ++this.#last
+    const key = ++this.#lastKey
     let unanswered = this.#unanswered.get(principal)
     if (unanswered === undefined) {
       unanswered = new Set()
@@ -46,7 +46,7 @@ export class GeneratedRequestIds {
     return { scope: this.#scope, key, lowest, knownMs }
   }
 
-  /** The request has its outcome. */
+  /** Marks the request as answered. */
   complete(principal: string, key: number | string): void {
     const unanswered = this.#unanswered.get(principal)
     if (unanswered === undefined) return
@@ -54,31 +54,31 @@ export class GeneratedRequestIds {
     if (unanswered.size === 0) this.#unanswered.delete(principal)
   }
 
-  /** Nobody waits for its outcome any more: it leaves the queue, and gives back a grant that raced it. */
+  /** Cancels an abandoned request: removes it from the lease's queue, or releases a grant that raced the cancel. */
   cancel(principal: string, key: number | string): void {
     this.#send(new CancelAttempt(this, principal, key, this.#intake.clock.monotonicMs() + FORGET_MS))
   }
 
-  /** Tries again what was refused. Called about once a second. */
+  /** Retries failed cancels. Called about once a second. */
   tick(): void {
     const nowMs = this.#intake.clock.monotonicMs()
     let left = RETRIES_PER_TICK_MAX
-    for (const cancel of [...this.#owed]) {
+    for (const cancel of [...this.#retryQueue]) {
       if (left-- === 0) return
-      this.#owed.delete(cancel)
+      this.#retryQueue.delete(cancel)
       if (cancel.forgetMs <= nowMs) this.complete(cancel.principal, cancel.key)
       else this.#send(cancel)
     }
   }
 
-  /** For its cancels. */
+  /** Queues a failed cancel for a later `tick`. */
   scheduleRetry(cancel: CancelAttempt): void {
-    const [oldest] = this.#owed
-    if (oldest !== undefined && this.#owed.size >= RETRY_QUEUE_MAX) {
-      this.#owed.delete(oldest)
+    const [oldest] = this.#retryQueue
+    if (oldest !== undefined && this.#retryQueue.size >= RETRY_QUEUE_MAX) {
+      this.#retryQueue.delete(oldest)
       this.complete(oldest.principal, oldest.key)
     }
-    this.#owed.add(cancel)
+    this.#retryQueue.add(cancel)
   }
 
   #send(cancel: CancelAttempt): void {
@@ -92,21 +92,21 @@ export class GeneratedRequestIds {
 }
 
 class CancelAttempt implements ReplySink {
-  readonly #all: GeneratedRequestIds
+  readonly #ids: GeneratedRequestIds
   readonly principal: string
   readonly key: number | string
   readonly forgetMs: number
 
   constructor(ids: GeneratedRequestIds, principal: string, key: number | string, forgetMs: number) {
-    this.#all = ids
+    this.#ids = ids
     this.principal = principal
     this.key = key
     this.forgetMs = forgetMs
   }
 
   answer(_id: number, _attempt: number, code: number): void {
-    if (code === OK) this.#all.complete(this.principal, this.key)
-    else this.#all.scheduleRetry(this)
+    if (code === OK) this.#ids.complete(this.principal, this.key)
+    else this.#ids.scheduleRetry(this)
   }
 
   flush(): void {}

@@ -1,6 +1,6 @@
 /**
- * One change over HTTP: its name (the client's key), its way through the front door, and its answer
- * by the contract. Must never answer before the replica has.
+ * Submits an HTTP write through admission control and turns the result into a response. Success is never reported
+ * before the replica has replied.
  */
 import {
   type ClientCommand,
@@ -29,7 +29,7 @@ import { etagOf } from '../request/preconditions.js'
 import { poolResultBody } from '../routes/pool-responses.js'
 import type { Requester } from './pending-requests.js'
 
-/** What names this request: the client's key, or null. Throws ProtocolError INVALID_ARGUMENT. */
+/** The request token for the Idempotency-Key header, or null without one. Throws ProtocolError INVALID_ARGUMENT. */
 export function parseRequestToken(context: Context, request: FastifyRequest): RequestToken | null {
   const header = request.headers['idempotency-key']
   if (header === undefined) return null
@@ -37,7 +37,7 @@ export function parseRequestToken(context: Context, request: FastifyRequest): Re
   return { scope: `p:${request.span.principal}`, key: checkIdempotencyKey(header), lowest: 0, knownMs }
 }
 
-/** Submits a checked command and answers with what became of it. */
+/** Submits a validated command and responds with its result. */
 export async function submitCommand(
   context: Context,
   request: FastifyRequest,
@@ -54,7 +54,6 @@ export async function submitCommand(
   return sendResult(request, reply, command, result.code, result.fields)
 }
 
-/** Whoever sent this request. */
 export function requesterOf(request: FastifyRequest): Requester {
   const { socket } = request.raw
   return {
@@ -62,10 +61,10 @@ export function requesterOf(request: FastifyRequest): Requester {
     bytes: Number(request.headers['content-length'] ?? 0),
     loadShedding: request.span.loadShedding,
     onDisconnect: (listener) => {
-      // Requests that follow each other on a connection all listen to it; how many is the front door's to say.
+      // Every pipelined request listens on the same socket. Admission control bounds their number.
       socket.setMaxListeners(0)
       socket.once('close', listener)
-      // It may have gone while its credential was checked.
+      // The socket may have closed during authentication.
       if (socket.closed) queueMicrotask(listener)
       return () => socket.off('close', listener)
     },
@@ -93,7 +92,7 @@ function sendResult(
   if (error === 'LEASE_LOST') {
     const [token, reason] = fields as LostFields
     const help =
-      command.op === OP.workerCheckIn ? 'The reason says how. Join anew, without a token.' : ERRORS[error].help
+      command.op === OP.workerCheckIn ? 'See the reason field. Join again, without a token.' : ERRORS[error].help
     return sendProblem(request, reply, error, help, { token, reason })
   }
   const [detail, retryAfterMs] = fields as readonly [string, number]
@@ -102,7 +101,7 @@ function sendResult(
 
 const heldDetail = (command: ClientCommand, holder: string): string =>
   command.op === OP.workerJoin
-    ? `${holder} works as ${command.worker} already: check in with its token, or join under another id`
+    ? `worker ${command.worker} is held by ${holder}: check in with its fencing token, or join under another id`
     : `held by ${holder}`
 
 function resultBody(command: ClientCommand, code: number, fields: readonly unknown[]): object {
@@ -149,7 +148,7 @@ function grantBody(name: string, [token, ttlMs, remainingMs, replayed, holder]: 
   return { name, holder, token, ttlMs, remainingMs, replayed }
 }
 
-/** A specification as people write it, in this order, with all its fields; plans only where there are any, as members of former versions take none. */
+/** A quota spec as JSON, in a fixed field order. Empty `plans` is omitted because older members reject the field. */
 export function specBody(spec: QuotaSpec): object {
   const { bandwidths, parent, weight, guaranteedPercent, borrow, initial, perKey, shadow, whenUnavailable, keys } = spec
   const body = { bandwidths, parent, weight, guaranteedPercent, borrow, initial, perKey, shadow, whenUnavailable, keys }

@@ -1,7 +1,10 @@
 /**
- * HTTP requests that are owed an answer by the replica: each has a lane of its own, so that a closed connection takes
- * nothing else with it. Two requests with the same Idempotency-Key that stand in a queue are one there: the later one
- * is told first, and tells the others. Must never leave a request without an answer while its connection lives.
+ * Tracks HTTP requests that await a reply from the replica or the quota service. Every request gets a response as long
+ * as its connection is open.
+ *
+ * Each request has its own dispatcher, so a closed connection affects no other request. Waiting acquires with the same
+ * Idempotency-Key share one place in the lease's queue. They form a group: the replica replies only to the newest,
+ * which passes the result on to the others.
  */
 import {
   type Acquire,
@@ -22,7 +25,7 @@ import { GeneratedRequestIds } from './generated-request-ids.js'
 export interface CommandResult {
   readonly code: number
   readonly fields: readonly unknown[]
-  /** It stood in a queue before. */
+  /** The request waited in a lease's queue. */
   readonly waited: boolean
 }
 
@@ -30,18 +33,18 @@ export interface Requester {
   readonly auth: AuthContext
   readonly bytes: number
   readonly loadShedding: LoadSheddingHeaders
-  /** Calls back when the connection is gone. Returns how to stop listening. */
+  /** Calls `listener` when the connection closes. Returns a function that removes the listener. */
   onDisconnect(listener: () => void): () => void
 }
 
-/** A take as a command of its own: it goes to the quotas of this member, and not into the log. */
+/** A take. It goes to this member's quota service instead of the log. */
 interface Take {
   readonly op: typeof OP.take
   readonly principal: string
   readonly request: TakeRequest
 }
 
-/** The same of a change of what was counted under a key. */
+/** A settle or reset of one key. Like a take, it goes to the quota service. */
 interface KeyAdjustment {
   readonly op: typeof OP.keyChange
   readonly principal: string
@@ -54,32 +57,32 @@ export class PendingRequests {
   readonly #intake: Intake
   readonly #limits: HttpLimits
   readonly #open = new Set<PendingRequest>()
-  readonly #queued = new Map<WaiterId, PendingRequest[]>()
-  readonly #own: GeneratedRequestIds
-  readonly #stop: () => void
+  readonly #groups = new Map<WaiterId, PendingRequest[]>()
+  readonly #generatedIds: GeneratedRequestIds
+  readonly #stopTimer: () => void
 
   constructor(intake: Intake, random: Random, limits: HttpLimits) {
     this.#intake = intake
     this.#limits = limits
-    this.#own = new GeneratedRequestIds(intake, random, limits.deadlineMs)
-    this.#stop = intake.clock.every(1_000, () => this.#tick())
+    this.#generatedIds = new GeneratedRequestIds(intake, random, limits.deadlineMs)
+    this.#stopTimer = intake.clock.every(1_000, () => this.#tick())
   }
 
   /**
-   * Hands a checked command in. Resolves with its final answer, or with null when its connection is gone: it is then
-   * given up where nobody could come back for it, else kept a while for the same Idempotency-Key to come back.
+   * Submits a validated operation. Resolves with the final result, or with null if the connection closes first. In that
+   * case a waiting acquire is canceled, unless it has an Idempotency-Key: then its place is kept briefly for a retry. A
+   * take that is still unanswered takes nothing, but a key adjustment may still be executed.
    */
   submit(command: ClientCommand, requester: Requester): Promise<CommandResult | null> {
     return new Promise((resolve) => {
       const needsToken = command.op === OP.acquire && command.waitMs > 0 && command.request === null
       const pending = needsToken
-        ? new PendingRequest(this, this.#intake, this.#named(command), this.#own, resolve)
+        ? new PendingRequest(this, this.#intake, this.#withGeneratedToken(command), this.#generatedIds, resolve)
         : new PendingRequest(this, this.#intake, command, null, resolve)
       this.#begin(pending, requester)
     })
   }
 
-  /** Asks the quotas of this member, in the same way. What is not answered when its connection goes is not taken. */
   take(request: TakeRequest, requester: Requester): Promise<CommandResult | null> {
     const { principal } = requester.auth
     return new Promise((resolve) => {
@@ -87,7 +90,6 @@ export class PendingRequests {
     })
   }
 
-  /** The same for a change of what was counted under a key: it may be executed although its connection has gone. */
   changeKey(change: KeyChange, requester: Requester): Promise<CommandResult | null> {
     const { principal } = requester.auth
     return new Promise((resolve) => {
@@ -98,49 +100,49 @@ export class PendingRequests {
     })
   }
 
-  /** Ends all waits: called when the member drains. The requests are answered, each as its wait allows. */
+  /** Ends all waiting acquires with an error. Called when the member starts to shut down. */
   drain(): void {
     for (const pending of [...this.#open]) pending.abortForShutdown()
   }
 
   close(): void {
-    this.#stop()
+    this.#stopTimer()
     for (const pending of [...this.#open]) pending.failAsUnknown()
   }
 
-  // for the requests
+  // The next four methods are called by PendingRequest.
 
   addToGroup(pending: PendingRequest, waiter: WaiterId): void {
-    const group = this.#queued.get(waiter)
-    if (group === undefined) this.#queued.set(waiter, [pending])
+    const group = this.#groups.get(waiter)
+    if (group === undefined) this.#groups.set(waiter, [pending])
     else if (!group.includes(pending)) group.push(pending)
   }
 
-  /** The answer of a place in the queue is the answer of all who share it. */
+  /** Passes a request's result to the others that share its place in the queue. */
   settleGroup(pending: PendingRequest, waiter: WaiterId | null, code: number, fields: readonly unknown[]): void {
     this.#open.delete(pending)
     if (waiter === null) return
-    const group = this.#queued.get(waiter)
+    const group = this.#groups.get(waiter)
     if (group === undefined) return
-    this.#queued.delete(waiter)
+    this.#groups.delete(waiter)
     for (const other of group) if (other !== pending) other.answer(0, 1, code, fields)
   }
 
-  /** Whether a later request shares its place, and will tell it. */
+  /** Whether a newer request shares this one's place, and will pass it the result. */
   isSuperseded(pending: PendingRequest, waiter: WaiterId | null): boolean {
-    const group = waiter === null ? undefined : this.#queued.get(waiter)
+    const group = waiter === null ? undefined : this.#groups.get(waiter)
     return group !== undefined && group.at(-1) !== pending && group.includes(pending)
   }
 
-  /** Leaves its place. Who came last is who is told: when that one leaves, the one before asks again. */
+  /** Removes a request from its group. If it was the newest, the previous one is resubmitted to receive the reply. */
   leaveGroup(pending: PendingRequest, waiter: WaiterId | null): void {
     this.#open.delete(pending)
     if (waiter === null) return
-    const group = this.#queued.get(waiter) ?? []
+    const group = this.#groups.get(waiter) ?? []
     const others = group.filter((other) => other !== pending)
-    if (others.length === 0) this.#queued.delete(waiter)
+    if (others.length === 0) this.#groups.delete(waiter)
     else {
-      this.#queued.set(waiter, others)
+      this.#groups.set(waiter, others)
       if (group.at(-1) === pending) others.at(-1)?.dispatch()
     }
   }
@@ -150,16 +152,16 @@ export class PendingRequests {
     pending.begin(requester, this.#intake.clock.monotonicMs() + this.#limits.answerMs, this.#limits.deadlineMs)
   }
 
-  /** A request that waits needs a name, so that it can be given up. */
-  #named(command: Acquire): Acquire {
-    return { ...command, request: this.#own.open(command.principal, this.#intake.replica.status.clusterMs) }
+  /** A waiting acquire needs a request token so that it can be canceled. */
+  #withGeneratedToken(command: Acquire): Acquire {
+    return { ...command, request: this.#generatedIds.open(command.principal, this.#intake.replica.status.clusterMs) }
   }
 
   #tick(): void {
-    this.#own.tick()
+    this.#generatedIds.tick()
     const nowMs = this.#intake.clock.monotonicMs()
     if (this.#open.size === 0) return
-    // Sessions are told to move to another member. An HTTP request can only be answered.
+    // Sessions are asked to move to another member. An HTTP request can only be failed.
     const { ready, unreadyCause } = this.#intake.replica
     const lostQuorum = !ready && (unreadyCause === 'noLeader' || unreadyCause === 'lagging')
     for (const pending of [...this.#open]) {
@@ -171,19 +173,19 @@ export class PendingRequests {
 }
 
 class PendingRequest implements ReplySink {
-  readonly #all: PendingRequests
+  readonly #registry: PendingRequests
   readonly #intake: Intake
-  readonly #asked: Operation
-  /** Where its name was made; null where its client made it, or it has none. */
-  readonly #own: GeneratedRequestIds | null
+  readonly #operation: Operation
+  /** The source of its request token, or null if the client supplied the token or there is none. */
+  readonly #generatedIds: GeneratedRequestIds | null
   readonly #resolve: (answer: CommandResult | null) => void
-  #lane: RequestDispatcher | null = null
-  #pass: AuthContext | null = null
+  #dispatcher: RequestDispatcher | null = null
+  #auth: AuthContext | null = null
   #waiter: WaiterId | null = null
   #done = false
   #header: Header = { id: 0, bodyBytes: 0, ...DEFAULT_LOAD_SHEDDING, remainingMs: 0 }
   #stopListening = (): void => {}
-  /** When its outcome is called unknown; never while it stands in a queue. */
+  /** When the request fails with OUTCOME_UNKNOWN. Infinity while it waits in a lease's queue. */
   timeoutAtMs = Number.POSITIVE_INFINITY
 
   constructor(
@@ -193,41 +195,41 @@ class PendingRequest implements ReplySink {
     generatedIds: GeneratedRequestIds | null,
     resolve: (answer: CommandResult | null) => void,
   ) {
-    this.#all = registry
+    this.#registry = registry
     this.#intake = intake
-    this.#asked = operation
-    this.#own = generatedIds
+    this.#operation = operation
+    this.#generatedIds = generatedIds
     this.#resolve = resolve
   }
 
   begin(requester: Requester, timeoutAtMs: number, deadlineMs: number): void {
     this.timeoutAtMs = timeoutAtMs
     const { bytes, loadShedding, auth } = requester
-    this.#pass = auth
+    this.#auth = auth
     this.#header = {
       id: 0,
       bodyBytes: bytes,
       ...loadShedding,
       remainingMs: Math.min(loadShedding.remainingMs ?? deadlineMs, deadlineMs),
     }
-    this.#stopListening = requester.onDisconnect(() => this.#gone())
+    this.#stopListening = requester.onDisconnect(() => this.#onDisconnect())
     this.dispatch()
   }
 
-  /** Hands it in, under a lane of its own. */
+  /** Submits or resubmits the operation through a new dispatcher. */
   dispatch(): void {
     if (this.#done) return
-    this.#lane?.close()
-    const { principal } = this.#asked
-    this.#lane = new RequestDispatcher(this.#intake, { principal, scope: `p:${principal}` }, this, {
+    this.#dispatcher?.close()
+    const { principal } = this.#operation
+    this.#dispatcher = new RequestDispatcher(this.#intake, { principal, scope: `p:${principal}` }, this, {
       quiet: true,
-      auth: this.#pass!,
+      auth: this.#auth!,
     })
-    this.#lane.beginFrame()
-    if (this.#asked.op === OP.take) this.#lane.takeTokens(this.#asked.request, this.#header)
-    else if (this.#asked.op === OP.keyChange) this.#lane.changeKey(this.#asked.change, this.#header)
-    else this.#lane.submitCommand(this.#asked, this.#header)
-    this.#lane.endFrame()
+    this.#dispatcher.beginFrame()
+    if (this.#operation.op === OP.take) this.#dispatcher.takeTokens(this.#operation.request, this.#header)
+    else if (this.#operation.op === OP.keyChange) this.#dispatcher.changeKey(this.#operation.change, this.#header)
+    else this.#dispatcher.submitCommand(this.#operation, this.#header)
+    this.#dispatcher.endFrame()
   }
 
   answer(_id: number, _attempt: number, code: number, fields: readonly unknown[]): void {
@@ -235,25 +237,25 @@ class PendingRequest implements ReplySink {
     if (code === QUEUED) {
       this.#waiter = fields[0] as WaiterId
       this.timeoutAtMs = Number.POSITIVE_INFINITY
-      this.#all.addToGroup(this, this.#waiter)
+      this.#registry.addToGroup(this, this.#waiter)
       return
     }
-    // Access may have ended since the last review.
+    // The permission may have been revoked since the last check.
     this.reauthorize()
     if (this.#done) return
-    // The replica tells only who came last; who was replaced is told by that one.
+    // The replica sends OUTCOME_UNKNOWN to a superseded request. The real result will come from the newer one.
     const replaced = code === ERRORS.OUTCOME_UNKNOWN.wire && this.#waiter !== null
-    if (replaced && this.#all.isSuperseded(this, this.#waiter)) return
+    if (replaced && this.#registry.isSuperseded(this, this.#waiter)) return
     this.#settle(code, fields)
   }
 
   flush(): void {}
 
   failAsUnknown(): void {
-    this.#settle(ERRORS.OUTCOME_UNKNOWN.wire, ['no answer came in time; the request may or may not be executed', 0])
+    this.#settle(ERRORS.OUTCOME_UNKNOWN.wire, ['timed out; the request may or may not be executed', 0])
   }
 
-  /** Ends a wait whose turn this member would not see in time. */
+  /** Fails a waiting acquire, because this member would not learn of its grant in time. */
   failWithoutQuorum(): void {
     if (this.#waiter === null) return
     const detail =
@@ -261,53 +263,53 @@ class PendingRequest implements ReplySink {
     this.#settle(ERRORS.OUTCOME_UNKNOWN.wire, [detail, this.#intake.retryAfterMs()])
   }
 
-  /** Ends a wait that could not begin now. */
+  /** Fails a waiting acquire whose principal is no longer allowed to hold the lease. */
   reauthorize(): void {
     if (this.#waiter === null) return
-    const auth = this.#pass!
-    const { name } = this.#asked as Acquire
+    const auth = this.#auth!
+    const { name } = this.#operation as Acquire
     if (!auth.isInvalid() && auth.may('lease:hold', name)) return
     const { code, message } = auth.deniedError('lease:hold', name)
-    // Those who share its place have passes of their own.
+    // Only this request fails: the others in its group have their own auth contexts.
     this.#finish({ code: ERRORS[code].wire, fields: [message, 0], waited: true })
-    this.#all.leaveGroup(this, this.#waiter)
+    this.#registry.leaveGroup(this, this.#waiter)
   }
 
-  /** The member shuts down: a wait that nobody can come back for is given up, any other is left to its key. */
+  /** Fails a waiting acquire at shutdown. It is canceled unless the client can resume it with its Idempotency-Key. */
   abortForShutdown(): void {
     if (this.#waiter === null) return
-    if (this.#own === null) {
-      const detail = 'the member shuts down while the request waits; repeat it with the same Idempotency-Key'
+    if (this.#generatedIds === null) {
+      const detail = 'the member is shutting down; repeat the request on another member with the same Idempotency-Key'
       this.#settle(ERRORS.OUTCOME_UNKNOWN.wire, [detail, this.#intake.retryAfterMs()])
       return
     }
-    const detail = 'the member shuts down; the wait was given up'
+    const detail = 'the member is shutting down and canceled the wait; try another member'
     this.#settle(ERRORS.SHUTTING_DOWN.wire, [detail, this.#intake.retryAfterMs()])
   }
 
   #settle(code: number, fields: readonly unknown[]): void {
     if (this.#done) return
     this.#finish({ code, fields, waited: this.#waiter !== null })
-    this.#all.settleGroup(this, this.#waiter, code, fields)
+    this.#registry.settleGroup(this, this.#waiter, code, fields)
   }
 
-  #gone(): void {
+  #onDisconnect(): void {
     if (this.#done) return
     this.#finish(null)
-    this.#all.leaveGroup(this, this.#waiter)
+    this.#registry.leaveGroup(this, this.#waiter)
   }
 
   #finish(answer: CommandResult | null): void {
     this.#done = true
     this.#stopListening()
-    if (this.#own !== null) this.#endOwn(this.#own, answer)
-    this.#lane?.close()
+    if (this.#generatedIds !== null) this.#releaseGeneratedToken(this.#generatedIds, answer)
+    this.#dispatcher?.close()
     this.#resolve(answer)
   }
 
-  /** Without an outcome it is given up: nobody else can name it, so nobody can come back for it. */
-  #endOwn(generatedIds: GeneratedRequestIds, answer: CommandResult | null): void {
-    const { principal, request } = this.#asked as Acquire
+  /** Cancels the request if it has no final result: the client does not know the token, so it cannot retry. */
+  #releaseGeneratedToken(generatedIds: GeneratedRequestIds, answer: CommandResult | null): void {
+    const { principal, request } = this.#operation as Acquire
     if (answer === null || !isFinalForCluster(answer)) generatedIds.cancel(principal, request!.key)
     else generatedIds.complete(principal, request!.key)
   }
@@ -315,7 +317,7 @@ class PendingRequest implements ReplySink {
 
 const INTERRUPTED_CODES = [ERRORS.SHUTTING_DOWN.wire, ERRORS.UNAUTHENTICATED.wire, ERRORS.FORBIDDEN.wire]
 
-/** Whether it is over for the cluster, too. A refusal is, unless it came to a request that stood in a queue. */
+/** Whether the cluster is done with the request too. It may not be if this member interrupted a wait or timed out. */
 function isFinalForCluster({ code, waited }: CommandResult): boolean {
   if (code === ERRORS.OUTCOME_UNKNOWN.wire) return false
   return !(waited && INTERRUPTED_CODES.includes(code))

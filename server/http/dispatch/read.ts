@@ -1,10 +1,10 @@
-/** Reads of the state over HTTP: let in by the front door like everything else, then served from behind the read barrier. */
+/** Serves HTTP reads: admission control first, then the read barrier, then the applied state. */
 import { type Op, ProtocolError } from '@leasehold/protocol'
 import type { FastifyRequest } from 'fastify'
 import type { Context } from '../context.js'
 import { authorizeRoute } from '../request/authenticate.js'
 
-/** Throws ProtocolError OVERLOADED, SHUTTING_DOWN where a read is not let in. */
+/** Throws ProtocolError OVERLOADED or SHUTTING_DOWN if the read is not admitted. */
 export function admitRead({ intake, limits }: Context, { span }: FastifyRequest, detail: string): void {
   const rejection = intake.check(span.op as Op, 0, limits.deadlineMs)
   if (rejection === null) return
@@ -18,7 +18,7 @@ export function admitRead({ intake, limits }: Context, { span }: FastifyRequest,
   throw new ProtocolError(rejection, detail)
 }
 
-/** Throws ProtocolError OVERLOADED, SHUTTING_DOWN, NO_QUORUM, and what `read` throws. */
+/** Runs `read` after the barrier. Throws OVERLOADED, SHUTTING_DOWN, NO_QUORUM, auth errors, or what `read` throws. */
 export async function readState<T>(
   context: Context,
   request: FastifyRequest,
@@ -28,11 +28,11 @@ export async function readState<T>(
   const { intake, replica, clock } = context
   const { span } = request
   span.readMs = clock.monotonicMs()
-  admitRead(context, request, 'nothing was read; come back')
+  admitRead(context, request, 'the read was not admitted; retry later')
   intake.inFlight++
   try {
     if (options.barrier) await replica.readBarrier()
-    // Rights are judged once more, by the state that is read.
+    // Authorize again, against the state that is about to be read.
     authorizeRoute(request)
     return await read()
   } finally {

@@ -2,7 +2,7 @@
 import type { PoolView } from '@leasehold/protocol'
 
 const NAMED_POOLS_MAX = 100
-/** The label of the sum of all pools that are not named. It is not a valid pool name. */
+/** The label for the sum over all pools that are not reported by name. It is not a valid pool name. */
 const OTHER_POOLS = '(other)'
 
 export interface PoolMetrics {

@@ -1,6 +1,6 @@
 /**
- * CPU and memory of the process, under the standard Prometheus names. They are read only during a scrape: prom-client's default
- * metrics would sample the event loop and observe the garbage collector all the time.
+ * CPU and memory metrics of the process, under the standard Prometheus names. They are read only during a scrape:
+ * prom-client's default metrics would sample the event loop and observe the garbage collector all the time.
  */
 import { Counter, Gauge, type Registry } from 'prom-client'
 

@@ -1,6 +1,6 @@
 /**
- * One HTTP request as a unit of work: who asks, for what, how it went and where its time went. Filled in on the way,
- * told once, when the answer has left or its reader has.
+ * Per-request record of the principal, operation, outcome and stage timings. It is filled in while the request is
+ * handled, and reported once, when the response has been sent or the client has disconnected.
  */
 import { CLASS, checkName, classOf, ERRORS, type ErrorCode, OK, type Op, ProtocolError } from '@leasehold/protocol'
 import type { FastifyReply, FastifyRequest } from 'fastify'
@@ -22,7 +22,7 @@ import {
 import { problem } from '../request/problem.js'
 import { createTraceparent, parseTraceparent, type Trace } from './traceparent.js'
 
-/** What a client may ask for, and what only people and their tools ask: the view of the cluster, of keys and roles. */
+/** A protocol operation, or one of the two HTTP-only reads: the cluster status, and keys and roles. */
 export type RouteOp = Op | 'cluster' | 'access'
 
 declare module 'fastify' {
@@ -30,9 +30,9 @@ declare module 'fastify' {
     span: RequestSpan
   }
   interface FastifyContextConfig {
-    /** What the route does; routes without one are not units of work (health, metrics, documents). */
+    /** The operation for metrics and logs. Routes without one, such as /healthz, are counted only if they fail. */
     op?: RouteOp
-    /** The route answers in a form of its own, whatever is accepted. */
+    /** The route has a fixed response format, so no Accept header is rejected. */
     ignoresAccept?: boolean
   }
 }
@@ -46,22 +46,23 @@ export class RequestSpan {
   foreignHost = false
   loadShedding: LoadSheddingHeaders = DEFAULT_LOAD_SHEDDING
   readonly startMs: number
-  /** Requests that were in flight when it came, and how long changes had to wait for others then. */
+  /** Requests in flight when this one arrived. */
   readonly depth: number
+  /** The queueing delay of writes when this request arrived. */
   readonly queueMs: number
-  /** When the request had been read and checked; 0: never. */
+  /** When the request had been read and validated, or 0 if it never was. */
   readMs = 0
-  /** When the replica had answered; 0: never. */
+  /** When the result arrived, or 0 if it never did. */
   answeredMs = 0
-  /** Stood in a queue: its time says nothing of the service. */
+  /** It waited for a lease or streamed events, so its duration does not measure the service's latency. */
   waited = false
-  /** Its connection ended before its answer had left. */
+  /** The connection closed before the response was sent. */
   disconnected = false
-  /** Nothing is told twice. */
+  /** It has been reported to metrics and the log. */
   finished = false
   code: number = OK
   fields: readonly unknown[] = []
-  #pass: AuthContext | null = null
+  #auth: AuthContext | null = null
 
   constructor(startMs: number, depth: number, queueMs: number) {
     this.startMs = startMs
@@ -69,26 +70,24 @@ export class RequestSpan {
     this.queueMs = queueMs
   }
 
-  /** It is known who asks. */
   setAuth(auth: AuthContext): void {
-    this.#pass = auth
+    this.#auth = auth
     this.principal = auth.principal
   }
 
-  /** Throws on a route that is answered to anybody. */
+  /** Throws if the request has not been authenticated, as on an anonymous route. */
   get auth(): AuthContext {
-    if (this.#pass === null) throw new Error('nobody was admitted')
-    return this.#pass
+    if (this.#auth === null) throw new Error('the request has not been authenticated')
+    return this.#auth
   }
 
-  /** Notes how the request went. */
   setOutcome(code: number, fields: readonly unknown[]): void {
     this.code = code
     this.fields = fields
   }
 }
 
-/** What the headers say, before anything is read. Throws ProtocolError INVALID_ARGUMENT, NOT_ACCEPTABLE. */
+/** Fills the span from the headers, before the body is read. Throws ProtocolError INVALID_ARGUMENT, NOT_ACCEPTABLE. */
 export function readRequestHeaders(request: FastifyRequest): void {
   const { span } = request
   const { ignoresAccept } = request.routeOptions.config
@@ -100,7 +99,7 @@ export function readRequestHeaders(request: FastifyRequest): void {
   span.loadShedding = parseLoadSheddingHeaders(request.headers)
 }
 
-/** Turns a request away before its body is read, where it would be anyway. Throws ProtocolError OVERLOADED. */
+/** Sheds a request before its body is read if the concurrency limiter would reject it anyway. Throws OVERLOADED. */
 export function shedEarly({ intake, limits }: Context, { span }: FastifyRequest): void {
   const { op, principal, loadShedding } = span
   if (typeof op !== 'number') return
@@ -116,14 +115,14 @@ export function shedEarly({ intake, limits }: Context, { span }: FastifyRequest)
   throw new ProtocolError('OVERLOADED', REJECTION_DETAILS[cause])
 }
 
-/** The client's name where it gives one, else its address (without the zone of a link-local one). */
+/** The Leasehold-Client header, or else the client's IP address without an IPv6 zone. */
 function principalOf(request: FastifyRequest): string {
   const clientName = request.headers['leasehold-client']
   if (clientName !== undefined) return checkName(clientName, 'Leasehold-Client')
   return request.ip.replace(/%.*$/, '')
 }
 
-/** Answers with a problem document, and notes it. */
+/** Responds with a problem document, and records it as the outcome unless an error is already recorded. */
 export function sendProblem(
   request: FastifyRequest,
   reply: FastifyReply,
@@ -141,7 +140,7 @@ export function sendProblem(
   return reply
 }
 
-/** Tells of the request, once. */
+/** Reports the request to metrics and the request log. Later calls do nothing. */
 export function finishSpan(context: Context, request: FastifyRequest, status: number): void {
   const { span } = request
   const { requestLog: journal, telemetry } = context.intake

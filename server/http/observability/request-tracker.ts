@@ -1,6 +1,6 @@
 /**
- * Every request over HTTP is told of once: when its answer has left, or when its connection has and nobody is there to read one. So what
- * came and what became of it add up. Must never keep a request after it was told of.
+ * Finishes every HTTP request's span exactly once, when the response is sent or the connection closes, so that the
+ * counters of received and finished requests add up. Keeps no reference to a finished request.
  */
 import type { Socket } from 'node:net'
 import type { FastifyRequest } from 'fastify'
@@ -9,20 +9,20 @@ import { finishSpan } from './request-span.js'
 
 export class RequestTracker {
   readonly #context: Context
-  /** Requests without an answer, by connection: there may be several, one behind the other. */
+  /** Unfinished requests by connection. Pipelining allows several. */
   readonly #open = new WeakMap<Socket, Set<FastifyRequest>>()
 
   constructor(context: Context) {
     this.#context = context
   }
 
-  /** Before anything is judged. What is no unit of work (health, metrics) is not counted, unless it fails. */
+  /** Call before any check can reject the request. Routes without an `op` are counted only if they fail. */
   begin(request: FastifyRequest): void {
     const { op } = request.routeOptions.config
     if (op === undefined) return
     request.span.op = op
     this.#context.telemetry.received(1)
-    this.#of(request.raw.socket).add(request)
+    this.#openRequestsOf(request.raw.socket).add(request)
   }
 
   end(request: FastifyRequest, status: number): void {
@@ -30,17 +30,17 @@ export class RequestTracker {
     finishSpan(this.#context, request, status)
   }
 
-  #of(socket: Socket): Set<FastifyRequest> {
+  #openRequestsOf(socket: Socket): Set<FastifyRequest> {
     const known = this.#open.get(socket)
     if (known !== undefined) return known
     const open = new Set<FastifyRequest>()
     this.#open.set(socket, open)
-    // A stream that ends with its connection tells of itself, and has done so by then.
-    socket.once('close', () => this.#context.clock.next(() => this.#gone(open)))
+    // Deferred so that an event stream, which also ends on `close`, can report its own outcome first.
+    socket.once('close', () => this.#context.clock.next(() => this.#onDisconnect(open)))
     return open
   }
 
-  #gone(open: Set<FastifyRequest>): void {
+  #onDisconnect(open: Set<FastifyRequest>): void {
     for (const request of open) {
       request.span.disconnected = true
       finishSpan(this.#context, request, 0)

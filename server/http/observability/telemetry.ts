@@ -1,6 +1,6 @@
 /**
- * Telemetry as production has it: counts for prom-client, lines for pino. Requests are counted in plain maps and handed
- * to prom-client when somebody scrapes, because they come by the hundred thousand. Must never throw into its caller.
+ * The production `Telemetry`: metrics through prom-client, logs through pino. Request counters are on the hot path, so
+ * they are kept in plain maps and copied to prom-client on each scrape. Recording never throws.
  */
 import { CLASS, ERRORS, type LossReason, OP } from '@leasehold/protocol'
 import type { Logger } from 'pino'
@@ -18,7 +18,7 @@ export interface ClusterMetrics {
 /** What /metrics serves. */
 export interface MetricsSource {
   readonly contentType: string
-  /** The exposition, as text. */
+  /** Renders all metrics in the Prometheus text format. */
   text(cluster?: ClusterMetrics): Promise<string>
 }
 
@@ -41,46 +41,45 @@ const LOSS_REASONS = valuesOf<Exclude<LossReason, 'suspended' | 'unreachable'>>(
   unknown: 0,
 })
 
-/** With their help. */
+/** The HELP text of each gauge. */
 const GAUGES: Readonly<Record<GaugeName, string>> = {
-  ready: '1 while this member serves, as /readyz says it',
-  leading: '1 at the member that leads',
-  voters: 'Voting members in the configuration',
-  voters_live: 'Voters that this member is in contact with, itself included',
-  leases: 'Live leases in the applied state',
-  waiters: 'Acquires that stand in a queue',
+  ready: '1 if this member is ready to serve clients (/readyz returns 200), otherwise 0',
+  leading: '1 if this member is the leader, otherwise 0',
+  voters: 'Voting members in the cluster configuration',
+  voters_live: 'Voting members that this member is in contact with, including itself',
+  leases: 'Live leases in the state that this member has applied',
+  waiters: 'Acquire requests waiting for a lease, cluster-wide',
   heap_limit_bytes: 'Heap limit for long-lived objects (--max-old-space-size)',
   state_bytes: 'Estimated heap size of the replicated state',
-  state_budget_bytes: 'The smallest memory budget among the members; past it, writes that grow the state are refused',
-  sessions: 'Open sessions',
-  sessions_in_line: 'Clients that wait for a session, since many came at once',
-  cluster_pace: "Cluster time against this member's clock, over the last minute: 1 where all is well",
-  apply_lag: 'Log entries that are committed and not yet applied',
-  applied_index: 'The last log entry that was applied here: a member that lags is behind the others',
-  quota_admitted_shadow: 'Requests admitted without tokens by shadow quotas, since the start',
-  quota_admitted_unavailable: 'Requests admitted because nobody could say, since the start',
-  quota_key_buckets: 'Keys of quotas that have a bucket, at the member that leads',
-  quota_keys_evicted: 'Buckets of keys that made way for others before they were full, since the start',
-  pool_watches: 'Watches of pools by clients',
-  pool_frames_skipped:
-    'Times that the map or the states of a pool were not sent to a client that had not read the last ones, since the start',
-  log_entries: 'Log entries that are kept for members that fall behind',
-  loop_stall_seconds: 'The longest time that the event loop stood still since the reading before',
-  intake_in_flight: 'Changes that are on their way through the log',
-  intake_limit: 'Changes that the front door lets be on their way at a time',
-  intake_queue_age_seconds: 'How long changes wait for others: even the quickest of the last ones did',
-  connections: 'Open connections of clients, sessions among them',
-  certificate_end_seconds: 'Earliest expiry in the certificate chains in use, CAs included, since 1970; 0 without TLS',
-  disk_free_bytes: 'Room on the disk of the data directory',
-  disk_low: '1 while free space is below --disk-low-bytes',
+  state_budget_bytes: 'Smallest memory budget of any member; above it, writes that grow the state are rejected',
+  sessions: 'Open WebSocket sessions on this member',
+  sessions_in_line: 'Clients queued for a WebSocket session because many connected at once',
+  cluster_pace: "Rate of cluster time relative to this member's clock over the last minute; normally 1",
+  apply_lag: 'Log entries that are committed but not yet applied on this member',
+  applied_index: 'Index of the last log entry applied on this member; compare members to detect lag',
+  quota_admitted_shadow: 'Requests that shadow quotas admitted but would have denied, since process start',
+  quota_admitted_unavailable: 'Requests admitted without tokens because of whenUnavailable: allow, since process start',
+  quota_key_buckets: 'Token buckets of per-key quotas in memory; read this on the leader',
+  quota_keys_evicted: 'Per-key buckets evicted before they had refilled (see --quota-keys), since process start',
+  pool_watches: 'Pool watches that clients have open on this member',
+  pool_frames_skipped: 'Pool updates skipped because the client had not read the previous one, since process start',
+  log_entries: 'Log entries retained so that lagging members can catch up',
+  loop_stall_seconds: 'Longest event-loop stall since the previous scrape',
+  intake_in_flight: 'Writes that this member has admitted and that are in flight through the log',
+  intake_limit: 'Current adaptive limit on in-flight writes',
+  intake_queue_age_seconds: 'Queueing delay of writes: the minimum over recent writes',
+  connections: 'Open client connections, including WebSocket sessions',
+  certificate_end_seconds: 'Earliest expiry of any certificate in use, including CAs, in Unix time; 0 without TLS',
+  disk_free_bytes: 'Free space on the disk that holds the data directory',
+  disk_low: '1 if free disk space is below --disk-low-bytes, otherwise 0',
 }
 
 export class ServerTelemetry implements Telemetry, MetricsSource {
   readonly #logger: Logger
   readonly #registry = new Registry()
-  /** op, then outcome, then reason. All three are from small closed sets. */
+  /** Counts by op, outcome and reason. All three come from small fixed sets. */
   readonly #requests = new Map<string, Map<string, Map<string, number>>>()
-  /** Class, then cause. */
+  /** Counts by class and cause. */
   readonly #refusals = new Map<string, Map<string, number>>()
   #received = 0
   readonly #connectionsRefused: Counter<'reason'>
@@ -103,7 +102,7 @@ export class ServerTelemetry implements Telemetry, MetricsSource {
     })
     const received: Counter = new Counter({
       name: 'leasehold_requests_received_total',
-      help: 'Requests that came; with nothing in flight, as many as have finished',
+      help: 'Requests received; equals the sum of leasehold_requests_total when none is in flight',
       registers,
       collect: () => {
         received.reset()
@@ -112,33 +111,33 @@ export class ServerTelemetry implements Telemetry, MetricsSource {
     })
     const refusals: Counter<'class' | 'cause'> = new Counter({
       name: 'leasehold_refusals_total',
-      help: 'Requests that the front door refused, by how urgent they were and by cause',
+      help: 'Requests rejected by admission control without being executed, by priority class and cause',
       labelNames: ['class', 'cause'],
       registers,
       collect: () => this.#collectRefusals(refusals),
     })
     this.#connectionsRefused = new Counter({
       name: 'leasehold_connections_refused_total',
-      help: 'Connections that were turned away, or closed for not reading, by reason',
+      help: 'Connections rejected at a limit or for a bad credential, or closed for reading too slowly, by reason',
       labelNames: ['reason'],
       registers,
     })
     this.#stages = new Histogram({
       name: 'leasehold_stage_seconds',
-      help: 'Time in a stage, one observation a batch',
+      help: 'Time spent in each processing stage, observed once per batch',
       labelNames: ['stage'],
       buckets: STAGE_SECONDS,
       registers,
     })
     this.#flushSeconds = new Histogram({
       name: 'leasehold_flush_seconds',
-      help: 'Time of one synced write',
+      help: 'Duration of one synced disk write',
       buckets: STAGE_SECONDS,
       registers,
     })
     this.#flushCommands = new Histogram({
       name: 'leasehold_flush_commands',
-      help: 'Commands made durable by one synced write',
+      help: 'Commands made durable by one synced disk write',
       buckets: FLUSH_COMMANDS,
       registers,
     })
@@ -150,8 +149,8 @@ export class ServerTelemetry implements Telemetry, MetricsSource {
   }
 
   /**
-   * Prometheus misses the first increase of a series that appears with a value above 0. Errors of the caller are left out, apart from lost
-   * leases: there are too many combinations.
+   * Prometheus misses the first increase of a series that appears with a value above 0. Client errors other than lost
+   * leases are not initialized: there are too many combinations.
    */
   #startAtZero(): void {
     const zero = (counts: Map<string, number>, keys: readonly string[]): void => {
@@ -175,7 +174,7 @@ export class ServerTelemetry implements Telemetry, MetricsSource {
     return this.#registry.contentType
   }
 
-  /** Runs `task` before each reading, to set gauges that are only known then. */
+  /** Runs `task` before each scrape, to set gauges that are computed on demand. */
   beforeReading(task: () => void): void {
     this.#beforeReading.push(task)
   }
@@ -235,23 +234,23 @@ export class ServerTelemetry implements Telemetry, MetricsSource {
   }
 }
 
-/** Returns a function that replaces their values, so that a deleted pool leaves no series behind. */
+/** Registers the `ClusterMetrics`. The returned function replaces all values, so a deleted pool leaves no series. */
 function registerClusterMetrics(registry: Registry): (cluster: ClusterMetrics) => void {
   const registers = [registry]
   const changes = new Counter({
     name: 'leasehold_leader_changes_total',
-    help: 'Leader changes that this process has seen',
+    help: 'Leader changes seen since process start',
     registers,
   })
   const poolWorkers = new Gauge({
     name: 'leasehold_pool_workers',
-    help: 'Workers of a pool, by state',
+    help: 'Workers in a pool, by state; pools that are not reported by name are summed as pool="(other)"',
     labelNames: ['pool', 'state'],
     registers,
   })
   const poolFrozen = new Gauge({
     name: 'leasehold_pool_frozen',
-    help: '1 while so many workers of a pool are missing that none is replaced',
+    help: '1 if so many workers of a pool are down that replacement has stopped; a count for pool="(other)"',
     labelNames: ['pool'],
     registers,
   })
@@ -265,7 +264,6 @@ function registerClusterMetrics(registry: Registry): (cluster: ClusterMetrics) =
   }
 }
 
-/** The map behind `key`, made where there is none. */
 function getOrCreate<Value>(all: Map<string, Map<string, Value>>, key: string): Map<string, Value> {
   let found = all.get(key)
   if (found === undefined) {
@@ -275,5 +273,5 @@ function getOrCreate<Value>(all: Map<string, Map<string, Value>>, key: string): 
   return found
 }
 
-/** What a logger must redact: credentials travel in these. For pino's `redact`. */
+/** Log fields that can hold credentials, for pino's `redact` option. */
 export const REDACTED = ['credential', 'authorization', '*.credential', '*.authorization', '*.cookie'] as const

@@ -1,6 +1,7 @@
 /**
- * Who asks over HTTP, and whether he may use the route. Every route needs a principal, unless it says `anybody`. It needs what its operation needs on the
- * name in its path, unless it says otherwise; one that has neither cannot be registered.
+ * Authenticates HTTP requests and authorizes them for their route. Every route requires a principal unless it is
+ * `anonymous`. The required permission is the route's `needs`, or else that of its operation on the `:name` in its
+ * path. A route with neither cannot be registered.
  */
 import { checkCredential, type Op, ProtocolError, type Verb } from '@leasehold/protocol'
 import type { FastifyRequest } from 'fastify'
@@ -11,13 +12,13 @@ import type { Context } from '../context.js'
 
 declare module 'fastify' {
   interface FastifyContextConfig {
-    /** Answered to whoever asks. */
+    /** The route requires no authentication. */
     anonymous?: boolean
-    /** A verb about the whole cluster. `principal`: none. `by name`: the front door judges each name that the request turns out to be about. */
+    /** A cluster-wide verb; 'principal' for any authenticated caller; or 'by name' if each name is checked later. */
     needs?: Verb | 'principal' | 'by name'
-    /** Who opens a WebSocket here shows his credential in its greeting. */
+    /** A WebSocket client sends its credential in the session handshake instead of a header. */
     authInHandshake?: boolean
-    /** Switches access on: a member that waits for that takes it from its own machine. */
+    /** The route enables authentication. A member that serves nothing until then accepts it from its own host. */
     enablesAuth?: boolean
   }
 }
@@ -26,7 +27,7 @@ export function callerOf({ port }: Context, { raw: { socket } }: FastifyRequest)
   return { address: socket.remoteAddress ?? 'unknown', visitor: port?.visitorOf(socket) ?? null }
 }
 
-/** Before the routes, and behind the hook that opens the unit. Nobody's body is read before he is let in. */
+/** Call before registering routes, after the hook that creates the span. No body is read before authorization. */
 export function addAuthHooks(app: App, context: Context): void {
   app.addHook('onRoute', ({ method, url, config: { anonymous, needs, op } = {} }) => {
     if (anonymous !== true && needs === undefined && !(typeof op === 'number' && url.includes('/:name')))
@@ -44,7 +45,7 @@ export function addAuthHooks(app: App, context: Context): void {
     if (pending === null) done()
     else pending.then(() => done(), done)
   })
-  // A body may have taken its time.
+  // Permissions may have changed while the body was being received.
   app.addHook('preHandler', (request, _reply, done) => {
     if (request.body !== undefined) authorizeRoute(request)
     done()
@@ -64,12 +65,15 @@ function identify(context: Context, request: FastifyRequest): AuthContext | Prom
   if (request.routeOptions.config.enablesAuth === true && guard.awaitsOperator && isLocal(request))
     return new AuthContext(replica, principal)
   const caller = callerOf(context, request)
-  // Until he has shown who he is, no log calls him by the name that he claims.
+  // Until the caller is authenticated, log its address instead of the name that it claims.
   if (replica.state.access.on) request.span.principal = caller.address
   return guard.identify(caller, parseCredential(request, replica.state.access.on), principal)
 }
 
-/** Null where he may go on at once. A role that he lacks may have been given at another member a moment ago. */
+/**
+ * Returns null if the request is authorized immediately. Otherwise checks again after a read barrier, because the
+ * missing role may have just been granted on another member.
+ */
 function authorize({ replica }: Context, request: FastifyRequest, auth: AuthContext): Promise<void> | null {
   request.span.setAuth(auth)
   try {
@@ -92,7 +96,7 @@ export function authorizeRoute(request: FastifyRequest): void {
   else auth.authorize(needs, '')
 }
 
-/** While access is off, the header may be meant for a proxy in front. Throws ProtocolError UNAUTHENTICATED. */
+/** If `isStrict`, a malformed header throws UNAUTHENTICATED. Otherwise it is ignored: it may be meant for a proxy. */
 function parseCredential({ headers: { authorization } }: FastifyRequest, isStrict: boolean): string | null {
   if (authorization === undefined) return null
   try {

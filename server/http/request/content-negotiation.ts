@@ -1,6 +1,6 @@
 /**
- * Content negotiation, both ways: JSON or MessagePack in, JSON or MessagePack out. Must never execute a request whose
- * answer its sender says it cannot read.
+ * Content negotiation between JSON and MessagePack, for request and response bodies. A request that accepts neither is
+ * rejected before it is executed.
  */
 import { ProtocolError, unpackDocument } from '@leasehold/protocol'
 import { encode } from '@msgpack/msgpack'
@@ -15,7 +15,7 @@ const RANGES: Readonly<Record<Medium, readonly string[]>> = {
   msgpack: ['application/msgpack', 'application/x-msgpack', 'application/vnd.msgpack', 'application/*', '*/*'],
 }
 
-/** The medium that the Accept header likes best (JSON where it does not care), or null where it takes neither. */
+/** The format that the Accept header prefers (JSON on a tie), or null if it accepts neither. */
 export function acceptedMedium(accept: string | undefined): Medium | null {
   if (accept === undefined || accept.trim() === '') return 'json'
   if (accept.length > HTTP_LIMITS.acceptBytesMax) return null
@@ -41,7 +41,7 @@ function qualityOf(medium: Medium, qualities: ReadonlyMap<string, number>): numb
   return 0
 }
 
-/** Registers the two body parsers, and no other. */
+/** Replaces Fastify's body parsers with ours for JSON and MessagePack. */
 export function addBodyParsers(app: FastifyInstance): void {
   app.removeAllContentTypeParsers()
   app.addContentTypeParser('application/json', { parseAs: 'buffer' }, (_request, body, done) => {
@@ -73,7 +73,7 @@ export function parseMsgpack(bytes: Uint8Array, depthMax: number): unknown {
   }
 }
 
-/** Sends a body in the medium that its reader asked for. */
+/** Sends a body in the negotiated format. */
 export function sendBody(reply: FastifyReply, medium: Medium, status: number, body: object, isProblem = false): void {
   reply.code(status)
   if (medium === 'msgpack') {

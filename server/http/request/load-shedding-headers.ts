@@ -1,13 +1,10 @@
-/**
- * What a caller says of its request beside what it asks for: how long an answer is of use, which attempt this is, and how much it would be
- * missed. All three are headers, and may be left out.
- */
+/** Parses the optional headers that guide load shedding: remaining time, attempt number and criticality. */
 
 import type { IncomingHttpHeaders } from 'node:http'
 import { CRITICALITY, type Criticality, type CriticalityName, LIMITS, ProtocolError } from '@leasehold/protocol'
 
 export interface LoadSheddingHeaders {
-  /** Null where the caller does not say. */
+  /** Null if the header is absent. */
   readonly remainingMs: number | null
   readonly attempt: number
   readonly criticality: Criticality
@@ -42,5 +39,8 @@ function parseInteger(text: string | string[], name: string, min: number, max: n
 function parseCriticality(text: string | string[]): Criticality {
   const value = Object.hasOwn(CRITICALITY, String(text)) ? CRITICALITY[text as CriticalityName] : undefined
   if (value !== undefined) return value
-  throw new ProtocolError('INVALID_ARGUMENT', `Leasehold-Criticality: must be ${Object.keys(CRITICALITY).join(', ')}`)
+  throw new ProtocolError(
+    'INVALID_ARGUMENT',
+    `Leasehold-Criticality: must be one of ${Object.keys(CRITICALITY).join(', ')}`,
+  )
 }

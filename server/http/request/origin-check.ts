@@ -1,18 +1,18 @@
 /**
- * Keeps web pages out, which a browser on this machine would carry in. A page of another origin says so in `Origin`. One that has pointed its own name at
- * this machine does not, but that name stands in `Host`.
+ * Blocks requests that a browser sends on behalf of foreign web pages. The `Origin` header reveals a cross-origin page.
+ * After DNS rebinding the page is same-origin, but then its host name appears in `Host`.
  */
 import { ProtocolError } from '@leasehold/protocol'
 import type { FastifyRequest } from 'fastify'
 
 export interface OriginRules {
-  /** Names that are this member's as well, in lower case. Their pages are no foreign ones. */
+  /** Lowercase host names from --allowed-hosts. They are accepted in `Host` and in `Origin`. */
   readonly allowed: readonly string[]
-  /** Names that may stand in `Host`, and no more: pages at their other ports are foreign. */
+  /** The member's own host names. They are accepted in `Host` only: a page on another port is still foreign. */
   readonly own: readonly string[]
-  /** Whether `Host` is judged while access is off. */
+  /** Whether to check `Host` while authentication is disabled. */
   readonly hosts: boolean
-  /** Whether `Origin` is judged on every route while access is off; else for sessions alone. */
+  /** Whether to check `Origin` on every route while authentication is disabled. WebSockets are always checked. */
   readonly origins: boolean
 }
 
@@ -20,7 +20,7 @@ export const LOOPBACK_RULES: OriginRules = { allowed: [], own: [], hosts: true, 
 
 const ADDRESS = /^(\d{1,3}(\.\d{1,3}){3}|\[[0-9a-f:.]+\]|localhost)$/
 
-/** `guarded`: access is on. Throws ProtocolError FORBIDDEN. */
+/** Throws ProtocolError FORBIDDEN. */
 export function checkOrigin(request: FastifyRequest, rules: OriginRules, isAuthEnabled: boolean): void {
   const { headers, ws } = request
   const { origin, host = 'localhost' } = headers
@@ -36,5 +36,5 @@ export function checkOrigin(request: FastifyRequest, rules: OriginRules, isAuthE
   if (origin === undefined || !(rules.origins || isAuthEnabled || ws)) return
   const page = URL.canParse(origin) ? new URL(origin) : null
   if (page === null || (page.host !== host.toLowerCase() && !rules.allowed.includes(page.hostname)))
-    throw new ProtocolError('FORBIDDEN', 'this server is not open to pages of another origin (see --allowed-hosts)')
+    throw new ProtocolError('FORBIDDEN', 'cross-origin request rejected; to allow it, add its host to --allowed-hosts')
 }

@@ -1,6 +1,6 @@
 /**
- * Paths as they must be to mean one thing: no dot segments, no unclean percent-encoding, and for a path that is known,
- * which methods it has. Must never fold a path into another one.
+ * URL validation, and the route table behind 405 responses. Paths with dot segments or bad percent-encoding are
+ * rejected, never normalized, so that one path cannot alias another.
  */
 import { ProtocolError } from '@leasehold/protocol'
 import type { FastifyInstance, FastifyRequest } from 'fastify'
@@ -15,17 +15,17 @@ export function checkUrl(url: string): void {
   for (const segment of path.split('/')) {
     const decoded = decodeSegment(segment)
     if (decoded === '.' || decoded === '..')
-      throw new ProtocolError('INVALID_ARGUMENT', `path: the segment ${JSON.stringify(segment)} is refused`)
+      throw new ProtocolError('INVALID_ARGUMENT', `path: the segment ${JSON.stringify(segment)} is not allowed`)
   }
 }
 
-/** HTTP/1.1 wants to know the host. Throws ProtocolError INVALID_ARGUMENT. */
+/** HTTP/1.1 requires a Host header. Throws ProtocolError INVALID_ARGUMENT. */
 export function checkHost(request: FastifyRequest): void {
   if (request.raw.httpVersion === '1.1' && request.headers.host === undefined)
     throw new ProtocolError('INVALID_ARGUMENT', 'Host: the header is missing')
 }
 
-/** Without query, and without scheme and authority (the absolute form, which servers must take). */
+/** Strips the query, and the scheme and authority of the absolute form, which servers must accept. */
 function pathOf(url: string): string {
   return url.replace(/[?#].*$/s, '').replace(/^https?:\/\/[^/]*/i, '')
 }
@@ -38,11 +38,11 @@ function decodeSegment(segment: string): string {
   }
 }
 
-/** Remembers the routes, to tell a method that a path lacks from a path that is not there. */
+/** Records the registered routes, to distinguish an unsupported method (405) from an unknown path (404). */
 export class RouteTable {
   readonly #routes: { readonly pattern: RegExp; readonly methods: Set<string> }[] = []
 
-  /** Before the routes: it listens to their registration. */
+  /** Construct it before registering routes. */
   constructor(app: FastifyInstance) {
     const byUrl = new Map<string, Set<string>>()
     app.addHook('onRoute', ({ url, method }) => {
@@ -57,7 +57,7 @@ export class RouteTable {
     })
   }
 
-  /** The methods of all routes that this URL belongs to; null where there are none. */
+  /** The Allow header for this URL, or null if no route matches it. */
   methodsOf(url: string): string | null {
     const path = pathOf(url)
     const found = this.#routes.filter(({ pattern }) => pattern.test(path))

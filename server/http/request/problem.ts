@@ -1,6 +1,6 @@
 /**
- * Errors as people and programs get them over HTTP: problem documents (RFC 9457) from the one error table. Must never
- * tell of the inside: a defect is told by its request id, and its details go to the log.
+ * Builds problem documents (RFC 9457) from the protocol's error table. They never expose internals: an unexpected error
+ * is identified by its request ID, and its details go to the log.
  */
 import { ERRORS, type ErrorCode, ProtocolError } from '@leasehold/protocol'
 import type { FastifyError } from 'fastify'
@@ -11,14 +11,14 @@ export interface Problem {
   readonly detail: string
   readonly code: ErrorCode
   readonly retryable: boolean
-  /** False where it is certain that nothing was executed; absent where that is not known. */
+  /** False if the request was certainly not executed. Absent otherwise. */
   readonly executed?: false
   readonly retryAfterMs?: number
   readonly requestId?: string
   readonly [extra: string]: unknown
 }
 
-/** A problem document. A retryAfterMs of 0 stands for no hint. */
+/** Builds a problem document. A `retryAfterMs` of 0 omits the field. */
 export function problem(
   code: ErrorCode,
   detail: string,
@@ -44,7 +44,7 @@ const FASTIFY_CODES: Readonly<Record<string, ErrorCode>> = {
   FST_ERR_CTP_EMPTY_TYPE: 'UNSUPPORTED_MEDIA_TYPE',
 }
 
-/** The problem that an error thrown on the way through fastify stands for; null for a defect. */
+/** Maps an error that reached Fastify's error handler to a code and detail. Returns null for an unexpected error. */
 export function classifyError(error: FastifyError | Error): { code: ErrorCode; detail: string } | null {
   if (error instanceof ProtocolError) return { code: error.code, detail: error.message }
   const { code, statusCode } = error as Partial<FastifyError>
@@ -56,13 +56,13 @@ export function classifyError(error: FastifyError | Error): { code: ErrorCode; d
 }
 
 /**
- * Whether a refusal must come as a stream of events. Browsers that follow one take nothing else, and come back after a stream that ended, but never
- * after any other status than 200.
+ * Whether a transient error must be sent as an event stream. A browser's EventSource accepts only that type. It
+ * reconnects after a stream ends, but never after a status other than 200.
  */
 export const acceptsOnlyEventStream = (accept: string | undefined): boolean =>
   /^\s*text\/event-stream\s*(;[^,]*)?$/i.test(accept ?? '')
 
-/** Such a stream, at its end already. It names the place where its reader was, who would forget it otherwise. */
+/** A complete event stream that carries only the problem. It repeats the cursor, which the browser would lose. */
 export function problemAsEventStream(rejection: Problem, cursor: string | null): string {
   const id = cursor !== null && /^[\x21-\x7e]+$/.test(cursor) ? `id: ${cursor}\n` : ''
   return `retry: ${Math.max(1_000, rejection.retryAfterMs ?? 0)}\n${id}event: end\ndata: ${JSON.stringify(rejection)}\n\n`

@@ -1,6 +1,6 @@
 /**
- * JSON as it must be to be understood in one way only: bounded in depth, no key twice, no `__proto__`, valid UTF-8.
- * Must never hand on a value that another reader of the same bytes would have read differently.
+ * Strict JSON parser: requires valid UTF-8 and bounded depth, and rejects duplicate keys and `__proto__`. It accepts
+ * only input that other parsers would read in the same way.
  */
 import { ProtocolError, scanJson } from '@leasehold/protocol'
 

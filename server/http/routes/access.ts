@@ -1,4 +1,4 @@
-/** The routes of keys and roles. Must never show a hash, nor a key but in the answer that made it. */
+/** Routes for API keys and roles. A hash is never returned, and a key only in the response that creates it. */
 import {
   type AccessChange,
   type AccessKey,
@@ -70,7 +70,8 @@ function initRoute(app: App, context: Context): void {
         if (request.body === undefined) request.body = {}
       },
       schema: {
-        summary: 'Switch access on, for good, and make the key of admin',
+        summary: 'Enable authentication and create an API key for admin',
+        description: 'Authentication cannot be disabled afterwards. The body is optional.',
         querystring: NoQuery,
         body: InitBody,
         response: responses({ 200: NewKey }, WRITE_ERRORS),
@@ -78,7 +79,7 @@ function initRoute(app: App, context: Context): void {
     },
     (request, reply) => {
       const { visitor } = callerOf(context, request)
-      // Access is still off, and yet it is known who does this.
+      // Authentication is not enabled yet, but a valid client certificate still identifies the caller.
       if (request.span.auth.authentication === null && visitor?.fault === null)
         request.span.principal = principalOfCertificate(visitor.certificate!)
       const { hash, shown: toBody } = prepareKey(request.body)
@@ -93,7 +94,7 @@ function apiKeyRoutes(app: App, context: Context): void {
     {
       config: WRITE_CONFIG,
       schema: {
-        summary: 'Make a key for a principal',
+        summary: 'Create an API key for a principal',
         querystring: NoQuery,
         body: KeyBody,
         response: responses({ 200: NewKey }, [...WRITE_ERRORS, 'ROLE_NOT_FOUND']),
@@ -111,7 +112,7 @@ function apiKeyRoutes(app: App, context: Context): void {
     {
       config: READ_CONFIG,
       schema: {
-        summary: 'Whose keys there are',
+        summary: 'List API keys, oldest first',
         querystring: KeysQuery,
         response: responses({ 200: Keys }, ['NO_QUORUM']),
       },
@@ -128,7 +129,7 @@ function apiKeyRoutes(app: App, context: Context): void {
     {
       config: WRITE_CONFIG,
       schema: {
-        summary: 'Revoke a key, and end its sessions',
+        summary: 'Revoke an API key and close its sessions',
         params: KeyIdParams,
         querystring: NoQuery,
         response: responses({ 200: Key }, [...WRITE_ERRORS, 'KEY_NOT_FOUND']),
@@ -147,7 +148,7 @@ function roleRoutes(app: App, context: Context): void {
     {
       config: WRITE_CONFIG,
       schema: {
-        summary: 'Make a role, or change it',
+        summary: 'Create or update a role',
         ...named,
         body: RoleBody,
         response: responses({ 200: Role }, [...WRITE_ERRORS, 'ROLE_NOT_FOUND']),
@@ -164,7 +165,7 @@ function roleRoutes(app: App, context: Context): void {
     '/v1/access/roles/:name',
     {
       config: READ_CONFIG,
-      schema: { summary: 'A role', ...named, response: responses({ 200: Role }, ['ROLE_NOT_FOUND', 'NO_QUORUM']) },
+      schema: { summary: 'Get a role', ...named, response: responses({ 200: Role }, ['ROLE_NOT_FOUND', 'NO_QUORUM']) },
     },
     (request, reply) =>
       sendState(context, request, reply, (access) => {
@@ -177,7 +178,7 @@ function roleRoutes(app: App, context: Context): void {
     '/v1/access/roles',
     {
       config: READ_CONFIG,
-      schema: { summary: 'All roles', querystring: NoQuery, response: responses({ 200: Roles }, ['NO_QUORUM']) },
+      schema: { summary: 'List roles', querystring: NoQuery, response: responses({ 200: Roles }, ['NO_QUORUM']) },
     },
     (request, reply) => sendState(context, request, reply, (access) => ({ roles: access.roles() })),
   )
@@ -207,10 +208,14 @@ function introspectionRoutes(app: App, context: Context): void {
     '/v1/access/whoami',
     {
       config: SELF_CONFIG,
-      schema: { summary: 'Who asks, and what he may', querystring: NoQuery, response: responses({ 200: WhoAmI }) },
+      schema: {
+        summary: 'Get your own principal, roles and rules',
+        querystring: NoQuery,
+        response: responses({ 200: WhoAmI }),
+      },
     },
     async (request, reply) => {
-      // Without a quorum it tells what this member goes by.
+      // Without a quorum, report the permissions that this member currently enforces.
       await context.replica.readBarrier().catch(() => {})
       request.span.auth.assertValid()
       const { on } = context.replica.state.access
@@ -227,8 +232,8 @@ function introspectionRoutes(app: App, context: Context): void {
     {
       config: SELF_CONFIG,
       schema: {
-        summary: 'Whether a principal may do something',
-        description: 'Asking about others needs access:manage.',
+        summary: 'Check whether a principal has a permission',
+        description: 'Checking a principal other than the caller requires access:manage.',
         querystring: CheckQuery,
         response: responses({ 200: CheckResult }, ['NO_QUORUM']),
       },
@@ -245,7 +250,7 @@ function introspectionRoutes(app: App, context: Context): void {
   )
 }
 
-/** The caller's own key, or a new one that the answer shows. */
+/** Uses the hash that the caller sent, or generates a key and includes it in the response. */
 function prepareKey({ hash }: { readonly hash?: string }) {
   if (hash !== undefined) return { hash, shown: keyBody }
   const key = newKey()
@@ -264,13 +269,13 @@ async function submitChange<About>(
   toBody: (about: About) => object,
 ): Promise<FastifyReply> {
   const { principal, auth, medium } = request.span
-  // The machine cannot tell: by its turn somebody else may have switched access on.
+  // The state machine cannot check this: authentication may be enabled by the time it applies the command.
   if (auth.authentication === null && change.kind !== 'init')
-    throw new ProtocolError('ACCESS_CONFLICT', 'access is off: switch it on first (leasehold access init)')
+    throw new ProtocolError('ACCESS_CONFLICT', 'authentication is not enabled; run `leasehold access init` first')
   const result = await context.pending.submit({ op: OP.accessChange, principal, change }, requesterOf(request))
   if (result === null) return reply.hijack()
   if (result.code !== OK) throw new ProtocolError(errorOfWire(result.code), result.fields[0] as string)
-  // The history says who changed a role, and this says to what.
+  // The history records who changed a role, but not its new content.
   const role = change.kind === 'roleSet' ? { role: result.fields[0] } : {}
   context.telemetry.log('info', 'access changed', { request: request.id, principal, change: change.kind, ...role })
   sendBody(reply, medium, 200, toBody(result.fields[0] as About))

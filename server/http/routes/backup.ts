@@ -1,6 +1,6 @@
 /**
  * Streams a backup: the state and history as of a checkpoint that includes every write acknowledged before the request.
- * Only one at a time, since an open one keeps the log from being trimmed.
+ * Only one runs at a time, since an open one keeps the log from being trimmed.
  */
 import { ProtocolError } from '@leasehold/protocol'
 import type { App } from '../app.js'
@@ -17,16 +17,16 @@ export function backupRoute(app: App, context: Context): void {
       exposeHeadRoute: false,
       config: { ignoresAccept: true, needs: 'cluster:operate' },
       schema: {
-        summary: "The cluster's current state and history, for `leasehold restore`",
+        summary: "Download a backup of the cluster's current state and history",
         querystring: NoQuery,
         response: responses({ 200: Backup }, ['NO_QUORUM', 'OVERLOADED'], 'application/octet-stream'),
       },
     },
     async (request, reply) => {
-      if (streaming) throw new ProtocolError('OVERLOADED', 'another backup is being taken of this member')
+      if (streaming) throw new ProtocolError('OVERLOADED', 'a backup of this member is already in progress')
       streaming = true
       const { principal } = request.span
-      context.telemetry.log('info', 'backup asked for', { request: request.id, principal })
+      context.telemetry.log('info', 'backup requested', { request: request.id, principal })
       const stream = await backup().catch((error) => {
         streaming = false
         throw error

@@ -1,6 +1,6 @@
 /**
- * The cluster: what this member knows of it, and changes of its members. The leader makes changes. A follower redirects the caller to it
- * (307), or forwards the change if the request asks for that: behind one load balancer, a redirect would lead back to the follower.
+ * Routes for cluster status and membership changes. Only the leader makes changes. A follower redirects the caller to
+ * it (307), or forwards the change on request: behind a load balancer, a redirect could lead back to the follower.
  */
 import {
   type Configuration,
@@ -31,10 +31,10 @@ import {
 
 const CHANGE_ERRORS = ['MEMBER_NOT_FOUND', 'MEMBERSHIP_CONFLICT', 'NO_QUORUM', 'OUTCOME_UNKNOWN'] as const
 const BODY_ERRORS = ['UNSUPPORTED_MEDIA_TYPE', 'TOO_LARGE'] as const
-/** What a change may answer; another member than the leader sends on to it. */
+/** The responses of a membership change, including a follower's redirect. */
 const changeResponses = (more: readonly ErrorCode[] = []) => ({
   ...responses({ 200: Cluster }, [...CHANGE_ERRORS, ...more]),
-  307: { description: 'Ask the leader, at the Location, or send the header Leasehold-Forward: true' },
+  307: { description: 'Not the leader. Repeat the request at Location, or send the header Leasehold-Forward: true' },
 })
 
 type UrlContext = Pick<Context, 'replica' | 'url'>
@@ -45,7 +45,7 @@ export function clusterRoutes(app: App, context: Context): void {
     {
       config: { op: 'cluster', needs: 'cluster:read' },
       schema: {
-        summary: 'Members, leader, term and time of the cluster',
+        summary: "Get this member's view of the cluster: members, leader, term and cluster time",
         querystring: NoQuery,
         response: responses({ 200: Cluster }),
       },
@@ -61,7 +61,7 @@ export function clusterRoutes(app: App, context: Context): void {
     {
       config: { needs: 'cluster:operate' },
       schema: {
-        summary: 'Hand leadership to another member',
+        summary: 'Transfer leadership to another voter',
         querystring: NoQuery,
         body: TransferLeadershipBody,
         response: changeResponses(BODY_ERRORS),
@@ -77,7 +77,7 @@ function memberRoutes(app: App, context: Context): void {
     {
       config: { needs: 'cluster:operate' },
       schema: {
-        summary: 'Add a member, which learns until it is promoted',
+        summary: 'Add a member as a learner',
         querystring: NoQuery,
         body: AddBody,
         response: changeResponses(BODY_ERRORS),
@@ -93,7 +93,7 @@ function memberRoutes(app: App, context: Context): void {
     {
       config: { needs: 'cluster:operate' },
       schema: {
-        summary: 'Make a learner a voter',
+        summary: 'Promote a learner to a voter',
         params: IdParams,
         querystring: NoQuery,
         response: changeResponses(),
@@ -122,7 +122,8 @@ function replaceRoute(app: App, context: Context): void {
     {
       config: { needs: 'cluster:operate' },
       schema: {
-        summary: "Replace a member's lost directory; repeat the request while it answers 202",
+        summary: 'Replace a member whose data directory is lost',
+        description: 'Repeat the request while it returns 202.',
         params: IdParams,
         querystring: NoQuery,
         body: ReplaceBody,
@@ -139,7 +140,7 @@ function replaceRoute(app: App, context: Context): void {
   )
 }
 
-/** Executes the change, forwards it, or redirects the caller. Answers with the cluster as it is afterwards. */
+/** Executes the change, forwards it, or redirects the caller. Responds with the resulting cluster status. */
 async function handleChange(
   context: Context,
   request: FastifyRequest,
@@ -153,7 +154,7 @@ async function handleChange(
   const { principal } = request.span
   const { method, url } = request.raw
   const logFields = { request: request.id, principal, method, url }
-  context.telemetry.log('info', 'cluster change asked for', logFields)
+  context.telemetry.log('info', 'cluster change requested', logFields)
   const { pending } = await (via === undefined
     ? executeChange(context, change)
     : forward(context, via, request, change))
@@ -166,7 +167,8 @@ async function handleChange(
 function redirect(context: Context, request: FastifyRequest, reply: FastifyReply, leader: string | null): FastifyReply {
   const url = leader === null ? null : urlOf(context, leader)
   if (url !== null) return reply.redirect(`${url}${request.raw.url}`, 307)
-  const detail = leader === null ? 'nobody leads now' : `ask the leader, ${leader}: it has not said where it is reached`
+  const detail =
+    leader === null ? 'the cluster has no leader' : `send this request to the leader, ${leader}; its URL is not known`
   return sendProblem(request, reply, 'NO_QUORUM', detail, {}, context.intake.retryAfterMs())
 }
 
@@ -220,14 +222,14 @@ function addressOf(configuration: Configuration | null, peer: PeerId): string | 
   return configuration?.addresses[peer] ?? null
 }
 
-/** Where clients reach the member, as it has said. */
+/** The member's advertised client URL, or null if it has not published one. */
 function urlOf(context: UrlContext, id: string): string | null {
   if (id === context.replica.status.memberId) return context.url()
   const url = context.replica.state.members.find((member) => member.id === id)?.url
   return url === undefined || url === '' ? null : url
 }
 
-/** Where clients find the leader; null where nobody leads, or it has not said. */
+/** The leader's client URL, or null if there is no leader or its URL is not known. */
 export function leaderUrlOf(context: UrlContext): string | null {
   const { leader } = context.replica.status
   return leader === null ? null : urlOf(context, leader)

@@ -1,6 +1,6 @@
 /**
- * Liveness and readiness. `/healthz` says only that the process answers, and is never shed. `/readyz` means "send clients here", and
- * every 503 names its cause. Neither touches the disk or another member.
+ * Liveness and readiness routes. `/healthz` shows only that the process responds, and is never shed. `/readyz` means
+ * "send clients here", and every 503 names its cause. Neither touches the disk or another member.
  */
 import { memberOf } from '@leasehold/protocol'
 import type { MemberStatus, Replica } from '../../replica/index.js'
@@ -27,7 +27,7 @@ interface Unready {
   readonly detail: string
 }
 
-/** Null if the member is ready. `namesMembers`: the caller may learn the members' names and addresses. */
+/** Returns why the member is not ready, or null. `mayNameMembers`: the caller may see member names and addresses. */
 export function checkReadiness(
   { intake, replica, authenticator: guard }: Context,
   mayNameMembers = false,
@@ -50,7 +50,11 @@ export function healthRoutes(app: App, context: Context): void {
     '/healthz',
     {
       config: { ignoresAccept: true, ignoresConnectionLimit: true, anonymous: true },
-      schema: { summary: 'The process lives', querystring: NoQuery, response: responses({ 200: Healthy }) },
+      schema: {
+        summary: 'Check that the process is alive',
+        querystring: NoQuery,
+        response: responses({ 200: Healthy }),
+      },
     },
     (_request, reply) => {
       sendBody(reply, 'json', 200, { ok: true })
@@ -61,7 +65,7 @@ export function healthRoutes(app: App, context: Context): void {
     {
       config: { ignoresAccept: true, ignoresConnectionLimit: true, anonymous: true },
       schema: {
-        summary: 'Clients should be sent to this member',
+        summary: 'Check that this member is ready to serve clients',
         querystring: NoQuery,
         response: responses({ 200: Ready }, ['NO_QUORUM']),
       },

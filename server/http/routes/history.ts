@@ -1,4 +1,4 @@
-/** The audit over HTTP: of one lease, and of all. Pages are as the replica reads them; nothing is cached. */
+/** Routes for the history, of one lease or of everything. Pages are read from the replica and never cached. */
 import { type ChainedEvent, checkName, checkPrefix, encodeCursor, LIMITS, OP, ProtocolError } from '@leasehold/protocol'
 import type { FastifyReply, FastifyRequest } from 'fastify'
 import { type PageQuery, readHistoryPage } from '../../intake/index.js'
@@ -16,7 +16,7 @@ export function historyRoutes(app: App, context: Context): void {
     {
       config: { op: OP.history },
       schema: {
-        summary: 'What happened to a lease',
+        summary: 'List the history events of a lease',
         params: NameParams,
         querystring: EventsQuery,
         response: responses({ 200: Events }, READ_ERRORS),
@@ -32,7 +32,7 @@ export function historyRoutes(app: App, context: Context): void {
     {
       config: { op: OP.history, needs: 'by name' },
       schema: {
-        summary: 'What happened to all leases, or to those of a prefix',
+        summary: 'List history events, optionally by name prefix',
         querystring: AllEventsQuery,
         response: responses({ 200: Events }, READ_ERRORS),
       },
@@ -65,11 +65,14 @@ const toPageQuery = ({ after, limit, since, until, order }: PageParams) => ({
 
 const INSTANT = /^\d{4}-\d\d-\d\dT\d\d:\d\d(:\d\d(\.\d+)?)?(Z|[+-]\d\d:\d\d)$/i
 
-/** Without its zone a time would be another one at every member. Throws ProtocolError. */
+/** Requires a time zone, because members may be in different ones. Throws ProtocolError INVALID_ARGUMENT. */
 function parseInstantMs(text: string, field: string): number {
   const ms = INSTANT.test(text) ? Date.parse(text) : Number.NaN
   if (Number.isNaN(ms))
-    throw new ProtocolError('INVALID_ARGUMENT', `${field}: must be a time with its zone, such as 2026-11-22T18:18:05Z`)
+    throw new ProtocolError(
+      'INVALID_ARGUMENT',
+      `${field}: must be a timestamp with a time zone, such as 2026-11-22T18:18:05Z`,
+    )
   return ms
 }
 
@@ -92,7 +95,7 @@ async function sendPage(
   return reply
 }
 
-/** An event as readers over HTTP get it. */
+/** The JSON form of an event. */
 export function eventBody(event: ChainedEvent, clusterId: string): object {
   const { seq, type, name, holder, token, reason, cause, principal, wallMs, clusterMs, ...rest } = event
   return {

@@ -1,4 +1,4 @@
-/** The routes of leases: acquire, renew, release, transfer, revoke, read, list. Their shapes are in schemas/common.ts. */
+/** Lease routes: acquire, cancel, renew, release, transfer, revoke, get and list. */
 import {
   checkMeta,
   checkName,
@@ -56,7 +56,8 @@ function acquireRoute(app: App, context: Context): void {
     {
       config: { op: OP.acquire },
       schema: {
-        summary: 'Acquire a lease, waiting for it if asked to',
+        summary: 'Acquire a lease, optionally waiting for it',
+        description: 'A request that had to wait gets an offer (202). Claim it by renewing within claimWithinMs.',
         params: NameParams,
         querystring: NoQuery,
         headers: IdempotentHeaders,
@@ -79,7 +80,8 @@ function cancelRoute(app: App, context: Context): void {
     {
       config: { op: OP.cancelWait },
       schema: {
-        summary: 'Cancel the acquire that has this Idempotency-Key: leave the queue, or release what it was granted',
+        summary: 'Cancel the acquire that has this Idempotency-Key',
+        description: 'Removes the request from the queue, or releases the grant or offer that it already received.',
         params: NameParams,
         querystring: NoQuery,
         headers: IdempotentHeaders,
@@ -102,7 +104,7 @@ function cancelRoute(app: App, context: Context): void {
   )
 }
 
-/** What the holder of a token may do by itself. */
+/** The routes that the holder calls with its fencing token. */
 function holderRoutes(app: App, context: Context): void {
   app.post(
     '/v1/leases/:name/renew',
@@ -150,7 +152,7 @@ function transferRoute(app: App, context: Context): void {
     {
       config: { op: OP.transfer },
       schema: {
-        summary: 'Hand a lease over to a holder that waits for it',
+        summary: 'Transfer a lease to a holder that is waiting for it',
         params: NameParams,
         querystring: NoQuery,
         headers: Headers,
@@ -179,7 +181,7 @@ function revokeRoute(app: App, context: Context): void {
     {
       config: { op: OP.revoke },
       schema: {
-        summary: 'Revoke a lease, whoever holds it',
+        summary: 'Revoke a lease without its fencing token',
         params: NameParams,
         querystring: NoQuery,
         headers: IdempotentHeaders,
@@ -205,7 +207,7 @@ function readRoutes(app: App, context: Context): void {
     {
       config: { op: OP.get },
       schema: {
-        summary: 'Who holds a lease',
+        summary: 'Get a lease and its holder',
         params: NameParams,
         querystring: NoQuery,
         response: responses({ 200: Lease }, ['LEASE_NOT_FOUND', 'NO_QUORUM']),
@@ -224,7 +226,7 @@ function readRoutes(app: App, context: Context): void {
     {
       config: { op: OP.list, needs: 'by name' },
       schema: {
-        summary: 'Leases in order of their names',
+        summary: 'List leases in name order',
         querystring: ListQuery,
         response: responses({ 200: Leases }, ['NO_QUORUM']),
       },

@@ -1,4 +1,4 @@
-/** The exposition for Prometheus. */
+/** The Prometheus metrics route. */
 
 import { LIMITS } from '@leasehold/protocol'
 import type { App } from '../app.js'
@@ -8,7 +8,7 @@ import { poolMetrics } from '../observability/pool-metrics.js'
 import { Exposition, NoQuery, responses } from '../schemas/common.js'
 import { checkReadiness } from './health.js'
 
-/** Registered only where there is something to expose. */
+/** Registers the route only if the context has a metrics source. */
 export function metricsRoutes(app: App, context: Context, connections: ConnectionLimit): void {
   const { metrics, replica, telemetry } = context
   if (metrics === null) return
@@ -17,7 +17,7 @@ export function metricsRoutes(app: App, context: Context, connections: Connectio
     {
       config: { ignoresAccept: true, ignoresConnectionLimit: true, needs: 'cluster:read' },
       schema: {
-        summary: 'Metrics for Prometheus',
+        summary: 'Get Prometheus metrics',
         querystring: NoQuery,
         response: responses({ 200: Exposition }, [], 'text/plain'),
       },
@@ -27,7 +27,7 @@ export function metricsRoutes(app: App, context: Context, connections: Connectio
       const { status } = replica
       const { memberId, leader, leases, waiters, commitIndex, firstIndex, lastIndex, appliedIndex } = status
       const voters = status.peers.filter(({ voter }) => voter)
-      // A leader knows who answers it; other members know which links are up.
+      // The leader knows which peers respond to it. Other members know only which links are up.
       const live = voters.filter(({ peer, active }) => peer === status.self || (active ?? status.heardOf?.has(peer)))
       telemetry.gauge('voters', voters.length)
       telemetry.gauge('voters_live', live.length)

@@ -1,12 +1,12 @@
 /**
- * The document of this interface, made from the schemas that check it. Nearly nobody asks a member for it: so what makes it is loaded, and
- * shown the routes, when somebody does.
+ * Serves the OpenAPI document, generated from the validation schemas. It is rarely requested, so the generator is
+ * loaded and run on first use.
  */
 import { fastify, type RouteOptions } from 'fastify'
 import type { App } from '../app.js'
 import type { Context } from '../context.js'
 
-/** Before the routes: it listens to their registration. Returns what makes the document. */
+/** Call before registering routes, to record them. Returns a function that builds the document once. */
 export function describeRoutes(app: App, { version }: Context): () => Promise<string> {
   const routes: RouteOptions[] = []
   app.addHook('onRoute', (route) => void routes.push(route))
@@ -25,7 +25,7 @@ export function openapiRoute(app: App, document: () => Promise<string>): void {
   )
 }
 
-/** By a server that never listens, with the same routes. */
+/** Registers the same routes on a temporary Fastify instance that never listens. */
 async function buildDocument(routes: readonly RouteOptions[], version: string): Promise<string> {
   const { default: swagger } = await import('@fastify/swagger')
   const app = fastify({ exposeHeadRoutes: false })
@@ -34,14 +34,13 @@ async function buildDocument(routes: readonly RouteOptions[], version: string): 
   await app.register(swagger, {
     openapi: {
       openapi: '3.1.0',
-      components: { securitySchemes: { bearer: { type: 'http', scheme: 'bearer', description: 'A key or a token' } } },
-      // None is needed while access is off, or with a client certificate.
+      components: { securitySchemes: { bearer: { type: 'http', scheme: 'bearer', description: 'API key or JWT' } } },
+      // No bearer credential is needed with a client certificate, or while authentication is disabled.
       security: [{ bearer: [] }, {}],
       info: {
         title: 'Leasehold',
         version,
-        description:
-          'Leases with fencing tokens, quotas, and shards. Every error is a problem document with a stable code.',
+        description: 'Fenced leases, rate limits and shuffle shards. Errors are problem documents with a stable code.',
         license: { name: 'Apache-2.0', url: 'https://www.apache.org/licenses/LICENSE-2.0' },
       },
     },

@@ -1,6 +1,6 @@
 /**
- * What the loss of some workers of a pool, of a zone, or of all workers of one tenant takes from the others: counted over a sample, beside
- * the formula. Must never keep anybody waiting who renews meanwhile: it counts for a few milliseconds at a time.
+ * Estimates how tenants are affected by the loss of some workers, a zone, or one tenant's whole shard, both from a
+ * sample and by formula. Counting yields the event loop every few milliseconds, so that renewals are not delayed.
  */
 import {
   checkTenant,
@@ -31,8 +31,8 @@ export function blastRadiusRoute(app: App, context: Context): void {
     {
       config: { op: OP.poolGet },
       schema: {
-        summary: 'Which part of the tenants the loss of some workers touches',
-        description: 'Of these workers, of a zone, of all workers of one tenant, or of them together.',
+        summary: 'Estimate how many tenants the loss of some workers would affect',
+        description: 'Give at least one of workers, zone and tenant. If several are given, their workers are combined.',
         params: NameParams,
         querystring: BlastRadiusQuery,
         response: responses({ 200: BlastRadiusResponse }, ['POOL_NOT_FOUND', 'SHARD_NOT_FOUND', 'NO_QUORUM']),
@@ -55,7 +55,7 @@ type BlastRadiusRequest = FastifyRequest<{
   Querystring: { workers?: string; zone?: string; tenant?: string }
 }>
 
-/** Indexes of the workers that are taken for lost. Throws ProtocolError INVALID_ARGUMENT for those who are not there. */
+/** Indexes of the workers assumed lost. Throws ProtocolError INVALID_ARGUMENT for an unknown worker or zone. */
 async function resolveLostWorkers(
   context: Context,
   request: BlastRadiusRequest,
@@ -63,7 +63,7 @@ async function resolveLostWorkers(
 ): Promise<ReadonlySet<number>> {
   const { workers: ids, zone, tenant } = request.query
   if (ids === undefined && zone === undefined && tenant === undefined)
-    throw new ProtocolError('INVALID_ARGUMENT', 'say who is lost: workers=, zone= or tenant=')
+    throw new ProtocolError('INVALID_ARGUMENT', 'specify the lost workers with workers=, zone= or tenant=')
   const named = ids === undefined ? [] : ids.split(',').map((id) => checkWorkerId(id, 'workers'))
   if (tenant !== undefined) named.push(...(await readShard(context, request, checkTenant(tenant))).fields[0])
   const indexById = new Map(workers.map(({ id }, at) => [id, at]))
@@ -80,7 +80,7 @@ async function resolveLostWorkers(
   return lost
 }
 
-/** Whoever brings down his own workers is none of those who suffer from it. */
+/** Adds the sampled shards to `census`. The tenant that causes the loss does not count as a victim. */
 async function countShards(
   { clock, replica }: Context,
   map: PoolMap,
@@ -105,7 +105,7 @@ function* computedShards(map: PoolMap, sample: number): Shards {
   for (const tenant of madeUpTenants(sample)) yield [tenant, deck.shardOf(tenant).members]
 }
 
-/** The applied state may be another object after each rest. */
+/** Reads `replica.state` for each page, because the state may be replaced while the caller yields. */
 function* assignedShards(replica: Context['replica'], { name, workers }: PoolMap, sample: number): Shards {
   const indexById = new Map(workers.map(({ id }, at) => [id, at]))
   let left = sample

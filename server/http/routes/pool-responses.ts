@@ -1,4 +1,4 @@
-/** Pools, workers and shards as they are answered with over HTTP. */
+/** Response bodies for pools, workers and shards. */
 import {
   type FreedFields,
   OP,
@@ -35,7 +35,7 @@ export function poolResultBody(command: PoolCommand, fields: readonly unknown[])
   }
 }
 
-/** Without the places where nobody is: whoever goes through the list must find workers alone. The flag `vacant` tells of them. */
+/** Omits vacant places, so that `workers` holds only real worker IDs. The `vacant` flag reports them. */
 export const shardBody = (tenant: string, [workers, version, flags]: ShardFields): object => ({
   tenant,
   workers: workers.filter((id) => id !== ''),
@@ -43,7 +43,7 @@ export const shardBody = (tenant: string, [workers, version, flags]: ShardFields
   flags,
 })
 
-/** A specification as people write it, in this order, with all its fields. */
+/** A pool spec as JSON, in a fixed field order. */
 export function policyBody(spec: PoolSpec): object {
   const { shardSize, overlapMax, workersMax, lookbackMs, forgetMs, settleMs, replacementsMax, workerBytesMax } = spec
   return {

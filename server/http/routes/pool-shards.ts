@@ -1,4 +1,4 @@
-/** The routes of shards: which workers a tenant has, and why. Shards of the isolated class are assigned and freed here. */
+/** Shard routes: look up and explain a tenant's shard, and list, assign and free the shards of isolated pools. */
 import {
   checkName,
   checkTenant,
@@ -48,7 +48,9 @@ function getRoutes(app: App, context: Context): void {
     {
       config: { op: OP.shardGet },
       schema: {
-        summary: 'The workers of a tenant',
+        summary: "Get a tenant's shard",
+        description:
+          'Workers that are up come first. In a stateless pool, spares take over if the whole shard is down.',
         params: ShardParams,
         querystring: ShardQuery,
         response: responses({ 200: Shard }, [...LOOKUP_ERRORS, 'POOL_CONFLICT']),
@@ -71,8 +73,8 @@ function getRoutes(app: App, context: Context): void {
     {
       config: { op: OP.shardGet },
       schema: {
-        summary: 'Why a tenant has its workers',
-        description: 'Of the isolated class, whose shards are kept as they were assigned, there is no deal to tell of.',
+        summary: "Explain how a tenant's workers were chosen",
+        description: 'In an isolated pool, shards are stored rather than computed, so zones and deal are empty.',
         params: ShardParams,
         querystring: NoQuery,
         response: responses({ 200: ExplainResponse }, LOOKUP_ERRORS),
@@ -88,7 +90,7 @@ function getRoutes(app: App, context: Context): void {
   )
 }
 
-/** The shard as the library's shardOf returns it: the spares take over if all members are down. */
+/** The same workers as the client's `shardOf`: spares take over if the whole shard is down. */
 function routingTargets(map: PoolMap, tenant: string, fields: ShardFields): ShardFields {
   const { workers, spec } = map
   const [members, version, flags] = fields
@@ -133,7 +135,7 @@ function listRoute(app: App, context: Context): void {
     {
       config: { op: OP.poolList },
       schema: {
-        summary: 'Shards that were assigned, in the order of the tenants',
+        summary: 'List the assigned shards of an isolated pool in tenant order',
         params: NameParams,
         querystring: ShardsQuery,
         response: responses({ 200: Shards }, LOOKUP_ERRORS),
@@ -148,10 +150,7 @@ function listRoute(app: App, context: Context): void {
         const pool = state.pool(name)
         if (pool === null) throw new ProtocolError('POOL_NOT_FOUND', poolNotFoundDetail(name))
         if (pool.spec.class === 'isolated') return state.listShards(name, query)
-        throw new ProtocolError(
-          'SHARD_NOT_FOUND',
-          `${name} is of the stateless class: every tenant has a shard, and none is kept`,
-        )
+        throw new ProtocolError('SHARD_NOT_FOUND', `cannot list shards: ${name} is stateless, so none are stored`)
       })
       sendBody(reply, request.span.medium, 200, {
         shards: shards.map(({ tenant, shard }) => shardBody(tenant, shard)),
@@ -167,13 +166,12 @@ function assignRoute(app: App, context: Context): void {
     '/v1/pools/:name/shards/:tenant',
     {
       config: { op: OP.shardAssign },
-      // It has no fields, and may be left out.
       preValidation: async (request) => {
         if (request.body === undefined) request.body = {}
       },
       schema: {
-        summary: 'Give a tenant workers that no other one has all of',
-        description: 'Of the isolated class. A tenant that has a shard keeps it.',
+        summary: 'Assign a shard to a tenant of an isolated pool',
+        description: 'It shares at most overlapMax workers with any other shard. A tenant that has a shard keeps it.',
         params: ShardParams,
         querystring: NoQuery,
         headers: IdempotentHeaders,
@@ -208,7 +206,7 @@ function freeRoute(app: App, context: Context): void {
     {
       config: { op: OP.shardFree },
       schema: {
-        summary: 'Take the shard of a tenant back',
+        summary: "Free a tenant's shard in an isolated pool",
         params: ShardParams,
         querystring: NoQuery,
         headers: IdempotentHeaders,

@@ -1,4 +1,4 @@
-/** The routes of a pool's workers: how one joins, checks in and leaves, and who is there. */
+/** Worker routes: join, check in, leave and list. */
 import {
   checkName,
   checkWorkerId,
@@ -37,12 +37,12 @@ function putRoute(app: App, context: Context): void {
     '/v1/pools/:name/workers/:worker',
     {
       config: { op: OP.workerJoin },
-      // All fields may be left out, and so may the body.
       preValidation: async (request) => {
         if (request.body === undefined) request.body = {}
       },
       schema: {
-        summary: 'Join a pool as a worker; with a token: check in',
+        summary: 'Join a pool as a worker, or check in',
+        description: 'Without a token, the worker joins. With its fencing token, it checks in. The body is optional.',
         params: WorkerParams,
         querystring: NoQuery,
         headers: IdempotentHeaders,
@@ -83,12 +83,12 @@ function putRoute(app: App, context: Context): void {
 
 type CheckInBody = { readonly [K in 'zone' | 'weight' | 'ttlMs' | 'token']?: unknown }
 
-/** Who checks in stays what he joined as: what he says besides must not be passed over in silence. Throws ProtocolError POOL_CONFLICT. */
+/** A check-in cannot change a worker's settings, so a differing value throws ProtocolError POOL_CONFLICT. */
 function checkUnchanged(current: WorkerView | null, body: CheckInBody): void {
   if (current === null || current.token !== body.token) return
   for (const field of ['zone', 'weight', 'ttlMs'] as const) {
     if (body[field] === undefined || body[field] === current[field]) continue
-    const detail = `${current.id} has joined with ${field} ${current[field]}, not ${body[field]}: leave, and join anew`
+    const detail = `${current.id} joined with ${field} ${current[field]}, not ${body[field]}; to change it, leave and join again`
     throw new ProtocolError('POOL_CONFLICT', detail)
   }
 }
@@ -99,8 +99,8 @@ function deleteRoute(app: App, context: Context): void {
     {
       config: { op: OP.workerLeave },
       schema: {
-        summary: 'Take a worker out of a pool at once',
-        description: 'With its token it leaves by itself; without one an operator takes it out, whoever holds the id.',
+        summary: 'Remove a worker from a pool immediately',
+        description: 'A worker leaves by sending its fencing token. Without one, the worker is removed by force.',
         params: WorkerParams,
         querystring: LeaveQuery,
         headers: Headers,
@@ -126,7 +126,7 @@ function listRoute(app: App, context: Context): void {
     {
       config: { op: OP.poolGet },
       schema: {
-        summary: 'Who works in a pool, in the order of their ids',
+        summary: 'List the workers of a pool in ID order',
         params: NameParams,
         querystring: NoQuery,
         response: responses({ 200: Workers }, ['POOL_NOT_FOUND', 'NO_QUORUM']),

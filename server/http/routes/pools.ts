@@ -1,4 +1,4 @@
-/** The routes of pools as they are set, read and deleted, and of their maps. Who works in them is in pool-workers.ts, who has which of them in pool-shards.ts. */
+/** Pool routes: set, delete, get, list, and get the map. See also pool-workers.ts and pool-shards.ts. */
 import {
   checkName,
   checkPoolSpec,
@@ -23,7 +23,7 @@ import { Pool, PoolBody, PoolDeleted, PoolMapResponse, PoolSetResponse, Pools } 
 import { policyBody, poolNotFoundDetail, stateName } from './pool-responses.js'
 
 const BODIES = ['UNSUPPORTED_MEDIA_TYPE', 'TOO_LARGE'] as const
-/** Of changes that keep a record. */
+/** Errors of pool writes that accept an Idempotency-Key. */
 export const POOL_WRITE_ERRORS = [
   ...BODIES,
   ...(['NO_QUORUM', 'OUTCOME_UNKNOWN', 'LIMIT_REACHED', 'UPGRADE_PENDING', 'STALE', 'IDEMPOTENCY_MISMATCH'] as const),
@@ -41,7 +41,8 @@ function setRoute(app: App, context: Context): void {
     {
       config: { op: OP.poolSet },
       schema: {
-        summary: 'Make a pool of workers, or change it as a whole',
+        summary: 'Create a pool or replace its settings',
+        description: 'Omitted fields take their defaults.',
         params: NameParams,
         querystring: NoQuery,
         headers: ConditionalHeaders,
@@ -87,7 +88,7 @@ function readRoutes(app: App, context: Context): void {
     {
       config: { op: OP.poolGet },
       schema: {
-        summary: 'A pool, how many work in it, and what should be mended',
+        summary: 'Get a pool with its worker counts and warnings',
         params: NameParams,
         querystring: NoQuery,
         response: responses({ 200: Pool }, ['POOL_NOT_FOUND', 'NO_QUORUM']),
@@ -105,7 +106,7 @@ function readRoutes(app: App, context: Context): void {
     {
       config: { op: OP.poolList, needs: 'by name' },
       schema: {
-        summary: 'Pools in order of their names',
+        summary: 'List pools in name order',
         querystring: ListQuery,
         response: responses({ 200: Pools }, ['NO_QUORUM']),
       },
@@ -127,7 +128,7 @@ function readRoutes(app: App, context: Context): void {
     {
       config: { op: OP.poolGet },
       schema: {
-        summary: 'All that decides which tenant has which workers',
+        summary: "Get a pool's map: the workers and settings from which shards are computed",
         params: NameParams,
         querystring: NoQuery,
         response: responses({ 200: PoolMapResponse }, ['POOL_NOT_FOUND', 'NO_QUORUM']),
@@ -141,7 +142,7 @@ function readRoutes(app: App, context: Context): void {
   )
 }
 
-/** As of one moment. Throws ProtocolError POOL_NOT_FOUND, and what readState throws. */
+/** Reads the view and the map from the same state. Throws ProtocolError POOL_NOT_FOUND, and what readState throws. */
 export function readPool(
   context: Context,
   request: FastifyRequest,

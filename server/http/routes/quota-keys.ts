@@ -1,6 +1,6 @@
 /**
- * One key of a limit by key over HTTP: what is left, a fresh start, and the cost of its work once that is known. Whoever leads has the count, so the answers
- * are the same at every member.
+ * Routes for one key of a per-key quota: get, reset, settle, and assign a plan. The leader holds the buckets, so every
+ * member returns the same result.
  */
 import {
   checkIdempotencyKey,
@@ -46,7 +46,7 @@ export function keyRoutes(app: App, context: Context): void {
     {
       config: { op: OP.take },
       schema: {
-        summary: 'What is left under a key',
+        summary: 'Get the remaining tokens of a rate-limit key',
         params: KeyParams,
         querystring: KeyQuery,
         headers: Headers,
@@ -56,12 +56,12 @@ export function keyRoutes(app: App, context: Context): void {
     async (request, reply) => {
       const { name, key } = request.params
       const peek = { mode: TAKE.peek, items: [takeItem(name, 1, checkQuotaKey(key), request.query.plan ?? null)] }
-      // A plan that the key was given at another member is known here then.
+      // The read barrier makes a plan that was assigned through another member visible here.
       await readState(context, request, () => undefined)
       const result = await answered(context, request, () => context.pending.take(peek, requesterOf(request)))
       if (result === null) return reply.hijack()
       const { code, fields } = result
-      // One that is used up is read like any other.
+      // An exhausted key is not an error for a read.
       if (code !== OK && code !== ERRORS.QUOTA_EXCEEDED.wire) return refused(request, reply, result)
       const [, remaining, limit, resetMs] = code === OK ? (fields as TakenFields) : (fields as ExceededFields).slice(1)
       const plan = context.replica.state.keyPlan(name, key)
@@ -74,7 +74,7 @@ export function keyRoutes(app: App, context: Context): void {
     {
       config: { op: OP.keyChange },
       schema: {
-        summary: 'Let a key begin anew, with a full bucket',
+        summary: "Reset a rate-limit key's bucket to full",
         params: KeyParams,
         querystring: NoQuery,
         headers: IdempotentHeaders,
@@ -91,7 +91,8 @@ export function keyRoutes(app: App, context: Context): void {
     {
       config: { op: OP.keyChange },
       schema: {
-        summary: 'Say what work has cost for which tokens were taken under a key',
+        summary: 'Settle the tokens reserved for a rate-limit key against the actual cost',
+        description: 'Refunds or charges the difference, which can leave the key in debt.',
         params: NameParams,
         querystring: NoQuery,
         headers: IdempotentHeaders,
@@ -106,7 +107,7 @@ export function keyRoutes(app: App, context: Context): void {
   )
 }
 
-/** Up to 100,000 keys have a plan of their own: that is kept as quotas are. */
+/** Plan assignments are replicated through the log, like quotas. A cluster holds up to 100,000. */
 function planRoutes(app: App, context: Context): void {
   const planCommand = (request: FastifyRequest<{ Params: { name: string; key: string } }>, plan: string | null) => ({
     op: OP.keyPlanSet,
@@ -121,7 +122,7 @@ function planRoutes(app: App, context: Context): void {
     {
       config: { op: OP.keyPlanSet },
       schema: {
-        summary: 'Give a key a plan of its own',
+        summary: 'Assign a plan to a rate-limit key',
         params: KeyParams,
         querystring: NoQuery,
         headers: IdempotentHeaders,
@@ -136,7 +137,7 @@ function planRoutes(app: App, context: Context): void {
     {
       config: { op: OP.keyPlanSet },
       schema: {
-        summary: 'The key has no plan of its own any more',
+        summary: 'Remove the plan assigned to a rate-limit key',
         params: KeyParams,
         querystring: NoQuery,
         headers: IdempotentHeaders,
@@ -163,7 +164,7 @@ async function adjustKey(
   return reply
 }
 
-/** By the client's own key; without one by a name of its own, so that members can repeat it among themselves. Throws ProtocolError INVALID_ARGUMENT. */
+/** The Idempotency-Key, or else a random ID so that members can retry internally. Throws INVALID_ARGUMENT. */
 function adjustmentId({ random }: Context, request: FastifyRequest): string {
   const header = request.headers['idempotency-key']
   if (header === undefined) return Buffer.from(random.bytes(16)).toString('hex')

@@ -1,6 +1,6 @@
 /**
- * Taking from quotas over HTTP: from one, or from several at once. The member's desk decides; here its answer gets its shape and
- * its headers. Must never say how much is left without saying of which quota.
+ * Routes that take tokens from one quota or from several. The quota service decides, and this file formats the
+ * response. RateLimit headers name their quota, so they are sent only for a take from a single one.
  */
 import {
   ERRORS,
@@ -38,13 +38,12 @@ export function takeRoutes(app: App, context: Context): void {
     '/v1/quotas/:name/take',
     {
       config: { op: OP.take },
-      // All fields may be left out, and so may the body.
       preValidation: async (request) => {
         if (request.body === undefined) request.body = {}
       },
       schema: {
-        summary: 'Take from a quota',
-        description: 'Answers with the headers RateLimit and RateLimit-Policy; a refusal has Retry-After, too.',
+        summary: 'Take tokens from a quota',
+        description: 'The body is optional. Sets RateLimit and RateLimit-Policy headers; a 429 also sets Retry-After.',
         params: NameParams,
         querystring: NoQuery,
         headers: Headers,
@@ -63,7 +62,7 @@ export function takeRoutes(app: App, context: Context): void {
     {
       config: { op: OP.take, needs: 'by name' },
       schema: {
-        summary: 'Take from several quotas, all or nothing',
+        summary: 'Take tokens from several quotas, all or nothing',
         querystring: NoQuery,
         headers: Headers,
         body: TakeManyBody,
@@ -82,11 +81,11 @@ export function takeRoutes(app: App, context: Context): void {
 
 /** Throws ProtocolError INVALID_ARGUMENT. */
 function takeMode(upTo: boolean, peek: boolean): TakeMode {
-  if (upTo && peek) throw new ProtocolError('INVALID_ARGUMENT', 'upTo and peek do not go together')
+  if (upTo && peek) throw new ProtocolError('INVALID_ARGUMENT', 'upTo and peek cannot be combined')
   return upTo ? TAKE.upTo : peek ? TAKE.peek : TAKE.all
 }
 
-/** `alone`: the quota that the answer speaks of; null where there are several. */
+/** `soleQuota` is the quota to name in the RateLimit headers, or null if there are several. */
 async function take(
   context: Context,
   request: FastifyRequest,
@@ -129,7 +128,7 @@ async function take(
   return sendProblem(request, reply, errorOfWire(code), detail, {}, retryAfterMs)
 }
 
-/** `windowMs`: in which what was taken from fills, which is the limit of a plan where the key has one. */
+/** `windowMs` is the time in which the bucket refills. It reflects the key's plan, if there is one. */
 function setRateLimitHeaders(
   context: Context,
   reply: FastifyReply,

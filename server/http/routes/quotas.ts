@@ -1,4 +1,4 @@
-/** The routes of quotas as they are set, read and deleted, and of the keys that take most. Taking from them is in quota-take.ts. */
+/** Quota routes: set, delete, get, list, and top keys. See also quota-take.ts and quota-keys.ts. */
 import { checkName, checkPrefix, checkQuotaSpec, LIMITS, OP, type QuotaView } from '@leasehold/protocol'
 import { listQuotas } from '../../intake/index.js'
 import type { App } from '../app.js'
@@ -44,7 +44,8 @@ function setRoute(app: App, context: Context): void {
     {
       config: { op: OP.quotaSet },
       schema: {
-        summary: 'Make a quota, or change it as a whole',
+        summary: 'Create a quota or replace its settings',
+        description: 'Omitted fields take their defaults.',
         params: NameParams,
         querystring: NoQuery,
         headers: ConditionalHeaders,
@@ -112,7 +113,7 @@ function getRoute(app: App, context: Context): void {
     {
       config: { op: OP.quotaGet },
       schema: {
-        summary: 'A quota, and how full it is',
+        summary: 'Get a quota and its available tokens',
         params: NameParams,
         querystring: NoQuery,
         response: responses({ 200: Quota }, ['QUOTA_NOT_FOUND', 'NO_QUORUM']),
@@ -135,7 +136,7 @@ function listRoute(app: App, context: Context): void {
     {
       config: { op: OP.quotaList, needs: 'by name' },
       schema: {
-        summary: 'Quotas in order of their names',
+        summary: 'List quotas in name order',
         querystring: ListQuery,
         response: responses({ 200: Quotas }, ['NO_QUORUM']),
       },
@@ -160,7 +161,7 @@ function topRoute(app: App, context: Context): void {
     {
       config: { op: OP.quotaTop },
       schema: {
-        summary: 'The keys of a quota that ask for most',
+        summary: 'List the keys of a per-key quota that request the most tokens',
         params: NameParams,
         querystring: TopQuery,
         response: responses({ 200: Top }, ['QUOTA_NOT_FOUND', 'NO_QUORUM']),

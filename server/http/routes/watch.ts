@@ -1,6 +1,6 @@
 /**
- * The stream of changes as server-sent events. The id of an event is the cursor behind it, so that a browser resumes by
- * itself. Must never let events pile up for a reader that does not read.
+ * Streams history events as server-sent events. Each event's ID is its cursor, so a browser resumes automatically.
+ * Buffering for a slow client is bounded.
  */
 import {
   type ChainedEvent,
@@ -37,8 +37,8 @@ export function watchRoutes(app: App, context: Context): void {
       exposeHeadRoute: false,
       config: { op: OP.watch, needs: 'by name', ignoresAccept: true },
       schema: {
-        summary: 'Changes as server-sent events, from a cursor or from now on',
-        description: 'Resumes behind the header Last-Event-ID, which goes before the parameter after.',
+        summary: 'Stream history events as server-sent events',
+        description: 'Resumes after the cursor in Last-Event-ID, or else in `after`. Without either, it starts now.',
         querystring: WatchQuery,
         response: responses(
           { 200: EventStream },
@@ -53,9 +53,9 @@ export function watchRoutes(app: App, context: Context): void {
       const cursor = (typeof resumed === 'string' && resumed !== '' ? resumed : request.query.after) ?? null
       try {
         await catchUpTo(context.replica, cursor)
-        // Its reader may have gone meanwhile, and then nothing would ever end the stream.
+        // If the client has already disconnected, nothing would ever close the stream.
         if (request.raw.socket.closed) return reply.hijack()
-        admitRead(context, request, 'nothing is streamed; come back')
+        admitRead(context, request, 'the watch was not admitted; retry later')
         request.span.waited = true
         const stream = new WatchStream(context, request, reply, () => streams.delete(stream))
         streams.add(stream)
@@ -68,7 +68,7 @@ export function watchRoutes(app: App, context: Context): void {
   )
 }
 
-/** Of what is over in a while, a reader of events alone is told so that it comes back. Throws the rest on. */
+/** Sends a transient error to an EventSource as a stream, so that it reconnects. Rethrows in all other cases. */
 function sendRetryableStream(
   context: Context,
   request: FastifyRequest,
@@ -84,32 +84,32 @@ function sendRetryableStream(
   return reply.type('text/event-stream; charset=utf-8').send(problemAsEventStream(rejection, cursor))
 }
 
-/** Heartbeats that a reader may let pass. */
+/** A client that reads nothing for more than this many heartbeats is disconnected. */
 const STALLED_HEARTBEATS_MAX = 2
 
 class WatchStream implements WatchSink {
   readonly #context: Context
   readonly #request: FastifyRequest
   readonly #reply: FastifyReply
-  readonly #closed: () => void
+  readonly #onClosed: () => void
   #watch: Watch | null = null
-  /** Heartbeats in a row that found its reader behind, and nothing read since the one before. */
-  #stuck = 0
+  /** Heartbeats that found the stream congested since it last drained. */
+  #stalledHeartbeats = 0
 
   constructor(context: Context, request: FastifyRequest, reply: FastifyReply, onClosed: () => void) {
     this.#context = context
     this.#request = request
     this.#reply = reply
-    this.#closed = onClosed
+    this.#onClosed = onClosed
   }
 
-  /** Throws ProtocolError, with nothing sent, for a cursor from which it cannot begin. */
+  /** Throws ProtocolError before sending anything if the watch cannot start from the cursor. */
   open(prefix: string, cursor: string | null): void {
     const raw = this.#reply.raw
     try {
       this.#watch = this.#context.sessions.feed.open({ prefix, cursor, pools: true, access: true }, this)
     } catch (error) {
-      this.#closed()
+      this.#onClosed()
       throw error
     }
     this.#reply.hijack()
@@ -121,11 +121,11 @@ class WatchStream implements WatchSink {
     })
     raw.write(`retry: 1000\nid: ${this.#watch.cursor}\n: from here\n\n`)
     raw.on('drain', () => {
-      this.#stuck = 0
+      this.#stalledHeartbeats = 0
       this.#watch?.wake()
     })
     raw.once('close', () => this.#end())
-    // A write that a closing connection no longer takes is no event of its own.
+    // A write to a closing connection can fail. That only ends the stream.
     raw.on('error', () => this.#end())
   }
 
@@ -133,7 +133,7 @@ class WatchStream implements WatchSink {
     return this.#request.span.auth
   }
 
-  /** Only where a drain will be told: nothing else wakes the watch. */
+  /** True only if a `drain` event will follow, because nothing else wakes the watch. */
   get congested(): boolean {
     const { raw } = this.#reply
     return raw.writableNeedDrain && raw.writableLength > this.#context.limits.streamBufferBytes
@@ -152,17 +152,17 @@ class WatchStream implements WatchSink {
     this.#end()
   }
 
-  /** Whoever reads nothing for long is given up, with what waits for him: he comes back with the id of the last event that he has. */
+  /** Sends a keep-alive comment, or drops a stalled client and its buffer. It can resume from its last event ID. */
   heartbeat(): void {
     const { raw } = this.#reply
     if (!this.congested) raw.write(': still here\n\n')
-    else if (++this.#stuck > STALLED_HEARTBEATS_MAX) {
+    else if (++this.#stalledHeartbeats > STALLED_HEARTBEATS_MAX) {
       this.#context.telemetry.connectionRefused('slow')
       raw.destroy()
     }
   }
 
-  /** The member goes. The reader comes back with the id of the last event. */
+  /** Ends the stream at shutdown. The client resumes from its last event ID. */
   close(): void {
     this.#reply.raw.end()
     this.#end()
@@ -173,6 +173,6 @@ class WatchStream implements WatchSink {
     this.#watch.close()
     this.#watch = null
     finishSpan(this.#context, this.#request, 200)
-    this.#closed()
+    this.#onClosed()
   }
 }

@@ -1,17 +1,16 @@
-/** The shapes of keys and roles over HTTP. */
+/** Schemas for API keys and roles. */
 import { LIMITS, VERBS } from '@leasehold/protocol'
 import { Type } from './builder.js'
 import { Exact, Name, Nullable } from './common.js'
 
-const Verb = Type.String({ description: VERBS.join(', ') })
-const Principal = Type.String({ description: 'A name that has keys, cert:NAME or jwt:SUBJECT' })
-const Prefix = Type.String({ description: 'Every name that begins with it; the empty one for all' })
+const Verb = Type.String({ description: `One of ${VERBS.join(', ')}` })
+const Principal = Type.String({ description: 'The owner of an API key, cert:NAME or jwt:SUBJECT' })
+const Prefix = Type.String({ description: 'Matches every name that starts with it; the empty string matches all' })
 const Rules = Type.Array(Type.Object({ prefix: Prefix, verbs: Type.Array(Verb) }))
 const hash = Type.Optional(
   Type.String({
     pattern: '^[0-9a-f]{64}$',
-    description:
-      'SHA-256 of a key of 32 or more random characters that the caller has made: the request is then safe to repeat',
+    description: 'Hex SHA-256 of a key that you generated (32 or more random characters); makes retries safe',
   }),
 )
 
@@ -19,21 +18,21 @@ export const InitBody = Exact({ hash })
 export const KeyBody = Exact({
   principal: Name,
   roles: Type.Optional(
-    Type.Array(Name, { maxItems: LIMITS.keyRolesMax, description: 'The principal is added to these' }),
+    Type.Array(Name, { maxItems: LIMITS.keyRolesMax, description: 'Roles to add the principal to' }),
   ),
   hash,
 })
-export const KeyIdParams = Type.Object({ id: Type.String({ description: 'As the list of keys shows it' }) })
+export const KeyIdParams = Type.Object({ id: Type.String({ description: 'Key ID, as shown in the list of keys' }) })
 export const KeysQuery = Exact({ principal: Type.Optional(Name) })
 export const Key = Type.Object({
-  id: Type.String(),
+  id: Type.String({ description: 'Key ID; not a secret' }),
   principal: Name,
-  createdBy: Type.String(),
-  createdAt: Type.String({ description: "The leader's wall clock, ISO 8601" }),
+  createdBy: Type.String({ description: 'The principal that created the key' }),
+  createdAt: Type.String({ description: "Creation time by the leader's wall clock, in ISO 8601" }),
 })
 export const NewKey = Type.Object({
   ...Key.properties,
-  key: Type.Optional(Type.String({ description: 'Shown this once; absent where a hash was sent' })),
+  key: Type.Optional(Type.String({ description: 'The secret API key, shown only once; absent if you sent a hash' })),
 })
 export const Keys = Type.Object({ keys: Type.Array(Key) })
 
@@ -41,36 +40,42 @@ export const RoleBody = Exact({
   rules: Type.Optional(
     Type.Array(Exact({ prefix: Prefix, verbs: Type.Array(Verb) }), {
       maxItems: LIMITS.roleRulesMax,
-      description: 'Left out: they stay',
+      description: "Replaces the role's rules; if omitted, they are unchanged",
     }),
   ),
   principals: Type.Optional(
     Type.Array(Principal, {
       maxItems: LIMITS.rolePrincipalsMax,
-      description: 'Who has it; a * at the end stands for all that begin so. Left out: those who have it keep it',
+      description: "Replaces the role's principals; if omitted, they are unchanged. A trailing * matches any suffix",
     }),
   ),
 })
 export const Role = Type.Object({
   name: Name,
-  version: Type.Integer({ minimum: 1 }),
+  version: Type.Integer({ minimum: 1, description: 'Increases with every change of the role' }),
   rules: Rules,
   principals: Type.Array(Principal),
 })
 export const Roles = Type.Object({ roles: Type.Array(Role) })
 
-const access = Type.Union([Type.Literal('on'), Type.Literal('off')])
+const access = Type.Union([Type.Literal('on'), Type.Literal('off')], {
+  description: 'Whether authentication is enabled',
+})
 export const WhoAmI = Type.Object({
   access,
   principal: Principal,
-  by: Nullable(Type.String({ description: 'key, certificate or token; null while access is off' })),
-  keyId: Nullable(Type.String()),
+  by: Nullable(Type.String({ description: 'key, certificate or token (a JWT); null if authentication is disabled' })),
+  keyId: Nullable(Type.String({ description: 'ID of the API key used; null for other credentials' })),
   roles: Type.Array(Name),
   rules: Rules,
 })
-export const CheckQuery = Exact({ principal: Principal, verb: Verb, name: Type.Optional(Type.String()) })
+export const CheckQuery = Exact({
+  principal: Principal,
+  verb: Verb,
+  name: Type.Optional(Type.String({ description: 'The lease, quota or pool name; omit it for a cluster-wide verb' })),
+})
 export const CheckResult = Type.Object({
   access,
-  allowed: Type.Boolean(),
-  roles: Type.Array(Name, { description: 'Those that allow it' }),
+  allowed: Type.Boolean({ description: 'Always true if authentication is disabled' }),
+  roles: Type.Array(Name, { description: 'The roles that grant the permission' }),
 })

@@ -1,6 +1,9 @@
 /**
- * Schemas as TypeBox writes them, with its types: so that the compiler knows what a checked request holds. Made here, because TypeBox's own makers
- * bring 450 modules along, which no member needs while it runs. What they make is plain JSON Schema.
+ * A minimal stand-in for TypeBox's schema builders. It produces the same JSON Schema and has TypeBox's types, so
+ * validated requests are fully typed.
+ *
+ * The real builders load about 450 modules, which adds about 150 ms of CPU time to every server start (measured by
+ * importing `typebox/type` after the rest of this module). That is the only reason for this file and its cast.
  */
 import type { TSchema, Type as TypeBox } from 'typebox'
 
@@ -18,7 +21,7 @@ type Builders =
   | 'Union'
 type Options = Readonly<Record<string, unknown>>
 
-/** Of properties that may be missing. Not enumerable: it is no part of the schema. */
+/** Marks an optional property. It is not enumerable, so it does not appear in the JSON Schema. */
 const OPTIONAL = '~optional'
 
 const plain = (type: string) => (options?: Options) => ({ type, ...options })
@@ -28,7 +31,7 @@ function object(properties: Readonly<Record<string, TSchema>>, options?: Options
   return { type: 'object', ...(required.length > 0 && { required }), properties, ...options }
 }
 
-/** A copy: the same schema may be demanded elsewhere. */
+/** Returns a copy, because the same schema may be required elsewhere. */
 function optional(schema: TSchema) {
   return Object.defineProperty({ ...schema }, OPTIONAL, { value: true })
 }
@@ -42,7 +45,7 @@ export const Type = {
   Number: plain('number'),
   Object: object,
   Optional: optional,
-  /** By names of any kind. */
+  /** Supports only unconstrained string keys. */
   Record: (_names: TSchema, values: TSchema, options?: Options) => {
     return { type: 'object', patternProperties: { '^.*$': values }, ...options }
   },

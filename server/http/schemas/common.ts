@@ -1,22 +1,34 @@
 /**
- * The contract over HTTP as schemas: what is checked and what /openapi.json says are the same thing. Bodies refuse
- * unknown fields; answers may grow, so they allow them.
+ * Shared schemas, and those for leases, history and the cluster. They both validate requests and generate
+ * /openapi.json. Request schemas reject unknown fields. Response schemas allow them, so that fields can be added.
  */
 import { ERRORS, type ErrorCode, LIMITS } from '@leasehold/protocol'
 import type { TProperties, TSchema } from 'typebox'
 import { Type } from './builder.js'
 
-const closed = { additionalProperties: false } as const
-
-/** A request's object: no other fields. */
-export const Exact = <P extends TProperties>(properties: P) => Type.Object(properties, closed)
+/** An object schema that rejects unknown fields. */
+export const Exact = <P extends TProperties>(properties: P) => Type.Object(properties, { additionalProperties: false })
 
 export const Name = Type.String({
-  description: 'A to Z, a to z, 0 to 9, . _ : @ / -; no empty, . or .. segment; at most 255 bytes',
+  description: '1 to 255 characters from A-Z a-z 0-9 . _ : @ / -, with no empty, `.` or `..` segment between slashes',
 })
 export const Token = Type.Integer({ minimum: 1, maximum: LIMITS.tokenMax, description: 'Fencing token' })
 export const Nullable = <T extends TSchema>(schema: T) => Type.Union([schema, Type.Null()])
 export const Ms = (description: string) => Type.Integer({ minimum: 0, description })
+export const Count = (description: string) => Type.Integer({ minimum: 0, description })
+export const IntegerField = (minimum: number, maximum: number, defaultValue: number, description: string) =>
+  Type.Integer({ minimum, maximum, default: defaultValue, description })
+export const Enum = (values: readonly string[], description: string) =>
+  Type.Union(
+    values.map((value) => Type.Literal(value)),
+    { description },
+  )
+export const Replayed = Type.Boolean({ description: 'True if this is the result of an earlier attempt of the request' })
+export const Next = Nullable(
+  Type.String({ description: 'Pass as `after` to get the next page; null on the last page' }),
+)
+export const Ttl = Ms('The requested time to live')
+const Meta = Nullable(Type.String({ description: `Text for others to read, at most ${LIMITS.metaBytesMax} bytes` }))
 
 export const NameParams = Type.Object({ name: Name })
 export const NoQuery = Exact({})
@@ -24,73 +36,89 @@ export const NoQuery = Exact({})
 export const AcquireBody = Exact({
   holder: Name,
   ttlMs: Type.Optional(
-    Type.Integer({ minimum: LIMITS.ttlMsMin, maximum: LIMITS.ttlMsMax, default: LIMITS.ttlMsDefault }),
+    IntegerField(
+      LIMITS.ttlMsMin,
+      LIMITS.ttlMsMax,
+      LIMITS.ttlMsDefault,
+      'The lease expires unless renewed in this time',
+    ),
   ),
-  waitMs: Type.Optional(Type.Integer({ minimum: 0, maximum: LIMITS.waitMsMax, default: 0 })),
-  priority: Type.Optional(Type.Integer({ minimum: LIMITS.priorityMin, maximum: LIMITS.priorityMax, default: 0 })),
-  lockDelayMs: Type.Optional(Type.Integer({ minimum: 0, maximum: LIMITS.lockDelayMsMax, default: 0 })),
-  meta: Type.Optional(Nullable(Type.String({ description: `At most ${LIMITS.metaBytesMax} bytes of UTF-8` }))),
+  waitMs: Type.Optional(IntegerField(0, LIMITS.waitMsMax, 0, 'How long to wait if the lease is held')),
+  priority: Type.Optional(
+    IntegerField(LIMITS.priorityMin, LIMITS.priorityMax, 0, 'Higher priorities are served first'),
+  ),
+  lockDelayMs: Type.Optional(
+    IntegerField(0, LIMITS.lockDelayMsMax, 0, 'How long the lease stays unavailable after it expires or is revoked'),
+  ),
+  meta: Type.Optional(Meta),
 })
 export const TokenBody = Exact({ token: Token })
 export const TransferBody = Exact({ token: Token, to: Name })
 
-export const Limit = Type.Optional(Type.Integer({ minimum: 1, maximum: LIMITS.pageMax, default: LIMITS.pageDefault }))
-export const ListQuery = Exact({ prefix: Type.Optional(Type.String()), after: Type.Optional(Name), limit: Limit })
-const eventsQuery = {
-  after: Type.Optional(Type.String({ description: 'Cursor' })),
+export const Limit = Type.Optional(IntegerField(1, LIMITS.pageMax, LIMITS.pageDefault, 'Maximum page size'))
+const Prefix = Type.Optional(Type.String({ description: 'Include only names that start with this' }))
+const After = Type.Optional(Type.String({ description: 'Continue after this cursor' }))
+export const ListQuery = Exact({
+  prefix: Prefix,
+  after: Type.Optional(Type.String({ description: 'Continue after this name' })),
   limit: Limit,
-  since: Type.Optional(Type.String({ description: 'Only changes from this time on, such as 2026-11-22T18:18:05Z' })),
-  until: Type.Optional(Type.String({ description: 'Only changes before this time' })),
-  order: Type.Optional(Type.Union([Type.Literal('oldest'), Type.Literal('newest')], { default: 'oldest' })),
-}
-export const EventsQuery = Exact(eventsQuery)
-export const AllEventsQuery = Exact({ prefix: Type.Optional(Type.String()), ...eventsQuery })
-export const WatchQuery = Exact({
-  prefix: Type.Optional(Type.String()),
-  after: Type.Optional(Type.String({ description: 'Cursor' })),
 })
+export const EventsQuery = Exact({
+  after: After,
+  limit: Limit,
+  since: Type.Optional(Type.String({ description: 'Only events at or after this time, such as 2026-11-22T18:18:05Z' })),
+  until: Type.Optional(Type.String({ description: 'Only events before this time' })),
+  order: Type.Optional(
+    Type.Union([Type.Literal('oldest'), Type.Literal('newest')], {
+      default: 'oldest',
+      description: 'Which come first',
+    }),
+  ),
+})
+export const AllEventsQuery = Exact({ prefix: Prefix, ...EventsQuery.properties })
+export const WatchQuery = Exact({ prefix: Prefix, after: After })
 
 export const Granted = Type.Object({
   name: Name,
   holder: Name,
   token: Token,
-  ttlMs: Ms('Asked for'),
-  remainingMs: Ms('Left when this request was ordered'),
-  replayed: Type.Boolean({ description: 'An earlier attempt of the same request had this outcome' }),
+  ttlMs: Ttl,
+  remainingMs: Ms('Time left on the lease; count it from the moment you sent the request'),
+  replayed: Replayed,
 })
 export const Offered = Type.Object({
   name: Name,
   holder: Name,
   offered: Type.Literal(true),
   token: Token,
-  ttlMs: Ms('Of the grant, from its claim'),
-  claimWithinMs: Ms('Claim it by a renew within this time'),
-  replayed: Type.Boolean(),
+  ttlMs: Ms('Time to live of the lease, starting when the offer is claimed'),
+  claimWithinMs: Ms('Claim the offer by renewing within this time'),
+  replayed: Replayed,
 })
 export const Canceled = Type.Object({ canceled: Type.Literal(true) })
-export const Released = Type.Object({ released: Type.Literal(true), replayed: Type.Boolean() })
+export const Released = Type.Object({ released: Type.Literal(true), replayed: Replayed })
 export const Transferred = Type.Object({
   released: Type.Literal(true),
   offered: Type.Literal(true),
-  replayed: Type.Boolean(),
+  replayed: Replayed,
 })
-export const Revoked = Type.Object({ revoked: Type.Literal(true), token: Token, replayed: Type.Boolean() })
+export const Revoked = Type.Object({ revoked: Type.Literal(true), token: Token, replayed: Replayed })
 export const Lease = Type.Object({
   name: Name,
   holder: Name,
   token: Token,
-  ttlMs: Ms('Asked for'),
-  remainingMs: Ms('Left; of an offer, to claim it; of a delay, until the name is free'),
-  state: Type.Union([Type.Literal('held'), Type.Literal('offered'), Type.Literal('delayed')]),
-  waiters: Type.Integer({ minimum: 0 }),
-  meta: Nullable(Type.String()),
+  ttlMs: Ttl,
+  remainingMs: Ms('Time until the lease expires, the offer lapses or the lock-delay ends, depending on state'),
+  state: Enum(['held', 'offered', 'delayed'], 'offered: a waiter may claim it; delayed: in its lock-delay'),
+  waiters: Count('Acquire requests waiting for this lease'),
+  meta: Meta,
 })
-export const Leases = Type.Object({ leases: Type.Array(Lease), next: Nullable(Type.String()) })
+export const Leases = Type.Object({ leases: Type.Array(Lease), next: Next })
 
-export const Event = Type.Object({
-  seq: Type.Integer({ minimum: 1 }),
-  cursor: Type.String(),
-  type: Type.Union(
+const Event = Type.Object({
+  seq: Type.Integer({ minimum: 1, description: 'Position in the history' }),
+  cursor: Type.String({ description: 'Pass as `after` to continue after this event' }),
+  type: Enum(
     [
       'granted',
       'offered',
@@ -112,81 +140,70 @@ export const Event = Type.Object({
       'keyRevoked',
       'roleSet',
       'roleDeleted',
-    ].map((type) => Type.Literal(type)),
+    ],
+    'The kind of change',
   ),
   name: Name,
   holder: Type.String({
-    description:
-      'In a pool the worker or the tenant; of a quota the key that was given a plan, else empty; empty for a pool itself',
+    description: 'The lease holder, worker, tenant, API key ID, or rate-limit key whose plan changed; otherwise empty',
   }),
   token: Type.Integer({
     minimum: 1,
     maximum: LIMITS.tokenMax,
-    description: 'Fencing token; of a quota, a pool and a shard: the version',
+    description: 'The fencing token of a lease or worker, or the version of a quota, pool or shard',
   }),
-  reason: Nullable(Type.String()),
-  cause: Type.String(),
-  principal: Type.String(),
-  at: Type.String({ description: "The leader's wall clock, ISO 8601; for people only" }),
-  clusterMs: Ms('Cluster time'),
-  member: Type.String(),
-  term: Type.Integer({ minimum: 1 }),
-  renewals: Type.Integer({ minimum: 0 }),
-  vacant: Type.Boolean({ description: 'Nobody has the name, or an offer of it, after this change' }),
-  previousHash: Type.String(),
-  hash: Type.String(),
+  reason: Nullable(Type.String({ description: 'Why the grant ended, as in LEASE_LOST; otherwise null' })),
+  cause: Type.String({ description: 'What triggered the change, such as acquire, release or ttl' }),
+  principal: Type.String({ description: 'The principal that requested the change, or whose grant expired' }),
+  at: Type.String({ description: "Time by the leader's wall clock, in ISO 8601; for display only" }),
+  clusterMs: Ms('Cluster time of the change'),
+  member: Type.String({ description: 'The member that proposed the log entry with this change' }),
+  term: Type.Integer({ minimum: 1, description: 'Raft term of that log entry' }),
+  renewals: Count('How often the grant had been renewed'),
+  vacant: Type.Boolean({ description: 'True if the lease is neither held nor offered after this change' }),
+  previousHash: Type.String({ description: 'Hash of the previous event' }),
+  hash: Type.String({ description: "Hex SHA-256 over previousHash and the event's canonical bytes" }),
 })
-export const Events = Type.Object({ events: Type.Array(Event), next: Nullable(Type.String()) })
+export const Events = Type.Object({ events: Type.Array(Event), next: Next })
 
-export const EventStream = Type.String({
-  description: 'Events whose id is a cursor and whose data is an event as JSON',
-})
+export const EventStream = Type.String({ description: 'Server-sent events: id is the cursor, data the event as JSON' })
 export const Backup = Type.String({ description: 'A backup, for `leasehold restore`', format: 'binary' })
-export const Exposition = Type.String({ description: 'Metrics in the text format of Prometheus' })
+export const Exposition = Type.String({ description: 'Metrics in the Prometheus text format' })
 
-export const Member = Type.Object({
-  id: Type.String(),
-  role: Type.Union([Type.Literal('leader'), Type.Literal('follower'), Type.Literal('learner')]),
-  url: Nullable(Type.String({ description: 'Where clients reach it; null where it has not said' })),
+const MemberId = Type.String({ description: 'Member ID: a name without @' })
+const Format = (description: string) => Type.Integer({ minimum: 1, description })
+const Member = Type.Object({
+  id: MemberId,
+  role: Enum(['leader', 'follower', 'learner'], 'Raft role'),
+  url: Nullable(Type.String({ description: 'URL for clients; null if the member has not published one' })),
   peerUrl: Nullable(Type.String({ description: 'HOST:PORT for other members' })),
-  voter: Type.Boolean(),
-  appliedIndex: Nullable(
-    Type.Integer({ minimum: 0, description: 'Of others, as they told last, about once a second' }),
-  ),
-  directoryId: Type.String({ description: 'Tells a wiped data directory from the one before' }),
-  reached: Nullable(Type.Boolean({ description: 'This member has heard from it lately' })),
-  format: Nullable(
-    Type.Integer({
-      minimum: 1,
-      description: 'The newest that it knows: the lowest of all members holds back an upgrade',
-    }),
-  ),
+  voter: Type.Boolean({ description: 'Whether the member counts toward the quorum' }),
+  appliedIndex: Nullable(Count('Last log entry applied; other members report it about once a second')),
+  directoryId: Type.String({ description: 'ID of the data directory; it changes if the directory is wiped' }),
+  reached: Nullable(Type.Boolean({ description: 'Whether the responding member has had recent contact with it' })),
+  format: Nullable(Format('Newest data format that the member supports')),
 })
-const MemberId = Type.String({ description: 'A name of a member: as other names, without an @' })
-export const IdParams = Type.Object({ id: Type.String({ description: 'A member, or MEMBER@DIRECTORY' }) })
+export const IdParams = Type.Object({ id: Type.String({ description: 'A member ID, or MEMBER@DIRECTORY' }) })
 export const AddBody = Exact({
   id: MemberId,
-  peerUrl: Type.String({ description: 'HOST:PORT where it listens for other members' }),
-  directoryId: Type.Optional(Type.String({ description: 'Asked for at peerUrl where it is left out' })),
+  peerUrl: Type.String({ description: 'HOST:PORT on which the new member listens for other members' }),
+  directoryId: Type.Optional(Type.String({ description: 'ID of its data directory; default: fetched from peerUrl' })),
 })
 export const ReplaceBody = Exact({
-  peerUrl: Type.Optional(Type.String({ description: "HOST:PORT of the new directory; default: the member's address" })),
+  peerUrl: Type.Optional(Type.String({ description: "HOST:PORT of the replacement; default: the member's address" })),
 })
 export const TransferLeadershipBody = Exact({ to: MemberId })
 export const Cluster = Type.Object({
-  clusterId: Type.String(),
-  leader: Nullable(Type.String()),
-  term: Type.Integer({ minimum: 0 }),
-  commitIndex: Type.Integer({ minimum: 0 }),
-  clusterMs: Ms('Cluster time'),
+  clusterId: Type.String({ description: 'Unique ID of the cluster' }),
+  leader: Nullable(Type.String({ description: 'Member ID of the leader; null if none is known' })),
+  term: Count('Current Raft term'),
+  commitIndex: Count('Index of the last committed log entry'),
+  clusterMs: Ms('Cluster time: milliseconds since the cluster was created, independent of wall clocks'),
   members: Type.Array(Member),
-  leases: Type.Integer({ minimum: 0 }),
-  waiters: Type.Integer({ minimum: 0 }),
-  version: Type.String({ description: 'Of the member that is asked' }),
-  format: Type.Integer({
-    minimum: 1,
-    description: 'In use by the cluster: one that a newer version brings comes with the last upgraded member',
-  }),
+  leases: Count('Live leases'),
+  waiters: Count('Acquire requests waiting for a lease'),
+  version: Type.String({ description: 'Leasehold version of the responding member' }),
+  format: Format('Data format in use; it advances once every member supports a newer one'),
 })
 
 export const ReplacementPending = Type.Object({
@@ -198,35 +215,31 @@ export const Healthy = Type.Object({ ok: Type.Literal(true) })
 export const Ready = Type.Object({ ready: Type.Literal(true) })
 
 const problemFields = {
-  title: Type.String(),
-  status: Type.Integer(),
-  detail: Type.String(),
-  retryable: Type.Boolean(),
-  executed: Type.Optional(Type.Literal(false)),
-  retryAfterMs: Type.Optional(Type.Integer({ minimum: 1 })),
-  requestId: Type.Optional(Type.String()),
+  title: Type.String({ description: 'Short summary of the error code' }),
+  status: Type.Integer({ description: 'HTTP status code' }),
+  detail: Type.String({ description: 'Explanation for humans; programs should use code' }),
+  retryable: Type.Boolean({ description: 'Whether the same request may succeed later' }),
+  executed: Type.Optional(Type.Literal(false, { description: 'Present if the request was certainly not executed' })),
+  retryAfterMs: Type.Optional(Type.Integer({ minimum: 1, description: 'How long to wait before retrying' })),
+  requestId: Type.Optional(Type.String({ description: 'Identifies the request in the server log' })),
+}
+
+export const bucketState = {
+  remaining: Count('Whole tokens left, as far as the responding member knows'),
+  limit: Count('The most tokens that can be taken at once'),
+  resetMs: Ms('Time until the bucket is full again if nothing more is taken'),
 }
 
 const extras: Partial<Record<ErrorCode, TProperties>> = {
-  LEASE_HELD: {
-    holder: Name,
-    remainingMs: Ms('Until it may be free'),
-    meta: Nullable(Type.String()),
-    replayed: Type.Boolean(),
-  },
+  LEASE_HELD: { holder: Name, remainingMs: Ms('Time until the lease may be free'), meta: Meta, replayed: Replayed },
   LEASE_LOST: {
     token: Token,
-    reason: Type.Union(
-      ['expired', 'released', 'revoked', 'transferred', 'superseded', 'deleted', 'unknown'].map((reason) =>
-        Type.Literal(reason),
-      ),
+    reason: Enum(
+      ['expired', 'released', 'revoked', 'transferred', 'superseded', 'deleted', 'unknown'],
+      'Why the grant ended',
     ),
   },
-  QUOTA_EXCEEDED: {
-    remaining: Type.Integer({ minimum: 0, description: 'Whole tokens, as far as this member knows' }),
-    limit: Type.Integer({ minimum: 0, description: 'The most that can be taken at once' }),
-    resetMs: Ms('Until it is full again, if nobody takes'),
-  },
+  QUOTA_EXCEEDED: bucketState,
 }
 
 const COMMON_ERRORS = [
@@ -240,27 +253,23 @@ const COMMON_ERRORS = [
   'INTERNAL',
 ] as const
 
-/** Headers that every unit of work may bring, and those of requests that keep a record. */
+const Header = (description: string) => Type.Optional(Type.String({ description }))
+
+/** Headers that any operation accepts. */
 export const Headers = Type.Object({
-  'leasehold-client': Type.Optional(Type.String({ description: "The client's name; its address where it gives none" })),
-  'leasehold-remaining-ms': Type.Optional(
-    Type.String({ description: 'For how long an answer is of use: what has not begun by then is refused' }),
-  ),
-  'leasehold-attempt': Type.Optional(Type.String({ description: 'Which attempt this is, from 1 on' })),
-  'leasehold-criticality': Type.Optional(
-    Type.String({ description: 'Whether it would be missed: critical, default or sheddable' }),
-  ),
+  'leasehold-client': Header("The principal while authentication is disabled; default: the client's IP address"),
+  'leasehold-remaining-ms': Header('Reject the request unless it starts within this time; default and cap: 10000'),
+  'leasehold-attempt': Header('Attempt number, starting at 1; under overload, retries are served first'),
+  'leasehold-criticality': Header('critical, default or sheddable; under overload, sheddable is rejected first'),
 })
 export const IdempotentHeaders = Type.Object({
   ...Headers.properties,
-  'idempotency-key': Type.Optional(
-    Type.String({ description: 'Names this request, whatever the attempt: 1 to 255 visible ASCII characters' }),
-  ),
+  'idempotency-key': Header('Identifies the request across retries: 1 to 255 visible ASCII characters'),
 })
 
-const body = (schema: TSchema, type: string) => ({ description: 'Done', content: { [type]: { schema } } })
+const body = (schema: TSchema, type: string) => ({ description: 'Success', content: { [type]: { schema } } })
 
-/** The responses of a route: its own, the errors it names, and those that any route may give. By status. */
+/** A route's responses by status: its successes, the errors in `codes`, and the errors that any route can return. */
 export function responses(
   own: Readonly<Record<number, TSchema>>,
   codes: readonly ErrorCode[] = [],
@@ -276,7 +285,7 @@ export function responses(
   for (const [status, schema] of Object.entries(own)) all[Number(status)] = body(schema, type)
   for (const [status, schemas] of byStatus) {
     const schema = schemas.length === 1 ? schemas[0] : Type.Union(schemas)
-    all[status] = { description: 'Problem', content: { 'application/problem+json': { schema } } }
+    all[status] = { description: 'Error, as a problem document', content: { 'application/problem+json': { schema } } }
   }
   return all
 }

@@ -1,53 +1,37 @@
-/** Pools over HTTP as schemas. What no field says alone (a shard larger than the pool, an overlap without a class) is judged elsewhere. */
+/** Schemas for pools, workers and shards. Rules that span several fields are checked by `checkPoolSpec`. */
 import { LIMITS, POOL_DEFAULTS } from '@leasehold/protocol'
 import { Type } from './builder.js'
-import { Exact, Limit, Ms, Name, Nullable, Token } from './common.js'
+import { Count, Enum, Exact, IntegerField, Limit, Ms, Name, Next, Nullable, Replayed, Token, Ttl } from './common.js'
 
 const Version = Type.Integer({
   minimum: 1,
-  description: 'Of the pool and its table of workers. Changes of state raise it only in pools with a lookback',
+  description: 'Increases when the settings or the workers in the map change; with lookback, also on state changes',
 })
-const Count = (description: string) => Type.Integer({ minimum: 0, description })
-const Tenant = Type.String({ description: `1 to ${LIMITS.tenantBytesMax} bytes of any text` })
+const Tenant = Type.String({ description: `Tenant ID: any string of 1 to ${LIMITS.tenantBytesMax} bytes` })
 
-const IntegerField = (minimum: number, maximum: number, initial: number, description: string) =>
-  Type.Integer({ minimum, maximum, default: initial, description })
+type IntegerSetting = Exclude<keyof typeof POOL_DEFAULTS, 'class' | 'overlapMax'>
+const Setting = (name: IntegerSetting, minimum: number, maximum: number, description: string) =>
+  IntegerField(minimum, maximum, POOL_DEFAULTS[name], description)
 
 const spec = {
-  shardSize: IntegerField(1, LIMITS.shardSizeMax, POOL_DEFAULTS.shardSize, 'Workers of one tenant'),
+  shardSize: Setting('shardSize', 1, LIMITS.shardSizeMax, 'Workers per tenant'),
   class: Type.Union([Type.Literal('stateless'), Type.Literal('isolated')], {
     default: POOL_DEFAULTS.class,
-    description: 'Shards are computed from the map, or kept by the cluster',
+    description: 'stateless: shards are computed from the map; isolated: the cluster assigns and stores them',
   }),
   overlapMax: Nullable(
     Type.Integer({
       minimum: 0,
       maximum: LIMITS.isolatedShardMax - 1,
-      description:
-        'Of the isolated class: so many workers two tenants may share; half of the shard where it is left out',
+      description: 'Isolated pools only: the most workers that two tenants may share; default: half of shardSize',
     }),
   ),
-  workersMax: IntegerField(1, LIMITS.poolWorkersMax, POOL_DEFAULTS.workersMax, 'The map has room for so many'),
-  lookbackMs: IntegerField(
-    0,
-    LIMITS.lookbackMsMax,
-    POOL_DEFAULTS.lookbackMs,
-    'Readers look for older shards so far back',
-  ),
-  forgetMs: IntegerField(
-    0,
-    LIMITS.poolPaceMsMax,
-    POOL_DEFAULTS.forgetMs,
-    'Who does not check in is replaced after so long',
-  ),
-  settleMs: IntegerField(
-    0,
-    LIMITS.poolPaceMsMax,
-    POOL_DEFAULTS.settleMs,
-    'Who joins enters the map with others, once in so long',
-  ),
-  replacementsMax: IntegerField(0, LIMITS.shardSizeMax, POOL_DEFAULTS.replacementsMax, 'Of one shard, within an hour'),
-  workerBytesMax: IntegerField(1, LIMITS.nameBytesMax, POOL_DEFAULTS.workerBytesMax, 'The longest id of a worker'),
+  workersMax: Setting('workersMax', 1, LIMITS.poolWorkersMax, 'Maximum number of workers in the map'),
+  lookbackMs: Setting('lookbackMs', 0, LIMITS.lookbackMsMax, 'How far back a lookback query finds earlier shards'),
+  forgetMs: Setting('forgetMs', 0, LIMITS.poolPaceMsMax, 'How long a worker may be down before it is replaced'),
+  settleMs: Setting('settleMs', 0, LIMITS.poolPaceMsMax, 'Workers that join within this window enter the map together'),
+  replacementsMax: Setting('replacementsMax', 0, LIMITS.shardSizeMax, 'Maximum workers replaced per shard per hour'),
+  workerBytesMax: Setting('workerBytesMax', 1, LIMITS.nameBytesMax, 'Maximum length of a worker ID'),
 }
 
 export const PoolBody = Exact({
@@ -62,57 +46,57 @@ export const PoolBody = Exact({
   workerBytesMax: Type.Optional(spec.workerBytesMax),
 })
 
-const Replayed = Type.Boolean({ description: 'An earlier attempt of the same request had this outcome' })
 export const PoolSetResponse = Type.Object({ name: Name, version: Version, ...spec, replayed: Replayed })
-export const PoolDeleted = Type.Object({ deleted: Type.Literal(true), version: Version, replayed: Type.Boolean() })
+export const PoolDeleted = Type.Object({ deleted: Type.Literal(true), version: Version, replayed: Replayed })
 
 const summary = {
   name: Name,
-  epoch: Type.Integer({ minimum: 1, description: 'Of this life of the pool: one that is made anew has a higher one' }),
+  epoch: Type.Integer({ minimum: 1, description: 'Increases if the pool is deleted and created again' }),
   version: Version,
   ...spec,
   workers: Type.Object({
-    up: Count('In the map, and checking in'),
-    down: Count('Did not check in; still in their shards'),
-    waiting: Count('Have joined, and enter the map with the next settle window'),
-    forgotten: Count('Tombstones: crashed or were disposed of within the last hour'),
+    up: Count('Workers that are in the map and checking in'),
+    down: Count('Workers that missed their check-in but are still in their shards'),
+    waiting: Count('Workers that have joined and enter the map when the settle window ends'),
+    forgotten: Count('Tombstones of workers that crashed or were removed within the last hour'),
   }),
-  frozen: Type.Boolean({ description: 'So many are down that nobody is replaced' }),
-  tenants: Nullable(Count('With a shard of their own; null in the stateless class, where every tenant has one')),
+  frozen: Type.Boolean({ description: 'True if so many workers are down that replacement has stopped' }),
+  tenants: Nullable(Count('Tenants with an assigned shard; null in a stateless pool')),
 }
 const Warning = Type.Object({
-  kind: Type.Union(['short', 'crowded', 'vacant', 'frozen'].map((kind) => Type.Literal(kind))),
-  detail: Type.String(),
+  kind: Enum(
+    ['short', 'crowded', 'vacant', 'frozen'],
+    'short: too few workers; crowded: a small zone is overloaded; vacant: shards have gaps; frozen: see frozen',
+  ),
+  detail: Type.String({ description: 'Explanation for humans' }),
 })
 export const Pool = Type.Object({
   ...summary,
-  warnings: Type.Array(Warning, { description: 'What should be mended, in a sentence each' }),
+  warnings: Type.Array(Warning, { description: 'Problems that an operator should fix' }),
 })
-export const Pools = Type.Object({ pools: Type.Array(Type.Object(summary)), next: Nullable(Type.String()) })
+export const Pools = Type.Object({ pools: Type.Array(Type.Object(summary)), next: Next })
 
-const State = Type.Union(['waiting', 'up', 'down', 'forgotten'].map((state) => Type.Literal(state)))
-const Zone = Type.String({ description: `A name of at most ${LIMITS.zoneBytesMax} bytes` })
-const Weight = Type.Integer({
-  minimum: 1,
-  maximum: LIMITS.workerWeightMax,
-  default: 1,
-  description: 'Among the workers of its zone: twice the weight, twice as many tenants',
-})
+const State = Enum(
+  ['waiting', 'up', 'down', 'forgotten'],
+  'waiting: not in the map yet; down: missed its check-in; forgotten: no longer in any shard',
+)
+const Zone = Type.String({ description: `Zone name, at most ${LIMITS.zoneBytesMax} bytes` })
+const Weight = IntegerField(1, LIMITS.workerWeightMax, 1, "The worker's relative share of tenants within its zone")
 export const WORKER_DEFAULTS = { zone: 'default', weight: 1, ttlMs: 15_000 } as const
 
 export const PoolMapResponse = Type.Object({
   name: Name,
   epoch: summary.epoch,
   version: Version,
-  clusterMs: Ms('Cluster time as of which the states are'),
+  clusterMs: Ms('Cluster time at which the worker states were read'),
   workers: Type.Array(
     Type.Object({
       id: Name,
       zone: Zone,
       weight: Weight,
       state: State,
-      place: Nullable(Count('Of the isolated class: shards name places')),
-      sinceMs: Ms('Cluster time since which it is in the map, with this weight'),
+      place: Nullable(Count('In an isolated pool, the slot by which shards refer to the worker; otherwise null')),
+      sinceMs: Ms('Cluster time since which the worker has been in the map with this weight'),
     }),
   ),
   policy: Type.Object(spec),
@@ -123,21 +107,16 @@ export const WorkerBody = Exact({
   zone: Type.Optional(Zone),
   weight: Type.Optional(Weight),
   ttlMs: Type.Optional(
-    Type.Integer({
-      minimum: LIMITS.ttlMsMin,
-      maximum: LIMITS.ttlMsMax,
-      default: WORKER_DEFAULTS.ttlMs,
-      description: 'It has to check in within so long',
-    }),
+    IntegerField(LIMITS.ttlMsMin, LIMITS.ttlMsMax, WORKER_DEFAULTS.ttlMs, 'Maximum time between check-ins'),
   ),
-  token: Type.Optional(Type.Integer({ ...Token, description: 'Checks in; without it somebody joins' })),
+  token: Type.Optional(Type.Integer({ ...Token, description: 'Fencing token, to check in; omit it to join' })),
 })
 export const WorkerResponse = Type.Object({
   pool: Name,
   worker: Name,
   token: Token,
-  ttlMs: Ms('Asked for'),
-  remainingMs: Ms('Left when this request was ordered: until then it has to check in'),
+  ttlMs: Ttl,
+  remainingMs: Ms('Time left to check in; count it from the moment you sent the request'),
   replayed: Replayed,
 })
 export const LeaveQuery = Exact({ token: Type.Optional(Token) })
@@ -150,9 +129,9 @@ export const Workers = Type.Object({
       weight: Weight,
       state: State,
       token: Token,
-      principal: Type.String({ description: 'Who joined under this id last' }),
-      ttlMs: Ms('Asked for'),
-      remainingMs: Ms('Until it has to check in; 0 where it left, or did not'),
+      principal: Type.String({ description: 'The principal that last joined under this ID' }),
+      ttlMs: Ttl,
+      remainingMs: Ms('Time left to check in; 0 if the worker left or missed its check-in'),
     }),
   ),
 })
@@ -166,75 +145,76 @@ export const ShardQuery = Exact({
   ),
 })
 const Flags = Type.Array(Type.Union(['short', 'uneven', 'vacant'].map((flag) => Type.Literal(flag))), {
-  description: 'Fewer workers than it should have; a zone had too few; a place without a worker',
+  description: 'short: fewer workers than shardSize; uneven: a zone had too few; vacant: a slot has no worker',
 })
-export const shard = { tenant: Tenant, workers: Type.Array(Name), version: Version, flags: Flags }
+const shard = {
+  tenant: Tenant,
+  workers: Type.Array(Name, { description: 'Worker IDs' }),
+  version: Version,
+  flags: Flags,
+}
 export const AssignedShard = Type.Object(shard)
 export const Shard = Type.Object({
   ...shard,
-  down: Type.Array(Name, { description: 'Those of its workers that did not check in or, with lookback, have left' }),
+  down: Type.Array(Name, { description: 'The workers that missed their check-in or, with lookback, have left' }),
 })
-export const ShardFreed = Type.Object({ freed: Type.Boolean({ description: 'Whether there was one' }) })
+export const ShardFreed = Type.Object({ freed: Type.Boolean({ description: 'False if the tenant had no shard' }) })
 export const ShardsQuery = Exact({ after: Type.Optional(Tenant), limit: Limit })
-export const Shards = Type.Object({ shards: Type.Array(AssignedShard), next: Nullable(Type.String()) })
+export const Shards = Type.Object({ shards: Type.Array(AssignedShard), next: Next })
 
-const Score = Type.Number({ minimum: 0, description: 'The least comes first' })
+const Score = Type.Number({ minimum: 0, description: 'Rendezvous hash score for this tenant; the lowest comes first' })
 export const ExplainResponse = Type.Object({
   ...shard,
-  zones: Type.Array(Type.Object({ zone: Zone, draw: Score, workers: Count('In this zone') }), {
-    description: 'In the order of their turns',
+  zones: Type.Array(Type.Object({ zone: Zone, draw: Score, workers: Count('Workers in this zone') }), {
+    description: 'Zones in the order in which they supply workers',
   }),
   deal: Type.Array(
     Type.Object({
       worker: Name,
       zone: Zone,
-      round: Type.Integer({ minimum: 1, description: 'Each zone has one turn in a round' }),
+      round: Type.Integer({ minimum: 1, description: 'In each round, every zone supplies one worker' }),
       draw: Score,
-      as: Type.Union(
-        ['member', 'forgotten', 'spare'].map((role) => Type.Literal(role)),
-        {
-          description: 'In the shard; passed over, since it left or was replaced; for when all members are down',
-        },
+      as: Enum(
+        ['member', 'forgotten', 'spare'],
+        'member: in the shard; forgotten: skipped because it left or was replaced; spare: used if the shard is down',
       ),
     }),
-    { description: 'In the order of the deal. Nobody else can get into this shard within an hour' },
+    { description: 'Workers in the order of selection. No other current worker can enter this shard within an hour' },
   ),
 })
 
 export const SAMPLE = { default: 2_000, max: 10_000 } as const
 export const BlastRadiusQuery = Exact({
-  workers: Type.Optional(Type.String({ description: 'Ids, with commas between them' })),
+  workers: Type.Optional(Type.String({ description: 'Comma-separated worker IDs' })),
   zone: Type.Optional(Zone),
   tenant: Type.Optional(Tenant),
-  sample: Type.Optional(
-    Type.Integer({ minimum: 1, maximum: SAMPLE.max, default: SAMPLE.default, description: 'Tenants to look at' }),
-  ),
+  sample: Type.Optional(IntegerField(1, SAMPLE.max, SAMPLE.default, 'Number of tenants to sample')),
 })
 const Share = (description: string) => Type.Number({ minimum: 0, maximum: 1, description })
 export const BlastRadiusResponse = Type.Object({
   version: Version,
-  lost: Type.Array(Name, { description: 'The workers that are taken for lost' }),
+  lost: Type.Array(Name, { description: 'The workers assumed lost' }),
   tenants: Type.Object({
-    sample: Count('Looked at: made-up ones in the stateless class, its own in the isolated one'),
-    none: Count('Lose nobody'),
-    one: Count('Lose one of several workers'),
-    some: Count('Lose more, and keep others'),
-    all: Count('Lose all of their workers'),
+    sample: Count('Tenants sampled: synthetic ones in a stateless pool, real ones in an isolated pool'),
+    none: Count('Sampled tenants that lose no worker'),
+    one: Count('Sampled tenants that lose one of several workers'),
+    some: Count('Sampled tenants that lose more than one worker, but not all'),
+    all: Count('Sampled tenants that lose all their workers'),
   }),
   loss: Type.Array(
     Type.Object({
-      workers: Count('Of their workers'),
-      sample: Share('Of the tenants that were looked at'),
-      formula: Nullable(Share('Of all tenants, where all workers weigh the same; null in the isolated class')),
+      workers: Count('Number of workers lost'),
+      sample: Share('Fraction of the sampled tenants'),
+      formula: Nullable(Share('Expected fraction of all tenants, assuming equal weights; null in an isolated pool')),
     }),
-    { description: 'How many tenants lose how many of their workers' },
+    { description: 'Distribution of the number of workers that a tenant loses' },
   ),
   overlap: Type.Array(
     Type.Object({
-      workers: Count('In common'),
-      sample: Share('Of the pairs of tenants that were looked at'),
-      formula: Nullable(Share('Of all pairs, where all workers weigh the same; null in the isolated class')),
+      workers: Count('Number of shared workers'),
+      sample: Share('Fraction of the sampled pairs of tenants'),
+      formula: Nullable(Share('Expected fraction of all pairs, assuming equal weights; null in an isolated pool')),
     }),
-    { description: 'How many workers two tenants share: what one takes with it that brings down its own' },
+    { description: 'Distribution of the number of workers that two tenants share' },
   ),
 })

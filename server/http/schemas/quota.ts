@@ -1,57 +1,59 @@
-/** Quotas over HTTP as schemas. What no field says alone (a cycle of parents, a burst below the initial tokens) is judged elsewhere. */
+/** Schemas for quotas. Rules that span fields or quotas are checked by `checkQuotaSpec` or the state machine. */
 import { LIMITS, QUOTA_DEFAULTS } from '@leasehold/protocol'
 import { Type } from './builder.js'
-import { Exact, Ms, Name, Nullable } from './common.js'
+import { bucketState, Count, Enum, Exact, IntegerField, Name, Next, Nullable, Replayed } from './common.js'
 
 const Tokens = (description: string) => Type.Integer({ minimum: 1, maximum: LIMITS.quotaTokensMax, description })
 const Flag = (value: boolean, description: string) => Type.Boolean({ default: value, description })
-const Version = Type.Integer({ minimum: 1, description: 'Of the specification: every change brings a higher one' })
-const Count = (description: string) => Type.Integer({ minimum: 0, description })
+const Version = Type.Integer({ minimum: 1, description: "Increases with every change of the quota's settings" })
 const Rate = (description: string) => Type.Number({ minimum: 0, description })
 
 const bandwidth = {
-  tokens: Tokens('Flow in per perMs'),
-  perMs: Type.Integer({ minimum: 1, maximum: LIMITS.quotaPerMsMax, description: 'Milliseconds' }),
+  tokens: Tokens('Tokens added to the bucket per period'),
+  perMs: Type.Integer({ minimum: 1, maximum: LIMITS.quotaPerMsMax, description: 'Length of the period' }),
 }
-const burst = Tokens('It holds so many at most; as many as tokens where it is left out')
+const burst = Tokens('Bucket capacity; default: the value of tokens')
 
 const spec = {
-  parent: Nullable(Type.String({ description: 'A quota from which whoever takes here takes, too' })),
-  weight: Type.Integer({
-    minimum: 1,
-    maximum: LIMITS.quotaWeightMax,
-    default: QUOTA_DEFAULTS.weight,
-    description: 'Among those of one parent, where there is not enough for all',
-  }),
-  guaranteedPercent: Type.Integer({ minimum: 0, maximum: 100, default: 0, description: 'Of the parent' }),
-  borrow: Flag(QUOTA_DEFAULTS.borrow, 'It may have more of the parent than it is guaranteed'),
+  parent: Nullable(Type.String({ description: 'A quota that every take from this one also takes from' })),
+  weight: IntegerField(
+    1,
+    LIMITS.quotaWeightMax,
+    QUOTA_DEFAULTS.weight,
+    'Relative share of the parent under contention',
+  ),
+  guaranteedPercent: IntegerField(0, 100, 0, "Percentage of the parent's tokens that goes to this quota first"),
+  borrow: Flag(QUOTA_DEFAULTS.borrow, 'Whether it may use more of the parent than guaranteedPercent'),
   initial: Nullable(
     Type.Integer({
       minimum: 0,
       maximum: LIMITS.quotaTokensMax,
-      description: 'What a fresh bucket starts with; null: full',
+      description: 'Tokens that a new bucket starts with; null means full',
     }),
   ),
-  perKey: Flag(QUOTA_DEFAULTS.perKey, 'One bucket for each key'),
-  shadow: Flag(QUOTA_DEFAULTS.shadow, 'It counts, and never denies'),
-  whenUnavailable: Type.Union([Type.Literal('deny'), Type.Literal('allow')], { default: 'deny' }),
+  perKey: Flag(QUOTA_DEFAULTS.perKey, 'Keep a separate bucket for each rate-limit key'),
+  shadow: Flag(QUOTA_DEFAULTS.shadow, 'Count requests but never deny them'),
+  whenUnavailable: Type.Union([Type.Literal('deny'), Type.Literal('allow')], {
+    default: 'deny',
+    description: 'What to do with a take that cannot be decided because there is no leader',
+  }),
   keys: Type.Array(Type.Array(Type.String(), { minItems: 2, maxItems: 2 }), {
     maxItems: LIMITS.quotaKeysMax,
-    description: 'Pairs of a key and the quota that it has instead',
+    description: 'Per-key quotas only: [key, quota] pairs. Each listed key takes from that quota instead',
   }),
 }
 
 const plans = Type.Record(
   Type.String(),
   Exact({ bandwidths: Type.Array(Exact({ ...bandwidth, burst: Type.Optional(burst) }), { minItems: 1 }) }),
-  { description: `Limits by name, of which whoever takes under a key may name one: ${LIMITS.quotaPlansMax} at most` },
+  { description: `Per-key quotas only: up to ${LIMITS.quotaPlansMax} named limits to use instead of bandwidths` },
 )
 
 export const QuotaBody = Exact({
   bandwidths: Type.Array(Exact({ ...bandwidth, burst: Type.Optional(burst) }), {
     minItems: 1,
     maxItems: LIMITS.quotaBandwidthsMax,
-    description: 'All of them must admit; each has another perMs',
+    description: 'Rate limits that must all admit a take. Each needs a different perMs',
   }),
   parent: Type.Optional(spec.parent),
   weight: Type.Optional(spec.weight),
@@ -73,33 +75,28 @@ const storedSpec = {
   plans: Type.Optional(plans),
 }
 
-export const QuotaSetResponse = Type.Object({
-  ...storedSpec,
-  replayed: Type.Boolean({ description: 'An earlier attempt of the same request had this outcome' }),
-})
+export const QuotaSetResponse = Type.Object({ ...storedSpec, replayed: Replayed })
 export const Quota = Type.Object({
   ...storedSpec,
-  available: Count('Whole tokens of the emptiest bandwidth; 0 for a perKey quota'),
-  outstanding: Count('Tokens that members and clients hold and have not reported as spent'),
+  available: Count('Whole tokens left in the emptiest bandwidth; 0 for a per-key quota'),
+  outstanding: Count('Tokens that members and clients have prefetched and not yet reported as spent'),
 })
-export const Quotas = Type.Object({ quotas: Type.Array(Quota), next: Nullable(Type.String()) })
-export const QuotaDeleted = Type.Object({ deleted: Type.Literal(true), version: Version, replayed: Type.Boolean() })
+export const Quotas = Type.Object({ quotas: Type.Array(Quota), next: Next })
+export const QuotaDeleted = Type.Object({ deleted: Type.Literal(true), version: Version, replayed: Replayed })
 
-const Cost = Type.Integer({ minimum: 1, maximum: LIMITS.quotaTokensMax, default: 1, description: 'Tokens' })
-const Key = Nullable(
-  Type.String({
-    description: `Of a perKey quota, and of no other: 1 to ${LIMITS.quotaKeyBytesMax} bytes of UTF-8`,
-  }),
-)
+const Cost = IntegerField(1, LIMITS.quotaTokensMax, 1, 'Tokens to take')
+const KEY_DESCRIPTION = `Rate-limit key, 1 to ${LIMITS.quotaKeyBytesMax} bytes of UTF-8`
+const KeyName = Type.String({ description: KEY_DESCRIPTION })
+const Key = Nullable(Type.String({ description: `${KEY_DESCRIPTION}; required by per-key quotas, rejected by others` }))
 
-const Plan = Type.String({ description: 'One of the plans of the quota, under which the key has its limit' })
+const Plan = Type.String({ description: "One of the quota's plans, which sets the limit for the key" })
 
 export const TakeBody = Exact({
   cost: Type.Optional(Cost),
   key: Type.Optional(Key),
   plan: Type.Optional(Plan),
-  upTo: Type.Optional(Flag(false, 'Take as much of the cost as there is')),
-  peek: Type.Optional(Flag(false, 'Take nothing: only say')),
+  upTo: Type.Optional(Flag(false, 'Take as many tokens as are available, up to cost')),
+  peek: Type.Optional(Flag(false, 'Report what a take would return, without taking anything')),
 })
 export const TakeManyBody = Exact({
   items: Type.Array(
@@ -107,61 +104,45 @@ export const TakeManyBody = Exact({
     {
       minItems: 1,
       maxItems: LIMITS.takeItemsMax,
-      description: 'Taken from all of them, or from none',
+      description: 'Tokens are taken from all of these quotas or from none',
     },
   ),
 })
 export const Taken = Type.Object({
   admitted: Type.Literal(true),
-  taken: Count('Tokens'),
-  remaining: Count('Whole tokens, as far as this member knows'),
-  limit: Count('The most that can be taken at once'),
-  resetMs: Ms('Until it is full again, if nobody takes'),
-  how: Type.Union(
-    ['exact', 'key', 'shadow', 'unavailable'].map((how) => Type.Literal(how)),
-    { description: 'By which right: from tokens, by a bucket of the key, counted only, or because nobody could say' },
+  taken: Count('Tokens taken'),
+  ...bucketState,
+  how: Enum(
+    ['exact', 'key', 'shadow', 'unavailable'],
+    "Admitted from the quota's tokens (exact) or the key's (key), by a shadow quota, or by whenUnavailable: allow",
   ),
 })
 
-export const KeyParams = Type.Object({
-  name: Name,
-  key: Type.String({ description: `1 to ${LIMITS.quotaKeyBytesMax} bytes of UTF-8, percent-encoded` }),
-})
+export const KeyParams = Type.Object({ name: Name, key: KeyName })
 export const KeyQuery = Exact({ plan: Type.Optional(Plan) })
-const OwnPlan = Nullable(
-  Type.String({ description: 'The plan that the key has of its own, whatever plan a take names' }),
-)
-export const KeyPlanBody = Exact({ plan: Type.String({ description: 'One of the plans of the quota' }) })
-export const KeyPlan = Type.Object({ key: Type.String(), plan: OwnPlan, replayed: Type.Boolean() })
-const keyState = {
-  key: Type.String(),
-  remaining: Count('Whole tokens that are there'),
-  limit: Count('The most that can be taken at once'),
-  resetMs: Ms('Until it is full again, if nobody takes'),
-}
-export const KeyState = Type.Object({ ...keyState, plan: OwnPlan })
-export const KeyChanged = Type.Object({
-  ...keyState,
-  replayed: Type.Boolean({ description: 'It had been executed before, under the same Idempotency-Key' }),
-})
+const OwnPlan = Nullable(Type.String({ description: 'The plan assigned to the key; it overrides the plan in a take' }))
+export const KeyPlanBody = Exact({ plan: Plan })
+export const KeyPlan = Type.Object({ key: KeyName, plan: OwnPlan, replayed: Replayed })
+export const KeyState = Type.Object({ key: KeyName, ...bucketState, plan: OwnPlan })
+export const KeyChanged = Type.Object({ key: KeyName, ...bucketState, replayed: Replayed })
 const Used = (description: string) => Type.Integer({ minimum: 0, maximum: LIMITS.quotaTokensMax, description })
 export const SettleBody = Exact({
-  key: Type.String({ description: 'Under which they were taken' }),
+  key: KeyName,
   reserved: Used('Tokens that were taken before the work'),
-  actual: Used('Tokens that it cost'),
+  actual: Used('Tokens that the work actually cost'),
 })
 
 export const TOP_DEFAULT = 20
 export const TopQuery = Exact({
-  limit: Type.Optional(Type.Integer({ minimum: 1, maximum: LIMITS.pageMax, default: TOP_DEFAULT })),
+  limit: Type.Optional(IntegerField(1, LIMITS.pageMax, TOP_DEFAULT, 'Maximum number of keys')),
 })
 export const Top = Type.Object({
   keys: Type.Array(
     Type.Object({
-      key: Type.String(),
-      ratePerS: Rate('Tokens a second'),
-      errorPerS: Rate('Too high by so much at most'),
+      key: KeyName,
+      ratePerS: Rate('Tokens requested per second recently, whether admitted or not'),
+      errorPerS: Rate('The most by which ratePerS may be overestimated'),
     }),
   ),
-  totalPerS: Rate('Tokens a second of all keys together'),
+  totalPerS: Rate('Tokens requested per second by all keys together'),
 })

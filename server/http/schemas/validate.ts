@@ -1,13 +1,13 @@
 /**
- * Checks requests against the TypeBox schemas that also make the OpenAPI document, and says what is wrong by the field's
- * name. Must never change a value, but for the numbers of a query string.
+ * Validates requests against their TypeBox schemas, with error messages that name the field. Values are never coerced,
+ * except for integers in the query string.
  */
 import { ProtocolError } from '@leasehold/protocol'
 import type { FastifySchemaCompiler } from 'fastify'
 import type { TSchema } from 'typebox'
 import { Compile } from 'typebox/schema'
 
-/** What is known of an error of typebox; the rest of it depends on its keyword. */
+/** The fields that all TypeBox errors have. The shape of `params` depends on `keyword`. */
 interface SchemaViolation {
   readonly keyword: string
   readonly instancePath: string
@@ -26,7 +26,7 @@ export const validatorCompiler: FastifySchemaCompiler<TSchema> = ({ schema, http
   }
 }
 
-/** Query strings know no numbers: whole ones are made where the schema asks for one. Anything else is left to be refused. */
+/** Converts query parameters to numbers if the schema expects an integer. Anything else is left to fail validation. */
 function coerceIntegers(query: unknown, schema: TSchema): unknown {
   const { properties } = schema as { properties?: Readonly<Record<string, { type?: unknown }>> }
   if (typeof query !== 'object' || query === null || properties === undefined) return query

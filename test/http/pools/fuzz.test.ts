@@ -27,7 +27,7 @@ const paths = fc.oneof(
 )
 const methods = fc.constantFrom('GET' as const, 'PUT' as const, 'DELETE' as const)
 
-t.test('whatever is asked of pools over HTTP, it is answered, and never with a defect', async (t) => {
+t.test('any request to the pool routes gets a well-formed response and no internal error', async (t) => {
   const { served, createPool } = await poolFixture(t)
   await createPool('a', 3)
   await fc.assert(
@@ -38,7 +38,7 @@ t.test('whatever is asked of pools over HTTP, it is answered, and never with a d
       if (answer.status < 400) return
       const problem = JSON.parse(answer.body)
       if (typeof problem.code !== 'string' || typeof problem.detail !== 'string' || problem.status !== answer.status)
-        throw new Error(`no problem document: ${answer.body}`)
+        throw new Error(`not a problem document: ${answer.body}`)
     }),
     RUNS,
   )

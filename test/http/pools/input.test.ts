@@ -1,4 +1,4 @@
-/** What is wrong with a pool, a worker or a tenant is refused by its name, and nothing is executed. */
+/** Invalid pools, workers and tenants are rejected with an error that names the field, and nothing is executed. */
 import t, { type Test } from 'tap'
 import { serve } from '../../support/member.js'
 import { exchange, type RawAnswer, request } from '../../support/raw-http.js'
@@ -25,7 +25,7 @@ function assertRejected(t: Test, answer: RawAnswer, pattern: RegExp, message: st
   )
 }
 
-t.test('a pool that is none is refused by the field that is wrong', async (t) => {
+t.test('an invalid pool is rejected with an error that names the field', async (t) => {
   const { replica, send } = await startWithFakeReplica(t)
   const isolated = { class: 'isolated' }
   const cases: [body: object, says: RegExp][] = [
@@ -53,7 +53,7 @@ t.test('a pool that is none is refused by the field that is wrong', async (t) =>
   t.equal(replica.submitted.length, 0, 'nothing was executed')
 })
 
-t.test('a worker that is none is refused by the field that is wrong', async (t) => {
+t.test('an invalid worker is rejected with an error that names the field', async (t) => {
   const { replica, send } = await startWithFakeReplica(t)
   const cases: [body: object, says: RegExp][] = [
     ...[0, -1, 1_001, 1e18, 1.5, '1'].map((weight): [object, RegExp] => [{ weight }, /weight/]),
@@ -71,7 +71,7 @@ t.test('a worker that is none is refused by the field that is wrong', async (t) 
   t.equal(replica.submitted.length, 0, 'nothing was executed')
 })
 
-t.test('a tenant is any text of 1 to 255 bytes', async (t) => {
+t.test('a tenant must be 1 to 255 bytes of UTF-8', async (t) => {
   const { replica, send } = await startWithFakeReplica(t)
   for (const method of ['GET', 'PUT', 'DELETE']) {
     assertRejected(t, await send(method, `${URL}/shards/${'t'.repeat(10_240)}`), /url: at most/, '10 KB', 413)
@@ -83,7 +83,7 @@ t.test('a tenant is any text of 1 to 255 bytes', async (t) => {
       'bytes count',
       413,
     )
-    assertRejected(t, await send(method, `${URL}/shards/%FF`), /not a valid url component/, 'no UTF-8')
+    assertRejected(t, await send(method, `${URL}/shards/%FF`), /not a valid url component/, 'invalid UTF-8')
     assertRejected(t, await send(method, `${URL}/shards/..`), /segment/, 'a dot segment')
   }
   assertRejected(t, await send('PUT', `${URL}/shards/`, {}), /tenant must not be empty/, 'empty')
@@ -91,12 +91,12 @@ t.test('a tenant is any text of 1 to 255 bytes', async (t) => {
     t,
     await send('PUT', `${URL}/shards/t`, { workers: ['w1'] }),
     /unknown field: "workers"/,
-    'nobody chooses',
+    'callers cannot choose workers',
   )
   t.equal(replica.submitted.length, 0, 'nothing was executed')
 })
 
-t.test('what the pool has no room for is refused when it is asked for', async (t) => {
+t.test("requests that exceed the pool's limits or name unknown workers are rejected", async (t) => {
   const { api, createPool } = await poolFixture(t)
   await createPool('ingest', 2, { shardSize: 2, workersMax: 2, workerBytesMax: 5 })
   const third = await api('PUT', `${URL}/workers/w2`, {})
@@ -110,7 +110,7 @@ t.test('what the pool has no room for is refused when it is asked for', async (t
     body: { code: 'POOL_CONFLICT', detail: 'ingest has 2 workers, and workersMax is 1' },
   })
   for (const [query, pattern] of [
-    ['', /say who is lost/],
+    ['', /specify the lost workers/],
     ['workers=w9', /w9 is not in the map of ingest/],
     ['workers=', /workers must not be empty/],
     ['workers=w0,,w1', /workers must not be empty/],

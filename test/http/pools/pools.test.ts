@@ -21,7 +21,7 @@ const SPEC = {
   workerBytesMax: 48,
 }
 
-/** A pool of which a fake replica tells. */
+/** A pool for the fake replica to return. */
 const VIEW: PoolView = {
   name: 'ingest',
   epoch: 1,
@@ -44,15 +44,15 @@ const worker = (id: string, state: WorkerState = STATE.up): PoolWorker => ({
   weightBefore: 0,
 })
 
-t.test('the contract by example: a pool is set, read, listed and deleted', async (t) => {
+t.test('a pool can be set, read, listed and deleted', async (t) => {
   const { api } = await poolFixture(t)
   const created = await api('PUT', '/v1/pools/jobs%2Fingest', {})
-  t.match(created.body, { name: 'jobs/ingest', version: Number, ...SPEC, replayed: false }, 'with defaults for all')
+  t.match(created.body, { name: 'jobs/ingest', version: Number, ...SPEC, replayed: false }, 'all fields have defaults')
   const { version } = created.body
   t.equal(created.headers.get('etag'), `"${version}"`)
   const fullSpec = { ...SPEC, shardSize: 3, workersMax: 50, lookbackMs: 60_000, forgetMs: 0, settleMs: 0 }
   const changed = await api('PUT', '/v1/pools/jobs%2Fingest', fullSpec, { 'idempotency-key': 'k' })
-  t.match(changed.body, { ...fullSpec, replayed: false }, 'every field arrives')
+  t.match(changed.body, { ...fullSpec, replayed: false }, 'every field is stored')
   const again = await api('PUT', '/v1/pools/jobs%2Fingest', fullSpec, { 'idempotency-key': 'k' })
   t.same(again.body, { ...changed.body, replayed: true })
 
@@ -80,7 +80,7 @@ t.test('the contract by example: a pool is set, read, listed and deleted', async
   t.match(existing, { status: 412, body: { code: 'VERSION_CHANGED' } })
 })
 
-t.test('a worker joins, checks in and leaves; a second process under its id is refused', async (t) => {
+t.test('a worker joins, checks in and leaves; a second process with its ID is rejected', async (t) => {
   const { api } = await poolFixture(t)
   const url = '/v1/pools/ingest/workers/w1'
   t.match(await api('PUT', url), { status: 404, body: { code: 'POOL_NOT_FOUND' } })
@@ -92,11 +92,11 @@ t.test('a worker joins, checks in and leaves; a second process under its id is r
   const second = await api('PUT', url, WORKER)
   t.match(second, {
     status: 409,
-    body: { code: 'LEASE_HELD', holder: 'host-1', detail: /^host-1 works as w1 already/ },
+    body: { code: 'LEASE_HELD', holder: 'host-1', detail: /^worker w1 is held by host-1/ },
   })
-  t.match(await api('PUT', url, { token }), { status: 200, body: { token } }, 'its token checks in')
+  t.match(await api('PUT', url, { token }), { status: 200, body: { token } }, 'check-in with the fencing token')
   const same = { token, zone: 'default', weight: 1, ttlMs: 15_000 }
-  t.match(await api('PUT', url, same), { status: 200, body: { token } }, 'also with all that it joined with')
+  t.match(await api('PUT', url, same), { status: 200, body: { token } }, 'check-in with unchanged settings')
   const heavier = await api('PUT', url, { token, weight: 2 })
   t.match(heavier, { status: 409, body: { code: 'POOL_CONFLICT', detail: /joined with weight 1, not 2/ } })
   const { workers } = (await api('GET', '/v1/pools/ingest/workers')).body
@@ -106,12 +106,16 @@ t.test('a worker joins, checks in and leaves; a second process under its id is r
   t.match(wrongToken, { status: 410, body: { code: 'LEASE_LOST', token: 999_999 } })
   t.match(await api('DELETE', `${url}?token=${token}`), { status: 200, body: { left: true } })
   const late = await api('PUT', url, { token })
-  t.match(late, { status: 410, body: { code: 'LEASE_LOST', token, detail: /Join anew, without a token/ } })
+  t.match(late, { status: 410, body: { code: 'LEASE_LOST', token, detail: /Join again, without a token/ } })
   await api('PUT', '/v1/pools/ingest/workers/w2', WORKER)
-  t.match(await api('DELETE', '/v1/pools/ingest/workers/w2'), { status: 200, body: { left: true } }, 'an operator')
+  t.match(
+    await api('DELETE', '/v1/pools/ingest/workers/w2'),
+    { status: 200, body: { left: true } },
+    'removal without a token',
+  )
 })
 
-t.test('a shard is what the map says, to whoever computes it', async (t) => {
+t.test('a shard matches what a client computes from the map', async (t) => {
   const { api, createPool } = await poolFixture(t)
   await createPool('ingest', 9, {}, ['a', 'b', 'c'])
   const { version, workers, policy } = (await api('GET', '/v1/pools/ingest/map')).body as unknown as {
@@ -134,14 +138,14 @@ t.test('a shard is what the map says, to whoever computes it', async (t) => {
   t.match(await api('GET', '/v1/pools/ingest/shards'), { status: 404, body: { code: 'SHARD_NOT_FOUND' } })
 })
 
-t.test('shards of the isolated class are assigned, listed and freed, until the pool is full', async (t) => {
+t.test('shards of an isolated pool are assigned until it is full, listed and freed', async (t) => {
   const { api, createPool } = await poolFixture(t)
   await createPool('state', 6, { class: 'isolated' })
   const url = '/v1/pools/state/shards'
   t.match(await api('GET', `${url}/t0`), { status: 404, body: { code: 'SHARD_NOT_FOUND' } })
   const first = await api('PUT', `${url}/t0`, {})
   t.match(first, { status: 200, body: { tenant: 't0', workers: { length: 4 }, flags: [] } })
-  t.same((await api('PUT', `${url}/t0`)).body, first.body, 'who has one keeps it')
+  t.same((await api('PUT', `${url}/t0`)).body, first.body, 'an assigned shard is kept')
   t.match((await api('GET', `${url}/t0`)).body, first.body)
   t.match((await api('GET', '/v1/pools/state/explain/t0')).body, { ...first.body, zones: [], deal: [] })
   let tenants = 1
@@ -161,14 +165,14 @@ t.test('shards of the isolated class are assigned, listed and freed, until the p
   t.match(
     (await api('GET', `${url}/t0`)).body,
     { workers: { length: 3 }, flags: ['vacant'] },
-    'nobody is named who left',
+    'a worker that left is not listed',
   )
   t.match((await api('GET', '/v1/pools/state')).body.warnings, [{ kind: 'vacant' }])
   t.same((await api('DELETE', `${url}/t0`)).body, { freed: true })
   t.same((await api('DELETE', `${url}/t0`)).body, { freed: false })
 })
 
-t.test('the blast radius of workers, a zone and a tenant, beside the formula', async (t) => {
+t.test('the sampled blast radius of workers, a zone or a tenant agrees with the formula', async (t) => {
   const { api, createPool } = await poolFixture(t)
   await createPool('ingest', 12, {}, ['a', 'b', 'c'])
   const blast = async (query: string) =>
@@ -179,7 +183,7 @@ t.test('the blast radius of workers, a zone and a tenant, beside the formula', a
     }
   const zone = await blast('zone=a&sample=300')
   t.same(zone.lost, ['w0', 'w3', 'w6', 'w9'])
-  t.match(zone.tenants, { sample: 300, none: 0, all: 0 }, 'nobody has workers of one zone alone')
+  t.match(zone.tenants, { sample: 300, none: 0, all: 0 }, 'every shard spans several zones')
   t.equal(zone.tenants.one + zone.tenants.some, 300)
   t.same((await blast('workers=w1,w2&zone=a&sample=1')).lost, ['w0', 'w1', 'w2', 'w3', 'w6', 'w9'])
   const tenant = await blast('tenant=tenant-1')
@@ -188,7 +192,7 @@ t.test('the blast radius of workers, a zone and a tenant, beside the formula', a
     t.ok(Math.abs(sample - formula) < 0.05, `${workers} lost: ${sample}, by the formula ${formula}`)
 })
 
-t.test('whoever renews is served while tenants are counted', async (t) => {
+t.test('the blast radius computation yields the event loop', async (t) => {
   const replica = new FakeReplica()
   const workers = [worker('w0'), worker('w1')]
   replica.state.pool = () => VIEW
@@ -208,10 +212,10 @@ t.test('whoever renews is served while tenants are counted', async (t) => {
   t.teardown(() => app.close())
   const { body } = await app.inject('/v1/pools/ingest/blast-radius?workers=w0,w0&sample=60')
   t.match(JSON.parse(body), { lost: ['w0'], tenants: { sample: 60, one: 60 } })
-  t.ok(yields >= 20, `each tenant takes a millisecond here: ${yields} rests`)
+  t.ok(yields >= 20, `each tenant takes a millisecond here: ${yields} yields`)
 })
 
-t.test('a shard names those who are down', async (t) => {
+t.test('a shard lists its workers that are down', async (t) => {
   const replica = new FakeReplica()
   const served = await serve({ replica })
   t.teardown(() => served.close())
@@ -230,7 +234,7 @@ t.test('a shard names those who are down', async (t) => {
   ])
 })
 
-t.test('what some member does not know yet is refused as such', async (t) => {
+t.test('pool writes fail with UPGRADE_PENDING until every member supports pools', async (t) => {
   const served = await serve()
   t.teardown(() => served.close())
   const api = await createApiClient(t, served)
@@ -249,7 +253,7 @@ t.test('what some member does not know yet is refused as such', async (t) => {
   }
 })
 
-t.test('MessagePack, both ways; the history has every change of a pool', async (t) => {
+t.test('pool routes accept and return MessagePack, and every change is in the history', async (t) => {
   const { served, api } = await poolFixture(t)
   const type = 'application/msgpack'
   const headers = { 'content-type': type, accept: type }
@@ -274,7 +278,7 @@ t.test('MessagePack, both ways; the history has every change of a pool', async (
   )
 })
 
-t.test('the document has all of it', async (t) => {
+t.test('the OpenAPI document lists all pool routes', async (t) => {
   const { served } = await poolFixture(t)
   const paths = Object.entries((await fetchDocument(served)).paths).filter(([path]) => path.startsWith('/v1/pools'))
   t.same(Object.fromEntries(paths.map(([path, operations]) => [path, Object.keys(operations).sort().join()])), {

@@ -19,7 +19,7 @@ const history = {
   departures: [{ id: 'gone', zone: 'a', weight: 9, untilMs: 59_000 }],
 }
 
-t.test('the shard of a tenant', async (t) => {
+t.test('the HTTP route and the client library return the same shard', async (t) => {
   let map: PoolMap = poolMap()
   const replica = new FakeReplica()
   replica.state.poolMap = () => map

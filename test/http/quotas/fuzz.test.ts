@@ -34,7 +34,7 @@ const paths = fc.oneof(
 const methods = fc.constantFrom('GET' as const, 'PUT' as const, 'POST' as const, 'DELETE' as const)
 const types = fc.constantFrom('application/json', 'application/json', 'application/msgpack')
 
-t.test('whatever is asked of quotas over HTTP, it is answered, and never with a defect', async (t) => {
+t.test('any request to the quota routes gets a well-formed response and no internal error', async (t) => {
   const { served, replica, quotaService } = await quotaFixture(t)
   const { port } = served
   await fc.assert(
@@ -44,7 +44,7 @@ t.test('whatever is asked of quotas over HTTP, it is answered, and never with a 
       if (answer.status < 400) return
       const problem = JSON.parse(answer.body)
       if (typeof problem.code !== 'string' || typeof problem.detail !== 'string' || problem.status !== answer.status)
-        throw new Error(`no problem document: ${answer.body}`)
+        throw new Error(`not a problem document: ${answer.body}`)
     }),
     RUNS,
   )
@@ -53,7 +53,7 @@ t.test('whatever is asked of quotas over HTTP, it is answered, and never with a 
   await good('PUT', '/v1/quotas/a', { bandwidths: [{ tokens: 5, perMs: 1_000 }] })
   await good('POST', '/v1/quotas/a/take', {})
   t.notOk(served.telemetry.logs.some(({ event }) => ERROR_EVENT.test(event)))
-  t.ok(replica.submitted.length > 0 && quotaService.takes.length > 0, 'what is good is let in')
+  t.ok(replica.submitted.length > 0 && quotaService.takes.length > 0, 'valid requests are admitted')
   for (const { request } of quotaService.takes)
     for (const { cost } of request.items) if (!Number.isSafeInteger(cost) || cost < 1) t.fail(`cost ${cost}`)
 })

@@ -2,7 +2,7 @@ import t, { type Test } from 'tap'
 import { exchange, type RawAnswer, request } from '../../support/raw-http.js'
 import { BODY, quotaFixture, QUOTA_URL as URL } from '../support/quota-fixture.js'
 
-/** A refusal is a problem document that names what is wrong. */
+/** Asserts that the response is a problem document with this status and a matching detail. */
 function assertRejected(t: Test, answer: RawAnswer, status: number, pattern: RegExp, message: string): void {
   t.equal(answer.status, status, message)
   t.match(
@@ -12,7 +12,7 @@ function assertRejected(t: Test, answer: RawAnswer, status: number, pattern: Reg
   )
 }
 
-t.test('a quota that is none is refused by the field that is wrong', async (t) => {
+t.test('an invalid quota is rejected with an error that names the field', async (t) => {
   const { served, replica } = await quotaFixture(t)
   const spec = (more: object) => JSON.stringify({ ...BODY, ...more })
   const rate = (more: object) => JSON.stringify({ bandwidths: [{ tokens: 1, perMs: 1_000, ...more }] })
@@ -73,7 +73,7 @@ t.test('a quota that is none is refused by the field that is wrong', async (t) =
   t.equal(replica.submitted.length, 0, 'nothing was executed')
 })
 
-t.test('a take that is none is refused, and takes nothing', async (t) => {
+t.test('an invalid take is rejected and takes nothing', async (t) => {
   const { served, quotaService } = await quotaFixture(t)
   const cases: [body: string, says: RegExp][] = [
     ...['0', '-1', '1.5', '1000000001', '1e400', '"1"', 'null', '[1]'].map((cost): [string, RegExp] => [
@@ -85,7 +85,7 @@ t.test('a take that is none is refused, and takes nothing', async (t) => {
     ['{"key":"\\ud800"}', /surrogate/],
     ['{"upTo":1}', /upTo/],
     ['{"peek":"yes"}', /peek/],
-    ['{"upTo":true,"peek":true}', /do not go together/],
+    ['{"upTo":true,"peek":true}', /cannot be combined/],
     ['{"amount":1}', /unknown field: "amount"/],
     ['[]', /body must be object/],
     ['{"cost":1,"cost":2}', /twice/],
@@ -119,6 +119,6 @@ t.test('a take that is none is refused, and takes nothing', async (t) => {
   t.equal(quotaService.takes.length, 0)
   for (const key of ['\u0000\u001b[2J', 'a b\n', '日本', 'k'.repeat(255)]) {
     t.equal((await exchange(served.port, long(key))).status, 200, JSON.stringify(key).slice(0, 20))
-    t.equal(quotaService.takes.at(-1)?.request.items[0]?.key, key, 'any text is a key')
+    t.equal(quotaService.takes.at(-1)?.request.items[0]?.key, key, 'any string is a valid key')
   }
 })

@@ -1,4 +1,4 @@
-/** One key of a limit by key over HTTP: the contract by example. */
+/** The HTTP routes for one key of a per-key quota. */
 import { ERRORS, OK, OP } from '@leasehold/protocol'
 import t from 'tap'
 import { exchange, request } from '../../support/raw-http.js'
@@ -6,7 +6,7 @@ import { QUOTA_URL, quotaFixture } from '../support/quota-fixture.js'
 
 const KEY = `${QUOTA_URL}/keys/a%2Fb%20%C3%A9`
 
-t.test('what is left under a key is read, also where it is used up', async (t) => {
+t.test("a key's remaining tokens can be read, even if it is exhausted", async (t) => {
   const { replica, quotaService, api } = await quotaFixture(t)
   quotaService.decide = () => ({ code: 0, fields: [0, 150, 200, 500, 'key', 10] })
   t.same((await api('GET', KEY)).body, {
@@ -16,7 +16,7 @@ t.test('what is left under a key is read, also where it is used up', async (t) =
     resetMs: 500,
     plan: null,
   })
-  t.equal(replica.barriers, 1, 'with the plan that it was given at any member')
+  t.equal(replica.barriers, 1, 'a read barrier makes the assigned plan visible')
   t.match(quotaService.takes[0]!.request, { mode: 2, items: [{ quota: 'api/search', cost: 1, key: 'a/b é' }] })
   quotaService.decide = () => ({ code: ERRORS.QUOTA_EXCEEDED.wire, fields: ['used up', 80, 0, 200, 2_000, 'q'] })
   t.match(await api('GET', KEY), { status: 200, body: { key: 'a/b é', remaining: 0, limit: 200, resetMs: 2_000 } })
@@ -27,11 +27,11 @@ t.test('what is left under a key is read, also where it is used up', async (t) =
     quotaService.takes.slice(-3).map(({ request }) => request.items[0]!.plan),
     ['pro', 'pro', 'pro'],
   )
-  quotaService.decide = () => ({ code: ERRORS.NO_QUORUM.wire, fields: ['nobody can say', 50] })
+  quotaService.decide = () => ({ code: ERRORS.NO_QUORUM.wire, fields: ['no leader', 50] })
   t.match(await api('GET', KEY), { status: 503, body: { code: 'NO_QUORUM', retryAfterMs: 50 } })
 })
 
-t.test('a key begins anew, and what work has cost is settled, once under one name', async (t) => {
+t.test('reset and settle reach the quota service with an idempotency ID', async (t) => {
   const { quotaService, api } = await quotaFixture(t)
   const changed = { key: 'a/b é', remaining: 150, limit: 200, resetMs: 500, replayed: false }
   const names = { 'idempotency-key': 'job-7', 'leasehold-client': 'gateway' }
@@ -44,12 +44,16 @@ t.test('a key begins anew, and what work has cost is settled, once under one nam
     { quota: 'api/search', key: 'k', tokens: -2_766 },
     { key: 'k', tokens: 5 },
   ])
-  t.not(quotaService.changes[1]!.request, quotaService.changes[2]!.request, 'without a name each is one of its own')
+  t.not(
+    quotaService.changes[1]!.request,
+    quotaService.changes[2]!.request,
+    'each request without an Idempotency-Key gets a new ID',
+  )
   quotaService.respondToChange = () => ({ code: ERRORS.OUTCOME_UNKNOWN.wire, fields: ['repeat it', 50] })
   t.match(await api('POST', `${KEY}/reset`), { status: 504, body: { code: 'OUTCOME_UNKNOWN' } })
 })
 
-t.test('a key is given a plan of its own', async (t) => {
+t.test('a plan can be assigned to a key and removed', async (t) => {
   const { replica, api } = await quotaFixture(t)
   replica.respond = () => ({ code: OK, fields: [3, false] })
   const given = { key: 'a/b é', plan: 'pro', replayed: false }
@@ -68,7 +72,7 @@ t.test('a key is given a plan of its own', async (t) => {
   t.equal((await api('PUT', KEY, { plan: 'a b' })).status, 400)
 })
 
-t.test('what is no key, and no cost, is refused, and changes nothing', async (t) => {
+t.test('an invalid key or cost is rejected and changes nothing', async (t) => {
   const { served, quotaService } = await quotaFixture(t)
   const bodies = ['{}', '{"key":"k","reserved":1}', '{"key":"k","reserved":-1,"actual":1}']
   const more = ['{"key":"","reserved":1,"actual":1}', '{"key":"k","reserved":1,"actual":1.5}', '[]']

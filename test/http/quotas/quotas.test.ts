@@ -10,12 +10,12 @@ import { createChecker, fetchDocument } from '../support/request.js'
 
 const URL = QUOTA_URL
 
-t.test('the contract by example: set, read, list, delete', async (t) => {
+t.test('a quota can be set, read, listed and deleted', async (t) => {
   const { replica, api } = await quotaFixture(t)
   const created = await api('PUT', URL, FULL_SPEC)
   t.same([created.status, created.body], [200, { name: 'api/search', version: 3, ...FULL_SPEC, replayed: false }])
   const short = await api('PUT', URL, BODY, { 'idempotency-key': 'k1', 'leasehold-client': 'ops' })
-  t.same(short.body, created.body, 'what is left out has its default')
+  t.same(short.body, created.body, 'omitted fields take their defaults')
   t.match(replica.submitted.at(-1)?.command, {
     op: OP.quotaSet,
     principal: 'ops',
@@ -38,13 +38,9 @@ t.test('the contract by example: set, read, list, delete', async (t) => {
     whenUnavailable: 'allow',
     keys: [],
   }
-  t.match((await api('PUT', '/v1/quotas/api%2Fchild', child)).body, child, 'every field arrives')
+  t.match((await api('PUT', '/v1/quotas/api%2Fchild', child)).body, child, 'every field is passed on')
   const withoutBurst = await api('PUT', URL, { bandwidths: [{ tokens: 9, perMs: 1_000 }] })
-  t.match(
-    withoutBurst.body,
-    { bandwidths: [{ tokens: 9, perMs: 1_000, burst: 9 }] },
-    'a burst is as many as the tokens',
-  )
+  t.match(withoutBurst.body, { bandwidths: [{ tokens: 9, perMs: 1_000, burst: 9 }] }, 'burst defaults to tokens')
   const plans = { free: { bandwidths: [{ tokens: 9, perMs: 1_000, burst: 9 }] } }
   const keyed = { ...BODY, perKey: true, keys: [['203.0.113.7', 'api/search']], plans }
   t.match(await api('PUT', '/v1/quotas/keyed', keyed), { status: 200, body: keyed })
@@ -62,14 +58,14 @@ t.test('the contract by example: set, read, list, delete', async (t) => {
   const rest = await api('GET', '/v1/quotas?prefix=api%2F&limit=1&after=api%2Fb')
   t.same([names(rest), rest.body.next], [['api/search'], null])
   t.same(names(await api('GET', '/v1/quotas')), ['api/b', 'api/search', 'db/a'])
-  t.equal(replica.barriers, 5, 'every read stands behind the barrier')
+  t.equal(replica.barriers, 5, 'every read waits for the barrier')
 
   const gone = await api('DELETE', URL, undefined, { 'idempotency-key': 'k2' })
   t.same([gone.status, gone.body], [200, { deleted: true, version: 3, replayed: false }])
   t.match(replica.submitted.at(-1)?.command, { op: OP.quotaDelete, name: 'api/search', request: { key: 'k2' } })
 })
 
-t.test('a change may be made for one version, by its ETag', async (t) => {
+t.test('If-Match and If-None-Match make a change conditional on the version', async (t) => {
   const { replica, api } = await quotaFixture(t)
   replica.state.quotas.set('api/search', view('api/search'))
   t.equal((await api('GET', URL)).headers.get('etag'), '"3"')
@@ -85,17 +81,17 @@ t.test('a change may be made for one version, by its ETag', async (t) => {
   const { length } = replica.submitted
   for (const headers of [{ 'if-match': '3' }, { 'if-match': 'W/"3"' }, { 'if-match': '*' }, { 'if-none-match': '"3"' }])
     t.equal((await api('PUT', URL, BODY, headers as unknown as Record<string, string>)).status, 400)
-  t.equal(replica.submitted.length, length, 'a condition that is not understood is not passed over')
+  t.equal(replica.submitted.length, length, 'an unsupported condition is not ignored')
 })
 
-t.test('a change that does not fit says why', async (t) => {
+t.test("a rejected change returns the replica's error code and detail", async (t) => {
   const { replica, api } = await quotaFixture(t)
   const cases = [
     ['QUOTA_CONFLICT', 409, 'the parent api/search would be its own ancestor'],
     ['UPGRADE_PENDING', 503, 'not yet'],
     ['IDEMPOTENCY_MISMATCH', 422, 'other parameters'],
     ['LIMIT_REACHED', 503, 'there are 10000 quotas'],
-    ['NO_QUORUM', 503, 'nobody leads'],
+    ['NO_QUORUM', 503, 'no leader'],
   ] as const
   for (const [code, status, detail] of cases) {
     replica.respond = () => ({ code: ERRORS[code].wire, fields: [detail, 0] })
@@ -105,12 +101,12 @@ t.test('a change that does not fit says why', async (t) => {
   replica.respond = () => ({ code: ERRORS.QUOTA_NOT_FOUND.wire, fields: ['there is none', 0] })
   t.match(await api('DELETE', URL), { status: 404, body: { code: 'QUOTA_NOT_FOUND' } })
   replica.respond = grantEverything
-  replica.barrier = () => Promise.reject(new ProtocolError('NO_QUORUM', 'nobody leads'))
+  replica.barrier = () => Promise.reject(new ProtocolError('NO_QUORUM', 'no leader'))
   for (const path of [URL, '/v1/quotas', `${URL}/top`])
     t.match(await api('GET', path), { status: 503, body: { code: 'NO_QUORUM', retryAfterMs: Number } }, path)
 })
 
-t.test('the contract by example: take', async (t) => {
+t.test('a take returns the bucket state and RateLimit headers', async (t) => {
   const { replica, quotaService, api } = await quotaFixture(t)
   replica.state.quotas.set('api/search', view('api/search'))
   const taken = await api('POST', `${URL}/take`, { cost: 1 })
@@ -123,7 +119,7 @@ t.test('the contract by example: take', async (t) => {
   t.match(quotaService.takes[0]?.request, { mode: 0, items: [{ quota: 'api/search', cost: 1, key: null }] })
   t.ok(
     (quotaService.takes[0]?.deadlineMs ?? 0) > nowMs && (quotaService.takes[0]?.deadlineMs ?? 0) <= nowMs + 5_000,
-    'by a deadline',
+    'it has a deadline',
   )
   t.match((await api('POST', `${URL}/take`, {})).body, { taken: 1 }, 'one token is the default')
 
@@ -154,28 +150,25 @@ t.test('the contract by example: take', async (t) => {
     quotaService.decide = () => ({ code: ERRORS[code].wire, fields: ['why', 0] })
     const rejected = await api('POST', `${URL}/take`, { cost: 201 })
     t.match(rejected, { status: ERRORS[code].status, body: { code, detail: 'why' } })
-    t.equal(rejected.headers.get('ratelimit'), null, 'of what is not known nothing is said')
+    t.equal(rejected.headers.get('ratelimit'), null, 'no RateLimit header without a bucket state')
   }
 })
 
-t.test(
-  'a quota of several rates tells its policy by the slowest; one that went away meanwhile tells none',
-  async (t) => {
-    const { replica, api } = await quotaFixture(t)
-    const bandwidths = [
-      { tokens: 100, perMs: 1_000, burst: 200 },
-      { tokens: 3_600, perMs: 3_600_000, burst: 3_600 },
-    ]
-    replica.state.quotas.set('api/search', view('api/search', checkQuotaSpec({ bandwidths })))
-    const taken = await api('POST', `${URL}/take`, {})
-    t.equal(taken.headers.get('ratelimit-policy'), '"api/search";q=200;w=200')
-    replica.state.quotas.clear()
-    const gone = await api('POST', `${URL}/take`, {})
-    t.same([gone.headers.has('ratelimit'), gone.headers.has('ratelimit-policy')], [true, false])
-  },
-)
+t.test('RateLimit-Policy uses the slowest bandwidth, and is omitted if the quota was just deleted', async (t) => {
+  const { replica, api } = await quotaFixture(t)
+  const bandwidths = [
+    { tokens: 100, perMs: 1_000, burst: 200 },
+    { tokens: 3_600, perMs: 3_600_000, burst: 3_600 },
+  ]
+  replica.state.quotas.set('api/search', view('api/search', checkQuotaSpec({ bandwidths })))
+  const taken = await api('POST', `${URL}/take`, {})
+  t.equal(taken.headers.get('ratelimit-policy'), '"api/search";q=200;w=200')
+  replica.state.quotas.clear()
+  const gone = await api('POST', `${URL}/take`, {})
+  t.same([gone.headers.has('ratelimit'), gone.headers.has('ratelimit-policy')], [true, false])
+})
 
-t.test('several are taken from at once, all or nothing', async (t) => {
+t.test('one request can take from several quotas, all or nothing', async (t) => {
   const { replica, quotaService, api } = await quotaFixture(t)
   const items = [
     { quota: 'a', cost: 2 },
@@ -183,7 +176,7 @@ t.test('several are taken from at once, all or nothing', async (t) => {
   ]
   const taken = await api('POST', '/v1/quotas/take', { items })
   t.match(taken, { status: 200, body: { admitted: true, taken: 3 } })
-  t.equal(taken.headers.get('ratelimit'), null, 'of several no single one is named')
+  t.equal(taken.headers.get('ratelimit'), null, 'no RateLimit header for several quotas')
   t.same(quotaService.takes[0]?.request, {
     mode: 0,
     items: [
@@ -199,12 +192,12 @@ t.test('several are taken from at once, all or nothing', async (t) => {
   t.match(denied, { status: 429, body: { code: 'QUOTA_EXCEEDED', retryAfterMs: 1_500, detail: 'b is used up' } })
   t.equal(denied.headers.get('retry-after'), '2')
 
-  t.match((await api('PUT', '/v1/quotas/take', BODY)).body, { name: 'take' }, 'a quota of that name is one like others')
+  t.match((await api('PUT', '/v1/quotas/take', BODY)).body, { name: 'take' }, 'a quota can be named take')
   t.equal((await api('POST', '/v1/quotas/take/take', {})).status, 429)
   t.equal(quotaService.takes.at(-1)?.request.items[0]?.quota, 'take')
 })
 
-t.test('the keys that take most', async (t) => {
+t.test('the top route returns the heaviest keys', async (t) => {
   const { replica, quotaService, api } = await quotaFixture(t)
   const top = { keys: [{ key: '203.0.113.7', ratePerS: 41.25, errorPerS: 0.5 }], totalPerS: 90 }
   const limits: number[] = []
@@ -222,7 +215,7 @@ t.test('the keys that take most', async (t) => {
   t.equal(replica.barriers, 4)
 })
 
-t.test('MessagePack, both ways', async (t) => {
+t.test('quota routes accept and return MessagePack', async (t) => {
   const { served, quotaService } = await quotaFixture(t)
   const headers = { 'content-type': 'application/msgpack', accept: 'application/msgpack' }
   const send = async (method: 'PUT' | 'POST', url: string, body: unknown) => {
@@ -241,7 +234,7 @@ t.test('MessagePack, both ways', async (t) => {
   })
 })
 
-t.test('methods that are not there, and those of a quota named take', async (t) => {
+t.test('unsupported methods get 405, including on a quota named "take"', async (t) => {
   const { served } = await quotaFixture(t)
   for (const [method, path, allow] of [
     ['POST', URL, 'DELETE, GET, HEAD, PUT'],
@@ -255,7 +248,7 @@ t.test('methods that are not there, and those of a quota named take', async (t) 
   }
 })
 
-t.test('a take whose connection goes is given up; one that the member cannot answer is told so', async (t) => {
+t.test('a take is abandoned if its connection closes, and times out with OUTCOME_UNKNOWN', async (t) => {
   const { served, quotaService } = await quotaFixture(t)
   quotaService.decide = () => null
   const gone = new AbortController()
@@ -279,7 +272,7 @@ t.test('a take whose connection goes is given up; one that the member cannot ans
   t.match([unknown.status, await unknown.json()], [504, { code: 'OUTCOME_UNKNOWN' }])
 })
 
-t.test('a member that shuts down refuses takes; each take is counted once', async (t) => {
+t.test('each take is counted once, and one in flight at shutdown is still answered', async (t) => {
   const { served, quotaService, api } = await quotaFixture(t)
   await api('POST', `${URL}/take`, {})
   quotaService.decide = () => ({ code: ERRORS.QUOTA_EXCEEDED.wire, fields: ['no', 5, 0, 200, 9] })
@@ -299,11 +292,11 @@ t.test('a member that shuts down refuses takes; each take is counted once', asyn
   const { to, id, attempt } = quotaService.takes.at(-1)!
   to.reply(id, attempt, 0, [1, 1, 2, 10, 'exact'])
   to.flush()
-  t.equal((await inFlight).status, 200, 'what was let in is answered')
+  t.equal((await inFlight).status, 200, 'the admitted take is answered')
   await closing
 })
 
-t.test('the document has all of it', async (t) => {
+t.test('the OpenAPI document describes all quota routes', async (t) => {
   const { served } = await quotaFixture(t)
   const document = await fetchDocument(served)
   const paths = Object.entries(document.paths).filter(([path]) => path.startsWith('/v1/quotas'))

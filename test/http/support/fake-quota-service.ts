@@ -1,4 +1,4 @@
-/** A desk that decides what a test says, at once on the next turn or when the test lets it go. */
+/** A scripted quota service. It replies on the next event-loop iteration, or leaves the reply to the test. */
 import { type KeyChange, OK, type Reply, type TakeRequest } from '@leasehold/protocol'
 import type { IntakeOptions } from '@leasehold/server/intake'
 import type { Recipient } from '@leasehold/server/replica'
@@ -43,7 +43,7 @@ export class FakeQuotaService implements QuotaService {
   }
   respondToChange: (change: KeyChange) => Reply = () => ({ code: OK, fields: [150, 200, 500, false] })
   draw(): void {
-    throw new Error('nobody draws over HTTP')
+    throw new Error('unexpected draw: HTTP never prefetches tokens')
   }
   detach(to: Recipient): void {
     this.detached.push(to)

@@ -1,6 +1,6 @@
 /**
- * A replica that does what a test says: commands are answered by a function, at once on the next turn or when the test
- * lets them go. For what the real one cannot show on demand: refusals, unknown outcomes, a service that is stuck.
+ * A scripted replica, for what the real one cannot produce on demand: rejections, unknown outcomes and hangs. It
+ * replies on the next event-loop iteration, or leaves the reply to the test.
  */
 import {
   auditSeq,
@@ -34,7 +34,7 @@ type RevokedListener = (principal: string, name: string, token: FencingToken, re
 
 type Query = { prefix: string; after: string | null; limit: number }
 
-/** Holds what a test puts in. */
+/** A state that tests fill directly. */
 export class FakeState extends EmptyState {
   readonly leases = new Map<string, LeaseView>()
   readonly quotas = new Map<string, QuotaView>()
@@ -78,7 +78,7 @@ export class FakeReplica implements Replica {
     return this.leader === 'm1'
   }
   first = 1
-  /** Answers a command; null leaves it unanswered for the test to answer. */
+  /** Computes the reply to a command. Null leaves it for the test to answer. */
   respond: (command: ClientCommand) => Reply | null = grantEverything
   readEvents: (query: EventQuery) => Promise<EventPage> = async (query) => {
     const matching = this.events.filter(
@@ -141,7 +141,7 @@ export class FakeReplica implements Replica {
     })
   }
 
-  /** Answers one of the submitted commands, the last one unless told otherwise. */
+  /** Replies to a submitted command, by default the last one. */
   answer(code: number, fields: readonly unknown[], at = -1): void {
     const { to, id, attempt } = this.submitted.at(at)!
     to.reply(id, attempt, code, fields)
@@ -164,7 +164,7 @@ export class FakeReplica implements Replica {
   readonly drawing = false
   readonly drift = 0.015
   draw(): number {
-    throw new Error('this replica draws nothing')
+    throw new Error('FakeReplica does not support draws')
   }
   onDrawn(): () => void {
     return () => {}
@@ -189,7 +189,7 @@ export class FakeReplica implements Replica {
   async close(): Promise<void> {}
 }
 
-/** Every acquire and renew is granted with token 7, every quota has version 3, everything else is fine. */
+/** Grants every acquire with fencing token 7, gives every quota version 3, and accepts everything else. */
 export function grantEverything(command: ClientCommand): Reply {
   switch (command.op) {
     case OP.acquire:

@@ -1,9 +1,9 @@
-/** A cluster of one in memory, over HTTP, and pools in it with workers that have all the time they need. */
+/** An in-memory single-member cluster served over HTTP, with a helper that creates pools. */
 import type { Test } from 'tap'
 import { memoryReplica, serve } from '../../support/member.js'
 import { createApiClient } from './request.js'
 
-/** Workers enter the map at once, and nobody has to check in while a test runs. */
+/** Workers enter the map immediately. With WORKER's TTL, they need not check in during a test. */
 export const POOL = { settleMs: 0 } as const
 export const WORKER = { ttlMs: 3_600_000 } as const
 
@@ -11,7 +11,7 @@ export async function poolFixture(t: Test) {
   const served = await serve({ replica: await memoryReplica({ formed: true }) })
   t.teardown(() => served.close())
   const api = await createApiClient(t, served)
-  /** `w0`, `w1`, ... in turn in these zones. */
+  /** Creates a pool with workers `w0`, `w1`, ..., assigned to `zones` round-robin. */
   const createPool = async (name: string, count: number, spec: object = {}, zones: readonly string[] = ['default']) => {
     t.equal((await api('PUT', `/v1/pools/${name}`, { ...POOL, ...spec })).status, 200)
     const workers = Array.from({ length: count }, (_, i) =>

@@ -1,4 +1,4 @@
-/** A member over HTTP whose replica and whose desk do what a test says, and a quota to ask for. */
+/** An HTTP server with a scripted replica and quota service, and a sample quota. */
 import { checkQuotaSpec, type QuotaSpec, type QuotaView } from '@leasehold/protocol'
 import type { Test } from 'tap'
 import { serve } from '../../support/member.js'

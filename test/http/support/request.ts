@@ -1,6 +1,6 @@
 /**
- * Asks an app over real HTTP and holds every answer to the interface's own description: the path, the status and the
- * body must be in /openapi.json. An answer that the document does not know fails the test, whatever the test looks at.
+ * An HTTP client for tests that checks every response against /openapi.json. An undocumented path, status or body fails
+ * the test, whatever else the test asserts.
  */
 import type { Test } from 'tap'
 import { Compile } from 'typebox/schema'
@@ -26,7 +26,7 @@ interface Content {
   readonly content?: Readonly<Record<string, { readonly schema: object }>>
 }
 
-/** What is wrong with an answer by the document, or null. */
+/** Returns how a response deviates from the document, or null if it conforms. */
 export type ResponseChecker = (
   method: string,
   path: string,

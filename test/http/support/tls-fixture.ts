@@ -1,4 +1,4 @@
-/** A member whose clients come in over TLS, with certificates in files that a test may change. */
+/** A member that serves clients over TLS, with certificate files that a test can replace. */
 import { type RequestOptions, request } from 'node:https'
 import { ClientPort, Credentials, type TlsPaths } from '@leasehold/server/tls'
 import type { Test } from 'tap'
@@ -7,7 +7,7 @@ import { CertificateFiles } from '../../support/certificate-files.js'
 import { type Served, serve } from '../../support/member.js'
 import { Remembered, realClock } from '../../support/real.js'
 
-/** Looked at by the tests themselves. */
+/** Effectively disables periodic reloading: tests trigger it themselves. */
 const NEVER_MS = 3_600_000
 
 export interface TextResponse {
@@ -16,7 +16,7 @@ export interface TextResponse {
 }
 
 export class TlsFixture {
-  /** Of the members. */
+  /** The CA that issues the member's certificate. */
   readonly authority = new Authority('members')
   readonly telemetry = new Remembered()
   readonly #files: CertificateFiles
@@ -25,7 +25,7 @@ export class TlsFixture {
   credentials!: Credentials
   served!: Served
 
-  /** With `clients`, these need a certificate of one of those. */
+  /** If `clients` is not empty, clients need a certificate from one of these CAs. */
   static async open(t: Test, clients: readonly Authority[] = []): Promise<TlsFixture> {
     const fixture = new TlsFixture(t, clients)
     const { ca, ...own } = fixture.#write()
@@ -45,7 +45,7 @@ export class TlsFixture {
     this.#clients = clients
   }
 
-  /** The member's own. */
+  /** Replaces the member's certificate on disk. */
   write(own: Made): void {
     this.#own = own
     this.#write()
@@ -60,7 +60,7 @@ export class TlsFixture {
     return `https://127.0.0.1:${this.served.port}`
   }
 
-  /** What the log said of certificates. */
+  /** Log events about certificates. */
   get logs(): readonly unknown[] {
     return this.telemetry.logs.map(({ event, fields }) => [event, fields])
   }
