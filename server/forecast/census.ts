@@ -1,29 +1,29 @@
-/** Counts over the shards of many tenants: how many workers they share, how many tenants each worker has, what a loss takes from them. */
+/** Statistics over the shards of many tenants: overlap between tenants, load per worker, and the impact of a loss. */
 
-/** Each tenant is compared with so many of those before it. */
+/** Overlap is sampled by comparing each tenant with this many of its predecessors. */
 const NEIGHBOURS = 10
 
 export class Census {
   tenants = 0
-  /** Pairs of tenants by the number of workers that they share. */
+  /** `shared[n]` counts the sampled pairs of tenants that share n workers. */
   readonly shared: number[]
-  /** Tenants by the number of their workers that are lost. */
+  /** `lost[n]` counts the tenants that lose n workers. */
   readonly lost: number[]
-  /** The same in words: tenants that lose nobody, one of several, more of them, all that they have. */
+  /** Tenants that lose none of their workers, one of several, several but not all, and all. */
   readonly touched = { none: 0, one: 0, some: 0, all: 0 }
-  /** Tenants of each worker. */
+  /** Number of tenants per worker. */
   readonly loads: Uint32Array
   readonly #isLost: (worker: number) => boolean
-  /** The last tenant that has this worker. */
-  readonly #seen: Uint32Array
-  readonly #neighbours: (readonly number[])[] = []
+  /** For each worker, the number of the last tenant whose shard included it. */
+  readonly #lastTenant: Uint32Array
+  readonly #neighbors: (readonly number[])[] = []
 
-  /** Workers are numbers below `workers`. */
+  /** Workers are identified by their index, from 0 to `workers` - 1. */
   constructor(workers: number, shardSize: number, isLost: (worker: number) => boolean = () => false) {
     this.shared = new Array<number>(shardSize + 1).fill(0)
     this.lost = new Array<number>(shardSize + 1).fill(0)
     this.loads = new Uint32Array(workers)
-    this.#seen = new Uint32Array(workers)
+    this.#lastTenant = new Uint32Array(workers)
     this.#isLost = isLost
   }
 
@@ -31,18 +31,18 @@ export class Census {
     const tenant = ++this.tenants
     let lost = 0
     for (const member of members) {
-      this.#seen[member] = tenant
+      this.#lastTenant[member] = tenant
       this.loads[member]!++
       if (this.#isLost(member)) lost++
     }
     this.lost[lost]!++
     this.touched[lost === 0 ? 'none' : lost === members.length ? 'all' : lost === 1 ? 'one' : 'some']++
-    for (const other of this.#neighbours) {
+    for (const other of this.#neighbors) {
       let shared = 0
-      for (const member of other) if (this.#seen[member] === tenant) shared++
+      for (const member of other) if (this.#lastTenant[member] === tenant) shared++
       this.shared[shared]!++
     }
-    this.#neighbours[(tenant - 1) % NEIGHBOURS] = members
+    this.#neighbors[(tenant - 1) % NEIGHBOURS] = members
   }
 
   get pairs(): number {
@@ -50,7 +50,7 @@ export class Census {
   }
 }
 
-/** Workers that a tenant has and had not, or had and has not, whichever are more. */
+/** How many workers of a shard changed: the larger of the numbers added and removed. */
 export function movedBetween(before: readonly string[], after: readonly string[]): number {
   const came = after.filter((id) => !before.includes(id)).length
   return Math.max(came, before.length - after.length + came)

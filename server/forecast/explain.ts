@@ -1,24 +1,24 @@
 /**
- * Why a tenant has the workers that it has: its order of the zones, what it drew for each worker that was dealt to it, and who of them was
- * passed over. Must never tell another story than the deal: whoever is a member here is one there.
+ * Explains a tenant's shard: its order of zones, the rendezvous score of each worker dealt to it, and which workers
+ * were skipped. The members it reports must always be those of the real deal.
  */
 import { type Card, Draws, deckOf, type PoolMap, type Shard, WORKER, zonesOf } from '@leasehold/protocol'
 
-/** `member`: of the shard. `forgotten`: passed over. `spare`: for when every member is down. */
+/** `member`: in the shard. `forgotten`: skipped. `spare`: used only when every member is down. */
 export type Role = 'member' | 'forgotten' | 'spare'
 
 export interface Dealt {
   readonly worker: string
   readonly zone: string
-  /** The round of the deal, from 1: each zone has one turn in it. */
+  /** The round of the deal, from 1. Each zone contributes one worker per round. */
   readonly round: number
-  /** Among the workers of its zone the least comes first. */
+  /** Weighted rendezvous score. Within a zone, the lowest score is dealt first. */
   readonly draw: number
   readonly as: Role
 }
 
 export interface Explanation extends Pick<Shard, 'short' | 'uneven'> {
-  /** In the order of their turns. */
+  /** In the order in which they contribute workers. */
   readonly zones: readonly { readonly zone: string; readonly draw: number; readonly workers: number }[]
   /** In the order of the deal. */
   readonly deal: readonly Dealt[]

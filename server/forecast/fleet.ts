@@ -1,15 +1,15 @@
-/** Tenants and workers where nobody has named any. They have the same names each time, so that the same question has the same answer. */
+/** Synthetic tenants and workers for simulations. The names are fixed, so results are reproducible. */
 import { type Card, WORKER, zonesOf } from '@leasehold/protocol'
 
 export function* madeUpTenants(count: number): Generator<string, void> {
   for (let i = 1; i <= count; i++) yield `tenant-${i}`
 }
 
-/** `w1`, `w2`, ... in turn in `z1`, `z2`, ... */
+/** Workers `w1`, `w2`, ..., assigned round-robin to zones `z1`, `z2`, ... */
 export const syntheticWorkers = (count: number, zones: number): readonly Card[] =>
   Array.from({ length: count }, (_, i) => cardOf(`w${i + 1}`, `z${1 + (i % zones)}`))
 
-/** And so many more workers, each in the smallest zone. */
+/** Returns `cards` plus `count` new workers, each added to the zone that is smallest at that point. */
 export function joined(cards: readonly Card[], count: number): readonly Card[] {
   const sizes = new Map(zonesOf(cards).map((zone) => [zone.name, zone.cards.length]))
   if (sizes.size === 0) sizes.set('z1', 0)

@@ -1,4 +1,4 @@
-/** What the shards of many tenants come to, and why each is as it is. Pure. */
+/** Analysis of shuffle shards: overlap, blast radius, reassignment, and why a tenant has its shard. No I/O. */
 export { Census, movedBetween } from './census.js'
 export { type Dealt, type Explanation, explain } from './explain.js'
 export { joined, madeUpTenants, syntheticWorkers } from './fleet.js'

@@ -1,13 +1,13 @@
 /**
- * What would happen to the tenants of a pool if some workers were lost, others joined, or shards had another size. Everything is computed from
- * the table of workers, as clients compute their shards: so it can be asked before there is any server.
+ * Forecasts how a pool's tenants are affected if workers are lost or added, or the shard size changes. Shards are
+ * computed from the worker table, as clients do it, so no server is needed.
  */
 import { type Card, Deck, type PoolSpec, WORKER, zonesOf } from '@leasehold/protocol'
 import { Census, movedBetween } from './census.js'
 import { joined } from './fleet.js'
 import { choose, expectedLoss, expectedOverlap } from './overlap.js'
 
-/** How many had this number of workers of those who were looked at, and how many would by the formula; null where there is none. */
+/** One row of a distribution: the fraction with this many workers, as sampled and as computed (null: no formula). */
 export interface Row {
   readonly workers: number
   readonly sample: number
@@ -18,56 +18,56 @@ export interface Forecast {
   readonly workers: number
   readonly zones: number
   readonly shardSize: number
-  /** Looked at; of the isolated class: that found room. */
+  /** Number of tenants sampled. In an isolated pool, the number that could be placed. */
   readonly tenants: number
-  /** Tenants of a worker. */
+  /** Tenants per worker. */
   readonly load: { readonly least: number; readonly mean: number; readonly most: number }
-  /** Pairs of tenants, by the workers that they share. */
+  /** Distribution of pairs of tenants by the number of workers they share. */
   readonly overlap: readonly Row[]
-  /** Ids. */
+  /** IDs of the lost workers. */
   readonly lost: readonly string[]
-  /** Tenants, by the workers that they lose. */
+  /** Distribution of tenants by the number of workers they lose. */
   readonly loss: readonly Row[]
 }
 
 export interface StatelessForecast extends Forecast {
-  /** Tenants, by how many of their workers are others afterwards. */
+  /** Distribution of tenants by the number of their workers that are reassigned. */
   readonly moved: readonly Row[]
 }
 
 export interface IsolatedForecast extends Forecast {
   readonly overlapMax: number
-  /** Somebody found no room. */
+  /** True if the last tenant could not be placed. */
   readonly full: boolean
-  /** However shards are chosen, no more tenants fit than this. */
+  /** Theoretical upper bound on the number of tenants, for any placement algorithm. */
   readonly tenantsMax: number
 }
 
 type Cards = readonly Card[]
 
 export interface Change {
-  /** Ids. */
+  /** IDs of the workers that are lost. */
   readonly lost: ReadonlySet<string>
-  /** Workers that join. */
+  /** Number of workers that join. */
   readonly added: number
-  /** Of each tenant, afterwards. */
+  /** The shard size after the change. */
   readonly shardSize: number
 }
 
-/** Looks at one tenant after the other: whoever has many of them may rest in between. */
+/** Builds a forecast one tenant at a time, so that the caller can yield to the event loop in between. */
 export interface Forecaster {
-  /** False where there is no room for this tenant, nor for any other. */
+  /** Returns false if the pool is full. */
   add(tenant: string): boolean
   readonly forecast: StatelessForecast | IsolatedForecast
 }
 
-/** Of a pool of the stateless class. */
+/** Forecaster for a pool of the stateless class. */
 export class StatelessForecaster implements Forecaster {
   readonly #cards: Cards
-  readonly #after: Cards
-  readonly #before: Deck
-  readonly #later: Deck
-  readonly #census: Census
+  readonly #cardsAfter: Cards
+  readonly #deckBefore: Deck
+  readonly #deckAfter: Deck
+  readonly #stats: Census
   readonly #shardSize: number
   readonly #lost: ReadonlySet<string>
   readonly #moved: number[]
@@ -76,29 +76,29 @@ export class StatelessForecaster implements Forecaster {
     const { shardSize, replacementsMax } = spec
     const left = cards.filter(({ id }) => !change.lost.has(id))
     this.#cards = cards
-    this.#after = joined(left, change.added)
-    this.#before = new Deck(cards, shardSize, replacementsMax)
-    this.#later = new Deck(this.#after, change.shardSize, replacementsMax)
+    this.#cardsAfter = joined(left, change.added)
+    this.#deckBefore = new Deck(cards, shardSize, replacementsMax)
+    this.#deckAfter = new Deck(this.#cardsAfter, change.shardSize, replacementsMax)
     this.#shardSize = shardSize
     this.#lost = change.lost
-    this.#census = new Census(cards.length, shardSize, this.#isLost)
+    this.#stats = new Census(cards.length, shardSize, this.#isLost)
     this.#moved = new Array<number>(Math.max(shardSize, change.shardSize) + 1).fill(0)
   }
 
   add(tenant: string): boolean {
-    const { members } = this.#before.shardOf(tenant)
-    this.#census.add(members)
+    const { members } = this.#deckBefore.shardOf(tenant)
+    this.#stats.add(members)
     const ids = members.map((card) => this.#cards[card]!.id)
-    const idsAfter = this.#later.shardOf(tenant).members.map((card) => this.#after[card]!.id)
+    const idsAfter = this.#deckAfter.shardOf(tenant).members.map((card) => this.#cardsAfter[card]!.id)
     this.#moved[movedBetween(ids, idsAfter)]!++
     return true
   }
 
   get forecast(): StatelessForecast {
     return {
-      ...toldOf(this.#cards, this.#shardSize, this.#lost, this.#census),
-      overlap: overlapRows(this.#census, this.#cards, this.#shardSize),
-      loss: lossRows(this.#census, this.#cards, this.#shardSize, this.#isLost),
+      ...toldOf(this.#cards, this.#shardSize, this.#lost, this.#stats),
+      overlap: overlapRows(this.#stats, this.#cards, this.#shardSize),
+      loss: lossRows(this.#stats, this.#cards, this.#shardSize, this.#isLost),
       moved: rowsOf(this.#moved, null),
     }
   }
@@ -106,16 +106,16 @@ export class StatelessForecaster implements Forecaster {
   readonly #isLost = (card: number): boolean => this.#lost.has(this.#cards[card]!.id)
 }
 
-/** Of a pool of the isolated class. */
+/** Forecaster for a pool of the isolated class. */
 export class IsolatedForecaster implements Forecaster {
   readonly #cards: Cards
   readonly #spec: Pick<PoolSpec, 'shardSize' | 'overlapMax'>
   readonly #lost: ReadonlySet<string>
   readonly #assign: (tenant: string) => readonly number[] | null
-  readonly #census: Census
+  readonly #stats: Census
   #full = false
 
-  /** `assign` gives a tenant the indexes of its workers, and null where it finds none that are free. */
+  /** `assign` places a tenant and returns the indexes of its workers, or null if the pool is full. */
   constructor(
     cards: Cards,
     spec: Pick<PoolSpec, 'shardSize' | 'overlapMax'>,
@@ -126,13 +126,13 @@ export class IsolatedForecaster implements Forecaster {
     this.#spec = spec
     this.#lost = lost
     this.#assign = assign
-    this.#census = new Census(cards.length, spec.shardSize, (card) => lost.has(cards[card]!.id))
+    this.#stats = new Census(cards.length, spec.shardSize, (card) => lost.has(cards[card]!.id))
   }
 
   add(tenant: string): boolean {
     const members = this.#assign(tenant)
     this.#full = members === null
-    if (members !== null) this.#census.add(members)
+    if (members !== null) this.#stats.add(members)
     return members !== null
   }
 
@@ -140,7 +140,7 @@ export class IsolatedForecaster implements Forecaster {
     const { shardSize, overlapMax } = this.#spec
     const shared = overlapMax! + 1
     const tenantsMax = Math.floor(choose(this.#cards.length, shared) / choose(shardSize, shared))
-    const told = toldOf(this.#cards, shardSize, this.#lost, this.#census)
+    const told = toldOf(this.#cards, shardSize, this.#lost, this.#stats)
     return { ...told, overlapMax: overlapMax!, full: this.#full, tenantsMax }
   }
 }
@@ -160,7 +160,7 @@ function toldOf(cards: Cards, shardSize: number, lost: ReadonlySet<string>, cens
   }
 }
 
-/** Who is forgotten is in no shard. */
+/** The workers of each zone, without forgotten ones, which are in no shard. */
 const zonesIn = (cards: Cards): readonly (readonly number[])[] =>
   zonesOf(cards).map((zone) => [...zone.cards].filter((card) => cards[card]!.state !== WORKER.forgotten))
 
@@ -181,7 +181,7 @@ export function lossRows(
   return rowsOf(lost, expectedLoss(sizes, gone, shardSize))
 }
 
-/** Counts as shares. */
+/** Converts counts to fractions of their total. */
 export function rowsOf(counts: readonly number[], formula: readonly number[] | null): readonly Row[] {
   const all = counts.reduce((sum, count) => sum + count, 0)
   return counts.map((count, workers) => ({

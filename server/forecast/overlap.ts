@@ -1,20 +1,20 @@
 /**
- * How many workers two tenants share, and how many of theirs a loss takes: by combinatorics, where a sample would not see what happens to
- * one tenant in a million. Exact where all workers weigh the same and nobody is forgotten.
+ * Exact distributions of how many workers two tenants share, and how many a tenant loses. Unlike sampling, this
+ * resolves events that affect one tenant in a million. It assumes equal weights and no forgotten workers.
  *
- * Within a zone a tenant's workers are any set of their size, all sets alike: so the number of marked ones among them is
- * hypergeometric. How many come from each zone is certain but for the last round of the deal, in which some zones have a turn and
- * others have not, all choices alike.
+ * Within a zone, a tenant's workers are a uniformly random subset, so the size of an intersection is hypergeometric.
+ * The number of workers from each zone is fixed, except in the last round of the deal, in which a uniformly random
+ * subset of the zones contributes one more.
  */
 
-/** So many of each zone; and one more of some zones, `extra` of those that are `open`. */
+/** The shape of a shard: `counts[zone]` workers from each zone, plus one from each of `extra` of the `open` zones. */
 interface Hand {
   readonly counts: readonly number[]
   readonly open: readonly boolean[]
   readonly extra: number
 }
 
-/** What a tenant gets of zones of these sizes. */
+/** The shape of a shard dealt from zones of the given sizes. */
 function handOf(sizes: readonly number[], shardSize: number): Hand {
   const counts = sizes.map(() => 0)
   let left = Math.min(
@@ -30,25 +30,28 @@ function handOf(sizes: readonly number[], shardSize: number): Hand {
   }
 }
 
-/** Of a tenant's workers, so many are of each zone on average. */
+/** The expected number of a tenant's workers in each zone. */
 export function meanHand(sizes: readonly number[], shardSize: number): readonly number[] {
   const { counts, open, extra } = handOf(sizes, shardSize)
   const turns = open.filter(Boolean).length
   return counts.map((count, zone) => count + (open[zone] ? extra / turns : 0))
 }
 
-/** Shares of pairs of tenants that have 0, 1, ... workers in common, with so many workers in each zone. */
+/** The probability that two tenants share 0, 1, ... workers. `sizes` is the number of workers in each zone. */
 export function expectedOverlap(sizes: readonly number[], shardSize: number): readonly number[] {
   const hand = handOf(sizes, shardSize)
   return sharedBy(sizes, hand, hand)
 }
 
-/** Shares of tenants that lose 0, 1, ... of their workers, where so many of each zone are lost. */
+/** The probability that a tenant loses 0, 1, ... workers. `lost` is the number of workers lost in each zone. */
 export function expectedLoss(sizes: readonly number[], lost: readonly number[], shardSize: number): readonly number[] {
   return sharedBy(sizes, handOf(sizes, shardSize), { counts: lost, open: lost.map(() => false), extra: 0 })
 }
 
-/** Zone by zone; `ways[a][b]` are those in which the two hands have had so many of their extra workers so far, by the number that is shared. */
+/**
+ * Dynamic programming over the zones. `ways[a][b][n]` is the weight of the outcomes so far in which the two hands
+ * have received a and b of their extra workers, and share n workers.
+ */
 function sharedBy(sizes: readonly number[], one: Hand, other: Hand): readonly number[] {
   const none = (): number[][][] =>
     Array.from({ length: one.extra + 1 }, () => Array.from({ length: other.extra + 1 }, () => []))
@@ -75,11 +78,11 @@ function sharedBy(sizes: readonly number[], one: Hand, other: Hand): readonly nu
 
 const openOf = ({ open }: Hand): number => open.filter(Boolean).length
 
-/** Whether the zone may give one more. */
+/** The possible numbers of extra workers from this zone, for a hand that already has `had` of them. */
 const turnsOf = ({ open, extra }: Hand, zone: number, had: number): readonly number[] =>
   open[zone] && had < extra ? [0, 1] : [0]
 
-/** Chances that two sets of these sizes, out of `size`, have 0, 1, ... in common. */
+/** The probability that random subsets of sizes `one` and `other`, out of `size`, share 0, 1, ... elements. */
 export function common(size: number, one: number, other: number): readonly number[] {
   const all = choose(size, other)
   return Array.from(
@@ -94,7 +97,7 @@ function addProduct(sum: number[], a: readonly number[], b: readonly number[]): 
   }
 }
 
-/** Sets of `k` out of `n`. */
+/** The binomial coefficient. */
 export function choose(n: number, k: number): number {
   if (k > n) return 0
   let sets = 1

@@ -1,16 +1,18 @@
-/** What somebody who looks at a pool should know of it without having asked. */
+/** Warnings about a pool's health, returned with its description. */
 import { type PoolView, type PoolWorker, WORKER, zonesOf } from '@leasehold/protocol'
 import { common, meanHand } from './overlap.js'
 
-/** A worker may have so many times the fair share of tenants before its zone is told. */
+/** A zone is reported if its workers have more than this multiple of the fair share of tenants. */
 const CROWDED = 1.5
-/** Tenants that are rarer are not told. */
+/** Short shards are not reported if they affect a smaller fraction of tenants than this. */
 const RARE = 1e-6
 
 export interface PoolWarning {
   /**
-   * `short`: tenants have fewer workers than they should. `crowded`: the workers of a zone have far more tenants than others.
-   * `vacant`: places of the isolated class have no worker. `frozen`: too many workers are missing to replace any.
+   * - `short`: some tenants have fewer workers than the shard size.
+   * - `crowded`: the workers of one zone have far more tenants than the others.
+   * - `vacant`: some places of an isolated pool have no worker.
+   * - `frozen`: so many workers are down that none is replaced.
    */
   readonly kind: 'short' | 'crowded' | 'vacant' | 'frozen'
   readonly detail: string
@@ -23,14 +25,14 @@ export function warningsOf(view: PoolView, workers: readonly PoolWorker[]): read
   const warnings =
     spec.class === 'isolated' ? vacant(view, away) : [...short(view, there.length, away), ...crowded(view, there)]
   if (!frozen) return warnings
-  const detail = `${down} of ${there.length} workers are down: nobody is replaced until some are back, or leave`
+  const detail = `${down} of ${there.length} workers are down: none is replaced until some recover or leave`
   return [...warnings, { kind: 'frozen', detail }]
 }
 
 function vacant({ spec, tenants }: PoolView, away: number): PoolWarning[] {
   if (away === 0 || tenants === 0) return []
   const places = away === 1 ? 'one place has' : `${away} places have`
-  const detail = `${places} no worker: shards with such a place are short of ${spec.shardSize} until others join`
+  const detail = `${places} no worker: the affected shards have fewer than ${spec.shardSize} until new workers join`
   return [{ kind: 'vacant', detail }]
 }
 

@@ -1,20 +1,23 @@
-/** Limits and paces of what is published, and the relations between them, asserted at import. */
+/** Limits and intervals of pool publication. The relations between them are asserted at import. */
 import { historyBytesOf, LIMITS, mapBytesOf, POOL_DEFAULTS, statesBytesOf } from '@leasehold/protocol'
 
 export const PUBLISH_LIMITS = {
-  /** A map comes so often, or as seldom as its size demands. */
+  /** Minimum interval between maps. Large maps are sent less often, to stay within `bytesPerSecondMax`. */
   mapEveryMsMin: 10_000,
-  /** Who has a map in which nobody is left waits for the next one so many times less long: a large map to all clients in one second would be a flood. */
+  /**
+   * A client whose map has no workers left gets the next map this many times sooner. It is not sent immediately,
+   * because sending a large map to every client in the same second would flood the network.
+   */
   soonerTimes: 10,
-  /** For one pool, to one client: maps and states together. */
+  /** Bandwidth per pool and client, for maps and worker states together. */
   bytesPerSecondMax: 2_000,
-  /** States come so often, and are made anew as often. */
+  /** Interval at which worker states are re-encoded and sent. */
   statesEveryMs: 1_000,
-  /** The second is cut into so many parts: each client has one of them. */
+  /** Each interval is divided into this many time slots, and each client is served in one of them. */
   slots: 20,
-  /** Who has taken nothing so many times in a row is too slow. */
+  /** A reader that is skipped this many times in a row is dropped as too slow. */
   skipsMax: 10,
-  /** At one member. */
+  /** Maximum number of watches per member. */
   watchesMax: 50_000,
 } as const
 
@@ -24,8 +27,8 @@ export function assertPublishLimits(l: PublishLimits): void {
   const largest = { ...POOL_DEFAULTS, workersMax: LIMITS.poolWorkersMax, workerBytesMax: LIMITS.nameBytesMax }
   const relations: [boolean, string][] = [
     [l.statesEveryMs % l.slots === 0, 'a slot is a whole number of milliseconds'],
-    [l.mapEveryMsMin % l.statesEveryMs === 0, 'a map comes together with states'],
-    [2 * statesBytesOf(largest) <= l.bytesPerSecondMax, 'states leave room for maps'],
+    [l.mapEveryMsMin % l.statesEveryMs === 0, 'the map interval is a multiple of the states interval'],
+    [2 * statesBytesOf(largest) <= l.bytesPerSecondMax, 'states use at most half of the bandwidth'],
     [
       mapBytesOf(largest) + historyBytesOf({ ...largest, lookbackMs: 1 }) <= LIMITS.frameBytesMax,
       'the largest map fits a frame',

@@ -1,6 +1,6 @@
 /**
- * What is published of one pool: its map, encoded once for each version, and the states of its workers, every second anew. The bytes depend on the
- * pool's limits alone, never on what has changed.
+ * Encodes the frames of one pool: its map once per version, and its worker states every second. Frame sizes depend
+ * only on the pool's limits, never on what has changed.
  */
 import {
   appendHistory,
@@ -21,11 +21,11 @@ export interface Edition {
   readonly map: Uint8Array
   /** The map for clients that asked for the history too. */
   readonly mapWithHistory: Uint8Array
-  /** A map follows the last one after so long. Whole seconds. */
+  /** Interval between maps, a whole number of seconds. */
   readonly everyMs: number
 }
 
-/** The edition of this table: the last one, where that is of the same version. */
+/** Encodes a map, or returns `last` if that has the same epoch and version. */
 export function editionOf(table: PoolMap, last: Edition | null, limits: PublishLimits): Edition {
   if (last?.table.epoch === table.epoch && last.table.version === table.version) return last
   const everyMs = everyMsOf(table.spec, limits)
@@ -33,7 +33,7 @@ export function editionOf(table: PoolMap, last: Edition | null, limits: PublishL
   return { table, map, mapWithHistory: appendHistory(table, map), everyMs }
 }
 
-/** As often as a client may be sent the map of such a pool. */
+/** The shortest interval between maps that keeps a client within its bandwidth limit. */
 export function everyMsOf(spec: PoolSpec, limits: PublishLimits): number {
   const { bytesPerSecondMax, mapEveryMsMin, statesEveryMs } = limits
   const leftForMaps = bytesPerSecondMax * (statesEveryMs / 1_000) - statesBytesOf(spec)
@@ -41,8 +41,8 @@ export function everyMsOf(spec: PoolSpec, limits: PublishLimits): number {
 }
 
 /**
- * The current states of an edition's workers. The edition may be outdated: workers that the pool no longer has get the state `missing`,
- * so a client stops routing to them before its next map arrives.
+ * Encodes the current states of a map's workers. The map may be outdated: workers that the pool no longer has get the
+ * state `missing`, so a client stops routing to them before its next map arrives.
  */
 export function statesOf({ table, map }: Edition, now: PoolMap, missing: WorkerState): Uint8Array {
   if (table.version === now.version) return encodeStates(now, map)
@@ -51,7 +51,7 @@ export function statesOf({ table, map }: Edition, now: PoolMap, missing: WorkerS
   return encodeStates({ ...table, clusterMs: now.clusterMs, workers }, map)
 }
 
-/** Whether any worker of the edition is still in shards. A pool that was made anew has none of the old one's. */
+/** Whether any worker of the map is still in use. A pool that was re-created has none of its former workers. */
 export function hasAnybody({ table }: Edition, now: PoolMap): boolean {
   if (table.epoch !== now.epoch) return false
   const ids = new Set(table.workers.map(({ id }) => id))

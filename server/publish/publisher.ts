@@ -1,9 +1,10 @@
 /**
- * Constant work: whoever watches a pool is sent its states every second and its map on a fixed cadence, whether or not anything has changed. So
- * a day on which everything fails costs what every other day costs. Whoever has a map in which nobody is left counts as one who has just come.
+ * Sends pool maps to watching clients with constant work: worker states every second and the map at a fixed interval,
+ * whether or not anything changed. A mass failure therefore causes no extra load. The one exception is a client whose
+ * map has no workers left, which gets its next map early.
  *
- * Only the latest counts. A reader that has not taken the last frames gets none, and is given up after a while: nothing is ever queued
- * for it.
+ * Only the latest frames matter, so nothing is queued. A reader that has not drained its previous frames is skipped,
+ * and eventually dropped.
  */
 import { type ErrorCode, type PoolMap, ProtocolError, REMOVED, WORKER } from '@leasehold/protocol'
 import type { Clock, Telemetry } from '../ports/index.js'
@@ -11,13 +12,13 @@ import type { Replica } from '../replica/index.js'
 import { PUBLISH_LIMITS, type PublishLimits } from './limits.js'
 import { type Edition, editionOf, hasAnybody, statesOf } from './published-pool.js'
 
-/** Who watches a pool. */
+/** The receiving end of a pool watch. */
 export interface PoolReader {
-  /** Takes these frames together. False, with none taken, where those before have not left yet. */
+  /** Sends all of the frames, or returns false and sends none if earlier frames are still buffered. */
   take(frames: readonly Uint8Array[]): boolean
-  /** It is given up: nothing follows. */
+  /** The watch was dropped because the reader is too slow. No further calls follow. */
   tooSlow(detail: string): void
-  /** The pool is gone: nothing follows. */
+  /** The pool was deleted. No further calls follow. */
   ended(code: ErrorCode, detail: string): void
 }
 
@@ -31,7 +32,7 @@ export interface PublisherOptions {
   readonly replica: Pick<Replica, 'state'>
   readonly clock: Clock
   readonly telemetry: Telemetry
-  /** Limits to use instead, in tests. */
+  /** Overrides for tests. */
   readonly limits?: Partial<PublishLimits>
 }
 
@@ -39,25 +40,26 @@ interface Watcher {
   readonly reader: PoolReader
   /** It gets maps with the pool's history and states with REMOVED. Clients of 0.2.0 can read neither. */
   readonly extended: boolean
-  /** Its part of the second, and how many seconds its maps come after those of others. */
+  /** The time slot in which it is served. */
   readonly slot: number
+  /** Offset of its maps within the map interval, in seconds. */
   readonly delayS: number
-  /** Whose map it has. */
+  /** The map it received last. */
   edition: Edition
-  /** It was sent this map ahead of its turn. */
+  /** True if it received that map ahead of schedule. */
   ahead: boolean
   skips: number
 }
 
 interface Published {
-  /** As of this second. */
+  /** The pool as of the last refresh. */
   now: PoolMap
   edition: Edition
-  /** Of this second, for each edition that somebody has. */
+  /** The encoded states for each map that some watcher has. Cleared every second. */
   states: Map<Edition, { readonly basic: Uint8Array; readonly extended: Uint8Array }>
-  /** Of this second: whether nobody of an edition is left. */
+  /** Cached results of `isStranded`. Cleared every second. */
   stranded: Map<Edition, boolean>
-  /** By their part of the second. */
+  /** The watchers, by time slot. */
   readonly slots: readonly Set<Watcher>[]
 }
 
@@ -65,9 +67,9 @@ export class Publisher {
   readonly #options: PublisherOptions
   readonly #limits: PublishLimits
   readonly #pools = new Map<string, Published>()
-  #stop: (() => void) | null = null
-  /** The last part of a second that was served, counted from the clock's beginning. */
-  #slot = 0
+  #stopTimer: (() => void) | null = null
+  /** The last time slot that was served, counted from the clock's origin. */
+  #lastSlot = 0
   #watches = 0
   #skipped = 0
 
@@ -77,14 +79,14 @@ export class Publisher {
   }
 
   /**
-   * The reader is sent the map and the states at once, and then in its turn. `phase` spreads readers: any whole number.
-   * Throws ProtocolError POOL_NOT_FOUND, LIMIT_REACHED.
+   * Sends the map and the states immediately, and then on schedule. `phase` is any non-negative integer; it spreads
+   * readers over time. Throws a ProtocolError with POOL_NOT_FOUND or LIMIT_REACHED.
    */
   watch(name: string, phase: number, reader: PoolReader, extended = false): PoolWatch {
     const { slots, watchesMax } = this.#limits
     if (this.#watches >= watchesMax)
       throw new ProtocolError('LIMIT_REACHED', `at most ${watchesMax} watches of pools on a member`)
-    const published = this.#pools.get(name) ?? this.#begin(name)
+    const published = this.#pools.get(name) ?? this.#openPool(name)
     const { edition } = published
     const watcher = {
       reader,
@@ -100,17 +102,17 @@ export class Publisher {
     this.#watches++
     this.#start()
     reader.take([mapFor(watcher, edition), statesFor(watcher, published, edition)])
-    return { epoch: edition.table.epoch, close: () => this.#leave(name, slot, watcher) }
+    return { epoch: edition.table.epoch, close: () => this.#remove(name, slot, watcher) }
   }
 
-  /** Safe to call twice. Whoever watches is not told: their sessions say goodbye. */
+  /** Safe to call twice. Readers are not notified, because their sessions are closing too. */
   close(): void {
-    this.#stop?.()
-    this.#stop = null
+    this.#stopTimer?.()
+    this.#stopTimer = null
     this.#pools.clear()
   }
 
-  #begin(name: string): Published {
+  #openPool(name: string): Published {
     const now = this.#options.replica.state.poolMap(name)
     if (now === null) throw new ProtocolError('POOL_NOT_FOUND', `there is no pool ${name}`)
     const slots = Array.from({ length: this.#limits.slots }, () => new Set<Watcher>())
@@ -120,40 +122,40 @@ export class Publisher {
     return published
   }
 
-  #leave(name: string, slot: Set<Watcher>, watcher: Watcher): void {
+  #remove(name: string, slot: Set<Watcher>, watcher: Watcher): void {
     if (!slot.delete(watcher)) return
     this.#watches--
     if (this.#pools.get(name)?.slots.every(({ size }) => size === 0)) this.#pools.delete(name)
     if (this.#pools.size > 0) return
-    this.#stop?.()
-    this.#stop = null
-    this.#gauge()
+    this.#stopTimer?.()
+    this.#stopTimer = null
+    this.#updateGauges()
   }
 
-  /** Rests while nobody watches. */
+  /** Starts the timer, which runs only while there are watchers. */
   #start(): void {
-    if (this.#stop !== null) return
-    this.#slot = this.#now()
-    this.#stop = this.#options.clock.every(this.#slotMs, () => this.#tick())
+    if (this.#stopTimer !== null) return
+    this.#lastSlot = this.#currentSlot()
+    this.#stopTimer = this.#options.clock.every(this.#slotMs, () => this.#tick())
   }
 
   get #slotMs(): number {
     return this.#limits.statesEveryMs / this.#limits.slots
   }
 
-  #now(): number {
+  #currentSlot(): number {
     return Math.floor(this.#options.clock.monotonicMs() / this.#slotMs)
   }
 
-  /** Serves the parts of the second that have passed. After a long stall everybody has one turn, not all that were missed. */
+  /** Serves the time slots that have elapsed. After a long stall, each watcher is served only once. */
   #tick(): void {
-    const now = this.#now()
+    const now = this.#currentSlot()
     const { slots } = this.#limits
-    for (let slot = Math.max(this.#slot + 1, now - slots + 1); slot <= now; slot++) {
-      if (slot % slots === 0) this.#renew()
+    for (let slot = Math.max(this.#lastSlot + 1, now - slots + 1); slot <= now; slot++) {
+      if (slot % slots === 0) this.#refresh()
       for (const [name, published] of this.#pools) this.#serve(name, published, slot)
     }
-    this.#slot = Math.max(this.#slot, now)
+    this.#lastSlot = Math.max(this.#lastSlot, now)
   }
 
   #serve(name: string, published: Published, slot: number): void {
@@ -166,7 +168,7 @@ export class Publisher {
       const turn = second + watcher.delayS
       const inTurn = turn % everyS === 0
       const sooner = !inTurn && turn % soonS === 0 && isStranded(published, watcher.edition)
-      // Who had this very map ahead of his turn has had his turn: so he, too, gets as many maps as anybody.
+      // A map sent early replaces the scheduled one, unless it changed again, so the number of maps stays constant.
       const withMap = sooner || (inTurn && !(watcher.ahead && watcher.edition === edition))
       const its = withMap ? edition : watcher.edition
       const states = statesFor(watcher, published, its)
@@ -182,12 +184,12 @@ export class Publisher {
     this.#skipped++
     watcher.skips++
     if (watcher.skips < this.#limits.skipsMax) return
-    this.#leave(name, slot, watcher)
+    this.#remove(name, slot, watcher)
     watcher.reader.tooSlow(`the map of ${name} was not read for ${watcher.skips} s`)
   }
 
-  /** Once a second, whatever has happened. */
-  #renew(): void {
+  /** Re-reads every watched pool. Runs once a second, whether or not anything changed. */
+  #refresh(): void {
     for (const [name, published] of this.#pools) {
       const now = this.#options.replica.state.poolMap(name)
       if (now === null) this.#end(name, published)
@@ -198,19 +200,19 @@ export class Publisher {
         published.stranded = new Map()
       }
     }
-    this.#gauge()
+    this.#updateGauges()
   }
 
   #end(name: string, { slots }: Published): void {
     for (const slot of slots) {
       for (const watcher of [...slot]) {
-        this.#leave(name, slot, watcher)
+        this.#remove(name, slot, watcher)
         watcher.reader.ended('POOL_NOT_FOUND', `${name} was deleted`)
       }
     }
   }
 
-  #gauge(): void {
+  #updateGauges(): void {
     const { telemetry } = this.#options
     telemetry.gauge('pool_watches', this.#watches)
     telemetry.gauge('pool_frames_skipped', this.#skipped)
@@ -218,8 +220,8 @@ export class Publisher {
 }
 
 /**
- * Whether all workers of an earlier edition are gone, while the latest has some: whoever has the earlier one could send nothing anywhere until his next
- * map.
+ * Whether all workers of an outdated map are gone while the latest map has some. A client with that map cannot route
+ * any work until it receives the next one.
  */
 function isStranded({ now, edition, stranded }: Published, its: Edition): boolean {
   if (its === edition) return false
@@ -234,7 +236,7 @@ function isStranded({ now, edition, stranded }: Published, its: Edition): boolea
 const mapFor = ({ extended }: Watcher, edition: Edition): Uint8Array =>
   extended ? edition.mapWithHistory : edition.map
 
-/** Nobody else's: a pool that was deleted and made anew has other workers. */
+/** The states for the `wanted` map, or for the latest map if the pool has been deleted and re-created since. */
 function statesFor({ extended }: Watcher, { now, edition, states }: Published, wanted: Edition): Uint8Array {
   const of = wanted.table.epoch === now.epoch ? wanted : edition
   let encoded = states.get(of)

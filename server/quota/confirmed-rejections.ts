@@ -1,6 +1,7 @@
 /**
- * Refusals for what a quota is. This member may not have applied yet what another one has acknowledged: so nobody hears that there is no such quota, or
- * that it never admits so much, before this member has caught up with everything that was acknowledged when he asked.
+ * Confirms validation errors with a read barrier before they are sent. This member may not yet have applied a change
+ * that another member acknowledged. So it reports "no such quota" or "cost too large" only after it has caught up with
+ * everything that was committed when the request arrived.
  */
 import { ProtocolError } from '@leasehold/protocol'
 import type { Recipient, Replica } from '../replica/index.js'
@@ -11,23 +12,23 @@ interface Doubt {
   readonly to: Recipient
   readonly id: number
   readonly attempt: number
-  /** Judges it once more, for good. */
+  /** Runs the request again after the barrier. That result is final. */
   readonly again: () => void
 }
 
 export class ConfirmedRejections {
   readonly #replica: Replica
-  readonly #answers: Answers
-  /** Those who have come since the last barrier was asked for: they share the next one. */
-  #doubts: Doubt[] = []
-  #under = false
+  readonly #replies: Answers
+  /** Requests that wait for a barrier. Those that arrive while one is in flight share the next. */
+  #unconfirmed: Doubt[] = []
+  #confirming = false
 
   constructor(replica: Replica, answers: Answers) {
     this.#replica = replica
-    this.#answers = answers
+    this.#replies = answers
   }
 
-  /** `again`: null where it is certain. */
+  /** Rejects the request now if `retry` is null or a barrier cannot help. Otherwise calls `retry` after a barrier. */
   refuse(
     { code, message, never }: Fault,
     to: Recipient,
@@ -36,37 +37,37 @@ export class ConfirmedRejections {
     again: (() => void) | null,
   ): void {
     if (again === null || code === 'SHUTTING_DOWN' || code === 'UPGRADE_PENDING') {
-      this.#answers.refuse(to, id, attempt, code, message, never)
+      this.#replies.refuse(to, id, attempt, code, message, never)
       return
     }
-    this.#doubts.push({ to, id, attempt, again })
-    if (!this.#under) void this.#settle()
+    this.#unconfirmed.push({ to, id, attempt, again })
+    if (!this.#confirming) void this.#confirm()
   }
 
-  /** It is gone. */
+  /** Drops the requests of a recipient that has disconnected. */
   forget(to: Recipient): void {
-    this.#doubts = this.#doubts.filter((doubt) => doubt.to !== to)
+    this.#unconfirmed = this.#unconfirmed.filter((doubt) => doubt.to !== to)
   }
 
-  async #settle(): Promise<void> {
-    this.#under = true
-    while (this.#doubts.length > 0) {
-      // Whoever asks within the same turn is there by now.
+  async #confirm(): Promise<void> {
+    this.#confirming = true
+    while (this.#unconfirmed.length > 0) {
+      // Lets the other requests of the current synchronous run share the barrier.
       await null
       const caughtUp = this.#replica.readBarrier()
-      const asked = new Set(this.#doubts)
+      const asked = new Set(this.#unconfirmed)
       const fault = await caughtUp.then(() => null, faultOf)
-      const settled = this.#doubts.filter((doubt) => asked.has(doubt))
-      this.#doubts = this.#doubts.filter((doubt) => !asked.has(doubt))
-      this.#answers.outside = true
+      const settled = this.#unconfirmed.filter((doubt) => asked.has(doubt))
+      this.#unconfirmed = this.#unconfirmed.filter((doubt) => !asked.has(doubt))
+      this.#replies.outside = true
       for (const { to, id, attempt, again } of settled) {
         if (fault === null) again()
-        else this.#answers.refuse(to, id, attempt, fault.code, fault.message)
+        else this.#replies.refuse(to, id, attempt, fault.code, fault.message)
       }
-      this.#answers.outside = false
-      this.#answers.flush()
+      this.#replies.outside = false
+      this.#replies.flush()
     }
-    this.#under = false
+    this.#confirming = false
   }
 }
 

@@ -41,7 +41,7 @@ export class Peeks {
     keys.peek(whole, taken, nowMs, (left) => {
       if (!own) answers.outside = true
       if (left !== null) answers.peeked(to, id, attempt, view, left.remaining, left.retryAfterMs, 'key', left.fullMs)
-      else answers.refuse(to, id, attempt, 'NO_QUORUM', 'nobody can say now how much is left')
+      else answers.refuse(to, id, attempt, 'NO_QUORUM', 'cannot read the remaining tokens: the leader is unavailable')
       if (own) return
       answers.outside = false
       answers.flush()

@@ -1,33 +1,41 @@
-/** What the front door sees of the quotas of its member. */
+/** The interface through which admission control calls a member's quotas. */
 import type { DrawRequest, KeyChange, TakeRequest, TopQuery } from '@leasehold/protocol'
 import type { Recipient } from '../replica/index.js'
 
 export interface QuotaService {
   /**
-   * Decides, at once where this member has the tokens or knows that there are none, else once it has drawn. Answers OK with TakenFields,
-   * QUOTA_EXCEEDED with ExceededFields, or an error: QUOTA_NOT_FOUND, INVALID_ARGUMENT (a cost that can never be admitted, a key too much or
-   * too few), NO_QUORUM, OVERLOADED. `deadlineMs`: on the monotonic clock; past it nothing is taken (OVERLOADED). Never flushes from within the call.
+   * Admits or denies a take: immediately if this member has the tokens or knows that there are none, otherwise after a
+   * draw or a request to the leader. Replies OK with TakenFields, QUOTA_EXCEEDED with ExceededFields, or an error:
+   * QUOTA_NOT_FOUND, INVALID_ARGUMENT (a cost that can never be admitted, a missing or unexpected key), NO_QUORUM or
+   * OVERLOADED. After `deadlineMs`, on the monotonic clock, nothing is taken and the reply is OVERLOADED. The caller
+   * must flush a reply that is given during the call.
    */
   take(request: TakeRequest, to: Recipient, id: number, attempt: number, deadlineMs: number): void
-  /** The same for a client that spends by itself: OK with DrawnFields, also where nothing could be granted. `session` is who has the tabs. */
+  /**
+   * Grants tokens to a client that spends them locally. Replies OK with DrawnFields, even if nothing could be granted,
+   * or with an error as `take` does. `session` identifies the owner of the allotments.
+   */
   draw(request: DrawRequest, session: object, to: Recipient, id: number, attempt: number, deadlineMs: number): void
   /**
-   * Puts right what was counted under a key. Answers OK with KeyChangedFields, or an error: as a take, and OUTCOME_UNKNOWN where it may have been executed.
-   * Under the same name it is not executed again.
+   * Settles or resets a key, at most once per request token. Replies OK with KeyChangedFields, with an error as `take`
+   * does, or with OUTCOME_UNKNOWN if the adjustment may have been executed.
    */
   change(change: KeyChange, to: Recipient, id: number, attempt: number): void
-  /** The recipient is gone: what it still asked for is not taken. */
+  /** Drops the waiting requests of a recipient that has disconnected. */
   detach(to: Recipient): void
-  /** The keys of a perKey quota that ask for most, heaviest first. QUOTA_NOT_FOUND, or INVALID_ARGUMENT for a quota without keys: throws ProtocolError. */
+  /**
+   * The keys of a per-key quota with the highest demand, heaviest first. Throws a ProtocolError with QUOTA_NOT_FOUND,
+   * or with INVALID_ARGUMENT if it is not a per-key quota.
+   */
   top(query: TopQuery): Top
-  /** Gives everything back that nobody spends any more, as far as somebody leads, within `untilMs` (on the monotonic clock). Safe to call twice. */
+  /** Returns free tokens if there is a leader, waiting until `untilMs` on the monotonic clock. Safe to call twice. */
   close(untilMs: number): Promise<void>
 }
 
 export interface TopKey {
   readonly key: string
   readonly ratePerS: number
-  /** The rate may be too high by so much. */
+  /** `ratePerS` may overestimate the true rate by up to this much. */
   readonly errorPerS: number
 }
 

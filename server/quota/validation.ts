@@ -1,4 +1,4 @@
-/** What is asked of quotas is judged by their specifications, as they are applied here, before anything is taken. */
+/** Checks quota requests against this member's applied state: whether they are valid, and how much may be granted. */
 import {
   burstOf,
   ERRORS,
@@ -21,7 +21,7 @@ import type { Need } from './shared/pending-requests.js'
 export interface Fault {
   readonly code: ErrorCode
   readonly message: string
-  /** Where more is asked for than can ever be taken at once: how much, and how much can be. */
+  /** Set if the cost exceeds what can ever be taken at once: the cost, and that maximum. */
   readonly never?: readonly [cost: number, most: number]
 }
 
@@ -32,20 +32,20 @@ export class Rules {
     this.#replica = replica
   }
 
-  /** What is wrong with tokens in advance: they have no key. */
+  /** Validates a client's draw. Per-key quotas cannot be drawn from. */
   drawFault(quota: string, cost: number): Fault | null {
     if (this.#replica.state.quota(quota)?.spec.perKey !== true) return this.fault([{ quota, cost, key: null }])
-    const message = `${quota} has a bucket for each key, and nothing is drawn in advance: ask with admit(name, key)`
+    const message = `${quota} is a per-key quota, so its tokens cannot be prefetched: use admit(name, key)`
     return { code: 'INVALID_ARGUMENT', message }
   }
 
-  /** Who takes as much as there is asks for no more than there can be. */
+  /** Returns the request's items. The cost of an `upTo` take is lowered to the most that can be taken at once. */
   fitted({ mode, items }: TakeRequest): readonly TakeItem[] {
     const most = mode === TAKE.upTo ? this.fault(items)?.never?.[1] : undefined
     return most ? [{ ...items[0]!, cost: most }] : items
   }
 
-  /** What is wrong with a request, before anything of it is taken. */
+  /** Returns why the items are invalid, or null if they are valid. */
   fault(items: readonly TakeItem[]): Fault | null {
     if (this.#replica.state.format < QUOTA_FORMAT) {
       return { code: 'UPGRADE_PENDING', message: ERRORS.UPGRADE_PENDING.help }
@@ -56,7 +56,7 @@ export class Rules {
       if (view === null) return { code: 'QUOTA_NOT_FOUND', message: `there is no quota ${quota}` }
       if (key !== null && !view.spec.perKey) return { code: 'INVALID_ARGUMENT', message: `${quota} takes no key` }
       if (key === null && view.spec.perKey) {
-        return { code: 'INVALID_ARGUMENT', message: `${quota} has a bucket for each key: say which` }
+        return { code: 'INVALID_ARGUMENT', message: `${quota} is a per-key quota: specify a key` }
       }
       if (plan !== undefined && planOf(view.spec, plan) === undefined) {
         return { code: 'INVALID_ARGUMENT', message: `${quota} has no plan ${plan}` }
@@ -71,8 +71,8 @@ export class Rules {
   }
 
   /**
-   * Tokens that were to be missing for longer may be there again: somebody had not used his. Who is refused draws no more often than others for that, and asks
-   * now and then for a key.
+   * Whether a cached rejection should be rechecked, because tokens may have been returned since. This allows at most
+   * one draw per cycle for a shared quota, and one request to the leader per `keyRejectionTtlMs` for a key.
    */
   cameBack(needs: readonly Need[], nowMs: number): boolean {
     for (const { account, least } of needs) {
@@ -85,7 +85,7 @@ export class Rules {
     return true
   }
 
-  /** Tokens that the quota and all above it had left, by what was applied here last. */
+  /** The tokens available in the quota and all of its ancestors. */
   left(name: string): number {
     let left = Number.MAX_SAFE_INTEGER
     for (const { available } of chainOf(this.#replica, name)) left = Math.min(left, available)
@@ -97,7 +97,7 @@ export class Rules {
     return Math.max(0, ...chainOf(this.#replica, name).map(({ outstanding }) => outstanding - unheld))
   }
 
-  /** The largest stock for a client that holds `own` tokens: all clients together leave half of what there is in every bucket. */
+  /** The largest stock for a client that holds `own` tokens. All stocks together get at most half of each bucket. */
   stockMax(account: Account, own: number): number {
     let most = Number.MAX_SAFE_INTEGER
     for (const { available, outstanding } of chainOf(this.#replica, account.name)) {
@@ -107,7 +107,7 @@ export class Rules {
     return most
   }
 
-  /** That can ever be taken at once, here and above. */
+  /** The largest cost that can ever be taken at once: the smallest burst of the quota and its ancestors. */
   mostOf(view: QuotaView): number {
     let most = burstOf(view.spec)
     for (let { parent } = view.spec; parent !== null; ) {

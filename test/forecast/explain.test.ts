@@ -1,4 +1,4 @@
-/** What is told of a pool is the same story as its deal, and its warnings come when they should. */
+/** Explanations agree with the real deal, pool warnings appear when they should, and shard statistics are correct. */
 import assert from 'node:assert/strict'
 import { checkPoolSpec, deckOf, type PoolView, type PoolWorker, WORKER } from '@leasehold/protocol'
 import { Census, explain, movedBetween, warningsOf } from '@leasehold/server/forecast'
@@ -22,7 +22,7 @@ const aWorker = fc
   .map(([id, zone, state, weight]) => worker(`w${id}`, zone, state as PoolWorker['state'], weight))
 const someWorkers = fc.uniqueArray(aWorker, { selector: ({ id }) => id, maxLength: 30 })
 
-t.test('whoever is a member by the explanation is one by the deal, in its order', async (t) => {
+t.test('the explanation lists the same members and spares as the deal, in the same order', async (t) => {
   t.doesNotThrow(() =>
     fc.assert(
       fc.property(someWorkers, fc.string({ minLength: 1 }), fc.integer({ min: 1, max: 6 }), (workers, tenant, k) => {
@@ -44,7 +44,7 @@ t.test('whoever is a member by the explanation is one by the deal, in its order'
           assert.deepEqual(
             draws,
             draws.toSorted((a, b) => a - b),
-            'the least draw comes first',
+            'the lowest score comes first',
           )
         }
       }),
@@ -67,23 +67,23 @@ const view = (over: Partial<PoolView> = {}, spec: object = {}): PoolView => ({
 })
 const kinds = (...args: Parameters<typeof warningsOf>) => warningsOf(...args).map(({ kind }) => kind)
 
-t.test('a pool says what should be mended, and nothing where all is well', async (t) => {
+t.test('an unhealthy pool has warnings, and a healthy one has none', async (t) => {
   t.same(kinds(view(), [...crew(5, 'a'), ...crew(5, 'b'), ...crew(4, 'c')]), [])
   t.same(kinds(view(), crew(3)), ['short'])
   const [lone] = warningsOf(view(), [...crew(9, 'a'), ...crew(9, 'b'), worker('lone', 'c')])
   t.match(lone, { kind: 'crowded', detail: /zone c, which has 1 of 19, has 4\.8 times its fair share/ })
-  t.same(kinds(view(), [...crew(6, 'a'), ...crew(4, 'b')]), [], '1.25 times the fair share is no matter')
+  t.same(kinds(view(), [...crew(6, 'a'), ...crew(4, 'b')]), [], '1.25 times the fair share is not reported')
   t.same(kinds(view({ frozen: true, down: 5 }), crew(10)), ['frozen'])
   const [gone] = warningsOf(view(), [...crew(10), ...crew(3, 'a', WORKER.forgotten)])
-  // Three of the first six of 13 are those three: 20 of 286 ways.
+  // A shard is short if all three forgotten workers are among the first six of 13: 20 of 286 combinations.
   t.match(gone, { kind: 'short', detail: /one tenant in 14 has fewer than 4/ })
-  t.same(kinds(view(), [...crew(10), ...crew(2, 'a', WORKER.forgotten)]), [], 'two are replaced for everybody')
+  t.same(kinds(view(), [...crew(10), ...crew(2, 'a', WORKER.forgotten)]), [], 'every tenant has replacements for two')
   const isolated = view({ tenants: 5 }, { class: 'isolated' })
   t.same(kinds(isolated, [...crew(3), ...crew(1, 'b', WORKER.forgotten)]), ['vacant'])
   t.same(kinds({ ...isolated, tenants: 0 }, crew(1, 'a', WORKER.forgotten)), [])
 })
 
-t.test('a census tells who loses nobody, one, some, and all', async (t) => {
+t.test('shard statistics count tenants that lose none, one, some or all of their workers', async (t) => {
   const census = new Census(6, 3, (card) => card < 3)
   for (const members of [[3, 4, 5], [0, 3, 4], [0, 1, 3], [0, 1, 2], [0], []]) census.add(members)
   t.same(census.touched, { none: 2, one: 1, some: 1, all: 2 })
@@ -92,5 +92,5 @@ t.test('a census tells who loses nobody, one, some, and all', async (t) => {
   t.same(census.shared, [7, 5, 3, 0])
   t.equal(movedBetween(['a', 'b'], ['b', 'a']), 0)
   t.equal(movedBetween(['a', 'b', 'c'], ['a', 'd', 'e']), 2)
-  t.equal(movedBetween(['a', 'b', 'c'], ['a']), 2, 'also where a shard shrinks')
+  t.equal(movedBetween(['a', 'b', 'c'], ['a']), 2, 'a shard that shrinks counts too')
 })

@@ -1,4 +1,4 @@
-/** The formulas of overlap and loss, held to counting every case there is, and to the deal itself. */
+/** The overlap and loss formulas, checked against known values and against samples of the real deal. */
 import assert from 'node:assert/strict'
 import { type Card, Deck, WORKER, zonesOf } from '@leasehold/protocol'
 import { Census, expectedLoss, expectedOverlap, madeUpTenants } from '@leasehold/server/forecast'
@@ -12,24 +12,24 @@ const fleet = (sizes: readonly number[]): Card[] =>
 const near = (one: number, other: number) => Math.abs(one - other) < 1e-9
 const sum = (shares: readonly number[]) => shares.reduce((all, share) => all + share, 0)
 
-t.test('one zone: the hypergeometric distribution, as tables of it have it', async (t) => {
+t.test('with one zone, overlap follows the hypergeometric distribution', async (t) => {
   const shares = expectedOverlap([100], 4)
-  t.ok(near(shares[4]!, 1 / 3_921_225), 'one set in 100 over 4')
+  t.ok(near(shares[4]!, 1 / 3_921_225), 'one in C(100, 4)')
   t.ok(near(shares[0]!, (96 * 95 * 94 * 93) / (100 * 99 * 98 * 97)))
   t.ok(near(expectedLoss([10], [5], 1)[1]!, 0.5))
   t.same(expectedOverlap([], 4), [1], 'without workers nothing is shared')
-  t.same(expectedOverlap([2, 1], 4), [0, 0, 0, 1], 'with fewer workers than that everything is')
+  t.same(expectedOverlap([2, 1], 4), [0, 0, 0, 1], 'with fewer workers than the shard size, all are shared')
 })
 
-t.test('some zones have a turn in the last round, and others not: every choice counts alike', async (t) => {
-  // One worker of one of three zones with one each: two tenants have the same one in three.
+t.test('every subset of zones is equally likely to contribute to the last round', async (t) => {
+  // Three zones with one worker each, and shards of one: a third of the pairs share their worker.
   t.ok(near(expectedOverlap([1, 1, 1], 1)[1]!, 1 / 3))
-  // A lost zone of three, and two workers a tenant: two of three tenants had one there.
+  // One of three zones is lost, and shards have two workers: two thirds of the tenants lose one.
   t.ok(near(expectedLoss([5, 5, 5], [5, 0, 0], 2)[1]!, 2 / 3))
 })
 
 const aFleet = fc.array(fc.integer({ min: 0, max: 12 }), { minLength: 1, maxLength: 6 })
-t.test('shares add up to one, and their mean is what it must be', async (t) => {
+t.test('probabilities add up to one and have the expected mean', async (t) => {
   t.doesNotThrow(() =>
     fc.assert(
       fc.property(aFleet, fc.integer({ min: 1, max: 10 }), fc.nat(), (sizes, size, pick) => {
@@ -44,7 +44,7 @@ t.test('shares add up to one, and their mean is what it must be', async (t) => {
   )
 })
 
-t.test('the deal keeps to both formulas, over zones that are not equal', async (t) => {
+t.test('the real deal matches both formulas with zones of unequal size', async (t) => {
   const [sizes, size, tenants] = [[9, 6, 2], 4, 4_000]
   const cards = fleet(sizes)
   const isLost = (card: number) => card % 5 === 0

@@ -61,7 +61,7 @@ function world(t: Test, map: PoolMap | null = poolMap(), limits: Partial<Publish
   return { clock, telemetry, pools, publisher, watch }
 }
 
-t.test('who watches a pool has its map and its states at once, out of the same buffers as everybody', async (t) => {
+t.test('a new watcher gets the map and states immediately, from buffers that all watchers share', async (t) => {
   const { clock, pools, watch } = world(t)
   const first = watch()
   t.equal(first.epoch, 7)
@@ -112,7 +112,7 @@ t.test('bytes and writes are the same whether nothing, one worker or every worke
   t.match(seen[0], /^66 writes/, 'a write a second for states, and one every ten for the map')
 })
 
-t.test('a pool of any size costs each client 2 KB a second at most, and says how often its map comes', async (t) => {
+t.test('a pool of any size costs each client at most 2 KB/s, and its map carries the interval', async (t) => {
   for (const [workersMax, everyS] of [
     [1, 10],
     [100, 10],
@@ -131,7 +131,7 @@ t.test('a pool of any size costs each client 2 KB a second at most, and says how
   }
 })
 
-t.test('who has no later map yet hears every second who of his workers is down, or gone', async (t) => {
+t.test('a watcher with an outdated map learns every second which of its workers are down or removed', async (t) => {
   const { clock, pools, watch } = world(t)
   const { reader } = watch(20)
   const { digest, map } = decodeMap(reader.frames[0]!)
@@ -154,11 +154,11 @@ t.test('who has no later map yet hears every second who of his workers is down, 
   t.equal(
     decodeStates(reader.frames.at(-1)!).epoch,
     20,
-    'of a pool that was made anew nothing is said about the old one',
+    'the states of a re-created pool refer to its new epoch',
   )
 })
 
-t.test('who has a map in which nobody is left is sent the next one within a second, once', async (t) => {
+t.test('a watcher whose map has no workers left gets the next map within a second, once', async (t) => {
   const { clock, pools, watch } = world(t, poolMap({ workers: [] }))
   const { reader } = watch(20)
   const mapsAfter = (change: Partial<PoolMap>) => {
@@ -174,7 +174,7 @@ t.test('who has a map in which nobody is left is sent the next one within a seco
   t.equal(decodeMap(reader.of(FRAME_KIND.map).at(-1)!).map.version, 12)
 })
 
-t.test('a map that came ahead of its turn is no map more', async (t) => {
+t.test('a map sent early replaces the scheduled one', async (t) => {
   const { clock, pools, watch } = world(t, poolMap({ workers: [] }))
   const readers = Array.from({ length: 200 }, (_, phase) => watch(phase).reader)
   const maps = () => readers.reduce((sum, reader) => sum + reader.of(FRAME_KIND.map).length, 0)
@@ -186,14 +186,14 @@ t.test('a map that came ahead of its turn is no map more', async (t) => {
   t.equal(mapsIn(20), 400)
   pools.map = poolMap({ version: 10, workers: workers(2) })
   const first = mapsIn(2)
-  t.ok(first >= 200 && first <= 220, `all have it soon, and who had just had a map has two: ${first}`)
-  t.ok(first + mapsIn(18) <= 440, 'and nobody has it twice for that')
+  t.ok(first >= 200 && first <= 220, `all get it soon, and those just served get a second map: ${first}`)
+  t.ok(first + mapsIn(18) <= 440, 'no watcher gets it again on schedule')
   t.equal(mapsIn(20), 400)
   pools.map = poolMap({ version: 11, workers: workers(3) })
-  t.equal(mapsIn(10), 200, 'what changes later comes in its turn')
+  t.equal(mapsIn(10), 200, 'a later change is sent on schedule')
 })
 
-t.test('the new map of a large pool reaches those who have nobody left within seconds, not in one', async (t) => {
+t.test('early maps of a large pool are spread over several seconds', async (t) => {
   const large = { spec: { workersMax: 2_000, shardSize: 1 } }
   const { clock, pools, watch } = world(t, poolMap({ ...large, workers: [] }))
   const readers = Array.from({ length: 180 }, (_, phase) => watch(phase).reader)
@@ -205,7 +205,7 @@ t.test('the new map of a large pool reaches those who have nobody left within se
   t.equal(served(), 180)
 })
 
-t.test('clients have their turns spread over the second, and their maps over the cadence', async (t) => {
+t.test('states are spread over the second, and maps over the map interval', async (t) => {
   const { clock, watch } = world(t)
   const readers = Array.from({ length: 400 }, (_, phase) => watch(phase).reader)
   clock.advance(1_000)
@@ -223,7 +223,7 @@ t.test('clients have their turns spread over the second, and their maps over the
   for (const [atMs, moment] of perMoment) t.same(moment, { writes: 20, maps: 2 }, `at ${atMs}`)
 })
 
-t.test('a slow reader is skipped, has the latest when it reads again, and is closed where it does not', async (t) => {
+t.test('a slow reader is skipped and later gets the latest frames; a stuck reader is dropped', async (t) => {
   const { clock, pools, telemetry, watch } = world(t)
   const [slow, stuck] = [watch(1).reader, watch(1).reader]
   slow.reads = false
@@ -234,8 +234,8 @@ t.test('a slow reader is skipped, has the latest when it reads again, and is clo
   clock.advance(1_000)
   slow.reads = true
   clock.advance(1_000)
-  t.equal(slow.taken.length, 2, 'nothing was kept for it')
-  t.equal(decodeStates(slow.frames.at(-1)!).clusterMs, clock.monotonicMs() - 1_000, 'of that second')
+  t.equal(slow.taken.length, 2, 'nothing was queued for it')
+  t.equal(decodeStates(slow.frames.at(-1)!).clusterMs, clock.monotonicMs() - 1_000, 'the states are current')
   clock.advance(2_000)
   t.match(stuck.slow, /ingest was not read for 10 s/)
   stuck.reads = true
@@ -245,7 +245,7 @@ t.test('a slow reader is skipped, has the latest when it reads again, and is clo
   t.match(Object.fromEntries(telemetry.gauges), { pool_watches: 1, pool_frames_skipped: 18 })
 })
 
-t.test('who watches a pool that is deleted is told, and one that is not there cannot be watched', async (t) => {
+t.test('deleting a pool ends its watches, and a missing pool cannot be watched', async (t) => {
   const { clock, pools, publisher, watch } = world(t)
   const { reader } = watch(3)
   pools.map = null
@@ -255,11 +255,11 @@ t.test('who watches a pool that is deleted is told, and one that is not there ca
   t.throws(() => watch(), { code: 'POOL_NOT_FOUND' })
   clock.advance(30_000)
   t.equal(reader.taken.length, count)
-  t.equal(clock.timers, 0, 'it rests while nobody watches')
+  t.equal(clock.timers, 0, 'no timer runs without watchers')
   publisher.close()
 })
 
-t.test('after a stall everybody has one turn, and what is closed has none', async (t) => {
+t.test('after a stall each open watch is served once, and a closed one not at all', async (t) => {
   const { clock, watch } = world(t)
   const all = Array.from({ length: 20 }, (_, phase) => watch(phase))
   clock.advance(1_000)
@@ -273,7 +273,7 @@ t.test('after a stall everybody has one turn, and what is closed has none', asyn
   )
 })
 
-t.test('there is a bound on watches', async (t) => {
+t.test('the number of watches is limited', async (t) => {
   const { watch } = world(t, poolMap(), { watchesMax: 1 })
   const first = watch()
   t.throws(() => watch(), { code: 'LIMIT_REACHED' })

@@ -1,4 +1,4 @@
-/** Real clients of one or more real members, in simulated time, and a record of every admission to check the bound against. */
+/** Real clients and members in simulated time, with a record of every admission to check the rate bound against. */
 import { type Client, createClient, type Quota, type QuotaWish } from '@leasehold/client'
 import { SeededRandom, TestMachine, TestNetwork, TestTime } from '@leasehold/client/testing'
 import { createIntake } from '@leasehold/server/intake'
@@ -10,12 +10,12 @@ import type { Test } from 'tap'
 import { Cluster } from '../replica/support/cluster.js'
 import type { VirtualClock } from '../support/virtual-clock.js'
 
-/** One way between a client and its member. Members are 0.5 ms apart, and disks take no time. */
+/** One-way latency between a client and its member. Members are 0.5 ms apart, and disks take no time. */
 export const LATENCY_MS = 0.25
 /** A bucket holds this fraction of a token beyond its burst (server/machine/quotas/quota.ts). */
 const SPARE = 0.05
 
-/** The members' clock, as the clients' machines and network see it. */
+/** Runs the clients' machines and network on the members' virtual clock. */
 class SharedTime extends TestTime {
   readonly #clock: VirtualClock
   constructor(clock: VirtualClock) {
@@ -50,7 +50,7 @@ export class Fleet {
   readonly #time: SharedTime
   readonly #network: TestNetwork
   readonly #sessions: readonly Sessions[]
-  readonly #wishes = new Map<string, QuotaWish>()
+  readonly #specs = new Map<string, QuotaWish>()
   #admitted: Admitted[] = []
   #clients = 0
 
@@ -98,9 +98,9 @@ export class Fleet {
     return createClient({ endpoints: ['http://member.test:7420'], name: `client-${this.#clients}` }, world)
   }
 
-  /** The bound is checked from the last change of a quota on. */
+  /** Creates or changes a quota. The bound is checked only for admissions after the last call. */
   async set(name: string, wish: QuotaWish): Promise<void> {
-    this.#wishes.set(name, wish)
+    this.#specs.set(name, wish)
     this.#admitted = []
     await this.until(this.admin.setQuota(name, wish))
   }
@@ -140,7 +140,7 @@ export class Fleet {
     this.record(quota.name, (await quota.take(cost, options)).taken)
   }
 
-  /** A new client that takes in `loops` loops for ever, pausing after each take. The result counts its tokens. */
+  /** Starts a client with `loops` endless take loops that pause after each take. The result counts its tokens. */
   worker(name: string, cost = 1, loops = 1, pauseMs = 0): { tokens: number } {
     const quota = this.client().quota(name)
     const count = { tokens: 0 }
@@ -155,10 +155,10 @@ export class Fleet {
     return count
   }
 
-  /** In every interval of length t, each quota and those below it admitted at most burst + rate × t. */
+  /** Asserts that in every interval of length t, each quota and its descendants admitted at most burst + rate × t. */
   assertBound(t: Test): void {
     let excess = Number.NEGATIVE_INFINITY
-    for (const [name, { bandwidths }] of this.#wishes) {
+    for (const [name, { bandwidths }] of this.#specs) {
       const admitted = this.#admitted.filter(({ quota }) => this.#isWithin(quota, name))
       for (const { tokens: refill, perMs, burst = refill } of bandwidths) {
         let [level, levelMs] = [0, 0]
@@ -175,7 +175,7 @@ export class Fleet {
 
   #isWithin(quota: string | null | undefined, ancestor: string): boolean {
     return (
-      typeof quota === 'string' && (quota === ancestor || this.#isWithin(this.#wishes.get(quota)?.parent, ancestor))
+      typeof quota === 'string' && (quota === ancestor || this.#isWithin(this.#specs.get(quota)?.parent, ancestor))
     )
   }
 }

@@ -1,4 +1,4 @@
-/** A member's desk over a replica that does what the test says: who waits for a draw, what he gets of it, and what is told of it. */
+/** One member's quota service on a scripted replica: which requests wait, what they get, and what is reported. */
 import { type DrawnFields, ERRORS, LIMITS, OK, TAKE } from '@leasehold/protocol'
 import { QUOTA_LIMITS } from '@leasehold/server/quota'
 import t from 'tap'
@@ -19,7 +19,7 @@ function world() {
   return { w, replica, take }
 }
 
-t.test('all who wait are in one draw, and share what comes: fairly, and whole where they need it whole', async (t) => {
+t.test('waiting takes share one draw fairly, and an all-or-nothing take never gets a part', async (t) => {
   const { w, replica, take } = world()
   const asked = [take(10), take(2), take(50, TAKE.upTo), take(30)]
   w.clock.advance(QUOTA_LIMITS.drawGatherMs)
@@ -43,13 +43,13 @@ t.test('all who wait are in one draw, and share what comes: fairly, and whole wh
       { code: OK, fields: [2] },
     ],
   )
-  t.match(upTo, { code: OK, fields: [14] }, 'its fair share of 40: as much as who wants thirty')
+  t.match(upTo, { code: OK, fields: [14] }, 'its fair share of 40 equals that of the take of 30')
   t.ok(isDenied(thirty!), 'a part is of no use to it')
   t.match(replica.wants, [{ quota: 'q' }], 'one draw')
   t.equal(w.draws, 1)
 })
 
-t.test('who is denied hears when to come back; until then nobody draws, and what is free is spent', async (t) => {
+t.test('until the retry time, large takes are denied without a draw and free tokens are still spent', async (t) => {
   const { w, replica, take } = world()
   take(20)
   w.clock.advance(QUOTA_LIMITS.drawGatherMs)
@@ -58,7 +58,7 @@ t.test('who is denied hears when to come back; until then nobody draws, and what
   t.ok(isDenied(later.outcome!), 'at once')
   const [, retryAfterMs] = later.outcome!.fields as [string, number]
   t.ok(retryAfterMs > 600 && retryAfterMs <= 700 * (1 + QUOTA_LIMITS.jitterShare), `${retryAfterMs}`)
-  t.match(take(15).outcome, { code: OK, fields: [15] }, 'those that were granted are here')
+  t.match(take(15).outcome, { code: OK, fields: [15] }, 'the granted tokens are still free')
   t.equal(w.draws, 1)
   w.clock.advance(750)
   take(1)
@@ -67,18 +67,18 @@ t.test('who is denied hears when to come back; until then nobody draws, and what
   t.match(replica.reports, [{ quota: 'q', tab: 1, spent: 15, returned: 0 }])
 })
 
-t.test('who wants less than what was refused is not refused for that, and nobody claims what is here', async (t) => {
+t.test('a smaller take is not denied because a larger one was, and free tokens are not claimed again', async (t) => {
   const { w, replica, take } = world()
   take(50)
   w.clock.advance(QUOTA_LIMITS.drawGatherMs)
   replica.left('q', 30)
   replica.executed({ q: 4 }, 200)
   const asked = [take(60), take(20)]
-  t.ok(isDenied(asked[0]!.outcome!), 'there are not so many')
+  t.ok(isDenied(asked[0]!.outcome!), 'fewer than 60 are available')
   const [, retryAfterMs] = asked[0]!.outcome!.fields as [string, number]
   t.ok(
     retryAfterMs > 250 && retryAfterMs <= 262 * (1 + QUOTA_LIMITS.jitterShare),
-    `26 flow in until then: ${retryAfterMs}`,
+    `the time to refill 26 tokens: ${retryAfterMs}`,
   )
   t.equal(asked[1]!.outcome, null, 'thirty are left')
   w.clock.advance(QUOTA_LIMITS.cycleMsMax)
@@ -87,7 +87,7 @@ t.test('who wants less than what was refused is not refused for that, and nobody
   t.match(asked[1]!.outcome, { code: OK, fields: [20] })
 })
 
-t.test('tokens that come back are there again, whatever was said of the time until more flow in', async (t) => {
+t.test('returned tokens are available before the predicted retry time', async (t) => {
   const { w, replica, take } = world()
   take(50)
   w.clock.advance(QUOTA_LIMITS.drawGatherMs)
@@ -101,7 +101,7 @@ t.test('tokens that come back are there again, whatever was said of the time unt
   t.equal(w.draws, 2)
 })
 
-t.test('what nobody asks for any more goes back, and so does all at the end', async (t) => {
+t.test('idle tokens are returned, and all free tokens are returned on close', async (t) => {
   const { w, replica, take } = world()
   take(5)
   w.clock.advance(QUOTA_LIMITS.drawGatherMs)
@@ -124,7 +124,7 @@ t.test('what nobody asks for any more goes back, and so does all at the end', as
 })
 
 t.test(
-  'a snapshot in between loses what was drawn and not heard of, and those who wait are asked for again',
+  'after a snapshot hides the outcome of a draw, waiting takes are claimed for again',
   async (t) => {
     const { w, replica, take } = world()
     const asked = take(5)
@@ -139,12 +139,12 @@ t.test(
   },
 )
 
-t.test('what could not be given back in time is not spent any more', async (t) => {
+t.test('tokens are not spent after their allotment expires', async (t) => {
   const { w, replica, take } = world()
   take(5)
   w.clock.advance(QUOTA_LIMITS.drawGatherMs)
   replica.executed({ q: 50 })
-  // It is in use all the time, and the next draw, which says what was spent, is executed by nobody.
+  // The account stays in use, and the next draw, which would report the usage, never completes.
   const [endMs, everyMs] = [w.nowMs + LIMITS.quotaGrantMs, QUOTA_LIMITS.idleMs / 4]
   let admitted = 0
   for (; w.nowMs < endMs; w.clock.advance(everyMs)) if (take(1).outcome?.code === OK) admitted++
@@ -152,7 +152,7 @@ t.test('what could not be given back in time is not spent any more', async (t) =
   t.not(take(1).outcome?.code, OK)
 })
 
-t.test('more than fit into one draw are asked for by the next ones, and nobody is refused for that', async (t) => {
+t.test('claims that do not fit one draw go into the next ones, and no take is rejected', async (t) => {
   const { w, replica } = world()
   w.set('big', { bandwidths: [{ tokens: 100_000, perMs: 1_000 }] })
   const names = Array.from({ length: LIMITS.drawQuotasMax + 10 }, (_, n) => `q${n}`)
@@ -169,7 +169,7 @@ t.test('more than fit into one draw are asked for by the next ones, and nobody i
   t.equal(asked.filter(({ outcome }) => outcome?.code === OK).length, asked.length)
 })
 
-t.test('a peek is answered as a take would be, here and above, and takes nothing', async (t) => {
+t.test('a peek is answered like a take, including ancestor quotas, and takes nothing', async (t) => {
   const { w, replica } = world()
   w.set('child', { ...PLAIN, parent: 'q' })
   w.set('shadow', { ...PLAIN, shadow: true })
@@ -183,7 +183,7 @@ t.test('a peek is answered as a take would be, here and above, and takes nothing
   t.equal(w.draws, 0)
 })
 
-t.test('of several quotas all are taken, or none; and the time that a request has is kept', async (t) => {
+t.test('a multi-quota take is all or nothing, and deadlines are enforced', async (t) => {
   const { w, replica, take } = world()
   const both = w.take(0, [
     ['q', null, 5],
@@ -197,7 +197,7 @@ t.test('of several quotas all are taken, or none; and the time that a request ha
   ])
   replica.executed({ q: 7, r: 4 }, 100)
   t.ok(isDenied(both.outcome!))
-  t.match(take(7).outcome, { code: OK }, 'what the one had is there for others')
+  t.match(take(7).outcome, { code: OK }, 'the tokens drawn for q serve other takes')
   w.clock.advance(150)
   const late = take(3, TAKE.all, 60)
   w.clock.advance(200)
@@ -205,10 +205,10 @@ t.test('of several quotas all are taken, or none; and the time that a request ha
   replica.left('r', 100)
   const lost = w.take(0, [['r', null, 50]])
   w.clock.advance(QUOTA_LIMITS.unavailableMs + 100)
-  t.match(lost.outcome, { code: ERRORS.NO_QUORUM.wire }, 'nobody executes anything')
+  t.match(lost.outcome, { code: ERRORS.NO_QUORUM.wire }, 'no draw completes')
 })
 
-t.test('a client that cannot ask for a place gets one while others wait', async (t) => {
+t.test('a client that cannot ask to be queued is queued while others wait', async (t) => {
   const { w, replica } = world()
   const client = (queue: { waitMs?: number }) => {
     const to = {

@@ -1,4 +1,4 @@
-/** What the sketches promise, against exact counts: never too little, and too much by no more than is said. */
+/** The top-keys sketch against exact counts: it never underestimates, and overestimates by at most its error. */
 import { mergeSummaries, SpaceSaving } from '@leasehold/server/quota'
 import t from 'tap'
 import { Counters } from '#server/quota/top-keys/counter-heap.js'
@@ -12,11 +12,11 @@ const takes = fc.array(
     weight: fc.integer({ min: 1, max: 50 }),
     ms: fc.oneof(fc.constant(0), fc.integer({ max: 5_000, min: 0 })),
   }),
-  // Long ones, too: weights are divided after half a minute.
+  // Include long sequences, because weights are rebased after about 30 s.
   { minLength: 1, maxLength: 200, size: 'max' },
 )
 
-/** The same by its definition: each weight halves in each half-life. */
+/** The reference: each weight halves in each half-life. */
 class Exact {
   readonly #all: { key: string; weight: number; atMs: number }[] = []
   add(key: string, weight: number, atMs: number): void {
@@ -34,10 +34,10 @@ class Exact {
   }
 }
 
-/** Of what was rounded. */
+/** Tolerance for rounding. */
 const ABOUT = 1 + 1e-9
 
-t.test('whoever asks for much is counted, and by no more than a share of all too much', async () => {
+t.test('every estimate is within the reported error, which is at most total / counters', async () => {
   fc.assert(
     fc.property(takes, fc.integer({ min: 1, max: 12 }), (all, counters) => {
       const talkers = new SpaceSaving(counters, HALF_LIFE_MS, 0)
@@ -65,7 +65,7 @@ t.test('whoever asks for much is counted, and by no more than a share of all too
   )
 })
 
-t.test('nobody is hidden by a flood of others, each of whom asks once', async (t) => {
+t.test('a flood of distinct keys does not hide a heavy key', async (t) => {
   const talkers = new SpaceSaving(64, 30_000, 0)
   const group = talkers.group('q')
   let nowMs = 0
@@ -78,11 +78,11 @@ t.test('nobody is hidden by a flood of others, each of whom asks once', async (t
   const { ratePerS, errorPerS } = keys[0]!
   t.ok(
     ratePerS >= 249.9 && ratePerS - errorPerS <= 250,
-    `250 a second lie within ${ratePerS - errorPerS} and ${ratePerS}`,
+    `250/s is between ${ratePerS - errorPerS} and ${ratePerS}`,
   )
 })
 
-t.test('a summary cut short says so with its error, and several add up', async (t) => {
+t.test('a truncated summary reports a larger error, and summaries merge', async (t) => {
   const members = [0, 1, 2].map(() => new SpaceSaving(100, 30_000, 0))
   for (const [at, talkers] of members.entries()) {
     const group = talkers.group('q')
@@ -118,7 +118,7 @@ t.test('a summary cut short says so with its error, and several add up', async (
   )
 })
 
-t.test('counters tell keys with one hash apart, and those of a forgotten group are taken first', async (t) => {
+t.test('counters distinguish keys with the same hash, and those of a removed group are reused first', async (t) => {
   const counters = new Counters<string>(4)
   const add = (group: string, key: string, weight: number) => counters.add(group, key, -7, weight)
   const all = () => counters.sorted().map(({ group, key, weight }) => `${group}/${key} ${weight}`)
@@ -128,7 +128,7 @@ t.test('counters tell keys with one hash apart, and those of a forgotten group a
   add('mail', 'b', 40)
   add('api', 'a', 1)
   add('api', 'c', 5)
-  t.same(all(), ['mail/a 50', 'mail/b 40', 'api/c 7', 'api/b 3'], 'c has taken over what a had')
+  t.same(all(), ['mail/a 50', 'mail/b 40', 'api/c 7', 'api/b 3'], 'c inherited the weight of a')
   counters.forget('mail')
   t.equal(counters.least, 0)
   add('api', 'd', 1)

@@ -1,4 +1,4 @@
-/** The promises of quotas across their range: rates, bursts, costs, clients, members. The checks are in sweeps.ts. */
+/** The guarantees of quotas across rates, bursts, costs, clients and members. The checks are in sweeps.ts. */
 import { largeAmongSmall, manyTakes, raisedLimit, saturatedTakes, tryTakeWithRoom } from './sweeps.js'
 
 /** Each row on one member and on three. */

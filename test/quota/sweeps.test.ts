@@ -1,4 +1,4 @@
-/** One or two rows of each sweep (sweeps.long.ts has the tables), and the corners of queues and stocks. */
+/** One or two rows of each sweep (sweeps.long.ts has the full tables), and edge cases of queues and stocks. */
 import t, { type Test } from 'tap'
 import { Fleet, perSecond } from './fleet.js'
 import { largeAmongSmall, manyTakes, raisedLimit, saturatedTakes, tryTakeWithRoom } from './sweeps.js'
@@ -18,7 +18,7 @@ raisedLimit([
   { members: 1, change: 'parent raised' },
 ])
 
-/** A claim about a fleet with one quota, `q`. */
+/** A test on a fleet with one quota, `q`. */
 function scenario(
   title: string,
   members: number,
@@ -63,7 +63,7 @@ scenario('a take that is aborted releases its credit at every member', 3, 10, 10
   await t.resolves(fleet.until(fleet.take(small, 20), 50))
 })
 
-scenario('a take that cannot be in time holds up nobody', 1, 1, 100, async (t, fleet) => {
+scenario('a take that cannot succeed before its timeout does not block others', 1, 1, 100, async (t, fleet) => {
   const quota = fleet.client().quota('q')
   await fleet.until(fleet.take(quota, 90))
   const hopeless = t.rejects(fleet.take(quota, 100, {}), { code: 'QUOTA_EXCEEDED' })

@@ -1,4 +1,4 @@
-/** What quotas promise to `tryTake` and `take`, as checks that the quick and the long tests run over their tables. Each asserts the bound. */
+/** Table-driven checks of `tryTake` and `take`, shared by the quick and long tests. Each also asserts the bound. */
 import type { LeaseholdError } from '@leasehold/client'
 import t, { type Test } from 'tap'
 import { Fleet, LATENCY_MS, perSecond } from './fleet.js'
@@ -37,7 +37,7 @@ interface Tries {
   readonly jitter?: boolean
 }
 
-export const tryTakeWithRoom = sweep<Tries>('tryTake is not refused while there is room', async (t, fleet, row) => {
+export const tryTakeWithRoom = sweep<Tries>('tryTake is not denied while the quota has capacity', async (t, fleet, row) => {
   await fleet.set('q', { bandwidths: [perSecond(row.rate, row.burst)] })
   const warmMs = fleet.nowMs + 600
   const refusedAtMs: number[] = []
@@ -50,18 +50,18 @@ export const tryTakeWithRoom = sweep<Tries>('tryTake is not refused while there 
     }
   }
   await fleet.until(Promise.all(Array.from({ length: row.clients }, caller)), 3_600_000)
-  t.equal(refusedAtMs.length, 0, `refused at [${refusedAtMs.slice(0, 5)}]`)
+  t.equal(refusedAtMs.length, 0, `denied at [${refusedAtMs.slice(0, 5)}]`)
 })
 
 interface Takers {
   readonly rate: number
   readonly burst: number
-  /** One client for each. */
+  /** One client per cost. */
   readonly costs: readonly number[]
   readonly loops?: number
   readonly pauseMs?: number
   readonly seconds: number
-  /** The limit is that of a parent, or of a second bandwidth. */
+  /** The limit is imposed by a parent quota, or by a second bandwidth. */
   readonly via?: 'parent' | 'bandwidth'
 }
 
@@ -132,7 +132,7 @@ export const largeAmongSmall = sweep<Large>(
     await fleet.run(1_000)
     const [startMs, before] = [fleet.nowMs, sum(rivals)]
     await fleet.until(fleet.take(fleet.client().quota(own), cost), 3_600_000)
-    // The takes ahead of it, and then half of the refill.
+    // It waits for the takes ahead of it, and then gets half of the refill.
     const boundMs = (2_000 * (cost + row.rivals * small)) / rate + 500
     t.ok(fleet.nowMs - startMs <= boundMs, `served after ${Math.round(fleet.nowMs - startMs)} ms of ${boundMs}`)
     t.ok(sum(rivals) - before >= cost / 4, `the others got ${sum(rivals) - before} tokens meanwhile`)

@@ -1,67 +1,67 @@
 /**
- * Names of changes of keys that were executed, so that a request that is repeated is not executed again: for some minutes, and within a bound, past which the
- * oldest are forgotten. A name is known by 53 bits of its hash.
+ * The IDs of executed adjustments, so that a repeated request is not executed twice. An ID is 53 bits of the hash of
+ * quota, key and request token. IDs expire after `keyDedupMs`; beyond `keyDedupMax` the oldest are dropped.
  */
 import { QUOTA_LIMITS as L } from '../limits.js'
 
 export class AdjustmentDedup {
-  /** Until when each is remembered; oldest first. */
-  readonly #untilMs = new Map<number, number>()
-  /** Not told to other members yet. */
-  #fresh: number[] = []
-  /** Not on disk yet. */
-  #unkept: number[] = []
+  /** Expiry time by ID, oldest first. */
+  readonly #expiresMs = new Map<number, number>()
+  /** IDs not yet replicated to other members. */
+  #unsent: number[] = []
+  /** IDs not yet written to disk. */
+  #unsaved: number[] = []
 
   get count(): number {
-    return this.#untilMs.size
+    return this.#expiresMs.size
   }
 
-  /** Whether it was there. From now on it is. */
+  /** Records an adjustment that this member is about to execute. Returns true if it is a duplicate. */
   add(name: number, nowMs: number): boolean {
-    if (this.#knows(name, nowMs)) return true
+    if (this.#has(name, nowMs)) return true
     this.learn(name, nowMs)
-    this.#fresh.push(name)
+    this.#unsent.push(name)
     return false
   }
 
-  #knows(name: number, nowMs: number): boolean {
-    return (this.#untilMs.get(name) ?? nowMs) > nowMs
+  #has(name: number, nowMs: number): boolean {
+    return (this.#expiresMs.get(name) ?? nowMs) > nowMs
   }
 
-  /** As another member says, or a file. */
+  /** Records an ID without queuing it for replication, as for one from another member or from disk. */
   learn(name: number, nowMs: number): void {
-    if (!this.#knows(name, nowMs)) this.#unkept.push(name)
-    this.#untilMs.delete(name)
-    this.#untilMs.set(name, nowMs + L.keySettledMs)
+    if (!this.#has(name, nowMs)) this.#unsaved.push(name)
+    this.#expiresMs.delete(name)
+    this.#expiresMs.set(name, nowMs + L.keySettledMs)
     this.sweep(nowMs)
   }
 
-  /** Forgets those whose time is over, or that are too many. */
+  /** Drops IDs that have expired or exceed the size limit. */
   sweep(nowMs: number): void {
-    for (const [oldest, untilMs] of this.#untilMs) {
-      if (untilMs > nowMs && this.#untilMs.size <= L.keySettledMax) break
-      this.#untilMs.delete(oldest)
+    for (const [oldest, untilMs] of this.#expiresMs) {
+      if (untilMs > nowMs && this.#expiresMs.size <= L.keySettledMax) break
+      this.#expiresMs.delete(oldest)
     }
   }
 
-  /** Those that others have not heard of, the oldest first. */
+  /** Returns up to `max` IDs to replicate, oldest first, and marks them as sent. */
   changes(most: number): readonly number[] {
-    return this.#fresh.splice(0, most)
+    return this.#unsent.splice(0, most)
   }
 
-  /** Those to be written down: the new ones, or all. */
+  /** Returns the IDs to write to disk, either the new ones or all, and marks them as saved. */
   unkept(all: boolean, nowMs: number): readonly number[] {
-    const fresh = this.#unkept.splice(0)
-    return (all ? [...this.#untilMs.keys()] : fresh).filter((name) => this.#knows(name, nowMs))
+    const fresh = this.#unsaved.splice(0)
+    return (all ? [...this.#expiresMs.keys()] : fresh).filter((name) => this.#has(name, nowMs))
   }
 
-  /** All are to be told again. */
+  /** Queues every ID for replication, for a full sync. */
   remark(): void {
-    this.#fresh = [...this.#untilMs.keys()]
+    this.#unsent = [...this.#expiresMs.keys()]
   }
 
   clear(): void {
-    this.#untilMs.clear()
-    this.#fresh = []
+    this.#expiresMs.clear()
+    this.#unsent = []
   }
 }

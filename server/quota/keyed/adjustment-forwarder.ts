@@ -1,6 +1,6 @@
 /**
- * Changes of what was counted under keys, on their way to whoever leads. One that is lost is sent again, to the next leader, too: it has a name, and is
- * executed once. Must never say that a change was executed before whoever leads has said so.
+ * Forwards adjustments (settle and reset) to the leader, and executes them there. An unanswered adjustment is resent,
+ * also to a new leader, which deduplicates it by its request token. Success is reported only once the leader replies.
  */
 import { KEY_FORMAT, type KeyChange, type PeerId, utf8Bytes } from '@leasehold/protocol'
 import type { Replica } from '../../replica/index.js'
@@ -14,7 +14,7 @@ import {
   type NamedChange,
 } from './messages.js'
 
-/** What is there under the key after it. `replayed`: it had been executed before. */
+/** The state of a key's bucket after an adjustment. `replayed` is true if the adjustment was a duplicate. */
 export interface Changed {
   readonly remaining: number
   readonly fullMs: number
@@ -22,54 +22,55 @@ export interface Changed {
   readonly replayed: boolean
 }
 
-/** `unsent`: nobody led. `unheard`: it may have been executed. `crowded`: too many are under way. */
-export type ChangeOutcome = Changed | 'unsent' | 'unheard' | 'crowded'
+/** `unsent`: there was no leader. `unanswered`: it may have been executed. `overloaded`: too many are pending. */
+export type ChangeOutcome = Changed | 'unsent' | 'unanswered' | 'overloaded'
 
 interface Open {
   readonly change: KeyChange
   readonly sinceMs: number
   readonly told: (outcome: ChangeOutcome) => void
-  /** When it was sent last, and to whom. */
+  /** When it was last sent. */
   sentMs: number
+  /** The member it was last sent to, or null if it was never sent. */
   to: PeerId | null
 }
 
 export class KeyChanges {
   readonly #replica: Replica
-  readonly #keyed: KeyAccounts
-  /** By their numbers, in order. */
-  readonly #open = new Map<number, Open>()
-  #last = 0
+  readonly #accounts: KeyAccounts
+  /** Adjustments that wait for the leader, by sequence number, in order. */
+  readonly #pending = new Map<number, Open>()
+  #lastNumber = 0
 
   constructor(replica: Replica, keyed: KeyAccounts) {
     this.#replica = replica
-    this.#keyed = keyed
+    this.#accounts = keyed
   }
 
   get waiting(): boolean {
-    return this.#open.size > 0
+    return this.#pending.size > 0
   }
 
-  /** Executed at once where this member leads. */
+  /** Executes the adjustment immediately on the leader. A follower queues it for the next `tick`. */
   change(change: KeyChange, nowMs: number, told: (outcome: ChangeOutcome) => void): void {
     if (this.#replica.leads) told(this.#execute(change, nowMs))
-    else if (this.#open.size >= L.keyChangesMax) told('crowded')
-    else this.#open.set(++this.#last, { change, sinceMs: nowMs, told, sentMs: Number.NEGATIVE_INFINITY, to: null })
+    else if (this.#pending.size >= L.keyChangesMax) told('overloaded')
+    else this.#pending.set(++this.#lastNumber, { change, sinceMs: nowMs, told, sentMs: Number.NEGATIVE_INFINITY, to: null })
   }
 
-  /** Sends what is new, and again what was lost; executes it where this member leads by now. */
+  /** Sends, resends or times out pending adjustments. Executes them if this member has become the leader. */
   look(nowMs: number): void {
     const to = this.#replica.leaderPeer
     const due: NamedChange[] = []
     let bytes = 0
-    for (const [number, open] of this.#open) {
+    for (const [number, open] of this.#pending) {
       const { change, sinceMs, sentMs, told } = open
       if (this.#replica.leads) {
-        this.#open.delete(number)
+        this.#pending.delete(number)
         told(this.#execute(change, nowMs))
       } else if (nowMs - sinceMs >= L.unavailableMs) {
-        this.#open.delete(number)
-        told(open.to === null ? 'unsent' : 'unheard')
+        this.#pending.delete(number)
+        told(open.to === null ? 'unsent' : 'unanswered')
       } else if (to !== null && (open.to !== to || nowMs - sentMs >= L.keyAgainMs) && due.length < L.keyAsksMax) {
         bytes += utf8Bytes(change.key) + change.quota.length + change.request.length
         if (bytes > L.keyBytesMax) break
@@ -81,11 +82,11 @@ export class KeyChanges {
     if (due.length > 0) this.#replica.sendToPeer(to!, encodeKeyMessage({ kind: KEY_MESSAGE.change, changes: due }))
   }
 
-  /** Of another member: they are executed if this one leads. */
+  /** Executes the adjustments that a follower forwarded. Ignores them unless this member is the leader. */
   asked(from: PeerId, { changes }: KeyChangeMessage, nowMs: number): void {
     const { leads, state } = this.#replica
     if (!leads || state.format < KEY_FORMAT) return
-    // Of a quota that is not known here yet nothing is said: it comes again.
+    // An adjustment for a quota that this member has not applied yet gets no reply, so the follower resends it.
     const known = changes.filter(({ quota }) => state.quota(quota)?.spec.perKey === true)
     const changed = known.map((change) => ({ number: change.number, ...this.#execute(change, nowMs) }))
     this.#replica.sendToPeer(from, encodeKeyMessage({ kind: KEY_MESSAGE.changed, changed }))
@@ -93,15 +94,15 @@ export class KeyChanges {
 
   answered(from: PeerId, { changed }: KeyChangedMessage): void {
     for (const { number, ...outcome } of changed) {
-      const open = this.#open.get(number)
+      const open = this.#pending.get(number)
       if (open === undefined || open.to !== from) continue
-      this.#open.delete(number)
+      this.#pending.delete(number)
       open.told(outcome)
     }
   }
 
   #execute(change: KeyChange, nowMs: number): Changed {
-    const { buckets } = this.#keyed
+    const { buckets } = this.#accounts
     const view = this.#replica.state.quota(change.quota)!
     const replayed = buckets.change(view, change, nowMs)
     const { remaining, fullMs, limit } = buckets.left(view, change.key, nowMs)

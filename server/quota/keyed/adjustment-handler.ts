@@ -1,4 +1,4 @@
-/** Changes of what was counted under a key, as they are asked for and answered: a key begins anew, or the cost of its work is known by now. */
+/** Validates and replies to adjustments (`KeyChange`), which reset a key or settle the actual cost of a take. */
 import { ERRORS, type ErrorCode, KEY_FORMAT, type KeyChange } from '@leasehold/protocol'
 import type { Recipient } from '../../replica/index.js'
 import type { ConfirmedRejections } from '../confirmed-rejections.js'
@@ -14,9 +14,9 @@ export interface AdjustmentHandlerDeps extends PeekDeps {
 
 /** What is said where whoever leads has said nothing. */
 const SILENCE: Readonly<Record<Extract<ChangeOutcome, string>, readonly [ErrorCode, string]>> = {
-  unsent: ['NO_QUORUM', 'nobody leads now; nothing was changed'],
-  unheard: ['OUTCOME_UNKNOWN', 'whoever leads has not answered; repeat the request under its name'],
-  crowded: ['OVERLOADED', CROWDED],
+  unsent: ['NO_QUORUM', 'the cluster has no leader; nothing was changed'],
+  unanswered: ['OUTCOME_UNKNOWN', 'the leader did not reply; retry with the same idempotency key'],
+  overloaded: ['OVERLOADED', CROWDED],
 }
 
 export class AdjustmentHandler {

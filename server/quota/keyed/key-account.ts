@@ -1,4 +1,4 @@
-/** What this member knows of one key: tokens that whoever leads has granted from its bucket, and until when there are none. */
+/** A member's local state for one key: tokens that the leader granted, and a cached rejection. */
 import type { QuotaView, TakeItem } from '@leasehold/protocol'
 import { QUOTA_LIMITS as L } from '../limits.js'
 import type { TokenBalance } from '../shared/token-balance.js'
@@ -10,19 +10,19 @@ export class KeyAccount implements TokenBalance {
   readonly how = 'key'
   readonly of: KeyedQuota
   readonly key: string
-  /** Under which it is asked; undefined: the quota's own limit. */
+  /** The plan that requests name, or undefined for the quota's default limit. */
   readonly plan: string | undefined
-  /** As its plan has it. */
+  /** The quota with the plan's bandwidths. */
   readonly view: QuotaView
   askedMs: number
   free = 0
-  /** Not used, and to be told with the next ask. */
+  /** Granted tokens that were not used. They are returned with the next request to the leader. */
   back = 0
   waiting = 0
   exhaustedUntilMs = 0
-  /** In the bucket, as of the last answer. */
-  #left = 0
-  #toldMs = Number.NEGATIVE_INFINITY
+  /** Tokens left in the leader's bucket, as of its last response. */
+  #leaderRemaining = 0
+  #updatedMs = Number.NEGATIVE_INFINITY
   #heldUntilMs = 0
   #fullAtMs = 0
 
@@ -38,7 +38,7 @@ export class KeyAccount implements TokenBalance {
     return this.of.name
   }
   get remaining(): number {
-    return this.free + this.#left
+    return this.free + this.#leaderRemaining
   }
 
   untilMs(tokens: number): number {
@@ -62,21 +62,21 @@ export class KeyAccount implements TokenBalance {
     this.free -= tokens
   }
 
-  /** Whether it is asked for again, although it was said to be used up: somebody may have given tokens back. */
+  /** Whether a cached rejection is too old to trust, since the key may have been refunded or reset. */
   doubtful(nowMs: number): boolean {
-    return nowMs - this.#toldMs >= L.keyBelievedMs
+    return nowMs - this.#updatedMs >= L.keyBelievedMs
   }
 
   doubt(): void {
-    this.#toldMs = Number.NEGATIVE_INFINITY
+    this.#updatedMs = Number.NEGATIVE_INFINITY
   }
 
-  /** An answer of whoever leads. `pauseMs`: it is not asked again before, where it has nothing. */
+  /** Applies the leader's result. If the key is exhausted, the leader is not asked again for at least `backoffMs`. */
   took({ granted, retryAfterMs, remaining, fullMs }: KeyShare, pauseMs: number, nowMs: number): void {
     this.freeAt(nowMs)
     this.free += granted
-    this.#left = remaining
-    this.#toldMs = nowMs
+    this.#leaderRemaining = remaining
+    this.#updatedMs = nowMs
     this.#fullAtMs = nowMs + fullMs
     this.#heldUntilMs = nowMs + L.keyHeldMs
     this.exhaustedUntilMs = retryAfterMs > 0 ? nowMs + Math.max(retryAfterMs, pauseMs) : 0

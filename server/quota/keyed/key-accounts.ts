@@ -1,4 +1,4 @@
-/** Keys that this member is asked for: who asks for most, and the accounts of those that wait for an answer of whoever leads. */
+/** A member's per-key state: the accounts of recently requested keys, the bucket store and the top-keys sketch. */
 import type { QuotaView, TakeItem } from '@leasehold/protocol'
 import type { Replica } from '../../replica/index.js'
 import { QUOTA_LIMITS as L } from '../limits.js'
@@ -7,41 +7,41 @@ import { KeyAccount } from './key-account.js'
 import { KeyedQuota } from './keyed-quota.js'
 import type { KeyBuckets } from './store/bucket-store.js'
 
-/** Accounts that are looked at for one that can make way. */
+/** How many accounts are examined to find one to evict. */
 const ROOM_TRIES = 64
 
-/** Of an account: a key has one for each plan under which it is asked for. */
+/** Identifies an account within its quota. A key has one account for each plan that requests name. */
 const nameOf = ({ key, plan }: { readonly key: string | null; readonly plan?: string | undefined }): string =>
   plan === undefined ? key! : `${plan}\n${key}`
 
 export class KeyAccounts {
   readonly #replica: Replica
   readonly #quotas = new Map<string, KeyedQuota>()
-  /** Oldest first, but for those that were passed over lately. */
+  /** All accounts in eviction order: oldest first, with those that eviction skipped moved to the end. */
   readonly #accounts = new Set<KeyAccount>()
-  #talkers: SpaceSaving | null = null
-  /** Exact where this member leads; elsewhere what it was told, for the time when it may lead. */
+  #topKeys: SpaceSaving | null = null
+  /** Authoritative on the leader. On a follower, a copy in case it becomes the leader. */
   readonly buckets: KeyBuckets
-  /** When somebody asked by key last. */
+  /** When this member last received a per-key request. */
   askedMs = Number.NEGATIVE_INFINITY
-  /** Accounts that hold what is to be given back. */
+  /** Accounts with unused tokens to return to the leader. */
   readonly returning = new Set<KeyAccount>()
 
-  readonly #soon: () => void
+  readonly #scheduleSend: () => void
 
-  /** `soon`: there is something to tell whoever leads. */
+  /** `scheduleSend` is called when there are tokens to return to the leader. */
   constructor(replica: Replica, buckets: KeyBuckets, soon: () => void) {
     this.#replica = replica
-    this.#soon = soon
+    this.#scheduleSend = soon
     this.buckets = buckets
   }
 
   talkers(nowMs: number): SpaceSaving {
-    this.#talkers ??= new SpaceSaving(L.topKeyCounters, L.topKeyHalfLifeMs, nowMs, this.buckets.secret)
-    return this.#talkers
+    this.#topKeys ??= new SpaceSaving(L.topKeyCounters, L.topKeyHalfLifeMs, nowMs, this.buckets.secret)
+    return this.#topKeys
   }
 
-  /** Where it is asked for, from now on; null: there are too many. */
+  /** Returns the item's account, creating it if necessary, or null if there are too many accounts. */
   account(view: QuotaView, item: TakeItem, nowMs: number): KeyAccount | null {
     const quota = this.#quota(view)
     const known = quota.accounts.get(nameOf(item))
@@ -49,20 +49,20 @@ export class KeyAccounts {
       known.askedMs = nowMs
       return known
     }
-    if (this.#accounts.size >= L.keyAccountsMax && !this.#makeRoom(nowMs)) return null
+    if (this.#accounts.size >= L.keyAccountsMax && !this.#evict(nowMs)) return null
     const account = new KeyAccount(quota, item, nowMs)
     quota.accounts.set(nameOf(item), account)
     this.#accounts.add(account)
     return account
   }
 
-  /** Nobody waits for it, nor has anything of it here. */
+  /** Whether the key has no waiting requests and no tokens on this member. */
   idle(item: TakeItem): boolean {
     const known = this.#quotas.get(item.quota)?.accounts.get(nameOf(item))
     return known === undefined || (known.waiting === 0 && known.free === 0 && known.back === 0)
   }
 
-  /** What was said of a key is true no more. */
+  /** Invalidates the cached rejections of a key, under every plan. */
   doubt(quota: string, key: string): void {
     const known = this.#quotas.get(quota)
     if (known === undefined) return
@@ -70,38 +70,38 @@ export class KeyAccounts {
       known.accounts.get(nameOf({ key, plan }))?.doubt()
   }
 
-  /** Somebody asks for it, whether or not he gets it. */
+  /** Counts a request in the top-keys sketch, whether or not it is admitted. */
   count({ quota: name, key, cost }: TakeItem, nowMs: number): void {
     this.askedMs = nowMs
     const talkers = this.talkers(nowMs)
     talkers.add(talkers.group(name), key!, cost, nowMs)
   }
 
-  /** Those that are no more, or have no keys any more, and accounts that are idle. What is left in those goes back. */
+  /** Drops idle accounts and the state of quotas that are no longer per-key quotas, and returns unused tokens. */
   sweep(nowMs: number): void {
     const isKeyed = (name: string) => this.#replica.state.quota(name)?.spec.perKey === true
     for (const { name, accounts } of [...this.#quotas.values()]) {
       if (isKeyed(name)) continue
-      for (const account of accounts.values()) if (account.waiting === 0) this.#close(account)
+      for (const account of accounts.values()) if (account.waiting === 0) this.#remove(account)
       this.#quotas.delete(name)
     }
-    this.#talkers?.keep(isKeyed)
+    this.#topKeys?.keep(isKeyed)
     this.buckets.keep(isKeyed)
     this.buckets.follow((name) => this.#replica.state.quota(name)!, nowMs)
     for (const account of this.#accounts) {
       account.freeAt(nowMs)
-      if (account.back > 0) this.#return(account, nowMs)
+      if (account.back > 0) this.#returnUnused(account, nowMs)
       else if (account.waiting === 0 && account.free === 0 && nowMs - account.askedMs >= L.keyIdleMs)
-        this.#close(account)
+        this.#remove(account)
     }
   }
 
-  /** At once where this member leads; else with the next message to whoever does. */
-  #return(account: KeyAccount, nowMs: number): void {
+  /** Returns an account's unused tokens: immediately on the leader, otherwise with the next request to it. */
+  #returnUnused(account: KeyAccount, nowMs: number): void {
     const view = this.#replica.state.quota(account.name)
     if (!this.#replica.leads || view?.spec.perKey !== true) {
       this.returning.add(account)
-      this.#soon()
+      this.#scheduleSend()
       return
     }
     this.returning.delete(account)
@@ -109,29 +109,29 @@ export class KeyAccounts {
     account.back = 0
   }
 
-  /** As its specification is now. */
+  /** The entry for the current version of the quota. */
   #quota(view: QuotaView): KeyedQuota {
     const known = this.#quotas.get(view.name)
     if (known?.view.version === view.version) return known
     const quota = new KeyedQuota(view)
-    // What was granted under the old one is let go.
+    // Tokens that were granted under the old version are discarded.
     for (const account of known?.accounts.values() ?? []) this.#accounts.delete(account)
     this.#quotas.set(view.name, quota)
     return quota
   }
 
-  #close(account: KeyAccount): void {
+  #remove(account: KeyAccount): void {
     account.of.accounts.delete(nameOf(account))
     this.#accounts.delete(account)
     this.returning.delete(account)
   }
 
-  /** One for which nobody waits goes, of the first few; the others stand at the end from now on. */
-  #makeRoom(nowMs: number): boolean {
+  /** Evicts an account without waiting requests, preferably one without a cached rejection. False if none is found. */
+  #evict(nowMs: number): boolean {
     let tries = 0
     for (const account of this.#accounts) {
       if (account.waiting === 0 && (account.exhaustedUntilMs <= nowMs || tries > ROOM_TRIES / 2)) {
-        this.#close(account)
+        this.#remove(account)
         return true
       }
       if (++tries === ROOM_TRIES) break

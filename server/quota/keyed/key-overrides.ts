@@ -3,10 +3,10 @@ import type { QuotaSpec, TakeItem } from '@leasehold/protocol'
 import type { Replica } from '../../replica/index.js'
 
 const NONE: ReadonlyMap<string, string> = new Map()
-/** A specification never changes: another one takes its place. */
+/** Specs are immutable, so they can be cache keys. */
 const known = new WeakMap<QuotaSpec, ReadonlyMap<string, string>>()
 
-/** The item as it is taken: from the quota, or under the plan, that its key may have. */
+/** Applies the key's override, if it has one: another quota to take from, or a plan assigned to the key. */
 export function resolveKeyOverride(replica: Replica, item: TakeItem): TakeItem {
   if (item.key === null) return item
   const { state } = replica

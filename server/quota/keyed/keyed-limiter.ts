@@ -1,4 +1,7 @@
-/** Limits by key as the desk uses them: who has his answer at once, what is asked of whoever leads, and what members tell each other about keys. */
+/**
+ * The entry point for per-key quotas. It decides takes locally on the leader, forwards them on a follower, and
+ * dispatches the messages that members exchange about keys. See README.md in this folder for the design.
+ */
 import {
   type KeyChange,
   type PeerId,
@@ -28,179 +31,179 @@ export interface KeyedLimiterDeps {
   readonly clock: Clock
   readonly random: Random
   readonly telemetry: Telemetry
-  /** Active keys that have a bucket each. */
+  /** Maximum number of buckets, over all quotas. */
   readonly keysMax: number
-  /** Null: nothing is kept on disk. */
+  /** Where buckets are persisted, or null to keep them only in memory. */
   readonly files: KeyFiles | null
-  /** Those who wait. */
+  /** The member's requests that wait for tokens. */
   readonly asks: Asks
-  /** The ask with this number was answered. */
+  /** Called when the results of the batch with this sequence number are in the key accounts. */
   readonly shared: (seq: number) => void
 }
 
 export class KeyedLimiter {
-  readonly #parts: KeyedLimiterDeps
-  readonly #keyed: KeyAccounts
-  readonly #asks: KeyAsks
-  readonly #changes: KeyChanges
-  readonly #exchange: Exchange
-  readonly #keeper: BucketPersistence
-  readonly #unhear: () => void
-  #disarm: (() => void) | null = null
+  readonly #deps: KeyedLimiterDeps
+  readonly #accounts: KeyAccounts
+  readonly #requests: KeyAsks
+  readonly #adjustments: KeyChanges
+  readonly #sync: Exchange
+  readonly #persistence: BucketPersistence
+  readonly #unsubscribe: () => void
+  #cancelSend: (() => void) | null = null
 
   constructor(parts: KeyedLimiterDeps) {
     const { replica, clock, random, telemetry, keysMax, files } = parts
     const buckets = new KeyBuckets(keysMax, random.bytes(SECRET_BYTES))
-    this.#parts = parts
-    this.#keyed = new KeyAccounts(replica, buckets, () => this.soon())
-    this.#asks = new KeyAsks(replica, this.#keyed, random)
-    this.#changes = new KeyChanges(replica, this.#keyed)
-    this.#keeper = new BucketPersistence(files, replica, buckets, telemetry)
-    this.#exchange = new Exchange(replica, this.#keyed, this.#keeper, clock, telemetry)
-    this.#unhear = replica.onPeerMessage((from, message) => this.#told(from, message))
+    this.#deps = parts
+    this.#accounts = new KeyAccounts(replica, buckets, () => this.soon())
+    this.#requests = new KeyAsks(replica, this.#accounts, random)
+    this.#adjustments = new KeyChanges(replica, this.#accounts)
+    this.#persistence = new BucketPersistence(files, replica, buckets, telemetry)
+    this.#sync = new Exchange(replica, this.#accounts, this.#persistence, clock, telemetry)
+    this.#unsubscribe = replica.onPeerMessage((from, message) => this.#handleMessage(from, message))
   }
 
-  /** What was kept on disk. To be called before anybody asks. */
+  /** Loads the persisted buckets. Must be called before the first request. */
   async load(nowMs: number): Promise<void> {
-    if (await this.#keeper.load(nowMs)) this.#exchange.start(nowMs)
+    if (await this.#persistence.load(nowMs)) this.#sync.start(nowMs)
   }
 
-  /** Somebody asks for it, whether or not he gets it. */
+  /** Counts a request for the top keys, whether or not it is admitted, and starts the periodic sync. */
   count(item: TakeItem, nowMs: number): void {
-    this.#exchange.start(nowMs)
-    this.#keyed.count(item, nowMs)
+    this.#sync.start(nowMs)
+    this.#accounts.count(item, nowMs)
   }
 
-  /** Where this member leads, and nobody waits for the key: the answer at once. Null: it has to be asked for. */
+  /** The fast path: takes directly from the bucket. Returns null on a follower, or if the key's account is in use. */
   here(view: QuotaView, item: TakeItem, nowMs: number): KeyShare | null {
-    if (!this.#parts.replica.leads || !this.#keyed.idle(item)) return null
+    if (!this.#deps.replica.leads || !this.#accounts.idle(item)) return null
     const { cost, plan } = item
-    return this.#keyed.buckets.ask(view, item.key!, { least: cost, wanted: cost, back: 0, plan }, nowMs)
+    return this.#accounts.buckets.ask(view, item.key!, { least: cost, wanted: cost, back: 0, plan }, nowMs)
   }
 
-  /** What is left under a key, as whoever leads has it; null where nobody says so in time. */
+  /** Reads a key's bucket on the leader. `done` receives null if the leader does not respond in time. */
   peek(view: QuotaView, item: TakeItem, nowMs: number, told: (left: KeyShare | null) => void): void {
-    if (this.#parts.replica.leads) {
-      told(this.#keyed.buckets.ask(view, item.key!, peekOf(item), nowMs))
+    if (this.#deps.replica.leads) {
+      told(this.#accounts.buckets.ask(view, item.key!, peekOf(item), nowMs))
       return
     }
-    this.#asks.peek({ item, sinceMs: nowMs, told })
+    this.#requests.peek({ item, sinceMs: nowMs, told })
     this.soon()
   }
 
-  /** Puts right what was counted under a key, at whoever leads. Who is refused here under this key asks anew. */
+  /** Executes an adjustment on the leader, and invalidates this member's cached rejections of the key. */
   change(change: KeyChange, nowMs: number, told: (outcome: ChangeOutcome) => void): void {
-    this.#exchange.start(nowMs)
-    this.#changes.change(change, nowMs, (outcome) => {
-      this.#keyed.doubt(change.quota, change.key)
+    this.#sync.start(nowMs)
+    this.#adjustments.change(change, nowMs, (outcome) => {
+      this.#accounts.doubt(change.quota, change.key)
       told(outcome)
     })
-    this.#changes.look(nowMs)
+    this.#adjustments.look(nowMs)
   }
 
-  /** Null: there are too many. */
+  /** Returns the item's account, or null if there are too many accounts. */
   account(item: TakeItem, nowMs: number): KeyAccount | null {
-    return this.#keyed.account(this.#parts.replica.state.quota(item.quota)!, item, nowMs)
+    return this.#accounts.account(this.#deps.replica.state.quota(item.quota)!, item, nowMs)
   }
 
-  /** Where this member leads it has its answer at once. Nobody waits in front of it. */
+  /** On the leader, moves the tokens that a request needs into its key accounts. The request must be first in line. */
   fetch(ask: Ask, nowMs: number): void {
-    if ((ask.owed & OWED.keys) === 0 || !this.#parts.replica.leads) return
+    if ((ask.owed & OWED.keys) === 0 || !this.#deps.replica.leads) return
     for (const { account, tokens, least } of ask.needs) {
       if (!(account instanceof KeyAccount) || account.freeAt(nowMs) >= tokens) continue
-      this.#asks.fetch(account, Math.max(1, least - account.free), tokens - account.free, nowMs)
+      this.#requests.fetch(account, Math.max(1, least - account.free), tokens - account.free, nowMs)
     }
     ask.owed &= ~OWED.keys
   }
 
-  /** Somebody waits. */
+  /** Schedules a request to the leader, after a short delay in which more takes can join the batch. */
   soon(): void {
-    if (!this.#asks.under) this.#disarm ??= this.#parts.clock.after(L.drawGatherMs, this.#due)
+    if (!this.#requests.under) this.#cancelSend ??= this.#deps.clock.after(L.drawGatherMs, this.#onSendTimer)
   }
 
-  /** Now and then, while anything goes on. */
+  /** Sends, resends and times out requests to the leader. Called periodically while the member has quota activity. */
   look(nowMs: number): void {
-    const { asks, replica } = this.#parts
-    this.#changes.look(nowMs)
-    if (this.#asks.lost(asks, nowMs)) this.#asks.send(asks, nowMs)
-    if (replica.leads) this.#lead(nowMs)
-    else if (!this.#asks.under) this.#asks.send(asks, nowMs)
+    const { asks, replica } = this.#deps
+    this.#adjustments.look(nowMs)
+    if (this.#requests.lost(asks, nowMs)) this.#requests.send(asks, nowMs)
+    if (replica.leads) this.#serveAsLeader(nowMs)
+    else if (!this.#requests.under) this.#requests.send(asks, nowMs)
   }
 
-  /** Somebody waits for what is left under a key, or for a change of it. */
+  /** Whether a peek or an adjustment is waiting for the leader. */
   get waiting(): boolean {
-    return this.#asks.peeking || this.#changes.waiting
+    return this.#requests.peeking || this.#adjustments.waiting
   }
 
-  /** Throws ProtocolError where there is no such quota, or it has no keys. */
+  /** The keys with the highest demand. Throws a ProtocolError unless `name` is a per-key quota. */
   top({ name, limit }: TopQuery, nowMs: number): Top {
-    const view = this.#parts.replica.state.quota(name)
+    const view = this.#deps.replica.state.quota(name)
     if (view === null) throw new ProtocolError('QUOTA_NOT_FOUND', `there is no quota ${name}`)
     if (!view.spec.perKey) throw new ProtocolError('INVALID_ARGUMENT', `${name} has no keys`)
-    return mergeSummaries(this.#exchange.summaries(nowMs), name, limit)
+    return mergeSummaries(this.#sync.summaries(nowMs), name, limit)
   }
 
   async close(nowMs: number): Promise<void> {
-    this.#unhear()
-    this.#disarm?.()
-    this.#exchange.close(nowMs)
-    await this.#keeper.close(nowMs)
+    this.#unsubscribe()
+    this.#cancelSend?.()
+    this.#sync.close(nowMs)
+    await this.#persistence.close(nowMs)
   }
 
-  /** Those who waited for another leader, when this member has become it. */
-  #lead(nowMs: number): void {
-    const seq = this.#asks.fetchAll(this.#parts.asks, nowMs)
-    if (seq !== 0) this.#parts.shared(seq)
+  /** Serves the requests that were waiting for a leader when this member became it. */
+  #serveAsLeader(nowMs: number): void {
+    const seq = this.#requests.fetchAll(this.#deps.asks, nowMs)
+    if (seq !== 0) this.#deps.shared(seq)
   }
 
-  readonly #due = (): void => {
-    this.#disarm = null
-    this.look(this.#parts.clock.monotonicMs())
+  readonly #onSendTimer = (): void => {
+    this.#cancelSend = null
+    this.look(this.#deps.clock.monotonicMs())
   }
 
-  #told(from: PeerId, message: Uint8Array): void {
-    // It comes again. What is on disk is older, and must not be read over it.
-    if (!this.#keeper.loaded) return
-    const nowMs = this.#parts.clock.monotonicMs()
-    const heard = this.#decoded(from, message)
+  #handleMessage(from: PeerId, message: Uint8Array): void {
+    // The files are older, and loading them would overwrite this message's effect. The sender will retry.
+    if (!this.#persistence.loaded) return
+    const nowMs = this.#deps.clock.monotonicMs()
+    const heard = this.#decode(from, message)
     if (heard === null) return
     switch (heard.kind) {
       case KEY_MESSAGE.request:
-        // Who answers has buckets to tell of.
-        this.#exchange.start(nowMs)
-        this.#asks.asked(from, heard, nowMs)
+        // Serving the request changes buckets, which must then be replicated.
+        this.#sync.start(nowMs)
+        this.#requests.asked(from, heard, nowMs)
         break
       case KEY_MESSAGE.response: {
-        const seq = this.#asks.answered(from, heard, nowMs)
+        const seq = this.#requests.answered(from, heard, nowMs)
         if (seq === 0) break
-        this.#parts.shared(seq)
-        this.#asks.send(this.#parts.asks, nowMs)
+        this.#deps.shared(seq)
+        this.#requests.send(this.#deps.asks, nowMs)
         break
       }
       case KEY_MESSAGE.topKeys:
-        this.#exchange.heardTalk(from, heard, nowMs)
+        this.#sync.heardTalk(from, heard, nowMs)
         break
       case KEY_MESSAGE.change:
-        this.#exchange.start(nowMs)
-        this.#changes.asked(from, heard, nowMs)
+        this.#sync.start(nowMs)
+        this.#adjustments.asked(from, heard, nowMs)
         break
       case KEY_MESSAGE.changed:
-        this.#changes.answered(from, heard)
+        this.#adjustments.answered(from, heard)
         break
       case KEY_MESSAGE.listed:
         break
       default:
-        this.#exchange.heardOfCopies(from, heard, nowMs)
+        this.#sync.heardOfCopies(from, heard, nowMs)
     }
   }
 
-  /** Null, with a word in the log: what another member sends must not end this one. */
-  #decoded(from: PeerId, message: Uint8Array): KeyMessage | null {
+  /** Logs a malformed message and returns null. Input from another member must never crash this one. */
+  #decode(from: PeerId, message: Uint8Array): KeyMessage | null {
     try {
       return decodeKeyMessage(message)
     } catch (error) {
       if (!(error instanceof ProtocolError)) throw error
-      this.#parts.telemetry.log('warn', 'message about keys not understood', { from, error: error.message })
+      this.#deps.telemetry.log('warn', 'ignored a malformed per-key quota message', { from, error: error.message })
       return null
     }
   }

@@ -5,9 +5,9 @@ import type { KeyAccount } from './key-account.js'
 
 export class KeyedQuota {
   readonly name: string
-  /** By key, and by plan where one is named. */
+  /** By key, prefixed with the plan if requests name one. */
   readonly accounts = new Map<string, KeyAccount>()
-  /** A key that is used up is not asked for again before. */
+  /** Minimum time before a follower asks the leader again for an exhausted key. */
   readonly pauseMs: number
   readonly view: QuotaView
 

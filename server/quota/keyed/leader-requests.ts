@@ -1,7 +1,8 @@
 /**
- * How requests for tokens under keys reach whoever leads: all that wait go in one message, one at a time; where this member leads they are answered
- * at once. A message without an answer is sent again as it is, and whoever leads answers it as before: however slow he is, nobody pays twice. Only with a
- * leader the tokens of an answer may be lost.
+ * Both ends of the exchange by which a follower gets per-key tokens from the leader. The follower batches all waiting
+ * takes and peeks into one request, and has one request in flight at a time. It resends an unanswered request
+ * unchanged, and the leader repeats its cached response, so a slow leader never charges a key twice. The tokens in a
+ * response are lost only if the leader changes before it arrives.
  */
 import { LIMITS, type PeerId, type QuotaView, type TakeItem, utf8Bytes } from '@leasehold/protocol'
 import type { Random } from '../../ports/index.js'
@@ -13,14 +14,14 @@ import type { KeyAccounts } from './key-accounts.js'
 import { encodeKeyMessage, KEY_MESSAGE, type KeyAskMessage, type KeyShareMessage, type NamedAsk } from './messages.js'
 import type { KeyAsk, KeyShare } from './store/bucket-store.js'
 
-/** Somebody asks what is left, and takes nothing. */
+/** A read of a key's bucket that takes nothing. */
 export interface Peek {
   readonly item: TakeItem
   readonly sinceMs: number
   readonly told: (left: KeyShare | null) => void
 }
 
-/** An ask that was sent, and has no answer yet. */
+/** The request in flight. The response has one result per account, followed by one per peek. */
 interface Sent {
   readonly seq: number
   readonly to: PeerId
@@ -30,18 +31,18 @@ interface Sent {
   readonly peeks: Peek[]
 }
 
-/** The last answer to another member. */
+/** The leader's last response to a follower. */
 interface Answered {
   readonly seq: number
   readonly message: Uint8Array
 }
 
-/** Of the first number. */
+/** Upper bound of the random initial sequence number. */
 const SEQ_BEGINS_MAX = 2 ** 40
 const unheard = (): void => {}
 const NOTHING: KeyShare = { granted: 0, retryAfterMs: L.keyPauseMs, remaining: 0, fullMs: 0, limit: 0 }
 
-/** Wants nothing: only to hear when there is as much as it would cost. */
+/** A request for no tokens, whose result reports when the item's cost will be available. */
 export const peekOf = ({ quota, key, cost, plan }: TakeItem): NamedAsk => ({
   quota,
   key: key!,
@@ -53,34 +54,34 @@ export const peekOf = ({ quota, key, cost, plan }: TakeItem): NamedAsk => ({
 
 export class KeyAsks {
   readonly #replica: Replica
-  readonly #keyed: KeyAccounts
-  /** Begins anywhere: whoever leads must not take an ask for one of this member's last run. */
+  readonly #accounts: KeyAccounts
+  /** Starts at a random value, so that the leader does not mistake a request for one sent before a restart. */
   #seq: number
-  #sent: Sent | null = null
-  readonly #answered = new Map<PeerId, Answered>()
-  /** Not asked yet. */
+  #inFlight: Sent | null = null
+  readonly #lastResponses = new Map<PeerId, Answered>()
+  /** Peeks that have not been sent yet. */
   #peeks: Peek[] = []
 
   constructor(replica: Replica, keyed: KeyAccounts, random: Random) {
     this.#seq = Math.floor(random.next() * SEQ_BEGINS_MAX)
     this.#replica = replica
-    this.#keyed = keyed
+    this.#accounts = keyed
   }
 
   get peeking(): boolean {
-    return this.#peeks.length > 0 || (this.#sent?.peeks.length ?? 0) > 0
+    return this.#peeks.length > 0 || (this.#inFlight?.peeks.length ?? 0) > 0
   }
 
-  /** Its answer comes with the next ask; null where nobody gives one in time. */
+  /** Queues a peek for the next request. */
   peek(peek: Peek): void {
     this.#peeks.push(peek)
   }
 
   get under(): boolean {
-    return this.#sent !== null
+    return this.#inFlight !== null
   }
 
-  /** Where this member leads: from its own buckets. */
+  /** On the leader, moves tokens from the key's bucket into its account. */
   fetch(account: KeyAccount, least: number, wanted: number, nowMs: number): void {
     const { back, of, key, plan } = account
     account.back = 0
@@ -88,7 +89,7 @@ export class KeyAsks {
     account.took(this.#share(of.view, key, ask, nowMs), 0, nowMs)
   }
 
-  /** The same for all who waited for another leader. Returns the number of their ask; 0: nobody does. */
+  /** On the leader, fetches tokens for all unsent takes. Returns the batch's sequence number, or 0 if none. */
   fetchAll(asks: Asks, nowMs: number): number {
     const seq = this.#seq + 1
     const wishes = new Map<KeyAccount, Wish>()
@@ -102,10 +103,10 @@ export class KeyAsks {
     return seq
   }
 
-  /** Sends what was not asked for yet. Requests keep the number of the ask that they are part of. */
+  /** Sends the unsent takes, returns and peeks, unless a request is in flight. Sets `keySeq` on those takes. */
   send(asks: Asks, nowMs: number): void {
     const to = this.#replica.leaderPeer
-    if (this.#sent !== null || to === null || this.#replica.leads) return
+    if (this.#inFlight !== null || to === null || this.#replica.leads) return
     const seq = this.#seq + 1
     const wishes = new Map<KeyAccount, Wish>()
     let bytes = 0
@@ -115,28 +116,28 @@ export class KeyAsks {
       return wishes.size < L.keyAsksMax && bytes <= L.keyBytesMax
     }
     gather(asks, seq, wishes, fits)
-    for (const account of this.#keyed.returning) if (fits(account)) wishes.set(account, wishes.get(account) ?? NO_WISH)
+    for (const account of this.#accounts.returning) if (fits(account)) wishes.set(account, wishes.get(account) ?? NO_WISH)
     const peeks = this.#peeks.splice(0, Math.max(0, L.keyAsksMax - wishes.size))
     if (wishes.size + peeks.length === 0) return
     const named = [...wishes].map(([account, { least, wanted }]): NamedAsk => {
       const { name: quota, key, back, plan } = account
       const lacking = Math.max(0, wanted - account.freeAt(nowMs))
       account.back = 0
-      this.#keyed.returning.delete(account)
+      this.#accounts.returning.delete(account)
       return { quota, key, least: Math.min(least, lacking), wanted: lacking, back, ...(plan !== undefined && { plan }) }
     })
     for (const { item } of peeks) named.push(peekOf(item))
     this.#seq = seq
     const message = encodeKeyMessage({ kind: KEY_MESSAGE.request, seq, asks: named })
-    this.#sent = { seq, to, message, sentMs: nowMs, accounts: [...wishes.keys()], peeks }
-    // Where there is no link it is as good as lost.
+    this.#inFlight = { seq, to, message, sentMs: nowMs, accounts: [...wishes.keys()], peeks }
+    // A failed send is treated like a lost message, and resent later.
     this.#replica.sendToPeer(to, message)
   }
 
-  /** Of another member: it is answered if this one leads. */
+  /** Serves a follower's request. Ignores it unless this member is the leader. */
   asked(from: PeerId, { seq, asks }: KeyAskMessage, nowMs: number): void {
     if (!this.#replica.leads) return
-    const before = this.#answered.get(from)
+    const before = this.#lastResponses.get(from)
     if (before?.seq === seq) {
       this.#replica.sendToPeer(from, before.message)
       return
@@ -146,15 +147,15 @@ export class KeyAsks {
       return view?.spec.perKey === true ? this.#share(view, ask.key, ask, nowMs) : NOTHING
     })
     const message = encodeKeyMessage({ kind: KEY_MESSAGE.response, seq, shares })
-    this.#answered.delete(from)
-    this.#answered.set(from, { seq, message })
-    if (this.#answered.size > LIMITS.peersMax) this.#answered.delete(this.#answered.keys().next().value!)
+    this.#lastResponses.delete(from)
+    this.#lastResponses.set(from, { seq, message })
+    if (this.#lastResponses.size > LIMITS.peersMax) this.#lastResponses.delete(this.#lastResponses.keys().next().value!)
     this.#replica.sendToPeer(from, message)
   }
 
-  /** The answer to an ask of this member; the ask's number, or 0 where nobody waits for it any more. */
+  /** Applies the leader's response. Returns its sequence number, or 0 if it does not match the request in flight. */
   answered(from: PeerId, { seq, shares }: KeyShareMessage, nowMs: number): number {
-    const sent = this.#sent
+    const sent = this.#inFlight
     if (
       sent === null ||
       sent.seq !== seq ||
@@ -163,16 +164,19 @@ export class KeyAsks {
     ) {
       return 0
     }
-    this.#sent = null
+    this.#inFlight = null
     for (const [at, account] of sent.accounts.entries()) account.took(shares[at]!, account.of.pauseMs, nowMs)
     for (const [at, { told }] of sent.peeks.entries()) told(shares[sent.accounts.length + at]!)
     return seq
   }
 
-  /** Sends an ask again that has no answer, or gives it up where its leader leads no more. True where there is something to ask another one. */
+  /**
+   * Times out peeks, and resends the request in flight if its response is overdue. If the leader has changed, abandons
+   * the request, marks its takes as unsent and returns true.
+   */
   lost(asks: Asks, nowMs: number): boolean {
-    this.#late(nowMs)
-    const sent = this.#sent
+    this.#expirePeeks(nowMs)
+    const sent = this.#inFlight
     if (sent === null) return false
     if (this.#replica.leaderPeer === sent.to) {
       if (nowMs - sent.sentMs < L.keyAgainMs) return false
@@ -180,31 +184,31 @@ export class KeyAsks {
       this.#replica.sendToPeer(sent.to, sent.message)
       return false
     }
-    this.#sent = null
+    this.#inFlight = null
     this.#peeks.unshift(...sent.peeks)
     for (const ask of asks.all) if (ask.keySeq === sent.seq) ask.keySeq = 0
     return true
   }
 
-  #late(nowMs: number): void {
+  #expirePeeks(nowMs: number): void {
     const isLate = ({ sinceMs }: Peek) => nowMs - sinceMs >= L.unavailableMs
     const late = this.#peeks.filter(isLate)
     if (late.length > 0) this.#peeks = this.#peeks.filter((peek) => !isLate(peek))
-    // Those that were sent keep their places in the answer.
-    for (const [at, peek] of this.#sent?.peeks.entries() ?? []) {
+    // A peek in flight stays in the list, because results are matched by position.
+    for (const [at, peek] of this.#inFlight?.peeks.entries() ?? []) {
       if (peek.told === unheard || !isLate(peek)) continue
-      this.#sent!.peeks[at] = { ...peek, told: unheard }
+      this.#inFlight!.peeks[at] = { ...peek, told: unheard }
       late.push(peek)
     }
     for (const { told } of late) told(null)
   }
 
   #share(view: QuotaView, key: string, ask: KeyAsk, nowMs: number): KeyShare {
-    return this.#keyed.buckets.ask(view, key, ask, nowMs)
+    return this.#accounts.buckets.ask(view, key, ask, nowMs)
   }
 }
 
-/** What is waited for under one key. */
+/** The combined demand of the waiting takes for one key. */
 interface Wish {
   least: number
   wanted: number
@@ -212,7 +216,7 @@ interface Wish {
 
 const NO_WISH: Wish = Object.freeze({ least: 0, wanted: 0 })
 
-/** Of those who have not asked yet, in order, up to the first that does not fit. */
+/** Adds the unsent takes to `demands` in arrival order, and stops at the first one that does not fit. */
 function gather(asks: Asks, seq: number, wishes: Map<KeyAccount, Wish>, fits: (account: KeyAccount) => boolean): void {
   for (const ask of asks.all) {
     if (ask.keySeq !== 0 || (ask.owed & OWED.keys) === 0) continue

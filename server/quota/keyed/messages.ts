@@ -1,17 +1,19 @@
 /**
- * What members say to each other about keys (`Replica.tell`): flat arrays, a kind first. Any of them may be lost. Later fields are passed over.
+ * The wire format of the per-key quota messages between members (`Replica.sendToPeer`). Each is a flat MessagePack
+ * array that starts with its kind. Any message may be lost. Decoders ignore extra trailing fields. `n × (...)` is a
+ * count followed by that many groups of fields. Kinds 5 and above require format 3.
  *
- *   ask     [1, seq, count, then quota, key, least, wanted, back, plan or 0 of each]    to whoever leads
- *   share   [2, seq, count, then granted, retryAfterMs, remaining of each, then fullMs, limit of each]    its answer, in the order of the ask
- *   buckets [5, secret, quota, version, width, rows]     of whoever tells (keyed/replication/leader-catch-up.ts): buckets that have changed (KeyRows), from format 3 on
- *   change  [6, count, then number, quota, key, tokens, request of each]     to whoever leads (KeyChange), from format 3 on
- *   changed [7, count, then number, remaining, fullMs, limit, replayed of each]             its answer, of those that it knows
- *   settled [8, secret, names]     of the same: changes that were executed, 8 bytes each
- *   sum     [9, round, messages, edition, whole]     after these: how many of them there were in this round, and whether it has told everything
- *   again   [10]     tell everything, in a new round
- *   seek    [11]     of a new leader: how new is your copy?
- *   edition [12, edition]     its answer
- *   talk    [4, errorPerS, totals, then quota, ratePerS of each, rows, then index of the quota's total, key, ratePerS of each]
+ *   request      [1, seq, n × (quota, key, least, wanted, returned, plan or 0)]
+ *   response     [2, seq, n × (granted, retryAfterMs, remaining), then (fullMs, limit) for each of the n]
+ *   topKeys      [4, errorPerS, n × (quota, ratePerS), n × (index of the quota, key, ratePerS)]
+ *   buckets      [5, secret, quota, version, width, rows]: changed buckets, see BucketRows
+ *   adjust       [6, n × (number, quota, key, tokens, request)]
+ *   adjusted     [7, n × (number, remaining, fullMs, limit, replayed)]
+ *   dedup        [8, secret, ids]: IDs of executed adjustments, 8 bytes each
+ *   progress     [9, round, messages, copyVersion, complete]: ends each replication tick
+ *   resync       [10]: requests a full sync in a new round
+ *   versionQuery [11]: a new leader asks for the version of a member's copy
+ *   version      [12, copyVersion]: the response
  */
 import {
   checkBoolean,
@@ -32,7 +34,7 @@ import type { Changed } from './adjustment-forwarder.js'
 import { type KeyAsk, type KeyRows, type KeyShare, rowBytes } from './store/bucket-store.js'
 import { SECRET_BYTES } from './store/siphash.js'
 
-/** 3: members of former versions tell which keys have buckets. Nobody needs to know any more. */
+/** `legacyList` is sent by older versions to list the keys that have buckets. It is ignored. */
 export const KEY_MESSAGE = {
   request: 1,
   response: 2,
@@ -102,12 +104,14 @@ export interface SettledMessage {
 export interface SumMessage {
   readonly kind: typeof KEY_MESSAGE.sum
   readonly round: number
+  /** The number of `buckets` and `dedup` messages sent so far in this round. */
   readonly messages: number
   readonly edition: number
+  /** True once the round's full sync has been sent entirely. */
   readonly whole: boolean
 }
 
-/** Those by which members keep copies of the buckets. */
+/** The messages that replicate the buckets. */
 export type CopyMessage =
   | BucketsMessage
   | SettledMessage
@@ -131,7 +135,7 @@ export function encodeKeyMessage(message: KeyMessage): Uint8Array {
   return pack(fieldsOf(message))
 }
 
-/** Throws ProtocolError. */
+/** Throws a ProtocolError if the message is malformed. */
 export function decodeKeyMessage(bytes: Uint8Array): KeyMessage {
   const f = unpack(bytes, 0, bytes.length, BOUNDS)
   switch (f[0]) {
@@ -152,7 +156,7 @@ export function decodeKeyMessage(bytes: Uint8Array): KeyMessage {
         granted: checkNatural(f[at], 'granted'),
         retryAfterMs: checkNatural(f[at + 1], 'retryAfterMs'),
         remaining: checkNatural(f[at + 2], 'remaining'),
-        // Members of former versions do not say.
+        // Older versions do not send these two fields.
         fullMs: checkNatural(f[fullsAt + (2 * (at - 3)) / 3] ?? 0, 'fullMs'),
         limit: checkNatural(f[fullsAt + 1 + (2 * (at - 3)) / 3] ?? 0, 'limit'),
       }))
@@ -191,7 +195,7 @@ export function decodeKeyMessage(bytes: Uint8Array): KeyMessage {
     case KEY_MESSAGE.dedup:
       return { kind: KEY_MESSAGE.dedup, secret: secretOf(f[1]), names: namesOf(f[2]) }
     default:
-      throw refuse('a message about keys has a kind that this version does not know')
+      throw refuse('unknown message kind')
   }
 }
 
@@ -264,38 +268,38 @@ function summaryOf(f: readonly unknown[]): Summary {
   return { errorPerS: rateAt(f, 1), rows, totals }
 }
 
-/** A count at `from`, and so many rows of `width` behind it. */
+/** Decodes the count at `from`, and that many groups of `width` fields after it. */
 function rowsOf<T>(f: readonly unknown[], from: number, width: number, most: number, row: (at: number) => T): T[] {
   const count = checkInteger(f[from], 'count', 0, most)
-  if (from + 1 + count * width > f.length) throw refuse('a message about keys ends too early')
+  if (from + 1 + count * width > f.length) throw refuse('the message is truncated')
   return Array.from({ length: count }, (_, index) => row(from + 1 + index * width))
 }
 
 function rateAt(f: readonly unknown[], at: number): number {
   const rate = f[at]
   if (typeof rate === 'number' && rate >= 0 && rate < Number.POSITIVE_INFINITY) return rate
-  throw refuse('a rate is no number from 0 on')
+  throw refuse('a rate must be a finite, non-negative number')
 }
 
 function bucketsOf(f: readonly unknown[]): BucketsMessage {
   const [, secret, quota, version, width, rows] = f
   const widths = checkInteger(width, 'width', 1, LIMITS.quotaBandwidthsMax)
   if (!(rows instanceof Uint8Array) || rows.length % rowBytes(widths) !== 0)
-    throw refuse('rows of buckets are not whole')
+    throw refuse('the bucket rows are truncated')
   const named = { quota: checkText(quota, 'quota'), version: checkNatural(version, 'version') }
   return { kind: KEY_MESSAGE.buckets, secret: secretOf(secret), ...named, width: widths, rows }
 }
 
 function secretOf(secret: unknown): Uint8Array {
   if (secret instanceof Uint8Array && secret.length === SECRET_BYTES) return secret
-  throw refuse('a secret has another size')
+  throw refuse(`the secret must have ${SECRET_BYTES} bytes`)
 }
 
 export const bytesOfNames = (names: readonly number[]): Uint8Array => new Uint8Array(Float64Array.from(names).buffer)
 
 export function namesOf(bytes: unknown): readonly number[] {
-  if (!(bytes instanceof Uint8Array) || bytes.length % 8 !== 0) throw refuse('names of changes are not whole')
-  // A copy: what comes from a socket is a Buffer, a part of a larger one wherever it happens to begin, and its slice() is one as well.
+  if (!(bytes instanceof Uint8Array) || bytes.length % 8 !== 0) throw refuse('the adjustment IDs are truncated')
+  // Copy first: a Buffer from a socket is an unaligned view of a larger one, and its slice() is a view too.
   return [...new Float64Array(new Uint8Array(bytes).buffer)]
 }
 

@@ -1,10 +1,10 @@
-/** A quota as whoever names one of its plans sees it: with the bandwidths of that plan. */
+/** Resolves the limit that applies to a key: a plan of its quota, or another quota that the key is mapped to. */
 import { planOf, type QuotaSpec, type QuotaView } from '@leasehold/protocol'
 
-/** A specification never changes: another one takes its place. */
+/** Specs are immutable, so they can be cache keys. */
 const known = new WeakMap<QuotaSpec, Map<string, QuotaSpec>>()
 
-/** The quota itself where no plan is named, or there is none of that name any more. */
+/** The quota with the bandwidths of the named plan. Returns `view` itself if there is no such plan. */
 export function underPlan(view: QuotaView, name: string | undefined): QuotaView {
   if (name === undefined) return view
   const { spec } = view

@@ -1,8 +1,11 @@
 /**
- * What this member has of one quota. Of the tokens in its tab each is in one place: free (to be spent or passed on here), assigned to a queued client, passed on to clients,
- * spent, or returned. Only what nobody can spend any more is ever reported as spent or returned; whatever is left when the tab ends is lost.
+ * A member's tokens of one shared quota, and its estimate of their demand. Each token of the member's allotment is in
+ * exactly one state:
  *
- * drawn = free + assigned + passed on + spent + returned, always.
+ *   drawn = free + assigned to a queued client + held by clients + spent + returned
+ *
+ * Only tokens that can no longer be spent are reported as spent or returned. Those that remain when the allotment
+ * expires count as spent.
  */
 import {
   type Bandwidth,
@@ -21,59 +24,64 @@ import { waitOf } from './refill-wait.js'
 import type { TokenBalance } from './token-balance.js'
 import { WaitQueue } from './wait-queue.js'
 
+/** A bucket with a burst of at most this is reported on a shorter cycle. */
 const FEW = 4
 
 export class Account implements TokenBalance {
   readonly how = 'exact'
   readonly name: string
   view: QuotaView
-  /** The newest version of the quota and those above it, and all their bandwidths. */
+  /** The highest version among the quota and its ancestors. */
   version = 0
+  /** The bandwidths of the quota and its ancestors. */
   bandwidths: readonly Bandwidth[] = []
-  /** Tokens per millisecond of the slowest of those. */
+  /** The refill rate of the slowest bandwidth of the quota and its ancestors, in tokens per millisecond. */
   refillPerMs = 0
   readonly queue = new WaitQueue(this)
-  /** 0: none. */
+  /** The ID of the member's allotment, or 0 if it has none. */
   tab = 0
   drawn = 0
   free = 0
   spent = 0
   returned = 0
-  /** On the monotonic clock. */
+  /** When the allotment expires, on the monotonic clock. 0 if it has expired. */
   endMs = 0
-  /** Clients that have tokens of this tab. */
+  /** The client allotments that were granted from the member's. */
   readonly clients = new Set<ClientTab>()
   /** The sessions that have had a reply, and so know that they can join the queue. */
   readonly answered = new WeakSet<object>()
   #reportedSpent = 0
   #reportedReturned = 0
-  /** That the cluster had left to be drawn, as of the last draw; and when that was. */
+  /** Tokens that the cluster had left to draw, as of the last draw. */
   available = 0
+  /** When the outcome of the last draw arrived. */
   toldMs = Number.NEGATIVE_INFINITY
-  /** When that draw was sent. */
+  /** When the last completed draw was sent. */
   sentMs = Number.NEGATIVE_INFINITY
   #contended = false
-  /** The buckets that all this comes out of, as of then. */
+  /** Level and rate of every bucket that the quota draws from, as of the last draw. */
   #flows: readonly Flow[] = []
-  /** Of the last draw, the claim that lacked least can be met then. */
+  /** The earliest time at which an unmet claim of the last draw can be met. 0 if all claims were met. */
   exhaustedUntilMs = 0
-  /** Requests that wait for tokens of it. */
+  /** Number of pending requests that need tokens from this account. */
   waiting = 0
-  /** Tokens asked for, a millisecond, lately. */
+  /** Moving average of requested tokens per millisecond. */
   #demandPerMs = 0
-  #asked = 0
-  /** Tokens that flow in, a millisecond. */
-  #flowPerMs = 0
-  /** The most that somebody had to have at once, lately: fewer in advance would help nobody like him, and be missing elsewhere. */
-  #largest = 0
-  #largestMs = Number.NEGATIVE_INFINITY
+  #requested = 0
+  /** The refill rate of the quota itself, without its ancestors, in tokens per millisecond. */
+  #ownRefillPerMs = 0
+  /** The largest recent minimum cost. A smaller prefetch could not serve it, and would deprive other members. */
+  #largestCost = 0
+  #largestCostMs = Number.NEGATIVE_INFINITY
   #measuredMs: number
   askedMs: number
-  /** Tokens of it came, were spent, or were passed on. */
+  /** When tokens were last drawn, spent or granted. */
   usedMs: number
+  /** When a draw last included this account, even if it is still in flight. */
   drawnMs = Number.NEGATIVE_INFINITY
+  /** Minimum interval between draws that only report or prefetch. */
   cycleMs: number = L.cycleMsMax
-  /** With less free it is time to draw. */
+  /** A prefetch is due when fewer tokens than this are free. */
   lowTokens = 0
 
   constructor(view: QuotaView, nowMs: number) {
@@ -83,7 +91,7 @@ export class Account implements TokenBalance {
     this.askedMs = this.usedMs = nowMs
   }
 
-  /** The quota, or one above it, was changed. `chain`: the quota first. What the last draw said about the buckets no longer holds. */
+  /** Applies a change of the quota or an ancestor, discarding cached bucket levels. `chain` starts with the quota. */
   see(chain: readonly QuotaView[], version: number): void {
     const view = chain[0]!
     this.view = view
@@ -93,28 +101,26 @@ export class Account implements TokenBalance {
     this.exhaustedUntilMs = 0
     this.#flows = []
     this.queue.wake()
-    this.#flowPerMs = Math.min(...view.spec.bandwidths.map(rateOf).map(({ num, den }) => num / den / MICRO))
+    this.#ownRefillPerMs = Math.min(...view.spec.bandwidths.map(rateOf).map(({ num, den }) => num / den / MICRO))
     const [burst, tokenMs] = [burstOf(view.spec), 1 / tokensPerMsOf(view.spec)]
-    // A bucket of a few tokens fills only once it is known that they were spent: soon enough that steady traffic at the limit passes.
+    // A tiny bucket refills only once its tokens are reported, so report quickly enough to sustain the full rate.
     const wishedMs = burst <= FEW ? tokenMs / 50 : (burst * tokenMs) / 4
     this.cycleMs = Math.min(Math.max(wishedMs, L.cycleMsMin), L.cycleMsMax)
   }
 
-  /** Tokens that are left, as far as is known here. */
   get remaining(): number {
     return this.free + this.available
   }
 
-  /** Somebody asks for so many, whether or not they are there. `least`: fewer are of no use to him. */
+  /** Records a request, whether or not it is admitted. `least` is the smallest grant that would be useful to it. */
   asks(tokens: number, least: number, nowMs: number): void {
-    this.#asked += tokens
+    this.#requested += tokens
     this.askedMs = nowMs
-    if (least < this.#largest && nowMs - this.#largestMs < L.idleMs) return
-    this.#largest = least
-    this.#largestMs = nowMs
+    if (least < this.#largestCost && nowMs - this.#largestCostMs < L.idleMs) return
+    this.#largestCost = least
+    this.#largestCostMs = nowMs
   }
 
-  /** Tokens that may be spent or passed on now. */
   freeAt(nowMs: number): number {
     if (this.endMs !== 0 && nowMs >= this.endMs) this.end()
     return this.free
@@ -122,67 +128,65 @@ export class Account implements TokenBalance {
 
   untilMs(tokens: number): number {
     const lacking = tokens - this.free - this.available
-    // Where nothing is left, and nobody was refused, the next one who asks may have his share of what others want, too.
+    // If no claim went unmet, the request is worth a draw: it may get a share of what others are claiming.
     if (lacking <= 0 || this.exhaustedUntilMs === 0) return 0
     return Math.max(this.exhaustedUntilMs, this.toldMs + this.refillMs(tokens))
   }
 
-  /** How long after the last draw the buckets have so many tokens, with those that are free here, if nobody takes any. */
+  /** Time from the last draw until the buckets and the free tokens add up to `tokens`, assuming no other takes. */
   refillMs(tokens: number): number {
     return waitOf(this.#flows, tokens - this.free)
   }
 
-  /** A queued take lacks tokens, here or at another member. */
+  /** Whether a queued take lacks tokens, at this member or another. */
   isContended(nowMs: number): boolean {
     return this.queue.blocked || (this.#contended && nowMs - this.toldMs < L.idleMs)
   }
 
-  /** Until one more token is left than now; 0: no more can be. */
   nextMs(nowMs: number): number {
     if (this.remaining >= burstOf(this.view.spec)) return 0
     return Math.max(1, Math.ceil(this.toldMs + waitOf(this.#flows, this.available + 1) - nowMs))
   }
 
-  /** So many are free. */
   spend(tokens: number, nowMs: number): void {
     this.free -= tokens
     this.spent += tokens
     this.usedMs = nowMs
-    this.#check()
+    this.#assertBalance()
   }
 
-  /** The tab's time is over, by this member's clock: before it is by the cluster's. */
+  /** Expires the allotment. By the member's clock this happens before it does in the state machine. */
   end(): void {
     for (const client of this.clients) client.over = true
     this.clients.clear()
     this.queue.expire()
-    // Nobody can spend any of it any more, and nobody knows what clients did: it counts as spent, as it will in the cluster.
+    // Clients may have spent what they did not report, so the rest counts as spent, as it will in the state machine.
     this.spent = this.drawn - this.returned
     this.free = this.endMs = 0
   }
 
-  /** A draw was executed. */
+  /** Applies the outcome of a committed draw. */
   took(outcome: DrawOutcome, flows: readonly Flow[], sentMs: number, endMs: number, nowMs: number): void {
     const { tab, granted, drawn, available, contended = false } = outcome
-    // What a queued take lacks says nothing about smaller requests.
+    // A queued take's shortfall must not cause smaller requests to be denied.
     const retryAfterMs = this.queue.claiming ? Math.min(outcome.retryAfterMs, this.cycleMs) : outcome.retryAfterMs
     this.#contended = contended
     this.sentMs = sentMs
     this.available = available
     this.#flows = flows
     this.toldMs = nowMs
-    // Not before the next draw is due, either: what flows in meanwhile is drawn with it.
+    // The account stays exhausted at least until its next cycle, which draws everything refilled meanwhile.
     this.exhaustedUntilMs = retryAfterMs > 0 ? Math.max(nowMs + retryAfterMs, this.drawnMs + this.cycleMs) : 0
     if (granted === 0) return
     this.usedMs = nowMs
     this.freeAt(nowMs)
     if (tab === this.tab) {
-      // What a draw brought of which nothing was heard here: nobody has it.
+      // Tokens from a draw whose outcome was missed were never handed out, so they can be returned.
       this.returned += drawn - this.drawn - granted
     } else {
       this.end()
       this.tab = tab
-      // Of a tab that is not known here any more all that came before has ended.
+      // This member has no record of the allotment's earlier tokens, so they count as spent.
       this.spent = drawn - granted
       this.returned = this.#reportedSpent = this.#reportedReturned = 0
     }
@@ -190,16 +194,16 @@ export class Account implements TokenBalance {
     this.free += granted
     this.endMs = Math.max(this.endMs, endMs)
     this.freeAt(nowMs)
-    this.#check()
+    this.#assertBalance()
   }
 
-  /** What is free goes back. */
+  /** Marks all free tokens as returned. The next draw reports them. */
   giveBack(): void {
     this.returned += this.free
     this.free = 0
   }
 
-  // What clients have
+  // Client allotments
 
   passOn(client: ClientTab, tokens: number, nowMs: number): void {
     this.free -= tokens
@@ -207,10 +211,10 @@ export class Account implements TokenBalance {
     client.granted += tokens
     client.passedMs = nowMs
     this.clients.add(client)
-    this.#check()
+    this.#assertBalance()
   }
 
-  /** Of a client whose tokens are of this tab. Cumulative. */
+  /** Applies a client's cumulative counts. Its allotment must have been granted from the member's current one. */
   reported(client: ClientTab, spent: number, returned: number): void {
     const nowSpent = Math.max(client.spent, Math.min(spent, client.granted - client.returned))
     const nowReturned = Math.max(client.returned, Math.min(returned, client.granted - nowSpent))
@@ -218,22 +222,22 @@ export class Account implements TokenBalance {
     this.free += nowReturned - client.returned
     client.spent = nowSpent
     client.returned = nowReturned
-    this.#check()
+    this.#assertBalance()
   }
 
   // Draws
 
-  /** Something became known that the cluster does not know yet. */
+  /** Whether there are spent or returned tokens to report. */
   get unreported(): boolean {
     return this.spent !== this.#reportedSpent || this.returned !== this.#reportedReturned
   }
 
-  /** Tokens that the cluster counts as outstanding, and that are free here or no longer held by anybody. */
+  /** Tokens that the cluster counts as outstanding but that are free here, or already spent or returned. */
   get unheld(): number {
     return this.free + this.spent - this.#reportedSpent + this.returned - this.#reportedReturned
   }
 
-  /** What is to be said with the next draw; null: nothing new. */
+  /** Returns the report for the next draw and marks it as sent, or null if there is nothing new. */
   report(): TabReport | null {
     if (this.tab === 0 || !this.unreported) return null
     this.#reportedSpent = this.spent
@@ -241,30 +245,30 @@ export class Account implements TokenBalance {
     return { quota: this.name, tab: this.tab, spent: this.spent, returned: this.returned }
   }
 
-  /** Tokens to draw beyond what is waited for. */
+  /** Tokens to draw in addition to those that requests are waiting for. Not positive if none are needed. */
   aheadOf(members: number): number {
     const most = Math.floor(burstOf(this.view.spec) / (2 * members))
-    if (most < this.#largest) return 0
+    if (most < this.#largestCost) return 0
     return Math.min(most, this.spare, Math.floor(this.#demandPerMs * L.aheadMs)) - this.free
   }
 
-  /** So many may be kept for those who have not asked yet: they flow in again soon, or are a small part of what is left. All others find the rest. */
+  /** How many tokens may be held for future requests: what refills quickly, or a small part of what remains. */
   get spare(): number {
-    return Math.max(Math.floor(this.#flowPerMs * L.aheadMs), Math.floor(this.remaining / L.spareParts))
+    return Math.max(Math.floor(this.#ownRefillPerMs * L.aheadMs), Math.floor(this.remaining / L.spareParts))
   }
 
-  /** At a tick: what is asked for, lately. */
+  /** Updates the demand estimate and the low watermark. Called at every tick. */
   measure(nowMs: number): void {
     const elapsedMs = nowMs - this.#measuredMs
     if (elapsedMs < L.cycleMsMin) return
-    this.#demandPerMs += L.demandShare * (this.#asked / elapsedMs - this.#demandPerMs)
-    if (this.#asked === 0 && this.#demandPerMs * L.aheadMs < 0.5) this.#demandPerMs = 0
-    this.#asked = 0
+    this.#demandPerMs += L.demandShare * (this.#requested / elapsedMs - this.#demandPerMs)
+    if (this.#requested === 0 && this.#demandPerMs * L.aheadMs < 0.5) this.#demandPerMs = 0
+    this.#requested = 0
     this.#measuredMs = nowMs
     this.lowTokens = Math.floor(Math.min(this.#demandPerMs * L.aheadMs, this.spare) / 2)
   }
 
-  /** Something here goes on by itself. */
+  /** Whether the account must be kept, and still needs ticks. */
   isActive(nowMs: number): boolean {
     return (
       this.endMs !== 0 ||
@@ -276,7 +280,7 @@ export class Account implements TokenBalance {
     )
   }
 
-  #check(): void {
+  #assertBalance(): void {
     if (this.free >= 0 && this.spent + this.returned + this.free <= this.drawn) return
     throw new Error(
       `quota ${this.name}: ${this.free} free, ${this.spent} spent, ${this.returned} returned of ${this.drawn}`,

@@ -1,4 +1,4 @@
-/** The accounts that a member has of quotas: one for each that was asked for lately, which knows the specification as it is now. */
+/** A member's accounts: one for each shared quota that was requested recently. */
 import type { QuotaView } from '@leasehold/protocol'
 import type { Replica } from '../../replica/index.js'
 import { Account } from './account.js'
@@ -11,7 +11,7 @@ export class Accounts {
     this.#replica = replica
   }
 
-  /** There is such a quota. */
+  /** Returns the account of an existing quota, creating it or updating it to the current spec as needed. */
   of(name: string, nowMs: number): Account {
     const { state } = this.#replica
     const view = state.quota(name)!
@@ -40,7 +40,7 @@ export class Accounts {
   }
 }
 
-/** The quota, its parent, and so on, by the state that is applied here. */
+/** The quota followed by its ancestors, from this member's applied state. */
 export function chainOf({ state }: Replica, name: string): readonly QuotaView[] {
   const chain: QuotaView[] = []
   for (

@@ -1,25 +1,25 @@
-/** What a draw asks for: one claim for each queued client and each request that waits, and one for what a busy quota wants in advance. */
+/** Builds the claims of a draw: one per queued client, one per waiting request, and one per prefetch. */
 import { type Claim, IN_ADVANCE, LIMITS, type Want } from '@leasehold/protocol'
 import { QUOTA_LIMITS as L } from '../limits.js'
 import { Account } from './account.js'
 import { type Ask, OWED } from './pending-requests.js'
 
-/** What is claimed on one account. */
+/** The claims on one account. */
 interface Claims {
   readonly list: Claim[]
-  /** Of what is free here, so much is not spoken for yet. */
+  /** The account's free tokens that no earlier request in this draw counts on. */
   free: number
   /** See Want.waitedMs. */
   waitedMs?: readonly number[]
 }
 
-/** What one draw asks for, and for whom; the others wait for the next one. */
+/** The claims of one draw, and the requests that they cover. Other requests wait for the next draw. */
 export interface Claimed {
   readonly wants: ReadonlyMap<Account, Want>
   readonly asks: readonly Ask[]
 }
 
-/** Nobody claims what is here already. Beyond a bound those who came later are one claim together, that counts as many. */
+/** Collects claims up to the limits of a draw. Tokens that are already free on this member are not claimed. */
 export function claimsOf(
   queued: Iterable<Account>,
   asks: readonly Ask[],
@@ -44,7 +44,7 @@ export function claimsOf(
       on(account)
       continue
     }
-    // What is free here serves no waiter. Kept, it would take up space in the buckets that a take at another member may need.
+    // The free tokens can serve no waiter. Holding them would block refill that a take at another member may need.
     if (account.freeAt(nowMs) > 0) account.giveBack()
     const own = on(account)
     own.waitedMs = waiters.slice(0, L.announcedMax).map(({ sinceMs }) => Math.floor(nowMs - sinceMs))
@@ -67,7 +67,7 @@ export function claimsOf(
   }
   for (const account of accounts) {
     if (account.exhaustedUntilMs > nowMs || account.freeAt(nowMs) >= account.lowTokens) continue
-    // A want without the queue's claims would tell the leader that nobody is queued.
+    // A prefetch without the queue's claims would make the leader conclude that the queue is empty.
     if (account.queue.blocked) continue
     const ahead = account.aheadOf(members)
     if (ahead > 0 && claims.size < LIMITS.drawQuotasMax) on(account).list.push([ahead, 1, IN_ADVANCE])
@@ -78,6 +78,7 @@ export function claimsOf(
   return { wants, asks: claimed }
 }
 
+/** Appends a claim. If the list is full, merges it into the last one, whose weight then counts for both. */
 function add(list: Claim[], [tokens, weight, least]: Claim): void {
   const last = list.at(-1)
   if (last === undefined || list.length < LIMITS.drawClaimsMax - 1) list.push([tokens, weight, least])

@@ -1,6 +1,6 @@
 /**
- * Serves those who ask from what this member has: each whole request or, of one that takes what there is, a part. Must never hand out a
- * token twice, nor one of a tab whose time is over.
+ * Serves requests from the tokens that this member holds, for both shared and per-key quotas. It must never hand out a
+ * token twice, or one whose allotment has expired.
  */
 import { OK, share, type TakenHow } from '@leasehold/protocol'
 import { QUOTA_LIMITS as L } from '../limits.js'
@@ -11,9 +11,9 @@ import { ClientTabs } from './client-allotments.js'
 import type { Ask, Asks, Need } from './pending-requests.js'
 import type { TokenBalance } from './token-balance.js'
 
-const UNAVAILABLE = 'nobody can say now whether there are tokens; nothing was taken'
+const UNAVAILABLE = 'cannot check the quota: the leader is unavailable; nothing was taken'
 
-/** What a queued client is told: see DrawnFields. */
+/** When a queued client should retry and poll; see DrawnFields. */
 export interface QueueAdvice {
   readonly retryAfterMs: number
   readonly pollMs: number
@@ -21,24 +21,25 @@ export interface QueueAdvice {
 
 export class Dispenser {
   readonly tabs = new ClientTabs()
-  readonly #answers: Answers
-  readonly #rules: Rules
-  /** Admitted although there were no tokens, by right of their quota. */
+  readonly #replies: Answers
+  readonly #validator: Rules
+  /** Number of takes admitted over the limit by shadow quotas. */
   shadowed = 0
+  /** Number of takes admitted unchecked because the leader was unavailable. */
   unavailable = 0
 
   constructor(answers: Answers, rules: Rules) {
-    this.#answers = answers
-    this.#rules = rules
+    this.#replies = answers
+    this.#validator = rules
   }
 
-  /** Nobody waits in front of it. */
+  /** Whether no earlier request is waiting for any of the same accounts. */
   mayServe({ needs }: Ask): boolean {
     for (const { account } of needs) if (account.waiting > 0) return false
     return true
   }
 
-  /** From what is here; false where that is not enough. */
+  /** Serves the request from free tokens, at most `max` per account. Returns false if there are not enough. */
   serve(ask: Ask, nowMs: number, most = Number.MAX_SAFE_INTEGER): boolean {
     const { needs, session } = ask
     for (const { account, least } of needs) if (Math.min(most, account.freeAt(nowMs)) < least) return false
@@ -51,13 +52,13 @@ export class Dispenser {
     for (const need of needs) need.account.spend(Math.min(need.tokens, need.account.free, most), nowMs)
     const how = needs.every((need) => need.account.how === 'exact') ? 'exact' : 'key'
     const { view, remaining } = account
-    // A leader of a former version does not say.
+    // A leader on an older version does not send the time until a bucket is full.
     const resetMs = account.fullInMs?.(nowMs) || undefined
-    this.#answers.admitted(ask.to, ask.id, ask.attempt, view, taken, remaining, how, account.nextMs?.(nowMs), resetMs)
+    this.#replies.admitted(ask.to, ask.id, ask.attempt, view, taken, remaining, how, account.nextMs?.(nowMs), resetMs)
     return true
   }
 
-  /** When there may be enough for it, if nobody else takes any; in the past: now. */
+  /** The earliest time at which the request may succeed, assuming no other takes. A past time means now. */
   untilMs({ needs }: Ask): number {
     let untilMs = 0
     for (const { account, least } of needs)
@@ -65,29 +66,30 @@ export class Dispenser {
     return untilMs
   }
 
-  /** It has to come back. */
+  /** Replies that there are not enough tokens, and when to retry. Shadow quotas admit the take anyway. */
   deny(ask: Ask, nowMs: number): void {
     const [{ account, tokens }] = ask.needs as readonly [Need, ...Need[]]
     if (ask.session !== null) this.answerClient(ask, 0, nowMs)
     else if (ask.needs.every((need) => need.account.view.spec.shadow)) {
-      this.#answers.admitted(ask.to, ask.id, ask.attempt, account.view, tokens, 0, this.#shadow())
+      this.#replies.admitted(ask.to, ask.id, ask.attempt, account.view, tokens, 0, this.#shadow())
     } else {
-      const retryAfterMs = this.#hopeMs(ask, nowMs) - nowMs
+      const retryAfterMs = this.#retryAtMs(ask, nowMs) - nowMs
       const lacking = emptiest(ask.needs)
       const { view, remaining } = lacking
       const resetMs = lacking.fullInMs?.(nowMs)
-      this.#answers.exceed(ask.to, ask.id, ask.attempt, view, retryAfterMs, remaining, resetMs)
+      this.#replies.exceed(ask.to, ask.id, ask.attempt, view, retryAfterMs, remaining, resetMs)
     }
   }
 
+  /** Replies when the leader is unavailable: NO_QUORUM, unless every quota of a take fails open. */
   withoutLeader(ask: Ask): void {
     const [{ account, tokens }] = ask.needs as readonly [Need, ...Need[]]
     const allows = ({ account: { view } }: Need) => view.spec.shadow || view.spec.whenUnavailable === 'allow'
     if (ask.session === null && ask.needs.every(allows)) {
       this.unavailable++
       const { view, remaining } = account
-      this.#answers.admitted(ask.to, ask.id, ask.attempt, view, tokens, remaining, 'unavailable')
-    } else this.#answers.refuse(ask.to, ask.id, ask.attempt, 'NO_QUORUM', UNAVAILABLE)
+      this.#replies.admitted(ask.to, ask.id, ask.attempt, view, tokens, remaining, 'unavailable')
+    } else this.#replies.refuse(ask.to, ask.id, ask.attempt, 'NO_QUORUM', UNAVAILABLE)
   }
 
   #shadow(): TakenHow {
@@ -95,7 +97,7 @@ export class Dispenser {
     return 'shadow'
   }
 
-  /** What the client has from now on, after `tokens` more were passed on to it. */
+  /** Grants `tokens` more to a client, and replies with the state of its allotment. */
   answerClient(ask: Ask, tokens: number, nowMs: number, queued?: QueueAdvice): void {
     const { to, id, attempt, session } = ask
     const account = ask.needs[0]!.account as Account
@@ -104,16 +106,16 @@ export class Dispenser {
     const leftMs = Math.max(0, Math.floor(account.endMs - nowMs))
     const tab = this.tabs.find(session!, account) ?? (tokens > 0 ? this.tabs.open(session!, account) : null)
     if (tab === null && tokens > 0) {
-      this.#answers.refuse(to, id, attempt, 'LIMIT_REACHED', 'too many tabs are open; nothing was taken')
+      this.#replies.refuse(to, id, attempt, 'LIMIT_REACHED', 'too many client allotments are open; nothing was taken')
       return
     }
     if (tokens > 0) account.passOn(tab!, tokens, nowMs)
-    // Who got fewer than he would keep in advance is not out of them: more is there when he asks.
+    // A partial grant does not mean that the quota is exhausted, if the cluster still has tokens.
     const left = tokens > 0 && account.available > 0
     const emptyMs = left ? 0 : account.exhaustedUntilMs
-    const untilMs = tokens > 0 || ask.needs[0]!.tokens === 0 ? emptyMs : this.#hopeMs(ask, nowMs)
+    const untilMs = tokens > 0 || ask.needs[0]!.tokens === 0 ? emptyMs : this.#retryAtMs(ask, nowMs)
     const retryAfterMs = queued?.retryAfterMs ?? Math.max(0, Math.ceil(untilMs - nowMs))
-    const most = this.#rules.mostOf(account.view)
+    const most = this.#validator.mostOf(account.view)
     const fields = [tab?.number ?? 0, tab?.granted ?? 0, tab === null ? 0 : leftMs, retryAfterMs, most]
     const { stock } = ask.needs[0]!
     const advice = [
@@ -121,7 +123,7 @@ export class Dispenser {
       queued?.pollMs ?? 0,
       stock === undefined ? 0 : this.stockOf(account, session!, stock, nowMs),
     ]
-    this.#answers.reply(to, id, attempt, OK, [...fields, spec.shadow, spec.whenUnavailable, ...advice])
+    this.#replies.reply(to, id, attempt, OK, [...fields, spec.shadow, spec.whenUnavailable, ...advice])
   }
 
   /** Tokens that a client holds and has not reported as spent or returned. */
@@ -132,13 +134,16 @@ export class Dispenser {
 
   /** How many tokens a client may keep in stock. None while a queued take lacks tokens. */
   stockOf(account: Account, session: object, { tokens, cost }: NonNullable<Need['stock']>, nowMs: number): number {
-    const most = Math.min(tokens, this.#rules.stockMax(account, this.heldBy(account, session)))
+    const most = Math.min(tokens, this.#validator.stockMax(account, this.heldBy(account, session)))
     return most < cost || account.isContended(nowMs) ? 0 : most
   }
 
-  /** Of those who have heard now: each as much as is fair, then in order whoever can be served with what is left; the others hear when to come back. */
+  /**
+   * Replies to the requests in `batch`, whose draw or per-key request has completed. Each first gets its max-min fair
+   * share. What remains goes in order to those it can satisfy, and the others are denied.
+   */
   shareOut(asks: Asks, heard: readonly Ask[], nowMs: number): void {
-    const asked = this.#inTurn(heard)
+    const asked = this.#orderFairly(heard)
     const answered = new Set<Ask>()
     const byAccount = new Map<TokenBalance, Ask[]>()
     for (const ask of asked) {
@@ -160,25 +165,25 @@ export class Dispenser {
     for (const ask of asked) {
       if (answered.has(ask)) continue
       const served = this.serve(ask, nowMs)
-      // Who waits for something else yet is not denied before he has heard of that, too.
+      // A request that also awaits another response is not denied until that has arrived.
       if (!served && ask.owed !== 0) continue
       if (!served) this.deny(ask, nowMs)
       answered.add(ask)
     }
-    this.#serveLater(asks.all, answered, nowMs)
+    this.#serveNewcomers(asks.all, answered, nowMs)
     asks.settle((ask) => answered.has(ask))
   }
 
-  /** Clients that wait come back together, in the same order each time: whoever got tokens last goes behind the others. */
-  #inTurn(asked: readonly Ask[]): readonly Ask[] {
+  /** Orders client draws by least recent grant. Clients retry in the same order each time, so some would starve. */
+  #orderFairly(asked: readonly Ask[]): readonly Ask[] {
     const passedMs = ({ session, needs }: Ask) => this.tabs.passedMs(session!, needs[0]!.account.name)
     const clients = asked.filter(({ session }) => session !== null).sort((a, b) => passedMs(a) - passedMs(b))
     let at = 0
     return asked.map((ask) => (ask.session === null ? ask : clients[at++]!))
   }
 
-  /** Who came meanwhile, to be decided here, needs no draw of his own where enough is left, and nobody in front of him waits for it. */
-  #serveLater(asks: readonly Ask[], answered: Set<Ask>, nowMs: number): void {
+  /** Serves takes that arrived after the batch was sent, if tokens remain and no earlier request waits for them. */
+  #serveNewcomers(asks: readonly Ask[], answered: Set<Ask>, nowMs: number): void {
     const waitedFor = new Set<TokenBalance>()
     for (const ask of asks) {
       if (answered.has(ask)) continue
@@ -189,12 +194,12 @@ export class Dispenser {
     }
   }
 
-  #hopeMs(ask: Ask, nowMs: number): number {
+  #retryAtMs(ask: Ask, nowMs: number): number {
     return Math.max(this.untilMs(ask), nowMs + L.cycleMsMin)
   }
 }
 
-/** Of those that lack tokens, the one that will be the last to have them. */
+/** Among the accounts that lack tokens, the one that will have them last. */
 function emptiest(needs: readonly Need[]): TokenBalance {
   let [{ account: found }] = needs as readonly [Need, ...Need[]]
   let latestMs = Number.NEGATIVE_INFINITY

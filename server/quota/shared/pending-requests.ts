@@ -1,17 +1,18 @@
-/** Requests that wait for tokens, in the order in which they came. A request is taken out once, with its answer. */
+/** The requests that wait for tokens, in arrival order. A request is removed when it is answered or abandoned. */
 import type { Recipient } from '../../replica/index.js'
 import type { TokenBalance } from './token-balance.js'
 
-/** Tokens of one quota. */
+/** The tokens that a request needs from one account. */
 export interface Need {
   readonly account: TokenBalance
   readonly tokens: number
-  /** Fewer will not do. As many as `tokens` where several quotas are asked for. */
+  /** The smallest grant that is useful. Equal to `tokens` if the request names several quotas. */
   readonly least: number
-  /** Of a request for a stock: the client wants to hold `tokens` in all, for calls that cost up to `cost`. */
+  /** Set if a client is filling its stock: it wants to hold `tokens` in total, for calls that cost up to `cost`. */
   readonly stock?: { readonly tokens: number; readonly cost: number }
 }
 
+/** A take, or a client's draw. */
 export interface Ask {
   readonly needs: readonly Need[]
   readonly to: Recipient
@@ -19,13 +20,13 @@ export interface Ask {
   readonly attempt: number
   readonly deadlineMs: number
   readonly sinceMs: number
-  /** A client that spends by itself; null: it is decided here. */
+  /** For a draw, the session of the client that will spend the tokens. Null for a take. */
   readonly session: object | null
-  /** What it has not heard of yet: OWED.draw, OWED.keys, or both. */
+  /** The responses that it still waits for, as a bit set of AWAITING. */
   owed: number
-  /** The draw that asks for its tokens; 0: none does yet. */
+  /** The sequence number of the draw that claims its tokens, or 0 if none does yet. */
   seq: number
-  /** The same of what is asked for under keys. */
+  /** The sequence number of the per-key batch that includes it, or 0 if none does yet. */
   keySeq: number
 }
 
@@ -46,23 +47,23 @@ export function newAsk(
 }
 
 export class Asks {
-  #asks: Ask[] = []
+  #requests: Ask[] = []
 
   get count(): number {
-    return this.#asks.length
+    return this.#requests.length
   }
   get all(): readonly Ask[] {
-    return this.#asks
+    return this.#requests
   }
 
   add(ask: Ask): void {
-    this.#asks.push(ask)
+    this.#requests.push(ask)
     for (const { account } of ask.needs) account.waiting++
   }
 
-  /** Takes out those that `over` says are over. */
+  /** Removes the requests for which `isDone` returns true. */
   settle(over: (ask: Ask) => boolean): void {
-    this.#asks = this.#asks.filter((ask) => {
+    this.#requests = this.#requests.filter((ask) => {
       if (!over(ask)) return true
       for (const { account } of ask.needs) account.waiting--
       return false

@@ -1,7 +1,7 @@
-/** How long tokens take to be there, by the buckets that they come out of: each fills at its own pace, and the last one to have them decides. */
+/** Computes how long a quota's buckets take to refill. */
 import type { Flow } from '@leasehold/protocol'
 
-/** Milliseconds until every bucket has so many, if nobody takes any; 0: all have them. */
+/** Milliseconds until every bucket holds `tokens`, assuming no takes. 0 if they all do now. */
 export function waitOf(flows: readonly Flow[], tokens: number): number {
   let longest = 0
   for (const flow of flows) {

@@ -1,25 +1,25 @@
-/** Tokens that this member has and may spend: of a quota, or of one key of it. */
+/** Tokens that this member may spend: of a shared quota (Account), or of one key of a per-key quota (KeyAccount). */
 import type { QuotaView } from '@leasehold/protocol'
 
 export interface TokenBalance {
-  /** Of the quota. */
+  /** The quota's name. */
   readonly name: string
   readonly view: QuotaView
-  /** By which right a request is admitted from it. */
+  /** The `how` field of replies to takes that it admits. */
   readonly how: 'exact' | 'key'
   readonly free: number
-  /** Tokens that are left, as far as is known here. */
+  /** Free tokens plus those that the cluster last reported as available. */
   readonly remaining: number
-  /** When the cluster may have so many, if they are not here and nobody else takes any. In the past: it may have them now. */
+  /** The earliest time at which `tokens` may be available, assuming no other takes. A past time means now. */
   untilMs(tokens: number): number
-  /** Until one more token is left than now; 0: no more can be. */
+  /** Time until one more token is available, or 0 if the bucket is full. */
   nextMs?(nowMs: number): number
-  /** Until all of its tokens are there again, where more is known than what is left: a key may owe some. */
+  /** Time until the bucket is full, if that cannot be derived from `remaining`: a key may be in debt. */
   fullInMs?(nowMs: number): number
-  /** Requests that wait for tokens of it. */
+  /** Number of pending requests that need tokens from it. */
   waiting: number
-  /** Tokens that may be spent now. */
+  /** Expires tokens that were held too long, and returns how many may be spent now. */
   freeAt(nowMs: number): number
-  /** So many are free. */
+  /** Spends free tokens. The caller must have checked that there are enough. */
   spend(tokens: number, nowMs: number): void
 }

@@ -1,6 +1,6 @@
 /**
- * The clients of one member that wait for tokens of one quota, oldest first. Each client has one place, for its oldest take, and keeps
- * it from one request to the next. The queue assigns the member's free tokens to waiters, and computes when the next draw is due.
+ * The clients of one member that wait for tokens of one quota, oldest first. Each client has one place, for its oldest
+ * take, and keeps it between requests. The queue assigns free tokens to waiters, and computes when a draw is due.
  */
 
 import { QUOTA_LIMITS as L } from '../limits.js'
@@ -10,35 +10,35 @@ import type { Ask } from './pending-requests.js'
 export interface Waiter {
   readonly session: object
   readonly sinceMs: number
-  /** What all of the client's takes want. */
+  /** The total cost of the client's waiting takes. */
   tokens: number
-  /** What its oldest take needs. */
+  /** The cost of its oldest take. */
   cost: number
-  /** When that take times out. */
+  /** When its oldest take times out. */
   deadlineMs: number
   /** Tokens moved here from Account.free: `cost` or 0. */
   assigned: number
   /** The request that the member holds; null between two requests. */
   ask: Ask | null
-  /** With a request: when to answer it even without tokens. Without: when the place is lost. */
+  /** If a request is held, when to reply to it even without tokens. Otherwise, when the waiter loses its place. */
   untilMs: number
-  /** How many were ahead of it at the last draw. */
+  /** How many waiters were ahead of it at the last draw. */
   position: number
-  /** A draw has claimed for it, so the leader may be setting tokens aside for it. */
+  /** True if a draw has claimed for it, so the leader may be setting tokens aside for it. */
   claimed: boolean
 }
 
 export class WaitQueue {
   readonly #account: Account
   readonly #waiters = new Map<object, Waiter>()
-  /** A claimed waiter has left without its tokens, and the leader does not know yet. */
+  /** True if a claimed waiter has left without its tokens, and the leader does not know yet. */
   #withdrawn = false
   #claimedMs = Number.NEGATIVE_INFINITY
   /** The earliest moment at which a draw can serve a waiter. */
   #readyMs = Number.POSITIVE_INFINITY
   #smallestCost = 1
   #lastJoinMs = Number.NEGATIVE_INFINITY
-  /** The draw in flight has this queue's claims. */
+  /** True while the draw in flight has this queue's claims. */
   claiming = false
 
   constructor(account: Account) {
@@ -59,17 +59,17 @@ export class WaitQueue {
     return this.#waiters.get(session)
   }
 
-  /** A draw left a waiter without its tokens. */
+  /** Whether a completed draw left the first waiter without its tokens. */
   get blocked(): boolean {
     return !this.claiming && this.first?.claimed === true
   }
 
-  /** It has waiters, or had some a moment ago and may still owe the leader a report. */
+  /** Whether it has waiters, or had some recently and may still have to report to the leader. */
   isActive(nowMs: number): boolean {
     return this.#waiters.size > 0 || this.#withdrawn || nowMs - this.#lastJoinMs < L.idleMs
   }
 
-  /** Adds the request's client at the end, or updates its place. An earlier request of the client must have been answered. */
+  /** Appends the request's client, or updates its place. Its previous request must have been answered. */
   join(ask: Ask, waitMs: number, nowMs: number): Waiter {
     const session = ask.session!
     const { tokens, least: cost } = ask.needs[0]!
@@ -83,7 +83,7 @@ export class WaitQueue {
       this.#readyMs = Math.min(position === 0 ? Number.POSITIVE_INFINITY : this.#readyMs, this.#refillMs(cost))
     }
     Object.assign(waiter, request)
-    // A first request is not held for long: the client must learn that the quota is exhausted before a short timeout fires.
+    // Reply promptly to a first request, so the client learns of the exhaustion before a short timeout fires.
     waiter.untilMs = known === undefined ? nowMs : nowMs + Math.min(L.holdMs, waitMs)
     this.#waiters.set(session, waiter)
     this.#lastJoinMs = nowMs
@@ -91,14 +91,14 @@ export class WaitQueue {
     return waiter
   }
 
-  /** Its assigned tokens are free again. */
+  /** Removes a waiter and frees its assigned tokens. */
   leave(waiter: Waiter): void {
     if (waiter.claimed) this.#withdrawn = true
     this.#unassign(waiter)
     this.#waiters.delete(waiter.session)
   }
 
-  /** The member's tab has ended, and the assigned tokens with it. */
+  /** Discards the assigned tokens, because the member's allotment has expired. */
   expire(): void {
     for (const waiter of this.#waiters.values()) {
       if (waiter.assigned > 0) this.wake()
@@ -106,12 +106,12 @@ export class WaitQueue {
     }
   }
 
-  /** What was known about the buckets no longer holds: draw again. */
+  /** Makes a draw due now, because the cached bucket levels are out of date. */
   wake(): void {
     this.#readyMs = Number.NEGATIVE_INFINITY
   }
 
-  /** The outcome of the draw in flight will never be known. */
+  /** Called when the outcome of the draw in flight will never be known. */
   lost(): void {
     this.claiming = false
     this.wake()
@@ -127,7 +127,7 @@ export class WaitQueue {
     return lacking
   }
 
-  /** After a draw: assigns free tokens in order. A waiter that needs more is skipped; the leader sets tokens aside for the oldest. */
+  /** Assigns free tokens in order, skipping waiters that need more. The leader sets tokens aside for the oldest. */
   drawn(nowMs: number): void {
     let position = 0
     this.#readyMs = Number.POSITIVE_INFINITY
@@ -137,7 +137,7 @@ export class WaitQueue {
       this.#smallestCost = position === 0 ? cost : Math.min(this.#smallestCost, cost)
       waiter.position = position++
       const refillMs = this.#refillMs(cost)
-      // The buckets had enough, but for somebody else: try again when as much has flowed in once more.
+      // The buckets had enough, but another claim got it. Retry when the cost has been refilled again.
       const outbid = claimed && refillMs <= this.#account.sentMs
       const retryMs = nowMs + Math.min(L.cycleMsMax, Math.max(L.drawGatherMs, cost / this.#account.refillPerMs))
       this.#readyMs = Math.min(this.#readyMs, outbid ? retryMs : refillMs)
@@ -145,7 +145,7 @@ export class WaitQueue {
     this.claiming = false
   }
 
-  /** The shortest time between two draws while tokens are scarce: a quarter of what the buckets can absorb beyond one take. */
+  /** Minimum interval between draws under scarcity: a quarter of the time to refill the burst beyond one take. */
   get paceMs(): number {
     let paceMs: number = L.cycleMsMax
     for (const { tokens, perMs, burst } of this.#account.bandwidths)
@@ -157,7 +157,7 @@ export class WaitQueue {
   get dueMs(): number {
     const { first } = this
     const pacedMs = this.#claimedMs + this.paceMs
-    // A full bucket does not refill until it learns that its tokens were spent.
+    // A bucket does not refill until its outstanding tokens are reported as spent.
     const reportMs = this.#account.unreported ? pacedMs : Number.POSITIVE_INFINITY
     const announceMs = this.#claimedMs + (first?.claimed && !this.#withdrawn ? L.announceMs : L.cycleMsMax)
     if (first === null) return this.#withdrawn ? Math.min(reportMs, announceMs) : reportMs
@@ -170,7 +170,7 @@ export class WaitQueue {
     return this.#refillMs(position * this.#smallestCost + cost)
   }
 
-  /** When a draw must be sent to find so many tokens. It takes as long to reach the log as the last one did. */
+  /** When a draw must be sent to find `tokens`, assuming that it reaches the log as fast as the last one. */
   #refillMs(tokens: number): number {
     return this.#account.sentMs + Math.ceil(this.#account.refillMs(tokens))
   }

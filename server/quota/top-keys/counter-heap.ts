@@ -1,6 +1,7 @@
 /**
- * A fixed number of counters, each for one key of a group: found by a hash, and kept in a binary heap with the least on top. In a flood of keys each one
- * takes a counter over, so all of it lies in typed arrays that fit the processor's cache. Must never allocate for a key.
+ * The counters of the Space-Saving sketch: a fixed number of them, indexed by a chained hash table and ordered in a
+ * binary min-heap. In a flood of distinct keys every request replaces a counter, so the data is kept in typed arrays
+ * that fit the CPU cache, and `add` never allocates.
  */
 export interface Counter<Group> {
   readonly group: Group
@@ -11,18 +12,18 @@ export interface Counter<Group> {
 const NONE = -1
 
 export class Counters<Group> {
-  // by the number of a counter; one without a group is free
+  // Indexed by counter ID. A counter without a group is free.
   readonly #groups: (Group | null)[]
   readonly #keys: string[]
   readonly #hashes: Int32Array
   readonly #next: Int32Array
-  readonly #places: Int32Array
+  readonly #positions: Int32Array
 
-  // by the place in the heap
+  // Indexed by heap position.
   readonly #weights: Float64Array
-  readonly #numbers: Int32Array
+  readonly #ids: Int32Array
 
-  /** The first counter of those whose hashes begin with the same bits. */
+  /** The first counter of each hash chain, indexed by the top bits of the hash. */
   readonly #heads: Int32Array
   readonly #shift: number
 
@@ -31,36 +32,36 @@ export class Counters<Group> {
     this.#keys = new Array<string>(count).fill('')
     this.#hashes = new Int32Array(count)
     this.#next = new Int32Array(count)
-    this.#places = new Int32Array(count).map((_, number) => number)
+    this.#positions = new Int32Array(count).map((_, number) => number)
     this.#weights = new Float64Array(count)
-    this.#numbers = this.#places.slice()
+    this.#ids = this.#positions.slice()
     this.#shift = Math.clz32(count)
     this.#heads = new Int32Array(2 ** (32 - this.#shift)).fill(NONE)
   }
 
-  /** The least weight; 0 while a counter is free. */
+  /** The smallest weight. 0 while a counter is free. */
   get least(): number {
     return this.#weights[0]!
   }
 
-  /** A key that has no counter takes over the least, and what it held. `hash`: of group and key, 32 bits with a sign. */
+  /** A new key replaces the smallest counter and inherits its weight. `hash` is an int32 hash of group and key. */
   add(group: Group, key: string, hash: number, weight: number): void {
     let number = this.#heads[hash >>> this.#shift]!
     while (number !== NONE) {
       if (this.#hashes[number] === hash && this.#groups[number] === group && this.#keys[number] === key) break
       number = this.#next[number]!
     }
-    if (number === NONE) number = this.#takeOver(group, key, hash)
-    const place = this.#places[number]!
+    if (number === NONE) number = this.#replaceMin(group, key, hash)
+    const place = this.#positions[number]!
     this.#weights[place]! += weight
-    this.#sink(place)
+    this.#siftDown(place)
   }
 
-  /** Those that are in use, the heaviest first. */
+  /** The counters in use, heaviest first. */
   sorted(): Counter<Group>[] {
     const all: Counter<Group>[] = []
     this.#groups.forEach((group, number) => {
-      if (group !== null) all.push({ group, key: this.#keys[number]!, weight: this.#weights[this.#places[number]!]! })
+      if (group !== null) all.push({ group, key: this.#keys[number]!, weight: this.#weights[this.#positions[number]!]! })
     })
     return all.sort((one, other) => other.weight - one.weight)
   }
@@ -69,18 +70,18 @@ export class Counters<Group> {
     for (let place = 0; place < this.#weights.length; place++) this.#weights[place]! /= by
   }
 
-  /** The counters of this group are free again. */
+  /** Frees all counters of a group. */
   forget(group: Group): void {
     for (let number = 0; number < this.#groups.length; number++) {
       if (this.#groups[number] !== group) continue
       this.#unlink(number)
-      this.#weights[this.#places[number]!] = 0
+      this.#weights[this.#positions[number]!] = 0
     }
-    for (let place = this.#weights.length >> 1; place >= 0; place--) this.#sink(place)
+    for (let place = this.#weights.length >> 1; place >= 0; place--) this.#siftDown(place)
   }
 
-  #takeOver(group: Group, key: string, hash: number): number {
-    const number = this.#numbers[0]!
+  #replaceMin(group: Group, key: string, hash: number): number {
+    const number = this.#ids[0]!
     if (this.#groups[number] !== null) this.#unlink(number)
     this.#groups[number] = group
     this.#keys[number] = key
@@ -101,15 +102,15 @@ export class Counters<Group> {
     this.#groups[number] = null
   }
 
-  #sink(from: number): void {
+  #siftDown(from: number): void {
     const weights = this.#weights
     const weight = weights[from]!
-    const number = this.#numbers[from]!
+    const number = this.#ids[from]!
     let place = from
     for (let below = 2 * place + 1; below < weights.length; below = 2 * place + 1) {
       if (below + 1 < weights.length && weights[below + 1]! < weights[below]!) below++
       if (weights[below]! >= weight) break
-      this.#put(place, this.#numbers[below]!, weights[below]!)
+      this.#put(place, this.#ids[below]!, weights[below]!)
       place = below
     }
     this.#put(place, number, weight)
@@ -117,7 +118,7 @@ export class Counters<Group> {
 
   #put(place: number, number: number, weight: number): void {
     this.#weights[place] = weight
-    this.#numbers[place] = number
-    this.#places[number] = place
+    this.#ids[place] = number
+    this.#positions[number] = place
   }
 }

@@ -1,9 +1,10 @@
 /**
- * Forward decay (Cormode, Shkapenyuk, Srivastava and Xu, 2009): what comes later weighs more, and nothing that is stored has to change as time
- * goes by. A stored weight divided by the factor of now is the decayed one: sum of w * 2^-(age / half-life), in whole milliseconds of age.
+ * Forward decay (Cormode, Shkapenyuk, Srivastava and Xu, 2009). Later events get exponentially larger weights, so
+ * stored weights need no updates as time passes. Dividing one by the current factor gives the decayed sum of
+ * w × 2^-(age / half-life), with age in whole milliseconds.
  */
 export class Decay {
-  /** A weight of one, decaying, adds up to this for each one a millisecond. */
+  /** The mean lifetime: a steady input of 1 per millisecond converges to this sum. */
   readonly meanMs: number
   #landmarkMs: number
   #nowMs: number
@@ -14,7 +15,7 @@ export class Decay {
     this.#landmarkMs = this.#nowMs = Math.floor(nowMs)
   }
 
-  /** What one weighs that comes now. */
+  /** The weight of a unit event at `nowMs`. */
   factorAt(nowMs: number): number {
     const wholeMs = Math.floor(nowMs)
     if (wholeMs !== this.#nowMs) {
@@ -24,7 +25,7 @@ export class Decay {
     return this.#factor
   }
 
-  /** Weights become too large for the small ones: everything that is stored is to be divided by what this returns. 1: nothing is due. */
+  /** Moves the landmark if the factor has grown too large. Returns the divisor for all stored weights, or 1. */
   rebase(nowMs: number): number {
     const factor = this.factorAt(nowMs)
     if (factor < FACTOR_MAX) return 1
@@ -34,5 +35,5 @@ export class Decay {
   }
 }
 
-/** Far from where a number can still hold a one beside the largest sums. */
+/** Keeps stored weights far from the limits of floating-point precision. */
 const FACTOR_MAX = 1e9

@@ -1,7 +1,7 @@
 /**
- * Who asks for most lately: weighted Space-Saving (Metwally, Agrawal and El Abbadi, 2005) with forward decay, over the keys of all quotas. Whoever is
- * not counted takes over the counter of the least, and what it held: so nobody who weighs more than a share of 1 / counters is ever
- * missing, however many others come by. weight <= counted <= weight + all / counters.
+ * Finds the keys with the highest recent demand, over all quotas: weighted Space-Saving (Metwally, Agrawal and
+ * El Abbadi, 2005) with forward decay. An untracked key replaces the smallest counter and inherits its count. With m
+ * counters and total weight W, true weight <= count <= true weight + W / m, so a key above W / m is never missed.
  */
 import { LIMITS, utf8Bytes } from '@leasehold/protocol'
 import { SECRET_BYTES, SipHash } from '../keyed/store/siphash.js'
@@ -12,11 +12,14 @@ import { Decay } from './forward-decay.js'
 export interface TalkerGroup {
   readonly name: string
   readonly hash: number
-  /** Of all its keys, counted or not; as weights are. */
+  /** The total weight of the quota's keys, tracked or not, on the same scale as the counters. */
   total: number
 }
 
-/** A Misra-Gries summary of one member: rate <= what a key has <= rate + error, and a key that is not in it has at most the error. Tokens a second. */
+/**
+ * One member's Misra-Gries summary, in tokens per second. For a listed key, rate <= true rate <= rate + error. The true
+ * rate of any other key is at most the error.
+ */
 export interface Summary {
   readonly errorPerS: number
   /** Heaviest first. */
@@ -27,30 +30,30 @@ export interface Summary {
 export class SpaceSaving {
   readonly #counters: Counters<TalkerGroup>
   readonly #decay: Decay
-  readonly #beganMs: number
+  readonly #startMs: number
   readonly #groups = new Map<string, TalkerGroup>()
-  readonly #secret: SipHash
-  /** A secret factor for each place in a key (multilinear hashing): nobody can choose keys that are slow to tell apart. */
+  readonly #hash: SipHash
+  /** A secret factor per character position (multilinear hashing), so clients cannot craft keys that collide. */
   readonly #factors: Int32Array
 
-  /** No result depends on `secret`. */
+  /** `secret` only protects against hash flooding; results do not depend on it. */
   constructor(counters: number, halfLifeMs: number, nowMs: number, secret: Uint8Array = new Uint8Array(SECRET_BYTES)) {
     this.#counters = new Counters(counters)
     this.#decay = new Decay(halfLifeMs, nowMs)
-    this.#beganMs = nowMs
-    this.#secret = new SipHash(secret)
-    this.#factors = new Int32Array(LIMITS.quotaKeyBytesMax).map((_, at) => this.#secret.of(String(at)).low)
+    this.#startMs = nowMs
+    this.#hash = new SipHash(secret)
+    this.#factors = new Int32Array(LIMITS.quotaKeyBytesMax).map((_, at) => this.#hash.of(String(at)).low)
   }
 
   group(name: string): TalkerGroup {
     const known = this.#groups.get(name)
     if (known !== undefined) return known
-    const group = { name, hash: this.#secret.of(name).high | 0, total: 0 }
+    const group = { name, hash: this.#hash.of(name).high | 0, total: 0 }
     this.#groups.set(name, group)
     return group
   }
 
-  /** Forgets those of quotas that are no more, or have no keys any more. */
+  /** Drops the counters of quotas that were deleted or are no longer per-key quotas. */
   keep(isKeyed: (quota: string) => boolean): void {
     for (const [name, group] of this.#groups) {
       if (isKeyed(name)) continue
@@ -69,7 +72,7 @@ export class SpaceSaving {
     this.#counters.add(group, key, hash, weight)
   }
 
-  /** The heaviest of all quotas: at most so many, and with so many bytes of names and keys. */
+  /** The heaviest keys of all quotas: at most `max` of them, in about `bytesMax` bytes when encoded. */
   summary(most: number, bytesMax: number, nowMs: number): Summary {
     const perS = this.#perSecond(nowMs)
     const all = this.#counters.sorted()
@@ -83,17 +86,17 @@ export class SpaceSaving {
       shown.push(counter)
       groups.add(group)
     }
-    // Of whoever is not shown: the first of them, or one who has no counter at all.
+    // An upper bound for every key that is not listed, whether or not it has a counter.
     const beyond = all[shown.length]?.weight ?? this.#counters.least
     const rows = shown.map(({ group, key, weight }) => [group.name, key, (weight - beyond) * perS] as const)
     const totals = [...groups].map(({ name, total }) => [name, total * perS] as const)
     return { errorPerS: beyond * perS, rows, totals }
   }
 
-  /** What a stored weight comes to, a second: over the time that it has gathered in, where that is less than it remembers. */
+  /** The factor from stored weight to tokens per second, corrected for a sketch that has not been running long. */
   #perSecond(nowMs: number): number {
     const { meanMs } = this.#decay
-    const agedMs = Math.max(1_000, nowMs - this.#beganMs)
+    const agedMs = Math.max(1_000, nowMs - this.#startMs)
     return 1_000 / (this.#decay.factorAt(nowMs) * meanMs * (1 - Math.exp(-agedMs / meanMs)))
   }
 
@@ -103,7 +106,7 @@ export class SpaceSaving {
   }
 }
 
-/** Of a row, beside its texts. */
+/** Allowance for the encoded size of a row, excluding its strings. */
 const ROW_BYTES = 24
 
 export interface Talker {
@@ -112,7 +115,7 @@ export interface Talker {
   readonly errorPerS: number
 }
 
-/** Summaries of several members as one, for one quota: rates and errors add up (Agarwal and others, 2012). Heaviest first. */
+/** Merges the members' summaries for one quota, heaviest key first. Rates and errors add (Agarwal et al., 2012). */
 export function mergeSummaries(summaries: readonly Summary[], quota: string, most: number) {
   const sums = new Map<string, number>()
   let errorPerS = 0

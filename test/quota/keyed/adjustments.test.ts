@@ -1,4 +1,4 @@
-/** What was counted under a key is put right: from any member, once, through lost messages and changes of the leader. */
+/** Settle and reset work from any member and execute once, despite lost messages and leader changes. */
 import { ERRORS, OK, TAKE } from '@leasehold/protocol'
 import { QUOTA_LIMITS } from '@leasehold/server/quota'
 import t from 'tap'
@@ -25,20 +25,20 @@ const left = (world: KeyWorld, at: number): unknown => {
   return fields[code === OK ? 1 : 2]
 }
 
-t.test('a key that is reset has all of its tokens again, whichever member is asked', async (t) => {
+t.test("a reset through any member fills the key's bucket", async (t) => {
   for (const at of [0, 1]) {
     const hour = world()
     t.ok(hour.admits(0, 'k', 10))
     t.notOk(hour.admits(1, 'k') || hour.admits(2, 'k'))
     t.match(until(hour, hour.change(at, 'k', null, 'reset-1')), { code: OK, fields: [10, 10, 0, false] })
-    t.ok(hour.admits(at, 'k', 2), 'who was refused there is let in at once')
+    t.ok(hour.admits(at, 'k', 2), 'that member admits the key immediately')
     hour.clock.advance(QUOTA_LIMITS.keyBelievedMs)
-    t.ok(hour.admits(2, 'k', 8), 'elsewhere within a second')
+    t.ok(hour.admits(2, 'k', 8), 'other members admit it within a second')
     t.notOk(hour.admits(0, 'k'))
   }
 })
 
-t.test('what was not used is there again, and what was used beyond counts, also below nothing', async (t) => {
+t.test('settling refunds unused tokens and charges extra ones, even into debt', async (t) => {
   for (const at of [0, 1]) {
     const hour = world()
     t.ok(hour.admits(2, 'k', 8))
@@ -47,13 +47,13 @@ t.test('what was not used is there again, and what was used beyond counts, also 
     t.match(until(hour, hour.change(at, 'k', 9, 'b')), { code: OK })
     t.equal(left(hour, 2), 0)
     hour.clock.advance(2.5 * TOKEN_MS)
-    t.equal(left(hour, 2), 0, 'two were owed')
+    t.equal(left(hour, 2), 0, 'the debt was two tokens')
     hour.clock.advance(TOKEN_MS)
     t.equal(left(hour, 2), 1)
   }
 })
 
-t.test('a change is executed once under its name, also by the next leader', async (t) => {
+t.test('an adjustment is executed once per request token, even by the next leader', async (t) => {
   const hour = world()
   t.ok(hour.admits(0, 'k', 10))
   t.match(until(hour, hour.change(1, 'k', -3, 'a')), { fields: [3, 10, Number, false] })
@@ -67,22 +67,22 @@ t.test('a change is executed once under its name, also by the next leader', asyn
   hour.replicas[2]!.apart = false
   hour.clock.advance(2 * QUOTA_LIMITS.exchangeMs)
   hour.lead(2)
-  t.match(until(hour, hour.change(0, 'k', -3, 'a')), { fields: [3, 10, Number, true] }, 'who began anew was told')
-  t.match(until(hour, hour.change(0, 'other', -3, 'a')), { fields: [10, 10, 0, false] }, 'of another key it is another')
+  t.match(until(hour, hour.change(0, 'k', -3, 'a')), { fields: [3, 10, Number, true] }, 'the restarted member got the ID in a full sync')
+  t.match(until(hour, hour.change(0, 'other', -3, 'a')), { fields: [10, 10, 0, false] }, 'request tokens are scoped to the key')
   hour.clock.advance(QUOTA_LIMITS.keySettledMs)
   t.match(
     until(hour, hour.change(0, 'k', -3, 'a')),
     { fields: [7, 10, Number, false] },
-    'forgotten after ten minutes, in which one came',
+    'the ID expires after ten minutes, in which one token was refilled',
   )
 })
 
-t.test('what is lost on the way is repeated, and counts once', async (t) => {
+t.test('an adjustment whose response is lost is resent and counts once', async (t) => {
   const hour = world()
   t.ok(hour.admits(0, 'k', 10))
   hour.delayMs = 5
   const asked = hour.change(1, 'k', -3, 'a')
-  // The leader has heard of it; its answer is lost.
+  // The leader has received the adjustment, but its response is lost.
   hour.clock.advance(7)
   hour.replicas[1]!.apart = true
   hour.clock.advance(100)
@@ -91,14 +91,14 @@ t.test('what is lost on the way is repeated, and counts once', async (t) => {
   t.match(until(hour, asked), { code: OK, fields: [3, 10, Number, true] })
 })
 
-t.test('nobody is told that a change was executed before whoever leads has said so', async (t) => {
+t.test('an adjustment succeeds only once the leader confirms it', async (t) => {
   const hour = world()
   hour.lead(null)
   t.match(until(hour, hour.change(1, 'k', null, 'a')), { code: ERRORS.NO_QUORUM.wire })
   const next = hour.change(1, 'k', null, 'b')
   hour.clock.advance(100)
   hour.lead(1)
-  t.match(until(hour, next), { code: OK }, 'the member that asked leads by now')
+  t.match(until(hour, next), { code: OK }, 'the forwarding member has become the leader')
   hour.lead(0)
   hour.replicas[1]!.apart = true
   t.match(until(hour, hour.change(1, 'k', null, 'c')), { code: ERRORS.OUTCOME_UNKNOWN.wire })
@@ -107,7 +107,7 @@ t.test('nobody is told that a change was executed before whoever leads has said 
   t.equal(many[0]!.outcome, null)
 })
 
-t.test('what cannot be changed says why', async (t) => {
+t.test('an invalid adjustment is rejected with the reason', async (t) => {
   const hour = world({ ...HOUR, keys: [['vip', 'plain']] })
   hour.set('plain', { bandwidths: HOUR.bandwidths })
   const asked = [
@@ -128,7 +128,7 @@ t.test('what cannot be changed says why', async (t) => {
   t.match(hour.change(1, 'k', null, 'a').outcome, { code: ERRORS.UPGRADE_PENDING.wire })
 })
 
-t.test('a key that owes hears when that is over, whether it takes or only asks', async (t) => {
+t.test('takes and peeks of a key in debt report when the debt is repaid', async (t) => {
   for (const [at, mode] of [
     [0, TAKE.peek],
     [1, TAKE.all],
@@ -138,22 +138,22 @@ t.test('a key that owes hears when that is over, whether it takes or only asks',
     const { code, fields } = until(hour, hour.take(at, [['q', 'k', 1]], { mode }))!
     const [, retryAfterMs, remaining, , resetMs] = fields as [string, number, number, number, number]
     t.match([code, remaining], [ERRORS.QUOTA_EXCEEDED.wire, 0])
-    t.ok(Math.abs(resetMs - 15 * TOKEN_MS) < 2_000, 'fifteen have to flow in')
-    t.ok(Math.abs(retryAfterMs - 6 * TOKEN_MS) < 2_000, 'five of them are owed')
+    t.ok(Math.abs(resetMs - 15 * TOKEN_MS) < 2_000, 'fifteen tokens must be refilled')
+    t.ok(Math.abs(retryAfterMs - 6 * TOKEN_MS) < 2_000, 'five of them are debt')
     hour.clock.advance(retryAfterMs)
     t.ok(hour.admits(at, 'k'))
   }
 })
 
-t.test('who only asks hears when the bandwidth that is used up has enough', async (t) => {
+t.test('a peek reports the retry time of the exhausted bandwidth', async (t) => {
   const { bandwidths } = HOUR
   const hour = world({ ...HOUR, bandwidths: [...bandwidths, { tokens: 5, perMs: 60_000 }] })
   t.ok(hour.admits(1, 'k', 5))
   const { fields } = until(hour, hour.take(1, [['q', 'k']], { mode: TAKE.peek }))!
-  t.ok((fields[1] as number) <= 12_000, 'the minute has one again after 12 s')
+  t.ok((fields[1] as number) <= 12_000, 'the per-minute bandwidth refills a token in 12 s')
 })
 
-t.test('what was not taken of several, because one was used up, is there again within seconds', async (t) => {
+t.test('tokens granted to a multi-quota take that is denied are returned within seconds', async (t) => {
   for (const at of [0, 1]) {
     const hour = world()
     hour.set('other', HOUR)

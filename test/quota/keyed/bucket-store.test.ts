@@ -1,4 +1,4 @@
-/** An exact bucket for each key, against a plain model of token buckets; what is passed on and kept; what happens where there is no room. */
+/** The bucket store: equivalence to plain token buckets, replication, persistence and eviction. */
 import { randomBytes } from 'node:crypto'
 import { SeededRandom } from '@leasehold/client/testing'
 import { checkQuotaSpec, type QuotaView } from '@leasehold/protocol'
@@ -31,12 +31,12 @@ const steps = fc.array(
     ms: fc.integer({ min: 0, max: 500 }),
     tokens: fc.integer({ min: 1, max: 60 }),
     key: fc.integer({ min: 0, max: 30 }),
-    what: fc.constantFrom('take', 'take', 'take', 'take', 'settle', 'reset', 'sweep', 'pass on'),
+    what: fc.constantFrom('take', 'take', 'take', 'take', 'settle', 'reset', 'sweep', 'replicate'),
   }),
   { maxLength: 150 },
 )
 
-t.test('any sequence does what one plain bucket for each key does, at whichever member the buckets are', async (t) => {
+t.test('any sequence of operations matches one plain token bucket per key, also across replication', async (t) => {
   const property = fc.property(bandwidths, steps, (limits, all) => {
     let buckets = new KeyBuckets(1_000, SECRET)
     const view = viewOf(limits)
@@ -62,7 +62,7 @@ t.test('any sequence does what one plain bucket for each key does, at whichever 
       } else if (what === 'reset') {
         buckets.reset(view, `k${key}`, nowMs)
         levels.delete(key)
-      } else if (what === 'pass on') {
+      } else if (what === 'replicate') {
         const next = new KeyBuckets(1_000, randomBytes(16))
         next.adopt(buckets.secret)
         buckets.remark(MARK.members)
@@ -71,7 +71,7 @@ t.test('any sequence does what one plain bucket for each key does, at whichever 
       } else {
         const { granted, retryAfterMs } = buckets.ask(view, `k${key}`, want(tokens), nowMs)
         const least = Math.min(...model)
-        // A token counts as there a little before it is; what a rounded number may be off by is none.
+        // Allow for the jitter tolerance and for floating-point error.
         const early = Math.max(...limits.map((one) => Math.min(0.05, 1_000 * rate(one))))
         if (granted > 0 && tokens > least + early + 1e-3) return false
         if (granted === 0 && tokens <= least - 1e-3) return false
@@ -84,7 +84,7 @@ t.test('any sequence does what one plain bucket for each key does, at whichever 
   t.doesNotThrow(() => fc.assert(property, { numRuns: 500 }))
 })
 
-t.test('steady traffic at the limit passes, and comes to no more than the limit', async (t) => {
+t.test('steady traffic at the limit is admitted, and faster traffic gets no more than the limit', async (t) => {
   const buckets = new KeyBuckets(10, SECRET)
   const view = viewOf([{ tokens: 1, perMs: 1_000 }])
   let [admitted, nowMs] = [0, 0]
@@ -96,7 +96,7 @@ t.test('steady traffic at the limit passes, and comes to no more than the limit'
   t.ok(admitted <= 2_001, `${admitted}`)
 })
 
-t.test('as many keys as there is room for have a bucket each; a full one goes, and leaves nothing', async (t) => {
+t.test('every key has its own bucket up to the capacity, and full buckets are removed', async (t) => {
   const buckets = new KeyBuckets(200_000, SECRET)
   let given = 0
   for (let n = 0; n < 200_000; n++) given += buckets.ask(DAY, `customer-${n}`, want(10), 0).granted
@@ -109,7 +109,7 @@ t.test('as many keys as there is room for have a bucket each; a full one goes, a
   t.equal(buckets.count, 0)
 })
 
-t.test('where there is no room the fullest make way: a flood displaces itself', async (t) => {
+t.test('at capacity the fullest buckets are evicted, so a flood of new keys evicts its own', async (t) => {
   const buckets = new KeyBuckets(1_000, SECRET)
   for (let n = 0; n < 500; n++) buckets.ask(DAY, `customer-${n}`, want(10), 0)
   for (let n = 0; n < 20_000; n++) buckets.ask(DAY, `flood-${n}`, want(1), 1)
@@ -120,7 +120,7 @@ t.test('where there is no room the fullest make way: a flood displaces itself', 
   t.ok(forgotten < 50, `${forgotten} of 500 customers were forgotten`)
 })
 
-t.test('a changed limit adds nothing to what is left, whenever the key comes back', async (t) => {
+t.test('a changed limit preserves usage, whenever the key is next requested', async (t) => {
   for (const backMs of [0, 40]) {
     const buckets = new KeyBuckets(10, SECRET)
     buckets.ask(TEN, 'k', want(10), 0)
@@ -138,27 +138,27 @@ t.test('a changed limit adds nothing to what is left, whenever the key comes bac
   }
 })
 
-t.test('members tell what has changed, once, and the slow alone is kept on disk', async (t) => {
+t.test('a change is replicated once, and only slow-refilling buckets are persisted', async (t) => {
   const buckets = new KeyBuckets(100, SECRET)
   buckets.ask(TEN, 'fast', want(2), 0)
   buckets.ask(DAY, 'slow', want(2), 0)
   const names = (mark: number, soonMs: number) => buckets.changes(mark, 1_000, soonMs, 0).map(({ quota }) => quota)
-  t.same(names(MARK.members, 1_000), ['day'], 'what is full again in a moment is not worth a word')
+  t.same(names(MARK.members, 1_000), ['day'], 'a bucket that is about to be full is not replicated')
   t.same(names(MARK.members, 1_000), [])
   t.same(names(MARK.disk, 60_000), ['day'])
   buckets.reset(DAY, 'slow', 0)
-  t.same(names(MARK.members, 1_000), ['day'], 'a reset is told, though the bucket is full')
+  t.same(names(MARK.members, 1_000), ['day'], 'a reset is replicated although the bucket is full')
   buckets.keep((quota) => quota === 'q')
   t.equal(buckets.count, 1)
 })
 
-t.test('however many change each turn, everybody is told of before long', async (t) => {
+t.test('every changed bucket is eventually replicated, even if changes exceed the limit per tick', async (t) => {
   const buckets = new KeyBuckets(2_000, SECRET)
   const busy = viewOf([{ tokens: 1_000, perMs: 86_400_000 }], 1, 'busy')
   const told = new Set<string>()
   for (let turn = 0; turn < 20; turn++) {
     for (let n = 0; n < 1_000; n++) buckets.ask(busy, `k${n}`, want(1), 0)
-    if (turn === 0) buckets.ask(DAY, 'seldom', want(1), 0)
+    if (turn === 0) buckets.ask(DAY, 'rare', want(1), 0)
     const changes = buckets.changes(MARK.members, 100, 0, 0)
     const rows = changes.reduce((sum, { rows, width }) => sum + rows.length / (9 + 8 * width), 0)
     t.ok(rows < 150, `${rows} at once`)
@@ -167,20 +167,20 @@ t.test('however many change each turn, everybody is told of before long', async 
   t.same([...told], ['busy', 'day'])
 })
 
-t.test('what was used under the keys of a quota goes with it, also where it is made anew at once', async (t) => {
+t.test('deleting a quota discards its usage, even if it is re-created immediately', async (t) => {
   const buckets = new KeyBuckets(10, SECRET)
   buckets.ask(DAY, 'k', want(10), 0)
   const [told] = buckets.changes(MARK.members, 10, 0, 0)
   const changed = { ...DAY, version: 2, made: 1 }
-  t.equal(buckets.ask(changed, 'k', want(1), 0).granted, 0, 'a change forgets nothing')
+  t.equal(buckets.ask(changed, 'k', want(1), 0).granted, 0, 'changing the quota keeps the usage')
   const anew = { ...DAY, version: 4, made: 4 }
   t.equal(buckets.ask(anew, 'k', want(8), 0).granted, 8)
   t.equal(buckets.count, 1)
   buckets.take(told!, anew, 0, 0)
-  t.match(buckets.left(anew, 'k', 0), { remaining: 2 }, 'nor is it learned from those who have not heard')
+  t.match(buckets.left(anew, 'k', 0), { remaining: 2 }, 'rows of the deleted quota are ignored')
 })
 
-t.test('what was kept on disk is there after a start, through many files, and damage is left out', async (t) => {
+t.test('persisted buckets survive a restart and file rotation, and corrupt files are skipped', async (t) => {
   const files = new Files()
   const replica = (clusterMs: number, view: QuotaView) => ({ state: { timeMs: clusterMs, quota: () => view } }) as never
   const begin = async (clusterMs: number, view = DAY) => {
@@ -205,15 +205,15 @@ t.test('what was kept on disk is there after a start, through many files, and da
   t.match(
     changed.buckets.ask(fifteen, 'k7', want(15, 1), 0),
     { granted: 6 },
-    'ten of fifteen are used, and one came back',
+    'ten of fifteen are used, and one was refilled',
   )
   const before = await begin(8_640_000, viewOf([{ tokens: 5, perMs: 86_400_000 }], 0, 'day'))
-  t.match(before.buckets.ask(DAY, 'k7', want(10, 1), 8_640_000), { granted: 1 }, 'the state was behind what was kept')
+  t.match(before.buckets.ask(DAY, 'k7', want(10, 1), 8_640_000), { granted: 1 }, 'the applied spec was older than the files')
   for (const bytes of files.all.values()) bytes[20]! ^= 1
   t.equal((await begin(0)).found, false)
 })
 
-t.test('whoever does not know the secret cannot find two keys that are taken for one', async (t) => {
+t.test('key hashes are distinct, depend on the secret, and match the reference values', async (t) => {
   const [one, other] = [new SipHash(SECRET), new SipHash(randomBytes(16))]
   const seen = new Set<string>()
   let same = 0
@@ -223,13 +223,13 @@ t.test('whoever does not know the secret cannot find two keys that are taken for
     if (other.of(`customer-${n}`).low === low) same++
   }
   t.same([seen.size, same < 3], [50_000, true])
-  // By its definition in 64-bit arithmetic, over the text's 16-bit units.
+  // Computed from the definition of SipHash-1-3 in 64-bit arithmetic, over UTF-16 code units.
   t.same([one.of('abc').high, one.low], [3_980_526_749, 4_215_119_086])
   t.same([one.of('customer-42').high, one.low], [335_782_735, 3_068_360_536])
   t.throws(() => new SipHash(new Uint8Array(3)), /16 bytes/)
 })
 
-t.test('in a segment every key is found until it is removed, whoever went before', async (t) => {
+t.test('a segment finds every key until it is removed, whatever else was removed', async (t) => {
   const table = new KeyTable(TEN, 0)
   const hash = new SipHash(SECRET)
   const there = new Map<string, number>()

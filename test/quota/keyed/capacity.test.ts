@@ -1,10 +1,10 @@
-/** More keys at once than there is room for, and none at all. */
+/** Per-key quotas under overload and when idle. */
 import { ERRORS, OK } from '@leasehold/protocol'
 import { QUOTA_LIMITS } from '@leasehold/server/quota'
 import t from 'tap'
 import { KeyWorld } from './fixture.js'
 
-t.test('many heavy keys at once: who finds no room is told to come back, and nothing is lost', async (t) => {
+t.test('takes beyond the waiting limit get OVERLOADED, and all others are served', async (t) => {
   const world = new KeyWorld()
   world.set('q')
   let answered = 0
@@ -24,7 +24,7 @@ t.test('many heavy keys at once: who finds no room is told to come back, and not
   t.equal(codes.get(OK), QUOTA_LIMITS.waitingMax)
 })
 
-t.test('nothing goes on where nobody asks by key, and nothing after the end', async (t) => {
+t.test('no timers run while per-key quotas are idle, or after close', async (t) => {
   const world = new KeyWorld()
   t.equal(world.clock.timers, 0)
   world.set('q')
@@ -34,7 +34,7 @@ t.test('nothing goes on where nobody asks by key, and nothing after the end', as
   t.equal(world.clock.timers, 0)
   t.ok(world.admits(1, 'k', 60))
   for (const desk of world.desks) await desk.close(world.nowMs)
-  // The leader's last words are on their way.
+  // The leader's final replication messages are still in flight.
   world.clock.advance(world.delayMs)
   t.equal(world.clock.timers, 0)
 })

@@ -1,6 +1,6 @@
 /**
- * The desks of several members, over replicas that are nothing but a leader, quotas and a way to each other: a message takes its time, or is
- * lost. Time is the test's.
+ * The quota services of several members on fake replicas, in virtual time. A fake replica provides only a leader,
+ * quota specs, draws that the test completes, and peer messages, which can be delayed or lost.
  */
 
 import { SeededRandom } from '@leasehold/client/testing'
@@ -30,7 +30,7 @@ import { VirtualClock } from '../../support/virtual-clock.js'
 
 export const PER_KEY = { bandwidths: [{ tokens: 100, perMs: 1_000, burst: 100 }], perKey: true }
 
-/** What became of a take. */
+/** The reply to a request. */
 export interface Outcome {
   readonly code: number
   readonly fields: readonly unknown[]
@@ -42,38 +42,38 @@ type Drawing = Pick<Replica, 'drawing' | 'drift' | 'onDrawn' | 'draw'>
 
 class KeyReplica implements Peering, Drawing {
   readonly peer: PeerId
-  readonly #world: KeyWorld
-  readonly #hearers = new Set<(from: PeerId, message: Uint8Array) => void>()
+  readonly #cluster: KeyWorld
+  readonly #peerListeners = new Set<(from: PeerId, message: Uint8Array) => void>()
   readonly run = 1
   drawing = false
   readonly drift = 0.015
-  readonly #drawn = new Set<(drawn: Drawn | null) => void>()
-  /** Of the draw under way. */
+  readonly #drawListeners = new Set<(drawn: Drawn | null) => void>()
+  /** The wants of the last draw. */
   wants: readonly Want[] = []
   reports: readonly TabReport[] = []
-  /** Nobody hears it, nor it anybody. */
+  /** While true, all messages to and from this member are lost. */
   apart = false
 
   constructor(peer: PeerId, world: KeyWorld) {
     this.peer = peer
-    this.#world = world
+    this.#cluster = world
   }
 
   get leaderPeer(): PeerId | null {
-    return this.#world.leader
+    return this.#cluster.leader
   }
   get leads(): boolean {
-    return this.#world.leader === this.peer
+    return this.#cluster.leader === this.peer
   }
   get status() {
-    return { term: this.#world.term }
+    return { term: this.#cluster.term }
   }
   get ready(): boolean {
-    return this.#world.leader !== null
+    return this.#cluster.leader !== null
   }
-  /** Taken anew for each use, as the real one. */
+  /** A fresh view on every access, like the real one. */
   get state() {
-    const { configuration, quotas } = this.#world
+    const { configuration, quotas } = this.#cluster
     const quota = (name: string): QuotaView | null => quotas.get(name) ?? null
     const flowsOf = (name: string): readonly Flow[] => {
       const view = quota(name)
@@ -81,57 +81,57 @@ class KeyReplica implements Peering, Drawing {
       const above = view.spec.parent === null ? [] : flowsOf(view.spec.parent)
       return [{ tokens: view.available, perMs: tokensPerMsOf(view.spec) }, ...above]
     }
-    const keyPlan = (name: string, key: string) => this.#world.keyPlans.get(`${name} ${key}`) ?? null
-    return { format: this.#world.format, timeMs: 0, configuration, quota, flowsOf, keyPlan }
+    const keyPlan = (name: string, key: string) => this.#cluster.keyPlans.get(`${name} ${key}`) ?? null
+    return { format: this.#cluster.format, timeMs: 0, configuration, quota, flowsOf, keyPlan }
   }
-  /** What the member has not applied yet comes with it. */
+  /** Applies the changes that this member was behind on. */
   async readBarrier(): Promise<void> {
-    for (const apply of this.#world.late.splice(0)) apply()
+    for (const apply of this.#cluster.late.splice(0)) apply()
   }
   onDrawn(listener: (drawn: Drawn | null) => void): () => void {
-    this.#drawn.add(listener)
-    return () => this.#drawn.delete(listener)
+    this.#drawListeners.add(listener)
+    return () => this.#drawListeners.delete(listener)
   }
   draw(reports: readonly TabReport[], wants: readonly Want[]): number {
     this.drawing = true
     this.reports = reports
     this.wants = wants
-    return ++this.#world.draws
+    return ++this.#cluster.draws
   }
 
-  /** So many are left in the cluster, by what was applied here, and by the next outcome. */
+  /** Sets the tokens available in the cluster, both in the applied state and in the next draw's outcome. */
   left(quota: string, available: number): void {
-    this.#world.quotas.set(quota, { ...this.#world.quotas.get(quota)!, available })
+    this.#cluster.quotas.set(quota, { ...this.#cluster.quotas.get(quota)!, available })
   }
 
-  /** The draw under way is executed; each want is granted so much of what it is for. Null: a snapshot took the state's place. */
+  /** Completes the draw in flight with these grants per quota. Null simulates the installation of a snapshot. */
   executed(granted: Readonly<Record<string, number>> | null, retryAfterMs = 0): void {
     this.drawing = false
-    const seq = this.#world.draws
+    const seq = this.#cluster.draws
     const outcomes = this.wants.map(({ quota }): DrawOutcome => {
       const tokens = granted?.[quota] ?? 0
-      const drawn = (this.#tabs.get(quota) ?? 0) + tokens
-      this.#tabs.set(quota, drawn)
+      const drawn = (this.#drawnTotals.get(quota) ?? 0) + tokens
+      this.#drawnTotals.set(quota, drawn)
       const { available } = this.state.quota(quota)!
       const times = { endMs: clusterMs(0), validMs: LIMITS.quotaGrantMs, retryAfterMs }
       return { quota, version: 1, tab: drawn > 0 ? 1 : 0, granted: tokens, drawn, available, ...times }
     })
-    for (const listener of this.#drawn)
+    for (const listener of this.#drawListeners)
       listener(granted === null ? null : { member: memberOf(this.peer), run: run(1), seq, outcomes })
   }
-  /** What was drawn of each, all told. */
-  readonly #tabs = new Map<string, number>()
+  /** Cumulative tokens drawn per quota. */
+  readonly #drawnTotals = new Map<string, number>()
   onPeerMessage(hearer: (from: PeerId, message: Uint8Array) => void): () => void {
-    this.#hearers.add(hearer)
-    return () => this.#hearers.delete(hearer)
+    this.#peerListeners.add(hearer)
+    return () => this.#peerListeners.delete(hearer)
   }
   sendToPeer(to: PeerId, message: Uint8Array): boolean {
-    const other = this.#world.replicas.find(({ peer }) => peer === to)
+    const other = this.#cluster.replicas.find(({ peer }) => peer === to)
     if (other === undefined || other === this || this.apart || other.apart) return false
     const bytes = message.slice()
-    this.#world.told.push({ from: this.peer, to, bytes })
-    this.#world.clock.after(this.#world.delayMs, () => {
-      if (!this.apart && !other.apart) for (const hearer of other.#hearers) hearer(this.peer, bytes)
+    this.#cluster.told.push({ from: this.peer, to, bytes })
+    this.#cluster.clock.after(this.#cluster.delayMs, () => {
+      if (!this.apart && !other.apart) for (const hearer of other.#peerListeners) hearer(this.peer, bytes)
     })
     return true
   }
@@ -150,7 +150,7 @@ export class KeyWorld {
   term = 1
   delayMs = 1
   format = 3
-  /** Changes that members have acknowledged, and not all have applied. */
+  /** Changes that are committed but not applied until the next read barrier. */
   readonly late: (() => void)[] = []
   draws = 0
   #version = 0
@@ -159,7 +159,7 @@ export class KeyWorld {
     this.random = new SeededRandom(seed)
     this.replicas = Array.from({ length: members }, (_, at) => new KeyReplica(peerIdOf(`n${at}`, 'd'), this))
     this.leader = this.replicas[0]!.peer
-    this.desks = this.replicas.map((_, at) => this.#desk(at))
+    this.desks = this.replicas.map((_, at) => this.#createService(at))
   }
 
   get nowMs(): number {
@@ -175,32 +175,32 @@ export class KeyWorld {
     this.quotas.set(name, { name, version: ++this.#version, spec: checkQuotaSpec(spec), available: 0, outstanding: 0 })
   }
 
-  /** Another member leads from now on; null: nobody. */
+  /** Starts a new term with this leader, or with none. */
   lead(at: number | null): void {
     this.term++
     this.leader = at === null ? null : this.replicas[at]!.peer
   }
 
-  /** A member's process begins anew: it knows nothing of what was taken. */
+  /** Restarts a member without any persisted state. */
   restart(at: number): void {
     void this.desks[at]!.close(this.nowMs)
-    this.desks[at] = this.#desk(at)
+    this.desks[at] = this.#createService(at)
   }
 
-  /** The same with what it has kept in these files. */
+  /** Restarts a member with the state in these files. */
   async restartWith(at: number, keyFiles: KeyFiles): Promise<void> {
     await this.desks[at]!.close(this.nowMs)
-    const desk = this.#desk(at, { keyFiles })
+    const desk = this.#createService(at, { keyFiles })
     this.desks[at] = desk
     await desk.load()
   }
 
-  #desk(at: number, more: { keyFiles?: KeyFiles } = {}) {
+  #createService(at: number, more: { keyFiles?: KeyFiles } = {}) {
     const replica = this.replicas[at]! as unknown as Replica
     return createQuotas({ replica, clock: this.clock, random: this.random, telemetry: silent, ...more })
   }
 
-  /** Its outcome, once there is one. */
+  /** Sends a take. The result's `outcome` is set when the reply arrives. */
   take(
     at: number,
     items: readonly (readonly [quota: string, key: string | null, cost?: number, plan?: string | undefined])[],
@@ -223,7 +223,7 @@ export class KeyWorld {
     return asked
   }
 
-  /** Its outcome, once there is one. `tokens`: used beyond those that were taken; null: the key begins anew. */
+  /** Sends an adjustment. `tokens` is the usage beyond what was taken, or null for a reset. */
   change(at: number, key: string, tokens: number | null, request: string, quota = 'q'): Asked {
     const asked: Asked = { outcome: null }
     const reply: Recipient['reply'] = (_id, _attempt, code, fields) => {
@@ -234,7 +234,7 @@ export class KeyWorld {
     return asked
   }
 
-  /** Whether one is admitted that needs no more than a second for its answer. */
+  /** Sends a take, and returns whether it is admitted within a second. */
   admits(at: number, key: string, cost = 1): boolean {
     const asked = this.take(at, [['q', key, cost]])
     for (let ms = 0; asked.outcome === null && ms < 1_000; ms++) this.clock.advance(1)

@@ -1,10 +1,10 @@
-/** Limits by key over three members: one bucket for each key, wherever it is asked for, also by the next leader. */
+/** Per-key quotas on three members: each key has one bucket, whichever member is asked and whichever is the leader. */
 import { ERRORS, OK, TAKE } from '@leasehold/protocol'
 import { QUOTA_LIMITS } from '@leasehold/server/quota'
 import t from 'tap'
 import { isDenied, KeyWorld, type Outcome, PER_KEY } from './fixture.js'
 
-/** A read barrier, and what is done behind it. */
+/** Waits for a read barrier and the retries that follow it. */
 const settled = () => new Promise((resolve) => setImmediate(resolve))
 
 const LIMIT_PER_S = 100
@@ -24,7 +24,7 @@ interface Tally {
   other: number
 }
 
-/** Plays streams for so long, and counts what became of them. */
+/** Runs the streams for `forMs`, and tallies the outcomes per key. */
 function play(world: KeyWorld, streams: readonly Stream[], forMs: number, everyStep = (_ms: number) => {}) {
   const tallies = new Map<string, Tally>()
   const due = streams.map(({ perS }) => (1_000 / perS) * world.random.next())
@@ -53,7 +53,7 @@ function spread(key: string, perS: number): Stream[] {
   return [0, 1, 2].map((at) => ({ key, at, perS: perS / 3 }))
 }
 
-t.test('keys above the limit are held to it, those below it are never denied', async (t) => {
+t.test('keys above the limit are held to it, and keys below it are never denied', async (t) => {
   const world = new KeyWorld()
   world.set('q')
   const seconds = 40
@@ -70,7 +70,7 @@ t.test('keys above the limit are held to it, those below it are never denied', a
   ]
   const tallies = play(world, streams, seconds * 1_000)
   for (const [key, { asked, admitted, denied, other }] of tallies) {
-    t.equal(asked, admitted + denied, `${key} is answered, ${other} otherwise`)
+    t.equal(asked, admitted + denied, `${key} is answered, ${other} with errors`)
     if (key.startsWith('half') || key.startsWith('light')) t.equal(denied, 0, `${key} is below the limit`)
     else {
       const bound = BURST + LIMIT_PER_S * seconds
@@ -79,7 +79,7 @@ t.test('keys above the limit are held to it, those below it are never denied', a
   }
 })
 
-t.test('a fast limit is held through changes of the leader, but for a burst at each', async (t) => {
+t.test('a fast-refilling limit is exceeded by at most one burst per leader change', async (t) => {
   const world = new KeyWorld()
   world.set('q')
   const seconds = 30
@@ -87,7 +87,7 @@ t.test('a fast limit is held through changes of the leader, but for a burst at e
   const changes = [5_000, 12_000, 20_000]
   const tallies = play(world, streams, seconds * 1_000, (ms) => {
     if (changes.includes(ms)) world.lead(null)
-    // Nobody leads for a while.
+    // There is no leader for 700 ms.
     const since = changes.findIndex((at) => at + 700 === ms)
     if (since >= 0) world.lead((since + 1) % 3)
   })
@@ -101,7 +101,7 @@ t.test('a fast limit is held through changes of the leader, but for a burst at e
   t.ok(admitted >= (bound - LIMIT_PER_S * 0.7 * changes.length) * 0.97, `${admitted} admitted`)
 })
 
-t.test('messages that are lost let nobody have more, and are made up for', async (t) => {
+t.test('lost messages neither exceed the limit nor cause denials below it', async (t) => {
   const world = new KeyWorld()
   world.set('q')
   const seconds = 20
@@ -117,7 +117,7 @@ t.test('messages that are lost let nobody have more, and are made up for', async
 })
 
 t.test(
-  'without a leader those who ask wait for the next one, hear that there is none, or are let in where the quota says it',
+  'without a leader, takes wait, then fail with NO_QUORUM or are admitted if the quota fails open',
   async (t) => {
     const world = new KeyWorld()
     world.set('q')
@@ -141,7 +141,7 @@ t.test(
   },
 )
 
-t.test('who waits for a leader is served by the next one, also where it is this member', async (t) => {
+t.test('a take that waits for a leader is served by the next one, even if that is its own member', async (t) => {
   for (const next of [1, 2]) {
     const world = new KeyWorld()
     world.set('q')
@@ -156,7 +156,7 @@ t.test('who waits for a leader is served by the next one, also where it is this 
   }
 })
 
-t.test('an answer of a leader that is none any more changes nothing', async (t) => {
+t.test('a response from a deposed leader is ignored', async (t) => {
   const world = new KeyWorld()
   world.set('q')
   world.delayMs = 40
@@ -164,12 +164,12 @@ t.test('an answer of a leader that is none any more changes nothing', async (t) 
   world.clock.advance(45)
   world.lead(2)
   world.clock.advance(45)
-  t.equal(asked.outcome, null, 'the answer of the first one came after the change')
+  t.equal(asked.outcome, null, 'the response of the old leader arrived after the change')
   world.clock.advance(200)
   t.equal(asked.outcome?.code, OK)
 })
 
-t.test('a denial says when to come back, and is remembered until then', async (t) => {
+t.test('a denial has a retry time, and is cached until then', async (t) => {
   const world = new KeyWorld()
   world.set('q')
   t.ok(world.admits(1, 'k', 100))
@@ -184,12 +184,12 @@ t.test('a denial says when to come back, and is remembered until then', async (t
   t.ok(sent > told)
   const second = world.take(1, [['q', 'k', 10]])
   t.equal(second.outcome?.code, ERRORS.QUOTA_EXCEEDED.wire, 'at once')
-  t.equal(world.told.length, sent, 'nobody was asked')
+  t.equal(world.told.length, sent, 'the leader was not asked')
   world.clock.advance(retryAfterMs + 5)
   t.ok(world.admits(1, 'k', 10))
 })
 
-t.test('takes up to a number, peeks, and takes from several quotas at once', async (t) => {
+t.test('upTo takes, peeks and multi-quota takes work with keys', async (t) => {
   const world = new KeyWorld()
   world.set('q')
   world.set('r', { ...PER_KEY, bandwidths: [{ tokens: 10, perMs: 1_000, burst: 10 }] })
@@ -236,11 +236,11 @@ t.test('takes up to a number, peeks, and takes from several quotas at once', asy
       ]),
     ),
     { code: OK },
-    'what was not taken came back',
+    'the unused tokens were returned',
   )
 })
 
-t.test('what is not used comes back once', async (t) => {
+t.test('unused tokens are returned only once', async (t) => {
   const world = new KeyWorld()
   world.set('q')
   world.set('r', { ...PER_KEY, bandwidths: [{ tokens: 1, perMs: 60_000, burst: 1 }] })
@@ -250,7 +250,7 @@ t.test('what is not used comes back once', async (t) => {
   let admitted = 60
   const startMs = world.nowMs
   const bound = () => BURST + (LIMIT_PER_S * (world.nowMs - startMs)) / 1_000
-  // The other quota is used up: what is granted of this one comes back, again and again.
+  // Quota r is exhausted, so the tokens granted from q are returned in every iteration.
   for (let times = 0; times < 20; times++) {
     world.take(1, [
       ['q', 'k', 30],
@@ -262,7 +262,7 @@ t.test('what is not used comes back once', async (t) => {
   t.ok(admitted <= bound() && admitted >= bound() * 0.9, `${admitted} admitted of ${bound()}`)
 })
 
-t.test('what cannot be is refused before anything is taken', async (t) => {
+t.test('invalid takes are rejected before anything is taken', async (t) => {
   const world = new KeyWorld()
   world.set('q')
   world.set('plain', { bandwidths: PER_KEY.bandwidths })
@@ -271,13 +271,13 @@ t.test('what cannot be is refused before anything is taken', async (t) => {
     await settled()
     return [asked.outcome?.code, asked.outcome?.fields[0]]
   }
-  t.match(await refusal('q', null), [ERRORS.INVALID_ARGUMENT.wire, /a bucket for each key: say which/])
+  t.match(await refusal('q', null), [ERRORS.INVALID_ARGUMENT.wire, /per-key quota: specify a key/])
   t.match(await refusal('plain', 'k'), [ERRORS.INVALID_ARGUMENT.wire, /takes no key/])
   t.match(await refusal('q', 'k', 101), [ERRORS.INVALID_ARGUMENT.wire, /can never be admitted: q admits 100 at once/])
   t.match(await refusal('x', 'k'), [ERRORS.QUOTA_NOT_FOUND.wire, /no quota x/])
 })
 
-t.test('what another member has acknowledged is known here before anybody is refused for it', async (t) => {
+t.test('a member catches up with committed changes before it rejects a take as invalid', async (t) => {
   const world = new KeyWorld()
   world.late.push(() => world.set('fresh'))
   const asked = [world.take(1, [['fresh', 'k']]), world.take(2, [['fresh', 'k', 101]])]
@@ -293,7 +293,7 @@ t.test('what another member has acknowledged is known here before anybody is ref
   )
 })
 
-t.test('a key with a quota of its own is drawn from that', async (t) => {
+t.test('a key that is mapped to another quota takes from that quota', async (t) => {
   const world = new KeyWorld()
   world.set('gold', { bandwidths: [{ tokens: 500, perMs: 1_000 }] })
   world.set('q', { ...PER_KEY, keys: [['vip', 'gold']] })
@@ -302,7 +302,7 @@ t.test('a key with a quota of its own is drawn from that', async (t) => {
   world.clock.advance(20)
   t.equal(world.draws, before + 1)
   const much = world.take(1, [['q', 'vip', 501]])
-  const other = world.take(1, [['q', 'plebs', 400]])
+  const other = world.take(1, [['q', 'ordinary', 400]])
   await settled()
   t.match(
     [much.outcome?.code, much.outcome?.fields[0]],
@@ -311,12 +311,12 @@ t.test('a key with a quota of its own is drawn from that', async (t) => {
   t.same(
     world.take(1, [['q', 'vip']], { mode: TAKE.peek }).outcome?.fields.slice(2, 5),
     [0, 500, 1_000],
-    'as it is full',
+    'the limit is that of the mapped quota',
   )
   t.equal(other.outcome?.code, ERRORS.INVALID_ARGUMENT.wire)
 })
 
-t.test('who asks for most is known to every member, a second later', async (t) => {
+t.test('every member reports the top keys of the whole cluster', async (t) => {
   const world = new KeyWorld()
   world.set('q')
   world.set('r')
@@ -338,7 +338,7 @@ t.test('who asks for most is known to every member, a second later', async (t) =
   t.throws(() => world.desks[0]!.top({ name: 'plain', limit: 1 }), { code: 'INVALID_ARGUMENT' })
 })
 
-t.test('a changed limit holds from then on, and a deleted quota is forgotten', async (t) => {
+t.test('a changed limit takes effect, and a deleted quota is forgotten', async (t) => {
   const world = new KeyWorld()
   world.set('q')
   const streams = spread('hot', 900)

@@ -1,4 +1,4 @@
-/** Members that were away, or begin anew from their files, and lead at any moment: the newest copy of the buckets counts. */
+/** A new leader continues from the newest copy of the buckets, even if it was partitioned or has just restarted. */
 import assert from 'node:assert/strict'
 import { OK, TAKE } from '@leasehold/protocol'
 import { QUOTA_LIMITS } from '@leasehold/server/quota'
@@ -8,7 +8,7 @@ import { Files, KeyWorld, PER_KEY } from './fixture.js'
 
 const LIMIT = 100
 
-/** Members with files, and a limit of which nothing flows in while a test lasts. */
+/** Members with files, and a limit so slow that nothing is refilled during a test. */
 async function cluster() {
   const world = new KeyWorld()
   world.set('q', { ...PER_KEY, bandwidths: [{ tokens: 1, perMs: 86_400_000, burst: LIMIT }] })
@@ -32,7 +32,7 @@ async function cluster() {
   return { world, restart, wait, left }
 }
 
-t.test('a reset, and the name of a settlement, outlast a restart of all members', async (t) => {
+t.test('resets and the IDs of adjustments survive a restart of all members', async (t) => {
   for (const next of [0, 1]) {
     const { world, restart, wait, left } = await cluster()
     const keys = Array.from({ length: 20 }, (_, n) => `reset-${n}`)
@@ -49,7 +49,7 @@ t.test('a reset, and the name of a settlement, outlast a restart of all members'
   }
 })
 
-t.test('who was away knows what was used and reset meanwhile, however soon it leads', async (t) => {
+t.test('a member that becomes leader after a partition learns the takes and resets that it missed', async (t) => {
   for (const seconds of [0, 1, 5]) {
     const { world, wait, left } = await cluster()
     world.admits(0, 'reset', LIMIT)
@@ -63,14 +63,14 @@ t.test('who was away knows what was used and reset meanwhile, however soon it le
     await wait(seconds)
     world.replicas[0]!.apart = true
     world.lead(1)
-    t.ok(world.admits(1, 'new', 30), 'it decides meanwhile')
+    t.ok(world.admits(1, 'new', 30), 'it serves takes while it catches up')
     await wait(2)
     t.same(['reset', 'used', 'new'].map(left), [LIMIT, 10, 70], `after ${seconds} s`)
   }
 })
 
 t.test(
-  'a leader without any bucket inherits more than a turn holds, also where its first source is lost',
+  'a leader with no buckets fetches a copy over several ticks, even if its first source fails',
   async (t) => {
     const { world, wait, left } = await cluster()
     const count = 2.2 * QUOTA_LIMITS.keyRowsPerTurn
@@ -86,7 +86,7 @@ t.test(
   },
 )
 
-t.test('a leader that is back at once fetches the fast limits, which its files lack', async (t) => {
+t.test('a restarted leader fetches the fast-refilling buckets that its files omit', async (t) => {
   const { world, restart, wait, left } = await cluster()
   world.set('q', { ...PER_KEY, bandwidths: [{ tokens: 1, perMs: 20_000, burst: LIMIT }] })
   world.admits(0, 'fast', 2)
@@ -98,7 +98,7 @@ t.test('a leader that is back at once fetches the fast limits, which its files l
   t.same(['fast', 'slow'].map(left), [98, 50])
 })
 
-t.test('a leader that stops tells its last second', async (t) => {
+t.test('a leader that shuts down replicates its last changes', async (t) => {
   const { world, wait, left } = await cluster()
   world.admits(0, 'k', 1)
   await wait(1)
@@ -111,7 +111,7 @@ t.test('a leader that stops tells its last second', async (t) => {
 
 const steps = fc.array(
   fc.record({
-    what: fc.constantFrom('take', 'take', 'settle', 'reset', 'away', 'restart', 'wipe', 'lead', 'all', 'wait'),
+    what: fc.constantFrom('take', 'take', 'settle', 'reset', 'partition', 'restart', 'wipe', 'lead', 'all', 'wait'),
     at: fc.nat(2),
     key: fc.nat(2),
     tokens: fc.integer({ min: 1, max: 40 }),
@@ -119,7 +119,7 @@ const steps = fc.array(
   { minLength: 10, maxLength: 30 },
 )
 
-t.test('with one member in trouble at a time, nothing that is some seconds old is ever forgotten', async () => {
+t.test('with one fault at a time, usage older than a few seconds is never lost', async () => {
   const property = fc.asyncProperty(steps, async (all) => {
     const { world, restart, wait, left } = await cluster()
     const model = [LIMIT, LIMIT, LIMIT]
@@ -132,9 +132,9 @@ t.test('with one member in trouble at a time, nothing that is some seconds old i
       } else if (what === 'wait') await wait(tokens)
       else {
         for (const replica of world.replicas) replica.apart = false
-        leader = what === 'away' ? (at + 1) % 3 : key
+        leader = what === 'partition' ? (at + 1) % 3 : key
         world.lead(null)
-        world.replicas[at]!.apart = what === 'away'
+        world.replicas[at]!.apart = what === 'partition'
         if (what === 'wipe') await restart(at, new Files())
         for (const one of what === 'all' ? [0, 1, 2] : what === 'restart' ? [at] : []) await restart(one)
         world.lead(leader)

@@ -1,10 +1,10 @@
-/** What was used under a key counts for the next leader too, whoever that is. */
+/** A key's usage carries over to the next leader, whichever member that is. */
 import { OK } from '@leasehold/protocol'
 import { QUOTA_LIMITS } from '@leasehold/server/quota'
 import t from 'tap'
 import { KeyWorld, type Outcome, PER_KEY } from './fixture.js'
 
-t.test('the next leader goes on from what the last one told: a second is forgotten, not a day', async (t) => {
+t.test('the next leader continues from the replicated buckets', async (t) => {
   const world = new KeyWorld()
   world.set('q', { ...PER_KEY, bandwidths: [{ tokens: 10, perMs: 86_400_000 }] })
   world.set('fast')
@@ -21,11 +21,11 @@ t.test('the next leader goes on from what the last one told: a second is forgott
   world.restart(1)
   world.clock.advance(2 * QUOTA_LIMITS.exchangeMs)
   world.lead(1)
-  t.notOk(world.admits(1, 'customer', 1), 'who began anew was told everything')
+  t.notOk(world.admits(1, 'customer', 1), 'the restarted member got a full sync')
   t.ok(world.admits(1, 'other', 10))
 })
 
-t.test('who begins anew between two words, or misses one, is told everything', async (t) => {
+t.test('a follower that restarts or misses a message gets a full sync', async (t) => {
   const world = new KeyWorld()
   world.set('q', { ...PER_KEY, bandwidths: [{ tokens: 10, perMs: 86_400_000 }] })
   t.ok(world.admits(0, 'early', 10))
@@ -50,7 +50,7 @@ t.test('who begins anew between two words, or misses one, is told everything', a
   for (const key of ['early', 'late', 'missed']) t.notOk(world.admits(0, key), key)
 })
 
-t.test('what was used counts for the next leader also where it does not know of the changed limit yet', async (t) => {
+t.test('usage replicated under the old limit counts under the new one at the next leader', async (t) => {
   const world = new KeyWorld()
   const aDay = (tokens: number) => world.set('q', { ...PER_KEY, bandwidths: [{ tokens, perMs: 86_400_000 }] })
   aDay(8)
@@ -62,7 +62,7 @@ t.test('what was used counts for the next leader also where it does not know of 
   t.ok(world.admits(2, 'customer', 2))
 })
 
-t.test('what is used now is told within a second, however much there is to be told again', async (t) => {
+t.test('new usage is replicated within a second, even during a long full sync', async (t) => {
   const world = new KeyWorld()
   world.set('q', { ...PER_KEY, bandwidths: [{ tokens: 10, perMs: 86_400_000 }] })
   for (let n = 0; n < 1.5 * QUOTA_LIMITS.keyRowsPerTurn; n++) world.admits(0, `early-${n}`, 1)
@@ -79,10 +79,10 @@ t.test('what is used now is told within a second, however much there is to be to
   world.lead(1)
   world.clock.advance(4 * QUOTA_LIMITS.exchangeMs)
   world.lead(2)
-  t.notOk(world.admits(2, 'early-1', 10), 'and the rest in its turn')
+  t.notOk(world.admits(2, 'early-1', 10), 'the full sync completes too')
 })
 
-t.test('nobody pays twice where the leader is slow, whatever changes meanwhile', async (t) => {
+t.test('a slow leader never charges a key twice, even if the limit changes meanwhile', async (t) => {
   const aDay = (tokens: number) => ({ ...PER_KEY, bandwidths: [{ tokens, perMs: 86_400_000, burst: tokens }] })
   for (const wayMs of [100, 130, 200])
     for (const changedMs of [50, 170, 330])
@@ -109,12 +109,12 @@ t.test('nobody pays twice where the leader is slow, whatever changes meanwhile',
       }
 })
 
-t.test('who has missed a word asks for everything, and then needs nobody else', async (t) => {
+t.test('a follower that missed a message requests a full sync, and can then take over on its own', async (t) => {
   const world = new KeyWorld()
   world.set('q', { ...PER_KEY, bandwidths: [{ tokens: 10, perMs: 86_400_000 }] })
   for (const apart of [false, true, false]) {
     world.replicas[1]!.apart = apart
-    world.admits(0, apart ? 'missed' : 'heard', 5)
+    world.admits(0, apart ? 'missed' : 'received', 5)
     world.clock.advance(3.5 * QUOTA_LIMITS.exchangeMs)
   }
   world.replicas[1]!.apart = true

@@ -1,4 +1,4 @@
-/** What members say to each other about keys: everything survives the trip, later fields are passed over, and garbage is refused. */
+/** Per-key quota messages round-trip, extra trailing fields are ignored, and malformed input is rejected. */
 import { isDeepStrictEqual } from 'node:util'
 import { ProtocolError, pack, unpack } from '@leasehold/protocol'
 import { decodeKeyMessage, encodeKeyMessage, KEY_MESSAGE, type KeyMessage, QUOTA_LIMITS } from '@leasehold/server/quota'
@@ -73,7 +73,7 @@ const message: fc.Arbitrary<KeyMessage> = fc.oneof(
   }),
 )
 
-t.test('what is said is heard, also by who knows less', async () => {
+t.test('every message round-trips, also with an unknown trailing field', async () => {
   fc.assert(
     fc.property(message, (said) => {
       const bytes = encodeKeyMessage(said)
@@ -84,7 +84,7 @@ t.test('what is said is heard, also by who knows less', async () => {
   )
 })
 
-t.test('what comes from a socket is heard, wherever in its buffer it begins', async (t) => {
+t.test('a message decodes at any offset in a socket buffer', async (t) => {
   for (const said of fc.sample(message, { numRuns: 200, seed: 1 })) {
     const bytes = encodeKeyMessage(said)
     for (const before of [1, 8]) {
@@ -94,11 +94,11 @@ t.test('what comes from a socket is heard, wherever in its buffer it begins', as
   }
 })
 
-t.test('members of a former version do not say when a key is full', async (t) => {
+t.test('a response from an older version decodes without fullMs', async (t) => {
   t.match(decodeKeyMessage(pack([KEY_MESSAGE.response, 1, 1, 2, 3, 4])), { shares: [{ remaining: 4, fullMs: 0 }] })
 })
 
-t.test('what is no such message is refused, and nothing else happens', async (t) => {
+t.test('a malformed message throws ProtocolError and nothing else', async (t) => {
   for (const fields of [
     [],
     [99],

@@ -1,4 +1,4 @@
-/** A limit chosen with each request: a key has one bucket, whatever its plan. */
+/** Plans: each take may choose a limit, but a key has one bucket for all of them. */
 import { ERRORS, OK, TAKE } from '@leasehold/protocol'
 import { QUOTA_LIMITS } from '@leasehold/server/quota'
 import t from 'tap'
@@ -32,7 +32,7 @@ function world() {
   return { made, take, left }
 }
 
-t.test('what was used still counts after a change of plan, at whichever member, and for the next leader', async (t) => {
+t.test('usage carries over a change of plan, at any member and to the next leader', async (t) => {
   for (const at of [0, 1]) {
     const { made, take, left } = world()
     t.match(take(at, 10), { code: OK, fields: [10, 0, 10] })
@@ -47,7 +47,7 @@ t.test('what was used still counts after a change of plan, at whichever member, 
       ],
     )
     t.match(take(at, 1), { code: ERRORS.QUOTA_EXCEEDED.wire }, 'with the lower plan nothing is left')
-    t.same(left(2, 'pro'), [30, 100], 'and having asked for it costs nothing')
+    t.same(left(2, 'pro'), [30, 100], 'the denied take did not convert the bucket')
     made.clock.advance(QUOTA_LIMITS.exchangeMs)
     made.lead(2)
     t.same(left(0, 'pro'), [30, 100])
@@ -58,7 +58,7 @@ t.test('what was used still counts after a change of plan, at whichever member, 
         [5, 10],
         [95, 100],
       ],
-      'it fills as its last plan has it',
+      'it refills at the rate of its last plan',
     )
     t.match(take(1, 5), { code: OK })
     t.same(
@@ -71,7 +71,7 @@ t.test('what was used still counts after a change of plan, at whichever member, 
   }
 })
 
-t.test('a plan that has gone is that of nobody, and what was used stays used', async (t) => {
+t.test('a key whose plan is removed falls back to the default limit and keeps its usage', async (t) => {
   const { made, take, left } = world()
   t.match(take(1, 4, 'pro'), { code: OK })
   made.set('q', { ...PLANS, plans: { burst: PLANS.plans.burst } })
@@ -86,7 +86,7 @@ t.test('a plan that has gone is that of nobody, and what was used stays used', a
   t.match(take(0, 1), { code: ERRORS.QUOTA_EXCEEDED.wire })
 })
 
-t.test('what a plan never admits, and a plan that is none, are refused', async (t) => {
+t.test("a cost above the plan's burst and an unknown plan are rejected", async (t) => {
   const { made, take } = world()
   t.match(take(1, 100, 'pro'), { code: OK })
   const asked = [made.take(1, [['q', 'k', 101, 'pro']]), made.take(1, [['q', 'k', 1, 'gold']])]
@@ -97,7 +97,7 @@ t.test('what a plan never admits, and a plan that is none, are refused', async (
   )
 })
 
-t.test('a key that has a plan of its own has that one, whatever a take names', async (t) => {
+t.test('a plan assigned to a key overrides the plan that a take names', async (t) => {
   const { made, take, left } = world()
   made.keyPlans.set('q k', 'pro')
   t.same(
@@ -112,13 +112,13 @@ t.test('a key that has a plan of its own has that one, whatever a take names', a
   t.match(take(0, 1), { code: ERRORS.QUOTA_EXCEEDED.wire })
 })
 
-t.test('a change of a key is answered as its last plan has it', async (t) => {
+t.test("the reply to an adjustment uses the key's last plan", async (t) => {
   const { made, take } = world()
   t.match(take(0, 40, 'pro'), { code: OK })
   t.match(made.change(0, 'k', -30, 'a').outcome, { code: OK, fields: [90, 100, Number, false] })
 })
 
-t.test('who is refused under a lower plan comes back when there are tokens, and not before', async (t) => {
+t.test('a take denied under a lower plan gets an accurate retry time', async (t) => {
   for (const [at, mode] of [
     [0, TAKE.peek],
     [1, TAKE.all],
@@ -128,7 +128,7 @@ t.test('who is refused under a lower plan comes back when there are tokens, and 
     const { code, fields } = take(at, 1, undefined, { mode })
     const [, retryAfterMs, remaining, , resetMs] = fields as [string, number, number, number, number]
     t.match([code, remaining], [ERRORS.QUOTA_EXCEEDED.wire, 0])
-    t.ok(Math.abs(resetMs - 0.6 * HOUR_MS) < 2_000, 'all of them are there when pro has them')
+    t.ok(Math.abs(resetMs - 0.6 * HOUR_MS) < 2_000, 'the bucket is full when it is full under pro')
     made.clock.advance(0.5 * HOUR_MS)
     t.match(take(at, 1), { code: ERRORS.QUOTA_EXCEEDED.wire }, 'ten are still missing')
     made.clock.advance(retryAfterMs - 0.5 * HOUR_MS)
@@ -139,7 +139,7 @@ t.test('who is refused under a lower plan comes back when there are tokens, and 
 const daily = (tokens: number) => ({ tokens, perMs: 24 * HOUR_MS })
 const SECOND = { tokens: 100, perMs: 1_000 }
 
-t.test('what was used today counts in the day of a better plan, and not in its second', async (t) => {
+t.test("daily usage counts against the new plan's daily bandwidth, not its per-second one", async (t) => {
   const { made, take, left } = world()
   made.set('q', { ...PER_KEY, bandwidths: [daily(10_000)], plans: { pro: { bandwidths: [SECOND, daily(10_130)] } } })
   take(1, 10_000)
@@ -148,7 +148,7 @@ t.test('what was used today counts in the day of a better plan, and not in its s
   t.same(left(2, 'pro'), [30, 100])
 })
 
-t.test('who is refused under a better plan waits at its pace', async (t) => {
+t.test("a take denied under a faster plan waits at that plan's rate", async (t) => {
   const { made, take } = world()
   made.set('q', { ...PER_KEY, bandwidths: [daily(100)], plans: { pro: { bandwidths: [SECOND] } } })
   take(0, 100)
@@ -158,20 +158,20 @@ t.test('who is refused under a better plan waits at its pace', async (t) => {
   t.match(take(0, 50, 'pro'), { code: OK })
 })
 
-t.test('a changed limit holds for a key that nobody asks for, and forgives no debt', async (t) => {
+t.test('a changed limit applies to idle keys too, and does not cancel debt', async (t) => {
   const { made, left } = world()
   const hours = () => Math.round((made.change(0, 'k', 0, 'look').outcome!.fields[2] as number) / HOUR_MS)
   made.change(0, 'k', 100, 'debt')
   made.set('q', { ...PLANS, plans: {} })
   t.equal(hours(), 10)
   made.set('q', { ...PER_KEY, bandwidths: [hourly(1)] })
-  t.equal(hours(), 10, 'nor does it take longer under a lower limit')
+  t.equal(hours(), 10, 'the debt takes no longer under a lower limit')
   made.set('q', PER_KEY)
   made.clock.advance(3_000)
   t.same(left(0), [100, 100])
 })
 
-t.test('an admission says when all rates are full again, and when the one that holds it up has more', async (t) => {
+t.test('an admission reports when all bandwidths are full and when the limiting one has another token', async (t) => {
   for (const at of [0, 1]) {
     const { made, take } = world()
     made.set('q', { ...PER_KEY, bandwidths: [SECOND, daily(240)] })

@@ -1,7 +1,8 @@
 /**
- * Whose buckets count, so that the next leader goes on from where the last one was. A copy has an edition: the term and the turn of the leader up to
- * which it lacks nothing. A new leader may have been away, so it asks for the others' editions before it tells anything. It decides by key all the while.
- * Any message may be lost.
+ * The replication state machine: decides whose copy of the buckets is authoritative after a leader change. Each copy
+ * has a version, made of the term and the leader's tick up to which it is complete. A new leader may have missed
+ * updates, so it polls the other members' versions and fetches a newer copy before it replicates anything. It keeps
+ * serving takes meanwhile. Any message may be lost.
  */
 import { KEY_FORMAT, type PeerId, peersOf } from '@leasehold/protocol'
 import type { Replica } from '../../../replica/index.js'
@@ -12,162 +13,165 @@ import { MARK } from '../store/gcra-table.js'
 import { BucketReceiver } from './receiver.js'
 import { BucketSender } from './sender.js'
 
-/** Two years of turns. */
+/** Enough for two years at one tick per second. */
 const EDITIONS_PER_TERM = 2 ** 26
 
 /**
- * Each state, and what leads out of it. Out of any, a new term in office leads to seeking, and the end of office to following.
+ * From any state, winning an election leads to `polling`, and losing leadership leads to `following`.
  *
- *   following    hears whoever leads. Asked by him, it tells him everything (he is its `heir`), until he speaks himself
- *   seeking      has asked for editions. All have answered, or the time is over: inheriting where one is more than a turn ahead, else telling
- *   inheriting   hears that member. It has heard everything: telling. The other one is silent: seeking
- *   telling      tells all others
+ * - `following`: applies the leader's updates. If the leader requests this member's copy, it becomes the `fetcher`
+ *   and is sent updates until it starts to replicate itself.
+ * - `polling`: waits for the other members' versions. Once all have responded or the time is up, moves to `fetching`
+ *   if a copy is more than one tick ahead, and otherwise to `replicating`.
+ * - `fetching`: applies that member's copy. Moves to `replicating` when it is complete, or back to `polling` if the
+ *   member stops sending.
+ * - `replicating`: sends updates to all other members.
  */
 type State =
   | { readonly is: 'following'; heir: PeerId | null }
-  | { readonly is: 'seeking'; readonly untilMs: number; readonly editions: Map<PeerId, number> }
-  | { readonly is: 'inheriting'; readonly from: PeerId; readonly sinceMs: number }
-  | { readonly is: 'telling' }
+  | { readonly is: 'polling'; readonly untilMs: number; readonly editions: Map<PeerId, number> }
+  | { readonly is: 'fetching'; readonly from: PeerId; readonly sinceMs: number }
+  | { readonly is: 'replicating' }
 
 export class LeaderCatchUp {
   readonly #replica: Replica
   readonly #buckets: KeyBuckets
-  readonly #telling: BucketSender
-  readonly #hearing: BucketReceiver
+  readonly #sender: BucketSender
+  readonly #receiver: BucketReceiver
   #state: State = { is: 'following', heir: null }
-  /** In which this member led last. */
+  /** The term in which this member was last the leader. */
   #term = 0
 
   constructor(replica: Replica, buckets: KeyBuckets) {
     this.#replica = replica
     this.#buckets = buckets
-    this.#telling = new BucketSender(buckets)
-    this.#hearing = new BucketReceiver(buckets)
+    this.#sender = new BucketSender(buckets)
+    this.#receiver = new BucketReceiver(buckets)
   }
 
-  /** This member itself is among them, and has no link. */
+  /** All members, including this one. Sending to itself fails harmlessly. */
   get peers(): readonly PeerId[] {
     const { configuration } = this.#replica.state
     return configuration === null ? [] : peersOf(configuration)
   }
 
-  /** Another member waits for this one, or this one for another. */
+  /** Whether this member is taking part in a new leader's catch-up, on either side. */
   get busy(): boolean {
-    return this.#state.is === 'following' ? this.#state.heir !== null : this.#state.is !== 'telling'
+    return this.#state.is === 'following' ? this.#state.heir !== null : this.#state.is !== 'replicating'
   }
 
-  /** Notices that this member has come into office, or lost it. Cheap enough for each decision. */
+  /** Changes state if this member has gained or lost leadership. Cheap enough to call for every take. */
   look(nowMs: number): void {
     const { leads } = this.#replica
     if (leads === (this.#state.is !== 'following')) return
     if (!leads) {
       this.#state = { is: 'following', heir: null }
-      this.#dropUntold(nowMs)
-    } else if (this.#replica.state.format >= KEY_FORMAT) this.#seek(nowMs)
+      this.#discardUnsent(nowMs)
+    } else if (this.#replica.state.format >= KEY_FORMAT) this.#startPolling(nowMs)
   }
 
-  /** Once a second. */
+  /** Called once a second. */
   turn(nowMs: number): void {
     this.look(nowMs)
     const state = this.#state
-    if (state.is === 'following') this.#follow(state, nowMs)
-    else if (this.#term !== this.#replica.status.term) this.#seek(nowMs)
-    else if (state.is === 'seeking' && nowMs < state.untilMs) this.#ask()
-    else if (state.is === 'seeking') this.#choose(state.editions, nowMs)
-    else if (state.is === 'inheriting' && nowMs - Math.max(state.sinceMs, this.#hearing.heardMs) >= L.keySilentMs)
-      this.#seek(nowMs)
+    if (state.is === 'following') this.#tickAsFollower(state, nowMs)
+    else if (this.#term !== this.#replica.status.term) this.#startPolling(nowMs)
+    else if (state.is === 'polling' && nowMs < state.untilMs) this.#queryVersions()
+    else if (state.is === 'polling') this.#chooseCopy(state.editions, nowMs)
+    else if (state.is === 'fetching' && nowMs - Math.max(state.sinceMs, this.#receiver.heardMs) >= L.keySilentMs)
+      this.#startPolling(nowMs)
     else this.passOn(nowMs)
   }
 
-  /** Where this member's buckets are those that count: tells what has changed. */
+  /** Sends the changed buckets to all members, if this member's copy is authoritative. */
   passOn(nowMs: number): void {
-    if (this.#state.is !== 'telling' || !this.#replica.leads) return
+    if (this.#state.is !== 'replicating' || !this.#replica.leads) return
     this.#buckets.edition = Math.max(this.#buckets.edition + 1, this.#term * EDITIONS_PER_TERM)
-    this.#tell(this.peers, nowMs)
+    this.#sendUpdates(this.peers, nowMs)
   }
 
   heard(from: PeerId, message: CopyMessage, nowMs: number): void {
     const state = this.#state
-    // What any other one says is of a time that is over.
-    const counts = from === (state.is === 'inheriting' ? state.from : this.#replica.leaderPeer)
-    if (message.kind === KEY_MESSAGE.seek) this.#offer(from)
-    else if (message.kind === KEY_MESSAGE.edition) this.#offered(from, message.edition, nowMs)
-    else if (message.kind === KEY_MESSAGE.again) this.#again(from, nowMs)
+    // Updates from any other member are stale.
+    const counts = from === (state.is === 'fetching' ? state.from : this.#replica.leaderPeer)
+    if (message.kind === KEY_MESSAGE.seek) this.#sendVersion(from)
+    else if (message.kind === KEY_MESSAGE.edition) this.#handleVersion(from, message.edition, nowMs)
+    else if (message.kind === KEY_MESSAGE.again) this.#handleResync(from, nowMs)
     else if (!counts) return
-    else if (message.kind === KEY_MESSAGE.sum) this.#sum(from, message, nowMs)
-    else if (message.kind === KEY_MESSAGE.dedup) this.#hearing.settled(message, nowMs)
+    else if (message.kind === KEY_MESSAGE.sum) this.#handleProgress(from, message, nowMs)
+    else if (message.kind === KEY_MESSAGE.dedup) this.#receiver.settled(message, nowMs)
     else {
       const view = this.#replica.state.quota(message.quota)
-      if (view !== null) this.#hearing.rows(message, view, nowMs)
+      if (view !== null) this.#receiver.rows(message, view, nowMs)
     }
   }
 
-  #follow(state: { heir: PeerId | null }, nowMs: number): void {
+  #tickAsFollower(state: { heir: PeerId | null }, nowMs: number): void {
     const leader = this.#replica.leaderPeer
-    this.#dropUntold(nowMs)
+    this.#discardUnsent(nowMs)
     if (state.heir !== leader) state.heir = null
     if (leader === null || this.#replica.state.format < KEY_FORMAT) return
-    if (state.heir !== null) this.#tell([leader], nowMs)
-    // A leader that has no buckets, and is asked for none, would never look.
-    else if (!this.#buckets.empty && nowMs - this.#hearing.heardMs >= L.exchangeMs) this.#offer(leader)
+    if (state.heir !== null) this.#sendUpdates([leader], nowMs)
+    // A leader with no buckets and no traffic has not started its sync. This message starts it.
+    else if (!this.#buckets.empty && nowMs - this.#receiver.heardMs >= L.exchangeMs) this.#sendVersion(leader)
   }
 
-  #dropUntold(nowMs: number): void {
+  #discardUnsent(nowMs: number): void {
     this.#buckets.changes(MARK.members, Number.POSITIVE_INFINITY, Number.POSITIVE_INFINITY, nowMs)
   }
 
-  #seek(nowMs: number): void {
+  #startPolling(nowMs: number): void {
     this.#term = this.#replica.status.term
-    const untilMs = nowMs + (this.#hearing.isCurrent(nowMs) ? L.keyAgainMs : L.keySilentMs)
+    const untilMs = nowMs + (this.#receiver.isCurrent(nowMs) ? L.keyAgainMs : L.keySilentMs)
     const editions = new Map<PeerId, number>()
-    this.#state = { is: 'seeking', untilMs, editions }
-    for (const peer of this.#ask()) editions.set(peer, Number.NaN)
-    if (editions.size === 0) this.#choose(editions, nowMs)
+    this.#state = { is: 'polling', untilMs, editions }
+    for (const peer of this.#queryVersions()) editions.set(peer, Number.NaN)
+    if (editions.size === 0) this.#chooseCopy(editions, nowMs)
   }
 
-  /** Returns those who could be asked. */
-  #ask(): readonly PeerId[] {
+  /** Sends the version query, and returns the members that are reachable. */
+  #queryVersions(): readonly PeerId[] {
     return this.peers.filter((peer) => this.#replica.sendToPeer(peer, encodeKeyMessage({ kind: KEY_MESSAGE.seek })))
   }
 
-  #offer(to: PeerId): void {
+  #sendVersion(to: PeerId): void {
     this.#replica.sendToPeer(to, encodeKeyMessage({ kind: KEY_MESSAGE.edition, edition: this.#buckets.edition }))
   }
 
-  #offered(from: PeerId, edition: number, nowMs: number): void {
-    if (this.#state.is !== 'seeking') return
+  #handleVersion(from: PeerId, edition: number, nowMs: number): void {
+    if (this.#state.is !== 'polling') return
     const editions = this.#state.editions.set(from, edition)
-    if (![...editions.values()].some(Number.isNaN)) this.#choose(editions, nowMs)
+    if (![...editions.values()].some(Number.isNaN)) this.#chooseCopy(editions, nowMs)
   }
 
-  /** `editions`: NaN of those who have not answered. */
-  #choose(editions: ReadonlyMap<PeerId, number>, nowMs: number): void {
+  /** Picks the copy to continue from. `versions` has NaN for members that did not respond. */
+  #chooseCopy(editions: ReadonlyMap<PeerId, number>, nowMs: number): void {
     const ahead = [...editions].filter(([, edition]) => edition > this.#buckets.edition + 1)
     const from = ahead.sort(([, one], [, other]) => other - one)[0]?.[0]
-    this.#telling.anew = true
-    this.#state = from === undefined ? { is: 'telling' } : { is: 'inheriting', from, sinceMs: nowMs }
+    this.#sender.anew = true
+    this.#state = from === undefined ? { is: 'replicating' } : { is: 'fetching', from, sinceMs: nowMs }
     if (from === undefined) this.passOn(nowMs)
     else this.#replica.sendToPeer(from, encodeKeyMessage({ kind: KEY_MESSAGE.again }))
   }
 
-  #again(from: PeerId, nowMs: number): void {
+  #handleResync(from: PeerId, nowMs: number): void {
     const state = this.#state
-    this.#telling.anew = true
+    this.#sender.anew = true
     if (state.is !== 'following' || from !== this.#replica.leaderPeer || state.heir === from) return
     state.heir = from
-    this.#tell([from], nowMs)
+    this.#sendUpdates([from], nowMs)
   }
 
-  #sum(from: PeerId, sum: SumMessage, nowMs: number): void {
+  #handleProgress(from: PeerId, sum: SumMessage, nowMs: number): void {
     const state = this.#state
     if (state.is === 'following') state.heir = null
-    if (!this.#hearing.sum(from, sum, nowMs))
+    if (!this.#receiver.sum(from, sum, nowMs))
       this.#replica.sendToPeer(from, encodeKeyMessage({ kind: KEY_MESSAGE.again }))
-    else if (state.is === 'inheriting' && sum.whole) this.#state = { is: 'telling' }
+    else if (state.is === 'fetching' && sum.whole) this.#state = { is: 'replicating' }
   }
 
-  #tell(peers: readonly PeerId[], nowMs: number): void {
-    const messages = this.#telling.turn(nowMs)
+  #sendUpdates(peers: readonly PeerId[], nowMs: number): void {
+    const messages = this.#sender.turn(nowMs)
     for (const peer of peers) for (const message of messages) this.#replica.sendToPeer(peer, message)
   }
 }

@@ -1,6 +1,6 @@
 /**
- * What members tell each other once a second, while anybody asks by key: which keys ask for most, and, of whoever leads, which buckets have changed, so
- * that the next leader goes on from there. Of a bounded size, however much is asked for. Any of it may be lost: it is told again.
+ * The background work of per-key quotas, run once a second while they are in use: exchange top-key summaries,
+ * replicate changed buckets, drop full ones, and persist. What each tick sends is bounded, whatever the load.
  */
 import type { PeerId } from '@leasehold/protocol'
 import type { Clock, Telemetry } from '../../../ports/index.js'
@@ -14,73 +14,73 @@ import { LeaderCatchUp } from './leader-catch-up.js'
 
 export class Exchange {
   readonly #replica: Replica
-  readonly #keyed: KeyAccounts
-  readonly #keeper: BucketPersistence
+  readonly #accounts: KeyAccounts
+  readonly #persistence: BucketPersistence
   readonly #clock: Clock
   readonly #telemetry: Telemetry
-  readonly #talks = new Map<PeerId, { readonly summary: Summary; readonly atMs: number }>()
-  readonly #copies: LeaderCatchUp
+  readonly #peerSummaries = new Map<PeerId, { readonly summary: Summary; readonly atMs: number }>()
+  readonly #catchUp: LeaderCatchUp
   #evicted = 0
-  #stop: (() => void) | null = null
+  #stopTimer: (() => void) | null = null
 
   constructor(replica: Replica, keyed: KeyAccounts, keeper: BucketPersistence, clock: Clock, telemetry: Telemetry) {
     this.#replica = replica
-    this.#keyed = keyed
-    this.#keeper = keeper
-    this.#copies = new LeaderCatchUp(replica, keyed.buckets)
+    this.#accounts = keyed
+    this.#persistence = keeper
+    this.#catchUp = new LeaderCatchUp(replica, keyed.buckets)
     this.#clock = clock
     this.#telemetry = telemetry
   }
 
-  /** Somebody asks by key. */
+  /** Starts the timer unless it is running, and checks for a change of leadership. */
   start(nowMs: number): void {
-    this.#copies.look(nowMs)
-    this.#stop ??= this.#clock.every(L.exchangeMs, () => this.#turn())
+    this.#catchUp.look(nowMs)
+    this.#stopTimer ??= this.#clock.every(L.exchangeMs, () => this.#tick())
   }
 
-  /** A leader tells what has changed since its last turn. */
+  /** Stops the timer. A leader first replicates what has changed since its last tick. */
   close(nowMs: number): void {
-    if (this.#stop !== null) this.#copies.passOn(nowMs)
-    this.#stop?.()
-    this.#stop = null
+    if (this.#stopTimer !== null) this.#catchUp.passOn(nowMs)
+    this.#stopTimer?.()
+    this.#stopTimer = null
   }
 
-  /** This member's own, and what others have told lately. */
+  /** This member's top-key summary, and the recent ones of the other members. */
   summaries(nowMs: number): readonly Summary[] {
-    const own = this.#keyed.talkers(nowMs).summary(L.topKeyCounters, Number.POSITIVE_INFINITY, nowMs)
+    const own = this.#accounts.talkers(nowMs).summary(L.topKeyCounters, Number.POSITIVE_INFINITY, nowMs)
     const summaries = [own]
-    for (const { summary, atMs } of this.#talks.values()) if (nowMs - atMs < L.exchangedMs) summaries.push(summary)
+    for (const { summary, atMs } of this.#peerSummaries.values()) if (nowMs - atMs < L.exchangedMs) summaries.push(summary)
     return summaries
   }
 
   heardTalk(from: PeerId, { summary }: TalkMessage, nowMs: number): void {
-    for (const [peer, { atMs }] of this.#talks) if (nowMs - atMs >= L.exchangedMs) this.#talks.delete(peer)
-    this.#talks.set(from, { summary, atMs: nowMs })
+    for (const [peer, { atMs }] of this.#peerSummaries) if (nowMs - atMs >= L.exchangedMs) this.#peerSummaries.delete(peer)
+    this.#peerSummaries.set(from, { summary, atMs: nowMs })
   }
 
   heardOfCopies(from: PeerId, message: CopyMessage, nowMs: number): void {
     this.start(nowMs)
-    this.#copies.heard(from, message, nowMs)
+    this.#catchUp.heard(from, message, nowMs)
   }
 
-  #turn(): void {
+  #tick(): void {
     const nowMs = this.#clock.monotonicMs()
-    const { buckets } = this.#keyed
-    this.#keyed.sweep(nowMs)
-    const summary = this.#keyed.talkers(nowMs).summary(L.topKeysSentMax, L.keyBytesMax, nowMs)
+    const { buckets } = this.#accounts
+    this.#accounts.sweep(nowMs)
+    const summary = this.#accounts.talkers(nowMs).summary(L.topKeysSentMax, L.keyBytesMax, nowMs)
     if (summary.rows.length > 0) {
       const talk = encodeKeyMessage({ kind: KEY_MESSAGE.topKeys, summary })
-      for (const peer of this.#copies.peers) this.#replica.sendToPeer(peer, talk)
+      for (const peer of this.#catchUp.peers) this.#replica.sendToPeer(peer, talk)
     }
-    this.#copies.turn(nowMs)
+    this.#catchUp.turn(nowMs)
     buckets.sweep(nowMs)
-    this.#keeper.turn(nowMs)
+    this.#persistence.turn(nowMs)
     this.#telemetry.gauge('quota_key_buckets', buckets.count)
     this.#telemetry.gauge('quota_keys_evicted', buckets.evicted)
     if (buckets.evicted > this.#evicted) {
-      this.#telemetry.log('warn', 'more keys are active than there is room for', { buckets: buckets.count })
+      this.#telemetry.log('warn', 'evicted active per-key buckets; raise --quota-keys', { buckets: buckets.count })
     }
     this.#evicted = buckets.evicted
-    if (nowMs - this.#keyed.askedMs >= L.exchangeIdleMs && buckets.empty && !this.#copies.busy) this.close(nowMs)
+    if (nowMs - this.#accounts.askedMs >= L.exchangeIdleMs && buckets.empty && !this.#catchUp.busy) this.close(nowMs)
   }
 }

@@ -1,6 +1,7 @@
 /**
- * Makes this member's buckets a copy of those that another one tells (sender.ts). A bucket of which a whole round says nothing is full: it was reset
- * while this member was away. Must never take a bucket for full, nor the copy for a newer edition, in a round of which a word was missed.
+ * Applies the bucket updates of a BucketSender. A local bucket that a complete full sync does not mention is full: it
+ * was reset while this member was disconnected. After a gap in a round, the receiver must neither draw that conclusion
+ * nor advance the copy's version.
  */
 import type { PeerId, QuotaView } from '@leasehold/protocol'
 import { QUOTA_LIMITS as L } from '../../limits.js'
@@ -9,18 +10,18 @@ import type { KeyBuckets } from '../store/bucket-store.js'
 
 export class BucketReceiver {
   readonly #buckets: KeyBuckets
-  /** The one whose beginning was heard last. */
+  /** The current round, with the number of messages received in it. Null if its start was missed. */
   #round: { readonly from: PeerId; readonly number: number; messages: number; whole: boolean } | null = null
-  /** When the copy was known to lack nothing. */
+  /** When the copy was last known to be complete. */
   #currentMs = Number.NEGATIVE_INFINITY
-  /** When the last sum came. */
+  /** When the last progress message arrived. */
   heardMs = Number.NEGATIVE_INFINITY
 
   constructor(buckets: KeyBuckets) {
     this.#buckets = buckets
   }
 
-  /** The copy lacked nothing a moment ago. */
+  /** Whether the copy was known to be complete within the last `keyPeerTimeoutMs`. */
   isCurrent(nowMs: number): boolean {
     return nowMs - this.#currentMs < L.keySilentMs
   }
@@ -37,7 +38,7 @@ export class BucketReceiver {
     if (this.#round !== null) this.#round.messages++
   }
 
-  /** False: a word was missed, and everything is to be told again. */
+  /** Returns false if a message of the round was missed, in which case the caller must request a full sync. */
   sum(from: PeerId, { round: number, messages, edition, whole }: SumMessage, nowMs: number): boolean {
     this.heardMs = nowMs
     if (this.#round?.from !== from || this.#round.number !== number) {
@@ -53,7 +54,7 @@ export class BucketReceiver {
       round.whole = true
       this.#buckets.fillDoubted(nowMs)
     }
-    // Who lacked nothing before this round needs only what changes.
+    // A copy that was complete before this round needs only the changes, not the rest of the full sync.
     if (round.whole || this.isCurrent(nowMs)) {
       this.#currentMs = nowMs
       this.#buckets.edition = edition

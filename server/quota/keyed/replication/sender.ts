@@ -1,6 +1,7 @@
 /**
- * Tells buckets to other members, in rounds. A round begins with a sum of nothing. It tells everything once, a bounded part in each turn, and what has
- * changed for as long as it lasts. Each turn ends with a sum, by which receiver.ts sees whether it has missed a word.
+ * Produces the stream of bucket updates for other members. The stream is divided into rounds. A round starts with a
+ * progress message of count 0. It then carries a full sync, spread over as many ticks as needed, and all changes for
+ * as long as it lasts. Each tick ends with a progress message, from which the receiver detects lost messages.
  */
 
 import { QUOTA_LIMITS as L } from '../../limits.js'
@@ -15,53 +16,53 @@ export class BucketSender {
   readonly #buckets: KeyBuckets
   #round = 0
   #messages = 0
-  /** Some of what this round is to tell has not been told yet. */
-  #retells = false
-  /** The next turn begins a round. */
+  /** True until all buckets of this round's full sync have been sent. */
+  #syncing = false
+  /** Set to start a new round, and with it a full sync, at the next tick. */
   anew = true
 
   constructor(buckets: KeyBuckets) {
     this.#buckets = buckets
   }
 
-  /** The messages of one turn, in order. */
+  /** Returns the messages of one tick, in the order in which they must be sent. */
   turn(nowMs: number): readonly Uint8Array[] {
-    const first = this.anew ? [this.#begin()] : []
-    const rows = this.#rows(nowMs)
+    const first = this.anew ? [this.#startRound()] : []
+    const rows = this.#drainRows(nowMs)
     const names = this.#buckets.settled.changes(L.keyRowsPerTurn)
-    const messages = [...rows.flatMap((one) => this.#parts(one)), ...this.#settled(names)]
+    const messages = [...rows.flatMap((one) => this.#encodeRows(one)), ...this.#encodeDedup(names)]
     this.#messages += messages.length
-    return [...first, ...messages, this.#sum(!this.#retells && names.length < L.keyRowsPerTurn)]
+    return [...first, ...messages, this.#encodeProgress(!this.#syncing && names.length < L.keyRowsPerTurn)]
   }
 
-  #begin(): Uint8Array {
+  #startRound(): Uint8Array {
     const buckets = this.#buckets
     buckets.remark(MARK.anew)
     buckets.settled.remark()
     this.anew = false
-    this.#retells = true
+    this.#syncing = true
     this.#round = Math.max(this.#round + 1, buckets.edition)
     this.#messages = 0
-    return this.#sum(false)
+    return this.#encodeProgress(false)
   }
 
-  #sum(whole: boolean): Uint8Array {
+  #encodeProgress(whole: boolean): Uint8Array {
     const { edition } = this.#buckets
     return encodeKeyMessage({ kind: KEY_MESSAGE.sum, round: this.#round, messages: this.#messages, edition, whole })
   }
 
-  /** What has just changed goes first: so the next leader lacks a second of it at most, however much there is to be told again. */
-  #rows(nowMs: number): readonly KeyRows[] {
+  /** Changes go before the full sync, so a long sync does not add to what a leader change can lose. */
+  #drainRows(nowMs: number): readonly KeyRows[] {
     const changed = this.#buckets.changes(MARK.members, L.keyRowsPerTurn, L.keySoonMs, nowMs)
     const room = L.keyRowsPerTurn - countOf(changed)
-    if (!this.#retells || room <= 0) return changed
+    if (!this.#syncing || room <= 0) return changed
     const again = this.#buckets.changes(MARK.anew, room, L.keySoonMs, nowMs)
-    this.#retells = countOf(again) >= room
+    this.#syncing = countOf(again) >= room
     return [...changed, ...again]
   }
 
-  /** Together with the buckets that they changed: so a change is known with what it did, or not at all. */
-  #settled(names: readonly number[]): readonly Uint8Array[] {
+  /** Adjustment IDs are sent in the same tick as the changed buckets, so a follower normally gets both or neither. */
+  #encodeDedup(names: readonly number[]): readonly Uint8Array[] {
     const { secret } = this.#buckets
     const most = L.keyRowsBytes / 8
     return Array.from({ length: Math.ceil(names.length / most) }, (_, part) =>
@@ -69,7 +70,7 @@ export class BucketSender {
     )
   }
 
-  #parts(all: KeyRows): readonly Uint8Array[] {
+  #encodeRows(all: KeyRows): readonly Uint8Array[] {
     const { secret } = this.#buckets
     const most = Math.floor(L.keyRowsBytes / rowBytes(all.width)) * rowBytes(all.width)
     return Array.from({ length: Math.ceil(all.rows.length / most) }, (_, part) => {

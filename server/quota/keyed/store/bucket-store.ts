@@ -1,6 +1,7 @@
 /**
- * An exact bucket for each active key, of all quotas together: kept by whoever leads, and passed on to those who may lead next. Where more keys are active than
- * there is room for, one that is nearly full makes way: least is lost with it, and what a flood of new keys displaces is the flood.
+ * The token buckets of all active keys, over all per-key quotas. The leader's store is authoritative; followers hold
+ * copies. When the store is at capacity, a nearly full bucket is evicted. That forgets the least usage, and it means
+ * that a flood of new keys mostly evicts its own.
  */
 import type { KeyChange, QuotaView } from '@leasehold/protocol'
 import { QUOTA_LIMITS as L } from '../../limits.js'
@@ -8,43 +9,44 @@ import { AdjustmentDedup } from '../adjustment-dedup.js'
 import { KeyTable, MARK, type Segment } from './gcra-table.js'
 import { SipHash } from './siphash.js'
 
-/** What a member asks for under one key. */
+/** A request for tokens from one key's bucket. */
 export interface KeyAsk {
-  /** Fewer are of no use. */
+  /** The smallest grant that is useful. */
   readonly least: number
   readonly wanted: number
-  /** Of earlier ones, not used. */
+  /** Unused tokens from earlier grants, which are refunded first. */
   readonly back: number
-  /** Under which it is asked; left out: the quota's own limit. */
+  /** The plan to apply. Defaults to the quota's own limit. */
   readonly plan?: string | undefined
 }
 
-/** What came of it. */
+/** The result of a KeyRequest. */
 export interface KeyShare {
   granted: number
-  /** When the least wanted is there, where it was not all granted, or is not there. */
+  /** Time until `least` tokens are available. 0 if all wanted tokens were granted and `least` were available. */
   retryAfterMs: number
   remaining: number
-  /** Until all of its bandwidths are full again. */
+  /** Time until all bandwidths are full again. */
   fullMs: number
-  /** The most that can be taken at once. */
+  /** The largest cost that can be taken at once. */
   limit: number
 }
 
-/** Buckets of one quota that have changed: for each its hash, and what was taken. */
+/** Serialized buckets of one quota, as they are replicated and persisted. */
 export interface KeyRows {
   readonly quota: string
+  /** The version of the quota's spec that the rows were measured under. */
   readonly version: number
-  /** Of rows of 9 + 8 x width bytes: the hash, the plan, and how many tokens each bandwidth is short of. */
+  /** Rows of 9 + 8 × width bytes, big-endian: key hash (8), plan index (1), and tokens used per bandwidth (float64). */
   readonly rows: Uint8Array
   readonly width: number
 }
 
-/** Nobody owes more than 34 years of tokens. */
+/** A bucket's debt is capped at 34 years of refill. */
 const OWED_MS_MAX = 2 ** 40
-/** Buckets that are looked at for one that makes way. */
+/** How many buckets are sampled to choose one for eviction. */
 const WAY_TRIES = 16
-/** Of a table, in each sweep: all of it in eight. */
+/** Segments per table that one sweep visits, so that eight sweeps cover a table. */
 const SWEPT = 32
 const SEGMENTS = 256
 
@@ -52,17 +54,17 @@ export class KeyBuckets {
   readonly #keysMax: number
   readonly #tables = new Map<string, KeyTable>()
   #hash: SipHash
-  #swept = 0
-  /** Of all tables: where the next changes are told from. */
-  #next = 0
-  #probe = 1
-  /** Changes that were executed: by the same secret. */
+  #sweepCursor = 0
+  /** The segment index at which the next `drainRows` starts. */
+  #drainCursor = 0
+  #random = 1
+  /** IDs of executed adjustments, hashed with the same secret as the keys. */
   readonly settled = new AdjustmentDedup()
-  /** Buckets of all quotas. */
+  /** Number of buckets, over all quotas. */
   count = 0
-  /** Of them, those that had to make way before they were full. */
+  /** Number of buckets that have been evicted before they were full. */
   evicted = 0
-  /** How new this copy is: keyed/replication/leader-catch-up.ts. */
+  /** How recent this copy is; see LeaderCatchUp. */
   edition = 0
 
   constructor(keysMax: number, secret: Uint8Array) {
@@ -70,7 +72,7 @@ export class KeyBuckets {
     this.#hash = new SipHash(secret)
   }
 
-  /** There is nothing that a next leader would need. */
+  /** Whether the store has nothing that a new leader would need. */
   get empty(): boolean {
     return this.count + this.settled.count === 0
   }
@@ -79,7 +81,7 @@ export class KeyBuckets {
     return this.#hash.secret
   }
 
-  /** Another member's secret: its buckets have other names, and these are worth nothing any more. */
+  /** Switches to another hash secret. Entries hashed with the old one can no longer be found, so they are dropped. */
   adopt(secret: Uint8Array): void {
     if (secret.every((byte, at) => byte === this.secret[at])) return
     this.#hash = new SipHash(secret)
@@ -88,6 +90,7 @@ export class KeyBuckets {
     this.count = 0
   }
 
+  /** Refunds the returned tokens, then grants as many of the wanted ones as are available, or none if below `least`. */
   ask(view: QuotaView, key: string, { least, wanted, back, plan: name }: KeyAsk, nowMs: number): KeyShare {
     const table = this.#table(view, nowMs)
     const { high, low } = this.#hash.of(key)
@@ -96,20 +99,20 @@ export class KeyBuckets {
     if (back > 0 && slot >= 0) charge(segment!, slot, -back, nowMs)
     const plan = table.planOf(name)
     const limit = table.limitOf(plan)
-    // Also where he is refused: who has a better plan does not wait at the pace of the old one.
+    // Switch even if the take is rejected, so that an upgraded key does not wait at its old rate.
     if (slot >= 0 && wanted > 0 && segment!.isFaster(slot, plan)) segment!.turn(slot, plan, nowMs)
     const available = slot < 0 ? limit : segment!.availableAt(slot, plan, nowMs)
     const granted = wanted <= available ? wanted : available >= least ? available : 0
     if (granted > 0) {
       if (slot < 0) {
-        if (this.count >= this.#keysMax) this.#makeWay(table, high, nowMs)
+        if (this.count >= this.#keysMax) this.#evict(table, high, nowMs)
         segment = table.opened(high)
         slot = segment.add(high, low, nowMs, plan)
         this.count++
       } else segment!.turn(slot, plan, nowMs)
       charge(segment!, slot, granted, nowMs)
     }
-    // Who only asks what is left wants none, and hears when there are as many as he names.
+    // A peek wants no tokens, but still learns when `least` will be available.
     const lacks = granted < wanted || available < least
     let retryAfterMs = lacks ? 1 : 0
     let fullMs = 0
@@ -120,7 +123,7 @@ export class KeyBuckets {
     return { granted, retryAfterMs, remaining: available - granted, fullMs, limit }
   }
 
-  /** What is left under a key: by the plan under which something was taken last. */
+  /** Reads a key's bucket under the plan that it is stored with. */
   left(view: QuotaView, key: string, nowMs: number): KeyShare {
     const table = this.#table(view, nowMs)
     const { high, low } = this.#hash.of(key)
@@ -130,7 +133,7 @@ export class KeyBuckets {
     return this.ask(view, key, { least: 0, wanted: 0, back: 0, plan }, nowMs)
   }
 
-  /** Once for each name of a request: returns whether it had been executed before. */
+  /** Executes an adjustment once per request token. Returns true if it was a duplicate. */
   change(view: QuotaView, { key, tokens, request }: KeyChange, nowMs: number): boolean {
     const { high, low } = this.#hash.of(`${view.name}\n${key}\n${request}`)
     if (this.settled.add(high * 2 ** 21 + (low >>> 11), nowMs)) return true
@@ -139,7 +142,7 @@ export class KeyBuckets {
     return false
   }
 
-  /** Takes more than there is, where it must: what was used counts, also where it was not known before. Fewer than none: gives back. */
+  /** Charges tokens unconditionally, which may put the bucket into debt. A negative number is a refund. */
   settle(view: QuotaView, key: string, tokens: number, nowMs: number): void {
     const table = this.#table(view, nowMs)
     const { high, low } = this.#hash.of(key)
@@ -147,7 +150,7 @@ export class KeyBuckets {
     let slot = segment?.find(high, low) ?? -1
     if (slot < 0) {
       if (tokens <= 0) return
-      if (this.count >= this.#keysMax) this.#makeWay(table, high, nowMs)
+      if (this.count >= this.#keysMax) this.#evict(table, high, nowMs)
       segment = table.opened(high)
       slot = segment.add(high, low, nowMs)
       this.count++
@@ -155,12 +158,12 @@ export class KeyBuckets {
     charge(segment!, slot, tokens, nowMs)
   }
 
-  /** The key begins anew, with a full bucket. */
+  /** Fills the key's bucket. */
   reset(view: QuotaView, key: string, nowMs: number): void {
     this.settle(view, key, Number.NEGATIVE_INFINITY, nowMs)
   }
 
-  /** Quotas that are no more, or have no keys any more. */
+  /** Drops the tables of quotas that were deleted or are no longer per-key quotas. */
   keep(isKeyed: (quota: string) => boolean): void {
     for (const [name, table] of this.#tables) {
       if (isKeyed(name)) continue
@@ -169,18 +172,18 @@ export class KeyBuckets {
     }
   }
 
-  /** Changed limits hold from now on, also for keys that nobody asks for. */
+  /** Makes changed limits take effect now, also for quotas that receive no requests. */
   follow(viewOf: (quota: string) => QuotaView, nowMs: number): void {
     for (const name of this.#tables.keys()) this.#table(viewOf(name), nowMs)
   }
 
-  /** Lets go of some of those that are full. */
+  /** Removes the full buckets in the next few segments, except those whose state still has to be sent or saved. */
   sweep(nowMs: number): void {
     this.settled.sweep(nowMs)
     for (const table of this.#tables.values()) {
-      for (const segment of table.segments(this.#swept, this.#swept + SWEPT)) {
+      for (const segment of table.segments(this.#sweepCursor, this.#sweepCursor + SWEPT)) {
         for (let slot = segment.slots - 1; slot >= 0; slot--) {
-          // Another one may have moved up into the slot.
+          // A removal may shift another bucket into this slot.
           while (
             isTaken(segment, slot) &&
             (segment.marks[slot]! & (MARK.members | MARK.reset)) === 0 &&
@@ -193,49 +196,50 @@ export class KeyBuckets {
         segment.tighten()
       }
     }
-    this.#swept = (this.#swept + SWEPT) % SEGMENTS
-    if (this.#swept === 0) for (const table of this.#tables.values()) table.settle()
+    this.#sweepCursor = (this.#sweepCursor + SWEPT) % SEGMENTS
+    if (this.#sweepCursor === 0) for (const table of this.#tables.values()) table.settle()
   }
 
   /**
-   * What has changed since `mark` was told last, at most about `rowsMax` buckets, and tells it. Those that are full again within `soonMs` are left out: they
-   * would be so before anybody needed them. Goes on where the last ones ended: however much changes, everything has its turn.
+   * Serializes the buckets that have `mark`, and clears it. Stops after the segment in which `rowsMax` is reached, and
+   * resumes there at the next call, so no bucket is starved. Omits buckets that will be full within `skipWithinMs`,
+   * unless they were refunded.
    */
   changes(mark: number, rowsMax: number, soonMs: number, nowMs: number): readonly KeyRows[] {
     const parts = new Map<KeyTable, Uint8Array[]>()
     let left = rowsMax
     for (let step = 0; step < SEGMENTS && left > 0; step++) {
       for (const table of this.#tables.values()) {
-        const segment = table.segment(this.#next << 24)
+        const segment = table.segment(this.#drainCursor << 24)
         if (segment === undefined || (segment.marked & mark) === 0) continue
         const rows = rowsOf(segment, mark, soonMs, nowMs)
         if (rows.length === 0) continue
         left -= rows.length / rowBytes(table.width)
         parts.set(table, [...(parts.get(table) ?? []), rows])
       }
-      this.#next = (this.#next + 1) % SEGMENTS
+      this.#drainCursor = (this.#drainCursor + 1) % SEGMENTS
     }
     return [...parts].map(([{ name, version, width }, rows]) => ({ quota: name, version, width, rows: joined(rows) }))
   }
 
-  /** Everything is to be told again: somebody has heard nothing of it yet. */
+  /** Sets `mark` on every bucket, for a full sync or a full snapshot. */
   remark(mark: number): void {
-    this.#each((segment, slot) => {
+    this.#forEach((segment, slot) => {
       segment.marked |= mark
       segment.marks[slot]! |= mark
     })
   }
 
-  /** Another member begins to tell everything. It cannot know what was decided here and not told yet. */
+  /** Called when a full sync starts. Exempts buckets with unreplicated local changes, which the sender cannot know. */
   doubt(): void {
-    this.#each(({ marks }, slot) => {
+    this.#forEach(({ marks }, slot) => {
       if ((marks[slot]! & MARK.members) === 0) marks[slot]! |= MARK.doubted
     })
   }
 
-  /** It has told everything: those of which it said nothing are full. */
+  /** Called when a full sync is complete. Fills the buckets that it did not mention. */
   fillDoubted(nowMs: number): void {
-    this.#each((segment, slot) => {
+    this.#forEach((segment, slot) => {
       if ((segment.marks[slot]! & MARK.doubted) === 0 || segment.lastMs(slot) <= nowMs) return
       const { width } = segment.era
       segment.fullMs.fill(nowMs, slot * width, (slot + 1) * width)
@@ -243,16 +247,18 @@ export class KeyBuckets {
     })
   }
 
-  #each(visit: (segment: Segment, slot: number) => void): void {
+  #forEach(visit: (segment: Segment, slot: number) => void): void {
     for (const table of this.#tables.values())
       for (const segment of table.segments())
         for (let slot = 0; slot < segment.slots; slot++) if (isTaken(segment, slot)) visit(segment, slot)
   }
 
   /**
-   * What another member, or a file, says. `passedMs`: since it was said. Of another version of the limit what was taken counts by the bandwidth in the same
-   * place, where there are as many, or else by the emptiest. Nobody owes more than a bucket of a limit that is over. Against what was decided
-   * here and not told yet, the emptier bucket counts.
+   * Applies rows from another member or from disk, which were serialized `passedMs` ago. A row replaces the local
+   * bucket, unless that has unreplicated changes and is emptier.
+   *
+   * Rows from another version of the spec are matched to bandwidths by position if the widths are equal. Otherwise the
+   * largest usage applies to every bandwidth. Usage under an older version is capped at the current burst.
    */
   take({ version, rows, width: told }: KeyRows, view: QuotaView, passedMs: number, nowMs: number): void {
     if (isOfDeleted(version, view)) return
@@ -266,7 +272,7 @@ export class KeyBuckets {
       const segment = table.opened(high)
       let slot = segment.find(high, low)
       if (slot < 0) {
-        if (this.count >= this.#keysMax) this.#makeWay(table, high, nowMs)
+        if (this.count >= this.#keysMax) this.#evict(table, high, nowMs)
         slot = segment.add(high, low, nowMs)
         this.count++
       }
@@ -300,15 +306,15 @@ export class KeyBuckets {
     return table
   }
 
-  /** Of some buckets, in the place where there is to be room, the one that is full soonest. */
-  #makeWay(wanted: KeyTable, high: number, nowMs: number): void {
+  /** Samples buckets, preferably in the new key's segment, and evicts the one that will be full soonest. */
+  #evict(wanted: KeyTable, high: number, nowMs: number): void {
     const near = wanted.segment(high)
     const segment = near !== undefined && near.count > 0 ? near : this.#anySegment()
     if (segment === null) return
-    this.#probe = (Math.imul(this.#probe, 1_664_525) + 1_013_904_223) >>> 0
+    this.#random = (Math.imul(this.#random, 1_664_525) + 1_013_904_223) >>> 0
     let [found, soonestMs, tries] = [-1, Number.POSITIVE_INFINITY, WAY_TRIES]
     for (let step = 0; step < segment.slots && tries > 0; step++) {
-      const slot = (this.#probe + step) & (segment.slots - 1)
+      const slot = (this.#random + step) & (segment.slots - 1)
       if (!isTaken(segment, slot)) continue
       tries--
       const lastMs = segment.lastMs(slot)
@@ -327,7 +333,7 @@ export class KeyBuckets {
   }
 }
 
-/** What was counted under this version is of a quota that was deleted, and made anew since. */
+/** Whether this version belongs to an earlier quota of the same name, which was deleted and then re-created. */
 const isOfDeleted = (version: number, { made = 0 }: QuotaView): boolean => version < made
 const isTaken = ({ hashes }: Segment, slot: number): boolean => hashes[2 * slot] !== 0 || hashes[2 * slot + 1] !== 0
 export const rowBytes = (width: number): number => 9 + 8 * width
@@ -343,7 +349,7 @@ function charge(segment: Segment, slot: number, tokens: number, nowMs: number): 
   segment.mark(slot, MARK.members | MARK.disk | (tokens < 0 ? MARK.reset : 0))
 }
 
-/** Of those in the segment that have this mark, which is taken off. */
+/** Serializes the segment's buckets that have `mark`, and clears it. */
 function rowsOf(segment: Segment, mark: number, soonMs: number, nowMs: number): Uint8Array {
   const { width, plans } = segment.era
   const rows = new DataView(new ArrayBuffer(segment.count * rowBytes(width)))
@@ -351,7 +357,7 @@ function rowsOf(segment: Segment, mark: number, soonMs: number, nowMs: number): 
   for (let slot = 0; slot < segment.slots; slot++) {
     if ((segment.marks[slot]! & mark) === 0) continue
     segment.marks[slot]! &= ~mark
-    // To one that holds more than was told the others have to be set right.
+    // A refunded bucket is included even if it is full, because other copies still show it as emptier.
     const isReset = (segment.marks[slot]! & MARK.reset) !== 0
     if ((segment.marks[slot]! & (MARK.members | MARK.disk)) === 0) segment.marks[slot]! &= ~MARK.reset
     if (segment.lastMs(slot) - nowMs < soonMs && !isReset) continue

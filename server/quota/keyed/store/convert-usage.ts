@@ -1,16 +1,19 @@
-/** What a key has used, from one limit to another: when its plan changes, or the quota. */
+/** Converts a key's usage from one limit to another, when its plan or the quota's spec changes. */
 
-/** Of one bandwidth. */
+/** The GCRA parameters of one bandwidth. */
 export interface Pace {
   readonly perMs: number
-  /** A token flows in each so many milliseconds. */
+  /** The emission interval: the time in which one token is refilled. */
   readonly tokenMs: number
   readonly burst: number
-  /** A token counts as there so much earlier: who comes steadily at the limit, and now and then a little early, is let in. It is charged in full. */
+  /**
+   * Jitter tolerance: a token is available this much early, but is charged in full. Steady traffic at exactly the limit
+   * is therefore not rejected when a request arrives slightly early.
+   */
   readonly earlyMs: number
 }
 
-/** For each bandwidth of the new limit, the places of the old ones whose use counts in it. */
+/** Maps one limit to another. `sources[i]` has the indexes of the old bandwidths whose usage counts in `after[i]`. */
 export interface Way {
   readonly before: readonly Pace[]
   readonly after: readonly Pace[]
@@ -18,8 +21,9 @@ export interface Way {
 }
 
 /**
- * That with the same time counts, or else those with shorter ones: what was used today says nothing of this second. In the longest new one all count,
- * since they would count nowhere else.
+ * A new bandwidth inherits from the old one with the same period, or else from all with shorter periods: today's usage
+ * implies nothing about this second's. Without a match, the longest new bandwidth inherits from all old ones, whose
+ * usage would otherwise be lost.
  */
 export function wayOf(before: readonly Pace[], after: readonly Pace[]): Way {
   const sources = after.map(({ perMs }) => {
@@ -31,7 +35,10 @@ export function wayOf(before: readonly Pace[], after: readonly Pace[]): Way {
   return { before, after, sources }
 }
 
-/** What was taken stays taken, up to the new burst. A debt stays as well, and takes no longer to pay than before. */
+/**
+ * Converts the bucket at `from[at]` and writes it to `to[target]`. Used tokens stay used, up to the new burst. Debt is
+ * kept too, but never takes longer to repay than before.
+ */
 export function convertUsage(
   { before, after, sources }: Way,
   from: Float64Array,

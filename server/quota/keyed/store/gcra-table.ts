@@ -1,31 +1,34 @@
 /**
- * The buckets of one quota's keys, in typed arrays: a key costs its hash and, for each bandwidth, the moment at which its bucket will be full again (the
- * generic cell rate algorithm, ITU-T I.371). Refilling is the passing of time. A full bucket is as good as none, and goes. A key has one bucket, whatever its
- * plan: it is meant by the plan under which something was taken last, or by a faster one that was asked for since.
+ * The hash table that holds the buckets of one per-key quota, in typed arrays. A bucket is a key's hash and, for each
+ * bandwidth, the time at which it will be full again (GCRA, the generic cell rate algorithm of ITU-T I.371). Refilling
+ * therefore needs no work, and a full bucket is equivalent to none. A key has one bucket for all plans. It is stored
+ * under the plan of its last take, or under a faster plan that was requested since.
  *
- * Open addressing with linear probing, in many small segments: each grows by itself, so that no growth is a pause.
+ * The table uses open addressing with linear probing. It is split into segments that resize independently, so that
+ * growth never causes a long pause.
  */
 import type { Bandwidth, QuotaView } from '@leasehold/protocol'
 import { carried, convertUsage, type Pace, wayOf } from './convert-usage.js'
 
-/** Under which specification moments are meant, and since when. */
+/** The limits of one version of the quota's spec, under which a segment's times are interpreted. */
 interface Era {
   readonly version: number
-  /** Of each plan; '' is first, for those who name none. */
+  /** Plan names by index. Index 0, named '', is the quota's default limit. */
   readonly names: readonly string[]
   readonly plans: readonly (readonly Pace[])[]
-  /** The most that can be taken at once under each. */
+  /** The largest cost that can be taken at once, per plan. */
   readonly limits: readonly number[]
-  /** Of the slowest bandwidth of each. */
+  /** The emission interval of the slowest bandwidth, per plan. */
   readonly tokenMs: readonly number[]
-  /** Bandwidths of the plan that has most. */
+  /** The largest number of bandwidths in any plan. */
   readonly width: number
+  /** When this version took effect on this member. */
   readonly sinceMs: number
 }
 
 const SEGMENTS = 256
 const SLOTS_MIN = 8
-/** Of a token's time, and at most. */
+/** The jitter tolerance is this fraction of the emission interval, up to `EARLY_MS_MAX`. */
 const EARLY_SHARE = 0.05
 const EARLY_MS_MAX = 1_000
 
@@ -41,19 +44,25 @@ export function paceOf(bandwidth: Bandwidth): Pace {
 }
 
 /**
- * Who has yet to be told of a bucket that was changed. `anew`: members, too, of whom one may have heard nothing of it so far. `reset`: they know an
- * emptier one, so it is told even where it is full. `doubted`: whoever tells everything has not spoken of it yet.
+ * Flags of a bucket.
+ *
+ * - `replicate`: changed since it was last sent to other members.
+ * - `persist`: changed since it was last written to disk.
+ * - `refunded`: other copies may show it as emptier, so it must be sent and written even if it is full.
+ * - `resync`: not yet sent in the current full sync.
+ * - `unconfirmed`: not yet mentioned by the full sync that this member is receiving.
  */
 export const MARK = { members: 1, disk: 2, reset: 4, anew: 8, doubted: 16 } as const
 
 export class Segment {
-  /** High and low of each slot; both 0: it is empty. */
+  /** The high and low 32 bits of each slot's key hash. Both are 0 in an empty slot. */
   hashes = new Uint32Array(2 * SLOTS_MIN)
+  /** For each slot and bandwidth, the monotonic time at which it will be full. */
   fullMs: Float64Array
   marks = new Uint8Array(SLOTS_MIN)
-  /** By which plan each is meant. */
+  /** The index of the plan that each bucket is stored under. */
   plans = new Uint8Array(SLOTS_MIN)
-  /** Any of its buckets has such a mark. */
+  /** A superset of the marks that its buckets are to be drained for, so that clean segments can be skipped. */
   marked = 0
   count = 0
   era: Era
@@ -67,7 +76,7 @@ export class Segment {
     return this.marks.length
   }
 
-  /** The key's slot; where it has none, the one that it would take, less 1, negative. */
+  /** Returns the key's slot. If the key is absent, returns -1 minus the slot that it would be inserted at. */
   find(high: number, low: number): number {
     const { hashes } = this
     const mask = this.marks.length - 1
@@ -79,7 +88,7 @@ export class Segment {
     }
   }
 
-  /** A full bucket in a slot of its own. The key has none yet. */
+  /** Inserts a full bucket for a key that has none, and returns its slot. */
   add(high: number, low: number, nowMs: number, plan = 0): number {
     if (4 * (this.count + 1) > 3 * this.slots) this.#resize(2 * this.slots)
     const slot = -1 - this.find(high, low)
@@ -93,7 +102,7 @@ export class Segment {
     return slot
   }
 
-  /** Those behind it move up, so that they are found. */
+  /** Backward-shift deletion: later entries of the probe sequence move up, so no tombstones are needed. */
   remove(slot: number): void {
     const { hashes } = this
     const mask = this.slots - 1
@@ -101,7 +110,7 @@ export class Segment {
     for (let next = (hole + 1) & mask; ; next = (next + 1) & mask) {
       const low = hashes[2 * next + 1]!
       if (hashes[2 * next] === 0 && low === 0) break
-      // It may stand in the hole unless its own place lies behind that.
+      // An entry can move into the hole only if its home slot is not after the hole.
       if (((next - (low & mask)) & mask) < ((next - hole) & mask)) continue
       this.#copy(this, next, hole)
       hole = next
@@ -112,7 +121,7 @@ export class Segment {
     this.count--
   }
 
-  /** When the last of its bandwidths is full. */
+  /** When all of the bucket's bandwidths will be full. */
   lastMs(slot: number): number {
     const { width } = this.era
     let last = this.fullMs[slot * width]!
@@ -120,13 +129,13 @@ export class Segment {
     return last
   }
 
-  /** It was changed, and is in doubt no more. */
+  /** Sets marks on a bucket that has changed, and clears `unconfirmed`. */
   mark(slot: number, marks: number): void {
     this.marks[slot] = (this.marks[slot]! & ~MARK.doubted) | marks
     this.marked |= marks
   }
 
-  /** Moments are meant by this era from now on. What is on disk is meant by the old one, and is written anew. */
+  /** Converts all buckets to the limits of `epoch`, and marks them to be written to disk again. */
   enter(era: Era): void {
     const { names, plans, width: was } = this.era
     const to = names.map((name) => Math.max(0, era.names.indexOf(name)))
@@ -144,22 +153,22 @@ export class Segment {
     this.era = era
   }
 
-  /** Tokens that are there under this plan. Changes nothing. */
+  /** The tokens available under `plan`. Does not modify the bucket. */
   availableAt(slot: number, plan: number, nowMs: number): number {
     const { plans, width } = this.era
     const paces = plans[plan]!
     if (this.plans[slot] === plan) return availableOf(paces, this.fullMs, slot * width, nowMs)
-    return availableOf(paces, this.#under(slot, plan, nowMs), 0, nowMs)
+    return availableOf(paces, this.#convert(slot, plan, nowMs), 0, nowMs)
   }
 
-  /** When each bandwidth of this plan would be full. Changes nothing. */
-  #under(slot: number, plan: number, nowMs: number): Float64Array {
+  /** When each bandwidth would be full if the bucket were converted to `plan`. Does not modify the bucket. */
+  #convert(slot: number, plan: number, nowMs: number): Float64Array {
     const { plans, width } = this.era
     const own = this.fullMs.subarray(slot * width, (slot + 1) * width)
     return carried(plans[this.plans[slot]!]!, own, plans[plan]!, nowMs)
   }
 
-  /** Until so many tokens are there under this plan. The bucket fills as the plan has it by which it is meant. */
+  /** Time until `tokens` are available under `plan`. The bucket refills at the rate of the plan it is stored under. */
   waitMs(slot: number, plan: number, tokens: number, nowMs: number): number {
     const { plans, width } = this.era
     const own = plans[this.plans[slot]!]!
@@ -176,24 +185,24 @@ export class Segment {
     return Math.ceil(longest)
   }
 
-  /** Tokens flow in faster under this plan than under the one by which it is meant. */
+  /** Whether `plan` refills faster than the plan that the bucket is stored under. */
   isFaster(slot: number, plan: number): boolean {
     const { tokenMs } = this.era
     return tokenMs[plan]! < tokenMs[this.plans[slot]!]!
   }
 
-  /** It is meant by this plan from now on. */
+  /** Converts the bucket to `plan`. */
   turn(slot: number, plan: number, nowMs: number): void {
     if (this.plans[slot] === plan) return
     const { width } = this.era
-    const fullMs = this.#under(slot, plan, nowMs)
+    const fullMs = this.#convert(slot, plan, nowMs)
     this.fullMs.fill(0, slot * width, (slot + 1) * width)
     this.fullMs.set(fullMs, slot * width)
     this.mark(slot, MARK.members | MARK.disk | MARK.reset)
     this.plans[slot] = plan
   }
 
-  /** Back to a size that fits, after many have gone. */
+  /** Releases memory if the segment is less than one eighth full. */
   tighten(): void {
     let slots = this.slots
     while (slots > SLOTS_MIN && 8 * this.count < slots) slots /= 2
@@ -228,7 +237,7 @@ export class Segment {
   }
 }
 
-/** `fullMs`: from `base` on, when each bandwidth is full. */
+/** The whole tokens available in the bucket that starts at `fullMs[base]`. */
 function availableOf(paces: readonly Pace[], fullMs: Float64Array, base: number, nowMs: number): number {
   let least = Number.POSITIVE_INFINITY
   for (let at = 0; at < paces.length; at++) {
@@ -237,43 +246,43 @@ function availableOf(paces: readonly Pace[], fullMs: Float64Array, base: number,
     const left = lackingMs > 0 ? burst - lackingMs / tokenMs : burst
     if (left < least) least = left
   }
-  // What rounding took off a whole token is not missing.
+  // The epsilon keeps floating-point error from costing a whole token.
   return Math.max(0, Math.floor(least + 1e-6))
 }
 
 export class KeyTable {
   readonly name: string
   readonly #segments = new Array<Segment | undefined>(SEGMENTS)
-  /** The last one is that of now; segments follow when they are looked at. */
-  #eras: Era[]
+  /** Oldest first; the last one is current. Segments migrate lazily, when they are accessed. */
+  #epochs: Era[]
 
   constructor(view: QuotaView, nowMs: number) {
     this.name = view.name
-    this.#eras = [eraOf(view, nowMs)]
+    this.#epochs = [eraOf(view, nowMs)]
   }
 
-  get #now(): Era {
-    return this.#eras[this.#eras.length - 1]!
+  get #latest(): Era {
+    return this.#epochs[this.#epochs.length - 1]!
   }
 
   get version(): number {
-    return this.#now.version
+    return this.#latest.version
   }
   get width(): number {
-    return this.#now.width
+    return this.#latest.width
   }
-  /** That of nobody where there is none of that name any more. */
+  /** The index of a plan, or 0 (the default limit) if there is no such plan. */
   planOf(name: string | undefined): number {
-    return name === undefined ? 0 : Math.max(0, this.#now.names.indexOf(name))
+    return name === undefined ? 0 : Math.max(0, this.#latest.names.indexOf(name))
   }
   nameOf(plan: number): string | undefined {
-    return plan === 0 ? undefined : this.#now.names[plan]
+    return plan === 0 ? undefined : this.#latest.names[plan]
   }
   get plans(): number {
-    return this.#now.plans.length
+    return this.#latest.plans.length
   }
   limitOf(plan: number): number {
-    return this.#now.limits[plan]!
+    return this.#latest.limits[plan]!
   }
   get count(): number {
     let count = 0
@@ -281,45 +290,45 @@ export class KeyTable {
     return count
   }
 
-  /** The specification has changed. */
+  /** Starts a new epoch after a change of the quota's spec. */
   enter(view: QuotaView, nowMs: number): void {
-    this.#eras.push(eraOf(view, nowMs))
+    this.#epochs.push(eraOf(view, nowMs))
   }
 
-  /** Where keys with this hash stand, as of now; undefined: none ever did. */
+  /** The segment for a hash, migrated to the current epoch, or undefined if it was never created. */
   segment(high: number): Segment | undefined {
     const segment = this.#segments[high >>> 24]
-    return segment === undefined ? undefined : this.#current(segment)
+    return segment === undefined ? undefined : this.#migrate(segment)
   }
 
   opened(high: number): Segment {
-    const segment = this.segment(high) ?? new Segment(this.#now)
+    const segment = this.segment(high) ?? new Segment(this.#latest)
     this.#segments[high >>> 24] = segment
     return segment
   }
 
-  /** Of the whole table, from segment `from` on. */
+  /** The non-empty segments with an index in [from, to), migrated to the current epoch. */
   *segments(from = 0, to = SEGMENTS): Generator<Segment, void> {
     for (let at = from; at < to; at++) {
       const segment = this.#segments[at]
-      if (segment !== undefined && segment.count > 0) yield this.#current(segment)
+      if (segment !== undefined && segment.count > 0) yield this.#migrate(segment)
     }
   }
 
-  #current(segment: Segment): Segment {
-    if (segment.era !== this.#now) {
-      for (const era of this.#eras.slice(1 + this.#eras.indexOf(segment.era))) segment.enter(era)
+  #migrate(segment: Segment): Segment {
+    if (segment.era !== this.#latest) {
+      for (const era of this.#epochs.slice(1 + this.#epochs.indexOf(segment.era))) segment.enter(era)
     }
     return segment
   }
 
-  /** Forgets eras that no segment is in any more. To be called once all of them were looked at. */
+  /** Drops the epochs that no segment still has to migrate through. Called after each complete sweep. */
   settle(): void {
     const first = Math.min(
-      this.#eras.length - 1,
-      ...this.#segments.flatMap((segment) => (segment === undefined ? [] : [this.#eras.indexOf(segment.era)])),
+      this.#epochs.length - 1,
+      ...this.#segments.flatMap((segment) => (segment === undefined ? [] : [this.#epochs.indexOf(segment.era)])),
     )
-    if (first > 0) this.#eras = this.#eras.slice(first)
+    if (first > 0) this.#epochs = this.#epochs.slice(first)
   }
 }
 

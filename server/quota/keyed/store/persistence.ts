@@ -1,7 +1,7 @@
 /**
- * Keeps buckets of slow limits on disk: ten a day are ten, also where all members were stopped or killed. What changed is written every ten
- * seconds, into one of a few files in turn; before the first is written over, all of it is written down. Whatever of it cannot be read is left out: then keys
- * begin with full buckets.
+ * Persists slow-refilling buckets, so that a limit such as 10 per day survives a restart of all members. Every 10 s the
+ * changed buckets are written to the next of 15 delta files. Every 16th write is a full snapshot, after which the delta
+ * files are reused. An unreadable file is skipped, which loses the usage that only it recorded.
  */
 import { checkInteger, checkNatural, checkText, LIMITS, pack, unpack } from '@leasehold/protocol'
 import type { Telemetry } from '../../../ports/index.js'
@@ -12,9 +12,9 @@ import { type KeyBuckets, type KeyRows, rowBytes } from './bucket-store.js'
 import { MARK } from './gcra-table.js'
 import { SECRET_BYTES } from './siphash.js'
 
-/** Small files of the member, replaced as a whole. */
+/** Small files in the member's data directory, each replaced atomically. */
 export interface KeyFiles {
-  /** Null where there is none. */
+  /** Returns null if the file does not exist. */
   read(name: string): Promise<Uint8Array | null>
   replace(name: string, bytes: Uint8Array): Promise<void>
 }
@@ -25,7 +25,7 @@ interface Kept {
   readonly secret: Uint8Array
   readonly all: readonly KeyRows[]
   readonly edition: number
-  /** Of changes that were executed. */
+  /** IDs of executed adjustments. */
   readonly names: readonly number[]
 }
 
@@ -33,7 +33,10 @@ const VERSION = 2
 const PARTS = 16
 const WHOLE = 'keys-whole'
 const partOf = (seq: number): string => `keys-${seq % PARTS}`
-/** Files lack the buckets of fast limits: a copy that is as new, and was in memory all the time, is the better one. */
+/**
+ * Subtracted from the version of a copy loaded from disk. Files omit fast-refilling buckets, so an in-memory copy of
+ * the same age must win.
+ */
 const EDITIONS_BEHIND = 3
 const SUM_BYTES = 4
 const BOUNDS = { depthMax: 1, itemsMax: 8 + 4 * LIMITS.quotasMax } as const
@@ -45,9 +48,9 @@ export class BucketPersistence {
   readonly #telemetry: Telemetry
   #seq = 0
   #damaged = false
-  #keptMs = Number.NEGATIVE_INFINITY
+  #lastWriteMs = Number.NEGATIVE_INFINITY
   #writing: Promise<void> | null = null
-  /** Nothing is left to be read. */
+  /** True once the files have been loaded, or if there are none to load. */
   loaded: boolean
 
   constructor(files: KeyFiles | null, replica: Replica, buckets: KeyBuckets, telemetry: Telemetry) {
@@ -58,7 +61,7 @@ export class BucketPersistence {
     this.#telemetry = telemetry
   }
 
-  /** What was kept before this process began. To be called once, before anybody asks. Returns whether there was any. */
+  /** Loads the files, and returns whether they held any state. Must be called once, before the first request. */
   async load(nowMs: number): Promise<boolean> {
     const files = this.#files
     if (files === null) return false
@@ -82,14 +85,14 @@ export class BucketPersistence {
     return !this.#buckets.empty
   }
 
-  /** Once in a while, as long as anybody asks by key. */
+  /** Starts a write if one is due and none is in progress. */
   turn(nowMs: number): void {
-    if (this.#writing !== null || nowMs - this.#keptMs < L.keyKeptMs) return
-    this.#keptMs = nowMs
+    if (this.#writing !== null || nowMs - this.#lastWriteMs < L.keyKeptMs) return
+    this.#lastWriteMs = nowMs
     this.#writing = this.#write(nowMs).finally(() => (this.#writing = null))
   }
 
-  /** What has changed since the last time. */
+  /** Writes what has changed since the last write. */
   async close(nowMs: number): Promise<void> {
     await this.#writing
     if (this.loaded) await this.#write(nowMs)
@@ -107,8 +110,8 @@ export class BucketPersistence {
     try {
       await this.#files.replace(whole ? WHOLE : partOf(seq), encoded(kept))
     } catch (error) {
-      // It is told again with the next whole one; a disk that fails says so elsewhere.
-      this.#telemetry.log('warn', 'limits by key not written down', { reason: String(error) })
+      // The next snapshot includes these buckets. A failing disk is detected and handled by the storage module.
+      this.#telemetry.log('warn', 'failed to write per-key quota state', { reason: String(error) })
     }
   }
 
@@ -118,7 +121,7 @@ export class BucketPersistence {
       return decoded(bytes)
     } catch (error) {
       this.#damaged = true
-      this.#telemetry.log('warn', 'limits by key not read', { file: name, reason: String(error) })
+      this.#telemetry.log('warn', 'skipped an unreadable per-key quota file', { file: name, reason: String(error) })
       return null
     }
   }
@@ -137,23 +140,23 @@ function decoded(bytes: Uint8Array): Kept {
   const end = bytes.length - SUM_BYTES
   const body = bytes.subarray(0, Math.max(0, end))
   if (end < 0 || new DataView(bytes.buffer, bytes.byteOffset).getUint32(end) !== sumOf(body)) {
-    throw new Error('the file is damaged')
+    throw new Error('checksum mismatch')
   }
   const f = unpack(body, 0, body.length, BOUNDS)
   if (f[0] !== VERSION || !(f[3] instanceof Uint8Array) || f[3].length !== SECRET_BYTES) {
-    throw new Error('the file is of another version')
+    throw new Error('unsupported file version')
   }
   const all = Array.from({ length: checkInteger(f[4], 'count', 0, f.length) }, (_, i): KeyRows => {
     const at = 5 + 4 * i
     const [width, rows] = [checkNatural(f[at + 2], 'width'), f[at + 3]]
-    if (!(rows instanceof Uint8Array) || rows.length % rowBytes(width) !== 0) throw new Error('rows are not whole')
+    if (!(rows instanceof Uint8Array) || rows.length % rowBytes(width) !== 0) throw new Error('truncated rows')
     return { quota: checkText(f[at], 'quota'), version: checkNatural(f[at + 1], 'version'), width, rows }
   })
   const more = { edition: checkNatural(f.at(-2), 'edition'), names: namesOf(f.at(-1)) }
   return { seq: checkNatural(f[1], 'seq'), clusterMs: checkNatural(f[2], 'clusterMs'), secret: f[3], all, ...more }
 }
 
-/** FNV-1a: finds what was cut off or flipped. */
+/** FNV-1a, to detect truncation and flipped bits. */
 function sumOf(bytes: Uint8Array): number {
   let sum = 0x811c9dc5
   for (const byte of bytes) sum = Math.imul(sum ^ byte, 0x01000193)

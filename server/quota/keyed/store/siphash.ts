@@ -1,6 +1,6 @@
 /**
- * SipHash-1-3 (Aumasson and Bernstein, 2012) over the UTF-16 code units of a text, with a secret: whoever chooses keys cannot choose two that are
- * taken for one, and so cannot use up what is another's. 64-bit words are pairs of 32-bit ones.
+ * SipHash-1-3 (Aumasson and Bernstein, 2012) over the UTF-16 code units of a string. Without the secret, a client
+ * cannot craft a key that collides with another and so use up its limit. 64-bit words are pairs of 32-bit integers.
  */
 
 export const SECRET_BYTES = 16
@@ -9,7 +9,7 @@ export class SipHash {
   readonly secret: Uint8Array
   readonly #k: Int32Array
   readonly #v = new Int32Array(8)
-  /** Of the last text; never both 0. Unsigned. */
+  /** The two halves of the last hash, unsigned. They are never both 0, which marks an empty slot in a table. */
   high = 0
   low = 0
 
@@ -20,7 +20,7 @@ export class SipHash {
     this.#k = Int32Array.from([0, 4, 8, 12], (at) => view.getInt32(at, true))
   }
 
-  /** Leaves the hash in `high` and `low`. */
+  /** Hashes `text` into `high` and `low`, without allocating. */
   of(text: string): this {
     const v = this.#v
     const k0l = this.#k[0]!
@@ -39,10 +39,10 @@ export class SipHash {
     let at = 0
     for (; at + 4 <= length; at += 4) {
       const low = text.charCodeAt(at) | (text.charCodeAt(at + 1) << 16)
-      this.#word(low, text.charCodeAt(at + 2) | (text.charCodeAt(at + 3) << 16))
+      this.#absorb(low, text.charCodeAt(at + 2) | (text.charCodeAt(at + 3) << 16))
     }
-    // The last word has what is left, and the length: so texts that go on with zeros differ.
-    this.#word(unitAt(text, at) | (unitAt(text, at + 1) << 16), unitAt(text, at + 2) | (length << 16))
+    // The last word holds the remaining code units and the length, so trailing zeros change the hash.
+    this.#absorb(unitAt(text, at) | (unitAt(text, at + 1) << 16), unitAt(text, at + 2) | (length << 16))
     v[4]! ^= 0xff
     for (let round = 0; round < 3; round++) sipRound(v)
     this.low = (v[0]! ^ v[2]! ^ v[4]! ^ v[6]!) >>> 0
@@ -51,7 +51,7 @@ export class SipHash {
     return this
   }
 
-  #word(low: number, high: number): void {
+  #absorb(low: number, high: number): void {
     const v = this.#v
     v[6]! ^= low
     v[7]! ^= high
@@ -65,7 +65,7 @@ const unitAt = (text: string, at: number): number => (at < text.length ? text.ch
 
 /** Words are (low, high) pairs: v0 at 0, v1 at 2, v2 at 4, v3 at 6. */
 function sipRound(v: Int32Array): void {
-  // One by one: taken apart as a list it would be walked by an iterator, which takes longer than all the rest.
+  // Array destructuring would use an iterator, which is slower than the whole round.
   let v0l = v[0]!
   let v0h = v[1]!
   let v1l = v[2]!
