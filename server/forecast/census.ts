@@ -1,7 +1,7 @@
 /** Statistics over the shards of many tenants: overlap between tenants, load per worker, and the impact of a loss. */
 
 /** Overlap is sampled by comparing each tenant with this many of its predecessors. */
-const NEIGHBOURS = 10
+const NEIGHBORS = 10
 
 export class Census {
   tenants = 0
@@ -42,7 +42,7 @@ export class Census {
       for (const member of other) if (this.#lastTenant[member] === tenant) shared++
       this.shared[shared]!++
     }
-    this.#neighbors[(tenant - 1) % NEIGHBOURS] = members
+    this.#neighbors[(tenant - 1) % NEIGHBORS] = members
   }
 
   get pairs(): number {
@@ -51,7 +51,7 @@ export class Census {
 }
 
 /** How many workers of a shard changed: the larger of the numbers added and removed. */
-export function movedBetween(before: readonly string[], after: readonly string[]): number {
-  const came = after.filter((id) => !before.includes(id)).length
-  return Math.max(came, before.length - after.length + came)
+export function countMoved(before: readonly string[], after: readonly string[]): number {
+  const added = after.filter((id) => !before.includes(id)).length
+  return Math.max(added, before.length - after.length + added)
 }

@@ -7,7 +7,7 @@ import { type Card, Draws, deckOf, type PoolMap, type Shard, WORKER, zonesOf } f
 /** `member`: in the shard. `forgotten`: skipped. `spare`: used only when every member is down. */
 export type Role = 'member' | 'forgotten' | 'spare'
 
-export interface Dealt {
+export interface DealtWorker {
   readonly worker: string
   readonly zone: string
   /** The round of the deal, from 1. Each zone contributes one worker per round. */
@@ -21,27 +21,27 @@ export interface Explanation extends Pick<Shard, 'short' | 'uneven'> {
   /** In the order in which they contribute workers. */
   readonly zones: readonly { readonly zone: string; readonly draw: number; readonly workers: number }[]
   /** In the order of the deal. */
-  readonly deal: readonly Dealt[]
+  readonly deal: readonly DealtWorker[]
 }
 
 export function explain(map: Pick<PoolMap, 'workers' | 'spec'>, tenant: string): Explanation {
   const { workers } = map
   const deck = deckOf(map)
   const { members, short, uneven } = deck.shardOf(tenant)
-  const drawn = drawsOf(
+  const scores = scoreAll(
     workers.map(({ id }) => id),
     tenant,
   )
   const rounds = new Map<string, number>()
-  const deal = deck.dealTo(tenant).map((card): Dealt => {
+  const deal = deck.dealTo(tenant).map((card): DealtWorker => {
     const worker = workers[card]!
     const round = (rounds.get(worker.zone) ?? 0) + 1
     rounds.set(worker.zone, round)
     const as = roleOf(worker, members.includes(card))
-    return { worker: worker.id, zone: worker.zone, round, draw: drawn[card]! / worker.weight, as }
+    return { worker: worker.id, zone: worker.zone, round, draw: scores[card]! / worker.weight, as }
   })
   const zones = zonesOf(workers)
-  const turns = drawsOf(
+  const zoneScores = scoreAll(
     zones.map(({ name }) => name),
     tenant,
   )
@@ -50,7 +50,7 @@ export function explain(map: Pick<PoolMap, 'workers' | 'spec'>, tenant: string):
     uneven,
     deal,
     zones: zones
-      .map(({ name, cards }, at) => ({ zone: name, draw: turns[at]!, workers: cards.length }))
+      .map(({ name, cards }, at) => ({ zone: name, draw: zoneScores[at]!, workers: cards.length }))
       .sort((a, b) => a.draw - b.draw),
   }
 }
@@ -58,7 +58,7 @@ export function explain(map: Pick<PoolMap, 'workers' | 'spec'>, tenant: string):
 const roleOf = ({ state }: Card, isMember: boolean): Role =>
   state === WORKER.forgotten ? 'forgotten' : isMember ? 'member' : 'spare'
 
-function drawsOf(names: readonly string[], tenant: string): readonly number[] {
+function scoreAll(names: readonly string[], tenant: string): readonly number[] {
   const draws = new Draws(names, '')
   draws.seat(tenant)
   return names.map((_, at) => draws.of(at))

@@ -1,7 +1,7 @@
 /** Analysis of shuffle shards: overlap, blast radius, reassignment, and why a tenant has its shard. No I/O. */
-export { Census, movedBetween } from './census.js'
-export { type Dealt, type Explanation, explain } from './explain.js'
-export { joined, madeUpTenants, syntheticWorkers } from './fleet.js'
+export { Census, countMoved } from './census.js'
+export { type DealtWorker, type Explanation, explain } from './explain.js'
+export { addWorkers, madeUpTenants, syntheticWorkers } from './fleet.js'
 export {
   type Forecast,
   type Forecaster,

@@ -3,8 +3,8 @@
  * computed from the worker table, as clients do it, so no server is needed.
  */
 import { type Card, Deck, type PoolSpec, WORKER, zonesOf } from '@leasehold/protocol'
-import { Census, movedBetween } from './census.js'
-import { joined } from './fleet.js'
+import { Census, countMoved } from './census.js'
+import { addWorkers } from './fleet.js'
 import { choose, expectedLoss, expectedOverlap } from './overlap.js'
 
 /** One row of a distribution: the fraction with this many workers, as sampled and as computed (null: no formula). */
@@ -45,7 +45,7 @@ export interface IsolatedForecast extends Forecast {
 
 type Cards = readonly Card[]
 
-export interface Change {
+export interface PoolChange {
   /** IDs of the workers that are lost. */
   readonly lost: ReadonlySet<string>
   /** Number of workers that join. */
@@ -72,11 +72,11 @@ export class StatelessForecaster implements Forecaster {
   readonly #lost: ReadonlySet<string>
   readonly #moved: number[]
 
-  constructor(cards: Cards, spec: Pick<PoolSpec, 'shardSize' | 'replacementsMax'>, change: Change) {
+  constructor(cards: Cards, spec: Pick<PoolSpec, 'shardSize' | 'replacementsMax'>, change: PoolChange) {
     const { shardSize, replacementsMax } = spec
-    const left = cards.filter(({ id }) => !change.lost.has(id))
+    const survivors = cards.filter(({ id }) => !change.lost.has(id))
     this.#cards = cards
-    this.#cardsAfter = joined(left, change.added)
+    this.#cardsAfter = addWorkers(survivors, change.added)
     this.#deckBefore = new Deck(cards, shardSize, replacementsMax)
     this.#deckAfter = new Deck(this.#cardsAfter, change.shardSize, replacementsMax)
     this.#shardSize = shardSize
@@ -90,13 +90,13 @@ export class StatelessForecaster implements Forecaster {
     this.#stats.add(members)
     const ids = members.map((card) => this.#cards[card]!.id)
     const idsAfter = this.#deckAfter.shardOf(tenant).members.map((card) => this.#cardsAfter[card]!.id)
-    this.#moved[movedBetween(ids, idsAfter)]!++
+    this.#moved[countMoved(ids, idsAfter)]!++
     return true
   }
 
   get forecast(): StatelessForecast {
     return {
-      ...toldOf(this.#cards, this.#shardSize, this.#lost, this.#stats),
+      ...summarize(this.#cards, this.#shardSize, this.#lost, this.#stats),
       overlap: overlapRows(this.#stats, this.#cards, this.#shardSize),
       loss: lossRows(this.#stats, this.#cards, this.#shardSize, this.#isLost),
       moved: rowsOf(this.#moved, null),
@@ -140,13 +140,13 @@ export class IsolatedForecaster implements Forecaster {
     const { shardSize, overlapMax } = this.#spec
     const shared = overlapMax! + 1
     const tenantsMax = Math.floor(choose(this.#cards.length, shared) / choose(shardSize, shared))
-    const told = toldOf(this.#cards, shardSize, this.#lost, this.#stats)
-    return { ...told, overlapMax: overlapMax!, full: this.#full, tenantsMax }
+    const summary = summarize(this.#cards, shardSize, this.#lost, this.#stats)
+    return { ...summary, overlapMax: overlapMax!, full: this.#full, tenantsMax }
   }
 }
 
-function toldOf(cards: Cards, shardSize: number, lost: ReadonlySet<string>, census: Census): Forecast {
-  const { tenants, loads } = census
+function summarize(cards: Cards, shardSize: number, lost: ReadonlySet<string>, stats: Census): Forecast {
+  const { tenants, loads } = stats
   const mean = loads.reduce((sum, load) => sum + load, 0) / Math.max(1, cards.length)
   return {
     workers: cards.length,
@@ -154,18 +154,18 @@ function toldOf(cards: Cards, shardSize: number, lost: ReadonlySet<string>, cens
     shardSize,
     tenants,
     load: { least: Math.min(...loads), mean: Math.round(mean), most: Math.max(...loads) },
-    overlap: rowsOf(census.shared, null),
+    overlap: rowsOf(stats.shared, null),
     lost: [...lost],
-    loss: rowsOf(census.lost, null),
+    loss: rowsOf(stats.lost, null),
   }
 }
 
 /** The workers of each zone, without forgotten ones, which are in no shard. */
-const zonesIn = (cards: Cards): readonly (readonly number[])[] =>
+const activeZones = (cards: Cards): readonly (readonly number[])[] =>
   zonesOf(cards).map((zone) => [...zone.cards].filter((card) => cards[card]!.state !== WORKER.forgotten))
 
 export function overlapRows({ shared }: Census, cards: Cards, shardSize: number): readonly Row[] {
-  const sizes = zonesIn(cards).map(({ length }) => length)
+  const sizes = activeZones(cards).map(({ length }) => length)
   return rowsOf(shared, expectedOverlap(sizes, shardSize))
 }
 
@@ -175,7 +175,7 @@ export function lossRows(
   shardSize: number,
   isLost: (card: number) => boolean,
 ): readonly Row[] {
-  const zones = zonesIn(cards)
+  const zones = activeZones(cards)
   const sizes = zones.map(({ length }) => length)
   const gone = zones.map((zone) => zone.filter(isLost).length)
   return rowsOf(lost, expectedLoss(sizes, gone, shardSize))

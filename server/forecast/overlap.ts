@@ -15,7 +15,7 @@ interface Hand {
 }
 
 /** The shape of a shard dealt from zones of the given sizes. */
-function handOf(sizes: readonly number[], shardSize: number): Hand {
+function dealHand(sizes: readonly number[], shardSize: number): Hand {
   const counts = sizes.map(() => 0)
   let left = Math.min(
     shardSize,
@@ -32,58 +32,58 @@ function handOf(sizes: readonly number[], shardSize: number): Hand {
 
 /** The expected number of a tenant's workers in each zone. */
 export function meanHand(sizes: readonly number[], shardSize: number): readonly number[] {
-  const { counts, open, extra } = handOf(sizes, shardSize)
+  const { counts, open, extra } = dealHand(sizes, shardSize)
   const turns = open.filter(Boolean).length
   return counts.map((count, zone) => count + (open[zone] ? extra / turns : 0))
 }
 
 /** The probability that two tenants share 0, 1, ... workers. `sizes` is the number of workers in each zone. */
 export function expectedOverlap(sizes: readonly number[], shardSize: number): readonly number[] {
-  const hand = handOf(sizes, shardSize)
-  return sharedBy(sizes, hand, hand)
+  const hand = dealHand(sizes, shardSize)
+  return intersectHands(sizes, hand, hand)
 }
 
 /** The probability that a tenant loses 0, 1, ... workers. `lost` is the number of workers lost in each zone. */
 export function expectedLoss(sizes: readonly number[], lost: readonly number[], shardSize: number): readonly number[] {
-  return sharedBy(sizes, handOf(sizes, shardSize), { counts: lost, open: lost.map(() => false), extra: 0 })
+  return intersectHands(sizes, dealHand(sizes, shardSize), { counts: lost, open: lost.map(() => false), extra: 0 })
 }
 
 /**
  * Dynamic programming over the zones. `ways[a][b][n]` is the weight of the outcomes so far in which the two hands
  * have received a and b of their extra workers, and share n workers.
  */
-function sharedBy(sizes: readonly number[], one: Hand, other: Hand): readonly number[] {
-  const none = (): number[][][] =>
+function intersectHands(sizes: readonly number[], one: Hand, other: Hand): readonly number[] {
+  const emptyTable = (): number[][][] =>
     Array.from({ length: one.extra + 1 }, () => Array.from({ length: other.extra + 1 }, () => []))
-  let ways = none()
+  let ways = emptyTable()
   ways[0]![0]! = [1]
   for (const [zone, size] of sizes.entries()) {
-    const next = none()
+    const next = emptyTable()
     for (const [a, row] of ways.entries()) {
-      for (const [b, so] of row.entries()) {
-        if (so.length === 0) continue
-        for (const more of turnsOf(one, zone, a)) {
-          for (const others of turnsOf(other, zone, b)) {
-            const here = common(size, one.counts[zone]! + more, other.counts[zone]! + others)
-            addProduct(next[a + more]![b + others]!, so, here)
+      for (const [b, weights] of row.entries()) {
+        if (weights.length === 0) continue
+        for (const more of extraChoices(one, zone, a)) {
+          for (const others of extraChoices(other, zone, b)) {
+            const inZone = hypergeometric(size, one.counts[zone]! + more, other.counts[zone]! + others)
+            addProduct(next[a + more]![b + others]!, weights, inZone)
           }
         }
       }
     }
     ways = next
   }
-  const all = choose(openOf(one), one.extra) * choose(openOf(other), other.extra)
+  const all = choose(countOpen(one), one.extra) * choose(countOpen(other), other.extra)
   return ways[one.extra]![other.extra]!.map((weight) => Math.min(1, weight / all))
 }
 
-const openOf = ({ open }: Hand): number => open.filter(Boolean).length
+const countOpen = ({ open }: Hand): number => open.filter(Boolean).length
 
 /** The possible numbers of extra workers from this zone, for a hand that already has `had` of them. */
-const turnsOf = ({ open, extra }: Hand, zone: number, had: number): readonly number[] =>
+const extraChoices = ({ open, extra }: Hand, zone: number, had: number): readonly number[] =>
   open[zone] && had < extra ? [0, 1] : [0]
 
 /** The probability that random subsets of sizes `one` and `other`, out of `size`, share 0, 1, ... elements. */
-export function common(size: number, one: number, other: number): readonly number[] {
+export function hypergeometric(size: number, one: number, other: number): readonly number[] {
   const all = choose(size, other)
   return Array.from(
     { length: Math.min(one, other) + 1 },

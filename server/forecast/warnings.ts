@@ -1,11 +1,11 @@
 /** Warnings about a pool's health, returned with its description. */
 import { type PoolView, type PoolWorker, WORKER, zonesOf } from '@leasehold/protocol'
-import { common, meanHand } from './overlap.js'
+import { hypergeometric, meanHand } from './overlap.js'
 
 /** A zone is reported if its workers have more than this multiple of the fair share of tenants. */
-const CROWDED = 1.5
+const CROWDED_RATIO = 1.5
 /** Short shards are not reported if they affect a smaller fraction of tenants than this. */
-const RARE = 1e-6
+const SHORT_FRACTION_MIN = 1e-6
 
 export interface PoolWarning {
   /**
@@ -19,46 +19,51 @@ export interface PoolWarning {
 }
 
 export function warningsOf(view: PoolView, workers: readonly PoolWorker[]): readonly PoolWarning[] {
-  const there = workers.filter(({ state }) => state !== WORKER.forgotten)
-  const away = workers.length - there.length
+  const active = workers.filter(({ state }) => state !== WORKER.forgotten)
+  const forgotten = workers.length - active.length
   const { frozen, down, spec } = view
   const warnings =
-    spec.class === 'isolated' ? vacant(view, away) : [...short(view, there.length, away), ...crowded(view, there)]
+    spec.class === 'isolated'
+      ? checkVacant(view, forgotten)
+      : [...checkShort(view, active.length, forgotten), ...checkCrowded(view, active)]
   if (!frozen) return warnings
-  const detail = `${down} of ${there.length} workers are down: none is replaced until some recover or leave`
+  const detail = `${down} of ${active.length} workers are down: none is replaced until some recover or leave`
   return [...warnings, { kind: 'frozen', detail }]
 }
 
-function vacant({ spec, tenants }: PoolView, away: number): PoolWarning[] {
-  if (away === 0 || tenants === 0) return []
-  const places = away === 1 ? 'one place has' : `${away} places have`
+function checkVacant({ spec, tenants }: PoolView, forgotten: number): PoolWarning[] {
+  if (forgotten === 0 || tenants === 0) return []
+  const places = forgotten === 1 ? 'one place has' : `${forgotten} places have`
   const detail = `${places} no worker: the affected shards have fewer than ${spec.shardSize} until new workers join`
   return [{ kind: 'vacant', detail }]
 }
 
-function short({ spec }: PoolView, there: number, away: number): PoolWarning[] {
+function checkShort({ spec }: PoolView, active: number, forgotten: number): PoolWarning[] {
   const { shardSize, replacementsMax } = spec
-  if (there < shardSize) {
-    return [{ kind: 'short', detail: `a tenant should have ${shardSize} workers, and there are ${there}` }]
+  if (active < shardSize) {
+    return [{ kind: 'short', detail: `a tenant should have ${shardSize} workers, and there are ${active}` }]
   }
-  const hand = Math.min(shardSize + replacementsMax, there + away)
-  const share = common(there + away, away, hand).reduce((sum, one, i) => (i > hand - shardSize ? sum + one : sum), 0)
-  if (share < RARE) return []
-  const detail = `${away} workers were forgotten within the hour: one tenant in ${Math.round(1 / share)} has fewer than ${shardSize}`
+  const hand = Math.min(shardSize + replacementsMax, active + forgotten)
+  const share = hypergeometric(active + forgotten, forgotten, hand).reduce(
+    (sum, one, i) => (i > hand - shardSize ? sum + one : sum),
+    0,
+  )
+  if (share < SHORT_FRACTION_MIN) return []
+  const detail = `${forgotten} workers were forgotten within the hour: one tenant in ${Math.round(1 / share)} has fewer than ${shardSize}`
   return [{ kind: 'short', detail }]
 }
 
-function crowded({ spec }: PoolView, there: readonly PoolWorker[]): PoolWarning[] {
-  const zones = zonesOf(there)
+function checkCrowded({ spec }: PoolView, active: readonly PoolWorker[]): PoolWarning[] {
+  const zones = zonesOf(active)
   const means = meanHand(
     zones.map(({ cards }) => cards.length),
     spec.shardSize,
   )
-  const fair = Math.min(spec.shardSize, there.length) / there.length
+  const fair = Math.min(spec.shardSize, active.length) / active.length
   return zones.flatMap(({ name, cards }, at) => {
     const times = means[at]! / cards.length / fair
-    if (times <= CROWDED) return []
-    const detail = `a worker of zone ${name}, which has ${cards.length} of ${there.length}, has ${times.toFixed(1)} times its fair share of tenants`
+    if (times <= CROWDED_RATIO) return []
+    const detail = `a worker of zone ${name}, which has ${cards.length} of ${active.length}, has ${times.toFixed(1)} times its fair share of tenants`
     return [{ kind: 'crowded', detail }]
   })
 }

@@ -8,7 +8,7 @@ export const PUBLISH_LIMITS = {
    * A client whose map has no workers left gets the next map this many times sooner. It is not sent immediately,
    * because sending a large map to every client in the same second would flood the network.
    */
-  soonerTimes: 10,
+  earlyMapSpeedup: 10,
   /** Bandwidth per pool and client, for maps and worker states together. */
   bytesPerSecondMax: 2_000,
   /** Interval at which worker states are re-encoded and sent. */

@@ -10,16 +10,16 @@ import { type ErrorCode, type PoolMap, ProtocolError, REMOVED, WORKER } from '@l
 import type { Clock, Telemetry } from '../ports/index.js'
 import type { Replica } from '../replica/index.js'
 import { PUBLISH_LIMITS, type PublishLimits } from './limits.js'
-import { type Edition, editionOf, hasAnybody, statesOf } from './published-pool.js'
+import { type EncodedMap, encodeCurrentStates, encodeIfChanged, hasActiveWorkers } from './published-pool.js'
 
 /** The receiving end of a pool watch. */
 export interface PoolReader {
   /** Sends all of the frames, or returns false and sends none if earlier frames are still buffered. */
-  take(frames: readonly Uint8Array[]): boolean
+  send(frames: readonly Uint8Array[]): boolean
   /** The watch was dropped because the reader is too slow. No further calls follow. */
-  tooSlow(detail: string): void
+  onTooSlow(detail: string): void
   /** The pool was deleted. No further calls follow. */
-  ended(code: ErrorCode, detail: string): void
+  onEnded(code: ErrorCode, detail: string): void
 }
 
 export interface PoolWatch {
@@ -45,20 +45,20 @@ interface Watcher {
   /** Offset of its maps within the map interval, in seconds. */
   readonly delayS: number
   /** The map it received last. */
-  edition: Edition
+  received: EncodedMap
   /** True if it received that map ahead of schedule. */
-  ahead: boolean
+  sentEarly: boolean
   skips: number
 }
 
-interface Published {
+interface PublishedPool {
   /** The pool as of the last refresh. */
-  now: PoolMap
-  edition: Edition
+  current: PoolMap
+  latest: EncodedMap
   /** The encoded states for each map that some watcher has. Cleared every second. */
-  states: Map<Edition, { readonly basic: Uint8Array; readonly extended: Uint8Array }>
+  states: Map<EncodedMap, { readonly basic: Uint8Array; readonly extended: Uint8Array }>
   /** Cached results of `isStranded`. Cleared every second. */
-  stranded: Map<Edition, boolean>
+  stranded: Map<EncodedMap, boolean>
   /** The watchers, by time slot. */
   readonly slots: readonly Set<Watcher>[]
 }
@@ -66,7 +66,7 @@ interface Published {
 export class Publisher {
   readonly #options: PublisherOptions
   readonly #limits: PublishLimits
-  readonly #pools = new Map<string, Published>()
+  readonly #pools = new Map<string, PublishedPool>()
   #stopTimer: (() => void) | null = null
   /** The last time slot that was served, counted from the clock's origin. */
   #lastSlot = 0
@@ -87,22 +87,22 @@ export class Publisher {
     if (this.#watches >= watchesMax)
       throw new ProtocolError('LIMIT_REACHED', `at most ${watchesMax} watches of pools on a member`)
     const published = this.#pools.get(name) ?? this.#openPool(name)
-    const { edition } = published
+    const { latest } = published
     const watcher = {
       reader,
       extended,
       slot: phase % slots,
       delayS: Math.floor(phase / slots),
-      edition,
-      ahead: false,
+      received: latest,
+      sentEarly: false,
       skips: 0,
     }
     const slot = published.slots[watcher.slot]!
     slot.add(watcher)
     this.#watches++
     this.#start()
-    reader.take([mapFor(watcher, edition), statesFor(watcher, published, edition)])
-    return { epoch: edition.table.epoch, close: () => this.#remove(name, slot, watcher) }
+    reader.send([mapFor(watcher, latest), statesFor(watcher, published, latest)])
+    return { epoch: latest.table.epoch, close: () => this.#remove(name, slot, watcher) }
   }
 
   /** Safe to call twice. Readers are not notified, because their sessions are closing too. */
@@ -112,12 +112,12 @@ export class Publisher {
     this.#pools.clear()
   }
 
-  #openPool(name: string): Published {
-    const now = this.#options.replica.state.poolMap(name)
-    if (now === null) throw new ProtocolError('POOL_NOT_FOUND', `there is no pool ${name}`)
+  #openPool(name: string): PublishedPool {
+    const current = this.#options.replica.state.poolMap(name)
+    if (current === null) throw new ProtocolError('POOL_NOT_FOUND', `there is no pool ${name}`)
     const slots = Array.from({ length: this.#limits.slots }, () => new Set<Watcher>())
-    const edition = editionOf(now, null, this.#limits)
-    const published = { now, edition, states: new Map(), stranded: new Map(), slots }
+    const latest = encodeIfChanged(current, null, this.#limits)
+    const published = { current, latest, states: new Map(), stranded: new Map(), slots }
     this.#pools.set(name, published)
     return published
   }
@@ -158,23 +158,23 @@ export class Publisher {
     this.#lastSlot = Math.max(this.#lastSlot, now)
   }
 
-  #serve(name: string, published: Published, slot: number): void {
-    const { edition, slots } = published
+  #serve(name: string, published: PublishedPool, slot: number): void {
+    const { latest, slots } = published
     const second = Math.floor(slot / slots.length)
-    const everyS = edition.everyMs / this.#limits.statesEveryMs
-    const soonS = Math.ceil(everyS / this.#limits.soonerTimes)
+    const everyS = latest.everyMs / this.#limits.statesEveryMs
+    const earlyEveryS = Math.ceil(everyS / this.#limits.earlyMapSpeedup)
     const watchers = slots[slot % slots.length]!
     for (const watcher of watchers) {
-      const turn = second + watcher.delayS
-      const inTurn = turn % everyS === 0
-      const sooner = !inTurn && turn % soonS === 0 && isStranded(published, watcher.edition)
+      const offsetS = second + watcher.delayS
+      const scheduled = offsetS % everyS === 0
+      const early = !scheduled && offsetS % earlyEveryS === 0 && isStranded(published, watcher.received)
       // A map sent early replaces the scheduled one, unless it changed again, so the number of maps stays constant.
-      const withMap = sooner || (inTurn && !(watcher.ahead && watcher.edition === edition))
-      const its = withMap ? edition : watcher.edition
-      const states = statesFor(watcher, published, its)
-      if (watcher.reader.take(withMap ? [mapFor(watcher, edition), states] : [states])) {
-        watcher.edition = its
-        watcher.ahead = sooner || (watcher.ahead && !inTurn)
+      const withMap = early || (scheduled && !(watcher.sentEarly && watcher.received === latest))
+      const map = withMap ? latest : watcher.received
+      const states = statesFor(watcher, published, map)
+      if (watcher.reader.send(withMap ? [mapFor(watcher, latest), states] : [states])) {
+        watcher.received = map
+        watcher.sentEarly = early || (watcher.sentEarly && !scheduled)
         watcher.skips = 0
       } else this.#skip(name, watchers, watcher)
     }
@@ -185,17 +185,17 @@ export class Publisher {
     watcher.skips++
     if (watcher.skips < this.#limits.skipsMax) return
     this.#remove(name, slot, watcher)
-    watcher.reader.tooSlow(`the map of ${name} was not read for ${watcher.skips} s`)
+    watcher.reader.onTooSlow(`the map of ${name} was not read for ${watcher.skips} s`)
   }
 
   /** Re-reads every watched pool. Runs once a second, whether or not anything changed. */
   #refresh(): void {
     for (const [name, published] of this.#pools) {
-      const now = this.#options.replica.state.poolMap(name)
-      if (now === null) this.#end(name, published)
+      const current = this.#options.replica.state.poolMap(name)
+      if (current === null) this.#end(name, published)
       else {
-        published.now = now
-        published.edition = editionOf(now, published.edition, this.#limits)
+        published.current = current
+        published.latest = encodeIfChanged(current, published.latest, this.#limits)
         published.states = new Map()
         published.stranded = new Map()
       }
@@ -203,11 +203,11 @@ export class Publisher {
     this.#updateGauges()
   }
 
-  #end(name: string, { slots }: Published): void {
+  #end(name: string, { slots }: PublishedPool): void {
     for (const slot of slots) {
       for (const watcher of [...slot]) {
         this.#remove(name, slot, watcher)
-        watcher.reader.ended('POOL_NOT_FOUND', `${name} was deleted`)
+        watcher.reader.onEnded('POOL_NOT_FOUND', `${name} was deleted`)
       }
     }
   }
@@ -223,26 +223,29 @@ export class Publisher {
  * Whether all workers of an outdated map are gone while the latest map has some. A client with that map cannot route
  * any work until it receives the next one.
  */
-function isStranded({ now, edition, stranded }: Published, its: Edition): boolean {
-  if (its === edition) return false
-  let is = stranded.get(its)
-  if (is === undefined) {
-    is = !hasAnybody(its, now) && hasAnybody(edition, now)
-    stranded.set(its, is)
+function isStranded({ current, latest, stranded }: PublishedPool, map: EncodedMap): boolean {
+  if (map === latest) return false
+  let result = stranded.get(map)
+  if (result === undefined) {
+    result = !hasActiveWorkers(map, current) && hasActiveWorkers(latest, current)
+    stranded.set(map, result)
   }
-  return is
+  return result
 }
 
-const mapFor = ({ extended }: Watcher, edition: Edition): Uint8Array =>
-  extended ? edition.mapWithHistory : edition.map
+const mapFor = ({ extended }: Watcher, latest: EncodedMap): Uint8Array =>
+  extended ? latest.mapWithHistory : latest.map
 
 /** The states for the `wanted` map, or for the latest map if the pool has been deleted and re-created since. */
-function statesFor({ extended }: Watcher, { now, edition, states }: Published, wanted: Edition): Uint8Array {
-  const of = wanted.table.epoch === now.epoch ? wanted : edition
-  let encoded = states.get(of)
+function statesFor({ extended }: Watcher, { current, latest, states }: PublishedPool, wanted: EncodedMap): Uint8Array {
+  const map = wanted.table.epoch === current.epoch ? wanted : latest
+  let encoded = states.get(map)
   if (encoded === undefined) {
-    encoded = { basic: statesOf(of, now, WORKER.forgotten), extended: statesOf(of, now, REMOVED) }
-    states.set(of, encoded)
+    encoded = {
+      basic: encodeCurrentStates(map, current, WORKER.forgotten),
+      extended: encodeCurrentStates(map, current, REMOVED),
+    }
+    states.set(map, encoded)
   }
   return extended ? encoded.extended : encoded.basic
 }

@@ -5,48 +5,48 @@
  */
 import { ProtocolError } from '@leasehold/protocol'
 import type { Recipient, Replica } from '../replica/index.js'
-import type { Answers } from './replies.js'
-import type { Fault } from './validation.js'
+import type { QuotaReplies } from './replies.js'
+import type { Rejection } from './validation.js'
 
-interface Doubt {
+interface Unconfirmed {
   readonly to: Recipient
   readonly id: number
   readonly attempt: number
   /** Runs the request again after the barrier. That result is final. */
-  readonly again: () => void
+  readonly retry: () => void
 }
 
 export class ConfirmedRejections {
   readonly #replica: Replica
-  readonly #replies: Answers
+  readonly #replies: QuotaReplies
   /** Requests that wait for a barrier. Those that arrive while one is in flight share the next. */
-  #unconfirmed: Doubt[] = []
+  #unconfirmed: Unconfirmed[] = []
   #confirming = false
 
-  constructor(replica: Replica, answers: Answers) {
+  constructor(replica: Replica, replies: QuotaReplies) {
     this.#replica = replica
-    this.#replies = answers
+    this.#replies = replies
   }
 
   /** Rejects the request now if `retry` is null or a barrier cannot help. Otherwise calls `retry` after a barrier. */
-  refuse(
-    { code, message, never }: Fault,
+  reject(
+    { code, message, tooLarge }: Rejection,
     to: Recipient,
     id: number,
     attempt: number,
-    again: (() => void) | null,
+    retry: (() => void) | null,
   ): void {
-    if (again === null || code === 'SHUTTING_DOWN' || code === 'UPGRADE_PENDING') {
-      this.#replies.refuse(to, id, attempt, code, message, never)
+    if (retry === null || code === 'SHUTTING_DOWN' || code === 'UPGRADE_PENDING') {
+      this.#replies.reject(to, id, attempt, code, message, tooLarge)
       return
     }
-    this.#unconfirmed.push({ to, id, attempt, again })
+    this.#unconfirmed.push({ to, id, attempt, retry })
     if (!this.#confirming) void this.#confirm()
   }
 
   /** Drops the requests of a recipient that has disconnected. */
   forget(to: Recipient): void {
-    this.#unconfirmed = this.#unconfirmed.filter((doubt) => doubt.to !== to)
+    this.#unconfirmed = this.#unconfirmed.filter((request) => request.to !== to)
   }
 
   async #confirm(): Promise<void> {
@@ -55,14 +55,14 @@ export class ConfirmedRejections {
       // Lets the other requests of the current synchronous run share the barrier.
       await null
       const caughtUp = this.#replica.readBarrier()
-      const asked = new Set(this.#unconfirmed)
-      const fault = await caughtUp.then(() => null, faultOf)
-      const settled = this.#unconfirmed.filter((doubt) => asked.has(doubt))
-      this.#unconfirmed = this.#unconfirmed.filter((doubt) => !asked.has(doubt))
+      const batch = new Set(this.#unconfirmed)
+      const failure = await caughtUp.then(() => null, toRejection)
+      const confirmed = this.#unconfirmed.filter((request) => batch.has(request))
+      this.#unconfirmed = this.#unconfirmed.filter((request) => !batch.has(request))
       this.#replies.outside = true
-      for (const { to, id, attempt, again } of settled) {
-        if (fault === null) again()
-        else this.#replies.refuse(to, id, attempt, fault.code, fault.message)
+      for (const { to, id, attempt, retry } of confirmed) {
+        if (failure === null) retry()
+        else this.#replies.reject(to, id, attempt, failure.code, failure.message)
       }
       this.#replies.outside = false
       this.#replies.flush()
@@ -71,7 +71,7 @@ export class ConfirmedRejections {
   }
 }
 
-function faultOf(error: unknown): Fault {
+function toRejection(error: unknown): Rejection {
   if (error instanceof ProtocolError) return { code: error.code, message: error.message }
   throw error
 }

@@ -1,5 +1,5 @@
 export * from './keyed/messages.js'
-export { KeyBuckets } from './keyed/store/bucket-store.js'
+export { BucketStore } from './keyed/store/bucket-store.js'
 export { MARK } from './keyed/store/gcra-table.js'
 export { SipHash } from './keyed/store/siphash.js'
 export * from './limits.js'

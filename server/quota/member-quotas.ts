@@ -22,20 +22,26 @@ import { ConfirmedRejections } from './confirmed-rejections.js'
 import { AdjustmentHandler } from './keyed/adjustment-handler.js'
 import { resolveKeyOverride } from './keyed/key-overrides.js'
 import { KeyedLimiter } from './keyed/keyed-limiter.js'
-import { underPlan } from './keyed/plans.js'
+import { withPlan } from './keyed/plans.js'
 import type { KeyFiles } from './keyed/store/persistence.js'
 import { QUOTA_LIMITS as L } from './limits.js'
-import { CROWDED, GOING, LATE } from './messages.js'
+import { DEADLINE_PASSED, SHUTTING_DOWN, TOO_MANY_WAITING } from './messages.js'
 import { Peeks } from './peek.js'
 import type { QuotaService, Top } from './quota-service.js'
-import { Answers } from './replies.js'
+import { QuotaReplies } from './replies.js'
 import { Account } from './shared/account.js'
 import { Accounts } from './shared/accounts.js'
-import { claimsOf } from './shared/claims.js'
+import { collectClaims } from './shared/claims.js'
 import { Dispenser } from './shared/dispenser.js'
-import { type Ask, Asks, type Need, newAsk, OWED } from './shared/pending-requests.js'
+import {
+  AWAITING,
+  type Need,
+  newTokenRequest,
+  PendingTokenRequests,
+  type TokenRequest,
+} from './shared/pending-requests.js'
 import { QueueService } from './shared/queue-service.js'
-import { Rules } from './validation.js'
+import { QuotaValidator } from './validation.js'
 
 export interface QuotasOptions {
   readonly replica: Replica
@@ -53,9 +59,9 @@ export class MemberQuotas implements QuotaService {
   readonly #clock: Clock
   readonly #telemetry: Telemetry
   readonly #accounts: Accounts
-  readonly #pending = new Asks()
-  readonly #replies: Answers
-  readonly #validator: Rules
+  readonly #pending = new PendingTokenRequests()
+  readonly #replies: QuotaReplies
+  readonly #validator: QuotaValidator
   readonly #rejections: ConfirmedRejections
   readonly #dispenser: Dispenser
   readonly #queues: QueueService
@@ -81,15 +87,21 @@ export class MemberQuotas implements QuotaService {
     this.#replica = replica
     this.#clock = clock
     this.#accounts = new Accounts(replica)
-    this.#replies = new Answers(random)
-    this.#validator = new Rules(replica)
+    this.#replies = new QuotaReplies(random)
+    this.#validator = new QuotaValidator(replica)
     this.#rejections = new ConfirmedRejections(replica, this.#replies)
     this.#dispenser = new Dispenser(this.#replies, this.#validator)
     this.#queues = new QueueService(this.#dispenser, this.#validator)
     this.#telemetry = telemetry
-    const shared = (seq: number) => this.#handleKeyResults(seq)
-    this.#keyed = new KeyedLimiter({ ...options, keysMax, files: keyFiles ?? null, asks: this.#pending, shared })
-    const parts = { replica, accounts: this.#accounts, answers: this.#replies, rules: this.#validator, keys: this.#keyed }
+    const onResults = (seq: number) => this.#handleKeyResults(seq)
+    this.#keyed = new KeyedLimiter({ ...options, keysMax, files: keyFiles ?? null, pending: this.#pending, onResults })
+    const parts = {
+      replica,
+      accounts: this.#accounts,
+      answers: this.#replies,
+      rules: this.#validator,
+      keys: this.#keyed,
+    }
     this.#peeks = new Peeks(parts)
     this.#adjustments = new AdjustmentHandler({ ...parts, doubts: this.#rejections })
     this.#stops = [replica.onDrawn((drawn) => this.#handleDrawn(drawn))]
@@ -98,14 +110,14 @@ export class MemberQuotas implements QuotaService {
   // Requests
 
   /** `confirmed` is true when the request is retried after a read barrier; see ConfirmedRejections. */
-  take(request: TakeRequest, to: Recipient, id: number, attempt: number, deadlineMs: number, sure = false): void {
+  take(request: TakeRequest, to: Recipient, id: number, attempt: number, deadlineMs: number, confirmed = false): void {
     const nowMs = this.#clock.monotonicMs()
     const { mode } = request
-    const items = this.#validator.fitted(request)
-    const fault = this.#draining ? GOING : this.#validator.fault(items)
-    if (fault !== null) {
-      const again = sure ? null : () => this.take(request, to, id, attempt, deadlineMs, true)
-      this.#rejections.refuse(fault, to, id, attempt, again)
+    const items = this.#validator.clampItems(request)
+    const rejection = this.#draining ? SHUTTING_DOWN : this.#validator.validate(items)
+    if (rejection !== null) {
+      const retry = confirmed ? null : () => this.take(request, to, id, attempt, deadlineMs, true)
+      this.#rejections.reject(rejection, to, id, attempt, retry)
       return
     }
     if (mode === TAKE.peek) {
@@ -113,29 +125,29 @@ export class MemberQuotas implements QuotaService {
       this.#startTicking()
       return
     }
-    const alone = items.length === 1 ? resolveKeyOverride(this.#replica, items[0]!) : null
-    if (alone !== null && alone.key !== null) {
-      const view = this.#replica.state.quota(alone.quota)!
-      this.#keyed.count(alone, nowMs)
-      const share = mode === TAKE.all ? this.#keyed.here(view, alone, nowMs) : null
-      if (share !== null && (share.granted > 0 || !view.spec.shadow)) {
-        const own = underPlan(view, alone.plan)
-        const { granted, remaining, retryAfterMs, fullMs } = share
-        if (granted > 0) this.#replies.admitted(to, id, attempt, own, granted, remaining, 'key', undefined, fullMs)
-        else this.#replies.exceed(to, id, attempt, own, Math.max(retryAfterMs, L.cycleMsMin), remaining, fullMs)
+    const single = items.length === 1 ? resolveKeyOverride(this.#replica, items[0]!) : null
+    if (single !== null && single.key !== null) {
+      const view = this.#replica.state.quota(single.quota)!
+      this.#keyed.recordDemand(single, nowMs)
+      const result = mode === TAKE.all ? this.#keyed.takeLocally(view, single, nowMs) : null
+      if (result !== null && (result.granted > 0 || !view.spec.shadow)) {
+        const planView = withPlan(view, single.plan)
+        const { granted, remaining, retryAfterMs, fullMs } = result
+        if (granted > 0) this.#replies.admitted(to, id, attempt, planView, granted, remaining, 'key', undefined, fullMs)
+        else this.#replies.exceeded(to, id, attempt, planView, Math.max(retryAfterMs, L.cycleMsMin), remaining, fullMs)
         return
       }
     }
     const needs = this.#resolveNeeds(items, mode === TAKE.upTo, nowMs)
     if (needs === null) {
-      this.#replies.refuse(to, id, attempt, 'OVERLOADED', CROWDED)
+      this.#replies.reject(to, id, attempt, 'OVERLOADED', TOO_MANY_WAITING)
       return
     }
-    const ask = newAsk(needs, to, id, attempt, deadlineMs, nowMs, null)
-    const first = this.#dispenser.mayServe(ask)
-    if (first) this.#keyed.fetch(ask, nowMs)
-    if (first && this.#dispenser.serve(ask, nowMs)) this.#prefetchIfLow(needs, nowMs)
-    else this.#wait(ask, nowMs)
+    const pending = newTokenRequest(needs, to, id, attempt, deadlineMs, nowMs, null)
+    const isFirst = this.#dispenser.isFirstInLine(pending)
+    if (isFirst) this.#keyed.fetchLocally(pending, nowMs)
+    if (isFirst && this.#dispenser.serve(pending, nowMs)) this.#prefetchIfLow(needs, nowMs)
+    else this.#wait(pending, nowMs)
   }
 
   draw(
@@ -145,54 +157,56 @@ export class MemberQuotas implements QuotaService {
     id: number,
     attempt: number,
     deadlineMs: number,
-    sure = false,
+    confirmed = false,
   ): void {
     const nowMs = this.#clock.monotonicMs()
-    const { quota, least, tab: number, spent, returned } = request
-    const fault = this.#draining && request.wanted > 0 ? GOING : this.#validator.drawFault(quota, Math.max(1, least))
+    const { quota, least, tab: allotmentId, spent, returned } = request
+    const rejection =
+      this.#draining && request.wanted > 0 ? SHUTTING_DOWN : this.#validator.validateDraw(quota, Math.max(1, least))
     // A cost that is too large gets an empty grant that reports the maximum: the client's other takes may cost less.
-    const never = fault?.never !== undefined
-    if (fault !== null && !(sure && never)) {
-      const again = sure ? null : () => this.draw(request, session, to, id, attempt, deadlineMs, true)
-      this.#rejections.refuse(fault, to, id, attempt, again)
+    const tooLarge = rejection?.tooLarge !== undefined
+    if (rejection !== null && !(confirmed && tooLarge)) {
+      const retry = confirmed ? null : () => this.draw(request, session, to, id, attempt, deadlineMs, true)
+      this.#rejections.reject(rejection, to, id, attempt, retry)
       return
     }
-    const account = this.#accounts.of(quota, nowMs)
-    const wanted = Math.min(request.wanted, this.#validator.mostOf(account.view))
+    const account = this.#accounts.open(quota, nowMs)
+    const wanted = Math.min(request.wanted, this.#validator.maxCost(account.view))
     account.freeAt(nowMs)
-    const tab = this.#dispenser.tabs.find(session, account)
-    if (tab !== null && tab.number === number) account.reported(tab, spent, returned)
+    const allotment = this.#dispenser.allotments.find(session, account)
+    if (allotment !== null && allotment.id === allotmentId) account.applyClientReport(allotment, spent, returned)
     // The client has dropped this allotment, and would mistake its cumulative counts for new tokens.
-    else if (tab !== null && tab.granted === tab.spent + tab.returned) tab.over = true
+    else if (allotment !== null && allotment.granted === allotment.spent + allotment.returned) allotment.expired = true
     this.#startTicking()
     const waitMs = request.waitMs ?? this.#impliedWaitMs(account, session, wanted, nowMs)
     const plain = { account, tokens: wanted, least: Math.max(1, Math.min(least, wanted)) }
     const need = waitMs === DRAW_STOCK && wanted > 0 ? this.#stockNeed(account, session, plain, nowMs) : plain
-    const ask = newAsk([need], to, id, attempt, deadlineMs, nowMs, session)
-    const empty = need.tokens === 0 || never
-    const queues = waitMs !== undefined && waitMs > 0 && !empty && !account.view.spec.shadow
-    if (!queues && (wanted > 0 || waitMs !== undefined)) this.#queues.leave(account, session, nowMs)
-    if (!empty && need === plain) account.asks(wanted, need.least, nowMs)
-    const here = account.free >= need.tokens && account.endMs - nowMs >= L.passOnMsMin
-    if (empty) this.#dispenser.answerClient(ask, 0, nowMs)
-    else if (queues && (here || !this.#isUnavailable(nowMs))) this.#queues.join(account, ask, waitMs, nowMs)
-    else if (here && this.#dispenser.mayServe(ask)) this.#dispenser.serve(ask, nowMs)
-    else this.#wait(ask, nowMs)
+    const pending = newTokenRequest([need], to, id, attempt, deadlineMs, nowMs, session)
+    const empty = need.tokens === 0 || tooLarge
+    const shouldQueue = waitMs !== undefined && waitMs > 0 && !empty && !account.view.spec.shadow
+    if (!shouldQueue && (wanted > 0 || waitMs !== undefined)) this.#queues.leave(account, session, nowMs)
+    if (!empty && need === plain) account.recordDemand(wanted, need.least, nowMs)
+    const hasTokens = account.free >= need.tokens && account.endMs - nowMs >= L.grantMsMin
+    if (empty) this.#dispenser.replyToClient(pending, 0, nowMs)
+    else if (shouldQueue && (hasTokens || !this.#isUnavailable(nowMs)))
+      this.#queues.join(account, pending, waitMs, nowMs)
+    else if (hasTokens && this.#dispenser.isFirstInLine(pending)) this.#dispenser.serve(pending, nowMs)
+    else this.#wait(pending, nowMs)
     if (this.#queues.accounts.has(account)) this.#scheduleQueueDraw(account, nowMs)
   }
 
   /** A 0.2.0 client cannot ask to be queued. It is queued while others wait, or they would get every token. */
   #impliedWaitMs(account: Account, session: object, wanted: number, nowMs: number): number | undefined {
-    if (wanted === 0 || !account.answered.has(session)) return undefined
+    if (wanted === 0 || !account.repliedSessions.has(session)) return undefined
     return account.isContended(nowMs) || account.queue.get(session) !== undefined ? Number.POSITIVE_INFINITY : undefined
   }
 
   /** What to draw to fill a client's stock. At least one token, because only a grant extends the allotment. */
   #stockNeed(account: Account, session: object, { tokens, least }: Need, nowMs: number): Need {
     const stock = { tokens, cost: least }
-    const allowed = this.#dispenser.stockOf(account, session, stock, nowMs)
+    const allowed = this.#dispenser.allowedStock(account, session, stock, nowMs)
     if (allowed === 0) return { account, tokens: 0, least: 1, stock }
-    if (account.endMs - nowMs < LIMITS.quotaGrantMs / 2) account.giveBack()
+    if (account.endMs - nowMs < LIMITS.quotaGrantMs / 2) account.returnFree()
     return { account, tokens: Math.max(1, allowed - this.#dispenser.heldBy(account, session)), least: 1, stock }
   }
 
@@ -202,9 +216,9 @@ export class MemberQuotas implements QuotaService {
   }
 
   detach(to: Recipient): void {
-    this.#pending.settle((ask) => ask.to === to)
+    this.#pending.removeIf((pending) => pending.to === to)
     this.#queues.detach(to)
-    this.#dispenser.tabs.forget(to)
+    this.#dispenser.allotments.forget(to)
     this.#rejections.forget(to)
     this.#replies.forget(to)
   }
@@ -221,27 +235,29 @@ export class MemberQuotas implements QuotaService {
   async close(untilMs: number): Promise<void> {
     this.#draining = true
     const nowMs = this.#clock.monotonicMs()
-    this.#pending.settle((ask) => {
-      this.#replies.refuse(ask.to, ask.id, ask.attempt, GOING.code, GOING.message)
+    this.#pending.removeIf((pending) => {
+      this.#replies.reject(pending.to, pending.id, pending.attempt, SHUTTING_DOWN.code, SHUTTING_DOWN.message)
       return true
     })
-    this.#queues.clear((ask) => this.#replies.refuse(ask.to, ask.id, ask.attempt, GOING.code, GOING.message))
+    this.#queues.clear((pending) =>
+      this.#replies.reject(pending.to, pending.id, pending.attempt, SHUTTING_DOWN.code, SHUTTING_DOWN.message),
+    )
     this.#replies.flush()
-    for (const account of this.#accounts.all()) if (account.freeAt(nowMs) > 0) account.giveBack()
-    const owes = () => this.#drawSeq !== 0 || [...this.#accounts.all()].some((account) => account.unreported)
-    if (!this.#closed && owes() && this.#replica.leaderPeer !== null) {
-      let disarm = () => {}
-      const late = new Promise<void>((resolve) => {
-        disarm = this.#clock.after(Math.max(0, untilMs - nowMs), resolve)
+    for (const account of this.#accounts.all()) if (account.freeAt(nowMs) > 0) account.returnFree()
+    const mustReport = () => this.#drawSeq !== 0 || [...this.#accounts.all()].some((account) => account.unreported)
+    if (!this.#closed && mustReport() && this.#replica.leaderPeer !== null) {
+      let cancelTimeout = () => {}
+      const timeout = new Promise<void>((resolve) => {
+        cancelTimeout = this.#clock.after(Math.max(0, untilMs - nowMs), resolve)
       })
       const done = new Promise<void>((resolve) => {
         this.#onDrawDone = () => {
-          if (!owes()) resolve()
+          if (!mustReport()) resolve()
         }
       })
       this.#sendDraw(nowMs)
-      await Promise.race([done, late])
-      disarm()
+      await Promise.race([done, timeout])
+      cancelTimeout()
     }
     this.#closed = true
     this.#cancelDraw?.()
@@ -256,30 +272,32 @@ export class MemberQuotas implements QuotaService {
     const needs: Need[] = []
     this.#startTicking()
     for (const item of items) {
-      const taken = resolveKeyOverride(this.#replica, item)
-      const { quota, key, cost } = taken
-      const purse = key === null ? this.#accounts.of(quota, nowMs) : this.#keyed.account(taken, nowMs)
-      if (purse === null) return null
-      if (key !== null && items.length > 1) this.#keyed.count(item, nowMs)
-      if (purse instanceof Account) purse.asks(cost, upTo ? 1 : cost, nowMs)
-      const same = needs.findIndex(({ account }) => account === purse)
+      const resolved = resolveKeyOverride(this.#replica, item)
+      const { quota, key, cost } = resolved
+      const balance = key === null ? this.#accounts.open(quota, nowMs) : this.#keyed.openAccount(resolved, nowMs)
+      if (balance === null) return null
+      if (key !== null && items.length > 1) this.#keyed.recordDemand(item, nowMs)
+      if (balance instanceof Account) balance.recordDemand(cost, upTo ? 1 : cost, nowMs)
+      const same = needs.findIndex(({ account }) => account === balance)
       const tokens = same < 0 ? cost : cost + needs[same]!.tokens
-      needs[same < 0 ? needs.length : same] = { account: purse, tokens, least: upTo ? 1 : tokens }
+      needs[same < 0 ? needs.length : same] = { account: balance, tokens, least: upTo ? 1 : tokens }
     }
     return needs
   }
 
   /** Queues a request that cannot be served from local tokens, unless it can be rejected right away. */
-  #wait(ask: Ask, nowMs: number): void {
-    const rides = this.#joinsQueueDraw(ask, nowMs)
-    if (!rides && this.#denyIfExhausted(ask, nowMs)) return
-    if ((ask.owed & OWED.draw) !== 0 && this.#isUnavailable(nowMs)) this.#dispenser.withoutLeader(ask)
-    else if (this.#pending.count >= L.waitingMax) this.#replies.refuse(ask.to, ask.id, ask.attempt, 'OVERLOADED', CROWDED)
+  #wait(pending: TokenRequest, nowMs: number): void {
+    const joinsQueueDraw = this.#joinsQueueDraw(pending, nowMs)
+    if (!joinsQueueDraw && this.#denyIfExhausted(pending, nowMs)) return
+    if ((pending.awaiting & AWAITING.draw) !== 0 && this.#isUnavailable(nowMs))
+      this.#dispenser.replyUnavailable(pending)
+    else if (this.#pending.count >= L.waitingMax)
+      this.#replies.reject(pending.to, pending.id, pending.attempt, 'OVERLOADED', TOO_MANY_WAITING)
     else {
-      this.#pending.add(ask)
-      if ((ask.owed & OWED.draw) !== 0 && !rides) this.#scheduleDraw()
+      this.#pending.add(pending)
+      if ((pending.awaiting & AWAITING.draw) !== 0 && !joinsQueueDraw) this.#scheduleDraw()
       else this.#startTicking()
-      if ((ask.owed & OWED.keys) !== 0) this.#keyed.soon()
+      if ((pending.awaiting & AWAITING.keys) !== 0) this.#keyed.scheduleSend()
     }
   }
 
@@ -287,17 +305,18 @@ export class MemberQuotas implements QuotaService {
    * Whether the request should wait for the imminent draw of its quota's wait queue. It can compete for tokens in that
    * draw, whereas between such draws it would never find any.
    */
-  #joinsQueueDraw({ needs, session }: Ask, nowMs: number): boolean {
+  #joinsQueueDraw({ needs, session }: TokenRequest, nowMs: number): boolean {
     const { account } = needs[0]!
     if (needs.length > 1 || !(account instanceof Account) || !this.#queues.accounts.has(account)) return false
-    if (session !== null && !account.answered.has(session)) return false
+    if (session !== null && !account.repliedSessions.has(session)) return false
     return account.exhaustedUntilMs > 0 && account.queue.dueMs <= nowMs + L.cycleMsMax
   }
 
   /** Denies the request without a draw, and returns true, if its tokens are known to be unavailable. */
-  #denyIfExhausted(ask: Ask, nowMs: number): boolean {
-    if (this.#dispenser.untilMs(ask) <= nowMs || this.#validator.cameBack(ask.needs, nowMs)) return false
-    this.#dispenser.deny(ask, nowMs)
+  #denyIfExhausted(pending: TokenRequest, nowMs: number): boolean {
+    if (this.#dispenser.availableAtMs(pending) <= nowMs || this.#validator.shouldRecheck(pending.needs, nowMs))
+      return false
+    this.#dispenser.deny(pending, nowMs)
     return true
   }
 
@@ -313,7 +332,7 @@ export class MemberQuotas implements QuotaService {
   #prefetchIfLow(needs: readonly Need[], nowMs: number): void {
     for (const { account } of needs) {
       if (!(account instanceof Account)) continue
-      if (account.free < account.lowTokens && nowMs - account.drawnMs >= account.cycleMs) this.#scheduleDraw()
+      if (account.free < account.lowWatermark && nowMs - account.lastDrawMs >= account.cycleMs) this.#scheduleDraw()
     }
   }
 
@@ -352,20 +371,20 @@ export class MemberQuotas implements QuotaService {
     const queued = [...this.#queues.accounts].filter(
       ({ queue, waiting }) => waiting > 0 || queue.dueMs <= Math.max(nowMs, dueMs),
     )
-    const { wants, asks } = claimsOf(queued, this.#pending.all, busy, members, nowMs)
+    const { wants, requests: claimed } = collectClaims(queued, this.#pending.all, busy, members, nowMs)
     const reports = []
     for (const account of this.#accounts.all()) {
       account.freeAt(nowMs)
       if (reports.length >= LIMITS.drawQuotasMax) break
-      const report = account.report()
+      const report = account.takeReport()
       if (report !== null) reports.push(report)
-      if (report !== null || wants.has(account)) account.drawnMs = nowMs
+      if (report !== null || wants.has(account)) account.lastDrawMs = nowMs
     }
     if (wants.size === 0 && reports.length === 0) return
     // The allotment's lifetime is measured from here, however late or often the draw is transmitted.
     this.#drawSentMs = nowMs
     this.#drawSeq = this.#replica.draw(reports, [...wants.values()])
-    for (const ask of asks) ask.seq = this.#drawSeq
+    for (const pending of claimed) pending.drawSeq = this.#drawSeq
   }
 
   #handleDrawn(drawn: Drawn | null): void {
@@ -376,7 +395,8 @@ export class MemberQuotas implements QuotaService {
     this.#replies.outside = false
     this.#replies.flush()
     this.#onDrawDone?.()
-    if (this.#pending.all.some((ask) => !this.#joinsQueueDraw(ask, nowMs)) || this.#isDrawDue(nowMs)) this.#scheduleDraw()
+    if (this.#pending.all.some((pending) => !this.#joinsQueueDraw(pending, nowMs)) || this.#isDrawDue(nowMs))
+      this.#scheduleDraw()
     for (const account of this.#queues.accounts) this.#scheduleQueueDraw(account, nowMs)
   }
 
@@ -387,24 +407,24 @@ export class MemberQuotas implements QuotaService {
       const account = this.#accounts.get(outcome.quota)
       if (account === undefined) continue
       const endMs = this.#drawSentMs + Math.floor(outcome.validMs * (1 - this.#replica.drift)) - 2
-      account.took(outcome, this.#replica.state.flowsOf(outcome.quota), this.#drawSentMs, endMs, nowMs)
+      account.applyDraw(outcome, this.#replica.state.flowsOf(outcome.quota), this.#drawSentMs, endMs, nowMs)
     }
-    const asked = this.#pending.all.filter((ask) => ask.seq === seq)
-    for (const ask of asked) ask.owed &= ~OWED.draw
+    const batch = this.#pending.all.filter((pending) => pending.drawSeq === seq)
+    for (const pending of batch) pending.awaiting &= ~AWAITING.draw
     for (const { quota } of outcomes) {
       const account = this.#accounts.get(quota)
-      if (account !== undefined && this.#queues.accounts.has(account)) this.#queues.serve(account, asked, nowMs)
+      if (account !== undefined && this.#queues.accounts.has(account)) this.#queues.serve(account, batch, nowMs)
     }
-    this.#dispenser.shareOut(this.#pending, asked, nowMs)
+    this.#dispenser.distribute(this.#pending, batch, nowMs)
   }
 
   /** Serves the requests of a per-key batch, whose results are now in their key accounts. */
   #handleKeyResults(keySeq: number): void {
     const nowMs = this.#clock.monotonicMs()
-    const asked = this.#pending.all.filter((ask) => ask.keySeq === keySeq)
-    for (const ask of asked) ask.owed &= ~OWED.keys
+    const batch = this.#pending.all.filter((pending) => pending.keySeq === keySeq)
+    for (const pending of batch) pending.awaiting &= ~AWAITING.keys
     this.#replies.outside = true
-    this.#dispenser.shareOut(this.#pending, asked, nowMs)
+    this.#dispenser.distribute(this.#pending, batch, nowMs)
     this.#replies.outside = false
     this.#replies.flush()
   }
@@ -417,8 +437,8 @@ export class MemberQuotas implements QuotaService {
     if (this.#drawSeq === 0 || this.#replica.drawing) return
     const seq = this.#drawSeq
     this.#drawSeq = 0
-    for (const ask of this.#pending.all) if (ask.seq === seq) ask.seq = 0
-    for (const { queue } of this.#queues.accounts) queue.lost()
+    for (const pending of this.#pending.all) if (pending.drawSeq === seq) pending.drawSeq = 0
+    for (const { queue } of this.#queues.accounts) queue.abandonDraw()
     for (const account of this.#accounts.all()) account.freeAt(nowMs)
   }
 
@@ -431,31 +451,36 @@ export class MemberQuotas implements QuotaService {
   #tick(): void {
     const nowMs = this.#clock.monotonicMs()
     this.#replies.outside = true
-    const silent = this.#isUnavailable(nowMs)
-    this.#pending.settle((ask) => {
-      if (nowMs >= ask.deadlineMs) this.#replies.refuse(ask.to, ask.id, ask.attempt, 'OVERLOADED', LATE)
-      else if (silent && (ask.owed & OWED.draw) !== 0) this.#dispenser.withoutLeader(ask)
-      else if ((ask.owed & OWED.keys) !== 0 && nowMs - ask.sinceMs >= L.unavailableMs) this.#dispenser.withoutLeader(ask)
+    const unavailable = this.#isUnavailable(nowMs)
+    this.#pending.removeIf((pending) => {
+      if (nowMs >= pending.deadlineMs)
+        this.#replies.reject(pending.to, pending.id, pending.attempt, 'OVERLOADED', DEADLINE_PASSED)
+      else if (unavailable && (pending.awaiting & AWAITING.draw) !== 0) this.#dispenser.replyUnavailable(pending)
+      else if ((pending.awaiting & AWAITING.keys) !== 0 && nowMs - pending.sinceMs >= L.unavailableMs)
+        this.#dispenser.replyUnavailable(pending)
       else return false
       return true
     })
-    if (silent) this.#queues.clear((ask) => this.#dispenser.withoutLeader(ask))
+    if (unavailable) this.#queues.clear((pending) => this.#dispenser.replyUnavailable(pending))
     this.#queues.tick(nowMs)
     this.#replies.outside = false
     this.#replies.flush()
-    this.#keyed.look(nowMs)
-    let active = this.#drawSeq !== 0 || this.#pending.count > 0 || this.#keyed.waiting
+    this.#keyed.tick(nowMs)
+    let active = this.#drawSeq !== 0 || this.#pending.count > 0 || this.#keyed.hasPending
     for (const account of this.#accounts.all()) {
-      account.measure(nowMs)
+      account.updateDemand(nowMs)
       const idleMs = account.isContended(nowMs) ? L.cycleMsMax : L.idleMs
-      if (nowMs - account.usedMs >= idleMs && account.freeAt(nowMs) > 0) account.giveBack()
+      if (nowMs - account.usedMs >= idleMs && account.freeAt(nowMs) > 0) account.returnFree()
       if (account.isActive(nowMs)) active = true
-      else this.#accounts.forget(account)
+      else this.#accounts.remove(account)
     }
-    this.#telemetry.gauge('quota_admitted_shadow', this.#dispenser.shadowed)
-    this.#telemetry.gauge('quota_admitted_unavailable', this.#dispenser.unavailable)
+    this.#telemetry.gauge('quota_admitted_shadow', this.#dispenser.shadowAdmissions)
+    this.#telemetry.gauge('quota_admitted_unavailable', this.#dispenser.unavailableAdmissions)
     const unclaimed =
-      this.#drawSeq === 0 && this.#pending.all.some((ask) => (ask.owed & OWED.draw) !== 0 && !this.#joinsQueueDraw(ask, nowMs))
+      this.#drawSeq === 0 &&
+      this.#pending.all.some(
+        (pending) => (pending.awaiting & AWAITING.draw) !== 0 && !this.#joinsQueueDraw(pending, nowMs),
+      )
     if (this.#isDrawDue(nowMs)) this.#sendDraw(nowMs)
     else if (unclaimed) this.#scheduleDraw()
     for (const account of this.#queues.accounts) this.#scheduleQueueDraw(account, nowMs)
@@ -467,8 +492,8 @@ export class MemberQuotas implements QuotaService {
   /** Whether some account needs a draw for a report or a prefetch, even if no request is waiting. */
   #isDrawDue(nowMs: number): boolean {
     for (const account of this.#accounts.all()) {
-      if (nowMs - account.drawnMs < account.cycleMs) continue
-      if (account.unreported || (account.free < account.lowTokens && account.exhaustedUntilMs <= nowMs)) return true
+      if (nowMs - account.lastDrawMs < account.cycleMs) continue
+      if (account.unreported || (account.free < account.lowWatermark && account.exhaustedUntilMs <= nowMs)) return true
     }
     return false
   }

@@ -3,17 +3,17 @@ import type { TakeItem } from '@leasehold/protocol'
 import type { Recipient, Replica } from '../replica/index.js'
 import { resolveKeyOverride } from './keyed/key-overrides.js'
 import type { KeyedLimiter } from './keyed/keyed-limiter.js'
-import { underPlan } from './keyed/plans.js'
-import type { Answers } from './replies.js'
+import { withPlan } from './keyed/plans.js'
+import type { QuotaReplies } from './replies.js'
 import type { Accounts } from './shared/accounts.js'
-import { waitOf } from './shared/refill-wait.js'
-import type { Rules } from './validation.js'
+import { refillWaitMs } from './shared/refill-wait.js'
+import type { QuotaValidator } from './validation.js'
 
 export interface PeekDeps {
   readonly replica: Replica
   readonly accounts: Accounts
-  readonly answers: Answers
-  readonly rules: Rules
+  readonly answers: QuotaReplies
+  readonly rules: QuotaValidator
   readonly keys: KeyedLimiter
 }
 
@@ -30,18 +30,18 @@ export class Peeks {
     const taken = resolveKeyOverride(replica, item)
     const { quota, key, cost, plan } = taken
     const whole = replica.state.quota(quota)!
-    const view = underPlan(whole, plan)
+    const view = withPlan(whole, plan)
     if (key === null) {
-      const free = accounts.of(quota, nowMs).freeAt(nowMs)
-      const afterMs = waitOf(replica.state.flowsOf(quota), cost - free)
-      answers.peeked(to, id, attempt, view, free + rules.left(quota), afterMs, 'exact')
+      const free = accounts.open(quota, nowMs).freeAt(nowMs)
+      const afterMs = refillWaitMs(replica.state.flowsOf(quota), cost - free)
+      answers.peeked(to, id, attempt, view, free + rules.available(quota), afterMs, 'exact')
       return
     }
     let own = true
     keys.peek(whole, taken, nowMs, (left) => {
       if (!own) answers.outside = true
       if (left !== null) answers.peeked(to, id, attempt, view, left.remaining, left.retryAfterMs, 'key', left.fullMs)
-      else answers.refuse(to, id, attempt, 'NO_QUORUM', 'cannot read the remaining tokens: the leader is unavailable')
+      else answers.reject(to, id, attempt, 'NO_QUORUM', 'cannot read the remaining tokens: the leader is unavailable')
       if (own) return
       answers.outside = false
       answers.flush()

@@ -11,10 +11,10 @@ import {
 } from '@leasehold/protocol'
 import type { Random } from '../ports/index.js'
 import type { Recipient } from '../replica/index.js'
-import type { Changed } from './keyed/adjustment-forwarder.js'
+import type { AdjustmentResult } from './keyed/adjustment-forwarder.js'
 import { QUOTA_LIMITS as L } from './limits.js'
 
-export class Answers {
+export class QuotaReplies {
   readonly #random: Random
   readonly #touched = new Set<Recipient>()
   /** No request's own call is under way. */
@@ -44,7 +44,7 @@ export class Answers {
     const left = Math.min(limit, remaining)
     const fullMs = resetMs ?? fullInMs(view, left)
     const moreMs = nextMs ?? nextInMs(view, left, resetMs ?? Number.POSITIVE_INFINITY)
-    this.reply(to, id, attempt, OK, [taken, left, limit, fullMs, how, moreMs, windowOf(view)])
+    this.send(to, id, attempt, OK, [taken, left, limit, fullMs, how, moreMs, windowOf(view)])
   }
 
   /** What a take would be answered now, as far as is known here: nothing is taken. `afterMs`: until there may be enough; 0: there is. */
@@ -60,16 +60,16 @@ export class Answers {
   ): void {
     const by = afterMs > 0 && view.spec.shadow ? 'shadow' : how
     if (afterMs === 0 || by === 'shadow') this.admitted(to, id, attempt, view, 0, left, by, undefined, resetMs)
-    else this.exceed(to, id, attempt, view, afterMs, left, resetMs)
+    else this.exceeded(to, id, attempt, view, afterMs, left, resetMs)
   }
 
   /** What was counted under a key is put right. */
-  changed(to: Recipient, id: number, attempt: number, { remaining, limit, fullMs, replayed }: Changed): void {
+  adjusted(to: Recipient, id: number, attempt: number, { remaining, limit, fullMs, replayed }: AdjustmentResult): void {
     const fields: KeyChangedFields = [remaining, limit, fullMs, replayed]
-    this.reply(to, id, attempt, OK, fields)
+    this.send(to, id, attempt, OK, fields)
   }
 
-  exceed(
+  exceeded(
     to: Recipient,
     id: number,
     attempt: number,
@@ -79,12 +79,12 @@ export class Answers {
     resetMs?: number,
   ): void {
     const laterMs = Math.ceil(
-      retryAfterMs + this.#random.next() * Math.min(L.jitterMsMax, retryAfterMs * L.jitterShare),
+      retryAfterMs + this.#random.next() * Math.min(L.jitterMsMax, retryAfterMs * L.jitterRatio),
     )
     const detail = `${view.name} is used up; nothing was taken`
     // All tokens are never there before those that were asked for.
     const fullMs = Math.max(laterMs, resetMs ?? fullInMs(view, remaining))
-    this.reply(to, id, attempt, ERRORS.QUOTA_EXCEEDED.wire, [
+    this.send(to, id, attempt, ERRORS.QUOTA_EXCEEDED.wire, [
       detail,
       Math.max(1, laterMs),
       remaining,
@@ -96,7 +96,7 @@ export class Answers {
   }
 
   /** `more`: what the error's code alone does not say. */
-  refuse(
+  reject(
     to: Recipient,
     id: number,
     attempt: number,
@@ -105,10 +105,10 @@ export class Answers {
     more: readonly number[] = [],
   ): void {
     const retryAfterMs = ERRORS[code].retryable ? Math.ceil(L.cycleMsMax * (0.5 + this.#random.next())) : 0
-    this.reply(to, id, attempt, ERRORS[code].wire, [detail, retryAfterMs, ...more])
+    this.send(to, id, attempt, ERRORS[code].wire, [detail, retryAfterMs, ...more])
   }
 
-  reply(to: Recipient, id: number, attempt: number, code: number, fields: readonly unknown[]): void {
+  send(to: Recipient, id: number, attempt: number, code: number, fields: readonly unknown[]): void {
     to.reply(id, attempt, code, fields)
     if (this.outside) this.#touched.add(to)
   }

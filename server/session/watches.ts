@@ -194,7 +194,7 @@ export class SessionWatches {
   #reader(id: number): PoolReader {
     let sending = false
     return {
-      take: (frames) => {
+      send: (frames) => {
         if (sending) return false
         sending = true
         this.#session.publish(frames, () => {
@@ -202,11 +202,11 @@ export class SessionWatches {
         })
         return true
       },
-      tooSlow: (detail) => {
+      onTooSlow: (detail) => {
         this.#all.telemetry.connectionRefused('slow')
         this.#session.reject('OVERLOADED', detail, CLOSE.tryAgainLater)
       },
-      ended: (code, detail) => this.#ended(id, code, detail),
+      onEnded: (code, detail) => this.#ended(id, code, detail),
     }
   }
 

@@ -1,7 +1,7 @@
 /** Explanations agree with the real deal, pool warnings appear when they should, and shard statistics are correct. */
 import assert from 'node:assert/strict'
 import { checkPoolSpec, deckOf, type PoolView, type PoolWorker, WORKER } from '@leasehold/protocol'
-import { Census, explain, movedBetween, warningsOf } from '@leasehold/server/forecast'
+import { Census, countMoved, explain, warningsOf } from '@leasehold/server/forecast'
 import t from 'tap'
 import fc from '../support/fast-check.js'
 
@@ -14,7 +14,7 @@ const worker = (id: string, zone = 'a', state: PoolWorker['state'] = WORKER.up, 
   sinceMs: 0,
   weightBefore: 0,
 })
-const crew = (count: number, zone = 'a', state: PoolWorker['state'] = WORKER.up) =>
+const makeWorkers = (count: number, zone = 'a', state: PoolWorker['state'] = WORKER.up) =>
   Array.from({ length: count }, (_, i) => worker(`${zone}${i}${state}`, zone, state))
 
 const aWorker = fc
@@ -68,29 +68,37 @@ const view = (over: Partial<PoolView> = {}, spec: object = {}): PoolView => ({
 const kinds = (...args: Parameters<typeof warningsOf>) => warningsOf(...args).map(({ kind }) => kind)
 
 t.test('an unhealthy pool has warnings, and a healthy one has none', async (t) => {
-  t.same(kinds(view(), [...crew(5, 'a'), ...crew(5, 'b'), ...crew(4, 'c')]), [])
-  t.same(kinds(view(), crew(3)), ['short'])
-  const [lone] = warningsOf(view(), [...crew(9, 'a'), ...crew(9, 'b'), worker('lone', 'c')])
+  t.same(kinds(view(), [...makeWorkers(5, 'a'), ...makeWorkers(5, 'b'), ...makeWorkers(4, 'c')]), [])
+  t.same(kinds(view(), makeWorkers(3)), ['short'])
+  const [lone] = warningsOf(view(), [...makeWorkers(9, 'a'), ...makeWorkers(9, 'b'), worker('lone', 'c')])
   t.match(lone, { kind: 'crowded', detail: /zone c, which has 1 of 19, has 4\.8 times its fair share/ })
-  t.same(kinds(view(), [...crew(6, 'a'), ...crew(4, 'b')]), [], '1.25 times the fair share is not reported')
-  t.same(kinds(view({ frozen: true, down: 5 }), crew(10)), ['frozen'])
-  const [gone] = warningsOf(view(), [...crew(10), ...crew(3, 'a', WORKER.forgotten)])
+  t.same(
+    kinds(view(), [...makeWorkers(6, 'a'), ...makeWorkers(4, 'b')]),
+    [],
+    '1.25 times the fair share is not reported',
+  )
+  t.same(kinds(view({ frozen: true, down: 5 }), makeWorkers(10)), ['frozen'])
+  const [gone] = warningsOf(view(), [...makeWorkers(10), ...makeWorkers(3, 'a', WORKER.forgotten)])
   // A shard is short if all three forgotten workers are among the first six of 13: 20 of 286 combinations.
   t.match(gone, { kind: 'short', detail: /one tenant in 14 has fewer than 4/ })
-  t.same(kinds(view(), [...crew(10), ...crew(2, 'a', WORKER.forgotten)]), [], 'every tenant has replacements for two')
+  t.same(
+    kinds(view(), [...makeWorkers(10), ...makeWorkers(2, 'a', WORKER.forgotten)]),
+    [],
+    'every tenant has replacements for two',
+  )
   const isolated = view({ tenants: 5 }, { class: 'isolated' })
-  t.same(kinds(isolated, [...crew(3), ...crew(1, 'b', WORKER.forgotten)]), ['vacant'])
-  t.same(kinds({ ...isolated, tenants: 0 }, crew(1, 'a', WORKER.forgotten)), [])
+  t.same(kinds(isolated, [...makeWorkers(3), ...makeWorkers(1, 'b', WORKER.forgotten)]), ['vacant'])
+  t.same(kinds({ ...isolated, tenants: 0 }, makeWorkers(1, 'a', WORKER.forgotten)), [])
 })
 
 t.test('shard statistics count tenants that lose none, one, some or all of their workers', async (t) => {
-  const census = new Census(6, 3, (card) => card < 3)
-  for (const members of [[3, 4, 5], [0, 3, 4], [0, 1, 3], [0, 1, 2], [0], []]) census.add(members)
-  t.same(census.touched, { none: 2, one: 1, some: 1, all: 2 })
-  t.same(census.lost, [2, 2, 1, 1])
-  t.equal(census.pairs, 15)
-  t.same(census.shared, [7, 5, 3, 0])
-  t.equal(movedBetween(['a', 'b'], ['b', 'a']), 0)
-  t.equal(movedBetween(['a', 'b', 'c'], ['a', 'd', 'e']), 2)
-  t.equal(movedBetween(['a', 'b', 'c'], ['a']), 2, 'a shard that shrinks counts too')
+  const stats = new Census(6, 3, (card) => card < 3)
+  for (const members of [[3, 4, 5], [0, 3, 4], [0, 1, 3], [0, 1, 2], [0], []]) stats.add(members)
+  t.same(stats.touched, { none: 2, one: 1, some: 1, all: 2 })
+  t.same(stats.lost, [2, 2, 1, 1])
+  t.equal(stats.pairs, 15)
+  t.same(stats.shared, [7, 5, 3, 0])
+  t.equal(countMoved(['a', 'b'], ['b', 'a']), 0)
+  t.equal(countMoved(['a', 'b', 'c'], ['a', 'd', 'e']), 2)
+  t.equal(countMoved(['a', 'b', 'c'], ['a']), 2, 'a shard that shrinks counts too')
 })

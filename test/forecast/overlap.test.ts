@@ -48,17 +48,17 @@ t.test('the real deal matches both formulas with zones of unequal size', async (
   const [sizes, size, tenants] = [[9, 6, 2], 4, 4_000]
   const cards = fleet(sizes)
   const isLost = (card: number) => card % 5 === 0
-  const census = new Census(cards.length, size, isLost)
+  const stats = new Census(cards.length, size, isLost)
   const deck = new Deck(cards, size, 0)
-  for (const tenant of madeUpTenants(tenants)) census.add(deck.shardOf(tenant).members)
+  for (const tenant of madeUpTenants(tenants)) stats.add(deck.shardOf(tenant).members)
   const lost = zonesOf(cards).map((zone) => [...zone.cards].filter(isLost).length)
-  const judge = (seen: readonly number[], shares: readonly number[], what: string) => {
+  const check = (seen: readonly number[], shares: readonly number[], what: string) => {
     for (const [count, many] of seen.entries()) {
       const share = shares[count] ?? 0
       t.ok(Math.abs(many / sum(seen) - share) < 0.025, `${what} ${count}: ${many} of ${sum(seen)}, expected ${share}`)
     }
   }
-  judge(census.shared, expectedOverlap(sizes, size), 'shared')
-  judge(census.lost, expectedLoss(sizes, lost, size), 'lost')
-  t.equal(sum([...census.loads]), size * tenants)
+  check(stats.shared, expectedOverlap(sizes, size), 'shared')
+  check(stats.lost, expectedLoss(sizes, lost, size), 'lost')
+  t.equal(sum([...stats.loads]), size * tenants)
 })

@@ -16,27 +16,27 @@ import { Remembered } from '../support/real.js'
 import { VirtualClock } from '../support/virtual-clock.js'
 
 class Reader implements PoolReader {
-  readonly taken: { frames: readonly Uint8Array[]; atMs: number }[] = []
+  readonly received: { frames: readonly Uint8Array[]; atMs: number }[] = []
   readonly clock: VirtualClock
-  reads = true
+  accepting = true
   slow: string | null = null
   end: string | null = null
 
   constructor(clock: VirtualClock) {
     this.clock = clock
   }
-  take(frames: readonly Uint8Array[]): boolean {
-    if (this.reads) this.taken.push({ frames, atMs: this.clock.monotonicMs() })
-    return this.reads
+  send(frames: readonly Uint8Array[]): boolean {
+    if (this.accepting) this.received.push({ frames, atMs: this.clock.monotonicMs() })
+    return this.accepting
   }
-  tooSlow(detail: string): void {
+  onTooSlow(detail: string): void {
     this.slow = detail
   }
-  ended(code: string): void {
+  onEnded(code: string): void {
     this.end = code
   }
   get frames(): Uint8Array[] {
-    return this.taken.flatMap(({ frames }) => frames)
+    return this.received.flatMap(({ frames }) => frames)
   }
   of(kind: number): Uint8Array[] {
     return this.frames.filter((frame) => openFrame(frame).kind === kind)
@@ -46,7 +46,7 @@ class Reader implements PoolReader {
   }
 }
 
-function world(t: Test, map: PoolMap | null = poolMap(), limits: Partial<PublishLimits> = {}) {
+function setup(t: Test, map: PoolMap | null = poolMap(), limits: Partial<PublishLimits> = {}) {
   const clock = new VirtualClock()
   const telemetry = new Remembered()
   const pools = { map }
@@ -62,7 +62,7 @@ function world(t: Test, map: PoolMap | null = poolMap(), limits: Partial<Publish
 }
 
 t.test('a new watcher gets the map and states immediately, from buffers that all watchers share', async (t) => {
-  const { clock, pools, watch } = world(t)
+  const { clock, pools, watch } = setup(t)
   const first = watch()
   t.equal(first.epoch, 7)
   t.equal(decodeMap(first.reader.frames[0]!).map.workers.length, 12)
@@ -79,7 +79,7 @@ t.test('a new watcher gets the map and states immediately, from buffers that all
 
 t.test('only watchers that ask for it are sent the history, within the same bandwidth', async (t) => {
   const map = poolMap({ spec: { lookbackMs: 60_000, workersMax: 500 }, history: NO_HISTORY })
-  const { clock, publisher, watch } = world(t, map)
+  const { clock, publisher, watch } = setup(t, map)
   const released = watch().reader
   const current = new Reader(clock)
   publisher.watch('ingest', 0, current, true)
@@ -90,7 +90,7 @@ t.test('only watchers that ask for it are sent the history, within the same band
 })
 
 t.test('bytes and writes are the same whether nothing, one worker or every worker has changed', async (t) => {
-  const { clock, pools, watch } = world(t, poolMap({ spec: { workersMax: 100 } }))
+  const { clock, pools, watch } = setup(t, poolMap({ spec: { workersMax: 100 } }))
   const { reader } = watch()
   const seen: string[] = []
   const minute = (change: (second: number) => void) => {
@@ -119,7 +119,7 @@ t.test('a pool of any size costs each client at most 2 KB/s, and its map carries
     [500, 17],
     [2_000, 81],
   ] as const) {
-    const { clock, watch } = world(t, poolMap({ spec: { workersMax, shardSize: 1 }, workers: workers(1) }))
+    const { clock, watch } = setup(t, poolMap({ spec: { workersMax, shardSize: 1 }, workers: workers(1) }))
     const { reader } = watch()
     const { everyMs } = decodeMap(reader.frames[0]!)
     t.equal(everyMs, everyS * 1_000, `${workersMax} workers`)
@@ -132,7 +132,7 @@ t.test('a pool of any size costs each client at most 2 KB/s, and its map carries
 })
 
 t.test('a watcher with an outdated map learns every second which of its workers are down or removed', async (t) => {
-  const { clock, pools, watch } = world(t)
+  const { clock, pools, watch } = setup(t)
   const { reader } = watch(20)
   const { digest, map } = decodeMap(reader.frames[0]!)
   const [, ...others] = workers(14)
@@ -151,15 +151,11 @@ t.test('a watcher with an outdated map learns every second which of its workers 
   t.equal(decodeStates(reader.frames.at(-1)!).version, 10)
   pools.map = poolMap({ epoch: 20, version: 21 })
   clock.advance(1_000)
-  t.equal(
-    decodeStates(reader.frames.at(-1)!).epoch,
-    20,
-    'the states of a re-created pool refer to its new epoch',
-  )
+  t.equal(decodeStates(reader.frames.at(-1)!).epoch, 20, 'the states of a re-created pool refer to its new epoch')
 })
 
 t.test('a watcher whose map has no workers left gets the next map within a second, once', async (t) => {
-  const { clock, pools, watch } = world(t, poolMap({ workers: [] }))
+  const { clock, pools, watch } = setup(t, poolMap({ workers: [] }))
   const { reader } = watch(20)
   const mapsAfter = (change: Partial<PoolMap>) => {
     pools.map = poolMap(change)
@@ -175,7 +171,7 @@ t.test('a watcher whose map has no workers left gets the next map within a secon
 })
 
 t.test('a map sent early replaces the scheduled one', async (t) => {
-  const { clock, pools, watch } = world(t, poolMap({ workers: [] }))
+  const { clock, pools, watch } = setup(t, poolMap({ workers: [] }))
   const readers = Array.from({ length: 200 }, (_, phase) => watch(phase).reader)
   const maps = () => readers.reduce((sum, reader) => sum + reader.of(FRAME_KIND.map).length, 0)
   const mapsIn = (seconds: number) => {
@@ -195,7 +191,7 @@ t.test('a map sent early replaces the scheduled one', async (t) => {
 
 t.test('early maps of a large pool are spread over several seconds', async (t) => {
   const large = { spec: { workersMax: 2_000, shardSize: 1 } }
-  const { clock, pools, watch } = world(t, poolMap({ ...large, workers: [] }))
+  const { clock, pools, watch } = setup(t, poolMap({ ...large, workers: [] }))
   const readers = Array.from({ length: 180 }, (_, phase) => watch(phase).reader)
   pools.map = poolMap({ ...large, version: 10, workers: workers(2) })
   const served = () => readers.filter((reader) => reader.of(FRAME_KIND.map).length > 1).length
@@ -206,13 +202,13 @@ t.test('early maps of a large pool are spread over several seconds', async (t) =
 })
 
 t.test('states are spread over the second, and maps over the map interval', async (t) => {
-  const { clock, watch } = world(t)
+  const { clock, watch } = setup(t)
   const readers = Array.from({ length: 400 }, (_, phase) => watch(phase).reader)
   clock.advance(1_000)
-  for (const reader of readers) reader.taken.length = 0
+  for (const reader of readers) reader.received.length = 0
   clock.advance(10_000)
   const perMoment = new Map<number, { writes: number; maps: number }>()
-  for (const { taken } of readers) {
+  for (const { received: taken } of readers) {
     t.equal(taken.length, 10)
     for (const { atMs, frames } of taken) {
       const moment = perMoment.get(atMs) ?? { writes: 0, maps: 0 }
@@ -224,57 +220,57 @@ t.test('states are spread over the second, and maps over the map interval', asyn
 })
 
 t.test('a slow reader is skipped and later gets the latest frames; a stuck reader is dropped', async (t) => {
-  const { clock, pools, telemetry, watch } = world(t)
+  const { clock, pools, telemetry, watch } = setup(t)
   const [slow, stuck] = [watch(1).reader, watch(1).reader]
-  slow.reads = false
-  stuck.reads = false
+  slow.accepting = false
+  stuck.accepting = false
   clock.advance(7_000)
   t.equal(slow.slow, null)
   pools.map = poolMap({ version: 10 })
   clock.advance(1_000)
-  slow.reads = true
+  slow.accepting = true
   clock.advance(1_000)
-  t.equal(slow.taken.length, 2, 'nothing was queued for it')
+  t.equal(slow.received.length, 2, 'nothing was queued for it')
   t.equal(decodeStates(slow.frames.at(-1)!).clusterMs, clock.monotonicMs() - 1_000, 'the states are current')
   clock.advance(2_000)
   t.match(stuck.slow, /ingest was not read for 10 s/)
-  stuck.reads = true
+  stuck.accepting = true
   clock.advance(30_000)
-  t.equal(stuck.taken.length, 1, 'nothing follows')
+  t.equal(stuck.received.length, 1, 'nothing follows')
   t.equal(slow.slow, null)
   t.match(Object.fromEntries(telemetry.gauges), { pool_watches: 1, pool_frames_skipped: 18 })
 })
 
 t.test('deleting a pool ends its watches, and a missing pool cannot be watched', async (t) => {
-  const { clock, pools, publisher, watch } = world(t)
+  const { clock, pools, publisher, watch } = setup(t)
   const { reader } = watch(3)
   pools.map = null
   clock.advance(1_000)
   t.equal(reader.end, 'POOL_NOT_FOUND')
-  const count = reader.taken.length
+  const count = reader.received.length
   t.throws(() => watch(), { code: 'POOL_NOT_FOUND' })
   clock.advance(30_000)
-  t.equal(reader.taken.length, count)
+  t.equal(reader.received.length, count)
   t.equal(clock.timers, 0, 'no timer runs without watchers')
   publisher.close()
 })
 
 t.test('after a stall each open watch is served once, and a closed one not at all', async (t) => {
-  const { clock, watch } = world(t)
+  const { clock, watch } = setup(t)
   const all = Array.from({ length: 20 }, (_, phase) => watch(phase))
   clock.advance(1_000)
-  for (const { reader } of all) reader.taken.length = 0
+  for (const { reader } of all) reader.received.length = 0
   all[5]!.close()
   all[5]!.close()
   clock.stall(3_600_000)
   t.same(
-    all.map(({ reader }) => reader.taken.length),
+    all.map(({ reader }) => reader.received.length),
     Array.from({ length: 20 }, (_, i) => (i === 5 ? 0 : 1)),
   )
 })
 
 t.test('the number of watches is limited', async (t) => {
-  const { watch } = world(t, poolMap(), { watchesMax: 1 })
+  const { watch } = setup(t, poolMap(), { watchesMax: 1 })
   const first = watch()
   t.throws(() => watch(), { code: 'LIMIT_REACHED' })
   first.close()

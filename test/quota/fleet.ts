@@ -99,10 +99,10 @@ export class Fleet {
   }
 
   /** Creates or changes a quota. The bound is checked only for admissions after the last call. */
-  async set(name: string, wish: QuotaWish): Promise<void> {
-    this.#specs.set(name, wish)
+  async set(name: string, spec: QuotaWish): Promise<void> {
+    this.#specs.set(name, spec)
     this.#admitted = []
-    await this.until(this.admin.setQuota(name, wish))
+    await this.until(this.admin.setQuota(name, spec))
   }
 
   async run(ms: number): Promise<void> {
@@ -174,9 +174,7 @@ export class Fleet {
   }
 
   #isWithin(quota: string | null | undefined, ancestor: string): boolean {
-    return (
-      typeof quota === 'string' && (quota === ancestor || this.#isWithin(this.#specs.get(quota)?.parent, ancestor))
-    )
+    return typeof quota === 'string' && (quota === ancestor || this.#isWithin(this.#specs.get(quota)?.parent, ancestor))
   }
 }
 

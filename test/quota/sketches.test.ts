@@ -1,7 +1,7 @@
 /** The top-keys sketch against exact counts: it never underestimates, and overestimates by at most its error. */
 import { mergeSummaries, SpaceSaving } from '@leasehold/server/quota'
 import t from 'tap'
-import { Counters } from '#server/quota/top-keys/counter-heap.js'
+import { CounterHeap } from '#server/quota/top-keys/counter-heap.js'
 import fc from '../support/fast-check.js'
 
 const HALF_LIFE_MS = 1_000
@@ -40,17 +40,17 @@ const ABOUT = 1 + 1e-9
 t.test('every estimate is within the reported error, which is at most total / counters', async () => {
   fc.assert(
     fc.property(takes, fc.integer({ min: 1, max: 12 }), (all, counters) => {
-      const talkers = new SpaceSaving(counters, HALF_LIFE_MS, 0)
+      const sketch = new SpaceSaving(counters, HALF_LIFE_MS, 0)
       const exact = new Exact()
       let nowMs = 0
       for (const { key, weight, ms } of all) {
         nowMs += ms
-        talkers.add(talkers.group('q'), key, weight, nowMs)
+        sketch.add(sketch.group('q'), key, weight, nowMs)
         exact.add(key, weight, nowMs)
       }
       const mean = HALF_LIFE_MS / Math.LN2
       const perS = 1_000 / (mean * (1 - Math.exp(-Math.max(1_000, nowMs) / mean)))
-      const { errorPerS, rows, totals } = talkers.summary(100, 10_000, nowMs)
+      const { errorPerS, rows, totals } = sketch.summary(100, 10_000, nowMs)
       const total = exact.of(null, nowMs) * perS
       if (errorPerS > (total / counters) * ABOUT) return false
       if (Math.abs(totals[0]![1] - total) > total * 1e-6) return false
@@ -66,28 +66,25 @@ t.test('every estimate is within the reported error, which is at most total / co
 })
 
 t.test('a flood of distinct keys does not hide a heavy key', async (t) => {
-  const talkers = new SpaceSaving(64, 30_000, 0)
-  const group = talkers.group('q')
+  const sketch = new SpaceSaving(64, 30_000, 0)
+  const group = sketch.group('q')
   let nowMs = 0
   for (let n = 0; n < 200_000; n++) {
     nowMs += 0.1
-    talkers.add(group, n % 40 === 0 ? 'heavy' : `flood-${n}`, 1, nowMs)
+    sketch.add(group, n % 40 === 0 ? 'heavy' : `flood-${n}`, 1, nowMs)
   }
-  const { keys } = mergeSummaries([talkers.summary(64, 1e6, nowMs)], 'q', 3)
+  const { keys } = mergeSummaries([sketch.summary(64, 1e6, nowMs)], 'q', 3)
   t.equal(keys[0]!.key, 'heavy')
   const { ratePerS, errorPerS } = keys[0]!
-  t.ok(
-    ratePerS >= 249.9 && ratePerS - errorPerS <= 250,
-    `250/s is between ${ratePerS - errorPerS} and ${ratePerS}`,
-  )
+  t.ok(ratePerS >= 249.9 && ratePerS - errorPerS <= 250, `250/s is between ${ratePerS - errorPerS} and ${ratePerS}`)
 })
 
 t.test('a truncated summary reports a larger error, and summaries merge', async (t) => {
   const members = [0, 1, 2].map(() => new SpaceSaving(100, 30_000, 0))
-  for (const [at, talkers] of members.entries()) {
-    const group = talkers.group('q')
-    for (let n = 1; n <= 20; n++) for (let times = 0; times < n; times++) talkers.add(group, `k${n}`, at + 1, 1_000)
-    talkers.add(talkers.group('other'), 'k20', 1_000, 1_000)
+  for (const [at, sketch] of members.entries()) {
+    const group = sketch.group('q')
+    for (let n = 1; n <= 20; n++) for (let times = 0; times < n; times++) sketch.add(group, `k${n}`, at + 1, 1_000)
+    sketch.add(sketch.group('other'), 'k20', 1_000, 1_000)
   }
   const whole = mergeSummaries(
     members.map((one) => one.summary(100, 1e6, 1_000)),
@@ -111,7 +108,7 @@ t.test('a truncated summary reports a larger error, and summaries merge', async 
     t.ok(ratePerS >= exact - 1e-6 && ratePerS - errorPerS <= exact + 1e-6, key)
   }
   t.ok(members[0]!.summary(100, 300, 1_000).rows.length < 21, 'bytes are bounded')
-  members[0]!.keep((name) => name !== 'other')
+  members[0]!.retain((name) => name !== 'other')
   t.same(
     members[0]!.summary(100, 1e6, 1_000).totals.map(([name]) => name),
     ['q'],
@@ -119,7 +116,7 @@ t.test('a truncated summary reports a larger error, and summaries merge', async 
 })
 
 t.test('counters distinguish keys with the same hash, and those of a removed group are reused first', async (t) => {
-  const counters = new Counters<string>(4)
+  const counters = new CounterHeap<string>(4)
   const add = (group: string, key: string, weight: number) => counters.add(group, key, -7, weight)
   const all = () => counters.sorted().map(({ group, key, weight }) => `${group}/${key} ${weight}`)
   add('api', 'a', 1)
@@ -129,8 +126,8 @@ t.test('counters distinguish keys with the same hash, and those of a removed gro
   add('api', 'a', 1)
   add('api', 'c', 5)
   t.same(all(), ['mail/a 50', 'mail/b 40', 'api/c 7', 'api/b 3'], 'c inherited the weight of a')
-  counters.forget('mail')
-  t.equal(counters.least, 0)
+  counters.removeGroup('mail')
+  t.equal(counters.minWeight, 0)
   add('api', 'd', 1)
   add('api', 'e', 2)
   add('api', 'b', 1)

@@ -1,11 +1,11 @@
 /** The guarantees of quotas across rates, bursts, costs, clients and members. The checks are in sweeps.ts. */
-import { largeAmongSmall, manyTakes, raisedLimit, saturatedTakes, tryTakeWithRoom } from './sweeps.js'
+import { largeAmongSmall, manyTakes, raisedLimit, saturatedTakes, tryTakeWithCapacity } from './sweeps.js'
 
 /** Each row on one member and on three. */
 const both = <Row>(rows: readonly Row[]) => rows.flatMap((row) => [1, 3].map((members) => ({ members, ...row })))
 const ones = (count: number): readonly number[] => new Array<number>(count).fill(1)
 
-tryTakeWithRoom(
+tryTakeWithCapacity(
   both([
     { everyMs: 10_000, calls: 1, cost: 1, clients: 1, rate: 0.2, burst: 2, rounds: 5 },
     { everyMs: 4_000, calls: 1, cost: 1, clients: 3, rate: 1_000, burst: 1_000, rounds: 5 },

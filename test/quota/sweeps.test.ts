@@ -1,9 +1,9 @@
 /** One or two rows of each sweep (sweeps.long.ts has the full tables), and edge cases of queues and stocks. */
 import t, { type Test } from 'tap'
 import { Fleet, perSecond } from './fleet.js'
-import { largeAmongSmall, manyTakes, raisedLimit, saturatedTakes, tryTakeWithRoom } from './sweeps.js'
+import { largeAmongSmall, manyTakes, raisedLimit, saturatedTakes, tryTakeWithCapacity } from './sweeps.js'
 
-tryTakeWithRoom([
+tryTakeWithCapacity([
   { members: 1, everyMs: 500, calls: 1, cost: 1, clients: 2, rate: 1_000, burst: 1_000, rounds: 6 },
   { members: 1, everyMs: 6_000, calls: 50, cost: 2, clients: 1, rate: 100, burst: 1_000, rounds: 3 },
 ])

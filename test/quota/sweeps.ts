@@ -24,7 +24,7 @@ function sweep<Row>(
   }
 }
 
-interface Tries {
+interface TryTakeRow {
   /** Each client makes `calls` calls at once, every `everyMs` on average. */
   readonly everyMs: number
   readonly calls: number
@@ -37,23 +37,26 @@ interface Tries {
   readonly jitter?: boolean
 }
 
-export const tryTakeWithRoom = sweep<Tries>('tryTake is not denied while the quota has capacity', async (t, fleet, row) => {
-  await fleet.set('q', { bandwidths: [perSecond(row.rate, row.burst)] })
-  const warmMs = fleet.nowMs + 600
-  const refusedAtMs: number[] = []
-  const caller = async () => {
-    const quota = fleet.client().quota('q')
-    for (let round = 0; round < row.rounds; round++) {
-      for (let call = 0; call < row.calls; call++)
-        if (!fleet.tryTake(quota, row.cost) && fleet.nowMs > warmMs) refusedAtMs.push(fleet.nowMs - warmMs)
-      await fleet.sleep(row.everyMs * (row.jitter ? 0.5 + fleet.random.next() : 1))
+export const tryTakeWithCapacity = sweep<TryTakeRow>(
+  'tryTake is not denied while the quota has capacity',
+  async (t, fleet, row) => {
+    await fleet.set('q', { bandwidths: [perSecond(row.rate, row.burst)] })
+    const warmMs = fleet.nowMs + 600
+    const deniedAtMs: number[] = []
+    const caller = async () => {
+      const quota = fleet.client().quota('q')
+      for (let round = 0; round < row.rounds; round++) {
+        for (let call = 0; call < row.calls; call++)
+          if (!fleet.tryTake(quota, row.cost) && fleet.nowMs > warmMs) deniedAtMs.push(fleet.nowMs - warmMs)
+        await fleet.sleep(row.everyMs * (row.jitter ? 0.5 + fleet.random.next() : 1))
+      }
     }
-  }
-  await fleet.until(Promise.all(Array.from({ length: row.clients }, caller)), 3_600_000)
-  t.equal(refusedAtMs.length, 0, `denied at [${refusedAtMs.slice(0, 5)}]`)
-})
+    await fleet.until(Promise.all(Array.from({ length: row.clients }, caller)), 3_600_000)
+    t.equal(deniedAtMs.length, 0, `denied at [${deniedAtMs.slice(0, 5)}]`)
+  },
+)
 
-interface Takers {
+interface SaturationRow {
   readonly rate: number
   readonly burst: number
   /** One client per cost. */
@@ -65,33 +68,36 @@ interface Takers {
   readonly via?: 'parent' | 'bandwidth'
 }
 
-export const saturatedTakes = sweep<Takers>('waiting takes get the full rate, in turn', async (t, fleet, row) => {
-  const { rate, burst, costs, seconds, via } = row
-  const [limit, ample] = [perSecond(rate, burst), { tokens: 1_000_000, perMs: 1_000 }]
-  if (via === 'parent') await fleet.set('parent', { bandwidths: [limit] })
-  await fleet.set(
-    'q',
-    via === 'parent' ? { bandwidths: [ample], parent: 'parent' } : { bandwidths: via ? [ample, limit] : [limit] },
-  )
-  const workers = costs.map((cost) => fleet.worker('q', cost, row.loops, row.pauseMs))
-  await fleet.run(Math.min(1_000, 500 * seconds))
-  for (const worker of workers) worker.tokens = 0
-  await fleet.run(seconds * 1_000)
-  // The documented bound: a bucket that has been emptied refills only after a round trip.
-  const roundTripMs = 2 * LATENCY_MS + (row.members > 1 ? 4 : 1)
-  const largest = Math.max(...costs)
-  const achievable = Math.min(rate, burst / (largest / rate + roundTripMs / 1_000))
-  const expected = 0.95 * achievable * seconds - 2 * largest
-  t.ok(sum(workers) >= expected, `${sum(workers)} tokens of ${rate * seconds}; at least ${Math.round(expected)}`)
-  const turns = workers.map(({ tokens }, index) => tokens / costs[index]!)
-  const rounds = sum(workers) / costs.reduce((all, cost) => all + cost, 0)
-  // Turns are exact if costs are equal and each client is back in the queue before its next turn.
-  const exact = costs.every((cost) => cost === largest) && (1_000 * largest * costs.length) / rate > roundTripMs
-  const least = exact ? 0.8 * rounds - 1 : 0.25 * rounds
-  t.ok(Math.min(...turns) >= least, `each client had from ${Math.min(...turns)} to ${Math.max(...turns)} turns`)
-})
+export const saturatedTakes = sweep<SaturationRow>(
+  'waiting takes get the full rate, in turn',
+  async (t, fleet, row) => {
+    const { rate, burst, costs, seconds, via } = row
+    const [limit, ample] = [perSecond(rate, burst), { tokens: 1_000_000, perMs: 1_000 }]
+    if (via === 'parent') await fleet.set('parent', { bandwidths: [limit] })
+    await fleet.set(
+      'q',
+      via === 'parent' ? { bandwidths: [ample], parent: 'parent' } : { bandwidths: via ? [ample, limit] : [limit] },
+    )
+    const workers = costs.map((cost) => fleet.worker('q', cost, row.loops, row.pauseMs))
+    await fleet.run(Math.min(1_000, 500 * seconds))
+    for (const worker of workers) worker.tokens = 0
+    await fleet.run(seconds * 1_000)
+    // The documented bound: a bucket that has been emptied refills only after a round trip.
+    const roundTripMs = 2 * LATENCY_MS + (row.members > 1 ? 4 : 1)
+    const largest = Math.max(...costs)
+    const achievable = Math.min(rate, burst / (largest / rate + roundTripMs / 1_000))
+    const expected = 0.95 * achievable * seconds - 2 * largest
+    t.ok(sum(workers) >= expected, `${sum(workers)} tokens of ${rate * seconds}; at least ${Math.round(expected)}`)
+    const turns = workers.map(({ tokens }, index) => tokens / costs[index]!)
+    const rounds = sum(workers) / costs.reduce((all, cost) => all + cost, 0)
+    // Turns are exact if costs are equal and each client is back in the queue before its next turn.
+    const exact = costs.every((cost) => cost === largest) && (1_000 * largest * costs.length) / rate > roundTripMs
+    const least = exact ? 0.8 * rounds - 1 : 0.25 * rounds
+    t.ok(Math.min(...turns) >= least, `each client had from ${Math.min(...turns)} to ${Math.max(...turns)} turns`)
+  },
+)
 
-interface Large {
+interface LargeTakeRow {
   readonly rate: number
   readonly burst: number
   readonly cost: number
@@ -102,7 +108,7 @@ interface Large {
   readonly sibling?: boolean
 }
 
-export const largeAmongSmall = sweep<Large>(
+export const largeAmongSmall = sweep<LargeTakeRow>(
   'a large take is served beside greedy small ones',
   async (t, fleet, row) => {
     const { rate, burst, cost, small, by } = row
@@ -139,14 +145,14 @@ export const largeAmongSmall = sweep<Large>(
   },
 )
 
-interface Batch {
+interface ManyTakesRow {
   readonly takes: number
   readonly rate: number
   readonly burst: number
   readonly end: 'served' | 'ABORTED' | 'QUOTA_EXCEEDED'
 }
 
-export const manyTakes = sweep<Batch>(
+export const manyTakes = sweep<ManyTakesRow>(
   'concurrent takes end in order',
   async (t, fleet, { takes, rate, burst, end }) => {
     await fleet.set('q', { bandwidths: [perSecond(rate, burst)] })
@@ -176,43 +182,46 @@ export const manyTakes = sweep<Batch>(
   },
 )
 
-interface Raise {
+interface RaisedLimitRow {
   readonly change: 'raised' | 'parent raised' | 're-created'
 }
 
-export const raisedLimit = sweep<Raise>('a higher limit takes effect promptly', async (t, fleet, { change }) => {
-  const [low, high] = [
-    { bandwidths: [{ tokens: 1, perMs: 3_600_000 }] },
-    { bandwidths: [{ tokens: 100, perMs: 1_000 }] },
-  ]
-  const limited = change === 'parent raised' ? 'parent' : 'q'
-  await fleet.set(limited, low)
-  if (limited === 'parent') await fleet.set('q', { ...high, parent: 'parent' })
-  const [taker, trier, waiter, admitter] = [
-    fleet.client().quota('q'),
-    fleet.client().quota('q'),
-    fleet.client().quota('q'),
-    fleet.client(),
-  ]
-  await fleet.until(fleet.take(taker))
-  await t.rejects(fleet.until(taker.take()), { code: 'QUOTA_EXCEEDED' })
-  t.equal((await fleet.until(admitter.admit('q'))).admitted, false)
-  t.equal(fleet.tryTake(trier), false)
-  await fleet.run(500)
-  if (change === 're-created') await fleet.until(fleet.admin.deleteQuota('q'))
-  let served = false
-  if (change === 're-created') await fleet.set(limited, high)
-  void fleet.take(waiter, 1, { timeout: '2h' }).then(() => {
-    served = true
-  })
-  if (change !== 're-created') {
-    await fleet.run(100)
-    await fleet.set(limited, high)
-  }
-  await fleet.run(300)
-  await t.resolves(fleet.until(fleet.take(taker, 1, {}), 200), 'take')
-  t.equal((await fleet.until(admitter.admit('q'))).admitted, true, 'admit')
-  await fleet.run(800)
-  t.ok(served, 'a take that was waiting')
-  t.ok(fleet.tryTake(trier), 'tryTake')
-})
+export const raisedLimit = sweep<RaisedLimitRow>(
+  'a higher limit takes effect promptly',
+  async (t, fleet, { change }) => {
+    const [low, high] = [
+      { bandwidths: [{ tokens: 1, perMs: 3_600_000 }] },
+      { bandwidths: [{ tokens: 100, perMs: 1_000 }] },
+    ]
+    const limited = change === 'parent raised' ? 'parent' : 'q'
+    await fleet.set(limited, low)
+    if (limited === 'parent') await fleet.set('q', { ...high, parent: 'parent' })
+    const [taker, trier, waiter, admitter] = [
+      fleet.client().quota('q'),
+      fleet.client().quota('q'),
+      fleet.client().quota('q'),
+      fleet.client(),
+    ]
+    await fleet.until(fleet.take(taker))
+    await t.rejects(fleet.until(taker.take()), { code: 'QUOTA_EXCEEDED' })
+    t.equal((await fleet.until(admitter.admit('q'))).admitted, false)
+    t.equal(fleet.tryTake(trier), false)
+    await fleet.run(500)
+    if (change === 're-created') await fleet.until(fleet.admin.deleteQuota('q'))
+    let served = false
+    if (change === 're-created') await fleet.set(limited, high)
+    void fleet.take(waiter, 1, { timeout: '2h' }).then(() => {
+      served = true
+    })
+    if (change !== 're-created') {
+      await fleet.run(100)
+      await fleet.set(limited, high)
+    }
+    await fleet.run(300)
+    await t.resolves(fleet.until(fleet.take(taker, 1, {}), 200), 'take')
+    t.equal((await fleet.until(admitter.admit('q'))).admitted, true, 'admit')
+    await fleet.run(800)
+    t.ok(served, 'a take that was waiting')
+    t.ok(fleet.tryTake(trier), 'tryTake')
+  },
+)

@@ -17,46 +17,46 @@ export class AdjustmentDedup {
   }
 
   /** Records an adjustment that this member is about to execute. Returns true if it is a duplicate. */
-  add(name: number, nowMs: number): boolean {
-    if (this.#has(name, nowMs)) return true
-    this.learn(name, nowMs)
-    this.#unsent.push(name)
+  add(id: number, nowMs: number): boolean {
+    if (this.#has(id, nowMs)) return true
+    this.insert(id, nowMs)
+    this.#unsent.push(id)
     return false
   }
 
-  #has(name: number, nowMs: number): boolean {
-    return (this.#expiresMs.get(name) ?? nowMs) > nowMs
+  #has(id: number, nowMs: number): boolean {
+    return (this.#expiresMs.get(id) ?? nowMs) > nowMs
   }
 
   /** Records an ID without queuing it for replication, as for one from another member or from disk. */
-  learn(name: number, nowMs: number): void {
-    if (!this.#has(name, nowMs)) this.#unsaved.push(name)
-    this.#expiresMs.delete(name)
-    this.#expiresMs.set(name, nowMs + L.keySettledMs)
+  insert(id: number, nowMs: number): void {
+    if (!this.#has(id, nowMs)) this.#unsaved.push(id)
+    this.#expiresMs.delete(id)
+    this.#expiresMs.set(id, nowMs + L.keyDedupMs)
     this.sweep(nowMs)
   }
 
   /** Drops IDs that have expired or exceed the size limit. */
   sweep(nowMs: number): void {
-    for (const [oldest, untilMs] of this.#expiresMs) {
-      if (untilMs > nowMs && this.#expiresMs.size <= L.keySettledMax) break
+    for (const [oldest, expiresMs] of this.#expiresMs) {
+      if (expiresMs > nowMs && this.#expiresMs.size <= L.keyDedupMax) break
       this.#expiresMs.delete(oldest)
     }
   }
 
   /** Returns up to `max` IDs to replicate, oldest first, and marks them as sent. */
-  changes(most: number): readonly number[] {
-    return this.#unsent.splice(0, most)
+  drainUnsent(max: number): readonly number[] {
+    return this.#unsent.splice(0, max)
   }
 
   /** Returns the IDs to write to disk, either the new ones or all, and marks them as saved. */
-  unkept(all: boolean, nowMs: number): readonly number[] {
-    const fresh = this.#unsaved.splice(0)
-    return (all ? [...this.#expiresMs.keys()] : fresh).filter((name) => this.#has(name, nowMs))
+  drainUnsaved(all: boolean, nowMs: number): readonly number[] {
+    const unsaved = this.#unsaved.splice(0)
+    return (all ? [...this.#expiresMs.keys()] : unsaved).filter((id) => this.#has(id, nowMs))
   }
 
   /** Queues every ID for replication, for a full sync. */
-  remark(): void {
+  markAllUnsent(): void {
     this.#unsent = [...this.#expiresMs.keys()]
   }
 

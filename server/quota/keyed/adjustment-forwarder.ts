@@ -7,15 +7,15 @@ import type { Replica } from '../../replica/index.js'
 import { QUOTA_LIMITS as L } from '../limits.js'
 import type { KeyAccounts } from './key-accounts.js'
 import {
+  type AdjustedMessage,
+  type AdjustMessage,
   encodeKeyMessage,
   KEY_MESSAGE,
-  type KeyChangedMessage,
-  type KeyChangeMessage,
-  type NamedChange,
+  type NumberedChange,
 } from './messages.js'
 
 /** The state of a key's bucket after an adjustment. `replayed` is true if the adjustment was a duplicate. */
-export interface Changed {
+export interface AdjustmentResult {
   readonly remaining: number
   readonly fullMs: number
   readonly limit: number
@@ -23,89 +23,96 @@ export interface Changed {
 }
 
 /** `unsent`: there was no leader. `unanswered`: it may have been executed. `overloaded`: too many are pending. */
-export type ChangeOutcome = Changed | 'unsent' | 'unanswered' | 'overloaded'
+export type AdjustmentOutcome = AdjustmentResult | 'unsent' | 'unanswered' | 'overloaded'
 
-interface Open {
+interface PendingAdjustment {
   readonly change: KeyChange
   readonly sinceMs: number
-  readonly told: (outcome: ChangeOutcome) => void
+  readonly done: (outcome: AdjustmentOutcome) => void
   /** When it was last sent. */
   sentMs: number
   /** The member it was last sent to, or null if it was never sent. */
   to: PeerId | null
 }
 
-export class KeyChanges {
+export class AdjustmentForwarder {
   readonly #replica: Replica
   readonly #accounts: KeyAccounts
   /** Adjustments that wait for the leader, by sequence number, in order. */
-  readonly #pending = new Map<number, Open>()
+  readonly #pending = new Map<number, PendingAdjustment>()
   #lastNumber = 0
 
-  constructor(replica: Replica, keyed: KeyAccounts) {
+  constructor(replica: Replica, accounts: KeyAccounts) {
     this.#replica = replica
-    this.#accounts = keyed
+    this.#accounts = accounts
   }
 
-  get waiting(): boolean {
+  get hasPending(): boolean {
     return this.#pending.size > 0
   }
 
   /** Executes the adjustment immediately on the leader. A follower queues it for the next `tick`. */
-  change(change: KeyChange, nowMs: number, told: (outcome: ChangeOutcome) => void): void {
-    if (this.#replica.leads) told(this.#execute(change, nowMs))
-    else if (this.#pending.size >= L.keyChangesMax) told('overloaded')
-    else this.#pending.set(++this.#lastNumber, { change, sinceMs: nowMs, told, sentMs: Number.NEGATIVE_INFINITY, to: null })
+  submit(change: KeyChange, nowMs: number, done: (outcome: AdjustmentOutcome) => void): void {
+    if (this.#replica.leads) done(this.#execute(change, nowMs))
+    else if (this.#pending.size >= L.keyAdjustmentsMax) done('overloaded')
+    else
+      this.#pending.set(++this.#lastNumber, {
+        change,
+        sinceMs: nowMs,
+        done,
+        sentMs: Number.NEGATIVE_INFINITY,
+        to: null,
+      })
   }
 
   /** Sends, resends or times out pending adjustments. Executes them if this member has become the leader. */
-  look(nowMs: number): void {
+  tick(nowMs: number): void {
     const to = this.#replica.leaderPeer
-    const due: NamedChange[] = []
+    const due: NumberedChange[] = []
     let bytes = 0
-    for (const [number, open] of this.#pending) {
-      const { change, sinceMs, sentMs, told } = open
+    for (const [number, pending] of this.#pending) {
+      const { change, sinceMs, sentMs, done } = pending
       if (this.#replica.leads) {
         this.#pending.delete(number)
-        told(this.#execute(change, nowMs))
+        done(this.#execute(change, nowMs))
       } else if (nowMs - sinceMs >= L.unavailableMs) {
         this.#pending.delete(number)
-        told(open.to === null ? 'unsent' : 'unanswered')
-      } else if (to !== null && (open.to !== to || nowMs - sentMs >= L.keyAgainMs) && due.length < L.keyAsksMax) {
+        done(pending.to === null ? 'unsent' : 'unanswered')
+      } else if (to !== null && (pending.to !== to || nowMs - sentMs >= L.keyResendMs) && due.length < L.keyBatchMax) {
         bytes += utf8Bytes(change.key) + change.quota.length + change.request.length
         if (bytes > L.keyBytesMax) break
-        open.to = to
-        open.sentMs = nowMs
+        pending.to = to
+        pending.sentMs = nowMs
         due.push({ ...change, number })
       }
     }
-    if (due.length > 0) this.#replica.sendToPeer(to!, encodeKeyMessage({ kind: KEY_MESSAGE.change, changes: due }))
+    if (due.length > 0) this.#replica.sendToPeer(to!, encodeKeyMessage({ kind: KEY_MESSAGE.adjust, changes: due }))
   }
 
   /** Executes the adjustments that a follower forwarded. Ignores them unless this member is the leader. */
-  asked(from: PeerId, { changes }: KeyChangeMessage, nowMs: number): void {
+  handleRequest(from: PeerId, { changes }: AdjustMessage, nowMs: number): void {
     const { leads, state } = this.#replica
     if (!leads || state.format < KEY_FORMAT) return
     // An adjustment for a quota that this member has not applied yet gets no reply, so the follower resends it.
     const known = changes.filter(({ quota }) => state.quota(quota)?.spec.perKey === true)
-    const changed = known.map((change) => ({ number: change.number, ...this.#execute(change, nowMs) }))
-    this.#replica.sendToPeer(from, encodeKeyMessage({ kind: KEY_MESSAGE.changed, changed }))
+    const results = known.map((change) => ({ number: change.number, ...this.#execute(change, nowMs) }))
+    this.#replica.sendToPeer(from, encodeKeyMessage({ kind: KEY_MESSAGE.adjusted, results }))
   }
 
-  answered(from: PeerId, { changed }: KeyChangedMessage): void {
-    for (const { number, ...outcome } of changed) {
-      const open = this.#pending.get(number)
-      if (open === undefined || open.to !== from) continue
+  handleResponse(from: PeerId, { results }: AdjustedMessage): void {
+    for (const { number, ...outcome } of results) {
+      const pending = this.#pending.get(number)
+      if (pending === undefined || pending.to !== from) continue
       this.#pending.delete(number)
-      open.told(outcome)
+      pending.done(outcome)
     }
   }
 
-  #execute(change: KeyChange, nowMs: number): Changed {
+  #execute(change: KeyChange, nowMs: number): AdjustmentResult {
     const { buckets } = this.#accounts
     const view = this.#replica.state.quota(change.quota)!
-    const replayed = buckets.change(view, change, nowMs)
-    const { remaining, fullMs, limit } = buckets.left(view, change.key, nowMs)
+    const replayed = buckets.adjust(view, change, nowMs)
+    const { remaining, fullMs, limit } = buckets.inspect(view, change.key, nowMs)
     return { remaining, fullMs, limit, replayed }
   }
 }

@@ -2,10 +2,10 @@
 import { ERRORS, type ErrorCode, KEY_FORMAT, type KeyChange } from '@leasehold/protocol'
 import type { Recipient } from '../../replica/index.js'
 import type { ConfirmedRejections } from '../confirmed-rejections.js'
-import { CROWDED } from '../messages.js'
+import { TOO_MANY_WAITING } from '../messages.js'
 import type { PeekDeps } from '../peek.js'
-import type { Fault } from '../validation.js'
-import type { ChangeOutcome } from './adjustment-forwarder.js'
+import type { Rejection } from '../validation.js'
+import type { AdjustmentOutcome } from './adjustment-forwarder.js'
 import { resolveKeyOverride } from './key-overrides.js'
 
 export interface AdjustmentHandlerDeps extends PeekDeps {
@@ -13,10 +13,10 @@ export interface AdjustmentHandlerDeps extends PeekDeps {
 }
 
 /** What is said where whoever leads has said nothing. */
-const SILENCE: Readonly<Record<Extract<ChangeOutcome, string>, readonly [ErrorCode, string]>> = {
+const FAILURES: Readonly<Record<Extract<AdjustmentOutcome, string>, readonly [ErrorCode, string]>> = {
   unsent: ['NO_QUORUM', 'the cluster has no leader; nothing was changed'],
   unanswered: ['OUTCOME_UNKNOWN', 'the leader did not reply; retry with the same idempotency key'],
-  overloaded: ['OVERLOADED', CROWDED],
+  overloaded: ['OVERLOADED', TOO_MANY_WAITING],
 }
 
 export class AdjustmentHandler {
@@ -32,25 +32,25 @@ export class AdjustmentHandler {
     const fault = this.#fault(change)
     if (fault !== null) {
       const again = sure ? null : () => this.change(change, to, id, attempt, nowMs, true)
-      doubts.refuse(fault, to, id, attempt, again)
+      doubts.reject(fault, to, id, attempt, again)
       return
     }
     let own = true
-    keys.change(change, nowMs(), (outcome) => {
+    keys.adjust(change, nowMs(), (outcome) => {
       const { outside } = answers
       if (!own) answers.outside = true
-      if (typeof outcome === 'string') answers.refuse(to, id, attempt, ...SILENCE[outcome])
-      else answers.changed(to, id, attempt, outcome)
+      if (typeof outcome === 'string') answers.reject(to, id, attempt, ...FAILURES[outcome])
+      else answers.adjusted(to, id, attempt, outcome)
       answers.outside = outside
       if (!own && !outside) answers.flush()
     })
     own = false
   }
 
-  #fault({ quota, key }: KeyChange): Fault | null {
+  #fault({ quota, key }: KeyChange): Rejection | null {
     const { replica, rules } = this.#parts
     if (replica.state.format < KEY_FORMAT) return { code: 'UPGRADE_PENDING', message: ERRORS.UPGRADE_PENDING.help }
-    const fault = rules.fault([{ quota, cost: 1, key }])
+    const fault = rules.validate([{ quota, cost: 1, key }])
     if (fault !== null) return fault
     const own = resolveKeyOverride(replica, { quota, cost: 1, key }).quota
     return own === quota

@@ -3,21 +3,21 @@ import type { QuotaView, TakeItem } from '@leasehold/protocol'
 import { QUOTA_LIMITS as L } from '../limits.js'
 import type { TokenBalance } from '../shared/token-balance.js'
 import type { KeyedQuota } from './keyed-quota.js'
-import { underPlan } from './plans.js'
-import type { KeyShare } from './store/bucket-store.js'
+import { withPlan } from './plans.js'
+import type { KeyResult } from './store/bucket-store.js'
 
 export class KeyAccount implements TokenBalance {
   readonly how = 'key'
-  readonly of: KeyedQuota
+  readonly quota: KeyedQuota
   readonly key: string
   /** The plan that requests name, or undefined for the quota's default limit. */
   readonly plan: string | undefined
   /** The quota with the plan's bandwidths. */
   readonly view: QuotaView
-  askedMs: number
+  requestedMs: number
   free = 0
   /** Granted tokens that were not used. They are returned with the next request to the leader. */
-  back = 0
+  unused = 0
   waiting = 0
   exhaustedUntilMs = 0
   /** Tokens left in the leader's bucket, as of its last response. */
@@ -26,22 +26,22 @@ export class KeyAccount implements TokenBalance {
   #heldUntilMs = 0
   #fullAtMs = 0
 
-  constructor(of: KeyedQuota, { key, plan }: TakeItem, nowMs: number) {
-    this.of = of
+  constructor(quota: KeyedQuota, { key, plan }: TakeItem, nowMs: number) {
+    this.quota = quota
     this.key = key!
     this.plan = plan
-    this.view = underPlan(of.view, plan)
-    this.askedMs = nowMs
+    this.view = withPlan(quota.view, plan)
+    this.requestedMs = nowMs
   }
 
   get name(): string {
-    return this.of.name
+    return this.quota.name
   }
   get remaining(): number {
     return this.free + this.#leaderRemaining
   }
 
-  untilMs(tokens: number): number {
+  availableAtMs(tokens: number): number {
     return tokens <= this.remaining ? 0 : this.exhaustedUntilMs
   }
 
@@ -51,7 +51,7 @@ export class KeyAccount implements TokenBalance {
 
   freeAt(nowMs: number): number {
     if (this.free > 0 && nowMs >= this.#heldUntilMs) {
-      this.back += this.free
+      this.unused += this.free
       this.free = 0
     }
     return this.free
@@ -63,22 +63,22 @@ export class KeyAccount implements TokenBalance {
   }
 
   /** Whether a cached rejection is too old to trust, since the key may have been refunded or reset. */
-  doubtful(nowMs: number): boolean {
-    return nowMs - this.#updatedMs >= L.keyBelievedMs
+  isStale(nowMs: number): boolean {
+    return nowMs - this.#updatedMs >= L.keyRejectionTtlMs
   }
 
-  doubt(): void {
+  invalidate(): void {
     this.#updatedMs = Number.NEGATIVE_INFINITY
   }
 
   /** Applies the leader's result. If the key is exhausted, the leader is not asked again for at least `backoffMs`. */
-  took({ granted, retryAfterMs, remaining, fullMs }: KeyShare, pauseMs: number, nowMs: number): void {
+  applyResult({ granted, retryAfterMs, remaining, fullMs }: KeyResult, backoffMs: number, nowMs: number): void {
     this.freeAt(nowMs)
     this.free += granted
     this.#leaderRemaining = remaining
     this.#updatedMs = nowMs
     this.#fullAtMs = nowMs + fullMs
     this.#heldUntilMs = nowMs + L.keyHeldMs
-    this.exhaustedUntilMs = retryAfterMs > 0 ? nowMs + Math.max(retryAfterMs, pauseMs) : 0
+    this.exhaustedUntilMs = retryAfterMs > 0 ? nowMs + Math.max(retryAfterMs, backoffMs) : 0
   }
 }

@@ -5,13 +5,13 @@ import { QUOTA_LIMITS as L } from '../limits.js'
 import { SpaceSaving } from '../top-keys/space-saving.js'
 import { KeyAccount } from './key-account.js'
 import { KeyedQuota } from './keyed-quota.js'
-import type { KeyBuckets } from './store/bucket-store.js'
+import type { BucketStore } from './store/bucket-store.js'
 
 /** How many accounts are examined to find one to evict. */
-const ROOM_TRIES = 64
+const EVICTION_TRIES = 64
 
 /** Identifies an account within its quota. A key has one account for each plan that requests name. */
-const nameOf = ({ key, plan }: { readonly key: string | null; readonly plan?: string | undefined }): string =>
+const accountId = ({ key, plan }: { readonly key: string | null; readonly plan?: string | undefined }): string =>
   plan === undefined ? key! : `${plan}\n${key}`
 
 export class KeyAccounts {
@@ -21,60 +21,60 @@ export class KeyAccounts {
   readonly #accounts = new Set<KeyAccount>()
   #topKeys: SpaceSaving | null = null
   /** Authoritative on the leader. On a follower, a copy in case it becomes the leader. */
-  readonly buckets: KeyBuckets
+  readonly buckets: BucketStore
   /** When this member last received a per-key request. */
-  askedMs = Number.NEGATIVE_INFINITY
+  requestedMs = Number.NEGATIVE_INFINITY
   /** Accounts with unused tokens to return to the leader. */
   readonly returning = new Set<KeyAccount>()
 
   readonly #scheduleSend: () => void
 
   /** `scheduleSend` is called when there are tokens to return to the leader. */
-  constructor(replica: Replica, buckets: KeyBuckets, soon: () => void) {
+  constructor(replica: Replica, buckets: BucketStore, scheduleSend: () => void) {
     this.#replica = replica
-    this.#scheduleSend = soon
+    this.#scheduleSend = scheduleSend
     this.buckets = buckets
   }
 
-  talkers(nowMs: number): SpaceSaving {
+  topKeys(nowMs: number): SpaceSaving {
     this.#topKeys ??= new SpaceSaving(L.topKeyCounters, L.topKeyHalfLifeMs, nowMs, this.buckets.secret)
     return this.#topKeys
   }
 
   /** Returns the item's account, creating it if necessary, or null if there are too many accounts. */
-  account(view: QuotaView, item: TakeItem, nowMs: number): KeyAccount | null {
+  open(view: QuotaView, item: TakeItem, nowMs: number): KeyAccount | null {
     const quota = this.#quota(view)
-    const known = quota.accounts.get(nameOf(item))
+    const known = quota.accounts.get(accountId(item))
     if (known !== undefined) {
-      known.askedMs = nowMs
+      known.requestedMs = nowMs
       return known
     }
     if (this.#accounts.size >= L.keyAccountsMax && !this.#evict(nowMs)) return null
     const account = new KeyAccount(quota, item, nowMs)
-    quota.accounts.set(nameOf(item), account)
+    quota.accounts.set(accountId(item), account)
     this.#accounts.add(account)
     return account
   }
 
   /** Whether the key has no waiting requests and no tokens on this member. */
-  idle(item: TakeItem): boolean {
-    const known = this.#quotas.get(item.quota)?.accounts.get(nameOf(item))
-    return known === undefined || (known.waiting === 0 && known.free === 0 && known.back === 0)
+  isIdle(item: TakeItem): boolean {
+    const known = this.#quotas.get(item.quota)?.accounts.get(accountId(item))
+    return known === undefined || (known.waiting === 0 && known.free === 0 && known.unused === 0)
   }
 
   /** Invalidates the cached rejections of a key, under every plan. */
-  doubt(quota: string, key: string): void {
+  invalidate(quota: string, key: string): void {
     const known = this.#quotas.get(quota)
     if (known === undefined) return
     for (const plan of [undefined, ...Object.keys(known.view.spec.plans)])
-      known.accounts.get(nameOf({ key, plan }))?.doubt()
+      known.accounts.get(accountId({ key, plan }))?.invalidate()
   }
 
   /** Counts a request in the top-keys sketch, whether or not it is admitted. */
-  count({ quota: name, key, cost }: TakeItem, nowMs: number): void {
-    this.askedMs = nowMs
-    const talkers = this.talkers(nowMs)
-    talkers.add(talkers.group(name), key!, cost, nowMs)
+  recordDemand({ quota: name, key, cost }: TakeItem, nowMs: number): void {
+    this.requestedMs = nowMs
+    const sketch = this.topKeys(nowMs)
+    sketch.add(sketch.group(name), key!, cost, nowMs)
   }
 
   /** Drops idle accounts and the state of quotas that are no longer per-key quotas, and returns unused tokens. */
@@ -85,13 +85,13 @@ export class KeyAccounts {
       for (const account of accounts.values()) if (account.waiting === 0) this.#remove(account)
       this.#quotas.delete(name)
     }
-    this.#topKeys?.keep(isKeyed)
-    this.buckets.keep(isKeyed)
-    this.buckets.follow((name) => this.#replica.state.quota(name)!, nowMs)
+    this.#topKeys?.retain(isKeyed)
+    this.buckets.retain(isKeyed)
+    this.buckets.applySpecs((name) => this.#replica.state.quota(name)!, nowMs)
     for (const account of this.#accounts) {
       account.freeAt(nowMs)
-      if (account.back > 0) this.#returnUnused(account, nowMs)
-      else if (account.waiting === 0 && account.free === 0 && nowMs - account.askedMs >= L.keyIdleMs)
+      if (account.unused > 0) this.#returnUnused(account, nowMs)
+      else if (account.waiting === 0 && account.free === 0 && nowMs - account.requestedMs >= L.keyIdleMs)
         this.#remove(account)
     }
   }
@@ -105,8 +105,8 @@ export class KeyAccounts {
       return
     }
     this.returning.delete(account)
-    this.buckets.ask(view, account.key, { least: 0, wanted: 0, back: account.back }, nowMs)
-    account.back = 0
+    this.buckets.take(view, account.key, { least: 0, wanted: 0, returned: account.unused }, nowMs)
+    account.unused = 0
   }
 
   /** The entry for the current version of the quota. */
@@ -121,7 +121,7 @@ export class KeyAccounts {
   }
 
   #remove(account: KeyAccount): void {
-    account.of.accounts.delete(nameOf(account))
+    account.quota.accounts.delete(accountId(account))
     this.#accounts.delete(account)
     this.returning.delete(account)
   }
@@ -130,11 +130,11 @@ export class KeyAccounts {
   #evict(nowMs: number): boolean {
     let tries = 0
     for (const account of this.#accounts) {
-      if (account.waiting === 0 && (account.exhaustedUntilMs <= nowMs || tries > ROOM_TRIES / 2)) {
+      if (account.waiting === 0 && (account.exhaustedUntilMs <= nowMs || tries > EVICTION_TRIES / 2)) {
         this.#remove(account)
         return true
       }
-      if (++tries === ROOM_TRIES) break
+      if (++tries === EVICTION_TRIES) break
       this.#accounts.delete(account)
       this.#accounts.add(account)
     }

@@ -4,24 +4,24 @@ import type { Replica } from '../../replica/index.js'
 
 const NONE: ReadonlyMap<string, string> = new Map()
 /** Specs are immutable, so they can be cache keys. */
-const known = new WeakMap<QuotaSpec, ReadonlyMap<string, string>>()
+const mappedKeysCache = new WeakMap<QuotaSpec, ReadonlyMap<string, string>>()
 
 /** Applies the key's override, if it has one: another quota to take from, or a plan assigned to the key. */
 export function resolveKeyOverride(replica: Replica, item: TakeItem): TakeItem {
   if (item.key === null) return item
   const { state } = replica
   const spec = state.quota(item.quota)?.spec
-  const quota = spec === undefined ? undefined : namedOf(spec).get(item.key)
+  const quota = spec === undefined ? undefined : mappedKeys(spec).get(item.key)
   if (quota !== undefined) return { quota, cost: item.cost, key: null }
   const plan = state.keyPlan(item.quota, item.key)
   return plan === null ? item : { ...item, plan }
 }
 
-function namedOf(spec: QuotaSpec): ReadonlyMap<string, string> {
+function mappedKeys(spec: QuotaSpec): ReadonlyMap<string, string> {
   if (spec.keys.length === 0) return NONE
-  const before = known.get(spec)
-  if (before !== undefined) return before
-  const named = new Map(spec.keys)
-  known.set(spec, named)
-  return named
+  const cached = mappedKeysCache.get(spec)
+  if (cached !== undefined) return cached
+  const mapped = new Map(spec.keys)
+  mappedKeysCache.set(spec, mapped)
+  return mapped
 }

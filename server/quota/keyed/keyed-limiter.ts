@@ -14,15 +14,15 @@ import type { Clock, Random, Telemetry } from '../../ports/index.js'
 import type { Replica } from '../../replica/index.js'
 import { QUOTA_LIMITS as L } from '../limits.js'
 import type { Top } from '../quota-service.js'
-import { type Ask, type Asks, OWED } from '../shared/pending-requests.js'
+import { AWAITING, type PendingTokenRequests, type TokenRequest } from '../shared/pending-requests.js'
 import { mergeSummaries } from '../top-keys/space-saving.js'
-import { type ChangeOutcome, KeyChanges } from './adjustment-forwarder.js'
+import { AdjustmentForwarder, type AdjustmentOutcome } from './adjustment-forwarder.js'
 import { KeyAccount } from './key-account.js'
 import { KeyAccounts } from './key-accounts.js'
-import { KeyAsks, peekOf } from './leader-requests.js'
+import { LeaderRequests, peekRequest } from './leader-requests.js'
 import { decodeKeyMessage, KEY_MESSAGE, type KeyMessage } from './messages.js'
-import { Exchange } from './replication/periodic-sync.js'
-import { KeyBuckets, type KeyShare } from './store/bucket-store.js'
+import { PeriodicSync } from './replication/periodic-sync.js'
+import { BucketStore, type KeyResult } from './store/bucket-store.js'
 import { BucketPersistence, type KeyFiles } from './store/persistence.js'
 import { SECRET_BYTES } from './store/siphash.js'
 
@@ -36,30 +36,30 @@ export interface KeyedLimiterDeps {
   /** Where buckets are persisted, or null to keep them only in memory. */
   readonly files: KeyFiles | null
   /** The member's requests that wait for tokens. */
-  readonly asks: Asks
+  readonly pending: PendingTokenRequests
   /** Called when the results of the batch with this sequence number are in the key accounts. */
-  readonly shared: (seq: number) => void
+  readonly onResults: (seq: number) => void
 }
 
 export class KeyedLimiter {
   readonly #deps: KeyedLimiterDeps
   readonly #accounts: KeyAccounts
-  readonly #requests: KeyAsks
-  readonly #adjustments: KeyChanges
-  readonly #sync: Exchange
+  readonly #requests: LeaderRequests
+  readonly #adjustments: AdjustmentForwarder
+  readonly #sync: PeriodicSync
   readonly #persistence: BucketPersistence
   readonly #unsubscribe: () => void
   #cancelSend: (() => void) | null = null
 
-  constructor(parts: KeyedLimiterDeps) {
-    const { replica, clock, random, telemetry, keysMax, files } = parts
-    const buckets = new KeyBuckets(keysMax, random.bytes(SECRET_BYTES))
-    this.#deps = parts
-    this.#accounts = new KeyAccounts(replica, buckets, () => this.soon())
-    this.#requests = new KeyAsks(replica, this.#accounts, random)
-    this.#adjustments = new KeyChanges(replica, this.#accounts)
+  constructor(deps: KeyedLimiterDeps) {
+    const { replica, clock, random, telemetry, keysMax, files } = deps
+    const buckets = new BucketStore(keysMax, random.bytes(SECRET_BYTES))
+    this.#deps = deps
+    this.#accounts = new KeyAccounts(replica, buckets, () => this.scheduleSend())
+    this.#requests = new LeaderRequests(replica, this.#accounts, random)
+    this.#adjustments = new AdjustmentForwarder(replica, this.#accounts)
     this.#persistence = new BucketPersistence(files, replica, buckets, telemetry)
-    this.#sync = new Exchange(replica, this.#accounts, this.#persistence, clock, telemetry)
+    this.#sync = new PeriodicSync(replica, this.#accounts, this.#persistence, clock, telemetry)
     this.#unsubscribe = replica.onPeerMessage((from, message) => this.#handleMessage(from, message))
   }
 
@@ -69,70 +69,70 @@ export class KeyedLimiter {
   }
 
   /** Counts a request for the top keys, whether or not it is admitted, and starts the periodic sync. */
-  count(item: TakeItem, nowMs: number): void {
+  recordDemand(item: TakeItem, nowMs: number): void {
     this.#sync.start(nowMs)
-    this.#accounts.count(item, nowMs)
+    this.#accounts.recordDemand(item, nowMs)
   }
 
   /** The fast path: takes directly from the bucket. Returns null on a follower, or if the key's account is in use. */
-  here(view: QuotaView, item: TakeItem, nowMs: number): KeyShare | null {
-    if (!this.#deps.replica.leads || !this.#accounts.idle(item)) return null
+  takeLocally(view: QuotaView, item: TakeItem, nowMs: number): KeyResult | null {
+    if (!this.#deps.replica.leads || !this.#accounts.isIdle(item)) return null
     const { cost, plan } = item
-    return this.#accounts.buckets.ask(view, item.key!, { least: cost, wanted: cost, back: 0, plan }, nowMs)
+    return this.#accounts.buckets.take(view, item.key!, { least: cost, wanted: cost, returned: 0, plan }, nowMs)
   }
 
   /** Reads a key's bucket on the leader. `done` receives null if the leader does not respond in time. */
-  peek(view: QuotaView, item: TakeItem, nowMs: number, told: (left: KeyShare | null) => void): void {
+  peek(view: QuotaView, item: TakeItem, nowMs: number, done: (result: KeyResult | null) => void): void {
     if (this.#deps.replica.leads) {
-      told(this.#accounts.buckets.ask(view, item.key!, peekOf(item), nowMs))
+      done(this.#accounts.buckets.take(view, item.key!, peekRequest(item), nowMs))
       return
     }
-    this.#requests.peek({ item, sinceMs: nowMs, told })
-    this.soon()
+    this.#requests.peek({ item, sinceMs: nowMs, done })
+    this.scheduleSend()
   }
 
   /** Executes an adjustment on the leader, and invalidates this member's cached rejections of the key. */
-  change(change: KeyChange, nowMs: number, told: (outcome: ChangeOutcome) => void): void {
+  adjust(change: KeyChange, nowMs: number, done: (outcome: AdjustmentOutcome) => void): void {
     this.#sync.start(nowMs)
-    this.#adjustments.change(change, nowMs, (outcome) => {
-      this.#accounts.doubt(change.quota, change.key)
-      told(outcome)
+    this.#adjustments.submit(change, nowMs, (outcome) => {
+      this.#accounts.invalidate(change.quota, change.key)
+      done(outcome)
     })
-    this.#adjustments.look(nowMs)
+    this.#adjustments.tick(nowMs)
   }
 
   /** Returns the item's account, or null if there are too many accounts. */
-  account(item: TakeItem, nowMs: number): KeyAccount | null {
-    return this.#accounts.account(this.#deps.replica.state.quota(item.quota)!, item, nowMs)
+  openAccount(item: TakeItem, nowMs: number): KeyAccount | null {
+    return this.#accounts.open(this.#deps.replica.state.quota(item.quota)!, item, nowMs)
   }
 
   /** On the leader, moves the tokens that a request needs into its key accounts. The request must be first in line. */
-  fetch(ask: Ask, nowMs: number): void {
-    if ((ask.owed & OWED.keys) === 0 || !this.#deps.replica.leads) return
-    for (const { account, tokens, least } of ask.needs) {
+  fetchLocally(request: TokenRequest, nowMs: number): void {
+    if ((request.awaiting & AWAITING.keys) === 0 || !this.#deps.replica.leads) return
+    for (const { account, tokens, least } of request.needs) {
       if (!(account instanceof KeyAccount) || account.freeAt(nowMs) >= tokens) continue
-      this.#requests.fetch(account, Math.max(1, least - account.free), tokens - account.free, nowMs)
+      this.#requests.fetchLocally(account, Math.max(1, least - account.free), tokens - account.free, nowMs)
     }
-    ask.owed &= ~OWED.keys
+    request.awaiting &= ~AWAITING.keys
   }
 
   /** Schedules a request to the leader, after a short delay in which more takes can join the batch. */
-  soon(): void {
-    if (!this.#requests.under) this.#cancelSend ??= this.#deps.clock.after(L.drawGatherMs, this.#onSendTimer)
+  scheduleSend(): void {
+    if (!this.#requests.isInFlight) this.#cancelSend ??= this.#deps.clock.after(L.drawGatherMs, this.#onSendTimer)
   }
 
   /** Sends, resends and times out requests to the leader. Called periodically while the member has quota activity. */
-  look(nowMs: number): void {
-    const { asks, replica } = this.#deps
-    this.#adjustments.look(nowMs)
-    if (this.#requests.lost(asks, nowMs)) this.#requests.send(asks, nowMs)
+  tick(nowMs: number): void {
+    const { pending, replica } = this.#deps
+    this.#adjustments.tick(nowMs)
+    if (this.#requests.checkInFlight(pending, nowMs)) this.#requests.send(pending, nowMs)
     if (replica.leads) this.#serveAsLeader(nowMs)
-    else if (!this.#requests.under) this.#requests.send(asks, nowMs)
+    else if (!this.#requests.isInFlight) this.#requests.send(pending, nowMs)
   }
 
   /** Whether a peek or an adjustment is waiting for the leader. */
-  get waiting(): boolean {
-    return this.#requests.peeking || this.#adjustments.waiting
+  get hasPending(): boolean {
+    return this.#requests.hasPeeks || this.#adjustments.hasPending
   }
 
   /** The keys with the highest demand. Throws a ProtocolError unless `name` is a per-key quota. */
@@ -152,48 +152,48 @@ export class KeyedLimiter {
 
   /** Serves the requests that were waiting for a leader when this member became it. */
   #serveAsLeader(nowMs: number): void {
-    const seq = this.#requests.fetchAll(this.#deps.asks, nowMs)
-    if (seq !== 0) this.#deps.shared(seq)
+    const seq = this.#requests.fetchAllLocally(this.#deps.pending, nowMs)
+    if (seq !== 0) this.#deps.onResults(seq)
   }
 
   readonly #onSendTimer = (): void => {
     this.#cancelSend = null
-    this.look(this.#deps.clock.monotonicMs())
+    this.tick(this.#deps.clock.monotonicMs())
   }
 
   #handleMessage(from: PeerId, message: Uint8Array): void {
     // The files are older, and loading them would overwrite this message's effect. The sender will retry.
     if (!this.#persistence.loaded) return
     const nowMs = this.#deps.clock.monotonicMs()
-    const heard = this.#decode(from, message)
-    if (heard === null) return
-    switch (heard.kind) {
+    const decoded = this.#decode(from, message)
+    if (decoded === null) return
+    switch (decoded.kind) {
       case KEY_MESSAGE.request:
         // Serving the request changes buckets, which must then be replicated.
         this.#sync.start(nowMs)
-        this.#requests.asked(from, heard, nowMs)
+        this.#requests.handleRequest(from, decoded, nowMs)
         break
       case KEY_MESSAGE.response: {
-        const seq = this.#requests.answered(from, heard, nowMs)
+        const seq = this.#requests.handleResponse(from, decoded, nowMs)
         if (seq === 0) break
-        this.#deps.shared(seq)
-        this.#requests.send(this.#deps.asks, nowMs)
+        this.#deps.onResults(seq)
+        this.#requests.send(this.#deps.pending, nowMs)
         break
       }
       case KEY_MESSAGE.topKeys:
-        this.#sync.heardTalk(from, heard, nowMs)
+        this.#sync.handleTopKeys(from, decoded, nowMs)
         break
-      case KEY_MESSAGE.change:
+      case KEY_MESSAGE.adjust:
         this.#sync.start(nowMs)
-        this.#adjustments.asked(from, heard, nowMs)
+        this.#adjustments.handleRequest(from, decoded, nowMs)
         break
-      case KEY_MESSAGE.changed:
-        this.#adjustments.answered(from, heard)
+      case KEY_MESSAGE.adjusted:
+        this.#adjustments.handleResponse(from, decoded)
         break
-      case KEY_MESSAGE.listed:
+      case KEY_MESSAGE.legacyList:
         break
       default:
-        this.#sync.heardOfCopies(from, heard, nowMs)
+        this.#sync.handleReplication(from, decoded, nowMs)
     }
   }
 

@@ -8,12 +8,12 @@ export class KeyedQuota {
   /** By key, prefixed with the plan if requests name one. */
   readonly accounts = new Map<string, KeyAccount>()
   /** Minimum time before a follower asks the leader again for an exhausted key. */
-  readonly pauseMs: number
+  readonly backoffMs: number
   readonly view: QuotaView
 
   constructor(view: QuotaView) {
     this.name = view.name
     this.view = view
-    this.pauseMs = Math.min(L.keyPauseMs, burstOf(view.spec) / (4 * tokensPerMsOf(view.spec)))
+    this.backoffMs = Math.min(L.keyBackoffMs, burstOf(view.spec) / (4 * tokensPerMsOf(view.spec)))
   }
 }

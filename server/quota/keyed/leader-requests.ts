@@ -8,21 +8,27 @@ import { LIMITS, type PeerId, type QuotaView, type TakeItem, utf8Bytes } from '@
 import type { Random } from '../../ports/index.js'
 import type { Replica } from '../../replica/index.js'
 import { QUOTA_LIMITS as L } from '../limits.js'
-import { type Asks, OWED } from '../shared/pending-requests.js'
+import { AWAITING, type PendingTokenRequests } from '../shared/pending-requests.js'
 import { KeyAccount } from './key-account.js'
 import type { KeyAccounts } from './key-accounts.js'
-import { encodeKeyMessage, KEY_MESSAGE, type KeyAskMessage, type KeyShareMessage, type NamedAsk } from './messages.js'
-import type { KeyAsk, KeyShare } from './store/bucket-store.js'
+import {
+  encodeKeyMessage,
+  KEY_MESSAGE,
+  type KeyRequestMessage,
+  type KeyResponseMessage,
+  type NamedKeyRequest,
+} from './messages.js'
+import type { KeyRequest, KeyResult } from './store/bucket-store.js'
 
 /** A read of a key's bucket that takes nothing. */
 export interface Peek {
   readonly item: TakeItem
   readonly sinceMs: number
-  readonly told: (left: KeyShare | null) => void
+  readonly done: (result: KeyResult | null) => void
 }
 
 /** The request in flight. The response has one result per account, followed by one per peek. */
-interface Sent {
+interface InFlightRequest {
   readonly seq: number
   readonly to: PeerId
   readonly message: Uint8Array
@@ -32,43 +38,43 @@ interface Sent {
 }
 
 /** The leader's last response to a follower. */
-interface Answered {
+interface CachedResponse {
   readonly seq: number
   readonly message: Uint8Array
 }
 
 /** Upper bound of the random initial sequence number. */
-const SEQ_BEGINS_MAX = 2 ** 40
-const unheard = (): void => {}
-const NOTHING: KeyShare = { granted: 0, retryAfterMs: L.keyPauseMs, remaining: 0, fullMs: 0, limit: 0 }
+const INITIAL_SEQ_MAX = 2 ** 40
+const ignoreResult = (): void => {}
+const NO_GRANT: KeyResult = { granted: 0, retryAfterMs: L.keyBackoffMs, remaining: 0, fullMs: 0, limit: 0 }
 
 /** A request for no tokens, whose result reports when the item's cost will be available. */
-export const peekOf = ({ quota, key, cost, plan }: TakeItem): NamedAsk => ({
+export const peekRequest = ({ quota, key, cost, plan }: TakeItem): NamedKeyRequest => ({
   quota,
   key: key!,
   least: cost,
   wanted: 0,
-  back: 0,
+  returned: 0,
   ...(plan !== undefined && { plan }),
 })
 
-export class KeyAsks {
+export class LeaderRequests {
   readonly #replica: Replica
   readonly #accounts: KeyAccounts
   /** Starts at a random value, so that the leader does not mistake a request for one sent before a restart. */
   #seq: number
-  #inFlight: Sent | null = null
-  readonly #lastResponses = new Map<PeerId, Answered>()
+  #inFlight: InFlightRequest | null = null
+  readonly #lastResponses = new Map<PeerId, CachedResponse>()
   /** Peeks that have not been sent yet. */
   #peeks: Peek[] = []
 
-  constructor(replica: Replica, keyed: KeyAccounts, random: Random) {
-    this.#seq = Math.floor(random.next() * SEQ_BEGINS_MAX)
+  constructor(replica: Replica, accounts: KeyAccounts, random: Random) {
+    this.#seq = Math.floor(random.next() * INITIAL_SEQ_MAX)
     this.#replica = replica
-    this.#accounts = keyed
+    this.#accounts = accounts
   }
 
-  get peeking(): boolean {
+  get hasPeeks(): boolean {
     return this.#peeks.length > 0 || (this.#inFlight?.peeks.length ?? 0) > 0
   }
 
@@ -77,76 +83,84 @@ export class KeyAsks {
     this.#peeks.push(peek)
   }
 
-  get under(): boolean {
+  get isInFlight(): boolean {
     return this.#inFlight !== null
   }
 
   /** On the leader, moves tokens from the key's bucket into its account. */
-  fetch(account: KeyAccount, least: number, wanted: number, nowMs: number): void {
-    const { back, of, key, plan } = account
-    account.back = 0
-    const ask = { least, wanted, back, plan }
-    account.took(this.#share(of.view, key, ask, nowMs), 0, nowMs)
+  fetchLocally(account: KeyAccount, least: number, wanted: number, nowMs: number): void {
+    const { unused: returned, quota, key, plan } = account
+    account.unused = 0
+    const request = { least, wanted, returned, plan }
+    account.applyResult(this.#share(quota.view, key, request, nowMs), 0, nowMs)
   }
 
   /** On the leader, fetches tokens for all unsent takes. Returns the batch's sequence number, or 0 if none. */
-  fetchAll(asks: Asks, nowMs: number): number {
+  fetchAllLocally(pending: PendingTokenRequests, nowMs: number): number {
     const seq = this.#seq + 1
-    const wishes = new Map<KeyAccount, Wish>()
-    gather(asks, seq, wishes, () => true)
-    if (wishes.size === 0) return 0
+    const demands = new Map<KeyAccount, KeyDemand>()
+    collectDemands(pending, seq, demands, () => true)
+    if (demands.size === 0) return 0
     this.#seq = seq
-    for (const [account, { least, wanted }] of wishes) {
+    for (const [account, { least, wanted }] of demands) {
       const lacking = wanted - account.freeAt(nowMs)
-      if (lacking > 0) this.fetch(account, Math.min(least, lacking), lacking, nowMs)
+      if (lacking > 0) this.fetchLocally(account, Math.min(least, lacking), lacking, nowMs)
     }
     return seq
   }
 
   /** Sends the unsent takes, returns and peeks, unless a request is in flight. Sets `keySeq` on those takes. */
-  send(asks: Asks, nowMs: number): void {
+  send(pending: PendingTokenRequests, nowMs: number): void {
     const to = this.#replica.leaderPeer
     if (this.#inFlight !== null || to === null || this.#replica.leads) return
     const seq = this.#seq + 1
-    const wishes = new Map<KeyAccount, Wish>()
+    const demands = new Map<KeyAccount, KeyDemand>()
     let bytes = 0
     const fits = (account: KeyAccount) => {
-      if (wishes.has(account)) return true
+      if (demands.has(account)) return true
       bytes += utf8Bytes(account.key) + utf8Bytes(account.name)
-      return wishes.size < L.keyAsksMax && bytes <= L.keyBytesMax
+      return demands.size < L.keyBatchMax && bytes <= L.keyBytesMax
     }
-    gather(asks, seq, wishes, fits)
-    for (const account of this.#accounts.returning) if (fits(account)) wishes.set(account, wishes.get(account) ?? NO_WISH)
-    const peeks = this.#peeks.splice(0, Math.max(0, L.keyAsksMax - wishes.size))
-    if (wishes.size + peeks.length === 0) return
-    const named = [...wishes].map(([account, { least, wanted }]): NamedAsk => {
-      const { name: quota, key, back, plan } = account
+    collectDemands(pending, seq, demands, fits)
+    for (const account of this.#accounts.returning)
+      if (fits(account)) demands.set(account, demands.get(account) ?? NO_DEMAND)
+    const peeks = this.#peeks.splice(0, Math.max(0, L.keyBatchMax - demands.size))
+    if (demands.size + peeks.length === 0) return
+    const requests = [...demands].map(([account, { least, wanted }]): NamedKeyRequest => {
+      const { name: quota, key, unused: returned, plan } = account
       const lacking = Math.max(0, wanted - account.freeAt(nowMs))
-      account.back = 0
+      account.unused = 0
       this.#accounts.returning.delete(account)
-      return { quota, key, least: Math.min(least, lacking), wanted: lacking, back, ...(plan !== undefined && { plan }) }
+      return {
+        quota,
+        key,
+        least: Math.min(least, lacking),
+        wanted: lacking,
+        returned,
+        ...(plan !== undefined && { plan }),
+      }
     })
-    for (const { item } of peeks) named.push(peekOf(item))
+    for (const { item } of peeks) requests.push(peekRequest(item))
     this.#seq = seq
-    const message = encodeKeyMessage({ kind: KEY_MESSAGE.request, seq, asks: named })
-    this.#inFlight = { seq, to, message, sentMs: nowMs, accounts: [...wishes.keys()], peeks }
+    const message = encodeKeyMessage({ kind: KEY_MESSAGE.request, seq, requests })
+    this.#inFlight = { seq, to, message, sentMs: nowMs, accounts: [...demands.keys()], peeks }
     // A failed send is treated like a lost message, and resent later.
     this.#replica.sendToPeer(to, message)
   }
 
   /** Serves a follower's request. Ignores it unless this member is the leader. */
-  asked(from: PeerId, { seq, asks }: KeyAskMessage, nowMs: number): void {
+  handleRequest(from: PeerId, { seq, requests }: KeyRequestMessage, nowMs: number): void {
     if (!this.#replica.leads) return
-    const before = this.#lastResponses.get(from)
-    if (before?.seq === seq) {
-      this.#replica.sendToPeer(from, before.message)
+    const cached = this.#lastResponses.get(from)
+    if (cached?.seq === seq) {
+      this.#replica.sendToPeer(from, cached.message)
       return
     }
-    const shares = asks.map((ask) => {
-      const view = this.#replica.state.quota(ask.quota)
-      return view?.spec.perKey === true ? this.#share(view, ask.key, ask, nowMs) : NOTHING
+    const results = requests.map((request) => {
+      const view = this.#replica.state.quota(request.quota)
+      return view?.spec.perKey === true ? this.#share(view, request.key, request, nowMs) : NO_GRANT
     })
-    const message = encodeKeyMessage({ kind: KEY_MESSAGE.response, seq, shares })
+    const message = encodeKeyMessage({ kind: KEY_MESSAGE.response, seq, results })
     this.#lastResponses.delete(from)
     this.#lastResponses.set(from, { seq, message })
     if (this.#lastResponses.size > LIMITS.peersMax) this.#lastResponses.delete(this.#lastResponses.keys().next().value!)
@@ -154,19 +168,20 @@ export class KeyAsks {
   }
 
   /** Applies the leader's response. Returns its sequence number, or 0 if it does not match the request in flight. */
-  answered(from: PeerId, { seq, shares }: KeyShareMessage, nowMs: number): number {
+  handleResponse(from: PeerId, { seq, results }: KeyResponseMessage, nowMs: number): number {
     const sent = this.#inFlight
     if (
       sent === null ||
       sent.seq !== seq ||
       sent.to !== from ||
-      shares.length !== sent.accounts.length + sent.peeks.length
+      results.length !== sent.accounts.length + sent.peeks.length
     ) {
       return 0
     }
     this.#inFlight = null
-    for (const [at, account] of sent.accounts.entries()) account.took(shares[at]!, account.of.pauseMs, nowMs)
-    for (const [at, { told }] of sent.peeks.entries()) told(shares[sent.accounts.length + at]!)
+    for (const [at, account] of sent.accounts.entries())
+      account.applyResult(results[at]!, account.quota.backoffMs, nowMs)
+    for (const [at, { done }] of sent.peeks.entries()) done(results[sent.accounts.length + at]!)
     return seq
   }
 
@@ -174,19 +189,19 @@ export class KeyAsks {
    * Times out peeks, and resends the request in flight if its response is overdue. If the leader has changed, abandons
    * the request, marks its takes as unsent and returns true.
    */
-  lost(asks: Asks, nowMs: number): boolean {
+  checkInFlight(pending: PendingTokenRequests, nowMs: number): boolean {
     this.#expirePeeks(nowMs)
     const sent = this.#inFlight
     if (sent === null) return false
     if (this.#replica.leaderPeer === sent.to) {
-      if (nowMs - sent.sentMs < L.keyAgainMs) return false
+      if (nowMs - sent.sentMs < L.keyResendMs) return false
       sent.sentMs = nowMs
       this.#replica.sendToPeer(sent.to, sent.message)
       return false
     }
     this.#inFlight = null
     this.#peeks.unshift(...sent.peeks)
-    for (const ask of asks.all) if (ask.keySeq === sent.seq) ask.keySeq = 0
+    for (const request of pending.all) if (request.keySeq === sent.seq) request.keySeq = 0
     return true
   }
 
@@ -196,40 +211,45 @@ export class KeyAsks {
     if (late.length > 0) this.#peeks = this.#peeks.filter((peek) => !isLate(peek))
     // A peek in flight stays in the list, because results are matched by position.
     for (const [at, peek] of this.#inFlight?.peeks.entries() ?? []) {
-      if (peek.told === unheard || !isLate(peek)) continue
-      this.#inFlight!.peeks[at] = { ...peek, told: unheard }
+      if (peek.done === ignoreResult || !isLate(peek)) continue
+      this.#inFlight!.peeks[at] = { ...peek, done: ignoreResult }
       late.push(peek)
     }
-    for (const { told } of late) told(null)
+    for (const { done } of late) done(null)
   }
 
-  #share(view: QuotaView, key: string, ask: KeyAsk, nowMs: number): KeyShare {
-    return this.#accounts.buckets.ask(view, key, ask, nowMs)
+  #share(view: QuotaView, key: string, request: KeyRequest, nowMs: number): KeyResult {
+    return this.#accounts.buckets.take(view, key, request, nowMs)
   }
 }
 
 /** The combined demand of the waiting takes for one key. */
-interface Wish {
+interface KeyDemand {
   least: number
   wanted: number
 }
 
-const NO_WISH: Wish = Object.freeze({ least: 0, wanted: 0 })
+const NO_DEMAND: KeyDemand = Object.freeze({ least: 0, wanted: 0 })
 
 /** Adds the unsent takes to `demands` in arrival order, and stops at the first one that does not fit. */
-function gather(asks: Asks, seq: number, wishes: Map<KeyAccount, Wish>, fits: (account: KeyAccount) => boolean): void {
-  for (const ask of asks.all) {
-    if (ask.keySeq !== 0 || (ask.owed & OWED.keys) === 0) continue
-    const needs = ask.needs.filter(({ account }) => account instanceof KeyAccount)
+function collectDemands(
+  pending: PendingTokenRequests,
+  seq: number,
+  demands: Map<KeyAccount, KeyDemand>,
+  fits: (account: KeyAccount) => boolean,
+): void {
+  for (const request of pending.all) {
+    if (request.keySeq !== 0 || (request.awaiting & AWAITING.keys) === 0) continue
+    const needs = request.needs.filter(({ account }) => account instanceof KeyAccount)
     if (!needs.every(({ account }) => fits(account as KeyAccount))) return
     for (const { account, tokens, least } of needs) {
-      const wish = wishes.get(account as KeyAccount)
-      if (wish === undefined) wishes.set(account as KeyAccount, { least, wanted: tokens })
+      const demand = demands.get(account as KeyAccount)
+      if (demand === undefined) demands.set(account as KeyAccount, { least, wanted: tokens })
       else {
-        wish.least = Math.min(wish.least, least)
-        wish.wanted = Math.min(LIMITS.tokenMax, wish.wanted + tokens)
+        demand.least = Math.min(demand.least, least)
+        demand.wanted = Math.min(LIMITS.tokenMax, demand.wanted + tokens)
       }
     }
-    ask.keySeq = seq
+    request.keySeq = seq
   }
 }

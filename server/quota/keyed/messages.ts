@@ -30,109 +30,109 @@ import {
 } from '@leasehold/protocol'
 import { QUOTA_LIMITS as L } from '../limits.js'
 import type { Summary } from '../top-keys/space-saving.js'
-import type { Changed } from './adjustment-forwarder.js'
-import { type KeyAsk, type KeyRows, type KeyShare, rowBytes } from './store/bucket-store.js'
+import type { AdjustmentResult } from './adjustment-forwarder.js'
+import { type BucketRows, type KeyRequest, type KeyResult, rowBytes } from './store/bucket-store.js'
 import { SECRET_BYTES } from './store/siphash.js'
 
 /** `legacyList` is sent by older versions to list the keys that have buckets. It is ignored. */
 export const KEY_MESSAGE = {
   request: 1,
   response: 2,
-  listed: 3,
+  legacyList: 3,
   topKeys: 4,
   buckets: 5,
-  change: 6,
-  changed: 7,
+  adjust: 6,
+  adjusted: 7,
   dedup: 8,
-  sum: 9,
-  again: 10,
-  seek: 11,
-  edition: 12,
+  progress: 9,
+  resync: 10,
+  versionQuery: 11,
+  version: 12,
 } as const
 
-export interface NamedAsk extends KeyAsk {
+export interface NamedKeyRequest extends KeyRequest {
   readonly quota: string
   readonly key: string
 }
 
-export interface KeyAskMessage {
+export interface KeyRequestMessage {
   readonly kind: typeof KEY_MESSAGE.request
   readonly seq: number
-  readonly asks: readonly NamedAsk[]
+  readonly requests: readonly NamedKeyRequest[]
 }
 
-export interface KeyShareMessage {
+export interface KeyResponseMessage {
   readonly kind: typeof KEY_MESSAGE.response
   readonly seq: number
-  readonly shares: readonly KeyShare[]
+  readonly results: readonly KeyResult[]
 }
 
 export interface ListedMessage {
-  readonly kind: typeof KEY_MESSAGE.listed
+  readonly kind: typeof KEY_MESSAGE.legacyList
 }
 
-export interface BucketsMessage extends KeyRows {
+export interface BucketsMessage extends BucketRows {
   readonly kind: typeof KEY_MESSAGE.buckets
   readonly secret: Uint8Array
 }
 
-export interface TalkMessage {
+export interface TopKeysMessage {
   readonly kind: typeof KEY_MESSAGE.topKeys
   readonly summary: Summary
 }
 
-export interface NamedChange extends KeyChange {
+export interface NumberedChange extends KeyChange {
   readonly number: number
 }
 
-export interface KeyChangeMessage {
-  readonly kind: typeof KEY_MESSAGE.change
-  readonly changes: readonly NamedChange[]
+export interface AdjustMessage {
+  readonly kind: typeof KEY_MESSAGE.adjust
+  readonly changes: readonly NumberedChange[]
 }
 
-export interface KeyChangedMessage {
-  readonly kind: typeof KEY_MESSAGE.changed
-  readonly changed: readonly (Changed & { readonly number: number })[]
+export interface AdjustedMessage {
+  readonly kind: typeof KEY_MESSAGE.adjusted
+  readonly results: readonly (AdjustmentResult & { readonly number: number })[]
 }
 
-export interface SettledMessage {
+export interface DedupMessage {
   readonly kind: typeof KEY_MESSAGE.dedup
   readonly secret: Uint8Array
-  readonly names: readonly number[]
+  readonly ids: readonly number[]
 }
 
-export interface SumMessage {
-  readonly kind: typeof KEY_MESSAGE.sum
+export interface ProgressMessage {
+  readonly kind: typeof KEY_MESSAGE.progress
   readonly round: number
   /** The number of `buckets` and `dedup` messages sent so far in this round. */
   readonly messages: number
-  readonly edition: number
+  readonly copyVersion: number
   /** True once the round's full sync has been sent entirely. */
-  readonly whole: boolean
+  readonly complete: boolean
 }
 
 /** The messages that replicate the buckets. */
-export type CopyMessage =
+export type ReplicationMessage =
   | BucketsMessage
-  | SettledMessage
-  | SumMessage
-  | { readonly kind: typeof KEY_MESSAGE.again }
-  | { readonly kind: typeof KEY_MESSAGE.seek }
-  | { readonly kind: typeof KEY_MESSAGE.edition; readonly edition: number }
+  | DedupMessage
+  | ProgressMessage
+  | { readonly kind: typeof KEY_MESSAGE.resync }
+  | { readonly kind: typeof KEY_MESSAGE.versionQuery }
+  | { readonly kind: typeof KEY_MESSAGE.version; readonly copyVersion: number }
 
 export type KeyMessage =
-  | KeyAskMessage
-  | KeyShareMessage
+  | KeyRequestMessage
+  | KeyResponseMessage
   | ListedMessage
-  | TalkMessage
-  | KeyChangeMessage
-  | KeyChangedMessage
-  | CopyMessage
+  | TopKeysMessage
+  | AdjustMessage
+  | AdjustedMessage
+  | ReplicationMessage
 
 const BOUNDS = { depthMax: 1, itemsMax: 65_536 } as const
 
 export function encodeKeyMessage(message: KeyMessage): Uint8Array {
-  return pack(fieldsOf(message))
+  return pack(toFields(message))
 }
 
 /** Throws a ProtocolError if the message is malformed. */
@@ -140,19 +140,19 @@ export function decodeKeyMessage(bytes: Uint8Array): KeyMessage {
   const f = unpack(bytes, 0, bytes.length, BOUNDS)
   switch (f[0]) {
     case KEY_MESSAGE.request: {
-      const asks = rowsOf(f, 2, 6, L.keyAsksMax, (at) => ({
+      const requests = decodeRows(f, 2, 6, L.keyBatchMax, (at) => ({
         quota: checkText(f[at], 'quota'),
         key: checkQuotaKey(f[at + 1]),
         least: checkNatural(f[at + 2], 'least'),
         wanted: checkNatural(f[at + 3], 'wanted'),
-        back: checkNatural(f[at + 4], 'back'),
+        returned: checkNatural(f[at + 4], 'returned'),
         ...(f[at + 5] === 0 ? {} : { plan: checkText(f[at + 5], 'plan') }),
       }))
-      return { kind: KEY_MESSAGE.request, seq: checkNatural(f[1], 'seq'), asks }
+      return { kind: KEY_MESSAGE.request, seq: checkNatural(f[1], 'seq'), requests }
     }
     case KEY_MESSAGE.response: {
       const fullsAt = 3 + 3 * Number(f[2])
-      const shares = rowsOf(f, 2, 3, L.keyAsksMax, (at) => ({
+      const results = decodeRows(f, 2, 3, L.keyBatchMax, (at) => ({
         granted: checkNatural(f[at], 'granted'),
         retryAfterMs: checkNatural(f[at + 1], 'retryAfterMs'),
         remaining: checkNatural(f[at + 2], 'remaining'),
@@ -160,81 +160,82 @@ export function decodeKeyMessage(bytes: Uint8Array): KeyMessage {
         fullMs: checkNatural(f[fullsAt + (2 * (at - 3)) / 3] ?? 0, 'fullMs'),
         limit: checkNatural(f[fullsAt + 1 + (2 * (at - 3)) / 3] ?? 0, 'limit'),
       }))
-      return { kind: KEY_MESSAGE.response, seq: checkNatural(f[1], 'seq'), shares }
+      return { kind: KEY_MESSAGE.response, seq: checkNatural(f[1], 'seq'), results }
     }
-    case KEY_MESSAGE.listed:
-      return { kind: KEY_MESSAGE.listed }
+    case KEY_MESSAGE.legacyList:
+      return { kind: KEY_MESSAGE.legacyList }
     case KEY_MESSAGE.buckets:
-      return bucketsOf(f)
-    case KEY_MESSAGE.sum:
-      return sumOf(f)
-    case KEY_MESSAGE.again:
-    case KEY_MESSAGE.seek:
+      return decodeBuckets(f)
+    case KEY_MESSAGE.progress:
+      return decodeProgress(f)
+    case KEY_MESSAGE.resync:
+    case KEY_MESSAGE.versionQuery:
       return { kind: f[0] }
-    case KEY_MESSAGE.edition:
-      return { kind: KEY_MESSAGE.edition, edition: checkNatural(f[1], 'edition') }
+    case KEY_MESSAGE.version:
+      return { kind: KEY_MESSAGE.version, copyVersion: checkNatural(f[1], 'copyVersion') }
     case KEY_MESSAGE.topKeys:
-      return { kind: KEY_MESSAGE.topKeys, summary: summaryOf(f) }
-    case KEY_MESSAGE.change: {
-      const changes = rowsOf(f, 1, 5, L.keyAsksMax, (at) => ({
+      return { kind: KEY_MESSAGE.topKeys, summary: decodeSummary(f) }
+    case KEY_MESSAGE.adjust: {
+      const changes = decodeRows(f, 1, 5, L.keyBatchMax, (at) => ({
         number: checkNatural(f[at], 'number'),
         ...parseKeyChange(f.slice(at + 1, at + 5)),
       }))
-      return { kind: KEY_MESSAGE.change, changes }
+      return { kind: KEY_MESSAGE.adjust, changes }
     }
-    case KEY_MESSAGE.changed: {
-      const changed = rowsOf(f, 1, 5, L.keyAsksMax, (at) => ({
+    case KEY_MESSAGE.adjusted: {
+      const results = decodeRows(f, 1, 5, L.keyBatchMax, (at) => ({
         number: checkNatural(f[at], 'number'),
         remaining: checkNatural(f[at + 1], 'remaining'),
         fullMs: checkNatural(f[at + 2], 'fullMs'),
         limit: checkNatural(f[at + 3], 'limit'),
         replayed: checkBoolean(f[at + 4], 'replayed'),
       }))
-      return { kind: KEY_MESSAGE.changed, changed }
+      return { kind: KEY_MESSAGE.adjusted, results }
     }
     case KEY_MESSAGE.dedup:
-      return { kind: KEY_MESSAGE.dedup, secret: secretOf(f[1]), names: namesOf(f[2]) }
+      return { kind: KEY_MESSAGE.dedup, secret: checkSecret(f[1]), ids: decodeIds(f[2]) }
     default:
-      throw refuse('unknown message kind')
+      throw malformed('unknown message kind')
   }
 }
 
-function fieldsOf(m: KeyMessage): readonly unknown[] {
+function toFields(m: KeyMessage): readonly unknown[] {
   const f: unknown[] = [m.kind]
   switch (m.kind) {
     case KEY_MESSAGE.request:
-      f.push(m.seq, m.asks.length)
-      for (const { quota, key, least, wanted, back, plan } of m.asks) f.push(quota, key, least, wanted, back, plan ?? 0)
+      f.push(m.seq, m.requests.length)
+      for (const { quota, key, least, wanted, returned, plan } of m.requests)
+        f.push(quota, key, least, wanted, returned, plan ?? 0)
       return f
     case KEY_MESSAGE.response:
-      f.push(m.seq, m.shares.length)
-      for (const { granted, retryAfterMs, remaining } of m.shares) f.push(granted, retryAfterMs, remaining)
-      for (const { fullMs, limit } of m.shares) f.push(fullMs, limit)
+      f.push(m.seq, m.results.length)
+      for (const { granted, retryAfterMs, remaining } of m.results) f.push(granted, retryAfterMs, remaining)
+      for (const { fullMs, limit } of m.results) f.push(fullMs, limit)
       return f
-    case KEY_MESSAGE.listed:
-    case KEY_MESSAGE.again:
-    case KEY_MESSAGE.seek:
+    case KEY_MESSAGE.legacyList:
+    case KEY_MESSAGE.resync:
+    case KEY_MESSAGE.versionQuery:
       return f
-    case KEY_MESSAGE.edition:
-      f.push(m.edition)
+    case KEY_MESSAGE.version:
+      f.push(m.copyVersion)
       return f
-    case KEY_MESSAGE.sum:
-      f.push(m.round, m.messages, m.edition, m.whole)
+    case KEY_MESSAGE.progress:
+      f.push(m.round, m.messages, m.copyVersion, m.complete)
       return f
     case KEY_MESSAGE.buckets:
       f.push(m.secret, m.quota, m.version, m.width, m.rows)
       return f
-    case KEY_MESSAGE.change:
+    case KEY_MESSAGE.adjust:
       f.push(m.changes.length)
       for (const { number, quota, key, tokens, request } of m.changes) f.push(number, quota, key, tokens, request)
       return f
-    case KEY_MESSAGE.changed:
-      f.push(m.changed.length)
-      for (const { number, remaining, fullMs, limit, replayed } of m.changed)
+    case KEY_MESSAGE.adjusted:
+      f.push(m.results.length)
+      for (const { number, remaining, fullMs, limit, replayed } of m.results)
         f.push(number, remaining, fullMs, limit, replayed)
       return f
     case KEY_MESSAGE.dedup:
-      f.push(m.secret, bytesOfNames(m.names))
+      f.push(m.secret, encodeIds(m.ids))
       return f
     case KEY_MESSAGE.topKeys: {
       const { errorPerS, rows, totals } = m.summary
@@ -248,20 +249,20 @@ function fieldsOf(m: KeyMessage): readonly unknown[] {
   }
 }
 
-function sumOf(f: readonly unknown[]): SumMessage {
+function decodeProgress(f: readonly unknown[]): ProgressMessage {
   const [round, messages] = [checkNatural(f[1], 'round'), checkNatural(f[2], 'messages')]
   return {
-    kind: KEY_MESSAGE.sum,
+    kind: KEY_MESSAGE.progress,
     round,
     messages,
-    edition: checkNatural(f[3], 'edition'),
-    whole: checkBoolean(f[4], 'whole'),
+    copyVersion: checkNatural(f[3], 'copyVersion'),
+    complete: checkBoolean(f[4], 'complete'),
   }
 }
 
-function summaryOf(f: readonly unknown[]): Summary {
-  const totals = rowsOf(f, 2, 2, L.topKeysSentMax, (at) => [checkText(f[at], 'quota'), rateAt(f, at + 1)] as const)
-  const rows = rowsOf(f, 3 + 2 * totals.length, 3, L.topKeysSentMax, (at) => {
+function decodeSummary(f: readonly unknown[]): Summary {
+  const totals = decodeRows(f, 2, 2, L.topKeysSentMax, (at) => [checkText(f[at], 'quota'), rateAt(f, at + 1)] as const)
+  const rows = decodeRows(f, 3 + 2 * totals.length, 3, L.topKeysSentMax, (at) => {
     const [quota] = totals[checkInteger(f[at], 'index', 0, totals.length - 1)]!
     return [quota, checkQuotaKey(f[at + 1]), rateAt(f, at + 2)] as const
   })
@@ -269,38 +270,38 @@ function summaryOf(f: readonly unknown[]): Summary {
 }
 
 /** Decodes the count at `from`, and that many groups of `width` fields after it. */
-function rowsOf<T>(f: readonly unknown[], from: number, width: number, most: number, row: (at: number) => T): T[] {
-  const count = checkInteger(f[from], 'count', 0, most)
-  if (from + 1 + count * width > f.length) throw refuse('the message is truncated')
+function decodeRows<T>(f: readonly unknown[], from: number, width: number, max: number, row: (at: number) => T): T[] {
+  const count = checkInteger(f[from], 'count', 0, max)
+  if (from + 1 + count * width > f.length) throw malformed('the message is truncated')
   return Array.from({ length: count }, (_, index) => row(from + 1 + index * width))
 }
 
 function rateAt(f: readonly unknown[], at: number): number {
   const rate = f[at]
   if (typeof rate === 'number' && rate >= 0 && rate < Number.POSITIVE_INFINITY) return rate
-  throw refuse('a rate must be a finite, non-negative number')
+  throw malformed('a rate must be a finite, non-negative number')
 }
 
-function bucketsOf(f: readonly unknown[]): BucketsMessage {
+function decodeBuckets(f: readonly unknown[]): BucketsMessage {
   const [, secret, quota, version, width, rows] = f
   const widths = checkInteger(width, 'width', 1, LIMITS.quotaBandwidthsMax)
   if (!(rows instanceof Uint8Array) || rows.length % rowBytes(widths) !== 0)
-    throw refuse('the bucket rows are truncated')
+    throw malformed('the bucket rows are truncated')
   const named = { quota: checkText(quota, 'quota'), version: checkNatural(version, 'version') }
-  return { kind: KEY_MESSAGE.buckets, secret: secretOf(secret), ...named, width: widths, rows }
+  return { kind: KEY_MESSAGE.buckets, secret: checkSecret(secret), ...named, width: widths, rows }
 }
 
-function secretOf(secret: unknown): Uint8Array {
+function checkSecret(secret: unknown): Uint8Array {
   if (secret instanceof Uint8Array && secret.length === SECRET_BYTES) return secret
-  throw refuse(`the secret must have ${SECRET_BYTES} bytes`)
+  throw malformed(`the secret must have ${SECRET_BYTES} bytes`)
 }
 
-export const bytesOfNames = (names: readonly number[]): Uint8Array => new Uint8Array(Float64Array.from(names).buffer)
+export const encodeIds = (ids: readonly number[]): Uint8Array => new Uint8Array(Float64Array.from(ids).buffer)
 
-export function namesOf(bytes: unknown): readonly number[] {
-  if (!(bytes instanceof Uint8Array) || bytes.length % 8 !== 0) throw refuse('the adjustment IDs are truncated')
+export function decodeIds(bytes: unknown): readonly number[] {
+  if (!(bytes instanceof Uint8Array) || bytes.length % 8 !== 0) throw malformed('the adjustment IDs are truncated')
   // Copy first: a Buffer from a socket is an unaligned view of a larger one, and its slice() is a view too.
   return [...new Float64Array(new Uint8Array(bytes).buffer)]
 }
 
-const refuse = (detail: string) => new ProtocolError('INVALID_ARGUMENT', detail)
+const malformed = (detail: string) => new ProtocolError('INVALID_ARGUMENT', detail)

@@ -19,13 +19,13 @@ import {
 } from '@leasehold/protocol'
 import type { DrawOutcome } from '../../replica/index.js'
 import { QUOTA_LIMITS as L } from '../limits.js'
-import type { ClientTab } from './client-allotments.js'
-import { waitOf } from './refill-wait.js'
+import type { ClientAllotment } from './client-allotments.js'
+import { refillWaitMs } from './refill-wait.js'
 import type { TokenBalance } from './token-balance.js'
 import { WaitQueue } from './wait-queue.js'
 
 /** A bucket with a burst of at most this is reported on a shorter cycle. */
-const FEW = 4
+const TINY_BURST = 4
 
 export class Account implements TokenBalance {
   readonly how = 'exact'
@@ -39,7 +39,7 @@ export class Account implements TokenBalance {
   refillPerMs = 0
   readonly queue = new WaitQueue(this)
   /** The ID of the member's allotment, or 0 if it has none. */
-  tab = 0
+  allotmentId = 0
   drawn = 0
   free = 0
   spent = 0
@@ -47,15 +47,15 @@ export class Account implements TokenBalance {
   /** When the allotment expires, on the monotonic clock. 0 if it has expired. */
   endMs = 0
   /** The client allotments that were granted from the member's. */
-  readonly clients = new Set<ClientTab>()
+  readonly clients = new Set<ClientAllotment>()
   /** The sessions that have had a reply, and so know that they can join the queue. */
-  readonly answered = new WeakSet<object>()
+  readonly repliedSessions = new WeakSet<object>()
   #reportedSpent = 0
   #reportedReturned = 0
   /** Tokens that the cluster had left to draw, as of the last draw. */
   available = 0
   /** When the outcome of the last draw arrived. */
-  toldMs = Number.NEGATIVE_INFINITY
+  updatedMs = Number.NEGATIVE_INFINITY
   /** When the last completed draw was sent. */
   sentMs = Number.NEGATIVE_INFINITY
   #contended = false
@@ -74,25 +74,25 @@ export class Account implements TokenBalance {
   #largestCost = 0
   #largestCostMs = Number.NEGATIVE_INFINITY
   #measuredMs: number
-  askedMs: number
+  requestedMs: number
   /** When tokens were last drawn, spent or granted. */
   usedMs: number
   /** When a draw last included this account, even if it is still in flight. */
-  drawnMs = Number.NEGATIVE_INFINITY
+  lastDrawMs = Number.NEGATIVE_INFINITY
   /** Minimum interval between draws that only report or prefetch. */
   cycleMs: number = L.cycleMsMax
   /** A prefetch is due when fewer tokens than this are free. */
-  lowTokens = 0
+  lowWatermark = 0
 
   constructor(view: QuotaView, nowMs: number) {
     this.name = view.name
     this.view = view
     this.#measuredMs = nowMs
-    this.askedMs = this.usedMs = nowMs
+    this.requestedMs = this.usedMs = nowMs
   }
 
   /** Applies a change of the quota or an ancestor, discarding cached bucket levels. `chain` starts with the quota. */
-  see(chain: readonly QuotaView[], version: number): void {
+  updateSpec(chain: readonly QuotaView[], version: number): void {
     const view = chain[0]!
     this.view = view
     this.version = version
@@ -104,8 +104,8 @@ export class Account implements TokenBalance {
     this.#ownRefillPerMs = Math.min(...view.spec.bandwidths.map(rateOf).map(({ num, den }) => num / den / MICRO))
     const [burst, tokenMs] = [burstOf(view.spec), 1 / tokensPerMsOf(view.spec)]
     // A tiny bucket refills only once its tokens are reported, so report quickly enough to sustain the full rate.
-    const wishedMs = burst <= FEW ? tokenMs / 50 : (burst * tokenMs) / 4
-    this.cycleMs = Math.min(Math.max(wishedMs, L.cycleMsMin), L.cycleMsMax)
+    const idealMs = burst <= TINY_BURST ? tokenMs / 50 : (burst * tokenMs) / 4
+    this.cycleMs = Math.min(Math.max(idealMs, L.cycleMsMin), L.cycleMsMax)
   }
 
   get remaining(): number {
@@ -113,39 +113,39 @@ export class Account implements TokenBalance {
   }
 
   /** Records a request, whether or not it is admitted. `least` is the smallest grant that would be useful to it. */
-  asks(tokens: number, least: number, nowMs: number): void {
+  recordDemand(tokens: number, least: number, nowMs: number): void {
     this.#requested += tokens
-    this.askedMs = nowMs
+    this.requestedMs = nowMs
     if (least < this.#largestCost && nowMs - this.#largestCostMs < L.idleMs) return
     this.#largestCost = least
     this.#largestCostMs = nowMs
   }
 
   freeAt(nowMs: number): number {
-    if (this.endMs !== 0 && nowMs >= this.endMs) this.end()
+    if (this.endMs !== 0 && nowMs >= this.endMs) this.expire()
     return this.free
   }
 
-  untilMs(tokens: number): number {
+  availableAtMs(tokens: number): number {
     const lacking = tokens - this.free - this.available
     // If no claim went unmet, the request is worth a draw: it may get a share of what others are claiming.
     if (lacking <= 0 || this.exhaustedUntilMs === 0) return 0
-    return Math.max(this.exhaustedUntilMs, this.toldMs + this.refillMs(tokens))
+    return Math.max(this.exhaustedUntilMs, this.updatedMs + this.refillMs(tokens))
   }
 
   /** Time from the last draw until the buckets and the free tokens add up to `tokens`, assuming no other takes. */
   refillMs(tokens: number): number {
-    return waitOf(this.#flows, tokens - this.free)
+    return refillWaitMs(this.#flows, tokens - this.free)
   }
 
   /** Whether a queued take lacks tokens, at this member or another. */
   isContended(nowMs: number): boolean {
-    return this.queue.blocked || (this.#contended && nowMs - this.toldMs < L.idleMs)
+    return this.queue.blocked || (this.#contended && nowMs - this.updatedMs < L.idleMs)
   }
 
   nextMs(nowMs: number): number {
     if (this.remaining >= burstOf(this.view.spec)) return 0
-    return Math.max(1, Math.ceil(this.toldMs + waitOf(this.#flows, this.available + 1) - nowMs))
+    return Math.max(1, Math.ceil(this.updatedMs + refillWaitMs(this.#flows, this.available + 1) - nowMs))
   }
 
   spend(tokens: number, nowMs: number): void {
@@ -156,8 +156,8 @@ export class Account implements TokenBalance {
   }
 
   /** Expires the allotment. By the member's clock this happens before it does in the state machine. */
-  end(): void {
-    for (const client of this.clients) client.over = true
+  expire(): void {
+    for (const client of this.clients) client.expired = true
     this.clients.clear()
     this.queue.expire()
     // Clients may have spent what they did not report, so the rest counts as spent, as it will in the state machine.
@@ -166,26 +166,26 @@ export class Account implements TokenBalance {
   }
 
   /** Applies the outcome of a committed draw. */
-  took(outcome: DrawOutcome, flows: readonly Flow[], sentMs: number, endMs: number, nowMs: number): void {
-    const { tab, granted, drawn, available, contended = false } = outcome
+  applyDraw(outcome: DrawOutcome, flows: readonly Flow[], sentMs: number, endMs: number, nowMs: number): void {
+    const { tab: allotmentId, granted, drawn, available, contended = false } = outcome
     // A queued take's shortfall must not cause smaller requests to be denied.
     const retryAfterMs = this.queue.claiming ? Math.min(outcome.retryAfterMs, this.cycleMs) : outcome.retryAfterMs
     this.#contended = contended
     this.sentMs = sentMs
     this.available = available
     this.#flows = flows
-    this.toldMs = nowMs
+    this.updatedMs = nowMs
     // The account stays exhausted at least until its next cycle, which draws everything refilled meanwhile.
-    this.exhaustedUntilMs = retryAfterMs > 0 ? Math.max(nowMs + retryAfterMs, this.drawnMs + this.cycleMs) : 0
+    this.exhaustedUntilMs = retryAfterMs > 0 ? Math.max(nowMs + retryAfterMs, this.lastDrawMs + this.cycleMs) : 0
     if (granted === 0) return
     this.usedMs = nowMs
     this.freeAt(nowMs)
-    if (tab === this.tab) {
+    if (allotmentId === this.allotmentId) {
       // Tokens from a draw whose outcome was missed were never handed out, so they can be returned.
       this.returned += drawn - this.drawn - granted
     } else {
-      this.end()
-      this.tab = tab
+      this.expire()
+      this.allotmentId = allotmentId
       // This member has no record of the allotment's earlier tokens, so they count as spent.
       this.spent = drawn - granted
       this.returned = this.#reportedSpent = this.#reportedReturned = 0
@@ -198,24 +198,24 @@ export class Account implements TokenBalance {
   }
 
   /** Marks all free tokens as returned. The next draw reports them. */
-  giveBack(): void {
+  returnFree(): void {
     this.returned += this.free
     this.free = 0
   }
 
   // Client allotments
 
-  passOn(client: ClientTab, tokens: number, nowMs: number): void {
+  grant(client: ClientAllotment, tokens: number, nowMs: number): void {
     this.free -= tokens
     this.usedMs = nowMs
     client.granted += tokens
-    client.passedMs = nowMs
+    client.grantedMs = nowMs
     this.clients.add(client)
     this.#assertBalance()
   }
 
   /** Applies a client's cumulative counts. Its allotment must have been granted from the member's current one. */
-  reported(client: ClientTab, spent: number, returned: number): void {
+  applyClientReport(client: ClientAllotment, spent: number, returned: number): void {
     const nowSpent = Math.max(client.spent, Math.min(spent, client.granted - client.returned))
     const nowReturned = Math.max(client.returned, Math.min(returned, client.granted - nowSpent))
     this.spent += nowSpent - client.spent
@@ -238,34 +238,34 @@ export class Account implements TokenBalance {
   }
 
   /** Returns the report for the next draw and marks it as sent, or null if there is nothing new. */
-  report(): TabReport | null {
-    if (this.tab === 0 || !this.unreported) return null
+  takeReport(): TabReport | null {
+    if (this.allotmentId === 0 || !this.unreported) return null
     this.#reportedSpent = this.spent
     this.#reportedReturned = this.returned
-    return { quota: this.name, tab: this.tab, spent: this.spent, returned: this.returned }
+    return { quota: this.name, tab: this.allotmentId, spent: this.spent, returned: this.returned }
   }
 
   /** Tokens to draw in addition to those that requests are waiting for. Not positive if none are needed. */
-  aheadOf(members: number): number {
-    const most = Math.floor(burstOf(this.view.spec) / (2 * members))
-    if (most < this.#largestCost) return 0
-    return Math.min(most, this.spare, Math.floor(this.#demandPerMs * L.aheadMs)) - this.free
+  prefetchSize(members: number): number {
+    const max = Math.floor(burstOf(this.view.spec) / (2 * members))
+    if (max < this.#largestCost) return 0
+    return Math.min(max, this.spare, Math.floor(this.#demandPerMs * L.prefetchMs)) - this.free
   }
 
   /** How many tokens may be held for future requests: what refills quickly, or a small part of what remains. */
   get spare(): number {
-    return Math.max(Math.floor(this.#ownRefillPerMs * L.aheadMs), Math.floor(this.remaining / L.spareParts))
+    return Math.max(Math.floor(this.#ownRefillPerMs * L.prefetchMs), Math.floor(this.remaining / L.spareDivisor))
   }
 
   /** Updates the demand estimate and the low watermark. Called at every tick. */
-  measure(nowMs: number): void {
+  updateDemand(nowMs: number): void {
     const elapsedMs = nowMs - this.#measuredMs
     if (elapsedMs < L.cycleMsMin) return
-    this.#demandPerMs += L.demandShare * (this.#requested / elapsedMs - this.#demandPerMs)
-    if (this.#requested === 0 && this.#demandPerMs * L.aheadMs < 0.5) this.#demandPerMs = 0
+    this.#demandPerMs += L.demandSmoothing * (this.#requested / elapsedMs - this.#demandPerMs)
+    if (this.#requested === 0 && this.#demandPerMs * L.prefetchMs < 0.5) this.#demandPerMs = 0
     this.#requested = 0
     this.#measuredMs = nowMs
-    this.lowTokens = Math.floor(Math.min(this.#demandPerMs * L.aheadMs, this.spare) / 2)
+    this.lowWatermark = Math.floor(Math.min(this.#demandPerMs * L.prefetchMs, this.spare) / 2)
   }
 
   /** Whether the account must be kept, and still needs ticks. */
@@ -276,7 +276,7 @@ export class Account implements TokenBalance {
       this.waiting > 0 ||
       this.queue.isActive(nowMs) ||
       this.#demandPerMs > 0 ||
-      nowMs - this.askedMs < L.forgetMs
+      nowMs - this.requestedMs < L.accountIdleMs
     )
   }
 

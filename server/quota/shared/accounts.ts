@@ -12,7 +12,7 @@ export class Accounts {
   }
 
   /** Returns the account of an existing quota, creating it or updating it to the current spec as needed. */
-  of(name: string, nowMs: number): Account {
+  open(name: string, nowMs: number): Account {
     const { state } = this.#replica
     const view = state.quota(name)!
     let account = this.#byName.get(name)
@@ -23,7 +23,7 @@ export class Accounts {
     if (view.spec.parent === null && view.version === account.version) return account
     const chain = chainOf(this.#replica, name)
     const version = Math.max(...chain.map((one) => one.version))
-    if (version !== account.version) account.see(chain, version)
+    if (version !== account.version) account.updateSpec(chain, version)
     return account
   }
 
@@ -35,7 +35,7 @@ export class Accounts {
     return this.#byName.values()
   }
 
-  forget({ name }: Account): void {
+  remove({ name }: Account): void {
     this.#byName.delete(name)
   }
 }

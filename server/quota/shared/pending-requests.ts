@@ -13,7 +13,7 @@ export interface Need {
 }
 
 /** A take, or a client's draw. */
-export interface Ask {
+export interface TokenRequest {
   readonly needs: readonly Need[]
   readonly to: Recipient
   readonly id: number
@@ -23,16 +23,16 @@ export interface Ask {
   /** For a draw, the session of the client that will spend the tokens. Null for a take. */
   readonly session: object | null
   /** The responses that it still waits for, as a bit set of AWAITING. */
-  owed: number
+  awaiting: number
   /** The sequence number of the draw that claims its tokens, or 0 if none does yet. */
-  seq: number
+  drawSeq: number
   /** The sequence number of the per-key batch that includes it, or 0 if none does yet. */
   keySeq: number
 }
 
-export const OWED = { draw: 1, keys: 2 } as const
+export const AWAITING = { draw: 1, keys: 2 } as const
 
-export function newAsk(
+export function newTokenRequest(
   needs: readonly Need[],
   to: Recipient,
   id: number,
@@ -40,32 +40,32 @@ export function newAsk(
   deadlineMs: number,
   sinceMs: number,
   session: object | null,
-): Ask {
-  let owed = 0
-  for (const { account } of needs) owed |= account.how === 'exact' ? OWED.draw : OWED.keys
-  return { needs, to, id, attempt, deadlineMs, sinceMs, session, owed, seq: 0, keySeq: 0 }
+): TokenRequest {
+  let awaiting = 0
+  for (const { account } of needs) awaiting |= account.how === 'exact' ? AWAITING.draw : AWAITING.keys
+  return { needs, to, id, attempt, deadlineMs, sinceMs, session, awaiting, drawSeq: 0, keySeq: 0 }
 }
 
-export class Asks {
-  #requests: Ask[] = []
+export class PendingTokenRequests {
+  #requests: TokenRequest[] = []
 
   get count(): number {
     return this.#requests.length
   }
-  get all(): readonly Ask[] {
+  get all(): readonly TokenRequest[] {
     return this.#requests
   }
 
-  add(ask: Ask): void {
-    this.#requests.push(ask)
-    for (const { account } of ask.needs) account.waiting++
+  add(request: TokenRequest): void {
+    this.#requests.push(request)
+    for (const { account } of request.needs) account.waiting++
   }
 
   /** Removes the requests for which `isDone` returns true. */
-  settle(over: (ask: Ask) => boolean): void {
-    this.#requests = this.#requests.filter((ask) => {
-      if (!over(ask)) return true
-      for (const { account } of ask.needs) account.waiting--
+  removeIf(isDone: (request: TokenRequest) => boolean): void {
+    this.#requests = this.#requests.filter((request) => {
+      if (!isDone(request)) return true
+      for (const { account } of request.needs) account.waiting--
       return false
     })
   }

@@ -11,7 +11,7 @@ export interface TokenBalance {
   /** Free tokens plus those that the cluster last reported as available. */
   readonly remaining: number
   /** The earliest time at which `tokens` may be available, assuming no other takes. A past time means now. */
-  untilMs(tokens: number): number
+  availableAtMs(tokens: number): number
   /** Time until one more token is available, or 0 if the bucket is full. */
   nextMs?(nowMs: number): number
   /** Time until the bucket is full, if that cannot be derived from `remaining`: a key may be in debt. */

@@ -5,7 +5,7 @@
 
 import { QUOTA_LIMITS as L } from '../limits.js'
 import type { Account } from './account.js'
-import type { Ask } from './pending-requests.js'
+import type { TokenRequest } from './pending-requests.js'
 
 export interface Waiter {
   readonly session: object
@@ -19,7 +19,7 @@ export interface Waiter {
   /** Tokens moved here from Account.free: `cost` or 0. */
   assigned: number
   /** The request that the member holds; null between two requests. */
-  ask: Ask | null
+  request: TokenRequest | null
   /** If a request is held, when to reply to it even without tokens. Otherwise, when the waiter loses its place. */
   untilMs: number
   /** How many waiters were ahead of it at the last draw. */
@@ -70,19 +70,19 @@ export class WaitQueue {
   }
 
   /** Appends the request's client, or updates its place. Its previous request must have been answered. */
-  join(ask: Ask, waitMs: number, nowMs: number): Waiter {
-    const session = ask.session!
-    const { tokens, least: cost } = ask.needs[0]!
+  join(request: TokenRequest, waitMs: number, nowMs: number): Waiter {
+    const session = request.session!
+    const { tokens, least: cost } = request.needs[0]!
     const known = this.#waiters.get(session)
-    const request = { tokens, cost, ask, deadlineMs: nowMs + waitMs }
+    const fields = { tokens, cost, request, deadlineMs: nowMs + waitMs }
     const position = this.#waiters.size
-    const waiter = known ?? { session, sinceMs: nowMs, assigned: 0, untilMs: 0, position, claimed: false, ...request }
+    const waiter = known ?? { session, sinceMs: nowMs, assigned: 0, untilMs: 0, position, claimed: false, ...fields }
     if (known?.cost !== cost) {
       this.#unassign(waiter)
       this.#smallestCost = position === 0 ? cost : Math.min(this.#smallestCost, cost)
       this.#readyMs = Math.min(position === 0 ? Number.POSITIVE_INFINITY : this.#readyMs, this.#refillMs(cost))
     }
-    Object.assign(waiter, request)
+    Object.assign(waiter, fields)
     // Reply promptly to a first request, so the client learns of the exhaustion before a short timeout fires.
     waiter.untilMs = known === undefined ? nowMs : nowMs + Math.min(L.holdMs, waitMs)
     this.#waiters.set(session, waiter)
@@ -112,7 +112,7 @@ export class WaitQueue {
   }
 
   /** Called when the outcome of the draw in flight will never be known. */
-  lost(): void {
+  abandonDraw(): void {
     this.claiming = false
     this.wake()
   }
@@ -128,7 +128,7 @@ export class WaitQueue {
   }
 
   /** Assigns free tokens in order, skipping waiters that need more. The leader sets tokens aside for the oldest. */
-  drawn(nowMs: number): void {
+  assignAfterDraw(nowMs: number): void {
     let position = 0
     this.#readyMs = Number.POSITIVE_INFINITY
     for (const waiter of this.#waiters.values()) {
@@ -177,7 +177,7 @@ export class WaitQueue {
 
   #assign(waiter: Waiter, nowMs: number): boolean {
     const account = this.#account
-    const usable = account.freeAt(nowMs) >= waiter.cost && account.endMs - nowMs >= L.passOnMsMin
+    const usable = account.freeAt(nowMs) >= waiter.cost && account.endMs - nowMs >= L.grantMsMin
     if (waiter.assigned === 0 && usable) {
       waiter.assigned = waiter.cost
       waiter.claimed = false

@@ -11,7 +11,7 @@ export interface Counter<Group> {
 
 const NONE = -1
 
-export class Counters<Group> {
+export class CounterHeap<Group> {
   // Indexed by counter ID. A counter without a group is free.
   readonly #groups: (Group | null)[]
   readonly #keys: string[]
@@ -32,7 +32,7 @@ export class Counters<Group> {
     this.#keys = new Array<string>(count).fill('')
     this.#hashes = new Int32Array(count)
     this.#next = new Int32Array(count)
-    this.#positions = new Int32Array(count).map((_, number) => number)
+    this.#positions = new Int32Array(count).map((_, id) => id)
     this.#weights = new Float64Array(count)
     this.#ids = this.#positions.slice()
     this.#shift = Math.clz32(count)
@@ -40,85 +40,85 @@ export class Counters<Group> {
   }
 
   /** The smallest weight. 0 while a counter is free. */
-  get least(): number {
+  get minWeight(): number {
     return this.#weights[0]!
   }
 
   /** A new key replaces the smallest counter and inherits its weight. `hash` is an int32 hash of group and key. */
   add(group: Group, key: string, hash: number, weight: number): void {
-    let number = this.#heads[hash >>> this.#shift]!
-    while (number !== NONE) {
-      if (this.#hashes[number] === hash && this.#groups[number] === group && this.#keys[number] === key) break
-      number = this.#next[number]!
+    let id = this.#heads[hash >>> this.#shift]!
+    while (id !== NONE) {
+      if (this.#hashes[id] === hash && this.#groups[id] === group && this.#keys[id] === key) break
+      id = this.#next[id]!
     }
-    if (number === NONE) number = this.#replaceMin(group, key, hash)
-    const place = this.#positions[number]!
-    this.#weights[place]! += weight
-    this.#siftDown(place)
+    if (id === NONE) id = this.#replaceMin(group, key, hash)
+    const position = this.#positions[id]!
+    this.#weights[position]! += weight
+    this.#siftDown(position)
   }
 
   /** The counters in use, heaviest first. */
   sorted(): Counter<Group>[] {
     const all: Counter<Group>[] = []
-    this.#groups.forEach((group, number) => {
-      if (group !== null) all.push({ group, key: this.#keys[number]!, weight: this.#weights[this.#positions[number]!]! })
+    this.#groups.forEach((group, id) => {
+      if (group !== null) all.push({ group, key: this.#keys[id]!, weight: this.#weights[this.#positions[id]!]! })
     })
     return all.sort((one, other) => other.weight - one.weight)
   }
 
   divide(by: number): void {
-    for (let place = 0; place < this.#weights.length; place++) this.#weights[place]! /= by
+    for (let position = 0; position < this.#weights.length; position++) this.#weights[position]! /= by
   }
 
   /** Frees all counters of a group. */
-  forget(group: Group): void {
-    for (let number = 0; number < this.#groups.length; number++) {
-      if (this.#groups[number] !== group) continue
-      this.#unlink(number)
-      this.#weights[this.#positions[number]!] = 0
+  removeGroup(group: Group): void {
+    for (let id = 0; id < this.#groups.length; id++) {
+      if (this.#groups[id] !== group) continue
+      this.#unlink(id)
+      this.#weights[this.#positions[id]!] = 0
     }
-    for (let place = this.#weights.length >> 1; place >= 0; place--) this.#siftDown(place)
+    for (let position = this.#weights.length >> 1; position >= 0; position--) this.#siftDown(position)
   }
 
   #replaceMin(group: Group, key: string, hash: number): number {
-    const number = this.#ids[0]!
-    if (this.#groups[number] !== null) this.#unlink(number)
-    this.#groups[number] = group
-    this.#keys[number] = key
-    this.#hashes[number] = hash
-    this.#next[number] = this.#heads[hash >>> this.#shift]!
-    this.#heads[hash >>> this.#shift] = number
-    return number
+    const id = this.#ids[0]!
+    if (this.#groups[id] !== null) this.#unlink(id)
+    this.#groups[id] = group
+    this.#keys[id] = key
+    this.#hashes[id] = hash
+    this.#next[id] = this.#heads[hash >>> this.#shift]!
+    this.#heads[hash >>> this.#shift] = id
+    return id
   }
 
-  #unlink(number: number): void {
+  #unlink(id: number): void {
     let links = this.#heads
-    let at = this.#hashes[number]! >>> this.#shift
-    while (links[at] !== number) {
+    let at = this.#hashes[id]! >>> this.#shift
+    while (links[at] !== id) {
       at = links[at]!
       links = this.#next
     }
-    links[at] = this.#next[number]!
-    this.#groups[number] = null
+    links[at] = this.#next[id]!
+    this.#groups[id] = null
   }
 
   #siftDown(from: number): void {
     const weights = this.#weights
     const weight = weights[from]!
-    const number = this.#ids[from]!
-    let place = from
-    for (let below = 2 * place + 1; below < weights.length; below = 2 * place + 1) {
-      if (below + 1 < weights.length && weights[below + 1]! < weights[below]!) below++
-      if (weights[below]! >= weight) break
-      this.#put(place, this.#ids[below]!, weights[below]!)
-      place = below
+    const id = this.#ids[from]!
+    let position = from
+    for (let child = 2 * position + 1; child < weights.length; child = 2 * position + 1) {
+      if (child + 1 < weights.length && weights[child + 1]! < weights[child]!) child++
+      if (weights[child]! >= weight) break
+      this.#put(position, this.#ids[child]!, weights[child]!)
+      position = child
     }
-    this.#put(place, number, weight)
+    this.#put(position, id, weight)
   }
 
-  #put(place: number, number: number, weight: number): void {
-    this.#weights[place] = weight
-    this.#ids[place] = number
-    this.#positions[number] = place
+  #put(position: number, id: number, weight: number): void {
+    this.#weights[position] = weight
+    this.#ids[position] = id
+    this.#positions[id] = position
   }
 }

@@ -3,7 +3,7 @@
  * stored weights need no updates as time passes. Dividing one by the current factor gives the decayed sum of
  * w × 2^-(age / half-life), with age in whole milliseconds.
  */
-export class Decay {
+export class ForwardDecay {
   /** The mean lifetime: a steady input of 1 per millisecond converges to this sum. */
   readonly meanMs: number
   #landmarkMs: number

@@ -5,11 +5,11 @@
  */
 import { LIMITS, utf8Bytes } from '@leasehold/protocol'
 import { SECRET_BYTES, SipHash } from '../keyed/store/siphash.js'
-import { type Counter, Counters } from './counter-heap.js'
-import { Decay } from './forward-decay.js'
+import { type Counter, CounterHeap } from './counter-heap.js'
+import { ForwardDecay } from './forward-decay.js'
 
 /** The keys of one quota. */
-export interface TalkerGroup {
+export interface KeyGroup {
   readonly name: string
   readonly hash: number
   /** The total weight of the quota's keys, tracked or not, on the same scale as the counters. */
@@ -28,43 +28,43 @@ export interface Summary {
 }
 
 export class SpaceSaving {
-  readonly #counters: Counters<TalkerGroup>
-  readonly #decay: Decay
+  readonly #counters: CounterHeap<KeyGroup>
+  readonly #decay: ForwardDecay
   readonly #startMs: number
-  readonly #groups = new Map<string, TalkerGroup>()
+  readonly #groups = new Map<string, KeyGroup>()
   readonly #hash: SipHash
   /** A secret factor per character position (multilinear hashing), so clients cannot craft keys that collide. */
   readonly #factors: Int32Array
 
   /** `secret` only protects against hash flooding; results do not depend on it. */
   constructor(counters: number, halfLifeMs: number, nowMs: number, secret: Uint8Array = new Uint8Array(SECRET_BYTES)) {
-    this.#counters = new Counters(counters)
-    this.#decay = new Decay(halfLifeMs, nowMs)
+    this.#counters = new CounterHeap(counters)
+    this.#decay = new ForwardDecay(halfLifeMs, nowMs)
     this.#startMs = nowMs
     this.#hash = new SipHash(secret)
-    this.#factors = new Int32Array(LIMITS.quotaKeyBytesMax).map((_, at) => this.#hash.of(String(at)).low)
+    this.#factors = new Int32Array(LIMITS.quotaKeyBytesMax).map((_, at) => this.#hash.hash(String(at)).low)
   }
 
-  group(name: string): TalkerGroup {
+  group(name: string): KeyGroup {
     const known = this.#groups.get(name)
     if (known !== undefined) return known
-    const group = { name, hash: this.#hash.of(name).high | 0, total: 0 }
+    const group = { name, hash: this.#hash.hash(name).high | 0, total: 0 }
     this.#groups.set(name, group)
     return group
   }
 
   /** Drops the counters of quotas that were deleted or are no longer per-key quotas. */
-  keep(isKeyed: (quota: string) => boolean): void {
+  retain(isKeyed: (quota: string) => boolean): void {
     for (const [name, group] of this.#groups) {
       if (isKeyed(name)) continue
       this.#groups.delete(name)
-      this.#counters.forget(group)
+      this.#counters.removeGroup(group)
     }
   }
 
-  add(group: TalkerGroup, key: string, tokens: number, nowMs: number): void {
-    const stale = this.#decay.rebase(nowMs)
-    if (stale > 1) this.#divide(stale)
+  add(group: KeyGroup, key: string, tokens: number, nowMs: number): void {
+    const divisor = this.#decay.rebase(nowMs)
+    if (divisor > 1) this.#divide(divisor)
     const weight = tokens * this.#decay.factorAt(nowMs)
     group.total += weight
     let { hash } = group
@@ -73,24 +73,24 @@ export class SpaceSaving {
   }
 
   /** The heaviest keys of all quotas: at most `max` of them, in about `bytesMax` bytes when encoded. */
-  summary(most: number, bytesMax: number, nowMs: number): Summary {
+  summary(max: number, bytesMax: number, nowMs: number): Summary {
     const perS = this.#perSecond(nowMs)
     const all = this.#counters.sorted()
-    const shown: Counter<TalkerGroup>[] = []
-    const groups = new Set<TalkerGroup>()
+    const listed: Counter<KeyGroup>[] = []
+    const groups = new Set<KeyGroup>()
     let bytes = 0
     for (const counter of all) {
       const { group, key } = counter
       bytes += ROW_BYTES + utf8Bytes(key) + (groups.has(group) ? 0 : ROW_BYTES + utf8Bytes(group.name))
-      if (shown.length === most || bytes > bytesMax) break
-      shown.push(counter)
+      if (listed.length === max || bytes > bytesMax) break
+      listed.push(counter)
       groups.add(group)
     }
     // An upper bound for every key that is not listed, whether or not it has a counter.
-    const beyond = all[shown.length]?.weight ?? this.#counters.least
-    const rows = shown.map(({ group, key, weight }) => [group.name, key, (weight - beyond) * perS] as const)
+    const unlistedMax = all[listed.length]?.weight ?? this.#counters.minWeight
+    const rows = listed.map(({ group, key, weight }) => [group.name, key, (weight - unlistedMax) * perS] as const)
     const totals = [...groups].map(({ name, total }) => [name, total * perS] as const)
-    return { errorPerS: beyond * perS, rows, totals }
+    return { errorPerS: unlistedMax * perS, rows, totals }
   }
 
   /** The factor from stored weight to tokens per second, corrected for a sketch that has not been running long. */
@@ -116,7 +116,7 @@ export interface Talker {
 }
 
 /** Merges the members' summaries for one quota, heaviest key first. Rates and errors add (Agarwal et al., 2012). */
-export function mergeSummaries(summaries: readonly Summary[], quota: string, most: number) {
+export function mergeSummaries(summaries: readonly Summary[], quota: string, max: number) {
   const sums = new Map<string, number>()
   let errorPerS = 0
   let totalPerS = 0
@@ -125,7 +125,7 @@ export function mergeSummaries(summaries: readonly Summary[], quota: string, mos
     for (const [name, key, ratePerS] of rows) if (name === quota) sums.set(key, (sums.get(key) ?? 0) + ratePerS)
     for (const [name, ratePerS] of totals) if (name === quota) totalPerS += ratePerS
   }
-  const sorted = [...sums].sort(([one, a], [other, b]) => b - a || (one < other ? -1 : 1)).slice(0, most)
+  const sorted = [...sums].sort(([one, a], [other, b]) => b - a || (one < other ? -1 : 1)).slice(0, max)
   const keys = sorted.map(([key, ratePerS]): Talker => ({ key, ratePerS: ratePerS + errorPerS, errorPerS }))
   return { keys, totalPerS }
 }

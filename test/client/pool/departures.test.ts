@@ -48,7 +48,7 @@ function watch(t: Test, w: PoolWorld, extended = true) {
     }
     return true
   }
-  publisher.watch(POOL, 0, { take, tooSlow: () => {}, ended: () => {} }, extended)
+  publisher.watch(POOL, 0, { send: take, onTooSlow: () => {}, onEnded: () => {} }, extended)
   const ids = (tenant: string, options?: object): string[] =>
     held.held!.table.shardOf(tenant, options, false, held.clusterMs).workers.map(({ id }) => id)
   const second = (): void => {

@@ -3,18 +3,18 @@ import { randomBytes } from 'node:crypto'
 import { SeededRandom } from '@leasehold/client/testing'
 import { checkQuotaSpec, type QuotaView } from '@leasehold/protocol'
 import { silent } from '@leasehold/server/ports'
-import { KeyBuckets, MARK, SipHash } from '@leasehold/server/quota'
+import { BucketStore, MARK, SipHash } from '@leasehold/server/quota'
 import t from 'tap'
-import { KeyTable } from '#server/quota/keyed/store/gcra-table.js'
+import { GcraTable } from '#server/quota/keyed/store/gcra-table.js'
 import { BucketPersistence } from '#server/quota/keyed/store/persistence.js'
 import fc from '../../support/fast-check.js'
-import { Files } from './fixture.js'
+import { MemoryFiles } from './fixture.js'
 
 const SECRET = Uint8Array.from({ length: 16 }, (_, at) => at)
 const viewOf = (bandwidths: readonly object[], version = 1, name = 'q'): QuotaView => {
   return { name, version, spec: checkQuotaSpec({ bandwidths, perKey: true }), available: 0, outstanding: 0 }
 }
-const want = (tokens: number, least = tokens) => ({ least, wanted: tokens, back: 0 })
+const want = (tokens: number, least = tokens) => ({ least, wanted: tokens, returned: 0 })
 const TEN = viewOf([{ tokens: 10, perMs: 1_000, burst: 10 }])
 const DAY = viewOf([{ tokens: 10, perMs: 86_400_000 }], 1, 'day')
 
@@ -38,7 +38,7 @@ const steps = fc.array(
 
 t.test('any sequence of operations matches one plain token bucket per key, also across replication', async (t) => {
   const property = fc.property(bandwidths, steps, (limits, all) => {
-    let buckets = new KeyBuckets(1_000, SECRET)
+    let buckets = new BucketStore(1_000, SECRET)
     const view = viewOf(limits)
     const [{ tokens: per, perMs }] = limits as [(typeof limits)[0]]
     const levels = new Map<number, { levels: number[]; atMs: number }>()
@@ -63,13 +63,13 @@ t.test('any sequence of operations matches one plain token bucket per key, also 
         buckets.reset(view, `k${key}`, nowMs)
         levels.delete(key)
       } else if (what === 'replicate') {
-        const next = new KeyBuckets(1_000, randomBytes(16))
-        next.adopt(buckets.secret)
-        buckets.remark(MARK.members)
-        for (const rows of buckets.changes(MARK.members, 10_000, 0, nowMs)) next.take(rows, view, 0, nowMs)
+        const next = new BucketStore(1_000, randomBytes(16))
+        next.adoptSecret(buckets.secret)
+        buckets.markAll(MARK.replicate)
+        for (const rows of buckets.drainRows(MARK.replicate, 10_000, 0, nowMs)) next.applyRows(rows, view, 0, nowMs)
         buckets = next
       } else {
-        const { granted, retryAfterMs } = buckets.ask(view, `k${key}`, want(tokens), nowMs)
+        const { granted, retryAfterMs } = buckets.take(view, `k${key}`, want(tokens), nowMs)
         const least = Math.min(...model)
         // Allow for the jitter tolerance and for floating-point error.
         const early = Math.max(...limits.map((one) => Math.min(0.05, 1_000 * rate(one))))
@@ -85,48 +85,48 @@ t.test('any sequence of operations matches one plain token bucket per key, also 
 })
 
 t.test('steady traffic at the limit is admitted, and faster traffic gets no more than the limit', async (t) => {
-  const buckets = new KeyBuckets(10, SECRET)
+  const buckets = new BucketStore(10, SECRET)
   const view = viewOf([{ tokens: 1, perMs: 1_000 }])
   let [admitted, nowMs] = [0, 0]
   for (let n = 0; n < 1_000; n++, nowMs += 1_000 + (n % 2 === 0 ? 20 : -20)) {
-    admitted += buckets.ask(view, 'steady', want(1), nowMs).granted
+    admitted += buckets.take(view, 'steady', want(1), nowMs).granted
   }
   t.equal(admitted, 1_000)
-  for (let n = 0; n < 100_000; n++, nowMs += 10) admitted += buckets.ask(view, 'hot', want(1), nowMs).granted
+  for (let n = 0; n < 100_000; n++, nowMs += 10) admitted += buckets.take(view, 'hot', want(1), nowMs).granted
   t.ok(admitted <= 2_001, `${admitted}`)
 })
 
 t.test('every key has its own bucket up to the capacity, and full buckets are removed', async (t) => {
-  const buckets = new KeyBuckets(200_000, SECRET)
+  const buckets = new BucketStore(200_000, SECRET)
   let given = 0
-  for (let n = 0; n < 200_000; n++) given += buckets.ask(DAY, `customer-${n}`, want(10), 0).granted
+  for (let n = 0; n < 200_000; n++) given += buckets.take(DAY, `customer-${n}`, want(10), 0).granted
   t.equal(given, 2_000_000)
   let more = 0
-  for (let n = 0; n < 200_000; n += 7) more += buckets.ask(DAY, `customer-${n}`, want(1), 1_000).granted
+  for (let n = 0; n < 200_000; n += 7) more += buckets.take(DAY, `customer-${n}`, want(1), 1_000).granted
   t.same([more, buckets.count, buckets.evicted], [0, 200_000, 0])
-  buckets.changes(MARK.members, Number.POSITIVE_INFINITY, 0, 0)
+  buckets.drainRows(MARK.replicate, Number.POSITIVE_INFINITY, 0, 0)
   for (let turn = 0; turn < 8; turn++) buckets.sweep(90_000_000)
   t.equal(buckets.count, 0)
 })
 
 t.test('at capacity the fullest buckets are evicted, so a flood of new keys evicts its own', async (t) => {
-  const buckets = new KeyBuckets(1_000, SECRET)
-  for (let n = 0; n < 500; n++) buckets.ask(DAY, `customer-${n}`, want(10), 0)
-  for (let n = 0; n < 20_000; n++) buckets.ask(DAY, `flood-${n}`, want(1), 1)
+  const buckets = new BucketStore(1_000, SECRET)
+  for (let n = 0; n < 500; n++) buckets.take(DAY, `customer-${n}`, want(10), 0)
+  for (let n = 0; n < 20_000; n++) buckets.take(DAY, `flood-${n}`, want(1), 1)
   t.equal(buckets.count, 1_000)
   t.ok(buckets.evicted >= 19_000)
   let forgotten = 0
-  for (let n = 0; n < 500; n++) forgotten += buckets.ask(DAY, `customer-${n}`, want(1), 2).granted
+  for (let n = 0; n < 500; n++) forgotten += buckets.take(DAY, `customer-${n}`, want(1), 2).granted
   t.ok(forgotten < 50, `${forgotten} of 500 customers were forgotten`)
 })
 
 t.test('a changed limit preserves usage, whenever the key is next requested', async (t) => {
   for (const backMs of [0, 40]) {
-    const buckets = new KeyBuckets(10, SECRET)
-    buckets.ask(TEN, 'k', want(10), 0)
+    const buckets = new BucketStore(10, SECRET)
+    buckets.take(TEN, 'k', want(10), 0)
     const large = viewOf([{ tokens: 100, perMs: 1_000, burst: 100 }], 2)
-    buckets.ask(large, 'other', want(1), 0)
-    t.match(buckets.ask(large, 'k', want(100), backMs), { granted: 0, remaining: 90 + backMs / 10 })
+    buckets.take(large, 'other', want(1), 0)
+    t.match(buckets.take(large, 'k', want(100), backMs), { granted: 0, remaining: 90 + backMs / 10 })
     const two = viewOf(
       [
         { tokens: 10, perMs: 1_000, burst: 10 },
@@ -134,83 +134,87 @@ t.test('a changed limit preserves usage, whenever the key is next requested', as
       ],
       3,
     )
-    t.equal(buckets.ask(two, 'k', want(11, 1), backMs).granted <= 10, true)
+    t.equal(buckets.take(two, 'k', want(11, 1), backMs).granted <= 10, true)
   }
 })
 
 t.test('a change is replicated once, and only slow-refilling buckets are persisted', async (t) => {
-  const buckets = new KeyBuckets(100, SECRET)
-  buckets.ask(TEN, 'fast', want(2), 0)
-  buckets.ask(DAY, 'slow', want(2), 0)
-  const names = (mark: number, soonMs: number) => buckets.changes(mark, 1_000, soonMs, 0).map(({ quota }) => quota)
-  t.same(names(MARK.members, 1_000), ['day'], 'a bucket that is about to be full is not replicated')
-  t.same(names(MARK.members, 1_000), [])
-  t.same(names(MARK.disk, 60_000), ['day'])
+  const buckets = new BucketStore(100, SECRET)
+  buckets.take(TEN, 'fast', want(2), 0)
+  buckets.take(DAY, 'slow', want(2), 0)
+  const names = (mark: number, soonMs: number) => buckets.drainRows(mark, 1_000, soonMs, 0).map(({ quota }) => quota)
+  t.same(names(MARK.replicate, 1_000), ['day'], 'a bucket that is about to be full is not replicated')
+  t.same(names(MARK.replicate, 1_000), [])
+  t.same(names(MARK.persist, 60_000), ['day'])
   buckets.reset(DAY, 'slow', 0)
-  t.same(names(MARK.members, 1_000), ['day'], 'a reset is replicated although the bucket is full')
-  buckets.keep((quota) => quota === 'q')
+  t.same(names(MARK.replicate, 1_000), ['day'], 'a reset is replicated although the bucket is full')
+  buckets.retain((quota) => quota === 'q')
   t.equal(buckets.count, 1)
 })
 
 t.test('every changed bucket is eventually replicated, even if changes exceed the limit per tick', async (t) => {
-  const buckets = new KeyBuckets(2_000, SECRET)
+  const buckets = new BucketStore(2_000, SECRET)
   const busy = viewOf([{ tokens: 1_000, perMs: 86_400_000 }], 1, 'busy')
-  const told = new Set<string>()
+  const replicated = new Set<string>()
   for (let turn = 0; turn < 20; turn++) {
-    for (let n = 0; n < 1_000; n++) buckets.ask(busy, `k${n}`, want(1), 0)
-    if (turn === 0) buckets.ask(DAY, 'rare', want(1), 0)
-    const changes = buckets.changes(MARK.members, 100, 0, 0)
+    for (let n = 0; n < 1_000; n++) buckets.take(busy, `k${n}`, want(1), 0)
+    if (turn === 0) buckets.take(DAY, 'rare', want(1), 0)
+    const changes = buckets.drainRows(MARK.replicate, 100, 0, 0)
     const rows = changes.reduce((sum, { rows, width }) => sum + rows.length / (9 + 8 * width), 0)
     t.ok(rows < 150, `${rows} at once`)
-    for (const { quota } of changes) told.add(quota)
+    for (const { quota } of changes) replicated.add(quota)
   }
-  t.same([...told], ['busy', 'day'])
+  t.same([...replicated], ['busy', 'day'])
 })
 
 t.test('deleting a quota discards its usage, even if it is re-created immediately', async (t) => {
-  const buckets = new KeyBuckets(10, SECRET)
-  buckets.ask(DAY, 'k', want(10), 0)
-  const [told] = buckets.changes(MARK.members, 10, 0, 0)
+  const buckets = new BucketStore(10, SECRET)
+  buckets.take(DAY, 'k', want(10), 0)
+  const [replicated] = buckets.drainRows(MARK.replicate, 10, 0, 0)
   const changed = { ...DAY, version: 2, made: 1 }
-  t.equal(buckets.ask(changed, 'k', want(1), 0).granted, 0, 'changing the quota keeps the usage')
-  const anew = { ...DAY, version: 4, made: 4 }
-  t.equal(buckets.ask(anew, 'k', want(8), 0).granted, 8)
+  t.equal(buckets.take(changed, 'k', want(1), 0).granted, 0, 'changing the quota keeps the usage')
+  const recreated = { ...DAY, version: 4, made: 4 }
+  t.equal(buckets.take(recreated, 'k', want(8), 0).granted, 8)
   t.equal(buckets.count, 1)
-  buckets.take(told!, anew, 0, 0)
-  t.match(buckets.left(anew, 'k', 0), { remaining: 2 }, 'rows of the deleted quota are ignored')
+  buckets.applyRows(replicated!, recreated, 0, 0)
+  t.match(buckets.inspect(recreated, 'k', 0), { remaining: 2 }, 'rows of the deleted quota are ignored')
 })
 
 t.test('persisted buckets survive a restart and file rotation, and corrupt files are skipped', async (t) => {
-  const files = new Files()
+  const files = new MemoryFiles()
   const replica = (clusterMs: number, view: QuotaView) => ({ state: { timeMs: clusterMs, quota: () => view } }) as never
-  const begin = async (clusterMs: number, view = DAY) => {
-    const buckets = new KeyBuckets(1_000, randomBytes(16))
-    const keeper = new BucketPersistence(files, replica(clusterMs, view), buckets, silent)
-    return { buckets, keeper, found: await keeper.load(0) }
+  const start = async (clusterMs: number, view = DAY) => {
+    const buckets = new BucketStore(1_000, randomBytes(16))
+    const persistence = new BucketPersistence(files, replica(clusterMs, view), buckets, silent)
+    return { buckets, keeper: persistence, found: await persistence.load(0) }
   }
-  const first = await begin(0)
+  const first = await start(0)
   t.equal(first.found, false)
   for (let n = 0; n < 40; n++) {
-    first.buckets.ask(DAY, `k${n}`, want(10), 0)
+    first.buckets.take(DAY, `k${n}`, want(10), 0)
     await first.keeper.close(0)
   }
   t.ok(files.all.size <= 17)
-  const second = await begin(8_640_000)
+  const second = await start(8_640_000)
   t.equal(second.found, true)
-  for (let n = 0; n < 40; n++) t.equal(second.buckets.ask(DAY, `k${n}`, want(2), 0).granted, 0)
-  const later = await begin(9_000_000)
-  t.equal(later.buckets.ask(DAY, 'k7', want(2, 1), 0).granted, 1, 'a tenth of a day has passed')
+  for (let n = 0; n < 40; n++) t.equal(second.buckets.take(DAY, `k${n}`, want(2), 0).granted, 0)
+  const later = await start(9_000_000)
+  t.equal(later.buckets.take(DAY, 'k7', want(2, 1), 0).granted, 1, 'a tenth of a day has passed')
   const fifteen = viewOf([{ tokens: 15, perMs: 86_400_000 }], 2, 'day')
-  const changed = await begin(8_640_000, fifteen)
+  const changed = await start(8_640_000, fifteen)
   t.match(
-    changed.buckets.ask(fifteen, 'k7', want(15, 1), 0),
+    changed.buckets.take(fifteen, 'k7', want(15, 1), 0),
     { granted: 6 },
     'ten of fifteen are used, and one was refilled',
   )
-  const before = await begin(8_640_000, viewOf([{ tokens: 5, perMs: 86_400_000 }], 0, 'day'))
-  t.match(before.buckets.ask(DAY, 'k7', want(10, 1), 8_640_000), { granted: 1 }, 'the applied spec was older than the files')
+  const before = await start(8_640_000, viewOf([{ tokens: 5, perMs: 86_400_000 }], 0, 'day'))
+  t.match(
+    before.buckets.take(DAY, 'k7', want(10, 1), 8_640_000),
+    { granted: 1 },
+    'the applied spec was older than the files',
+  )
   for (const bytes of files.all.values()) bytes[20]! ^= 1
-  t.equal((await begin(0)).found, false)
+  t.equal((await start(0)).found, false)
 })
 
 t.test('key hashes are distinct, depend on the secret, and match the reference values', async (t) => {
@@ -218,40 +222,40 @@ t.test('key hashes are distinct, depend on the secret, and match the reference v
   const seen = new Set<string>()
   let same = 0
   for (let n = 0; n < 50_000; n++) {
-    const { high, low } = one.of(`customer-${n}`)
+    const { high, low } = one.hash(`customer-${n}`)
     seen.add(`${high}/${low}`)
-    if (other.of(`customer-${n}`).low === low) same++
+    if (other.hash(`customer-${n}`).low === low) same++
   }
   t.same([seen.size, same < 3], [50_000, true])
   // Computed from the definition of SipHash-1-3 in 64-bit arithmetic, over UTF-16 code units.
-  t.same([one.of('abc').high, one.low], [3_980_526_749, 4_215_119_086])
-  t.same([one.of('customer-42').high, one.low], [335_782_735, 3_068_360_536])
+  t.same([one.hash('abc').high, one.low], [3_980_526_749, 4_215_119_086])
+  t.same([one.hash('customer-42').high, one.low], [335_782_735, 3_068_360_536])
   t.throws(() => new SipHash(new Uint8Array(3)), /16 bytes/)
 })
 
 t.test('a segment finds every key until it is removed, whatever else was removed', async (t) => {
-  const table = new KeyTable(TEN, 0)
+  const table = new GcraTable(TEN, 0)
   const hash = new SipHash(SECRET)
-  const there = new Map<string, number>()
+  const present = new Map<string, number>()
   const random = new SeededRandom(7)
   let wrong = 0
   for (let step = 0; step < 40_000; step++) {
     const key = `k${Math.floor(random.next() * 3_000)}`
-    const low = hash.of(key).low
+    const low = hash.hash(key).low
     // All in one segment.
-    const segment = table.opened(7)
+    const segment = table.openSegment(7)
     const slot = segment.find(7, low)
-    if (slot >= 0 !== there.has(key)) wrong++
+    if (slot >= 0 !== present.has(key)) wrong++
     if (slot < 0) {
       const added = segment.add(7, low, 0)
       segment.fullMs[added] = step
-      there.set(key, step)
+      present.set(key, step)
     } else {
-      if (segment.lastMs(slot) !== there.get(key)) wrong++
+      if (segment.fullAtMs(slot) !== present.get(key)) wrong++
       segment.remove(slot)
-      there.delete(key)
+      present.delete(key)
     }
-    if (step % 5_000 === 0) segment.tighten()
+    if (step % 5_000 === 0) segment.shrink()
   }
-  t.same([wrong, table.count], [0, there.size])
+  t.same([wrong, table.count], [0, present.size])
 })

@@ -40,9 +40,9 @@ export interface Outcome {
 type Peering = Pick<Replica, 'leaderPeer' | 'leads' | 'ready' | 'readBarrier' | 'onPeerMessage' | 'sendToPeer'>
 type Drawing = Pick<Replica, 'drawing' | 'drift' | 'onDrawn' | 'draw'>
 
-class KeyReplica implements Peering, Drawing {
+class FakeReplica implements Peering, Drawing {
   readonly peer: PeerId
-  readonly #cluster: KeyWorld
+  readonly #cluster: FakeCluster
   readonly #peerListeners = new Set<(from: PeerId, message: Uint8Array) => void>()
   readonly run = 1
   drawing = false
@@ -52,11 +52,11 @@ class KeyReplica implements Peering, Drawing {
   wants: readonly Want[] = []
   reports: readonly TabReport[] = []
   /** While true, all messages to and from this member are lost. */
-  apart = false
+  partitioned = false
 
-  constructor(peer: PeerId, world: KeyWorld) {
+  constructor(peer: PeerId, cluster: FakeCluster) {
     this.peer = peer
-    this.#cluster = world
+    this.#cluster = cluster
   }
 
   get leaderPeer(): PeerId | null {
@@ -86,7 +86,7 @@ class KeyReplica implements Peering, Drawing {
   }
   /** Applies the changes that this member was behind on. */
   async readBarrier(): Promise<void> {
-    for (const apply of this.#cluster.late.splice(0)) apply()
+    for (const apply of this.#cluster.unapplied.splice(0)) apply()
   }
   onDrawn(listener: (drawn: Drawn | null) => void): () => void {
     this.#drawListeners.add(listener)
@@ -100,12 +100,12 @@ class KeyReplica implements Peering, Drawing {
   }
 
   /** Sets the tokens available in the cluster, both in the applied state and in the next draw's outcome. */
-  left(quota: string, available: number): void {
+  setAvailable(quota: string, available: number): void {
     this.#cluster.quotas.set(quota, { ...this.#cluster.quotas.get(quota)!, available })
   }
 
   /** Completes the draw in flight with these grants per quota. Null simulates the installation of a snapshot. */
-  executed(granted: Readonly<Record<string, number>> | null, retryAfterMs = 0): void {
+  completeDraw(granted: Readonly<Record<string, number>> | null, retryAfterMs = 0): void {
     this.drawing = false
     const seq = this.#cluster.draws
     const outcomes = this.wants.map(({ quota }): DrawOutcome => {
@@ -121,45 +121,46 @@ class KeyReplica implements Peering, Drawing {
   }
   /** Cumulative tokens drawn per quota. */
   readonly #drawnTotals = new Map<string, number>()
-  onPeerMessage(hearer: (from: PeerId, message: Uint8Array) => void): () => void {
-    this.#peerListeners.add(hearer)
-    return () => this.#peerListeners.delete(hearer)
+  onPeerMessage(listener: (from: PeerId, message: Uint8Array) => void): () => void {
+    this.#peerListeners.add(listener)
+    return () => this.#peerListeners.delete(listener)
   }
   sendToPeer(to: PeerId, message: Uint8Array): boolean {
     const other = this.#cluster.replicas.find(({ peer }) => peer === to)
-    if (other === undefined || other === this || this.apart || other.apart) return false
+    if (other === undefined || other === this || this.partitioned || other.partitioned) return false
     const bytes = message.slice()
-    this.#cluster.told.push({ from: this.peer, to, bytes })
+    this.#cluster.sent.push({ from: this.peer, to, bytes })
     this.#cluster.clock.after(this.#cluster.delayMs, () => {
-      if (!this.apart && !other.apart) for (const hearer of other.#peerListeners) hearer(this.peer, bytes)
+      if (!this.partitioned && !other.partitioned)
+        for (const listener of other.#peerListeners) listener(this.peer, bytes)
     })
     return true
   }
 }
 
-export class KeyWorld {
+export class FakeCluster {
   readonly clock = new VirtualClock()
   readonly random: SeededRandom
   readonly quotas = new Map<string, QuotaView>()
   /** By quota and key. */
   readonly keyPlans = new Map<string, string>()
-  readonly replicas: readonly KeyReplica[]
-  readonly desks: QuotaService[]
-  readonly told: { from: PeerId; to: PeerId; bytes: Uint8Array }[] = []
+  readonly replicas: readonly FakeReplica[]
+  readonly services: QuotaService[]
+  readonly sent: { from: PeerId; to: PeerId; bytes: Uint8Array }[] = []
   leader: PeerId | null
   term = 1
   delayMs = 1
   format = 3
   /** Changes that are committed but not applied until the next read barrier. */
-  readonly late: (() => void)[] = []
+  readonly unapplied: (() => void)[] = []
   draws = 0
   #version = 0
 
   constructor(members = 3, seed = 1) {
     this.random = new SeededRandom(seed)
-    this.replicas = Array.from({ length: members }, (_, at) => new KeyReplica(peerIdOf(`n${at}`, 'd'), this))
+    this.replicas = Array.from({ length: members }, (_, at) => new FakeReplica(peerIdOf(`n${at}`, 'd'), this))
     this.leader = this.replicas[0]!.peer
-    this.desks = this.replicas.map((_, at) => this.#createService(at))
+    this.services = this.replicas.map((_, at) => this.#createService(at))
   }
 
   get nowMs(): number {
@@ -176,23 +177,23 @@ export class KeyWorld {
   }
 
   /** Starts a new term with this leader, or with none. */
-  lead(at: number | null): void {
+  elect(at: number | null): void {
     this.term++
     this.leader = at === null ? null : this.replicas[at]!.peer
   }
 
   /** Restarts a member without any persisted state. */
   restart(at: number): void {
-    void this.desks[at]!.close(this.nowMs)
-    this.desks[at] = this.#createService(at)
+    void this.services[at]!.close(this.nowMs)
+    this.services[at] = this.#createService(at)
   }
 
   /** Restarts a member with the state in these files. */
   async restartWith(at: number, keyFiles: KeyFiles): Promise<void> {
-    await this.desks[at]!.close(this.nowMs)
-    const desk = this.#createService(at, { keyFiles })
-    this.desks[at] = desk
-    await desk.load()
+    await this.services[at]!.close(this.nowMs)
+    const service = this.#createService(at, { keyFiles })
+    this.services[at] = service
+    await service.load()
   }
 
   #createService(at: number, more: { keyFiles?: KeyFiles } = {}) {
@@ -206,12 +207,12 @@ export class KeyWorld {
     items: readonly (readonly [quota: string, key: string | null, cost?: number, plan?: string | undefined])[],
     options: Options = {},
   ) {
-    const asked: Asked = { outcome: null }
+    const call: Call = { outcome: null }
     const to: Recipient = {
       reply: (_id, _attempt, code, fields) => {
-        if (asked.outcome !== null) throw new Error('answered twice')
-        asked.outcome = { code, fields, atMs: this.nowMs }
-        options.done?.(asked.outcome)
+        if (call.outcome !== null) throw new Error('answered twice')
+        call.outcome = { code, fields, atMs: this.nowMs }
+        options.done?.(call.outcome)
       },
       flush: () => {},
     }
@@ -219,30 +220,30 @@ export class KeyWorld {
       mode: options.mode ?? TAKE.all,
       items: items.map(([quota, key, cost = 1, plan]) => ({ quota, key, cost, ...(plan !== undefined && { plan }) })),
     }
-    this.desks[at]!.take(request, to, 1, 1, this.nowMs + (options.withinMs ?? 5_000))
-    return asked
+    this.services[at]!.take(request, to, 1, 1, this.nowMs + (options.withinMs ?? 5_000))
+    return call
   }
 
   /** Sends an adjustment. `tokens` is the usage beyond what was taken, or null for a reset. */
-  change(at: number, key: string, tokens: number | null, request: string, quota = 'q'): Asked {
-    const asked: Asked = { outcome: null }
+  adjust(at: number, key: string, tokens: number | null, request: string, quota = 'q'): Call {
+    const call: Call = { outcome: null }
     const reply: Recipient['reply'] = (_id, _attempt, code, fields) => {
-      if (asked.outcome !== null) throw new Error('answered twice')
-      asked.outcome = { code, fields, atMs: this.nowMs }
+      if (call.outcome !== null) throw new Error('answered twice')
+      call.outcome = { code, fields, atMs: this.nowMs }
     }
-    this.desks[at]!.change({ quota, key, tokens, request }, { reply, flush: () => {} }, 1, 1)
-    return asked
+    this.services[at]!.change({ quota, key, tokens, request }, { reply, flush: () => {} }, 1, 1)
+    return call
   }
 
   /** Sends a take, and returns whether it is admitted within a second. */
   admits(at: number, key: string, cost = 1): boolean {
-    const asked = this.take(at, [['q', key, cost]])
-    for (let ms = 0; asked.outcome === null && ms < 1_000; ms++) this.clock.advance(1)
-    return asked.outcome?.code === OK
+    const call = this.take(at, [['q', key, cost]])
+    for (let ms = 0; call.outcome === null && ms < 1_000; ms++) this.clock.advance(1)
+    return call.outcome?.code === OK
   }
 }
 
-export interface Asked {
+export interface Call {
   outcome: Outcome | null
 }
 
@@ -255,7 +256,7 @@ export interface Options {
 export const isDenied = ({ code }: Outcome): boolean => code === ERRORS.QUOTA_EXCEEDED.wire
 
 /** A member's files, in memory. */
-export class Files implements KeyFiles {
+export class MemoryFiles implements KeyFiles {
   readonly all = new Map<string, Uint8Array>()
   async read(name: string) {
     return this.all.get(name) ?? null

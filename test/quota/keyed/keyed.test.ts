@@ -2,10 +2,10 @@
 import { ERRORS, OK, TAKE } from '@leasehold/protocol'
 import { QUOTA_LIMITS } from '@leasehold/server/quota'
 import t from 'tap'
-import { isDenied, KeyWorld, type Outcome, PER_KEY } from './fixture.js'
+import { FakeCluster, isDenied, type Outcome, PER_KEY } from './fixture.js'
 
 /** Waits for a read barrier and the retries that follow it. */
-const settled = () => new Promise((resolve) => setImmediate(resolve))
+const afterBarrier = () => new Promise((resolve) => setImmediate(resolve))
 
 const LIMIT_PER_S = 100
 const BURST = 100
@@ -25,9 +25,9 @@ interface Tally {
 }
 
 /** Runs the streams for `forMs`, and tallies the outcomes per key. */
-function play(world: KeyWorld, streams: readonly Stream[], forMs: number, everyStep = (_ms: number) => {}) {
+function play(cluster: FakeCluster, streams: readonly Stream[], forMs: number, everyStep = (_ms: number) => {}) {
   const tallies = new Map<string, Tally>()
-  const due = streams.map(({ perS }) => (1_000 / perS) * world.random.next())
+  const due = streams.map(({ perS }) => (1_000 / perS) * cluster.random.next())
   const done = (tally: Tally) => (outcome: Outcome) => {
     if (outcome.code === OK) tally.admitted++
     else if (isDenied(outcome)) tally.denied++
@@ -39,13 +39,13 @@ function play(world: KeyWorld, streams: readonly Stream[], forMs: number, everyS
       for (; due[index]! <= ms; due[index]! += 1_000 / perS) {
         const tally = tallies.get(key)!
         tally.asked++
-        world.take(at, [['q', key]], { done: done(tally) })
+        cluster.take(at, [['q', key]], { done: done(tally) })
       }
     }
     everyStep(ms)
-    world.clock.advance(1)
+    cluster.clock.advance(1)
   }
-  world.clock.advance(2_000)
+  cluster.clock.advance(2_000)
   return tallies
 }
 
@@ -54,8 +54,8 @@ function spread(key: string, perS: number): Stream[] {
 }
 
 t.test('keys above the limit are held to it, and keys below it are never denied', async (t) => {
-  const world = new KeyWorld()
-  world.set('q')
+  const cluster = new FakeCluster()
+  cluster.set('q')
   const seconds = 40
   const streams = [
     ...spread('hot-spread', 3_000),
@@ -68,7 +68,7 @@ t.test('keys above the limit are held to it, and keys below it are never denied'
     { key: 'half-there', at: 1, perS: 95 },
     ...Array.from({ length: 200 }, (_, n) => ({ key: `light-${n}`, at: n % 3, perS: 3 })),
   ]
-  const tallies = play(world, streams, seconds * 1_000)
+  const tallies = play(cluster, streams, seconds * 1_000)
   for (const [key, { asked, admitted, denied, other }] of tallies) {
     t.equal(asked, admitted + denied, `${key} is answered, ${other} with errors`)
     if (key.startsWith('half') || key.startsWith('light')) t.equal(denied, 0, `${key} is below the limit`)
@@ -80,16 +80,16 @@ t.test('keys above the limit are held to it, and keys below it are never denied'
 })
 
 t.test('a fast-refilling limit is exceeded by at most one burst per leader change', async (t) => {
-  const world = new KeyWorld()
-  world.set('q')
+  const cluster = new FakeCluster()
+  cluster.set('q')
   const seconds = 30
   const streams = [...spread('hot', 1_000), { key: 'below', at: 1, perS: 48 }, { key: 'below-led', at: 0, perS: 48 }]
   const changes = [5_000, 12_000, 20_000]
-  const tallies = play(world, streams, seconds * 1_000, (ms) => {
-    if (changes.includes(ms)) world.lead(null)
+  const tallies = play(cluster, streams, seconds * 1_000, (ms) => {
+    if (changes.includes(ms)) cluster.elect(null)
     // There is no leader for 700 ms.
     const since = changes.findIndex((at) => at + 700 === ms)
-    if (since >= 0) world.lead((since + 1) % 3)
+    if (since >= 0) cluster.elect((since + 1) % 3)
   })
   for (const [key, { asked, admitted, denied }] of tallies) {
     t.equal(asked, admitted + denied, `${key} is answered`)
@@ -102,12 +102,12 @@ t.test('a fast-refilling limit is exceeded by at most one burst per leader chang
 })
 
 t.test('lost messages neither exceed the limit nor cause denials below it', async (t) => {
-  const world = new KeyWorld()
-  world.set('q')
+  const cluster = new FakeCluster()
+  cluster.set('q')
   const seconds = 20
   const streams = [...spread('hot', 600), { key: 'half', at: 1, perS: 45 }]
-  const tallies = play(world, streams, seconds * 1_000, (ms) => {
-    world.replicas[1]!.apart = ms % 4_000 < 300
+  const tallies = play(cluster, streams, seconds * 1_000, (ms) => {
+    cluster.replicas[1]!.partitioned = ms % 4_000 < 300
   })
   const hot = tallies.get('hot')!
   t.ok(hot.admitted <= BURST + LIMIT_PER_S * seconds + 1, `${hot.admitted} admitted`)
@@ -116,101 +116,98 @@ t.test('lost messages neither exceed the limit nor cause denials below it', asyn
   t.equal(tallies.get('half')!.other, 0)
 })
 
-t.test(
-  'without a leader, takes wait, then fail with NO_QUORUM or are admitted if the quota fails open',
-  async (t) => {
-    const world = new KeyWorld()
-    world.set('q')
-    world.set('open', { ...PER_KEY, whenUnavailable: 'allow' })
-    world.set('shade', { ...PER_KEY, shadow: true })
-    world.lead(null)
-    const asked = (['q', 'open', 'shade'] as const).map((quota) => world.take(1, [[quota, 'heavy', 50]]))
-    world.clock.advance(QUOTA_LIMITS.unavailableMs - 50)
-    for (const { outcome } of asked) t.equal(outcome, null, 'they wait for a leader')
-    world.clock.advance(100)
-    t.same(
-      asked.map(({ outcome }) => outcome!.code),
-      [ERRORS.NO_QUORUM.wire, OK, OK],
-    )
-    t.same(
-      asked.slice(1).map(({ outcome }) => outcome!.fields[4]),
-      ['unavailable', 'unavailable'],
-    )
-    world.lead(1)
-    t.ok(world.admits(1, 'heavy', 50))
-  },
-)
+t.test('without a leader, takes wait, then fail with NO_QUORUM or are admitted if the quota fails open', async (t) => {
+  const cluster = new FakeCluster()
+  cluster.set('q')
+  cluster.set('open', { ...PER_KEY, whenUnavailable: 'allow' })
+  cluster.set('shade', { ...PER_KEY, shadow: true })
+  cluster.elect(null)
+  const asked = (['q', 'open', 'shade'] as const).map((quota) => cluster.take(1, [[quota, 'heavy', 50]]))
+  cluster.clock.advance(QUOTA_LIMITS.unavailableMs - 50)
+  for (const { outcome } of asked) t.equal(outcome, null, 'they wait for a leader')
+  cluster.clock.advance(100)
+  t.same(
+    asked.map(({ outcome }) => outcome!.code),
+    [ERRORS.NO_QUORUM.wire, OK, OK],
+  )
+  t.same(
+    asked.slice(1).map(({ outcome }) => outcome!.fields[4]),
+    ['unavailable', 'unavailable'],
+  )
+  cluster.elect(1)
+  t.ok(cluster.admits(1, 'heavy', 50))
+})
 
 t.test('a take that waits for a leader is served by the next one, even if that is its own member', async (t) => {
   for (const next of [1, 2]) {
-    const world = new KeyWorld()
-    world.set('q')
-    world.lead(null)
-    const asked = world.take(1, [['q', 'heavy', 60]])
-    world.clock.advance(500)
+    const cluster = new FakeCluster()
+    cluster.set('q')
+    cluster.elect(null)
+    const asked = cluster.take(1, [['q', 'heavy', 60]])
+    cluster.clock.advance(500)
     t.equal(asked.outcome, null)
-    world.lead(next)
-    world.clock.advance(100)
+    cluster.elect(next)
+    cluster.clock.advance(100)
     t.equal(asked.outcome?.code, OK, `n${next} leads`)
     t.equal(asked.outcome?.fields[4], 'key')
   }
 })
 
 t.test('a response from a deposed leader is ignored', async (t) => {
-  const world = new KeyWorld()
-  world.set('q')
-  world.delayMs = 40
-  const asked = world.take(1, [['q', 'heavy', 60]])
-  world.clock.advance(45)
-  world.lead(2)
-  world.clock.advance(45)
+  const cluster = new FakeCluster()
+  cluster.set('q')
+  cluster.delayMs = 40
+  const asked = cluster.take(1, [['q', 'heavy', 60]])
+  cluster.clock.advance(45)
+  cluster.elect(2)
+  cluster.clock.advance(45)
   t.equal(asked.outcome, null, 'the response of the old leader arrived after the change')
-  world.clock.advance(200)
+  cluster.clock.advance(200)
   t.equal(asked.outcome?.code, OK)
 })
 
 t.test('a denial has a retry time, and is cached until then', async (t) => {
-  const world = new KeyWorld()
-  world.set('q')
-  t.ok(world.admits(1, 'k', 100))
-  const told = world.told.length
-  const first = world.take(1, [['q', 'k', 10]])
-  world.clock.advance(10)
+  const cluster = new FakeCluster()
+  cluster.set('q')
+  t.ok(cluster.admits(1, 'k', 100))
+  const sentBefore = cluster.sent.length
+  const first = cluster.take(1, [['q', 'k', 10]])
+  cluster.clock.advance(10)
   t.equal(first.outcome?.code, ERRORS.QUOTA_EXCEEDED.wire)
   const [, retryAfterMs, remaining, limit] = first.outcome!.fields as [string, number, number, number]
   t.ok(retryAfterMs >= 80 && retryAfterMs <= 140, `${retryAfterMs}`)
   t.match([remaining, limit], [0, 100])
-  const sent = world.told.length
-  t.ok(sent > told)
-  const second = world.take(1, [['q', 'k', 10]])
+  const sent = cluster.sent.length
+  t.ok(sent > sentBefore)
+  const second = cluster.take(1, [['q', 'k', 10]])
   t.equal(second.outcome?.code, ERRORS.QUOTA_EXCEEDED.wire, 'at once')
-  t.equal(world.told.length, sent, 'the leader was not asked')
-  world.clock.advance(retryAfterMs + 5)
-  t.ok(world.admits(1, 'k', 10))
+  t.equal(cluster.sent.length, sent, 'the leader was not asked')
+  cluster.clock.advance(retryAfterMs + 5)
+  t.ok(cluster.admits(1, 'k', 10))
 })
 
 t.test('upTo takes, peeks and multi-quota takes work with keys', async (t) => {
-  const world = new KeyWorld()
-  world.set('q')
-  world.set('r', { ...PER_KEY, bandwidths: [{ tokens: 10, perMs: 1_000, burst: 10 }] })
+  const cluster = new FakeCluster()
+  cluster.set('q')
+  cluster.set('r', { ...PER_KEY, bandwidths: [{ tokens: 10, perMs: 1_000, burst: 10 }] })
   const until = (asked: { outcome: Outcome | null }) => {
-    for (let ms = 0; asked.outcome === null && ms < 1_000; ms++) world.clock.advance(1)
+    for (let ms = 0; asked.outcome === null && ms < 1_000; ms++) cluster.clock.advance(1)
     return asked.outcome!
   }
-  const peek = (at: number) => until(world.take(at, [['q', 'k']], { mode: TAKE.peek })).fields
+  const peek = (at: number) => until(cluster.take(at, [['q', 'k']], { mode: TAKE.peek })).fields
   t.match(peek(1), [0, 100, 100, 0, 'key'])
-  t.match(until(world.take(1, [['q', 'k', 80]])), { code: OK, fields: [80] })
-  t.match(until(world.take(2, [['q', 'k', 90]], { mode: TAKE.upTo })), { code: OK, fields: [/^2\d$/] })
-  t.match(until(world.take(2, [['q', 'k', 90]], { mode: TAKE.upTo })), { code: ERRORS.QUOTA_EXCEEDED.wire })
+  t.match(until(cluster.take(1, [['q', 'k', 80]])), { code: OK, fields: [80] })
+  t.match(until(cluster.take(2, [['q', 'k', 90]], { mode: TAKE.upTo })), { code: OK, fields: [/^2\d$/] })
+  t.match(until(cluster.take(2, [['q', 'k', 90]], { mode: TAKE.upTo })), { code: ERRORS.QUOTA_EXCEEDED.wire })
   t.match(peek(2), [/used up/, Number, 0, 100], 'as a take would be answered')
   t.match(
-    until(world.take(2, [['q', 'fresh', 200]], { mode: TAKE.upTo })),
+    until(cluster.take(2, [['q', 'fresh', 200]], { mode: TAKE.upTo })),
     { code: OK, fields: [100] },
     'above the burst',
   )
 
   const both = until(
-    world.take(1, [
+    cluster.take(1, [
       ['q', 'a', 5],
       ['r', 'a', 5],
       ['r', 'b', 1],
@@ -220,17 +217,17 @@ t.test('upTo takes, peeks and multi-quota takes work with keys', async (t) => {
   t.match(both, { code: OK, fields: [5] })
   t.match(
     until(
-      world.take(2, [
+      cluster.take(2, [
         ['q', 'a', 5],
         ['r', 'a', 1],
       ]),
     ),
     { code: ERRORS.QUOTA_EXCEEDED.wire },
   )
-  world.clock.advance(5_000)
+  cluster.clock.advance(5_000)
   t.match(
     until(
-      world.take(0, [
+      cluster.take(0, [
         ['q', 'a', 95],
         ['r', 'a', 1],
       ]),
@@ -241,52 +238,52 @@ t.test('upTo takes, peeks and multi-quota takes work with keys', async (t) => {
 })
 
 t.test('unused tokens are returned only once', async (t) => {
-  const world = new KeyWorld()
-  world.set('q')
-  world.set('r', { ...PER_KEY, bandwidths: [{ tokens: 1, perMs: 60_000, burst: 1 }] })
-  t.ok(world.admits(1, 'k', 60))
-  world.take(1, [['r', 'k']])
-  world.clock.advance(10)
+  const cluster = new FakeCluster()
+  cluster.set('q')
+  cluster.set('r', { ...PER_KEY, bandwidths: [{ tokens: 1, perMs: 60_000, burst: 1 }] })
+  t.ok(cluster.admits(1, 'k', 60))
+  cluster.take(1, [['r', 'k']])
+  cluster.clock.advance(10)
   let admitted = 60
-  const startMs = world.nowMs
-  const bound = () => BURST + (LIMIT_PER_S * (world.nowMs - startMs)) / 1_000
+  const startMs = cluster.nowMs
+  const bound = () => BURST + (LIMIT_PER_S * (cluster.nowMs - startMs)) / 1_000
   // Quota r is exhausted, so the tokens granted from q are returned in every iteration.
   for (let times = 0; times < 20; times++) {
-    world.take(1, [
+    cluster.take(1, [
       ['q', 'k', 30],
       ['r', 'k'],
     ])
-    world.clock.advance(QUOTA_LIMITS.keyHeldMs + 100)
-    while (admitted <= bound() && world.admits(1, 'k', 10)) admitted += 10
+    cluster.clock.advance(QUOTA_LIMITS.keyHeldMs + 100)
+    while (admitted <= bound() && cluster.admits(1, 'k', 10)) admitted += 10
   }
   t.ok(admitted <= bound() && admitted >= bound() * 0.9, `${admitted} admitted of ${bound()}`)
 })
 
 t.test('invalid takes are rejected before anything is taken', async (t) => {
-  const world = new KeyWorld()
-  world.set('q')
-  world.set('plain', { bandwidths: PER_KEY.bandwidths })
-  const refusal = async (quota: string, key: string | null, cost = 1) => {
-    const asked = world.take(1, [[quota, key, cost]])
-    await settled()
+  const cluster = new FakeCluster()
+  cluster.set('q')
+  cluster.set('plain', { bandwidths: PER_KEY.bandwidths })
+  const rejection = async (quota: string, key: string | null, cost = 1) => {
+    const asked = cluster.take(1, [[quota, key, cost]])
+    await afterBarrier()
     return [asked.outcome?.code, asked.outcome?.fields[0]]
   }
-  t.match(await refusal('q', null), [ERRORS.INVALID_ARGUMENT.wire, /per-key quota: specify a key/])
-  t.match(await refusal('plain', 'k'), [ERRORS.INVALID_ARGUMENT.wire, /takes no key/])
-  t.match(await refusal('q', 'k', 101), [ERRORS.INVALID_ARGUMENT.wire, /can never be admitted: q admits 100 at once/])
-  t.match(await refusal('x', 'k'), [ERRORS.QUOTA_NOT_FOUND.wire, /no quota x/])
+  t.match(await rejection('q', null), [ERRORS.INVALID_ARGUMENT.wire, /per-key quota: specify a key/])
+  t.match(await rejection('plain', 'k'), [ERRORS.INVALID_ARGUMENT.wire, /takes no key/])
+  t.match(await rejection('q', 'k', 101), [ERRORS.INVALID_ARGUMENT.wire, /can never be admitted: q admits 100 at once/])
+  t.match(await rejection('x', 'k'), [ERRORS.QUOTA_NOT_FOUND.wire, /no quota x/])
 })
 
 t.test('a member catches up with committed changes before it rejects a take as invalid', async (t) => {
-  const world = new KeyWorld()
-  world.late.push(() => world.set('fresh'))
-  const asked = [world.take(1, [['fresh', 'k']]), world.take(2, [['fresh', 'k', 101]])]
+  const cluster = new FakeCluster()
+  cluster.unapplied.push(() => cluster.set('fresh'))
+  const asked = [cluster.take(1, [['fresh', 'k']]), cluster.take(2, [['fresh', 'k', 101]])]
   t.same(
     asked.map(({ outcome }) => outcome),
     [null, null],
   )
-  await settled()
-  world.clock.advance(20)
+  await afterBarrier()
+  cluster.clock.advance(20)
   t.match(
     asked.map(({ outcome }) => outcome?.code),
     [OK, ERRORS.INVALID_ARGUMENT.wire],
@@ -294,22 +291,22 @@ t.test('a member catches up with committed changes before it rejects a take as i
 })
 
 t.test('a key that is mapped to another quota takes from that quota', async (t) => {
-  const world = new KeyWorld()
-  world.set('gold', { bandwidths: [{ tokens: 500, perMs: 1_000 }] })
-  world.set('q', { ...PER_KEY, keys: [['vip', 'gold']] })
-  const before = world.draws
-  world.take(1, [['q', 'vip', 400]])
-  world.clock.advance(20)
-  t.equal(world.draws, before + 1)
-  const much = world.take(1, [['q', 'vip', 501]])
-  const other = world.take(1, [['q', 'ordinary', 400]])
-  await settled()
+  const cluster = new FakeCluster()
+  cluster.set('gold', { bandwidths: [{ tokens: 500, perMs: 1_000 }] })
+  cluster.set('q', { ...PER_KEY, keys: [['vip', 'gold']] })
+  const before = cluster.draws
+  cluster.take(1, [['q', 'vip', 400]])
+  cluster.clock.advance(20)
+  t.equal(cluster.draws, before + 1)
+  const much = cluster.take(1, [['q', 'vip', 501]])
+  const other = cluster.take(1, [['q', 'ordinary', 400]])
+  await afterBarrier()
   t.match(
     [much.outcome?.code, much.outcome?.fields[0]],
     [ERRORS.INVALID_ARGUMENT.wire, /never be admitted: q admits 500/],
   )
   t.same(
-    world.take(1, [['q', 'vip']], { mode: TAKE.peek }).outcome?.fields.slice(2, 5),
+    cluster.take(1, [['q', 'vip']], { mode: TAKE.peek }).outcome?.fields.slice(2, 5),
     [0, 500, 1_000],
     'the limit is that of the mapped quota',
   )
@@ -317,13 +314,13 @@ t.test('a key that is mapped to another quota takes from that quota', async (t) 
 })
 
 t.test('every member reports the top keys of the whole cluster', async (t) => {
-  const world = new KeyWorld()
-  world.set('q')
-  world.set('r')
+  const cluster = new FakeCluster()
+  cluster.set('q')
+  cluster.set('r')
   const streams = [...spread('big', 300), { key: 'mid', at: 2, perS: 100 }, { key: 'small', at: 1, perS: 10 }]
-  play(world, streams, 60_000)
-  for (const desk of world.desks) {
-    const { keys, totalPerS } = desk.top({ name: 'q', limit: 2 })
+  play(cluster, streams, 60_000)
+  for (const service of cluster.services) {
+    const { keys, totalPerS } = service.top({ name: 'q', limit: 2 })
     t.match(
       keys.map(({ key }) => key),
       ['big', 'mid'],
@@ -331,26 +328,26 @@ t.test('every member reports the top keys of the whole cluster', async (t) => {
     const [big, mid] = keys
     t.ok(Math.abs(big!.ratePerS - 300) < 20 && Math.abs(mid!.ratePerS - 100) < 8, `${big!.ratePerS}, ${mid!.ratePerS}`)
     t.ok(Math.abs(totalPerS - 410) < 25, `${totalPerS}`)
-    t.match(desk.top({ name: 'r', limit: 2 }), { keys: [], totalPerS: 0 })
+    t.match(service.top({ name: 'r', limit: 2 }), { keys: [], totalPerS: 0 })
   }
-  t.throws(() => world.desks[0]!.top({ name: 'x', limit: 1 }), { code: 'QUOTA_NOT_FOUND' })
-  world.set('plain', { bandwidths: PER_KEY.bandwidths })
-  t.throws(() => world.desks[0]!.top({ name: 'plain', limit: 1 }), { code: 'INVALID_ARGUMENT' })
+  t.throws(() => cluster.services[0]!.top({ name: 'x', limit: 1 }), { code: 'QUOTA_NOT_FOUND' })
+  cluster.set('plain', { bandwidths: PER_KEY.bandwidths })
+  t.throws(() => cluster.services[0]!.top({ name: 'plain', limit: 1 }), { code: 'INVALID_ARGUMENT' })
 })
 
 t.test('a changed limit takes effect, and a deleted quota is forgotten', async (t) => {
-  const world = new KeyWorld()
-  world.set('q')
+  const cluster = new FakeCluster()
+  cluster.set('q')
   const streams = spread('hot', 900)
-  play(world, streams, 5_000)
-  world.set('q', { ...PER_KEY, bandwidths: [{ tokens: 10, perMs: 1_000, burst: 10 }] })
-  const { admitted } = play(world, streams, 10_000).get('hot')!
+  play(cluster, streams, 5_000)
+  cluster.set('q', { ...PER_KEY, bandwidths: [{ tokens: 10, perMs: 1_000, burst: 10 }] })
+  const { admitted } = play(cluster, streams, 10_000).get('hot')!
   t.ok(admitted <= 110 && admitted >= 100, `${admitted} admitted`)
-  world.quotas.delete('q')
-  const late = world.take(1, [['q', 'hot']])
-  await settled()
+  cluster.quotas.delete('q')
+  const late = cluster.take(1, [['q', 'hot']])
+  await afterBarrier()
   t.match(late.outcome, { code: ERRORS.QUOTA_NOT_FOUND.wire })
-  world.clock.advance(QUOTA_LIMITS.exchangedMs + 2 * QUOTA_LIMITS.exchangeMs)
-  world.set('q')
-  t.same(world.desks[1]!.top({ name: 'q', limit: 5 }), { keys: [], totalPerS: 0 })
+  cluster.clock.advance(QUOTA_LIMITS.summaryTtlMs + 2 * QUOTA_LIMITS.syncMs)
+  cluster.set('q')
+  t.same(cluster.services[1]!.top({ name: 'q', limit: 5 }), { keys: [], totalPerS: 0 })
 })

@@ -8,11 +8,11 @@ import fc from '../../support/fast-check.js'
 const natural = fc.maxSafeNat()
 const text = fc.string({ minLength: 1, maxLength: 20 })
 const rate = fc.double({ min: 0, max: 1e12, noNaN: true })
-const ask = fc.record(
-  { quota: text, key: text, least: natural, wanted: natural, back: natural, plan: text },
-  { requiredKeys: ['quota', 'key', 'least', 'wanted', 'back'] },
+const request = fc.record(
+  { quota: text, key: text, least: natural, wanted: natural, returned: natural, plan: text },
+  { requiredKeys: ['quota', 'key', 'least', 'wanted', 'returned'] },
 )
-const share = fc.record({
+const result = fc.record({
   granted: natural,
   retryAfterMs: natural,
   remaining: natural,
@@ -26,14 +26,14 @@ const change = fc.record({
   request: fc.constantFrom('1', 'p!k'),
   tokens: fc.option(fc.integer({ min: -1_000, max: 1_000 })),
 })
-const changed = fc.record({
+const adjusted = fc.record({
   number: natural,
   remaining: natural,
   fullMs: natural,
   limit: natural,
   replayed: fc.boolean(),
 })
-const talk = fc.uniqueArray(text, { minLength: 1, maxLength: 5 }).chain((names) =>
+const summary = fc.uniqueArray(text, { minLength: 1, maxLength: 5 }).chain((names) =>
   fc.record({
     errorPerS: rate,
     totals: fc.tuple(...names.map((name) => fc.tuple(fc.constant(name), rate))),
@@ -41,9 +41,9 @@ const talk = fc.uniqueArray(text, { minLength: 1, maxLength: 5 }).chain((names) 
   }),
 )
 const message: fc.Arbitrary<KeyMessage> = fc.oneof(
-  fc.record({ kind: fc.constant(KEY_MESSAGE.request), seq: natural, asks: fc.array(ask, { maxLength: 20 }) }),
-  fc.record({ kind: fc.constant(KEY_MESSAGE.response), seq: natural, shares: fc.array(share, { maxLength: 20 }) }),
-  fc.record({ kind: fc.constant(KEY_MESSAGE.listed) }),
+  fc.record({ kind: fc.constant(KEY_MESSAGE.request), seq: natural, requests: fc.array(request, { maxLength: 20 }) }),
+  fc.record({ kind: fc.constant(KEY_MESSAGE.response), seq: natural, results: fc.array(result, { maxLength: 20 }) }),
+  fc.record({ kind: fc.constant(KEY_MESSAGE.legacyList) }),
   fc.record({
     kind: fc.constant(KEY_MESSAGE.buckets),
     secret: fc.uint8Array({ minLength: 16, maxLength: 16 }),
@@ -54,48 +54,50 @@ const message: fc.Arbitrary<KeyMessage> = fc.oneof(
     rows: fc.constantFrom(new Uint8Array(0), new Uint8Array(50).fill(7)),
   }),
   fc.record({
-    kind: fc.constant(KEY_MESSAGE.sum),
+    kind: fc.constant(KEY_MESSAGE.progress),
     round: natural,
     messages: natural,
-    edition: natural,
-    whole: fc.boolean(),
+    copyVersion: natural,
+    complete: fc.boolean(),
   }),
-  fc.record({ kind: fc.constant(KEY_MESSAGE.seek) }),
-  fc.record({ kind: fc.constant(KEY_MESSAGE.edition), edition: natural }),
-  fc.record({ kind: fc.constant(KEY_MESSAGE.again) }),
-  fc.record({ kind: fc.constant(KEY_MESSAGE.topKeys), summary: talk }),
-  fc.record({ kind: fc.constant(KEY_MESSAGE.change), changes: fc.array(change, { maxLength: 20 }) }),
-  fc.record({ kind: fc.constant(KEY_MESSAGE.changed), changed: fc.array(changed, { maxLength: 20 }) }),
+  fc.record({ kind: fc.constant(KEY_MESSAGE.versionQuery) }),
+  fc.record({ kind: fc.constant(KEY_MESSAGE.version), copyVersion: natural }),
+  fc.record({ kind: fc.constant(KEY_MESSAGE.resync) }),
+  fc.record({ kind: fc.constant(KEY_MESSAGE.topKeys), summary }),
+  fc.record({ kind: fc.constant(KEY_MESSAGE.adjust), changes: fc.array(change, { maxLength: 20 }) }),
+  fc.record({ kind: fc.constant(KEY_MESSAGE.adjusted), results: fc.array(adjusted, { maxLength: 20 }) }),
   fc.record({
     kind: fc.constant(KEY_MESSAGE.dedup),
     secret: fc.uint8Array({ minLength: 16, maxLength: 16 }),
-    names: fc.array(natural, { maxLength: 20 }),
+    ids: fc.array(natural, { maxLength: 20 }),
   }),
 )
 
 t.test('every message round-trips, also with an unknown trailing field', async () => {
   fc.assert(
-    fc.property(message, (said) => {
-      const bytes = encodeKeyMessage(said)
+    fc.property(message, (original) => {
+      const bytes = encodeKeyMessage(original)
       const later = pack([...unpack(bytes, 0, bytes.length, { depthMax: 2, itemsMax: 100_000 }), 'new'])
-      return [bytes, later].every((all) => isDeepStrictEqual(decodeKeyMessage(all), structuredClone(said)))
+      return [bytes, later].every((all) => isDeepStrictEqual(decodeKeyMessage(all), structuredClone(original)))
     }),
     { numRuns: 200 },
   )
 })
 
 t.test('a message decodes at any offset in a socket buffer', async (t) => {
-  for (const said of fc.sample(message, { numRuns: 200, seed: 1 })) {
-    const bytes = encodeKeyMessage(said)
+  for (const original of fc.sample(message, { numRuns: 200, seed: 1 })) {
+    const bytes = encodeKeyMessage(original)
     for (const before of [1, 8]) {
-      const heard = decodeKeyMessage(Buffer.concat([Buffer.alloc(before), bytes, Buffer.alloc(3)]).subarray(before, -3))
-      t.ok(isDeepStrictEqual(encodeKeyMessage(heard), bytes))
+      const decoded = decodeKeyMessage(
+        Buffer.concat([Buffer.alloc(before), bytes, Buffer.alloc(3)]).subarray(before, -3),
+      )
+      t.ok(isDeepStrictEqual(encodeKeyMessage(decoded), bytes))
     }
   }
 })
 
 t.test('a response from an older version decodes without fullMs', async (t) => {
-  t.match(decodeKeyMessage(pack([KEY_MESSAGE.response, 1, 1, 2, 3, 4])), { shares: [{ remaining: 4, fullMs: 0 }] })
+  t.match(decodeKeyMessage(pack([KEY_MESSAGE.response, 1, 1, 2, 3, 4])), { results: [{ remaining: 4, fullMs: 0 }] })
 })
 
 t.test('a malformed message throws ProtocolError and nothing else', async (t) => {
@@ -106,15 +108,15 @@ t.test('a malformed message throws ProtocolError and nothing else', async (t) =>
     [KEY_MESSAGE.request, 1, 2, 'q', 'k', 1, 1, 0, 0],
     [KEY_MESSAGE.request, 1, 1, 'q', '', 1, 1, 0, 0],
     [KEY_MESSAGE.request, 1, 1, 'q', 'k', -1, 1, 0, 0],
-    [KEY_MESSAGE.request, 1, QUOTA_LIMITS.keyAsksMax + 1],
+    [KEY_MESSAGE.request, 1, QUOTA_LIMITS.keyBatchMax + 1],
     [KEY_MESSAGE.response, 1, 1, 1, 1.5, 1],
     [KEY_MESSAGE.buckets, new Uint8Array(15), 'q', 1, 1, new Uint8Array(16)],
     [KEY_MESSAGE.buckets, new Uint8Array(16), 'q', 1, 5, new Uint8Array(49)],
     [KEY_MESSAGE.buckets, new Uint8Array(16), 'q', 1, 1, new Uint8Array(18)],
     [KEY_MESSAGE.buckets, new Uint8Array(16), 'q', 1, 1, 'rows'],
-    [KEY_MESSAGE.change, 1, 1, 'q', 'k', 1.5, 'name'],
-    [KEY_MESSAGE.change, 1, 1, 'q', 'k', 1, ''],
-    [KEY_MESSAGE.changed, 1, 1, 5, 5, 5, 'yes'],
+    [KEY_MESSAGE.adjust, 1, 1, 'q', 'k', 1.5, 'name'],
+    [KEY_MESSAGE.adjust, 1, 1, 'q', 'k', 1, ''],
+    [KEY_MESSAGE.adjusted, 1, 1, 5, 5, 5, 'yes'],
     [KEY_MESSAGE.dedup, new Uint8Array(15), new Uint8Array(8)],
     [KEY_MESSAGE.dedup, new Uint8Array(16), new Uint8Array(9)],
     [KEY_MESSAGE.topKeys, Number.NaN, 0, 0],

@@ -2,7 +2,7 @@
 import { ERRORS, OK, TAKE } from '@leasehold/protocol'
 import { QUOTA_LIMITS } from '@leasehold/server/quota'
 import t from 'tap'
-import { KeyWorld, type Options, PER_KEY } from './fixture.js'
+import { FakeCluster, type Options, PER_KEY } from './fixture.js'
 
 const HOUR_MS = 3_600_000
 const hourly = (tokens: number) => ({ tokens, perMs: HOUR_MS })
@@ -15,26 +15,26 @@ const PLANS = {
   },
 }
 
-const settled = () => new Promise((resolve) => setImmediate(resolve))
+const afterBarrier = () => new Promise((resolve) => setImmediate(resolve))
 
-function world() {
-  const made = new KeyWorld()
-  made.set('q', PLANS)
+function setup() {
+  const cluster = new FakeCluster()
+  cluster.set('q', PLANS)
   const take = (at: number, cost: number, plan?: string, options: Options = {}) => {
-    const asked = made.take(at, [['q', 'k', cost, plan]], options)
-    for (let ms = 0; asked.outcome === null && ms < 1_000; ms++) made.clock.advance(1)
-    return asked.outcome!
+    const call = cluster.take(at, [['q', 'k', cost, plan]], options)
+    for (let ms = 0; call.outcome === null && ms < 1_000; ms++) cluster.clock.advance(1)
+    return call.outcome!
   }
   const left = (at: number, plan?: string) => {
     const { code, fields } = take(at, 1, plan, { mode: TAKE.peek })
     return (code === OK ? fields.slice(1, 3) : fields.slice(2, 4)) as number[]
   }
-  return { made, take, left }
+  return { made: cluster, take, left }
 }
 
 t.test('usage carries over a change of plan, at any member and to the next leader', async (t) => {
   for (const at of [0, 1]) {
-    const { made, take, left } = world()
+    const { made: cluster, take, left } = setup()
     t.match(take(at, 10), { code: OK, fields: [10, 0, 10] })
     t.match(take(at, 1), { code: ERRORS.QUOTA_EXCEEDED.wire })
     t.match(take(at, 60, 'pro'), { code: OK, fields: [60, 30, 100] }, 'ten were used before')
@@ -48,10 +48,10 @@ t.test('usage carries over a change of plan, at any member and to the next leade
     )
     t.match(take(at, 1), { code: ERRORS.QUOTA_EXCEEDED.wire }, 'with the lower plan nothing is left')
     t.same(left(2, 'pro'), [30, 100], 'the denied take did not convert the bucket')
-    made.clock.advance(QUOTA_LIMITS.exchangeMs)
-    made.lead(2)
+    cluster.clock.advance(QUOTA_LIMITS.syncMs)
+    cluster.elect(2)
     t.same(left(0, 'pro'), [30, 100])
-    made.clock.advance(0.65 * HOUR_MS)
+    cluster.clock.advance(0.65 * HOUR_MS)
     t.same(
       [left(1), left(1, 'pro')],
       [
@@ -72,9 +72,9 @@ t.test('usage carries over a change of plan, at any member and to the next leade
 })
 
 t.test('a key whose plan is removed falls back to the default limit and keeps its usage', async (t) => {
-  const { made, take, left } = world()
+  const { made: cluster, take, left } = setup()
   t.match(take(1, 4, 'pro'), { code: OK })
-  made.set('q', { ...PLANS, plans: { burst: PLANS.plans.burst } })
+  cluster.set('q', { ...PLANS, plans: { burst: PLANS.plans.burst } })
   t.same(
     [left(1), left(2, 'burst')],
     [
@@ -87,19 +87,19 @@ t.test('a key whose plan is removed falls back to the default limit and keeps it
 })
 
 t.test("a cost above the plan's burst and an unknown plan are rejected", async (t) => {
-  const { made, take } = world()
+  const { made: cluster, take } = setup()
   t.match(take(1, 100, 'pro'), { code: OK })
-  const asked = [made.take(1, [['q', 'k', 101, 'pro']]), made.take(1, [['q', 'k', 1, 'gold']])]
-  await settled()
+  const call = [cluster.take(1, [['q', 'k', 101, 'pro']]), cluster.take(1, [['q', 'k', 1, 'gold']])]
+  await afterBarrier()
   t.match(
-    asked.map(({ outcome }) => outcome!.fields[0]),
+    call.map(({ outcome }) => outcome!.fields[0]),
     [/q admits 100 at once/, /q has no plan gold/],
   )
 })
 
 t.test('a plan assigned to a key overrides the plan that a take names', async (t) => {
-  const { made, take, left } = world()
-  made.keyPlans.set('q k', 'pro')
+  const { made: cluster, take, left } = setup()
+  cluster.keyPlans.set('q k', 'pro')
   t.same(
     [left(1), left(2, 'burst')],
     [
@@ -108,14 +108,14 @@ t.test('a plan assigned to a key overrides the plan that a take names', async (t
     ],
   )
   t.match(take(1, 90), { code: OK, fields: [90, 10, 100] })
-  made.keyPlans.clear()
+  cluster.keyPlans.clear()
   t.match(take(0, 1), { code: ERRORS.QUOTA_EXCEEDED.wire })
 })
 
 t.test("the reply to an adjustment uses the key's last plan", async (t) => {
-  const { made, take } = world()
+  const { made: cluster, take } = setup()
   t.match(take(0, 40, 'pro'), { code: OK })
-  t.match(made.change(0, 'k', -30, 'a').outcome, { code: OK, fields: [90, 100, Number, false] })
+  t.match(cluster.adjust(0, 'k', -30, 'a').outcome, { code: OK, fields: [90, 100, Number, false] })
 })
 
 t.test('a take denied under a lower plan gets an accurate retry time', async (t) => {
@@ -123,15 +123,15 @@ t.test('a take denied under a lower plan gets an accurate retry time', async (t)
     [0, TAKE.peek],
     [1, TAKE.all],
   ] as const) {
-    const { made, take } = world()
+    const { made: cluster, take } = setup()
     t.match(take(at, 60, 'pro'), { code: OK })
     const { code, fields } = take(at, 1, undefined, { mode })
     const [, retryAfterMs, remaining, , resetMs] = fields as [string, number, number, number, number]
     t.match([code, remaining], [ERRORS.QUOTA_EXCEEDED.wire, 0])
     t.ok(Math.abs(resetMs - 0.6 * HOUR_MS) < 2_000, 'the bucket is full when it is full under pro')
-    made.clock.advance(0.5 * HOUR_MS)
+    cluster.clock.advance(0.5 * HOUR_MS)
     t.match(take(at, 1), { code: ERRORS.QUOTA_EXCEEDED.wire }, 'ten are still missing')
-    made.clock.advance(retryAfterMs - 0.5 * HOUR_MS)
+    cluster.clock.advance(retryAfterMs - 0.5 * HOUR_MS)
     t.match(take(at, 1), { code: OK })
   }
 })
@@ -140,44 +140,44 @@ const daily = (tokens: number) => ({ tokens, perMs: 24 * HOUR_MS })
 const SECOND = { tokens: 100, perMs: 1_000 }
 
 t.test("daily usage counts against the new plan's daily bandwidth, not its per-second one", async (t) => {
-  const { made, take, left } = world()
-  made.set('q', { ...PER_KEY, bandwidths: [daily(10_000)], plans: { pro: { bandwidths: [SECOND, daily(10_130)] } } })
+  const { made: cluster, take, left } = setup()
+  cluster.set('q', { ...PER_KEY, bandwidths: [daily(10_000)], plans: { pro: { bandwidths: [SECOND, daily(10_130)] } } })
   take(1, 10_000)
   t.match(take(1, 100, 'pro'), { code: OK })
-  made.clock.advance(1_000)
+  cluster.clock.advance(1_000)
   t.same(left(2, 'pro'), [30, 100])
 })
 
 t.test("a take denied under a faster plan waits at that plan's rate", async (t) => {
-  const { made, take } = world()
-  made.set('q', { ...PER_KEY, bandwidths: [daily(100)], plans: { pro: { bandwidths: [SECOND] } } })
+  const { made: cluster, take } = setup()
+  cluster.set('q', { ...PER_KEY, bandwidths: [daily(100)], plans: { pro: { bandwidths: [SECOND] } } })
   take(0, 100)
   const retryAfterMs = take(0, 50, 'pro').fields[1] as number
   t.ok(retryAfterMs >= 499 && retryAfterMs <= 510, `${retryAfterMs} ms`)
-  made.clock.advance(retryAfterMs)
+  cluster.clock.advance(retryAfterMs)
   t.match(take(0, 50, 'pro'), { code: OK })
 })
 
 t.test('a changed limit applies to idle keys too, and does not cancel debt', async (t) => {
-  const { made, left } = world()
-  const hours = () => Math.round((made.change(0, 'k', 0, 'look').outcome!.fields[2] as number) / HOUR_MS)
-  made.change(0, 'k', 100, 'debt')
-  made.set('q', { ...PLANS, plans: {} })
+  const { made: cluster, left } = setup()
+  const hours = () => Math.round((cluster.adjust(0, 'k', 0, 'look').outcome!.fields[2] as number) / HOUR_MS)
+  cluster.adjust(0, 'k', 100, 'debt')
+  cluster.set('q', { ...PLANS, plans: {} })
   t.equal(hours(), 10)
-  made.set('q', { ...PER_KEY, bandwidths: [hourly(1)] })
+  cluster.set('q', { ...PER_KEY, bandwidths: [hourly(1)] })
   t.equal(hours(), 10, 'the debt takes no longer under a lower limit')
-  made.set('q', PER_KEY)
-  made.clock.advance(3_000)
+  cluster.set('q', PER_KEY)
+  cluster.clock.advance(3_000)
   t.same(left(0), [100, 100])
 })
 
 t.test('an admission reports when all bandwidths are full and when the limiting one has another token', async (t) => {
   for (const at of [0, 1]) {
-    const { made, take } = world()
-    made.set('q', { ...PER_KEY, bandwidths: [SECOND, daily(240)] })
+    const { made: cluster, take } = setup()
+    cluster.set('q', { ...PER_KEY, bandwidths: [SECOND, daily(240)] })
     const times = (cost: number) => {
       const [, remaining, , resetMs, , nextMs] = take(at, cost).fields as number[]
-      made.clock.advance(1_000)
+      cluster.clock.advance(1_000)
       return [remaining, Math.round(resetMs! / HOUR_MS), nextMs]
     }
     t.same([100, 100, 10].map(times), [

@@ -7,14 +7,14 @@
 import { KEY_FORMAT, type PeerId, peersOf } from '@leasehold/protocol'
 import type { Replica } from '../../../replica/index.js'
 import { QUOTA_LIMITS as L } from '../../limits.js'
-import { type CopyMessage, encodeKeyMessage, KEY_MESSAGE, type SumMessage } from '../messages.js'
-import type { KeyBuckets } from '../store/bucket-store.js'
+import { encodeKeyMessage, KEY_MESSAGE, type ProgressMessage, type ReplicationMessage } from '../messages.js'
+import type { BucketStore } from '../store/bucket-store.js'
 import { MARK } from '../store/gcra-table.js'
 import { BucketReceiver } from './receiver.js'
 import { BucketSender } from './sender.js'
 
 /** Enough for two years at one tick per second. */
-const EDITIONS_PER_TERM = 2 ** 26
+const VERSIONS_PER_TERM = 2 ** 26
 
 /**
  * From any state, winning an election leads to `polling`, and losing leadership leads to `following`.
@@ -28,21 +28,21 @@ const EDITIONS_PER_TERM = 2 ** 26
  * - `replicating`: sends updates to all other members.
  */
 type State =
-  | { readonly is: 'following'; heir: PeerId | null }
-  | { readonly is: 'polling'; readonly untilMs: number; readonly editions: Map<PeerId, number> }
+  | { readonly is: 'following'; fetcher: PeerId | null }
+  | { readonly is: 'polling'; readonly untilMs: number; readonly versions: Map<PeerId, number> }
   | { readonly is: 'fetching'; readonly from: PeerId; readonly sinceMs: number }
   | { readonly is: 'replicating' }
 
 export class LeaderCatchUp {
   readonly #replica: Replica
-  readonly #buckets: KeyBuckets
+  readonly #buckets: BucketStore
   readonly #sender: BucketSender
   readonly #receiver: BucketReceiver
-  #state: State = { is: 'following', heir: null }
+  #state: State = { is: 'following', fetcher: null }
   /** The term in which this member was last the leader. */
   #term = 0
 
-  constructor(replica: Replica, buckets: KeyBuckets) {
+  constructor(replica: Replica, buckets: BucketStore) {
     this.#replica = replica
     this.#buckets = buckets
     this.#sender = new BucketSender(buckets)
@@ -57,121 +57,129 @@ export class LeaderCatchUp {
 
   /** Whether this member is taking part in a new leader's catch-up, on either side. */
   get busy(): boolean {
-    return this.#state.is === 'following' ? this.#state.heir !== null : this.#state.is !== 'replicating'
+    return this.#state.is === 'following' ? this.#state.fetcher !== null : this.#state.is !== 'replicating'
   }
 
   /** Changes state if this member has gained or lost leadership. Cheap enough to call for every take. */
-  look(nowMs: number): void {
+  checkRole(nowMs: number): void {
     const { leads } = this.#replica
     if (leads === (this.#state.is !== 'following')) return
     if (!leads) {
-      this.#state = { is: 'following', heir: null }
+      this.#state = { is: 'following', fetcher: null }
       this.#discardUnsent(nowMs)
     } else if (this.#replica.state.format >= KEY_FORMAT) this.#startPolling(nowMs)
   }
 
   /** Called once a second. */
-  turn(nowMs: number): void {
-    this.look(nowMs)
+  tick(nowMs: number): void {
+    this.checkRole(nowMs)
     const state = this.#state
     if (state.is === 'following') this.#tickAsFollower(state, nowMs)
     else if (this.#term !== this.#replica.status.term) this.#startPolling(nowMs)
     else if (state.is === 'polling' && nowMs < state.untilMs) this.#queryVersions()
-    else if (state.is === 'polling') this.#chooseCopy(state.editions, nowMs)
-    else if (state.is === 'fetching' && nowMs - Math.max(state.sinceMs, this.#receiver.heardMs) >= L.keySilentMs)
+    else if (state.is === 'polling') this.#chooseCopy(state.versions, nowMs)
+    else if (
+      state.is === 'fetching' &&
+      nowMs - Math.max(state.sinceMs, this.#receiver.lastProgressMs) >= L.keyPeerTimeoutMs
+    )
       this.#startPolling(nowMs)
-    else this.passOn(nowMs)
+    else this.replicate(nowMs)
   }
 
   /** Sends the changed buckets to all members, if this member's copy is authoritative. */
-  passOn(nowMs: number): void {
+  replicate(nowMs: number): void {
     if (this.#state.is !== 'replicating' || !this.#replica.leads) return
-    this.#buckets.edition = Math.max(this.#buckets.edition + 1, this.#term * EDITIONS_PER_TERM)
+    this.#buckets.copyVersion = Math.max(this.#buckets.copyVersion + 1, this.#term * VERSIONS_PER_TERM)
     this.#sendUpdates(this.peers, nowMs)
   }
 
-  heard(from: PeerId, message: CopyMessage, nowMs: number): void {
+  handleMessage(from: PeerId, message: ReplicationMessage, nowMs: number): void {
     const state = this.#state
     // Updates from any other member are stale.
-    const counts = from === (state.is === 'fetching' ? state.from : this.#replica.leaderPeer)
-    if (message.kind === KEY_MESSAGE.seek) this.#sendVersion(from)
-    else if (message.kind === KEY_MESSAGE.edition) this.#handleVersion(from, message.edition, nowMs)
-    else if (message.kind === KEY_MESSAGE.again) this.#handleResync(from, nowMs)
-    else if (!counts) return
-    else if (message.kind === KEY_MESSAGE.sum) this.#handleProgress(from, message, nowMs)
-    else if (message.kind === KEY_MESSAGE.dedup) this.#receiver.settled(message, nowMs)
+    const isSource = from === (state.is === 'fetching' ? state.from : this.#replica.leaderPeer)
+    if (message.kind === KEY_MESSAGE.versionQuery) this.#sendVersion(from)
+    else if (message.kind === KEY_MESSAGE.version) this.#handleVersion(from, message.copyVersion, nowMs)
+    else if (message.kind === KEY_MESSAGE.resync) this.#handleResync(from, nowMs)
+    else if (!isSource) return
+    else if (message.kind === KEY_MESSAGE.progress) this.#handleProgress(from, message, nowMs)
+    else if (message.kind === KEY_MESSAGE.dedup) this.#receiver.handleDedup(message, nowMs)
     else {
       const view = this.#replica.state.quota(message.quota)
-      if (view !== null) this.#receiver.rows(message, view, nowMs)
+      if (view !== null) this.#receiver.handleRows(message, view, nowMs)
     }
   }
 
-  #tickAsFollower(state: { heir: PeerId | null }, nowMs: number): void {
+  #tickAsFollower(state: { fetcher: PeerId | null }, nowMs: number): void {
     const leader = this.#replica.leaderPeer
     this.#discardUnsent(nowMs)
-    if (state.heir !== leader) state.heir = null
+    if (state.fetcher !== leader) state.fetcher = null
     if (leader === null || this.#replica.state.format < KEY_FORMAT) return
-    if (state.heir !== null) this.#sendUpdates([leader], nowMs)
+    if (state.fetcher !== null) this.#sendUpdates([leader], nowMs)
     // A leader with no buckets and no traffic has not started its sync. This message starts it.
-    else if (!this.#buckets.empty && nowMs - this.#receiver.heardMs >= L.exchangeMs) this.#sendVersion(leader)
+    else if (!this.#buckets.empty && nowMs - this.#receiver.lastProgressMs >= L.syncMs) this.#sendVersion(leader)
   }
 
   #discardUnsent(nowMs: number): void {
-    this.#buckets.changes(MARK.members, Number.POSITIVE_INFINITY, Number.POSITIVE_INFINITY, nowMs)
+    this.#buckets.drainRows(MARK.replicate, Number.POSITIVE_INFINITY, Number.POSITIVE_INFINITY, nowMs)
   }
 
   #startPolling(nowMs: number): void {
     this.#term = this.#replica.status.term
-    const untilMs = nowMs + (this.#receiver.isCurrent(nowMs) ? L.keyAgainMs : L.keySilentMs)
-    const editions = new Map<PeerId, number>()
-    this.#state = { is: 'polling', untilMs, editions }
-    for (const peer of this.#queryVersions()) editions.set(peer, Number.NaN)
-    if (editions.size === 0) this.#chooseCopy(editions, nowMs)
+    const untilMs = nowMs + (this.#receiver.isCurrent(nowMs) ? L.keyResendMs : L.keyPeerTimeoutMs)
+    const versions = new Map<PeerId, number>()
+    this.#state = { is: 'polling', untilMs, versions }
+    for (const peer of this.#queryVersions()) versions.set(peer, Number.NaN)
+    if (versions.size === 0) this.#chooseCopy(versions, nowMs)
   }
 
   /** Sends the version query, and returns the members that are reachable. */
   #queryVersions(): readonly PeerId[] {
-    return this.peers.filter((peer) => this.#replica.sendToPeer(peer, encodeKeyMessage({ kind: KEY_MESSAGE.seek })))
+    return this.peers.filter((peer) =>
+      this.#replica.sendToPeer(peer, encodeKeyMessage({ kind: KEY_MESSAGE.versionQuery })),
+    )
   }
 
   #sendVersion(to: PeerId): void {
-    this.#replica.sendToPeer(to, encodeKeyMessage({ kind: KEY_MESSAGE.edition, edition: this.#buckets.edition }))
+    this.#replica.sendToPeer(
+      to,
+      encodeKeyMessage({ kind: KEY_MESSAGE.version, copyVersion: this.#buckets.copyVersion }),
+    )
   }
 
-  #handleVersion(from: PeerId, edition: number, nowMs: number): void {
+  #handleVersion(from: PeerId, version: number, nowMs: number): void {
     if (this.#state.is !== 'polling') return
-    const editions = this.#state.editions.set(from, edition)
-    if (![...editions.values()].some(Number.isNaN)) this.#chooseCopy(editions, nowMs)
+    const versions = this.#state.versions.set(from, version)
+    if (![...versions.values()].some(Number.isNaN)) this.#chooseCopy(versions, nowMs)
   }
 
   /** Picks the copy to continue from. `versions` has NaN for members that did not respond. */
-  #chooseCopy(editions: ReadonlyMap<PeerId, number>, nowMs: number): void {
-    const ahead = [...editions].filter(([, edition]) => edition > this.#buckets.edition + 1)
+  #chooseCopy(versions: ReadonlyMap<PeerId, number>, nowMs: number): void {
+    const ahead = [...versions].filter(([, version]) => version > this.#buckets.copyVersion + 1)
     const from = ahead.sort(([, one], [, other]) => other - one)[0]?.[0]
-    this.#sender.anew = true
+    this.#sender.needsFullSync = true
     this.#state = from === undefined ? { is: 'replicating' } : { is: 'fetching', from, sinceMs: nowMs }
-    if (from === undefined) this.passOn(nowMs)
-    else this.#replica.sendToPeer(from, encodeKeyMessage({ kind: KEY_MESSAGE.again }))
+    if (from === undefined) this.replicate(nowMs)
+    else this.#replica.sendToPeer(from, encodeKeyMessage({ kind: KEY_MESSAGE.resync }))
   }
 
   #handleResync(from: PeerId, nowMs: number): void {
     const state = this.#state
-    this.#sender.anew = true
-    if (state.is !== 'following' || from !== this.#replica.leaderPeer || state.heir === from) return
-    state.heir = from
+    this.#sender.needsFullSync = true
+    if (state.is !== 'following' || from !== this.#replica.leaderPeer || state.fetcher === from) return
+    state.fetcher = from
     this.#sendUpdates([from], nowMs)
   }
 
-  #handleProgress(from: PeerId, sum: SumMessage, nowMs: number): void {
+  #handleProgress(from: PeerId, progress: ProgressMessage, nowMs: number): void {
     const state = this.#state
-    if (state.is === 'following') state.heir = null
-    if (!this.#receiver.sum(from, sum, nowMs))
-      this.#replica.sendToPeer(from, encodeKeyMessage({ kind: KEY_MESSAGE.again }))
-    else if (state.is === 'fetching' && sum.whole) this.#state = { is: 'replicating' }
+    if (state.is === 'following') state.fetcher = null
+    if (!this.#receiver.handleProgress(from, progress, nowMs))
+      this.#replica.sendToPeer(from, encodeKeyMessage({ kind: KEY_MESSAGE.resync }))
+    else if (state.is === 'fetching' && progress.complete) this.#state = { is: 'replicating' }
   }
 
   #sendUpdates(peers: readonly PeerId[], nowMs: number): void {
-    const messages = this.#sender.turn(nowMs)
+    const messages = this.#sender.tick(nowMs)
     for (const peer of peers) for (const message of messages) this.#replica.sendToPeer(peer, message)
   }
 }

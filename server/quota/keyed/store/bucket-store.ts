@@ -6,22 +6,22 @@
 import type { KeyChange, QuotaView } from '@leasehold/protocol'
 import { QUOTA_LIMITS as L } from '../../limits.js'
 import { AdjustmentDedup } from '../adjustment-dedup.js'
-import { KeyTable, MARK, type Segment } from './gcra-table.js'
+import { GcraTable, MARK, type Segment } from './gcra-table.js'
 import { SipHash } from './siphash.js'
 
 /** A request for tokens from one key's bucket. */
-export interface KeyAsk {
+export interface KeyRequest {
   /** The smallest grant that is useful. */
   readonly least: number
   readonly wanted: number
   /** Unused tokens from earlier grants, which are refunded first. */
-  readonly back: number
+  readonly returned: number
   /** The plan to apply. Defaults to the quota's own limit. */
   readonly plan?: string | undefined
 }
 
 /** The result of a KeyRequest. */
-export interface KeyShare {
+export interface KeyResult {
   granted: number
   /** Time until `least` tokens are available. 0 if all wanted tokens were granted and `least` were available. */
   retryAfterMs: number
@@ -33,7 +33,7 @@ export interface KeyShare {
 }
 
 /** Serialized buckets of one quota, as they are replicated and persisted. */
-export interface KeyRows {
+export interface BucketRows {
   readonly quota: string
   /** The version of the quota's spec that the rows were measured under. */
   readonly version: number
@@ -43,29 +43,29 @@ export interface KeyRows {
 }
 
 /** A bucket's debt is capped at 34 years of refill. */
-const OWED_MS_MAX = 2 ** 40
+const DEBT_MS_MAX = 2 ** 40
 /** How many buckets are sampled to choose one for eviction. */
-const WAY_TRIES = 16
+const EVICTION_SAMPLES = 16
 /** Segments per table that one sweep visits, so that eight sweeps cover a table. */
-const SWEPT = 32
+const SEGMENTS_PER_SWEEP = 32
 const SEGMENTS = 256
 
-export class KeyBuckets {
+export class BucketStore {
   readonly #keysMax: number
-  readonly #tables = new Map<string, KeyTable>()
+  readonly #tables = new Map<string, GcraTable>()
   #hash: SipHash
   #sweepCursor = 0
   /** The segment index at which the next `drainRows` starts. */
   #drainCursor = 0
   #random = 1
   /** IDs of executed adjustments, hashed with the same secret as the keys. */
-  readonly settled = new AdjustmentDedup()
+  readonly dedup = new AdjustmentDedup()
   /** Number of buckets, over all quotas. */
   count = 0
   /** Number of buckets that have been evicted before they were full. */
   evicted = 0
   /** How recent this copy is; see LeaderCatchUp. */
-  edition = 0
+  copyVersion = 0
 
   constructor(keysMax: number, secret: Uint8Array) {
     this.#keysMax = keysMax
@@ -74,7 +74,7 @@ export class KeyBuckets {
 
   /** Whether the store has nothing that a new leader would need. */
   get empty(): boolean {
-    return this.count + this.settled.count === 0
+    return this.count + this.dedup.count === 0
   }
 
   get secret(): Uint8Array {
@@ -82,34 +82,34 @@ export class KeyBuckets {
   }
 
   /** Switches to another hash secret. Entries hashed with the old one can no longer be found, so they are dropped. */
-  adopt(secret: Uint8Array): void {
+  adoptSecret(secret: Uint8Array): void {
     if (secret.every((byte, at) => byte === this.secret[at])) return
     this.#hash = new SipHash(secret)
     this.#tables.clear()
-    this.settled.clear()
+    this.dedup.clear()
     this.count = 0
   }
 
   /** Refunds the returned tokens, then grants as many of the wanted ones as are available, or none if below `least`. */
-  ask(view: QuotaView, key: string, { least, wanted, back, plan: name }: KeyAsk, nowMs: number): KeyShare {
+  take(view: QuotaView, key: string, { least, wanted, returned, plan: name }: KeyRequest, nowMs: number): KeyResult {
     const table = this.#table(view, nowMs)
-    const { high, low } = this.#hash.of(key)
+    const { high, low } = this.#hash.hash(key)
     let segment = table.segment(high)
     let slot = segment === undefined ? -1 : segment.find(high, low)
-    if (back > 0 && slot >= 0) charge(segment!, slot, -back, nowMs)
-    const plan = table.planOf(name)
+    if (returned > 0 && slot >= 0) charge(segment!, slot, -returned, nowMs)
+    const plan = table.planIndex(name)
     const limit = table.limitOf(plan)
     // Switch even if the take is rejected, so that an upgraded key does not wait at its old rate.
-    if (slot >= 0 && wanted > 0 && segment!.isFaster(slot, plan)) segment!.turn(slot, plan, nowMs)
+    if (slot >= 0 && wanted > 0 && segment!.isFaster(slot, plan)) segment!.switchPlan(slot, plan, nowMs)
     const available = slot < 0 ? limit : segment!.availableAt(slot, plan, nowMs)
     const granted = wanted <= available ? wanted : available >= least ? available : 0
     if (granted > 0) {
       if (slot < 0) {
         if (this.count >= this.#keysMax) this.#evict(table, high, nowMs)
-        segment = table.opened(high)
+        segment = table.openSegment(high)
         slot = segment.add(high, low, nowMs, plan)
         this.count++
-      } else segment!.turn(slot, plan, nowMs)
+      } else segment!.switchPlan(slot, plan, nowMs)
       charge(segment!, slot, granted, nowMs)
     }
     // A peek wants no tokens, but still learns when `least` will be available.
@@ -118,25 +118,25 @@ export class KeyBuckets {
     let fullMs = 0
     if (slot >= 0) {
       if (lacks) retryAfterMs = segment!.waitMs(slot, plan, least, nowMs)
-      fullMs = Math.ceil(Math.max(0, segment!.lastMs(slot) - nowMs))
+      fullMs = Math.ceil(Math.max(0, segment!.fullAtMs(slot) - nowMs))
     }
     return { granted, retryAfterMs, remaining: available - granted, fullMs, limit }
   }
 
   /** Reads a key's bucket under the plan that it is stored with. */
-  left(view: QuotaView, key: string, nowMs: number): KeyShare {
+  inspect(view: QuotaView, key: string, nowMs: number): KeyResult {
     const table = this.#table(view, nowMs)
-    const { high, low } = this.#hash.of(key)
+    const { high, low } = this.#hash.hash(key)
     const segment = table.segment(high)
     const slot = segment?.find(high, low) ?? -1
-    const plan = slot < 0 ? undefined : table.nameOf(segment!.plans[slot]!)
-    return this.ask(view, key, { least: 0, wanted: 0, back: 0, plan }, nowMs)
+    const plan = slot < 0 ? undefined : table.planName(segment!.plans[slot]!)
+    return this.take(view, key, { least: 0, wanted: 0, returned: 0, plan }, nowMs)
   }
 
   /** Executes an adjustment once per request token. Returns true if it was a duplicate. */
-  change(view: QuotaView, { key, tokens, request }: KeyChange, nowMs: number): boolean {
-    const { high, low } = this.#hash.of(`${view.name}\n${key}\n${request}`)
-    if (this.settled.add(high * 2 ** 21 + (low >>> 11), nowMs)) return true
+  adjust(view: QuotaView, { key, tokens, request }: KeyChange, nowMs: number): boolean {
+    const { high, low } = this.#hash.hash(`${view.name}\n${key}\n${request}`)
+    if (this.dedup.add(high * 2 ** 21 + (low >>> 11), nowMs)) return true
     if (tokens === null) this.reset(view, key, nowMs)
     else this.settle(view, key, tokens, nowMs)
     return false
@@ -145,13 +145,13 @@ export class KeyBuckets {
   /** Charges tokens unconditionally, which may put the bucket into debt. A negative number is a refund. */
   settle(view: QuotaView, key: string, tokens: number, nowMs: number): void {
     const table = this.#table(view, nowMs)
-    const { high, low } = this.#hash.of(key)
+    const { high, low } = this.#hash.hash(key)
     let segment = table.segment(high)
     let slot = segment?.find(high, low) ?? -1
     if (slot < 0) {
       if (tokens <= 0) return
       if (this.count >= this.#keysMax) this.#evict(table, high, nowMs)
-      segment = table.opened(high)
+      segment = table.openSegment(high)
       slot = segment.add(high, low, nowMs)
       this.count++
     }
@@ -164,7 +164,7 @@ export class KeyBuckets {
   }
 
   /** Drops the tables of quotas that were deleted or are no longer per-key quotas. */
-  keep(isKeyed: (quota: string) => boolean): void {
+  retain(isKeyed: (quota: string) => boolean): void {
     for (const [name, table] of this.#tables) {
       if (isKeyed(name)) continue
       this.count -= table.count
@@ -173,31 +173,31 @@ export class KeyBuckets {
   }
 
   /** Makes changed limits take effect now, also for quotas that receive no requests. */
-  follow(viewOf: (quota: string) => QuotaView, nowMs: number): void {
+  applySpecs(viewOf: (quota: string) => QuotaView, nowMs: number): void {
     for (const name of this.#tables.keys()) this.#table(viewOf(name), nowMs)
   }
 
   /** Removes the full buckets in the next few segments, except those whose state still has to be sent or saved. */
   sweep(nowMs: number): void {
-    this.settled.sweep(nowMs)
+    this.dedup.sweep(nowMs)
     for (const table of this.#tables.values()) {
-      for (const segment of table.segments(this.#sweepCursor, this.#sweepCursor + SWEPT)) {
+      for (const segment of table.segments(this.#sweepCursor, this.#sweepCursor + SEGMENTS_PER_SWEEP)) {
         for (let slot = segment.slots - 1; slot >= 0; slot--) {
           // A removal may shift another bucket into this slot.
           while (
-            isTaken(segment, slot) &&
-            (segment.marks[slot]! & (MARK.members | MARK.reset)) === 0 &&
-            segment.lastMs(slot) <= nowMs
+            isOccupied(segment, slot) &&
+            (segment.marks[slot]! & (MARK.replicate | MARK.refunded)) === 0 &&
+            segment.fullAtMs(slot) <= nowMs
           ) {
             segment.remove(slot)
             this.count--
           }
         }
-        segment.tighten()
+        segment.shrink()
       }
     }
-    this.#sweepCursor = (this.#sweepCursor + SWEPT) % SEGMENTS
-    if (this.#sweepCursor === 0) for (const table of this.#tables.values()) table.settle()
+    this.#sweepCursor = (this.#sweepCursor + SEGMENTS_PER_SWEEP) % SEGMENTS
+    if (this.#sweepCursor === 0) for (const table of this.#tables.values()) table.dropOldEpochs()
   }
 
   /**
@@ -205,14 +205,14 @@ export class KeyBuckets {
    * resumes there at the next call, so no bucket is starved. Omits buckets that will be full within `skipWithinMs`,
    * unless they were refunded.
    */
-  changes(mark: number, rowsMax: number, soonMs: number, nowMs: number): readonly KeyRows[] {
-    const parts = new Map<KeyTable, Uint8Array[]>()
+  drainRows(mark: number, rowsMax: number, skipWithinMs: number, nowMs: number): readonly BucketRows[] {
+    const parts = new Map<GcraTable, Uint8Array[]>()
     let left = rowsMax
     for (let step = 0; step < SEGMENTS && left > 0; step++) {
       for (const table of this.#tables.values()) {
         const segment = table.segment(this.#drainCursor << 24)
         if (segment === undefined || (segment.marked & mark) === 0) continue
-        const rows = rowsOf(segment, mark, soonMs, nowMs)
+        const rows = drainSegment(segment, mark, skipWithinMs, nowMs)
         if (rows.length === 0) continue
         left -= rows.length / rowBytes(table.width)
         parts.set(table, [...(parts.get(table) ?? []), rows])
@@ -223,7 +223,7 @@ export class KeyBuckets {
   }
 
   /** Sets `mark` on every bucket, for a full sync or a full snapshot. */
-  remark(mark: number): void {
+  markAll(mark: number): void {
     this.#forEach((segment, slot) => {
       segment.marked |= mark
       segment.marks[slot]! |= mark
@@ -231,26 +231,26 @@ export class KeyBuckets {
   }
 
   /** Called when a full sync starts. Exempts buckets with unreplicated local changes, which the sender cannot know. */
-  doubt(): void {
+  markUnconfirmed(): void {
     this.#forEach(({ marks }, slot) => {
-      if ((marks[slot]! & MARK.members) === 0) marks[slot]! |= MARK.doubted
+      if ((marks[slot]! & MARK.replicate) === 0) marks[slot]! |= MARK.unconfirmed
     })
   }
 
   /** Called when a full sync is complete. Fills the buckets that it did not mention. */
-  fillDoubted(nowMs: number): void {
+  resetUnconfirmed(nowMs: number): void {
     this.#forEach((segment, slot) => {
-      if ((segment.marks[slot]! & MARK.doubted) === 0 || segment.lastMs(slot) <= nowMs) return
-      const { width } = segment.era
+      if ((segment.marks[slot]! & MARK.unconfirmed) === 0 || segment.fullAtMs(slot) <= nowMs) return
+      const { width } = segment.epoch
       segment.fullMs.fill(nowMs, slot * width, (slot + 1) * width)
-      segment.mark(slot, MARK.disk | MARK.reset)
+      segment.mark(slot, MARK.persist | MARK.refunded)
     })
   }
 
   #forEach(visit: (segment: Segment, slot: number) => void): void {
     for (const table of this.#tables.values())
       for (const segment of table.segments())
-        for (let slot = 0; slot < segment.slots; slot++) if (isTaken(segment, slot)) visit(segment, slot)
+        for (let slot = 0; slot < segment.slots; slot++) if (isOccupied(segment, slot)) visit(segment, slot)
   }
 
   /**
@@ -260,70 +260,70 @@ export class KeyBuckets {
    * Rows from another version of the spec are matched to bandwidths by position if the widths are equal. Otherwise the
    * largest usage applies to every bandwidth. Usage under an older version is capped at the current burst.
    */
-  take({ version, rows, width: told }: KeyRows, view: QuotaView, passedMs: number, nowMs: number): void {
-    if (isOfDeleted(version, view)) return
+  applyRows({ version, rows, width: rowWidth }: BucketRows, view: QuotaView, passedMs: number, nowMs: number): void {
+    if (isFromDeletedQuota(version, view)) return
     const table = this.#table(view, nowMs)
     const { width } = table
-    const [isSame, isOver] = [told === width, version < view.version]
+    const [sameWidth, isOutdated] = [rowWidth === width, version < view.version]
     const data = new DataView(rows.buffer, rows.byteOffset, rows.length)
-    const [taken, fullMs] = [new Float64Array(told), new Float64Array(width)]
-    for (let at = 0; at < rows.length; at += rowBytes(told)) {
+    const [taken, fullMs] = [new Float64Array(rowWidth), new Float64Array(width)]
+    for (let at = 0; at < rows.length; at += rowBytes(rowWidth)) {
       const [high, low] = [data.getUint32(at), data.getUint32(at + 4)]
-      const segment = table.opened(high)
+      const segment = table.openSegment(high)
       let slot = segment.find(high, low)
       if (slot < 0) {
         if (this.count >= this.#keysMax) this.#evict(table, high, nowMs)
         slot = segment.add(high, low, nowMs)
         this.count++
       }
-      const plan = Math.min(data.getUint8(at + 8), table.plans - 1)
-      for (let place = 0; place < told; place++) taken[place] = data.getFloat64(at + 9 + 8 * place)
-      let lastMs = nowMs
+      const plan = Math.min(data.getUint8(at + 8), table.planCount - 1)
+      for (let index = 0; index < rowWidth; index++) taken[index] = data.getFloat64(at + 9 + 8 * index)
+      let fullAtMs = nowMs
       fullMs.fill(0)
-      for (const [place, { tokenMs, burst }] of segment.era.plans[plan]!.entries()) {
-        const tokens = isSame ? taken[place]! : Math.max(...taken)
-        fullMs[place] = nowMs - passedMs + tokenMs * (isOver ? Math.min(burst, tokens) : tokens)
-        lastMs = Math.max(lastMs, fullMs[place]!)
+      for (const [index, { tokenMs, burst }] of segment.epoch.plans[plan]!.entries()) {
+        const tokens = sameWidth ? taken[index]! : Math.max(...taken)
+        fullMs[index] = nowMs - passedMs + tokenMs * (isOutdated ? Math.min(burst, tokens) : tokens)
+        fullAtMs = Math.max(fullAtMs, fullMs[index]!)
       }
-      const soonerMs = segment.lastMs(slot) - lastMs
-      if (soonerMs > 0 && (segment.marks[slot]! & MARK.members) !== 0) continue
+      const soonerMs = segment.fullAtMs(slot) - fullAtMs
+      if (soonerMs > 0 && (segment.marks[slot]! & MARK.replicate) !== 0) continue
       segment.fullMs.set(fullMs, slot * width)
       segment.plans[slot] = plan
-      segment.mark(slot, soonerMs > L.keySoonMs ? MARK.disk | MARK.reset : MARK.disk)
+      segment.mark(slot, soonerMs > L.keyReplicateMsMin ? MARK.persist | MARK.refunded : MARK.persist)
     }
   }
 
-  #table(view: QuotaView, nowMs: number): KeyTable {
+  #table(view: QuotaView, nowMs: number): GcraTable {
     let table = this.#tables.get(view.name)
-    if (table !== undefined && isOfDeleted(table.version, view)) {
+    if (table !== undefined && isFromDeletedQuota(table.version, view)) {
       this.count -= table.count
       table = undefined
     }
     if (table === undefined) {
-      table = new KeyTable(view, nowMs)
+      table = new GcraTable(view, nowMs)
       this.#tables.set(view.name, table)
-    } else if (table.version !== view.version) table.enter(view, nowMs)
+    } else if (table.version !== view.version) table.updateSpec(view, nowMs)
     return table
   }
 
   /** Samples buckets, preferably in the new key's segment, and evicts the one that will be full soonest. */
-  #evict(wanted: KeyTable, high: number, nowMs: number): void {
-    const near = wanted.segment(high)
-    const segment = near !== undefined && near.count > 0 ? near : this.#anySegment()
+  #evict(table: GcraTable, high: number, nowMs: number): void {
+    const preferred = table.segment(high)
+    const segment = preferred !== undefined && preferred.count > 0 ? preferred : this.#anySegment()
     if (segment === null) return
     this.#random = (Math.imul(this.#random, 1_664_525) + 1_013_904_223) >>> 0
-    let [found, soonestMs, tries] = [-1, Number.POSITIVE_INFINITY, WAY_TRIES]
+    let [victim, soonestMs, tries] = [-1, Number.POSITIVE_INFINITY, EVICTION_SAMPLES]
     for (let step = 0; step < segment.slots && tries > 0; step++) {
       const slot = (this.#random + step) & (segment.slots - 1)
-      if (!isTaken(segment, slot)) continue
+      if (!isOccupied(segment, slot)) continue
       tries--
-      const lastMs = segment.lastMs(slot)
-      if (lastMs >= soonestMs) continue
-      found = slot
-      soonestMs = lastMs
+      const fullAtMs = segment.fullAtMs(slot)
+      if (fullAtMs >= soonestMs) continue
+      victim = slot
+      soonestMs = fullAtMs
     }
     if (soonestMs > nowMs) this.evicted++
-    segment.remove(found)
+    segment.remove(victim)
     this.count--
   }
 
@@ -334,33 +334,33 @@ export class KeyBuckets {
 }
 
 /** Whether this version belongs to an earlier quota of the same name, which was deleted and then re-created. */
-const isOfDeleted = (version: number, { made = 0 }: QuotaView): boolean => version < made
-const isTaken = ({ hashes }: Segment, slot: number): boolean => hashes[2 * slot] !== 0 || hashes[2 * slot + 1] !== 0
+const isFromDeletedQuota = (version: number, { made = 0 }: QuotaView): boolean => version < made
+const isOccupied = ({ hashes }: Segment, slot: number): boolean => hashes[2 * slot] !== 0 || hashes[2 * slot + 1] !== 0
 export const rowBytes = (width: number): number => 9 + 8 * width
 
 function charge(segment: Segment, slot: number, tokens: number, nowMs: number): void {
-  const { era, fullMs } = segment
-  const paces = era.plans[segment.plans[slot]!]!
-  const base = slot * era.width
-  for (let at = 0; at < paces.length; at++) {
+  const { epoch, fullMs } = segment
+  const rates = epoch.plans[segment.plans[slot]!]!
+  const base = slot * epoch.width
+  for (let at = 0; at < rates.length; at++) {
     const fromMs = Math.max(nowMs, fullMs[base + at]!)
-    fullMs[base + at] = Math.max(nowMs, Math.min(nowMs + OWED_MS_MAX, fromMs + tokens * paces[at]!.tokenMs))
+    fullMs[base + at] = Math.max(nowMs, Math.min(nowMs + DEBT_MS_MAX, fromMs + tokens * rates[at]!.tokenMs))
   }
-  segment.mark(slot, MARK.members | MARK.disk | (tokens < 0 ? MARK.reset : 0))
+  segment.mark(slot, MARK.replicate | MARK.persist | (tokens < 0 ? MARK.refunded : 0))
 }
 
 /** Serializes the segment's buckets that have `mark`, and clears it. */
-function rowsOf(segment: Segment, mark: number, soonMs: number, nowMs: number): Uint8Array {
-  const { width, plans } = segment.era
+function drainSegment(segment: Segment, mark: number, skipWithinMs: number, nowMs: number): Uint8Array {
+  const { width, plans } = segment.epoch
   const rows = new DataView(new ArrayBuffer(segment.count * rowBytes(width)))
   let end = 0
   for (let slot = 0; slot < segment.slots; slot++) {
     if ((segment.marks[slot]! & mark) === 0) continue
     segment.marks[slot]! &= ~mark
     // A refunded bucket is included even if it is full, because other copies still show it as emptier.
-    const isReset = (segment.marks[slot]! & MARK.reset) !== 0
-    if ((segment.marks[slot]! & (MARK.members | MARK.disk)) === 0) segment.marks[slot]! &= ~MARK.reset
-    if (segment.lastMs(slot) - nowMs < soonMs && !isReset) continue
+    const refunded = (segment.marks[slot]! & MARK.refunded) !== 0
+    if ((segment.marks[slot]! & (MARK.replicate | MARK.persist)) === 0) segment.marks[slot]! &= ~MARK.refunded
+    if (segment.fullAtMs(slot) - nowMs < skipWithinMs && !refunded) continue
     rows.setUint32(end, segment.hashes[2 * slot]!)
     rows.setUint32(end + 4, segment.hashes[2 * slot + 1]!)
     rows.setUint8(end + 8, segment.plans[slot]!)

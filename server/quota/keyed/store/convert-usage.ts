@@ -1,7 +1,7 @@
 /** Converts a key's usage from one limit to another, when its plan or the quota's spec changes. */
 
 /** The GCRA parameters of one bandwidth. */
-export interface Pace {
+export interface GcraRate {
   readonly perMs: number
   /** The emission interval: the time in which one token is refilled. */
   readonly tokenMs: number
@@ -14,9 +14,9 @@ export interface Pace {
 }
 
 /** Maps one limit to another. `sources[i]` has the indexes of the old bandwidths whose usage counts in `after[i]`. */
-export interface Way {
-  readonly before: readonly Pace[]
-  readonly after: readonly Pace[]
+export interface Conversion {
+  readonly before: readonly GcraRate[]
+  readonly after: readonly GcraRate[]
   readonly sources: readonly (readonly number[])[]
 }
 
@@ -25,11 +25,11 @@ export interface Way {
  * implies nothing about this second's. Without a match, the longest new bandwidth inherits from all old ones, whose
  * usage would otherwise be lost.
  */
-export function wayOf(before: readonly Pace[], after: readonly Pace[]): Way {
+export function conversionOf(before: readonly GcraRate[], after: readonly GcraRate[]): Conversion {
   const sources = after.map(({ perMs }) => {
-    const same = before.findIndex((pace) => pace.perMs === perMs)
+    const same = before.findIndex((rate) => rate.perMs === perMs)
     if (same >= 0) return [same]
-    const isLongest = after.every((pace) => pace.perMs <= perMs)
+    const isLongest = after.every((rate) => rate.perMs <= perMs)
     return [...before.keys()].filter((old) => isLongest || before[old]!.perMs < perMs)
   })
   return { before, after, sources }
@@ -40,33 +40,33 @@ export function wayOf(before: readonly Pace[], after: readonly Pace[]): Way {
  * kept too, but never takes longer to repay than before.
  */
 export function convertUsage(
-  { before, after, sources }: Way,
+  { before, after, sources }: Conversion,
   from: Float64Array,
   at: number,
   to: Float64Array,
   target: number,
   nowMs: number,
 ): void {
-  for (let place = 0; place < after.length; place++) {
-    const { burst, tokenMs } = after[place]!
+  for (let index = 0; index < after.length; index++) {
+    const { burst, tokenMs } = after[index]!
     let lackingMs = 0
-    for (const old of sources[place]!) {
-      const pace = before[old]!
-      const taken = (from[at + old]! - nowMs) / pace.tokenMs
-      const debtMs = Math.max(0, taken - pace.burst) * Math.min(pace.tokenMs, tokenMs)
+    for (const old of sources[index]!) {
+      const rate = before[old]!
+      const taken = (from[at + old]! - nowMs) / rate.tokenMs
+      const debtMs = Math.max(0, taken - rate.burst) * Math.min(rate.tokenMs, tokenMs)
       lackingMs = Math.max(lackingMs, Math.min(taken * tokenMs, burst * tokenMs + debtMs))
     }
-    to[target + place] = nowMs + lackingMs
+    to[target + index] = nowMs + lackingMs
   }
 }
 
 export function carried(
-  before: readonly Pace[],
+  before: readonly GcraRate[],
   old: Float64Array,
-  after: readonly Pace[],
+  after: readonly GcraRate[],
   nowMs: number,
 ): Float64Array {
   const fullMs = new Float64Array(after.length)
-  convertUsage(wayOf(before, after), old, 0, fullMs, 0, nowMs)
+  convertUsage(conversionOf(before, after), old, 0, fullMs, 0, nowMs)
   return fullMs
 }

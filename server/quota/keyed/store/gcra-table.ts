@@ -8,14 +8,14 @@
  * growth never causes a long pause.
  */
 import type { Bandwidth, QuotaView } from '@leasehold/protocol'
-import { carried, convertUsage, type Pace, wayOf } from './convert-usage.js'
+import { carried, conversionOf, convertUsage, type GcraRate } from './convert-usage.js'
 
 /** The limits of one version of the quota's spec, under which a segment's times are interpreted. */
-interface Era {
+interface SpecEpoch {
   readonly version: number
   /** Plan names by index. Index 0, named '', is the quota's default limit. */
   readonly names: readonly string[]
-  readonly plans: readonly (readonly Pace[])[]
+  readonly plans: readonly (readonly GcraRate[])[]
   /** The largest cost that can be taken at once, per plan. */
   readonly limits: readonly number[]
   /** The emission interval of the slowest bandwidth, per plan. */
@@ -29,17 +29,17 @@ interface Era {
 const SEGMENTS = 256
 const SLOTS_MIN = 8
 /** The jitter tolerance is this fraction of the emission interval, up to `EARLY_MS_MAX`. */
-const EARLY_SHARE = 0.05
+const EARLY_RATIO = 0.05
 const EARLY_MS_MAX = 1_000
 
-export function paceOf(bandwidth: Bandwidth): Pace {
+export function toGcraRate(bandwidth: Bandwidth): GcraRate {
   const { tokens, perMs, burst } = bandwidth
   const tokenMs = perMs / tokens
   return {
     perMs,
     tokenMs,
     burst,
-    earlyMs: Math.min(EARLY_SHARE * tokenMs, EARLY_MS_MAX),
+    earlyMs: Math.min(EARLY_RATIO * tokenMs, EARLY_MS_MAX),
   }
 }
 
@@ -52,7 +52,7 @@ export function paceOf(bandwidth: Bandwidth): Pace {
  * - `resync`: not yet sent in the current full sync.
  * - `unconfirmed`: not yet mentioned by the full sync that this member is receiving.
  */
-export const MARK = { members: 1, disk: 2, reset: 4, anew: 8, doubted: 16 } as const
+export const MARK = { replicate: 1, persist: 2, refunded: 4, resync: 8, unconfirmed: 16 } as const
 
 export class Segment {
   /** The high and low 32 bits of each slot's key hash. Both are 0 in an empty slot. */
@@ -65,11 +65,11 @@ export class Segment {
   /** A superset of the marks that its buckets are to be drained for, so that clean segments can be skipped. */
   marked = 0
   count = 0
-  era: Era
+  epoch: SpecEpoch
 
-  constructor(era: Era) {
-    this.era = era
-    this.fullMs = new Float64Array(SLOTS_MIN * era.width)
+  constructor(epoch: SpecEpoch) {
+    this.epoch = epoch
+    this.fullMs = new Float64Array(SLOTS_MIN * epoch.width)
   }
 
   get slots(): number {
@@ -94,7 +94,7 @@ export class Segment {
     const slot = -1 - this.find(high, low)
     this.hashes[2 * slot] = high
     this.hashes[2 * slot + 1] = low
-    const { width } = this.era
+    const { width } = this.epoch
     for (let at = 0; at < width; at++) this.fullMs[slot * width + at] = nowMs
     this.marks[slot] = 0
     this.plans[slot] = plan
@@ -122,8 +122,8 @@ export class Segment {
   }
 
   /** When all of the bucket's bandwidths will be full. */
-  lastMs(slot: number): number {
-    const { width } = this.era
+  fullAtMs(slot: number): number {
+    const { width } = this.epoch
     let last = this.fullMs[slot * width]!
     for (let at = 1; at < width; at++) last = Math.max(last, this.fullMs[slot * width + at]!)
     return last
@@ -131,55 +131,55 @@ export class Segment {
 
   /** Sets marks on a bucket that has changed, and clears `unconfirmed`. */
   mark(slot: number, marks: number): void {
-    this.marks[slot] = (this.marks[slot]! & ~MARK.doubted) | marks
+    this.marks[slot] = (this.marks[slot]! & ~MARK.unconfirmed) | marks
     this.marked |= marks
   }
 
   /** Converts all buckets to the limits of `epoch`, and marks them to be written to disk again. */
-  enter(era: Era): void {
-    const { names, plans, width: was } = this.era
-    const to = names.map((name) => Math.max(0, era.names.indexOf(name)))
-    const ways = plans.map((before, plan) => wayOf(before, era.plans[to[plan]!]!))
-    const fullMs = new Float64Array(this.slots * era.width)
+  migrate(epoch: SpecEpoch): void {
+    const { names, plans, width: oldWidth } = this.epoch
+    const to = names.map((name) => Math.max(0, epoch.names.indexOf(name)))
+    const conversions = plans.map((before, plan) => conversionOf(before, epoch.plans[to[plan]!]!))
+    const fullMs = new Float64Array(this.slots * epoch.width)
     for (let slot = 0; slot < this.slots; slot++) {
       if (this.hashes[2 * slot] === 0 && this.hashes[2 * slot + 1] === 0) continue
       const plan = this.plans[slot]!
-      convertUsage(ways[plan]!, this.fullMs, slot * was, fullMs, slot * era.width, era.sinceMs)
+      convertUsage(conversions[plan]!, this.fullMs, slot * oldWidth, fullMs, slot * epoch.width, epoch.sinceMs)
       this.plans[slot] = to[plan]!
-      this.marks[slot]! |= MARK.disk
+      this.marks[slot]! |= MARK.persist
     }
-    this.marked |= MARK.disk
+    this.marked |= MARK.persist
     this.fullMs = fullMs
-    this.era = era
+    this.epoch = epoch
   }
 
   /** The tokens available under `plan`. Does not modify the bucket. */
   availableAt(slot: number, plan: number, nowMs: number): number {
-    const { plans, width } = this.era
-    const paces = plans[plan]!
-    if (this.plans[slot] === plan) return availableOf(paces, this.fullMs, slot * width, nowMs)
-    return availableOf(paces, this.#convert(slot, plan, nowMs), 0, nowMs)
+    const { plans, width } = this.epoch
+    const rates = plans[plan]!
+    if (this.plans[slot] === plan) return availableTokens(rates, this.fullMs, slot * width, nowMs)
+    return availableTokens(rates, this.#convert(slot, plan, nowMs), 0, nowMs)
   }
 
   /** When each bandwidth would be full if the bucket were converted to `plan`. Does not modify the bucket. */
   #convert(slot: number, plan: number, nowMs: number): Float64Array {
-    const { plans, width } = this.era
+    const { plans, width } = this.epoch
     const own = this.fullMs.subarray(slot * width, (slot + 1) * width)
     return carried(plans[this.plans[slot]!]!, own, plans[plan]!, nowMs)
   }
 
   /** Time until `tokens` are available under `plan`. The bucket refills at the rate of the plan it is stored under. */
   waitMs(slot: number, plan: number, tokens: number, nowMs: number): number {
-    const { plans, width } = this.era
+    const { plans, width } = this.epoch
     const own = plans[this.plans[slot]!]!
     let longest = 1
-    const paces = plans[plan]!
-    const sources = own === paces ? null : wayOf(own, paces).sources
-    for (let place = 0; place < paces.length; place++) {
-      const { tokenMs, burst, earlyMs } = paces[place]!
-      const takenMost = burst - tokens + earlyMs / tokenMs
-      for (const at of sources?.[place] ?? [place]) {
-        longest = Math.max(longest, this.fullMs[slot * width + at]! - nowMs - takenMost * own[at]!.tokenMs)
+    const rates = plans[plan]!
+    const sources = own === rates ? null : conversionOf(own, rates).sources
+    for (let index = 0; index < rates.length; index++) {
+      const { tokenMs, burst, earlyMs } = rates[index]!
+      const usedMax = burst - tokens + earlyMs / tokenMs
+      for (const at of sources?.[index] ?? [index]) {
+        longest = Math.max(longest, this.fullMs[slot * width + at]! - nowMs - usedMax * own[at]!.tokenMs)
       }
     }
     return Math.ceil(longest)
@@ -187,23 +187,23 @@ export class Segment {
 
   /** Whether `plan` refills faster than the plan that the bucket is stored under. */
   isFaster(slot: number, plan: number): boolean {
-    const { tokenMs } = this.era
+    const { tokenMs } = this.epoch
     return tokenMs[plan]! < tokenMs[this.plans[slot]!]!
   }
 
   /** Converts the bucket to `plan`. */
-  turn(slot: number, plan: number, nowMs: number): void {
+  switchPlan(slot: number, plan: number, nowMs: number): void {
     if (this.plans[slot] === plan) return
-    const { width } = this.era
+    const { width } = this.epoch
     const fullMs = this.#convert(slot, plan, nowMs)
     this.fullMs.fill(0, slot * width, (slot + 1) * width)
     this.fullMs.set(fullMs, slot * width)
-    this.mark(slot, MARK.members | MARK.disk | MARK.reset)
+    this.mark(slot, MARK.replicate | MARK.persist | MARK.refunded)
     this.plans[slot] = plan
   }
 
   /** Releases memory if the segment is less than one eighth full. */
-  tighten(): void {
+  shrink(): void {
     let slots = this.slots
     while (slots > SLOTS_MIN && 8 * this.count < slots) slots /= 2
     if (slots < this.slots) this.#resize(slots)
@@ -213,7 +213,7 @@ export class Segment {
     const { hashes, fullMs, marks, plans } = this
     const before = { hashes, fullMs, marks, plans }
     this.hashes = new Uint32Array(2 * slots)
-    this.fullMs = new Float64Array(slots * this.era.width)
+    this.fullMs = new Float64Array(slots * this.epoch.width)
     this.marks = new Uint8Array(slots)
     this.plans = new Uint8Array(slots)
     for (let slot = 0; slot < before.marks.length; slot++) {
@@ -232,16 +232,16 @@ export class Segment {
     this.hashes[2 * to + 1] = hashes[2 * from + 1]!
     this.marks[to] = marks[from]!
     this.plans[to] = plans[from]!
-    const { width } = this.era
+    const { width } = this.epoch
     for (let at = 0; at < width; at++) this.fullMs[to * width + at] = fullMs[from * width + at]!
   }
 }
 
 /** The whole tokens available in the bucket that starts at `fullMs[base]`. */
-function availableOf(paces: readonly Pace[], fullMs: Float64Array, base: number, nowMs: number): number {
+function availableTokens(rates: readonly GcraRate[], fullMs: Float64Array, base: number, nowMs: number): number {
   let least = Number.POSITIVE_INFINITY
-  for (let at = 0; at < paces.length; at++) {
-    const { tokenMs, burst, earlyMs } = paces[at]!
+  for (let at = 0; at < rates.length; at++) {
+    const { tokenMs, burst, earlyMs } = rates[at]!
     const lackingMs = fullMs[base + at]! - nowMs - earlyMs
     const left = lackingMs > 0 ? burst - lackingMs / tokenMs : burst
     if (left < least) least = left
@@ -250,18 +250,18 @@ function availableOf(paces: readonly Pace[], fullMs: Float64Array, base: number,
   return Math.max(0, Math.floor(least + 1e-6))
 }
 
-export class KeyTable {
+export class GcraTable {
   readonly name: string
   readonly #segments = new Array<Segment | undefined>(SEGMENTS)
   /** Oldest first; the last one is current. Segments migrate lazily, when they are accessed. */
-  #epochs: Era[]
+  #epochs: SpecEpoch[]
 
   constructor(view: QuotaView, nowMs: number) {
     this.name = view.name
-    this.#epochs = [eraOf(view, nowMs)]
+    this.#epochs = [newEpoch(view, nowMs)]
   }
 
-  get #latest(): Era {
+  get #latest(): SpecEpoch {
     return this.#epochs[this.#epochs.length - 1]!
   }
 
@@ -272,13 +272,13 @@ export class KeyTable {
     return this.#latest.width
   }
   /** The index of a plan, or 0 (the default limit) if there is no such plan. */
-  planOf(name: string | undefined): number {
+  planIndex(name: string | undefined): number {
     return name === undefined ? 0 : Math.max(0, this.#latest.names.indexOf(name))
   }
-  nameOf(plan: number): string | undefined {
+  planName(plan: number): string | undefined {
     return plan === 0 ? undefined : this.#latest.names[plan]
   }
-  get plans(): number {
+  get planCount(): number {
     return this.#latest.plans.length
   }
   limitOf(plan: number): number {
@@ -291,8 +291,8 @@ export class KeyTable {
   }
 
   /** Starts a new epoch after a change of the quota's spec. */
-  enter(view: QuotaView, nowMs: number): void {
-    this.#epochs.push(eraOf(view, nowMs))
+  updateSpec(view: QuotaView, nowMs: number): void {
+    this.#epochs.push(newEpoch(view, nowMs))
   }
 
   /** The segment for a hash, migrated to the current epoch, or undefined if it was never created. */
@@ -301,7 +301,7 @@ export class KeyTable {
     return segment === undefined ? undefined : this.#migrate(segment)
   }
 
-  opened(high: number): Segment {
+  openSegment(high: number): Segment {
     const segment = this.segment(high) ?? new Segment(this.#latest)
     this.#segments[high >>> 24] = segment
     return segment
@@ -316,26 +316,26 @@ export class KeyTable {
   }
 
   #migrate(segment: Segment): Segment {
-    if (segment.era !== this.#latest) {
-      for (const era of this.#epochs.slice(1 + this.#epochs.indexOf(segment.era))) segment.enter(era)
+    if (segment.epoch !== this.#latest) {
+      for (const epoch of this.#epochs.slice(1 + this.#epochs.indexOf(segment.epoch))) segment.migrate(epoch)
     }
     return segment
   }
 
   /** Drops the epochs that no segment still has to migrate through. Called after each complete sweep. */
-  settle(): void {
+  dropOldEpochs(): void {
     const first = Math.min(
       this.#epochs.length - 1,
-      ...this.#segments.flatMap((segment) => (segment === undefined ? [] : [this.#epochs.indexOf(segment.era)])),
+      ...this.#segments.flatMap((segment) => (segment === undefined ? [] : [this.#epochs.indexOf(segment.epoch)])),
     )
     if (first > 0) this.#epochs = this.#epochs.slice(first)
   }
 }
 
-function eraOf({ version, spec }: QuotaView, sinceMs: number): Era {
-  const plans = [spec, ...Object.values(spec.plans)].map(({ bandwidths }) => bandwidths.map(paceOf))
+function newEpoch({ version, spec }: QuotaView, sinceMs: number): SpecEpoch {
+  const plans = [spec, ...Object.values(spec.plans)].map(({ bandwidths }) => bandwidths.map(toGcraRate))
   const width = Math.max(...plans.map(({ length }) => length))
-  const limits = plans.map((paces) => Math.min(...paces.map(({ burst }) => burst)))
-  const tokenMs = plans.map((paces) => Math.max(...paces.map((pace) => pace.tokenMs)))
+  const limits = plans.map((rates) => Math.min(...rates.map(({ burst }) => burst)))
+  const tokenMs = plans.map((rates) => Math.max(...rates.map((rate) => rate.tokenMs)))
   return { version, names: ['', ...Object.keys(spec.plans)], plans, limits, tokenMs, width, sinceMs }
 }

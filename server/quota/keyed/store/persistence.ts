@@ -7,8 +7,8 @@ import { checkInteger, checkNatural, checkText, LIMITS, pack, unpack } from '@le
 import type { Telemetry } from '../../../ports/index.js'
 import type { Replica } from '../../../replica/index.js'
 import { QUOTA_LIMITS as L } from '../../limits.js'
-import { bytesOfNames, namesOf } from '../messages.js'
-import { type KeyBuckets, type KeyRows, rowBytes } from './bucket-store.js'
+import { decodeIds, encodeIds } from '../messages.js'
+import { type BucketRows, type BucketStore, rowBytes } from './bucket-store.js'
 import { MARK } from './gcra-table.js'
 import { SECRET_BYTES } from './siphash.js'
 
@@ -19,32 +19,32 @@ export interface KeyFiles {
   replace(name: string, bytes: Uint8Array): Promise<void>
 }
 
-interface Kept {
+interface FileContents {
   readonly seq: number
   readonly clusterMs: number
   readonly secret: Uint8Array
-  readonly all: readonly KeyRows[]
-  readonly edition: number
+  readonly tables: readonly BucketRows[]
+  readonly copyVersion: number
   /** IDs of executed adjustments. */
-  readonly names: readonly number[]
+  readonly ids: readonly number[]
 }
 
 const VERSION = 2
-const PARTS = 16
-const WHOLE = 'keys-whole'
-const partOf = (seq: number): string => `keys-${seq % PARTS}`
+const FILE_COUNT = 16
+const SNAPSHOT_FILE = 'keys-whole'
+const deltaFile = (seq: number): string => `keys-${seq % FILE_COUNT}`
 /**
  * Subtracted from the version of a copy loaded from disk. Files omit fast-refilling buckets, so an in-memory copy of
  * the same age must win.
  */
-const EDITIONS_BEHIND = 3
-const SUM_BYTES = 4
+const VERSION_PENALTY = 3
+const CHECKSUM_BYTES = 4
 const BOUNDS = { depthMax: 1, itemsMax: 8 + 4 * LIMITS.quotasMax } as const
 
 export class BucketPersistence {
   readonly #files: KeyFiles | null
   readonly #replica: Replica
-  readonly #buckets: KeyBuckets
+  readonly #buckets: BucketStore
   readonly #telemetry: Telemetry
   #seq = 0
   #damaged = false
@@ -53,7 +53,7 @@ export class BucketPersistence {
   /** True once the files have been loaded, or if there are none to load. */
   loaded: boolean
 
-  constructor(files: KeyFiles | null, replica: Replica, buckets: KeyBuckets, telemetry: Telemetry) {
+  constructor(files: KeyFiles | null, replica: Replica, buckets: BucketStore, telemetry: Telemetry) {
     this.#files = files
     this.loaded = files === null
     this.#replica = replica
@@ -65,20 +65,20 @@ export class BucketPersistence {
   async load(nowMs: number): Promise<boolean> {
     const files = this.#files
     if (files === null) return false
-    const names = [WHOLE, ...Array.from({ length: PARTS }, (_, part) => partOf(part))]
+    const names = [SNAPSHOT_FILE, ...Array.from({ length: FILE_COUNT }, (_, part) => deltaFile(part))]
     const found = await Promise.all(names.map(async (name) => this.#read(name, await files.read(name))))
-    const kept = found.filter((one) => one !== null).sort((a, b) => a.seq - b.seq)
-    const whole = found[0]?.seq ?? 0
-    for (const { seq, clusterMs, secret, all, edition, names } of kept) {
+    const contents = found.filter((one) => one !== null).sort((a, b) => a.seq - b.seq)
+    const snapshotSeq = found[0]?.seq ?? 0
+    for (const { seq, clusterMs, secret, tables, copyVersion, ids: names } of contents) {
       this.#seq = seq
-      if (seq < whole) continue
-      this.#buckets.adopt(secret)
+      if (seq < snapshotSeq) continue
+      this.#buckets.adoptSecret(secret)
       const passedMs = Math.max(0, this.#replica.state.timeMs - clusterMs)
-      this.#buckets.edition = this.#damaged ? 0 : Math.max(0, edition - EDITIONS_BEHIND)
-      if (passedMs < L.keySettledMs) for (const name of names) this.#buckets.settled.learn(name, nowMs)
-      for (const rows of all) {
+      this.#buckets.copyVersion = this.#damaged ? 0 : Math.max(0, copyVersion - VERSION_PENALTY)
+      if (passedMs < L.keyDedupMs) for (const name of names) this.#buckets.dedup.insert(name, nowMs)
+      for (const rows of tables) {
         const view = this.#replica.state.quota(rows.quota)
-        if (view?.spec.perKey === true) this.#buckets.take(rows, view, passedMs, nowMs)
+        if (view?.spec.perKey === true) this.#buckets.applyRows(rows, view, passedMs, nowMs)
       }
     }
     this.loaded = true
@@ -86,8 +86,8 @@ export class BucketPersistence {
   }
 
   /** Starts a write if one is due and none is in progress. */
-  turn(nowMs: number): void {
-    if (this.#writing !== null || nowMs - this.#lastWriteMs < L.keyKeptMs) return
+  tick(nowMs: number): void {
+    if (this.#writing !== null || nowMs - this.#lastWriteMs < L.keyPersistEveryMs) return
     this.#lastWriteMs = nowMs
     this.#writing = this.#write(nowMs).finally(() => (this.#writing = null))
   }
@@ -99,26 +99,33 @@ export class BucketPersistence {
   }
 
   async #write(nowMs: number): Promise<void> {
-    const whole = (this.#seq + 1) % PARTS === 0
-    if (whole) this.#buckets.remark(MARK.disk)
-    const all = this.#buckets.changes(MARK.disk, Number.POSITIVE_INFINITY, L.keySlowMs, nowMs)
-    const { secret, edition, settled } = this.#buckets
-    const names = settled.unkept(whole, nowMs)
-    if (this.#files === null || (all.length + names.length === 0 && !whole)) return
+    const isSnapshot = (this.#seq + 1) % FILE_COUNT === 0
+    if (isSnapshot) this.#buckets.markAll(MARK.persist)
+    const tables = this.#buckets.drainRows(MARK.persist, Number.POSITIVE_INFINITY, L.keyPersistMsMin, nowMs)
+    const { secret, copyVersion, dedup } = this.#buckets
+    const ids = dedup.drainUnsaved(isSnapshot, nowMs)
+    if (this.#files === null || (tables.length + ids.length === 0 && !isSnapshot)) return
     const seq = ++this.#seq
-    const kept = { seq, clusterMs: this.#replica.state.timeMs, secret, all, edition, names }
+    const contents = {
+      seq,
+      clusterMs: this.#replica.state.timeMs,
+      secret,
+      tables,
+      copyVersion,
+      ids,
+    }
     try {
-      await this.#files.replace(whole ? WHOLE : partOf(seq), encoded(kept))
+      await this.#files.replace(isSnapshot ? SNAPSHOT_FILE : deltaFile(seq), encodeFile(contents))
     } catch (error) {
       // The next snapshot includes these buckets. A failing disk is detected and handled by the storage module.
       this.#telemetry.log('warn', 'failed to write per-key quota state', { reason: String(error) })
     }
   }
 
-  #read(name: string, bytes: Uint8Array | null): Kept | null {
+  #read(name: string, bytes: Uint8Array | null): FileContents | null {
     if (bytes === null) return null
     try {
-      return decoded(bytes)
+      return decodeFile(bytes)
     } catch (error) {
       this.#damaged = true
       this.#telemetry.log('warn', 'skipped an unreadable per-key quota file', { file: name, reason: String(error) })
@@ -127,37 +134,37 @@ export class BucketPersistence {
   }
 }
 
-function encoded({ seq, clusterMs, secret, all, edition, names }: Kept): Uint8Array {
-  const rows = all.flatMap(({ quota, version, width, rows }) => [quota, version, width, rows])
-  const body = pack([VERSION, seq, clusterMs, secret, all.length, ...rows, edition, bytesOfNames(names)])
-  const bytes = new Uint8Array(body.length + SUM_BYTES)
+function encodeFile({ seq, clusterMs, secret, tables, copyVersion, ids }: FileContents): Uint8Array {
+  const rows = tables.flatMap(({ quota, version, width, rows }) => [quota, version, width, rows])
+  const body = pack([VERSION, seq, clusterMs, secret, tables.length, ...rows, copyVersion, encodeIds(ids)])
+  const bytes = new Uint8Array(body.length + CHECKSUM_BYTES)
   bytes.set(body)
-  new DataView(bytes.buffer).setUint32(body.length, sumOf(body))
+  new DataView(bytes.buffer).setUint32(body.length, checksum(body))
   return bytes
 }
 
-function decoded(bytes: Uint8Array): Kept {
-  const end = bytes.length - SUM_BYTES
+function decodeFile(bytes: Uint8Array): FileContents {
+  const end = bytes.length - CHECKSUM_BYTES
   const body = bytes.subarray(0, Math.max(0, end))
-  if (end < 0 || new DataView(bytes.buffer, bytes.byteOffset).getUint32(end) !== sumOf(body)) {
+  if (end < 0 || new DataView(bytes.buffer, bytes.byteOffset).getUint32(end) !== checksum(body)) {
     throw new Error('checksum mismatch')
   }
   const f = unpack(body, 0, body.length, BOUNDS)
   if (f[0] !== VERSION || !(f[3] instanceof Uint8Array) || f[3].length !== SECRET_BYTES) {
     throw new Error('unsupported file version')
   }
-  const all = Array.from({ length: checkInteger(f[4], 'count', 0, f.length) }, (_, i): KeyRows => {
+  const tables = Array.from({ length: checkInteger(f[4], 'count', 0, f.length) }, (_, i): BucketRows => {
     const at = 5 + 4 * i
     const [width, rows] = [checkNatural(f[at + 2], 'width'), f[at + 3]]
     if (!(rows instanceof Uint8Array) || rows.length % rowBytes(width) !== 0) throw new Error('truncated rows')
     return { quota: checkText(f[at], 'quota'), version: checkNatural(f[at + 1], 'version'), width, rows }
   })
-  const more = { edition: checkNatural(f.at(-2), 'edition'), names: namesOf(f.at(-1)) }
-  return { seq: checkNatural(f[1], 'seq'), clusterMs: checkNatural(f[2], 'clusterMs'), secret: f[3], all, ...more }
+  const more = { copyVersion: checkNatural(f.at(-2), 'copyVersion'), ids: decodeIds(f.at(-1)) }
+  return { seq: checkNatural(f[1], 'seq'), clusterMs: checkNatural(f[2], 'clusterMs'), secret: f[3], tables, ...more }
 }
 
 /** FNV-1a, to detect truncation and flipped bits. */
-function sumOf(bytes: Uint8Array): number {
+function checksum(bytes: Uint8Array): number {
   let sum = 0x811c9dc5
   for (const byte of bytes) sum = Math.imul(sum ^ byte, 0x01000193)
   return sum >>> 0

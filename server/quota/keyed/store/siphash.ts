@@ -21,7 +21,7 @@ export class SipHash {
   }
 
   /** Hashes `text` into `high` and `low`, without allocating. */
-  of(text: string): this {
+  hash(text: string): this {
     const v = this.#v
     const k0l = this.#k[0]!
     const k0h = this.#k[1]!
