@@ -26,7 +26,7 @@ import type { Context } from '../context.js'
 import { sendProblem } from '../observability/request-span.js'
 import { sendBody } from '../request/content-negotiation.js'
 import { etagOf } from '../request/preconditions.js'
-import { poolResultBody } from '../routes/pool-responses.js'
+import { poolResultBody } from './pool-responses.js'
 import type { Requester } from './pending-requests.js'
 
 /** The request token for the Idempotency-Key header, or null without one. Throws ProtocolError INVALID_ARGUMENT. */

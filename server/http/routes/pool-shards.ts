@@ -30,7 +30,7 @@ import {
   Shards,
   ShardsQuery,
 } from '../schemas/pool.js'
-import { poolNotFoundDetail, shardBody } from './pool-responses.js'
+import { poolNotFoundDetail, shardBody } from '../dispatch/pool-responses.js'
 import { POOL_WRITE_ERRORS, readPool } from './pools.js'
 
 const LOOKUP_ERRORS = ['POOL_NOT_FOUND', 'SHARD_NOT_FOUND', 'NO_QUORUM'] as const

@@ -23,7 +23,7 @@ import {
   WorkerResponse,
   Workers,
 } from '../schemas/pool.js'
-import { poolNotFoundDetail, stateName } from './pool-responses.js'
+import { poolNotFoundDetail, stateName } from '../dispatch/pool-responses.js'
 import { POOL_WRITE_ERRORS } from './pools.js'
 
 export function workerRoutes(app: App, context: Context): void {

@@ -20,7 +20,7 @@ import { sendBody } from '../request/content-negotiation.js'
 import { ConditionalHeaders, etagOf, parsePrecondition } from '../request/preconditions.js'
 import { ListQuery, NameParams, NoQuery, responses } from '../schemas/common.js'
 import { Pool, PoolBody, PoolDeleted, PoolMapResponse, PoolSetResponse, Pools } from '../schemas/pool.js'
-import { policyBody, poolNotFoundDetail, stateName } from './pool-responses.js'
+import { policyBody, poolNotFoundDetail, stateName } from '../dispatch/pool-responses.js'
 
 const BODIES = ['UNSUPPORTED_MEDIA_TYPE', 'TOO_LARGE'] as const
 /** Errors of pool writes that accept an Idempotency-Key. */
