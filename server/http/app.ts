@@ -7,15 +7,7 @@
 import type { RequestListener, Server } from 'node:http'
 import type { TypeBoxTypeProvider } from '@fastify/type-provider-typebox'
 import { ERRORS } from '@leasehold/protocol'
-import {
-  type FastifyBaseLogger,
-  type FastifyError,
-  type FastifyInstance,
-  fastify,
-  type RawReplyDefaultExpression,
-  type RawRequestDefaultExpression,
-  type RawServerDefault,
-} from 'fastify'
+import { type FastifyError, fastify } from 'fastify'
 import { Authenticator, type GuardOptions } from '../access/index.js'
 import { createIntake, type Intake, type IntakeOptions } from '../intake/index.js'
 import type { Clock, Random, Telemetry } from '../ports/index.js'
@@ -25,7 +17,7 @@ import type { ClientPort } from '../tls/index.js'
 import { ConnectionLimit } from './connection/connection-limit.js'
 import { isWebSocket, upgradeOptions } from './connection/other-upgrades.js'
 import { registerWebSockets, sessionRoute } from './connection/websocket.js'
-import type { Context, HttpInfo } from './context.js'
+import type { App, Context, HttpInfo } from './context.js'
 import { PendingRequests } from './dispatch/pending-requests.js'
 import { HTTP_LIMITS, type HttpLimits } from './limits.js'
 import { RequestSpan, readRequestHeaders, sendProblem, shedEarly } from './observability/request-span.js'
@@ -54,14 +46,6 @@ import { takeRoutes } from './routes/quota-take.js'
 import { quotaRoutes } from './routes/quotas.js'
 import { watchRoutes } from './routes/watch.js'
 import { validatorCompiler } from './schemas/validate.js'
-
-export type App = FastifyInstance<
-  RawServerDefault,
-  RawRequestDefaultExpression,
-  RawReplyDefaultExpression,
-  FastifyBaseLogger,
-  TypeBoxTypeProvider
->
 
 export interface HttpOptions {
   readonly replica: Replica
@@ -177,8 +161,7 @@ const isRequestId = (text: string): boolean =>
   text.length <= HTTP_LIMITS.requestIdBytesMax && /^[\x21-\x7e]+$/.test(text)
 
 function createContext(options: HttpOptions, limits: HttpLimits, app: App): Context {
-  const { replica, clock, random, telemetry, info } = options
-  const { quotas, publisher } = options
+  const { replica, clock, random, telemetry, info, quotas, publisher, peers, backup } = options
   const intake =
     options.intake ?? createIntake({ replica, clock, random, telemetry, ...(quotas !== undefined && { quotas }) })
   const url = (): string | null => info.url ?? listeningUrl(app, options.port === undefined ? 'http' : 'https')
@@ -195,17 +178,17 @@ function createContext(options: HttpOptions, limits: HttpLimits, app: App): Cont
     info: leader,
     ...(publisher !== undefined && { publisher }),
   })
-  const pending = new PendingRequests(intake, random, limits)
-  const metrics = options.metrics ?? null
-  const { version } = info
-  const { peers, backup } = options
-  const asking = { ...(peers !== undefined && { peers }), ...(backup !== undefined && { backup }) }
-  const door = {
-    intake,
+  const services = { replica, intake, sessions, clock, random, telemetry, limits, url }
+  return {
+    ...services,
+    pending: new PendingRequests(intake, random, limits),
     authenticator: new Authenticator({ replica, clock, telemetry, ...options.guard }),
     port: options.port ?? null,
+    metrics: options.metrics ?? null,
+    version: info.version,
+    ...(peers !== undefined && { peers }),
+    ...(backup !== undefined && { backup }),
   }
-  return { replica, ...door, sessions, pending, clock, random, telemetry, metrics, limits, version, url, ...asking }
 }
 
 function listeningUrl(app: App, scheme: string): string | null {

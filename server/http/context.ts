@@ -1,5 +1,12 @@
 /** The types that all routes share. `createHttp` builds the one `Context`. */
-
+import type { TypeBoxTypeProvider } from '@fastify/type-provider-typebox'
+import type {
+  FastifyBaseLogger,
+  FastifyInstance,
+  RawReplyDefaultExpression,
+  RawRequestDefaultExpression,
+  RawServerDefault,
+} from 'fastify'
 import type { Authenticator } from '../access/index.js'
 import type { Intake } from '../intake/index.js'
 import type { Clock, Random, Telemetry } from '../ports/index.js'
@@ -9,6 +16,14 @@ import type { ClientPort } from '../tls/index.js'
 import type { PendingRequests } from './dispatch/pending-requests.js'
 import type { HttpLimits } from './limits.js'
 import type { MetricsSource } from './observability/telemetry.js'
+
+export type App = FastifyInstance<
+  RawServerDefault,
+  RawRequestDefaultExpression,
+  RawReplyDefaultExpression,
+  FastifyBaseLogger,
+  TypeBoxTypeProvider
+>
 
 export interface HttpInfo {
   readonly version: string

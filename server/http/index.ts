@@ -1,5 +1,5 @@
-export { type App, createHttp, type HttpOptions } from './app.js'
-export type { HttpInfo } from './context.js'
+export { createHttp, type HttpOptions } from './app.js'
+export type { App, HttpInfo } from './context.js'
 export { HTTP_LIMITS, type HttpLimits } from './limits.js'
 export { type MetricsSource, REDACTED, ServerTelemetry } from './observability/telemetry.js'
 export { createTraceparent, parseTraceparent } from './observability/traceparent.js'

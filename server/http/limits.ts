@@ -55,7 +55,7 @@ export const HTTP_LIMITS = {
 
 export type HttpLimits = { readonly [K in keyof typeof HTTP_LIMITS]: number }
 
-export function assertHttpLimits(l: HttpLimits): void {
+function assertHttpLimits(l: HttpLimits): void {
   const relations: [boolean, string][] = [
     [l.urlBytesMax < l.headerBytesMax, 'a URL must fit in the header'],
     [l.urlBytesMax > 3 * LIMITS.nameBytesMax + 2 * LIMITS.cursorBytesMax + 64, 'the longest name must fit in a URL'],

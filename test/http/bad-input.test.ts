@@ -29,7 +29,7 @@ async function start(t: Test, limits = {}): Promise<Served> {
 
 t.test('invalid names are rejected, and names at the length limit are accepted', async (t) => {
   const { port } = await start(t)
-  const bad: [path: string, says: RegExp][] = [
+  const bad: [path: string, pattern: RegExp][] = [
     ['', /name must not be empty/],
     ['..', /segment/],
     ['.', /segment/],
@@ -70,7 +70,7 @@ t.test('invalid names are rejected, and names at the length limit are accepted',
 
 t.test('out-of-range fields are rejected with an error that names the field', async (t) => {
   const { port, replica } = await start(t)
-  const acquire: [body: string, says: RegExp][] = [
+  const acquire: [body: string, pattern: RegExp][] = [
     ...['0', '-1', '99', '86400001', '1e309', '-1e309', '1.5', '"10"', 'true', 'null', '[]'].map(
       (ttl): [string, RegExp] => [`{"holder":"h","ttlMs":${ttl}}`, /ttlMs/],
     ),
@@ -109,7 +109,7 @@ t.test('out-of-range fields are rejected with an error that names the field', as
 
 t.test('malformed bodies are rejected', async (t) => {
   const { port } = await start(t)
-  const bad: [body: string | Buffer, says: RegExp][] = [
+  const bad: [body: string | Buffer, pattern: RegExp][] = [
     ['', /empty/],
     ['{', /not JSON/],
     ['{"holder":"h"}x', /not JSON/],
@@ -143,7 +143,7 @@ t.test('malformed bodies are rejected', async (t) => {
     const answer = await exchange(port, request('PUT', '/v1/leases/a', VALID_BODY, type(other)))
     assertProblem(t, answer, 415, 'UNSUPPORTED_MEDIA_TYPE', /application\/json/, other)
   }
-  const msgpack: [body: Uint8Array, says: RegExp][] = [
+  const msgpack: [body: Uint8Array, pattern: RegExp][] = [
     [Buffer.from([0xc1]), /malformed MessagePack/],
     [Buffer.from([0x81, 0xa1]), /malformed MessagePack/],
     [Buffer.concat([encode({ holder: 'h' }), Buffer.from([0])]), /malformed MessagePack/],

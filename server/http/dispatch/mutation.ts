@@ -26,8 +26,8 @@ import type { Context } from '../context.js'
 import { sendProblem } from '../observability/request-span.js'
 import { sendBody } from '../request/content-negotiation.js'
 import { etagOf } from '../request/preconditions.js'
+import type { CommandResult, Operation, Requester } from './pending-requests.js'
 import { poolResultBody } from './pool-responses.js'
-import type { Requester } from './pending-requests.js'
 
 /** The request token for the Idempotency-Key header, or null without one. Throws ProtocolError INVALID_ARGUMENT. */
 export function parseRequestToken(context: Context, request: FastifyRequest): RequestToken | null {
@@ -37,6 +37,24 @@ export function parseRequestToken(context: Context, request: FastifyRequest): Re
   return { scope: `p:${request.span.principal}`, key: checkIdempotencyKey(header), lowest: 0, knownMs }
 }
 
+/** Submits an operation, and records its timing and outcome in the span. Resolves to null if the client disconnects. */
+export async function dispatch(context: Context, request: FastifyRequest, operation: Operation) {
+  const { span } = request
+  span.readMs = context.clock.monotonicMs()
+  const result = await context.pending.submit(operation, requesterOf(request))
+  span.answeredMs = context.clock.monotonicMs()
+  if (result === null) return null
+  span.waited = result.waited
+  span.setOutcome(result.code, result.fields)
+  return result
+}
+
+/** Responds to a failed result whose fields are the usual detail and retry delay. */
+export function sendFailure(request: FastifyRequest, reply: FastifyReply, result: CommandResult): FastifyReply {
+  const [detail, retryAfterMs] = result.fields as readonly [string, number]
+  return sendProblem(request, reply, errorOfWire(result.code), detail, {}, retryAfterMs)
+}
+
 /** Submits a validated command and responds with its result. */
 export async function submitCommand(
   context: Context,
@@ -44,40 +62,9 @@ export async function submitCommand(
   reply: FastifyReply,
   command: ClientCommand,
 ): Promise<FastifyReply> {
-  const { span } = request
-  span.readMs = context.clock.monotonicMs()
-  const result = await context.pending.submit(command, requesterOf(request))
-  span.answeredMs = context.clock.monotonicMs()
+  const result = await dispatch(context, request, command)
   if (result === null) return reply.hijack()
-  span.waited = result.waited
-  span.setOutcome(result.code, result.fields)
-  return sendResult(request, reply, command, result.code, result.fields)
-}
-
-export function requesterOf(request: FastifyRequest): Requester {
-  const { socket } = request.raw
-  return {
-    auth: request.span.auth,
-    bytes: Number(request.headers['content-length'] ?? 0),
-    loadShedding: request.span.loadShedding,
-    onDisconnect: (listener) => {
-      // Every pipelined request listens on the same socket. Admission control bounds their number.
-      socket.setMaxListeners(0)
-      socket.once('close', listener)
-      // The socket may have closed during authentication.
-      if (socket.closed) queueMicrotask(listener)
-      return () => socket.off('close', listener)
-    },
-  }
-}
-
-function sendResult(
-  request: FastifyRequest,
-  reply: FastifyReply,
-  command: ClientCommand,
-  code: number,
-  fields: readonly unknown[],
-): FastifyReply {
+  const { code, fields } = result
   if (code === OK || code === OFFERED) {
     if (command.op === OP.quotaSet || command.op === OP.poolSet)
       reply.header('etag', etagOf((fields as QuotaChangedFields)[0]))
@@ -95,8 +82,24 @@ function sendResult(
       command.op === OP.workerCheckIn ? 'See the reason field. Join again, without a token.' : ERRORS[error].help
     return sendProblem(request, reply, error, help, { token, reason })
   }
-  const [detail, retryAfterMs] = fields as readonly [string, number]
-  return sendProblem(request, reply, error, detail, {}, retryAfterMs)
+  return sendFailure(request, reply, result)
+}
+
+export function requesterOf(request: FastifyRequest): Requester {
+  const { socket } = request.raw
+  return {
+    auth: request.span.auth,
+    bytes: Number(request.headers['content-length'] ?? 0),
+    loadShedding: request.span.loadShedding,
+    onDisconnect: (listener) => {
+      // Every pipelined request listens on the same socket. Admission control bounds their number.
+      socket.setMaxListeners(0)
+      socket.once('close', listener)
+      // The socket may have closed during authentication.
+      if (socket.closed) queueMicrotask(listener)
+      return () => socket.off('close', listener)
+    },
+  }
 }
 
 const heldDetail = (command: ClientCommand, holder: string): string =>

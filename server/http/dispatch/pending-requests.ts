@@ -51,7 +51,7 @@ interface KeyAdjustment {
   readonly change: KeyChange
 }
 
-type Operation = ClientCommand | Take | KeyAdjustment
+export type Operation = ClientCommand | Take | KeyAdjustment
 
 export class PendingRequests {
   readonly #intake: Intake
@@ -73,30 +73,14 @@ export class PendingRequests {
    * case a waiting acquire is canceled, unless it has an Idempotency-Key: then its place is kept briefly for a retry. A
    * take that is still unanswered takes nothing, but a key adjustment may still be executed.
    */
-  submit(command: ClientCommand, requester: Requester): Promise<CommandResult | null> {
+  submit(operation: Operation, requester: Requester): Promise<CommandResult | null> {
     return new Promise((resolve) => {
-      const needsToken = command.op === OP.acquire && command.waitMs > 0 && command.request === null
+      const needsToken = operation.op === OP.acquire && operation.waitMs > 0 && operation.request === null
       const pending = needsToken
-        ? new PendingRequest(this, this.#intake, this.#withGeneratedToken(command), this.#generatedIds, resolve)
-        : new PendingRequest(this, this.#intake, command, null, resolve)
-      this.#begin(pending, requester)
-    })
-  }
-
-  take(request: TakeRequest, requester: Requester): Promise<CommandResult | null> {
-    const { principal } = requester.auth
-    return new Promise((resolve) => {
-      this.#begin(new PendingRequest(this, this.#intake, { op: OP.take, principal, request }, null, resolve), requester)
-    })
-  }
-
-  changeKey(change: KeyChange, requester: Requester): Promise<CommandResult | null> {
-    const { principal } = requester.auth
-    return new Promise((resolve) => {
-      this.#begin(
-        new PendingRequest(this, this.#intake, { op: OP.keyChange, principal, change }, null, resolve),
-        requester,
-      )
+        ? new PendingRequest(this, this.#intake, this.#withGeneratedToken(operation), this.#generatedIds, resolve)
+        : new PendingRequest(this, this.#intake, operation, null, resolve)
+      this.#open.add(pending)
+      pending.begin(requester, this.#intake.clock.monotonicMs() + this.#limits.answerMs, this.#limits.deadlineMs)
     })
   }
 
@@ -145,11 +129,6 @@ export class PendingRequests {
       this.#groups.set(waiter, others)
       if (group.at(-1) === pending) others.at(-1)?.dispatch()
     }
-  }
-
-  #begin(pending: PendingRequest, requester: Requester): void {
-    this.#open.add(pending)
-    pending.begin(requester, this.#intake.clock.monotonicMs() + this.#limits.answerMs, this.#limits.deadlineMs)
   }
 
   /** A waiting acquire needs a request token so that it can be canceled. */

@@ -8,13 +8,8 @@ import { authorizeRoute } from '../request/authenticate.js'
 export function admitRead({ intake, limits }: Context, { span }: FastifyRequest, detail: string): void {
   const rejection = intake.check(span.op as Op, 0, limits.deadlineMs)
   if (rejection === null) return
-  if (typeof span.op === 'number')
-    intake.requestLog.countRejected(
-      span.op,
-      span.loadShedding.attempt,
-      rejection === 'OVERLOADED' ? 'bound' : 'stopping',
-      span,
-    )
+  const cause = rejection === 'OVERLOADED' ? 'bound' : 'stopping'
+  if (typeof span.op === 'number') intake.requestLog.countRejected(span.op, span.loadShedding.attempt, cause, span)
   throw new ProtocolError(rejection, detail)
 }
 

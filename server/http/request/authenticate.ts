@@ -7,8 +7,7 @@ import { checkCredential, type Op, ProtocolError, type Verb } from '@leasehold/p
 import type { FastifyRequest } from 'fastify'
 import type { Caller } from '../../access/index.js'
 import { AuthContext, authorizeOp } from '../../intake/index.js'
-import type { App } from '../app.js'
-import type { Context } from '../context.js'
+import type { App, Context } from '../context.js'
 
 declare module 'fastify' {
   interface FastifyContextConfig {

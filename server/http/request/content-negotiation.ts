@@ -4,7 +4,7 @@
  */
 import { ProtocolError, unpackDocument } from '@leasehold/protocol'
 import { encode } from '@msgpack/msgpack'
-import type { FastifyInstance, FastifyReply } from 'fastify'
+import type { FastifyInstance, FastifyReply, FastifyRequest } from 'fastify'
 import { HTTP_LIMITS } from '../limits.js'
 import { parseJson } from './strict-json.js'
 
@@ -80,4 +80,15 @@ export function sendBody(reply: FastifyReply, medium: Medium, status: number, bo
     const bytes = encode(body)
     reply.type('application/msgpack').send(Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength))
   } else reply.type(isProblem ? 'application/problem+json' : 'application/json').send(JSON.stringify(body))
+}
+
+/** Responds with 200 in the negotiated format. */
+export function sendOk({ span }: FastifyRequest, reply: FastifyReply, body: object): FastifyReply {
+  sendBody(reply, span.medium, 200, body)
+  return reply
+}
+
+/** A `preValidation` hook for routes whose body may be omitted. */
+export async function defaultToEmptyBody(request: { body: unknown }): Promise<void> {
+  if (request.body === undefined) request.body = {}
 }

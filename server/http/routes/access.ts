@@ -18,12 +18,11 @@ import {
 import type { FastifyReply, FastifyRequest } from 'fastify'
 import { hashOf, newKey, principalOfCertificate } from '../../access/index.js'
 import type { AppliedState } from '../../replica/index.js'
-import type { App } from '../app.js'
-import type { Context } from '../context.js'
+import type { App, Context } from '../context.js'
 import { requesterOf } from '../dispatch/mutation.js'
 import { readState } from '../dispatch/read.js'
 import { callerOf } from '../request/authenticate.js'
-import { sendBody } from '../request/content-negotiation.js'
+import { defaultToEmptyBody, sendOk } from '../request/content-negotiation.js'
 import {
   CheckQuery,
   CheckResult,
@@ -39,12 +38,11 @@ import {
   Roles,
   WhoAmI,
 } from '../schemas/access.js'
-import { NameParams, NoQuery, responses } from '../schemas/common.js'
+import { BODY_ERRORS, NameParams, NoQuery, responses } from '../schemas/common.js'
 
 const WRITE_ERRORS = [
   'ACCESS_CONFLICT',
-  'UNSUPPORTED_MEDIA_TYPE',
-  'TOO_LARGE',
+  ...BODY_ERRORS,
   'LIMIT_REACHED',
   'NO_QUORUM',
   'UPGRADE_PENDING',
@@ -66,9 +64,7 @@ function initRoute(app: App, context: Context): void {
     '/v1/access/init',
     {
       config: { ...WRITE_CONFIG, enablesAuth: true },
-      preValidation: async (request) => {
-        if (request.body === undefined) request.body = {}
-      },
+      preValidation: defaultToEmptyBody,
       schema: {
         summary: 'Enable authentication and create an API key for admin',
         description: 'Authentication cannot be disabled afterwards. The body is optional.',
@@ -222,9 +218,8 @@ function introspectionRoutes(app: App, context: Context): void {
       const { principal, authentication: proof, rights } = request.span.auth
       const roles = on ? rights.roles.map(({ name }) => name) : []
       const rules = rights.roles.flatMap((role) => role.rules)
-      const toBody = { by: proof?.by ?? null, keyId: proof?.key ?? null }
-      sendBody(reply, request.span.medium, 200, { access: on ? 'on' : 'off', principal, ...toBody, roles, rules })
-      return reply
+      const credential = { by: proof?.by ?? null, keyId: proof?.key ?? null }
+      return sendOk(request, reply, { access: on ? 'on' : 'off', principal, ...credential, roles, rules })
     },
   )
   app.get(
@@ -261,14 +256,14 @@ function keyBody({ id, principal, createdBy, createdMs }: AccessKey): object {
   return { id, principal, createdBy, createdAt: new Date(createdMs).toISOString() }
 }
 
-async function submitChange<About>(
+async function submitChange<Entity>(
   context: Context,
   request: FastifyRequest,
   reply: FastifyReply,
   change: AccessChange,
-  toBody: (about: About) => object,
+  toBody: (entity: Entity) => object,
 ): Promise<FastifyReply> {
-  const { principal, auth, medium } = request.span
+  const { principal, auth } = request.span
   // The state machine cannot check this: authentication may be enabled by the time it applies the command.
   if (auth.authentication === null && change.kind !== 'init')
     throw new ProtocolError('ACCESS_CONFLICT', 'authentication is not enabled; run `leasehold access init` first')
@@ -278,8 +273,7 @@ async function submitChange<About>(
   // The history records who changed a role, but not its new content.
   const role = change.kind === 'roleSet' ? { role: result.fields[0] } : {}
   context.telemetry.log('info', 'access changed', { request: request.id, principal, change: change.kind, ...role })
-  sendBody(reply, medium, 200, toBody(result.fields[0] as About))
-  return reply
+  return sendOk(request, reply, toBody(result.fields[0] as Entity))
 }
 
 async function sendState(
@@ -288,6 +282,5 @@ async function sendState(
   reply: FastifyReply,
   body: (access: AppliedState['access']) => object,
 ): Promise<FastifyReply> {
-  sendBody(reply, request.span.medium, 200, await readState(context, request, () => body(context.replica.state.access)))
-  return reply
+  return sendOk(request, reply, await readState(context, request, () => body(context.replica.state.access)))
 }

@@ -3,8 +3,7 @@
  * Only one runs at a time, since an open one keeps the log from being trimmed.
  */
 import { ProtocolError } from '@leasehold/protocol'
-import type { App } from '../app.js'
-import type { Context } from '../context.js'
+import type { App, Context } from '../context.js'
 import { Backup, NoQuery, responses } from '../schemas/common.js'
 
 export function backupRoute(app: App, context: Context): void {

@@ -2,24 +2,16 @@
  * Routes for cluster status and membership changes. Only the leader makes changes. A follower redirects the caller to
  * it (307), or forwards the change on request: behind a load balancer, a redirect could lead back to the follower.
  */
-import {
-  type Configuration,
-  checkMemberId,
-  type ErrorCode,
-  FORWARDED_CHANGE_FORMAT,
-  memberOf,
-  type PeerId,
-  ProtocolError,
-} from '@leasehold/protocol'
+import { checkMemberId, type ErrorCode, FORWARDED_CHANGE_FORMAT, memberOf, ProtocolError } from '@leasehold/protocol'
 import type { FastifyReply, FastifyRequest } from 'fastify'
 import { type ChangeOutcome, type ClusterChange, executeChange, type PeerPort } from '../../replica/index.js'
-import type { App } from '../app.js'
-import type { Context } from '../context.js'
+import type { App, Context } from '../context.js'
 import { sendProblem } from '../observability/request-span.js'
 import { authorizeRoute } from '../request/authenticate.js'
 import { sendBody } from '../request/content-negotiation.js'
 import {
   AddBody,
+  BODY_ERRORS,
   Cluster,
   IdParams,
   NoQuery,
@@ -30,7 +22,6 @@ import {
 } from '../schemas/common.js'
 
 const CHANGE_ERRORS = ['MEMBER_NOT_FOUND', 'MEMBERSHIP_CONFLICT', 'NO_QUORUM', 'OUTCOME_UNKNOWN'] as const
-const BODY_ERRORS = ['UNSUPPORTED_MEDIA_TYPE', 'TOO_LARGE'] as const
 /** The responses of a membership change, including a follower's redirect. */
 const changeResponses = (more: readonly ErrorCode[] = []) => ({
   ...responses({ 200: Cluster }, [...CHANGE_ERRORS, ...more]),
@@ -55,7 +46,6 @@ export function clusterRoutes(app: App, context: Context): void {
     },
   )
   memberRoutes(app, context)
-  replaceRoute(app, context)
   app.post(
     '/v1/cluster/transfer',
     {
@@ -114,9 +104,6 @@ function memberRoutes(app: App, context: Context): void {
     },
     (request, reply) => handleChange(context, request, reply, { kind: 'remove', member: request.params.id }),
   )
-}
-
-function replaceRoute(app: App, context: Context): void {
   app.post(
     '/v1/cluster/members/:id/replace',
     {
@@ -208,7 +195,7 @@ function membersBody(context: Context): object[] {
       id,
       role: leader === id && voter ? 'leader' : voter ? 'follower' : 'learner',
       url: id === memberId ? context.url() : urlOf(context, id),
-      peerUrl: addressOf(configuration, peer),
+      peerUrl: configuration?.addresses[peer] ?? null,
       voter,
       appliedIndex: peer === self ? appliedIndex : (standings.get(peer) ?? known.get(peer)?.match ?? null),
       directoryId: peer.slice(id.length + 1),
@@ -216,10 +203,6 @@ function membersBody(context: Context): object[] {
       format: members.find((member) => member.id === id)?.formatMax ?? null,
     }
   })
-}
-
-function addressOf(configuration: Configuration | null, peer: PeerId): string | null {
-  return configuration?.addresses[peer] ?? null
 }
 
 /** The member's advertised client URL, or null if it has not published one. */

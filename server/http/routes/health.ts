@@ -4,8 +4,7 @@
  */
 import { memberOf } from '@leasehold/protocol'
 import type { MemberStatus, Replica } from '../../replica/index.js'
-import type { App } from '../app.js'
-import type { Context } from '../context.js'
+import type { App, Context } from '../context.js'
 import { sendProblem } from '../observability/request-span.js'
 import { sendBody } from '../request/content-negotiation.js'
 import { Healthy, NoQuery, Ready, responses } from '../schemas/common.js'

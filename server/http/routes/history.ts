@@ -2,10 +2,9 @@
 import { type ChainedEvent, checkName, checkPrefix, encodeCursor, LIMITS, OP, ProtocolError } from '@leasehold/protocol'
 import type { FastifyReply, FastifyRequest } from 'fastify'
 import { type PageQuery, readHistoryPage } from '../../intake/index.js'
-import type { App } from '../app.js'
-import type { Context } from '../context.js'
+import type { App, Context } from '../context.js'
 import { readState } from '../dispatch/read.js'
-import { sendBody } from '../request/content-negotiation.js'
+import { sendOk } from '../request/content-negotiation.js'
 import { AllEventsQuery, Events, EventsQuery, NameParams, responses } from '../schemas/common.js'
 
 const READ_ERRORS = ['CURSOR_COMPACTED', 'AUDIT_CORRUPT', 'NO_QUORUM'] as const
@@ -83,16 +82,9 @@ async function sendPage(
   query: PageQuery,
 ): Promise<FastifyReply> {
   const { clusterId } = context.replica.status
-  const { events, next } = await readState(
-    context,
-    request,
-    () => readHistoryPage(context.intake, request.span.auth, query),
-    {
-      barrier: false,
-    },
-  )
-  sendBody(reply, request.span.medium, 200, { events: events.map((event) => eventBody(event, clusterId)), next })
-  return reply
+  const read = () => readHistoryPage(context.intake, request.span.auth, query)
+  const { events, next } = await readState(context, request, read, { barrier: false })
+  return sendOk(request, reply, { events: events.map((event) => eventBody(event, clusterId)), next })
 }
 
 /** The JSON form of an event. */

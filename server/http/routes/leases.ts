@@ -1,32 +1,20 @@
 /** Lease routes: acquire, cancel, renew, release, transfer, revoke, get and list. */
-import {
-  checkMeta,
-  checkName,
-  checkPrefix,
-  fencingToken,
-  type LeaseView,
-  LIMITS,
-  OP,
-  ProtocolError,
-} from '@leasehold/protocol'
-import type { FastifyReply, FastifyRequest } from 'fastify'
-import type { Static } from 'typebox'
+
+import { checkMeta, checkName, fencingToken, type LeaseView, LIMITS, OP, ProtocolError } from '@leasehold/protocol'
 import { listLeases } from '../../intake/index.js'
-import type { App } from '../app.js'
-import type { Context } from '../context.js'
+import type { App, Context } from '../context.js'
 import { parseRequestToken, submitCommand } from '../dispatch/mutation.js'
 import { readState } from '../dispatch/read.js'
 import { sendProblem } from '../observability/request-span.js'
-import { sendBody } from '../request/content-negotiation.js'
+import { sendOk } from '../request/content-negotiation.js'
 import {
   AcquireBody,
+  BODY_ERRORS,
   Canceled,
   Granted,
   Headers,
   IdempotentHeaders,
   Lease,
-  Leases,
-  ListQuery,
   NameParams,
   NoQuery,
   Offered,
@@ -37,20 +25,19 @@ import {
   TransferBody,
   Transferred,
 } from '../schemas/common.js'
+import { listRoute } from './list.js'
 
-const WRITE_ERRORS = ['UNSUPPORTED_MEDIA_TYPE', 'TOO_LARGE', 'LIMIT_REACHED', 'NO_QUORUM', 'OUTCOME_UNKNOWN'] as const
+const WRITE_ERRORS = [...BODY_ERRORS, 'LIMIT_REACHED', 'NO_QUORUM', 'OUTCOME_UNKNOWN'] as const
 const IDEMPOTENCY_ERRORS = ['STALE', 'IDEMPOTENCY_MISMATCH'] as const
 
 export function leaseRoutes(app: App, context: Context): void {
-  acquireRoute(app, context)
+  acquireRoutes(app, context)
   holderRoutes(app, context)
-  cancelRoute(app, context)
-  transferRoute(app, context)
-  revokeRoute(app, context)
+  transferAndRevokeRoutes(app, context)
   readRoutes(app, context)
 }
 
-function acquireRoute(app: App, context: Context): void {
+function acquireRoutes(app: App, context: Context): void {
   app.put(
     '/v1/leases/:name',
     {
@@ -70,11 +57,22 @@ function acquireRoute(app: App, context: Context): void {
         ]),
       },
     },
-    (request, reply) => acquire(context, request, reply, request.body, request.params.name),
+    (request, reply) => {
+      const { body } = request
+      return submitCommand(context, request, reply, {
+        op: OP.acquire,
+        principal: request.span.principal,
+        name: checkName(request.params.name, 'name'),
+        holder: checkName(body.holder, 'holder'),
+        ttlMs: body.ttlMs ?? LIMITS.ttlMsDefault,
+        waitMs: body.waitMs ?? 0,
+        priority: body.priority ?? 0,
+        lockDelayMs: body.lockDelayMs ?? 0,
+        meta: checkMeta(body.meta ?? null),
+        request: parseRequestToken(context, request),
+      })
+    },
   )
-}
-
-function cancelRoute(app: App, context: Context): void {
   app.post(
     '/v1/leases/:name/cancel',
     {
@@ -94,12 +92,8 @@ function cancelRoute(app: App, context: Context): void {
       if (token === null)
         throw new ProtocolError('INVALID_ARGUMENT', 'Idempotency-Key: send the key of the acquire to cancel')
       const { scope, key } = token
-      return submitCommand(context, request, reply, {
-        op: OP.cancelWait,
-        principal: request.span.principal,
-        scope,
-        key,
-      })
+      const { principal } = request.span
+      return submitCommand(context, request, reply, { op: OP.cancelWait, principal, scope, key })
     },
   )
 }
@@ -146,7 +140,7 @@ function holderRoutes(app: App, context: Context): void {
   )
 }
 
-function transferRoute(app: App, context: Context): void {
+function transferAndRevokeRoutes(app: App, context: Context): void {
   app.post(
     '/v1/leases/:name/transfer',
     {
@@ -164,18 +158,10 @@ function transferRoute(app: App, context: Context): void {
       const name = checkName(request.params.name, 'name')
       const to = checkName(request.body.to, 'to')
       const token = fencingToken(request.body.token)
-      return submitCommand(context, request, reply, {
-        op: OP.transfer,
-        principal: request.span.principal,
-        name,
-        token,
-        to,
-      })
+      const { principal } = request.span
+      return submitCommand(context, request, reply, { op: OP.transfer, principal, name, token, to })
     },
   )
-}
-
-function revokeRoute(app: App, context: Context): void {
   app.delete(
     '/v1/leases/:name',
     {
@@ -191,12 +177,8 @@ function revokeRoute(app: App, context: Context): void {
     (request, reply) => {
       const name = checkName(request.params.name, 'name')
       const token = parseRequestToken(context, request)
-      return submitCommand(context, request, reply, {
-        op: OP.revoke,
-        principal: request.span.principal,
-        name,
-        request: token,
-      })
+      const { principal } = request.span
+      return submitCommand(context, request, reply, { op: OP.revoke, principal, name, request: token })
     },
   )
 }
@@ -217,53 +199,10 @@ function readRoutes(app: App, context: Context): void {
       const name = checkName(request.params.name, 'name')
       const lease = await readState(context, request, () => context.replica.state.lease(name))
       if (lease === null) return sendProblem(request, reply, 'LEASE_NOT_FOUND', `nobody holds ${name}`)
-      sendBody(reply, request.span.medium, 200, leaseBody(lease))
-      return reply
+      return sendOk(request, reply, leaseBody(lease))
     },
   )
-  app.get(
-    '/v1/leases',
-    {
-      config: { op: OP.list, needs: 'by name' },
-      schema: {
-        summary: 'List leases in name order',
-        querystring: ListQuery,
-        response: responses({ 200: Leases }, ['NO_QUORUM']),
-      },
-    },
-    async (request, reply) => {
-      const { prefix, after, limit } = request.query
-      const query = {
-        prefix: checkPrefix(prefix ?? '', 'prefix'),
-        after: after === undefined ? null : checkName(after, 'after'),
-        limit: limit ?? LIMITS.pageDefault,
-      }
-      const page = await readState(context, request, () => listLeases(context.replica.state, request.span.auth, query))
-      sendBody(reply, request.span.medium, 200, { leases: page.rows.map(leaseBody), next: page.next })
-      return reply
-    },
-  )
-}
-
-async function acquire(
-  context: Context,
-  request: FastifyRequest,
-  reply: FastifyReply,
-  body: Static<typeof AcquireBody>,
-  lease: string,
-): Promise<FastifyReply> {
-  return submitCommand(context, request, reply, {
-    op: OP.acquire,
-    principal: request.span.principal,
-    name: checkName(lease, 'name'),
-    holder: checkName(body.holder, 'holder'),
-    ttlMs: body.ttlMs ?? LIMITS.ttlMsDefault,
-    waitMs: body.waitMs ?? 0,
-    priority: body.priority ?? 0,
-    lockDelayMs: body.lockDelayMs ?? 0,
-    meta: checkMeta(body.meta ?? null),
-    request: parseRequestToken(context, request),
-  })
+  listRoute(app, context, { name: 'leases', op: OP.list, rowSchema: Lease, list: listLeases, toBody: leaseBody })
 }
 
 function leaseBody([name, holder, token, ttlMs, remainingMs, state, waiters, meta]: LeaseView): object {

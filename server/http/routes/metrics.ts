@@ -1,9 +1,8 @@
 /** The Prometheus metrics route. */
 
 import { LIMITS } from '@leasehold/protocol'
-import type { App } from '../app.js'
 import type { ConnectionLimit } from '../connection/connection-limit.js'
-import type { Context } from '../context.js'
+import type { App, Context } from '../context.js'
 import { poolMetrics } from '../observability/pool-metrics.js'
 import { Exposition, NoQuery, responses } from '../schemas/common.js'
 import { checkReadiness } from './health.js'

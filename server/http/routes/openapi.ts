@@ -3,8 +3,7 @@
  * loaded and run on first use.
  */
 import { fastify, type RouteOptions } from 'fastify'
-import type { App } from '../app.js'
-import type { Context } from '../context.js'
+import type { App, Context } from '../context.js'
 
 /** Call before registering routes, to record them. Returns a function that builds the document once. */
 export function describeRoutes(app: App, { version }: Context): () => Promise<string> {

@@ -14,9 +14,8 @@ import {
 } from '@leasehold/protocol'
 import type { FastifyRequest } from 'fastify'
 import { Census, lossRows, madeUpTenants, overlapRows, rowsOf } from '../../forecast/index.js'
-import type { App } from '../app.js'
-import type { Context } from '../context.js'
-import { sendBody } from '../request/content-negotiation.js'
+import type { App, Context } from '../context.js'
+import { sendOk } from '../request/content-negotiation.js'
 import { NameParams, responses } from '../schemas/common.js'
 import { BlastRadiusQuery, BlastRadiusResponse, SAMPLE } from '../schemas/pool.js'
 import { readShard } from './pool-shards.js'
@@ -44,8 +43,7 @@ export function blastRadiusRoute(app: App, context: Context): void {
       const lost = await resolveLostWorkers(context, request, map)
       const census = new Census(map.workers.length, map.spec.shardSize, (worker) => lost.has(worker))
       await countShards(context, map, census, sample, request.query.tenant)
-      sendBody(reply, request.span.medium, 200, blastRadiusBody(map, lost, census))
-      return reply
+      return sendOk(request, reply, blastRadiusBody(map, lost, census))
     },
   )
 }

@@ -14,11 +14,11 @@ import {
 } from '@leasehold/protocol'
 import type { FastifyRequest } from 'fastify'
 import { explain } from '../../forecast/index.js'
-import type { App } from '../app.js'
-import type { Context } from '../context.js'
+import type { App, Context } from '../context.js'
 import { parseRequestToken, submitCommand } from '../dispatch/mutation.js'
+import { poolNotFoundDetail, shardBody } from '../dispatch/pool-responses.js'
 import { readState } from '../dispatch/read.js'
-import { sendBody } from '../request/content-negotiation.js'
+import { defaultToEmptyBody, sendOk } from '../request/content-negotiation.js'
 import { Exact, IdempotentHeaders, NameParams, NoQuery, responses } from '../schemas/common.js'
 import {
   AssignedShard,
@@ -30,7 +30,6 @@ import {
   Shards,
   ShardsQuery,
 } from '../schemas/pool.js'
-import { poolNotFoundDetail, shardBody } from '../dispatch/pool-responses.js'
 import { POOL_WRITE_ERRORS, readPool } from './pools.js'
 
 const LOOKUP_ERRORS = ['POOL_NOT_FOUND', 'SHARD_NOT_FOUND', 'NO_QUORUM'] as const
@@ -38,8 +37,7 @@ const LOOKUP_ERRORS = ['POOL_NOT_FOUND', 'SHARD_NOT_FOUND', 'NO_QUORUM'] as cons
 export function shardRoutes(app: App, context: Context): void {
   getRoutes(app, context)
   listRoute(app, context)
-  assignRoute(app, context)
-  freeRoute(app, context)
+  writeRoutes(app, context)
 }
 
 function getRoutes(app: App, context: Context): void {
@@ -64,8 +62,7 @@ function getRoutes(app: App, context: Context): void {
       const up = new Set(map.workers.filter(({ state }) => state === WORKER.up).map(({ id }) => id))
       const down = ids.filter((id) => id !== '' && !up.has(id))
       const body = { ...shardBody(tenant, [[...ids.filter((id) => up.has(id)), ...down], version, flags]), down }
-      sendBody(reply, request.span.medium, 200, body)
-      return reply
+      return sendOk(request, reply, body)
     },
   )
   app.get(
@@ -84,8 +81,7 @@ function getRoutes(app: App, context: Context): void {
       const tenant = checkTenant(request.params.tenant)
       const { map, fields } = await readShard(context, request, tenant)
       const { zones, deal } = map.spec.class === 'isolated' ? { zones: [], deal: [] } : explain(map, tenant)
-      sendBody(reply, request.span.medium, 200, { ...shardBody(tenant, fields), zones, deal })
-      return reply
+      return sendOk(request, reply, { ...shardBody(tenant, fields), zones, deal })
     },
   )
 }
@@ -152,23 +148,20 @@ function listRoute(app: App, context: Context): void {
         if (pool.spec.class === 'isolated') return state.listShards(name, query)
         throw new ProtocolError('SHARD_NOT_FOUND', `cannot list shards: ${name} is stateless, so none are stored`)
       })
-      sendBody(reply, request.span.medium, 200, {
+      return sendOk(request, reply, {
         shards: shards.map(({ tenant, shard }) => shardBody(tenant, shard)),
         next,
       })
-      return reply
     },
   )
 }
 
-function assignRoute(app: App, context: Context): void {
+function writeRoutes(app: App, context: Context): void {
   app.put(
     '/v1/pools/:name/shards/:tenant',
     {
       config: { op: OP.shardAssign },
-      preValidation: async (request) => {
-        if (request.body === undefined) request.body = {}
-      },
+      preValidation: defaultToEmptyBody,
       schema: {
         summary: 'Assign a shard to a tenant of an isolated pool',
         description: 'It shares at most overlapMax workers with any other shard. A tenant that has a shard keeps it.',
@@ -198,9 +191,6 @@ function assignRoute(app: App, context: Context): void {
       return submitCommand(context, request, reply, command)
     },
   )
-}
-
-function freeRoute(app: App, context: Context): void {
   app.delete(
     '/v1/pools/:name/shards/:tenant',
     {

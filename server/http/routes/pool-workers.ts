@@ -8,12 +8,12 @@ import {
   ProtocolError,
   type WorkerView,
 } from '@leasehold/protocol'
-import type { App } from '../app.js'
-import type { Context } from '../context.js'
+import type { App, Context } from '../context.js'
 import { parseRequestToken, submitCommand } from '../dispatch/mutation.js'
+import { poolNotFoundDetail, stateName } from '../dispatch/pool-responses.js'
 import { readState } from '../dispatch/read.js'
-import { sendBody } from '../request/content-negotiation.js'
-import { Headers, IdempotentHeaders, NameParams, NoQuery, responses } from '../schemas/common.js'
+import { defaultToEmptyBody, sendOk } from '../request/content-negotiation.js'
+import { BODY_ERRORS, Headers, IdempotentHeaders, NameParams, NoQuery, responses } from '../schemas/common.js'
 import {
   LeaveQuery,
   WORKER_DEFAULTS,
@@ -23,7 +23,6 @@ import {
   WorkerResponse,
   Workers,
 } from '../schemas/pool.js'
-import { poolNotFoundDetail, stateName } from '../dispatch/pool-responses.js'
 import { POOL_WRITE_ERRORS } from './pools.js'
 
 export function workerRoutes(app: App, context: Context): void {
@@ -37,9 +36,7 @@ function putRoute(app: App, context: Context): void {
     '/v1/pools/:name/workers/:worker',
     {
       config: { op: OP.workerJoin },
-      preValidation: async (request) => {
-        if (request.body === undefined) request.body = {}
-      },
+      preValidation: defaultToEmptyBody,
       schema: {
         summary: 'Join a pool as a worker, or check in',
         description: 'Without a token, the worker joins. With its fencing token, it checks in. The body is optional.',
@@ -48,10 +45,10 @@ function putRoute(app: App, context: Context): void {
         headers: IdempotentHeaders,
         body: WorkerBody,
         response: responses({ 200: WorkerResponse }, [
-          'POOL_NOT_FOUND' as const,
-          'POOL_CONFLICT' as const,
-          'LEASE_HELD' as const,
-          'LEASE_LOST' as const,
+          'POOL_NOT_FOUND',
+          'POOL_CONFLICT',
+          'LEASE_HELD',
+          'LEASE_LOST',
           ...POOL_WRITE_ERRORS,
         ]),
       },
@@ -105,8 +102,12 @@ function deleteRoute(app: App, context: Context): void {
         querystring: LeaveQuery,
         headers: Headers,
         response: responses({ 200: WorkerLeft }, [
-          ...(['UNSUPPORTED_MEDIA_TYPE', 'TOO_LARGE', 'POOL_NOT_FOUND', 'LEASE_LOST'] as const),
-          ...(['NO_QUORUM', 'OUTCOME_UNKNOWN', 'UPGRADE_PENDING'] as const),
+          ...BODY_ERRORS,
+          'POOL_NOT_FOUND',
+          'LEASE_LOST',
+          'NO_QUORUM',
+          'OUTCOME_UNKNOWN',
+          'UPGRADE_PENDING',
         ]),
       },
     },
@@ -139,8 +140,7 @@ function listRoute(app: App, context: Context): void {
         if (state.pool(name) === null) throw new ProtocolError('POOL_NOT_FOUND', poolNotFoundDetail(name))
         return state.poolWorkers(name).map((worker) => ({ ...worker, state: stateName(worker.state) }))
       })
-      sendBody(reply, request.span.medium, 200, { workers })
-      return reply
+      return sendOk(request, reply, { workers })
     },
   )
 }

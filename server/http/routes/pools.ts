@@ -1,41 +1,36 @@
 /** Pool routes: set, delete, get, list, and get the map. See also pool-workers.ts and pool-shards.ts. */
-import {
-  checkName,
-  checkPoolSpec,
-  checkPrefix,
-  LIMITS,
-  OP,
-  type PoolMap,
-  type PoolView,
-  ProtocolError,
-} from '@leasehold/protocol'
+
+import { checkName, checkPoolSpec, OP, type PoolMap, type PoolView, ProtocolError } from '@leasehold/protocol'
 import type { FastifyRequest } from 'fastify'
 import { warningsOf } from '../../forecast/index.js'
 import { listPools } from '../../intake/index.js'
-import type { App } from '../app.js'
-import type { Context } from '../context.js'
+import type { App, Context } from '../context.js'
 import { parseRequestToken, submitCommand } from '../dispatch/mutation.js'
-import { readState } from '../dispatch/read.js'
-import { sendBody } from '../request/content-negotiation.js'
-import { ConditionalHeaders, etagOf, parsePrecondition } from '../request/preconditions.js'
-import { ListQuery, NameParams, NoQuery, responses } from '../schemas/common.js'
-import { Pool, PoolBody, PoolDeleted, PoolMapResponse, PoolSetResponse, Pools } from '../schemas/pool.js'
 import { policyBody, poolNotFoundDetail, stateName } from '../dispatch/pool-responses.js'
+import { readState } from '../dispatch/read.js'
+import { sendOk } from '../request/content-negotiation.js'
+import { ConditionalHeaders, etagOf, parsePrecondition } from '../request/preconditions.js'
+import { BODY_ERRORS, NameParams, NoQuery, responses } from '../schemas/common.js'
+import { Pool, PoolBody, PoolDeleted, PoolMapResponse, PoolSetResponse, PoolSummary } from '../schemas/pool.js'
+import { listRoute } from './list.js'
 
-const BODIES = ['UNSUPPORTED_MEDIA_TYPE', 'TOO_LARGE'] as const
 /** Errors of pool writes that accept an Idempotency-Key. */
 export const POOL_WRITE_ERRORS = [
-  ...BODIES,
-  ...(['NO_QUORUM', 'OUTCOME_UNKNOWN', 'LIMIT_REACHED', 'UPGRADE_PENDING', 'STALE', 'IDEMPOTENCY_MISMATCH'] as const),
+  ...BODY_ERRORS,
+  'NO_QUORUM',
+  'OUTCOME_UNKNOWN',
+  'LIMIT_REACHED',
+  'UPGRADE_PENDING',
+  'STALE',
+  'IDEMPOTENCY_MISMATCH',
 ] as const
 
 export function poolRoutes(app: App, context: Context): void {
-  setRoute(app, context)
-  deleteRoute(app, context)
+  writeRoutes(app, context)
   readRoutes(app, context)
 }
 
-function setRoute(app: App, context: Context): void {
+function writeRoutes(app: App, context: Context): void {
   app.put(
     '/v1/pools/:name',
     {
@@ -58,9 +53,6 @@ function setRoute(app: App, context: Context): void {
       return submitCommand(context, request, reply, { ...command, ...parsePrecondition(request) })
     },
   )
-}
-
-function deleteRoute(app: App, context: Context): void {
   app.delete(
     '/v1/pools/:name',
     {
@@ -97,32 +89,10 @@ function readRoutes(app: App, context: Context): void {
     async (request, reply) => {
       const { view, map } = await readPool(context, request, request.params.name)
       reply.header('etag', etagOf(view.version))
-      sendBody(reply, request.span.medium, 200, { ...viewBody(view), warnings: warningsOf(view, map.workers) })
-      return reply
+      return sendOk(request, reply, { ...viewBody(view), warnings: warningsOf(view, map.workers) })
     },
   )
-  app.get(
-    '/v1/pools',
-    {
-      config: { op: OP.poolList, needs: 'by name' },
-      schema: {
-        summary: 'List pools in name order',
-        querystring: ListQuery,
-        response: responses({ 200: Pools }, ['NO_QUORUM']),
-      },
-    },
-    async (request, reply) => {
-      const { prefix, after, limit } = request.query
-      const query = {
-        prefix: checkPrefix(prefix ?? '', 'prefix'),
-        after: after === undefined ? null : checkName(after, 'after'),
-        limit: limit ?? LIMITS.pageDefault,
-      }
-      const page = await readState(context, request, () => listPools(context.replica.state, request.span.auth, query))
-      sendBody(reply, request.span.medium, 200, { pools: page.rows.map(viewBody), next: page.next })
-      return reply
-    },
-  )
+  listRoute(app, context, { name: 'pools', op: OP.poolList, rowSchema: PoolSummary, list: listPools, toBody: viewBody })
   app.get(
     '/v1/pools/:name/map',
     {
@@ -136,8 +106,7 @@ function readRoutes(app: App, context: Context): void {
     },
     async (request, reply) => {
       const { map } = await readPool(context, request, request.params.name)
-      sendBody(reply, request.span.medium, 200, mapBody(map))
-      return reply
+      return sendOk(request, reply, mapBody(map))
     },
   )
 }

@@ -8,7 +8,6 @@ import {
   checkQuotaKey,
   ERRORS,
   type ExceededFields,
-  errorOfWire,
   type KeyChange,
   type KeyChangedFields,
   OK,
@@ -18,25 +17,16 @@ import {
   takeItem,
 } from '@leasehold/protocol'
 import type { FastifyReply, FastifyRequest } from 'fastify'
-import type { App } from '../app.js'
-import type { Context } from '../context.js'
-import { parseRequestToken, requesterOf, submitCommand as submit } from '../dispatch/mutation.js'
-import type { CommandResult } from '../dispatch/pending-requests.js'
+import type { App, Context } from '../context.js'
+import { dispatch, parseRequestToken, sendFailure, submitCommand } from '../dispatch/mutation.js'
 import { readState } from '../dispatch/read.js'
-import { sendProblem } from '../observability/request-span.js'
-import { sendBody } from '../request/content-negotiation.js'
+import { sendOk } from '../request/content-negotiation.js'
 import { Headers, IdempotentHeaders, NameParams, NoQuery, responses } from '../schemas/common.js'
 import { KeyChanged, KeyParams, KeyPlan, KeyPlanBody, KeyQuery, KeyState, SettleBody } from '../schemas/quota.js'
 import { QUOTA_WRITE_ERRORS } from './quotas.js'
 
 const READ_ERRORS = ['QUOTA_NOT_FOUND', 'NO_QUORUM', 'UPGRADE_PENDING', 'OUTCOME_UNKNOWN', 'TOO_LARGE'] as const
-const PLAN_ERRORS = [
-  ...QUOTA_WRITE_ERRORS,
-  'UNSUPPORTED_MEDIA_TYPE',
-  'TOO_LARGE',
-  'QUOTA_NOT_FOUND',
-  'QUOTA_CONFLICT',
-] as const
+const PLAN_ERRORS = [...QUOTA_WRITE_ERRORS, 'QUOTA_NOT_FOUND', 'QUOTA_CONFLICT'] as const
 const ADJUST_ERRORS = [...READ_ERRORS, 'UNSUPPORTED_MEDIA_TYPE'] as const
 
 export function keyRoutes(app: App, context: Context): void {
@@ -58,15 +48,14 @@ export function keyRoutes(app: App, context: Context): void {
       const peek = { mode: TAKE.peek, items: [takeItem(name, 1, checkQuotaKey(key), request.query.plan ?? null)] }
       // The read barrier makes a plan that was assigned through another member visible here.
       await readState(context, request, () => undefined)
-      const result = await answered(context, request, () => context.pending.take(peek, requesterOf(request)))
+      const result = await dispatch(context, request, { op: OP.take, principal: request.span.principal, request: peek })
       if (result === null) return reply.hijack()
       const { code, fields } = result
       // An exhausted key is not an error for a read.
-      if (code !== OK && code !== ERRORS.QUOTA_EXCEEDED.wire) return refused(request, reply, result)
+      if (code !== OK && code !== ERRORS.QUOTA_EXCEEDED.wire) return sendFailure(request, reply, result)
       const [, remaining, limit, resetMs] = code === OK ? (fields as TakenFields) : (fields as ExceededFields).slice(1)
       const plan = context.replica.state.keyPlan(name, key)
-      sendBody(reply, request.span.medium, 200, { key, remaining, limit, resetMs, plan })
-      return reply
+      return sendOk(request, reply, { key, remaining, limit, resetMs, plan })
     },
   )
   app.post(
@@ -130,7 +119,8 @@ function planRoutes(app: App, context: Context): void {
         response: responses({ 200: KeyPlan }, PLAN_ERRORS),
       },
     },
-    (request, reply) => submit(context, request, reply, planCommand(request, checkName(request.body.plan, 'plan'))),
+    (request, reply) =>
+      submitCommand(context, request, reply, planCommand(request, checkName(request.body.plan, 'plan'))),
   )
   app.delete(
     '/v1/quotas/:name/keys/:key',
@@ -144,7 +134,7 @@ function planRoutes(app: App, context: Context): void {
         response: responses({ 200: KeyPlan }, PLAN_ERRORS),
       },
     },
-    (request, reply) => submit(context, request, reply, planCommand(request, null)),
+    (request, reply) => submitCommand(context, request, reply, planCommand(request, null)),
   )
 }
 
@@ -152,16 +142,15 @@ async function adjustKey(
   context: Context,
   request: FastifyRequest,
   reply: FastifyReply,
-  wanted: Omit<KeyChange, 'request'>,
+  adjustment: Omit<KeyChange, 'request'>,
 ): Promise<FastifyReply> {
-  const { quota, key } = takeItem(wanted.quota, 1, checkQuotaKey(wanted.key))
-  const made = { ...wanted, quota, key: key!, request: adjustmentId(context, request) }
-  const result = await answered(context, request, () => context.pending.changeKey(made, requesterOf(request)))
+  const { quota, key } = takeItem(adjustment.quota, 1, checkQuotaKey(adjustment.key))
+  const change = { ...adjustment, quota, key: key!, request: adjustmentId(context, request) }
+  const result = await dispatch(context, request, { op: OP.keyChange, principal: request.span.principal, change })
   if (result === null) return reply.hijack()
-  if (result.code !== OK) return refused(request, reply, result)
+  if (result.code !== OK) return sendFailure(request, reply, result)
   const [remaining, limit, resetMs, replayed] = result.fields as KeyChangedFields
-  sendBody(reply, request.span.medium, 200, { key, remaining, limit, resetMs, replayed })
-  return reply
+  return sendOk(request, reply, { key, remaining, limit, resetMs, replayed })
 }
 
 /** The Idempotency-Key, or else a random ID so that members can retry internally. Throws INVALID_ARGUMENT. */
@@ -169,22 +158,4 @@ function adjustmentId({ random }: Context, request: FastifyRequest): string {
   const header = request.headers['idempotency-key']
   if (header === undefined) return Buffer.from(random.bytes(16)).toString('hex')
   return `${request.span.principal}!${checkIdempotencyKey(header)}`
-}
-
-async function answered(
-  context: Context,
-  request: FastifyRequest,
-  ask: () => Promise<CommandResult | null>,
-): Promise<CommandResult | null> {
-  const { span } = request
-  span.readMs = context.clock.monotonicMs()
-  const result = await ask()
-  span.answeredMs = context.clock.monotonicMs()
-  if (result !== null) span.setOutcome(result.code, result.fields)
-  return result
-}
-
-function refused(request: FastifyRequest, reply: FastifyReply, { code, fields }: CommandResult): FastifyReply {
-  const [detail, retryAfterMs] = fields as readonly [string, number]
-  return sendProblem(request, reply, errorOfWire(code), detail, {}, retryAfterMs)
 }

@@ -5,7 +5,6 @@
 import {
   ERRORS,
   type ExceededFields,
-  errorOfWire,
   OK,
   OP,
   ProtocolError,
@@ -20,17 +19,21 @@ import {
   tokensPerMsOf,
 } from '@leasehold/protocol'
 import type { FastifyReply, FastifyRequest } from 'fastify'
-import type { App } from '../app.js'
-import type { Context } from '../context.js'
-import { requesterOf } from '../dispatch/mutation.js'
+import type { App, Context } from '../context.js'
+import { dispatch, sendFailure } from '../dispatch/mutation.js'
 import { sendProblem } from '../observability/request-span.js'
-import { sendBody } from '../request/content-negotiation.js'
-import { Headers, NameParams, NoQuery, responses } from '../schemas/common.js'
+import { defaultToEmptyBody, sendOk } from '../request/content-negotiation.js'
+import { BODY_ERRORS, Headers, NameParams, NoQuery, responses } from '../schemas/common.js'
 import { TakeBody, TakeManyBody, Taken } from '../schemas/quota.js'
 
 const TAKE_ERRORS = [
-  ...(['UNSUPPORTED_MEDIA_TYPE', 'TOO_LARGE', 'QUOTA_NOT_FOUND', 'QUOTA_EXCEEDED'] as const),
-  ...(['NO_QUORUM', 'LIMIT_REACHED', 'UPGRADE_PENDING', 'OUTCOME_UNKNOWN'] as const),
+  ...BODY_ERRORS,
+  'QUOTA_NOT_FOUND',
+  'QUOTA_EXCEEDED',
+  'NO_QUORUM',
+  'LIMIT_REACHED',
+  'UPGRADE_PENDING',
+  'OUTCOME_UNKNOWN',
 ] as const
 
 export function takeRoutes(app: App, context: Context): void {
@@ -38,9 +41,7 @@ export function takeRoutes(app: App, context: Context): void {
     '/v1/quotas/:name/take',
     {
       config: { op: OP.take },
-      preValidation: async (request) => {
-        if (request.body === undefined) request.body = {}
-      },
+      preValidation: defaultToEmptyBody,
       schema: {
         summary: 'Take tokens from a quota',
         description: 'The body is optional. Sets RateLimit and RateLimit-Policy headers; a 429 also sets Retry-After.',
@@ -93,39 +94,21 @@ async function take(
   takeRequest: TakeRequest,
   soleQuota: string | null,
 ): Promise<FastifyReply> {
-  const { span } = request
-  span.readMs = context.clock.monotonicMs()
-  const result = await context.pending.take(takeRequest, requesterOf(request))
-  span.answeredMs = context.clock.monotonicMs()
+  const { principal } = request.span
+  const result = await dispatch(context, request, { op: OP.take, principal, request: takeRequest })
   if (result === null) return reply.hijack()
   const { code, fields } = result
-  span.setOutcome(code, fields)
   if (code === OK) {
     const [taken, remaining, limit, resetMs, how, nextMs, windowMs] = fields as TakenFields
     setRateLimitHeaders(context, reply, soleQuota, { remaining, limit, resetMs, nextMs }, windowMs)
-    sendBody(reply, span.medium, 200, { admitted: true, taken, remaining, limit, resetMs, how })
-    return reply
+    return sendOk(request, reply, { admitted: true, taken, remaining, limit, resetMs, how })
   }
-  if (code === ERRORS.QUOTA_EXCEEDED.wire) {
-    const [detail, retryAfterMs, remaining, limit, resetMs, quota, windowMs] = fields as ExceededFields
-    setRateLimitHeaders(
-      context,
-      reply,
-      soleQuota,
-      { remaining, limit, resetMs, nextMs: Math.max(1, retryAfterMs) },
-      windowMs,
-    )
-    return sendProblem(
-      request,
-      reply,
-      'QUOTA_EXCEEDED',
-      detail,
-      { remaining, limit, resetMs, ...(quota === undefined ? {} : { quota }) },
-      Math.max(1, retryAfterMs),
-    )
-  }
-  const [detail, retryAfterMs] = fields as readonly [string, number]
-  return sendProblem(request, reply, errorOfWire(code), detail, {}, retryAfterMs)
+  if (code !== ERRORS.QUOTA_EXCEEDED.wire) return sendFailure(request, reply, result)
+  const [detail, retryAfterMs, remaining, limit, resetMs, quota, windowMs] = fields as ExceededFields
+  const nextMs = Math.max(1, retryAfterMs)
+  setRateLimitHeaders(context, reply, soleQuota, { remaining, limit, resetMs, nextMs }, windowMs)
+  const extra = { remaining, limit, resetMs, ...(quota !== undefined && { quota }) }
+  return sendProblem(request, reply, 'QUOTA_EXCEEDED', detail, extra, nextMs)
 }
 
 /** `windowMs` is the time in which the bucket refills. It reflects the key's plan, if there is one. */

@@ -1,26 +1,19 @@
 /** Quota routes: set, delete, get, list, and top keys. See also quota-take.ts and quota-keys.ts. */
-import { checkName, checkPrefix, checkQuotaSpec, LIMITS, OP, type QuotaView } from '@leasehold/protocol'
+
+import { checkName, checkQuotaSpec, OP, type QuotaView } from '@leasehold/protocol'
 import { listQuotas } from '../../intake/index.js'
-import type { App } from '../app.js'
-import type { Context } from '../context.js'
+import type { App, Context } from '../context.js'
 import { parseRequestToken, specBody, submitCommand } from '../dispatch/mutation.js'
 import { readState } from '../dispatch/read.js'
 import { sendProblem } from '../observability/request-span.js'
-import { sendBody } from '../request/content-negotiation.js'
+import { sendOk } from '../request/content-negotiation.js'
 import { ConditionalHeaders, etagOf, parsePrecondition } from '../request/preconditions.js'
-import { ListQuery, NameParams, NoQuery, responses } from '../schemas/common.js'
-import {
-  Quota,
-  QuotaBody,
-  QuotaDeleted,
-  QuotaSetResponse,
-  Quotas,
-  TOP_DEFAULT,
-  Top,
-  TopQuery,
-} from '../schemas/quota.js'
+import { BODY_ERRORS, NameParams, NoQuery, responses } from '../schemas/common.js'
+import { Quota, QuotaBody, QuotaDeleted, QuotaSetResponse, TOP_DEFAULT, Top, TopQuery } from '../schemas/quota.js'
+import { listRoute } from './list.js'
 
 export const QUOTA_WRITE_ERRORS = [
+  ...BODY_ERRORS,
   'NO_QUORUM',
   'OUTCOME_UNKNOWN',
   'LIMIT_REACHED',
@@ -31,14 +24,11 @@ export const QUOTA_WRITE_ERRORS = [
 ] as const
 
 export function quotaRoutes(app: App, context: Context): void {
-  setRoute(app, context)
-  deleteRoute(app, context)
-  getRoute(app, context)
-  listRoute(app, context)
-  topRoute(app, context)
+  writeRoutes(app, context)
+  readRoutes(app, context)
 }
 
-function setRoute(app: App, context: Context): void {
+function writeRoutes(app: App, context: Context): void {
   app.put(
     '/v1/quotas/:name',
     {
@@ -50,12 +40,7 @@ function setRoute(app: App, context: Context): void {
         querystring: NoQuery,
         headers: ConditionalHeaders,
         body: QuotaBody,
-        response: responses({ 200: QuotaSetResponse }, [
-          'UNSUPPORTED_MEDIA_TYPE' as const,
-          'TOO_LARGE' as const,
-          'QUOTA_CONFLICT' as const,
-          ...QUOTA_WRITE_ERRORS,
-        ]),
+        response: responses({ 200: QuotaSetResponse }, ['QUOTA_CONFLICT', ...QUOTA_WRITE_ERRORS]),
       },
     },
     (request, reply) => {
@@ -72,9 +57,6 @@ function setRoute(app: App, context: Context): void {
       })
     },
   )
-}
-
-function deleteRoute(app: App, context: Context): void {
   app.delete(
     '/v1/quotas/:name',
     {
@@ -84,13 +66,7 @@ function deleteRoute(app: App, context: Context): void {
         params: NameParams,
         querystring: NoQuery,
         headers: ConditionalHeaders,
-        response: responses({ 200: QuotaDeleted }, [
-          'UNSUPPORTED_MEDIA_TYPE' as const,
-          'TOO_LARGE' as const,
-          'QUOTA_NOT_FOUND' as const,
-          'QUOTA_CONFLICT' as const,
-          ...QUOTA_WRITE_ERRORS,
-        ]),
+        response: responses({ 200: QuotaDeleted }, ['QUOTA_NOT_FOUND', 'QUOTA_CONFLICT', ...QUOTA_WRITE_ERRORS]),
       },
     },
     (request, reply) => {
@@ -107,7 +83,7 @@ function deleteRoute(app: App, context: Context): void {
   )
 }
 
-function getRoute(app: App, context: Context): void {
+function readRoutes(app: App, context: Context): void {
   app.get(
     '/v1/quotas/:name',
     {
@@ -124,38 +100,10 @@ function getRoute(app: App, context: Context): void {
       const quota = await readState(context, request, () => context.replica.state.quota(name))
       if (quota === null) return sendProblem(request, reply, 'QUOTA_NOT_FOUND', `there is no quota ${name}`)
       reply.header('etag', etagOf(quota.version))
-      sendBody(reply, request.span.medium, 200, viewBody(quota))
-      return reply
+      return sendOk(request, reply, viewBody(quota))
     },
   )
-}
-
-function listRoute(app: App, context: Context): void {
-  app.get(
-    '/v1/quotas',
-    {
-      config: { op: OP.quotaList, needs: 'by name' },
-      schema: {
-        summary: 'List quotas in name order',
-        querystring: ListQuery,
-        response: responses({ 200: Quotas }, ['NO_QUORUM']),
-      },
-    },
-    async (request, reply) => {
-      const { prefix, after, limit } = request.query
-      const query = {
-        prefix: checkPrefix(prefix ?? '', 'prefix'),
-        after: after === undefined ? null : checkName(after, 'after'),
-        limit: limit ?? LIMITS.pageDefault,
-      }
-      const page = await readState(context, request, () => listQuotas(context.replica.state, request.span.auth, query))
-      sendBody(reply, request.span.medium, 200, { quotas: page.rows.map(viewBody), next: page.next })
-      return reply
-    },
-  )
-}
-
-function topRoute(app: App, context: Context): void {
+  listRoute(app, context, { name: 'quotas', op: OP.quotaList, rowSchema: Quota, list: listQuotas, toBody: viewBody })
   app.get(
     '/v1/quotas/:name/top',
     {
@@ -170,8 +118,7 @@ function topRoute(app: App, context: Context): void {
     async (request, reply) => {
       const query = { name: checkName(request.params.name, 'name'), limit: request.query.limit ?? TOP_DEFAULT }
       const top = await readState(context, request, () => context.intake.quotas.top(query))
-      sendBody(reply, request.span.medium, 200, top)
-      return reply
+      return sendOk(request, reply, top)
     },
   )
 }

@@ -5,7 +5,7 @@
  * The real builders load about 450 modules, which adds about 150 ms of CPU time to every server start (measured by
  * importing `typebox/type` after the rest of this module). That is the only reason for this file and its cast.
  */
-import type { TSchema, Type as TypeBox } from 'typebox'
+import type { TObject, TSchema, Type as TypeBox } from 'typebox'
 
 type Builders =
   | 'Array'
@@ -16,6 +16,7 @@ type Builders =
   | 'Number'
   | 'Object'
   | 'Optional'
+  | 'Partial'
   | 'Record'
   | 'String'
   | 'Union'
@@ -45,6 +46,8 @@ export const Type = {
   Number: plain('number'),
   Object: object,
   Optional: optional,
+  Partial: ({ properties }: TObject) =>
+    object(Object.fromEntries(Object.entries(properties).map(([name, schema]) => [name, optional(schema)]))),
   /** Supports only unconstrained string keys. */
   Record: (_names: TSchema, values: TSchema, options?: Options) => {
     return { type: 'object', patternProperties: { '^.*$': values }, ...options }

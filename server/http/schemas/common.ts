@@ -113,7 +113,6 @@ export const Lease = Type.Object({
   waiters: Count('Acquire requests waiting for this lease'),
   meta: Meta,
 })
-export const Leases = Type.Object({ leases: Type.Array(Lease), next: Next })
 
 const Event = Type.Object({
   seq: Type.Integer({ minimum: 1, description: 'Position in the history' }),
@@ -241,6 +240,9 @@ const extras: Partial<Record<ErrorCode, TProperties>> = {
   },
   QUOTA_EXCEEDED: bucketState,
 }
+
+/** Errors of any route that can have a request body. */
+export const BODY_ERRORS = ['UNSUPPORTED_MEDIA_TYPE', 'TOO_LARGE'] as const
 
 const COMMON_ERRORS = [
   'INVALID_ARGUMENT',

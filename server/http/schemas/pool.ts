@@ -34,17 +34,7 @@ const spec = {
   workerBytesMax: Setting('workerBytesMax', 1, LIMITS.nameBytesMax, 'Maximum length of a worker ID'),
 }
 
-export const PoolBody = Exact({
-  shardSize: Type.Optional(spec.shardSize),
-  class: Type.Optional(spec.class),
-  overlapMax: Type.Optional(spec.overlapMax),
-  workersMax: Type.Optional(spec.workersMax),
-  lookbackMs: Type.Optional(spec.lookbackMs),
-  forgetMs: Type.Optional(spec.forgetMs),
-  settleMs: Type.Optional(spec.settleMs),
-  replacementsMax: Type.Optional(spec.replacementsMax),
-  workerBytesMax: Type.Optional(spec.workerBytesMax),
-})
+export const PoolBody = Exact(Type.Partial(Type.Object(spec)).properties)
 
 export const PoolSetResponse = Type.Object({ name: Name, version: Version, ...spec, replayed: Replayed })
 export const PoolDeleted = Type.Object({ deleted: Type.Literal(true), version: Version, replayed: Replayed })
@@ -74,7 +64,7 @@ export const Pool = Type.Object({
   ...summary,
   warnings: Type.Array(Warning, { description: 'Problems that an operator should fix' }),
 })
-export const Pools = Type.Object({ pools: Type.Array(Type.Object(summary)), next: Next })
+export const PoolSummary = Type.Object(summary)
 
 const State = Enum(
   ['waiting', 'up', 'down', 'forgotten'],

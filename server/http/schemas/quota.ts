@@ -1,7 +1,7 @@
 /** Schemas for quotas. Rules that span fields or quotas are checked by `checkQuotaSpec` or the state machine. */
 import { LIMITS, QUOTA_DEFAULTS } from '@leasehold/protocol'
 import { Type } from './builder.js'
-import { bucketState, Count, Enum, Exact, IntegerField, Name, Next, Nullable, Replayed } from './common.js'
+import { bucketState, Count, Enum, Exact, IntegerField, Name, Nullable, Replayed } from './common.js'
 
 const Tokens = (description: string) => Type.Integer({ minimum: 1, maximum: LIMITS.quotaTokensMax, description })
 const Flag = (value: boolean, description: string) => Type.Boolean({ default: value, description })
@@ -55,15 +55,7 @@ export const QuotaBody = Exact({
     maxItems: LIMITS.quotaBandwidthsMax,
     description: 'Rate limits that must all admit a take. Each needs a different perMs',
   }),
-  parent: Type.Optional(spec.parent),
-  weight: Type.Optional(spec.weight),
-  guaranteedPercent: Type.Optional(spec.guaranteedPercent),
-  borrow: Type.Optional(spec.borrow),
-  initial: Type.Optional(spec.initial),
-  perKey: Type.Optional(spec.perKey),
-  shadow: Type.Optional(spec.shadow),
-  whenUnavailable: Type.Optional(spec.whenUnavailable),
-  keys: Type.Optional(spec.keys),
+  ...Type.Partial(Type.Object(spec)).properties,
   plans: Type.Optional(plans),
 })
 
@@ -81,7 +73,6 @@ export const Quota = Type.Object({
   available: Count('Whole tokens left in the emptiest bandwidth; 0 for a per-key quota'),
   outstanding: Count('Tokens that members and clients have prefetched and not yet reported as spent'),
 })
-export const Quotas = Type.Object({ quotas: Type.Array(Quota), next: Next })
 export const QuotaDeleted = Type.Object({ deleted: Type.Literal(true), version: Version, replayed: Replayed })
 
 const Cost = IntegerField(1, LIMITS.quotaTokensMax, 1, 'Tokens to take')

@@ -28,7 +28,7 @@ function assertRejected(t: Test, answer: RawAnswer, pattern: RegExp, message: st
 t.test('an invalid pool is rejected with an error that names the field', async (t) => {
   const { replica, send } = await startWithFakeReplica(t)
   const isolated = { class: 'isolated' }
-  const cases: [body: object, says: RegExp][] = [
+  const cases: [body: object, pattern: RegExp][] = [
     ...[0, -1, 1.5, 65, 1e9, '4', null].map((shardSize): [object, RegExp] => [{ shardSize }, /shardSize/]),
     [{ shardSize: 5, workersMax: 4 }, /shardSize must be at most workersMax, 4, not 5/],
     ...[0, -1, 2_001, 1e300].map((workersMax): [object, RegExp] => [{ workersMax }, /workersMax/]),
@@ -55,7 +55,7 @@ t.test('an invalid pool is rejected with an error that names the field', async (
 
 t.test('an invalid worker is rejected with an error that names the field', async (t) => {
   const { replica, send } = await startWithFakeReplica(t)
-  const cases: [body: object, says: RegExp][] = [
+  const cases: [body: object, pattern: RegExp][] = [
     ...[0, -1, 1_001, 1e18, 1.5, '1'].map((weight): [object, RegExp] => [{ weight }, /weight/]),
     ...[0, 99, 86_400_001, '15s'].map((ttlMs): [object, RegExp] => [{ ttlMs }, /ttlMs/]),
     ...['', 'a b', 'z'.repeat(33), 'é'].map((zone): [object, RegExp] => [{ zone }, /zone/]),

@@ -16,7 +16,7 @@ t.test('an invalid quota is rejected with an error that names the field', async 
   const { served, replica } = await quotaFixture(t)
   const spec = (more: object) => JSON.stringify({ ...BODY, ...more })
   const rate = (more: object) => JSON.stringify({ bandwidths: [{ tokens: 1, perMs: 1_000, ...more }] })
-  const cases: [body: string, says: RegExp][] = [
+  const cases: [body: string, pattern: RegExp][] = [
     ['{}', /bandwidths/],
     ['[]', /body must be object/],
     ['{"bandwidths":[]}', /bandwidths/],
@@ -75,7 +75,7 @@ t.test('an invalid quota is rejected with an error that names the field', async 
 
 t.test('an invalid take is rejected and takes nothing', async (t) => {
   const { served, quotaService } = await quotaFixture(t)
-  const cases: [body: string, says: RegExp][] = [
+  const cases: [body: string, pattern: RegExp][] = [
     ...['0', '-1', '1.5', '1000000001', '1e400', '"1"', 'null', '[1]'].map((cost): [string, RegExp] => [
       `{"cost":${cost}}`,
       /cost/,
@@ -101,7 +101,7 @@ t.test('an invalid take is rejected and takes nothing', async (t) => {
     '10 KB',
   )
   assertRejected(t, await exchange(served.port, long('é'.repeat(128))), 413, /key/, 'bytes are counted')
-  const many: [body: object, says: RegExp][] = [
+  const many: [body: object, pattern: RegExp][] = [
     [{}, /items/],
     [{ items: [] }, /items/],
     [{ items: Array(9).fill({ quota: 'a' }) }, /items/],
