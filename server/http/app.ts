@@ -65,9 +65,9 @@ export interface HttpOptions {
   readonly publisher?: SessionsOptions['publisher']
   /** The TLS listener. Default: plain HTTP. */
   readonly port?: ClientPort
-  readonly guard?: Pick<GuardOptions, 'issuer' | 'awaits'>
+  readonly auth?: Pick<GuardOptions, 'issuer' | 'awaits'>
   /** Default: the rules for a member that listens on loopback. */
-  readonly pages?: OriginRules
+  readonly originRules?: OriginRules
   /** Admission control. Default: a new instance. */
   readonly intake?: Intake
   /** Overrides of `HTTP_LIMITS`. Production only lowers the connection limits, to fit the open-file limit. */
@@ -86,7 +86,7 @@ export async function createHttp(options: HttpOptions): Promise<App> {
   // Handlers serialize their own bodies. Response schemas only document them.
   app.setSerializerCompiler(() => JSON.stringify)
   await registerWebSockets(app, context)
-  addLifecycleHooks(app, context, connections, options.pages ?? LOOPBACK_RULES)
+  addLifecycleHooks(app, context, connections, options.originRules ?? LOOPBACK_RULES)
   addErrorHandlers(app, context, table)
   const document = describeRoutes(app, context)
   sessionRoute(app, context)
@@ -182,7 +182,7 @@ function createContext(options: HttpOptions, limits: HttpLimits, app: App): Cont
   return {
     ...services,
     pending: new PendingRequests(intake, random, limits),
-    authenticator: new Authenticator({ replica, clock, telemetry, ...options.guard }),
+    authenticator: new Authenticator({ replica, clock, telemetry, ...options.auth }),
     port: options.port ?? null,
     metrics: options.metrics ?? null,
     version: info.version,

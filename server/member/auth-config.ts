@@ -23,8 +23,8 @@ export interface AuthOptions {
 }
 
 export interface AuthConfig {
-  readonly guard: Pick<GuardOptions, 'issuer' | 'awaits'>
-  readonly pages: OriginRules
+  readonly auth: Pick<GuardOptions, 'issuer' | 'awaits'>
+  readonly originRules: OriginRules
   readonly firstKey: FirstKey | null
 }
 
@@ -48,7 +48,7 @@ export async function entranceOf(
   const issuer =
     wish.issuer && (await (await import('../access/issuer.js')).Issuer.read(wish.issuer, realClock, telemetry))
   closing(async () => issuer?.close())
-  return { guard: { issuer, awaits: awaitsOf(wish) }, pages: pagesOf(wish), firstKey }
+  return { auth: { issuer, awaits: awaitsOf(wish) }, originRules: pagesOf(wish), firstKey }
 }
 
 /** Nothing but access would keep other machines out. Without TLS such a member does not start (peering.ts). */

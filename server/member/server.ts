@@ -94,7 +94,7 @@ async function opened(config: ServerConfig, closing: (close: () => Promise<void>
   const { memberId, telemetry, fatal, peering = ALONE } = config
   // Before the directory is touched: a port in use should not leave a new directory behind.
   const { port, sockets } = await portsOf(config, closing)
-  const { firstKey, ...entrance } = await entranceOf(config, telemetry, closing)
+  const { firstKey, auth, originRules } = await entranceOf(config, telemetry, closing)
   const lobby = new StartupResponder(config.address, port)
   await lobby.open().catch(cannotListen(config.address, '--listen'))
   closing(() => lobby.close())
@@ -142,7 +142,8 @@ async function opened(config: ServerConfig, closing: (close: () => Promise<void>
     replica,
     quotas,
     publisher,
-    ...entrance,
+    auth,
+    originRules,
     info: { version: config.version, ...(config.advertise !== undefined && { url: config.advertise }) },
     metrics: telemetry,
     ...(port !== null && { port }),

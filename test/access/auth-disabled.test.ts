@@ -50,7 +50,7 @@ t.test('with TLS on an open address nobody is served until access is switched on
   await world.init()
   t.equal((await world.ask(world.admin, 'GET /v1/leases')).status, 200)
 
-  const served = await serve({ guard: { awaits: 'operator' } })
+  const served = await serve({ auth: { awaits: 'operator' } })
   t.teardown(() => served.close())
   const init = (remoteAddress: string) => served.app.inject({ method: 'POST', url: '/v1/access/init', remoteAddress })
   t.equal((await init('192.0.2.1')).statusCode, 401, 'and from no other')

@@ -45,7 +45,7 @@ export interface Served {
 
 /** Listens on a free port of 127.0.0.1. The replica is a whole one in memory unless it is given. */
 export async function serve(
-  setup: Partial<Pick<HttpOptions, 'replica' | 'limits' | 'quotas' | 'port' | 'guard' | 'peers'>> = {},
+  setup: Partial<Pick<HttpOptions, 'replica' | 'limits' | 'quotas' | 'port' | 'auth' | 'peers'>> = {},
 ): Promise<Served> {
   const telemetry = new Remembered()
   const replica = setup.replica ?? (await memoryReplica({ telemetry }))
@@ -59,7 +59,7 @@ export async function serve(
     ...(setup.quotas !== undefined && { quotas: setup.quotas }),
     ...(setup.peers !== undefined && { peers: setup.peers }),
     ...(setup.port !== undefined && { port: setup.port }),
-    ...(setup.guard !== undefined && { guard: setup.guard }),
+    ...(setup.auth !== undefined && { auth: setup.auth }),
   })
   const url = await app.listen({ host: '127.0.0.1', port: 0 })
   return {
