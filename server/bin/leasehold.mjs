@@ -1,3 +1,3 @@
 #!/usr/bin/env node
-// A file of its own, because npm links commands before the build has made the compiled one.
+// A wrapper, because npm links executables at install time, before the build has created dist/.
 import '../dist/cli/main.js'

@@ -1,4 +1,4 @@
-/** What tests, benchmarks and embedders may use of the command line. */
+/** The parts of the CLI that tests, benchmarks and embedders may use. */
 export { LevelDisk } from '../leveldb/index.js'
 export { startServer } from '../member/index.js'
 export { ChainCheck } from './api/verify-chain.js'

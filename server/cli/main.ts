@@ -1,5 +1,5 @@
 #!/usr/bin/env node
-/** The `leasehold` process: its streams, its signals and its exit code around one command. */
+/** Entry point of the `leasehold` process: connects a command to the standard streams, signals and the exit code. */
 import { writeSync } from 'node:fs'
 import { isatty } from 'node:tty'
 import { EXIT } from './framework/command.js'
@@ -12,7 +12,7 @@ const { longRunning = false, needsWholeOutput = false } = find(argv)?.command ??
 if (!longRunning) {
   for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, () => stop.abort())
   process.stdout.on('error', (error: NodeJS.ErrnoException) => {
-    // A reader that has seen enough (`| head`) is no failure; a disk that is full is.
+    // A reader that closes the pipe early (`| head`) is not an error. A full disk is.
     if (error.code === 'EPIPE' && !needsWholeOutput) process.exit(EXIT.done)
     process.stderr.write(`leasehold: cannot write the result: ${error.message}\n`)
     process.exit(EXIT.refused)
@@ -31,12 +31,12 @@ function out(text: string | Uint8Array): void | Promise<void> {
   return drained
 }
 
-/** Not through `process.stderr`: that makes a pipe non-blocking, also for a command that shares it. */
+/** Avoids `process.stderr`, which makes a pipe non-blocking, including for a child process that shares it. */
 function err(text: string): void {
   try {
     writeSync(2, text)
   } catch {
-    // Nobody reads it.
+    // stderr is closed.
   }
 }
 
@@ -47,5 +47,5 @@ process.exitCode = await dispatch(argv, {
   color: isatty(1) && process.env.NO_COLOR === undefined,
   signal: stop.signal,
 })
-// Output that nobody reads would keep the process alive.
+// Unread output would keep the process alive.
 if (needsWholeOutput && process.exitCode !== EXIT.done) process.exit()

@@ -1,4 +1,4 @@
-/** The version of this package, for `--version`, the log and the OpenAPI document. */
+/** Reads this package's version, for `--version`, the log and the OpenAPI document. */
 import { readFileSync } from 'node:fs'
 
 export function version(): string {

@@ -18,13 +18,13 @@ t.test('the command line switches access on, and keeps keys and roles', async (t
   const world = new AccessWorld(t)
   await world.start()
   const path = join(world.folder, 'admin.key')
-  t.match(await world.cli('access whoami'), { code: 0, out: /access is off/ })
+  t.match(await world.cli('access whoami'), { code: 0, out: /authentication is disabled/ })
   t.match(await world.cli('access key create one'), { code: 1, out: /^$/, err: /authentication is not enabled/ })
   t.match(await world.cli(`access init --out ${path} --credential-file ${path}`), { code: 0, out: /^$/ })
   t.equal(statSync(path).mode & 0o777, 0o600)
   t.match(await world.cli('lease list'), { code: 1, err: /UNAUTHENTICATED.*--credential-file/ })
-  t.match(await world.cli(`access init --out ${path}`), { code: 1, err: /is there already/ })
-  t.match(await world.cli(`access init --out ${path}2`), { code: 1, err: /access is on already/ })
+  t.match(await world.cli(`access init --out ${path}`), { code: 1, err: /already exists/ })
+  t.match(await world.cli(`access init --out ${path}2`), { code: 1, err: /authentication is already enabled/ })
   t.notOk(existsSync(`${path}2`))
   world.admin = readFileSync(path, 'utf8').trim()
   const rule = 'lease:read,hold,quota:set=a/'
@@ -40,9 +40,9 @@ t.test('the command line switches access on, and keeps keys and roles', async (t
     ['access role set r --for jwt:*', 0, /a\/\nfor +jwt:\*\n/],
     ['access role set r --allow lease:read', 0, /lease:read\nfor +jwt:\*\n/],
     ['access role list', 0, /\nr +jwt:\* +lease:read\n/],
-    ['access role set r --for a*,b', 0, /for +a\* b\nr is taken from: jwt:\*/],
+    ['access role set r --for a*,b', 0, /for +a\* b\nr was removed from: jwt:\*/],
     ['access role set r --for-nobody', 0, /nobody/],
-    ['access role set r --allow lease:hold=', 2, /no prefix behind/],
+    ['access role set r --allow lease:hold=', 2, /prefix after = is empty/],
     ['access role set r --allow lease:hold=a/*', 2, /needs no \*/],
     ['access role set r --allow cluster:read=a', 2, /about no name/],
     ['access role delete admin', 1, /no key could manage access/],
@@ -52,7 +52,7 @@ t.test('the command line switches access on, and keeps keys and roles', async (t
     ['access whoami', 1, /was revoked/, key],
     [`access key create two --from ${world.file('two', 'ab'.repeat(32))}`, 0, /the key of two is in/],
     ['access whoami', 0, /principal +two/, 'ab'.repeat(32)],
-    ['access key', 2, /which command of access key/],
+    ['access key', 2, /missing subcommand for "access key"/],
     ['access key creat', 2, /access key create/],
     ['access role --help', 0, /usage: leasehold access role COMMAND/],
     ['__complete access key r', 0, /^revoke\t/],
@@ -70,9 +70,9 @@ t.test('a lost answer does not lose the first key', async (t) => {
   )
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve))
   const init = ['access', 'init', '--url', `http://127.0.0.1:${(server.address() as AddressInfo).port}`]
-  t.match(await inProcess(init), { code: 3, out: /^lh_.{43}\n$/, err: /whether it is good/ })
+  t.match(await inProcess(init), { code: 3, out: /^lh_.{43}\n$/, err: /whether it was registered/ })
   await new Promise((resolve) => server.close(resolve))
-  t.match(await inProcess(init), { code: 3, out: /^$/, err: /nothing listens/ })
+  t.match(await inProcess(init), { code: 3, out: /^$/, err: /nothing is listening/ })
 })
 
 t.test('nothing but the whole key is the key', async (t) => {

@@ -64,7 +64,7 @@ t.test('the history says who did what, whatever he calls himself, to those who m
   ])
   t.match((await world.cli('history')).out, new RegExp(`keyCreated +billing +${id} .* admin\n.* acquire +billing\n`))
   t.match(await world.cli('history --verify'), { code: 0, out: /verified 7 changes/ })
-  t.match(await world.cli('history --verify', key), { code: 1, err: /needs history read on all names/ })
+  t.match(await world.cli('history --verify', key), { code: 1, err: /requires history:read on all names/ })
   const types: string[] = []
   for await (const { events } of world.client({ credential: world.admin }).history({ pools: true }))
     types.push(...events.map(({ type }) => type))

@@ -1,10 +1,13 @@
-/** The key or the token with which a command asks: out of a file or the environment, never out of a flag, which other users could see. */
+/**
+ * Reads the API key or JWT that a command authenticates with. It comes from a file or the environment, never from a
+ * flag, because other users can see command lines.
+ */
 import { readFileSync, statSync } from 'node:fs'
 import { credentialIn, ProtocolError, secretlessPath } from '@leasehold/protocol'
 import { CliError, EXIT } from '../framework/command.js'
 import type { Env } from '../framework/environment.js'
 
-/** The file goes first. Undefined where there is neither. Throws CliError. */
+/** The file takes precedence over LEASEHOLD_CREDENTIAL. Returns undefined if neither is set. Throws CliError. */
 export function readCredential(path: string | undefined, env: Env): string | undefined {
   try {
     if (path) return credentialIn(readFileSync(path, 'latin1'), path)
@@ -12,11 +15,14 @@ export function readCredential(path: string | undefined, env: Env): string | und
   } catch (error) {
     if (error instanceof ProtocolError) throw new CliError(EXIT.usage, error.message)
     const { code } = error as NodeJS.ErrnoException
-    throw new CliError(EXIT.usage, `${secretlessPath(path!)}: the credential cannot be read (${code})`)
+    throw new CliError(EXIT.usage, `${secretlessPath(path!)}: cannot read the credential (${code})`)
   }
 }
 
-/** The same for a command that goes on while the file is replaced. What was good stays: a pipe, for one, is read only once. */
+/**
+ * Like `readCredential`, but returns a getter that rereads the file, so that a long command picks up a rotated
+ * credential. It keeps the last good value if the file is unreadable or is a pipe, which can be read only once.
+ */
 export function followCredential(path: string | undefined, env: Env): (() => string) | undefined {
   let last = readCredential(path, env)
   if (last === undefined) return undefined
@@ -24,7 +30,7 @@ export function followCredential(path: string | undefined, env: Env): (() => str
     try {
       if (path && statSync(path).isFile()) last = readCredential(path, env)
     } catch {
-      // It is being written.
+      // The file is being rewritten.
     }
     return last!
   }

@@ -1,18 +1,21 @@
 /**
- * Gets one request past bad members: decides which address to try next, and when. An attempt that stays silent is hedged: the next
- * one starts while it stays open, and the first answer wins. No I/O: the caller supplies the attempts and the clock.
+ * Failover schedule for one request: decides which address to try next, and when. An unanswered attempt is hedged: the
+ * next one starts while it stays open, and the first response wins. The caller supplies all I/O and the clock.
  */
 
 /** The first hedge starts after this delay, or after a quarter of a shorter timeout. */
 const HEDGE_MS = 1_000
 /**
- * The delay doubles up to this. It is below `LIMITS.lostWaiterKeptMs`, so a waiting acquire is repeated before it loses its place,
- * even if its connection was dropped silently.
+ * Cap on the doubling hedge delay. It is below `LIMITS.lostWaiterKeptMs`, so a waiting acquire is repeated before it
+ * loses its place in the queue, even if its connection was dropped silently.
  */
 export const HEDGE_MS_MAX = 4_000
-/** Attempts that are open at once. One more closes the oldest. */
+/** Maximum number of open attempts. Starting another closes the oldest. */
 export const OPEN_MAX = 3
-/** Consecutive `retry` failures at one address. More than one, because a load balancer picks another member each time. */
+/**
+ * Consecutive `retry` failures allowed at one address. More than one, because a load balancer may pick another member
+ * each time.
+ */
 export const TRIES_MAX = 3
 /** Backoff between the starts of attempts at an address that has failed. */
 const BACKOFF_MS = { min: 100, max: 1_000 } as const
@@ -39,7 +42,10 @@ export interface Attempt {
   readonly signal: AbortSignal
   /** Reports the addresses of the target's host: this attempt takes the first, and the others become targets. */
   resolved(addresses: readonly string[]): void
-  /** Call before sending what must not be sent twice: closes the other attempts, and starts none unless this one fails. */
+  /**
+   * Call before sending a request that must not be sent twice. Closes the other attempts, and starts no new one unless
+   * this one fails.
+   */
   commit(): void
 }
 
@@ -58,7 +64,7 @@ export interface FailoverPlan<T> {
   readonly signal: AbortSignal
   readonly clock: FailoverClock
   attempt(attempt: Attempt): Promise<T>
-  /** `retryAfterMs`: the least backoff that the server asked for. */
+  /** Classifies a failure. `retryAfterMs` is the minimum backoff that the server requested. */
   judge(error: unknown, attempt: Attempt): { readonly verdict: Verdict; readonly retryAfterMs?: number }
   /** The error if there is no result: all addresses failed, the time is up, or the signal aborted. */
   giveUp(open: readonly Attempt[]): Error
@@ -90,7 +96,7 @@ class Failover<T> {
   #open: OpenAttempt[] = []
   #latest: OpenAttempt | null = null
   #hedgeMs: number
-  /** Failures are retried until then. */
+  /** Failures are retried until this time. */
   #retryUntilMs: number
   #cancelNext = (): void => {}
   #cancelDeadline = (): void => {}
@@ -181,7 +187,7 @@ class Failover<T> {
     }
     const { target, startedMs } = attempt
     const nowMs = this.#plan.clock.monotonicMs()
-    // A connection that lived this long before it was cut met a proxy's idle timeout, not a bad member.
+    // A connection that lasted this long was probably cut by a proxy's idle timeout, not by a bad member.
     if (verdict === 'retry' && nowMs - startedMs >= BACKOFF_MS.max / 2) {
       target.failures = 0
       this.#retryUntilMs = nowMs + this.#plan.timeoutMs

@@ -1,8 +1,11 @@
 /**
- * The HTTP client of the commands: one request, answered by the first member that serves (`failover.ts` picks the addresses).
- * A request that is safe to repeat is sent to the next member if one is silent. Any other is sent only on a connection that has just
- * answered a probe, and is never repeated once it may have been executed. Every failure is a CliError: one line and an exit code.
- * Not `fetch`: it gives up on a response after five minutes, and a wait may last an hour.
+ * The CLI's HTTP client. It sends a request to the first member that can serve it (`failover.ts` picks the addresses),
+ * and reports every failure as a CliError.
+ *
+ * A request that is safe to repeat is hedged to the next member. Any other request is sent only on a connection that
+ * has just answered a probe, and is never repeated once it may have been executed.
+ *
+ * It does not use `fetch`, which gives up on a response after five minutes; a wait may last an hour.
  */
 import { randomUUID } from 'node:crypto'
 import { ADDRCONFIG } from 'node:dns'
@@ -16,15 +19,15 @@ import { type Attempt, type FailoverClock, failover, type Target, type Verdict }
 import { refusalOf } from './problem.js'
 import { type TlsFiles, type TlsTexts, tlsFailure, tlsReader } from './tls.js'
 
-/** An answer may hold a page of events, each under 4 KiB. */
+/** Large enough for a page of events, each under 4 KiB. */
 const ANSWER_BYTES_MAX = 16 * 1024 * 1024
 
-/** Temporary Redirect: the same request at another place. Leadership may change twice before it gives up. */
 const ELSEWHERE = 307
+/** Redirects to follow. Leadership may change twice during one request. */
 const HOPS_MAX = 3
 
 const PROBE: Query = { method: 'GET', path: '/healthz' }
-/** What a proxy responds when the member behind it failed or was too slow. */
+/** Statuses that a proxy returns when the member behind it failed or was too slow. */
 const GATEWAY_STATUSES: ReadonlySet<unknown> = new Set([502, 503, 504])
 const GATEWAY = 'BAD_GATEWAY'
 /** The connection or the member failed midway; the next attempt at the same address may succeed. */
@@ -37,7 +40,7 @@ const UNREACHABLE: ReadonlySet<unknown> = new Set([
   'ENETUNREACH',
   'EAI_AGAIN',
 ])
-/** Refusals by one member that another may not share. Nothing was executed. */
+/** Rejections that are specific to one member, so another member may succeed. Nothing was executed. */
 const MEMBER_REFUSALS: ReadonlyMap<unknown, Verdict> = new Map([
   ['NO_QUORUM', 'transient'],
   ['SHUTTING_DOWN', 'retry'],
@@ -46,7 +49,7 @@ const MEMBER_REFUSALS: ReadonlyMap<unknown, Verdict> = new Map([
 
 const IN_DOUBT = '; the request may or may not have been executed'
 
-/** Plain timers: Node 20 may garbage-collect an `AbortSignal.timeout` inside `AbortSignal.any`, and then it never fires. */
+/** Plain timers: Node 20 may garbage-collect an `AbortSignal.timeout` inside `AbortSignal.any` before it fires. */
 const systemClock: FailoverClock = {
   monotonicMs: () => performance.now(),
   after(delayMs, task) {
@@ -55,7 +58,7 @@ const systemClock: FailoverClock = {
   },
 }
 
-/** Whether a request that failed so may have had its effect: also where a proxy answered in the server's place. */
+/** Whether the failed request may have been executed. That includes failures reported by a proxy. */
 export function inDoubt(failure: CliError): boolean {
   if (failure.exitCode !== EXIT.unavailable) return false
   if (failure.body !== undefined) return (failure.body as { executed?: boolean }).executed !== false
@@ -63,15 +66,15 @@ export function inDoubt(failure: CliError): boolean {
 }
 
 export interface HttpClientOptions {
-  /** Members of one cluster, one at least. */
+  /** URLs of members of one cluster; at least one. */
   readonly urls: readonly string[]
   readonly clientName: string
   readonly timeoutMs: number
   readonly signal: AbortSignal
   readonly tls?: TlsFiles
-  /** Asked for each request. */
+  /** Called for each request. */
   readonly credential?: (() => string) | undefined
-  /** The addresses of a host name. Default: the system's resolver. */
+  /** Resolves a host name to its addresses. Default: the system's resolver. */
   readonly resolve?: (hostname: string) => Promise<readonly string[]>
   readonly clock?: FailoverClock
 }
@@ -82,18 +85,18 @@ export interface Query {
   readonly path: string
   readonly body?: unknown
   readonly headers?: Readonly<Record<string, string>>
-  /** Whether executing it twice does no harm. Default: true for GET, false otherwise. See also `idempotent`. */
+  /** Whether executing it twice is harmless. Default: true for GET, false otherwise. See also `idempotent`. */
   readonly repeatable?: boolean
-  /** Comes on top of the client's timeout. */
+  /** How long the server may hold the request, in addition to the client's timeout. */
   readonly waitMs?: number
-  /** Statuses that are answers although they are no success. */
+  /** Error statuses to return to the caller instead of throwing. */
   readonly expect?: readonly number[]
 }
 
 export interface Answer<Body> {
   readonly status: number
   readonly body: Body
-  /** The body as it came. */
+  /** The raw body. */
   readonly text: string
 }
 
@@ -105,7 +108,7 @@ export function idempotent(query: Query, key: string = randomUUID()): Query {
 /** How one attempt reaches its member. */
 interface Route extends Target {
   readonly signal: AbortSignal
-  /** Holds the probed connection; false opens a new one. */
+  /** The agent that holds the probed connection, or false to open a new connection. */
   readonly agent: HttpAgent | false
 }
 
@@ -113,7 +116,7 @@ export class HttpClient {
   readonly #options: HttpClientOptions
   readonly #readTls: () => Promise<TlsTexts>
   #tls: TlsTexts = {}
-  /** The address that answered last. The next request starts there. */
+  /** The address that responded last. The next request starts there. */
   #preferred: Target | null = null
 
   constructor(options: HttpClientOptions) {
@@ -121,25 +124,25 @@ export class HttpClient {
     this.#readTls = tlsReader(options.tls ?? {})
   }
 
-  /** Whether it shows who it is. */
+  /** Whether requests carry a credential or a client certificate. */
   get identified(): boolean {
     return (this.#options.credential ?? this.#options.tls?.cert) !== undefined
   }
 
-  /** Throws CliError for refusals (exit code 1), and if no member answers within the timeout (3). */
+  /** Throws CliError if the request is rejected (exit code 1) or no member responds in time (exit code 3). */
   ask<Body>(query: Query): Promise<Answer<Body>> {
     return this.#request(query, (response, url) => answerOf<Body>(response, url, query.expect))
   }
 
   /**
-   * The bytes of a response as they arrive. Only one member is asked to produce it. Throws CliError, also if the response is cut off,
-   * or if no byte arrives for as long as the timeout.
+   * Streams a response body, which only one member is asked to produce. Throws CliError, including when the response is
+   * truncated or no byte arrives within the timeout.
    */
   bytes(path: string, headers: Readonly<Record<string, string>> = {}): AsyncGenerator<Uint8Array> {
     return this.#stream({ method: 'GET', path, headers, repeatable: false }, this.#options.timeoutMs)
   }
 
-  /** The lines of a stream, until the server or the signal ends it. Throws CliError, also after `idleMs` without a byte. */
+  /** Streams lines until the server or the signal ends it. Throws CliError, including after `idleMs` without data. */
   async *lines(path: string, headers: Readonly<Record<string, string>>, idleMs: number): AsyncGenerator<string> {
     const text = new TextDecoder()
     let rest = ''
@@ -169,7 +172,7 @@ export class HttpClient {
     let cancel = clock.after(idleMs, stalled)
     try {
       for await (const chunk of response as AsyncIterable<Uint8Array>) {
-        // The time that the consumer takes is not the server's.
+        // Time spent in the consumer does not count against the server.
         cancel()
         yield chunk
         cancel = clock.after(idleMs, stalled)
@@ -182,7 +185,7 @@ export class HttpClient {
     }
   }
 
-  /** `take` reads the response, and throws if it is no success. Throws CliError. */
+  /** Runs one request with failover. `consume` reads the response, and throws unless it is a success. */
   async #request<T>(query: Query, take: (response: IncomingMessage, url: string) => Promise<T>): Promise<T> {
     const { urls, timeoutMs, signal, clock = systemClock } = this.#options
     const { method, waitMs = 0, repeatable = method === 'GET' } = query
@@ -190,7 +193,7 @@ export class HttpClient {
     /** Attempts that got past the probe. */
     const sent = new WeakSet<Attempt>()
     const mayExecute = (attempt: Attempt) => method !== 'GET' && sent.has(attempt)
-    /** The most telling failure so far: a write in doubt, else the latest refusal by a member, else the first. */
+    /** The most informative failure so far: a write in doubt, else the latest rejection, else the first failure. */
     let worst: { readonly failure: CliError; readonly rank: number } | null = null
     const first = Math.max(0, urls.indexOf(this.#preferred?.url ?? ''))
     return failover({
@@ -234,7 +237,7 @@ export class HttpClient {
     })
   }
 
-  /** Picks the attempt's address. `probe`: also opens the connection, and waits until the member responds on it. */
+  /** Picks the attempt's address. With `probe`, also opens the connection and waits until the member responds on it. */
   async #connect(attempt: Attempt, probe: boolean): Promise<Route> {
     const { target, signal } = attempt
     const { url } = target
@@ -259,7 +262,7 @@ export class HttpClient {
     return [...addresses].sort((a, b) => rank(a) - rank(b))
   }
 
-  /** Members send changes that are the leader's on to it. */
+  /** Sends the request and follows redirects, which members use for changes that only the leader can make. */
   async #follow(route: Route, query: Query): Promise<IncomingMessage> {
     let response = await this.#send(route, query)
     for (let hops = 0; response.statusCode === ELSEWHERE && hops < HOPS_MAX; hops++) {
@@ -268,7 +271,10 @@ export class HttpClient {
       response.resume()
       const { origin, pathname, search } = new URL(location)
       if (this.#options.credential !== undefined && route.url.startsWith('https:') && !origin.startsWith('https:'))
-        throw new CliError(EXIT.refused, `the leader is at ${origin}, and the credential is not sent on without TLS`)
+        throw new CliError(
+          EXIT.refused,
+          `the leader is at ${origin}, which does not use TLS; refusing to send the credential there`,
+        )
       const leader = { url: origin, address: null, signal: route.signal, agent: false } as const
       response = await this.#send(leader, { ...query, path: pathname + search })
     }
@@ -322,14 +328,14 @@ function hostnameOf({ hostname }: URL): string {
   return hostname.replaceAll(/[[\]]/g, '')
 }
 
-/** Why an attempt has no answer. `mayExecute`: it is a write, and may have been sent. */
+/** Converts an attempt's failure to a CliError. `mayExecute` is true for a write that may have been sent. */
 function failureOf(error: NodeJS.ErrnoException, url: string, mayExecute: boolean): CliError {
   const executed = mayExecute ? IN_DOUBT : ''
   const failed = (text: string) => new CliError(EXIT.unavailable, text, undefined, { cause: error })
   if (error instanceof CliError) return error
   const { code } = error
   if (code === GATEWAY) return failed(`${error.message}${executed}`)
-  if (code === 'ECONNREFUSED') return failed(`nothing listens at ${url}: start a server with "leasehold serve"`)
+  if (code === 'ECONNREFUSED') return failed(`nothing is listening at ${url}: start a server with "leasehold serve"`)
   if (code === 'ECONNRESET') return failed(`${url} closed the connection${executed}`)
   const aboutTls = tlsFailure(url, error)
   if (aboutTls !== null) return failed(aboutTls)
@@ -340,12 +346,12 @@ function gatewayFailure(status: number, url: string): Error {
   return Object.assign(new Error(refusalOf(status, null, url).message), { code: GATEWAY })
 }
 
-/** Of a problem document, or of the system. */
+/** The code of the server's problem document, or else of the system error. */
 function codeOf({ body, cause }: CliError): unknown {
   return ((body ?? cause ?? {}) as { readonly code?: unknown }).code
 }
 
-/** For a request that is safe to send again. */
+/** Decides how to continue after a failure, assuming that the request is safe to send again. */
 function verdictOf(failure: CliError): Verdict {
   const code = codeOf(failure)
   if (RETRYABLE.has(code)) return 'retry'
@@ -371,7 +377,7 @@ async function readAll(response: IncomingMessage): Promise<string> {
   let bytes = 0
   for await (const chunk of response as AsyncIterable<Buffer>) {
     bytes += chunk.length
-    if (bytes > ANSWER_BYTES_MAX) throw new Error(`the answer is over ${ANSWER_BYTES_MAX} bytes`)
+    if (bytes > ANSWER_BYTES_MAX) throw new Error(`the response exceeds ${ANSWER_BYTES_MAX} bytes`)
     chunks.push(chunk)
   }
   return Buffer.concat(chunks).toString('utf8')

@@ -1,20 +1,20 @@
-/** Lists by name, page after page: what `lease list` and `quota list` share. */
+/** Paginated listing by name, shared by `lease list`, `quota list` and `pool list`. */
 import { LIMITS } from '@leasehold/protocol'
 import { clientFlags, connect } from '../flags/client.js'
 import { EXIT, type Io, type Settings } from '../framework/command.js'
 import { answerLine, Columns } from '../io/output.js'
 
 export const listFlags = {
-  prefix: { type: 'string', format: 'prefix', value: 'PREFIX', help: 'only names that begin so' },
-  limit: { type: 'integer', min: 1, max: LIMITS.pageMax, value: 'N', default: 100, help: 'at most so many' },
-  after: { type: 'string', value: 'NAME', help: 'go on behind this one, where a page ended' },
-  all: { type: 'boolean', help: 'all pages (with --json: one line for each)' },
+  prefix: { type: 'string', format: 'prefix', value: 'PREFIX', help: 'list only names with this prefix' },
+  limit: { type: 'integer', min: 1, max: LIMITS.pageMax, value: 'N', default: 100, help: 'maximum number of results' },
+  after: { type: 'string', value: 'NAME', help: 'start after this name, to continue from a previous page' },
+  all: { type: 'boolean', help: 'fetch all pages, ignoring --limit (with --json: one object per line)' },
   ...clientFlags,
 } as const
 
 export interface Listing<Row> {
   readonly path: string
-  /** The field of the answer that holds the rows. */
+  /** The response field that holds the rows. */
   readonly field: string
   readonly head: readonly string[]
   readonly cells: (row: Row) => readonly string[]

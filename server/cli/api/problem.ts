@@ -1,4 +1,4 @@
-/** What a server answers in place of a success, as one line for people and an exit code. Pure. */
+/** Converts a server's error response to a one-line message and an exit code. */
 import { ERRORS, type ErrorCode } from '@leasehold/protocol'
 import { CliError, EXIT } from '../framework/command.js'
 import { printable, seconds } from '../io/output.js'
@@ -15,16 +15,16 @@ interface Problem {
   readonly token?: number
 }
 
-/** A problem document as one line. Exit code 3 where the server is not able to answer now, 1 where it said no. */
+/** The exit code is 3 if the server is temporarily unable to respond, and 1 if it rejected the request. */
 export function refusal(problem: Problem, hint = '', status = problem.status ?? 0): CliError {
   const exit = status >= 500 && problem.code !== 'AUDIT_CORRUPT' ? EXIT.unavailable : EXIT.refused
   return new CliError(exit, `${printable(sentence(problem))}${hint}`, problem)
 }
 
-/** `body` is null where the answer is not JSON. */
+/** `body` is null if the response is not JSON. */
 export function refusalOf(status: number, body: unknown, url: string): CliError {
   if (typeof body === 'object' && body !== null && 'code' in body) return refusal(body as Problem, '', status)
-  return new CliError(EXIT.unavailable, `${url} answered ${status}, but not as a Leasehold server would`)
+  return new CliError(EXIT.unavailable, `${url} returned status ${status}, which is not a Leasehold response`)
 }
 
 function sentence(problem: Problem): string {
@@ -35,9 +35,9 @@ function sentence(problem: Problem): string {
   if (code === 'LEASE_LOST')
     return `the grant with token ${problem.token ?? '?'} has ended: ${problem.reason} (${code})`
   const row: { title: string; help: string } | undefined = ERRORS[code]
-  const said = problem.detail ?? problem.title ?? row?.title ?? 'refused'
+  const said = problem.detail ?? problem.title ?? row?.title ?? 'rejected'
   const hint = problem.retryAfterMs ? `; try again in ${seconds(problem.retryAfterMs)}` : ''
   if (code === 'UNAUTHENTICATED' && said.startsWith('access is on'))
-    return `${said} (${code}); name its file with --credential-file or LEASEHOLD_CREDENTIAL_FILE`
+    return `${said} (${code}); pass the credential with --credential-file or LEASEHOLD_CREDENTIAL_FILE`
   return `${said.replace(/\.$/, '')} (${code})${hint}`
 }

@@ -1,10 +1,12 @@
-/** The certificates with which a command asks. Judged as a server judges its own, so that a wrong one is told before anything is sent. */
+/**
+ * The CLI's TLS files. They get the same validation as a server's, so a bad file is reported before anything is sent.
+ */
 import { resolve } from 'node:path'
 import { trustStoreOf } from '@leasehold/protocol'
 import type { Authorities, Identity } from '../../tls/index.js'
 import { CliError, EXIT } from '../framework/command.js'
 
-/** Paths. */
+/** File paths. */
 export interface TlsFiles {
   readonly ca?: string | undefined
   readonly cert?: string | undefined
@@ -18,8 +20,8 @@ export interface TlsTexts {
 }
 
 /**
- * Returns a function that reads the files for one request, so that a long command such as `watch` follows their renewal.
- * It throws CliError for a bad file only if it has no good version of that file yet.
+ * Returns a function that rereads the files for each request, so that a long command such as `watch` picks up renewed
+ * certificates. The function throws CliError for a bad file only if it has no good version of that file yet.
  */
 export function tlsReader({ ca, cert, key }: TlsFiles): () => Promise<TlsTexts> {
   let authorities: Authorities | undefined
@@ -27,7 +29,7 @@ export function tlsReader({ ca, cert, key }: TlsFiles): () => Promise<TlsTexts> 
   return async () => {
     if ((ca ?? cert ?? key) === undefined) return {}
     if ((cert === undefined) !== (key === undefined))
-      throw new CliError(EXIT.usage, '--cert and --cert-key belong together: a certificate, and its key')
+      throw new CliError(EXIT.usage, '--cert and --cert-key must be given together')
     // Most commands use no TLS, and start faster without this module.
     const { certificateReader, readPem, TlsFault } = await import('../../tls/index.js')
     const reread = async <T>(previous: T | undefined, read: () => Promise<T>): Promise<T> => {
@@ -54,7 +56,7 @@ export function tlsReader({ ca, cert, key }: TlsFiles): () => Promise<TlsTexts> 
   }
 }
 
-/** The same for what is started from here, in whatever folder it works. */
+/** Environment variables that pass the files to a child process. Paths are absolute, in case it changes directory. */
 export function tlsEnvironment({ ca, cert, key }: TlsFiles): Readonly<Record<string, string>> {
   return {
     ...(ca !== undefined && { LEASEHOLD_CA: resolve(ca) }),
@@ -63,15 +65,15 @@ export function tlsEnvironment({ ca, cert, key }: TlsFiles): Readonly<Record<str
   }
 }
 
-/** What is wrong between the two ends, where it is about certificates; null where it is about something else. */
+/** Describes a TLS failure. Returns null if the error is not about TLS. */
 export function tlsFailure(url: string, { code, message }: NodeJS.ErrnoException): string | null {
-  if (code === 'ERR_TLS_CERT_ALTNAME_INVALID') return `${url} shows a certificate for other names: ${message}`
+  if (code === 'ERR_TLS_CERT_ALTNAME_INVALID') return `${url} presented a certificate for other names: ${message}`
   if (code === 'CERT_HAS_EXPIRED') return `the certificate of ${url} has expired`
   if (code === 'CERT_NOT_YET_VALID') return `the certificate of ${url} is not valid yet`
   if (code !== undefined && UNKNOWN.has(code))
-    return `the certificate of ${url} is of an authority that is not known here: name its file with --ca or LEASEHOLD_CA`
+    return `the certificate of ${url} was issued by an unknown CA: pass the CA certificate with --ca or LEASEHOLD_CA`
   if (message.includes('wrong version number') || message.includes('packet length too long'))
-    return `${url} does not speak TLS: say http:// instead of https://`
+    return `${url} does not speak TLS: use http:// instead of https://`
   return null
 }
 

@@ -1,12 +1,12 @@
 /**
- * Recomputes the audit's hash chain from what readers get, and believes nothing that it has not recomputed itself:
- * hash = SHA-256(previous hash, canonical bytes of the event). No I/O.
+ * Verifies the history's hash chain by recomputing every hash from the events as the API returns them: hash =
+ * SHA-256(previous hash, canonical bytes of the event).
  */
 import { createHash } from 'node:crypto'
 import { eventBytes } from '@leasehold/protocol'
 import { chainedEvent, type EventBody } from '../io/events.js'
 
-/** What the first event of a cluster's life is chained to. */
+/** The `previousHash` of a cluster's first event. */
 const GENESIS = '0'.repeat(64)
 
 export class ChainCheck {
@@ -14,11 +14,11 @@ export class ChainCheck {
   firstSeq = 0
   lastSeq = 0
   lastHash = ''
-  /** The hash that the oldest kept event builds on, where older ones were trimmed; it has to be taken on trust. */
+  /** If older events were trimmed, the `previousHash` of the oldest remaining one. It cannot be verified. */
   anchor: string | null = null
   broken: { readonly seq: number; readonly why: string } | null = null
 
-  /** Takes the next event in order; false once the chain is broken. */
+  /** Checks the next event in order. Returns false once the chain is broken. */
   add(event: EventBody): boolean {
     if (this.broken !== null) return false
     const why = this.#fault(event)
@@ -38,9 +38,10 @@ export class ChainCheck {
 
   #fault(event: EventBody): string | null {
     if (this.events > 0 && event.seq !== this.lastSeq + 1) return `seq ${this.lastSeq + 1} is missing`
-    if (this.events > 0 && event.previousHash !== this.lastHash) return 'it does not build on the event before it'
+    if (this.events > 0 && event.previousHash !== this.lastHash)
+      return 'its previousHash does not match the preceding event'
     if (this.events === 0 && event.seq === 1 && event.previousHash !== GENESIS)
-      return 'the first event builds on another'
+      return 'the first event has a nonzero previousHash'
     const recomputed = chainHash(event)
     return recomputed === event.hash ? null : `its hash is ${event.hash}, recomputed ${recomputed}`
   }

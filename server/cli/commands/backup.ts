@@ -1,4 +1,6 @@
-/** `leasehold backup` and `leasehold restore`: a cluster's state in a file, and a new cluster out of it. */
+/**
+ * `leasehold backup` and `leasehold restore`: save a cluster's state to a file, and bootstrap a new cluster from it.
+ */
 import { randomBytes } from 'node:crypto'
 import { createReadStream } from 'node:fs'
 import { access, link, lstat, open, rename, rm } from 'node:fs/promises'
@@ -9,20 +11,21 @@ import { foundingAddress, foundingFaults, foundingFlag, memberFlags } from '../f
 import { CliError, command, EXIT, type Io } from '../framework/command.js'
 import { seconds } from '../io/output.js'
 
-/** A reader of standard output may pause this long. The server waits as long. */
+/** How long the reader of standard output may stall. The server has the same limit. */
 const READER_PAUSE_MS = 60_000
-/** File systems without hard links. */
+/** Errors from file systems that have no hard links. */
 const NO_LINKS: ReadonlySet<unknown> = new Set(['EPERM', 'ENOTSUP', 'ENOSYS'])
 
 export const backup = command({
   name: 'backup',
-  summary: "write a cluster's state and history into a file, while it runs",
+  summary: "save a running cluster's state and history to a file",
   operands: [{ name: 'FILE', format: 'path' }],
   flags: clientFlags,
   needsWholeOutput: true,
   notes: [
-    'It holds every write acknowledged before the command began. FILE must not exist, and appears only once it is complete.',
-    'FILE may be -, for standard output; the report then goes to standard error. Use the output only if the exit code is 0.',
+    'The backup contains every write acknowledged before the command started.',
+    'FILE must not exist, and appears only once it is complete.',
+    'Use - for standard output; the report then goes to standard error. Use the output only if the exit code is 0.',
   ],
   async run({ settings, operands: [path = ''], io }) {
     if (path === '-' && process.stdout.isTTY) {
@@ -42,7 +45,7 @@ export const backup = command({
   },
 })
 
-/** A proxy can end a response cleanly although the server broke it off, so only the content proves that it is complete. */
+/** Verifies the stream. A proxy can end a truncated response cleanly, so only the content proves completeness. */
 async function* verified(pieces: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
   const { verifiedBackup } = await import('../../storage/restore/backup.js')
   const { StorageError } = await import('../../storage/errors.js')
@@ -54,7 +57,7 @@ async function* verified(pieces: AsyncIterable<Uint8Array>): AsyncGenerator<Uint
   }
 }
 
-/** Writes to standard output, no faster than it is read. Returns the size. */
+/** Writes to standard output, with backpressure. Returns the size in bytes. */
 async function pass(pieces: AsyncIterable<Uint8Array>, io: Io): Promise<number> {
   let bytes = 0
   for await (const piece of pieces) {
@@ -82,7 +85,7 @@ function unlessStalled(drained: Promise<void>, signal: AbortSignal): Promise<voi
   })
 }
 
-/** Writes a temporary file, and gives it its name only once it is complete and durable. Returns the size. */
+/** Writes a temporary file, and gives it the final name only once it is complete and durable. Returns its size. */
 async function save(path: string, pieces: AsyncIterable<Uint8Array>): Promise<number> {
   // Unique, so that two backups to the same name cannot write into one file.
   const partial = `${path}.${randomBytes(4).toString('hex')}.partial`
@@ -123,21 +126,21 @@ async function expectMissing(path: string): Promise<void> {
 
 export const restore = command({
   name: 'restore',
-  summary: 'make a data directory out of a backup, for a new cluster of one',
+  summary: 'create the data directory of a new single-member cluster from a backup',
   operands: [{ name: 'FILE', format: 'path' }],
   flags: {
     ...memberFlags({
-      name: "the member's name, as the server will be started with",
-      data: 'where it goes; must be empty or missing',
+      name: 'member name that the server will be started with',
+      data: 'data directory to create; must be empty or absent',
     }),
     ...foundingFlag,
     json: { type: 'boolean', help: 'print the report as JSON' },
   },
   faults: foundingFaults,
   notes: [
-    'FILE may be -, for standard input.',
-    'It is another cluster, with an id of its own: let no client use it beside the old one. Other members are added afterwards.',
-    'Fencing tokens go on far above any that the old cluster can have granted, so that holders from before are fenced off.',
+    'Use - as FILE for standard input.',
+    'The new cluster has its own ID. Clients must not use it alongside the old one. Add other members afterward.',
+    'Fencing tokens resume far above any that the old cluster can have granted, so earlier holders are fenced off.',
   ],
   async run({ settings, operands: [path = ''], io }) {
     if (path !== '-')
@@ -163,9 +166,9 @@ export const restore = command({
       if (settings.json) io.out(`${JSON.stringify({ ...identity, tokenFloor })}\n`)
       else {
         io.out(
-          `${settings.data} is the directory of ${settings.name}, the one member of the new cluster ${identity.clusterId}.\n`,
+          `${settings.data} is the directory of ${settings.name}, the only member of the new cluster ${identity.clusterId}.\n`,
         )
-        io.out(`Fencing tokens go on from ${tokenFloor}. The server can be started.\n`)
+        io.out(`Fencing tokens resume at ${tokenFloor}. The server can be started.\n`)
       }
       return EXIT.done
     } catch (error) {

@@ -1,4 +1,4 @@
-/** `leasehold cluster ...`: who the members are, and changes of them. The leader makes changes; any member may be asked. */
+/** `leasehold cluster ...`: show and change membership. Any member accepts a change and forwards it to the leader. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { parseMember } from '../../member/cluster-list.js'
 import type { Answer, HttpClient, Query } from '../api/http-client.js'
@@ -24,23 +24,26 @@ export interface ClusterBody {
     readonly appliedIndex: number | null
     readonly directoryId: string
     readonly reached: boolean | null
-    /** Older members do not tell. */
+    /** Absent in responses from older versions. */
     readonly format?: number | null
   }[]
 }
 
-/** A change goes through two majorities, and may wait for a leader to be ready for it. */
+/** Extra timeout for a membership change, which needs two commits and may wait for the leader to be ready. */
 const CHANGE_MS = 15_000
 const NAME = { name: 'NAME', format: 'peer' } as const
-const AFTER = 'Any member may be asked: it forwards the change to the leader.'
-/** A redirect to the leader is of no use if all members share one address. Older servers ignore the header and redirect. */
+const AFTER = 'Any member accepts the request and forwards it to the leader.'
+/**
+ * Asks the member to forward the request, because a redirect to the leader fails if all members share one address.
+ * Older servers ignore the header and redirect.
+ */
 const FORWARDED = { waitMs: CHANGE_MS, headers: { 'leasehold-forward': 'true' } } as const
+const PEER_NOTE = 'If the member has two directories, write NAME@DIRECTORY, with the ID from "cluster status".'
 const REPLACE_POLL_MS = 500
 
-/** Null where a member cannot tell: that is one that has just begun. */
+/** Text for `reached`, which is null if the responding member has just started and does not know yet. */
 const STATES = { true: 'answers', false: 'NO ANSWER', null: '-' } as const
 
-/** One line a member. */
 export function membersTable({ members }: ClusterBody, color: boolean): string {
   const rows = members.map((member) => [
     member.id,
@@ -61,7 +64,7 @@ function told({ body, text }: Answer<ClusterBody>, json: boolean, io: Io): numbe
   return EXIT.done
 }
 
-/** A command that asks for one change and shows the members as they are then. */
+/** Defines a command that requests one change and prints the resulting members. */
 function change(
   name: string,
   summary: string,
@@ -84,11 +87,11 @@ function change(
 
 const status = command({
   name: 'cluster status',
-  summary: 'show the members of the cluster',
+  summary: "show the cluster's members",
   operands: [],
   flags: clientFlags,
   notes: [
-    'As the member that is asked knows it. How far the others are is what they told it last, about once a second.',
+    'This is the view of the member that responds. The others report their applied index to it about once a second.',
   ],
   async run({ settings, io }) {
     const http = connect(settings, io)
@@ -100,28 +103,28 @@ const path = (name: string) => `/v1/cluster/members/${encodeURIComponent(name)}`
 
 const replace = command({
   name: 'cluster replace',
-  summary: 'replace a member whose directory was lost',
+  summary: 'replace a member whose data directory was lost',
   operands: [{ name: 'NAME', format: 'memberId' }],
   flags: {
     at: {
       type: 'string',
       format: 'address',
       value: 'HOST:PORT',
-      help: "the new directory's peer address (default: the member's current one)",
+      help: "peer address of the replacement (default: the member's current address)",
     },
     wait: {
       type: 'string',
       format: 'duration',
       value: 'DURATION',
       default: '1h',
-      help: 'how long to wait for it to catch up',
+      help: 'how long to wait for the replacement to catch up',
     },
     ...clientFlags,
   },
   notes: [
-    'Start it first under its old name, with an empty directory and --bootstrap never.',
-    'Adds the new directory as a learner, reports progress on stderr, and gives it the old vote once it has caught up.',
-    'If it is interrupted or --wait runs out (exit code 3), run it again: it continues.',
+    'First start the replacement under the old name, with an empty directory and --bootstrap never.',
+    'It joins as a learner and takes over the old vote once it has caught up. Progress goes to standard error.',
+    'If the command is interrupted or --wait expires (exit code 3), run it again to continue.',
     AFTER,
   ],
   async run({ settings, operands: [name = ''], io }) {
@@ -148,7 +151,7 @@ const replace = command({
   },
 })
 
-/** Null if the leader changed or stopped during the step, which is safe to repeat. */
+/** Returns null if the leader changed or stopped during the step. The step is safe to repeat. */
 async function replaceStep(http: HttpClient, query: Query): Promise<Answer<ClusterBody & { pending?: string }> | null> {
   try {
     return await http.ask(query)
@@ -167,11 +170,12 @@ export const clusterCommands: readonly Command[] = [
   status,
   change(
     'add',
-    'add a member, which learns until it is promoted',
+    'add a member as a learner (non-voting until promoted)',
     { name: 'NAME=HOST:PORT', format: 'member' },
     [
-      'Start it first, with an empty directory, --bootstrap never, and a --cluster that lists it beside the others.',
-      'For a member whose directory was lost, use cluster replace.',
+      "HOST:PORT is the new member's peer address. Start that member first, with an empty directory,",
+      '--bootstrap never, and a --cluster that lists it along with the others.',
+      'For a member whose directory was lost, use "cluster replace".',
     ],
     (operand) => {
       const { member } = parseMember(operand)
@@ -184,9 +188,12 @@ export const clusterCommands: readonly Command[] = [
   ),
   change(
     'promote',
-    'make a learner a voter',
+    'promote a learner to voter',
     NAME,
-    ['In the place of an older directory of the same member, where there is one. Refused until it has caught up.'],
+    [
+      'Rejected until the learner has caught up. It replaces an older directory of the same member, if there is one.',
+      PEER_NOTE,
+    ],
     (name) => ({ method: 'POST', path: `${path(name)}/promote` }),
   ),
   replace,
@@ -194,10 +201,10 @@ export const clusterCommands: readonly Command[] = [
     'remove',
     'remove a member',
     NAME,
-    ['Refused where no majority of the remaining voters answers. Stop its process afterwards.'],
+    ['Rejected unless a majority of the remaining voters is reachable. Stop the member afterward.', PEER_NOTE],
     (name) => ({ method: 'DELETE', path: path(name) }),
   ),
-  change('transfer', 'hand leadership to another member', NAME, [], (name) => ({
+  change('transfer', 'transfer leadership to another voter', NAME, [], (name) => ({
     method: 'POST',
     path: '/v1/cluster/transfer',
     body: { to: name },

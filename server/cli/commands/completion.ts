@@ -1,4 +1,7 @@
-/** `leasehold completion`: what a shell needs to complete command lines. It asks `leasehold __complete` at every key (framework/completion.ts). */
+/**
+ * `leasehold completion`: prints a shell completion script. The script calls `leasehold __complete` for its candidates
+ * (framework/completion.ts).
+ */
 import { command, EXIT } from '../framework/command.js'
 
 const BASH = `# leasehold: completion for bash. In ~/.bashrc: source <(leasehold completion bash)
@@ -7,7 +10,7 @@ _leasehold() {
   local -a words
   read -ra words <<< "$line"
   [[ $line == *[[:space:]] ]] && words+=('')
-  # Readline replaces only what stands behind the last of its word breaks, such as a colon in a name.
+  # Readline replaces only the text after its last word break, such as a colon in a name.
   kept=\${words[\${#words[@]} - 1]}
   while [[ -n $kept && $COMP_WORDBREAKS != *"\${kept: -1}"* ]]; do kept=\${kept%?}; done
   COMPREPLY=()
@@ -23,7 +26,7 @@ complete -F _leasehold leasehold
 `
 
 const ZSH = `#compdef leasehold
-# leasehold: completion for zsh. In ~/.zshrc, behind compinit: source <(leasehold completion zsh)
+# leasehold: completion for zsh. In ~/.zshrc, after compinit: source <(leasehold completion zsh)
 _leasehold() {
   local word about
   local -a found
@@ -41,13 +44,13 @@ if [[ $funcstack[1] == _leasehold ]]; then _leasehold "$@"; else compdef _leaseh
 
 export const completion = command({
   name: 'completion',
-  summary: 'print what makes a shell complete commands, flags and names',
+  summary: 'print a completion script for bash or zsh',
   operands: [{ name: 'SHELL', choices: ['bash', 'zsh'] }],
   flags: {},
   notes: [
-    'bash: put "source <(leasehold completion bash)" into ~/.bashrc.',
-    'zsh: put "source <(leasehold completion zsh)" into ~/.zshrc, behind compinit.',
-    'Names of leases, quotas, pools and members come from the server that LEASEHOLD_URL or --url names.',
+    'bash: add "source <(leasehold completion bash)" to ~/.bashrc.',
+    'zsh: add "source <(leasehold completion zsh)" to ~/.zshrc, after compinit.',
+    'Names of leases, quotas, pools and members are fetched from the server at --url or LEASEHOLD_URL.',
   ],
   async run({ operands: [shell], io }) {
     io.out(shell === 'zsh' ? ZSH : BASH)

@@ -1,4 +1,4 @@
-/** `leasehold history`: the audit, page by page, and its check. */
+/** `leasehold history`: lists the history page by page, or verifies its hash chain. */
 
 import type { Rule } from '@leasehold/protocol'
 import type { HttpClient } from '../api/http-client.js'
@@ -11,45 +11,55 @@ import { answerLine, Columns, seconds } from '../io/output.js'
 import { leasePath } from './lease.js'
 
 const PAGE = 1_000
-/** They are all kept until the first of them can be shown. */
+/** Limit of `--tail`, which buffers all of its events before printing the first. */
 const TAIL_MAX = 100_000
 
 export const history = command({
   name: 'history',
-  summary: 'show what became of leases, quotas and pools, and verify that nobody altered it',
+  summary: 'show or verify the history of changes to leases, quotas and pools',
   operands: [{ name: 'NAME', format: 'name', optional: true }],
   flags: {
-    tail: { type: 'integer', min: 1, max: TAIL_MAX, value: 'N', help: 'the last N changes' },
+    tail: { type: 'integer', min: 1, max: TAIL_MAX, value: 'N', help: 'show the last N changes' },
     since: {
       type: 'string',
       format: 'moment',
       value: 'TIME',
-      help: 'from then on: 1h (ago), 03:00, 2026-11-22, "2026-11-22 18:18" (local) or 2026-11-22T18:18:05Z',
+      help: 'show changes from this time on: 1h (ago), 03:00, 2026-11-22, "2026-11-22 18:18" (local time) or 2026-11-22T18:18:05Z',
     },
-    until: { type: 'string', format: 'moment', value: 'TIME', help: 'only what was before' },
-    reverse: { type: 'boolean', help: 'newest first' },
+    until: {
+      type: 'string',
+      format: 'moment',
+      value: 'TIME',
+      help: 'show changes before this time (same formats as --since)',
+    },
+    reverse: { type: 'boolean', help: 'show the newest change first' },
     limit: {
       type: 'integer',
       min: 1,
       max: PAGE,
       value: 'N',
-      help: 'at most so many changes (default: 100, or all with --since or --until)',
+      help: 'maximum number of changes (default: 100, or all with --since or --until)',
     },
-    after: { type: 'string', value: 'CURSOR', help: 'go on where a page ended' },
-    prefix: { type: 'string', format: 'prefix', value: 'PREFIX', help: 'without NAME: only names that begin so' },
-    all: { type: 'boolean', help: 'all pages' },
-    verify: { type: 'boolean', help: 'recompute the whole chain of hashes instead' },
+    after: { type: 'string', value: 'CURSOR', help: 'start after this cursor, to continue from a previous page' },
+    prefix: {
+      type: 'string',
+      format: 'prefix',
+      value: 'PREFIX',
+      help: 'without NAME: show only names with this prefix',
+    },
+    all: { type: 'boolean', help: 'fetch all pages, ignoring --limit' },
+    verify: { type: 'boolean', help: 'verify the hash chain instead of listing changes' },
     ...clientFlags,
   },
   faults: ({ tail, after, limit, all }) => {
     const others = { after: after !== undefined, limit: limit !== undefined, all }
     const given = Object.entries(others).filter(([, is]) => is)
-    return tail === undefined ? [] : given.map(([flag]) => `--tail and --${flag} do not go together`)
+    return tail === undefined ? [] : given.map(([flag]) => `--tail and --${flag} cannot be combined`)
   },
   notes: [
-    'Without NAME it is the history of all names, oldest first.',
-    'With --json it is one page as the server answers it; with --all, --since, --until or --tail one line for each change.',
-    '--verify reads everything, whatever NAME says; it exits 1 and says where the chain breaks.',
+    'Lists changes oldest first. Without NAME, covers all names.',
+    '--json prints one page as the server returns it, or one change per line with --all, --since, --until or --tail.',
+    '--verify always reads the whole history. If the chain is broken, it prints where and exits 1.',
   ],
   async run({ settings, operands: [name = ''], io }) {
     const http = connect(settings, io)
@@ -86,7 +96,7 @@ export const history = command({
 
 const HEAD = ['AT', 'CHANGE', 'NAME', 'HOLDER', 'TOKEN', 'WHY']
 
-/** Of pages with the newest first. */
+/** Collects the newest `count` events, newest first. */
 async function last(count: number, newestFirst: AsyncIterable<HistoryBody>): Promise<EventBody[]> {
   const found: EventBody[] = []
   for await (const { events } of newestFirst) {
@@ -96,7 +106,7 @@ async function last(count: number, newestFirst: AsyncIterable<HistoryBody>): Pro
   return found
 }
 
-/** As the server takes it. */
+/** Query parameters of a history request. */
 interface Page {
   readonly limit: number
   readonly after?: string | undefined
@@ -121,11 +131,14 @@ async function* pages(http: HttpClient, path: string, first: Page): AsyncGenerat
   }
 }
 
-/** Whoever is shown a part of the history would take the gaps for damage. Older servers have no such route, and show all. */
+/**
+ * Fails if the caller may read only part of the history, because the gaps would look like corruption. Older servers
+ * have no such route, and return everything.
+ */
 async function checkWhole(http: HttpClient): Promise<void> {
   const { body } = await http.ask<{ rules?: Rule[] }>({ method: 'GET', path: '/v1/access/whoami', expect: [404] })
   if (body.rules?.some(({ prefix, verbs }) => prefix === '' && verbs.includes('history:read')) === false)
-    throw new CliError(EXIT.refused, '--verify needs history read on all names (FORBIDDEN)')
+    throw new CliError(EXIT.refused, '--verify requires history:read on all names (FORBIDDEN)')
 }
 
 async function verify(http: HttpClient, json: boolean, io: Io): Promise<number> {
@@ -142,7 +155,7 @@ async function verify(http: HttpClient, json: boolean, io: Io): Promise<number> 
   else if (broken !== null) io.out(`BROKEN at seq ${broken.seq}: ${broken.why}\n`)
   else if (events === 0) io.out('verified: the history is empty\n')
   else {
-    const since = anchor === null ? 'from the first change' : `from the anchor ${anchor}: what came before was trimmed`
+    const since = anchor === null ? 'from the first change' : `from the anchor ${anchor}: earlier changes were trimmed`
     const took = seconds(performance.now() - startMs)
     io.out(
       `verified ${events} ${events === 1 ? 'change' : 'changes'} (seq ${firstSeq} to ${lastSeq}, ${since}) in ${took}\nlast hash ${lastHash}\n`,

@@ -1,4 +1,4 @@
-/** `leasehold lease ...`: one request each, over HTTP. (Streams of changes are in watch.ts.) */
+/** `leasehold lease ...`: acquire, renew, release, transfer, revoke and inspect leases over HTTP. */
 
 import { randomUUID } from 'node:crypto'
 import { type Answer, idempotent, type Query } from '../api/http-client.js'
@@ -32,21 +32,21 @@ const tokenFlag = {
   format: 'token',
   value: 'TOKEN',
   env: 'LEASEHOLD_TOKEN',
-  help: 'the fencing token of the grant (needed)',
+  help: 'fencing token of the grant (required)',
 } as const
 
 const keyFlag = {
   type: 'string',
   format: 'idempotencyKey',
   value: 'KEY',
-  help: 'an Idempotency-Key: repeating the command with it does nothing twice',
+  help: 'idempotency key; repeating the command with the same key takes effect only once',
 } as const
 
 export function leasePath(name: string, action = ''): string {
   return `/v1/leases/${encodeURIComponent(name)}${action}`
 }
 
-/** The fencing token makes these requests safe to repeat. */
+/** Builds a request that its fencing token makes safe to repeat. */
 function byToken(name: string, action: string, body: { readonly token: number }): Query {
   return { method: 'POST', path: leasePath(name, action), body, repeatable: true }
 }
@@ -56,7 +56,7 @@ const CANCEL_TIMEOUT = '1s'
 
 const acquire = command({
   name: 'lease acquire',
-  summary: 'take a lease, or wait for it',
+  summary: 'acquire a lease, optionally waiting for it',
   operands: [NAME],
   flags: {
     ...wishFlags,
@@ -65,13 +65,16 @@ const acquire = command({
       format: 'lockDelay',
       value: 'DURATION',
       default: '0ms',
-      help: 'nobody gets it for so long after it expired or was revoked',
+      help: 'how long the lease stays unavailable after it expires or is revoked',
     },
-    meta: { type: 'string', format: 'meta', value: 'TEXT', help: 'up to 1 KiB that travels with the grant' },
+    meta: { type: 'string', format: 'meta', value: 'TEXT', help: 'metadata to store with the grant, up to 1 KiB' },
     key: keyFlag,
     ...clientFlags,
   },
-  notes: ['An offer that comes after waiting is claimed at once, by a renewal.'],
+  notes: [
+    'If the lease is offered after a wait, the command claims it at once by renewing it.',
+    'Exits 1 if the lease is still held when --wait expires.',
+  ],
   async run({ settings, operands: [name = ''], io }) {
     const http = connect(settings, io)
     const waitMs = readDuration(settings.wait, 'wait')
@@ -90,7 +93,7 @@ const acquire = command({
       },
     }
     const answer = await http.ask<GrantBody | OfferBody>(idempotent(query, key)).catch(async (error: CliError) => {
-      // Nobody else knows a generated key, so nobody could come back for the place in the queue or for a late grant.
+      // A generated key dies with this process, so no retry could reclaim the place in the queue or a late grant.
       if (io.signal.aborted && settings.key === undefined) {
         const cancel = idempotent({ method: 'POST', path: leasePath(name, '/cancel') }, key)
         const uninterrupted = { ...io, signal: new AbortController().signal }
@@ -109,7 +112,7 @@ const acquire = command({
 
 const renew = command({
   name: 'lease renew',
-  summary: 'make a lease live for its whole ttl again',
+  summary: 'extend a lease by resetting its TTL',
   operands: [NAME],
   flags: { token: tokenFlag, ...clientFlags },
   needs: ['token'],
@@ -122,7 +125,7 @@ const renew = command({
 
 const release = command({
   name: 'lease release',
-  summary: 'give a lease back',
+  summary: 'release a lease',
   operands: [NAME],
   flags: { token: tokenFlag, ...clientFlags },
   needs: ['token'],
@@ -136,11 +139,16 @@ const release = command({
 
 const transfer = command({
   name: 'lease transfer',
-  summary: 'hand a lease to somebody who waits for it',
+  summary: 'transfer a lease to a waiter',
   operands: [NAME],
   flags: {
     token: tokenFlag,
-    to: { type: 'string', format: 'name', value: 'HOLDER', help: 'the waiting holder that shall have it (needed)' },
+    to: {
+      type: 'string',
+      format: 'name',
+      value: 'HOLDER',
+      help: 'holder name of the waiter that receives the lease (required)',
+    },
     ...clientFlags,
   },
   needs: ['token', 'to'],
@@ -154,7 +162,7 @@ const transfer = command({
 
 const revoke = command({
   name: 'lease revoke',
-  summary: "end somebody's lease (operators)",
+  summary: 'revoke a lease, regardless of its holder',
   operands: [NAME],
   flags: { key: keyFlag, ...clientFlags },
   async run({ settings, operands: [name = ''], io }) {
@@ -167,7 +175,7 @@ const revoke = command({
 
 const get = command({
   name: 'lease get',
-  summary: 'show who holds a lease',
+  summary: 'show a lease and its holder',
   operands: [NAME],
   flags: clientFlags,
   async run({ settings, operands: [name = ''], io }) {
@@ -180,7 +188,7 @@ const get = command({
 
 const listed = command({
   name: 'lease list',
-  summary: 'list the leases that are held, in order of their names',
+  summary: 'list held leases, sorted by name',
   operands: [],
   flags: listFlags,
   run: ({ settings, io }) => list(LEASES, settings, io),

@@ -1,4 +1,4 @@
-/** `leasehold recover quorum`: a new cluster of one out of the directory of a member whose majority is gone for good. */
+/** `leasehold recover quorum`: bootstraps a new cluster from one surviving member after permanent loss of quorum. */
 
 import { newIdentity } from '../../member/new-identity.js'
 import { foundingAddress, foundingFaults, foundingFlag, memberFlags } from '../flags/member.js'
@@ -6,37 +6,40 @@ import { CliError, command, EXIT, UsageError } from '../framework/command.js'
 
 export const recoverQuorum = command({
   name: 'recover quorum',
-  summary: 'start over from the one directory that is left of a cluster',
+  summary: 'create a new cluster from one surviving member after losing quorum',
   operands: [],
   flags: {
     ...memberFlags({
-      name: "the member's name, as its server was started with",
-      data: 'the directory that is left; it is only read',
+      name: 'member name that the surviving server was started with',
+      data: 'the surviving data directory; it is only read',
     }),
     into: {
       type: 'string',
       format: 'path',
       value: 'DIRECTORY',
-      help: 'the new directory; must be empty or missing (needed)',
+      help: 'data directory to create; must be empty or absent (required)',
     },
     ...foundingFlag,
     'accept-loss': {
       type: 'boolean',
-      help: 'give up what the others may have acknowledged; without it nothing is done',
+      help: 'confirm that writes known only to the other members are lost (required)',
     },
     json: { type: 'boolean', help: 'print the report as JSON' },
   },
   faults: foundingFaults,
   notes: [
-    'For when most members are gone for good. Where they can come back, wait for them: nothing is lost then. No server may run.',
-    'It is another cluster, with an id of its own. The other members must never be started again. What may be lost is listed.',
-    'Fencing tokens go on far above any that the old cluster can have granted, so that holders from before are fenced off.',
+    'Use this only if a majority is permanently gone. If those members can return, wait for them: then nothing is lost.',
+    'Stop all servers first, and never start the old members again.',
+    'The new cluster has its own ID and one member. The report lists what may be lost.',
+    'Fencing tokens resume far above any that the old cluster can have granted, so earlier holders are fenced off.',
   ],
   async run({ settings, io }) {
     const { name, data, into } = settings
     const missing = [
-      ...(into === undefined ? ['--into: is missing'] : []),
-      ...(settings['accept-loss'] ? [] : ['--accept-loss: is missing; what the others alone knew is given up']),
+      ...(into === undefined ? ['--into is required'] : []),
+      ...(settings['accept-loss']
+        ? []
+        : ['--accept-loss is required: writes known only to the other members will be lost']),
     ]
     if (into === undefined || missing.length > 0) throw new UsageError(missing)
     const { recoverLostQuorum, StorageError } = await import('../../storage/index.js')
@@ -53,8 +56,8 @@ export const recoverQuorum = command({
       if (settings.json) io.out(`${JSON.stringify({ ...identity, tokenFloor, lost })}\n`)
       else {
         io.out(lost.map((line) => `${line}\n`).join(''))
-        io.out(`${into} is the directory of ${name}, the one member of the new cluster ${identity.clusterId}.\n`)
-        io.out(`Fencing tokens go on from ${tokenFloor}. The server can be started.\n`)
+        io.out(`${into} is the directory of ${name}, the only member of the new cluster ${identity.clusterId}.\n`)
+        io.out(`Fencing tokens resume at ${tokenFloor}. The server can be started.\n`)
       }
       return EXIT.done
     } catch (error) {

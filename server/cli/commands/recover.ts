@@ -1,35 +1,38 @@
-/** `leasehold recover`: gives up what a damaged data directory has lost, so that a server can start from what is left. */
+/** `leasehold recover`: salvages a damaged data directory, so that a server can start from the data that remains. */
 
 import { newId } from '../../member/new-identity.js'
 import type { Recovery } from '../../member/recover-directory.js'
 import { foundingAddress, foundingFaults, foundingFlag, memberFlags } from '../flags/member.js'
 import { CliError, command, EXIT, type Io } from '../framework/command.js'
 
-/** Of the machine's tables, those whose rows need no other table. */
+/** State machine tables whose rows do not depend on any other table. */
 const STANDALONE = ['meta', 'leases', 'configuration', 'accesskeys', 'roles']
 
 export const recover = command({
   name: 'recover',
-  summary: 'start over from what a damaged data directory still holds',
+  summary: 'salvage a damaged data directory',
   operands: [],
   flags: {
     ...memberFlags({
-      name: "the member's name, as the server was started with",
-      data: 'the data directory that a server refused',
+      name: 'member name that the server was started with',
+      data: 'the damaged data directory',
     }),
     ...foundingFlag,
-    'accept-loss': { type: 'boolean', help: 'give up what is lost; without it nothing is done' },
+    'accept-loss': { type: 'boolean', help: 'confirm that data in the damaged files may be lost (required)' },
     json: { type: 'boolean', help: 'print the report as JSON' },
   },
   faults: foundingFaults,
   notes: [
-    'Restore a backup instead where there is one. The server must not run.',
-    'The damaged files are kept in a folder within the directory. What is lost is listed, line by line.',
-    'Fencing tokens go on far above any that was ever granted, so that holders from before are fenced off.',
+    'Prefer restoring a backup if you have one. Stop the server first.',
+    'The damaged files are kept in a subdirectory. The report lists what was lost.',
+    'Fencing tokens resume far above any that was ever granted, so earlier holders are fenced off.',
   ],
   async run({ settings, io }) {
     if (!settings['accept-loss']) {
-      throw new CliError(EXIT.usage, 'say --accept-loss: this gives up whatever the damaged files no longer tell')
+      throw new CliError(
+        EXIT.usage,
+        '--accept-loss is required: data that cannot be read from the damaged files will be lost',
+      )
     }
     const { StorageError } = await import('../../storage/index.js')
     try {
@@ -60,14 +63,14 @@ function print({ report, damagedPath }: Recovery, json: boolean, io: Io): void {
     io.out(`${JSON.stringify({ ...report, damagedPath })}\n`)
     return
   }
-  if (report === null) io.out('An earlier recovery that was cut short is finished.\n')
+  if (report === null) io.out('Finished an earlier recovery that was interrupted.\n')
   else {
     const { stateRows, logEntries, auditFirst, auditLast } = report.kept
     const audit = auditFirst > auditLast ? 'no history' : `the history from event ${auditFirst} to ${auditLast}`
-    const lost = report.lost.length === 0 ? ['Nothing: what was damaged is no longer needed.'] : report.lost
+    const lost = report.lost.length === 0 ? ['Nothing: the damaged data was no longer needed.'] : report.lost
     io.out(`Lost:\n${lost.map((line) => `  ${line}\n`).join('')}`)
     io.out(`Kept: ${stateRows} rows of state, ${logEntries} log entries after them, ${audit}.\n`)
-    io.out(`Fencing tokens go on from ${report.tokenFloor}.\n`)
+    io.out(`Fencing tokens resume at ${report.tokenFloor}.\n`)
   }
   io.out(`The damaged files are in ${damagedPath}. The server can be started.\n`)
 }

@@ -1,4 +1,6 @@
-/** `leasehold run NAME -- CMD`: what it takes and promises. What it does is in hold.ts, which no other command loads. */
+/**
+ * Definition of `leasehold run NAME -- CMD`. The implementation is in `run/`, which is loaded only for this command.
+ */
 
 import { clientFlags, whoami, wishFlags } from '../flags/client.js'
 import { command } from '../framework/command.js'
@@ -6,7 +8,7 @@ import { readDuration } from '../framework/value-parsers.js'
 
 export const run = command({
   name: 'run',
-  summary: 'hold a lease around a command',
+  summary: 'run a command while holding a lease',
   operands: [{ name: 'NAME', format: 'name' }],
   takesCommand: true,
   longRunning: true,
@@ -16,9 +18,9 @@ export const run = command({
       type: 'string',
       format: 'ttl',
       value: 'DURATION',
-      help: 'nobody else gets it before so long has passed, also where the command ends earlier',
+      help: 'keep the lease for at least this long, even if the command exits sooner',
     },
-    'skip-held': { type: 'boolean', help: 'where somebody else has it, exit with 0 and say nothing' },
+    'skip-held': { type: 'boolean', help: 'if the lease is already held, exit 0 silently without running the command' },
     url: clientFlags.url,
     client: clientFlags.client,
     'credential-file': clientFlags['credential-file'],
@@ -27,10 +29,11 @@ export const run = command({
     'cert-key': clientFlags['cert-key'],
   },
   notes: [
-    'The command finds LEASEHOLD_TOKEN, LEASEHOLD_NAME, LEASEHOLD_HOLDER and LEASEHOLD_URL in its environment.',
-    'The lease is renewed while the command lives. When renewals fail, all that it started is told to end (TERM) with a',
-    'quarter of the ttl left, and killed at a tenth. Signals are passed on.',
-    "Exits with the command's own code, or of the same signal ($? is 128 + n); 75: not acquired, 76: lost, 77: not allowed, 126 and 127: cannot be run.",
+    'The command gets LEASEHOLD_TOKEN, LEASEHOLD_NAME, LEASEHOLD_HOLDER and LEASEHOLD_URL in its environment.',
+    'The lease is renewed while the command runs, and signals are forwarded to the command.',
+    'If renewals fail, its process tree gets SIGTERM with a quarter of the TTL left, and SIGKILL with a tenth left.',
+    "Exits with the command's exit code, or by the same signal ($? is 128 + n).",
+    'Other exit codes: 75 not acquired, 76 lease lost, 77 not authorized, 126 not executable, 127 not found.',
   ],
   async run({ settings, operands: [name = ''], rest, io }) {
     const { hold } = await import('../run/hold.js')

@@ -1,4 +1,4 @@
-/** `leasehold serve`: one member, until it is told to stop. */
+/** `leasehold serve`: runs one member until it receives a stop signal. */
 import closeWithGrace from 'close-with-grace'
 import type { ServerTelemetry } from '../../http/index.js'
 import { type Address, parseAddress } from '../../member/address.js'
@@ -14,14 +14,14 @@ import { putHousekeepingLast } from '../process/compaction-priority.js'
 import { governHeap } from '../process/heap-growth.js'
 import { version } from '../version.js'
 
-/** A clean shutdown takes no longer; what is not done by then is cut off. */
+/** Deadline for a clean shutdown, after which the process exits anyway. */
 const CLOSE_MS_MAX = 4_800
-/** Ctrl-C under npm arrives twice: once from the terminal, once from npm. A second signal so soon is no second wish. */
+/** A second signal within this time is a duplicate: under npm, Ctrl-C arrives from both the terminal and npm. */
 const SAME_WISH_MS = 1_000
 const STOP_SIGNALS = ['SIGINT', 'SIGTERM'] as const
 /**
- * The process itself is broken: they end it at once, as they do where nobody handles them. With a handler the instruction that
- * failed would be tried again without end, since Node runs handlers later, in a loop that is never reached.
+ * Signals that keep their default action, so that a crashed process dies at once. Node runs handlers later, from the
+ * event loop, so with a handler the faulting instruction would be retried forever.
  */
 const CRASH_SIGNALS = ['SIGABRT', 'SIGBUS', 'SIGFPE', 'SIGILL', 'SIGSEGV', 'SIGTRAP'] as const
 
@@ -33,8 +33,8 @@ export const serve = command({
   longRunning: true,
   flags: {
     ...memberFlags({
-      name: "this member's name; a data directory belongs to one name",
-      data: 'where everything is kept; made if it is missing',
+      name: "this member's name; a data directory is tied to the name that created it",
+      data: 'data directory; created if absent',
     }),
     listen: {
       type: 'string',
@@ -42,14 +42,14 @@ export const serve = command({
       value: 'HOST:PORT',
       env: 'LEASEHOLD_LISTEN',
       default: '127.0.0.1:7420',
-      help: 'where clients come in; port 0 takes a free one',
+      help: 'address to listen on for clients; port 0 picks a free port',
     },
     advertise: {
       type: 'string',
       format: 'url',
       value: 'URL',
       env: 'LEASEHOLD_ADVERTISE',
-      help: 'where clients reach this member, for others to tell them (default: http:// or https://, and what it listens on)',
+      help: 'URL at which clients reach this member (default: the --listen address, with http:// or https://)',
     },
     'peer-listen': peerListenFlag,
     cluster: {
@@ -57,13 +57,13 @@ export const serve = command({
       format: 'cluster',
       value: 'NAME=HOST:PORT,...',
       env: 'LEASEHOLD_CLUSTER',
-      help: 'all members and where they listen for each other; a new cluster is formed once all of them are there',
+      help: 'names and peer addresses of all members; a new cluster bootstraps once all of them are reachable',
     },
     ...lifecycleFlags,
     insecure: {
       type: 'boolean',
       env: 'LEASEHOLD_INSECURE',
-      help: 'listen on other addresses than loopback without TLS, and serve whoever comes while access is off',
+      help: 'allow non-loopback addresses without TLS, and serve any client while authentication is disabled',
     },
     ...tlsFlags,
     ...accessFlags,
@@ -72,21 +72,21 @@ export const serve = command({
       format: 'duration',
       value: 'DURATION',
       env: 'LEASEHOLD_AUDIT_AGE',
-      help: 'how long the history is kept (default: 168h)',
+      help: 'how long to retain the history (default: 168h)',
     },
     'audit-bytes': {
       type: 'integer',
       min: 1_048_576,
       value: 'BYTES',
       env: 'LEASEHOLD_AUDIT_BYTES',
-      help: 'how large the history may grow (default: 1 GiB)',
+      help: 'maximum size of the history (default: 1 GiB)',
     },
     'disk-low-bytes': {
       type: 'integer',
       min: 0,
       value: 'BYTES',
       env: 'LEASEHOLD_DISK_LOW_BYTES',
-      help: 'with less room on the disk nothing that grows is taken (default: 128 MiB)',
+      help: 'reject writes that consume space when free disk space is below this (default: 128 MiB)',
     },
     'state-bytes': {
       type: 'integer',
@@ -94,14 +94,14 @@ export const serve = command({
       max: 3_221_225_472,
       value: 'BYTES',
       env: 'LEASEHOLD_STATE_BYTES',
-      help: 'memory budget for leases and other state; past it, writes that add state are refused (default: about a third of the heap)',
+      help: 'memory budget for leases and other state; above it, writes that add state are rejected (default: about a third of the heap)',
     },
     'quota-keys': {
       type: 'integer',
       min: 1_000,
       value: 'KEYS',
       env: 'LEASEHOLD_QUOTA_KEYS',
-      help: 'how many keys of limits by key are counted exactly at a time, at some 40 bytes each (default: 1,000,000)',
+      help: 'maximum number of keys that per-key quotas track at once, at about 40 bytes each (default: 1,000,000)',
     },
     'log-level': {
       type: 'string',
@@ -109,7 +109,7 @@ export const serve = command({
       value: 'LEVEL',
       env: 'LEASEHOLD_LOG_LEVEL',
       default: 'info',
-      help: 'how much to tell',
+      help: 'minimum level to log',
     },
     'log-format': {
       type: 'string',
@@ -117,39 +117,39 @@ export const serve = command({
       value: 'FORMAT',
       env: 'LEASEHOLD_LOG_FORMAT',
       default: 'auto',
-      help: 'auto: text on a terminal, JSON lines elsewhere',
+      help: 'log format; auto is text on a terminal and JSON lines otherwise',
     },
     config: {
       type: 'string',
       format: 'path',
       value: 'FILE',
       env: 'LEASEHOLD_CONFIG',
-      help: 'a JSON file with these settings, by the names of the flags',
+      help: 'JSON file of settings, keyed by flag name; flags and environment variables override it',
     },
   },
   faults: (settings) => [...tlsFaults(settings), ...accessFaults(settings), ...peeringFaults(settings)],
   notes: [
-    'TERM and INT end it cleanly: no new work, what was accepted is finished and written down, exit code 0 within 5 s.',
-    'Exits 1, and says what to do, when it cannot start; 70 when it cannot go on (a failed write, for one).',
+    'On SIGTERM or SIGINT, stops accepting requests, finishes and persists those in flight, and exits 0 within 5 s.',
+    'Exits 1 if it cannot start, and 70 after a fatal error such as a failed disk write.',
   ],
   async run({ settings, io }) {
     const address = parseAddress(settings.listen)
     process.stdout.on('error', () => undefined)
-    // Started with a channel, by `dev`: whoever holds the other end is this server's reason to run.
+    // `dev` starts members with an IPC channel. Stop when it closes, so that the member does not outlive `dev`.
     process.once('disconnect', () => process.kill(process.pid, 'SIGTERM'))
     process.channel?.unref()
     const telemetry = await telemetryOf(settings, io)
     const die = (error: unknown) => fail(error, telemetry, io)
     process.on('uncaughtException', die)
     process.on('unhandledRejection', die)
-    // Before it serves there is nothing to finish.
+    // Until the server is serving, there is nothing to shut down cleanly.
     const leave = () => process.exit(EXIT.done)
     for (const signal of STOP_SIGNALS) process.on(signal, leave)
     await putHousekeepingLast()
     const server = await start(settings, address, peeringOf(settings), tlsOf(settings), telemetry, die)
     stopOnSignal(server, telemetry)
     for (const signal of STOP_SIGNALS) process.off(signal, leave)
-    // Not before: while the state is read in, nearly all of the heap is here to stay, and collections would be in vain.
+    // Only now: while the state is loading, nearly the whole heap is live and collections would free nothing.
     governHeap()
     telemetry.log('info', 'serving', { url: server.url, data: settings.data, pid: process.pid })
     process.send?.({ serving: server.url })
@@ -157,7 +157,7 @@ export const serve = command({
   },
 })
 
-/** Only a server needs the libraries behind this, and those behind `start`. */
+/** Imports lazily, as `start` does, because no other command needs these libraries. */
 async function telemetryOf(settings: Record<'name' | 'log-level' | 'log-format', string>, io: Io) {
   const { ServerTelemetry } = await import('../../http/observability/telemetry.js')
   const { createLogger } = await import('../process/logger.js')
@@ -220,12 +220,12 @@ async function start(
   }
 }
 
-/** Says which directory is meant, where the message does not. */
+/** Prefixes the message with the path, unless it already contains it. */
 function about(path: string, message: string): string {
   return message.includes(path) ? message : `${path}: ${message}`
 }
 
-/** A signal ends the process: exit code 0 after a clean shutdown, 1 after one that took too long or failed. */
+/** Shuts down on a signal. Exits 0 after a clean shutdown, and 1 if the shutdown failed or timed out. */
 function stopOnSignal(server: RunningServer, telemetry: Telemetry): void {
   closeWithGrace(
     {
@@ -248,7 +248,7 @@ function stopOnSignal(server: RunningServer, telemetry: Telemetry): void {
   )
 }
 
-/** From here on only a signal after SAME_WISH_MS ends the process early. */
+/** During shutdown, another signal forces an exit only if it arrives after DUPLICATE_SIGNAL_MS. */
 function oneWish(): void {
   const startedMs = performance.now()
   for (const signal of STOP_SIGNALS) {
@@ -259,10 +259,10 @@ function oneWish(): void {
   }
 }
 
-/** Nothing more is answered, and nothing tidied up: what was acknowledged is on disk, and the next start recovers it. */
+/** Exits without cleanup. Acknowledged writes are already on disk, and the next start recovers them. */
 function fail(error: unknown, telemetry: Telemetry, io: Io): never {
   const message = error instanceof Error ? error.message : String(error)
   telemetry.log('error', 'fatal', { reason: message, stack: error instanceof Error ? error.stack : undefined })
-  io.err(`leasehold: cannot go on: ${message}\n`)
+  io.err(`leasehold: fatal error: ${message}\n`)
   process.exit(EXIT.fatal)
 }

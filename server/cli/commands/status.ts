@@ -1,4 +1,4 @@
-/** `leasehold status`: is the server up, does it serve, and what does it hold. */
+/** `leasehold status`: shows a server's readiness and its view of the cluster. */
 
 import { clientFlags, connect } from '../flags/client.js'
 import { command, EXIT } from '../framework/command.js'
@@ -7,10 +7,10 @@ import { type ClusterBody, membersTable } from './cluster.js'
 
 export const status = command({
   name: 'status',
-  summary: 'show whether the server serves, its leader, term and members',
+  summary: "show the server's readiness, leader, term and members",
   operands: [],
   flags: clientFlags,
-  notes: ['Exits 3 when the server is up but not ready to serve.'],
+  notes: ['Exits 3 if the server is unreachable or not ready.'],
   async run({ settings, io }) {
     const http = connect(settings, io)
     const ready = await http.ask({ method: 'GET', path: '/readyz', expect: [503] })

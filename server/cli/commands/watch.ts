@@ -1,4 +1,4 @@
-/** `leasehold watch`: the stream of changes as lines, resumable from the cursor that each line carries. */
+/** `leasehold watch`: prints the stream of changes, and resumes from the last cursor if the stream breaks. */
 
 import { setTimeout as sleep } from 'node:timers/promises'
 import { HTTP_LIMITS } from '../../http/limits.js'
@@ -8,25 +8,27 @@ import { clientFlags, connect } from '../flags/client.js'
 import { CliError, command, EXIT } from '../framework/command.js'
 import { type EventBody, eventLine } from '../io/events.js'
 
-/** A stream that has missed a heartbeat by this much is dead: its member is frozen, or a proxy dropped it silently. */
+/** A stream that is idle for this long is dead: its member is frozen, or a proxy dropped it silently. */
 const IDLE_MS = HTTP_LIMITS.heartbeatMs + 5_000
 const RESUME_MS = 100
 
 export const watch = command({
   name: 'watch',
   also: 'lease watch',
-  summary: 'follow the changes of leases, quotas and pools as they happen',
+  summary: 'stream changes to leases, quotas and pools',
   operands: [{ name: 'NAME', format: 'name', optional: true }],
   flags: {
-    prefix: { type: 'string', format: 'prefix', value: 'PREFIX', help: 'without NAME: only names that begin so' },
-    after: { type: 'string', value: 'CURSOR', help: 'start after this change (default: with the next one)' },
-    count: { type: 'integer', min: 1, value: 'N', help: 'end after so many changes' },
+    prefix: {
+      type: 'string',
+      format: 'prefix',
+      value: 'PREFIX',
+      help: 'without NAME: show only names with this prefix',
+    },
+    after: { type: 'string', value: 'CURSOR', help: 'start after this cursor (default: with the next change)' },
+    count: { type: 'integer', min: 1, value: 'N', help: 'exit after N changes' },
     ...clientFlags,
   },
-  notes: [
-    'Without NAME it is the changes of all names.',
-    'With --json each line is one change: {"cursor":...,"event":{...}}.',
-  ],
+  notes: ['Without NAME, covers all names.', 'With --json, each line is one change: {"cursor":...,"event":{...}}.'],
   async run({ settings, operands: [name = ''], io }) {
     const query = new URLSearchParams()
     const prefix = name === '' ? settings.prefix : name
@@ -36,7 +38,7 @@ export const watch = command({
     let seen = 0
     for await (const message of following(connect(settings, io), query, io.signal)) {
       if (message.id !== '') cursor = message.id
-      // The stream begins with a bare cursor; one that cannot go on ends with why.
+      // The first message carries only a cursor. An `end` message carries the reason why the stream cannot continue.
       if (message.data === '') continue
       if (message.event === 'end') throw refusal(JSON.parse(message.data), resume(cursor))
       const event = JSON.parse(message.data) as EventBody
@@ -50,12 +52,12 @@ export const watch = command({
 })
 
 function resume(cursor: string | undefined): string {
-  return cursor === undefined ? '' : `; go on with --after ${cursor}`
+  return cursor === undefined ? '' : `; resume with --after ${cursor}`
 }
 
 /**
- * Resumes from the last cursor when the stream ends or breaks, at whichever member serves. A stream that ends with its credential is
- * resumed too, because the file may hold the next one. Throws CliError if the stream cannot be opened again.
+ * Yields messages, resuming from the last cursor at any member when the stream ends or breaks. It also resumes after
+ * the credential expires, because the file may have been rotated. Throws CliError if the stream cannot be reopened.
  */
 async function* following(http: HttpClient, query: URLSearchParams, signal: AbortSignal): AsyncGenerator<Message> {
   let expired: Message | null = null
@@ -86,7 +88,7 @@ interface Message {
   data: string
 }
 
-/** Server-sent events (WHATWG HTML, section 9.2): fields until an empty line; comments begin with a colon. */
+/** Parses server-sent events (WHATWG HTML, section 9.2): fields up to an empty line. Comments start with a colon. */
 async function* messages(lines: AsyncIterable<string>): AsyncGenerator<Message> {
   let message: Message = { id: '', event: 'message', data: '' }
   for await (const line of lines) {

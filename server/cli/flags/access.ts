@@ -1,4 +1,4 @@
-/** The flags of `serve` that say who may come in, beside those of TLS. */
+/** The authentication flags of `serve`, other than those for TLS. */
 import type { AuthOptions } from '../../member/auth-config.js'
 import { fileFlag } from './tls.js'
 
@@ -7,20 +7,20 @@ const text = (value: string, env: string, help: string) => ({ type: 'string', va
 export const accessFlags = {
   'access-init-file': fileFlag(
     'LEASEHOLD_ACCESS_INIT_FILE',
-    'holds the first key of admin: switches access on where it is off, and nobody is served before',
+    'file with the initial admin API key; if authentication is disabled, enables it before serving any client',
   ),
   'access-rescue-file': fileFlag(
     'LEASEHOLD_ACCESS_RESCUE_FILE',
-    'holds a key that admin gets at this start, with every right: for when all others are lost',
+    'file with an API key to give admin, with full permissions, at this start; use it if all other keys are lost',
   ),
-  'jwt-keys': fileFlag('LEASEHOLD_JWT_KEYS', 'the public keys of an issuer whose tokens are taken (a JWK set, or PEM)'),
-  'jwt-issuer': text('TEXT', 'LEASEHOLD_JWT_ISSUER', 'the iss of its tokens'),
-  'jwt-audience': text('TEXT', 'LEASEHOLD_JWT_AUDIENCE', 'the aud of those that are meant for this cluster'),
-  'jwt-claim': text('NAME', 'LEASEHOLD_JWT_CLAIM', 'the claim that names the principal (default: sub)'),
+  'jwt-keys': fileFlag('LEASEHOLD_JWT_KEYS', 'public keys of the JWT issuer to trust (JWK set or PEM)'),
+  'jwt-issuer': text('TEXT', 'LEASEHOLD_JWT_ISSUER', 'required iss claim of JWTs'),
+  'jwt-audience': text('TEXT', 'LEASEHOLD_JWT_AUDIENCE', 'required aud claim of JWTs'),
+  'jwt-claim': text('NAME', 'LEASEHOLD_JWT_CLAIM', 'JWT claim that names the principal (default: sub)'),
   'allowed-hosts': text(
     'NAME,...',
     'LEASEHOLD_ALLOWED_HOSTS',
-    'names beside localhost that may stand in Host, and whose web pages may ask',
+    'host names, besides localhost, to accept in the Host and Origin headers',
   ),
 } as const
 
@@ -31,7 +31,7 @@ const JWT = ['jwt-keys', 'jwt-issuer', 'jwt-audience'] as const
 const hostsOf = (wish: AccessWish): string[] =>
   wish['allowed-hosts']?.split(',').map((host) => host.trim().toLowerCase()) ?? []
 
-/** What accessFaults has nothing against. */
+/** The settings must have passed `validateAccessSettings`. */
 export function accessOf(wish: AccessWish): Pick<AuthOptions, 'allowedHosts' | 'issuer' | 'keyFile'> {
   const [keysPath, issuer, audience] = JWT.map((name) => wish[name])
   const kind = wish['access-rescue-file'] === undefined ? 'init' : 'rescue'
@@ -45,10 +45,11 @@ export function accessOf(wish: AccessWish): Pick<AuthOptions, 'allowedHosts' | '
   }
 }
 
-/** What is wrong, one sentence each. */
+/** Returns one message per problem. */
 export function accessFaults(wish: AccessWish): string[] {
   const tokens = [...JWT, 'jwt-claim' as const].some((name) => wish[name] !== undefined)
-  const why = 'without keys, issuer and audience, any service that is sent a token could use it here'
+  const why =
+    'JWT authentication needs --jwt-keys, --jwt-issuer and --jwt-audience, or a JWT meant for another service would work here'
   return [
     ...JWT.filter((name) => tokens && !wish[name]).map((name) => `--${name} is missing: ${why}`),
     ...hostsOf(wish)

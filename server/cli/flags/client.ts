@@ -1,4 +1,4 @@
-/** The flags that every command which asks a server shares, and the client made from them. */
+/** Flags shared by all commands that call a server, and the HTTP client built from them. */
 import { hostname, userInfo } from 'node:os'
 import { LIMITS } from '@leasehold/protocol'
 import { followCredential } from '../api/credential.js'
@@ -15,57 +15,75 @@ export const clientFlags = {
     value: 'URL',
     env: 'LEASEHOLD_URL',
     default: DEFAULT_URL,
-    help: 'the server to ask',
+    help: 'server URL, or comma-separated URLs of members of one cluster',
   },
   client: {
     type: 'string',
     format: 'name',
     value: 'NAME',
     env: 'LEASEHOLD_CLIENT',
-    help: 'who asks, for the audit while access is off (default: user@host)',
+    help: 'client name recorded in the history while authentication is disabled (default: user@host)',
   },
   'credential-file': {
     type: 'string',
     format: 'path',
     value: 'FILE',
     env: 'LEASEHOLD_CREDENTIAL_FILE',
-    help: 'holds the key or the token to show (default: LEASEHOLD_CREDENTIAL holds it)',
+    help: 'file with the API key or JWT to authenticate with (default: the value of LEASEHOLD_CREDENTIAL)',
   },
   ca: {
     type: 'string',
     format: 'path',
     value: 'FILE',
     env: 'LEASEHOLD_CA',
-    help: 'over https://: the authorities that a server is trusted by (default: those that Node knows)',
+    help: "CA certificates that verify an https:// server (default: Node's built-in CAs)",
   },
   cert: {
     type: 'string',
     format: 'path',
     value: 'FILE',
     env: 'LEASEHOLD_CERT',
-    help: 'the certificate to show, where a server asks for one',
+    help: 'client certificate, for a server that requests one',
   },
-  'cert-key': { type: 'string', format: 'path', value: 'FILE', env: 'LEASEHOLD_CERT_KEY', help: 'its key' },
+  'cert-key': {
+    type: 'string',
+    format: 'path',
+    value: 'FILE',
+    env: 'LEASEHOLD_CERT_KEY',
+    help: 'private key for --cert',
+  },
   timeout: {
     type: 'string',
     format: 'duration',
     value: 'DURATION',
     default: '10s',
-    help: 'how long to wait for an answer (a --wait comes on top)',
+    help: 'how long to wait for a response, in addition to any --wait',
   },
-  json: { type: 'boolean', help: "print the server's answer as JSON" },
+  json: { type: 'boolean', help: "print the server's response as JSON" },
 } as const
 
-/** What an acquire is asked with, wherever a command acquires. */
+/** Flags of the commands that acquire a lease. */
 export const wishFlags = {
-  ttl: { type: 'string', format: 'ttl', value: 'DURATION', default: '10s', help: 'how long it lives unless renewed' },
-  wait: { type: 'string', format: 'wait', value: 'DURATION', default: '0ms', help: 'how long to wait in the queue' },
+  ttl: {
+    type: 'string',
+    format: 'ttl',
+    value: 'DURATION',
+    default: '10s',
+    help: 'time to live; the lease expires unless renewed within this time',
+  },
+  wait: {
+    type: 'string',
+    format: 'wait',
+    value: 'DURATION',
+    default: '0ms',
+    help: 'how long to wait in the queue if the lease is held',
+  },
   holder: {
     type: 'string',
     format: 'name',
     value: 'HOLDER',
     env: 'LEASEHOLD_HOLDER',
-    help: 'who shall hold it (default: user@host)',
+    help: 'name of the holder (default: user@host)',
   },
   priority: {
     type: 'integer',
@@ -73,7 +91,7 @@ export const wishFlags = {
     max: 1_000,
     value: 'N',
     default: 0,
-    help: 'higher ones are served first',
+    help: 'queue priority; higher values are served first',
   },
 } as const
 
@@ -98,13 +116,13 @@ export function connect(settings: Connection, io: Io): HttpClient {
   })
 }
 
-/** `user@host`, cut and mended to what names may hold. */
+/** `user@host`, sanitized and truncated to be a valid name. */
 export function whoami(): string {
   let user = 'somebody'
   try {
     user = userInfo().username
   } catch {
-    // No entry for this uid, as in many containers: the host alone says enough.
+    // The uid has no passwd entry, as in many containers. The host name is enough.
   }
   const name = `${user}@${hostname()}`.replaceAll(/[^A-Za-z0-9._:@-]/g, '-')
   return name.slice(0, LIMITS.nameBytesMax)

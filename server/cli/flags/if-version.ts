@@ -1,15 +1,17 @@
-/** `--if-version`: a change that is made for one version, so that nobody undoes what somebody else has changed since. */
+/**
+ * `--if-version`: makes a change conditional on the current version, so that it cannot overwrite a concurrent change.
+ */
 export const conditionFlag = (group: 'quota' | 'pool') =>
   ({
     'if-version': {
       type: 'integer',
       min: 0,
       value: 'N',
-      help: `only where it still has this version (see ${group} get); 0: only where there is none`,
+      help: `apply only if the ${group} still has this version (see "${group} get"); 0 means that it must not exist`,
     },
   }) as const
 
-/** As the headers of HTTP say it. */
+/** The HTTP precondition headers for an `--if-version` value. */
 export function conditionHeaders(version: number | undefined): Record<string, string> {
   if (version === undefined) return {}
   return version === 0 ? { 'if-none-match': '*' } : { 'if-match': `"${version}"` }

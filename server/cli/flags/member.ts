@@ -1,10 +1,10 @@
-/** Flags of all commands that work on a member's directory: serving from it, making one, recovering one. */
+/** Flags of the commands that serve, create or recover a member's data directory. */
 import { parseAddress } from '../../member/address.js'
 import { addressText } from '../../member/cluster-list.js'
 import { ALONE } from '../../member/peering.js'
 import type { Flags } from '../framework/command.js'
 
-/** Who it is, and where everything of it is kept. */
+/** `--name` and `--data`, with the given help texts. */
 export function memberFlags({ name, data }: Readonly<Record<'name' | 'data', string>>) {
   return {
     name: {
@@ -28,14 +28,14 @@ export function memberFlags({ name, data }: Readonly<Record<'name' | 'data', str
 
 const PEER_LISTEN = { type: 'string', format: 'address', value: 'HOST:PORT' } as const
 
-/** Of a server that runs. */
+/** `--peer-listen` of `serve`. */
 export const peerListenFlag = {
   ...PEER_LISTEN,
   env: 'LEASEHOLD_PEER_LISTEN',
-  help: "where other members come in (default: this member's address in --cluster; without it nobody does)",
+  help: "address to listen on for other members (default: this member's address in --cluster, or none without --cluster)",
 } as const
 
-/** How a server joins its cluster, and how it treats members that were wiped. */
+/** Flags that control how a server joins its cluster, and how it treats members that were wiped. */
 export const lifecycleFlags = {
   bootstrap: {
     type: 'string',
@@ -43,31 +43,34 @@ export const lifecycleFlags = {
     value: 'WHEN',
     env: 'LEASEHOLD_BOOTSTRAP',
     default: 'auto',
-    help: 'whether an empty directory may start a new cluster; set never once the cluster exists',
+    help: 'whether an empty directory may bootstrap a new cluster; set it to never once the cluster exists',
   },
   'auto-replace': {
     type: 'boolean',
     env: 'LEASEHOLD_AUTO_REPLACE',
-    help: 'as the leader, replace a voter that was silent for 30 s and is back with an empty directory',
+    help: 'as leader, replace a voter that was silent for 30 s and has returned with an empty directory',
   },
 } as const satisfies Flags
 
-/** Of a new cluster of one: others that are added later find this one there. What a server listens on need not be reached from elsewhere. */
+/**
+ * `--peer-listen` of the commands that bootstrap a single-member cluster. It is the address that later members dial, so
+ * it has no environment variable: the address that `serve` binds need not be reachable from elsewhere.
+ */
 export const foundingFlag = {
   'peer-listen': {
     ...PEER_LISTEN,
     default: ALONE.advertised,
-    help: 'where members that are added later reach this one',
+    help: 'peer address at which members added later will reach this one',
   },
 } as const satisfies Flags
 
-/** The value must have its format. */
+/** Rejects wildcard hosts and port 0. The value must be a well-formed address. */
 export function foundingFaults(settings: { readonly 'peer-listen': string }): readonly string[] {
   const { host, port } = parseAddress(settings['peer-listen'])
   if (port !== 0 && host !== '0.0.0.0' && host !== '::') return []
-  return [`--peer-listen: others must find this member there, got "${settings['peer-listen']}"`]
+  return [`--peer-listen must be an address that other members can reach, got "${settings['peer-listen']}"`]
 }
 
-/** As it is written down. */
+/** The peer address in the canonical form that is stored in the cluster's configuration. */
 export const foundingAddress = ({ 'peer-listen': at }: { readonly 'peer-listen': string }): string =>
   addressText(parseAddress(at))

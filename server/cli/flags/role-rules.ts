@@ -1,12 +1,15 @@
-/** Rules as people write them: `lease:read,hold,quota:take=billing/`. A verb without its noun has that of the one before. Pure. */
+/**
+ * Parses and formats role rules such as `lease:read,hold,quota:take=billing/`. A verb without a noun inherits the noun
+ * of the previous verb.
+ */
 import { checkRule, ProtocolError, type Rule } from '@leasehold/protocol'
 
 /** Throws ProtocolError INVALID_ARGUMENT. */
 export function readRule(text: string): Rule {
   const [, words = '', prefix] = /^([^=]*)(?:=(.*))?$/s.exec(text)!
-  // An empty variable of a script must not open all names.
+  // An unset variable in a script must not grant access to all names.
   if (prefix === '')
-    throw new ProtocolError('INVALID_ARGUMENT', 'has no prefix behind its =: leave the = out for all names')
+    throw new ProtocolError('INVALID_ARGUMENT', 'the prefix after = is empty; omit the = to match all names')
   let noun = ''
   const verbs = words.split(',').map((word) => {
     const verb = word.trim()

@@ -1,27 +1,27 @@
-/** The flags of `serve` that name the certificates of its ports. */
+/** The TLS flags of `serve`, for the client port and the peer port. */
 import type { TlsPaths } from '../../tls/index.js'
 
 export const fileFlag = (env: string, help: string) =>
   ({ type: 'string', format: 'path', value: 'FILE', env, help }) as const
 
 export const tlsFlags = {
-  'tls-cert': fileFlag(
-    'LEASEHOLD_TLS_CERT',
-    'the certificate that clients are shown (PEM): they come in over TLS then',
-  ),
-  'tls-key': fileFlag('LEASEHOLD_TLS_KEY', 'its key'),
+  'tls-cert': fileFlag('LEASEHOLD_TLS_CERT', 'server certificate (PEM); enables TLS for clients'),
+  'tls-key': fileFlag('LEASEHOLD_TLS_KEY', 'private key for --tls-cert'),
   'tls-ca': fileFlag(
     'LEASEHOLD_TLS_CA',
-    'authorities of client certificates; while access is off, each client needs one',
+    'CA certificates that verify client certificates; while authentication is disabled, every client must present one',
   ),
-  'peer-tls-cert': fileFlag('LEASEHOLD_PEER_TLS_CERT', 'the certificate that names this member to the others (PEM)'),
-  'peer-tls-key': fileFlag('LEASEHOLD_PEER_TLS_KEY', 'its key'),
-  'peer-tls-ca': fileFlag('LEASEHOLD_PEER_TLS_CA', 'the authorities of all members'),
+  'peer-tls-cert': fileFlag(
+    'LEASEHOLD_PEER_TLS_CERT',
+    'certificate that identifies this member to other members (PEM)',
+  ),
+  'peer-tls-key': fileFlag('LEASEHOLD_PEER_TLS_KEY', 'private key for --peer-tls-cert'),
+  'peer-tls-ca': fileFlag('LEASEHOLD_PEER_TLS_CA', 'CA certificates that verify all members'),
 } as const
 
 export type TlsWish = { readonly [Name in keyof typeof tlsFlags]: string | undefined }
 
-/** The certificates' files, of the clients' port and of the members'. What tlsFaults has nothing against. */
+/** The settings must have passed `validateTlsSettings`. */
 export function tlsOf(wish: TlsWish): { readonly tls?: TlsPaths; readonly peerTls?: TlsPaths } {
   const tls = pathsOf(wish['tls-cert'], wish['tls-key'], wish['tls-ca'])
   const peerTls = pathsOf(wish['peer-tls-cert'], wish['peer-tls-key'], wish['peer-tls-ca'])
@@ -32,13 +32,13 @@ function pathsOf(cert?: string, key?: string, ca?: string): TlsPaths | null {
   return cert === undefined || key === undefined ? null : { cert, key, ...(ca !== undefined && { ca }) }
 }
 
-/** What is missing, one sentence each. */
+/** Returns one message per missing flag. */
 export function tlsFaults(wish: TlsWish): string[] {
   const clients = missing(wish, ['tls-cert', 'tls-key'], ['tls-ca'])
   const members = missing(wish, ['peer-tls-cert', 'peer-tls-key', 'peer-tls-ca'])
   return [
     ...clients.map((name) => `--${name} is missing: TLS needs a certificate and its key`),
-    ...members.map((name) => `--${name} is missing: members need a certificate, its key, and the authorities of all`),
+    ...members.map((name) => `--${name} is missing: TLS between members needs a certificate, its key and a CA`),
   ]
 }
 

@@ -1,24 +1,24 @@
 /**
- * What a command is: its flags and operands as data (from which parsing, checks and help are made), and a function that
- * runs it and returns the exit code. A command never calls process.exit and never prints but through `Io`.
+ * Types that define a CLI command: its flags and operands as data, from which parsing, validation, help and completion
+ * are derived, and a function that runs it. Commands print only through `Io`, and only `serve` calls `process.exit`.
  */
 import type { FormatName } from './value-parsers.js'
 
-/** Exit codes of every command but `run`, which keeps its child's (and adds 75 to 77), and `serve` (which adds 70). */
+/** Exit codes. Only `serve` uses `fatal`. `run` passes on its child's exit code, and adds 75 to 77. */
 export const EXIT = { done: 0, refused: 1, usage: 2, unavailable: 3, fatal: 70 } as const
 
 export interface Flag {
   readonly type: 'string' | 'boolean' | 'integer'
-  /** Of a string: it may be given more than once, on the command line alone, and its setting is all of them. */
+  /** A string flag that may be repeated on the command line. Its setting is the list of all values. */
   readonly many?: true
-  /** What a string must look like. */
+  /** The format that a string value must have. */
   readonly format?: FormatName
   readonly choices?: readonly string[]
   readonly min?: number
   readonly max?: number
-  /** Stands for the value in the help. */
+  /** The placeholder for the value in the help. */
   readonly value?: string
-  /** The environment variable that gives it when the flag is absent. */
+  /** The environment variable to read if the flag is absent. */
   readonly env?: string
   readonly default?: string | number | boolean
   readonly help: string
@@ -40,22 +40,22 @@ type ValueOf<F extends Flag> = F['type'] extends 'boolean'
       ? readonly string[]
       : string
 
-/** Settings by flag name. Booleans are always there, and what may be given more than once is; others may be absent where they have no default. */
+/** Settings by flag name. A setting is undefined only if its flag has no default and is neither boolean nor `many`. */
 export type Settings<F extends Flags> = {
   readonly [K in keyof F]: F[K] extends { default: string | number | boolean } | { type: 'boolean' } | { many: true }
     ? ValueOf<F[K]>
     : ValueOf<F[K]> | undefined
 }
 
-/** What a command may read and write. `out` takes results, `err` everything said to a person. */
+/** A command's streams and environment. Results go to `out`; errors and progress go to `err`. */
 export interface Io {
-  /** Where it returns a promise, its reader is behind: who has much more to write waits for it. */
+  /** Returns a promise under backpressure. A caller with much more to write should await it. */
   out(text: string | Uint8Array): void | Promise<void>
   err(text: string): void
   readonly env: Readonly<Record<string, string | undefined>>
-  /** Whether results go to a terminal that shows colours. */
+  /** Whether `out` is a terminal that shows colors. */
   readonly color: boolean
-  /** Fires at SIGINT and SIGTERM; commands that wait stop waiting. */
+  /** Aborted on SIGINT and SIGTERM. */
   readonly signal: AbortSignal
 }
 
@@ -63,16 +63,16 @@ export type Setting = string | number | boolean | readonly string[] | undefined
 
 export interface Call<S> {
   readonly settings: S
-  /** As many as the command has operands; absent optional ones are ''. */
+  /** One entry per declared operand. An omitted optional operand is ''. */
   readonly operands: readonly string[]
-  /** What follows `--`. */
+  /** The arguments after `--`. */
   readonly rest: readonly string[]
   readonly io: Io
 }
 
 interface Description {
   readonly name: string
-  /** Another name that finds it, from before. */
+  /** An older name that still works. */
   readonly also?: string
   readonly summary: string
   readonly operands: readonly Operand[]
@@ -81,18 +81,19 @@ interface Description {
   readonly flags: Flags
   /** Flags that must be given, by flag, environment or file. */
   readonly needs?: readonly string[]
-  /** What of the settings does not go together, one sentence each, once every one of them has its format. */
+  /** Cross-checks the settings once each is valid on its own. Returns one message per problem. */
   readonly faults?: (settings: Readonly<Record<string, Setting>>) => readonly string[]
-  /** Takes its flags also from a JSON file named by `--config`, and refuses unknown LEASEHOLD_ variables. */
+  /** Also reads settings from the JSON file named by `--config`, and rejects misspelled LEASEHOLD_ variables. */
   readonly configurable?: boolean
-  /** Handles signals, and a standard output that nobody reads any more, by itself. */
+  /** Handles signals and a closed standard output itself. */
   readonly longRunning?: boolean
-  /** Part of its output is of no use, so it fails if standard output is closed early. */
+  /** Partial output is useless, so the command fails if standard output is closed early. */
   readonly needsWholeOutput?: boolean
+  /** Lines of help that follow the summary. */
   readonly notes?: readonly string[]
 }
 
-/** A command as those see it who list and start commands. */
+/** A command with its flag types erased, as the dispatcher and the help see it. */
 export interface Command extends Description {
   run(call: Call<Readonly<Record<string, Setting>>>): Promise<number>
 }
@@ -104,16 +105,16 @@ interface Definition<F extends Flags> extends Omit<Description, 'faults'> {
   run(call: Call<Settings<F>>): Promise<number>
 }
 
-/** Gives `run` its settings by the flags' own types; settings.ts has checked them by the same flags. */
+/** Defines a command whose settings are typed by its flags. settings.ts validates against the same flags. */
 export function command<const F extends Flags>(definition: Definition<F>): Command {
   return definition as unknown as Command
 }
 
-/** Ends a command with one clear line on stderr and this exit code. */
+/** Ends a command with a one-line message on stderr and the given exit code. */
 export class CliError extends Error {
   override readonly name = 'CliError'
   readonly exitCode: number
-  /** The body of the server's answer, which `--json` prints. */
+  /** The body of the server's error response, which `--json` prints. */
   readonly body: unknown
   constructor(exitCode: number, message: string, body?: unknown, options?: ErrorOptions) {
     super(message, options)
@@ -122,7 +123,7 @@ export class CliError extends Error {
   }
 }
 
-/** Everything that is wrong with a command line and its environment, at once. */
+/** Reports all problems with the command line, the environment and the configuration file at once. */
 export class UsageError extends Error {
   override readonly name = 'UsageError'
   readonly problems: readonly string[]

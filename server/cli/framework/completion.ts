@@ -1,4 +1,4 @@
-/** What may stand where the cursor is, for the shells' completion: from the same table of commands as the help, and names from the server. */
+/** Computes shell completion candidates from the command table, and from names fetched from the server. */
 
 import { followCredential } from '../api/credential.js'
 import { HttpClient } from '../api/http-client.js'
@@ -9,17 +9,17 @@ import type { Command, Flag, Io, Operand } from './command.js'
 import { find, nextWords } from './find-command.js'
 import { readUrls } from './value-parsers.js'
 
-/** Whoever presses a key waits for it. */
+/** Short, because the user is waiting at the prompt. */
 const ANSWER_MS = 1_000
 const NAMES_MAX = 200
 
-/** A word, and what it is; or one of the two below. */
+/** A word and its description, or one of the directives `:files` and `:programs`. */
 export type Candidate = readonly [word: string, about: string]
-/** The shell knows these better. */
+/** Directives that leave the completion to the shell. */
 const FILES: readonly Candidate[] = [[':files', '']]
 const PROGRAMS: readonly Candidate[] = [[':programs', '']]
 
-/** Tells what may stand in the place of the last word, one a line, with a tab before what it is. */
+/** Prints the candidates for the last word, one per line, as `word<TAB>description`. */
 export async function tellCandidates(words: readonly string[], io: Io): Promise<void> {
   for (const [word, about] of await candidates(words, io)) io.out(`${word}\t${about}\n`)
 }
@@ -52,7 +52,7 @@ async function ofPlace(before: readonly string[], typed: string, io: Io): Promis
   return operand === undefined ? longer : [...longer, ...(await ofOperand(operand, found.command, given, before, io))]
 }
 
-/** The words that may follow these in the name of a command. */
+/** The words that can follow `named` in a command name. */
 function ofCommands(named: readonly string[]): readonly Candidate[] {
   const words =
     named.length > 0 ? nextWords(named.join(' ')) : [...new Set(commands.map(({ name }) => name.split(' ')[0]!))]
@@ -68,7 +68,7 @@ function flagOf(before: readonly string[], word: string): Flag | undefined {
   return word.startsWith('--') && Object.hasOwn(flags, word.slice(2)) ? flags[word.slice(2)] : undefined
 }
 
-/** Operands that stand there already. */
+/** The operands that have been typed so far. */
 function operandsIn(rest: readonly string[], { flags }: Command): readonly string[] {
   const isValue = (at: number) => {
     const flag = flags[rest[at - 1]?.replace(/^--/, '') ?? '']
@@ -102,7 +102,7 @@ async function ofOperand(
   return names(`/v1/${plural}`, plural, before, io)
 }
 
-/** Of those that the server knows; none where nobody answers at once. */
+/** Fetches names from the server. Returns none on any failure, including a timeout. */
 async function names(path: string, field: string, before: readonly string[], io: Io): Promise<readonly Candidate[]> {
   const told = before[before.indexOf('--url') + 1]
   const url = (before.includes('--url') ? told : io.env.LEASEHOLD_URL) || DEFAULT_URL

@@ -1,11 +1,11 @@
-/** The file that `--config` names: one JSON object, as people's editors save it. Whatever another reader might read otherwise is refused. */
+/** Reads the `--config` file: one JSON object. Rejects anything that another parser might read differently. */
 import { parseJson } from '../../http/request/strict-json.js'
 import { readTextFile } from '../io/text-file.js'
 
-/** An object of settings is flat; lists of lists are nobody's setting. */
+/** Nesting limit. Settings are flat, so any small value works. */
 const DEPTH_MAX = 4
 
-/** Throws an Error that says what is wrong with the file. */
+/** Throws an Error that describes what is wrong with the file. */
 export function readConfigFile(path: string): Readonly<Record<string, unknown>> {
   const text = readTextFile(path)
   if (text.trim() === '') throw new Error('is empty: expects one JSON object')
@@ -13,13 +13,11 @@ export function readConfigFile(path: string): Readonly<Record<string, unknown>> 
   try {
     parsed = JSON.parse(text)
   } catch (error) {
-    throw new Error(
-      `${placed((error as Error).message, text)}. JSON has no comments, and no comma after the last entry`,
-    )
+    throw new Error(`${placed((error as Error).message, text)}. JSON allows no comments and no trailing commas`)
   }
   if (typeof parsed !== 'object' || parsed === null || Array.isArray(parsed)) throw new Error('expects one JSON object')
   try {
-    // The engine's parser keeps the last of two equal keys in silence.
+    // JSON.parse silently keeps the last of two duplicate keys.
     parseJson(Buffer.from(text), DEPTH_MAX)
   } catch (error) {
     throw new Error((error as Error).message.replace(/^body: /, ''))
@@ -27,9 +25,9 @@ export function readConfigFile(path: string): Readonly<Record<string, unknown>> 
   return parsed as Record<string, unknown>
 }
 
-/** Older engines tell the position alone, where people count lines. */
+/** Adds the line and column to a JSON.parse error. Older versions of V8 report only the offset. */
 function placed(said: string, text: string): string {
-  // Some of them quote the text, over several lines.
+  // Some versions quote the source over several lines.
   const message = said.replaceAll(/\s+/g, ' ')
   const position = /at position (\d+)$/.exec(message)?.[1]
   if (position === undefined) return message

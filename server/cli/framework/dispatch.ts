@@ -1,4 +1,4 @@
-/** Finds the command that a line names, settles its settings, runs it, and turns its failure into one line and an exit code. */
+/** Runs a command line: finds the command, resolves its settings, runs it, and reports errors with an exit code. */
 
 import { withoutSecrets } from '@leasehold/protocol'
 import { commands } from '../commands/index.js'
@@ -13,9 +13,9 @@ import { meant } from './suggest.js'
 
 const VARIABLES = commands.flatMap(({ flags }) => Object.values(flags).flatMap(({ env }) => env ?? []))
 
-/** The exit code. Never throws what a person could have caused. */
+/** Returns the exit code. Throws only for bugs, never for user errors. */
 export async function dispatch(argv: readonly string[], given: Io): Promise<number> {
-  // Complaints repeat what was typed, and a key may have been pasted anywhere.
+  // Error messages echo the input, which may contain a pasted API key.
   const io: Io = {
     ...given,
     out: (text) => given.out(typeof text === 'string' ? printableOutput(text, given.color) : text),
@@ -57,7 +57,7 @@ async function run(command: Command, argv: readonly string[], io: Io): Promise<n
   }
 }
 
-/** Of a command, of a group of them, or of all. */
+/** Prints help for a command, for a group, or for all commands. */
 function help(words: readonly string[], io: Io): number {
   const asked = words.filter((word) => !word.startsWith('-'))
   const found = find(asked)
@@ -68,7 +68,7 @@ function help(words: readonly string[], io: Io): number {
   return listed.length > 0 && more.length === 0 ? say(overview(listed, group), io) : unknown(asked, io)
 }
 
-/** Says so, and what may have been meant; the list only where nobody can guess. */
+/** Reports an unknown command with suggestions, or with the list of commands if there are none. */
 function unknown(words: readonly string[], io: Io): number {
   const [group, second] = grouped(words)
   const listed = groupOf(group)
@@ -78,10 +78,10 @@ function unknown(words: readonly string[], io: Io): number {
     .join(' ')
   const what =
     group === undefined
-      ? 'which command?'
+      ? 'missing command'
       : listed.length > 0 && second === undefined
-        ? `which command of ${group}?`
-        : `there is no command "${name}"${meant(likely)}`
+        ? `missing subcommand for "${group}"`
+        : `unknown command "${name}"${meant(likely)}`
   const next = listed.length > 0 ? overview(listed, group) : overview(commands)
   io.err(`leasehold: ${what}\n${likely.length > 0 ? 'Try "leasehold help".\n' : `\n${next}`}`)
   return EXIT.usage

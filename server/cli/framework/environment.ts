@@ -1,6 +1,6 @@
 /**
- * Variables that begin with LEASEHOLD_, and are not ours: which of them Kubernetes made for a service, which are most likely
- * misspelt, and which somebody has for himself. Pure.
+ * Finds unknown LEASEHOLD_ environment variables and suggests corrections. Ignores those that Kubernetes injects for
+ * services.
  */
 import { nearest } from './suggest.js'
 
@@ -8,7 +8,7 @@ export type Env = Readonly<Record<string, string | undefined>>
 
 export const PREFIX = 'LEASEHOLD_'
 
-/** What `leasehold run` tells its command, and the secret that no flag takes, besides variables that flags read. */
+/** Variables that are known even if no flag reads them: those that `leasehold run` sets, and the credential. */
 const TOLD = [
   'LEASEHOLD_URL',
   'LEASEHOLD_TOKEN',
@@ -20,8 +20,9 @@ const TOLD = [
 ]
 
 /**
- * For each service of a namespace every container gets NAME_SERVICE_HOST, NAME_SERVICE_PORT and the variables of Docker's links, which
- * begin with NAME_PORT. NAME is the service's, in upper case: for `leasehold-n1` it is LEASEHOLD_N1. So no variable of ours may end so.
+ * Kubernetes gives every container NAME_SERVICE_HOST, NAME_SERVICE_PORT and Docker link variables (NAME_PORT...) for
+ * each service in the namespace. For a service `leasehold-n1`, NAME is LEASEHOLD_N1. Our own variables must never match
+ * this pattern.
  */
 const SERVICE_LINK = /_SERVICE_(HOST|PORT(_[A-Z0-9_]+)?)$|_PORT_\d+_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?$/
 const LINK_URL = /^(tcp|udp|sctp):\/\//
@@ -32,11 +33,11 @@ function isServiceLink(name: string, value: string): boolean {
 
 export interface Stranger {
   readonly name: string
-  /** Variables of ours that it may have been meant for; none where it looks like none. */
+  /** Known variables with a similar name, if any. */
   readonly meant: readonly string[]
 }
 
-/** Variables that begin like ours, and that nothing reads. */
+/** Returns the LEASEHOLD_ variables that nothing reads. */
 export function unknownVariables(env: Env, ours: Iterable<string>): readonly Stranger[] {
   const known = new Set([...ours, ...TOLD])
   const names = Object.keys(env).filter((name) => name.startsWith(PREFIX) && !known.has(name))

@@ -1,4 +1,4 @@
-/** Which command a line names, wherever its flags stand; and what somebody may have meant where there is none. */
+/** Finds the command in a command line, wherever the flags are, and suggests commands for unknown words. */
 
 import { commands } from '../commands/index.js'
 import type { Command } from './command.js'
@@ -7,11 +7,11 @@ import { nearest } from './suggest.js'
 
 export interface Found {
   readonly command: Command
-  /** The line without the command's words. */
+  /** The arguments without the command's name. */
   readonly rest: readonly string[]
 }
 
-/** By as many of the first words that are no flags as name one. */
+/** Matches the longest command name formed by the first positional arguments. */
 export function find(argv: readonly string[]): Found | null {
   const places = wordsOf(argv)
   for (const count of [3, 2, 1]) {
@@ -23,7 +23,7 @@ export function find(argv: readonly string[]): Found | null {
   return null
 }
 
-/** The words that may name a command, flags and their values left out. */
+/** The first three positional arguments, which may name a command. */
 export function namingWords(argv: readonly string[]): readonly string[] {
   return wordsOf(argv).map((at) => argv[at]!)
 }
@@ -38,7 +38,7 @@ function wordsOf(argv: readonly string[]): readonly number[] {
   return places
 }
 
-/** What stands behind it is its value. A flag means the same with every command, or at least looks the same. */
+/** Whether the next argument is this flag's value. A flag name is either boolean in all commands or in none. */
 function takesValue(word: string): boolean {
   const name = word.slice(2)
   const flag = commands.find(({ flags }) => Object.hasOwn(flags, name))?.flags[name]
@@ -48,18 +48,18 @@ function takesValue(word: string): boolean {
 export const groupOf = (word: string | undefined): readonly Command[] =>
   commands.filter(({ name }) => name.startsWith(`${word} `))
 
-/** The words that may follow in the name of a command, each once. */
+/** The distinct words that can follow `group` in a command name. */
 export const nextWords = (group: string): readonly string[] => [
   ...new Set(groupOf(group).map(({ name }) => name.slice(group.length + 1).split(' ')[0]!)),
 ]
 
-/** The same words, of which the first two are one where they name a group within a group. */
+/** Joins the first two words if they name a nested group, such as `access key`. */
 export function grouped(words: readonly string[]): readonly string[] {
   const two = words.slice(0, 2).join(' ')
   return groupOf(two).length > 0 ? [two, ...words.slice(2)] : words
 }
 
-/** Commands that these words may have been meant for; none where they are like none. */
+/** Commands that the user may have meant by these words, if any. */
 export function near([first = '', second = '', third = '']: readonly string[]): readonly string[] {
   if (groupOf(`${first} ${second}`).length > 0) return nearWithin(`${first} ${second}`, third)
   const names = commands.map(({ name }) => name)

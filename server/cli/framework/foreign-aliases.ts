@@ -1,4 +1,4 @@
-/** What other tools call what is here: so that whoever comes from them is told the way. Data only. */
+/** Command and flag names from other tools (etcdctl, consul, kubectl), mapped to ours. Used only for suggestions. */
 
 export const COMMANDS_ELSEWHERE: Readonly<Record<string, readonly string[]>> = {
   leases: ['lease list'],

@@ -1,7 +1,7 @@
-/** The help texts, made from the commands themselves, so that they cannot say anything else than what is parsed. Pure. */
+/** Renders help from the command definitions, so that it always matches what is parsed. */
 import type { Command, Flag, Operand } from './command.js'
 
-/** Of all commands, or of those of a group. */
+/** Lists the given commands: all of them, or those of `group`. */
 export function overview(commands: readonly Command[], group = ''): string {
   const width = Math.max(...commands.map((command) => usage(command).length))
   const lines = commands.map((command) => `  ${usage(command).padEnd(width)}  ${command.summary}`)
@@ -11,7 +11,7 @@ export function overview(commands: readonly Command[], group = ''): string {
     ...lines,
     '',
     '"leasehold help COMMAND" shows the flags of a command. Durations: 250ms, 10s, 1.5m, 2h, 7d.',
-    'Exit codes: 0 done, 1 refused, 2 wrong usage, 3 no answer, or not able to answer now.',
+    'Exit codes: 0 success, 1 rejected, 2 usage error, 3 server unreachable or temporarily unavailable.',
     '',
   ].join('\n')
 }

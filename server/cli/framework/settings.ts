@@ -1,7 +1,6 @@
 /**
- * From a command line, the environment and a configuration file to a command's settings: a flag goes over the
- * environment, that over the file, that over the default. Every source is checked whole, overridden values too, and all
- * that is wrong is named at once. Reads the file that `--config` names; otherwise pure.
+ * Resolves a command's settings. Precedence is flag, environment variable, `--config` file, default. Every source is
+ * validated in full, including overridden values, and all problems are reported at once.
  */
 import { createRequire } from 'node:module'
 import { parseArgs } from 'node:util'
@@ -19,13 +18,13 @@ export interface Settled {
   readonly settings: Readonly<Record<string, Setting>>
   readonly operands: readonly string[]
   readonly rest: readonly string[]
-  /** What is odd, and stands in nobody's way: one sentence each. */
+  /** Oddities that do not prevent the command from running. */
   readonly warnings: readonly string[]
 }
 
 const require = createRequire(import.meta.url)
 
-/** `variables` are those that other commands read. Throws UsageError. */
+/** `variables` are the environment variables that other commands read. Throws UsageError. */
 export function settle(
   command: Command,
   argv: readonly string[],
@@ -44,7 +43,7 @@ export function settle(
   checkSource(command.flags, fromEnv, (key) => command.flags[key]?.env ?? key, problems)
   checkSource(command.flags, line.values, (key) => `--${key}`, problems)
   for (const key of command.needs ?? []) {
-    if ((line.values[key] ?? fromEnv[key] ?? fromFile[key]) === undefined) problems.push(`--${key}: is missing`)
+    if ((line.values[key] ?? fromEnv[key] ?? fromFile[key]) === undefined) problems.push(`--${key} is required`)
   }
   if (problems.length > 0) throw new UsageError(problems)
 
@@ -63,7 +62,7 @@ function absent(flag: Flag): Setting {
   return flag.many ? [] : undefined
 }
 
-/** The command line, with everything wrong about its shape noted. Values are not judged here. */
+/** Parses the command line and records structural problems. Flag values are validated later. */
 function readLine(command: Command, argv: readonly string[], problems: string[], warnings: string[]) {
   const options = Object.fromEntries(
     Object.entries(command.flags).map(([key, flag]) => [key, { type: flag.type === 'boolean' ? 'boolean' : 'string' }]),
@@ -88,7 +87,7 @@ function readLine(command: Command, argv: readonly string[], problems: string[],
   const given: string[] = []
   const rest: string[] = []
   let ended = false
-  // What stands behind a flag that is not known may be its value: one complaint is enough for both.
+  // The argument after an unknown flag may be its value, so it is not reported as a second problem.
   let doubtfulAt = -1
   for (const token of tokens) {
     if (token.kind === 'option-terminator') ended = true
@@ -98,7 +97,7 @@ function readLine(command: Command, argv: readonly string[], problems: string[],
     else {
       const flag = command.flags[token.name]
       if (flag === undefined || !token.rawName.startsWith('--')) {
-        problems.push(`${token.rawName}: there is no such flag${meant(nearFlags(command, token.name))}`)
+        problems.push(`${token.rawName}: unknown flag${meant(nearFlags(command, token.name))}`)
         doubtfulAt = token.index + 1
       } else if (flag.type === 'boolean') {
         setOnce(token.name, token.value === undefined ? true : readSwitch(token.value))
@@ -113,7 +112,7 @@ function readLine(command: Command, argv: readonly string[], problems: string[],
   return { values, operands, rest }
 }
 
-/** No flag is a single letter, so `-json`, as some tools write it, can mean one thing only. */
+/** Accepts Go-style `-json` for `--json`. That is unambiguous because there are no single-letter flags. */
 function twoDashes(argv: readonly string[], flags: Flags): string[] {
   const end = argv.includes('--') ? argv.indexOf('--') : argv.length
   const known = (word: string) => /^-[a-z]/.test(word) && Object.hasOwn(flags, word.slice(1).replace(/=.*$/s, ''))
@@ -127,7 +126,7 @@ function nearFlags({ flags }: Command, name: string): readonly string[] {
   return names.map((other) => `--${other}`)
 }
 
-/** A negative number is a value (mostly a wrong one, and judged as such). */
+/** A negative number is a value, not a flag. */
 function looksLikeFlag(value: string): boolean {
   return value.startsWith('-') && value.length > 1 && !/^-[0-9.]/.test(value)
 }
@@ -136,7 +135,7 @@ function readOperands(command: Command, given: readonly string[], problems: stri
   const operands: string[] = []
   for (const [at, operand] of command.operands.entries()) {
     const value = given[at]
-    if (value === undefined && !operand.optional) problems.push(`${operand.name}: is missing`)
+    if (value === undefined && !operand.optional) problems.push(`${operand.name} is required`)
     const wrong = value !== undefined && operand.format !== undefined ? fault(operand.format, value) : null
     if (wrong !== null) problems.push(`${operand.name} ${wrong}`)
     if (value !== undefined && operand.choices?.includes(value) === false)
@@ -145,21 +144,21 @@ function readOperands(command: Command, given: readonly string[], problems: stri
   }
   const surplus = given[command.operands.length]
   if (surplus !== undefined) {
-    problems.push(`"${surplus}": ${command.takesCommand ? 'put -- before the command to run' : 'one operand too many'}`)
+    problems.push(`"${surplus}": ${command.takesCommand ? 'put -- before the command to run' : 'unexpected argument'}`)
   }
   return operands
 }
 
-/** The environment's share. An empty variable counts as absent: that is how compose files and shells leave one out. */
+/** An empty variable counts as absent, because that is how Compose files and shells leave one unset. */
 function readEnv(command: Command, env: Env, name: string | undefined): Values {
   const values: Values = {}
   for (const [key, flag] of Object.entries(command.flags)) {
     if (flag.env === undefined) continue
     const value = env[flag.env]
     if (value === undefined || value === '') continue
-    // Inside `leasehold run` this variable names the lease that is held, and no member.
+    // Inside `leasehold run`, this variable names the held lease, not a member.
     if (flag.env === 'LEASEHOLD_NAME' && env.LEASEHOLD_TOKEN !== undefined) continue
-    // And its token is no other lease's.
+    // The fencing token from `leasehold run` applies only to the lease that it holds.
     if (flag.env === 'LEASEHOLD_TOKEN' && env.LEASEHOLD_RUN !== undefined && env.LEASEHOLD_NAME !== name) continue
     values[key] = flag.type === 'boolean' ? readSwitch(value) : value
   }
@@ -167,8 +166,9 @@ function readEnv(command: Command, env: Env, name: string | undefined): Values {
 }
 
 /**
- * A server that passes over a misspelt setting may begin an empty life in the wrong folder, so it does not start. Where the variable is like none
- * of ours it is told, and no more: people have variables of their own. Other commands do what they are asked, and tell of misspelt ones.
+ * `serve` rejects a misspelled variable, because ignoring it could bootstrap an empty cluster in the wrong directory.
+ * It only warns about a variable that resembles none of ours, which may be the user's own. Other commands warn about
+ * misspellings and ignore the rest.
  */
 function judgeStrangers(
   command: Command,
@@ -179,10 +179,9 @@ function judgeStrangers(
 ): void {
   const own = Object.values(command.flags).flatMap((flag) => flag.env ?? [])
   for (const { name, meant: near } of unknownVariables(env, [...own, ...variables])) {
-    const told = `${name}: there is no such environment variable${meant(near)}`
+    const told = `${name}: unknown environment variable${meant(near)}`
     if (command.configurable && near.length > 0) problems.push(told)
-    else if (command.configurable || near.length > 0)
-      warnings.push(`${told}${near.length > 0 ? '' : '; it changes nothing'}`)
+    else if (command.configurable || near.length > 0) warnings.push(`${told}${near.length > 0 ? '' : '; ignored'}`)
   }
 }
 
@@ -203,7 +202,7 @@ function readFile(command: Command, path: string, problems: string[]): Values {
   for (const [key, value] of Object.entries(parsed)) {
     if (key === 'config' || !Object.hasOwn(command.flags, key)) {
       const others = Object.keys(command.flags).filter((flag) => flag !== 'config')
-      problems.push(`"${key}" in ${path}: there is no such key${meant(nearest(key, others))}`)
+      problems.push(`"${key}" in ${path}: unknown key${meant(nearest(key, others))}`)
     } else values[key] = value
   }
   return values
@@ -257,7 +256,7 @@ function explain(flag: Flag, value: unknown): string {
   if (flag.type === 'integer') {
     return `expects a whole number from ${flag.min ?? 0} to ${flag.max ?? Number.MAX_SAFE_INTEGER}, ${got}`
   }
-  if (typeof value !== 'string') return `expects a text, ${got}`
+  if (typeof value !== 'string') return `expects a string, ${got}`
   if (flag.choices) return `expects one of ${flag.choices.join(', ')}, ${got}`
   if (value === '') return 'must not be empty'
   return (flag.format && fault(flag.format, value)) ?? `cannot be ${JSON.stringify(value)}`

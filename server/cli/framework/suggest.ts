@@ -1,6 +1,6 @@
-/** What somebody may have meant by a word that is not known: a command, a flag, a variable. Pure. */
+/** "Did you mean" suggestions for unknown commands, flags and variables. */
 
-/** The candidates that are nearest to the word, best first; none where all of them are other words. */
+/** Returns the candidates with the smallest edit distance to `word`, or none if all are too different. */
 export function nearest(word: string, candidates: Iterable<string>): readonly string[] {
   const farthest = word.length < 2 ? 0 : Math.max(1, Math.floor(word.length / 3))
   const near: { candidate: string; far: number }[] = []
@@ -12,18 +12,18 @@ export function nearest(word: string, candidates: Iterable<string>): readonly st
   return near.filter(({ far }) => far === best).map(({ candidate }) => candidate)
 }
 
-/** `; did you mean a, or b?`, or nothing. */
+/** Returns `; did you mean a, or b?`, or '' if there are no candidates. */
 export function meant(candidates: readonly string[]): string {
   return candidates.length === 0 ? '' : `; did you mean ${candidates.join(', or ')}?`
 }
 
-/** One is the other and a word more: `data-dir` and `data`, `log` and `log-level`. */
+/** Whether one name is the other plus more words, such as `data-dir` and `data`, or `log` and `log-level`. */
 function beginsLike(a: string, b: string): boolean {
   const [short, long] = a.length < b.length ? [a, b] : [b, a]
   return short.length > 2 && long.startsWith(short) && /[-_ ]/.test(long[short.length] ?? '')
 }
 
-/** How many letters have to be put in, left out, changed, or swapped with the next one (optimal string alignment). */
+/** Optimal string alignment distance: insertions, deletions, substitutions and adjacent swaps. */
 export function distance(a: string, b: string): number {
   let before: number[] = []
   let above = Array.from({ length: b.length + 1 }, (_, column) => column)

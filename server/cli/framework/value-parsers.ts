@@ -1,4 +1,4 @@
-/** What strings on the command line, in the environment and in configuration files must look like. Pure. */
+/** Parsers and formats for string values from the command line, the environment and the configuration file. */
 import {
   type Bandwidth,
   checkIdempotencyKey,
@@ -24,7 +24,7 @@ import { parseAddress } from '../../member/address.js'
 import { parseCluster, parseMember } from '../../member/cluster-list.js'
 import { readRule } from '../flags/role-rules.js'
 
-/** Throws an Error whose message says what is wrong with the text. */
+/** Throws an Error that describes what is wrong with the text. */
 type Check = (text: string) => unknown
 
 const url: Check = (text) => {
@@ -34,7 +34,7 @@ const url: Check = (text) => {
   }
 }
 
-/** The members of one cluster. Throws as `url` does. */
+/** Parses comma-separated member URLs. Throws an Error for an invalid one. */
 export function readUrls(text: string): readonly string[] {
   const urls = text.split(',').map((one) => one.trim())
   for (const one of urls) url(one)
@@ -48,7 +48,7 @@ const token: Check = (text) => {
   }
 }
 
-/** Without the text: it may be the key itself. */
+/** The error does not echo the input, which may be the secret key itself. */
 const keyId: Check = (text) => {
   try {
     checkKeyId(text)
@@ -57,10 +57,10 @@ const keyId: Check = (text) => {
   }
 }
 
-/** Units that are written out begin with the letter that stands for them. */
+/** Spelled-out units. Each starts with its one-letter abbreviation. */
 const UNIT_WORDS = /(sec(ond)?|min(ute)?|hour|day)s?(?![a-z])/g
 
-/** Milliseconds of `10s`, `250ms`, `1h30m`, `5min`, `2days`, or a bare `5000`. Throws ProtocolError. */
+/** Parses `10s`, `250ms`, `1h30m`, `5min`, `2days` or a bare `5000` into milliseconds. Throws ProtocolError. */
 export function readDuration(written: string, field = 'it'): number {
   const text = written.replace(UNIT_WORDS, ([letter = '']) => letter)
   const parts = text.match(/\d+(\.\d+)?[a-z]+/g) ?? []
@@ -75,9 +75,9 @@ const AGO = /^(\d+(\.\d+)?(ms|[smhd]|(sec(ond)?|min(ute)?|hour|day)s?))+$/
 const HOUR = /^([01]?\d|2[0-3]):([0-5]\d)$/
 
 /**
- * Milliseconds since 1970 of `1h` (ago), `03:00` (when it last was), `2026-11-22`, `2026-11-22 18:18` (all here, where no zone is given)
- * or `2026-11-22T18:18:05Z`.
- * Throws an Error that follows the flag's name.
+ * Parses a time into Unix milliseconds: `1h` (ago), `03:00` (its most recent occurrence), `2026-11-22`, `2026-11-22
+ * 18:18` or `2026-11-22T18:18:05Z`. Times without a zone are local. Throws an Error whose message is meant to follow
+ * the flag's name.
  */
 export function readMoment(text: string, nowMs = Date.now()): number {
   if (AGO.test(text)) return nowMs - readDuration(text)
@@ -90,7 +90,7 @@ export function readMoment(text: string, nowMs = Date.now()): number {
   }
   const [day = '', clock = '00:00', ...more] = text.trim().split(/[Tt ]+/)
   const [, year, month, date] = DAY.exec(day) ?? []
-  // The engine takes 30 February for 2 March.
+  // Date.parse would accept February 30 as March 2.
   const isDay = new Date(Date.UTC(Number(year), Number(month) - 1, Number(date))).getUTCDate() === Number(date)
   const ms = isDay && CLOCK.test(clock) && more.length === 0 ? Date.parse(`${day}T${clock.toUpperCase()}`) : Number.NaN
   if (Number.isNaN(ms)) {
@@ -101,43 +101,46 @@ export function readMoment(text: string, nowMs = Date.now()): number {
 
 const RATE = /^(\d+)\/([^:]+)(?::(\d+))?$/
 
-/** A bandwidth, of `100/s`, `1000/1h` or `1000/1h:50` (a burst of 50); its burst is 0 where it says none. Throws ProtocolError, or an Error that follows the flag's name. */
+/**
+ * Parses `100/s`, `1000/1h` or `1000/1h:50` (a burst of 50). The burst is 0 if omitted. Throws ProtocolError, or an
+ * Error whose message is meant to follow the flag's name.
+ */
 export function readRate(text: string): Bandwidth {
   const [, tokens, per = '', burst] = RATE.exec(text) ?? []
   if (tokens === undefined) throw new Error(`expects TOKENS/TIME or TOKENS/TIME:BURST, such as 100/s, got "${text}"`)
   const perMs = readPer(per)
-  checkInteger(perMs, 'its time', 1, LIMITS.quotaPerMsMax)
+  checkInteger(perMs, 'TIME', 1, LIMITS.quotaPerMsMax)
   const whole = (digits: string, field: string) => checkInteger(Number(digits), field, 1, LIMITS.quotaTokensMax)
-  return { tokens: whole(tokens, 'its tokens'), perMs, burst: burst === undefined ? 0 : whole(burst, 'its burst') }
+  return { tokens: whole(tokens, 'TOKENS'), perMs, burst: burst === undefined ? 0 : whole(burst, 'BURST') }
 }
 
 function readPer(text: string): number {
   try {
     return readDuration(/^\d/.test(text) ? text : `1${text}`)
   } catch {
-    const wish = `its time must be s, min, h or day, or a duration such as 250ms, 10s or 2h, not "${text}"`
+    const wish = `TIME must be s, min, h or day, or a duration such as 250ms, 10s or 2h, not "${text}"`
     throw new ProtocolError('INVALID_ARGUMENT', wish)
   }
 }
 
-/** `KEY=QUOTA`: the name of a quota has no `=`, a key may have. Throws as readRate does. */
+/** Parses `KEY=QUOTA`. A key may contain `=`, a quota name may not. Throws like `parseRate`. */
 export function readNamedKey(text: string): readonly [key: string, quota: string] {
   const at = text.lastIndexOf('=')
   if (at < 0) throw new Error(`expects KEY=QUOTA, got "${text}"`)
-  return [checkQuotaKey(text.slice(0, at), 'its key'), checkName(text.slice(at + 1), 'its quota')]
+  return [checkQuotaKey(text.slice(0, at), 'KEY'), checkName(text.slice(at + 1), 'QUOTA')]
 }
 
-/** `NAME=RATE`: the name of a plan has no `=`. Throws as readRate does. */
+/** Parses `NAME=RATE`. A plan name cannot contain `=`. Throws like `parseRate`. */
 export function readPlan(text: string): readonly [name: string, bandwidth: Bandwidth] {
   const at = text.indexOf('=')
   if (at < 0) throw new Error(`expects NAME=RATE, got "${text}"`)
-  return [checkName(text.slice(0, at), 'its name'), readRate(text.slice(at + 1))]
+  return [checkName(text.slice(0, at), 'NAME'), readRate(text.slice(at + 1))]
 }
 
-/** `w1,w2`. Throws ProtocolError. */
+/** Parses a list such as `w1,w2`. Throws ProtocolError. */
 export const readWorkers = (text: string): readonly string[] => text.split(',').map((id) => checkName(id, 'a worker'))
 
-/** What is not UTF-8 comes as this character, and would name another file than was meant. */
+/** Node decodes invalid UTF-8 as U+FFFD, which would name a different file than the user meant. */
 const path: Check = (text) => {
   if (/[\uFFFD\0]/.test(text)) throw new Error(`expects a path in UTF-8, got ${JSON.stringify(text)}`)
 }
@@ -177,7 +180,7 @@ export const TEXT_FORMATS = {
 
 export type FormatName = keyof typeof TEXT_FORMATS
 
-/** Null where the text has the format; else what is wrong with it, in words that follow the flag's name. */
+/** Returns null if `text` has the format, and otherwise a message that is meant to follow the flag's name. */
 export function fault(format: FormatName, text: string): string | null {
   try {
     TEXT_FORMATS[format](text)

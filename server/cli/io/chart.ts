@@ -1,4 +1,4 @@
-/** Shares as people read them: in percent, or as one in so many, and as bars. Pure. */
+/** Formats fractions as percentages, as "1 in N", and as bar charts. */
 import { table } from './output.js'
 
 const BAR = 40
@@ -9,19 +9,19 @@ export interface Bar {
   readonly formula: number | null
 }
 
-/** `12.3 %`, and `1 in 3,921,225` where percent would say nothing. */
+/** For example `12.3%`, or `1 in 3,921,225` below 0.1%. */
 export function shareText(share: number): string {
   if (share === 0) return '0'
-  if (share === 1) return '100 %'
-  // What is not all must not look so.
-  if (share >= 0.001) return `${Math.min(99.9, 100 * share).toFixed(1)} %`
+  if (share === 1) return '100%'
+  // Never round up to 100%.
+  if (share >= 0.001) return `${Math.min(99.9, 100 * share).toFixed(1)}%`
   return `1 in ${wholeText(Math.round(1 / share))}`
 }
 
-/** `3,921,225` */
+/** Adds thousands separators: `3,921,225`. */
 export const wholeText = (value: number): string => String(value).replaceAll(/\B(?=(\d{3})+$)/g, ',')
 
-/** A line for each number of workers. A share that is not zero has a bar, however small. */
+/** Renders one row per worker count. Every nonzero fraction gets a visible bar. */
 export function bars(rows: readonly Bar[], color: boolean): string {
   const known = rows.some(({ formula }) => formula !== null)
   const head = ['WORKERS', 'TENANTS', ...(known ? ['FORMULA'] : [])]

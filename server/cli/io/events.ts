@@ -1,4 +1,4 @@
-/** Events of the audit as the HTTP interface shows them, back to what the hash chain covers, and on to a line for people. */
+/** History events as the HTTP API returns them: conversion to the hashed form, and text formatting. */
 import {
   type AuditCause,
   type AuditType,
@@ -12,7 +12,7 @@ import {
 } from '@leasehold/protocol'
 import { keyText, printable } from './output.js'
 
-/** One element of `events` in a page of the history, and the data of one message of a watch. */
+/** An element of `events` in a history page, and the data of a watch message. */
 export interface EventBody {
   readonly seq: number
   readonly type: AuditType
@@ -58,13 +58,16 @@ export function chainedEvent(body: EventBody): ChainedEvent {
   }
 }
 
-/** Their token is a version, `v3`. */
+/** Event types whose `token` is a version, shown as `v3`. */
 const VERSIONED: ReadonlySet<AuditType> = new Set([
   ...(['quotaSet', 'quotaDeleted', 'poolSet', 'poolDeleted', 'shardAssigned', 'shardFreed'] as const),
   ...(['keyCreated', 'keyRevoked', 'roleSet', 'roleDeleted'] as const),
 ])
 
-/** `when  type  name  holder  token  why`. Quotas and pools have no holder; why they changed is who did it, as with what was revoked. */
+/**
+ * The cells `at`, `type`, `name`, `holder`, `token` and `why`. For revocations and for changes to quotas, pools and
+ * access, `why` is the principal.
+ */
 export function eventCells(event: EventBody): string[] {
   if (event.cause === 'quota' || event.cause === 'pool' || event.cause === 'access') {
     const token = `${VERSIONED.has(event.type) ? 'v' : ''}${event.token}`
@@ -74,7 +77,7 @@ export function eventCells(event: EventBody): string[] {
   return [event.at, event.type, event.name, event.holder, String(event.token), why]
 }
 
-/** The same and who did it, in a cell of its own: a holder calls itself what it likes. */
+/** Like `eventCells`, with the principal in its own cell, because holder names are not authenticated. */
 export function cellsWithPrincipal(event: EventBody): string[] {
   return [...eventCells(event).slice(0, -1), event.reason ?? event.cause, event.principal]
 }

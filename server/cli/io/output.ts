@@ -1,7 +1,7 @@
-/** How results look: tables for people, JSON for programs. Pure. */
+/** Output formatting: tables, key-value lists, durations, and escaping of untrusted text. */
 import { styleText } from 'node:util'
 
-/** Columns as wide as their widest cell so far, two spaces between them; the head comes once, bold where colours are shown. */
+/** A table that is printed incrementally. Each column is as wide as its widest cell so far. */
 export class Columns {
   #head: readonly string[] | null
   readonly #color: boolean
@@ -13,7 +13,7 @@ export class Columns {
     this.#widths = head.map((title) => title.length)
   }
 
-  /** More rows, and the head in front of the first ones. */
+  /** Formats more rows. The first call also emits the header. */
   lines(unescaped: readonly (readonly string[])[]): string {
     const rows = unescaped.map((row) => row.map(printable))
     for (const row of rows)
@@ -37,7 +37,7 @@ export function table(head: readonly string[], rows: readonly (readonly string[]
   return new Columns(head, color).lines(rows)
 }
 
-/** `key  value` lines. */
+/** Formats aligned `key  value` lines. */
 export function pairs(entries: readonly (readonly [string, string])[], color: boolean): string {
   const width = Math.max(...entries.map(([key]) => key.length))
   return entries
@@ -46,12 +46,12 @@ export function pairs(entries: readonly (readonly [string, string])[], color: bo
     .join('')
 }
 
-/** The server's answer as it came, for --json. */
+/** The raw response body as one line, for `--json`. */
 export function answerLine({ text }: { readonly text: string }): string {
   return `${text.trimEnd()}\n`
 }
 
-/** Milliseconds for people: `850 ms`, `9.4 s`, `12 min`, `7 d`. */
+/** Formats milliseconds as `850 ms`, `9.4 s`, `12 min` or `7 d`. */
 export function seconds(ms: number): string {
   if (ms < 1_000) return `${Math.round(ms)} ms`
   if (ms < 60_000) return `${trim(ms / 1_000)} s`
@@ -60,17 +60,17 @@ export function seconds(ms: number): string {
   return `${trim(ms / 86_400_000)} d`
 }
 
-/** Control characters, line separators and bidirectional overrides: a terminal acts on these instead of showing them. */
+/** Control characters, line separators and bidirectional overrides, which a terminal interprets. */
 const UNPRINTABLE = /[\p{Cc}\p{Zl}\p{Zp}\p{Bidi_Control}]/gu
-/** The same without line feeds and tabs. The group is a color or bold sequence. */
+/** UNPRINTABLE without line feeds and tabs. The capture group matches a color or bold sequence. */
 const UNPRINTABLE_IN_OUTPUT = new RegExp(`(\x1b\\[[0-9;]*m)|(?![\\n\\t])${UNPRINTABLE.source}`, 'gu')
 
-/** Untrusted text as part of one line. The escapes are JSON's. */
+/** Escapes untrusted text, JSON-style, so that it is safe within one line. */
 export function printable(text: string): string {
   return text.replaceAll(UNPRINTABLE, jsonEscape)
 }
 
-/** The last guard before a stream. Keeps the layout, and styles if `color` is set. JSON keeps its meaning. */
+/** The final filter on stdout and stderr. Keeps the layout, the meaning of JSON, and styles if `color` is set. */
 export function printableOutput(text: string, color: boolean): string {
   return text.replaceAll(UNPRINTABLE_IN_OUTPUT, (found, style) => (color && style ? found : printable(found)))
 }
@@ -80,7 +80,7 @@ function jsonEscape(character: string): string {
   return `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`
 }
 
-/** Keys and tenants are any text: what a terminal might act on, or what would look like two columns, is shown as JSON has it. */
+/** Formats a key or tenant, which may be any string. Quotes and escapes it if it has spaces or control characters. */
 export function keyText(key: string): string {
   return /^[\p{L}\p{N}\p{P}\p{S}]+$/u.test(key) ? key : JSON.stringify(key).replaceAll(/[^\x20-\x7e]/gu, escaped)
 }

@@ -1,9 +1,9 @@
-/** The names of tenants, one a line: from a file, or from standard input. */
+/** Reads tenant names, one per line, from a file or from standard input. */
 import { checkTenant, ProtocolError } from '@leasehold/protocol'
 import { CliError, EXIT } from '../framework/command.js'
 import { decodeText, readTextFile } from './text-file.js'
 
-/** Each once. Throws CliError, which names the line that is none. */
+/** Returns the distinct tenants. Throws CliError, with the line number if a name is invalid. */
 export async function readTenants(path: string): Promise<readonly string[]> {
   const file = path === '-' ? 'standard input' : path
   let text: string
@@ -22,7 +22,7 @@ export async function readTenants(path: string): Promise<readonly string[]> {
       throw new CliError(EXIT.refused, `${file}, line ${at + 1}: ${error.message}`)
     }
   }
-  if (tenants.size === 0) throw new CliError(EXIT.refused, `${file}: names no tenant`)
+  if (tenants.size === 0) throw new CliError(EXIT.refused, `${file}: contains no tenants`)
   return [...tenants]
 }
 

@@ -1,4 +1,4 @@
-/** The server's log: JSON lines for machines, text for people at a terminal. */
+/** Creates the server's logger, which writes JSON lines or human-readable text. */
 
 import { withoutSecrets } from '@leasehold/protocol'
 import { type Logger, pino } from 'pino'
@@ -6,7 +6,7 @@ import { REDACTED } from '../../http/observability/telemetry.js'
 import { readable } from './pretty-log.js'
 
 export interface LoggerOptions {
-  /** One of pino's. */
+  /** A pino level. */
   readonly level: string
   /** `json` or `text`. */
   readonly format: string

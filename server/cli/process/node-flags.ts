@@ -1,6 +1,6 @@
 /**
- * How Node is to run a server, given wherever the project itself starts one. What a request leaves behind is garbage a few milliseconds
- * later: with room for more of it the collector comes seldom, and finds nearly nothing alive. And it gets one thread, since those of Node's
- * own choice, four, take the processor away from all that a small machine runs beside them.
+ * Node flags for every server that this project starts. A request's objects are garbage within milliseconds, so a large
+ * young generation makes collections rare and cheap. V8 gets one helper thread because the default four starve
+ * everything else on a small machine.
  */
 export const NODE_FLAGS: readonly string[] = ['--max-semi-space-size=64', '--v8-pool-size=1']

@@ -1,4 +1,4 @@
-/** A line of the server's log, for people at a terminal. Apart from the logger: who only reads lines need not load one. */
+/** Formats a JSON log line for a terminal. Separate from logger.ts, so that `dev` does not have to load pino. */
 import { printable } from '../io/output.js'
 
 /** `17:03:21.042 info  serving  url=http://127.0.0.1:7420` */

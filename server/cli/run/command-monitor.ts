@@ -1,6 +1,7 @@
 /**
- * Stays with a command that runs within a lease, until it has ended with all that it started: renews, passes signals on, and
- * ends it when the lease does. What is left behind when the command has ended may finish for a moment, and is then killed.
+ * Monitors a command that runs under a lease until its whole process tree has exited. It renews the lease, forwards
+ * signals, and terminates the command if the lease is lost. Processes that outlive the command get a short grace period
+ * and are then killed.
  */
 
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -13,13 +14,13 @@ import { type Ear, Relay } from './signal-relay.js'
 import { type Stage, Supervisor } from './supervise.js'
 import type { Watchdog } from './watchdog.js'
 
-/** So long may what the command left behind go on, before it is killed and the lease released. */
+/** Grace period for processes that outlive the command, before they are killed and the lease is released. */
 const LEFTOVERS_MS = 2_000
-/** What is still there so long after it was killed waits for a disk, or belongs to another user. */
+/** A process that survives SIGKILL for this long is blocked on disk I/O or belongs to another user. */
 const KILLED_MS = 1_000
 const LOOK_MS = { min: 5, max: 100 } as const
 const CONFIRM_MS_MAX = 5_000
-/** Whoever knows the token can do that, which is the command: it goes on without the lease, because it wants to. */
+/** Loss reasons that require the fencing token, so the command itself caused them. It continues without the lease. */
 export const GIVEN_AWAY: ReadonlySet<string | null> = new Set(['released', 'transferred'])
 
 export interface VigilOptions {
@@ -37,7 +38,7 @@ export class CommandMonitor {
   readonly #options: VigilOptions
   readonly #supervisor: Supervisor
   readonly #relay: Relay
-  #givenAway = false
+  #relinquished = false
 
   constructor(options: VigilOptions) {
     const { client, lease, family, guardian, ear, io } = options
@@ -48,7 +49,7 @@ export class CommandMonitor {
       lostSignal: () => lease.lostSignal(),
       confirm: async () => {
         const seen = await client.get(lease.name, { timeout: CONFIRM_MS_MAX })
-        // A renewal finds out why it has ended.
+        // The renewal fails with the reason why the lease ended.
         if (seen?.token !== lease.token) await lease.renew()
       },
     }
@@ -59,57 +60,60 @@ export class CommandMonitor {
     this.#supervisor = new Supervisor(grant, group, lease.ttlMs, (stage) => io.err(said(stage, lease)))
     const woken = () => {
       this.#supervisor.woken()
-      return this.#givenAway || this.#supervisor.stage !== 'killed'
+      return this.#relinquished || this.#supervisor.stage !== 'killed'
     }
     this.#relay = new Relay({ ...options, woken })
     ear.heard = (signal) => this.#relay.heard(signal)
-    // Before the supervisor hears of it, which would kill the command.
+    // Must be registered before the supervisor's listener, which would kill the command.
     lease.lostSignal().addEventListener('abort', () => {
-      if (GIVEN_AWAY.has(lease.lost)) this.#giveAway()
+      if (GIVEN_AWAY.has(lease.lost)) this.#onRelinquished()
     })
     this.#supervisor.start()
   }
 
-  /** Resolves once nothing of the command is left: false where it had to be ended, because the lease was lost. */
+  /** Resolves once the whole process tree has exited. Returns false if it was terminated because the lease was lost. */
   async until(ended: Promise<unknown>): Promise<boolean> {
     await ended
-    if (!this.#givenAway) await this.#leftovers()
-    return this.#givenAway || this.#supervisor.stage === 'held'
+    if (!this.#relinquished) await this.#reapLeftovers()
+    return this.#relinquished || this.#supervisor.stage === 'held'
   }
 
-  #giveAway(): void {
-    this.#givenAway = true
+  #onRelinquished(): void {
+    this.#relinquished = true
     this.#supervisor.stop()
     void this.#options.guardian.close()
   }
 
-  /** Stops renewing and signalling. Safe to call twice. */
+  /** Stops renewing and signaling. Safe to call twice. */
   close(): void {
     this.#supervisor.stop()
     this.#relay.close()
   }
 
   /**
-   * Those of the command that work on. One that ended by itself may leave servers behind, which have made themselves a session of their
-   * own; nothing is left of one that was told to end.
+   * The processes still to wait for. A command that exited by itself may leave daemons behind in their own sessions. A
+   * command that was told to terminate may leave nothing.
    */
-  readonly #rest = (): Process[] => {
+  readonly #remainingProcesses = (): Process[] => {
     const { family } = this.#options
     return this.#relay.ending || this.#supervisor.stage !== 'held' ? family.members() : family.atHome()
   }
 
-  async #leftovers(): Promise<void> {
+  async #reapLeftovers(): Promise<void> {
     const { family, lease, io } = this.#options
     const killMs = performance.now() + LEFTOVERS_MS
     let told = false
     for (let pauseMs: number = LOOK_MS.min; ; pauseMs = Math.min(2 * pauseMs, LOOK_MS.max)) {
-      const [one] = this.#rest()
+      const [one] = this.#remainingProcesses()
       if (one === undefined) return
       const lateMs = performance.now() - killMs
-      if (lateMs > 0 || this.#supervisor.stage === 'killed') family.kill(this.#rest)
+      if (lateMs > 0 || this.#supervisor.stage === 'killed') family.kill(this.#remainingProcesses)
       if (lateMs > KILLED_MS) {
         if (this.#supervisor.stage !== 'held') return
-        if (!told) io.err(`leasehold: ${lease.name} is kept until process ${one.pid} ends, which cannot be killed\n`)
+        if (!told)
+          io.err(
+            `leasehold: ${lease.name} stays held until process ${one.pid} exits, because that process cannot be killed\n`,
+          )
         told = true
       }
       await sleep(pauseMs)
@@ -118,7 +122,7 @@ export class CommandMonitor {
 }
 
 function said(stage: Stage, lease: Lease): string {
-  const did = stage === 'told' ? 'told the command to end (TERM)' : 'killed the command'
+  const did = stage === 'told' ? 'sent SIGTERM to the command' : 'killed the command'
   const why = lease.lost === null ? `could not be renewed, ${lease.remainingMs()} ms left` : `is lost (${lease.lost})`
   return `leasehold: ${lease.name} ${why}: ${did}\n`
 }

@@ -1,20 +1,22 @@
 /**
- * What `leasehold run` was given by whoever started it, and Node keeps from its children: open files beyond the first three (`9>lock`,
- * `<(command)`, sockets of a service manager), and that hang-ups are to be ignored (nohup).
+ * Detects process state that `leasehold run` inherited but Node would not pass to a child: file descriptors above 2
+ * (`9>lock`, `<(command)`, a service manager's sockets) and an ignored SIGHUP (nohup).
  */
 import { fstatSync, readdirSync, readFileSync, readlinkSync } from 'node:fs'
 import { treats } from './processes.js'
 
-/** For `stdio` of a child: each open file under its own number. To be asked before this process opens anything. */
+/**
+ * Returns a `stdio` option that passes each inherited descriptor under its own number. Call before opening any file.
+ */
 export function inherited(): ('inherit' | 'ignore' | number)[] {
   const open = descriptors().map((fd) => [fd, statOf(fd)] as const)
   const inodes = open.map(([, stat]) => stat?.ino)
-  // Numbers below the first that Node opened for itself, which is no file, were open before it.
+  // Node's first own descriptor has no file type (epoll, for example). All lower numbers were inherited.
   const firstOwn = open.find(([, stat]) => stat !== null && (stat.mode & 0o170000) === 0)?.[0] ?? 0
   const stdio: ('inherit' | 'ignore' | number)[] = ['inherit', 'inherit', 'inherit']
   for (const [fd, stat] of open) {
     if (fd < 3 || stat === null) continue
-    // Node's own pipes have both their ends here.
+    // Node's own pipes have both ends in this process.
     const pipe = stat.isFIFO() && inodes.indexOf(stat.ino) !== inodes.lastIndexOf(stat.ino)
     if (fd >= firstOwn && ((stat.mode & 0o170000) === 0 || pipe)) continue
     while (stdio.length < fd) stdio.push('ignore')
@@ -42,9 +44,8 @@ function statOf(fd: number) {
 }
 
 /**
- * Whether this was started by nohup. Node takes every signal's handling back to its default before anybody can look, so it is
- * told by the traces that nohup leaves: its name as the last command of the shell, an input that can only be written, or a
- * parent that ignores hang-ups as well.
+ * Whether this process was started by nohup. Node resets all signal dispositions before user code runs, so this looks
+ * for traces instead: `$_` names nohup, the parent also ignores SIGHUP, or stdin is a write-only /dev/null.
  */
 export function startedByNohup(env: Readonly<Record<string, string | undefined>>): boolean {
   return /(^|\/)nohup$/.test(env._ ?? '') || treats(process.ppid, 'SIGHUP', 'ignores') || deafInput()

@@ -1,54 +1,54 @@
 /**
- * Tells whether a signal was sent to the whole process group, as a terminal does at Ctrl-C, or to this process alone: the
- * command has it already in the one case, and must get it in the other, but never twice. No system call tells it, so a
- * `cat` stands in the group. It ends of what the group gets, and else it repeats what it is told.
+ * Detects whether a signal was sent to the whole process group (Ctrl-C at a terminal) or only to this process. The
+ * command must get each signal exactly once, so only the second kind is forwarded. No system call reports this, so a
+ * `cat` runs in the group as a probe: a group signal kills it, and otherwise it echoes its input.
  */
 import { type ChildProcessByStdio, spawn } from 'node:child_process'
 import type { Readable, Writable } from 'node:stream'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { end } from './watchdog.js'
 
-/** Some send to the one first, and then to its group (timeout): so long they may take. */
+/** How long to wait for senders such as timeout(1), which signal the process first and its group afterward. */
 const GROUP_AFTER_MS = 20
-/** The news of its end may come a little before the signal does. */
+/** The probe's exit may be observed this long before our own signal. */
 const BEFORE_MS = 50
-/** Ctrl-Z only stops it: it is taken for stopped when it is silent for so long. */
+/** SIGTSTP only stops the probe. It counts as stopped if it does not echo within this time. */
 const SILENT_MS = 100
 
 type Cat = ChildProcessByStdio<Writable, Readable, null>
 
 export class GroupSignalProbe {
-  #cat: Cat = this.#begin()
-  #questions = 0
+  #cat: Cat = this.#spawn()
+  #pings = 0
   #closed = false
-  /** When one ended of which signal. */
-  readonly #ended = new Map<NodeJS.Signals, number>()
+  /** When each signal last killed a probe. */
+  readonly #killedAtMs = new Map<NodeJS.Signals, number>()
 
-  /** Whether the group got a signal that this process got just now. False where there is no `cat`. */
+  /** Whether the group also received the signal that this process just received. False if `cat` is unavailable. */
   async saw(signal: NodeJS.Signals): Promise<boolean> {
     const sinceMs = performance.now() - BEFORE_MS
     await sleep(GROUP_AFTER_MS)
     if (this.#cat.pid === undefined || this.#cat.exitCode !== null) return false
-    if (signal === 'SIGTSTP') return !(await Promise.race([this.#answers(), sleep(SILENT_MS, false)]))
-    await this.#answers()
-    return (this.#ended.get(signal) ?? Number.NEGATIVE_INFINITY) >= sinceMs
+    if (signal === 'SIGTSTP') return !(await Promise.race([this.#ping(), sleep(SILENT_MS, false)]))
+    await this.#ping()
+    return (this.#killedAtMs.get(signal) ?? Number.NEGATIVE_INFINITY) >= sinceMs
   }
 
-  /** Wakes it, where it was stopped with the group. */
+  /** Resumes the probe if it was stopped with the group. */
   wake(): void {
     this.#cat.kill('SIGCONT')
   }
 
-  /** Resolves once it is gone. Safe to call twice. */
+  /** Resolves once the probe has exited. Safe to call twice. */
   async close(): Promise<void> {
     this.#closed = true
     await end(this.#cat)
   }
 
-  /** Whether it repeats what it is told: false once it has ended. */
-  #answers(): Promise<boolean> {
+  /** Resolves to true when the probe echoes, or to false when it exits. */
+  #ping(): Promise<boolean> {
     const cat = this.#cat
-    const question = `${this.#questions++}\n`
+    const question = `${this.#pings++}\n`
     return new Promise((resolve) => {
       cat.stdout.on('data', (text) => {
         if (String(text).includes(question)) resolve(true)
@@ -59,14 +59,14 @@ export class GroupSignalProbe {
     })
   }
 
-  #begin(): Cat {
-    // Ctrl-\ would leave the core of a cat behind.
+  #spawn(): Cat {
+    // Without the ulimit, Ctrl-\ would leave a core dump of `cat`.
     const cat = spawn('sh', ['-c', 'ulimit -c 0; exec cat'], { stdio: ['pipe', 'pipe', 'ignore'], cwd: '/' })
     for (const part of [cat, cat.stdin, cat.stdout]) part.on('error', () => undefined)
     cat.once('exit', (_code, signal) => {
       if (signal === null || this.#closed) return
-      this.#ended.set(signal, performance.now())
-      this.#cat = this.#begin()
+      this.#killedAtMs.set(signal, performance.now())
+      this.#cat = this.#spawn()
     })
     return cat
   }

@@ -1,7 +1,7 @@
 /**
- * Holds a lease around a command, from the wait for the one to the end of the other. The one place that renews without being
- * asked, because the command is what uses the lease, and it is here watched instead. The command never outlives the lease
- * knowingly, and the lease never outlives the command, unless it was asked to.
+ * Implements `leasehold run`: acquires a lease, runs a command under it, and releases it. This is the only place that
+ * renews a lease automatically, which is safe because the command is supervised. The command never knowingly outlives
+ * the lease, and the lease outlives the command only with `--at-least`.
  */
 import { randomBytes } from 'node:crypto'
 import { resolve } from 'node:path'
@@ -36,24 +36,24 @@ import {
 } from './start-command.js'
 import { Watchdog } from './watchdog.js'
 
-/** From sysexits.h EX_TEMPFAIL, the next one, and EX_NOPERM. */
+/** 75 and 77 are EX_TEMPFAIL and EX_NOPERM from sysexits.h. */
 const EXIT_RUN = { notAcquired: 75, lost: 76, notAllowed: 77 } as const
-/** A lease that cannot be given back ends by itself. */
+/** Timeout of the release. If it fails, the lease expires by itself. */
 const RELEASE_MS_MAX = 2_000
 
 export interface Plan {
   readonly name: string
   readonly ttlMs: number
   readonly waitMs: number
-  /** 0: no longer than the command lasts. */
+  /** Minimum time to hold the lease; 0 releases it when the command exits. */
   readonly atLeastMs: number
-  /** It is no failure that somebody else has it. */
+  /** Whether to exit 0 if the lease is already held. */
   readonly skipHeld: boolean
   readonly holder: string
   readonly priority: number
-  /** The members, with commas between them. */
+  /** Comma-separated member URLs. */
   readonly url: string
-  /** Who asks. */
+  /** The client name. */
   readonly client: string
   readonly credentialFile: string | undefined
   readonly tls: TlsFiles
@@ -61,7 +61,7 @@ export interface Plan {
   readonly io: Io
 }
 
-/** What this process has in hand for the command, from the beginning. */
+/** Resources that are set up before the acquire and live until the command has exited. */
 interface Hands {
   readonly client: Client
   readonly ear: Ear
@@ -70,7 +70,7 @@ interface Hands {
   readonly stdio: ReturnType<typeof inherited>
 }
 
-/** Throws CliError for a certificate or a credential that cannot be used. */
+/** Throws CliError if a certificate or credential is unusable. */
 function clientOf({ url, client: name, tls, credentialFile, io }: Plan): Client {
   const credential = credentialFile === undefined ? readCredential(undefined, io.env) : undefined
   const shown = {
@@ -96,7 +96,7 @@ function clientOf({ url, client: name, tls, credentialFile, io }: Plan): Client 
   }
 }
 
-/** The exit code; or this process ends of the signal that the command has ended of. */
+/** Returns the exit code, unless the command died of a signal: then this process dies of the same signal. */
 export async function hold(plan: Plan): Promise<number> {
   const stdio = inherited()
   const nohup = startedByNohup(plan.io.env)
@@ -120,7 +120,7 @@ export async function hold(plan: Plan): Promise<number> {
   return endLike(ending)
 }
 
-/** How this process is to end where the lease cannot be had; the reason is on stderr. A signal ends the wait. */
+/** Returns the lease, or else prints the reason and returns the exit status. A terminating signal cancels the wait. */
 async function acquire(plan: Plan, { client, ear, witness, nohup }: Hands): Promise<Lease | Ending> {
   const stop = new AbortController()
   let typed = Promise.resolve(false)
@@ -139,12 +139,12 @@ async function acquire(plan: Plan, { client, ear, witness, nohup }: Hands): Prom
     plan.io.err(`leasehold: ${name} not acquired: ${why.replace('in tls.ca', 'with --ca')}\n`)
     if (error.code === 'UNAUTHENTICATED' || error.code === 'FORBIDDEN')
       return { code: EXIT_RUN.notAllowed, signal: null }
-    // Ctrl-C is meant for the shell's loop as well, which goes on after any exit code.
+    // Die of SIGINT after Ctrl-C, so that a calling shell loop stops too. It would continue after any exit code.
     return (await typed) ? { code: codeOf('SIGINT'), signal: 'SIGINT' } : { code: EXIT_RUN.notAcquired, signal: null }
   }
 }
 
-/** Throws StartError, with the lease given back, where the command cannot be started. */
+/** Runs the command under the lease. If it cannot be started, releases the lease and throws StartError. */
 async function around(lease: Lease, plan: Plan, hands: Hands): Promise<Ending> {
   const { io, atLeastMs, url } = plan
   const { name, token } = lease
@@ -158,12 +158,12 @@ async function around(lease: Lease, plan: Plan, hands: Hands): Promise<Ending> {
     LEASEHOLD_URL: url,
     ...tlsEnvironment(plan.tls),
     ...(plan.credentialFile !== undefined && { LEASEHOLD_CREDENTIAL_FILE: resolve(plan.credentialFile) }),
-    // Those of the runs around this one stay: what it starts is theirs as well.
+    // Keep the marks of enclosing runs: this command's processes belong to their trees too.
     LEASEHOLD_RUN: [io.env.LEASEHOLD_RUN, mark].filter(Boolean).join(','),
   }
   const { group = 0, session = 0, started = 0 } = processOf(process.pid) ?? {}
   const kin = { mark, group, session, started }
-  // First of all: from its first moment on, the command is not alone.
+  // Start the watchdog first, so that the command is never unguarded.
   const guardian = new Watchdog({
     ...kin,
     pid: 0,
@@ -197,19 +197,19 @@ async function around(lease: Lease, plan: Plan, hands: Hands): Promise<Ending> {
     const restMs = keptMs - performance.now()
     const whole = await (held && restMs > 0 ? keepFor(hands.client, lease, restMs) : release(lease))
     if (held && (whole || (await givenAway(lease, hands.client)))) return await ending
-    if (held) io.err(`leasehold: ${name} was lost before the command ended\n`)
+    if (held) io.err(`leasehold: ${name} was lost before the command exited\n`)
     return { code: EXIT_RUN.lost, signal: null }
   } finally {
     await guardian.close()
   }
 }
 
-/** False: it had ended before the command did, and the news had not come yet. */
+/** Returns false if the lease had already been lost without this process noticing. */
 function release(lease: Lease): Promise<boolean> {
   return lease.release({ timeout: RELEASE_MS_MAX }).catch(() => true)
 }
 
-/** Whether the command itself has ended the lease. */
+/** Whether the command itself released or transferred the lease. */
 async function givenAway({ name, token }: Lease, client: Client): Promise<boolean> {
   const why = await client.resume(name, token).catch((error: unknown) => error)
   return why instanceof LeaseLostError && GIVEN_AWAY.has(why.reason)

@@ -1,16 +1,16 @@
-/** Keeps a lease for a time that its holder does not live to see. */
+/** Implements `--at-least`: keeps a lease held for a fixed time after its holder has exited. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { type Client, type Lease, LeaseLostError, NotTransferredError } from '@leasehold/client'
 import { LIMITS } from '@leasehold/protocol'
 
-/** A lease that ends by itself so little too late is left as it is. */
+/** A lease that would expire at most this much too late is left unchanged. */
 const LATE_MS = 500
-/** To stand in the queue takes a moment. */
+/** Timeout and poll interval while waiting for the successor's acquire to reach the queue. */
 const QUEUED_MS = { max: 2_000, look: 20 } as const
 
 /**
- * Leaves the lease to end by itself, in `restMs` or a little later. Where its ttl would let it live on, it is handed to a
- * grant of just that length, which nobody renews. False where it had ended before.
+ * Arranges for the lease to expire in `restMs` or slightly later. If it would last longer, it is transferred to a grant
+ * with exactly that TTL, which is never renewed. Returns false if the lease had already been lost.
  */
 export async function keepFor(client: Client, lease: Lease, restMs: number): Promise<boolean> {
   const { name, token } = lease
@@ -18,7 +18,7 @@ export async function keepFor(client: Client, lease: Lease, restMs: number): Pro
     const seen = await client.get(name, { timeout: QUEUED_MS.max }).catch(() => lease)
     return seen?.token === token
   }
-  // A name of its own: others may wait under the holder's.
+  // Use a unique holder name, because other waiters may share the current one.
   const holder = `${lease.holder.slice(0, LIMITS.nameBytesMax - 20)}/${token}`
   const ttl = Math.max(LIMITS.ttlMsMin, Math.ceil(restMs))
   const claimed = client.acquire(name, { ttl, wait: QUEUED_MS.max, holder }).catch(() => null)
@@ -30,7 +30,7 @@ export async function keepFor(client: Client, lease: Lease, restMs: number): Pro
       return true
     } catch (error) {
       if (error instanceof LeaseLostError) return false
-      // Where nobody answers, its own ttl keeps it.
+      // If the cluster is unreachable, the lease lasts for its current TTL.
       if (!(error instanceof NotTransferredError)) return true
       mine = error.kept
     }

@@ -1,54 +1,55 @@
 /**
- * All that a command has started: its children and theirs, also those that have left its process group or session, or lost
- * their parents. They are found by descent, and by a mark in their environment. Signals go to each of them by its own id,
- * never to a whole group: the group is the shell's as well, which started the command.
+ * Tracks and signals all descendants of a command, including those that changed their process group or session or were
+ * orphaned. They are found by ancestry and by a mark in their environment. Signals go to individual PIDs, never to a
+ * process group, because the calling shell shares the command's group.
  */
 import { carries, type Process, processes } from './processes.js'
 
-/** How often new ones are looked for while the others stand still: each time fewer can have been started. */
+/** Bound on the rounds of stopping processes and scanning for new ones. Each round leaves fewer that can fork. */
 const ROUNDS_MAX = 100
 
 export interface Kin {
-  /** Of the command itself. */
+  /** The command's PID. */
   readonly pid: number
-  /** When it was started: nobody who is older belongs to it. */
+  /** Lower bound on the start time of the tree's processes. */
   readonly started: number
-  /** Stands in the environment of all that it starts. */
+  /** A string in the environment of every descendant. */
   readonly mark: string
-  /** The command's process group and session when it was started. */
+  /** The command's initial process group. */
   readonly group: number
+  /** The command's initial session. */
   readonly session: number
 }
 
 export class ProcessTree {
-  readonly #kin: Kin
+  readonly #root: Kin
   readonly #list: () => Process[]
   readonly #send: (pid: number, signal: NodeJS.Signals) => void
-  /** When they were started, by process id: who was seen once belongs to it, whatever becomes of its parents. */
+  /** Start times by PID. A process that was seen once stays in the tree even if it is orphaned. */
   readonly #seen = new Map<number, number>()
 
   constructor(kin: Kin, list = processes, deliver = send) {
-    this.#kin = kin
+    this.#root = kin
     this.#list = list
     this.#send = deliver
   }
 
-  /** Those that are alive. */
+  /** The live processes of the tree. */
   members(): Process[] {
     const all = new Map(this.#list().map((process) => [process.pid, process]))
-    if (all.size === 0) return this.#itself()
+    if (all.size === 0) return this.#rootOnly()
     const verdicts = new Map<number, boolean>([[process.pid, false]])
     const belongs = (one: Process | undefined): boolean => {
       if (one === undefined) return false
       const known = verdicts.get(one.pid)
       if (known !== undefined) return known
-      // Whoever comes back to itself on the way up is nobody's child.
+      // Provisional entry that breaks cycles in the parent chain.
       verdicts.set(one.pid, false)
       const is =
-        one.pid === this.#kin.pid ||
+        one.pid === this.#root.pid ||
         this.#seen.get(one.pid) === one.started ||
         belongs(all.get(one.parent)) ||
-        (one.started >= this.#kin.started && carries(one.pid, this.#kin.mark))
+        (one.started >= this.#root.started && carries(one.pid, this.#root.mark))
       verdicts.set(one.pid, is)
       return is
     }
@@ -57,9 +58,9 @@ export class ProcessTree {
     return found
   }
 
-  /** Where no list can be had, as without /proc, there is at least the command. */
-  #itself(): Process[] {
-    const { pid, group, session, started } = this.#kin
+  /** Fallback if processes cannot be listed, for example without /proc: just the command. */
+  #rootOnly(): Process[] {
+    const { pid, group, session, started } = this.#root
     try {
       return pid > 0 && process.kill(pid, 0) ? [{ pid, parent: process.pid, group, session, started }] : []
     } catch {
@@ -67,34 +68,35 @@ export class ProcessTree {
     }
   }
 
-  /** Those that have not made themselves a session of their own, as servers do that are meant to stay. */
+  /** The processes that are still in the command's session, which excludes daemons. */
   atHome(): Process[] {
-    return this.members().filter(({ session }) => session === this.#kin.session)
+    return this.members().filter(({ session }) => session === this.#root.session)
   }
 
   /**
-   * Passes a signal on, once to each. The command's group needs none where the whole group `got` it already. In other groups
-   * only those get it whose parents are not in them: such a one (timeout, a shell) passes it on to the others itself.
+   * Forwards a signal so that each process gets it once. The command's group is skipped if `groupReceived` is set. In
+   * other groups only the topmost process is signaled, because such a process (timeout, a shell) forwards signals
+   * itself.
    */
   pass(signal: NodeJS.Signals, got: boolean, only: (pid: number) => boolean = () => true): void {
     const members = this.members()
     const groups = new Map(members.map(({ pid, group }) => [pid, group]))
     for (const { pid, parent, group } of members) {
-      const meant = group === this.#kin.group ? !got : groups.get(parent) !== group
+      const meant = group === this.#root.group ? !got : groups.get(parent) !== group
       if (meant && only(pid)) this.#send(pid, signal)
     }
   }
 
-  /** Makes all of them stand still, except the command's group where that has been `stopped` already. */
+  /** Stops all processes, except those in the command's group if that group is already `stopped`. */
   pause(stopped: boolean): void {
-    for (const { pid, group } of this.members()) if (!stopped || group !== this.#kin.group) this.#send(pid, 'SIGSTOP')
+    for (const { pid, group } of this.members()) if (!stopped || group !== this.#root.group) this.#send(pid, 'SIGSTOP')
   }
 
   resume(): void {
     for (const { pid } of this.members()) this.#send(pid, 'SIGCONT')
   }
 
-  /** First all stand still, so that none goes on with the next step when another is gone, or starts a new one unseen. */
+  /** Stops all processes before killing any, so that none can react to another's death or fork unnoticed. */
   kill(which: () => Process[] = () => this.members()): void {
     const still = new Set<number>()
     for (let round = 0; round < ROUNDS_MAX; round++) {
@@ -113,6 +115,6 @@ function send(pid: number, signal: NodeJS.Signals): void {
   try {
     process.kill(pid, signal)
   } catch {
-    // Gone, or another user's: then it is still seen, and waited for.
+    // It has exited, or belongs to another user. In that case it stays in the tree and is waited for.
   }
 }

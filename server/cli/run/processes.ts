@@ -1,6 +1,6 @@
 /**
- * The processes of this machine: who descends from whom, and who got a mark through its environment. Linux tells it in
- * /proc; elsewhere `ps` tells parents and groups alone. Only reads. Whoever is gone meanwhile is left out.
+ * Read-only access to the process table. On Linux it reads /proc; elsewhere `ps` provides only parents and groups.
+ * Processes that exit during a scan are omitted.
  */
 import { execFileSync } from 'node:child_process'
 import { readdirSync, readFileSync } from 'node:fs'
@@ -10,15 +10,15 @@ export interface Process {
   readonly pid: number
   readonly parent: number
   readonly group: number
-  /** 0 where it cannot be told. */
+  /** 0 if unknown. */
   readonly session: number
-  /** In ticks since the machine started, 0 where it cannot be told: a process id that is used again has another one. */
+  /** Start time in ticks since boot, or 0 if unknown. Distinguishes processes that reuse a PID. */
   readonly started: number
 }
 
 const LINUX = process.platform === 'linux'
 
-/** All that are at work, or could go on with it: not those that are merely waiting to be buried. None where nobody tells. */
+/** Lists all processes except zombies. Returns an empty list if the process table is unavailable. */
 export function processes(): Process[] {
   try {
     if (!LINUX) return listed(execFileSync('ps', ['-A', '-o', 'pid=,ppid=,pgid=,stat='], { encoding: 'utf8' }))
@@ -28,19 +28,19 @@ export function processes(): Process[] {
   }
 }
 
-/** Null where it is gone, or cannot be told. */
+/** Returns null if the process has exited or cannot be inspected. */
 export function processOf(pid: number): Process | null {
   if (!LINUX) return processes().find((one) => one.pid === pid) ?? null
   const stat = read(pid, 'stat')
   if (stat === null) return null
-  // The name stands in parentheses, and may hold any of them itself.
+  // The command name is in parentheses, and may itself contain parentheses.
   const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ')
   if (fields[0] === 'Z' || fields[0] === 'X') return null
   const [parent = 0, group = 0, session = 0] = fields.slice(1, 4).map(Number)
   return { pid, parent, group, session, started: Number(fields[19]) }
 }
 
-/** What `ps` printed. */
+/** Parses the output of `ps`, skipping zombies. */
 export function listed(text: string): Process[] {
   return text.split('\n').flatMap((line) => {
     const [pid = '', parent, group, state = 'Z'] = line.trim().split(/\s+/)
@@ -49,12 +49,12 @@ export function listed(text: string): Process[] {
   })
 }
 
-/** Whether it was started with this text in its environment. False where that cannot be told. */
+/** Whether the process was started with `mark` in its environment. False if unknown. */
 export function carries(pid: number, mark: string): boolean {
   return read(pid, 'environ')?.includes(mark) ?? false
 }
 
-/** Which signals it ignores, or has a handler for. False where that cannot be told. */
+/** Whether the process ignores or handles the signal. False if unknown. */
 export function treats(pid: number, signal: NodeJS.Signals, how: 'ignores' | 'handles'): boolean {
   const field = how === 'ignores' ? /^SigIgn:\s*([0-9a-f]+)/m : /^SigCgt:\s*([0-9a-f]+)/m
   const mask = field.exec(read(pid, 'status') ?? '')?.[1] ?? '0'

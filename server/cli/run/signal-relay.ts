@@ -1,6 +1,6 @@
 /**
- * Signals on their way to the command. It is in the same process group as `leasehold run`, as if the shell had started it: so the
- * terminal reaches it by itself, and what reaches `run` alone is passed on. Nothing is delivered twice.
+ * Forwards signals to the command, each exactly once. The command shares the process group of `leasehold run`, so
+ * terminal signals reach it directly; only signals sent to `run` alone are forwarded.
  */
 
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -9,21 +9,21 @@ import type { GroupSignalProbe } from './group-signal-probe.js'
 import type { ProcessTree } from './process-tree.js'
 import { processOf, treats } from './processes.js'
 
-/** Not STOP and KILL, which nobody can pass on. */
+/** SIGSTOP and SIGKILL cannot be caught, so they cannot be forwarded. */
 const PASSED: readonly NodeJS.Signals[] = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'SIGUSR1', 'SIGUSR2']
-/** Those that ask for an end. */
+/** Signals that request termination. */
 export const ENDING: ReadonlySet<NodeJS.Signals> = new Set(['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT'])
-/** A process that no shell would ever wake is not stopped: it is found awake after so long. */
+/** The kernel discards SIGTSTP in an orphaned process group. If no SIGCONT arrives within this time, assume that. */
 const STOPPED_AFTER_MS = 100
 
-/** Hears signals from beginning to end, so that none falls between the wait and the command. */
+/** Listens for signals for the whole run, so that none is missed between the acquire and the command's start. */
 export class Ear {
   heard: (signal: NodeJS.Signals) => void = () => undefined
   readonly #signals: readonly NodeJS.Signals[]
   readonly #listener = (signal: NodeJS.Signals) => this.heard(signal)
 
   constructor() {
-    // A terminal tells everybody by itself that its window has changed.
+    // A terminal sends SIGWINCH to the whole group itself.
     this.#signals = [0, 1, 2].some(isatty) ? PASSED : [...PASSED, 'SIGWINCH']
     for (const signal of this.#signals) process.on(signal, this.#listener)
   }
@@ -36,17 +36,17 @@ export class Ear {
 export interface RelayOptions {
   readonly family: ProcessTree
   readonly witness: GroupSignalProbe
-  /** Started by nohup: hang-ups are none of its business. */
+  /** Started by nohup, so SIGHUP is ignored. */
   readonly nohup: boolean
-  /** This process stood still. False: the command may not go on. */
+  /** Called when this process resumes after being stopped. Returns false if the command must not resume. */
   woken(): boolean
 }
 
 export class Relay {
-  /** Whether an end was asked for. */
+  /** Whether a terminating signal was received. */
   ending = false
   readonly #options: RelayOptions
-  readonly #judging = new Set<NodeJS.Signals>()
+  readonly #probing = new Set<NodeJS.Signals>()
   readonly #stop = (signal: NodeJS.Signals) => this.heard(signal)
   readonly #wake = () => void this.#options.woken()
 
@@ -64,18 +64,18 @@ export class Relay {
   heard(signal: NodeJS.Signals): void {
     if (signal === 'SIGHUP' && this.#options.nohup) return
     if (ENDING.has(signal)) this.ending = true
-    // One that comes again at once is the same one: sent to this process first, and then to its group.
-    if (this.#judging.has(signal)) return
-    this.#judging.add(signal)
+    // An immediate repeat is the same signal, sent first to this process and then to its group.
+    if (this.#probing.has(signal)) return
+    this.#probing.add(signal)
     void this.#options.witness.saw(signal).then((got) => {
-      this.#judging.delete(signal)
-      if (signal === 'SIGTSTP') void this.#standStill(got)
+      this.#probing.delete(signal)
+      if (signal === 'SIGTSTP') void this.#suspend(got)
       else this.#options.family.pass(signal, got, signal === 'SIGHUP' ? whoHangsUp() : undefined)
     })
   }
 
-  /** Ctrl-Z. The guardian watches the lease meanwhile. */
-  async #standStill(got: boolean): Promise<void> {
+  /** Handles Ctrl-Z. The watchdog enforces the lease while this process is stopped. */
+  async #suspend(got: boolean): Promise<void> {
     const { family, witness, woken } = this.#options
     family.pause(got)
     process.off('SIGTSTP', this.#stop)
@@ -89,9 +89,9 @@ export class Relay {
 }
 
 /**
- * Whom a hang-up concerns that came to this process alone. Where it leads its session the terminal is gone, and all go. Else it means
- * "read your configuration again", and whoever does not know that goes on: Node forgets at its start whether it was
- * told to ignore hang-ups, and so the command cannot inherit it.
+ * Selects the recipients of a SIGHUP that was sent only to this process. If this process is the session leader, the
+ * terminal is gone and all processes get it (undefined). Otherwise it means "reload", and only processes with a handler
+ * get it: Node resets an ignored SIGHUP at startup, so the command could not inherit that disposition.
  */
 function whoHangsUp(): ((pid: number) => boolean) | undefined {
   const self = processOf(process.pid)

@@ -1,6 +1,6 @@
 /**
- * Starts the command of `leasehold run` as a shell would: in the same process group, with the same open files. What cannot be
- * started is found out before a lease is taken, as far as that can be known.
+ * Starts the command of `leasehold run` as a shell would: in the same process group, with the same open files. As far
+ * as possible, a command that cannot be started is detected before the lease is acquired.
  */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { accessSync, constants, statSync } from 'node:fs'
@@ -9,7 +9,7 @@ import { join } from 'node:path'
 
 type Env = Readonly<Record<string, string | undefined>>
 
-/** As shells say it: there is no such command, and it cannot be executed. */
+/** The exit codes that shells use for a command that cannot be started. */
 export const UNSTARTED = { notFound: 127, notExecutable: 126 } as const
 
 export class StartError extends Error {
@@ -21,7 +21,7 @@ export class StartError extends Error {
   }
 }
 
-/** Throws StartError where the command cannot be found, as execvp(3) looks for it, or is no program. */
+/** Throws StartError if the command is not found, searching as execvp(3) does, or is not executable. */
 export function checkCommand(file: string, env: Env): void {
   if (env.PATH === undefined && !file.includes('/')) return
   const places = file.includes('/') ? [file] : env.PATH!.split(':').map((folder) => join(folder || '.', file))
@@ -49,8 +49,8 @@ export interface Start {
 }
 
 /**
- * Resolves once it runs. Throws StartError where it does not: its file is being written, the arguments are too long. Where a
- * shell had to be started first, only the ending tells that: neverRan().
+ * Resolves once the command is running. Throws StartError if it cannot start, for example with ETXTBSY or E2BIG. If a
+ * wrapper shell was needed, such a failure shows only in the exit status: see `execFailed`.
  */
 export async function startCommand({ command, env, stdio, nohup }: Start): Promise<ChildProcess> {
   const [file = '', ...args] = [...prelude(env, nohup), ...command]
@@ -63,30 +63,29 @@ export async function startCommand({ command, env, stdio, nohup }: Start): Promi
   }
 }
 
-/** Of this signal a shell ends that could not become the command. No program ends of it by itself. */
+/** The signal with which the wrapper shell kills itself if `exec` fails. Programs do not normally die of it. */
 const STUCK = 'SIGVTALRM'
 
-/** What has to be set from within the process that becomes the command: a shell does it, and then makes way. */
+/** Returns a shell wrapper, if one is needed, for setup that must happen inside the command's own process. */
 function prelude(env: Env, nohup: boolean): string[] {
   const steps = nohup ? ["trap '' HUP"] : []
-  // A service manager hands over sockets, and wants signs of life, by process id.
+  // A service manager ties socket activation and its watchdog to a PID.
   for (const name of ['LISTEN_PID', 'WATCHDOG_PID']) {
     if (env[name] === String(process.pid)) steps.push(`export ${name}=$$`)
   }
   if (steps.length === 0) return []
-  // Its exit code could be the command's own. bash forgets the trap at `exec`, unless it goes on after one that failed.
+  // An exit code could be mistaken for the command's. bash runs the trap after a failed `exec` only with execfail.
   const told = `trap 'kill -s ${STUCK.slice(3)} $$' EXIT; shopt -s execfail 2>/dev/null`
   return ['/bin/sh', '-c', `${steps.join('; ')}; ${told}; exec "$0" "$@"`]
 }
 
-/** How a command ended. */
 export interface Ending {
-  /** As shells give it: 128 + n where signal n ended it. */
+  /** The exit code as a shell reports it: 128 + n after signal n. */
   readonly code: number
   readonly signal: NodeJS.Signals | null
 }
 
-/** The command could not be started; its shell has said why on stderr. */
+/** Whether the wrapper shell failed to start the command. It has printed the reason on stderr. */
 export const neverRan = ({ signal }: Ending): boolean => signal === STUCK
 
 export function ended(child: ChildProcess): Promise<Ending> {
@@ -99,7 +98,7 @@ export function codeOf(signal: NodeJS.Signals): number {
   return 128 + os.signals[signal]
 }
 
-/** These leave a core behind, which would be this process's own, in the place of the command's. */
+/** Signals that dump core. Re-raising one would replace the command's core dump with ours. */
 const CORE: ReadonlySet<NodeJS.Signals> = new Set([
   'SIGQUIT',
   'SIGILL',
@@ -114,15 +113,15 @@ const CORE: ReadonlySet<NodeJS.Signals> = new Set([
 ])
 
 /**
- * Ends this process as its command ended: of the same signal, by which a shell knows that a loop shall end. Returns, with the
- * exit code that says the same, where that cannot be.
+ * Ends this process the way the command ended. Dying of the same signal lets a calling shell stop its loop. Returns the
+ * equivalent exit code if that is not possible.
  */
 export async function endLike({ code, signal }: Ending): Promise<number> {
   if (signal === null || CORE.has(signal)) return code
-  // Node ignores some, until somebody has listened.
+  // Node ignores some signals, such as SIGPIPE. Adding and removing a listener restores the default action.
   if (signal !== 'SIGKILL') process.once(signal, () => undefined).removeAllListeners(signal)
   process.kill(process.pid, signal)
-  // The first process of a container does not end of its own signals.
+  // PID 1 in a container is not killed by its own signals.
   await new Promise((resolve) => setTimeout(resolve, 50))
   return code
 }

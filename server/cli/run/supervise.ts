@@ -1,40 +1,40 @@
 /**
- * Keeps a command within a lease: renews while there is time, tells the command to end when renewals fail, and kills it
- * before anybody else may hold the lease. Decides by the lease's own clock, and asks the cluster now and then whether
- * somebody ended it.
+ * Keeps a command within its lease: renews in time, sends SIGTERM if renewals fail, and sends SIGKILL before another
+ * holder can acquire the lease. It decides by the lease's local clock, and periodically asks the cluster whether the
+ * lease was revoked.
  */
 
-/** Of the ttl: below these shares of it the lease is renewed, the command is told to end (TERM), and killed. */
+/** Fractions of the TTL remaining at which the lease is renewed, SIGTERM is sent, and SIGKILL is sent. */
 export const SHARES = { renew: 2 / 3, term: 1 / 4, kill: 1 / 10 } as const
-/** A look at the lease at least so often, whatever its ttl. */
+/** The lease is checked at least this often, whatever its TTL. */
 const LOOK_MS_MAX = 1_000
 const LOOK_MS_MIN = 5
-/** The cluster is asked whether the lease is still held, where it was not renewed for so long. */
+/** After this long without a renewal or confirmation, ask the cluster whether the lease is still held. */
 const CONFIRM_MS = 2_500
 
-/** The part of a lease that this needs. */
+/** The part of a lease that the supervisor uses. */
 export interface Grant {
   /** Never throws; 0 once the lease is lost. */
   remainingMs(): number
-  /** Resolves once it was renewed; rejects when that fails. */
+  /** Rejects if the renewal fails. */
   renew(): Promise<unknown>
-  /** Asks whether it is still held, and finds it lost where it is not. May reject. */
+  /** Asks the cluster whether the lease is still held, and marks it lost if not. May reject. */
   confirm(): Promise<unknown>
   /** Fires when the lease is lost. */
   lostSignal(): AbortSignal
 }
 
-/** The command, with all that it has started. */
+/** The command and all of its descendants. */
 export interface Group {
   signal(name: 'SIGTERM' | 'SIGKILL'): void
-  /** The lease was renewed, and lasts for so long. */
+  /** Reports the lease's remaining time after each renewal or confirmation. */
   lasts(remainingMs: number): void
 }
 
-/** `held`: all is well. `told`: TERM was sent. `killed`: KILL was sent. Only moves forward. */
+/** `held`: normal operation. `terminating`: SIGTERM was sent. `killed`: SIGKILL was sent. Only moves forward. */
 export type Stage = 'held' | 'told' | 'killed'
 
-/** What has to be done with so much time left. */
+/** Chooses the action for the given remaining time. */
 export function judge(stage: Stage, remainingMs: number, ttlMs: number): 'wait' | 'renew' | 'tell' | 'kill' {
   if (stage === 'killed') return 'wait'
   if (remainingMs <= ttlMs * SHARES.kill) return 'kill'
@@ -43,7 +43,7 @@ export function judge(stage: Stage, remainingMs: number, ttlMs: number): 'wait' 
   return remainingMs <= ttlMs * SHARES.renew ? 'renew' : 'wait'
 }
 
-/** How long to wait before the next look, so that no threshold is passed by more than timers are late. */
+/** The delay until the next check, chosen so that no threshold is overshot by more than timer latency. */
 export function nextLookMs(stage: Stage, remainingMs: number, ttlMs: number): number {
   const share = stage === 'told' ? SHARES.kill : remainingMs > ttlMs * SHARES.renew ? SHARES.renew : SHARES.term
   return Math.max(LOOK_MS_MIN, Math.min(LOOK_MS_MAX, ttlMs / 10, remainingMs - ttlMs * share))
@@ -52,37 +52,37 @@ export function nextLookMs(stage: Stage, remainingMs: number, ttlMs: number): nu
 export class Supervisor {
   stage: Stage = 'held'
   readonly #grant: Grant
-  readonly #group: Group
+  readonly #processes: Group
   readonly #ttlMs: number
   readonly #onStage: (stage: Stage) => void
-  readonly #look = () => this.#tick()
-  #asking = false
-  /** When the cluster last said that the lease is held. */
-  #heldMs = 0
+  readonly #check = () => this.#tick()
+  #requestInFlight = false
+  /** When the cluster last confirmed that the lease is held. */
+  #confirmedAtMs = 0
   #timer: NodeJS.Timeout | null = null
 
   constructor(grant: Grant, group: Group, ttlMs: number, onStage: (stage: Stage) => void) {
     this.#grant = grant
-    this.#group = group
+    this.#processes = group
     this.#ttlMs = ttlMs
     this.#onStage = onStage
   }
 
   start(): void {
-    this.#grant.lostSignal().addEventListener('abort', this.#look, { once: true })
-    this.#held()
+    this.#grant.lostSignal().addEventListener('abort', this.#check, { once: true })
+    this.#onConfirmed()
     this.#tick()
   }
 
-  /** This process stood still: much may have happened meanwhile. */
+  /** Call when this process resumes after being stopped. Checks the lease immediately. */
   woken(): void {
-    this.#heldMs = Number.NEGATIVE_INFINITY
+    this.#confirmedAtMs = Number.NEGATIVE_INFINITY
     this.#tick()
   }
 
-  /** Stops renewing and signalling. Safe to call twice. */
+  /** Stops renewing and signaling. Safe to call twice. */
   stop(): void {
-    this.#grant.lostSignal().removeEventListener('abort', this.#look)
+    this.#grant.lostSignal().removeEventListener('abort', this.#check)
     if (this.#timer !== null) clearTimeout(this.#timer)
     this.#timer = null
     this.stage = 'killed'
@@ -95,38 +95,38 @@ export class Supervisor {
     const remainingMs = this.#grant.remainingMs()
     const verdict = judge(this.stage, remainingMs, this.#ttlMs)
     if (verdict === 'kill') {
-      this.#move('killed', 'SIGKILL')
+      this.#escalate('killed', 'SIGKILL')
       return
     }
-    if (verdict === 'tell') this.#move('told', 'SIGTERM')
-    if (verdict === 'renew') this.#ask(() => this.#grant.renew())
-    else if (performance.now() - this.#heldMs >= CONFIRM_MS) this.#ask(() => this.#grant.confirm())
-    this.#timer = setTimeout(this.#look, nextLookMs(this.stage, remainingMs, this.#ttlMs))
+    if (verdict === 'tell') this.#escalate('told', 'SIGTERM')
+    if (verdict === 'renew') this.#request(() => this.#grant.renew())
+    else if (performance.now() - this.#confirmedAtMs >= CONFIRM_MS) this.#request(() => this.#grant.confirm())
+    this.#timer = setTimeout(this.#check, nextLookMs(this.stage, remainingMs, this.#ttlMs))
   }
 
-  #move(stage: Stage, signal: 'SIGTERM' | 'SIGKILL'): void {
+  #escalate(stage: Stage, signal: 'SIGTERM' | 'SIGKILL'): void {
     this.stage = stage
-    this.#group.signal(signal)
-    // After the signal: nothing may keep it back. What the command says about it may so come first.
+    this.#processes.signal(signal)
+    // Report after signaling, so that nothing can delay the signal. The command's own output may therefore come first.
     this.#onStage(stage)
   }
 
-  /** One question at a time; one that failed is asked again at the next look (the library spaces its attempts). */
-  #ask(question: () => Promise<unknown>): void {
-    if (this.#asking) return
-    this.#asking = true
+  /** Keeps at most one request in flight. A failed one is retried at the next check; the client applies backoff. */
+  #request(question: () => Promise<unknown>): void {
+    if (this.#requestInFlight) return
+    this.#requestInFlight = true
     question()
       .then(
-        () => this.#held(),
+        () => this.#onConfirmed(),
         () => undefined,
       )
       .finally(() => {
-        this.#asking = false
+        this.#requestInFlight = false
       })
   }
 
-  #held(): void {
-    this.#heldMs = performance.now()
-    this.#group.lasts(this.#grant.remainingMs())
+  #onConfirmed(): void {
+    this.#confirmedAtMs = performance.now()
+    this.#processes.lasts(this.#grant.remainingMs())
   }
 }

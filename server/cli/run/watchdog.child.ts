@@ -1,6 +1,6 @@
 /**
- * The process that watchdog.ts starts. It sleeps until `leasehold run` is gone, or silent for longer than the lease lasts,
- * and then ends the command. While `run` is alive and awake, this does nothing.
+ * Entry point of the watchdog process. It does nothing while `leasehold run` is responsive. It terminates the command
+ * if `run` dies, or stays silent until the lease is about to expire.
  */
 import { createInterface } from 'node:readline'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -8,14 +8,14 @@ import { ProcessTree } from './process-tree.js'
 import { SHARES } from './supervise.js'
 import { type Charge, steadyMs } from './watchdog.js'
 
-/** So long a command may take to tidy up whose `run` was killed. */
+/** Grace period between SIGTERM and SIGKILL after `run` has died. */
 const TIDY_MS = 2_000
 const LOOK_MS = 50
-/** `run` is heard more often. When it is silent for longer, somebody else has to ask whether the lease was ended. */
+/** A responsive `run` reports more often than this. After this much silence the watchdog polls the lease itself. */
 const SILENT_MS = 6_000
 const ASK_MS = 2_500
 
-/** Ended by nobody but `run`: what a whole service or container is sent is the command's business. */
+/** Only `run` stops the watchdog. Signals sent to a whole service or container are meant for the command. */
 for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'SIGUSR1', 'SIGUSR2', 'SIGTSTP'] as const) {
   process.on(signal, () => undefined)
 }
@@ -31,7 +31,7 @@ lines.on('line', (line) => {
   if (told.endMs === undefined) return
   clearTimeout(end)
   clearTimeout(question)
-  // `run` itself kills earlier, when it is awake.
+  // Later than the threshold at which a responsive `run` kills the command itself.
   end = setTimeout(kill, (told.endMs - steadyMs()) * (1 - SHARES.kill / 2), told)
   question = setTimeout(ask, SILENT_MS, told)
 })
@@ -55,22 +55,22 @@ async function ask(charge: Charge): Promise<void> {
 async function orphaned(charge: Charge): Promise<void> {
   const { name, token, url, endMs } = charge
   const family = new ProcessTree(charge)
-  // One that was being started just then is marked by now.
+  // A command that was just being spawned has its mark by then.
   await sleep(LOOK_MS)
   const untilMs = Math.min(endMs, steadyMs() + TIDY_MS)
   if (family.members().length > 0) {
-    process.stderr.write(`leasehold: "leasehold run ${name}" was killed: its command is ended, too\n`)
+    process.stderr.write(`leasehold: "leasehold run ${name}" was killed: terminating its command\n`)
     family.pass('SIGTERM', false)
   }
   while (family.members().length > 0) {
     if (steadyMs() > untilMs) family.kill()
     await sleep(LOOK_MS)
   }
-  // What nobody uses any more need not be kept for the rest of its ttl.
+  // Release the unused lease instead of letting it expire.
   if (charge.release) await leasehold(charge.env, 'lease', 'release', name, '--token', String(token), '--url', url)
 }
 
-/** What a command of the command line prints. Loaded only now: mostly, none is ever needed. */
+/** Runs a CLI command in this process and returns its output. Imports lazily, because it is rarely needed. */
 async function leasehold(env: Charge['env'], ...args: string[]): Promise<string> {
   const { dispatch } = await import('../framework/dispatch.js')
   let printed = ''

@@ -1,22 +1,22 @@
 /**
- * The guardian of a command: a small process in a session of its own, which ends the command when `leasehold run` cannot do
- * it any more, because it was killed (-9), or stands still while the lease runs out. This side starts it and tells it
- * again and again how long the lease lasts; what it does is in watchdog.child.ts.
+ * Parent side of the watchdog: a small process in its own session that terminates the command if `leasehold run` is
+ * killed (-9), or is stopped while the lease runs out. This side starts it and keeps sending it the lease's expiry. The
+ * process itself is watchdog.child.ts.
  */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { fileURLToPath } from 'node:url'
 import type { Kin } from './process-tree.js'
 
-/** What it knows: line by line it is told a part of it, as JSON. */
+/** What the watchdog knows. The parent sends partial updates as JSON lines. */
 export interface Charge extends Kin {
   readonly name: string
   readonly token: number
   readonly url: string
-  /** What its questions need beside that. */
+  /** Environment for the watchdog's own requests to the cluster. */
   readonly env: Readonly<Record<string, string>>
-  /** Whether the lease goes back once the command has been ended. */
+  /** Whether to release the lease after terminating the command. */
   readonly release: boolean
-  /** When the lease ends, by steadyMs(). */
+  /** When the lease expires, on the `monotonicMs` clock. */
   readonly endMs: number
 }
 
@@ -26,7 +26,7 @@ export class Watchdog {
   constructor(charge: Omit<Charge, 'endMs'>) {
     const { NODE_OPTIONS: _, ...env } = process.env
     const guard = fileURLToPath(new URL('./watchdog.child.js', import.meta.url))
-    // Detached: what is sent to the group, and KILL and STOP above all, does not reach it.
+    // Detached, so that signals to the process group, above all SIGKILL and SIGSTOP, do not reach it.
     this.#child = spawn(process.execPath, [guard], {
       stdio: ['pipe', 'ignore', 'inherit'],
       detached: true,
@@ -35,35 +35,35 @@ export class Watchdog {
     })
     this.#child.on('error', () => undefined)
     this.#child.stdin?.on('error', () => undefined)
-    this.#tell(charge)
+    this.#send(charge)
   }
 
-  /** The command has been started, as this process. */
+  /** Reports the command's PID once it has started. */
   guards(pid: number): void {
-    this.#tell({ pid })
+    this.#send({ pid })
   }
 
-  /** The lease lasts for so long. It is told as a moment: the other side may be busy with its start. */
+  /** Reports the lease's remaining time. It is sent as a deadline, because the watchdog may still be starting. */
   lasts(remainingMs: number): void {
-    this.#tell({ endMs: steadyMs() + remainingMs })
+    this.#send({ endMs: steadyMs() + remainingMs })
   }
 
-  #tell(part: Partial<Charge>): void {
+  #send(part: Partial<Charge>): void {
     this.#child.stdin?.write(`${JSON.stringify(part)}\n`)
   }
 
-  /** Resolves once it is gone. Safe to call twice. */
+  /** Resolves once the watchdog has exited. Safe to call twice. */
   close(): Promise<void> {
     return end(this.#child)
   }
 }
 
-/** The same for all processes of a machine, and never set. */
+/** A monotonic clock that all processes on the machine share. */
 export function steadyMs(): number {
   return Number(process.hrtime.bigint()) / 1e6
 }
 
-/** Kills a helper, and waits until it is gone, with whatever it inherited. Safe to call twice. */
+/** Kills a helper process and waits for its exit, which closes the files that it inherited. Safe to call twice. */
 export async function end(child: ChildProcess): Promise<void> {
   if (child.pid === undefined || child.exitCode !== null || child.signalCode !== null) return
   const gone = new Promise((resolve) => child.once('exit', resolve))

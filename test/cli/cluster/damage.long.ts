@@ -1,4 +1,4 @@
-/** Flipped bytes all over a directory, before and after a compaction. */
+/** Flips bytes throughout a data directory, before and after compaction, and starts a real server on it. */
 import { join } from 'node:path'
 import t from 'tap'
 import { copyDirectory, type Damage, flips } from '../../storage/support/damage.js'
@@ -8,10 +8,10 @@ import { endureAll, root, start, stop, written } from '../support/damaged.js'
 import type { Server } from '../support/process.js'
 
 const EACH = 30
-/** Half a MiB. */
+/** About half a MiB of data. */
 const LEASES = 400
 
-/** Damages spread over all files that are ever read: LevelDB's own log and lock are not. */
+/** Spreads corruptions over all files that are ever read, which excludes LevelDB's info log and the lock files. */
 function spread(path: string, seed: number): Damage[] {
   const all = flips(path, EACH, seed).filter(({ file }) => !/(LOG|LOG\.old|LOCK|owner)$/.test(file))
   return Array.from({ length: EACH }, (_, at) => all[Math.floor((at * all.length) / EACH)]!)
@@ -29,7 +29,7 @@ for (const [what, pristine, seed] of [
   ['a directory left by kill -9', killed, SEED],
   ['a compacted directory', compacted, SEED + 1],
 ] as const) {
-  t.test(`a flipped byte in ${what}: exactly what was acknowledged, or refused, twice`, (t) =>
+  t.test(`after a byte flip in ${what}, the server serves exactly the acknowledged data or refuses to start`, (t) =>
     endureAll(t, pristine, wanted, spread(pristine, seed)),
   )
 }

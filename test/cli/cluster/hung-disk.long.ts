@@ -1,4 +1,4 @@
-/** Real members whose disk hangs: whoever asks them has an answer within two seconds, and clients go on elsewhere. */
+/** Real members with a hung disk must respond within two seconds, and clients must fail over. */
 import { createClient } from '@leasehold/client'
 import t from 'tap'
 import { inject, straceMissing } from '../../chaos/strace.js'
@@ -7,12 +7,12 @@ import { TestCluster } from '../support/cluster.js'
 t.setTimeout(300_000)
 
 const NAMES = ['n1', 'n2', 'n3']
-/** The two seconds that are promised, and what a busy machine adds. */
+/** The promised two seconds, plus slack for a busy machine. */
 const WITHIN_MS = 3_000
 
 const missing = straceMissing()
 
-t.test('a leader, and a follower, whose disk hangs', { skip: missing ?? false }, async (t) => {
+t.test('a leader or follower with a hung disk responds in time', { skip: missing ?? false }, async (t) => {
   const cluster = new TestCluster(t)
   await cluster.plan(...NAMES)
   for (const name of NAMES) cluster.start(name)
@@ -34,10 +34,10 @@ t.test('a leader, and a follower, whose disk hangs', { skip: missing ?? false },
     const answers = await Promise.all([asked('PUT', 'a'), asked('PUT', 'b'), asked('GET', 'before')])
     for (const { status, ms } of answers) t.ok(ms < WITHIN_MS, `${role}: ${status} after ${Math.round(ms)} ms`)
     const lease = await client.acquire(`${role}-after`)
-    t.ok(lease.remainingMs() > 0, 'a client goes on at another member')
+    t.ok(lease.remainingMs() > 0, 'the client fails over to another member')
     await injection.stop()
     await client.close()
   }
   await cluster.settled(...NAMES)
-  t.pass('and is back as soon as its disk is')
+  t.pass('the member recovers with its disk')
 })

@@ -1,4 +1,4 @@
-/** Services behind a limit whose limiter stands still for a while, and goes on: as with a machine that is paused, or swaps. */
+/** Rate-limited services while the server is frozen and then resumes, as on a paused or swapping machine. */
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { createClient } from '@leasehold/client'
@@ -11,7 +11,7 @@ const PAUSED_MS = 30_000
 const PER_S = 20
 
 t.test(
-  'while the limiter is paused requests pass or are refused as was asked for; afterwards the limit holds',
+  'whenUnavailable decides requests while the server is paused, and the limit holds again afterward',
   async (t) => {
     const server = await serving(t, join(scratch(t), 'data'))
     const client = createClient({ endpoints: [server.url] })
@@ -38,7 +38,7 @@ t.test(
     }
     await load(1_000)
     server.child.kill('SIGSTOP')
-    await load(6_000) // what was drawn before is good for a while
+    await load(6_000) // prefetched tokens stay valid for a while
     await load(PAUSED_MS)
     t.same([...new Set(statuses.allow)], [200])
     t.same([...new Set(statuses.deny)], [503])

@@ -1,4 +1,7 @@
-/** Three real servers on one small disk that fills up: what grows is refused, the rest goes on, nobody ends. */
+/**
+ * Three real servers share a disk that fills up: space-consuming writes are rejected, others succeed, and no server
+ * exits.
+ */
 import { rmSync, statfsSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -10,7 +13,7 @@ t.setTimeout(120_000)
 
 const MIB = 1_048_576
 const LOW_BYTES = 16 * MIB
-/** Room is enough again with 64 MiB more than that. */
+/** Large enough for recovery, which needs 64 MiB above the low watermark. */
 const DISK_BYTES = 128 * MIB
 const NAMES = ['n1', 'n2', 'n3'] as const
 const META = 'x'.repeat(1_000)
@@ -26,7 +29,7 @@ async function ask(url: string, method: 'PUT' | 'POST', path: string, body: obje
   return { status: answer.status, body: (await answer.json()) as Answer['body'] }
 }
 
-/** Asks again until the answer is the one that is waited for: members look at their disks once a second. */
+/** Retries until the response matches, because members check their disks only once a second. */
 async function until(holds: (answer: Answer) => boolean, again: () => Promise<Answer>): Promise<Answer> {
   for (;;) {
     const answer = await again()
@@ -38,7 +41,7 @@ async function until(holds: (answer: Answer) => boolean, again: () => Promise<An
 const isLow = ({ body }: Answer) => body.code === 'OVERLOADED' && body.detail?.includes('nearly full') === true
 const isDone = ({ status }: Answer) => status === 200
 
-t.test('a disk that fills up under a whole cluster', async (t) => {
+t.test('on a nearly full disk, a cluster rejects acquires but still renews and releases', async (t) => {
   const cluster = new TestCluster(t, ['--disk-low-bytes', `${LOW_BYTES}`])
   if (!mounted(t, '-t', 'tmpfs', '-o', `size=${DISK_BYTES}`, 'tmpfs', cluster.folder)) return
   await cluster.plan(...NAMES)
@@ -55,7 +58,7 @@ t.test('a disk that fills up under a whole cluster', async (t) => {
   for (let n = 0; n < 30; n++) {
     const name = NAMES[n % 3]!
     const answers = await Promise.all(Array.from({ length: 20 }, (_, i) => acquire(name, `no-${n}-${i}`)))
-    if (answers.some(({ status }) => status !== 503)) t.fail(`${name} says ${answers.map(({ status }) => status)}`)
+    if (answers.some(({ status }) => status !== 503)) t.fail(`${name} returned ${answers.map(({ status }) => status)}`)
   }
   for (const name of NAMES) {
     await until(isDone, () => ask(cluster.url(name), 'POST', 'kept/renew', { token: kept.body.token }))

@@ -1,11 +1,11 @@
-/** Three real servers as one cluster, by what people and programs see of it. */
+/** Black-box tests of a cluster of real server processes. */
 import t from 'tap'
 import { type ClusterBody, TestCluster } from '../support/cluster.js'
 import { inProcess, leasehold } from '../support/process.js'
 
 t.setTimeout(600_000)
 
-t.test('three servers form one cluster, and a lease outlives its leader', async (t) => {
+t.test('three servers bootstrap a cluster, and a lease survives the loss of the leader', async (t) => {
   const cluster = new TestCluster(t)
   await cluster.plan('n1', 'n2', 'n3')
   cluster.start('n1')
@@ -18,7 +18,7 @@ t.test('three servers form one cluster, and a lease outlives its leader', async 
     (body) => body.leader !== null && body.members.every(({ appliedIndex, url }) => appliedIndex && url),
   )
   const { clusterId, members } = seen
-  // On a busy machine another one may lead by now.
+  // On a busy machine the leader may have changed by now.
   const leader = seen.leader!
   t.match(
     members,
@@ -54,7 +54,7 @@ t.test('three servers form one cluster, and a lease outlives its leader', async 
   t.match(JSON.parse(kept.out), { holder: 'h', token })
 })
 
-t.test('a member of a cluster does not start as if it were alone', async (t) => {
+t.test('a cluster member refuses to start as a standalone server', async (t) => {
   const cluster = new TestCluster(t)
   await cluster.plan('n1', 'n2')
   cluster.start('n1')
@@ -65,39 +65,36 @@ t.test('a member of a cluster does not start as if it were alone', async (t) => 
   t.match(alone, { code: 1, err: /belongs to a cluster with n2.*--peer-listen/ })
 })
 
-t.test(
-  'before its cluster has formed, a member says what it waits for; then it serves at the same address',
-  async (t) => {
-    const cluster = new TestCluster(t)
-    await cluster.plan('n1', 'n2')
-    const first = cluster.start('n1')
-    await first.said('waiting to form')
-    const ask = async (path: string) => {
-      const answer = await fetch(`${cluster.url('n1')}${path}`)
-      return { status: answer.status, type: answer.headers.get('content-type'), body: await answer.json() }
-    }
-    t.same(await ask('/healthz'), { status: 200, type: 'application/json', body: { ok: true } })
-    const forming = {
-      status: 503,
-      type: 'application/problem+json',
-      body: { code: 'NO_QUORUM', retryable: true, executed: false },
-    }
-    const detail = `forming: waiting for n2 at ${cluster.peerAddress('n2')}: n2 does not answer`
-    for (const path of ['/readyz', '/v1/leases/a', '/nowhere']) {
-      const found = await ask(path)
-      t.match(found, forming, path)
-      t.ok((found.body as { detail: string }).detail.startsWith(detail), (found.body as { detail: string }).detail)
-    }
-    const status = await inProcess(['status', '--url', cluster.url('n1')])
-    t.equal(status.code, 3)
-    t.ok(status.err.includes(detail), status.err)
-    cluster.start('n2')
-    await cluster.settled('n1', 'n2')
-    t.match(await ask('/readyz'), { status: 200, body: { ready: true } })
-  },
-)
+t.test('during bootstrap a member reports what it is waiting for, and then serves at the same address', async (t) => {
+  const cluster = new TestCluster(t)
+  await cluster.plan('n1', 'n2')
+  const first = cluster.start('n1')
+  await first.said('waiting to form')
+  const ask = async (path: string) => {
+    const answer = await fetch(`${cluster.url('n1')}${path}`)
+    return { status: answer.status, type: answer.headers.get('content-type'), body: await answer.json() }
+  }
+  t.same(await ask('/healthz'), { status: 200, type: 'application/json', body: { ok: true } })
+  const forming = {
+    status: 503,
+    type: 'application/problem+json',
+    body: { code: 'NO_QUORUM', retryable: true, executed: false },
+  }
+  const detail = `forming: waiting for n2 at ${cluster.peerAddress('n2')}: n2 does not answer`
+  for (const path of ['/readyz', '/v1/leases/a', '/nowhere']) {
+    const found = await ask(path)
+    t.match(found, forming, path)
+    t.ok((found.body as { detail: string }).detail.startsWith(detail), (found.body as { detail: string }).detail)
+  }
+  const status = await inProcess(['status', '--url', cluster.url('n1')])
+  t.equal(status.code, 3)
+  t.ok(status.err.includes(detail), status.err)
+  cluster.start('n2')
+  await cluster.settled('n1', 'n2')
+  t.match(await ask('/readyz'), { status: 200, body: { ready: true } })
+})
 
-t.test('a member that takes any free port tells the others which one', async (t) => {
+t.test('a member that listens on port 0 advertises its actual port', async (t) => {
   const cluster = new TestCluster(t)
   await cluster.plan('n1', 'n2')
   const first = cluster.start('n1', ['n1', 'n2'], '127.0.0.1:0')

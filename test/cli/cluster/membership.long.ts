@@ -1,4 +1,4 @@
-/** Changes of the members of a running cluster of real servers, as an operator makes them. */
+/** Membership changes through the CLI, on a running cluster of real servers. */
 import { rmSync } from 'node:fs'
 import t, { type Test } from 'tap'
 import { type ClusterBody, TestCluster } from '../support/cluster.js'
@@ -8,7 +8,7 @@ t.setTimeout(180_000)
 
 const FIRST = ['n1', 'n2', 'n3']
 
-/** A cluster of three, formed; n4 has its ports. */
+/** Bootstraps a cluster of three, and reserves ports for n4. */
 async function three(t: Test): Promise<TestCluster> {
   const cluster = new TestCluster(t)
   await cluster.plan(...FIRST, 'n4')
@@ -19,7 +19,7 @@ async function three(t: Test): Promise<TestCluster> {
 
 const ids = ({ members }: ClusterBody) => members.map(({ id, voter }) => (voter ? id : `${id}?`)).join()
 
-t.test('a member is added, learns, votes, leads, and another one is removed', async (t) => {
+t.test('a member is added, promoted and made leader, and another is removed', async (t) => {
   const cluster = await three(t)
   const granted = await leasehold(['lease', 'acquire', 'a', '--ttl', '10m', '--url', cluster.url('n2'), '--json'])
   const waiting = cluster.start('n4')
@@ -38,12 +38,12 @@ t.test('a member is added, learns, votes, leads, and another one is removed', as
   t.match(shown.out, /^MEMBER +ROLE +STATE +VOTES.*(?:\n.*)*\nn4 +leader +answers +voter/m)
 })
 
-t.test('one that was removed and is started again waits until it is added again, and goes on', async (t) => {
+t.test('a removed member that restarts waits until it is added again', async (t) => {
   const cluster = await three(t)
   await cluster.change('n1', 'remove', 'n3')
   await cluster.running.get('n3')!.said('removed from the cluster')
   await cluster.kill('n3', 'SIGTERM')
-  // Where the others are by now, what it knew does not say.
+  // Its stored state does not say where the others are now.
   cluster.start('n3', FIRST)
   const says = async () => (await fetch(`${cluster.url('n3')}/readyz`)).text()
   const waits = /joining: waiting for a member whose cluster names this directory/
@@ -60,7 +60,7 @@ t.test('a dead member whose directory is lost is replaced under its old name', a
   const again = cluster.start('n3', FIRST)
   await again.said(/waiting to form.*leasehold cluster add/)
   const body = await cluster.change('n1', 'add', `n3=${cluster.peerAddress('n3')}`)
-  t.same(ids(body).split(',').sort(), ['n1', 'n2', 'n3', 'n3?'], 'the wiped one learns beside the old one')
+  t.same(ids(body).split(',').sort(), ['n1', 'n2', 'n3', 'n3?'], 'the wiped member is a learner next to its old entry')
   const learner = body.members.find(({ voter }) => !voter)!
   t.equal(learner.id, 'n3')
   const replaced = await cluster.change('n2', 'promote', `n3@${learner.directoryId}`)
@@ -71,7 +71,7 @@ t.test('a dead member whose directory is lost is replaced under its old name', a
   t.ok(next.leader, 'and its vote counts')
 })
 
-t.test('what does not fit is refused, and says why', async (t) => {
+t.test('invalid membership changes are rejected with a reason', async (t) => {
   const cluster = await three(t)
   const refused = async (args: string[], sentence: RegExp) => {
     const { code, err } = await leasehold(['cluster', ...args, '--url', cluster.url('n1')])

@@ -5,7 +5,7 @@ import { inProcess, scratch, serving } from '../support/process.js'
 
 t.setTimeout(120_000)
 
-t.test('a cluster whose majority is gone for good goes on from the directory that is left', async (t) => {
+t.test('recover quorum creates a new cluster from the surviving directory', async (t) => {
   const cluster = new TestCluster(t)
   await cluster.plan('n1', 'n2')
   cluster.start('n1')
@@ -36,16 +36,16 @@ t.test('a cluster whose majority is gone for good goes on from the directory tha
     '--url',
     cluster.url('n1'),
   ])
-  t.equal(alone.code, 3, 'one of two decides nothing')
+  t.equal(alone.code, 3, 'one of two members is not a quorum')
   await cluster.kill('n1')
 
   const into = join(scratch(t), 'new')
   const args = ['recover', 'quorum', '--data', cluster.data('n1')]
-  t.match(await inProcess(args), { code: 2, err: /--into: is missing\n.*--accept-loss: is missing/ })
+  t.match(await inProcess(args), { code: 2, err: /--into is required\n.*--accept-loss is required/ })
   const all = [...args, '--into', into, '--accept-loss', '--json']
   for (const nowhere of ['127.0.0.1:0', '0.0.0.0:7421', '[::]:7421']) {
     const refused = await inProcess([...all, '--peer-listen', nowhere])
-    t.match(refused, { code: 2, err: /--peer-listen: others must find this member there/ }, nowhere)
+    t.match(refused, { code: 2, err: /--peer-listen must be an address that other members can reach/ }, nowhere)
   }
   const report = await inProcess([...all, '--peer-listen', '10.0.0.1:7777'])
   t.equal(report.code, 0, report.err)

@@ -1,4 +1,7 @@
-/** Members that lose their directories, with real processes: replaced by one command, by the leader, and never a second cluster. */
+/**
+ * Real members that lose their directories are replaced, by command or automatically, and never bootstrap a second
+ * cluster.
+ */
 import { rmSync, writeFileSync } from 'node:fs'
 import t from 'tap'
 import { newKey } from '#server/access/index.js'
@@ -49,39 +52,42 @@ t.test('the wiped first server of a grown cluster waits, and one command at a fo
   t.match(await acquire('b'), { code: 1, err: /held by a/ })
 })
 
-t.test('with TLS and access on, forwarding needs the right, and the leader replaces a member that moved', async (t) => {
-  const files = new CertificateFiles(t)
-  const authority = new Authority('members')
-  const keyFile = files.path('admin.key')
-  const admin = { LEASEHOLD_CREDENTIAL: newKey() }
-  writeFileSync(keyFile, admin.LEASEHOLD_CREDENTIAL, { mode: 0o600 })
-  const cluster = new TestCluster(t, (name) => {
-    const { cert, key, ca } = files.write(name, authority.issue(name, { names: [name] }), [authority])
-    const tls = ['--peer-tls-cert', cert, '--peer-tls-key', key, '--peer-tls-ca', ca]
-    return [...tls, '--access-init-file', keyFile, '--auto-replace']
-  })
-  const ask = async (at: string, args: string[], env: Record<string, string> = admin) => {
-    for (;;) {
-      const outcome = await leasehold([...args, '--url', cluster.url(at), '--json'], env)
-      if (outcome.code !== 3 && !outcome.out.includes('MEMBERSHIP_CONFLICT')) return outcome
+t.test(
+  'with TLS and authentication, forwarding checks permissions, and the leader replaces a member that moved',
+  async (t) => {
+    const files = new CertificateFiles(t)
+    const authority = new Authority('members')
+    const keyFile = files.path('admin.key')
+    const admin = { LEASEHOLD_CREDENTIAL: newKey() }
+    writeFileSync(keyFile, admin.LEASEHOLD_CREDENTIAL, { mode: 0o600 })
+    const cluster = new TestCluster(t, (name) => {
+      const { cert, key, ca } = files.write(name, authority.issue(name, { names: [name] }), [authority])
+      const tls = ['--peer-tls-cert', cert, '--peer-tls-key', key, '--peer-tls-ca', ca]
+      return [...tls, '--access-init-file', keyFile, '--auto-replace']
+    })
+    const ask = async (at: string, args: string[], env: Record<string, string> = admin) => {
+      for (;;) {
+        const outcome = await leasehold([...args, '--url', cluster.url(at), '--json'], env)
+        if (outcome.code !== 3 && !outcome.out.includes('MEMBERSHIP_CONFLICT')) return outcome
+      }
     }
-  }
-  await cluster.plan(...NAMES)
-  await Promise.all(NAMES.map((name) => cluster.start(name).said('"event":"serving"')))
-  t.equal((await ask('n1', ['cluster', 'transfer', 'n1'])).code, 0)
-  const { key } = JSON.parse((await ask('n2', ['access', 'key', 'create', 'guest'])).out) as { key: string }
-  const remove = ['cluster', 'remove', 'n3']
-  t.match((await ask('n2', remove, {})).out, /UNAUTHENTICATED/)
-  t.match((await ask('n2', remove, { LEASEHOLD_CREDENTIAL: key })).out, /FORBIDDEN/)
-  t.match((await ask('n2', ['cluster', 'remove', 'n9'])).out, /MEMBER_NOT_FOUND/, "the leader's refusal is passed on")
+    await cluster.plan(...NAMES)
+    await Promise.all(NAMES.map((name) => cluster.start(name).said('"event":"serving"')))
+    t.equal((await ask('n1', ['cluster', 'transfer', 'n1'])).code, 0)
+    const { key } = JSON.parse((await ask('n2', ['access', 'key', 'create', 'guest'])).out) as { key: string }
+    const remove = ['cluster', 'remove', 'n3']
+    t.match((await ask('n2', remove, {})).out, /UNAUTHENTICATED/)
+    t.match((await ask('n2', remove, { LEASEHOLD_CREDENTIAL: key })).out, /FORBIDDEN/)
+    t.match((await ask('n2', ['cluster', 'remove', 'n9'])).out, /MEMBER_NOT_FOUND/, "the leader's rejection is relayed")
 
-  await cluster.kill('n3')
-  rmSync(cluster.data('n3'), { recursive: true })
-  await cluster.plan('n3')
-  cluster.start('n3')
-  const leader = await Promise.any(
-    ['n1', 'n2'].map(async (name) => (await cluster.running.get(name)!.said('"event":"member replaced"')) && name),
-  )
-  const body = JSON.parse((await ask(leader, ['cluster', 'status'])).out) as ClusterBody
-  t.same([voters(body), body.members[2]?.peerUrl], ['n1,n2,n3', cluster.peerAddress('n3')])
-})
+    await cluster.kill('n3')
+    rmSync(cluster.data('n3'), { recursive: true })
+    await cluster.plan('n3')
+    cluster.start('n3')
+    const leader = await Promise.any(
+      ['n1', 'n2'].map(async (name) => (await cluster.running.get(name)!.said('"event":"member replaced"')) && name),
+    )
+    const body = JSON.parse((await ask(leader, ['cluster', 'status'])).out) as ClusterBody
+    t.same([voters(body), body.members[2]?.peerUrl], ['n1,n2,n3', cluster.peerAddress('n3')])
+  },
+)

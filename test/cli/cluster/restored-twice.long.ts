@@ -1,4 +1,7 @@
-/** One backup restored for each of several members, as other services want it: here that makes several clusters, and each says so. */
+/**
+ * Restoring one backup on every member, as other systems require, creates separate clusters here. The members must
+ * report that.
+ */
 import { join } from 'node:path'
 import t from 'tap'
 import { TestCluster } from '../support/cluster.js'
@@ -7,7 +10,7 @@ import { leasehold } from '../support/process.js'
 t.setTimeout(300_000)
 
 t.test(
-  'members that are listed together and belong to different clusters say so, and grant different tokens',
+  'members restored separately report that they belong to different clusters, and have different fencing tokens',
   async (t) => {
     const cluster = new TestCluster(t)
     await cluster.plan('n1', 'n2')

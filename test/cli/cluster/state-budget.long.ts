@@ -1,4 +1,4 @@
-/** Real members with a 96 MB heap, filled to their default budget, still install snapshots, restart and take backups. */
+/** Real members with a 96 MB heap, filled to their default budget, still install snapshots, restart and back up. */
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { ERRORS, OK } from '@leasehold/protocol'
@@ -14,7 +14,7 @@ const IN_FLIGHT = 2_000
 const nameOf = (n: number): string => `${n}-`.padEnd(255, 'x')
 
 t.setTimeout(600_000)
-t.test('leaked leases end in refusals, and the members keep working at the budget', async (t) => {
+t.test('leaked leases end in rejections, and the members keep working at the budget', async (t) => {
   const cluster = new TestCluster(t)
   cluster.nodeFlags = ['--max-old-space-size=96']
   await cluster.plan(...NAMES)

@@ -1,4 +1,4 @@
-/** How the commands read what a server answers, against a server that says whatever a test wants. */
+/** How commands handle server responses, tested against a scripted mock server. */
 import { EventEmitter, once } from 'node:events'
 import { createServer, type RequestListener } from 'node:http'
 import type { AddressInfo } from 'node:net'
@@ -18,7 +18,7 @@ async function answering(t: Test, listener: RequestListener): Promise<string> {
   return `http://127.0.0.1:${(server.address() as AddressInfo).port}`
 }
 
-/** Answers every request with this. */
+/** Returns the same response to every request. */
 function always(status: number, body: unknown): RequestListener {
   return (_request, response) => response.writeHead(status).end(typeof body === 'string' ? body : JSON.stringify(body))
 }
@@ -52,27 +52,24 @@ t.test('a problem document becomes one line and an exit code', async (t) => {
   }
 })
 
-t.test(
-  'a read that is cut off, as by a member that begins to serve just then, is repeated; a change without a key is not',
-  async (t) => {
-    let asked = 0
-    const url = await answering(t, (request, response) => {
-      if (asked++ === 0) request.socket.destroy()
-      else always(200, { leases: [], next: null })(request, response)
-    })
-    t.equal((await inProcess(['lease', 'list', '--url', url])).code, 0)
-    t.equal(asked, 2)
-    asked = 0
-    t.match(await inProcess(['quota', 'take', 'a', '--url', url]), {
-      code: 3,
-      err: /closed the connection; .* may or may not/,
-    })
-    t.equal(asked, 1)
-  },
-)
+t.test('a read is retried after a dropped connection, but a write without an idempotency key is not', async (t) => {
+  let asked = 0
+  const url = await answering(t, (request, response) => {
+    if (asked++ === 0) request.socket.destroy()
+    else always(200, { leases: [], next: null })(request, response)
+  })
+  t.equal((await inProcess(['lease', 'list', '--url', url])).code, 0)
+  t.equal(asked, 2)
+  asked = 0
+  t.match(await inProcess(['quota', 'take', 'a', '--url', url]), {
+    code: 3,
+    err: /closed the connection; .* may or may not/,
+  })
+  t.equal(asked, 1)
+})
 
 t.test(
-  'of several members the first that serves is asked; what may have been executed is not asked for again',
+  'a command uses the first member that serves, and does not repeat a write that may have been executed',
   async (t) => {
     const asked: string[] = []
     const member = (name: string, status: number, body: object) =>
@@ -104,43 +101,40 @@ t.test(
   },
 )
 
-t.test(
-  'while nobody leads a command asks again, a change too, until its timeout; never after any other refusal',
-  async (t) => {
-    let asked = 0
-    const electing = (times: number, then: RequestListener): RequestListener => {
-      asked = 0
-      return (request, response) =>
-        (++asked > times ? then : always(503, { code: 'NO_QUORUM', detail: 'None yet', retryAfterMs: 10 }))(
-          request,
-          response,
-        )
-    }
-    const granted = always(200, { name: 'a', holder: 'h', token: 3, ttlMs: 1_000, remainingMs: 1_000 })
-    const late = await answering(t, electing(2, granted))
-    const outcome = await inProcess(['lease', 'acquire', 'a', '--url', late])
-    t.match([outcome.code, asked, outcome.out], [0, 3, /token\s+3/])
-    const busy = await answering(t, electing(1, always(503, { code: 'OVERLOADED', detail: 'Busy', retryAfterMs: 10 })))
-    t.match(await inProcess(['lease', 'acquire', 'a', '--url', busy]), { code: 3, err: /Busy/ })
-    t.equal(asked, 2)
-    const never = await answering(t, electing(Number.POSITIVE_INFINITY, granted))
-    // Its patience ends after half a second; that of a single attempt never does.
-    t.match(await inProcess(['lease', 'acquire', 'a', '--url', never, '--timeout', '500ms', '--wait', '1h']), {
-      code: 3,
-      err: /None yet \(NO_QUORUM\)/,
-    })
-    t.ok(asked <= 6, `asked ${asked} times`)
-  },
-)
+t.test('reads and writes are retried until the timeout after NO_QUORUM, but not after other rejections', async (t) => {
+  let asked = 0
+  const electing = (times: number, then: RequestListener): RequestListener => {
+    asked = 0
+    return (request, response) =>
+      (++asked > times ? then : always(503, { code: 'NO_QUORUM', detail: 'None yet', retryAfterMs: 10 }))(
+        request,
+        response,
+      )
+  }
+  const granted = always(200, { name: 'a', holder: 'h', token: 3, ttlMs: 1_000, remainingMs: 1_000 })
+  const late = await answering(t, electing(2, granted))
+  const outcome = await inProcess(['lease', 'acquire', 'a', '--url', late])
+  t.match([outcome.code, asked, outcome.out], [0, 3, /token\s+3/])
+  const busy = await answering(t, electing(1, always(503, { code: 'OVERLOADED', detail: 'Busy', retryAfterMs: 10 })))
+  t.match(await inProcess(['lease', 'acquire', 'a', '--url', busy]), { code: 3, err: /Busy/ })
+  t.equal(asked, 2)
+  const never = await answering(t, electing(Number.POSITIVE_INFINITY, granted))
+  // Retries stop at --timeout, regardless of --wait.
+  t.match(await inProcess(['lease', 'acquire', 'a', '--url', never, '--timeout', '500ms', '--wait', '1h']), {
+    code: 3,
+    err: /None yet \(NO_QUORUM\)/,
+  })
+  t.ok(asked <= 6, `asked ${asked} times`)
+})
 
-t.test('what is no Leasehold server is called so', async (t) => {
+t.test('a response that is not from Leasehold is reported as such', async (t) => {
   const url = await answering(t, always(502, '<html>Bad gateway</html>'))
   const outcome = await inProcess(['status', '--url', url])
   t.equal(outcome.code, 3)
-  t.match(outcome.err, /answered 502, but not as a Leasehold server would/)
+  t.match(outcome.err, /returned status 502, which is not a Leasehold response/)
 })
 
-t.test('no answer: refused, closed, too slow, interrupted', async (t) => {
+t.test('refused, closed, timed-out and interrupted requests exit 3', async (t) => {
   const asked = new EventEmitter()
   const url = await answering(t, (request) => {
     if (request.method === 'GET') request.socket.destroy()
@@ -163,11 +157,11 @@ t.test('no answer: refused, closed, too slow, interrupted', async (t) => {
   const nobody = await inProcess(['status'], { LEASEHOLD_URL: 'http://127.0.0.1:1' })
   t.equal(nobody.code, 3)
   const secure = await inProcess(['status', '--url', url.replace('http:', 'https:')])
-  t.match(secure, { code: 3, err: /does not speak TLS: say http:\/\/ instead of https:\/\/\n$/ })
-  t.match(nobody.err, /nothing listens at http:\/\/127\.0\.0\.1:1: start a server/)
+  t.match(secure, { code: 3, err: /does not speak TLS: use http:\/\/ instead of https:\/\/\n$/ })
+  t.match(nobody.err, /nothing is listening at http:\/\/127\.0\.0\.1:1: start a server/)
 })
 
-t.test('a request carries what was asked for', async (t) => {
+t.test('flags are sent as the request body and headers', async (t) => {
   const seen: { method: string; url: string; headers: object; body: unknown }[] = []
   const url = await answering(t, async (request, response) => {
     let body = ''
@@ -211,7 +205,7 @@ t.test('a request carries what was asked for', async (t) => {
   ])
 })
 
-t.test('a watch prints changes as they come, and says from where to go on', async (t) => {
+t.test('watch prints changes as they arrive, and reports the cursor to resume from', async (t) => {
   const event = {
     seq: 7,
     type: 'granted',
@@ -236,7 +230,7 @@ t.test('a watch prints changes as they come, and says from where to go on', asyn
     lines.out,
     '2026-01-02T03:04:05.678Z  granted      a  h  3  acquire\n2026-01-02T03:04:05.678Z  expired      a  h  3  expired\n',
   )
-  t.match(lines, { code: 3, err: /the server ended the stream: Stopping \(SHUTTING_DOWN\); go on with --after c\.8/ })
+  t.match(lines, { code: 3, err: /the server ended the stream: Stopping \(SHUTTING_DOWN\); resume with --after c\.8/ })
   const gone = { code: 'CURSOR_COMPACTED', status: 410, detail: 'Too far behind' }
   const behind = await answering(t, (_request, response) => {
     response.writeHead(200, { 'content-type': 'text/event-stream' })
@@ -244,14 +238,14 @@ t.test('a watch prints changes as they come, and says from where to go on', asyn
   })
   t.match(await inProcess(['lease', 'watch', '--url', behind]), {
     code: 1,
-    err: 'leasehold: Too far behind (CURSOR_COMPACTED); go on with --after c.6\n',
+    err: 'leasehold: Too far behind (CURSOR_COMPACTED); resume with --after c.6\n',
   })
   const one = await inProcess(['lease', 'watch', '--url', url, '--json', '--count', '1'])
   t.equal(one.code, 0)
   t.same(JSON.parse(one.out), { cursor: 'c.7', event })
 })
 
-t.test('a change for one version is not sent where an older member would make it whatever the version', async (t) => {
+t.test('--if-version is not sent to a cluster whose older members would ignore it', async (t) => {
   const asked: string[] = []
   let format = 2
   const url = await answering(t, (request, response) => {

@@ -1,4 +1,4 @@
-/** Whatever fails during `leasehold backup`, it ends with a non-zero exit code and leaves nothing under the final name. */
+/** After any failure, `leasehold backup` exits with a nonzero code and leaves nothing under the final name. */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs'
@@ -21,7 +21,7 @@ for await (const part of backupBytes(await peer.store.snapshot())) parts.push(Ui
 const WHOLE = Buffer.concat(parts)
 const WITHOUT_END = Buffer.concat(parts.slice(0, -2))
 
-/** A server that answers the request for a backup in this way. Returns the flag that names it. */
+/** Starts a mock server that handles the backup request with `respond`. Returns the `--url` arguments for it. */
 async function serving(t: Test, respond: (response: ServerResponse) => void): Promise<string[]> {
   const server = createServer((request, response) => {
     if (request.url === '/v1/cluster/backup') respond(response)

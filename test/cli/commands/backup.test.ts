@@ -17,15 +17,15 @@ async function backedUp(url: string, folder: string): Promise<string> {
   return file
 }
 
-t.test('a backup of a running server is restored as another cluster, its holders fenced off', async (t) => {
+t.test('a backup is restored as a new cluster, which fences off the old holders', async (t) => {
   const folder = scratch(t)
   const at = ['--url', server.url]
   for (const name of ['a', 'b'])
     await leasehold(['lease', 'acquire', name, '--ttl', '1h', '--holder', `holder-of-${name}`, ...at])
   const file = await backedUp(server.url, folder)
-  t.ok(readFileSync(file).includes('holder-of-b'), 'it holds the write that was acknowledged last')
+  t.ok(readFileSync(file).includes('holder-of-b'), 'it contains the last acknowledged write')
   t.same(readdirSync(folder), ['backup'])
-  t.match(await leasehold(['backup', file, ...at]), { code: 1, err: /exists/ }, 'no file is written over')
+  t.match(await leasehold(['backup', file, ...at]), { code: 1, err: /exists/ }, 'an existing file is not overwritten')
 
   const restored = join(folder, 'restored')
   const report = await leasehold(['restore', file, '--data', restored, '--json'])
@@ -41,7 +41,7 @@ t.test('a backup of a running server is restored as another cluster, its holders
   t.match(await leasehold(['history', '--verify', '--url', second.url]), { code: 0 })
 })
 
-t.test('a backup may go from one command to the next', async (t) => {
+t.test('backup can be piped into restore', async (t) => {
   const folder = scratch(t)
   const restored = join(folder, 'restored')
   const pipe = '"$0" "$1" backup - --url "$2" | "$0" "$1" restore - --data "$3"'
@@ -50,10 +50,10 @@ t.test('a backup may go from one command to the next', async (t) => {
   })
   t.equal(status, 0, stderr)
   t.match(stdout, /The server can be started\.\n$/)
-  t.match(stderr, /^\d+ bytes\n$/, 'what is said of it stands beside it')
+  t.match(stderr, /^\d+ bytes\n$/, 'the report goes to stderr')
 })
 
-t.test('what is no whole backup, and a directory that is not empty, are refused', async (t) => {
+t.test('restore rejects an incomplete backup and a non-empty directory', async (t) => {
   const folder = scratch(t)
   const file = await backedUp(server.url, folder)
   const bytes = readFileSync(file)

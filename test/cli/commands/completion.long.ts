@@ -1,4 +1,4 @@
-/** Completion in a real zsh, typed at a terminal of its own. */
+/** Completion in a real zsh, driven through a pseudo-terminal. */
 import { spawnSync } from 'node:child_process'
 import t from 'tap'
 import { MAIN } from '../support/process.js'
@@ -15,7 +15,7 @@ const TYPED = `
   print -r -- $said
   zpty -d z`
 
-t.test('zsh lists commands with what they do', async (t) => {
+t.test('zsh lists commands with their summaries', async (t) => {
   const env = { ...process.env, NODE: process.execPath, MAIN }
   const { error, stdout } = spawnSync('zsh', ['-f', '-c', TYPED], { encoding: 'utf8', env, timeout: 60_000 })
   if ((error as NodeJS.ErrnoException | undefined)?.code === 'ENOENT')

@@ -1,4 +1,4 @@
-/** Completion of command lines: what may stand where, and that a real bash makes it of the words that it breaks its own way. */
+/** Shell completion: the candidates at each position, and word splitting in a real bash. */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { createServer } from 'node:http'
@@ -6,7 +6,7 @@ import type { AddressInfo } from 'node:net'
 import t, { type Test } from 'tap'
 import { inProcess, MAIN } from '../support/process.js'
 
-/** A server that knows these names. */
+/** Starts a mock server with a few names to complete. */
 async function knowing(t: Test): Promise<string> {
   const bodies: Record<string, object> = {
     '/v1/leases': { leases: [{ name: 'a/b:1', holder: 'h' }, { name: 'a/b:2' }, { name: 'c' }], next: null },
@@ -23,7 +23,7 @@ async function knowing(t: Test): Promise<string> {
   return `http://127.0.0.1:${(server.address() as AddressInfo).port}`
 }
 
-t.test('every place in a line has its words', async (t) => {
+t.test('each position in a command line has the right candidates', async (t) => {
   const env = { LEASEHOLD_URL: await knowing(t) }
   const words = async (line: string) => {
     const { out, code } = await inProcess(['__complete', ...line.split(' ')], env)
@@ -57,7 +57,7 @@ t.test('every place in a line has its words', async (t) => {
   t.same(await words('lease get '), [], 'without a server there are no names, and no error')
 })
 
-t.test('a real bash completes names with colons, which it takes for several words', async (t) => {
+t.test('bash completes names with colons, although it splits words at them', async (t) => {
   const env = { LEASEHOLD_URL: await knowing(t), NODE: process.execPath, MAIN }
   const script = `
     leasehold() { "$NODE" "$MAIN" "$@"; }

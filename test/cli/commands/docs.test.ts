@@ -1,4 +1,4 @@
-/** docs/cli.md shows the help of every command as it is. Flags of all that ask a server stand there once. */
+/** docs/cli.md must contain the current help of every command, with the shared client flags listed only once. */
 import { readFileSync } from 'node:fs'
 import { commands, helpOf, overview } from '@leasehold/server/cli'
 import t from 'tap'
@@ -11,7 +11,7 @@ type Command = (typeof commands)[number]
 const SHARED = Object.entries(clientFlags)
 const sharedOf = ({ flags }: Command) => SHARED.filter(([name, flag]) => flags[name] === flag).map(([name]) => name)
 
-/** As the page shows it: without the flags that the command shares. */
+/** The help as the page shows it: without the shared flags. */
 function shown(command: Command): string {
   const shared = sharedOf(command)
   const flags = Object.entries(command.flags).filter(([name]) => !shared.includes(name))
@@ -23,7 +23,7 @@ t.test('docs/cli.md shows every help text word for word', async (t) => {
   for (const command of commands) t.ok(page.includes(`\`\`\`text\n${shown(command)}\`\`\``), command.name)
 })
 
-t.test('what commands share stands there once, with the commands that lack some of it', async (t) => {
+t.test('the shared flags are listed once, and only run takes a subset of them', async (t) => {
   const [status] = commands.filter(({ name }) => name === 'status')
   const flags = helpOf(status!).split('\n\n').at(-1)!
   t.equal(page.split(`\`\`\`text\n${flags}\`\`\``).length, 2, flags)
@@ -33,7 +33,7 @@ t.test('what commands share stands there once, with the commands that lack some 
   })
 })
 
-t.test('every variable that a command reads is named there', async (t) => {
+t.test('every environment variable that a command reads is documented', async (t) => {
   for (const command of commands) {
     for (const { env } of Object.values(command.flags)) if (env !== undefined) t.ok(page.includes(env), env)
   }

@@ -1,4 +1,4 @@
-/** The commands get past one bad member: the schedule in simulated time, and the HTTP client against mock members on loopback. */
+/** CLI failover: the schedule in simulated time, and the HTTP client against mock members on loopback. */
 import { createServer, type IncomingMessage, type RequestListener, type Server } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { LIMITS } from '@leasehold/protocol'
@@ -7,7 +7,7 @@ import { type FailoverClock, failover, OPEN_MAX, TRIES_MAX, type Verdict } from 
 import { HttpClient, type HttpClientOptions, idempotent, inDoubt, type Query } from '#server/cli/api/http-client.js'
 import { VirtualClock } from '../../support/virtual-clock.js'
 
-/** What an attempt meets: an answer, silence, or a failure after some time. */
+/** The outcome of an attempt: a response, silence, or a failure after some time. */
 type Behavior = 'answers' | 'silent' | { readonly verdict: Verdict; readonly afterMs: number }
 
 async function simulate(urls: string[], behave: (url: string, n: number) => Behavior, timeoutMs: number, waitMs = 0) {
@@ -40,7 +40,7 @@ const BAD: readonly Behavior[] = [
   ...(['skip', 'retry', 'transient'] as const).map((verdict) => ({ verdict, afterMs: 1 })),
 ]
 
-t.test('any minority of bad members is passed within the timeout, in any position', async (t) => {
+t.test('a request succeeds within the timeout despite any minority of bad members, in any position', async (t) => {
   const missed: string[] = []
   for (const timeoutMs of [100, 1_000, 10_000, 600_000])
     for (const count of [2, 3, 5])
@@ -107,7 +107,7 @@ const READ: Query = { method: 'GET', path: '/read' }
 const KEYED = idempotent({ method: 'PUT', path: '/keyed' }, 'k')
 const ONCE: Query = { method: 'POST', path: '/once' }
 
-t.test('a frozen member is passed, and never receives a write that must not be repeated', async (t) => {
+t.test('a frozen member is skipped, and never receives a write that must not be repeated', async (t) => {
   for (const layout of ['two URLs', 'one name', 'load balancer'] as const) {
     const seen = { frozen: [] as string[], serving: [] as string[] }
     const label = ({ url, headers }: IncomingMessage) => `${url} ${headers['idempotency-key'] ?? ''}`.trim()
@@ -162,7 +162,7 @@ t.test('a write that may have been executed is repeated only if that is safe', a
   }
 })
 
-t.test('an overloaded member is passed, and the next request starts at the member that answered', async (t) => {
+t.test('an overloaded member is skipped, and the next request starts at the member that responded', async (t) => {
   let refused = 0
   const busy = await listen(t, (request, response) => {
     refused += Number(request.url === '/once')

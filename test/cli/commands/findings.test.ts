@@ -1,4 +1,4 @@
-/** What a start finds damaged, and can do without, is told in the log. */
+/** Harmless corruption that is found at startup is logged. */
 import { join } from 'node:path'
 import { ServerTelemetry } from '@leasehold/server/http'
 import { LevelDisk } from '@leasehold/server/leveldb'
@@ -7,7 +7,7 @@ import { pino } from 'pino'
 import t, { type Test } from 'tap'
 import { scratch } from '../support/process.js'
 
-/** First bytes of the keys of log entries and of audit segments, under the live prefix of a new directory. */
+/** Key prefixes of log entries and of history segments in a new directory. */
 const ENTRIES = [1, 0x65] as const
 const SEGMENTS = [1, 0x61] as const
 
@@ -29,7 +29,7 @@ async function start(t: Test, dataPath: string) {
   return { ...server, warnings: () => events.filter(({ level }) => level === 'warn') }
 }
 
-/** Damages the first row of a kind. */
+/** Corrupts the first row with the given key prefix. */
 async function damage(dataPath: string, [live, kind]: readonly [number, number]): Promise<void> {
   const volume = await new LevelDisk(dataPath).openVolume({ create: false })
   const batch = volume.batch()
@@ -44,7 +44,7 @@ async function damage(dataPath: string, [live, kind]: readonly [number, number])
   await volume.close()
 }
 
-t.test('damage that takes nothing away that is needed is a warning at the start', async (t) => {
+t.test('corruption of data that is no longer needed is logged as a warning at startup', async (t) => {
   const data = join(scratch(t), 'data')
   const first = await start(t, data)
   for (const name of ['a', 'b', 'c']) {

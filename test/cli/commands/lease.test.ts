@@ -1,4 +1,6 @@
-/** Every command that asks a server, against a real one. Those that are interrupted run as processes of their own. */
+/**
+ * `lease`, `watch`, `history` and `status` against a real server. Commands that get signals run as separate processes.
+ */
 
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -20,14 +22,14 @@ t.before(async () => {
   server = await serving(t, join(scratch(t), 'data'))
 })
 
-/** Runs a command with --json and gives its body with its exit code. */
+/** Runs a command with --json, and returns the parsed output with the exit code. */
 async function json(...args: string[]): Promise<{ code: number | null; body: Record<string, unknown>; err: string }> {
   const { code, out, err } = await inProcess([...args, '--json', '--url', server.url])
   return { code, body: JSON.parse(out), err }
 }
 const text = (...args: string[]): Promise<Outcome> => inProcess([...args, '--url', server.url])
 
-t.test('a lease from its grant to its release', async (t) => {
+t.test('a lease is acquired, renewed, shown, listed and released', async (t) => {
   const granted = await json('lease', 'acquire', 'a/leader', '--holder', 'h1', '--ttl', '1m', '--meta', 'http://h1')
   t.match(granted, { code: 0, body: { name: 'a/leader', holder: 'h1', ttlMs: 60_000, replayed: false } })
   const token = String(granted.body.token)
@@ -48,7 +50,7 @@ t.test('a lease from its grant to its release', async (t) => {
   t.match(
     await text('lease', 'release', 'a/leader', '--token', token),
     { code: 0, out: 'released a/leader\n' },
-    'twice is once',
+    'release is idempotent',
   )
   t.match(await json('lease', 'renew', 'a/leader', '--token', token), {
     code: 1,
@@ -90,11 +92,12 @@ t.test('a waiter gets the lease when it is released, transferred or revoked', as
     const token = end === 'revoke' ? [] : ['--token', String(first.body.token)]
     t.equal((await text('lease', end, name, ...token, ...rest)).code, 0, end)
     const outcome = await waiting.done
-    if (end === 'revoke') t.match(await text('history', name), { out: /revoked .* {2}by \S+\n/ }, 'it says who did it')
+    if (end === 'revoke')
+      t.match(await text('history', name), { out: /revoked .* {2}by \S+\n/ }, 'it names the principal')
     t.equal(outcome.code, 0)
     const second = JSON.parse(outcome.out)
     t.match(second, { holder: 'h2', name })
-    t.ok(second.token > Number(first.body.token), 'tokens only grow')
+    t.ok(second.token > Number(first.body.token), 'fencing tokens increase')
   }
   const nobody = await json('lease', 'acquire', 'w/transfer2', '--ttl', '1m')
   const refused = await json('lease', 'transfer', 'w/transfer2', '--token', String(nobody.body.token), '--to', 'h9')
@@ -113,9 +116,9 @@ t.test('an interrupted wait leaves the queue', async (t) => {
   t.equal((await json('lease', 'get', 'q')).body.waiters, 0, 'at once, although its request had a key')
 })
 
-t.test('a watch follows, and goes on from a cursor', async (t) => {
+t.test('watch streams changes, and resumes from a cursor', async (t) => {
   const watching = startLeasehold(['watch', '--prefix', 'watched/', '--json', '--count', '2', '--url', server.url])
-  // A watch without a cursor begins when the server has it: tell it from later ones by what it shows.
+  // A watch without a cursor starts at an unknown time, so keep making changes until it prints one.
   let known = 0
   while (watching.out() === '') {
     known += 1
@@ -134,15 +137,15 @@ t.test('a watch follows, and goes on from a cursor', async (t) => {
   t.same(JSON.parse((await text(...resumed)).out), second)
 
   const one = ['watch', second.event.name, '--after', first.cursor, '--json', '--count', '1']
-  t.same(JSON.parse((await text(...one)).out), second, 'of one name')
+  t.same(JSON.parse((await text(...one)).out), second, 'filtered by name')
   t.match(await text('lease', 'watch', '--after', 'f00f00f00f00f00f.1'), { code: 1, err: /CURSOR_COMPACTED/ })
   const stopped = startLeasehold(['lease', 'watch', '--url', server.url, '--after', first.cursor])
   await stopped.said('watched/')
   stopped.child.kill('SIGTERM')
-  t.equal((await stopped.done).code, 0, 'being told to stop is a good end of a watch')
+  t.equal((await stopped.done).code, 0, 'SIGTERM ends a watch successfully')
 })
 
-t.test('the history of one lease, of all, page by page, and verified', async (t) => {
+t.test('history is filtered, paginated and verified', async (t) => {
   const { body } = await json('lease', 'acquire', 'h', '--holder', 'h1', '--ttl', '1m')
   await text('lease', 'release', 'h', '--token', String(body.token))
   const all = await json('history', 'h')
@@ -176,9 +179,9 @@ t.test('the history of one lease, of all, page by page, and verified', async (t)
   t.same(await seqs('--since', new Date(Date.now() + 60_000).toISOString()), [])
   t.same(await seqs('--until', '1h'), [])
   t.same(await seqs('--until', new Date(Date.now() + 60_000).toISOString(), '--tail', '1'), [released])
-  t.match(await text('history', '--tail', '1', '--all'), { code: 2, err: /--tail and --all do not go together/ })
+  t.match(await text('history', '--tail', '1', '--all'), { code: 2, err: /--tail and --all cannot be combined/ })
 
-  // Leases of the tests above may end meanwhile: the verified history is at least what was listed before, and at most what is listed after.
+  // Leases from earlier tests may expire meanwhile, so the verified count lies between the listings before and after.
   t.match(await text('history', '--verify'), { code: 0, out: /^verified \d+ changes \(seq 1 to/ })
   const { code, body: verdict } = await json('history', '--verify')
   t.match({ code, verdict }, { code: 0, verdict: { verified: true, broken: null } })
@@ -186,7 +189,7 @@ t.test('the history of one lease, of all, page by page, and verified', async (t)
   t.ok(lines.length <= Number(verdict.events) && Number(verdict.events) <= after.length, `${verdict.events} events`)
 })
 
-t.test('lists are whole with --all, whatever the length of a page', async (t) => {
+t.test('--all lists everything, regardless of the page size', async (t) => {
   for (const name of ['l/1', 'l/2', 'l/3']) await text('lease', 'acquire', name, '--ttl', '1m')
   const page = await text('lease', 'list', '--prefix', 'l/', '--limit', '2')
   t.same([page.out.split('\n').length, page.err], [4, 'more: --after l/2, or --all\n'])
@@ -202,12 +205,12 @@ t.test('lists are whole with --all, whatever the length of a page', async (t) =>
   )
 })
 
-t.test('status', async (t) => {
+t.test('status shows readiness, the format and the members', async (t) => {
   const process = await leasehold(['status', '--url', server.url])
   t.match(
     process,
     { code: 0, out: new RegExp(`ready +yes\n(.+\n)*format +${FORMATS.max}\n`), err: '' },
-    'as a process of its own',
+    'as a separate process',
   )
   t.match(await json('status'), {
     code: 0,
@@ -215,7 +218,7 @@ t.test('status', async (t) => {
   })
 })
 
-t.test("who asks is in the history, under the client's name", async (t) => {
+t.test('the history records --client as the principal', async (t) => {
   await text('lease', 'acquire', 'p', '--client', 'the-job')
   t.match((await json('history', 'p')).body.events, [{ principal: 'the-job' }])
 })

@@ -1,4 +1,4 @@
-/** `leasehold pool ...` against the real HTTP interface of a cluster of one. */
+/** `leasehold pool ...` against the real HTTP API of a single-member cluster. */
 import { execFileSync } from 'node:child_process'
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -45,7 +45,7 @@ t.test('a pool is set, shown, listed and deleted', async (t) => {
   const { out } = await text('get', 'ingest')
   for (const [key, value] of [
     ['name', 'ingest'],
-    ['shards', '3 workers each, 1 of them shared at most'],
+    ['shards', '3 workers each, at most 1 shared'],
     ['workers', 'none'],
     ['room', '50 workers'],
     ['tenants', '0'],
@@ -101,7 +101,7 @@ t.test('a worker joins, checks in and leaves', async (t) => {
   t.match(await text('leave', 'ingest', 'w1'), { code: 0, out: 'w1 has left ingest\n' })
 })
 
-t.test('the workers of a tenant, why it has them, and whom a loss touches', async (t) => {
+t.test('shard, explain, blast-radius and simulate report on a pool', async (t) => {
   const { text, json, staffed } = await world(t)
   await staffed('ingest', 9)
   const { body } = await json('shard', 'ingest', 'tenant 42')
@@ -111,11 +111,11 @@ t.test('the workers of a tenant, why it has them, and whom a loss touches', asyn
   t.match(why.out, /^zones +(z\d ?){3}$/m)
   for (const [at, id] of (body.workers as string[]).entries())
     t.match(why.out, new RegExp(`^${1 + Math.floor(at / 3)} +z\\d +${id} +[\\d.]+ +in the shard$`, 'm'))
-  t.equal(why.out.match(/for when all of them are down/g)?.length, 2)
+  t.equal(why.out.match(/spare, used if the whole shard is down/g)?.length, 2)
   const blast = await text('blast-radius', 'ingest', '--zone', 'z1')
   t.match(blast, {
     code: 0,
-    out: /^Without w1 w4 w7, a tenant loses:\nWORKERS +TENANTS +FORMULA\n0 +0 +0\n1 +6\d\.\d %/,
+    out: /^Without w1 w4 w7, a tenant loses:\nWORKERS +TENANTS +FORMULA\n0 +0 +0\n1 +6\d\.\d%/,
   })
   t.equal(blast.err, '0 of 2000 tenants have no other worker\n')
   t.match((await json('blast-radius', 'ingest', '--workers', 'w1,w2', '--sample', '10')).body, { lost: ['w1', 'w2'] })
@@ -125,10 +125,10 @@ t.test('the workers of a tenant, why it has them, and whom a loss touches', asyn
   t.match(same.body, { workers: 9, zones: 3, shardSize: 4, lost: ['w1', 'w4', 'w7'], tenants: 10_000 })
 })
 
-t.test('of a pool without workers nothing is made up', async (t) => {
+t.test('commands report a pool without workers instead of inventing results', async (t) => {
   const { text } = await world(t)
   await text('set', 'empty')
-  t.match(await text('explain', 'empty', 'acme'), { code: 0, err: 'empty has no workers to give\n' })
+  t.match(await text('explain', 'empty', 'acme'), { code: 0, err: 'empty has no workers\n' })
   const lost = await text('blast-radius', 'empty', '--tenant', 'acme')
   t.match(lost, { code: 0, out: '', err: 'nothing is lost: the tenant has no workers in empty\n' })
   t.match(await text('simulate', 'empty'), { code: 1, out: '', err: /empty has no workers yet: .*--workers/ })
@@ -144,14 +144,14 @@ t.test('shards of the isolated class are assigned and freed', async (t) => {
   t.match(await text('explain', 'state', 'a'), { code: 0, err: /were assigned/ })
   t.match(await text('simulate', 'state'), {
     code: 0,
-    out: /^2 tenants fit, if two of them share 0 at most; .* than 2$/m,
+    out: /^2 tenants fit with an overlap of at most 0; .* than 2$/m,
   })
-  t.match(await text('simulate', 'state', '--add', '1'), { code: 2, err: /nobody moves/ })
+  t.match(await text('simulate', 'state', '--add', '1'), { code: 2, err: /shards never move/ })
   t.match(await text('shard', 'state', 'a', '--free'), { code: 0, out: 'freed a\n' })
-  t.match(await text('shard', 'state', 'a', '--free'), { code: 0, out: 'there was none\n' })
+  t.match(await text('shard', 'state', 'a', '--free'), { code: 0, out: 'the tenant had no shard\n' })
 })
 
-t.test('where some member does not know pools yet, nothing is done', async (t) => {
+t.test('pool set is rejected while some member does not support pools', async (t) => {
   const served = await serve()
   t.teardown(() => served.close())
   const { code, err } = await inProcess(['pool', 'set', 'ingest', '--url', served.url])
@@ -159,22 +159,22 @@ t.test('where some member does not know pools yet, nothing is done', async (t) =
   t.match(err, /Finish the upgrade.*\(UPGRADE_PENDING\)/)
 })
 
-t.test('what is wrong with a line is named at once', async (t) => {
+t.test('invalid pool arguments are reported as usage errors', async (t) => {
   const cases: [args: string[], says: RegExp][] = [
     [['set', 'a', '--shard-size', '0'], /--shard-size expects a whole number from 1 to 64/],
     [['set', 'a', '--class', 'shared'], /--class expects one of stateless, isolated/],
     [['set', 'a', '--settle', 'soon'], /--settle "soon"/],
-    [['join', 'a'], /WORKER: is missing/],
+    [['join', 'a'], /WORKER is required/],
     [['join', 'a', 'w', '--weight', '0'], /--weight expects/],
     [['join', 'a', 'w', '--weight', '1001'], /--weight expects/],
     [['join', 'a', 'w', '--zone', 'z'.repeat(33)], /--zone .*at most 32 bytes/],
     [['shard', 'a', ''], /TENANT "": it must not be empty/],
     [['shard', 'a', 't'.repeat(10_240)], /TENANT .*at most 255 bytes/],
-    [['shard', 'a', 't', '--assign', '--free'], /do not go together/],
-    [['blast-radius', 'a'], /say who is lost/],
+    [['shard', 'a', 't', '--assign', '--free'], /cannot be combined/],
+    [['blast-radius', 'a'], /--workers, --zone or --tenant is required/],
     [['blast-radius', 'a', '--workers', 'w1,,w2'], /--workers "w1,,w2": a worker must not be empty/],
-    [['simulate'], /say NAME, for a pool of the server, or --workers/],
-    [['simulate', 'a', '--workers', '5'], /--workers: a has its own/],
+    [['simulate'], /NAME \(a pool on the server\) or --workers/],
+    [['simulate', 'a', '--workers', '5'], /--workers cannot be combined with NAME/],
     [['simulate', '--workers', '3'], /shardSize must be at most workersMax, 3, not 4/],
     [['simulate', '--workers', '20', '--shard-size', '2', '--overlap', '2'], /overlapMax must be/],
   ]
@@ -185,29 +185,29 @@ t.test('what is wrong with a line is named at once', async (t) => {
   }
 })
 
-t.test('a made-up pool needs no server', async (t) => {
+t.test('simulating a synthetic pool needs no server', async (t) => {
   const simulate = (...args: string[]) => inProcess(['pool', 'simulate', '--sample', '2000', ...args])
   const plain = await simulate('--workers', '100', '--zones', '3', '--shard-size', '4')
-  t.match(plain.out, /^100 workers in 3 zones, 4 for each tenant\n2,000 tenants: a worker has \d+ to \d+ of them\n/)
-  t.match(plain.out, /^4 +0 +1 in 1,795,383$/m, 'the formula knows what a sample does not show')
-  t.notMatch(plain.out, /Without|Afterwards/)
+  t.match(plain.out, /^100 workers in 3 zones, 4 per tenant\n2,000 tenants: \d+ to \d+ per worker\n/)
+  t.match(plain.out, /^4 +0 +1 in 1,795,383$/m, 'the formula covers cases too rare for the sample')
+  t.notMatch(plain.out, /Without|reassigned/)
   const lost = await simulate('--workers', '40', '--zones', '2', '--lose-zone', 'z2')
   t.match(lost.out, /^Without w2 w4 w6 w8 w10 and 15 more, a tenant loses:$/m)
-  t.match(lost.out, /^2 +100 % +100 % +█{40}$/m)
-  t.match(lost.out, /none is replaced before others join/)
+  t.match(lost.out, /^2 +100% +100% +█{40}$/m)
+  t.match(lost.out, /none is replaced until others join/)
   const grown = JSON.parse((await simulate('--workers', '100', '--add', '10', '--json')).out)
-  t.ok(Math.abs(grown.moved[1].sample - 0.3) < 0.05, 'one in eleven of their workers is a new one')
+  t.ok(Math.abs(grown.moved[1].sample - 0.3) < 0.05, 'one in eleven of their workers is new')
   const resized = JSON.parse((await simulate('--workers', '100', '--resize', '6', '--json')).out)
-  t.equal(resized.moved[2].sample, 1, 'two more for everybody, and nobody moves otherwise')
+  t.equal(resized.moved[2].sample, 1, 'every tenant gains two workers and keeps the rest')
   const isolated = await simulate('--workers', '20', '--overlap', '2')
-  t.match(isolated.out, /^2\d\d tenants fit, if two of them share 2 at most; .* more than 285$/m)
+  t.match(isolated.out, /^2\d\d tenants fit with an overlap of at most 2; .* more than 285$/m)
   t.match(isolated.out, /^3 +0$/m)
-  t.match((await simulate('--workers', '20', '--overlap', '2', '--sample', '50')).out, /^All of them fit/m)
+  t.match((await simulate('--workers', '20', '--overlap', '2', '--sample', '50')).out, /^All tenants fit/m)
   t.match(await simulate('--workers', '9', '--lose', 'w10'), { code: 1, err: /there is no worker w10/ })
-  t.match(await simulate('--workers', '9', '--lose-zone', 'mars'), { code: 1, err: /nobody is in mars/ })
+  t.match(await simulate('--workers', '9', '--lose-zone', 'mars'), { code: 1, err: /there are no workers in mars/ })
 })
 
-t.test('a long simulation hears that it shall end', async (t) => {
+t.test('a long simulation can be interrupted', async (t) => {
   const said: string[] = []
   const io = { out: () => {}, err: (text: string) => void said.push(text), env: {}, color: false }
   const args = ['pool', 'simulate', '--workers', '2000', '--sample', '1000000']
@@ -215,16 +215,16 @@ t.test('a long simulation hears that it shall end', async (t) => {
   t.same(said, ['leasehold: interrupted\n'])
 })
 
-t.test('tenants of a file, or of standard input, are looked at instead', async (t) => {
+t.test('simulate reads tenants from a file or from standard input', async (t) => {
   const folder = scratch(t)
   const file = join(folder, 'tenants')
   const simulate = async (text: string | Buffer) => {
     writeFileSync(file, text)
     return inProcess(['pool', 'simulate', '--workers', '9', '--json', '--tenants', file])
   }
-  t.equal(JSON.parse((await simulate('acme\r\nglobex\n\n日本\nacme\n')).out).tenants, 3, 'each once')
+  t.equal(JSON.parse((await simulate('acme\r\nglobex\n\n日本\nacme\n')).out).tenants, 3, 'duplicates count once')
   t.match(await simulate(`a\n${'t'.repeat(256)}`), { code: 1, err: /line 2: a tenant must be at most 255 bytes/ })
-  t.match(await simulate('\n'), { code: 1, err: /names no tenant/ })
+  t.match(await simulate('\n'), { code: 1, err: /contains no tenants/ })
   t.match(await simulate(Buffer.of(0xff, 0x0a)), { code: 1, err: /is not UTF-8/ })
   const args = [MAIN, 'pool', 'simulate', '--workers', '9', '--json', '--tenants', '-']
   t.equal(JSON.parse(execFileSync(process.execPath, args, { input: 'a\nb\n', encoding: 'utf8' })).tenants, 2)

@@ -1,4 +1,4 @@
-/** `leasehold quota ...` against the real HTTP interface, behind which a replica and a desk do what the test says. */
+/** `leasehold quota ...` against the real HTTP API, backed by a fake replica and a fake quota service. */
 import {
   auditSeq,
   checkQuotaSpec,
@@ -35,7 +35,7 @@ async function world(t: Test) {
 const SPEC = checkQuotaSpec({ bandwidths: [{ tokens: 100, perMs: 1_000, burst: 200 }] })
 const KEYED = checkQuotaSpec({ ...SPEC, perKey: true, shadow: true, keys: [['a b', 'api/gold']] })
 
-t.test('a quota is set from its rates', async (t) => {
+t.test('quota set builds the spec from its flags', async (t) => {
   const { text, json, spec, replica } = await world(t)
   t.match(await json('set', 'api', '--rate', '100/s'), { code: 0, body: { name: 'api', version: 3, replayed: false } })
   t.same(spec(), checkQuotaSpec({ bandwidths: [{ tokens: 100, perMs: 1_000 }] }), 'with defaults for all else')
@@ -83,7 +83,7 @@ t.test('a quota is set from its rates', async (t) => {
       'rate        100/s:200 1000/h:50',
       'parent      all',
       'weight      7',
-      'guaranteed  20 %, and no more',
+      'guaranteed  20%, no borrowing',
       'initial     0',
       'kind        shadow, allows when unavailable\n',
     ].join('\n'),
@@ -111,41 +111,41 @@ t.test('a quota is set from its rates', async (t) => {
   t.match(refused, { code: 1, body: { code: 'QUOTA_CONFLICT' }, err: `leasehold: ${conflict} (QUOTA_CONFLICT)\n` })
 })
 
-t.test('what is wrong with a line is named at once, and nothing is sent', async (t) => {
+t.test('invalid quota arguments are reported as usage errors, and nothing is sent', async (t) => {
   const { text, replica, desk } = await world(t)
   const cases: [args: string[], says: RegExp][] = [
-    [['set', 'api'], /--rate: is missing/],
+    [['set', 'api'], /--rate is required/],
     [['set', 'api', '--rate', '100'], /--rate expects TOKENS\/TIME or TOKENS\/TIME:BURST, such as 100\/s, got "100"/],
-    [['set', 'api', '--rate', '1/s', '--rate', '0/s'], /--rate "0\/s": its tokens must be a whole number/],
-    [['set', 'api', '--rate', '1/0s'], /--rate "1\/0s": its time/],
+    [['set', 'api', '--rate', '1/s', '--rate', '0/s'], /--rate "0\/s": TOKENS must be a whole number/],
+    [['set', 'api', '--rate', '1/0s'], /--rate "1\/0s": TIME/],
     [
       ['set', 'api', '--rate', '1/fortnight'],
-      /--rate "1\/fortnight": its time must be s, min, h or day, .*, not "fortnight"/,
+      /--rate "1\/fortnight": TIME must be s, min, h or day, .*, not "fortnight"/,
     ],
-    [['set', 'api', '--rate', '1/s:0'], /--rate "1\/s:0": its burst/],
+    [['set', 'api', '--rate', '1/s:0'], /--rate "1\/s:0": BURST/],
     [['set', 'api', '--rate', '1/s', '--burst', '0'], /--burst expects a whole number from 1/],
     [['set', 'api', '--rate', '1/s', '--weight', '0'], /--weight expects/],
     [['set', 'api', '--rate', '1/s', '--guaranteed', '101'], /--guaranteed expects/],
     [['set', 'api', '--rate', '1/s', '--parent', 'a//b'], /--parent "a\/\/b"/],
     [['set', 'api', '--rate', '1/s', '--plan', 'free'], /--plan expects NAME=RATE, got "free"/],
     [['set', 'api', '--rate', '1/s', '--key', 'gold'], /--key expects KEY=QUOTA, got "gold"/],
-    [['set', 'api', '--rate', '1/s', '--key', '=gold'], /--key "=gold": its key must not be empty/],
+    [['set', 'api', '--rate', '1/s', '--key', '=gold'], /--key "=gold": KEY must not be empty/],
     [['set', 'api', '--rate', '1/s', '--key', ''], /--key must not be empty/],
     [['set', 'api', '--rate', '1/s', '--when-unavailable', 'maybe'], /--when-unavailable expects one of deny, allow/],
     [['set', 'a b', '--rate', '1/s'], /NAME "a b"/],
-    [['set', '--rate', '1/s'], /NAME: is missing/],
+    [['set', '--rate', '1/s'], /NAME is required/],
     [['take', 'api', '--cost', '0'], /--cost expects/],
     [['take', 'api', '--key', 'k'.repeat(256)], /--key "k+": it must be at most 255 bytes/],
-    [['take', 'api', '--up-to', '--peek'], /--up-to and --peek do not go together/],
+    [['take', 'api', '--up-to', '--peek'], /--up-to and --peek cannot be combined/],
     [['top', 'api', '--limit', '0'], /--limit expects/],
-    [['get', 'api', '--rate', '1/s'], /--rate: there is no such flag/],
+    [['get', 'api', '--rate', '1/s'], /--rate: unknown flag/],
   ]
   for (const [args, says] of cases) {
     const { code, out, err } = await text(...args)
     t.same([code, out], [2, ''], args.join(' '))
     t.match(err, says)
   }
-  t.match((await text('steal', 'api')).err, /there is no command "quota steal"/)
+  t.match((await text('steal', 'api')).err, /unknown command "quota steal"/)
   t.same([replica.submitted.length, desk.takes.length], [0, 0])
 })
 
@@ -172,7 +172,7 @@ t.test('a quota is shown, listed and deleted', async (t) => {
   t.equal(replica.submitted.at(-1)?.command.op, OP.quotaDelete)
 })
 
-t.test('a take exits 0 where it is admitted, 1 where it is denied, 3 where nobody can say', async (t) => {
+t.test('take exits 0 if admitted, 1 if denied, and 3 if the cluster cannot decide', async (t) => {
   const { text, json, desk } = await world(t)
   t.match(await text('take', 'api'), { code: 0, out: 'took 1; 199 of 200 left, full in 10 ms\n', err: '' })
   t.match(await json('take', 'api', '--cost', '5'), { code: 0, body: { admitted: true, taken: 5, remaining: 195 } })
@@ -182,8 +182,8 @@ t.test('a take exits 0 where it is admitted, 1 where it is denied, 3 where nobod
   t.same(desk.takes.at(-1)?.request, { mode: 1, items: [{ quota: 'api', cost: 9, key: '203.0.113.7' }] })
   for (const [how, taken, said] of [
     ['exact', 0, '3 would be admitted; 200 of 200 left\n'],
-    ['shadow', 0, '3 would be admitted; 200 of 200 left; it would have been denied, but for --shadow\n'],
-    ['unavailable', 0, '3 would be admitted; 200 of 200 left; nobody could say, and it is set to allow then\n'],
+    ['shadow', 0, '3 would be admitted; 200 of 200 left; it would have been denied without --shadow\n'],
+    ['unavailable', 0, '3 would be admitted; 200 of 200 left; admitted by --when-unavailable allow\n'],
   ] as const) {
     desk.decide = () => ({ code: OK, fields: [taken, 200, 200, 0, how] })
     t.match(await text('take', 'api', '--cost', '3', '--peek'), { code: 0, out: said })
@@ -200,7 +200,7 @@ t.test('a take exits 0 where it is admitted, 1 where it is denied, 3 where nobod
     const [code, detail] = words.length > 1 ? words.shift()! : words[0]!
     return { code: ERRORS[code].wire, fields: [detail, 0] }
   }
-  t.match(await text('take', 'api'), { code: 3, err: /it ends \(SHUTTING_DOWN\)/ }, 'asked again while nobody leads')
+  t.match(await text('take', 'api'), { code: 3, err: /it ends \(SHUTTING_DOWN\)/ }, 'retried while there is no leader')
 })
 
 t.test('a key is shown, and given a plan', async (t) => {
@@ -214,18 +214,18 @@ t.test('a key is shown, and given a plan', async (t) => {
   t.match(replica.submitted.at(-1)!.command, { op: OP.keyPlanSet, name: 'api', key: 'a b', plan: 'pro' })
   t.match(await text('key', 'api', 'a b', '--no-plan'), { code: 0 })
   t.match(replica.submitted.at(-1)!.command, { plan: null })
-  t.match(await text('key', 'api', 'k', '--plan', 'pro', '--no-plan'), { code: 2, err: /do not go together/ })
+  t.match(await text('key', 'api', 'k', '--plan', 'pro', '--no-plan'), { code: 2, err: /cannot be combined/ })
 })
 
-t.test('a key begins anew', async (t) => {
+t.test('quota reset refills a key', async (t) => {
   const { text, json, desk } = await world(t)
   t.match(await text('reset', 'api', 'a b'), { code: 0, out: 'reset "a b"; 150 of 200 left\n' })
   t.match(desk.changes, [{ quota: 'api', key: 'a b', tokens: null }])
   t.match(await json('reset', 'api', 'k'), { code: 0, body: { key: 'k', remaining: 150 } })
-  t.match(await text('reset', 'api'), { code: 2, err: /KEY: is missing/ })
+  t.match(await text('reset', 'api'), { code: 2, err: /KEY is required/ })
 })
 
-t.test('the keys that take most are shown so that no terminal acts on them', async (t) => {
+t.test('quota top escapes keys that a terminal would interpret', async (t) => {
   const { text, json, desk } = await world(t)
   const keys = ['203.0.113.7', '日本', 'a b', '\u001b[2J', '\u202egnp'].map((key, at) => ({
     key,
@@ -252,7 +252,7 @@ t.test('the keys that take most are shown so that no terminal acts on them', asy
   t.match(await text('top', 'api'), { code: 1, err: /api has no keys/ })
 })
 
-t.test('the history tells who set a quota, and which version it was', async (t) => {
+t.test('the history shows who set a quota, and its version', async (t) => {
   const { replica, served } = await world(t)
   const event = {
     seq: auditSeq(1),
@@ -283,38 +283,35 @@ t.test('the history tells who set a quota, and which version it was', async (t) 
   )
 })
 
-t.test(
-  'a watch shows a quota when something has changed, and ends when it is told to, or the quota is gone',
-  async (t) => {
-    const { text, replica, served } = await world(t)
-    const view = { name: 'api', version: 4, spec: SPEC, available: 120, outstanding: 5 }
-    replica.state.quotas.set('api', view)
-    const once = 'api  v4  100/s:200  available 120  outstanding 5\n'
-    t.match(await text('watch', 'api', '--count', '1'), { code: 0, out: once, err: '' })
-    replica.state.quotas.set('keyed', { ...view, name: 'keyed', spec: KEYED })
-    t.match(await text('watch', 'keyed', '--count', '1'), { code: 0, out: 'keyed  v4  100/s:200\n' })
+t.test('quota watch prints changes until it is interrupted or the quota is deleted', async (t) => {
+  const { text, replica, served } = await world(t)
+  const view = { name: 'api', version: 4, spec: SPEC, available: 120, outstanding: 5 }
+  replica.state.quotas.set('api', view)
+  const once = 'api  v4  100/s:200  available 120  outstanding 5\n'
+  t.match(await text('watch', 'api', '--count', '1'), { code: 0, out: once, err: '' })
+  replica.state.quotas.set('keyed', { ...view, name: 'keyed', spec: KEYED })
+  t.match(await text('watch', 'keyed', '--count', '1'), { code: 0, out: 'keyed  v4  100/s:200\n' })
 
-    const watching = startLeasehold(['quota', 'watch', 'api', '--json', '--url', served.url])
-    await watching.said('"available":120')
-    const { barriers } = replica
-    while (replica.barriers < barriers + 2) await new Promise((resolve) => setTimeout(resolve, 20))
-    replica.state.quotas.set('api', { ...view, available: 119 })
-    await watching.said('"available":119')
-    watching.child.kill('SIGINT')
-    const { code, out } = await watching.done
-    t.equal(code, 0, 'being told to end is no failure')
-    t.same(
-      out
-        .trim()
-        .split('\n')
-        .map((line) => JSON.parse(line).available),
-      [120, 119],
-      'what did not change is not shown again',
-    )
+  const watching = startLeasehold(['quota', 'watch', 'api', '--json', '--url', served.url])
+  await watching.said('"available":120')
+  const { barriers } = replica
+  while (replica.barriers < barriers + 2) await new Promise((resolve) => setTimeout(resolve, 20))
+  replica.state.quotas.set('api', { ...view, available: 119 })
+  await watching.said('"available":119')
+  watching.child.kill('SIGINT')
+  const { code, out } = await watching.done
+  t.equal(code, 0, 'SIGINT is not a failure')
+  t.same(
+    out
+      .trim()
+      .split('\n')
+      .map((line) => JSON.parse(line).available),
+    [120, 119],
+    'what did not change is not shown again',
+  )
 
-    const lost = startLeasehold(['quota', 'watch', 'api', '--url', served.url])
-    await lost.said('available 119')
-    replica.state.quotas.delete('api')
-    t.match(await lost.done, { code: 1, err: /QUOTA_NOT_FOUND/ })
-  },
-)
+  const lost = startLeasehold(['quota', 'watch', 'api', '--url', served.url])
+  await lost.said('available 119')
+  replica.state.quotas.delete('api')
+  t.match(await lost.done, { code: 1, err: /QUOTA_NOT_FOUND/ })
+})

@@ -1,4 +1,4 @@
-/** Text that users supply never reaches a terminal as control characters or as lines of its own, and no flag is dropped silently. */
+/** User-supplied text cannot inject control characters or lines into the output, and no flag is dropped silently. */
 import { withoutSecrets } from '@leasehold/protocol'
 import t from 'tap'
 import { printableOutput } from '#server/cli/io/output.js'

@@ -32,7 +32,7 @@ function problems(argv: string[], env: Record<string, string> = {}, of = sample)
   }
 }
 
-t.test('an hour without a day is when it last was', async (t) => {
+t.test('a time without a date means its most recent occurrence', async (t) => {
   const now = new Date(2026, 4, 2, 3, 30).getTime()
   t.equal(readMoment('03:00', now), new Date(2026, 4, 2, 3, 0).getTime())
   t.equal(readMoment('3:30', now), now)
@@ -42,7 +42,7 @@ t.test('an hour without a day is when it last was', async (t) => {
     t.throws(() => readMoment(wrong, now), { message: /^expects 1h \(ago\), 03:00,/ }, wrong)
 })
 
-t.test('a flag goes over the environment, that over the file, that over the default', async (t) => {
+t.test('precedence is flag, environment, config file, default', async (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'leasehold-config-'))
   t.teardown(() => rmSync(directory, { recursive: true }))
   const file = join(directory, 'c.json')
@@ -53,8 +53,8 @@ t.test('a flag goes over the environment, that over the file, that over the defa
 
   writeFileSync(file, JSON.stringify({ keeep: '1h', count: 'many', insecure: 'perhaps', config: 'x' }))
   t.same(problems(['--config', file]), [
-    `"keeep" in ${file}: there is no such key; did you mean keep?`,
-    `"config" in ${file}: there is no such key`,
+    `"keeep" in ${file}: unknown key; did you mean keep?`,
+    `"config" in ${file}: unknown key`,
     `"count" in ${file} expects a whole number from -5 to 5, got "many"`,
     `"insecure" in ${file} expects true or false, got "perhaps"`,
   ])
@@ -65,7 +65,7 @@ t.test('a flag goes over the environment, that over the file, that over the defa
   t.match(problems(['--config', join(directory, 'none')])[0], /ENOENT/)
 })
 
-t.test('a file is read as editors save it, or refused with its name and the cause', async (t) => {
+t.test('a config file is read in common encodings, or rejected with its name and the cause', async (t) => {
   const directory = mkdtempSync(join(tmpdir(), 'leasehold-config-'))
   t.teardown(() => rmSync(directory, { recursive: true }))
   const file = join(directory, 'c.json')
@@ -78,11 +78,11 @@ t.test('a file is read as editors save it, or refused with its name and the caus
   }
   const refused: [string | Buffer, RegExp][] = [
     [Buffer.from('{"keep":"1h",\n"level":"caf\xe9"}', 'latin1'), /: is not UTF-8, line 2: save it as UTF-8$/],
-    [Buffer.from(text, 'utf16le'), /: is no text: it holds zero bytes/],
+    [Buffer.from(text, 'utf16le'), /: contains NUL bytes/],
     ['', /: is empty: expects one JSON object$/],
     ['{"keep":"1h","keep":"2h"}', /: has the key "keep" twice$/],
-    ['{\n  // an hour\n  "keep":"1h"}', /JSON.* JSON has no comments/],
-    ['{"keep":"1h",}', /JSON.* no comma after the last entry$/],
+    ['{\n  // an hour\n  "keep":"1h"}', /JSON.* JSON allows no comments/],
+    ['{"keep":"1h",}', /JSON.* no trailing commas$/],
   ]
   for (const [content, why] of refused) {
     writeFileSync(file, content)
@@ -90,18 +90,18 @@ t.test('a file is read as editors save it, or refused with its name and the caus
     t.same([problem.startsWith(`--config ${file}: `), others], [true, []])
     t.match(problem, why)
   }
-  t.same(problems(['--config', directory]), [`--config ${directory}: is a folder, not a file`])
+  t.same(problems(['--config', directory]), [`--config ${directory}: is a directory, not a file`])
 })
 
-t.test('everything wrong is named at once, whatever its source, overridden values too', async (t) => {
+t.test('all problems are reported at once, from every source, including overridden values', async (t) => {
   const env = { LEASEHOLD_LISTEN: '1.2.3:x', LEASEHOLD_COUNT: '1.5', LEASEHOLD_INSECURE: 'maybe', LEASEHOLD_LEVLE: 'x' }
   const line = ['--listen', '[::1]:1', '--level', 'loud', '--nope', '--count', '9', '--keep', '--config', 'a b', 'c']
   t.same(problems(line, env), [
-    '--nope: there is no such flag',
+    '--nope: unknown flag',
     '--keep: needs a value (VALUE)',
     'NAME "a b": it may only have A-Z a-z 0-9 . _ : @ / -, not " " (U+0020) at 1',
-    '"c": one operand too many',
-    'LEASEHOLD_LEVLE: there is no such environment variable; did you mean LEASEHOLD_LEVEL?',
+    '"c": unexpected argument',
+    'LEASEHOLD_LEVLE: unknown environment variable; did you mean LEASEHOLD_LEVEL?',
     'LEASEHOLD_LISTEN expects HOST:PORT, such as 127.0.0.1:7420 or [::1]:7420, got "1.2.3:x"',
     'LEASEHOLD_COUNT expects a whole number from -5 to 5, got "1.5"',
     'LEASEHOLD_INSECURE expects true or false, got "maybe"',
@@ -111,7 +111,7 @@ t.test('everything wrong is named at once, whatever its source, overridden value
   t.match(problems(['--keep', '-1'])[0], /^--keep "-1": it must be milliseconds or a duration/)
 })
 
-t.test('a flag that may be given more than once has all that was given, in order', async (t) => {
+t.test('a repeatable flag collects its values in order', async (t) => {
   const many = command({
     name: 'many',
     summary: 'a command for tests',
@@ -120,30 +120,30 @@ t.test('a flag that may be given more than once has all that was given, in order
     run: async () => 0,
   })
   t.same(settle(many, ['--rate', '1s', '--rate=2s', '--rate', '1s'], {}).settings, { rate: ['1s', '2s', '1s'] })
-  t.same(settle(many, [], {}).settings, { rate: [] }, 'none, and not absent')
+  t.same(settle(many, [], {}).settings, { rate: [] }, 'an empty list, not undefined')
   t.match(problems(['--rate', '1s', '--rate', 'soon', '--rate', 'x'], {}, many), [/^--rate "soon": it must be/])
   t.same(problems(['--rate', '1s', '--rate', ''], {}, many), ['--rate must not be empty'])
   t.same(problems(['--rate', '1s', '--rate'], {}, many), ['--rate: needs a value (TIME)'])
 })
 
-t.test('odd spellings', async (t) => {
+t.test('unusual but valid spellings are accepted, and invalid ones are rejected', async (t) => {
   t.equal(settle(sample, ['--count', '-5'], {}).settings.count, -5, 'a negative number is a value')
   t.equal(settle(sample, ['--keep=5000'], {}).settings.keep, '5000', 'a bare number is milliseconds')
   t.equal(settle(sample, [], { LEASEHOLD_LISTEN: '' }).settings.listen, '127.0.0.1:7420', 'empty counts as absent')
   t.equal(settle(sample, [], { LEASEHOLD_INSECURE: '1' }).settings.insecure, true)
   t.equal(settle(sample, ['--insecure=false'], { LEASEHOLD_INSECURE: '1' }).settings.insecure, false)
-  t.equal(settle(sample, ['-keep', '1m', '-level=debug'], {}).settings.keep, '1m', 'one dash, as some tools have it')
+  t.equal(settle(sample, ['-keep', '1m', '-level=debug'], {}).settings.keep, '1m', 'Go-style single dash')
   t.same(settle(sample, ['--count', '2', '--', '-x'], {}).operands, ['-x'], 'after -- nothing is a flag')
   t.same(problems(['--insecure=perhaps', '-x', '--cuont', '1h30', '--', 'ls']), [
-    '-x: there is no such flag',
-    '--cuont: there is no such flag; did you mean --count?',
-    '"ls": one operand too many',
+    '-x: unknown flag',
+    '--cuont: unknown flag; did you mean --count?',
+    '"ls": unexpected argument',
     '--insecure expects true or false, got "perhaps"',
   ])
   t.same(
     problems(['a', '-o', 'wide']),
-    ['-o: there is no such flag'],
-    'what may be its value is no complaint of its own',
+    ['-o: unknown flag'],
+    'the possible value of an unknown flag is not reported separately',
   )
   t.same(problems(['--listen', '']), ['--listen must not be empty'])
   for (const listen of ['1.2.3.4', ':80', '1.2.3.4:65536', '[1.2.3.4]:1', 'fe80::1:80', '999.1.1.1:80', 'a b:1']) {
@@ -154,48 +154,51 @@ t.test('odd spellings', async (t) => {
   }
 })
 
-t.test('variables of services are left alone, misspelt ones refused, others told of', async (t) => {
-  const links = {
-    LEASEHOLD_SERVICE_HOST: '10.0.0.1',
-    LEASEHOLD_PORT: 'tcp://10.0.0.1:7420',
-    LEASEHOLD_PORT_7420_TCP: 'x',
-    LEASEHOLD_N1_SERVICE_HOST: '10.0.0.1',
-    LEASEHOLD_N1_SERVICE_PORT: '7420',
-    LEASEHOLD_N1_SERVICE_PORT_PEERS: '7421',
-    LEASEHOLD_N1_PORT: 'tcp://10.0.0.1:7420',
-    LEASEHOLD_N1_PORT_7420_TCP: 'tcp://10.0.0.1:7420',
-    LEASEHOLD_N1_PORT_7420_TCP_PROTO: 'tcp',
-    LEASEHOLD_N1_PORT_7420_TCP_ADDR: '10.0.0.1',
-    LEASEHOLD_LISTEN_SERVICE_HOST: '10.0.0.2',
-  }
-  t.same(settle(sample, [], links).warnings, [], "a Kubernetes service's own variables")
-  const own = { LEASEHOLD_IMAGE_TAG: '1.2', LEASEHOLD_PORT: '7500' }
-  t.same(settle(sample, [], own).warnings, [
-    'LEASEHOLD_IMAGE_TAG: there is no such environment variable; it changes nothing',
-    'LEASEHOLD_PORT: there is no such environment variable; it changes nothing',
-  ])
-  t.same(problems([], { LEASEHOLD_CONFIG_FILE: 'x' }), [
-    'LEASEHOLD_CONFIG_FILE: there is no such environment variable; did you mean LEASEHOLD_CONFIG?',
-  ])
-  const asked = await inProcess(['lease', 'get', 'a//b'], { LEASEHOLD_ULR: 'x', LEASEHOLD_IMAGE_TAG: '1.2' })
-  t.notMatch(asked.err, /ULR|IMAGE/, 'what is wrong with the line comes first')
-})
+t.test(
+  'Kubernetes service variables are ignored, misspelled ones rejected, and other unknown ones warned about',
+  async (t) => {
+    const links = {
+      LEASEHOLD_SERVICE_HOST: '10.0.0.1',
+      LEASEHOLD_PORT: 'tcp://10.0.0.1:7420',
+      LEASEHOLD_PORT_7420_TCP: 'x',
+      LEASEHOLD_N1_SERVICE_HOST: '10.0.0.1',
+      LEASEHOLD_N1_SERVICE_PORT: '7420',
+      LEASEHOLD_N1_SERVICE_PORT_PEERS: '7421',
+      LEASEHOLD_N1_PORT: 'tcp://10.0.0.1:7420',
+      LEASEHOLD_N1_PORT_7420_TCP: 'tcp://10.0.0.1:7420',
+      LEASEHOLD_N1_PORT_7420_TCP_PROTO: 'tcp',
+      LEASEHOLD_N1_PORT_7420_TCP_ADDR: '10.0.0.1',
+      LEASEHOLD_LISTEN_SERVICE_HOST: '10.0.0.2',
+    }
+    t.same(settle(sample, [], links).warnings, [], "a Kubernetes service's own variables")
+    const own = { LEASEHOLD_IMAGE_TAG: '1.2', LEASEHOLD_PORT: '7500' }
+    t.same(settle(sample, [], own).warnings, [
+      'LEASEHOLD_IMAGE_TAG: unknown environment variable; ignored',
+      'LEASEHOLD_PORT: unknown environment variable; ignored',
+    ])
+    t.same(problems([], { LEASEHOLD_CONFIG_FILE: 'x' }), [
+      'LEASEHOLD_CONFIG_FILE: unknown environment variable; did you mean LEASEHOLD_CONFIG?',
+    ])
+    const asked = await inProcess(['lease', 'get', 'a//b'], { LEASEHOLD_ULR: 'x', LEASEHOLD_IMAGE_TAG: '1.2' })
+    t.notMatch(asked.err, /ULR|IMAGE/, 'usage errors take priority over warnings')
+  },
+)
 
-t.test('the command line says what is wrong and exits 2', async (t) => {
+t.test('a usage error is explained and exits 2', async (t) => {
   const bare = await leasehold([])
   t.equal(bare.code, 2)
   t.match(bare.err, /usage: leasehold COMMAND/)
   const unknown = await leasehold(['lease', 'steal'])
   t.equal(unknown.code, 2)
-  t.match(unknown.err, /there is no command "lease steal"/)
-  t.match(unknown.err, /lease revoke NAME/, 'those of the group are listed')
+  t.match(unknown.err, /unknown command "lease steal"/)
+  t.match(unknown.err, /lease revoke NAME/, 'the commands of the group are listed')
   const wrong = await leasehold(['lease', 'renew', 'a//b', '--token', '0', '--url', 'ftp://x'])
   t.equal(wrong.code, 2)
   t.equal(wrong.out, '')
   t.match(wrong.err, /NAME "a\/\/b"/)
   t.match(wrong.err, /--token expects a fencing token/)
   t.match(wrong.err, /--url expects a URL/)
-  t.match((await leasehold(['lease', 'renew', 'a'])).err, /--token: is missing/)
+  t.match((await leasehold(['lease', 'renew', 'a'])).err, /--token is required/)
 })
 
 t.test('help exits 0', async (t) => {
@@ -209,19 +212,19 @@ t.test('help exits 0', async (t) => {
   t.match((await inProcess(['lease', '--help'])).out, /^usage: leasehold lease COMMAND/)
 })
 
-t.test('a word that is no command is answered with what may have been meant, and exits 2', async (t) => {
+t.test('an unknown command gets suggestions and exits 2', async (t) => {
   const meant: [string, string][] = [
-    ['help nosuch', 'there is no command "nosuch"\n'],
+    ['help nosuch', 'unknown command "nosuch"\n'],
     ['help lease gte', 'did you mean lease get?'],
     ['stauts', 'did you mean status?'],
     ['laese get x', 'did you mean lease get?'],
     ['acquire x', 'did you mean lease acquire?'],
     ['member list', 'did you mean cluster status?'],
-    ['leases', 'there is no command "leases"; did you mean lease list?'],
+    ['leases', 'unknown command "leases"; did you mean lease list?'],
     ['pools --all', 'did you mean pool list?'],
     ['qouta', 'did you mean quota?'],
     ['lease ls', 'did you mean lease list?'],
-    ['lease', 'which command of lease?'],
+    ['lease', 'missing subcommand for "lease"'],
   ]
   for (const [line, says] of meant) {
     const { code, out, err } = await inProcess(line.split(' '))
@@ -230,7 +233,7 @@ t.test('a word that is no command is answered with what may have been meant, and
   }
 })
 
-t.test('flags may stand before the command, too', async (t) => {
+t.test('flags may precede the command', async (t) => {
   const { code, err } = await inProcess(['--json', '--url', 'ftp://x', 'lease', '--timeout=1s', 'get', 'a'])
   t.same(
     [code, err],

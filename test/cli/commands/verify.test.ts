@@ -1,4 +1,4 @@
-/** The chain check finds whatever was altered, left out, reordered or put in. */
+/** The hash chain verifier detects altered, missing, reordered and inserted events. */
 import { createHash } from 'node:crypto'
 import { eventBytes } from '@leasehold/protocol'
 import { ChainCheck, chainedEvent, type EventBody } from '@leasehold/server/cli'
@@ -41,7 +41,7 @@ function check(events: readonly EventBody[]): ChainCheck {
   return verdict
 }
 
-t.test('an untouched history verifies, also one whose beginning was trimmed', async (t) => {
+t.test('an unmodified history verifies, even if its beginning was trimmed', async (t) => {
   const events = chain(20)
   t.match(check(events), {
     broken: null,
@@ -55,7 +55,7 @@ t.test('an untouched history verifies, also one whose beginning was trimmed', as
   t.match(check([]), { broken: null, events: 0 })
 })
 
-t.test('every single alteration is found, and where', async () => {
+t.test('any change to one field is detected at the right event', async () => {
   const events = chain(12)
   const altered: { [K in keyof EventBody]: EventBody[K] } = {
     seq: 99,
@@ -85,7 +85,7 @@ t.test('every single alteration is found, and where', async () => {
   )
 })
 
-t.test('what is missing, swapped or forged is found', async (t) => {
+t.test('missing, swapped and forged events are detected', async (t) => {
   const events = chain(12)
   t.match(check(events.toSpliced(4, 1)).broken, { seq: 6, why: 'seq 5 is missing' })
   t.ok(check(events.toSpliced(4, 2, events[5]!, events[4]!)).broken)
@@ -93,7 +93,7 @@ t.test('what is missing, swapped or forged is found', async (t) => {
     check(chain(12).map((event) => (event.seq === 1 ? { ...event, previousHash: 'ab'.repeat(32) } : event))).broken,
     {
       seq: 1,
-      why: 'the first event builds on another',
+      why: 'the first event has a nonzero previousHash',
     },
   )
   t.match(check([{ ...events[0]!, at: 'yesterday' }]).broken, { seq: 1 })

@@ -1,4 +1,4 @@
-/** Whom the signals of `leasehold run` reach: pure decisions over lists of processes that a test makes up. */
+/** Which processes `leasehold run` signals, tested on fake process tables. */
 import t from 'tap'
 import { ProcessTree } from '#server/cli/run/process-tree.js'
 import { listed, type Process } from '#server/cli/run/processes.js'
@@ -27,7 +27,7 @@ function family(...more: Partial<Process>[]) {
 const SHELL = { pid: 1, parent: 0, started: 1 }
 const RUN = { pid: 5, parent: 1, started: 5 }
 
-t.test('what the command started is found by descent, and stays known when its parent is gone', async (t) => {
+t.test('descendants are found by ancestry, and stay in the tree when they are orphaned', async (t) => {
   const { family: found, list } = family(SHELL, RUN, { pid: 11, parent: 10 }, { pid: 12, parent: 11, session: 12 })
   const pids = () => found.members().map(({ pid }) => pid)
   t.same(pids(), [10, 11, 12])
@@ -36,12 +36,12 @@ t.test('what the command started is found by descent, and stays known when its p
     [10, 11],
   )
   list.splice(0, list.length, { ...list[4]!, parent: 1 }, { pid: 11, parent: 1, group: 1, session: 1, started: 99 })
-  t.same(pids(), [12], 'a process id that is used again is a stranger')
+  t.same(pids(), [12], 'a reused PID is not part of the tree')
 })
 
-t.test('a signal reaches everybody once, and never the shell', async (t) => {
+t.test('a signal reaches each process once, and never the shell', async (t) => {
   const others = [SHELL, RUN, { pid: 11, parent: 10 }]
-  // As of timeout(1): a group of its own, to which it passes signals on itself.
+  // Like timeout(1): a separate group, to which it forwards signals itself.
   const apart = [
     { pid: 12, parent: 10, group: 12 },
     { pid: 13, parent: 12, group: 12 },
@@ -54,7 +54,7 @@ t.test('a signal reaches everybody once, and never the shell', async (t) => {
   t.same(whole.sent, ['SIGINT 12'])
 })
 
-t.test('all stand still before the first is killed, also one that is started meanwhile', async (t) => {
+t.test('all processes are stopped before any is killed, including one that starts meanwhile', async (t) => {
   const { family: killed, sent, list } = family(RUN, { pid: 11, parent: 10 })
   const late: Process = { pid: 12, parent: 11, group: 1, session: 1, started: 7 }
   let looks = 0
@@ -66,7 +66,7 @@ t.test('all stand still before the first is killed, also one that is started mea
   t.same(killed.members(), [])
 })
 
-t.test('the list of ps is read, without those that wait to be buried', async (t) => {
+t.test('ps output is parsed, without zombies', async (t) => {
   t.same(listed('    1     0     1 Ss\n   17     1    17 Z+\n  230    17    17 R+\n'), [
     { pid: 1, parent: 0, group: 1, session: 0, started: 0 },
     { pid: 230, parent: 17, group: 17, session: 0, started: 0 },

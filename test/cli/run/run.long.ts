@@ -1,4 +1,4 @@
-/** `leasehold run` where it takes seconds: leases that run out, processes that are frozen or killed, terminals. */
+/** Slow tests of `leasehold run`: expiring leases, frozen and killed processes, job control. */
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
@@ -20,7 +20,7 @@ async function clusterMs(): Promise<number> {
   return ((await (await fetch(`${server.url}/v1/cluster`)).json()) as { clusterMs: number }).clusterMs
 }
 
-/** As a shell with job control starts it: in a process group of its own. */
+/** Starts `run` in its own process group, as a shell with job control does. */
 function asJob(name: string, flags: string[], ...cmd: string[]): { child: ChildProcess; out: () => string } {
   const [env, ...before] = WITHOUT_RUNNER
   const args = [...before, process.execPath, MAIN, 'run', name, '--url', server.url, ...flags, '--', ...cmd]
@@ -32,14 +32,14 @@ function asJob(name: string, flags: string[], ...cmd: string[]): { child: ChildP
   return { child, out: () => out }
 }
 
-t.test('it renews while the command lives, and passes signals on', async (t) => {
+t.test('run renews the lease while the command is alive, and forwards signals', async (t) => {
   const script = "trap 'echo got USR1; exit 5' USR1; echo ready; while :; do sleep 0.05; done"
   const ttlMs = 3_000
   const running = runs.start('long', ['--ttl', `${ttlMs}ms`], 'sh', '-c', script)
   await running.said('ready')
   const first = await runs.lease('long')
   const seenMs = await clusterMs()
-  // By the cluster's clock: it alone ends leases, and it may lag where the machine is busy.
+  // Use cluster time, which is what expires leases and may lag on a busy machine.
   while ((await clusterMs()) < seenMs + 3 * ttlMs) await sleep(100)
   t.equal((await runs.lease('long'))?.token, first?.token, 'the same grant, three ttls later')
   running.child.kill('SIGUSR1')
@@ -47,24 +47,24 @@ t.test('it renews while the command lives, and passes signals on', async (t) => 
   t.ok(((await runs.history('long')).at(-1)?.renewals ?? 0) >= 3)
 })
 
-t.test('what the command leaves behind ends before the lease does, except servers', async (t) => {
+t.test('leftover processes are killed before the lease is released, except daemons', async (t) => {
   const script = 'sleep 600 & a=$!; timeout 600 sleep 599 & b=$!; setsid sleep 600 & echo $a $b $!; exit 0'
   const running = runs.start('rest', [], 'sh', '-c', script)
   const [, a, b, server] = await running.said(/^(\d+) (\d+) (\d+)\n/)
   await until(async () => (await runs.lease('rest')) === null)
   t.same(atWork(a, b), [])
-  t.same(atWork(server), [server], 'it has made itself a session of its own')
+  t.same(atWork(server), [server], 'the daemon has its own session')
   process.kill(Number(server), 'SIGKILL')
   t.equal((await running.done).code, 0)
 })
 
-t.test('a command that gives its lease back itself goes on without it', async (t) => {
+t.test('a command that releases the lease itself keeps running', async (t) => {
   const script = `"$@" lease release given; sleep 5; exit 7`
   const running = runs.start('given', [], 'sh', '-c', script, 'sh', process.execPath, MAIN)
   t.match(await running.done, { code: 7, err: '' })
 })
 
-/** A command that renewals are taken away from, by stopping the server. */
+/** Runs a command whose renewals fail, because the server is stopped. */
 async function unrenewed(t: Test, script: string) {
   const own = await serving(t, join(scratch(t), 'data'))
   const running = startLeasehold(['run', 'x', '--ttl', '6s', '--url', own.url, '--', 'sh', '-c', script])
@@ -75,24 +75,24 @@ async function unrenewed(t: Test, script: string) {
   return { outcome }
 }
 
-t.test('76 when renewals fail: told with TERM first, and what obeys is not killed', async (t) => {
+t.test('if renewals fail, run sends SIGTERM first, does not kill a command that exits, and exits 76', async (t) => {
   const note = join(scratch(t), 'note')
   const script = `trap 'echo tidy > ${note}; exit 0' TERM; echo ready; while :; do sleep 0.05; done`
   const { outcome } = await unrenewed(t, script)
   t.equal(outcome.code, 76)
-  t.match(outcome.err, /leasehold: x could not be renewed, \d+ ms left: told the command to end \(TERM\)\n/)
+  t.match(outcome.err, /leasehold: x could not be renewed, \d+ ms left: sent SIGTERM to the command\n/)
   t.notMatch(outcome.err, /killed/)
   t.equal(readFileSync(note, 'utf8'), 'tidy\n')
 })
 
-t.test('what does not obey is killed, with all that it started, before the lease ends', async (t) => {
+t.test('a command that ignores SIGTERM is killed with its descendants before the lease expires', async (t) => {
   const note = join(scratch(t), 'note')
   const script = `trap '' TERM; (sleep 30; echo late > ${note}) & echo ready $$ $!; sleep 30; echo late > ${note}`
   const { outcome } = await unrenewed(t, script)
   t.equal(outcome.code, 76)
   t.match(
     outcome.err,
-    /told the command to end \(TERM\)\n(?:.*\n)*leasehold: x could not be renewed, \d+ ms left: killed the command\n$/,
+    /sent SIGTERM to the command\n(?:.*\n)*leasehold: x could not be renewed, \d+ ms left: killed the command\n$/,
   )
   const [, ...pids] = /ready (\d+) (\d+)/.exec(outcome.out) ?? []
   t.equal(pids.length, 2)
@@ -106,7 +106,7 @@ const COUNT = `
   console.log('ready', process.pid)
   setTimeout(() => console.log('signals', count), 3000)`
 
-t.test('a signal comes once, whether it was sent to the group or to `run` alone', async (t) => {
+t.test('a signal is delivered once, whether it was sent to the group or only to run', async (t) => {
   for (const [name, whole] of Object.entries({ group: true, one: false })) {
     const { child, out } = asJob(name, [], process.execPath, '-e', COUNT)
     await until(() => out().includes('ready'))
@@ -119,7 +119,7 @@ t.test('a signal comes once, whether it was sent to the group or to `run` alone'
   }
 })
 
-t.test('a hang-up ends the command of a terminal that is gone, and none that nohup started', async (t) => {
+t.test('a terminal hangup ends the command, unless run was started by nohup', async (t) => {
   const script = 'echo ready; sleep 2; echo done'
   const left = asJob('hangup', [], 'sh', '-c', script)
   await until(() => left.out().includes('ready'))
@@ -137,13 +137,13 @@ t.test('a hang-up ends the command of a terminal that is gone, and none that noh
   t.same(await once(kept, 'close'), [0, null])
 })
 
-t.test('nobody can take away the guard: a `run` that is frozen or killed leaves no command behind', async (t) => {
+t.test('the watchdog ends the command if run is frozen or killed', async (t) => {
   const script = 'echo $$; while :; do sleep 0.1; done'
   const frozen = runs.start('frozen', ['--ttl', '3s'], 'sh', '-c', script)
   const [, one] = await frozen.said(/^(\d+)\n/)
   frozen.child.kill('SIGSTOP')
   t.equal((await leasehold(['lease', 'acquire', 'frozen', '--wait', '1m', '--url', server.url])).code, 0)
-  t.same(atWork(one), [], 'the next one has the lease, and it is at work no more')
+  t.same(atWork(one), [], 'the command is gone by the time the next holder has the lease')
   frozen.child.kill('SIGCONT')
   t.match(await frozen.done, { code: 76 })
 
@@ -154,7 +154,7 @@ t.test('nobody can take away the guard: a `run` that is frozen or killed leaves 
   t.same(atWork(other), [])
 })
 
-t.test('Ctrl-Z: the command goes on where the lease lasts, and is gone where it does not', async (t) => {
+t.test('after Ctrl-Z the command resumes if the lease is still valid, and is killed otherwise', async (t) => {
   const folder = scratch(t)
   const run = (ttl: string, script: string) =>
     `${WITHOUT_RUNNER.join(' ')} '${process.execPath}' ${MAIN} run z --ttl ${ttl} --url ${server.url} -- sh -c '${script}'`
@@ -178,7 +178,7 @@ t.test('Ctrl-Z: the command goes on where the lease lasts, and is gone where it 
   t.match(out, /code 76\n$/)
 })
 
-t.test('open files and sockets of a service manager are handed on', async (t) => {
+t.test('inherited files and service manager sockets are passed to the command', async (t) => {
   const folder = scratch(t)
   const run = `${WITHOUT_RUNNER.join(' ')} '${process.execPath}' ${MAIN} run files --url ${server.url} --`
   const script = `cd ${folder}; echo three > in

@@ -1,4 +1,4 @@
-/** `leasehold run`: a lease around a command. Real processes; what takes seconds is in run.long.ts. */
+/** `leasehold run` with real processes. The slow tests are in run.long.ts. */
 import { closeSync, copyFileSync, openSync } from 'node:fs'
 import { join } from 'node:path'
 import t from 'tap'
@@ -7,14 +7,14 @@ import { atWork, Runs, until } from '../support/runs.js'
 
 let server: Server
 t.setTimeout(600_000)
-// Mostly they wait for a process to start.
+// The tests mostly wait for processes to start.
 t.jobs = 4
 t.before(async () => {
   server = await serving(t, join(scratch(t), 'data'))
 })
 const runs = new Runs(() => server)
 
-t.test('the command finds the token, its exit code is kept, and the lease is released', async (t) => {
+t.test('the command gets the fencing token, its exit code is kept, and the lease is released', async (t) => {
   const script = 'echo "$LEASEHOLD_NAME $LEASEHOLD_TOKEN $LEASEHOLD_HOLDER $LEASEHOLD_URL $1"; exit 7'
   const { code, out, err } = await runs.start('env', ['--holder', 'me'], 'sh', '-c', script, 'sh', '--ttl').done
   t.equal(code, 7)
@@ -28,24 +28,24 @@ t.test('the command finds the token, its exit code is kept, and the lease is rel
 t.test('no lease is kept for a command that cannot be started', async (t) => {
   t.match(await runs.start('none', [], 'no-such-command-here').done, { code: 127, err: /no-such-command-here/ })
   t.match(await runs.start('none', [], '/etc/passwd').done, { code: 126, err: /EACCES/ })
-  t.same(await runs.history('none'), [], 'none was asked for')
+  t.same(await runs.history('none'), [], 'no acquire was sent')
   const busy = join(scratch(t), 'busy')
   copyFileSync('/bin/true', busy)
   const writing = openSync(busy, 'r+')
   const anHour = ['--ttl', '1h', '--at-least', '1h']
   t.match(await runs.start('none', anHour, busy).done, { code: 126, err: /ETXTBSY/ })
   t.equal(await runs.lease('none'), null)
-  // A shell starts it there.
+  // Under nohup, the command is started through a wrapper shell.
   const nohup = { _: '/usr/bin/nohup' }
   t.match(await runs.startIn(nohup, 'none', anHour, busy).done, { code: 126, err: /busy cannot be run/ })
   t.equal(await runs.lease('none'), null)
   closeSync(writing)
   t.equal((await runs.startIn(nohup, 'ran', anHour, 'sh', '-c', 'exit 126').done).code, 126)
-  t.ok(await runs.lease('ran'), 'one that has run may say the same')
+  t.ok(await runs.lease('ran'), 'a command that did run may also exit 126')
   t.match(await runs.start('none', []).done, { code: 2, err: /-- CMD: the command to run is missing/ })
 })
 
-t.test('75 when it is not acquired: held, waited in vain, told to stop, or nobody answers', async (t) => {
+t.test('run exits 75 if the lease is held or the wait is interrupted', async (t) => {
   const holder = runs.start('held', [], 'sleep', '600')
   await until(() => runs.lease('held'))
   t.match(await runs.start('held', [], 'true').done, { code: 75, err: /held not acquired: held is held by / })
@@ -58,11 +58,11 @@ t.test('75 when it is not acquired: held, waited in vain, told to stop, or nobod
   const next = runs.start('held', ['--wait', '1h'], 'echo', 'my turn')
   await until(async () => (await runs.lease('held'))?.waiters === 1)
   holder.child.kill('SIGTERM')
-  t.equal((await holder.done).signal, 'SIGTERM', 'a signal is passed on, and both end of it')
+  t.equal((await holder.done).signal, 'SIGTERM', 'the signal is forwarded, and both processes die of it')
   t.match(await next.done, { code: 0, out: 'my turn\n' })
 })
 
-t.test('what has left the process group ends with the rest', async (t) => {
+t.test('a process that left the process group is terminated too', async (t) => {
   const running = runs.start('apart', [], 'sh', '-c', "timeout 600 sh -c 'echo $$; exec sleep 600'; true")
   const [, pid] = await running.said(/^(\d+)\n/)
   running.child.kill('SIGTERM')
@@ -71,7 +71,7 @@ t.test('what has left the process group ends with the rest', async (t) => {
   t.equal(await runs.lease('apart'), null)
 })
 
-t.test('76 when the lease is revoked: all that the command started is killed at once', async (t) => {
+t.test('if the lease is revoked, the whole process tree is killed at once and run exits 76', async (t) => {
   const script = "trap '' TERM; sleep 600 & a=$!; setsid sleep 600 & echo $$ $a $!; sleep 600"
   const running = runs.start('revoked', ['--ttl', '1h'], 'sh', '-c', script)
   const [, ...pids] = await running.said(/^(\d+) (\d+) (\d+)\n/)
@@ -81,7 +81,7 @@ t.test('76 when the lease is revoked: all that the command started is killed at 
   t.same(atWork(...pids), [])
 })
 
-t.test('--at-least keeps the lease for so long, and nobody waits for that', async (t) => {
+t.test('--at-least keeps the lease after run has exited', async (t) => {
   for (const ttl of ['1s', '1h']) {
     const name = `minute-${ttl}`
     t.equal((await runs.start(name, ['--ttl', ttl, '--at-least', '1m'], 'sh', '-c', 'exit 3').done).code, 3)

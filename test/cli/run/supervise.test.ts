@@ -1,21 +1,21 @@
-/** When a command around which a lease is held is told to end, and killed. */
+/** When the supervisor renews the lease, sends SIGTERM, and sends SIGKILL. */
 
 import t from 'tap'
 import { judge, nextLookMs, SHARES, Supervisor } from '#server/cli/run/supervise.js'
 import fc from '../../support/fast-check.js'
 
-t.test('told with a quarter of the ttl left, killed at a tenth, never twice', async (t) => {
+t.test('SIGTERM with a quarter of the TTL left, SIGKILL with a tenth, and each only once', async (t) => {
   t.equal(judge('held', 700, 1000), 'wait')
   t.equal(judge('held', 600, 1000), 'renew')
   t.equal(judge('held', 250, 1000), 'tell')
   t.equal(judge('told', 250, 1000), 'wait')
-  t.equal(judge('told', 900, 1000), 'wait', 'once told, a late renewal changes nothing')
+  t.equal(judge('told', 900, 1000), 'wait', 'after SIGTERM, a late renewal changes nothing')
   t.equal(judge('told', 100, 1000), 'kill')
-  t.equal(judge('held', 0, 1000), 'kill', 'a lease that is lost at once leaves no time to tell')
+  t.equal(judge('held', 0, 1000), 'kill', 'a lease that is lost at once leaves no time for SIGTERM')
   t.equal(judge('killed', 0, 1000), 'wait')
 })
 
-t.test('no threshold is slept through', async () => {
+t.test('the next check is never later than the next threshold', async () => {
   const shares = [SHARES.renew, SHARES.term, SHARES.kill]
   fc.assert(
     fc.property(
@@ -32,7 +32,7 @@ t.test('no threshold is slept through', async () => {
   )
 })
 
-/** A lease whose time left a test sets, and a group that writes down what it was sent. */
+/** A supervisor with a fake lease, whose remaining time the test sets, and a fake command that records its signals. */
 function stage(ttlMs: number) {
   const lost = new AbortController()
   const sent: string[] = []
@@ -61,7 +61,7 @@ function stage(ttlMs: number) {
 
 const turn = () => new Promise((resolve) => setTimeout(resolve, 30))
 
-t.test('renews while it can; when it cannot, TERM, then KILL', async (t) => {
+t.test('the supervisor renews while it can, then sends SIGTERM, then SIGKILL', async (t) => {
   const { grant, sent, supervisor } = stage(100)
   supervisor.start()
   grant.left = 60
@@ -92,12 +92,12 @@ t.test('a lease that is revoked ends the command at once, however long its ttl',
   supervisor.stop()
 })
 
-t.test('whoever stood still asks at once whether the lease is still held', async (t) => {
+t.test('after being stopped, the supervisor immediately confirms the lease', async (t) => {
   const { grant, lasts, supervisor } = stage(3_600_000)
   supervisor.start()
   t.same([grant.confirmed, lasts], [0, [3_600_000]])
   supervisor.woken()
   t.equal(grant.confirmed, 1)
   await turn()
-  t.equal(lasts.length, 2, 'and the guardian is told how long it lasts')
+  t.equal(lasts.length, 2, 'the watchdog gets the remaining time')
 })

@@ -1,4 +1,4 @@
-/** Which threads of a server stand back. */
+/** Which threads of a server get a lower priority. */
 import { execFile, spawnSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import { promisify } from 'node:util'
@@ -22,7 +22,7 @@ setInterval(() => {
 
 const skip = spawnSync('taskset', ['--version']).status === 0 ? false : 'needs Linux, and taskset'
 
-t.test('on one processor a thread that begins later stands back, and no other one does', { skip }, async (t) => {
+t.test('on a single CPU, only threads that start later are deprioritized', { skip }, async (t) => {
   const processor = /Cpus_allowed_list:\s*(\d+)/.exec(readFileSync('/proc/self/status', 'utf8'))![1]!
   const command = ['--cpu-list', processor, process.execPath, '--input-type=module', '--eval', PROGRAM]
   const { stdout } = await promisify(execFile)('taskset', command, { timeout: 30_000 })

@@ -5,10 +5,10 @@ import { leasehold, scratch, startLeasehold } from '../support/process.js'
 
 t.setTimeout(600_000)
 
-/** Of as many as three members take. */
+/** The first of six free ports, enough for three members. */
 const firstPort = async () => (await freePorts(6))[0]!
 
-t.test('dev runs a cluster of three; a member that dies is not restarted; Ctrl-C ends all', async (t) => {
+t.test('dev runs a cluster of three, does not restart a dead member, and stops all on Ctrl-C', async (t) => {
   const data = join(scratch(t), 'dev')
   const port = await firstPort()
   const dev = startLeasehold(['dev', '--data', data, '--port', String(port)])
@@ -27,12 +27,12 @@ t.test('dev runs a cluster of three; a member that dies is not restarted; Ctrl-C
 
   dev.child.kill('SIGINT')
   t.equal((await dev.done).code, 0)
-  t.equal(second.child.exitCode, null, 'what dev did not start, it does not end')
+  t.equal(second.child.exitCode, null, 'dev does not stop a member that it did not start')
   const status = await leasehold(['status', '--url', `http://127.0.0.1:${port}`])
-  t.equal(status.code, 3, 'nobody listens any more')
+  t.equal(status.code, 3, 'nothing is listening anymore')
 })
 
-t.test('the members of a dev that was killed end, too; it knows them whatever they log', async (t) => {
+t.test('members exit when dev is killed, and dev detects their start at any log level', async (t) => {
   const dev = startLeasehold([
     'dev',
     '--log-level',
@@ -58,7 +58,7 @@ t.test('the members of a dev that was killed end, too; it knows them whatever th
   t.pass('it is gone')
 })
 
-t.test('a member that cannot start ends dev, and says why', async (t) => {
+t.test('dev exits with the reason if a member cannot start', async (t) => {
   const data = join(scratch(t), 'dev')
   const port = await firstPort()
   const first = startLeasehold(['dev', '--data', data, '--port', String(port), '--members', '1'])

@@ -1,4 +1,4 @@
-/** What the alert rules and the dashboard ask for, a server has to tell; and where they send people, there has to be something to read. */
+/** The alert rules and the dashboard use only metrics that exist, and link to a runbook section that exists. */
 import { readFileSync } from 'node:fs'
 import t from 'tap'
 import { scratch, serving } from '../support/process.js'
@@ -7,7 +7,7 @@ const read = (path: string) => readFileSync(new URL(`../../../../docs/${path}`, 
 const alerts = read('monitoring/alerts.yaml')
 const dashboard = read('monitoring/dashboard.json')
 
-/** As they stand in expressions; of a histogram there are several series. */
+/** Metric names in expressions. A histogram's series map to its base name. */
 const metricsIn = (text: string) =>
   new Set(
     [...text.matchAll(/\b(?:leasehold|process|nodejs)_[a-z_]+/g)].map(([name]) =>
@@ -34,7 +34,7 @@ t.test('a server exposes every metric that alerts, the dashboard and the manual 
   }
 })
 
-t.test('each alert says what is wrong, how urgent it is, and where it stands what to do', async (t) => {
+t.test('each alert has a summary, a severity and a runbook link', async (t) => {
   const rules = alerts.split('- alert: ').slice(1)
   t.equal(new Set(rules.map((rule) => rule.split('\n')[0])).size, rules.length, 'each has its own name')
   for (const rule of rules)

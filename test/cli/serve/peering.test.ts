@@ -15,7 +15,7 @@ function problems(argv: string[], env: Record<string, string> = {}, command = se
   }
 }
 
-t.test('a list of members is NAME=HOST:PORT, each name and each address once', async (t) => {
+t.test('--cluster takes NAME=HOST:PORT entries with unique names and addresses', async (t) => {
   t.same(problems(['--cluster', THREE]), [])
   const bad: [string, RegExp][] = [
     ['n1', /expects NAME=HOST:PORT.*got "n1"/],
@@ -31,7 +31,7 @@ t.test('a list of members is NAME=HOST:PORT, each name and each address once', a
   for (const [list, sentence] of bad) t.match(problems(['--cluster', list])[0], sentence, list)
 })
 
-t.test('all that does not go together is named at once', async (t) => {
+t.test('all conflicting address flags are reported at once', async (t) => {
   const found = problems([
     '--name',
     'n4',
@@ -57,26 +57,26 @@ t.test('all that does not go together is named at once', async (t) => {
   ])
 })
 
-t.test('the loopback rule holds for the address that the list gives, too', async (t) => {
+t.test('the loopback rule also applies to the peer address from --cluster', async (t) => {
   const list = 'n1=10.0.0.1:7421,n2=10.0.0.2:7421'
   t.match(problems(['--cluster', list]), [/--peer-listen 10\.0\.0\.1:7421 can be reached/])
   t.same(problems(['--cluster', list, '--insecure']), [])
   t.same(problems(['--cluster', list, '--peer-listen', '127.0.0.1:7421']), [])
 })
 
-t.test('addresses of clients and members differ, and are known', async (t) => {
+t.test('client and peer addresses must differ, and the peer port must be discoverable', async (t) => {
   t.match(problems(['--listen', '127.0.0.1:7421', '--peer-listen', '127.0.0.1:7421']), [/are both 127\.0\.0\.1:7421/])
   t.match(problems(['--peer-listen', '127.0.0.1:0']), [/port 0 needs --cluster/])
   t.same(problems(['--peer-listen', '127.0.0.1:7421']), [])
 })
 
-t.test('the environment says the same', async (t) => {
+t.test('environment variables are validated like flags', async (t) => {
   t.same(problems([], { LEASEHOLD_NAME: 'n2', LEASEHOLD_CLUSTER: THREE, LEASEHOLD_PEER_LISTEN: '127.0.0.1:7423' }), [])
   t.match(problems([], { LEASEHOLD_CLUSTER: 'n1' }), [/LEASEHOLD_CLUSTER expects NAME=HOST:PORT/])
 })
 
 t.test('dev needs ports for all of its members', async (t) => {
   t.same(problems(['--port', '65530'], {}, dev), [])
-  t.match(problems(['--port', '65531'], {}, dev), [/--port 65531: there are not enough ports/])
+  t.match(problems(['--port', '65531'], {}, dev), [/--port 65531: not enough ports/])
   t.match(problems(['--members', '6', '--port', '0'], {}, dev), [/--members expects/, /--port expects/])
 })

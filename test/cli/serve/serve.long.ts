@@ -1,4 +1,4 @@
-/** How a server starts and ends where the disk takes nothing. */
+/** Startup and exit of a server on a read-only or full disk. */
 import { execFileSync } from 'node:child_process'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -9,25 +9,25 @@ import { acquire } from '../support/stopping.js'
 
 t.setTimeout(600_000)
 
-t.test('a directory that cannot be written', async (t) => {
+t.test('a server refuses to start on a read-only directory', async (t) => {
   const data = join(scratch(t), 'data')
   const server = await serving(t, data)
   server.child.kill('SIGTERM')
   await server.done
-  // Not by permissions: they do not stop root.
+  // Use a read-only mount, because permissions do not stop root.
   if (!mounted(t, '--bind', data, data)) return
   execFileSync('mount', ['-o', 'remount,ro,bind', data])
   await refused(t, data, /cannot be written .*Make the directory writable/)
 })
 
-t.test('a full disk: nothing that was acknowledged is lost', async (t) => {
+t.test('a full disk loses no acknowledged write', async (t) => {
   const disk = join(scratch(t), 'disk')
   mkdirSync(disk)
   if (!mounted(t, '-t', 'tmpfs', '-o', 'size=1m', 'tmpfs', disk)) return
   const data = join(disk, 'data')
   const ballast = join(disk, 'ballast')
   writeFileSync(ballast, Buffer.alloc(512 * 1024))
-  // Below any watermark from the beginning: what is looked at is the write that fails.
+  // Disable the low-disk watermark, so that a write really fails.
   const server = await serving(t, data, ['--disk-low-bytes', '0'])
   const granted: number[] = []
   const meta = 'x'.repeat(1_000)
@@ -38,7 +38,7 @@ t.test('a full disk: nothing that was acknowledged is lost', async (t) => {
   }
   const { code, err } = await server.done
   t.equal(code, 70)
-  t.match(err, /cannot go on: /)
+  t.match(err, /fatal error: /)
   t.ok(granted.length > 0)
   await refused(t, data, /full.*Make room/)
   writeFileSync(ballast, '')
@@ -48,6 +48,6 @@ t.test('a full disk: nothing that was acknowledged is lost', async (t) => {
   t.same(
     granted.filter((n) => !names.has(`full/${n}`)),
     [],
-    'after room was made, everything is there',
+    'all leases are present after space is freed',
   )
 })

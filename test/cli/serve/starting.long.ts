@@ -1,4 +1,4 @@
-/** How a server starts, refuses to start, stops, and comes back. Real processes, real directories. Disks that refuse: serve.long.ts. */
+/** Starting, stopping and restarting real server processes. Read-only and full disks are in serve.long.ts. */
 import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import type { AddressInfo } from 'node:net'
 import { createServer } from 'node:net'
@@ -11,7 +11,7 @@ import { acquire } from '../support/stopping.js'
 // Nearly every test here starts processes one after the other.
 t.setTimeout(600_000)
 
-t.test('an address that is in use, not of this machine, or unknown', async (t) => {
+t.test('a server refuses to start on an address that is in use or not local', async (t) => {
   const data = join(scratch(t), 'data')
   const other = createServer().listen(0, '127.0.0.1')
   await new Promise((resolve) => other.once('listening', resolve))
@@ -25,7 +25,7 @@ t.test('an address that is in use, not of this machine, or unknown', async (t) =
   t.notOk(existsSync(data), 'no directory is left behind')
 })
 
-t.test('other machines are let in only when told so', async (t) => {
+t.test('a non-loopback address without TLS requires --insecure', async (t) => {
   const data = join(scratch(t), 'data')
   for (const listen of ['0.0.0.0:0', '[::]:0', 'example.org:0']) {
     const { code, err } = await inProcess(['serve', '--data', data, '--listen', listen])
@@ -35,7 +35,7 @@ t.test('other machines are let in only when told so', async (t) => {
   t.notOk(existsSync(data))
 })
 
-t.test('a data directory that is in use, or of another member', async (t) => {
+t.test('a server refuses a data directory that is in use or belongs to another member', async (t) => {
   const data = join(scratch(t), 'data')
   const server = await serving(t, data)
   await refused(t, data, new RegExp(`is in use by process ${server.pid}\\. Stop that process`))
@@ -46,7 +46,7 @@ t.test('a data directory that is in use, or of another member', async (t) => {
   await refused(t, data, /belongs to member "n1"; this server is "n2"/, [...PORT, '--name', 'n2'])
 })
 
-t.test('what is not ours', async (t) => {
+t.test('a server refuses a foreign directory, a plain file, and a newer format', async (t) => {
   const folder = scratch(t)
   const foreign = join(folder, 'foreign')
   mkdirSync(foreign)
@@ -63,7 +63,7 @@ t.test('what is not ours', async (t) => {
   const newer = Buffer.from(identity)
   newer.writeUInt16BE(0x0909, 4 + 2 + 'leasehold'.length)
   newer.writeUInt32BE(crc32c(newer.subarray(4)))
-  t.equal(crc32c(identity.subarray(4)), identity.readUInt32BE(), 'the test knows the checksum')
+  t.equal(crc32c(identity.subarray(4)), identity.readUInt32BE(), 'the test computes the same checksum')
   writeFileSync(join(ours, 'identity'), newer)
   await refused(
     t,
@@ -75,7 +75,7 @@ t.test('what is not ours', async (t) => {
   t.equal((await inProcess(['status', '--url', again.url])).code, 0)
 })
 
-/** CRC-32C (Castagnoli), bit by bit: the test's own. */
+/** An independent, bitwise CRC-32C (Castagnoli). */
 function crc32c(bytes: Uint8Array): number {
   let crc = 0xffffffff
   for (const byte of bytes) {
@@ -85,11 +85,15 @@ function crc32c(bytes: Uint8Array): number {
   return (crc ^ 0xffffffff) >>> 0
 }
 
-t.test('a directory that cannot be made', { skip: process.platform === 'linux' ? false : 'needs /proc' }, async (t) => {
-  await refused(t, '/proc/data', /cannot be made .*Make the directory writable/)
-})
+t.test(
+  'a server refuses a directory that cannot be created',
+  { skip: process.platform === 'linux' ? false : 'needs /proc' },
+  async (t) => {
+    await refused(t, '/proc/data', /cannot be made .*Make the directory writable/)
+  },
+)
 
-t.test('killed with -9 and started again: the lease, its token and its history are where they were', async (t) => {
+t.test('a lease, its fencing token and its history survive kill -9', async (t) => {
   const data = join(scratch(t), 'data')
   const server = await serving(t, data)
   const granted = (await (await acquire(server.url, 'a/b')).json()) as { token: number }
@@ -106,7 +110,7 @@ t.test('killed with -9 and started again: the lease, its token and its history a
   t.ok(next.token > granted.token)
 })
 
-t.test('its log is JSON lines, or text when told so, as loud as told', async (t) => {
+t.test('the log follows the configured format and level', async (t) => {
   const folder = scratch(t)
   const server = await serving(t, join(folder, 'a'), ['--listen', '0.0.0.0:0', '--insecure'], {
     LEASEHOLD_LOG_LEVEL: 'info',

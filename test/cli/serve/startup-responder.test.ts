@@ -1,4 +1,4 @@
-/** What clients are told by a member that cannot serve yet. */
+/** Responses of a member that is not ready to serve yet. */
 import { request } from 'node:http'
 import { connect } from 'node:net'
 import t, { type Test } from 'tap'
@@ -13,7 +13,7 @@ async function open(t: Test): Promise<StartupResponder> {
 
 const urlOf = ({ address: { host, port } }: StartupResponder) => `http://${host}:${port}`
 
-t.test('it lives, it is not ready, and it says why', async (t) => {
+t.test('a starting member is live but not ready, and reports why', async (t) => {
   const lobby = await open(t)
   const alive = await fetch(`${urlOf(lobby)}/healthz?a=b`)
   t.same([alive.status, await alive.text()], [200, '{"ok":true}'])
@@ -27,16 +27,16 @@ t.test('it lives, it is not ready, and it says why', async (t) => {
   }
 })
 
-t.test('a browser that follows the changes is told to come back', async (t) => {
+t.test('an EventSource client gets a retry hint', async (t) => {
   const lobby = await open(t)
   const headers = { accept: 'text/event-stream', 'last-event-id': 'c.7' }
   const answer = await fetch(`${urlOf(lobby)}/v1/watch?prefix=a`, { headers })
   t.same([answer.status, answer.headers.get('content-type')], [200, 'text/event-stream; charset=utf-8'])
   t.match(await answer.text(), /^retry: 1000\nid: c\.7\nevent: end\ndata: \{.*"code":"NO_QUORUM".*\}\n\n$/)
-  t.equal((await fetch(`${urlOf(lobby)}/v1/watch`)).status, 503, 'who can read why is told why')
+  t.equal((await fetch(`${urlOf(lobby)}/v1/watch`)).status, 503, 'other clients get a 503')
 })
 
-t.test('bodies of any length and sessions are turned away, garbage is answered', async (t) => {
+t.test('large bodies and WebSocket upgrades get 503, and garbage gets 400', async (t) => {
   const lobby = await open(t)
   const body = Buffer.alloc(4_000_000)
   t.equal((await fetch(`${urlOf(lobby)}/v1/leases/a`, { method: 'PUT', body })).status, 503)
@@ -62,7 +62,7 @@ t.test('bodies of any length and sessions are turned away, garbage is answered',
   t.match(said, /^HTTP\/1\.1 400 /)
 })
 
-t.test('it lets go of its port at once, and takes the same one again', async (t) => {
+t.test('close releases the port at once, and open binds the same port again', async (t) => {
   const lobby = await open(t)
   const { port } = lobby.address
   const idle = connect(port, '127.0.0.1')

@@ -3,7 +3,7 @@ import { stopUnderLoad } from '../support/stopping.js'
 
 t.setTimeout(300_000)
 
-t.test('told to stop under load, a server ends within 5 s', async (t) => {
+t.test('a server under load exits within 5 s of SIGTERM', async (t) => {
   const tookMs = await stopUnderLoad(t)
   t.ok(tookMs < 5_000, `${tookMs} ms`)
 })

@@ -1,4 +1,4 @@
-/** Clusters of real processes for tests: members on free ports, ended with the test. */
+/** A cluster of real server processes on free ports, killed when the test ends. */
 import { join } from 'node:path'
 import type { Test } from 'tap'
 import { freePorts } from '#bench/system/ports.js'
@@ -29,7 +29,7 @@ export class TestCluster {
   /** For the members that `start` starts. */
   nodeFlags: readonly string[] = []
 
-  /** `flags`: more of them, for every member. */
+  /** `flags` are extra flags for every member. */
   constructor(t: Test, flags: readonly string[] | ((name: string) => readonly string[]) = []) {
     this.folder = scratch(t)
     this.#flags = flags
@@ -39,7 +39,7 @@ export class TestCluster {
     })
   }
 
-  /** Gives these members their ports. */
+  /** Reserves ports for these members. */
   async plan(...names: string[]): Promise<void> {
     const ports = await freePorts(2 * names.length)
     names.forEach((name, at) => {
@@ -57,12 +57,12 @@ export class TestCluster {
     return join(this.folder, name)
   }
 
-  /** Starts a member as one server that is told of no others, unless where they may come in. */
+  /** Starts a member as a standalone server, without `--cluster`. */
   startAlone(name: string, ...more: string[]): Started {
     return this.startRestored(name, this.data(name), ...more)
   }
 
-  /** The same, on a directory that something else has made. */
+  /** Like `startAlone`, on an existing directory. */
   startRestored(name: string, data: string, ...more: string[]): Started {
     const listen = this.url(name).slice('http://'.length)
     const started = startLeasehold(['serve', '--name', name, '--data', data, '--listen', listen, ...more])
@@ -70,7 +70,7 @@ export class TestCluster {
     return started
   }
 
-  /** Starts a member that lists these (all that are planned, unless told). Clients come in where it was planned, unless told. */
+  /** Starts a member. By default, `--cluster` lists all planned members and it listens on its planned port. */
   start(
     name: string,
     listed: readonly string[] = [...this.#ports.keys()],
@@ -94,11 +94,11 @@ export class TestCluster {
 
   async body(name: string): Promise<ClusterBody> {
     const answer = await fetch(`${this.url(name)}/v1/cluster`, { headers: this.headers })
-    if (!answer.ok) throw new Error(`${name} answers ${answer.status}`)
+    if (!answer.ok) throw new Error(`${name} returned ${answer.status}`)
     return (await answer.json()) as ClusterBody
   }
 
-  /** `leasehold cluster ...` at a member, again and again until it fits: a leader may be new, a learner may lack entries. */
+  /** Runs `leasehold cluster ...` at a member, retrying while the leader is new or a learner is behind. */
   async change(at: string, ...args: string[]): Promise<ClusterBody> {
     for (;;) {
       const { code, out, err } = await inProcess(['cluster', ...args, '--url', this.url(at), '--json'])
@@ -108,7 +108,7 @@ export class TestCluster {
     }
   }
 
-  /** What this member says of its cluster, once it is so. */
+  /** Polls the member's cluster status until it matches. */
   async until(name: string, holds: (body: ClusterBody) => boolean): Promise<ClusterBody> {
     for (;;) {
       const body = await this.body(name).catch(() => null)
@@ -121,13 +121,13 @@ export class TestCluster {
     while (!(await fetch(`${this.url(name)}/readyz`)).ok) await new Promise((resolve) => setTimeout(resolve, 25))
   }
 
-  /** Everybody serves, follows the same leader, and is ready for whatever it is asked. */
+  /** Waits until all of these members are ready and agree on the leader. Returns the leader. */
   async settled(...names: string[]): Promise<string> {
     await Promise.all(names.map((name) => this.running.get(name)!.said('"event":"serving"')))
     const [first] = await Promise.all(names.map((name) => this.until(name, ({ leader }) => leader !== null)))
     const { leader } = first!
     await Promise.all(names.map((name) => this.until(name, (body) => body.leader === leader)))
-    // Who leads, or follows, is not yet admitted: until then it refuses what it is asked.
+    // A member rejects requests until its incarnation is registered, even if it knows the leader.
     await Promise.all(names.map((name) => this.#ready(name)))
     return leader!
   }

@@ -1,6 +1,7 @@
 /**
- * Damages under a real server, each directory started twice: either it serves exactly what was acknowledged, or it refuses with one
- * line and exit code 1, and does the same the second time. (Thousands of damages without a process: test/storage.)
+ * Starts a real server twice on each corrupted directory. It must either serve exactly the acknowledged data, or refuse
+ * to start with one line and exit code 1, and behave the same both times. test/storage covers thousands of corruptions
+ * in-process.
  */
 import { randomBytes } from 'node:crypto'
 import { existsSync, mkdtempSync, rmSync } from 'node:fs'
@@ -10,7 +11,7 @@ import t, { type Test } from 'tap'
 import { copyDirectory, type Damage, damagedCopy, describeDamage } from '../../storage/support/damage.js'
 import { type Outcome, type Server, startLeasehold } from './process.js'
 
-/** Two processes start at a time. */
+/** Servers that run concurrently. */
 const AT_ONCE = 2
 
 interface Lease {
@@ -20,7 +21,7 @@ interface Lease {
 }
 export interface Content {
   readonly leases: readonly Lease[]
-  /** Hashes of all events: each stands for everything before it. */
+  /** Hashes of all events. Each covers everything before it. */
   readonly hashes: readonly string[]
 }
 
@@ -28,7 +29,7 @@ export const root = mkdtempSync(join(existsSync('/dev/shm') ? '/dev/shm' : tmpdi
 t.setTimeout(600_000)
 t.teardown(() => rmSync(root, { recursive: true, force: true }))
 
-/** Starts a server; its outcome where it refuses. */
+/** Starts a server. Returns its outcome instead if it refuses to start. */
 export async function start(data: string): Promise<Server | Outcome> {
   const started = startLeasehold(['serve', '--data', data, '--listen', '127.0.0.1:0', '--log-level', 'info'])
   try {
@@ -65,7 +66,9 @@ async function content(url: string): Promise<Content> {
   }
 }
 
-/** A directory that no compression shrinks, left by a server that was killed; and what it had acknowledged. A lease brings a KiB or two. */
+/**
+ * Fills a directory with incompressible leases of 1 to 2 KiB each, kills the server, and returns what it acknowledged.
+ */
 export async function written(data: string, leases: number): Promise<Content> {
   const server = (await start(data)) as Server
   const put = async (n: number) => {
@@ -84,7 +87,9 @@ export async function written(data: string, leases: number): Promise<Content> {
   return all
 }
 
-/** `exact`, `refused: ...`, `audit` (the history says AUDIT_CORRUPT, the leases are exact), or what is wrong. */
+/**
+ * Returns `exact`, `refused: ...`, `audit` (the leases are exact, but the history is AUDIT_CORRUPT) or `WRONG: ...`.
+ */
 async function judge(data: string, wanted: Content): Promise<string> {
   const started = await start(data)
   if (!('url' in started)) {
@@ -123,11 +128,11 @@ async function endure(
   return verdicts
 }
 
-/** Claims it of all these damages; some of them must be refused, since damages that nobody meets prove nothing. */
+/** Checks every corruption. At least one must be detected, since corruptions that are never read prove nothing. */
 export async function endureAll(t: Test, pristine: string, wanted: Content, damages: readonly Damage[]): Promise<void> {
   const copy = join(root, 'undamaged')
   copyDirectory(pristine, copy)
-  t.equal(await judge(copy, wanted), 'exact', 'undamaged, it is exact')
+  t.equal(await judge(copy, wanted), 'exact', 'the undamaged copy is exact')
   rmSync(copy, { recursive: true })
   const verdicts = await endure(pristine, wanted, damages)
   t.equal(verdicts.length, damages.length)
@@ -138,7 +143,7 @@ export async function endureAll(t: Test, pristine: string, wanted: Content, dama
   t.same(
     verdicts.filter(([, first, second]) => first !== second),
     [],
-    'the second start does as the first',
+    'the second start behaves like the first',
   )
   const refused = verdicts.filter(([, first]) => first.startsWith('refused'))
   t.not(refused.length, 0, `${refused.length} of ${damages.length} were refused`)

@@ -1,4 +1,4 @@
-/** Starts real `leasehold` processes for tests, and ends them. Every process has a test that owns it. */
+/** Runs `leasehold` commands for tests, as real processes or in-process. Every process belongs to a test. */
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdtempSync, rmSync } from 'node:fs'
@@ -23,16 +23,15 @@ export interface Outcome {
 export interface Started {
   readonly child: ChildProcess
   readonly pid: number
-  /** What it has written so far. */
+  /** The output so far. */
   out(): string
   err(): string
-  /** Resolves once the text has come on stdout or stderr; rejects when the process ends without it. */
+  /** Resolves once the text appears on stdout or stderr. Rejects if the process exits first. */
   said(text: string | RegExp): Promise<RegExpExecArray>
   readonly done: Promise<Outcome>
 }
 
-/** The tests' own environment, without what would change the defaults. */
-/** Without what shells leave there: under nohup, `_` says so, and the commands of `run` are started otherwise. */
+/** The test's environment without variables that change defaults. That includes `_`, which makes `run` detect nohup. */
 function environment(extra: Env): NodeJS.ProcessEnv {
   const clean = Object.entries(process.env).filter(
     ([name]) => !name.startsWith('LEASEHOLD_') && name !== 'NO_COLOR' && name !== '_',
@@ -85,7 +84,7 @@ export function startLeasehold(
       changed.add(look)
       void done.then(() => {
         changed.delete(look)
-        reject(new Error(`ended without saying ${pattern}: ${out}${err}`))
+        reject(new Error(`exited without printing ${pattern}: ${out}${err}`))
       })
       look()
     })
@@ -93,12 +92,12 @@ export function startLeasehold(
   return { child, pid: child.pid ?? 0, out: () => out, err: () => err, said, done }
 }
 
-/** Runs a command to its end. */
+/** Runs a command to completion in a child process. */
 export function leasehold(args: readonly string[], env: Env = {}): Promise<Outcome> {
   return startLeasehold(args, env).done
 }
 
-/** Runs a command to its end in this process: what it does and says, without a start of a process for each. */
+/** Runs a command to completion in this process, which is much faster than spawning one. */
 export async function inProcess(args: readonly string[], env: Env = {}): Promise<Outcome> {
   let out = ''
   let err = ''
@@ -121,14 +120,14 @@ export interface Server extends Started {
   readonly data: string
 }
 
-/** A folder that goes when the test does. */
+/** A temporary directory that is removed when the test ends. */
 export function scratch(t: Test): string {
   const folder = mkdtempSync(join(tmpdir(), 'leasehold-cli-'))
   t.teardown(() => rmSync(folder, { recursive: true, force: true }))
   return folder
 }
 
-/** Mounts, or says why it cannot be done here (only root may). */
+/** Mounts a file system for the test. If that fails (it needs root), logs why and returns false. */
 export function mounted(t: Test, ...args: string[]): boolean {
   try {
     execFileSync('mount', args, { stdio: 'pipe' })
@@ -140,7 +139,7 @@ export function mounted(t: Test, ...args: string[]): boolean {
   }
 }
 
-/** A server on a free port, ended with the test. Resolves once it serves. */
+/** Starts a server on a free port, and kills it when the test ends. Resolves once it is serving. */
 export async function serving(t: Test, data: string, args: readonly string[] = [], env: Env = {}): Promise<Server> {
   const server = startLeasehold(['serve', '--data', data, '--listen', '127.0.0.1:0', ...args], env)
   t.teardown(async () => {

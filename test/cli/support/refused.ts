@@ -1,10 +1,10 @@
-/** A server that must not start. */
+/** Asserts that a server refuses to start. */
 import type { Test } from 'tap'
 import { leasehold, type Outcome } from './process.js'
 
 export const PORT = ['--listen', '127.0.0.1:0']
 
-/** One clear line, exit code 1, nothing served. */
+/** Expects exit code 1, a one-line message that matches `line`, and that nothing was served. */
 export async function refused(t: Test, data: string, line: RegExp, args: readonly string[] = PORT): Promise<Outcome> {
   const outcome = await leasehold(['serve', '--data', data, ...args])
   t.equal(outcome.code, 1, `${line}`)

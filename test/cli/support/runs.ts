@@ -1,4 +1,4 @@
-/** What the tests of `leasehold run` share: runs against one server, and what became of leases and processes. */
+/** Helpers for the tests of `leasehold run`: start runs against one server, and inspect leases and processes. */
 import { existsSync, readFileSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { type Server, type Started, startLeasehold } from './process.js'
@@ -35,7 +35,7 @@ export class Runs {
   }
 }
 
-/** Of processes on Linux: not those that are gone, or wait to be buried. */
+/** The given PIDs that are alive and not zombies. Linux only. */
 export function atWork(...pids: (string | number | undefined)[]): (string | number | undefined)[] {
   return pids.filter(
     (pid) => existsSync(`/proc/${pid}`) && !/\) [ZX]/.test(readFileSync(`/proc/${pid}/stat`, 'latin1')),

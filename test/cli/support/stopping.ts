@@ -1,4 +1,6 @@
-/** A server that is told to stop under load, with a wait and a watch open: it finishes what it accepted, exits 0, and has lost nothing. */
+/**
+ * Stops a server under load, with a wait and a watch open. It must finish accepted requests, exit 0, and lose nothing.
+ */
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Test } from 'tap'
@@ -12,7 +14,7 @@ export function acquire(url: string, name: string, more: object = {}): Promise<R
   })
 }
 
-/** Returns how long it took to end. */
+/** Returns the shutdown time in milliseconds. */
 export async function stopUnderLoad(t: Test): Promise<number> {
   const data = join(scratch(t), 'data')
   const server = await serving(t, data)

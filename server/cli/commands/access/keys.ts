@@ -1,4 +1,7 @@
-/** `leasehold access init` and `access key ...`. Keys are made here, and the cluster is sent their hash: a lost answer must never lose a key. */
+/**
+ * `leasehold access init` and `access key ...`. Keys are generated locally and only their hash is sent to the cluster,
+ * so a lost response cannot lose a key.
+ */
 import { rmSync, writeFileSync } from 'node:fs'
 import { isToken, keyIdOf } from '@leasehold/protocol'
 import { hashOf, newKey } from '../../../access/keys.js'
@@ -19,22 +22,26 @@ const out = {
   type: 'string',
   format: 'path',
   value: 'FILE',
-  help: 'write the key to this new file, which you alone can read (default: print it)',
+  help: 'write the key to this new file, readable only by you (default: print it)',
 } as const
 
 const init = command({
   name: 'access init',
-  summary: 'switch access on, and make the key of admin',
+  summary: 'enable authentication and create the admin API key',
   operands: [],
   flags: { out, ...clientFlags },
-  notes: ['From then on nobody comes in without a key, a token or a certificate. It cannot be switched off again.'],
+  notes: ['Afterward every request needs an API key, a JWT or a client certificate. This cannot be undone.'],
   run({ settings, io }) {
-    // It needs no credential, and the file that is named for one may be the one that it is about to write.
+    // This needs no credential, and the configured credential file may be the one that is about to be written.
     const http = connect({ ...settings, 'credential-file': undefined }, { ...io, env: {} })
-    return make(settings, io, 'access is on: ', (hash) =>
+    return make(settings, io, 'authentication is enabled: ', (hash) =>
       http.ask<KeyBody>({ method: 'POST', path: '/v1/access/init', body: { hash } }).catch((error: CliError) => {
         if (!/^access is on|lacks access manage/.test(error.message)) throw error
-        throw new CliError(EXIT.refused, 'access is on already; "access key create" makes more keys', error.body)
+        throw new CliError(
+          EXIT.refused,
+          'authentication is already enabled; use "access key create" for more keys',
+          error.body,
+        )
       }),
     )
   },
@@ -42,7 +49,7 @@ const init = command({
 
 const create = command({
   name: 'access key create',
-  summary: 'make a key for a principal',
+  summary: 'create an API key for a principal',
   operands: [{ name: 'PRINCIPAL', format: 'name' }],
   flags: {
     role: {
@@ -50,19 +57,19 @@ const create = command({
       many: true,
       format: 'name',
       value: 'ROLE',
-      help: 'also give the principal this role; may be repeated',
+      help: 'also grant this role to the principal; may be repeated',
     },
     out,
     from: {
       type: 'string',
       format: 'path',
       value: 'FILE',
-      help: 'take the key in this file, of 32 or more random characters, and make none',
+      help: 'register the key in this file (32 or more random characters) instead of generating one',
     },
     ...clientFlags,
   },
-  faults: ({ out, from }) => (out !== undefined && from !== undefined ? ['--out and --from do not go together'] : []),
-  notes: ['The key is shown this once. All keys of a principal are good side by side, and may do the same.'],
+  faults: ({ out, from }) => (out !== undefined && from !== undefined ? ['--out and --from cannot be combined'] : []),
+  notes: ['The key is shown only once. A principal may have several keys, all with the same permissions.'],
   run({ settings, operands: [principal], io }) {
     const http = connect(settings, io)
     return make(settings, io, '', (hash) =>
@@ -73,7 +80,7 @@ const create = command({
 
 const list = command({
   name: 'access key list',
-  summary: 'list whose keys there are',
+  summary: 'list API keys, optionally those of one principal',
   operands: [{ name: 'PRINCIPAL', format: 'name', optional: true }],
   flags: clientFlags,
   async run({ settings, operands: [principal = ''], io }) {
@@ -87,10 +94,10 @@ const list = command({
 
 const revoke = command({
   name: 'access key revoke',
-  summary: 'take a key away, and end its sessions',
+  summary: 'revoke an API key and close its sessions',
   operands: [{ name: 'ID', format: 'keyId' }],
   flags: clientFlags,
-  notes: ['Leases that were taken with it stay until they run out, or are revoked.'],
+  notes: ['ID is shown by "access key list". Leases acquired with the key remain until they expire or are revoked.'],
   async run({ settings, operands: [id], io }) {
     const answer = await connect(settings, io).ask<KeyBody>({ method: 'DELETE', path: `/v1/access/keys/${id}` })
     io.out(settings.json ? answerLine(answer) : `revoked key ${id} of ${answer.body.principal}\n`)
@@ -100,7 +107,10 @@ const revoke = command({
 
 export const keyCommands = [init, create, list, revoke]
 
-/** The key is on disk before the cluster hears of it, and is kept where nobody knows whether it did. */
+/**
+ * Generates or reads a key and registers its hash. The key is saved before the request is sent, and is kept if the
+ * outcome is unknown.
+ */
 async function make(
   { out, from, json }: { readonly from?: string | undefined; readonly out: string | undefined; readonly json: boolean },
   io: Io,
@@ -108,7 +118,7 @@ async function make(
   ask: (hash: string) => Promise<Answer<KeyBody>>,
 ): Promise<number> {
   const key = readCredential(from, {}) ?? newKey()
-  if (isToken(key)) throw new CliError(EXIT.usage, `${from}: holds a token, and no key`)
+  if (isToken(key)) throw new CliError(EXIT.usage, `${from}: contains a JWT, not an API key`)
   const path = from ?? out
   const hash = hashOf(key)
   if (out !== undefined) save(out, key)
@@ -116,7 +126,7 @@ async function make(
     if (json) io.out(`${JSON.stringify({ ...about, ...(path === undefined ? { key } : { file: path }) })}\n`)
     else if (path === undefined) io.out(`${key}\n`)
   }
-  const where = path === undefined ? 'is shown this once' : `is in ${path}`
+  const where = path === undefined ? 'is shown only once' : `is in ${path}`
   try {
     const { body } = await ask(hash)
     show(body)
@@ -128,7 +138,7 @@ async function make(
       throw error
     }
     show({ id: keyIdOf(hash) })
-    const help = `The key ${where}: "leasehold access whoami" with it tells whether it is good`
+    const help = `The key ${where}: run "leasehold access whoami" with it to check whether it was registered`
     throw new CliError(EXIT.unavailable, `${(error as Error).message}. ${help}`)
   }
 }
@@ -138,6 +148,9 @@ function save(path: string, key: string): void {
     writeFileSync(path, `${key}\n`, { flag: 'wx', mode: 0o600, flush: true })
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException
-    throw new CliError(EXIT.refused, code === 'EEXIST' ? `${path}: is there already, and may hold a key` : message)
+    throw new CliError(
+      EXIT.refused,
+      code === 'EEXIST' ? `${path}: already exists and may contain a key; choose another file for --out` : message,
+    )
   }
 }

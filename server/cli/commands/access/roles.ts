@@ -1,4 +1,4 @@
-/** `leasehold access ...`: roles, and who may do what. Keys are in keys.ts. */
+/** `leasehold access role ...`, `access whoami` and `access check`: roles and permissions. */
 import { hasRole, isNameless, type Role, type Rule, VERBS, type Verb } from '@leasehold/protocol'
 import type { Answer } from '../../api/http-client.js'
 import { clientFlags, connect } from '../../flags/client.js'
@@ -20,7 +20,7 @@ function showRole(answer: Answer<Role>, json: boolean, io: Io): number {
 
 const set = command({
   name: 'access role set',
-  summary: 'make a role, or change it',
+  summary: 'create or update a role',
   operands: ROLE,
   flags: {
     allow: {
@@ -28,25 +28,28 @@ const set = command({
       many: true,
       format: 'rule',
       value: 'VERBS[=PREFIX]',
-      help: 'a rule, such as lease:read,hold=billing/; may be repeated',
+      help: 'allow these verbs on names with this prefix, such as lease:read,hold=billing/; may be repeated',
     },
     for: {
       type: 'string',
       many: true,
       format: 'principals',
       value: 'PRINCIPAL,...',
-      help: 'who has the role; a * at the end stands for all that begin so; may be repeated',
+      help: 'principals that have the role; a trailing * matches any suffix; may be repeated',
     },
-    'for-nobody': { type: 'boolean', help: 'take it from all who have it' },
+    'for-nobody': { type: 'boolean', help: 'remove the role from all principals' },
     ...clientFlags,
   },
   faults: (settings) => {
     const named = settings.for.length > 0
-    if (named && settings['for-nobody']) return ['--for and --for-nobody do not go together']
-    return named || settings['for-nobody'] || settings.allow.length > 0 ? [] : ['--allow or --for: one is missing']
+    if (named && settings['for-nobody']) return ['--for and --for-nobody cannot be combined']
+    return named || settings['for-nobody'] || settings.allow.length > 0
+      ? []
+      : ['--allow, --for or --for-nobody is required']
   },
   notes: [
-    '--allow replaces all its rules, and --for all who have it. What is left out stays. A rule without a prefix is about all names.',
+    "--allow replaces all of the role's rules, and --for replaces all of its principals. An omitted flag changes nothing.",
+    'A rule without a prefix applies to all names.',
     'Verbs: lease:read,hold,operate  quota:read,take,set  pool:read,join,set  history:read  cluster:read,operate  access:manage',
   ],
   async run({ settings, operands: [role = ''], io }) {
@@ -60,14 +63,14 @@ const set = command({
     const before = await http.ask<Partial<Role>>({ method: 'GET', path: pathOf(role), expect: [404] })
     const answer = await http.ask<Role>({ method: 'PUT', path: pathOf(role), body })
     const losers = before.body.principals?.filter((one) => !hasRole(one, answer.body)) ?? []
-    if (losers.length > 0) io.err(`${role} is taken from: ${losers.join(' ')}\n`)
+    if (losers.length > 0) io.err(`${role} was removed from: ${losers.join(' ')}\n`)
     return showRole(answer, settings.json, io)
   },
 })
 
 const get = command({
   name: 'access role get',
-  summary: 'show a role',
+  summary: "show a role's rules and principals",
   operands: ROLE,
   flags: clientFlags,
   async run({ settings, operands: [role = ''], io }) {
@@ -77,7 +80,7 @@ const get = command({
 
 const list = command({
   name: 'access role list',
-  summary: 'list the roles',
+  summary: 'list roles',
   operands: [],
   flags: clientFlags,
   async run({ settings, io }) {
@@ -109,11 +112,11 @@ interface Judged {
   readonly roles: readonly string[]
 }
 
-const OFF = 'access is off: everybody may do everything'
+const OFF = 'authentication is disabled: every request is allowed'
 
 const whoami = command({
   name: 'access whoami',
-  summary: 'show who you are to the cluster, and what you may',
+  summary: 'show your principal, roles and permissions',
   operands: [],
   flags: clientFlags,
   async run({ settings, io }) {
@@ -129,16 +132,19 @@ const whoami = command({
 
 const check = command({
   name: 'access check',
-  summary: 'say whether a principal may do something',
+  summary: 'check whether a principal has a permission',
   operands: [
     { name: 'PRINCIPAL', format: 'principal' },
     { name: 'VERB', choices: VERBS },
     { name: 'NAME', format: 'prefix', optional: true },
   ],
   flags: clientFlags,
-  notes: ['VERB is one such as lease:hold. Without NAME it asks about all names. Exits 0 for yes, and 1 for no.'],
+  notes: [
+    'VERB is a permission such as lease:hold. Without NAME, checks whether it is granted on all names.',
+    'Exits 0 if it is allowed, and 1 if not.',
+  ],
   async run({ settings, operands: [principal = '', verb = '', name = ''], io }) {
-    if (name !== '' && isNameless(verb as Verb)) throw new UsageError([`NAME: ${verb} is about no name`])
+    if (name !== '' && isNameless(verb as Verb)) throw new UsageError([`NAME: ${verb} does not take a name`])
     const path = `/v1/access/check?${new URLSearchParams({ principal, verb, name })}`
     const answer = await connect(settings, io).ask<Judged & { allowed: boolean }>({ method: 'GET', path })
     const { access, allowed, roles } = answer.body

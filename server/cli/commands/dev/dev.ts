@@ -1,6 +1,6 @@
 /**
- * `leasehold dev`: a cluster on this machine in one command, for trying and for tests. Each member is a process of its own, so that it can be
- * killed like one. Nothing is restarted: who is gone stays gone, and it is said how to start it again.
+ * `leasehold dev`: runs a local cluster for experiments and tests. Each member is a separate process, so that it can be
+ * killed on its own. A member that exits is not restarted; the command to restart it is printed.
  */
 
 import { resolve } from 'node:path'
@@ -14,54 +14,57 @@ import { DevMember } from './member-process.js'
 import { lastPort, type PlannedMember, planOf, type SecretFiles, secretFilesIn } from './plan.js'
 
 const PORT_MAX = 65_535
-/** Longer than a member takes for a clean shutdown; then it is killed. */
+/** Members are killed after this long, which is more than a clean shutdown takes. */
 const STOP_MS_MAX = 6_000
-/** How members are asked whether they are ready. */
+/** Timeout and interval of the readiness poll. */
 const READY_MS = { answer: 1_000, between: 50 } as const
 const COLORS = ['cyan', 'yellow', 'magenta', 'green', 'blue'] as const
 
 export const dev = command({
   name: 'dev',
-  summary: 'run a cluster of three on this machine',
+  summary: 'run a local cluster for development',
   operands: [],
   longRunning: true,
   flags: {
-    members: { type: 'integer', min: 1, max: COLORS.length, value: 'N', default: 3, help: 'how many members' },
+    members: { type: 'integer', min: 1, max: COLORS.length, value: 'N', default: 3, help: 'number of members' },
     port: {
       type: 'integer',
       min: 1,
       max: PORT_MAX,
       value: 'PORT',
       default: 7420,
-      help: 'the first of the ports: two for each member, for clients and for members',
+      help: 'first port; each member uses two consecutive ports, for clients and for peers',
     },
     data: {
       type: 'string',
       format: 'path',
       value: 'DIRECTORY',
       default: './data-dev',
-      help: 'where everything is kept, a folder for each member; made if it is missing',
+      help: "parent of the members' data directories; created if absent",
     },
     secure: {
       type: 'boolean',
-      help: 'with TLS and access on; certificates and the key of admin are made in DIRECTORY/secure',
+      help: 'enable TLS and authentication; certificates and the admin key are generated in DIRECTORY/secure',
     },
-    prepare: { type: 'boolean', help: 'with --secure: make those files, and start nothing' },
+    prepare: { type: 'boolean', help: 'with --secure: generate those files and exit' },
     'log-level': {
       type: 'string',
       choices: ['debug', 'info', 'warn', 'error', 'silent'],
       value: 'LEVEL',
       default: 'info',
-      help: 'how much the members tell',
+      help: 'log level of the members',
     },
   },
   faults: (settings) => [
-    ...(lastPort(settings) > PORT_MAX ? [`--port ${settings.port}: there are not enough ports after it`] : []),
-    ...(settings.prepare && !settings.secure ? ['--prepare needs --secure'] : []),
+    ...(lastPort(settings) > PORT_MAX
+      ? [`--port ${settings.port}: not enough ports above it for ${settings.members} members`]
+      : []),
+    ...(settings.prepare && !settings.secure ? ['--prepare requires --secure'] : []),
   ],
   notes: [
-    'Each line of a log begins with the name of its member. Ctrl-C ends all members; the data stays, and the next start goes on with it.',
-    'A member that ends is not started again; the line to start it with is printed. Exits 1 when one cannot start, or when all are gone.',
+    "Each log line is prefixed with its member's name. Ctrl-C stops all members; the data is kept for the next start.",
+    'A member that exits is not restarted, but the command to restart it is printed.',
+    'Exits 1 if a member fails to start, or once all members have exited.',
   ],
   async run({ settings, io }) {
     const { members, port, data } = settings
@@ -79,7 +82,7 @@ export const dev = command({
   },
 })
 
-/** As one word of a shell. */
+/** Quotes a word for a shell. */
 const quoted = (word: string): string => (/^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`)
 
 class DevCluster {
@@ -88,7 +91,7 @@ class DevCluster {
   readonly #io: Io
   readonly #members: DevMember[] = []
   readonly #serving = new Set<string>()
-  readonly #ending = new AbortController()
+  readonly #shutdown = new AbortController()
   #stopping = false
   #failed = false
 
@@ -99,8 +102,8 @@ class DevCluster {
   }
 
   async run(): Promise<number> {
-    for (const { name, url, peerAddress } of this.#plan) this.#say(`${name}  ${url}  members: ${peerAddress}`)
-    // Ctrl-C reaches the members, too, by themselves: they take a second signal so soon for the same one.
+    for (const { name, url, peerAddress } of this.#plan) this.#log(`${name}  ${url}  members: ${peerAddress}`)
+    // Ctrl-C also reaches the members directly. They treat a second signal that follows so soon as a duplicate.
     const stop = () => this.#stop()
     for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) process.on(signal, stop)
     process.stdout.on('error', stop)
@@ -109,27 +112,27 @@ class DevCluster {
       this.#members.push(
         new DevMember(plan, [process.execPath, ...NODE_FLAGS, ...process.execArgv, main], {
           line: (member, text) => this.#io.out(`${this.#prefix(member)} ${text}\n`),
-          serving: (member, pid) => this.#began(member, pid),
-          ended: (member, how) => this.#ended(member, how),
+          serving: (member, pid) => this.#onServing(member, pid),
+          ended: (member, how) => this.#onExit(member, how),
         }),
       )
     }
     await Promise.all(this.#members.map(({ done }) => done))
-    this.#ending.abort()
+    this.#shutdown.abort()
     if (this.#failed) throw new CliError(EXIT.refused, 'not all members could start: see above')
-    if (!this.#stopping) throw new CliError(EXIT.refused, 'all members are gone')
+    if (!this.#stopping) throw new CliError(EXIT.refused, 'all members have exited')
     return EXIT.done
   }
 
-  #began({ name }: PlannedMember, pid: number): void {
+  #onServing({ name }: PlannedMember, pid: number): void {
     this.#serving.add(name)
-    this.#say(`${name} serves, as process ${pid}`)
-    if (this.#serving.size === this.#plan.length) void this.#untilReady()
+    this.#log(`${name} serves, as process ${pid}`)
+    if (this.#serving.size === this.#plan.length) void this.#announceWhenReady()
   }
 
-  /** They listen before they have a leader: until then, who asks them is told to come again. */
-  async #untilReady(): Promise<void> {
-    const { signal } = this.#ending
+  /** Members listen before a leader is elected, and reject requests until then. */
+  async #announceWhenReady(): Promise<void> {
+    const { signal } = this.#shutdown
     const tls = { ca: this.#secrets?.ca }
     for (const { url } of this.#plan) {
       const http = new HttpClient({ urls: [url], clientName: 'dev', timeoutMs: READY_MS.answer, signal, tls })
@@ -140,16 +143,16 @@ class DevCluster {
     if (this.#secrets !== undefined) {
       const [ca, admin] = [this.#secrets.ca, this.#secrets.admin].map((path) => quoted(resolve(path)))
       const urls = this.#plan.map(({ url }) => url).join()
-      this.#say(`export LEASEHOLD_URL=${urls} LEASEHOLD_CA=${ca} LEASEHOLD_CREDENTIAL_FILE=${admin}`)
+      this.#log(`export LEASEHOLD_URL=${urls} LEASEHOLD_CA=${ca} LEASEHOLD_CREDENTIAL_FILE=${admin}`)
     }
-    this.#say(`all members serve: try "leasehold status --url ${this.#plan[0]!.url}"; Ctrl-C ends them`)
+    this.#log(`all members serve: try "leasehold status --url ${this.#plan[0]!.url}"; Ctrl-C stops them`)
   }
 
-  #ended(member: PlannedMember, how: string): void {
+  #onExit(member: PlannedMember, how: string): void {
     if (this.#stopping) return
-    this.#say(`${member.name} ended ${how}`)
+    this.#log(`${member.name} ended ${how}`)
     if (this.#serving.has(member.name)) {
-      this.#say(`start it again with: leasehold ${member.args.map(quoted).join(' ')}`)
+      this.#log(`start it again with: leasehold ${member.args.map(quoted).join(' ')}`)
       return
     }
     this.#failed = true
@@ -159,7 +162,7 @@ class DevCluster {
   #stop(): void {
     if (this.#stopping) return
     this.#stopping = true
-    this.#ending.abort()
+    this.#shutdown.abort()
     for (const member of this.#members) member.stop('SIGTERM')
     setTimeout(() => {
       for (const member of this.#members) member.stop('SIGKILL')
@@ -171,7 +174,7 @@ class DevCluster {
     return this.#io.color ? styleText(COLORS[at]!, `${name} |`, { validateStream: false }) : `${name} |`
   }
 
-  #say(text: string): void {
+  #log(text: string): void {
     this.#io.err(`dev: ${text}\n`)
   }
 }

@@ -1,4 +1,4 @@
-/** What a local cluster consists of: names, addresses, folders, and the command line of each member. Pure. */
+/** Plans a local cluster: each member's name, addresses, data directory and command line. */
 import { join } from 'node:path'
 
 export interface PlannedMember {
@@ -11,11 +11,11 @@ export interface PlannedMember {
 
 export interface DevOptions {
   readonly members: number
-  /** Clients of the first member come in here, members at the next one; so on for the other members. */
+  /** The first member's client port. Its peer port is the next one, followed by the other members' pairs. */
   readonly port: number
   readonly data: string
   readonly logLevel: string
-  /** Left out: no TLS, and access stays as it is. */
+  /** If absent, TLS is off and the authentication setting is left unchanged. */
   readonly secrets?: SecretFiles | undefined
 }
 
@@ -41,7 +41,7 @@ function secureFlags({ ca, cert, key, admin }: SecretFiles) {
 const HOST = '127.0.0.1'
 const PORTS_PER_MEMBER = 2
 
-/** The last port that is used. */
+/** The highest port that the cluster uses. */
 export function lastPort({ members, port }: Pick<DevOptions, 'members' | 'port'>): number {
   return port + PORTS_PER_MEMBER * members - 1
 }

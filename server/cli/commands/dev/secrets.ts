@@ -1,4 +1,7 @@
-/** The certificates and the first key of `dev --secure`. The authority's own key is never written down, so nothing more can be issued by it. */
+/**
+ * Generates the certificates and admin key of `dev --secure`. The CA's private key is never saved, so no further
+ * certificates can be issued.
+ */
 import { X509Certificate } from 'node:crypto'
 import { existsSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { dirname } from 'node:path'
@@ -11,14 +14,14 @@ const DAY_MS = 86_400_000
 const LIFE_MS = 365 * DAY_MS
 const RENEW_MS = 30 * DAY_MS
 
-/** Makes what is missing, and certificates that end soon. Throws CliError. */
+/** Creates missing files, and replaces certificates that expire soon. Throws CliError. */
 export function makeSecrets(files: SecretFiles, members: readonly string[]): void {
   const write = (path: string, text: string) => writeFileSync(path, text, { mode: 0o600, flush: true })
   try {
     mkdirSync(dirname(files.ca), { recursive: true, mode: 0o700 })
     if (!existsSync(files.admin)) write(files.admin, `${newKey()}\n`)
     if (Object.values(files).every(existsSync) && endOf(files.ca) > Date.now() + RENEW_MS) return
-    // The authority goes first and comes last: a set that was cut short is made anew.
+    // The CA file is removed first and written last, so an interrupted run is redone from scratch.
     rmSync(files.ca, { force: true })
     const toMs = Date.now() + LIFE_MS
     const authority = new Authority('leasehold dev', { toMs })

@@ -1,4 +1,4 @@
-/** `leasehold pool set | delete | join | leave`: one change each, over HTTP. (What reads is in reads.ts.) */
+/** `leasehold pool set | delete | join | leave`: the commands that change a pool. */
 import { LIMITS, POOL_DEFAULTS, type PoolSpec } from '@leasehold/protocol'
 import { idempotent } from '../../api/http-client.js'
 import { clientFlags, connect } from '../../flags/client.js'
@@ -20,21 +20,21 @@ const specFlags = {
     max: LIMITS.shardSizeMax,
     value: 'N',
     default: POOL_DEFAULTS.shardSize,
-    help: 'workers of one tenant',
+    help: 'number of workers per tenant',
   },
   class: {
     type: 'string',
     choices: ['stateless', 'isolated'],
     value: 'CLASS',
     default: POOL_DEFAULTS.class,
-    help: 'shards are computed by whoever asks, or assigned one by one and kept apart',
+    help: "stateless shards are computed from the pool's map; isolated shards are stored and have bounded overlap",
   },
   overlap: {
     type: 'integer',
     min: 0,
     max: LIMITS.isolatedShardMax - 1,
     value: 'N',
-    help: 'isolated: so many workers two tenants may share (default: half of the shard)',
+    help: 'isolated class: maximum number of workers that two tenants share (default: half of --shard-size)',
   },
   'workers-max': {
     type: 'integer',
@@ -42,7 +42,7 @@ const specFlags = {
     max: LIMITS.poolWorkersMax,
     value: 'N',
     default: POOL_DEFAULTS.workersMax,
-    help: 'the pool has room for so many workers',
+    help: 'maximum number of workers in the pool',
   },
   'worker-bytes-max': {
     type: 'integer',
@@ -50,21 +50,21 @@ const specFlags = {
     max: LIMITS.nameBytesMax,
     value: 'N',
     default: POOL_DEFAULTS.workerBytesMax,
-    help: 'maximum length of a worker id, in bytes',
+    help: 'maximum length of a worker ID, in bytes',
   },
   settle: {
     type: 'string',
     format: 'duration',
     value: 'DURATION',
     default: '5s',
-    help: 'who joins enters the pool together with others, once in so long',
+    help: 'interval at which workers that have joined enter the pool, as one batch',
   },
   forget: {
     type: 'string',
     format: 'duration',
     value: 'DURATION',
     default: '1m',
-    help: 'a worker that does not check in is replaced after so long',
+    help: 'how long a worker may be down before it is replaced',
   },
   replacements: {
     type: 'integer',
@@ -72,30 +72,31 @@ const specFlags = {
     max: LIMITS.shardSizeMax,
     value: 'N',
     default: POOL_DEFAULTS.replacementsMax,
-    help: 'so many workers of a tenant are replaced within an hour',
+    help: "maximum number of a tenant's workers replaced per hour",
   },
   lookback: {
     type: 'string',
     format: 'duration',
     value: 'DURATION',
     default: '0ms',
-    help: 'readers look for what was written under an older shard so far back',
+    help: 'how far back "pool shard --lookback" and the client\'s lookback include a tenant\'s former workers',
   },
 } as const
 
 const set = command({
   name: 'pool set',
-  summary: 'make a pool of workers, or change it as a whole',
+  summary: 'create a worker pool, or replace its settings',
   operands: [NAME],
   flags: { ...specFlags, ...conditionFlag('pool'), ...clientFlags },
-  notes: ['What is left out has its default, also where the pool had something else.'],
+  notes: ['Omitted settings are reset to their defaults, even if the pool had other values.'],
   async run({ settings, operands: [name = ''], io }) {
     const headers = conditionHeaders(settings['if-version'])
     const query = { method: 'PUT', path: poolPath(name), headers, body: specOf(settings) } as const
     const cluster = connect(settings, io)
     const answer = await cluster.ask<PoolBody>(idempotent(query))
     io.out(settings.json ? answerLine(answer) : pairs(described(answer.body), io.color))
-    // The answer has no worker counts. The change has been made, so a read that fails (without pool:read, say) is not an error.
+    // The response has no worker counts. The change has been made, so a failed read (without pool:read, for example) is
+    // not an error.
     const read = await cluster.ask<PoolBody>({ method: 'GET', path: poolPath(name) }).catch(() => answer)
     const warning = containmentWarning(read.body)
     if (warning !== null) io.err(warning)
@@ -120,7 +121,7 @@ function specOf(settings: Settings<typeof specFlags>): Record<keyof PoolSpec, un
 
 const remove = command({
   name: 'pool delete',
-  summary: 'delete a pool, with its workers and shards',
+  summary: 'delete a pool, including its workers and shards',
   operands: [NAME],
   flags: { ...conditionFlag('pool'), ...clientFlags },
   async run({ settings, operands: [name = ''], io }) {
@@ -141,19 +142,29 @@ const join = command({
   summary: 'join a pool as a worker, or check in',
   operands: [NAME, WORKER],
   flags: {
-    zone: { type: 'string', format: 'zone', value: 'ZONE', help: 'where it runs (default: default)' },
+    zone: { type: 'string', format: 'zone', value: 'ZONE', help: 'zone that the worker runs in (default: "default")' },
     weight: {
       type: 'integer',
       min: 1,
       max: LIMITS.workerWeightMax,
       value: 'N',
-      help: 'twice the weight, twice as many tenants, among the workers of its zone (default: 1)',
+      help: 'share of tenants relative to the other workers in the zone (default: 1)',
     },
-    ttl: { type: 'string', format: 'ttl', value: 'DURATION', help: 'it checks in within so long (default: 15s)' },
-    token: { type: 'string', format: 'token', value: 'TOKEN', help: 'check in: what it was told when it joined' },
+    ttl: {
+      type: 'string',
+      format: 'ttl',
+      value: 'DURATION',
+      help: 'the worker is marked down unless it checks in within this time (default: 15s)',
+    },
+    token: {
+      type: 'string',
+      format: 'token',
+      value: 'TOKEN',
+      help: 'check in instead of joining, with the fencing token that the join returned',
+    },
     ...clientFlags,
   },
-  notes: ['A worker checks in from its own work loop: so one that is stuck is found out.'],
+  notes: ["Check in from the worker's own work loop, so that a stuck worker is detected."],
   async run({ settings, operands: [name = '', worker = ''], io }) {
     const { zone, weight, ttl, token } = settings
     const body = {
@@ -177,13 +188,18 @@ const join = command({
 
 const leave = command({
   name: 'pool leave',
-  summary: 'take a worker out of a pool at once',
+  summary: 'remove a worker from a pool immediately',
   operands: [NAME, WORKER],
   flags: {
-    token: { type: 'string', format: 'token', value: 'TOKEN', help: 'only if it is still the one that was told this' },
+    token: {
+      type: 'string',
+      format: 'token',
+      value: 'TOKEN',
+      help: 'remove the worker only if it still has this fencing token',
+    },
     ...clientFlags,
   },
-  notes: ['Its tenants get other workers. Without --token an operator takes it out, whoever works under the id.'],
+  notes: ['Its tenants get other workers. Without --token, removes whichever process has joined under that ID.'],
   async run({ settings, operands: [name = '', worker = ''], io }) {
     const query = settings.token === undefined ? '' : `?token=${settings.token}`
     const path = `${poolPath(name, 'workers', worker)}${query}`

@@ -1,4 +1,4 @@
-/** A pool, its workers and shards as the HTTP interface shows them, and as people read them. Pure. */
+/** Response types of the pool routes, and their text formatting. */
 import { keyText, seconds } from '../../io/output.js'
 
 export function poolPath(name: string, ...more: readonly string[]): string {
@@ -17,7 +17,7 @@ export interface PolicyBody {
   readonly workerBytesMax: number
 }
 
-/** What a change is answered with lacks the rest. */
+/** The optional fields are absent from the response to a change. */
 export interface PoolBody extends PolicyBody {
   readonly name: string
   readonly version: number
@@ -55,7 +55,7 @@ export function described(pool: PoolBody): [string, string][] {
   entries.push(['room', `${pool.workersMax} workers`])
   if (typeof tenants === 'number') entries.push(['tenants', String(tenants)])
   entries.push(['settle', seconds(pool.settleMs)], ['forget', seconds(pool.forgetMs)])
-  entries.push(['replaced', `${pool.replacementsMax} of a shard in an hour, at most`])
+  entries.push(['replaced', `at most ${pool.replacementsMax} per shard per hour`])
   if (lookbackMs > 0) entries.push(['lookback', seconds(lookbackMs)])
   for (const { detail } of pool.warnings ?? []) entries.push(['warning', detail])
   return entries
@@ -73,13 +73,13 @@ export function containmentWarning(pool: PoolBody): string | null {
   return `leasehold: warning: one tenant can crash ${Math.min(reach, size)} of the ${size} workers of ${pool.name}; lower ${flags}, or run at least ${2 * reach} workers\n`
 }
 
-/** `4 workers each`, and how they are kept apart. */
+/** For example `4 workers each`, followed by the overlap limit of an isolated pool. */
 export function shardsText({ shardSize, class: kind, overlapMax }: PolicyBody): string {
   const each = `${shardSize} workers each`
-  return kind === 'isolated' ? `${each}, ${overlapMax} of them shared at most` : each
+  return kind === 'isolated' ? `${each}, at most ${overlapMax} shared` : each
 }
 
-/** `12 up, 1 down`: those that are none are left out. */
+/** For example `12 up, 1 down`. States with no workers are omitted. */
 export function workersText(counts: NonNullable<PoolBody['workers']>): string {
   const some = Object.entries(counts).filter(([, count]) => count > 0)
   return some.map(([state, count]) => `${count} ${state}`).join(', ') || 'none'
@@ -97,7 +97,7 @@ export function describedShard({ tenant, workers, version, flags, down = [] }: S
 }
 
 const FLAGS: Readonly<Record<string, string>> = {
-  short: 'short: fewer workers than there should be',
+  short: 'short: fewer workers than the shard size',
   uneven: 'uneven: a zone had too few workers',
-  vacant: 'vacant: a place has no worker now',
+  vacant: 'vacant: a slot currently has no worker',
 }

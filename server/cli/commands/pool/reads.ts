@@ -1,4 +1,4 @@
-/** `leasehold pool get | list | workers | shard | explain | blast-radius`: who works in a pool, who has which workers, and why. */
+/** `leasehold pool get | list | workers | shard | explain | blast-radius`: inspect pools, workers and shards. */
 
 import { type Listing, list, listFlags } from '../../api/pagination.js'
 import { clientFlags, connect } from '../../flags/client.js'
@@ -22,7 +22,7 @@ const TENANT = { name: 'TENANT', format: 'tenant' } as const
 
 export const get = command({
   name: 'pool get',
-  summary: 'show a pool, how many work in it, and what should be mended',
+  summary: "show a pool's settings, worker counts and warnings",
   operands: [NAME],
   flags: clientFlags,
   async run({ settings, operands: [name = ''], io }) {
@@ -36,7 +36,7 @@ export const get = command({
 
 export const listed = command({
   name: 'pool list',
-  summary: 'list the pools, in order of their names',
+  summary: 'list pools, sorted by name',
   operands: [],
   flags: listFlags,
   run: ({ settings, io }) => list(POOLS, settings, io),
@@ -51,7 +51,7 @@ const POOLS: Listing<PoolBody> = {
 
 export const workers = command({
   name: 'pool workers',
-  summary: 'show who works in a pool',
+  summary: 'list the workers of a pool',
   operands: [NAME],
   flags: clientFlags,
   async run({ settings, operands: [name = ''], io }) {
@@ -71,16 +71,19 @@ export const workers = command({
 
 export const shard = command({
   name: 'pool shard',
-  summary: 'show the workers of a tenant, or give it some',
+  summary: "show, assign or free a tenant's shard",
   operands: [NAME, TENANT],
   flags: {
-    assign: { type: 'boolean', help: 'isolated: give the tenant workers, unless it has some' },
-    free: { type: 'boolean', help: 'isolated: take them back' },
-    lookback: { type: 'boolean', help: "stateless: every worker that it may have used within the pool's lookback" },
+    assign: { type: 'boolean', help: 'isolated class: assign a shard to the tenant, unless it has one' },
+    free: { type: 'boolean', help: "isolated class: free the tenant's shard" },
+    lookback: {
+      type: 'boolean',
+      help: "stateless class: include every worker that the tenant may have used within the pool's lookback",
+    },
     ...clientFlags,
   },
   faults: ({ assign, free, lookback }) => [
-    ...(assign && free ? ['--assign and --free do not go together'] : []),
+    ...(assign && free ? ['--assign and --free cannot be combined'] : []),
     ...(lookback && (assign || free) ? ['--lookback cannot be combined with --assign or --free'] : []),
   ],
   async run({ settings, operands: [name = '', tenant = ''], io }) {
@@ -88,7 +91,7 @@ export const shard = command({
     const path = poolPath(name, 'shards', tenant) + (settings.lookback ? '?lookback=true' : '')
     const answer = await connect(settings, io).ask<ShardBody & { freed?: boolean }>({ method, path })
     if (settings.json) io.out(answerLine(answer))
-    else if (settings.free) io.out(answer.body.freed ? `freed ${keyText(tenant)}\n` : 'there was none\n')
+    else if (settings.free) io.out(answer.body.freed ? `freed ${keyText(tenant)}\n` : 'the tenant had no shard\n')
     else io.out(pairs(describedShard(answer.body), io.color))
     return EXIT.done
   },
@@ -107,16 +110,18 @@ interface ExplainBody extends ShardBody {
 
 const ROLES: Readonly<Record<string, string>> = {
   member: 'in the shard',
-  spare: 'for when all of them are down',
-  forgotten: 'passed over: it left, or was replaced',
+  spare: 'spare, used if the whole shard is down',
+  forgotten: 'skipped: it left or was replaced',
 }
 
 export const explain = command({
   name: 'pool explain',
-  summary: 'show why a tenant has its workers',
+  summary: "explain how a tenant's workers were chosen",
   operands: [NAME, TENANT],
   flags: clientFlags,
-  notes: ['Zones take turns. In its turn a zone gives the worker for which the tenant drew least.'],
+  notes: [
+    'Zones take turns. In each round, a zone contributes its remaining worker with the lowest hash score (DRAW).',
+  ],
   async run({ settings, operands: [name = '', tenant = ''], io }) {
     const path = poolPath(name, 'explain', tenant)
     const answer = await connect(settings, io).ask<ExplainBody>({ method: 'GET', path })
@@ -132,8 +137,8 @@ export const explain = command({
       return [String(round), zone, worker, draw.toFixed(3), ROLES[as] ?? as]
     })
     if (rows.length > 0) io.out(`\n${table(['ROUND', 'ZONE', 'WORKER', 'DRAW', 'THEREFORE'], rows, io.color)}`)
-    else if (answer.body.workers.length === 0) io.err(`${name} has no workers to give\n`)
-    else io.err('these workers were assigned, and are kept until they are freed\n')
+    else if (answer.body.workers.length === 0) io.err(`${name} has no workers\n`)
+    else io.err('these workers were assigned, and stay assigned until the shard is freed\n')
     return EXIT.done
   },
 })
@@ -146,17 +151,22 @@ interface BlastBody {
 
 export const blastRadius = command({
   name: 'pool blast-radius',
-  summary: 'show how many tenants the loss of some workers touches',
+  summary: 'show how many tenants are affected if some workers fail',
   operands: [NAME],
   flags: {
-    workers: { type: 'string', format: 'workers', value: 'WORKER,...', help: 'these are lost' },
-    zone: { type: 'string', format: 'zone', value: 'ZONE', help: 'all workers of this zone are lost' },
-    tenant: { type: 'string', format: 'tenant', value: 'TENANT', help: 'this tenant brings down all of its workers' },
-    sample: { type: 'integer', min: 1, max: 10_000, value: 'N', default: 2_000, help: 'tenants to look at' },
+    workers: { type: 'string', format: 'workers', value: 'WORKER,...', help: 'assume that these workers fail' },
+    zone: { type: 'string', format: 'zone', value: 'ZONE', help: 'assume that all workers in this zone fail' },
+    tenant: {
+      type: 'string',
+      format: 'tenant',
+      value: 'TENANT',
+      help: 'assume that this tenant crashes all of its workers',
+    },
+    sample: { type: 'integer', min: 1, max: 10_000, value: 'N', default: 2_000, help: 'number of tenants to sample' },
     ...clientFlags,
   },
   faults: ({ workers: ids, zone, tenant }) =>
-    (ids ?? zone ?? tenant) === undefined ? ['say who is lost: --workers, --zone or --tenant'] : [],
+    (ids ?? zone ?? tenant) === undefined ? ['--workers, --zone or --tenant is required'] : [],
   async run({ settings, operands: [name = ''], io }) {
     const query = new URLSearchParams({ sample: String(settings.sample) })
     for (const key of ['workers', 'zone', 'tenant'] as const) {

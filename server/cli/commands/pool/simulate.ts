@@ -1,6 +1,6 @@
 /**
- * `leasehold pool simulate`: what a pool would do to its tenants, computed here. It takes the pool from a server, or makes one up: so
- * numbers can be chosen before there is any server.
+ * `leasehold pool simulate`: computes shard overlap and the effect of failures locally. The pool comes from a server or
+ * is synthetic, so that settings can be chosen before any server exists.
  */
 import {
   type Card,
@@ -19,23 +19,35 @@ import { readTenants } from '../../io/tenant-file.js'
 import { type PolicyBody, poolPath, type WorkerBody } from './format.js'
 import { type Simulated, simulatedText } from './simulation-report.js'
 
-/** What a pool of the server has by itself. */
+/** Flags that describe a synthetic pool. They cannot be used with a pool from the server. */
 const madeUpFlags = {
-  workers: { type: 'integer', min: 1, max: LIMITS.poolWorkersMax, value: 'N', help: 'a made-up pool with so many' },
-  zones: { type: 'integer', min: 1, max: LIMITS.zonesPerPoolMax, value: 'N', help: 'its zones (default: 1)' },
+  workers: {
+    type: 'integer',
+    min: 1,
+    max: LIMITS.poolWorkersMax,
+    value: 'N',
+    help: 'simulate a synthetic pool with this many workers',
+  },
+  zones: {
+    type: 'integer',
+    min: 1,
+    max: LIMITS.zonesPerPoolMax,
+    value: 'N',
+    help: 'number of zones in the synthetic pool (default: 1)',
+  },
   'shard-size': {
     type: 'integer',
     min: 1,
     max: LIMITS.shardSizeMax,
     value: 'N',
-    help: `workers of one tenant (default: ${POOL_DEFAULTS.shardSize})`,
+    help: `number of workers per tenant in the synthetic pool (default: ${POOL_DEFAULTS.shardSize})`,
   },
   overlap: {
     type: 'integer',
     min: 0,
     max: LIMITS.isolatedShardMax - 1,
     value: 'N',
-    help: 'isolated: so many workers two tenants may share; says how many tenants fit',
+    help: 'make the synthetic pool isolated, with at most N workers shared by two tenants, and report how many tenants fit',
   },
 } as const
 
@@ -45,35 +57,35 @@ const flags = {
     type: 'string',
     format: 'workers',
     value: 'WORKER,...',
-    help: 'what if these are lost (made-up ones are w1, w2 ...)',
+    help: 'simulate losing these workers (synthetic workers are named w1, w2, ...)',
   },
   'lose-zone': {
     type: 'string',
     format: 'zone',
     value: 'ZONE',
-    help: 'what if this zone is lost (made-up ones are z1, z2 ...)',
+    help: 'simulate losing this zone (synthetic zones are named z1, z2, ...)',
   },
-  add: { type: 'integer', min: 1, max: LIMITS.poolWorkersMax, value: 'N', help: 'what if so many workers join' },
+  add: { type: 'integer', min: 1, max: LIMITS.poolWorkersMax, value: 'N', help: 'simulate adding this many workers' },
   resize: {
     type: 'integer',
     min: 1,
     max: LIMITS.shardSizeMax,
     value: 'N',
-    help: 'what if each tenant gets so many workers',
+    help: 'simulate changing the shard size to N',
   },
-  sample: { type: 'integer', min: 2, max: 1_000_000, value: 'N', default: 10_000, help: 'made-up tenants to look at' },
+  sample: { type: 'integer', min: 2, max: 1_000_000, value: 'N', default: 10_000, help: 'number of synthetic tenants' },
   tenants: {
     type: 'string',
     format: 'path',
     value: 'FILE',
-    help: 'look at these tenants instead, one a line; - is standard input',
+    help: 'use the tenants in this file instead, one per line; - reads standard input',
   },
   ...clientFlags,
 } as const
 
 type Asked = Settings<typeof flags>
 
-/** Tenants that are looked at without a rest. */
+/** Tenants to process between yields to the event loop. */
 const STRETCH = 200
 
 interface Pool {
@@ -83,10 +95,10 @@ interface Pool {
 
 export const simulate = command({
   name: 'pool simulate',
-  summary: 'show how much tenants share, and what a loss or a change would do',
+  summary: 'simulate shard overlap, worker failures and resizing',
   operands: [{ name: 'NAME', format: 'name', optional: true }],
   flags,
-  notes: ['With NAME it takes the pool from the server. With --workers it makes one up, and needs no server.'],
+  notes: ['With NAME, fetches the pool from the server. With --workers, builds a synthetic pool and needs no server.'],
   async run({ settings, operands: [name = ''], io }) {
     const pool = name === '' ? await madeUp(settings) : await poolOf(name, settings, io)
     const { json, sample, tenants: path } = settings
@@ -107,7 +119,7 @@ export const simulate = command({
 async function madeUp(settings: Asked): Promise<Pool> {
   const { workers, zones = 1, overlap, 'shard-size': shardSize = POOL_DEFAULTS.shardSize } = settings
   if (workers === undefined)
-    throw new UsageError(['say NAME, for a pool of the server, or --workers, for a made-up one'])
+    throw new UsageError(['NAME (a pool on the server) or --workers (a synthetic pool) is required'])
   const { syntheticWorkers } = await import('../../../forecast/index.js')
   const isolated = overlap === undefined ? {} : { class: 'isolated', overlapMax: overlap }
   try {
@@ -123,12 +135,14 @@ async function madeUp(settings: Asked): Promise<Pool> {
 /** Throws UsageError, CliError. */
 async function poolOf(name: string, settings: Asked, io: Io): Promise<Pool> {
   const odd = Object.keys(madeUpFlags).filter((key) => settings[key as keyof typeof madeUpFlags] !== undefined)
-  if (odd.length > 0) throw new UsageError(odd.map((flag) => `--${flag}: ${name} has its own; see --add and --resize`))
+  if (odd.length > 0)
+    throw new UsageError(odd.map((flag) => `--${flag} cannot be combined with NAME; see --add and --resize`))
   const query = { method: 'GET', path: poolPath(name, 'map') } as const
   const { body } = await connect(settings, io).ask<{ workers: readonly WorkerBody[]; policy: PolicyBody }>(query)
   const all = body.workers.map((worker) => ({ ...worker, state: WORKER[worker.state] }))
   const cards = all.filter(({ state }) => state !== WORKER.forgotten)
-  if (cards.length === 0) throw new CliError(EXIT.refused, `${name} has no workers yet: make some up with --workers`)
+  if (cards.length === 0)
+    throw new CliError(EXIT.refused, `${name} has no workers yet: simulate a synthetic pool with --workers instead`)
   return { cards, spec: checkPoolSpec(body.policy) }
 }
 
@@ -138,7 +152,7 @@ async function studyOf({ cards, spec }: Pool, lost: ReadonlySet<string>, setting
   const { StatelessForecaster, IsolatedForecaster } = await import('../../../forecast/index.js')
   if (spec.class === 'stateless') return new StatelessForecaster(cards, spec, { lost, added, shardSize })
   if (added > 0 || shardSize !== spec.shardSize)
-    throw new UsageError(['--add and --resize: shards of the isolated class are kept, so nobody moves'])
+    throw new UsageError(['--add and --resize do not apply to the isolated class, whose shards never move'])
   const { MACHINE_LIMITS } = await import('../../../machine/limits.js')
   const { Shards } = await import('../../../machine/pools/shards.js')
   const shards = new Shards(MACHINE_LIMITS)
@@ -146,7 +160,7 @@ async function studyOf({ cards, spec }: Pool, lost: ReadonlySet<string>, setting
   return new IsolatedForecaster(cards, spec, lost, (tenant) => shards.assign('', spec, tenant, places)?.places ?? null)
 }
 
-/** Rests now and then: who never does hears no Ctrl-C. Throws CliError. */
+/** Adds the tenants to the study, yielding regularly so that Ctrl-C is handled. Throws CliError if interrupted. */
 async function lookAt(study: Forecaster, tenants: Iterable<string>, signal: AbortSignal): Promise<void> {
   let count = 0
   for (const tenant of tenants) {
@@ -157,12 +171,13 @@ async function lookAt(study: Forecaster, tenants: Iterable<string>, signal: Abor
   }
 }
 
-/** Throws CliError for who is not there. */
+/** The workers selected by `--lose` and `--lose-zone`. Throws CliError for an unknown worker or an empty zone. */
 function lostOf(cards: readonly Card[], { lose, 'lose-zone': zone }: Asked): ReadonlySet<string> {
   const ids = lose === undefined ? [] : readWorkers(lose)
   const stranger = ids.find((id) => !cards.some((card) => card.id === id))
   if (stranger !== undefined) throw new CliError(EXIT.refused, `--lose: there is no worker ${stranger}`)
   const inZone = cards.filter((card) => card.zone === zone).map(({ id }) => id)
-  if (zone !== undefined && inZone.length === 0) throw new CliError(EXIT.refused, `--lose-zone: nobody is in ${zone}`)
+  if (zone !== undefined && inZone.length === 0)
+    throw new CliError(EXIT.refused, `--lose-zone: there are no workers in ${zone}`)
   return new Set([...ids, ...inZone])
 }

@@ -1,4 +1,4 @@
-/** `leasehold quota set | delete | take | key | reset`: one request each, over HTTP. (What only reads is in reads.ts.) */
+/** `leasehold quota set | delete | take | key | reset`: the commands that change a quota or its tokens. */
 import { type Bandwidth, CONDITION_FORMAT, FIRST_FORMAT, LIMITS } from '@leasehold/protocol'
 import { type HttpClient, idempotent } from '../../api/http-client.js'
 import { clientFlags, connect } from '../../flags/client.js'
@@ -17,23 +17,28 @@ const specFlags = {
     many: true,
     format: 'rate',
     value: 'RATE',
-    help: 'what flows in, such as 100/s, 1000/1h, or 1000/1h:50 with a burst of 50; all that are given must admit (needed)',
+    help: 'refill rate as TOKENS/TIME[:BURST], such as 100/s or 1000/1h:50; may be repeated, and every rate must admit a take (required)',
   },
   burst: {
     type: 'integer',
     min: 1,
     max: LIMITS.quotaTokensMax,
     value: 'N',
-    help: 'the most at once, of rates that say none (default: as many as the rate has tokens)',
+    help: "bucket size for any --rate or --plan without :BURST (default: that rate's token count)",
   },
-  parent: { type: 'string', format: 'name', value: 'QUOTA', help: 'whoever takes here takes there, too' },
+  parent: {
+    type: 'string',
+    format: 'name',
+    value: 'QUOTA',
+    help: 'parent quota; every take is also charged to the parent',
+  },
   weight: {
     type: 'integer',
     min: 1,
     max: LIMITS.quotaWeightMax,
     value: 'N',
     default: 1,
-    help: 'among those of one parent, where there is not enough for all',
+    help: "share of the parent's tokens relative to sibling quotas, when tokens are scarce",
   },
   guaranteed: {
     type: 'integer',
@@ -41,44 +46,44 @@ const specFlags = {
     max: 100,
     value: 'PERCENT',
     default: 0,
-    help: 'so much of what the parent has comes here first',
+    help: "percentage of the parent's tokens that this quota gets first",
   },
-  'no-borrow': { type: 'boolean', help: 'never more of the parent than is guaranteed' },
+  'no-borrow': { type: 'boolean', help: 'never use more of the parent than --guaranteed' },
   initial: {
     type: 'integer',
     min: 0,
     max: LIMITS.quotaTokensMax,
     value: 'N',
-    help: 'tokens that it starts with (default: full)',
+    help: 'tokens in the bucket when the quota is created (default: full)',
   },
-  'per-key': { type: 'boolean', help: 'one bucket for each key (a customer, an address)' },
+  'per-key': { type: 'boolean', help: 'keep a separate bucket for each key, such as a customer or an IP address' },
   key: {
     type: 'string',
     many: true,
     format: 'namedKey',
     value: 'KEY=QUOTA',
-    help: 'of a --per-key quota: this key has that quota instead; may be given more than once',
+    help: 'with --per-key: charge this key to another quota instead; may be repeated',
   },
   plan: {
     type: 'string',
     many: true,
     format: 'plan',
     value: 'NAME=RATE',
-    help: 'of a --per-key quota: a limit for those who name it; may be given more than once',
+    help: 'with --per-key: define a named plan that a take can select; may be repeated',
   },
-  shadow: { type: 'boolean', help: 'count, and never deny' },
+  shadow: { type: 'boolean', help: 'count usage, but never deny a take' },
   'when-unavailable': {
     type: 'string',
     choices: ['deny', 'allow'],
     value: 'ANSWER',
     default: 'deny',
-    help: 'where nobody can say',
+    help: 'what to do with a take if the cluster cannot decide it',
   },
 } as const
 
 /**
- * A member that does not know conditions yet would pass over them and make the change, so the cluster is asked first:
- * once it uses the format that has them, no such member serves any more.
+ * Returns the headers for `--if-version`. An older member would ignore them and apply the change, so this first checks
+ * the cluster's format: once it includes conditions, no such member is serving.
  */
 async function knownCondition(http: HttpClient, version: number | undefined): Promise<Record<string, string>> {
   if (version === undefined) return {}
@@ -87,9 +92,9 @@ async function knownCondition(http: HttpClient, version: number | undefined): Pr
     path: '/v1/cluster',
     expect: [403],
   })
-  // A cluster that has roles knows conditions, too.
+  // A cluster that has roles also supports conditions.
   if (status !== 403 && (body.format ?? FIRST_FORMAT) < CONDITION_FORMAT) {
-    const why = 'some member runs a version that does not know it: finish the upgrade. Nothing was changed'
+    const why = 'some member runs a version that does not support it: finish the upgrade. Nothing was changed'
     throw new CliError(EXIT.unavailable, `--if-version: ${why}`)
   }
   return conditionHeaders(version)
@@ -97,11 +102,13 @@ async function knownCondition(http: HttpClient, version: number | undefined): Pr
 
 const set = command({
   name: 'quota set',
-  summary: 'make a quota, or change it as a whole',
+  summary: 'create a quota (rate limit), or replace its settings',
   operands: [NAME],
   flags: { ...specFlags, ...conditionFlag('quota'), ...clientFlags },
   needs: ['rate'],
-  notes: ['What is left out has its default, also where the quota had something else. A change never adds tokens.'],
+  notes: [
+    'Omitted settings are reset to their defaults, even if the quota had other values. A change never adds tokens.',
+  ],
   async run({ settings, operands: [name = ''], io }) {
     const body = specOf(settings)
     const http = connect(settings, io)
@@ -160,26 +167,38 @@ interface TakenBody {
   readonly how: string
 }
 
-/** Of those answers that are not what they seem. */
+/** Notes for takes that were admitted without passing the limit check, by the response's `how`. */
 const HOW: Readonly<Record<string, string>> = {
-  shadow: '; it would have been denied, but for --shadow',
-  unavailable: '; nobody could say, and it is set to allow then',
+  shadow: '; it would have been denied without --shadow',
+  unavailable: '; admitted by --when-unavailable allow',
 }
 
 const take = command({
   name: 'quota take',
-  summary: 'take from a quota, or be told when to come back',
+  summary: 'take tokens from a quota',
   operands: [NAME],
   flags: {
-    cost: { type: 'integer', min: 1, max: LIMITS.quotaTokensMax, value: 'N', default: 1, help: 'so many tokens' },
-    key: { type: 'string', format: 'quotaKey', value: 'KEY', help: 'whose bucket, of a --per-key quota' },
-    plan: { type: 'string', format: 'name', value: 'PLAN', help: 'under which the key has its limit' },
-    'up-to': { type: 'boolean', help: 'as many of them as there are' },
-    peek: { type: 'boolean', help: 'take nothing: only say whether it would be admitted' },
+    cost: {
+      type: 'integer',
+      min: 1,
+      max: LIMITS.quotaTokensMax,
+      value: 'N',
+      default: 1,
+      help: 'number of tokens to take',
+    },
+    key: {
+      type: 'string',
+      format: 'quotaKey',
+      value: 'KEY',
+      help: 'rate-limit key whose bucket is charged, for a per-key quota',
+    },
+    plan: { type: 'string', format: 'name', value: 'PLAN', help: 'plan that sets the limit for --key' },
+    'up-to': { type: 'boolean', help: 'take as many tokens as are available, up to --cost' },
+    peek: { type: 'boolean', help: 'report whether the take would be admitted, without taking anything' },
     ...clientFlags,
   },
-  faults: (settings) => (settings['up-to'] && settings.peek ? ['--up-to and --peek do not go together'] : []),
-  notes: ['Exits 0 where it is admitted, 1 where it is denied.'],
+  faults: (settings) => (settings['up-to'] && settings.peek ? ['--up-to and --peek cannot be combined'] : []),
+  notes: ['Exits 0 if the take is admitted. If it is denied, prints when to retry and exits 1.'],
   async run({ settings, operands: [name = ''], io }) {
     const { cost, key = null, plan, 'up-to': upTo, peek } = settings
     const answer = await connect(settings, io).ask<TakenBody>({
@@ -206,10 +225,10 @@ interface KeyBody {
 
 const reset = command({
   name: 'quota reset',
-  summary: 'let a key of a quota begin anew',
+  summary: "refill one key's bucket in a per-key quota",
   operands: [NAME, { name: 'KEY', format: 'quotaKey' }],
   flags: clientFlags,
-  notes: ['Its bucket is full then, at whichever server the key is asked for.'],
+  notes: ['The reset applies at every member.'],
   async run({ settings, operands: [name = '', key = ''], io }) {
     const path = quotaPath(name, `/keys/${encodeURIComponent(key)}/reset`)
     const answer = await connect(settings, io).ask<KeyBody>({ method: 'POST', path })
@@ -226,15 +245,20 @@ interface KeyStateBody extends KeyBody {
 
 const key = command({
   name: 'quota key',
-  summary: 'show what a key has left, or give it a plan',
+  summary: "show a key's remaining tokens, or assign it a plan",
   operands: [NAME, { name: 'KEY', format: 'quotaKey' }],
   flags: {
-    plan: { type: 'string', format: 'name', value: 'PLAN', help: 'from now on it has this one, whatever a take names' },
-    'no-plan': { type: 'boolean', help: 'it has none of its own any more' },
+    plan: {
+      type: 'string',
+      format: 'name',
+      value: 'PLAN',
+      help: 'assign this plan to the key, overriding any plan that a take selects',
+    },
+    'no-plan': { type: 'boolean', help: 'remove the plan assigned to the key' },
     ...clientFlags,
   },
   faults: ({ plan, 'no-plan': none }) =>
-    plan !== undefined && none ? ['--plan and --no-plan do not go together'] : [],
+    plan !== undefined && none ? ['--plan and --no-plan cannot be combined'] : [],
   async run({ settings, operands: [name = '', key = ''], io }) {
     const http = connect(settings, io)
     const path = quotaPath(name, `/keys/${encodeURIComponent(key)}`)

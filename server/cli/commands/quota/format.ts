@@ -1,4 +1,4 @@
-/** A quota as the HTTP interface shows it, and as people read it. Pure. */
+/** Response types of the quota routes, and their text formatting. */
 import { keyText } from '../../io/output.js'
 
 export function quotaPath(name: string, action = ''): string {
@@ -11,7 +11,7 @@ export interface BandwidthBody {
   readonly burst: number
 }
 
-/** What a change is answered with lacks the last two. */
+/** `available` and `outstanding` are absent from the response to a change. */
 export interface QuotaBody {
   readonly name: string
   readonly version: number
@@ -25,20 +25,20 @@ export interface QuotaBody {
   readonly shadow: boolean
   readonly whenUnavailable: string
   readonly keys: readonly (readonly [key: string, quota: string])[]
-  /** Members of former versions have none. */
+  /** Absent in responses from older versions. */
   readonly plans?: Readonly<Record<string, { readonly bandwidths: readonly BandwidthBody[] }>>
   readonly available?: number
   readonly outstanding?: number
 }
 
-/** As `--rate` takes it: `100/s:200`, and without the burst where it is as many as the tokens. */
+/** Formats a bandwidth as `--rate` accepts it, such as `100/s:200`. Omits a burst that equals the token count. */
 export function rateText({ tokens, perMs, burst }: BandwidthBody): string {
   return `${tokens}/${perText(perMs)}${burst === tokens ? '' : `:${burst}`}`
 }
 
 export const ratesText = ({ bandwidths }: QuotaBody): string => bandwidths.map(rateText).join(' ')
 
-/** Of all that a quota says of itself, what is not as it is by default. */
+/** The quota's fields as key-value pairs, omitting settings that have their default. */
 export function described(quota: QuotaBody): [string, string][] {
   const { parent, weight, guaranteedPercent, borrow, initial, available, outstanding } = quota
   const entries: [string, string][] = [
@@ -47,7 +47,7 @@ export function described(quota: QuotaBody): [string, string][] {
     ['rate', ratesText(quota)],
   ]
   if (parent !== null) entries.push(['parent', parent], ['weight', String(weight)])
-  if (guaranteedPercent > 0) entries.push(['guaranteed', `${guaranteedPercent} %${borrow ? '' : ', and no more'}`])
+  if (guaranteedPercent > 0) entries.push(['guaranteed', `${guaranteedPercent}%${borrow ? '' : ', no borrowing'}`])
   if (initial !== null) entries.push(['initial', String(initial)])
   if (kindOf(quota) !== '') entries.push(['kind', kindOf(quota)])
   for (const [name, { bandwidths }] of Object.entries(quota.plans ?? {}))
@@ -58,13 +58,13 @@ export function described(quota: QuotaBody): [string, string][] {
   return entries
 }
 
-/** In a few words, what is unusual about it. */
+/** Summarizes the quota's non-default modes, such as `per key, shadow`. */
 export function kindOf({ perKey, shadow, whenUnavailable }: QuotaBody): string {
   const words = [perKey && 'per key', shadow && 'shadow', whenUnavailable === 'allow' && 'allows when unavailable']
   return words.filter((word) => word !== false).join(', ')
 }
 
-/** `s`, `10s`, `1h`: the largest unit of which it is a whole number. */
+/** Formats a period in the largest unit that divides it: `s`, `10s`, `1h`. */
 function perText(perMs: number): string {
   const units = [
     ['d', 86_400_000],

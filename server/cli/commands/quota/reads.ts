@@ -1,4 +1,4 @@
-/** `leasehold quota get | list | top | watch`: what a quota says of itself, and who takes most. */
+/** `leasehold quota get | list | top | watch`: inspect quotas and their busiest keys. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { LIMITS } from '@leasehold/protocol'
 import type { Answer, HttpClient } from '../../api/http-client.js'
@@ -13,7 +13,7 @@ const WATCH_MS = 1_000
 
 export const get = command({
   name: 'quota get',
-  summary: 'show a quota, and how full it is',
+  summary: "show a quota's settings and available tokens",
   operands: [NAME],
   flags: clientFlags,
   async run({ settings, operands: [name = ''], io }) {
@@ -25,7 +25,7 @@ export const get = command({
 
 export const listed = command({
   name: 'quota list',
-  summary: 'list the quotas, in order of their names',
+  summary: 'list quotas, sorted by name',
   operands: [],
   flags: listFlags,
   run: ({ settings, io }) => list(QUOTAS, settings, io),
@@ -51,13 +51,13 @@ interface TopBody {
 
 export const top = command({
   name: 'quota top',
-  summary: 'show the keys of a quota that ask for most',
+  summary: 'show the busiest keys of a per-key quota',
   operands: [NAME],
   flags: {
-    limit: { type: 'integer', min: 1, max: LIMITS.pageMax, value: 'N', default: 20, help: 'at most so many' },
+    limit: { type: 'integer', min: 1, max: LIMITS.pageMax, value: 'N', default: 20, help: 'maximum number of keys' },
     ...clientFlags,
   },
-  notes: ['Rates are tokens a second of late; each is too high by at most its error.'],
+  notes: ['RATE/S is the recent rate of requested tokens per second. It overestimates by at most ERROR/S.'],
   async run({ settings, operands: [name = ''], io }) {
     const path = quotaPath(name, `/top?limit=${settings.limit}`)
     const answer = await connect(settings, io).ask<TopBody>({ method: 'GET', path })
@@ -77,10 +77,10 @@ const rate = (perS: number): string => perS.toFixed(1)
 
 export const watch = command({
   name: 'quota watch',
-  summary: 'show a quota again whenever something about it has changed',
+  summary: 'print a quota whenever it changes',
   operands: [NAME],
-  flags: { count: { type: 'integer', min: 1, value: 'N', help: 'end after so many times' }, ...clientFlags },
-  notes: ['It looks about once a second, until Ctrl-C. With --json each line is the quota.'],
+  flags: { count: { type: 'integer', min: 1, value: 'N', help: 'exit after printing N lines' }, ...clientFlags },
+  notes: ['Polls about once a second until interrupted. With --json, each line is the whole quota.'],
   async run({ settings, operands: [name = ''], io }) {
     let seen = 0
     for await (const { body } of changes(connect(settings, io), name, io)) {
@@ -92,7 +92,7 @@ export const watch = command({
   },
 })
 
-/** The quota as it is, then each time that it is found changed, until the signal. Throws CliError, also once there is no such quota. */
+/** Yields the quota now and after each change, until interrupted. Throws CliError, for example if it is deleted. */
 async function* changes(http: HttpClient, name: string, io: Io): AsyncGenerator<Answer<QuotaBody>> {
   for (let last = ''; !io.signal.aborted; ) {
     const answer = await http.ask<QuotaBody>({ method: 'GET', path: quotaPath(name) }).catch((error: unknown) => {
