@@ -1,31 +1,31 @@
-/** Waiting for the end of something within a member. Who waits looks again whenever anything has moved. */
+/** A condition variable for one waiter at a time, with a deadline. */
 import type { Clock } from '../ports/index.js'
 
 export class Condition {
   readonly #clock: Clock
-  #look: () => void = () => {}
-  #over = false
+  #wake: () => void = () => {}
+  #closed = false
 
   constructor(clock: Clock) {
     this.#clock = clock
   }
 
-  /** Something has moved. */
+  /** Makes the waiter check its predicate again. */
   tell(): void {
-    this.#look()
+    this.#wake()
   }
 
-  /** Nobody waits any more. */
+  /** Ends the current wait and all future ones. */
   end(): void {
-    this.#over = true
-    this.#look()
+    this.#closed = true
+    this.#wake()
   }
 
-  /** Resolves once this does not hold any more, or it is `untilMs`. One at a time. */
+  /** Resolves once `holds` returns false, or at `untilMs`. */
   async while(holds: () => boolean, untilMs: number): Promise<void> {
     const leftMs = () => untilMs - this.#clock.monotonicMs()
-    const stop = leftMs() < Number.POSITIVE_INFINITY ? this.#clock.after(leftMs(), () => this.#look()) : () => {}
-    while (!this.#over && holds() && leftMs() > 0) await new Promise<void>((resolve) => (this.#look = resolve))
+    const stop = leftMs() < Number.POSITIVE_INFINITY ? this.#clock.after(leftMs(), () => this.#wake()) : () => {}
+    while (!this.#closed && holds() && leftMs() > 0) await new Promise<void>((resolve) => (this.#wake = resolve))
     stop()
   }
 }

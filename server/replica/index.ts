@@ -1,4 +1,4 @@
-/** What the rooms above see of a replica. */
+/** The public interface of the replica module. */
 export type { Drawn, DrawOutcome } from '../machine/index.js'
 export type { RetentionOptions } from './apply/history-retention.js'
 export { DISK_LOW } from './disk/space-guard.js'

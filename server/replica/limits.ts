@@ -1,4 +1,4 @@
-/** Limits and paces that only the replica needs, and the relations between them, asserted at import. */
+/** The replica's limits and intervals. The relations between them are asserted at import. */
 import { LIMITS } from '@leasehold/protocol'
 import { LOG_LIMITS } from '../log/index.js'
 
@@ -6,133 +6,137 @@ const MIB = 1_048_576
 const DAY_MS = 86_400_000
 
 export const REPLICA_LIMITS = {
-  // time
-  /** A stall of the leader counts as cluster time up to here: the shortest election. */
+  // Time
+  /** A stall of the leader counts as cluster time up to this length, the shortest election timeout. */
   stallMsMax: 300,
-  /** The disk does not answer for so long: whoever waits for it is told, and whoever comes is refused at once. */
+  /** After this long without a completed flush or an applied entry, in-flight commands fail. */
   stuckMsMax: 1_500,
+  /** A flush that takes this long is fatal. */
   hangMsMax: 30_000,
 
-  // batches
-  /** Applying so many holds the loop for some 20 ms; more would not be faster. */
+  // Batches
+  /** Applying this many commands blocks the event loop for about 20 ms. Larger batches would not be faster. */
   batchCommandsMax: 2_048,
-  /** On a slow processor a batch takes no more than is applied in this time, since renewals and probes wait for two or three of them; */
+  /** A batch holds no more than can be applied in this time, because renewals and probes wait for two or three. */
   batchApplyMs: 12,
-  /** but so many in any case. */
+  /** `batchApplyMs` never limits a batch to fewer commands than this. */
   batchCommandsMin: 384,
-  /** This part of each batch is kept for renewals. */
+  /** The fraction of each batch that is reserved for renewals. */
   renewalsShare: 0.125,
   batchBytesMax: 2 * MIB,
-  /** Gathered batches, the one that grows included. */
+  /** Unsealed batches in the queue, including the one being filled. */
   batchesMax: 32,
-  /** Of the members' own commands (waiters lost, trims) in one entry. */
+  /** Internal commands (lost waiters, trims) in one entry. */
   internalPerEntryMax: 1_024,
-  /** A refused command is told to come back between once and twice this. */
+  /** A rejection suggests a retry after one to two times this delay. */
   retryAfterMs: 50,
 
-  /** Records of requests and marks of sessions, of all principals. */
+  /** Idempotency records and session marks, over all principals. */
   rememberedMax: 1_000_000,
 
-  // the way to the leader
-  /** Batches on their way at a time: enough to keep the leader's next close busy, few enough for large ones. */
+  // Forwarding
+  /** Forwarded batches in flight per member: enough to fill the leader's next flush, few enough to keep them large. */
   forwardedMax: 3,
-  /** Of other members, that wait for the leader's next close. */
+  /** Forwarded batches that the leader holds until its next append. */
   inboundMax: 256,
   inboundBytesMax: 16 * MIB,
-  // draws of tokens
-  /** A leader waits so long for those who drew within `drawLatelyMs`, so that all are judged together. */
+
+  // Draws of quota tokens
+  /** How long the leader waits for members that drew within `drawRecentMs`, to allocate to all of them together. */
   drawGatherMs: 10,
   drawLatelyMs: 1_000,
-  /** It does not wait with reports and queued takes of a bucket that fills faster than this. */
+  /** The leader does not delay reports and queued takes for a bucket that refills in less than this time. */
   drawUrgentFillMs: 500,
-  /** Of so many quotas something is kept for those who are away. */
+  /** Quotas per allocation that have tokens reserved for absent members. */
   reservedMax: 256,
-  /** A draw of which nothing came is sent again after this. */
+  /** A draw that has not been applied is resent after this time. */
   drawAgainMs: 250,
-  /** Of what the quotas of one member tell those of another. */
+  /** The size of one message between the quota services of two members. */
   toldBytesMax: 131_072,
 
-  /** A process asks for its run again after this. */
+  /** A process repeats its registration after this time. */
   admitAgainMs: 500,
-  /** Without a leader for so long, commands are refused at once. */
+  /** After this long without a leader, commands are rejected immediately. */
   leaderlessMsMax: 1_200,
 
-  /** Who asked for a change of the members hears after this that it goes on. */
+  /** A membership change that takes longer than this is answered with OUTCOME_UNKNOWN, and continues. */
   changeMsMax: 10_000,
 
-  // who will only stand in a queue
-  /** So long he waits for others to be written with; */
+  // Waiter linger (propose/waiter-linger.ts)
+  /** How long a batch of acquires that will only queue waits for other commands. */
   patienceMs: 2,
-  /** and no longer where there are more of them: then they are company enough. */
+  /** A batch with more commands than this does not linger. */
   patientCommands: 16,
 
-  // who has just been answered
-  /** So many at least, who may ask again at once, are waited for, */
+  // Group-commit linger (propose/group-commit-linger.ts)
+  /** The next batch lingers only after replies to at least this many commands. */
   returningCommands: 9,
-  /** until this share of them is there, */
+  /** The linger ends once the batch holds this fraction of the number of commands just answered. */
   returningShare: 0.75,
-  /** or for so long after their answer. */
+  /** The linger ends this long after the replies at the latest. */
   returningMs: 1,
 
-  // what is written down
+  // Checkpoints
   checkpointMs: 100,
-  /** A member that is behind has few, long entries, and a short lease outlives 100 ms. Rows wait for so many entries then, up to so many times as long. */
+  /** A lagging member applies few, large entries, so short leases outlive `checkpointMs`. Rows wait for this many. */
   checkpointEntries: 32,
+  /** The wait for `checkpointEntries` is at most this multiple of `checkpointMs`. */
   checkpointStretch: 10,
   /** Rows of up to 1 KiB: this also keeps a checkpoint within 8 MiB. */
   checkpointRows: 8_192,
-  /** From so many changed rows that are on disk already, and from so many per command and per changed row, waiting saves nothing. */
+  /** Waiting for rows to coalesce is pointless once this many changed rows are already on disk (see `spreadShare`). */
   spreadRows: 512,
+  /** `spreadRows` applies only if those rows are at least this fraction of both the changed rows and the commands. */
   spreadShare: 0.75,
   idleFlushMs: 60,
   tailEntries: 8_192,
   tailBytes: 16 * MIB,
 
-  // the audit
+  // History
   auditAgeMs: 7 * DAY_MS,
   auditBytes: 1_024 * MIB,
   auditTrimEventsMax: 65_536,
   auditCheckMs: 1_000,
 
-  // the feed
+  // Event feed
   subscribersMax: 10_000,
 
   gaugeMs: 1_000,
-  /** A sync that lasts so long is felt. */
+  /** A sync that takes this long is noticeable to clients. */
   slowSyncMs: 50,
-  /** Of the last seconds, a leader has waited for so much longer for its disk alone than for any other: it hands over. */
+  /** A leader transfers leadership once it has recently waited this much longer for its own disk than for a quorum. */
   slowDiskMs: 400,
-  /** A leader whose disk is low, or slow, tries again after this to hand over: nothing is taken while it tries. */
+  /** Interval between leadership transfers for a low or slow disk. No writes are appended during an attempt. */
   handoverAgainMs: 10_000,
-  /** Of a shutdown: what has no answer by then gets none. */
+  /** At shutdown, commands that are still in flight after this time are abandoned. */
   drainMsMax: 3_000,
   closeMsMax: 4_000,
 } as const
 
-/** Throws RangeError where limits disagree. */
+/** Throws RangeError if the limits are inconsistent. */
 export function assertReplicaLimits(l: { readonly [K in keyof typeof REPLICA_LIMITS]: number }): void {
   const { tickMs, electionMsMin, electionMsMax, handoverMsMax, readMsMax, promptCommands } = LOG_LIMITS
   const relations: [boolean, string][] = [
-    [l.stallMsMax === electionMsMin, 'a stall that ends before anybody may stand for election counts in full'],
-    [l.idleFlushMs + tickMs <= l.checkpointMs, 'idle rows are flushed as soon as busy ones'],
-    [tickMs < LIMITS.beatMs, 'ticks are finer than beats'],
-    [electionMsMax < l.hangMsMax, 'a hung disk is unready before it is fatal'],
-    [electionMsMax < l.leaderlessMsMax, 'an election is no reason to refuse'],
-    [2 * electionMsMax < l.stuckMsMax, 'a leader that is stuck has lost its office'],
-    [Math.max(readMsMax, l.stuckMsMax) + 2 * tickMs < 2_000, 'a disk that hangs keeps nobody for two seconds'],
-    [promptCommands < l.returningCommands, 'a few are answered at once, and waited for by nobody'],
-    [l.drawGatherMs < l.drawAgainMs, 'a draw is not sent again before it was judged'],
-    [l.drawAgainMs < l.drawLatelyMs, 'who draws without end is expected'],
-    [l.inboundBytesMax >= 2 * l.forwardedMax * l.batchBytesMax, 'two members may send as much as they may'],
-    [l.rememberedMax >= 10 * LIMITS.recordsPerPrincipalMax, 'a few principals do not take the room of all'],
-    [l.slowSyncMs > tickMs, 'a sync that is felt is seen by a tick'],
-    [electionMsMax < l.handoverAgainMs / 10, 'who tries to hand over serves most of the time all the same'],
-    [handoverMsMax < l.drainMsMax, 'who hands over still has time to finish what it accepted'],
-    [l.drainMsMax < l.closeMsMax, 'what could not be drained is written down in time'],
-    [l.batchBytesMax >= 2 * LIMITS.frameBytesMax, 'a frame of commands fits a batch'],
-    [l.batchCommandsMax * (1 - l.renewalsShare) >= LIMITS.frameRequestsMax, 'the requests of a frame fit a batch'],
+    [l.stallMsMax === electionMsMin, 'a stall too short to cause an election counts in full'],
+    [l.idleFlushMs + tickMs <= l.checkpointMs, 'an idle member checkpoints as promptly as a busy one'],
+    [tickMs < LIMITS.beatMs, 'ticks are more frequent than time entries'],
+    [electionMsMax < l.hangMsMax, 'a hung disk makes a member unready before it is fatal'],
+    [electionMsMax < l.leaderlessMsMax, 'one election causes no rejections'],
+    [2 * electionMsMax < l.stuckMsMax, 'a stuck leader is replaced before its commands fail'],
+    [Math.max(readMsMax, l.stuckMsMax) + 2 * tickMs < 2_000, 'a hung disk blocks no request for two seconds'],
+    [promptCommands < l.returningCommands, 'batches that are answered early cause no linger'],
+    [l.drawGatherMs < l.drawAgainMs, 'a draw is not resent while the leader collects'],
+    [l.drawAgainMs < l.drawLatelyMs, 'a member that keeps resending counts as active'],
+    [l.inboundBytesMax >= 2 * l.forwardedMax * l.batchBytesMax, 'the leader can hold two full forwarding windows'],
+    [l.rememberedMax >= 10 * LIMITS.recordsPerPrincipalMax, 'a few principals cannot use all idempotency records'],
+    [l.slowSyncMs > tickMs, 'a slow sync spans a tick'],
+    [electionMsMax < l.handoverAgainMs / 10, 'failing leadership transfers block writes only briefly'],
+    [handoverMsMax < l.drainMsMax, 'a leadership transfer at shutdown leaves time to drain'],
+    [l.drainMsMax < l.closeMsMax, 'draining leaves time for the final checkpoint'],
+    [l.batchBytesMax >= 2 * LIMITS.frameBytesMax, 'the bytes of a frame fit in a batch'],
+    [l.batchCommandsMax * (1 - l.renewalsShare) >= LIMITS.frameRequestsMax, 'the requests of a frame fit in a batch'],
   ]
-  for (const [holds, claim] of relations) if (!holds) throw new RangeError(`replica limits disagree: ${claim}`)
+  for (const [holds, rule] of relations) if (!holds) throw new RangeError(`replica limits violate the rule: ${rule}`)
 }
 
 assertReplicaLimits(REPLICA_LIMITS)

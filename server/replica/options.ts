@@ -1,4 +1,4 @@
-/** What a replica is made of: the wiring brings the log, the store and the machine; tests also bring narrower limits. */
+/** The options of a replica: its log, store and state machine, and limits that tests can lower. */
 
 import type { ReplicatedLog } from '../log/index.js'
 import type { Clock, Random, Telemetry } from '../ports/index.js'
@@ -16,22 +16,23 @@ export interface ReplicaOptions extends GatheringOptions, CheckpointOptions, Ret
   readonly random: Random
   readonly telemetry: Telemetry
   readonly memberId: string
-  /** Watches the disk: what that is for, disk/space-guard.ts says. Left out: nobody watches. */
+  /** Monitors free disk space (see disk/space-guard.ts). Default: the disk is never considered low. */
   readonly headroom?: Pick<Headroom, 'low' | 'check'>
-  /** Left out: that of the limits. */
+  /** The limit on idempotency records. Default: `REPLICA_LIMITS.dedupRecordsMax`. */
   readonly rememberedMax?: number
-  /** This member's memory budget for the state (propose/state-budget.ts). Default: the largest there can be. */
+  /** This member's memory budget for the state (propose/state-budget.ts). Default: the largest possible budget. */
   readonly stateBytesMax?: number
-  /** For a snapshot to be loaded into; left out: the usual one. */
+  /** Creates the machine that a snapshot is loaded into. Default: a new `Machine`. */
   readonly freshMachine?: () => FreshMachine
-  /** Where clients and members reach this one, for the others to tell; '' or left out: nothing is said. */
+  /** The URL that this member advertises to clients. Empty or omitted: none. */
   readonly url?: string
+  /** The address that this member advertises to its peers. Empty or omitted: none. */
   readonly peerUrl?: string
-  /** Ends the process: a disk that hangs, a machine that throws. Nobody gets an answer afterwards. */
+  /** Ends the process, after a hung disk or an exception in the state machine. No reply is sent afterward. */
   readonly fatal: (error: Error) => void
 }
 
-/** As the parts of a replica have it. */
+/** The options as the replica's components receive them. */
 export interface PartsOptions extends Omit<ReplicaOptions, 'machine'> {
   readonly machine: MachineInUse
   readonly headroom: Pick<Headroom, 'low' | 'check'>

@@ -1,6 +1,6 @@
 /**
- * One member's replica as the rooms above see it: its states from starting to closed, reads, ticks and upkeep around the
- * pipeline. It must be closable at any moment, twice, and in bounded time.
+ * Implements `Replica`: startup, readiness, reads, periodic maintenance and shutdown around the `Applier`. It can be
+ * closed at any moment, more than once, and in bounded time.
  */
 
 import {
@@ -57,22 +57,22 @@ export class ReplicaLifecycle implements Replica {
   readonly #memberId: string
   readonly #self: PeerId
   readonly #fatal: (error: Error) => void
-  readonly #pipeline: Applier
+  readonly #applier: Applier
   readonly #retention: Retention
   readonly #watchdog: Watchdog
-  readonly #ownDisk: SlowLeaderDetector
+  readonly #slowLeader: SlowLeaderDetector
   readonly #lag: ApplyLag
   readonly #limits: StateLimits
   readonly #headroom: Pick<Headroom, 'low' | 'check'>
-  /** Of this cluster, as far as was applied here: not yet, or one of it, or no longer. */
-  #standing: 'unknown' | 'member' | 'removed' = 'unknown'
+  /** Whether this member is in the applied configuration: not yet, currently, or no longer. */
+  #membership: 'unknown' | 'member' | 'removed' = 'unknown'
   readonly #ticks: Ticks
-  readonly #pace: ClusterPace
+  readonly #clockRate: ClusterPace
   #state: State = 'starting'
-  #gaugedMs = Number.NEGATIVE_INFINITY
-  #handedOverMs = Number.NEGATIVE_INFINITY
-  #auditCheckedMs: number
-  #admitted: () => void = () => {}
+  #reportedMs = Number.NEGATIVE_INFINITY
+  #transferredMs = Number.NEGATIVE_INFINITY
+  #historyCheckedMs: number
+  #onRegistered: () => void = () => {}
   #closed: Promise<void> | null = null
 
   constructor(given: ReplicaOptions) {
@@ -87,30 +87,30 @@ export class ReplicaLifecycle implements Replica {
     const { identity } = options.store.recovered
     this.#self = peerIdOf(identity.memberId, identity.directoryId)
     this.#fatal = options.fatal
-    this.#pace = new ClusterPace(options.telemetry)
+    this.#clockRate = new ClusterPace(options.telemetry)
     const nowMs = options.clock.monotonicMs()
-    this.#auditCheckedMs = nowMs
+    this.#historyCheckedMs = nowMs
     this.#retention = new Retention(options.store, options)
     this.#headroom = headroom
     this.#watchdog = new Watchdog(nowMs, (error) => this.#die(error))
-    this.#ownDisk = new SlowLeaderDetector(nowMs)
+    this.#slowLeader = new SlowLeaderDetector(nowMs)
     this.#lag = new ApplyLag(nowMs)
-    this.#pipeline = new Applier(options, {
-      admitted: () => this.#admitted(),
+    this.#applier = new Applier(options, {
+      admitted: () => this.#onRegistered(),
       flushed: () => this.#watchdog.progress(),
       fatal: (error) => this.#die(error),
     })
-    this.#limits = new StateLimits(options, this.#pipeline, (...asked) => this.submit(...asked))
+    this.#limits = new StateLimits(options, this.#applier, (...asked) => this.submit(...asked))
     this.#machine.current.loaded()
     this.#ticks = new Ticks(options.clock, () => this.#tick())
   }
 
-  /** Joins the cluster; until then it serves nobody. Called once. Of a member that is alone it resolves once its run has been admitted. */
+  /** Joins the cluster. Call once. In a single-member cluster it resolves only after this process is registered. */
   async start(): Promise<void> {
-    const admitted = new Promise<void>((resolve) => (this.#admitted = resolve))
+    const admitted = new Promise<void>((resolve) => (this.#onRegistered = resolve))
     try {
-      await this.#log.start(this.#pipeline)
-      // Alone, this is a matter of milliseconds, and whoever starts a server finds it serving. Elsewhere others may still be on their way.
+      await this.#log.start(this.#applier)
+      // A single member registers within milliseconds, so it serves once started. Peers may not be running yet.
       if (this.#log.status.peers.every(({ peer }) => peer === this.#self)) await admitted
       this.#state = 'serving'
     } catch (error) {
@@ -125,34 +125,34 @@ export class ReplicaLifecycle implements Replica {
       clusterId: this.#store.recovered.identity.clusterId,
       memberId: this.#memberId,
       self: this.#self,
-      appliedIndex: this.#pipeline.appliedIndex,
-      standings: this.#pipeline.standings.applied,
-      heardOf: this.#pipeline.standings.heardOf,
+      appliedIndex: this.#applier.appliedIndex,
+      standings: this.#applier.standings.applied,
+      heardOf: this.#applier.standings.heardOf,
       clusterMs: this.state.timeMs,
-      format: this.#pipeline.format,
+      format: this.#applier.format,
       leases: this.state.leaseCount,
       waiters: this.state.waiterCount,
     }
   }
 
   get ready(): boolean {
-    if (this.#state !== 'serving' || this.#standing === 'removed') return false
-    return this.#pipeline.serving && !this.#watchdog.slow && !this.#lag.lagging && !this.#avoidedForLowDisk
+    if (this.#state !== 'serving' || this.#membership === 'removed') return false
+    return this.#applier.serving && !this.#watchdog.slow && !this.#lag.lagging && !this.#avoidedForLowDisk
   }
 
   get unreadyCause(): UnreadyCause | null {
     if (this.#state !== 'serving') return this.#state === 'starting' ? 'starting' : 'stopping'
-    if (this.#standing === 'removed') return 'removed'
+    if (this.#membership === 'removed') return 'removed'
     if (this.#watchdog.slow) return 'diskHung'
     if (this.#log.status.leader === null) return 'noLeader'
-    // A process serves once it has applied its own admission.
-    if (!this.#pipeline.serving || this.#lag.lagging) return 'lagging'
+    // A process serves once it has applied its own registration.
+    if (!this.#applier.serving || this.#lag.lagging) return 'lagging'
     if (this.#avoidedForLowDisk) return 'diskLow'
     return this.#awaitsPromotion ? 'notPromoted' : null
   }
 
   get #avoidedForLowDisk(): boolean {
-    return this.#headroom.low && this.#pipeline.growth.othersHaveRoom
+    return this.#headroom.low && this.#applier.growth.othersHaveRoom
   }
 
   /** This directory is a learner, and an older directory of the same member still has the vote. */
@@ -162,39 +162,39 @@ export class ReplicaLifecycle implements Replica {
   }
 
   get closedMs(): number {
-    return this.#pipeline.closedMs
+    return this.#applier.closedMs
   }
 
   get inFlight(): number {
-    return this.#pipeline.inFlight
+    return this.#applier.inFlight
   }
 
   submit(command: ClientCommand, to: Recipient, id: number, attempt: number, deadlineMs: number): void {
     if (this.#state !== 'serving') {
-      this.#pipeline.refuse(to, id, attempt, this.#state === 'starting' ? 'NO_QUORUM' : 'SHUTTING_DOWN')
-    } else if (this.#standing === 'removed') this.#pipeline.refuse(to, id, attempt, 'NO_QUORUM', REMOVED)
-    else if (this.#stuck) this.#pipeline.refuse(to, id, attempt, 'NO_QUORUM', STUCK)
-    else if (this.#pipeline.format < formatOf(command)) this.#pipeline.refuse(to, id, attempt, 'UPGRADE_PENDING')
-    else if (this.#pipeline.format < POOL_REPLACEMENT_FORMAT && hasPoolExtension(command))
-      this.#pipeline.refuse(to, id, attempt, 'INVALID_ARGUMENT', EXTENSION_PENDING)
+      this.#applier.refuse(to, id, attempt, this.#state === 'starting' ? 'NO_QUORUM' : 'SHUTTING_DOWN')
+    } else if (this.#membership === 'removed') this.#applier.refuse(to, id, attempt, 'NO_QUORUM', REMOVED)
+    else if (this.#stuck) this.#applier.refuse(to, id, attempt, 'NO_QUORUM', STUCK)
+    else if (this.#applier.format < formatOf(command)) this.#applier.refuse(to, id, attempt, 'UPGRADE_PENDING')
+    else if (this.#applier.format < POOL_REPLACEMENT_FORMAT && hasPoolExtension(command))
+      this.#applier.refuse(to, id, attempt, 'INVALID_ARGUMENT', EXTENSION_PENDING)
     else this.#limits.submit(command, to, id, attempt, deadlineMs)
   }
 
-  /** Its disk may answer again; one that has failed is no longer asked, nor is anybody told. */
+  /** The disk hangs but may recover. A failed disk is different: the process is exiting, and sends no replies. */
   get #stuck(): boolean {
     return this.#watchdog.stuck && !this.#store.failed
   }
 
   detach(to: Recipient): void {
     this.#limits.detach(to)
-    this.#pipeline.detach(to)
+    this.#applier.detach(to)
   }
 
   get state(): AppliedState {
     return this.#machine.current
   }
   changeMembers(change: MembershipChange): Promise<void> {
-    return this.#pipeline.reconfiguring.change(change)
+    return this.#applier.reconfiguring.change(change)
   }
   handOver(member: string): boolean {
     const voters = this.state.configuration?.voters ?? []
@@ -206,33 +206,33 @@ export class ReplicaLifecycle implements Replica {
     return this.#log.readBarrier()
   }
   get drift(): number {
-    return this.#pace.drift
+    return this.#clockRate.drift
   }
   get run(): Run | null {
-    return this.#pipeline.draws.run
+    return this.#applier.draws.run
   }
   get leaderPeer(): PeerId | null {
-    return this.#pipeline.draws.leader
+    return this.#applier.draws.leader
   }
   get leads(): boolean {
-    return this.#pipeline.draws.leads
+    return this.#applier.draws.leads
   }
   draw(reports: readonly TabReport[], wants: readonly Want[]): number {
-    if (this.#pipeline.format < QUOTA_FORMAT) throw new Error('nobody draws before every member knows of quotas')
-    return this.#pipeline.draws.draw(reports, wants)
+    if (this.#applier.format < QUOTA_FORMAT) throw new Error('cannot draw before every member supports quotas')
+    return this.#applier.draws.draw(reports, wants)
   }
   get drawing(): boolean {
-    return this.#pipeline.draws.under
+    return this.#applier.draws.under
   }
   onDrawn(listener: DrawnListener): () => void {
-    return this.#pipeline.draws.onDrawn(listener)
+    return this.#applier.draws.onDrawn(listener)
   }
   sendToPeer(peer: PeerId, body: Uint8Array): boolean {
-    if (this.#pipeline.format < QUOTA_FORMAT || body.length > REPLICA_LIMITS.toldBytesMax) return false
+    if (this.#applier.format < QUOTA_FORMAT || body.length > REPLICA_LIMITS.toldBytesMax) return false
     return this.#log.send(peer, { kind: FORWARD.told, term: this.#log.status.term, body })
   }
   onPeerMessage(listener: ToldListener): () => void {
-    return this.#pipeline.draws.onTold(listener)
+    return this.#applier.draws.onTold(listener)
   }
   readEvents(query: EventQuery): Promise<EventPage> {
     return this.#store.readEvents(query)
@@ -241,10 +241,10 @@ export class ReplicaLifecycle implements Replica {
     return this.#store.audit
   }
   subscribe(subscriber: Subscriber): () => void {
-    return this.#pipeline.feed.subscribe(subscriber)
+    return this.#applier.feed.subscribe(subscriber)
   }
   onRevoked(listener: RevokedListener): () => void {
-    return this.#pipeline.feed.onRevoked(listener)
+    return this.#applier.feed.onRevoked(listener)
   }
 
   close(): Promise<void> {
@@ -252,47 +252,47 @@ export class ReplicaLifecycle implements Replica {
     return this.#closed
   }
 
-  /** Whether nothing is under way that the next tick would see to. */
+  /** Returns true if idle, so that the next tick can be skipped. */
   #tick(): boolean {
     const nowMs = this.#clock.monotonicMs()
     this.#watchdog.tick(nowMs, this.#store.flushing)
     if (this.#state === 'dead') return false
     this.#log.tick(this.#watchdog.slow)
-    const { appliedIndex, standings } = this.#pipeline
+    const { appliedIndex, standings } = this.#applier
     this.#lag.tick(nowMs, appliedIndex, Math.max(this.#log.lastIndex, standings.appliedMax))
-    if (this.#stuck) this.#pipeline.abandon()
-    const rests = this.#pipeline.tick(nowMs, nowMs + LOG_LIMITS.tickMs)
+    if (this.#stuck) this.#applier.abandon()
+    const rests = this.#applier.tick(nowMs, nowMs + LOG_LIMITS.tickMs)
     if (this.#state !== 'serving') return false
-    this.#lookUp()
+    this.#checkMembership()
     this.#limits.tick()
-    if (this.#ownDisk.tick(nowMs, this.#watchdog.flushingMs, this.#isAlone) && this.#giveWay())
+    if (this.#slowLeader.tick(nowMs, this.#watchdog.flushingMs, this.#isAllCommitted) && this.#yieldLeadership())
       this.#telemetry.log('warn', 'disk too slow to lead')
-    if (this.#log.leading && nowMs - this.#auditCheckedMs >= REPLICA_LIMITS.auditCheckMs) this.#checkAudit(nowMs)
-    if (nowMs - this.#gaugedMs >= REPLICA_LIMITS.gaugeMs) this.#gauge(nowMs)
+    if (this.#log.leading && nowMs - this.#historyCheckedMs >= REPLICA_LIMITS.auditCheckMs) this.#trimHistory(nowMs)
+    if (nowMs - this.#reportedMs >= REPLICA_LIMITS.gaugeMs) this.#report(nowMs)
     return rests && !this.#store.flushing && this.#log.leaveOut()
   }
 
-  #checkAudit(nowMs: number): void {
-    this.#auditCheckedMs = nowMs
+  #trimHistory(nowMs: number): void {
+    this.#historyCheckedMs = nowMs
     this.#retention.due(this.state.timeMs).then(
       (through) => {
         if (through === null || this.#state !== 'serving' || !this.#log.leading) return
-        this.#pipeline.want({ op: INTERNAL_OP.trimAudit, through })
+        this.#applier.want({ op: INTERNAL_OP.trimAudit, through })
       },
-      (error) => this.#telemetry.log('error', 'audit not trimmed', { reason: String(error) }),
+      (error) => this.#telemetry.log('error', 'history trim failed', { reason: String(error) }),
     )
   }
 
-  #gauge(nowMs: number): void {
-    this.#gaugedMs = nowMs
+  #report(nowMs: number): void {
+    this.#reportedMs = nowMs
     void this.#checkDisk()
-    this.#pace.look(nowMs, this.state.timed ? this.state.timeMs : null)
-    this.#pipeline.announce()
+    this.#clockRate.look(nowMs, this.state.timed ? this.state.timeMs : null)
+    this.#applier.announce()
     this.#limits.report()
     this.#telemetry.gauge('leases', this.state.leaseCount)
     this.#telemetry.gauge('waiters', this.state.waiterCount)
     const { commitIndex, firstIndex, lastIndex } = this.#log.status
-    this.#telemetry.gauge('apply_lag', commitIndex - this.#pipeline.appliedIndex)
+    this.#telemetry.gauge('apply_lag', commitIndex - this.#applier.appliedIndex)
     this.#telemetry.gauge('log_entries', lastIndex + 1 - firstIndex)
   }
 
@@ -303,50 +303,50 @@ export class ReplicaLifecycle implements Replica {
       this.#telemetry.gauge('disk_low', Number(low))
       if (low && !before) this.#telemetry.log('error', 'disk nearly full')
       if (!low && before) this.#telemetry.log('info', 'disk has room again')
-      if (low !== before) this.#pipeline.announce()
-      if (low && this.#state === 'serving') this.#giveWay()
+      if (low !== before) this.#applier.announce()
+      if (low && this.#state === 'serving') this.#yieldLeadership()
     } catch (error) {
-      // A disk that cannot say how full it is says so when it is written to.
+      // Not fatal: if the disk is really full, the next write fails.
       this.#telemetry.log('warn', 'free space unknown', { reason: String(error) })
     }
   }
 
-  /** This member leads, and the others have written down all that it has. */
-  readonly #isAlone = (): boolean => {
+  /** This member is the leader, and a quorum has committed its whole log. */
+  readonly #isAllCommitted = (): boolean => {
     if (!this.#log.leading) return false
     const { commitIndex, lastIndex } = this.#log.status
     return commitIndex === lastIndex
   }
 
-  /** To a leader that has room, as it said itself; where nobody has, this one goes on. */
-  #giveWay(): boolean {
+  /** Tries to transfer leadership to a peer that has reported free space. Returns whether a transfer started. */
+  #yieldLeadership(): boolean {
     const nowMs = this.#clock.monotonicMs()
-    if (nowMs - this.#handedOverMs < REPLICA_LIMITS.handoverAgainMs) return false
-    const { growth } = this.#pipeline
+    if (nowMs - this.#transferredMs < REPLICA_LIMITS.handoverAgainMs) return false
+    const { growth } = this.#applier
     const done = this.#log.handOver(null, (peer) => growth.hasRoom(peer))
-    if (done) this.#handedOverMs = nowMs
+    if (done) this.#transferredMs = nowMs
     return done
   }
 
-  /** Whether the configuration names this member. One that catches up sees old ones first, which did not name it yet. */
-  #lookUp(): void {
+  /** Detects removal. A member that is catching up first applies old configurations that did not include it yet. */
+  #checkMembership(): void {
     const { configuration } = this.state
     if (configuration === null) return
     const named = configuration.addresses[this.#self] !== undefined
-    if (named) this.#standing = 'member'
-    else if (this.#standing === 'member') {
-      this.#standing = 'removed'
+    if (named) this.#membership = 'member'
+    else if (this.#membership === 'member') {
+      this.#membership = 'removed'
       this.#telemetry.log('error', 'removed from the cluster', { peer: this.#self })
-      this.#pipeline.abandon()
+      this.#applier.abandon()
     }
   }
 
-  /** The process is about to end: nobody may get an answer that is not durable. */
+  /** Stops everything before the process exits, so that no reply is sent for a write that is not durable. */
   #die(error: Error): void {
     if (this.#state === 'dead') return
     this.#state = 'dead'
     this.#ticks.stop()
-    this.#pipeline.stop()
+    this.#applier.stop()
     this.#log.close().catch(() => {})
     this.#fatal(error)
   }
@@ -356,27 +356,27 @@ export class ReplicaLifecycle implements Replica {
     let disarm = () => {}
     const late = new Promise<never>((_, reject) => {
       disarm = this.#clock.after(REPLICA_LIMITS.closeMsMax, () =>
-        reject(new Error(`not closed within ${REPLICA_LIMITS.closeMsMax} ms: a flush is still under way`)),
+        reject(new Error(`shutdown timed out after ${REPLICA_LIMITS.closeMsMax} ms: a flush is still in progress`)),
       )
     })
     try {
-      // Whoever takes over is chosen, so that nobody has to wait for an election; what is on its way goes on there.
+      // A leadership transfer avoids an election timeout. Commands in flight complete through the new leader.
       const nowMs = this.#clock.monotonicMs()
       const handingOver = this.#log.handOver(null)
-      if (handingOver) await Promise.race([this.#pipeline.deposed(nowMs + LOG_LIMITS.handoverMsMax), late])
-      await Promise.race([this.#pipeline.drain(nowMs + REPLICA_LIMITS.drainMsMax), late])
+      if (handingOver) await Promise.race([this.#applier.deposed(nowMs + LOG_LIMITS.handoverMsMax), late])
+      await Promise.race([this.#applier.drain(nowMs + REPLICA_LIMITS.drainMsMax), late])
       this.#ticks.stop()
       await Promise.race([this.#log.close().then(() => this.#store.close()), late])
       if (this.#state === 'draining') this.#state = 'closed'
     } finally {
       disarm()
       this.#ticks.stop()
-      this.#pipeline.feed.close()
+      this.#applier.feed.close()
     }
   }
 }
 
-/** Refused with the code that an older member gives, so that clients fall back at once instead of retrying. */
+/** Sent with the code that an older member returns, so that clients fall back at once instead of retrying. */
 const EXTENSION_PENDING =
   'the last field of this worker request needs every member to be upgraded; send the request without it'
 
@@ -390,7 +390,7 @@ function formatOf(command: ClientCommand): number {
   return command.ifVersion === undefined ? QUOTA_FORMAT : CONDITION_FORMAT
 }
 
-/** Resolves once the replica serves. Rejects where the log cannot be replayed. */
+/** Creates and starts a replica. Rejects if the log cannot be replayed. */
 export async function createReplica(options: ReplicaOptions): Promise<Replica> {
   const shell = new ReplicaLifecycle(options)
   await shell.start()

@@ -1,6 +1,6 @@
 /**
- * The seam of replica/: what the rooms above see. Commands go in one by one and leave as batches; replies come back in
- * batches, each flushed once per recipient.
+ * The `Replica` interface, through which higher modules submit commands and read the replicated state. Commands are
+ * submitted one at a time and replicated in batches. Each recipient is flushed once per batch of replies.
  */
 import type {
   AuditSeq,
@@ -20,11 +20,11 @@ import type { ToldListener } from './draws/draw-coordinator.js'
 import type { MembershipChange } from './membership/plan-change.js'
 import type { AppliedState } from './state-machine.js'
 
-/** Somebody who is owed replies: a session, an HTTP request. */
+/** Receives the replies to commands: a session or an HTTP request. */
 export interface Recipient {
-  /** The answer to one command. QUEUED is followed by another one for the same id and attempt. A refusal may come from within submit. */
+  /** The reply to one command. QUEUED is followed by a second reply. A rejection may arrive from within `submit`. */
   reply(id: number, attempt: number, code: number, fields: readonly unknown[]): void
-  /** All replies of this batch have been handed over: send them. */
+  /** Called after the last reply of a batch: the recipient should send what it has buffered. */
   flush(): void
 }
 
@@ -34,21 +34,21 @@ export interface MemberStatus extends LogStatus {
   /** This member and its directory. */
   readonly self: PeerId
   readonly appliedIndex: number
-  /** How far the other members were when they told last, about once a second. */
+  /** Each peer's applied index, from its latest health report (about once a second). */
   readonly standings: ReadonlyMap<PeerId, number>
-  /** Who of them has told since its link was lost last. Left out: nobody can say. */
+  /** The peers that have been in contact since their link last went down. Omitted if unknown. */
   readonly heardOf?: ReadonlySet<PeerId>
   readonly clusterMs: ClusterMs
-  /** In use: what a newer one brings is not written yet. */
+  /** The format in use. Features of newer formats are not written yet. */
   readonly format: number
   readonly leases: number
   readonly waiters: number
 }
 
 export interface Subscriber {
-  /** Events in order, after they are committed, in batches. Throw to be dropped (say, because you lag). */
+  /** Receives batches of committed events, in order. Throw to be dropped, for example when too far behind. */
   events(events: readonly ChainedEvent[]): void
-  /** It threw, and gets no more events. */
+  /** Called when the subscriber is dropped. It receives no more events. */
   dropped?(error: Error): void
 }
 
@@ -61,7 +61,7 @@ export type UnreadyCause =
   | 'noLeader'
   /** It is catching up, or the quorum cannot commit. */
   | 'lagging'
-  /** Only while a majority with free space serves; otherwise every member would be unready although renewals go on. */
+  /** Only while a majority with free space serves; otherwise all members would be unready although renewals work. */
   | 'diskLow'
   /** A learner that replaces a voter. A rolling restart must wait for its vote. */
   | 'notPromoted'
@@ -72,58 +72,63 @@ export interface Replica {
   readonly ready: boolean
   /** Null if new clients should be sent here. */
   readonly unreadyCause: UnreadyCause | null
-  /** Queues a command for the next batch. `deadlineMs` is on the monotonic clock: past it when the batch closes, it is refused (OVERLOADED, nothing executed). */
+  /**
+   * Queues a command for the next batch. If `deadlineMs`, on the monotonic clock, passes before the batch is sealed,
+   * the command is rejected (OVERLOADED) and not executed.
+   */
   submit(command: ClientCommand, to: Recipient, id: number, attempt: number, deadlineMs: number): void
-  /** The recipient is gone: nothing is sent to it any more, its waiters count as lost (kept a while for the same request). */
+  /** Stops replying to a disconnected recipient. Its waiters keep their places for a while, for a retry. */
   detach(to: Recipient): void
   /**
-   * When the batch closed whose commands are being answered, or were last. Until then a command waits for its turn, and from then on it is
-   * written down, committed and applied.
+   * When the batch that is being answered, or was answered last, was sealed. Time before that is queueing delay; time
+   * after it is spent writing, committing and applying.
    */
   readonly closedMs: number
-  /** Commands accepted and not yet answered (waiting ones excluded). */
+  /** Commands accepted and not yet answered, excluding queued acquires. */
   readonly inFlight: number
   /**
-   * What was applied here so far: leases, quotas, members. Readers that must see what was acknowledged wait at the barrier first. Taken anew for
-   * each use: a snapshot puts another one in its place.
+   * The applied state: leases, quotas, members. For a linearizable read, await `readBarrier` first. Do not keep a
+   * reference: installing a snapshot replaces the object.
    */
   readonly state: AppliedState
   /**
-   * Of a leader: resolves once the change is done and applied here. Rejects with ProtocolError: NO_QUORUM (this member does not
-   * lead), MEMBER_NOT_FOUND, MEMBERSHIP_CONFLICT (nothing was changed), OUTCOME_UNKNOWN, SHUTTING_DOWN.
+   * Leader only. Resolves once the change is complete and applied here. Rejects with ProtocolError: NO_QUORUM (not the
+   * leader), MEMBER_NOT_FOUND, MEMBERSHIP_CONFLICT (nothing was changed), OUTCOME_UNKNOWN, SHUTTING_DOWN.
    */
   changeMembers(change: MembershipChange): Promise<void>
-  /** Of a leader: hands leadership to this member; false where that cannot be now. */
+  /** Leader only. Starts a leadership transfer to `member`; returns false if that is not possible now. */
   handOver(member: string): boolean
   /** Resolves once a read of the state sees everything acknowledged before the call. */
   readBarrier(): Promise<void>
-  /** Of this process; null before it was admitted. */
+  /** This process's incarnation; null until it is registered. */
   readonly run: Run | null
-  /** Null where nobody is known to lead. */
+  /** Null if no leader is known. */
   readonly leaderPeer: PeerId | null
-  /** Of `status`, but cheap to ask for: this member leads, as far as it knows. */
+  /** Whether this member believes that it is the leader. Cheaper than `status`. */
   readonly leads: boolean
   /**
-   * Asks whoever leads for tokens, and reports what became of earlier ones. Sent again until it is executed, once; `onDrawn` tells. One at a
-   * time: throws where the last one is still under way, or this process was not admitted yet. Returns its seq.
+   * Requests quota tokens from the leader, and reports the use of earlier allotments. The draw is resent until it is
+   * applied, executes once, and its result goes to `onDrawn`. Returns its sequence number. Throws if another draw is in
+   * flight or this process is not registered yet.
    */
   draw(reports: readonly TabReport[], wants: readonly Want[]): number
-  /** One is under way. */
+  /** A draw is in flight. */
   readonly drawing: boolean
-  /** The share to take off what is good for so long by cluster time: for clocks that run at different rates. */
+  /** The fraction by which to shorten a duration granted in cluster time, to allow for clock drift. */
   readonly drift: number
-  /** Of this member's draws alone. Null: a snapshot took the state's place; what was drawn, `state` tells. */
+  /** Reports this member's applied draws. Null means that a snapshot was installed: read the outcome from `state`. */
   onDrawn(listener: (drawn: Drawn | null) => void): () => void
-  /** Says something to the quotas of another member; at most 128 KiB. False, with nothing sent, where there is no link or no room. */
+  /** Sends up to 128 KiB to a peer's quota service. Returns false, and sends nothing, if the link is down or full. */
   sendToPeer(peer: PeerId, message: Uint8Array): boolean
-  /** What a member says that has not heard of this one's term is not passed on. */
+  /** Receives what peers send with `sendToPeer`. Messages from an earlier term are dropped. */
   onPeerMessage(listener: ToldListener): () => void
   readEvents(query: EventQuery): Promise<EventPage>
+  /** The range of history events that this member has. */
   readonly audit: { readonly first: AuditSeq; readonly last: AuditSeq }
-  /** Live events from now on. Returns how to stop. */
+  /** Subscribes to events from now on. Returns a function that unsubscribes. */
   subscribe(subscriber: Subscriber): () => void
-  /** Holders whose grant was ended by somebody else: told at once. */
+  /** Reports each revoked grant immediately, so that its holder can be notified. */
   onRevoked(listener: (principal: string, name: string, token: FencingToken, reason: string) => void): () => void
-  /** Refuses new commands (SHUTTING_DOWN), finishes what it accepted, writes everything down, closes. Safe to call twice. */
+  /** Rejects new commands (SHUTTING_DOWN), finishes accepted ones, writes a checkpoint and closes. Idempotent. */
   close(): Promise<void>
 }

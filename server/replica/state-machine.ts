@@ -1,19 +1,19 @@
-/** What the replica needs of the machine: the log's only consumer, and the state that readers see. */
+/** The views of the state machine that the replica and its readers depend on. */
 import type { Machine, StoredTable } from '../machine/index.js'
 
-/** What was applied here, for readers: the machine, but for what changes it. */
+/** The read-only view of the state machine. */
 export type AppliedState = Omit<Machine, 'apply' | 'loaded' | 'tables' | 'position' | 'horizonMs' | 'audit'>
 
 export interface StateMachine extends AppliedState, Pick<Machine, 'apply' | 'loaded'> {
   readonly tables: readonly Pick<StoredTable, 'changeCount' | 'storedChangeCount'>[]
 }
 
-/** One whose tables storage can load. */
+/** An empty state machine whose tables storage can load a snapshot into. */
 export interface FreshMachine extends StateMachine {
   readonly tables: readonly StoredTable[]
 }
 
-/** The machine that entries are applied to now. A snapshot puts another one in its place, so nobody keeps `current`. */
+/** Holds the current state machine. Installing a snapshot replaces it, so callers must not keep `current`. */
 export interface MachineInUse {
   current: StateMachine
 }

@@ -1,6 +1,6 @@
 /**
- * When the replica looks at what time has done: at every tick, and at every second one while it rests. It must never miss more than one: what
- * begins without a word to it waits no longer than two ticks.
+ * The replica's periodic timer. It fires at every tick, or at every second tick while the replica is idle. It never
+ * skips two in a row, so work that starts without notifying the replica waits at most two ticks.
  */
 import { LOG_LIMITS } from '../log/index.js'
 import type { Clock } from '../ports/index.js'
@@ -9,15 +9,15 @@ const { tickMs } = LOG_LIMITS
 
 export class Ticks {
   readonly #clock: Pick<Clock, 'every'>
-  /** Returns whether the next one may be left out. */
-  readonly #look: () => boolean
+  /** Returns whether the next tick may be skipped. */
+  readonly #onTick: () => boolean
   #periodMs: number = tickMs
   #stop: () => void
   #stopped = false
 
   constructor(clock: Pick<Clock, 'every'>, look: () => boolean) {
     this.#clock = clock
-    this.#look = look
+    this.#onTick = look
     this.#stop = clock.every(tickMs, this.#tick, 0)
   }
 
@@ -28,7 +28,7 @@ export class Ticks {
   }
 
   readonly #tick = (): void => {
-    const periodMs = this.#look() ? 2 * tickMs : tickMs
+    const periodMs = this.#onTick() ? 2 * tickMs : tickMs
     if (this.#stopped || periodMs === this.#periodMs) return
     this.#periodMs = periodMs
     this.#stop()

@@ -1,4 +1,4 @@
-/** A backup includes every write that was acknowledged before it began, or it is refused. */
+/** A backup includes every write that was acknowledged before it began, or it is rejected. */
 import { OK } from '@leasehold/protocol'
 import { Machine } from '@leasehold/server/machine'
 import { MemoryDisk, openStore, restoreBackup } from '@leasehold/server/storage'
@@ -39,7 +39,7 @@ for (const [what, lose] of [
   ['removed', remove],
 ] as const) {
   for (const role of ['leader', 'follower'] as const) {
-    t.test(`a ${what} ${role} refuses a backup`, async (t) => {
+    t.test(`a ${what} ${role} rejects a backup`, async (t) => {
       const cluster = await Cluster.of(3)
       const member = role === 'leader' ? cluster.leader : cluster.followers[0]!
       await lose(cluster, member)

@@ -1,4 +1,4 @@
-/** Three members act as one: whoever is asked, whoever dies. */
+/** A three-member cluster behaves like one server, whichever member receives a request and whichever one fails. */
 import { ERRORS, OFFERED, OK, QUEUED, type Reply } from '@leasehold/protocol'
 import { FORWARD } from '@leasehold/server/log'
 import { CHANNEL } from '@leasehold/server/ports'
@@ -8,7 +8,7 @@ import { decodeForward } from '#server/log/messages.js'
 import { Cluster, type Member } from './support/cluster.js'
 import { acquire, agree, release, renew, request, tokenOf } from './support/commands.js'
 
-t.test('a command at any member is executed, and seen at every other', async (t) => {
+t.test('a command sent to any member is executed and visible on all members', async (t) => {
   const cluster = await Cluster.of(3)
   for (const member of cluster.members) {
     const reply = await member.call(acquire(`of/${member.id}`))
@@ -23,7 +23,7 @@ t.test('a command at any member is executed, and seen at every other', async (t)
   await cluster.close()
 })
 
-t.test('an acquire through a follower takes two round trips and a sync, no tick', async (t) => {
+t.test('an acquire through a follower takes two round trips and a sync, without waiting for a tick', async (t) => {
   const cluster = await Cluster.of(3)
   for (const member of [cluster.leader, ...cluster.followers]) {
     const beganMs = cluster.clock.monotonicMs()
@@ -36,35 +36,38 @@ t.test('an acquire through a follower takes two round trips and a sync, no tick'
   await cluster.close()
 })
 
-t.test('the leader is killed under load: everything is answered, and executed exactly once', async (t) => {
-  for (let seed = 1; seed <= 12; seed++) {
-    const cluster = await Cluster.of(3, seed)
-    const survivors = cluster.followers
-    const victim = cluster.leader
-    const asked: { name: string; last: Promise<Reply> }[] = []
-    for (let i = 0; i < 240; i++) {
-      const member = survivors[i % 2]!
-      const name = `n/${i}`
-      asked.push({ name, last: member.ask(acquire(name, `h${i}`)).last })
-      if (i % 8 === 7) await cluster.run(0.3)
-      if (i === 80 + seed * 7) await victim.kill()
+t.test(
+  'when the leader is killed under load, every command is answered and each grant executes exactly once',
+  async (t) => {
+    for (let seed = 1; seed <= 12; seed++) {
+      const cluster = await Cluster.of(3, seed)
+      const survivors = cluster.followers
+      const victim = cluster.leader
+      const asked: { name: string; last: Promise<Reply> }[] = []
+      for (let i = 0; i < 240; i++) {
+        const member = survivors[i % 2]!
+        const name = `n/${i}`
+        asked.push({ name, last: member.ask(acquire(name, `h${i}`)).last })
+        if (i % 8 === 7) await cluster.run(0.3)
+        if (i === 80 + seed * 7) await victim.kill()
+      }
+      const killedMs = cluster.clock.monotonicMs()
+      const replies = await cluster.until(Promise.all(asked.map(({ last }) => last)))
+      t.ok(cluster.clock.monotonicMs() - killedMs < 1_000, 'service is back within a second')
+      const granted = new Set(asked.filter((_, i) => replies[i]!.code === OK).map(({ name }) => name))
+      const refused = replies.filter(({ code }) => code !== OK)
+      t.ok(refused.every(({ code }) => code === ERRORS.NO_QUORUM.wire || code === ERRORS.OVERLOADED.wire))
+      await victim.start()
+      await cluster.settled()
+      const events = (await agree(t, cluster)).filter(({ type }) => type === 'granted')
+      t.equal(events.length, granted.size, `seed ${seed}: each grant once, ${refused.length} rejected`)
+      t.same(new Set(events.map(({ name }) => name)), granted)
+      await cluster.close()
     }
-    const killedMs = cluster.clock.monotonicMs()
-    const replies = await cluster.until(Promise.all(asked.map(({ last }) => last)))
-    t.ok(cluster.clock.monotonicMs() - killedMs < 1_000, 'service is back within a second')
-    const granted = new Set(asked.filter((_, i) => replies[i]!.code === OK).map(({ name }) => name))
-    const refused = replies.filter(({ code }) => code !== OK)
-    t.ok(refused.every(({ code }) => code === ERRORS.NO_QUORUM.wire || code === ERRORS.OVERLOADED.wire))
-    await victim.start()
-    await cluster.settled()
-    const events = (await agree(t, cluster)).filter(({ type }) => type === 'granted')
-    t.equal(events.length, granted.size, `seed ${seed}: each grant once, ${refused.length} refused`)
-    t.same(new Set(events.map(({ name }) => name)), granted)
-    await cluster.close()
-  }
-})
+  },
+)
 
-t.test('links that break lose no command and execute none twice', async (t) => {
+t.test('failing links neither lose nor duplicate commands', async (t) => {
   for (let seed = 1; seed <= 12; seed++) {
     const cluster = await Cluster.of(3, seed)
     let sent = 0
@@ -88,7 +91,7 @@ t.test('links that break lose no command and execute none twice', async (t) => {
   }
 })
 
-t.test('what came too late because nobody leads is told so, and not that the member is overloaded', async (t) => {
+t.test('a command that expires without a leader gets NO_QUORUM, not OVERLOADED', async (t) => {
   const cluster = await Cluster.of(3)
   const [survivor, other] = cluster.followers
   await cluster.leader.kill()
@@ -98,7 +101,7 @@ t.test('what came too late because nobody leads is told so, and not that the mem
   await cluster.close()
 })
 
-t.test('a leader that is cut off: nobody reads from it what is no longer so, and its clients are told', async (t) => {
+t.test('a partitioned leader serves no stale reads and fails its pending writes', async (t) => {
   const cluster = await Cluster.of(3)
   const old = cluster.leader
   const token = tokenOf(await old.call(acquire('a')))
@@ -106,10 +109,10 @@ t.test('a leader that is cut off: nobody reads from it what is no longer so, and
   const stuck = old.ask(acquire('stuck', 'h2'))
   await cluster.run(1_500)
   const fresh = cluster.living.filter((member) => member !== old && member.replica.status.role === 'leader')[0]!
-  t.ok(fresh, 'another one leads')
+  t.ok(fresh, 'there is a new leader')
   t.equal((await fresh.call(release('a', token))).code, OK)
-  t.ok(old.replica.state.lease('a'), 'the old one does not know')
-  await t.rejects(cluster.until(old.replica.readBarrier()), { code: 'NO_QUORUM' }, 'and does not pretend to')
+  t.ok(old.replica.state.lease('a'), 'the old leader has stale state')
+  await t.rejects(cluster.until(old.replica.readBarrier()), { code: 'NO_QUORUM' }, 'its read barrier fails')
   t.equal(old.replica.ready, false)
   t.equal((await old.call(acquire('b'))).code, ERRORS.NO_QUORUM.wire)
   cluster.network.heal()
@@ -122,7 +125,7 @@ t.test('a leader that is cut off: nobody reads from it what is no longer so, and
   await cluster.close()
 })
 
-t.test('cluster time never outruns real time, through any number of failovers, and never goes back', async (t) => {
+t.test('across failovers, cluster time never runs ahead of real time or goes backward', async (t) => {
   const cluster = await Cluster.of(3)
   await cluster.leader.call(acquire('a', 'h', { ttlMs: 600_000 }))
   const beganMs = cluster.clock.monotonicMs()
@@ -152,7 +155,7 @@ t.test('cluster time never outruns real time, through any number of failovers, a
   await cluster.close()
 })
 
-t.test('a waiter at one member is granted through another, and a retry elsewhere takes its place over', async (t) => {
+t.test('a retry on another member takes over a waiter and receives its offer', async (t) => {
   const cluster = await Cluster.of(3)
   const [one, two] = cluster.followers as [Member, Member]
   const token = tokenOf(await cluster.leader.call(acquire('a')))
@@ -171,7 +174,7 @@ t.test('a waiter at one member is granted through another, and a retry elsewhere
   await cluster.close()
 })
 
-t.test('waiters of a member that was killed are kept a while, then forgotten once it is back', async (t) => {
+t.test('waiters of a killed member are kept, and expire after it restarts', async (t) => {
   const cluster = await Cluster.of(3)
   const [one] = cluster.followers as [Member]
   await cluster.leader.call(acquire('a'))
@@ -185,14 +188,14 @@ t.test('waiters of a member that was killed are kept a while, then forgotten onc
   await cluster.close()
 })
 
-t.test('a leader whose disk hangs falls silent and loses its office; its batches go on elsewhere', async (t) => {
+t.test('a leader whose disk hangs is replaced, and the cluster keeps serving', async (t) => {
   const cluster = await Cluster.of(3)
   const old = cluster.leader
   old.disk.before = () => new Promise(() => {})
   const stuck = old.ask(acquire('stuck'))
   await cluster.run(2_500)
   const fresh = cluster.living.find((member) => member !== old && member.replica.status.role === 'leader')
-  t.ok(fresh, 'another one leads')
+  t.ok(fresh, 'there is a new leader')
   t.equal((await fresh!.call(acquire('b'))).code, OK)
   t.equal(old.replica.ready, false)
   await old.kill()
@@ -204,7 +207,7 @@ t.test('a leader whose disk hangs falls silent and loses its office; its batches
   await cluster.close()
 })
 
-t.test('a leader that shuts down hands over first: clients of the others notice next to nothing', async (t) => {
+t.test('a leader transfers leadership at shutdown, and no request fails', async (t) => {
   const cluster = await Cluster.of(3)
   const old = cluster.leader
   const own = Array.from({ length: 100 }, (_, i) => old.ask(acquire(`own/${i}`)).last)
@@ -221,7 +224,7 @@ t.test('a leader that shuts down hands over first: clients of the others notice 
 })
 
 t.test(
-  'without a quorum nothing is acknowledged, and nothing is said not to have been executed that may be',
+  'without a quorum nothing is acknowledged, and a write that may have executed gets OUTCOME_UNKNOWN',
   async (t) => {
     const cluster = await Cluster.of(3)
     const { leader } = cluster
@@ -241,7 +244,7 @@ t.test(
   },
 )
 
-t.test('a member that is removed says so, and calls nothing that it sent unexecuted', async (t) => {
+t.test('a removed member rejects commands, and never reports an executed one as not executed', async (t) => {
   const cluster = await Cluster.of(3)
   const [gone] = cluster.followers as [Member]
   const { leader } = cluster
@@ -259,7 +262,7 @@ t.test('a member that is removed says so, and calls nothing that it sent unexecu
   await cluster.close()
 })
 
-t.test('what a client is told stands on the disks of a majority, and on no promise of one', async (t) => {
+t.test('a write is acknowledged only once it is durable on a majority', async (t) => {
   const cluster = await Cluster.of(3)
   const [slow, dead] = cluster.followers as [Member, Member]
   await dead.kill()
@@ -267,14 +270,14 @@ t.test('what a client is told stands on the disks of a majority, and on no promi
   slow.disk.before = ({ kind }) => (kind === 'commit' ? new Promise<void>((resolve) => (release = resolve)) : undefined)
   const asked = cluster.leader.ask(acquire('a'))
   await cluster.run(200)
-  t.equal(cluster.leader.inbox.replies.length, 0, 'its own disk and a promise are no majority')
+  t.equal(cluster.leader.inbox.replies.length, 0, 'a follower that has not synced does not count')
   slow.disk.before = () => {}
   release()
   t.equal((await cluster.until(asked.last)).code, OK)
   await cluster.close()
 })
 
-t.test('cluster time stands still while nobody leads, and goes on from the end of the log', async (t) => {
+t.test('cluster time stops without a leader and resumes from the end of the log', async (t) => {
   const cluster = await Cluster.of(3)
   await cluster.leader.call(acquire('a'))
   await cluster.run(2_000)

@@ -1,4 +1,4 @@
-/** The replica of real parts over a disk in RAM: what was acknowledged survives, what fails is never acknowledged. */
+/** A real replica on an in-memory disk: acknowledged writes survive a crash, and failed ones are never acknowledged. */
 import { type ClientCommand, ERRORS, fencingToken, OFFERED, OK, QUEUED, type Reply } from '@leasehold/protocol'
 import { ChainCheck } from '@leasehold/server/cli'
 import t from 'tap'
@@ -18,7 +18,7 @@ async function chainIsWhole(world: World): Promise<string | null> {
   return check.broken === null ? null : `event ${check.broken.seq}: ${check.broken.why}`
 }
 
-t.test('after a crash everything acknowledged is there, tokens grow, the audit verifies', async (t) => {
+t.test('after a crash, acknowledged writes survive, fencing tokens increase and the history verifies', async (t) => {
   const world = await World.serving()
   let highest = 0
   const held = new Map<string, number>()
@@ -32,7 +32,7 @@ t.test('after a crash everything acknowledged is there, tokens grow, the audit v
       } else if (token === undefined) {
         const reply = await ask(world, acquire(name, `h${i}`))
         t.equal(reply.code, OK)
-        t.ok(tokenOf(reply) > highest, 'tokens only grow')
+        t.ok(tokenOf(reply) > highest, 'fencing tokens only increase')
         highest = tokenOf(reply)
         held.set(name, highest)
       }
@@ -44,7 +44,7 @@ t.test('after a crash everything acknowledged is there, tokens grow, the audit v
     t.same((await history(world)).slice(0, before.length), before, 'the history is the same')
     t.equal(await chainIsWhole(world), null)
     t.ok(world.replica.status.clusterMs >= timeMs, 'cluster time does not go back')
-    t.equal(world.replica.status.term, round + 2, 'each run has a term of its own')
+    t.equal(world.replica.status.term, round + 2, 'each restart begins a new term')
     for (const [name, token] of held) t.equal(world.replica.state.lease(name)?.[2], token)
     t.equal(world.replica.status.leases, held.size)
   }
@@ -52,7 +52,7 @@ t.test('after a crash everything acknowledged is there, tokens grow, the audit v
   t.same(world.fatals, [])
 })
 
-t.test('a crash at any step of the disk loses no acknowledged grant (generated)', async (t) => {
+t.test('a crash at any disk operation loses no acknowledged grant (generated)', async (t) => {
   await fc.assert(
     fc.asyncProperty(fc.integer({ min: 1, max: 40 }), fc.integer({ min: 1, max: 60 }), async (crashAt, commands) => {
       const world = await World.serving()
@@ -108,7 +108,7 @@ t.test('a reply waits for the commit of its own batch, which began after it was 
   t.equal(began.length, 1, 'one flush at a time')
   open!()
   await world.clock.settle()
-  t.equal(inbox.replies.length, 1, 'the late one is not carried by the commit that began before it')
+  t.equal(inbox.replies.length, 1, 'a commit that began earlier does not cover the late command')
   t.ok(began[1]! > late)
   open!()
   await world.clock.settle()
@@ -118,7 +118,7 @@ t.test('a reply waits for the commit of its own batch, which began after it was 
   await world.close()
 })
 
-t.test('a failing commit is fatal, and nobody gets an answer', async (t) => {
+t.test('a failed commit is fatal, and no reply is sent', async (t) => {
   const world = await World.serving()
   world.disk.before = (step) => {
     if (step.kind === 'commit') throw new Error('EIO')
@@ -135,7 +135,7 @@ t.test('a failing commit is fatal, and nobody gets an answer', async (t) => {
   t.equal(world.replica.state.lease('a'), null)
 })
 
-t.test('a retry after a crash has its first outcome', async (t) => {
+t.test('a retry after a crash returns the original outcome', async (t) => {
   const world = await World.serving()
   const first = await ask(world, acquire('a', 'h', { request: request(1) }))
   await world.restart()
@@ -143,36 +143,33 @@ t.test('a retry after a crash has its first outcome', async (t) => {
   t.same([again.code, tokenOf(again), again.fields[3]], [OK, tokenOf(first), true])
 })
 
-t.test(
-  'a waiter survives a crash: the same request comes back to its place, and who does not is forgotten',
-  async (t) => {
-    const world = await World.serving()
-    const token = tokenOf(await ask(world, acquire('a', 'h')))
-    const wait = { waitMs: 3_600_000 }
-    const before = new Inbox()
-    before.ask(world.replica, acquire('a', 'gone', { ...wait, request: request(1) }))
-    before.ask(world.replica, acquire('a', 'back', { ...wait, request: request(2) }))
-    await world.clock.run(5)
-    t.same(
-      before.replies.map(({ reply }) => reply.code),
-      [QUEUED, QUEUED],
-    )
-    await world.restart()
-    t.equal(world.replica.status.waiters, 2)
-    await world.clock.run(2_000)
-    const after = new Inbox()
-    const { last } = after.ask(world.replica, acquire('a', 'back', { ...wait, request: request(2) }), 2)
-    await world.clock.run(6_000)
-    t.equal(world.replica.status.waiters, 1, 'the other one was kept 5 s')
-    await ask(world, release('a', token))
-    const offer = await last
-    t.equal(offer.code, OFFERED)
-    t.equal((await ask(world, renew('a', tokenOf(offer)))).code, OK)
-    t.equal(before.replies.length, 2, 'the lost connection heard nothing more')
-  },
-)
+t.test('waiters survive a crash: one that retries keeps its place, and one that does not expires', async (t) => {
+  const world = await World.serving()
+  const token = tokenOf(await ask(world, acquire('a', 'h')))
+  const wait = { waitMs: 3_600_000 }
+  const before = new Inbox()
+  before.ask(world.replica, acquire('a', 'gone', { ...wait, request: request(1) }))
+  before.ask(world.replica, acquire('a', 'back', { ...wait, request: request(2) }))
+  await world.clock.run(5)
+  t.same(
+    before.replies.map(({ reply }) => reply.code),
+    [QUEUED, QUEUED],
+  )
+  await world.restart()
+  t.equal(world.replica.status.waiters, 2)
+  await world.clock.run(2_000)
+  const after = new Inbox()
+  const { last } = after.ask(world.replica, acquire('a', 'back', { ...wait, request: request(2) }), 2)
+  await world.clock.run(6_000)
+  t.equal(world.replica.status.waiters, 1, 'the other one was kept 5 s')
+  await ask(world, release('a', token))
+  const offer = await last
+  t.equal(offer.code, OFFERED)
+  t.equal((await ask(world, renew('a', tokenOf(offer)))).code, OK)
+  t.equal(before.replies.length, 2, 'the lost connection received nothing more')
+})
 
-t.test('a lease outlives a restart by the time that was lost, and then ends', async (t) => {
+t.test('a lease is extended by the length of an outage, and then expires', async (t) => {
   const world = await World.serving()
   await world.clock.run(1_500)
   await ask(world, acquire('a', 'h', { ttlMs: 2_000 }))
@@ -180,12 +177,12 @@ t.test('a lease outlives a restart by the time that was lost, and then ends', as
   await world.crash()
   world.clock.stall(60_000)
   await world.start()
-  t.equal(world.replica.state.lease('a')?.[1], 'h', 'an hour of outage ends nothing by itself')
+  t.equal(world.replica.state.lease('a')?.[1], 'h', 'the outage itself expires nothing')
   await world.clock.run(4_000)
-  t.equal(world.replica.state.lease('a'), null, 'rest of the ttl, one beat, one hold')
+  t.equal(world.replica.state.lease('a'), null, 'after the remaining TTL, one time entry and the post-election freeze')
 })
 
-t.test('the watch feed has the order of the history, over a busy second', async (t) => {
+t.test('the event feed matches the stored history under load', async (t) => {
   const world = await World.serving()
   await world.clock.run(1_500)
   const fed: number[] = []
@@ -202,7 +199,7 @@ t.test('the watch feed has the order of the history, over a busy second', async 
   t.same(fed, stored)
 })
 
-t.test('shutting down under load: what was accepted is answered and kept, what comes is refused', async (t) => {
+t.test('a shutdown under load completes accepted commands and rejects new ones', async (t) => {
   const world = await World.serving()
   const inbox = new Inbox()
   const asked = Array.from({ length: 500 }, (_, i) => inbox.ask(world.replica, acquire(`n/${i}`, 'h')))
@@ -220,13 +217,13 @@ t.test('shutting down under load: what was accepted is answered and kept, what c
   await world.close()
 })
 
-t.test('twelve thousand leases that end together are swept entry by entry', async (t) => {
+t.test('12,000 leases that expire together are swept over several entries', async (t) => {
   const world = await World.serving()
   await world.clock.run(1_500)
   const inbox = new Inbox()
   for (let i = 0; i < 12_000; i++) world.replica.submit(acquire(`n/${i}`, 'h', { ttlMs: 5_000 }), inbox, i, 1, 1e12)
   await world.clock.settle()
-  // The last batch is a small one, and waits for those who were just answered.
+  // The last batch is small, so it lingers after the replies to the previous one.
   await world.clock.run(1)
   t.equal(world.replica.status.leases, 12_000)
   await world.clock.run(5_399)

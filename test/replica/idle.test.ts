@@ -1,4 +1,4 @@
-/** A member at rest leaves every second tick out, and nobody who counts ticks can tell. */
+/** An idle member skips every second tick, without affecting anything that counts ticks. */
 import { LIMITS } from '@leasehold/protocol'
 import { LOG_LIMITS } from '@leasehold/server/log'
 import t from 'tap'
@@ -11,7 +11,7 @@ import { acquire } from './support/commands.js'
 
 const { tickMs } = LOG_LIMITS
 
-t.test('at rest every second tick is left out, and none while something is under way', async (t) => {
+t.test('every second tick is skipped while idle, and none while busy', async (t) => {
   const clock = new VirtualClock({ monotonicMs: 0 })
   const at: number[] = []
   let rests = false
@@ -29,7 +29,7 @@ t.test('at rest every second tick is left out, and none while something is under
   t.equal(clock.timers, 0)
 })
 
-t.test('whatever comes in finds as many ticks behind it as if none were left out', async () => {
+t.test('every input sees the same tick count as if no tick had been skipped', async () => {
   const gaps = fc.array(fc.record({ ms: fc.integer({ min: 0, max: 70 }), rests: fc.boolean() }), { maxLength: 60 })
   fc.assert(
     fc.property(gaps, (inputs) => {
@@ -54,7 +54,7 @@ t.test('whatever comes in finds as many ticks behind it as if none were left out
   )
 })
 
-t.test('members wake up for half of their ticks while nobody asks for anything, and keep their leader', async (t) => {
+t.test('idle members wake up for half of their ticks, and keep their leader', async (t) => {
   const cluster = await Cluster.of(3)
   const { every } = cluster.clock
   let wakes = 0
@@ -63,7 +63,7 @@ t.test('members wake up for half of their ticks while nobody asks for anything, 
       wakes++
       task()
     })
-  // Each of them has something to do, and then nothing any more.
+  // A leadership transfer makes every member busy and then idle again.
   const [follower] = cluster.followers
   t.ok(cluster.leader.replica.handOver(follower!.id))
   await cluster.run(1_000)
@@ -77,7 +77,7 @@ t.test('members wake up for half of their ticks while nobody asks for anything, 
   await cluster.close()
 })
 
-t.test('a leader at rest wakes up for a beat as one that works does', async (t) => {
+t.test('an idle leader appends time entries as promptly as a busy one', async (t) => {
   const cluster = await Cluster.of(3)
   const { leader, clock } = cluster
   const gaps: number[] = []

@@ -1,4 +1,4 @@
-/** A member that was away for longer than the log is kept takes a snapshot over. */
+/** A member that falls behind the start of the leader's log installs a snapshot. */
 
 import { ERRORS, logIndex, OK } from '@leasehold/protocol'
 import { LOG_LIMITS } from '@leasehold/server/log'
@@ -9,10 +9,10 @@ import { VirtualClock } from '../support/virtual-clock.js'
 import { Cluster, type Member } from './support/cluster.js'
 import { acquire, agree, release, tokenOf } from './support/commands.js'
 
-/** The kind of a bulk message that says that a snapshot was given up. */
+/** The kind of the bulk message that rejects a snapshot. */
 const REFUSED = 3
 
-/** Writes down and forgets the log until it no longer reaches back to where this member stands. */
+/** Writes until the leader has trimmed the next entry that this member needs. */
 async function outrun(cluster: Cluster, behind: Member): Promise<void> {
   const { leader } = cluster
   const stood = behind.replica.status.appliedIndex
@@ -27,7 +27,7 @@ async function outrun(cluster: Cluster, behind: Member): Promise<void> {
   for await (const _ of leader.store.entries(logIndex(stood + 1), logIndex(stood + 1))) throw new Error('still there')
 }
 
-/** Three members, one of them cut off for longer than the log is kept. */
+/** Three members, one of which is partitioned and needs a snapshot. */
 async function oneBehind(t: Test) {
   const cluster = await Cluster.of(3, 1, { tailEntries: 8 })
   const [behind, other] = cluster.followers as [Member, Member]
@@ -38,46 +38,43 @@ async function oneBehind(t: Test) {
 }
 
 for (const stopped of ['killed', 'cut off']) {
-  t.test(
-    `a member that was ${stopped} for longer than the log is kept takes a snapshot over, and serves on`,
-    async (t) => {
-      const cluster = await Cluster.of(3, 1, { tailEntries: 8 })
-      const [behind, other] = cluster.followers as [Member, Member]
-      const { leader } = cluster
-      const waiting = behind.ask(acquire('a', 'w0'))
-      await cluster.until(waiting.last)
-      const waiter = behind.ask(acquire('a', 'w1', { waitMs: 60_000 }))
-      await cluster.until(waiter.first)
-      if (stopped === 'killed') await behind.kill()
-      else for (const one of [leader, other]) cluster.network.cut(behind.peer, one.peer)
-      await t.rejects(outrun(cluster, behind), /not within/)
-      if (stopped === 'killed') await behind.start({ tailEntries: 8 })
-      else cluster.network.heal()
-      // The leader is never idle meanwhile: a flush is nearly always under way when one is asked for.
-      for (let i = 0; i < 200; i++) {
-        leader.ask(acquire(`load/${i}`))
-        await cluster.run(0.4)
-      }
-      await cluster.settled()
-      const events = await agree(t, cluster)
-      t.ok(events.length > 60)
-      t.equal(behind.replica.status.leases, leader.replica.status.leases)
-      t.ok(behind.replica.status.appliedIndex > 60)
-      if (stopped === 'cut off') t.equal((await cluster.until(waiter.last)).code, ERRORS.OUTCOME_UNKNOWN.wire)
-      t.equal((await behind.call(acquire('after'))).code, OK)
-      await behind.kill()
-      await behind.start()
-      await cluster.settled()
-      await agree(t, cluster)
-      await leader.kill()
-      await cluster.settled()
-      t.equal((await behind.call(acquire('later'))).code, OK, 'and after the loss of the leader')
-      await cluster.close()
-    },
-  )
+  t.test(`a member that was ${stopped} until the log was trimmed installs a snapshot and serves again`, async (t) => {
+    const cluster = await Cluster.of(3, 1, { tailEntries: 8 })
+    const [behind, other] = cluster.followers as [Member, Member]
+    const { leader } = cluster
+    const waiting = behind.ask(acquire('a', 'w0'))
+    await cluster.until(waiting.last)
+    const waiter = behind.ask(acquire('a', 'w1', { waitMs: 60_000 }))
+    await cluster.until(waiter.first)
+    if (stopped === 'killed') await behind.kill()
+    else for (const one of [leader, other]) cluster.network.cut(behind.peer, one.peer)
+    await t.rejects(outrun(cluster, behind), /not within/)
+    if (stopped === 'killed') await behind.start({ tailEntries: 8 })
+    else cluster.network.heal()
+    // Keep the leader busy, so that a flush is nearly always in progress when a snapshot is requested.
+    for (let i = 0; i < 200; i++) {
+      leader.ask(acquire(`load/${i}`))
+      await cluster.run(0.4)
+    }
+    await cluster.settled()
+    const events = await agree(t, cluster)
+    t.ok(events.length > 60)
+    t.equal(behind.replica.status.leases, leader.replica.status.leases)
+    t.ok(behind.replica.status.appliedIndex > 60)
+    if (stopped === 'cut off') t.equal((await cluster.until(waiter.last)).code, ERRORS.OUTCOME_UNKNOWN.wire)
+    t.equal((await behind.call(acquire('after'))).code, OK)
+    await behind.kill()
+    await behind.start()
+    await cluster.settled()
+    await agree(t, cluster)
+    await leader.kill()
+    await cluster.settled()
+    t.equal((await behind.call(acquire('later'))).code, OK, 'and after the loss of the leader')
+    await cluster.close()
+  })
 }
 
-t.test('a batch that was executed while its member was away is not called unexecuted', async (t) => {
+t.test('a batch that executed while its member was partitioned gets OUTCOME_UNKNOWN', async (t) => {
   const cluster = await Cluster.of(3, 1, { tailEntries: 8 })
   const [behind, other] = cluster.followers as [Member, Member]
   const { leader } = cluster
@@ -85,8 +82,8 @@ t.test('a batch that was executed while its member was away is not called unexec
   await cluster.run(0.6)
   for (const one of [leader, other]) cluster.network.cut(behind.peer, one.peer)
   await cluster.run(50)
-  t.equal(leader.replica.state.lease('mine')?.[1], 'h', 'it arrived')
-  t.equal(behind.inbox.replies.length, 0, 'and was not seen here')
+  t.equal(leader.replica.state.lease('mine')?.[1], 'h', 'the leader applied it')
+  t.equal(behind.inbox.replies.length, 0, 'its origin did not')
   await t.rejects(outrun(cluster, behind), /not within/)
   cluster.network.heal()
   t.equal((await cluster.until(asked.last)).code, ERRORS.OUTCOME_UNKNOWN.wire)
@@ -94,7 +91,7 @@ t.test('a batch that was executed while its member was away is not called unexec
   await cluster.close()
 })
 
-/** A row that every snapshot reads, of the first segment of the audit, is damaged under a member that runs. */
+/** Corrupts a row of a running member that every snapshot reads: one in the first history segment. */
 function damage(member: Member): void {
   const [key, value] = member.disk.rows().find(([row]) => row[1] === 'a'.charCodeAt(0))!
   const flipped = Uint8Array.from(value)
@@ -102,25 +99,25 @@ function damage(member: Member): void {
   member.disk.damageRow(key, flipped)
 }
 
-t.test('a leader whose own data is damaged hands its office to a member that can serve, and ends', async (t) => {
+t.test('a leader with corrupt data transfers leadership to a healthy member and exits', async (t) => {
   const { cluster, leader, behind, other } = await oneBehind(t)
   damage(leader)
   cluster.network.heal()
-  await t.rejects(cluster.run(2_000), { code: 'DAMAGED' }, 'the process ends, and says why')
-  t.equal(other.replica.status.role, 'leader', 'somebody else led by then')
+  await t.rejects(cluster.run(2_000), { code: 'DAMAGED' }, 'the process exits with the cause')
+  t.equal(other.replica.status.role, 'leader', 'leadership was transferred first')
   cluster.fatals.splice(0)
   await leader.kill()
   await cluster.settled()
   t.ok(behind.replica.status.appliedIndex > 60, 'the member that was behind is served by the new leader')
   t.equal((await behind.call(acquire('after'))).code, OK)
-  // What is damaged stops no start of its own: its history is whole elsewhere.
+  // The corruption does not prevent a restart, and the other members have the complete history.
   await leader.start({ tailEntries: 8 })
   await cluster.settled()
   t.equal((await leader.call(acquire('later'))).code, OK)
   await cluster.close()
 })
 
-t.test('a leader whose own data is damaged ends also where nobody can take over', async (t) => {
+t.test('a leader with corrupt data exits even if no member can take over', async (t) => {
   const { cluster, leader, behind, other } = await oneBehind(t)
   await other.kill()
   damage(leader)
@@ -135,7 +132,7 @@ t.test('a leader whose own data is damaged ends also where nobody can take over'
   await cluster.close()
 })
 
-t.test('a refusal that is lost on its way keeps no member behind', async (t) => {
+t.test('a lagging member catches up even if its rejection of a snapshot is lost', async (t) => {
   const { cluster, behind } = await oneBehind(t)
   let refused = 0
   cluster.network.swallow = ({ from, channel, bytes }) => {
@@ -143,7 +140,7 @@ t.test('a refusal that is lost on its way keeps no member behind', async (t) => 
     if (lost) refused++
     return lost
   }
-  // The copy does not verify there, once.
+  // The first snapshot fails verification.
   const { receiveSnapshot } = behind.store
   behind.store.receiveSnapshot = () => {
     behind.store.receiveSnapshot = receiveSnapshot
@@ -161,7 +158,7 @@ t.test('a refusal that is lost on its way keeps no member behind', async (t) => 
 
 type Status = NonNullable<ReturnType<ResigningHooks['status']>>
 
-/** A leader (of n1@a) in such a configuration, under a clock that the test moves. `up`: who answers, and has everything or not. */
+/** A fake leader, n1@a, in the given configuration. `up` lists the reachable peers and their replication states. */
 function office(
   clock: VirtualClock,
   voters: string[],
@@ -183,7 +180,7 @@ function office(
   return { said, resigning, status }
 }
 
-t.test('who finds its own data damaged hands over, waits for who takes over, and ends', async (t) => {
+t.test('a leader that detects corruption transfers leadership, waits for a successor and exits', async (t) => {
   const clock = new VirtualClock()
   for (const [voters, outgoing, up] of [
     [['n1@a', 'n2@b', 'n3@c'], [], { 'n2@b': 'replicate', 'n3@c': 'snapshot' }],
@@ -213,7 +210,7 @@ t.test('who finds its own data damaged hands over, waits for who takes over, and
   t.equal(deposed.said.at(-1), 'damaged')
 })
 
-t.test('who finds its own data damaged goes on where service needs it', async (t) => {
+t.test('a leader that detects corruption keeps running if the cluster needs it', async (t) => {
   const clock = new VirtualClock()
   for (const [voters, outgoing, up] of [
     [['n1@a'], [], { 'n9@d': 'snapshot' }],
@@ -238,7 +235,7 @@ t.test('who finds its own data damaged goes on where service needs it', async (t
   }
 })
 
-t.test('a leader whose reads hang is no better than one whose data is damaged; one that was paused is', async (t) => {
+t.test('a leader whose reads hang steps down as for corruption, but a process pause does not count', async (t) => {
   const { cluster, leader, behind, other } = await oneBehind(t)
   leader.disk.beforeRead = () => new Promise<void>(() => {})
   cluster.network.heal()
@@ -247,7 +244,7 @@ t.test('a leader whose reads hang is no better than one whose data is damaged; o
   await cluster.run(250)
   leader.clock.wake()
   await cluster.run(40)
-  t.equal(cluster.leader, leader, 'the pause is no part of the 30 s')
+  t.equal(cluster.leader, leader, 'the pause does not count toward the 30 s')
   await t.rejects(cluster.run(3_000), /a read hangs for 30 s/)
   t.equal(other.replica.status.role, 'leader')
   cluster.fatals.splice(0)
@@ -257,13 +254,13 @@ t.test('a leader whose reads hang is no better than one whose data is damaged; o
   await cluster.close()
 })
 
-t.test('what a member has already, and could not acknowledge, is not offered to it for ever', async (t) => {
+t.test('a member that has all entries but could not acknowledge them is not offered a snapshot forever', async (t) => {
   const cluster = await Cluster.of(3, 1, { tailEntries: 8 })
   const [behind, other] = cluster.followers as [Member, Member]
   const { leader } = cluster
   await cluster.run(1_000)
   const stood = leader.replica.status.lastIndex
-  // Its disk hangs while it is sent everything, and its link breaks before it can say that all of it is there.
+  // Its disk hangs while it receives everything, and its link fails before it can acknowledge.
   let go = () => {}
   behind.disk.before = () => new Promise<void>((resolve) => (go = resolve))
   for (let i = 0; i < 20; i++) {
@@ -274,7 +271,7 @@ t.test('what a member has already, and could not acknowledge, is not offered to 
   const before = leader.replica.status.lastIndex
   leader.ask(release('last', token))
   while (leader.replica.status.lastIndex === before) await cluster.run(0.1)
-  // The news that it is committed is lost.
+  // The commit notification is lost.
   cluster.network.swallow = ({ from, to }) => from === leader.peer && to === behind.peer
   await cluster.run(200)
   for (const one of [leader, other]) cluster.network.cut(behind.peer, one.peer)
@@ -284,13 +281,13 @@ t.test('what a member has already, and could not acknowledge, is not offered to 
   await cluster.run(100)
   const last = leader.replica.status.lastIndex
   t.equal(behind.replica.status.lastIndex, last, 'it has everything')
-  t.ok(behind.replica.status.appliedIndex < last, 'and does not know that it stands')
+  t.ok(behind.replica.status.appliedIndex < last, 'it does not know that all of it is committed')
   await t.rejects(async () => {
     for await (const _ of leader.store.entries(logIndex(stood + 1), logIndex(stood + 1)));
-  }, 'the leader has forgotten some of it')
+  }, 'the leader has trimmed some of it')
   cluster.network.heal()
   await cluster.run(3_000)
-  t.equal(leader.replica.status.lastIndex, last, 'nothing comes after it that would help')
+  t.equal(leader.replica.status.lastIndex, last, 'no later entry helps it catch up')
   t.equal(behind.replica.status.appliedIndex, last)
   await cluster.close()
 })

@@ -1,4 +1,4 @@
-/** A member that cannot commit answers its writes within 2 s, and a retry elsewhere takes effect once. */
+/** A member that cannot commit answers its writes within 2 s, and a retry on another member takes effect once. */
 import { ERRORS, OFFERED, OK, QUEUED } from '@leasehold/protocol'
 import t from 'tap'
 import { Cluster, type Member } from './support/cluster.js'
@@ -87,7 +87,7 @@ t.test('a write that waits for followers with hung disks is answered within 2 s'
   await cluster.close()
 })
 
-t.test('a write survives a partition that is shorter than that', async (t) => {
+t.test('a write survives a partition of 1 s', async (t) => {
   const cluster = await Cluster.of(3)
   const cutOff = cluster.leader
   isolate(cluster, cutOff, true)

@@ -1,4 +1,4 @@
-/** Leadership settles however many members have a damaged, slow or nearly full disk, and writes go on meanwhile. */
+/** Leadership stabilizes however many members have a corrupt, slow or nearly full disk, and writes keep succeeding. */
 import { OK, peerIdOf } from '@leasehold/protocol'
 import { LOG_LIMITS } from '@leasehold/server/log'
 import { REPLICA_LIMITS } from '@leasehold/server/replica'
@@ -37,7 +37,7 @@ function inject(cluster: Cluster, member: Member, fault: Fault): void {
 }
 
 for (const { faults, down = 0, changesMax } of CASES) {
-  t.test(`leadership settles with disks that are: ${faults.join(', ')}; ${down} voters down`, async (t) => {
+  t.test(`leadership stabilizes with disks that are: ${faults.join(', ')}; ${down} voters down`, async (t) => {
     const cluster = await Cluster.of(faults.length + down, 1, { tailEntries: 8 })
     const { leader, followers, clock } = cluster
     const token = tokenOf(await leader.call(acquire('held', 'h', { ttlMs: 600_000 })))

@@ -1,7 +1,7 @@
 /**
- * A cluster goes from this version to a made-up next one member by member, and back while it can. What is held: nothing that is
- * new is written before every member has said that it knows it, by the entry that says so; members of both versions hold the same; who is too
- * old for what is in use says so and does not stand still in silence.
+ * Rolling upgrades to a fictitious next version, and downgrades while they are possible. Nothing in the new format is
+ * written until the log records that every member supports it. Members of both versions hold the same state. A member
+ * that is too old for the format in use reports that instead of stalling silently.
  */
 import { logIndex, OK } from '@leasehold/protocol'
 import { foundingEntry } from '@leasehold/server/machine'
@@ -17,15 +17,15 @@ import { nextVersion, TALLY, THIS, type Version } from './support/next-version.j
 const NEXT = await nextVersion(t)
 /** The newest formats of this version and of the next one. */
 const [NOW, THEN] = [THIS.formats.max, NEXT.formats.max]
-/** The log is kept for so few entries that who is away needs a snapshot. */
+/** Keeps so little of the log that a member that was down needs a snapshot. */
 const SHORT = { tailEntries: 8 }
 const HOUR = { ttlMs: 3_600_000 }
 
-/** What clients were told is theirs. */
+/** The fencing token of each acknowledged grant, by lease name. */
 type Acknowledged = Map<string, number>
 
 let asked = 0
-/** Asks at every living member by turns, for leases and for renewals; not every answer comes. */
+/** Sends acquires and renewals to the running members in turn. Some replies never arrive. */
 async function load(cluster: Cluster, acknowledged: Acknowledged, rounds = 40): Promise<void> {
   for (let i = 0; i < rounds; i++) {
     const member = cluster.living[i % cluster.living.length]!
@@ -42,7 +42,7 @@ async function load(cluster: Cluster, acknowledged: Acknowledged, rounds = 40): 
   }
 }
 
-/** Ends the member's process under load, and starts it as this version. */
+/** Kills the member under load, and restarts it as this version. */
 async function roll(cluster: Cluster, member: Member, version: Version, acknowledged: Acknowledged): Promise<void> {
   await load(cluster, acknowledged)
   await member.kill()
@@ -53,11 +53,11 @@ async function roll(cluster: Cluster, member: Member, version: Version, acknowle
   await cluster.settled()
 }
 
-/** All rows of each member's state, as they are written down, once all have applied as much. */
+/** Waits until all members have applied the same index, and returns the encoded rows of each one's state. */
 async function states(cluster: Cluster): Promise<readonly unknown[]> {
   const { living } = cluster
   for (let ms = 0; new Set(living.map(({ replica }) => replica.status.appliedIndex)).size > 1; ms++) {
-    if (ms > 2_000) throw new Error('they do not come to the same entry')
+    if (ms > 2_000) throw new Error('the members do not reach the same applied index')
     await cluster.run(1)
   }
   return living.map(({ machine }) =>
@@ -65,7 +65,7 @@ async function states(cluster: Cluster): Promise<readonly unknown[]> {
   )
 }
 
-/** Members hold the same, audits and states to the last field, and all that was acknowledged. */
+/** Asserts that all members have the same history and rows, including every acknowledged grant. */
 async function whole(t: Test, cluster: Cluster, acknowledged: Acknowledged, format: number): Promise<void> {
   await agree(t, cluster)
   const [first, ...rest] = await states(cluster)
@@ -73,11 +73,11 @@ async function whole(t: Test, cluster: Cluster, acknowledged: Acknowledged, form
   for (const { machine, replica, id } of cluster.living) {
     t.same([machine.format, replica.status.format], [format, format], `the format that ${id} has in use`)
     const lost = [...acknowledged].filter(([name, token]) => machine.lease(name)?.[2] !== token)
-    t.same(lost, [], 'what was acknowledged is there')
+    t.same(lost, [], 'no acknowledged grant is lost')
   }
 }
 
-/** Whether the log of the member has commands that this version does not know. */
+/** The number of `tally` commands, which only the next version has, in the member's lease rows. */
 function tallies(member: Member): number {
   let sum = 0
   for (const table of member.machine.tables) {
@@ -89,14 +89,14 @@ function tallies(member: Member): number {
 
 async function leads(cluster: Cluster, member: Member): Promise<void> {
   for (let ms = 0; cluster.leader !== member; ms += 100) {
-    if (ms > 5_000) throw new Error(`${member.id} does not lead`)
+    if (ms > 5_000) throw new Error(`${member.id} did not become the leader`)
     cluster.leader.replica.handOver(member.id)
     await cluster.run(100)
   }
   await cluster.settled()
 }
 
-/** The last one comes along, and all is well to the end. */
+/** Starts the last member as the next version, checks the cluster, and closes it. */
 async function comes(t: Test, cluster: Cluster, member: Member, acknowledged: Acknowledged): Promise<void> {
   member.version = NEXT
   await member.start(SHORT)
@@ -105,7 +105,7 @@ async function comes(t: Test, cluster: Cluster, member: Member, acknowledged: Ac
   await cluster.close()
 }
 
-/** The leader hands its state over to a member that was away for too long. */
+/** Makes `from` the leader, and has it send a snapshot to `to`. */
 async function handOver(
   t: Test,
   cluster: Cluster,
@@ -121,7 +121,7 @@ async function handOver(
   const kept = async () => {
     for await (const _ of from.store.entries(logIndex(stood + 1), logIndex(stood + 1))) return
   }
-  await t.rejects(kept(), /not within/, 'the log does not reach back')
+  await t.rejects(kept(), /not within/, 'the entries that it needs are trimmed')
   await to.start(SHORT)
   await cluster.settled()
 }
@@ -135,43 +135,40 @@ async function cluster(t: Test): Promise<{ cluster: Cluster; acknowledged: Ackno
   return { cluster, acknowledged, members: [...cluster.members] }
 }
 
-t.test(
-  'a cluster goes on to the next version member by member under load, back, and on again; nothing is lost',
-  async (t) => {
-    const { cluster: c, acknowledged, members } = await cluster(t)
-    const [n1, n2, n3] = members as [Member, Member, Member]
-    let more = 0
-    c.network.before = ({ channel, bytes }) => {
-      if (channel === CHANNEL.raft && bytes.at(-1) === 'e'.charCodeAt(0)) more++
-      return true
-    }
-    await roll(c, n1, NEXT, acknowledged)
-    await whole(t, c, acknowledged, NOW)
-    await roll(c, n2, NEXT, acknowledged)
-    await whole(t, c, acknowledged, NOW)
-    await handOver(t, c, n1, n3, acknowledged)
-    await whole(t, c, acknowledged, NOW)
-    await handOver(t, c, n3, n1, acknowledged)
-    await whole(t, c, acknowledged, NOW)
-    t.ok(more > 0, 'members of this version were sent fields that it does not know')
-    await roll(c, n2, THIS, acknowledged)
-    await roll(c, n1, THIS, acknowledged)
-    await whole(t, c, acknowledged, NOW)
-    t.ok(members.every((member) => tallies(member) === 0))
+t.test('a rolling upgrade, downgrade and second upgrade under load lose nothing', async (t) => {
+  const { cluster: c, acknowledged, members } = await cluster(t)
+  const [n1, n2, n3] = members as [Member, Member, Member]
+  let more = 0
+  c.network.before = ({ channel, bytes }) => {
+    if (channel === CHANNEL.raft && bytes.at(-1) === 'e'.charCodeAt(0)) more++
+    return true
+  }
+  await roll(c, n1, NEXT, acknowledged)
+  await whole(t, c, acknowledged, NOW)
+  await roll(c, n2, NEXT, acknowledged)
+  await whole(t, c, acknowledged, NOW)
+  await handOver(t, c, n1, n3, acknowledged)
+  await whole(t, c, acknowledged, NOW)
+  await handOver(t, c, n3, n1, acknowledged)
+  await whole(t, c, acknowledged, NOW)
+  t.ok(more > 0, 'members of this version were sent fields that it does not know')
+  await roll(c, n2, THIS, acknowledged)
+  await roll(c, n1, THIS, acknowledged)
+  await whole(t, c, acknowledged, NOW)
+  t.ok(members.every((member) => tallies(member) === 0))
 
-    for (const member of [n3, n1, n2]) await roll(c, member, NEXT, acknowledged)
-    await load(c, acknowledged)
-    await whole(t, c, acknowledged, THEN)
-    t.ok(tallies(n1) > 0, 'what is new is in use')
-    await handOver(t, c, n1, n2, acknowledged)
-    await whole(t, c, acknowledged, THEN)
-    for (const member of members) await roll(c, member, NEXT, acknowledged)
-    await whole(t, c, acknowledged, THEN)
-    await c.close()
-  },
-)
+  for (const member of [n3, n1, n2]) await roll(c, member, NEXT, acknowledged)
+  await load(c, acknowledged)
+  await whole(t, c, acknowledged, THEN)
+  t.ok(tallies(n1) > 0, 'the new command is in use')
+  await handOver(t, c, n1, n2, acknowledged)
+  await whole(t, c, acknowledged, THEN)
+  for (const member of members) await roll(c, member, NEXT, acknowledged)
+  await whole(t, c, acknowledged, THEN)
+  await c.close()
+})
 
-t.test('who goes back before the format is in use holds it back; nobody can after', async (t) => {
+t.test('a downgrade delays the new format, and is impossible once that is in use', async (t) => {
   const { cluster: c, acknowledged, members } = await cluster(t)
   const [n1, n2, n3] = members as [Member, Member, Member]
   await roll(c, n1, NEXT, acknowledged)
@@ -190,12 +187,12 @@ t.test('who goes back before the format is in use holds it back; nobody can afte
       code: 'NEWER_VERSION',
       message: new RegExp(`uses format ${THEN}.*knows formats up to ${NOW}|does not understand a row`),
     })
-  t.same(n3.disk.rows(), before, 'its directory is left as it is')
+  t.same(n3.disk.rows(), before, 'its directory is unchanged')
   await comes(t, c, n3, acknowledged)
 })
 
 t.test(
-  'who went back while the format came into use is refused by the others with a word, and serves nobody',
+  'a member that downgrades while the new format comes into use is rejected by its peers and stays unready',
   async (t) => {
     const { cluster: c, acknowledged, members } = await cluster(t)
     const [n1, n2, n3] = members as [Member, Member, Member]
@@ -216,7 +213,7 @@ t.test(
   },
 )
 
-t.test('who went back, and could not say so in time, loses its links to those who go on', async (t) => {
+t.test('a member that downgrades but cannot register in time loses its links to the upgraded members', async (t) => {
   const { cluster: c, acknowledged, members } = await cluster(t)
   const [n1, n2, n3] = members as [Member, Member, Member]
   await roll(c, n3, NEXT, acknowledged)
@@ -242,7 +239,7 @@ t.test('who went back, and could not say so in time, loses its links to those wh
   await comes(t, c, n3, acknowledged)
 })
 
-t.test('a member that is sent an entry that it does not understand ends, and says why', async (t) => {
+t.test('a member that receives an entry that it cannot decode exits with an explanation', async (t) => {
   for (const entry of [
     { ...carried(foundingEntry(CONFIGURATION)), body: Uint8Array.of(0x91, 0x92, TALLY, 0xa1, 0x61) },
     { ...carried(foundingEntry(CONFIGURATION)), body: Uint8Array.of(0x91, 0x92, 64, 0) },

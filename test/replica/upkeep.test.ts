@@ -46,11 +46,11 @@ const event = (seq: number, over: Partial<AuditEvent> = {}): AuditEvent => ({
   ...over,
 })
 
-t.test('limits that disagree are refused at import', async (t) => {
+t.test('inconsistent limits throw', async (t) => {
   t.throws(() => assertReplicaLimits({ ...REPLICA_LIMITS, stallMsMax: 301 }), /counts in full/)
 })
 
-t.test('changed rows wait for up to 100 ms and then travel with the next entry', async (t) => {
+t.test('changed rows wait for up to 100 ms and are then flushed with the next entry', async (t) => {
   const { clock, store, replica, machine } = await fakeWorld()
   await clock.run(200)
   const before = store.checkpoints.length
@@ -64,7 +64,7 @@ t.test('changed rows wait for up to 100 ms and then travel with the next entry',
   t.ok(made >= 1 && made <= 3, `${made} checkpoints in 200 ms of 20 entries`)
 })
 
-t.test('where entries are few and long, rows wait for 32 of them, or for a second', async (t) => {
+t.test('with few, large entries, rows wait for 32 entries or one second', async (t) => {
   const firstAfterMs = async (everyMs: number, count: number) => {
     const { store } = await fakeWorld()
     const checkpoint = new Checkpoint(store, {} as ReplicatedLog, [])
@@ -81,7 +81,7 @@ t.test('where entries are few and long, rows wait for 32 of them, or for a secon
   t.equal(await firstAfterMs(50, 400), 1_000)
 })
 
-t.test('many changed rows do not wait', async (t) => {
+t.test('many changed rows are checkpointed without waiting', async (t) => {
   const { clock, store, replica, machine } = await fakeWorld({ checkpointRows: 100 })
   await clock.run(200)
   const before = store.checkpoints.length
@@ -90,10 +90,10 @@ t.test('many changed rows do not wait', async (t) => {
     replica.submit(renewal(), new Recorder(), id, 1, NEVER)
     await clock.settle()
   }
-  t.same(store.checkpoints.slice(before), [2], 'the first entry went down with the second')
+  t.same(store.checkpoints.slice(before), [2], 'the rows of the first entry were flushed with the second')
 })
 
-t.test('rows that would not coalesce travel as they come, others wait', async (t) => {
+t.test('rows that would not coalesce are written at once, and others wait', async (t) => {
   const { clock, store, replica, machine } = await fakeWorld()
   await clock.run(200)
   const before = store.checkpoints.length
@@ -102,7 +102,7 @@ t.test('rows that would not coalesce travel as they come, others wait', async (t
     await clock.settle()
     machine.tables[0]!.changeCount = rows
     machine.tables[0]!.storedChangeCount = stored
-    // By then nobody waits any more for those who were answered.
+    // Let the group-commit linger expire.
     await clock.run(REPLICA_LIMITS.returningMs)
     replica.submit(renewal(), new Recorder(), 1, 1, NEVER)
     await clock.settle()
@@ -113,7 +113,7 @@ t.test('rows that would not coalesce travel as they come, others wait', async (t
   t.equal(
     store.checkpoints.length,
     before,
-    '1,200 rows, half of them fresh, wait: these may be gone before they are due',
+    '1,200 rows wait if half are new, since those may be deleted before they are due',
   )
   machine.tables[0]!.changeCount = machine.tables[0]!.storedChangeCount = 0
   await clock.run(200)
@@ -122,7 +122,7 @@ t.test('rows that would not coalesce travel as they come, others wait', async (t
   t.equal(store.checkpoints.length, later + 1, '600 rows of 600 commands do not')
 })
 
-t.test('an idle member writes down what changed within 100 ms, once', async (t) => {
+t.test('an idle member checkpoints its changes once, within 100 ms', async (t) => {
   const { clock, store, replica, log } = await fakeWorld()
   await clock.run(200)
   log.length = 0
@@ -138,7 +138,7 @@ t.test('an idle member writes down what changed within 100 ms, once', async (t) 
   t.equal(log.filter((line) => line === 'flush').length, 2)
 })
 
-t.test('beats alone do not make extra flushes; the checkpoint still moves with them now and then', async (t) => {
+t.test('time entries cause no extra flushes, but the checkpoint still advances occasionally', async (t) => {
   const { clock, store, machine, log } = await fakeWorld()
   await clock.run(200)
   machine.timed = true
@@ -151,7 +151,7 @@ t.test('beats alone do not make extra flushes; the checkpoint still moves with t
   t.ok(store.checkpoints.length > before)
 })
 
-t.test('the log is trimmed below a synced checkpoint alone, and a tail is kept', async (t) => {
+t.test('the log is trimmed only below a synced checkpoint, and a tail is kept', async (t) => {
   const tailEntries = 100
   const { clock, store, replica } = await fakeWorld({ tailEntries })
   const r = new Recorder()
@@ -181,7 +181,7 @@ t.test('the tail is bounded in bytes too', async (t) => {
   t.equal(restarted.trimmable(logIndex(502)), 502, 'one entry over the bound is not kept')
 })
 
-t.test('the feed hands out committed events in order; who throws is dropped and told', async (t) => {
+t.test('the feed delivers committed events in order, and drops and notifies a subscriber that throws', async (t) => {
   const { clock, replica, machine } = await fakeWorld()
   const seen: number[] = []
   const dropped: string[] = []
@@ -212,7 +212,7 @@ t.test('the feed hands out committed events in order; who throws is dropped and 
   t.equal(seen.length, 4)
 })
 
-t.test('the audit is trimmed by age and by size, in bounded steps, through the log', async (t) => {
+t.test('the history is trimmed by age and by size', async (t) => {
   const events = Array.from({ length: 1_000 }, (_, i) => ({ ...event(i + 1), previousHash: '', hash: '' }))
   const store = {
     audit: { first: auditSeq(1), last: auditSeq(1_000), bytes: 100_000, oldestMs: clusterMs(1) },
@@ -230,20 +230,20 @@ t.test('the audit is trimmed by age and by size, in bounded steps, through the l
   const both = await Promise.all([byAge.due(5_400), byAge.due(5_400)])
   t.same(both, [399, null], 'one check at a time')
   store.audit = { first: auditSeq(1_001), last: auditSeq(1_000), bytes: 0, oldestMs: clusterMs(0) }
-  t.equal(await byAge.due(9_000_000), null, 'an empty audit needs no trim')
+  t.equal(await byAge.due(9_000_000), null, 'an empty history needs no trim')
 })
 
-t.test('an audit that cannot be dated any more is trimmed by size all the same', async (t) => {
+t.test('a history that cannot be read is still trimmed by size', async (t) => {
   const store = {
     audit: { first: auditSeq(1), last: auditSeq(1_000), bytes: 100_000, oldestMs: clusterMs(1) },
     readEvents: () => Promise.reject(new ProtocolError('AUDIT_CORRUPT', 'damaged')),
   }
   t.equal(await new Retention(store, { auditAgeMs: 5_000, auditBytes: 90_000 }).due(9_000_000), 100)
   const enough = new Retention(store, { auditAgeMs: 5_000, auditBytes: 100_000 })
-  await t.rejects(enough.due(9_000_000), { code: 'AUDIT_CORRUPT' }, 'while there is room, it is said')
+  await t.rejects(enough.due(9_000_000), { code: 'AUDIT_CORRUPT' }, 'within the size limit, the error is reported')
 })
 
-t.test('a trim becomes a command, and the store forgets when it is applied', async (t) => {
+t.test('a history trim is a log command, and takes effect when it is applied', async (t) => {
   const { clock, store, machine } = await fakeWorld({ auditBytes: 50 })
   store.audit = { first: auditSeq(1), last: auditSeq(10), bytes: 100, oldestMs: clusterMs(0) }
   await clock.run(1_100)
@@ -251,51 +251,48 @@ t.test('a trim becomes a command, and the store forgets when it is applied', asy
   t.same(store.auditTrims, [5])
 })
 
-t.test(
-  'close finishes what was accepted, refuses what comes, tells the waiters, and writes everything down',
-  async (t) => {
-    const { clock, store, replica, machine } = await fakeWorld()
-    const waiter = new Recorder()
-    replica.submit(waitingFor('x'), waiter, 1, 1, NEVER)
-    await clock.settle()
-    store.held = true
-    const r = new Recorder()
-    replica.submit(renewal(), r, 1, 1, NEVER)
-    await clock.settle()
-    replica.submit(renewal(), r, 2, 1, NEVER)
-    const closing = replica.close()
-    t.equal(replica.close(), closing, 'closing twice is closing once')
-    t.equal(replica.ready, false)
-    replica.submit(renewal(), r, 3, 1, NEVER)
-    await clock.settle()
-    t.same(r.ids, [3])
-    t.same(r.codes, [ERRORS.SHUTTING_DOWN.wire])
-    store.held = false
-    store.release()
-    await clock.settle()
-    await closing
-    t.same(
-      r.replies.map(({ id, code }) => [id, code]),
-      [
-        [3, ERRORS.SHUTTING_DOWN.wire],
-        [1, OK],
-        [2, OK],
-      ],
-    )
-    t.same(waiter.codes, [QUEUED, ERRORS.OUTCOME_UNKNOWN.wire])
-    t.notMatch(waiter.replies.at(-1)!.fields[0], /nothing was executed/i, 'it stands in the queue, and may have it yet')
-    t.ok(waiter.flushes >= 2, 'and it was sent')
-    t.equal(store.checkpoints.at(-1), machine.applied.at(-1)!.index, 'the last checkpoint has everything')
-    t.equal(store.staged, false)
-    t.equal(store.closed, 1)
-    t.equal(clock.timers, 0, 'no timer is left')
-    replica.submit(renewal(), r, 4, 1, NEVER)
-    await clock.settle()
-    t.equal(r.codes.at(-1), ERRORS.SHUTTING_DOWN.wire)
-  },
-)
+t.test('close finishes accepted commands, rejects new ones, notifies waiters and writes a checkpoint', async (t) => {
+  const { clock, store, replica, machine } = await fakeWorld()
+  const waiter = new Recorder()
+  replica.submit(waitingFor('x'), waiter, 1, 1, NEVER)
+  await clock.settle()
+  store.held = true
+  const r = new Recorder()
+  replica.submit(renewal(), r, 1, 1, NEVER)
+  await clock.settle()
+  replica.submit(renewal(), r, 2, 1, NEVER)
+  const closing = replica.close()
+  t.equal(replica.close(), closing, 'close is idempotent')
+  t.equal(replica.ready, false)
+  replica.submit(renewal(), r, 3, 1, NEVER)
+  await clock.settle()
+  t.same(r.ids, [3])
+  t.same(r.codes, [ERRORS.SHUTTING_DOWN.wire])
+  store.held = false
+  store.release()
+  await clock.settle()
+  await closing
+  t.same(
+    r.replies.map(({ id, code }) => [id, code]),
+    [
+      [3, ERRORS.SHUTTING_DOWN.wire],
+      [1, OK],
+      [2, OK],
+    ],
+  )
+  t.same(waiter.codes, [QUEUED, ERRORS.OUTCOME_UNKNOWN.wire])
+  t.notMatch(waiter.replies.at(-1)!.fields[0], /nothing was executed/i, 'it is still queued, and may be granted')
+  t.ok(waiter.flushes >= 2, 'and it was sent')
+  t.equal(store.checkpoints.at(-1), machine.applied.at(-1)!.index, 'the last checkpoint has everything')
+  t.equal(store.staged, false)
+  t.equal(store.closed, 1)
+  t.equal(clock.timers, 0, 'no timer is left')
+  replica.submit(renewal(), r, 4, 1, NEVER)
+  await clock.settle()
+  t.equal(r.codes.at(-1), ERRORS.SHUTTING_DOWN.wire)
+})
 
-t.test('a waiter that is granted while the member drains gets its grant, not a refusal', async (t) => {
+t.test('a waiter that is granted while the member drains gets its grant, not a rejection', async (t) => {
   const { clock, store, replica, machine } = await fakeWorld()
   const waiter = new Recorder()
   replica.submit(waitingFor('x'), waiter, 1, 1, NEVER)
@@ -312,12 +309,12 @@ t.test('a waiter that is granted while the member drains gets its grant, not a r
   t.same(waiter.codes, [QUEUED, OK])
 })
 
-t.test('close is bounded in time: a disk that hangs makes it fail, not wait', async (t) => {
+t.test('close times out if the disk hangs', async (t) => {
   const { clock, store, replica } = await fakeWorld()
   store.held = true
   replica.submit(renewal(), new Recorder(), 1, 1, NEVER)
   await clock.settle()
-  const failed = t.rejects(replica.close(), /not closed within/)
+  const failed = t.rejects(replica.close(), /shutdown timed out/)
   await clock.run(REPLICA_LIMITS.closeMsMax + 10)
   await failed
   t.equal(clock.timers, 0)
@@ -354,41 +351,38 @@ t.test('stages are reported once per batch', async (t) => {
   ])
 })
 
-t.test('status names the member, its cluster and where it stands', async (t) => {
+t.test('status reports the member, its cluster and its log position', async (t) => {
   const { replica } = await fakeWorld()
   t.match(replica.status, { clusterId: 'c', memberId: 'm', leader: 'm', term: 1, appliedIndex: 1, commitIndex: 1 })
   await replica.readBarrier()
 })
 
-t.test(
-  'a disk that is nearly full refuses what grows, and takes what gives room back; it recovers at a higher mark',
-  async (t) => {
-    let free = Number.POSITIVE_INFINITY
-    const headroom = new Headroom(async () => free, { lowBytes: 1_000, enoughBytes: 1_250 })
-    const { clock, replica } = await fakeWorld({ headroom })
-    const r = new Recorder()
-    await clock.run(1_100)
-    free = 999
-    await clock.run(1_100)
-    t.equal(replica.ready, true, 'the only member still renews leases')
-    replica.submit(waitingFor('x'), r, 1, 1, NEVER)
-    replica.submit(renewal(), r, 2, 1, NEVER)
-    await clock.settle()
-    t.same(
-      new Map(r.replies.map(({ id, code }) => [id, code])),
-      new Map([
-        [1, ERRORS.OVERLOADED.wire],
-        [2, OK],
-      ]),
-    )
-    free = 1_100
-    await clock.run(1_100)
-    t.equal(headroom.low, true, 'a little more room is not enough')
-    free = 1_300
-    await clock.run(1_100)
-    t.equal(headroom.low, false)
-    headroom.check = () => Promise.reject(new Error('EIO'))
-    await clock.run(1_100)
-    t.equal(replica.ready, true, 'what is not known is not held against it')
-  },
-)
+t.test('a nearly full disk rejects only space-consuming writes, and recovers at a higher threshold', async (t) => {
+  let free = Number.POSITIVE_INFINITY
+  const headroom = new Headroom(async () => free, { lowBytes: 1_000, enoughBytes: 1_250 })
+  const { clock, replica } = await fakeWorld({ headroom })
+  const r = new Recorder()
+  await clock.run(1_100)
+  free = 999
+  await clock.run(1_100)
+  t.equal(replica.ready, true, 'the only member still renews leases')
+  replica.submit(waitingFor('x'), r, 1, 1, NEVER)
+  replica.submit(renewal(), r, 2, 1, NEVER)
+  await clock.settle()
+  t.same(
+    new Map(r.replies.map(({ id, code }) => [id, code])),
+    new Map([
+      [1, ERRORS.OVERLOADED.wire],
+      [2, OK],
+    ]),
+  )
+  free = 1_100
+  await clock.run(1_100)
+  t.equal(headroom.low, true, 'a little more room is not enough')
+  free = 1_300
+  await clock.run(1_100)
+  t.equal(headroom.low, false)
+  headroom.check = () => Promise.reject(new Error('EIO'))
+  await clock.run(1_100)
+  t.equal(replica.ready, true, 'a failed space check does not make the member unready')
+})

@@ -1,7 +1,10 @@
 /**
- * What a member does with committed entries: the machine applies them, everybody gets an answer, and what they left to be written
- * down is staged. It must never answer before the commit, never answer a command twice, and never go on after something
- * threw. Nothing here is allocated per command.
+ * Applies committed log entries to the state machine, replies to their commands, and stages the resulting changes for
+ * the next flush. As the log's `LogFollower`, it also relays leadership changes and peer messages to the `Proposer`
+ * and the other components that it owns.
+ *
+ * It never replies before the commit, never replies to a command twice, and stops for good after an exception. It
+ * allocates nothing per command.
  */
 import {
   type ClientCommand,
@@ -41,9 +44,9 @@ import { ReplyDispatcher } from './reply-dispatcher.js'
 import { WaiterRegistry } from './waiter-registry.js'
 
 export interface PipelineHooks {
-  /** This run has been admitted: commands may come. */
+  /** This process has registered its incarnation and can accept commands. */
   admitted(): void
-  /** A flush has come to its end. */
+  /** A flush has completed. */
   flushed(): void
   fatal(error: Error): void
 }
@@ -55,41 +58,41 @@ export class Applier implements LogFollower {
   readonly standings = new PeerHealth()
   readonly draws: DrawCoordinator
   readonly #self: PeerId
-  readonly #outbound: Proposer
+  readonly #proposer: Proposer
   readonly #log: ReplicatedLog
   readonly #store: Store
   readonly #machine: MachineInUse
-  readonly #options: PartsOptions
+  readonly #deps: PartsOptions
   readonly #clock: Clock
   readonly #hooks: PipelineHooks
-  readonly #waiting = new WaiterRegistry()
-  readonly #answers: ReplyDispatcher
+  readonly #waiters = new WaiterRegistry()
+  readonly #replies: ReplyDispatcher
   #checkpoint: Checkpoint
-  /** The next flush carries a checkpoint, whatever is due. */
-  #checkpointWanted = false
-  /** A snapshot is being installed: what is staged meanwhile would be lost. */
-  #replacing: FreshMachine | null = null
+  /** Forces a checkpoint into the next flush, even if none is due. */
+  #forceCheckpoint = false
+  /** The machine that a snapshot is being loaded into. Anything staged while this is set would be lost. */
+  #replacement: FreshMachine | null = null
   #dead = false
-  #admitted = false
+  #registered = false
   #appliedIndex: LogIndex
-  /** A flush of refusals is already set for this turn. */
-  #refusing = false
-  readonly #moves: Condition
-  /** As of the last tick. */
-  #seenIndex = 0
-  /** Of the batch that was answered last. */
+  /** A flush of rejections is already scheduled for this event-loop iteration. */
+  #flushScheduled = false
+  readonly #progress: Condition
+  /** The applied index at the last tick. */
+  #tickedIndex = 0
+  /** When the batch that was answered most recently was sealed, on the monotonic clock. */
   closedMs = 0
 
   constructor(options: PartsOptions, hooks: PipelineHooks) {
-    this.#options = options
+    this.#deps = options
     this.#log = options.log
     this.#store = options.store
     this.#machine = options.machine
     this.#clock = options.clock
     this.#hooks = hooks
-    this.#moves = new Condition(options.clock)
+    this.#progress = new Condition(options.clock)
     this.feed = new EventFeed(options.telemetry)
-    this.#answers = new ReplyDispatcher((to, error) => this.#recipientFailed(to, error))
+    this.#replies = new ReplyDispatcher((to, error) => this.#recipientFailed(to, error))
     this.#checkpoint = new Checkpoint(options.store, options.log, options.machine.current.tables, options)
     this.#appliedIndex = options.store.recovered.checkpointIndex
     const { identity } = options.store.recovered
@@ -101,7 +104,7 @@ export class Applier implements LogFollower {
       log: options.log,
       state: () => options.machine.current,
     })
-    this.#outbound = new Proposer(options, this.growth, {
+    this.#proposer = new Proposer(options, this.growth, {
       refuse: (to, id, attempt, code) => this.refuse(to, id, attempt, code),
       guard: (step) => this.#guard(step),
     })
@@ -109,18 +112,18 @@ export class Applier implements LogFollower {
       self: this.#self,
       clock: options.clock,
       telemetry: options.telemetry,
-      run: () => this.#outbound.admission.run,
+      run: () => this.#proposer.admission.run,
       send: (to, message) => void options.log.send(to, message),
       quota: (name) => this.#machine.current.quota(name),
       format: () => this.format,
-      order: (command) => this.#outbound.order(command),
+      order: (command) => this.#proposer.order(command),
       guard: (step) => this.#guard(step),
     })
     this.reconfiguring = new Reconfiguring({
       log: options.log,
       state: () => options.machine.current,
       nowMs: () => options.clock.monotonicMs(),
-      order: (command) => this.#outbound.order(command),
+      order: (command) => this.#proposer.order(command),
     })
   }
 
@@ -133,190 +136,190 @@ export class Applier implements LogFollower {
   get format(): number {
     return this.#machine.current.format
   }
-  /** Commands accepted and not yet answered; waiting ones have been answered by QUEUED. */
+  /** Commands accepted and not yet answered. A queued acquire counts as answered once it has received QUEUED. */
   get inFlight(): number {
-    return this.#outbound.inFlight
+    return this.#proposer.inFlight
   }
-  /** This process has its run, and somebody leads, or will soon. */
+  /** This process is registered, and there is a leader or an election may still produce one in time. */
   get serving(): boolean {
-    return this.#admitted && !this.#outbound.leaderless
+    return this.#registered && !this.#proposer.leaderless
   }
 
-  // Into the batch
+  // Submitting commands
 
   submit(command: ClientCommand, to: Recipient, id: number, attempt: number, deadlineMs: number): void {
     if (this.#dead) return
     if (!this.serving) this.refuse(to, id, attempt, 'NO_QUORUM')
-    else if (!this.#outbound.submit(command, to, id, attempt, deadlineMs)) this.refuse(to, id, attempt, 'OVERLOADED')
+    else if (!this.#proposer.submit(command, to, id, attempt, deadlineMs)) this.refuse(to, id, attempt, 'OVERLOADED')
   }
 
-  /** A command of the member's own, for the next entry. */
+  /** Adds an internal command to this member's next batch. */
   want(command: InternalCommand): void {
-    this.#outbound.want(command)
+    this.#proposer.want(command)
   }
 
-  /** The recipient is gone; what it asked for is executed, its waiters are reported lost. */
+  /** Stops replying to a disconnected recipient. Its commands still execute, and its waiters are reported lost. */
   detach(to: Recipient): void {
-    if (this.inFlight > 0) this.#answers.leave(to, this.#outbound.gathering.newest)
-    for (const waiter of this.#waiting.detach(to)) this.want({ op: INTERNAL_OP.waiterLost, waiter })
+    if (this.inFlight > 0) this.#replies.leave(to, this.#proposer.gathering.newest)
+    for (const waiter of this.#waiters.detach(to)) this.want({ op: INTERNAL_OP.waiterLost, waiter })
   }
 
-  /** Tells somebody that nothing was executed, or what else the code stands for. Sent at the end of this turn. */
+  /** Replies with an error. The reply is flushed at the end of this event-loop iteration. */
   refuse(to: Recipient, id: number, attempt: number, code: ErrorCode, detail = textOf(code)): void {
-    // Spread by id, so that those who are refused together do not come back together.
+    // Jitter by id, so that requests that are rejected together do not retry together.
     const retryAfterMs = REPLICA_LIMITS.retryAfterMs + ((id * 37) % REPLICA_LIMITS.retryAfterMs)
-    this.#answers.give(to, id, attempt, ERRORS[code].wire, [detail, retryAfterMs])
-    if (this.#refusing) return
-    this.#refusing = true
+    this.#replies.give(to, id, attempt, ERRORS[code].wire, [detail, retryAfterMs])
+    if (this.#flushScheduled) return
+    this.#flushScheduled = true
     this.#clock.soon(() => {
-      this.#refusing = false
-      this.#answers.flush()
-      this.#moves.tell()
+      this.#flushScheduled = false
+      this.#replies.flush()
+      this.#progress.tell()
     })
   }
 
-  // What the log tells
+  // Callbacks from the log
 
   lead(term: Term, baseMs: ClusterMs): void {
     this.reconfiguring.reign()
     this.growth.led(this.#self)
-    this.#guard(() => this.#outbound.lead(term, baseMs))
+    this.#guard(() => this.#proposer.lead(term, baseMs))
     this.#guard(() => this.draws.lead(term))
   }
   follow(term: Term, leader: PeerId | null): void {
     this.reconfiguring.reign()
     this.growth.led(leader)
-    this.#guard(() => this.#outbound.follow(term, leader))
+    this.#guard(() => this.#proposer.follow(term, leader))
     this.draws.follow(term, leader)
-    this.#moves.tell()
+    this.#progress.tell()
   }
   forwarded(from: PeerId, message: Forward): void {
     if (message.kind === FORWARD.standing) this.standings.heard(from, message, this.#machine.current.configuration)
     else if (message.kind === FORWARD.draw || message.kind === FORWARD.told)
       this.#guard(() => this.draws.forwarded(from, message))
-    else this.#guard(() => this.#outbound.forwarded(from, message))
+    else this.#guard(() => this.#proposer.forwarded(from, message))
   }
   linked(peer: PeerId, change: 'up' | 'down' | 'room'): void {
     if (change !== 'room') this.standings.linked(peer, change === 'up')
-    this.#guard(() => this.#outbound.linked(peer, change))
+    this.#guard(() => this.#proposer.linked(peer, change))
     this.draws.linked(peer, change)
   }
   room(): void {
-    this.#guard(() => this.#outbound.advance())
+    this.#guard(() => this.#proposer.advance())
   }
   flushing(): void {
     this.#guard(() => {
-      if (this.#checkpointWanted) this.#checkpoint.stage()
+      if (this.#forceCheckpoint) this.#checkpoint.stage()
       else this.#checkpoint.beforeFlush(this.#clock.monotonicMs())
-      this.#checkpointWanted = false
+      this.#forceCheckpoint = false
     })
   }
   flushed(): void {
     this.#hooks.flushed()
     this.#guard(() => this.#checkpoint.flushed())
-    this.#moves.tell()
+    this.#progress.tell()
   }
   apply(entry: ReplicaEntry): void {
     this.#guard(() => this.#applyEntry(entry))
   }
 
-  /** Tells the other members how this one is. */
+  /** Sends this member's health report to its peers. */
   announce(): void {
     const { term, peers } = this.#log.status
-    const { headroom, stateBytesMax } = this.#options
+    const { headroom, stateBytesMax } = this.#deps
     const budget = stateBytesMax === undefined ? {} : { budgetBytes: stateBytesMax }
     const message = { kind: FORWARD.standing, term, applied: this.#appliedIndex, low: headroom.low, ...budget } as const
     for (const { peer } of peers) this.#log.send(peer, message)
   }
 
   checkpoint(): void {
-    // Not at once: what is staged while a flush is under way is not durable at its end.
-    this.#checkpointWanted = true
+    // Deferred: changes staged during a flush are not durable when that flush completes.
+    this.#forceCheckpoint = true
   }
 
   replacement(): readonly StoredTable[] {
-    this.#replacing = this.#options.freshMachine?.() ?? new Machine()
-    return this.#replacing.tables
+    this.#replacement = this.#deps.freshMachine?.() ?? new Machine()
+    return this.#replacement.tables
   }
 
   installed(recovered: Recovered | null): void {
-    const fresh = this.#replacing
-    this.#replacing = null
-    if (recovered !== null && fresh !== null) this.#guard(() => this.#goOnFrom(recovered, fresh))
+    const fresh = this.#replacement
+    this.#replacement = null
+    if (recovered !== null && fresh !== null) this.#guard(() => this.#resumeFrom(recovered, fresh))
   }
 
-  /** As after a start; what happened in between was not seen here, and nobody is told that it did not happen. */
-  #goOnFrom(recovered: Recovered, fresh: FreshMachine): void {
+  /** Resumes from an installed snapshot. The entries it covers were never applied here: their outcomes are unknown. */
+  #resumeFrom(recovered: Recovered, fresh: FreshMachine): void {
     fresh.loaded()
     this.#machine.current = fresh
     this.#appliedIndex = recovered.checkpointIndex
-    this.#checkpoint = new Checkpoint(this.#store, this.#log, fresh.tables, this.#options)
-    this.#outbound.installed()
-    this.draws.installed(this.#machine.current.lastDrawOf(this.#options.memberId))
-    this.#welcome()
-    for (const { to, id, attempt } of this.#waiting.drain()) this.refuse(to, id, attempt, 'OUTCOME_UNKNOWN', MISSED)
+    this.#checkpoint = new Checkpoint(this.#store, this.#log, fresh.tables, this.#deps)
+    this.#proposer.installed()
+    this.draws.installed(this.#machine.current.lastDrawOf(this.#deps.memberId))
+    this.#checkRegistered()
+    for (const { to, id, attempt } of this.#waiters.drain()) this.refuse(to, id, attempt, 'OUTCOME_UNKNOWN', MISSED)
     this.feed.interrupt('this member has missed changes: resume from the last cursor')
-    this.#moves.tell()
+    this.#progress.tell()
   }
 
-  #welcome(): void {
-    if (this.#admitted || this.#outbound.admission.run === null) return
-    this.#admitted = true
+  #checkRegistered(): void {
+    if (this.#registered || this.#proposer.admission.run === null) return
+    this.#registered = true
     this.#hooks.admitted()
   }
 
-  // Ticks and the end
+  // Ticks and shutdown
 
-  /** Returns whether nothing is under way that a tick at `nextMs` would see to. */
+  /** Returns true if idle: a tick at `nextMs` would have nothing to do. */
   tick(nowMs: number, nextMs: number): boolean {
     this.growth.judge()
     this.#guard(() => {
-      this.#outbound.tick(nowMs)
+      this.#proposer.tick(nowMs)
       this.draws.tick(nowMs)
-      this.reconfiguring.tick(this.#appliedIndex !== this.#seenIndex)
-      this.#seenIndex = this.#appliedIndex
-      if (this.#replacing === null && !this.#store.flushing && this.#checkpoint.idleDue(nowMs)) {
+      this.reconfiguring.tick(this.#appliedIndex !== this.#tickedIndex)
+      this.#tickedIndex = this.#appliedIndex
+      if (this.#replacement === null && !this.#store.flushing && this.#checkpoint.idleDue(nowMs)) {
         this.#checkpoint.stage()
         this.#log.flush()
       }
     })
-    return !this.#checkpoint.waiting && !this.draws.under && this.#outbound.restsAt(nextMs)
+    return !this.#checkpoint.waiting && !this.draws.under && this.#proposer.restsAt(nextMs)
   }
 
-  /** Nobody gets an answer from now on. */
+  /** Stops applying entries and replying, permanently. */
   stop(): void {
     this.#dead = true
     this.reconfiguring.close()
-    this.#moves.end()
+    this.#progress.end()
   }
 
-  /** Nobody here knows what becomes of what is on its way, or waits in a queue: whoever asked is to go on elsewhere. */
+  /** Fails all in-flight commands and queued acquires, so that their clients can retry on another member. */
   abandon(): void {
-    this.#guard(() => this.#outbound.abandon())
-    for (const { to, id, attempt } of this.#waiting.drain()) this.refuse(to, id, attempt, 'OUTCOME_UNKNOWN', MISSED)
+    this.#guard(() => this.#proposer.abandon())
+    for (const { to, id, attempt } of this.#waiters.drain()) this.refuse(to, id, attempt, 'OUTCOME_UNKNOWN', MISSED)
   }
 
-  /** Resolves once somebody else leads, or it is `untilMs`. */
+  /** Resolves once this member is no longer the leader, or at `untilMs`. */
   deposed(untilMs: number): Promise<void> {
-    return this.#moves.while(() => this.#log.leading, untilMs)
+    return this.#progress.while(() => this.#log.leading, untilMs)
   }
 
   /**
-   * Finishes what was accepted, tells the waiters, and writes everything down. Nothing may be submitted any more. What has no answer by
-   * `untilMs` gets OUTCOME_UNKNOWN.
+   * Finishes accepted commands, notifies waiters, and writes a final checkpoint. Nothing may be submitted afterward.
+   * Commands that are still in flight at `untilMs` are abandoned.
    */
   async drain(untilMs: number): Promise<void> {
-    const under = () => this.inFlight > 0 || this.#outbound.busy || this.#store.flushing
-    await this.#moves.while(under, untilMs)
-    if (this.inFlight > 0) this.#outbound.abandon()
-    for (const { to, id, attempt } of this.#waiting.drain()) this.refuse(to, id, attempt, 'OUTCOME_UNKNOWN', QUEUE_KEPT)
-    this.#answers.flush()
+    const under = () => this.inFlight > 0 || this.#proposer.busy || this.#store.flushing
+    await this.#progress.while(under, untilMs)
+    if (this.inFlight > 0) this.#proposer.abandon()
+    for (const { to, id, attempt } of this.#waiters.drain()) this.refuse(to, id, attempt, 'OUTCOME_UNKNOWN', QUEUE_KEPT)
+    this.#replies.flush()
     this.checkpoint()
     this.#log.flush()
-    await this.#moves.while(() => this.#store.flushing, Number.POSITIVE_INFINITY)
+    await this.#progress.while(() => this.#store.flushing, Number.POSITIVE_INFINITY)
   }
 
-  /** Whatever throws here has broken an invariant: better no answer than a wrong one. */
+  /** Runs a step. An exception means that an invariant is broken, so it is fatal: no reply beats a wrong reply. */
   #guard(step: () => void): void {
     if (this.#dead) return
     try {
@@ -328,36 +331,36 @@ export class Applier implements LogFollower {
   }
 
   #applyEntry(entry: ReplicaEntry): void {
-    if (entry.index !== this.#appliedIndex + 1) throw new Error(`entry ${entry.index} after ${this.#appliedIndex}`)
+    if (entry.index !== this.#appliedIndex + 1) throw new Error(`entry ${entry.index} follows ${this.#appliedIndex}`)
     const startedMs = this.#clock.monotonicMs()
     const applied = this.#machine.current.apply(entry)
     this.#appliedIndex = entry.index
-    const answered = this.#outbound.applied(entry, applied)
+    const answered = this.#proposer.applied(entry, applied)
     if (entry.reconfigures) this.reconfiguring.applied()
     const batch = answered?.batch ?? null
     const appliedMs = this.#clock.monotonicMs()
-    if (batch !== null) this.#answer(batch, entry, applied.replies, answered!.own)
+    if (batch !== null) this.#replyToBatch(batch, entry, applied.replies, answered!.own)
     for (const { waiter, reply } of applied.settled) {
-      const attached = this.#waiting.settle(waiter)
+      const attached = this.#waiters.settle(waiter)
       if (attached === null) continue
-      this.#answers.giveFirst(attached.to, attached.id, attached.attempt, reply.code, reply.fields)
+      this.#replies.giveFirst(attached.to, attached.id, attached.attempt, reply.code, reply.fields)
     }
-    this.#answers.flush()
-    if (this.inFlight === 0) this.#answers.answered(this.#outbound.gathering.newest)
+    this.#replies.flush()
+    if (this.inFlight === 0) this.#replies.answered(this.#proposer.gathering.newest)
     const repliedMs = this.#clock.monotonicMs()
-    this.#record(entry, applied, repliedMs)
-    this.#outbound.gathering.applied(entry.commands.length, repliedMs - startedMs)
+    this.#recordEffects(entry, applied, repliedMs)
+    this.#proposer.gathering.applied(entry.commands.length, repliedMs - startedMs)
     if (batch !== null) {
-      this.#options.telemetry.stage('apply', (appliedMs - startedMs) / 1_000)
-      this.#options.telemetry.stage('reply', (repliedMs - appliedMs) / 1_000)
+      this.#deps.telemetry.stage('apply', (appliedMs - startedMs) / 1_000)
+      this.#deps.telemetry.stage('reply', (repliedMs - appliedMs) / 1_000)
     }
-    this.#welcome()
-    this.#moves.tell()
-    if (this.#outbound.waiting) this.#outbound.closeSoon()
+    this.#checkRegistered()
+    this.#progress.tell()
+    if (this.#proposer.waiting) this.#proposer.closeSoon()
   }
 
-  /** The entry's commands: as they came into the log, after the first `from` of this member's own. */
-  #answer(batch: Batch, { commands }: ReplicaEntry, replies: readonly Reply[], from: number): void {
+  /** Replies to a batch's commands. In the entry and in `replies` they start at `offset`, after the internal ones. */
+  #replyToBatch(batch: Batch, { commands }: ReplicaEntry, replies: readonly Reply[], from: number): void {
     const { recipients, ids, attempts, count } = batch
     this.closedMs = batch.closedMs
     for (let i = 0; i < count; i++) {
@@ -367,26 +370,26 @@ export class Applier implements LogFollower {
         this.refuse(to, ids[i]!, attempts[i]!, 'OVERLOADED', whyRefused(batch, this.#machine.current))
         continue
       }
-      this.#answers.give(to, ids[i]!, attempts[i]!, reply.code, reply.fields)
+      this.#replies.give(to, ids[i]!, attempts[i]!, reply.code, reply.fields)
       if (reply.code === QUEUED) this.#attach(reply.fields[0] as WaiterId, to, ids[i]!, attempts[i]!)
     }
-    this.#outbound.inFlight -= count
-    this.#answers.answered(batch.number)
+    this.#proposer.inFlight -= count
+    this.#replies.answered(batch.number)
   }
 
   #attach(waiter: WaiterId, to: Recipient, id: number, attempt: number): void {
-    if (this.#answers.isGone(to)) {
+    if (this.#replies.isGone(to)) {
       this.want({ op: INTERNAL_OP.waiterLost, waiter })
       return
     }
-    const before = this.#waiting.attach(waiter, { to, id, attempt })
+    const before = this.#waiters.attach(waiter, { to, id, attempt })
     if (before !== null) this.refuse(before.to, before.id, before.attempt, 'OUTCOME_UNKNOWN')
   }
 
-  /** Stages what the entry left to be written, and tells the watchers. */
-  #record(entry: ReplicaEntry, applied: Applied, nowMs: number): void {
+  /** Stages the entry's history events and trims, and notifies subscribers. */
+  #recordEffects(entry: ReplicaEntry, applied: Applied, nowMs: number): void {
     const { first } = this.#store.audit
-    // Of events that a replay brings back, storage returns none: it only compares them.
+    // Storage only verifies events that are replayed after a restart, and does not return them.
     const chained = applied.events.length > 0 ? this.#store.stageEvents(applied.events) : []
     let bare = applied.events.length === 0
     for (const command of entry.commands) {
@@ -401,7 +404,7 @@ export class Applier implements LogFollower {
   }
 
   #recipientFailed(to: Recipient, error: unknown): void {
-    this.#options.telemetry.log('warn', 'recipient failed', { reason: String(error) })
+    this.#deps.telemetry.log('warn', 'recipient failed', { reason: String(error) })
     this.detach(to)
   }
 }

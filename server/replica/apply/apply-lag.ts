@@ -1,7 +1,7 @@
 /**
- * Detects that entries exist which this member does not get to apply: the quorum cannot commit them, or this member is catching up.
- * Knowing a leader proves neither wrong, since members with hung disks still answer heartbeats. Time is counted in clamped ticks, so
- * that a pause of this process is not mistaken for lag.
+ * Detects that this member is not applying entries that exist, because the quorum cannot commit them or because it is
+ * catching up. Having a leader rules out neither: members with hung disks still answer heartbeats. Each tick adds a
+ * bounded amount of time, so that a pause of this process is not mistaken for lag.
  */
 import { LOG_LIMITS } from '../../log/index.js'
 import { REPLICA_LIMITS } from '../limits.js'
@@ -17,12 +17,12 @@ export class ApplyLag {
     this.#tickedMs = nowMs
   }
 
-  /** Entries wait too long to be applied here: a renewal would too. */
+  /** Entries take too long to be applied here, so a renewal would too. */
   get lagging(): boolean {
     return Math.max(this.#roundMs, this.#lastRoundMs) >= REPLICA_LIMITS.stuckMsMax
   }
 
-  /** `newest`: the last entry known to exist, in this member's log or applied by another member. */
+  /** `newest` is the last entry known to exist: in this member's log, or applied by another member. */
   tick(nowMs: number, applied: number, newest: number): void {
     const gainMs = Math.min(nowMs - this.#tickedMs, LOG_LIMITS.gainMsMax)
     this.#tickedMs = nowMs

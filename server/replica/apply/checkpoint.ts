@@ -1,8 +1,9 @@
 /**
- * When changed rows are written down. They may wait and coalesce, since the log brings them back: for a while, or up to
- * a count, and then travel in the next flush; when nothing else flushes, a flush is made for them. Where nothing
- * coalesces (a million leases, each renewed now and then) they travel as they come, or else every tenth flush would take as
- * long as the nine before it. The log is trimmed only below a checkpoint that has been synced.
+ * Decides when the state's changed rows are written to disk. The log can replay them, so they wait and coalesce up to
+ * an age or a count, and then join the next flush. An idle member starts a flush for them.
+ *
+ * Rows that do not coalesce (a million leases, each renewed occasionally) are written as they change. Otherwise every
+ * tenth flush would take as long as the nine before it. The log is trimmed only below a checkpoint that is synced.
  */
 import { type ClusterMs, type LogIndex, logIndex } from '@leasehold/protocol'
 import type { ReplicatedLog } from '../../log/index.js'
@@ -11,15 +12,15 @@ import type { Store } from '../../storage/index.js'
 import { REPLICA_LIMITS } from '../limits.js'
 import { LogRetention } from './log-retention.js'
 
-/** Entries that change no row worth a flush of its own (beats) still move the checkpoint, this seldom. */
+/** Entries that need no flush of their own (time entries) still advance the checkpoint after this many. */
 const ENTRIES_MAX = 1_024
-/** In commands. */
+/** The number of commands from which an entry counts as large. */
 const LONG_ENTRY = 32
 
 export interface CheckpointOptions {
   readonly checkpointMs?: number
   readonly checkpointRows?: number
-  /** Entries of the log that are kept below a checkpoint. */
+  /** How many log entries are kept below a checkpoint. */
   readonly tailEntries?: number
 }
 
@@ -33,14 +34,14 @@ export class Checkpoint {
   #appliedIndex: LogIndex
   #appliedMs: ClusterMs
   #stagedIndex: LogIndex
-  #inFlight: LogIndex | null = null
+  #flushingIndex: LogIndex | null = null
   #syncedIndex: LogIndex
-  #trimmed: LogIndex
-  /** Since when something worth a flush waits, on the monotonic clock. */
-  #waitingSinceMs: number | null = null
+  #trimmedIndex: LogIndex
+  /** When the oldest change that justifies a flush was applied, on the monotonic clock. */
+  #dirtySinceMs: number | null = null
   #commandsSinceStaged = 0
-  /** As of the last look for something that is worth a flush. */
-  #seenIndex = 0
+  /** The applied index when `isIdleFlushDue` last checked. */
+  #checkedIndex = 0
 
   constructor(
     store: Store,
@@ -57,63 +58,63 @@ export class Checkpoint {
     this.#logRetention = new LogRetention(firstIndex, lastIndex, options.tailEntries)
     this.#appliedIndex = this.#stagedIndex = this.#syncedIndex = checkpointIndex
     this.#appliedMs = lastTimeMs
-    this.#trimmed = logIndex(Math.max(0, firstIndex - 1))
+    this.#trimmedIndex = logIndex(Math.max(0, firstIndex - 1))
   }
 
-  /** An entry has been applied; `matters` where it did more than move time on. */
+  /** Records an applied entry. `changesState` is false if it only advanced cluster time. */
   applied(entry: Entry, bytes: number, matters: boolean, nowMs: number): void {
     this.#appliedIndex = entry.index
     this.#appliedMs = entry.timeMs
     this.#commandsSinceStaged += entry.commands.length
     this.#logRetention.add(entry.index, bytes)
-    if (matters) this.#waitingSinceMs ??= nowMs
+    if (matters) this.#dirtySinceMs ??= nowMs
   }
 
-  /** A flush is about to start: what is due travels in it. */
+  /** Stages a checkpoint into the flush that is about to start, if one is due. */
   beforeFlush(nowMs: number): void {
     const { checkpointEntries, checkpointStretch } = REPLICA_LIMITS
     const entries = this.#appliedIndex - this.#stagedIndex
     const behind = entries < checkpointEntries && this.#commandsSinceStaged >= entries * LONG_ENTRY
-    if (this.#due(nowMs, this.#ageMsMax * (behind ? checkpointStretch : 1))) this.stage()
+    if (this.#isDue(nowMs, this.#ageMsMax * (behind ? checkpointStretch : 1))) this.stage()
   }
 
-  /** Something is to be written down that is worth a flush of its own. */
+  /** There are unwritten changes that justify a flush of their own. */
   get waiting(): boolean {
-    return this.#waitingSinceMs !== null
+    return this.#dirtySinceMs !== null
   }
 
-  /** Nothing else flushes: is a flush worth it by now? */
+  /** Whether a member with nothing else to flush should start a flush for a checkpoint. */
   idleDue(nowMs: number): boolean {
     // Storage stages deletions of its own, in the background.
-    if (this.#store.staged) this.#waitingSinceMs ??= nowMs
-    if (this.#waitingSinceMs === null && this.#appliedIndex === this.#seenIndex) return false
-    this.#seenIndex = this.#appliedIndex
-    return this.#due(nowMs, REPLICA_LIMITS.idleFlushMs)
+    if (this.#store.staged) this.#dirtySinceMs ??= nowMs
+    if (this.#dirtySinceMs === null && this.#appliedIndex === this.#checkedIndex) return false
+    this.#checkedIndex = this.#appliedIndex
+    return this.#isDue(nowMs, REPLICA_LIMITS.idleFlushMs)
   }
 
-  /** Stages everything, as the state stands now. */
+  /** Stages a checkpoint of the current state, and trims the log below the last synced one. */
   stage(): void {
     if (this.#appliedIndex > this.#stagedIndex) {
       this.#store.stageCheckpoint(this.#appliedIndex, this.#appliedMs)
-      this.#stagedIndex = this.#inFlight = this.#appliedIndex
+      this.#stagedIndex = this.#flushingIndex = this.#appliedIndex
     }
-    this.#waitingSinceMs = null
+    this.#dirtySinceMs = null
     this.#commandsSinceStaged = 0
     const through = this.#logRetention.trimmable(this.#syncedIndex)
-    if (through <= this.#trimmed) return
+    if (through <= this.#trimmedIndex) return
     this.#log.trim(through)
-    this.#trimmed = through
+    this.#trimmedIndex = through
   }
 
-  /** The flush is done: what travelled in it is durable. */
+  /** Records that the flush has completed, so its checkpoint is durable. */
   flushed(): void {
-    if (this.#inFlight === null) return
-    this.#syncedIndex = this.#inFlight
-    this.#inFlight = null
+    if (this.#flushingIndex === null) return
+    this.#syncedIndex = this.#flushingIndex
+    this.#flushingIndex = null
   }
 
-  #due(nowMs: number, ageMs: number): boolean {
-    if (this.#waitingSinceMs !== null && nowMs - this.#waitingSinceMs >= ageMs) return true
+  #isDue(nowMs: number, ageMs: number): boolean {
+    if (this.#dirtySinceMs !== null && nowMs - this.#dirtySinceMs >= ageMs) return true
     if (this.#appliedIndex - this.#stagedIndex >= ENTRIES_MAX) return true
     let rows = 0
     let stored = 0
@@ -122,7 +123,7 @@ export class Checkpoint {
       stored += table.storedChangeCount
     }
     if (rows >= this.#rowsMax) return true
-    // Fresh rows may be gone before they are due (leases that come and go are to leave none behind): where there are many, all wait.
+    // New rows may be deleted before they are due (short leases should leave none), so if many are new, all wait.
     const share = REPLICA_LIMITS.spreadShare * Math.max(rows, this.#commandsSinceStaged)
     return stored >= REPLICA_LIMITS.spreadRows && stored >= share
   }

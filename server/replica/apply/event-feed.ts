@@ -1,6 +1,6 @@
 /**
- * The live feed of changes: committed events, in the order of the history, to whoever subscribed. The feed never
- * queues: a subscriber takes what it is handed, and one that throws (because it lags, say) is dropped and told.
+ * Delivers committed history events to subscribers, in order. The feed never buffers: a subscriber that throws (for
+ * example because it is too far behind) is dropped and notified.
  */
 import type { ChainedEvent, FencingToken } from '@leasehold/protocol'
 import { LIMITS, ProtocolError } from '@leasehold/protocol'
@@ -27,8 +27,8 @@ export class EventFeed {
   /** Throws LIMIT_REACHED. */
   subscribe(subscriber: Subscriber): () => void {
     if (this.#subscribers.size >= REPLICA_LIMITS.subscribersMax)
-      throw new ProtocolError('LIMIT_REACHED', `at most ${REPLICA_LIMITS.subscribersMax} watches at one member`)
-    // A wrapper of its own, so that subscribing twice means being told twice, and each stops for itself.
+      throw new ProtocolError('LIMIT_REACHED', `a member serves at most ${REPLICA_LIMITS.subscribersMax} watches`)
+    // Wrapped, so that subscribing the same object twice creates two independent subscriptions.
     const own: Subscriber = {
       events: (events) => subscriber.events(events),
       dropped: (error) => subscriber.dropped?.(error),
@@ -57,12 +57,12 @@ export class EventFeed {
     }
   }
 
-  /** The audit's event names who revoked; who had the grant is to be told. */
+  /** Reports revocations separately from events: the event names the revoker, but the holder must be notified. */
   tell(revocations: readonly Revocation[]): void {
     for (const revocation of revocations) this.#tell(revocation)
   }
 
-  /** Changes were missed: whoever follows them must take them up anew. */
+  /** Drops all subscribers because events were missed. They must resume from their cursors. */
   interrupt(reason: string): void {
     for (const subscriber of [...this.#subscribers]) this.#drop(subscriber, new Error(reason))
   }

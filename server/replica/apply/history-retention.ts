@@ -1,15 +1,15 @@
 /**
- * How long the audit is kept: by cluster time and by bytes, whichever is less. Trimming is itself a command, so that
- * every member forgets the same events. Each step is bounded; while more is due the next check goes on.
+ * Decides how much of the history to trim, by age in cluster time and by size. The trim is a log command, so every
+ * member deletes the same events. Each trim is bounded; the next check continues if more is due.
  */
 import { type AuditSeq, auditSeq } from '@leasehold/protocol'
 import type { Store } from '../../storage/index.js'
 import { REPLICA_LIMITS } from '../limits.js'
 
 export interface RetentionOptions {
-  /** Events older than this, in cluster time, go. */
+  /** Events older than this, in cluster time, are deleted. */
   readonly auditAgeMs?: number
-  /** Bytes of audit above this go, the oldest first. */
+  /** When the history exceeds this size, its oldest events are deleted. */
   readonly auditBytes?: number
 }
 
@@ -28,8 +28,8 @@ export class Retention {
   }
 
   /**
-   * The last event that is past its time, or null. One check at a time. Throws what reading throws (AUDIT_CORRUPT), except while there is
-   * too much of it: what cannot be dated any more must not fill the disk.
+   * Returns the last event to delete, or null if there is none or another check is running. Read errors (AUDIT_CORRUPT)
+   * propagate unless the history is over its size limit: events whose age cannot be read must not fill the disk.
    */
   async due(clusterMs: number): Promise<AuditSeq | null> {
     if (this.#checking) return null
@@ -37,9 +37,9 @@ export class Retention {
     try {
       const { first, last, oldestMs } = this.#store.audit
       if (first > last) return null
-      const bySize = this.#pastBytes()
+      const bySize = this.#lastOverSize()
       const cutoffMs = clusterMs - this.#ageMs
-      const byAge = oldestMs < cutoffMs ? await this.#pastAge(first, last, cutoffMs, bySize) : 0
+      const byAge = oldestMs < cutoffMs ? await this.#lastBeforeCutoff(first, last, cutoffMs, bySize) : 0
       const through = Math.min(Math.max(bySize, byAge), first + REPLICA_LIMITS.auditTrimEventsMax - 1)
       return through >= first ? auditSeq(through) : null
     } finally {
@@ -47,15 +47,15 @@ export class Retention {
     }
   }
 
-  /** Rows are of about one size: the surplus is counted in rows of the average one. */
-  #pastBytes(): number {
+  /** The last event to delete for the size limit, or 0. Rows are similar in size, so the average size is used. */
+  #lastOverSize(): number {
     const { first, last, bytes } = this.#store.audit
     if (bytes <= this.#bytesMax) return 0
     return Math.min(last, first + Math.ceil((bytes - this.#bytesMax) / (bytes / (last - first + 1))) - 1)
   }
 
-  /** The last event before the cutoff; cluster times of events never go back, so halving finds it. */
-  async #pastAge(first: AuditSeq, last: AuditSeq, cutoffMs: number, bySize: number): Promise<number> {
+  /** The last event before the cutoff. Event times never decrease, so a binary search finds it. */
+  async #lastBeforeCutoff(first: AuditSeq, last: AuditSeq, cutoffMs: number, bySize: number): Promise<number> {
     let past = first - 1
     let young = Math.min(last, first + REPLICA_LIMITS.auditTrimEventsMax) + 1
     while (young - past > 1) {

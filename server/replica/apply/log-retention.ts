@@ -1,6 +1,6 @@
 /**
- * How much of the log below a checkpoint is kept for members that lag: bounded in entries and bytes. Entries of an
- * earlier process count for nothing in bytes, since their sizes are not known; the count bounds them.
+ * Decides how much of the log is kept below a checkpoint for lagging members, bounded in entries and bytes. Entries
+ * from before a restart have unknown sizes and count as zero bytes; only the entry limit bounds them.
  */
 import { type LogIndex, logIndex } from '@leasehold/protocol'
 import { REPLICA_LIMITS } from '../limits.js'
@@ -8,7 +8,7 @@ import { REPLICA_LIMITS } from '../limits.js'
 export class LogRetention {
   readonly #entriesMax: number
   readonly #bytesMax: number
-  /** Bytes of all entries up to and including an index, by index modulo the length. */
+  /** Ring buffer of cumulative entry sizes, indexed by log index modulo its length. */
   readonly #totals: Float64Array
   #total = 0
   #first: number
@@ -27,20 +27,20 @@ export class LogRetention {
     this.#last = lastIndex
   }
 
-  /** Entries come in order. */
+  /** Entries must be added in order. */
   add(index: LogIndex, bytes: number): void {
     this.#last = index
     this.#total += bytes
     this.#totals[index % this.#totals.length] = this.#total
-    while (this.#last - this.#first + 1 > this.#entriesMax || this.#kept() > this.#bytesMax) this.#first++
+    while (this.#last - this.#first + 1 > this.#entriesMax || this.#retainedBytes() > this.#bytesMax) this.#first++
   }
 
-  /** Entries up to here, and below the checkpoint, may go. */
+  /** The last index that may be trimmed. Never above `checkpoint`. */
   trimmable(checkpoint: LogIndex): LogIndex {
     return logIndex(Math.min(this.#first - 1, checkpoint))
   }
 
-  #kept(): number {
+  #retainedBytes(): number {
     return this.#first > this.#last ? 0 : this.#total - this.#totals[(this.#first - 1) % this.#totals.length]!
   }
 }

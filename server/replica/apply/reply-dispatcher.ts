@@ -1,86 +1,86 @@
 /**
- * Hands replies to those who are owed them, in order, and flushes each recipient once. A recipient that throws is
- * forgotten; one that is gone gets nothing more, although what it asked for is still executed.
+ * Passes replies to their recipients in order, and flushes each recipient once per batch. A recipient that throws is
+ * detached. A detached recipient receives nothing more, although its commands still execute.
  */
 import type { Recipient } from '../replica.js'
 
 export class ReplyDispatcher {
-  #touched = new Set<Recipient>()
-  /** Of them, those who are flushed before the others. */
-  readonly #first = new Set<Recipient>()
+  #unflushed = new Set<Recipient>()
+  /** The unflushed recipients that are flushed first. */
+  readonly #urgent = new Set<Recipient>()
   #last: Recipient | null = null
-  /** Recipients that left with commands under way. Empty nearly always, so that asking costs nothing. */
-  readonly #gone = new Set<Recipient>()
-  readonly #leaving: { readonly to: Recipient; readonly throughBatch: number }[] = []
-  readonly #threw: (to: Recipient, error: unknown) => void
+  /** Recipients that were detached with commands in flight. Almost always empty, which makes the check cheap. */
+  readonly #detached = new Set<Recipient>()
+  readonly #detachQueue: { readonly to: Recipient; readonly throughBatch: number }[] = []
+  readonly #onError: (to: Recipient, error: unknown) => void
 
-  /** `threw` is told of a recipient that failed; it shall be detached. */
+  /** `onError` is called for a recipient that threw, and must detach it. */
   constructor(threw: (to: Recipient, error: unknown) => void) {
-    this.#threw = threw
+    this.#onError = threw
   }
 
-  /** Nothing is sent to it any more. Its commands are all in batches up to this number. */
+  /** Stops replying to a recipient. All of its commands are in batches up to `throughBatch`. */
   leave(to: Recipient, throughBatch: number): void {
-    this.#touched.delete(to)
-    this.#first.delete(to)
+    this.#unflushed.delete(to)
+    this.#urgent.delete(to)
     if (this.#last === to) this.#last = null
-    if (this.#gone.has(to)) return
-    this.#gone.add(to)
-    this.#leaving.push({ to, throughBatch })
+    if (this.#detached.has(to)) return
+    this.#detached.add(to)
+    this.#detachQueue.push({ to, throughBatch })
   }
 
   isGone(to: Recipient): boolean {
-    return this.#gone.size > 0 && this.#gone.has(to)
+    return this.#detached.size > 0 && this.#detached.has(to)
   }
 
-  /** All batches up to this number have been answered: who left before them need not be remembered. */
+  /** All batches up to `batch` have been answered: forgets detached recipients that have no commands in later ones. */
   answered(batch: number): void {
-    while (this.#leaving.length > 0 && this.#leaving[0]!.throughBatch <= batch) {
-      this.#gone.delete(this.#leaving.shift()!.to)
+    while (this.#detachQueue.length > 0 && this.#detachQueue[0]!.throughBatch <= batch) {
+      this.#detached.delete(this.#detachQueue.shift()!.to)
     }
   }
 
   give(to: Recipient, id: number, attempt: number, code: number, fields: readonly unknown[]): void {
-    if (this.#gone.size > 0 && this.#gone.has(to)) return
+    if (this.#detached.size > 0 && this.#detached.has(to)) return
     try {
       to.reply(id, attempt, code, fields)
     } catch (error) {
-      this.#threw(to, error)
+      this.#onError(to, error)
       return
     }
     if (to === this.#last) return
     this.#last = to
-    this.#touched.add(to)
+    this.#unflushed.add(to)
   }
 
   /**
-   * Somebody whose wait is over: he is told before those who only learn that their command is done. His claim is what
-   * everybody behind him waits for, and should not stand behind the next commands of the others.
+   * Replies to a waiter whose wait has ended, and flushes it before other recipients. The rest of the queue waits for
+   * its claim, which should not arrive behind the other clients' next commands.
    */
   giveFirst(to: Recipient, id: number, attempt: number, code: number, fields: readonly unknown[]): void {
     this.give(to, id, attempt, code, fields)
-    if (this.#touched.has(to)) this.#first.add(to)
+    if (this.#unflushed.has(to)) this.#urgent.add(to)
   }
 
   get pending(): boolean {
-    return this.#touched.size > 0
+    return this.#unflushed.size > 0
   }
 
   flush(): void {
     this.#last = null
-    for (const to of this.#first) this.#flushOne(to)
-    for (const to of this.#touched) this.#flushOne(to)
-    // The tables of a Set that lives long are garbage of the old generation.
-    this.#touched = new Set()
+    for (const to of this.#urgent) this.#flushOne(to)
+    for (const to of this.#unflushed) this.#flushOne(to)
+    // Replaced, not cleared: the discarded tables of a long-lived Set become old-generation garbage.
+    this.#unflushed = new Set()
   }
 
   #flushOne(to: Recipient): void {
-    this.#first.delete(to)
-    this.#touched.delete(to)
+    this.#urgent.delete(to)
+    this.#unflushed.delete(to)
     try {
       to.flush()
     } catch (error) {
-      this.#threw(to, error)
+      this.#onError(to, error)
     }
   }
 }

@@ -1,6 +1,6 @@
 /**
- * Who is owed the final answer of a queued acquire. The queue itself is the machine's and survives everything; this is
- * this member's memory of where to send the answer, and must never outlive the connection that it leads to.
+ * Maps each queued acquire to the recipient of its final reply. The queue itself is replicated state; this mapping is
+ * local to the member and must not outlive the recipient's connection.
  */
 import type { WaiterId } from '@leasehold/protocol'
 import type { Recipient } from '../replica.js'
@@ -19,7 +19,7 @@ export class WaiterRegistry {
     return this.#byWaiter.size
   }
 
-  /** Leads the waiter's answer to this attempt from now on. Returns an earlier attempt of somebody else that it replaces. */
+  /** Routes the waiter's reply to this attempt. Returns the attempt it replaces, if that had another recipient. */
   attach(waiter: WaiterId, attached: Attached): Attached | null {
     const before = this.#remove(waiter)
     this.#byWaiter.set(waiter, attached)
@@ -32,12 +32,12 @@ export class WaiterRegistry {
     return before !== null && before.to !== attached.to ? before : null
   }
 
-  /** The waiter has its answer: where to send it, or null where nobody here waits for it. */
+  /** Removes a waiter and returns where to send its reply, or null if it is not attached to this member. */
   settle(waiter: WaiterId): Attached | null {
     return this.#remove(waiter)
   }
 
-  /** The recipient is gone: its waiters, each to be reported lost. */
+  /** Removes and returns the waiters of a disconnected recipient. */
   detach(to: Recipient): readonly WaiterId[] {
     const waiters = this.#byRecipient.get(to)
     if (waiters === undefined) return []
@@ -46,7 +46,7 @@ export class WaiterRegistry {
     return [...waiters]
   }
 
-  /** Everybody, once: nothing waits here afterwards. */
+  /** Removes and returns all attachments. */
   drain(): readonly Attached[] {
     const all = [...this.#byWaiter.values()]
     this.#byWaiter.clear()

@@ -1,30 +1,30 @@
 /**
- * Notices that the cluster waits for the leader's disk alone. A leader begins its next batch when it has written the last one, so everybody goes at the pace of
- * its disk, however fast the others are. As a follower the same member is in nobody's way.
+ * Detects that only the leader's disk is slowing the cluster down. A leader starts its next batch when it has written
+ * the previous one, so its disk sets the rate however fast the others are. As a follower it would delay no commit.
  *
- * It must not take a single long sync for a slow disk, nor slow disks everywhere for one of its own.
+ * Neither a single long sync nor slow disks on all members may trigger it.
  */
 import { LOG_LIMITS } from '../../log/index.js'
 import { REPLICA_LIMITS } from '../limits.js'
 
-/** What was waited for so long ago counts half. */
+/** Half-life of the accumulated waiting time. */
 const HALF_LIFE_MS = 1_000
 
 export class SlowLeaderDetector {
-  #seenMs: number
+  #tickedMs: number
   #waitedMs = 0
 
   constructor(nowMs: number) {
-    this.#seenMs = nowMs
+    this.#tickedMs = nowMs
   }
 
   /**
-   * `syncingMs`: for how long the sync under way has lasted. `alone`: all that it writes down is committed already. True where leadership had better
-   * be elsewhere.
+   * Returns true if leadership should be transferred. `syncingMs` is the duration of the current sync so far.
+   * `isCommitted` returns whether everything in that sync is already committed by the other members.
    */
   tick(nowMs: number, syncingMs: number, alone: () => boolean): boolean {
-    const passedMs = nowMs - this.#seenMs
-    this.#seenMs = nowMs
+    const passedMs = nowMs - this.#tickedMs
+    this.#tickedMs = nowMs
     const gainMs = Math.min(passedMs, LOG_LIMITS.gainMsMax)
     this.#waitedMs *= 0.5 ** (passedMs / HALF_LIFE_MS)
     if (syncingMs >= REPLICA_LIMITS.slowSyncMs && alone()) this.#waitedMs += gainMs

@@ -1,12 +1,13 @@
 /**
- * Whether what makes the state grow may be taken. Every entry comes onto every disk, so it is judged for the cluster, not for the
- * member that is asked: nothing that grows while the leader's disk is low, or while those that answer and have room are no majority. A low
- * disk among three is not in the way; two are, since the cluster would end with them.
+ * Decides whether to reject space-consuming writes because disks are nearly full. Every entry goes to every disk, so
+ * the decision is about the cluster: such writes are rejected while the leader's disk is low, or while the reachable
+ * members with free space are not a majority. One low disk in three is tolerated; two would take the cluster down.
  *
- * Members refuse at their own door, as far as they know. What came through another's a moment before reaches the leader in a batch
- * that has its number already: there a beat takes the place of each command that is refused, before the batch comes into the log. A beat does
- * nothing, every member applies the same, and the origin sees by it that its command was not executed. So a batch is still executed
- * at most once, whoever leads when it is sent again, and the renewals in it are executed with it.
+ * Each member rejects these writes on submission, based on the health reports it has. A write that another member
+ * accepted just before reaches the leader in a batch that is already numbered. The leader then replaces that command
+ * with a no-op (`NOOP`) before it appends the batch, and the origin member sees from the no-op that the command was
+ * not executed. So all members apply the same entry, the batch still executes at most once under any leader, and the
+ * renewals in it succeed.
  */
 import { type Command, INTERNAL_OP, OP, type PeerId } from '@leasehold/protocol'
 import type { ReplicatedLog } from '../../log/index.js'
@@ -19,7 +20,7 @@ import { isRemembered } from '../propose/dedup-limit.js'
 import { BEAT } from '../propose/internal-commands.js'
 import type { AppliedState } from '../state-machine.js'
 
-export const DISK_LOW = 'disks are nearly full, so nothing that grows is taken; nothing was executed'
+export const DISK_LOW = 'disks are nearly full, so writes that need space are rejected; nothing was executed'
 
 export interface GrowthOptions {
   readonly self: PeerId
@@ -32,7 +33,7 @@ export interface GrowthOptions {
 export class Growth {
   readonly #options: GrowthOptions
   #leader: PeerId | null = null
-  /** As of the last judgement. */
+  /** Whether space-consuming writes are rejected, as of the last `update`. */
   refused = false
 
   constructor(options: GrowthOptions) {
@@ -45,12 +46,12 @@ export class Growth {
     this.judge()
   }
 
-  /** At every tick: it costs nothing while no disk is low. */
+  /** Called at every tick. Cheap while no disk is low. */
   judge(): void {
-    this.refused = this.#verdict()
+    this.refused = this.#shouldReject()
   }
 
-  /** This peer has said that it has room: leadership may go there. */
+  /** Whether the peer has reported free space, so that leadership may be transferred to it. */
   hasRoom(peer: PeerId): boolean {
     return this.#options.standings.low.get(peer) === false
   }
@@ -62,27 +63,27 @@ export class Growth {
     return known !== null && areMajority(known, (peer) => this.hasRoom(peer) && standings.heardOf.has(peer))
   }
 
-  /** These commands, or what takes the place of those that grow and are no retries. The same array where nothing is refused. */
+  /** Replaces rejected commands with no-ops; retries are never rejected. Returns the same array while not rejecting. */
   admitted(commands: readonly Command[]): readonly Command[] {
     if (!this.refused || !commands.some(grows)) return commands
     const state = this.#options.state()
     return commands.map((command) => (grows(command) && !isRemembered(state, command) ? BEAT : command))
   }
 
-  #verdict(): boolean {
+  #shouldReject(): boolean {
     const { self, headroom, standings, log, state } = this.#options
     const low = (peer: PeerId) => (peer === self ? headroom.low : standings.low.get(peer) === true)
     if (!headroom.low && ![...standings.low.values()].includes(true)) return false
     if (this.#leader !== null && low(this.#leader)) return true
     const known = state().configuration
     if (known === null) return headroom.low
-    // Who answers only a leader knows; the others leave it to it.
+    // Only the leader knows which peers respond. On a follower this set is empty, and the leader decides.
     const silent = new Set(log.status.peers.filter(({ active }) => active === false).map(({ peer }) => peer))
     return !areMajority(known, (peer) => !low(peer) && !silent.has(peer))
   }
 }
 
-/** What takes up room for longer than a moment. */
+/** Operations that take up space for more than a moment. */
 const GROWING: ReadonlySet<number> = new Set([
   OP.acquire,
   OP.quotaSet,
@@ -96,7 +97,7 @@ export function grows({ op }: Command): boolean {
   return GROWING.has(op)
 }
 
-/** A command of a client stood here, and was refused: members themselves put no beats into counted batches. */
+/** Whether the leader replaced a client command. Members never put no-ops into their own numbered batches. */
 export function wasRefused({ op }: Command): boolean {
   return op === INTERNAL_OP.beat
 }

@@ -1,18 +1,18 @@
 /**
- * Notices a disk that hangs: a member that cannot write must not go on promising. Time is gathered in clamped ticks,
- * so that waking up from a pause is no hang.
+ * Detects a hung disk by timing the flush in flight: a member that cannot write must stop accepting work. Each tick
+ * adds a bounded amount of time, so that a pause of this process is not mistaken for a hang.
  */
 import { LOG_LIMITS } from '../../log/index.js'
 import { REPLICA_LIMITS } from '../limits.js'
 
 export class Watchdog {
   readonly #fatal: (error: Error) => void
-  #seenMs: number
+  #tickedMs: number
   #hungMs = 0
-  #told = false
+  #fired = false
 
   constructor(nowMs: number, fatal: (error: Error) => void) {
-    this.#seenMs = nowMs
+    this.#tickedMs = nowMs
     this.#fatal = fatal
   }
 
@@ -21,26 +21,26 @@ export class Watchdog {
     return this.#hungMs
   }
 
-  /** The flush in flight takes longer than an election would: not ready. */
+  /** The flush has taken longer than an election timeout: the member is unready. */
   get slow(): boolean {
     return this.#hungMs > LOG_LIMITS.electionMsMax
   }
 
-  /** It takes so long that nobody can tell when it ends. */
+  /** The flush has taken long enough that commands should fail instead of waiting for it. */
   get stuck(): boolean {
     return this.#hungMs >= REPLICA_LIMITS.stuckMsMax
   }
 
   tick(nowMs: number, flushing: boolean): void {
-    const gain = Math.min(Math.max(0, nowMs - this.#seenMs), LOG_LIMITS.gainMsMax)
-    this.#seenMs = nowMs
+    const gain = Math.min(Math.max(0, nowMs - this.#tickedMs), LOG_LIMITS.gainMsMax)
+    this.#tickedMs = nowMs
     this.#hungMs = flushing ? this.#hungMs + gain : 0
-    if (this.#hungMs < REPLICA_LIMITS.hangMsMax || this.#told) return
-    this.#told = true
-    this.#fatal(new Error(`a flush hangs for ${REPLICA_LIMITS.hangMsMax / 1_000} s: the disk does not answer`))
+    if (this.#hungMs < REPLICA_LIMITS.hangMsMax || this.#fired) return
+    this.#fired = true
+    this.#fatal(new Error(`the disk is not responding: a flush has hung for ${REPLICA_LIMITS.hangMsMax / 1_000} s`))
   }
 
-  /** A flush has come to its end. */
+  /** Called when a flush completes. */
   progress(): void {
     this.#hungMs = 0
   }

@@ -1,10 +1,14 @@
 /**
- * Who has drawn lately will draw again, and is not there when others do: whoever draws most often would take all that has flowed in, however fair each
- * single allocation is. So a leader names with each one what has flowed in meanwhile for those who are away: as much as they wanted last time, and
- * no more than their share, and nothing where that would be of no use to them. The machine leaves that where it is. It is a guess, kept in the leader's memory alone, and never grants anything.
+ * Computes the quota tokens that the leader reserves for members that drew recently but are absent from the current
+ * allocation. Without a reserve, the member that draws most often would take the whole refill, however fair each
+ * single allocation is.
  *
- * The leader also tracks each quota's oldest queued take, across members. That take earns credit as tokens flow in, and the machine sets
- * the credit aside for it, so smaller requests cannot starve it.
+ * An absent member's reserve is its share of the refill since its last draw, capped at what it requested then, and
+ * zero if that is too little to be useful. The state machine leaves reserved tokens in the bucket. The reserve is an
+ * estimate, lives only in the leader's memory, and never grants anything.
+ *
+ * The leader also tracks each quota's oldest queued take, across members. That take earns credit as the bucket
+ * refills, and the state machine sets the credit aside for it, so smaller requests cannot starve it.
  */
 import { type Draw, type Priority, type QuotaView, type Reserved, tokensPerMsOf } from '@leasehold/protocol'
 import type { Drawn as AppliedDraw } from '../../machine/index.js'
@@ -13,7 +17,7 @@ import { REPLICA_LIMITS } from '../limits.js'
 /** One member's last draw of one quota. */
 interface Drawer {
   readonly tokens: number
-  /** Fewer were of no use to any of its claims. */
+  /** The smallest grant that any of its claims could use. */
   readonly least: number
   readonly atMs: number
   readonly seq: number
@@ -33,16 +37,17 @@ interface Weights {
   readonly guaranteed: number
 }
 
-/** A quota that was drawn from lately. */
+/** A quota that was drawn from recently. */
 interface Drawn {
   readonly quota: string
   readonly weight: number
-  /** This part of what flows in at the top comes here first: 0 to 1. */
+  /** Its guaranteed fraction of the root's refill: 0 to 1. */
   readonly guaranteed: number
-  /** The last one above it, whose tokens all below it share; and what flows in there, or below where that is less. */
+  /** The root of its quota tree, whose tokens all descendants share. */
   readonly top: string
+  /** The lowest refill rate on the path to the root. */
   readonly tokensPerMs: number
-  /** False if it, or a quota above it, is limited to its guaranteed part. */
+  /** False if it, or an ancestor, is limited to its guaranteed fraction. */
   readonly borrows: boolean
   /** By member. */
   readonly drawers: Map<string, Drawer>
@@ -52,23 +57,23 @@ interface Drawn {
 
 export class Reserves {
   readonly #view: (quota: string) => QuotaView | null
-  readonly #lately = new Map<string, Drawn>()
+  readonly #active = new Map<string, Drawn>()
 
   constructor(view: (quota: string) => QuotaView | null) {
     this.#view = view
   }
 
   clear(): void {
-    this.#lately.clear()
+    this.#active.clear()
   }
 
-  /** These draw now; what is kept for others of the same trees of quotas. */
+  /** Records `draws`, and returns the tokens to reserve for other members in the same quota trees. */
   beside(draws: readonly Draw[], nowMs: number): readonly Reserved[] {
     const tops = new Set<string>()
     for (const { member, seq, wants } of draws) {
       for (const { quota, claims, waitedMs = [] } of wants) {
         if (claims.length === 0) {
-          const drawer = this.#lately.get(quota)?.drawers.get(member)
+          const drawer = this.#active.get(quota)?.drawers.get(member)
           if (drawer !== undefined) drawer.waiters = []
           continue
         }
@@ -77,14 +82,14 @@ export class Reserves {
           .map(([, , cost], index) => ({ member, cost: Math.max(1, cost), sinceMs: nowMs - waitedMs[index]! }))
         const tokens = claims.reduce((sum, [count]) => sum + count, 0)
         const least = Math.max(1, Math.min(...claims.map(([, , fewest]) => fewest)))
-        const drawn = this.#drawn(quota)
+        const drawn = this.#refresh(quota)
         drawn.drawers.set(member, { tokens, least, atMs: nowMs, seq, claims: claims.length, waiters })
         tops.add(drawn.top)
       }
     }
-    const weights = this.#weights(nowMs)
+    const weights = this.#sumWeights(nowMs)
     const reserved: Reserved[] = []
-    for (const one of this.#lately.values()) {
+    for (const one of this.#active.values()) {
       if (!tops.has(one.top) || reserved.length >= REPLICA_LIMITS.reservedMax) continue
       const sharePerMs = (one.tokensPerMs * partOf(one, weights.get(one.top)!)) / one.drawers.size
       let kept = 0
@@ -98,14 +103,14 @@ export class Reserves {
   }
 
   /**
-   * The queued takes in the trees that `draws` draw from, oldest first. Call after `beside`. The oldest of each quota earns credit: its
-   * quota's share of the refill, or half of that if the quota has other claims, so those keep being served.
+   * The queued takes in the trees that `draws` draw from, oldest first. Call after `reserve`. The oldest of each quota
+   * earns credit: its quota's share of the refill, or half of that if the quota has other claims, to serve those too.
    */
   priorities(draws: readonly Draw[], nowMs: number): readonly Priority[] {
-    const tops = new Set(draws.flatMap(({ wants }) => wants.map(({ quota }) => this.#lately.get(quota)?.top)))
-    const weights = this.#weights(nowMs)
+    const tops = new Set(draws.flatMap(({ wants }) => wants.map(({ quota }) => this.#active.get(quota)?.top)))
+    const weights = this.#sumWeights(nowMs)
     const found: { readonly sinceMs: number; readonly priority: Priority }[] = []
-    for (const one of this.#lately.values()) {
+    for (const one of this.#active.values()) {
       const waiter = tops.has(one.top) ? oldestOf(one) : null
       if (waiter === null) continue
       const { member, cost, sinceMs } = waiter
@@ -113,7 +118,7 @@ export class Reserves {
       const alone = one.drawers.size === 1 && one.drawers.get(member)!.claims === 1
       const part = (one.borrows ? partOf(one, all) : one.guaranteed) * (alone ? 1 : 0.5)
       const earned = Math.floor(one.tokensPerMs * part * (nowMs - Math.max(sinceMs, one.servedMs)))
-      // With no sibling quota to be fair to, the very next token is its own: takes of one token are served in exact order.
+      // With no sibling quota to be fair to, it gets the very next token: one-token takes are served in exact order.
       const first = one.borrows && all.weight === one.weight ? 1 : 0
       found.push({ sinceMs, priority: { member, quota: one.quota, cost, credit: Math.min(cost, earned + first) } })
       for (const draw of draws) {
@@ -129,10 +134,10 @@ export class Reserves {
     return found.slice(0, REPLICA_LIMITS.reservedMax).map(({ priority }) => priority)
   }
 
-  /** A draw was applied: the queued takes whose tokens it brought wait no longer. */
+  /** Removes the queued takes that an applied draw has satisfied. */
   applied({ member, seq, outcomes }: AppliedDraw, nowMs: number): void {
     for (const { quota, granted } of outcomes) {
-      const one = this.#lately.get(quota)
+      const one = this.#active.get(quota)
       const drawer = one?.drawers.get(member)
       if (one === undefined || drawer?.seq !== seq) continue
       const oldest = oldestOf(one)
@@ -147,12 +152,12 @@ export class Reserves {
     }
   }
 
-  /** Of all that share the tokens of one top. Forgets who has not drawn for long. */
-  #weights(nowMs: number): ReadonlyMap<string, Weights> {
+  /** Sums the weights of the active quotas under each root. Also forgets members that have not drawn recently. */
+  #sumWeights(nowMs: number): ReadonlyMap<string, Weights> {
     const weights = new Map<string, Weights>()
-    for (const { quota, top, weight, guaranteed, drawers } of this.#lately.values()) {
+    for (const { quota, top, weight, guaranteed, drawers } of this.#active.values()) {
       for (const [member, { atMs }] of drawers) if (nowMs - atMs >= REPLICA_LIMITS.drawLatelyMs) drawers.delete(member)
-      if (drawers.size === 0) this.#lately.delete(quota)
+      if (drawers.size === 0) this.#active.delete(quota)
       else {
         const all = weights.get(top) ?? { weight: 0, guaranteed: 0 }
         weights.set(top, { weight: all.weight + weight, guaranteed: all.guaranteed + guaranteed })
@@ -161,8 +166,8 @@ export class Reserves {
     return weights
   }
 
-  /** As its specification is now. */
-  #drawn(quota: string): Drawn {
+  /** Creates or refreshes a quota's record from its current spec. */
+  #refresh(quota: string): Drawn {
     let top = quota
     let tokensPerMs = Number.POSITIVE_INFINITY
     let guaranteed = 1
@@ -175,7 +180,7 @@ export class Reserves {
       if (view.spec.parent !== null) guaranteed *= view.spec.guaranteedPercent / 100
     }
     if (top === quota) guaranteed = 0
-    const { drawers = new Map<string, Drawer>(), servedMs = Number.NEGATIVE_INFINITY } = this.#lately.get(quota) ?? {}
+    const { drawers = new Map<string, Drawer>(), servedMs = Number.NEGATIVE_INFINITY } = this.#active.get(quota) ?? {}
     const weight = own?.spec.weight ?? 1
     const drawn = {
       quota,
@@ -187,15 +192,15 @@ export class Reserves {
       drawers,
       servedMs,
     }
-    this.#lately.set(quota, drawn)
+    this.#active.set(quota, drawn)
     return drawn
   }
 }
 
-/** A quota's share of what flows in at the top of its tree: 0 to 1. */
+/** A quota's share of the refill at the root of its tree: 0 to 1. */
 function partOf({ weight, guaranteed }: Weights, all: Weights): number {
   const byWeight = (Math.max(0, 1 - all.guaranteed) * weight) / all.weight
-  // If a quota is drawn from beside one below it, the same tokens are guaranteed to both.
+  // If a quota and its descendant are both drawn from, the same tokens are guaranteed to both.
   return (guaranteed + byWeight) / Math.max(1, all.guaranteed)
 }
 

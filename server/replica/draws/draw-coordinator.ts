@@ -1,7 +1,9 @@
 /**
- * How draws get into the log. Of its own a member has one under way: it goes to whoever leads, again and again, until it is seen applied;
- * the machine executes each at most once. A leader gathers those of all members for a moment, since they are to be judged together, and puts them
- * into one command of its own, in its term or not at all: what is lost with its office its origin sends again.
+ * Gets draws (prefetches of quota tokens) into the log. A member has at most one draw in flight, and resends it to the
+ * leader until it sees it applied; the state machine executes each draw at most once.
+ *
+ * The leader collects the draws of all members briefly, so that tokens are divided fairly among them, and proposes
+ * them as one `allocate` command. That command commits in the leader's term or is lost, and then members resend.
  */
 import {
   type Allocate,
@@ -31,56 +33,56 @@ export interface DrawCoordinatorDeps {
   readonly self: PeerId
   readonly clock: Clock
   readonly telemetry: Telemetry
-  /** Of this process; null before it was admitted. */
+  /** This process's incarnation; null until it is registered. */
   readonly run: () => Run | null
   readonly send: (to: PeerId, message: ForwardedDraw) => void
-  /** By the state that is applied here. */
+  /** Looks up a quota in the applied state. */
   readonly quota: (name: string) => QuotaView | null
   /** The format in use. */
   readonly format: () => number
-  /** Of a leader: into the log. */
+  /** Appends a command to the log. Leader only. */
   readonly order: (command: Allocate) => void
-  /** What throws in here ends the process. */
+  /** Runs a step; an exception in it is fatal. */
   readonly guard: (step: () => void) => void
 }
 
 export type DrawnListener = (drawn: Drawn | null) => void
-/** What the quotas of another member say. */
+/** Receives a message from another member's quota service. */
 export type ToldListener = (from: PeerId, message: Uint8Array) => void
 
 export class DrawCoordinator {
-  readonly #parts: DrawCoordinatorDeps
+  readonly #deps: DrawCoordinatorDeps
   readonly #listeners = new Set<DrawnListener>()
-  readonly #hearers = new Set<ToldListener>()
+  readonly #peerListeners = new Set<ToldListener>()
   #seq = 0
-  /** Its own that is under way. */
-  #own: Draw | null = null
+  /** This member's draw in flight. */
+  #inFlight: Draw | null = null
   #sentMs = 0
   #term: Term | null = null
   #leading = false
   #leader: PeerId | null = null
-  /** Of a leader: the newest of each member. */
-  readonly #gathered = new Map<string, Draw>()
-  /** When each member has drawn last, in this reign. */
-  readonly #lately = new Map<string, number>()
-  readonly #reserves: Reserves
-  readonly #advances: PrefetchLimiter
-  #disarm: (() => void) | null = null
+  /** Leader only: each member's latest draw that has not been proposed yet. */
+  readonly #collected = new Map<string, Draw>()
+  /** Leader only: when each member last drew in this term. */
+  readonly #lastDrawMs = new Map<string, number>()
+  readonly #reserve: Reserves
+  readonly #prefetchLimiter: PrefetchLimiter
+  #cancelTimer: (() => void) | null = null
 
   constructor(parts: DrawCoordinatorDeps) {
-    this.#parts = parts
-    this.#reserves = new Reserves(parts.quota)
-    this.#advances = new PrefetchLimiter(parts.quota)
+    this.#deps = parts
+    this.#reserve = new Reserves(parts.quota)
+    this.#prefetchLimiter = new PrefetchLimiter(parts.quota)
   }
 
-  /** Of this process; null before it was admitted. */
+  /** This process's incarnation; null until it is registered. */
   get run(): Run | null {
-    return this.#parts.run()
+    return this.#deps.run()
   }
 
-  /** Null where nobody is known to lead. */
+  /** Null if no leader is known. */
   get leader(): PeerId | null {
-    return this.#leading ? this.#parts.self : this.#leader
+    return this.#leading ? this.#deps.self : this.#leader
   }
 
   get leads(): boolean {
@@ -88,15 +90,15 @@ export class DrawCoordinator {
   }
 
   get under(): boolean {
-    return this.#own !== null
+    return this.#inFlight !== null
   }
 
   draw(reports: readonly TabReport[], wants: readonly Want[]): number {
-    const run = this.#parts.run()
-    if (run === null) throw new Error('nobody draws before his run was admitted')
-    if (this.#own !== null) throw new Error('one draw at a time')
+    const run = this.#deps.run()
+    if (run === null) throw new Error('cannot draw before this process is registered')
+    if (this.#inFlight !== null) throw new Error('only one draw at a time may be in flight')
     const seq = ++this.#seq
-    this.#own = { member: memberOf(this.#parts.self), run, seq, reports, wants }
+    this.#inFlight = { member: memberOf(this.#deps.self), run, seq, reports, wants }
     this.#send()
     return seq
   }
@@ -107,147 +109,147 @@ export class DrawCoordinator {
   }
 
   onTold(listener: ToldListener): () => void {
-    this.#hearers.add(listener)
-    return () => this.#hearers.delete(listener)
+    this.#peerListeners.add(listener)
+    return () => this.#peerListeners.delete(listener)
   }
 
   lead(term: Term): void {
-    this.#office(term, true, null)
+    this.#setLeader(term, true, null)
   }
   follow(term: Term, leader: PeerId | null): void {
-    this.#office(term, false, leader)
+    this.#setLeader(term, false, leader)
   }
   linked(peer: PeerId, change: 'up' | 'down' | 'room'): void {
     if (peer === this.#leader && change === 'up') this.#send()
   }
 
-  /** From another member: for the leader that it knew of, or for this member's quotas. */
+  /** Handles a peer's draw, or its message for the quota service. */
   forwarded(from: PeerId, message: ForwardedDraw | Told): void {
-    if (message.kind === FORWARD.draw) this.#offered(from, message)
+    if (message.kind === FORWARD.draw) this.#receiveDraw(from, message)
     else if (message.body.length <= REPLICA_LIMITS.toldBytesMax && (this.#term === null || message.term >= this.#term))
-      for (const hearer of [...this.#hearers]) hearer(from, message.body)
+      for (const hearer of [...this.#peerListeners]) hearer(from, message.body)
   }
 
-  #offered(from: PeerId, { term, draw }: ForwardedDraw): void {
-    // What another member sends must not end this one.
+  #receiveDraw(from: PeerId, { term, draw }: ForwardedDraw): void {
+    // A bad message from a peer must not crash this member.
     if (memberOf(from) !== draw.member)
-      this.#parts.telemetry.log('warn', 'draw of another member', { from, of: draw.member })
-    else if (this.#leading && term === this.#term) this.#gather(draw)
+      this.#deps.telemetry.log('warn', 'draw names the wrong member', { from, of: draw.member })
+    else if (this.#leading && term === this.#term) this.#collect(draw)
   }
 
   tick(nowMs: number): void {
-    if (this.#own !== null && nowMs - this.#sentMs >= REPLICA_LIMITS.drawAgainMs) this.#send()
+    if (this.#inFlight !== null && nowMs - this.#sentMs >= REPLICA_LIMITS.drawAgainMs) this.#send()
   }
 
-  /** By an entry that was applied here. */
+  /** Handles the draws of an applied entry. */
   applied(all: readonly Drawn[]): void {
-    const { self, run, clock } = this.#parts
+    const { self, run, clock } = this.#deps
     const memberId = memberOf(self)
     for (const drawn of all) {
-      this.#advances.applied(drawn)
-      this.#reserves.applied(drawn, clock.monotonicMs())
+      this.#prefetchLimiter.applied(drawn)
+      this.#reserve.applied(drawn, clock.monotonicMs())
       if (drawn.member !== memberId || drawn.run !== run()) continue
-      if (drawn.seq === this.#own?.seq) this.#own = null
-      this.#tell(drawn)
+      if (drawn.seq === this.#inFlight?.seq) this.#inFlight = null
+      this.#notify(drawn)
     }
   }
 
-  /** A snapshot took the state's place: this was the last one that it knows of. */
+  /** A snapshot has replaced the state. `lastDraw` is the sequence number of this member's last draw in it. */
   installed(lastDraw: number): void {
     this.#seq = Math.max(this.#seq, lastDraw)
-    if (this.#own !== null && this.#own.seq <= lastDraw) this.#own = null
-    this.#tell(null)
+    if (this.#inFlight !== null && this.#inFlight.seq <= lastDraw) this.#inFlight = null
+    this.#notify(null)
   }
 
-  #tell(drawn: Drawn | null): void {
+  #notify(drawn: Drawn | null): void {
     for (const listener of [...this.#listeners]) listener(drawn)
   }
 
-  #office(term: Term, leading: boolean, leader: PeerId | null): void {
+  #setLeader(term: Term, leading: boolean, leader: PeerId | null): void {
     this.#term = term
     this.#leading = leading
     this.#leader = leader
-    this.#gathered.clear()
-    this.#lately.clear()
-    this.#reserves.clear()
-    this.#advances.clear()
-    this.#disarm?.()
-    this.#disarm = null
+    this.#collected.clear()
+    this.#lastDrawMs.clear()
+    this.#reserve.clear()
+    this.#prefetchLimiter.clear()
+    this.#cancelTimer?.()
+    this.#cancelTimer = null
     this.#send()
   }
 
   #send(): void {
-    const draw = this.#own
+    const draw = this.#inFlight
     if (draw === null || this.#term === null) return
-    this.#sentMs = this.#parts.clock.monotonicMs()
-    if (this.#leading) this.#gather(draw)
-    else if (this.#leader !== null) this.#parts.send(this.#leader, { kind: FORWARD.draw, term: this.#term, draw })
+    this.#sentMs = this.#deps.clock.monotonicMs()
+    if (this.#leading) this.#collect(draw)
+    else if (this.#leader !== null) this.#deps.send(this.#leader, { kind: FORWARD.draw, term: this.#term, draw })
   }
 
-  #gather(draw: Draw): void {
-    const { clock, guard } = this.#parts
+  #collect(draw: Draw): void {
+    const { clock, guard } = this.#deps
     const nowMs = clock.monotonicMs()
-    this.#lately.set(draw.member, nowMs)
-    this.#gathered.set(draw.member, draw)
-    if (this.#everybody(nowMs) || this.#isUrgent(draw)) this.#close()
-    else this.#disarm ??= clock.after(REPLICA_LIMITS.drawGatherMs, () => guard(() => this.#close()))
+    this.#lastDrawMs.set(draw.member, nowMs)
+    this.#collected.set(draw.member, draw)
+    if (this.#hasAllDraws(nowMs) || this.#isUrgent(draw)) this.#proposeCollected()
+    else this.#cancelTimer ??= clock.after(REPLICA_LIMITS.drawGatherMs, () => guard(() => this.#proposeCollected()))
   }
 
-  /** Waiting for other members would cost a small bucket a noticeable part of its rate: it stops refilling meanwhile. */
+  /** Waiting for other members would cost a small bucket much of its rate, because it stops refilling when full. */
   #isUrgent({ reports, wants }: Draw): boolean {
     const urgent = wants.length === 0 ? reports : wants.filter(({ waitedMs }) => waitedMs !== undefined)
     return urgent.some(({ quota }) => {
-      for (let view = this.#parts.quota(quota); view !== null; ) {
+      for (let view = this.#deps.quota(quota); view !== null; ) {
         if (burstOf(view.spec) / tokensPerMsOf(view.spec) < REPLICA_LIMITS.drawUrgentFillMs) return true
-        view = view.spec.parent === null ? null : this.#parts.quota(view.spec.parent)
+        view = view.spec.parent === null ? null : this.#deps.quota(view.spec.parent)
       }
       return false
     })
   }
 
-  /** Nobody who drew lately is still to be expected. */
-  #everybody(nowMs: number): boolean {
-    for (const [member, atMs] of this.#lately) {
-      if (nowMs - atMs >= REPLICA_LIMITS.drawLatelyMs) this.#lately.delete(member)
-      else if (!this.#gathered.has(member)) return false
+  /** Whether every member that drew recently is in the collected set. */
+  #hasAllDraws(nowMs: number): boolean {
+    for (const [member, atMs] of this.#lastDrawMs) {
+      if (nowMs - atMs >= REPLICA_LIMITS.drawLatelyMs) this.#lastDrawMs.delete(member)
+      else if (!this.#collected.has(member)) return false
     }
     return true
   }
 
-  #close(): void {
-    this.#disarm?.()
-    this.#disarm = null
+  #proposeCollected(): void {
+    this.#cancelTimer?.()
+    this.#cancelTimer = null
     if (!this.#leading) return
     let draws: Draw[] = []
     let rows = 0
-    for (const draw of this.#gathered.values()) {
-      // As many as would be one draw at most: an entry of the log is bounded.
+    for (const draw of this.#collected.values()) {
+      // Log entries are bounded, so one command holds no more rows than a single draw may.
       if (draws.length > 0 && rows + rowsOf(draw) > LIMITS.drawRowsMax) {
-        this.#order(draws)
+        this.#propose(draws)
         draws = []
         rows = 0
       }
       draws.push(draw)
       rows += rowsOf(draw)
     }
-    this.#gathered.clear()
-    if (draws.length > 0) this.#order(draws)
+    this.#collected.clear()
+    if (draws.length > 0) this.#propose(draws)
   }
 
-  #order(draws: readonly Draw[]): void {
-    const { clock, format, order } = this.#parts
-    const reserved = this.#reserves.beside(draws, clock.monotonicMs())
-    const priorities = format() < PRIORITY_FORMAT ? [] : this.#reserves.priorities(draws, clock.monotonicMs())
+  #propose(draws: readonly Draw[]): void {
+    const { clock, format, order } = this.#deps
+    const reserved = this.#reserve.beside(draws, clock.monotonicMs())
+    const priorities = format() < PRIORITY_FORMAT ? [] : this.#reserve.priorities(draws, clock.monotonicMs())
     order({
       op: INTERNAL_OP.allocate,
-      draws: this.#advances.behind(draws.map(asLogged)),
+      draws: this.#prefetchLimiter.behind(draws.map(asLogged)),
       reserved,
       ...(priorities.length > 0 && { priorities }),
     })
   }
 }
 
-/** Without what only the leader reads: it applies the command itself, and every other member what the log has. */
+/** Strips the fields that are not logged. The leader applies this object, and must apply what its followers decode. */
 function asLogged(draw: Draw): Draw {
   return { ...draw, wants: draw.wants.map(({ quota, claims }) => ({ quota, claims })) }
 }

@@ -1,9 +1,9 @@
 /**
- * `--auto-replace`: the leader replaces a voter that returns under its name with an empty directory. So that a stray duplicate cannot
- * evict a live voter, every step requires that
+ * Implements `--auto-replace`: the leader replaces a voter that returns under its name with an empty directory. So
+ * that a stray duplicate cannot evict a live voter, every step requires that
  *
- * - this leader has not heard from the old directory for 30 s of its own term;
- * - the new directory listens at the old one's address, or has shown a certificate that names the member;
+ * - this leader has had no contact with the old directory for 30 s of its own term;
+ * - the new directory listens at the old one's address, or has presented a certificate that names the member;
  * - no other member is being replaced.
  */
 import { memberOf, type PeerId } from '@leasehold/protocol'
@@ -13,9 +13,9 @@ import { advanceReplacement, type ClusterChangeDeps, directoriesOf, type PeerPro
 export interface AutoReplacerOptions extends ClusterChangeDeps {
   readonly peers: PeerProbe
   readonly telemetry: Telemetry
-  /** Peer connections use TLS, so whoever answers under a member's name has that member's certificate. */
+  /** Peer connections use TLS, so a peer that uses a member's name has that member's certificate. */
   readonly authenticated: boolean
-  /** For how long this member has had no link with the peer. */
+  /** How long this member has had no link to the peer. */
   readonly silentMs: (peer: PeerId) => number
 }
 
@@ -25,10 +25,10 @@ const CHECK_MS = 1_000
 
 export class AutoReplacer {
   readonly #options: AutoReplacerOptions
-  /** By member: where a directory that waits to be added last said it listens. */
+  /** By member: the last address announced by a directory that is waiting to be added. */
   readonly #announced = new Map<string, string>()
-  /** The last term in which this member was seen to lead, and since when. */
-  #led = { term: 0, sinceMs: 0 }
+  /** The last term in which this member was seen to be the leader, and since when. */
+  #leadership = { term: 0, sinceMs: 0 }
   #attempting = false
   /** The last message, so that a state is logged once. */
   #logged = ''
@@ -50,7 +50,7 @@ export class AutoReplacer {
     const { replica, clock } = this.#options
     const { term, role } = replica.status
     if (role !== 'leader' || this.#attempting) return
-    if (term !== this.#led.term) this.#led = { term, sinceMs: clock.monotonicMs() }
+    if (term !== this.#leadership.term) this.#leadership = { term, sinceMs: clock.monotonicMs() }
     this.#attempting = true
     this.#attempt()
       .catch((error: Error) => this.#log('warn', 'auto-replace failed', { reason: error.message }))
@@ -59,10 +59,10 @@ export class AutoReplacer {
       })
   }
 
-  /** Only this term counts: the previous leader may have heard from a voter that this member could not reach. */
+  /** Only this term counts: the previous leader may have reached a voter that this member could not. */
   #isLost(voter: PeerId): boolean {
     const { replica, clock, silentMs } = this.#options
-    const leadingMs = replica.status.term === this.#led.term ? clock.monotonicMs() - this.#led.sinceMs : 0
+    const leadingMs = replica.status.term === this.#leadership.term ? clock.monotonicMs() - this.#leadership.sinceMs : 0
     return Math.min(leadingMs, silentMs(voter)) >= SILENCE_MS
   }
 

@@ -1,6 +1,6 @@
 /**
- * The operator's requests to a cluster, as the leader executes them: add, promote, remove, replace and transfer. Each is idempotent, so
- * a caller that does not learn the outcome sends it again.
+ * Executes an operator's cluster changes on the leader: add, promote, remove, replace and transfer. Each is
+ * idempotent, so a caller that does not learn the outcome can send it again.
  */
 import { checkMemberId, checkPeerId, memberOf, type PeerId, ProtocolError, peerIdOf } from '@leasehold/protocol'
 import type { Clock } from '../../ports/index.js'
@@ -22,16 +22,16 @@ export interface ChangeOutcome {
   readonly pending: string | null
 }
 
-/** Access to other members' peer ports, outside the links. */
+/** Probes other members' peer ports directly, without an established link. */
 export interface PeerProbe {
-  /** The directory that listens at an address, and its cluster (null while it is empty). Null if nothing answers. */
+  /** The directory that listens at an address, and its cluster (null while it is empty). Null if nothing responds. */
   whoIsAt(address: string): Promise<{ readonly peer: PeerId; readonly clusterId: string | null } | null>
   /** Whether members could dial this address. */
   isAddress(address: string): boolean
 }
 
 export interface PeerPort extends PeerProbe {
-  /** Has the leader execute a change that this member has authorized. Rejects as `executeChange` does. */
+  /** Forwards a change that this member has authorized to the leader. Rejects as `executeChange` does. */
   forward(leader: PeerId, change: ClusterChange, principal: string): Promise<ChangeOutcome>
 }
 
@@ -42,7 +42,7 @@ export interface ClusterChangeDeps {
   readonly peers?: PeerProbe
 }
 
-/** How long a transfer of leadership may take, and how often it is checked. */
+/** How long a leadership transfer may take, and how often it is checked. */
 const TRANSFER_MS_MAX = 3_000
 const TRANSFER_POLL_MS = 20
 
@@ -88,7 +88,7 @@ async function add(parts: ClusterChangeDeps, member: string, address: string, di
 
 const nobodyAt = (address: string) => conflict(`no member answers at ${address}: start it there first`)
 
-/** The member's directory that listens at the address; null if nothing answers. Throws if something else is there. */
+/** The member's directory at the address; null if nothing responds. Throws if another member or cluster is there. */
 async function directoryAt(
   { peers, replica }: ClusterChangeDeps,
   member: string,
@@ -96,12 +96,13 @@ async function directoryAt(
 ): Promise<PeerId | null> {
   if (peers === undefined) {
     throw conflict(
-      `this server was started alone, so no other member can reach it: start it again with --peer-listen, and then add ${member}`,
+      `this server was started alone, without a peer port: restart it with --peer-listen, then add ${member}`,
     )
   }
   const found = await peers.whoIsAt(address)
   if (found === null) return null
-  if (memberOf(found.peer) !== member) throw conflict(`at ${address} is ${memberOf(found.peer)}, not ${member}`)
+  if (memberOf(found.peer) !== member)
+    throw conflict(`the member at ${address} is ${memberOf(found.peer)}, not ${member}`)
   if (found.clusterId !== null && found.clusterId !== replica.status.clusterId) {
     throw conflict(
       `${member} at ${address} belongs to another cluster, ${found.clusterId}: restart it with an empty directory and --bootstrap never`,
@@ -123,7 +124,7 @@ async function replace(parts: ClusterChangeDeps, member: string, given: string |
   if (known === undefined)
     throw new ProtocolError('MEMBER_NOT_FOUND', `the cluster has no member ${member}: use "leasehold cluster add"`)
   const address = given ?? addresses[known]!
-  // A learner that is restarting does not answer, but is still the replacement.
+  // A learner that is restarting does not respond, but is still the replacement.
   const peer =
     (await directoryAt(parts, member, address)) ?? (address === addresses[known] ? learner : undefined) ?? null
   if (peer === null) throw nobodyAt(address)
@@ -134,8 +135,9 @@ async function replace(parts: ClusterChangeDeps, member: string, given: string |
 }
 
 /**
- * Takes the next step toward making `peer` its member's only directory: removes an earlier replacement that was lost too, adds `peer` as
- * a learner, or promotes it. All progress is in the configuration, so any leader can continue. A member that had no vote gets none.
+ * Takes the next step toward making `peer` its member's only directory: removes an earlier replacement that was lost
+ * too, adds `peer` as a learner, or promotes it. All progress is in the configuration, so any leader can continue. A
+ * member that had no vote gets none.
  */
 export async function advanceReplacement(
   replica: ClusterChangeDeps['replica'],
@@ -157,7 +159,7 @@ export async function advanceReplacement(
     if (voter !== undefined) await replica.changeMembers({ kind: 'promote', member: peer })
     return DONE
   } catch (error) {
-    // A refused promotion means that the learner, or a majority, has not caught up yet.
+    // A rejected promotion means that the learner, or a majority, has not caught up yet.
     const early = peer === learner && error instanceof ProtocolError && error.code === 'MEMBERSHIP_CONFLICT'
     if (early || error instanceof ChangeInProgress) return { pending: error.message.replace(/: [^:]*$/, '') }
     throw error
@@ -168,10 +170,10 @@ async function transfer({ replica, clock }: ClusterChangeDeps, to: string): Prom
   if (directoriesOf(replica, to).voter === undefined)
     throw new ProtocolError('MEMBER_NOT_FOUND', `no voter is named ${to}`)
   if (to === replica.status.memberId) return
-  if (!replica.handOver(to)) throw conflict(`${to} cannot lead now: it does not answer, or lacks what is committed`)
+  if (!replica.handOver(to)) throw conflict(`cannot transfer leadership to ${to}: it is unreachable or behind`)
   const deadlineMs = clock.monotonicMs() + TRANSFER_MS_MAX
   while (replica.status.leader !== to) {
-    if (clock.monotonicMs() >= deadlineMs) throw new ProtocolError('OUTCOME_UNKNOWN', `${to} does not lead yet`)
+    if (clock.monotonicMs() >= deadlineMs) throw new ProtocolError('OUTCOME_UNKNOWN', `${to} is not the leader yet`)
     await new Promise<void>((resolve) => clock.after(TRANSFER_POLL_MS, resolve))
   }
 }

@@ -1,15 +1,15 @@
-/** What the other members said of themselves last: each tells the others about once a second. */
+/** The latest health report of each peer. Members send one about once a second. */
 import type { Configuration, LogIndex, PeerId } from '@leasehold/protocol'
 import type { Standing } from '../../log/index.js'
 
 export class PeerHealth {
-  /** How far each was. */
+  /** Each peer's applied index. */
   readonly applied = new Map<PeerId, LogIndex>()
-  /** Whether its disk was low. Of whom nothing was heard, nothing is known. */
+  /** Whether each peer's disk is low. A peer that has not reported has no entry. */
   readonly low = new Map<PeerId, boolean>()
-  /** Its memory budget for the state. Members of 0.2.0 and earlier have none. */
+  /** Each peer's memory budget for the state. Members running 0.2.0 or earlier have none. */
   readonly budgets = new Map<PeerId, number>()
-  /** Who has said something since its link was lost last, if only the greeting. */
+  /** Peers that have completed a handshake or sent a report since their link last went down. */
   readonly heardOf = new Set<PeerId>()
 
   /** The highest index that another member has reported as applied. */
@@ -19,7 +19,7 @@ export class PeerHealth {
     return max
   }
 
-  /** Of peers that the configuration names; the others are forgotten. */
+  /** Records a report. Peers that are not in the configuration are forgotten. */
   heard(from: PeerId, { applied, low, budgetBytes }: Standing, configuration: Configuration | null): void {
     const named = configuration?.addresses ?? {}
     for (const peer of this.applied.keys()) {

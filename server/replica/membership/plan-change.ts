@@ -1,7 +1,7 @@
 /**
- * Changes of a cluster's members: from the configuration that is, the next one towards what an operator asked for. Pure. One member at a
- * time; a change of the voters goes through both majorities (joint consensus, as in Ongaro's dissertation, 4.3), and a new member
- * learns before it votes. What could leave the cluster without a majority is refused.
+ * Pure functions that compute the next cluster configuration for a membership change. One member changes at a time.
+ * Changes to the voters use joint consensus (Ongaro's dissertation, 4.3), and a new member is a learner before it
+ * votes. A change that could leave the cluster without a majority is rejected.
  */
 import { type Configuration, checkConfiguration, memberOf, type PeerId, ProtocolError } from '@leasehold/protocol'
 import type { ReplicationState } from '../../log/index.js'
@@ -9,16 +9,16 @@ import type { ReplicationState } from '../../log/index.js'
 export type MembershipChange =
   /** Joins as a learner. */
   | { readonly kind: 'add'; readonly peer: PeerId; readonly address: string }
-  /** A learner becomes a voter, in the place of an older directory of the same member where there is one. */
+  /** Makes a learner a voter, replacing an older directory of the same member if there is one. */
   | { readonly kind: 'promote'; readonly member: string }
   | { readonly kind: 'remove'; readonly member: string }
 
-/** What a leader knows of a peer. */
+/** The leader's view of a peer's replication progress. */
 export interface PeerStanding {
   readonly peer: PeerId
-  /** It was heard lately. */
+  /** It has responded recently. */
   readonly active: boolean
-  /** How many entries it lacks of what is committed. */
+  /** How many committed entries it lacks. */
   readonly behind: number
   /** A voter that has not caught up stalls every commit that needs it. */
   readonly replication: ReplicationState
@@ -30,11 +30,11 @@ const WILDCARD = /^(0\.0\.0\.0|\[::\]):/
 const conflict = (detail: string) => new ProtocolError('MEMBERSHIP_CONFLICT', detail)
 
 /**
- * The configuration to be proposed; the one that is, where the change is done already. Throws ProtocolError: MEMBER_NOT_FOUND,
- * MEMBERSHIP_CONFLICT (it does not fit, or not now).
+ * Returns the configuration to propose, or `c` itself if the change is already done. Throws ProtocolError:
+ * MEMBER_NOT_FOUND, or MEMBERSHIP_CONFLICT if the change is invalid or unsafe right now.
  */
 export function changed(c: Configuration, change: MembershipChange, standings: readonly PeerStanding[]): Configuration {
-  if (c.outgoing.length > 0) throw conflict('another change of the voters is under way')
+  if (c.outgoing.length > 0) throw conflict('another change of the voters is in progress')
   switch (change.kind) {
     case 'add':
       return added(c, change.peer, change.address, standings)
@@ -45,12 +45,12 @@ export function changed(c: Configuration, change: MembershipChange, standings: r
   }
 }
 
-/** What ends the joint configuration; null outside of one. */
+/** The configuration that ends a joint configuration; null if `c` is not joint. */
 export function left(c: Configuration): Configuration | null {
   return c.outgoing.length === 0 ? null : made(c, { outgoing: [] })
 }
 
-/** Where members are reached as they say by now: those that the state names may have moved. Null where nothing has changed. */
+/** The configuration with the peer addresses that members registered most recently; null if none has changed. */
 export function readdressed(
   c: Configuration,
   members: readonly { readonly id: string; readonly peerUrl: string }[],
@@ -59,7 +59,7 @@ export function readdressed(
   let moved = false
   for (const { id, peerUrl } of members) {
     const peers = Object.keys(addresses).filter((peer) => memberOf(peer) === id)
-    // Of two directories of one member, nobody here knows which one spoke.
+    // If a member has two directories, it is unknown which one registered the address.
     if (peerUrl === '' || WILDCARD.test(peerUrl) || peers.length !== 1 || addresses[peers[0]!] === peerUrl) continue
     addresses[peers[0]!] = peerUrl
     moved = true
@@ -70,13 +70,13 @@ export function readdressed(
 function added(c: Configuration, peer: PeerId, address: string, standings: readonly PeerStanding[]): Configuration {
   const known = c.addresses[peer]
   if (known === address) return c
-  if (known !== undefined) throw conflict(`${peer} is a member already, at ${known}`)
+  if (known !== undefined) throw conflict(`${peer} is already a member, at ${known}`)
   const member = memberOf(peer)
   const learner = c.learners.find((one) => memberOf(one) === member)
-  if (learner !== undefined) throw conflict(`${member} learns already, as ${learner}: remove that one first`)
+  if (learner !== undefined) throw conflict(`${member} already has the learner ${learner}: remove it first`)
   const taken = Object.entries(c.addresses).find(([one, at]) => at === address && memberOf(one) !== member)
   if (taken !== undefined) throw conflict(`${address} is the address of ${taken[0]}`)
-  // Once the new directory is admitted, a process that still runs on the old one exits.
+  // Once the new directory registers, a process that still runs on the old one exits.
   const answers = (one: PeerId) => standings.some((standing) => standing.peer === one && standing.active)
   const old = c.voters.find((one) => memberOf(one) === member && answers(one))
   if (old !== undefined && 2 * c.voters.filter((one) => one !== old && answers(one)).length <= c.voters.length)
@@ -89,7 +89,7 @@ function promoted(c: Configuration, peer: PeerId, standings: readonly PeerStandi
   const standing = standings.find((one) => one.peer === peer)
   if (standing?.replication === 'snapshot')
     throw conflict(`${peer} is still receiving a snapshot: promote it once it has caught up`)
-  if (standing?.active !== true) throw conflict(`${peer} does not answer: it would hold up every change`)
+  if (standing?.active !== true) throw conflict(`${peer} does not answer: as a voter it could stall commits`)
   if (standing.replication !== 'caughtUp')
     throw conflict(`${peer} is ${standing.behind} log entries behind: promote it once it has caught up`)
   const member = memberOf(peer)
@@ -105,7 +105,7 @@ function removed(c: Configuration, peer: PeerId, standings: readonly PeerStandin
   return answering(made(c, { voters: without(c.voters), outgoing: c.voters }), standings)
 }
 
-/** The configuration with these lists, in order, and the addresses of whoever is in one. */
+/** `c` with the given lists, sorted, and only the addresses of peers that are in one of them. */
 function made(c: Configuration, lists: Partial<Configuration>): Configuration {
   const next = { ...c, ...lists }
   const [voters, outgoing, learners] = [next.voters, next.outgoing, next.learners].map((all) => [...all].sort()) as [
@@ -122,14 +122,14 @@ function made(c: Configuration, lists: Partial<Configuration>): Configuration {
   }
 }
 
-/** A majority of the new voters, and of the old ones, must answer and be caught up; otherwise commits would stall. */
+/** Returns `c` if a majority of both the new and the old voters respond and are caught up. Otherwise throws. */
 function answering(c: Configuration, standings: readonly PeerStanding[]): Configuration {
   const standingOf = (peer: PeerId) => standings.find((one) => one.peer === peer)
   for (const voters of [c.voters, c.outgoing]) {
     const silent = voters.filter((peer) => standingOf(peer)?.active !== true)
     if (2 * silent.length >= voters.length) {
       throw conflict(
-        `of the voters ${voters.join(', ')} these do not answer: ${silent.join(', ')}; no majority would be left`,
+        `some voters do not answer: ${silent.join(', ')}; no majority would be left among ${voters.join(', ')}`,
       )
     }
     const lagging = voters.filter((peer) => !silent.includes(peer) && standingOf(peer)?.replication !== 'caughtUp')
@@ -139,10 +139,10 @@ function answering(c: Configuration, standings: readonly PeerStanding[]): Config
   return c
 }
 
-/** The peer that is meant by a member's name, or by its own. */
+/** Resolves a member name or a peer id to a peer in the configuration. */
 function targetOf(c: Configuration, named: string): PeerId {
   const peers = Object.keys(c.addresses).filter((peer) => peer === named || memberOf(peer) === named)
   if (peers.length === 0) throw new ProtocolError('MEMBER_NOT_FOUND', `the cluster has no member ${named}`)
-  if (peers.length > 1) throw conflict(`${named} may be ${peers.sort().join(' or ')}: say which`)
+  if (peers.length > 1) throw conflict(`${named} is ambiguous: specify ${peers.sort().join(' or ')}`)
   return peers[0]!
 }

@@ -1,7 +1,6 @@
 /**
- * Changes of the configuration, as a leader carries them through: one at a time, each step proposed once the one before is
- * applied. A joint configuration is always left again, whoever leads by then, and whoever began it. It must never propose while
- * another step is on its way.
+ * Drives configuration changes on the leader, one at a time. A step is proposed only after the previous one is
+ * applied. A leader that finds a joint configuration always completes it, even if another leader started it.
  */
 import { type Command, type Configuration, INTERNAL_OP, ProtocolError } from '@leasehold/protocol'
 import type { ReplicatedLog } from '../../log/index.js'
@@ -11,10 +10,10 @@ import { changed, left, type MembershipChange, type PeerStanding, readdressed } 
 
 export interface ReconfiguringOptions {
   readonly log: Pick<ReplicatedLog, 'leading' | 'mayReconfigure' | 'status'>
-  /** As of what was applied. */
+  /** The applied state. */
   readonly state: () => Pick<AppliedState, 'configuration' | 'members'>
   readonly nowMs: () => number
-  /** Puts it into an entry of its own, in this term or not at all. */
+  /** Appends the command as its own entry. It commits in this term or is lost. */
   readonly order: (command: Command) => void
 }
 
@@ -27,84 +26,83 @@ interface Asked {
 /** The leader cannot start a change now; the same request may succeed in a moment. */
 export class ChangeInProgress extends ProtocolError {
   constructor() {
-    super('MEMBERSHIP_CONFLICT', 'another change is under way, or the leader is new: try again')
+    super('MEMBERSHIP_CONFLICT', 'another change is in progress, or the leader was just elected: try again')
   }
 }
 
 export class Reconfiguring {
-  readonly #options: ReconfiguringOptions
-  /** A step is on its way into the log, in this reign. */
-  #ordered = false
-  /** Who waits for the end of a change that was asked for here. */
-  #asked: Asked | null = null
+  readonly #deps: ReconfiguringOptions
+  /** A step was proposed in this term and is not applied yet. */
+  #proposed = false
+  /** The caller that is waiting for a change requested on this member. */
+  #request: Asked | null = null
 
   constructor(options: ReconfiguringOptions) {
-    this.#options = options
+    this.#deps = options
   }
 
   /**
-   * Resolves once the change is done and applied here. Throws ProtocolError: NO_QUORUM (not the leader), MEMBER_NOT_FOUND,
-   * MEMBERSHIP_CONFLICT (nothing was changed), OUTCOME_UNKNOWN (it goes on, or was cut short with its leader: look at the members).
+   * Resolves once the change is complete and applied here. Rejects with ProtocolError: NO_QUORUM (not the leader),
+   * MEMBER_NOT_FOUND, MEMBERSHIP_CONFLICT (nothing was changed), OUTCOME_UNKNOWN (still in progress, or the leader
+   * changed: check the member list), SHUTTING_DOWN.
    */
   async change(change: MembershipChange): Promise<void> {
-    const { log, state } = this.#options
+    const { log, state } = this.#deps
     const { configuration } = state()
-    if (!log.leading || configuration === null) throw new ProtocolError('NO_QUORUM', 'this member does not lead')
-    if (this.#asked !== null || this.#ordered || !log.mayReconfigure) throw new ChangeInProgress()
-    const next = changed(configuration, change, this.#standings())
+    if (!log.leading || configuration === null) throw new ProtocolError('NO_QUORUM', 'this member is not the leader')
+    if (this.#request !== null || this.#proposed || !log.mayReconfigure) throw new ChangeInProgress()
+    const next = changed(configuration, change, this.#peerProgress())
     if (next === configuration) return
     const done = new Promise<void>((resolve, reject) => {
-      this.#asked = { resolve, reject, untilMs: this.#options.nowMs() + REPLICA_LIMITS.changeMsMax }
+      this.#request = { resolve, reject, untilMs: this.#deps.nowMs() + REPLICA_LIMITS.changeMsMax }
     })
-    this.#order(next)
+    this.#propose(next)
     await done
   }
 
-  /** This member leads, or does not any more: what was on its way may be lost. */
+  /** Called on every change of leader: a proposed step may be lost. */
   reign(): void {
-    this.#ordered = false
-    this.#give((asked) => asked.reject(new ProtocolError('OUTCOME_UNKNOWN', 'the leader changed meanwhile')))
+    this.#proposed = false
+    this.#give((asked) => asked.reject(new ProtocolError('OUTCOME_UNKNOWN', 'the leader changed during the change')))
   }
 
   /** An entry that changes the configuration was applied. */
   applied(): void {
-    this.#ordered = false
-    if (this.#options.state().configuration?.outgoing.length === 0) this.#give((asked) => asked.resolve())
+    this.#proposed = false
+    if (this.#deps.state().configuration?.outgoing.length === 0) this.#give((asked) => asked.resolve())
   }
 
-  /** `moved`: something was applied since the last call. What a leader does by itself depends on nothing else. */
+  /** `progressed`: an entry was applied since the last tick. Only that can make an automatic step necessary. */
   tick(moved = true): void {
-    const { log, state, nowMs } = this.#options
-    if (this.#asked !== null && nowMs() >= this.#asked.untilMs) {
-      this.#give((asked) => asked.reject(new ProtocolError('OUTCOME_UNKNOWN', 'the change is still under way')))
+    const { log, state, nowMs } = this.#deps
+    if (this.#request !== null && nowMs() >= this.#request.untilMs) {
+      this.#give((asked) => asked.reject(new ProtocolError('OUTCOME_UNKNOWN', 'the change is still in progress')))
     }
-    if (!moved || !log.leading || this.#ordered || !log.mayReconfigure) return
+    if (!moved || !log.leading || this.#proposed || !log.mayReconfigure) return
     const { configuration, members } = state()
     if (configuration === null) return
     const next = left(configuration) ?? readdressed(configuration, members)
-    if (next !== null) this.#order(next)
+    if (next !== null) this.#propose(next)
   }
 
-  /** Nobody hears of a change any more. */
+  /** Fails the pending request at shutdown. */
   close(): void {
-    this.#give((asked) =>
-      asked.reject(new ProtocolError('SHUTTING_DOWN', 'the member that carried it through shuts down')),
-    )
+    this.#give((asked) => asked.reject(new ProtocolError('SHUTTING_DOWN', 'the leader shut down during the change')))
   }
 
-  #order(configuration: Configuration): void {
-    this.#ordered = true
-    this.#options.order({ op: INTERNAL_OP.configure, configuration })
+  #propose(configuration: Configuration): void {
+    this.#proposed = true
+    this.#deps.order({ op: INTERNAL_OP.configure, configuration })
   }
 
   #give(end: (asked: Asked) => void): void {
-    const asked = this.#asked
-    this.#asked = null
+    const asked = this.#request
+    this.#request = null
     if (asked !== null) end(asked)
   }
 
-  #standings(): readonly PeerStanding[] {
-    const { commitIndex, peers } = this.#options.log.status
+  #peerProgress(): readonly PeerStanding[] {
+    const { commitIndex, peers } = this.#deps.log.status
     return peers.map(({ peer, active, match, replication }) => ({
       peer,
       active: active === true,

@@ -1,12 +1,14 @@
 /**
- * A member that catches up, or was cut off, lets anybody in until it hears that access is on. So each batch says whether access was on where it
- * gathered. Of one that does not, the leader puts a beat in the place of each client's command, as disk/space-guard.ts does: nothing of it is executed.
+ * Drops commands that were accepted before authentication was enabled. A member that is catching up or partitioned
+ * accepts any client until it applies that change. So each batch records whether authentication was enabled on its
+ * origin member. If it was not and now is, the leader replaces the batch's client commands with no-ops, as
+ * disk/space-guard.ts does.
  */
 import { type Command, isChange } from '@leasehold/protocol'
 import { BEAT } from './internal-commands.js'
 
-export const SWITCHED_OVER = 'access was switched on while the request was on its way; nothing was executed'
+export const SWITCHED_OVER = 'authentication was enabled while the request was in flight; nothing was executed'
 
-/** What the member asked for itself stays. */
+/** Replaces client commands with no-ops, and keeps internal commands. */
 export const withoutClients = (commands: readonly Command[]): readonly Command[] =>
   commands.map((command) => (isChange(command.op) ? BEAT : command))

@@ -1,6 +1,7 @@
 /**
- * Where commands gather while the log is busy: a short queue of bounded batches. The first one closes next, the last
- * one grows. Renewals join the first that has room: no lease ends because others ask for much. Bounded in count and bytes; whoever finds it full is refused at once.
+ * The group-commit buffer: a short queue of unsealed batches that collect commands while the log is busy. The first
+ * batch is sealed next, and new commands join the last. Renewals join the first batch with room, so that other
+ * clients' load cannot make a lease expire. The queue is bounded in commands and bytes, and rejects when it is full.
  */
 import { type ClientCommand, OP } from '@leasehold/protocol'
 import { REPLICA_LIMITS } from '../limits.js'
@@ -8,7 +9,7 @@ import type { Recipient } from '../replica.js'
 import type { MachineInUse } from '../state-machine.js'
 import { Batch, type Refuse } from './batch.js'
 
-/** About what a command takes in the log: enough to bound it, never exact. */
+/** Estimates a command's size in the log. Only used to bound batches. */
 export function roughBytes(command: ClientCommand): number {
   const bytes = 48 + command.principal.length
   switch (command.op) {
@@ -30,7 +31,7 @@ export function roughBytes(command: ClientCommand): number {
 }
 
 const MEASURED_COMMANDS_MIN = 64
-/** The average is of about so many. */
+/** The moving average of the apply time covers about this many entries. */
 const MEASURED_ENTRIES = 8
 
 export interface GatheringOptions {
@@ -45,9 +46,9 @@ export class BatchQueue {
   readonly #batchesMax: number
   readonly #machine: MachineInUse | undefined
   readonly #batches: Batch[] = []
-  /** What applying a command has taken lately. */
+  /** Moving average of the time to apply one command. */
   #commandMs = 0
-  /** Number of the newest batch that was ever opened. */
+  /** The number of the most recently opened batch. */
   newest = 0
 
   constructor(options: GatheringOptions & { readonly machine?: MachineInUse } = {}) {
@@ -61,12 +62,12 @@ export class BatchQueue {
     return this.#batches.length === 0
   }
 
-  /** The batch that closes next, as it has gathered so far. */
+  /** The batch that will be sealed next. */
   get next(): Batch | null {
     return this.#batches[0] ?? null
   }
 
-  /** False, with nothing added, when everything is full. */
+  /** Returns false, and adds nothing, if the queue is full. */
   add(command: ClientCommand, to: Recipient, id: number, attempt: number, deadlineMs: number, nowMs: () => number) {
     const bytes = roughBytes(command)
     let batch = command.op === OP.renew ? this.#firstWithRoom(bytes) : this.#lastWithRoom(bytes)
@@ -93,22 +94,22 @@ export class BatchQueue {
     const { renewalsShare, batchCommandsMin, batchApplyMs } = REPLICA_LIMITS
     if (last.count >= this.#commandsMax * (1 - renewalsShare)) return null
     const long = last.count >= batchCommandsMin && last.count * this.#commandMs >= batchApplyMs
-    // Nobody is refused for the sake of short batches.
+    // Stop shortening batches once the queue is half full, so that short batches never cause rejections.
     return long && this.#batches.length < this.#batchesMax / 2 ? null : last
   }
 
-  /** An entry with so many commands held the loop for so long. Small ones say little of large ones. */
+  /** Records how long an entry took to apply. Small entries are ignored: they predict little about large ones. */
   applied(commands: number, tookMs: number): void {
     if (commands >= MEASURED_COMMANDS_MIN) this.#commandMs += (tookMs / commands - this.#commandMs) / MEASURED_ENTRIES
   }
 
-  /** Nothing closes for now: what is past its deadline by this time is refused, and need not wait any longer. */
+  /** Rejects queued commands whose deadline has passed, without waiting for their batch to be sealed. */
   expire(nowMs: number, refuse: Refuse): void {
     for (const batch of this.#batches) batch.expire(nowMs, refuse)
     while (this.#batches.length > 0 && this.#batches[0]!.count === 0) this.#batches.shift()
   }
 
-  /** The batch that closes next leaves; null where nothing has gathered. */
+  /** Removes and returns the first batch; null if the queue is empty. */
   take(): Batch | null {
     return this.#batches.shift() ?? null
   }

@@ -1,15 +1,15 @@
 /**
- * The commands that will travel in one entry, with what is needed to answer them, as parallel arrays: nothing is
- * allocated per command. A batch is stamped when it closes, and nothing joins it afterwards.
+ * The client commands of one log entry, with what is needed to reply to them. Parallel arrays avoid an allocation per
+ * command. No command can join a batch once it is sealed.
  */
 import type { ClientCommand } from '@leasehold/protocol'
 import type { Recipient } from '../replica.js'
 
-/** Tells the sender of a command that it was not executed. */
+/** Replies that a command was not executed. */
 export type Refuse = (to: Recipient, id: number, attempt: number) => void
 
 export class Batch {
-  /** Batches are numbered in the order in which they gather, and are answered in it. */
+  /** Batches are numbered in the order in which they are opened, and are answered in that order. */
   readonly number: number
   readonly commands: ClientCommand[] = []
   readonly recipients: Recipient[] = []
@@ -17,13 +17,13 @@ export class Batch {
   readonly attempts: number[] = []
   readonly #deadlinesMs: number[] = []
   #earliestMs = Number.POSITIVE_INFINITY
-  #closed = false
+  #sealed = false
   bytes = 0
-  /** Access was on here when its first command joined (auth-barrier.ts). */
+  /** Authentication was enabled on this member when the first command joined (see auth-barrier.ts). */
   guarded = false
   /** When the first command joined, on the monotonic clock. */
   openedMs = 0
-  /** When nothing could join any more. */
+  /** When the batch was sealed, on the monotonic clock. */
   closedMs = 0
 
   constructor(number: number) {
@@ -35,7 +35,7 @@ export class Batch {
   }
 
   add(command: ClientCommand, bytes: number, to: Recipient, id: number, attempt: number, deadlineMs: number): void {
-    if (this.#closed) throw new Error('nothing joins a batch after it closed')
+    if (this.#sealed) throw new Error('cannot add a command to a sealed batch')
     this.commands.push(command)
     this.recipients.push(to)
     this.ids.push(id)
@@ -45,14 +45,14 @@ export class Batch {
     this.bytes += bytes
   }
 
-  /** Refuses what is past its deadline, and lets nothing in any more. Afterwards every command here is proposed. */
+  /** Seals the batch and rejects expired commands. All remaining commands will be proposed. */
   close(nowMs: number, refuse: Refuse): void {
-    this.#closed = true
+    this.#sealed = true
     this.closedMs = nowMs
     this.expire(nowMs, refuse)
   }
 
-  /** Refuses what is past its deadline. Never after the close. */
+  /** Rejects and removes commands whose deadline has passed. Must not be called after `seal`. */
   expire(nowMs: number, refuse: Refuse): void {
     if (this.#earliestMs >= nowMs) return
     this.#earliestMs = Number.POSITIVE_INFINITY

@@ -1,20 +1,20 @@
 /**
- * Bounds what the state remembers of requests, over all clients: the machine bounds each principal alone. A member judges at its own door, by what
- * it has applied, so the bound is no part of the state's meaning, and is passed by what is on its way.
- * Must never refuse a request that is remembered: its sender asks what came of it.
+ * Helpers for the cluster-wide limit on idempotency records; the state machine only limits each principal. A member
+ * enforces the limit on submission, against its applied state. So it is not part of the state machine, and commands
+ * in flight can exceed it. A request that already has a record must never be rejected: its sender needs the outcome.
  */
 import { type ClientCommand, type Command, OP } from '@leasehold/protocol'
 import type { AppliedState } from '../state-machine.js'
 
-export const REMEMBERS_ENOUGH = 'the cluster remembers as many requests as it may; nothing was executed'
+export const REMEMBERS_ENOUGH = 'the cluster has reached its limit on idempotency records; nothing was executed'
 
-/** Whether more would be remembered after this command than before. */
+/** Whether the command would increase the number of idempotency records. */
 export function addsToRemembered(state: Pick<AppliedState, 'remembered'>, command: ClientCommand): boolean {
   if (command.op === OP.cancelWait) return state.remembered(command.principal, command.scope, command.key) !== 'request'
   if (!('request' in command) || command.request === null) return false
   const { scope, key, lowest } = command.request
   const known = state.remembered(command.principal, scope, key)
-  // A session that has all its answers lets the old ones go with this request.
+  // If a session has received all earlier replies, this request frees their records.
   return known === 'session' ? key !== lowest : known === 'nothing'
 }
 

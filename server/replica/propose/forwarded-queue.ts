@@ -1,6 +1,7 @@
 /**
- * Batches of other members that wait for the leader's next close. Bounded in count and bytes; what is not taken in is refused
- * over the link, and was not executed. Each is decoded once, here. Nothing is kept beyond the term that it came for.
+ * The leader's queue of batches that other members forwarded, waiting for its next append. It is bounded in count and
+ * bytes, and holds batches of the current term only. The sender of a batch that is not accepted receives a rejection.
+ * Each batch is decoded once, here.
  */
 import {
   type Command,
@@ -28,10 +29,10 @@ export class InboundQueue {
   #term: Term | null = null
   #queue: Inbound[] = []
   #bytes = 0
-  readonly #refuse: (to: PeerId, refusal: ForwardRefusal) => void
+  readonly #sendRejection: (to: PeerId, refusal: ForwardRefusal) => void
 
   constructor(refuse: (to: PeerId, refusal: ForwardRefusal) => void) {
-    this.#refuse = refuse
+    this.#sendRejection = refuse
   }
 
   get empty(): boolean {
@@ -43,30 +44,30 @@ export class InboundQueue {
     this.#term = term
   }
 
-  /** No longer the leader: what has not been appended never will be. */
+  /** Rejects all queued batches: this member is no longer the leader and will never append them. */
   follow(): void {
-    for (const { from, run, batch } of this.#queue) this.#say(from, run, batch, REFUSAL.notLeading)
+    for (const { from, run, batch } of this.#queue) this.#reject(from, run, batch, REFUSAL.notLeading)
     this.#queue = []
     this.#bytes = 0
     this.#term = null
   }
 
-  /** False where it was refused. Throws ProtocolError for what is no batch of that peer. */
+  /** Returns false if the batch was rejected. Throws ProtocolError if it is malformed or names another member. */
   offer(from: PeerId, message: ForwardedBatch): boolean {
     const { term, member, run, batch, body, guarded = false } = message
     const full =
       this.#queue.length >= REPLICA_LIMITS.inboundMax || this.#bytes + body.length > REPLICA_LIMITS.inboundBytesMax
     if (term !== this.#term || full) {
-      this.#say(from, run, batch, term !== this.#term ? REFUSAL.notLeading : REFUSAL.full, term)
+      this.#reject(from, run, batch, term !== this.#term ? REFUSAL.notLeading : REFUSAL.full, term)
       return false
     }
-    if (member !== memberOf(from)) throw new ProtocolError('INVALID_ARGUMENT', `${from} sent a batch of ${member}`)
+    if (member !== memberOf(from)) throw new ProtocolError('INVALID_ARGUMENT', `${from} sent a batch as ${member}`)
     this.#queue.push({ from, member, run, batch, commands: decodeCommands(body), body, guarded })
     this.#bytes += body.length
     return true
   }
 
-  /** All of it: it is appended now. */
+  /** Removes and returns all batches. */
   take(): readonly Inbound[] {
     const taken = this.#queue
     this.#queue = []
@@ -74,7 +75,7 @@ export class InboundQueue {
     return taken
   }
 
-  #say(to: PeerId, run: Run, batch: number, reason: RefusalReason, term = this.#term): void {
-    if (term !== null) this.#refuse(to, { kind: FORWARD.refusal, term, run, batch, reason })
+  #reject(to: PeerId, run: Run, batch: number, reason: RefusalReason, term = this.#term): void {
+    if (term !== null) this.#sendRejection(to, { kind: FORWARD.refusal, term, run, batch, reason })
   }
 }

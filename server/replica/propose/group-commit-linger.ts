@@ -1,41 +1,42 @@
 /**
- * Those who were answered together ask again together: a service that works on many leases at a time sends its next commands as soon as
- * it has heard of the last ones. They come over several connections, within a fraction of a millisecond, and whoever comes first
- * would set off a flush that all others then wait for, and with it a message to each member. So after an answer to several a batch
- * waits until most of them have come back. It must never wait for longer than a moment after the answer, nor for a few.
- * What was answered last counts, so whoever waits is passed by no more answers than there are batches on their way.
+ * Holds the next batch for up to 1 ms after many replies, until most of those clients have sent their next command.
+ *
+ * A service that works on many leases sends its next commands as soon as it has the previous replies. They arrive over
+ * several connections within a fraction of a millisecond. Without the linger, the first one would start a flush, and a
+ * message to every member, that all the others must wait behind. The time limit counts from the latest replies, so it
+ * can be extended at most once per batch in flight.
  */
 import type { Clock } from '../../ports/index.js'
 import { REPLICA_LIMITS } from '../limits.js'
 
 export class GroupCommitLinger {
   readonly #clock: Clock
-  readonly #over: () => void
-  /** Commands that were answered since the last batch closed, and when the last of them were. */
+  readonly #onTimeout: () => void
+  /** Commands answered since the last batch was sealed. */
   #answered = 0
   #answeredMs = 0
-  /** One timer at a time. */
+  /** A timer is pending. */
   #armed = false
 
-  /** `over`: who has not come back by now is not waited for. */
+  /** `onTimeout` is called when the linger ends. */
   constructor(clock: Clock, over: () => void) {
     this.#clock = clock
-    this.#over = over
+    this.#onTimeout = over
   }
 
-  /** So many commands of one batch have their answers. */
+  /** Records that `count` commands of one batch were answered. */
   answered(count: number): void {
     if (count === 0) return
     this.#answered += count
     this.#answeredMs = this.#clock.monotonicMs()
   }
 
-  /** A batch has closed: who comes now makes the next one. */
+  /** Resets the count when a batch is sealed. */
   closed(): void {
     this.#answered = 0
   }
 
-  /** Whether so many, who would be written alone, wait a little for the others. */
+  /** Whether a batch of `count` commands, which would be flushed alone, should wait for more. */
   keeps(count: number, nowMs: number): boolean {
     if (this.#answered < REPLICA_LIMITS.returningCommands || count === 0) return false
     if (count >= this.#answered * REPLICA_LIMITS.returningShare) return false
@@ -50,6 +51,6 @@ export class GroupCommitLinger {
 
   readonly #expired = (): void => {
     this.#armed = false
-    this.#over()
+    this.#onTimeout()
   }
 }

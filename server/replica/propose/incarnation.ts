@@ -1,6 +1,7 @@
 /**
- * A process's way into the cluster: it asks for a run of its own until it has seen the answer applied. A nonce tells one process
- * from another, so asking twice gives no second run. Nothing of a client may travel before the run is known.
+ * Registers this process with the cluster and holds its incarnation, the number (`run` in the log) that identifies one
+ * process lifetime of a member. The registration is repeated until it is seen applied. A nonce identifies the process,
+ * so a repeat does not create a second incarnation. No client command may be proposed before registration.
  */
 import { type AdmitRun, encodeCommands, FORMATS, INTERNAL_OP, OK, type Reply, type Run } from '@leasehold/protocol'
 import type { Entry, MemberView } from '../../machine/index.js'
@@ -28,43 +29,40 @@ export function askerOf({ memberId: member, url = '', peerUrl = '', random }: Pa
 export class Incarnation {
   readonly command: AdmitRun
   readonly body: Uint8Array
-  /** Null before it is known. */
+  /** Null until the registration is applied. */
   run: Run | null = null
-  #askedMs = Number.NEGATIVE_INFINITY
+  #sentMs = Number.NEGATIVE_INFINITY
 
   constructor(asker: Asker) {
     this.command = { op: INTERNAL_OP.admitRun, ...asker }
     this.body = encodeCommands([this.command])
   }
 
-  /** It is time to ask (again). */
+  /** Whether the registration should be sent, or sent again. */
   due(nowMs: number): boolean {
-    return this.run === null && nowMs - this.#askedMs >= REPLICA_LIMITS.admitAgainMs
+    return this.run === null && nowMs - this.#sentMs >= REPLICA_LIMITS.admitAgainMs
   }
 
   asked(nowMs: number): void {
-    this.#askedMs = nowMs
+    this.#sentMs = nowMs
   }
 
-  /** What was asked may be lost: somebody else leads. */
+  /** Makes the registration due at once: it may have been lost with the leader or the link. */
   again(): void {
-    this.#askedMs = Number.NEGATIVE_INFINITY
+    this.#sentMs = Number.NEGATIVE_INFINITY
   }
 
-  /** What the state says of this member. Throws where another process is it now. */
+  /** Takes the incarnation from this member's row in a snapshot. Throws if another process has superseded this one. */
   found({ nonce, run }: MemberView): void {
     if (nonce === this.command.nonce) this.run ??= run
-    else if (this.run !== null) throw this.#superseded
+    else if (this.run !== null) throw this.#supersededError
   }
 
-  get #superseded(): Error {
-    return new Error(`another process runs as member ${this.command.member}: this one must end`)
+  get #supersededError(): Error {
+    return new Error(`another process runs as member ${this.command.member}, so this one must exit`)
   }
 
-  /**
-   * An entry was applied: true where it brought this process its run. Throws where another process of this member was admitted after it: that
-   * one is the member now.
-   */
+  /** Looks for the registration in an applied entry. Throws if another process of this member registered later. */
   applied(entry: Entry, replies: readonly Reply[]): boolean {
     if (entry.batch !== 0) return false
     let admitted = false
@@ -73,7 +71,7 @@ export class Incarnation {
       const reply = replies[i]
       if (reply?.code !== OK) return
       if (command.nonce !== this.command.nonce) {
-        if (this.run !== null) throw this.#superseded
+        if (this.run !== null) throw this.#supersededError
         return
       }
       admitted = this.run === null

@@ -1,12 +1,14 @@
 /**
- * What members put into the log themselves. Each member: waiters lost, trims. The leader alone: beats while anything is timed, sweeps while
- * more is due than one entry ends. Constant work: a beat is left out only where another entry moved time on.
+ * Schedules the commands that a member adds to the log itself. Any member reports lost waiters and proposes trims. The
+ * leader also appends time entries while anything can expire, and sweeps while more has expired than one entry
+ * handles. The work is constant: a time entry is skipped only if another entry has advanced cluster time.
  */
 
 import { type Command, INTERNAL_OP, type InternalCommand, LIMITS } from '@leasehold/protocol'
 import { LOG_LIMITS } from '../../log/index.js'
 import { REPLICA_LIMITS } from '../limits.js'
 
+/** Does nothing. Alone in an entry it is a time entry; in a numbered batch it replaces a rejected command. */
 export const BEAT: Command = { op: INTERNAL_OP.beat }
 const SWEEP: Command = { op: INTERNAL_OP.sweep }
 
@@ -14,61 +16,61 @@ export class InternalCommands {
   readonly #beatMs: number
   #pending: InternalCommand[] = []
   #sweepDue = false
-  #beatDue = false
+  #timeEntryDue = false
   #appendedMs = Number.NEGATIVE_INFINITY
 
   constructor(beatMs: number = LIMITS.beatMs) {
     this.#beatMs = beatMs
   }
 
-  /** Puts a command of the member's own into its next batch that has room. */
+  /** Queues an internal command for this member's next batch that has room. */
   want(command: InternalCommand): void {
     this.#pending.push(command)
   }
 
-  /** The member has commands of its own. */
+  /** Internal commands are queued. */
   get wanting(): boolean {
     return this.#pending.length > 0
   }
 
-  /** The last entry left a sweep unfinished: any entry goes on with it. */
+  /** Called when an entry left a sweep unfinished. Any following entry continues it. */
   sweepDue(): void {
     this.#sweepDue = true
   }
 
-  /** At every tick of a leader. Half a tick early rather than half a tick late: a crash forgets at most one beat. */
+  /** Called at every tick of a leader. `timed`: something in the state can expire. */
   tick(nowMs: number, timed: boolean): void {
-    if (this.dueAt(nowMs, timed)) this.#beatDue = true
+    if (this.dueAt(nowMs, timed)) this.#timeEntryDue = true
   }
 
-  /** A tick at this moment would bring one. */
+  /** Whether a tick at `tickMs` needs a time entry. Rounds early, so that a crash loses at most one interval. */
   dueAt(tickMs: number, timed: boolean): boolean {
     return timed && tickMs - this.#appendedMs >= this.#beatMs - LOG_LIMITS.tickMs / 2
   }
 
-  /** No longer the leader. */
+  /** Called when this member is no longer the leader. */
   follow(): void {
-    this.#sweepDue = this.#beatDue = false
+    this.#sweepDue = this.#timeEntryDue = false
   }
 
-  /** An entry is wanted, also where no client asks for one. */
+  /** An entry is needed even if no client has sent a command. */
   get due(): boolean {
-    return this.#beatDue || this.#sweepDue || this.#pending.length > 0
+    return this.#timeEntryDue || this.#sweepDue || this.#pending.length > 0
   }
 
-  /** The member's own commands for the batch that closes now. */
+  /** Removes and returns the internal commands for the batch that is being sealed. */
   takeOwn(): readonly InternalCommand[] {
     return this.#pending.splice(0, REPLICA_LIMITS.internalPerEntryMax)
   }
 
-  /** What a leader appends where nothing else moves time on; null where nothing is due. */
+  /** The command that a leader appends if it has no other entry; null if none is due. */
   bare(): Command | null {
-    return this.#sweepDue ? SWEEP : this.#beatDue ? BEAT : null
+    return this.#sweepDue ? SWEEP : this.#timeEntryDue ? BEAT : null
   }
 
-  /** Something was appended. */
+  /** Called after every append. */
   appended(nowMs: number): void {
-    this.#sweepDue = this.#beatDue = false
+    this.#sweepDue = this.#timeEntryDue = false
     this.#appendedMs = nowMs
   }
 }

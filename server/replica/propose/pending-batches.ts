@@ -1,42 +1,42 @@
 /**
- * The batches of this member that are on their way: numbered when they close, answered when they are applied here, and
- * sent again for as long as they are in doubt (another leader, another link). The machine executes each at most once, and none after
- * a later one: so what is still here when a later one is applied was never executed, and never will be.
+ * Tracks this member's batches from sealing until they are applied here, and resends them after a change of leader or
+ * link. The state machine executes each batch at most once, and never after a later one from the same incarnation. So
+ * a batch that is still pending when a later one is applied was never executed, and never will be.
  *
- * A batch that may have come into a log must never be answered as not executed.
+ * A batch that may have reached a log must never be reported as not executed for any other reason.
  */
 import { type Command, encodeCommands } from '@leasehold/protocol'
 import type { Batch } from './batch.js'
 
 export interface Pending {
-  /** Within the run. */
+  /** Sequence number within the incarnation. */
   readonly number: number
-  /** Null where only the member itself asked for something, and where nobody waits for the answers any more. */
+  /** Null if there are only internal commands, or if the client commands were abandoned. */
   readonly batch: Batch | null
-  /** So many of its commands, the first, are the member's own. */
+  /** The number of internal commands at the start of `commands`. */
   readonly own: number
   readonly commands: readonly Command[]
   readonly body: Uint8Array
   readonly guarded: boolean
-  /** It is on its way to the leader of now, or in its log. */
+  /** It was sent to the current leader, or is in its log. */
   sent: boolean
-  /** An earlier sending may still come, or have come, into a log. */
+  /** An earlier copy may have reached a log, or may still reach one. */
   doubt: boolean
-  /** Nobody waits for it any more. */
+  /** No caller is waiting for it any more. */
   readonly abandoned: boolean
 }
 
 export class PendingBatches {
   #newest = 0
-  /** In order. */
+  /** In sequence order. */
   #pending: Pending[] = []
   #sent = 0
 
-  /** Of them, those whose end somebody waits for. */
+  /** The number of batches that are not abandoned. */
   get count(): number {
     return this.#pending.filter(({ abandoned }) => !abandoned).length
   }
-  /** Of them, those that are on their way to the leader of now. */
+  /** The number of batches that were sent to the current leader. */
   get sentCount(): number {
     return this.#sent
   }
@@ -44,9 +44,9 @@ export class PendingBatches {
     return this.#sent === this.#pending.length
   }
 
-  /** Nothing joins these commands any more; they have their number. */
+  /** Numbers and encodes a sealed batch together with internal commands. */
   close(batch: Batch | null, own: readonly Command[]): Pending {
-    // Its own ones first: that a connection was lost comes before whatever its client asked for on the next one.
+    // Internal commands go first: a lost connection must be reported before its client's requests on a new one.
     const commands = batch === null ? own : own.length === 0 ? batch.commands : [...own, ...batch.commands]
     const number = ++this.#newest
     const body = encodeCommands(commands)
@@ -66,7 +66,7 @@ export class PendingBatches {
     return pending
   }
 
-  /** Hands over what has to be sent, in order, for as long as `send` takes it. */
+  /** Passes the unsent batches to `send`, in order, until it returns false. */
   send(send: (pending: Pending) => boolean): void {
     if (this.allSent) return
     for (const pending of this.#pending) {
@@ -77,7 +77,7 @@ export class PendingBatches {
     }
   }
 
-  /** The way that they took is gone (the leader, the link): each may have arrived, or not. */
+  /** Marks all batches for resending after a change of leader or link. Those already sent are now in doubt. */
   lost(): void {
     for (const pending of this.#pending) {
       if (pending.sent) pending.doubt = true
@@ -87,8 +87,8 @@ export class PendingBatches {
   }
 
   /**
-   * The leader did not take this sending. Returns the batch where no other sending of it can have arrived, and `give up` is asked for;
-   * else it is to be sent again.
+   * Handles the leader's rejection of one copy. If `giveUp` is set and no other copy can have arrived, removes and
+   * returns the batch. Otherwise returns null, and the batch will be resent.
    */
   refused(number: number, giveUp: boolean): Pending | null {
     const at = this.#pending.findIndex((pending) => pending.number === number)
@@ -101,7 +101,7 @@ export class PendingBatches {
     return pending
   }
 
-  /** Batch `number` was applied. Those in front of it were not, and never will be. */
+  /** Removes the applied batch `number`, and the earlier ones, which were skipped and can never execute. */
   applied(number: number): { readonly done: Pending | null; readonly never: readonly Pending[] } {
     const never: Pending[] = []
     while (this.#pending.length > 0 && this.#pending[0]!.number <= number) {
@@ -113,7 +113,7 @@ export class PendingBatches {
     return { done: null, never }
   }
 
-  /** Those up to this number, once: they are over, one way or the other. */
+  /** Removes and returns the batches up to `number`. */
   through(number: number): readonly Pending[] {
     const over: Pending[] = []
     while (this.#pending.length > 0 && this.#pending[0]!.number <= number) {
@@ -125,8 +125,9 @@ export class PendingBatches {
   }
 
   /**
-   * Returns the batches that callers wait for, once. Their commands may be in a log already, but are never sent again: a copy that arrived
-   * after the caller's retry on another member would take over its place in a queue. The member's own commands are still sent.
+   * Removes and returns the batches that callers are waiting for. Their commands may be in a log already, but are never
+   * resent: a copy that arrived after the caller's retry on another member would take over its place in a queue.
+   * Internal commands are still resent.
    */
   abandon(): readonly Batch[] {
     if (this.#pending.every(({ abandoned }) => abandoned)) return []

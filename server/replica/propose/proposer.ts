@@ -1,10 +1,10 @@
 /**
- * How batches leave. On a leader the next batch closes when the log has room, is stamped, and is appended together with those that
- * other members sent; elsewhere it closes when few are on their way, and is sent to the leader. Whatever is in doubt goes first,
- * in order, whoever leads.
+ * Seals this member's batches and gets them into the log. The leader seals a batch when the log has room, and appends
+ * it under one timestamp with the batches that others forwarded. A follower seals a batch when it has few in flight,
+ * and forwards it to the leader. In either role, batches in doubt are resent first, in order.
  *
- * Only a leader stamps, and it must never let a command join a batch that has its stamp; deadlines are looked at before a
- * batch is closed, never after.
+ * Only the leader assigns timestamps, and no command may join a batch after its timestamp is taken. Deadlines are
+ * checked up to the moment of sealing, never later.
  */
 import {
   type ClientCommand,
@@ -44,67 +44,70 @@ const NO_RUN = run(0)
 type Sent = Pick<Pending, 'body' | 'guarded'>
 
 export interface OutboundHooks {
-  /** A command was not executed, and never will be. */
+  /** Replies to a command with an error. */
   refuse(to: Recipient, id: number, attempt: number, code: ErrorCode): void
-  /** Runs a step; what throws in it ends the process. */
+  /** Runs a step; an exception in it is fatal. */
   guard(step: () => void): void
 }
 
 /**
- * A member is in one of three states, as the log tells by lead() and follow(), out of any into any:
+ * The log moves a member between three roles by calling `lead` and `follow`, in any order:
  *
- *   leading     its batches, and those that others sent, are stamped and appended
- *   following   its batches are sent to the leader, a few at a time
- *   leaderless  they gather; for longer than an election takes, and they are refused (NO_QUORUM)
+ *   leader      timestamps and appends its own and forwarded batches
+ *   follower    forwards its batches to the leader, a few at a time
+ *   leaderless  queues batches, and rejects them (NO_QUORUM) once this has lasted longer than an election
  *
- * A batch goes through these:
+ * A batch moves through these states:
  *
- *   gathering   there is room on the way: closed. A command whose deadline passes before is refused (OVERLOADED; NO_QUORUM where nobody leads)
- *   closed      it has its number, and goes in order: sent
- *   sent        applied here: answered. The leader or the link changes: in doubt. The leader is full: OVERLOADED; it does not lead: closed
- *   in doubt    as closed and sent, but never again refused as not executed because of what a leader says
+ *   open      -> sealed, when there is room. A command whose deadline passes first is rejected (OVERLOADED, or
+ *             NO_QUORUM if there is no leader).
+ *   sealed    -> sent, in sequence order.
+ *   sent      -> answered, when it is applied here; in doubt, if the leader or link changes; rejected (OVERLOADED), if
+ *             the leader's queue is full; sealed, if the receiver is not the leader.
+ *   in doubt  Like sealed and sent, but a leader's rejection no longer proves that it was not executed.
  *
- * When a later batch of this member is applied first, those in front of it never will be (NO_QUORUM). Where nobody can see any more what
- * became of a batch that was sent (a snapshot, a hung disk, no leader or no commits, a shutdown), it is OUTCOME_UNKNOWN.
+ * If a later batch of this member is applied first, the earlier ones never will be (NO_QUORUM). If this member can no
+ * longer learn the outcome of a sent batch (a snapshot, a hung disk, no leader, no commits, a shutdown), its commands
+ * get OUTCOME_UNKNOWN.
  */
 export class Proposer {
   readonly admission: Incarnation
   readonly gathering: BatchQueue
   readonly #hooks: OutboundHooks
-  readonly #growth: Pick<Growth, 'admitted'>
+  readonly #spaceGuard: Pick<Growth, 'admitted'>
   readonly #log: ReplicatedLog
   readonly #store: PartsOptions['store']
   readonly #machine: MachineInUse
   readonly #clock: Clock
   readonly #telemetry: Telemetry
   readonly #memberId: string
-  readonly #cluster: ClusterClock
-  readonly #origin = new PendingBatches()
-  readonly #inbound: InboundQueue
-  readonly #beats = new InternalCommands()
-  readonly #patience: WaiterLinger
-  readonly #returning: GroupCommitLinger
-  /** Of a leader's own: nothing of a client is in them, and they are not counted. */
-  #orders: Command[] = []
+  readonly #clusterClock: ClusterClock
+  readonly #pending = new PendingBatches()
+  readonly #forwarded: InboundQueue
+  readonly #internal = new InternalCommands()
+  readonly #waiterLinger: WaiterLinger
+  readonly #groupLinger: GroupCommitLinger
+  /** Commands from `proposeAsLeader` for the next append. Their entries have no batch number. */
+  #leaderCommands: Command[] = []
   #leading = false
   #term: Term | null = null
   #leader: PeerId | null = null
-  #leaderlessMs: number
-  /** How long commands have been in flight without any entry being applied. Counted in clamped ticks: a pause is no stall. */
+  #leaderlessSinceMs: number
+  /** How long commands have been in flight with no entry applied. Ticks add bounded time, so a pause is no stall. */
   #stalledMs = 0
   #tickedMs: number
-  /** The leader refused a batch that is to be sent again: not before the next tick. */
-  #refused = false
-  /** A close is already set for this turn. */
-  #closing = false
-  /** The last batch had at most one command that could not wait: nobody else is to be expected at this very moment. */
-  #alone = false
-  /** Commands accepted and not yet answered; waiting ones have been answered by QUEUED. */
+  /** The leader rejected a batch that must be resent. Forwarding resumes at the next tick. */
+  #backingOff = false
+  /** A call of `advance` is already scheduled. */
+  #scheduled = false
+  /** The last batch had at most one urgent command, so no others are expected in this event-loop iteration. */
+  #lowTraffic = false
+  /** Commands accepted and not yet answered. A queued acquire counts as answered once it has received QUEUED. */
   inFlight = 0
 
   constructor(options: PartsOptions, growth: Pick<Growth, 'admitted'>, hooks: OutboundHooks) {
     this.#hooks = hooks
-    this.#growth = growth
+    this.#spaceGuard = growth
     this.#log = options.log
     this.#store = options.store
     this.#machine = options.machine
@@ -112,13 +115,13 @@ export class Proposer {
     this.#telemetry = options.telemetry
     this.#memberId = options.memberId
     this.gathering = new BatchQueue(options)
-    this.#cluster = new ClusterClock(options.clock, () => options.log.quorumFresh)
-    this.#inbound = new InboundQueue((to, refusal) => void options.log.send(to, refusal))
+    this.#clusterClock = new ClusterClock(options.clock, () => options.log.quorumFresh)
+    this.#forwarded = new InboundQueue((to, refusal) => void options.log.send(to, refusal))
     const taken = (name: string) => options.machine.current.lease(name) !== null
     const over = () => hooks.guard(() => this.advance())
-    this.#patience = new WaiterLinger(options.clock, taken, over)
-    this.#returning = new GroupCommitLinger(options.clock, over)
-    this.#leaderlessMs = this.#tickedMs = options.clock.monotonicMs()
+    this.#waiterLinger = new WaiterLinger(options.clock, taken, over)
+    this.#groupLinger = new GroupCommitLinger(options.clock, over)
+    this.#leaderlessSinceMs = this.#tickedMs = options.clock.monotonicMs()
     this.admission = new Incarnation(askerOf(options))
   }
 
@@ -126,10 +129,10 @@ export class Proposer {
     return this.#leading
   }
 
-  /** Nobody has led for longer than an election takes. */
+  /** There has been no leader for longer than an election takes. */
   get leaderless(): boolean {
     if (this.#leading || this.#leader !== null) return false
-    return this.#clock.monotonicMs() - this.#leaderlessMs >= REPLICA_LIMITS.leaderlessMsMax
+    return this.#clock.monotonicMs() - this.#leaderlessSinceMs >= REPLICA_LIMITS.leaderlessMsMax
   }
 
   /** Who leads, as far as is known here; null where this member leads, too. */
@@ -137,97 +140,97 @@ export class Proposer {
     return this.#leader
   }
 
-  /** Something is on its way, or about to be. */
+  /** Sealed batches are waiting to be sent or applied. */
   get busy(): boolean {
-    return this.#origin.count > 0
+    return this.#pending.count > 0
   }
 
-  /** Nothing waits, is on its way, or would be due at a tick at this moment. */
+  /** Whether nothing is queued or in flight, and a tick at `tickMs` would need no time entry. */
   restsAt(tickMs: number): boolean {
-    if (!this.#still || this.inFlight > 0 || this.busy) return false
-    return !this.#leading || !this.#beats.dueAt(tickMs, this.#machine.current.timed)
+    if (!this.#idle || this.inFlight > 0 || this.busy) return false
+    return !this.#leading || !this.#internal.dueAt(tickMs, this.#machine.current.timed)
   }
 
-  // Into the batch
+  // Submitting commands
 
-  /** False where everything is full: nothing was added. */
+  /** Returns false, and adds nothing, if the queue is full. */
   submit(command: ClientCommand, to: Recipient, id: number, attempt: number, deadlineMs: number): boolean {
     if (!this.gathering.add(command, to, id, attempt, deadlineMs, this.#now)) return false
     this.inFlight++
-    if (!this.#closing) this.closeSoon()
+    if (!this.#scheduled) this.closeSoon()
     return true
   }
 
-  /** A command of the member's own, for its next batch. */
+  /** Adds an internal command to this member's next batch. */
   want(command: InternalCommand): void {
-    this.#beats.want(command)
+    this.#internal.want(command)
     this.closeSoon()
   }
 
-  /** Of a leader: a command of its own, in an entry of its own, in this term or not at all. */
+  /** Appends a command as its own entry. It commits in this term or is lost. Throws if this is not the leader. */
   order(command: Command): void {
-    if (!this.#leading) throw new Error('only a leader gives orders')
-    this.#orders.push(command)
+    if (!this.#leading) throw new Error('only the leader can propose this command')
+    this.#leaderCommands.push(command)
     this.closeSoon()
   }
 
-  // What the log tells
+  // Callbacks from the log
 
   lead(term: Term, baseMs: ClusterMs): void {
     this.#leading = true
     this.#term = term
     this.#leader = null
-    this.#cluster.lead(baseMs)
-    this.#inbound.lead(term)
-    this.#wayLost()
+    this.#clusterClock.lead(baseMs)
+    this.#forwarded.lead(term)
+    this.#resendAll()
     this.#append(true)
   }
 
   follow(term: Term, leader: PeerId | null): void {
-    if (this.#leading || this.#leader !== null) this.#leaderlessMs = this.#clock.monotonicMs()
+    if (this.#leading || this.#leader !== null) this.#leaderlessSinceMs = this.#clock.monotonicMs()
     this.#leading = false
     this.#term = term
     this.#leader = leader
-    this.#cluster.follow()
-    this.#beats.follow()
-    this.#orders = []
-    this.#inbound.follow()
-    this.#wayLost()
+    this.#clusterClock.follow()
+    this.#internal.follow()
+    this.#leaderCommands = []
+    this.#forwarded.follow()
+    this.#resendAll()
     this.closeSoon()
   }
 
   linked(peer: PeerId, change: 'up' | 'down' | 'room'): void {
     if (peer !== this.#leader) return
-    if (change !== 'room') this.#wayLost()
+    if (change !== 'room') this.#resendAll()
     if (change !== 'down') this.advance()
   }
 
   forwarded(from: PeerId, message: ForwardedBatch | ForwardRefusal): void {
     if (message.kind === FORWARD.batch) {
-      this.#offered(from, message)
+      this.#receiveBatch(from, message)
       return
     }
     if (from !== this.#leader || message.term !== this.#term || message.run !== this.admission.run) return
-    const pending = this.#origin.refused(message.batch, message.reason === REFUSAL.full)
-    if (pending === null) this.#refused = true
-    else this.#refuseAll(pending.batch, 'OVERLOADED')
+    const pending = this.#pending.refused(message.batch, message.reason === REFUSAL.full)
+    if (pending === null) this.#backingOff = true
+    else this.#rejectBatch(pending.batch, 'OVERLOADED')
   }
 
-  #offered(from: PeerId, message: ForwardedBatch): void {
+  #receiveBatch(from: PeerId, message: ForwardedBatch): void {
     try {
-      if (this.#inbound.offer(from, message)) this.closeSoon()
+      if (this.#forwarded.offer(from, message)) this.closeSoon()
     } catch (error) {
-      // What another member sends must not end this one.
+      // A bad message from a peer must not crash this member.
       if (!(error instanceof ProtocolError)) throw error
-      this.#telemetry.log('warn', 'batch not understood', { from, reason: error.message })
+      this.#telemetry.log('warn', 'invalid forwarded batch', { from, reason: error.message })
     }
   }
 
   tick(nowMs: number): void {
-    this.#cluster.gather()
-    this.#refused = false
+    this.#clusterClock.gather()
+    this.#backingOff = false
     if (this.#leading) {
-      if (this.admission.run !== null) this.#beats.tick(nowMs, this.#machine.current.timed)
+      if (this.admission.run !== null) this.#internal.tick(nowMs, this.#machine.current.timed)
     }
     const gainMs = Math.min(nowMs - this.#tickedMs, LOG_LIMITS.gainMsMax)
     this.#tickedMs = nowMs
@@ -235,134 +238,135 @@ export class Proposer {
     // No outcome will be known here soon: callers can retry on another member.
     const stalled = this.#stalledMs >= REPLICA_LIMITS.stuckMsMax && !this.#store.failed
     if (this.leaderless || stalled) this.abandon()
-    this.gathering.expire(nowMs, this.#late)
+    this.gathering.expire(nowMs, this.#rejectExpired)
     this.advance()
   }
 
-  /** An entry was applied: what of this member is to be answered now, if it was its batch. */
+  /** Handles an applied entry. If it executed one of this member's batches, returns that batch for replying. */
   applied(entry: Entry, { executed, replies, moreDue }: Applied): Pending | null {
     this.#stalledMs = 0
     this.admission.applied(entry, replies)
-    if (moreDue && this.#leading) this.#beats.sweepDue()
+    if (moreDue && this.#leading) this.#internal.sweepDue()
     if (entry.batch === 0 || entry.member !== this.#memberId || entry.run !== this.admission.run) return null
-    const { done, never } = this.#origin.applied(entry.batch)
-    for (const pending of never) this.#refuseAll(pending.batch, 'NO_QUORUM')
-    this.#returning.answered(done?.batch?.count ?? 0)
+    const { done, never } = this.#pending.applied(entry.batch)
+    for (const pending of never) this.#rejectBatch(pending.batch, 'NO_QUORUM')
+    this.#groupLinger.answered(done?.batch?.count ?? 0)
     if (done === null || executed) return done
-    this.#refuseAll(done.batch, 'NO_QUORUM')
+    this.#rejectBatch(done.batch, 'NO_QUORUM')
     return null
   }
 
-  /** A snapshot has replaced the state: what of this member it holds already, nobody here saw the answers of. */
+  /** After a snapshot: fails the pending batches that it covers, because their replies were never seen here. */
   installed(): void {
     const row = this.#machine.current.members.find(({ id }) => id === this.#memberId)
     if (row === undefined) return
     this.admission.found(row)
-    for (const { batch } of this.#origin.through(row.batch)) this.#refuseAll(batch, 'OUTCOME_UNKNOWN')
+    for (const { batch } of this.#pending.through(row.batch)) this.#rejectBatch(batch, 'OUTCOME_UNKNOWN')
   }
 
-  /** Of batches that were sent nobody knows any more what becomes; what has only gathered is not executed. */
+  /** Fails all commands in flight: sealed batches with OUTCOME_UNKNOWN, open ones with NO_QUORUM (not executed). */
   abandon(): void {
     this.#stalledMs = 0
-    for (const batch of this.#origin.abandon()) this.#refuseAll(batch, 'OUTCOME_UNKNOWN')
+    for (const batch of this.#pending.abandon()) this.#rejectBatch(batch, 'OUTCOME_UNKNOWN')
     for (let batch = this.gathering.take(); batch !== null; batch = this.gathering.take()) {
-      this.#refuseAll(batch, 'NO_QUORUM')
+      this.#rejectBatch(batch, 'NO_QUORUM')
     }
   }
 
+  /** Schedules `advance`, unless there is no room for another batch. */
   closeSoon(): void {
-    if (this.#closing || !this.#open) return
-    this.#closing = true
-    // A turn of the loop is worth its time where others come along.
-    if (this.#alone) this.#clock.next(this.#closeNow)
-    else this.#clock.soon(this.#closeNow)
+    if (this.#scheduled || !this.#canSeal) return
+    this.#scheduled = true
+    // Waiting for the rest of the event-loop iteration pays off only if more commands are likely to arrive in it.
+    if (this.#lowTraffic) this.#clock.next(this.#runScheduled)
+    else this.#clock.soon(this.#runScheduled)
   }
 
-  readonly #closeNow = (): void => {
-    this.#closing = false
+  readonly #runScheduled = (): void => {
+    this.#scheduled = false
     this.#hooks.guard(() => this.advance())
   }
 
-  /** Something waits for the next close. */
+  /** Something is waiting to be sealed or appended. */
   get waiting(): boolean {
-    return !this.gathering.empty || this.#beats.due || !this.#inbound.empty || this.#orders.length > 0
+    return !this.gathering.empty || this.#internal.due || !this.#forwarded.empty || this.#leaderCommands.length > 0
   }
 
-  /** Nothing is there to be closed, sent or asked for. */
-  get #still(): boolean {
-    return this.admission.run !== null && !this.waiting && this.#origin.allSent
+  /** There is nothing to seal, send or register. */
+  get #idle(): boolean {
+    return this.admission.run !== null && !this.waiting && this.#pending.allSent
   }
 
-  /** Closes and sends on what there is room for. */
+  /** Seals and then appends or forwards as much as there is room for. */
   advance(): void {
-    if (this.#still) return
+    if (this.#idle) return
     if (this.#leading) {
       if (this.#log.ready) this.#append(false)
-    } else if (this.#leader !== null && !this.#refused) this.#forward(this.#leader)
+    } else if (this.#leader !== null && !this.#backingOff) this.#forward(this.#leader)
   }
 
-  get #open(): boolean {
+  get #canSeal(): boolean {
     if (this.#leading) return this.#log.ready
-    return this.#leader !== null && this.#origin.sentCount < REPLICA_LIMITS.forwardedMax
+    return this.#leader !== null && this.#pending.sentCount < REPLICA_LIMITS.forwardedMax
   }
 
   readonly #now = (): number => this.#clock.monotonicMs()
 
-  /** Where nobody leads, that is why it came too late, and no lack of strength. */
-  readonly #late = (to: Recipient, id: number, attempt: number): void => {
+  /** Rejects a command whose deadline has passed. Without a leader, the cause is the lack of a quorum, not load. */
+  readonly #rejectExpired = (to: Recipient, id: number, attempt: number): void => {
     this.inFlight--
     const led = this.#leading || this.#leader !== null
     this.#hooks.refuse(to, id, attempt, led ? 'OVERLOADED' : 'NO_QUORUM')
   }
 
-  /** What was on its way may be lost, and is to be sent again. */
-  #wayLost(): void {
-    this.#origin.lost()
+  /** Marks everything in flight for resending, because it may have been lost. */
+  #resendAll(): void {
+    this.#pending.lost()
     this.admission.again()
-    this.#refused = false
+    this.#backingOff = false
   }
 
-  /** Closes the next batch of this member. Null where there is nothing for it, or nothing that hurries. `company`: others are written anyway. */
-  #close(nowMs: number, company: boolean): Pending | null {
+  /** Seals the next batch. Null if there is none or it lingers. It does not linger if the log is `writing` anyway. */
+  #sealNext(nowMs: number, company: boolean): Pending | null {
     if (this.admission.run === null) return null
-    if (!company && !this.#beats.wanting && this.#waits(this.gathering.next, nowMs)) return null
-    const own = this.#beats.takeOwn()
-    // A report that a waiter was lost must not come after that waiter's retry.
-    const batch = this.#beats.wanting ? null : this.#takeBatch(nowMs)
+    if (!company && !this.#internal.wanting && this.#shouldLinger(this.gathering.next, nowMs)) return null
+    const own = this.#internal.takeOwn()
+    // A report of a lost waiter must not follow that waiter's retry, so client commands wait until all are sent.
+    const batch = this.#internal.wanting ? null : this.#takeBatch(nowMs)
     if (batch === null && own.length === 0) return null
     if (batch !== null) {
-      this.#alone = hurried(batch.commands) <= 1
-      this.#returning.closed()
+      this.#lowTraffic = hurried(batch.commands) <= 1
+      this.#groupLinger.closed()
       this.#telemetry.stage('queue', (nowMs - batch.openedMs) / 1_000)
     }
-    return this.#origin.close(batch, own)
+    return this.#pending.close(batch, own)
   }
 
-  #waits(next: Batch | null, nowMs: number): boolean {
-    return this.#patience.keeps(next, nowMs) || this.#returning.keeps(next?.count ?? 0, nowMs)
+  #shouldLinger(next: Batch | null, nowMs: number): boolean {
+    return this.#waiterLinger.keeps(next, nowMs) || this.#groupLinger.keeps(next?.count ?? 0, nowMs)
   }
 
-  /** The first batch that still has a command after those past their deadline were refused. */
+  /** Seals and returns the first batch that has commands left after expired ones are rejected. */
   #takeBatch(nowMs: number): Batch | null {
     for (let batch = this.gathering.take(); batch !== null; batch = this.gathering.take()) {
-      batch.close(nowMs, this.#late)
+      batch.close(nowMs, this.#rejectExpired)
       if (batch.count > 0) return batch
     }
     return null
   }
 
-  /** All that is there goes into the log in one go, under one stamp. `first`: of a term; it is appended whatever there is. */
+  /** Appends everything that is ready, under one timestamp. The `first` append of a term always writes an entry. */
   #append(first: boolean): void {
     const nowMs = this.#clock.monotonicMs()
-    const company = first || this.#beats.due || !this.#inbound.empty || this.#orders.length > 0
-    this.#close(nowMs, company)
-    const stamp = this.#cluster.stamp()
+    const company = first || this.#internal.due || !this.#forwarded.empty || this.#leaderCommands.length > 0
+    this.#sealNext(nowMs, company)
+    const stamp = this.#clusterClock.stamp()
     const wall = wallMs(this.#clock.wallMs())
     const member = this.#memberId
     const drafts: Draft[] = []
     const add = (from: string, of: Run, batch: number, asked: readonly Command[], sent?: Sent) => {
       const unchecked = sent?.guarded === false && this.#machine.current.access.on
-      const commands = this.#growth.admitted(unchecked ? withoutClients(asked) : asked)
+      const commands = this.#spaceGuard.admitted(unchecked ? withoutClients(asked) : asked)
       const body = commands === asked ? sent?.body : undefined
       return drafts.push({ timeMs: stamp, wallMs: wall, member: from, run: of, batch, commands, body })
     }
@@ -371,13 +375,13 @@ export class Proposer {
       this.admission.asked(nowMs)
     }
     const own = this.admission.run
-    if (own !== null) this.#origin.send((one) => add(member, own, one.number, one.commands, one) > 0)
-    for (const one of this.#inbound.take()) add(one.member, one.run, one.batch, one.commands, one)
-    for (const order of this.#orders.splice(0)) add(member, NO_RUN, 0, [order])
-    const bare = this.#beats.bare() ?? (first ? BEAT : null)
+    if (own !== null) this.#pending.send((one) => add(member, own, one.number, one.commands, one) > 0)
+    for (const one of this.#forwarded.take()) add(one.member, one.run, one.batch, one.commands, one)
+    for (const order of this.#leaderCommands.splice(0)) add(member, NO_RUN, 0, [order])
+    const bare = this.#internal.bare() ?? (first ? BEAT : null)
     if (drafts.length === 0 && bare !== null) add(member, NO_RUN, 0, [bare])
     if (drafts.length === 0) return
-    this.#beats.appended(nowMs)
+    this.#internal.appended(nowMs)
     this.#log.append(drafts)
   }
 
@@ -390,16 +394,16 @@ export class Proposer {
     if (this.admission.due(nowMs) && send(NO_RUN, 0, this.admission.body)) this.admission.asked(nowMs)
     const own = this.admission.run
     if (own === null) return
-    const push = () => this.#origin.send((one) => this.#roomThere && send(own, one.number, one.body, one.guarded))
+    const push = () => this.#pending.send((one) => this.#canForward && send(own, one.number, one.body, one.guarded))
     push()
-    while (this.#roomThere && this.#origin.allSent && this.#close(nowMs, false) !== null) push()
+    while (this.#canForward && this.#pending.allSent && this.#sealNext(nowMs, false) !== null) push()
   }
 
-  get #roomThere(): boolean {
-    return this.#origin.sentCount < REPLICA_LIMITS.forwardedMax
+  get #canForward(): boolean {
+    return this.#pending.sentCount < REPLICA_LIMITS.forwardedMax
   }
 
-  #refuseAll(batch: Batch | null, code: ErrorCode): void {
+  #rejectBatch(batch: Batch | null, code: ErrorCode): void {
     if (batch === null) return
     this.inFlight -= batch.count
     for (let i = 0; i < batch.count; i++) {

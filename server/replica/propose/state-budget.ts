@@ -1,7 +1,7 @@
 /**
  * The memory budget of the replicated state. Every member holds the whole state, so the smallest budget among the
- * configured members applies. A member enforces it before a command enters the log, by the state it has applied: the
- * budget is no part of the state machine, and commands that are already in flight can exceed it.
+ * configured members applies. A member enforces it before a command enters the log, against its applied state: the
+ * budget is not part of the state machine, and commands that are already in flight can exceed it.
  */
 import { type AccessChange, type ClientCommand, keyIdOf, OP, type PeerId } from '@leasehold/protocol'
 import { roleBytes, specBytes } from '../../machine/index.js'
@@ -14,16 +14,16 @@ export const STATE_BUDGET = {
   /** Heap for code, connections and requests in flight. */
   reservedBytes: 48 * MIB,
   /**
-   * Of the remaining heap. A member that installs a snapshot holds the old and the new state at once, and the garbage
-   * collector needs the rest.
+   * The budget's fraction of the remaining heap. A member that installs a snapshot holds the old and the new state at
+   * once, and the garbage collector needs the rest.
    */
   heapShare: 1 / 3,
   bytesMin: 4 * MIB,
   /** Keeps every table below 2^23 rows: a larger Map fails to grow after deletions, whatever the heap. */
   bytesMax: 3_072 * MIB,
-  /** Beyond the budget, for the idempotency records of commands that add nothing else, such as deletions. */
+  /** Allowance beyond the budget for the idempotency records of commands that add nothing else, such as deletions. */
   recordsShare: 1 / 8,
-  /** For the tombstones of ended grants. They come from releases, which are never refused, so old ones are dropped. */
+  /** The budget's fraction for tombstones. Releases create them and are never rejected, so old ones are dropped. */
   endingsShare: 1 / 4,
 } as const
 
@@ -51,12 +51,12 @@ export class StateBudget {
     }
   }
 
-  /** Whether the command must be refused, unless it repeats a request that was already executed. */
+  /** Whether the command must be rejected, unless it repeats a request that was already executed. */
   refuses(state: AppliedState, command: ClientCommand): boolean {
     if (command.op === OP.renew || command.op === OP.release || state.stateBytes < this.bytes) return false
     if (addsRows(state, command)) return true
     if (state.stateBytes < this.bytes * (1 + STATE_BUDGET.recordsShare)) return false
-    // Revoking leaked leases is the way out, so it is never refused.
+    // Revoking leaked leases is the way out, so it is never rejected.
     return addsToRemembered(state, command) && !(command.op === OP.revoke && state.lease(command.name) !== null)
   }
 
@@ -100,7 +100,7 @@ function addsRows(state: AppliedState, command: ClientCommand): boolean {
   }
 }
 
-/** Turning access control on, and regaining it, are never refused. */
+/** Enabling authentication and recovering access are never rejected. */
 function addsAccessRows({ access }: AppliedState, change: AccessChange): boolean {
   if (change.kind === 'keyCreate') return access.key(keyIdOf(change.hash)) === null
   if (change.kind !== 'roleSet') return false

@@ -1,9 +1,7 @@
 /**
- * Who will only stand in a queue need not hurry: nobody works sooner because his place was written down a millisecond earlier, but a
- * flush of his own stands in the way of whoever comes next, and on a name that goes from hand to hand that is the holder's
- * release. So acquires that wait behind a holder travel with the next commands, and only where none come do they get a flush
- * of their own. They keep their places: whatever comes later is behind them in the same batch. It must never keep back
- * anybody who could be granted now, and nobody for longer than a moment.
+ * Holds a batch for up to 2 ms if it contains only acquires that will queue behind a holder. Flushing them alone gains
+ * nothing, and on a contended lease that fsync would delay the holder's release. They keep their order, because later
+ * commands join the same batch behind them. An acquire that could be granted now is never delayed.
  */
 import { type ClientCommand, OP } from '@leasehold/protocol'
 import type { Clock } from '../../ports/index.js'
@@ -12,29 +10,29 @@ import type { Batch } from './batch.js'
 
 export class WaiterLinger {
   readonly #clock: Clock
-  readonly #taken: (name: string) => boolean
-  readonly #over: () => void
-  /** One timer for all that wait, one after the other. */
+  readonly #isHeld: (name: string) => boolean
+  readonly #onTimeout: () => void
+  /** A timer is pending. Successive batches share it. */
   #armed = false
-  /** The batch that was asked about last, and since when it could have been written. */
+  /** The number of the batch that was last checked. `#sinceMs` is when it could first have been written. */
   #batch = 0
   #sinceMs = 0
 
-  /** `taken`: somebody has the name, as far as is known here. `over`: somebody has waited long enough. */
+  /** `isHeld` checks a lease name in the applied state. `onTimeout` is called when the linger ends. */
   constructor(clock: Clock, taken: (name: string) => boolean, over: () => void) {
     this.#clock = clock
-    this.#taken = taken
-    this.#over = over
+    this.#isHeld = taken
+    this.#onTimeout = over
   }
 
-  /** Whether this batch, which would be written alone, waits a little for company. */
+  /** Whether this batch, which would be flushed alone, should wait for more commands. */
   keeps(batch: Batch | null, nowMs: number): boolean {
     if (batch === null || batch.count > REPLICA_LIMITS.patientCommands) return false
-    // What it waited for the disk does not count: on a slow one, too, it is to meet those who come when that is free.
+    // Time spent waiting for the disk does not count: the batch should meet the commands sent once the disk is free.
     if (batch.number !== this.#batch) this.#sinceMs = nowMs
     this.#batch = batch.number
     const leftMs = this.#sinceMs + REPLICA_LIMITS.patienceMs - nowMs
-    if (leftMs <= 0 || !batch.commands.every(this.#waits)) return false
+    if (leftMs <= 0 || !batch.commands.every(this.#willQueue)) return false
     if (!this.#armed) {
       this.#armed = true
       this.#clock.after(leftMs, this.#expired)
@@ -42,16 +40,16 @@ export class WaiterLinger {
     return true
   }
 
-  readonly #waits = (command: ClientCommand): boolean =>
-    command.op === OP.acquire && command.waitMs > 0 && this.#taken(command.name)
+  readonly #willQueue = (command: ClientCommand): boolean =>
+    command.op === OP.acquire && command.waitMs > 0 && this.#isHeld(command.name)
 
   readonly #expired = (): void => {
     this.#armed = false
-    this.#over()
+    this.#onTimeout()
   }
 }
 
-/** How many of these could not have waited; of a batch that is company enough, its length. */
+/** Counts the commands that cannot linger. In a batch too large to linger, that is all of them. */
 export function hurried(commands: readonly ClientCommand[]): number {
   if (commands.length > REPLICA_LIMITS.patientCommands) return commands.length
   let count = 0

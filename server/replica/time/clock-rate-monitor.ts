@@ -1,32 +1,33 @@
 /**
- * How fast cluster time goes against this member's own clock, as applied entries tell. The leader's clock may run fast because somebody
- * corrects it: then leases end before their holders think so. Or it lags, because the leader is starved or paused, or nobody leads.
+ * Measures the rate of cluster time against this member's clock, from applied entries. Cluster time runs fast if the
+ * leader's clock is being slewed, and then leases expire earlier than their holders expect. It runs slow if the leader
+ * is starved or paused, or if there is no leader.
  *
- * What is applied is late by a beat and its way. So of each stretch of time the least late look counts, and a stretch is compared with
- * the one before the last.
+ * A sample is stale by up to the time-entry interval plus replication delay. So the least stale sample of each window
+ * is kept, and compared with that of two windows earlier.
  */
 import { LIMITS } from '@leasehold/protocol'
 import type { Telemetry } from '../../ports/index.js'
 
 const STRETCH_MS = 30_000
-/** Two good clocks part by no more than this. */
+/** The largest rate difference between two healthy clocks. */
 const USUAL = 0.01
-/** No clock that somebody corrects is so fast: this member catches up. */
+/** No slewed clock runs this much faster. A larger difference means that this member is catching up. */
 const FASTEST = 0.1
 
 interface Look {
   readonly atMs: number
-  /** Cluster time less this member's clock. */
+  /** Cluster time minus this member's clock. */
   readonly aheadMs: number
 }
 
 export class ClusterPace {
   readonly #telemetry: Telemetry
-  /** The best look of each of the last stretches; the last one is still going on. */
-  #looks: Look[] = []
-  #endsMs = 0
-  /** By which share cluster time was faster than this member's clock; below 0: slower. */
-  #fast = 0
+  /** The best sample of each recent window. The last window is still open. */
+  #samples: Look[] = []
+  #windowEndMs = 0
+  /** The fraction by which cluster time ran faster than this member's clock; negative if slower. */
+  #excessRate = 0
   #warned = false
 
   constructor(telemetry: Telemetry) {
@@ -34,37 +35,37 @@ export class ClusterPace {
     telemetry.gauge('cluster_pace', 1)
   }
 
-  /** What is granted by cluster time is kept for as much less by this member's clock. */
+  /** The fraction by which to shorten a duration granted in cluster time when it is measured on this member's clock. */
   get drift(): number {
-    return Math.max(LIMITS.driftMin, this.#fast + USUAL)
+    return Math.max(LIMITS.driftMin, this.#excessRate + USUAL)
   }
 
-  /** Now and then. `clusterMs`: as applied; null while nothing moves it on. */
+  /** Records a sample. `clusterMs` is the applied cluster time, or null while no time entries advance it. */
   look(nowMs: number, clusterMs: number | null): void {
     if (clusterMs === null) {
-      this.#looks = []
+      this.#samples = []
       return
     }
     const look = { atMs: nowMs, aheadMs: clusterMs - nowMs }
-    const best = this.#looks.at(-1)
-    if (best === undefined || nowMs >= this.#endsMs) {
-      this.#judge()
-      this.#looks.push(look)
-      this.#endsMs = nowMs + STRETCH_MS
-    } else if (look.aheadMs > best.aheadMs) this.#looks[this.#looks.length - 1] = look
+    const best = this.#samples.at(-1)
+    if (best === undefined || nowMs >= this.#windowEndMs) {
+      this.#updateRate()
+      this.#samples.push(look)
+      this.#windowEndMs = nowMs + STRETCH_MS
+    } else if (look.aheadMs > best.aheadMs) this.#samples[this.#samples.length - 1] = look
   }
 
-  #judge(): void {
-    if (this.#looks.length < 3) return
-    const first = this.#looks.shift()!
-    const last = this.#looks.at(-1)!
+  #updateRate(): void {
+    if (this.#samples.length < 3) return
+    const first = this.#samples.shift()!
+    const last = this.#samples.at(-1)!
     const fast = (last.aheadMs - first.aheadMs) / (last.atMs - first.atMs)
     if (fast > FASTEST) {
-      this.#looks = []
+      this.#samples = []
       return
     }
-    const lasting = fast > USUAL && this.#fast > USUAL
-    this.#fast = fast
+    const lasting = fast > USUAL && this.#excessRate > USUAL
+    this.#excessRate = fast
     this.#telemetry.gauge('cluster_pace', 1 + fast)
     if (lasting && !this.#warned) this.#telemetry.log('warn', 'cluster time is fast', { pace: 1 + fast })
     this.#warned = lasting

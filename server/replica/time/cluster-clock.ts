@@ -1,11 +1,12 @@
 /**
- * The leader's stamp: cluster time as `base + elapsed`. It must never outrun real time, from no stamp to no later one, and never go
- * back. Nor does it count long pauses of this process (nobody was heard meanwhile), or time without a quorum.
+ * The leader's source of timestamps: cluster time as `base + elapsed`. It never goes backward, and between any two
+ * timestamps it never advances more than real time did. It excludes time without a quorum, and long pauses of this
+ * process, during which no renewal could be received.
  *
- * Elapsed time is gathered at every tick and at every close of a batch. A stall that is shorter than an election counts in full, and at
- * once: on a starved machine cluster time would lag else, and dead holders would keep their leases for longer. What a stamp left out
- * and a later one made up for would be taken from whoever was granted something in between. Of a longer pause the excess is
- * forgotten. Fractions are carried: only the stamp is floored, or the cluster would lag a busy leader.
+ * Elapsed time is accumulated at every tick and every timestamp. A stall shorter than an election timeout counts in
+ * full; otherwise cluster time would lag on a starved host, and dead holders would keep their leases longer. It also
+ * counts immediately: catching up later would shorten the leases granted in between. Of a longer pause, the excess is
+ * dropped. Fractions of a millisecond are carried over, or cluster time would lag on a busy leader.
  */
 import { type ClusterMs, clusterMs } from '@leasehold/protocol'
 import type { Clock } from '../../ports/index.js'
@@ -15,24 +16,24 @@ export class ClusterClock {
   readonly #clock: Clock
   readonly #stallMsMax: number
   readonly #quorumFresh: () => boolean
-  /** Whole milliseconds of base and elapsed; the fraction stands apart, so that no rounding adds up over the months. */
+  /** Whole milliseconds of `base + elapsed`. The fraction is separate, so that rounding errors cannot accumulate. */
   #wholeMs = 0
   #fractionMs = 0
-  #seenMs = 0
+  #lastReadMs = 0
   #leading = false
 
-  /** `quorumFresh`: a quorum has answered within an election timeout. What elapses while it has not is forgotten. */
+  /** `quorumFresh` returns whether a quorum has responded within an election timeout. Time counts only while it has. */
   constructor(clock: Clock, quorumFresh: () => boolean, stallMsMax: number = REPLICA_LIMITS.stallMsMax) {
     this.#clock = clock
     this.#quorumFresh = quorumFresh
     this.#stallMsMax = stallMsMax
   }
 
-  /** Starts at the moment of leading; `baseMs` is the time of the last entry of the leader's log. */
+  /** Starts the clock when this member becomes the leader. `baseMs` is the timestamp of the last entry in its log. */
   lead(baseMs: ClusterMs): void {
     this.#wholeMs = baseMs
     this.#fractionMs = 0
-    this.#seenMs = this.#clock.monotonicMs()
+    this.#lastReadMs = this.#clock.monotonicMs()
     this.#leading = true
   }
 
@@ -40,11 +41,11 @@ export class ClusterClock {
     this.#leading = false
   }
 
-  /** Gathers what has elapsed. Called at every tick. Returns the gain in milliseconds, with its fraction. */
+  /** Adds the time elapsed since the last call, and returns it in fractional milliseconds. Called at every tick. */
   gather(): number {
     const now = this.#clock.monotonicMs()
-    const delta = now - this.#seenMs
-    this.#seenMs = now
+    const delta = now - this.#lastReadMs
+    this.#lastReadMs = now
     if (!this.#leading || !(delta > 0) || !this.#quorumFresh()) return 0
     const gain = Math.min(delta, this.#stallMsMax)
     const sum = this.#fractionMs + gain
@@ -54,9 +55,9 @@ export class ClusterClock {
     return gain
   }
 
-  /** The stamp of a batch that closes now. Throws when this member does not lead. */
+  /** The timestamp for a batch that is appended now. Throws if this member is not the leader. */
   stamp(): ClusterMs {
-    if (!this.#leading) throw new Error('only a leader stamps')
+    if (!this.#leading) throw new Error('only the leader assigns timestamps')
     this.gather()
     return clusterMs(this.#wholeMs)
   }

@@ -5,14 +5,14 @@ import { fakeWorld, Recorder, renewal, waitingFor } from '../support/fakes.js'
 
 const NEVER = Number.POSITIVE_INFINITY
 
-t.test('a reply comes only after the commit that carries its command', async (t) => {
+t.test('a reply is sent only after its command is committed', async (t) => {
   const { clock, store, replica, log } = await fakeWorld()
   store.held = true
   const r = new Recorder(log)
   replica.submit(renewal(), r, 7, 1, NEVER)
   t.equal(replica.inFlight, 1)
   await clock.run(500)
-  t.same(r.replies, [], 'nothing while the disk works')
+  t.same(r.replies, [], 'no reply during the flush')
   store.release()
   t.same(r.replies, [{ id: 7, attempt: 1, code: OK, fields: [] }])
   t.equal(replica.inFlight, 0)
@@ -22,11 +22,11 @@ t.test('a reply comes only after the commit that carries its command', async (t)
   )
 })
 
-t.test('all that arrived in the same turn of the loop travels together', async (t) => {
+t.test('commands submitted in one event-loop iteration share a batch', async (t) => {
   const { clock, store, replica, machine } = await fakeWorld()
   const r = new Recorder()
   for (let id = 1; id <= 100; id++) replica.submit(renewal(), r, id, 1, NEVER)
-  t.equal(store.flushing, false, 'the batch is still open in this turn')
+  t.equal(store.flushing, false, 'the batch stays open during this iteration')
   await clock.settle()
   t.equal(machine.applied.at(-1)!.commands.length, 100)
   t.equal(r.flushes, 1, 'one flush for all of its replies')
@@ -36,7 +36,7 @@ t.test('all that arrived in the same turn of the loop travels together', async (
   )
 })
 
-t.test('nothing joins a batch after its stamp: a late joiner under a slow sync gets the next one', async (t) => {
+t.test('a command that arrives during a slow sync joins the next batch and gets a later timestamp', async (t) => {
   const { clock, store, replica, machine } = await fakeWorld()
   store.held = true
   const r = new Recorder()
@@ -51,10 +51,10 @@ t.test('nothing joins a batch after its stamp: a late joiner under a slow sync g
   t.same(r.ids, [1, 2])
   const [early, late] = machine.applied.slice(-2)
   t.equal(early!.commands.length, 1)
-  t.equal(late!.timeMs - early!.timeMs, 80, 'its stamp is of the close of its own batch')
+  t.equal(late!.timeMs - early!.timeMs, 80, 'it is timestamped when its own batch is sealed')
 })
 
-/** What happens, in its order, where a batch of `count` is on its way to the disk and another one gathers. */
+/** The order of events when a batch of `count` commands is being flushed and another batch is open. */
 async function orderOf(count: number): Promise<string[]> {
   const { clock, store, replica, log } = await fakeWorld()
   store.held = true
@@ -68,17 +68,17 @@ async function orderOf(count: number): Promise<string[]> {
   return log.filter((line) => !line.startsWith('r reply') || line.endsWith('99'))
 }
 
-t.test('the next batch is on its way to the disk before the last one is applied', async (t) => {
+t.test('the next flush starts before a large batch is applied', async (t) => {
   const first = ['flush', 'durable', 'flush', 'apply 2', 'r flush']
   t.same(await orderOf(9), [...first, 'durable', 'apply 3', 'r reply 99', 'r flush'])
 })
 
-t.test('a few commands are answered before the next batch is on its way', async (t) => {
+t.test('a small batch is answered before the next flush starts', async (t) => {
   const first = ['flush', 'durable', 'apply 2', 'r flush', 'flush']
   t.same(await orderOf(8), [...first, 'durable', 'apply 3', 'r reply 99', 'r flush'])
 })
 
-t.test('a command past its deadline is refused when its batch closes, and never after it was proposed', async (t) => {
+t.test('an expired command is rejected before its batch is sealed, and never after', async (t) => {
   const { clock, store, replica, machine } = await fakeWorld()
   store.held = true
   const r = new Recorder()
@@ -100,13 +100,13 @@ t.test('a command past its deadline is refused when its batch closes, and never 
   t.equal(replica.inFlight, 0)
 })
 
-t.test('a closed batch takes nothing in', async (t) => {
+t.test('a sealed batch accepts no commands', async (t) => {
   const batch = new Batch(1)
-  batch.close(0, () => t.fail('nothing to refuse'))
-  t.throws(() => batch.add(renewal(), 10, new Recorder(), 1, 1, NEVER), /after it closed/)
+  batch.close(0, () => t.fail('nothing to reject'))
+  t.throws(() => batch.add(renewal(), 10, new Recorder(), 1, 1, NEVER), /sealed batch/)
 })
 
-t.test('full queues refuse at once, in count and in bytes; what was accepted is answered', async (t) => {
+t.test('a queue that is full by count or bytes rejects at once, and accepted commands are answered', async (t) => {
   const { clock, store, replica, machine } = await fakeWorld({ batchCommandsMax: 10, batchesMax: 2 })
   store.held = true
   const r = new Recorder()
@@ -118,7 +118,7 @@ t.test('full queues refuse at once, in count and in bytes; what was accepted is 
   t.ok(r.codes.every((code) => code === ERRORS.OVERLOADED.wire))
   t.ok(
     r.replies.every(({ fields }) => (fields[1] as number) >= 50),
-    'each is told when to come back',
+    'each rejection has a retry delay',
   )
   t.equal(r.flushes, 1)
   store.held = false
@@ -152,7 +152,7 @@ t.test('each recipient is flushed once per batch, replies in order', async (t) =
   )
 })
 
-t.test('whoever has waited is told before those who only learn that their command is done', async (t) => {
+t.test('a waiter whose wait has ended is flushed before other recipients', async (t) => {
   const { clock, replica, machine, log } = await fakeWorld()
   const waiting = new Recorder(log, 'waiting')
   replica.submit(waitingFor('a'), waiting, 1, 1, NEVER)
@@ -167,7 +167,7 @@ t.test('whoever has waited is told before those who only learn that their comman
   )
 })
 
-t.test('a recipient that throws loses its replies, nobody else does', async (t) => {
+t.test('a recipient that throws loses its replies without affecting others', async (t) => {
   const { clock, replica, fatals } = await fakeWorld()
   const good = new Recorder()
   let calls = 0
@@ -184,11 +184,11 @@ t.test('a recipient that throws loses its replies, nobody else does', async (t) 
   }
   await clock.settle()
   t.same(good.ids, [1, 2, 3])
-  t.equal(calls, 1, 'it is not asked again')
+  t.equal(calls, 1, 'it is not called again')
   t.same(fatals, [])
 })
 
-t.test('a detached recipient hears nothing more, its commands are executed all the same', async (t) => {
+t.test('a detached recipient gets no replies, but its commands execute', async (t) => {
   const { clock, store, replica, machine } = await fakeWorld()
   store.held = true
   const gone = new Recorder()
@@ -209,7 +209,7 @@ t.test('a detached recipient hears nothing more, its commands are executed all t
   )
 })
 
-t.test('a waiter gets QUEUED, then its answer under the same id', async (t) => {
+t.test('a waiter gets QUEUED, then its final reply under the same id', async (t) => {
   const { clock, replica, machine } = await fakeWorld()
   const r = new Recorder()
   replica.submit(waitingFor('x'), r, 5, 2, NEVER)
@@ -226,7 +226,7 @@ t.test('a waiter gets QUEUED, then its answer under the same id', async (t) => {
   t.equal(r.replies.length, 2, 'once')
 })
 
-t.test('waiters of a detached recipient are reported lost, also when QUEUED finds it gone', async (t) => {
+t.test('waiters of a detached recipient are reported lost, even if it detached before QUEUED', async (t) => {
   const { clock, store, replica, machine } = await fakeWorld()
   const r = new Recorder()
   replica.submit(waitingFor('x'), r, 1, 1, NEVER)
@@ -248,40 +248,37 @@ t.test('waiters of a detached recipient are reported lost, also when QUEUED find
   t.same(late.replies, [])
 })
 
-t.test(
-  'a lost connection is told before what its client asks for on the next one, also within one batch',
-  async (t) => {
-    const { clock, store, replica, machine } = await fakeWorld()
-    const first = new Recorder()
-    const second = new Recorder()
-    replica.submit(waitingFor('x'), first, 1, 1, NEVER)
-    await clock.settle()
-    store.held = true
-    replica.submit(renewal(), second, 1, 1, NEVER)
-    await clock.settle()
-    replica.submit(waitingFor('x'), second, 1, 2, NEVER)
-    replica.submit(renewal(), second, 2, 1, NEVER)
-    replica.detach(first)
-    store.held = false
-    store.release()
-    await clock.settle()
-    t.same(
-      machine.applied.at(-1)!.commands.map(({ op }) => op),
-      [INTERNAL_OP.waiterLost, OP.acquire, OP.renew],
-    )
-    t.same(
-      second.replies.map(({ id, code }) => [id, code]),
-      [
-        [1, OK],
-        [1, QUEUED],
-        [2, OK],
-      ],
-      'and everybody gets the answer to his own command',
-    )
-  },
-)
+t.test('a lost waiter is reported before its retry on a new connection, even within one batch', async (t) => {
+  const { clock, store, replica, machine } = await fakeWorld()
+  const first = new Recorder()
+  const second = new Recorder()
+  replica.submit(waitingFor('x'), first, 1, 1, NEVER)
+  await clock.settle()
+  store.held = true
+  replica.submit(renewal(), second, 1, 1, NEVER)
+  await clock.settle()
+  replica.submit(waitingFor('x'), second, 1, 2, NEVER)
+  replica.submit(renewal(), second, 2, 1, NEVER)
+  replica.detach(first)
+  store.held = false
+  store.release()
+  await clock.settle()
+  t.same(
+    machine.applied.at(-1)!.commands.map(({ op }) => op),
+    [INTERNAL_OP.waiterLost, OP.acquire, OP.renew],
+  )
+  t.same(
+    second.replies.map(({ id, code }) => [id, code]),
+    [
+      [1, OK],
+      [1, QUEUED],
+      [2, OK],
+    ],
+    'each command gets its own reply',
+  )
+})
 
-t.test('a retry takes over the answer of its waiter; somebody else who waited for it is told', async (t) => {
+t.test('a retry takes over its waiter, and the earlier recipient gets OUTCOME_UNKNOWN', async (t) => {
   const { clock, replica, machine } = await fakeWorld()
   const first = new Recorder()
   const second = new Recorder()
@@ -298,30 +295,35 @@ t.test('a retry takes over the answer of its waiter; somebody else who waited fo
   t.same(machine.lost, [], 'the waiter that was taken over is not lost with the first attempt')
 })
 
-t.test('the first entry of a run admits it; a machine that throws ends the process unanswered', async (t) => {
-  const { clock, store, replica, machine, fatals } = await fakeWorld()
-  t.match(store.entriesSeen[0]!.commands, [{ op: INTERNAL_OP.admitRun, member: 'm', nonce: /./, url: '', peerUrl: '' }])
-  t.equal(store.entriesSeen[0]!.term, 1)
-  const r = new Recorder()
-  machine.next = { throws: new Error('an invariant broke') }
-  replica.submit(renewal(), r, 1, 1, NEVER)
-  await clock.settle()
-  t.match(fatals, [/invariant/])
-  t.same(r.replies, [])
-  t.equal(replica.ready, false)
-})
+t.test(
+  'the first entry registers the incarnation; an exception in the machine is fatal and sends no reply',
+  async (t) => {
+    const { clock, store, replica, machine, fatals } = await fakeWorld()
+    t.match(store.entriesSeen[0]!.commands, [
+      { op: INTERNAL_OP.admitRun, member: 'm', nonce: /./, url: '', peerUrl: '' },
+    ])
+    t.equal(store.entriesSeen[0]!.term, 1)
+    const r = new Recorder()
+    machine.next = { throws: new Error('an invariant broke') }
+    replica.submit(renewal(), r, 1, 1, NEVER)
+    await clock.settle()
+    t.match(fatals, [/invariant/])
+    t.same(r.replies, [])
+    t.equal(replica.ready, false)
+  },
+)
 
 t.test(
-  'beats come about every 250 ms while anything is timed, and only where nothing else moves time on',
+  'time entries are appended about every 250 ms while anything can expire and no other entry advances time',
   async (t) => {
     const { clock, replica, machine } = await fakeWorld()
     const before = machine.applied.length
     await clock.run(2_000)
-    t.equal(machine.applied.length, before, 'nothing is timed: no entry')
+    t.equal(machine.applied.length, before, 'no entry while nothing can expire')
     machine.timed = true
     await clock.run(2_500)
     const beats = machine.applied.slice(before)
-    t.ok(beats.length >= 9 && beats.length <= 11, `${beats.length} beats in 2.5 s`)
+    t.ok(beats.length >= 9 && beats.length <= 11, `${beats.length} time entries in 2.5 s`)
     t.ok(beats.every((entry) => entry.commands.length === 1 && entry.commands[0]!.op === INTERNAL_OP.beat))
     for (let i = 1; i < beats.length; i++) t.ok(beats[i]!.timeMs - beats[i - 1]!.timeMs <= 250)
     const r = new Recorder()
@@ -334,7 +336,7 @@ t.test(
   },
 )
 
-t.test('an unfinished sweep is gone on with at once', async (t) => {
+t.test('an unfinished sweep continues immediately', async (t) => {
   const { clock, replica, machine } = await fakeWorld()
   machine.next = { moreDue: true }
   replica.submit(renewal(), new Recorder(), 1, 1, NEVER)
@@ -342,7 +344,7 @@ t.test('an unfinished sweep is gone on with at once', async (t) => {
   t.same(machine.applied.at(-1)!.commands, [{ op: INTERNAL_OP.sweep }])
 })
 
-t.test('a pause of the process gains no more cluster time than an election takes, whatever its length', async (t) => {
+t.test('a process pause of any length advances cluster time by at most an election timeout', async (t) => {
   const { clock, replica, machine } = await fakeWorld()
   const r = new Recorder()
   replica.submit(renewal(), r, 1, 1, NEVER)
@@ -354,7 +356,7 @@ t.test('a pause of the process gains no more cluster time than an election takes
   t.equal(machine.timeMs, clusterMs(before + 300))
 })
 
-t.test('a hung flush turns ready off after an election timeout and ends the process after 30 s', async (t) => {
+t.test('a hung flush makes the member unready after an election timeout, and is fatal after 30 s', async (t) => {
   const { clock, store, replica, fatals } = await fakeWorld()
   store.held = true
   replica.submit(renewal(), new Recorder(), 1, 1, NEVER)
@@ -364,13 +366,13 @@ t.test('a hung flush turns ready off after an election timeout and ends the proc
   t.equal(replica.ready, false)
   clock.stall(3_600_000)
   await clock.run(20_000)
-  t.same(fatals, [], 'waking up is no hang')
+  t.same(fatals, [], 'a process pause does not count as a hang')
   await clock.run(10_000)
-  t.match(fatals, [/flush hangs/])
+  t.match(fatals, [/flush has hung/])
   t.equal(fatals.length, 1)
 })
 
-t.test('a slow flush that ends makes the member ready again', async (t) => {
+t.test('the member is ready again when a slow flush completes', async (t) => {
   const { clock, store, replica } = await fakeWorld()
   store.held = true
   replica.submit(renewal(), new Recorder(), 1, 1, NEVER)

@@ -1,4 +1,4 @@
-/** A member whose disk does not answer: whoever asks it is told within two seconds, whatever it is, and goes on elsewhere. */
+/** A member whose disk hangs answers every request within two seconds, so that clients can move to another member. */
 import { ERRORS, OK, ProtocolError, QUEUED, type Reply } from '@leasehold/protocol'
 import type { MemoryDisk } from '@leasehold/server/storage'
 import t from 'tap'
@@ -6,7 +6,7 @@ import { World } from '../../support/replica-fixture.js'
 import { Cluster, type Member } from '../support/cluster.js'
 import { acquire, request } from '../support/commands.js'
 
-/** A disk that hangs until it is told to go on. */
+/** Hangs the disk until the returned function is called. */
 function hang({ disk }: { readonly disk: MemoryDisk }): () => void {
   const held: (() => void)[] = []
   disk.before = () => new Promise<void>((resolve) => void held.push(resolve))
@@ -16,7 +16,7 @@ function hang({ disk }: { readonly disk: MemoryDisk }): () => void {
   }
 }
 
-/** What a barrier comes to: nothing, or a code. */
+/** The outcome of a read barrier: null, or an error code. */
 const read = (member: Pick<Member, 'replica'>) =>
   member.replica.readBarrier().then(
     () => null,
@@ -24,7 +24,7 @@ const read = (member: Pick<Member, 'replica'>) =>
   )
 
 for (const role of ['leader', 'follower'] as const) {
-  t.test(`at a ${role} whose disk hangs, changes, waits and reads are answered within 2 s`, async (t) => {
+  t.test(`a ${role} whose disk hangs answers writes, queued acquires and reads within 2 s`, async (t) => {
     const cluster = await Cluster.of(3)
     t.equal((await cluster.leader.call(acquire('held'))).code, OK)
     const stuck = role === 'leader' ? cluster.leader : cluster.followers[0]!
@@ -33,7 +33,7 @@ for (const role of ['leader', 'follower'] as const) {
     const goOn = hang(stuck)
     const [change, another] = [stuck.ask(acquire('a')), stuck.ask(acquire('b'))]
     const reads: (string | null)[] = []
-    // Reads without end must not keep a leader in office.
+    // A steady stream of reads must not prevent the election of a new leader.
     for (let ms = 0; ms < 2_000; ms += 50) {
       void read(stuck).then((came) => reads.push(came))
       await cluster.run(50)
@@ -50,18 +50,18 @@ for (const role of ['leader', 'follower'] as const) {
     t.equal(reads.length, 40, 'all of them')
 
     const other = cluster.living.find((member) => member !== stuck)!
-    t.equal((await other.call(acquire('c'))).code, OK, 'the others go on')
+    t.equal((await other.call(acquire('c'))).code, OK, 'the other members keep serving')
     t.not(cluster.leader, stuck)
     const again = other.ask(acquire('held', 'w', { waitMs: 600_000, request: request(1) }), 2)
     t.equal((await cluster.until(again.first)).code, QUEUED)
-    t.equal(other.replica.status.waiters, 1, 'who waited has kept his place')
+    t.equal(other.replica.status.waiters, 1, 'the waiter has kept its place')
     goOn()
     await cluster.settled()
     await cluster.close()
   })
 }
 
-t.test('once the disk answers again, the member serves as before, and nothing was done twice', async (t) => {
+t.test('when the disk recovers, the member serves again and nothing was executed twice', async (t) => {
   const cluster = await Cluster.of(3)
   const stuck = cluster.leader
   const goOn = hang(stuck)
@@ -80,7 +80,7 @@ t.test('once the disk answers again, the member serves as before, and nothing wa
   t.same(cluster.fatals, [])
 })
 
-t.test('a single server whose disk hangs goes on reading, and refuses changes within 2 s', async (t) => {
+t.test('a single server whose disk hangs keeps serving reads, and fails writes within 2 s', async (t) => {
   const world = await World.serving()
   const goOn = hang(world)
   const codes: number[] = []
@@ -89,7 +89,7 @@ t.test('a single server whose disk hangs goes on reading, and refuses changes wi
   await world.clock.run(10)
   world.replica.submit(acquire('b'), to, 2, 1, Number.POSITIVE_INFINITY)
   await world.clock.run(1_900)
-  t.same(codes, [ERRORS.OUTCOME_UNKNOWN.wire, ERRORS.NO_QUORUM.wire], 'what may be written, and what will not be')
+  t.same(codes, [ERRORS.OUTCOME_UNKNOWN.wire, ERRORS.NO_QUORUM.wire], 'the sealed batch, then the open one')
   const reading = read(world)
   await world.clock.run(100)
   t.equal(await reading, null)

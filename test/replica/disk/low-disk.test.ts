@@ -1,4 +1,7 @@
-/** Disks that are nearly full: what grows is refused wherever it comes in, the rest goes on, and leadership goes only to where there is room. */
+/**
+ * When disks are nearly full, every member rejects space-consuming writes, other commands succeed, and leadership is
+ * transferred only to a member with free space.
+ */
 import { type ClientCommand, ERRORS, OK, type Reply } from '@leasehold/protocol'
 import { FORWARD } from '@leasehold/server/log'
 import { CHANNEL } from '@leasehold/server/ports'
@@ -11,9 +14,9 @@ import { acquire, agree, release, renew, request, tokenOf } from '../support/com
 import type { Sent } from '../support/network.js'
 
 const { gaugeMs, handoverAgainMs } = REPLICA_LIMITS
-/** The mark of these members is 1 MB, and 2 MB are enough again. */
+/** These members' disks are low below 1 MB of free space, and recover at 2 MB. */
 const LOW_BYTES = 500_000
-/** Until everybody has looked, and everybody was told. */
+/** Long enough for every member to check its disk and report to the others. */
 const TOLD_MS = 2 * gaugeMs + 100
 
 async function fill(member: Member, freeBytes = LOW_BYTES): Promise<void> {
@@ -30,7 +33,7 @@ const isHandover = ({ channel, bytes }: Sent): boolean =>
 const isStanding = ({ channel, bytes }: Sent): boolean =>
   channel === CHANNEL.forward && decodeForward(bytes).kind === FORWARD.standing
 
-/** From now on nobody is told how the others' disks are, and nobody hands over. */
+/** Drops all health reports and leadership transfers from now on. */
 function untold(cluster: Cluster): void {
   cluster.network.swallow = (sent) => isStanding(sent) || isHandover(sent)
 }
@@ -40,7 +43,7 @@ function refused(t: Test, reply: Reply, message: string): void {
   t.match(reply.fields[0], /nearly full.*nothing was executed/)
 }
 
-t.test('all disks are low: leadership settles, what grows is refused everywhere, the rest goes on', async (t) => {
+t.test('with all disks low, leadership is stable and only space-consuming writes are rejected', async (t) => {
   const cluster = await Cluster.of(3)
   const token = tokenOf(await cluster.leader.call(acquire('kept')))
   for (const member of cluster.members) await fill(member)
@@ -49,11 +52,11 @@ t.test('all disks are low: leadership settles, what grows is refused everywhere,
   const { term } = leader.replica.status
   await cluster.run(3 * handoverAgainMs)
   t.equal(cluster.leader.id, leader.id)
-  t.equal(leader.replica.status.term, term, 'nobody hands over to who has no room either')
+  t.equal(leader.replica.status.term, term, 'no transfer to a member whose disk is also low')
   for (const member of cluster.members) {
-    t.equal(member.replica.ready, true, 'renewals go on, and no member is better')
+    t.equal(member.replica.ready, true, 'renewals work, and no other member is healthier')
     refused(t, await member.call(acquire(`of/${member.id}`)), member.id)
-    refused(t, await member.call(acquire('kept', 'other', { waitMs: 1_000 })), 'nor is there room to wait')
+    refused(t, await member.call(acquire('kept', 'other', { waitMs: 1_000 })), 'queueing needs space too')
     t.equal((await member.call(renew('kept', token))).code, OK)
     await cluster.until(member.replica.readBarrier())
     t.same([member.replica.status.leases, member.replica.status.waiters], [1, 0])
@@ -67,7 +70,7 @@ t.test('all disks are low: leadership settles, what grows is refused everywhere,
   await cluster.close()
 })
 
-t.test('disks that fill up one by one: leadership goes to the last one, and to who first has room again', async (t) => {
+t.test('as disks fill up and recover one by one, leadership follows the free space', async (t) => {
   const cluster = await Cluster.of(3)
   const { term } = cluster.leader.replica.status
   const first = cluster.leader
@@ -77,13 +80,13 @@ t.test('disks that fill up one by one: leadership goes to the last one, and to w
   t.not(second, first)
   t.equal(first.replica.ready, false)
   for (const member of cluster.members) {
-    t.equal((await member.call(acquire(`one/${member.id}`))).code, OK, 'one low disk among three is not in the way')
+    t.equal((await member.call(acquire(`one/${member.id}`))).code, OK, 'one low disk in three is tolerated')
   }
   await fill(second)
   await cluster.run(TOLD_MS)
   const third = cluster.leader
   t.notOk([first, second].includes(third))
-  for (const member of cluster.members) refused(t, await member.call(acquire('two')), 'two are: they are the majority')
+  for (const member of cluster.members) refused(t, await member.call(acquire('two')), 'two low disks are a majority')
   await fill(third)
   await cluster.run(handoverAgainMs)
   t.equal(cluster.leader.id, third.id)
@@ -91,7 +94,7 @@ t.test('disks that fill up one by one: leadership goes to the last one, and to w
   makeRoom(first)
   await cluster.run(TOLD_MS)
   t.equal(cluster.leader.id, first.id)
-  refused(t, await first.call(acquire('three')), 'a leader with room alone is no majority')
+  refused(t, await first.call(acquire('three')), 'free space on the leader alone is not a majority')
   makeRoom(second)
   await cluster.run(TOLD_MS)
   for (const member of cluster.members) t.equal((await member.call(acquire(`four/${member.id}`))).code, OK)
@@ -100,7 +103,7 @@ t.test('disks that fill up one by one: leadership goes to the last one, and to w
   await cluster.close()
 })
 
-t.test('a member that is away has no room: what is left is protected', async (t) => {
+t.test('a member that is down does not count as having free space', async (t) => {
   const cluster = await Cluster.of(3)
   const [low, away] = cluster.followers as [Member, Member]
   const { leader } = cluster
@@ -116,42 +119,39 @@ t.test('a member that is away has no room: what is left is protected', async (t)
   await cluster.close()
 })
 
-t.test(
-  'what a follower has sent on before it knows: refused one by one, and what is with it is executed',
-  async (t) => {
-    const cluster = await Cluster.of(3)
-    const { leader } = cluster
-    const token = tokenOf(await leader.call(acquire('kept')))
-    const gone = tokenOf(await leader.call(acquire('gone')))
-    untold(cluster)
-    await fill(leader)
-    await cluster.run(TOLD_MS)
-    t.equal(cluster.leader.id, leader.id)
-    const [follower] = cluster.followers as [Member]
-    const commands: ClientCommand[] = [
-      ...[acquire('a'), renew('kept', token), acquire('b', 'h', { request: request(1) })],
-      ...[release('gone', gone), acquire('kept', 'other', { waitMs: 1_000 }), renew('gone', gone)],
-    ]
-    const asked = commands.map((command) => follower.ask(command).last)
-    const replies = await cluster.until(Promise.all(asked))
-    for (const at of [0, 2, 4]) refused(t, replies[at]!, `${at}`)
-    t.same(
-      [1, 3, 5].map((at) => replies[at]!.code),
-      [OK, OK, ERRORS.LEASE_LOST.wire],
-    )
-    t.equal(leader.replica.status.waiters, 0)
-    makeRoom(leader)
-    await cluster.run(TOLD_MS)
-    const again = await follower.call(acquire('b', 'h', { request: request(1) }))
-    t.equal(again.code, OK, 'the same request, once there is room')
-    const granted = (await agree(t, cluster)).filter(({ type }) => type === 'granted').map(({ name }) => name)
-    t.same(granted, ['kept', 'gone', 'b'])
-    await cluster.close()
-  },
-)
+t.test('the leader rejects only the space-consuming commands of a forwarded batch', async (t) => {
+  const cluster = await Cluster.of(3)
+  const { leader } = cluster
+  const token = tokenOf(await leader.call(acquire('kept')))
+  const gone = tokenOf(await leader.call(acquire('gone')))
+  untold(cluster)
+  await fill(leader)
+  await cluster.run(TOLD_MS)
+  t.equal(cluster.leader.id, leader.id)
+  const [follower] = cluster.followers as [Member]
+  const commands: ClientCommand[] = [
+    ...[acquire('a'), renew('kept', token), acquire('b', 'h', { request: request(1) })],
+    ...[release('gone', gone), acquire('kept', 'other', { waitMs: 1_000 }), renew('gone', gone)],
+  ]
+  const asked = commands.map((command) => follower.ask(command).last)
+  const replies = await cluster.until(Promise.all(asked))
+  for (const at of [0, 2, 4]) refused(t, replies[at]!, `${at}`)
+  t.same(
+    [1, 3, 5].map((at) => replies[at]!.code),
+    [OK, OK, ERRORS.LEASE_LOST.wire],
+  )
+  t.equal(leader.replica.status.waiters, 0)
+  makeRoom(leader)
+  await cluster.run(TOLD_MS)
+  const again = await follower.call(acquire('b', 'h', { request: request(1) }))
+  t.equal(again.code, OK, 'the same request succeeds once there is space')
+  const granted = (await agree(t, cluster)).filter(({ type }) => type === 'granted').map(({ name }) => name)
+  t.same(granted, ['kept', 'gone', 'b'])
+  await cluster.close()
+})
 
 t.test(
-  'batches in doubt between leaders with room and without: each is executed once, as the answer says',
+  'batches resent between leaders with and without free space execute once, as their replies report',
   async (t) => {
     for (let seed = 1; seed <= 12; seed++) {
       const cluster = await Cluster.of(3, seed)
@@ -159,7 +159,7 @@ t.test(
         [0, 1, 2].map(async (n) => tokenOf(await cluster.until(cluster.leader.ask(acquire(`kept/${n}`)).last))),
       )
       untold(cluster)
-      // Whoever leads next may be low, or not; nobody knows it of the other.
+      // The next leader's disk may or may not be low, and no member knows about the others.
       for (const member of cluster.members) if (Number(member.id.slice(1)) % 2 === seed % 2) await fill(member)
       await cluster.run(TOLD_MS)
       const victim = cluster.leader
@@ -177,7 +177,7 @@ t.test(
       const others = (await cluster.until(Promise.all(renewed))).map(({ code }) => code)
       t.ok(
         others.every((code) => code === OK || code === ERRORS.NO_QUORUM.wire),
-        `renewals are not refused: ${others}`,
+        `renewals are not rejected: ${others}`,
       )
       const told = new Set(asked.filter((_, i) => replies[i]!.code === OK).map(({ name }) => name))
       makeRoom(...cluster.members)
@@ -192,7 +192,7 @@ t.test(
   },
 )
 
-t.test('who cannot hand over does not try all the time', async (t) => {
+t.test('failed leadership transfers are retried only after an interval', async (t) => {
   const cluster = await Cluster.of(3)
   const { leader } = cluster
   const token = tokenOf(await leader.call(acquire('kept')))
@@ -206,7 +206,7 @@ t.test('who cannot hand over does not try all the time', async (t) => {
   await cluster.run(handoverAgainMs + TOLD_MS)
   t.equal(tries, 2)
   t.equal(cluster.leader.id, leader.id)
-  refused(t, await leader.call(acquire('a')), 'while it leads')
+  refused(t, await leader.call(acquire('a')), 'while it is the leader')
   t.equal((await leader.call(renew('kept', token))).code, OK)
   cluster.network.swallow = () => false
   await cluster.run(handoverAgainMs)

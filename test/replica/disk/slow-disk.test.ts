@@ -1,17 +1,17 @@
-/** A disk that answers, but slowly: the cluster must not go at its pace for longer than it has to, nor change its leader for nothing. */
+/** A leader with a slow disk transfers leadership, but only if that makes the cluster faster. */
 import { OK } from '@leasehold/protocol'
 import { REPLICA_LIMITS } from '@leasehold/server/replica'
 import t from 'tap'
 import { Cluster, type Member } from '../support/cluster.js'
 import { acquire } from '../support/commands.js'
 
-/** Each write takes so much longer from now on. */
+/** Delays each of the member's writes by `byMs` from now on. */
 function slow(cluster: Cluster, { disk }: Member, byMs: number): void {
   disk.before = (step) =>
     step.kind === 'commit' ? new Promise<void>((resolve) => void cluster.clock.after(byMs, resolve)) : undefined
 }
 
-/** One acquire after the other through this member. Returns how many were granted. */
+/** Sends sequential acquires through this member. Returns how many were granted. */
 async function work(cluster: Cluster, member: Member, name: string, forMs: number): Promise<number> {
   let granted = 0
   const untilMs = cluster.clock.monotonicMs() + forMs
@@ -22,7 +22,7 @@ async function work(cluster: Cluster, member: Member, name: string, forMs: numbe
   return granted
 }
 
-t.test('a leader whose disk is slow hands over to one whose disk is not', async (t) => {
+t.test('a leader with a slow disk transfers leadership to a member with a fast one', async (t) => {
   const cluster = await Cluster.of(3)
   const [first, other] = [cluster.leader, cluster.followers[0]!]
   await cluster.run(2_000)
@@ -31,14 +31,14 @@ t.test('a leader whose disk is slow hands over to one whose disk is not', async 
   const second = cluster.leader
   t.not(second, first)
   const granted = await work(cluster, other, 'afterwards', 2_000)
-  t.ok(granted > 100, `${granted} in two seconds, one after the other: nobody waits for the slow disk`)
+  t.ok(granted > 100, `${granted} sequential grants in two seconds: none waits for the slow disk`)
   await cluster.run(REPLICA_LIMITS.handoverAgainMs - 2_000)
   await work(cluster, other, 'much later', 2_000)
-  t.equal(cluster.leader, second, 'it stays there')
+  t.equal(cluster.leader, second, 'leadership does not move again')
   await cluster.close()
 })
 
-t.test('it goes on leading where the other disks are as slow, or after a single long write', async (t) => {
+t.test('the leader stays if all disks are slow, or after a single long write', async (t) => {
   const cluster = await Cluster.of(3)
   const { leader, followers } = cluster
   const { term } = leader.replica.status
@@ -54,7 +54,7 @@ t.test('it goes on leading where the other disks are as slow, or after a single 
   await cluster.close()
 })
 
-t.test('a member that is alone has nobody to hand over to', async (t) => {
+t.test('a single member with a slow disk keeps serving', async (t) => {
   const cluster = await Cluster.of(1)
   slow(cluster, cluster.leader, 100)
   t.ok((await work(cluster, cluster.leader, 'alone', 5_000)) > 20)

@@ -1,4 +1,4 @@
-/** How draws get into the log: each at most once, those of several members together, within bounds; and what quotas tell each other. */
+/** Draws execute at most once, are allocated together and are bounded. Also covers messages between quota services. */
 import {
   type Allocate,
   checkQuotaSpec,
@@ -30,7 +30,7 @@ import { formerVersion, THIS } from '../support/next-version.js'
 const WANT = [{ quota: 'q', claims: [[5, 1, 1]] as const }]
 const MANY = Array.from({ length: 2_000 }, (_, n) => ({ quota: `q${n}`, claims: [[1, 1, 1]] as const }))
 
-/** The draws of one member alone, with what it sends and orders. */
+/** A coordinator without a cluster, which records what it sends and proposes. */
 function alone(t: Test, format = FORMATS.max) {
   const clock = new VirtualClock()
   const sent: { to: string; message: ForwardedDraw }[] = []
@@ -64,10 +64,10 @@ const drawOf = (member: string, over: Partial<Draw> = {}): Draw => ({
 })
 const offered = (draw: Draw, of = 3): ForwardedDraw => ({ kind: FORWARD.draw, term: term(of), draw })
 
-t.test('a draw is sent to whoever leads, again and again, until it is seen applied', async (t) => {
+t.test('a draw is resent to the current leader until it is applied', async (t) => {
   const { clock, sent, draws, told, drawn } = alone(t)
   const seq = draws.draw([], WANT)
-  t.equal(sent.length, 0, 'nobody leads')
+  t.equal(sent.length, 0, 'there is no leader')
   t.throws(() => draws.draw([], WANT), /one draw at a time/)
   draws.follow(term(3), 'n2@d')
   t.match(sent, [{ to: 'n2@d', message: { term: 3, draw: { member: 'n1', run: 7, seq, wants: WANT } } }])
@@ -78,9 +78,9 @@ t.test('a draw is sent to whoever leads, again and again, until it is seen appli
   t.equal(sent.length, 2)
   draws.follow(term(4), null)
   draws.follow(term(5), 'n3@d')
-  t.match(sent.at(-1), { to: 'n3@d', message: { term: 5, draw: { seq } } }, 'the next leader hears of it')
+  t.match(sent.at(-1), { to: 'n3@d', message: { term: 5, draw: { seq } } }, 'resent to the next leader')
   draws.linked('n3@d', 'up')
-  t.equal(sent.length, 4, 'and again when the link is new')
+  t.equal(sent.length, 4, 'resent on a new link')
   draws.applied([drawn(seq, 6), drawn(seq - 1)])
   t.equal(draws.under, true)
   draws.applied([drawn(seq)])
@@ -89,28 +89,28 @@ t.test('a draw is sent to whoever leads, again and again, until it is seen appli
   t.equal(draws.draw([], WANT), seq + 1)
 })
 
-t.test('a snapshot says which draws were executed, and the next ones go on from there', async (t) => {
+t.test('a snapshot completes the draws that it covers, and numbering continues after them', async (t) => {
   const { draws, told } = alone(t)
   const seq = draws.draw([], WANT)
   draws.installed(seq - 1)
-  t.equal(draws.under, true, 'this one was not')
+  t.equal(draws.under, true, 'the snapshot does not cover this draw')
   draws.installed(seq + 4)
   t.equal(draws.under, false)
   t.same(told, [null, null])
   t.equal(draws.draw([], WANT), seq + 5)
 })
 
-t.test('a leader waits for those who drew lately, and judges all together', async (t) => {
+t.test('the leader waits for members that drew recently, and proposes their draws together', async (t) => {
   const { clock, ordered, draws } = alone(t)
   draws.lead(term(3))
   draws.draw([], WANT)
-  t.equal(ordered.length, 1, 'nobody else is to be expected')
+  t.equal(ordered.length, 1, 'no other member is expected')
   for (const member of ['n2', 'n3']) draws.forwarded(`${member}@d`, offered(drawOf(member)))
   clock.advance(REPLICA_LIMITS.drawGatherMs)
   draws.forwarded('n2@d', offered(drawOf('n2', { seq: 2 })))
   const before = ordered.length
   draws.forwarded('n3@d', offered(drawOf('n3', { seq: 2 })))
-  t.equal(ordered.length, before, 'n1 drew lately')
+  t.equal(ordered.length, before, 'n1 drew recently')
   clock.advance(REPLICA_LIMITS.drawGatherMs)
   t.same(
     ordered.at(-1)!.draws.map(({ member, seq }) => [member, seq]),
@@ -122,16 +122,16 @@ t.test('a leader waits for those who drew lately, and judges all together', asyn
   draws.forwarded('n2@d', offered(drawOf('n2', { seq: 3 }), 2))
   draws.forwarded('n2@d', offered(drawOf('n3', { seq: 3 })))
   clock.advance(REPLICA_LIMITS.drawLatelyMs)
-  t.equal(ordered.length, before + 1, 'not of another term, nor by anybody else')
+  t.equal(ordered.length, before + 1, 'draws for another term or member are ignored')
   draws.forwarded('n3@d', offered(drawOf('n3', { seq: 4 })))
-  t.equal(ordered.length, before + 2, 'nobody else drew lately')
+  t.equal(ordered.length, before + 2, 'no other member drew recently')
   draws.forwarded('n2@d', offered(drawOf('n2', { seq: 4 })))
   draws.follow(term(4), 'n2@d')
   clock.advance(100)
-  t.equal(ordered.length, before + 2, 'who leads no more orders nothing')
+  t.equal(ordered.length, before + 2, 'a former leader proposes nothing')
 })
 
-t.test('what goes into one entry is bounded', async (t) => {
+t.test('the draws in one entry are bounded', async (t) => {
   const { clock, ordered, draws } = alone(t)
   draws.lead(term(3))
   const wants = MANY.slice(0, LIMITS.drawQuotasMax).map(({ quota }) => ({
@@ -149,7 +149,7 @@ t.test('what goes into one entry is bounded', async (t) => {
   t.ok(ordered.every((one) => one.draws.length <= 2) && ordered.length >= 4)
 })
 
-t.test('a draw of another member is checked; what a later version says behind it is passed over', async (t) => {
+t.test('a forwarded draw is validated, and trailing fields from a later version are ignored', async (t) => {
   const draw = drawOf('n2', { reports: [{ quota: 'q', tab: 3, spent: 2, returned: 1 }] })
   const message = { kind: FORWARD.draw, term: term(3), draw } as const
   t.same(decodeForward(encodeForward(message)), message)
@@ -169,10 +169,10 @@ t.test('a draw of another member is checked; what a later version says behind it
   const { draws, logged } = alone(t)
   draws.lead(term(3))
   draws.forwarded('n3@d', offered(draw))
-  t.same(logged, ['draw of another member'])
+  t.same(logged, ['draw names the wrong member'])
 })
 
-t.test('what quotas tell each other is heard, unless it is of an older term or too long', async (t) => {
+t.test('peer messages are delivered unless they are from an older term or too large', async (t) => {
   const { draws } = alone(t)
   const heard: [string, number][] = []
   const stop = draws.onTold((from, message) => heard.push([from, message.length]))
@@ -198,14 +198,14 @@ t.test('what quotas tell each other is heard, unless it is of an older term or t
 const SPEC = checkQuotaSpec({ bandwidths: [{ tokens: 10, perMs: 3_600_000 }] })
 const quotaSet = (name: string): QuotaSet => ({ op: OP.quotaSet, principal: 'p', name, spec: SPEC, request: null })
 
-t.test('in a cluster: executed once, whoever leads meanwhile; and after a snapshot', async (t) => {
+t.test('a draw executes once despite resends, a leader change and a snapshot', async (t) => {
   const c = await Cluster.of(3, 1, { tailEntries: 8 })
   t.equal((await c.leader.call(quotaSet('q'))).code, OK)
   await c.run(100)
   const [drawer, other] = c.followers as [typeof c.leader, typeof c.leader]
   const told: (Drawn | null)[] = []
   drawer.replica.onDrawn((drawn) => told.push(drawn))
-  // Nobody answers the leader for a while: the draw is sent twice.
+  // The leader's Raft messages are dropped for a while, so the draw is sent twice.
   const { leader } = c
   let silentUntilMs = c.clock.monotonicMs() + 280
   c.network.swallow = ({ from, channel }) =>
@@ -215,7 +215,7 @@ t.test('in a cluster: executed once, whoever leads meanwhile; and after a snapsh
   t.match(told, [{ outcomes: [{ granted: 4 }] }], 'once')
   t.match(drawer.replica.state.quota('q'), { available: 6, outstanding: 4 })
 
-  // The leader dies before it has heard of it.
+  // The leader dies before it receives the draw.
   const second = c.leader === drawer ? other : drawer
   const from = second === drawer ? told : []
   if (second !== drawer) second.replica.onDrawn((drawn) => from.push(drawn))
@@ -234,7 +234,7 @@ t.test('in a cluster: executed once, whoever leads meanwhile; and after a snapsh
   await dead.start({ tailEntries: 8 })
   await c.settled()
 
-  // Cut off for so long that a snapshot takes the state's place.
+  // Partitioned for long enough to need a snapshot.
   const [away] = c.followers as [typeof c.leader]
   const awayTold: (Drawn | null)[] = []
   away.replica.onDrawn((drawn) => awayTold.push(drawn))
@@ -243,7 +243,7 @@ t.test('in a cluster: executed once, whoever leads meanwhile; and after a snapsh
   const { lastIndex } = c.leader.replica.status
   c.network.swallow = () => false
   for (let ms = 0; away.replica.status.appliedIndex < logIndex(lastIndex); ms += 50) {
-    if (ms > 20_000) throw new Error('it does not come back')
+    if (ms > 20_000) throw new Error('the member did not catch up')
     await c.run(50)
   }
   await c.settled()
@@ -254,7 +254,7 @@ t.test('in a cluster: executed once, whoever leads meanwhile; and after a snapsh
   await c.close()
 })
 
-t.test('quotas come into use once every member knows them, and no former member hears of them before', async (t) => {
+t.test('quotas are enabled once every member supports them, and older members receive no quota messages', async (t) => {
   const former = await formerVersion(t)
   const c = await Cluster.of(3, 1, {}, former)
   const members = [...c.members]
@@ -267,14 +267,14 @@ t.test('quotas come into use once every member knows them, and no former member 
     await member.start()
     await c.settled()
     if (c.living.some(({ version }) => version !== THIS)) {
-      t.throws(() => member.replica.draw([], WANT), /before every member knows of quotas/)
+      t.throws(() => member.replica.draw([], WANT), /before every member supports quotas/)
       t.equal((await member.call(quotaSet('q'))).code, ERRORS.UPGRADE_PENDING.wire)
       early += Number(member.replica.sendToPeer(c.leader.peer, new Uint8Array(3)))
     }
   }
-  t.equal(early, 0, 'nothing is told before')
+  t.equal(early, 0, 'no peer message is sent before the upgrade completes')
   for (let ms = 0; c.leader.replica.state.format < 2; ms += 50) {
-    if (ms > 5_000) throw new Error('the format stays')
+    if (ms > 5_000) throw new Error('the format was not raised')
     await c.run(50)
   }
   t.equal((await c.leader.call(quotaSet('q'))).code, OK)
@@ -285,11 +285,11 @@ t.test('quotas come into use once every member knows them, and no former member 
   await drawer.kill()
   await drawer.start()
   await c.settled()
-  t.match(drawer.replica.state.quota('q'), { outstanding: 5 }, 'it is there after a start')
+  t.match(drawer.replica.state.quota('q'), { outstanding: 5 }, 'the draw survives a restart')
   await c.close()
 })
 
-t.test('priorities enter the log only once every member knows them', async (t) => {
+t.test('priorities enter the log only once every member supports them', async (t) => {
   const priorities = (format: number) => {
     const { draws, ordered } = alone(t, format)
     draws.lead(term(3))

@@ -1,4 +1,4 @@
-/** What members want in advance is cut to what is left beside all who wait. */
+/** Prefetch claims are trimmed to the tokens that remain after all waiting requests. */
 import { type Claim, checkQuotaSpec, type Draw, IN_ADVANCE, type QuotaView, run } from '@leasehold/protocol'
 import t from 'tap'
 import { PrefetchLimiter } from '#server/replica/draws/prefetch-limiter.js'
@@ -23,18 +23,18 @@ function world(available: Readonly<Record<string, number>>) {
   return { advances, draw, ordered }
 }
 
-t.test('who waits comes first, at whichever member; what is wanted in advance has the rest', async (t) => {
+t.test('waiting requests on any member come first, and prefetches get the rest', async (t) => {
   const { draw, ordered } = world({ top: 10, a: 10 })
   t.same(ordered(draw('n1', 1, 'a', [6, 1, IN_ADVANCE]), draw('n2', 1, 'a', [5, 1, 5], [4, 1, 1])), [1, 5, 4])
 })
 
-t.test('a quota beside has the same parent; one that is gone has nothing to do with it', async (t) => {
+t.test('sibling quotas share the tokens of their parent, and a deleted quota is not trimmed', async (t) => {
   const { draw, ordered } = world({ top: 10, a: 8, b: 8 })
   t.same(ordered(draw('n1', 1, 'a', [8, 1, IN_ADVANCE]), draw('n2', 1, 'b', [7, 1, 7])), [3, 7])
   t.same(ordered(draw('n1', 2, 'gone', [8, 1, IN_ADVANCE])), [8])
 })
 
-t.test('what was ordered and is not applied yet is not there for anybody', async (t) => {
+t.test('tokens of draws that are proposed but not yet applied count as spent', async (t) => {
   const { advances, draw, ordered } = world({ top: 10, a: 10 })
   t.same(ordered(draw('n1', 1, 'a', [7, 1, 7])), [7])
   t.same(ordered(draw('n2', 1, 'a', [5, 1, IN_ADVANCE])), [3])

@@ -1,4 +1,4 @@
-/** What a leader keeps for those who drew lately, while others draw: their share of what flowed in since, and no more than they want. */
+/** The leader reserves for each absent member its share of the refill since its last draw, up to what it requested. */
 import { checkQuotaSpec, type Draw, LIMITS, type QuotaView, run } from '@leasehold/protocol'
 import { REPLICA_LIMITS } from '@leasehold/server/replica'
 import t from 'tap'
@@ -19,7 +19,7 @@ function world() {
     wait: (ms: number) => {
       nowMs += ms
     },
-    /** Each of these draws now; what is kept beside, by quota. */
+    /** Makes each of these members draw now. Returns the reserved tokens by quota. */
     beside: (wants: Readonly<Record<string, Readonly<Record<string, number | readonly [number, number]>>>>) => {
       const draws = Object.entries(wants).map(
         ([member, quotas]): Draw => ({
@@ -38,25 +38,25 @@ function world() {
   }
 }
 
-t.test('who is away keeps his share of what flows in, up to what he wants', async (t) => {
+t.test('an absent member keeps its share of the refill, up to what it requested', async (t) => {
   const { set, wait, beside, reserves } = world()
   set('q')
-  t.same(beside({ n1: { q: 50 }, n2: { q: 200 } }), {}, 'everybody is here')
+  t.same(beside({ n1: { q: 50 }, n2: { q: 200 } }), {}, 'no member is absent')
   wait(60)
-  t.same(beside({ n1: { q: 50 } }), { q: 30 }, 'one of two, for sixty milliseconds')
+  t.same(beside({ n1: { q: 50 } }), { q: 30 }, 'half of the refill for 60 ms')
   wait(240)
   t.same(beside({ n1: { q: 50 } }), { q: 150 })
   wait(200)
-  t.same(beside({ n3: { q: 0 } }), {}, 'nobody draws any')
-  t.same(beside({ n3: { q: 1 } }), { q: 216 }, 'a third of the time since for each, and one wants no more than fifty')
+  t.same(beside({ n3: { q: 0 } }), {}, 'no tokens are requested')
+  t.same(beside({ n3: { q: 1 } }), { q: 216 }, 'a third of the refill each, capped at 50 for n1')
   wait(REPLICA_LIMITS.drawLatelyMs)
-  t.same(beside({ n1: { q: 50 } }), {}, 'he will not come any more')
+  t.same(beside({ n1: { q: 50 } }), {}, 'inactive members are forgotten')
   wait(100)
   reserves.clear()
-  t.same(beside({ n2: { q: 50 } }), {}, 'another reign knows nothing of the one before')
+  t.same(beside({ n2: { q: 50 } }), {}, 'a new term starts without reserves')
 })
 
-t.test('tenants of one parent have shares by weight, however many members they draw at', async (t) => {
+t.test('sibling quotas share by weight, however many members draw from each', async (t) => {
   const { set, wait, beside } = world()
   set('p')
   set('a', { parent: 'p', weight: 3 })
@@ -64,11 +64,11 @@ t.test('tenants of one parent have shares by weight, however many members they d
   set('other')
   beside({ n1: { a: 500, other: 500 }, n2: { a: 500, b: 500 } })
   wait(100)
-  t.same(beside({ n3: { b: 500 } }), { a: 75, b: 12 }, 'of b, half is for each of its members')
-  t.same(beside({ n3: { gone: 5 } }), {}, 'nobody else has anything to do with that')
+  t.same(beside({ n3: { b: 500 } }), { a: 75, b: 12 }, "each of b's two members has half of its share")
+  t.same(beside({ n3: { gone: 5 } }), {}, 'other quota trees are not affected')
 })
 
-t.test('what is guaranteed is kept first, and the rest by weight', async (t) => {
+t.test('guaranteed shares are reserved first, and the rest by weight', async (t) => {
   const { set, wait, beside } = world()
   set('p')
   set('a', { parent: 'p', weight: 3 })
@@ -76,24 +76,24 @@ t.test('what is guaranteed is kept first, and the rest by weight', async (t) => 
   set('b/all', { parent: 'b', guaranteedPercent: 100 })
   beside({ n1: { a: 500, b: 500 } })
   wait(100)
-  t.same(beside({ n2: { p: 1 } }), { a: 24, b: 68 }, 'sixty of a hundred, and a fifth of the others')
+  t.same(beside({ n2: { p: 1 } }), { a: 24, b: 68 }, 'b has 60 of 100, and a fifth of the rest')
   beside({ n1: { b: 500, 'b/all': 500 } })
   wait(100)
-  t.same(beside({ n2: { a: 1 } }), { b: 50, 'b/all': 50 }, 'no more than flows in')
+  t.same(beside({ n2: { a: 1 } }), { b: 50, 'b/all': 50 }, 'never more than the refill')
 })
 
-t.test('nothing is kept that would be of no use, nor of a quota that is slow', async (t) => {
+t.test('nothing is reserved below the minimum grant, or for a quota that refills slowly', async (t) => {
   const { set, wait, beside } = world()
   set('q')
   set('slow', { bandwidths: [{ tokens: 10, perMs: 3_600_000 }] })
   beside({ n1: { q: [80, 80], slow: 1 } })
   wait(100)
-  t.same(beside({ n2: { q: 1, slow: 10 } }), {}, 'he needs eighty, and has fifty')
+  t.same(beside({ n2: { q: 1, slow: 10 } }), {}, 'n1 needs 80, and its share is 50')
   wait(100)
   t.same(beside({ n2: { q: 1 } }), { q: 80 })
 })
 
-t.test('what is named with one allocation is bounded', async (t) => {
+t.test('the reserves in one allocation are bounded', async (t) => {
   const { set, wait, beside } = world()
   set('p')
   const names = Array.from({ length: REPLICA_LIMITS.reservedMax + 10 }, (_, n) => `q${n}`)

@@ -22,10 +22,10 @@ function refused(t: Test, act: () => unknown, code: string, sentence: RegExp): v
     t.match(error.message, sentence)
     return
   }
-  t.fail(`not refused: ${sentence}`)
+  t.fail(`not rejected: ${sentence}`)
 }
 
-t.test('a new member learns first, then votes through both majorities', async (t) => {
+t.test('a new member joins as a learner, and is promoted through a joint configuration', async (t) => {
   const learning = changed(three, { kind: 'add', peer: 'n4@d', address: 'n4:7421' }, all(three))
   t.same(lists(learning), { voters: three.voters, outgoing: [], learners: ['n4@d'] })
   t.equal(learning.addresses['n4@d'], 'n4:7421')
@@ -36,34 +36,34 @@ t.test('a new member learns first, then votes through both majorities', async (t
   t.equal(left(after), null)
 })
 
-t.test('a wiped member takes the place of its old directory in one change', async (t) => {
+t.test('a wiped member replaces its old directory in one change', async (t) => {
   const learning = changed(three, { kind: 'add', peer: 'n3@z', address: 'n3@c:7421' }, all(three, ['n3@c']))
   refused(
     t,
     () => changed(learning, { kind: 'promote', member: 'n3' }, all(learning)),
     'MEMBERSHIP_CONFLICT',
-    /n3@c or n3@z: say which/,
+    /n3 is ambiguous: specify n3@c or n3@z/,
   )
   const joint = changed(learning, { kind: 'promote', member: 'n3@z' }, all(learning, ['n3@c']))
   t.same(lists(joint), { voters: ['n1@a', 'n2@b', 'n3@z'], outgoing: ['n1@a', 'n2@b', 'n3@c'], learners: [] })
-  t.same(Object.keys(left(joint)!.addresses).sort(), ['n1@a', 'n2@b', 'n3@z'], 'the old one is known no more')
+  t.same(Object.keys(left(joint)!.addresses).sort(), ['n1@a', 'n2@b', 'n3@z'], 'the old directory is removed')
 })
 
-t.test('a voter goes through both majorities, a learner at once', async (t) => {
+t.test('a voter is removed through a joint configuration, and a learner directly', async (t) => {
   const joint = changed(three, { kind: 'remove', member: 'n2' }, all(three))
   t.same(lists(joint), { voters: ['n1@a', 'n3@c'], outgoing: three.voters, learners: [] })
-  t.ok(joint.addresses['n2@b'], 'it is reached until it is over')
+  t.ok(joint.addresses['n2@b'], 'its address is kept until the change completes')
   t.same(Object.keys(left(joint)!.addresses), ['n1@a', 'n3@c'])
   const learning = of(['n1@a'], ['n2@b'])
   t.same(lists(changed(learning, { kind: 'remove', member: 'n2@b' }, all(learning))), lists(of(['n1@a'])))
 })
 
-t.test('what is done already is no change', async (t) => {
+t.test('a change that is already done returns the same configuration', async (t) => {
   t.equal(changed(three, { kind: 'promote', member: 'n2' }, all(three)), three)
   t.equal(changed(three, { kind: 'add', peer: 'n2@b', address: 'n2@b:7421' }, all(three)), three)
 })
 
-t.test('what could leave the cluster without a majority, or does not fit, is refused', async (t) => {
+t.test('a change that is invalid or could lose the majority is rejected', async (t) => {
   const learning = of(['n1@a', 'n2@b', 'n3@c'], ['n4@d'])
   const lagging = (peer: PeerId, replication: PeerStanding['replication']) =>
     all(learning).map((one) => (one.peer === peer ? { ...one, behind: 3, replication } : one))
@@ -73,7 +73,7 @@ t.test('what could leave the cluster without a majority, or does not fit, is ref
       three,
       { kind: 'remove', member: 'n1' },
       all(three, ['n2@b']),
-      /these do not answer: n2@b; no majority would be left/,
+      /voters do not answer: n2@b; no majority would be left/,
     ],
     [three, { kind: 'remove', member: 'n2' }, all(three, ['n2@b', 'n3@c']), /no majority would be left/],
     [of(['n1@a']), { kind: 'remove', member: 'n1' }, all(of(['n1@a'])), /n1@a is the last voter/],
@@ -82,9 +82,9 @@ t.test('what could leave the cluster without a majority, or does not fit, is ref
     [learning, { kind: 'promote', member: 'n4' }, lagging('n4@d', 'behind'), /n4@d is 3 log entries behind/],
     [learning, { kind: 'promote', member: 'n4' }, lagging('n4@d', 'snapshot'), /n4@d is still receiving a snapshot/],
     [learning, { kind: 'remove', member: 'n2' }, lagging('n3@c', 'behind'), /need n3@c, which has not caught up/],
-    [joint, { kind: 'remove', member: 'n3' }, all(joint), /another change of the voters is under way/],
-    [three, { kind: 'add', peer: 'n2@b', address: 'x:1' }, all(three), /n2@b is a member already, at n2@b:7421/],
-    [learning, { kind: 'add', peer: 'n4@e', address: 'x:1' }, all(learning), /n4 learns already, as n4@d/],
+    [joint, { kind: 'remove', member: 'n3' }, all(joint), /another change of the voters is in progress/],
+    [three, { kind: 'add', peer: 'n2@b', address: 'x:1' }, all(three), /n2@b is already a member, at n2@b:7421/],
+    [learning, { kind: 'add', peer: 'n4@e', address: 'x:1' }, all(learning), /n4 already has the learner n4@d/],
     [three, { kind: 'add', peer: 'n9@e', address: 'n2@b:7421' }, all(three), /is the address of n2@b/],
     [three, { kind: 'add', peer: 'n9', address: 'x:1' }, all(three), /MEMBER@DIRECTORY/],
   ]
@@ -99,7 +99,7 @@ t.test('a dead voter can be removed while the rest is a majority before and afte
   t.same(joint.voters, ['n1@a', 'n2@b'])
 })
 
-t.test('a member that moved is known at its new address, once it says so', async (t) => {
+t.test('the configuration follows a member that registers a new address', async (t) => {
   const moved = readdressed(three, [
     { id: 'n1', peerUrl: 'n1@a:7421' },
     { id: 'n2', peerUrl: 'elsewhere:1' },
@@ -112,11 +112,11 @@ t.test('a member that moved is known at its new address, once it says so', async
   t.equal(
     readdressed(of(['n1@a'], ['n1@b']), [{ id: 'n1', peerUrl: 'x:1' }]),
     null,
-    'two directories: which one spoke?',
+    'ambiguous for a member with two directories',
   )
 })
 
-t.test('whatever is asked for, neighbouring configurations share a majority', async (t) => {
+t.test('the majorities of consecutive configurations always overlap', async (t) => {
   const act = fc.record({ kind: fc.constantFrom('add', 'promote', 'remove', 'left'), at: fc.nat(5) })
   const majorities = ({ voters, outgoing }: Configuration) => [voters, outgoing].filter((list) => list.length > 0)
   const overlap = (a: readonly PeerId[], b: readonly PeerId[]) => {

@@ -75,7 +75,7 @@ for (const { entries, leasesPerEntry, kilobytesPerSecond, snapshot } of CASES) {
   })
 }
 
-t.test('a learner that caught up and then fell behind by a few large entries is refused again', async (t) => {
+t.test('a learner that caught up and then fell behind by a few large entries cannot be promoted', async (t) => {
   const cluster = await Cluster.of(1)
   await addLearner(cluster, 100)
   await cluster.run(1_000)

@@ -17,7 +17,7 @@ const of = (voters: PeerId[], learners: PeerId[] = [], outgoing: PeerId[] = []):
   return checkConfiguration({ voters, learners, outgoing, addresses })
 }
 
-/** A leader's log and machine, as far as a change sees them. */
+/** A fake of the leader's log and state machine. */
 class Leader {
   leading = true
   mayReconfigure = true
@@ -30,7 +30,7 @@ class Leader {
     state: () => this as never,
     nowMs: () => this.nowMs,
     order: (command: Command) => {
-      if (command.op !== INTERNAL_OP.configure) throw new Error('an order of another kind')
+      if (command.op !== INTERNAL_OP.configure) throw new Error('unexpected command')
       this.orders.push(command.configuration)
     },
   })
@@ -50,14 +50,14 @@ class Leader {
     }
   }
 
-  /** The last order is committed and applied. */
+  /** Commits and applies the last proposal. */
   apply(): void {
     this.configuration = this.orders.at(-1)!
     this.changes.applied()
   }
 }
 
-t.test('a change of the voters is done once the joint configuration was left', async (t) => {
+t.test('a voter change completes when the joint configuration ends', async (t) => {
   const leader = new Leader()
   let done = false
   const change = leader.changes.change({ kind: 'remove', member: 'n3' }).then(() => {
@@ -71,7 +71,7 @@ t.test('a change of the voters is done once the joint configuration was left', a
   t.notOk(done)
   leader.mayReconfigure = false
   leader.changes.tick()
-  t.equal(leader.orders.length, 1, 'nor before the log may')
+  t.equal(leader.orders.length, 1, 'nor before the log allows it')
   leader.mayReconfigure = true
   leader.changes.tick()
   t.same(leader.orders[1], of(['n1@a', 'n2@b']))
@@ -81,13 +81,13 @@ t.test('a change of the voters is done once the joint configuration was left', a
   t.equal(leader.orders.length, 2)
 })
 
-t.test('a change that is done already orders nothing', async (t) => {
+t.test('a change that is already done proposes nothing', async (t) => {
   const leader = new Leader()
   await leader.changes.change({ kind: 'promote', member: 'n2' })
   t.same(leader.orders, [])
 })
 
-t.test('a new leader leaves the joint configuration that another one began', async (t) => {
+t.test('a new leader completes a joint configuration that its predecessor began', async (t) => {
   const leader = new Leader()
   leader.configuration = of(['n1@a', 'n2@b'], [], ['n1@a', 'n2@b', 'n3@c'])
   leader.changes.reign()
@@ -95,7 +95,7 @@ t.test('a new leader leaves the joint configuration that another one began', asy
   t.same(leader.orders, [of(['n1@a', 'n2@b'])])
 })
 
-t.test('one change at a time, and by leaders alone', async (t) => {
+t.test('only the leader accepts changes, one at a time', async (t) => {
   const leader = new Leader()
   const add = { kind: 'add', peer: 'n4@d', address: 'n4:1' } as const
   leader.mayReconfigure = false
@@ -112,7 +112,7 @@ t.test('one change at a time, and by leaders alone', async (t) => {
   t.equal(leader.orders.length, 1)
 })
 
-t.test('who asked hears when the leader goes, when it takes long, and when the member ends', async (t) => {
+t.test('a pending change fails on a leader change, a timeout or a shutdown', async (t) => {
   const ends: [(leader: Leader) => void, string][] = [
     [(leader) => leader.changes.reign(), 'OUTCOME_UNKNOWN'],
     [
@@ -132,7 +132,7 @@ t.test('who asked hears when the leader goes, when it takes long, and when the m
   }
 })
 
-t.test('a member that comes in at another address is known there', async (t) => {
+t.test('the leader proposes the new address of a member once', async (t) => {
   const leader = new Leader()
   leader.members = [{ id: 'n2', peerUrl: 'elsewhere:7421' }]
   leader.changes.tick()

@@ -4,6 +4,6 @@ import { joinLate, killMidway, resize } from '../support/resized.js'
 t.setTimeout(600_000)
 
 for (const seed of [2, 3, 4]) resize(seed)
-// Each seed is another moment within a change.
+// Each seed kills at a different moment within a change.
 for (const seed of [1, 2, 4, 5, 6, 7, 8]) killMidway(seed)
 joinLate()

@@ -1,4 +1,4 @@
-/** Which batch a command joins. */
+/** Tests which batch a command joins. */
 import type { ClientCommand } from '@leasehold/protocol'
 import t from 'tap'
 import { INTAKE_LIMITS } from '#server/intake/limits.js'
@@ -6,7 +6,7 @@ import { BatchQueue } from '#server/replica/propose/batch-queue.js'
 import { Inbox } from '../../support/replica-fixture.js'
 import { acquire, renew } from '../support/commands.js'
 
-t.test('renewals leave with the next batch, whatever has gathered, as far as there is room for them', async (t) => {
+t.test('renewals join the first batch that has room, ahead of other queued commands', async (t) => {
   const gathering = new BatchQueue({ batchCommandsMax: 16 })
   const add = (command: ClientCommand, id: number) => gathering.add(command, new Inbox(), id, 1, 1_000, () => 0)
   for (let i = 0; i < 40; i++) add(acquire(`n${i}`), 0)
@@ -15,18 +15,21 @@ t.test('renewals leave with the next batch, whatever has gathered, as far as the
   t.same([renewals(), renewals(), renewals()], [[1, 2], [3], []])
 })
 
-t.test('a slow processor gets short batches, and takes all that the front door lets in', async (t) => {
-  const sizesAt = (commandMs: number) => {
-    const gathering = new BatchQueue()
-    for (let i = 0; i < 100; i++) {
-      gathering.applied(500, 500 * commandMs)
-      gathering.applied(1, 50)
+t.test(
+  'a slow CPU gets shorter batches, and the queue still holds everything that admission control admits',
+  async (t) => {
+    const sizesAt = (commandMs: number) => {
+      const gathering = new BatchQueue()
+      for (let i = 0; i < 100; i++) {
+        gathering.applied(500, 500 * commandMs)
+        gathering.applied(1, 50)
+      }
+      const [command, to] = [acquire('n'), new Inbox()]
+      let taken = 0
+      while (gathering.add(command, to, 0, 1, 1_000, () => 0)) taken++
+      t.ok(taken >= INTAKE_LIMITS.inFlightMax, `${taken} commands fit`)
+      return gathering.take()!.count
     }
-    const [command, to] = [acquire('n'), new Inbox()]
-    let taken = 0
-    while (gathering.add(command, to, 0, 1, 1_000, () => 0)) taken++
-    t.ok(taken >= INTAKE_LIMITS.inFlightMax, `${taken} find room`)
-    return gathering.take()!.count
-  }
-  t.same([0.002, 0.0199, 1].map(sizesAt), [1_792, 604, 384])
-})
+    t.same([0.002, 0.0199, 1].map(sizesAt), [1_792, 604, 384])
+  },
+)

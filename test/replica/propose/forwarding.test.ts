@@ -1,4 +1,4 @@
-/** The ledgers of batches on their way: what waits at a leader, and what an origin may say of what it sent. */
+/** The bookkeeping of forwarded batches: the leader's queue, and the sender's pending batches. */
 import { type ClientCommand, encodeCommands, fencingToken, OP, run, term } from '@leasehold/protocol'
 import { FORWARD, type ForwardedBatch, type ForwardRefusal, REFUSAL } from '@leasehold/server/log'
 import { REPLICA_LIMITS } from '@leasehold/server/replica'
@@ -27,10 +27,10 @@ function leaderOf(of: number) {
   return { queue, refused }
 }
 
-t.test('a leader takes batches of its own term alone, and says which it did not take', async (t) => {
+t.test('the leader accepts only batches for its own term, and sends rejections for the others', async (t) => {
   const { queue, refused } = leaderOf(5)
   t.equal(queue.offer('n1@d', batch()), true)
-  t.equal(queue.offer('n1@d', batch({ term: term(4), batch: 2 })), false, 'one that was long on its way')
+  t.equal(queue.offer('n1@d', batch({ term: term(4), batch: 2 })), false, 'a delayed batch from an earlier term')
   t.equal(queue.offer('n1@d', batch({ term: term(6), batch: 3 })), false)
   t.same(
     refused.map(([to, { term, batch, reason }]) => [to, term, batch, reason]),
@@ -46,7 +46,7 @@ t.test('a leader takes batches of its own term alone, and says which it did not 
   t.equal(queue.empty, true)
 })
 
-t.test('what has not been appended when a reign ends is refused, and never appended', async (t) => {
+t.test('batches that are still queued when a term ends are rejected, and never appended', async (t) => {
   const { queue, refused } = leaderOf(5)
   queue.offer('n1@d', batch())
   queue.follow()
@@ -57,7 +57,7 @@ t.test('what has not been appended when a reign ends is refused, and never appen
   t.same(queue.take(), [])
 })
 
-t.test('what waits at a leader is bounded in count and bytes', async (t) => {
+t.test('the queue of forwarded batches is bounded in count and bytes', async (t) => {
   const { queue, refused } = leaderOf(5)
   for (let n = 1; n <= REPLICA_LIMITS.inboundMax; n++) t.equal(queue.offer('n1@d', batch({ batch: n })), true)
   t.equal(queue.offer('n1@d', batch({ batch: 9_999 })), false)
@@ -67,7 +67,7 @@ t.test('what waits at a leader is bounded in count and bytes', async (t) => {
   t.equal(queue.offer('n1@d', large), false)
 })
 
-t.test('nobody speaks for another member', async (t) => {
+t.test('a batch that names another member or is malformed is invalid', async (t) => {
   const { queue } = leaderOf(5)
   t.throws(() => queue.offer('n2@d', batch()), { code: 'INVALID_ARGUMENT' })
   t.throws(() => queue.offer('n1@d', batch({ body: new Uint8Array([1, 2, 3]) })), { code: 'INVALID_ARGUMENT' })
@@ -92,29 +92,26 @@ function sent(count: number) {
   return { origin, numbers, send }
 }
 
-t.test(
-  'batches are sent in order, as far as there is room, and again from the first when the way is lost',
-  async (t) => {
-    const { origin, numbers, send } = sent(4)
-    send(2)
-    t.same(numbers, [1, 2])
-    send()
-    t.same(numbers, [1, 2, 3, 4])
-    t.equal(origin.allSent, true)
-    origin.lost()
-    numbers.length = 0
-    send()
-    t.same(numbers, [1, 2, 3, 4])
-  },
-)
+t.test('batches are sent in order while there is room, and all are resent after a link failure', async (t) => {
+  const { origin, numbers, send } = sent(4)
+  send(2)
+  t.same(numbers, [1, 2])
+  send()
+  t.same(numbers, [1, 2, 3, 4])
+  t.equal(origin.allSent, true)
+  origin.lost()
+  numbers.length = 0
+  send()
+  t.same(numbers, [1, 2, 3, 4])
+})
 
-t.test('only what was sent once, and refused, was surely not executed', async (t) => {
+t.test('only a batch that was sent once and rejected is known not to have executed', async (t) => {
   const { origin, send } = sent(3)
   send()
   t.equal(origin.refused(2, true)?.number, 2, 'sent once')
   origin.lost()
   send()
-  t.equal(origin.refused(1, true), null, 'in doubt: it may have come into a log before')
+  t.equal(origin.refused(1, true), null, 'in doubt: an earlier copy may have reached a log')
   t.equal(origin.allSent, false, 'and is sent again')
   send()
   t.equal(origin.refused(3, false), null)
@@ -122,7 +119,7 @@ t.test('only what was sent once, and refused, was surely not executed', async (t
   t.equal(origin.count, 2)
 })
 
-t.test('a batch that is applied settles itself and all in front of it', async (t) => {
+t.test('applying a batch removes it and all earlier ones', async (t) => {
   const { origin, send } = sent(4)
   send()
   const { done, never } = origin.applied(3)

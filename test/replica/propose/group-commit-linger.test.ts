@@ -7,7 +7,7 @@ const NEVER = Number.POSITIVE_INFINITY
 const { returningCommands: MANY, returningShare, returningMs } = REPLICA_LIMITS
 const MOST = Math.ceil(MANY * returningShare)
 
-/** A member that has just answered so many in one batch. */
+/** A replica that has just answered a batch of `count` commands. */
 async function answered(count: number) {
   const world = await fakeWorld()
   const r = new Recorder()
@@ -21,7 +21,7 @@ async function answered(count: number) {
   return { ...world, r, submit, batches }
 }
 
-t.test('who comes first after many were answered waits until most of them are there', async (t) => {
+t.test('after many replies, the next batch lingers until most of those clients have sent again', async (t) => {
   const { clock, r, submit, batches } = await answered(MANY)
   submit(1)
   await clock.settle()
@@ -34,21 +34,21 @@ t.test('who comes first after many were answered waits until most of them are th
   t.equal(r.replies.length, MANY + MOST)
 })
 
-t.test('he does not wait for longer than a moment after their answer', async (t) => {
+t.test('the linger ends 1 ms after the replies', async (t) => {
   const { clock, submit, batches } = await answered(MANY)
   submit(1)
   await clock.run(returningMs / 2)
   t.same(batches(), [MANY])
   submit(1)
   await clock.run(returningMs / 2)
-  t.same(batches(), [MANY, 2], 'whoever is there by then')
+  t.same(batches(), [MANY, 2], 'the commands that have arrived by then')
   submit(1)
   await clock.settle()
-  t.same(batches(), [MANY, 2, 1], 'those who did not come are not waited for again')
+  t.same(batches(), [MANY, 2, 1], 'the next batch does not linger for the rest')
   t.equal(clock.timers, (await answered(0)).clock.timers, 'and no timer is left')
 })
 
-t.test('who comes later than that does not wait at all', async (t) => {
+t.test('a command that arrives after the linger period is not delayed', async (t) => {
   const { clock, submit, batches } = await answered(2 * MANY)
   await clock.run(returningMs)
   submit(1)
@@ -56,14 +56,14 @@ t.test('who comes later than that does not wait at all', async (t) => {
   t.same(batches(), [2 * MANY, 1])
 })
 
-t.test('a few are not waited for', async (t) => {
+t.test('there is no linger after only a few replies', async (t) => {
   const { clock, submit, batches } = await answered(MANY - 1)
   submit(1)
   await clock.settle()
   t.same(batches(), [MANY - 1, 1])
 })
 
-t.test('who comes with as many as were answered goes at once', async (t) => {
+t.test('a batch as large as the last one does not linger', async (t) => {
   const { clock, store, submit, batches } = await answered(MANY)
   store.held = true
   submit(MANY)
@@ -74,7 +74,7 @@ t.test('who comes with as many as were answered goes at once', async (t) => {
   store.held = false
   store.release()
   await clock.settle()
-  t.same(batches(), [MANY, MANY, MANY], 'a batch that is as large as the last one goes at once')
+  t.same(batches(), [MANY, MANY, MANY], 'it is sealed at once')
   submit(MOST - 1)
   await clock.settle()
   t.same(batches(), [MANY, MANY, MANY])
@@ -82,7 +82,7 @@ t.test('who comes with as many as were answered goes at once', async (t) => {
   t.same(batches(), [MANY, MANY, MANY, MOST - 1])
 })
 
-t.test('a member that shuts down finishes those who wait', async (t) => {
+t.test('a shutdown completes a lingering batch', async (t) => {
   const { clock, replica, r, submit } = await answered(MANY)
   submit(1)
   const closed = replica.close()

@@ -1,4 +1,4 @@
-/** The memory budget: whatever grows the state is refused past it, everything else continues, and the cluster recovers. */
+/** At the memory budget, commands that grow the state are rejected, others succeed, and the cluster recovers. */
 import { type ClientCommand, ERRORS, LIMITS, OK, type Reply } from '@leasehold/protocol'
 import { CHANNEL } from '@leasehold/server/ports'
 import { REPLICA_LIMITS } from '@leasehold/server/replica'
@@ -19,7 +19,7 @@ const ANNOUNCED_MS = 2 * REPLICA_LIMITS.gaugeMs + 100
 const leak = (n: number, ttlMs = 3_600_000): ClientCommand =>
   acquire(`leak/${n}`, 'h', { ttlMs, meta: 'm'.repeat(1_000) })
 
-/** Sends commands, ten at a time, until one is refused for the budget. Returns the replies before that one. */
+/** Sends commands, ten at a time, until one is rejected for the budget. Returns the replies before that one. */
 async function fill(cluster: Cluster, member: Member, command: (n: number) => ClientCommand = leak): Promise<Reply[]> {
   const replies: Reply[] = []
   while (replies.length < 2_000) {
@@ -29,7 +29,7 @@ async function fill(cluster: Cluster, member: Member, command: (n: number) => Cl
       replies.push(reply)
     }
   }
-  throw new Error('nothing was refused')
+  throw new Error('nothing was rejected')
 }
 
 for (const [what, { setup = [], command }] of Object.entries(GROWTH)) {
@@ -43,7 +43,7 @@ for (const [what, { setup = [], command }] of Object.entries(GROWTH)) {
     await member.start({ stateBytesMax })
     const { length } = await fill(cluster, member, command)
     const { stateBytes } = member.machine
-    t.ok(stateBytes >= stateBytesMax, 'nothing is refused below the budget')
+    t.ok(stateBytes >= stateBytesMax, 'nothing is rejected below the budget')
     t.ok(stateBytes <= 1.125 * stateBytesMax + 10 * 30_000, 'it is exceeded only by what was in flight')
     t.equal(reloaded(member.machine).stateBytes, stateBytes, 'the estimate does not drift')
     await member.kill()
@@ -53,7 +53,7 @@ for (const [what, { setup = [], command }] of Object.entries(GROWTH)) {
 }
 
 for (const count of [1, 3, 5]) {
-  t.test(`${count} members: renewals, releases and reads continue, and releasing ends the refusals`, async (t) => {
+  t.test(`${count} members: renewals, releases and reads continue, and releasing ends the rejections`, async (t) => {
     const cluster = await Cluster.of(count, 1, { stateBytesMax: BUDGET })
     const tokens = (await fill(cluster, cluster.members[0]!)).map(tokenOf)
     await agree(t, cluster)
@@ -69,7 +69,7 @@ for (const count of [1, 3, 5]) {
   })
 }
 
-t.test('refusals end when leases expire, and when idempotency records do in an idle cluster', async (t) => {
+t.test('rejections end when leases expire, or when idempotency records expire in an idle cluster', async (t) => {
   const cluster = await Cluster.of(1, 1, { stateBytesMax: BUDGET })
   await fill(cluster, cluster.leader, (n) => leak(n, 5_000))
   await cluster.run(7_000)
@@ -118,7 +118,7 @@ for (const [what, token, attempt] of retries) {
       const tokens = limit === 'budget' ? (await fill(cluster, leader)).map(tokenOf) : []
       await agree(t, cluster)
       if (limit === 'disk') {
-        // Only the member that is asked for the retry knows that the disks are low.
+        // Only the member that receives the retry knows that the disks are low.
         cluster.network.swallow = ({ to, channel }) => to === leader.peer && channel === CHANNEL.forward
         for (const member of cluster.followers) member.disk.capacityBytes = 900_000
         await cluster.run(ANNOUNCED_MS)

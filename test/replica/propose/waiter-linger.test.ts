@@ -5,7 +5,7 @@ import { fakeWorld, Recorder, renewal, waitingFor } from '../support/fakes.js'
 
 const NEVER = Number.POSITIVE_INFINITY
 
-/** A member on which somebody holds the name x. */
+/** A replica on which the lease x is held. */
 async function contested() {
   const world = await fakeWorld()
   world.machine.taken.add('x')
@@ -14,7 +14,7 @@ async function contested() {
   return { ...world, flushes, ops, r: new Recorder() }
 }
 
-t.test('who will only stand in a queue has no flush of his own where others follow', async (t) => {
+t.test('an acquire that will queue shares the flush of the next command', async (t) => {
   const { clock, store, replica, r, flushes, ops } = await contested()
   store.held = true
   replica.submit(renewal(), r, 1, 1, NEVER)
@@ -23,12 +23,12 @@ t.test('who will only stand in a queue has no flush of his own where others foll
   await clock.run(10 * REPLICA_LIMITS.patienceMs)
   store.release()
   await clock.settle()
-  t.equal(store.flushing, false, 'the disk is free for whoever comes next')
+  t.equal(store.flushing, false, 'the disk stays free for the next command')
   t.equal(replica.inFlight, 1)
   store.held = false
   replica.submit(renewal('x'), r, 3, 1, NEVER)
   await clock.settle()
-  t.same(ops(), [[OP.renew], [OP.acquire, OP.renew]], 'in the order in which they came')
+  t.same(ops(), [[OP.renew], [OP.acquire, OP.renew]], 'in arrival order')
   t.same(
     r.replies.map(({ id, code }) => [id, code]),
     [
@@ -40,14 +40,14 @@ t.test('who will only stand in a queue has no flush of his own where others foll
   t.equal(flushes(), 2)
 })
 
-t.test('where nobody follows he is written down after a moment', async (t) => {
+t.test('an acquire that will queue is flushed after the linger if no other command arrives', async (t) => {
   const { clock, replica, r, flushes } = await contested()
   replica.submit(waitingFor('x'), r, 1, 1, NEVER)
   await clock.run(REPLICA_LIMITS.patienceMs / 2)
   t.same(r.codes, [])
   replica.submit(waitingFor('x', 'another'), r, 2, 1, NEVER)
   await clock.run(REPLICA_LIMITS.patienceMs / 2)
-  t.same(r.ids, [1, 2], 'also if more like him come: the first one counts')
+  t.same(r.ids, [1, 2], 'more queueing acquires do not extend the linger')
   t.equal(flushes(), 1)
   replica.submit(waitingFor('x', 'a third'), r, 3, 1, NEVER)
   await clock.settle()
@@ -57,7 +57,7 @@ t.test('where nobody follows he is written down after a moment', async (t) => {
   t.equal(flushes(), 2)
 })
 
-t.test('who waits for a name that is free is not kept back', async (t) => {
+t.test('an acquire of a free lease does not linger', async (t) => {
   const { clock, store, machine, replica, r } = await contested()
   replica.submit(waitingFor('free'), r, 1, 1, NEVER)
   await clock.settle()
@@ -70,10 +70,10 @@ t.test('who waits for a name that is free is not kept back', async (t) => {
   store.held = false
   store.release()
   await clock.settle()
-  t.same(r.ids, [1, 2, 3], 'what counts is how the name stands when the disk is free')
+  t.same(r.ids, [1, 2, 3], 'the lease is checked when the disk becomes free')
 })
 
-t.test('who wants an answer now, or comes with many, is not kept back', async (t) => {
+t.test('a non-waiting acquire or a large batch does not linger', async (t) => {
   const { clock, replica, r } = await contested()
   replica.submit({ ...waitingFor('x'), waitMs: 0 } as ReturnType<typeof waitingFor>, r, 1, 1, NEVER)
   await clock.settle()
@@ -81,10 +81,10 @@ t.test('who wants an answer now, or comes with many, is not kept back', async (t
   for (let id = 2; id <= REPLICA_LIMITS.patientCommands + 2; id++)
     replica.submit(waitingFor('x', `holder-${id}`), r, id, 1, NEVER)
   await clock.settle()
-  t.equal(r.replies.length, REPLICA_LIMITS.patientCommands + 2, 'they are company enough')
+  t.equal(r.replies.length, REPLICA_LIMITS.patientCommands + 2, 'the batch is too large to linger')
 })
 
-t.test('he travels with whatever the member writes anyway', async (t) => {
+t.test('a lingering acquire is flushed together with internal commands', async (t) => {
   const { clock, machine, replica, r, ops } = await contested()
   const gone = new Recorder()
   replica.submit(waitingFor('free'), gone, 1, 1, NEVER)
@@ -92,12 +92,12 @@ t.test('he travels with whatever the member writes anyway', async (t) => {
   replica.submit(waitingFor('x'), r, 2, 1, NEVER)
   replica.detach(gone)
   await clock.settle()
-  t.equal(ops().length, 2, 'with the news of a waiter that is lost')
+  t.equal(ops().length, 2, 'with the report of a lost waiter')
   t.same(machine.lost, [waiterId(1)])
   t.same(r.ids, [2])
 })
 
-t.test('a member that shuts down finishes those, too', async (t) => {
+t.test('a shutdown completes a lingering acquire', async (t) => {
   const { clock, replica, r } = await contested()
   replica.submit(waitingFor('x'), r, 1, 1, NEVER)
   const closed = replica.close()
@@ -108,7 +108,7 @@ t.test('a member that shuts down finishes those, too', async (t) => {
 })
 
 t.test(
-  'a command that comes alone after others that did leaves at once; in company a turn of the loop gathers',
+  'under low traffic a batch is sealed at once, and otherwise at the end of the event-loop iteration',
   async (t) => {
     const { clock, replica, r, ops } = await contested()
     const turns: string[] = []
@@ -128,15 +128,11 @@ t.test(
       await clock.run(2 * REPLICA_LIMITS.patienceMs)
       return turn
     }
-    t.equal(await turnOf(renewal()), 'soon', 'nothing is known yet')
-    t.equal(
-      await turnOf(renewal(), renewal()),
-      'next',
-      'the first of them leaves, or both where they came in one frame',
-    )
-    t.equal(await turnOf(renewal()), 'soon', 'there was company')
+    t.equal(await turnOf(renewal()), 'soon', 'there is no previous batch')
+    t.equal(await turnOf(renewal(), renewal()), 'next', 'the previous batch had one command')
+    t.equal(await turnOf(renewal()), 'soon', 'the previous batch had two commands')
     t.equal(await turnOf(waitingFor('x'), renewal()), 'next')
-    t.equal(await turnOf(renewal()), 'next', 'who only waits is no company')
+    t.equal(await turnOf(renewal()), 'next', 'a queueing acquire does not count as traffic')
     t.same(
       ops().map(({ length }) => length),
       [1, 2, 1, 2, 1],

@@ -1,4 +1,4 @@
-/** Members of the real parts over disks in RAM, linked in memory, under one clock that the test moves. */
+/** A test cluster of real replicas with in-memory disks and links, driven by one virtual clock. */
 import { type ClientCommand, peerIdOf, type Reply } from '@leasehold/protocol'
 import type { RaftLog } from '@leasehold/server/log'
 import { foundingEntry, type Machine } from '@leasehold/server/machine'
@@ -10,11 +10,11 @@ import { VirtualClock } from '../../support/virtual-clock.js'
 import { Network } from './network.js'
 import { THIS, type Version } from './next-version.js'
 
-/** A clock as one process has it: once that is gone, nothing of it runs any more. */
+/** One process's view of the virtual clock. Its timers stop firing when the process dies. */
 export class ProcessClock implements Clock {
   readonly #clock: VirtualClock
   dead = false
-  /** The process stands still: what falls due meanwhile runs when it wakes. */
+  /** The process is paused: tasks that become due run when it wakes. */
   asleep = false
   readonly #missed: (() => void)[] = []
   constructor(clock: VirtualClock) {
@@ -51,7 +51,7 @@ export class ProcessClock implements Clock {
   }
 }
 
-/** Plain pseudo-random numbers, so that a run can be had again. */
+/** A seeded pseudo-random generator, for reproducible runs. */
 export function seeded(seed: number): Random {
   let state = seed * 2_654_435_761
   const next = () => {
@@ -76,9 +76,9 @@ export class Member {
   log!: RaftLog
   up = false
   starts = 0
-  /** Its next start is of this one. */
+  /** The version that the next start runs. */
   version: Version = THIS
-  /** Of its process. */
+  /** The telemetry that the next start uses. */
   telemetry: Telemetry = silent
 
   constructor(cluster: Cluster, id: string, directoryId = `d-${id}`) {
@@ -87,7 +87,7 @@ export class Member {
     this.peer = peerIdOf(id, directoryId)
   }
 
-  /** Of a directory that joins: who introduced it. */
+  /** For a member that joins with an empty directory: the peer addresses that it was given. */
   introduced: Readonly<Record<string, string>> | null = null
 
   async start(options: Partial<ReplicaOptions> = {}): Promise<void> {
@@ -132,7 +132,7 @@ export class Member {
     return this.inbox.ask(this.replica, command, attempt, deadlineMs)
   }
 
-  /** The answer, as soon as it is there; the cluster lives on meanwhile. */
+  /** Submits a command, and runs the cluster until its final reply arrives. */
   async call(command: ClientCommand): Promise<Reply> {
     const { last } = this.ask(command)
     return this.#cluster.until(last)
@@ -150,7 +150,7 @@ export class Cluster {
     this.seed = seed
   }
 
-  /** Formed, started, led, and every member admitted. */
+  /** Bootstraps and starts a cluster, and waits until every member is ready. */
   static async of(
     count: number,
     seed = 1,
@@ -171,7 +171,7 @@ export class Cluster {
     return cluster
   }
 
-  /** A new member that the configuration names already: an empty directory, and those who introduced it. */
+  /** Starts a member with an empty directory. It must already be in the configuration. */
   async join(id: string, options: Partial<ReplicaOptions> = {}, directoryId = `d-${id}`): Promise<Member> {
     const member = new Member(this, id, directoryId)
     this.members.push(member)
@@ -185,11 +185,11 @@ export class Cluster {
     return this.members.filter(({ up }) => up)
   }
 
-  /** Whoever says that it leads, in the newest term. */
+  /** The leader with the highest term. */
   get leader(): Member {
     const leaders = this.living.filter(({ replica }) => replica.status.role === 'leader')
     const newest = leaders.sort((a, b) => b.replica.status.term - a.replica.status.term)[0]
-    if (newest === undefined) throw new Error('nobody leads')
+    if (newest === undefined) throw new Error('there is no leader')
     return newest
   }
 
@@ -198,13 +198,13 @@ export class Cluster {
     return this.living.filter((member) => member !== leader)
   }
 
-  /** Runs until all living members serve. */
+  /** Runs the cluster until all running members are ready. */
   async settled(msMax = 10_000): Promise<void> {
     for (let ms = 0; ms < msMax; ms += 20) {
       await this.run(20)
       if (this.living.every(({ replica }) => replica.ready)) return
     }
-    throw new Error(`not all of ${this.living.map(({ id }) => id)} serve`)
+    throw new Error(`not all of ${this.living.map(({ id }) => id)} are ready`)
   }
 
   async until<T>(promise: Promise<T>, msMax = 20_000): Promise<T> {

@@ -1,4 +1,4 @@
-/** What tests of a cluster ask for, and how they see that its members agree. */
+/** Command builders for cluster tests, and a check that all members have the same history. */
 import { auditSeq, type ChainedEvent, type ClientCommand, fencingToken, OP, type Reply } from '@leasehold/protocol'
 import type { Test } from 'tap'
 import type { Cluster, Member } from './cluster.js'
@@ -44,12 +44,12 @@ export async function history(member: Pick<Member, 'replica'>): Promise<readonly
   return events
 }
 
-/** All members have applied the same, and their audits are the same to the last hash. */
+/** Asserts that all running members have the same history, up to the last hash, and returns it. */
 export async function agree(t: Test, cluster: Cluster): Promise<readonly ChainedEvent[]> {
   for (const member of cluster.living) await cluster.until(member.replica.readBarrier())
   await cluster.run(500)
   const all = await Promise.all(cluster.living.map(history))
-  for (const events of all.slice(1)) t.same(events.at(-1), all[0]!.at(-1), 'the audits end alike')
+  for (const events of all.slice(1)) t.same(events.at(-1), all[0]!.at(-1), 'the histories end with the same event')
   for (const events of all.slice(1)) t.equal(events.length, all[0]!.length)
   return all[0]!
 }

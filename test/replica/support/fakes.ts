@@ -1,6 +1,6 @@
 /**
- * A store whose flushes end when the test says so, and a machine that answers as told: what the pipeline does between
- * them is then plain to see. The real ones are used wherever their behaviour matters.
+ * A fake store whose flushes the test completes, and a fake state machine with scripted results. They expose the order
+ * in which a replica flushes, applies and replies. Tests that depend on real behavior use the real ones.
  */
 import {
   type AuditEvent,
@@ -48,7 +48,7 @@ export class FakeStore implements Store {
   readonly trims: number[] = []
   readonly auditTrims: number[] = []
   readonly log: string[]
-  /** Flushes end by themselves, a turn later, unless held. */
+  /** Unless this is set, a flush completes in the next event-loop iteration. */
   held = false
   staged = false
   audit = { first: auditSeq(1), last: auditSeq(0), bytes: 0, oldestMs: clusterMs(0) }
@@ -85,13 +85,13 @@ export class FakeStore implements Store {
     return this.checkpoints.length
   }
   async snapshot(): Promise<OutgoingSnapshot> {
-    throw new Error('a fake hands nothing over')
+    throw new Error('the fake store cannot send snapshots')
   }
   receiveSnapshot(): IncomingSnapshot {
-    throw new Error('a fake receives nothing')
+    throw new Error('the fake store cannot receive snapshots')
   }
   async disown(): Promise<never> {
-    throw new Error('a fake is never behind')
+    throw new Error('the fake store is never rolled back')
   }
   async freeBytes(): Promise<number> {
     return Number.POSITIVE_INFINITY
@@ -110,7 +110,7 @@ export class FakeStore implements Store {
     this.#done = done
     if (!this.held) setImmediate(() => this.release())
   }
-  /** The flush under way becomes durable now. */
+  /** Completes the flush in progress. */
   release(): void {
     const done = this.#done
     this.#done = null
@@ -132,9 +132,9 @@ export class FakeMachine extends EmptyState implements StateMachine {
   readonly log: string[]
   readonly applied: Entry[] = []
   readonly lost: number[] = []
-  /** Names that somebody has, as readers see it. */
+  /** The lease names that readers see as held. */
   readonly taken = new Set<string>()
-  /** What the next apply brings besides its replies. */
+  /** What the next `apply` returns besides its replies. */
   next: Partial<Pick<Applied, 'settled' | 'revoked' | 'drawn' | 'events' | 'moreDue'>> & { throws?: Error } = {}
   #waiters = new Map<string, number>()
 
@@ -166,7 +166,7 @@ export class FakeMachine extends EmptyState implements StateMachine {
   }
 }
 
-/** A recipient that writes down what it gets. */
+/** A recipient that records its replies and flushes. */
 export class Recorder implements Recipient {
   readonly replies: { id: number; attempt: number; code: number; fields: readonly unknown[] }[] = []
   flushes = 0
@@ -221,7 +221,7 @@ export interface FakeWorld {
   readonly fatals: Error[]
 }
 
-/** A replica over the fakes, serving. */
+/** Starts a single-member replica on the fakes. */
 export async function fakeWorld(options: Partial<ReplicaOptions> = {}, telemetry: Telemetry = silent) {
   const log: string[] = []
   const fatals: Error[] = []

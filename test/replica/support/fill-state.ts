@@ -130,7 +130,7 @@ export const GROWTH: Readonly<Record<string, Growth>> = {
   },
 }
 
-/** Acquires and releases in turn, which leaves only tombstones. The tokens fit a machine that has granted nothing else. */
+/** Alternates acquires and releases, which leaves only tombstones. Its fencing tokens assume a fresh machine. */
 export const TOMBSTONES: Growth = {
   command: (n) => {
     const name = padded(n >> 1, 255)

@@ -1,6 +1,6 @@
 /**
- * Links between members in memory, under the clock that a test moves: in order, a fixed delay, whole or not at all. A test cuts
- * pairs of members apart, with both sides told at once or only when silence tells them.
+ * An in-memory network on the virtual clock. Messages arrive whole and in order, after a fixed delay. A test can
+ * partition two members, which notice either immediately or after a timeout.
  */
 import { FORMATS, type Formats, type PeerId } from '@leasehold/protocol'
 import type { Channel, Transport, TransportListener } from '@leasehold/server/ports'
@@ -13,7 +13,7 @@ interface Station {
   readonly name: PeerId
   readonly listener: TransportListener
   wanted: ReadonlySet<PeerId>
-  /** First and last format that it speaks. */
+  /** The range of formats that it supports. */
   speaks: Formats
 }
 
@@ -26,21 +26,21 @@ export interface Sent {
 
 export class Network {
   readonly #clock: VirtualClock
-  readonly #stations = new Map<PeerId, Station>()
-  /** Links that are up, both directions; with a generation, so that nothing arrives on a link after it went down. */
+  readonly #nodes = new Map<PeerId, Station>()
+  /** Links that are up, by pair. The object identifies a link, so that nothing arrives on it after it went down. */
   readonly #links = new Map<string, object>()
   readonly #cut = new Set<string>()
-  /** Links that one side has let go, until the other one knows. */
-  readonly #parting = new Map<string, { readonly link: object; readonly from: PeerId }>()
-  /** Pairs that want each other and speak no common format, as often as they met. */
+  /** Links that one side has closed, until the other side notices. */
+  readonly #closing = new Map<string, { readonly link: object; readonly from: PeerId }>()
+  /** Pairs that tried to connect without a common format, once per attempt. */
   readonly refused: string[] = []
-  /** Sees each message as it is sent; false loses it, and with it the link. */
+  /** Called for each message as it is sent. Returning false drops the message and fails the link. */
   before: (sent: Sent) => boolean = () => true
-  /** True for a message that is lost while its link stands. */
+  /** Returning true drops a message while its link stays up. */
   swallow: (sent: Sent) => boolean = () => false
   /** Bandwidth towards a peer, in bytes per millisecond. Unlimited for peers that are not listed. */
   readonly bandwidth = new Map<PeerId, number>()
-  /** When the last message on its way to such a peer has been transmitted. */
+  /** When the last message queued for such a peer finishes transmitting. */
   readonly #busyUntilMs = new Map<PeerId, number>()
 
   constructor(clock: VirtualClock) {
@@ -51,26 +51,26 @@ export class Network {
     const network = this
     return {
       async start(listener) {
-        network.#stations.set(name, { name, listener, wanted: new Set(), speaks: formats })
+        network.#nodes.set(name, { name, listener, wanted: new Set(), speaks: formats })
       },
       peers(all) {
-        const station = network.#stations.get(name)
+        const station = network.#nodes.get(name)
         if (station === undefined) return
         station.wanted = new Set(all.map(({ peer }) => peer))
-        for (const other of network.#stations.keys()) {
-          if (!station.wanted.has(other)) network.#letGo(name, other)
+        for (const other of network.#nodes.keys()) {
+          if (!station.wanted.has(other)) network.#closeLink(name, other)
         }
-        network.#meet()
+        network.#connectAll()
       },
       send: (to, channel, bytes) => network.#send(name, to, channel, bytes),
       flush() {},
       linked: (peer) => network.#links.has(pair(name, peer)),
       speakFrom(format) {
-        const station = network.#stations.get(name)
+        const station = network.#nodes.get(name)
         if (station === undefined) return
         station.speaks = { min: format, max: station.speaks.max }
-        for (const other of network.#stations.values()) {
-          if (!common(station, other)) queueMicrotask(() => network.#down(name, other.name))
+        for (const other of network.#nodes.values()) {
+          if (!common(station, other)) queueMicrotask(() => network.#failLink(name, other.name))
         }
       },
       async close() {
@@ -79,38 +79,38 @@ export class Network {
     }
   }
 
-  /** The process is gone: its links close at once. */
+  /** Closes the links of a dead process immediately. */
   remove(name: PeerId): void {
-    this.#stations.delete(name)
+    this.#nodes.delete(name)
     for (const key of [...this.#links.keys()]) {
       const [a, b] = key.split('|') as [string, string]
-      if (a === name || b === name) this.#down(a, b)
+      if (a === name || b === name) this.#failLink(a, b)
     }
   }
 
-  /** Parts these two. `told`: both learn of it at once; else by silence. */
+  /** Partitions two members. They notice immediately if `notify` is set, and otherwise after a timeout. */
   cut(a: PeerId, b: PeerId, told = true): void {
     this.#cut.add(pair(a, b))
-    if (told) this.#down(a, b)
+    if (told) this.#failLink(a, b)
     else {
       const link = this.#links.get(pair(a, b))
       this.#clock.after(SILENCE_MS, () => {
-        if (this.#links.get(pair(a, b)) === link) this.#down(a, b)
+        if (this.#links.get(pair(a, b)) === link) this.#failLink(a, b)
       })
     }
   }
 
   heal(): void {
     this.#cut.clear()
-    this.#meet()
+    this.#connectAll()
   }
 
-  #meet(): void {
-    const all = [...this.#stations.values()]
+  #connectAll(): void {
+    const all = [...this.#nodes.values()]
     for (const a of all) {
       for (const b of all) {
         const key = pair(a.name, b.name)
-        if (a.name >= b.name || this.#links.has(key) || this.#parting.has(key) || this.#cut.has(key)) continue
+        if (a.name >= b.name || this.#links.has(key) || this.#closing.has(key) || this.#cut.has(key)) continue
         if (!a.wanted.has(b.name) || !b.wanted.has(a.name)) continue
         if (!common(a, b)) {
           this.refused.push(key)
@@ -123,31 +123,31 @@ export class Network {
     }
   }
 
-  /** One names the other no more: what it has sent still arrives, and then the end. */
-  #letGo(from: PeerId, to: PeerId): void {
+  /** Closes a link from one side. Messages already sent arrive before the other side sees the close. */
+  #closeLink(from: PeerId, to: PeerId): void {
     const key = pair(from, to)
     const link = this.#links.get(key)
     if (link === undefined) return
     this.#links.delete(key)
-    this.#parting.set(key, { link, from })
-    queueMicrotask(() => this.#stations.get(from)?.listener.linkDown(to))
+    this.#closing.set(key, { link, from })
+    queueMicrotask(() => this.#nodes.get(from)?.listener.linkDown(to))
     this.#clock.after(LATENCY_MS, () => {
-      this.#stations.get(to)?.listener.linkDown(from)
-      this.#parting.delete(key)
-      this.#meet()
+      this.#nodes.get(to)?.listener.linkDown(from)
+      this.#closing.delete(key)
+      this.#connectAll()
     })
   }
 
-  #down(a: PeerId, b: PeerId): void {
+  #failLink(a: PeerId, b: PeerId): void {
     if (!this.#links.delete(pair(a, b))) return
-    this.#stations.get(a)?.listener.linkDown(b)
-    this.#stations.get(b)?.listener.linkDown(a)
-    this.#clock.after(20, () => this.#meet())
+    this.#nodes.get(a)?.listener.linkDown(b)
+    this.#nodes.get(b)?.listener.linkDown(a)
+    this.#clock.after(20, () => this.#connectAll())
   }
 
-  /** At once, whether or not anybody sent it. */
+  /** Injects a message immediately, bypassing the links. */
   deliver({ from, to, channel, bytes }: Sent): void {
-    this.#stations.get(to)?.listener.message(from, channel, bytes)
+    this.#nodes.get(to)?.listener.message(from, channel, bytes)
   }
 
   #transmissionMs(to: PeerId, bytes: number): number {
@@ -164,16 +164,16 @@ export class Network {
     const link = this.#links.get(key)
     if (link === undefined) return false
     if (!this.before({ from, to, channel, bytes })) {
-      // What is on its way already arrives.
-      this.#clock.after(LATENCY_MS, () => this.#down(from, to))
+      // Messages already in flight still arrive.
+      this.#clock.after(LATENCY_MS, () => this.#failLink(from, to))
       return true
     }
     if (this.swallow({ from, to, channel, bytes })) return true
     this.#clock.after(LATENCY_MS + this.#transmissionMs(to, bytes.length), () => {
-      const parting = this.#parting.get(key)
+      const parting = this.#closing.get(key)
       const stands = this.#links.get(key) === link || (parting?.link === link && parting.from === from)
       if (this.#cut.has(key) || !stands) return
-      this.#stations.get(to)?.listener.message(from, channel, bytes)
+      this.#nodes.get(to)?.listener.message(from, channel, bytes)
     })
     return true
   }

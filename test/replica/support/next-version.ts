@@ -1,7 +1,7 @@
 /**
- * A made-up next version of Leasehold: the code that was built, copied, with a few lines of it changed, and loaded beside this version's
- * in one process. It knows one more format, which has a command `tally`, which counts on a lease; rows of leases have that
- * count as one more field; heartbeats have one more field, too, from the start.
+ * Builds a fictitious next version of Leasehold by patching a copy of the compiled code, and loads it beside this
+ * version in one process. It supports one more format, with a `tally` command that increments a new field in lease
+ * rows. Its heartbeats have an extra field in every format. The patches quote compiled code, and must follow it.
  */
 import { cpSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -15,7 +15,7 @@ import { Headroom, openStore } from '@leasehold/server/storage'
 import type { Test } from 'tap'
 import { Places } from '../../mutants/place.js'
 
-/** What a member is made of. */
+/** The constructors that a member is built from. */
 export interface Version {
   readonly formats: Formats
   readonly Machine: typeof Machine
@@ -27,7 +27,7 @@ export interface Version {
 
 export const THIS: Version = { formats: FORMATS, Machine, createReplica, RaftLog, Headroom, openStore }
 
-/** The operation's number. */
+/** The op code of the `tally` command. */
 export const TALLY = 72
 
 const root = join(import.meta.dirname, '..', '..', '..', '..')
@@ -38,7 +38,7 @@ interface Change {
   readonly replace: string
 }
 
-/** Where the rows of leases are written and read. */
+/** Identifies the file that encodes and decodes lease rows. */
 const LEASE_ROW = 'const leaseCodec'
 
 const NEXT = FORMATS.max + 1
@@ -80,9 +80,9 @@ const CHANGES: readonly Change[] = [
   },
   { find: 'meta: null', beside: LEASE_ROW, replace: 'meta: null, tally: 0' },
   {
-    // Each batch of clients' commands counts on the lease of its first one.
-    find: 'const batch = this.#beats.wanting ? null : this.#takeBatch(nowMs);',
-    replace: `const batch = this.#beats.wanting ? null : this.#takeBatch(nowMs);
+    // Each batch of client commands increments the tally of its first command's lease.
+    find: 'const batch = this.#internal.wanting ? null : this.#takeBatch(nowMs);',
+    replace: `const batch = this.#internal.wanting ? null : this.#takeBatch(nowMs);
         if (batch !== null && this.#machine.current.format >= ${NEXT}) own.push({ op: ${TALLY}, name: batch.commands[0].name });`,
   },
   {
@@ -93,11 +93,11 @@ const CHANGES: readonly Change[] = [
 
 export const nextVersion = (t: Test): Promise<Version> => built(t, { min: 1, max: NEXT }, CHANGES)
 
-/** This one, as if it did not know the format that brought quotas: it is not told of anything that is new in that, or it ends. */
+/** This version, limited to the format before quotas. It exits if it is sent anything from a later format. */
 export const formerVersion = (t: Test): Promise<Version> =>
   built(t, { min: 1, max: 1 }, [{ find: KNOWN, replace: 'min: 1, max: 1' }])
 
-/** Built anew; gone with the test. */
+/** Copies and patches the compiled code, and imports it. The copy is deleted when the test ends. */
 async function built(t: Test, formats: Formats, changes: readonly Change[]): Promise<Version> {
   const directory = mkdtempSync(join(tmpdir(), 'leasehold-next-'))
   t.teardown(() => rmSync(directory, { recursive: true, force: true }))

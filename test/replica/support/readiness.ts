@@ -14,7 +14,7 @@ interface Scene {
   readonly subject: Member
   /** The other running voters, the leader first. */
   readonly voters: readonly Member[]
-  /** The fewest of them without which there is no majority, the leader last. */
+  /** The smallest set of those voters whose loss breaks the majority, the leader last. */
   readonly needed: readonly Member[]
   /** A majority is left without the subject's vote. */
   readonly dispensable: boolean
@@ -28,7 +28,7 @@ interface State {
   expected(scene: Scene, healthy: Cause): Cause
 }
 
-/** Long enough for members to check their disks, tell each other, and finish an election. */
+/** Long enough for members to check their disks, exchange health reports and finish an election. */
 const SETTLE_MS = 2_400
 
 const hung = new Set<() => void>()

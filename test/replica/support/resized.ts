@@ -1,7 +1,7 @@
 /**
- * A cluster grows from one member to three and to five, and shrinks back to one, under load: learners first, one member at a time, the
- * leader itself removed as well, members killed in the midst of a change. What is held: nothing that was acknowledged is lost, tokens
- * only grow, and service goes on at every step.
+ * Tests that grow a cluster under load from one member to five and shrink it back, one member at a time. They also
+ * remove the leader and kill members during changes. No acknowledged write may be lost, fencing tokens must increase,
+ * and the cluster must keep serving at every step.
  */
 import { ERRORS, memberOf } from '@leasehold/protocol'
 import t, { type Test } from 'tap'
@@ -10,9 +10,9 @@ import { Cluster, type Member } from './cluster.js'
 import { acquire, agree } from './commands.js'
 import { change, ResizedClients } from './resizing.js'
 
-/** The log is kept for so few entries that most who join need a snapshot. */
+/** Keeps so little of the log that most joining members need a snapshot. */
 const SHORT = { tailEntries: 64 }
-/** Half of the shortest election timeout: a change that nobody dies in costs less than the loss of a leader does. */
+/** Half the shortest election timeout: a change without failures must cost less than losing a leader. */
 const GAP_MS_MAX = 150
 
 const voters = (cluster: Cluster) => cluster.leader.replica.state.configuration!.voters.map(memberOf).sort().join()
@@ -25,13 +25,13 @@ async function add(cluster: Cluster, id: string): Promise<void> {
   await change(cluster, { kind: 'promote', member: id })
 }
 
-/** Takes a member out, and ends its process a moment later, when it knows. */
+/** Removes a member, checks that it notices, and stops it. */
 async function remove(t: Test, cluster: Cluster, member: Member): Promise<void> {
   await change(cluster, { kind: 'remove', member: member.id })
   await cluster.run(40)
   const { code, fields } = await cluster.until(member.ask(acquire('late')).last, 5)
   t.equal(code, ERRORS.NO_QUORUM.wire)
-  t.match(fields.join(), /was removed from its cluster/, `${member.id} knows, and lets its clients go at once`)
+  t.match(fields.join(), /was removed from its cluster/, `${member.id} rejects commands at once`)
   await stop(cluster, member)
 }
 
@@ -41,7 +41,7 @@ async function stop(cluster: Cluster, member: Member): Promise<void> {
   member.clock.dead = true
 }
 
-/** Every member acknowledges changes again, within a second. */
+/** Asserts that every member acknowledges writes again within a second. */
 async function goesOn(t: Test, cluster: Cluster, clients: ResizedClients, when: string): Promise<void> {
   await cluster.settled(3_000)
   clients.served.clear()
@@ -50,7 +50,7 @@ async function goesOn(t: Test, cluster: Cluster, clients: ResizedClients, when: 
   t.ok(all(), `${when}: every member serves`)
 }
 
-/** All of what clients were told, against the audits of all members. */
+/** Checks everything that the clients observed against the history of all members. */
 async function judged(t: Test, cluster: Cluster, clients: ResizedClients): Promise<void> {
   await clients.stop()
   const events = await agree(t, cluster)
@@ -61,18 +61,18 @@ async function judged(t: Test, cluster: Cluster, clients: ResizedClients): Promi
   t.ok(operations > 500, `${operations} operations`)
 }
 
-/** The one that is left has it all on its disk. */
+/** Asserts that the last remaining member has all leases on its disk. */
 async function startsAgain(t: Test, cluster: Cluster): Promise<void> {
   const [last] = cluster.living
   const { leases } = last!.replica.status
   await last!.kill()
   await last!.start(SHORT)
   await cluster.settled()
-  t.equal(last!.replica.status.leases, leases, 'and it is there after a start')
+  t.equal(last!.replica.status.leases, leases, 'the leases survive a restart')
 }
 
 export function resize(seed: number): void {
-  t.test(`one, three, five, three, one, and service never pauses (seed ${seed})`, async (t) => {
+  t.test(`a cluster grows from one member to five and back without a pause in service (seed ${seed})`, async (t) => {
     const cluster = await Cluster.of(1, seed, SHORT)
     const clients = new ResizedClients(cluster)
     await goesOn(t, cluster, clients, 'alone')
@@ -83,13 +83,13 @@ export function resize(seed: number): void {
     t.equal(voters(cluster), 'n1,n2,n3,n4,n5')
     for (let left = 4; left >= 1; left--) {
       const { leader, followers } = cluster
-      // By turns the leader and another one; of the last two, the one that leads.
+      // Alternates between the leader and a follower. Of the last two members, the leader is removed.
       const goes = left % 2 === 0 || left === 1 ? leader : followers[seed % followers.length]!
       await remove(t, cluster, goes)
       await goesOn(t, cluster, clients, `without ${goes.id}`)
       t.equal(voters(cluster).split(',').length, left)
     }
-    t.not(voters(cluster), 'n1', 'nobody is left of those who began')
+    t.not(voters(cluster), 'n1', 'the original member is gone')
     t.ok(clients.gapMs < GAP_MS_MAX, `${clients.gapMs} ms without an acknowledgement`)
     await judged(t, cluster, clients)
     await startsAgain(t, cluster)
@@ -98,10 +98,10 @@ export function resize(seed: number): void {
 }
 
 export function killMidway(seed: number): void {
-  t.test(`members are killed in the midst of changes (seed ${seed})`, async (t) => {
+  t.test(`members are killed during membership changes (seed ${seed})`, async (t) => {
     const cluster = await Cluster.of(1, seed, SHORT)
     const clients = new ResizedClients(cluster)
-    /** Another moment in each world: before the first step is written down, between the two steps, after them. */
+    /** Each seed kills at a different moment: before the first step is written, between the steps, or after them. */
     const moment = () => cluster.run(0.4 * seed)
     await add(cluster, 'n2')
     await change(cluster, adding('n3'))
@@ -156,7 +156,7 @@ export function killMidway(seed: number): void {
 }
 
 export const joinLate = (): unknown =>
-  t.test('who joins gets a long log from a leader that the first configurations do not name', async (t) => {
+  t.test('a new member replays a long log from a leader that is not in the early configurations', async (t) => {
     const cluster = await Cluster.of(1)
     const clients = new ResizedClients(cluster)
     await cluster.run(900)
@@ -168,10 +168,10 @@ export const joinLate = (): unknown =>
     }
     const [founder] = cluster.members
     await remove(t, cluster, founder!)
-    await goesOn(t, cluster, clients, 'without the founder')
+    await goesOn(t, cluster, clients, 'without the original member')
     await change(cluster, adding('n4'))
     await cluster.join('n4')
-    await goesOn(t, cluster, clients, 'with a learner that had to get it all')
+    await goesOn(t, cluster, clients, 'with a learner that replayed the whole log')
     await change(cluster, { kind: 'promote', member: 'n4' })
     t.equal(voters(cluster), 'n2,n3,n4')
     await judged(t, cluster, clients)

@@ -1,6 +1,6 @@
 /**
- * Clients that take, renew and give back leases through whichever member there is while the cluster is resized, and the changes of its
- * members as an operator makes them. Everything is recorded, for the judges of histories.
+ * The workload for resizing tests: clients that acquire, renew and release leases through random members, and an
+ * operator that retries membership changes. Client operations are recorded for the history checkers.
  */
 import { ERRORS, ProtocolError, type Reply } from '@leasehold/protocol'
 import type { MembershipChange } from '@leasehold/server/replica'
@@ -12,23 +12,23 @@ import { seeded } from '../../kill/workload.js'
 import type { Cluster, Member } from './cluster.js'
 import { acquire, release, renew } from './commands.js'
 
-/** Between two requests of one client. */
+/** The average delay between two requests of one client. */
 const PACE_MS = 4
-/** A member that has not answered by then may never. */
+/** A running member that has not replied after this time fails the test. */
 const PATIENCE_MS = 5_000
 
-/** The names of leases and of registers, as the judges know them; each wanted by several clients. */
+/** Contended lease and register names, with the prefixes that the checkers expect. */
 const NAMES = [...[0, 1, 2].map((n) => `${PREFIX.lease}all/long-${n}`), ...[0, 1].map((n) => `${PREFIX.register}${n}`)]
 
 export class ResizedClients {
   readonly recorder: Recorder
   readonly looks: ChaosLook[] = []
-  /** Acknowledged changes of each member. */
+  /** The number of writes that each member has acknowledged. */
   readonly served = new Map<Member, number>()
-  /** The longest that all clients together have waited for the next acknowledgement. */
+  /** The longest gap between two acknowledgements, over all clients. */
   gapMs = 0
   #lastMs: number
-  #over = false
+  #stopped = false
   readonly #cluster: Cluster
   readonly #done: Promise<unknown>
 
@@ -37,39 +37,39 @@ export class ResizedClients {
     const now = () => cluster.clock.monotonicMs()
     this.recorder = new Recorder(now)
     this.#lastMs = now()
-    this.#done = Promise.all(Array.from({ length: count }, (_, n) => this.#live(n + 1)))
-    // Whoever stops them hears of it.
+    this.#done = Promise.all(Array.from({ length: count }, (_, n) => this.#runClient(n + 1)))
+    // `stop` reports the error.
     this.#done.catch(() => {})
   }
 
-  /** No new requests; resolves once all have ended. */
+  /** Stops sending requests, and resolves once all clients have finished. */
   async stop(): Promise<void> {
-    this.#over = true
+    this.#stopped = true
     await this.#cluster.until(this.#done, 2 * PATIENCE_MS)
   }
 
-  async #live(number: number): Promise<void> {
+  async #runClient(number: number): Promise<void> {
     const random = seeded(this.#cluster.seed * 100 + number)
-    for (let turn = 1; !this.#over; turn++) {
-      await this.#pause(PACE_MS * (0.5 + random()))
+    for (let turn = 1; !this.#stopped; turn++) {
+      await this.#sleep(PACE_MS * (0.5 + random()))
       const name =
         random() < 0.3 ? `${PREFIX.lease}own-${number}/long-${turn}` : NAMES[Math.floor(random() * NAMES.length)]!
       const holder = `client-${number}/${turn}`
       const request = { scope: `s:${number.toString(16).padStart(4, '0')}`, key: turn, lowest: turn, knownMs: 0 }
       const wish = acquire(name, holder, { ttlMs: ttlMsOf(name), request })
-      const grant = await this.#ask({ op: 'acquire', name, holder }, wish, random)
+      const grant = await this.#send({ op: 'acquire', name, holder }, wish, random)
       if (grant?.kind !== 'granted') continue
       const { token } = grant
-      if (random() < 0.5) await this.#look(name, random)
+      if (random() < 0.5) await this.#read(name, random)
       let known = true
-      // A register changes hands and no more.
+      // A register is only acquired and released.
       for (
         let renewals = name.startsWith(PREFIX.register) ? 0 : Math.floor(random() * 3);
         renewals > 0 && known;
         renewals--
       ) {
-        await this.#pause(PACE_MS)
-        const renewed = await this.#ask(
+        await this.#sleep(PACE_MS)
+        const renewed = await this.#send(
           { op: 'renew', name, holder, token },
           asHolder(renew(name, token), holder),
           random,
@@ -77,22 +77,22 @@ export class ResizedClients {
         known = renewed?.kind === 'granted'
       }
       if (!known || random() < 0.1) continue
-      await this.#ask({ op: 'release', name, holder, token }, asHolder(release(name, token), holder), random)
+      await this.#send({ op: 'release', name, holder, token }, asHolder(release(name, token), holder), random)
     }
   }
 
-  /** Asks any member, and another one where nothing was done. Null: nobody will ever know what became of it. */
-  async #ask(wish: Wish, command: Parameters<Member['ask']>[0], random: () => number): Promise<Outcome | null> {
+  /** Sends a command to random members until one executes it. Returns null if the outcome stays unknown. */
+  async #send(wish: Wish, command: Parameters<Member['ask']>[0], random: () => number): Promise<Outcome | null> {
     const one: Recorded = this.recorder.sending(wish)
     for (let attempt = 1; ; attempt++) {
-      const member = this.#any(random)
+      const member = this.#randomMember(random)
       const reply = await this.#reply(member, member.ask(command, attempt).last)
       const outcome = reply === null || inDoubt(reply) ? null : this.recorder.answered(one, reply)
       if (outcome !== null) return this.#acknowledged(member, outcome)
-      // Whoever does not know what became of it may ask again: it is the same request.
+      // After an unknown outcome, a client either gives up or retries the same request.
       if (reply === null && random() < 0.5) return null
       if (reply !== null && inDoubt(reply) && random() < 0.5) return null
-      await this.#pause(2 * PACE_MS)
+      await this.#sleep(2 * PACE_MS)
       this.recorder.again(one)
     }
   }
@@ -106,27 +106,27 @@ export class ResizedClients {
     return outcome
   }
 
-  /** Null: the member's process has ended, or says nothing any more. */
+  /** Resolves to null if the member's process dies first. */
   async #reply(member: Member, last: Promise<Reply>): Promise<Reply | null> {
     const { clock } = member
     const untilMs = this.recorder.now() + PATIENCE_MS
     let reply: Reply | null = null
     void last.then((came) => (reply = came))
     for (;;) {
-      await Promise.race([last, this.#pause(50)])
+      await Promise.race([last, this.#sleep(50)])
       if (reply !== null) return reply
       if (clock.dead || member.clock !== clock) return null
       if (this.recorder.now() > untilMs) throw new Error(`${member.id} has not answered for ${PATIENCE_MS} ms`)
     }
   }
 
-  async #look(name: string, random: () => number): Promise<void> {
-    const { replica } = this.#any(random)
+  async #read(name: string, random: () => number): Promise<void> {
+    const { replica } = this.#randomMember(random)
     const sentMs = this.recorder.now()
     try {
       await Promise.race([
         replica.readBarrier(),
-        this.#pause(PATIENCE_MS).then(() => Promise.reject(new ProtocolError('NO_QUORUM', 'late'))),
+        this.#sleep(PATIENCE_MS).then(() => Promise.reject(new ProtocolError('NO_QUORUM', 'late'))),
       ])
     } catch (error) {
       if (error instanceof ProtocolError) return
@@ -137,12 +137,12 @@ export class ResizedClients {
     this.looks.push({ name, token: view?.[2] ?? null, holder: view?.[1] ?? null, sentMs, answeredMs })
   }
 
-  #any(random: () => number): Member {
+  #randomMember(random: () => number): Member {
     const { living } = this.#cluster
     return living[Math.floor(random() * living.length)]!
   }
 
-  #pause(ms: number): Promise<void> {
+  #sleep(ms: number): Promise<void> {
     return new Promise((resolve) => this.#cluster.clock.after(ms, resolve))
   }
 }
@@ -150,7 +150,7 @@ export class ResizedClients {
 const asHolder = <C extends object>(command: C, principal: string): C => ({ ...command, principal })
 const inDoubt = ({ code }: Reply) => code === ERRORS.OUTCOME_UNKNOWN.wire
 
-/** Asks whoever leads for a change, again and again until it is done: by the first one, or by another one after it. */
+/** Requests a membership change from the current leader, and retries until it is complete. */
 export async function change(cluster: Cluster, wanted: MembershipChange): Promise<void> {
   for (let asked = 0; asked < 200; asked++) {
     const { leader } = cluster
@@ -171,5 +171,5 @@ export async function change(cluster: Cluster, wanted: MembershipChange): Promis
     for (let ms = 0; ms < 5_000 && !cluster.living.some(({ replica }) => replica.status.role === 'leader'); ms += 20)
       await cluster.run(20)
   }
-  throw new Error(`${JSON.stringify(wanted)} cannot be had`)
+  throw new Error(`the change ${JSON.stringify(wanted)} did not complete`)
 }

@@ -3,14 +3,14 @@ import { silent, type Telemetry } from '@leasehold/server/ports'
 import t from 'tap'
 import { ClusterPace } from '#server/replica/time/clock-rate-monitor.js'
 
-/** A member that looks once a second at cluster time that goes at `rate`, and is up to a beat late. */
+/** Samples cluster time once a second. It advances at `rate`, and each sample is up to 280 ms stale. */
 class Watcher {
   readonly gauges: number[] = []
   readonly warnings: unknown[] = []
   readonly pace: ClusterPace
   nowMs = 5_000
   clusterMs = 1e6
-  #looks = 0
+  #samples = 0
 
   constructor() {
     const telemetry: Telemetry = {
@@ -25,12 +25,12 @@ class Watcher {
     for (let ms = 0; ms < forMs; ms += 1_000) {
       this.nowMs += 1_000
       this.clusterMs += 1_000 * rate
-      this.pace.look(this.nowMs, Math.floor(this.clusterMs - ((this.#looks++ * 97) % 280)))
+      this.pace.look(this.nowMs, Math.floor(this.clusterMs - ((this.#samples++ * 97) % 280)))
     }
   }
 }
 
-t.test('a leader whose clock runs fast is noticed by those who follow, said once, and allowed for', async (t) => {
+t.test('a fast leader clock is detected, logged once and added to the drift', async (t) => {
   const watcher = new Watcher()
   watcher.watch(200_000, 1.004)
   t.same(watcher.warnings, [])
@@ -44,12 +44,12 @@ t.test('a leader whose clock runs fast is noticed by those who follow, said once
   t.equal(watcher.warnings.length, 1)
 })
 
-t.test('time that stands still, rests or is caught up with is no fast clock', async (t) => {
+t.test('cluster time that stops, idles or catches up is not mistaken for a fast clock', async (t) => {
   const watcher = new Watcher()
   watcher.watch(100_000, 1)
   watcher.watch(20_000, 0)
   watcher.watch(100_000, 0.5)
-  t.ok(watcher.gauges.at(-1)! < 0.6, 'a starved leader shows')
+  t.ok(watcher.gauges.at(-1)! < 0.6, 'a starved leader shows in the gauge')
   watcher.pace.look(watcher.nowMs, null)
   watcher.clusterMs += 3_600_000
   watcher.watch(200_000, 1)

@@ -5,7 +5,7 @@ import fc from '../../support/fast-check.js'
 import { VirtualClock } from '../../support/virtual-clock.js'
 
 const STALL_MS_MAX = 300
-/** How long after the last gathering something happens, and whether it is a tick or the close of a batch. */
+/** The delay since the previous step, and whether this step takes a timestamp or is only a tick. */
 const step = fc.record({
   ms: fc.oneof(
     fc.double({ min: 0, max: 30, noNaN: true }),
@@ -15,41 +15,44 @@ const step = fc.record({
   close: fc.boolean(),
 })
 
-t.test('no stretch between two stamps outruns real time; stalls count in full, and pauses are forgotten', async (t) => {
-  fc.assert(
-    fc.property(fc.array(step, { maxLength: 300 }), fc.nat(1_000_000), (steps, base) => {
-      const clock = new VirtualClock()
-      const cluster = new ClusterClock(clock, () => true)
-      cluster.lead(clusterMs(base))
-      let last = base
-      let livedMs = 0
-      let realMs = 0
-      let before = { stamp: base, realMs: 0 }
-      for (const { ms, close } of steps) {
-        clock.setMonotonic(clock.monotonicMs() + ms)
-        realMs += Math.max(0, ms)
-        livedMs += Math.min(Math.max(0, ms), STALL_MS_MAX)
-        if (!close) {
-          cluster.gather()
-          continue
+t.test(
+  'timestamps never advance faster than real time; stalls count in full, and long pauses are capped',
+  async (t) => {
+    fc.assert(
+      fc.property(fc.array(step, { maxLength: 300 }), fc.nat(1_000_000), (steps, base) => {
+        const clock = new VirtualClock()
+        const cluster = new ClusterClock(clock, () => true)
+        cluster.lead(clusterMs(base))
+        let last = base
+        let livedMs = 0
+        let realMs = 0
+        let before = { stamp: base, realMs: 0 }
+        for (const { ms, close } of steps) {
+          clock.setMonotonic(clock.monotonicMs() + ms)
+          realMs += Math.max(0, ms)
+          livedMs += Math.min(Math.max(0, ms), STALL_MS_MAX)
+          if (!close) {
+            cluster.gather()
+            continue
+          }
+          const stamp = cluster.stamp()
+          if (stamp < last || !Number.isSafeInteger(stamp)) return false
+          if (stamp > base + realMs + 1e-6) return false
+          // A lease granted at one timestamp must not expire early by a later one. Only rounding may be caught up.
+          if (stamp - before.stamp > realMs - before.realMs + 1) return false
+          before = { stamp, realMs }
+          if (stamp > base + livedMs + 1e-6 || stamp < base + livedMs - 1 - 1e-6) return false
+          last = stamp
         }
-        const stamp = cluster.stamp()
-        if (stamp < last || !Number.isSafeInteger(stamp)) return false
-        if (stamp > base + realMs + 1e-6) return false
-        // What is granted under one stamp must not end early by any later one: a stamp is floored, and nothing else is made up for.
-        if (stamp - before.stamp > realMs - before.realMs + 1) return false
-        before = { stamp, realMs }
-        if (stamp > base + livedMs + 1e-6 || stamp < base + livedMs - 1 - 1e-6) return false
-        last = stamp
-      }
-      return true
-    }),
-    { numRuns: 2_000 },
-  )
-  t.pass('over 2,000 generated lives')
-})
+        return true
+      }),
+      { numRuns: 2_000 },
+    )
+    t.pass('over 2,000 generated sequences')
+  },
+)
 
-t.test('fractions are carried: many short gatherings lose nothing', async (t) => {
+t.test('fractions of a millisecond are carried over', async (t) => {
   const clock = new VirtualClock()
   const cluster = new ClusterClock(clock, () => true)
   cluster.lead(clusterMs(500))
@@ -60,7 +63,7 @@ t.test('fractions are carried: many short gatherings lose nothing', async (t) =>
   t.equal(cluster.stamp(), 500 + 2_500)
 })
 
-t.test('elapsed time starts at the moment of leading, and only a leader stamps', async (t) => {
+t.test('elapsed time starts at the election, and only the leader assigns timestamps', async (t) => {
   const clock = new VirtualClock()
   const cluster = new ClusterClock(clock, () => true)
   t.throws(() => cluster.stamp(), /leader/)
@@ -74,10 +77,10 @@ t.test('elapsed time starts at the moment of leading, and only a leader stamps',
   t.equal(cluster.gather(), 0)
   t.throws(() => cluster.stamp(), /leader/)
   cluster.lead(clusterMs(60))
-  t.equal(cluster.stamp(), 60, 'the time between two reigns is not counted')
+  t.equal(cluster.stamp(), 60, 'the time between two terms is not counted')
 })
 
-t.test('on a machine that lets the leader run only now and then, cluster time keeps up', async (t) => {
+t.test('cluster time keeps up on a CPU-starved leader', async (t) => {
   const clock = new VirtualClock()
   const cluster = new ClusterClock(clock, () => true)
   cluster.lead(clusterMs(0))
@@ -88,7 +91,7 @@ t.test('on a machine that lets the leader run only now and then, cluster time ke
   t.equal(cluster.stamp(), Math.floor(clock.monotonicMs() - 1_000))
 })
 
-t.test('a pause of an hour gains what an election takes', async (t) => {
+t.test('a pause of an hour advances cluster time by one election timeout', async (t) => {
   const clock = new VirtualClock()
   const cluster = new ClusterClock(clock, () => true)
   cluster.lead(clusterMs(0))
@@ -97,7 +100,7 @@ t.test('a pause of an hour gains what an election takes', async (t) => {
   t.equal(cluster.stamp(), STALL_MS_MAX)
 })
 
-t.test('what elapses while no quorum answers is forgotten', async (t) => {
+t.test('time without a quorum is not counted', async (t) => {
   const clock = new VirtualClock()
   let fresh = true
   const cluster = new ClusterClock(clock, () => fresh)
@@ -109,5 +112,5 @@ t.test('what elapses while no quorum answers is forgotten', async (t) => {
   t.equal(cluster.gather(), 0)
   fresh = true
   clock.advance(10)
-  t.equal(cluster.stamp(), 60, 'and is not made up for')
+  t.equal(cluster.stamp(), 60, 'it is not caught up later')
 })
