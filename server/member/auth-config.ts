@@ -61,5 +61,5 @@ export function awaitsOf({ keyFile, address, tls, insecure }: AuthOptions): Guar
 export function pagesOf({ address, advertise, tls, allowedHosts = [] }: AuthOptions): OriginRules {
   const hosts = allowedHosts.length > 0 || (isLoopback(address) && tls === undefined)
   const own = advertise === undefined ? [] : [new URL(advertise).hostname]
-  return { allowed: allowedHosts, own, hosts, origins: hosts || tls !== undefined }
+  return { allowed: allowedHosts, own, checksHost: hosts, checksOrigin: hosts || tls !== undefined }
 }

@@ -34,7 +34,7 @@ t.test('on loopback all is as it was, but for pages of other origins and under o
 
 t.test('what --insecure served under any name, it serves on', async (t) => {
   const wish = { address: { host: '0.0.0.0', port: 1 }, insecure: true }
-  t.match(pagesOf(wish), { hosts: false, origins: false })
+  t.match(pagesOf(wish), { checksHost: false, checksOrigin: false })
   t.equal(awaitsOf({ ...wish, tls: { cert: 'c', key: 'k' } }), undefined)
 })
 

@@ -81,8 +81,8 @@ t.test('who may read everything changes nothing, and gets no backup', async (t) 
 t.test('a route that does not say what it needs cannot be registered', async (t) => {
   const app = fastify()
   addAuthHooks(app as never, {} as never)
-  t.throws(() => app.get('/v1/new', () => 1), /does not say what it needs/)
-  t.throws(() => app.get('/v1/newer', { config: { op: OP.get } }, () => 1), /does not say what it needs/)
+  t.throws(() => app.get('/v1/new', () => 1), /must declare its permission/)
+  t.throws(() => app.get('/v1/newer', { config: { op: OP.get } }, () => 1), /must declare its permission/)
 })
 
 t.test('no frame is answered on a session that has shown nothing, or something wrong', async (t) => {

@@ -157,7 +157,7 @@ class PendingRequest implements ReplySink {
   readonly #operation: Operation
   /** The source of its request token, or null if the client supplied the token or there is none. */
   readonly #generatedIds: GeneratedRequestIds | null
-  readonly #resolve: (answer: CommandResult | null) => void
+  readonly #resolve: (result: CommandResult | null) => void
   #dispatcher: RequestDispatcher | null = null
   #auth: AuthContext | null = null
   #waiter: WaiterId | null = null
@@ -172,7 +172,7 @@ class PendingRequest implements ReplySink {
     intake: Intake,
     operation: Operation,
     generatedIds: GeneratedRequestIds | null,
-    resolve: (answer: CommandResult | null) => void,
+    resolve: (result: CommandResult | null) => void,
   ) {
     this.#registry = registry
     this.#intake = intake
@@ -278,18 +278,18 @@ class PendingRequest implements ReplySink {
     this.#registry.leaveGroup(this, this.#waiter)
   }
 
-  #finish(answer: CommandResult | null): void {
+  #finish(result: CommandResult | null): void {
     this.#done = true
     this.#stopListening()
-    if (this.#generatedIds !== null) this.#releaseGeneratedToken(this.#generatedIds, answer)
+    if (this.#generatedIds !== null) this.#releaseGeneratedToken(this.#generatedIds, result)
     this.#dispatcher?.close()
-    this.#resolve(answer)
+    this.#resolve(result)
   }
 
   /** Cancels the request if it has no final result: the client does not know the token, so it cannot retry. */
-  #releaseGeneratedToken(generatedIds: GeneratedRequestIds, answer: CommandResult | null): void {
+  #releaseGeneratedToken(generatedIds: GeneratedRequestIds, result: CommandResult | null): void {
     const { principal, request } = this.#operation as Acquire
-    if (answer === null || !isFinalForCluster(answer)) generatedIds.cancel(principal, request!.key)
+    if (result === null || !isFinalForCluster(result)) generatedIds.cancel(principal, request!.key)
     else generatedIds.complete(principal, request!.key)
   }
 }

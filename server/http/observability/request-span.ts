@@ -143,7 +143,7 @@ export function sendProblem(
 /** Reports the request to metrics and the request log. Later calls do nothing. */
 export function finishSpan(context: Context, request: FastifyRequest, status: number): void {
   const { span } = request
-  const { requestLog: journal, telemetry } = context.intake
+  const { requestLog, telemetry } = context.intake
   if (span.finished) return
   span.finished = true
   const op = span.op === null ? 'none' : typeof span.op === 'string' ? span.op : opName(span.op)
@@ -155,8 +155,8 @@ export function finishSpan(context: Context, request: FastifyRequest, status: nu
   const reason = span.disconnected ? '' : reasonOf(span.code, span.fields)
   telemetry.request(op, outcome, reason)
   const total = context.clock.monotonicMs() - span.startMs
-  if (!journal.shouldLog(outcome, span.waited ? 0 : total, reason)) return
-  journal.emit({
+  if (!requestLog.shouldLog(outcome, span.waited ? 0 : total, reason)) return
+  requestLog.emit({
     op,
     class: typeof span.op === 'number' ? classOf(span.op, span.loadShedding.attempt) : CLASS.read,
     outcome,

@@ -30,7 +30,7 @@ export function callerOf({ port }: Context, { raw: { socket } }: FastifyRequest)
 export function addAuthHooks(app: App, context: Context): void {
   app.addHook('onRoute', ({ method, url, config: { anonymous, needs, op } = {} }) => {
     if (anonymous !== true && needs === undefined && !(typeof op === 'number' && url.includes('/:name')))
-      throw new Error(`${method} ${url} does not say what it needs`)
+      throw new Error(`${method} ${url} must declare its permission in config.needs`)
   })
   app.addHook('onRequest', (request, reply, done) => {
     const { anonymous, authInHandshake } = request.routeOptions.config

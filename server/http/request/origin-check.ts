@@ -11,12 +11,12 @@ export interface OriginRules {
   /** The member's own host names. They are accepted in `Host` only: a page on another port is still foreign. */
   readonly own: readonly string[]
   /** Whether to check `Host` while authentication is disabled. */
-  readonly hosts: boolean
+  readonly checksHost: boolean
   /** Whether to check `Origin` on every route while authentication is disabled. WebSockets are always checked. */
-  readonly origins: boolean
+  readonly checksOrigin: boolean
 }
 
-export const LOOPBACK_RULES: OriginRules = { allowed: [], own: [], hosts: true, origins: true }
+export const LOOPBACK_RULES: OriginRules = { allowed: [], own: [], checksHost: true, checksOrigin: true }
 
 const ADDRESS = /^(\d{1,3}(\.\d{1,3}){3}|\[[0-9a-f:.]+\]|localhost)$/
 
@@ -24,7 +24,7 @@ const ADDRESS = /^(\d{1,3}(\.\d{1,3}){3}|\[[0-9a-f:.]+\]|localhost)$/
 export function checkOrigin(request: FastifyRequest, rules: OriginRules, isAuthEnabled: boolean): void {
   const { headers, ws } = request
   const { origin, host = 'localhost' } = headers
-  if (rules.hosts && !isAuthEnabled) {
+  if (rules.checksHost && !isAuthEnabled) {
     const name = host.toLowerCase().replace(/\.?(:\d*)?$/, '')
     if (!ADDRESS.test(name) && !rules.allowed.includes(name) && !rules.own.includes(name)) {
       // Load balancers probe /healthz and /readyz under names of their own, and send no Origin.
@@ -33,7 +33,7 @@ export function checkOrigin(request: FastifyRequest, rules: OriginRules, isAuthE
       request.span.foreignHost = true
     }
   }
-  if (origin === undefined || !(rules.origins || isAuthEnabled || ws)) return
+  if (origin === undefined || !(rules.checksOrigin || isAuthEnabled || ws)) return
   const page = URL.canParse(origin) ? new URL(origin) : null
   if (page === null || (page.host !== host.toLowerCase() && !rules.allowed.includes(page.hostname)))
     throw new ProtocolError('FORBIDDEN', 'cross-origin request rejected; to allow it, add its host to --allowed-hosts')

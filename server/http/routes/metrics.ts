@@ -22,7 +22,7 @@ export function metricsRoutes(app: App, context: Context, connections: Connectio
       },
     },
     async (request, reply) => {
-      const { limiter: gate } = context.intake
+      const { limiter } = context.intake
       const { status } = replica
       const { memberId, leader, leases, waiters, commitIndex, firstIndex, lastIndex, appliedIndex } = status
       const voters = status.peers.filter(({ voter }) => voter)
@@ -31,9 +31,9 @@ export function metricsRoutes(app: App, context: Context, connections: Connectio
       telemetry.gauge('voters', voters.length)
       telemetry.gauge('voters_live', live.length)
       telemetry.gauge('connections', connections.count)
-      telemetry.gauge('intake_in_flight', gate.inFlight)
-      telemetry.gauge('intake_limit', Math.floor(gate.limit))
-      telemetry.gauge('intake_queue_age_seconds', gate.queueMs / 1_000)
+      telemetry.gauge('intake_in_flight', limiter.inFlight)
+      telemetry.gauge('intake_limit', Math.floor(limiter.limit))
+      telemetry.gauge('intake_queue_age_seconds', limiter.queueMs / 1_000)
       telemetry.gauge('ready', Number(checkReadiness(context) === null))
       telemetry.gauge('leading', Number(leader === memberId))
       telemetry.gauge('leases', leases)
