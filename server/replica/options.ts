@@ -1,5 +1,6 @@
 /** The options of a replica: its log, store and state machine, and limits that tests can lower. */
 
+import type { PeerId } from '@leasehold/protocol'
 import type { ReplicatedLog } from '../log/index.js'
 import type { Clock, Random, Telemetry } from '../ports/index.js'
 import type { Headroom, Store } from '../storage/index.js'
@@ -34,6 +35,7 @@ export interface ReplicaOptions extends GatheringOptions, CheckpointOptions, Ret
 
 /** The options as the replica's components receive them. */
 export interface PartsOptions extends Omit<ReplicaOptions, 'machine'> {
+  readonly self: PeerId
   readonly machine: MachineInUse
   readonly headroom: Pick<Headroom, 'low' | 'check'>
 }

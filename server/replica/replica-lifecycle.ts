@@ -23,28 +23,34 @@ import {
   type TabReport,
   type Want,
 } from '@leasehold/protocol'
-import type { ReplicatedLog } from '../log/index.js'
-import { FORWARD, LOG_LIMITS } from '../log/index.js'
+import { FORWARD, LOG_LIMITS, type ReplicatedLog } from '../log/index.js'
 import type { Clock, Telemetry } from '../ports/index.js'
 import type { EventPage, EventQuery, Headroom, Store } from '../storage/index.js'
 import { Applier } from './apply/applier.js'
 import { ApplyLag } from './apply/apply-lag.js'
-import type { RevokedListener } from './apply/event-feed.js'
 import { Retention } from './apply/history-retention.js'
 import { SlowLeaderDetector } from './disk/slow-leader-detector.js'
 import { Watchdog } from './disk/stall-watchdog.js'
-import type { DrawnListener, ToldListener } from './draws/draw-coordinator.js'
 import { REPLICA_LIMITS } from './limits.js'
 import type { MembershipChange } from './membership/plan-change.js'
-import { STUCK } from './messages.js'
 import type { ReplicaOptions } from './options.js'
 import { StateLimits } from './propose/state-limits.js'
-import type { MemberStatus, Recipient, Replica, Subscriber, UnreadyCause } from './replica.js'
+import type {
+  DrawnListener,
+  MemberStatus,
+  Recipient,
+  Replica,
+  RevokedListener,
+  Subscriber,
+  ToldListener,
+  UnreadyCause,
+} from './replica.js'
 import type { AppliedState, MachineInUse } from './state-machine.js'
 import { Ticks } from './ticks.js'
 import { ClusterPace } from './time/clock-rate-monitor.js'
 
 const REMOVED = 'this member was removed from its cluster; nothing was executed'
+const STUCK = "this member's disk is not responding; nothing was executed"
 
 type State = 'starting' | 'serving' | 'draining' | 'closed' | 'dead'
 
@@ -77,15 +83,15 @@ export class ReplicaLifecycle implements Replica {
 
   constructor(given: ReplicaOptions) {
     const headroom = given.headroom ?? { low: false, check: async () => false }
-    const options = { ...given, machine: { current: given.machine }, headroom }
+    const { identity } = given.store.recovered
+    this.#self = peerIdOf(identity.memberId, identity.directoryId)
+    const options = { ...given, machine: { current: given.machine }, headroom, self: this.#self }
     this.#log = options.log
     this.#store = options.store
     this.#machine = options.machine
     this.#clock = options.clock
     this.#telemetry = options.telemetry
     this.#memberId = options.memberId
-    const { identity } = options.store.recovered
-    this.#self = peerIdOf(identity.memberId, identity.directoryId)
     this.#fatal = options.fatal
     this.#clockRate = new ClusterPace(options.telemetry)
     const nowMs = options.clock.monotonicMs()

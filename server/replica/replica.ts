@@ -16,7 +16,6 @@ import type {
 import type { LogStatus } from '../log/index.js'
 import type { Drawn } from '../machine/index.js'
 import type { EventPage, EventQuery } from '../storage/index.js'
-import type { ToldListener } from './draws/draw-coordinator.js'
 import type { MembershipChange } from './membership/plan-change.js'
 import type { AppliedState } from './state-machine.js'
 
@@ -51,6 +50,10 @@ export interface Subscriber {
   /** Called when the subscriber is dropped. It receives no more events. */
   dropped?(error: Error): void
 }
+
+export type DrawnListener = (drawn: Drawn | null) => void
+export type ToldListener = (from: PeerId, message: Uint8Array) => void
+export type RevokedListener = (principal: string, name: string, token: FencingToken, reason: string) => void
 
 /** Why new clients should not be sent to a member. */
 export type UnreadyCause =
@@ -117,7 +120,7 @@ export interface Replica {
   /** The fraction by which to shorten a duration granted in cluster time, to allow for clock drift. */
   readonly drift: number
   /** Reports this member's applied draws. Null means that a snapshot was installed: read the outcome from `state`. */
-  onDrawn(listener: (drawn: Drawn | null) => void): () => void
+  onDrawn(listener: DrawnListener): () => void
   /** Sends up to 128 KiB to a peer's quota service. Returns false, and sends nothing, if the link is down or full. */
   sendToPeer(peer: PeerId, message: Uint8Array): boolean
   /** Receives what peers send with `sendToPeer`. Messages from an earlier term are dropped. */
@@ -128,7 +131,7 @@ export interface Replica {
   /** Subscribes to events from now on. Returns a function that unsubscribes. */
   subscribe(subscriber: Subscriber): () => void
   /** Reports each revoked grant immediately, so that its holder can be notified. */
-  onRevoked(listener: (principal: string, name: string, token: FencingToken, reason: string) => void): () => void
+  onRevoked(listener: RevokedListener): () => void
   /** Rejects new commands (SHUTTING_DOWN), finishes accepted ones, writes a checkpoint and closes. Idempotent. */
   close(): Promise<void>
 }

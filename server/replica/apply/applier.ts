@@ -16,7 +16,6 @@ import {
   type InternalCommand,
   type LogIndex,
   type PeerId,
-  peerIdOf,
   QUEUED,
   type Reply,
   type Term,
@@ -27,13 +26,13 @@ import { type Applied, Machine, type StoredTable } from '../../machine/index.js'
 import type { Clock } from '../../ports/index.js'
 import type { Recovered, Store } from '../../storage/index.js'
 import { Condition } from '../condition.js'
-import { Growth, wasRefused, whyRefused } from '../disk/space-guard.js'
+import { DISK_LOW, Growth } from '../disk/space-guard.js'
 import { DrawCoordinator } from '../draws/draw-coordinator.js'
 import { REPLICA_LIMITS } from '../limits.js'
 import { PeerHealth } from '../membership/peer-health.js'
 import { Reconfiguring } from '../membership/reconfigurer.js'
-import { MISSED, QUEUE_KEPT, textOf } from '../messages.js'
 import type { PartsOptions } from '../options.js'
+import { SWITCHED_OVER } from '../propose/auth-barrier.js'
 import type { Batch } from '../propose/batch.js'
 import { Proposer } from '../propose/proposer.js'
 import type { Recipient } from '../replica.js'
@@ -43,7 +42,14 @@ import { EventFeed } from './event-feed.js'
 import { ReplyDispatcher } from './reply-dispatcher.js'
 import { WaiterRegistry } from './waiter-registry.js'
 
-export interface PipelineHooks {
+const QUEUE_KEPT =
+  'this member is shutting down; the queued request keeps its place for a while: repeat it with the same request token'
+const MISSED =
+  'this member lost track of the queued request; repeat it with the same request token or Idempotency-Key to keep its place'
+
+const textOf = (code: ErrorCode) => `${ERRORS[code].title}. ${ERRORS[code].help}`
+
+interface PipelineHooks {
   /** This process has registered its incarnation and can accept commands. */
   admitted(): void
   /** A flush has completed. */
@@ -57,7 +63,6 @@ export class Applier implements LogFollower {
   readonly growth: Growth
   readonly standings = new PeerHealth()
   readonly draws: DrawCoordinator
-  readonly #self: PeerId
   readonly #proposer: Proposer
   readonly #log: ReplicatedLog
   readonly #store: Store
@@ -95,21 +100,13 @@ export class Applier implements LogFollower {
     this.#replies = new ReplyDispatcher((to, error) => this.#recipientFailed(to, error))
     this.#checkpoint = new Checkpoint(options.store, options.log, options.machine.current.tables, options)
     this.#appliedIndex = options.store.recovered.checkpointIndex
-    const { identity } = options.store.recovered
-    this.#self = peerIdOf(identity.memberId, identity.directoryId)
-    this.growth = new Growth({
-      self: this.#self,
-      headroom: options.headroom,
-      standings: this.standings,
-      log: options.log,
-      state: () => options.machine.current,
-    })
+    this.growth = new Growth(options, this.standings)
     this.#proposer = new Proposer(options, this.growth, {
       refuse: (to, id, attempt, code) => this.refuse(to, id, attempt, code),
       guard: (step) => this.#guard(step),
     })
     this.draws = new DrawCoordinator({
-      self: this.#self,
+      self: options.self,
       clock: options.clock,
       telemetry: options.telemetry,
       run: () => this.#proposer.admission.run,
@@ -182,7 +179,7 @@ export class Applier implements LogFollower {
 
   lead(term: Term, baseMs: ClusterMs): void {
     this.reconfiguring.reign()
-    this.growth.led(this.#self)
+    this.growth.led(this.#deps.self)
     this.#guard(() => this.#proposer.lead(term, baseMs))
     this.#guard(() => this.draws.lead(term))
   }
@@ -341,7 +338,7 @@ export class Applier implements LogFollower {
     const appliedMs = this.#clock.monotonicMs()
     if (batch !== null) this.#replyToBatch(batch, entry, applied.replies, answered!.own)
     for (const { waiter, reply } of applied.settled) {
-      const attached = this.#waiters.settle(waiter)
+      const attached = this.#waiters.remove(waiter)
       if (attached === null) continue
       this.#replies.giveFirst(attached.to, attached.id, attached.attempt, reply.code, reply.fields)
     }
@@ -366,8 +363,10 @@ export class Applier implements LogFollower {
     for (let i = 0; i < count; i++) {
       const to = recipients[i]!
       const reply = replies[from + i]!
-      if (wasRefused(commands[from + i]!)) {
-        this.refuse(to, ids[i]!, attempts[i]!, 'OVERLOADED', whyRefused(batch, this.#machine.current))
+      // A no-op here means that the leader rejected the command: members put none into their own numbered batches.
+      if (commands[from + i]!.op === INTERNAL_OP.beat) {
+        const detail = this.#machine.current.access.on && !batch.guarded ? SWITCHED_OVER : DISK_LOW
+        this.refuse(to, ids[i]!, attempts[i]!, 'OVERLOADED', detail)
         continue
       }
       this.#replies.give(to, ids[i]!, attempts[i]!, reply.code, reply.fields)

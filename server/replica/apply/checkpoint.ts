@@ -7,9 +7,10 @@
  */
 import { type ClusterMs, type LogIndex, logIndex } from '@leasehold/protocol'
 import type { ReplicatedLog } from '../../log/index.js'
-import type { Entry, StoredTable } from '../../machine/index.js'
+import type { Entry } from '../../machine/index.js'
 import type { Store } from '../../storage/index.js'
 import { REPLICA_LIMITS } from '../limits.js'
+import type { StateMachine } from '../state-machine.js'
 import { LogRetention } from './log-retention.js'
 
 /** Entries that need no flush of their own (time entries) still advance the checkpoint after this many. */
@@ -27,7 +28,7 @@ export interface CheckpointOptions {
 export class Checkpoint {
   readonly #store: Store
   readonly #log: ReplicatedLog
-  readonly #tables: readonly Pick<StoredTable, 'changeCount' | 'storedChangeCount'>[]
+  readonly #tables: StateMachine['tables']
   readonly #ageMsMax: number
   readonly #rowsMax: number
   readonly #logRetention: LogRetention
@@ -43,12 +44,7 @@ export class Checkpoint {
   /** The applied index when `isIdleFlushDue` last checked. */
   #checkedIndex = 0
 
-  constructor(
-    store: Store,
-    log: ReplicatedLog,
-    tables: readonly Pick<StoredTable, 'changeCount' | 'storedChangeCount'>[],
-    options: CheckpointOptions = {},
-  ) {
+  constructor(store: Store, log: ReplicatedLog, tables: StateMachine['tables'], options: CheckpointOptions = {}) {
     this.#store = store
     this.#log = log
     this.#tables = tables

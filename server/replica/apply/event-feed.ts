@@ -2,14 +2,11 @@
  * Delivers committed history events to subscribers, in order. The feed never buffers: a subscriber that throws (for
  * example because it is too far behind) is dropped and notified.
  */
-import type { ChainedEvent, FencingToken } from '@leasehold/protocol'
-import { LIMITS, ProtocolError } from '@leasehold/protocol'
+import { type ChainedEvent, LIMITS, ProtocolError } from '@leasehold/protocol'
 import type { Revocation } from '../../machine/index.js'
 import type { Telemetry } from '../../ports/index.js'
 import { REPLICA_LIMITS } from '../limits.js'
-import type { Subscriber } from '../replica.js'
-
-export type RevokedListener = (principal: string, name: string, token: FencingToken, reason: string) => void
+import type { RevokedListener, Subscriber } from '../replica.js'
 
 export class EventFeed {
   readonly #telemetry: Telemetry
@@ -18,10 +15,6 @@ export class EventFeed {
 
   constructor(telemetry: Telemetry) {
     this.#telemetry = telemetry
-  }
-
-  get size(): number {
-    return this.#subscribers.size
   }
 
   /** Throws LIMIT_REACHED. */
@@ -59,7 +52,15 @@ export class EventFeed {
 
   /** Reports revocations separately from events: the event names the revoker, but the holder must be notified. */
   tell(revocations: readonly Revocation[]): void {
-    for (const revocation of revocations) this.#tell(revocation)
+    for (const { principal, name, token, reason } of revocations) {
+      for (const listener of this.#listeners) {
+        try {
+          listener(principal, name, token, reason)
+        } catch (error) {
+          this.#telemetry.log('warn', 'revocation listener failed', { reason: String(error) })
+        }
+      }
+    }
   }
 
   /** Drops all subscribers because events were missed. They must resume from their cursors. */
@@ -80,16 +81,6 @@ export class EventFeed {
       subscriber.dropped?.(error)
     } catch (again) {
       this.#telemetry.log('warn', 'subscriber failed while dropped', { reason: String(again) })
-    }
-  }
-
-  #tell({ principal, name, token, reason }: Revocation): void {
-    for (const listener of this.#listeners) {
-      try {
-        listener(principal, name, token, reason)
-      } catch (error) {
-        this.#telemetry.log('warn', 'revocation listener failed', { reason: String(error) })
-      }
     }
   }
 }

@@ -41,7 +41,7 @@ export class ReplyDispatcher {
   }
 
   give(to: Recipient, id: number, attempt: number, code: number, fields: readonly unknown[]): void {
-    if (this.#detached.size > 0 && this.#detached.has(to)) return
+    if (this.isGone(to)) return
     try {
       to.reply(id, attempt, code, fields)
     } catch (error) {
@@ -60,10 +60,6 @@ export class ReplyDispatcher {
   giveFirst(to: Recipient, id: number, attempt: number, code: number, fields: readonly unknown[]): void {
     this.give(to, id, attempt, code, fields)
     if (this.#unflushed.has(to)) this.#urgent.add(to)
-  }
-
-  get pending(): boolean {
-    return this.#unflushed.size > 0
   }
 
   flush(): void {

@@ -5,7 +5,7 @@
 import type { WaiterId } from '@leasehold/protocol'
 import type { Recipient } from '../replica.js'
 
-export interface Attached {
+interface Attached {
   readonly to: Recipient
   readonly id: number
   readonly attempt: number
@@ -15,13 +15,9 @@ export class WaiterRegistry {
   readonly #byWaiter = new Map<WaiterId, Attached>()
   readonly #byRecipient = new Map<Recipient, Set<WaiterId>>()
 
-  get size(): number {
-    return this.#byWaiter.size
-  }
-
   /** Routes the waiter's reply to this attempt. Returns the attempt it replaces, if that had another recipient. */
   attach(waiter: WaiterId, attached: Attached): Attached | null {
-    const before = this.#remove(waiter)
+    const before = this.remove(waiter)
     this.#byWaiter.set(waiter, attached)
     let waiters = this.#byRecipient.get(attached.to)
     if (waiters === undefined) {
@@ -30,11 +26,6 @@ export class WaiterRegistry {
     }
     waiters.add(waiter)
     return before !== null && before.to !== attached.to ? before : null
-  }
-
-  /** Removes a waiter and returns where to send its reply, or null if it is not attached to this member. */
-  settle(waiter: WaiterId): Attached | null {
-    return this.#remove(waiter)
   }
 
   /** Removes and returns the waiters of a disconnected recipient. */
@@ -54,7 +45,8 @@ export class WaiterRegistry {
     return all
   }
 
-  #remove(waiter: WaiterId): Attached | null {
+  /** Removes a waiter and returns where to send its reply, or null if it is not attached to this member. */
+  remove(waiter: WaiterId): Attached | null {
     const attached = this.#byWaiter.get(waiter)
     if (attached === undefined) return null
     this.#byWaiter.delete(waiter)

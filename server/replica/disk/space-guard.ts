@@ -9,38 +9,27 @@
  * not executed. So all members apply the same entry, the batch still executes at most once under any leader, and the
  * renewals in it succeed.
  */
-import { type Command, INTERNAL_OP, OP, type PeerId } from '@leasehold/protocol'
-import type { ReplicatedLog } from '../../log/index.js'
+import { type Command, OP, type PeerId } from '@leasehold/protocol'
 import { areMajority } from '../../log/index.js'
-import type { Headroom } from '../../storage/index.js'
 import type { PeerHealth } from '../membership/peer-health.js'
-import { SWITCHED_OVER } from '../propose/auth-barrier.js'
-import type { Batch } from '../propose/batch.js'
+import type { PartsOptions } from '../options.js'
 import { isRemembered } from '../propose/dedup-limit.js'
 import { BEAT } from '../propose/internal-commands.js'
-import type { AppliedState } from '../state-machine.js'
 
 export const DISK_LOW = 'disks are nearly full, so writes that need space are rejected; nothing was executed'
 
-export interface GrowthOptions {
-  readonly self: PeerId
-  readonly headroom: Pick<Headroom, 'low'>
-  readonly standings: Pick<PeerHealth, 'low' | 'heardOf'>
-  readonly log: Pick<ReplicatedLog, 'status'>
-  readonly state: () => AppliedState
-}
-
 export class Growth {
-  readonly #options: GrowthOptions
+  readonly #deps: PartsOptions
+  readonly #peers: PeerHealth
   #leader: PeerId | null = null
   /** Whether space-consuming writes are rejected, as of the last `update`. */
   refused = false
 
-  constructor(options: GrowthOptions) {
-    this.#options = options
+  constructor(deps: PartsOptions, peers: PeerHealth) {
+    this.#deps = deps
+    this.#peers = peers
   }
 
-  /** Somebody leads from now on, or nobody. */
   led(leader: PeerId | null): void {
     this.#leader = leader
     this.judge()
@@ -53,29 +42,28 @@ export class Growth {
 
   /** Whether the peer has reported free space, so that leadership may be transferred to it. */
   hasRoom(peer: PeerId): boolean {
-    return this.#options.standings.low.get(peer) === false
+    return this.#peers.low.get(peer) === false
   }
 
   /** The other voters that are connected and have reported free space are a majority. */
   get othersHaveRoom(): boolean {
-    const { standings, state } = this.#options
-    const known = state().configuration
-    return known !== null && areMajority(known, (peer) => this.hasRoom(peer) && standings.heardOf.has(peer))
+    const known = this.#deps.machine.current.configuration
+    return known !== null && areMajority(known, (peer) => this.hasRoom(peer) && this.#peers.heardOf.has(peer))
   }
 
   /** Replaces rejected commands with no-ops; retries are never rejected. Returns the same array while not rejecting. */
   admitted(commands: readonly Command[]): readonly Command[] {
     if (!this.refused || !commands.some(grows)) return commands
-    const state = this.#options.state()
+    const state = this.#deps.machine.current
     return commands.map((command) => (grows(command) && !isRemembered(state, command) ? BEAT : command))
   }
 
   #shouldReject(): boolean {
-    const { self, headroom, standings, log, state } = this.#options
-    const low = (peer: PeerId) => (peer === self ? headroom.low : standings.low.get(peer) === true)
-    if (!headroom.low && ![...standings.low.values()].includes(true)) return false
+    const { self, headroom, log, machine } = this.#deps
+    const low = (peer: PeerId) => (peer === self ? headroom.low : this.#peers.low.get(peer) === true)
+    if (!headroom.low && ![...this.#peers.low.values()].includes(true)) return false
     if (this.#leader !== null && low(this.#leader)) return true
-    const known = state().configuration
+    const known = machine.current.configuration
     if (known === null) return headroom.low
     // Only the leader knows which peers respond. On a follower this set is empty, and the leader decides.
     const silent = new Set(log.status.peers.filter(({ active }) => active === false).map(({ peer }) => peer))
@@ -96,11 +84,3 @@ const GROWING: ReadonlySet<number> = new Set([
 export function grows({ op }: Command): boolean {
   return GROWING.has(op)
 }
-
-/** Whether the leader replaced a client command. Members never put no-ops into their own numbered batches. */
-export function wasRefused({ op }: Command): boolean {
-  return op === INTERNAL_OP.beat
-}
-
-export const whyRefused = ({ guarded }: Batch, { access }: AppliedState): string =>
-  access.on && !guarded ? SWITCHED_OVER : DISK_LOW

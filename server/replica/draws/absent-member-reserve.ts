@@ -206,9 +206,8 @@ function partOf({ weight, guaranteed }: Weights, all: Weights): number {
 
 function oldestOf({ drawers }: Drawn): Waiter | null {
   let oldest: Waiter | null = null
-  for (const {
-    waiters: [waiter],
-  } of drawers.values()) {
+  for (const { waiters } of drawers.values()) {
+    const waiter = waiters[0]
     if (waiter !== undefined && (oldest === null || waiter.sinceMs < oldest.sinceMs)) oldest = waiter
   }
   return oldest

@@ -26,6 +26,7 @@ import { FORWARD, type ForwardedDraw, type Told } from '../../log/index.js'
 import type { Drawn } from '../../machine/index.js'
 import type { Clock, Telemetry } from '../../ports/index.js'
 import { REPLICA_LIMITS } from '../limits.js'
+import type { DrawnListener, ToldListener } from '../replica.js'
 import { Reserves } from './absent-member-reserve.js'
 import { PrefetchLimiter } from './prefetch-limiter.js'
 
@@ -45,10 +46,6 @@ export interface DrawCoordinatorDeps {
   /** Runs a step; an exception in it is fatal. */
   readonly guard: (step: () => void) => void
 }
-
-export type DrawnListener = (drawn: Drawn | null) => void
-/** Receives a message from another member's quota service. */
-export type ToldListener = (from: PeerId, message: Uint8Array) => void
 
 export class DrawCoordinator {
   readonly #deps: DrawCoordinatorDeps

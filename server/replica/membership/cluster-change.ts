@@ -5,6 +5,7 @@
 import { checkMemberId, checkPeerId, memberOf, type PeerId, ProtocolError, peerIdOf } from '@leasehold/protocol'
 import type { Clock } from '../../ports/index.js'
 import type { Replica } from '../replica.js'
+import { conflict } from './plan-change.js'
 import { ChangeInProgress } from './reconfigurer.js'
 
 export interface ClusterChange {
@@ -48,8 +49,6 @@ const TRANSFER_POLL_MS = 20
 
 const KINDS = ['add', 'promote', 'remove', 'replace', 'transfer'] as const
 const DONE: ChangeOutcome = { pending: null }
-
-const conflict = (detail: string) => new ProtocolError('MEMBERSHIP_CONFLICT', detail)
 
 /** Validates a change that another member forwarded. Throws ProtocolError. */
 export function checkClusterChange(value: unknown): ClusterChange {

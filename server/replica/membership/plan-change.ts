@@ -27,7 +27,7 @@ export interface PeerStanding {
 /** An address to listen on that no other member can dial. */
 const WILDCARD = /^(0\.0\.0\.0|\[::\]):/
 
-const conflict = (detail: string) => new ProtocolError('MEMBERSHIP_CONFLICT', detail)
+export const conflict = (detail: string) => new ProtocolError('MEMBERSHIP_CONFLICT', detail)
 
 /**
  * Returns the configuration to propose, or `c` itself if the change is already done. Throws ProtocolError:
@@ -108,11 +108,9 @@ function removed(c: Configuration, peer: PeerId, standings: readonly PeerStandin
 /** `c` with the given lists, sorted, and only the addresses of peers that are in one of them. */
 function made(c: Configuration, lists: Partial<Configuration>): Configuration {
   const next = { ...c, ...lists }
-  const [voters, outgoing, learners] = [next.voters, next.outgoing, next.learners].map((all) => [...all].sort()) as [
-    PeerId[],
-    PeerId[],
-    PeerId[],
-  ]
+  const voters = [...next.voters].sort()
+  const outgoing = [...next.outgoing].sort()
+  const learners = [...next.learners].sort()
   const named = new Set([...voters, ...outgoing, ...learners])
   const addresses = Object.fromEntries(Object.entries(next.addresses).filter(([peer]) => named.has(peer)))
   try {

@@ -63,20 +63,20 @@ export class Reconfiguring {
   /** Called on every change of leader: a proposed step may be lost. */
   reign(): void {
     this.#proposed = false
-    this.#give((asked) => asked.reject(new ProtocolError('OUTCOME_UNKNOWN', 'the leader changed during the change')))
+    this.#takeRequest()?.reject(new ProtocolError('OUTCOME_UNKNOWN', 'a new election interrupted the change'))
   }
 
   /** An entry that changes the configuration was applied. */
   applied(): void {
     this.#proposed = false
-    if (this.#deps.state().configuration?.outgoing.length === 0) this.#give((asked) => asked.resolve())
+    if (this.#deps.state().configuration?.outgoing.length === 0) this.#takeRequest()?.resolve()
   }
 
   /** `progressed`: an entry was applied since the last tick. Only that can make an automatic step necessary. */
   tick(moved = true): void {
     const { log, state, nowMs } = this.#deps
     if (this.#request !== null && nowMs() >= this.#request.untilMs) {
-      this.#give((asked) => asked.reject(new ProtocolError('OUTCOME_UNKNOWN', 'the change is still in progress')))
+      this.#takeRequest()?.reject(new ProtocolError('OUTCOME_UNKNOWN', 'the change is still in progress'))
     }
     if (!moved || !log.leading || this.#proposed || !log.mayReconfigure) return
     const { configuration, members } = state()
@@ -87,7 +87,7 @@ export class Reconfiguring {
 
   /** Fails the pending request at shutdown. */
   close(): void {
-    this.#give((asked) => asked.reject(new ProtocolError('SHUTTING_DOWN', 'the leader shut down during the change')))
+    this.#takeRequest()?.reject(new ProtocolError('SHUTTING_DOWN', 'the leader shut down during the change'))
   }
 
   #propose(configuration: Configuration): void {
@@ -95,10 +95,10 @@ export class Reconfiguring {
     this.#deps.order({ op: INTERNAL_OP.configure, configuration })
   }
 
-  #give(end: (asked: Asked) => void): void {
-    const asked = this.#request
+  #takeRequest(): Asked | null {
+    const request = this.#request
     this.#request = null
-    if (asked !== null) end(asked)
+    return request
   }
 
   #peerProgress(): readonly PeerStanding[] {

@@ -10,7 +10,7 @@ import type { MachineInUse } from '../state-machine.js'
 import { Batch, type Refuse } from './batch.js'
 
 /** Estimates a command's size in the log. Only used to bound batches. */
-export function roughBytes(command: ClientCommand): number {
+function roughBytes(command: ClientCommand): number {
   const bytes = 48 + command.principal.length
   switch (command.op) {
     case OP.acquire:

@@ -8,23 +8,7 @@ import type { Entry, MemberView } from '../../machine/index.js'
 import { REPLICA_LIMITS } from '../limits.js'
 import type { PartsOptions } from '../options.js'
 
-export interface Asker {
-  readonly member: string
-  readonly nonce: string
-  /** Where clients and members reach it; '' where it says nothing. */
-  readonly url: string
-  readonly peerUrl: string
-  /** The newest format that it knows. */
-  readonly formatMax: number
-}
-
 const NONCE_BYTES = 12
-
-/** This process, with a nonce of its own. */
-export function askerOf({ memberId: member, url = '', peerUrl = '', random }: PartsOptions): Asker {
-  const nonce = Array.from(random.bytes(NONCE_BYTES), (byte) => byte.toString(16).padStart(2, '0')).join('')
-  return { member, nonce, url, peerUrl, formatMax: FORMATS.max }
-}
 
 export class Incarnation {
   readonly command: AdmitRun
@@ -33,8 +17,9 @@ export class Incarnation {
   run: Run | null = null
   #sentMs = Number.NEGATIVE_INFINITY
 
-  constructor(asker: Asker) {
-    this.command = { op: INTERNAL_OP.admitRun, ...asker }
+  constructor({ memberId: member, url = '', peerUrl = '', random }: PartsOptions) {
+    const nonce = Array.from(random.bytes(NONCE_BYTES), (byte) => byte.toString(16).padStart(2, '0')).join('')
+    this.command = { op: INTERNAL_OP.admitRun, member, nonce, url, peerUrl, formatMax: FORMATS.max }
     this.body = encodeCommands([this.command])
   }
 
@@ -52,31 +37,20 @@ export class Incarnation {
     this.#sentMs = Number.NEGATIVE_INFINITY
   }
 
-  /** Takes the incarnation from this member's row in a snapshot. Throws if another process has superseded this one. */
-  found({ nonce, run }: MemberView): void {
+  /** Handles a registration of this member, from an entry or a snapshot. Throws if it supersedes this process. */
+  found({ nonce, run }: Pick<MemberView, 'nonce' | 'run'>): void {
     if (nonce === this.command.nonce) this.run ??= run
-    else if (this.run !== null) throw this.#supersededError
-  }
-
-  get #supersededError(): Error {
-    return new Error(`another process runs as member ${this.command.member}, so this one must exit`)
+    else if (this.run !== null)
+      throw new Error(`another process runs as member ${this.command.member}, so this one must exit`)
   }
 
   /** Looks for the registration in an applied entry. Throws if another process of this member registered later. */
-  applied(entry: Entry, replies: readonly Reply[]): boolean {
-    if (entry.batch !== 0) return false
-    let admitted = false
+  applied(entry: Entry, replies: readonly Reply[]): void {
+    if (entry.batch !== 0) return
     entry.commands.forEach((command, i) => {
       if (command.op !== INTERNAL_OP.admitRun || command.member !== this.command.member) return
       const reply = replies[i]
-      if (reply?.code !== OK) return
-      if (command.nonce !== this.command.nonce) {
-        if (this.run !== null) throw this.#supersededError
-        return
-      }
-      admitted = this.run === null
-      this.run ??= reply.fields[0] as Run
+      if (reply?.code === OK) this.found({ nonce: command.nonce, run: reply.fields[0] as Run })
     })
-    return admitted
   }
 }

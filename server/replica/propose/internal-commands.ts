@@ -13,15 +13,10 @@ export const BEAT: Command = { op: INTERNAL_OP.beat }
 const SWEEP: Command = { op: INTERNAL_OP.sweep }
 
 export class InternalCommands {
-  readonly #beatMs: number
   #pending: InternalCommand[] = []
   #sweepDue = false
   #timeEntryDue = false
   #appendedMs = Number.NEGATIVE_INFINITY
-
-  constructor(beatMs: number = LIMITS.beatMs) {
-    this.#beatMs = beatMs
-  }
 
   /** Queues an internal command for this member's next batch that has room. */
   want(command: InternalCommand): void {
@@ -45,7 +40,7 @@ export class InternalCommands {
 
   /** Whether a tick at `tickMs` needs a time entry. Rounds early, so that a crash loses at most one interval. */
   dueAt(tickMs: number, timed: boolean): boolean {
-    return timed && tickMs - this.#appendedMs >= this.#beatMs - LOG_LIMITS.tickMs / 2
+    return timed && tickMs - this.#appendedMs >= LIMITS.beatMs - LOG_LIMITS.tickMs / 2
   }
 
   /** Called when this member is no longer the leader. */

@@ -103,18 +103,13 @@ export class PendingBatches {
 
   /** Removes the applied batch `number`, and the earlier ones, which were skipped and can never execute. */
   applied(number: number): { readonly done: Pending | null; readonly never: readonly Pending[] } {
-    const never: Pending[] = []
-    while (this.#pending.length > 0 && this.#pending[0]!.number <= number) {
-      const pending = this.#pending.shift()!
-      if (pending.sent) this.#sent--
-      if (pending.number === number) return { done: pending, never }
-      never.push(pending)
-    }
-    return { done: null, never }
+    const removed = this.through(number)
+    const done = removed.at(-1)?.number === number ? removed.pop()! : null
+    return { done, never: removed }
   }
 
   /** Removes and returns the batches up to `number`. */
-  through(number: number): readonly Pending[] {
+  through(number: number): Pending[] {
     const over: Pending[] = []
     while (this.#pending.length > 0 && this.#pending[0]!.number <= number) {
       const pending = this.#pending.shift()!

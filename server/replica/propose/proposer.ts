@@ -34,7 +34,7 @@ import type { Batch } from './batch.js'
 import { BatchQueue } from './batch-queue.js'
 import { InboundQueue } from './forwarded-queue.js'
 import { GroupCommitLinger } from './group-commit-linger.js'
-import { askerOf, Incarnation } from './incarnation.js'
+import { Incarnation } from './incarnation.js'
 import { BEAT, InternalCommands } from './internal-commands.js'
 import { type Pending, PendingBatches } from './pending-batches.js'
 import { hurried, WaiterLinger } from './waiter-linger.js'
@@ -122,22 +122,13 @@ export class Proposer {
     this.#waiterLinger = new WaiterLinger(options.clock, taken, over)
     this.#groupLinger = new GroupCommitLinger(options.clock, over)
     this.#leaderlessSinceMs = this.#tickedMs = options.clock.monotonicMs()
-    this.admission = new Incarnation(askerOf(options))
-  }
-
-  get leading(): boolean {
-    return this.#leading
+    this.admission = new Incarnation(options)
   }
 
   /** There has been no leader for longer than an election takes. */
   get leaderless(): boolean {
     if (this.#leading || this.#leader !== null) return false
     return this.#clock.monotonicMs() - this.#leaderlessSinceMs >= REPLICA_LIMITS.leaderlessMsMax
-  }
-
-  /** Who leads, as far as is known here; null where this member leads, too. */
-  get leader(): PeerId | null {
-    return this.#leader
   }
 
   /** Sealed batches are waiting to be sent or applied. */
@@ -229,9 +220,7 @@ export class Proposer {
   tick(nowMs: number): void {
     this.#clusterClock.gather()
     this.#backingOff = false
-    if (this.#leading) {
-      if (this.admission.run !== null) this.#internal.tick(nowMs, this.#machine.current.timed)
-    }
+    if (this.#leading && this.admission.run !== null) this.#internal.tick(nowMs, this.#machine.current.timed)
     const gainMs = Math.min(nowMs - this.#tickedMs, LOG_LIMITS.gainMsMax)
     this.#tickedMs = nowMs
     this.#stalledMs = this.inFlight > 0 ? this.#stalledMs + gainMs : 0
@@ -307,7 +296,7 @@ export class Proposer {
 
   get #canSeal(): boolean {
     if (this.#leading) return this.#log.ready
-    return this.#leader !== null && this.#pending.sentCount < REPLICA_LIMITS.forwardedMax
+    return this.#leader !== null && this.#canForward
   }
 
   readonly #now = (): number => this.#clock.monotonicMs()

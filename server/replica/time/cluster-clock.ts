@@ -14,7 +14,6 @@ import { REPLICA_LIMITS } from '../limits.js'
 
 export class ClusterClock {
   readonly #clock: Clock
-  readonly #stallMsMax: number
   readonly #quorumFresh: () => boolean
   /** Whole milliseconds of `base + elapsed`. The fraction is separate, so that rounding errors cannot accumulate. */
   #wholeMs = 0
@@ -23,10 +22,9 @@ export class ClusterClock {
   #leading = false
 
   /** `quorumFresh` returns whether a quorum has responded within an election timeout. Time counts only while it has. */
-  constructor(clock: Clock, quorumFresh: () => boolean, stallMsMax: number = REPLICA_LIMITS.stallMsMax) {
+  constructor(clock: Clock, quorumFresh: () => boolean) {
     this.#clock = clock
     this.#quorumFresh = quorumFresh
-    this.#stallMsMax = stallMsMax
   }
 
   /** Starts the clock when this member becomes the leader. `baseMs` is the timestamp of the last entry in its log. */
@@ -47,7 +45,7 @@ export class ClusterClock {
     const delta = now - this.#lastReadMs
     this.#lastReadMs = now
     if (!this.#leading || !(delta > 0) || !this.#quorumFresh()) return 0
-    const gain = Math.min(delta, this.#stallMsMax)
+    const gain = Math.min(delta, REPLICA_LIMITS.stallMsMax)
     const sum = this.#fractionMs + gain
     const whole = Math.floor(sum)
     this.#wholeMs += whole
