@@ -1,11 +1,12 @@
 /**
- * `npm run faults [-- --only TEXT] [-- --lanes N]`: plants every fault of the tables in a scratch copy and expects that a
- * test notices. Ends with `N passed, M failed`; a survivor, or a fault that does not compile, makes the exit code 1.
+ * `npm run mutants -- [--only TEXT] [--sample N] [--jobs N]`: applies each mutant to a scratch copy and expects a test
+ * to fail. Exits with 1 if a mutant survives or does not compile. `--sample` picks N mutants by the commit's seed.
  */
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
+import { commitSeed } from '../runner/tally.js'
 import { faults } from './index.js'
-import type { Fault } from './mutant.js'
+import { type Fault, sample } from './mutant.js'
 import { checkSound, type Judged, judge } from './runner.js'
 import { Scratch } from './scratch.js'
 
@@ -13,14 +14,18 @@ const root = join(import.meta.dirname, '..', '..', '..')
 const LANES_MAX = 8
 
 async function main(): Promise<number> {
-  const { values } = parseArgs({ options: { only: { type: 'string' }, lanes: { type: 'string', default: '2' } } })
-  const lanes = Number(values.lanes)
-  if (!Number.isInteger(lanes) || lanes < 1 || lanes > LANES_MAX) return usage(`--lanes must be 1 to ${LANES_MAX}`)
-  const chosen = faults.filter((fault) => fault.name.includes(values.only ?? ''))
-  if (chosen.length === 0) return usage(`no fault has ${JSON.stringify(values.only)} in its name`)
+  const { values } = parseArgs({
+    options: { only: { type: 'string' }, sample: { type: 'string' }, jobs: { type: 'string', default: '2' } },
+  })
+  const lanes = Number(values.jobs)
+  if (!Number.isInteger(lanes) || lanes < 1 || lanes > LANES_MAX) return usage(`--jobs must be 1 to ${LANES_MAX}`)
+  if (values.sample !== undefined && !/^[1-9]\d*$/.test(values.sample)) return usage('--sample must be 1 or more')
+  const named = faults.filter((fault) => fault.name.includes(values.only ?? ''))
+  const chosen = values.sample === undefined ? named : sample(named, Number(values.sample), commitSeed())
+  if (chosen.length === 0) return usage(`no mutant has ${JSON.stringify(values.only)} in its name`)
   const judged = await judgeAll(chosen, Math.min(lanes, chosen.length))
   const failed = judged.filter(({ verdict }) => verdict !== 'caught').length
-  console.log(`${judged.length - failed} passed, ${failed} failed`)
+  console.log(`mutants: ${judged.length - failed} passed, ${failed} failed`)
   return failed === 0 && judged.length === chosen.length ? 0 : 1
 }
 
@@ -29,7 +34,7 @@ function usage(complaint: string): number {
   return 2
 }
 
-/** Each lane has a scratch copy of its own and takes the next fault. */
+/** Each job has its own scratch copy, and takes the next mutant from a shared list. */
 async function judgeAll(chosen: readonly Fault[], lanes: number): Promise<Judged[]> {
   const scratches: Scratch[] = []
   const judged: Judged[] = []
@@ -60,9 +65,9 @@ async function judgeAll(chosen: readonly Fault[], lanes: number): Promise<Judged
 function print({ fault, verdict, detail }: Judged, tookMs: number): void {
   const word = verdict === 'caught' ? 'caught  ' : verdict.toUpperCase().padEnd(8)
   console.log(`${word} ${fault.name.padEnd(52)} ${(tookMs / 1_000).toFixed(1).padStart(5)} s  ${detail}`)
-  if (verdict !== 'caught') console.log(`         the claim: ${fault.claim}`)
+  if (verdict !== 'caught') console.log(`         violates: ${fault.claim}`)
 }
 
-// An interrupted run leaves nothing behind either.
+// Exiting runs the handler that removes the scratch copies.
 for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, () => process.exit(1))
 process.exitCode = await main()

@@ -1,25 +1,35 @@
 /**
- * A planted fault: one small wrong change of a source, and the tests that must notice it. A check that cannot fail is a
- * defect; here the checks show that they can.
+ * A mutant: one small, deliberate bug in the source, and the tests that must fail on it. Mutants show that the checks
+ * which guard safety can fail.
  */
 
 export interface Fault {
-  /** Short and unique: `room: what goes wrong`. */
+  /** Short and unique: `module: what goes wrong`. */
   readonly name: string
-  /** The claim of the tests that the fault breaks. */
+  /** The property that the mutant violates. */
   readonly claim: string
-  /** Stands in the sources exactly once, wherever that is and however it is laid out. */
+  /** The source text to replace. It must occur exactly once in the repository; layout is ignored. */
   readonly find: string
-  /** Where several files have that text: what only the meant one has besides. */
+  /** If `find` occurs in several files: text that only the intended file also contains. */
   readonly beside?: string
   readonly replace: string
-  /** Sources of the tests that must fail, relative to the repository. */
+  /** Test sources, relative to the repository. At least one must fail. */
   readonly tests: readonly string[]
-  /** For each of its tests; a run that takes longer counts as noticed. Default: two minutes. */
+  /** Timeout of each test; a timeout counts as caught. Default: two minutes. */
   readonly timeLimitMs?: number
 }
 
-/** Where the build puts a test. */
+/**
+ * Picks `count` mutants that quick tests catch, spread evenly over the list so that several modules are sampled. The
+ * seed rotates the choice: consecutive seeds cover them all.
+ */
+export function sample(mutants: readonly Fault[], count: number, seed: number): Fault[] {
+  const quick = mutants.filter(({ tests }) => tests.every((test) => test.endsWith('.test.ts')))
+  const length = Math.min(count, quick.length)
+  return Array.from({ length }, (_, at) => quick[(seed + Math.floor((at * quick.length) / length)) % quick.length]!)
+}
+
+/** Returns the path of a test's compiled file. */
 export function compiled(test: string): string {
   return test.replace(/^test\//, 'test/dist/').replace(/\.ts$/, '.js')
 }

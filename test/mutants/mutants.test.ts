@@ -1,9 +1,9 @@
-/** The runner of planted faults, on a workshop of paper; and the tables, held to the sources that they speak of. */
+/** Tests the mutant runner on a fake workspace, and checks that every mutant still applies to the source. */
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import t from 'tap'
 import { faults } from './index.js'
-import { compiled, type Fault } from './mutant.js'
+import { compiled, type Fault, sample } from './mutant.js'
 import { Places, placesIn } from './place.js'
 import { checkSound, judge, type Workshop } from './runner.js'
 
@@ -16,7 +16,7 @@ const fault: Fault = {
   tests: ['test/x/a.test.ts', 'test/x/b.test.ts'],
 }
 
-/** A tree of one file; `outcome` says what a test makes of its text. */
+/** A workspace of one file. `outcome` decides a test's result from the file's text. */
 function paper(
   outcome: (file: string, text: string) => 'passed' | 'failed' | 'timed out',
   build: (text: string) => string | null = () => null,
@@ -37,7 +37,7 @@ function paper(
   }
 }
 
-t.test('a fault that any of its tests notices is caught, and is gone afterwards', async (t) => {
+t.test('a mutant is caught if any of its tests fails, and is reverted afterwards', async (t) => {
   const noticing = paper((file, text) => (file === 'test/dist/x/b.test.js' && text === 'is two' ? 'failed' : 'passed'))
   t.match(await judge(noticing, fault), { verdict: 'caught', detail: 'test/x/b.test.ts failed' })
   t.equal(noticing.text, 'is one')
@@ -45,7 +45,7 @@ t.test('a fault that any of its tests notices is caught, and is gone afterwards'
   t.match(await judge(hanging, fault), { verdict: 'caught', detail: 'test/x/a.test.ts timed out' })
 })
 
-t.test('of simulated worlds the seed that noticed is told', async (t) => {
+t.test('if a simulation catches a mutant, its seed is reported', async (t) => {
   const printed = 'not ok 1 - seed 47 fails at step 12, 3.456 ms: a read\n  1.000 fault\n'
   const worlds = paper(
     () => 'failed',
@@ -56,7 +56,7 @@ t.test('of simulated worlds the seed that noticed is told', async (t) => {
   t.match(await judge(worlds, fault), { verdict: 'caught', detail })
 })
 
-t.test('a fault that nothing notices survives', async (t) => {
+t.test('a mutant that fails no test survives', async (t) => {
   t.match(
     await judge(
       paper(() => 'passed'),
@@ -73,7 +73,7 @@ t.test('a fault that nothing notices survives', async (t) => {
   )
 })
 
-t.test('a fault that does not compile, or has no place, proves nothing', async (t) => {
+t.test('a mutant that does not compile or does not apply is reported as broken', async (t) => {
   const unbuilt = paper(
     () => 'failed',
     (text) => (text === 'is two' ? 'x.ts(1,1): error' : null),
@@ -85,22 +85,22 @@ t.test('a fault that does not compile, or has no place, proves nothing', async (
       paper(() => 'failed'),
       { ...fault, find: 'gone' },
     ),
-    { verdict: 'broken', detail: /stands 0 times/ },
+    { verdict: 'broken', detail: /occurs 0 times/ },
   )
 })
 
-t.test('the place of a fault is its text, wherever that stands and however it is laid out', async (t) => {
+t.test('a mutant is located by its text, regardless of file and layout', async (t) => {
   const plant = (files: Record<string, string>, over: Partial<Fault> = {}) =>
     new Places(new Map(Object.entries(files))).plant({ ...fault, find: 'call(one, two)', replace: '$&$1', ...over })
   t.match(plant({ a: 'x', 'moved/b': 'is call(\n  one,\n  two,\n) still' }), { file: 'moved/b', text: 'is $&$1 still' })
-  t.throws(() => plant({ a: 'call(one, two)', b: 'call(one,two)' }), /stands 2 times, not once: in a, in b/)
+  t.throws(() => plant({ a: 'call(one, two)', b: 'call(one,two)' }), /occurs 2 times, not once: in a, in b/)
   t.match(plant({ a: 'call(one, two)', b: 'class B { call(one,two) }' }, { beside: 'class B' }), { file: 'b' })
-  t.throws(() => plant({ a: 'call(one)' }), /stands 0 times/)
-  t.throws(() => plant({ a: 'one' }, { find: ' ' }), /stands everywhere/)
+  t.throws(() => plant({ a: 'call(one)' }), /occurs 0 times/)
+  t.throws(() => plant({ a: 'one' }, { find: ' ' }), /is empty/)
   t.throws(() => plant({ a: 'one' }, { find: 'one', replace: 'one' }), /changes nothing/)
 })
 
-t.test('nothing is judged before the tree is seen to be sound', async (t) => {
+t.test('the unmodified source must build and pass first', async (t) => {
   t.equal(
     await checkSound(
       paper(() => 'passed'),
@@ -113,7 +113,7 @@ t.test('nothing is judged before the tree is seen to be sound', async (t) => {
       paper(() => 'failed'),
       [fault],
     ),
-    /^test\/x\/a\.test\.ts failed with nothing planted/,
+    /^test\/x\/a\.test\.ts failed without a mutant/,
   )
   t.match(
     await checkSound(
@@ -123,11 +123,21 @@ t.test('nothing is judged before the tree is seen to be sound', async (t) => {
       ),
       [fault],
     ),
-    /does not build as it is/,
+    /does not build without a mutant/,
   )
 })
 
-t.test('every fault of the tables has one place in its source, and tests that exist', async (t) => {
+t.test('a sample has no duplicates and no long tests, and consecutive seeds cover every quick mutant', async (t) => {
+  const quick = Array.from({ length: 10 }, (_, at) => ({ ...fault, name: `x: ${at}` }))
+  const all = [{ ...fault, tests: ['test/x/a.long.ts'] }, ...quick]
+  for (const count of [1, 3, 10, 50]) {
+    const samples = quick.map((_, seed) => sample(all, count, seed))
+    for (const one of samples) t.equal(new Set(one).size, Math.min(count, 10))
+    t.same(new Set(samples.flat()), new Set(quick))
+  }
+})
+
+t.test('every mutant applies in exactly one place, and its tests exist', async (t) => {
   t.equal(new Set(faults.map(({ name }) => name)).size, faults.length, 'names are unique')
   const places = placesIn(root)
   for (const one of faults) {

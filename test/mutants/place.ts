@@ -1,12 +1,12 @@
 /**
- * Finds where a fault belongs. Its text is compared without white space, and without the comma that a formatter puts behind the last of
- * several lines: so it is found again after its file has moved, or was laid out anew.
+ * Locates and applies a mutant. Text is compared without white space and trailing commas, so a mutant still applies
+ * after its file has been moved or reformatted.
  */
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import type { Fault } from './mutant.js'
 
-/** A source with the fault in it, and as it was. */
+/** A source file's mutated and original text. */
 export interface Planted {
   readonly file: string
   readonly text: string
@@ -19,7 +19,7 @@ interface Source {
   readonly bare: Bare
 }
 
-/** What is left of a text, and where each character of it stood. */
+/** Text without its layout, and the original offset of each remaining character. */
 interface Bare {
   readonly text: string
   readonly at: readonly number[]
@@ -43,7 +43,7 @@ function bareOf(text: string): Bare {
   return { text: bare, at }
 }
 
-/** What faults may be planted in: the product, and what judges it. Not this folder, which has all their texts. */
+/** Mutants apply to the product and to its checkers. This folder is excluded, because it quotes all their texts. */
 const ROOMS = ['protocol', 'server', 'client', 'test']
 const LEFT_OUT = /(?:^|\/)(?:dist|node_modules|\.tap|mutants)\//
 
@@ -59,15 +59,15 @@ export function placesIn(root: string): Places {
 export class Places {
   readonly #sources: readonly Source[]
 
-  /** Of all files in which faults may be planted, by their paths. */
+  /** `files` maps each path to its text. */
   constructor(files: ReadonlyMap<string, string>) {
     this.#sources = [...files].map(([file, text]) => ({ file, text, bare: bareOf(text) }))
   }
 
-  /** Throws where the place is missing or not the only one, or where the fault changes nothing. */
+  /** Throws unless `find` occurs exactly once and differs from `replace`. */
   plant({ name, find, beside = '', replace }: Pick<Fault, 'name' | 'find' | 'beside' | 'replace'>): Planted {
     const wanted = bareOf(find).text
-    if (wanted === '') throw new Error(`${name}: its text stands everywhere`)
+    if (wanted === '') throw new Error(`${name}: the text to find is empty`)
     if (find === replace) throw new Error(`${name}: it changes nothing`)
     const witness = bareOf(beside).text
     const places = this.#sources.flatMap((source) =>
@@ -75,7 +75,7 @@ export class Places {
     )
     if (places.length !== 1) {
       const where = places.map(({ source }) => ` in ${source.file}`).join()
-      throw new Error(`${name}: ${JSON.stringify(find)} stands ${places.length} times, not once:${where}`)
+      throw new Error(`${name}: ${JSON.stringify(find)} occurs ${places.length} times, not once:${where}`)
     }
     const { source, start } = places[0]!
     const { file, text: sound, bare } = source

@@ -1,13 +1,13 @@
-/** Judges planted faults one by one. What it does to a tree, it does through a workshop, and it always cleans up. */
+/** Runs one mutant in a workspace: applies it, builds, runs its tests, and always reverts it. */
 import { compiled, type Fault } from './mutant.js'
 import type { Places, Planted } from './place.js'
 
-/** A copy of the tree in which things may be broken. */
+/** A copy of the repository that may be modified. */
 export interface Workshop {
-  /** Its sources, as they are while nothing is planted. */
+  /** The unmodified sources. */
   readonly places: Places
   write(file: string, text: string): void
-  /** Null if it went well, else what the compiler said. */
+  /** Resolves with null on success, or with the compiler's output. */
   build(): Promise<string | null>
   /** Runs one compiled test file. */
   test(file: string, timeLimitMs: number): Promise<Tested>
@@ -15,7 +15,7 @@ export interface Workshop {
 
 export interface Tested {
   readonly outcome: 'passed' | 'failed' | 'timed out'
-  /** What the test printed, or the beginning of it. */
+  /** The test's output, possibly truncated. */
   readonly output: string
 }
 
@@ -24,26 +24,26 @@ export type Verdict = 'caught' | 'survived' | 'broken'
 export interface Judged {
   readonly fault: Fault
   readonly verdict: Verdict
-  /** For people: what noticed it, or why it could not be judged. */
+  /** Which test caught the mutant, or why it could not be run. */
   readonly detail: string
 }
 
-/** Of one test. Three times what the slowest takes of a processor, for faults are judged side by side. */
+/** Timeout of one test: three times the CPU time of the slowest, because mutants run in parallel. */
 const TIME_LIMIT_MS = 120_000
-/** How simulated worlds report; see test/simulation/seeds.ts. */
+/** Matches a simulation's failure line; see test/simulation/seeds.ts. */
 const SEED = /seed \d+ fails at step \d+, [\d.]+ ms: (?:(?! {2}).){0,100}/
 
-/** Tests pass and the tree builds before anything is planted, or the complaint. */
+/** Checks that the unmodified source builds and passes the mutants' tests. Returns the problem, or null. */
 export async function checkSound(workshop: Workshop, faults: readonly Fault[]): Promise<string | null> {
   const built = await workshop.build()
-  if (built !== null) return `the tree does not build as it is:\n${built}`
+  if (built !== null) return `the source does not build without a mutant:\n${built}`
   const tests = new Map<string, number>()
   for (const fault of faults) {
     for (const test of fault.tests) tests.set(test, Math.max(tests.get(test) ?? 0, fault.timeLimitMs ?? TIME_LIMIT_MS))
   }
   for (const [test, timeLimitMs] of tests) {
     const { outcome } = await workshop.test(compiled(test), timeLimitMs)
-    if (outcome !== 'passed') return `${test} ${outcome} with nothing planted`
+    if (outcome !== 'passed') return `${test} ${outcome} without a mutant`
   }
   return null
 }
@@ -61,7 +61,7 @@ export async function judge(workshop: Workshop, fault: Fault): Promise<Judged> {
       const seed = SEED.exec(output)?.[0]
       return { fault, verdict: 'caught', detail: `${test} ${outcome}${seed === undefined ? '' : `: ${seed}`}` }
     }
-    return { fault, verdict: 'survived', detail: `${fault.tests.join(', ') || 'no test'} noticed nothing` }
+    return { fault, verdict: 'survived', detail: `${fault.tests.join(', ') || 'no test'} passed` }
   } catch (error) {
     return { fault, verdict: 'broken', detail: String(error) }
   } finally {

@@ -1,6 +1,6 @@
 /**
- * A scratch copy of the repository: its sources, its packages by links, and its own workspaces in their place, so that
- * what is changed there is what its tests run. Must never write to the tree that it was copied from.
+ * A scratch copy of the repository. Sources are copied and packages are linked, except the workspaces, which resolve to
+ * the copy so that its tests run its code. It never writes to the original.
  */
 import { spawn } from 'node:child_process'
 import { cpSync, mkdirSync, mkdtempSync, readdirSync, rmSync, symlinkSync, writeFileSync } from 'node:fs'
@@ -15,14 +15,14 @@ const BUILD_LIMIT_MS = 120_000
 const OUTPUT_CHARS_MAX = 20_000
 const WORKSPACES = ['protocol', 'server', 'client']
 
-/** Runs a program to its end, with its whole process group killed when the time is over. */
+/** Runs Node to completion, and kills its whole process group on timeout. */
 export function run(
   cwd: string,
   args: readonly string[],
   timeLimitMs: number,
 ): Promise<{ code: number | null; output: string; timedOut: boolean }> {
   return new Promise((resolve, reject) => {
-    // Without a word, tap gives up a file after half a minute.
+    // Overrides tap's default timeout of 30 s.
     const env = { ...process.env, TAP_TIMEOUT: String(timeLimitMs / 1_000) }
     const child = spawn(process.execPath, args, { cwd, env, detached: true, stdio: ['ignore', 'pipe', 'pipe'] })
     let output = ''
@@ -36,7 +36,7 @@ export function run(
       try {
         process.kill(-child.pid!, 'SIGKILL')
       } catch {
-        // It has ended by itself in the meantime.
+        // It has already exited.
       }
     }
     const timer = setTimeout(() => {
@@ -53,7 +53,7 @@ export function run(
 }
 
 export class Scratch implements Workshop {
-  readonly directory = mkdtempSync(join(tmpdir(), 'leasehold-faults-'))
+  readonly directory = mkdtempSync(join(tmpdir(), 'leasehold-mutants-'))
   readonly places: Places
 
   constructor(root: string) {

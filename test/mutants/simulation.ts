@@ -1,6 +1,6 @@
 /**
  * Faults that take a whole cluster, its clocks, disks and links to show. Each must be noticed by the simulated worlds alone; the runner
- * prints the first seed that did (`npm run faults -- --only simulation:`).
+ * prints the first seed that did (`npm run mutants -- --only simulation:`).
  */
 import type { Fault } from './mutant.js'
 

@@ -1,21 +1,20 @@
 /**
- * The quick tests: those of a room in one process, since what they import costs more than most of them; but each file in one of its own
- * where tests start processes themselves. As `tap` runs them, but without the hooks for mocks and coverage that it puts into each process,
- * with which a start takes three times as long. Prints TAP. What covered which lines of the rooms that must be covered is written down by
- * Node itself, for `tap report`.
+ * Runs the quick tests and prints TAP. A folder's files share one process, because their imports cost more than most of
+ * their tests. The `tap` command is bypassed: its mock and coverage hooks triple the start time of each process. Node
+ * records coverage itself, for `tap report`.
  */
 import { readdirSync, rmSync } from 'node:fs'
 import { resolve } from 'node:path'
 import t from 'tap'
 import { WITHOUT_RUNNER } from '../support/without-runner.js'
 
-/** The rooms that must be covered to the last branch. Measured, tests that start processes would take far longer. */
+/** Folders that run with coverage. Tests that start processes would be far slower with it. */
 const COVERED: ReadonlySet<string> = new Set(['machine', 'protocol'])
-/** They start processes and often wait for them: begun last, they would leave a core idle. */
+/** Folders whose files each get a process, and run first: they often wait for children, which would idle a core. */
 const ALONE: ReadonlySet<string> = new Set(['tour', 'kill', 'cli', 'simulation'])
-/** Two more than a small machine has cores, since many of them wait. */
+/** Two more than a small machine has cores, because many tests wait. */
 const JOBS = 4
-/** A hang must end, and a busy machine may take its time. */
+/** Long enough for a busy machine, and still ends a hang. */
 const RUN_MS_MAX = 600_000
 
 const FOLDER = 'test/dist'
@@ -31,14 +30,14 @@ const alone = files
   .sort((a, b) => Number(/^cli/.test(a)) - Number(/^cli/.test(b)))
 const sizes = new Map<string, number>()
 for (const folder of files.map(folderOf)) if (!ALONE.has(folder)) sizes.set(folder, (sizes.get(folder) ?? 0) + 1)
-// Large ones first: begun last, they would be waited for alone.
+// Large folders first, so that the run does not end with one of them running alone.
 const rooms = [...sizes].sort(([, one], [, other]) => other - one).map(([folder]) => folder)
 
-// With the report of the last run, so that none stands in for a missing one.
+// The last report goes too, so that it cannot hide a missing one.
 for (const old of [COVERAGE, resolve('.tap/report')]) rmSync(old, { recursive: true, force: true })
 t.jobs = JOBS
 t.setTimeout(0)
-// Of a file's own tests as well: tap gives them half a minute, unless it is told.
+// Raises the timeout of the tests inside each file too, from tap's default of 30 s.
 const patient = { ...process.env, TAP_TIMEOUT: String(RUN_MS_MAX / 1_000) }
 
 function run(name: string, args: readonly string[], env: NodeJS.ProcessEnv = patient): void {

@@ -1,22 +1,22 @@
 /**
- * `npm test`: the quick tests (`*.test.ts`), the same each time. `npm run test:long`: those that take minutes (`*.long.ts`); what they throw
- * dice for follows from the commit, so that each one is tried in worlds of its own. Either takes arguments of tap, and files. The last
- * lines say what failed, why, how to see it again, and the totals.
+ * The entry point of `npm test` (the deterministic quick tests, `*.test.ts`) and `npm run test:long` (`*.long.ts`,
+ * seeded from the commit hash, so that each commit meets new cases). Both accept tap's arguments and file names. The
+ * output ends with each failure, the command that reproduces it, and the totals.
  */
-import { execFileSync, spawn, spawnSync } from 'node:child_process'
+import { spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { createInterface } from 'node:readline'
-import { conclusion, joined, seedOfCommit, type Tally, talliedTap } from './tally.js'
+import { commitSeed, conclusion, joined, type Tally, talliedTap } from './tally.js'
 
-/** There, commands of packages are scripts. */
+/** On Windows, the commands of packages are shell scripts. */
 const SHELL = process.platform === 'win32'
 const LONG = [
   '--include=test/dist/**/*.long.js',
-  // Quick, and their generated values are others for each commit.
+  // Quick property tests, run again with the commit's seed.
   ...['machine', 'protocol', 'linearizability', 'raft'].map((room) => `--include=test/dist/${room}/**/*.test.js`),
   '--include=test/dist/http/**/fuzz.test.js',
   '--exclude=none',
-  // Two simulate without a pause. What needs the machine to itself, since its claims are of real time, runs alone.
+  // Simulations keep both cores busy. Tests that depend on real time need the machine to themselves, and run serially.
   '--jobs=2',
   ...['bench', 'chaos', 'cli', 'kill'].map((room) => `--serial=test/dist/${room}`),
   '--timeout=1500',
@@ -31,7 +31,7 @@ function tap(args: readonly string[], env?: NodeJS.ProcessEnv): Promise<Run> {
   return run('tap', ['--reporter=tap', ...args], env)
 }
 
-/** A run of test files, of which each file's line is shown as it comes. */
+/** Runs a program that prints TAP, and echoes each file's result as it arrives. */
 async function run(program: string, args: readonly string[], env: NodeJS.ProcessEnv = process.env): Promise<Run> {
   const child = spawn(program, args, { stdio: ['inherit', 'pipe', 'inherit'], shell: SHELL, env })
   const closed = once(child, 'close')
@@ -50,7 +50,7 @@ function conclude(what: string, runs: readonly Run[], again: (file: string) => s
   return runs.every(({ ended }) => ended) && tally.failed === 0 && tally.passed > 0
 }
 
-/** All of them, and whether they covered what they must; or what is named, by tap itself. */
+/** Runs all quick tests and the coverage check, or passes the arguments to tap if there are any. */
 async function quick(args: readonly string[]): Promise<boolean> {
   const again = (file: string) => `npx tap ${file}`
   if (args.length > 0) return conclude('tests', [await tap(args)], again)
@@ -60,16 +60,8 @@ async function quick(args: readonly string[]): Promise<boolean> {
   return conclude('tests', [all], again) && status === 0
 }
 
-function commit(): string {
-  try {
-    return execFileSync('git', ['rev-parse', 'HEAD'], { encoding: 'utf8', stdio: ['ignore', 'pipe', 'ignore'] })
-  } catch {
-    return ''
-  }
-}
-
 async function long(args: readonly string[]): Promise<boolean> {
-  const seed = process.env.TEST_SEED ?? String(seedOfCommit(commit()))
+  const seed = String(commitSeed())
   const run = await tap([...LONG, ...args], { ...process.env, TEST_SEED: seed })
   return conclude('long tests', [run], (file) => `TEST_SEED=${seed} npm run test:long -- ${file}`)
 }

@@ -35,14 +35,14 @@ not ok 1 - test/dist/a.test.js # time=9ms
 not ok 2 - test/dist/b.test.js # time=9ms
 ok 3 - test/dist/c.test.js # time=9ms`.split('\n')
 
-t.test('claims are counted, and a file that failed for another reason fails as such', async (t) => {
+t.test('tests are counted, and a file that fails without a failed test counts as one failure', async (t) => {
   const tally = talliedTap(RUN)
   t.match(tally, { passed: 2, failed: 2, skipped: 1 })
   t.same([...tally.failedFiles.keys()], ['test/dist/a.test.js', 'test/dist/b.test.js'])
   t.match(joined([tally, tally]), { passed: 4, failed: 4, skipped: 2 })
 })
 
-t.test('the last lines say what failed and why, how to see it again, and the totals', async (t) => {
+t.test('the summary gives each failure, its reason, how to reproduce it, and the totals', async (t) => {
   const again = (file: string) => `npx tap ${file}`
   t.same(conclusion('tests', talliedTap(RUN), again), [
     'failed: test/dist/a.test.js',
@@ -59,7 +59,7 @@ t.test('the last lines say what failed and why, how to see it again, and the tot
   t.same(conclusion('tests', talliedTap([]), again), ['tests: 0 passed, 0 failed'])
 })
 
-t.test('a commit has a seed of its own, and none has one, too', async (t) => {
+t.test('the seed follows from the commit hash, and is 1 outside a repository', async (t) => {
   t.equal(seedOfCommit('32c0ba7f00'), seedOfCommit('32c0ba7f00'))
   t.not(seedOfCommit('32c0ba7f00'), seedOfCommit('f495f07000'))
   t.equal(seedOfCommit(''), 1)

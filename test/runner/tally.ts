@@ -1,17 +1,18 @@
-/** What came of a run of tap: how many claims held, which files failed and why, and what runs those again. */
+/** Summarizes TAP output: how many tests passed, which files failed and why, and how to run those again. */
+import { execFileSync } from 'node:child_process'
 
 export interface Tally {
   readonly passed: number
   readonly failed: number
   readonly skipped: number
-  /** Files that failed, each with what it said of it: its claims that did not hold, and under them why. */
+  /** For each failed file, its failed tests, each followed by the indented reasons. */
   readonly failedFiles: ReadonlyMap<string, readonly string[]>
 }
 
-/** A claim is what a file says at its top level: four blanks in, below the line of the file itself. */
+/** A TAP test point. A file's top-level tests are indented by four spaces, under the file's own point. */
 const POINT = /^( *)(not )?ok \d+ - (.*?)(?: # (?:time=\S+|(skip|todo).*))?(?: \{)?$/i
 const CLAIM_INDENT = 4
-/** What follows in a report of a failure is where it was, which its message tells well enough. */
+/** Starts the location part of a failure report, which the summary omits. */
 const WHERE = /^ *(?:at|stack|source):/
 const IDLE = /^ *(?:---|compare: .*)?$/
 const WHY_LINES_MAX = 30
@@ -19,7 +20,7 @@ const WHY_LINES_MAX = 30
 export function talliedTap(lines: readonly string[]): Tally {
   const count = { passed: 0, failed: 0, skipped: 0 }
   const broken = new Map<string, readonly string[]>()
-  /** Of the claim that is being read, and of the file. */
+  // `why` belongs to the test that is being read, `failures` to its file.
   let why: string[] = []
   let said: string[] = []
   let reading = false
@@ -43,7 +44,7 @@ export function talliedTap(lines: readonly string[]): Tally {
       why = []
     } else if (indent === '') {
       if (not !== undefined) {
-        // Without a claim that failed, it was cut short, exited badly or left something open.
+        // If no test failed, the file was cut short, exited with an error or leaked a handle.
         if (said.length === 0) count.failed++
         broken.set(what!, said)
       }
@@ -59,7 +60,7 @@ export function joined(tallies: readonly Tally[]): Tally {
   return { passed: sum('passed'), failed: sum('failed'), skipped: sum('skipped'), failedFiles: broken }
 }
 
-/** The last lines of a run. */
+/** Returns the lines that end a run's output. */
 export function conclusion(what: string, tally: Tally, again: (file: string) => string): string[] {
   const { passed, failed, skipped, failedFiles: broken } = tally
   return [
@@ -70,5 +71,16 @@ export function conclusion(what: string, tally: Tally, again: (file: string) => 
 
 const SEEDS = 1_000_000
 
-/** Somewhere in the first million; where there is no commit, the first. */
+/** Maps a commit hash to a seed from 1 to a million. An empty hash gives 1. */
 export const seedOfCommit = (hash: string): number => 1 + (Number.parseInt(hash.slice(0, 8) || '0', 16) % SEEDS)
+
+/** The seed of randomized runs: `TEST_SEED` if it is set, or else that of the commit that is checked out. */
+export function commitSeed(): number {
+  if (process.env.TEST_SEED !== undefined) return Number(process.env.TEST_SEED)
+  try {
+    const hash = execFileSync('git', ['rev-parse', 'HEAD'], { encoding: 'utf8', stdio: ['ignore', 'pipe', 'ignore'] })
+    return seedOfCommit(hash)
+  } catch {
+    return seedOfCommit('')
+  }
+}
