@@ -1,6 +1,5 @@
-# One member of a cluster. Three stages: one compiles, one gathers the packages that run, the last has neither compiler
-# nor cache. No container engine is needed to try its steps: a test runs them in a scratch folder.
-# Every RUN stays within its WORKDIR, so that this holds.
+# The image of one member. The first stage compiles, the second installs runtime dependencies, and the last has neither
+# compiler nor cache. A test runs these steps without a container engine, so every RUN must stay within its WORKDIR.
 
 FROM node:24-slim AS build
 WORKDIR /app
@@ -9,7 +8,7 @@ COPY protocol/package.json protocol/
 COPY server/package.json server/
 COPY server/bin server/bin
 COPY client/package.json client/
-# The workspaces alone: what they need to run and to be compiled, and none of what tests them.
+# Installs only the workspaces' runtime and build dependencies, without the test tools.
 RUN npm ci --workspaces --include-workspace-root=false --ignore-scripts --no-audit --no-fund
 COPY tsconfig.base.json ./
 COPY protocol protocol
@@ -39,8 +38,8 @@ COPY --from=build --chown=node:node /app/data /data
 USER node
 VOLUME /data
 EXPOSE 7420 7421
-# Certificates come from outside (docs/security.md), hence --insecure: publish the port to networks that you trust, and to no other.
-# A server that speaks TLS answers 400 here, and lives.
+# The image has no certificates (see docs/security.md), hence --insecure: publish the port only to trusted networks.
+# A server with TLS answers this plain HTTP probe with 400, which counts as alive.
 HEALTHCHECK --interval=10s --timeout=3s --start-period=30s \
   CMD ["node", "-e", "fetch('http://127.0.0.1:7420/healthz').then((r) => process.exit(r.status < 500 ? 0 : 1), () => process.exit(1))"]
 ENTRYPOINT ["node", "--max-semi-space-size=64", "--v8-pool-size=1", "server/bin/leasehold.mjs"]

@@ -1,11 +1,11 @@
-# Three members of one cluster on this machine, with TLS and access on. Clients come in at https://127.0.0.1:7420, 7430 and 7440:
+# A three-member cluster on this machine, with TLS and authentication. Clients connect to https://127.0.0.1:7420, 7430 and 7440:
 #
 #   docker compose up --build --detach
 #   docker compose cp n1:/keys/secure .
 #   export LEASEHOLD_URL=https://127.0.0.1:7420 LEASEHOLD_CA=secure/ca.crt LEASEHOLD_CREDENTIAL_FILE=secure/admin.key
 #
-# The service `keys` makes the certificates and the key of admin, and ends. They are for trying: docs/security.md tells how to use your own.
-# The cluster is formed once all three members are there, and goes on while any one of them is away.
+# The service `keys` creates certificates and an admin API key for trying it out; docs/security.md explains how to use your own.
+# The cluster bootstraps once all three members are up, and then tolerates the loss of any one.
 name: leasehold
 
 x-member: &member

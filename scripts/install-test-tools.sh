@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Installs what some tests and benchmarks use when it is there, and say so when it is not (Debian and Ubuntu; run as root):
-# strace, to see that every reply follows a sync of the disk, and to make disks fail; iproute2, for networks that can be cut;
-# etcd-server, zookeeper and a Java for it, redis-server, to measure beside them. RUNLEVEL=1: nothing is to start as a service.
+# Installs the optional programs that some tests and benchmarks use; without them they are skipped with a message.
+# For Debian and Ubuntu, as root. strace checks that replies follow an fsync and injects disk errors, iproute2 partitions
+# networks, and etcd, ZooKeeper and Redis are benchmarked for comparison. RUNLEVEL=1 keeps them from starting as services.
 set -euo pipefail
 apt-get update
 RUNLEVEL=1 apt-get install -y --no-install-recommends strace iproute2 etcd-server zookeeper default-jre-headless redis-server

@@ -1,10 +1,10 @@
-/** Before the tests: clears outputs of deleted tests, builds, and has tap forget its TypeScript loader (once an install). */
+/** Before the tests: removes the output of deleted tests, builds, and rebuilds tap without its TypeScript loader. */
 import { execFileSync } from 'node:child_process'
 import { existsSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 
 const run = (command, args) => execFileSync(command, args, { stdio: 'inherit', shell: process.platform === 'win32' })
 
-// The compiler leaves them, and they would be run. Where there are none, what the install has just built is kept.
+// The compiler never deletes stale output, and the runner would run it. If there is none, the last build is reused.
 const outputs = existsSync('test/dist') ? readdirSync('test/dist', { recursive: true }) : []
 if (outputs.some((file) => file.endsWith('.js') && !existsSync(`test/${file.replace(/\.js$/, '.ts')}`)))
   rmSync('test/dist', { recursive: true, force: true })

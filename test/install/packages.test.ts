@@ -104,7 +104,7 @@ t.test('tarballs hold compiled code, documents and the licence', async (t) => {
   const { stdout } = await run('npm', args, { cwd: scratch, maxBuffer: 2 ** 24 })
   const [small, large] = (JSON.parse(stdout) as Packed[]).map(({ size, files }) => {
     const paths = files.map(({ path }) => path)
-    return { size, others: paths.filter((path) => !/^dist\/[\w/-]+\.(js|d\.ts)$/.test(path)).sort() }
+    return { size, others: paths.filter((path) => !/^dist\/[\w/.-]+\.(js|d\.ts)$/.test(path)).sort() }
   })
   t.ok(small!.size < 600_000, `${small!.size} bytes`)
   t.same(small!.others, ['LICENSE', 'README.md', 'dist/cjs/package.json', 'package.json'])

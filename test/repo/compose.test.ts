@@ -1,4 +1,4 @@
-/** The compose file: what it tells each member is right, goes together, and leaves nothing reachable from elsewhere. */
+/** Checks compose.yaml: each member's settings are valid and consistent, and no port is published beyond loopback. */
 import { readFileSync } from 'node:fs'
 import { commands, settle } from '@leasehold/server/cli'
 import t from 'tap'
@@ -6,7 +6,7 @@ import { inProcess, scratch } from '../cli/support/process.js'
 
 const text = readFileSync(new URL('../../../compose.yaml', import.meta.url), 'utf8')
 const serve = commands.find(({ name }) => name === 'serve')!
-/** Services by name: their lines. Lists stand on one line each, as JSON. */
+/** Each service's lines, by name. Lists are written as JSON on one line. */
 const services = new Map(
   [...text.matchAll(/^ {2}(n\d):\n((?: {4}.*\n)+)/gm)].map(([, name = '', lines = '']) => [name, lines]),
 )
@@ -16,7 +16,7 @@ const env = Object.fromEntries(
   [...text.matchAll(/^ {4}(LEASEHOLD_\w+): (.*)$/gm)].map(([, name, value]) => [name, value]),
 )
 
-t.test('the service that runs first makes every file that members are told of', async (t) => {
+t.test('the keys service creates every file that the members refer to', async (t) => {
   const folder = scratch(t)
   const [, args] = /^ {2}keys:\n.*\n {4}command: (.*)\n {4}volumes: \["keys:\/data"\]$/m.exec(text)!
   t.match(await inProcess(JSON.parse(args!.replace('/data', folder))), { code: 0 })
@@ -24,7 +24,7 @@ t.test('the service that runs first makes every file that members are told of', 
   for (const path of Object.values<string>(env)) t.not(readFileSync(path.replace('/keys', folder)).length, 0, path)
 })
 
-t.test('three members are started with settings that are accepted, each as itself', async (t) => {
+t.test('each of the three members has valid settings and its own name', async (t) => {
   t.same([...services.keys()], ['n1', 'n2', 'n3'])
   const lists = [...services.keys()].map((name) => {
     const { settings } = settle(serve, list(name, 'command').slice(1), env)
@@ -36,7 +36,7 @@ t.test('three members are started with settings that are accepted, each as itsel
   t.equal(lists[0], 'n1=n1:7421,n2=n2:7421,n3=n3:7421')
 })
 
-t.test('clients reach each member where it says, on this machine alone, and data outlives containers', async (t) => {
+t.test('each member advertises its published loopback port and keeps its data in a volume', async (t) => {
   for (const name of services.keys()) {
     const [port] = list(name, 'ports')
     const [host, outside, inside] = port!.split(':')

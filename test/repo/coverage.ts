@@ -1,6 +1,6 @@
 /**
- * Demands that the tests took every branch of the rooms whose claims rest on it. Reads the summary that the last run of
- * tap left behind. A file that no test ever loaded is missing there, and fails as well.
+ * Requires 100% branch coverage of the protocol and the state machine. Reads the summary of the last test run. A file
+ * that no test loaded is missing from the summary, and fails too.
  */
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { join, relative, resolve, sep } from 'node:path'
@@ -9,12 +9,12 @@ import { pathToFileURL } from 'node:url'
 const ROOMS = ['protocol', 'server/machine']
 const REPORT = '.tap/report/coverage-summary.json'
 
-/** What tap writes down of one file. */
+/** One file's entry in the coverage summary. */
 export interface Covered {
   readonly branches: { readonly total: number; readonly covered: number; readonly pct: number }
 }
 
-/** Complaints about `files`, none if all is covered. The summary's paths are as those of the files. */
+/** Returns one message for each of `files` that is not fully covered. The summary must use the same paths. */
 export function complaints(summary: Readonly<Record<string, Covered>>, files: readonly string[]): string[] {
   if (files.length === 0) return ['there is nothing to cover']
   return files.flatMap((file) => {
@@ -22,11 +22,11 @@ export function complaints(summary: Readonly<Record<string, Covered>>, files: re
     if (branches === undefined) return [`${file}: no test loads it`]
     return branches.pct === 100
       ? []
-      : [`${file}: ${branches.covered} of ${branches.total} branches (${branches.pct} %)`]
+      : [`${file}: ${branches.covered} of ${branches.total} branches (${branches.pct}%)`]
   })
 }
 
-/** The sources of a room, without its outputs. */
+/** Lists a module's source files, without build output. */
 export function sourcesOf(room: string): string[] {
   return readdirSync(room, { recursive: true, encoding: 'utf8' })
     .map((name) => slashed(join(room, name)))

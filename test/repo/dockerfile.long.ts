@@ -1,4 +1,4 @@
-/** The container file, carried out in a scratch folder: its last stage holds a server that starts, serves and ends. */
+/** Runs the Dockerfile in a scratch folder, and checks that the server in its last stage starts, serves and stops. */
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { existsSync, mkdtempSync, readFileSync, rmSync } from 'node:fs'
@@ -14,14 +14,14 @@ const instructions = parseDockerfile(readFileSync(join(root, 'Dockerfile'), 'utf
 const dockerignore = readFileSync(join(root, '.dockerignore'), 'utf8')
 const CLOSE_LIMIT_MS = 10_000
 
-/** Outside of the tree: within it, a package that an image lacks would be found further up. */
+/** Outside the repository: inside it, Node would find a package that the image lacks in a parent folder. */
 function scratchFolder(t: Test): string {
   const folder = mkdtempSync(join(tmpdir(), 'leasehold-image-'))
   t.teardown(() => rmSync(folder, { recursive: true, force: true }))
   return folder
 }
 
-/** The image's command with its data in the scratch folder and a free port of loopback. */
+/** Starts the image's command with its data in the scratch folder, on a free loopback port. */
 function start(image: Image, data: string): ChildProcess {
   const [program, ...args] = [...image.entrypoint, ...image.cmd].map((word) => {
     return word === '/data' ? data : word.replace(/^0\.0\.0\.0:\d+$/, '127.0.0.1:0')
@@ -34,7 +34,7 @@ function start(image: Image, data: string): ChildProcess {
   })
 }
 
-/** The url that the server's line about serving has. */
+/** Reads the URL from the server's `serving` log event. */
 async function urlOf(server: ChildProcess): Promise<string> {
   for await (const line of createInterface({ input: server.stdout! })) {
     const url = /"event":"serving","url":"([^"]+)"/.exec(line)?.[1]
@@ -43,17 +43,17 @@ async function urlOf(server: ChildProcess): Promise<string> {
   throw new Error('the server ended before it served')
 }
 
-/** The image's health check against this url: its exit code. */
+/** Runs the image's health check against `url` and returns its exit code. */
 function healthOf(image: Image, url: string): number | null {
   const [program, ...args] = image.healthcheck.map((word) => word.replace('http://127.0.0.1:7420', url))
   return spawnSync(program === 'node' ? process.execPath : program!, args, { timeout: CLOSE_LIMIT_MS }).status
 }
 
-// Two installations of packages: seconds alone, more beside other tests.
+// The build installs packages twice, which is slow while other tests run.
 t.setTimeout(200_000)
 
 t.test(
-  'the container file builds a server that is healthy, and that ends when told to',
+  'the Dockerfile builds a server that is healthy and stops on SIGTERM',
   { timeout: 180_000 },
   async (t) => {
     const scratch = scratchFolder(t)
@@ -61,14 +61,14 @@ t.test(
       context: root,
       dockerignore,
       scratch,
-      // What npm ci fetched for this tree a moment ago is at hand.
+      // Reuses the packages that `npm ci` has just cached.
       env: { npm_config_prefer_offline: 'true', npm_config_update_notifier: 'false' },
     })
     t.equal(image.user, 'node', 'the server does not run as root')
     t.same(image.volumes, ['/data'])
     t.ok(existsSync(join(image.root, 'data')), 'the volume has an owner')
-    t.notOk(existsSync(join(image.root, 'app/node_modules/typescript')), 'the compiler stays behind')
-    t.notOk(existsSync(join(image.root, 'app/test')), 'the tests stay behind')
+    t.notOk(existsSync(join(image.root, 'app/node_modules/typescript')), 'the image has no compiler')
+    t.notOk(existsSync(join(image.root, 'app/test')), 'the image has no tests')
 
     const server = start(image, join(scratch, 'state'))
     t.teardown(() => server.kill('SIGKILL'))
@@ -81,21 +81,21 @@ t.test(
   },
 )
 
-t.test('what is not understood is refused', async (t) => {
+t.test('unsupported and invalid instructions are rejected', async (t) => {
   const options = { context: root, dockerignore, scratch: scratchFolder(t), env: {} }
   const carried = (text: string) => build(parseDockerfile(text), options)
-  t.throws(() => carried('COPY a b'), /COPY stands before any FROM/)
-  t.throws(() => carried('FROM x\nSHELL ["sh"]'), /line 2: SHELL is not known here/)
+  t.throws(() => carried('COPY a b'), /COPY comes before any FROM/)
+  t.throws(() => carried('FROM x\nSHELL ["sh"]'), /line 2: SHELL is not supported/)
   t.throws(() => carried('FROM x\nCOPY nothing-here ./'), /line 2: there is no nothing-here/)
   t.throws(() => carried('FROM x\nCOPY --from=other a b'), /no stage is named other/)
   t.throws(() => carried('FROM x\nCOPY test test'), /\.dockerignore leaves out test/)
   t.throws(() => carried('FROM x\nRUN touch /etc/x'), /RUN leaves its WORKDIR/)
-  t.throws(() => carried('FROM x\n# why\nRUN exit \\\n  3'), /line 3: exit 3 ended with 3/)
+  t.throws(() => carried('FROM x\n# why\nRUN exit \\\n  3'), /line 3: exit 3 exited with 3/)
   t.throws(() => carried(''), /there is no stage/)
-  t.throws(() => parseDockerfile('FROM'), /line 1 is no instruction/)
+  t.throws(() => parseDockerfile('FROM'), /line 1 is not an instruction/)
 })
 
-t.test('what the build must not see is left out', async (t) => {
+t.test('.dockerignore excludes build output and data, and keeps the sources', async (t) => {
   for (const path of [
     'node_modules',
     'server/node_modules/x',

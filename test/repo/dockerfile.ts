@@ -1,6 +1,6 @@
 /**
- * Carries out a Dockerfile without a container engine: each stage is a folder, COPY copies into it, RUN runs in it. Knows
- * the few instructions that ours has, and refuses every other, so that nothing is passed over in silence.
+ * Runs a Dockerfile without a container engine, so that it is tested where none is available. Each stage is a folder
+ * that COPY copies into and RUN runs in. Only the instructions of our Dockerfile are supported; any other is an error.
  */
 import { spawnSync } from 'node:child_process'
 import { cpSync, existsSync, mkdirSync, statSync } from 'node:fs'
@@ -13,7 +13,7 @@ export interface Instruction {
   readonly rest: string
 }
 
-/** Instructions in order; continued lines are joined, comments and empty lines left out. */
+/** Returns the instructions in order, with continuation lines joined and comments and blank lines dropped. */
 export function parseDockerfile(text: string): Instruction[] {
   const found: Instruction[] = []
   let pending = ''
@@ -26,14 +26,14 @@ export function parseDockerfile(text: string): Instruction[] {
       return
     }
     const [, name, rest] = /^(\w+)\s+(.*)$/.exec(pending + raw.trim()) ?? []
-    if (name === undefined || rest === undefined) throw new Error(`line ${start} is no instruction: ${pending}${raw}`)
+    if (name === undefined || rest === undefined) throw new Error(`line ${start} is not an instruction: ${pending}${raw}`)
     found.push({ line: start, name: name.toUpperCase(), rest })
     pending = ''
   })
   return found
 }
 
-/** True for a path (relative, forward slashes) that .dockerignore keeps out of the build. Patterns: `a/b` and `**` before a name. */
+/** Whether .dockerignore excludes `path` (relative, forward slashes). Supports `a/b`, and `**` before a name. */
 export function ignored(path: string, dockerignore: string): boolean {
   const segments = path.split('/')
   return dockerignore.split('\n').some((pattern) => {
@@ -44,9 +44,9 @@ export function ignored(path: string, dockerignore: string): boolean {
   })
 }
 
-/** What the last stage says about running it. */
+/** The run configuration of the last stage. */
 export interface Image {
-  /** The folder that stands for the root of the last stage. */
+  /** The folder that serves as the stage's root directory. */
   readonly root: string
   readonly workdir: string
   readonly user: string
@@ -70,10 +70,10 @@ interface Stage {
 }
 
 export interface BuildOptions {
-  /** The folder that is sent to the build. */
+  /** The build context. */
   readonly context: string
   readonly dockerignore: string
-  /** Where the stages go. */
+  /** The folder in which the stages are created. */
   readonly scratch: string
   /** Added to the environment of every RUN. */
   readonly env: Readonly<Record<string, string>>
@@ -99,7 +99,7 @@ function newStage({ rest }: Instruction, index: number, scratch: string): Stage 
 
 function carryOut({ line, name, rest }: Instruction, stages: readonly Stage[], options: BuildOptions): void {
   const stage = stages.at(-1)
-  if (stage === undefined) throw new Error(`line ${line}: ${name} stands before any FROM`)
+  if (stage === undefined) throw new Error(`line ${line}: ${name} comes before any FROM`)
   switch (name) {
     case 'WORKDIR':
       stage.workdir = rest
@@ -132,7 +132,7 @@ function carryOut({ line, name, rest }: Instruction, stages: readonly Stage[], o
       stage.cmd = JSON.parse(rest) as string[]
       return
     default:
-      throw new Error(`line ${line}: ${name} is not known here`)
+      throw new Error(`line ${line}: ${name} is not supported`)
   }
 }
 
@@ -147,7 +147,7 @@ function copy(line: number, rest: string, stages: readonly Stage[], stage: Stage
     const source = join(other?.root ?? options.context, path)
     if (!existsSync(source)) throw new Error(`line ${line}: there is no ${path}`)
     const target = to.startsWith('/') ? join(stage.root, to) : join(stage.root, stage.workdir, to)
-    // A file goes into a folder that is written with a slash; a folder's content goes into the folder that is named.
+    // A file is copied into a target that ends in a slash. Of a folder, only the contents are copied.
     const into = statSync(source).isFile() && to.endsWith('/') ? join(target, basename(path)) : target
     const wanted = (one: string) => {
       return other !== undefined || !ignored(relative(options.context, one).split(sep).join('/'), options.dockerignore)
@@ -166,5 +166,5 @@ function runStep(line: number, command: string, stage: Stage, options: BuildOpti
     encoding: 'utf8',
     timeout: 200_000,
   })
-  if (status !== 0) throw new Error(`line ${line}: ${command} ended with ${status}\n${stdout}\n${stderr}`)
+  if (status !== 0) throw new Error(`line ${line}: ${command} exited with ${status}\n${stdout}\n${stderr}`)
 }

@@ -3,7 +3,7 @@ import { ERRORS } from '@leasehold/protocol'
 import t from 'tap'
 import { errorPage, PAGE } from './error-page.js'
 
-t.test('docs/errors.md is what the table of errors makes (npm run docs)', async (t) => {
+t.test('docs/errors.md matches the error table (npm run docs)', async (t) => {
   const page = readFileSync(PAGE, 'utf8')
   t.equal(page, errorPage())
   for (const [code, { status, help }] of Object.entries(ERRORS)) {

@@ -1,4 +1,4 @@
-/** docs/errors.md, made from the one table of errors. Run as a program, it writes the page; a test holds the page to it. */
+/** Generates docs/errors.md from the error table. Run as a program, it writes the page; a test checks for drift. */
 import { writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { pathToFileURL } from 'node:url'

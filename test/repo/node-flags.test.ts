@@ -1,4 +1,4 @@
-/** Whatever starts a server in this project tells Node the same. */
+/** Every way of starting a server passes the same flags to Node. */
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import t from 'tap'
@@ -19,6 +19,6 @@ t.test('the container', async (t) => {
   t.same(words.slice(0, -1), NODE_FLAGS)
 })
 
-t.test('what operators are told', async (t) => {
+t.test('the operations manual', async (t) => {
   t.match(read('docs/operations.md'), `\`${NODE_FLAGS.join(' ')}\``)
 })

@@ -1,4 +1,4 @@
-/** The fenced blocks of one chapter of a Markdown file, in their order. Pure. */
+/** Extracts the fenced code blocks of one Markdown section, and normalizes command output for comparison. */
 
 export interface Block {
   /** `sh`, `js`, `text` ... */
@@ -10,7 +10,7 @@ export interface Block {
   readonly line: number
 }
 
-/** Throws where the chapter or the end of a fence is missing. */
+/** Throws if the section is missing or a fence is not closed. */
 export function blocksOf(markdown: string, chapter: string): Block[] {
   const lines = markdown.split('\n')
   const start = lines.indexOf(chapter)
@@ -40,7 +40,7 @@ export function blocksOf(markdown: string, chapter: string): Block[] {
   return blocks
 }
 
-/** What differs from run to run, made the same: times, durations, hashes, ids, ports. Tokens are not: they count up. */
+/** Masks what differs between runs: times, durations, hashes, ids and ports. Fencing tokens are deterministic. */
 export function settled(output: string): string {
   return output
     .replaceAll(/\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z/g, '<time>')

@@ -1,4 +1,4 @@
-/** The terminal of the tour: what a block printed and how it ended; and a block without an end, which would stop everything else. */
+/** The shell that runs documentation examples: output, exit codes, and blocks that never finish. */
 import { tmpdir } from 'node:os'
 import t from 'tap'
 import { Terminal } from './terminal.js'
@@ -12,7 +12,7 @@ t.test('blocks run in one shell, each with its own output and code', async (t) =
   t.same(await shell.run('echo "$word again"; false'), { output: 'hello again\n', code: 1 })
 })
 
-t.test('a block that does not end is named, with what it printed, and ends with the terminal', async (t) => {
+t.test('a block that times out is reported with its output, and is killed when the terminal closes', async (t) => {
   const shell = terminal()
   const { output } = await shell.run('echo $$')
   await t.rejects(
@@ -24,7 +24,7 @@ t.test('a block that does not end is named, with what it printed, and ends with 
   t.throws(() => process.kill(Number(output), 0), { code: 'ESRCH' })
 })
 
-t.test('a shell that ends before its block does', async (t) => {
+t.test('a shell that exits in the middle of a block is reported', async (t) => {
   const shell = terminal()
   t.teardown(() => shell.close())
   await t.rejects(shell.run('echo bye; exit 3'), /the shell ended: bye/)

@@ -1,10 +1,10 @@
-/** One shell that lives on from block to block, as a reader's terminal does. No block may take for ever: it ends with what it printed so far. */
+/** One shell that keeps its state from block to block, like a reader's terminal. Every block has a timeout. */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { randomUUID } from 'node:crypto'
 import { once } from 'node:events'
 import { WITHOUT_RUNNER } from '../support/without-runner.js'
 
-/** Far longer than any block takes on a busy machine, and less than the whole chapter may. */
+/** Far longer than any block takes on a busy machine, and shorter than the timeout of a whole section. */
 const BLOCK_MS_MAX = 60_000
 
 export class Terminal {
@@ -28,7 +28,7 @@ export class Terminal {
     this.#shell.stdin!.write('exec 2>&1\n')
   }
 
-  /** Runs a block; resolves with what it printed, and the exit code of its last command. Throws where it does not end. */
+  /** Runs a block, and resolves with its output and the exit code of its last command. Throws on timeout. */
   async run(block: string, msMax = BLOCK_MS_MAX): Promise<{ output: string; code: number }> {
     const mark = randomUUID()
     this.#shell.stdin!.write(`${block}\necho "${mark} $?"\n`)
@@ -47,7 +47,7 @@ export class Terminal {
           return { output, code: Number(found[1]) }
         }
         if (this.#ended) throw new Error(`the shell ended: ${this.#output}`)
-        if (late) throw new Error(`no end after ${msMax} ms of:\n${block}\nprinted so far: ${this.#output}`)
+        if (late) throw new Error(`timed out after ${msMax} ms of:\n${block}\nprinted so far: ${this.#output}`)
         await new Promise<void>((resolve) => (this.#arrived = resolve))
       }
     } finally {
@@ -55,7 +55,7 @@ export class Terminal {
     }
   }
 
-  /** Ends the shell, and whatever it still runs. */
+  /** Kills the shell and everything that it started. */
   async close(): Promise<void> {
     if (this.#ended) return
     const ended = once(this.#shell, 'exit')

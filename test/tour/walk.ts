@@ -1,8 +1,9 @@
 /**
- * Runs the README's tour, and the examples of the documentation, as a reader would, in a folder with the clone's files: every `sh` block in one terminal, those
- * marked `server` in another, `js` blocks saved under the name that they begin with. A `text` block is what the block before
- * it printed; of a server, which says more than that, all lines of the block are among those that it said. Only the ports differ from
- * what readers copy.
+ * Runs the examples of the documentation as a reader would, in a scratch folder. Only the ports are changed.
+ *
+ * - `sh` blocks run in one shell; those marked `server` run in a second one.
+ * - A `js` block is saved under the file name in its first line.
+ * - A `text` block is the expected output of the block before it. For a server, it may be a subset of the lines.
  */
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
@@ -20,7 +21,7 @@ const ROOT = fileURLToPath(new URL('../../../', import.meta.url))
 const SERVING_MS_MAX = 120_000
 const EXIT_MS_MAX = 120_000
 
-/** The ports of a chapter: that of the first server, and those that `leasehold dev` takes after it. */
+/** The ports that examples use: the default port, and the following ones that `leasehold dev` takes. */
 const PORTS = Array.from({ length: 6 }, (_, at) => 7_420 + at)
 
 interface Running {
@@ -30,14 +31,14 @@ interface Running {
 
 const ended = ({ process: { exitCode, signalCode } }: Running): boolean => exitCode !== null || signalCode !== null
 
-/** It was killed, and so is the shell that it ran in, soon. */
+/** Waits for the shell of a server that an example has killed. */
 async function exitOf(running: Running): Promise<void> {
   await once(running.process, 'exit', { signal: AbortSignal.timeout(EXIT_MS_MAX) }).catch((cause: unknown) => {
     throw new Error(`the server that was killed still runs: ${running.said()}`, { cause })
   })
 }
 
-/** Ends it and all that it has started, by their process group. */
+/** Kills the server's process group. */
 async function end(running: Running): Promise<void> {
   if (ended(running)) return
   const closed = once(running.process, 'close')
@@ -45,7 +46,7 @@ async function end(running: Running): Promise<void> {
   await closed
 }
 
-/** `npm start` or `leasehold dev`, until all of it serves. */
+/** Runs `npm start` or `leasehold dev`, and resolves once every member serves. */
 async function startServer(block: Block, text: string, cwd: string, env: NodeJS.ProcessEnv): Promise<Running> {
   const [program, ...before] = WITHOUT_RUNNER
   const server = spawn(program, [...before, 'bash', '-c', text], {
@@ -76,18 +77,18 @@ async function startServer(block: Block, text: string, cwd: string, env: NodeJS.
   return running
 }
 
-/** What makes certificates there; false: it is here. */
+/** Returns the reason to skip the examples that create certificates, or false if they can run. */
 function opensslMissing(): string | false {
   const { stdout } = spawnSync('openssl', ['version'], { encoding: 'utf8' })
   return /^OpenSSL ([3-9]|\d\d)\./.test(stdout ?? '') ? false : 'needs OpenSSL 3'
 }
 
-/** Each chapter is a test of its own. */
+/** Registers one test for each section. */
 export function walkAll(chapters: readonly (readonly [file: string, chapter: string])[]): void {
   t.setTimeout(600_000)
   for (const [file, chapter] of chapters) {
     const skip = file === 'docs/security.md' && opensslMissing()
-    t.test(`${file}, "${chapter}", does what it says`, { skip }, (t) => walk(t, file, chapter))
+    t.test(`the examples in ${file}, "${chapter}", work`, { skip }, (t) => walk(t, file, chapter))
   }
 }
 
@@ -95,7 +96,7 @@ async function walk(t: Test, file: string, chapter: string): Promise<void> {
   const folder = mkdtempSync(join(tmpdir(), 'leasehold-tour-'))
   t.teardown(() => rmSync(folder, { recursive: true, force: true, maxRetries: 5 }))
   for (const name of ['node_modules', 'server', 'client', 'protocol']) symlinkSync(join(ROOT, name), join(folder, name))
-  // Where a package names a command itself, npx looks for the package in node_modules, and does not get along with these links.
+  // With `bin` in the manifest, npx looks for this package in node_modules, which fails with these symlinks.
   const { bin: _, ...manifest } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8'))
   writeFileSync(join(folder, 'package.json'), JSON.stringify(manifest))
   const port = (await freePorts(PORTS.length))[0]!
