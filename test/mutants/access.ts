@@ -1,11 +1,11 @@
 /** Faults that would let somebody in, or let him do or see too much. */
-import type { Fault } from './mutant.js'
+import type { Mutant } from './mutant.js'
 
-const fault = (what: string, test: string, claim: string, find: string, replace: string): Fault => {
+const fault = (what: string, test: string, claim: string, find: string, replace: string): Mutant => {
   return { name: `access: ${what}`, claim, find, replace, tests: [`test/access/${test}.test.ts`] }
 }
 
-export const accessFaults: readonly Fault[] = [
+export const accessFaults: readonly Mutant[] = [
   fault(
     'a route without its check',
     'everywhere',

@@ -1,9 +1,9 @@
 /** Faults of who is waited for before a batch closes, and for how long; and of who leaves time to others. */
-import type { Fault } from './mutant.js'
+import type { Mutant } from './mutant.js'
 
 const test = (name: string) => `test/replica/${name}.test.ts`
 
-export const companyFaults: readonly Fault[] = [
+export const companyFaults: readonly Mutant[] = [
   {
     name: 'replica: who only joins a queue is flushed alone',
     claim: 'who will only stand in a queue has no flush of his own where others follow',
@@ -22,7 +22,7 @@ export const companyFaults: readonly Fault[] = [
     name: 'replica: who only joins a queue waits until others come, however long',
     claim: 'where nobody follows he is written down after a moment',
     find: 'this.#clock.after(leftMs, ',
-    beside: 'class Patience',
+    inFileWith: 'class Patience',
     replace: 'this.#clock.after(1_000 * leftMs, ',
     tests: [test('patience')],
   },
@@ -37,7 +37,7 @@ export const companyFaults: readonly Fault[] = [
     name: 'replica: who was answered with many waits for them, however long',
     claim: 'he does not wait for longer than a moment after their answer',
     find: 'this.#clock.after(leftMs, ',
-    beside: 'class Returning',
+    inFileWith: 'class Returning',
     replace: 'this.#clock.after(1_000 * leftMs, ',
     tests: [test('returning')],
   },

@@ -1,9 +1,9 @@
 /** Faults of what judges a run of chaos. */
-import type { Fault } from './mutant.js'
+import type { Mutant } from './mutant.js'
 
 const tests = ['test/chaos/checker.test.ts']
 
-export const chaosFaults: readonly Fault[] = [
+export const chaosFaults: readonly Mutant[] = [
   {
     name: 'chaos: what was granted is no part of the history',
     claim: 'caught: two holders',

@@ -1,15 +1,15 @@
 /** Faults of the client's clocks, its requests and retries, the ends of its leases, and the fences. */
-import type { Fault } from './mutant.js'
+import type { Mutant } from './mutant.js'
 
 const test = (name: string) => `test/client/${name}.test.ts`
 const TRAPS = 'test/simulation/clock/clock-faults.long.ts'
 
-const clocks: readonly Fault[] = [
+const clocks: readonly Mutant[] = [
   {
     name: 'client: validity counts from the arrival of the answer',
     claim: 'validity counts from before the answered attempt was sent',
     find: 'grant.renewed(mark, fields as GrantedFields)',
-    beside: 'class Renewal ',
+    inFileWith: 'class Renewal ',
     replace: 'grant.renewed(mark === null ? mark : this.#core.timeline.mark(), fields as GrantedFields)',
     tests: [TRAPS],
   },
@@ -92,7 +92,7 @@ const clocks: readonly Fault[] = [
   },
 ]
 
-const requests: readonly Fault[] = [
+const requests: readonly Mutant[] = [
   {
     name: 'client: executed is no although an attempt was lost',
     claim: 'executed is no only if every attempt was refused',
@@ -146,13 +146,13 @@ const requests: readonly Fault[] = [
     name: 'client: a timer keeps the process alive',
     claim: 'a process that holds a lease and has nothing else to do exits by itself',
     find: '    timer.unref()\n    return',
-    beside: 'systemClocks: Clocks',
+    inFileWith: 'systemClocks: Clocks',
     replace: '    return',
     tests: [test('process')],
   },
 ]
 
-const ends: readonly Fault[] = [
+const ends: readonly Mutant[] = [
   {
     name: 'client: who listens for an end has no connection made for it',
     claim: 'a holder who listens hears of an end within seconds, also after his connection was gone',
@@ -204,4 +204,4 @@ const ends: readonly Fault[] = [
   },
 ]
 
-export const clientFaults: readonly Fault[] = [...clocks, ...requests, ...ends]
+export const clientFaults: readonly Mutant[] = [...clocks, ...requests, ...ends]

@@ -1,9 +1,9 @@
 /** Faults of the way from one member to another: the client's link, and what the machine and the pipeline do for it. */
-import type { Fault } from './mutant.js'
+import type { Mutant } from './mutant.js'
 
 const test = (name: string) => `test/client/${name}.test.ts`
 
-export const failoverFaults: readonly Fault[] = [
+export const failoverFaults: readonly Mutant[] = [
   {
     name: 'failover: a member of another cluster is used like any other',
     claim: 'a member of another cluster is never used',

@@ -1,10 +1,10 @@
 /** Faults of pools: the deal, the pace of the map, and the shards that are kept. */
-import type { Fault } from './mutant.js'
+import type { Mutant } from './mutant.js'
 
 const protocol = (name: string) => [`test/protocol/${name}.test.ts`]
 const machine = (name: string) => [`test/machine/${name}.test.ts`]
 
-const deals: readonly Fault[] = [
+const deals: readonly Mutant[] = [
   {
     name: 'pools: weights count for nothing',
     claim: 'workers have as many tenants as their weights say',
@@ -35,7 +35,7 @@ const deals: readonly Fault[] = [
   },
 ]
 
-const maps: readonly Fault[] = [
+const maps: readonly Mutant[] = [
   {
     name: 'pools: who is forgotten gives its place in the deal to others at once',
     claim: 'a poisonous tenant reaches its shard and the replacements',
@@ -87,7 +87,7 @@ const maps: readonly Fault[] = [
   },
 ]
 
-const shards: readonly Fault[] = [
+const shards: readonly Mutant[] = [
   {
     name: 'pools: sets of places that others have are given again',
     claim: 'no two tenants of the isolated class share more workers than they may',
@@ -104,4 +104,4 @@ const shards: readonly Fault[] = [
   },
 ]
 
-export const fleetFaults: readonly Fault[] = [...deals, ...maps, ...shards]
+export const fleetFaults: readonly Mutant[] = [...deals, ...maps, ...shards]

@@ -1,10 +1,10 @@
 /** Faults of a member at rest: what it leaves out, puts off and no longer looks at. */
-import type { Fault } from './mutant.js'
+import type { Mutant } from './mutant.js'
 
 const IDLE = 'test/replica/idle.test.ts'
 const ROUNDS = 'test/member/coalesced-timers.test.ts'
 
-export const restFaults: readonly Fault[] = [
+export const restFaults: readonly Mutant[] = [
   {
     name: 'rest: a tick that was left out is never made up for',
     claim: 'whatever comes in finds as many ticks behind it as if none were left out',

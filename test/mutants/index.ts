@@ -11,7 +11,7 @@ import { doorFaults } from './intake.js'
 import { keyFaults } from './keys.js'
 import { linearizabilityFaults } from './linearizability.js'
 import { machineFaults } from './machine.js'
-import type { Fault } from './mutant.js'
+import type { Mutant } from './mutant.js'
 import { peersFaults } from './peers.js'
 import { poolSurfaceFaults } from './pool-api.js'
 import { poolFaults } from './pools.js'
@@ -25,7 +25,7 @@ import { simulationFaults } from './simulation.js'
 import { storageFaults } from './storage.js'
 import { upgradeFaults } from './upgrade.js'
 
-export const faults: readonly Fault[] = [
+export const mutants: readonly Mutant[] = [
   ...accessFaults,
   ...chaosFaults,
   ...clientFaults,

@@ -1,12 +1,12 @@
 /** Faults of the front door, and of clients in front of one that is full. */
-import type { Fault } from './mutant.js'
+import type { Mutant } from './mutant.js'
 
 const GATE = ['test/intake/concurrency-limiter.test.ts']
 const RECKONING = ['test/http/request-accounting.test.ts']
 const CONNECTIONS = ['test/http/connections.test.ts']
 const MANNERS = ['test/client/rpc/overload.test.ts']
 
-export const doorFaults: readonly Fault[] = [
+export const doorFaults: readonly Mutant[] = [
   {
     name: 'door: a queue that never goes down lets in as many as before',
     claim: 'offered more than it can do, it does what it can',

@@ -1,5 +1,5 @@
 /** Faults of limits by key: each would deny somebody what is his, let him have more, or hide him. */
-import type { Fault } from './mutant.js'
+import type { Mutant } from './mutant.js'
 
 const KEYED = ['test/quota/keyed/keyed.test.ts']
 const TALKERS = ['test/quota/sketches.test.ts']
@@ -9,7 +9,7 @@ const BUCKETS = ['test/quota/keyed/bucket-store.test.ts']
 const COPIES = ['test/quota/keyed/leader-catch-up.test.ts']
 const LEADERS = ['test/quota/keyed/leader-change.test.ts']
 
-export const keyFaults: readonly Fault[] = [
+export const keyFaults: readonly Mutant[] = [
   {
     name: 'keys: what a bucket granted is not remembered',
     claim: 'any sequence does what one plain bucket for each key does',

@@ -1,9 +1,9 @@
 /** Faults of the checker of histories. */
-import type { Fault } from './mutant.js'
+import type { Mutant } from './mutant.js'
 
 const test = (name: string) => `test/linearizability/${name}.test.ts`
 
-export const linearizabilityFaults: readonly Fault[] = [
+export const linearizabilityFaults: readonly Mutant[] = [
   {
     name: 'linearizability: real time is not respected',
     claim: 'a stale read: not linearizable',

@@ -1,10 +1,10 @@
 /** Faults of the replicated state machine. */
-import type { Fault } from './mutant.js'
+import type { Mutant } from './mutant.js'
 
 const test = (name: string) => `test/machine/${name}.test.ts`
 const PROPERTY = 'test/machine/property.long.ts'
 
-export const machineFaults: readonly Fault[] = [
+export const machineFaults: readonly Mutant[] = [
   {
     name: 'machine: expiry by time instead of the horizon',
     claim: 'the first entry of a term holds the horizon still for a second',
@@ -51,7 +51,7 @@ export const machineFaults: readonly Fault[] = [
     name: 'machine: tokens start over after a reload',
     claim: 'the state after a reload is the state before, and goes on alike',
     find: 'token: fields.int(),',
-    beside: 'class MetaTable',
+    inFileWith: 'class MetaTable',
     replace: 'token: Math.min(fields.int(), 1),',
     tests: [test('lease')],
   },
@@ -94,7 +94,7 @@ export const machineFaults: readonly Fault[] = [
     name: 'machine: age is judged before the record',
     claim: 'a record answers before the age of its request is judged',
     find: 'if (record !== null) {',
-    beside: 'export function once',
+    inFileWith: 'export function once',
     replace: 'if (record !== null && !stale(state, scope, request)) {',
     tests: [test('idempotency')],
   },

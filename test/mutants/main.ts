@@ -5,67 +5,67 @@
 import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { commitSeed } from '../runner/tally.js'
-import { faults } from './index.js'
-import { type Fault, sample } from './mutant.js'
-import { checkSound, type Judged, judge } from './runner.js'
+import { mutants } from './index.js'
+import { type Mutant, sample } from './mutant.js'
+import { checkBaseline, type MutantResult, runMutant } from './runner.js'
 import { Scratch } from './scratch.js'
 
 const root = join(import.meta.dirname, '..', '..', '..')
-const LANES_MAX = 8
+const JOBS_MAX = 8
 
 async function main(): Promise<number> {
   const { values } = parseArgs({
     options: { only: { type: 'string' }, sample: { type: 'string' }, jobs: { type: 'string', default: '2' } },
   })
-  const lanes = Number(values.jobs)
-  if (!Number.isInteger(lanes) || lanes < 1 || lanes > LANES_MAX) return usage(`--jobs must be 1 to ${LANES_MAX}`)
+  const jobs = Number(values.jobs)
+  if (!Number.isInteger(jobs) || jobs < 1 || jobs > JOBS_MAX) return usage(`--jobs must be 1 to ${JOBS_MAX}`)
   if (values.sample !== undefined && !/^[1-9]\d*$/.test(values.sample)) return usage('--sample must be 1 or more')
-  const named = faults.filter((fault) => fault.name.includes(values.only ?? ''))
+  const named = mutants.filter((mutant) => mutant.name.includes(values.only ?? ''))
   const chosen = values.sample === undefined ? named : sample(named, Number(values.sample), commitSeed())
   if (chosen.length === 0) return usage(`no mutant has ${JSON.stringify(values.only)} in its name`)
-  const judged = await judgeAll(chosen, Math.min(lanes, chosen.length))
-  const failed = judged.filter(({ verdict }) => verdict !== 'caught').length
-  console.log(`mutants: ${judged.length - failed} passed, ${failed} failed`)
-  return failed === 0 && judged.length === chosen.length ? 0 : 1
+  const results = await runAll(chosen, Math.min(jobs, chosen.length))
+  const failed = results.filter(({ verdict }) => verdict !== 'caught').length
+  console.log(`mutants: ${results.length - failed} passed, ${failed} failed`)
+  return failed === 0 && results.length === chosen.length ? 0 : 1
 }
 
-function usage(complaint: string): number {
-  console.error(complaint)
+function usage(problem: string): number {
+  console.error(problem)
   return 2
 }
 
 /** Each job has its own scratch copy, and takes the next mutant from a shared list. */
-async function judgeAll(chosen: readonly Fault[], lanes: number): Promise<Judged[]> {
+async function runAll(chosen: readonly Mutant[], jobs: number): Promise<MutantResult[]> {
   const scratches: Scratch[] = []
-  const judged: Judged[] = []
+  const results: MutantResult[] = []
   const close = () => {
     for (const scratch of scratches) scratch.close()
   }
   try {
     process.once('exit', close)
-    for (let i = 0; i < lanes; i++) scratches.push(new Scratch(root))
-    const complaint = await checkSound(scratches[0]!, chosen)
-    if (complaint !== null) throw new Error(complaint)
+    for (let i = 0; i < jobs; i++) scratches.push(new Scratch(root))
+    const problem = await checkBaseline(scratches[0]!, chosen)
+    if (problem !== null) throw new Error(problem)
     const waiting = [...chosen]
-    const lane = async (scratch: Scratch) => {
-      for (let fault = waiting.shift(); fault !== undefined; fault = waiting.shift()) {
+    const job = async (scratch: Scratch) => {
+      for (let mutant = waiting.shift(); mutant !== undefined; mutant = waiting.shift()) {
         const startMs = performance.now()
-        const one = await judge(scratch, fault)
-        judged.push(one)
+        const one = await runMutant(scratch, mutant)
+        results.push(one)
         print(one, performance.now() - startMs)
       }
     }
-    await Promise.all(scratches.map(lane))
+    await Promise.all(scratches.map(job))
   } finally {
     close()
   }
-  return judged
+  return results
 }
 
-function print({ fault, verdict, detail }: Judged, tookMs: number): void {
+function print({ mutant, verdict, detail }: MutantResult, tookMs: number): void {
   const word = verdict === 'caught' ? 'caught  ' : verdict.toUpperCase().padEnd(8)
-  console.log(`${word} ${fault.name.padEnd(52)} ${(tookMs / 1_000).toFixed(1).padStart(5)} s  ${detail}`)
-  if (verdict !== 'caught') console.log(`         violates: ${fault.claim}`)
+  console.log(`${word} ${mutant.name.padEnd(52)} ${(tookMs / 1_000).toFixed(1).padStart(5)} s  ${detail}`)
+  if (verdict !== 'caught') console.log(`         violates: ${mutant.claim}`)
 }
 
 // Exiting runs the handler that removes the scratch copies.

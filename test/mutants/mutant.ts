@@ -3,7 +3,7 @@
  * which guard safety can fail.
  */
 
-export interface Fault {
+export interface Mutant {
   /** Short and unique: `module: what goes wrong`. */
   readonly name: string
   /** The property that the mutant violates. */
@@ -11,19 +11,19 @@ export interface Fault {
   /** The source text to replace. It must occur exactly once in the repository; layout is ignored. */
   readonly find: string
   /** If `find` occurs in several files: text that only the intended file also contains. */
-  readonly beside?: string
+  readonly inFileWith?: string
   readonly replace: string
   /** Test sources, relative to the repository. At least one must fail. */
   readonly tests: readonly string[]
   /** Timeout of each test; a timeout counts as caught. Default: two minutes. */
-  readonly timeLimitMs?: number
+  readonly timeoutMs?: number
 }
 
 /**
  * Picks `count` mutants that quick tests catch, spread evenly over the list so that several modules are sampled. The
  * seed rotates the choice: consecutive seeds cover them all.
  */
-export function sample(mutants: readonly Fault[], count: number, seed: number): Fault[] {
+export function sample(mutants: readonly Mutant[], count: number, seed: number): Mutant[] {
   const quick = mutants.filter(({ tests }) => tests.every((test) => test.endsWith('.test.ts')))
   const length = Math.min(count, quick.length)
   return Array.from({ length }, (_, at) => quick[(seed + Math.floor((at * quick.length) / length)) % quick.length]!)

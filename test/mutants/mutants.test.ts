@@ -2,13 +2,13 @@
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'
 import t from 'tap'
-import { faults } from './index.js'
-import { compiled, type Fault, sample } from './mutant.js'
+import { mutants } from './index.js'
+import { compiled, type Mutant, sample } from './mutant.js'
 import { Places, placesIn } from './place.js'
-import { checkSound, judge, type Workshop } from './runner.js'
+import { checkBaseline, runMutant, type Workspace } from './runner.js'
 
 const root = join(import.meta.dirname, '..', '..', '..')
-const fault: Fault = {
+const mutant: Mutant = {
   name: 'x: one',
   claim: 'one is one',
   find: 'one',
@@ -17,11 +17,11 @@ const fault: Fault = {
 }
 
 /** A workspace of one file. `outcome` decides a test's result from the file's text. */
-function paper(
+function fakeWorkspace(
   outcome: (file: string, text: string) => 'passed' | 'failed' | 'timed out',
   build: (text: string) => string | null = () => null,
   output = '',
-): Workshop & { text: string } {
+): Workspace & { text: string } {
   return {
     text: 'is one',
     places: new Places(new Map([['x.ts', 'is one']])),
@@ -38,63 +38,65 @@ function paper(
 }
 
 t.test('a mutant is caught if any of its tests fails, and is reverted afterwards', async (t) => {
-  const noticing = paper((file, text) => (file === 'test/dist/x/b.test.js' && text === 'is two' ? 'failed' : 'passed'))
-  t.match(await judge(noticing, fault), { verdict: 'caught', detail: 'test/x/b.test.ts failed' })
+  const noticing = fakeWorkspace((file, text) =>
+    file === 'test/dist/x/b.test.js' && text === 'is two' ? 'failed' : 'passed',
+  )
+  t.match(await runMutant(noticing, mutant), { verdict: 'caught', detail: 'test/x/b.test.ts failed' })
   t.equal(noticing.text, 'is one')
-  const hanging = paper(() => 'timed out')
-  t.match(await judge(hanging, fault), { verdict: 'caught', detail: 'test/x/a.test.ts timed out' })
+  const hanging = fakeWorkspace(() => 'timed out')
+  t.match(await runMutant(hanging, mutant), { verdict: 'caught', detail: 'test/x/a.test.ts timed out' })
 })
 
 t.test('if a simulation catches a mutant, its seed is reported', async (t) => {
   const printed = 'not ok 1 - seed 47 fails at step 12, 3.456 ms: a read\n  1.000 fault\n'
-  const worlds = paper(
+  const simulation = fakeWorkspace(
     () => 'failed',
     () => null,
     printed,
   )
   const detail = 'test/x/a.test.ts failed: seed 47 fails at step 12, 3.456 ms: a read'
-  t.match(await judge(worlds, fault), { verdict: 'caught', detail })
+  t.match(await runMutant(simulation, mutant), { verdict: 'caught', detail })
 })
 
 t.test('a mutant that fails no test survives', async (t) => {
   t.match(
-    await judge(
-      paper(() => 'passed'),
-      fault,
+    await runMutant(
+      fakeWorkspace(() => 'passed'),
+      mutant,
     ),
     { verdict: 'survived' },
   )
   t.match(
-    await judge(
-      paper(() => 'failed'),
-      { ...fault, tests: [] },
+    await runMutant(
+      fakeWorkspace(() => 'failed'),
+      { ...mutant, tests: [] },
     ),
     { verdict: 'survived', detail: /^no test/ },
   )
 })
 
 t.test('a mutant that does not compile or does not apply is reported as broken', async (t) => {
-  const unbuilt = paper(
+  const unbuilt = fakeWorkspace(
     () => 'failed',
     (text) => (text === 'is two' ? 'x.ts(1,1): error' : null),
   )
-  t.match(await judge(unbuilt, fault), { verdict: 'broken', detail: /^does not compile: x\.ts/ })
+  t.match(await runMutant(unbuilt, mutant), { verdict: 'broken', detail: /^does not compile: x\.ts/ })
   t.equal(unbuilt.text, 'is one')
   t.match(
-    await judge(
-      paper(() => 'failed'),
-      { ...fault, find: 'gone' },
+    await runMutant(
+      fakeWorkspace(() => 'failed'),
+      { ...mutant, find: 'gone' },
     ),
     { verdict: 'broken', detail: /occurs 0 times/ },
   )
 })
 
 t.test('a mutant is located by its text, regardless of file and layout', async (t) => {
-  const plant = (files: Record<string, string>, over: Partial<Fault> = {}) =>
-    new Places(new Map(Object.entries(files))).plant({ ...fault, find: 'call(one, two)', replace: '$&$1', ...over })
+  const plant = (files: Record<string, string>, over: Partial<Mutant> = {}) =>
+    new Places(new Map(Object.entries(files))).plant({ ...mutant, find: 'call(one, two)', replace: '$&$1', ...over })
   t.match(plant({ a: 'x', 'moved/b': 'is call(\n  one,\n  two,\n) still' }), { file: 'moved/b', text: 'is $&$1 still' })
   t.throws(() => plant({ a: 'call(one, two)', b: 'call(one,two)' }), /occurs 2 times, not once: in a, in b/)
-  t.match(plant({ a: 'call(one, two)', b: 'class B { call(one,two) }' }, { beside: 'class B' }), { file: 'b' })
+  t.match(plant({ a: 'call(one, two)', b: 'class B { call(one,two) }' }, { inFileWith: 'class B' }), { file: 'b' })
   t.throws(() => plant({ a: 'call(one)' }), /occurs 0 times/)
   t.throws(() => plant({ a: 'one' }, { find: ' ' }), /is empty/)
   t.throws(() => plant({ a: 'one' }, { find: 'one', replace: 'one' }), /changes nothing/)
@@ -102,34 +104,34 @@ t.test('a mutant is located by its text, regardless of file and layout', async (
 
 t.test('the unmodified source must build and pass first', async (t) => {
   t.equal(
-    await checkSound(
-      paper(() => 'passed'),
-      [fault],
+    await checkBaseline(
+      fakeWorkspace(() => 'passed'),
+      [mutant],
     ),
     null,
   )
   t.match(
-    await checkSound(
-      paper(() => 'failed'),
-      [fault],
+    await checkBaseline(
+      fakeWorkspace(() => 'failed'),
+      [mutant],
     ),
     /^test\/x\/a\.test\.ts failed without a mutant/,
   )
   t.match(
-    await checkSound(
-      paper(
+    await checkBaseline(
+      fakeWorkspace(
         () => 'passed',
         () => 'error',
       ),
-      [fault],
+      [mutant],
     ),
     /does not build without a mutant/,
   )
 })
 
 t.test('a sample has no duplicates and no long tests, and consecutive seeds cover every quick mutant', async (t) => {
-  const quick = Array.from({ length: 10 }, (_, at) => ({ ...fault, name: `x: ${at}` }))
-  const all = [{ ...fault, tests: ['test/x/a.long.ts'] }, ...quick]
+  const quick = Array.from({ length: 10 }, (_, at) => ({ ...mutant, name: `x: ${at}` }))
+  const all = [{ ...mutant, tests: ['test/x/a.long.ts'] }, ...quick]
   for (const count of [1, 3, 10, 50]) {
     const samples = quick.map((_, seed) => sample(all, count, seed))
     for (const one of samples) t.equal(new Set(one).size, Math.min(count, 10))
@@ -138,9 +140,9 @@ t.test('a sample has no duplicates and no long tests, and consecutive seeds cove
 })
 
 t.test('every mutant applies in exactly one place, and its tests exist', async (t) => {
-  t.equal(new Set(faults.map(({ name }) => name)).size, faults.length, 'names are unique')
+  t.equal(new Set(mutants.map(({ name }) => name)).size, mutants.length, 'names are unique')
   const places = placesIn(root)
-  for (const one of faults) {
+  for (const one of mutants) {
     t.doesNotThrow(() => places.plant(one), one.name)
     t.not(one.tests.length, 0, one.name)
     for (const test of one.tests) {

@@ -1,9 +1,9 @@
 /** Faults of the links between members, of forming a cluster, and of the bytes that members exchange. */
-import type { Fault } from './mutant.js'
+import type { Mutant } from './mutant.js'
 
 const test = (name: string) => `test/peers/${name}.test.ts`
 
-export const peersFaults: readonly Fault[] = [
+export const peersFaults: readonly Mutant[] = [
   {
     name: 'peers: a founder does not wait for all',
     claim: 'a cluster is founded only when all listed members have answered that they are empty',

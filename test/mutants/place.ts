@@ -4,13 +4,13 @@
  */
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
-import type { Fault } from './mutant.js'
+import type { Mutant } from './mutant.js'
 
 /** A source file's mutated and original text. */
-export interface Planted {
+export interface MutatedFile {
   readonly file: string
   readonly text: string
-  readonly sound: string
+  readonly original: string
 }
 
 interface Source {
@@ -44,15 +44,15 @@ function bareOf(text: string): Bare {
 }
 
 /** Mutants apply to the product and to its checkers. This folder is excluded, because it quotes all their texts. */
-const ROOMS = ['protocol', 'server', 'client', 'test']
-const LEFT_OUT = /(?:^|\/)(?:dist|node_modules|\.tap|mutants)\//
+const FOLDERS = ['protocol', 'server', 'client', 'test']
+const EXCLUDED = /(?:^|\/)(?:dist|node_modules|\.tap|mutants)\//
 
 export function placesIn(root: string): Places {
-  const files = ROOMS.flatMap((room) =>
-    readdirSync(join(root, room), { recursive: true, encoding: 'utf8' }).map(
-      (path) => `${room}/${path.replaceAll('\\', '/')}`,
+  const files = FOLDERS.flatMap((folder) =>
+    readdirSync(join(root, folder), { recursive: true, encoding: 'utf8' }).map(
+      (path) => `${folder}/${path.replaceAll('\\', '/')}`,
     ),
-  ).filter((path) => path.endsWith('.ts') && !path.endsWith('.d.ts') && !LEFT_OUT.test(path))
+  ).filter((path) => path.endsWith('.ts') && !path.endsWith('.d.ts') && !EXCLUDED.test(path))
   return new Places(new Map(files.map((file) => [file, readFileSync(join(root, file), 'utf8')])))
 }
 
@@ -65,11 +65,16 @@ export class Places {
   }
 
   /** Throws unless `find` occurs exactly once and differs from `replace`. */
-  plant({ name, find, beside = '', replace }: Pick<Fault, 'name' | 'find' | 'beside' | 'replace'>): Planted {
+  plant({
+    name,
+    find,
+    inFileWith = '',
+    replace,
+  }: Pick<Mutant, 'name' | 'find' | 'inFileWith' | 'replace'>): MutatedFile {
     const wanted = bareOf(find).text
     if (wanted === '') throw new Error(`${name}: the text to find is empty`)
     if (find === replace) throw new Error(`${name}: it changes nothing`)
-    const witness = bareOf(beside).text
+    const witness = bareOf(inFileWith).text
     const places = this.#sources.flatMap((source) =>
       source.bare.text.includes(witness) ? startsOf(source.bare.text, wanted).map((start) => ({ source, start })) : [],
     )
@@ -80,7 +85,7 @@ export class Places {
     const { source, start } = places[0]!
     const { file, text: sound, bare } = source
     const text = sound.slice(0, bare.at[start]) + replace + sound.slice(bare.at[start + wanted.length - 1]! + 1)
-    return { file, text, sound }
+    return { file, text, original: sound }
   }
 }
 

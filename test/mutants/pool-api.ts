@@ -1,12 +1,12 @@
 /** Faults of what people see of pools: each would tell somebody another story than his tenants live through. */
-import type { Fault } from './mutant.js'
+import type { Mutant } from './mutant.js'
 
 const HTTP = ['test/http/pools/pools.test.ts']
 const CLI = ['test/cli/commands/pool.test.ts']
 const OVERLAP = ['test/forecast/overlap.test.ts']
 const TOLD = ['test/forecast/explain.test.ts']
 
-export const poolSurfaceFaults: readonly Fault[] = [
+export const poolSurfaceFaults: readonly Mutant[] = [
   {
     name: 'pool surface: the last round of the deal is left out of the formula',
     claim: 'some zones have a turn in the last round, and others not: every choice counts alike',

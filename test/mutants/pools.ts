@@ -1,10 +1,10 @@
 /** Faults of how maps of pools reach clients, and of what clients make of them. */
-import type { Fault } from './mutant.js'
+import type { Mutant } from './mutant.js'
 
 const client = (name: string) => [`test/client/${name}.test.ts`]
 const PUBLISHER = ['test/publish/publisher.test.ts']
 
-const published: readonly Fault[] = [
+const published: readonly Mutant[] = [
   {
     name: 'maps: a map is sent where it has changed',
     claim: 'bytes and writes are the same whether nothing, one worker or every worker has changed',
@@ -91,7 +91,7 @@ const published: readonly Fault[] = [
   },
 ]
 
-const held: readonly Fault[] = [
+const held: readonly Mutant[] = [
   {
     name: 'maps: who waits for a pool sits out an earlier refusal',
     claim: 'who waits for a pool that is made only now has its map at once',
@@ -171,7 +171,7 @@ const held: readonly Fault[] = [
   },
 ]
 
-const shards: readonly Fault[] = [
+const shards: readonly Mutant[] = [
   {
     name: 'shards: who is down is asked first',
     claim: 'who is up comes first',
@@ -211,10 +211,10 @@ const shards: readonly Fault[] = [
     name: 'shards: a worker tells the cluster each time that it checks in',
     claim: 'checking in says nothing to the cluster while there is time',
     find: 'if (leftMs < grant.is.ttlMs / 2 && grant.renewal === null) renewal(this.#core, grant, leftMs)',
-    beside: 'class PoolWorker',
+    inFileWith: 'class PoolWorker',
     replace: 'if (grant.renewal === null) renewal(this.#core, grant, leftMs)',
     tests: client('poolworker'),
   },
 ]
 
-export const poolFaults: readonly Fault[] = [...published, ...held, ...shards]
+export const poolFaults: readonly Mutant[] = [...published, ...held, ...shards]

@@ -1,9 +1,9 @@
 /** Faults of the codec, the names, the checks and the records. */
-import type { Fault } from './mutant.js'
+import type { Mutant } from './mutant.js'
 
 const test = (name: string) => `test/protocol/${name}.test.ts`
 
-export const protocolFaults: readonly Fault[] = [
+export const protocolFaults: readonly Mutant[] = [
   {
     name: 'protocol: half frames are let in',
     claim: 'a half frame is refused before any of its requests is seen',

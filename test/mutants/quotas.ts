@@ -1,10 +1,10 @@
 /** Faults of quotas: each would let more be admitted than the bound, or take from whom it should not. */
-import type { Fault } from './mutant.js'
+import type { Mutant } from './mutant.js'
 
 const machine = (name: string) => `test/machine/${name}.test.ts`
 const BOUND = 'over no window more is admitted than the burst and what flows in, through changes, ends and restarts'
 
-export const quotaFaults: readonly Fault[] = [
+export const quotaFaults: readonly Mutant[] = [
   {
     name: 'quotas: an ended tab flows back',
     claim: 'what was left of it counts as spent',

@@ -1,10 +1,10 @@
 /** Faults of the consensus core. The worst ones must be noticed in the hostile worlds, the others in their scenes. */
-import type { Fault } from './mutant.js'
+import type { Mutant } from './mutant.js'
 
 const SCENES = 'test/raft/scenarios.test.ts'
 const WORLDS = 'test/raft/random.test.ts'
 
-const promises: readonly Fault[] = [
+const promises: readonly Mutant[] = [
   {
     name: 'raft: a vote leaves before it is on disk',
     claim: 'a voter that crashes has promised nothing that it forgets',
@@ -56,7 +56,7 @@ const promises: readonly Fault[] = [
   },
 ]
 
-const decisions: readonly Fault[] = [
+const decisions: readonly Mutant[] = [
   {
     name: 'raft: a later term is held against a follower that is reminded of an earlier one',
     claim: 'a directory that lost nothing is never called behind',
@@ -150,7 +150,7 @@ const decisions: readonly Fault[] = [
   },
 ]
 
-const configurations: readonly Fault[] = [
+const configurations: readonly Mutant[] = [
   {
     name: 'raft: during a change the new majority decides alone',
     claim: 'joint consensus: both majorities decide',
@@ -202,4 +202,4 @@ const configurations: readonly Fault[] = [
   },
 ]
 
-export const raftFaults: readonly Fault[] = [...promises, ...decisions, ...configurations]
+export const raftFaults: readonly Mutant[] = [...promises, ...decisions, ...configurations]

@@ -1,10 +1,10 @@
 /** Faults of the stamp, the batches, the log and the shell around the machine. */
-import type { Fault } from './mutant.js'
+import type { Mutant } from './mutant.js'
 
 const test = (name: string) => `test/replica/${name}.test.ts`
 const LAGGING = 'test/replica/lagging.long.ts'
 
-export const replicaFaults: readonly Fault[] = [
+export const replicaFaults: readonly Mutant[] = [
   {
     name: 'replica: a pause counts as time',
     claim: 'a pause of the process gains no more cluster time than an election takes, whatever its length',
@@ -228,7 +228,7 @@ export const replicaFaults: readonly Fault[] = [
     name: 'replica: a pause of the leader counts as silence of its own disk',
     claim: 'a leader whose reads hang is no better than one whose data is damaged; one that was paused is',
     find: 'Math.min(nowMs - this.#tickedMs, LOG_LIMITS.gainMsMax)',
-    beside: 'class Sending',
+    inFileWith: 'class Sending',
     replace: 'nowMs - this.#tickedMs',
     tests: [LAGGING],
   },

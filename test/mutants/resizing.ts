@@ -1,9 +1,9 @@
 /** Faults that show only where a cluster grows or shrinks. */
-import type { Fault } from './mutant.js'
+import type { Mutant } from './mutant.js'
 
 const RESIZING = ['test/replica/membership/resizing.test.ts', 'test/replica/membership/resizing.long.ts']
 
-export const resizingFaults: readonly Fault[] = [
+export const resizingFaults: readonly Mutant[] = [
   {
     name: 'resizing: who is removed is forgotten before it is told',
     claim: 'a follower that is removed hears that the change is committed',

@@ -8,9 +8,9 @@ import { tmpdir } from 'node:os'
 import { basename, join } from 'node:path'
 import type { Places } from './place.js'
 import { placesIn } from './place.js'
-import type { Tested, Workshop } from './runner.js'
+import type { TestResult, Workspace } from './runner.js'
 
-const LEFT_OUT = new Set(['node_modules', 'dist', '.git', '.tap', 'data', 'results'])
+const EXCLUDED = new Set(['node_modules', 'dist', '.git', '.tap', 'data', 'results'])
 const BUILD_LIMIT_MS = 120_000
 const OUTPUT_CHARS_MAX = 20_000
 const WORKSPACES = ['protocol', 'server', 'client']
@@ -52,12 +52,12 @@ export function run(
   })
 }
 
-export class Scratch implements Workshop {
+export class Scratch implements Workspace {
   readonly directory = mkdtempSync(join(tmpdir(), 'leasehold-mutants-'))
   readonly places: Places
 
   constructor(root: string) {
-    cpSync(root, this.directory, { recursive: true, filter: (path) => path === root || !LEFT_OUT.has(basename(path)) })
+    cpSync(root, this.directory, { recursive: true, filter: (path) => path === root || !EXCLUDED.has(basename(path)) })
     this.places = placesIn(this.directory)
     const packages = join(root, 'node_modules')
     const links = join(this.directory, 'node_modules')
@@ -77,7 +77,7 @@ export class Scratch implements Workshop {
     return code === 0 ? null : output || `the compiler ended with ${code}`
   }
 
-  async test(file: string, timeLimitMs: number): Promise<Tested> {
+  async test(file: string, timeLimitMs: number): Promise<TestResult> {
     const { code, output, timedOut } = await run(this.directory, ['--enable-source-maps', file], timeLimitMs)
     return { outcome: timedOut ? 'timed out' : code === 0 ? 'passed' : 'failed', output }
   }

@@ -2,7 +2,7 @@
  * Faults that take a whole cluster, its clocks, disks and links to show. Each must be noticed by the simulated worlds alone; the runner
  * prints the first seed that did (`npm run mutants -- --only simulation:`).
  */
-import type { Fault } from './mutant.js'
+import type { Mutant } from './mutant.js'
 
 /** In the first slices of the simulated worlds, 200 seeds, each of which ends at its first failure. */
 const worlds = {
@@ -10,7 +10,7 @@ const worlds = {
   timeLimitMs: 900_000,
 }
 
-export const simulationFaults: readonly Fault[] = [
+export const simulationFaults: readonly Mutant[] = [
   {
     name: 'simulation: a vote leaves before its sync',
     claim: 'who leads has the votes of a quorum on disks',

@@ -1,9 +1,9 @@
 /** Faults of what is written, of its order, and of what opening compares. */
-import type { Fault } from './mutant.js'
+import type { Mutant } from './mutant.js'
 
 const test = (name: string) => `test/storage/${name}.test.ts`
 
-export const storageFaults: readonly Fault[] = [
+export const storageFaults: readonly Mutant[] = [
   {
     name: 'storage: a vote that is not synced',
     claim: 'the side file is synced where term or vote change',

@@ -1,12 +1,12 @@
 /** Faults of rolling upgrades: which format is in use, and who is too old for it. */
-import type { Fault } from './mutant.js'
+import type { Mutant } from './mutant.js'
 
-export const upgradeFaults: readonly Fault[] = [
+export const upgradeFaults: readonly Mutant[] = [
   {
     name: 'upgrade: of who was never admitted the best is assumed',
     claim: 'a format comes into use once every member has said that it knows it',
     find: '?? FIRST_FORMAT)',
-    beside: 'state.meta.formatMax',
+    inFileWith: 'state.meta.formatMax',
     replace: '?? Math.max(FIRST_FORMAT, state.meta.formatMax))',
     tests: ['test/machine/members.test.ts'],
   },

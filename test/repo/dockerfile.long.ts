@@ -52,46 +52,42 @@ function healthOf(image: Image, url: string): number | null {
 // The build installs packages twice, which is slow while other tests run.
 t.setTimeout(200_000)
 
-t.test(
-  'the Dockerfile builds a server that is healthy and stops on SIGTERM',
-  { timeout: 180_000 },
-  async (t) => {
-    const scratch = scratchFolder(t)
-    const image = build(instructions, {
-      context: root,
-      dockerignore,
-      scratch,
-      // Reuses the packages that `npm ci` has just cached.
-      env: { npm_config_prefer_offline: 'true', npm_config_update_notifier: 'false' },
-    })
-    t.equal(image.user, 'node', 'the server does not run as root')
-    t.same(image.volumes, ['/data'])
-    t.ok(existsSync(join(image.root, 'data')), 'the volume has an owner')
-    t.notOk(existsSync(join(image.root, 'app/node_modules/typescript')), 'the image has no compiler')
-    t.notOk(existsSync(join(image.root, 'app/test')), 'the image has no tests')
+t.test('the Dockerfile builds a server that is healthy and stops on SIGTERM', { timeout: 180_000 }, async (t) => {
+  const scratch = scratchFolder(t)
+  const image = build(instructions, {
+    context: root,
+    dockerignore,
+    scratch,
+    // Reuses the packages that `npm ci` has just cached.
+    env: { npm_config_prefer_offline: 'true', npm_config_update_notifier: 'false' },
+  })
+  t.equal(image.user, 'node', 'the server does not run as root')
+  t.same(image.volumes, ['/data'])
+  t.ok(existsSync(join(image.root, 'data')), 'the volume has an owner')
+  t.notOk(existsSync(join(image.root, 'app/node_modules/typescript')), 'the image has no compiler')
+  t.notOk(existsSync(join(image.root, 'app/test')), 'the image has no tests')
 
-    const server = start(image, join(scratch, 'state'))
-    t.teardown(() => server.kill('SIGKILL'))
-    const url = await urlOf(server)
-    t.equal(healthOf(image, url), 0, 'healthy')
-    server.kill('SIGTERM')
-    const [code] = await once(server, 'exit', { signal: AbortSignal.timeout(CLOSE_LIMIT_MS) })
-    t.equal(code, 0)
-    t.equal(healthOf(image, url), 1, 'a server that is gone is not healthy')
-  },
-)
+  const server = start(image, join(scratch, 'state'))
+  t.teardown(() => server.kill('SIGKILL'))
+  const url = await urlOf(server)
+  t.equal(healthOf(image, url), 0, 'healthy')
+  server.kill('SIGTERM')
+  const [code] = await once(server, 'exit', { signal: AbortSignal.timeout(CLOSE_LIMIT_MS) })
+  t.equal(code, 0)
+  t.equal(healthOf(image, url), 1, 'a server that is gone is not healthy')
+})
 
 t.test('unsupported and invalid instructions are rejected', async (t) => {
   const options = { context: root, dockerignore, scratch: scratchFolder(t), env: {} }
-  const carried = (text: string) => build(parseDockerfile(text), options)
-  t.throws(() => carried('COPY a b'), /COPY comes before any FROM/)
-  t.throws(() => carried('FROM x\nSHELL ["sh"]'), /line 2: SHELL is not supported/)
-  t.throws(() => carried('FROM x\nCOPY nothing-here ./'), /line 2: there is no nothing-here/)
-  t.throws(() => carried('FROM x\nCOPY --from=other a b'), /no stage is named other/)
-  t.throws(() => carried('FROM x\nCOPY test test'), /\.dockerignore leaves out test/)
-  t.throws(() => carried('FROM x\nRUN touch /etc/x'), /RUN leaves its WORKDIR/)
-  t.throws(() => carried('FROM x\n# why\nRUN exit \\\n  3'), /line 3: exit 3 exited with 3/)
-  t.throws(() => carried(''), /there is no stage/)
+  const buildText = (text: string) => build(parseDockerfile(text), options)
+  t.throws(() => buildText('COPY a b'), /COPY comes before any FROM/)
+  t.throws(() => buildText('FROM x\nSHELL ["sh"]'), /line 2: SHELL is not supported/)
+  t.throws(() => buildText('FROM x\nCOPY nothing-here ./'), /line 2: there is no nothing-here/)
+  t.throws(() => buildText('FROM x\nCOPY --from=other a b'), /no stage is named other/)
+  t.throws(() => buildText('FROM x\nCOPY test test'), /\.dockerignore leaves out test/)
+  t.throws(() => buildText('FROM x\nRUN touch /etc/x'), /RUN leaves its WORKDIR/)
+  t.throws(() => buildText('FROM x\n# why\nRUN exit \\\n  3'), /line 3: exit 3 exited with 3/)
+  t.throws(() => buildText(''), /there is no stage/)
   t.throws(() => parseDockerfile('FROM'), /line 1 is not an instruction/)
 })
 

@@ -26,7 +26,8 @@ export function parseDockerfile(text: string): Instruction[] {
       return
     }
     const [, name, rest] = /^(\w+)\s+(.*)$/.exec(pending + raw.trim()) ?? []
-    if (name === undefined || rest === undefined) throw new Error(`line ${start} is not an instruction: ${pending}${raw}`)
+    if (name === undefined || rest === undefined)
+      throw new Error(`line ${start} is not an instruction: ${pending}${raw}`)
     found.push({ line: start, name: name.toUpperCase(), rest })
     pending = ''
   })
@@ -83,7 +84,7 @@ export function build(instructions: readonly Instruction[], options: BuildOption
   const stages: Stage[] = []
   for (const instruction of instructions) {
     if (instruction.name === 'FROM') stages.push(newStage(instruction, stages.length, options.scratch))
-    else carryOut(instruction, stages, options)
+    else execute(instruction, stages, options)
   }
   const last = stages.at(-1)
   if (last === undefined) throw new Error('there is no stage')
@@ -97,7 +98,7 @@ function newStage({ rest }: Instruction, index: number, scratch: string): Stage 
   return { name, root, workdir: '/', user: 'root', env: {}, entrypoint: [], cmd: [], healthcheck: [], volumes: [] }
 }
 
-function carryOut({ line, name, rest }: Instruction, stages: readonly Stage[], options: BuildOptions): void {
+function execute({ line, name, rest }: Instruction, stages: readonly Stage[], options: BuildOptions): void {
   const stage = stages.at(-1)
   if (stage === undefined) throw new Error(`line ${line}: ${name} comes before any FROM`)
   switch (name) {

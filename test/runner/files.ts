@@ -31,23 +31,23 @@ const alone = files
 const sizes = new Map<string, number>()
 for (const folder of files.map(folderOf)) if (!ALONE.has(folder)) sizes.set(folder, (sizes.get(folder) ?? 0) + 1)
 // Large folders first, so that the run does not end with one of them running alone.
-const rooms = [...sizes].sort(([, one], [, other]) => other - one).map(([folder]) => folder)
+const folders = [...sizes].sort(([, one], [, other]) => other - one).map(([folder]) => folder)
 
 // The last report goes too, so that it cannot hide a missing one.
 for (const old of [COVERAGE, resolve('.tap/report')]) rmSync(old, { recursive: true, force: true })
 t.jobs = JOBS
 t.setTimeout(0)
 // Raises the timeout of the tests inside each file too, from tap's default of 30 s.
-const patient = { ...process.env, TAP_TIMEOUT: String(RUN_MS_MAX / 1_000) }
+const baseEnv = { ...process.env, TAP_TIMEOUT: String(RUN_MS_MAX / 1_000) }
 
-function run(name: string, args: readonly string[], env: NodeJS.ProcessEnv = patient): void {
+function run(name: string, args: readonly string[], env: NodeJS.ProcessEnv = baseEnv): void {
   const [program, ...before] = WITHOUT_RUNNER
   const command = [...before, process.execPath, '--enable-source-maps', ...args]
   void t.spawn(program, command, { name, env, buffered: true, timeout: RUN_MS_MAX, at: null, stack: '' })
 }
 
 for (const file of alone) run(`${FOLDER}/${file}`, [`${FOLDER}/${file}`])
-for (const folder of rooms) {
-  const env = COVERED.has(folder) ? { ...patient, NODE_V8_COVERAGE: COVERAGE } : patient
+for (const folder of folders) {
+  const env = COVERED.has(folder) ? { ...baseEnv, NODE_V8_COVERAGE: COVERAGE } : baseEnv
   run(`${FOLDER}/${folder}`, [`${FOLDER}/runner/folder.js`, folder], env)
 }

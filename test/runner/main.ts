@@ -6,24 +6,24 @@
 import { spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { createInterface } from 'node:readline'
-import { commitSeed, conclusion, joined, type Tally, talliedTap } from './tally.js'
+import { commitSeed, formatSummary, parseTap, sumTallies, type Tally } from './tally.js'
 
 /** On Windows, the commands of packages are shell scripts. */
 const SHELL = process.platform === 'win32'
 const LONG = [
   '--include=test/dist/**/*.long.js',
   // Quick property tests, run again with the commit's seed.
-  ...['machine', 'protocol', 'linearizability', 'raft'].map((room) => `--include=test/dist/${room}/**/*.test.js`),
+  ...['machine', 'protocol', 'linearizability', 'raft'].map((folder) => `--include=test/dist/${folder}/**/*.test.js`),
   '--include=test/dist/http/**/fuzz.test.js',
   '--exclude=none',
   // Simulations keep both cores busy. Tests that depend on real time need the machine to themselves, and run serially.
   '--jobs=2',
-  ...['bench', 'chaos', 'cli', 'kill'].map((room) => `--serial=test/dist/${room}`),
+  ...['bench', 'chaos', 'cli', 'kill'].map((folder) => `--serial=test/dist/${folder}`),
   '--timeout=1500',
 ]
 
 interface Run {
-  readonly ended: boolean
+  readonly succeeded: boolean
   readonly tally: Tally
 }
 
@@ -41,13 +41,13 @@ async function run(program: string, args: readonly string[], env: NodeJS.Process
     if (/^(?:not )?ok |^Bail out/.test(line)) console.log(line)
   }
   const [code] = await closed
-  return { ended: code === 0, tally: talliedTap(lines) }
+  return { succeeded: code === 0, tally: parseTap(lines) }
 }
 
 function conclude(what: string, runs: readonly Run[], again: (file: string) => string): boolean {
-  const tally = joined(runs.map((run) => run.tally))
-  for (const line of conclusion(what, tally, again)) console.log(line)
-  return runs.every(({ ended }) => ended) && tally.failed === 0 && tally.passed > 0
+  const tally = sumTallies(runs.map((run) => run.tally))
+  for (const line of formatSummary(what, tally, again)) console.log(line)
+  return runs.every(({ succeeded: ended }) => ended) && tally.failed === 0 && tally.passed > 0
 }
 
 /** Runs all quick tests and the coverage check, or passes the arguments to tap if there are any. */

@@ -1,5 +1,5 @@
 import t from 'tap'
-import { conclusion, joined, seedOfCommit, talliedTap } from './tally.js'
+import { formatSummary, parseTap, seedOfCommit, sumTallies } from './tally.js'
 
 const RUN = `TAP version 14
 # Subtest: test/dist/a.test.js
@@ -36,15 +36,15 @@ not ok 2 - test/dist/b.test.js # time=9ms
 ok 3 - test/dist/c.test.js # time=9ms`.split('\n')
 
 t.test('tests are counted, and a file that fails without a failed test counts as one failure', async (t) => {
-  const tally = talliedTap(RUN)
+  const tally = parseTap(RUN)
   t.match(tally, { passed: 2, failed: 2, skipped: 1 })
   t.same([...tally.failedFiles.keys()], ['test/dist/a.test.js', 'test/dist/b.test.js'])
-  t.match(joined([tally, tally]), { passed: 4, failed: 4, skipped: 2 })
+  t.match(sumTallies([tally, tally]), { passed: 4, failed: 4, skipped: 2 })
 })
 
 t.test('the summary gives each failure, its reason, how to reproduce it, and the totals', async (t) => {
   const again = (file: string) => `npx tap ${file}`
-  t.same(conclusion('tests', talliedTap(RUN), again), [
+  t.same(formatSummary('tests', parseTap(RUN), again), [
     'failed: test/dist/a.test.js',
     '  one',
     '    should be equal',
@@ -56,7 +56,7 @@ t.test('the summary gives each failure, its reason, how to reproduce it, and the
     '  again: npx tap test/dist/b.test.js',
     'tests: 2 passed, 2 failed, 1 skipped',
   ])
-  t.same(conclusion('tests', talliedTap([]), again), ['tests: 0 passed, 0 failed'])
+  t.same(formatSummary('tests', parseTap([]), again), ['tests: 0 passed, 0 failed'])
 })
 
 t.test('the seed follows from the commit hash, and is 1 outside a repository', async (t) => {

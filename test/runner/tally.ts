@@ -11,18 +11,18 @@ export interface Tally {
 
 /** A TAP test point. A file's top-level tests are indented by four spaces, under the file's own point. */
 const POINT = /^( *)(not )?ok \d+ - (.*?)(?: # (?:time=\S+|(skip|todo).*))?(?: \{)?$/i
-const CLAIM_INDENT = 4
+const TEST_INDENT = 4
 /** Starts the location part of a failure report, which the summary omits. */
 const WHERE = /^ *(?:at|stack|source):/
 const IDLE = /^ *(?:---|compare: .*)?$/
 const WHY_LINES_MAX = 30
 
-export function talliedTap(lines: readonly string[]): Tally {
+export function parseTap(lines: readonly string[]): Tally {
   const count = { passed: 0, failed: 0, skipped: 0 }
-  const broken = new Map<string, readonly string[]>()
+  const failedFiles = new Map<string, readonly string[]>()
   // `why` belongs to the test that is being read, `failures` to its file.
   let why: string[] = []
-  let said: string[] = []
+  let failures: string[] = []
   let reading = false
   for (const line of lines) {
     const [, indent, not, what, left] = POINT.exec(line) ?? []
@@ -32,39 +32,39 @@ export function talliedTap(lines: readonly string[]): Tally {
       else if (reading && !IDLE.test(line) && why.length < WHY_LINES_MAX) why.push(`    ${line.trim()}`)
       continue
     }
-    reading = not !== undefined && indent.length > CLAIM_INDENT
+    reading = not !== undefined && indent.length > TEST_INDENT
     if (reading && why.length < WHY_LINES_MAX) why.push(`    ${what}`)
-    if (indent.length === CLAIM_INDENT) {
+    if (indent.length === TEST_INDENT) {
       if (left !== undefined) count.skipped++
       else if (not === undefined) count.passed++
       else {
         count.failed++
-        said.push(`  ${what}`, ...why)
+        failures.push(`  ${what}`, ...why)
       }
       why = []
     } else if (indent === '') {
       if (not !== undefined) {
         // If no test failed, the file was cut short, exited with an error or leaked a handle.
-        if (said.length === 0) count.failed++
-        broken.set(what!, said)
+        if (failures.length === 0) count.failed++
+        failedFiles.set(what!, failures)
       }
-      said = []
+      failures = []
     }
   }
-  return { ...count, failedFiles: broken }
+  return { ...count, failedFiles: failedFiles }
 }
 
-export function joined(tallies: readonly Tally[]): Tally {
+export function sumTallies(tallies: readonly Tally[]): Tally {
   const sum = (of: 'passed' | 'failed' | 'skipped') => tallies.reduce((total, tally) => total + tally[of], 0)
-  const broken = new Map(tallies.flatMap((tally) => [...tally.failedFiles]))
-  return { passed: sum('passed'), failed: sum('failed'), skipped: sum('skipped'), failedFiles: broken }
+  const failedFiles = new Map(tallies.flatMap((tally) => [...tally.failedFiles]))
+  return { passed: sum('passed'), failed: sum('failed'), skipped: sum('skipped'), failedFiles: failedFiles }
 }
 
 /** Returns the lines that end a run's output. */
-export function conclusion(what: string, tally: Tally, again: (file: string) => string): string[] {
-  const { passed, failed, skipped, failedFiles: broken } = tally
+export function formatSummary(what: string, tally: Tally, again: (file: string) => string): string[] {
+  const { passed, failed, skipped, failedFiles } = tally
   return [
-    ...[...broken].flatMap(([file, said]) => [`failed: ${file}`, ...said, `  again: ${again(file)}`]),
+    ...[...failedFiles].flatMap(([file, failures]) => [`failed: ${file}`, ...failures, `  again: ${again(file)}`]),
     `${what}: ${passed} passed, ${failed} failed${skipped === 0 ? '' : `, ${skipped} skipped`}`,
   ]
 }

@@ -41,7 +41,7 @@ export function blocksOf(markdown: string, chapter: string): Block[] {
 }
 
 /** Masks what differs between runs: times, durations, hashes, ids and ports. Fencing tokens are deterministic. */
-export function settled(output: string): string {
+export function normalize(output: string): string {
   return output
     .replaceAll(/\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z/g, '<time>')
     .replaceAll(/\b[0-9a-f]{64}\b/g, '<hash>')

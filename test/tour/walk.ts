@@ -14,7 +14,7 @@ import { fileURLToPath } from 'node:url'
 import t, { type Test } from 'tap'
 import { freePorts } from '#bench/system/ports.js'
 import { WITHOUT_RUNNER } from '../support/without-runner.js'
-import { type Block, blocksOf, settled } from './blocks.js'
+import { type Block, blocksOf, normalize } from './blocks.js'
 import { Terminal } from './terminal.js'
 
 const ROOT = fileURLToPath(new URL('../../../', import.meta.url))
@@ -26,7 +26,7 @@ const PORTS = Array.from({ length: 6 }, (_, at) => 7_420 + at)
 
 interface Running {
   readonly process: ChildProcess
-  said(): string
+  output(): string
 }
 
 const ended = ({ process: { exitCode, signalCode } }: Running): boolean => exitCode !== null || signalCode !== null
@@ -34,12 +34,12 @@ const ended = ({ process: { exitCode, signalCode } }: Running): boolean => exitC
 /** Waits for the shell of a server that an example has killed. */
 async function exitOf(running: Running): Promise<void> {
   await once(running.process, 'exit', { signal: AbortSignal.timeout(EXIT_MS_MAX) }).catch((cause: unknown) => {
-    throw new Error(`the server that was killed still runs: ${running.said()}`, { cause })
+    throw new Error(`the server that was killed still runs: ${running.output()}`, { cause })
   })
 }
 
 /** Kills the server's process group. */
-async function end(running: Running): Promise<void> {
+async function kill(running: Running): Promise<void> {
   if (ended(running)) return
   const closed = once(running.process, 'close')
   process.kill(-running.process.pid!, 'SIGKILL')
@@ -55,23 +55,23 @@ async function startServer(block: Block, text: string, cwd: string, env: NodeJS.
     stdio: ['ignore', 'pipe', 'pipe'],
     detached: true,
   })
-  let said = ''
+  let output = ''
   const serving = new Promise<void>((resolve, reject) => {
     const take = (some: string) => {
-      said += some
-      if (/"serving"|all members serve/.test(said)) resolve()
+      output += some
+      if (/"serving"|all members serve/.test(output)) resolve()
     }
     server.stdout.setEncoding('utf8').on('data', take)
     server.stderr.setEncoding('utf8').on('data', take)
-    server.once('close', () => reject(new Error(`the server of line ${block.line} ended: ${said}`)))
+    server.once('close', () => reject(new Error(`the server of line ${block.line} ended: ${output}`)))
     setTimeout(
-      () => reject(new Error(`the server of line ${block.line} does not serve: ${said}`)),
+      () => reject(new Error(`the server of line ${block.line} does not serve: ${output}`)),
       SERVING_MS_MAX,
     ).unref()
   })
-  const running = { process: server, said: () => said }
+  const running = { process: server, output: () => output }
   await serving.catch(async (error: Error) => {
-    await end(running)
+    await kill(running)
     throw error
   })
   return running
@@ -100,7 +100,7 @@ async function walk(t: Test, file: string, chapter: string): Promise<void> {
   const { bin: _, ...manifest } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8'))
   writeFileSync(join(folder, 'package.json'), JSON.stringify(manifest))
   const port = (await freePorts(PORTS.length))[0]!
-  const here = (text: string) =>
+  const withPorts = (text: string) =>
     PORTS.reduce((all, one, at) => all.replaceAll(`127.0.0.1:${one}`, `127.0.0.1:${port + at}`), text).replaceAll(
       'leasehold dev',
       `leasehold dev --port ${port}`,
@@ -115,7 +115,7 @@ async function walk(t: Test, file: string, chapter: string): Promise<void> {
   t.teardown(() => terminal.close())
   let server: Running | null = null
   t.teardown(async () => {
-    if (server !== null) await end(server)
+    if (server !== null) await kill(server)
   })
 
   const blocks = blocksOf(readFileSync(join(ROOT, file), 'utf8'), chapter)
@@ -124,22 +124,22 @@ async function walk(t: Test, file: string, chapter: string): Promise<void> {
   for (const block of blocks) {
     const at = `${file}:${block.line}`
     if (block.language === 'text' && partly) {
-      const said = new Set(settled(printed()).split('\n'))
-      for (const line of settled(block.text).split('\n')) t.ok(said.has(line), `${at} said: ${line}`)
+      const output = new Set(normalize(printed()).split('\n'))
+      for (const line of normalize(block.text).split('\n')) t.ok(output.has(line), `${at} said: ${line}`)
     } else if (block.language === 'text')
-      t.equal(settled(printed()), settled(block.text), `${at} printed what it shows`)
+      t.equal(normalize(printed()), normalize(block.text), `${at} printed what it shows`)
     else if (block.language === 'js') {
       const name = /^\/\/ (\S+\.mjs)\n/.exec(block.text)?.[1]
       if (name === undefined) throw new Error(`${at}: a program begins with // and its file name`)
-      writeFileSync(join(folder, name), here(block.text))
+      writeFileSync(join(folder, name), withPorts(block.text))
     } else if (block.language === 'sh' && block.note === 'server') {
       if (server !== null && !ended(server)) await exitOf(server)
-      server = await startServer(block, here(block.text), folder, env)
-      printed = server.said
+      server = await startServer(block, withPorts(block.text), folder, env)
+      printed = server.output
       partly = true
       t.pass(`${at} serves`)
     } else if (block.language === 'sh') {
-      const { output, code } = await terminal.run(here(block.text))
+      const { output, code } = await terminal.run(withPorts(block.text))
       printed = () => output
       partly = false
       t.equal(code, 0, `${at} exits 0`)

@@ -34,7 +34,7 @@ const root = join(import.meta.dirname, '..', '..', '..', '..')
 
 interface Change {
   readonly find: string
-  readonly beside?: string
+  readonly inFileWith?: string
   readonly replace: string
 }
 
@@ -48,7 +48,7 @@ const CHANGES: readonly Change[] = [
   { find: KNOWN, replace: `min: 1, max: ${NEXT}` },
   {
     find: 'case INTERNAL_OP.waiterLost:\n            return',
-    beside: 'function encodeCommands',
+    inFileWith: 'function encodeCommands',
     replace: `case ${TALLY}:\n            return [c.op, c.name]\n        case INTERNAL_OP.waiterLost:\n            return`,
   },
   {
@@ -57,7 +57,7 @@ const CHANGES: readonly Change[] = [
   },
   {
     find: 'case INTERNAL_OP.waiterLost:',
-    beside: 'class Machine {',
+    inFileWith: 'class Machine {',
     replace: `case ${TALLY}: {
             const lease = state.leases.get(command.name)
             if (lease === undefined) return DONE
@@ -69,16 +69,16 @@ const CHANGES: readonly Change[] = [
   },
   {
     find: 'lease.renewals]',
-    beside: LEASE_ROW,
+    inFileWith: LEASE_ROW,
     replace: 'lease.renewals, ...(lease.tally > 0 ? [lease.tally] : [])]',
   },
   {
     find: 'lease.renewals = fields.int(); return lease;',
-    beside: LEASE_ROW,
+    inFileWith: LEASE_ROW,
     replace:
       'lease.renewals = fields.int()\n        if (fields.more) lease.tally = fields.int()\n        return lease;',
   },
-  { find: 'meta: null', beside: LEASE_ROW, replace: 'meta: null, tally: 0' },
+  { find: 'meta: null', inFileWith: LEASE_ROW, replace: 'meta: null, tally: 0' },
   {
     // Each batch of client commands increments the tally of its first command's lease.
     find: 'const batch = this.#internal.wanting ? null : this.#takeBatch(nowMs);',
