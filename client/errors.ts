@@ -2,11 +2,8 @@
  * The errors of the library: one class, and two that carry more. `code` is of the one table in @leasehold/protocol.
  * Never says `executed: 'no'` unless every attempt of the request was refused, or none was sent.
  */
-import { ERRORS, type ErrorCode, type LossReason, ProtocolError } from '@leasehold/protocol'
-import { brandError } from './error-brand.js'
-import type { Lease } from './lease/lease.js'
-import type { Call, Refusal } from './rpc/call.js'
-import type { ConnectionManager } from './transport/connection-manager.js'
+
+import { ERRORS, type ErrorCode, type LossReason, ProtocolError } from '@leasehold/protocol/core'
 
 /**
  * Whether the cluster executed the request. `yes`: it did, and this error is its outcome. `no`: every attempt was
@@ -91,23 +88,33 @@ export class NeverAdmittedError extends LeaseholdError {
   }
 }
 
-/** Thrown by Lease.transfer() where nobody waits under that name. */
-export class NotTransferredError extends LeaseholdError {
-  override readonly name = 'NotTransferredError'
-  /** The grant, which the cluster has kept: a new object, since the one that was to be handed over has ended. */
-  readonly kept: Lease
+type ErrorClass = abstract new (...args: never[]) => Error
 
-  constructor(detail: string, kept: Lease) {
-    super('NO_SUCH_WAITER', detail, { executed: 'yes' })
-    this.kept = kept
-  }
+/**
+ * Makes `instanceof errorClass` match the errors of the same name from every copy of this library. A process has two
+ * copies if it both imports and requires the library, or installs it through two packages. Subclasses of `errorClass`
+ * keep the normal prototype check.
+ */
+export function brandError(errorClass: ErrorClass, name: string): void {
+  const brand = Symbol.for(`leasehold.${name}`)
+  Object.defineProperty(errorClass.prototype, brand, { value: true })
+  Object.defineProperty(errorClass, Symbol.hasInstance, {
+    value(this: unknown, error: unknown): boolean {
+      if (this !== errorClass) return Function.prototype[Symbol.hasInstance].call(this as ErrorClass, error)
+      return typeof error === 'object' && error !== null && brand in error
+    },
+  })
 }
 
 brandError(LeaseholdError, 'LeaseholdError')
 brandError(LeaseHeldError, 'LeaseHeldError')
 brandError(LeaseLostError, 'LeaseLostError')
 brandError(NeverAdmittedError, 'NeverAdmittedError')
-brandError(NotTransferredError, 'NotTransferredError')
+
+/** An argument was rejected before anything was sent. */
+export function invalidArgument(detail: string): LeaseholdError {
+  return new LeaseholdError('INVALID_ARGUMENT', detail, { executed: 'no' })
+}
 
 /** What checks of arguments say, or what they refuse as an error of this library. Nothing was sent. */
 export function checked<T>(check: () => T): T {
@@ -129,29 +136,6 @@ export function overloaded(detail: string, details: ErrorDetails): LeaseholdErro
   return error
 }
 
-/** What a member said in place of an answer. */
-function refusalError({ code, detail: said, retryAfterMs, more }: Refusal, executed: Executed): LeaseholdError {
-  // A member speaks of one attempt.
-  const detail =
-    executed === 'unknown' ? said.replace(/nothing was \w+$/, 'another attempt may have been executed') : said
-  if (code === 'OVERLOADED') return overloaded(detail, { executed, retryAfterMs })
-  const [cost, most] = more
-  if (code === 'INVALID_ARGUMENT' && typeof cost === 'number' && typeof most === 'number') {
-    return new NeverAdmittedError(detail, cost, most)
-  }
-  return new LeaseholdError(code, detail, { executed, retryAfterMs })
-}
-
-/** Why a request has no answer: the last refusal, or else that nobody answered. */
-export function noAnswer(
-  { executed, refusal }: Pick<Call, 'executed' | 'refusal'>,
-  contact: ConnectionManager,
-): LeaseholdError {
-  if (refusal !== null) return refusalError(refusal, executed)
-  const why = contact.open ? `${contact.endpoint} did not answer in time` : contact.trouble
-  return new LeaseholdError('UNREACHABLE', `No member could be reached in time: ${why}`, { executed })
-}
-
 /** The caller's signal has fired. */
 export function aborted(signal: AbortSignal, executed: Executed): LeaseholdError {
   return new LeaseholdError('ABORTED', null, { executed, cause: signal.reason })
@@ -160,27 +144,4 @@ export function aborted(signal: AbortSignal, executed: Executed): LeaseholdError
 /** The client was closed before the request was answered. */
 export function closed(executed: Executed): LeaseholdError {
   return new LeaseholdError('CLOSED', null, { executed })
-}
-
-const DEFINITIVE: ReadonlySet<ErrorCode> = new Set([
-  'LEASE_HELD',
-  'LEASE_LOST',
-  'LEASE_NOT_FOUND',
-  'NO_SUCH_WAITER',
-  'CURSOR_COMPACTED',
-  'AUDIT_CORRUPT',
-  'QUOTA_NOT_FOUND',
-  'QUOTA_EXCEEDED',
-  'QUOTA_CONFLICT',
-  'VERSION_CHANGED',
-  'POOL_NOT_FOUND',
-  'POOL_CONFLICT',
-  'POOL_FULL',
-  'SHARD_NOT_FOUND',
-])
-
-/** What one reply with an error's code tells about its attempt: executed with this outcome, refused, or not known. */
-export function fateOf(code: ErrorCode): Executed {
-  if (DEFINITIVE.has(code)) return 'yes'
-  return code === 'OUTCOME_UNKNOWN' || code === 'INTERNAL' ? 'unknown' : 'no'
 }

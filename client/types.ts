@@ -1,4 +1,5 @@
 /** The shapes of the library's surface. Durations are milliseconds, or texts such as '250ms', '10s', '1.5m', '2h', '7d'. */
+
 import type { ChainedEvent, CriticalityName, Duration } from '@leasehold/protocol'
 
 export interface ClientOptions {

@@ -52,7 +52,10 @@ function toCommonJs(from, into) {
     rootDir: '.',
     outDir: into,
   }
-  writeFileSync(join(from, 'tsconfig.json'), JSON.stringify({ compilerOptions, include: ['**/*.js'], exclude: [] }))
+  writeFileSync(
+    join(from, 'tsconfig.json'),
+    JSON.stringify({ compilerOptions, include: ['**/*.js', '**/*.cjs'], exclude: [] }),
+  )
   const tsc = createRequire(import.meta.url)
     .resolve('typescript/package.json')
     .replace('package.json', 'bin/tsc')

@@ -36,7 +36,7 @@ export function gather(into, files, places) {
   const reached = new Set(files)
   for (const file of reached) {
     const whole = readFileSync(file, 'utf8').replace(/^\/\/# sourceMappingURL=.*\n?/m, '')
-    const text = file.endsWith('.js') ? whole.replace(COMMENTS, '') : whole
+    const text = file.endsWith('.d.ts') ? whole : whole.replace(COMMENTS, '')
     const made = text.replace(NAMED, (found, before, quote, name, at) => {
       // An example in a comment is for readers, and names packages as they would.
       const module = isComment(text, at) ? null : moduleOf(name, file)
@@ -50,7 +50,7 @@ export function gather(into, files, places) {
 
 /** The compiled module that is called `name` in `from`; null for a package of somebody else. */
 function moduleOf(name, from) {
-  if (/^\.\.?\/.*\.js$/.test(name)) return join(dirname(from), name)
+  if (/^\.\.?\/.*\.c?js$/.test(name)) return join(dirname(from), name)
   const [, sibling, entry = ''] = SIBLING.exec(name) ?? []
   if (sibling === undefined) return null
   const target = readJson(sibling, 'package.json').exports[`.${entry}`]

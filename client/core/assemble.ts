@@ -1,146 +1,164 @@
-/** Puts the parts of a client together. The one place that knows them all; opens nothing and starts no timer. */
+/**
+ * Wires up the layers that every client has: time, transport, RPC and leases. It opens no connection and starts no
+ * timer. Only the two client classes see the result as a whole. Every other part declares the dependencies it needs.
+ */
 
-import { type Hello, type LossReason, OP, type Push, type TimeFields } from '@leasehold/protocol'
+import type { Hello, LossReason, Push } from '@leasehold/protocol/core'
 import type { LeaseholdError } from '../errors.js'
+import type { AcquireDeps } from '../lease/acquire.js'
 import { Cancels } from '../lease/acquire-cancellation.js'
 import { ActiveWork } from '../lease/active-work.js'
 import { ExpiryPoller } from '../lease/expiry-poller.js'
 import { GrantTable } from '../lease/grant-table.js'
+import type { LeadDeps } from '../lease/lead.js'
 import { RevocationTracker } from '../lease/revocation-tracker.js'
-import { PoolFeed } from '../pool/frame-router.js'
 import { PendingCalls } from '../rpc/pending-calls.js'
-import { ask } from '../rpc/request.js'
+import { fetchClusterTime } from '../rpc/request.js'
 import { RetryController } from '../rpc/retry-controller.js'
 import { Session } from '../rpc/session.js'
 import { StatsRecorder } from '../stats/recorder.js'
 import { ClockRateMonitor } from '../time/clock-rate-monitor.js'
 import { Timeline } from '../time/clocks.js'
 import { DeadlineWheel } from '../time/timer-wheel.js'
-import { AuthRetryWindow } from '../transport/auth-retry-window.js'
 import { ConnectionManager, type ContactOwner } from '../transport/connection-manager.js'
+import { AuthRetryWindow } from '../transport/credential.js'
 import { Endpoints, seedOf } from '../transport/endpoints.js'
-import { Watches } from '../watch/watch-registry.js'
-import type { Config } from './config.js'
-import type { Core } from './context.js'
+import type { Dial } from '../transport/socket.js'
+import { TlsContext } from '../transport/tls-context.js'
+import type { ClientOptions } from '../types.js'
+import { type Config, checkOptions } from './config.js'
 import type { World } from './environment.js'
 
-/** `journal`: of the client, where it has one already. */
-export function assemble(config: Config, world: World, journal = new StatsRecorder(config.name, world)): Core {
-  const { clocks } = world
-  const { attemptMs, criticality } = config
+/** Receives what members send for watches and pools. */
+export interface Streams {
+  push(push: Push): void
+  poolFrame(frame: Uint8Array): void
+  /** The connection was lost, and every subscription with it. */
+  lost(): void
+  /** Whether any pool map is subscribed to. */
+  hasPools(): boolean
+}
+
+export interface Core extends AcquireDeps, LeadDeps {
+  readonly session: Session
+  readonly name: string
+  readonly cache: boolean
+  readonly connections: ConnectionManager
+  readonly retryController: RetryController
+  readonly streams: Streams | undefined
+}
+
+/** What outlives a session. A client that follows its pools to another cluster is assembled again from this. */
+export interface Setup {
+  readonly config: Config
+  readonly environment: World
+  readonly stats: StatsRecorder
+  readonly warn: (detail: string) => void
+}
+
+/** Validates the options, and loads the credential and TLS files. Throws INVALID_ARGUMENT. */
+export function prepare(options: ClientOptions, environment: World): Setup {
+  const warn = (detail: string) => environment.warn?.(detail)
+  const config = checkOptions(options, warn)
+  const stats = new StatsRecorder(config.name, environment.clocks, environment.channels)
+  if (config.tls === null) return { config, environment, stats, warn }
+  const tls = new TlsContext(config.tls, warn, () => environment.clocks.monotonicMs())
+  const dial: Dial = (endpoint, events) => environment.dial(endpoint, events, tls)
+  return { config, environment: { ...environment, dial }, stats, warn }
+}
+
+export function assemble({ config, environment, stats, warn }: Setup, streams?: Streams): Core {
+  const { name, drift, timeoutMs, cache, attemptMs, criticality } = config
+
+  // Time
+  const { clocks } = environment
   const timeline = new Timeline(clocks)
   const wheel = new DeadlineWheel(clocks)
-  const lookout = new ExpiryPoller(clocks, timeline)
-  const warn = (detail: string) => world.warn?.(detail)
-  const pace = new ClockRateMonitor(timeline, config.drift, warn)
-  const session = new Session(world.randomBytes(16), timeline)
-  const grants = new GrantTable()
-  const watches = new Watches()
-  const heed = new RevocationTracker(() => core)
-  const pools = new PoolFeed(warn)
-  const connections = { opened: 0 }
-  const rebuffs = new AuthRetryWindow(clocks, config.renewable)
+  const clockRate = new ClockRateMonitor(timeline, drift, warn)
+
+  // Transport. It reaches the layers above it only through these callbacks.
+  const session = new Session(environment.randomBytes(16), timeline)
+  const authRetryWindow = new AuthRetryWindow(clocks, config.renewable)
   const owner: ContactOwner = {
     opened(welcome) {
-      connections.opened++
-      rebuffs.welcomed()
+      authRetryWindow.welcomed()
       session.greeted(welcome.clusterId)
       session.learn(welcome.clusterMs)
-      pace.told(welcome.clusterMs)
+      clockRate.told(welcome.clusterMs)
       calls.opened()
-      cancels.opened()
-      heed.opened()
+      cancellations.opened()
+      revocations.opened()
     },
     replies: (replies) => calls.replies(replies),
-    pushes: (pushes) => hear(core, pushes),
-    published: (frame) => pools.published(frame),
+    pushes(pushes) {
+      for (const push of pushes) {
+        if (push[0] === 'ended') grants.ended(push[1], push[2], push[3] as LossReason)
+        else if (push[0] === 'away') connections.leave(push[3], push[2])
+        else streams?.push(push)
+      }
+    },
+    published: (frame) => streams?.poolFrame(frame),
     lost() {
       calls.lost()
-      watches.lost()
-      if (heed.any) contact.want()
+      streams?.lost()
+      if (revocations.any) connections.want()
     },
     stayed: () => calls.opened(),
-    wanted: () => calls.size > 0 || calls.listening || heed.any,
-    listening: () => calls.listening || heed.any || pools.any,
-    idle: () => calls.idle && !heed.any,
-    refused: (code, detail) => calls.refused(code, detail, rebuffs.mayPass(code)),
+    wanted: () => calls.size > 0 || calls.listening || revocations.any,
+    listening: () => calls.listening || revocations.any || streams?.hasPools() === true,
+    idle: () => calls.idle && !revocations.any,
+    refused: (code, detail) => calls.refused(code, detail, authRetryWindow.mayPass(code)),
     clusterId: () => session.clusterId,
   }
-  const hello = () => helloOf(config, session)
-  const endpoints = new Endpoints(config.endpoints, session.seed ^ seedOf(config.name))
-  const contact = new ConnectionManager({ world, endpoints, seed: session.seed, hello, owner, journal })
-  const thrift = new RetryController(session.seed, config.retries)
-  const calls = new PendingCalls({
-    clocks,
-    timeline,
-    wheel,
-    session,
-    contact,
-    thrift,
-    journal,
-    attemptMs,
-    criticality,
-    askTime: () => askTime(),
+  const hello = (): Hello => ({
+    clientName: name,
+    sessionId: session.id,
+    lowestUnanswered: session.lowest,
+    credential: config.credential(),
   })
-  const cancels = new Cancels({ clocks, timeline, session, calls })
-  const core: Core = {
-    name: config.name,
-    drift: config.drift,
-    timeoutMs: config.timeoutMs,
-    cache: config.cache,
-    holder: config.holder ?? `${config.name.slice(0, 246)}-${session.id.slice(0, 8)}`,
-    clocks,
-    timeline,
-    wheel,
-    lookout,
-    pace,
-    session,
-    contact,
-    thrift,
-    journal,
-    calls,
-    cancels,
+  const endpoints = new Endpoints(config.endpoints, session.seed ^ seedOf(name))
+  const connections = new ConnectionManager({ environment, endpoints, seed: session.seed, hello, owner, stats })
+
+  // RPC
+  const retryController = new RetryController(session.seed, config.retries)
+  let fetchingTime = false
+  const timeFetched = (error: LeaseholdError | null) => {
+    fetchingTime = false
+    calls.timed(error)
+  }
+  const askTime = () => {
+    if (fetchingTime) return
+    fetchingTime = true
+    fetchClusterTime(rpc, { timeoutMs }, false).then(() => timeFetched(null), timeFetched)
+  }
+  const base = { clocks, timeline, wheel, session, connections, retryController, stats }
+  const calls: PendingCalls = new PendingCalls({ ...base, attemptMs, criticality, askTime })
+  const rpc = { ...base, calls, timeoutMs }
+
+  // Leases
+  const grants = new GrantTable()
+  const cancellations = new Cancels(rpc)
+  const revocations = new RevocationTracker(rpc)
+  return {
+    ...rpc,
+    name,
+    holder: config.holder ?? `${name.slice(0, 246)}-${session.id.slice(0, 8)}`,
+    drift,
+    cache,
+    clockRate,
     grants,
-    heed,
-    watches,
-    pools,
-    connections,
-    atWork: new ActiveWork(),
+    cancellations,
+    streams,
+    expiryPoller: new ExpiryPoller(clocks, timeline),
+    activeWork: new ActiveWork(),
     closing: new AbortController(),
-    strange: new Set(),
+    warnedOptions: new Set(),
     warn,
-    anew: () => assemble(config, world, journal),
-  }
-  const askTime = timeAsker(core)
-  return core
-}
-
-/** Asks for the cluster time, once at a time. */
-function timeAsker(core: Core): () => void {
-  let asking = false
-  const read = (_: number, fields: readonly unknown[]) => core.session.learn((fields as TimeFields)[0])
-  const done = (error: LeaseholdError | null) => {
-    asking = false
-    core.calls.timed(error)
-  }
-  return () => {
-    if (asking) return
-    asking = true
-    ask(core, { op: OP.time, body: () => [], read, holds: false }, { timeoutMs: core.timeoutMs }).then(
-      () => done(null),
-      done,
-    )
-  }
-}
-
-function helloOf({ name, credential }: Config, { id, lowest }: Session): Hello {
-  return { clientName: name, sessionId: id, lowestUnanswered: lowest, credential: credential() }
-}
-
-function hear({ grants, contact, watches }: Core, pushes: readonly Push[]): void {
-  for (const push of pushes) {
-    if (push[0] === 'ended') grants.ended(push[1], push[2], push[3] as LossReason)
-    else if (push[0] === 'away') contact.leave(push[3], push[2])
-    else watches.push(push)
+    onGrantWatched: (grant) => revocations.add(grant),
+    onGrantEnded(grant) {
+      if (grant.is.worker === undefined) stats.lease(grant.is, grant.lossReason!)
+      grants.remove(grant)
+      revocations.remove(grant)
+    },
   }
 }

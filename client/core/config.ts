@@ -8,14 +8,14 @@ import {
   type Duration,
   durationMs,
   LIMITS,
-} from '@leasehold/protocol'
-import { checked, LeaseholdError } from '../errors.js'
+} from '@leasehold/protocol/core'
+import { checked, invalidArgument } from '../errors.js'
+import { criticalityOf } from '../rpc/call-options.js'
 import { NO_RETRIES, RETRIES, type RetryPolicy } from '../rpc/retry-budget.js'
 import { checkDrift } from '../time/validity.js'
 import { credentialFrom } from '../transport/credential.js'
 import type { ClientOptions, RetryOptions, TlsOptions } from '../types.js'
-import { criticalityOf } from './call-options.js'
-import { ASIDE, heedOptions, type Known, refuseStrange } from './unknown-options.js'
+import { ASIDE, heedOptions, type Known, refuseStrange } from '../util/unknown-options.js'
 
 export interface Config {
   /** Origins, without a path. */
@@ -93,8 +93,9 @@ function checkShown(
     const fixed = given === undefined ? null : checkCredential(given)
     return () => fixed
   }
-  if (credential !== undefined) throw wrong('give credential or credentialFile, not both')
-  if (typeof credentialFile !== 'string' || credentialFile === '') throw wrong('credentialFile must be a path')
+  if (credential !== undefined) throw invalidArgument('give credential or credentialFile, not both')
+  if (typeof credentialFile !== 'string' || credentialFile === '')
+    throw invalidArgument('credentialFile must be a path')
   return credentialFrom(credentialFile, warn)
 }
 
@@ -102,7 +103,7 @@ function checkRetries(options: RetryOptions | false | undefined): RetryPolicy {
   if (options === undefined) return RETRIES
   if (options === false) return NO_RETRIES
   if (typeof options !== 'object' || options === null)
-    throw wrong(`retries must be false, or an object such as { max: 20 }, not ${String(options)}`)
+    throw invalidArgument(`retries must be false, or an object such as { max: 20 }, not ${String(options)}`)
   refuseStrange('retries', options, RETRY_OPTIONS)
   const { start, perSuccess = RETRIES.perSuccess, pause, pauseMax } = options
   const max = checkWithin(options.max ?? RETRIES.max, 'retries.max', 1, RETRIES_MAX)
@@ -117,39 +118,38 @@ function checkRetries(options: RetryOptions | false | undefined): RetryPolicy {
 }
 
 function checkTls(tls: TlsOptions): TlsOptions {
-  if (typeof tls !== 'object' || tls === null) throw wrong("tls must be an object such as { ca: 'ca.crt' }")
+  if (typeof tls !== 'object' || tls === null) throw invalidArgument("tls must be an object such as { ca: 'ca.crt' }")
   refuseStrange('tls', tls, TLS_OPTIONS)
   for (const [name, value] of Object.entries(tls)) {
     if (value !== undefined && !(value instanceof Uint8Array) && (typeof value !== 'string' || value === ''))
-      throw wrong(`tls.${name} must be a path, or a text in PEM form`)
+      throw invalidArgument(`tls.${name} must be a path, or a text in PEM form`)
   }
-  if ((tls.cert === undefined) !== (tls.key === undefined)) throw wrong('tls.cert and tls.key belong together')
+  if ((tls.cert === undefined) !== (tls.key === undefined))
+    throw invalidArgument('tls.cert and tls.key belong together')
   return tls
-}
-
-function wrong(detail: string): LeaseholdError {
-  return new LeaseholdError('INVALID_ARGUMENT', detail, { executed: 'no' })
 }
 
 function checkMs(value: Duration, option: string, leastMs: number, mostMs: number): number {
   const ms = durationMs(value, option)
   if (ms >= leastMs && ms <= mostMs) return ms
-  throw wrong(`${option} must be ${leastMs} ms to ${mostMs} ms, not ${ms} ms`)
+  throw invalidArgument(`${option} must be ${leastMs} ms to ${mostMs} ms, not ${ms} ms`)
 }
 
 function checkWithin(value: unknown, option: string, least: number, most: number): number {
   if (typeof value === 'number' && value >= least && value <= most) return value
-  throw wrong(`${option} must be a number from ${least} to ${most}, not ${String(value)}`)
+  throw invalidArgument(`${option} must be a number from ${least} to ${most}, not ${String(value)}`)
 }
 
 function checkSwitch(value: unknown, option: string): boolean {
   if (typeof value === 'boolean') return value
-  throw wrong(`${option} must be true or false, not ${String(value)}`)
+  throw invalidArgument(`${option} must be true or false, not ${String(value)}`)
 }
 
 function checkEndpoints(endpoints: unknown): readonly string[] {
   if (!Array.isArray(endpoints) || endpoints.length === 0 || endpoints.length > ENDPOINTS_MAX)
-    throw wrong(`endpoints must be an array of 1 to ${ENDPOINTS_MAX} addresses such as 'http://127.0.0.1:7420'`)
+    throw invalidArgument(
+      `endpoints must be an array of 1 to ${ENDPOINTS_MAX} addresses such as 'http://127.0.0.1:7420'`,
+    )
   return endpoints.map((endpoint, i) => origin(endpoint, `endpoints[${i}]`))
 }
 
@@ -166,7 +166,9 @@ function origin(endpoint: unknown, field: string): string {
     url.username !== '' ||
     url.password !== ''
   )
-    throw wrong(`${field} must be an address such as 'http://127.0.0.1:7420', without path, query or password`)
+    throw invalidArgument(
+      `${field} must be an address such as 'http://127.0.0.1:7420', without path, query or password`,
+    )
   return url.origin
 }
 

@@ -4,8 +4,7 @@
  * The store must keep the token with the resource, and raise it atomically.
  */
 import { checkToken } from '@leasehold/protocol'
-import { brandError } from '../error-brand.js'
-import { checked, LeaseLostError } from '../errors.js'
+import { brandError, checked, LeaseLostError } from '../errors.js'
 
 export interface FenceStore {
   /**

@@ -7,8 +7,8 @@
  * be written again, they are therefore marked as removed, and stay.
  */
 
-import { ASIDE, heedOptions, type Known } from '../core/unknown-options.js'
 import { LeaseholdError } from '../errors.js'
+import { ASIDE, heedOptions, type Known } from '../util/unknown-options.js'
 import { checkedToken } from './fence.js'
 
 export type SqlValue = string | number | bigint | boolean | null | Uint8Array

@@ -3,6 +3,7 @@
  * from the claim. Never leaves a grant behind that nobody here knows of: what is given up is cancelled, and the
  * request's number stays unanswered until then.
  */
+
 import {
   checkLockDelayMs,
   checkMeta,
@@ -17,21 +18,28 @@ import {
   LIMITS,
   OFFERED,
   type OfferedFields,
+  OK,
   OP,
-} from '@leasehold/protocol'
-import { parseCallOptions } from '../core/call-options.js'
-import type { Core } from '../core/context.js'
-import { type Known, WAIT_OPTIONS } from '../core/unknown-options.js'
+} from '@leasehold/protocol/core'
 import { aborted, checked, LeaseHeldError, LeaseholdError } from '../errors.js'
 import { Call } from '../rpc/call.js'
-import { type AskOptions, grantError, isOk } from '../rpc/request.js'
-import { pause } from '../time/sleep.js'
+import { parseCallOptions, WAIT_OPTIONS } from '../rpc/call-options.js'
+import { type AskOptions, grantError } from '../rpc/request.js'
+import { pause, type SleepDeps } from '../time/sleep.js'
 import type { Mark } from '../time/validity.js'
 import type { AcquireOptions } from '../types.js'
 import { onAbort } from '../util/abort.js'
+import type { Known } from '../util/unknown-options.js'
+import type { Cancels } from './acquire-cancellation.js'
 import { Grant, type GrantDeps } from './grant.js'
-import { Lease } from './lease.js'
+import { Lease, type LeaseDeps } from './lease.js'
 import { claim } from './renewals.js'
+
+export interface AcquireDeps extends LeaseDeps, GrantDeps, SleepDeps {
+  /** The default holder name. */
+  readonly holder: string
+  readonly cancellations: Cancels
+}
 
 /** Checked arguments of one acquire. */
 export interface Wanted {
@@ -56,11 +64,11 @@ const OPTIONS: Known<AcquireOptions> = {
 }
 
 /** Throws INVALID_ARGUMENT or TOO_LARGE naming the field. */
-export function checkAcquire(core: Core, name: unknown, options: AcquireOptions): Wanted {
-  const asked = parseCallOptions(core, 'acquire', options, OPTIONS)
+export function checkAcquire(deps: AcquireDeps, name: unknown, options: AcquireOptions): Wanted {
+  const asked = parseCallOptions(deps, 'acquire', options, OPTIONS)
   return checked(() => ({
     name: checkName(name, 'name'),
-    holder: checkName(options.holder ?? core.holder, 'holder'),
+    holder: checkName(options.holder ?? deps.holder, 'holder'),
     ttlMs: checkTtlMs(options.ttl === undefined ? LIMITS.ttlMsDefault : durationMs(options.ttl, 'ttl'), 'ttl'),
     waitMs: checkWaitMs(durationMs(options.wait ?? 0, 'wait'), 'wait'),
     priority: checkPriority(options.priority ?? 0),
@@ -81,7 +89,7 @@ class AcquireCall extends Call {
   override readonly timed = true
   override readonly deferrable = true
   readonly seq: number
-  readonly #core: Core
+  readonly #deps: AcquireDeps
   readonly #wanted: Wanted
   readonly #waitEndMs: number
   readonly #resolve: (answer: Answer) => void
@@ -89,7 +97,7 @@ class AcquireCall extends Call {
   #knownMs = -1
 
   constructor(
-    core: Core,
+    deps: AcquireDeps,
     wanted: Wanted,
     waitEndMs: number,
     resolve: (answer: Answer) => void,
@@ -97,8 +105,8 @@ class AcquireCall extends Call {
   ) {
     super()
     this.criticality = wanted.asked.criticality ?? null
-    this.seq = core.session.open()
-    this.#core = core
+    this.seq = deps.session.open()
+    this.#deps = deps
     this.#wanted = wanted
     this.#waitEndMs = waitEndMs
     this.#resolve = resolve
@@ -106,11 +114,11 @@ class AcquireCall extends Call {
   }
 
   override queuedForMs(): number {
-    return Math.max(0, this.#waitEndMs - this.#core.clocks.monotonicMs())
+    return Math.max(0, this.#waitEndMs - this.#deps.clocks.monotonicMs())
   }
 
   override fields(): readonly unknown[] {
-    const { session } = this.#core
+    const { session } = this.#deps
     // Of the first attempt, whatever is known by now: with it the cluster judges whether the request is stale.
     if (this.#knownMs < 0) this.#knownMs = session.knownMs() ?? 0
     const { name, holder, ttlMs, priority, lockDelayMs, meta } = this.#wanted
@@ -129,49 +137,49 @@ class AcquireCall extends Call {
 
   /** No answer is waited for any more. */
   forget(): void {
-    if (this.executed === 'no') this.#core.session.answered(this.seq)
-    else this.#core.cancels.giveUp(this.seq)
+    if (this.executed === 'no') this.#deps.session.answered(this.seq)
+    else this.#deps.cancellations.giveUp(this.seq)
   }
 }
 
 /** Resolves with the lease, or throws LeaseHeldError, LeaseLostError, ABORTED, or what kept it from an answer. */
-export async function acquire(core: Core, parts: GrantDeps, wanted: Wanted): Promise<Lease> {
-  const waitEndMs = core.clocks.monotonicMs() + wanted.waitMs
+export async function acquire(deps: AcquireDeps, wanted: Wanted): Promise<Lease> {
+  const waitEndMs = deps.clocks.monotonicMs() + wanted.waitMs
   for (;;) {
-    const { call, answer } = await request(core, wanted, waitEndMs)
-    if (!isOk(answer.code) && answer.code !== OFFERED) {
-      core.session.answered(call.seq)
+    const { call, answer } = await request(deps, wanted, waitEndMs)
+    if (answer.code !== OK && answer.code !== OFFERED) {
+      deps.session.answered(call.seq)
       throw outcome(wanted.name, answer)
     }
-    const grant = grantOf(parts, wanted, answer)
-    if (isOk(answer.code)) {
+    const grant = grantOf(deps, wanted, answer)
+    if (answer.code === OK) {
       grant.renewed(answer.mark, answer.fields as GrantedFields)
       if (grant.usable) {
-        core.session.answered(call.seq)
-        return new Lease(core, grant)
+        deps.session.answered(call.seq)
+        return new Lease(deps, grant)
       }
     }
-    const withinMs = isOk(answer.code) ? grant.is.ttlMs : (answer.fields as OfferedFields)[1]
+    const withinMs = answer.code === OK ? grant.is.ttlMs : (answer.fields as OfferedFields)[1]
     try {
-      await claim(core, grant, withinMs, wanted.asked.signal)
-      core.session.answered(call.seq)
-      return new Lease(core, grant)
+      await claim(deps, grant, withinMs, wanted.asked.signal)
+      deps.session.answered(call.seq)
+      return new Lease(deps, grant)
     } catch (error) {
-      core.cancels.giveUp(call.seq)
+      deps.cancellations.giveUp(call.seq)
       // The offer lapsed on its way, or the claim's answer did not come: back into the queue for what is left of the wait.
       const lapsed = error instanceof LeaseholdError && (error.retryable || error.code === 'LEASE_LOST')
-      if (!lapsed || core.clocks.monotonicMs() >= waitEndMs) throw error
+      if (!lapsed || deps.clocks.monotonicMs() >= waitEndMs) throw error
     }
   }
 }
 
 /** Sends one acquire and waits for its final answer. Its sequence number stays unanswered when this resolves. */
-function request(core: Core, wanted: Wanted, waitEndMs: number): Promise<{ call: AcquireCall; answer: Answer }> {
+function request(deps: AcquireDeps, wanted: Wanted, waitEndMs: number): Promise<{ call: AcquireCall; answer: Answer }> {
   const { signal, timeoutMs } = wanted.asked
   if (signal?.aborted) return Promise.reject(aborted(signal, 'no'))
   return new Promise((resolve, reject) => {
     const stop = onAbort(signal, () => {
-      core.calls.withdraw(call)
+      deps.calls.withdraw(call)
       call.forget()
       reject(aborted(signal!, call.executed))
     })
@@ -184,20 +192,20 @@ function request(core: Core, wanted: Wanted, waitEndMs: number): Promise<{ call:
       // One that was held back has cost no member anything: it is put off for as long as it may wait.
       const pauseMs = error.code === 'OVERLOADED' && call.attempt === 0 ? (error.retryAfterMs ?? 0) : 0
       if (pauseMs === 0 || pauseMs >= call.queuedForMs()) reject(error)
-      else resolve(pause(core, pauseMs, signal).then(() => request(core, wanted, waitEndMs)))
+      else resolve(pause(deps, pauseMs, signal).then(() => request(deps, wanted, waitEndMs)))
     }
-    const call = new AcquireCall(core, wanted, waitEndMs, answered, failed)
-    core.calls.submit(call, Math.max(waitEndMs, core.clocks.monotonicMs()) + timeoutMs)
+    const call = new AcquireCall(deps, wanted, waitEndMs, answered, failed)
+    deps.calls.submit(call, Math.max(waitEndMs, deps.clocks.monotonicMs()) + timeoutMs)
   })
 }
 
-function grantOf(parts: GrantDeps, wanted: Wanted, answer: Answer): Grant {
+function grantOf(deps: GrantDeps, wanted: Wanted, answer: Answer): Grant {
   const { name, meta } = wanted
   const [token, second] = answer.fields as GrantedFields
   const offered = answer.code === OFFERED
   const ttlMs = offered ? (answer.fields as OfferedFields)[2] : second
   const holder = offered ? wanted.holder : (answer.fields as GrantedFields)[4]
-  return new Grant(parts, { name, token, holder, meta, ttlMs }, answer.mark)
+  return new Grant(deps, { name, token, holder, meta, ttlMs }, answer.mark)
 }
 
 function outcome(name: string, { code, fields }: Answer): LeaseholdError {

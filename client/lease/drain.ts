@@ -1,23 +1,24 @@
 /** Counts work in flight under a lease, so that a handover can wait until it has stopped. Refuses new work once asked to drain. */
 
-import type { Core } from '../core/context.js'
-import { Alarm } from '../time/timer-wheel.js'
+import type { Clocks } from '../time/clocks.js'
+import { Alarm, type DeadlineWheel } from '../time/timer-wheel.js'
 import { onAbort } from '../util/abort.js'
 
+export interface DrainDeps {
+  readonly clocks: Clocks
+  readonly wheel: DeadlineWheel
+}
+
 export class Drain {
-  readonly #core: Core
+  readonly #deps: DrainDeps
   #count = 0
   #closed = false
   #whenIdle: (() => void) | null = null
 
-  constructor(core: Core) {
-    this.#core = core
+  constructor(deps: DrainDeps) {
+    this.#deps = deps
   }
 
-  /** Pieces of work in flight. */
-  get count(): number {
-    return this.#count
-  }
   get closed(): boolean {
     return this.#closed
   }
@@ -39,7 +40,7 @@ export class Drain {
     this.#closed = true
     if (this.#count === 0) return Promise.resolve(true)
     return new Promise((resolve) => {
-      const { clocks, wheel } = this.#core
+      const { clocks, wheel } = this.#deps
       const stops: (() => void)[] = []
       const done = () => {
         this.#whenIdle = null

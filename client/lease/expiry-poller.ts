@@ -3,6 +3,7 @@
  * grant, one look now and then, for all grants of the client, finds out whether it has come meanwhile.
  * Never sends anything, never keeps a process alive, and rests while nobody waits.
  */
+
 import type { Clocks, Timeline, Timer } from '../time/clocks.js'
 
 const LOOK_MS = 250

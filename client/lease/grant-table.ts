@@ -2,7 +2,8 @@
  * The grants that a client holds, by token, for the pushes that say that one was ended by somebody else.
  * Never grows with grants that were dropped unheeded: those whose time is over are swept out as it fills.
  */
-import type { LossReason } from '@leasehold/protocol'
+
+import type { LossReason } from '@leasehold/protocol/core'
 import type { Grant } from './grant.js'
 
 const SWEEP_MIN = 1_024
@@ -10,10 +11,6 @@ const SWEEP_MIN = 1_024
 export class GrantTable {
   readonly #byToken = new Map<number, Grant>()
   #sweepAt = SWEEP_MIN
-
-  get size(): number {
-    return this.#byToken.size
-  }
 
   add(grant: Grant): void {
     if (this.#byToken.size >= this.#sweepAt) {

@@ -2,27 +2,38 @@
  * One grant as its holder knows it: until when it may be used, and why it ended. Pure bookkeeping on the client's
  * timeline; sends nothing. An ended grant never comes back to life, whatever reply comes late.
  */
-import type { GrantedFields, LossReason } from '@leasehold/protocol'
+
+import type { GrantedFields, LossReason } from '@leasehold/protocol/core'
 import { LeaseLostError } from '../errors.js'
+import type { AskOptions } from '../rpc/request.js'
 import type { ClockRateMonitor } from '../time/clock-rate-monitor.js'
 import type { Timeline } from '../time/clocks.js'
 import { type DeadlineWheel, Due } from '../time/timer-wheel.js'
 import { type Mark, validityMs } from '../time/validity.js'
 import type { ExpiryPoller, Waiting } from './expiry-poller.js'
-import type { ReleaseCall } from './release.js'
-import type { Renewal } from './renewals.js'
 
 /** What is the same for all grants of a client. */
 export interface GrantDeps {
   readonly timeline: Timeline
   readonly wheel: DeadlineWheel
-  readonly lookout: ExpiryPoller
-  readonly pace: ClockRateMonitor
-  readonly connections: { readonly opened: number }
-  /** Somebody listens to its lost signal from now on. */
-  heeded(grant: Grant): void
-  /** Told once, when the grant has ended. */
-  ended(grant: Grant): void
+  readonly expiryPoller: ExpiryPoller
+  readonly clockRate: ClockRateMonitor
+  readonly connections: { readonly generation: number }
+  /** Called when the grant's loss signal is first requested. */
+  onGrantWatched(grant: Grant): void
+  /** Called once, when the grant ends. */
+  onGrantEnded(grant: Grant): void
+}
+
+/** A renewal in flight. */
+export interface PendingRenewal {
+  wait(): Promise<void>
+  abandon(): void
+}
+
+/** A release that is in flight or complete. Its result is null on success, or the reason why the grant had already ended. */
+export interface PendingRelease {
+  wait(options: AskOptions): Promise<LossReason | null>
 }
 
 export interface Granted {
@@ -42,7 +53,7 @@ export const grantKey = ({ name, token, worker }: Granted): readonly unknown[] =
 /** In the wheel it stands for its lost signal, at its local end. */
 export class Grant extends Due implements Waiting {
   is: Granted
-  readonly #parts: GrantDeps
+  readonly #deps: GrantDeps
   #mark: Mark
   #validityMs = 0
   /** Why it has ended. The error is made when somebody wants it: most grants end by a release, and nobody does. */
@@ -54,18 +65,18 @@ export class Grant extends Due implements Waiting {
   /** The cluster has said that it is over: there is nothing left to give back. */
   over = false
   /** The renewal under way. */
-  renewal: Renewal | null = null
+  renewal: PendingRenewal | null = null
   /** Its release: under way, or answered. */
-  givingBack: ReleaseCall | null = null
+  givingBack: PendingRelease | null = null
   /** Renewals that failed since the last that succeeded. */
   failures = 0
   /** The next renewal is not sent before this moment. */
   notBeforeMs = 0
 
   /** Not usable before a reply says so: see renewed(). */
-  constructor(parts: GrantDeps, is: Granted, mark: Mark) {
+  constructor(deps: GrantDeps, is: Granted, mark: Mark) {
     super()
-    this.#parts = parts
+    this.#deps = deps
     this.is = is
     this.#mark = mark
   }
@@ -73,7 +84,7 @@ export class Grant extends Due implements Waiting {
   /** Whole milliseconds for which it may be used, by this process's own clocks; 0 once it has ended. Ends it when its time is over. */
   remainingMs(): number {
     if (this.#ended !== null) return 0
-    const leftMs = this.#parts.timeline.leftMs(this.#mark, this.#validityMs)
+    const leftMs = this.#deps.timeline.leftMs(this.#mark, this.#validityMs)
     if (leftMs >= 1) return Math.floor(leftMs)
     this.#lapse()
     return 0
@@ -81,7 +92,7 @@ export class Grant extends Due implements Waiting {
 
   /** Whether anything is left of it. Unlike a check, it ends nothing: for a grant that nobody has seen yet. */
   get usable(): boolean {
-    return this.#ended === null && this.#parts.timeline.leftMs(this.#mark, this.#validityMs) >= 1
+    return this.#ended === null && this.#deps.timeline.leftMs(this.#mark, this.#validityMs) >= 1
   }
 
   /** Its answer came too late to be of use. */
@@ -102,13 +113,13 @@ export class Grant extends Due implements Waiting {
 
   /** A reply gave it more time, counted from before that attempt was sent. Ignored where it has ended. */
   renewed(sent: Mark, [, ttlMs, remainingMs, , holder, clusterMs]: GrantedFields): void {
-    const { pace, timeline } = this.#parts
-    const mark = pace.answered(sent, clusterMs)
+    const { clockRate, timeline } = this.#deps
+    const mark = clockRate.answered(sent, clusterMs)
     if (this.#ended !== null) return
     this.failures = 0
-    this.connection = this.#parts.connections.opened
+    this.connection = this.#deps.connections.generation
     if (this.is.ttlMs !== ttlMs) this.is = { ...this.is, ttlMs, holder }
-    const forMs = validityMs(remainingMs, pace.drift)
+    const forMs = validityMs(remainingMs, clockRate.drift)
     // Replies may come out of order; each is a promise of its own, and the longest counts.
     if (timeline.leftMs(mark, forMs) <= timeline.leftMs(this.#mark, this.#validityMs)) return
     this.#mark = mark
@@ -119,9 +130,9 @@ export class Grant extends Due implements Waiting {
   lose(reason: LossReason): void {
     if (this.#ended !== null) return
     this.#ended = reason
-    this.#parts.wheel.clear(this)
-    this.#parts.lookout.delete(this)
-    this.#parts.ended(this)
+    this.#deps.wheel.clear(this)
+    this.#deps.expiryPoller.delete(this)
+    this.#deps.onGrantEnded(this)
     this.renewal?.abandon()
     this.renewal = null
     this.#loss?.abort(this.lost)
@@ -139,7 +150,7 @@ export class Grant extends Due implements Waiting {
       this.#loss = new AbortController()
       if (this.remainingMs() > 0) {
         this.#arm()
-        this.#parts.heeded(this)
+        this.#deps.onGrantWatched(this)
       } else this.#loss.abort(this.lost)
     }
     return this.#loss.signal
@@ -147,7 +158,7 @@ export class Grant extends Due implements Waiting {
 
   /** A new object for the same grant, as the cluster has kept it although this one was told to end. */
   again(): Grant {
-    const grant = new Grant(this.#parts, this.is, this.#mark)
+    const grant = new Grant(this.#deps, this.is, this.#mark)
     grant.#validityMs = this.#validityMs
     return grant
   }
@@ -163,12 +174,12 @@ export class Grant extends Due implements Waiting {
   }
 
   #arm(): void {
-    this.#parts.lookout.add(this)
-    this.#parts.wheel.set(this, this.#parts.timeline.endMs(this.#mark, this.#validityMs))
+    this.#deps.expiryPoller.add(this)
+    this.#deps.wheel.set(this, this.#deps.timeline.endMs(this.#mark, this.#validityMs))
   }
 
   #lapse(): void {
-    const slept = this.#parts.timeline.suspended(this.#mark, this.#validityMs)
+    const slept = this.#deps.timeline.suspended(this.#mark, this.#validityMs)
     const tried = this.renewal !== null || this.failures > 0
     this.lose(slept ? 'suspended' : tried ? 'unreachable' : 'expired')
   }

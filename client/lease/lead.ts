@@ -3,12 +3,14 @@
  * when the lease is lost. The lease is renewed between two calls of the work, and by the work itself; never beside it.
  * Nothing that goes wrong is kept to itself, and nothing goes round without a pause but work that wants to.
  */
-import { type Duration, durationMs, LIMITS } from '@leasehold/protocol'
-import type { Core } from '../core/context.js'
+
+import { type Duration, durationMs, LIMITS } from '@leasehold/protocol/core'
 import { aborted, checked, LeaseholdError, LeaseLostError } from '../errors.js'
-import { jitter } from '../rpc/retry-budget.js'
-import { heed, pause } from '../time/sleep.js'
+import type { Session } from '../rpc/session.js'
+import { heed, pause, type SleepDeps } from '../time/sleep.js'
 import type { AcquireOptions, LeadVerdict } from '../types.js'
+import { jitter } from '../util/backoff.js'
+import type { ActiveWork } from './active-work.js'
 import { DISPOSE_MS, type Lease } from './lease.js'
 import { runWithLease } from './with-lease.js'
 
@@ -44,23 +46,17 @@ interface Outcome {
 const LOST: Outcome = { stop: false, failed: false, error: null }
 const STOP: Outcome = { stop: true, failed: false, error: null }
 
-/**
- * Resolves when the work says 'stop'; rejects with ABORTED when the signal fires, and with what no waiting can mend.
- * Work that throws costs the office: the lease is released, and the next try comes after a pause that doubles (500 ms
- * to 30 s, with full jitter), so that another candidate goes first.
- */
-export async function lead(
-  core: Core,
-  name: string,
-  acquire: (options: AcquireOptions) => Promise<Lease>,
-  options: LeadOptions,
-  work: Work,
-): Promise<void> {
-  await new Leading(core, name, acquire, options, work).run()
+export interface LeadDeps extends SleepDeps {
+  readonly session: Pick<Session, 'seed'>
+  readonly activeWork: ActiveWork
+  readonly warn: (detail: string) => void
 }
 
-class Leading {
-  readonly #core: Core
+/**
+ * Resolves when the work says 'stop'; rejects with ABORTED when the signal fires, and with what no waiting can mend.
+ */
+export class Leading {
+  readonly #deps: LeadDeps
   readonly #name: string
   readonly #acquire: () => Promise<Lease>
   readonly #signal: AbortSignal | undefined
@@ -72,23 +68,23 @@ class Leading {
   #toldOfVerdict = false
 
   constructor(
-    core: Core,
+    deps: LeadDeps,
     name: string,
     acquire: (options: AcquireOptions) => Promise<Lease>,
     { min, onError, ...wanted }: LeadOptions,
     work: Work,
   ) {
-    this.#core = core
+    this.#deps = deps
     this.#name = name
     this.#acquire = () => acquire({ ...wanted, wait: wanted.wait ?? LIMITS.waitMsMax })
     this.#signal = wanted.signal
     this.#minMs = min === undefined ? null : checked(() => durationMs(min, 'min'))
-    this.#tell = onError ?? ((error) => core.warn(`leading ${name}: ${textOf(error)}`))
+    this.#tell = onError ?? ((error) => deps.warn(`leading ${name}: ${textOf(error)}`))
     this.#work = work
   }
 
   async run(): Promise<void> {
-    const { clocks, session } = this.#core
+    const { clocks, session } = this.#deps
     for (let round = 1; ; round++) {
       const fromMs = clocks.monotonicMs()
       const { stop, failed, error } = await this.#candidacy()
@@ -97,17 +93,17 @@ class Leading {
       const draw = jitter(session.seed, round, this.#failures)
       if (failed)
         await pause(
-          this.#core,
+          this.#deps,
           draw * Math.min(PAUSE_MAX_MS, PAUSE_BASE_MS * 2 ** Math.min(this.#failures++, 16)),
           this.#signal,
         )
-      else await pause(this.#core, fromMs + PACE_MS * (1 - draw / 2) - clocks.monotonicMs(), this.#signal)
+      else await pause(this.#deps, fromMs + PACE_MS * (1 - draw / 2) - clocks.monotonicMs(), this.#signal)
     }
   }
 
   /** One try to be elected and, that done, one term of office. */
   async #candidacy(): Promise<Outcome> {
-    heed(this.#core, this.#signal)
+    heed(this.#deps, this.#signal)
     let lease: Lease
     try {
       lease = await this.#acquire()
@@ -128,7 +124,7 @@ class Leading {
   async #office(lease: Lease): Promise<Outcome> {
     const minMs = this.#minMs ?? Math.floor(lease.ttlMs / 4)
     for (;;) {
-      heed(this.#core, this.#signal)
+      heed(this.#deps, this.#signal)
       try {
         await lease.ensure(minMs, { signal: this.#signal })
       } catch (error) {
@@ -136,14 +132,14 @@ class Leading {
       }
       let verdict: unknown
       try {
-        verdict = await runWithLease(this.#core, lease, this.#signal, this.#work)
+        verdict = await runWithLease(this.#deps.activeWork, lease, this.#signal, this.#work)
       } catch (error) {
         return this.#threw(lease, error)
       }
       this.#failures = 0
       if (verdict === 'stop') return await finished(lease)
       if (verdict === 'again')
-        await new Promise<void>((resolve) => this.#core.clocks.soon(resolve)) // others have their turn
+        await new Promise<void>((resolve) => this.#deps.clocks.soon(resolve)) // others have their turn
       else await this.#unclear(verdict, lease)
     }
   }
@@ -164,10 +160,10 @@ class Leading {
   async #unclear(verdict: unknown, lease: Lease): Promise<void> {
     if (!this.#toldOfVerdict) {
       const detail = `leading ${this.#name}: the work must return 'again' or 'stop', not ${String(verdict)}: it is called again after a pause`
-      this.#core.warn(detail)
+      this.#deps.warn(detail)
     }
     this.#toldOfVerdict = true
-    await pause(this.#core, Math.min(PACE_MS, lease.ttlMs / 4), this.#signal)
+    await pause(this.#deps, Math.min(PACE_MS, lease.ttlMs / 4), this.#signal)
   }
 }
 

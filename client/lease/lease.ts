@@ -2,18 +2,21 @@
  * A lease in the hands of its holder. Checks are local and cost two readings of a clock; a renewal happens because
  * somebody used the lease. Never renews in the background, and is marked ended before anything that ends it is sent.
  */
-import { checkName, type Duration, durationMs, ERRORS, LIMITS, type LossReason, OK, OP } from '@leasehold/protocol'
-import { parseCallOptions } from '../core/call-options.js'
-import type { Core } from '../core/context.js'
-import { heedOptions, type Known, WAIT_OPTIONS } from '../core/unknown-options.js'
-import { aborted, checked, LeaseholdError, LeaseLostError, NotTransferredError } from '../errors.js'
+
+import { checkName, type Duration, durationMs, ERRORS, LIMITS, type LossReason, OK, OP } from '@leasehold/protocol/core'
+import { aborted, brandError, checked, invalidArgument, LeaseholdError, LeaseLostError } from '../errors.js'
+import { parseCallOptions, type RpcDeps, WAIT_OPTIONS } from '../rpc/call-options.js'
 import { type AskOptions, ask, grantError, outcomeError } from '../rpc/request.js'
+import type { StatsRecorder } from '../stats/recorder.js'
 import { cachedDurationMs, knownDurationMs } from '../time/timer-wheel.js'
 import { validityMs } from '../time/validity.js'
 import type { HandoverOptions, WaitOptions } from '../types.js'
+import { heedOptions, type Known } from '../util/unknown-options.js'
+import type { ActiveWork } from './active-work.js'
 import { Drain } from './drain.js'
 import type { Grant } from './grant.js'
-import { type GivenBack, giveBack } from './release.js'
+import type { GrantTable } from './grant-table.js'
+import { giveBack, type ReleaseDeps } from './release.js'
 import { renewal, unlessAborted } from './renewals.js'
 
 const HANDOVER_OPTIONS: Known<HandoverOptions> = { ...WAIT_OPTIONS, drain: true, to: true }
@@ -24,15 +27,34 @@ const DRAIN_MS = 10_000
 const RENEWALS_MAX = 3
 
 const tooMuch = (minMs: number, mostMs: number, ttlMs: number) =>
-  new LeaseholdError('INVALID_ARGUMENT', `min must be at most ${mostMs} ms with a ttl of ${ttlMs} ms, not ${minMs}`, {
-    executed: 'no',
-  })
+  invalidArgument(`min must be at most ${mostMs} ms with a ttl of ${ttlMs} ms, not ${minMs}`)
 
 /** `await using` waits no longer than this for the release. */
 export const DISPOSE_MS = 2_000
 
+export interface LeaseDeps extends RpcDeps, ReleaseDeps {
+  readonly drift: number
+  readonly grants: GrantTable
+  readonly activeWork: ActiveWork
+  readonly stats: StatsRecorder
+}
+
+/** Thrown by Lease.transfer() where nobody waits under that name. */
+export class NotTransferredError extends LeaseholdError {
+  override readonly name = 'NotTransferredError'
+  /** The grant, which the cluster has kept: a new object, since the one that was to be handed over has ended. */
+  readonly kept: Lease
+
+  constructor(detail: string, kept: Lease) {
+    super('NO_SUCH_WAITER', detail, { executed: 'yes' })
+    this.kept = kept
+  }
+}
+
+brandError(NotTransferredError, 'NotTransferredError')
+
 export class Lease implements AsyncDisposable {
-  readonly #core: Core
+  readonly #deps: LeaseDeps
   readonly #grant: Grant
   readonly #drain: Drain
   readonly #fullMs: number
@@ -43,13 +65,13 @@ export class Lease implements AsyncDisposable {
   #handover: Promise<boolean> | null = null
 
   /** Made by acquire(). */
-  constructor(core: Core, grant: Grant) {
-    this.#core = core
+  constructor(deps: LeaseDeps, grant: Grant) {
+    this.#deps = deps
     this.#grant = grant
-    this.#drain = new Drain(core)
-    this.#fullMs = validityMs(grant.is.ttlMs, core.drift)
-    core.grants.add(grant)
-    core.journal.lease(grant.is, 'held')
+    this.#drain = new Drain(deps)
+    this.#fullMs = validityMs(grant.is.ttlMs, deps.drift)
+    deps.grants.add(grant)
+    deps.stats.lease(grant.is, 'held')
   }
 
   get name(): string {
@@ -118,14 +140,14 @@ export class Lease implements AsyncDisposable {
     this.assert()
     if (this.#drain.closed) throw new LeaseholdError('CLOSED', `${this.name} is being handed over`, { executed: 'no' })
     this.#drain.enter()
-    this.#core.atWork.enter(this.token)
+    this.#deps.activeWork.enter(this.token)
     let held = true
     return {
       [Symbol.dispose]: () => {
         if (!held) return
         held = false
         this.#drain.leave()
-        this.#core.atWork.leave(this.token)
+        this.#deps.activeWork.leave(this.token)
       },
     }
   }
@@ -182,12 +204,12 @@ export class Lease implements AsyncDisposable {
     const read = (code: number, fields: readonly unknown[]) => {
       this.#passing = null
       if (code === ERRORS.NO_SUCH_WAITER.wire)
-        throw new NotTransferredError(outcomeError(code, fields).message, new Lease(this.#core, kept))
+        throw new NotTransferredError(outcomeError(code, fields).message, new Lease(this.#deps, kept))
       if (code !== OK && code !== ERRORS.LEASE_LOST.wire) throw outcomeError(code, fields)
       grant.over = true
       if (code !== OK) throw grantError(name, code, fields)
     }
-    await ask<void>(this.#core, { op: OP.transfer, body: () => [name, token, taker], read }, asked)
+    await ask<void>(this.#deps, { op: OP.transfer, body: () => [name, token, taker], read }, asked)
   }
 
   /**
@@ -204,13 +226,11 @@ export class Lease implements AsyncDisposable {
   }
 
   async #stepDown(options: HandoverOptions): Promise<boolean> {
-    heedOptions(this.#core, 'handover', options, HANDOVER_OPTIONS)
+    heedOptions(this.#deps, 'handover', options, HANDOVER_OPTIONS)
     const { to, drain = DRAIN_MS, ...others } = options
     const drainMs = checked(() => durationMs(drain, 'drain'))
     if (drainMs > LIMITS.handoverDrainMsMax)
-      throw new LeaseholdError('INVALID_ARGUMENT', `drain must be at most ${LIMITS.handoverDrainMsMax} ms`, {
-        executed: 'no',
-      })
+      throw invalidArgument(`drain must be at most ${LIMITS.handoverDrainMsMax} ms`)
     if (to !== undefined) checked(() => checkName(to, 'to'))
     const drained = await this.#drain.close(drainMs, [this.lostSignal(), options.signal])
     if (options.signal?.aborted) {
@@ -229,7 +249,7 @@ export class Lease implements AsyncDisposable {
 
   #enough(leftMs: number): Promise<void> {
     const grant = this.#grant
-    if (leftMs < grant.is.ttlMs / 2 && grant.renewal === null) renewal(this.#core, grant, leftMs)
+    if (leftMs < grant.is.ttlMs / 2 && grant.renewal === null) renewal(this.#deps, grant, leftMs)
     return DONE
   }
 
@@ -248,7 +268,7 @@ export class Lease implements AsyncDisposable {
 
   async #renew(leftMs: number, signal: AbortSignal | undefined): Promise<void> {
     try {
-      await unlessAborted(renewal(this.#core, this.#grant, leftMs).wait(), signal)
+      await unlessAborted(renewal(this.#deps, this.#grant, leftMs).wait(), signal)
     } finally {
       // The lease may have ended while the renewal was in flight. That takes precedence over any answer or error.
       this.assert()
@@ -263,17 +283,17 @@ export class Lease implements AsyncDisposable {
   }
 
   /** Ended here first, in every object that stands for it. */
-  async #giveBack(options: AskOptions): Promise<GivenBack> {
+  async #giveBack(options: AskOptions): Promise<LossReason | null> {
     const grant = this.#grant
     this.#givenUp = true
     if (grant.over && grant.givingBack === null) return grant.lossReason
-    this.#core.grants.givenUp(grant)
-    return giveBack(this.#core, grant, options)
+    this.#deps.grants.givenUp(grant)
+    return giveBack(this.#deps, grant, options)
   }
 
   /** Throws where the signal has fired already: then nothing has changed. */
   #waiting(call: string, options: WaitOptions): AskOptions {
     if (options.signal?.aborted) throw aborted(options.signal, 'no')
-    return parseCallOptions(this.#core, call, options)
+    return parseCallOptions(this.#deps, call, options)
   }
 }

@@ -3,21 +3,26 @@
  * callers wait: a lease that nobody uses any more must not stay held because of one lost answer. Keeps no process alive
  * but for those who wait.
  */
-import { ERRORS, type LossReason, OK, OP, type Op } from '@leasehold/protocol'
-import type { Core } from '../core/context.js'
+
+import { ERRORS, type LossReason, OK, OP, type Op } from '@leasehold/protocol/core'
 import type { LeaseholdError } from '../errors.js'
 import { Call } from '../rpc/call.js'
-import { type AskOptions, grantError } from '../rpc/request.js'
+import { type AskOptions, grantError, type RequestDeps } from '../rpc/request.js'
 import { within } from '../time/sleep.js'
-import { type Grant, grantKey } from './grant.js'
+import type { DeadlineWheel } from '../time/timer-wheel.js'
+import { type Grant, grantKey, type PendingRelease } from './grant.js'
+
+export interface ReleaseDeps extends Pick<RequestDeps, 'calls' | 'clocks'> {
+  readonly wheel: DeadlineWheel
+}
 
 /** Null: it was this holder's until now. Else why it had ended before. */
-export type GivenBack = LossReason | null
+type GivenBack = LossReason | null
 
-export class ReleaseCall extends Call {
+class ReleaseCall extends Call implements PendingRelease {
   override readonly op: Op
   override readonly patient = true
-  readonly #core: Core
+  readonly #deps: ReleaseDeps
   readonly #grant: Grant
   readonly #answer: Promise<GivenBack>
   #resolve!: (answer: GivenBack) => void
@@ -25,10 +30,10 @@ export class ReleaseCall extends Call {
   #callers = 0
   readonly #disposed: boolean
 
-  constructor(core: Core, grant: Grant, disposed: boolean) {
+  constructor(deps: ReleaseDeps, grant: Grant, disposed: boolean) {
     super()
     this.#disposed = disposed
-    this.#core = core
+    this.#deps = deps
     this.#grant = grant
     this.op = grant.is.worker === undefined ? OP.release : OP.workerLeave
     this.holds = false
@@ -60,11 +65,11 @@ export class ReleaseCall extends Call {
 
   /** The answer, for one caller: who gives up waiting does not call it off. */
   async wait(options: AskOptions): Promise<GivenBack> {
-    const { calls } = this.#core
+    const { calls } = this.#deps
     if (this.#callers++ === 0) calls.setHolds(this, true)
     try {
       const late = () => calls.errorOf(this)
-      return await within(this.#core, this.#answer, options, late, () => this.executed)
+      return await within(this.#deps.wheel, this.#answer, options, late, () => this.executed)
     } finally {
       if (--this.#callers === 0) calls.setHolds(this, false)
     }
@@ -72,12 +77,12 @@ export class ReleaseCall extends Call {
 }
 
 /** Joins what is under way, or begins. The grant has to have ended here before. `disposed`: see WorkerLeave. */
-export function giveBack(core: Core, grant: Grant, options: AskOptions, disposed = false): Promise<GivenBack> {
+export function giveBack(deps: ReleaseDeps, grant: Grant, options: AskOptions, disposed = false): Promise<GivenBack> {
   if (grant.givingBack === null) {
-    const call = new ReleaseCall(core, grant, disposed)
+    const call = new ReleaseCall(deps, grant, disposed)
     grant.givingBack = call
     call.criticality = options.criticality ?? null
-    core.calls.submit(call, core.clocks.monotonicMs() + Math.max(grant.is.ttlMs, options.timeoutMs))
+    deps.calls.submit(call, deps.clocks.monotonicMs() + Math.max(grant.is.ttlMs, options.timeoutMs))
   }
   return grant.givingBack.wait(options)
 }

@@ -2,30 +2,34 @@
  * Renewals: one at a time per grant, all that are asked for in one turn of the loop in one frame, and only because
  * somebody used the grant. Never starts one by itself, and never faster than the budget of renewals allows.
  */
-import { type GrantedFields, type LossReason, OK, OP, type Op } from '@leasehold/protocol'
-import type { Core } from '../core/context.js'
+
+import { type GrantedFields, type LossReason, OK, OP, type Op } from '@leasehold/protocol/core'
 import { aborted, type LeaseholdError } from '../errors.js'
 import { Call } from '../rpc/call.js'
+import type { RpcDeps } from '../rpc/call-options.js'
 import { grantError } from '../rpc/request.js'
-import { backoffMs, RENEWAL_PAUSE_MS_MAX } from '../rpc/retry-budget.js'
+import { RENEWAL_PAUSE_MS_MAX } from '../rpc/retry-budget.js'
 import type { Mark } from '../time/validity.js'
 import { onAbort } from '../util/abort.js'
-import { type Grant, grantKey } from './grant.js'
+import { backoffMs } from '../util/backoff.js'
+import { type Grant, grantKey, type PendingRenewal } from './grant.js'
+
+export type RenewalDeps = Pick<RpcDeps, 'calls' | 'clocks' | 'session' | 'timeoutMs'>
 
 /** One renewal, all its attempts; or the claim of an offer, which is the same. */
-export class Renewal extends Call {
+class Renewal extends Call implements PendingRenewal {
   override readonly op: Op
   override readonly renewal = true
   override readonly patient = true
-  readonly #core: Core
+  readonly #deps: RenewalDeps
   readonly #grant: Grant
   #promise: Promise<void> | null = null
   #resolve: (() => void) | null = null
   #reject: ((error: LeaseholdError) => void) | null = null
 
-  constructor(core: Core, grant: Grant) {
+  constructor(deps: RenewalDeps, grant: Grant) {
     super()
-    this.#core = core
+    this.#deps = deps
     this.#grant = grant
     this.op = grant.is.worker === undefined ? OP.renew : OP.workerCheckIn
     this.holds = false
@@ -34,7 +38,7 @@ export class Renewal extends Call {
   /** Resolves once renewed. Who waits keeps the process alive. */
   wait(): Promise<void> {
     if (this.#promise === null) {
-      this.#core.calls.setHolds(this, true)
+      this.#deps.calls.setHolds(this, true)
       this.#promise = new Promise((resolve, reject) => {
         this.#resolve = resolve
         this.#reject = reject
@@ -63,12 +67,12 @@ export class Renewal extends Call {
 
   /** The grant has ended: whoever waits is told now, whatever may still be answered. */
   abandon(): void {
-    this.#core.calls.withdraw(this)
+    this.#deps.calls.withdraw(this)
     this.#reject?.(this.#grant.lost!)
   }
 
   override failed(error: LeaseholdError): void {
-    const { clocks, session } = this.#core
+    const { clocks, session } = this.#deps
     const grant = this.#grant
     grant.renewal = null
     grant.failures++
@@ -79,13 +83,13 @@ export class Renewal extends Call {
 }
 
 /** Joins the renewal under way, or starts one; its deadline is the client's timeout, or the local end if that comes first. */
-export function renewal(core: Core, grant: Grant, leftMs: number): Renewal {
+export function renewal(deps: RenewalDeps, grant: Grant, leftMs: number): PendingRenewal {
   if (grant.renewal !== null) return grant.renewal
-  const call = new Renewal(core, grant)
+  const call = new Renewal(deps, grant)
   grant.renewal = call
-  const nowMs = core.clocks.monotonicMs()
+  const nowMs = deps.clocks.monotonicMs()
   const startMs = grant.failures === 0 ? 0 : Math.max(grant.notBeforeMs, nowMs)
-  core.calls.submit(call, nowMs + Math.min(core.timeoutMs, leftMs), startMs)
+  deps.calls.submit(call, nowMs + Math.min(deps.timeoutMs, leftMs), startMs)
   return call
 }
 
@@ -95,15 +99,15 @@ export function renewal(core: Core, grant: Grant, leftMs: number): Renewal {
  * claim may still succeed then, and whoever asked gives it back.
  */
 export async function claim(
-  core: Core,
+  deps: RenewalDeps,
   grant: Grant,
   withinMs: number,
   signal: AbortSignal | undefined,
 ): Promise<Grant> {
-  const call = new Renewal(core, grant)
+  const call = new Renewal(deps, grant)
   grant.renewal = call
   const claimed = call.wait()
-  core.calls.submit(call, core.clocks.monotonicMs() + withinMs)
+  deps.calls.submit(call, deps.clocks.monotonicMs() + withinMs)
   await unlessAborted(claimed, signal)
   if (!grant.usable) throw grant.expired()
   return grant

@@ -2,52 +2,24 @@
  * Grants whose end somebody wants to hear of at once. While there is one, a connection is kept, also where nothing else is asked
  * for; and what became of a grant while there was none is asked with the next one. Keeps no process alive, and renews nothing.
  */
-import { ERRORS, type GetFields, LIMITS, type LossReason, OP, type Op } from '@leasehold/protocol'
-import type { Core } from '../core/context.js'
-import { Call } from '../rpc/call.js'
-import { isOk } from '../rpc/request.js'
+
+import { ERRORS, type GetFields, LIMITS, type LossReason, OK, OP } from '@leasehold/protocol/core'
+import { type Call, CallbackCall } from '../rpc/call.js'
+import type { ConnectionManager } from '../transport/connection-manager.js'
 import { type Grant, grantKey } from './grant.js'
-import { renewal } from './renewals.js'
+import { type RenewalDeps, renewal } from './renewals.js'
 
-/** Reads whether the cluster still has the grant. For a worker that is a check-in that extends nothing. */
-class Look extends Call {
-  override readonly op: Op
-  override readonly patient = true
-  readonly #grant: Grant
-  readonly #done: (held: boolean | null) => void
-
-  constructor(grant: Grant, done: (held: boolean | null) => void) {
-    super()
-    this.op = grant.is.worker === undefined ? OP.get : OP.workerCheckIn
-    this.#grant = grant
-    this.#done = done
-    this.holds = false
-  }
-  override fields(): readonly unknown[] {
-    return this.op === OP.get ? [this.#grant.is.name] : [...grantKey(this.#grant.is), true]
-  }
-  override answered(code: number, fields: readonly unknown[]): void {
-    if (this.op === OP.workerCheckIn) {
-      this.#done(null)
-      if (code === ERRORS.LEASE_LOST.wire) this.#grant.endedThere(fields[1] as LossReason)
-      return
-    }
-    const lease = isOk(code) ? (fields as GetFields)[0] : null
-    this.#done(lease?.[2] === this.#grant.is.token && lease[5] === 'held')
-  }
-  override failed(): void {
-    this.#done(null)
-  }
+export interface RevocationTrackerDeps extends RenewalDeps {
+  readonly connections: ConnectionManager
 }
 
 export class RevocationTracker {
-  readonly #core: () => Core
+  readonly #deps: RevocationTrackerDeps
   /** With the look that is under way. */
-  readonly #grants = new Map<Grant, Look | null>()
+  readonly #grants = new Map<Grant, Call | null>()
 
-  /** `core` is there once the client is put together. */
-  constructor(core: () => Core) {
-    this.#core = core
+  constructor(deps: RevocationTrackerDeps) {
+    this.#deps = deps
   }
 
   get any(): boolean {
@@ -55,17 +27,17 @@ export class RevocationTracker {
   }
 
   add(grant: Grant): void {
-    const { connections, contact } = this.#core()
+    const { connections } = this.#deps
     this.#grants.set(grant, null)
-    if (!contact.open) contact.want()
-    else if (grant.connection !== connections.opened) this.#look(grant)
-    contact.listen()
+    if (!connections.open) connections.want()
+    else if (grant.connection !== connections.generation) this.#look(grant)
+    connections.listen()
   }
 
   /** Safe for one that is not there. */
   remove(grant: Grant): void {
     const look = this.#grants.get(grant)
-    if (look !== null && look !== undefined) this.#core().calls.withdraw(look)
+    if (look !== null && look !== undefined) this.#deps.calls.withdraw(look)
     this.#grants.delete(grant)
   }
 
@@ -74,14 +46,31 @@ export class RevocationTracker {
     for (const [grant, look] of this.#grants) if (look === null) this.#look(grant)
   }
 
+  /** Reads whether the cluster still has the grant. For a worker that is a check-in that extends nothing. */
   #look(grant: Grant): void {
-    const core = this.#core()
-    const look = new Look(grant, (held) => {
+    const deps = this.#deps
+    const isWorker = grant.is.worker !== undefined
+    const done = () => {
       if (this.#grants.has(grant)) this.#grants.set(grant, null)
-      // Its answer says why it has ended; that it has is certain, so nothing is prolonged.
-      if (held === false && grant.lossReason === null) renewal(core, grant, core.timeoutMs)
+    }
+    const look = new CallbackCall({
+      op: isWorker ? OP.workerCheckIn : OP.get,
+      patient: true,
+      fields: () => (isWorker ? [...grantKey(grant.is), true] : [grant.is.name]),
+      answered: (code, fields) => {
+        done()
+        if (isWorker) {
+          if (code === ERRORS.LEASE_LOST.wire) grant.endedThere(fields[1] as LossReason)
+          return
+        }
+        const lease = code === OK ? (fields as GetFields)[0] : null
+        const held = lease?.[2] === grant.is.token && lease[5] === 'held'
+        // Its answer says why it has ended; that it has is certain, so nothing is prolonged.
+        if (!held && grant.lossReason === null) renewal(deps, grant, deps.timeoutMs)
+      },
+      failed: done,
     })
     this.#grants.set(grant, look)
-    core.calls.submit(look, core.clocks.monotonicMs() + LIMITS.ttlMsMax)
+    deps.calls.submit(look, deps.clocks.monotonicMs() + LIMITS.ttlMsMax)
   }
 }

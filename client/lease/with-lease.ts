@@ -1,8 +1,8 @@
 /** Runs work under a lease, with a signal that tells it to stop. */
 
-import type { Core } from '../core/context.js'
-import { LeaseholdError } from '../errors.js'
+import { invalidArgument } from '../errors.js'
 import { onAbort } from '../util/abort.js'
+import type { ActiveWork } from './active-work.js'
 import type { Lease } from './lease.js'
 
 /** `signal` fires when the lease is lost or ended here, and when the caller's own does; its reason is theirs. */
@@ -11,13 +11,11 @@ export type UnderLease<T> = (lease: Lease, signal: AbortSignal) => Promise<T> | 
 /** Throws INVALID_ARGUMENT, before anything is waited for. */
 export function checkWork(work: unknown): void {
   if (typeof work === 'function') return
-  throw new LeaseholdError('INVALID_ARGUMENT', 'work must be a function, the third argument after name and options', {
-    executed: 'no',
-  })
+  throw invalidArgument('work must be a function, the third argument after name and options')
 }
 
 export async function runWithLease<T>(
-  { atWork }: Core,
+  activeWork: ActiveWork,
   lease: Lease,
   caller: AbortSignal | undefined,
   work: UnderLease<T>,
@@ -28,11 +26,11 @@ export async function runWithLease<T>(
     if (signal?.aborted) stop.abort(signal.reason)
     stops.push(onAbort(signal, () => stop.abort(signal!.reason)))
   }
-  atWork.enter(lease.token)
+  activeWork.enter(lease.token)
   try {
     return await work(lease, stop.signal)
   } finally {
-    atWork.leave(lease.token)
+    activeWork.leave(lease.token)
     for (const leave of stops) leave()
   }
 }

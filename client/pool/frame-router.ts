@@ -2,6 +2,7 @@
  * What members publish of pools, handed to those who hold a map of them. A frame that cannot be read is passed over: the next one comes by itself, so
  * nothing is ever asked for again.
  */
+
 import {
   decodeMap,
   decodeStates,

@@ -2,12 +2,12 @@
  * Shards of the isolated class, which the cluster keeps: assigned, freed, and looked up. What was looked up is used on, and looked up anew beside that
  * now and then; so a tenant's requests wait for it once. Nothing depends on the cache: it is bounded, and a tenant is asked for once at a time.
  */
-import { checkTenant, ERRORS, type FreedFields, OP, type ShardFields } from '@leasehold/protocol'
-import type { Core } from '../core/context.js'
+
+import { checkTenant, type FreedFields, OP, type ShardFields } from '@leasehold/protocol'
 import { aborted, checked, LeaseholdError } from '../errors.js'
-import { change } from '../rpc/mutation.js'
-import { type AskOptions, ask, isOk, outcomeError } from '../rpc/request.js'
-import { LoadingCache } from '../util/loading-cache.js'
+import { LoadingCache, type LoadingCacheDeps } from '../rpc/loading-cache.js'
+import { type AskOptions, ask, expectOk, okOrNull, type RequestDeps, sendMutation } from '../rpc/request.js'
+import type { StatsRecorder } from '../stats/recorder.js'
 import type { Held } from './map-state.js'
 import type { ShardTable } from './shard-table.js'
 
@@ -18,6 +18,12 @@ const HARD_MS = 24 * 3_600_000
 /** That a tenant has no shard is believed for so long. */
 const ABSENT_MS = 1_000
 const TENANTS_MAX = 10_000
+
+export interface IsolatedShardCacheDeps extends RequestDeps, LoadingCacheDeps {
+  /** Whether the client's caches are enabled. */
+  readonly cache: boolean
+  readonly stats: StatsRecorder
+}
 
 export interface KeptShard {
   /** '' for a place that nobody has. */
@@ -36,15 +42,15 @@ interface Entry {
 
 export class IsolatedShardCache {
   readonly #pool: string
-  readonly #core: () => Core
+  readonly #deps: () => IsolatedShardCacheDeps
   readonly #shelf: LoadingCache<Entry>
 
-  constructor(pool: string, core: () => Core) {
+  constructor(pool: string, deps: () => IsolatedShardCacheDeps) {
     this.#pool = pool
-    this.#core = core
-    const { shards: counts } = core().journal
+    this.#deps = deps
+    const { shards: counts } = deps().stats
     const ask = (tenant: string, options: AskOptions) => this.#ask(tenant, options)
-    this.#shelf = new LoadingCache({ core, max: TENANTS_MAX, counts, ask })
+    this.#shelf = new LoadingCache({ deps, max: TENANTS_MAX, counts, ask })
   }
 
   /** Tenants that are remembered. */
@@ -56,9 +62,9 @@ export class IsolatedShardCache {
   async find(tenant: string, options: AskOptions, { clusterId, table }: Held): Promise<KeptShard | null> {
     checked(() => checkTenant(tenant))
     if (options.signal?.aborted) throw aborted(options.signal, 'no')
-    if (!this.#core().cache) return (await this.#ask(tenant, options)).shard
+    if (!this.#deps().cache) return (await this.#ask(tenant, options)).shard
     const kept = this.#shelf.get(tenant)
-    const ageMs = kept?.clusterId === clusterId ? this.#core().clocks.monotonicMs() - kept.atMs : HARD_MS
+    const ageMs = kept?.clusterId === clusterId ? this.#deps().clocks.monotonicMs() - kept.atMs : HARD_MS
     if (kept?.shard === null && ageMs < ABSENT_MS) return this.#used(null)
     const shard = ageMs < HARD_MS ? (kept?.shard ?? null) : null
     if (shard !== null && !isOutdated(shard, table)) {
@@ -76,25 +82,18 @@ export class IsolatedShardCache {
 
   /** The one that it has, or a new one. Throws POOL_FULL. */
   async assign(tenant: string, options: AskOptions): Promise<KeptShard> {
-    const wanted = checked(() => [this.#pool, checkTenant(tenant)])
-    const read = (code: number, fields: readonly unknown[]) => {
-      if (!isOk(code)) throw outcomeError(code, fields)
-      return shardOfFields(fields as ShardFields)
-    }
-    const shard = await change(this.#core(), { op: OP.shardAssign, wanted, read }, options)
-    this.#keep(tenant, shard, this.#core().clocks.monotonicMs())
+    const args = checked(() => [this.#pool, checkTenant(tenant)])
+    const shard = await sendMutation(this.#deps(), { op: OP.shardAssign, args, read: expectOk(shardOfFields) }, options)
+    this.#keep(tenant, shard, this.#deps().clocks.monotonicMs())
     return shard
   }
 
   /** False where there was none. */
   async free(tenant: string, options: AskOptions): Promise<boolean> {
-    const wanted = checked(() => [this.#pool, checkTenant(tenant)])
-    const read = (code: number, fields: readonly unknown[]) => {
-      if (!isOk(code)) throw outcomeError(code, fields)
-      return (fields as FreedFields)[0]
-    }
-    const freed = await change(this.#core(), { op: OP.shardFree, wanted, read }, options)
-    this.#keep(tenant, null, this.#core().clocks.monotonicMs())
+    const args = checked(() => [this.#pool, checkTenant(tenant)])
+    const read = expectOk(([freed]: FreedFields) => freed)
+    const freed = await sendMutation(this.#deps(), { op: OP.shardFree, args, read }, options)
+    this.#keep(tenant, null, this.#deps().clocks.monotonicMs())
     return freed
   }
 
@@ -104,19 +103,15 @@ export class IsolatedShardCache {
   }
 
   async #ask(tenant: string, options: AskOptions): Promise<Entry> {
-    const read = (code: number, fields: readonly unknown[]) => {
-      if (isOk(code)) return shardOfFields(fields as ShardFields)
-      if (code === ERRORS.SHARD_NOT_FOUND.wire) return null
-      throw outcomeError(code, fields)
-    }
-    const askedMs = this.#core().clocks.monotonicMs()
-    const shard = await ask(this.#core(), { op: OP.shardGet, body: () => [this.#pool, tenant], read }, options)
+    const read = okOrNull('SHARD_NOT_FOUND', shardOfFields)
+    const askedMs = this.#deps().clocks.monotonicMs()
+    const shard = await ask(this.#deps(), { op: OP.shardGet, body: () => [this.#pool, tenant], read }, options)
     return this.#keep(tenant, shard, askedMs)
   }
 
   /** Unless something newer is known: it may have been assigned, or freed, while the answer was on its way. */
   #keep(tenant: string, shard: KeptShard | null, atMs: number): Entry {
-    const { cache, session } = this.#core()
+    const { cache, session } = this.#deps()
     const entry = { shard, clusterId: session.clusterId, atMs }
     const isNewest = atMs >= (this.#shelf.get(tenant)?.atMs ?? atMs)
     if (cache && isNewest) this.#shelf.set(tenant, entry)

@@ -66,7 +66,7 @@ export class PoolFile {
   }
 }
 
-const hashOf = (...parts: readonly string[]): string => createHash('sha256').update(parts.join('\n')).digest('hex')
+const hashOf = (...deps: readonly string[]): string => createHash('sha256').update(deps.join('\n')).digest('hex')
 const base64 = (bytes: Uint8Array): string => Buffer.from(bytes).toString('base64')
 
 function textOf({ clusterId, map, states }: KeptMap): string {

@@ -2,13 +2,14 @@
  * The map of a pool, kept up to date from the first moment that somebody wants it: who waits for it, who is told of changes, and who keeps it in a
  * file. Keeps no process alive but for those who wait.
  */
+
 import type { PublishedMap, PublishedStates } from '@leasehold/protocol'
-import type { Core } from '../core/context.js'
 import { aborted, closed, LeaseholdError } from '../errors.js'
 import type { AskOptions } from '../rpc/request.js'
-import { Alarm, Timeout } from '../time/timer-wheel.js'
+import { Alarm, type DeadlineWheel, Timeout } from '../time/timer-wheel.js'
 import { onAbort } from '../util/abort.js'
-import type { MapHolder } from './frame-router.js'
+import type { SubscriptionDeps } from '../watch/watch-registry.js'
+import type { MapHolder, PoolFeed } from './frame-router.js'
 import type { PoolFile } from './map-file.js'
 import { type Held, PoolMapState } from './map-state.js'
 import { PoolWatch } from './subscription.js'
@@ -16,10 +17,16 @@ import type { PoolChange } from './types.js'
 
 export type PoolListener = (change: PoolChange) => void
 
+export interface PoolMirrorDeps extends SubscriptionDeps {
+  readonly wheel: DeadlineWheel
+  readonly poolFrames: PoolFeed
+  readonly warn: (detail: string) => void
+}
+
 export interface MirrorOptions {
   readonly name: string
   /** The client's; another one where it has moved on to another cluster. */
-  readonly core: () => Core
+  readonly deps: () => PoolMirrorDeps
   /** All endpoints belong to another cluster: calls moved() once there is a core for that one. */
   readonly foreign: () => void
 }
@@ -63,7 +70,7 @@ export class PoolMirror implements MapHolder {
 
   /** The cluster has not vouched for the map lately. One reading of a clock. */
   get stale(): boolean {
-    return this.#options.core().clocks.monotonicMs() >= this.#map.staleFromMs
+    return this.#options.deps().clocks.monotonicMs() >= this.#map.staleFromMs
   }
 
   /** What the file has is used until something comes from the cluster, which it is told of. */
@@ -81,9 +88,9 @@ export class PoolMirror implements MapHolder {
   /** From now on the map is wanted. Safe to call again and again. */
   begin(): void {
     if (this.#watch !== null || this.#closed) return
-    const core = this.#options.core()
-    core.pools.add(this)
-    this.#watch = new PoolWatch(core, this.name, (error) => this.#refused(error))
+    const deps = this.#options.deps()
+    deps.poolFrames.add(this)
+    this.#watch = new PoolWatch(deps, this.name, (error) => this.#refused(error))
   }
 
   /** Resolves once there is a map, an old one too. */
@@ -93,7 +100,7 @@ export class PoolMirror implements MapHolder {
     this.begin()
     if (this.#map.complete) return
     this.#watch!.hasten()
-    const { calls, wheel } = this.#options.core()
+    const { calls, wheel } = this.#options.deps()
     let stop = () => {}
     const late = new Timeout(() => {})
     let waiting: Waiting | null = null
@@ -124,7 +131,7 @@ export class PoolMirror implements MapHolder {
   }
 
   /** Its core is another one now. */
-  moved(before: Core): void {
+  moved(before: PoolMirrorDeps): void {
     if (this.#watch === null) return
     this.#leave(before)
     this.begin()
@@ -132,7 +139,7 @@ export class PoolMirror implements MapHolder {
 
   /** Resolves once the file is whole. Safe to call twice. */
   async close(): Promise<void> {
-    if (!this.#closed) this.#leave(this.#options.core())
+    if (!this.#closed) this.#leave(this.#options.deps())
     this.#closed = true
     for (const waiting of [...this.#waiting]) waiting.failed(closed('no'))
     this.#listeners.clear()
@@ -143,7 +150,7 @@ export class PoolMirror implements MapHolder {
 
   tookMap(published: PublishedMap, frame: Uint8Array): void {
     const first = this.held === null
-    const { clusterId } = this.#options.core().session
+    const { clusterId } = this.#options.deps().session
     if (this.#map.takeMap(published, clusterId!) !== null) return
     this.#wasDeleted = false
     this.#frame = frame
@@ -153,7 +160,7 @@ export class PoolMirror implements MapHolder {
   }
 
   tookStates(states: PublishedStates, frame: Uint8Array): void {
-    const nowMs = this.#options.core().clocks.monotonicMs()
+    const nowMs = this.#options.deps().clocks.monotonicMs()
     const changed = this.#map.takeStates(states, nowMs)
     if (changed) this.#unkept = true
     this.#keep(frame, nowMs)
@@ -182,21 +189,23 @@ export class PoolMirror implements MapHolder {
     if (this.held !== null) this.#tell('deleted')
   }
 
-  #leave(core: Core): void {
-    core.pools.remove(this)
-    core.wheel.clear(this.#alarm)
+  #leave(deps: PoolMirrorDeps): void {
+    deps.poolFrames.remove(this)
+    deps.wheel.clear(this.#alarm)
     this.#watch?.end()
     this.#watch = null
   }
 
   #tooLate(): LeaseholdError {
-    const { contact } = this.#options.core()
-    const why = contact.open ? `${this.name} has no workers yet` : `no member could be reached: ${contact.trouble}`
+    const { connections } = this.#options.deps()
+    const why = connections.open
+      ? `${this.name} has no workers yet`
+      : `no member could be reached: ${connections.trouble}`
     return new LeaseholdError('UNREACHABLE', `no map has come in time: ${why}`, { executed: 'no' })
   }
 
   #watchTime(): void {
-    this.#options.core().wheel.set(this.#alarm, this.#map.staleFromMs)
+    this.#options.deps().wheel.set(this.#alarm, this.#map.staleFromMs)
   }
 
   #look(): void {
@@ -212,7 +221,7 @@ export class PoolMirror implements MapHolder {
       try {
         listener(change)
       } catch (error) {
-        this.#options.core().warn(`a listener to changes of ${this.name} threw ${String(error)}`)
+        this.#options.deps().warn(`a listener to changes of ${this.name} threw ${String(error)}`)
       }
     }
   }

@@ -4,6 +4,7 @@
  * It never goes back to an earlier version of its cluster's, never to an empty map, and is never dropped: without the cluster everything is sent where
  * it was sent before.
  */
+
 import { type PublishedMap, type PublishedStates, WORKER } from '@leasehold/protocol'
 import { isServing, ShardCache, ShardTable } from './shard-table.js'
 

@@ -2,32 +2,34 @@
  * A pool in the hands of whoever sends work to its workers, or is one of them. Where a tenant's requests go is computed here, from a map that members
  * send at their own pace: without I/O, and while the cluster is away as well.
  */
+
 import { LIMITS, type PoolSpec } from '@leasehold/protocol'
 import { LRUCache } from 'lru-cache'
-import { parseCallOptions } from '../core/call-options.js'
-import type { Core } from '../core/context.js'
-import { heedOptions, type Known } from '../core/unknown-options.js'
 import { LeaseholdError } from '../errors.js'
 import type { Grant } from '../lease/grant.js'
+import { parseCallOptions } from '../rpc/call-options.js'
 import type { WaitOptions } from '../types.js'
-import { IsolatedShardCache, type KeptShard } from './isolated-shard-cache.js'
+import { heedOptions, type Known } from '../util/unknown-options.js'
+import { IsolatedShardCache, type IsolatedShardCacheDeps, type KeptShard } from './isolated-shard-cache.js'
 import type { PoolListener, PoolMirror } from './map-mirror.js'
 import type { JoinOptions, PoolShard, ShardOptions } from './types.js'
-import { type JoinedGrants, joinPool, type PoolWorker } from './worker.js'
+import { type JoinedGrants, joinPool, type PoolWorker, type PoolWorkerDeps } from './worker.js'
 
 const SHARD_OPTIONS: Known<ShardOptions> = { layer: true, size: true, lookback: true }
 
+export type PoolDeps = PoolWorkerDeps & IsolatedShardCacheDeps
+
 export class Pool {
   readonly #mirror: PoolMirror
-  readonly #core: () => Core
+  readonly #deps: () => PoolDeps
   readonly #kept: IsolatedShardCache
   readonly #joined: JoinedGrants = new LRUCache<string, Grant>({ max: LIMITS.poolWorkersMax })
 
   /** Made by Client.pool(). */
-  constructor(mirror: PoolMirror, core: () => Core) {
+  constructor(mirror: PoolMirror, deps: () => PoolDeps) {
     this.#mirror = mirror
-    this.#core = core
-    this.#kept = new IsolatedShardCache(mirror.name, core)
+    this.#deps = deps
+    this.#kept = new IsolatedShardCache(mirror.name, deps)
   }
 
   get name(): string {
@@ -55,7 +57,7 @@ export class Pool {
    * or the pool has no workers yet.
    */
   async ready(options: WaitOptions = {}): Promise<void> {
-    await this.#mirror.ready(parseCallOptions(this.#core(), 'ready', options))
+    await this.#mirror.ready(parseCallOptions(this.#deps(), 'ready', options))
   }
 
   /**
@@ -63,7 +65,7 @@ export class Pool {
    * isolated class, whose shards the cluster keeps (see find).
    */
   shardOf(tenant: string, options?: ShardOptions): PoolShard {
-    if (options !== undefined) heedOptions(this.#core(), 'shardOf', options, SHARD_OPTIONS)
+    if (options !== undefined) heedOptions(this.#deps(), 'shardOf', options, SHARD_OPTIONS)
     const { held } = this.#mirror
     this.#mirror.begin()
     if (held === null) throw notReady(this.name)
@@ -76,7 +78,7 @@ export class Pool {
    * without asking, and on while the cluster is away.
    */
   async find(tenant: string, options: WaitOptions = {}): Promise<PoolShard | null> {
-    const asked = parseCallOptions(this.#core(), 'find', options)
+    const asked = parseCallOptions(this.#deps(), 'find', options)
     await this.#mirror.ready(asked)
     if (this.spec!.class === 'stateless') return this.shardOf(tenant)
     const shard = await this.#kept.find(tenant, asked, this.#mirror.held!)
@@ -88,7 +90,7 @@ export class Pool {
    * where no such set of workers is left.
    */
   async assign(tenant: string, options: WaitOptions = {}): Promise<PoolShard> {
-    const asked = parseCallOptions(this.#core(), 'assign', options)
+    const asked = parseCallOptions(this.#deps(), 'assign', options)
     const shard = await this.#kept.assign(tenant, asked)
     await this.#mirror.ready(asked)
     return this.#shown(shard)
@@ -96,7 +98,7 @@ export class Pool {
 
   /** Of the isolated class: its workers may be others' from now on. False where the tenant had no shard. */
   async free(tenant: string, options: WaitOptions = {}): Promise<boolean> {
-    return this.#kept.free(tenant, parseCallOptions(this.#core(), 'free', options))
+    return this.#kept.free(tenant, parseCallOptions(this.#deps(), 'free', options))
   }
 
   /** Calls the listener when the map or the state of a worker changes, and when the cluster goes away or comes back. Returns how to stop. */
@@ -109,7 +111,7 @@ export class Pool {
    * where the pool has no room for more.
    */
   async join(id: string, options: JoinOptions = {}): Promise<PoolWorker> {
-    return joinPool(this.#core(), this.name, id, options, this.#joined)
+    return joinPool(this.#deps(), this.name, id, options, this.#joined)
   }
 
   #shown({ ids }: KeptShard): PoolShard {

@@ -2,6 +2,7 @@
  * Which workers a tenant has, computed here from one map, as the cluster would compute it. What was computed is kept for as long as nothing that it
  * rests on has changed; nothing depends on that.
  */
+
 import {
   type Card,
   checkBoolean,

@@ -2,54 +2,32 @@
  * A place among those whom a member tells of a pool: asked for on each connection anew, for as long as it is wanted. Asks for no map: whoever has the
  * place is sent one.
  */
-import { errorOfWire, LIMITS, OP } from '@leasehold/protocol'
-import type { Core } from '../core/context.js'
+
+import { errorOfWire, LIMITS, OK, OP } from '@leasehold/protocol'
 import { LeaseholdError } from '../errors.js'
-import { Call } from '../rpc/call.js'
-import { ask, isOk, outcomeError } from '../rpc/request.js'
-import { backoffMs } from '../rpc/retry-budget.js'
-import type { Watching } from '../watch/watch-registry.js'
+import { type Call, CallbackCall } from '../rpc/call.js'
+import { outcomeError } from '../rpc/request.js'
+import { backoffMs } from '../util/backoff.js'
+import { type SubscriptionDeps, unsubscribe, type Watching } from '../watch/watch-registry.js'
 
 /** Longest pause before a pool that was not there is looked for again. */
 const PAUSE_MS_MAX = 10_000
 
-class PoolWatchCall extends Call {
-  override readonly op = OP.poolWatch
-  override readonly patient = true
-  readonly #watch: PoolWatch
-
-  constructor(watch: PoolWatch) {
-    super()
-    this.#watch = watch
-    this.holds = false
-  }
-  override fields(): readonly unknown[] {
-    this.#watch.opening(this)
-    return this.#watch.withHistory ? [this.#watch.name, true] : [this.#watch.name]
-  }
-  override answered(code: number, fields: readonly unknown[]): void {
-    this.#watch.answered(this, isOk(code) ? null : outcomeError(code, fields))
-  }
-  override failed(error: LeaseholdError): void {
-    this.#watch.answered(this, error)
-  }
-}
-
 export class PoolWatch implements Watching {
   readonly name: string
-  readonly #core: Core
+  readonly #deps: SubscriptionDeps
   /** The member will not have it, and why: it is asked again, unless the watch ends meanwhile. */
   readonly #refused: (error: LeaseholdError) => void
-  #call: PoolWatchCall | null = null
+  #call: Call | null = null
   #openId = 0
   #failures = 0
   #ended = false
   /** Asks for maps with the pool's history, unless the member on this connection has rejected that as unknown. */
-  withHistory = true
+  #withHistory = true
 
   /** Begins at once. */
-  constructor(core: Core, name: string, refused: (error: LeaseholdError) => void) {
-    this.#core = core
+  constructor(deps: SubscriptionDeps, name: string, refused: (error: LeaseholdError) => void) {
+    this.#deps = deps
     this.name = name
     this.#refused = refused
     this.#open(0)
@@ -58,8 +36,7 @@ export class PoolWatch implements Watching {
   /** Asks now, where it pauses because the member would not have it. */
   hasten(): void {
     if (this.#failures === 0 || this.#call === null || this.#openId !== 0) return
-    this.#core.calls.withdraw(this.#call)
-    this.#call = null
+    this.#withdraw()
     this.#open(0)
   }
 
@@ -69,11 +46,8 @@ export class PoolWatch implements Watching {
     this.#ended = true
     const id = this.#openId
     this.#detach()
-    if (this.#call !== null) this.#core.calls.withdraw(this.#call)
-    this.#call = null
-    if (id === 0 || !this.#core.contact.open) return
-    const request = { op: OP.poolUnwatch, body: () => [id], read: () => undefined, holds: false }
-    ask(this.#core, request, { timeoutMs: this.#core.timeoutMs }).catch(() => {})
+    this.#withdraw()
+    unsubscribe(this.#deps, OP.poolUnwatch, id)
   }
 
   // as one of the watches of the connection
@@ -82,43 +56,35 @@ export class PoolWatch implements Watching {
 
   ended(code: number, detail: string): void {
     this.#detach()
-    if (this.#call !== null) this.#core.calls.withdraw(this.#call)
-    this.#call = null
+    this.#withdraw()
     this.#again(new LeaseholdError(errorOfWire(code), detail, { executed: 'yes' }))
   }
 
   lost(): void {
-    this.withHistory = true
+    this.#withHistory = true
     this.#openId = 0
     this.#open(0)
   }
 
-  // for its call
-
-  opening(call: PoolWatchCall): void {
-    this.#core.watches.add(call.id, this)
-    this.#openId = call.id
-  }
-
-  answered(call: PoolWatchCall, error: LeaseholdError | null): void {
+  #answered(call: Call, error: LeaseholdError | null): void {
     if (this.#call !== call) return
     this.#call = null
     if (error === null) {
       this.#failures = 0
-      this.#core.calls.reserve(call.id)
-      this.#core.contact.listen()
-      this.#core.contact.settle()
+      this.#deps.calls.reserve(call.id)
+      this.#deps.connections.listen()
+      this.#deps.connections.settle()
       return
     }
     this.#detach()
-    if (error.code === 'INVALID_ARGUMENT' && this.withHistory) {
-      this.withHistory = false
+    if (error.code === 'INVALID_ARGUMENT' && this.#withHistory) {
+      this.#withHistory = false
       this.#open(0)
     } else if (error.code !== 'CLOSED') this.#again(error)
   }
 
   #again(error: LeaseholdError): void {
-    const { clocks, session } = this.#core
+    const { clocks, session } = this.#deps
     this.#failures++
     this.#refused(error)
     this.#open(clocks.monotonicMs() + backoffMs(session.seed, 0, this.#failures, PAUSE_MS_MAX))
@@ -126,15 +92,31 @@ export class PoolWatch implements Watching {
 
   #open(startMs: number): void {
     if (this.#ended || this.#call !== null) return
-    const { calls, clocks } = this.#core
-    this.#call = new PoolWatchCall(this)
-    calls.submit(this.#call, Math.max(startMs, clocks.monotonicMs()) + LIMITS.ttlMsMax, startMs)
+    const { calls, clocks } = this.#deps
+    const call: Call = new CallbackCall({
+      op: OP.poolWatch,
+      patient: true,
+      fields: () => {
+        this.#deps.watches.add(call.id, this)
+        this.#openId = call.id
+        return this.#withHistory ? [this.name, true] : [this.name]
+      },
+      answered: (code, fields) => this.#answered(call, code === OK ? null : outcomeError(code, fields)),
+      failed: (error) => this.#answered(call, error),
+    })
+    this.#call = call
+    calls.submit(call, Math.max(startMs, clocks.monotonicMs()) + LIMITS.ttlMsMax, startMs)
+  }
+
+  #withdraw(): void {
+    if (this.#call !== null) this.#deps.calls.withdraw(this.#call)
+    this.#call = null
   }
 
   #detach(): void {
     if (this.#openId === 0) return
-    this.#core.watches.remove(this.#openId)
-    this.#core.calls.free(this.#openId)
+    this.#deps.watches.remove(this.#openId)
+    this.#deps.calls.free(this.#openId)
     this.#openId = 0
   }
 }

@@ -1,4 +1,5 @@
 /** The shapes of pools in the library's surface. */
+
 import type { Duration, PoolSpec } from '@leasehold/protocol'
 import type { WaitOptions } from '../types.js'
 

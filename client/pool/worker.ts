@@ -2,6 +2,7 @@
  * A worker of a pool, in its own hands: a lease on its id. It checks in from its own loop, and nothing does so beside it: a worker that is stuck stops
  * checking in, and others serve its tenants.
  */
+
 import {
   checkName,
   checkTtlMs,
@@ -15,21 +16,21 @@ import {
   type HeldFields,
   LIMITS,
   type LossReason,
+  OK,
   OP,
 } from '@leasehold/protocol'
-import { parseCallOptions } from '../core/call-options.js'
-import type { Core } from '../core/context.js'
-import { type Known, refuseStrange, WAIT_OPTIONS } from '../core/unknown-options.js'
 import { aborted, checked, LeaseHeldError, LeaseholdError } from '../errors.js'
 import { Grant, type GrantDeps } from '../lease/grant.js'
+import type { GrantTable } from '../lease/grant-table.js'
 import { DISPOSE_MS } from '../lease/lease.js'
-import { giveBack } from '../lease/release.js'
+import { giveBack, type ReleaseDeps } from '../lease/release.js'
 import { claim, renewal } from '../lease/renewals.js'
-import { change } from '../rpc/mutation.js'
-import { grantError, isOk } from '../rpc/request.js'
-import { pause } from '../time/sleep.js'
+import { parseCallOptions, type RpcDeps, WAIT_OPTIONS } from '../rpc/call-options.js'
+import { grantError, sendMutation } from '../rpc/request.js'
+import { pause, type SleepDeps } from '../time/sleep.js'
 import type { Mark } from '../time/validity.js'
 import type { WaitOptions } from '../types.js'
+import { type Known, refuseStrange } from '../util/unknown-options.js'
 import type { JoinOptions } from './types.js'
 
 const ZONE = 'default'
@@ -37,18 +38,24 @@ const OPTIONS: Known<JoinOptions> = { ...WAIT_OPTIONS, zone: true, weight: true,
 /** Who waits for an id asks no more often. */
 const AGAIN_MS_MIN = 100
 
+export interface PoolWorkerDeps extends RpcDeps, ReleaseDeps, GrantDeps, SleepDeps {
+  /** The client's name. */
+  readonly name: string
+  readonly grants: GrantTable
+}
+
 export class PoolWorker implements AsyncDisposable {
-  readonly #core: Core
+  readonly #deps: PoolWorkerDeps
   readonly #grant: Grant
   readonly zone: string
   #leaveCalled = false
 
   /** Made by Pool.join(). */
-  constructor(core: Core, grant: Grant, zone: string) {
-    this.#core = core
+  constructor(deps: PoolWorkerDeps, grant: Grant, zone: string) {
+    this.#deps = deps
     this.#grant = grant
     this.zone = zone
-    core.grants.add(grant)
+    deps.grants.add(grant)
   }
 
   get pool(): string {
@@ -82,7 +89,7 @@ export class PoolWorker implements AsyncDisposable {
     const grant = this.#grant
     const leftMs = grant.remainingMs()
     if (grant.lost !== null) throw grant.lost
-    if (leftMs < grant.is.ttlMs / 2 && grant.renewal === null) renewal(this.#core, grant, leftMs)
+    if (leftMs < grant.is.ttlMs / 2 && grant.renewal === null) renewal(this.#deps, grant, leftMs)
   }
 
   /** Fires when the worker expires, leaves, is removed by an operator, or its pool is deleted. Its reason is the LeaseLostError. */
@@ -97,12 +104,12 @@ export class PoolWorker implements AsyncDisposable {
   async leave(options: WaitOptions = {}): Promise<boolean> {
     const { signal } = options
     if (signal?.aborted) throw aborted(signal, 'no')
-    const asked = parseCallOptions(this.#core, 'leave', options)
+    const asked = parseCallOptions(this.#deps, 'leave', options)
     const grant = this.#grant
     this.#leaveCalled = true
     if (grant.over && grant.givingBack === null) return false
-    this.#core.grants.givenUp(grant)
-    return (await giveBack(this.#core, grant, asked)) === null
+    this.#deps.grants.givenUp(grant)
+    return (await giveBack(this.#deps, grant, asked)) === null
   }
 
   /**
@@ -116,13 +123,13 @@ export class PoolWorker implements AsyncDisposable {
   }
 
   async #dispose(): Promise<void> {
-    const untilMs = this.#core.clocks.monotonicMs() + DISPOSE_MS
-    this.#core.grants.givenUp(this.#grant)
+    const untilMs = this.#deps.clocks.monotonicMs() + DISPOSE_MS
+    this.#deps.grants.givenUp(this.#grant)
     try {
-      await giveBack(this.#core, this.#grant, { timeoutMs: DISPOSE_MS }, true)
+      await giveBack(this.#deps, this.#grant, { timeoutMs: DISPOSE_MS }, true)
     } catch (error) {
       if (!isUnsupported(error)) throw error
-      await giveBack(this.#core, this.#grant, { timeoutMs: Math.max(0, untilMs - this.#core.clocks.monotonicMs()) })
+      await giveBack(this.#deps, this.#grant, { timeoutMs: Math.max(0, untilMs - this.#deps.clocks.monotonicMs()) })
     }
   }
 }
@@ -138,42 +145,42 @@ const isUnsupported = (error: unknown): boolean => error instanceof LeaseholdErr
 
 /** See Pool.join. */
 export async function joinPool(
-  core: Core,
+  deps: PoolWorkerDeps,
   pool: string,
   id: string,
   options: JoinOptions,
   joined: JoinedGrants,
 ): Promise<PoolWorker> {
   const { signal } = options
-  const { waitMs, ...wanted } = checked(() => checkJoin(core, pool, id, options))
-  const untilMs = core.clocks.monotonicMs() + waitMs
+  const { waitMs, ...wanted } = checked(() => checkJoin(deps, pool, id, options))
+  const untilMs = deps.clocks.monotonicMs() + waitMs
   for (;;) {
     try {
-      const grant = await joinOrTakeOver(core, wanted, joined.get(id))
+      const grant = await joinOrTakeOver(deps, wanted, joined.get(id))
       joined.set(id, grant)
-      return new PoolWorker(core, grant, wanted.zone)
+      return new PoolWorker(deps, grant, wanted.zone)
     } catch (error) {
-      const leftMs = untilMs - core.clocks.monotonicMs()
+      const leftMs = untilMs - deps.clocks.monotonicMs()
       if (!(error instanceof LeaseHeldError) || leftMs <= 0) throw error
-      await pause(core, Math.min(leftMs, Math.max(error.remainingMs, AGAIN_MS_MIN)), signal)
+      await pause(deps, Math.min(leftMs, Math.max(error.remainingMs, AGAIN_MS_MIN)), signal)
     }
   }
 }
 
 /** Cluster time stops during an outage, so the cluster may still hold a grant that has ended in this process. A new one then supersedes it. */
-async function joinOrTakeOver(core: Core, wanted: Wanted, previous: Grant | undefined): Promise<Grant> {
+async function joinOrTakeOver(deps: PoolWorkerDeps, wanted: Wanted, previous: Grant | undefined): Promise<Grant> {
   try {
-    return await join(core, wanted, [])
+    return await join(deps, wanted, [])
   } catch (held) {
     if (!(held instanceof LeaseHeldError) || previous === undefined || previous.over || previous.remainingMs() > 0)
       throw held
-    return join(core, wanted, [previous.is.token]).catch((error: unknown) => {
+    return join(deps, wanted, [previous.is.token]).catch((error: unknown) => {
       throw isUnsupported(error) ? held : error
     })
   }
 }
 
-function checkJoin(core: Core, pool: string, id: string, options: JoinOptions) {
+function checkJoin(deps: PoolWorkerDeps, pool: string, id: string, options: JoinOptions) {
   // A zone that was misspelt would be the default one, and a worker alone in its zone is in nearly every shard.
   refuseStrange('join', options, OPTIONS)
   return {
@@ -183,41 +190,33 @@ function checkJoin(core: Core, pool: string, id: string, options: JoinOptions) {
     weight: checkWorkerWeight(options.weight ?? 1),
     ttlMs: checkTtlMs(durationMs(options.ttl ?? LIMITS.ttlMsDefault, 'ttl'), 'ttl'),
     waitMs: checkWaitMs(durationMs(options.wait ?? 0, 'wait'), 'wait'),
-    asked: parseCallOptions(core, 'join', options, OPTIONS),
+    asked: parseCallOptions(deps, 'join', options, OPTIONS),
   }
 }
 
 type Wanted = Omit<ReturnType<typeof checkJoin>, 'waitMs'>
 
 async function join(
-  core: Core,
+  deps: PoolWorkerDeps,
   { pool, id, zone, weight, ttlMs, asked }: Wanted,
   supersedes: readonly number[],
 ): Promise<Grant> {
   const name = `worker ${id} of ${pool}`
-  const parts: GrantDeps = {
-    ...core,
-    heeded: (grant) => core.heed.add(grant),
-    ended: (grant) => {
-      core.grants.remove(grant)
-      core.heed.remove(grant)
-    },
-  }
   const request = {
     op: OP.workerJoin,
-    wanted: [pool, id, zone, weight, ttlMs, ...supersedes],
+    args: [pool, id, zone, weight, ttlMs, ...supersedes],
     read: (code: number, fields: readonly unknown[], mark: Mark) => {
       if (code === ERRORS.LEASE_HELD.wire) throw heldError(name, fields as HeldFields)
-      if (!isOk(code)) throw grantError(name, code, fields)
+      if (code !== OK) throw grantError(name, code, fields)
       // WorkerFields have the same places as GrantedFields.
       const [token] = fields as GrantedFields
-      const grant = new Grant(parts, { name, token, holder: core.name, meta: null, ttlMs, worker: { pool, id } }, mark)
+      const grant = new Grant(deps, { name, token, holder: deps.name, meta: null, ttlMs, worker: { pool, id } }, mark)
       grant.renewed(mark, fields as GrantedFields)
       return grant
     },
   }
-  const grant = await change(core, request, asked)
-  return grant.usable ? grant : claim(core, grant, ttlMs, asked.signal)
+  const grant = await sendMutation(deps, request, asked)
+  return grant.usable ? grant : claim(deps, grant, ttlMs, asked.signal)
 }
 
 const heldError = (name: string, [holder, remainingMs, meta]: HeldFields) =>

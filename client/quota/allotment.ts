@@ -1,4 +1,5 @@
 /** Tokens that a member has passed on to this client: who has them may spend them until the tab's end, by this process's own clocks. */
+
 import type { Timeline } from '../time/clocks.js'
 import { type Mark, validityMs } from '../time/validity.js'
 

@@ -2,6 +2,7 @@
  * What a member said last of a quota. It may have been changed since: so whoever wants more than was ever to be had at once is refused only by what was
  * said lately, or after he asked.
  */
+
 import type { DrawnFields, WhenUnavailable } from '@leasehold/protocol'
 
 /** So long a limit is taken for what it was. */

@@ -1,40 +1,42 @@
 /** What is asked of a member about keys: its decision, and changes of what was counted under them. A change has a name, and is made once. */
+
 import {
   checkName,
   checkQuotaKey,
   ERRORS,
   type ExceededFields,
   type KeyChangedFields,
+  OK,
   OP,
   type TakeMode,
   type TakenFields,
   takeFields,
   takeItem,
 } from '@leasehold/protocol'
-import type { Core } from '../core/context.js'
-import { heedOptions, type Known } from '../core/unknown-options.js'
 import { checked } from '../errors.js'
-import { type AskOptions, ask, isOk, outcomeError } from '../rpc/request.js'
+import type { RpcDeps } from '../rpc/call-options.js'
+import { type AskOptions, ask, expectOk, outcomeError, type RequestDeps } from '../rpc/request.js'
+import { heedOptions, type Known } from '../util/unknown-options.js'
 import type { Admission, KeyInfo, QuotaItem } from './types.js'
 
 const ITEM: Known<QuotaItem> = { quota: true, cost: true, key: true, plan: true }
 
 export function decide(
-  core: Core,
+  deps: RpcDeps,
   mode: TakeMode,
   items: readonly QuotaItem[],
   options: AskOptions,
 ): Promise<Admission> {
   const body = checked(() => {
     const checkedItems = items.map((item) => {
-      heedOptions(core, 'a take', item, ITEM)
+      heedOptions(deps, 'a take', item, ITEM)
       const { quota, cost = 1, key = null, plan = null } = item
       return takeItem(quota, cost, key, plan)
     })
     return takeFields({ mode, items: checkedItems })
   })
   const read = (code: number, fields: readonly unknown[]): Admission => {
-    if (isOk(code)) {
+    if (code === OK) {
       const [taken, remaining, limit, resetMs, how, nextMs, windowMs] = fields as TakenFields
       const more = { ...(nextMs !== undefined && { nextMs }), ...(windowMs !== undefined && { windowMs }) }
       return { admitted: true, taken, remaining, limit, resetMs, how, ...more }
@@ -44,11 +46,11 @@ export function decide(
     const more = { ...(quota !== undefined && { quota }), ...(windowMs !== undefined && { windowMs }) }
     return { admitted: false, retryAfterMs, remaining, limit, resetMs, ...more }
   }
-  return ask(core, { op: OP.take, body: () => body, read }, options)
+  return ask(deps, { op: OP.take, body: () => body, read }, options)
 }
 
 /** Of a change that nobody else makes. */
-export function nameOfChange({ session }: Core): string {
+export function nameOfChange({ session }: RequestDeps): string {
   const seq = session.open()
   // Only its number is needed: members remember the whole name by themselves.
   session.answered(seq)
@@ -57,7 +59,7 @@ export function nameOfChange({ session }: Core): string {
 
 /** `tokens`: used beyond those that were taken; null: the key begins anew. */
 export function changeKey(
-  core: Core,
+  deps: RequestDeps,
   name: string,
   key: string,
   tokens: number | null,
@@ -65,10 +67,6 @@ export function changeKey(
   options: AskOptions,
 ): Promise<KeyInfo> {
   const body = checked(() => [checkName(name, 'name'), checkQuotaKey(key), tokens, request])
-  const read = (code: number, fields: readonly unknown[]): KeyInfo => {
-    if (!isOk(code)) throw outcomeError(code, fields)
-    const [remaining, limit, resetMs] = fields as KeyChangedFields
-    return { remaining, limit, resetMs }
-  }
-  return ask(core, { op: OP.keyChange, body: () => body, read }, options)
+  const read = expectOk(([remaining, limit, resetMs]: KeyChangedFields) => ({ remaining, limit, resetMs }))
+  return ask(deps, { op: OP.keyChange, body: () => body, read }, options)
 }

@@ -1,13 +1,11 @@
 /** What is asked of a member about quotas, each with one answer: decisions by key or over several quotas, specifications, listings. */
+
 import {
   checkLimit,
   checkName,
-  checkPrefix,
   checkQuotaKey,
   checkQuotaSpec,
-  ERRORS,
   OP,
-  type Op,
   type QuotaChangedFields,
   type QuotaGetFields,
   type QuotaListFields,
@@ -18,16 +16,14 @@ import {
   TAKE,
 } from '@leasehold/protocol'
 import { LRUCache } from 'lru-cache'
-import { parseCallOptions } from '../core/call-options.js'
-import type { Core } from '../core/context.js'
-import { type Known, WAIT_OPTIONS } from '../core/unknown-options.js'
 import { checked } from '../errors.js'
-import { change } from '../rpc/mutation.js'
-import { type AskOptions, ask, isOk, outcomeError } from '../rpc/request.js'
+import { PAGE_OPTIONS, pageQuery, parseCallOptions, WAIT_OPTIONS } from '../rpc/call-options.js'
+import { atMost } from '../rpc/loading-cache.js'
+import { ask, expectOk, okOrNull, sendMutation } from '../rpc/request.js'
 import type { WaitOptions } from '../types.js'
-import { atMost } from '../util/loading-cache.js'
+import type { Known } from '../util/unknown-options.js'
 import { changeKey, decide, nameOfChange } from './key-requests.js'
-import { Quota } from './quota.js'
+import { Quota, type QuotaDeps } from './quota.js'
 import type {
   Admission,
   AdmitOptions,
@@ -42,18 +38,17 @@ import type {
 } from './types.js'
 
 const ADMIT_OPTIONS: Known<AdmitOptions> = { ...WAIT_OPTIONS, plan: true }
-const LIST_OPTIONS: Known<QuotaListOptions> = { ...WAIT_OPTIONS, prefix: true, after: true, limit: true }
 const TOP_OPTIONS: Known<TopKeysOptions> = { ...WAIT_OPTIONS, limit: true }
 
 /** Quotas that this process takes from at a time; one that has not been used for longest makes way, and gives back what it has. */
 const QUOTAS_MAX = 1_000
 
 export class ClientQuotas {
-  readonly #core: Core
+  readonly #deps: QuotaDeps
   readonly #open: LRUCache<string, Quota>
 
-  constructor(core: Core) {
-    this.#core = core
+  constructor(deps: QuotaDeps) {
+    this.#deps = deps
     this.#open = new LRUCache({ ...atMost(QUOTAS_MAX), dispose: (quota) => void quota.close() })
   }
 
@@ -63,10 +58,8 @@ export class ClientQuotas {
       known.reopen()
       return known
     }
-    const quota = new Quota(
-      this.#core,
-      checked(() => checkName(name, 'name')),
-    )
+    checked(() => checkName(name, 'name'))
+    const quota = new Quota(this.#deps, name)
     this.#open.set(name, quota)
     return quota
   }
@@ -76,101 +69,78 @@ export class ClientQuotas {
   }
 
   admit(quota: string, key: string | null, cost: number, options: AdmitOptions): Promise<Admission> {
-    const asked = parseCallOptions(this.#core, 'admit', options, ADMIT_OPTIONS)
-    return decide(this.#core, TAKE.all, [{ quota, key, cost, ...planOf(options) }], asked)
+    const asked = parseCallOptions(this.#deps, 'admit', options, ADMIT_OPTIONS)
+    return decide(this.#deps, TAKE.all, [{ quota, key, cost, plan: options.plan }], asked)
   }
 
   takeAll(items: readonly QuotaItem[], options: WaitOptions): Promise<Admission> {
-    return decide(this.#core, TAKE.all, items, parseCallOptions(this.#core, 'takeAll', options))
+    return decide(this.#deps, TAKE.all, items, parseCallOptions(this.#deps, 'takeAll', options))
   }
 
   async set(name: string, wish: QuotaWish, options: WaitOptions): Promise<number> {
-    const asked = parseCallOptions(this.#core, 'setQuota', options)
-    const wanted = checked(() => [checkName(name, 'name'), ...quotaFields(checkQuotaSpec(wish))])
-    return this.#change(OP.quotaSet, wanted, asked, null)
+    const asked = parseCallOptions(this.#deps, 'setQuota', options)
+    const args = checked(() => [checkName(name, 'name'), ...quotaFields(checkQuotaSpec(wish))])
+    return sendMutation(this.#deps, { op: OP.quotaSet, args, read: expectOk(versionOf) }, asked)
   }
 
   async delete(name: string, options: WaitOptions): Promise<boolean> {
-    const asked = parseCallOptions(this.#core, 'deleteQuota', options)
-    const wanted = checked(() => [checkName(name, 'name')])
-    return (await this.#change(OP.quotaDelete, wanted, asked, 0)) !== 0
+    const asked = parseCallOptions(this.#deps, 'deleteQuota', options)
+    const args = checked(() => [checkName(name, 'name')])
+    const read = okOrNull('QUOTA_NOT_FOUND', versionOf)
+    return ((await sendMutation(this.#deps, { op: OP.quotaDelete, args, read }, asked)) ?? 0) !== 0
   }
 
   get(name: string, options: WaitOptions): Promise<QuotaInfo | null> {
-    const asked = parseCallOptions(this.#core, 'getQuota', options)
+    const asked = parseCallOptions(this.#deps, 'getQuota', options)
     const checkedName = checked(() => checkName(name, 'name'))
-    const read = (code: number, fields: readonly unknown[]) => {
-      if (isOk(code)) return infoOf((fields as QuotaGetFields)[0])
-      if (code === ERRORS.QUOTA_NOT_FOUND.wire) return null
-      throw outcomeError(code, fields)
-    }
-    return ask(this.#core, { op: OP.quotaGet, body: () => [checkedName], read }, asked)
+    const read = okOrNull('QUOTA_NOT_FOUND', ([row]: QuotaGetFields) => infoOf(row))
+    return ask(this.#deps, { op: OP.quotaGet, body: () => [checkedName], read }, asked)
   }
 
   list(options: QuotaListOptions): Promise<QuotaPage> {
-    const asked = parseCallOptions(this.#core, 'listQuotas', options, LIST_OPTIONS)
-    const { prefix = '', after = null, limit = 100 } = options
-    const query = checked(() => [
-      checkPrefix(prefix, 'prefix'),
-      after === null ? null : checkName(after, 'after'),
-      checkLimit(limit),
-    ])
-    const read = (code: number, fields: readonly unknown[]): QuotaPage => {
-      if (!isOk(code)) throw outcomeError(code, fields)
-      const [quotas, next] = fields as QuotaListFields
-      return { quotas: quotas.map(infoOf), next }
-    }
-    return ask(this.#core, { op: OP.quotaList, body: () => query, read }, asked)
+    const asked = parseCallOptions(this.#deps, 'listQuotas', options, PAGE_OPTIONS)
+    const query = pageQuery(options)
+    const read = expectOk(([quotas, next]: QuotaListFields) => ({ quotas: quotas.map(infoOf), next }))
+    return ask(this.#deps, { op: OP.quotaList, body: () => query, read }, asked)
   }
 
   top(name: string, options: TopKeysOptions): Promise<TopKeys> {
-    const asked = parseCallOptions(this.#core, 'topKeys', options, TOP_OPTIONS)
+    const asked = parseCallOptions(this.#deps, 'topKeys', options, TOP_OPTIONS)
     const { limit = 20 } = options
     const query = checked(() => [checkName(name, 'name'), checkLimit(limit)])
-    const read = (code: number, fields: readonly unknown[]): TopKeys => {
-      if (!isOk(code)) throw outcomeError(code, fields)
-      const [keys, totalPerS] = fields as QuotaTopFields
-      return { keys: keys.map(([key, ratePerS, errorPerS]) => ({ key, ratePerS, errorPerS })), totalPerS }
-    }
-    return ask(this.#core, { op: OP.quotaTop, body: () => query, read }, asked)
+    const read = expectOk(([keys, totalPerS]: QuotaTopFields) => ({
+      keys: keys.map(([key, ratePerS, errorPerS]) => ({ key, ratePerS, errorPerS })),
+      totalPerS,
+    }))
+    return ask(this.#deps, { op: OP.quotaTop, body: () => query, read }, asked)
   }
 
   /** What is left under a key, as whoever leads has it. */
   async getKey(name: string, key: string, options: AdmitOptions): Promise<KeyInfo> {
-    const asked = parseCallOptions(this.#core, 'getKey', options, ADMIT_OPTIONS)
-    const items = [{ quota: name, key, ...planOf(options) }]
-    const { remaining, limit, resetMs } = await decide(this.#core, TAKE.peek, items, asked)
+    const asked = parseCallOptions(this.#deps, 'getKey', options, ADMIT_OPTIONS)
+    const items = [{ quota: name, key, plan: options.plan }]
+    const { remaining, limit, resetMs } = await decide(this.#deps, TAKE.peek, items, asked)
     return { remaining, limit, resetMs }
   }
 
   resetKey(name: string, key: string, options: WaitOptions): Promise<KeyInfo> {
-    const asked = parseCallOptions(this.#core, 'resetKey', options)
-    return changeKey(this.#core, name, key, null, nameOfChange(this.#core), asked)
+    const asked = parseCallOptions(this.#deps, 'resetKey', options)
+    return changeKey(this.#deps, name, key, null, nameOfChange(this.#deps), asked)
   }
 
   /** `plan`: null where it is to have none of its own any more. */
   async setKeyPlan(name: string, key: string, plan: string | null, options: WaitOptions): Promise<void> {
-    const asked = parseCallOptions(this.#core, 'setKeyPlan', options)
-    const wanted = checked(() => [
+    const asked = parseCallOptions(this.#deps, 'setKeyPlan', options)
+    const args = checked(() => [
       checkName(name, 'name'),
       checkQuotaKey(key),
       plan === null ? null : checkName(plan, 'plan'),
     ])
-    await this.#change(OP.keyPlanSet, wanted, asked, null)
-  }
-
-  /** `missing`: what it is where there is no such quota. */
-  #change(op: Op, wanted: readonly unknown[], options: AskOptions, missing: number | null): Promise<number> {
-    const read = (code: number, fields: readonly unknown[]) => {
-      if (isOk(code)) return (fields as QuotaChangedFields)[0]
-      if (missing !== null && code === ERRORS.QUOTA_NOT_FOUND.wire) return missing
-      throw outcomeError(code, fields)
-    }
-    return change(this.#core, { op, wanted, read }, options)
+    await sendMutation(this.#deps, { op: OP.keyPlanSet, args, read: expectOk(versionOf) }, asked)
   }
 }
 
-const planOf = ({ plan }: AdmitOptions) => (plan === undefined ? {} : { plan })
+const versionOf = ([version]: QuotaChangedFields): number => version
 
 function infoOf([name, version, available, outstanding, fields]: QuotaRow): QuotaInfo {
   return { name, version, available, outstanding, ...quotaOfFields(fields, 0).spec }

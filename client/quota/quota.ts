@@ -3,26 +3,27 @@
  * at a time, for all who wait. Between calls it only reports what became of the tokens (usage-reporter.ts), and renews the stock of a recent `tryTake` caller (stock.ts). Must never admit from
  * a tab whose time is over.
  */
-import { checkCost, DRAW_STOCK, type DrawnFields, LIMITS } from '@leasehold/protocol'
-import { parseCallOptions } from '../core/call-options.js'
-import type { Core } from '../core/context.js'
-import { type Known, WAIT_OPTIONS } from '../core/unknown-options.js'
+
+import { checkCost, DRAW_STOCK, type DrawnFields, LIMITS, OP } from '@leasehold/protocol'
 import { aborted, checked, closed, LeaseholdError } from '../errors.js'
+import { type Call, CallbackCall } from '../rpc/call.js'
+import { parseCallOptions, type RpcDeps, WAIT_OPTIONS } from '../rpc/call-options.js'
 import { outcomeError } from '../rpc/request.js'
-import { Timeout } from '../time/timer-wheel.js'
+import type { ClockRateMonitor } from '../time/clock-rate-monitor.js'
+import { Alarm, Timeout } from '../time/timer-wheel.js'
 import type { Mark } from '../time/validity.js'
 import { onAbort } from '../util/abort.js'
+import type { Known } from '../util/unknown-options.js'
 import { Tab } from './allotment.js'
 import { CachedQuotaSpec } from './cached-spec.js'
 import { DemandEstimator } from './demand-estimator.js'
-import { Alarm, DrawCall } from './draw-call.js'
 import { ExhaustionCache } from './exhaustion-cache.js'
 import { type Reservation, reserve } from './reservation.js'
 import { ALLOWED, denied, exceeded, neverAdmitted, SHADOWED, silent, TAKEN } from './results.js'
 import { BURST_MS, Stock } from './stock.js'
 import { type QueuedTake, TakeQueue } from './take-queue.js'
 import type { QuotaCounts, ReserveOptions, Taken, TakeOptions, TryTaken } from './types.js'
-import { UsageReporter } from './usage-reporter.js'
+import { UsageReporter, type UsageReporterDeps } from './usage-reporter.js'
 
 const OPTIONS: Known<TakeOptions> = { ...WAIT_OPTIONS, upTo: true }
 
@@ -37,6 +38,10 @@ const WAITING_MAX = 65_536
 const RENEW_MS = 1_500
 /** Between two requests for stock while the quota is exhausted. */
 const RESTOCK_AGAIN_MS = 1_000
+
+export interface QuotaDeps extends RpcDeps, UsageReporterDeps {
+  readonly clockRate: Pick<ClockRateMonitor, 'drift'>
+}
 
 /** What a draw request asked for. */
 interface Asked {
@@ -66,12 +71,12 @@ export class Quota implements AsyncDisposable {
   readonly name: string
   /** Admissions without tokens, by right of the quota's specification. */
   readonly counts: QuotaCounts = { shadow: 0, unavailable: 0 }
-  readonly #core: Core
+  readonly #deps: QuotaDeps
   #tab: Tab | null = null
   /** The one before, of another member: what is left of it is good until its end. */
   #before: Tab | null = null
   readonly #teller: UsageReporter
-  #drawing: DrawCall | null = null
+  #drawing: Call | null = null
   /** The draw in flight has had no answer for UNAVAILABLE_MS, not counting stalls of this process. */
   #unanswered = false
   readonly #drawTimeout = new Timeout(() => {
@@ -101,11 +106,11 @@ export class Quota implements AsyncDisposable {
   #closed = false
 
   /** See Client.quota. */
-  constructor(core: Core, name: string) {
-    this.#core = core
+  constructor(deps: QuotaDeps, name: string) {
+    this.#deps = deps
     this.name = name
-    this.#teller = new UsageReporter(core, name, this.#facts)
-    this.#demand = new DemandEstimator(core.clocks.monotonicMs())
+    this.#teller = new UsageReporter(deps, name, this.#facts)
+    this.#demand = new DemandEstimator(deps.clocks.monotonicMs())
     this.#alarm = new Alarm((nowMs) => this.#next(nowMs))
   }
 
@@ -118,7 +123,7 @@ export class Quota implements AsyncDisposable {
 
   /** Waits for its turn until the tokens are there, or until it is certain that they will not be in time: QUOTA_EXCEEDED. */
   async take(tokens = 1, options: TakeOptions = {}): Promise<Taken> {
-    const { signal, timeoutMs, criticality = null } = parseCallOptions(this.#core, 'take', options, OPTIONS)
+    const { signal, timeoutMs, criticality = null } = parseCallOptions(this.#deps, 'take', options, OPTIONS)
     const { upTo = false } = options
     checked(() => checkCost(tokens, 'tokens'))
     if (signal?.aborted) throw aborted(signal, 'no')
@@ -130,14 +135,14 @@ export class Quota implements AsyncDisposable {
       })
     }
     return new Promise((resolve, reject) => {
-      const { clocks, wheel } = this.#core
+      const { clocks, wheel } = this.#deps
       const nowMs = clocks.monotonicMs()
       const leave = () => {
         stop()
         wheel.clear(take.timeout)
         this.#waiting.remove(take)
       }
-      const parts = {
+      const request = {
         tokens,
         least: upTo ? 1 : tokens,
         sinceMs: nowMs,
@@ -152,7 +157,7 @@ export class Quota implements AsyncDisposable {
           reject(error)
         },
       }
-      const take = this.#waiting.add(parts, this.#timedOut)
+      const take = this.#waiting.add(request, this.#timedOut)
       const stop = onAbort(signal, () => {
         take.failed(aborted(signal!, 'no'))
         this.#nextSoon()
@@ -165,12 +170,12 @@ export class Quota implements AsyncDisposable {
 
   /** For work whose cost is known only afterwards, of a quota with `perKey`. Throws QUOTA_EXCEEDED where there are not so many under the key. */
   async reserve(tokens: number, options: ReserveOptions): Promise<Reservation> {
-    return reserve(this.#core, this.name, tokens, options)
+    return reserve(this.#deps, this.name, tokens, options)
   }
 
   /** Tokens that are here now. */
   peek(): number {
-    const { timeline } = this.#core
+    const { timeline } = this.#deps
     return this.#tab?.live(timeline) === true ? this.#tab.left : 0
   }
 
@@ -178,9 +183,9 @@ export class Quota implements AsyncDisposable {
   giveBack(tokens: number): number {
     checked(() => checkCost(tokens, 'tokens'))
     const tab = this.#tab
-    if (tab === null || !tab.live(this.#core.timeline)) return 0
+    if (tab === null || !tab.live(this.#deps.timeline)) return 0
     const back = tab.giveBack(tokens, this.#teller.told)
-    this.#next(this.#core.clocks.monotonicMs())
+    this.#next(this.#deps.clocks.monotonicMs())
     return back
   }
 
@@ -189,8 +194,8 @@ export class Quota implements AsyncDisposable {
     if (this.#closed) return
     this.#closed = true
     while (this.#waiting.first !== null) this.#waiting.first.failed(closed('no'))
-    this.#next(this.#core.clocks.monotonicMs())
-    this.#core.wheel.clear(this.#stockAlarm)
+    this.#next(this.#deps.clocks.monotonicMs())
+    this.#deps.wheel.clear(this.#stockAlarm)
     await new Promise<void>((resolve) => this.#teller.close(resolve))
   }
 
@@ -208,7 +213,7 @@ export class Quota implements AsyncDisposable {
     if (!(tokens >= 1 && Number.isInteger(tokens))) return false
     this.#demand.asked += tokens
     const tab = this.#tab
-    if (tab === null || tab.left < tokens || this.#waiting.size > 0 || !tab.live(this.#core.timeline)) return false
+    if (tab === null || tab.left < tokens || this.#waiting.size > 0 || !tab.live(this.#deps.timeline)) return false
     tab.spend(tokens)
     if (this.#teller.quiet) this.#teller.spent()
     if (tab.left < this.#demand.low) this.#ahead()
@@ -217,7 +222,7 @@ export class Quota implements AsyncDisposable {
 
   #tried(tokens: number): void {
     const stock = this.#stock
-    if (stock.asked === 0) this.#checkStockBy(this.#core.clocks.monotonicMs() + BURST_MS)
+    if (stock.asked === 0) this.#checkStockBy(this.#deps.clocks.monotonicMs() + BURST_MS)
     stock.asked += tokens
     if (tokens > stock.largest) stock.largest = tokens
   }
@@ -227,7 +232,7 @@ export class Quota implements AsyncDisposable {
   #spendsBefore(tokens: number): boolean {
     const before = this.#before
     if (before === null || this.#waiting.size > 0) return false
-    if (!before.live(this.#core.timeline)) this.#before = null
+    if (!before.live(this.#deps.timeline)) this.#before = null
     else if (before.left >= tokens) {
       before.spend(tokens)
       this.#ahead()
@@ -238,7 +243,7 @@ export class Quota implements AsyncDisposable {
 
   #without(tokens: number): TryTaken {
     checked(() => checkCost(tokens, 'tokens'))
-    const nowMs = this.#core.clocks.monotonicMs()
+    const nowMs = this.#deps.clocks.monotonicMs()
     // A closed quota never reopens, so `whenUnavailable: 'allow'` would disable the limit for good.
     if (this.#closed) return denied('unavailable', UNAVAILABLE_MS)
     if (this.#facts.exceededBy(tokens)) return this.#tooMany(tokens, nowMs)
@@ -289,7 +294,7 @@ export class Quota implements AsyncDisposable {
   /** It runs low: more comes before it has run out. */
   #ahead(): void {
     if (this.#drawing !== null) return
-    const nowMs = this.#core.clocks.monotonicMs()
+    const nowMs = this.#deps.clocks.monotonicMs()
     if (nowMs - this.#drawnMs < DRAW_EVERY_MS || this.#scarcity.leftMs(1, nowMs) > 0) return
     this.#draw(Math.max(1, this.#advance()), 1, nowMs)
   }
@@ -312,12 +317,12 @@ export class Quota implements AsyncDisposable {
     const waited = this.#waiting.size > 0
     if (this.#drawing !== null || this.#pausedUntilMs(waited) > nowMs) return
     this.#drawnMs = nowMs
-    const { calls, connections } = this.#core
+    const { calls, connections } = this.#deps
     let asked: Asked
     let first: QueuedTake | null = null
     let connection = 0
     const body = () => {
-      connection = connections.opened
+      connection = connections.generation
       const tab = this.#tab?.connection === connection ? this.#tab : null
       asked = wish(this.#capable === connection)
       first = this.#waiting.first
@@ -327,27 +332,27 @@ export class Quota implements AsyncDisposable {
       const wanted = Math.max(least, Math.min(tokens, this.#facts.limit || LIMITS.quotaTokensMax))
       return [this.name, wanted, least, ...this.#teller.report(tab), ...(waitMs === undefined ? [] : [waitMs])]
     }
-    const told = (code: number, fields: readonly unknown[], mark: Mark) => {
+    const answered = (code: number, fields: readonly unknown[], mark: Mark) => {
       this.#drawEnded()
       this.#placed = code === 0 && asked.kind === 'queue' ? first : null
       if (code === 0) this.#answered(fields as DrawnFields, mark, connection, asked, nowMs)
       else this.#failed(outcomeError(code, fields))
     }
-    const lost = (error: LeaseholdError) => {
+    const failed = (error: LeaseholdError) => {
       this.#drawEnded()
       this.#placed = null
       this.#failed(error)
     }
-    this.#drawing = new DrawCall(body, told, lost, waited)
+    this.#drawing = new CallbackCall({ op: OP.draw, holds: waited, fields: body, answered, failed })
     this.#drawing.criticality = this.#waiting.criticality
-    this.#core.wheel.start(this.#drawTimeout, UNAVAILABLE_MS)
+    this.#deps.wheel.start(this.#drawTimeout, UNAVAILABLE_MS)
     calls.submit(this.#drawing, nowMs + DRAW_MS_MAX)
   }
 
   #drawEnded(): void {
     this.#drawing = null
     this.#unanswered = false
-    this.#core.wheel.clear(this.#drawTimeout)
+    this.#deps.wheel.clear(this.#drawTimeout)
   }
 
   /** What the waiting takes need now, or that none is left. */
@@ -361,17 +366,17 @@ export class Quota implements AsyncDisposable {
         least: Math.max(1, this.#lackedBy(first)),
       }
     }
-    const waitMs = Math.max(1, Math.ceil(first.timeout.deadlineMs - this.#core.clocks.monotonicMs()))
+    const waitMs = Math.max(1, Math.ceil(first.timeout.deadlineMs - this.#deps.clocks.monotonicMs()))
     return { kind: 'queue', tokens: tokens + this.#advance(), least: first.least, waitMs }
   }
 
   get #isCapable(): boolean {
-    return this.#capable === this.#core.connections.opened
+    return this.#capable === this.#deps.connections.generation
   }
 
   #checkStockBy(dueMs: number): void {
     const alarm = this.#stockAlarm
-    if (alarm.slot < 0 || dueMs < alarm.dueMs) this.#core.wheel.set(alarm, dueMs)
+    if (alarm.slot < 0 || dueMs < alarm.dueMs) this.#deps.wheel.set(alarm, dueMs)
   }
 
   /** Asks for stock if it is short or about to expire. */
@@ -382,7 +387,7 @@ export class Quota implements AsyncDisposable {
     const empty = this.#scarcity.leftMs(stock.cost, nowMs) > 0
     // Stocks never take more than half of a bucket. While it is empty, the request still finds out about a raised limit.
     if (2 * stock.cost > this.#facts.limit && !empty) return
-    const renewMs = (this.#tab?.leftMs(this.#core.timeline) ?? 0) - RENEW_MS
+    const renewMs = (this.#tab?.leftMs(this.#deps.timeline) ?? 0) - RENEW_MS
     const left = this.peek()
     if (renewMs > 0 && left > 0 && left >= Math.min(stock.target, stock.allowed)) {
       this.#checkStockBy(nowMs + renewMs)
@@ -406,7 +411,7 @@ export class Quota implements AsyncDisposable {
   }
 
   #answered(fields: DrawnFields, mark: Mark, connection: number, { kind, least }: Asked, askedMs: number): void {
-    const nowMs = this.#core.clocks.monotonicMs()
+    const nowMs = this.#deps.clocks.monotonicMs()
     const [number, granted, validForMs, retryAfterMs, , , , , pollMs, allowed = 0] = fields
     this.#facts.heard(fields, askedMs)
     this.#capable = pollMs === undefined ? -1 : connection
@@ -421,7 +426,7 @@ export class Quota implements AsyncDisposable {
         this.#before = this.#tab
         this.#tab = new Tab(number, connection, mark)
       }
-      came = this.#tab.granted(granted, validForMs, this.#core.pace.drift, mark)
+      came = this.#tab.granted(granted, validForMs, this.#deps.clockRate.drift, mark)
       borrowed = kind === 'queue' && (retryAfterMs > 0 || this.#waiting.size === 0)
       this.#teller.holds(this.#tab, borrowed, nowMs)
     }
@@ -442,7 +447,7 @@ export class Quota implements AsyncDisposable {
   }
 
   #failed(error: LeaseholdError): void {
-    const nowMs = this.#core.clocks.monotonicMs()
+    const nowMs = this.#deps.clocks.monotonicMs()
     this.#trouble = error
     this.#troubleUntilMs = nowMs + Math.max(UNAVAILABLE_MS, error.retryAfterMs ?? 0)
     if (!error.retryable) {
@@ -459,7 +464,7 @@ export class Quota implements AsyncDisposable {
    * said whether there are tokens.
    */
   #next(nowMs: number, answered = false): void {
-    const { wheel } = this.#core
+    const { wheel } = this.#deps
     const waiting = this.#waiting
     wheel.checkStall()
     const advance = () => {
@@ -489,8 +494,8 @@ export class Quota implements AsyncDisposable {
 
   /** After a take has left: not at once, because the same signal or deadline may be ending the takes behind it. */
   #nextSoon(): void {
-    if (this.#waiting.size === 0) this.#next(this.#core.clocks.monotonicMs())
-    else this.#core.wheel.set(this.#alarm, 0)
+    if (this.#waiting.size === 0) this.#next(this.#deps.clocks.monotonicMs())
+    else this.#deps.wheel.set(this.#alarm, 0)
   }
 
   /** False where it has to wait on. */
@@ -561,6 +566,6 @@ export class Quota implements AsyncDisposable {
 
   /** The process stays alive while somebody waits, also where no request is under way. */
   #hold(on: boolean): void {
-    this.#core.calls.setAwake(this, on)
+    this.#deps.calls.setAwake(this, on)
   }
 }

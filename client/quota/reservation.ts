@@ -1,10 +1,10 @@
 /** Tokens for work whose cost is known only afterwards: so many are taken before it, and what it came to is settled then. Settled once, however often it is said. */
+
 import { checkInteger, LIMITS, TAKE } from '@leasehold/protocol'
-import { parseCallOptions } from '../core/call-options.js'
-import type { Core } from '../core/context.js'
-import { type Known, WAIT_OPTIONS } from '../core/unknown-options.js'
-import { checked, LeaseholdError } from '../errors.js'
+import { checked, invalidArgument } from '../errors.js'
+import { parseCallOptions, type RpcDeps, WAIT_OPTIONS } from '../rpc/call-options.js'
 import type { WaitOptions } from '../types.js'
+import type { Known } from '../util/unknown-options.js'
 import { changeKey, decide, nameOfChange } from './key-requests.js'
 import { exceeded } from './results.js'
 import type { KeyInfo, ReserveOptions } from './types.js'
@@ -16,13 +16,13 @@ export class Reservation {
   readonly key: string
   /** That were taken: none where the quota let the work pass without any (`shadow`, `whenUnavailable: 'allow'`). */
   readonly tokens: number
-  readonly #core: Core
+  readonly #deps: RpcDeps
   readonly #name: string
 
   /** See Quota.reserve. */
-  constructor(core: Core, quota: string, key: string, tokens: number) {
-    this.#core = core
-    this.#name = nameOfChange(core)
+  constructor(deps: RpcDeps, quota: string, key: string, tokens: number) {
+    this.#deps = deps
+    this.#name = nameOfChange(deps)
     this.quota = quota
     this.key = key
     this.tokens = tokens
@@ -33,27 +33,24 @@ export class Reservation {
    * nothing. After an error it can be called again: it counts once.
    */
   async settle(actual: number, options: WaitOptions = {}): Promise<KeyInfo> {
-    const asked = parseCallOptions(this.#core, 'settle', options)
+    const asked = parseCallOptions(this.#deps, 'settle', options)
     checked(() => checkInteger(actual, 'actual', 0, LIMITS.quotaTokensMax))
-    return changeKey(this.#core, this.quota, this.key, actual - this.tokens, this.#name, asked)
+    return changeKey(this.#deps, this.quota, this.key, actual - this.tokens, this.#name, asked)
   }
 }
 
-export async function reserve(core: Core, quota: string, tokens: number, wish: ReserveOptions): Promise<Reservation> {
+export async function reserve(
+  deps: RpcDeps,
+  quota: string,
+  tokens: number,
+  wish: ReserveOptions,
+): Promise<Reservation> {
   // Whoever writes no types may leave it out.
   const { key, plan } = wish ?? {}
-  if (typeof key !== 'string') {
-    throw new LeaseholdError('INVALID_ARGUMENT', `say whose tokens of ${quota}: reserve(${tokens}, { key })`, {
-      executed: 'no',
-    })
-  }
-  const admission = await decide(
-    core,
-    TAKE.all,
-    [{ quota, key, cost: tokens, ...(plan !== undefined && { plan }) }],
-    parseCallOptions(core, 'reserve', wish, OPTIONS),
-  )
+  if (typeof key !== 'string') throw invalidArgument(`say whose tokens of ${quota}: reserve(${tokens}, { key })`)
+  const asked = parseCallOptions(deps, 'reserve', wish, OPTIONS)
+  const admission = await decide(deps, TAKE.all, [{ quota, key, cost: tokens, plan }], asked)
   if (!admission.admitted) throw exceeded(quota, admission.retryAfterMs)
   const { how, taken } = admission
-  return new Reservation(core, quota, key, how === 'key' || how === 'exact' ? taken : 0)
+  return new Reservation(deps, quota, key, how === 'key' || how === 'exact' ? taken : 0)
 }

@@ -1,4 +1,5 @@
 /** What a quota says to who takes from it. The common answers are made once: they are on the hot path. */
+
 import { LeaseholdError, NeverAdmittedError } from '../errors.js'
 import type { TryTaken } from './types.js'
 

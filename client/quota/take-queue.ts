@@ -1,10 +1,11 @@
 /** The takes of one quota that wait in this process, oldest first. Every operation takes constant time. */
+
 import { CRITICALITY, type Criticality } from '@leasehold/protocol'
 import type { LeaseholdError } from '../errors.js'
 import { Timeout } from '../time/timer-wheel.js'
 import type { Taken } from './types.js'
 
-export interface TakeQueueDeps {
+export interface TakeRequest {
   readonly tokens: number
   /** Fewer are of no use to it. */
   readonly least: number
@@ -17,7 +18,7 @@ export interface TakeQueueDeps {
   readonly failed: (error: LeaseholdError) => void
 }
 
-export interface QueuedTake extends TakeQueueDeps {
+export interface QueuedTake extends TakeRequest {
   readonly timeout: Timeout
   older: QueuedTake | null
   newer: QueuedTake | null
@@ -35,8 +36,8 @@ export class TakeQueue {
   #default = 0
   #sheddable = 0
 
-  add(parts: TakeQueueDeps, timedOut: (take: QueuedTake, nowMs: number) => void): QueuedTake {
-    const { tokens, least, sinceMs, scarce, criticality, done, failed } = parts
+  add(request: TakeRequest, timedOut: (take: QueuedTake, nowMs: number) => void): QueuedTake {
+    const { tokens, least, sinceMs, scarce, criticality, done, failed } = request
     const timeout = new Timeout((nowMs) => timedOut(take, nowMs))
     const take: QueuedTake = {
       tokens,

@@ -1,5 +1,6 @@
 /** The shapes of quotas in the library's surface. */
-import type { Bandwidth, QuotaSpec, TakenHow, WhenUnavailable } from '@leasehold/protocol'
+
+import type { Bandwidth, QuotaSpec, TakenHow } from '@leasehold/protocol'
 import type { WaitOptions } from '../types.js'
 
 /**
@@ -118,5 +119,3 @@ export interface TopKeys {
   readonly keys: readonly { readonly key: string; readonly ratePerS: number; readonly errorPerS: number }[]
   readonly totalPerS: number
 }
-
-export type { WhenUnavailable }

@@ -2,10 +2,15 @@
  * Tells the member what became of a quota's tokens where no draw does it anyway: what was spent, soon, since a bucket takes in nothing in its place
  * until then; what is left, before its time is over, since it would be lost. Once for many of them, and never while nothing is held.
  */
-import type { Core } from '../core/context.js'
+
+import { OP } from '@leasehold/protocol'
+import { CallbackCall } from '../rpc/call.js'
+import type { RequestDeps } from '../rpc/request.js'
+import type { Timeline } from '../time/clocks.js'
+import { Alarm, type DeadlineWheel } from '../time/timer-wheel.js'
+import type { ConnectionManager } from '../transport/connection-manager.js'
 import type { Tab } from './allotment.js'
 import type { CachedQuotaSpec } from './cached-spec.js'
-import { Alarm, DrawCall } from './draw-call.js'
 
 const TELL_MS = 250
 /** For each token of the most that can be had at once: a small bucket would stand still for longer than it takes to fill. */
@@ -14,8 +19,14 @@ const TELL_MS_PER_TOKEN = 16
 const GIVE_BACK_MS = 1_000
 const ANSWER_MS_MAX = 500
 
+export interface UsageReporterDeps extends Pick<RequestDeps, 'calls' | 'clocks'> {
+  readonly timeline: Timeline
+  readonly wheel: DeadlineWheel
+  readonly connections: ConnectionManager
+}
+
 export class UsageReporter {
-  readonly #core: Core
+  readonly #deps: UsageReporterDeps
   readonly #quota: string
   readonly #facts: CachedQuotaSpec
   readonly #alarm: Alarm
@@ -28,8 +39,8 @@ export class UsageReporter {
   #borrowed = false
   #hurried = false
 
-  constructor(core: Core, quota: string, facts: CachedQuotaSpec) {
-    this.#core = core
+  constructor(deps: UsageReporterDeps, quota: string, facts: CachedQuotaSpec) {
+    this.#deps = deps
     this.#quota = quota
     this.#facts = facts
     this.#alarm = new Alarm((nowMs) => this.#ring(nowMs))
@@ -46,13 +57,13 @@ export class UsageReporter {
   hurry(nowMs: number): void {
     this.quiet = false
     this.#hurried = true
-    this.#core.wheel.set(this.#alarm, nowMs)
+    this.#deps.wheel.set(this.#alarm, nowMs)
   }
 
   /** Some were spent, the first since it was quiet. */
   spent(): void {
     this.quiet = false
-    this.#wake(this.#core.clocks.monotonicMs())
+    this.#wake(this.#deps.clocks.monotonicMs())
   }
 
   /** What is to be said of it with a message that leaves now: the tab's number, and what was spent and returned. */
@@ -64,13 +75,13 @@ export class UsageReporter {
 
   /** All that is left goes back. `done` is called once the member has heard, or cannot. */
   close(done: () => void): void {
-    this.#core.wheel.clear(this.#alarm)
+    this.#deps.wheel.clear(this.#alarm)
     if (!this.#tell(true, true, done)) done()
   }
 
   /** At the next moment at which there is something to say. */
   #wake(nowMs: number): void {
-    const { timeline, wheel } = this.#core
+    const { timeline, wheel } = this.#deps
     const leftMs = this.#tab?.leftMs(timeline) ?? 0
     const backMs = this.#tab !== null && this.#tab.left > 0 ? Math.max(leftMs / 2, leftMs - GIVE_BACK_MS) : leftMs
     const { limit } = this.#facts
@@ -81,7 +92,7 @@ export class UsageReporter {
   }
 
   #ring(nowMs: number): void {
-    const leftMs = this.#tab?.leftMs(this.#core.timeline) ?? 0
+    const leftMs = this.#tab?.leftMs(this.#deps.timeline) ?? 0
     const unused = this.#borrowed && this.quiet && !this.#hurried
     this.#hurried = false
     const late = (leftMs <= GIVE_BACK_MS || unused) && (this.#tab?.left ?? 0) > 0
@@ -91,13 +102,14 @@ export class UsageReporter {
 
   /** False where it cannot be told any more. `holds`: the process stays alive for the answer. */
   #tell(seal: boolean, holds: boolean, done: () => void): boolean {
-    const { calls, clocks, connections, contact, timeline } = this.#core
+    const { calls, clocks, connections, timeline } = this.#deps
     const tab = this.#tab
-    if (tab === null || !tab.live(timeline) || tab.connection !== connections.opened) return false
+    if (tab === null || !tab.live(timeline) || tab.connection !== connections.generation) return false
     if (seal) tab.seal()
-    if (!contact.open) return false
-    const body = () => [this.#quota, 0, 0, ...this.report(tab)]
-    calls.submit(new DrawCall(body, done, done, holds), clocks.monotonicMs() + ANSWER_MS_MAX)
+    if (!connections.open) return false
+    const fields = () => [this.#quota, 0, 0, ...this.report(tab)]
+    const call = new CallbackCall({ op: OP.draw, holds, fields, answered: done, failed: done })
+    calls.submit(call, clocks.monotonicMs() + ANSWER_MS_MAX)
     return true
   }
 }

@@ -11,9 +11,9 @@ import {
   retryAfter,
   type WhenUnavailable,
 } from '@leasehold/protocol'
-import { ASIDE, heedOptions, type Known } from '../core/unknown-options.js'
 import { LeaseholdError, NeverAdmittedError } from '../errors.js'
 import type { Admission, AdmitOptions, Taken, TakeOptions, TryTaken } from '../quota/types.js'
+import { ASIDE, heedOptions, type Known } from '../util/unknown-options.js'
 import { type KeyAndCost, told, type WishOptions, type WithoutKey, warn, wishOf } from './key-and-cost.js'
 
 /** What of a client is needed here. */

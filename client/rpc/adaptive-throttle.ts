@@ -4,11 +4,12 @@
  * chapter 21). Each kind of work has an account of its own: a member that refuses reads may well take acquires.
  * Must never hold back where less than a fifth is refused, nor for long after the last refusal, and costs two additions an answer while nothing is.
  */
-import { CLASS, CRITICALITY, type Criticality, classOf, type Op } from '@leasehold/protocol'
+
+import { CLASS, CRITICALITY, type Criticality, classOf, type Op } from '@leasehold/protocol/core'
 import { type LeaseholdError, overloaded } from '../errors.js'
 import type { Clocks } from '../time/clocks.js'
+import { jitter } from '../util/backoff.js'
 import type { Call } from './call.js'
-import { jitter } from './retry-budget.js'
 
 /** So many are let through for each that was accepted. */
 const FACTOR = 1.25

@@ -2,7 +2,8 @@
  * One request, through all its attempts: when each was sent, which of them may have been executed, and who wants to know.
  * Never counts an answer from a later moment than before its own attempt was sent.
  */
-import type { Criticality, ErrorCode, Op } from '@leasehold/protocol'
+
+import type { Criticality, ErrorCode, Op } from '@leasehold/protocol/core'
 import type { Executed, LeaseholdError } from '../errors.js'
 import { Deadline } from '../time/timer-wheel.js'
 import type { Mark } from '../time/validity.js'
@@ -74,7 +75,7 @@ export abstract class Call extends Deadline {
   refusal: Refusal | null = null
   table: CallTable | null = null
   /** Where it waits to be sent, and its neighbors while it does. */
-  queue: SendQueue | null = null
+  queue: SendQueue<Call> | null = null
   ahead: Call | null = null
   behind: Call | null = null
   #first: Mark | null = null
@@ -114,5 +115,27 @@ export abstract class Call extends Deadline {
     if (attempt < 1 || attempt > this.attempt) return null
     if (attempt === 1 || attempt <= this.attempt - MARKS_MAX) return this.#first
     return this.#marks[attempt % MARKS_MAX] ?? this.#first
+  }
+}
+
+type CallbackCallOptions = Pick<Call, 'op' | 'fields' | 'answered' | 'failed'> &
+  Partial<Pick<Call, 'holds' | 'patient'>>
+
+/** A call defined by callbacks, for the library's own requests. By default it does not keep the process alive. */
+export class CallbackCall extends Call {
+  override readonly op: Op
+  override readonly patient: boolean
+  override readonly fields: Call['fields']
+  override readonly answered: Call['answered']
+  override readonly failed: Call['failed']
+
+  constructor(options: CallbackCallOptions) {
+    super()
+    this.op = options.op
+    this.holds = options.holds ?? false
+    this.patient = options.patient ?? false
+    this.fields = options.fields
+    this.answered = options.answered
+    this.failed = options.failed
   }
 }

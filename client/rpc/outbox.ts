@@ -3,7 +3,8 @@
  * first; the frame is written once the connection is open, and the moment before is its attempts' mark.
  * Never has more in flight than the member allows, and never makes a renewal or a release wait behind other calls.
  */
-import { CLASS, CRITICALITY, classOf, isChange, RequestFrameWriter } from '@leasehold/protocol'
+
+import { CLASS, CRITICALITY, classOf, isChange, RequestFrameWriter } from '@leasehold/protocol/core'
 import type { Clocks, Timeline } from '../time/clocks.js'
 import { Alarm, type DeadlineWheel } from '../time/timer-wheel.js'
 import type { Mark } from '../time/validity.js'
@@ -23,17 +24,21 @@ const CALM_MS = 2_000
 const TIMEOUT_TOLERANCE = 1.1
 
 /** Members admit reads, pages and writes separately, so each has its own window. */
-const pacedQueues = () => ({ reads: new SendQueue(), pages: new SendQueue(PAGES_MAX), writes: new SendQueue() })
+const pacedQueues = () => ({
+  reads: new SendQueue<Call>(),
+  pages: new SendQueue<Call>(PAGES_MAX),
+  writes: new SendQueue<Call>(),
+})
 
-const unpacedQueue = () => new SendQueue(Number.POSITIVE_INFINITY, Number.POSITIVE_INFINITY)
-const hasCalls = ({ size }: SendQueue): boolean => size > 0
+const unpacedQueue = () => new SendQueue<Call>(Number.POSITIVE_INFINITY, Number.POSITIVE_INFINITY)
+const hasCalls = ({ size }: SendQueue<Call>): boolean => size > 0
 
 export interface OutboxDeps {
   readonly clocks: Clocks
   readonly timeline: Timeline
   readonly wheel: DeadlineWheel
   readonly session: Session
-  readonly contact: ConnectionManager
+  readonly connections: ConnectionManager
   /** An attempt of this call leaves with the frame. */
   readonly sent: (call: Call, nowMs: number) => void
   /** This call cannot be written. */
@@ -43,7 +48,7 @@ export interface OutboxDeps {
 }
 
 export class Outbox {
-  readonly #parts: OutboxDeps
+  readonly #deps: OutboxDeps
   readonly #writer = new RequestFrameWriter()
   readonly #renewals = unpacedQueue()
   /** Releases, cancels, and the library's own requests. */
@@ -53,7 +58,7 @@ export class Outbox {
   /** By criticality. */
   readonly #paced = [pacedQueues(), pacedQueues(), pacedQueues()] as const
   /** In order of priority. */
-  readonly #queues: readonly SendQueue[] = [
+  readonly #queues: readonly SendQueue<Call>[] = [
     this.#renewals,
     this.#urgent,
     this.#unpaced,
@@ -72,8 +77,8 @@ export class Outbox {
   #alone = false
   readonly #flushTask = () => this.#flush()
 
-  constructor(parts: OutboxDeps) {
-    this.#parts = parts
+  constructor(deps: OutboxDeps) {
+    this.#deps = deps
   }
 
   /** Sends the call with the frame of this turn, or when its queue allows. */
@@ -125,7 +130,7 @@ export class Outbox {
       queue.paused = false
       this.schedule()
     })
-    this.#parts.wheel.set(resume, resumeMs)
+    this.#deps.wheel.set(resume, resumeMs)
   }
 
   /** The connection is gone, and the next member has its own capacity. */
@@ -137,7 +142,7 @@ export class Outbox {
   schedule(): void {
     if (this.#scheduled || !this.#queues.some(hasCalls)) return
     this.#scheduled = true
-    const { clocks } = this.#parts
+    const { clocks } = this.#deps
     // A turn of the loop is worth its time where others come along.
     if (this.#alone && this.#inFlight === 0) clocks.next(this.#flushTask)
     else clocks.soon(this.#flushTask)
@@ -157,34 +162,34 @@ export class Outbox {
 
   #flush(): void {
     this.#scheduled = false
-    const { contact, timeline, wheel } = this.#parts
-    if (!contact.open) {
-      contact.want()
+    const { connections, timeline, wheel } = this.#deps
+    if (!connections.open) {
+      connections.want()
       return
     }
     wheel.checkStall()
     const mark = timeline.mark()
     for (const queue of this.#queues) if (queue.size > 0) this.#write(queue, mark)
     this.#alone = this.#writer.count === 1
-    if (this.#writer.count > 0) contact.send(this.#writer.take())
-    if (this.#untimed.length > 0) this.#parts.askTime()
+    if (this.#writer.count > 0) connections.send(this.#writer.take())
+    if (this.#untimed.length > 0) this.#deps.askTime()
   }
 
-  #queueOf({ op, deferrable, criticality, timeoutMs }: Call): SendQueue {
+  #queueOf({ op, deferrable, criticality, timeoutMs }: Call): SendQueue<Call> {
     const workClass = classOf(op, 1)
     if (workClass === CLASS.renew) return this.#renewals
     if (workClass === CLASS.release || !deferrable) return this.#urgent
     const { reads, pages, writes } = this.#paced[criticality!]
     if (workClass >= CLASS.staleRead) return pages
-    if (timeoutMs <= this.#outlastedMs * TIMEOUT_TOLERANCE && this.#parts.clocks.monotonicMs() < this.#calmAtMs)
+    if (timeoutMs <= this.#outlastedMs * TIMEOUT_TOLERANCE && this.#deps.clocks.monotonicMs() < this.#calmAtMs)
       return this.#unpaced
     return isChange(op) ? writes : reads
   }
 
   /** Writes as many as may be in flight. */
-  #write(queue: SendQueue, mark: Mark): void {
-    const { contact, session } = this.#parts
-    const { inFlightMax } = contact.limits
+  #write(queue: SendQueue<Call>, mark: Mark): void {
+    const { connections, session } = this.#deps
+    const { inFlightMax } = connections.limits
     const urgent = queue === this.#renewals || queue === this.#urgent
     const limit = urgent ? inFlightMax : Math.ceil(inFlightMax * (1 - RESERVED))
     while (this.#inFlight < limit) {
@@ -196,16 +201,16 @@ export class Outbox {
   }
 
   #writeOne(call: Call, mark: Mark): void {
-    const { contact, sent, unsendable } = this.#parts
+    const { connections, sent, unsendable } = this.#deps
     const writer = this.#writer
     const nowMs = mark.monotonicMs
     const remainingMs = Math.ceil(call.deadlineMs - nowMs)
     const criticality = call.criticality!
     try {
       const fields = call.fields()
-      if (writer.count >= contact.limits.frameRequestsMax) contact.send(writer.take())
+      if (writer.count >= connections.limits.frameRequestsMax) connections.send(writer.take())
       if (!writer.add(call.op, call.attempt + 1, call.id, remainingMs, fields, criticality)) {
-        contact.send(writer.take())
+        connections.send(writer.take())
         writer.add(call.op, call.attempt + 1, call.id, remainingMs, fields, criticality)
       }
     } catch (error) {

@@ -2,6 +2,7 @@
  * The requests that are not yet answered: hands them to the outbox, matches answers to attempts, tries again within the
  * budget and the deadline, and fails what has no answer by then. One layer retries, and this is it.
  */
+
 import {
   CLASS,
   CRITICALITY,
@@ -15,20 +16,18 @@ import {
   OP,
   QUEUED,
   type WireReply,
-} from '@leasehold/protocol'
-import { closed, fateOf, LeaseholdError, noAnswer, overloaded } from '../errors.js'
+} from '@leasehold/protocol/core'
+import { closed, LeaseholdError, overloaded } from '../errors.js'
 import type { StatsRecorder } from '../stats/recorder.js'
-import type { Clocks, Timeline } from '../time/clocks.js'
-import type { DeadlineWheel } from '../time/timer-wheel.js'
-import type { ConnectionManager } from '../transport/connection-manager.js'
+import { BACKOFF_BASE_MS } from '../util/backoff.js'
 import { AdaptiveThrottle, weightOf } from './adaptive-throttle.js'
 import { type Call, type CallTable, STATE } from './call.js'
 import { LocalRejections } from './local-rejections.js'
-import { Outbox } from './outbox.js'
+import { Outbox, type OutboxDeps } from './outbox.js'
 import { ProcessKeepAlive } from './process-keep-alive.js'
-import { BACKOFF_BASE_MS, type RetryBudget } from './retry-budget.js'
+import { fateOf, noAnswer } from './reply-errors.js'
+import type { RetryBudget } from './retry-budget.js'
 import type { RetryController } from './retry-controller.js'
-import type { Session } from './session.js'
 
 /** After so long without an answer, somebody asks whether the member is there at all. */
 const SUSPECT_MS = 250
@@ -43,24 +42,17 @@ const ELSEWHERE: ReadonlySet<ErrorCode> = new Set(['NO_QUORUM', 'SHUTTING_DOWN']
 /** Sent while the client closes. */
 const GOODBYES: ReadonlySet<number> = new Set([OP.cancelWait, OP.release, OP.workerLeave])
 
-export interface PendingCallsDeps {
-  readonly clocks: Clocks
-  readonly timeline: Timeline
-  readonly wheel: DeadlineWheel
-  readonly session: Session
-  readonly contact: ConnectionManager
-  readonly thrift: RetryController
-  readonly journal: StatsRecorder
+export interface PendingCallsDeps extends Omit<OutboxDeps, 'sent' | 'unsendable'> {
+  readonly retryController: RetryController
+  readonly stats: StatsRecorder
   /** An attempt without an answer for so long is made again, budget permitting. */
   readonly attemptMs: number
   /** Of requests that say nothing of their own. */
   readonly criticality: Criticality
-  /** Calls wait for the cluster time: ask for it, then call timed(). */
-  readonly askTime: () => void
 }
 
 export class PendingCalls implements CallTable {
-  readonly #parts: PendingCallsDeps
+  readonly #deps: PendingCallsDeps
   readonly #outbox: Outbox
   readonly #byId = new Map<number, Call>()
   /** Ids that answers still refer to after their request was answered: watches. */
@@ -75,16 +67,16 @@ export class PendingCalls implements CallTable {
   /** Called when the last request has its answer. */
   whenIdle: (() => void) | null = null
 
-  constructor(parts: PendingCallsDeps) {
-    this.#parts = parts
-    this.#restraint = new AdaptiveThrottle(parts.session.seed)
-    this.#turnedBack = new LocalRejections(parts.clocks)
+  constructor(deps: PendingCallsDeps) {
+    this.#deps = deps
+    this.#restraint = new AdaptiveThrottle(deps.session.seed)
+    this.#turnedBack = new LocalRejections(deps.clocks)
     this.#vigil = new ProcessKeepAlive((on) => {
-      parts.contact.hold(on)
-      parts.wheel.hold(on)
+      deps.connections.hold(on)
+      deps.wheel.hold(on)
     })
     this.#outbox = new Outbox({
-      ...parts,
+      ...deps,
       sent: (call, nowMs) => this.#sent(call, nowMs),
       unsendable: (call, error) =>
         this.#fail(call, new LeaseholdError('INVALID_ARGUMENT', error.message, { executed: call.executed })),
@@ -98,26 +90,26 @@ export class PendingCalls implements CallTable {
 
   /** Hands a call in. `startMs`: not before then (it is itself a retry, and pays for it). Its end is told by answered() or failed(), later. */
   submit(call: Call, deadlineMs: number, startMs = 0): void {
-    const { criticality, journal } = this.#parts
-    journal.asked(call)
+    const { criticality, stats } = this.#deps
+    stats.asked(call)
     call.criticality = weightOf(call.op, call.criticality ?? criticality)
     const refusal = this.#refusalOf(call)
     if (refusal !== null) {
-      journal.gaveUp(call, refusal.code)
+      stats.gaveUp(call, refusal.code)
       this.#turnedBack.add(call, refusal)
       return
     }
     call.id = this.#newId()
     call.table = this
     call.deadlineMs = deadlineMs
-    call.timeoutMs = deadlineMs - this.#parts.clocks.monotonicMs()
+    call.timeoutMs = deadlineMs - this.#deps.clocks.monotonicMs()
     this.#byId.set(call.id, call)
     if (call.holds) this.#vigil.enter()
     if (startMs > 0) {
       call.state = STATE.backoff
-      this.#parts.wheel.set(call, Math.min(startMs, deadlineMs))
+      this.#deps.wheel.set(call, Math.min(startMs, deadlineMs))
     } else {
-      this.#parts.wheel.set(call, deadlineMs)
+      this.#deps.wheel.set(call, deadlineMs)
       this.#outbox.add(call)
     }
   }
@@ -126,7 +118,7 @@ export class PendingCalls implements CallTable {
   withdraw(call: Call): void {
     if (call.id === 0 || this.#byId.get(call.id) !== call) return
     this.#remove(call)
-    this.#parts.journal.gaveUp(call, 'ABORTED')
+    this.#deps.stats.gaveUp(call, 'ABORTED')
     this.#outbox.schedule()
   }
 
@@ -140,7 +132,7 @@ export class PendingCalls implements CallTable {
 
   /** Keeps the process alive as long as somebody waits for what no request stands for: the next event of a watch. */
   setAwake(who: object, on: boolean): void {
-    if (this.#vigil.set(who, on) && on) this.#parts.contact.listen()
+    if (this.#vigil.set(who, on) && on) this.#deps.connections.listen()
   }
 
   /** The cluster time is known, or cannot be had. */
@@ -179,11 +171,11 @@ export class PendingCalls implements CallTable {
   /** There is a connection: what was under way when the last one went is sent again, for one token of each budget. */
   opened(): void {
     this.#restraint.forget()
-    const nowMs = this.#parts.clocks.monotonicMs()
+    const nowMs = this.#deps.clocks.monotonicMs()
     const paid = new Map<RetryBudget, boolean>()
     for (const call of this.#byId.values()) {
       if (call.state !== STATE.stranded) continue
-      const budget = this.#parts.thrift.budgetOf(call)
+      const budget = this.#deps.retryController.budgetOf(call)
       if (!paid.has(budget)) paid.set(budget, budget.spend(nowMs))
       if (paid.get(budget)) this.#outbox.add(call)
       else this.#waitForBudget(call, nowMs)
@@ -198,7 +190,7 @@ export class PendingCalls implements CallTable {
     for (const call of this.#byId.values()) {
       if (call.state === STATE.sent || call.state === STATE.queued) this.#strand(call)
     }
-    if (this.#byId.size > 0) this.#parts.contact.want()
+    if (this.#byId.size > 0) this.#deps.connections.want()
   }
 
   /** The cluster will not have this client. */
@@ -208,7 +200,7 @@ export class PendingCalls implements CallTable {
   }
 
   replies(replies: readonly WireReply[]): void {
-    const nowMs = this.#parts.clocks.monotonicMs()
+    const nowMs = this.#deps.clocks.monotonicMs()
     for (const [id, attempt, code, fields] of replies) {
       const call = this.#byId.get(id)
       if (call !== undefined) this.#reply(call, attempt, code, fields, nowMs)
@@ -235,24 +227,24 @@ export class PendingCalls implements CallTable {
       return
     }
     if (call.state === STATE.sent || call.state === STATE.queued) {
-      this.#parts.contact.suspect()
-      const { attemptMs, thrift } = this.#parts
+      this.#deps.connections.suspect()
+      const { attemptMs, retryController } = this.#deps
       if (call.state === STATE.sent && nowMs < call.sentMs + attemptMs) {
-        this.#parts.wheel.set(call, Math.min(call.deadlineMs, call.sentMs + attemptMs, nowMs + SUSPECT_MS))
+        this.#deps.wheel.set(call, Math.min(call.deadlineMs, call.sentMs + attemptMs, nowMs + SUSPECT_MS))
         return
       }
-      const waitMs = thrift.waitMs(call, nowMs)
+      const waitMs = retryController.waitMs(call, nowMs)
       // Without budget the attempt stays in flight: its answer may still come, and its slot must not admit more.
-      if (waitMs > 0) this.#parts.wheel.set(call, Math.min(call.deadlineMs, nowMs + waitMs))
-      else if (call.patient) this.#backOff(call, nowMs, thrift.pauseMs(call, nowMs, 0))
+      if (waitMs > 0) this.#deps.wheel.set(call, Math.min(call.deadlineMs, nowMs + waitMs))
+      else if (call.patient) this.#backOff(call, nowMs, retryController.pauseMs(call, nowMs, 0))
       else this.#again(call, nowMs)
       return
     }
-    this.#parts.wheel.set(call, call.deadlineMs)
+    this.#deps.wheel.set(call, call.deadlineMs)
   }
 
   #expire(call: Call, nowMs: number): void {
-    const congested = call.queue?.congested === true && this.#parts.contact.open
+    const congested = call.queue?.congested === true && this.#deps.connections.open
     if (congested) this.#outbox.expired(call, nowMs)
     if (congested && call.state === STATE.ready) {
       const detail =
@@ -264,7 +256,7 @@ export class PendingCalls implements CallTable {
 
   /** Why a call has no answer: the last refusal, or else that nobody answered. */
   errorOf(call: Call): LeaseholdError {
-    return noAnswer(call, this.#parts.contact)
+    return noAnswer(call, this.#deps.connections)
   }
 
   #reply(call: Call, attempt: number, code: number, fields: readonly unknown[], nowMs: number): void {
@@ -279,13 +271,13 @@ export class PendingCalls implements CallTable {
       this.#turnedAway(call, attempt, error, fields)
       return
     }
-    const { contact, journal, thrift } = this.#parts
-    thrift.budgetOf(call).success()
+    const { connections, stats, retryController } = this.#deps
+    retryController.budgetOf(call).success()
     this.#accepted(call, nowMs)
-    contact.served()
+    connections.served()
     this.#remove(call)
     if (this.#poor.size > 0) this.#relieve()
-    journal.answered(call, code)
+    stats.answered(call, code)
     call.answered(code, fields, mark)
   }
 
@@ -294,13 +286,13 @@ export class PendingCalls implements CallTable {
     this.#restraint.accepted(call)
     call.queue!.accepted(nowMs - call.sentMs)
     // The window avoids refusals, so a backlog behind it is what remains of the overload.
-    if (call.queue!.congested) this.#parts.contact.overloaded()
+    if (call.queue!.congested) this.#deps.connections.overloaded()
   }
 
   /** The cluster serves again: those who only saved its strength go on together, in one frame. */
   #relieve(): void {
     for (const call of this.#poor) {
-      this.#parts.wheel.set(call, call.deadlineMs)
+      this.#deps.wheel.set(call, call.deadlineMs)
       this.#outbox.add(call)
     }
     this.#poor.clear()
@@ -311,21 +303,21 @@ export class PendingCalls implements CallTable {
     call.queued = true
     if (attempt !== call.attempt || call.state !== STATE.sent) return
     this.#outbox.setState(call, STATE.queued)
-    this.#parts.contact.served()
-    this.#parts.contact.listen()
+    this.#deps.connections.served()
+    this.#deps.connections.listen()
     if (this.#poor.size > 0) this.#relieve()
-    const patienceMs = call.queuedForMs() + this.#parts.attemptMs
-    this.#parts.wheel.set(call, Math.min(call.deadlineMs, nowMs + patienceMs))
+    const patienceMs = call.queuedForMs() + this.#deps.attemptMs
+    this.#deps.wheel.set(call, Math.min(call.deadlineMs, nowMs + patienceMs))
   }
 
   #turnedAway(call: Call, attempt: number, code: ErrorCode, fields: readonly unknown[]): void {
     const detail = typeof fields[0] === 'string' ? fields[0] : ''
     const retryAfterMs = typeof fields[1] === 'number' && fields[1] > 0 ? fields[1] : 0
-    const nowMs = this.#parts.clocks.monotonicMs()
+    const nowMs = this.#deps.clocks.monotonicMs()
     call.refusal = { code, detail, retryAfterMs, more: fields.slice(2) }
-    this.#parts.journal.refused(code)
+    this.#deps.stats.refused(code)
     if (fateOf(code) === 'no') call.open--
-    if (code === 'OVERLOADED') this.#parts.contact.overloaded()
+    if (code === 'OVERLOADED') this.#deps.connections.overloaded()
     if (attempt !== call.attempt || call.state === STATE.backoff || call.state === STATE.ready) return
     if (code === 'OVERLOADED') {
       this.#outbox.refused(nowMs)
@@ -336,19 +328,20 @@ export class PendingCalls implements CallTable {
       this.#fail(call, this.errorOf(call))
       return
     }
-    if (ELSEWHERE.has(code) && this.#parts.contact.leave(detail)) {
+    if (ELSEWHERE.has(code) && this.#deps.connections.leave(detail)) {
       this.#strand(call)
       return
     }
-    const { thrift } = this.#parts
+    const { retryController } = this.#deps
     // An outage may end at any moment, so the backoff leaves time for another attempt.
     const pauseMsMax =
       code === 'OVERLOADED'
         ? Number.POSITIVE_INFINITY
         : Math.max((call.deadlineMs - nowMs) / 2, retryAfterMs, BACKOFF_BASE_MS)
-    const pauseMs = Math.min(thrift.pauseMs(call, nowMs, retryAfterMs), pauseMsMax)
+    const pauseMs = Math.min(retryController.pauseMs(call, nowMs, retryAfterMs), pauseMsMax)
     const poor =
-      !thrift.waitsForBudget(call) && (thrift.waitMs(call, nowMs) > 0 || this.#restraint.forbidsRetry(call, nowMs))
+      !retryController.waitsForBudget(call) &&
+      (retryController.waitMs(call, nowMs) > 0 || this.#restraint.forbidsRetry(call, nowMs))
     // The next answer takes as long as this one did, unless the member stalled.
     const tookMs = nowMs - call.sentMs
     const answeredMs = nowMs + pauseMs + (tookMs < STALL_MS ? tookMs : 0)
@@ -361,11 +354,12 @@ export class PendingCalls implements CallTable {
    * That cannot become a retry storm: the window shrinks, so each further attempt needs an answer or a pause first.
    */
   #requeue(call: Call, nowMs: number, retryAfterMs: number): boolean {
-    const { thrift, wheel } = this.#parts
-    if (!this.#outbox.paces(call) || thrift.isOnce(call) || call.criticality === CRITICALITY.sheddable) return false
+    const { retryController, wheel } = this.#deps
+    if (!this.#outbox.paces(call) || retryController.isOnce(call) || call.criticality === CRITICALITY.sheddable)
+      return false
     const stalled = nowMs - call.sentMs >= STALL_MS
     if (!stalled && !call.queue!.bursting) return false
-    const resumeMs = nowMs + thrift.pauseMs(call, nowMs, retryAfterMs)
+    const resumeMs = nowMs + retryController.pauseMs(call, nowMs, retryAfterMs)
     call.refusal = null
     wheel.set(call, call.deadlineMs)
     if (call.queue!.bursting) this.#outbox.requeue(call, resumeMs)
@@ -380,50 +374,50 @@ export class PendingCalls implements CallTable {
       const detail = `more than ${CALLS_MAX} requests of this client wait for an answer`
       return new LeaseholdError('LIMIT_REACHED', detail, { executed: 'no' })
     }
-    const heldBack = this.#restraint.judge(call, this.#parts.clocks)
-    if (heldBack !== null) this.#parts.journal.heldBack++
+    const heldBack = this.#restraint.judge(call, this.#deps.clocks)
+    if (heldBack !== null) this.#deps.stats.heldBack++
     return heldBack
   }
 
   #waitForBudget(call: Call, nowMs: number): void {
-    this.#backOff(call, nowMs, this.#parts.thrift.budgetOf(call).waitMs(nowMs))
+    this.#backOff(call, nowMs, this.#deps.retryController.budgetOf(call).waitMs(nowMs))
     this.#poor.add(call)
   }
 
   #backOff(call: Call, nowMs: number, pauseMs: number): void {
     this.#outbox.setState(call, STATE.backoff)
-    this.#parts.wheel.set(call, Math.min(call.deadlineMs, nowMs + pauseMs))
+    this.#deps.wheel.set(call, Math.min(call.deadlineMs, nowMs + pauseMs))
   }
 
   /** It is sent again with the next connection, if at all. */
   #strand(call: Call): void {
-    if (this.#parts.thrift.isOnce(call)) {
+    if (this.#deps.retryController.isOnce(call)) {
       this.#fail(call, this.errorOf(call))
       return
     }
     this.#outbox.setState(call, STATE.stranded)
-    this.#parts.wheel.set(call, call.deadlineMs)
+    this.#deps.wheel.set(call, call.deadlineMs)
   }
 
   /** The pause is over: another attempt, if the budget has it. Otherwise it waits for the budget, or fails. */
   #again(call: Call, nowMs: number): void {
     const waited = this.#poor.delete(call)
-    if (this.#parts.thrift.spend(call, nowMs)) {
-      this.#parts.wheel.set(call, call.deadlineMs)
+    if (this.#deps.retryController.spend(call, nowMs)) {
+      this.#deps.wheel.set(call, call.deadlineMs)
       this.#outbox.add(call)
-    } else if (waited || this.#parts.thrift.waitsForBudget(call)) this.#waitForBudget(call, nowMs)
+    } else if (waited || this.#deps.retryController.waitsForBudget(call)) this.#waitForBudget(call, nowMs)
     else this.#fail(call, this.errorOf(call))
   }
 
   #sent(call: Call, nowMs: number): void {
-    const { attemptMs, journal, wheel } = this.#parts
-    journal.sent(call)
+    const { attemptMs, stats, wheel } = this.#deps
+    stats.sent(call)
     wheel.set(call, Math.min(call.deadlineMs, nowMs + Math.min(attemptMs, SUSPECT_MS)))
   }
 
   #fail(call: Call, error: LeaseholdError): void {
     this.#remove(call)
-    this.#parts.journal.gaveUp(call, error.code)
+    this.#deps.stats.gaveUp(call, error.code)
     call.failed(error)
   }
 
@@ -431,7 +425,7 @@ export class PendingCalls implements CallTable {
     this.#byId.delete(call.id)
     this.#poor.delete(call)
     this.#outbox.setState(call, STATE.idle)
-    this.#parts.wheel.clear(call)
+    this.#deps.wheel.clear(call)
     if (call.holds) this.#vigil.leave()
     if (this.#byId.size === 0) this.whenIdle?.()
   }

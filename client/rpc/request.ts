@@ -1,10 +1,30 @@
 /** A request with one answer, as a promise: everything but acquires, renewals, cancels and watches. */
-import { type Criticality, ERRORS, errorOfWire, type LossReason, OK, type Op } from '@leasehold/protocol'
-import type { Core } from '../core/context.js'
+
+import {
+  type Criticality,
+  ERRORS,
+  type ErrorCode,
+  errorOfWire,
+  type LossReason,
+  OK,
+  OP,
+  type Op,
+  type TimeFields,
+} from '@leasehold/protocol/core'
 import { aborted, LeaseholdError, LeaseLostError } from '../errors.js'
+import type { Clocks } from '../time/clocks.js'
 import type { Mark } from '../time/validity.js'
 import { onAbort } from '../util/abort.js'
 import { Call } from './call.js'
+import type { PendingCalls } from './pending-calls.js'
+import type { Session } from './session.js'
+
+/** What it takes to send a request. */
+export interface RequestDeps {
+  readonly clocks: Clocks
+  readonly session: Session
+  readonly calls: PendingCalls
+}
 
 export interface AskOptions {
   readonly signal?: AbortSignal | undefined
@@ -18,7 +38,7 @@ class Ask<T> extends Call {
   override readonly timed: boolean
   override readonly deferrable: boolean
   readonly #body: () => readonly unknown[]
-  readonly #read: Request<T>['read']
+  readonly #read: ReplyReader<T>
   readonly #resolve: (value: T) => void
   readonly #reject: (error: unknown) => void
   stopListening = () => {}
@@ -52,12 +72,14 @@ class Ask<T> extends Call {
   }
 }
 
+/** Turns a reply into a result, or throws. `code` is OK or an error's wire code. `mark` precedes the answered attempt. */
+export type ReplyReader<T> = (code: number, fields: readonly unknown[], mark: Mark) => T
+
 export interface Request<T> {
   readonly op: Op
   /** Called once per attempt. */
   readonly body: () => readonly unknown[]
-  /** Makes the result, or throws. `code` is OK or the wire number of an error that is an outcome; `mark`: before the answered attempt was sent. */
-  readonly read: (code: number, fields: readonly unknown[], mark: Mark) => T
+  readonly read: ReplyReader<T>
   /** Carries a request token. */
   readonly timed?: boolean
   /** Whether the process stays alive for the answer; by default it does. */
@@ -65,7 +87,7 @@ export interface Request<T> {
 }
 
 /** Sends the request; rejects with what `read` throws, ABORTED, or a LeaseholdError of the transport. */
-export function ask<T>(core: Core, request: Request<T>, options: AskOptions): Promise<T> {
+export function ask<T>(deps: RequestDeps, request: Request<T>, options: AskOptions): Promise<T> {
   const { signal } = options
   if (signal?.aborted) return Promise.reject(aborted(signal, 'no'))
   return new Promise((resolve, reject) => {
@@ -73,15 +95,55 @@ export function ask<T>(core: Core, request: Request<T>, options: AskOptions): Pr
     call.criticality = options.criticality ?? null
     if (signal !== undefined) {
       call.stopListening = onAbort(signal, () => {
-        core.calls.withdraw(call)
+        deps.calls.withdraw(call)
         reject(aborted(signal, call.executed))
       })
     }
-    core.calls.submit(call, core.clocks.monotonicMs() + options.timeoutMs)
+    deps.calls.submit(call, deps.clocks.monotonicMs() + options.timeoutMs)
   })
 }
 
-/** The error that an outcome's reply stands for. For what says more than its code, see the callers. */
+/**
+ * Sends a write with a request token, so that the cluster executes it once however many attempts arrive, and gives each
+ * the same reply. `args` are the fields that follow the request token.
+ */
+export function sendMutation<T>(
+  deps: RequestDeps,
+  { op, args, read }: { readonly op: Op; readonly args: readonly unknown[]; readonly read: ReplyReader<T> },
+  options: AskOptions,
+): Promise<T> {
+  const { session } = deps
+  const seq = session.open()
+  let knownMs: number | null = null
+  const body = () => {
+    // Every attempt carries the cluster time of the first one. The cluster uses it to detect stale requests.
+    knownMs ??= session.knownMs() ?? 0
+    return [seq, session.lowest, knownMs, ...args]
+  }
+  return ask(deps, { op, timed: true, body, read }, options).finally(() => session.answered(seq))
+}
+
+/** Requests the cluster time and records it in the session. */
+export function fetchClusterTime(deps: RequestDeps, options: AskOptions, holds: boolean): Promise<void> {
+  const read = (_: number, fields: readonly unknown[]) => deps.session.learn((fields as TimeFields)[0])
+  return ask(deps, { op: OP.time, body: () => [], read, holds }, options)
+}
+
+/** A reader that parses an OK reply and throws on any other. */
+export function expectOk<Fields, T>(parse: (fields: Fields) => T): ReplyReader<T> {
+  return (code, fields) => {
+    if (code !== OK) throw outcomeError(code, fields)
+    return parse(fields as Fields)
+  }
+}
+
+/** Like `expectOk`, but the result is null if the reply is the error `notFound`. */
+export function okOrNull<Fields, T>(notFound: ErrorCode, parse: (fields: Fields) => T): ReplyReader<T | null> {
+  const read = expectOk(parse)
+  return (code, fields, mark) => (code === ERRORS[notFound].wire ? null : read(code, fields, mark))
+}
+
+/** The error for a reply that reports a definitive failure. */
 export function outcomeError(code: number, fields: readonly unknown[]): LeaseholdError {
   const error = errorOfWire(code)
   const detail = typeof fields[0] === 'string' ? fields[0] : ERRORS[error].title
@@ -93,5 +155,3 @@ export function grantError(leaseName: string, code: number, fields: readonly unk
   if (code !== ERRORS.LEASE_LOST.wire) return outcomeError(code, fields)
   return new LeaseLostError(leaseName, Number(fields[0]), fields[1] as LossReason)
 }
-
-export const isOk = (code: number) => code === OK

@@ -2,10 +2,10 @@
  * When to try again, and how often at most. Jitter is a function of (client, request, attempt), so that a run can be
  * replayed; the budget keeps a sick server from being buried by those who mean well.
  */
-import { LIMITS } from '@leasehold/protocol'
 
-export const BACKOFF_BASE_MS = 50
-export const BACKOFF_MAX_MS = 2_000
+import { LIMITS } from '@leasehold/protocol/core'
+import { BACKOFF_BASE_MS, BACKOFF_MAX_MS, jitter } from '../util/backoff.js'
+
 /** Of renewals: once there is a leader again, holders are back within the time for which a new term ends nothing. */
 export const RENEWAL_PAUSE_MS_MAX = LIMITS.holdMs
 
@@ -33,32 +33,6 @@ export const NO_RETRIES: RetryPolicy = { ...RETRIES, start: 0, max: 0 }
 
 /** An empty budget still lets one retry through this often: or else a long grant would outlive an outage and die of thrift. */
 export const PROBE_EVERY_MS = LIMITS.holdMs
-
-/** Full jitter in [0, 1) from three 32-bit numbers: two rounds of the finaliser of MurmurHash3. */
-export function jitter(client: number, request: number, attempt: number): number {
-  let h = Math.imul(client ^ 0x9e3779b9, 0x85ebca6b) ^ mix(request + 0x7f4a7c15)
-  h = mix(h ^ Math.imul(attempt + 1, 0xc2b2ae35))
-  return (mix(h) >>> 0) / 0x1_0000_0000
-}
-
-function mix(value: number): number {
-  let h = value | 0
-  h = Math.imul(h ^ (h >>> 16), 0x85ebca6b)
-  h = Math.imul(h ^ (h >>> 13), 0xc2b2ae35)
-  return h ^ (h >>> 16)
-}
-
-/** Milliseconds to wait after this attempt (1, 2, 3 ...) has failed: uniform below a bound that doubles ("full jitter"). */
-export function backoffMs(
-  client: number,
-  request: number,
-  attempt: number,
-  maxMs: number = BACKOFF_MAX_MS,
-  baseMs: number = BACKOFF_BASE_MS,
-): number {
-  const boundMs = Math.min(maxMs, baseMs * 2 ** Math.min(attempt - 1, 16))
-  return jitter(client, request, attempt) * boundMs
-}
 
 /** The same where the member has said when to come back: no sooner, and spread behind that moment. `roomMs`: behind it, at most. */
 export function hintedMs(client: number, request: number, attempt: number, hintMs: number, roomMs: number): number {

@@ -2,9 +2,11 @@
  * On whose account a request is tried again, and after which pause. Those that nobody else would repeat (renewals, releases, cancels, a place in a queue)
  * go on also where a client is to try nothing again.
  */
-import type { ErrorCode } from '@leasehold/protocol'
+
+import type { ErrorCode } from '@leasehold/protocol/core'
+import { backoffMs } from '../util/backoff.js'
 import type { Call } from './call.js'
-import { backoffMs, hintedMs, RENEWAL_PAUSE_MS_MAX, RetryBudget, type RetryPolicy } from './retry-budget.js'
+import { hintedMs, RENEWAL_PAUSE_MS_MAX, RetryBudget, type RetryPolicy } from './retry-budget.js'
 
 const OUTAGE: ReadonlySet<ErrorCode> = new Set(['NO_QUORUM', 'SHUTTING_DOWN', 'OUTCOME_UNKNOWN'])
 

@@ -5,7 +5,6 @@
  * Normally the order is FIFO. While the member is congested, later arrivals go first (adaptive LIFO): if the overload lasts,
  * FIFO would send every call just before its deadline. Calls of one event-loop turn always keep their order.
  */
-import type { Call } from './call.js'
 
 /** A member's admission limit leaves each client about this many requests, unless others overload it. More are a burst. */
 const BURST_MIN = 32
@@ -17,7 +16,15 @@ const INCREASE = 1 / 16
 /** A longer round trip was a stall of the member, and predicts nothing. */
 const ROUND_TRIP_MS_MAX = 500
 
-export class SendQueue {
+/** A node of the queue's intrusive list. */
+export interface QueueItem<Item> {
+  readonly attempt: number
+  readonly deadlineMs: number
+  ahead: Item | null
+  behind: Item | null
+}
+
+export class SendQueue<Call extends QueueItem<Call>> {
   /** Sent and not yet answered. */
   inFlight = 0
   /** The member has refused part of a burst, and the backlog has not drained since. */

@@ -3,7 +3,8 @@
  * numbers that name its requests, the lowest of them still unanswered, and the cluster time that it knows.
  * Never uses a number twice, and never raises the mark over a request whose fate is open.
  */
-import { LIMITS } from '@leasehold/protocol'
+
+import { LIMITS } from '@leasehold/protocol/core'
 import type { Timeline } from '../time/clocks.js'
 import type { Mark } from '../time/validity.js'
 

@@ -2,9 +2,8 @@
  * What a client has done, in numbers, and what it does, for whoever subscribes to its channels. A number costs an addition, and a channel without a subscriber
  * one look: nothing is made for nobody.
  */
-import { type ErrorCode, errorOfWire, OFFERED, OK, OP, type Op } from '@leasehold/protocol'
-import type { World } from '../core/environment.js'
-import type { Call } from '../rpc/call.js'
+
+import { type ErrorCode, errorOfWire, OFFERED, OK, OP, type Op } from '@leasehold/protocol/core'
 import type { Clocks } from '../time/clocks.js'
 import type { Channel, Channels, ConnectionEvent, LeaseChange } from './types.js'
 
@@ -17,6 +16,14 @@ let names: ReadonlyMap<Op, string> | null = null
 function nameOf(op: Op): string {
   names ??= new Map(Object.entries(OP).map(([name, number]) => [number, name]))
   return names.get(op)!
+}
+
+/** The fields of a call that events report. */
+export interface RecordedCall {
+  readonly op: Op
+  readonly attempt: number
+  readonly refusal: { readonly code: ErrorCode } | null
+  askedMs: number
 }
 
 /** Of one cache. */
@@ -40,14 +47,14 @@ export class StatsRecorder {
   readonly leases = new CacheCounts()
   readonly shards = new CacheCounts()
 
-  constructor(client: string, { clocks, channels = SILENT }: World) {
+  constructor(client: string, clocks: Clocks, channels = SILENT) {
     this.#client = client
     this.#clocks = clocks
     this.#channels = channels
   }
 
   /** An attempt leaves. */
-  sent(call: Call): void {
+  sent(call: RecordedCall): void {
     this.attempts++
     if (call.attempt === 1) return
     this.retries++
@@ -58,7 +65,7 @@ export class StatsRecorder {
   }
 
   /** A request begins, whether or not there is somebody to send it to. */
-  asked(call: Call): void {
+  asked(call: RecordedCall): void {
     this.requests++
     if (this.#channels.request.hasSubscribers) call.askedMs = this.#clocks.monotonicMs()
   }
@@ -69,13 +76,13 @@ export class StatsRecorder {
   }
 
   /** A request has its outcome. `code`: of the wire. */
-  answered(call: Call, code: number): void {
+  answered(call: RecordedCall, code: number): void {
     if (this.#channels.request.hasSubscribers)
       this.#tellEnd(call, code === OK || code === OFFERED ? 'ok' : errorOfWire(code))
   }
 
   /** There will be none. */
-  gaveUp(call: Call, outcome: ErrorCode): void {
+  gaveUp(call: RecordedCall, outcome: ErrorCode): void {
     if (this.#channels.request.hasSubscribers) this.#tellEnd(call, outcome)
   }
 
@@ -91,7 +98,7 @@ export class StatsRecorder {
     if (lease.hasSubscribers) lease.publish({ client: this.#client, name, token, state })
   }
 
-  #tellEnd(call: Call, outcome: ErrorCode | 'ok'): void {
+  #tellEnd(call: RecordedCall, outcome: ErrorCode | 'ok'): void {
     const { attempt: attempts, askedMs } = call
     // Who listens only now does not know when it began.
     const durationMs = askedMs === 0 ? 0 : this.#clocks.monotonicMs() - askedMs

@@ -1,5 +1,6 @@
 /** The shapes of what a client tells of itself: its numbers, and the messages on its channels. */
-import type { ErrorCode, LossReason } from '@leasehold/protocol'
+
+import type { ErrorCode, LossReason } from '@leasehold/protocol/core'
 
 /** What a client has done since it was made, and what it does now. */
 export interface ClientStats {

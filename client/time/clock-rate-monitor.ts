@@ -5,6 +5,7 @@
  * made good at once, and as much is taken off what is granted next.
  * Never lengthens a grant: cluster time may lag or stand still, and proves nothing then.
  */
+
 import type { Timeline } from './clocks.js'
 import type { Mark } from './validity.js'
 

@@ -6,7 +6,8 @@
  * A `Deadline` limits how long the cluster may take, so a stall of this process's event loop must not use it up. While one
  * is near, the timer ticks; a late tick reveals a stall, and each deadline gets back the time that it had left.
  */
-import { type Duration, durationMs } from '@leasehold/protocol'
+
+import { type Duration, durationMs } from '@leasehold/protocol/core'
 import type { Clocks, Timer } from './clocks.js'
 
 const SLOTS = 512

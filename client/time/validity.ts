@@ -6,7 +6,8 @@
  * the wall clock forward again. So a span is the larger of the monotonic and the wall clock's advance, whoever moved that one.
  * What a wall clock hides because it was set back, the uptime tells (on Linux it counts sleep; it is slow to read, and coarse).
  */
-import { LIMITS, ProtocolError } from '@leasehold/protocol'
+
+import { LIMITS, ProtocolError } from '@leasehold/protocol/core'
 
 /** How far the wall clock may part from the monotonic one, within one account, before all clocks are read anew. */
 export const PARTING_MS = 50

@@ -3,6 +3,7 @@
  * a move to another member dials while the old one still brings answers, and changes over once the new one has greeted.
  * Never connects before somebody wants it, never dials twice at once, and never uses a member of another cluster.
  */
+
 import {
   ERRORS,
   type ErrorCode,
@@ -11,12 +12,11 @@ import {
   type Push,
   type Welcome,
   type WireReply,
-} from '@leasehold/protocol'
-import type { World } from '../core/environment.js'
-import { backoffMs, jitter } from '../rpc/retry-budget.js'
+} from '@leasehold/protocol/core'
 import type { StatsRecorder } from '../stats/recorder.js'
 import type { Timer } from '../time/clocks.js'
-import { Connection, type ConnectionOwner } from './connection.js'
+import { backoffMs, jitter } from '../util/backoff.js'
+import { Connection, type ConnectionOwner, type TransportEnvironment } from './connection.js'
 import { type Endpoint, type Endpoints, originOf } from './endpoints.js'
 
 /** From the dial to the welcome, while there are endpoints that have not been tried; */
@@ -77,13 +77,13 @@ export interface ContactOwner {
 }
 
 export interface ContactOptions {
-  readonly world: World
+  readonly environment: TransportEnvironment
   readonly endpoints: Endpoints
   /** Seeds the jitter. */
   readonly seed: number
   readonly hello: () => Hello
   readonly owner: ContactOwner
-  readonly journal: StatsRecorder
+  readonly stats: StatsRecorder
 }
 
 /**
@@ -102,6 +102,8 @@ export interface ContactOptions {
  * somebody still waits.
  */
 export class ConnectionManager {
+  /** Counts the connections used so far. It identifies the current one, for state that only its member knows. */
+  generation = 0
   readonly #options: ContactOptions
   /** Greeted. */
   #current: Connection | null = null
@@ -179,7 +181,7 @@ export class ConnectionManager {
       this.#dial()
       return
     }
-    this.#pause = this.#options.world.clocks.after(waitMs, () => {
+    this.#pause = this.#options.environment.clocks.after(waitMs, () => {
       this.#pause = null
       if (this.#options.owner.wanted()) this.#dial()
     })
@@ -229,7 +231,7 @@ export class ConnectionManager {
   /** Somebody waits for what the member says by itself: from now on, silence is looked into. */
   listen(): void {
     if (this.#listen !== null || this.#current === null || this.#closed) return
-    this.#listen = this.#options.world.clocks.after(LISTEN_MS, () => {
+    this.#listen = this.#options.environment.clocks.after(LISTEN_MS, () => {
       this.#listen = null
       if (!this.#options.owner.listening()) return
       this.#current?.suspect(LISTEN_MS)
@@ -243,9 +245,9 @@ export class ConnectionManager {
    */
   settle(): void {
     if (this.#home !== null || this.#closed || this.#options.endpoints.count === 1) return
-    const { seed, world } = this.#options
+    const { seed, environment } = this.#options
     const waitMs = HOME_MS * (1 + jitter(seed, HOME_REQUEST, this.#looks++))
-    this.#home = world.clocks.after(waitMs, () => {
+    this.#home = environment.clocks.after(waitMs, () => {
       this.#home = null
       if (!this.#options.owner.listening()) return
       this.#goHome()
@@ -271,8 +273,8 @@ export class ConnectionManager {
   /** A DNS name or a load balancer may lead to another member the next time. */
   #redialLater(): void {
     if (this.#redial !== null || this.#closed) return
-    const { owner, seed, world } = this.#options
-    this.#redial = world.clocks.after(REDIAL_MS * (1 + jitter(seed, MOVE_REQUEST, this.#looks++) / 2), () => {
+    const { owner, seed, environment } = this.#options
+    this.#redial = environment.clocks.after(REDIAL_MS * (1 + jitter(seed, MOVE_REQUEST, this.#looks++) / 2), () => {
       this.#redial = null
       if (!this.#needsRedial) return
       if (this.#coming === null && (owner.wanted() || owner.listening())) this.#dialSpare()
@@ -324,11 +326,11 @@ export class ConnectionManager {
   }
 
   #nowMs(): number {
-    return this.#options.world.clocks.monotonicMs()
+    return this.#options.environment.clocks.monotonicMs()
   }
 
   #dial(): void {
-    const { endpoints, world, hello } = this.#options
+    const { endpoints, environment, hello } = this.#options
     const endpoint = endpoints.next(this.#nowMs(), this.#current?.endpoint ?? null)
     // Where others have not been tried, nobody stands in line.
     const spare = this.open
@@ -338,7 +340,7 @@ export class ConnectionManager {
     this.#lastUrl = endpoint.url
     this.#tried++
     if (this.#current === null) this.#awaySinceMs ??= this.#nowMs()
-    this.#coming = new Connection(world, endpoint, patience, hello, this.#events)
+    this.#coming = new Connection(environment, endpoint, patience, hello, this.#events)
     this.#coming.hold(this.#held)
   }
 
@@ -387,11 +389,12 @@ export class ConnectionManager {
     this.#limits = welcome.limits
     this.#leaderUrl = welcome.leaderUrl
     connection.endpoint.foreign = false
-    this.#options.journal.connection({ endpoint: connection.endpoint.url, state: 'open' })
+    this.#options.stats.connection({ endpoint: connection.endpoint.url, state: 'open' })
     if (before !== null) {
       before.drop()
       this.#options.owner.lost()
     }
+    this.generation++
     this.#options.owner.opened(welcome)
     if (this.#options.owner.listening()) this.listen()
   }
@@ -399,9 +402,9 @@ export class ConnectionManager {
   /** Nothing of one cluster means anything in another one: not a token, not a cursor, not a time. */
   #foreign(connection: Connection, theirs: string, ours: string): void {
     const { endpoint } = connection
-    const { endpoints, owner, world } = this.#options
+    const { endpoints, owner, environment } = this.#options
     const detail = `${endpoint.url} belongs to cluster ${theirs}; this client began with cluster ${ours}`
-    if (!endpoint.foreign) world.warn?.(detail)
+    if (!endpoint.foreign) environment.warn?.(detail)
     endpoint.foreign = true
     connection.drop()
     if (endpoints.allForeign) owner.refused('WRONG_CLUSTER', detail)
@@ -445,7 +448,7 @@ export class ConnectionManager {
     const nowMs = this.#nowMs()
     endpoint.failedMs = nowMs
     this.#trouble = why
-    this.#options.journal.connection({ endpoint: endpoint.url, state: 'failed', reason: why })
+    this.#options.stats.connection({ endpoint: endpoint.url, state: 'failed', reason: why })
     this.#failures++
     if (this.#awaySinceMs !== null && nowMs - this.#awaySinceMs >= AWAY_MS) this.#tellAway()
     if (this.#failures === 1 && nowMs - this.#atOnceMs >= AT_ONCE_EVERY_MS) {
@@ -463,7 +466,7 @@ export class ConnectionManager {
   /** Once for each time without a connection. */
   #tellAway(): void {
     this.#awaySinceMs = Number.POSITIVE_INFINITY
-    this.#options.world.warn?.(
+    this.#options.environment.warn?.(
       `no member could be reached for ${AWAY_MS / 1_000} s, and it is tried on: ${this.trouble}`,
     )
   }

@@ -3,6 +3,7 @@
  * Tells its owner of nothing once it was given up, and never ends because of a timeout alone: only where a greeting does not
  * come, or a ping finds silence.
  */
+
 import {
   decodePushes,
   decodeRefused,
@@ -19,19 +20,24 @@ import {
   type Push,
   type Welcome,
   type WireReply,
-} from '@leasehold/protocol'
-import type { World } from '../core/environment.js'
-import type { Timer } from '../time/clocks.js'
-import { stallAwareTimeout } from '../time/stall-aware-timeout.js'
+} from '@leasehold/protocol/core'
+import type { Clocks, Timer } from '../time/clocks.js'
 import type { Endpoint } from './endpoints.js'
 import { hedgedDial } from './hedged-dial.js'
-import type { Socket } from './socket.js'
+import type { Dial, Socket } from './socket.js'
 
 /** A ping that found nobody for so long makes its owner look elsewhere; */
 const QUIET_MS = 250
 /** for so long, it ends the connection. */
 const SILENCE_MS = 3_000
 const CLOSE_MS = 1_000
+
+/** The part of the client's environment that connections use. */
+export interface TransportEnvironment {
+  readonly clocks: Clocks
+  readonly dial: Dial
+  warn?(detail: string): void
+}
 
 export interface ConnectionOwner {
   welcomed(connection: Connection, welcome: Welcome): void
@@ -61,7 +67,7 @@ export interface Patience {
 
 export class Connection {
   readonly endpoint: Endpoint
-  readonly #world: World
+  readonly #environment: TransportEnvironment
   readonly #owner: ConnectionOwner
   readonly #hello: () => Hello
   readonly #socket: Socket
@@ -74,18 +80,18 @@ export class Connection {
 
   /** Dials. No event comes before the constructor has returned. */
   constructor(
-    world: World,
+    environment: TransportEnvironment,
     endpoint: Endpoint,
     { greetingMs, queues, alone }: Patience,
     hello: () => Hello,
     owner: ConnectionOwner,
   ) {
     this.endpoint = endpoint
-    this.#world = world
+    this.#environment = environment
     this.#owner = owner
     this.#hello = hello
-    this.#timer = stallAwareTimeout(world.clocks, greetingMs, () => this.#late(greetingMs))
-    const dial = alone ? hedgedDial(world.dial, world.clocks) : world.dial
+    this.#timer = stallAwareTimeout(environment.clocks, greetingMs, () => this.#late(greetingMs))
+    const dial = alone ? hedgedDial(environment.dial, environment.clocks) : environment.dial
     this.#socket = dial(endpoint.url, {
       reached: () => alone && this.#wait(LINE_FIRST_WORD_MS),
       inLine: () => queues && this.#wait(LINE_WORD_MS),
@@ -119,7 +125,7 @@ export class Connection {
 
   /** Asks whether anybody is there, unless somebody was heard within the last `sinceMs`. */
   suspect(sinceMs: number): void {
-    const { clocks } = this.#world
+    const { clocks } = this.#environment
     const askedMs = clocks.monotonicMs()
     if (this.#state !== 'open' || this.#pinged || askedMs - this.#heardMs < sinceMs) return
     this.#pinged = true
@@ -162,7 +168,7 @@ export class Connection {
 
   #after(delayMs: number, task: () => void): void {
     this.#timer.cancel()
-    this.#timer = stallAwareTimeout(this.#world.clocks, delayMs, task)
+    this.#timer = stallAwareTimeout(this.#environment.clocks, delayMs, task)
   }
 
   #greet(): void {
@@ -170,7 +176,7 @@ export class Connection {
   }
 
   #heard(): void {
-    this.#heardMs = this.#world.clocks.monotonicMs()
+    this.#heardMs = this.#environment.clocks.monotonicMs()
     if (!this.#pinged) return
     this.#pinged = false
     const wasSilent = this.#silent
@@ -225,5 +231,28 @@ export class Connection {
     this.#timer.cancel()
     this.#whenGone?.()
     if (!closing) this.#owner.ended(this, why)
+  }
+}
+
+/** A timer that is this late was delayed by its own process. */
+const STALLED_MS = 100
+
+/**
+ * A timeout for a step of a connection. Node runs timers before it reads sockets, so pending I/O is handled first. If the
+ * process itself stalled, the step may not even have begun, so the timeout starts over, once.
+ */
+export function stallAwareTimeout(clocks: Clocks, delayMs: number, task: () => void): Pick<Timer, 'cancel'> {
+  const dueMs = clocks.monotonicMs() + delayMs
+  let canceled = false
+  const expire = () => clocks.soon(() => canceled || task())
+  let timer = clocks.after(delayMs, () => {
+    if (clocks.monotonicMs() - dueMs < STALLED_MS) expire()
+    else timer = clocks.after(delayMs, expire)
+  })
+  return {
+    cancel: () => {
+      canceled = true
+      timer.cancel()
+    },
   }
 }

@@ -1,7 +1,8 @@
 /** What a client shows in its greeting. A file is read again for each connection; what was good before stays in use. Never repeats a secret. */
 import { readFileSync } from 'node:fs'
-import { credentialIn, secretlessPath } from '@leasehold/protocol'
-import { checked, LeaseholdError } from '../errors.js'
+import { credentialIn, type ErrorCode, secretlessPath } from '@leasehold/protocol/core'
+import { checked, invalidArgument } from '../errors.js'
+import type { Clocks } from '../time/clocks.js'
 
 /** Throws INVALID_ARGUMENT, which names the file. What it returns never throws. */
 export function credentialFrom(path: string, warn: (detail: string) => void): () => string {
@@ -25,8 +26,39 @@ function read(path: string): string {
   try {
     text = readFileSync(path, 'latin1')
   } catch (error) {
-    const detail = `credentialFile ${secretlessPath(path)}: cannot be read (${(error as NodeJS.ErrnoException).code})`
-    throw new LeaseholdError('INVALID_ARGUMENT', detail, { executed: 'no' })
+    throw invalidArgument(
+      `credentialFile ${secretlessPath(path)}: cannot be read (${(error as NodeJS.ErrnoException).code})`,
+    )
   }
   return checked(() => credentialIn(text, `credentialFile ${path}`))
+}
+
+const HOPE_MS = 60_000
+
+/**
+ * Whether a credential that is refused may be good again soon. A token is often renewed a moment after its end, and that must not end leaders and
+ * watches for good. Who was never let in, or shows what cannot change, is told at once that no waiting helps.
+ */
+export class AuthRetryWindow {
+  readonly #clocks: Clocks
+  readonly #renewable: boolean
+  /** Null: the last greeting was a welcome. */
+  #untilMs: number | null = Number.NEGATIVE_INFINITY
+
+  constructor(clocks: Clocks, renewable: boolean) {
+    this.#clocks = clocks
+    this.#renewable = renewable
+  }
+
+  welcomed(): void {
+    this.#untilMs = null
+  }
+
+  /** A greeting was refused. */
+  mayPass(code: ErrorCode): boolean {
+    if (code !== 'UNAUTHENTICATED' || !this.#renewable) return false
+    const nowMs = this.#clocks.monotonicMs()
+    this.#untilMs ??= nowMs + HOPE_MS
+    return nowMs < this.#untilMs
+  }
 }

@@ -5,7 +5,7 @@
  */
 import { type LookupAddress, type LookupOptions, lookup } from 'node:dns'
 import type { LookupFunction } from 'node:net'
-import { LRUCache } from 'lru-cache'
+import { SmallLru } from '../util/small-lru.js'
 
 /** An answer that took so long came too late for whoever asked first, or nearly so. */
 const SLOW_MS = 500
@@ -18,9 +18,7 @@ type Find = (name: string, options: LookupOptions, found: Found) => void
 /** A lookup as node's sockets take it. `find` asks the system. */
 export function patientLookup(find: Find = lookup, nowMs: () => number = () => performance.now()): LookupFunction {
   const underWay = new Map<string, Found[]>()
-  const slow = new LRUCache<string, { readonly answer: Parameters<Found>; readonly untilMs: number }>({
-    max: NAMES_MAX,
-  })
+  const slow = new SmallLru<{ readonly answer: Parameters<Found>; readonly untilMs: number }>(NAMES_MAX)
   return (name, options, found) => {
     const key = JSON.stringify([name, options.family, options.hints, options.all])
     const kept = slow.get(key)
@@ -49,7 +47,7 @@ export function patientLookup(find: Find = lookup, nowMs: () => number = () => p
 export class RotatingLookup {
   readonly #lookup: LookupFunction
   /** By host and port. */
-  readonly #last = new LRUCache<string, string>({ max: NAMES_MAX })
+  readonly #last = new SmallLru<string | undefined>(NAMES_MAX)
 
   constructor(lookup: LookupFunction) {
     this.#lookup = lookup

@@ -3,7 +3,8 @@
  * them, since each begins elsewhere. Never comes back to an endpoint that failed lately while there is another one,
  * never follows a hint to an address that the caller did not name, and never follows one twice.
  */
-import { jitter } from '../rpc/retry-budget.js'
+
+import { jitter } from '../util/backoff.js'
 
 /** An endpoint that failed is tried last for so long. */
 export const FAILED_MS = 10_000

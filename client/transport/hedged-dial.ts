@@ -3,6 +3,7 @@
  * a crowd, or a frozen one behind a load balancer or a DNS name. So the first socket keeps its place, a second one is tried at
  * doubling intervals, and the first to get a response is used.
  */
+
 import type { Clocks, Timer } from '../time/clocks.js'
 import type { Dial, Socket, SocketEvents } from './socket.js'
 

@@ -7,11 +7,11 @@ import './require-shim.js'
 import type { ClientRequest, IncomingMessage } from 'node:http'
 import type { LookupFunction } from 'node:net'
 import type { SecureContext } from 'node:tls'
-import { ERRORS, type ErrorCode, LIMITS, LINE_HEADER, LINE_PROTOCOL } from '@leasehold/protocol'
-import { WebSocket } from 'ws'
+import { ERRORS, type ErrorCode, LIMITS, LINE_HEADER, LINE_PROTOCOL } from '@leasehold/protocol/core'
 import { patientLookup, RotatingLookup } from './dns-lookup.js'
 import { takeBack } from './require-shim.js'
 import { distrust, type TlsContext } from './tls-context.js'
+import { WebSocket } from './ws.cjs'
 
 takeBack()
 

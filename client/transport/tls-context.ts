@@ -14,16 +14,16 @@ import {
   secretlessPath,
   TlsFault,
   trustStoreOf,
-} from '@leasehold/protocol'
-import { LRUCache } from 'lru-cache'
-import { LeaseholdError } from '../errors.js'
+} from '@leasehold/protocol/core'
+import { invalidArgument } from '../errors.js'
 import type { TlsOptions } from '../types.js'
+import { SmallLru } from '../util/small-lru.js'
 
 /** Files are not read more often than this, however many connections are tried. */
 const LOOK_MS = 1_000
 /** Clients of one process with the same files share what is made of them: each is larger than a client. */
-const loaded = new LRUCache<string, Loaded>({ max: 8 })
-const contexts = new LRUCache<string, SecureContext>({ max: 8 })
+const loaded = new SmallLru<Loaded>(8)
+const contexts = new SmallLru<SecureContext>(8)
 
 const reader = new CertificateReader({ X509Certificate, createPrivateKey, createSecureContext, atob, btoa })
 
@@ -53,7 +53,7 @@ export class TlsContext {
       this.#loaded = load(options)
     } catch (error) {
       if (!(error instanceof TlsFault)) throw error
-      throw new LeaseholdError('INVALID_ARGUMENT', error.message, { executed: 'no' })
+      throw invalidArgument(error.message)
     }
     this.#context = contextOf(this.#loaded)
     this.#lookedMs = nowMs()

@@ -1,4 +1,5 @@
 /** Reading the audit, page by page, as far as it goes at the moment. */
+
 import {
   chainedFromFields,
   checkLimit,
@@ -8,54 +9,31 @@ import {
   LIMITS,
   OP,
 } from '@leasehold/protocol'
-import { parseCallOptions } from '../core/call-options.js'
-import type { Core } from '../core/context.js'
-import { type Known, WAIT_OPTIONS } from '../core/unknown-options.js'
 import { checked } from '../errors.js'
-import { ask, isOk, outcomeError } from '../rpc/request.js'
+import { PAGE_OPTIONS, parseCallOptions, type RpcDeps } from '../rpc/call-options.js'
+import { ask, expectOk } from '../rpc/request.js'
 import type { HistoryOptions, HistoryPage } from '../types.js'
+import type { Known } from '../util/unknown-options.js'
 import { poolsField } from './watch.js'
 
-const OPTIONS: Known<HistoryOptions> = {
-  ...WAIT_OPTIONS,
-  name: true,
-  prefix: true,
-  after: true,
-  limit: true,
-  pools: true,
-}
+const OPTIONS: Known<HistoryOptions> = { ...PAGE_OPTIONS, name: true, pools: true }
 
 /** Pages until the end of what is there now. Throws CURSOR_COMPACTED where it cannot go on from `after`. */
-export async function* history(core: Core, options: HistoryOptions): AsyncGenerator<HistoryPage, void, undefined> {
+export async function* history(deps: RpcDeps, options: HistoryOptions): AsyncGenerator<HistoryPage, void, undefined> {
   let after = options.after ?? null
-  const asked = parseCallOptions(core, 'history', options, OPTIONS)
-  const query = check(options)
+  const asked = parseCallOptions(deps, 'history', options, OPTIONS)
+  const { name, prefix, limit } = checked(() => ({
+    name: options.name === undefined ? null : checkName(options.name, 'name'),
+    prefix: options.prefix === undefined ? null : checkPrefix(options.prefix, 'prefix'),
+    limit: checkLimit(options.limit ?? LIMITS.pageDefault),
+  }))
+  const pools = poolsField(options.pools)
+  const read = expectOk(([events, next]: HistoryFields) => ({ events: events.map(chainedFromFields), next }))
   for (;;) {
-    const cursor = after
-    const page = await ask<HistoryPage>(
-      core,
-      {
-        op: OP.history,
-        body: () => [query.name, query.prefix, cursor, query.limit, ...query.pools],
-        read: (code, fields) => {
-          if (!isOk(code)) throw outcomeError(code, fields)
-          const [events, next] = fields as HistoryFields
-          return { events: events.map(chainedFromFields), next }
-        },
-      },
-      asked,
-    )
+    const query = [name, prefix, after, limit, ...pools]
+    const page = await ask(deps, { op: OP.history, body: () => query, read }, asked)
     yield page
     if (page.next === null || page.next === after) return
     after = page.next
   }
-}
-
-function check(options: HistoryOptions) {
-  return checked(() => ({
-    name: options.name === undefined ? null : checkName(options.name, 'name'),
-    prefix: options.prefix === undefined ? null : checkPrefix(options.prefix, 'prefix'),
-    limit: checkLimit(options.limit ?? LIMITS.pageDefault),
-    pools: poolsField(options.pools),
-  }))
 }

@@ -1,5 +1,22 @@
 /** The watches that have a place on the connection, by the id of the request that opened them: whom a push is for. */
-import type { Push } from '@leasehold/protocol'
+
+import type { Op, Push } from '@leasehold/protocol'
+import { ask, type RequestDeps } from '../rpc/request.js'
+import type { ConnectionManager } from '../transport/connection-manager.js'
+
+/** What a watch of leases or of a pool needs. */
+export interface SubscriptionDeps extends RequestDeps {
+  readonly timeoutMs: number
+  readonly connections: ConnectionManager
+  readonly watches: Watches
+}
+
+/** Ends the subscription that request `id` opened (0: none) on the member. Best effort. */
+export function unsubscribe(deps: SubscriptionDeps, op: Op, id: number): void {
+  if (id === 0 || !deps.connections.open) return
+  const request = { op, body: () => [id], read: () => undefined, holds: false }
+  ask(deps, request, { timeoutMs: deps.timeoutMs }).catch(() => {})
+}
 
 export interface Watching {
   event(cursor: string, fields: readonly unknown[]): void

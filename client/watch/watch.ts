@@ -3,24 +3,25 @@
  * and says CURSOR_COMPACTED when it cannot. Bounded: a slow reader is dropped by the server's side of it, and resumes.
  * Never skips an event, and keeps the process alive only while somebody waits for the next one.
  */
+
 import {
   chainedFromFields,
   checkPrefix,
   checkVisible,
   errorOfWire,
   LIMITS,
+  OK,
   OP,
   type WatchFields,
 } from '@leasehold/protocol'
-import type { Core } from '../core/context.js'
-import { heedOptions, type Known } from '../core/unknown-options.js'
 import { aborted, checked, closed, LeaseholdError } from '../errors.js'
-import { Call } from '../rpc/call.js'
-import { ask, isOk, outcomeError } from '../rpc/request.js'
-import { backoffMs } from '../rpc/retry-budget.js'
+import { type Call, CallbackCall } from '../rpc/call.js'
+import { outcomeError } from '../rpc/request.js'
 import type { LeaseEvent, WatchOptions } from '../types.js'
 import { onAbort } from '../util/abort.js'
-import type { Watching } from './watch-registry.js'
+import { backoffMs } from '../util/backoff.js'
+import { heedOptions, type Known, type Told } from '../util/unknown-options.js'
+import { type SubscriptionDeps, unsubscribe, type Watching } from './watch-registry.js'
 
 const OPTIONS: Known<WatchOptions> = { prefix: true, after: true, pools: true, signal: true }
 
@@ -35,52 +36,28 @@ interface Waiting {
   reject(error: unknown): void
 }
 
-/** Opens the watch on this connection; its id names it there. */
-class WatchCall extends Call {
-  override readonly op = OP.watch
-  readonly #watch: Watch
-  readonly #body: readonly unknown[]
-  constructor(watch: Watch, body: readonly unknown[], holds: boolean) {
-    super()
-    this.#watch = watch
-    this.#body = body
-    this.holds = holds
-  }
-  override fields(): readonly unknown[] {
-    // Pushes may come in the same turn as the reply: whom they are for is known from the first attempt on.
-    this.#watch.opening(this)
-    return this.#body
-  }
-  override answered(code: number, fields: readonly unknown[]): void {
-    this.#watch.opened(this, code, fields)
-  }
-  override failed(error: LeaseholdError): void {
-    this.#watch.failed(this, error)
-  }
-}
-
 export class Watch implements AsyncIterableIterator<LeaseEvent>, Watching {
-  readonly #core: Core
+  readonly #deps: SubscriptionDeps
   readonly #prefix: string
   readonly #pools: readonly true[]
   readonly #stopListening: () => void
   #cursor: string | null
   readonly #events: LeaseEvent[] = []
   readonly #waiting: Waiting[] = []
-  #call: WatchCall | null = null
+  #call: Call | null = null
   #openId = 0
   #lastSeq = 0
   #failures = 0
   #resumeMs = 0
   #end: { error: unknown } | null = null
 
-  constructor(core: Core, options: WatchOptions) {
-    heedOptions(core, 'watch', options, OPTIONS)
+  constructor(deps: SubscriptionDeps & Told, options: WatchOptions) {
+    heedOptions(deps, 'watch', options, OPTIONS)
     const { prefix = '', after, pools } = options
     this.#prefix = checked(() => checkPrefix(prefix, 'prefix'))
     this.#pools = poolsField(pools)
     this.#cursor = after === undefined ? null : checked(() => checkVisible(after, 'after', LIMITS.cursorBytesMax))
-    this.#core = core
+    this.#deps = deps
     this.#stopListening = onAbort(options.signal, () => this.#finish(aborted(options.signal!, 'no')))
     if (options.signal?.aborted) this.#finish(aborted(options.signal, 'no'))
   }
@@ -103,7 +80,7 @@ export class Watch implements AsyncIterableIterator<LeaseEvent>, Watching {
     if (this.#end !== null) return this.#ended()
     return new Promise((resolve, reject) => {
       this.#waiting.push({ resolve, reject })
-      this.#core.calls.setAwake(this, true)
+      this.#deps.calls.setAwake(this, true)
       this.#open()
     })
   }
@@ -125,7 +102,7 @@ export class Watch implements AsyncIterableIterator<LeaseEvent>, Watching {
     if (waiting !== undefined) {
       this.#cursor = cursor
       waiting.resolve({ done: false, value: event })
-      if (this.#waiting.length === 0) this.#core.calls.setAwake(this, false)
+      if (this.#waiting.length === 0) this.#deps.calls.setAwake(this, false)
       return
     }
     this.#events.push(event)
@@ -136,7 +113,7 @@ export class Watch implements AsyncIterableIterator<LeaseEvent>, Watching {
   ended(code: number, detail: string): void {
     this.#detach()
     // It may end before the answer that it was opened has been read.
-    if (this.#call !== null) this.#core.calls.withdraw(this.#call)
+    if (this.#call !== null) this.#deps.calls.withdraw(this.#call)
     this.#call = null
     const error = new LeaseholdError(errorOfWire(code), detail, { executed: 'yes' })
     if (error.retryable) this.#resumeLater()
@@ -148,24 +125,19 @@ export class Watch implements AsyncIterableIterator<LeaseEvent>, Watching {
     this.#resume()
   }
 
-  opening(call: WatchCall): void {
-    this.#core.watches.add(call.id, this)
-    this.#openId = call.id
-  }
-
-  opened(call: WatchCall, code: number, fields: readonly unknown[]): void {
+  #opened(call: Call, code: number, fields: readonly unknown[]): void {
     if (this.#call !== call) return
     this.#call = null
-    if (!isOk(code)) {
+    if (code !== OK) {
       this.#detach()
       this.#finish(outcomeError(code, fields))
       return
     }
-    this.#core.calls.reserve(call.id)
+    this.#deps.calls.reserve(call.id)
     if (this.#cursor === null && this.#events.length === 0) this.#cursor = (fields as WatchFields)[0]
   }
 
-  failed(call: WatchCall, error: LeaseholdError): void {
+  #failed(call: Call, error: LeaseholdError): void {
     if (this.#call !== call) return
     this.#call = null
     this.#detach()
@@ -178,7 +150,7 @@ export class Watch implements AsyncIterableIterator<LeaseEvent>, Watching {
 
   /** After a pause that doubles while no event comes through. */
   #resumeLater(): void {
-    const { clocks, session } = this.#core
+    const { clocks, session } = this.#deps
     this.#failures++
     this.#resumeMs = clocks.monotonicMs() + backoffMs(session.seed, this.#lastSeq, this.#failures)
     this.#resume()
@@ -191,8 +163,19 @@ export class Watch implements AsyncIterableIterator<LeaseEvent>, Watching {
 
   #open(): void {
     if (this.#call !== null || this.#openId !== 0 || this.#end !== null) return
-    const { calls, clocks, timeoutMs } = this.#core
-    const call = new WatchCall(this, [this.#prefix, this.#cursor, ...this.#pools], false)
+    const { calls, clocks, timeoutMs } = this.#deps
+    const body = [this.#prefix, this.#cursor, ...this.#pools]
+    const call: Call = new CallbackCall({
+      op: OP.watch,
+      fields: () => {
+        // Pushes may come in the same turn as the reply: whom they are for is known from the first attempt on.
+        this.#deps.watches.add(call.id, this)
+        this.#openId = call.id
+        return body
+      },
+      answered: (code, fields) => this.#opened(call, code, fields),
+      failed: (error) => this.#failed(call, error),
+    })
     this.#call = call
     const nowMs = clocks.monotonicMs()
     const startMs = this.#resumeMs > nowMs ? this.#resumeMs : 0
@@ -203,17 +186,15 @@ export class Watch implements AsyncIterableIterator<LeaseEvent>, Watching {
   #leave(): void {
     const id = this.#openId
     this.#detach()
-    if (this.#call !== null) this.#core.calls.withdraw(this.#call)
+    if (this.#call !== null) this.#deps.calls.withdraw(this.#call)
     this.#call = null
-    if (id === 0 || !this.#core.contact.open) return
-    const request = { op: OP.unwatch, body: () => [id], read: () => undefined, holds: false }
-    ask(this.#core, request, { timeoutMs: this.#core.timeoutMs }).catch(() => {})
+    unsubscribe(this.#deps, OP.unwatch, id)
   }
 
   #detach(): void {
     if (this.#openId === 0) return
-    this.#core.watches.remove(this.#openId)
-    this.#core.calls.free(this.#openId)
+    this.#deps.watches.remove(this.#openId)
+    this.#deps.calls.free(this.#openId)
     this.#openId = 0
   }
 
@@ -226,7 +207,7 @@ export class Watch implements AsyncIterableIterator<LeaseEvent>, Watching {
     if (error instanceof LeaseholdError && error.code === 'ABORTED') this.#events.length = 0
     this.#leave()
     this.#stopListening()
-    this.#core.calls.setAwake(this, false)
+    this.#deps.calls.setAwake(this, false)
     for (const waiting of this.#waiting.splice(0)) {
       if (error === null) waiting.resolve({ done: true, value: undefined })
       else waiting.reject(error)

@@ -2,29 +2,29 @@
  * Reads of single leases, with a cache for those who say that an older answer will do. Nothing depends on the cache: it
  * is bounded, a name is asked for once at a time, and "there is none" is kept for a second at most.
  */
+
 import {
   checkLimit,
   checkName,
   checkPrefix,
   durationMs,
-  ERRORS,
   type GetFields,
   type LeaseView,
   LIMITS,
   type ListFields,
   OP,
-} from '@leasehold/protocol'
-import { parseCallOptions } from '../core/call-options.js'
-import type { Core } from '../core/context.js'
-import { type Known, WAIT_OPTIONS } from '../core/unknown-options.js'
+} from '@leasehold/protocol/core'
 import { aborted, checked, LeaseholdError } from '../errors.js'
-import { type AskOptions, ask, isOk, outcomeError } from '../rpc/request.js'
+import { PAGE_OPTIONS, parseCallOptions, type RpcDeps, WAIT_OPTIONS } from '../rpc/call-options.js'
+import { LoadingCache, type LoadingCacheDeps } from '../rpc/loading-cache.js'
+import { type AskOptions, ask, expectOk, okOrNull } from '../rpc/request.js'
+import type { StatsRecorder } from '../stats/recorder.js'
+import type { Timeline } from '../time/clocks.js'
 import type { Mark } from '../time/validity.js'
 import type { GetOptions, LeaseInfo, LeasePage, ListOptions } from '../types.js'
-import { LoadingCache } from '../util/loading-cache.js'
+import type { Known } from '../util/unknown-options.js'
 
 const GET_OPTIONS: Known<GetOptions> = { ...WAIT_OPTIONS, maxAge: true, maxStale: true }
-const LIST_OPTIONS: Known<ListOptions> = { ...WAIT_OPTIONS, prefix: true, after: true, limit: true }
 
 const ENTRIES_MAX = 1_000
 const ABSENT_MS_MAX = 1_000
@@ -33,25 +33,32 @@ const SOFT_SHARE = 3 / 4
 /** An age beyond all that is asked for. */
 const AGE_MS_MAX = 2 ** 40
 
+export interface LeaseReaderDeps extends RpcDeps, LoadingCacheDeps {
+  /** Whether the client's caches are enabled. */
+  readonly cache: boolean
+  readonly timeline: Timeline
+  readonly stats: StatsRecorder
+}
+
 interface Entry {
   readonly lease: LeaseInfo | null
   /** Before the request that brought it was sent. */
   readonly mark: Mark
 }
 
-export function leaseInfo(view: LeaseView): LeaseInfo {
+function leaseInfo(view: LeaseView): LeaseInfo {
   const [name, holder, token, ttlMs, remainingMs, state, waiters, meta] = view
   return { name, holder, token, ttlMs, remainingMs, state, waiters, meta }
 }
 
 export class Reads {
-  readonly #core: Core
+  readonly #deps: LeaseReaderDeps
   readonly #shelf: LoadingCache<Entry>
 
-  constructor(core: Core) {
-    this.#core = core
+  constructor(deps: LeaseReaderDeps) {
+    this.#deps = deps
     const ask = (name: string, options: AskOptions) => this.#ask(name, options)
-    this.#shelf = new LoadingCache({ core: () => core, max: ENTRIES_MAX, counts: core.journal.leases, ask })
+    this.#shelf = new LoadingCache({ deps: () => deps, max: ENTRIES_MAX, counts: deps.stats.leases, ask })
   }
 
   /** Leases that are remembered. */
@@ -61,14 +68,14 @@ export class Reads {
 
   /** The lease, or null where nobody has the name. */
   async get(name: string, options: GetOptions): Promise<LeaseInfo | null> {
-    const asked = parseCallOptions(this.#core, 'get', options, GET_OPTIONS)
+    const asked = parseCallOptions(this.#deps, 'get', options, GET_OPTIONS)
     const { maxAgeMs, maxStaleMs } = checked(() => ({
       name: checkName(name, 'name'),
       maxAgeMs: durationMs(options.maxAge ?? 0, 'maxAge'),
       maxStaleMs: durationMs(options.maxStale ?? 0, 'maxStale'),
     }))
     if (options.signal?.aborted) throw aborted(options.signal, 'no')
-    const caches = this.#core.cache && maxAgeMs + maxStaleMs > 0
+    const caches = this.#deps.cache && maxAgeMs + maxStaleMs > 0
     const kept = caches ? this.#shelf.get(name) : undefined
     const ageMs = kept === undefined ? Number.POSITIVE_INFINITY : this.#ageMs(kept)
     if (kept !== undefined && ageMs <= maxAgeMs) {
@@ -85,48 +92,33 @@ export class Reads {
     }
   }
 
+  /** One page of leases by name. */
+  list(options: ListOptions): Promise<LeasePage> {
+    const asked = parseCallOptions(this.#deps, 'list', options, PAGE_OPTIONS)
+    const query = checked(() => {
+      const after = options.after === undefined ? null : checkName(options.after, 'after')
+      return [checkPrefix(options.prefix ?? '', 'prefix'), after, checkLimit(options.limit ?? LIMITS.pageDefault)]
+    })
+    const read = expectOk(([leases, next]: ListFields) => ({ leases: leases.map(leaseInfo), next }))
+    return ask(this.#deps, { op: OP.list, body: () => query, read }, asked)
+  }
+
   async #ask(name: string, options: AskOptions): Promise<Entry> {
-    const mark = this.#core.timeline.mark()
-    const read = (code: number, fields: readonly unknown[]) => {
-      if (isOk(code)) return leaseInfo((fields as GetFields)[0])
-      if (code === ERRORS.LEASE_NOT_FOUND.wire) return null
-      throw outcomeError(code, fields)
-    }
-    const lease = await ask<LeaseInfo | null>(this.#core, { op: OP.get, body: () => [name], read }, options)
+    const mark = this.#deps.timeline.mark()
+    const read = okOrNull('LEASE_NOT_FOUND', ([view]: GetFields) => leaseInfo(view))
+    const lease = await ask(this.#deps, { op: OP.get, body: () => [name], read }, options)
     const entry = { lease, mark }
-    if (this.#core.cache) this.#shelf.set(name, entry)
+    if (this.#deps.cache) this.#shelf.set(name, entry)
     return entry
   }
 
   #ageMs(entry: Entry): number {
-    const ageMs = AGE_MS_MAX - this.#core.timeline.leftMs(entry.mark, AGE_MS_MAX)
+    const ageMs = AGE_MS_MAX - this.#deps.timeline.leftMs(entry.mark, AGE_MS_MAX)
     return entry.lease === null && ageMs > ABSENT_MS_MAX ? Number.POSITIVE_INFINITY : ageMs
   }
 
   #aged({ lease, mark }: Entry): LeaseInfo | null {
     if (lease === null) return null
-    return { ...lease, remainingMs: Math.max(0, Math.floor(this.#core.timeline.leftMs(mark, lease.remainingMs))) }
+    return { ...lease, remainingMs: Math.max(0, Math.floor(this.#deps.timeline.leftMs(mark, lease.remainingMs))) }
   }
-}
-
-/** One page of leases by name. */
-export async function list(core: Core, options: ListOptions): Promise<LeasePage> {
-  const asked = parseCallOptions(core, 'list', options, LIST_OPTIONS)
-  const body = checked(() => {
-    const after = options.after === undefined ? null : checkName(options.after, 'after')
-    return [checkPrefix(options.prefix ?? '', 'prefix'), after, checkLimit(options.limit ?? LIMITS.pageDefault)]
-  })
-  return ask<LeasePage>(
-    core,
-    {
-      op: OP.list,
-      body: () => body,
-      read: (code, fields) => {
-        if (!isOk(code)) throw outcomeError(code, fields)
-        const [leases, next] = fields as ListFields
-        return { leases: leases.map(leaseInfo), next }
-      },
-    },
-    asked,
-  )
 }

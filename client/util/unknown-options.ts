@@ -3,26 +3,24 @@
  * seconds. So one that is misspelt is refused. Others are told of, once each, and do no harm: programs may keep other things in the same object.
  * Where all is well it costs a look at each name, and nothing is made.
  */
-import { LeaseholdError } from '../errors.js'
-import type { WaitOptions } from '../types.js'
+
+import { invalidArgument, type LeaseholdError } from '../errors.js'
 
 /** The names of a call's options: as many as its type has, or it does not compile. */
 export type Known<Options> = { readonly [Name in keyof Required<Options>]: true }
-
-export const WAIT_OPTIONS: Known<WaitOptions> = { signal: true, timeout: true, criticality: true }
 
 /** Strange options that are remembered, so that each is told of once. */
 const STRANGE_MAX = 100
 
 /** Whom it is told, and what has been. */
 export interface Told {
-  readonly strange: Set<string>
+  readonly warnedOptions: Set<string>
   readonly warn: (detail: string) => void
 }
 
 /** For what is made without a client. */
 export const ASIDE: Told = {
-  strange: new Set(),
+  warnedOptions: new Set(),
   warn: (detail) => process.emitWarning(detail, 'LeaseholdWarning'),
 }
 
@@ -43,21 +41,21 @@ export function refuseStrange<Options extends object>(what: string, options: Opt
   }
 }
 
-function meet({ strange, warn }: Told, call: string, option: string, options: object, known: object): void {
+function meet({ warnedOptions, warn }: Told, call: string, option: string, options: object, known: object): void {
   const names = Object.keys(known)
   const isNone = names.includes(option) || !Object.hasOwn(options, option)
   if (isNone || (options as Record<string, unknown>)[option] === undefined) return
   const meant = nearest(option, names)
   if (meant !== null && !Object.hasOwn(options, meant)) throw wrong(call, option, meant)
   const name = `${call} ${option}`
-  if (strange.has(name) || strange.size >= STRANGE_MAX) return
-  strange.add(name)
+  if (warnedOptions.has(name) || warnedOptions.size >= STRANGE_MAX) return
+  warnedOptions.add(name)
   warn(`${call} has no option ${option}, and goes on without it; there are ${names.join(', ')}`)
 }
 
 function wrong(what: string, option: string, meant: string | null): LeaseholdError {
   const help = meant === null ? '' : `: did you mean ${meant}?`
-  return new LeaseholdError('INVALID_ARGUMENT', `${what} has no option ${option}${help}`, { executed: 'no' })
+  return invalidArgument(`${what} has no option ${option}${help}`)
 }
 
 /** The one that was meant, or null. Slips keep the first letter: `host` is not meant as `cost`. */

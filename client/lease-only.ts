@@ -1,0 +1,15 @@
+/**
+ * The lease-only entry point, `leasehold/lease`: for programs that only hold leases and want a smaller bundle and a
+ * faster start. The main entry point re-exports everything here, so classes and types are the same in both.
+ */
+export type { CriticalityName, Duration, ErrorCode, LossReason } from '@leasehold/protocol/core'
+export { systemWorld, type World } from './core/environment.js'
+export { type Executed, LeaseHeldError, LeaseholdError, LeaseLostError } from './errors.js'
+export type { LeadOptions, Work } from './lease/lead.js'
+export { type Lease, NotTransferredError } from './lease/lease.js'
+export type { UnderLease } from './lease/with-lease.js'
+export { createLeaseClient, LeaseClient } from './lease-client.js'
+export type * from './stats/types.js'
+export type { Clocks, Timer } from './time/clocks.js'
+export type { Dial, Socket, SocketEvents } from './transport/socket.js'
+export type * from './types.js'
