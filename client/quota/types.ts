@@ -83,13 +83,13 @@ export interface QuotaItem {
 
 /** What a quota is made of: bandwidths (a burst that is left out is as many as the tokens), and what else differs from the defaults. */
 export interface QuotaWish extends Optional<Omit<QuotaSpec, 'bandwidths' | 'plans'>> {
-  readonly bandwidths: readonly BandwidthWish[]
-  readonly plans?: Readonly<Record<string, { readonly bandwidths: readonly BandwidthWish[] }>> | undefined
+  readonly bandwidths: readonly BandwidthInput[]
+  readonly plans?: Readonly<Record<string, { readonly bandwidths: readonly BandwidthInput[] }>> | undefined
 }
 
 type Optional<T> = { readonly [Key in keyof T]?: T[Key] | undefined }
 
-type BandwidthWish = Omit<Bandwidth, 'burst'> & { readonly burst?: number | undefined }
+type BandwidthInput = Omit<Bandwidth, 'burst'> & { readonly burst?: number | undefined }
 
 export interface QuotaInfo extends QuotaSpec {
   readonly name: string

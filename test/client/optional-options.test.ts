@@ -166,8 +166,10 @@ t.test('an option that is undefined behaves like one that is absent', async (t) 
 t.test('this file covers every exported option type', async (t) => {
   const read = (path: string) => readFileSync(new URL(`../../../${path}`, import.meta.url), 'utf8')
   const own = read('test/client/optional-options.test.ts')
-  const exported = ['', 'fence/', 'ratelimit/', 'testing/'].flatMap(
-    (entry) => read(`client/${entry}index.ts`).match(/\b[A-Z]\w*(?:Options|Wish)\b/g) ?? [],
+  const indexes = ['index', 'lease-only', 'fence/index', 'ratelimit/index', 'testing/index']
+  const wholeFiles = ['types', 'quota/types', 'pool/types', 'stats/types']
+  const exported = [...indexes, ...wholeFiles].flatMap(
+    (file) => read(`client/${file}.ts`).match(/\b[A-Z]\w*(?:Options|Wish)\b/g) ?? [],
   )
   t.ok(exported.length > 20)
   t.same(

@@ -2,6 +2,7 @@
 import t from 'tap'
 import { innocent, judged, planted } from './biome.js'
 import { importRule } from './imports.js'
+import { ACYCLIC_FOLDERS, importCycles, layerRule } from './layers.js'
 import { dependencyRule, differing, undeclared } from './packages.js'
 import { astray, leftBehind, misdrawn } from './pages.js'
 import type { HouseRule } from './rule.js'
@@ -10,7 +11,7 @@ import { readTree } from './tree.js'
 import { wordsRule } from './words.js'
 
 const tree = readTree()
-const rules: HouseRule[] = [importRule, openingRule, leftoverRule, wordsRule, dependencyRule]
+const rules: HouseRule[] = [importRule, layerRule, openingRule, leftoverRule, wordsRule, dependencyRule]
 
 for (const { claim, rule, planted, innocent } of rules) {
   t.test(claim, async (t) => {
@@ -22,6 +23,20 @@ for (const { claim, rule, planted, innocent } of rules) {
     t.same(found, [], 'the tree keeps it')
   })
 }
+
+t.test('the listed folders have no import cycle, type imports included', async (t) => {
+  t.same(importCycles(tree, ACYCLIC_FOLDERS), [])
+  const planted = new Map([
+    ['x/a.ts', "import { b } from './inner/b.js'\nimport { c } from './c.js'"],
+    ['x/inner/b.ts', "export { c } from '../c.js'"],
+    ['x/c.ts', "import type { A } from './a.js'"],
+    ['y/a.ts', "import './b.js'\nimport './c.js'"],
+    ['y/b.ts', "import './c.js'"],
+    ['y/c.ts', ''],
+  ])
+  t.same(importCycles(planted, ['x/']), ['x/a.ts -> x/inner/b.ts -> x/c.ts -> x/a.ts'])
+  t.same(importCycles(planted, ['y/']), [], 'two paths to one file are not a cycle')
+})
 
 t.test('Biome finds what its part of the rules is about', async (t) => {
   const said = await judged([...planted, ...innocent], t.testdir())

@@ -1,0 +1,79 @@
+/** Rules for imports inside one module: the client's layers, and no import cycles. Type imports count for both. */
+import { posix } from 'node:path'
+import { importsOf } from './imports.js'
+import { type HouseRule, isSource } from './rule.js'
+
+/** The client's layers, lowest first. A file may import from its own entry, and from any entry of a lower layer. */
+const CLIENT_LAYERS: readonly (readonly string[])[] = [
+  ['errors.ts', 'types.ts'],
+  ['util/'],
+  ['time/'],
+  ['stats/'],
+  ['transport/'],
+  ['rpc/'],
+  ['lease/', 'quota/', 'watch/'],
+  ['pool/'],
+  ['core/'],
+  ['lease-client.ts'],
+  ['client.ts', 'lease-only.ts'],
+  ['index.ts', 'internals.ts', 'fence/', 'ratelimit/', 'testing/'],
+]
+
+/** The source files that a file imports by relative path. */
+function relativeImports(path: string, text: string): { line: number; target: string }[] {
+  return importsOf(text)
+    .filter(({ from }) => from.startsWith('.'))
+    .map(({ line, from }) => ({ line, target: posix.join(posix.dirname(path), from).replace(/\.js$/, '.ts') }))
+}
+
+/** The top-level file or folder of the client that contains `path`. */
+const entryOf = (path: string): string => /^client\/([^/]+\/?)/.exec(path)?.[1] ?? path
+const layerOf = (entry: string): number => CLIENT_LAYERS.findIndex((layer) => layer.includes(entry))
+
+export const layerRule: HouseRule = {
+  claim: 'no import in the client runs upward or sideways between its layers',
+  rule(path, text) {
+    if (!path.startsWith('client/') || !isSource(path)) return []
+    const from = entryOf(path)
+    if (layerOf(from) < 0) return [{ line: 1, says: `add ${from} to the table of the client's layers` }]
+    return relativeImports(path, text)
+      .filter(({ target }) => entryOf(target) !== from && layerOf(entryOf(target)) >= layerOf(from))
+      .map(({ line, target }) => ({ line, says: `${from} must not import ${target}, which is not in a lower layer` }))
+  },
+  planted: [
+    { path: 'client/time/x.ts', text: "import { Call } from '../rpc/call.js'" },
+    { path: 'client/transport/x.ts', text: "import type { Call } from '../rpc/call.js'" },
+    { path: 'client/lease/x.ts', text: "import type { Core } from '../core/assemble.js'" },
+    { path: 'client/lease/x.ts', text: "import { Quota } from '../quota/quota.js'" },
+    { path: 'client/errors.ts', text: "export type { Lease } from './lease/lease.js'" },
+    { path: 'client/unlisted/x.ts', text: 'export const x = 1' },
+  ],
+  innocent: [
+    {
+      path: 'client/rpc/x.ts',
+      text: "import { Call } from './call.js'\nimport { Alarm } from '../time/timer-wheel.js'",
+    },
+    { path: 'client/pool/x.ts', text: "import type { Grant } from '../lease/grant.js'" },
+    { path: 'server/log/x.ts', text: "import { Raft } from '../raft/index.js'" },
+  ],
+}
+
+/** Folders whose files must not import each other in a cycle. */
+export const ACYCLIC_FOLDERS: readonly string[] = ['client/']
+
+/** Finds import cycles among the files in `folders`. Each is reported as `a.ts -> b.ts -> a.ts`. */
+export function importCycles(files: ReadonlyMap<string, string>, folders: readonly string[]): string[] {
+  const inScope = (path: string) =>
+    files.has(path) && isSource(path) && folders.some((folder) => path.startsWith(folder))
+  const cycles = new Set<string>()
+  const visited = new Set<string>()
+  const visit = (path: string, ancestors: readonly string[]): void => {
+    const start = ancestors.indexOf(path)
+    if (start >= 0) cycles.add([...ancestors.slice(start), path].join(' -> '))
+    if (visited.has(path) || !inScope(path)) return
+    visited.add(path)
+    for (const { target } of relativeImports(path, files.get(path)!)) visit(target, [...ancestors, path])
+  }
+  for (const path of files.keys()) visit(path, [])
+  return [...cycles]
+}
