@@ -305,7 +305,7 @@ export class RequestDispatcher implements Recipient {
     const totalMs = this.#nowMs - slot.startMs
     const total = rounded(totalMs)
     if (!isChange(slot.op) || slot.waiting || !isExecuted(code)) return { total }
-    const queueMs = Math.max(0, this.#intake.replica.closedMs - slot.startMs)
+    const queueMs = Math.max(0, this.#intake.replica.sealedMs - slot.startMs)
     return { total, queue: rounded(queueMs), commit: rounded(totalMs - queueMs) }
   }
 

@@ -11,18 +11,18 @@ export class Condition {
   }
 
   /** Makes the waiter check its predicate again. */
-  tell(): void {
+  notify(): void {
     this.#wake()
   }
 
   /** Ends the current wait and all future ones. */
-  end(): void {
+  close(): void {
     this.#closed = true
     this.#wake()
   }
 
   /** Resolves once `holds` returns false, or at `untilMs`. */
-  async while(holds: () => boolean, untilMs: number): Promise<void> {
+  async waitWhile(holds: () => boolean, untilMs: number): Promise<void> {
     const leftMs = () => untilMs - this.#clock.monotonicMs()
     const stop = leftMs() < Number.POSITIVE_INFINITY ? this.#clock.after(leftMs(), () => this.#wake()) : () => {}
     while (!this.#closed && holds() && leftMs() > 0) await new Promise<void>((resolve) => (this.#wake = resolve))

@@ -32,7 +32,7 @@ export const REPLICA_LIMITS = {
   retryAfterMs: 50,
 
   /** Idempotency records and session marks, over all principals. */
-  rememberedMax: 1_000_000,
+  dedupRecordsMax: 1_000_000,
 
   // Forwarding
   /** Forwarded batches in flight per member: enough to fill the leader's next flush, few enough to keep them large. */
@@ -43,19 +43,19 @@ export const REPLICA_LIMITS = {
 
   // Draws of quota tokens
   /** How long the leader waits for members that drew within `drawRecentMs`, to allocate to all of them together. */
-  drawGatherMs: 10,
-  drawLatelyMs: 1_000,
+  drawCollectMs: 10,
+  drawRecentMs: 1_000,
   /** The leader does not delay reports and queued takes for a bucket that refills in less than this time. */
   drawUrgentFillMs: 500,
   /** Quotas per allocation that have tokens reserved for absent members. */
   reservedMax: 256,
   /** A draw that has not been applied is resent after this time. */
-  drawAgainMs: 250,
+  drawRetryMs: 250,
   /** The size of one message between the quota services of two members. */
-  toldBytesMax: 131_072,
+  peerMessageBytesMax: 131_072,
 
   /** A process repeats its registration after this time. */
-  admitAgainMs: 500,
+  registerRetryMs: 500,
   /** After this long without a leader, commands are rejected immediately. */
   leaderlessMsMax: 1_200,
 
@@ -64,17 +64,17 @@ export const REPLICA_LIMITS = {
 
   // Waiter linger (propose/waiter-linger.ts)
   /** How long a batch of acquires that will only queue waits for other commands. */
-  patienceMs: 2,
+  waiterLingerMs: 2,
   /** A batch with more commands than this does not linger. */
-  patientCommands: 16,
+  waiterLingerCommandsMax: 16,
 
   // Group-commit linger (propose/group-commit-linger.ts)
   /** The next batch lingers only after replies to at least this many commands. */
-  returningCommands: 9,
+  groupLingerRepliesMin: 9,
   /** The linger ends once the batch holds this fraction of the number of commands just answered. */
-  returningShare: 0.75,
+  groupLingerShare: 0.75,
   /** The linger ends this long after the replies at the latest. */
-  returningMs: 1,
+  groupLingerMs: 1,
 
   // Checkpoints
   checkpointMs: 100,
@@ -93,21 +93,21 @@ export const REPLICA_LIMITS = {
   tailBytes: 16 * MIB,
 
   // History
-  auditAgeMs: 7 * DAY_MS,
-  auditBytes: 1_024 * MIB,
-  auditTrimEventsMax: 65_536,
-  auditCheckMs: 1_000,
+  historyAgeMs: 7 * DAY_MS,
+  historyBytes: 1_024 * MIB,
+  historyTrimEventsMax: 65_536,
+  historyCheckMs: 1_000,
 
   // Event feed
   subscribersMax: 10_000,
 
-  gaugeMs: 1_000,
+  reportMs: 1_000,
   /** A sync that takes this long is noticeable to clients. */
   slowSyncMs: 50,
   /** A leader transfers leadership once it has recently waited this much longer for its own disk than for a quorum. */
   slowDiskMs: 400,
   /** Interval between leadership transfers for a low or slow disk. No writes are appended during an attempt. */
-  handoverAgainMs: 10_000,
+  transferRetryMs: 10_000,
   /** At shutdown, commands that are still in flight after this time are abandoned. */
   drainMsMax: 3_000,
   closeMsMax: 4_000,
@@ -124,13 +124,13 @@ export function assertReplicaLimits(l: { readonly [K in keyof typeof REPLICA_LIM
     [electionMsMax < l.leaderlessMsMax, 'one election causes no rejections'],
     [2 * electionMsMax < l.stuckMsMax, 'a stuck leader is replaced before its commands fail'],
     [Math.max(readMsMax, l.stuckMsMax) + 2 * tickMs < 2_000, 'a hung disk blocks no request for two seconds'],
-    [promptCommands < l.returningCommands, 'batches that are answered early cause no linger'],
-    [l.drawGatherMs < l.drawAgainMs, 'a draw is not resent while the leader collects'],
-    [l.drawAgainMs < l.drawLatelyMs, 'a member that keeps resending counts as active'],
+    [promptCommands < l.groupLingerRepliesMin, 'batches that are answered early cause no linger'],
+    [l.drawCollectMs < l.drawRetryMs, 'a draw is not resent while the leader collects'],
+    [l.drawRetryMs < l.drawRecentMs, 'a member that keeps resending counts as active'],
     [l.inboundBytesMax >= 2 * l.forwardedMax * l.batchBytesMax, 'the leader can hold two full forwarding windows'],
-    [l.rememberedMax >= 10 * LIMITS.recordsPerPrincipalMax, 'a few principals cannot use all idempotency records'],
+    [l.dedupRecordsMax >= 10 * LIMITS.recordsPerPrincipalMax, 'a few principals cannot use all idempotency records'],
     [l.slowSyncMs > tickMs, 'a slow sync spans a tick'],
-    [electionMsMax < l.handoverAgainMs / 10, 'failing leadership transfers block writes only briefly'],
+    [electionMsMax < l.transferRetryMs / 10, 'failing leadership transfers block writes only briefly'],
     [handoverMsMax < l.drainMsMax, 'a leadership transfer at shutdown leaves time to drain'],
     [l.drainMsMax < l.closeMsMax, 'draining leaves time for the final checkpoint'],
     [l.batchBytesMax >= 2 * LIMITS.frameBytesMax, 'the bytes of a frame fit in a batch'],

@@ -6,10 +6,10 @@ import type { Clock, Random, Telemetry } from '../ports/index.js'
 import type { Headroom, Store } from '../storage/index.js'
 import type { CheckpointOptions } from './apply/checkpoint.js'
 import type { RetentionOptions } from './apply/history-retention.js'
-import type { GatheringOptions } from './propose/batch-queue.js'
-import type { FreshMachine, MachineInUse, StateMachine } from './state-machine.js'
+import type { BatchQueueOptions } from './propose/batch-queue.js'
+import type { FreshMachine, MachineRef, StateMachine } from './state-machine.js'
 
-export interface ReplicaOptions extends GatheringOptions, CheckpointOptions, RetentionOptions {
+export interface ReplicaOptions extends BatchQueueOptions, CheckpointOptions, RetentionOptions {
   readonly log: ReplicatedLog
   readonly store: Store
   readonly machine: StateMachine
@@ -20,7 +20,7 @@ export interface ReplicaOptions extends GatheringOptions, CheckpointOptions, Ret
   /** Monitors free disk space (see disk/space-guard.ts). Default: the disk is never considered low. */
   readonly headroom?: Pick<Headroom, 'low' | 'check'>
   /** The limit on idempotency records. Default: `REPLICA_LIMITS.dedupRecordsMax`. */
-  readonly rememberedMax?: number
+  readonly dedupRecordsMax?: number
   /** This member's memory budget for the state (propose/state-budget.ts). Default: the largest possible budget. */
   readonly stateBytesMax?: number
   /** Creates the machine that a snapshot is loaded into. Default: a new `Machine`. */
@@ -34,8 +34,8 @@ export interface ReplicaOptions extends GatheringOptions, CheckpointOptions, Ret
 }
 
 /** The options as the replica's components receive them. */
-export interface PartsOptions extends Omit<ReplicaOptions, 'machine'> {
+export interface ReplicaDeps extends Omit<ReplicaOptions, 'machine'> {
   readonly self: PeerId
-  readonly machine: MachineInUse
+  readonly machine: MachineRef
   readonly headroom: Pick<Headroom, 'low' | 'check'>
 }

@@ -28,9 +28,9 @@ import type { Clock, Telemetry } from '../ports/index.js'
 import type { EventPage, EventQuery, Headroom, Store } from '../storage/index.js'
 import { Applier } from './apply/applier.js'
 import { ApplyLag } from './apply/apply-lag.js'
-import { Retention } from './apply/history-retention.js'
+import { HistoryRetention } from './apply/history-retention.js'
 import { SlowLeaderDetector } from './disk/slow-leader-detector.js'
-import { Watchdog } from './disk/stall-watchdog.js'
+import { StallWatchdog } from './disk/stall-watchdog.js'
 import { REPLICA_LIMITS } from './limits.js'
 import type { MembershipChange } from './membership/plan-change.js'
 import type { ReplicaOptions } from './options.js'
@@ -38,16 +38,16 @@ import { StateLimits } from './propose/state-limits.js'
 import type {
   DrawnListener,
   MemberStatus,
+  PeerMessageListener,
   Recipient,
   Replica,
   RevokedListener,
   Subscriber,
-  ToldListener,
   UnreadyCause,
 } from './replica.js'
-import type { AppliedState, MachineInUse } from './state-machine.js'
-import { Ticks } from './ticks.js'
-import { ClusterPace } from './time/clock-rate-monitor.js'
+import type { AppliedState, MachineRef } from './state-machine.js'
+import { TickTimer } from './ticks.js'
+import { ClockRateMonitor } from './time/clock-rate-monitor.js'
 
 const REMOVED = 'this member was removed from its cluster; nothing was executed'
 const STUCK = "this member's disk is not responding; nothing was executed"
@@ -57,23 +57,23 @@ type State = 'starting' | 'serving' | 'draining' | 'closed' | 'dead'
 export class ReplicaLifecycle implements Replica {
   readonly #log: ReplicatedLog
   readonly #store: Store
-  readonly #machine: MachineInUse
+  readonly #machine: MachineRef
   readonly #clock: Clock
   readonly #telemetry: Telemetry
   readonly #memberId: string
   readonly #self: PeerId
   readonly #fatal: (error: Error) => void
   readonly #applier: Applier
-  readonly #retention: Retention
-  readonly #watchdog: Watchdog
+  readonly #retention: HistoryRetention
+  readonly #watchdog: StallWatchdog
   readonly #slowLeader: SlowLeaderDetector
   readonly #lag: ApplyLag
   readonly #limits: StateLimits
   readonly #headroom: Pick<Headroom, 'low' | 'check'>
   /** Whether this member is in the applied configuration: not yet, currently, or no longer. */
   #membership: 'unknown' | 'member' | 'removed' = 'unknown'
-  readonly #ticks: Ticks
-  readonly #clockRate: ClusterPace
+  readonly #ticks: TickTimer
+  readonly #clockRate: ClockRateMonitor
   #state: State = 'starting'
   #reportedMs = Number.NEGATIVE_INFINITY
   #transferredMs = Number.NEGATIVE_INFINITY
@@ -85,39 +85,39 @@ export class ReplicaLifecycle implements Replica {
     const headroom = given.headroom ?? { low: false, check: async () => false }
     const { identity } = given.store.recovered
     this.#self = peerIdOf(identity.memberId, identity.directoryId)
-    const options = { ...given, machine: { current: given.machine }, headroom, self: this.#self }
-    this.#log = options.log
-    this.#store = options.store
-    this.#machine = options.machine
-    this.#clock = options.clock
-    this.#telemetry = options.telemetry
-    this.#memberId = options.memberId
-    this.#fatal = options.fatal
-    this.#clockRate = new ClusterPace(options.telemetry)
-    const nowMs = options.clock.monotonicMs()
+    const deps = { ...given, machine: { current: given.machine }, headroom, self: this.#self }
+    this.#log = deps.log
+    this.#store = deps.store
+    this.#machine = deps.machine
+    this.#clock = deps.clock
+    this.#telemetry = deps.telemetry
+    this.#memberId = deps.memberId
+    this.#fatal = deps.fatal
+    this.#clockRate = new ClockRateMonitor(deps.telemetry)
+    const nowMs = deps.clock.monotonicMs()
     this.#historyCheckedMs = nowMs
-    this.#retention = new Retention(options.store, options)
+    this.#retention = new HistoryRetention(deps.store, deps)
     this.#headroom = headroom
-    this.#watchdog = new Watchdog(nowMs, (error) => this.#die(error))
+    this.#watchdog = new StallWatchdog(nowMs, (error) => this.#die(error))
     this.#slowLeader = new SlowLeaderDetector(nowMs)
     this.#lag = new ApplyLag(nowMs)
-    this.#applier = new Applier(options, {
-      admitted: () => this.#onRegistered(),
-      flushed: () => this.#watchdog.progress(),
+    this.#applier = new Applier(deps, {
+      onRegistered: () => this.#onRegistered(),
+      onFlushed: () => this.#watchdog.onFlushed(),
       fatal: (error) => this.#die(error),
     })
-    this.#limits = new StateLimits(options, this.#applier, (...asked) => this.submit(...asked))
+    this.#limits = new StateLimits(deps, this.#applier, (...args) => this.submit(...args))
     this.#machine.current.loaded()
-    this.#ticks = new Ticks(options.clock, () => this.#tick())
+    this.#ticks = new TickTimer(deps.clock, () => this.#tick())
   }
 
   /** Joins the cluster. Call once. In a single-member cluster it resolves only after this process is registered. */
   async start(): Promise<void> {
-    const admitted = new Promise<void>((resolve) => (this.#onRegistered = resolve))
+    const registered = new Promise<void>((resolve) => (this.#onRegistered = resolve))
     try {
       await this.#log.start(this.#applier)
       // A single member registers within milliseconds, so it serves once started. Peers may not be running yet.
-      if (this.#log.status.peers.every(({ peer }) => peer === this.#self)) await admitted
+      if (this.#log.status.peers.every(({ peer }) => peer === this.#self)) await registered
       this.#state = 'serving'
     } catch (error) {
       this.#ticks.stop()
@@ -132,8 +132,8 @@ export class ReplicaLifecycle implements Replica {
       memberId: this.#memberId,
       self: this.#self,
       appliedIndex: this.#applier.appliedIndex,
-      standings: this.#applier.standings.applied,
-      heardOf: this.#applier.standings.heardOf,
+      peerApplied: this.#applier.peerHealth.applied,
+      connectedPeers: this.#applier.peerHealth.connected,
       clusterMs: this.state.timeMs,
       format: this.#applier.format,
       leases: this.state.leaseCount,
@@ -158,7 +158,7 @@ export class ReplicaLifecycle implements Replica {
   }
 
   get #avoidedForLowDisk(): boolean {
-    return this.#headroom.low && this.#applier.growth.othersHaveRoom
+    return this.#headroom.low && this.#applier.spaceGuard.othersHaveSpace
   }
 
   /** This directory is a learner, and an older directory of the same member still has the vote. */
@@ -167,8 +167,8 @@ export class ReplicaLifecycle implements Replica {
     return learners.includes(this.#self) && voters.some((peer) => memberOf(peer) === this.#memberId)
   }
 
-  get closedMs(): number {
-    return this.#applier.closedMs
+  get sealedMs(): number {
+    return this.#applier.sealedMs
   }
 
   get inFlight(): number {
@@ -177,12 +177,12 @@ export class ReplicaLifecycle implements Replica {
 
   submit(command: ClientCommand, to: Recipient, id: number, attempt: number, deadlineMs: number): void {
     if (this.#state !== 'serving') {
-      this.#applier.refuse(to, id, attempt, this.#state === 'starting' ? 'NO_QUORUM' : 'SHUTTING_DOWN')
-    } else if (this.#membership === 'removed') this.#applier.refuse(to, id, attempt, 'NO_QUORUM', REMOVED)
-    else if (this.#stuck) this.#applier.refuse(to, id, attempt, 'NO_QUORUM', STUCK)
-    else if (this.#applier.format < formatOf(command)) this.#applier.refuse(to, id, attempt, 'UPGRADE_PENDING')
+      this.#applier.reject(to, id, attempt, this.#state === 'starting' ? 'NO_QUORUM' : 'SHUTTING_DOWN')
+    } else if (this.#membership === 'removed') this.#applier.reject(to, id, attempt, 'NO_QUORUM', REMOVED)
+    else if (this.#stuck) this.#applier.reject(to, id, attempt, 'NO_QUORUM', STUCK)
+    else if (this.#applier.format < formatOf(command)) this.#applier.reject(to, id, attempt, 'UPGRADE_PENDING')
     else if (this.#applier.format < POOL_REPLACEMENT_FORMAT && hasPoolExtension(command))
-      this.#applier.refuse(to, id, attempt, 'INVALID_ARGUMENT', EXTENSION_PENDING)
+      this.#applier.reject(to, id, attempt, 'INVALID_ARGUMENT', EXTENSION_PENDING)
     else this.#limits.submit(command, to, id, attempt, deadlineMs)
   }
 
@@ -200,9 +200,9 @@ export class ReplicaLifecycle implements Replica {
     return this.#machine.current
   }
   changeMembers(change: MembershipChange): Promise<void> {
-    return this.#applier.reconfiguring.change(change)
+    return this.#applier.reconfigurer.change(change)
   }
-  handOver(member: string): boolean {
+  transferLeadership(member: string): boolean {
     const voters = this.state.configuration?.voters ?? []
     const peer = voters.find((one) => one === member || memberOf(one) === member)
     return peer !== undefined && this.#log.handOver(peer)
@@ -228,17 +228,17 @@ export class ReplicaLifecycle implements Replica {
     return this.#applier.draws.draw(reports, wants)
   }
   get drawing(): boolean {
-    return this.#applier.draws.under
+    return this.#applier.draws.drawing
   }
   onDrawn(listener: DrawnListener): () => void {
     return this.#applier.draws.onDrawn(listener)
   }
   sendToPeer(peer: PeerId, body: Uint8Array): boolean {
-    if (this.#applier.format < QUOTA_FORMAT || body.length > REPLICA_LIMITS.toldBytesMax) return false
+    if (this.#applier.format < QUOTA_FORMAT || body.length > REPLICA_LIMITS.peerMessageBytesMax) return false
     return this.#log.send(peer, { kind: FORWARD.told, term: this.#log.status.term, body })
   }
-  onPeerMessage(listener: ToldListener): () => void {
-    return this.#applier.draws.onTold(listener)
+  onPeerMessage(listener: PeerMessageListener): () => void {
+    return this.#applier.draws.onPeerMessage(listener)
   }
   readEvents(query: EventQuery): Promise<EventPage> {
     return this.#store.readEvents(query)
@@ -264,26 +264,26 @@ export class ReplicaLifecycle implements Replica {
     this.#watchdog.tick(nowMs, this.#store.flushing)
     if (this.#state === 'dead') return false
     this.#log.tick(this.#watchdog.slow)
-    const { appliedIndex, standings } = this.#applier
+    const { appliedIndex, peerHealth: standings } = this.#applier
     this.#lag.tick(nowMs, appliedIndex, Math.max(this.#log.lastIndex, standings.appliedMax))
     if (this.#stuck) this.#applier.abandon()
-    const rests = this.#applier.tick(nowMs, nowMs + LOG_LIMITS.tickMs)
+    const idle = this.#applier.tick(nowMs, nowMs + LOG_LIMITS.tickMs)
     if (this.#state !== 'serving') return false
     this.#checkMembership()
     this.#limits.tick()
     if (this.#slowLeader.tick(nowMs, this.#watchdog.flushingMs, this.#isAllCommitted) && this.#yieldLeadership())
       this.#telemetry.log('warn', 'disk too slow to lead')
-    if (this.#log.leading && nowMs - this.#historyCheckedMs >= REPLICA_LIMITS.auditCheckMs) this.#trimHistory(nowMs)
-    if (nowMs - this.#reportedMs >= REPLICA_LIMITS.gaugeMs) this.#report(nowMs)
-    return rests && !this.#store.flushing && this.#log.leaveOut()
+    if (this.#log.leading && nowMs - this.#historyCheckedMs >= REPLICA_LIMITS.historyCheckMs) this.#trimHistory(nowMs)
+    if (nowMs - this.#reportedMs >= REPLICA_LIMITS.reportMs) this.#report(nowMs)
+    return idle && !this.#store.flushing && this.#log.leaveOut()
   }
 
   #trimHistory(nowMs: number): void {
     this.#historyCheckedMs = nowMs
-    this.#retention.due(this.state.timeMs).then(
+    this.#retention.findTrimPoint(this.state.timeMs).then(
       (through) => {
         if (through === null || this.#state !== 'serving' || !this.#log.leading) return
-        this.#applier.want({ op: INTERNAL_OP.trimAudit, through })
+        this.#applier.submitInternal({ op: INTERNAL_OP.trimAudit, through })
       },
       (error) => this.#telemetry.log('error', 'history trim failed', { reason: String(error) }),
     )
@@ -292,8 +292,8 @@ export class ReplicaLifecycle implements Replica {
   #report(nowMs: number): void {
     this.#reportedMs = nowMs
     void this.#checkDisk()
-    this.#clockRate.look(nowMs, this.state.timed ? this.state.timeMs : null)
-    this.#applier.announce()
+    this.#clockRate.sample(nowMs, this.state.timed ? this.state.timeMs : null)
+    this.#applier.reportHealth()
     this.#limits.report()
     this.#telemetry.gauge('leases', this.state.leaseCount)
     this.#telemetry.gauge('waiters', this.state.waiterCount)
@@ -309,7 +309,7 @@ export class ReplicaLifecycle implements Replica {
       this.#telemetry.gauge('disk_low', Number(low))
       if (low && !before) this.#telemetry.log('error', 'disk nearly full')
       if (!low && before) this.#telemetry.log('info', 'disk has room again')
-      if (low !== before) this.#applier.announce()
+      if (low !== before) this.#applier.reportHealth()
       if (low && this.#state === 'serving') this.#yieldLeadership()
     } catch (error) {
       // Not fatal: if the disk is really full, the next write fails.
@@ -327,9 +327,9 @@ export class ReplicaLifecycle implements Replica {
   /** Tries to transfer leadership to a peer that has reported free space. Returns whether a transfer started. */
   #yieldLeadership(): boolean {
     const nowMs = this.#clock.monotonicMs()
-    if (nowMs - this.#transferredMs < REPLICA_LIMITS.handoverAgainMs) return false
-    const { growth } = this.#applier
-    const done = this.#log.handOver(null, (peer) => growth.hasRoom(peer))
+    if (nowMs - this.#transferredMs < REPLICA_LIMITS.transferRetryMs) return false
+    const { spaceGuard: growth } = this.#applier
+    const done = this.#log.handOver(null, (peer) => growth.hasSpace(peer))
     if (done) this.#transferredMs = nowMs
     return done
   }
@@ -359,23 +359,23 @@ export class ReplicaLifecycle implements Replica {
 
   async #shutDown(): Promise<void> {
     if (this.#state !== 'dead') this.#state = 'draining'
-    let disarm = () => {}
-    const late = new Promise<never>((_, reject) => {
-      disarm = this.#clock.after(REPLICA_LIMITS.closeMsMax, () =>
+    let cancelTimeout = () => {}
+    const timeout = new Promise<never>((_, reject) => {
+      cancelTimeout = this.#clock.after(REPLICA_LIMITS.closeMsMax, () =>
         reject(new Error(`shutdown timed out after ${REPLICA_LIMITS.closeMsMax} ms: a flush is still in progress`)),
       )
     })
     try {
       // A leadership transfer avoids an election timeout. Commands in flight complete through the new leader.
       const nowMs = this.#clock.monotonicMs()
-      const handingOver = this.#log.handOver(null)
-      if (handingOver) await Promise.race([this.#applier.deposed(nowMs + LOG_LIMITS.handoverMsMax), late])
-      await Promise.race([this.#applier.drain(nowMs + REPLICA_LIMITS.drainMsMax), late])
+      const transferring = this.#log.handOver(null)
+      if (transferring) await Promise.race([this.#applier.waitForStepDown(nowMs + LOG_LIMITS.handoverMsMax), timeout])
+      await Promise.race([this.#applier.drain(nowMs + REPLICA_LIMITS.drainMsMax), timeout])
       this.#ticks.stop()
-      await Promise.race([this.#log.close().then(() => this.#store.close()), late])
+      await Promise.race([this.#log.close().then(() => this.#store.close()), timeout])
       if (this.#state === 'draining') this.#state = 'closed'
     } finally {
-      disarm()
+      cancelTimeout()
       this.#ticks.stop()
       this.#applier.feed.close()
     }
@@ -398,7 +398,7 @@ function formatOf(command: ClientCommand): number {
 
 /** Creates and starts a replica. Rejects if the log cannot be replayed. */
 export async function createReplica(options: ReplicaOptions): Promise<Replica> {
-  const shell = new ReplicaLifecycle(options)
-  await shell.start()
-  return shell
+  const replica = new ReplicaLifecycle(options)
+  await replica.start()
+  return replica
 }

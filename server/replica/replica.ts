@@ -34,9 +34,9 @@ export interface MemberStatus extends LogStatus {
   readonly self: PeerId
   readonly appliedIndex: number
   /** Each peer's applied index, from its latest health report (about once a second). */
-  readonly standings: ReadonlyMap<PeerId, number>
+  readonly peerApplied: ReadonlyMap<PeerId, number>
   /** The peers that have been in contact since their link last went down. Omitted if unknown. */
-  readonly heardOf?: ReadonlySet<PeerId>
+  readonly connectedPeers?: ReadonlySet<PeerId>
   readonly clusterMs: ClusterMs
   /** The format in use. Features of newer formats are not written yet. */
   readonly format: number
@@ -52,7 +52,7 @@ export interface Subscriber {
 }
 
 export type DrawnListener = (drawn: Drawn | null) => void
-export type ToldListener = (from: PeerId, message: Uint8Array) => void
+export type PeerMessageListener = (from: PeerId, message: Uint8Array) => void
 export type RevokedListener = (principal: string, name: string, token: FencingToken, reason: string) => void
 
 /** Why new clients should not be sent to a member. */
@@ -86,7 +86,7 @@ export interface Replica {
    * When the batch that is being answered, or was answered last, was sealed. Time before that is queueing delay; time
    * after it is spent writing, committing and applying.
    */
-  readonly closedMs: number
+  readonly sealedMs: number
   /** Commands accepted and not yet answered, excluding queued acquires. */
   readonly inFlight: number
   /**
@@ -100,7 +100,7 @@ export interface Replica {
    */
   changeMembers(change: MembershipChange): Promise<void>
   /** Leader only. Starts a leadership transfer to `member`; returns false if that is not possible now. */
-  handOver(member: string): boolean
+  transferLeadership(member: string): boolean
   /** Resolves once a read of the state sees everything acknowledged before the call. */
   readBarrier(): Promise<void>
   /** This process's incarnation; null until it is registered. */
@@ -124,7 +124,7 @@ export interface Replica {
   /** Sends up to 128 KiB to a peer's quota service. Returns false, and sends nothing, if the link is down or full. */
   sendToPeer(peer: PeerId, message: Uint8Array): boolean
   /** Receives what peers send with `sendToPeer`. Messages from an earlier term are dropped. */
-  onPeerMessage(listener: ToldListener): () => void
+  onPeerMessage(listener: PeerMessageListener): () => void
   readEvents(query: EventQuery): Promise<EventPage>
   /** The range of history events that this member has. */
   readonly audit: { readonly first: AuditSeq; readonly last: AuditSeq }

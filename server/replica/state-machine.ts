@@ -14,6 +14,6 @@ export interface FreshMachine extends StateMachine {
 }
 
 /** Holds the current state machine. Installing a snapshot replaces it, so callers must not keep `current`. */
-export interface MachineInUse {
+export interface MachineRef {
   current: StateMachine
 }

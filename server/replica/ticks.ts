@@ -7,7 +7,7 @@ import type { Clock } from '../ports/index.js'
 
 const { tickMs } = LOG_LIMITS
 
-export class Ticks {
+export class TickTimer {
   readonly #clock: Pick<Clock, 'every'>
   /** Returns whether the next tick may be skipped. */
   readonly #onTick: () => boolean
@@ -15,9 +15,9 @@ export class Ticks {
   #stop: () => void
   #stopped = false
 
-  constructor(clock: Pick<Clock, 'every'>, look: () => boolean) {
+  constructor(clock: Pick<Clock, 'every'>, onTick: () => boolean) {
     this.#clock = clock
-    this.#onTick = look
+    this.#onTick = onTick
     this.#stop = clock.every(tickMs, this.#tick, 0)
   }
 

@@ -20,7 +20,7 @@ class ReplicaWorld implements ContractWorld {
       send: (op, fields, attempt) => {
         const asked = inbox.ask(this.#world.replica, parseCommand(op, fields, sender), attempt)
         // Who only joins a queue is answered a moment later.
-        void this.#world.clock.run(REPLICA_LIMITS.patienceMs)
+        void this.#world.clock.run(REPLICA_LIMITS.waiterLingerMs)
         return asked
       },
       lose: () => this.#world.replica.detach(inbox),

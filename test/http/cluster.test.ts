@@ -37,8 +37,8 @@ class Member extends FakeReplica {
       leader: this.leader,
       format: this.format,
       appliedIndex: 8,
-      standings,
-      heardOf: this.heardOf,
+      peerApplied: standings,
+      connectedPeers: this.heardOf,
       peers,
     }
   }

@@ -2,14 +2,14 @@
 import { type ClientCommand, CRITICALITY, ERRORS, OK } from '@leasehold/protocol'
 import { createIntake, RequestDispatcher } from '@leasehold/server/intake'
 import t from 'tap'
-import { fakeWorld, waitingFor } from '../replica/support/fakes.js'
+import { startFakeReplica, waitingFor } from '../replica/support/fakes.js'
 import { Remembered, realRandom } from '../support/real.js'
 
 const OVERLOADED = ERRORS.OVERLOADED.wire
 
 /** A front door, and how many entries the log has had since the last look. */
 async function setup() {
-  const { clock, store, replica, machine } = await fakeWorld()
+  const { clock, store, replica, machine } = await startFakeReplica()
   const intake = createIntake({ replica, clock, random: realRandom, telemetry: new Remembered() })
   const answers: [id: number, code: number][] = []
   const sink = {

@@ -4,7 +4,7 @@ import { CHANNEL } from '@leasehold/server/ports'
 import type { ReplicaOptions } from '@leasehold/server/replica'
 import t from 'tap'
 import { Cluster, type Member } from '../replica/support/cluster.js'
-import { acquire, agree } from '../replica/support/commands.js'
+import { acquire, assertSameHistory } from '../replica/support/commands.js'
 
 const { applyBytes, behindEntries, breathMsMax, snapshotRestMsMax, snapshotStallMsMax } = LOG_LIMITS
 const TOGETHER = 20
@@ -17,7 +17,7 @@ async function missed(batches: number, options: Partial<ReplicaOptions> = {}) {
   for (const one of [leader, other]) cluster.network.cut(behind.peer, one.peer)
   for (let batch = 0; batch < batches; batch++) {
     const name = (i: number) => `${batch}/${i}/`.padEnd(200, 'x')
-    const asked = Array.from({ length: TOGETHER }, (_, i) => leader.ask(acquire(name(i))))
+    const asked = Array.from({ length: TOGETHER }, (_, i) => leader.submit(acquire(name(i))))
     await cluster.until(asked.at(-1)!.last)
   }
   await cluster.run(400)
@@ -86,7 +86,7 @@ t.test('what was committed meanwhile is applied a share at a time, with a rest a
     rests++
   }
   t.ok(rests >= 3)
-  await agree(t, cluster)
+  await assertSameHistory(t, cluster)
   await cluster.close()
 })
 
@@ -122,7 +122,7 @@ t.test('after each chunk of a snapshot its receiver rests, twice as long as it w
     t.ok(restMs >= Math.min(2 * tookMs, snapshotRestMsMax), `${restMs} ms after ${tookMs}`)
     t.ok(restMs < 2 * snapshotRestMsMax)
   }
-  await agree(t, cluster)
+  await assertSameHistory(t, cluster)
   await cluster.close()
 })
 
@@ -145,6 +145,6 @@ t.test('a late piece of a snapshot from who led before makes nobody wait', async
   const tookMs = behind.clock.monotonicMs() - healedMs
   t.ok(came)
   t.ok(tookMs < snapshotStallMsMax / 4, `${tookMs} ms`)
-  await agree(t, cluster)
+  await assertSameHistory(t, cluster)
   await cluster.close()
 })

@@ -2,7 +2,7 @@
 import { ERRORS, OK } from '@leasehold/protocol'
 import t from 'tap'
 import { Cluster, type Member } from '../replica/support/cluster.js'
-import { acquire, agree } from '../replica/support/commands.js'
+import { acquire, assertSameHistory } from '../replica/support/commands.js'
 
 /** A follower whose directory was copied before the cluster went on, and which is down. */
 async function copied() {
@@ -52,7 +52,7 @@ t.test('what it acknowledged before counts no more: with it and the leader alone
   await other.kill()
   one.disk = copy
   await one.start()
-  const asked = leader.ask(acquire('alone'))
+  const asked = leader.submit(acquire('alone'))
   const refusal = await ending(cluster)
   t.match(refusal, { code: 'BEHIND' })
   t.equal(leader.replica.state.lease('alone'), null, 'not granted')
@@ -68,7 +68,7 @@ t.test('a directory that lost nothing is never accused, however often its member
   const cluster = await Cluster.of(3)
   for (let round = 0; round < 12; round++) {
     const member = cluster.followers[round % 2]!
-    const asked = cluster.leader.ask(acquire(`round/${round}`))
+    const asked = cluster.leader.submit(acquire(`round/${round}`))
     await cluster.run(round % 5)
     if (round % 3 === 0) for (const one of cluster.members) cluster.network.cut(member.peer, one.peer)
     else await member.kill()
@@ -78,6 +78,6 @@ t.test('a directory that lost nothing is never accused, however often its member
     await cluster.until(asked.last)
   }
   await cluster.settled()
-  await agree(t, cluster)
+  await assertSameHistory(t, cluster)
   await cluster.close()
 })

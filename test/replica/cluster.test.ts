@@ -6,7 +6,7 @@ import { REPLICA_LIMITS } from '@leasehold/server/replica'
 import t from 'tap'
 import { decodeForward } from '#server/log/messages.js'
 import { Cluster, type Member } from './support/cluster.js'
-import { acquire, agree, release, renew, request, tokenOf } from './support/commands.js'
+import { acquire, assertSameHistory, release, renew, request, tokenOf } from './support/commands.js'
 
 t.test('a command sent to any member is executed and visible on all members', async (t) => {
   const cluster = await Cluster.of(3)
@@ -19,7 +19,7 @@ t.test('a command sent to any member is executed and visible on all members', as
     t.equal(member.replica.status.leases, 3)
     t.match(member.replica.status, { leader: cluster.leader.id, term: cluster.leader.replica.status.term })
   }
-  await agree(t, cluster)
+  await assertSameHistory(t, cluster)
   await cluster.close()
 })
 
@@ -27,7 +27,7 @@ t.test('an acquire through a follower takes two round trips and a sync, without 
   const cluster = await Cluster.of(3)
   for (const member of [cluster.leader, ...cluster.followers]) {
     const beganMs = cluster.clock.monotonicMs()
-    const { last } = member.ask(acquire(`of/${member.id}`))
+    const { last } = member.submit(acquire(`of/${member.id}`))
     let ms = 0
     last.then(() => (ms = cluster.clock.monotonicMs() - beganMs))
     await cluster.run(60)
@@ -43,24 +43,24 @@ t.test(
       const cluster = await Cluster.of(3, seed)
       const survivors = cluster.followers
       const victim = cluster.leader
-      const asked: { name: string; last: Promise<Reply> }[] = []
+      const submitted: { name: string; last: Promise<Reply> }[] = []
       for (let i = 0; i < 240; i++) {
         const member = survivors[i % 2]!
         const name = `n/${i}`
-        asked.push({ name, last: member.ask(acquire(name, `h${i}`)).last })
+        submitted.push({ name, last: member.submit(acquire(name, `h${i}`)).last })
         if (i % 8 === 7) await cluster.run(0.3)
         if (i === 80 + seed * 7) await victim.kill()
       }
       const killedMs = cluster.clock.monotonicMs()
-      const replies = await cluster.until(Promise.all(asked.map(({ last }) => last)))
+      const replies = await cluster.until(Promise.all(submitted.map(({ last }) => last)))
       t.ok(cluster.clock.monotonicMs() - killedMs < 1_000, 'service is back within a second')
-      const granted = new Set(asked.filter((_, i) => replies[i]!.code === OK).map(({ name }) => name))
-      const refused = replies.filter(({ code }) => code !== OK)
-      t.ok(refused.every(({ code }) => code === ERRORS.NO_QUORUM.wire || code === ERRORS.OVERLOADED.wire))
+      const granted = new Set(submitted.filter((_, i) => replies[i]!.code === OK).map(({ name }) => name))
+      const rejected = replies.filter(({ code }) => code !== OK)
+      t.ok(rejected.every(({ code }) => code === ERRORS.NO_QUORUM.wire || code === ERRORS.OVERLOADED.wire))
       await victim.start()
       await cluster.settled()
-      const events = (await agree(t, cluster)).filter(({ type }) => type === 'granted')
-      t.equal(events.length, granted.size, `seed ${seed}: each grant once, ${refused.length} rejected`)
+      const events = (await assertSameHistory(t, cluster)).filter(({ type }) => type === 'granted')
+      t.equal(events.length, granted.size, `seed ${seed}: each grant once, ${rejected.length} rejected`)
       t.same(new Set(events.map(({ name }) => name)), granted)
       await cluster.close()
     }
@@ -76,16 +76,16 @@ t.test('failing links neither lose nor duplicate commands', async (t) => {
       sent++
       return (sent * (seed + 7) * 2_654_435_761) % 97 > 20
     }
-    const asked: Promise<Reply>[] = []
+    const submitted: Promise<Reply>[] = []
     for (let i = 0; i < 300; i++) {
-      asked.push(cluster.members[i % 3]!.ask(acquire(`n/${i}`)).last)
+      submitted.push(cluster.members[i % 3]!.submit(acquire(`n/${i}`)).last)
       if (i % 5 === 0) await cluster.run(1)
     }
-    const replies = await cluster.until(Promise.all(asked))
+    const replies = await cluster.until(Promise.all(submitted))
     t.ok(sent > 20, 'batches were lost')
     cluster.network.before = () => true
     t.equal(replies.filter(({ code }) => code === OK).length, 300)
-    const events = (await agree(t, cluster)).filter(({ type }) => type === 'granted')
+    const events = (await assertSameHistory(t, cluster)).filter(({ type }) => type === 'granted')
     t.equal(events.length, 300)
     await cluster.close()
   }
@@ -96,7 +96,7 @@ t.test('a command that expires without a leader gets NO_QUORUM, not OVERLOADED',
   const [survivor, other] = cluster.followers
   await cluster.leader.kill()
   await other!.kill()
-  const { last } = survivor!.ask(acquire('n'), 1, survivor!.clock.monotonicMs() + 1_000)
+  const { last } = survivor!.submit(acquire('n'), 1, survivor!.clock.monotonicMs() + 1_000)
   t.equal((await cluster.until(last)).code, ERRORS.NO_QUORUM.wire)
   await cluster.close()
 })
@@ -106,7 +106,7 @@ t.test('a partitioned leader serves no stale reads and fails its pending writes'
   const old = cluster.leader
   const token = tokenOf(await old.call(acquire('a')))
   for (const other of cluster.followers) cluster.network.cut(old.peer, other.peer, false)
-  const stuck = old.ask(acquire('stuck', 'h2'))
+  const stuck = old.submit(acquire('stuck', 'h2'))
   await cluster.run(1_500)
   const fresh = cluster.living.filter((member) => member !== old && member.replica.status.role === 'leader')[0]!
   t.ok(fresh, 'there is a new leader')
@@ -120,7 +120,7 @@ t.test('a partitioned leader serves no stale reads and fails its pending writes'
   await cluster.until(old.replica.readBarrier())
   t.equal(old.replica.state.lease('a'), null)
   t.equal((await cluster.until(stuck.last)).code, ERRORS.OUTCOME_UNKNOWN.wire)
-  const events = await agree(t, cluster)
+  const events = await assertSameHistory(t, cluster)
   t.equal(events.filter(({ name, type }) => name === 'stuck' && type === 'granted').length, 0, 'it is not sent again')
   await cluster.close()
 })
@@ -160,9 +160,9 @@ t.test('a retry on another member takes over a waiter and receives its offer', a
   const [one, two] = cluster.followers as [Member, Member]
   const token = tokenOf(await cluster.leader.call(acquire('a')))
   const wait = { waitMs: 60_000, request: request(1) }
-  const first = one.ask(acquire('a', 'w', wait))
+  const first = one.submit(acquire('a', 'w', wait))
   t.equal((await cluster.until(first.first)).code, QUEUED)
-  const second = two.ask(acquire('a', 'w', wait), 2)
+  const second = two.submit(acquire('a', 'w', wait), 2)
   t.equal((await cluster.until(second.first)).code, QUEUED)
   one.replica.detach(one.inbox)
   await cluster.run(8_000)
@@ -178,7 +178,7 @@ t.test('waiters of a killed member are kept, and expire after it restarts', asyn
   const cluster = await Cluster.of(3)
   const [one] = cluster.followers as [Member]
   await cluster.leader.call(acquire('a'))
-  t.equal((await cluster.until(one.ask(acquire('a', 'w', { waitMs: 600_000 })).first)).code, QUEUED)
+  t.equal((await cluster.until(one.submit(acquire('a', 'w', { waitMs: 600_000 })).first)).code, QUEUED)
   await one.kill()
   await cluster.run(1_000)
   t.equal(cluster.leader.replica.status.waiters, 1)
@@ -192,7 +192,7 @@ t.test('a leader whose disk hangs is replaced, and the cluster keeps serving', a
   const cluster = await Cluster.of(3)
   const old = cluster.leader
   old.disk.before = () => new Promise(() => {})
-  const stuck = old.ask(acquire('stuck'))
+  const stuck = old.submit(acquire('stuck'))
   await cluster.run(2_500)
   const fresh = cluster.living.find((member) => member !== old && member.replica.status.role === 'leader')
   t.ok(fresh, 'there is a new leader')
@@ -203,16 +203,16 @@ t.test('a leader whose disk hangs is replaced, and the cluster keeps serving', a
   await old.start()
   await cluster.settled()
   void stuck
-  await agree(t, cluster)
+  await assertSameHistory(t, cluster)
   await cluster.close()
 })
 
 t.test('a leader transfers leadership at shutdown, and no request fails', async (t) => {
   const cluster = await Cluster.of(3)
   const old = cluster.leader
-  const own = Array.from({ length: 100 }, (_, i) => old.ask(acquire(`own/${i}`)).last)
+  const own = Array.from({ length: 100 }, (_, i) => old.submit(acquire(`own/${i}`)).last)
   const closing = old.replica.close()
-  const others = cluster.followers.map((member) => member.ask(acquire(`of/${member.id}`)).last)
+  const others = cluster.followers.map((member) => member.submit(acquire(`of/${member.id}`)).last)
   const beganMs = cluster.clock.monotonicMs()
   for (const reply of await cluster.until(Promise.all([...own, ...others]))) t.equal(reply.code, OK)
   t.ok(cluster.clock.monotonicMs() - beganMs < 300)
@@ -230,7 +230,7 @@ t.test(
     const { leader } = cluster
     for (const member of cluster.followers) await member.kill()
     const doubtful = acquire('doubtful', 'h', { request: request(1) })
-    leader.ask(doubtful)
+    leader.submit(doubtful)
     await cluster.run(3_000)
     t.same(
       leader.inbox.replies.map(({ reply }) => reply.code),
@@ -246,18 +246,18 @@ t.test(
 
 t.test('a removed member rejects commands, and never reports an executed one as not executed', async (t) => {
   const cluster = await Cluster.of(3)
-  const [gone] = cluster.followers as [Member]
+  const [removed] = cluster.followers as [Member]
   const { leader } = cluster
-  const change = leader.replica.changeMembers({ kind: 'remove', member: gone.id })
-  const last = gone.ask(acquire('last')).last
+  const change = leader.replica.changeMembers({ kind: 'remove', member: removed.id })
+  const last = removed.submit(acquire('last')).last
   await cluster.until(change)
   const reply = await cluster.until(last)
   t.ok([OK, ERRORS.OUTCOME_UNKNOWN.wire, ERRORS.NO_QUORUM.wire].includes(reply.code), `${reply.code}`)
   await cluster.run(3_000)
   const executed = leader.replica.state.lease('last') !== null
   if (executed) t.not(reply.code, ERRORS.NO_QUORUM.wire)
-  t.equal(gone.replica.ready, false)
-  t.equal((await gone.call(acquire('later'))).code, ERRORS.NO_QUORUM.wire)
+  t.equal(removed.replica.ready, false)
+  t.equal((await removed.call(acquire('later'))).code, ERRORS.NO_QUORUM.wire)
   t.equal((await leader.call(acquire('later'))).code, OK)
   await cluster.close()
 })
@@ -268,12 +268,12 @@ t.test('a write is acknowledged only once it is durable on a majority', async (t
   await dead.kill()
   let release = () => {}
   slow.disk.before = ({ kind }) => (kind === 'commit' ? new Promise<void>((resolve) => (release = resolve)) : undefined)
-  const asked = cluster.leader.ask(acquire('a'))
+  const submitted = cluster.leader.submit(acquire('a'))
   await cluster.run(200)
   t.equal(cluster.leader.inbox.replies.length, 0, 'a follower that has not synced does not count')
   slow.disk.before = () => {}
   release()
-  t.equal((await cluster.until(asked.last)).code, OK)
+  t.equal((await cluster.until(submitted.last)).code, OK)
   await cluster.close()
 })
 

@@ -3,7 +3,7 @@ import { LIMITS } from '@leasehold/protocol'
 import { LOG_LIMITS } from '@leasehold/server/log'
 import t from 'tap'
 import { SkippedTick } from '#server/log/skipped-tick.js'
-import { Ticks } from '#server/replica/ticks.js'
+import { TickTimer } from '#server/replica/ticks.js'
 import fc from '../support/fast-check.js'
 import { VirtualClock } from '../support/virtual-clock.js'
 import { Cluster } from './support/cluster.js'
@@ -15,7 +15,7 @@ t.test('every second tick is skipped while idle, and none while busy', async (t)
   const clock = new VirtualClock({ monotonicMs: 0 })
   const at: number[] = []
   let rests = false
-  const ticks = new Ticks(clock, () => {
+  const ticks = new TickTimer(clock, () => {
     at.push(clock.monotonicMs() / tickMs)
     return rests
   })
@@ -36,16 +36,16 @@ t.test('every input sees the same tick count as if no tick had been skipped', as
       const clock = new VirtualClock({ monotonicMs: 0 })
       let ticks = 0
       let rests = false
-      const leftOut = new SkippedTick(clock, () => ticks++)
-      const timer = new Ticks(clock, () => {
-        leftOut.makeUp()
-        leftOut.next()
-        return rests && leftOut.begin()
+      const skipped = new SkippedTick(clock, () => ticks++)
+      const timer = new TickTimer(clock, () => {
+        skipped.makeUp()
+        skipped.next()
+        return rests && skipped.begin()
       })
       for (const { ms, rests: now } of inputs) {
         rests = now
         clock.advance(ms)
-        leftOut.makeUp()
+        skipped.makeUp()
         if (ticks !== Math.floor(clock.monotonicMs() / tickMs)) return false
       }
       timer.stop()
@@ -65,7 +65,7 @@ t.test('idle members wake up for half of their ticks, and keep their leader', as
     })
   // A leadership transfer makes every member busy and then idle again.
   const [follower] = cluster.followers
-  t.ok(cluster.leader.replica.handOver(follower!.id))
+  t.ok(cluster.leader.replica.transferLeadership(follower!.id))
   await cluster.run(1_000)
   const { leader } = cluster
   t.equal(leader, follower)

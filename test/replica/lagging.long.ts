@@ -7,15 +7,15 @@ import t, { type Test } from 'tap'
 import { CorruptionStepDown, type ResigningHooks } from '#server/log/corruption-step-down.js'
 import { VirtualClock } from '../support/virtual-clock.js'
 import { Cluster, type Member } from './support/cluster.js'
-import { acquire, agree, release, tokenOf } from './support/commands.js'
+import { acquire, assertSameHistory, release, tokenOf } from './support/commands.js'
 
 /** The kind of the bulk message that rejects a snapshot. */
 const REFUSED = 3
 
 /** Writes until the leader has trimmed the next entry that this member needs. */
-async function outrun(cluster: Cluster, behind: Member): Promise<void> {
+async function trimPast(cluster: Cluster, behind: Member): Promise<void> {
   const { leader } = cluster
-  const stood = behind.replica.status.appliedIndex
+  const appliedIndex = behind.replica.status.appliedIndex
   for (let i = 0; i < 60; i++) {
     const token = tokenOf(await leader.call(acquire(`busy/${i}`)))
     if (i % 2 === 0) await leader.call(release(`busy/${i}`, token))
@@ -24,16 +24,17 @@ async function outrun(cluster: Cluster, behind: Member): Promise<void> {
   await cluster.run(400)
   await leader.call(acquire('last'))
   await cluster.run(400)
-  for await (const _ of leader.store.entries(logIndex(stood + 1), logIndex(stood + 1))) throw new Error('still there')
+  for await (const _ of leader.store.entries(logIndex(appliedIndex + 1), logIndex(appliedIndex + 1)))
+    throw new Error('still there')
 }
 
 /** Three members, one of which is partitioned and needs a snapshot. */
-async function oneBehind(t: Test) {
+async function clusterWithLaggard(t: Test) {
   const cluster = await Cluster.of(3, 1, { tailEntries: 8 })
   const [behind, other] = cluster.followers as [Member, Member]
   const { leader } = cluster
   for (const one of [leader, other]) cluster.network.cut(behind.peer, one.peer)
-  await t.rejects(outrun(cluster, behind), /not within/)
+  await t.rejects(trimPast(cluster, behind), /not within/)
   return { cluster, leader, behind, other }
 }
 
@@ -42,22 +43,22 @@ for (const stopped of ['killed', 'cut off']) {
     const cluster = await Cluster.of(3, 1, { tailEntries: 8 })
     const [behind, other] = cluster.followers as [Member, Member]
     const { leader } = cluster
-    const waiting = behind.ask(acquire('a', 'w0'))
+    const waiting = behind.submit(acquire('a', 'w0'))
     await cluster.until(waiting.last)
-    const waiter = behind.ask(acquire('a', 'w1', { waitMs: 60_000 }))
+    const waiter = behind.submit(acquire('a', 'w1', { waitMs: 60_000 }))
     await cluster.until(waiter.first)
     if (stopped === 'killed') await behind.kill()
     else for (const one of [leader, other]) cluster.network.cut(behind.peer, one.peer)
-    await t.rejects(outrun(cluster, behind), /not within/)
+    await t.rejects(trimPast(cluster, behind), /not within/)
     if (stopped === 'killed') await behind.start({ tailEntries: 8 })
     else cluster.network.heal()
     // Keep the leader busy, so that a flush is nearly always in progress when a snapshot is requested.
     for (let i = 0; i < 200; i++) {
-      leader.ask(acquire(`load/${i}`))
+      leader.submit(acquire(`load/${i}`))
       await cluster.run(0.4)
     }
     await cluster.settled()
-    const events = await agree(t, cluster)
+    const events = await assertSameHistory(t, cluster)
     t.ok(events.length > 60)
     t.equal(behind.replica.status.leases, leader.replica.status.leases)
     t.ok(behind.replica.status.appliedIndex > 60)
@@ -66,7 +67,7 @@ for (const stopped of ['killed', 'cut off']) {
     await behind.kill()
     await behind.start()
     await cluster.settled()
-    await agree(t, cluster)
+    await assertSameHistory(t, cluster)
     await leader.kill()
     await cluster.settled()
     t.equal((await behind.call(acquire('later'))).code, OK, 'and after the loss of the leader')
@@ -78,21 +79,21 @@ t.test('a batch that executed while its member was partitioned gets OUTCOME_UNKN
   const cluster = await Cluster.of(3, 1, { tailEntries: 8 })
   const [behind, other] = cluster.followers as [Member, Member]
   const { leader } = cluster
-  const asked = behind.ask(acquire('mine'))
+  const asked = behind.submit(acquire('mine'))
   await cluster.run(0.6)
   for (const one of [leader, other]) cluster.network.cut(behind.peer, one.peer)
   await cluster.run(50)
   t.equal(leader.replica.state.lease('mine')?.[1], 'h', 'the leader applied it')
   t.equal(behind.inbox.replies.length, 0, 'its origin did not')
-  await t.rejects(outrun(cluster, behind), /not within/)
+  await t.rejects(trimPast(cluster, behind), /not within/)
   cluster.network.heal()
   t.equal((await cluster.until(asked.last)).code, ERRORS.OUTCOME_UNKNOWN.wire)
-  await agree(t, cluster)
+  await assertSameHistory(t, cluster)
   await cluster.close()
 })
 
 /** Corrupts a row of a running member that every snapshot reads: one in the first history segment. */
-function damage(member: Member): void {
+function corrupt(member: Member): void {
   const [key, value] = member.disk.rows().find(([row]) => row[1] === 'a'.charCodeAt(0))!
   const flipped = Uint8Array.from(value)
   flipped[flipped.length - 1]! ^= 4
@@ -100,8 +101,8 @@ function damage(member: Member): void {
 }
 
 t.test('a leader with corrupt data transfers leadership to a healthy member and exits', async (t) => {
-  const { cluster, leader, behind, other } = await oneBehind(t)
-  damage(leader)
+  const { cluster, leader, behind, other } = await clusterWithLaggard(t)
+  corrupt(leader)
   cluster.network.heal()
   await t.rejects(cluster.run(2_000), { code: 'DAMAGED' }, 'the process exits with the cause')
   t.equal(other.replica.status.role, 'leader', 'leadership was transferred first')
@@ -118,9 +119,9 @@ t.test('a leader with corrupt data transfers leadership to a healthy member and 
 })
 
 t.test('a leader with corrupt data exits even if no member can take over', async (t) => {
-  const { cluster, leader, behind, other } = await oneBehind(t)
+  const { cluster, leader, behind, other } = await clusterWithLaggard(t)
   await other.kill()
-  damage(leader)
+  corrupt(leader)
   cluster.network.heal()
   await t.rejects(cluster.run(2_000), { code: 'DAMAGED' })
   cluster.fatals.splice(0)
@@ -133,11 +134,11 @@ t.test('a leader with corrupt data exits even if no member can take over', async
 })
 
 t.test('a lagging member catches up even if its rejection of a snapshot is lost', async (t) => {
-  const { cluster, behind } = await oneBehind(t)
-  let refused = 0
+  const { cluster, behind } = await clusterWithLaggard(t)
+  let rejected = 0
   cluster.network.swallow = ({ from, channel, bytes }) => {
-    const lost = from === behind.peer && channel === CHANNEL.bulk && bytes[0] === REFUSED && refused === 0
-    if (lost) refused++
+    const lost = from === behind.peer && channel === CHANNEL.bulk && bytes[0] === REFUSED && rejected === 0
+    if (lost) rejected++
     return lost
   }
   // The first snapshot fails verification.
@@ -150,16 +151,16 @@ t.test('a lagging member catches up even if its rejection of a snapshot is lost'
   }
   cluster.network.heal()
   await cluster.run(LOG_LIMITS.snapshotInstallMsMax + 5_000)
-  t.equal(refused, 1)
+  t.equal(rejected, 1)
   t.ok(behind.replica.status.appliedIndex > 60)
-  await agree(t, cluster)
+  await assertSameHistory(t, cluster)
   await cluster.close()
 })
 
 type Status = NonNullable<ReturnType<ResigningHooks['status']>>
 
 /** A fake leader, n1@a, in the given configuration. `up` lists the reachable peers and their replication states. */
-function office(
+function fakeLeader(
   clock: VirtualClock,
   voters: string[],
   outgoing: string[],
@@ -189,7 +190,7 @@ t.test('a leader that detects corruption transfers leadership, waits for a succe
     [['n2@b', 'n3@c'], ['n1@a', 'n2@b', 'n3@c'], { 'n2@b': 'replicate', 'n3@c': 'replicate' }],
     [['n1@a', 'n2@b'], ['n1@a'], {}],
   ] as const) {
-    const one = office(clock, [...voters], [...outgoing], up)
+    const one = fakeLeader(clock, [...voters], [...outgoing], up)
     t.equal(one.resigning.broken(new Error('damaged')), true)
     t.equal(one.resigning.broken(new Error('again')), true)
     await clock.run(LOG_LIMITS.handoverMsMax - 1)
@@ -200,7 +201,7 @@ t.test('a leader that detects corruption transfers leadership, waits for a succe
     one.resigning.tick()
     t.equal(one.said.at(-1), 'damaged')
   }
-  const deposed = office(clock, ['n1@a', 'n2@b', 'n3@c'], [], {})
+  const deposed = fakeLeader(clock, ['n1@a', 'n2@b', 'n3@c'], [], {})
   deposed.resigning.broken(new Error('damaged'))
   Object.assign(deposed.status, { role: 'follower', leader: null })
   deposed.resigning.tick()
@@ -218,7 +219,7 @@ t.test('a leader that detects corruption keeps running if the cluster needs it',
     [['n1@a', 'n2@b', 'n3@c'], [], { 'n2@b': 'replicate', 'n9@d': 'snapshot' }],
     [['n2@b', 'n3@c'], ['n1@a'], { 'n2@b': 'replicate', 'n3@c': 'replicate', 'n9@d': 'snapshot' }],
   ] as const) {
-    const one = office(clock, [...voters], [...outgoing], up)
+    const one = fakeLeader(clock, [...voters], [...outgoing], up)
     t.equal(one.resigning.broken(new Error('damaged')), false)
     const successors = voters.filter((peer) => peer in up).length
     for (let attempt = 0; attempt < 3; attempt++) {
@@ -236,7 +237,7 @@ t.test('a leader that detects corruption keeps running if the cluster needs it',
 })
 
 t.test('a leader whose reads hang steps down as for corruption, but a process pause does not count', async (t) => {
-  const { cluster, leader, behind, other } = await oneBehind(t)
+  const { cluster, leader, behind, other } = await clusterWithLaggard(t)
   leader.disk.beforeRead = () => new Promise<void>(() => {})
   cluster.network.heal()
   await cluster.run(LOG_LIMITS.snapshotStallMsMax - 200)
@@ -259,7 +260,7 @@ t.test('a member that has all entries but could not acknowledge them is not offe
   const [behind, other] = cluster.followers as [Member, Member]
   const { leader } = cluster
   await cluster.run(1_000)
-  const stood = leader.replica.status.lastIndex
+  const appliedIndex = leader.replica.status.lastIndex
   // Its disk hangs while it receives everything, and its link fails before it can acknowledge.
   let go = () => {}
   behind.disk.before = () => new Promise<void>((resolve) => (go = resolve))
@@ -269,7 +270,7 @@ t.test('a member that has all entries but could not acknowledge them is not offe
   }
   const token = tokenOf(await leader.call(acquire('last')))
   const before = leader.replica.status.lastIndex
-  leader.ask(release('last', token))
+  leader.submit(release('last', token))
   while (leader.replica.status.lastIndex === before) await cluster.run(0.1)
   // The commit notification is lost.
   cluster.network.swallow = ({ from, to }) => from === leader.peer && to === behind.peer
@@ -283,7 +284,7 @@ t.test('a member that has all entries but could not acknowledge them is not offe
   t.equal(behind.replica.status.lastIndex, last, 'it has everything')
   t.ok(behind.replica.status.appliedIndex < last, 'it does not know that all of it is committed')
   await t.rejects(async () => {
-    for await (const _ of leader.store.entries(logIndex(stood + 1), logIndex(stood + 1)));
+    for await (const _ of leader.store.entries(logIndex(appliedIndex + 1), logIndex(appliedIndex + 1)));
   }, 'the leader has trimmed some of it')
   cluster.network.heal()
   await cluster.run(3_000)

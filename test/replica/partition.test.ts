@@ -2,12 +2,12 @@
 import { ERRORS, OFFERED, OK, QUEUED } from '@leasehold/protocol'
 import t from 'tap'
 import { Cluster, type Member } from './support/cluster.js'
-import { acquire, agree, release, request, tokenOf } from './support/commands.js'
+import { acquire, assertSameHistory, release, request, tokenOf } from './support/commands.js'
 
 const UNKNOWN = ERRORS.OUTCOME_UNKNOWN.wire
 
-function isolate(cluster: Cluster, member: Member, told = false): void {
-  for (const other of cluster.members) if (other !== member) cluster.network.cut(member.peer, other.peer, told)
+function isolate(cluster: Cluster, member: Member, notify = false): void {
+  for (const other of cluster.members) if (other !== member) cluster.network.cut(member.peer, other.peer, notify)
 }
 
 const memberIn = (cluster: Cluster, role: string): Member =>
@@ -27,7 +27,7 @@ for (const [size, role, cutAfterMs] of [
     const cutOff = memberIn(cluster, role)
     const other = cluster.members.find((member) => member !== cutOff)!
     const command = acquire('a', 'h', { request: request(1) })
-    const write = cutOff.ask(command)
+    const write = cutOff.submit(command)
     await cluster.run(cutAfterMs)
     isolate(cluster, cutOff)
     t.equal((await cluster.until(write.last, 2_000)).code, UNKNOWN)
@@ -39,7 +39,7 @@ for (const [size, role, cutAfterMs] of [
     cluster.network.heal()
     await cluster.settled()
     t.equal((await cutOff.call(acquire('b'))).code, OK)
-    const events = await agree(t, cluster)
+    const events = await assertSameHistory(t, cluster)
     t.equal(events.filter(({ name, type }) => name === 'a' && type === 'granted').length, 1)
     t.equal(cutOff.inbox.replies.filter(({ id }) => id === write.id).length, 1, 'one answer')
     await cluster.close()
@@ -53,12 +53,12 @@ for (const role of ['leader', 'follower']) {
     const other = cluster.members.find((member) => member !== cutOff)!
     const token = tokenOf(await other.call(acquire('a')))
     const waiter = (holder: string) => acquire('a', holder, { waitMs: 600_000, request: request(1) })
-    const [, staying] = [cutOff.ask(waiter('retrying')), cutOff.ask(waiter('staying'))]
+    const [, staying] = [cutOff.submit(waiter('retrying')), cutOff.submit(waiter('staying'))]
     await cluster.until(staying.first)
-    await cluster.until(other.ask(waiter('later')).first)
+    await cluster.until(other.submit(waiter('later')).first)
     isolate(cluster, cutOff)
     await cluster.run(2_000)
-    const retry = other.ask(waiter('retrying'), 2)
+    const retry = other.submit(waiter('retrying'), 2)
     t.equal((await cluster.until(retry.first)).code, QUEUED)
     cluster.network.heal()
     await cluster.settled()
@@ -78,12 +78,12 @@ t.test('a write that waits for followers with hung disks is answered within 2 s'
   const hung: (() => void)[] = []
   for (const { disk } of followers) disk.before = () => new Promise<void>((resolve) => void hung.push(resolve))
   const command = acquire('a', 'h', { request: request(1) })
-  t.equal((await cluster.until(leader.ask(command).last, 2_000)).code, UNKNOWN)
+  t.equal((await cluster.until(leader.submit(command).last, 2_000)).code, UNKNOWN)
   for (const { disk } of followers) disk.before = () => {}
   for (const resolve of hung) resolve()
   await cluster.settled()
   t.equal((await leader.call(command)).code, OK)
-  t.equal((await agree(t, cluster)).filter(({ type }) => type === 'granted').length, 1)
+  t.equal((await assertSameHistory(t, cluster)).filter(({ type }) => type === 'granted').length, 1)
   await cluster.close()
 })
 
@@ -91,7 +91,7 @@ t.test('a write survives a partition of 1 s', async (t) => {
   const cluster = await Cluster.of(3)
   const cutOff = cluster.leader
   isolate(cluster, cutOff, true)
-  const write = cutOff.ask(acquire('a'))
+  const write = cutOff.submit(acquire('a'))
   await cluster.run(1_000)
   cluster.network.heal()
   t.equal((await cluster.until(write.last)).code, OK)

@@ -55,7 +55,7 @@ for (const { faults, down = 0, changesMax } of CASES) {
       await cluster.until(leader.replica.changeMembers({ kind: 'add', peer: peerIdOf('n9', 'd-n9'), address: 'n9:1' }))
       await cluster.join('n9')
     }
-    const retryMs = damaged ? LOG_LIMITS.snapshotStallMsMax : 3 * REPLICA_LIMITS.handoverAgainMs
+    const retryMs = damaged ? LOG_LIMITS.snapshotStallMsMax : 3 * REPLICA_LIMITS.transferRetryMs
     const untilMs = clock.monotonicMs() + retryMs + 5_000
     let failed = 0
     while (clock.monotonicMs() < untilMs) {

@@ -11,7 +11,7 @@ import t, { type Test } from 'tap'
 import { carried } from '#server/log/log-entry.js'
 import { encodeMessage } from '#server/log/messages.js'
 import { Cluster, type Member } from './support/cluster.js'
-import { acquire, agree, renew, tokenOf } from './support/commands.js'
+import { acquire, assertSameHistory, renew, tokenOf } from './support/commands.js'
 import { nextVersion, TALLY, THIS, type Version } from './support/next-version.js'
 
 const NEXT = await nextVersion(t)
@@ -24,15 +24,15 @@ const HOUR = { ttlMs: 3_600_000 }
 /** The fencing token of each acknowledged grant, by lease name. */
 type Acknowledged = Map<string, number>
 
-let asked = 0
+let submitted = 0
 /** Sends acquires and renewals to the running members in turn. Some replies never arrive. */
 async function load(cluster: Cluster, acknowledged: Acknowledged, rounds = 40): Promise<void> {
   for (let i = 0; i < rounds; i++) {
     const member = cluster.living[i % cluster.living.length]!
-    const name = `lease/${asked++ % 200}`
+    const name = `lease/${submitted++ % 200}`
     const token = acknowledged.get(name)
     const command = token === undefined ? acquire(name, 'h', HOUR) : renew(name, token)
-    member.ask(command).last.then(
+    member.submit(command).last.then(
       (reply) => {
         if (reply.code === OK && token === undefined) acknowledged.set(name, tokenOf(reply))
       },
@@ -66,8 +66,8 @@ async function states(cluster: Cluster): Promise<readonly unknown[]> {
 }
 
 /** Asserts that all members have the same history and rows, including every acknowledged grant. */
-async function whole(t: Test, cluster: Cluster, acknowledged: Acknowledged, format: number): Promise<void> {
-  await agree(t, cluster)
+async function assertConsistent(t: Test, cluster: Cluster, acknowledged: Acknowledged, format: number): Promise<void> {
+  await assertSameHistory(t, cluster)
   const [first, ...rest] = await states(cluster)
   for (const state of rest) t.same(state, first, 'the same rows')
   for (const { machine, replica, id } of cluster.living) {
@@ -87,39 +87,39 @@ function tallies(member: Member): number {
   return sum
 }
 
-async function leads(cluster: Cluster, member: Member): Promise<void> {
+async function makeLeader(cluster: Cluster, member: Member): Promise<void> {
   for (let ms = 0; cluster.leader !== member; ms += 100) {
     if (ms > 5_000) throw new Error(`${member.id} did not become the leader`)
-    cluster.leader.replica.handOver(member.id)
+    cluster.leader.replica.transferLeadership(member.id)
     await cluster.run(100)
   }
   await cluster.settled()
 }
 
 /** Starts the last member as the next version, checks the cluster, and closes it. */
-async function comes(t: Test, cluster: Cluster, member: Member, acknowledged: Acknowledged): Promise<void> {
+async function finishUpgrade(t: Test, cluster: Cluster, member: Member, acknowledged: Acknowledged): Promise<void> {
   member.version = NEXT
   await member.start(SHORT)
   await cluster.settled()
-  await whole(t, cluster, acknowledged, THEN)
+  await assertConsistent(t, cluster, acknowledged, THEN)
   await cluster.close()
 }
 
 /** Makes `from` the leader, and has it send a snapshot to `to`. */
-async function handOver(
+async function sendSnapshot(
   t: Test,
   cluster: Cluster,
   from: Member,
   to: Member,
   acknowledged: Acknowledged,
 ): Promise<void> {
-  await leads(cluster, from)
+  await makeLeader(cluster, from)
   await to.kill()
   await load(cluster, acknowledged, 100)
   await cluster.run(500)
-  const stood = to.replica.status.appliedIndex
+  const appliedIndex = to.replica.status.appliedIndex
   const kept = async () => {
-    for await (const _ of from.store.entries(logIndex(stood + 1), logIndex(stood + 1))) return
+    for await (const _ of from.store.entries(logIndex(appliedIndex + 1), logIndex(appliedIndex + 1))) return
   }
   await t.rejects(kept(), /not within/, 'the entries that it needs are trimmed')
   await to.start(SHORT)
@@ -131,7 +131,7 @@ async function cluster(t: Test): Promise<{ cluster: Cluster; acknowledged: Ackno
   const cluster = await Cluster.of(3, 1, SHORT)
   const acknowledged: Acknowledged = new Map()
   await load(cluster, acknowledged)
-  await whole(t, cluster, acknowledged, NOW)
+  await assertConsistent(t, cluster, acknowledged, NOW)
   return { cluster, acknowledged, members: [...cluster.members] }
 }
 
@@ -144,27 +144,27 @@ t.test('a rolling upgrade, downgrade and second upgrade under load lose nothing'
     return true
   }
   await roll(c, n1, NEXT, acknowledged)
-  await whole(t, c, acknowledged, NOW)
+  await assertConsistent(t, c, acknowledged, NOW)
   await roll(c, n2, NEXT, acknowledged)
-  await whole(t, c, acknowledged, NOW)
-  await handOver(t, c, n1, n3, acknowledged)
-  await whole(t, c, acknowledged, NOW)
-  await handOver(t, c, n3, n1, acknowledged)
-  await whole(t, c, acknowledged, NOW)
+  await assertConsistent(t, c, acknowledged, NOW)
+  await sendSnapshot(t, c, n1, n3, acknowledged)
+  await assertConsistent(t, c, acknowledged, NOW)
+  await sendSnapshot(t, c, n3, n1, acknowledged)
+  await assertConsistent(t, c, acknowledged, NOW)
   t.ok(more > 0, 'members of this version were sent fields that it does not know')
   await roll(c, n2, THIS, acknowledged)
   await roll(c, n1, THIS, acknowledged)
-  await whole(t, c, acknowledged, NOW)
+  await assertConsistent(t, c, acknowledged, NOW)
   t.ok(members.every((member) => tallies(member) === 0))
 
   for (const member of [n3, n1, n2]) await roll(c, member, NEXT, acknowledged)
   await load(c, acknowledged)
-  await whole(t, c, acknowledged, THEN)
+  await assertConsistent(t, c, acknowledged, THEN)
   t.ok(tallies(n1) > 0, 'the new command is in use')
-  await handOver(t, c, n1, n2, acknowledged)
-  await whole(t, c, acknowledged, THEN)
+  await sendSnapshot(t, c, n1, n2, acknowledged)
+  await assertConsistent(t, c, acknowledged, THEN)
   for (const member of members) await roll(c, member, NEXT, acknowledged)
-  await whole(t, c, acknowledged, THEN)
+  await assertConsistent(t, c, acknowledged, THEN)
   await c.close()
 })
 
@@ -175,9 +175,9 @@ t.test('a downgrade delays the new format, and is impossible once that is in use
   await roll(c, n2, NEXT, acknowledged)
   await roll(c, n1, THIS, acknowledged)
   await roll(c, n3, NEXT, acknowledged)
-  await whole(t, c, acknowledged, NOW)
+  await assertConsistent(t, c, acknowledged, NOW)
   await roll(c, n1, NEXT, acknowledged)
-  await whole(t, c, acknowledged, THEN)
+  await assertConsistent(t, c, acknowledged, THEN)
   await c.until(n3.replica.close())
   n3.up = false
   const before = n3.disk.rows()
@@ -188,7 +188,7 @@ t.test('a downgrade delays the new format, and is impossible once that is in use
       message: new RegExp(`uses format ${THEN}.*knows formats up to ${NOW}|does not understand a row`),
     })
   t.same(n3.disk.rows(), before, 'its directory is unchanged')
-  await comes(t, c, n3, acknowledged)
+  await finishUpgrade(t, c, n3, acknowledged)
 })
 
 t.test(
@@ -200,7 +200,7 @@ t.test(
     await roll(c, n2, NEXT, acknowledged)
     await n3.kill()
     await roll(c, n1, NEXT, acknowledged)
-    await whole(t, c, acknowledged, THEN)
+    await assertConsistent(t, c, acknowledged, THEN)
     n3.version = THIS
     await n3.start(SHORT)
     await load(c, acknowledged)
@@ -209,7 +209,7 @@ t.test(
     t.ok(c.network.refused.includes(`${n1.peer}|${n3.peer}`))
     t.ok(c.network.refused.includes(`${n2.peer}|${n3.peer}`))
     await n3.kill()
-    await comes(t, c, n3, acknowledged)
+    await finishUpgrade(t, c, n3, acknowledged)
   },
 )
 
@@ -218,7 +218,7 @@ t.test('a member that downgrades but cannot register in time loses its links to 
   const [n1, n2, n3] = members as [Member, Member, Member]
   await roll(c, n3, NEXT, acknowledged)
   await roll(c, n2, NEXT, acknowledged)
-  await leads(c, n2)
+  await makeLeader(c, n2)
   await n3.kill()
   c.network.swallow = ({ from, channel }) => from === n3.peer && channel === CHANNEL.forward
   n3.version = THIS
@@ -236,7 +236,7 @@ t.test('a member that downgrades but cannot register in time loses its links to 
   t.ok(c.network.refused.includes(`${n2.peer}|${n3.peer}`))
   c.network.swallow = () => false
   await n3.kill()
-  await comes(t, c, n3, acknowledged)
+  await finishUpgrade(t, c, n3, acknowledged)
 })
 
 t.test('a member that receives an entry that it cannot decode exits with an explanation', async (t) => {
@@ -264,7 +264,7 @@ t.test('a member that receives an entry that it cannot decode exits with an expl
     await follower.kill()
     await follower.start()
     await cluster.settled()
-    await agree(t, cluster)
+    await assertSameHistory(t, cluster)
     await cluster.close()
   }
 })

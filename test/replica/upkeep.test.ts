@@ -21,10 +21,10 @@ import t from 'tap'
 import type { ReplicatedLog } from '#server/log/index.js'
 import type { Entry } from '#server/machine/index.js'
 import { Checkpoint } from '#server/replica/apply/checkpoint.js'
-import { Retention } from '#server/replica/apply/history-retention.js'
+import { HistoryRetention } from '#server/replica/apply/history-retention.js'
 import { LogRetention } from '#server/replica/apply/log-retention.js'
 import { assertReplicaLimits } from '#server/replica/limits.js'
-import { fakeWorld, Recorder, renewal, waitingFor } from './support/fakes.js'
+import { Recorder, renewal, startFakeReplica, waitingFor } from './support/fakes.js'
 
 const NEVER = Number.POSITIVE_INFINITY
 
@@ -51,7 +51,7 @@ t.test('inconsistent limits throw', async (t) => {
 })
 
 t.test('changed rows wait for up to 100 ms and are then flushed with the next entry', async (t) => {
-  const { clock, store, replica, machine } = await fakeWorld()
+  const { clock, store, replica, machine } = await startFakeReplica()
   await clock.run(200)
   const before = store.checkpoints.length
   machine.tables[0]!.changeCount = 10
@@ -66,13 +66,13 @@ t.test('changed rows wait for up to 100 ms and are then flushed with the next en
 
 t.test('with few, large entries, rows wait for 32 entries or one second', async (t) => {
   const firstAfterMs = async (everyMs: number, count: number) => {
-    const { store } = await fakeWorld()
+    const { store } = await startFakeReplica()
     const checkpoint = new Checkpoint(store, {} as ReplicatedLog, [])
     const commands = Array.from({ length: count }, () => renewal())
     for (let n = 0; ; n++) {
-      checkpoint.applied({ index: n + 1, timeMs: 0, commands } as unknown as Entry, 1, true, n * everyMs)
+      checkpoint.onApplied({ index: n + 1, timeMs: 0, commands } as unknown as Entry, 1, true, n * everyMs)
       checkpoint.beforeFlush(n * everyMs)
-      if (!checkpoint.waiting) return n * everyMs
+      if (!checkpoint.dirty) return n * everyMs
     }
   }
   t.equal(await firstAfterMs(2, 400), 100)
@@ -82,7 +82,7 @@ t.test('with few, large entries, rows wait for 32 entries or one second', async 
 })
 
 t.test('many changed rows are checkpointed without waiting', async (t) => {
-  const { clock, store, replica, machine } = await fakeWorld({ checkpointRows: 100 })
+  const { clock, store, replica, machine } = await startFakeReplica({ checkpointRows: 100 })
   await clock.run(200)
   const before = store.checkpoints.length
   for (let id = 1; id <= 2; id++) {
@@ -94,7 +94,7 @@ t.test('many changed rows are checkpointed without waiting', async (t) => {
 })
 
 t.test('rows that would not coalesce are written at once, and others wait', async (t) => {
-  const { clock, store, replica, machine } = await fakeWorld()
+  const { clock, store, replica, machine } = await startFakeReplica()
   await clock.run(200)
   const before = store.checkpoints.length
   const burst = async (rows: number, stored = rows) => {
@@ -103,7 +103,7 @@ t.test('rows that would not coalesce are written at once, and others wait', asyn
     machine.tables[0]!.changeCount = rows
     machine.tables[0]!.storedChangeCount = stored
     // Let the group-commit linger expire.
-    await clock.run(REPLICA_LIMITS.returningMs)
+    await clock.run(REPLICA_LIMITS.groupLingerMs)
     replica.submit(renewal(), new Recorder(), 1, 1, NEVER)
     await clock.settle()
   }
@@ -123,7 +123,7 @@ t.test('rows that would not coalesce are written at once, and others wait', asyn
 })
 
 t.test('an idle member checkpoints its changes once, within 100 ms', async (t) => {
-  const { clock, store, replica, log } = await fakeWorld()
+  const { clock, store, replica, log } = await startFakeReplica()
   await clock.run(200)
   log.length = 0
   replica.submit(renewal(), new Recorder(), 1, 1, NEVER)
@@ -139,7 +139,7 @@ t.test('an idle member checkpoints its changes once, within 100 ms', async (t) =
 })
 
 t.test('time entries cause no extra flushes, but the checkpoint still advances occasionally', async (t) => {
-  const { clock, store, machine, log } = await fakeWorld()
+  const { clock, store, machine, log } = await startFakeReplica()
   await clock.run(200)
   machine.timed = true
   log.length = 0
@@ -153,7 +153,7 @@ t.test('time entries cause no extra flushes, but the checkpoint still advances o
 
 t.test('the log is trimmed only below a synced checkpoint, and a tail is kept', async (t) => {
   const tailEntries = 100
-  const { clock, store, replica } = await fakeWorld({ tailEntries })
+  const { clock, store, replica } = await startFakeReplica({ tailEntries })
   const r = new Recorder()
   for (let i = 0; i < tailEntries + 200; i++) {
     replica.submit(renewal(), r, i, 1, NEVER)
@@ -182,7 +182,7 @@ t.test('the tail is bounded in bytes too', async (t) => {
 })
 
 t.test('the feed delivers committed events in order, and drops and notifies a subscriber that throws', async (t) => {
-  const { clock, replica, machine } = await fakeWorld()
+  const { clock, replica, machine } = await startFakeReplica()
   const seen: number[] = []
   const dropped: string[] = []
   const stop = replica.subscribe({ events: (events) => seen.push(...events.map(({ seq }) => seq)) })
@@ -193,9 +193,12 @@ t.test('the feed delivers committed events in order, and drops and notifies a su
     dropped: (error) => dropped.push(error.message),
   })
   const revoked: unknown[] = []
-  replica.onRevoked((...told) => revoked.push(told))
-  const told = { principal: 'p', name: 'a', token: fencingToken(3), reason: 'revoked' } as const
-  machine.next = { events: [event(1), event(2), event(3, { type: 'revoked', principal: 'operator' })], revoked: [told] }
+  replica.onRevoked((...revocation) => revoked.push(revocation))
+  const revocation = { principal: 'p', name: 'a', token: fencingToken(3), reason: 'revoked' } as const
+  machine.next = {
+    events: [event(1), event(2), event(3, { type: 'revoked', principal: 'operator' })],
+    revoked: [revocation],
+  }
   replica.submit(renewal(), new Recorder(), 1, 1, NEVER)
   await clock.settle()
   machine.next = { events: [event(4)] }
@@ -221,16 +224,16 @@ t.test('the history is trimmed by age and by size', async (t) => {
       next: null,
     }),
   }
-  const byAge = new Retention(store, { auditAgeMs: 5_000 })
-  t.equal(await byAge.due(5_000), null, 'the oldest is not older than the age')
-  t.equal(await byAge.due(5_400), 399, 'all before the cutoff')
-  t.equal(await byAge.due(9_000_000), 1_000)
-  const bySize = new Retention(store, { auditBytes: 90_000 })
-  t.equal(await bySize.due(0), 100)
-  const both = await Promise.all([byAge.due(5_400), byAge.due(5_400)])
+  const byAge = new HistoryRetention(store, { auditAgeMs: 5_000 })
+  t.equal(await byAge.findTrimPoint(5_000), null, 'the oldest is not older than the age')
+  t.equal(await byAge.findTrimPoint(5_400), 399, 'all before the cutoff')
+  t.equal(await byAge.findTrimPoint(9_000_000), 1_000)
+  const bySize = new HistoryRetention(store, { auditBytes: 90_000 })
+  t.equal(await bySize.findTrimPoint(0), 100)
+  const both = await Promise.all([byAge.findTrimPoint(5_400), byAge.findTrimPoint(5_400)])
   t.same(both, [399, null], 'one check at a time')
   store.audit = { first: auditSeq(1_001), last: auditSeq(1_000), bytes: 0, oldestMs: clusterMs(0) }
-  t.equal(await byAge.due(9_000_000), null, 'an empty history needs no trim')
+  t.equal(await byAge.findTrimPoint(9_000_000), null, 'an empty history needs no trim')
 })
 
 t.test('a history that cannot be read is still trimmed by size', async (t) => {
@@ -238,13 +241,17 @@ t.test('a history that cannot be read is still trimmed by size', async (t) => {
     audit: { first: auditSeq(1), last: auditSeq(1_000), bytes: 100_000, oldestMs: clusterMs(1) },
     readEvents: () => Promise.reject(new ProtocolError('AUDIT_CORRUPT', 'damaged')),
   }
-  t.equal(await new Retention(store, { auditAgeMs: 5_000, auditBytes: 90_000 }).due(9_000_000), 100)
-  const enough = new Retention(store, { auditAgeMs: 5_000, auditBytes: 100_000 })
-  await t.rejects(enough.due(9_000_000), { code: 'AUDIT_CORRUPT' }, 'within the size limit, the error is reported')
+  t.equal(await new HistoryRetention(store, { auditAgeMs: 5_000, auditBytes: 90_000 }).findTrimPoint(9_000_000), 100)
+  const enough = new HistoryRetention(store, { auditAgeMs: 5_000, auditBytes: 100_000 })
+  await t.rejects(
+    enough.findTrimPoint(9_000_000),
+    { code: 'AUDIT_CORRUPT' },
+    'within the size limit, the error is reported',
+  )
 })
 
 t.test('a history trim is a log command, and takes effect when it is applied', async (t) => {
-  const { clock, store, machine } = await fakeWorld({ auditBytes: 50 })
+  const { clock, store, machine } = await startFakeReplica({ auditBytes: 50 })
   store.audit = { first: auditSeq(1), last: auditSeq(10), bytes: 100, oldestMs: clusterMs(0) }
   await clock.run(1_100)
   t.same(machine.applied.at(-1)!.commands, [{ op: INTERNAL_OP.trimAudit, through: 5 }])
@@ -252,7 +259,7 @@ t.test('a history trim is a log command, and takes effect when it is applied', a
 })
 
 t.test('close finishes accepted commands, rejects new ones, notifies waiters and writes a checkpoint', async (t) => {
-  const { clock, store, replica, machine } = await fakeWorld()
+  const { clock, store, replica, machine } = await startFakeReplica()
   const waiter = new Recorder()
   replica.submit(waitingFor('x'), waiter, 1, 1, NEVER)
   await clock.settle()
@@ -293,7 +300,7 @@ t.test('close finishes accepted commands, rejects new ones, notifies waiters and
 })
 
 t.test('a waiter that is granted while the member drains gets its grant, not a rejection', async (t) => {
-  const { clock, store, replica, machine } = await fakeWorld()
+  const { clock, store, replica, machine } = await startFakeReplica()
   const waiter = new Recorder()
   replica.submit(waitingFor('x'), waiter, 1, 1, NEVER)
   await clock.settle()
@@ -310,7 +317,7 @@ t.test('a waiter that is granted while the member drains gets its grant, not a r
 })
 
 t.test('close times out if the disk hangs', async (t) => {
-  const { clock, store, replica } = await fakeWorld()
+  const { clock, store, replica } = await startFakeReplica()
   store.held = true
   replica.submit(renewal(), new Recorder(), 1, 1, NEVER)
   await clock.settle()
@@ -324,7 +331,7 @@ t.test('stages are reported once per batch', async (t) => {
   const stages: string[] = []
   const flushed: number[] = []
   const gauges = new Set<string>()
-  const { clock, replica } = await fakeWorld(
+  const { clock, replica } = await startFakeReplica(
     {},
     {
       ...silent,
@@ -352,7 +359,7 @@ t.test('stages are reported once per batch', async (t) => {
 })
 
 t.test('status reports the member, its cluster and its log position', async (t) => {
-  const { replica } = await fakeWorld()
+  const { replica } = await startFakeReplica()
   t.match(replica.status, { clusterId: 'c', memberId: 'm', leader: 'm', term: 1, appliedIndex: 1, commitIndex: 1 })
   await replica.readBarrier()
 })
@@ -360,7 +367,7 @@ t.test('status reports the member, its cluster and its log position', async (t) 
 t.test('a nearly full disk rejects only space-consuming writes, and recovers at a higher threshold', async (t) => {
   let free = Number.POSITIVE_INFINITY
   const headroom = new Headroom(async () => free, { lowBytes: 1_000, enoughBytes: 1_250 })
-  const { clock, replica } = await fakeWorld({ headroom })
+  const { clock, replica } = await startFakeReplica({ headroom })
   const r = new Recorder()
   await clock.run(1_100)
   free = 999

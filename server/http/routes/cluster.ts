@@ -184,7 +184,15 @@ function clusterBody(context: Context): object {
 }
 
 function membersBody(context: Context): object[] {
-  const { memberId, self, leader, appliedIndex, standings, heardOf, peers } = context.replica.status
+  const {
+    memberId,
+    self,
+    leader,
+    appliedIndex,
+    peerApplied: standings,
+    connectedPeers: heardOf,
+    peers,
+  } = context.replica.status
   const { configuration, members } = context.replica.state
   const known = new Map(peers.map((status) => [status.peer, status]))
   const peerIds = configuration === null ? [self] : Object.keys(configuration.addresses).sort()

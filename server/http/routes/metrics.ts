@@ -27,7 +27,9 @@ export function metricsRoutes(app: App, context: Context, connections: Connectio
       const { memberId, leader, leases, waiters, commitIndex, firstIndex, lastIndex, appliedIndex } = status
       const voters = status.peers.filter(({ voter }) => voter)
       // The leader knows which peers respond to it. Other members know only which links are up.
-      const live = voters.filter(({ peer, active }) => peer === status.self || (active ?? status.heardOf?.has(peer)))
+      const live = voters.filter(
+        ({ peer, active }) => peer === status.self || (active ?? status.connectedPeers?.has(peer)),
+      )
       telemetry.gauge('voters', voters.length)
       telemetry.gauge('voters_live', live.length)
       telemetry.gauge('connections', connections.count)

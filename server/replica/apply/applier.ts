@@ -26,50 +26,50 @@ import { type Applied, Machine, type StoredTable } from '../../machine/index.js'
 import type { Clock } from '../../ports/index.js'
 import type { Recovered, Store } from '../../storage/index.js'
 import { Condition } from '../condition.js'
-import { DISK_LOW, Growth } from '../disk/space-guard.js'
+import { DISK_LOW, SpaceGuard } from '../disk/space-guard.js'
 import { DrawCoordinator } from '../draws/draw-coordinator.js'
 import { REPLICA_LIMITS } from '../limits.js'
 import { PeerHealth } from '../membership/peer-health.js'
-import { Reconfiguring } from '../membership/reconfigurer.js'
-import type { PartsOptions } from '../options.js'
-import { SWITCHED_OVER } from '../propose/auth-barrier.js'
+import { Reconfigurer } from '../membership/reconfigurer.js'
+import type { ReplicaDeps } from '../options.js'
+import { AUTH_ENABLED } from '../propose/auth-barrier.js'
 import type { Batch } from '../propose/batch.js'
 import { Proposer } from '../propose/proposer.js'
 import type { Recipient } from '../replica.js'
-import type { FreshMachine, MachineInUse } from '../state-machine.js'
+import type { FreshMachine, MachineRef } from '../state-machine.js'
 import { Checkpoint } from './checkpoint.js'
 import { EventFeed } from './event-feed.js'
 import { ReplyDispatcher } from './reply-dispatcher.js'
 import { WaiterRegistry } from './waiter-registry.js'
 
-const QUEUE_KEPT =
+const WAITER_AT_SHUTDOWN =
   'this member is shutting down; the queued request keeps its place for a while: repeat it with the same request token'
-const MISSED =
+const WAITER_UNTRACKED =
   'this member lost track of the queued request; repeat it with the same request token or Idempotency-Key to keep its place'
 
-const textOf = (code: ErrorCode) => `${ERRORS[code].title}. ${ERRORS[code].help}`
+const defaultDetail = (code: ErrorCode) => `${ERRORS[code].title}. ${ERRORS[code].help}`
 
-interface PipelineHooks {
+interface ApplierHooks {
   /** This process has registered its incarnation and can accept commands. */
-  admitted(): void
+  onRegistered(): void
   /** A flush has completed. */
-  flushed(): void
+  onFlushed(): void
   fatal(error: Error): void
 }
 
 export class Applier implements LogFollower {
   readonly feed: EventFeed
-  readonly reconfiguring: Reconfiguring
-  readonly growth: Growth
-  readonly standings = new PeerHealth()
+  readonly reconfigurer: Reconfigurer
+  readonly spaceGuard: SpaceGuard
+  readonly peerHealth = new PeerHealth()
   readonly draws: DrawCoordinator
   readonly #proposer: Proposer
   readonly #log: ReplicatedLog
   readonly #store: Store
-  readonly #machine: MachineInUse
-  readonly #deps: PartsOptions
+  readonly #machine: MachineRef
+  readonly #deps: ReplicaDeps
   readonly #clock: Clock
-  readonly #hooks: PipelineHooks
+  readonly #hooks: ApplierHooks
   readonly #waiters = new WaiterRegistry()
   readonly #replies: ReplyDispatcher
   #checkpoint: Checkpoint
@@ -86,41 +86,41 @@ export class Applier implements LogFollower {
   /** The applied index at the last tick. */
   #tickedIndex = 0
   /** When the batch that was answered most recently was sealed, on the monotonic clock. */
-  closedMs = 0
+  sealedMs = 0
 
-  constructor(options: PartsOptions, hooks: PipelineHooks) {
-    this.#deps = options
-    this.#log = options.log
-    this.#store = options.store
-    this.#machine = options.machine
-    this.#clock = options.clock
+  constructor(deps: ReplicaDeps, hooks: ApplierHooks) {
+    this.#deps = deps
+    this.#log = deps.log
+    this.#store = deps.store
+    this.#machine = deps.machine
+    this.#clock = deps.clock
     this.#hooks = hooks
-    this.#progress = new Condition(options.clock)
-    this.feed = new EventFeed(options.telemetry)
+    this.#progress = new Condition(deps.clock)
+    this.feed = new EventFeed(deps.telemetry)
     this.#replies = new ReplyDispatcher((to, error) => this.#recipientFailed(to, error))
-    this.#checkpoint = new Checkpoint(options.store, options.log, options.machine.current.tables, options)
-    this.#appliedIndex = options.store.recovered.checkpointIndex
-    this.growth = new Growth(options, this.standings)
-    this.#proposer = new Proposer(options, this.growth, {
-      refuse: (to, id, attempt, code) => this.refuse(to, id, attempt, code),
+    this.#checkpoint = new Checkpoint(deps.store, deps.log, deps.machine.current.tables, deps)
+    this.#appliedIndex = deps.store.recovered.checkpointIndex
+    this.spaceGuard = new SpaceGuard(deps, this.peerHealth)
+    this.#proposer = new Proposer(deps, this.spaceGuard, {
+      reject: (to, id, attempt, code) => this.reject(to, id, attempt, code),
       guard: (step) => this.#guard(step),
     })
     this.draws = new DrawCoordinator({
-      self: options.self,
-      clock: options.clock,
-      telemetry: options.telemetry,
-      run: () => this.#proposer.admission.run,
-      send: (to, message) => void options.log.send(to, message),
+      self: deps.self,
+      clock: deps.clock,
+      telemetry: deps.telemetry,
+      run: () => this.#proposer.incarnation.run,
+      send: (to, message) => void deps.log.send(to, message),
       quota: (name) => this.#machine.current.quota(name),
       format: () => this.format,
-      order: (command) => this.#proposer.order(command),
+      propose: (command) => this.#proposer.proposeAsLeader(command),
       guard: (step) => this.#guard(step),
     })
-    this.reconfiguring = new Reconfiguring({
-      log: options.log,
-      state: () => options.machine.current,
-      nowMs: () => options.clock.monotonicMs(),
-      order: (command) => this.#proposer.order(command),
+    this.reconfigurer = new Reconfigurer({
+      log: deps.log,
+      state: () => deps.machine.current,
+      nowMs: () => deps.clock.monotonicMs(),
+      propose: (command) => this.#proposer.proposeAsLeader(command),
     })
   }
 
@@ -146,58 +146,58 @@ export class Applier implements LogFollower {
 
   submit(command: ClientCommand, to: Recipient, id: number, attempt: number, deadlineMs: number): void {
     if (this.#dead) return
-    if (!this.serving) this.refuse(to, id, attempt, 'NO_QUORUM')
-    else if (!this.#proposer.submit(command, to, id, attempt, deadlineMs)) this.refuse(to, id, attempt, 'OVERLOADED')
+    if (!this.serving) this.reject(to, id, attempt, 'NO_QUORUM')
+    else if (!this.#proposer.submit(command, to, id, attempt, deadlineMs)) this.reject(to, id, attempt, 'OVERLOADED')
   }
 
   /** Adds an internal command to this member's next batch. */
-  want(command: InternalCommand): void {
-    this.#proposer.want(command)
+  submitInternal(command: InternalCommand): void {
+    this.#proposer.submitInternal(command)
   }
 
   /** Stops replying to a disconnected recipient. Its commands still execute, and its waiters are reported lost. */
   detach(to: Recipient): void {
-    if (this.inFlight > 0) this.#replies.leave(to, this.#proposer.gathering.newest)
-    for (const waiter of this.#waiters.detach(to)) this.want({ op: INTERNAL_OP.waiterLost, waiter })
+    if (this.inFlight > 0) this.#replies.detach(to, this.#proposer.queue.newest)
+    for (const waiter of this.#waiters.detach(to)) this.submitInternal({ op: INTERNAL_OP.waiterLost, waiter })
   }
 
   /** Replies with an error. The reply is flushed at the end of this event-loop iteration. */
-  refuse(to: Recipient, id: number, attempt: number, code: ErrorCode, detail = textOf(code)): void {
+  reject(to: Recipient, id: number, attempt: number, code: ErrorCode, detail = defaultDetail(code)): void {
     // Jitter by id, so that requests that are rejected together do not retry together.
     const retryAfterMs = REPLICA_LIMITS.retryAfterMs + ((id * 37) % REPLICA_LIMITS.retryAfterMs)
-    this.#replies.give(to, id, attempt, ERRORS[code].wire, [detail, retryAfterMs])
+    this.#replies.send(to, id, attempt, ERRORS[code].wire, [detail, retryAfterMs])
     if (this.#flushScheduled) return
     this.#flushScheduled = true
     this.#clock.soon(() => {
       this.#flushScheduled = false
       this.#replies.flush()
-      this.#progress.tell()
+      this.#progress.notify()
     })
   }
 
   // Callbacks from the log
 
   lead(term: Term, baseMs: ClusterMs): void {
-    this.reconfiguring.reign()
-    this.growth.led(this.#deps.self)
+    this.reconfigurer.onLeaderChange()
+    this.spaceGuard.setLeader(this.#deps.self)
     this.#guard(() => this.#proposer.lead(term, baseMs))
     this.#guard(() => this.draws.lead(term))
   }
   follow(term: Term, leader: PeerId | null): void {
-    this.reconfiguring.reign()
-    this.growth.led(leader)
+    this.reconfigurer.onLeaderChange()
+    this.spaceGuard.setLeader(leader)
     this.#guard(() => this.#proposer.follow(term, leader))
     this.draws.follow(term, leader)
-    this.#progress.tell()
+    this.#progress.notify()
   }
   forwarded(from: PeerId, message: Forward): void {
-    if (message.kind === FORWARD.standing) this.standings.heard(from, message, this.#machine.current.configuration)
+    if (message.kind === FORWARD.standing) this.peerHealth.record(from, message, this.#machine.current.configuration)
     else if (message.kind === FORWARD.draw || message.kind === FORWARD.told)
       this.#guard(() => this.draws.forwarded(from, message))
     else this.#guard(() => this.#proposer.forwarded(from, message))
   }
   linked(peer: PeerId, change: 'up' | 'down' | 'room'): void {
-    if (change !== 'room') this.standings.linked(peer, change === 'up')
+    if (change !== 'room') this.peerHealth.setConnected(peer, change === 'up')
     this.#guard(() => this.#proposer.linked(peer, change))
     this.draws.linked(peer, change)
   }
@@ -212,16 +212,16 @@ export class Applier implements LogFollower {
     })
   }
   flushed(): void {
-    this.#hooks.flushed()
-    this.#guard(() => this.#checkpoint.flushed())
-    this.#progress.tell()
+    this.#hooks.onFlushed()
+    this.#guard(() => this.#checkpoint.onFlushed())
+    this.#progress.notify()
   }
   apply(entry: ReplicaEntry): void {
     this.#guard(() => this.#applyEntry(entry))
   }
 
   /** Sends this member's health report to its peers. */
-  announce(): void {
+  reportHealth(): void {
     const { term, peers } = this.#log.status
     const { headroom, stateBytesMax } = this.#deps
     const budget = stateBytesMax === undefined ? {} : { budgetBytes: stateBytesMax }
@@ -251,54 +251,56 @@ export class Applier implements LogFollower {
     this.#machine.current = fresh
     this.#appliedIndex = recovered.checkpointIndex
     this.#checkpoint = new Checkpoint(this.#store, this.#log, fresh.tables, this.#deps)
-    this.#proposer.installed()
-    this.draws.installed(this.#machine.current.lastDrawOf(this.#deps.memberId))
+    this.#proposer.onSnapshot()
+    this.draws.onSnapshot(this.#machine.current.lastDrawOf(this.#deps.memberId))
     this.#checkRegistered()
-    for (const { to, id, attempt } of this.#waiters.drain()) this.refuse(to, id, attempt, 'OUTCOME_UNKNOWN', MISSED)
+    for (const { to, id, attempt } of this.#waiters.drain())
+      this.reject(to, id, attempt, 'OUTCOME_UNKNOWN', WAITER_UNTRACKED)
     this.feed.interrupt('this member has missed changes: resume from the last cursor')
-    this.#progress.tell()
+    this.#progress.notify()
   }
 
   #checkRegistered(): void {
-    if (this.#registered || this.#proposer.admission.run === null) return
+    if (this.#registered || this.#proposer.incarnation.run === null) return
     this.#registered = true
-    this.#hooks.admitted()
+    this.#hooks.onRegistered()
   }
 
   // Ticks and shutdown
 
   /** Returns true if idle: a tick at `nextMs` would have nothing to do. */
   tick(nowMs: number, nextMs: number): boolean {
-    this.growth.judge()
+    this.spaceGuard.update()
     this.#guard(() => {
       this.#proposer.tick(nowMs)
       this.draws.tick(nowMs)
-      this.reconfiguring.tick(this.#appliedIndex !== this.#tickedIndex)
+      this.reconfigurer.tick(this.#appliedIndex !== this.#tickedIndex)
       this.#tickedIndex = this.#appliedIndex
-      if (this.#replacement === null && !this.#store.flushing && this.#checkpoint.idleDue(nowMs)) {
+      if (this.#replacement === null && !this.#store.flushing && this.#checkpoint.isIdleFlushDue(nowMs)) {
         this.#checkpoint.stage()
         this.#log.flush()
       }
     })
-    return !this.#checkpoint.waiting && !this.draws.under && this.#proposer.restsAt(nextMs)
+    return !this.#checkpoint.dirty && !this.draws.drawing && this.#proposer.isIdleAt(nextMs)
   }
 
   /** Stops applying entries and replying, permanently. */
   stop(): void {
     this.#dead = true
-    this.reconfiguring.close()
-    this.#progress.end()
+    this.reconfigurer.close()
+    this.#progress.close()
   }
 
   /** Fails all in-flight commands and queued acquires, so that their clients can retry on another member. */
   abandon(): void {
     this.#guard(() => this.#proposer.abandon())
-    for (const { to, id, attempt } of this.#waiters.drain()) this.refuse(to, id, attempt, 'OUTCOME_UNKNOWN', MISSED)
+    for (const { to, id, attempt } of this.#waiters.drain())
+      this.reject(to, id, attempt, 'OUTCOME_UNKNOWN', WAITER_UNTRACKED)
   }
 
   /** Resolves once this member is no longer the leader, or at `untilMs`. */
-  deposed(untilMs: number): Promise<void> {
-    return this.#progress.while(() => this.#log.leading, untilMs)
+  waitForStepDown(untilMs: number): Promise<void> {
+    return this.#progress.waitWhile(() => this.#log.leading, untilMs)
   }
 
   /**
@@ -306,14 +308,15 @@ export class Applier implements LogFollower {
    * Commands that are still in flight at `untilMs` are abandoned.
    */
   async drain(untilMs: number): Promise<void> {
-    const under = () => this.inFlight > 0 || this.#proposer.busy || this.#store.flushing
-    await this.#progress.while(under, untilMs)
+    const isBusy = () => this.inFlight > 0 || this.#proposer.busy || this.#store.flushing
+    await this.#progress.waitWhile(isBusy, untilMs)
     if (this.inFlight > 0) this.#proposer.abandon()
-    for (const { to, id, attempt } of this.#waiters.drain()) this.refuse(to, id, attempt, 'OUTCOME_UNKNOWN', QUEUE_KEPT)
+    for (const { to, id, attempt } of this.#waiters.drain())
+      this.reject(to, id, attempt, 'OUTCOME_UNKNOWN', WAITER_AT_SHUTDOWN)
     this.#replies.flush()
     this.checkpoint()
     this.#log.flush()
-    await this.#progress.while(() => this.#store.flushing, Number.POSITIVE_INFINITY)
+    await this.#progress.waitWhile(() => this.#store.flushing, Number.POSITIVE_INFINITY)
   }
 
   /** Runs a step. An exception means that an invariant is broken, so it is fatal: no reply beats a wrong reply. */
@@ -332,57 +335,57 @@ export class Applier implements LogFollower {
     const startedMs = this.#clock.monotonicMs()
     const applied = this.#machine.current.apply(entry)
     this.#appliedIndex = entry.index
-    const answered = this.#proposer.applied(entry, applied)
-    if (entry.reconfigures) this.reconfiguring.applied()
+    const answered = this.#proposer.onApplied(entry, applied)
+    if (entry.reconfigures) this.reconfigurer.onApplied()
     const batch = answered?.batch ?? null
     const appliedMs = this.#clock.monotonicMs()
-    if (batch !== null) this.#replyToBatch(batch, entry, applied.replies, answered!.own)
+    if (batch !== null) this.#replyToBatch(batch, entry, applied.replies, answered!.internalCount)
     for (const { waiter, reply } of applied.settled) {
       const attached = this.#waiters.remove(waiter)
       if (attached === null) continue
-      this.#replies.giveFirst(attached.to, attached.id, attached.attempt, reply.code, reply.fields)
+      this.#replies.sendUrgent(attached.to, attached.id, attached.attempt, reply.code, reply.fields)
     }
     this.#replies.flush()
-    if (this.inFlight === 0) this.#replies.answered(this.#proposer.gathering.newest)
+    if (this.inFlight === 0) this.#replies.forgetThrough(this.#proposer.queue.newest)
     const repliedMs = this.#clock.monotonicMs()
     this.#recordEffects(entry, applied, repliedMs)
-    this.#proposer.gathering.applied(entry.commands.length, repliedMs - startedMs)
+    this.#proposer.queue.recordApplyTime(entry.commands.length, repliedMs - startedMs)
     if (batch !== null) {
       this.#deps.telemetry.stage('apply', (appliedMs - startedMs) / 1_000)
       this.#deps.telemetry.stage('reply', (repliedMs - appliedMs) / 1_000)
     }
     this.#checkRegistered()
-    this.#progress.tell()
-    if (this.#proposer.waiting) this.#proposer.closeSoon()
+    this.#progress.notify()
+    if (this.#proposer.hasWork) this.#proposer.schedule()
   }
 
   /** Replies to a batch's commands. In the entry and in `replies` they start at `offset`, after the internal ones. */
-  #replyToBatch(batch: Batch, { commands }: ReplicaEntry, replies: readonly Reply[], from: number): void {
+  #replyToBatch(batch: Batch, { commands }: ReplicaEntry, replies: readonly Reply[], offset: number): void {
     const { recipients, ids, attempts, count } = batch
-    this.closedMs = batch.closedMs
+    this.sealedMs = batch.sealedMs
     for (let i = 0; i < count; i++) {
       const to = recipients[i]!
-      const reply = replies[from + i]!
+      const reply = replies[offset + i]!
       // A no-op here means that the leader rejected the command: members put none into their own numbered batches.
-      if (commands[from + i]!.op === INTERNAL_OP.beat) {
-        const detail = this.#machine.current.access.on && !batch.guarded ? SWITCHED_OVER : DISK_LOW
-        this.refuse(to, ids[i]!, attempts[i]!, 'OVERLOADED', detail)
+      if (commands[offset + i]!.op === INTERNAL_OP.beat) {
+        const detail = this.#machine.current.access.on && !batch.authEnabled ? AUTH_ENABLED : DISK_LOW
+        this.reject(to, ids[i]!, attempts[i]!, 'OVERLOADED', detail)
         continue
       }
-      this.#replies.give(to, ids[i]!, attempts[i]!, reply.code, reply.fields)
+      this.#replies.send(to, ids[i]!, attempts[i]!, reply.code, reply.fields)
       if (reply.code === QUEUED) this.#attach(reply.fields[0] as WaiterId, to, ids[i]!, attempts[i]!)
     }
     this.#proposer.inFlight -= count
-    this.#replies.answered(batch.number)
+    this.#replies.forgetThrough(batch.number)
   }
 
   #attach(waiter: WaiterId, to: Recipient, id: number, attempt: number): void {
-    if (this.#replies.isGone(to)) {
-      this.want({ op: INTERNAL_OP.waiterLost, waiter })
+    if (this.#replies.isDetached(to)) {
+      this.submitInternal({ op: INTERNAL_OP.waiterLost, waiter })
       return
     }
-    const before = this.#waiters.attach(waiter, { to, id, attempt })
-    if (before !== null) this.refuse(before.to, before.id, before.attempt, 'OUTCOME_UNKNOWN')
+    const replaced = this.#waiters.attach(waiter, { to, id, attempt })
+    if (replaced !== null) this.reject(replaced.to, replaced.id, replaced.attempt, 'OUTCOME_UNKNOWN')
   }
 
   /** Stages the entry's history events and trims, and notifies subscribers. */
@@ -390,16 +393,16 @@ export class Applier implements LogFollower {
     const { first } = this.#store.audit
     // Storage only verifies events that are replayed after a restart, and does not return them.
     const chained = applied.events.length > 0 ? this.#store.stageEvents(applied.events) : []
-    let bare = applied.events.length === 0
+    let timeOnly = applied.events.length === 0
     for (const command of entry.commands) {
-      if (command.op !== INTERNAL_OP.beat) bare = false
+      if (command.op !== INTERNAL_OP.beat) timeOnly = false
       if (!applied.executed) continue
       if (command.op === INTERNAL_OP.trimAudit && command.through >= first) this.#store.stageTrimAudit(command.through)
     }
-    this.#checkpoint.applied(entry, entry.bytes, !bare, nowMs)
+    this.#checkpoint.onApplied(entry, entry.bytes, !timeOnly, nowMs)
     if (chained.length > 0) this.feed.publish(chained)
-    if (applied.revoked.length > 0) this.feed.tell(applied.revoked)
-    if (applied.drawn.length > 0) this.draws.applied(applied.drawn)
+    if (applied.revoked.length > 0) this.feed.publishRevocations(applied.revoked)
+    if (applied.drawn.length > 0) this.draws.onApplied(applied.drawn)
   }
 
   #recipientFailed(to: Recipient, error: unknown): void {

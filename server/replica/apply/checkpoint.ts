@@ -16,7 +16,7 @@ import { LogRetention } from './log-retention.js'
 /** Entries that need no flush of their own (time entries) still advance the checkpoint after this many. */
 const ENTRIES_MAX = 1_024
 /** The number of commands from which an entry counts as large. */
-const LONG_ENTRY = 32
+const LARGE_ENTRY_COMMANDS = 32
 
 export interface CheckpointOptions {
   readonly checkpointMs?: number
@@ -58,29 +58,29 @@ export class Checkpoint {
   }
 
   /** Records an applied entry. `changesState` is false if it only advanced cluster time. */
-  applied(entry: Entry, bytes: number, matters: boolean, nowMs: number): void {
+  onApplied(entry: Entry, bytes: number, changesState: boolean, nowMs: number): void {
     this.#appliedIndex = entry.index
     this.#appliedMs = entry.timeMs
     this.#commandsSinceStaged += entry.commands.length
     this.#logRetention.add(entry.index, bytes)
-    if (matters) this.#dirtySinceMs ??= nowMs
+    if (changesState) this.#dirtySinceMs ??= nowMs
   }
 
   /** Stages a checkpoint into the flush that is about to start, if one is due. */
   beforeFlush(nowMs: number): void {
     const { checkpointEntries, checkpointStretch } = REPLICA_LIMITS
     const entries = this.#appliedIndex - this.#stagedIndex
-    const behind = entries < checkpointEntries && this.#commandsSinceStaged >= entries * LONG_ENTRY
-    if (this.#isDue(nowMs, this.#ageMsMax * (behind ? checkpointStretch : 1))) this.stage()
+    const lagging = entries < checkpointEntries && this.#commandsSinceStaged >= entries * LARGE_ENTRY_COMMANDS
+    if (this.#isDue(nowMs, this.#ageMsMax * (lagging ? checkpointStretch : 1))) this.stage()
   }
 
   /** There are unwritten changes that justify a flush of their own. */
-  get waiting(): boolean {
+  get dirty(): boolean {
     return this.#dirtySinceMs !== null
   }
 
   /** Whether a member with nothing else to flush should start a flush for a checkpoint. */
-  idleDue(nowMs: number): boolean {
+  isIdleFlushDue(nowMs: number): boolean {
     // Storage stages deletions of its own, in the background.
     if (this.#store.staged) this.#dirtySinceMs ??= nowMs
     if (this.#dirtySinceMs === null && this.#appliedIndex === this.#checkedIndex) return false
@@ -103,7 +103,7 @@ export class Checkpoint {
   }
 
   /** Records that the flush has completed, so its checkpoint is durable. */
-  flushed(): void {
+  onFlushed(): void {
     if (this.#flushingIndex === null) return
     this.#syncedIndex = this.#flushingIndex
     this.#flushingIndex = null

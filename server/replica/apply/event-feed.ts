@@ -22,18 +22,18 @@ export class EventFeed {
     if (this.#subscribers.size >= REPLICA_LIMITS.subscribersMax)
       throw new ProtocolError('LIMIT_REACHED', `a member serves at most ${REPLICA_LIMITS.subscribersMax} watches`)
     // Wrapped, so that subscribing the same object twice creates two independent subscriptions.
-    const own: Subscriber = {
+    const wrapper: Subscriber = {
       events: (events) => subscriber.events(events),
       dropped: (error) => subscriber.dropped?.(error),
     }
-    this.#subscribers.add(own)
-    return () => void this.#subscribers.delete(own)
+    this.#subscribers.add(wrapper)
+    return () => void this.#subscribers.delete(wrapper)
   }
 
   onRevoked(listener: RevokedListener): () => void {
-    const own: RevokedListener = (...told) => listener(...told)
-    this.#listeners.add(own)
-    return () => void this.#listeners.delete(own)
+    const wrapper: RevokedListener = (...args) => listener(...args)
+    this.#listeners.add(wrapper)
+    return () => void this.#listeners.delete(wrapper)
   }
 
   publish(events: readonly ChainedEvent[]): void {
@@ -51,7 +51,7 @@ export class EventFeed {
   }
 
   /** Reports revocations separately from events: the event names the revoker, but the holder must be notified. */
-  tell(revocations: readonly Revocation[]): void {
+  publishRevocations(revocations: readonly Revocation[]): void {
     for (const { principal, name, token, reason } of revocations) {
       for (const listener of this.#listeners) {
         try {
@@ -79,8 +79,8 @@ export class EventFeed {
     this.#telemetry.log('warn', 'subscriber dropped', { reason: error.message })
     try {
       subscriber.dropped?.(error)
-    } catch (again) {
-      this.#telemetry.log('warn', 'subscriber failed while dropped', { reason: String(again) })
+    } catch (nested) {
+      this.#telemetry.log('warn', 'subscriber failed while dropped', { reason: String(nested) })
     }
   }
 }

@@ -13,25 +13,25 @@ export interface RetentionOptions {
   readonly auditBytes?: number
 }
 
-type AuditStore = Pick<Store, 'audit' | 'readEvents'>
+type HistoryStore = Pick<Store, 'audit' | 'readEvents'>
 
-export class Retention {
-  readonly #store: AuditStore
+export class HistoryRetention {
+  readonly #store: HistoryStore
   readonly #ageMs: number
   readonly #bytesMax: number
   #checking = false
 
-  constructor(store: AuditStore, options: RetentionOptions = {}) {
+  constructor(store: HistoryStore, options: RetentionOptions = {}) {
     this.#store = store
-    this.#ageMs = options.auditAgeMs ?? REPLICA_LIMITS.auditAgeMs
-    this.#bytesMax = options.auditBytes ?? REPLICA_LIMITS.auditBytes
+    this.#ageMs = options.auditAgeMs ?? REPLICA_LIMITS.historyAgeMs
+    this.#bytesMax = options.auditBytes ?? REPLICA_LIMITS.historyBytes
   }
 
   /**
    * Returns the last event to delete, or null if there is none or another check is running. Read errors (AUDIT_CORRUPT)
    * propagate unless the history is over its size limit: events whose age cannot be read must not fill the disk.
    */
-  async due(clusterMs: number): Promise<AuditSeq | null> {
+  async findTrimPoint(clusterMs: number): Promise<AuditSeq | null> {
     if (this.#checking) return null
     this.#checking = true
     try {
@@ -40,7 +40,7 @@ export class Retention {
       const bySize = this.#lastOverSize()
       const cutoffMs = clusterMs - this.#ageMs
       const byAge = oldestMs < cutoffMs ? await this.#lastBeforeCutoff(first, last, cutoffMs, bySize) : 0
-      const through = Math.min(Math.max(bySize, byAge), first + REPLICA_LIMITS.auditTrimEventsMax - 1)
+      const through = Math.min(Math.max(bySize, byAge), first + REPLICA_LIMITS.historyTrimEventsMax - 1)
       return through >= first ? auditSeq(through) : null
     } finally {
       this.#checking = false
@@ -56,19 +56,19 @@ export class Retention {
 
   /** The last event before the cutoff. Event times never decrease, so a binary search finds it. */
   async #lastBeforeCutoff(first: AuditSeq, last: AuditSeq, cutoffMs: number, bySize: number): Promise<number> {
-    let past = first - 1
-    let young = Math.min(last, first + REPLICA_LIMITS.auditTrimEventsMax) + 1
-    while (young - past > 1) {
-      const middle = Math.floor((past + young) / 2)
+    let expired = first - 1
+    let retained = Math.min(last, first + REPLICA_LIMITS.historyTrimEventsMax) + 1
+    while (retained - expired > 1) {
+      const middle = Math.floor((expired + retained) / 2)
       const page = await this.#store.readEvents({ after: auditSeq(middle - 1), limit: 1 }).catch((error) => {
         if (bySize > 0) return null
         throw error
       })
-      if (page === null) return past
+      if (page === null) return expired
       const event = page.events[0]
-      if (event !== undefined && event.clusterMs < cutoffMs) past = middle
-      else young = middle
+      if (event !== undefined && event.clusterMs < cutoffMs) expired = middle
+      else retained = middle
     }
-    return past
+    return expired
   }
 }

@@ -15,12 +15,12 @@ export class ReplyDispatcher {
   readonly #onError: (to: Recipient, error: unknown) => void
 
   /** `onError` is called for a recipient that threw, and must detach it. */
-  constructor(threw: (to: Recipient, error: unknown) => void) {
-    this.#onError = threw
+  constructor(onError: (to: Recipient, error: unknown) => void) {
+    this.#onError = onError
   }
 
   /** Stops replying to a recipient. All of its commands are in batches up to `throughBatch`. */
-  leave(to: Recipient, throughBatch: number): void {
+  detach(to: Recipient, throughBatch: number): void {
     this.#unflushed.delete(to)
     this.#urgent.delete(to)
     if (this.#last === to) this.#last = null
@@ -29,19 +29,19 @@ export class ReplyDispatcher {
     this.#detachQueue.push({ to, throughBatch })
   }
 
-  isGone(to: Recipient): boolean {
+  isDetached(to: Recipient): boolean {
     return this.#detached.size > 0 && this.#detached.has(to)
   }
 
   /** All batches up to `batch` have been answered: forgets detached recipients that have no commands in later ones. */
-  answered(batch: number): void {
+  forgetThrough(batch: number): void {
     while (this.#detachQueue.length > 0 && this.#detachQueue[0]!.throughBatch <= batch) {
       this.#detached.delete(this.#detachQueue.shift()!.to)
     }
   }
 
-  give(to: Recipient, id: number, attempt: number, code: number, fields: readonly unknown[]): void {
-    if (this.isGone(to)) return
+  send(to: Recipient, id: number, attempt: number, code: number, fields: readonly unknown[]): void {
+    if (this.isDetached(to)) return
     try {
       to.reply(id, attempt, code, fields)
     } catch (error) {
@@ -57,8 +57,8 @@ export class ReplyDispatcher {
    * Replies to a waiter whose wait has ended, and flushes it before other recipients. The rest of the queue waits for
    * its claim, which should not arrive behind the other clients' next commands.
    */
-  giveFirst(to: Recipient, id: number, attempt: number, code: number, fields: readonly unknown[]): void {
-    this.give(to, id, attempt, code, fields)
+  sendUrgent(to: Recipient, id: number, attempt: number, code: number, fields: readonly unknown[]): void {
+    this.send(to, id, attempt, code, fields)
     if (this.#unflushed.has(to)) this.#urgent.add(to)
   }
 

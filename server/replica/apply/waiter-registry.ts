@@ -5,27 +5,27 @@
 import type { WaiterId } from '@leasehold/protocol'
 import type { Recipient } from '../replica.js'
 
-interface Attached {
+interface Attachment {
   readonly to: Recipient
   readonly id: number
   readonly attempt: number
 }
 
 export class WaiterRegistry {
-  readonly #byWaiter = new Map<WaiterId, Attached>()
+  readonly #byWaiter = new Map<WaiterId, Attachment>()
   readonly #byRecipient = new Map<Recipient, Set<WaiterId>>()
 
   /** Routes the waiter's reply to this attempt. Returns the attempt it replaces, if that had another recipient. */
-  attach(waiter: WaiterId, attached: Attached): Attached | null {
-    const before = this.remove(waiter)
-    this.#byWaiter.set(waiter, attached)
-    let waiters = this.#byRecipient.get(attached.to)
+  attach(waiter: WaiterId, attachment: Attachment): Attachment | null {
+    const previous = this.remove(waiter)
+    this.#byWaiter.set(waiter, attachment)
+    let waiters = this.#byRecipient.get(attachment.to)
     if (waiters === undefined) {
       waiters = new Set()
-      this.#byRecipient.set(attached.to, waiters)
+      this.#byRecipient.set(attachment.to, waiters)
     }
     waiters.add(waiter)
-    return before !== null && before.to !== attached.to ? before : null
+    return previous !== null && previous.to !== attachment.to ? previous : null
   }
 
   /** Removes and returns the waiters of a disconnected recipient. */
@@ -38,7 +38,7 @@ export class WaiterRegistry {
   }
 
   /** Removes and returns all attachments. */
-  drain(): readonly Attached[] {
+  drain(): readonly Attachment[] {
     const all = [...this.#byWaiter.values()]
     this.#byWaiter.clear()
     this.#byRecipient.clear()
@@ -46,13 +46,13 @@ export class WaiterRegistry {
   }
 
   /** Removes a waiter and returns where to send its reply, or null if it is not attached to this member. */
-  remove(waiter: WaiterId): Attached | null {
-    const attached = this.#byWaiter.get(waiter)
-    if (attached === undefined) return null
+  remove(waiter: WaiterId): Attachment | null {
+    const attachment = this.#byWaiter.get(waiter)
+    if (attachment === undefined) return null
     this.#byWaiter.delete(waiter)
-    const waiters = this.#byRecipient.get(attached.to)
+    const waiters = this.#byRecipient.get(attachment.to)
     waiters?.delete(waiter)
-    if (waiters?.size === 0) this.#byRecipient.delete(attached.to)
-    return attached
+    if (waiters?.size === 0) this.#byRecipient.delete(attachment.to)
+    return attachment
   }
 }

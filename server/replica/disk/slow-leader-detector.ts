@@ -22,12 +22,12 @@ export class SlowLeaderDetector {
    * Returns true if leadership should be transferred. `syncingMs` is the duration of the current sync so far.
    * `isCommitted` returns whether everything in that sync is already committed by the other members.
    */
-  tick(nowMs: number, syncingMs: number, alone: () => boolean): boolean {
-    const passedMs = nowMs - this.#tickedMs
+  tick(nowMs: number, syncingMs: number, isCommitted: () => boolean): boolean {
+    const elapsedMs = nowMs - this.#tickedMs
     this.#tickedMs = nowMs
-    const gainMs = Math.min(passedMs, LOG_LIMITS.gainMsMax)
-    this.#waitedMs *= 0.5 ** (passedMs / HALF_LIFE_MS)
-    if (syncingMs >= REPLICA_LIMITS.slowSyncMs && alone()) this.#waitedMs += gainMs
+    const gainMs = Math.min(elapsedMs, LOG_LIMITS.gainMsMax)
+    this.#waitedMs *= 0.5 ** (elapsedMs / HALF_LIFE_MS)
+    if (syncingMs >= REPLICA_LIMITS.slowSyncMs && isCommitted()) this.#waitedMs += gainMs
     return this.#waitedMs >= REPLICA_LIMITS.slowDiskMs
   }
 }

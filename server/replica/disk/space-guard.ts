@@ -12,67 +12,70 @@
 import { type Command, OP, type PeerId } from '@leasehold/protocol'
 import { areMajority } from '../../log/index.js'
 import type { PeerHealth } from '../membership/peer-health.js'
-import type { PartsOptions } from '../options.js'
-import { isRemembered } from '../propose/dedup-limit.js'
-import { BEAT } from '../propose/internal-commands.js'
+import type { ReplicaDeps } from '../options.js'
+import { hasDedupRecord } from '../propose/dedup-limit.js'
+import { NOOP } from '../propose/internal-commands.js'
 
 export const DISK_LOW = 'disks are nearly full, so writes that need space are rejected; nothing was executed'
 
-export class Growth {
-  readonly #deps: PartsOptions
+export class SpaceGuard {
+  readonly #deps: ReplicaDeps
   readonly #peers: PeerHealth
   #leader: PeerId | null = null
   /** Whether space-consuming writes are rejected, as of the last `update`. */
-  refused = false
+  rejecting = false
 
-  constructor(deps: PartsOptions, peers: PeerHealth) {
+  constructor(deps: ReplicaDeps, peers: PeerHealth) {
     this.#deps = deps
     this.#peers = peers
   }
 
-  led(leader: PeerId | null): void {
+  setLeader(leader: PeerId | null): void {
     this.#leader = leader
-    this.judge()
+    this.update()
   }
 
   /** Called at every tick. Cheap while no disk is low. */
-  judge(): void {
-    this.refused = this.#shouldReject()
+  update(): void {
+    this.rejecting = this.#shouldReject()
   }
 
   /** Whether the peer has reported free space, so that leadership may be transferred to it. */
-  hasRoom(peer: PeerId): boolean {
-    return this.#peers.low.get(peer) === false
+  hasSpace(peer: PeerId): boolean {
+    return this.#peers.diskLow.get(peer) === false
   }
 
   /** The other voters that are connected and have reported free space are a majority. */
-  get othersHaveRoom(): boolean {
-    const known = this.#deps.machine.current.configuration
-    return known !== null && areMajority(known, (peer) => this.hasRoom(peer) && this.#peers.heardOf.has(peer))
+  get othersHaveSpace(): boolean {
+    const configuration = this.#deps.machine.current.configuration
+    return (
+      configuration !== null &&
+      areMajority(configuration, (peer) => this.hasSpace(peer) && this.#peers.connected.has(peer))
+    )
   }
 
   /** Replaces rejected commands with no-ops; retries are never rejected. Returns the same array while not rejecting. */
-  admitted(commands: readonly Command[]): readonly Command[] {
-    if (!this.refused || !commands.some(grows)) return commands
+  filter(commands: readonly Command[]): readonly Command[] {
+    if (!this.rejecting || !commands.some(consumesSpace)) return commands
     const state = this.#deps.machine.current
-    return commands.map((command) => (grows(command) && !isRemembered(state, command) ? BEAT : command))
+    return commands.map((command) => (consumesSpace(command) && !hasDedupRecord(state, command) ? NOOP : command))
   }
 
   #shouldReject(): boolean {
     const { self, headroom, log, machine } = this.#deps
-    const low = (peer: PeerId) => (peer === self ? headroom.low : this.#peers.low.get(peer) === true)
-    if (!headroom.low && ![...this.#peers.low.values()].includes(true)) return false
+    const low = (peer: PeerId) => (peer === self ? headroom.low : this.#peers.diskLow.get(peer) === true)
+    if (!headroom.low && ![...this.#peers.diskLow.values()].includes(true)) return false
     if (this.#leader !== null && low(this.#leader)) return true
-    const known = machine.current.configuration
-    if (known === null) return headroom.low
+    const configuration = machine.current.configuration
+    if (configuration === null) return headroom.low
     // Only the leader knows which peers respond. On a follower this set is empty, and the leader decides.
-    const silent = new Set(log.status.peers.filter(({ active }) => active === false).map(({ peer }) => peer))
-    return !areMajority(known, (peer) => !low(peer) && !silent.has(peer))
+    const unreachable = new Set(log.status.peers.filter(({ active }) => active === false).map(({ peer }) => peer))
+    return !areMajority(configuration, (peer) => !low(peer) && !unreachable.has(peer))
   }
 }
 
 /** Operations that take up space for more than a moment. */
-const GROWING: ReadonlySet<number> = new Set([
+const SPACE_CONSUMING_OPS: ReadonlySet<number> = new Set([
   OP.acquire,
   OP.quotaSet,
   OP.poolSet,
@@ -81,6 +84,6 @@ const GROWING: ReadonlySet<number> = new Set([
   OP.keyPlanSet,
 ])
 
-export function grows({ op }: Command): boolean {
-  return GROWING.has(op)
+export function consumesSpace({ op }: Command): boolean {
+  return SPACE_CONSUMING_OPS.has(op)
 }

@@ -5,7 +5,7 @@
 import { LOG_LIMITS } from '../../log/index.js'
 import { REPLICA_LIMITS } from '../limits.js'
 
-export class Watchdog {
+export class StallWatchdog {
   readonly #fatal: (error: Error) => void
   #tickedMs: number
   #hungMs = 0
@@ -41,7 +41,7 @@ export class Watchdog {
   }
 
   /** Called when a flush completes. */
-  progress(): void {
+  onFlushed(): void {
     this.#hungMs = 0
   }
 }

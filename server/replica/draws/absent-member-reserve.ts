@@ -15,18 +15,18 @@ import type { Drawn as AppliedDraw } from '../../machine/index.js'
 import { REPLICA_LIMITS } from '../limits.js'
 
 /** One member's last draw of one quota. */
-interface Drawer {
+interface LastDraw {
   readonly tokens: number
   /** The smallest grant that any of its claims could use. */
-  readonly least: number
+  readonly minGrant: number
   readonly atMs: number
   readonly seq: number
   readonly claims: number
   /** The member's oldest queued takes that were not granted yet, oldest first. */
-  waiters: readonly Waiter[]
+  waiters: readonly QueuedTake[]
 }
 
-interface Waiter {
+interface QueuedTake {
   readonly member: string
   readonly cost: number
   readonly sinceMs: number
@@ -38,26 +38,26 @@ interface Weights {
 }
 
 /** A quota that was drawn from recently. */
-interface Drawn {
+interface ActiveQuota {
   readonly quota: string
   readonly weight: number
   /** Its guaranteed fraction of the root's refill: 0 to 1. */
   readonly guaranteed: number
   /** The root of its quota tree, whose tokens all descendants share. */
-  readonly top: string
+  readonly root: string
   /** The lowest refill rate on the path to the root. */
   readonly tokensPerMs: number
   /** False if it, or an ancestor, is limited to its guaranteed fraction. */
   readonly borrows: boolean
   /** By member. */
-  readonly drawers: Map<string, Drawer>
+  readonly lastDraws: Map<string, LastDraw>
   /** When its oldest queued take was last granted. The next one earns credit from then on. */
   servedMs: number
 }
 
-export class Reserves {
+export class AbsentMemberReserve {
   readonly #view: (quota: string) => QuotaView | null
-  readonly #active = new Map<string, Drawn>()
+  readonly #active = new Map<string, ActiveQuota>()
 
   constructor(view: (quota: string) => QuotaView | null) {
     this.#view = view
@@ -68,36 +68,36 @@ export class Reserves {
   }
 
   /** Records `draws`, and returns the tokens to reserve for other members in the same quota trees. */
-  beside(draws: readonly Draw[], nowMs: number): readonly Reserved[] {
-    const tops = new Set<string>()
+  reserve(draws: readonly Draw[], nowMs: number): readonly Reserved[] {
+    const roots = new Set<string>()
     for (const { member, seq, wants } of draws) {
       for (const { quota, claims, waitedMs = [] } of wants) {
         if (claims.length === 0) {
-          const drawer = this.#active.get(quota)?.drawers.get(member)
-          if (drawer !== undefined) drawer.waiters = []
+          const last = this.#active.get(quota)?.lastDraws.get(member)
+          if (last !== undefined) last.waiters = []
           continue
         }
         const waiters = claims
           .slice(0, waitedMs.length)
           .map(([, , cost], index) => ({ member, cost: Math.max(1, cost), sinceMs: nowMs - waitedMs[index]! }))
         const tokens = claims.reduce((sum, [count]) => sum + count, 0)
-        const least = Math.max(1, Math.min(...claims.map(([, , fewest]) => fewest)))
-        const drawn = this.#refresh(quota)
-        drawn.drawers.set(member, { tokens, least, atMs: nowMs, seq, claims: claims.length, waiters })
-        tops.add(drawn.top)
+        const minGrant = Math.max(1, Math.min(...claims.map(([, , fewest]) => fewest)))
+        const active = this.#refresh(quota)
+        active.lastDraws.set(member, { tokens, minGrant, atMs: nowMs, seq, claims: claims.length, waiters })
+        roots.add(active.root)
       }
     }
     const weights = this.#sumWeights(nowMs)
     const reserved: Reserved[] = []
-    for (const one of this.#active.values()) {
-      if (!tops.has(one.top) || reserved.length >= REPLICA_LIMITS.reservedMax) continue
-      const sharePerMs = (one.tokensPerMs * partOf(one, weights.get(one.top)!)) / one.drawers.size
+    for (const active of this.#active.values()) {
+      if (!roots.has(active.root) || reserved.length >= REPLICA_LIMITS.reservedMax) continue
+      const sharePerMs = (active.tokensPerMs * refillShare(active, weights.get(active.root)!)) / active.lastDraws.size
       let kept = 0
-      for (const { tokens, least, atMs } of one.drawers.values()) {
-        const flowed = Math.min(tokens, sharePerMs * (nowMs - atMs))
-        if (flowed >= least) kept += flowed
+      for (const { tokens, minGrant, atMs } of active.lastDraws.values()) {
+        const refilled = Math.min(tokens, sharePerMs * (nowMs - atMs))
+        if (refilled >= minGrant) kept += refilled
       }
-      if (kept >= 1) reserved.push({ quota: one.quota, tokens: Math.floor(kept) })
+      if (kept >= 1) reserved.push({ quota: active.quota, tokens: Math.floor(kept) })
     }
     return reserved
   }
@@ -107,26 +107,26 @@ export class Reserves {
    * earns credit: its quota's share of the refill, or half of that if the quota has other claims, to serve those too.
    */
   priorities(draws: readonly Draw[], nowMs: number): readonly Priority[] {
-    const tops = new Set(draws.flatMap(({ wants }) => wants.map(({ quota }) => this.#active.get(quota)?.top)))
+    const roots = new Set(draws.flatMap(({ wants }) => wants.map(({ quota }) => this.#active.get(quota)?.root)))
     const weights = this.#sumWeights(nowMs)
     const found: { readonly sinceMs: number; readonly priority: Priority }[] = []
-    for (const one of this.#active.values()) {
-      const waiter = tops.has(one.top) ? oldestOf(one) : null
+    for (const active of this.#active.values()) {
+      const waiter = roots.has(active.root) ? oldestTake(active) : null
       if (waiter === null) continue
       const { member, cost, sinceMs } = waiter
-      const all = weights.get(one.top)!
-      const alone = one.drawers.size === 1 && one.drawers.get(member)!.claims === 1
-      const part = (one.borrows ? partOf(one, all) : one.guaranteed) * (alone ? 1 : 0.5)
-      const earned = Math.floor(one.tokensPerMs * part * (nowMs - Math.max(sinceMs, one.servedMs)))
+      const all = weights.get(active.root)!
+      const alone = active.lastDraws.size === 1 && active.lastDraws.get(member)!.claims === 1
+      const share = (active.borrows ? refillShare(active, all) : active.guaranteed) * (alone ? 1 : 0.5)
+      const earned = Math.floor(active.tokensPerMs * share * (nowMs - Math.max(sinceMs, active.servedMs)))
       // With no sibling quota to be fair to, it gets the very next token: one-token takes are served in exact order.
-      const first = one.borrows && all.weight === one.weight ? 1 : 0
-      found.push({ sinceMs, priority: { member, quota: one.quota, cost, credit: Math.min(cost, earned + first) } })
+      const first = active.borrows && all.weight === active.weight ? 1 : 0
+      found.push({ sinceMs, priority: { member, quota: active.quota, cost, credit: Math.min(cost, earned + first) } })
       for (const draw of draws) {
-        const other = draw.member === member ? undefined : one.drawers.get(draw.member)?.waiters[0]
+        const other = draw.member === member ? undefined : active.lastDraws.get(draw.member)?.waiters[0]
         if (other !== undefined)
           found.push({
             sinceMs: other.sinceMs,
-            priority: { member: other.member, quota: one.quota, cost: other.cost, credit: 0 },
+            priority: { member: other.member, quota: active.quota, cost: other.cost, credit: 0 },
           })
       }
     }
@@ -135,78 +135,80 @@ export class Reserves {
   }
 
   /** Removes the queued takes that an applied draw has satisfied. */
-  applied({ member, seq, outcomes }: AppliedDraw, nowMs: number): void {
+  onApplied({ member, seq, outcomes }: AppliedDraw, nowMs: number): void {
     for (const { quota, granted } of outcomes) {
-      const one = this.#active.get(quota)
-      const drawer = one?.drawers.get(member)
-      if (one === undefined || drawer?.seq !== seq) continue
-      const oldest = oldestOf(one)
+      const active = this.#active.get(quota)
+      const last = active?.lastDraws.get(member)
+      if (active === undefined || last?.seq !== seq) continue
+      const oldest = oldestTake(active)
       // The member assigns the tokens in the same way.
       let left = granted
-      drawer.waiters = drawer.waiters.filter(({ cost }) => {
+      last.waiters = last.waiters.filter(({ cost }) => {
         if (cost > left) return true
         left -= cost
         return false
       })
-      if (oldestOf(one) !== oldest) one.servedMs = nowMs
+      if (oldestTake(active) !== oldest) active.servedMs = nowMs
     }
   }
 
   /** Sums the weights of the active quotas under each root. Also forgets members that have not drawn recently. */
   #sumWeights(nowMs: number): ReadonlyMap<string, Weights> {
     const weights = new Map<string, Weights>()
-    for (const { quota, top, weight, guaranteed, drawers } of this.#active.values()) {
-      for (const [member, { atMs }] of drawers) if (nowMs - atMs >= REPLICA_LIMITS.drawLatelyMs) drawers.delete(member)
-      if (drawers.size === 0) this.#active.delete(quota)
+    for (const { quota, root, weight, guaranteed, lastDraws } of this.#active.values()) {
+      for (const [member, { atMs }] of lastDraws)
+        if (nowMs - atMs >= REPLICA_LIMITS.drawRecentMs) lastDraws.delete(member)
+      if (lastDraws.size === 0) this.#active.delete(quota)
       else {
-        const all = weights.get(top) ?? { weight: 0, guaranteed: 0 }
-        weights.set(top, { weight: all.weight + weight, guaranteed: all.guaranteed + guaranteed })
+        const all = weights.get(root) ?? { weight: 0, guaranteed: 0 }
+        weights.set(root, { weight: all.weight + weight, guaranteed: all.guaranteed + guaranteed })
       }
     }
     return weights
   }
 
   /** Creates or refreshes a quota's record from its current spec. */
-  #refresh(quota: string): Drawn {
-    let top = quota
+  #refresh(quota: string): ActiveQuota {
+    let root = quota
     let tokensPerMs = Number.POSITIVE_INFINITY
     let guaranteed = 1
     let borrows = true
     const own = this.#view(quota)
     for (let view = own; view !== null; view = view.spec.parent === null ? null : this.#view(view.spec.parent)) {
-      top = view.name
+      root = view.name
       borrows &&= view.spec.borrow
       tokensPerMs = Math.min(tokensPerMs, tokensPerMsOf(view.spec))
       if (view.spec.parent !== null) guaranteed *= view.spec.guaranteedPercent / 100
     }
-    if (top === quota) guaranteed = 0
-    const { drawers = new Map<string, Drawer>(), servedMs = Number.NEGATIVE_INFINITY } = this.#active.get(quota) ?? {}
+    if (root === quota) guaranteed = 0
+    const { lastDraws = new Map<string, LastDraw>(), servedMs = Number.NEGATIVE_INFINITY } =
+      this.#active.get(quota) ?? {}
     const weight = own?.spec.weight ?? 1
-    const drawn = {
+    const active = {
       quota,
       weight,
       guaranteed,
-      top,
+      root,
       tokensPerMs: own === null ? 0 : tokensPerMs,
       borrows,
-      drawers,
+      lastDraws,
       servedMs,
     }
-    this.#active.set(quota, drawn)
-    return drawn
+    this.#active.set(quota, active)
+    return active
   }
 }
 
 /** A quota's share of the refill at the root of its tree: 0 to 1. */
-function partOf({ weight, guaranteed }: Weights, all: Weights): number {
+function refillShare({ weight, guaranteed }: Weights, all: Weights): number {
   const byWeight = (Math.max(0, 1 - all.guaranteed) * weight) / all.weight
   // If a quota and its descendant are both drawn from, the same tokens are guaranteed to both.
   return (guaranteed + byWeight) / Math.max(1, all.guaranteed)
 }
 
-function oldestOf({ drawers }: Drawn): Waiter | null {
-  let oldest: Waiter | null = null
-  for (const { waiters } of drawers.values()) {
+function oldestTake({ lastDraws }: ActiveQuota): QueuedTake | null {
+  let oldest: QueuedTake | null = null
+  for (const { waiters } of lastDraws.values()) {
     const waiter = waiters[0]
     if (waiter !== undefined && (oldest === null || waiter.sinceMs < oldest.sinceMs)) oldest = waiter
   }

@@ -26,8 +26,8 @@ import { FORWARD, type ForwardedDraw, type Told } from '../../log/index.js'
 import type { Drawn } from '../../machine/index.js'
 import type { Clock, Telemetry } from '../../ports/index.js'
 import { REPLICA_LIMITS } from '../limits.js'
-import type { DrawnListener, ToldListener } from '../replica.js'
-import { Reserves } from './absent-member-reserve.js'
+import type { DrawnListener, PeerMessageListener } from '../replica.js'
+import { AbsentMemberReserve } from './absent-member-reserve.js'
 import { PrefetchLimiter } from './prefetch-limiter.js'
 
 export interface DrawCoordinatorDeps {
@@ -42,7 +42,7 @@ export interface DrawCoordinatorDeps {
   /** The format in use. */
   readonly format: () => number
   /** Appends a command to the log. Leader only. */
-  readonly order: (command: Allocate) => void
+  readonly propose: (command: Allocate) => void
   /** Runs a step; an exception in it is fatal. */
   readonly guard: (step: () => void) => void
 }
@@ -50,7 +50,7 @@ export interface DrawCoordinatorDeps {
 export class DrawCoordinator {
   readonly #deps: DrawCoordinatorDeps
   readonly #listeners = new Set<DrawnListener>()
-  readonly #peerListeners = new Set<ToldListener>()
+  readonly #peerListeners = new Set<PeerMessageListener>()
   #seq = 0
   /** This member's draw in flight. */
   #inFlight: Draw | null = null
@@ -62,14 +62,14 @@ export class DrawCoordinator {
   readonly #collected = new Map<string, Draw>()
   /** Leader only: when each member last drew in this term. */
   readonly #lastDrawMs = new Map<string, number>()
-  readonly #reserve: Reserves
+  readonly #reserve: AbsentMemberReserve
   readonly #prefetchLimiter: PrefetchLimiter
   #cancelTimer: (() => void) | null = null
 
-  constructor(parts: DrawCoordinatorDeps) {
-    this.#deps = parts
-    this.#reserve = new Reserves(parts.quota)
-    this.#prefetchLimiter = new PrefetchLimiter(parts.quota)
+  constructor(deps: DrawCoordinatorDeps) {
+    this.#deps = deps
+    this.#reserve = new AbsentMemberReserve(deps.quota)
+    this.#prefetchLimiter = new PrefetchLimiter(deps.quota)
   }
 
   /** This process's incarnation; null until it is registered. */
@@ -86,7 +86,7 @@ export class DrawCoordinator {
     return this.#leading
   }
 
-  get under(): boolean {
+  get drawing(): boolean {
     return this.#inFlight !== null
   }
 
@@ -105,7 +105,7 @@ export class DrawCoordinator {
     return () => this.#listeners.delete(listener)
   }
 
-  onTold(listener: ToldListener): () => void {
+  onPeerMessage(listener: PeerMessageListener): () => void {
     this.#peerListeners.add(listener)
     return () => this.#peerListeners.delete(listener)
   }
@@ -123,8 +123,11 @@ export class DrawCoordinator {
   /** Handles a peer's draw, or its message for the quota service. */
   forwarded(from: PeerId, message: ForwardedDraw | Told): void {
     if (message.kind === FORWARD.draw) this.#receiveDraw(from, message)
-    else if (message.body.length <= REPLICA_LIMITS.toldBytesMax && (this.#term === null || message.term >= this.#term))
-      for (const hearer of [...this.#peerListeners]) hearer(from, message.body)
+    else if (
+      message.body.length <= REPLICA_LIMITS.peerMessageBytesMax &&
+      (this.#term === null || message.term >= this.#term)
+    )
+      for (const listener of [...this.#peerListeners]) listener(from, message.body)
   }
 
   #receiveDraw(from: PeerId, { term, draw }: ForwardedDraw): void {
@@ -135,16 +138,16 @@ export class DrawCoordinator {
   }
 
   tick(nowMs: number): void {
-    if (this.#inFlight !== null && nowMs - this.#sentMs >= REPLICA_LIMITS.drawAgainMs) this.#send()
+    if (this.#inFlight !== null && nowMs - this.#sentMs >= REPLICA_LIMITS.drawRetryMs) this.#send()
   }
 
   /** Handles the draws of an applied entry. */
-  applied(all: readonly Drawn[]): void {
+  onApplied(all: readonly Drawn[]): void {
     const { self, run, clock } = this.#deps
     const memberId = memberOf(self)
     for (const drawn of all) {
-      this.#prefetchLimiter.applied(drawn)
-      this.#reserve.applied(drawn, clock.monotonicMs())
+      this.#prefetchLimiter.onApplied(drawn)
+      this.#reserve.onApplied(drawn, clock.monotonicMs())
       if (drawn.member !== memberId || drawn.run !== run()) continue
       if (drawn.seq === this.#inFlight?.seq) this.#inFlight = null
       this.#notify(drawn)
@@ -152,7 +155,7 @@ export class DrawCoordinator {
   }
 
   /** A snapshot has replaced the state. `lastDraw` is the sequence number of this member's last draw in it. */
-  installed(lastDraw: number): void {
+  onSnapshot(lastDraw: number): void {
     this.#seq = Math.max(this.#seq, lastDraw)
     if (this.#inFlight !== null && this.#inFlight.seq <= lastDraw) this.#inFlight = null
     this.#notify(null)
@@ -189,7 +192,7 @@ export class DrawCoordinator {
     this.#lastDrawMs.set(draw.member, nowMs)
     this.#collected.set(draw.member, draw)
     if (this.#hasAllDraws(nowMs) || this.#isUrgent(draw)) this.#proposeCollected()
-    else this.#cancelTimer ??= clock.after(REPLICA_LIMITS.drawGatherMs, () => guard(() => this.#proposeCollected()))
+    else this.#cancelTimer ??= clock.after(REPLICA_LIMITS.drawCollectMs, () => guard(() => this.#proposeCollected()))
   }
 
   /** Waiting for other members would cost a small bucket much of its rate, because it stops refilling when full. */
@@ -207,7 +210,7 @@ export class DrawCoordinator {
   /** Whether every member that drew recently is in the collected set. */
   #hasAllDraws(nowMs: number): boolean {
     for (const [member, atMs] of this.#lastDrawMs) {
-      if (nowMs - atMs >= REPLICA_LIMITS.drawLatelyMs) this.#lastDrawMs.delete(member)
+      if (nowMs - atMs >= REPLICA_LIMITS.drawRecentMs) this.#lastDrawMs.delete(member)
       else if (!this.#collected.has(member)) return false
     }
     return true
@@ -234,12 +237,12 @@ export class DrawCoordinator {
   }
 
   #propose(draws: readonly Draw[]): void {
-    const { clock, format, order } = this.#deps
-    const reserved = this.#reserve.beside(draws, clock.monotonicMs())
+    const { clock, format, propose } = this.#deps
+    const reserved = this.#reserve.reserve(draws, clock.monotonicMs())
     const priorities = format() < PRIORITY_FORMAT ? [] : this.#reserve.priorities(draws, clock.monotonicMs())
-    order({
+    propose({
       op: INTERNAL_OP.allocate,
-      draws: this.#prefetchLimiter.behind(draws.map(asLogged)),
+      draws: this.#prefetchLimiter.trim(draws.map(asLogged)),
       reserved,
       ...(priorities.length > 0 && { priorities }),
     })

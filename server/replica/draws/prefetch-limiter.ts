@@ -22,18 +22,18 @@ export class PrefetchLimiter {
     this.#proposed.clear()
   }
 
-  applied({ member, seq }: Pick<Drawn, 'member' | 'seq'>): void {
-    const ordered = this.#proposed.get(member)
-    if (ordered !== undefined && ordered.seq <= seq) this.#proposed.delete(member)
+  onApplied({ member, seq }: Pick<Drawn, 'member' | 'seq'>): void {
+    const proposed = this.#proposed.get(member)
+    if (proposed !== undefined && proposed.seq <= seq) this.#proposed.delete(member)
   }
 
   /** Returns the draws with their prefetch claims trimmed, and records them as proposed. */
-  behind(draws: readonly Draw[]): readonly Draw[] {
-    const cut = draws.some(({ wants }) => wants.some(({ claims }) => claims.some(isAdvance)))
+  trim(draws: readonly Draw[]): readonly Draw[] {
+    const trimmed = draws.some(({ wants }) => wants.some(({ claims }) => claims.some(isPrefetch)))
       ? this.#trimClaims(draws)
       : draws
-    for (const draw of cut) this.#proposed.set(draw.member, draw)
-    return cut
+    for (const draw of trimmed) this.#proposed.set(draw.member, draw)
+    return trimmed
   }
 
   #trimClaims(draws: readonly Draw[]): readonly Draw[] {
@@ -42,13 +42,13 @@ export class PrefetchLimiter {
       if (!draws.some((draw) => draw.member === member))
         for (const want of wants) this.#deductClaims(left, want, () => true)
     for (const { wants } of draws)
-      for (const want of wants) this.#deductClaims(left, want, (claim) => !isAdvance(claim))
+      for (const want of wants) this.#deductClaims(left, want, (claim) => !isPrefetch(claim))
     return draws.map((draw) => ({
       ...draw,
       wants: draw.wants.map(({ quota, claims }) => ({
         quota,
         claims: claims.map((claim): Claim => {
-          if (!isAdvance(claim)) return claim
+          if (!isPrefetch(claim)) return claim
           const tokens = Math.min(claim[0], Math.max(0, this.#available(left, quota)))
           this.#deduct(left, quota, tokens)
           return [tokens, claim[1], IN_ADVANCE]
@@ -82,4 +82,4 @@ export class PrefetchLimiter {
   }
 }
 
-const isAdvance = ([, , least]: Claim): boolean => least === IN_ADVANCE
+const isPrefetch = ([, , least]: Claim): boolean => least === IN_ADVANCE

@@ -69,8 +69,8 @@ export class AutoReplacer {
   /** The lost voters that may be replaced now: if a replacement has begun, only that one. */
   #eligible(): readonly PeerId[] {
     const { voters = [], learners = [] } = this.#options.replica.state.configuration ?? {}
-    const begun = voters.filter((voter) => learners.some((learner) => memberOf(learner) === memberOf(voter)))
-    return (begun.length > 0 ? begun : voters).filter((voter) => this.#isLost(voter))
+    const inProgress = voters.filter((voter) => learners.some((learner) => memberOf(learner) === memberOf(voter)))
+    return (inProgress.length > 0 ? inProgress : voters).filter((voter) => this.#isLost(voter))
   }
 
   async #attempt(): Promise<void> {

@@ -6,7 +6,7 @@ import { checkMemberId, checkPeerId, memberOf, type PeerId, ProtocolError, peerI
 import type { Clock } from '../../ports/index.js'
 import type { Replica } from '../replica.js'
 import { conflict } from './plan-change.js'
-import { ChangeInProgress } from './reconfigurer.js'
+import { ChangeInProgressError } from './reconfigurer.js'
 
 export interface ClusterChange {
   readonly kind: 'add' | 'promote' | 'remove' | 'replace' | 'transfer'
@@ -37,7 +37,7 @@ export interface PeerPort extends PeerProbe {
 }
 
 export interface ClusterChangeDeps {
-  readonly replica: Pick<Replica, 'status' | 'state' | 'changeMembers' | 'handOver'>
+  readonly replica: Pick<Replica, 'status' | 'state' | 'changeMembers' | 'transferLeadership'>
   readonly clock: Clock
   /** Absent if this server has no peer port. */
   readonly peers?: PeerProbe
@@ -61,31 +61,31 @@ export function checkClusterChange(value: unknown): ClusterChange {
 }
 
 /** Rejects with ProtocolError: those of `Replica.changeMembers`, and INVALID_ARGUMENT. */
-export async function executeChange(parts: ClusterChangeDeps, change: ClusterChange): Promise<ChangeOutcome> {
-  const { replica } = parts
+export async function executeChange(deps: ClusterChangeDeps, change: ClusterChange): Promise<ChangeOutcome> {
+  const { replica } = deps
   const { kind, member, address, directoryId } = change
   if (replica.status.leader !== replica.status.memberId)
     throw new ProtocolError('NO_QUORUM', 'this member is not the leader')
   // Every member parses the addresses in a committed configuration, so a malformed one must never reach the log.
-  if (address !== undefined && parts.peers?.isAddress(address) === false)
+  if (address !== undefined && deps.peers?.isAddress(address) === false)
     throw new ProtocolError('INVALID_ARGUMENT', 'peerUrl: must be HOST:PORT, such as 10.0.0.4:7421')
-  if (kind === 'replace') return replace(parts, checkMemberId(member, 'id'), address)
-  if (kind === 'transfer') await transfer(parts, checkMemberId(member, 'to'))
-  else if (kind === 'add') await add(parts, checkMemberId(member, 'id'), address ?? '', directoryId)
+  if (kind === 'replace') return replace(deps, checkMemberId(member, 'id'), address)
+  if (kind === 'transfer') await transfer(deps, checkMemberId(member, 'to'))
+  else if (kind === 'add') await add(deps, checkMemberId(member, 'id'), address ?? '', directoryId)
   else await replica.changeMembers({ kind, member })
   return DONE
 }
 
-async function add(parts: ClusterChangeDeps, member: string, address: string, directoryId?: string): Promise<void> {
+async function add(deps: ClusterChangeDeps, member: string, address: string, directoryId?: string): Promise<void> {
   const peer =
     directoryId === undefined
-      ? await directoryAt(parts, member, address)
+      ? await directoryAt(deps, member, address)
       : checkPeerId(peerIdOf(member, directoryId), 'directoryId')
-  if (peer === null) throw nobodyAt(address)
-  await parts.replica.changeMembers({ kind: 'add', peer, address })
+  if (peer === null) throw unreachableError(address)
+  await deps.replica.changeMembers({ kind: 'add', peer, address })
 }
 
-const nobodyAt = (address: string) => conflict(`no member answers at ${address}: start it there first`)
+const unreachableError = (address: string) => conflict(`no member answers at ${address}: start it there first`)
 
 /** The member's directory at the address; null if nothing responds. Throws if another member or cluster is there. */
 async function directoryAt(
@@ -117,20 +117,20 @@ export function directoriesOf({ state }: ClusterChangeDeps['replica'], member: s
   return { voter: voters.find(ofMember), learner: learners.find(ofMember), addresses }
 }
 
-async function replace(parts: ClusterChangeDeps, member: string, given: string | undefined): Promise<ChangeOutcome> {
-  const { voter, learner, addresses } = directoriesOf(parts.replica, member)
+async function replace(deps: ClusterChangeDeps, member: string, given: string | undefined): Promise<ChangeOutcome> {
+  const { voter, learner, addresses } = directoriesOf(deps.replica, member)
   const known = learner ?? voter
   if (known === undefined)
     throw new ProtocolError('MEMBER_NOT_FOUND', `the cluster has no member ${member}: use "leasehold cluster add"`)
   const address = given ?? addresses[known]!
   // A learner that is restarting does not respond, but is still the replacement.
   const peer =
-    (await directoryAt(parts, member, address)) ?? (address === addresses[known] ? learner : undefined) ?? null
-  if (peer === null) throw nobodyAt(address)
-  const running = parts.replica.status.peers.some((one) => one.peer === voter && one.active === true)
+    (await directoryAt(deps, member, address)) ?? (address === addresses[known] ? learner : undefined) ?? null
+  if (peer === null) throw unreachableError(address)
+  const running = deps.replica.status.peers.some((one) => one.peer === voter && one.active === true)
   if (running && peer !== voter && peer !== learner && address !== addresses[voter!])
     throw conflict(`${voter} is still running at ${addresses[voter!]}: stop it before you replace it`)
-  return advanceReplacement(parts.replica, peer, address)
+  return advanceReplacement(deps.replica, peer, address)
 }
 
 /**
@@ -160,7 +160,7 @@ export async function advanceReplacement(
   } catch (error) {
     // A rejected promotion means that the learner, or a majority, has not caught up yet.
     const early = peer === learner && error instanceof ProtocolError && error.code === 'MEMBERSHIP_CONFLICT'
-    if (early || error instanceof ChangeInProgress) return { pending: error.message.replace(/: [^:]*$/, '') }
+    if (early || error instanceof ChangeInProgressError) return { pending: error.message.replace(/: [^:]*$/, '') }
     throw error
   }
 }
@@ -169,7 +169,8 @@ async function transfer({ replica, clock }: ClusterChangeDeps, to: string): Prom
   if (directoriesOf(replica, to).voter === undefined)
     throw new ProtocolError('MEMBER_NOT_FOUND', `no voter is named ${to}`)
   if (to === replica.status.memberId) return
-  if (!replica.handOver(to)) throw conflict(`cannot transfer leadership to ${to}: it is unreachable or behind`)
+  if (!replica.transferLeadership(to))
+    throw conflict(`cannot transfer leadership to ${to}: it is unreachable or behind`)
   const deadlineMs = clock.monotonicMs() + TRANSFER_MS_MAX
   while (replica.status.leader !== to) {
     if (clock.monotonicMs() >= deadlineMs) throw new ProtocolError('OUTCOME_UNKNOWN', `${to} is not the leader yet`)

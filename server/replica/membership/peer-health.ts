@@ -6,11 +6,11 @@ export class PeerHealth {
   /** Each peer's applied index. */
   readonly applied = new Map<PeerId, LogIndex>()
   /** Whether each peer's disk is low. A peer that has not reported has no entry. */
-  readonly low = new Map<PeerId, boolean>()
+  readonly diskLow = new Map<PeerId, boolean>()
   /** Each peer's memory budget for the state. Members running 0.2.0 or earlier have none. */
   readonly budgets = new Map<PeerId, number>()
   /** Peers that have completed a handshake or sent a report since their link last went down. */
-  readonly heardOf = new Set<PeerId>()
+  readonly connected = new Set<PeerId>()
 
   /** The highest index that another member has reported as applied. */
   get appliedMax(): number {
@@ -20,25 +20,25 @@ export class PeerHealth {
   }
 
   /** Records a report. Peers that are not in the configuration are forgotten. */
-  heard(from: PeerId, { applied, low, budgetBytes }: Standing, configuration: Configuration | null): void {
-    const named = configuration?.addresses ?? {}
+  record(from: PeerId, { applied, low, budgetBytes }: Standing, configuration: Configuration | null): void {
+    const addresses = configuration?.addresses ?? {}
     for (const peer of this.applied.keys()) {
-      if (Object.hasOwn(named, peer)) continue
+      if (Object.hasOwn(addresses, peer)) continue
       this.applied.delete(peer)
-      this.low.delete(peer)
+      this.diskLow.delete(peer)
       this.budgets.delete(peer)
-      this.heardOf.delete(peer)
+      this.connected.delete(peer)
     }
-    if (!Object.hasOwn(named, from)) return
+    if (!Object.hasOwn(addresses, from)) return
     this.applied.set(from, applied)
-    this.low.set(from, low)
+    this.diskLow.set(from, low)
     if (budgetBytes === undefined) this.budgets.delete(from)
     else this.budgets.set(from, budgetBytes)
-    this.heardOf.add(from)
+    this.connected.add(from)
   }
 
-  linked(peer: PeerId, up: boolean): void {
-    if (up) this.heardOf.add(peer)
-    else this.heardOf.delete(peer)
+  setConnected(peer: PeerId, up: boolean): void {
+    if (up) this.connected.add(peer)
+    else this.connected.delete(peer)
   }
 }

@@ -14,7 +14,7 @@ export type MembershipChange =
   | { readonly kind: 'remove'; readonly member: string }
 
 /** The leader's view of a peer's replication progress. */
-export interface PeerStanding {
+export interface PeerProgress {
   readonly peer: PeerId
   /** It has responded recently. */
   readonly active: boolean
@@ -33,25 +33,29 @@ export const conflict = (detail: string) => new ProtocolError('MEMBERSHIP_CONFLI
  * Returns the configuration to propose, or `c` itself if the change is already done. Throws ProtocolError:
  * MEMBER_NOT_FOUND, or MEMBERSHIP_CONFLICT if the change is invalid or unsafe right now.
  */
-export function changed(c: Configuration, change: MembershipChange, standings: readonly PeerStanding[]): Configuration {
+export function planChange(
+  c: Configuration,
+  change: MembershipChange,
+  progress: readonly PeerProgress[],
+): Configuration {
   if (c.outgoing.length > 0) throw conflict('another change of the voters is in progress')
   switch (change.kind) {
     case 'add':
-      return added(c, change.peer, change.address, standings)
+      return addLearner(c, change.peer, change.address, progress)
     case 'promote':
-      return promoted(c, targetOf(c, change.member), standings)
+      return promote(c, resolvePeer(c, change.member), progress)
     case 'remove':
-      return removed(c, targetOf(c, change.member), standings)
+      return remove(c, resolvePeer(c, change.member), progress)
   }
 }
 
 /** The configuration that ends a joint configuration; null if `c` is not joint. */
-export function left(c: Configuration): Configuration | null {
-  return c.outgoing.length === 0 ? null : made(c, { outgoing: [] })
+export function leaveJoint(c: Configuration): Configuration | null {
+  return c.outgoing.length === 0 ? null : withPeers(c, { outgoing: [] })
 }
 
 /** The configuration with the peer addresses that members registered most recently; null if none has changed. */
-export function readdressed(
+export function updateAddresses(
   c: Configuration,
   members: readonly { readonly id: string; readonly peerUrl: string }[],
 ): Configuration | null {
@@ -67,7 +71,7 @@ export function readdressed(
   return moved ? checkConfiguration({ ...c, addresses }) : null
 }
 
-function added(c: Configuration, peer: PeerId, address: string, standings: readonly PeerStanding[]): Configuration {
+function addLearner(c: Configuration, peer: PeerId, address: string, progress: readonly PeerProgress[]): Configuration {
   const known = c.addresses[peer]
   if (known === address) return c
   if (known !== undefined) throw conflict(`${peer} is already a member, at ${known}`)
@@ -77,36 +81,36 @@ function added(c: Configuration, peer: PeerId, address: string, standings: reado
   const taken = Object.entries(c.addresses).find(([one, at]) => at === address && memberOf(one) !== member)
   if (taken !== undefined) throw conflict(`${address} is the address of ${taken[0]}`)
   // Once the new directory registers, a process that still runs on the old one exits.
-  const answers = (one: PeerId) => standings.some((standing) => standing.peer === one && standing.active)
-  const old = c.voters.find((one) => memberOf(one) === member && answers(one))
-  if (old !== undefined && 2 * c.voters.filter((one) => one !== old && answers(one)).length <= c.voters.length)
+  const isActive = (one: PeerId) => progress.some((entry) => entry.peer === one && entry.active)
+  const old = c.voters.find((one) => memberOf(one) === member && isActive(one))
+  if (old !== undefined && 2 * c.voters.filter((one) => one !== old && isActive(one)).length <= c.voters.length)
     throw conflict(`adding ${peer} would stop ${old}, which the majority needs: give the new member another name`)
-  return made(c, { learners: [...c.learners, peer], addresses: { ...c.addresses, [peer]: address } })
+  return withPeers(c, { learners: [...c.learners, peer], addresses: { ...c.addresses, [peer]: address } })
 }
 
-function promoted(c: Configuration, peer: PeerId, standings: readonly PeerStanding[]): Configuration {
+function promote(c: Configuration, peer: PeerId, progress: readonly PeerProgress[]): Configuration {
   if (c.voters.includes(peer)) return c
-  const standing = standings.find((one) => one.peer === peer)
-  if (standing?.replication === 'snapshot')
+  const learner = progress.find((one) => one.peer === peer)
+  if (learner?.replication === 'snapshot')
     throw conflict(`${peer} is still receiving a snapshot: promote it once it has caught up`)
-  if (standing?.active !== true) throw conflict(`${peer} does not answer: as a voter it could stall commits`)
-  if (standing.replication !== 'caughtUp')
-    throw conflict(`${peer} is ${standing.behind} log entries behind: promote it once it has caught up`)
+  if (learner?.active !== true) throw conflict(`${peer} does not answer: as a voter it could stall commits`)
+  if (learner.replication !== 'caughtUp')
+    throw conflict(`${peer} is ${learner.behind} log entries behind: promote it once it has caught up`)
   const member = memberOf(peer)
   const voters = [...c.voters.filter((one) => memberOf(one) !== member), peer]
   const next = { voters, outgoing: c.voters, learners: c.learners.filter((one) => one !== peer) }
-  return answering(made(c, next), standings)
+  return checkQuorum(withPeers(c, next), progress)
 }
 
-function removed(c: Configuration, peer: PeerId, standings: readonly PeerStanding[]): Configuration {
+function remove(c: Configuration, peer: PeerId, progress: readonly PeerProgress[]): Configuration {
   const without = (peers: readonly PeerId[]) => peers.filter((one) => one !== peer)
-  if (!c.voters.includes(peer)) return made(c, { learners: without(c.learners) })
+  if (!c.voters.includes(peer)) return withPeers(c, { learners: without(c.learners) })
   if (c.voters.length === 1) throw conflict(`${peer} is the last voter`)
-  return answering(made(c, { voters: without(c.voters), outgoing: c.voters }), standings)
+  return checkQuorum(withPeers(c, { voters: without(c.voters), outgoing: c.voters }), progress)
 }
 
 /** `c` with the given lists, sorted, and only the addresses of peers that are in one of them. */
-function made(c: Configuration, lists: Partial<Configuration>): Configuration {
+function withPeers(c: Configuration, lists: Partial<Configuration>): Configuration {
   const next = { ...c, ...lists }
   const voters = [...next.voters].sort()
   const outgoing = [...next.outgoing].sort()
@@ -121,16 +125,16 @@ function made(c: Configuration, lists: Partial<Configuration>): Configuration {
 }
 
 /** Returns `c` if a majority of both the new and the old voters respond and are caught up. Otherwise throws. */
-function answering(c: Configuration, standings: readonly PeerStanding[]): Configuration {
-  const standingOf = (peer: PeerId) => standings.find((one) => one.peer === peer)
+function checkQuorum(c: Configuration, progress: readonly PeerProgress[]): Configuration {
+  const progressOf = (peer: PeerId) => progress.find((one) => one.peer === peer)
   for (const voters of [c.voters, c.outgoing]) {
-    const silent = voters.filter((peer) => standingOf(peer)?.active !== true)
+    const silent = voters.filter((peer) => progressOf(peer)?.active !== true)
     if (2 * silent.length >= voters.length) {
       throw conflict(
         `some voters do not answer: ${silent.join(', ')}; no majority would be left among ${voters.join(', ')}`,
       )
     }
-    const lagging = voters.filter((peer) => !silent.includes(peer) && standingOf(peer)?.replication !== 'caughtUp')
+    const lagging = voters.filter((peer) => !silent.includes(peer) && progressOf(peer)?.replication !== 'caughtUp')
     if (2 * (silent.length + lagging.length) >= voters.length)
       throw conflict(`a majority would need ${lagging.join(', ')}, which has not caught up yet: try again once it has`)
   }
@@ -138,7 +142,7 @@ function answering(c: Configuration, standings: readonly PeerStanding[]): Config
 }
 
 /** Resolves a member name or a peer id to a peer in the configuration. */
-function targetOf(c: Configuration, named: string): PeerId {
+function resolvePeer(c: Configuration, named: string): PeerId {
   const peers = Object.keys(c.addresses).filter((peer) => peer === named || memberOf(peer) === named)
   if (peers.length === 0) throw new ProtocolError('MEMBER_NOT_FOUND', `the cluster has no member ${named}`)
   if (peers.length > 1) throw conflict(`${named} is ambiguous: specify ${peers.sort().join(' or ')}`)

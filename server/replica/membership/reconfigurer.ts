@@ -6,39 +6,39 @@ import { type Command, type Configuration, INTERNAL_OP, ProtocolError } from '@l
 import type { ReplicatedLog } from '../../log/index.js'
 import { REPLICA_LIMITS } from '../limits.js'
 import type { AppliedState } from '../state-machine.js'
-import { changed, left, type MembershipChange, type PeerStanding, readdressed } from './plan-change.js'
+import { leaveJoint, type MembershipChange, type PeerProgress, planChange, updateAddresses } from './plan-change.js'
 
-export interface ReconfiguringOptions {
+export interface ReconfigurerDeps {
   readonly log: Pick<ReplicatedLog, 'leading' | 'mayReconfigure' | 'status'>
   /** The applied state. */
   readonly state: () => Pick<AppliedState, 'configuration' | 'members'>
   readonly nowMs: () => number
   /** Appends the command as its own entry. It commits in this term or is lost. */
-  readonly order: (command: Command) => void
+  readonly propose: (command: Command) => void
 }
 
-interface Asked {
+interface ChangeRequest {
   readonly resolve: () => void
   readonly reject: (error: Error) => void
   readonly untilMs: number
 }
 
 /** The leader cannot start a change now; the same request may succeed in a moment. */
-export class ChangeInProgress extends ProtocolError {
+export class ChangeInProgressError extends ProtocolError {
   constructor() {
     super('MEMBERSHIP_CONFLICT', 'another change is in progress, or the leader was just elected: try again')
   }
 }
 
-export class Reconfiguring {
-  readonly #deps: ReconfiguringOptions
+export class Reconfigurer {
+  readonly #deps: ReconfigurerDeps
   /** A step was proposed in this term and is not applied yet. */
   #proposed = false
   /** The caller that is waiting for a change requested on this member. */
-  #request: Asked | null = null
+  #request: ChangeRequest | null = null
 
-  constructor(options: ReconfiguringOptions) {
-    this.#deps = options
+  constructor(deps: ReconfigurerDeps) {
+    this.#deps = deps
   }
 
   /**
@@ -50,8 +50,8 @@ export class Reconfiguring {
     const { log, state } = this.#deps
     const { configuration } = state()
     if (!log.leading || configuration === null) throw new ProtocolError('NO_QUORUM', 'this member is not the leader')
-    if (this.#request !== null || this.#proposed || !log.mayReconfigure) throw new ChangeInProgress()
-    const next = changed(configuration, change, this.#peerProgress())
+    if (this.#request !== null || this.#proposed || !log.mayReconfigure) throw new ChangeInProgressError()
+    const next = planChange(configuration, change, this.#peerProgress())
     if (next === configuration) return
     const done = new Promise<void>((resolve, reject) => {
       this.#request = { resolve, reject, untilMs: this.#deps.nowMs() + REPLICA_LIMITS.changeMsMax }
@@ -61,27 +61,27 @@ export class Reconfiguring {
   }
 
   /** Called on every change of leader: a proposed step may be lost. */
-  reign(): void {
+  onLeaderChange(): void {
     this.#proposed = false
     this.#takeRequest()?.reject(new ProtocolError('OUTCOME_UNKNOWN', 'a new election interrupted the change'))
   }
 
   /** An entry that changes the configuration was applied. */
-  applied(): void {
+  onApplied(): void {
     this.#proposed = false
     if (this.#deps.state().configuration?.outgoing.length === 0) this.#takeRequest()?.resolve()
   }
 
   /** `progressed`: an entry was applied since the last tick. Only that can make an automatic step necessary. */
-  tick(moved = true): void {
+  tick(progressed = true): void {
     const { log, state, nowMs } = this.#deps
     if (this.#request !== null && nowMs() >= this.#request.untilMs) {
       this.#takeRequest()?.reject(new ProtocolError('OUTCOME_UNKNOWN', 'the change is still in progress'))
     }
-    if (!moved || !log.leading || this.#proposed || !log.mayReconfigure) return
+    if (!progressed || !log.leading || this.#proposed || !log.mayReconfigure) return
     const { configuration, members } = state()
     if (configuration === null) return
-    const next = left(configuration) ?? readdressed(configuration, members)
+    const next = leaveJoint(configuration) ?? updateAddresses(configuration, members)
     if (next !== null) this.#propose(next)
   }
 
@@ -92,16 +92,16 @@ export class Reconfiguring {
 
   #propose(configuration: Configuration): void {
     this.#proposed = true
-    this.#deps.order({ op: INTERNAL_OP.configure, configuration })
+    this.#deps.propose({ op: INTERNAL_OP.configure, configuration })
   }
 
-  #takeRequest(): Asked | null {
+  #takeRequest(): ChangeRequest | null {
     const request = this.#request
     this.#request = null
     return request
   }
 
-  #peerProgress(): readonly PeerStanding[] {
+  #peerProgress(): readonly PeerProgress[] {
     const { commitIndex, peers } = this.#deps.log.status
     return peers.map(({ peer, active, match, replication }) => ({
       peer,

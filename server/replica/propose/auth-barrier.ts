@@ -5,10 +5,10 @@
  * disk/space-guard.ts does.
  */
 import { type Command, isChange } from '@leasehold/protocol'
-import { BEAT } from './internal-commands.js'
+import { NOOP } from './internal-commands.js'
 
-export const SWITCHED_OVER = 'authentication was enabled while the request was in flight; nothing was executed'
+export const AUTH_ENABLED = 'authentication was enabled while the request was in flight; nothing was executed'
 
 /** Replaces client commands with no-ops, and keeps internal commands. */
-export const withoutClients = (commands: readonly Command[]): readonly Command[] =>
-  commands.map((command) => (isChange(command.op) ? BEAT : command))
+export const dropClientCommands = (commands: readonly Command[]): readonly Command[] =>
+  commands.map((command) => (isChange(command.op) ? NOOP : command))

@@ -6,11 +6,11 @@
 import { type ClientCommand, OP } from '@leasehold/protocol'
 import { REPLICA_LIMITS } from '../limits.js'
 import type { Recipient } from '../replica.js'
-import type { MachineInUse } from '../state-machine.js'
-import { Batch, type Refuse } from './batch.js'
+import type { MachineRef } from '../state-machine.js'
+import { Batch, type Reject } from './batch.js'
 
 /** Estimates a command's size in the log. Only used to bound batches. */
-function roughBytes(command: ClientCommand): number {
+function estimateBytes(command: ClientCommand): number {
   const bytes = 48 + command.principal.length
   switch (command.op) {
     case OP.acquire:
@@ -34,7 +34,7 @@ const MEASURED_COMMANDS_MIN = 64
 /** The moving average of the apply time covers about this many entries. */
 const MEASURED_ENTRIES = 8
 
-export interface GatheringOptions {
+export interface BatchQueueOptions {
   readonly batchCommandsMax?: number
   readonly batchBytesMax?: number
   readonly batchesMax?: number
@@ -44,14 +44,14 @@ export class BatchQueue {
   readonly #commandsMax: number
   readonly #bytesMax: number
   readonly #batchesMax: number
-  readonly #machine: MachineInUse | undefined
+  readonly #machine: MachineRef | undefined
   readonly #batches: Batch[] = []
   /** Moving average of the time to apply one command. */
   #commandMs = 0
   /** The number of the most recently opened batch. */
   newest = 0
 
-  constructor(options: GatheringOptions & { readonly machine?: MachineInUse } = {}) {
+  constructor(options: BatchQueueOptions & { readonly machine?: MachineRef } = {}) {
     this.#machine = options.machine
     this.#commandsMax = options.batchCommandsMax ?? REPLICA_LIMITS.batchCommandsMax
     this.#bytesMax = options.batchBytesMax ?? REPLICA_LIMITS.batchBytesMax
@@ -69,13 +69,13 @@ export class BatchQueue {
 
   /** Returns false, and adds nothing, if the queue is full. */
   add(command: ClientCommand, to: Recipient, id: number, attempt: number, deadlineMs: number, nowMs: () => number) {
-    const bytes = roughBytes(command)
+    const bytes = estimateBytes(command)
     let batch = command.op === OP.renew ? this.#firstWithRoom(bytes) : this.#lastWithRoom(bytes)
     if (batch === null) {
       if (this.#batches.length >= this.#batchesMax) return false
       batch = new Batch(++this.newest)
       batch.openedMs = nowMs()
-      batch.guarded = this.#machine?.current.access.on === true
+      batch.authEnabled = this.#machine?.current.access.on === true
       this.#batches.push(batch)
     }
     batch.add(command, bytes, to, id, attempt, deadlineMs)
@@ -99,13 +99,13 @@ export class BatchQueue {
   }
 
   /** Records how long an entry took to apply. Small entries are ignored: they predict little about large ones. */
-  applied(commands: number, tookMs: number): void {
+  recordApplyTime(commands: number, tookMs: number): void {
     if (commands >= MEASURED_COMMANDS_MIN) this.#commandMs += (tookMs / commands - this.#commandMs) / MEASURED_ENTRIES
   }
 
   /** Rejects queued commands whose deadline has passed, without waiting for their batch to be sealed. */
-  expire(nowMs: number, refuse: Refuse): void {
-    for (const batch of this.#batches) batch.expire(nowMs, refuse)
+  expire(nowMs: number, reject: Reject): void {
+    for (const batch of this.#batches) batch.expire(nowMs, reject)
     while (this.#batches.length > 0 && this.#batches[0]!.count === 0) this.#batches.shift()
   }
 

@@ -6,7 +6,7 @@ import type { ClientCommand } from '@leasehold/protocol'
 import type { Recipient } from '../replica.js'
 
 /** Replies that a command was not executed. */
-export type Refuse = (to: Recipient, id: number, attempt: number) => void
+export type Reject = (to: Recipient, id: number, attempt: number) => void
 
 export class Batch {
   /** Batches are numbered in the order in which they are opened, and are answered in that order. */
@@ -20,11 +20,11 @@ export class Batch {
   #sealed = false
   bytes = 0
   /** Authentication was enabled on this member when the first command joined (see auth-barrier.ts). */
-  guarded = false
+  authEnabled = false
   /** When the first command joined, on the monotonic clock. */
   openedMs = 0
   /** When the batch was sealed, on the monotonic clock. */
-  closedMs = 0
+  sealedMs = 0
 
   constructor(number: number) {
     this.number = number
@@ -46,20 +46,20 @@ export class Batch {
   }
 
   /** Seals the batch and rejects expired commands. All remaining commands will be proposed. */
-  close(nowMs: number, refuse: Refuse): void {
+  seal(nowMs: number, reject: Reject): void {
     this.#sealed = true
-    this.closedMs = nowMs
-    this.expire(nowMs, refuse)
+    this.sealedMs = nowMs
+    this.expire(nowMs, reject)
   }
 
   /** Rejects and removes commands whose deadline has passed. Must not be called after `seal`. */
-  expire(nowMs: number, refuse: Refuse): void {
+  expire(nowMs: number, reject: Reject): void {
     if (this.#earliestMs >= nowMs) return
     this.#earliestMs = Number.POSITIVE_INFINITY
     let kept = 0
     for (let i = 0; i < this.commands.length; i++) {
       if (this.#deadlinesMs[i]! < nowMs) {
-        refuse(this.recipients[i]!, this.ids[i]!, this.attempts[i]!)
+        reject(this.recipients[i]!, this.ids[i]!, this.attempts[i]!)
         continue
       }
       this.commands[kept] = this.commands[i]!

@@ -6,10 +6,10 @@
 import { type ClientCommand, type Command, OP } from '@leasehold/protocol'
 import type { AppliedState } from '../state-machine.js'
 
-export const REMEMBERS_ENOUGH = 'the cluster has reached its limit on idempotency records; nothing was executed'
+export const DEDUP_LIMIT_REACHED = 'the cluster has reached its limit on idempotency records; nothing was executed'
 
 /** Whether the command would increase the number of idempotency records. */
-export function addsToRemembered(state: Pick<AppliedState, 'remembered'>, command: ClientCommand): boolean {
+export function addsDedupRecord(state: Pick<AppliedState, 'remembered'>, command: ClientCommand): boolean {
   if (command.op === OP.cancelWait) return state.remembered(command.principal, command.scope, command.key) !== 'request'
   if (!('request' in command) || command.request === null) return false
   const { scope, key, lowest } = command.request
@@ -19,7 +19,7 @@ export function addsToRemembered(state: Pick<AppliedState, 'remembered'>, comman
 }
 
 /** Whether the command repeats a request that has a record. */
-export function isRemembered(state: Pick<AppliedState, 'remembered'>, command: Command): boolean {
+export function hasDedupRecord(state: Pick<AppliedState, 'remembered'>, command: Command): boolean {
   if (!('request' in command) || command.request === null) return false
   return state.remembered(command.principal, command.request.scope, command.request.key) === 'request'
 }

@@ -15,7 +15,7 @@ import {
 import { FORWARD, type ForwardedBatch, type ForwardRefusal, REFUSAL, type RefusalReason } from '../../log/index.js'
 import { REPLICA_LIMITS } from '../limits.js'
 
-export interface Inbound {
+export interface QueuedBatch {
   readonly from: PeerId
   readonly member: string
   readonly run: Run
@@ -25,14 +25,14 @@ export interface Inbound {
   readonly guarded: boolean
 }
 
-export class InboundQueue {
+export class ForwardedQueue {
   #term: Term | null = null
-  #queue: Inbound[] = []
+  #queue: QueuedBatch[] = []
   #bytes = 0
-  readonly #sendRejection: (to: PeerId, refusal: ForwardRefusal) => void
+  readonly #sendRejection: (to: PeerId, rejection: ForwardRefusal) => void
 
-  constructor(refuse: (to: PeerId, refusal: ForwardRefusal) => void) {
-    this.#sendRejection = refuse
+  constructor(sendRejection: (to: PeerId, rejection: ForwardRefusal) => void) {
+    this.#sendRejection = sendRejection
   }
 
   get empty(): boolean {
@@ -68,7 +68,7 @@ export class InboundQueue {
   }
 
   /** Removes and returns all batches. */
-  take(): readonly Inbound[] {
+  take(): readonly QueuedBatch[] {
     const taken = this.#queue
     this.#queue = []
     this.#bytes = 0

@@ -19,28 +19,28 @@ export class GroupCommitLinger {
   #armed = false
 
   /** `onTimeout` is called when the linger ends. */
-  constructor(clock: Clock, over: () => void) {
+  constructor(clock: Clock, onTimeout: () => void) {
     this.#clock = clock
-    this.#onTimeout = over
+    this.#onTimeout = onTimeout
   }
 
   /** Records that `count` commands of one batch were answered. */
-  answered(count: number): void {
+  onAnswered(count: number): void {
     if (count === 0) return
     this.#answered += count
     this.#answeredMs = this.#clock.monotonicMs()
   }
 
   /** Resets the count when a batch is sealed. */
-  closed(): void {
+  onSealed(): void {
     this.#answered = 0
   }
 
   /** Whether a batch of `count` commands, which would be flushed alone, should wait for more. */
-  keeps(count: number, nowMs: number): boolean {
-    if (this.#answered < REPLICA_LIMITS.returningCommands || count === 0) return false
-    if (count >= this.#answered * REPLICA_LIMITS.returningShare) return false
-    const leftMs = this.#answeredMs + REPLICA_LIMITS.returningMs - nowMs
+  shouldWait(count: number, nowMs: number): boolean {
+    if (this.#answered < REPLICA_LIMITS.groupLingerRepliesMin || count === 0) return false
+    if (count >= this.#answered * REPLICA_LIMITS.groupLingerShare) return false
+    const leftMs = this.#answeredMs + REPLICA_LIMITS.groupLingerMs - nowMs
     if (leftMs <= 0) return false
     if (!this.#armed) {
       this.#armed = true

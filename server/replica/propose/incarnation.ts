@@ -6,7 +6,7 @@
 import { type AdmitRun, encodeCommands, FORMATS, INTERNAL_OP, OK, type Reply, type Run } from '@leasehold/protocol'
 import type { Entry, MemberView } from '../../machine/index.js'
 import { REPLICA_LIMITS } from '../limits.js'
-import type { PartsOptions } from '../options.js'
+import type { ReplicaDeps } from '../options.js'
 
 const NONCE_BYTES = 12
 
@@ -17,40 +17,40 @@ export class Incarnation {
   run: Run | null = null
   #sentMs = Number.NEGATIVE_INFINITY
 
-  constructor({ memberId: member, url = '', peerUrl = '', random }: PartsOptions) {
+  constructor({ memberId: member, url = '', peerUrl = '', random }: ReplicaDeps) {
     const nonce = Array.from(random.bytes(NONCE_BYTES), (byte) => byte.toString(16).padStart(2, '0')).join('')
     this.command = { op: INTERNAL_OP.admitRun, member, nonce, url, peerUrl, formatMax: FORMATS.max }
     this.body = encodeCommands([this.command])
   }
 
   /** Whether the registration should be sent, or sent again. */
-  due(nowMs: number): boolean {
-    return this.run === null && nowMs - this.#sentMs >= REPLICA_LIMITS.admitAgainMs
+  isDue(nowMs: number): boolean {
+    return this.run === null && nowMs - this.#sentMs >= REPLICA_LIMITS.registerRetryMs
   }
 
-  asked(nowMs: number): void {
+  markSent(nowMs: number): void {
     this.#sentMs = nowMs
   }
 
   /** Makes the registration due at once: it may have been lost with the leader or the link. */
-  again(): void {
+  retryNow(): void {
     this.#sentMs = Number.NEGATIVE_INFINITY
   }
 
   /** Handles a registration of this member, from an entry or a snapshot. Throws if it supersedes this process. */
-  found({ nonce, run }: Pick<MemberView, 'nonce' | 'run'>): void {
+  onRegistration({ nonce, run }: Pick<MemberView, 'nonce' | 'run'>): void {
     if (nonce === this.command.nonce) this.run ??= run
     else if (this.run !== null)
       throw new Error(`another process runs as member ${this.command.member}, so this one must exit`)
   }
 
   /** Looks for the registration in an applied entry. Throws if another process of this member registered later. */
-  applied(entry: Entry, replies: readonly Reply[]): void {
+  onApplied(entry: Entry, replies: readonly Reply[]): void {
     if (entry.batch !== 0) return
     entry.commands.forEach((command, i) => {
       if (command.op !== INTERNAL_OP.admitRun || command.member !== this.command.member) return
       const reply = replies[i]
-      if (reply?.code === OK) this.found({ nonce: command.nonce, run: reply.fields[0] as Run })
+      if (reply?.code === OK) this.onRegistration({ nonce: command.nonce, run: reply.fields[0] as Run })
     })
   }
 }

@@ -9,7 +9,7 @@ import { LOG_LIMITS } from '../../log/index.js'
 import { REPLICA_LIMITS } from '../limits.js'
 
 /** Does nothing. Alone in an entry it is a time entry; in a numbered batch it replaces a rejected command. */
-export const BEAT: Command = { op: INTERNAL_OP.beat }
+export const NOOP: Command = { op: INTERNAL_OP.beat }
 const SWEEP: Command = { op: INTERNAL_OP.sweep }
 
 export class InternalCommands {
@@ -19,27 +19,27 @@ export class InternalCommands {
   #appendedMs = Number.NEGATIVE_INFINITY
 
   /** Queues an internal command for this member's next batch that has room. */
-  want(command: InternalCommand): void {
+  add(command: InternalCommand): void {
     this.#pending.push(command)
   }
 
   /** Internal commands are queued. */
-  get wanting(): boolean {
+  get queued(): boolean {
     return this.#pending.length > 0
   }
 
   /** Called when an entry left a sweep unfinished. Any following entry continues it. */
-  sweepDue(): void {
+  requestSweep(): void {
     this.#sweepDue = true
   }
 
   /** Called at every tick of a leader. `timed`: something in the state can expire. */
   tick(nowMs: number, timed: boolean): void {
-    if (this.dueAt(nowMs, timed)) this.#timeEntryDue = true
+    if (this.needsTimeEntry(nowMs, timed)) this.#timeEntryDue = true
   }
 
   /** Whether a tick at `tickMs` needs a time entry. Rounds early, so that a crash loses at most one interval. */
-  dueAt(tickMs: number, timed: boolean): boolean {
+  needsTimeEntry(tickMs: number, timed: boolean): boolean {
     return timed && tickMs - this.#appendedMs >= LIMITS.beatMs - LOG_LIMITS.tickMs / 2
   }
 
@@ -54,17 +54,17 @@ export class InternalCommands {
   }
 
   /** Removes and returns the internal commands for the batch that is being sealed. */
-  takeOwn(): readonly InternalCommand[] {
+  take(): readonly InternalCommand[] {
     return this.#pending.splice(0, REPLICA_LIMITS.internalPerEntryMax)
   }
 
   /** The command that a leader appends if it has no other entry; null if none is due. */
-  bare(): Command | null {
-    return this.#sweepDue ? SWEEP : this.#timeEntryDue ? BEAT : null
+  dueCommand(): Command | null {
+    return this.#sweepDue ? SWEEP : this.#timeEntryDue ? NOOP : null
   }
 
   /** Called after every append. */
-  appended(nowMs: number): void {
+  onAppended(nowMs: number): void {
     this.#sweepDue = this.#timeEntryDue = false
     this.#appendedMs = nowMs
   }

@@ -8,20 +8,20 @@
 import { type Command, encodeCommands } from '@leasehold/protocol'
 import type { Batch } from './batch.js'
 
-export interface Pending {
+export interface PendingBatch {
   /** Sequence number within the incarnation. */
   readonly number: number
   /** Null if there are only internal commands, or if the client commands were abandoned. */
   readonly batch: Batch | null
   /** The number of internal commands at the start of `commands`. */
-  readonly own: number
+  readonly internalCount: number
   readonly commands: readonly Command[]
   readonly body: Uint8Array
   readonly guarded: boolean
   /** It was sent to the current leader, or is in its log. */
   sent: boolean
   /** An earlier copy may have reached a log, or may still reach one. */
-  doubt: boolean
+  inDoubt: boolean
   /** No caller is waiting for it any more. */
   readonly abandoned: boolean
 }
@@ -29,7 +29,7 @@ export interface Pending {
 export class PendingBatches {
   #newest = 0
   /** In sequence order. */
-  #pending: Pending[] = []
+  #pending: PendingBatch[] = []
   #sent = 0
 
   /** The number of batches that are not abandoned. */
@@ -45,21 +45,22 @@ export class PendingBatches {
   }
 
   /** Numbers and encodes a sealed batch together with internal commands. */
-  close(batch: Batch | null, own: readonly Command[]): Pending {
+  add(batch: Batch | null, internal: readonly Command[]): PendingBatch {
     // Internal commands go first: a lost connection must be reported before its client's requests on a new one.
-    const commands = batch === null ? own : own.length === 0 ? batch.commands : [...own, ...batch.commands]
+    const commands =
+      batch === null ? internal : internal.length === 0 ? batch.commands : [...internal, ...batch.commands]
     const number = ++this.#newest
     const body = encodeCommands(commands)
-    const guarded = batch?.guarded === true
+    const guarded = batch?.authEnabled === true
     const pending = {
       number,
       batch,
-      own: own.length,
+      internalCount: internal.length,
       commands,
       body,
       guarded,
       sent: false,
-      doubt: false,
+      inDoubt: false,
       abandoned: false,
     }
     this.#pending.push(pending)
@@ -67,7 +68,7 @@ export class PendingBatches {
   }
 
   /** Passes the unsent batches to `send`, in order, until it returns false. */
-  send(send: (pending: Pending) => boolean): void {
+  send(send: (pending: PendingBatch) => boolean): void {
     if (this.allSent) return
     for (const pending of this.#pending) {
       if (pending.sent) continue
@@ -78,9 +79,9 @@ export class PendingBatches {
   }
 
   /** Marks all batches for resending after a change of leader or link. Those already sent are now in doubt. */
-  lost(): void {
+  markUnsent(): void {
     for (const pending of this.#pending) {
-      if (pending.sent) pending.doubt = true
+      if (pending.sent) pending.inDoubt = true
       pending.sent = false
     }
     this.#sent = 0
@@ -90,33 +91,33 @@ export class PendingBatches {
    * Handles the leader's rejection of one copy. If `giveUp` is set and no other copy can have arrived, removes and
    * returns the batch. Otherwise returns null, and the batch will be resent.
    */
-  refused(number: number, giveUp: boolean): Pending | null {
+  onRejected(number: number, giveUp: boolean): PendingBatch | null {
     const at = this.#pending.findIndex((pending) => pending.number === number)
     const pending = this.#pending[at]
     if (pending?.sent !== true) return null
     pending.sent = false
     this.#sent--
-    if (pending.doubt || !giveUp) return null
+    if (pending.inDoubt || !giveUp) return null
     this.#pending.splice(at, 1)
     return pending
   }
 
   /** Removes the applied batch `number`, and the earlier ones, which were skipped and can never execute. */
-  applied(number: number): { readonly done: Pending | null; readonly never: readonly Pending[] } {
-    const removed = this.through(number)
+  onApplied(number: number): { readonly done: PendingBatch | null; readonly skipped: readonly PendingBatch[] } {
+    const removed = this.removeThrough(number)
     const done = removed.at(-1)?.number === number ? removed.pop()! : null
-    return { done, never: removed }
+    return { done, skipped: removed }
   }
 
   /** Removes and returns the batches up to `number`. */
-  through(number: number): Pending[] {
-    const over: Pending[] = []
+  removeThrough(number: number): PendingBatch[] {
+    const removed: PendingBatch[] = []
     while (this.#pending.length > 0 && this.#pending[0]!.number <= number) {
       const pending = this.#pending.shift()!
       if (pending.sent) this.#sent--
-      over.push(pending)
+      removed.push(pending)
     }
-    return over
+    return removed
   }
 
   /**
@@ -128,9 +129,9 @@ export class PendingBatches {
     if (this.#pending.every(({ abandoned }) => abandoned)) return []
     const batches = this.#pending.flatMap(({ batch }) => batch ?? [])
     this.#pending = this.#pending
-      .filter(({ own }) => own > 0)
+      .filter(({ internalCount: own }) => own > 0)
       .map((pending) => {
-        const commands = pending.commands.slice(0, pending.own)
+        const commands = pending.commands.slice(0, pending.internalCount)
         return { ...pending, batch: null, commands, body: encodeCommands(commands), abandoned: true }
       })
     this.#sent = this.#pending.filter(({ sent }) => sent).length

@@ -23,29 +23,29 @@ import type { Draft, ReplicatedLog } from '../../log/index.js'
 import { FORWARD, type ForwardedBatch, type ForwardRefusal, LOG_LIMITS, REFUSAL } from '../../log/index.js'
 import type { Applied, Entry } from '../../machine/index.js'
 import type { Clock, Telemetry } from '../../ports/index.js'
-import type { Growth } from '../disk/space-guard.js'
+import type { SpaceGuard } from '../disk/space-guard.js'
 import { REPLICA_LIMITS } from '../limits.js'
-import type { PartsOptions } from '../options.js'
+import type { ReplicaDeps } from '../options.js'
 import type { Recipient } from '../replica.js'
-import type { MachineInUse } from '../state-machine.js'
+import type { MachineRef } from '../state-machine.js'
 import { ClusterClock } from '../time/cluster-clock.js'
-import { withoutClients } from './auth-barrier.js'
+import { dropClientCommands } from './auth-barrier.js'
 import type { Batch } from './batch.js'
 import { BatchQueue } from './batch-queue.js'
-import { InboundQueue } from './forwarded-queue.js'
+import { ForwardedQueue } from './forwarded-queue.js'
 import { GroupCommitLinger } from './group-commit-linger.js'
 import { Incarnation } from './incarnation.js'
-import { BEAT, InternalCommands } from './internal-commands.js'
-import { type Pending, PendingBatches } from './pending-batches.js'
-import { hurried, WaiterLinger } from './waiter-linger.js'
+import { InternalCommands, NOOP } from './internal-commands.js'
+import { type PendingBatch, PendingBatches } from './pending-batches.js'
+import { countUrgent, WaiterLinger } from './waiter-linger.js'
 
 const NO_RUN = run(0)
 
-type Sent = Pick<Pending, 'body' | 'guarded'>
+type Sent = Pick<PendingBatch, 'body' | 'guarded'>
 
-export interface OutboundHooks {
+export interface ProposerHooks {
   /** Replies to a command with an error. */
-  refuse(to: Recipient, id: number, attempt: number, code: ErrorCode): void
+  reject(to: Recipient, id: number, attempt: number, code: ErrorCode): void
   /** Runs a step; an exception in it is fatal. */
   guard(step: () => void): void
 }
@@ -71,19 +71,19 @@ export interface OutboundHooks {
  * get OUTCOME_UNKNOWN.
  */
 export class Proposer {
-  readonly admission: Incarnation
-  readonly gathering: BatchQueue
-  readonly #hooks: OutboundHooks
-  readonly #spaceGuard: Pick<Growth, 'admitted'>
+  readonly incarnation: Incarnation
+  readonly queue: BatchQueue
+  readonly #hooks: ProposerHooks
+  readonly #spaceGuard: SpaceGuard
   readonly #log: ReplicatedLog
-  readonly #store: PartsOptions['store']
-  readonly #machine: MachineInUse
+  readonly #store: ReplicaDeps['store']
+  readonly #machine: MachineRef
   readonly #clock: Clock
   readonly #telemetry: Telemetry
   readonly #memberId: string
   readonly #clusterClock: ClusterClock
   readonly #pending = new PendingBatches()
-  readonly #forwarded: InboundQueue
+  readonly #forwarded: ForwardedQueue
   readonly #internal = new InternalCommands()
   readonly #waiterLinger: WaiterLinger
   readonly #groupLinger: GroupCommitLinger
@@ -105,24 +105,24 @@ export class Proposer {
   /** Commands accepted and not yet answered. A queued acquire counts as answered once it has received QUEUED. */
   inFlight = 0
 
-  constructor(options: PartsOptions, growth: Pick<Growth, 'admitted'>, hooks: OutboundHooks) {
+  constructor(deps: ReplicaDeps, spaceGuard: SpaceGuard, hooks: ProposerHooks) {
     this.#hooks = hooks
-    this.#spaceGuard = growth
-    this.#log = options.log
-    this.#store = options.store
-    this.#machine = options.machine
-    this.#clock = options.clock
-    this.#telemetry = options.telemetry
-    this.#memberId = options.memberId
-    this.gathering = new BatchQueue(options)
-    this.#clusterClock = new ClusterClock(options.clock, () => options.log.quorumFresh)
-    this.#forwarded = new InboundQueue((to, refusal) => void options.log.send(to, refusal))
-    const taken = (name: string) => options.machine.current.lease(name) !== null
-    const over = () => hooks.guard(() => this.advance())
-    this.#waiterLinger = new WaiterLinger(options.clock, taken, over)
-    this.#groupLinger = new GroupCommitLinger(options.clock, over)
-    this.#leaderlessSinceMs = this.#tickedMs = options.clock.monotonicMs()
-    this.admission = new Incarnation(options)
+    this.#spaceGuard = spaceGuard
+    this.#log = deps.log
+    this.#store = deps.store
+    this.#machine = deps.machine
+    this.#clock = deps.clock
+    this.#telemetry = deps.telemetry
+    this.#memberId = deps.memberId
+    this.queue = new BatchQueue(deps)
+    this.#clusterClock = new ClusterClock(deps.clock, () => deps.log.quorumFresh)
+    this.#forwarded = new ForwardedQueue((to, refusal) => void deps.log.send(to, refusal))
+    const isHeld = (name: string) => deps.machine.current.lease(name) !== null
+    const onTimeout = () => hooks.guard(() => this.advance())
+    this.#waiterLinger = new WaiterLinger(deps.clock, isHeld, onTimeout)
+    this.#groupLinger = new GroupCommitLinger(deps.clock, onTimeout)
+    this.#leaderlessSinceMs = this.#tickedMs = deps.clock.monotonicMs()
+    this.incarnation = new Incarnation(deps)
   }
 
   /** There has been no leader for longer than an election takes. */
@@ -137,32 +137,32 @@ export class Proposer {
   }
 
   /** Whether nothing is queued or in flight, and a tick at `tickMs` would need no time entry. */
-  restsAt(tickMs: number): boolean {
+  isIdleAt(tickMs: number): boolean {
     if (!this.#idle || this.inFlight > 0 || this.busy) return false
-    return !this.#leading || !this.#internal.dueAt(tickMs, this.#machine.current.timed)
+    return !this.#leading || !this.#internal.needsTimeEntry(tickMs, this.#machine.current.timed)
   }
 
   // Submitting commands
 
   /** Returns false, and adds nothing, if the queue is full. */
   submit(command: ClientCommand, to: Recipient, id: number, attempt: number, deadlineMs: number): boolean {
-    if (!this.gathering.add(command, to, id, attempt, deadlineMs, this.#now)) return false
+    if (!this.queue.add(command, to, id, attempt, deadlineMs, this.#now)) return false
     this.inFlight++
-    if (!this.#scheduled) this.closeSoon()
+    if (!this.#scheduled) this.schedule()
     return true
   }
 
   /** Adds an internal command to this member's next batch. */
-  want(command: InternalCommand): void {
-    this.#internal.want(command)
-    this.closeSoon()
+  submitInternal(command: InternalCommand): void {
+    this.#internal.add(command)
+    this.schedule()
   }
 
   /** Appends a command as its own entry. It commits in this term or is lost. Throws if this is not the leader. */
-  order(command: Command): void {
+  proposeAsLeader(command: Command): void {
     if (!this.#leading) throw new Error('only the leader can propose this command')
     this.#leaderCommands.push(command)
-    this.closeSoon()
+    this.schedule()
   }
 
   // Callbacks from the log
@@ -187,7 +187,7 @@ export class Proposer {
     this.#leaderCommands = []
     this.#forwarded.follow()
     this.#resendAll()
-    this.closeSoon()
+    this.schedule()
   }
 
   linked(peer: PeerId, change: 'up' | 'down' | 'room'): void {
@@ -201,15 +201,15 @@ export class Proposer {
       this.#receiveBatch(from, message)
       return
     }
-    if (from !== this.#leader || message.term !== this.#term || message.run !== this.admission.run) return
-    const pending = this.#pending.refused(message.batch, message.reason === REFUSAL.full)
+    if (from !== this.#leader || message.term !== this.#term || message.run !== this.incarnation.run) return
+    const pending = this.#pending.onRejected(message.batch, message.reason === REFUSAL.full)
     if (pending === null) this.#backingOff = true
     else this.#rejectBatch(pending.batch, 'OVERLOADED')
   }
 
   #receiveBatch(from: PeerId, message: ForwardedBatch): void {
     try {
-      if (this.#forwarded.offer(from, message)) this.closeSoon()
+      if (this.#forwarded.offer(from, message)) this.schedule()
     } catch (error) {
       // A bad message from a peer must not crash this member.
       if (!(error instanceof ProtocolError)) throw error
@@ -218,52 +218,52 @@ export class Proposer {
   }
 
   tick(nowMs: number): void {
-    this.#clusterClock.gather()
+    this.#clusterClock.advance()
     this.#backingOff = false
-    if (this.#leading && this.admission.run !== null) this.#internal.tick(nowMs, this.#machine.current.timed)
+    if (this.#leading && this.incarnation.run !== null) this.#internal.tick(nowMs, this.#machine.current.timed)
     const gainMs = Math.min(nowMs - this.#tickedMs, LOG_LIMITS.gainMsMax)
     this.#tickedMs = nowMs
     this.#stalledMs = this.inFlight > 0 ? this.#stalledMs + gainMs : 0
     // No outcome will be known here soon: callers can retry on another member.
     const stalled = this.#stalledMs >= REPLICA_LIMITS.stuckMsMax && !this.#store.failed
     if (this.leaderless || stalled) this.abandon()
-    this.gathering.expire(nowMs, this.#rejectExpired)
+    this.queue.expire(nowMs, this.#rejectExpired)
     this.advance()
   }
 
   /** Handles an applied entry. If it executed one of this member's batches, returns that batch for replying. */
-  applied(entry: Entry, { executed, replies, moreDue }: Applied): Pending | null {
+  onApplied(entry: Entry, { executed, replies, moreDue }: Applied): PendingBatch | null {
     this.#stalledMs = 0
-    this.admission.applied(entry, replies)
-    if (moreDue && this.#leading) this.#internal.sweepDue()
-    if (entry.batch === 0 || entry.member !== this.#memberId || entry.run !== this.admission.run) return null
-    const { done, never } = this.#pending.applied(entry.batch)
-    for (const pending of never) this.#rejectBatch(pending.batch, 'NO_QUORUM')
-    this.#groupLinger.answered(done?.batch?.count ?? 0)
+    this.incarnation.onApplied(entry, replies)
+    if (moreDue && this.#leading) this.#internal.requestSweep()
+    if (entry.batch === 0 || entry.member !== this.#memberId || entry.run !== this.incarnation.run) return null
+    const { done, skipped } = this.#pending.onApplied(entry.batch)
+    for (const pending of skipped) this.#rejectBatch(pending.batch, 'NO_QUORUM')
+    this.#groupLinger.onAnswered(done?.batch?.count ?? 0)
     if (done === null || executed) return done
     this.#rejectBatch(done.batch, 'NO_QUORUM')
     return null
   }
 
   /** After a snapshot: fails the pending batches that it covers, because their replies were never seen here. */
-  installed(): void {
+  onSnapshot(): void {
     const row = this.#machine.current.members.find(({ id }) => id === this.#memberId)
     if (row === undefined) return
-    this.admission.found(row)
-    for (const { batch } of this.#pending.through(row.batch)) this.#rejectBatch(batch, 'OUTCOME_UNKNOWN')
+    this.incarnation.onRegistration(row)
+    for (const { batch } of this.#pending.removeThrough(row.batch)) this.#rejectBatch(batch, 'OUTCOME_UNKNOWN')
   }
 
   /** Fails all commands in flight: sealed batches with OUTCOME_UNKNOWN, open ones with NO_QUORUM (not executed). */
   abandon(): void {
     this.#stalledMs = 0
     for (const batch of this.#pending.abandon()) this.#rejectBatch(batch, 'OUTCOME_UNKNOWN')
-    for (let batch = this.gathering.take(); batch !== null; batch = this.gathering.take()) {
+    for (let batch = this.queue.take(); batch !== null; batch = this.queue.take()) {
       this.#rejectBatch(batch, 'NO_QUORUM')
     }
   }
 
   /** Schedules `advance`, unless there is no room for another batch. */
-  closeSoon(): void {
+  schedule(): void {
     if (this.#scheduled || !this.#canSeal) return
     this.#scheduled = true
     // Waiting for the rest of the event-loop iteration pays off only if more commands are likely to arrive in it.
@@ -277,13 +277,13 @@ export class Proposer {
   }
 
   /** Something is waiting to be sealed or appended. */
-  get waiting(): boolean {
-    return !this.gathering.empty || this.#internal.due || !this.#forwarded.empty || this.#leaderCommands.length > 0
+  get hasWork(): boolean {
+    return !this.queue.empty || this.#internal.due || !this.#forwarded.empty || this.#leaderCommands.length > 0
   }
 
   /** There is nothing to seal, send or register. */
   get #idle(): boolean {
-    return this.admission.run !== null && !this.waiting && this.#pending.allSent
+    return this.incarnation.run !== null && !this.hasWork && this.#pending.allSent
   }
 
   /** Seals and then appends or forwards as much as there is room for. */
@@ -304,41 +304,41 @@ export class Proposer {
   /** Rejects a command whose deadline has passed. Without a leader, the cause is the lack of a quorum, not load. */
   readonly #rejectExpired = (to: Recipient, id: number, attempt: number): void => {
     this.inFlight--
-    const led = this.#leading || this.#leader !== null
-    this.#hooks.refuse(to, id, attempt, led ? 'OVERLOADED' : 'NO_QUORUM')
+    const hasLeader = this.#leading || this.#leader !== null
+    this.#hooks.reject(to, id, attempt, hasLeader ? 'OVERLOADED' : 'NO_QUORUM')
   }
 
   /** Marks everything in flight for resending, because it may have been lost. */
   #resendAll(): void {
-    this.#pending.lost()
-    this.admission.again()
+    this.#pending.markUnsent()
+    this.incarnation.retryNow()
     this.#backingOff = false
   }
 
   /** Seals the next batch. Null if there is none or it lingers. It does not linger if the log is `writing` anyway. */
-  #sealNext(nowMs: number, company: boolean): Pending | null {
-    if (this.admission.run === null) return null
-    if (!company && !this.#internal.wanting && this.#shouldLinger(this.gathering.next, nowMs)) return null
-    const own = this.#internal.takeOwn()
+  #sealNext(nowMs: number, writing: boolean): PendingBatch | null {
+    if (this.incarnation.run === null) return null
+    if (!writing && !this.#internal.queued && this.#shouldLinger(this.queue.next, nowMs)) return null
+    const internal = this.#internal.take()
     // A report of a lost waiter must not follow that waiter's retry, so client commands wait until all are sent.
-    const batch = this.#internal.wanting ? null : this.#takeBatch(nowMs)
-    if (batch === null && own.length === 0) return null
+    const batch = this.#internal.queued ? null : this.#takeBatch(nowMs)
+    if (batch === null && internal.length === 0) return null
     if (batch !== null) {
-      this.#lowTraffic = hurried(batch.commands) <= 1
-      this.#groupLinger.closed()
+      this.#lowTraffic = countUrgent(batch.commands) <= 1
+      this.#groupLinger.onSealed()
       this.#telemetry.stage('queue', (nowMs - batch.openedMs) / 1_000)
     }
-    return this.#pending.close(batch, own)
+    return this.#pending.add(batch, internal)
   }
 
   #shouldLinger(next: Batch | null, nowMs: number): boolean {
-    return this.#waiterLinger.keeps(next, nowMs) || this.#groupLinger.keeps(next?.count ?? 0, nowMs)
+    return this.#waiterLinger.shouldWait(next, nowMs) || this.#groupLinger.shouldWait(next?.count ?? 0, nowMs)
   }
 
   /** Seals and returns the first batch that has commands left after expired ones are rejected. */
   #takeBatch(nowMs: number): Batch | null {
-    for (let batch = this.gathering.take(); batch !== null; batch = this.gathering.take()) {
-      batch.close(nowMs, this.#rejectExpired)
+    for (let batch = this.queue.take(); batch !== null; batch = this.queue.take()) {
+      batch.seal(nowMs, this.#rejectExpired)
       if (batch.count > 0) return batch
     }
     return null
@@ -347,30 +347,30 @@ export class Proposer {
   /** Appends everything that is ready, under one timestamp. The `first` append of a term always writes an entry. */
   #append(first: boolean): void {
     const nowMs = this.#clock.monotonicMs()
-    const company = first || this.#internal.due || !this.#forwarded.empty || this.#leaderCommands.length > 0
-    this.#sealNext(nowMs, company)
-    const stamp = this.#clusterClock.stamp()
+    const writing = first || this.#internal.due || !this.#forwarded.empty || this.#leaderCommands.length > 0
+    this.#sealNext(nowMs, writing)
+    const timestamp = this.#clusterClock.timestamp()
     const wall = wallMs(this.#clock.wallMs())
     const member = this.#memberId
     const drafts: Draft[] = []
-    const add = (from: string, of: Run, batch: number, asked: readonly Command[], sent?: Sent) => {
-      const unchecked = sent?.guarded === false && this.#machine.current.access.on
-      const commands = this.#spaceGuard.admitted(unchecked ? withoutClients(asked) : asked)
-      const body = commands === asked ? sent?.body : undefined
-      return drafts.push({ timeMs: stamp, wallMs: wall, member: from, run: of, batch, commands, body })
+    const add = (from: string, fromRun: Run, batch: number, proposed: readonly Command[], sent?: Sent) => {
+      const unauthenticated = sent?.guarded === false && this.#machine.current.access.on
+      const commands = this.#spaceGuard.filter(unauthenticated ? dropClientCommands(proposed) : proposed)
+      const body = commands === proposed ? sent?.body : undefined
+      return drafts.push({ timeMs: timestamp, wallMs: wall, member: from, run: fromRun, batch, commands, body })
     }
-    if (this.admission.due(nowMs)) {
-      add(member, NO_RUN, 0, [this.admission.command])
-      this.admission.asked(nowMs)
+    if (this.incarnation.isDue(nowMs)) {
+      add(member, NO_RUN, 0, [this.incarnation.command])
+      this.incarnation.markSent(nowMs)
     }
-    const own = this.admission.run
-    if (own !== null) this.#pending.send((one) => add(member, own, one.number, one.commands, one) > 0)
+    const ownRun = this.incarnation.run
+    if (ownRun !== null) this.#pending.send((one) => add(member, ownRun, one.number, one.commands, one) > 0)
     for (const one of this.#forwarded.take()) add(one.member, one.run, one.batch, one.commands, one)
-    for (const order of this.#leaderCommands.splice(0)) add(member, NO_RUN, 0, [order])
-    const bare = this.#internal.bare() ?? (first ? BEAT : null)
-    if (drafts.length === 0 && bare !== null) add(member, NO_RUN, 0, [bare])
+    for (const command of this.#leaderCommands.splice(0)) add(member, NO_RUN, 0, [command])
+    const fallback = this.#internal.dueCommand() ?? (first ? NOOP : null)
+    if (drafts.length === 0 && fallback !== null) add(member, NO_RUN, 0, [fallback])
     if (drafts.length === 0) return
-    this.#internal.appended(nowMs)
+    this.#internal.onAppended(nowMs)
     this.#log.append(drafts)
   }
 
@@ -378,12 +378,12 @@ export class Proposer {
     const nowMs = this.#clock.monotonicMs()
     const term = this.#term!
     const member = this.#memberId
-    const send = (of: Run, batch: number, body: Uint8Array, guarded = false) =>
-      this.#log.send(leader, { kind: FORWARD.batch, term, member, run: of, batch, body, guarded })
-    if (this.admission.due(nowMs) && send(NO_RUN, 0, this.admission.body)) this.admission.asked(nowMs)
-    const own = this.admission.run
-    if (own === null) return
-    const push = () => this.#pending.send((one) => this.#canForward && send(own, one.number, one.body, one.guarded))
+    const send = (fromRun: Run, batch: number, body: Uint8Array, guarded = false) =>
+      this.#log.send(leader, { kind: FORWARD.batch, term, member, run: fromRun, batch, body, guarded })
+    if (this.incarnation.isDue(nowMs) && send(NO_RUN, 0, this.incarnation.body)) this.incarnation.markSent(nowMs)
+    const ownRun = this.incarnation.run
+    if (ownRun === null) return
+    const push = () => this.#pending.send((one) => this.#canForward && send(ownRun, one.number, one.body, one.guarded))
     push()
     while (this.#canForward && this.#pending.allSent && this.#sealNext(nowMs, false) !== null) push()
   }
@@ -396,7 +396,7 @@ export class Proposer {
     if (batch === null) return
     this.inFlight -= batch.count
     for (let i = 0; i < batch.count; i++) {
-      this.#hooks.refuse(batch.recipients[i]!, batch.ids[i]!, batch.attempts[i]!, code)
+      this.#hooks.reject(batch.recipients[i]!, batch.ids[i]!, batch.attempts[i]!, code)
     }
   }
 }

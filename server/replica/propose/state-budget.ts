@@ -6,7 +6,7 @@
 import { type AccessChange, type ClientCommand, keyIdOf, OP, type PeerId } from '@leasehold/protocol'
 import { roleBytes, specBytes } from '../../machine/index.js'
 import type { AppliedState } from '../state-machine.js'
-import { addsToRemembered } from './dedup-limit.js'
+import { addsDedupRecord } from './dedup-limit.js'
 
 const MIB = 1_048_576
 
@@ -24,7 +24,7 @@ export const STATE_BUDGET = {
   /** Allowance beyond the budget for the idempotency records of commands that add nothing else, such as deletions. */
   recordsShare: 1 / 8,
   /** The budget's fraction for tombstones. Releases create them and are never rejected, so old ones are dropped. */
-  endingsShare: 1 / 4,
+  tombstonesShare: 1 / 4,
 } as const
 
 /** The default budget of a process whose old generation may grow to `heapBytes`. */
@@ -52,15 +52,15 @@ export class StateBudget {
   }
 
   /** Whether the command must be rejected, unless it repeats a request that was already executed. */
-  refuses(state: AppliedState, command: ClientCommand): boolean {
+  rejects(state: AppliedState, command: ClientCommand): boolean {
     if (command.op === OP.renew || command.op === OP.release || state.stateBytes < this.bytes) return false
     if (addsRows(state, command)) return true
     if (state.stateBytes < this.bytes * (1 + STATE_BUDGET.recordsShare)) return false
     // Revoking leaked leases is the way out, so it is never rejected.
-    return addsToRemembered(state, command) && !(command.op === OP.revoke && state.lease(command.name) !== null)
+    return addsDedupRecord(state, command) && !(command.op === OP.revoke && state.lease(command.name) !== null)
   }
 
-  refusal({ stateBytes, leaseCount, waiterCount, rememberedCount }: AppliedState): string {
+  rejectionDetail({ stateBytes, leaseCount, waiterCount, rememberedCount }: AppliedState): string {
     const mib = (bytes: number): string => `${(bytes / MIB).toFixed(1)} MiB`
     return (
       `the cluster's state has reached its memory budget (${mib(stateBytes)} of ${mib(this.bytes)}: ` +
@@ -70,8 +70,8 @@ export class StateBudget {
   }
 
   /** How many rows of tombstones to keep; null if they are within their share. */
-  endingRowsToKeep({ endingsSize: { rows, bytes } }: AppliedState): number | null {
-    const bytesMax = this.bytes * STATE_BUDGET.endingsShare
+  tombstoneRowsToKeep({ endingsSize: { rows, bytes } }: AppliedState): number | null {
+    const bytesMax = this.bytes * STATE_BUDGET.tombstonesShare
     return bytes > bytesMax && rows > 1 ? Math.floor((rows * bytesMax) / bytes) : null
   }
 }

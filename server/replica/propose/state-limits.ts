@@ -5,18 +5,18 @@
  */
 import { type ClientCommand, type ErrorCode, INTERNAL_OP, TRIM_ENDINGS_FORMAT } from '@leasehold/protocol'
 import type { Applier } from '../apply/applier.js'
-import { DISK_LOW, grows } from '../disk/space-guard.js'
+import { consumesSpace, DISK_LOW } from '../disk/space-guard.js'
 import { REPLICA_LIMITS } from '../limits.js'
-import type { PartsOptions } from '../options.js'
+import type { ReplicaDeps } from '../options.js'
 import type { Recipient } from '../replica.js'
-import { addsToRemembered, isRemembered, REMEMBERS_ENOUGH } from './dedup-limit.js'
+import { addsDedupRecord, DEDUP_LIMIT_REACHED, hasDedupRecord } from './dedup-limit.js'
 import { StateBudget } from './state-budget.js'
 
-type Refusal = readonly [code: ErrorCode, detail: string]
+type Rejection = readonly [code: ErrorCode, detail: string]
 type Submit = Applier['submit']
 
 export class StateLimits {
-  readonly #deps: PartsOptions
+  readonly #deps: ReplicaDeps
   readonly #applier: Applier
   readonly #resubmit: Submit
   readonly #budget: StateBudget
@@ -28,29 +28,29 @@ export class StateLimits {
   #trimmedAt = 0
 
   /** `resubmit` runs a command that turned out to be a retry through all other checks again. */
-  constructor(options: PartsOptions, pipeline: Applier, resubmit: Submit) {
-    this.#deps = options
-    this.#applier = pipeline
+  constructor(deps: ReplicaDeps, applier: Applier, resubmit: Submit) {
+    this.#deps = deps
+    this.#applier = applier
     this.#resubmit = resubmit
-    this.#budget = new StateBudget(options.stateBytesMax)
-    this.#dedupRecordsMax = options.rememberedMax ?? REPLICA_LIMITS.rememberedMax
+    this.#budget = new StateBudget(deps.stateBytesMax)
+    this.#dedupRecordsMax = deps.dedupRecordsMax ?? REPLICA_LIMITS.dedupRecordsMax
   }
 
   /** Submits the command, or rejects it. */
   submit(command: ClientCommand, to: Recipient, id: number, attempt: number, deadlineMs: number): void {
     const { machine, log } = this.#deps
-    const refusal = this.#check(command)
-    if (refusal === null || isRemembered(machine.current, command)) {
+    const rejection = this.#check(command)
+    if (rejection === null || hasDedupRecord(machine.current, command)) {
       this.#applier.submit(command, to, id, attempt, deadlineMs)
     } else if (!mayBeRetry(command, attempt)) {
-      this.#applier.refuse(to, id, attempt, ...refusal)
+      this.#applier.reject(to, id, attempt, ...rejection)
     } else {
       // An earlier attempt may have been committed through another member, and not be applied here yet.
       const decide = (upToDate: boolean): void => {
         if (this.#detached.has(to)) return
-        if (!upToDate) this.#applier.refuse(to, id, attempt, 'NO_QUORUM')
-        else if (isRemembered(machine.current, command)) this.#resubmit(command, to, id, attempt, deadlineMs)
-        else this.#applier.refuse(to, id, attempt, ...refusal)
+        if (!upToDate) this.#applier.reject(to, id, attempt, 'NO_QUORUM')
+        else if (hasDedupRecord(machine.current, command)) this.#resubmit(command, to, id, attempt, deadlineMs)
+        else this.#applier.reject(to, id, attempt, ...rejection)
       }
       log.readBarrier().then(
         () => decide(true),
@@ -66,13 +66,13 @@ export class StateLimits {
   tick(): void {
     const { machine, log } = this.#deps
     const state = machine.current
-    const { standings, appliedIndex } = this.#applier
+    const { peerHealth: standings, appliedIndex } = this.#applier
     this.#budget.update(standings.budgets, state)
     if (!log.leading || state.format < TRIM_ENDINGS_FORMAT || appliedIndex === this.#trimmedAt) return
-    const keepRows = this.#budget.endingRowsToKeep(state)
+    const keepRows = this.#budget.tombstoneRowsToKeep(state)
     if (keepRows === null) return
     this.#trimmedAt = appliedIndex
-    this.#applier.want({ op: INTERNAL_OP.trimEndings, keepRows })
+    this.#applier.submitInternal({ op: INTERNAL_OP.trimEndings, keepRows })
   }
 
   /** Updates gauges and warnings. Called about once a second. */
@@ -83,7 +83,7 @@ export class StateLimits {
     const reached = stateBytes >= budgetBytes
     // Only applying an entry drops expired records, and if every command is rejected there may be no other entry.
     if (log.leading && (reached || rememberedCount >= this.#dedupRecordsMax))
-      this.#applier.want({ op: INTERNAL_OP.sweep })
+      this.#applier.submitInternal({ op: INTERNAL_OP.sweep })
     if (reached && !this.#warned) telemetry.log('warn', 'state budget reached', { stateBytes, budgetBytes })
     // A state that hovers at the budget is logged once.
     this.#warned = reached || (this.#warned && stateBytes >= 0.9 * budgetBytes)
@@ -91,12 +91,12 @@ export class StateLimits {
     telemetry.gauge('state_budget_bytes', budgetBytes)
   }
 
-  #check(command: ClientCommand): Refusal | null {
+  #check(command: ClientCommand): Rejection | null {
     const state = this.#deps.machine.current
-    if (this.#applier.growth.refused && grows(command)) return ['OVERLOADED', DISK_LOW]
-    if (this.#budget.refuses(state, command)) return ['LIMIT_REACHED', this.#budget.refusal(state)]
-    if (state.rememberedCount < this.#dedupRecordsMax || !addsToRemembered(state, command)) return null
-    return ['LIMIT_REACHED', REMEMBERS_ENOUGH]
+    if (this.#applier.spaceGuard.rejecting && consumesSpace(command)) return ['OVERLOADED', DISK_LOW]
+    if (this.#budget.rejects(state, command)) return ['LIMIT_REACHED', this.#budget.rejectionDetail(state)]
+    if (state.rememberedCount < this.#dedupRecordsMax || !addsDedupRecord(state, command)) return null
+    return ['LIMIT_REACHED', DEDUP_LIMIT_REACHED]
   }
 }
 

@@ -19,19 +19,19 @@ export class WaiterLinger {
   #sinceMs = 0
 
   /** `isHeld` checks a lease name in the applied state. `onTimeout` is called when the linger ends. */
-  constructor(clock: Clock, taken: (name: string) => boolean, over: () => void) {
+  constructor(clock: Clock, isHeld: (name: string) => boolean, onTimeout: () => void) {
     this.#clock = clock
-    this.#isHeld = taken
-    this.#onTimeout = over
+    this.#isHeld = isHeld
+    this.#onTimeout = onTimeout
   }
 
   /** Whether this batch, which would be flushed alone, should wait for more commands. */
-  keeps(batch: Batch | null, nowMs: number): boolean {
-    if (batch === null || batch.count > REPLICA_LIMITS.patientCommands) return false
+  shouldWait(batch: Batch | null, nowMs: number): boolean {
+    if (batch === null || batch.count > REPLICA_LIMITS.waiterLingerCommandsMax) return false
     // Time spent waiting for the disk does not count: the batch should meet the commands sent once the disk is free.
     if (batch.number !== this.#batch) this.#sinceMs = nowMs
     this.#batch = batch.number
-    const leftMs = this.#sinceMs + REPLICA_LIMITS.patienceMs - nowMs
+    const leftMs = this.#sinceMs + REPLICA_LIMITS.waiterLingerMs - nowMs
     if (leftMs <= 0 || !batch.commands.every(this.#willQueue)) return false
     if (!this.#armed) {
       this.#armed = true
@@ -50,8 +50,8 @@ export class WaiterLinger {
 }
 
 /** Counts the commands that cannot linger. In a batch too large to linger, that is all of them. */
-export function hurried(commands: readonly ClientCommand[]): number {
-  if (commands.length > REPLICA_LIMITS.patientCommands) return commands.length
+export function countUrgent(commands: readonly ClientCommand[]): number {
+  if (commands.length > REPLICA_LIMITS.waiterLingerCommandsMax) return commands.length
   let count = 0
   for (const command of commands) if (command.op !== OP.acquire || command.waitMs === 0) count++
   return count

@@ -9,22 +9,22 @@
 import { LIMITS } from '@leasehold/protocol'
 import type { Telemetry } from '../../ports/index.js'
 
-const STRETCH_MS = 30_000
+const WINDOW_MS = 30_000
 /** The largest rate difference between two healthy clocks. */
-const USUAL = 0.01
+const NORMAL_DRIFT = 0.01
 /** No slewed clock runs this much faster. A larger difference means that this member is catching up. */
-const FASTEST = 0.1
+const SLEW_MAX = 0.1
 
-interface Look {
+interface Sample {
   readonly atMs: number
   /** Cluster time minus this member's clock. */
   readonly aheadMs: number
 }
 
-export class ClusterPace {
+export class ClockRateMonitor {
   readonly #telemetry: Telemetry
   /** The best sample of each recent window. The last window is still open. */
-  #samples: Look[] = []
+  #samples: Sample[] = []
   #windowEndMs = 0
   /** The fraction by which cluster time ran faster than this member's clock; negative if slower. */
   #excessRate = 0
@@ -37,37 +37,37 @@ export class ClusterPace {
 
   /** The fraction by which to shorten a duration granted in cluster time when it is measured on this member's clock. */
   get drift(): number {
-    return Math.max(LIMITS.driftMin, this.#excessRate + USUAL)
+    return Math.max(LIMITS.driftMin, this.#excessRate + NORMAL_DRIFT)
   }
 
   /** Records a sample. `clusterMs` is the applied cluster time, or null while no time entries advance it. */
-  look(nowMs: number, clusterMs: number | null): void {
+  sample(nowMs: number, clusterMs: number | null): void {
     if (clusterMs === null) {
       this.#samples = []
       return
     }
-    const look = { atMs: nowMs, aheadMs: clusterMs - nowMs }
+    const sample = { atMs: nowMs, aheadMs: clusterMs - nowMs }
     const best = this.#samples.at(-1)
     if (best === undefined || nowMs >= this.#windowEndMs) {
       this.#updateRate()
-      this.#samples.push(look)
-      this.#windowEndMs = nowMs + STRETCH_MS
-    } else if (look.aheadMs > best.aheadMs) this.#samples[this.#samples.length - 1] = look
+      this.#samples.push(sample)
+      this.#windowEndMs = nowMs + WINDOW_MS
+    } else if (sample.aheadMs > best.aheadMs) this.#samples[this.#samples.length - 1] = sample
   }
 
   #updateRate(): void {
     if (this.#samples.length < 3) return
     const first = this.#samples.shift()!
     const last = this.#samples.at(-1)!
-    const fast = (last.aheadMs - first.aheadMs) / (last.atMs - first.atMs)
-    if (fast > FASTEST) {
+    const excess = (last.aheadMs - first.aheadMs) / (last.atMs - first.atMs)
+    if (excess > SLEW_MAX) {
       this.#samples = []
       return
     }
-    const lasting = fast > USUAL && this.#excessRate > USUAL
-    this.#excessRate = fast
-    this.#telemetry.gauge('cluster_pace', 1 + fast)
-    if (lasting && !this.#warned) this.#telemetry.log('warn', 'cluster time is fast', { pace: 1 + fast })
-    this.#warned = lasting
+    const persistent = excess > NORMAL_DRIFT && this.#excessRate > NORMAL_DRIFT
+    this.#excessRate = excess
+    this.#telemetry.gauge('cluster_pace', 1 + excess)
+    if (persistent && !this.#warned) this.#telemetry.log('warn', 'cluster time is fast', { pace: 1 + excess })
+    this.#warned = persistent
   }
 }

@@ -40,7 +40,7 @@ export class ClusterClock {
   }
 
   /** Adds the time elapsed since the last call, and returns it in fractional milliseconds. Called at every tick. */
-  gather(): number {
+  advance(): number {
     const now = this.#clock.monotonicMs()
     const delta = now - this.#lastReadMs
     this.#lastReadMs = now
@@ -54,9 +54,9 @@ export class ClusterClock {
   }
 
   /** The timestamp for a batch that is appended now. Throws if this member is not the leader. */
-  stamp(): ClusterMs {
+  timestamp(): ClusterMs {
     if (!this.#leading) throw new Error('only the leader assigns timestamps')
-    this.gather()
+    this.advance()
     return clusterMs(this.#wholeMs)
   }
 }

@@ -98,13 +98,13 @@ export class FakeReplica implements Replica {
     return this.changed()
   }
   transfers: string[] = []
-  handOver(member: string): boolean {
+  transferLeadership(member: string): boolean {
     this.transfers.push(member)
     return this.transferred(member)
   }
   transferred: (member: string) => boolean = () => false
 
-  closedMs = 0
+  sealedMs = 0
 
   get inFlight(): number {
     return this.submitted.length
@@ -123,7 +123,7 @@ export class FakeReplica implements Replica {
       memberId: 'm1',
       self: 'm1@d1',
       appliedIndex: 1,
-      standings: new Map(),
+      peerApplied: new Map(),
       clusterMs: clusterMs(5_000),
       format: 1,
       leases: this.state.leases.size,

@@ -1,12 +1,12 @@
 import { clusterMs, ERRORS, INTERNAL_OP, OK, OP, QUEUED, waiterId } from '@leasehold/protocol'
 import t from 'tap'
 import { Batch } from '#server/replica/propose/batch.js'
-import { fakeWorld, Recorder, renewal, waitingFor } from '../support/fakes.js'
+import { Recorder, renewal, startFakeReplica, waitingFor } from '../support/fakes.js'
 
 const NEVER = Number.POSITIVE_INFINITY
 
 t.test('a reply is sent only after its command is committed', async (t) => {
-  const { clock, store, replica, log } = await fakeWorld()
+  const { clock, store, replica, log } = await startFakeReplica()
   store.held = true
   const r = new Recorder(log)
   replica.submit(renewal(), r, 7, 1, NEVER)
@@ -23,7 +23,7 @@ t.test('a reply is sent only after its command is committed', async (t) => {
 })
 
 t.test('commands submitted in one event-loop iteration share a batch', async (t) => {
-  const { clock, store, replica, machine } = await fakeWorld()
+  const { clock, store, replica, machine } = await startFakeReplica()
   const r = new Recorder()
   for (let id = 1; id <= 100; id++) replica.submit(renewal(), r, id, 1, NEVER)
   t.equal(store.flushing, false, 'the batch stays open during this iteration')
@@ -37,7 +37,7 @@ t.test('commands submitted in one event-loop iteration share a batch', async (t)
 })
 
 t.test('a command that arrives during a slow sync joins the next batch and gets a later timestamp', async (t) => {
-  const { clock, store, replica, machine } = await fakeWorld()
+  const { clock, store, replica, machine } = await startFakeReplica()
   store.held = true
   const r = new Recorder()
   replica.submit(renewal('early'), r, 1, 1, NEVER)
@@ -56,7 +56,7 @@ t.test('a command that arrives during a slow sync joins the next batch and gets 
 
 /** The order of events when a batch of `count` commands is being flushed and another batch is open. */
 async function orderOf(count: number): Promise<string[]> {
-  const { clock, store, replica, log } = await fakeWorld()
+  const { clock, store, replica, log } = await startFakeReplica()
   store.held = true
   const r = new Recorder(log)
   for (let id = 1; id <= count; id++) replica.submit(renewal(), r, id, 1, NEVER)
@@ -79,7 +79,7 @@ t.test('a small batch is answered before the next flush starts', async (t) => {
 })
 
 t.test('an expired command is rejected before its batch is sealed, and never after', async (t) => {
-  const { clock, store, replica, machine } = await fakeWorld()
+  const { clock, store, replica, machine } = await startFakeReplica()
   store.held = true
   const r = new Recorder()
   const inTime = clock.monotonicMs() + 100
@@ -102,12 +102,12 @@ t.test('an expired command is rejected before its batch is sealed, and never aft
 
 t.test('a sealed batch accepts no commands', async (t) => {
   const batch = new Batch(1)
-  batch.close(0, () => t.fail('nothing to reject'))
+  batch.seal(0, () => t.fail('nothing to reject'))
   t.throws(() => batch.add(renewal(), 10, new Recorder(), 1, 1, NEVER), /sealed batch/)
 })
 
 t.test('a queue that is full by count or bytes rejects at once, and accepted commands are answered', async (t) => {
-  const { clock, store, replica, machine } = await fakeWorld({ batchCommandsMax: 10, batchesMax: 2 })
+  const { clock, store, replica, machine } = await startFakeReplica({ batchCommandsMax: 10, batchesMax: 2 })
   store.held = true
   const r = new Recorder()
   replica.submit(renewal(), r, 0, 1, NEVER)
@@ -127,7 +127,7 @@ t.test('a queue that is full by count or bytes rejects at once, and accepted com
   t.equal(r.replies.length, 26)
   t.ok(machine.applied.every((entry) => entry.commands.length <= 10))
 
-  const small = await fakeWorld({ batchBytesMax: 400, batchesMax: 2 })
+  const small = await startFakeReplica({ batchBytesMax: 400, batchesMax: 2 })
   small.store.held = true
   for (let id = 1; id <= 50; id++) small.replica.submit(renewal(), r, id, 1, NEVER)
   await small.clock.settle()
@@ -135,7 +135,7 @@ t.test('a queue that is full by count or bytes rejects at once, and accepted com
 })
 
 t.test('each recipient is flushed once per batch, replies in order', async (t) => {
-  const { clock, replica, log } = await fakeWorld()
+  const { clock, replica, log } = await startFakeReplica()
   const a = new Recorder(log, 'a')
   const b = new Recorder(log, 'b')
   for (const [to, id] of [
@@ -153,7 +153,7 @@ t.test('each recipient is flushed once per batch, replies in order', async (t) =
 })
 
 t.test('a waiter whose wait has ended is flushed before other recipients', async (t) => {
-  const { clock, replica, machine, log } = await fakeWorld()
+  const { clock, replica, machine, log } = await startFakeReplica()
   const waiting = new Recorder(log, 'waiting')
   replica.submit(waitingFor('a'), waiting, 1, 1, NEVER)
   await clock.settle()
@@ -168,7 +168,7 @@ t.test('a waiter whose wait has ended is flushed before other recipients', async
 })
 
 t.test('a recipient that throws loses its replies without affecting others', async (t) => {
-  const { clock, replica, fatals } = await fakeWorld()
+  const { clock, replica, fatals } = await startFakeReplica()
   const good = new Recorder()
   let calls = 0
   const bad = {
@@ -189,7 +189,7 @@ t.test('a recipient that throws loses its replies without affecting others', asy
 })
 
 t.test('a detached recipient gets no replies, but its commands execute', async (t) => {
-  const { clock, store, replica, machine } = await fakeWorld()
+  const { clock, store, replica, machine } = await startFakeReplica()
   store.held = true
   const gone = new Recorder()
   const here = new Recorder()
@@ -210,7 +210,7 @@ t.test('a detached recipient gets no replies, but its commands execute', async (
 })
 
 t.test('a waiter gets QUEUED, then its final reply under the same id', async (t) => {
-  const { clock, replica, machine } = await fakeWorld()
+  const { clock, replica, machine } = await startFakeReplica()
   const r = new Recorder()
   replica.submit(waitingFor('x'), r, 5, 2, NEVER)
   await clock.settle()
@@ -227,7 +227,7 @@ t.test('a waiter gets QUEUED, then its final reply under the same id', async (t)
 })
 
 t.test('waiters of a detached recipient are reported lost, even if it detached before QUEUED', async (t) => {
-  const { clock, store, replica, machine } = await fakeWorld()
+  const { clock, store, replica, machine } = await startFakeReplica()
   const r = new Recorder()
   replica.submit(waitingFor('x'), r, 1, 1, NEVER)
   replica.submit(waitingFor('y'), r, 2, 1, NEVER)
@@ -249,7 +249,7 @@ t.test('waiters of a detached recipient are reported lost, even if it detached b
 })
 
 t.test('a lost waiter is reported before its retry on a new connection, even within one batch', async (t) => {
-  const { clock, store, replica, machine } = await fakeWorld()
+  const { clock, store, replica, machine } = await startFakeReplica()
   const first = new Recorder()
   const second = new Recorder()
   replica.submit(waitingFor('x'), first, 1, 1, NEVER)
@@ -279,7 +279,7 @@ t.test('a lost waiter is reported before its retry on a new connection, even wit
 })
 
 t.test('a retry takes over its waiter, and the earlier recipient gets OUTCOME_UNKNOWN', async (t) => {
-  const { clock, replica, machine } = await fakeWorld()
+  const { clock, replica, machine } = await startFakeReplica()
   const first = new Recorder()
   const second = new Recorder()
   replica.submit(waitingFor('x'), first, 1, 1, NEVER)
@@ -298,7 +298,7 @@ t.test('a retry takes over its waiter, and the earlier recipient gets OUTCOME_UN
 t.test(
   'the first entry registers the incarnation; an exception in the machine is fatal and sends no reply',
   async (t) => {
-    const { clock, store, replica, machine, fatals } = await fakeWorld()
+    const { clock, store, replica, machine, fatals } = await startFakeReplica()
     t.match(store.entriesSeen[0]!.commands, [
       { op: INTERNAL_OP.admitRun, member: 'm', nonce: /./, url: '', peerUrl: '' },
     ])
@@ -316,7 +316,7 @@ t.test(
 t.test(
   'time entries are appended about every 250 ms while anything can expire and no other entry advances time',
   async (t) => {
-    const { clock, replica, machine } = await fakeWorld()
+    const { clock, replica, machine } = await startFakeReplica()
     const before = machine.applied.length
     await clock.run(2_000)
     t.equal(machine.applied.length, before, 'no entry while nothing can expire')
@@ -337,7 +337,7 @@ t.test(
 )
 
 t.test('an unfinished sweep continues immediately', async (t) => {
-  const { clock, replica, machine } = await fakeWorld()
+  const { clock, replica, machine } = await startFakeReplica()
   machine.next = { moreDue: true }
   replica.submit(renewal(), new Recorder(), 1, 1, NEVER)
   await clock.settle()
@@ -345,7 +345,7 @@ t.test('an unfinished sweep continues immediately', async (t) => {
 })
 
 t.test('a process pause of any length advances cluster time by at most an election timeout', async (t) => {
-  const { clock, replica, machine } = await fakeWorld()
+  const { clock, replica, machine } = await startFakeReplica()
   const r = new Recorder()
   replica.submit(renewal(), r, 1, 1, NEVER)
   await clock.settle()
@@ -357,7 +357,7 @@ t.test('a process pause of any length advances cluster time by at most an electi
 })
 
 t.test('a hung flush makes the member unready after an election timeout, and is fatal after 30 s', async (t) => {
-  const { clock, store, replica, fatals } = await fakeWorld()
+  const { clock, store, replica, fatals } = await startFakeReplica()
   store.held = true
   replica.submit(renewal(), new Recorder(), 1, 1, NEVER)
   await clock.run(500)
@@ -373,7 +373,7 @@ t.test('a hung flush makes the member unready after an election timeout, and is 
 })
 
 t.test('the member is ready again when a slow flush completes', async (t) => {
-  const { clock, store, replica } = await fakeWorld()
+  const { clock, store, replica } = await startFakeReplica()
   store.held = true
   replica.submit(renewal(), new Recorder(), 1, 1, NEVER)
   await clock.run(1_000)

@@ -28,14 +28,14 @@ for (const role of ['leader', 'follower'] as const) {
     const cluster = await Cluster.of(3)
     t.equal((await cluster.leader.call(acquire('held'))).code, OK)
     const stuck = role === 'leader' ? cluster.leader : cluster.followers[0]!
-    const waiting = stuck.ask(acquire('held', 'w', { waitMs: 600_000, request: request(1) }))
+    const waiting = stuck.submit(acquire('held', 'w', { waitMs: 600_000, request: request(1) }))
     t.equal((await cluster.until(waiting.first)).code, QUEUED)
-    const goOn = hang(stuck)
-    const [change, another] = [stuck.ask(acquire('a')), stuck.ask(acquire('b'))]
+    const resume = hang(stuck)
+    const [change, another] = [stuck.submit(acquire('a')), stuck.submit(acquire('b'))]
     const reads: (string | null)[] = []
     // A steady stream of reads must not prevent the election of a new leader.
     for (let ms = 0; ms < 2_000; ms += 50) {
-      void read(stuck).then((came) => reads.push(came))
+      void read(stuck).then((outcome) => reads.push(outcome))
       await cluster.run(50)
     }
     const codes = new Map(stuck.inbox.replies.map(({ id, reply }) => [id, reply.code]))
@@ -43,7 +43,7 @@ for (const role of ['leader', 'follower'] as const) {
       t.ok([ERRORS.OUTCOME_UNKNOWN.wire, ERRORS.NO_QUORUM.wire].includes(codes.get(id)!), `${id}: ${codes.get(id)}`)
     }
     t.ok(reads.length > 0, `${reads.length} reads have an answer`)
-    const late = stuck.ask(acquire('late'))
+    const late = stuck.submit(acquire('late'))
     await cluster.run(1)
     t.equal(stuck.inbox.replies.find(({ id }) => id === late.id)?.reply.code, ERRORS.NO_QUORUM.wire, 'at once')
     await cluster.run(2_000)
@@ -52,10 +52,10 @@ for (const role of ['leader', 'follower'] as const) {
     const other = cluster.living.find((member) => member !== stuck)!
     t.equal((await other.call(acquire('c'))).code, OK, 'the other members keep serving')
     t.not(cluster.leader, stuck)
-    const again = other.ask(acquire('held', 'w', { waitMs: 600_000, request: request(1) }), 2)
+    const again = other.submit(acquire('held', 'w', { waitMs: 600_000, request: request(1) }), 2)
     t.equal((await cluster.until(again.first)).code, QUEUED)
     t.equal(other.replica.status.waiters, 1, 'the waiter has kept its place')
-    goOn()
+    resume()
     await cluster.settled()
     await cluster.close()
   })
@@ -64,13 +64,13 @@ for (const role of ['leader', 'follower'] as const) {
 t.test('when the disk recovers, the member serves again and nothing was executed twice', async (t) => {
   const cluster = await Cluster.of(3)
   const stuck = cluster.leader
-  const goOn = hang(stuck)
-  const doubtful = stuck.ask(acquire('a', 'h', { request: request(1) }))
+  const resume = hang(stuck)
+  const doubtful = stuck.submit(acquire('a', 'h', { request: request(1) }))
   t.equal((await cluster.until(doubtful.last)).code, ERRORS.OUTCOME_UNKNOWN.wire)
   const other = cluster.living.find((member) => member !== stuck)!
   const repeated: Reply = await other.call(acquire('a', 'h', { request: request(1) }))
   t.equal(repeated.code, OK)
-  goOn()
+  resume()
   await cluster.settled()
   t.same(await cluster.until(read(stuck)), null)
   t.equal((await stuck.call(acquire('b'))).code, OK)
@@ -82,7 +82,7 @@ t.test('when the disk recovers, the member serves again and nothing was executed
 
 t.test('a single server whose disk hangs keeps serving reads, and fails writes within 2 s', async (t) => {
   const world = await World.serving()
-  const goOn = hang(world)
+  const resume = hang(world)
   const codes: number[] = []
   const to = { reply: (_id: number, _attempt: number, code: number) => codes.push(code), flush: () => {} }
   world.replica.submit(acquire('a'), to, 1, 1, Number.POSITIVE_INFINITY)
@@ -93,7 +93,7 @@ t.test('a single server whose disk hangs keeps serving reads, and fails writes w
   const reading = read(world)
   await world.clock.run(100)
   t.equal(await reading, null)
-  goOn()
+  resume()
   await world.clock.run(200)
   world.replica.submit(acquire('c'), to, 3, 1, Number.POSITIVE_INFINITY)
   await world.clock.run(100)

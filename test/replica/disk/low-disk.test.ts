@@ -10,35 +10,35 @@ import { REPLICA_LIMITS } from '@leasehold/server/replica'
 import t, { type Test } from 'tap'
 import { decodeForward, decodeMessage } from '#server/log/messages.js'
 import { Cluster, type Member } from '../support/cluster.js'
-import { acquire, agree, release, renew, request, tokenOf } from '../support/commands.js'
+import { acquire, assertSameHistory, release, renew, request, tokenOf } from '../support/commands.js'
 import type { Sent } from '../support/network.js'
 
-const { gaugeMs, handoverAgainMs } = REPLICA_LIMITS
+const { reportMs, transferRetryMs } = REPLICA_LIMITS
 /** These members' disks are low below 1 MB of free space, and recover at 2 MB. */
 const LOW_BYTES = 500_000
 /** Long enough for every member to check its disk and report to the others. */
-const TOLD_MS = 2 * gaugeMs + 100
+const REPORTED_MS = 2 * reportMs + 100
 
 async function fill(member: Member, freeBytes = LOW_BYTES): Promise<void> {
   member.disk.capacityBytes = Number.MAX_SAFE_INTEGER
   member.disk.capacityBytes -= (await member.store.freeBytes()) - freeBytes
 }
 
-function makeRoom(...members: readonly Member[]): void {
+function freeSpace(...members: readonly Member[]): void {
   for (const { disk } of members) disk.capacityBytes = Number.POSITIVE_INFINITY
 }
 
-const isHandover = ({ channel, bytes }: Sent): boolean =>
+const isTransfer = ({ channel, bytes }: Sent): boolean =>
   channel === CHANNEL.raft && decodeMessage(bytes).kind === MESSAGE.timeoutNow
-const isStanding = ({ channel, bytes }: Sent): boolean =>
+const isHealthReport = ({ channel, bytes }: Sent): boolean =>
   channel === CHANNEL.forward && decodeForward(bytes).kind === FORWARD.standing
 
 /** Drops all health reports and leadership transfers from now on. */
-function untold(cluster: Cluster): void {
-  cluster.network.swallow = (sent) => isStanding(sent) || isHandover(sent)
+function dropReports(cluster: Cluster): void {
+  cluster.network.swallow = (sent) => isHealthReport(sent) || isTransfer(sent)
 }
 
-function refused(t: Test, reply: Reply, message: string): void {
+function assertRejected(t: Test, reply: Reply, message: string): void {
   t.equal(reply.code, ERRORS.OVERLOADED.wire, message)
   t.match(reply.fields[0], /nearly full.*nothing was executed/)
 }
@@ -47,26 +47,26 @@ t.test('with all disks low, leadership is stable and only space-consuming writes
   const cluster = await Cluster.of(3)
   const token = tokenOf(await cluster.leader.call(acquire('kept')))
   for (const member of cluster.members) await fill(member)
-  await cluster.run(3 * TOLD_MS)
+  await cluster.run(3 * REPORTED_MS)
   const { leader } = cluster
   const { term } = leader.replica.status
-  await cluster.run(3 * handoverAgainMs)
+  await cluster.run(3 * transferRetryMs)
   t.equal(cluster.leader.id, leader.id)
   t.equal(leader.replica.status.term, term, 'no transfer to a member whose disk is also low')
   for (const member of cluster.members) {
     t.equal(member.replica.ready, true, 'renewals work, and no other member is healthier')
-    refused(t, await member.call(acquire(`of/${member.id}`)), member.id)
-    refused(t, await member.call(acquire('kept', 'other', { waitMs: 1_000 })), 'queueing needs space too')
+    assertRejected(t, await member.call(acquire(`of/${member.id}`)), member.id)
+    assertRejected(t, await member.call(acquire('kept', 'other', { waitMs: 1_000 })), 'queueing needs space too')
     t.equal((await member.call(renew('kept', token))).code, OK)
     await cluster.until(member.replica.readBarrier())
     t.same([member.replica.status.leases, member.replica.status.waiters], [1, 0])
   }
   t.equal((await cluster.followers[0]!.call(release('kept', token))).code, OK)
-  makeRoom(...cluster.members)
-  await cluster.run(TOLD_MS)
+  freeSpace(...cluster.members)
+  await cluster.run(REPORTED_MS)
   for (const member of cluster.members) t.equal((await member.call(acquire(`of/${member.id}`))).code, OK)
   t.equal(leader.replica.status.term, term)
-  await agree(t, cluster)
+  await assertSameHistory(t, cluster)
   await cluster.close()
 })
 
@@ -75,7 +75,7 @@ t.test('as disks fill up and recover one by one, leadership follows the free spa
   const { term } = cluster.leader.replica.status
   const first = cluster.leader
   await fill(first)
-  await cluster.run(TOLD_MS)
+  await cluster.run(REPORTED_MS)
   const second = cluster.leader
   t.not(second, first)
   t.equal(first.replica.ready, false)
@@ -83,20 +83,21 @@ t.test('as disks fill up and recover one by one, leadership follows the free spa
     t.equal((await member.call(acquire(`one/${member.id}`))).code, OK, 'one low disk in three is tolerated')
   }
   await fill(second)
-  await cluster.run(TOLD_MS)
+  await cluster.run(REPORTED_MS)
   const third = cluster.leader
   t.notOk([first, second].includes(third))
-  for (const member of cluster.members) refused(t, await member.call(acquire('two')), 'two low disks are a majority')
+  for (const member of cluster.members)
+    assertRejected(t, await member.call(acquire('two')), 'two low disks are a majority')
   await fill(third)
-  await cluster.run(handoverAgainMs)
+  await cluster.run(transferRetryMs)
   t.equal(cluster.leader.id, third.id)
   t.equal(third.replica.status.term, term + 2)
-  makeRoom(first)
-  await cluster.run(TOLD_MS)
+  freeSpace(first)
+  await cluster.run(REPORTED_MS)
   t.equal(cluster.leader.id, first.id)
-  refused(t, await first.call(acquire('three')), 'free space on the leader alone is not a majority')
-  makeRoom(second)
-  await cluster.run(TOLD_MS)
+  assertRejected(t, await first.call(acquire('three')), 'free space on the leader alone is not a majority')
+  freeSpace(second)
+  await cluster.run(REPORTED_MS)
   for (const member of cluster.members) t.equal((await member.call(acquire(`four/${member.id}`))).code, OK)
   t.equal(cluster.leader.id, first.id)
   t.equal(first.replica.status.term, term + 3)
@@ -105,16 +106,16 @@ t.test('as disks fill up and recover one by one, leadership follows the free spa
 
 t.test('a member that is down does not count as having free space', async (t) => {
   const cluster = await Cluster.of(3)
-  const [low, away] = cluster.followers as [Member, Member]
+  const [low, down] = cluster.followers as [Member, Member]
   const { leader } = cluster
   await fill(low)
-  await cluster.run(TOLD_MS)
+  await cluster.run(REPORTED_MS)
   t.equal((await leader.call(acquire('a'))).code, OK)
-  await away.kill()
-  await cluster.run(TOLD_MS)
-  for (const member of cluster.living) refused(t, await member.call(acquire('b')), member.id)
-  await away.start()
-  await cluster.run(TOLD_MS)
+  await down.kill()
+  await cluster.run(REPORTED_MS)
+  for (const member of cluster.living) assertRejected(t, await member.call(acquire('b')), member.id)
+  await down.start()
+  await cluster.run(REPORTED_MS)
   for (const member of cluster.living) t.equal((await member.call(acquire(`b/${member.id}`))).code, OK)
   await cluster.close()
 })
@@ -124,28 +125,28 @@ t.test('the leader rejects only the space-consuming commands of a forwarded batc
   const { leader } = cluster
   const token = tokenOf(await leader.call(acquire('kept')))
   const gone = tokenOf(await leader.call(acquire('gone')))
-  untold(cluster)
+  dropReports(cluster)
   await fill(leader)
-  await cluster.run(TOLD_MS)
+  await cluster.run(REPORTED_MS)
   t.equal(cluster.leader.id, leader.id)
   const [follower] = cluster.followers as [Member]
   const commands: ClientCommand[] = [
     ...[acquire('a'), renew('kept', token), acquire('b', 'h', { request: request(1) })],
     ...[release('gone', gone), acquire('kept', 'other', { waitMs: 1_000 }), renew('gone', gone)],
   ]
-  const asked = commands.map((command) => follower.ask(command).last)
-  const replies = await cluster.until(Promise.all(asked))
-  for (const at of [0, 2, 4]) refused(t, replies[at]!, `${at}`)
+  const submitted = commands.map((command) => follower.submit(command).last)
+  const replies = await cluster.until(Promise.all(submitted))
+  for (const at of [0, 2, 4]) assertRejected(t, replies[at]!, `${at}`)
   t.same(
     [1, 3, 5].map((at) => replies[at]!.code),
     [OK, OK, ERRORS.LEASE_LOST.wire],
   )
   t.equal(leader.replica.status.waiters, 0)
-  makeRoom(leader)
-  await cluster.run(TOLD_MS)
+  freeSpace(leader)
+  await cluster.run(REPORTED_MS)
   const again = await follower.call(acquire('b', 'h', { request: request(1) }))
   t.equal(again.code, OK, 'the same request succeeds once there is space')
-  const granted = (await agree(t, cluster)).filter(({ type }) => type === 'granted').map(({ name }) => name)
+  const granted = (await assertSameHistory(t, cluster)).filter(({ type }) => type === 'granted').map(({ name }) => name)
   t.same(granted, ['kept', 'gone', 'b'])
   await cluster.close()
 })
@@ -156,35 +157,37 @@ t.test(
     for (let seed = 1; seed <= 12; seed++) {
       const cluster = await Cluster.of(3, seed)
       const tokens = await Promise.all(
-        [0, 1, 2].map(async (n) => tokenOf(await cluster.until(cluster.leader.ask(acquire(`kept/${n}`)).last))),
+        [0, 1, 2].map(async (n) => tokenOf(await cluster.until(cluster.leader.submit(acquire(`kept/${n}`)).last))),
       )
-      untold(cluster)
+      dropReports(cluster)
       // The next leader's disk may or may not be low, and no member knows about the others.
       for (const member of cluster.members) if (Number(member.id.slice(1)) % 2 === seed % 2) await fill(member)
-      await cluster.run(TOLD_MS)
+      await cluster.run(REPORTED_MS)
       const victim = cluster.leader
       const survivors = cluster.followers
-      const asked: { name: string; last: Promise<Reply> }[] = []
+      const submitted: { name: string; last: Promise<Reply> }[] = []
       const renewed: Promise<Reply>[] = []
       for (let i = 0; i < 120; i++) {
         const member = survivors[i % 2]!
-        asked.push({ name: `n/${i}`, last: member.ask(acquire(`n/${i}`)).last })
-        if (i % 10 === 0) renewed.push(member.ask(renew(`kept/${i % 3}`, tokens[i % 3]!)).last)
+        submitted.push({ name: `n/${i}`, last: member.submit(acquire(`n/${i}`)).last })
+        if (i % 10 === 0) renewed.push(member.submit(renew(`kept/${i % 3}`, tokens[i % 3]!)).last)
         if (i % 4 === 3) await cluster.run(0.3)
         if (i === 30 + seed * 5) await victim.kill()
       }
-      const replies = await cluster.until(Promise.all(asked.map(({ last }) => last)))
+      const replies = await cluster.until(Promise.all(submitted.map(({ last }) => last)))
       const others = (await cluster.until(Promise.all(renewed))).map(({ code }) => code)
       t.ok(
         others.every((code) => code === OK || code === ERRORS.NO_QUORUM.wire),
         `renewals are not rejected: ${others}`,
       )
-      const told = new Set(asked.filter((_, i) => replies[i]!.code === OK).map(({ name }) => name))
-      makeRoom(...cluster.members)
+      const told = new Set(submitted.filter((_, i) => replies[i]!.code === OK).map(({ name }) => name))
+      freeSpace(...cluster.members)
       cluster.network.swallow = () => false
       await victim.start()
       await cluster.settled()
-      const events = (await agree(t, cluster)).filter(({ type, name }) => type === 'granted' && name.startsWith('n/'))
+      const events = (await assertSameHistory(t, cluster)).filter(
+        ({ type, name }) => type === 'granted' && name.startsWith('n/'),
+      )
       t.equal(events.length, told.size, `seed ${seed}: ${told.size} granted`)
       t.same(new Set(events.map(({ name }) => name)), told)
       await cluster.close()
@@ -198,18 +201,18 @@ t.test('failed leadership transfers are retried only after an interval', async (
   const token = tokenOf(await leader.call(acquire('kept')))
   let tries = 0
   cluster.network.swallow = (sent) => {
-    if (!isHandover(sent)) return false
+    if (!isTransfer(sent)) return false
     tries++
     return true
   }
   await fill(leader)
-  await cluster.run(handoverAgainMs + TOLD_MS)
+  await cluster.run(transferRetryMs + REPORTED_MS)
   t.equal(tries, 2)
   t.equal(cluster.leader.id, leader.id)
-  refused(t, await leader.call(acquire('a')), 'while it is the leader')
+  assertRejected(t, await leader.call(acquire('a')), 'while it is the leader')
   t.equal((await leader.call(renew('kept', token))).code, OK)
   cluster.network.swallow = () => false
-  await cluster.run(handoverAgainMs)
+  await cluster.run(transferRetryMs)
   t.not(cluster.leader.id, leader.id)
   await cluster.close()
 })

@@ -32,7 +32,7 @@ t.test('a leader with a slow disk transfers leadership to a member with a fast o
   t.not(second, first)
   const granted = await work(cluster, other, 'afterwards', 2_000)
   t.ok(granted > 100, `${granted} sequential grants in two seconds: none waits for the slow disk`)
-  await cluster.run(REPLICA_LIMITS.handoverAgainMs - 2_000)
+  await cluster.run(REPLICA_LIMITS.transferRetryMs - 2_000)
   await work(cluster, other, 'much later', 2_000)
   t.equal(cluster.leader, second, 'leadership does not move again')
   await cluster.close()

@@ -31,10 +31,10 @@ const WANT = [{ quota: 'q', claims: [[5, 1, 1]] as const }]
 const MANY = Array.from({ length: 2_000 }, (_, n) => ({ quota: `q${n}`, claims: [[1, 1, 1]] as const }))
 
 /** A coordinator without a cluster, which records what it sends and proposes. */
-function alone(t: Test, format = FORMATS.max) {
+function createCoordinator(t: Test, format = FORMATS.max) {
   const clock = new VirtualClock()
   const sent: { to: string; message: ForwardedDraw }[] = []
-  const ordered: Allocate[] = []
+  const proposed: Allocate[] = []
   const logged: string[] = []
   const draws = new DrawCoordinator({
     self: 'n1@d',
@@ -44,14 +44,14 @@ function alone(t: Test, format = FORMATS.max) {
     send: (to, message) => sent.push({ to, message }),
     quota: () => null,
     format: () => format,
-    order: (command) => ordered.push(command),
+    propose: (command) => proposed.push(command),
     guard: (step) => step(),
   })
-  const told: (Drawn | null)[] = []
-  draws.onDrawn((drawn) => told.push(drawn))
+  const results: (Drawn | null)[] = []
+  draws.onDrawn((drawn) => results.push(drawn))
   const drawn = (seq: number, of = 7): Drawn => ({ member: 'n1', run: run(of), seq, outcomes: [] })
   t.equal(draws.leader, null)
-  return { clock, sent, ordered, logged, draws, told, drawn }
+  return { clock, sent, ordered: proposed, logged, draws, told: results, drawn }
 }
 
 const drawOf = (member: string, over: Partial<Draw> = {}): Draw => ({
@@ -62,18 +62,18 @@ const drawOf = (member: string, over: Partial<Draw> = {}): Draw => ({
   wants: WANT,
   ...over,
 })
-const offered = (draw: Draw, of = 3): ForwardedDraw => ({ kind: FORWARD.draw, term: term(of), draw })
+const forwardedDraw = (draw: Draw, of = 3): ForwardedDraw => ({ kind: FORWARD.draw, term: term(of), draw })
 
 t.test('a draw is resent to the current leader until it is applied', async (t) => {
-  const { clock, sent, draws, told, drawn } = alone(t)
+  const { clock, sent, draws, told: results, drawn } = createCoordinator(t)
   const seq = draws.draw([], WANT)
   t.equal(sent.length, 0, 'there is no leader')
   t.throws(() => draws.draw([], WANT), /one draw at a time/)
   draws.follow(term(3), 'n2@d')
   t.match(sent, [{ to: 'n2@d', message: { term: 3, draw: { member: 'n1', run: 7, seq, wants: WANT } } }])
-  draws.tick(clock.monotonicMs() + REPLICA_LIMITS.drawAgainMs - 1)
+  draws.tick(clock.monotonicMs() + REPLICA_LIMITS.drawRetryMs - 1)
   t.equal(sent.length, 1)
-  clock.advance(REPLICA_LIMITS.drawAgainMs)
+  clock.advance(REPLICA_LIMITS.drawRetryMs)
   draws.tick(clock.monotonicMs())
   t.equal(sent.length, 2)
   draws.follow(term(4), null)
@@ -81,58 +81,58 @@ t.test('a draw is resent to the current leader until it is applied', async (t) =
   t.match(sent.at(-1), { to: 'n3@d', message: { term: 5, draw: { seq } } }, 'resent to the next leader')
   draws.linked('n3@d', 'up')
   t.equal(sent.length, 4, 'resent on a new link')
-  draws.applied([drawn(seq, 6), drawn(seq - 1)])
-  t.equal(draws.under, true)
-  draws.applied([drawn(seq)])
-  t.equal(draws.under, false)
-  t.match(told.at(-1), { seq })
+  draws.onApplied([drawn(seq, 6), drawn(seq - 1)])
+  t.equal(draws.drawing, true)
+  draws.onApplied([drawn(seq)])
+  t.equal(draws.drawing, false)
+  t.match(results.at(-1), { seq })
   t.equal(draws.draw([], WANT), seq + 1)
 })
 
 t.test('a snapshot completes the draws that it covers, and numbering continues after them', async (t) => {
-  const { draws, told } = alone(t)
+  const { draws, told: results } = createCoordinator(t)
   const seq = draws.draw([], WANT)
-  draws.installed(seq - 1)
-  t.equal(draws.under, true, 'the snapshot does not cover this draw')
-  draws.installed(seq + 4)
-  t.equal(draws.under, false)
-  t.same(told, [null, null])
+  draws.onSnapshot(seq - 1)
+  t.equal(draws.drawing, true, 'the snapshot does not cover this draw')
+  draws.onSnapshot(seq + 4)
+  t.equal(draws.drawing, false)
+  t.same(results, [null, null])
   t.equal(draws.draw([], WANT), seq + 5)
 })
 
 t.test('the leader waits for members that drew recently, and proposes their draws together', async (t) => {
-  const { clock, ordered, draws } = alone(t)
+  const { clock, ordered: proposed, draws } = createCoordinator(t)
   draws.lead(term(3))
   draws.draw([], WANT)
-  t.equal(ordered.length, 1, 'no other member is expected')
-  for (const member of ['n2', 'n3']) draws.forwarded(`${member}@d`, offered(drawOf(member)))
-  clock.advance(REPLICA_LIMITS.drawGatherMs)
-  draws.forwarded('n2@d', offered(drawOf('n2', { seq: 2 })))
-  const before = ordered.length
-  draws.forwarded('n3@d', offered(drawOf('n3', { seq: 2 })))
-  t.equal(ordered.length, before, 'n1 drew recently')
-  clock.advance(REPLICA_LIMITS.drawGatherMs)
+  t.equal(proposed.length, 1, 'no other member is expected')
+  for (const member of ['n2', 'n3']) draws.forwarded(`${member}@d`, forwardedDraw(drawOf(member)))
+  clock.advance(REPLICA_LIMITS.drawCollectMs)
+  draws.forwarded('n2@d', forwardedDraw(drawOf('n2', { seq: 2 })))
+  const before = proposed.length
+  draws.forwarded('n3@d', forwardedDraw(drawOf('n3', { seq: 2 })))
+  t.equal(proposed.length, before, 'n1 drew recently')
+  clock.advance(REPLICA_LIMITS.drawCollectMs)
   t.same(
-    ordered.at(-1)!.draws.map(({ member, seq }) => [member, seq]),
+    proposed.at(-1)!.draws.map(({ member, seq }) => [member, seq]),
     [
       ['n2', 2],
       ['n3', 2],
     ],
   )
-  draws.forwarded('n2@d', offered(drawOf('n2', { seq: 3 }), 2))
-  draws.forwarded('n2@d', offered(drawOf('n3', { seq: 3 })))
-  clock.advance(REPLICA_LIMITS.drawLatelyMs)
-  t.equal(ordered.length, before + 1, 'draws for another term or member are ignored')
-  draws.forwarded('n3@d', offered(drawOf('n3', { seq: 4 })))
-  t.equal(ordered.length, before + 2, 'no other member drew recently')
-  draws.forwarded('n2@d', offered(drawOf('n2', { seq: 4 })))
+  draws.forwarded('n2@d', forwardedDraw(drawOf('n2', { seq: 3 }), 2))
+  draws.forwarded('n2@d', forwardedDraw(drawOf('n3', { seq: 3 })))
+  clock.advance(REPLICA_LIMITS.drawRecentMs)
+  t.equal(proposed.length, before + 1, 'draws for another term or member are ignored')
+  draws.forwarded('n3@d', forwardedDraw(drawOf('n3', { seq: 4 })))
+  t.equal(proposed.length, before + 2, 'no other member drew recently')
+  draws.forwarded('n2@d', forwardedDraw(drawOf('n2', { seq: 4 })))
   draws.follow(term(4), 'n2@d')
   clock.advance(100)
-  t.equal(ordered.length, before + 2, 'a former leader proposes nothing')
+  t.equal(proposed.length, before + 2, 'a former leader proposes nothing')
 })
 
 t.test('the draws in one entry are bounded', async (t) => {
-  const { clock, ordered, draws } = alone(t)
+  const { clock, ordered: proposed, draws } = createCoordinator(t)
   draws.lead(term(3))
   const wants = MANY.slice(0, LIMITS.drawQuotasMax).map(({ quota }) => ({
     quota,
@@ -142,11 +142,11 @@ t.test('the draws in one entry are bounded', async (t) => {
       [1, 1, 1],
     ] as const,
   }))
-  for (let n = 2; n <= 9; n++) draws.forwarded(`n${n}@d`, offered(drawOf(`n${n}`, { wants })))
-  clock.advance(REPLICA_LIMITS.drawGatherMs)
-  const members = ordered.flatMap((one) => one.draws.map(({ member }) => member))
+  for (let n = 2; n <= 9; n++) draws.forwarded(`n${n}@d`, forwardedDraw(drawOf(`n${n}`, { wants })))
+  clock.advance(REPLICA_LIMITS.drawCollectMs)
+  const members = proposed.flatMap((one) => one.draws.map(({ member }) => member))
   t.same(members.sort(), ['n2', 'n3', 'n4', 'n5', 'n6', 'n7', 'n8', 'n9'])
-  t.ok(ordered.every((one) => one.draws.length <= 2) && ordered.length >= 4)
+  t.ok(proposed.every((one) => one.draws.length <= 2) && proposed.length >= 4)
 })
 
 t.test('a forwarded draw is validated, and trailing fields from a later version are ignored', async (t) => {
@@ -166,33 +166,33 @@ t.test('a forwarded draw is validated, and trailing fields from a later version 
     },
   ]
   for (const over of large) t.throws(() => drawOfFields(drawFields(drawOf('n2', over))), { code: 'TOO_LARGE' })
-  const { draws, logged } = alone(t)
+  const { draws, logged } = createCoordinator(t)
   draws.lead(term(3))
-  draws.forwarded('n3@d', offered(draw))
+  draws.forwarded('n3@d', forwardedDraw(draw))
   t.same(logged, ['draw names the wrong member'])
 })
 
 t.test('peer messages are delivered unless they are from an older term or too large', async (t) => {
-  const { draws } = alone(t)
-  const heard: [string, number][] = []
-  const stop = draws.onTold((from, message) => heard.push([from, message.length]))
-  draws.onTold((from) => heard.push([from, -1]))
-  const tell = (of: number, bytes = 3) =>
+  const { draws } = createCoordinator(t)
+  const received: [string, number][] = []
+  const stop = draws.onPeerMessage((from, message) => received.push([from, message.length]))
+  draws.onPeerMessage((from) => received.push([from, -1]))
+  const sendMessage = (of: number, bytes = 3) =>
     draws.forwarded('n2@d', { kind: FORWARD.told, term: term(of), body: new Uint8Array(bytes) })
   draws.follow(term(3), 'n2@d')
-  tell(3)
-  tell(4)
-  tell(2)
-  tell(3, REPLICA_LIMITS.toldBytesMax + 1)
-  t.same(heard, [
+  sendMessage(3)
+  sendMessage(4)
+  sendMessage(2)
+  sendMessage(3, REPLICA_LIMITS.peerMessageBytesMax + 1)
+  t.same(received, [
     ['n2@d', 3],
     ['n2@d', -1],
     ['n2@d', 3],
     ['n2@d', -1],
   ])
   stop()
-  tell(3)
-  t.equal(heard.length, 5)
+  sendMessage(3)
+  t.equal(received.length, 5)
 })
 
 const SPEC = checkQuotaSpec({ bandwidths: [{ tokens: 10, perMs: 3_600_000 }] })
@@ -203,8 +203,8 @@ t.test('a draw executes once despite resends, a leader change and a snapshot', a
   t.equal((await c.leader.call(quotaSet('q'))).code, OK)
   await c.run(100)
   const [drawer, other] = c.followers as [typeof c.leader, typeof c.leader]
-  const told: (Drawn | null)[] = []
-  drawer.replica.onDrawn((drawn) => told.push(drawn))
+  const results: (Drawn | null)[] = []
+  drawer.replica.onDrawn((drawn) => results.push(drawn))
   // The leader's Raft messages are dropped for a while, so the draw is sent twice.
   const { leader } = c
   let silentUntilMs = c.clock.monotonicMs() + 280
@@ -212,14 +212,14 @@ t.test('a draw executes once despite resends, a leader change and a snapshot', a
     from === leader.peer && channel === 1 && c.clock.monotonicMs() < silentUntilMs
   drawer.replica.draw([], [{ quota: 'q', claims: [[4, 1, 1]] }])
   await c.run(1_500)
-  t.match(told, [{ outcomes: [{ granted: 4 }] }], 'once')
+  t.match(results, [{ outcomes: [{ granted: 4 }] }], 'once')
   t.match(drawer.replica.state.quota('q'), { available: 6, outstanding: 4 })
 
   // The leader dies before it receives the draw.
   const second = c.leader === drawer ? other : drawer
-  const from = second === drawer ? told : []
+  const from = second === drawer ? results : []
   if (second !== drawer) second.replica.onDrawn((drawn) => from.push(drawn))
-  const heard = from.length
+  const received = from.length
   silentUntilMs = 0
   c.network.swallow = ({ channel }) => channel === 2
   second.replica.draw([], [{ quota: 'q', claims: [[3, 1, 1]] }])
@@ -229,28 +229,28 @@ t.test('a draw executes once despite resends, a leader change and a snapshot', a
   c.network.swallow = () => false
   await c.settled()
   await c.run(600)
-  t.equal(from.length, heard + 1)
+  t.equal(from.length, received + 1)
   t.match(second.replica.state.quota('q'), { available: 3 })
   await dead.start({ tailEntries: 8 })
   await c.settled()
 
   // Partitioned for long enough to need a snapshot.
-  const [away] = c.followers as [typeof c.leader]
-  const awayTold: (Drawn | null)[] = []
-  away.replica.onDrawn((drawn) => awayTold.push(drawn))
-  c.network.swallow = ({ from, to }) => from === away.peer || to === away.peer
+  const [lagging] = c.followers as [typeof c.leader]
+  const laggingResults: (Drawn | null)[] = []
+  lagging.replica.onDrawn((drawn) => laggingResults.push(drawn))
+  c.network.swallow = ({ from, to }) => from === lagging.peer || to === lagging.peer
   for (let n = 0; n < 40; n++) await c.leader.call(acquire(`lease/${n}`))
   const { lastIndex } = c.leader.replica.status
   c.network.swallow = () => false
-  for (let ms = 0; away.replica.status.appliedIndex < logIndex(lastIndex); ms += 50) {
+  for (let ms = 0; lagging.replica.status.appliedIndex < logIndex(lastIndex); ms += 50) {
     if (ms > 20_000) throw new Error('the member did not catch up')
     await c.run(50)
   }
   await c.settled()
-  t.ok(awayTold.includes(null), 'a snapshot was installed')
-  const seq = away.replica.draw([], [{ quota: 'q', claims: [[1, 1, 1]] }])
+  t.ok(laggingResults.includes(null), 'a snapshot was installed')
+  const seq = lagging.replica.draw([], [{ quota: 'q', claims: [[1, 1, 1]] }])
   await c.run(500)
-  t.match(awayTold.at(-1), { seq, outcomes: [{ granted: 1 }] })
+  t.match(laggingResults.at(-1), { seq, outcomes: [{ granted: 1 }] })
   await c.close()
 })
 
@@ -291,11 +291,11 @@ t.test('quotas are enabled once every member supports them, and older members re
 
 t.test('priorities enter the log only once every member supports them', async (t) => {
   const priorities = (format: number) => {
-    const { draws, ordered } = alone(t, format)
+    const { draws, ordered: proposed } = createCoordinator(t, format)
     draws.lead(term(3))
     draws.draw([], [{ quota: 'q', claims: [[5, 1, 5]], waitedMs: [40] }])
-    t.strictSame(ordered[0]!.draws[0]!.wants, [{ quota: 'q', claims: [[5, 1, 5]] }])
-    return ordered[0]!.priorities
+    t.strictSame(proposed[0]!.draws[0]!.wants, [{ quota: 'q', claims: [[5, 1, 5]] }])
+    return proposed[0]!.priorities
   }
   t.equal(priorities(PRIORITY_FORMAT - 1), undefined)
   t.match(priorities(PRIORITY_FORMAT), [{ member: 'n1', quota: 'q', cost: 5 }])

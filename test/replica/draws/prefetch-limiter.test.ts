@@ -3,13 +3,13 @@ import { type Claim, checkQuotaSpec, type Draw, IN_ADVANCE, type QuotaView, run 
 import t from 'tap'
 import { PrefetchLimiter } from '#server/replica/draws/prefetch-limiter.js'
 
-function world(available: Readonly<Record<string, number>>) {
+function createFixture(available: Readonly<Record<string, number>>) {
   const view = (name: string): QuotaView | null => {
     const parent = name === 'top' ? null : 'top'
     const spec = checkQuotaSpec({ bandwidths: [{ tokens: 10, perMs: 1_000 }], parent })
     return available[name] === undefined ? null : { name, version: 1, spec, available: available[name], outstanding: 0 }
   }
-  const advances = new PrefetchLimiter(view)
+  const limiter = new PrefetchLimiter(view)
   const draw = (member: string, seq: number, quota: string, ...claims: Claim[]): Draw => ({
     member,
     run: run(1),
@@ -19,28 +19,28 @@ function world(available: Readonly<Record<string, number>>) {
   })
   /** The tokens of all claims, in order. */
   const ordered = (...draws: Draw[]) =>
-    advances.behind(draws).flatMap(({ wants }) => wants.flatMap(({ claims }) => claims.map(([tokens]) => tokens)))
-  return { advances, draw, ordered }
+    limiter.trim(draws).flatMap(({ wants }) => wants.flatMap(({ claims }) => claims.map(([tokens]) => tokens)))
+  return { advances: limiter, draw, ordered }
 }
 
 t.test('waiting requests on any member come first, and prefetches get the rest', async (t) => {
-  const { draw, ordered } = world({ top: 10, a: 10 })
+  const { draw, ordered } = createFixture({ top: 10, a: 10 })
   t.same(ordered(draw('n1', 1, 'a', [6, 1, IN_ADVANCE]), draw('n2', 1, 'a', [5, 1, 5], [4, 1, 1])), [1, 5, 4])
 })
 
 t.test('sibling quotas share the tokens of their parent, and a deleted quota is not trimmed', async (t) => {
-  const { draw, ordered } = world({ top: 10, a: 8, b: 8 })
+  const { draw, ordered } = createFixture({ top: 10, a: 8, b: 8 })
   t.same(ordered(draw('n1', 1, 'a', [8, 1, IN_ADVANCE]), draw('n2', 1, 'b', [7, 1, 7])), [3, 7])
   t.same(ordered(draw('n1', 2, 'gone', [8, 1, IN_ADVANCE])), [8])
 })
 
 t.test('tokens of draws that are proposed but not yet applied count as spent', async (t) => {
-  const { advances, draw, ordered } = world({ top: 10, a: 10 })
+  const { advances: limiter, draw, ordered } = createFixture({ top: 10, a: 10 })
   t.same(ordered(draw('n1', 1, 'a', [7, 1, 7])), [7])
   t.same(ordered(draw('n2', 1, 'a', [5, 1, IN_ADVANCE])), [3])
   t.same(ordered(draw('n1', 1, 'a', [7, 1, 7]), draw('n2', 1, 'a', [5, 1, IN_ADVANCE])), [7, 3], 'sent again')
-  advances.applied({ member: 'n1', seq: 1 })
+  limiter.onApplied({ member: 'n1', seq: 1 })
   t.same(ordered(draw('n2', 2, 'a', [15, 1, IN_ADVANCE])), [10])
-  advances.clear()
+  limiter.clear()
   t.same(ordered(draw('n1', 3, 'a', [15, 1, IN_ADVANCE])), [10])
 })

@@ -2,13 +2,13 @@
 import { checkQuotaSpec, type Draw, LIMITS, type QuotaView, run } from '@leasehold/protocol'
 import { REPLICA_LIMITS } from '@leasehold/server/replica'
 import t from 'tap'
-import { Reserves } from '#server/replica/draws/absent-member-reserve.js'
+import { AbsentMemberReserve } from '#server/replica/draws/absent-member-reserve.js'
 
 const PER_S = 1_000
 
-function world() {
+function createFixture() {
   const views = new Map<string, QuotaView>()
-  const reserves = new Reserves((name) => views.get(name) ?? null)
+  const reserves = new AbsentMemberReserve((name) => views.get(name) ?? null)
   let nowMs = 1_000
   return {
     reserves,
@@ -33,13 +33,13 @@ function world() {
           }),
         }),
       )
-      return Object.fromEntries(reserves.beside(draws, nowMs).map(({ quota, tokens }) => [quota, tokens]))
+      return Object.fromEntries(reserves.reserve(draws, nowMs).map(({ quota, tokens }) => [quota, tokens]))
     },
   }
 }
 
 t.test('an absent member keeps its share of the refill, up to what it requested', async (t) => {
-  const { set, wait, beside, reserves } = world()
+  const { set, wait, beside, reserves } = createFixture()
   set('q')
   t.same(beside({ n1: { q: 50 }, n2: { q: 200 } }), {}, 'no member is absent')
   wait(60)
@@ -49,7 +49,7 @@ t.test('an absent member keeps its share of the refill, up to what it requested'
   wait(200)
   t.same(beside({ n3: { q: 0 } }), {}, 'no tokens are requested')
   t.same(beside({ n3: { q: 1 } }), { q: 216 }, 'a third of the refill each, capped at 50 for n1')
-  wait(REPLICA_LIMITS.drawLatelyMs)
+  wait(REPLICA_LIMITS.drawRecentMs)
   t.same(beside({ n1: { q: 50 } }), {}, 'inactive members are forgotten')
   wait(100)
   reserves.clear()
@@ -57,7 +57,7 @@ t.test('an absent member keeps its share of the refill, up to what it requested'
 })
 
 t.test('sibling quotas share by weight, however many members draw from each', async (t) => {
-  const { set, wait, beside } = world()
+  const { set, wait, beside } = createFixture()
   set('p')
   set('a', { parent: 'p', weight: 3 })
   set('b', { parent: 'p' })
@@ -69,7 +69,7 @@ t.test('sibling quotas share by weight, however many members draw from each', as
 })
 
 t.test('guaranteed shares are reserved first, and the rest by weight', async (t) => {
-  const { set, wait, beside } = world()
+  const { set, wait, beside } = createFixture()
   set('p')
   set('a', { parent: 'p', weight: 3 })
   set('b', { parent: 'p', guaranteedPercent: 60 })
@@ -83,7 +83,7 @@ t.test('guaranteed shares are reserved first, and the rest by weight', async (t)
 })
 
 t.test('nothing is reserved below the minimum grant, or for a quota that refills slowly', async (t) => {
-  const { set, wait, beside } = world()
+  const { set, wait, beside } = createFixture()
   set('q')
   set('slow', { bandwidths: [{ tokens: 10, perMs: 3_600_000 }] })
   beside({ n1: { q: [80, 80], slow: 1 } })
@@ -94,7 +94,7 @@ t.test('nothing is reserved below the minimum grant, or for a quota that refills
 })
 
 t.test('the reserves in one allocation are bounded', async (t) => {
-  const { set, wait, beside } = world()
+  const { set, wait, beside } = createFixture()
   set('p')
   const names = Array.from({ length: REPLICA_LIMITS.reservedMax + 10 }, (_, n) => `q${n}`)
   for (const name of names) set(name, { parent: 'p' })

@@ -24,10 +24,10 @@ const LEARNER = peerIdOf('n2', 'd-n2')
 const META = 'm'.repeat(900)
 
 async function write(cluster: Cluster, prefix: string, leases: number): Promise<void> {
-  const asked = Array.from({ length: leases }, (_, i) =>
-    cluster.leader.ask(acquire(`${prefix}/${i}`, 'h', { meta: META })),
+  const submitted = Array.from({ length: leases }, (_, i) =>
+    cluster.leader.submit(acquire(`${prefix}/${i}`, 'h', { meta: META })),
   )
-  await cluster.until(asked.at(-1)!.last)
+  await cluster.until(submitted.at(-1)!.last)
 }
 
 async function addLearner(cluster: Cluster, kilobytesPerSecond: number): Promise<void> {

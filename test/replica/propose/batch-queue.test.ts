@@ -7,11 +7,11 @@ import { Inbox } from '../../support/replica-fixture.js'
 import { acquire, renew } from '../support/commands.js'
 
 t.test('renewals join the first batch that has room, ahead of other queued commands', async (t) => {
-  const gathering = new BatchQueue({ batchCommandsMax: 16 })
-  const add = (command: ClientCommand, id: number) => gathering.add(command, new Inbox(), id, 1, 1_000, () => 0)
+  const queue = new BatchQueue({ batchCommandsMax: 16 })
+  const add = (command: ClientCommand, id: number) => queue.add(command, new Inbox(), id, 1, 1_000, () => 0)
   for (let i = 0; i < 40; i++) add(acquire(`n${i}`), 0)
   for (const id of [1, 2, 3]) add(renew('held', 1), id)
-  const renewals = () => gathering.take()!.ids.filter((id) => id > 0)
+  const renewals = () => queue.take()!.ids.filter((id) => id > 0)
   t.same([renewals(), renewals(), renewals()], [[1, 2], [3], []])
 })
 
@@ -19,16 +19,16 @@ t.test(
   'a slow CPU gets shorter batches, and the queue still holds everything that admission control admits',
   async (t) => {
     const sizesAt = (commandMs: number) => {
-      const gathering = new BatchQueue()
+      const queue = new BatchQueue()
       for (let i = 0; i < 100; i++) {
-        gathering.applied(500, 500 * commandMs)
-        gathering.applied(1, 50)
+        queue.recordApplyTime(500, 500 * commandMs)
+        queue.recordApplyTime(1, 50)
       }
       const [command, to] = [acquire('n'), new Inbox()]
       let taken = 0
-      while (gathering.add(command, to, 0, 1, 1_000, () => 0)) taken++
+      while (queue.add(command, to, 0, 1, 1_000, () => 0)) taken++
       t.ok(taken >= INTAKE_LIMITS.inFlightMax, `${taken} commands fit`)
-      return gathering.take()!.count
+      return queue.take()!.count
     }
     t.same([0.002, 0.0199, 1].map(sizesAt), [1_792, 604, 384])
   },

@@ -7,15 +7,15 @@ import { acquire, release, renew, tokenOf } from '../support/commands.js'
 const FULL = ERRORS.LIMIT_REACHED.wire
 
 t.test('at the limit on idempotency records, only commands that add none are accepted', async (t) => {
-  const world = await World.serving({ rememberedMax: 4 })
-  const ask = async (command: ClientCommand) => {
-    const { last } = new Inbox().ask(world.replica, command)
-    await world.clock.settle()
+  const fixture = await World.serving({ dedupRecordsMax: 4 })
+  const submit = async (command: ClientCommand) => {
+    const { last } = new Inbox().ask(fixture.replica, command)
+    await fixture.clock.settle()
     return last
   }
-  const take = (who: string, key: number, lowest: number) =>
-    ask(acquire(`${who}/${key}`, who, { request: { scope: 's:1', key, lowest, knownMs: 0 } }))
-  const cancel = (key: number) => ask({ op: OP.cancelWait, principal: 'h', scope: 's:1', key })
+  const take = (holder: string, key: number, lowest: number) =>
+    submit(acquire(`${holder}/${key}`, holder, { request: { scope: 's:1', key, lowest, knownMs: 0 } }))
+  const cancel = (key: number) => submit({ op: OP.cancelWait, principal: 'h', scope: 's:1', key })
   const token = tokenOf(await take('h', 1, 1))
   await take('h', 2, 1)
   await take('h', 3, 1)
@@ -25,17 +25,17 @@ t.test('at the limit on idempotency records, only commands that add none are acc
   t.equal(tokenOf(await take('h', 1, 1)), token, 'a retry gets its original outcome')
   t.equal((await cancel(2)).code, OK)
   for (const command of [renew('h/1', token), release('h/1', token), acquire('without/token')])
-    t.equal((await ask(command)).code, OK)
-  t.equal(world.replica.state.rememberedCount, 4)
+    t.equal((await submit(command)).code, OK)
+  t.equal(fixture.replica.state.rememberedCount, 4)
   t.equal((await take('h', 4, 4)).code, OK, 'a session that has received all its replies can continue')
   t.equal((await take('new', 1, 1)).code, OK, 'that freed its old records')
 })
 
 t.test('records expire even if no lease is held and nothing else is written', async (t) => {
-  const world = await World.serving({ rememberedMax: 1 })
-  new Inbox().ask(world.replica, { op: OP.cancelWait, principal: 'h', scope: 's:1', key: 1 })
-  await world.clock.settle()
-  t.equal(world.replica.state.rememberedCount, 1)
-  await world.clock.run(LIMITS.retentionMs + 5_000)
-  t.equal(world.replica.state.rememberedCount, 0)
+  const fixture = await World.serving({ dedupRecordsMax: 1 })
+  new Inbox().ask(fixture.replica, { op: OP.cancelWait, principal: 'h', scope: 's:1', key: 1 })
+  await fixture.clock.settle()
+  t.equal(fixture.replica.state.rememberedCount, 1)
+  await fixture.clock.run(LIMITS.retentionMs + 5_000)
+  t.equal(fixture.replica.state.rememberedCount, 0)
 })

@@ -4,7 +4,7 @@ import { FORWARD, type ForwardedBatch, type ForwardRefusal, REFUSAL } from '@lea
 import { REPLICA_LIMITS } from '@leasehold/server/replica'
 import t from 'tap'
 import { Batch } from '#server/replica/propose/batch.js'
-import { InboundQueue } from '#server/replica/propose/forwarded-queue.js'
+import { ForwardedQueue } from '#server/replica/propose/forwarded-queue.js'
 import { PendingBatches } from '#server/replica/propose/pending-batches.js'
 import { Recorder, renewal } from '../support/fakes.js'
 
@@ -22,7 +22,7 @@ const batch = (over: Partial<ForwardedBatch> = {}): ForwardedBatch => ({
 
 function leaderOf(of: number) {
   const refused: [string, ForwardRefusal][] = []
-  const queue = new InboundQueue((to, refusal) => refused.push([to, refusal]))
+  const queue = new ForwardedQueue((to, refusal) => refused.push([to, refusal]))
   queue.lead(term(of))
   return { queue, refused }
 }
@@ -74,66 +74,66 @@ t.test('a batch that names another member or is malformed is invalid', async (t)
   t.equal(queue.empty, true)
 })
 
-function sent(count: number) {
-  const origin = new PendingBatches()
+function createPending(count: number) {
+  const pending = new PendingBatches()
   for (let n = 1; n <= count; n++) {
     const one = new Batch(n)
     one.add(renewal(), 10, new Recorder(), n, 1, NEVER)
-    one.close(0, () => {})
-    origin.close(one, [])
+    one.seal(0, () => {})
+    pending.add(one, [])
   }
   const numbers: number[] = []
   const send = (room = NEVER) =>
-    origin.send(({ number }) => {
+    pending.send(({ number }) => {
       if (numbers.length >= room) return false
       numbers.push(number)
       return true
     })
-  return { origin, numbers, send }
+  return { origin: pending, numbers, send }
 }
 
 t.test('batches are sent in order while there is room, and all are resent after a link failure', async (t) => {
-  const { origin, numbers, send } = sent(4)
+  const { origin: pending, numbers, send } = createPending(4)
   send(2)
   t.same(numbers, [1, 2])
   send()
   t.same(numbers, [1, 2, 3, 4])
-  t.equal(origin.allSent, true)
-  origin.lost()
+  t.equal(pending.allSent, true)
+  pending.markUnsent()
   numbers.length = 0
   send()
   t.same(numbers, [1, 2, 3, 4])
 })
 
 t.test('only a batch that was sent once and rejected is known not to have executed', async (t) => {
-  const { origin, send } = sent(3)
+  const { origin: pending, send } = createPending(3)
   send()
-  t.equal(origin.refused(2, true)?.number, 2, 'sent once')
-  origin.lost()
+  t.equal(pending.onRejected(2, true)?.number, 2, 'sent once')
+  pending.markUnsent()
   send()
-  t.equal(origin.refused(1, true), null, 'in doubt: an earlier copy may have reached a log')
-  t.equal(origin.allSent, false, 'and is sent again')
+  t.equal(pending.onRejected(1, true), null, 'in doubt: an earlier copy may have reached a log')
+  t.equal(pending.allSent, false, 'and is sent again')
   send()
-  t.equal(origin.refused(3, false), null)
-  t.equal(origin.refused(7, true), null)
-  t.equal(origin.count, 2)
+  t.equal(pending.onRejected(3, false), null)
+  t.equal(pending.onRejected(7, true), null)
+  t.equal(pending.count, 2)
 })
 
 t.test('applying a batch removes it and all earlier ones', async (t) => {
-  const { origin, send } = sent(4)
+  const { origin: pending, send } = createPending(4)
   send()
-  const { done, never } = origin.applied(3)
+  const { done, skipped } = pending.onApplied(3)
   t.equal(done?.number, 3)
   t.same(
-    never.map(({ number }) => number),
+    skipped.map(({ number }) => number),
     [1, 2],
   )
-  t.same(origin.applied(3), { done: null, never: [] }, 'once')
-  t.equal(origin.count, 1)
-  t.equal(origin.sentCount, 1)
+  t.same(pending.onApplied(3), { done: null, skipped: [] }, 'once')
+  t.equal(pending.count, 1)
+  t.equal(pending.sentCount, 1)
   t.same(
-    origin.through(9).map(({ number }) => number),
+    pending.removeThrough(9).map(({ number }) => number),
     [4],
   )
-  t.equal(origin.allSent, true)
+  t.equal(pending.allSent, true)
 })

@@ -1,28 +1,28 @@
 import { OK } from '@leasehold/protocol'
 import { REPLICA_LIMITS } from '@leasehold/server/replica'
 import t from 'tap'
-import { fakeWorld, Recorder, renewal } from '../support/fakes.js'
+import { Recorder, renewal, startFakeReplica } from '../support/fakes.js'
 
 const NEVER = Number.POSITIVE_INFINITY
-const { returningCommands: MANY, returningShare, returningMs } = REPLICA_LIMITS
+const { groupLingerRepliesMin: MANY, groupLingerShare: returningShare, groupLingerMs: returningMs } = REPLICA_LIMITS
 const MOST = Math.ceil(MANY * returningShare)
 
 /** A replica that has just answered a batch of `count` commands. */
-async function answered(count: number) {
-  const world = await fakeWorld()
+async function afterReplies(count: number) {
+  const fixture = await startFakeReplica()
   const r = new Recorder()
   let id = 0
   const submit = (many: number) => {
-    for (let i = 0; i < many; i++) world.replica.submit(renewal(`name-${++id}`), r, id, 1, NEVER)
+    for (let i = 0; i < many; i++) fixture.replica.submit(renewal(`name-${++id}`), r, id, 1, NEVER)
   }
-  const batches = () => world.machine.applied.slice(1).map(({ commands }) => commands.length)
+  const batches = () => fixture.machine.applied.slice(1).map(({ commands }) => commands.length)
   submit(count)
-  await world.clock.settle()
-  return { ...world, r, submit, batches }
+  await fixture.clock.settle()
+  return { ...fixture, r, submit, batches }
 }
 
 t.test('after many replies, the next batch lingers until most of those clients have sent again', async (t) => {
-  const { clock, r, submit, batches } = await answered(MANY)
+  const { clock, r, submit, batches } = await afterReplies(MANY)
   submit(1)
   await clock.settle()
   submit(MOST - 2)
@@ -35,7 +35,7 @@ t.test('after many replies, the next batch lingers until most of those clients h
 })
 
 t.test('the linger ends 1 ms after the replies', async (t) => {
-  const { clock, submit, batches } = await answered(MANY)
+  const { clock, submit, batches } = await afterReplies(MANY)
   submit(1)
   await clock.run(returningMs / 2)
   t.same(batches(), [MANY])
@@ -45,11 +45,11 @@ t.test('the linger ends 1 ms after the replies', async (t) => {
   submit(1)
   await clock.settle()
   t.same(batches(), [MANY, 2, 1], 'the next batch does not linger for the rest')
-  t.equal(clock.timers, (await answered(0)).clock.timers, 'and no timer is left')
+  t.equal(clock.timers, (await afterReplies(0)).clock.timers, 'and no timer is left')
 })
 
 t.test('a command that arrives after the linger period is not delayed', async (t) => {
-  const { clock, submit, batches } = await answered(2 * MANY)
+  const { clock, submit, batches } = await afterReplies(2 * MANY)
   await clock.run(returningMs)
   submit(1)
   await clock.settle()
@@ -57,14 +57,14 @@ t.test('a command that arrives after the linger period is not delayed', async (t
 })
 
 t.test('there is no linger after only a few replies', async (t) => {
-  const { clock, submit, batches } = await answered(MANY - 1)
+  const { clock, submit, batches } = await afterReplies(MANY - 1)
   submit(1)
   await clock.settle()
   t.same(batches(), [MANY - 1, 1])
 })
 
 t.test('a batch as large as the last one does not linger', async (t) => {
-  const { clock, store, submit, batches } = await answered(MANY)
+  const { clock, store, submit, batches } = await afterReplies(MANY)
   store.held = true
   submit(MANY)
   await clock.settle()
@@ -83,7 +83,7 @@ t.test('a batch as large as the last one does not linger', async (t) => {
 })
 
 t.test('a shutdown completes a lingering batch', async (t) => {
-  const { clock, replica, r, submit } = await answered(MANY)
+  const { clock, replica, r, submit } = await afterReplies(MANY)
   submit(1)
   const closed = replica.close()
   await clock.run(100)

@@ -8,14 +8,14 @@ import { defaultBudgetBytes } from '#server/replica/propose/state-budget.js'
 import { reloaded } from '../../machine/driver.js'
 import { Remembered } from '../../support/real.js'
 import { Cluster, type Member } from '../support/cluster.js'
-import { acquire, agree, release, renew, request, tokenOf } from '../support/commands.js'
+import { acquire, assertSameHistory, release, renew, request, tokenOf } from '../support/commands.js'
 import { GROWTH, idempotencyKey, poolSet, quotaSet, revoke, roleSet, workerJoin } from '../support/fill-state.js'
 
 const MIB = 1_048_576
 const BUDGET = 200_000
 const FULL = ERRORS.LIMIT_REACHED.wire
 /** Until every member has announced its budget. */
-const ANNOUNCED_MS = 2 * REPLICA_LIMITS.gaugeMs + 100
+const ANNOUNCED_MS = 2 * REPLICA_LIMITS.reportMs + 100
 const leak = (n: number, ttlMs = 3_600_000): ClientCommand =>
   acquire(`leak/${n}`, 'h', { ttlMs, meta: 'm'.repeat(1_000) })
 
@@ -23,8 +23,8 @@ const leak = (n: number, ttlMs = 3_600_000): ClientCommand =>
 async function fill(cluster: Cluster, member: Member, command: (n: number) => ClientCommand = leak): Promise<Reply[]> {
   const replies: Reply[] = []
   while (replies.length < 2_000) {
-    const asked = Array.from({ length: 10 }, (_, at) => member.ask(command(replies.length + at)).first)
-    for (const reply of await cluster.until(Promise.all(asked))) {
+    const submitted = Array.from({ length: 10 }, (_, at) => member.submit(command(replies.length + at)).first)
+    for (const reply of await cluster.until(Promise.all(submitted))) {
       if (reply.code === FULL && /memory budget/.test(String(reply.fields[0]))) return replies
       replies.push(reply)
     }
@@ -36,7 +36,7 @@ for (const [what, { setup = [], command }] of Object.entries(GROWTH)) {
   t.test(`${what}: growth stops at the budget, also after a restart`, async (t) => {
     const cluster = await Cluster.of(1)
     const member = cluster.leader
-    await cluster.until(Promise.all(setup.map((one) => member.ask(one).first)))
+    await cluster.until(Promise.all(setup.map((one) => member.submit(one).first)))
     await cluster.run(1_500)
     const stateBytesMax = member.machine.stateBytes + BUDGET / 2
     await member.kill()
@@ -56,7 +56,7 @@ for (const count of [1, 3, 5]) {
   t.test(`${count} members: renewals, releases and reads continue, and releasing ends the rejections`, async (t) => {
     const cluster = await Cluster.of(count, 1, { stateBytesMax: BUDGET })
     const tokens = (await fill(cluster, cluster.members[0]!)).map(tokenOf)
-    await agree(t, cluster)
+    await assertSameHistory(t, cluster)
     for (const member of cluster.members) {
       const message = /memory budget \(0\.2 MiB of 0\.2 MiB: \d+ leases.*nothing was executed.*--state-bytes/
       t.match(await member.call(acquire('new')), { code: FULL, fields: [message] })
@@ -64,7 +64,7 @@ for (const count of [1, 3, 5]) {
       t.ok(member.replica.ready)
     }
     for (let n = 0; n < 20; n++) t.equal((await cluster.leader.call(release(`leak/${n}`, tokens[n]!))).code, OK)
-    await agree(t, cluster)
+    await assertSameHistory(t, cluster)
     for (const member of cluster.members) t.equal((await member.call(acquire(member.id))).code, OK)
   })
 }
@@ -95,7 +95,7 @@ t.test('past the budget, operators can still change and remove what exists', asy
     ['enlarge a role', roleSet('r', ['a', 'b', 'c']), true],
     ['enlarge a quota', quotaSet('api', { perKey: true, keys: [['key', 'other']] }), true],
   ]
-  for (const [what, command, refused] of cases) t.equal((await leader.call(command)).code === FULL, refused, what)
+  for (const [what, command, rejected] of cases) t.equal((await leader.call(command)).code === FULL, rejected, what)
   await fill(cluster, leader, GROWTH['records of revocations']!.command)
   t.equal(
     (await leader.call(revoke('leak/0', idempotencyKey('last')))).code,
@@ -116,7 +116,7 @@ for (const [what, token, attempt] of retries) {
       const behind = cluster.followers[0]!
       const wanted = acquire('wanted', 'h', { request: token })
       const tokens = limit === 'budget' ? (await fill(cluster, leader)).map(tokenOf) : []
-      await agree(t, cluster)
+      await assertSameHistory(t, cluster)
       if (limit === 'disk') {
         // Only the member that receives the retry knows that the disks are low.
         cluster.network.swallow = ({ to, channel }) => to === leader.peer && channel === CHANNEL.forward
@@ -125,15 +125,17 @@ for (const [what, token, attempt] of retries) {
         t.equal((await behind.call(acquire('new'))).code, ERRORS.OVERLOADED.wire)
       }
       cluster.network.swallow = ({ to }) => to === behind.peer
-      await cluster.until(Promise.all(tokens.slice(0, 20).map((one, n) => leader.ask(release(`leak/${n}`, one)).first)))
+      await cluster.until(
+        Promise.all(tokens.slice(0, 20).map((one, n) => leader.submit(release(`leak/${n}`, one)).first)),
+      )
       const granted = await leader.call(wanted)
       t.equal(granted.code, OK)
       t.equal(behind.machine.lease('wanted'), null)
-      const { first } = behind.ask(wanted, attempt)
+      const { first } = behind.submit(wanted, attempt)
       cluster.network.swallow = () => false
       t.match(await cluster.until(first), { code: OK, fields: [tokenOf(granted)] })
       await cluster.run(ANNOUNCED_MS)
-      t.match(await cluster.until(leader.ask(wanted, attempt).first), { code: OK, fields: [tokenOf(granted)] })
+      t.match(await cluster.until(leader.submit(wanted, attempt).first), { code: OK, fields: [tokenOf(granted)] })
     })
   }
 }
@@ -166,17 +168,18 @@ t.test('the smallest budget applies on every member, until its member is removed
 t.test('tombstones never fill the budget: the oldest are dropped on every member alike', async (t) => {
   const cluster = await Cluster.of(3, 1, { stateBytesMax: 2 * BUDGET })
   const { leader } = cluster
-  const ask = (commands: ClientCommand[]) => cluster.until(Promise.all(commands.map((one) => leader.ask(one).first)))
+  const submit = (commands: ClientCommand[]) =>
+    cluster.until(Promise.all(commands.map((one) => leader.submit(one).first)))
   const codes = new Set<number>()
   for (let round = 0; round < 20; round++) {
     const names = Array.from({ length: 100 }, (_, n) => `${round}/${n}/`.padEnd(255, 'x'))
-    const grants = await ask(names.map((name) => acquire(name)))
-    for (const { code } of [...grants, ...(await ask(names.map((name, n) => release(name, tokenOf(grants[n]!)))))])
+    const grants = await submit(names.map((name) => acquire(name)))
+    for (const { code } of [...grants, ...(await submit(names.map((name, n) => release(name, tokenOf(grants[n]!)))))])
       codes.add(code)
     await cluster.run(50)
   }
   t.same([...codes], [OK])
-  await agree(t, cluster)
+  await assertSameHistory(t, cluster)
   t.ok(leader.machine.endingsSize.bytes <= BUDGET / 2)
   for (const { machine } of cluster.members) t.same(machine.endingsSize, leader.machine.endingsSize)
 })

@@ -1,26 +1,26 @@
 import { type ClientCommand, OK, OP, QUEUED, waiterId } from '@leasehold/protocol'
 import { REPLICA_LIMITS } from '@leasehold/server/replica'
 import t from 'tap'
-import { fakeWorld, Recorder, renewal, waitingFor } from '../support/fakes.js'
+import { Recorder, renewal, startFakeReplica, waitingFor } from '../support/fakes.js'
 
 const NEVER = Number.POSITIVE_INFINITY
 
 /** A replica on which the lease x is held. */
-async function contested() {
-  const world = await fakeWorld()
-  world.machine.taken.add('x')
-  const flushes = () => world.log.filter((line) => line === 'flush').length
-  const ops = () => world.machine.applied.slice(1).map(({ commands }) => commands.map(({ op }) => op))
-  return { ...world, flushes, ops, r: new Recorder() }
+async function contended() {
+  const fixture = await startFakeReplica()
+  fixture.machine.heldNames.add('x')
+  const flushes = () => fixture.log.filter((line) => line === 'flush').length
+  const ops = () => fixture.machine.applied.slice(1).map(({ commands }) => commands.map(({ op }) => op))
+  return { ...fixture, flushes, ops, r: new Recorder() }
 }
 
 t.test('an acquire that will queue shares the flush of the next command', async (t) => {
-  const { clock, store, replica, r, flushes, ops } = await contested()
+  const { clock, store, replica, r, flushes, ops } = await contended()
   store.held = true
   replica.submit(renewal(), r, 1, 1, NEVER)
   await clock.settle()
   replica.submit(waitingFor('x'), r, 2, 1, NEVER)
-  await clock.run(10 * REPLICA_LIMITS.patienceMs)
+  await clock.run(10 * REPLICA_LIMITS.waiterLingerMs)
   store.release()
   await clock.settle()
   t.equal(store.flushing, false, 'the disk stays free for the next command')
@@ -41,24 +41,24 @@ t.test('an acquire that will queue shares the flush of the next command', async 
 })
 
 t.test('an acquire that will queue is flushed after the linger if no other command arrives', async (t) => {
-  const { clock, replica, r, flushes } = await contested()
+  const { clock, replica, r, flushes } = await contended()
   replica.submit(waitingFor('x'), r, 1, 1, NEVER)
-  await clock.run(REPLICA_LIMITS.patienceMs / 2)
+  await clock.run(REPLICA_LIMITS.waiterLingerMs / 2)
   t.same(r.codes, [])
   replica.submit(waitingFor('x', 'another'), r, 2, 1, NEVER)
-  await clock.run(REPLICA_LIMITS.patienceMs / 2)
+  await clock.run(REPLICA_LIMITS.waiterLingerMs / 2)
   t.same(r.ids, [1, 2], 'more queueing acquires do not extend the linger')
   t.equal(flushes(), 1)
   replica.submit(waitingFor('x', 'a third'), r, 3, 1, NEVER)
   await clock.settle()
   t.equal(flushes(), 1)
-  await clock.run(REPLICA_LIMITS.patienceMs)
+  await clock.run(REPLICA_LIMITS.waiterLingerMs)
   t.same(r.ids, [1, 2, 3])
   t.equal(flushes(), 2)
 })
 
 t.test('an acquire of a free lease does not linger', async (t) => {
-  const { clock, store, machine, replica, r } = await contested()
+  const { clock, store, machine, replica, r } = await contended()
   replica.submit(waitingFor('free'), r, 1, 1, NEVER)
   await clock.settle()
   t.same(r.ids, [1])
@@ -66,7 +66,7 @@ t.test('an acquire of a free lease does not linger', async (t) => {
   replica.submit(renewal('x'), r, 2, 1, NEVER)
   await clock.settle()
   replica.submit(waitingFor('x'), r, 3, 1, NEVER)
-  machine.taken.clear()
+  machine.heldNames.clear()
   store.held = false
   store.release()
   await clock.settle()
@@ -74,18 +74,18 @@ t.test('an acquire of a free lease does not linger', async (t) => {
 })
 
 t.test('a non-waiting acquire or a large batch does not linger', async (t) => {
-  const { clock, replica, r } = await contested()
+  const { clock, replica, r } = await contended()
   replica.submit({ ...waitingFor('x'), waitMs: 0 } as ReturnType<typeof waitingFor>, r, 1, 1, NEVER)
   await clock.settle()
   t.same(r.ids, [1])
-  for (let id = 2; id <= REPLICA_LIMITS.patientCommands + 2; id++)
+  for (let id = 2; id <= REPLICA_LIMITS.waiterLingerCommandsMax + 2; id++)
     replica.submit(waitingFor('x', `holder-${id}`), r, id, 1, NEVER)
   await clock.settle()
-  t.equal(r.replies.length, REPLICA_LIMITS.patientCommands + 2, 'the batch is too large to linger')
+  t.equal(r.replies.length, REPLICA_LIMITS.waiterLingerCommandsMax + 2, 'the batch is too large to linger')
 })
 
 t.test('a lingering acquire is flushed together with internal commands', async (t) => {
-  const { clock, machine, replica, r, ops } = await contested()
+  const { clock, machine, replica, r, ops } = await contended()
   const gone = new Recorder()
   replica.submit(waitingFor('free'), gone, 1, 1, NEVER)
   await clock.settle()
@@ -98,7 +98,7 @@ t.test('a lingering acquire is flushed together with internal commands', async (
 })
 
 t.test('a shutdown completes a lingering acquire', async (t) => {
-  const { clock, replica, r } = await contested()
+  const { clock, replica, r } = await contended()
   replica.submit(waitingFor('x'), r, 1, 1, NEVER)
   const closed = replica.close()
   await clock.run(100)
@@ -110,7 +110,7 @@ t.test('a shutdown completes a lingering acquire', async (t) => {
 t.test(
   'under low traffic a batch is sealed at once, and otherwise at the end of the event-loop iteration',
   async (t) => {
-    const { clock, replica, r, ops } = await contested()
+    const { clock, replica, r, ops } = await contended()
     const turns: string[] = []
     const { next, soon } = clock
     clock.next = (task) => {
@@ -125,7 +125,7 @@ t.test(
       turns.length = 0
       commands.forEach((command, id) => void replica.submit(command, r, id, 1, NEVER))
       const [turn] = turns
-      await clock.run(2 * REPLICA_LIMITS.patienceMs)
+      await clock.run(2 * REPLICA_LIMITS.waiterLingerMs)
       return turn
     }
     t.equal(await turnOf(renewal()), 'soon', 'there is no previous batch')

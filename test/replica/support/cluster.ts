@@ -128,13 +128,13 @@ export class Member {
     await this.#cluster.clock.settle()
   }
 
-  ask(command: ClientCommand, attempt = 1, deadlineMs?: number) {
+  submit(command: ClientCommand, attempt = 1, deadlineMs?: number) {
     return this.inbox.ask(this.replica, command, attempt, deadlineMs)
   }
 
   /** Submits a command, and runs the cluster until its final reply arrives. */
   async call(command: ClientCommand): Promise<Reply> {
-    const { last } = this.ask(command)
+    const { last } = this.submit(command)
     return this.#cluster.until(last)
   }
 }

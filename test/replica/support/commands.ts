@@ -45,7 +45,7 @@ export async function history(member: Pick<Member, 'replica'>): Promise<readonly
 }
 
 /** Asserts that all running members have the same history, up to the last hash, and returns it. */
-export async function agree(t: Test, cluster: Cluster): Promise<readonly ChainedEvent[]> {
+export async function assertSameHistory(t: Test, cluster: Cluster): Promise<readonly ChainedEvent[]> {
   for (const member of cluster.living) await cluster.until(member.replica.readBarrier())
   await cluster.run(500)
   const all = await Promise.all(cluster.living.map(history))

@@ -133,7 +133,7 @@ export class FakeMachine extends EmptyState implements StateMachine {
   readonly applied: Entry[] = []
   readonly lost: number[] = []
   /** The lease names that readers see as held. */
-  readonly taken = new Set<string>()
+  readonly heldNames = new Set<string>()
   /** What the next `apply` returns besides its replies. */
   next: Partial<Pick<Applied, 'settled' | 'revoked' | 'drawn' | 'events' | 'moreDue'>> & { throws?: Error } = {}
   #waiters = new Map<string, number>()
@@ -154,7 +154,7 @@ export class FakeMachine extends EmptyState implements StateMachine {
     return { executed: true, replies, settled, revoked, drawn, events, moreDue }
   }
   override lease = (name: string): LeaseView | null =>
-    this.taken.has(name) ? [name, 'holder', fencingToken(1), 1_000, 1_000, 'held', 0, null] : null
+    this.heldNames.has(name) ? [name, 'holder', fencingToken(1), 1_000, 1_000, 'held', 0, null] : null
   /** A waiting acquire is queued; the same holder and name again is the same waiter. */
   #reply(command: Command): Reply {
     if (command.op === INTERNAL_OP.waiterLost) this.lost.push(command.waiter)
@@ -212,7 +212,7 @@ export const waitingFor = (name: string, holder = 'h'): ClientCommand => ({
   request: null,
 })
 
-export interface FakeWorld {
+export interface FakeReplicaFixture {
   readonly clock: VirtualClock
   readonly store: FakeStore
   readonly machine: FakeMachine
@@ -222,7 +222,7 @@ export interface FakeWorld {
 }
 
 /** Starts a single-member replica on the fakes. */
-export async function fakeWorld(options: Partial<ReplicaOptions> = {}, telemetry: Telemetry = silent) {
+export async function startFakeReplica(options: Partial<ReplicaOptions> = {}, telemetry: Telemetry = silent) {
   const log: string[] = []
   const fatals: Error[] = []
   const clock = new VirtualClock()
@@ -244,5 +244,5 @@ export async function fakeWorld(options: Partial<ReplicaOptions> = {}, telemetry
   })
   await clock.settle()
   log.length = 0
-  return { clock, store, machine, replica, log, fatals } satisfies FakeWorld
+  return { clock, store, machine, replica, log, fatals } satisfies FakeReplicaFixture
 }

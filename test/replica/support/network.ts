@@ -9,12 +9,12 @@ import type { VirtualClock } from '../../support/virtual-clock.js'
 const LATENCY_MS = 0.5
 const SILENCE_MS = 500
 
-interface Station {
+interface NetworkNode {
   readonly name: PeerId
   readonly listener: TransportListener
   wanted: ReadonlySet<PeerId>
   /** The range of formats that it supports. */
-  speaks: Formats
+  formats: Formats
 }
 
 export interface Sent {
@@ -26,7 +26,7 @@ export interface Sent {
 
 export class Network {
   readonly #clock: VirtualClock
-  readonly #nodes = new Map<PeerId, Station>()
+  readonly #nodes = new Map<PeerId, NetworkNode>()
   /** Links that are up, by pair. The object identifies a link, so that nothing arrives on it after it went down. */
   readonly #links = new Map<string, object>()
   readonly #cut = new Set<string>()
@@ -51,14 +51,14 @@ export class Network {
     const network = this
     return {
       async start(listener) {
-        network.#nodes.set(name, { name, listener, wanted: new Set(), speaks: formats })
+        network.#nodes.set(name, { name, listener, wanted: new Set(), formats: formats })
       },
       peers(all) {
-        const station = network.#nodes.get(name)
-        if (station === undefined) return
-        station.wanted = new Set(all.map(({ peer }) => peer))
+        const node = network.#nodes.get(name)
+        if (node === undefined) return
+        node.wanted = new Set(all.map(({ peer }) => peer))
         for (const other of network.#nodes.keys()) {
-          if (!station.wanted.has(other)) network.#closeLink(name, other)
+          if (!node.wanted.has(other)) network.#closeLink(name, other)
         }
         network.#connectAll()
       },
@@ -66,11 +66,11 @@ export class Network {
       flush() {},
       linked: (peer) => network.#links.has(pair(name, peer)),
       speakFrom(format) {
-        const station = network.#nodes.get(name)
-        if (station === undefined) return
-        station.speaks = { min: format, max: station.speaks.max }
+        const node = network.#nodes.get(name)
+        if (node === undefined) return
+        node.formats = { min: format, max: node.formats.max }
         for (const other of network.#nodes.values()) {
-          if (!common(station, other)) queueMicrotask(() => network.#failLink(name, other.name))
+          if (!shareFormat(node, other)) queueMicrotask(() => network.#failLink(name, other.name))
         }
       },
       async close() {
@@ -89,9 +89,9 @@ export class Network {
   }
 
   /** Partitions two members. They notice immediately if `notify` is set, and otherwise after a timeout. */
-  cut(a: PeerId, b: PeerId, told = true): void {
+  cut(a: PeerId, b: PeerId, notify = true): void {
     this.#cut.add(pair(a, b))
-    if (told) this.#failLink(a, b)
+    if (notify) this.#failLink(a, b)
     else {
       const link = this.#links.get(pair(a, b))
       this.#clock.after(SILENCE_MS, () => {
@@ -112,7 +112,7 @@ export class Network {
         const key = pair(a.name, b.name)
         if (a.name >= b.name || this.#links.has(key) || this.#closing.has(key) || this.#cut.has(key)) continue
         if (!a.wanted.has(b.name) || !b.wanted.has(a.name)) continue
-        if (!common(a, b)) {
+        if (!shareFormat(a, b)) {
           this.refused.push(key)
           continue
         }
@@ -170,14 +170,15 @@ export class Network {
     }
     if (this.swallow({ from, to, channel, bytes })) return true
     this.#clock.after(LATENCY_MS + this.#transmissionMs(to, bytes.length), () => {
-      const parting = this.#closing.get(key)
-      const stands = this.#links.get(key) === link || (parting?.link === link && parting.from === from)
-      if (this.#cut.has(key) || !stands) return
+      const closing = this.#closing.get(key)
+      const isUp = this.#links.get(key) === link || (closing?.link === link && closing.from === from)
+      if (this.#cut.has(key) || !isUp) return
       this.#nodes.get(to)?.listener.message(from, channel, bytes)
     })
     return true
   }
 }
 
-const common = (a: Station, b: Station) => Math.max(a.speaks.min, b.speaks.min) <= Math.min(a.speaks.max, b.speaks.max)
+const shareFormat = (a: NetworkNode, b: NetworkNode) =>
+  Math.max(a.formats.min, b.formats.min) <= Math.min(a.formats.max, b.formats.max)
 const pair = (a: PeerId, b: PeerId) => (a < b ? `${a}|${b}` : `${b}|${a}`)

@@ -81,8 +81,8 @@ const CHANGES: readonly Change[] = [
   { find: 'meta: null', inFileWith: LEASE_ROW, replace: 'meta: null, tally: 0' },
   {
     // Each batch of client commands increments the tally of its first command's lease.
-    find: 'const batch = this.#internal.wanting ? null : this.#takeBatch(nowMs);',
-    replace: `const batch = this.#internal.wanting ? null : this.#takeBatch(nowMs);
+    find: 'const batch = this.#internal.queued ? null : this.#takeBatch(nowMs);',
+    replace: `const batch = this.#internal.queued ? null : this.#takeBatch(nowMs);
         if (batch !== null && this.#machine.current.format >= ${NEXT}) own.push({ op: ${TALLY}, name: batch.commands[0].name });`,
   },
   {
@@ -91,14 +91,14 @@ const CHANGES: readonly Change[] = [
   },
 ]
 
-export const nextVersion = (t: Test): Promise<Version> => built(t, { min: 1, max: NEXT }, CHANGES)
+export const nextVersion = (t: Test): Promise<Version> => buildVersion(t, { min: 1, max: NEXT }, CHANGES)
 
 /** This version, limited to the format before quotas. It exits if it is sent anything from a later format. */
 export const formerVersion = (t: Test): Promise<Version> =>
-  built(t, { min: 1, max: 1 }, [{ find: KNOWN, replace: 'min: 1, max: 1' }])
+  buildVersion(t, { min: 1, max: 1 }, [{ find: KNOWN, replace: 'min: 1, max: 1' }])
 
 /** Copies and patches the compiled code, and imports it. The copy is deleted when the test ends. */
-async function built(t: Test, formats: Formats, changes: readonly Change[]): Promise<Version> {
+async function buildVersion(t: Test, formats: Formats, changes: readonly Change[]): Promise<Version> {
   const directory = mkdtempSync(join(tmpdir(), 'leasehold-next-'))
   t.teardown(() => rmSync(directory, { recursive: true, force: true }))
   const packages = join(directory, 'node_modules')
@@ -122,7 +122,7 @@ async function built(t: Test, formats: Formats, changes: readonly Change[]): Pro
     files.set(file, text)
     writeFileSync(file, text)
   }
-  const room = (name: string) => import(pathToFileURL(join(directory, 'server', 'dist', name, 'index.js')).href)
-  const rooms = await Promise.all(['machine', 'replica', 'storage', 'log'].map(room))
-  return Object.assign({ formats }, ...rooms)
+  const load = (name: string) => import(pathToFileURL(join(directory, 'server', 'dist', name, 'index.js')).href)
+  const modules = await Promise.all(['machine', 'replica', 'storage', 'log'].map(load))
+  return Object.assign({ formats }, ...modules)
 }

@@ -9,7 +9,7 @@ import { acquire, renew, tokenOf } from './commands.js'
 export type Role = 'leader' | 'follower' | 'learner' | 'replacement'
 type Cause = Replica['unreadyCause']
 
-interface Scene {
+interface Scenario {
   readonly cluster: Cluster
   readonly subject: Member
   /** The other running voters, the leader first. */
@@ -22,10 +22,10 @@ interface Scene {
 
 interface State {
   readonly name: string
-  applies?(scene: Scene): boolean
-  enter(scene: Scene): unknown
+  applies?(scenario: Scenario): boolean
+  enter(scenario: Scenario): unknown
   /** `healthy` is the role's readiness when nothing is wrong. */
-  expected(scene: Scene, healthy: Cause): Cause
+  expected(scenario: Scenario, healthy: Cause): Cause
 }
 
 /** Long enough for members to check their disks, exchange health reports and finish an election. */
@@ -38,7 +38,7 @@ function hang({ disk }: Member): void {
 function fill({ store }: Member): void {
   store.freeBytes = async () => 0
 }
-const hasNeeded = ({ needed }: Scene): boolean => needed.length > 0
+const hasNeeded = ({ needed }: Scenario): boolean => needed.length > 0
 
 const STATES: readonly State[] = [
   { name: 'healthy', enter: () => {}, expected: (_, healthy) => healthy },
@@ -74,7 +74,7 @@ const STATES: readonly State[] = [
   { name: 'its disk hangs', enter: ({ subject }) => hang(subject), expected: () => 'diskHung' },
   {
     name: 'the disks of a majority hang, but not that of the leader',
-    applies: (scene) => hasNeeded(scene) && !scene.needed.includes(scene.cluster.leader),
+    applies: (scenario) => hasNeeded(scenario) && !scenario.needed.includes(scenario.cluster.leader),
     enter: ({ needed }) => needed.map(hang),
     expected: () => 'lagging',
   },
@@ -110,7 +110,7 @@ export function testReadiness(size: number, role: Role): void {
     const learner = role === 'learner' || lost !== undefined ? await addLearner(cluster, lost?.id ?? 'n9') : null
     const members = cluster.living
     const quorum = Math.floor(size / 2) + 1
-    const sceneOf = (): Scene => {
+    const currentScenario = (): Scenario => {
       const { leader, followers } = cluster
       const subject = learner ?? (role === 'leader' ? leader : followers[0]!)
       const voters = [leader, ...followers].filter((member) => member !== subject)
@@ -125,15 +125,15 @@ export function testReadiness(size: number, role: Role): void {
     }
 
     for (const state of STATES) {
-      const scene = sceneOf()
-      if (state.applies?.(scene) === false) continue
-      await state.enter(scene)
+      const scenario = currentScenario()
+      if (state.applies?.(scenario) === false) continue
+      await state.enter(scenario)
       await cluster.run(SETTLE_MS)
-      await check(scene.subject, state.expected(scene, role === 'replacement' ? 'notPromoted' : null), state.name)
+      await check(scenario.subject, state.expected(scenario, role === 'replacement' ? 'notPromoted' : null), state.name)
       await repair(cluster, members)
     }
 
-    const { subject, voters } = sceneOf()
+    const { subject, voters } = currentScenario()
     if (role === 'replacement') {
       await cluster.until(cluster.leader.replica.changeMembers({ kind: 'promote', member: subject.peer }))
       await cluster.run(100)

@@ -7,7 +7,7 @@ import { ERRORS, memberOf } from '@leasehold/protocol'
 import t, { type Test } from 'tap'
 import { judgeChaos } from '../../chaos/checker.js'
 import { Cluster, type Member } from './cluster.js'
-import { acquire, agree } from './commands.js'
+import { acquire, assertSameHistory } from './commands.js'
 import { change, ResizedClients } from './resizing.js'
 
 /** Keeps so little of the log that most joining members need a snapshot. */
@@ -29,7 +29,7 @@ async function add(cluster: Cluster, id: string): Promise<void> {
 async function remove(t: Test, cluster: Cluster, member: Member): Promise<void> {
   await change(cluster, { kind: 'remove', member: member.id })
   await cluster.run(40)
-  const { code, fields } = await cluster.until(member.ask(acquire('late')).last, 5)
+  const { code, fields } = await cluster.until(member.submit(acquire('late')).last, 5)
   t.equal(code, ERRORS.NO_QUORUM.wire)
   t.match(fields.join(), /was removed from its cluster/, `${member.id} rejects commands at once`)
   await stop(cluster, member)
@@ -42,7 +42,7 @@ async function stop(cluster: Cluster, member: Member): Promise<void> {
 }
 
 /** Asserts that every member acknowledges writes again within a second. */
-async function goesOn(t: Test, cluster: Cluster, clients: ResizedClients, when: string): Promise<void> {
+async function assertServing(t: Test, cluster: Cluster, clients: ResizedClients, when: string): Promise<void> {
   await cluster.settled(3_000)
   clients.served.clear()
   const all = () => cluster.living.every((member) => (clients.served.get(member) ?? 0) >= 3)
@@ -51,18 +51,18 @@ async function goesOn(t: Test, cluster: Cluster, clients: ResizedClients, when: 
 }
 
 /** Checks everything that the clients observed against the history of all members. */
-async function judged(t: Test, cluster: Cluster, clients: ResizedClients): Promise<void> {
+async function checkHistory(t: Test, cluster: Cluster, clients: ResizedClients): Promise<void> {
   await clients.stop()
-  const events = await agree(t, cluster)
+  const events = await assertSameHistory(t, cluster)
   const { asked } = clients.recorder
   const audits = new Map([['all', events]])
-  const { found, operations } = judgeChaos({ asked, looks: clients.looks }, audits, () => performance.now())
+  const { found, operations } = judgeChaos({ asked, looks: clients.reads }, audits, () => performance.now())
   t.same(found, [])
   t.ok(operations > 500, `${operations} operations`)
 }
 
 /** Asserts that the last remaining member has all leases on its disk. */
-async function startsAgain(t: Test, cluster: Cluster): Promise<void> {
+async function assertRestarts(t: Test, cluster: Cluster): Promise<void> {
   const [last] = cluster.living
   const { leases } = last!.replica.status
   await last!.kill()
@@ -75,24 +75,24 @@ export function resize(seed: number): void {
   t.test(`a cluster grows from one member to five and back without a pause in service (seed ${seed})`, async (t) => {
     const cluster = await Cluster.of(1, seed, SHORT)
     const clients = new ResizedClients(cluster)
-    await goesOn(t, cluster, clients, 'alone')
+    await assertServing(t, cluster, clients, 'alone')
     for (const id of ['n2', 'n3', 'n4', 'n5']) {
       await add(cluster, id)
-      await goesOn(t, cluster, clients, `with ${id}`)
+      await assertServing(t, cluster, clients, `with ${id}`)
     }
     t.equal(voters(cluster), 'n1,n2,n3,n4,n5')
     for (let left = 4; left >= 1; left--) {
       const { leader, followers } = cluster
       // Alternates between the leader and a follower. Of the last two members, the leader is removed.
-      const goes = left % 2 === 0 || left === 1 ? leader : followers[seed % followers.length]!
-      await remove(t, cluster, goes)
-      await goesOn(t, cluster, clients, `without ${goes.id}`)
+      const leaving = left % 2 === 0 || left === 1 ? leader : followers[seed % followers.length]!
+      await remove(t, cluster, leaving)
+      await assertServing(t, cluster, clients, `without ${leaving.id}`)
       t.equal(voters(cluster).split(',').length, left)
     }
     t.not(voters(cluster), 'n1', 'the original member is gone')
     t.ok(clients.gapMs < GAP_MS_MAX, `${clients.gapMs} ms without an acknowledgement`)
-    await judged(t, cluster, clients)
-    await startsAgain(t, cluster)
+    await checkHistory(t, cluster, clients)
+    await assertRestarts(t, cluster)
     await cluster.close()
   })
 }
@@ -108,10 +108,10 @@ export function killMidway(seed: number): void {
     const learner = await cluster.join('n3', SHORT)
     await moment()
     await learner.kill()
-    await goesOn(t, cluster, clients, 'while the learner is gone')
+    await assertServing(t, cluster, clients, 'while the learner is gone')
     await learner.start(SHORT)
     await change(cluster, { kind: 'promote', member: 'n3' })
-    await goesOn(t, cluster, clients, 'with n3')
+    await assertServing(t, cluster, clients, 'with n3')
 
     await change(cluster, adding('n4'))
     await cluster.join('n4', SHORT)
@@ -120,11 +120,11 @@ export function killMidway(seed: number): void {
     await moment()
     await leader.kill()
     await promoted
-    await goesOn(t, cluster, clients, 'without the leader that began the change')
+    await assertServing(t, cluster, clients, 'without the leader that began the change')
     t.equal(voters(cluster), 'n1,n2,n3,n4')
     await leader.start(SHORT)
     await add(cluster, 'n5')
-    await goesOn(t, cluster, clients, 'with n5')
+    await assertServing(t, cluster, clients, 'with n5')
 
     const [bystander, gone] = cluster.followers as [Member, Member]
     const removed = change(cluster, { kind: 'remove', member: gone.id })
@@ -133,7 +133,7 @@ export function killMidway(seed: number): void {
     await removed
     await cluster.run(50)
     await stop(cluster, gone)
-    await goesOn(t, cluster, clients, 'without a follower, and one that was killed meanwhile')
+    await assertServing(t, cluster, clients, 'without a follower, and one that was killed meanwhile')
     await bystander.start(SHORT)
 
     await cluster.settled()
@@ -142,15 +142,15 @@ export function killMidway(seed: number): void {
     await moment()
     await last.kill()
     await leaves
-    await goesOn(t, cluster, clients, 'without the leader, killed while it was removed')
+    await assertServing(t, cluster, clients, 'without the leader, killed while it was removed')
     t.same(voters(cluster).split(','), cluster.living.map(({ id }) => id).sort())
     t.equal(cluster.living.length, 3)
     for (let left = 2; left >= 1; left--) {
       await remove(t, cluster, cluster.leader)
-      await goesOn(t, cluster, clients, `${left} left`)
+      await assertServing(t, cluster, clients, `${left} left`)
     }
-    await judged(t, cluster, clients)
-    await startsAgain(t, cluster)
+    await checkHistory(t, cluster, clients)
+    await assertRestarts(t, cluster)
     await cluster.close()
   })
 }
@@ -166,14 +166,14 @@ export const joinLate = (): unknown =>
       await change(cluster, { kind: 'promote', member: id })
       await cluster.run(900)
     }
-    const [founder] = cluster.members
-    await remove(t, cluster, founder!)
-    await goesOn(t, cluster, clients, 'without the original member')
+    const [original] = cluster.members
+    await remove(t, cluster, original!)
+    await assertServing(t, cluster, clients, 'without the original member')
     await change(cluster, adding('n4'))
     await cluster.join('n4')
-    await goesOn(t, cluster, clients, 'with a learner that replayed the whole log')
+    await assertServing(t, cluster, clients, 'with a learner that replayed the whole log')
     await change(cluster, { kind: 'promote', member: 'n4' })
     t.equal(voters(cluster), 'n2,n3,n4')
-    await judged(t, cluster, clients)
+    await checkHistory(t, cluster, clients)
     await cluster.close()
   })

@@ -13,16 +13,16 @@ import type { Cluster, Member } from './cluster.js'
 import { acquire, release, renew } from './commands.js'
 
 /** The average delay between two requests of one client. */
-const PACE_MS = 4
+const INTERVAL_MS = 4
 /** A running member that has not replied after this time fails the test. */
-const PATIENCE_MS = 5_000
+const TIMEOUT_MS = 5_000
 
 /** Contended lease and register names, with the prefixes that the checkers expect. */
 const NAMES = [...[0, 1, 2].map((n) => `${PREFIX.lease}all/long-${n}`), ...[0, 1].map((n) => `${PREFIX.register}${n}`)]
 
 export class ResizedClients {
   readonly recorder: Recorder
-  readonly looks: ChaosLook[] = []
+  readonly reads: ChaosLook[] = []
   /** The number of writes that each member has acknowledged. */
   readonly served = new Map<Member, number>()
   /** The longest gap between two acknowledgements, over all clients. */
@@ -45,19 +45,19 @@ export class ResizedClients {
   /** Stops sending requests, and resolves once all clients have finished. */
   async stop(): Promise<void> {
     this.#stopped = true
-    await this.#cluster.until(this.#done, 2 * PATIENCE_MS)
+    await this.#cluster.until(this.#done, 2 * TIMEOUT_MS)
   }
 
   async #runClient(number: number): Promise<void> {
     const random = seeded(this.#cluster.seed * 100 + number)
     for (let turn = 1; !this.#stopped; turn++) {
-      await this.#sleep(PACE_MS * (0.5 + random()))
+      await this.#sleep(INTERVAL_MS * (0.5 + random()))
       const name =
         random() < 0.3 ? `${PREFIX.lease}own-${number}/long-${turn}` : NAMES[Math.floor(random() * NAMES.length)]!
       const holder = `client-${number}/${turn}`
       const request = { scope: `s:${number.toString(16).padStart(4, '0')}`, key: turn, lowest: turn, knownMs: 0 }
-      const wish = acquire(name, holder, { ttlMs: ttlMsOf(name), request })
-      const grant = await this.#send({ op: 'acquire', name, holder }, wish, random)
+      const command = acquire(name, holder, { ttlMs: ttlMsOf(name), request })
+      const grant = await this.#send({ op: 'acquire', name, holder }, command, random)
       if (grant?.kind !== 'granted') continue
       const { token } = grant
       if (random() < 0.5) await this.#read(name, random)
@@ -68,7 +68,7 @@ export class ResizedClients {
         renewals > 0 && known;
         renewals--
       ) {
-        await this.#sleep(PACE_MS)
+        await this.#sleep(INTERVAL_MS)
         const renewed = await this.#send(
           { op: 'renew', name, holder, token },
           asHolder(renew(name, token), holder),
@@ -82,17 +82,21 @@ export class ResizedClients {
   }
 
   /** Sends a command to random members until one executes it. Returns null if the outcome stays unknown. */
-  async #send(wish: Wish, command: Parameters<Member['ask']>[0], random: () => number): Promise<Outcome | null> {
-    const one: Recorded = this.recorder.sending(wish)
+  async #send(
+    operation: Wish,
+    command: Parameters<Member['submit']>[0],
+    random: () => number,
+  ): Promise<Outcome | null> {
+    const one: Recorded = this.recorder.sending(operation)
     for (let attempt = 1; ; attempt++) {
       const member = this.#randomMember(random)
-      const reply = await this.#reply(member, member.ask(command, attempt).last)
+      const reply = await this.#reply(member, member.submit(command, attempt).last)
       const outcome = reply === null || inDoubt(reply) ? null : this.recorder.answered(one, reply)
       if (outcome !== null) return this.#acknowledged(member, outcome)
       // After an unknown outcome, a client either gives up or retries the same request.
       if (reply === null && random() < 0.5) return null
       if (reply !== null && inDoubt(reply) && random() < 0.5) return null
-      await this.#sleep(2 * PACE_MS)
+      await this.#sleep(2 * INTERVAL_MS)
       this.recorder.again(one)
     }
   }
@@ -109,14 +113,14 @@ export class ResizedClients {
   /** Resolves to null if the member's process dies first. */
   async #reply(member: Member, last: Promise<Reply>): Promise<Reply | null> {
     const { clock } = member
-    const untilMs = this.recorder.now() + PATIENCE_MS
+    const untilMs = this.recorder.now() + TIMEOUT_MS
     let reply: Reply | null = null
-    void last.then((came) => (reply = came))
+    void last.then((result) => (reply = result))
     for (;;) {
       await Promise.race([last, this.#sleep(50)])
       if (reply !== null) return reply
       if (clock.dead || member.clock !== clock) return null
-      if (this.recorder.now() > untilMs) throw new Error(`${member.id} has not answered for ${PATIENCE_MS} ms`)
+      if (this.recorder.now() > untilMs) throw new Error(`${member.id} has not answered for ${TIMEOUT_MS} ms`)
     }
   }
 
@@ -126,7 +130,7 @@ export class ResizedClients {
     try {
       await Promise.race([
         replica.readBarrier(),
-        this.#sleep(PATIENCE_MS).then(() => Promise.reject(new ProtocolError('NO_QUORUM', 'late'))),
+        this.#sleep(TIMEOUT_MS).then(() => Promise.reject(new ProtocolError('NO_QUORUM', 'late'))),
       ])
     } catch (error) {
       if (error instanceof ProtocolError) return
@@ -134,7 +138,7 @@ export class ResizedClients {
     }
     const view = replica.state.lease(name)
     const answeredMs = this.recorder.now()
-    this.looks.push({ name, token: view?.[2] ?? null, holder: view?.[1] ?? null, sentMs, answeredMs })
+    this.reads.push({ name, token: view?.[2] ?? null, holder: view?.[1] ?? null, sentMs, answeredMs })
   }
 
   #randomMember(random: () => number): Member {
@@ -152,17 +156,17 @@ const inDoubt = ({ code }: Reply) => code === ERRORS.OUTCOME_UNKNOWN.wire
 
 /** Requests a membership change from the current leader, and retries until it is complete. */
 export async function change(cluster: Cluster, wanted: MembershipChange): Promise<void> {
-  for (let asked = 0; asked < 200; asked++) {
+  for (let attempt = 0; attempt < 200; attempt++) {
     const { leader } = cluster
     let answer: { readonly code: string } | null = null
-    const asking = leader.replica.changeMembers(wanted).then(
+    const request = leader.replica.changeMembers(wanted).then(
       () => (answer = { code: 'OK' }),
       (error: unknown) => {
         if (!(error instanceof ProtocolError)) throw error
         answer = { code: error.code }
       },
     )
-    asking.catch(() => {})
+    request.catch(() => {})
     for (let ms = 0; answer === null && !leader.clock.dead && ms < 20_000; ms++) await cluster.run(1)
     const code = (answer as { readonly code: string } | null)?.code
     if (code === 'OK') return

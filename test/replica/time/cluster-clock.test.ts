@@ -32,17 +32,17 @@ t.test(
           realMs += Math.max(0, ms)
           livedMs += Math.min(Math.max(0, ms), STALL_MS_MAX)
           if (!close) {
-            cluster.gather()
+            cluster.advance()
             continue
           }
-          const stamp = cluster.stamp()
-          if (stamp < last || !Number.isSafeInteger(stamp)) return false
-          if (stamp > base + realMs + 1e-6) return false
+          const timestamp = cluster.timestamp()
+          if (timestamp < last || !Number.isSafeInteger(timestamp)) return false
+          if (timestamp > base + realMs + 1e-6) return false
           // A lease granted at one timestamp must not expire early by a later one. Only rounding may be caught up.
-          if (stamp - before.stamp > realMs - before.realMs + 1) return false
-          before = { stamp, realMs }
-          if (stamp > base + livedMs + 1e-6 || stamp < base + livedMs - 1 - 1e-6) return false
-          last = stamp
+          if (timestamp - before.stamp > realMs - before.realMs + 1) return false
+          before = { stamp: timestamp, realMs }
+          if (timestamp > base + livedMs + 1e-6 || timestamp < base + livedMs - 1 - 1e-6) return false
+          last = timestamp
         }
         return true
       }),
@@ -58,26 +58,26 @@ t.test('fractions of a millisecond are carried over', async (t) => {
   cluster.lead(clusterMs(500))
   for (let i = 0; i < 10_000; i++) {
     clock.advance(0.25)
-    cluster.stamp()
+    cluster.timestamp()
   }
-  t.equal(cluster.stamp(), 500 + 2_500)
+  t.equal(cluster.timestamp(), 500 + 2_500)
 })
 
 t.test('elapsed time starts at the election, and only the leader assigns timestamps', async (t) => {
   const clock = new VirtualClock()
   const cluster = new ClusterClock(clock, () => true)
-  t.throws(() => cluster.stamp(), /leader/)
+  t.throws(() => cluster.timestamp(), /leader/)
   clock.advance(50)
   cluster.lead(clusterMs(7))
-  t.equal(cluster.stamp(), 7)
+  t.equal(cluster.timestamp(), 7)
   clock.advance(40)
-  t.equal(cluster.stamp(), 47)
+  t.equal(cluster.timestamp(), 47)
   cluster.follow()
   clock.advance(40)
-  t.equal(cluster.gather(), 0)
-  t.throws(() => cluster.stamp(), /leader/)
+  t.equal(cluster.advance(), 0)
+  t.throws(() => cluster.timestamp(), /leader/)
   cluster.lead(clusterMs(60))
-  t.equal(cluster.stamp(), 60, 'the time between two terms is not counted')
+  t.equal(cluster.timestamp(), 60, 'the time between two terms is not counted')
 })
 
 t.test('cluster time keeps up on a CPU-starved leader', async (t) => {
@@ -86,9 +86,9 @@ t.test('cluster time keeps up on a CPU-starved leader', async (t) => {
   cluster.lead(clusterMs(0))
   for (let i = 0; i < 100; i++) {
     clock.stall(40 + ((i * 97) % 250))
-    cluster.gather()
+    cluster.advance()
   }
-  t.equal(cluster.stamp(), Math.floor(clock.monotonicMs() - 1_000))
+  t.equal(cluster.timestamp(), Math.floor(clock.monotonicMs() - 1_000))
 })
 
 t.test('a pause of an hour advances cluster time by one election timeout', async (t) => {
@@ -96,8 +96,8 @@ t.test('a pause of an hour advances cluster time by one election timeout', async
   const cluster = new ClusterClock(clock, () => true)
   cluster.lead(clusterMs(0))
   clock.stall(3_600_000)
-  t.equal(cluster.gather(), STALL_MS_MAX)
-  t.equal(cluster.stamp(), STALL_MS_MAX)
+  t.equal(cluster.advance(), STALL_MS_MAX)
+  t.equal(cluster.timestamp(), STALL_MS_MAX)
 })
 
 t.test('time without a quorum is not counted', async (t) => {
@@ -106,11 +106,11 @@ t.test('time without a quorum is not counted', async (t) => {
   const cluster = new ClusterClock(clock, () => fresh)
   cluster.lead(clusterMs(0))
   clock.advance(50)
-  t.equal(cluster.gather(), 50)
+  t.equal(cluster.advance(), 50)
   fresh = false
   clock.advance(50)
-  t.equal(cluster.gather(), 0)
+  t.equal(cluster.advance(), 0)
   fresh = true
   clock.advance(10)
-  t.equal(cluster.stamp(), 60, 'it is not caught up later')
+  t.equal(cluster.timestamp(), 60, 'it is not caught up later')
 })
