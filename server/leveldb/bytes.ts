@@ -1,9 +1,9 @@
-/** What LevelDB's files share: numbers in as few bytes as they need, and masked checksums. Reading beyond an end is a RangeError. */
+/** Encodings shared by LevelDB's file formats: varints and masked checksums. */
 import { crc32c } from '../storage/index.js'
 
 const MASK_DELTA = 0xa282ead8
 
-/** Reads a range of bytes from front to end. */
+/** Reads a byte range sequentially. Reading past its end throws a RangeError. */
 export class LevelBytes {
   readonly #bytes: Uint8Array
   readonly #end: number
@@ -19,39 +19,39 @@ export class LevelBytes {
     return this.at >= this.#end
   }
 
-  /** Seven bits a byte, the lowest first. Exact below 2^53. */
+  /** Reads an unsigned LEB128 varint. Throws a RangeError unless it is below 2^53. */
   varint(): number {
     let value = 0
     for (let scale = 1; ; scale *= 128) {
-      if (this.done) throw new RangeError('a number ends early')
+      if (this.done) throw new RangeError('truncated varint')
       const byte = this.#bytes[this.at]!
       this.at += 1
       value += (byte & 127) * scale
       if (byte < 128) break
     }
-    if (!Number.isSafeInteger(value)) throw new RangeError('a number is too large')
+    if (!Number.isSafeInteger(value)) throw new RangeError('varint is too large')
     return value
   }
 
   skip(count: number): void {
-    if (this.at + count > this.#end) throw new RangeError('bytes end early')
+    if (this.at + count > this.#end) throw new RangeError('unexpected end of data')
     this.at += count
   }
 
-  /** Passes over bytes with their count in front. */
+  /** Skips a length-prefixed byte string. */
   skipCounted(): void {
     this.skip(this.varint())
   }
 }
 
-/** Whether the four bytes at `where` are the masked checksum of `bytes[from, to)`. */
+/** Whether the four bytes at `checksumAt` are the masked checksum of `bytes[from, to)`. */
 export function isChecked(bytes: Uint8Array, from: number, to: number, where: number): boolean {
   const checksum = crc32c(bytes, from, to)
   const masked = (((checksum >>> 15) | (checksum << 17)) + MASK_DELTA) | 0
   return masked === (u32(bytes, where) | 0)
 }
 
-/** Lowest byte first. */
+/** Reads a little-endian 32-bit integer. */
 export function u32(bytes: Uint8Array, at: number): number {
   return (bytes[at]! | (bytes[at + 1]! << 8) | (bytes[at + 2]! << 16) | (bytes[at + 3]! << 24)) >>> 0
 }

@@ -1,6 +1,7 @@
 /**
- * The real Disk: LevelDB through `level`, and small files through node:fs, in one directory that one process has at a time.
- * LevelDB's own lock guards it; a second open within this process would drop that lock, so it never gets that far.
+ * The production Disk: a directory with a LevelDB and a few small files, owned by one process at a time.
+ * LevelDB's lock keeps other processes out. A second open in the same process would release that lock, so it is
+ * rejected before it reaches LevelDB.
  */
 import { close, constants, fdatasync, open as openFd, read, writeSync } from 'node:fs'
 import { open, readdir, readFile, realpath, rename, rm, stat, statfs, writeFile } from 'node:fs/promises'
@@ -14,17 +15,17 @@ import { makeFolder } from './make-directory.js'
 import { verifyTables } from './verify-tables.js'
 import { LevelVolume } from './volume.js'
 
-/** Directories that this process has open. */
+/** Real paths of the directories that this process has open. */
 const taken = new Set<string>()
 
-/** A file that is being replaced. One that a crash left behind is of no meaning. */
+/** Suffix of a file that is being replaced. One left behind by a crash is ignored. */
 const TEMPORARY = '.tmp'
 
 const fs = { close: promisify(close), fdatasync: promisify(fdatasync), open: promisify(openFd), read: promisify(read) }
 
 export class LevelDisk implements Disk {
   readonly path: string
-  #taken: string | null = null
+  #claimedPath: string | null = null
   #volume: LevelVolume | null = null
 
   constructor(path: string) {
@@ -36,47 +37,47 @@ export class LevelDisk implements Disk {
       const path = join(this.path, VOLUME_NAME)
       if (options.create) await makeFolder(path)
       const current = await exists(join(path, 'CURRENT'))
-      if (options.create && current) throw new StorageError('EXISTS', `There is a volume in ${this.path} already.`)
+      if (options.create && current) throw new StorageError('EXISTS', `${this.path} already contains a volume.`)
       if (!options.create && !current) {
         throw new StorageError('MISSING_FILES', `${join(path, 'CURRENT')} is missing.`)
       }
-      await this.#take()
+      await this.#claim()
       try {
         if (await isLocked(path)) throw new StorageError('IN_USE', `The data directory ${this.path} is in use.`)
-        // Before LevelDB opens it: it merges tables at once, and would write anew what is damaged as if it were whole.
+        // Verify first: LevelDB compacts on open, and would rewrite corrupt data with valid checksums.
         if (options.salvage !== true) await verifyTables(path)
         this.#volume = await LevelVolume.open(path, options, {
           closing: () => rm(join(this.path, OWNER_FILE), { force: true }).catch(() => {}),
-          closed: () => this.#give(),
+          closed: () => this.#release(),
         })
       } catch (error) {
-        this.#give()
-        throw await this.#named(diskRefusal(error, this.path))
+        this.#release()
+        throw await this.#withOwnerPid(diskRefusal(error, this.path))
       }
-      // For people: a refusal names this process by it. Nothing depends on it.
+      // Best effort: the owner file only supplies the pid for IN_USE messages.
       await writeFile(join(this.path, OWNER_FILE), `${process.pid}\n`).catch(() => {})
       return this.#volume
     })
   }
 
   /** Marks the directory as open in this process. */
-  async #take(): Promise<void> {
+  async #claim(): Promise<void> {
     const real = await realpath(this.path)
     if (taken.has(real)) {
-      throw new StorageError('IN_USE', `The data directory ${this.path} is in use by this very process.`)
+      throw new StorageError('IN_USE', `The data directory ${this.path} is already open in this process.`)
     }
     taken.add(real)
-    this.#taken = real
+    this.#claimedPath = real
   }
 
-  #give(): void {
-    if (this.#taken !== null) taken.delete(this.#taken)
-    this.#taken = null
+  #release(): void {
+    if (this.#claimedPath !== null) taken.delete(this.#claimedPath)
+    this.#claimedPath = null
     this.#volume = null
   }
 
-  /** Names the process that has the directory. */
-  async #named(refusal: StorageError): Promise<StorageError> {
+  /** Adds the owner's pid to an IN_USE error, if the owner file has one. */
+  async #withOwnerPid(refusal: StorageError): Promise<StorageError> {
     if (refusal.code !== 'IN_USE') return refusal
     const owner = await readFile(join(this.path, OWNER_FILE), 'utf8').catch(() => '')
     if (!/^\d+\n$/.test(owner)) return refusal
@@ -150,7 +151,7 @@ export class LevelDisk implements Disk {
   }
 }
 
-/** Unsynced writes are made at once: they only reach the page cache, in a hundredth of a thread's round trip. */
+/** Writes are synchronous: they only reach the page cache, which takes about 1% of a thread pool round trip. */
 async function openSlots(path: string, directory: string): Promise<Slots> {
   const fd = await fs.open(path, constants.O_RDWR)
   let closed = false
@@ -188,7 +189,7 @@ async function exists(path: string): Promise<boolean> {
   }
 }
 
-/** Errors of the system become refusals that say what to do. */
+/** Runs `work` and translates any system error into a StorageError. */
 async function guarded<T>(path: string, work: () => Promise<T>): Promise<T> {
   try {
     return await work()

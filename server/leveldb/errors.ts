@@ -1,19 +1,19 @@
-/** What an error of the system or of LevelDB means for a data directory. */
+/** Translates system and LevelDB errors into StorageErrors. */
 import { type RefusalCode, StorageError } from '../storage/index.js'
 
-/** In LevelDB's texts, and as the system's codes. The first one that is found counts. */
+/** Patterns for errno codes and LevelDB messages. The first match wins. */
 const MEANINGS: readonly [RegExp, RefusalCode, string][] = [
   [/LEVEL_LOCKED/, 'IN_USE', 'is in use by another process'],
-  [/ENOSPC|EDQUOT|No space left|Disk quota/, 'DISK_FULL', 'is on a volume that is full'],
+  [/ENOSPC|EDQUOT|No space left|Disk quota/, 'DISK_FULL', 'is on a disk that is full'],
   [/EACCES|EPERM|EROFS|Permission denied|Read-only|not permitted/, 'READ_ONLY', 'cannot be written'],
-  [/ENOENT.*mkdir/, 'READ_ONLY', 'cannot be made'],
+  [/ENOENT.*mkdir/, 'READ_ONLY', 'cannot be created'],
   [/ENOTDIR|EEXIST|Not a directory/, 'NOT_OURS', 'is not a directory'],
-  [/missing files|No such file|ENOENT/, 'MISSING_FILES', 'lacks files'],
-  // LevelDB maps its tables into memory: one that is too short is an invalid argument.
+  [/missing files|No such file|ENOENT/, 'MISSING_FILES', 'is missing files'],
+  // LevelDB memory-maps its tables, so it reports a truncated one as an invalid argument.
   [/LEVEL_CORRUPTION|Corruption|\.ldb: Invalid argument|does not match existing comparator/, 'DAMAGED', 'is damaged'],
 ]
 
-/** The refusal that an error amounts to; refusals stay as they are. */
+/** Converts an error from the data directory at `path`. A StorageError is returned unchanged. */
 export function diskRefusal(error: unknown, path: string): StorageError {
   if (error instanceof StorageError) return error
   const { text, reason } = describe(error)
@@ -22,7 +22,7 @@ export function diskRefusal(error: unknown, path: string): StorageError {
   return new StorageError(code, `The data directory ${path} ${what} (${reason}).`, { cause: error })
 }
 
-/** Codes and messages down the chain of causes, to search in; and the innermost message, to show. */
+/** Returns the codes and messages of the whole cause chain for matching, and the innermost message for display. */
 function describe(error: unknown): { text: string; reason: string } {
   let text = ''
   let reason = String(error)
@@ -30,6 +30,6 @@ function describe(error: unknown): { text: string; reason: string } {
     text += `${(at as NodeJS.ErrnoException).code ?? ''} ${at.message}\n`
     reason = at.message
   }
-  // Names that damage made up may hold anything.
+  // A file name read from corrupt data can contain any bytes.
   return { text, reason: reason.replace(/[^\x20-\x7e]/g, '?') }
 }

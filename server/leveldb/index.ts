@@ -1,2 +1,2 @@
-/** LevelDB behind the port Disk. */
+/** The LevelDB implementation of the Disk interface. */
 export { LevelDisk } from './disk.js'

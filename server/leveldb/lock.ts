@@ -1,7 +1,7 @@
 /**
- * Whether some process holds LevelDB's lock, as the kernel lists it. LevelDB itself says so only when it opens, and by then its tables
- * have been read: a directory in use would be judged by files that belong to somebody else. This only looks: where it sees
- * nothing (another system, a filesystem under another name in the list) LevelDB's own lock decides, a little later.
+ * Detects from /proc/locks whether a process holds LevelDB's lock. LevelDB reports that only on open, after the tables
+ * have been verified, so a directory in use could be reported as corrupt while its owner rewrites them. The check is
+ * advisory: if it finds nothing (not Linux, or the device is listed under another number), LevelDB's lock decides.
  */
 import { readFile, stat } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -15,7 +15,7 @@ export async function isLocked(path: string): Promise<boolean> {
   }
 }
 
-/** `locks` as of proc(5): `1: POSIX  ADVISORY  WRITE 17394 fe:00:2213034 0 EOF`; who only waits has an arrow in front. */
+/** Parses proc(5) lines such as `1: POSIX  ADVISORY  WRITE 17394 fe:00:2213034 0 EOF`. Waiters are marked `->`. */
 export function listed(locks: string, dev: bigint, ino: bigint): boolean {
   const major = ((dev >> 8n) & 0xfffn) | ((dev >> 32n) & ~0xfffn)
   const minor = (dev & 0xffn) | ((dev >> 12n) & ~0xffn)

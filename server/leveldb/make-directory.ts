@@ -1,6 +1,6 @@
 /**
- * Makes a folder and those above it. Node's own `mkdir` with `recursive` tries for ever, at full speed, where the folder above is there and
- * nothing can be made in it: it was deleted under a shell that stands in it, or belongs to an automounter or to /proc.
+ * Creates a directory and its parents. Node's recursive `mkdir` spins forever if the parent exists but nothing can be
+ * created in it: a deleted working directory, an automount point, or /proc.
  */
 import { mkdir, stat } from 'node:fs/promises'
 import { dirname } from 'node:path'
@@ -9,7 +9,7 @@ export async function makeFolder(path: string): Promise<void> {
   if (await isFolder(path)) return
   if (dirname(path) !== path) await makeFolder(dirname(path))
   await mkdir(path).catch(async (error) => {
-    // Somebody else may have made it meanwhile.
+    // Another process may have created it in the meantime.
     if (!(await isFolder(path))) throw error
   })
 }

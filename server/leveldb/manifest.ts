@@ -1,6 +1,6 @@
 /**
- * Which tables a LevelDB consists of, as its manifest says (doc/log_format.md, and the tags of db/version_edit.cc). Others may lie beside
- * them, half written when a process was killed: LevelDB removes those, and they must not be judged.
+ * Reads the set of live tables from a LevelDB manifest (doc/log_format.md; tags from db/version_edit.cc). A crash can
+ * leave other, half-written tables in the directory. LevelDB deletes those, so they must not be verified.
  */
 import { isChecked, LevelBytes } from './bytes.js'
 
@@ -21,7 +21,7 @@ const TAG = {
   previousLog: 9,
 } as const
 
-/** Numbers of the live tables, with their bytes. What follows a damaged record is not looked at: LevelDB refuses, or leaves it out, too. */
+/** Maps each live table's number to its size. Stops at a corrupt record, which LevelDB also rejects or drops. */
 export function liveTables(manifest: Uint8Array): ReadonlyMap<number, number> {
   const tables = new Map<number, number>()
   for (const record of records(manifest)) {
@@ -54,7 +54,7 @@ function* records(log: Uint8Array): Generator<Uint8Array> {
   }
 }
 
-/** Throws RangeError where the record is none. */
+/** Applies one version edit. Throws a RangeError if the record is malformed. */
 function applyEdit(record: Uint8Array, tables: Map<number, number>): void {
   const bytes = new LevelBytes(record)
   while (!bytes.done) {

@@ -1,26 +1,26 @@
 /**
- * What the thread that reads a LevelDB (scan-worker.ts) and the one that asked for it (worker-scan.ts) say to each other. Errors
- * travel as plain values: as such they keep their codes, by which a refusal knows what they mean.
+ * Messages between the scan worker (scan-worker.ts) and the main thread (worker-scan.ts). Errors are sent as plain
+ * objects, because structured cloning would drop the `code` that `translateError` matches on.
  */
 import type { PackedRows } from '../ports/index.js'
 
-/** What to read. Both threads have the same LevelDB open, under this very path. */
+/** The range to scan. Both threads must open the LevelDB under exactly the same path. */
 export interface Reading {
   readonly path: string
-  /** Keys as text; `gte <= key < lt`. */
+  /** Key bounds as strings: `gte <= key < lt`. */
   readonly gte: string
   readonly lt: string
   readonly chunkRows: number
   readonly chunkBytesMax: number
 }
 
-/** Chunks that may be on their way: while one is used, the next ones are read. */
+/** Maximum number of chunks that the worker reads ahead of the consumer. */
 export const CHUNKS_AHEAD = 4
 
-/** To the reader: one chunk is used up, or nothing more is wanted. */
+/** Sent to the worker: `more` when a chunk has been consumed, `stop` to cancel the scan. */
 export type Wish = 'more' | 'stop'
 
-/** From the reader. The last word is an end or a failure; without one the rows are not all there. */
+/** Sent by the worker. A scan is complete only if its last message is `end`. */
 export type Word = { readonly rows: PackedRows } | { readonly end: true } | { readonly failure: Failure }
 
 export interface Failure {

@@ -1,6 +1,6 @@
 /**
- * A thread that reads a range of a LevelDB which the process has open, and hands the rows over packed. Most of what reading a
- * million rows costs is the making of their objects: here it takes no time of the thread that serves. It never writes.
+ * Worker thread that scans a range of an already open LevelDB and sends the rows packed. It never writes. Allocating
+ * row objects is most of the cost of a large scan, and this keeps it off the main thread.
  */
 import { parentPort, workerData } from 'node:worker_threads'
 import { Level } from 'level'
@@ -20,7 +20,7 @@ port.on('message', (wish: Wish) => {
 
 const say = (word: Word, transferred: ArrayBuffer[] = []): void => port.postMessage(word, transferred)
 
-/** Resolves with whether all rows were read. */
+/** Resolves to true if the whole range was read, or to false if the scan was canceled. */
 async function read({ path, gte, lt, chunkRows, chunkBytesMax }: Reading): Promise<boolean> {
   const database = new Level<string, Value>(path, { multithreading: true, createIfMissing: false })
   await database.open()
@@ -32,7 +32,7 @@ async function read({ path, gte, lt, chunkRows, chunkBytesMax }: Reading): Promi
     for (;;) {
       const found = await next
       if (found.length === 0) return true
-      // While these are packed, and used, the next ones are read. Whoever stops never looks at them.
+      // Read ahead while this chunk is packed and consumed. A canceled scan never awaits the result.
       next = iterator.nextv(chunkRows)
       next.catch(() => {})
       while (allowed === 0 && !stopped) await new Promise<void>((resolve) => (wake = resolve))

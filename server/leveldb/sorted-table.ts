@@ -1,6 +1,6 @@
 /**
- * One sorted table of LevelDB, every byte of it held against the checksums that LevelDB wrote and does not verify here
- * (doc/table_format.md). Its blocks must lie side by side, from the first byte to the footer, so that nothing is left out.
+ * Verifies one LevelDB table (doc/table_format.md) against the checksums that LevelDB writes but does not check here.
+ * The blocks must be contiguous from the first byte to the footer, so that every byte is covered.
  */
 import { isChecked, LevelBytes, u32 } from './bytes.js'
 import { unpackSnappy } from './snappy.js'
@@ -8,11 +8,11 @@ import { unpackSnappy } from './snappy.js'
 const FOOTER_BYTES = 48
 const MAGIC_BYTES = 8
 const MAGIC = Buffer.from('57fb808b247547db', 'hex')
-/** Behind each block: how it is packed, and its checksum. */
+/** Each block is followed by its compression type and its checksum. */
 const TRAILER_BYTES = 5
 const PLAIN = 0
 const SNAPPY = 1
-/** Of a table's index. LevelDB's tables have 2 MiB, rarely some ten times that; their indexes a hundredth of it. */
+/** Limit on a decompressed index. Tables are 2 MiB, rarely tens of MiB, and an index is about 1% of its table. */
 const INDEX_BYTES_MAX = 268_435_456
 
 interface Place {
@@ -20,7 +20,7 @@ interface Place {
   readonly to: number
 }
 
-/** What is wrong with the table in `bytes[0, length)`, or null. */
+/** Describes the corruption in the table `bytes[0, length)`, or returns null if it is intact. */
 export function tableDamage(bytes: Uint8Array, length: number): string | null {
   try {
     return damageOf(bytes, length)
@@ -34,25 +34,25 @@ function damageOf(bytes: Uint8Array, length: number): string | null {
   const footer = length - FOOTER_BYTES
   if (footer < 0) return 'it is too short'
   const magic = length - MAGIC_BYTES
-  if (MAGIC.compare(bytes, magic, length) !== 0) return 'its end is not that of a table'
+  if (MAGIC.compare(bytes, magic, length) !== 0) return 'its magic number is wrong'
   const handles = new LevelBytes(bytes, footer, magic)
   const [meta, index] = [placeOf(handles), placeOf(handles)]
-  for (let at = handles.at; at < magic; at += 1) if (bytes[at] !== 0) return 'its footer is not as it was written'
-  // Who says where the other blocks are comes first.
+  for (let at = handles.at; at < magic; at += 1) if (bytes[at] !== 0) return 'its footer padding is not zero'
+  // Verify the two index blocks before trusting the handles in them.
   for (const place of [meta, index]) if (!isIntact(bytes, place, footer)) return broken(place)
   const others = [...places(bytes, index), ...places(bytes, meta)]
   let next = 0
   for (const place of others) {
-    if (place.from !== next) return `its blocks do not follow each other at ${next}`
+    if (place.from !== next) return `its blocks are not contiguous at offset ${next}`
     if (!isIntact(bytes, place, footer)) return broken(place)
     next = place.to + TRAILER_BYTES
   }
   const whole = meta.from === next && index.from === meta.to + TRAILER_BYTES && index.to + TRAILER_BYTES === footer
-  return whole ? null : `its blocks do not follow each other at ${next}`
+  return whole ? null : `its blocks are not contiguous at offset ${next}`
 }
 
 function broken({ from }: Place): string {
-  return `its block at ${from} fails its checksum`
+  return `the block at offset ${from} fails its checksum`
 }
 
 function placeOf(bytes: LevelBytes): Place {
@@ -64,22 +64,22 @@ function isIntact(bytes: Uint8Array, { from, to }: Place, end: number): boolean 
   return to + TRAILER_BYTES <= end && isChecked(bytes, from, to + 1, to + 1)
 }
 
-/** The places that a block of an index, known to be intact, names. */
+/** Yields the handles listed in an index block that has passed its checksum. */
 function* places(bytes: Uint8Array, { from, to }: Place): Generator<Place> {
   const packing = bytes[to]
-  if (packing !== PLAIN && packing !== SNAPPY) throw new RangeError(`packing ${packing} is unknown`)
+  if (packing !== PLAIN && packing !== SNAPPY) throw new RangeError(`unknown compression type ${packing}`)
   const stored = bytes.subarray(from, to)
   const block = packing === SNAPPY ? unpackSnappy(stored, INDEX_BYTES_MAX) : stored
-  if (block.length < 4) throw new RangeError('a block ends early')
+  if (block.length < 4) throw new RangeError('truncated block')
   const restarts = u32(block, block.length - 4)
   const rows = new LevelBytes(block, 0, block.length - 4 - 4 * restarts)
   while (!rows.done) {
-    // A row: how much of the last key it shares, the rest of its key, its value.
+    // Entry layout: shared key length, unshared key length, value length, key suffix, value.
     rows.varint()
     const [keyBytes, valueBytes] = [rows.varint(), rows.varint()]
     rows.skip(keyBytes)
     const value = rows.at
     yield placeOf(rows)
-    if (rows.at !== value + valueBytes) throw new RangeError('a value is not a place')
+    if (rows.at !== value + valueBytes) throw new RangeError('an index value is not a block handle')
   }
 }

@@ -1,9 +1,8 @@
 /**
- * Verifies the sorted tables of a LevelDB before it is opened, which opens, scans and merges damaged ones. A flipped byte
- * among rows that are no longer needed, or in a filter, is met by one start and not by another: where rows behind a range
- * are deleted, a scan of the range passes over them to the next one that is not; and a merge that meets the byte fails all
- * writes. So each table must be whole before anything builds on it. Nothing is written, and what LevelDB finds by itself
- * (a table or the manifest that is missing) is left to it.
+ * Verifies all live tables before LevelDB opens them, because LevelDB does not. Without this, a flipped byte in a
+ * filter or among obsolete rows would fail unpredictably: a scan can run past its range while it skips deleted rows,
+ * and a compaction that hits the byte fails all later writes. Nothing is written. A missing table or manifest is left
+ * for LevelDB to report.
  */
 import { open, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -11,10 +10,10 @@ import { StorageError } from '../storage/index.js'
 import { liveTables } from './manifest.js'
 import { tableDamage } from './sorted-table.js'
 
-/** While one table is checked, the next one is read. */
+/** The next table is read while the current one is verified. */
 const TABLES_AHEAD = 2
 
-/** Throws StorageRefusal where a table of the LevelDB at `path` is damaged. Memory: two tables at a time. */
+/** Throws a StorageError if a table of the LevelDB at `path` is corrupt. Holds two tables in memory at a time. */
 export async function verifyTables(path: string): Promise<void> {
   const manifest = await manifestOf(path)
   if (manifest === null) return
@@ -28,7 +27,7 @@ export async function verifyTables(path: string): Promise<void> {
   const fill = (): void => {
     while (ahead.length < TABLES_AHEAD && rest.length > 0) {
       const reading = read(...rest.shift()!)
-      // Whoever stops at a damage never looks at what was read ahead.
+      // This read is never awaited if an earlier table is corrupt.
       reading.catch(() => {})
       ahead.push(reading)
     }
@@ -42,14 +41,14 @@ export async function verifyTables(path: string): Promise<void> {
   }
 }
 
-/** The manifest that counts, or null where there is none. */
+/** Reads the manifest that CURRENT points to, or returns null if there is none. */
 async function manifestOf(path: string): Promise<Uint8Array | null> {
   const current = await unlessMissing(readFile(join(path, 'CURRENT'), 'utf8'))
   const name = /^(MANIFEST-\d+)\n$/.exec(current ?? '')?.[1]
   return name === undefined ? null : unlessMissing(readFile(join(path, name)))
 }
 
-/** The table's bytes, in `spare` where they fit; null where it is missing. Throws StorageRefusal where it is shorter than the manifest says. */
+/** Reads a table, into `spare` if it fits. Returns null if it is missing, and throws if it is shorter than `length`. */
 async function bytesOf(path: string, length: number, spare: Uint8Array | undefined): Promise<Uint8Array | null> {
   const file = await unlessMissing(open(path))
   if (file === null) return null
@@ -57,7 +56,7 @@ async function bytesOf(path: string, length: number, spare: Uint8Array | undefin
     const bytes = spare !== undefined && spare.length >= length ? spare : Buffer.allocUnsafeSlow(length)
     for (let at = 0; at < length; ) {
       const { bytesRead } = await file.read(bytes, at, length - at, at)
-      if (bytesRead === 0) throw damaged(path, `it has ${at} of its ${length} bytes`)
+      if (bytesRead === 0) throw damaged(path, `it is truncated to ${at} of ${length} bytes`)
       at += bytesRead
     }
     return bytes

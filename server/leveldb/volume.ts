@@ -1,4 +1,4 @@
-/** An ordered volume over LevelDB. Every commit is synced; nothing is ever written without it. */
+/** The Volume implementation on LevelDB. Every commit is synced. */
 import { dirname } from 'node:path'
 import { Level } from 'level'
 import type { Key, PackedRows, Value, Volume, VolumeBatch, VolumeRange, VolumeView } from '../ports/index.js'
@@ -12,26 +12,26 @@ const OPTIONS = {
   keyEncoding: 'view',
   valueEncoding: 'view',
   cacheSize: 16 * MIB,
-  // Readers in threads of their own share it. Other processes are kept out all the same.
+  // Lets scan workers share the database. Other processes are still locked out.
   multithreading: true,
 } as const
 
 /**
- * The log's entries come and go: in a large buffer most of them are gone before they are ever compacted. In one that is too large it takes
- * the disk long to write it down. Members write the same, so that buffers of one size would be full at the same moment; but
- * a majority is to be quick at any time.
+ * A large write buffer lets most log entries be trimmed before they are ever compacted, but too large a buffer takes
+ * long to flush. The size is randomized because all members write the same data: equal buffers would fill at the same
+ * moment and slow down the whole quorum.
  */
 const writeBufferBytes = () => Math.round(MIB * (12 + 8 * Math.random()))
 
-/** `level` is LevelDB itself where there is a file system, and says less of it than it can do. */
+/** On Node, `level` is classic-level, which has methods that the `Level` type omits. */
 type Database = Level<Uint8Array, Uint8Array> & {
-  /** Bytes of the tables that hold the range. */
+  /** Approximate size of the range on disk, in bytes. */
   approximateSize(from: Key, to: Key, options: { keyEncoding: 'view' }): Promise<number>
 }
 
-/** Now, or the moment of a view. */
+/** Reads from `snapshot` if it is set, and from the current state otherwise. */
 type Moment = { readonly snapshot?: ReturnType<Database['snapshot']> }
-/** How keys are read, and from where to where. */
+/** Key encoding and range of a scan. */
 interface Bounds<K> {
   readonly keyEncoding: 'view' | 'utf8'
   readonly gte: K
@@ -41,14 +41,14 @@ interface Bounds<K> {
 const WRITE = { sync: true } as const
 
 const SCAN_ROWS = 1_000
-/** Chunks of fewer rows are not read ahead. */
+/** Scans with smaller chunks do not read ahead. */
 const AHEAD_ROWS = 256
-/** Of what a scan reads ahead. */
+/** Maximum number of bytes that a scan buffers. */
 const SCAN_BYTES_MAX = 4 * MIB
-/** From about so many bytes on disk on, a thread of its own is worth its start. */
+/** Smallest range, in bytes on disk, that is worth the cost of starting a worker thread. */
 const APART_BYTES_MIN = 2 * MIB
 
-/** Called when the volume is about to give up its lock, and once it has. */
+/** Callbacks that run just before and just after the volume releases its lock. */
 export interface VolumeHooks {
   closing(): Promise<void>
   closed(): void
@@ -59,7 +59,7 @@ export class LevelVolume implements Volume {
   readonly #hooks: VolumeHooks
   /** The data directory. */
   readonly #path: string
-  readonly #apart = new Set<WorkerScan>()
+  readonly #workerScans = new Set<WorkerScan>()
   #closing: Promise<void> | null = null
 
   private constructor(database: Database, path: string, hooks: VolumeHooks) {
@@ -69,7 +69,7 @@ export class LevelVolume implements Volume {
   }
 
   static async open(path: string, options: { create: boolean }, hooks: VolumeHooks): Promise<LevelVolume> {
-    // Without `create`, LevelDB would make an empty database of a damaged one.
+    // `createIfMissing` must be off for an existing volume, or LevelDB would replace a damaged one with an empty one.
     const { create } = options
     const creating = { createIfMissing: create, errorIfExists: create }
     const database = new Level(path, { ...OPTIONS, ...creating, writeBufferSize: writeBufferBytes() }) as Database
@@ -101,23 +101,23 @@ export class LevelVolume implements Volume {
   async *#scanPacked(range: VolumeRange, keys: Bounds<string>): AsyncGenerator<PackedRows> {
     try {
       const bytes = await this.#database.approximateSize(range.from, range.to, { keyEncoding: 'view' })
-      if (bytes >= APART_BYTES_MIN) yield* this.#scanApart(range, keys)
+      if (bytes >= APART_BYTES_MIN) yield* this.#scanInWorker(range, keys)
       else for await (const rows of this.#scan<string>(range, keys, {})) yield packRows(rows)
     } catch (error) {
       throw diskRefusal(error, this.#path)
     }
   }
 
-  async *#scanApart({ chunkRows = SCAN_ROWS }: VolumeRange, { gte, lt }: Bounds<string>): AsyncGenerator<PackedRows> {
+  async *#scanInWorker({ chunkRows = SCAN_ROWS }: VolumeRange, { gte, lt }: Bounds<string>): AsyncGenerator<PackedRows> {
     if (this.#closing !== null) throw new Error('the volume is closed')
     const path = this.#database.location
     const reading = new WorkerScan({ path, gte, lt, chunkRows, chunkBytesMax: SCAN_BYTES_MAX })
-    this.#apart.add(reading)
+    this.#workerScans.add(reading)
     try {
       yield* reading.rows()
     } finally {
       await reading.close()
-      this.#apart.delete(reading)
+      this.#workerScans.delete(reading)
     }
   }
 
@@ -141,7 +141,7 @@ export class LevelVolume implements Volume {
       for (;;) {
         const rows = await next
         if (rows.length === 0) return
-        // While a large chunk is being worked on, the next one is read.
+        // Read the next chunk while the caller processes a large one.
         if (chunkRows >= AHEAD_ROWS) next = settledLater(iterator.nextv(chunkRows))
         yield rows
         if (chunkRows < AHEAD_ROWS) next = iterator.nextv(chunkRows)
@@ -176,7 +176,7 @@ export class LevelVolume implements Volume {
 
   async #close(): Promise<void> {
     await this.#hooks.closing()
-    await Promise.all([...this.#apart].map((reading) => reading.close()))
+    await Promise.all([...this.#workerScans].map((reading) => reading.close()))
     await this.#database.close()
     this.#hooks.closed()
   }
@@ -191,11 +191,11 @@ function textBounds({ from, to }: VolumeRange): Bounds<string> {
 }
 
 function textOf(bound: Key): string {
-  if (bound.some((byte) => byte > 0x7f)) throw new RangeError('a bound of keys read as text is ASCII')
+  if (bound.some((byte) => byte > 0x7f)) throw new RangeError('the bounds of a packed scan must be ASCII')
   return Buffer.from(bound).toString('latin1')
 }
 
-/** Whoever stops early never looks at what was read ahead. */
+/** Suppresses the unhandled rejection of a read-ahead that is never awaited because the caller stopped early. */
 function settledLater<T>(promise: Promise<T>): Promise<T> {
   promise.catch(() => {})
   return promise

@@ -1,6 +1,6 @@
 /**
- * Reads a range of a LevelDB in a thread of its own. Must never end as if it were complete where it is not, nor leave the
- * thread behind: as long as it lives, the LevelDB is open.
+ * Scans a LevelDB range in a worker thread. An incomplete scan must never look complete, and the worker must never be
+ * leaked, because it keeps the LevelDB open.
  */
 import { on } from 'node:events'
 import { Worker } from 'node:worker_threads'
@@ -9,36 +9,36 @@ import { errorOf, type Reading, type Wish, type Word } from './scan-messages.js'
 
 export class WorkerScan {
   readonly #worker: Worker
-  readonly #words: AsyncIterable<[Word]>
-  readonly #gone: Promise<unknown>
+  readonly #messages: AsyncIterable<[Word]>
+  readonly #exited: Promise<unknown>
 
   constructor(reading: Reading) {
-    // Flags of this process (a profiler's, a loader's) are not meant for it.
+    // Do not inherit this process's flags, such as a profiler or a loader.
     this.#worker = new Worker(new URL('./scan-worker.js', import.meta.url), { workerData: reading, execArgv: [] })
-    this.#words = on(this.#worker, 'message', { close: ['exit'] }) as AsyncIterable<[Word]>
-    this.#gone = new Promise((resolve) => this.#worker.once('exit', resolve))
-    // Whoever reads is told by the words' end. Nobody may read any more.
+    this.#messages = on(this.#worker, 'message', { close: ['exit'] }) as AsyncIterable<[Word]>
+    this.#exited = new Promise((resolve) => this.#worker.once('exit', resolve))
+    // `rows` reports a worker error. This listener keeps it from crashing the process when no one is reading.
     this.#worker.on('error', () => {})
   }
 
-  /** The rows, in key order. Called once. */
+  /** Yields the rows in key order. Call it only once. */
   async *rows(): AsyncGenerator<PackedRows> {
-    for await (const [word] of this.#words) {
+    for await (const [word] of this.#messages) {
       if ('failure' in word) throw errorOf(word.failure)
       if ('end' in word) return
       yield word.rows
-      this.#wish('more')
+      this.#send('more')
     }
-    throw new Error('the reading was cut short')
+    throw new Error('the scan worker exited before the end of the range')
   }
 
-  /** Resolves once the thread is gone. Safe to call twice, and while rows are read: that fails then. */
+  /** Resolves when the worker has exited. Idempotent. A scan in progress fails. */
   async close(): Promise<void> {
-    this.#wish('stop')
-    await this.#gone
+    this.#send('stop')
+    await this.#exited
   }
 
-  #wish(wish: Wish): void {
+  #send(wish: Wish): void {
     this.#worker.postMessage(wish)
   }
 }

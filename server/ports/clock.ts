@@ -1,20 +1,20 @@
-/** Time as rooms get it. Production wires real clocks in; the simulated world wires its own. */
+/** Clocks and timers. Production uses the system's; the simulator injects its own. */
 export interface Clock {
-  /** Milliseconds with fractions; never goes back; may stand still while the machine sleeps. */
+  /** Monotonic time in fractional milliseconds. It may stop while the machine is suspended. */
   monotonicMs(): number
-  /** Milliseconds since 1970; may jump. For people only. */
+  /** Unix time in milliseconds. It may jump, so use it only for display. */
   wallMs(): number
-  /** For how long the event loop has had nothing to do, in all. Left out in worlds where work takes no time. */
+  /** Total idle time of the event loop. Absent in simulations where work takes no time. */
   idleMs?(): number
-  /** Calls `task` once after at least `delayMs`, unless the returned function is called first. Does not keep a process alive. */
+  /** Runs `task` once, after at least `delayMs`. Returns a cancel function. Does not keep the process alive. */
   after(delayMs: number, task: () => void): () => void
   /**
-   * Calls `task` about every `periodMs`, until the returned function is called: never sooner, and up to `lateMs` later, where it waits for
-   * something else that wakes the process. Left out: a quarter of the period. Does not keep a process alive.
+   * Runs `task` about every `periodMs`: never early, and up to `lateMs` late (default: a quarter of the period) so that
+   * it can share a wakeup with other work. Returns a cancel function. Does not keep the process alive.
    */
   every(periodMs: number, task: () => void, lateMs?: number): () => void
-  /** Calls `task` once what runs now has come to its end, before anything else that has arrived is looked at. */
+  /** Runs `task` right after the current callback, before any pending I/O is handled. */
   next(task: () => void): void
-  /** Calls `task` once this turn of the loop has handled what had already arrived. */
+  /** Runs `task` after this event-loop iteration has handled its pending I/O. */
   soon(task: () => void): void
 }

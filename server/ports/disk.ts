@@ -1,35 +1,35 @@
 /**
- * One member's directory: an ordered key-value volume with atomic synced batches, and small plain files beside it.
- * Production: LevelDB and node:fs. The simulated world brings one that loses, tears, flips, fills up and hangs.
- * Every promise may reject; a rejected write leaves the volume in an unknown state, and the process must end.
+ * A member's data directory: an ordered key-value volume with atomic, synced batches, plus a few small files.
+ * Production uses LevelDB and node:fs. The simulator's disk can lose, tear and corrupt writes, fill up and hang.
+ * Any call may reject. A failed write leaves the volume in an unknown state, so the process must exit.
  */
 export type Key = Uint8Array
 export type Value = Uint8Array
 
 export interface Disk {
   /**
-   * Opens the volume. `create` makes a new one and refuses an existing one; without it a missing one is refused, and so is one
-   * that is damaged as a whole. `salvage` opens also that, where it can, for what is left in it.
+   * Opens the volume. With `create`, creates it and rejects if it exists. Without, rejects if it is missing or corrupt.
+   * With `salvage`, opens a corrupt volume if possible, so that its remaining rows can be read.
    */
   openVolume(options: { create: boolean; salvage?: boolean }): Promise<Volume>
-  /** The file's bytes, or null where there is no such file. */
+  /** Reads a file, or returns null if it does not exist. */
   readFile(name: string): Promise<Uint8Array | null>
-  /** Replaces the file as a whole: temporary file, fsync, rename, fsync of the directory. */
+  /** Replaces a file atomically: temporary file, fsync, rename, fsync of the directory. */
   replaceFile(name: string, bytes: Uint8Array): Promise<void>
-  /** Opens a fixed-size file for writes in place; made (and synced) with `initial` where it is missing and `create` is set. */
+  /** Opens a fixed-size file for in-place writes. With `create`, a missing one is durably created from `initial`. */
   openSlots(name: string, options: { create: boolean; initial: Uint8Array }): Promise<Slots>
-  /** Names in the directory, the volume's own folder included. */
+  /** Lists the directory's entries, including the volume's own folder. */
   list(): Promise<string[]>
-  /** Bytes that this process may still write to the volume, as the system tells. */
+  /** Free space available to this process, as the operating system reports it. */
   freeBytes(): Promise<number>
-  /** Gives up the directory (its lock, too). Safe to call twice. */
+  /** Closes the directory and releases its lock. Idempotent. */
   close(): Promise<void>
 }
 
 /** A small file that is written in place. */
 export interface Slots {
   read(): Promise<Uint8Array>
-  /** Null where it is done already. Afterwards the bytes are the caller's again. */
+  /** Returns null if the write finished synchronously. The caller may reuse `bytes` once it has finished. */
   write(offset: number, bytes: Uint8Array, options: { sync: boolean }): Promise<void> | null
   close(): Promise<void>
 }
@@ -41,34 +41,34 @@ export interface VolumeRange {
   readonly chunkRows?: number
 }
 
-/** Rows side by side in one buffer: each row's key, then its value, then the next row's key. */
+/** Rows packed into one buffer as key, value, key, value, and so on. */
 export interface PackedRows {
   readonly bytes: Uint8Array
-  /** Two numbers for each row: where its key ends, and where its value ends. */
+  /** Two offsets per row: the end of its key and the end of its value. */
   readonly ends: Int32Array
 }
 
 export interface VolumeReader {
   get(key: Key): Promise<Value | undefined>
-  /** Rows with `from <= key < to` in key order, or in reverse, in chunks of at most `chunkRows`. A consistent view of its start. */
+  /** Yields rows with `from <= key < to` as of the start of the scan, sorted, in chunks of at most `chunkRows`. */
   scan(range: VolumeRange): AsyncIterable<readonly (readonly [Key, Value])[]>
 }
 
-/** All rows as they stood at one moment, between two batches. */
+/** A point-in-time view of all rows, taken between two batches. */
 export interface VolumeView extends VolumeReader {
-  /** Safe to call twice. */
+  /** Idempotent. */
   close(): Promise<void>
 }
 
 export interface Volume extends VolumeReader {
   /**
-   * Rows as `scan` has them, in key order, at a third of its cost: for a million of them. A key that is not UTF-8 comes as another
-   * one. Bounds are ASCII.
+   * A forward `scan` at a third of the cost, for very large ranges. The bounds must be ASCII. Keys pass through UTF-8,
+   * so a key that is not valid UTF-8 comes back altered.
    */
   scanPacked(range: Omit<VolumeRange, 'reverse'>): AsyncIterable<PackedRows>
-  /** Of this very moment. To be closed: as long as it is open, what is replaced stays on disk. */
+  /** Takes a view of the current state. Close it, because overwritten rows stay on disk while it is open. */
   view(): VolumeView
-  /** A batch under construction. Nothing is visible, or durable, before its commit. */
+  /** Starts a batch. Nothing in it is visible or durable before its commit. */
   batch(): VolumeBatch
   close(): Promise<void>
 }

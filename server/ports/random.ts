@@ -1,4 +1,4 @@
-/** Randomness as rooms get it. */
+/** A source of randomness. The simulator injects a seeded one. */
 export interface Random {
   /** Uniform in [0, 1). */
   next(): number

@@ -1,6 +1,6 @@
-/** Counters and events as rooms emit them. In production they go to pino and prom-client (server/http/observability/telemetry.ts), in tests to arrays. */
+/** Metrics and log events. Production sends them to prom-client and pino; tests collect them in arrays. */
 
-/** Every gauge there is. Each has its help in server/http/observability/telemetry.ts, or nothing compiles: so none is set that nobody reads. */
+/** All gauge names. The compiler requires a HELP text for each in server/http/observability/telemetry.ts. */
 export type GaugeName =
   | 'ready'
   | 'leading'
@@ -32,40 +32,44 @@ export type GaugeName =
   | 'disk_low'
   | 'certificate_end_seconds'
 
-/** What a batch goes through. */
+/** The stages that a batch passes through. */
 export type Stage = 'intake' | 'queue' | 'apply' | 'reply'
 
 /**
- * Why a request was not let in, or not executed for its lateness. `busy`: as much was on its way as the member finishes soon. `share`: the
- * same, and most of it was this client's. `deadline`: its time was over, or would have been. `disk`: disks are nearly full. `bound`: a limit that
- * does not depend on load. `stopping`: the member shuts down.
+ * Why admission control rejected a request.
+ * - `busy`: the in-flight limit was reached.
+ * - `share`: the limit was reached, mostly by this client's requests.
+ * - `deadline`: the deadline had passed, or would have passed before the reply.
+ * - `disk`: disk space is low.
+ * - `bound`: a fixed limit that does not depend on load was reached.
+ * - `stopping`: the member is shutting down.
  */
 export type RefusalCause = 'busy' | 'share' | 'deadline' | 'disk' | 'bound' | 'stopping'
 
 /**
- * Why a connection was turned away: too many of them, or too many sessions. `slow`: it was closed, since nobody read what it was sent.
- * `credential`: a session or a request showed a wrong one.
+ * Why a connection was rejected or closed: too many `connections` or `sessions`, a `slow` peer that did not read its
+ * replies, or an invalid `credential`.
  */
 export type ConnectionRefusal = 'connections' | 'sessions' | 'slow' | 'credential'
 
 export interface Telemetry {
-  /** A process-wide fact worth a line: start, recovery, shutdown, refusal. */
+  /** Logs a process-level event, such as startup, recovery or shutdown. */
   log(level: 'debug' | 'info' | 'warn' | 'error', event: string, fields?: Readonly<Record<string, unknown>>): void
-  /** One finished unit of work of a client. Called once per request: keep it cheap. */
+  /** Counts a finished request. Called once per request, so keep it cheap. */
   request(op: string, outcome: string, reason: string): void
-  /** So many requests have come: once per frame, before any of them is judged. Each ends in `request`, whatever becomes of it. */
+  /** Counts arriving requests, once per frame and before admission. Each one later ends in a call to `request`. */
   received(count: number): void
-  /** The front door has refused a request; `request` is told, too. Called once per refusal: keep it cheap. */
+  /** Counts a rejection by admission control, in addition to `request`. Called once per rejection, so keep it cheap. */
   refused(workClass: string, cause: RefusalCause): void
   connectionRefused(reason: ConnectionRefusal): void
-  /** Seconds that a stage took. Once per batch, not per command. */
+  /** Records the duration of a stage, once per batch. */
   stage(stage: Stage, seconds: number): void
   gauge(name: GaugeName, value: number): void
-  /** One flush: its duration, and how many commands it made durable. */
+  /** Records a flush: its duration and the number of commands it made durable. */
   flush(seconds: number, commands: number): void
 }
 
-/** Drops everything. */
+/** Discards all telemetry. */
 export const silent: Telemetry = {
   log() {},
   request() {},

@@ -1,54 +1,54 @@
 /**
- * Links between members, as rooms get them. A link is one ordered, bounded stream in each direction; messages arrive whole, once and in
- * order, or the link goes down and what was on its way may be lost. Production: TCP. The simulated world brings one that
- * delays, loses, duplicates across links, parts and reconnects.
+ * Network links between members. A link is one ordered, bounded stream in each direction. Messages arrive whole, once
+ * and in order, unless the link goes down, in which case those in flight may be lost. Production uses TCP. The
+ * simulator's network can delay, drop, duplicate across links, partition and reconnect.
  */
 import type { PeerId } from '@leasehold/protocol'
 
-/** Each has its own bound, so that bulk never starves consensus. */
+/** Each channel has its own buffer limit, so that bulk transfers never starve consensus. */
 export const CHANNEL = {
-  /** Consensus. Small bound in time: what is late is worthless. */
+  /** Raft messages. The buffer is kept short, because a late message is useless. */
   raft: 1,
-  /** Batches of commands on their way to the leader, and refusals of them. */
+  /** Command batches forwarded to the leader, and their rejections. */
   forward: 2,
   /** Snapshots, in windowed chunks. */
   bulk: 3,
 } as const
 export type Channel = (typeof CHANNEL)[keyof typeof CHANNEL]
 
-/** Told of everything in the order in which it happens. */
+/** Receives transport events in the order in which they happen. */
 export interface TransportListener {
-  /** The bytes are the listener's from now on. */
+  /** The listener takes ownership of `bytes`. */
   message(from: PeerId, channel: Channel, bytes: Uint8Array): void
   linkUp(peer: PeerId): void
   /**
-   * After it, nothing of that link is told here any more. What was sent on it just before may still reach the peer until that notices, too,
-   * but never once a later link of the two is up there.
+   * The last event of a link. Messages sent just before may still reach the peer until it also notices, but never after
+   * a newer link between the two is up at the peer.
    */
   linkDown(peer: PeerId): void
-  /** There is room again on a channel of this peer, after a send was refused. */
+  /** The channel has buffer space again after `send` returned false. */
   room(peer: PeerId, channel: Channel): void
 }
 
 export interface Transport {
   start(listener: TransportListener): Promise<void>
   /**
-   * Whom to keep links with. Others are closed and refused; what was sent to them before still reaches them where it can. Addresses are
-   * `host:port`.
+   * Sets the peers to stay connected to, with `host:port` addresses. Other links are closed and rejected, after a
+   * best-effort delivery of what was already sent.
    */
   peers(all: readonly { readonly peer: PeerId; readonly address: string }[]): void
   /**
-   * False, with nothing sent, where there is no link, or the channel is full. The bytes must not change afterwards. What is sent within one
-   * turn of the loop travels together, unless it is flushed before.
+   * Queues a message, or returns false if there is no link or the channel is full. `bytes` must not change afterwards.
+   * Messages are written together at the end of the event-loop iteration, or at `flush`.
    */
   send(to: PeerId, channel: Channel, bytes: Uint8Array): boolean
-  /** What was sent leaves now, and not at the end of this turn of the loop: somebody waits for it, and the sender has more to do. Tells nothing. */
+  /** Writes queued messages now instead of at the end of the event-loop iteration. Does not call the listener. */
   flush(): void
   linked(peer: PeerId): boolean
-  /** What another member said, in words for people, that turns this one away now; null or left out: none does, as far as is known. */
+  /** The human-readable reason why a peer currently rejects this member. Null or absent if none is known to. */
   readonly refusal?: string | null
-  /** The cluster uses this format from now on: who does not speak it is refused with a word, and a link that stands with such a one ends. */
+  /** Sets the format that the cluster uses. Peers without support for it are disconnected and told why. */
   speakFrom(format: number): void
-  /** Safe to call twice. */
+  /** Idempotent. */
   close(): Promise<void>
 }

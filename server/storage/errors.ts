@@ -1,40 +1,38 @@
 /**
- * The one way in which storage refuses a data directory. A refusal never changes the directory, so that the next start
- * refuses it again, and its message always says what to do.
+ * Storage errors. Rejecting a data directory never modifies it, so the next start fails in the same way. Every
+ * StorageError message ends with advice for the operator.
  */
 
+const OR_ACCEPT_LOSS = 'or run `leasehold recover --accept-loss`, which lists what is lost and keeps the damaged files.'
 const ADVICE = {
-  IN_USE: 'Stop that process, or give this server a directory of its own (--data).',
+  IN_USE: 'Stop that process, or give this server its own directory (--data).',
   READ_ONLY: 'Make the directory writable for the user that runs the server, or choose another one (--data).',
-  NOT_FORMED: 'Start a server on it to form it, or choose another directory (--data).',
+  NOT_FORMED: 'Start a server on it to initialize it, or choose another directory (--data).',
   EXISTS: 'Choose an empty directory (--data).',
-  NOT_OURS: 'Choose the directory that this member wrote, or an empty one (--data).',
+  NOT_OURS: "Choose this member's own directory, or an empty one (--data).",
   OLDER_VERSION: 'Start the version of Leasehold that wrote it.',
   NEWER_VERSION: 'Start the version of Leasehold that wrote it, or a newer one.',
-  DAMAGED:
-    'Do not delete anything. Restore the directory from a backup; or run `leasehold recover --accept-loss`, which lists what is lost and keeps a copy.',
-  LOST_TAIL:
-    'What this member promised is gone. Restore the directory from a backup; or run `leasehold recover --accept-loss`, which lists what is lost and keeps a copy.',
-  MISSING_FILES:
-    'Put the missing file back from where it went; or run `leasehold recover --accept-loss`, which lists what is lost and keeps a copy.',
+  DAMAGED: `Do not delete anything. Restore the directory from a backup, ${OR_ACCEPT_LOSS}`,
+  LOST_TAIL: `Acknowledged writes are missing. Restore the directory from a backup, ${OR_ACCEPT_LOSS}`,
+  MISSING_FILES: `Put the missing file back, ${OR_ACCEPT_LOSS}`,
   BEHIND:
-    'Remove this member from the cluster and add it again with an empty directory: it learns everything from the others. Do not start it on this one.',
-  DISK_FULL: 'Make room on the volume and start again. Nothing that was acknowledged is lost.',
-  DISK_FAILED: 'Look at the cause and the system log for the state of the disk, then start again.',
-  UNFINISHED: 'Run the command again that was writing it, or choose another directory (--data).',
-  BAD_COPY: 'Use another one, or a whole copy of this one; nothing was changed.',
+    'Remove this member from the cluster and add it again with an empty directory; it will catch up from the others. Do not start it on this directory.',
+  DISK_FULL: 'Free up disk space and restart the server. No acknowledged write is lost.',
+  DISK_FAILED: 'Check the disk and the system log, then restart the server.',
+  UNFINISHED: 'Run the restore or recovery command again, or choose another directory (--data).',
+  BAD_COPY: 'Use an intact copy, or a different backup.',
   NOT_ALONE:
-    'Remove it from the cluster and add it again with an empty directory: it learns everything from the others. Where most of them are gone for good, begin anew with the directory that has the most.',
-  NOTHING_LOST: 'Nothing needs to be given up: start the server.',
+    'Remove it from the cluster and add it again with an empty directory; it will catch up from the others. If a majority is permanently lost, run `leasehold recover quorum` on the most up-to-date directory.',
+  NOTHING_LOST: 'There is nothing to recover: start the server.',
 } as const
 
 export type RefusalCode = keyof typeof ADVICE
 
-/** A data directory that cannot be used as it is. `code` is stable; `message` says what was found and what to do. */
+/** A data directory or backup that cannot be used. `code` is stable; `message` gives the problem and what to do. */
 export class StorageError extends Error {
-  override readonly name = 'StorageRefusal'
+  override readonly name = 'StorageError'
   readonly code: RefusalCode
-  /** What was found, without the advice. */
+  /** The problem alone, without the advice. */
   readonly found: string
 
   constructor(code: RefusalCode, found: string, options?: ErrorOptions) {
@@ -44,12 +42,12 @@ export class StorageError extends Error {
   }
 }
 
-/** One row, record or file that fails its checks. Whoever reads decides what that means: a refusal, or AUDIT_CORRUPT. */
+/** A row, record or file that fails verification. Callers turn it into a StorageError or AUDIT_CORRUPT. */
 export class CorruptionError extends Error {
-  override readonly name = 'Damage'
+  override readonly name = 'CorruptionError'
 }
 
-/** The refusal that an error met while opening amounts to. */
+/** Converts any error to a StorageError: DAMAGED for corruption, DISK_FAILED for an unknown error. */
 export function asRefusal(error: unknown): StorageError {
   if (error instanceof StorageError) return error
   const reason = error instanceof Error ? error.message : String(error)

@@ -1,6 +1,6 @@
 /**
- * The seam of storage/: one writer, one synced batch in flight, and everything that opening verified.
- * Whoever stages something calls flush(); whatever was staged until the flush starts travels in it, atomically.
+ * The Store interface: durable storage for the log, state and history, with one writer and one synced batch in flight.
+ * Callers stage changes and then call `flush`, which atomically writes everything staged so far.
  */
 import type { AuditEvent, AuditSeq, ChainedEvent, ClusterMs, LogIndex, Term } from '@leasehold/protocol'
 import type { Entry, StoredTable } from '../machine/index.js'
@@ -17,76 +17,75 @@ export interface Identity {
 
 export interface HardState {
   readonly term: Term
-  /** Any string: replication names peers as `member@directory`. */
+  /** An opaque string. Replication uses `member@directory`. */
   readonly votedFor: string | null
 }
 
-/** What opening found and verified. */
+/** The verified state of the directory when it was opened. */
 export interface Recovered {
   readonly identity: Identity
   readonly hardState: HardState
-  /** The tables given to openStore hold the state as of this index; replay what follows. */
+  /** The tables passed to openStore reflect this index. Later entries must be replayed. */
   readonly checkpointIndex: LogIndex
   readonly firstIndex: LogIndex
   readonly lastIndex: LogIndex
   readonly lastTimeMs: ClusterMs
-  /** For each term with entries in [firstIndex - 1, lastIndex]: its first index there, in order. Entry 0 has term 0. */
+  /** The first index of each term within [firstIndex - 1, lastIndex], in order. Entry 0 has term 0. */
   readonly terms: readonly { readonly term: Term; readonly from: LogIndex }[]
   /**
-   * The newest batch that was found. It only grows as long as a directory lives: whoever knows of a later one has seen this
-   * directory come back older than it was, and what it promised since is gone.
+   * Number of the last batch found. It only grows during a directory's lifetime, so a peer that has seen a higher one
+   * knows that the directory was rolled back and has lost acknowledged writes.
    */
   readonly flushes: number
-  /** Damage that takes nothing away that is needed, for people. */
+  /** Warnings about corruption that does not affect any required data. */
   readonly notices: readonly string[]
 }
 
 export interface Store {
   /** As of opening, or of the last snapshot that was installed. */
   readonly recovered: Recovered
-  /** The newest durable batch. */
+  /** Number of the last durable batch. */
   readonly flushes: number
   /**
-   * Entries in [from, to], verified, in order, in chunks, as they stand when the first chunk is asked for: writes may go on, and what they trim
-   * or replace is still handed out. So whoever reads above the commit index compares terms. Rejects with NotInLog where some are
-   * trimmed, or not durable yet.
+   * Yields the verified entries in [from, to] in chunks, from a view taken when the first chunk is requested. Entries
+   * that are trimmed or overwritten after that are still returned, so a caller reading above the commit index must
+   * compare terms. Rejects with NotInLogError if any of them is already trimmed or not yet durable.
    */
   entries(from: LogIndex, to: LogIndex): AsyncIterable<readonly Entry[]>
 
-  /** Stages new entries; an index at or below the last one replaces that suffix. */
+  /** Stages entries. If the first index is already in the log, they replace the suffix from there. */
   stageEntries(entries: readonly Entry[]): void
   stageHardState(state: HardState): void
   /**
-   * Chains the events (in order) and stages them as one segment. Those that a replay brings forth again must be handed over,
-   * too: they are compared with what is stored (StorageRefusal where they differ) and not staged again. Returns the new ones with
-   * their hashes.
+   * Hash-chains and stages events, and returns the new ones with their hashes. Events reproduced by replay must be
+   * passed in too: they are not staged again, but compared with the stored ones, and a mismatch throws a StorageError.
    */
   stageEvents(events: readonly AuditEvent[]): readonly ChainedEvent[]
   /**
-   * Takes the changes of all tables, as the state stands after `applied`, and stages them. Throws StorageRefusal where `applied` is
-   * beyond what opening found, and the replay has brought forth fewer events than are stored.
+   * Stages the changes of all tables, which must reflect entry `applied`. Throws a StorageError if `applied` is past
+   * the recovered log and replay has produced fewer events than are stored.
    */
   stageCheckpoint(applied: LogIndex, timeMs: ClusterMs): void
   /**
-   * Forgets entries below `first`; refused above the last synced checkpoint. What follows an open snapshot is kept for its
-   * receiver: returns where the log begins from now on.
+   * Deletes entries below `first`, except those that the receiver of an open snapshot needs, and returns the log's new
+   * first index. Throws if that would delete an entry above the synced checkpoint.
    */
   stageTrimLog(first: LogIndex): LogIndex
   stageTrimAudit(through: AuditSeq): void
-  /** True while something is staged that no flush has taken yet. */
+  /** True if there are staged changes that no flush has taken yet. */
   readonly staged: boolean
   readonly flushing: boolean
-  /** A write has failed: the process is about to end, and nobody may hear anything any more. */
+  /** True after a failed write. The process is about to exit and must not send any more replies. */
   readonly failed?: boolean
   /**
-   * Starts writing what is staged as one synced batch, and calls `done` once it is durable. Never while another is in
-   * flight. A failure calls `fatal` (given at opening) and never `done`: the process must end.
+   * Writes all staged changes as one synced batch, and calls `done` when it is durable. No other flush may be in
+   * flight. On failure it calls `StoreOptions.fatal` instead of `done`, and the process must exit.
    */
   flush(done: () => void): void
 
-  /** Events after `after` in order, at most `limit`, of one name, of a prefix, or all. Includes staged ones. Throws AUDIT_CORRUPT. */
+  /** Reads a page of events, including staged ones, optionally filtered by name or prefix. Throws AUDIT_CORRUPT. */
   readEvents(query: EventQuery): Promise<EventPage>
-  /** Bytes of audit kept (about), the cluster time of its oldest event (or of one not much before it), and the seqs that it spans (first > last where it is empty). */
+  /** The retained history: its range (empty if first > last), approximate size, and approximate oldest cluster time. */
   readonly audit: {
     readonly first: AuditSeq
     readonly last: AuditSeq
@@ -94,59 +93,61 @@ export interface Store {
     readonly oldestMs: ClusterMs
   }
   /**
-   * The state of the last synced checkpoint, with the audit up to there, for a member that lags too far or for a backup. It is a consistent
-   * view, while writes go on. Entries after its index are kept until it is closed. Rejects where the directory is damaged.
+   * Opens a consistent snapshot of the last synced checkpoint and the history up to it, for a lagging member or a
+   * backup. Writes continue, but later entries are not trimmed until it is closed. Rejects if the directory is corrupt.
    */
   snapshot(): Promise<OutgoingSnapshot>
-  /** Begins to receive one; an earlier one that was not installed is given up. */
+  /** Starts receiving a snapshot, and aborts any earlier one that was not installed. */
   receiveSnapshot(): IncomingSnapshot
   /**
-   * Others have shown that this directory came back older than it was: every later opening refuses it with BEHIND, and what was found, in
-   * one sentence. Resolves to that refusal once the directory is marked. Rejects where the disk does.
+   * Marks the directory as rolled back, so that every later open fails with BEHIND and the given explanation.
+   * Resolves to that error once the mark is durable, and rejects if the write fails.
    */
   disown(found: string): Promise<StorageError>
-  /** Bytes that may still be written. */
+  /** Free disk space in bytes. */
   freeBytes(): Promise<number>
-  /** Waits for the flush in flight, then gives up the directory. Safe to call twice. */
+  /** Waits for the flush in flight, then releases the directory. Idempotent. */
   close(): Promise<void>
 }
 
 export interface OutgoingSnapshot {
   readonly head: SnapshotHead
   /**
-   * All of it, once, read as it is asked for: chunks of at most CHUNK_BYTES_MAX bytes, each checked by itself; the last one proves that
-   * none is missing. Rejects where a row here is damaged. Closes at its end, or when the loop over it is left.
+   * Yields the snapshot lazily, in checksummed chunks of at most CHUNK_BYTES_MAX. The last chunk proves completeness.
+   * Call it only once. Rejects if a local row is corrupt. The view is released when iteration ends or is abandoned.
    */
   chunks(): AsyncIterable<Uint8Array>
-  /** Safe to call twice. */
+  /** Allows the log entries after the snapshot to be trimmed again. Idempotent. */
   close(): Promise<void>
 }
 
 /**
- * A snapshot being received. What is wrong with it (BAD_COPY, or of another version) gives it up, and the old state stands; what is wrong
- * with the disk goes to `fatal`, as with every write.
+ * A snapshot being received. A bad snapshot (BAD_COPY or a version error) is aborted and leaves the old state in place.
+ * A disk failure goes to `fatal`, as with any write.
  */
 export interface IncomingSnapshot {
-  /** Null before the first chunk was taken. */
+  /** Null until the first chunk has been added. */
   readonly head: SnapshotHead | null
-  /** The last chunk was taken, and all of it is durable beside the live rows. */
+  /** True when the last chunk has been added and all staged rows are durable. */
   readonly complete: boolean
-  /** The next chunk. Resolves once there is room for another; wait for it, or keep a small window. */
+  /** Adds the next chunk. For backpressure, await the result or keep only a few calls in flight. */
   add(chunk: Uint8Array): Promise<void>
   /**
-   * Verifies what was written as opening does, loads it into `tables` (those of a fresh machine), and makes it the directory's state with one
-   * synced batch. The log is empty then, and goes on after the snapshot's index; term and vote stay. The store goes on with it: tables
-   * that were given before are no longer looked at. Flushes may go on meanwhile, for votes; but entries, events and rows that are
-   * staged or flushed before the end of this call go with the old state: apply and acknowledge none. Returns what opening would.
+   * Verifies the staged rows with the startup checks, loads them into `tables` (of a new state machine), and makes them
+   * live in one synced batch. The log restarts empty after the snapshot's index, the term and vote are kept, and the
+   * store stops using the earlier tables. Returns what opening would return.
+   *
+   * Votes may be flushed meanwhile. Entries, events and rows staged or flushed before this resolves are discarded with
+   * the old state, so do not apply or acknowledge them.
    */
   install(tables: readonly StoredTable[]): Promise<Recovered>
-  /** Gives it up. Safe to call at any time. */
+  /** Discards the snapshot. Safe to call at any time. */
   abort(): Promise<void>
 }
 
-/** Entries that were asked for and cannot be read: below `first` they are trimmed for good, above `last` not durable yet. */
+/** The requested entries cannot be read: those below `first` are trimmed, those above `last` are not durable yet. */
 export class NotInLog extends RangeError {
-  override readonly name = 'NotInLog'
+  override readonly name = 'NotInLogError'
   readonly first: number
   readonly last: number
 
@@ -166,13 +167,13 @@ export interface EventQuery {
 
 export interface EventPage {
   readonly events: readonly ChainedEvent[]
-  /** Where the next page starts (pass as `after`), or null at the end of what is there now. A page may be short, even empty, and yet have a next. */
+  /** The `after` of the next page, or null at the current end. A short or empty page can still have a next page. */
   readonly next: AuditSeq | null
 }
 
 export interface StoreOptions {
   readonly tables: readonly StoredTable[]
   readonly fatal: (error: Error) => void
-  /** Of a new directory; an existing one must agree with memberId. */
+  /** The member that the directory must belong to. */
   readonly memberId: string
 }

@@ -1,6 +1,6 @@
 /**
- * The Store over a Disk: stages what the replica hands over straight into the next batch, and writes one synced batch at a
- * time, the marker in each. A failed write ends the process through `fatal`; nothing is ever acknowledged after it.
+ * The Store implementation on a Disk. Changes are staged directly into the next batch, and one synced batch is written
+ * at a time, each with the superblock. A failed write calls `fatal`, and nothing is acknowledged after it.
  */
 import {
   type AuditEvent,
@@ -39,7 +39,7 @@ import {
   type Store,
 } from './store.js'
 
-/** What opening hands over. */
+/** The open, verified directory that the store takes over. */
 export interface Opened {
   readonly disk: Disk
   readonly volume: Volume
@@ -50,17 +50,17 @@ export interface Opened {
 }
 
 const ARENA_BYTES = 262_144
-/** An arena that grew beyond this for one large batch is given back. */
+/** An arena that a large batch grew beyond this size is released. */
 const ARENA_KEPT_BYTES = 33_554_432
 
 export class VolumeStore implements Store {
-  readonly #opened: Opened
+  readonly #deps: Opened
   #rows: LiveRows
   #recovered: Recovered
   #log: LogTail
   #reader: AuditReader
   #batch: VolumeBatch | null = null
-  /** Where the next batch's keys and values stand; the other one belongs to the batch in flight. */
+  /** Backs the keys and values of the next batch. `#spare` backs the batch in flight. */
   #arena = new Writer(ARENA_BYTES)
   #spare = new Writer(ARENA_BYTES)
   #hardStateChanged = false
@@ -70,19 +70,19 @@ export class VolumeStore implements Store {
   #syncedCheckpoint: number
   #syncedFlush: number
   readonly #snapshots: Snapshots
-  #forgetting: Promise<void> | null = null
+  #purging: Promise<void> | null = null
   #closing: Promise<void> | null = null
 
   constructor(opened: Opened) {
     const { rows, volume, identity } = opened
-    this.#opened = opened
+    this.#deps = opened
     this.#rows = rows
     this.#recovered = recoveredFrom(identity, rows)
     this.#log = new LogTail(rows)
     this.#reader = new AuditReader(volume, rows.live, rows.audit)
     this.#syncedCheckpoint = rows.marker.checkpoint.index
     this.#syncedFlush = rows.marker.flush
-    if (rows.dropped !== null) this.#forgetEntries(rows.dropped)
+    if (rows.dropped !== null) this.#deleteEntries(rows.dropped)
     this.#snapshots = new Snapshots({
       volume,
       identity,
@@ -101,19 +101,19 @@ export class VolumeStore implements Store {
   }
 
   async *entries(from: LogIndex, to: LogIndex): AsyncGenerator<readonly Entry[]> {
-    // The scan reads a view of this very moment: what is trimmed or replaced later is still in it.
+    // The scan takes its view now, so later trims and overwrites do not affect it.
     const { live, marker } = this.#rows
     const { first } = marker.log
     const last = this.#log.durable
     if (from < first || to > last) throw new NotInLog(from, to, first, last)
-    yield* readLog(this.#opened.volume, live, { from, to })
+    yield* readLog(this.#deps.volume, live, { from, to })
   }
 
-  /** The batch that what is staged now will travel in. */
-  #next(): VolumeBatch {
-    if (this.#failed || this.#closing !== null) throw new Error('the store no longer writes')
+  /** Returns the next batch and marks the store dirty. */
+  #nextBatch(): VolumeBatch {
+    if (this.#failed || this.#closing !== null) throw new Error('the store is closed or has failed')
     this.#dirty = true
-    this.#batch ??= this.#opened.volume.batch()
+    this.#batch ??= this.#deps.volume.batch()
     return this.#batch
   }
 
@@ -122,14 +122,14 @@ export class VolumeStore implements Store {
     if (entries[0]!.index <= this.#rows.marker.checkpoint.index) {
       throw new RangeError(`entry ${entries[0]!.index} is at or below the checkpoint`)
     }
-    this.#log.stage(entries, this.#next(), this.#arena)
+    this.#log.stage(entries, this.#nextBatch(), this.#arena)
   }
 
   stageHardState(state: HardState): void {
     const { marker } = this.#rows
     if (state.term < marker.term) throw new RangeError(`term ${state.term} is lower than ${marker.term}`)
     if (state.term === marker.term && state.votedFor === marker.votedFor) return
-    this.#next()
+    this.#nextBatch()
     marker.term = state.term
     marker.votedFor = state.votedFor
     this.#hardStateChanged = true
@@ -139,7 +139,7 @@ export class VolumeStore implements Store {
     const { audit } = this.#rows
     const chained = audit.stage(events)
     if (audit.staged) {
-      const batch = this.#next()
+      const batch = this.#nextBatch()
       if (audit.full) audit.seal(batch, this.#arena)
     }
     return chained
@@ -149,10 +149,10 @@ export class VolumeStore implements Store {
     const { state, audit, marker } = this.#rows
     const { checkpoint, log } = marker
     if (applied < checkpoint.index || applied > log.last) {
-      throw new RangeError(`entry ${applied} is not within the checkpoint ${checkpoint.index} and the end ${log.last}`)
+      throw new RangeError(`entry ${applied} is not between checkpoint ${checkpoint.index} and last entry ${log.last}`)
     }
     if (audit.behind && applied > this.#recovered.lastIndex) throw audit.shortfall()
-    state.stage(this.#next(), this.#arena)
+    state.stage(this.#nextBatch(), this.#arena)
     const { seq, hash } = audit.chainEnd
     checkpoint.index = applied
     checkpoint.term = this.#log.termOf(applied)
@@ -173,14 +173,14 @@ export class VolumeStore implements Store {
     }
     const { log } = this.#rows.marker
     if (first > log.first) {
-      this.#forgetEntries({ from: log.first, to: first - 1 })
+      this.#deleteEntries({ from: log.first, to: first - 1 })
       this.#log.trim(first)
     }
     return logIndex(log.first)
   }
 
-  #forgetEntries({ from, to }: LogRange): void {
-    const batch = this.#next()
+  #deleteEntries({ from, to }: LogRange): void {
+    const batch = this.#nextBatch()
     for (let index = from; index <= to; index += 1) batch.del(seqKey(this.#rows.live, KIND.entry, index))
   }
 
@@ -188,27 +188,27 @@ export class VolumeStore implements Store {
     const { audit } = this.#rows
     if (through < audit.first) return
     audit.trim(through)
-    this.#next()
-    this.#forget()
+    this.#nextBatch()
+    this.#purgeHistory()
   }
 
-  /** Takes the rows of trimmed blocks away, in the background: they travel in later batches. */
-  #forget(): void {
-    if (this.#forgetting !== null) return
+  /** Deletes the rows of trimmed history blocks in the background, as part of later batches. */
+  #purgeHistory(): void {
+    if (this.#purging !== null) return
     const run = async (): Promise<void> => {
-      const { volume } = this.#opened
+      const { volume } = this.#deps
       const { audit, live } = this.#rows
       for (let block = audit.takeForgotten(); block !== null; block = audit.takeForgotten()) {
         const keys = await forgetBlock(volume, live, block)
         if (this.#failed || this.#closing !== null || this.#rows.live !== live) return
-        const batch = this.#next()
+        const batch = this.#nextBatch()
         for (const key of keys) batch.del(key)
       }
     }
-    this.#forgetting = run()
+    this.#purging = run()
       .catch((error: Error) => this.#fail(error))
       .finally(() => {
-        this.#forgetting = null
+        this.#purging = null
       })
   }
 
@@ -225,11 +225,11 @@ export class VolumeStore implements Store {
 
   flush(done: () => void): void {
     if (this.#inFlight !== null) throw new Error('a flush is in flight')
-    const batch = this.#next()
+    const batch = this.#nextBatch()
     const { audit, live, marker } = this.#rows
     audit.seal(batch, this.#arena)
     audit.mark(marker.audit)
-    this.#mark(batch, live, marker)
+    this.#putSuperblock(batch, live, marker)
     const sync = this.#hardStateChanged
     const side = sideOf(marker)
     const checkpoint = marker.checkpoint.index
@@ -249,15 +249,15 @@ export class VolumeStore implements Store {
       this.#syncedFlush = side.flush
       log.flushed(last, checkpoint)
       audit.flushed()
-      if (audit.blocks.length > 0 && this.#closing === null) this.#forget()
+      if (audit.blocks.length > 0 && this.#closing === null) this.#purgeHistory()
       done()
     }
     this.#inFlight = this.#write(batch, side, sync)
     this.#inFlight.then(finish, (error: Error) => this.#fail(error))
   }
 
-  /** Puts the marker of the next batch into it. */
-  #mark(batch: VolumeBatch, live: number, marker: Superblock): void {
+  /** Advances the flush number and adds the superblock to the batch. */
+  #putSuperblock(batch: VolumeBatch, live: number, marker: Superblock): void {
     marker.flush += 1
     const key = plainKey(live, KIND.marker)
     const from = this.#arena.length
@@ -271,13 +271,13 @@ export class VolumeStore implements Store {
 
   async #write(batch: VolumeBatch, side: SideRecord, sync: boolean): Promise<void> {
     await batch.commit()
-    await this.#opened.side.write(side, sync)
+    await this.#deps.side.write(side, sync)
   }
 
   #fail(error: Error): void {
     if (this.#failed) return
     this.#failed = true
-    this.#opened.fatal(error)
+    this.#deps.fatal(error)
   }
 
   async readEvents(query: EventQuery): Promise<EventPage> {
@@ -285,7 +285,7 @@ export class VolumeStore implements Store {
     try {
       return await reader.read(query)
     } catch (error) {
-      // A snapshot has taken the place of what was being read.
+      // Retry if a snapshot replaced the history during the read.
       if (reader === this.#reader) throw error
       return this.readEvents(query)
     }
@@ -296,27 +296,27 @@ export class VolumeStore implements Store {
   }
 
   receiveSnapshot(): IncomingSnapshot {
-    if (this.#failed || this.#closing !== null) throw new Error('the store no longer writes')
+    if (this.#failed || this.#closing !== null) throw new Error('the store is closed or has failed')
     return this.#snapshots.receive()
   }
 
-  /** Makes what was received the live rows: one batch with the row that names them, their marker, and the identity. */
+  /** Makes a received snapshot live with one batch that writes the live prefix, the identity and the superblock. */
   async #switchTo(rows: LiveRows): Promise<Recovered> {
     while (this.#inFlight !== null) await this.#inFlight
     if (this.#failed || this.#closing !== null)
-      throw new StorageError('BAD_COPY', 'It came to a store that is being closed.')
+      throw new StorageError('BAD_COPY', 'The snapshot arrived while the store was closing.')
     const { live, marker } = rows
     const old = this.#rows.marker
     if (marker.term > old.term)
-      throw new RangeError(`a snapshot of term ${marker.term} came to a log of term ${old.term}`)
+      throw new RangeError(`the snapshot has term ${marker.term}, but this member is still in term ${old.term}`)
     Object.assign(marker, { flush: old.flush, term: old.term, votedFor: old.votedFor })
     this.#arena.clear()
     this.#batch = null
-    const batch = this.#opened.volume.batch()
+    const batch = this.#deps.volume.batch()
     const identity = plainKey(live, KIND.identity)
     batch.put(LIVE_KEY, wrapRow(LIVE_KEY, Uint8Array.of(live)))
-    batch.put(identity, wrapRow(identity, encodeIdentity(this.#opened.identity)))
-    this.#mark(batch, live, marker)
+    batch.put(identity, wrapRow(identity, encodeIdentity(this.#deps.identity)))
+    this.#putSuperblock(batch, live, marker)
     this.#inFlight = this.#write(batch, sideOf(marker), true)
     await this.#inFlight
     this.#inFlight = null
@@ -325,7 +325,7 @@ export class VolumeStore implements Store {
     this.#dirty = false
     this.#hardStateChanged = false
     this.#adopt(rows)
-    // A vote that was staged while the switch was under way stands.
+    // Keep a vote that was staged while the switch was in flight.
     if (old.term > marker.term || old.votedFor !== marker.votedFor) {
       this.stageHardState({ term: term(old.term), votedFor: old.votedFor })
     }
@@ -333,7 +333,7 @@ export class VolumeStore implements Store {
   }
 
   #adopt(rows: LiveRows): void {
-    const { volume, identity } = this.#opened
+    const { volume, identity } = this.#deps
     this.#rows = rows
     this.#recovered = recoveredFrom(identity, rows)
     this.#log = new LogTail(rows)
@@ -343,12 +343,12 @@ export class VolumeStore implements Store {
   }
 
   async disown(found: string): Promise<StorageError> {
-    await this.#opened.disk.replaceFile(BEHIND_FILE, new TextEncoder().encode(found))
+    await this.#deps.disk.replaceFile(BEHIND_FILE, new TextEncoder().encode(found))
     return new StorageError('BEHIND', found)
   }
 
   freeBytes(): Promise<number> {
-    return this.#opened.disk.freeBytes()
+    return this.#deps.disk.freeBytes()
   }
 
   get audit() {
@@ -362,9 +362,9 @@ export class VolumeStore implements Store {
   }
 
   async #close(): Promise<void> {
-    const { side, volume, disk } = this.#opened
+    const { side, volume, disk } = this.#deps
     await this.#inFlight?.catch(() => {})
-    await this.#forgetting
+    await this.#purging
     await this.#snapshots.close()
     await side.close()
     await volume.close()

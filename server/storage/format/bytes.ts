@@ -1,7 +1,6 @@
 /**
- * Writing and reading binary records. A writer grows; views of what was written stay valid, and never change, because a
- * grown writer continues in a new buffer and leaves the old one to its views. A reader never reads past its end.
- * Integers are big-endian, so that keys sort by number; counts up to 2^53 take eight bytes.
+ * Binary record encoding. Integers are big-endian, so that keys sort numerically; values up to 2^53 take eight bytes.
+ * A Writer grows by moving to a new buffer, so views of earlier writes stay valid. A Reader never reads past its end.
  */
 import { CorruptionError } from '../errors.js'
 
@@ -19,7 +18,7 @@ export class Writer {
     return this.buffer.length
   }
 
-  /** Makes room for `count` more bytes. */
+  /** Ensures capacity for `count` more bytes. */
   reserve(count: number): void {
     if (this.length + count <= this.buffer.length) return
     const grown = Buffer.allocUnsafeSlow(Math.max(this.buffer.length * 2, this.length + count))
@@ -38,7 +37,7 @@ export class Writer {
     this.length = this.buffer.writeUInt16BE(value, this.length)
   }
 
-  /** Takes signed 32-bit integers as well. */
+  /** Also accepts signed 32-bit integers. */
   u32(value: number): void {
     this.reserve(4)
     this.length = putU32(this.buffer, this.length, value)
@@ -55,17 +54,17 @@ export class Writer {
     this.length += value.length
   }
 
-  /** UTF-8 without a length. */
+  /** Writes UTF-8 without a length prefix. */
   raw(text: string): void {
     this.reserve(text.length * 3)
     this.length += this.buffer.write(text, this.length, 'utf8')
   }
 
-  /** UTF-8 with its length in front, at most 65,535 bytes. */
+  /** Writes length-prefixed UTF-8 of at most 65,535 bytes. */
   text(text: string): void {
     this.reserve(2 + text.length * 3)
     const count = this.buffer.write(text, this.length + 2, 'utf8')
-    if (count > 65_535) throw new RangeError(`a text of ${count} bytes does not fit a record`)
+    if (count > 65_535) throw new RangeError(`a string of ${count} bytes is too long for a record`)
     this.buffer.writeUInt16BE(count, this.length)
     this.length += 2 + count
   }
@@ -74,7 +73,7 @@ export class Writer {
     return this.buffer.subarray(from, to)
   }
 
-  /** Forgets what was written. Only once nobody needs its views any more. */
+  /** Resets the writer. Later writes overwrite earlier views, so none may still be in use. */
   clear(): void {
     this.length = 0
   }
@@ -111,7 +110,7 @@ export class Reader {
 
   #take(count: number): number {
     const at = this.#at
-    if (at + count > this.#bytes.length) throw new CorruptionError('A record ends before its fields do.')
+    if (at + count > this.#bytes.length) throw new CorruptionError('A record is truncated.')
     this.#at = at + count
     return at
   }
@@ -131,7 +130,7 @@ export class Reader {
 
   u64(): number {
     const value = getU64(this.#bytes, this.#take(8))
-    if (!Number.isSafeInteger(value)) throw new CorruptionError('A record holds a number that is out of range.')
+    if (!Number.isSafeInteger(value)) throw new CorruptionError('A record contains a number that is out of range.')
     return value
   }
 
@@ -148,8 +147,8 @@ export class Reader {
     return this.#bytes.length - this.#at
   }
 
-  /** Every byte of a record has a meaning. */
+  /** Throws a CorruptionError if unread bytes remain. */
   end(): void {
-    if (this.left > 0) throw new CorruptionError('A record goes on after its fields.')
+    if (this.left > 0) throw new CorruptionError('A record has trailing bytes.')
   }
 }

@@ -1,7 +1,7 @@
 /**
- * CRC-32C (Castagnoli), the checksum of every row, record and file. Eight tables, eight bytes a step
- * (Kounavis and Berry, "A Systematic Approach to Building High Performance Software-based CRC Generators", 2005).
- * LevelDB does not verify its own checksums on reads, so this one must be, every time.
+ * CRC-32C (Castagnoli), the checksum of every row, record and file. Uses slicing-by-8 (Kounavis and Berry,
+ * "A Systematic Approach to Building High Performance Software-based CRC Generators", 2005).
+ * LevelDB does not verify its own checksums on reads, so this one is verified on every read.
  */
 
 const POLYNOMIAL = 0x82f63b78
@@ -25,7 +25,7 @@ function buildTables(): Int32Array {
 
 const TABLES = buildTables()
 
-/** Checksum of `bytes[from, to)` as a signed 32-bit integer. `before` continues the checksum of what stood in front. */
+/** Checksum of `bytes[from, to)` as a signed 32-bit integer. Pass an earlier result as `before` to extend it. */
 export function crc32c(bytes: Uint8Array, from = 0, to = bytes.length, before = 0): number {
   const t = TABLES
   let crc = ~before

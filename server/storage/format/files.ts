@@ -1,20 +1,20 @@
-/** Names of what stands in a data directory. A disk adds its own lock and volume; nothing else belongs there. */
+/** Names of the files in a data directory, and the directory's format version. */
 import type { Version } from './record-version.js'
 
 export const IDENTITY_FILE = 'identity'
 export const SIDE_FILE = 'side'
-/** The folder of the volume, on every kind of disk. */
+/** The folder that holds the volume, in every Disk implementation. */
 export const VOLUME_NAME = 'volume'
-/** Tells people who has the directory open. Never read to decide anything. */
+/** Holds the pid of the process that has the directory open. Used only in error messages. */
 export const OWNER_FILE = 'owner'
 
 /**
- * There from the moment at which others have shown that this directory came back older than it was. Holds what was found, for people.
- * It goes when the files of the directory do.
+ * Written when a peer proves that this directory was rolled back to an older state. It holds a human-readable
+ * explanation and blocks every later open. It is removed only together with the directory's other files.
  */
 export const BEHIND_FILE = 'behind'
 
-/** There while a recovery puts fresh files in the place of damaged ones. */
+/** Exists while a recovery swaps new files in for the damaged ones. */
 export const SWITCHING_FILE = 'switching'
 
 /** What file systems, storage appliances and operating systems create in the root of a volume, in lower case. */
@@ -67,5 +67,5 @@ export function significantEntries(names: readonly string[]): string[] {
   })
 }
 
-/** Format of the identity and the marker. Format 1 knew no terms in front of the log, no configuration, and no runs. */
+/** Format of the identity and the superblock. Format 1 had no base term, configuration or incarnations. */
 export const FORMAT: Version = { version: 2, readableFrom: 2, readsFrom: 2 }

@@ -1,7 +1,7 @@
 /**
- * Who a data directory belongs to. Written when the directory is formed, as a file and as a row of the volume; the two must
- * agree, so that files of different directories are never mixed. A directory whose forming was cut short says so in its
- * file: nothing was ever promised in it, and it may be formed again. So does one whose restoring was.
+ * The identity of a data directory: its cluster, member and directory ids. It is stored both as a file and as a row of
+ * the volume, and the two must match, so that files from different directories are never mixed. The file also shows
+ * whether a bootstrap or restore was interrupted. Such a directory has acknowledged nothing and may be overwritten.
  */
 
 import { CorruptionError, StorageError } from '../errors.js'
@@ -13,13 +13,13 @@ import { endRecord, readVersion, writeVersion } from './record-version.js'
 
 const MAGIC = 'leasehold'
 
-/** `unfinished`: a restore or a recovery writes into the directory; nothing may be formed in it, nor served from it, before it is done. */
+/** `forming`: bootstrap is in progress. `unfinished`: a restore is, and serving or bootstrapping is not allowed. */
 export type IdentityState = 'forming' | 'formed' | 'unfinished'
 const STATES: readonly IdentityState[] = ['forming', 'formed', 'unfinished']
 
 export interface IdentityRecord extends Identity {
   readonly state: IdentityState
-  /** No token at or below it may be granted: raised by each accepted loss and restore. 0 where there was none. */
+  /** Lower bound for fencing tokens, raised by every restore and recovery. 0 if there has been none. */
   readonly tokenFloor: number
 }
 
@@ -38,13 +38,13 @@ export function encodeIdentity(identity: IdentityRecord): Uint8Array {
   return bytes
 }
 
-/** Throws StorageRefusal: DAMAGED, or NEWER_VERSION. */
+/** Throws a StorageError (DAMAGED, NEWER_VERSION, OLDER_VERSION) or a CorruptionError. */
 export function decodeIdentity(bytes: Uint8Array): IdentityRecord {
   if (bytes.length < 4 || getU32(bytes, 0) !== crc32c(bytes, 4) >>> 0) {
     throw new StorageError('DAMAGED', 'The identity of the data directory fails its checksum.')
   }
   const reader = new Reader(bytes.subarray(4))
-  if (reader.text() !== MAGIC) throw new CorruptionError('The identity of the data directory is of another kind.')
+  if (reader.text() !== MAGIC) throw new CorruptionError('The identity of the data directory has the wrong magic.')
   const format = readVersion(reader, FORMAT, 'The data directory')
   const identity = {
     format,
@@ -60,7 +60,7 @@ export function decodeIdentity(bytes: Uint8Array): IdentityRecord {
 
 function stateOf(code: number): IdentityState {
   const state = STATES[code]
-  if (state === undefined) throw new CorruptionError('The identity of the data directory is in no state that is known.')
+  if (state === undefined) throw new CorruptionError(`The identity of the data directory has unknown state ${code}.`)
   return state
 }
 

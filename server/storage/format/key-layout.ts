@@ -1,14 +1,14 @@
 /**
- * The layout of keys in the volume. All rows of a directory stand under one live prefix, a byte; one row in front of them
- * names it. So a snapshot can be staged under another prefix, and switched over by that one row.
+ * Key layout of the volume. All rows are stored under a one-byte live prefix, which one extra row records. A snapshot
+ * can therefore be staged under another prefix and made live by rewriting that row.
  *
  *   00 'L'                          the live prefix
- *   live 'i'                        identity (again: the file beside the volume must agree)
- *   live 'm'                        marker, in every batch
+ *   live 'i'                        identity (must match the identity file)
+ *   live 'm'                        superblock, rewritten in every batch
  *   live 'e' index                  log entries
  *   live 's' table 00 key           state rows
- *   live 'a' first seq              audit segments
- *   live 'f' first seq              fingerprints: which names a run of segments mentions
+ *   live 'a' first seq              history segments
+ *   live 'f' first seq              history index blocks: the names that appear in a range of segments
  */
 import { getU64, putU64 } from './bytes.js'
 
@@ -25,7 +25,7 @@ export function plainKey(live: number, kind: number): Uint8Array {
   return Buffer.from([live, kind])
 }
 
-/** Of an entry (by index), a segment or a block (by first seq). */
+/** Key of a log entry (by index), or of a segment or index block (by first sequence number). */
 export function seqKey(live: number, kind: SeqKind, seq: number): Uint8Array {
   const key = Buffer.allocUnsafeSlow(SEQ_KEY_BYTES)
   key[0] = live
@@ -38,13 +38,13 @@ export function seqOfKey(key: Uint8Array): number {
   return getU64(key, 2)
 }
 
-/** What stands in front of the keys of a table's rows. */
+/** The key prefix shared by all rows of a table. */
 export function tablePrefix(live: number, table: string): Uint8Array {
-  if (table === '' || table.includes('\0')) throw new RangeError(`"${table}" cannot name a table`)
+  if (table === '' || table.includes('\0')) throw new RangeError(`invalid table name "${table}"`)
   return Buffer.concat([Buffer.from([live, KIND.state]), Buffer.from(table, 'utf8'), Buffer.from([0])])
 }
 
-/** First key after all keys of a kind. */
+/** Exclusive upper bound of all keys of a kind. */
 export function kindEnd(live: number, kind: number): Uint8Array {
   return Buffer.from([live, kind + 1])
 }

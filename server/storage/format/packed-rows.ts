@@ -1,13 +1,13 @@
 /**
- * Packs rows into one buffer, as a volume hands over many of them: two objects for thousands of rows instead of four for
- * each, and they can be given to another thread as they are. It has no imports that work: the thread that reads starts with it.
+ * Packs many rows into one buffer. That takes two objects per chunk instead of four per row, and the result can be
+ * transferred between threads without copying.
  */
 import type { PackedRows, Value } from '../../ports/index.js'
 
-/** No character of a text takes more bytes in UTF-8. */
+/** Maximum UTF-8 size of one UTF-16 code unit. */
 const CHARACTER_BYTES_MAX = 3
 
-/** Keys are written as UTF-8. The buffer belongs to these rows alone. */
+/** Writes keys as UTF-8. The buffer is not pooled, so it is safe to transfer. */
 export function packRows(rows: readonly (readonly [string, Value])[]): PackedRows {
   let room = 0
   for (const [key, value] of rows) room += key.length * CHARACTER_BYTES_MAX + value.length

@@ -1,11 +1,11 @@
 /**
- * Versions of records, so that neighbouring versions of Leasehold read each other's: in one directory before and after an upgrade (or the
- * way back), and between members while a cluster is upgraded one by one.
+ * Record versioning, which lets adjacent Leasehold versions read each other's data: in one directory across an upgrade
+ * or downgrade, and between members during a rolling upgrade.
  *
- * Every record begins with two bytes: the version that it was written in, and the oldest version that can read it. The rule: a
- * version N+1 that only adds puts its new fields behind those of N and says "readable from N"; a reader of N takes the fields that it
- * knows and passes over the rest. One that changes what N's fields mean says "readable from N+1", and may be written
- * only once no member of version N is left. A reader never guesses: what says that it cannot read it, it refuses.
+ * Every record starts with two bytes: the version it was written in, and the oldest version that can read it. If
+ * version N+1 only adds fields, it appends them and declares "readable from N", and version N ignores them. If it
+ * changes the meaning of a field, it declares "readable from N+1" and may be written only when no member runs version
+ * N. A reader never guesses: it rejects a record that is not declared readable.
  */
 
 import { StorageError } from '../errors.js'
@@ -13,9 +13,9 @@ import type { Reader, Writer } from './bytes.js'
 
 export interface Version {
   readonly version: number
-  /** The oldest version whose readers understand what this one writes. */
+  /** The oldest version that can read what this version writes. */
   readonly readableFrom: number
-  /** The oldest version of which this one reads what it wrote. */
+  /** The oldest version whose records this version can read. */
   readonly readsFrom: number
 }
 
@@ -24,22 +24,22 @@ export function writeVersion(writer: Writer, { version, readableFrom }: Version)
   writer.u8(readableFrom)
 }
 
-/** The version that a record was written in. Throws StorageRefusal (NEWER_VERSION, OLDER_VERSION) where it is not for this reader. */
+/** Reads a record's version. Throws a StorageError (NEWER_VERSION, OLDER_VERSION) if it is not readable. */
 export function readVersion(reader: Reader, known: Version, what: string): number {
   const version = reader.u8()
   const readableFrom = reader.u8()
   if (readableFrom > known.version) {
-    const found = `${what} has format ${version}, for versions of Leasehold that read format ${readableFrom}; this one reads ${known.version}.`
+    const found = `${what} has format ${version} and needs a version of Leasehold that reads format ${readableFrom}; this one reads ${known.version}.`
     throw new StorageError('NEWER_VERSION', found)
   }
   if (version < known.readsFrom) {
-    const found = `${what} has format ${version}; this version of Leasehold reads formats from ${known.readsFrom} on.`
+    const found = `${what} has format ${version}; this version of Leasehold reads format ${known.readsFrom} and later.`
     throw new StorageError('OLDER_VERSION', found)
   }
   return version
 }
 
-/** At the end of the fields that this reader knows: only a newer record may have more. Throws Damage. */
+/** Call after the last known field. Throws a CorruptionError on trailing bytes, unless the record is newer. */
 export function endRecord(reader: Reader, version: number, known: Version): void {
   if (version <= known.version) reader.end()
 }

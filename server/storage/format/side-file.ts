@@ -1,9 +1,9 @@
 /**
- * The side file: term, vote and flush number, beside the volume, so that a lost tail of the volume is noticed. Written
- * after a batch has synced and before anything of it is acknowledged: it never runs ahead of the volume.
+ * The sidecar file keeps the term, vote and flush number outside the volume, to detect a lost tail of the volume. It is
+ * written after a batch has synced and before the batch is acknowledged, so it is never ahead of an intact volume.
  *
- * Two slots. A change of term or vote is fsynced into the slot that was not fsynced last; the writes in between are not
- * synced, and all go to the other slot. So the slot that was fsynced last is never overwritten before the next is fsynced.
+ * It has two slots, and all writes go to the one that was not fsynced last. Only a change of term or vote is fsynced,
+ * which swaps the slots' roles. The last fsynced record is therefore never overwritten before the next is durable.
  */
 import type { Disk, Slots } from '../../ports/index.js'
 import { CorruptionError } from '../errors.js'
@@ -11,10 +11,10 @@ import { getU32, putU32, putU64, Reader, Writer } from './bytes.js'
 import { crc32c } from './crc32c.js'
 import { SIDE_FILE } from './files.js'
 
-/** A disk writes a sector as a whole. */
+/** One sector, which a disk writes atomically. */
 const SLOT_BYTES = 512
 const SLOTS = 2
-/** Behind the checksum and the word on its sync. */
+/** Offset of the flush number, after the checksum and the synced flag. */
 const FLUSH_AT = 5
 
 export interface SideRecord {
@@ -31,7 +31,7 @@ function encodeSlot(record: SideRecord, synced: boolean): Uint8Array {
   writer.u64(record.term)
   writer.u8(record.votedFor === null ? 0 : 1)
   writer.text(record.votedFor ?? '')
-  if (writer.length > SLOT_BYTES) throw new RangeError('the vote does not fit the side file')
+  if (writer.length > SLOT_BYTES) throw new RangeError('the vote is too long for the sidecar file')
   const bytes = new Uint8Array(SLOT_BYTES)
   bytes.set(writer.view(0))
   putU32(bytes, 0, crc32c(bytes, 4))
@@ -49,9 +49,9 @@ function decodeSlot(bytes: Uint8Array): (SideRecord & { synced: boolean }) | nul
   return { flush, term, votedFor: voted ? vote : null, synced }
 }
 
-/** The newest record of a side file's bytes. Throws Damage where no slot verifies. */
+/** Returns the newest valid record in the file's contents. Throws a CorruptionError if neither slot verifies. */
 export function readSide(bytes: Uint8Array): SideRecord & { slot: number; synced: boolean } {
-  if (bytes.length !== SLOTS * SLOT_BYTES) throw new CorruptionError(`The file "${SIDE_FILE}" has a wrong length.`)
+  if (bytes.length !== SLOTS * SLOT_BYTES) throw new CorruptionError(`The file "${SIDE_FILE}" has the wrong size.`)
   let newest: (SideRecord & { slot: number; synced: boolean }) | null = null
   for (let slot = 0; slot < SLOTS; slot += 1) {
     const record = decodeSlot(bytes.subarray(slot * SLOT_BYTES, (slot + 1) * SLOT_BYTES))
@@ -63,9 +63,9 @@ export function readSide(bytes: Uint8Array): SideRecord & { slot: number; synced
 
 export class SideFile {
   readonly #slots: Slots
-  /** The slot that unsynced writes go to. */
+  /** The slot that the next write goes to. */
   #scratch: number
-  /** What was written unsynced last, and its bytes: mostly the flush number alone is another one the next time. */
+  /** The last unsynced record. Its encoding is reused, because usually only the flush number changes. */
   #last: SideRecord | null = null
   #bytes: Uint8Array = new Uint8Array(SLOT_BYTES)
 
@@ -74,7 +74,7 @@ export class SideFile {
     this.#scratch = scratch
   }
 
-  /** Makes the file of a new directory, both slots synced. */
+  /** Creates the file for a new directory, with both slots synced. */
   static async create(disk: Disk, record: SideRecord): Promise<void> {
     const slot = encodeSlot(record, true)
     const initial = new Uint8Array(SLOTS * SLOT_BYTES)
@@ -82,7 +82,7 @@ export class SideFile {
     await disk.replaceFile(SIDE_FILE, initial)
   }
 
-  /** Opens the file and reads its newest record. Throws Damage. */
+  /** Opens the file and reads its newest record. Throws a CorruptionError. */
   static async open(disk: Disk): Promise<{ side: SideFile; record: SideRecord }> {
     const slots = await disk.openSlots(SIDE_FILE, { create: false, initial: new Uint8Array(SLOTS * SLOT_BYTES) })
     try {
@@ -94,7 +94,7 @@ export class SideFile {
     }
   }
 
-  /** `sync` where term or vote have changed. Null where it is done already; one at a time. */
+  /** Set `sync` if the term or vote changed. Returns null if it finished synchronously. Writes must not overlap. */
   write(record: SideRecord, sync: boolean): Promise<void> | null {
     if (sync) return this.#writeSynced(record)
     return this.#slots.write(this.#scratch * SLOT_BYTES, this.#encode(record), { sync })
@@ -122,7 +122,7 @@ export class SideFile {
   }
 }
 
-/** What is written of a batch's marker. */
+/** Copies the fields that the sidecar file stores out of a superblock. */
 export function sideOf({ flush, term, votedFor }: SideRecord): SideRecord {
   return { flush, term, votedFor }
 }

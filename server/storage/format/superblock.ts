@@ -1,6 +1,6 @@
 /**
- * The marker: one row, written anew in every batch, that says what the directory holds as of that batch. Opening compares
- * everything with it. The hard state stands in it, and so is as new as the newest batch.
+ * The superblock is one row, rewritten in every batch, that describes the directory as of that batch. Opening verifies
+ * everything else against it. It also holds Raft's hard state, which is therefore as recent as the last batch.
  */
 
 import { HASH_BYTES, NO_HASH } from '../history/hash-chain.js'
@@ -9,21 +9,21 @@ import { FORMAT } from './files.js'
 import { endRecord, readVersion, writeVersion } from './record-version.js'
 
 export interface Superblock {
-  /** Numbers the batches: 1, 2, 3 ... */
+  /** Sequence number of the batch, starting at 1. */
   flush: number
   term: number
   votedFor: string | null
   log: {
     first: number
-    /** Of the entry in front of the first one; 0 where there never was one. */
+    /** Term of the entry before `first`, or 0 if there never was one. */
     baseTerm: number
-    /** first - 1 where the log is empty. */
+    /** Equals `first - 1` if the log is empty. */
     last: number
     lastTerm: number
     lastTimeMs: number
     lastHash: Uint8Array
   }
-  /** The state rows hold the state as of this entry. */
+  /** The log position that the state rows reflect. */
   checkpoint: {
     index: number
     term: number
@@ -31,7 +31,7 @@ export interface Superblock {
     rows: number
     digestLow: number
     digestHigh: number
-    /** Where the audit stood then: replayed entries must bring forth the same events again. */
+    /** End of the history at the checkpoint. Replay continues from here and must reproduce the stored events. */
     auditSeq: number
     auditHash: Uint8Array
   }
@@ -39,7 +39,7 @@ export interface Superblock {
     first: number
     last: number
     lastHash: Uint8Array
-    /** First event that no block's fingerprints cover yet. */
+    /** The first event that no index block covers yet. */
     openFirst: number
   }
 }
@@ -82,7 +82,7 @@ export function writeMarker(writer: Writer, marker: Superblock): void {
   writer.u64(audit.openFirst)
 }
 
-/** The marker of a row that passed its checksum. Throws Damage, or StorageRefusal (NEWER_VERSION, OLDER_VERSION). */
+/** Decodes a verified row. Throws a CorruptionError or a StorageError (NEWER_VERSION, OLDER_VERSION). */
 export function readMarker(payload: Uint8Array): Superblock {
   const reader = new Reader(payload)
   const version = readVersion(reader, FORMAT, 'The data directory')

@@ -1,6 +1,6 @@
 /**
- * The hash chain of the audit: hash = SHA-256(previous hash || canonical bytes of the event), event by event, so that
- * anybody can verify a page in any language. The first event's previous hash is 32 zero bytes.
+ * The history's hash chain: hash = SHA-256(previous hash || canonical bytes of the event). Each event has its own
+ * hash, so a page can be verified in any language. The first event's previous hash is 32 zero bytes.
  */
 import { hash } from 'node:crypto'
 import { type AuditEvent, eventBytes } from '@leasehold/protocol'
@@ -16,7 +16,7 @@ export function hexOf(bytes: Uint8Array): string {
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString('hex')
 }
 
-/** Walks a chain: holds the last hash, and moves on event by event. */
+/** Computes the chain one event at a time. */
 export class Chain {
   #scratch = Buffer.alloc(HASH_BYTES + 1_024)
   /** The last hash in lower-case hex. */
@@ -27,7 +27,7 @@ export class Chain {
     this.#scratch.write(head, 0, 'hex')
   }
 
-  /** Moves on by an event, given in its canonical bytes. Returns its hash in hex. */
+  /** Appends an event's canonical bytes and returns its hash in hex. */
   add(canonical: Uint8Array): string {
     const length = HASH_BYTES + canonical.length
     if (length > this.#scratch.length) {

@@ -1,7 +1,7 @@
 /**
- * Pages of the audit. A page does a bounded amount of work and may be short, or empty, and yet have a next one. The history
- * of one name reads fingerprints first, and only the segments that mention the name. A page never leaves out what fails its
- * checks: it answers AUDIT_CORRUPT.
+ * Reads pages of the history. Each page does bounded work, so it may be short or empty and still have a next page. A
+ * query by name consults the index blocks and reads only matching segments. Corrupt events are never skipped: the read
+ * fails with AUDIT_CORRUPT.
  */
 import { auditSeq, type ChainedEvent, ProtocolError } from '@leasehold/protocol'
 import type { Volume } from '../../ports/index.js'
@@ -11,7 +11,7 @@ import type { AuditTail, BlockSummary } from './history-tail.js'
 import { blockAt, type ReadSegment, segmentAt, segmentsFrom } from './read-rows.js'
 import { nameHash, type SegmentMention } from './segments.js'
 
-/** Work that one page may do. */
+/** Limits on the work for one page. */
 const SEGMENTS_MAX = 128
 const EVENTS_MAX = 16_384
 const BLOCKS_MAX = 64
@@ -21,9 +21,9 @@ const CHUNK_ROWS = 4
 /** A page being filled. */
 class Page {
   readonly events: ChainedEvent[] = []
-  readonly #wanted: (event: ChainedEvent) => boolean
+  readonly #matches: (event: ChainedEvent) => boolean
   readonly #limit: number
-  /** Everything up to here was looked at. */
+  /** The last sequence number that has been scanned. */
   covered: number
   #segmentsLeft = SEGMENTS_MAX
   #eventsLeft = EVENTS_MAX
@@ -31,14 +31,14 @@ class Page {
   constructor(covered: number, limit: number, wanted: (event: ChainedEvent) => boolean) {
     this.covered = covered
     this.#limit = limit
-    this.#wanted = wanted
+    this.#matches = wanted
   }
 
   get full(): boolean {
     return this.events.length >= this.#limit || this.#segmentsLeft <= 0 || this.#eventsLeft <= 0
   }
 
-  /** Looks at events in order, those already covered left out. */
+  /** Scans events in order, skipping those already covered. */
   look(events: readonly ChainedEvent[]): void {
     this.#segmentsLeft -= 1
     this.#eventsLeft -= events.length
@@ -46,7 +46,7 @@ class Page {
       if (event.seq <= this.covered) continue
       if (this.events.length >= this.#limit) return
       this.covered = event.seq
-      if (this.#wanted(event)) this.events.push(event)
+      if (this.#matches(event)) this.events.push(event)
     }
   }
 }
@@ -62,7 +62,7 @@ export class AuditReader {
     this.#audit = audit
   }
 
-  /** Throws ProtocolError AUDIT_CORRUPT where something in the page's way is damaged or missing. */
+  /** Throws the ProtocolError AUDIT_CORRUPT if a row that the page needs is corrupt or missing. */
   async read(query: EventQuery): Promise<EventPage> {
     const { name, prefix } = query
     const wanted = (event: ChainedEvent): boolean =>
@@ -72,7 +72,7 @@ export class AuditReader {
     try {
       if (page.covered < durable) {
         if (name === undefined) await this.#readAll(page, durable)
-        else await this.#readNamed(page, nameHash(name), durable)
+        else await this.#readByName(page, nameHash(name), durable)
       }
     } catch (error) {
       throw corrupt(error)
@@ -88,7 +88,7 @@ export class AuditReader {
     }
   }
 
-  async #readNamed(page: Page, hash: number, durable: number): Promise<void> {
+  async #readByName(page: Page, hash: number, durable: number): Promise<void> {
     const { openFirst } = this.#audit
     const spans: { first: number; last: number; damaged: boolean }[] = this.#audit.blocks.filter(
       (block: BlockSummary) => block.last > page.covered && block.first <= durable,
@@ -96,14 +96,14 @@ export class AuditReader {
     if (openFirst <= durable) spans.push({ first: openFirst, last: durable, damaged: false })
     for (const [at, span] of spans.entries()) {
       if (at >= BLOCKS_MAX || page.full) return
-      const mentions = span.damaged ? null : await this.#mentions(span.first)
+      const mentions = span.damaged ? null : await this.#summaries(span.first)
       if (mentions === null) await this.#readSpan(page, Math.min(span.last, durable))
-      else await this.#readMentioned(page, mentions, hash, durable)
+      else await this.#readMatching(page, mentions, hash, durable)
     }
   }
 
-  /** What a block says of its segments, or null where its row is damaged and the segments themselves must be read. */
-  async #mentions(first: number): Promise<readonly SegmentMention[] | null> {
+  /** Returns a block's segment summaries, or null if the block is unreadable and its segments must be scanned. */
+  async #summaries(first: number): Promise<readonly SegmentMention[] | null> {
     const known = this.#audit.inMemory(first)
     if (known !== null) return known
     try {
@@ -113,7 +113,7 @@ export class AuditReader {
     }
   }
 
-  async #readMentioned(page: Page, mentions: readonly SegmentMention[], hash: number, durable: number): Promise<void> {
+  async #readMatching(page: Page, mentions: readonly SegmentMention[], hash: number, durable: number): Promise<void> {
     for (const mention of mentions) {
       if (mention.last <= page.covered) continue
       if (page.full || mention.first > durable) return
@@ -122,7 +122,7 @@ export class AuditReader {
       } else if (mention.names.includes(hash)) {
         const segment: ReadSegment = await segmentAt(this.#volume, this.#live, mention.first)
         if (segment.head.last !== mention.last)
-          throw new CorruptionError(`The audit from event ${mention.first} on is damaged.`)
+          throw new CorruptionError(`The history is damaged from event ${mention.first}.`)
         page.look(segment.events)
       } else {
         page.covered = mention.last
@@ -139,7 +139,7 @@ export class AuditReader {
   }
 }
 
-/** Damage of the audit, and nothing else, is AUDIT_CORRUPT. */
+/** Maps corruption to AUDIT_CORRUPT and returns any other error unchanged. */
 function corrupt(error: unknown): unknown {
   const damaged = error instanceof CorruptionError || (error instanceof StorageError && DAMAGES.has(error.code))
   return damaged ? new ProtocolError('AUDIT_CORRUPT', (error as Error).message) : error

@@ -1,6 +1,6 @@
 /**
- * The growing end of the audit: chains events, gathers them into segments and these into blocks, and remembers what is not
- * durable yet. Events that a replay brings forth again are only compared with what is stored: the chain must meet.
+ * The write side of the history: hash-chains events, groups them into segments and index blocks, and tracks which are
+ * not durable yet. Events that log replay reproduces are not stored again, but must arrive at the stored hash.
  */
 import { type AuditEvent, type AuditSeq, auditSeq, type ChainedEvent, sharedEventBytes } from '@leasehold/protocol'
 import type { VolumeBatch } from '../../ports/index.js'
@@ -21,26 +21,26 @@ import {
   writeSegment,
 } from './segments.js'
 
-/** What memory keeps of a closed block. */
+/** The in-memory summary of a closed index block. */
 export interface BlockSummary {
   readonly first: number
   readonly last: number
   readonly firstMs: number
   readonly lastMs: number
   readonly bytes: number
-  /** Its row fails its checks: its segments are read instead. */
+  /** The block's row failed verification, so readers scan its segments instead. */
   readonly damaged: boolean
 }
 
 export class AuditTail {
   readonly #live: number
   readonly #chain: Chain
-  /** While a replay catches up: where it has to meet what is stored. */
-  #meeting: { readonly seq: number; readonly hash: string } | null
+  /** During replay, the stored end of the history that the chain must reach. Null afterwards. */
+  #replayTarget: { readonly seq: number; readonly hash: string } | null
   #first: number
-  /** Of the chain. Behind `#stored` during a replay. */
+  /** The last event in the chain. Less than `#stored` during replay. */
   #last: number
-  /** Last event that was staged, ever. */
+  /** The last event ever staged. */
   #stored: number
   #durable: number
   #closedBytes = 0
@@ -49,11 +49,11 @@ export class AuditTail {
   /** Closed blocks whose rows may not be durable yet. */
   #closing: Block[] = []
   readonly #open = new OpenBlock()
-  /** Sealed or not, but not durable. */
+  /** Events that are not durable yet, whether sealed into a segment or not. */
   #pending: ChainedEvent[] = []
   #unsealed: ChainedEvent[] = []
   readonly #body = new Writer(65_536)
-  /** Events of the batch in flight, at the head of `#pending`. */
+  /** Number of events at the front of `#pending` that are in the batch in flight. */
   #inFlight = 0
 
   constructor(live: number, marker: Superblock) {
@@ -61,7 +61,7 @@ export class AuditTail {
     this.#live = live
     const behind = checkpoint.auditSeq < audit.last
     this.#chain = new Chain(hexOf(behind ? checkpoint.auditHash : audit.lastHash))
-    this.#meeting = behind ? { seq: audit.last, hash: hexOf(audit.lastHash) } : null
+    this.#replayTarget = behind ? { seq: audit.last, hash: hexOf(audit.lastHash) } : null
     this.#first = audit.first
     this.#last = behind ? checkpoint.auditSeq : audit.last
     this.#stored = audit.last
@@ -74,7 +74,7 @@ export class AuditTail {
   get last(): AuditSeq {
     return auditSeq(this.#stored)
   }
-  /** Up to here the volume holds it. */
+  /** The last event that is durable in the volume. */
   get durable(): number {
     return this.#durable
   }
@@ -84,7 +84,7 @@ export class AuditTail {
     const share = oldest === undefined ? 0 : Math.min(1, trimmed / (oldest.last - oldest.first + 1))
     return Math.round(this.#closedBytes - share * (oldest?.bytes ?? 0) + this.#open.bytes + this.#body.length)
   }
-  /** Cluster time of the oldest event, or of one not much before it. */
+  /** Cluster time of the oldest event, or slightly earlier. */
   get oldestMs(): number {
     const oldest = this.blocks.find((block) => block.last >= this.#first)
     return oldest?.firstMs ?? this.#open.firstMs
@@ -92,38 +92,38 @@ export class AuditTail {
   get staged(): boolean {
     return this.#unsealed.length > 0
   }
-  /** A replay has not brought forth yet all that is stored. */
+  /** True until replay has reproduced all stored events. */
   get behind(): boolean {
-    return this.#meeting !== null
+    return this.#replayTarget !== null
   }
-  /** The refusal of a replay that came to its end and is behind. */
+  /** The error for a replay that ended without reproducing all stored events. */
   shortfall(): StorageError {
     return new StorageError(
       'DAMAGED',
-      `Replaying the log brings forth the audit up to event ${this.#last} only; it is stored up to event ${this.#stored}.`,
+      `Replaying the log produced history only up to event ${this.#last}, but it is stored up to event ${this.#stored}.`,
     )
   }
-  /** Events that are not durable yet, in order. A copy. */
+  /** Returns a copy of the events that are not durable yet, in order. */
   pending(): readonly ChainedEvent[] {
     return this.#pending.slice()
   }
-  /** Where the chain stands now, for a checkpoint. */
+  /** The current end of the chain, for a checkpoint. */
   get chainEnd(): { readonly seq: number; readonly hash: Uint8Array } {
     return { seq: this.#last, hash: Buffer.from(this.#chain.head, 'hex') }
   }
 
-  /** Opening found this closed block. */
+  /** Registers a closed block found at startup. */
   foundBlock(block: BlockSummary): void {
     this.blocks.push(block)
     this.#closedBytes += block.bytes
   }
 
-  /** Opening found this segment of the open block. */
+  /** Adds a segment to the open block. */
   foundOpen(segment: SegmentMention, firstMs: number, lastMs: number): void {
     this.#open.add(segment, firstMs, lastMs)
   }
 
-  /** Chains the events, and returns the new ones. Throws RangeError where their numbers do not continue. */
+  /** Chains the events and returns those not already stored. Throws a RangeError on a gap in sequence numbers. */
   stage(events: readonly AuditEvent[]): ChainedEvent[] {
     const chained: ChainedEvent[] = []
     for (const event of events) {
@@ -132,28 +132,28 @@ export class AuditTail {
       const previousHash = this.#chain.head
       const linked = chainedEvent(event, previousHash, this.#chain.add(canonical))
       this.#last += 1
-      if (this.#meeting !== null) {
-        this.#meet(this.#meeting)
+      if (this.#replayTarget !== null) {
+        this.#checkReplay(this.#replayTarget)
         continue
       }
       chained.push(linked)
-      this.#gather(linked, canonical)
+      this.#append(linked, canonical)
     }
     return chained
   }
 
-  #meet(meeting: { readonly seq: number; readonly hash: string }): void {
+  #checkReplay(meeting: { readonly seq: number; readonly hash: string }): void {
     if (this.#last < meeting.seq) return
     if (this.#chain.head !== meeting.hash) {
       throw new StorageError(
         'DAMAGED',
-        `Replaying the log brings forth another audit than the stored one, at or before event ${meeting.seq}.`,
+        `Replaying the log produced a history that differs from the stored one, at or before event ${meeting.seq}.`,
       )
     }
-    this.#meeting = null
+    this.#replayTarget = null
   }
 
-  #gather(event: ChainedEvent, canonical: Uint8Array): void {
+  #append(event: ChainedEvent, canonical: Uint8Array): void {
     this.#body.u32(canonical.length)
     this.#body.bytes(canonical)
     this.#unsealed.push(event)
@@ -161,12 +161,12 @@ export class AuditTail {
     this.#stored = event.seq
   }
 
-  /** True once the events gathered fill a segment. */
+  /** True when the unsealed events fill a segment. */
   get full(): boolean {
     return this.#unsealed.length >= SEGMENT_EVENTS_MAX || this.#body.length >= SEGMENT_BYTES_MAX
   }
 
-  /** Puts the events gathered so far into the batch, as one segment. */
+  /** Writes the unsealed events to the batch as one segment. */
   seal(batch: VolumeBatch, writer: Writer): void {
     const events = this.#unsealed
     if (events.length === 0) return
@@ -205,20 +205,20 @@ export class AuditTail {
     this.#closedBytes += bytes
   }
 
-  /** Writes its part of the marker. Everything gathered must have been sealed. */
+  /** Updates the history fields of the superblock. Call `seal` first. */
   mark(marker: Superblock['audit']): void {
     marker.first = this.#first
     marker.last = this.#stored
-    if (this.#meeting === null) marker.lastHash = Buffer.from(this.#chain.head, 'hex')
+    if (this.#replayTarget === null) marker.lastHash = Buffer.from(this.#chain.head, 'hex')
     marker.openFirst = this.#open.first ?? this.#stored + 1
   }
 
-  /** A batch with all that was sealed so far starts. */
+  /** Call when a batch with all sealed events starts to flush. */
   flushing(): void {
     this.#inFlight = this.#pending.length
   }
 
-  /** It is durable. */
+  /** Call when the batch in flight has become durable. */
   flushed(): void {
     if (this.#inFlight > 0) {
       this.#durable = this.#pending[this.#inFlight - 1]!.seq
@@ -228,7 +228,7 @@ export class AuditTail {
     this.#closing = this.#closing.filter((block) => block.last > this.#durable)
   }
 
-  /** Segments of the open block, and of blocks whose rows are not durable yet. */
+  /** Returns the segments of the block that starts at `first` if it is open or not durable yet, and null otherwise. */
   inMemory(first: number): readonly SegmentMention[] | null {
     if (this.#open.first === first) return this.#open.segments.slice()
     return this.#closing.find((block) => block.first === first)?.segments ?? null
@@ -238,13 +238,13 @@ export class AuditTail {
     return this.#open.first ?? this.#stored + 1 - this.#unsealed.length
   }
 
-  /** Readers see nothing up to and including `through` any more. */
+  /** Hides all events up to and including `through` from readers. */
   trim(through: number): void {
-    if (through > this.#stored) throw new RangeError(`event ${through} is not there yet`)
+    if (through > this.#stored) throw new RangeError(`cannot trim through event ${through}: it does not exist yet`)
     this.#first = Math.max(this.#first, through + 1)
   }
 
-  /** Takes the first block off the list once it lies wholly below what readers see. */
+  /** Removes and returns the oldest block if it is durable and fully trimmed. */
   takeForgotten(): BlockSummary | null {
     const block = this.blocks[0]
     if (block === undefined || block.last >= this.#first || block.last > this.#durable) return null
@@ -254,7 +254,7 @@ export class AuditTail {
   }
 }
 
-/** Field by field: at tens of thousands of events a second, spreading the event into a larger object costs more than its hash. */
+/** Copies field by field, because spreading the event costs more than hashing it. */
 function chainedEvent(event: AuditEvent, previousHash: string, hash: string): ChainedEvent {
   return {
     seq: event.seq,

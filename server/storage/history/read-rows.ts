@@ -1,4 +1,4 @@
-/** Reading single rows of the audit back. Whatever is not as it was written is Damage, a missing row included. */
+/** Reads history rows from the volume. A missing or altered row throws a CorruptionError. */
 import type { ChainedEvent } from '@leasehold/protocol'
 import type { VolumeReader } from '../../ports/index.js'
 import { CorruptionError } from '../errors.js'
@@ -9,34 +9,33 @@ import { type Block, readBlock, readSegment, type SegmentHead } from './segments
 export interface ReadSegment {
   readonly head: SegmentHead
   readonly events: readonly ChainedEvent[]
-  /** Of its row's value. */
+  /** Size of the row's value. */
   readonly bytes: number
 }
 
 export function segmentOf(key: Uint8Array, value: Uint8Array): ReadSegment {
-  return { ...readSegment(readRow(key, value, 'A segment of the audit')), bytes: value.length }
+  return { ...readSegment(readRow(key, value, 'A history segment')), bytes: value.length }
 }
 
 export async function segmentAt(volume: VolumeReader, live: number, first: number): Promise<ReadSegment> {
   const key = seqKey(live, KIND.segment, first)
   const value = await volume.get(key)
-  if (value === undefined) throw new CorruptionError(`The audit from event ${first} on is missing.`)
+  if (value === undefined) throw new CorruptionError(`The history is missing from event ${first}.`)
   const segment = segmentOf(key, value)
-  if (segment.head.first !== first) throw new CorruptionError(`Audit event ${first} is not where it belongs.`)
+  if (segment.head.first !== first) throw new CorruptionError(`History event ${first} is out of place.`)
   return segment
 }
 
 export async function blockAt(volume: VolumeReader, live: number, first: number): Promise<Block> {
   const key = seqKey(live, KIND.block, first)
   const value = await volume.get(key)
-  if (value === undefined) throw new CorruptionError(`The fingerprints of audit event ${first} are missing.`)
-  const block = readBlock(readRow(key, value, 'A block of the audit'))
-  if (block.first !== first)
-    throw new CorruptionError(`The fingerprints of audit event ${first} are not where they belong.`)
+  if (value === undefined) throw new CorruptionError(`The index block for history event ${first} is missing.`)
+  const block = readBlock(readRow(key, value, 'A history index block'))
+  if (block.first !== first) throw new CorruptionError(`The index block for history event ${first} is out of place.`)
   return block
 }
 
-/** Segments from the one that holds event `from` on, in order and without a gap, until `to` is covered. */
+/** Yields the consecutive segments that cover events `from` through `to`. */
 export async function* segmentsFrom(
   volume: VolumeReader,
   live: number,
@@ -51,14 +50,14 @@ export async function* segmentsFrom(
       const segment = segmentOf(key, value)
       const { head } = segment
       if (next === null ? head.first > from || head.last < from : head.first !== next) {
-        throw new CorruptionError(`The audit from event ${next ?? from} on is missing.`)
+        throw new CorruptionError(`The history is missing from event ${next ?? from}.`)
       }
       next = head.last + 1
       yield segment
       if (next > to) return
     }
   }
-  throw new CorruptionError(`The audit from event ${next ?? from} on is missing.`)
+  throw new CorruptionError(`The history is missing from event ${next ?? from}.`)
 }
 
 /** The last segment that begins at or before event `seq`. */
@@ -71,5 +70,5 @@ export async function lastSegment(volume: VolumeReader, live: number, seq: numbe
 export async function firstSegmentKey(volume: VolumeReader, live: number, seq: number): Promise<Uint8Array> {
   const range = { from: seqKey(live, KIND.segment, 0), to: seqKey(live, KIND.segment, seq + 1), reverse: true }
   for await (const chunk of volume.scan({ ...range, chunkRows: 1 })) if (chunk.length > 0) return chunk[0]![0]
-  throw new CorruptionError(`The audit from event ${seq} on is missing.`)
+  throw new CorruptionError(`The history is missing from event ${seq}.`)
 }

@@ -1,10 +1,10 @@
 /**
- * The audit on disk. A segment is one row with the events of one batch, in order. A block is one row with the fingerprints of
- * a run of segments: for each of them, which names it mentions, as 32-bit hashes. So the history of a name reads
- * a few blocks and the segments that mention it, not everything.
+ * On-disk format of the history. A segment is one row with the events of one batch, in order. An index block is one
+ * row that lists, for each segment in a range, the 32-bit hashes of the names in it. A query by name therefore reads a
+ * few blocks and only the matching segments.
  *
- *   segment   u8 version, u8 readable from, u32 count, u64 first, u64 last, u64 first ms, u64 last ms, previous hash, last hash,
- *             then per event: u32 bytes, its canonical bytes
+ *   segment   u8 version, u8 readable from, u32 count, u64 first, u64 last, u64 first ms, u64 last ms,
+ *             previous hash, last hash, then per event: u32 bytes, its canonical bytes
  *   block     u8 version, u8 readable from, u64 first, u64 last, u64 first ms, u64 last ms, u32 segments,
  *             then per segment: u64 first, u64 last, u32 bytes, u32 names, u32 hash of each name
  */
@@ -25,13 +25,13 @@ const EVENT_BOUNDS = { depthMax: 1, itemsMax: 64 } as const
 const BLOCK_EVENTS = 4_096
 const BLOCK_SEGMENTS = 1_024
 
-/** What a block says of one segment. */
+/** A segment's entry in an index block. */
 export interface SegmentMention {
   readonly first: number
   readonly last: number
-  /** Of its row's value. */
+  /** Size of the segment row's value. */
   readonly bytes: number
-  /** Distinct hashes of the names in it; null where the segment is damaged: it has to be read to tell. */
+  /** Distinct hashes of the names in the segment. Null if it is damaged, in which case every query must read it. */
   readonly names: readonly number[] | null
 }
 
@@ -44,10 +44,10 @@ export interface Block {
   readonly segments: readonly SegmentMention[]
 }
 
-/** In place of a count of names that nobody knows. */
+/** Stored in place of the name count when `names` is null. */
 const NAMES_UNKNOWN = 0xffffffff
 
-/** 32-bit hash of a name (FNV-1a, scrambled once more): it may collide, so a hit is only a hint. */
+/** 32-bit hash of a name (FNV-1a plus a final mix). Hashes can collide, so a match is only a hint. */
 export function nameHash(name: string): number {
   let h = 0x811c9dc5
   for (let at = 0; at < name.length; at += 1) h = Math.imul(h ^ name.charCodeAt(at), 0x01000193)
@@ -77,10 +77,10 @@ export function writeSegment(writer: Writer, head: SegmentHead, body: Uint8Array
   writer.bytes(body)
 }
 
-/** What a segment says of itself, its events unseen. Throws Damage. */
+/** Decodes a segment's header without its events. Throws a CorruptionError. */
 export function headOf(payload: Uint8Array): SegmentHead {
   const reader = new Reader(payload)
-  readVersion(reader, VERSION, 'An audit segment')
+  readVersion(reader, VERSION, 'A history segment')
   return readHead(reader)
 }
 
@@ -96,13 +96,13 @@ function readHead(reader: Reader): SegmentHead {
   }
 }
 
-/** The events of a segment that passed its checksum, each with its hashes, the chain verified. Throws Damage. */
+/** Decodes a verified segment row and checks its hash chain. Throws a CorruptionError. */
 export function readSegment(payload: Uint8Array): { head: SegmentHead; events: ChainedEvent[] } {
   const reader = new Reader(payload)
-  const version = readVersion(reader, VERSION, 'An audit segment')
+  const version = readVersion(reader, VERSION, 'A history segment')
   const head = readHead(reader)
   if (head.count === 0 || head.last !== head.first + head.count - 1)
-    throw new CorruptionError('An audit segment miscounts.')
+    throw new CorruptionError(`The history segment at event ${head.first} has the wrong event count.`)
   const chain = new Chain(head.previous)
   const events: ChainedEvent[] = []
   for (let seq = head.first; seq <= head.last; seq += 1) {
@@ -110,13 +110,13 @@ export function readSegment(payload: Uint8Array): { head: SegmentHead; events: C
     const previousHash = chain.head
     const hash = chain.add(canonical)
     const event = understood(canonical)
-    if (event.seq !== seq) throw new CorruptionError(`Audit event ${seq} is not where it belongs.`)
-    // Not spread: of an object that may have any shape that is a walk over its names, and costs more than all the rest.
+    if (event.seq !== seq) throw new CorruptionError(`History event ${seq} is out of place.`)
+    // Spreading an object of unknown shape enumerates its keys, which would cost more than the rest of this loop.
     events.push(Object.assign(event, { previousHash, hash }))
   }
   endRecord(reader, version, VERSION)
   if (chain.head !== head.hash)
-    throw new CorruptionError(`The audit's chain breaks between ${head.first} and ${head.last}.`)
+    throw new CorruptionError(`The history's hash chain is broken between events ${head.first} and ${head.last}.`)
   return { head, events }
 }
 
@@ -124,11 +124,11 @@ function understood(canonical: Uint8Array): AuditEvent {
   try {
     return eventFromFields(unpack(canonical, 0, canonical.length, EVENT_BOUNDS))
   } catch (error) {
-    throw new CorruptionError(`An audit event cannot be understood: ${(error as Error).message}.`)
+    throw new CorruptionError(`A history event cannot be decoded: ${(error as Error).message}.`)
   }
 }
 
-/** A block's row. */
+/** Encodes an index block as a checksummed row. */
 export function encodeBlock(live: number, block: Block): { key: Uint8Array; value: Uint8Array } {
   const writer = new Writer(32 * block.segments.length + 4 * BLOCK_EVENTS)
   writer.length = ROW_HEAD_BYTES
@@ -163,35 +163,35 @@ function readNames(reader: Reader): number[] | null {
   return names
 }
 
-/** The distinct hashes of the names that events mention. */
+/** The distinct hashes of the events' names. */
 export function namesIn(events: readonly AuditEvent[]): number[] {
   return [...new Set(events.map((event) => nameHash(event.name)))]
 }
 
-/** The block of a row that passed its checksum; its segments follow each other without a gap. Throws Damage. */
+/** Decodes a verified index block row. Throws a CorruptionError unless its segments are consecutive. */
 export function readBlock(payload: Uint8Array): Block {
   const reader = new Reader(payload)
-  const version = readVersion(reader, VERSION, 'An audit block')
+  const version = readVersion(reader, VERSION, 'A history index block')
   const [first, last, firstMs, lastMs] = [reader.u64(), reader.u64(), reader.u64(), reader.u64()]
   const segments: SegmentMention[] = []
   let next = first
   for (let left = reader.u32(); left > 0; left -= 1) {
     const segment = { first: reader.u64(), last: reader.u64(), bytes: reader.u32(), names: readNames(reader) }
-    if (segment.first !== next || segment.last < segment.first) throw new CorruptionError('An audit block has a gap.')
+    if (segment.first !== next || segment.last < segment.first) throw new CorruptionError('An index block has a gap.')
     next = segment.last + 1
     segments.push(segment)
   }
   endRecord(reader, version, VERSION)
-  if (next !== last + 1) throw new CorruptionError('An audit block has a gap.')
+  if (next !== last + 1) throw new CorruptionError('An index block has a gap.')
   return { first, last, firstMs, lastMs, segments }
 }
 
-/** A block being gathered. */
+/** The index block that is being filled. */
 export class OpenBlock {
   #segments: SegmentMention[] = []
   #firstMs = 0
   #lastMs = 0
-  /** Of its segments' rows. */
+  /** Total size of its segments' rows. */
   bytes = 0
 
   add(segment: SegmentMention, firstMs: number, lastMs: number): void {
@@ -212,14 +212,14 @@ export class OpenBlock {
     return this.#firstMs
   }
 
-  /** True once it is to be closed. */
+  /** True when the block should be closed. */
   get full(): boolean {
     const last = this.#segments.at(-1)
     if (last === undefined) return false
     return last.last - this.#segments[0]!.first + 1 >= BLOCK_EVENTS || this.#segments.length >= BLOCK_SEGMENTS
   }
 
-  /** The block of what was gathered; another one begins. */
+  /** Returns the finished block and starts an empty one. */
   close(): Block {
     const segments = this.#segments
     const [first, last] = [segments[0]!.first, segments.at(-1)!.last]

@@ -1,6 +1,6 @@
 /**
- * What opening looks at of the audit: its end, which must be the one that the marker names; all fingerprints; and the segments
- * that no fingerprints cover yet. Damage before the end is remembered, and found again by whoever reads that page.
+ * Startup verification of the history. It reads the last segment, which must match the superblock, all index blocks,
+ * and the segments that are not indexed yet. Earlier corruption is only recorded, and fails the reads that reach it.
  */
 import type { VolumeReader } from '../../ports/index.js'
 import { CorruptionError, StorageError } from '../errors.js'
@@ -13,10 +13,10 @@ import { lastSegment, type ReadSegment, segmentOf } from './read-rows.js'
 import { type Block, namesIn, readBlock } from './segments.js'
 
 const CHUNK_ROWS = 64
-/** Events without fingerprints are taken together in spans of this size. */
+/** Events whose index block is lost are grouped into spans of this size. */
 const SPAN_EVENTS = 8_192
 
-/** Fills the tail with what is there. Returns what was found damaged. Throws Damage where the end is not as the marker says. */
+/** Loads the history tail and returns warnings. Throws a CorruptionError if the end does not match the superblock. */
 export async function findAudit(
   volume: VolumeReader,
   live: number,
@@ -27,7 +27,7 @@ export async function findAudit(
   if (end.last < end.first) return []
   const tail = await lastSegment(volume, live, end.last)
   if (tail.head.last !== end.last || tail.head.hash !== hexOf(end.lastHash)) {
-    throw new CorruptionError(`Audit event ${end.last} is not the one that the marker names.`)
+    throw new CorruptionError(`History event ${end.last} does not match the superblock.`)
   }
   const notices = await findBlocks(volume, live, end, audit)
   if (end.openFirst <= end.last) notices.push(...(await findOpen(volume, live, end, audit)))
@@ -44,7 +44,7 @@ async function findBlocks(
   let next: number | null = null
   const gap = (from: number, to: number): void => {
     if (from > to) return
-    notices.push(`The fingerprints of the audit events ${from} to ${to} are damaged; their pages read slower.`)
+    notices.push(`The index of history events ${from} to ${to} is damaged; queries by name are slower there.`)
     for (let first = from; first <= to; first += SPAN_EVENTS) {
       const last = Math.min(to, first + SPAN_EVENTS - 1)
       audit.foundBlock({ first, last, firstMs: 0, lastMs: 0, bytes: 0, damaged: true })
@@ -70,7 +70,7 @@ async function findBlocks(
 
 function blockOrNull(key: Uint8Array, value: Uint8Array): Block | null {
   try {
-    return readBlock(readRow(key, value, 'A block of the audit'))
+    return readBlock(readRow(key, value, 'A history index block'))
   } catch {
     return null
   }
@@ -87,7 +87,7 @@ async function findOpen(
   let hash: string | null = null
   const gap = (to: number): void => {
     if (next > to) return
-    notices.push(`The audit events ${next} to ${to} are damaged.`)
+    notices.push(`History events ${next} to ${to} are damaged.`)
     audit.foundOpen({ first: next, last: to, bytes: 0, names: null }, 0, 0)
     hash = null
   }
@@ -100,7 +100,7 @@ async function findOpen(
         const { head, events, bytes } = segment
         gap(head.first - 1)
         if (hash !== null && head.previous !== hash)
-          throw new CorruptionError(`The audit's chain breaks at event ${head.first}.`)
+          throw new CorruptionError(`The history's hash chain is broken at event ${head.first}.`)
         audit.foundOpen(
           { first: head.first, last: head.last, bytes, names: namesIn(events) },
           head.firstMs,
@@ -124,7 +124,7 @@ function segmentOrNull(key: Uint8Array, value: Uint8Array): ReadSegment | null {
   }
 }
 
-/** A scan that the volume cannot finish has found all that it can. */
+/** Runs a scan and ignores a DAMAGED error from the volume. The caller treats the unread rest as a gap. */
 async function tolerant(scan: () => Promise<void>): Promise<void> {
   try {
     await scan()

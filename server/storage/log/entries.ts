@@ -1,10 +1,10 @@
 /**
- * The record of a log entry. Each one holds the hash of its predecessor, so that a lost, stale or exchanged entry in the
- * middle is noticed, and the marker holds the hash of the last one, so that a lost end is noticed, too.
+ * On-disk format of a log entry. Each entry holds its predecessor's hash, which exposes a lost, stale or swapped entry.
+ * The superblock holds the last entry's hash, which exposes a lost tail.
  *
- *   u8 version, u8 readable from, u64 index, u64 term, u64 timeMs, u64 wallMs, text member, u64 run, u64 batch, 32 bytes previous hash,
- *   u32 bytes, commands
- *   hash = SHA-256 of all of it, of what a later version puts behind it, too
+ *   u8 version, u8 readable from, u64 index, u64 term, u64 timeMs, u64 wallMs, text member, u64 incarnation, u64 batch,
+ *   32 bytes previous hash, u32 bytes, commands
+ *   hash = SHA-256 of the whole record, including any fields that a later version appends
  */
 import { clusterMs, decodeCommands, encodeCommands, logIndex, run, term, wallMs } from '@leasehold/protocol'
 import type { Entry } from '../../machine/index.js'
@@ -40,7 +40,7 @@ export interface EntryRecord extends Omit<Entry, 'commands' | 'body'> {
   readonly commands: Uint8Array
 }
 
-/** The record of a row that passed its checksum. Throws Damage, or StorageRefusal (NEWER_VERSION, OLDER_VERSION). */
+/** Decodes a verified row. Throws a CorruptionError or a StorageError (NEWER_VERSION, OLDER_VERSION). */
 export function readEntry(payload: Uint8Array): EntryRecord {
   const reader = new Reader(payload)
   const version = readVersion(reader, VERSION, 'A log entry')
@@ -60,7 +60,7 @@ export function readEntry(payload: Uint8Array): EntryRecord {
   return record
 }
 
-/** Throws StorageRefusal NEWER_VERSION for commands that this version does not know. */
+/** Decodes the commands. Throws a StorageError (NEWER_VERSION) if this version does not know one of them. */
 export function entryOf(record: EntryRecord): Entry {
   const { index, term, timeMs, wallMs, member, run, batch } = record
   try {

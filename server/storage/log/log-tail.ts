@@ -1,6 +1,6 @@
 /**
- * The growing end of the log: chains entries, and replaces a suffix that lost its election. Only entries above the
- * checkpoint can ever be replaced, so only their hashes are kept in memory.
+ * The write side of the log: hash-chains new entries and overwrites conflicting suffixes. Only entries above the
+ * checkpoint can be overwritten, so only their hashes are kept in memory.
  */
 import type { Entry } from '../../machine/index.js'
 import type { VolumeBatch } from '../../ports/index.js'
@@ -16,7 +16,7 @@ interface Link {
   readonly hash: Uint8Array
 }
 
-/** What opening found of the log. */
+/** The log state that was loaded at startup. */
 export interface FoundLog {
   /** Hashes of the entries from the checkpoint on. */
   readonly links: readonly Link[]
@@ -32,12 +32,12 @@ interface Found {
 export class LogTail {
   readonly #live: number
   readonly #marker: Superblock
-  /** From the synced checkpoint on, in order, without a gap. The last one is the log's end. */
+  /** Hashes of all entries from the synced checkpoint to the end of the log, in order. */
   #links: Link[]
   readonly #terms: Terms
   #durable: number
-  /** The last entry that was not replaced since the flush in flight began: those behind it are not the ones that it wrote. */
-  #unchanged = Number.POSITIVE_INFINITY
+  /** The last entry not overwritten since the current flush began. That flush makes no later entry durable. */
+  #lastUnchanged = Number.POSITIVE_INFINITY
 
   constructor({ live, marker, log: { links, terms } }: Found) {
     this.#live = live
@@ -52,18 +52,18 @@ export class LogTail {
     return Math.min(this.#durable, this.#marker.log.last)
   }
 
-  /** Of an entry of the log, or of the one in front of it. */
+  /** The term of an entry in the log, or of the entry just before the first. */
   termOf(index: number): number {
     return this.#terms.at(index)
   }
 
-  /** Chains and writes entries. Throws RangeError where they do not continue the log; nothing is staged then. */
+  /** Adds entries to the batch. Throws a RangeError, and stages nothing, if they do not continue the log. */
   stage(entries: readonly Entry[], batch: VolumeBatch, writer: Writer): void {
     const { log } = this.#marker
     const first = entries[0]!.index
     if (first > log.last + 1) throw new RangeError(`entry ${first} does not follow ${log.last}`)
-    this.#expectOrder(entries)
-    if (first <= log.last) this.#cut(first, batch)
+    this.#assertOrdered(entries)
+    if (first <= log.last) this.#truncate(first, batch)
     for (const entry of entries) {
       const key = seqKey(this.#live, KIND.entry, entry.index)
       const from = writer.length
@@ -82,19 +82,19 @@ export class LogTail {
     }
   }
 
-  #expectOrder(entries: readonly Entry[]): void {
+  #assertOrdered(entries: readonly Entry[]): void {
     let index: number = entries[0]!.index
     let term = this.#terms.at(index - 1)
     for (const entry of entries) {
       if (entry.index !== index) throw new RangeError(`entry ${entry.index} does not follow ${index - 1}`)
-      if (entry.term < term) throw new RangeError(`entry ${index} is of term ${entry.term}, after one of term ${term}`)
+      if (entry.term < term) throw new RangeError(`entry ${index} has term ${entry.term} but follows term ${term}`)
       term = entry.term
       index += 1
     }
   }
 
-  /** Takes the entries from `first` on away. */
-  #cut(first: number, batch: VolumeBatch): void {
+  /** Deletes the entries from `first` on. */
+  #truncate(first: number, batch: VolumeBatch): void {
     const { log } = this.#marker
     const kept = this.#links.findIndex((link) => link.index === first - 1)
     if (kept < 0) throw new RangeError(`entry ${first} can no longer be replaced`)
@@ -104,10 +104,10 @@ export class LogTail {
     log.last = first - 1
     log.lastHash = this.#links[kept]!.hash
     this.#durable = Math.min(this.#durable, first - 1)
-    this.#unchanged = Math.min(this.#unchanged, first - 1)
+    this.#lastUnchanged = Math.min(this.#lastUnchanged, first - 1)
   }
 
-  /** Entries below `first` are taken away. */
+  /** Records that entries below `first` have been deleted. */
   trim(first: number): void {
     const { log } = this.#marker
     log.baseTerm = this.#terms.at(first - 1)
@@ -115,14 +115,14 @@ export class LogTail {
     this.#terms.trim(first)
   }
 
-  /** A batch with all that was staged so far starts. */
+  /** Call when a batch with all staged entries starts to flush. */
   flushing(): void {
-    this.#unchanged = Number.POSITIVE_INFINITY
+    this.#lastUnchanged = Number.POSITIVE_INFINITY
   }
 
-  /** A batch is durable in which the log ended at `last` and the checkpoint stood at `checkpoint`. */
+  /** Call when a batch has become durable, with the last index and checkpoint index that it contained. */
   flushed(last: number, checkpoint: number): void {
-    this.#durable = Math.min(last, this.#unchanged)
+    this.#durable = Math.min(last, this.#lastUnchanged)
     const kept = this.#links.findIndex((link) => link.index >= checkpoint)
     if (kept > 0) this.#links = this.#links.slice(kept)
   }

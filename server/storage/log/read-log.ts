@@ -1,4 +1,4 @@
-/** Reading log entries back: checksum, sequence and chain of each one are verified before it is handed out. */
+/** Reads log entries from the volume, verifying the checksum, index and hash chain of each. */
 import type { Entry } from '../../machine/index.js'
 import type { VolumeReader } from '../../ports/index.js'
 import { CorruptionError } from '../errors.js'
@@ -13,7 +13,7 @@ export interface LogRange {
   readonly to: number
 }
 
-/** Records of a range, in chunks. Throws Damage at the first one that is missing or fails a check. */
+/** Yields a range of records in chunks. Throws a CorruptionError at the first one that is missing or corrupt. */
 export async function* readRecords(
   volume: VolumeReader,
   live: number,
@@ -29,7 +29,7 @@ export async function* readRecords(
         const record = readEntry(readRow(key, value, `Log entry ${next}`))
         if (record.index !== next) throw new CorruptionError(`Log entry ${next} is missing.`)
         if (previous !== null && Buffer.compare(previous, record.previous) !== 0) {
-          throw new CorruptionError(`The log's chain breaks at entry ${next}.`)
+          throw new CorruptionError(`The log's hash chain is broken at entry ${next}.`)
         }
         previous = record.hash
         next += 1
@@ -41,7 +41,7 @@ export async function* readRecords(
   if (next !== to + 1) throw new CorruptionError(`Log entry ${next} is missing.`)
 }
 
-/** The entries of a range, in chunks. Throws Damage as readRecords does. */
+/** Like `readRecords`, with the commands decoded. */
 export async function* readLog(volume: VolumeReader, live: number, range: LogRange): AsyncGenerator<readonly Entry[]> {
   for await (const records of readRecords(volume, live, range)) yield records.map(entryOf)
 }

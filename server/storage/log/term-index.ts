@@ -1,18 +1,18 @@
 /**
- * Which term the entries of the log are of, from the one in front of the first on: for each term where it begins. A log has few
- * terms, so this stands in memory, and nobody reads an entry to learn its term.
+ * In-memory index of where each term starts in the log, beginning at the base (the entry before the first). A log has
+ * few terms, so looking up an entry's term never needs a disk read.
  */
 
 export interface TermStart {
   readonly term: number
-  /** Its first entry that is known. */
+  /** The first known index of the term. */
   readonly from: number
 }
 
 export class Terms {
   #starts: TermStart[]
 
-  /** The log is empty, and goes on after entry `base`, which is of `term`. */
+  /** Starts with an empty log that continues after entry `base` of `term`. */
   constructor(base: number, term: number) {
     this.#starts = [{ term, from: base }]
   }
@@ -21,26 +21,26 @@ export class Terms {
     return this.#starts
   }
 
-  /** The next entry. */
+  /** Records an appended entry. */
   add(index: number, term: number): void {
     const last = this.#starts.at(-1)!.term
-    if (term < last) throw new RangeError(`entry ${index} is of term ${term}, and the one in front of it of ${last}`)
+    if (term < last) throw new RangeError(`entry ${index} has term ${term} but follows term ${last}`)
     if (term > last) this.#starts.push({ term, from: index })
   }
 
-  /** Of an entry between the base and the end. */
+  /** The term of an entry between the base and the end of the log. */
   at(index: number): number {
     const found = this.#starts.findLast(({ from }) => from <= index)
     if (found === undefined) throw new RangeError(`the term of entry ${index} is no longer known`)
     return found.term
   }
 
-  /** Entries from `first` on are replaced. */
+  /** Drops the entries from `first` on. */
   cut(first: number): void {
     while (this.#starts.length > 1 && this.#starts.at(-1)!.from >= first) this.#starts.pop()
   }
 
-  /** Entries below `first` are gone, but for the term of the one in front of it. */
+  /** Drops the entries below `first`, but keeps the term of the new base. */
   trim(first: number): void {
     const base = first - 1
     const kept = this.#starts.findLastIndex(({ from }) => from <= base)

@@ -1,10 +1,9 @@
 /**
- * A Disk in RAM: for tests, the simulated world and in-memory clusters. It keeps its content when it is closed and used
- * again, as a directory does. It decides nothing by itself: the caller's hooks see every step before it happens, and may fail it
- * (diskError), delay it, or hang it; a crash leaves what was synced, and of the rest what the caller says; bits flip where
- * the caller points. So a seeded caller gets the same run again.
+ * An in-memory Disk for tests, the simulator and in-memory clusters. Its contents survive closing and reopening.
+ * The caller injects all faults, so a seeded run is reproducible: hooks can fail, delay or hang any step, `crash`
+ * chooses which unsynced writes survive, and `flipBit` corrupts a chosen bit.
  *
- * A process of the simulated world opens its store on `mount()`: after a crash that one is dead, whatever still runs in it.
+ * A simulated process opens its store on `mount()`, so that it cannot touch the disk after it has crashed.
  */
 import type { Disk, Key, Slots, Value, Volume, VolumeBatch, VolumeRange } from '../../ports/index.js'
 import { StorageError } from '../errors.js'
@@ -12,7 +11,7 @@ import { VOLUME_NAME } from '../format/files.js'
 import { packRows } from '../format/packed-rows.js'
 import { MemoryRows, type RowChange } from './memory-rows.js'
 
-/** Something that changes the disk. Each is whole or not at all: a batch, a replaced file, a slot (a sector). */
+/** An atomic write: a batch, a file replacement, or a slot (one sector). */
 export type DiskStep =
   | { readonly kind: 'commit'; readonly puts: number; readonly dels: number }
   | { readonly kind: 'replace'; readonly name: string }
@@ -23,20 +22,20 @@ export type DiskRead =
   | { readonly kind: 'scan' }
   | { readonly kind: 'file'; readonly name: string }
 
-/** Runs before a step. Throwing fails it, with nothing of it done; a promise delays it; one that never settles hangs it until a crash. */
+/** Runs before a step. Throwing fails the step with no effect; a returned promise delays it, possibly until a crash. */
 export type DiskHook<Step = DiskStep> = (step: Step) => void | Promise<void>
 
-/** What a crash leaves. */
+/** Chooses what survives a crash. */
 export interface Crash {
-  /** Whether a step in flight came about after all. Asked in the order in which they began; by default none did. */
+  /** Whether a step in flight took effect. Called in the order the steps began. Default: none did. */
   readonly cameAbout?: (step: DiskStep) => boolean
   /** Whether unsynced writes to a file survive. By default they are lost. */
   readonly kept?: (name: string) => boolean
-  /** So many of the newest batches vanish although they were synced, 64 at most: a disk that lied. By default 0. */
+  /** Number of recent synced batches to lose, as on a disk that ignores fsync. At most 64; default 0. */
   readonly lostBatches?: number
 }
 
-/** Bytes of a file: as read, and as a crash would leave them. */
+/** A file's contents as reads see them, and as of the last sync. */
 interface StoredFile {
   written: Uint8Array
   synced: Uint8Array
@@ -48,33 +47,33 @@ interface InFlight {
   readonly fail: (error: Error) => void
 }
 
-/** What the real disk would throw: an error of the device, or a volume without room. */
+/** The error that the real disk throws for an I/O error or a full disk. */
 export function diskError(code: 'EIO' | 'ENOSPC'): StorageError {
-  if (code === 'ENOSPC') return new StorageError('DISK_FULL', 'There is no room left on the volume.')
+  if (code === 'ENOSPC') return new StorageError('DISK_FULL', 'There is no space left on the disk.')
   return new StorageError('DISK_FAILED', 'The disk failed: EIO.')
 }
 
 export class MemoryDisk implements Disk {
-  /** Called before each step that changes something. */
+  /** Called before each write. */
   before: DiskHook = () => {}
   /** Called before each read. */
   beforeRead: DiskHook<DiskRead> = () => {}
-  /** A batch that would need more fails as on a full disk. Rows alone count. */
+  /** Batches beyond this size fail with DISK_FULL. Only rows count toward it. */
   capacityBytes = Number.POSITIVE_INFINITY
-  /** Steps that were finished, for tests that count. */
+  /** Counts of completed steps. */
   readonly done = { commits: 0, replaces: 0, slotWrites: 0, slotSyncs: 0 }
   #rows: MemoryRows | null = null
   readonly #files = new Map<string, StoredFile>()
   #holder: object | null = null
-  /** Grows at a crash: what was opened earlier fails from then on. */
-  #life = 0
+  /** Incremented by each crash, which invalidates everything opened earlier. */
+  #generation = 0
   readonly #inFlight = new Set<InFlight>()
 
-  /** The disk as one process has it: dead after the next crash. */
+  /** Returns one process's handle on the disk, which stops working at the next crash. */
   mount(): Disk {
-    const life = this.#life
+    const life = this.#generation
     const living = async <T>(work: () => Promise<T>): Promise<T> => {
-      if (this.#life !== life) throw crashed()
+      if (this.#generation !== life) throw crashed()
       return work()
     }
     return {
@@ -85,22 +84,22 @@ export class MemoryDisk implements Disk {
       list: () => living(() => this.list()),
       freeBytes: () => living(() => this.freeBytes()),
       close: async () => {
-        if (this.#life === life) await this.close()
+        if (this.#generation === life) await this.close()
       },
     }
   }
 
-  /** One step: the hook first, then the work, unless a crash comes in between. */
+  /** Runs the hook and then applies the step, unless the disk crashes in between. */
   #step(step: DiskStep, apply: () => void): Promise<void> {
     return new Promise((resolve, reject) => {
-      const life = this.#life
+      const life = this.#generation
       const flight: InFlight = { step, apply, fail: reject }
       const over = (settle: () => void): void => {
         this.#inFlight.delete(flight)
         settle()
       }
       const go = (): void => {
-        if (this.#life !== life) throw crashed()
+        if (this.#generation !== life) throw crashed()
         apply()
       }
       this.#inFlight.add(flight)
@@ -112,15 +111,15 @@ export class MemoryDisk implements Disk {
   }
 
   async #read(read: DiskRead): Promise<void> {
-    const life = this.#life
+    const life = this.#generation
     await this.beforeRead(read)
-    if (this.#life !== life) throw crashed()
+    if (this.#generation !== life) throw crashed()
   }
 
   async openVolume(options: { create: boolean }): Promise<Volume> {
     await null
-    if (this.#holder !== null) throw new StorageError('IN_USE', 'The data directory is in use by this very process.')
-    if (options.create && this.#rows !== null) throw new StorageError('EXISTS', 'There is a volume already.')
+    if (this.#holder !== null) throw new StorageError('IN_USE', 'The data directory is already open in this process.')
+    if (options.create && this.#rows !== null) throw new StorageError('EXISTS', 'The volume already exists.')
     if (!options.create && this.#rows === null) {
       throw new StorageError('MISSING_FILES', `The folder "${VOLUME_NAME}" is missing from the data directory.`)
     }
@@ -128,9 +127,9 @@ export class MemoryDisk implements Disk {
     const rows = this.#rows
     const holder = {}
     this.#holder = holder
-    const life = this.#life
+    const life = this.#generation
     const alive = (): void => {
-      if (this.#life !== life || this.#holder !== holder) throw new Error('this volume is closed')
+      if (this.#generation !== life || this.#holder !== holder) throw new Error('this volume is closed')
     }
     return {
       get: async (key) => {
@@ -194,8 +193,8 @@ export class MemoryDisk implements Disk {
         changes.push([key, null])
       },
       commit: async () => {
-        if (!open) throw new Error('this batch was committed')
-        // A process that is gone has no step in flight: it could come about in a crash of the next one.
+        if (!open) throw new Error('this batch was already committed')
+        // A dead process must not register a step in flight, or a later crash could apply it.
         alive()
         open = false
         const puts = changes.filter((change) => change[1] !== null).length
@@ -230,7 +229,7 @@ export class MemoryDisk implements Disk {
       }
       await this.replaceFile(name, options.initial)
     }
-    const life = this.#life
+    const life = this.#generation
     let open = true
     return {
       read: async () => {
@@ -239,7 +238,7 @@ export class MemoryDisk implements Disk {
       },
       write: async (offset, bytes, { sync }) => {
         const copy = Uint8Array.from(bytes)
-        if (!open || this.#life !== life) throw new Error('these slots are closed')
+        if (!open || this.#generation !== life) throw new Error('this slot file is closed')
         await this.#step({ kind: 'slot', name, sync }, () => this.#writeSlot(name, offset, copy, sync))
       },
       close: async () => {
@@ -250,9 +249,9 @@ export class MemoryDisk implements Disk {
 
   #writeSlot(name: string, offset: number, bytes: Uint8Array, sync: boolean): void {
     const file = this.#files.get(name)
-    if (!file) throw new Error('these slots are closed')
-    if (offset + bytes.length > file.written.length) throw new RangeError('a write beyond the end of the slots')
-    // Nobody else has these bytes, but for what was synced.
+    if (!file) throw new Error('this slot file is closed')
+    if (offset + bytes.length > file.written.length) throw new RangeError('write past the end of the slot file')
+    // Copy on write: `written` may share its buffer with `synced`.
     if (!sync || file.synced !== file.written) file.written = Uint8Array.from(file.written)
     file.written.set(bytes, offset)
     if (sync) file.synced = file.written
@@ -274,12 +273,12 @@ export class MemoryDisk implements Disk {
     this.#holder = null
   }
 
-  /** What is open fails from now on, steps in flight included, and what was not synced is gone, unless the caller says otherwise. */
+  /** Simulates a crash. Open handles and steps in flight fail, and unsynced writes are lost by default. */
   crash({ cameAbout = () => false, kept = () => false, lostBatches = 0 }: Crash = {}): void {
     const steps = [...this.#inFlight]
     this.#inFlight.clear()
     for (const { step, apply } of steps) if (cameAbout(step)) apply()
-    this.#life += 1
+    this.#generation += 1
     this.#holder = null
     for (const [name, file] of this.#files) {
       if (file.written === file.synced) continue
@@ -290,7 +289,7 @@ export class MemoryDisk implements Disk {
     for (const { fail } of steps) fail(crashed())
   }
 
-  /** Another disk with the content that a crash at this moment would leave, unsynced writes kept or lost. */
+  /** Returns a new disk with the contents that a crash at this moment would leave. */
   copy(options: { unsynced: 'kept' | 'lost' }): MemoryDisk {
     const copy = new MemoryDisk()
     copy.#rows = this.#rows === null ? null : new MemoryRows(this.#rows)
@@ -306,12 +305,12 @@ export class MemoryDisk implements Disk {
     return this.#rows?.all() ?? []
   }
 
-  /** Puts a row's value, or takes the row away, behind everybody's back. */
+  /** Overwrites a row, or deletes it if `value` is null, bypassing hooks and batches. */
   damageRow(key: Key, value: Value | null): void {
     this.#rows!.changeRow(key, value)
   }
 
-  /** Puts a file's content, or takes the file away, behind everybody's back. */
+  /** Overwrites a file, or deletes it if `bytes` is null, bypassing hooks. */
   damageFile(name: string, bytes: Uint8Array | null): void {
     if (bytes === null) {
       this.#files.delete(name)
@@ -321,7 +320,7 @@ export class MemoryDisk implements Disk {
     this.#files.set(name, { written: copy, synced: copy })
   }
 
-  /** Flips one bit of all that is stored: `at`, in [0, 1), says which. Returns what was hit, or null where nothing is stored. */
+  /** Flips the stored bit at relative position `at` in [0, 1). Returns what it hit, or null if the disk is empty. */
   flipBit(at: number): string | null {
     const rows = this.rows()
     const files = [...this.#files].sort(([a], [b]) => (a < b ? -1 : 1))

@@ -1,9 +1,9 @@
-/** The rows of a volume in RAM: in key order, with what the newest batches replaced, so that these can vanish again. */
+/** The rows of an in-memory volume, sorted by key, with an undo log so that recent batches can be lost in a crash. */
 import type { Key, Value } from '../../ports/index.js'
 
-/** Newest batches that can be taken back. */
+/** Number of recent batches that can be undone. */
 const UNDONE_MAX = 64
-/** With more new keys than these at once, the order is found anew when it is next asked for. */
+/** A batch with more changes than this drops the sorted key list, which is rebuilt on the next scan. */
 const INSERTED_MAX = 64
 
 export type RowChange = readonly [Key, Value | null]
@@ -16,7 +16,7 @@ export class MemoryRows {
   readonly #rows: Map<string, Value>
   #sorted: string[] | null = null
   #undos: Undo[] = []
-  /** Of all keys and values. */
+  /** Total size of all keys and values. */
   bytes = 0
 
   constructor(from?: MemoryRows) {
@@ -37,14 +37,14 @@ export class MemoryRows {
     if (this.#undos.length > UNDONE_MAX) this.#undos.shift()
   }
 
-  /** Takes the newest batches back, as many as are remembered. */
+  /** Undoes the most recent batches, as far as the undo log reaches. */
   undo(batches: number): void {
     for (let left = batches; left > 0; left -= 1) {
       for (const [name, value] of this.#undos.pop() ?? []) this.change(name, value)
     }
   }
 
-  /** Puts one row, or takes it away; returns what was there. */
+  /** Sets a row, or deletes it if `value` is null. Returns its name and previous value. */
   change(name: string, value: Value | null): readonly [string, Value | null] {
     const before = this.#rows.get(name) ?? null
     if (before !== null) this.bytes -= name.length + before.length
@@ -63,9 +63,9 @@ export class MemoryRows {
     this.change(nameOf(key), value === null ? null : Uint8Array.from(value))
   }
 
-  /** Rows with `from <= key < to` as they stand now, in key order. */
+  /** The current rows with `from <= key < to`, in key order. */
   range(from: Key, to: Key): [Key, Value][] {
-    const names = this.#order()
+    const names = this.#sortedNames()
     const end = nameOf(to)
     const found: [Key, Value][] = []
     for (let at = firstAtLeast(names, nameOf(from)); at < names.length && names[at]! < end; at += 1) {
@@ -75,10 +75,10 @@ export class MemoryRows {
   }
 
   all(): [Key, Value][] {
-    return this.#order().map((name) => [keyOf(name), this.#rows.get(name)!])
+    return this.#sortedNames().map((name) => [keyOf(name), this.#rows.get(name)!])
   }
 
-  #order(): string[] {
+  #sortedNames(): string[] {
     this.#sorted ??= [...this.#rows.keys()].sort()
     return this.#sorted
   }

@@ -1,7 +1,7 @@
 /**
- * Forming a new data directory. The identity file says "forming" first and "formed" last, so that a crash in between leaves a
- * directory that may be formed again, and no other directory is ever written over. A directory that waits for the other
- * members of a new cluster says "forming", too: its own id stands in it already, since the first configuration names it.
+ * Bootstraps a new data directory. The identity file is written first as `forming` and last as `formed`, so a crash in
+ * between leaves a directory that can be bootstrapped again, and no other directory is ever overwritten. A member that
+ * waits for the rest of a new cluster is also `forming`: the first configuration needs its directory id.
  */
 import type { Entry } from '../../machine/index.js'
 import type { Disk, Volume } from '../../ports/index.js'
@@ -17,7 +17,7 @@ import { writeEntry } from '../log/entries.js'
 
 const CLEARED_ROWS = 512
 
-/** A directory that is not formed yet, as it is known to the other members of a new cluster. */
+/** The identity that a member advertises to its peers before the cluster is bootstrapped. */
 export interface Forming {
   readonly memberId: string
   readonly directoryId: string
@@ -27,22 +27,22 @@ export interface NewIdentity extends Forming {
   readonly clusterId: string
 }
 
-/** Whether a directory is to be formed or opened. Throws StorageRefusal where it is neither. */
+/** Whether the directory should be bootstrapped or opened. Throws a StorageError if its identity is unreadable. */
 export async function directoryState(disk: Disk): Promise<'empty' | 'formed'> {
   const names = significantEntries(await disk.list())
   if (names.length === 0) return 'empty'
   const bytes = await disk.readFile(IDENTITY_FILE)
-  // What is there without an identity is for openStore to refuse.
+  // A non-empty directory without an identity is left for openStore to reject.
   return bytes !== null && decodeIdentity(bytes).state === 'forming' ? 'empty' : 'formed'
 }
 
-/** Whether a formed directory was made by a restore or a recovery, which raise the fencing tokens. */
+/** Whether the directory was created by a restore or a recovery, both of which raise the fencing token floor. */
 export async function wasRestored(disk: Disk): Promise<boolean> {
   const bytes = await disk.readFile(IDENTITY_FILE)
   return bytes !== null && decodeIdentity(bytes).tokenFloor > 0
 }
 
-/** Who an unformed directory has said that it is; null where it has said nothing yet. Throws StorageRefusal where it is formed. */
+/** Reads the pending identity, or null if there is none. Throws a StorageError if the directory is not empty. */
 export async function readForming(disk: Disk): Promise<Forming | null> {
   return refusing(async () => {
     await expectEmpty(disk)
@@ -53,7 +53,7 @@ export async function readForming(disk: Disk): Promise<Forming | null> {
   })
 }
 
-/** Says who an empty directory will be, durably: what it then tells others of itself stays true after a restart. Throws StorageRefusal. */
+/** Persists an empty directory's identity, so that what it advertises survives a restart. Throws a StorageError. */
 export async function writeForming(disk: Disk, forming: Forming): Promise<void> {
   return refusing(async () => {
     await expectEmpty(disk)
@@ -63,8 +63,8 @@ export async function writeForming(disk: Disk, forming: Forming): Promise<void> 
 }
 
 /**
- * Forms an empty directory, or one whose forming was cut short. With `bootstrap` (entry 1, of term 1) its log and its term begin with
- * it: the first configuration, the same bytes in every member. Throws StorageRefusal. The disk stays open.
+ * Bootstraps a directory that is empty or whose bootstrap was interrupted. `bootstrap` becomes entry 1 of term 1: the
+ * initial configuration, byte-identical on every member. Leaves the disk open. Throws a StorageError.
  */
 export async function formDirectory(disk: Disk, identity: NewIdentity, bootstrap: Entry | null = null): Promise<void> {
   return refusing(async () => {
@@ -90,7 +90,7 @@ async function refusing<T>(work: () => Promise<T>): Promise<T> {
   }
 }
 
-/** The row comes to count with the marker that names it. */
+/** Writes entry 1. It takes effect only when the superblock that refers to it is written. */
 async function writeFirst(volume: Volume, entry: Entry, marker: Superblock): Promise<void> {
   if (entry.index !== 1 || entry.term !== 1) throw new RangeError('a log begins with entry 1 of term 1')
   const writer = new Writer(1_024)
@@ -135,7 +135,7 @@ export async function writeDirectory(
   await disk.replaceFile(IDENTITY_FILE, encodeIdentity(formed))
 }
 
-/** A volume without a row: what an attempt that was cut short has written is of no meaning. */
+/** Opens or creates the volume, and deletes any rows left by an interrupted attempt. */
 export async function emptyVolume(disk: Disk): Promise<Volume> {
   const volume = await openOrCreate(disk)
   for await (const chunk of volume.scan({ from: Uint8Array.of(0), to: Uint8Array.of(255), chunkRows: CLEARED_ROWS })) {

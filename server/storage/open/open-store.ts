@@ -1,6 +1,6 @@
 /**
- * Opening a data directory: everything that the marker speaks of is compared with it before anything is served. Whatever
- * does not agree is a refusal that says what to do; opening never repairs, guesses or writes.
+ * Opens a data directory and verifies it against the superblock before anything is served. Any mismatch is a
+ * StorageError with advice for the operator. Opening never repairs, guesses or writes.
  */
 import type { Disk, Volume } from '../../ports/index.js'
 import { asRefusal, CorruptionError, StorageError } from '../errors.js'
@@ -21,7 +21,7 @@ import type { Store, StoreOptions } from '../store.js'
 import { VolumeStore } from '../volume-store.js'
 import { readLive, readMarkerRow, verifyLiveRows } from './verify-rows.js'
 
-/** Opens and verifies; loads the state into the tables. Throws StorageRefusal; the disk is closed then. */
+/** Opens and verifies the directory, and loads its state into the tables. Closes the disk on a StorageError. */
 export async function openStore(disk: Disk, options: StoreOptions): Promise<Store> {
   let volume: Volume | null = null
   let side: SideFile | null = null
@@ -47,7 +47,7 @@ export async function openStore(disk: Disk, options: StoreOptions): Promise<Stor
 async function readIdentity(disk: Disk, memberId: string): Promise<IdentityRecord> {
   const names = await disk.list()
   if (names.includes(SWITCHING_FILE)) {
-    throw new StorageError('MISSING_FILES', 'A recovery of the data directory was cut short: run it again.')
+    throw new StorageError('MISSING_FILES', 'A recovery of the data directory was interrupted: run it again.')
   }
   const bytes = await disk.readFile(IDENTITY_FILE)
   if (bytes === null) {
@@ -55,14 +55,14 @@ async function readIdentity(disk: Disk, memberId: string): Promise<IdentityRecor
     if (own.length > 0) throw missing(IDENTITY_FILE)
     const [foreign] = significantEntries(names)
     if (foreign === undefined) throw new StorageError('NOT_FORMED', 'The data directory is empty.')
-    throw new StorageError('NOT_OURS', `The data directory holds "${foreign}" and nothing of Leasehold's.`)
+    throw new StorageError('NOT_OURS', `The data directory contains "${foreign}" but no Leasehold data.`)
   }
   const identity = decodeIdentity(bytes)
   if (identity.state === 'unfinished') {
-    throw new StorageError('UNFINISHED', 'A restore into the data directory was cut short.')
+    throw new StorageError('UNFINISHED', 'A restore into the data directory was interrupted.')
   }
   if (identity.state === 'forming')
-    throw new StorageError('NOT_FORMED', 'The forming of the data directory was cut short.')
+    throw new StorageError('NOT_FORMED', 'The bootstrap of the data directory did not finish.')
   if (identity.memberId !== memberId) {
     throw new StorageError(
       'NOT_OURS',
@@ -84,20 +84,20 @@ async function compareIdentity(volume: Volume, live: number, identity: IdentityR
   const value = await volume.get(key)
   if (value === undefined) throw new CorruptionError('The identity row is missing.')
   if (!sameIdentity(decodeIdentity(readRow(key, value, 'The identity row')), identity)) {
-    throw new StorageError('NOT_OURS', `The file "${IDENTITY_FILE}" and the volume are of different directories.`)
+    throw new StorageError('NOT_OURS', `The file "${IDENTITY_FILE}" and the volume come from different directories.`)
   }
 }
 
-/** The side file is written after its batch has synced: it is never ahead, and where it is level, it is equal. */
+/** The sidecar is written after its batch has synced, so it is never ahead, and agrees at the same flush number. */
 function compareSide(side: SideRecord, marker: Superblock): void {
   if (side.flush > marker.flush) {
     throw new StorageError(
       'LOST_TAIL',
-      `The newest batch in the volume is ${marker.flush}, but batch ${side.flush} was written: its end is lost.`,
+      `The end of the volume is lost: its last batch is ${marker.flush}, but batch ${side.flush} was written.`,
     )
   }
   const level = side.flush === marker.flush
   const differs = level && (side.term !== marker.term || side.votedFor !== marker.votedFor)
   if (differs || side.term > marker.term)
-    throw new CorruptionError(`The file "${SIDE_FILE}" disagrees with the volume.`)
+    throw new CorruptionError(`The term or vote in the file "${SIDE_FILE}" does not match the volume.`)
 }

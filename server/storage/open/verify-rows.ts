@@ -1,6 +1,6 @@
 /**
- * All rows under one live prefix, verified: what the marker speaks of is compared with it, row by row. Opening does this with the live rows,
- * and a snapshot that was received with what is about to become live. Nothing is written.
+ * Verifies the rows under one prefix against their superblock, without writing. Startup runs this on the live prefix,
+ * and snapshot installation on the prefix that is about to become live.
  */
 import { clusterMs, logIndex, term } from '@leasehold/protocol'
 import type { StoredTable } from '../../machine/index.js'
@@ -26,11 +26,11 @@ export interface LiveRows {
   readonly dropped: LogRange | null
   readonly audit: AuditTail
   readonly state: StateTables
-  /** Damage that takes nothing away that is needed, for people. */
+  /** Warnings about corruption that does not affect any required data. */
   readonly notices: readonly string[]
 }
 
-/** Verifies everything, and loads the state into the tables. Throws Damage, or StorageRefusal. */
+/** Verifies the log, history and state, and loads the state into `tables`. Throws CorruptionError or StorageError. */
 export async function verifyLiveRows(
   volume: Volume,
   live: number,
@@ -40,29 +40,29 @@ export async function verifyLiveRows(
   const { log, dropped } = await verifyLog(volume, live, marker)
   const audit = new AuditTail(live, marker)
   const notices = await findAudit(volume, live, marker, audit)
-  if (dropped) notices.unshift(`Log entries up to ${dropped.to}, below the checkpoint, are damaged, and dropped.`)
+  if (dropped) notices.unshift(`Log entries up to ${dropped.to}, below the checkpoint, are damaged and were dropped.`)
   const state = await loadState(volume, live, marker, tables)
   return { live, marker, log, dropped, audit, state, notices }
 }
 
 export async function readLive(volume: VolumeReader): Promise<number> {
   const value = await volume.get(LIVE_KEY)
-  if (value === undefined) throw new CorruptionError('The row that names the live rows is missing.')
-  const payload = readRow(LIVE_KEY, value, 'The row that names the live rows')
-  if (payload.length !== 1) throw new CorruptionError('The row that names the live rows is of another kind.')
+  if (value === undefined) throw new CorruptionError('The live prefix row is missing.')
+  const payload = readRow(LIVE_KEY, value, 'The live prefix row')
+  if (payload.length !== 1) throw new CorruptionError('The live prefix row has the wrong size.')
   return payload[0]!
 }
 
 export async function readMarkerRow(volume: VolumeReader, live: number): Promise<Superblock> {
   const key = plainKey(live, KIND.marker)
   const value = await volume.get(key)
-  if (value === undefined) throw new CorruptionError('The marker is missing.')
-  return readMarker(readRow(key, value, 'The marker'))
+  if (value === undefined) throw new CorruptionError('The superblock is missing.')
+  return readMarker(readRow(key, value, 'The superblock'))
 }
 
 /**
- * Verifies every entry, and returns the hashes of those that may still be replaced, and the terms. Entries at or below the
- * checkpoint are kept for slow followers alone: where one of them is damaged, all of them are dropped.
+ * Verifies every entry. Returns the term index and the hashes of the entries that can still be overwritten. Entries at
+ * or below the checkpoint only serve slow followers, so if one of them is corrupt they are all dropped.
  */
 async function verifyLog(
   volume: Volume,
@@ -71,7 +71,7 @@ async function verifyLog(
 ): Promise<{ log: FoundLog; dropped: LogRange | null }> {
   const { log, checkpoint } = marker
   if (checkpoint.index > log.last || checkpoint.index < log.first - 1)
-    throw new CorruptionError('The marker contradicts itself.')
+    throw new CorruptionError("The superblock's checkpoint is outside its log.")
   const kept = { from: log.first, to: checkpoint.index }
   let terms = new Terms(log.first - 1, log.baseTerm)
   const below = await verifyRange(volume, live, kept, (record) => follow(terms, record)).catch((error: unknown) => {
@@ -83,7 +83,7 @@ async function verifyLog(
     log.baseTerm = checkpoint.term
     terms = new Terms(checkpoint.index, checkpoint.term)
   }
-  if (terms.at(checkpoint.index) !== checkpoint.term) throw new CorruptionError('The log contradicts the marker.')
+  if (terms.at(checkpoint.index) !== checkpoint.term) throw new CorruptionError('The log contradicts the superblock.')
   const links: { index: number; hash: Uint8Array }[] = []
   const range = { from: checkpoint.index + 1, to: log.last }
   const above = await verifyRange(volume, live, range, (record) => {
@@ -92,22 +92,21 @@ async function verifyLog(
   })
   const base = below?.hash ?? above.previous ?? log.lastHash
   if (above.previous !== null && Buffer.compare(above.previous, base) !== 0) {
-    throw new CorruptionError(`The log's chain breaks at entry ${range.from}.`)
+    throw new CorruptionError(`The log's hash chain is broken at entry ${range.from}.`)
   }
   links.unshift({ index: checkpoint.index, hash: base })
   if (Buffer.compare(links.at(-1)!.hash, log.lastHash) !== 0) {
-    throw new CorruptionError(`Log entry ${log.last} is not the one that the marker names.`)
+    throw new CorruptionError(`Log entry ${log.last} does not match the superblock.`)
   }
   return { log: { links, terms }, dropped: below === null ? kept : null }
 }
 
 function follow(terms: Terms, { index, term }: EntryRecord): void {
-  if (term < terms.at(index - 1))
-    throw new CorruptionError(`Log entry ${index} is of an older term than the one in front of it.`)
+  if (term < terms.at(index - 1)) throw new CorruptionError(`Log entry ${index} has a lower term than its predecessor.`)
   terms.add(index, term)
 }
 
-/** Verifies a range; returns the hash in front of it and its last one, null for an empty range. */
+/** Verifies a range. Returns the hash before its first entry and the hash of its last, both null if it is empty. */
 async function verifyRange(volume: Volume, live: number, range: LogRange, each: (record: EntryRecord) => void) {
   const ends: { previous: Uint8Array | null; hash: Uint8Array | null } = { previous: null, hash: null }
   for await (const records of readRecords(volume, live, range)) {
@@ -130,7 +129,7 @@ async function loadState(
   await state.load(volume)
   if (!state.digest.agrees(marker.checkpoint)) {
     throw new CorruptionError(
-      `The state has ${state.digest.rows} rows, and they are not the ${marker.checkpoint.rows} that the marker names.`,
+      `The state does not match the superblock's digest (${state.digest.rows} rows found, ${marker.checkpoint.rows} expected).`,
     )
   }
   return state

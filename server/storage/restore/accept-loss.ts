@@ -1,10 +1,9 @@
 /**
- * Starting over from what a damaged directory still holds: `leasehold recover --accept-loss`. It writes a new directory, and
- * never touches the damaged one. It lists what is lost, and raises the fencing tokens above anything that could have been
- * granted in what is lost, so that a holder from before is fenced off.
+ * Implements `leasehold recover --accept-loss`: builds a new directory from what still verifies in a damaged one, which
+ * is never modified. It lists what is lost and raises the fencing token counter above anything the lost data could have
+ * granted, so that earlier holders are fenced off.
  *
- * A state that is not whole cannot be trusted to fit together: of such a one only the tables are kept whose rows stand
- * for themselves.
+ * An incomplete state may be inconsistent across tables, so in that case only the standalone tables are kept.
  */
 
 import { type Configuration, memberOf, peersOf } from '@leasehold/protocol'
@@ -24,14 +23,14 @@ import { Salvage } from './salvage.js'
 import { auditPlan, copyAudit } from './salvage-history.js'
 
 export interface LossOptions extends Omit<NewBeginning, 'identity'> {
-  /** Of the new directory. */
+  /** Id of the new directory. */
   readonly directoryId: string
-  /** Tables whose rows stand for themselves, and may be kept where others are lost. */
+  /** Tables whose rows do not depend on other rows, and can be kept when those are lost. */
   readonly standalone: readonly string[]
 }
 
 export interface LossReport {
-  /** One line each. */
+  /** Human-readable, one line per loss. */
   readonly lost: readonly string[]
   readonly kept: {
     readonly stateRows: number
@@ -39,13 +38,13 @@ export interface LossReport {
     readonly auditFirst: number
     readonly auditLast: number
   }
-  /** No token below it is granted from now on. */
+  /** No fencing token below this is granted from now on. */
   readonly tokenFloor: number
 }
 
 type SalvagedEntry = { readonly entry: Entry; readonly value: Value; readonly hash: Uint8Array }
 
-/** What is to be written. */
+/** What will be written to the new directory. */
 interface Plan {
   readonly tables: readonly string[]
   readonly rows: number
@@ -59,10 +58,7 @@ interface Plan {
   readonly timeMs: number
 }
 
-/**
- * Writes what `damaged` still holds into `fresh`, an empty directory. Throws StorageRefusal where not even that can be done.
- * Closes both.
- */
+/** Salvages `damaged` into the empty directory `fresh`, and closes both. Throws a StorageError if it cannot. */
 export async function acceptLoss(damaged: Disk, fresh: Disk, options: LossOptions): Promise<LossReport> {
   let salvage: Salvage | null = null
   try {
@@ -104,15 +100,15 @@ async function rescue(salvage: Salvage, fresh: Disk, options: LossOptions): Prom
   return { lost: salvage.losses.all(), kept, tokenFloor }
 }
 
-/** One of several must not go on alone: the others hold what it lost, and more. */
+/** A member of a larger cluster must not continue alone, because its peers still have the data that it lost. */
 function expectAlone({ configuration }: Plan): void {
   const peers = configuration === null ? [] : peersOf(configuration)
   if (peers.length <= 1) return
-  const others = `This member is one of the ${peers.length} in its cluster (${peers.map(memberOf).join(', ')}).`
+  const others = `This member is one of ${peers.length} in its cluster (${peers.map(memberOf).join(', ')}).`
   throw new StorageError('NOT_ALONE', others)
 }
 
-/** Finds the largest part that fits together, by trying it on a machine. */
+/** Finds the largest consistent subset of the data by loading it into a scratch state machine. */
 async function planOf(salvage: Salvage, options: LossOptions): Promise<Plan> {
   const whole = options.machine()
   const state = await salvage.loadState(whole.tables)
@@ -122,14 +118,14 @@ async function planOf(salvage: Salvage, options: LossOptions): Promise<Plan> {
   const tables = part.tables.filter(({ name }) => options.standalone.includes(name))
   const { rows } = await salvage.loadState(tables)
   const named = salvage.marker?.checkpoint.rows
-  salvage.losses.add(`The state is not whole: ${state.rows} of ${named ?? 'its'} rows verify, and some may be stale.`)
+  salvage.losses.add(`The state is incomplete: ${state.rows} of ${named ?? 'its'} rows verify, and some may be stale.`)
   salvage.losses.add(
-    `Of it only ${rows} rows are kept, those of ${options.standalone.map((name) => `"${name}"`).join(', ')}.`,
+    `Only ${rows} rows are kept, from the tables ${options.standalone.map((name) => `"${name}"`).join(', ')}.`,
   )
   return replayed(salvage, part, tables, rows)
 }
 
-/** Applies the log's salvaged end. Where it does not fit the state, it is given up. */
+/** Replays the salvaged log, up to the first entry that cannot be applied. */
 async function replayed(
   salvage: Salvage,
   machine: RecoveryMachine,
@@ -152,9 +148,9 @@ async function replayed(
   }
   const last = base + applied.length
   if (marker !== null && last < marker.log.last) {
-    losses.add(`The log entries ${last + 1} to ${marker.log.last} are lost, with all that they granted and ended.`)
+    losses.add(`Log entries ${last + 1} to ${marker.log.last} are lost, including every grant and release in them.`)
   }
-  if (marker === null) losses.add(`Whatever the log held after entry ${last} is lost.`)
+  if (marker === null) losses.add(`Any log entries after entry ${last} are lost.`)
   const { timeMs, position, configuration } = machine
   return {
     tables: tables.map(({ name }) => name),

@@ -1,6 +1,6 @@
 /**
- * A backup is a snapshot in a file: eight bytes that say what it is, then chunk after chunk, each behind its length. What is cut off or
- * altered anywhere is refused, and said where.
+ * The backup file format: an eight-byte magic, followed by the length-prefixed chunks of a snapshot. A truncated or
+ * altered backup is rejected with the position of the fault.
  */
 
 import { CorruptionError, StorageError } from '../errors.js'
@@ -11,7 +11,7 @@ import type { OutgoingSnapshot } from '../store.js'
 const MAGIC = Buffer.from('LHBACKUP')
 const LENGTH_BYTES = 4
 
-/** The bytes of a backup. The snapshot is closed at the end, or when the loop over it is left. */
+/** Encodes a snapshot as a backup. Closes the snapshot when iteration ends or is abandoned. */
 export async function* backupBytes(snapshot: OutgoingSnapshot): AsyncGenerator<Uint8Array> {
   try {
     yield MAGIC
@@ -30,7 +30,7 @@ function lengthOf(chunk: Uint8Array): Uint8Array {
   return bytes
 }
 
-/** The same bytes, each chunk once it has passed its checksum. Throws StorageRefusal unless they are one complete backup. */
+/** Passes a backup through, verifying each chunk first. Throws a StorageError unless it is one complete backup. */
 export async function* verifiedBackup(pieces: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
   const reader = new ChunkReader()
   let magic: Uint8Array = MAGIC
@@ -50,7 +50,7 @@ export async function* verifiedBackup(pieces: AsyncIterable<Uint8Array>): AsyncG
   }
 }
 
-/** The chunks in a backup's bytes, however these are cut into pieces. Throws StorageRefusal BAD_COPY. */
+/** Splits a backup byte stream into chunks. Throws a StorageError (BAD_COPY). */
 export async function* backupChunks(pieces: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
   let bytes: Buffer = Buffer.alloc(0)
   let known = false

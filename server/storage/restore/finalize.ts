@@ -1,7 +1,7 @@
 /**
- * The last steps of a directory that is made out of what another one held: the entries that are left are applied, and one more of a new
- * term, which raises the fencing tokens above all that were ever granted and makes the configuration this member alone. All of it is
- * in the checkpoint, hence committed. Only then does the directory count as formed.
+ * The final steps of every restore and recovery. It applies the remaining log, then one entry in a new term that raises
+ * the fencing token counter above every granted token and makes this member the only voter. A checkpoint includes that
+ * entry, which commits it. Only then is the directory marked `formed`.
  */
 import {
   type AuditEvent,
@@ -37,38 +37,38 @@ import type { Store } from '../store.js'
 import { VolumeStore } from '../volume-store.js'
 import { nextTokenFloor } from './token-floor.js'
 
-/** The state machine, as far as a recovery needs it. A fresh one for each attempt. */
+/** The part of the state machine that recovery needs. Each attempt uses a new instance. */
 export interface RecoveryMachine {
   readonly tables: readonly StoredTable[]
   loaded(): void
   apply(entry: Entry): { readonly events: readonly AuditEvent[] }
   readonly timeMs: ClusterMs
   readonly audit: { readonly last: AuditSeq }
-  /** In use. */
+  /** The format that the cluster uses. */
   readonly format: number
-  /** Null before any was configured. */
+  /** Null until the first configuration is applied. */
   readonly configuration: Configuration | null
   readonly position: { readonly index: LogIndex; readonly term: Term; readonly token: FencingToken }
 }
 
-/** Who the directory is from now on, and how it goes on. */
+/** The identity and settings of the cluster that a restore creates. */
 export interface NewBeginning {
   readonly identity: NewIdentity
-  /** The time of day: for the audit, and for fencing tokens to go on above those of earlier restores. */
+  /** Wall-clock time, used in the history and to start fencing tokens above those of earlier restores. */
   readonly wallMs: number
   readonly machine: () => RecoveryMachine
-  /** HOST:PORT at which others will reach this member, as the configuration says it. */
+  /** This member's HOST:PORT in the new configuration. */
   readonly peerAddress: string
 }
 
 export interface Begun {
-  /** No token below it is granted from now on. */
+  /** No fencing token below this is granted from now on. */
   readonly tokenFloor: number
-  /** The entry that raises it: the last one, and the checkpoint. */
+  /** Index of the entry that raises the floor. It is both the last entry and the checkpoint. */
   readonly index: number
 }
 
-/** Of what may have been seen and is not in the state. */
+/** The highest values that the old cluster may have used but that the restored state does not contain. */
 export interface Floors {
   readonly token: number
   readonly term: number
@@ -82,8 +82,8 @@ export function unfinished(identity: NewIdentity): IdentityRecord {
 }
 
 /**
- * `volume` holds the rows that `marker` speaks of, under the first live prefix, and `entries` follow its log. Closes the disk. Throws Damage,
- * or StorageRefusal; the directory is unfinished then.
+ * Finalizes a directory and closes the disk. `volume` must hold the superblock's rows under FIRST_LIVE, and `entries`
+ * must continue its log. On a CorruptionError or StorageError the directory stays `unfinished`.
  */
 export async function finalizeRestore(
   disk: Disk,
@@ -120,10 +120,10 @@ export async function finalizeRestore(
   }
 }
 
-/** Stands in for the member's process in a restored directory, until a server has started on it. */
+/** Nonce of the placeholder incarnation that a restored directory has until a server starts on it. */
 export const RESTORED_NONCE = 'recovered'
 
-/** Applies what is left, and the entry with which the new cluster begins. */
+/** Applies the remaining entries, then the first entry of the new cluster. */
 async function goOn(
   store: Store,
   machine: RecoveryMachine,
@@ -142,7 +142,7 @@ async function goOn(
     end = chunk.at(-1) ?? end
   }
   const tokenFloor = nextTokenFloor(Math.max(machine.position.token, floors.token), beginning.wallMs)
-  if (tokenFloor > LIMITS.tokenMax) throw new StorageError('DAMAGED', 'The fencing tokens are used up.')
+  if (tokenFloor > LIMITS.tokenMax) throw new StorageError('DAMAGED', 'The range of fencing tokens is exhausted.')
   const entry = firstEntry(end, tokenFloor, machine, beginning, floors)
   store.stageHardState({ term: term(Math.max(entry.term, hardState.term)), votedFor: null })
   store.stageEntries([entry])
@@ -178,8 +178,8 @@ function firstEntry(
     batch: 0,
     commands: [
       { op: INTERNAL_OP.raiseTokens, floor: fencingToken(tokenFloor) },
-      // Whoever ran under this name in the old cluster may have known a newer format than the version that will serve from here, and being alone
-      // would bring it into use. The server says what it knows when it starts.
+      // The member's old incarnation may have supported a newer format than the binary that will serve this directory,
+      // and as the only member it would activate that format. The server reports its real maximum when it starts.
       { op: INTERNAL_OP.admitRun, member: memberId, nonce: RESTORED_NONCE, url: '', peerUrl: '', formatMax: format },
       alone(beginning),
     ],
@@ -192,7 +192,7 @@ function alone({ identity, peerAddress }: NewBeginning): Command {
   return { op: INTERNAL_OP.configure, configuration }
 }
 
-/** Names the live rows and whose they are: opening finds them from now on, once the identity file agrees. */
+/** Writes the live prefix and identity rows. The directory can be opened once the identity file matches them. */
 async function form(volume: Volume, identity: IdentityRecord, tokenFloor: number): Promise<void> {
   const key = plainKey(FIRST_LIVE, KIND.identity)
   const formed = encodeIdentity({ ...identity, state: 'formed', tokenFloor })

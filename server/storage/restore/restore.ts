@@ -1,7 +1,7 @@
 /**
- * New clusters out of old ones: from a backup, or from the one directory that survived a lost majority. Both go the same way: a snapshot is
- * written into an empty directory and verified, whatever log is left is applied, and the directory begins anew as a cluster of one, under
- * names that no member of the old cluster answers to, with fencing tokens far above all that were granted.
+ * Creates a new cluster from a backup, or from the directory that survived a loss of quorum. Both write a snapshot into
+ * an empty directory, verify it and apply any remaining log. The result is a single-member cluster with new ids, which
+ * old members do not accept, and with fencing tokens far above any that were granted.
  */
 import { type LogIndex, logIndex } from '@leasehold/protocol'
 import type { Entry } from '../../machine/index.js'
@@ -18,20 +18,20 @@ import { backupChunks } from './backup.js'
 import { type Begun, type Floors, finalizeRestore, type NewBeginning, unfinished } from './finalize.js'
 
 export interface RestoreReport extends Begun {
-  /** What the backup is of. */
+  /** The header of the snapshot that was restored. */
   readonly head: SnapshotHead
 }
 
 export interface QuorumLossReport extends RestoreReport {
-  /** What may be lost, and what may have been brought back, one line each. */
+  /** Human-readable lines on what may have been lost or brought back. */
   readonly lost: readonly string[]
   /** Entries after the checkpoint that were kept. */
   readonly logEntries: number
 }
 
 /**
- * Restores a backup into an empty directory, or one in which a restore was cut short. Closes the disk. Throws StorageRefusal: BAD_COPY with what
- * is wrong with the backup, EXISTS where the directory holds something.
+ * Restores a backup into a directory that is empty or holds an interrupted restore, and closes the disk. Throws a
+ * StorageError: BAD_COPY if the backup is corrupt, EXISTS if the directory has other contents.
  */
 export async function restoreBackup(
   disk: Disk,
@@ -42,8 +42,8 @@ export async function restoreBackup(
 }
 
 /**
- * Recovery from a lost majority: writes what `survivor` holds into `fresh`, an empty directory, as a cluster of one. The survivor is only read.
- * Nobody may start the old cluster's other members again. Closes both disks. Throws StorageRefusal.
+ * Copies `survivor`, which is only read, into the empty directory `fresh` as a single-member cluster. The old cluster's
+ * other members must never be started again. Closes both disks. Throws a StorageError.
  */
 export async function recoverLostQuorum(
   survivor: Disk,
@@ -77,15 +77,13 @@ export async function recoverLostQuorum(
 }
 
 function mayBeLost(checkpoint: LogIndex, last: LogIndex, term: number): string[] {
-  const lines = [`Whatever was acknowledged after log entry ${last} and had not reached this member is lost.`]
+  const lines = [`Any write acknowledged after log entry ${last} had not reached this member and is lost.`]
   if (last > checkpoint) {
     lines.push(
-      `The log entries ${checkpoint + 1} to ${last} are kept; some of them may never have been acknowledged, or have been replaced elsewhere.`,
+      `Log entries ${checkpoint + 1} to ${last} are kept; some of them may never have been acknowledged, or may have been overwritten on other members.`,
     )
   }
-  lines.push(
-    `The other members must never be started again: they may have acknowledged more, in term ${term} or later ones.`,
-  )
+  lines.push(`The other members must never be started again: they may have acknowledged more in term ${term} or later.`)
   return lines
 }
 
@@ -105,7 +103,7 @@ async function begin(
     try {
       const staging = new Staging(volume, FIRST_LIVE)
       for await (const chunk of chunks) await staging.add(chunk)
-      if (!staging.complete) throw new CorruptionError('It is cut off: its end is missing.')
+      if (!staging.complete) throw new CorruptionError('The backup is cut off: its end is missing.')
       const begun = await finalizeRestore(disk, volume, staging.marker, entries, beginning, floors)
       return { ...begun, head: staging.head! }
     } finally {

@@ -1,6 +1,6 @@
 /**
- * What of a damaged audit is kept: the events without a gap up to the last one that the state knows of. What comes after
- * is brought forth anew by the log, as far as that is left; what comes before a gap stays in the damaged copy.
+ * Salvages a damaged history. It keeps the unbroken run of events that ends at the state's last event. Replaying the
+ * salvaged log reproduces later events. Events before a gap remain only in the damaged copy.
  */
 import type { Volume } from '../../ports/index.js'
 import { FIRST_LIVE, KIND, seqKey } from '../format/key-layout.js'
@@ -12,17 +12,17 @@ import { BulkLoader } from '../snapshot/bulk-loader.js'
 import type { Salvage } from './salvage.js'
 
 export interface AuditPlan {
-  /** Events kept: none where first > last. `from` is the first event of the first segment kept. */
+  /** First event of the first kept segment. Events `first` through `last` are kept, and none if `first > last`. */
   readonly from: number
   readonly first: number
   readonly last: number
-  /** Of all events that verify, kept or not. */
+  /** Maximums over all events that verify, whether kept or not. */
   readonly tokenMax: number
   readonly term: number
   readonly lastMs: number
 }
 
-/** Looks at all segments. Lists what is given up. */
+/** Scans all segments to choose what to keep, and records the losses. */
 export async function auditPlan(salvage: Salvage, last: number): Promise<AuditPlan> {
   const { losses, marker } = salvage
   const wanted = marker?.audit.first ?? 1
@@ -46,10 +46,10 @@ export async function auditPlan(salvage: Salvage, last: number): Promise<AuditPl
     run = { from: head.first, next: head.last + 1, hash: head.hash }
   }
   const reaches = run.hash !== '' && run.next > last
-  for (const [from, to] of gaps) if (from <= to) losses.add(`The audit events ${from} to ${to} are lost.`)
+  for (const [from, to] of gaps) if (from <= to) losses.add(`History events ${from} to ${to} are lost.`)
   const first = reaches ? Math.max(run.from, wanted) : last + 1
-  if (!reaches && wanted <= last) losses.add(`The end of the audit, up to event ${last}, is lost.`)
-  if (first > wanted) losses.add(`The audit starts at event ${first}; what is left before it is in the damaged copy.`)
+  if (!reaches && wanted <= last) losses.add(`The end of the history, up to event ${last}, is lost.`)
+  if (first > wanted) losses.add(`The history now starts at event ${first}; earlier ones are only in the damaged copy.`)
   return { from: reaches ? run.from : last + 1, first, last, ...seen }
 }
 

@@ -1,6 +1,6 @@
 /**
- * Reading a damaged directory for what still verifies. Nothing is written, and nothing is believed that fails its checks; what is
- * lost is written down in words, for the person who decides to give it up.
+ * Reads whatever still verifies from a damaged directory, without writing to it. Data that fails verification is never
+ * used, and each loss is described for the operator.
  */
 import type { Entry, StoredTable } from '../../machine/index.js'
 import type { Disk, Key, Value, Volume } from '../../ports/index.js'
@@ -17,10 +17,10 @@ import { Digest, markOf } from '../state/digest.js'
 import { StateTables } from '../state/tables.js'
 
 const CHUNK_ROWS = 256
-/** Losses that are listed one by one; the others are counted. */
+/** Losses beyond this number are only counted. */
 const LISTED_MAX = 1_000
 
-/** What is lost, line by line. */
+/** Collects human-readable descriptions of lost data. */
 export class Losses {
   readonly lines: string[] = []
   #more = 0
@@ -57,7 +57,7 @@ export class Salvage {
     this.side = side
   }
 
-  /** Throws StorageRefusal where nothing tells whose directory it was. */
+  /** Throws a StorageError if neither copy of the identity is readable. */
   static async open(disk: Disk): Promise<Salvage> {
     const lost: string[] = []
     const volume = await attempt(lost, 'The volume cannot be opened at all', () =>
@@ -71,21 +71,21 @@ export class Salvage {
       file ?? (volume && (await attempt(lost, 'The identity row is lost', () => identityOf(volume, live))))
     if (!identity) {
       await volume?.close()
-      throw new StorageError('NOT_OURS', 'Neither the identity file nor the volume tells whose directory this was.')
+      throw new StorageError('NOT_OURS', 'Neither the identity file nor the volume has a readable identity.')
     }
-    const marker = volume && (await attempt(lost, 'The marker is lost', () => markerOf(volume, live)))
+    const marker = volume && (await attempt(lost, 'The superblock is lost', () => markerOf(volume, live)))
     const side = await attempt(lost, `The file "${SIDE_FILE}" is lost`, async () => {
       return readSide(some(await disk.readFile(SIDE_FILE)))
     })
     const salvage = new Salvage(identity, volume, live, marker, side)
     for (const line of lost) salvage.losses.add(line)
     if (marker && side && side.flush > marker.flush) {
-      salvage.losses.add(`The batches ${marker.flush + 1} to ${side.flush}, the last ones written, are lost.`)
+      salvage.losses.add(`The most recent batches, ${marker.flush + 1} to ${side.flush}, are lost.`)
     }
     return salvage
   }
 
-  /** Loads the rows of these tables; `intact` where the rows that verify are those that the marker speaks of. */
+  /** Loads the tables' valid rows. `intact` is true if they match the superblock's digest. */
   async loadState(tables: readonly StoredTable[]): Promise<{ intact: boolean; rows: number }> {
     const state = new StateTables(tables, this.live)
     const digest = new Digest()
@@ -96,7 +96,7 @@ export class Salvage {
     return { intact: this.marker !== null && digest.agrees(this.marker.checkpoint), rows: digest.rows }
   }
 
-  /** The rows of these tables that verify. */
+  /** Yields the tables' rows that pass their checksums. */
   async *stateRows(tables: readonly StoredTable[]): AsyncGenerator<{ key: Key; value: Value; mark: number }> {
     const state = new StateTables(tables, this.live)
     for await (const [key, value] of this.rows(KIND.state)) {
@@ -106,20 +106,20 @@ export class Salvage {
     }
   }
 
-  /** Lists the state rows that fail their checksums. */
+  /** Records a loss for each state row that fails its checksum. */
   async listDamaged(): Promise<void> {
     for await (const [key, value] of this.rows(KIND.state)) {
       if (markIf(key, value) === null) this.losses.add(`The state row "${readable(key)}" fails its checksum.`)
     }
   }
 
-  /** All rows of a kind that can be reached, in key order, unchecked. */
+  /** Yields all readable rows of a kind, in key order and unverified. */
   async *rows(kind: number): AsyncGenerator<readonly [Key, Value]> {
     if (this.#volume === null) return
     yield* salvageScan(this.#volume, plainKey(this.live, kind), kindEnd(this.live, kind))
   }
 
-  /** The entries after `index` that follow each other without a gap, with their rows. */
+  /** Returns the unbroken run of entries after `index`, with their rows. */
   async entriesAfter(index: number): Promise<{ entry: Entry; value: Value; hash: Uint8Array }[]> {
     const found: { entry: Entry; value: Value; hash: Uint8Array }[] = []
     if (this.#volume === null) return found
@@ -139,7 +139,7 @@ export class Salvage {
     return found
   }
 
-  /** Segments that verify in themselves, in order. */
+  /** Yields, in order, the segments that verify individually. */
   async *segments(): AsyncGenerator<{ segment: ReadSegment; value: Value }> {
     for await (const [key, value] of this.rows(KIND.segment)) {
       let segment: ReadSegment
@@ -173,7 +173,7 @@ function some<T>(value: T | null | undefined): T {
 }
 
 async function liveOf(volume: Volume): Promise<number> {
-  const payload = readRow(LIVE_KEY, some(await volume.get(LIVE_KEY)), 'The row that names the live rows')
+  const payload = readRow(LIVE_KEY, some(await volume.get(LIVE_KEY)), 'The live prefix row')
   return some(payload[0])
 }
 
@@ -187,22 +187,22 @@ async function markerOf(volume: Volume, live: number): Promise<Superblock> {
   return readMarker(readRow(key, some(await volume.get(key)), 'The marker'))
 }
 
-/** The row's mark, or null where it fails its checksum. */
+/** Returns the row's digest tag, or null if the row fails its checksum. */
 function markIf(key: Key, value: Value): number | null {
   try {
-    return markOf(verifyRow(key, value, 'A row of the state'))
+    return markOf(verifyRow(key, value, 'A state row'))
   } catch {
     return null
   }
 }
 
-/** A state row's table and key, as far as they can be read. */
+/** Formats a state row's key as printable `table/key`. */
 function readable(key: Key): string {
   const text = Buffer.from(key.subarray(2)).toString('utf8').replace('\0', '/')
   return text.replace(/[^\x20-\x7e]/g, '?').slice(0, 300)
 }
 
-/** All rows that a scan can reach. A block that cannot be read costs its rows, and no others. */
+/** Yields all readable rows. An unreadable LevelDB block loses only its own rows. */
 async function* salvageScan(volume: Volume, from: Key, to: Key): AsyncGenerator<readonly [Key, Value]> {
   let start = from
   for (const chunkRows of [CHUNK_ROWS, 1]) {
@@ -215,7 +215,7 @@ async function* salvageScan(volume: Volume, from: Key, to: Key): AsyncGenerator<
       }
       return
     } catch {
-      // Once more, row by row, from where the large chunks had to stop.
+      // Retry one row at a time from where the chunked scan failed.
     }
   }
 }

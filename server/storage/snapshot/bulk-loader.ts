@@ -1,4 +1,4 @@
-/** Writes many rows into a volume that nobody reads yet, in batches of a bounded size. */
+/** Writes many rows in batches of bounded size. The rows must not be live yet, because the load is not atomic. */
 import type { Key, Value, Volume, VolumeBatch } from '../../ports/index.js'
 
 const BATCH_ROWS = 2_000
@@ -22,14 +22,14 @@ export class BulkLoader {
     if (this.#rows >= BATCH_ROWS || this.#bytes >= BATCH_BYTES) await this.end()
   }
 
-  /** The row under another live prefix. */
+  /** Writes the row with its prefix replaced by `live`. */
   putUnder(live: number, key: Key, value: Value): Promise<void> {
     const moved = Uint8Array.from(key)
     moved[0] = live
     return this.put(moved, value)
   }
 
-  /** Commits what is left. More may follow. */
+  /** Commits the pending rows. The loader remains usable. */
   async end(): Promise<void> {
     if (this.#rows === 0) return
     const batch = this.#batch

@@ -1,13 +1,13 @@
 /**
- * The chunks that a snapshot or a backup is made of: numbered, each checked for itself, and chained by a running hash that the last one
- * names. So a damaged chunk is noticed as it comes, and one that is missing, doubled or exchanged before anything is used.
+ * The chunk format of snapshots and backups. Chunks are numbered and individually checksummed, and the last one holds a
+ * hash of all others. A corrupt chunk is detected on arrival, and a missing, duplicate or swapped one before any use.
  *
  *   chunk     u32 CRC-32C of what follows, u8 version, u8 readable from, u8 kind, u32 number, payload
- *   head      the first one, once: what is handed over (header.ts)
- *   rows      a piece of the stream of rows: u16 bytes of the key, u32 bytes of the value, key without the live prefix, value
- *   end       the last one: u64 rows, u64 bytes of the stream of rows, u32 chunks, SHA-256 of all chunks before it
+ *   head      first chunk only: the snapshot header (header.ts)
+ *   rows      a slice of the row stream; a row is u16 key bytes, u32 value bytes, key without the live prefix, value
+ *   end       last chunk: u64 rows, u64 bytes of the row stream, u32 chunks, SHA-256 of all earlier chunks
  *
- * A later version may bring kinds of its own; those from 128 on are passed over by who does not know them.
+ * Later versions may add kinds. Readers ignore unknown kinds from 128 up.
  */
 import { createHash, type Hash } from 'node:crypto'
 import { CorruptionError } from '../errors.js'
@@ -18,9 +18,9 @@ import { HASH_BYTES } from '../history/hash-chain.js'
 
 export const CHUNK = { head: 1, rows: 2, end: 3, optional: 128 } as const
 
-/** Of a whole chunk that is taken. */
+/** The largest chunk that is accepted. */
 export const CHUNK_BYTES_MAX = 262_144
-/** Of one that is made: to check it holds a member's loop for a few milliseconds. A row that is larger is cut over several. */
+/** The largest chunk that is written; verifying one blocks the event loop for a few ms. Larger rows span chunks. */
 const MADE_BYTES_MAX = 65_536
 const HEAD_BYTES = 4 + 2 + 1 + 4
 export const PAYLOAD_BYTES_MAX = MADE_BYTES_MAX - HEAD_BYTES
@@ -35,7 +35,7 @@ export interface Chunk {
   readonly payload: Uint8Array
 }
 
-/** What the last chunk proves. */
+/** The totals recorded in the last chunk. */
 export interface Totals {
   readonly rows: number
   readonly bytes: number
@@ -83,17 +83,17 @@ export class ChunkReader {
     this.#known = known
   }
 
-  /** The next chunk, checked. Throws Damage, or StorageRefusal (NEWER_VERSION, OLDER_VERSION). */
+  /** Verifies and decodes the next chunk. Throws a CorruptionError or a StorageError (NEWER_VERSION, OLDER_VERSION). */
   open(chunk: Uint8Array): Chunk {
     const what = `Chunk ${this.#number} of the snapshot`
     if (chunk.length < HEAD_BYTES || chunk.length > CHUNK_BYTES_MAX)
-      throw new CorruptionError(`${what} has a wrong length.`)
+      throw new CorruptionError(`${what} has an invalid length.`)
     if (getU32(chunk, 0) !== crc32c(chunk, 4) >>> 0) throw new CorruptionError(`${what} fails its checksum.`)
     const reader = new Reader(chunk.subarray(4))
     const version = readVersion(reader, this.#known, WHAT)
     const kind = reader.u8()
     const number = reader.u32()
-    if (number !== this.#number) throw new CorruptionError(`${what} is missing: chunk ${number} came in its place.`)
+    if (number !== this.#number) throw new CorruptionError(`${what} is missing: got chunk ${number} instead.`)
     const payload = reader.bytes(reader.left)
     if (kind === CHUNK.end) return { version, kind, payload }
     this.#hash.update(chunk)
@@ -101,7 +101,7 @@ export class ChunkReader {
     return { version, kind, payload }
   }
 
-  /** The payload of the last chunk, compared with the chunks that came. Throws Damage. */
+  /** Checks the last chunk against the chunks received. Throws a CorruptionError. */
   end({ version, payload }: Chunk): Totals {
     const reader = new Reader(payload)
     const totals = { rows: reader.u64(), bytes: reader.u64() }
@@ -109,7 +109,7 @@ export class ChunkReader {
     const hash = reader.bytes(HASH_BYTES)
     endRecord(reader, version, this.#known)
     if (chunks !== this.#number || Buffer.compare(hash, this.#hash.digest()) !== 0) {
-      throw new CorruptionError(`${WHAT} is not the one that its end names.`)
+      throw new CorruptionError(`${WHAT} does not match the chunk count and hash in its last chunk.`)
     }
     return totals
   }

@@ -1,14 +1,14 @@
-/** Takes all rows under a prefix that is not the live one away, in bounded batches: what a snapshot replaced, or one that was given up left. */
+/** Deletes the rows under the inactive prefix: state that a snapshot replaced, or the remains of an aborted one. */
 import type { Key, Value, Volume } from '../../ports/index.js'
 
-/** The two prefixes that take turns. */
+/** The live prefix alternates between 1 and 2. */
 export function otherLive(live: number): number {
   return live === 1 ? 2 : 1
 }
 
 const CHUNK_ROWS = 512
 
-/** Stops early once `stopped` says so: whoever comes next begins anew. */
+/** Deletes in bounded batches. Returns early once `stopped` is true; the next call starts over. */
 export async function clearPrefix(volume: Volume, prefix: number, stopped: () => boolean = () => false): Promise<void> {
   const range = { from: Uint8Array.of(prefix), to: Uint8Array.of(prefix + 1), chunkRows: CHUNK_ROWS }
   for await (const chunk of readable(volume.scan(range))) {
@@ -19,7 +19,7 @@ export async function clearPrefix(volume: Volume, prefix: number, stopped: () =>
   }
 }
 
-/** What a damaged volume cannot read of these rows stays: nobody needs them. */
+/** Ends the scan at a read error. The unreadable rows stay behind, but they are not needed. */
 async function* readable(scan: AsyncIterable<readonly (readonly [Key, Value])[]>) {
   const chunks = scan[Symbol.asyncIterator]()
   try {

@@ -1,9 +1,10 @@
 /**
- * What a snapshot is of, in its first chunk: the marker's part that the receiver needs. Everything that comes after it is compared
- * with it.
+ * The snapshot header, sent in the first chunk. It carries the superblock fields that the receiver needs, and the rest
+ * of the snapshot is verified against it.
  *
- *   u8 version, u8 readable from, text cluster, text member, text directory, then the checkpoint (u64 index, term, timeMs, rows, u32 low and
- *   high of the digest) and the audit as of the checkpoint (u64 first, u64 last, hash of the last one)
+ *   u8 version, u8 readable from, text cluster, text member, text directory,
+ *   checkpoint: u64 index, u64 term, u64 timeMs, u64 rows, u32 digest low, u32 digest high,
+ *   history as of the checkpoint: u64 first, u64 last, hash of the last event
  */
 import {
   type AuditSeq,
@@ -24,24 +25,24 @@ import { SNAPSHOT_VERSION } from './chunks.js'
 
 export interface SnapshotHead {
   readonly clusterId: string
-  /** Who made it. */
+  /** The member that created the snapshot. */
   readonly memberId: string
   readonly directoryId: string
-  /** The state as of this entry. */
+  /** The last entry that the state reflects. */
   readonly index: LogIndex
   readonly term: Term
   readonly timeMs: ClusterMs
-  /** Rows of the state, and their digest. */
+  /** Number of state rows. */
   readonly rows: number
   readonly digestLow: number
   readonly digestHigh: number
-  /** The audit that comes with it: none where first > last. */
+  /** The first event included. The history is empty if it is greater than `auditLast`. */
   readonly auditFirst: AuditSeq
   readonly auditLast: AuditSeq
   readonly auditHash: Uint8Array
 }
 
-/** Of what stands in a directory. */
+/** Builds the header for a snapshot of a directory's checkpoint. */
 export function snapshotHead(identity: Identity, { checkpoint, audit }: Superblock): SnapshotHead {
   const { clusterId, memberId, directoryId } = identity
   return {
@@ -54,14 +55,14 @@ export function snapshotHead(identity: Identity, { checkpoint, audit }: Superblo
     rows: checkpoint.rows,
     digestLow: checkpoint.digestLow,
     digestHigh: checkpoint.digestHigh,
-    // Events after the checkpoint are brought forth anew by the entries after it.
+    // The receiver reproduces events after the checkpoint by applying the later entries.
     auditFirst: auditSeq(Math.min(audit.first, checkpoint.auditSeq + 1)),
     auditLast: auditSeq(checkpoint.auditSeq),
     auditHash: checkpoint.auditHash,
   }
 }
 
-/** The marker of a directory that holds nothing but the snapshot: its log is empty, and goes on after it. */
+/** Builds the superblock of a directory that holds only the snapshot, followed by an empty log. */
 export function markerOfHead(head: SnapshotHead): Superblock {
   const { index, term, timeMs, rows, digestLow, digestHigh } = head
   const [auditSeq, auditHash] = [head.auditLast, head.auditHash]
@@ -92,7 +93,7 @@ export function encodeHead(head: SnapshotHead, version: Version = SNAPSHOT_VERSI
   return writer.view(0)
 }
 
-/** Throws Damage, or StorageRefusal (NEWER_VERSION, OLDER_VERSION). */
+/** Throws a CorruptionError or a StorageError (NEWER_VERSION, OLDER_VERSION). */
 export function decodeHead(payload: Uint8Array, known: Version = SNAPSHOT_VERSION): SnapshotHead {
   const reader = new Reader(payload)
   const version = readVersion(reader, known, 'The snapshot')

@@ -1,6 +1,6 @@
 /**
- * A snapshot on its way into a directory that is in use: staged beside what is live, verified as a whole, then switched to. Until the switch
- * nothing of the old state is touched, and a crash leaves it as it was; after it the new one stands, and the old rows go.
+ * Installs a received snapshot into a directory that is in use: stages it under the inactive prefix, verifies it, then
+ * switches over. The old state is untouched until the switch, so an earlier crash leaves it intact.
  */
 import type { StoredTable } from '../../machine/index.js'
 import type { Volume } from '../../ports/index.js'
@@ -11,17 +11,16 @@ import { clearPrefix } from './clear-prefix.js'
 import type { SnapshotHead } from './header.js'
 import { Staging } from './staging.js'
 
-/** What it needs of the store that it comes into. */
+/** What snapshot handling needs from the store. */
 export interface Host {
   readonly volume: Volume
-  /** Of the directory. */
   readonly clusterId: string
-  /** The checkpoint's index: what is older brings nothing. */
+  /** Index of the synced checkpoint. A snapshot must be newer. */
   readonly appliedIndex: () => number
-  /** Makes the rows the live ones. Rejects where that could not be made durable. */
+  /** Makes the rows live. Rejects if that could not be made durable. */
   readonly switchTo: (rows: LiveRows) => Promise<Recovered>
   readonly fatal: (error: Error) => void
-  /** It is over, one way or the other: what is staged and not live may go. */
+  /** Called when the snapshot is installed or aborted, so that the inactive prefix can be cleared. */
   readonly over: () => void
 }
 
@@ -29,17 +28,17 @@ export class SnapshotInstaller implements IncomingSnapshot {
   readonly #host: Host
   readonly #live: number
   readonly #staging: Staging
-  /** Everything is done one after the other. */
-  #work: Promise<unknown>
+  /** Tail of the promise chain that serializes all operations. */
+  #queue: Promise<unknown>
   #ended = false
 
-  /** Begins once `before` is over. */
+  /** Starts work after `before` has resolved. */
   constructor(host: Host, live: number, before: Promise<unknown>) {
     this.#host = host
     this.#live = live
     this.#staging = new Staging(host.volume, live)
-    this.#work = before.then(() => this.#try(() => clearPrefix(host.volume, live, () => this.#ended)))
-    this.#work.catch(() => {})
+    this.#queue = before.then(() => this.#guard(() => clearPrefix(host.volume, live, () => this.#ended)))
+    this.#queue.catch(() => {})
   }
 
   get head(): SnapshotHead | null {
@@ -50,33 +49,29 @@ export class SnapshotInstaller implements IncomingSnapshot {
   }
 
   add(chunk: Uint8Array): Promise<void> {
-    return this.#next(async () => {
+    return this.#enqueue(async () => {
       await this.#staging.add(chunk)
-      this.#expectOurs()
+      this.#assertApplicable()
     })
   }
 
-  #expectOurs(): void {
+  #assertApplicable(): void {
     const head = this.#staging.head!
     const { clusterId } = this.#host
     if (head.clusterId !== clusterId) {
-      throw new CorruptionError(
-        `The snapshot is of cluster ${head.clusterId}, and this directory belongs to ${clusterId}.`,
-      )
+      throw new CorruptionError(`The snapshot belongs to cluster ${head.clusterId}, not to ${clusterId}.`)
     }
     const applied = this.#host.appliedIndex()
     if (head.index <= applied) {
-      throw new CorruptionError(
-        `The snapshot ends at entry ${head.index}, and the state here is as of entry ${applied}.`,
-      )
+      throw new CorruptionError(`The snapshot ends at entry ${head.index}, but the state is already at ${applied}.`)
     }
   }
 
   install(tables: readonly StoredTable[]): Promise<Recovered> {
-    return this.#next(async () => {
-      if (!this.#staging.complete) throw new CorruptionError('The snapshot has not come to its end.')
-      this.#expectOurs()
-      // Read back and verified as opening would, while the old state still stands.
+    return this.#enqueue(async () => {
+      if (!this.#staging.complete) throw new CorruptionError('The snapshot is incomplete.')
+      this.#assertApplicable()
+      // Read everything back with the startup checks while the old state is still live.
       const rows = await verifyLiveRows(this.#host.volume, this.#live, this.#staging.marker, tables)
       if (rows.notices.length > 0) throw new CorruptionError(rows.notices[0]!)
       const recovered = await this.#host.switchTo(rows)
@@ -85,18 +80,18 @@ export class SnapshotInstaller implements IncomingSnapshot {
     })
   }
 
-  #next<T>(work: () => Promise<T>): Promise<T> {
-    const next = this.#work.then(() => {
-      if (this.#ended) throw new StorageError('BAD_COPY', 'The snapshot was given up.')
-      return this.#try(work)
+  #enqueue<T>(work: () => Promise<T>): Promise<T> {
+    const next = this.#queue.then(() => {
+      if (this.#ended) throw new StorageError('BAD_COPY', 'The snapshot was aborted.')
+      return this.#guard(work)
     })
-    this.#work = next
+    this.#queue = next
     next.catch(() => {})
     return next
   }
 
-  /** What is wrong with the snapshot gives it up; what is wrong with the disk ends the process. */
-  async #try<T>(work: () => Promise<T>): Promise<T> {
+  /** A bad snapshot aborts the installation. A disk failure is fatal. */
+  async #guard<T>(work: () => Promise<T>): Promise<T> {
     try {
       return await work()
     } catch (error) {
@@ -118,11 +113,11 @@ export class SnapshotInstaller implements IncomingSnapshot {
     this.#host.over()
   }
 
-  /** Resolves once nothing of it is under way any more, whoever has ended it. */
+  /** Aborts, and resolves when no operation is in flight, even if the installation had already ended. */
   async abort(): Promise<void> {
     const first = !this.#ended
     this.#ended = true
-    await this.#work.catch(() => {})
+    await this.#queue.catch(() => {})
     if (first) this.#host.over()
   }
 }

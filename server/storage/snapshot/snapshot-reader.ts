@@ -1,6 +1,6 @@
 /**
- * A snapshot as it is handed over: the state of the last checkpoint and the audit up to there, out of one consistent view of the volume,
- * read as it is asked for. Every row is checked before it is sent: a member never passes its own damage on.
+ * Streams a snapshot on demand from a consistent view of the volume: the state at the last checkpoint and the history
+ * up to it. Every row is verified before it is sent, so a member never spreads its own corruption.
  */
 import type { Key, Value, VolumeReader, VolumeView } from '../../ports/index.js'
 import { asRefusal, CorruptionError } from '../errors.js'
@@ -24,18 +24,18 @@ export class SnapshotReader implements OutgoingSnapshot {
   readonly head: SnapshotHead
   readonly #view: VolumeView
   readonly #live: number
-  readonly #closed: () => void
+  readonly #onClosed: () => void
   #closing: Promise<void> | null = null
-  #viewEnd: Promise<void> | null = null
+  #viewClosed: Promise<void> | null = null
 
   private constructor(view: VolumeView, live: number, head: SnapshotHead, closed: () => void) {
     this.#view = view
     this.#live = live
     this.head = head
-    this.#closed = closed
+    this.#onClosed = closed
   }
 
-  /** Of the volume as it is now. Throws StorageRefusal. `closed` is called once. */
+  /** Takes ownership of `view`. `onClosed` is called exactly once. Throws a StorageError. */
   static async open(view: VolumeView, identity: Identity, closed: () => void): Promise<SnapshotReader> {
     try {
       const live = await readLive(view)
@@ -48,7 +48,7 @@ export class SnapshotReader implements OutgoingSnapshot {
     }
   }
 
-  /** From the head to the end, once. Throws StorageRefusal where a row is damaged: there is no snapshot of this directory then. */
+  /** Yields all chunks. Call it only once. Throws a StorageError if a row is corrupt. */
   async *chunks(): AsyncGenerator<Uint8Array> {
     const writer = new ChunkWriter()
     const totals = { rows: 0, bytes: 0 }
@@ -59,7 +59,7 @@ export class SnapshotReader implements OutgoingSnapshot {
     } catch (error) {
       throw asRefusal(error)
     } finally {
-      await this.#endView()
+      await this.#closeView()
     }
   }
 
@@ -72,27 +72,27 @@ export class SnapshotReader implements OutgoingSnapshot {
     const [from, to] = [plainKey(this.#live, KIND.state), kindEnd(this.#live, KIND.state)]
     for await (const chunk of this.#view.scan({ from, to, chunkRows: STATE_ROWS })) {
       for (const row of chunk) {
-        digest.add(markOf(verifyRow(row[0], row[1], 'A row of the state')))
+        digest.add(markOf(verifyRow(row[0], row[1], 'A state row')))
         totals.rows += 1
         yield row
       }
     }
-    if (!digest.agrees(this.head)) throw new CorruptionError('The state is not the one that the marker names.')
+    if (!digest.agrees(this.head)) throw new CorruptionError("The state does not match the superblock's digest.")
   }
 
-  /** Until then the log keeps what follows. */
+  /** Releases the view, and allows the log entries after the snapshot to be trimmed. */
   close(): Promise<void> {
-    this.#closing ??= this.#endView().finally(this.#closed)
+    this.#closing ??= this.#closeView().finally(this.#onClosed)
     return this.#closing
   }
 
-  #endView(): Promise<void> {
-    this.#viewEnd ??= this.#view.close()
-    return this.#viewEnd
+  #closeView(): Promise<void> {
+    this.#viewClosed ??= this.#view.close()
+    return this.#viewClosed
   }
 }
 
-/** Segments without a gap, the last one cut off where the state ends. */
+/** Yields consecutive history segments, the last one truncated at the checkpoint. */
 async function* auditRows(
   view: VolumeReader,
   live: number,
@@ -103,24 +103,24 @@ async function* auditRows(
   let next: number | null = null
   for await (const chunk of view.scan({ from, to: seqKey(live, KIND.segment, last + 1), chunkRows: SEGMENT_ROWS })) {
     for (const row of chunk) {
-      const head = headOf(readRow(row[0], row[1], 'A segment of the audit'))
+      const head = headOf(readRow(row[0], row[1], 'A history segment'))
       if (head.first > (next ?? first))
-        throw new CorruptionError(`The audit from event ${next ?? first} on is missing.`)
+        throw new CorruptionError(`The history is missing from event ${next ?? first}.`)
       next = head.last + 1
       if (head.last > last) {
         const { segment, value } = cutAfter(segmentOf(row[0], row[1]), last)
         if (segment.head.hash !== hexOf(auditHash))
-          throw new CorruptionError(`Audit event ${last} is not the one that the marker names.`)
+          throw new CorruptionError(`History event ${last} does not match the superblock.`)
         yield [row[0], value]
       } else {
         yield row
       }
     }
   }
-  if (next === null || next <= last) throw new CorruptionError(`The audit from event ${next ?? first} on is missing.`)
+  if (next === null || next <= last) throw new CorruptionError(`The history is missing from event ${next ?? first}.`)
 }
 
-/** The rows as one stream of bytes, cut into pieces that fit a chunk. */
+/** Serializes rows into a byte stream and splits it into chunk payloads. */
 async function* pieces(
   rows: AsyncIterable<readonly [Key, Value]>,
   totals: { bytes: number },

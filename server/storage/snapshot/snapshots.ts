@@ -1,6 +1,6 @@
 /**
- * The snapshots that a store hands over and receives, one at a time of the latter, and the rows beside the live ones: what a switch or a
- * crash has left of them goes in the background.
+ * Tracks a store's outgoing snapshots and at most one incoming snapshot. In the background it clears the rows that a
+ * switch or a crash left under the inactive prefix.
  */
 import type { Volume } from '../../ports/index.js'
 import type { IdentityRecord } from '../format/identity.js'
@@ -33,7 +33,7 @@ export class Snapshots {
     this.#clear()
   }
 
-  /** Entries from here on are still needed by who receives. */
+  /** The first log entry that the receiver of an open snapshot still needs, or Infinity. */
   get neededFrom(): number {
     let needed = Number.POSITIVE_INFINITY
     for (const { head } of this.#outgoing) needed = Math.min(needed, head.index + 1)
@@ -61,11 +61,11 @@ export class Snapshots {
     return incoming
   }
 
-  /** Takes away what stands beside the live rows and is not being received. */
+  /** Clears the inactive prefix, unless a snapshot is being staged there. */
   #clear(): void {
     const clear = async (): Promise<void> => {
       const live = this.#store.live()
-      // What comes meanwhile is staged there, and may be what is live by the time that a slow disk answers.
+      // A snapshot may be staged under this prefix, and even become live, before a slow disk answers.
       const stopped = () => this.#closed || this.#incoming !== null || this.#store.live() !== live
       if (!stopped()) await clearPrefix(this.#store.volume, otherLive(live), stopped)
     }

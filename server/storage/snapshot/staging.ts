@@ -1,7 +1,7 @@
 /**
- * What is received of a snapshot, written under a prefix that is not live, in bounded batches. Every row is checked as it comes; at the end
- * the whole is compared with what the head and the end of the snapshot name: counts, the digest of the state, the audit's
- * chain. The fingerprints of the audit are made anew. Nothing of it counts before the live prefix is switched.
+ * Writes an incoming snapshot under the inactive prefix. Each row is verified on arrival. At the end, the counts, state
+ * digest and history chain are checked against the first and last chunks. The history index is rebuilt locally. Nothing
+ * takes effect until the live prefix is switched.
  */
 import type { Key, Value, Volume } from '../../ports/index.js'
 import { CorruptionError } from '../errors.js'
@@ -19,66 +19,66 @@ import { decodeHead, markerOfHead, type SnapshotHead } from './header.js'
 
 const ROW_HEAD = 6
 const KEY_BYTES_MAX = 4_096
-/** The largest rows are audit segments, which exceed their limit by the events of one entry. A greater length is damage. */
+/** The largest rows are history segments, which can exceed their limit by one entry's events. More is corruption. */
 const VALUE_BYTES_MAX = 32 * SEGMENT_BYTES_MAX
 
-/** The size of the row whose header begins at `at`, header included. Throws Damage. */
+/** The size of the row whose header begins at `at`, header included. Throws a CorruptionError. */
 function rowBytes(bytes: Uint8Array, at: number): number {
   const keyBytes = (bytes[at]! << 8) | bytes[at + 1]!
   const valueBytes = getU32(bytes, at + 2)
   if (keyBytes === 0 || keyBytes > KEY_BYTES_MAX || valueBytes > VALUE_BYTES_MAX) {
-    throw new CorruptionError('The snapshot has a row of an impossible length.')
+    throw new CorruptionError('The snapshot has a row with an invalid length.')
   }
   return ROW_HEAD + keyBytes + valueBytes
 }
 
 export class Staging {
   readonly #live: number
-  readonly #filling: BulkLoader
+  readonly #loader: BulkLoader
   readonly #reader = new ChunkReader()
   #head: SnapshotHead | null = null
   #complete = false
-  /** A row that spans chunks: first its header alone, then a buffer of its full size, so that each byte is copied once. */
+  /** A row that spans chunks: first its header, then a buffer of its full size, so that each byte is copied once. */
   #partial: Uint8Array = Buffer.alloc(ROW_HEAD)
-  #held = 0
+  #partialBytes = 0
   #rows = 0
   #bytes = 0
   #lastKey: Uint8Array = new Uint8Array(0)
   readonly #digest = new Digest()
   readonly #open = new OpenBlock()
-  /** Where the audit goes on; null before its first segment. */
+  /** Where the next history segment must continue. Null before the first. */
   #next: { readonly seq: number; readonly hash: string } | null = null
 
   /** The prefix must be empty. */
   constructor(volume: Volume, live: number) {
     this.#live = live
-    this.#filling = new BulkLoader(volume)
+    this.#loader = new BulkLoader(volume)
   }
 
   get head(): SnapshotHead | null {
     return this.#head
   }
-  /** The end has come, and the whole is what it should be, durably. */
+  /** True when the whole snapshot has been received, verified and made durable. */
   get complete(): boolean {
     return this.#complete
   }
-  /** Of the rows that were staged, once they are complete. */
+  /** The superblock for the staged rows. Valid once `complete` is true. */
   get marker(): Superblock {
     const marker = markerOfHead(this.#head!)
     marker.audit.openFirst = this.#open.first ?? marker.audit.last + 1
     return marker
   }
 
-  /** The next chunk. Throws Damage, or what the volume throws; all is in vain then. */
+  /** Adds the next chunk. After a CorruptionError or a volume error, the staged rows are unusable. */
   async add(chunk: Uint8Array): Promise<void> {
-    if (this.#complete) throw new CorruptionError('The snapshot goes on after its end.')
+    if (this.#complete) throw new CorruptionError('The snapshot continues after its end.')
     const opened = this.#reader.open(chunk)
     const { kind, payload } = opened
     if (kind === CHUNK.head && this.#head === null) this.#head = decodeHead(payload)
-    else if (this.#head === null) throw new CorruptionError('The snapshot does not begin with its head.')
+    else if (this.#head === null) throw new CorruptionError('The snapshot does not start with a header.')
     else if (kind === CHUNK.rows) await this.#addRows(payload)
     else if (kind === CHUNK.end) await this.#finish(opened)
-    else if (kind < CHUNK.optional) throw new CorruptionError(`The snapshot has a chunk of the unknown kind ${kind}.`)
+    else if (kind < CHUNK.optional) throw new CorruptionError(`The snapshot has a chunk of unknown kind ${kind}.`)
   }
 
   async #addRows(payload: Uint8Array): Promise<void> {
@@ -86,22 +86,22 @@ export class Staging {
     let at = 0
     while (at < payload.length) {
       const left = payload.length - at
-      const size = this.#held === 0 && left >= ROW_HEAD ? rowBytes(payload, at) : Number.POSITIVE_INFINITY
+      const size = this.#partialBytes === 0 && left >= ROW_HEAD ? rowBytes(payload, at) : Number.POSITIVE_INFINITY
       if (size <= left) {
-        await this.#addWhole(payload.subarray(at, at + size))
+        await this.#addEncodedRow(payload.subarray(at, at + size))
         at += size
         continue
       }
-      const count = Math.min(this.#partial.length - this.#held, left)
-      this.#partial.set(payload.subarray(at, at + count), this.#held)
-      this.#held += count
+      const count = Math.min(this.#partial.length - this.#partialBytes, left)
+      this.#partial.set(payload.subarray(at, at + count), this.#partialBytes)
+      this.#partialBytes += count
       at += count
-      if (this.#held === this.#partial.length) await this.#filled()
+      if (this.#partialBytes === this.#partial.length) await this.#onPartialFull()
     }
   }
 
-  /** The partial row has its header now, or is whole. */
-  async #filled(): Promise<void> {
+  /** Called when the partial buffer is full, with either a row header or a whole row. */
+  async #onPartialFull(): Promise<void> {
     const row = this.#partial
     if (row.length === ROW_HEAD) {
       this.#partial = Buffer.alloc(rowBytes(row, 0))
@@ -109,11 +109,11 @@ export class Staging {
       return
     }
     this.#partial = Buffer.alloc(ROW_HEAD)
-    this.#held = 0
-    await this.#addWhole(row)
+    this.#partialBytes = 0
+    await this.#addEncodedRow(row)
   }
 
-  #addWhole(row: Uint8Array): Promise<void> {
+  #addEncodedRow(row: Uint8Array): Promise<void> {
     const valueAt = row.length - getU32(row, 2)
     const key = new Uint8Array(1 + valueAt - ROW_HEAD)
     key[0] = this.#live
@@ -125,10 +125,10 @@ export class Staging {
     if (Buffer.compare(key, this.#lastKey) <= 0) throw new CorruptionError('The rows of the snapshot are out of order.')
     this.#lastKey = key
     this.#rows += 1
-    if (key[1] === KIND.state) this.#digest.add(markOf(verifyRow(key, value, 'A row of the state')))
+    if (key[1] === KIND.state) this.#digest.add(markOf(verifyRow(key, value, 'A state row')))
     else if (key[1] === KIND.segment && key.length === SEQ_KEY_BYTES) await this.#addSegment(key, value)
-    else throw new CorruptionError('The snapshot has a row that belongs to no snapshot.')
-    await this.#filling.put(key, value)
+    else throw new CorruptionError('The snapshot has a row that is neither state nor history.')
+    await this.#loader.put(key, value)
   }
 
   async #addSegment(key: Key, value: Value): Promise<void> {
@@ -137,32 +137,32 @@ export class Staging {
     const begins = this.#next === null && head.first <= auditFirst && head.last >= auditFirst
     const follows = head.first === this.#next?.seq && head.previous === this.#next.hash
     if (!(begins || follows) || head.first !== seqOfKey(key) || head.last > auditLast) {
-      throw new CorruptionError(`The audit's chain breaks at event ${head.first}.`)
+      throw new CorruptionError(`The history's hash chain is broken at event ${head.first}.`)
     }
     this.#next = { seq: head.last + 1, hash: head.hash }
     const { first, last, firstMs, lastMs } = head
     this.#open.add({ first, last, bytes, names: namesIn(events) }, firstMs, lastMs)
     if (!this.#open.full) return
     const block = this.#open.close()
-    await this.#filling.put(seqKey(this.#live, KIND.block, block.first), encodeBlock(this.#live, block).value)
+    await this.#loader.put(seqKey(this.#live, KIND.block, block.first), encodeBlock(this.#live, block).value)
   }
 
   async #finish(end: Chunk): Promise<void> {
     const { rows, bytes } = this.#reader.end(end)
-    if (rows !== this.#rows || bytes !== this.#bytes || this.#held > 0) {
+    if (rows !== this.#rows || bytes !== this.#bytes || this.#partialBytes > 0) {
       throw new CorruptionError(
-        `The snapshot has ${this.#rows} rows in ${this.#bytes} bytes, and its end names ${rows} in ${bytes}.`,
+        `The snapshot has ${this.#rows} rows in ${this.#bytes} bytes, but its last chunk declares ${rows} in ${bytes}.`,
       )
     }
     const head = this.#head!
     if (!this.#digest.agrees(head))
-      throw new CorruptionError('The state is not the one that the head of the snapshot names.')
+      throw new CorruptionError("The state does not match the snapshot header's digest.")
     if (head.auditFirst <= head.auditLast) {
       const reached = this.#next?.seq === head.auditLast + 1 && this.#next.hash === hexOf(head.auditHash)
       if (!reached)
-        throw new CorruptionError(`Audit event ${head.auditLast} is not the one that the head of the snapshot names.`)
+        throw new CorruptionError(`History event ${head.auditLast} does not match the snapshot header.`)
     }
-    await this.#filling.end()
+    await this.#loader.end()
     this.#complete = true
   }
 }

@@ -1,6 +1,6 @@
 /**
- * The additive digest of all state rows: a sum over the rows' checksums, each scrambled first, so that it follows the state row
- * by row, in any order, without reading the others. It does not name a wrong row; it says that one is wrong, missing or stale.
+ * An additive digest of all state rows: the sum of their scrambled checksums. It can be updated one row at a time, in
+ * any order, without reading other rows. It shows that a row is wrong, missing or stale, but not which one.
  */
 
 /** Scrambles 32 bits (the finalizer of MurmurHash3, Austin Appleby, public domain). */
@@ -12,8 +12,8 @@ function scramble(bits: number): number {
 }
 
 /**
- * A row's checksum as its mark: 0 stands for "not on disk". As a signed number, since V8 keeps those of 32 bits in the
- * row itself, and boxes greater ones: a heap number for each of a million rows.
+ * Converts a row's checksum to its digest tag, which is never 0 because 0 means "not on disk". Tags are signed because
+ * V8 stores signed 32-bit integers inline, and would allocate a heap number per row for larger values.
  */
 export function markOf(checksum: number): number {
   return checksum | 0 || 1

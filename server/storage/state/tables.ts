@@ -1,6 +1,6 @@
 /**
- * State rows: what of the machine's tables is written down, and read back. A row's value is the MessagePack array that its
- * table makes of it. Rows are written when they have changed, never all at once; the digest follows.
+ * Persists the state machine's tables. A row's value is the MessagePack array that its table encodes. Only changed rows
+ * are written, and the digest is updated with them.
  */
 import { packShared, unpack } from '@leasehold/protocol'
 import type { StoredTable } from '../../machine/index.js'
@@ -26,12 +26,12 @@ export class StateTables {
 
   constructor(tables: readonly StoredTable[], live: number) {
     this.#tables = tables.map((table) => ({ table, prefix: tablePrefix(live, table.name) }))
-    if (new Set(tables.map((table) => table.name)).size < tables.length) throw new RangeError('two tables share a name')
+    if (new Set(tables.map((table) => table.name)).size < tables.length) throw new RangeError('duplicate table name')
     this.#live = live
     this.digest = new Digest()
   }
 
-  /** Puts all changes since the last call into the batch; keys and values stand in `writer`. */
+  /** Adds all changes since the last call to the batch. Their keys and values are allocated in `writer`. */
   stage(batch: VolumeBatch, writer: Writer): void {
     for (const { table, prefix } of this.#tables) {
       if (table.changeCount === 0) continue
@@ -62,7 +62,7 @@ export class StateTables {
     }
   }
 
-  /** Loads all rows into the tables and gathers their digest. Throws Damage, or StorageRefusal NEWER_VERSION. */
+  /** Loads all rows and computes their digest. Throws a CorruptionError or a StorageError (NEWER_VERSION). */
   async load(volume: Volume): Promise<void> {
     this.digest = new Digest()
     const range = { from: plainKey(this.#live, KIND.state), to: kindEnd(this.#live, KIND.state), chunkRows: CHUNK_ROWS }
@@ -73,7 +73,7 @@ export class StateTables {
       for (let at = 0; at < ends.length; at += 2) {
         const valueFrom = ends[at]!
         const to = ends[at + 1]!
-        const mark = markOf(verifyPacked(packed, from, valueFrom, to, 'A row of the state'))
+        const mark = markOf(verifyPacked(packed, from, valueFrom, to, 'A state row'))
         if (current === undefined || !startsWith(packed, current.prefix, from, valueFrom)) {
           current = this.#tableOf(packed.subarray(from, valueFrom))
         }
@@ -90,7 +90,7 @@ export class StateTables {
     return this.#tables.some(({ prefix }) => startsWith(key, prefix))
   }
 
-  /** Loads one row that was checked. */
+  /** Loads one row that has already been verified. */
   loadOne(key: Uint8Array, value: Uint8Array, mark: number): void {
     const { table, prefix } = this.#tableOf(key)
     loadRow(table, bufferOf(key).toString('utf8', prefix.length), value, ROW_HEAD_BYTES, value.length, mark)
@@ -100,17 +100,17 @@ export class StateTables {
     const found = this.#tables.find(({ prefix }) => startsWith(key, prefix))
     if (found) return found
     const name = Buffer.from(key.subarray(2, Math.max(2, key.indexOf(0, 2)))).toString('utf8')
-    throw new StorageError('NEWER_VERSION', `The state holds rows of "${name}", which this version does not know.`)
+    throw new StorageError('NEWER_VERSION', `The state has rows of "${name}", a table that this version does not know.`)
   }
 }
 
-/** The fields stand in `bytes[from, to)`. */
+/** Decodes the fields in `bytes[from, to)` and loads them into the table. */
 function loadRow(table: StoredTable, key: string, bytes: Uint8Array, from: number, to: number, mark: number): void {
   try {
     const fields = plain.read(bytes, from, to) ?? unpack(bytes, from, to, ROW_BOUNDS)
     table.load(key, fields, mark)
   } catch (error) {
-    // Its checksum is right: it is as some other version wrote it.
+    // The checksum matched, so this is not corruption: another version wrote the row.
     throw new StorageError('NEWER_VERSION', `This version does not understand a row: ${(error as Error).message}.`)
   }
 }
@@ -119,7 +119,7 @@ function bufferOf(bytes: Uint8Array): Buffer {
   return bytes instanceof Buffer ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length)
 }
 
-/** Whether the key in `bytes[from, to)` does. */
+/** Whether `bytes[from, to)` starts with `prefix`. */
 function startsWith(bytes: Uint8Array, prefix: Uint8Array, from = 0, to = bytes.length): boolean {
   if (to - from < prefix.length) return false
   for (let at = 0; at < prefix.length; at += 1) if (bytes[from + at] !== prefix[at]) return false
