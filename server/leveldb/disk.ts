@@ -9,7 +9,7 @@ import { join } from 'node:path'
 import { promisify } from 'node:util'
 import type { Disk, Slots, Volume } from '../ports/index.js'
 import { OWNER_FILE, StorageError, VOLUME_NAME } from '../storage/index.js'
-import { diskRefusal } from './errors.js'
+import { diskRefusal, unlessMissing } from './errors.js'
 import { isLocked } from './lock.js'
 import { makeFolder } from './make-directory.js'
 import { verifyTables } from './verify-tables.js'
@@ -86,14 +86,7 @@ export class LevelDisk implements Disk {
   }
 
   readFile(name: string): Promise<Uint8Array | null> {
-    return guarded(this.path, async () => {
-      try {
-        return await readFile(join(this.path, name))
-      } catch (error) {
-        if ((error as NodeJS.ErrnoException).code === 'ENOENT') return null
-        throw error
-      }
-    })
+    return guarded(this.path, () => unlessMissing(readFile(join(this.path, name))))
   }
 
   replaceFile(name: string, bytes: Uint8Array): Promise<void> {
@@ -130,12 +123,8 @@ export class LevelDisk implements Disk {
 
   list(): Promise<string[]> {
     return guarded(this.path, async () => {
-      try {
-        return (await readdir(this.path)).filter((name) => !name.endsWith(TEMPORARY)).sort()
-      } catch (error) {
-        if ((error as NodeJS.ErrnoException).code === 'ENOENT') return []
-        throw error
-      }
+      const names = (await unlessMissing(readdir(this.path))) ?? []
+      return names.filter((name) => !name.endsWith(TEMPORARY)).sort()
     })
   }
 
@@ -180,13 +169,7 @@ async function openSlots(path: string, directory: string): Promise<Slots> {
 }
 
 async function exists(path: string): Promise<boolean> {
-  try {
-    await stat(path)
-    return true
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return false
-    throw error
-  }
+  return (await unlessMissing(stat(path))) !== null
 }
 
 /** Runs `work` and translates any system error into a StorageError. */

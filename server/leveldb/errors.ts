@@ -33,3 +33,13 @@ function describe(error: unknown): { text: string; reason: string } {
   // A file name read from corrupt data can contain any bytes.
   return { text, reason: reason.replace(/[^\x20-\x7e]/g, '?') }
 }
+
+/** Resolves to null if `work` fails with ENOENT. */
+export async function unlessMissing<T>(work: Promise<T>): Promise<T | null> {
+  try {
+    return await work
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return null
+    throw error
+  }
+}

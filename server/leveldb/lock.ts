@@ -16,7 +16,7 @@ export async function isLocked(path: string): Promise<boolean> {
 }
 
 /** Parses proc(5) lines such as `1: POSIX  ADVISORY  WRITE 17394 fe:00:2213034 0 EOF`. Waiters are marked `->`. */
-export function listed(locks: string, dev: bigint, ino: bigint): boolean {
+function listed(locks: string, dev: bigint, ino: bigint): boolean {
   const major = ((dev >> 8n) & 0xfffn) | ((dev >> 32n) & ~0xfffn)
   const minor = (dev & 0xffn) | ((dev >> 12n) & ~0xffn)
   const file = ` ${twoDigits(major)}:${twoDigits(minor)}:${ino} `

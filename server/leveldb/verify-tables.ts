@@ -7,6 +7,7 @@
 import { open, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { StorageError } from '../storage/index.js'
+import { unlessMissing } from './errors.js'
 import { liveTables } from './manifest.js'
 import { tableDamage } from './sorted-table.js'
 
@@ -67,13 +68,4 @@ async function bytesOf(path: string, length: number, spare: Uint8Array | undefin
 
 function damaged(path: string, what: string): StorageError {
   return new StorageError('DAMAGED', `The table ${path} is damaged: ${what}.`)
-}
-
-async function unlessMissing<T>(work: Promise<T>): Promise<T | null> {
-  try {
-    return await work
-  } catch (error) {
-    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return null
-    throw error
-  }
 }

@@ -47,6 +47,15 @@ export class CorruptionError extends Error {
   override readonly name = 'CorruptionError'
 }
 
+/** Returns the result of `decode`, or null if it throws. */
+export function tryDecode<T>(decode: () => T): T | null {
+  try {
+    return decode()
+  } catch {
+    return null
+  }
+}
+
 /** Converts any error to a StorageError: DAMAGED for corruption, DISK_FAILED for an unknown error. */
 export function asRefusal(error: unknown): StorageError {
   if (error instanceof StorageError) return error

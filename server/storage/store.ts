@@ -5,15 +5,8 @@
 import type { AuditEvent, AuditSeq, ChainedEvent, ClusterMs, LogIndex, Term } from '@leasehold/protocol'
 import type { Entry, StoredTable } from '../machine/index.js'
 import type { StorageError } from './errors.js'
+import type { Identity } from './format/identity.js'
 import type { SnapshotHead } from './snapshot/header.js'
-
-export interface Identity {
-  readonly clusterId: string
-  readonly memberId: string
-  readonly directoryId: string
-  /** Format of the records in this directory. */
-  readonly format: number
-}
 
 export interface HardState {
   readonly term: Term

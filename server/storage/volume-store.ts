@@ -23,7 +23,7 @@ import { ROW_HEAD_BYTES, sealRow, wrapRow } from './format/rows.js'
 import { type SideFile, type SideRecord, sideOf } from './format/side-file.js'
 import { type Superblock, writeMarker } from './format/superblock.js'
 import { AuditReader } from './history/history-reader.js'
-import { forgetBlock } from './history/trim.js'
+import { forgetBlock } from './history/read-rows.js'
 import { LogTail } from './log/log-tail.js'
 import { type LogRange, readLog } from './log/read-log.js'
 import { type LiveRows, recoveredFrom } from './open/verify-rows.js'
@@ -55,10 +55,10 @@ const ARENA_KEPT_BYTES = 33_554_432
 
 export class VolumeStore implements Store {
   readonly #deps: Opened
-  #rows: LiveRows
-  #recovered: Recovered
-  #log: LogTail
-  #reader: AuditReader
+  #rows!: LiveRows
+  #recovered!: Recovered
+  #log!: LogTail
+  #reader!: AuditReader
   #batch: VolumeBatch | null = null
   /** Backs the keys and values of the next batch. `#spare` backs the batch in flight. */
   #arena = new Writer(ARENA_BYTES)
@@ -67,8 +67,8 @@ export class VolumeStore implements Store {
   #dirty = false
   #inFlight: Promise<void> | null = null
   #failed = false
-  #syncedCheckpoint: number
-  #syncedFlush: number
+  #syncedCheckpoint = 0
+  #syncedFlush = 0
   readonly #snapshots: Snapshots
   #purging: Promise<void> | null = null
   #closing: Promise<void> | null = null
@@ -76,12 +76,7 @@ export class VolumeStore implements Store {
   constructor(opened: Opened) {
     const { rows, volume, identity } = opened
     this.#deps = opened
-    this.#rows = rows
-    this.#recovered = recoveredFrom(identity, rows)
-    this.#log = new LogTail(rows)
-    this.#reader = new AuditReader(volume, rows.live, rows.audit)
-    this.#syncedCheckpoint = rows.marker.checkpoint.index
-    this.#syncedFlush = rows.marker.flush
+    this.#adopt(rows)
     if (rows.dropped !== null) this.#deleteEntries(rows.dropped)
     this.#snapshots = new Snapshots({
       volume,

@@ -1,12 +1,11 @@
-import { PlainRow } from '@leasehold/server/storage'
 import { decode, encode } from '@msgpack/msgpack'
 import t from 'tap'
+import { readPlainRow } from '#server/storage/state/tables.js'
 import fc from '../support/fast-check.js'
 
 const HEAD = Buffer.from([1, 2, 3, 4])
 const behindHead = (bytes: Uint8Array) => Buffer.concat([HEAD, bytes])
-const row = new PlainRow()
-const read = (bytes: Uint8Array) => row.read(behindHead(bytes), HEAD.length)
+const read = (bytes: Uint8Array) => readPlainRow(behindHead(bytes), HEAD.length)
 
 const scalar = fc.oneof(
   fc.string({ maxLength: 300, unit: 'grapheme' }),

@@ -5,7 +5,6 @@
  */
 
 import { CorruptionError, StorageError } from '../errors.js'
-import type { Identity } from '../store.js'
 import { getU32, putU32, Reader, Writer } from './bytes.js'
 import { crc32c } from './crc32c.js'
 import { FORMAT } from './files.js'
@@ -16,6 +15,14 @@ const MAGIC = 'leasehold'
 /** `forming`: bootstrap is in progress. `unfinished`: a restore is, and serving or bootstrapping is not allowed. */
 export type IdentityState = 'forming' | 'formed' | 'unfinished'
 const STATES: readonly IdentityState[] = ['forming', 'formed', 'unfinished']
+
+export interface Identity {
+  readonly clusterId: string
+  readonly memberId: string
+  readonly directoryId: string
+  /** Format of the records in this directory. */
+  readonly format: number
+}
 
 export interface IdentityRecord extends Identity {
   readonly state: IdentityState

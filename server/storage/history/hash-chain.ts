@@ -3,7 +3,6 @@
  * hash, so a page can be verified in any language. The first event's previous hash is 32 zero bytes.
  */
 import { hash } from 'node:crypto'
-import { type AuditEvent, eventBytes } from '@leasehold/protocol'
 
 export const HASH_BYTES = 32
 export const NO_HASH: Uint8Array = new Uint8Array(HASH_BYTES)
@@ -40,10 +39,4 @@ export class Chain {
     this.#scratch.write(this.head, 0, 'hex')
     return this.head
   }
-
-  addEvent(event: AuditEvent): string {
-    return this.add(eventBytes(event))
-  }
 }
-
-export const NO_HASH_HEX = hexOf(NO_HASH)

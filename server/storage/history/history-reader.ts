@@ -7,8 +7,8 @@ import { auditSeq, type ChainedEvent, ProtocolError } from '@leasehold/protocol'
 import type { Volume } from '../../ports/index.js'
 import { CorruptionError, type RefusalCode, StorageError } from '../errors.js'
 import type { EventPage, EventQuery } from '../store.js'
-import type { AuditTail, BlockSummary } from './history-tail.js'
-import { blockAt, type ReadSegment, segmentAt, segmentsFrom } from './read-rows.js'
+import type { AuditTail } from './history-tail.js'
+import { blockAt, segmentAt, segmentsFrom } from './read-rows.js'
 import { nameHash, type SegmentMention } from './segments.js'
 
 /** Limits on the work for one page. */
@@ -71,7 +71,7 @@ export class AuditReader {
     const [durable, last, pending] = [this.#audit.durable, this.#audit.last, this.#audit.pending()]
     try {
       if (page.covered < durable) {
-        if (name === undefined) await this.#readAll(page, durable)
+        if (name === undefined) await this.#readSpan(page, durable)
         else await this.#readByName(page, nameHash(name), durable)
       }
     } catch (error) {
@@ -81,17 +81,10 @@ export class AuditReader {
     return { events: page.events, next: page.covered < last ? auditSeq(page.covered) : null }
   }
 
-  async #readAll(page: Page, durable: number): Promise<void> {
-    for await (const segment of segmentsFrom(this.#volume, this.#live, page.covered + 1, durable, CHUNK_ROWS)) {
-      page.look(segment.events)
-      if (page.full) return
-    }
-  }
-
   async #readByName(page: Page, hash: number, durable: number): Promise<void> {
     const { openFirst } = this.#audit
     const spans: { first: number; last: number; damaged: boolean }[] = this.#audit.blocks.filter(
-      (block: BlockSummary) => block.last > page.covered && block.first <= durable,
+      (block) => block.last > page.covered && block.first <= durable,
     )
     if (openFirst <= durable) spans.push({ first: openFirst, last: durable, damaged: false })
     for (const [at, span] of spans.entries()) {
@@ -120,7 +113,7 @@ export class AuditReader {
       if (mention.names === null) {
         await this.#readSpan(page, Math.min(mention.last, durable))
       } else if (mention.names.includes(hash)) {
-        const segment: ReadSegment = await segmentAt(this.#volume, this.#live, mention.first)
+        const segment = await segmentAt(this.#volume, this.#live, mention.first)
         if (segment.head.last !== mention.last)
           throw new CorruptionError(`The history is damaged from event ${mention.first}.`)
         page.look(segment.events)

@@ -1,17 +1,10 @@
 /** Reads history rows from the volume. A missing or altered row throws a CorruptionError. */
-import type { ChainedEvent } from '@leasehold/protocol'
 import type { VolumeReader } from '../../ports/index.js'
 import { CorruptionError } from '../errors.js'
 import { KIND, seqKey, seqOfKey } from '../format/key-layout.js'
 import { readRow } from '../format/rows.js'
-import { type Block, readBlock, readSegment, type SegmentHead } from './segments.js'
-
-export interface ReadSegment {
-  readonly head: SegmentHead
-  readonly events: readonly ChainedEvent[]
-  /** Size of the row's value. */
-  readonly bytes: number
-}
+import type { BlockSummary } from './history-tail.js'
+import { type Block, type ReadSegment, readBlock, readSegment } from './segments.js'
 
 export function segmentOf(key: Uint8Array, value: Uint8Array): ReadSegment {
   return { ...readSegment(readRow(key, value, 'A history segment')), bytes: value.length }
@@ -71,4 +64,13 @@ export async function firstSegmentKey(volume: VolumeReader, live: number, seq: n
   const range = { from: seqKey(live, KIND.segment, 0), to: seqKey(live, KIND.segment, seq + 1), reverse: true }
   for await (const chunk of volume.scan({ ...range, chunkRows: 1 })) if (chunk.length > 0) return chunk[0]![0]
   throw new CorruptionError(`The history is missing from event ${seq}.`)
+}
+
+/** The keys of an index block and its segments. If the block is unreadable, every key that they could have. */
+export async function forgetBlock(volume: VolumeReader, live: number, block: BlockSummary): Promise<Uint8Array[]> {
+  const keys = [seqKey(live, KIND.block, block.first)]
+  const mentions = block.damaged ? null : await blockAt(volume, live, block.first).catch(() => null)
+  if (mentions !== null) for (const { first } of mentions.segments) keys.push(seqKey(live, KIND.segment, first))
+  else for (let seq = block.first; seq <= block.last; seq += 1) keys.push(seqKey(live, KIND.segment, seq))
+  return keys
 }

@@ -9,10 +9,10 @@
  *             then per segment: u64 first, u64 last, u32 bytes, u32 names, u32 hash of each name
  */
 
-import { type AuditEvent, type ChainedEvent, eventFromFields, unpack } from '@leasehold/protocol'
+import { type AuditEvent, type ChainedEvent, eventBytes, eventFromFields, unpack } from '@leasehold/protocol'
 import { CorruptionError } from '../errors.js'
 import { Reader, Writer } from '../format/bytes.js'
-import { KIND, seqKey } from '../format/key-layout.js'
+import { FIRST_LIVE, KIND, seqKey } from '../format/key-layout.js'
 import { endRecord, readVersion, type Version, writeVersion } from '../format/record-version.js'
 import { ROW_HEAD_BYTES, sealRow } from '../format/rows.js'
 import { Chain, HASH_BYTES, hexOf } from './hash-chain.js'
@@ -63,6 +63,13 @@ export interface SegmentHead {
   readonly lastMs: number
   readonly previous: string
   readonly hash: string
+}
+
+export interface ReadSegment {
+  readonly head: SegmentHead
+  readonly events: readonly ChainedEvent[]
+  /** Size of the row's value. */
+  readonly bytes: number
 }
 
 export function writeSegment(writer: Writer, head: SegmentHead, body: Uint8Array): void {
@@ -128,18 +135,29 @@ function understood(canonical: Uint8Array): AuditEvent {
   }
 }
 
+/** Re-encodes a segment without the events after `last`, so that a copied history ends where its state does. */
+export function cutAfter(segment: ReadSegment, last: number): { segment: ReadSegment; value: Uint8Array } {
+  const events = segment.events.filter((event) => event.seq <= last)
+  const end = events.at(-1)!
+  const head = { ...segment.head, count: events.length, last, lastMs: end.clusterMs, hash: end.hash }
+  const body = new Writer(65_536)
+  for (const event of events) {
+    const canonical = eventBytes(event)
+    body.u32(canonical.length)
+    body.bytes(canonical)
+  }
+  const writer = new Writer(body.length + 256)
+  writer.length = ROW_HEAD_BYTES
+  writeSegment(writer, head, body.view(0))
+  const value = writer.view(0)
+  sealRow(seqKey(FIRST_LIVE, KIND.segment, head.first), value)
+  return { segment: { head, events, bytes: value.length }, value }
+}
+
 /** Encodes an index block as a checksummed row. */
 export function encodeBlock(live: number, block: Block): { key: Uint8Array; value: Uint8Array } {
   const writer = new Writer(32 * block.segments.length + 4 * BLOCK_EVENTS)
   writer.length = ROW_HEAD_BYTES
-  writeBlock(writer, block)
-  const key = seqKey(live, KIND.block, block.first)
-  const value = writer.view(0)
-  sealRow(key, value)
-  return { key, value }
-}
-
-function writeBlock(writer: Writer, block: Block): void {
   writeVersion(writer, VERSION)
   writer.u64(block.first)
   writer.u64(block.last)
@@ -153,6 +171,10 @@ function writeBlock(writer: Writer, block: Block): void {
     writer.u32(segment.names?.length ?? NAMES_UNKNOWN)
     for (const name of segment.names ?? []) writer.u32(name)
   }
+  const key = seqKey(live, KIND.block, block.first)
+  const value = writer.view(0)
+  sealRow(key, value)
+  return { key, value }
 }
 
 function readNames(reader: Reader): number[] | null {
@@ -199,6 +221,10 @@ export class OpenBlock {
     this.#lastMs = lastMs
     this.#segments.push(segment)
     this.bytes += segment.bytes
+  }
+
+  addSegment({ head, events, bytes }: ReadSegment): void {
+    this.add({ first: head.first, last: head.last, bytes, names: namesIn(events) }, head.firstMs, head.lastMs)
   }
 
   get segments(): readonly SegmentMention[] {

@@ -3,14 +3,14 @@
  * and the segments that are not indexed yet. Earlier corruption is only recorded, and fails the reads that reach it.
  */
 import type { VolumeReader } from '../../ports/index.js'
-import { CorruptionError, StorageError } from '../errors.js'
+import { CorruptionError, StorageError, tryDecode } from '../errors.js'
 import { KIND, kindEnd, seqKey, seqOfKey } from '../format/key-layout.js'
 import { readRow } from '../format/rows.js'
 import type { Superblock } from '../format/superblock.js'
 import { hexOf } from './hash-chain.js'
 import type { AuditTail } from './history-tail.js'
-import { lastSegment, type ReadSegment, segmentOf } from './read-rows.js'
-import { type Block, namesIn, readBlock } from './segments.js'
+import { lastSegment, segmentOf } from './read-rows.js'
+import { namesIn, readBlock } from './segments.js'
 
 const CHUNK_ROWS = 64
 /** Events whose index block is lost are grouped into spans of this size. */
@@ -54,7 +54,7 @@ async function findBlocks(
   await tolerant(async () => {
     for await (const chunk of volume.scan(range)) {
       for (const [key, value] of chunk) {
-        const block = blockOrNull(key, value)
+        const block = tryDecode(() => readBlock(readRow(key, value, 'A history index block')))
         if (block === null || block.last >= end.openFirst || (next !== null && block.first < next)) continue
         if (next !== null || block.first > end.first) gap(next ?? end.first, block.first - 1)
         const bytes = block.segments.reduce((sum, segment) => sum + segment.bytes, 0)
@@ -66,14 +66,6 @@ async function findBlocks(
   })
   gap(next ?? end.first, end.openFirst - 1)
   return notices
-}
-
-function blockOrNull(key: Uint8Array, value: Uint8Array): Block | null {
-  try {
-    return readBlock(readRow(key, value, 'A history index block'))
-  } catch {
-    return null
-  }
 }
 
 async function findOpen(
@@ -95,8 +87,8 @@ async function findOpen(
   await tolerant(async () => {
     for await (const chunk of volume.scan({ from, to, chunkRows: CHUNK_ROWS })) {
       for (const [key, value] of chunk) {
-        const segment = segmentOrNull(key, value)
-        if (segment === null) continue
+        const segment = tryDecode(() => segmentOf(key, value))
+        if (segment === null || segment.head.first !== seqOfKey(key)) continue
         const { head, events, bytes } = segment
         gap(head.first - 1)
         if (hash !== null && head.previous !== hash)
@@ -113,15 +105,6 @@ async function findOpen(
   })
   gap(end.last)
   return notices
-}
-
-function segmentOrNull(key: Uint8Array, value: Uint8Array): ReadSegment | null {
-  try {
-    const segment = segmentOf(key, value)
-    return segment.head.first === seqOfKey(key) ? segment : null
-  } catch {
-    return null
-  }
 }
 
 /** Runs a scan and ignores a DAMAGED error from the volume. The caller treats the unread rest as a gap. */

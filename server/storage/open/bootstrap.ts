@@ -70,10 +70,7 @@ export async function formDirectory(disk: Disk, identity: NewIdentity, bootstrap
   return refusing(async () => {
     await expectEmpty(disk)
     const record = { ...identity, format: FORMAT.version, state: 'forming' as const, tokenFloor: 0 }
-    const marker = emptyMarker()
-    await writeDirectory(disk, record, marker, async (volume) => {
-      if (bootstrap !== null) await writeFirst(volume, bootstrap, marker)
-    })
+    await writeDirectory(disk, record, bootstrap)
   })
 }
 
@@ -107,18 +104,14 @@ async function writeFirst(volume: Volume, entry: Entry, marker: Superblock): Pro
   Object.assign(marker.log, { last: index, lastTerm: term, lastTimeMs: timeMs, lastHash: hash })
 }
 
-/** Writes the first rows and files of a directory; `fill` may write more before it counts as formed. */
-export async function writeDirectory(
-  disk: Disk,
-  identity: IdentityRecord,
-  marker: Superblock,
-  fill: (volume: Volume) => Promise<void> = async () => {},
-): Promise<void> {
+/** Writes the initial rows and files, and marks the directory `formed` last. */
+async function writeDirectory(disk: Disk, identity: IdentityRecord, firstEntry: Entry | null): Promise<void> {
+  const marker = emptyMarker()
   const formed = { ...identity, state: 'formed' as const }
   await disk.replaceFile(IDENTITY_FILE, encodeIdentity(identity))
   const volume = await emptyVolume(disk)
   try {
-    await fill(volume)
+    if (firstEntry !== null) await writeFirst(volume, firstEntry, marker)
     marker.flush += 1
     const writer = new Writer(1_024)
     writeMarker(writer, marker)

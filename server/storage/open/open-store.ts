@@ -13,13 +13,11 @@ import {
   VOLUME_NAME,
 } from '../format/files.js'
 import { decodeIdentity, type IdentityRecord, sameIdentity } from '../format/identity.js'
-import { KIND, plainKey } from '../format/key-layout.js'
-import { readRow } from '../format/rows.js'
 import { SideFile, type SideRecord } from '../format/side-file.js'
 import type { Superblock } from '../format/superblock.js'
 import type { Store, StoreOptions } from '../store.js'
 import { VolumeStore } from '../volume-store.js'
-import { readLive, readMarkerRow, verifyLiveRows } from './verify-rows.js'
+import { readIdentityRow, readLive, readMarkerRow, verifyLiveRows } from './verify-rows.js'
 
 /** Opens and verifies the directory, and loads its state into the tables. Closes the disk on a StorageError. */
 export async function openStore(disk: Disk, options: StoreOptions): Promise<Store> {
@@ -29,7 +27,9 @@ export async function openStore(disk: Disk, options: StoreOptions): Promise<Stor
     const identity = await readIdentity(disk, options.memberId)
     volume = await disk.openVolume({ create: false })
     const live = await readLive(volume)
-    await compareIdentity(volume, live, identity)
+    if (!sameIdentity(await readIdentityRow(volume, live), identity)) {
+      throw new StorageError('NOT_OURS', `The file "${IDENTITY_FILE}" and the volume come from different directories.`)
+    }
     const marker = await readMarkerRow(volume, live)
     const opened = await SideFile.open(disk)
     side = opened.side
@@ -77,15 +77,6 @@ async function readIdentity(disk: Disk, memberId: string): Promise<IdentityRecor
 
 function missing(name: string): StorageError {
   return new StorageError('MISSING_FILES', `"${name}" is missing from the data directory.`)
-}
-
-async function compareIdentity(volume: Volume, live: number, identity: IdentityRecord): Promise<void> {
-  const key = plainKey(live, KIND.identity)
-  const value = await volume.get(key)
-  if (value === undefined) throw new CorruptionError('The identity row is missing.')
-  if (!sameIdentity(decodeIdentity(readRow(key, value, 'The identity row')), identity)) {
-    throw new StorageError('NOT_OURS', `The file "${IDENTITY_FILE}" and the volume come from different directories.`)
-  }
 }
 
 /** The sidecar is written after its batch has synced, so it is never ahead, and agrees at the same flush number. */

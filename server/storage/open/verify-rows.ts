@@ -16,7 +16,8 @@ import type { FoundLog } from '../log/log-tail.js'
 import { type LogRange, readRecords } from '../log/read-log.js'
 import { Terms } from '../log/term-index.js'
 import { StateTables } from '../state/tables.js'
-import type { Identity, Recovered } from '../store.js'
+import { decodeIdentity, type Identity, type IdentityRecord } from '../format/identity.js'
+import type { Recovered } from '../store.js'
 
 export interface LiveRows {
   readonly live: number
@@ -51,6 +52,13 @@ export async function readLive(volume: VolumeReader): Promise<number> {
   const payload = readRow(LIVE_KEY, value, 'The live prefix row')
   if (payload.length !== 1) throw new CorruptionError('The live prefix row has the wrong size.')
   return payload[0]!
+}
+
+export async function readIdentityRow(volume: VolumeReader, live: number): Promise<IdentityRecord> {
+  const key = plainKey(live, KIND.identity)
+  const value = await volume.get(key)
+  if (value === undefined) throw new CorruptionError('The identity row is missing.')
+  return decodeIdentity(readRow(key, value, 'The identity row'))
 }
 
 export async function readMarkerRow(volume: VolumeReader, live: number): Promise<Superblock> {

@@ -47,7 +47,6 @@ type SalvagedEntry = { readonly entry: Entry; readonly value: Value; readonly ha
 /** What will be written to the new directory. */
 interface Plan {
   readonly tables: readonly string[]
-  readonly rows: number
   readonly entries: readonly SalvagedEntry[]
   readonly base: number
   readonly baseTerm: number
@@ -96,7 +95,7 @@ async function rescue(salvage: Salvage, fresh: Disk, options: LossOptions): Prom
   await writeLog(volume, plan, marker)
   const { first: auditFirst, last: auditLast } = marker.audit
   const kept = { stateRows: marker.checkpoint.rows, logEntries: plan.entries.length, auditFirst, auditLast }
-  const { tokenFloor } = await finalizeRestore(fresh, volume, marker, none(), { ...options, identity }, floors)
+  const { tokenFloor } = await finalizeRestore(fresh, volume, marker, [], { ...options, identity }, floors)
   return { lost: salvage.losses.all(), kept, tokenFloor }
 }
 
@@ -112,7 +111,7 @@ function expectAlone({ configuration }: Plan): void {
 async function planOf(salvage: Salvage, options: LossOptions): Promise<Plan> {
   const whole = options.machine()
   const state = await salvage.loadState(whole.tables)
-  if (state.intact) return replayed(salvage, whole, whole.tables, state.rows)
+  if (state.intact) return replayed(salvage, whole, whole.tables)
   await salvage.listDamaged()
   const part = options.machine()
   const tables = part.tables.filter(({ name }) => options.standalone.includes(name))
@@ -122,7 +121,7 @@ async function planOf(salvage: Salvage, options: LossOptions): Promise<Plan> {
   salvage.losses.add(
     `Only ${rows} rows are kept, from the tables ${options.standalone.map((name) => `"${name}"`).join(', ')}.`,
   )
-  return replayed(salvage, part, tables, rows)
+  return replayed(salvage, part, tables)
 }
 
 /** Replays the salvaged log, up to the first entry that cannot be applied. */
@@ -130,7 +129,6 @@ async function replayed(
   salvage: Salvage,
   machine: RecoveryMachine,
   tables: readonly StoredTable[],
-  rows: number,
 ): Promise<Plan> {
   machine.loaded()
   const { marker, losses } = salvage
@@ -154,7 +152,6 @@ async function replayed(
   const { timeMs, position, configuration } = machine
   return {
     tables: tables.map(({ name }) => name),
-    rows,
     entries: applied,
     base,
     baseTerm,
@@ -207,5 +204,3 @@ async function writeLog(volume: Volume, plan: Plan, marker: Superblock): Promise
   const end = plan.entries.at(-1)?.entry
   Object.assign(log, { lastTerm: end?.term ?? plan.baseTerm, lastTimeMs: end?.timeMs ?? plan.baseMs })
 }
-
-async function* none(): AsyncGenerator<readonly Entry[]> {}

@@ -75,6 +75,8 @@ export interface Floors {
   readonly timeMs: number
 }
 
+export type EntryChunks = AsyncIterable<readonly Entry[]> | Iterable<readonly Entry[]>
+
 const NO_FLOORS: Floors = { token: 0, term: 0, timeMs: 0 }
 
 export function unfinished(identity: NewIdentity): IdentityRecord {
@@ -89,7 +91,7 @@ export async function finalizeRestore(
   disk: Disk,
   volume: Volume,
   marker: Superblock,
-  entries: AsyncIterable<readonly Entry[]>,
+  entries: EntryChunks,
   beginning: NewBeginning,
   floors: Floors = NO_FLOORS,
 ): Promise<Begun> {
@@ -127,7 +129,7 @@ export const RESTORED_NONCE = 'recovered'
 async function goOn(
   store: Store,
   machine: RecoveryMachine,
-  entries: AsyncIterable<readonly Entry[]>,
+  entries: EntryChunks,
   beginning: NewBeginning,
   floors: Floors,
   flush: () => Promise<void>,

@@ -4,7 +4,6 @@
  * old members do not accept, and with fencing tokens far above any that were granted.
  */
 import { type LogIndex, logIndex } from '@leasehold/protocol'
-import type { Entry } from '../../machine/index.js'
 import type { Disk } from '../../ports/index.js'
 import { asRefusal, CorruptionError, StorageError } from '../errors.js'
 import { IDENTITY_FILE, significantEntries } from '../format/files.js'
@@ -15,7 +14,7 @@ import { openStore } from '../open/open-store.js'
 import type { SnapshotHead } from '../snapshot/header.js'
 import { Staging } from '../snapshot/staging.js'
 import { backupChunks } from './backup.js'
-import { type Begun, type Floors, finalizeRestore, type NewBeginning, unfinished } from './finalize.js'
+import { type Begun, type EntryChunks, type Floors, finalizeRestore, type NewBeginning, unfinished } from './finalize.js'
 
 export interface RestoreReport extends Begun {
   /** The header of the snapshot that was restored. */
@@ -38,7 +37,7 @@ export async function restoreBackup(
   backup: AsyncIterable<Uint8Array>,
   beginning: NewBeginning,
 ): Promise<RestoreReport> {
-  return begin(disk, backupChunks(backup), none(), beginning)
+  return begin(disk, backupChunks(backup), [], beginning)
 }
 
 /**
@@ -65,7 +64,7 @@ export async function recoverLostQuorum(
   try {
     const { checkpointIndex, lastIndex, hardState } = store.recovered
     const snapshot = await store.snapshot()
-    const rest = lastIndex > checkpointIndex ? store.entries(logIndex(checkpointIndex + 1), lastIndex) : none()
+    const rest = lastIndex > checkpointIndex ? store.entries(logIndex(checkpointIndex + 1), lastIndex) : []
     const floors = { token: 0, term: hardState.term, timeMs: 0 }
     const report = await begin(fresh, snapshot.chunks(), rest, beginning, floors)
     if (failure !== null) throw failure
@@ -87,12 +86,10 @@ function mayBeLost(checkpoint: LogIndex, last: LogIndex, term: number): string[]
   return lines
 }
 
-async function* none(): AsyncGenerator<readonly Entry[]> {}
-
 async function begin(
   disk: Disk,
   chunks: AsyncIterable<Uint8Array>,
-  entries: AsyncIterable<readonly Entry[]>,
+  entries: EntryChunks,
   beginning: NewBeginning,
   floors?: Floors,
 ): Promise<RestoreReport> {

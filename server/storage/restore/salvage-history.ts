@@ -6,8 +6,7 @@ import type { Volume } from '../../ports/index.js'
 import { FIRST_LIVE, KIND, seqKey } from '../format/key-layout.js'
 import type { Superblock } from '../format/superblock.js'
 import { NO_HASH } from '../history/hash-chain.js'
-import { encodeBlock, namesIn, OpenBlock } from '../history/segments.js'
-import { cutAfter } from '../history/truncate-segment.js'
+import { cutAfter, encodeBlock, OpenBlock } from '../history/segments.js'
 import { BulkLoader } from '../snapshot/bulk-loader.js'
 import type { Salvage } from './salvage.js'
 
@@ -57,21 +56,16 @@ export async function copyAudit(salvage: Salvage, volume: Volume, plan: AuditPla
   const filling = new BulkLoader(volume)
   const open = new OpenBlock()
   let hash = NO_HASH
-  for await (const { segment, value } of salvage.segments()) {
-    if (segment.head.first < plan.from || segment.head.first > plan.last) continue
-    const cut = segment.head.last > plan.last ? cutAfter(segment, plan.last) : null
-    const { head, events } = cut?.segment ?? segment
-    const kept = cut?.value ?? value
-    await filling.put(seqKey(FIRST_LIVE, KIND.segment, head.first), kept)
-    open.add(
-      { first: head.first, last: head.last, bytes: kept.length, names: namesIn(events) },
-      head.firstMs,
-      head.lastMs,
-    )
-    hash = Buffer.from(head.hash, 'hex')
+  for await (const row of salvage.segments()) {
+    const { head } = row.segment
+    if (head.first < plan.from || head.first > plan.last) continue
+    const { segment, value } = head.last > plan.last ? cutAfter(row.segment, plan.last) : row
+    await filling.put(seqKey(FIRST_LIVE, KIND.segment, head.first), value)
+    open.addSegment(segment)
+    hash = Buffer.from(segment.head.hash, 'hex')
     if (!open.full) continue
-    const { key, value: row } = encodeBlock(FIRST_LIVE, open.close())
-    await filling.put(key, row)
+    const block = encodeBlock(FIRST_LIVE, open.close())
+    await filling.put(block.key, block.value)
   }
   await filling.end()
   const { first, last } = plan

@@ -4,14 +4,16 @@
  */
 import type { Entry, StoredTable } from '../../machine/index.js'
 import type { Disk, Key, Value, Volume } from '../../ports/index.js'
-import { StorageError } from '../errors.js'
+import { StorageError, tryDecode } from '../errors.js'
 import { IDENTITY_FILE, SIDE_FILE } from '../format/files.js'
 import { decodeIdentity, type IdentityRecord } from '../format/identity.js'
 import { FIRST_LIVE, KIND, kindEnd, LIVE_KEY, plainKey, seqKey } from '../format/key-layout.js'
 import { readRow, verifyRow } from '../format/rows.js'
 import { readSide, type SideRecord } from '../format/side-file.js'
-import { readMarker, type Superblock } from '../format/superblock.js'
-import { type ReadSegment, segmentOf } from '../history/read-rows.js'
+import type { Superblock } from '../format/superblock.js'
+import { segmentOf } from '../history/read-rows.js'
+import type { ReadSegment } from '../history/segments.js'
+import { readIdentityRow, readMarkerRow } from '../open/verify-rows.js'
 import { entryOf, readEntry } from '../log/entries.js'
 import { Digest, markOf } from '../state/digest.js'
 import { StateTables } from '../state/tables.js'
@@ -68,12 +70,12 @@ export class Salvage {
       return decodeIdentity(some(await disk.readFile(IDENTITY_FILE)))
     })
     const identity =
-      file ?? (volume && (await attempt(lost, 'The identity row is lost', () => identityOf(volume, live))))
+      file ?? (volume && (await attempt(lost, 'The identity row is lost', () => readIdentityRow(volume, live))))
     if (!identity) {
       await volume?.close()
       throw new StorageError('NOT_OURS', 'Neither the identity file nor the volume has a readable identity.')
     }
-    const marker = volume && (await attempt(lost, 'The superblock is lost', () => markerOf(volume, live)))
+    const marker = volume && (await attempt(lost, 'The superblock is lost', () => readMarkerRow(volume, live)))
     const side = await attempt(lost, `The file "${SIDE_FILE}" is lost`, async () => {
       return readSide(some(await disk.readFile(SIDE_FILE)))
     })
@@ -142,13 +144,8 @@ export class Salvage {
   /** Yields, in order, the segments that verify individually. */
   async *segments(): AsyncGenerator<{ segment: ReadSegment; value: Value }> {
     for await (const [key, value] of this.rows(KIND.segment)) {
-      let segment: ReadSegment
-      try {
-        segment = segmentOf(key, value)
-      } catch {
-        continue
-      }
-      yield { segment, value }
+      const segment = tryDecode(() => segmentOf(key, value))
+      if (segment !== null) yield { segment, value }
     }
   }
 
@@ -177,23 +174,9 @@ async function liveOf(volume: Volume): Promise<number> {
   return some(payload[0])
 }
 
-async function identityOf(volume: Volume, live: number): Promise<IdentityRecord> {
-  const key = plainKey(live, KIND.identity)
-  return decodeIdentity(readRow(key, some(await volume.get(key)), 'The identity row'))
-}
-
-async function markerOf(volume: Volume, live: number): Promise<Superblock> {
-  const key = plainKey(live, KIND.marker)
-  return readMarker(readRow(key, some(await volume.get(key)), 'The marker'))
-}
-
 /** Returns the row's digest tag, or null if the row fails its checksum. */
 function markIf(key: Key, value: Value): number | null {
-  try {
-    return markOf(verifyRow(key, value, 'A state row'))
-  } catch {
-    return null
-  }
+  return tryDecode(() => markOf(verifyRow(key, value, 'A state row')))
 }
 
 /** Formats a state row's key as printable `table/key`. */

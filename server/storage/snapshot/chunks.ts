@@ -42,18 +42,13 @@ export interface Totals {
 }
 
 export class ChunkWriter {
-  readonly #version: Version
   readonly #hash: Hash = createHash('sha256')
   #number = 0
-
-  constructor(version: Version = SNAPSHOT_VERSION) {
-    this.#version = version
-  }
 
   seal(kind: number, payload: Uint8Array): Uint8Array {
     const writer = new Writer(HEAD_BYTES + payload.length)
     writer.u32(0)
-    writeVersion(writer, this.#version)
+    writeVersion(writer, SNAPSHOT_VERSION)
     writer.u8(kind)
     writer.u32(this.#number)
     writer.bytes(payload)
@@ -75,13 +70,8 @@ export class ChunkWriter {
 }
 
 export class ChunkReader {
-  readonly #known: Version
   readonly #hash: Hash = createHash('sha256')
   #number = 0
-
-  constructor(known: Version = SNAPSHOT_VERSION) {
-    this.#known = known
-  }
 
   /** Verifies and decodes the next chunk. Throws a CorruptionError or a StorageError (NEWER_VERSION, OLDER_VERSION). */
   open(chunk: Uint8Array): Chunk {
@@ -90,7 +80,7 @@ export class ChunkReader {
       throw new CorruptionError(`${what} has an invalid length.`)
     if (getU32(chunk, 0) !== crc32c(chunk, 4) >>> 0) throw new CorruptionError(`${what} fails its checksum.`)
     const reader = new Reader(chunk.subarray(4))
-    const version = readVersion(reader, this.#known, WHAT)
+    const version = readVersion(reader, SNAPSHOT_VERSION, WHAT)
     const kind = reader.u8()
     const number = reader.u32()
     if (number !== this.#number) throw new CorruptionError(`${what} is missing: got chunk ${number} instead.`)
@@ -107,7 +97,7 @@ export class ChunkReader {
     const totals = { rows: reader.u64(), bytes: reader.u64() }
     const chunks = reader.u32()
     const hash = reader.bytes(HASH_BYTES)
-    endRecord(reader, version, this.#known)
+    endRecord(reader, version, SNAPSHOT_VERSION)
     if (chunks !== this.#number || Buffer.compare(hash, this.#hash.digest()) !== 0) {
       throw new CorruptionError(`${WHAT} does not match the chunk count and hash in its last chunk.`)
     }

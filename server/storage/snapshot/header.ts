@@ -17,10 +17,10 @@ import {
   term,
 } from '@leasehold/protocol'
 import { Reader, Writer } from '../format/bytes.js'
-import { endRecord, readVersion, type Version, writeVersion } from '../format/record-version.js'
+import { endRecord, readVersion, writeVersion } from '../format/record-version.js'
 import { emptyMarker, type Superblock } from '../format/superblock.js'
 import { HASH_BYTES, NO_HASH } from '../history/hash-chain.js'
-import type { Identity } from '../store.js'
+import type { Identity } from '../format/identity.js'
 import { SNAPSHOT_VERSION } from './chunks.js'
 
 export interface SnapshotHead {
@@ -75,9 +75,9 @@ export function markerOfHead(head: SnapshotHead): Superblock {
   }
 }
 
-export function encodeHead(head: SnapshotHead, version: Version = SNAPSHOT_VERSION): Uint8Array {
+export function encodeHead(head: SnapshotHead): Uint8Array {
   const writer = new Writer(1_024)
-  writeVersion(writer, version)
+  writeVersion(writer, SNAPSHOT_VERSION)
   writer.text(head.clusterId)
   writer.text(head.memberId)
   writer.text(head.directoryId)
@@ -94,9 +94,9 @@ export function encodeHead(head: SnapshotHead, version: Version = SNAPSHOT_VERSI
 }
 
 /** Throws a CorruptionError or a StorageError (NEWER_VERSION, OLDER_VERSION). */
-export function decodeHead(payload: Uint8Array, known: Version = SNAPSHOT_VERSION): SnapshotHead {
+export function decodeHead(payload: Uint8Array): SnapshotHead {
   const reader = new Reader(payload)
-  const version = readVersion(reader, known, 'The snapshot')
+  const version = readVersion(reader, SNAPSHOT_VERSION, 'The snapshot')
   const head = {
     clusterId: reader.text(),
     memberId: reader.text(),
@@ -111,6 +111,6 @@ export function decodeHead(payload: Uint8Array, known: Version = SNAPSHOT_VERSIO
     auditLast: auditSeq(reader.u64()),
     auditHash: reader.bytes(HASH_BYTES),
   }
-  endRecord(reader, version, known)
+  endRecord(reader, version, SNAPSHOT_VERSION)
   return head
 }

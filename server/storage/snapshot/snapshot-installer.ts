@@ -5,6 +5,7 @@
 import type { StoredTable } from '../../machine/index.js'
 import type { Volume } from '../../ports/index.js'
 import { asRefusal, CorruptionError, StorageError } from '../errors.js'
+import type { Identity } from '../format/identity.js'
 import { type LiveRows, verifyLiveRows } from '../open/verify-rows.js'
 import type { IncomingSnapshot, Recovered } from '../store.js'
 import { clearPrefix } from './clear-prefix.js'
@@ -14,27 +15,29 @@ import { Staging } from './staging.js'
 /** What snapshot handling needs from the store. */
 export interface Host {
   readonly volume: Volume
-  readonly clusterId: string
+  readonly identity: Identity
+  /** The current live prefix. */
+  readonly live: () => number
   /** Index of the synced checkpoint. A snapshot must be newer. */
   readonly appliedIndex: () => number
   /** Makes the rows live. Rejects if that could not be made durable. */
   readonly switchTo: (rows: LiveRows) => Promise<Recovered>
   readonly fatal: (error: Error) => void
-  /** Called when the snapshot is installed or aborted, so that the inactive prefix can be cleared. */
-  readonly over: () => void
 }
 
 export class SnapshotInstaller implements IncomingSnapshot {
   readonly #host: Host
   readonly #live: number
+  readonly #onEnd: () => void
   readonly #staging: Staging
   /** Tail of the promise chain that serializes all operations. */
   #queue: Promise<unknown>
   #ended = false
 
-  /** Starts work after `before` has resolved. */
-  constructor(host: Host, live: number, before: Promise<unknown>) {
+  /** Starts work after `before` has resolved. Calls `onEnd` when the snapshot is installed or aborted. */
+  constructor(host: Host, live: number, before: Promise<unknown>, onEnd: () => void) {
     this.#host = host
+    this.#onEnd = onEnd
     this.#live = live
     this.#staging = new Staging(host.volume, live)
     this.#queue = before.then(() => this.#guard(() => clearPrefix(host.volume, live, () => this.#ended)))
@@ -57,7 +60,7 @@ export class SnapshotInstaller implements IncomingSnapshot {
 
   #assertApplicable(): void {
     const head = this.#staging.head!
-    const { clusterId } = this.#host
+    const { clusterId } = this.#host.identity
     if (head.clusterId !== clusterId) {
       throw new CorruptionError(`The snapshot belongs to cluster ${head.clusterId}, not to ${clusterId}.`)
     }
@@ -110,7 +113,7 @@ export class SnapshotInstaller implements IncomingSnapshot {
   #end(): void {
     if (this.#ended) return
     this.#ended = true
-    this.#host.over()
+    this.#onEnd()
   }
 
   /** Aborts, and resolves when no operation is in flight, even if the installation had already ended. */
@@ -118,7 +121,7 @@ export class SnapshotInstaller implements IncomingSnapshot {
     const first = !this.#ended
     this.#ended = true
     await this.#queue.catch(() => {})
-    if (first) this.#host.over()
+    if (first) this.#onEnd()
   }
 }
 

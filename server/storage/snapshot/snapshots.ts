@@ -2,33 +2,19 @@
  * Tracks a store's outgoing snapshots and at most one incoming snapshot. In the background it clears the rows that a
  * switch or a crash left under the inactive prefix.
  */
-import type { Volume } from '../../ports/index.js'
-import type { IdentityRecord } from '../format/identity.js'
-import type { LiveRows } from '../open/verify-rows.js'
-import type { IncomingSnapshot, OutgoingSnapshot, Recovered } from '../store.js'
+import type { IncomingSnapshot, OutgoingSnapshot } from '../store.js'
 import { clearPrefix, otherLive } from './clear-prefix.js'
-import { SnapshotInstaller } from './snapshot-installer.js'
+import { type Host, SnapshotInstaller } from './snapshot-installer.js'
 import { SnapshotReader } from './snapshot-reader.js'
 
-/** What it needs of its store. */
-export interface SnapshotsOwner {
-  readonly volume: Volume
-  readonly identity: IdentityRecord
-  readonly live: () => number
-  /** The checkpoint that is synced. */
-  readonly appliedIndex: () => number
-  readonly switchTo: (rows: LiveRows) => Promise<Recovered>
-  readonly fatal: (error: Error) => void
-}
-
 export class Snapshots {
-  readonly #store: SnapshotsOwner
+  readonly #store: Host
   readonly #outgoing = new Set<SnapshotReader>()
   #incoming: SnapshotInstaller | null = null
   #clearing: Promise<void> = Promise.resolve()
   #closed = false
 
-  constructor(store: SnapshotsOwner) {
+  constructor(store: Host) {
     this.#store = store
     this.#clear()
   }
@@ -50,13 +36,12 @@ export class Snapshots {
   }
 
   receive(): IncomingSnapshot {
-    const { clusterId } = this.#store.identity
     const before = Promise.all([this.#incoming?.abort(), this.#clearing])
-    const over = (): void => {
+    const onEnd = (): void => {
       if (this.#incoming === incoming) this.#incoming = null
       this.#clear()
     }
-    const incoming = new SnapshotInstaller({ ...this.#store, clusterId, over }, otherLive(this.#store.live()), before)
+    const incoming = new SnapshotInstaller(this.#store, otherLive(this.#store.live()), before, onEnd)
     this.#incoming = incoming
     return incoming
   }

@@ -11,7 +11,7 @@ import { verifyRow } from '../format/rows.js'
 import type { Superblock } from '../format/superblock.js'
 import { hexOf } from '../history/hash-chain.js'
 import { segmentOf } from '../history/read-rows.js'
-import { encodeBlock, namesIn, OpenBlock, SEGMENT_BYTES_MAX } from '../history/segments.js'
+import { encodeBlock, OpenBlock, SEGMENT_BYTES_MAX } from '../history/segments.js'
 import { Digest, markOf } from '../state/digest.js'
 import { BulkLoader } from './bulk-loader.js'
 import { CHUNK, type Chunk, ChunkReader } from './chunks.js'
@@ -132,7 +132,8 @@ export class Staging {
   }
 
   async #addSegment(key: Key, value: Value): Promise<void> {
-    const { head, events, bytes } = segmentOf(key, value)
+    const segment = segmentOf(key, value)
+    const { head } = segment
     const { auditFirst, auditLast } = this.#head!
     const begins = this.#next === null && head.first <= auditFirst && head.last >= auditFirst
     const follows = head.first === this.#next?.seq && head.previous === this.#next.hash
@@ -140,8 +141,7 @@ export class Staging {
       throw new CorruptionError(`The history's hash chain is broken at event ${head.first}.`)
     }
     this.#next = { seq: head.last + 1, hash: head.hash }
-    const { first, last, firstMs, lastMs } = head
-    this.#open.add({ first, last, bytes, names: namesIn(events) }, firstMs, lastMs)
+    this.#open.addSegment(segment)
     if (!this.#open.full) return
     const block = this.#open.close()
     await this.#loader.put(seqKey(this.#live, KIND.block, block.first), encodeBlock(this.#live, block).value)

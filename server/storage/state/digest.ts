@@ -24,13 +24,6 @@ export class Digest {
   #low = 0
   #high = 0
 
-  constructor(from?: { rows: number; digestLow: number; digestHigh: number }) {
-    if (!from) return
-    this.rows = from.rows
-    this.#low = from.digestLow | 0
-    this.#high = from.digestHigh | 0
-  }
-
   get digestLow(): number {
     return this.#low >>> 0
   }

@@ -2,7 +2,7 @@
  * Persists the state machine's tables. A row's value is the MessagePack array that its table encodes. Only changed rows
  * are written, and the digest is updated with them.
  */
-import { packShared, unpack } from '@leasehold/protocol'
+import { PlainReader, packShared, unpack } from '@leasehold/protocol'
 import type { StoredTable } from '../../machine/index.js'
 import type { Volume, VolumeBatch } from '../../ports/index.js'
 import { StorageError } from '../errors.js'
@@ -10,14 +10,22 @@ import type { Writer } from '../format/bytes.js'
 import { KIND, kindEnd, plainKey, tablePrefix } from '../format/key-layout.js'
 import { ROW_HEAD_BYTES, sealRow, verifyPacked } from '../format/rows.js'
 import { Digest, markOf } from './digest.js'
-import { PlainRow } from './plain-row.js'
 
-export const KEY_BYTES_MAX = 1_024
+const KEY_BYTES_MAX = 1_024
 const CHUNK_ROWS = 4_096
 
 /** Rows also come from backups and snapshots, so a correct checksum does not make them safe to decode. */
 const ROW_BOUNDS = { depthMax: 4, itemsMax: 65_536 } as const
-const plain = new PlainRow()
+const FLAT_BOUNDS = { depthMax: 1, itemsMax: 65_536 } as const
+const plainReader = new PlainReader()
+
+/**
+ * Fast path for the usual state row, a flat array of simple values. Returns null for anything else. The general decoder
+ * would take a sixth of the startup time with a million rows.
+ */
+export function readPlainRow(bytes: Uint8Array, from: number, to = bytes.length): readonly unknown[] | null {
+  return plainReader.read(bytes, from, to, FLAT_BOUNDS)
+}
 
 export class StateTables {
   readonly #tables: readonly { readonly table: StoredTable; readonly prefix: Uint8Array }[]
@@ -107,7 +115,7 @@ export class StateTables {
 /** Decodes the fields in `bytes[from, to)` and loads them into the table. */
 function loadRow(table: StoredTable, key: string, bytes: Uint8Array, from: number, to: number, mark: number): void {
   try {
-    const fields = plain.read(bytes, from, to) ?? unpack(bytes, from, to, ROW_BOUNDS)
+    const fields = readPlainRow(bytes, from, to) ?? unpack(bytes, from, to, ROW_BOUNDS)
     table.load(key, fields, mark)
   } catch (error) {
     // The checksum matched, so this is not corruption: another version wrote the row.
