@@ -1,4 +1,4 @@
-/** Forming: what an unformed directory says of itself, and a first entry that a directory begins with. */
+/** Bootstrap: the pending identity of a new directory, and its first log entry. */
 
 import { join } from 'node:path'
 import { logIndex, term } from '@leasehold/protocol'
@@ -17,7 +17,7 @@ const disks: [string, (path: string) => Disk][] = [
 ]
 
 for (const [where, diskOf] of disks) {
-  t.test(`an unformed directory keeps its id over restarts, and is formed with it: ${where}`, async (t) => {
+  t.test(`a pending directory keeps its id across restarts and through bootstrap: ${where}`, async (t) => {
     const disk = diskOf(join(t.testdir({}), 'data'))
     t.equal(await readForming(disk), null)
     await writeForming(disk, FORMING)
@@ -53,7 +53,7 @@ for (const [where, diskOf] of disks) {
 }
 
 t.test(
-  'a crash while forming leaves the directory its id, and it may be formed with another first entry',
+  'after a crash during bootstrap, the directory keeps its id and accepts another first entry',
   async (t) => {
     const disk = new MemoryDisk()
     await writeForming(disk, FORMING)
@@ -75,14 +75,14 @@ t.test(
   },
 )
 
-t.test('a first entry that is not entry 1 of term 1 is refused', async (t) => {
+t.test('rejects a first entry that is not entry 1 of term 1', async (t) => {
   await t.rejects(formDirectory(new MemoryDisk(), IDENTITY, entryOf(2)), { message: /begins with entry 1/ })
   await t.rejects(formDirectory(new MemoryDisk(), IDENTITY, entryOf(1, { term: 2 })), {
     message: /begins with entry 1/,
   })
 })
 
-t.test('a directory formed without a first entry begins with an empty log', async (t) => {
+t.test('bootstrap without a first entry leaves an empty log', async (t) => {
   const disk = new MemoryDisk()
   await formDirectory(disk, IDENTITY)
   const { store } = await openOn(disk)

@@ -1,11 +1,11 @@
-/** A crash at every step that touches the disk, and damage of every single row, on a disk in RAM. */
+/** Crashes at every disk write, and corruption of every row, on an in-memory disk. */
 import { type DiskStep, directoryState, formDirectory, MemoryDisk, StorageError } from '@leasehold/server/storage'
 import t from 'tap'
 import { seeded } from './support/damage.js'
 import { entryOf, formed, IDENTITY, openOn } from './support/fixtures.js'
 import { type Durable, judged, Member } from './support/member.js'
 
-/** A life with elections, lost elections, checkpoints, trims, and restarts. */
+/** A workload with elections, overwritten entries, checkpoints, trims and restarts. */
 async function live(member: Member): Promise<void> {
   for (let round = 1; round <= 6; round += 1) {
     if (round % 2 === 1) member.vote()
@@ -29,7 +29,7 @@ async function live(member: Member): Promise<void> {
   await member.flush()
 }
 
-t.test('after a crash at any step, what was acknowledged is there, and nothing else', async (t) => {
+t.test('a crash at any step recovers exactly the acknowledged or the in-flight state', async (t) => {
   for (const unsynced of ['kept', 'lost'] as const) {
     const disk = await formed(new MemoryDisk())
     const member = new Member(disk)
@@ -49,7 +49,7 @@ t.test('after a crash at any step, what was acknowledged is there, and nothing e
   }
 })
 
-t.test('a crash while forming leaves a directory that can be formed', async (t) => {
+t.test('a crash during bootstrap leaves a directory that can be bootstrapped again', async (t) => {
   const disk = new MemoryDisk()
   const left: MemoryDisk[] = []
   disk.before = () => {
@@ -69,7 +69,7 @@ t.test('a crash while forming leaves a directory that can be formed', async (t) 
   await t.rejects(formDirectory(disk, IDENTITY), { code: 'EXISTS' })
 })
 
-/** A life whose versions of every row are remembered. */
+/** Runs the workload and records every version of every row. */
 async function lived() {
   const disk = await formed(new MemoryDisk())
   const member = new Member(disk)
@@ -90,7 +90,7 @@ async function lived() {
   return { disk, versions, durable: member.durable }
 }
 
-/** Exact, refused (twice the same), or AUDIT_CORRUPT: anything else is told. */
+/** Opens the disk twice. Both must give the exact state, or the same StorageError or AUDIT_CORRUPT. */
 async function endured(disk: MemoryDisk, durable: Durable): Promise<{ verdict: string; wrong: string | null }> {
   const verdicts: string[] = []
   for (let start = 1; start <= 2; start += 1) {
@@ -107,7 +107,7 @@ async function endured(disk: MemoryDisk, durable: Durable): Promise<{ verdict: s
   return { verdict: verdicts[0]!, wrong: verdicts[0] === verdicts[1] ? null : verdicts.join(', then ') }
 }
 
-t.test('a row that is flipped, missing or stale is never answered from', async (t) => {
+t.test('a corrupt, missing or stale row is never served', async (t) => {
   const { disk, versions, durable } = await lived()
   const random = seeded(7)
   const verdicts: Record<string, number> = {}
@@ -132,11 +132,11 @@ t.test('a row that is flipped, missing or stale is never answered from', async (
   t.ok(verdicts.DAMAGED! > 50 && verdicts.AUDIT_CORRUPT! > 5 && verdicts.LOST_TAIL! > 5)
 })
 
-t.test('rows that were deleted and come back are not believed', async (t) => {
+t.test('deleted rows that reappear are never served', async (t) => {
   const { disk, versions, durable } = await lived()
   const present = new Set(disk.rows().map(([key]) => Buffer.from(key).toString('latin1')))
   const deleted = [...versions].filter(([name]) => !present.has(name))
-  t.ok(deleted.length >= 5, `${deleted.length} rows come back`)
+  t.ok(deleted.length >= 5, `${deleted.length} rows reappear`)
   for (const [name, values] of deleted) {
     const copy = disk.copy({ unsynced: 'kept' })
     copy.damageRow(Buffer.from(name, 'latin1'), values.at(-1)!)
@@ -145,17 +145,17 @@ t.test('rows that were deleted and come back are not believed', async (t) => {
   }
 })
 
-t.test('an audit that has lost its end is refused', async (t) => {
+t.test('rejects a history whose last segment is missing', async (t) => {
   const { disk, versions } = await lived()
   const [key] = disk.rows().findLast(([key]) => key[1] === 'a'.charCodeAt(0))!
   t.equal(versions.get(Buffer.from(key).toString('latin1'))!.length, 1)
   disk.damageRow(key, null)
   for (let start = 1; start <= 2; start += 1) {
-    await t.rejects(new Member(disk).open(), { code: 'DAMAGED', message: /Audit event \d+ is not the one/ })
+    await t.rejects(new Member(disk).open(), { code: 'DAMAGED', message: /History event \d+ does not match/ })
   }
 })
 
-t.test('a failed write is fatal once, and never acknowledged', async (t) => {
+t.test('a failed write calls fatal once and is never acknowledged', async (t) => {
   const disk = await formed(new MemoryDisk())
   const { store, failures } = await openOn(disk)
   disk.before = (step) => {
@@ -171,10 +171,10 @@ t.test('a failed write is fatal once, and never acknowledged', async (t) => {
   await store.close()
   t.equal(done, 0)
   t.match(failures, [{ message: 'the disk is gone' }])
-  t.throws(() => store.stageEntries([entryOf(2)]), /no longer writes/)
+  t.throws(() => store.stageEntries([entryOf(2)]), /closed or has failed/)
 })
 
-t.test('a flush that hangs is in flight for as long as it hangs', async (t) => {
+t.test('a hung flush stays in flight until the disk responds', async (t) => {
   const disk = await formed(new MemoryDisk())
   const { store, flush } = await openOn(disk)
   let goOn = (): void => {}
@@ -193,7 +193,7 @@ t.test('a flush that hangs is in flight for as long as it hangs', async (t) => {
   await store.close()
 })
 
-t.test('the side file is synced where term or vote change, and only there', async (t) => {
+t.test('the sidecar file is synced only when the term or vote changes', async (t) => {
   const disk = await formed(new MemoryDisk())
   const member = new Member(disk)
   await member.open()

@@ -2,7 +2,7 @@ import { crc32c } from '@leasehold/server/storage'
 import t from 'tap'
 import fc from '../support/fast-check.js'
 
-/** The definition, bit by bit. */
+/** Bit-by-bit reference implementation. */
 function plain(bytes: Uint8Array): number {
   let crc = -1
   for (const byte of bytes) {
@@ -12,7 +12,7 @@ function plain(bytes: Uint8Array): number {
   return ~crc
 }
 
-t.test('the check value and the vectors of RFC 3720', async (t) => {
+t.test('matches the standard check value and the RFC 3720 vectors', async (t) => {
   t.equal(crc32c(Buffer.from('123456789')) >>> 0, 0xe3069283)
   t.equal(crc32c(Buffer.alloc(32)) >>> 0, 0x8a9136aa)
   t.equal(crc32c(Buffer.alloc(32, 0xff)) >>> 0, 0x62a8ab43)
@@ -20,7 +20,7 @@ t.test('the check value and the vectors of RFC 3720', async (t) => {
   t.equal(crc32c(new Uint8Array(0)), 0)
 })
 
-t.test('it follows the definition, in one piece and in parts', async (t) => {
+t.test('matches the reference, in one call and incrementally', async (t) => {
   fc.assert(
     fc.property(fc.uint8Array({ maxLength: 100 }), fc.nat(100), (bytes, cut) => {
       const at = Math.min(cut, bytes.length)

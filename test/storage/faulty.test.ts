@@ -1,6 +1,6 @@
 /**
- * Lives on a disk that crashes, fails, fills up and loses what was not synced, as a seed decides: whatever was acknowledged is there at the next
- * start, and what was in flight is there as a whole or not at all.
+ * Seeded workloads on a disk that crashes, fails, fills up and loses unsynced writes. Acknowledged writes must survive,
+ * and the batch in flight must be atomic.
  */
 import { type DiskStep, diskError, MemoryDisk } from '@leasehold/server/storage'
 import t from 'tap'
@@ -13,12 +13,12 @@ const ROUNDS = 12
 
 type Fault = 'crash' | 'EIO' | 'ENOSPC'
 
-/** A disk on which one step, counted from now, meets a fault. */
+/** A disk that injects a fault at a random step after `arm`. */
 class Faulty {
   readonly disk = new MemoryDisk()
   readonly met: Record<Fault, number> = { crash: 0, EIO: 0, ENOSPC: 0 }
   readonly #random: () => number
-  #fuse = 0
+  #stepsUntilFault = 0
   #fault: Fault = 'crash'
 
   constructor(random: () => number) {
@@ -27,21 +27,21 @@ class Faulty {
   }
 
   arm(): void {
-    this.#fuse = 1 + Math.floor(this.#random() * 30)
+    this.#stepsUntilFault = 1 + Math.floor(this.#random() * 30)
     this.#fault = (['crash', 'crash', 'EIO', 'ENOSPC'] as const)[Math.floor(this.#random() * 4)]!
   }
 
   disarm(): void {
-    this.#fuse = 0
+    this.#stepsUntilFault = 0
   }
 
   #before(_: DiskStep): void | Promise<void> {
-    if (this.#fuse === 0) return
-    this.#fuse -= 1
-    if (this.#fuse > 0) return
+    if (this.#stepsUntilFault === 0) return
+    this.#stepsUntilFault -= 1
+    if (this.#stepsUntilFault > 0) return
     this.met[this.#fault] += 1
     if (this.#fault !== 'crash') throw diskError(this.#fault)
-    // The step hangs until the crash, a few turns later.
+    // The step hangs until the crash in the next event-loop iteration.
     setImmediate(() => this.crash())
     return new Promise(() => {})
   }
@@ -51,7 +51,7 @@ class Faulty {
   }
 }
 
-/** Ends where the disk does: a failed write rejects the flush that waits for it. */
+/** Runs random operations until a disk fault rejects a flush. */
 async function live(member: Member, random: () => number): Promise<void> {
   const pick = (below: number): number => Math.floor(random() * below)
   for (;;) {
@@ -66,7 +66,7 @@ async function live(member: Member, random: () => number): Promise<void> {
   }
 }
 
-t.test('acknowledged is durable, in flight is whole or gone, whatever the disk does', async (t) => {
+t.test('under any disk fault, acknowledged writes survive and the batch in flight is atomic', async (t) => {
   const met = { crash: 0, EIO: 0, ENOSPC: 0 }
   for (let seed = 1; seed <= SEEDS; seed += 1) {
     const random = seeded(seed)
@@ -92,10 +92,10 @@ t.test('acknowledged is durable, in flight is whole or gone, whatever the disk d
     for (const fault of ['crash', 'EIO', 'ENOSPC'] as const) met[fault] += faulty.met[fault]
   }
   t.comment(JSON.stringify(met))
-  for (const count of Object.values(met)) t.ok(count > SEEDS, 'each kind of fault was met')
+  for (const count of Object.values(met)) t.ok(count > SEEDS, 'each kind of fault was injected')
 })
 
-/** Which of the moments the disk holds, or what is wrong with it. */
+/** Returns the candidate state that the disk holds, or a description of the mismatches. */
 async function settled<Moment extends Member['durable']>(disk: MemoryDisk, moments: readonly Moment[]) {
   const wrong: (string | null)[] = []
   for (const moment of moments) {

@@ -1,8 +1,8 @@
-/** The watermark of a disk that fills up. */
+/** The low-disk watermark. */
 import { HEADROOM, Headroom } from '@leasehold/server/storage'
 import t from 'tap'
 
-t.test('a disk is low below the mark, and stays so until there is clearly enough', async (t) => {
+t.test('the disk becomes low below lowBytes and stays low until enoughBytes', async (t) => {
   let free = 1_000
   const headroom = new Headroom(async () => free, { lowBytes: 100, enoughBytes: 200 })
   t.equal(headroom.low, false)
@@ -25,7 +25,7 @@ t.test('a disk is low below the mark, and stays so until there is clearly enough
   t.ok(HEADROOM.enoughBytes > HEADROOM.lowBytes)
 })
 
-t.test('a system that does not tell changes nothing', async (t) => {
+t.test('a failed free-space check keeps the previous state', async (t) => {
   let fails = false
   const headroom = new Headroom(async () => {
     if (fails) throw new Error('no answer')

@@ -1,4 +1,4 @@
-/** Pages of a long audit: blocks of fingerprints, bounded work, trimming, damage that stays where it is. */
+/** Reading a long history: index blocks, bounded pages, trimming and localized corruption. */
 import { auditSeq, type ProtocolError } from '@leasehold/protocol'
 import { MemoryDisk, type Store } from '@leasehold/server/storage'
 import t from 'tap'
@@ -7,7 +7,7 @@ import { allEvents, eventOf, formed, openOn } from './support/fixtures.js'
 const EVENTS = 20_000
 const BATCH = 50
 
-/** Every thousandth event is of `rare`, the others of many names. */
+/** Writes a history in which every thousandth event is named `rare`. */
 async function write(): Promise<MemoryDisk> {
   const disk = await formed(new MemoryDisk())
   const opened = await openOn(disk)
@@ -43,7 +43,7 @@ async function reopened(disk: MemoryDisk, store: Store) {
   return openOn(disk)
 }
 
-t.test('a long audit is read by page, by name and by prefix, before and after a restart', async (t) => {
+t.test('reads a long history by page, name and prefix, before and after a restart', async (t) => {
   const { disk, store } = await longAudit()
   t.ok(rowsOf(disk, 'f').length >= 4, 'there are closed blocks')
   for (const opening of ['first', 'second']) {
@@ -63,10 +63,10 @@ t.test('a long audit is read by page, by name and by prefix, before and after a 
   }
 })
 
-t.test('the history of a name reads fingerprints, and only the segments that mention it', async (t) => {
+t.test('a query by name uses the index and reads only matching segments', async (t) => {
   const { disk, store } = await longAudit()
   const { store: again } = await reopened(disk, store)
-  // Without the segments of other names, the name's history must not notice.
+  // Deleting the segments that lack the name must not affect the query.
   const mentioning = new Set(RARE.map((seq) => Math.floor((seq - 1) / BATCH) * BATCH + 1))
   const segments = rowsOf(disk, 'a')
   t.equal(segments.length, EVENTS / BATCH)
@@ -76,7 +76,7 @@ t.test('the history of a name reads fingerprints, and only the segments that men
   await again.close()
 })
 
-t.test('a page does a bounded amount of work, and goes on where it stopped', async (t) => {
+t.test('a page does bounded work, and the next page resumes where it stopped', async (t) => {
   const { store } = await longAudit()
   const page = await store.readEvents({ after: auditSeq(0), limit: 1_000, prefix: 'absent' })
   t.same(page.events, [])
@@ -85,7 +85,7 @@ t.test('a page does a bounded amount of work, and goes on where it stopped', asy
   await store.close()
 })
 
-t.test('events are read before they are durable, and while their batch is in flight', async (t) => {
+t.test('events are readable while staged and while their batch is in flight', async (t) => {
   const { store, flush } = await openOn(await formed(new MemoryDisk()))
   store.stageEvents([eventOf(1, 'a'), eventOf(2, 'b')])
   const flushed = flush()
@@ -98,7 +98,7 @@ t.test('events are read before they are durable, and while their batch is in fli
   await store.close()
 })
 
-t.test('a trimmed audit starts where it was trimmed, and gives its rows back', async (t) => {
+t.test('trimming hides events at once and deletes their rows later', async (t) => {
   const { disk, store, flush } = await longAudit()
   const before = { segments: rowsOf(disk, 'a').length, blocks: rowsOf(disk, 'f').length, bytes: store.audit.bytes }
   store.stageTrimAudit(auditSeq(10_000))
@@ -110,15 +110,15 @@ t.test('a trimmed audit starts where it was trimmed, and gives its rows back', a
     await flush()
     await new Promise(setImmediate)
   }
-  t.ok(rowsOf(disk, 'a').length < 0.7 * before.segments, 'segments go')
-  t.ok(rowsOf(disk, 'f').length < before.blocks, 'fingerprints go')
+  t.ok(rowsOf(disk, 'a').length < 0.7 * before.segments, 'segments are deleted')
+  t.ok(rowsOf(disk, 'f').length < before.blocks, 'index blocks are deleted')
   const { store: again } = await reopened(disk, store)
   t.match(again.audit, { first: 10_001, last: EVENTS })
   t.equal((await allEvents(again, {}, 1_000)).length, 10_000)
   await again.close()
 })
 
-t.test('damage in the middle is answered with AUDIT_CORRUPT there, and nowhere else', async (t) => {
+t.test('a corrupt segment fails only the pages that include it, with AUDIT_CORRUPT', async (t) => {
   const { disk, store } = await longAudit()
   const at = 7_001
   const [key, value] = rowsOf(disk, 'a').find(([key]) => Buffer.from(key).readUInt32BE(6) === at)!
@@ -137,7 +137,7 @@ t.test('damage in the middle is answered with AUDIT_CORRUPT there, and nowhere e
   await again.close()
 })
 
-t.test('without their fingerprints events are still found', async (t) => {
+t.test('events are still found when their index blocks are lost', async (t) => {
   const { disk, store } = await longAudit()
   const blocks = rowsOf(disk, 'f')
   disk.damageRow(blocks[1]![0], null)

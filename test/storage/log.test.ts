@@ -1,4 +1,4 @@
-/** The log's end: its terms, suffixes that are replaced while a flush is in flight, trims, reads while writes go on. */
+/** The stored log: terms, suffixes overwritten during a flush, trimming, and reads concurrent with writes. */
 
 import { join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
@@ -24,7 +24,7 @@ async function read(store: Store, from: number, to: number): Promise<Entry[]> {
 
 const starts = (...pairs: [number, number][]) => pairs.map(([of, from]) => ({ term: of, from }))
 
-/** What opening tells of the terms, from the entries themselves. */
+/** The expected `recovered.terms`, computed from the entries. */
 function termsOf(entries: readonly Entry[], base: { term: number; index: number }) {
   const found = [{ term: base.term, from: base.index }]
   for (const entry of entries) {
@@ -33,7 +33,7 @@ function termsOf(entries: readonly Entry[], base: { term: number; index: number 
   return found
 }
 
-t.test('opening tells where each term begins, also where the log in front of it is trimmed', async (t) => {
+t.test('opening reports where each term starts, also after trimming', async (t) => {
   const disk = await formed(new MemoryDisk())
   const first = await openOn(disk)
   t.same(first.store.recovered.terms, starts([0, 0]))
@@ -57,7 +57,7 @@ t.test('opening tells where each term begins, also where the log in front of it 
   await fourth.store.close()
 })
 
-t.test('a log that is trimmed to nothing still knows the term that it goes on after', async (t) => {
+t.test('a fully trimmed log keeps the term of its last entry', async (t) => {
   const disk = await formed(new MemoryDisk())
   const first = await openOn(disk)
   first.store.stageEntries(run(3, 1, 4))
@@ -68,25 +68,25 @@ t.test('a log that is trimmed to nothing still knows the term that it goes on af
   await first.store.close()
   const second = await openOn(disk)
   t.match(second.store.recovered, { firstIndex: 5, lastIndex: 4, terms: starts([3, 4]) })
-  t.throws(() => second.store.stageEntries(run(2, 5, 5)), /of term 2, after one of term 3/)
+  t.throws(() => second.store.stageEntries(run(2, 5, 5)), /has term 2 but follows term 3/)
   second.store.stageEntries(run(4, 5, 5))
   await second.flush()
   t.same(await read(second.store, 5, 5), run(4, 5, 5))
   await second.store.close()
 })
 
-t.test('entries below a trim, and beyond the end, are refused as not in the log', async (t) => {
+t.test('reading trimmed entries or past the end throws NotInLogError', async (t) => {
   const { store, flush } = await openOn(await formed(new MemoryDisk()))
   store.stageEntries(run(1, 1, 6))
   store.stageCheckpoint(logIndex(6), clusterMs(60))
   await flush()
   t.throws(() => store.stageTrimLog(logIndex(8)), /still needed/)
   store.stageTrimLog(logIndex(4))
-  await t.rejects(read(store, 3, 6), { name: 'NotInLog', first: 4, last: 6 })
+  await t.rejects(read(store, 3, 6), { name: 'NotInLogError', first: 4, last: 6 })
   await flush()
-  await t.rejects(read(store, 3, 6), { name: 'NotInLog', first: 4, last: 6 })
-  await t.rejects(read(store, 4, 7), { name: 'NotInLog', first: 4, last: 6 })
-  t.same(await read(store, 4, 6), run(1, 4, 6), 'the tail that the trim keeps is there')
+  await t.rejects(read(store, 3, 6), { name: 'NotInLogError', first: 4, last: 6 })
+  await t.rejects(read(store, 4, 7), { name: 'NotInLogError', first: 4, last: 6 })
+  t.same(await read(store, 4, 6), run(1, 4, 6), 'entries after the trim point remain')
   await store.close()
 })
 
@@ -97,7 +97,7 @@ const disks: [string, (path: string) => Disk][] = [
 
 for (const [where, diskOf] of disks) {
   t.test(
-    `who reads the log gets a view of the moment at which he began, whatever is trimmed meanwhile: ${where}`,
+    `a log read is unaffected by concurrent trims and overwrites: ${where}`,
     async (t) => {
       const { store, flush } = await openOn(await formed(diskOf(join(t.testdir({}), 'data'))))
       const all = run(1, 1, 600)
@@ -114,13 +114,13 @@ for (const [where, diskOf] of disks) {
       }
       t.same(seen, all)
       t.same(await read(store, 550, 605), [...all.slice(549, 594), ...run(2, 595, 605)])
-      await t.rejects(read(store, 1, 600), { name: 'NotInLog', first: 550, last: 605 })
+      await t.rejects(read(store, 1, 600), { name: 'NotInLogError', first: 550, last: 605 })
       await store.close()
     },
   )
 }
 
-t.test('an older entry never replaces one that the state already holds', async (t) => {
+t.test('rejects entries at or below the checkpoint, with a gap, or with a decreasing term', async (t) => {
   const { store, flush } = await openOn(await formed(new MemoryDisk()))
   store.stageEntries(run(1, 1, 4))
   store.stageCheckpoint(logIndex(3), clusterMs(30))
@@ -128,12 +128,12 @@ t.test('an older entry never replaces one that the state already holds', async (
   await flush()
   t.throws(() => store.stageEntries(run(2, 3, 4)), /at or below the checkpoint/)
   t.throws(() => store.stageEntries(run(2, 6, 6)), /does not follow/)
-  t.throws(() => store.stageEntries([...run(3, 4, 4), ...run(2, 5, 5)]), /of term 2, after one of term 3/)
+  t.throws(() => store.stageEntries([...run(3, 4, 4), ...run(2, 5, 5)]), /has term 2 but follows term 3/)
   t.throws(() => store.stageEntries([...run(3, 4, 4), ...run(3, 6, 6)]), /does not follow/)
   await store.close()
 })
 
-/** What a follower's log goes through: appends, and suffixes replaced by a newer term, before, within and after flushes. */
+/** An operation on a follower's log. Appends and overwrites can happen before, during and after a flush. */
 type Step = { readonly do: 'append' | 'replace'; readonly count: number } | { readonly do: 'begin' | 'end' | 'crash' }
 const count = fc.integer({ min: 1, max: 5 })
 const step: fc.Arbitrary<Step> = fc.oneof(
@@ -142,7 +142,7 @@ const step: fc.Arbitrary<Step> = fc.oneof(
   { weight: 1, arbitrary: fc.record({ do: fc.constant('crash') }) },
 )
 
-/** The store under test, and the log as it should be. */
+/** The store under test, with a model of its log. */
 class Replaced {
   readonly disk = new MemoryDisk()
   #store!: Store
@@ -150,7 +150,7 @@ class Replaced {
   log: Entry[] = []
   #durable: Entry[] = []
   #writing: Entry[] | null = null
-  #goOn: () => void = () => {}
+  #resume: () => void = () => {}
   #flushed: Promise<void> = Promise.resolve()
 
   async open(): Promise<void> {
@@ -171,17 +171,17 @@ class Replaced {
     this.append(1)
   }
 
-  /** A flush is held up before its batch is written. */
+  /** Starts a flush and blocks it before its batch is written. */
   begin(): void {
     if (this.#writing !== null) return
     this.#writing = this.log
-    this.disk.before = (step) => (step.kind === 'commit' ? new Promise((resolve) => (this.#goOn = resolve)) : undefined)
+    this.disk.before = (step) => (step.kind === 'commit' ? new Promise((resolve) => (this.#resume = resolve)) : undefined)
     this.#flushed = new Promise((resolve) => this.#store.flush(resolve))
   }
 
   async end(): Promise<void> {
     if (this.#writing === null) return
-    this.#goOn()
+    this.#resume()
     await this.#flushed
     this.#durable = this.#writing
     this.#writing = null
@@ -190,22 +190,22 @@ class Replaced {
   async crash(): Promise<void> {
     this.disk.before = () => {}
     this.disk.crash()
-    this.#goOn()
+    this.#resume()
     await this.#store.close()
     this.log = this.#durable
     this.#writing = null
     await this.open()
   }
 
-  /** All that is durable and not replaced since is read back, and nothing else; a crash now would leave what is durable. */
+  /** Checks that exactly the durable, unreplaced entries are readable, and that a crash would leave the durable log. */
   async wrong(): Promise<string | null> {
     let same = 0
     while (same < this.#durable.length && this.#durable[same] === this.log[same]) same += 1
     if (same > 0 && !isDeepStrictEqual(await read(this.#store, 1, same), this.#durable.slice(0, same)))
-      return 'other entries'
+      return 'wrong entries'
     const beyond = await read(this.#store, 1, same + 1).then(
       () => 'reads beyond what is durable',
-      (error: Error) => (error.name === 'NotInLog' ? null : `${error}`),
+      (error: Error) => (error.name === 'NotInLogError' ? null : `${error}`),
     )
     if (beyond !== null) return beyond
     const left = await openOn(this.disk.copy({ unsynced: 'lost' }))
@@ -213,7 +213,7 @@ class Replaced {
     const found = await allEntries(left.store)
     await left.store.close()
     if (!isDeepStrictEqual(found, this.#durable)) return 'a crash loses entries'
-    return isDeepStrictEqual(recovered.terms, termsOf(found, { term: 0, index: 0 })) ? null : 'other terms'
+    return isDeepStrictEqual(recovered.terms, termsOf(found, { term: 0, index: 0 })) ? null : 'wrong terms'
   }
 
   async close(): Promise<void> {
@@ -223,7 +223,7 @@ class Replaced {
 }
 
 t.test(
-  'suffixes replaced while flushes are in flight: what is durable is what was flushed, and nothing replaced is read',
+  'with suffixes overwritten during flushes, only flushed and current entries are readable',
   async (t) => {
     const property = fc.asyncProperty(fc.array(step, { minLength: 5, maxLength: 40 }), async (steps) => {
       const replaced = new Replaced()
@@ -242,7 +242,7 @@ t.test(
   },
 )
 
-t.test('a follower far behind the trim is told so, and by which index', async (t) => {
+t.test('NotInLogError reports the first available index', async (t) => {
   const { store, flush } = await openOn(await formed(new MemoryDisk()))
   store.stageHardState({ term: term(1), votedFor: 'n1@directory-1' })
   store.stageEntries(run(1, 1, 3))
@@ -251,6 +251,6 @@ t.test('a follower far behind the trim is told so, and by which index', async (t
   store.stageTrimLog(logIndex(4))
   await flush()
   const missing = read(store, 1, 3)
-  await t.rejects(missing, { name: 'NotInLog', first: 4 satisfies number as LogIndex })
+  await t.rejects(missing, { name: 'NotInLogError', first: 4 satisfies number as LogIndex })
   await store.close()
 })

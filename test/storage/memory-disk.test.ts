@@ -1,4 +1,4 @@
-/** The disk of the simulated world: what its caller decides, and nothing else, befalls it. */
+/** MemoryDisk has exactly the faults that its caller injects. */
 import { logIndex, term } from '@leasehold/protocol'
 import { type DiskStep, diskError, MemoryDisk, openStore } from '@leasehold/server/storage'
 import t from 'tap'
@@ -9,7 +9,7 @@ const bytes = (text: string) => Buffer.from(text)
 const LOW = bytes('\0')
 const HIGH = bytes('\xff')
 
-/** What a store on this disk holds of its log. */
+/** The number of log entries that a store recovers from the disk. */
 async function held(disk: MemoryDisk): Promise<number> {
   const { store } = await openOn(disk)
   const entries = await allEntries(store)
@@ -17,7 +17,7 @@ async function held(disk: MemoryDisk): Promise<number> {
   return entries.length
 }
 
-/** Entries 1 and 2 flushed, and the flush of entry 3 hangs in its batch. */
+/** Flushes entries 1 and 2, and leaves the flush of entry 3 hanging. */
 async function hanging() {
   const disk = await formed(new MemoryDisk())
   const failures: Error[] = []
@@ -36,7 +36,7 @@ async function hanging() {
 }
 
 for (const cameAbout of [false, true]) {
-  t.test(`a batch in flight at a crash ${cameAbout ? 'came about as a whole' : 'is gone as a whole'}`, async (t) => {
+  t.test(`a batch in flight at a crash is ${cameAbout ? 'applied' : 'lost'} atomically`, async (t) => {
     const { disk, store, failures, done } = await hanging()
     const asked: DiskStep[] = []
     disk.crash({
@@ -54,7 +54,7 @@ for (const cameAbout of [false, true]) {
   })
 }
 
-t.test('what a process of before the crash still does has no effect', async (t) => {
+t.test('a handle mounted before a crash has no effect after it', async (t) => {
   const disk = await formed(new MemoryDisk())
   const old = disk.mount()
   disk.crash()
@@ -67,7 +67,7 @@ t.test('what a process of before the crash still does has no effect', async (t) 
   await volume.close()
 })
 
-t.test('batches that vanish although they were synced are noticed', async (t) => {
+t.test('losing synced batches is detected as LOST_TAIL', async (t) => {
   const disk = await formed(new MemoryDisk())
   const { store, flush } = await openOn(disk)
   for (let index = 1; index <= 3; index += 1) {
@@ -81,7 +81,7 @@ t.test('batches that vanish although they were synced are noticed', async (t) =>
   await t.rejects(openOn(disk), { code: 'LOST_TAIL' })
 })
 
-t.test('unsynced writes to a file are lost, or kept, as the caller says', async (t) => {
+t.test('the caller chooses whether unsynced file writes survive a crash', async (t) => {
   for (const kept of [false, true]) {
     const disk = new MemoryDisk()
     const slots = await disk.openSlots('side', { create: true, initial: bytes('....') })
@@ -93,7 +93,7 @@ t.test('unsynced writes to a file are lost, or kept, as the caller says', async 
   }
 })
 
-t.test('a step fails with EIO or ENOSPC where the caller says so, with nothing of it done', async (t) => {
+t.test('an injected EIO or ENOSPC fails the step with no effect', async (t) => {
   const disk = new MemoryDisk()
   const volume = await disk.openVolume({ create: true })
   const put = async (text: string) => {
@@ -125,7 +125,7 @@ t.test('a step fails with EIO or ENOSPC where the caller says so, with nothing o
   t.equal(await volume.get(bytes('d')), undefined)
 })
 
-t.test('rows come in key order, in either direction, as they stood when the scan began', async (t) => {
+t.test('a scan returns rows in key order, forward or reverse, as of its start', async (t) => {
   const disk = new MemoryDisk()
   const volume = await disk.openVolume({ create: true })
   const random = seeded(3)
@@ -159,7 +159,7 @@ t.test('rows come in key order, in either direction, as they stood when the scan
   }
 })
 
-t.test('any bit may be flipped, and the same number hits the same bit', async (t) => {
+t.test('flipBit is deterministic and can reach every bit', async (t) => {
   const disk = new MemoryDisk()
   const volume = await disk.openVolume({ create: true })
   const batch = volume.batch()
@@ -183,7 +183,7 @@ t.test('any bit may be flipped, and the same number hits the same bit', async (t
   t.equal(new MemoryDisk().flipBit(0.5), null)
 })
 
-t.test('a bit that flips anywhere in a directory is refused, or was not needed', async (t) => {
+t.test('a flipped bit anywhere in a directory is either rejected or harmless', async (t) => {
   const disk = await formed(new MemoryDisk())
   const { store, flush } = await openOn(disk)
   for (let index = 1; index <= 5; index += 1) {

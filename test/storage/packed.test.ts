@@ -1,4 +1,4 @@
-/** Rows packed into one buffer: the same rows as one by one, on every disk, in this thread and in one of their own. */
+/** Packed scans return the same rows as ordinary scans, on every Disk, with or without a worker thread. */
 import { randomBytes } from 'node:crypto'
 import { closeSync, openSync, readdirSync, writeSync } from 'node:fs'
 import { join } from 'node:path'
@@ -10,7 +10,7 @@ import t from 'tap'
 const bytes = (text: string) => new Uint8Array(Buffer.from(text))
 const RANGE = { from: bytes('a'), to: bytes('b') }
 const KEYS = ['a', 'a\0plain', 'a\0ümlaut', 'a\0漢字', 'a\0😀', `a\0${'x'.repeat(1_024)}`]
-/** More than is read in this thread. */
+/** Enough rows to make the scan use a worker thread. */
 const MANY = 6_000
 const VALUE_BYTES = 1_000
 
@@ -39,7 +39,7 @@ async function packed(volume: Volume, chunkRows: number): Promise<[string, Buffe
 }
 
 for (const kind of ['memory', 'LevelDB']) {
-  t.test(`${kind}: rows come packed, in order`, async (t) => {
+  t.test(`${kind}: a packed scan returns the range in key order`, async (t) => {
     const disk = kind === 'memory' ? new MemoryDisk() : new LevelDisk(join(t.testdir({}), 'data'))
     const rows = ['0 before', ...KEYS, 'b behind'].map((key) => [key, bytes(`of ${key}`)] as const)
     const volume = await filled(disk, [...rows, ['a empty', new Uint8Array()]])
@@ -52,7 +52,7 @@ for (const kind of ['memory', 'LevelDB']) {
   })
 }
 
-t.test('a key that is not UTF-8 comes as another one', async (t) => {
+t.test('a packed scan alters non-UTF-8 keys and rejects non-ASCII bounds', async (t) => {
   const disk = new LevelDisk(join(t.testdir({}), 'data'))
   const volume = await disk.openVolume({ create: true })
   const batch = volume.batch()
@@ -69,14 +69,14 @@ const many = Array.from(
   (_, i) => [`a${String(i).padStart(9, '0')}`, randomBytes(VALUE_BYTES)] as const,
 )
 
-/** A directory whose rows all stand in tables: enough of them to be read in a thread of its own. */
+/** Creates a directory that is large enough to be scanned in a worker thread. */
 async function large(path: string): Promise<LevelDisk> {
   const disk = new LevelDisk(path)
   await (await filled(disk, many)).close()
   return disk
 }
 
-t.test('many rows are read in a thread of their own: the same ones, and nothing stays open behind it', async (t) => {
+t.test('a worker scan returns all rows and leaves nothing open', async (t) => {
   const disk = await large(join(t.testdir({}), 'data'))
   for (let start = 0; start < 2; start += 1) {
     const volume = await disk.openVolume({ create: false })
@@ -88,7 +88,7 @@ t.test('many rows are read in a thread of their own: the same ones, and nothing 
 })
 
 t.test(
-  'whoever has seen enough of many rows stops; the volume closes while they are read, and whoever reads is told',
+  'a worker scan can be abandoned, and fails if the volume closes during it',
   async (t) => {
     const disk = await large(join(t.testdir({}), 'data'))
     const volume = await disk.openVolume({ create: false })
@@ -107,7 +107,7 @@ t.test(
   },
 )
 
-t.test('what LevelDB finds damaged in a thread of its own is a refusal here', async (t) => {
+t.test('corruption found in the worker thread surfaces as a StorageError', async (t) => {
   const path = join(t.testdir({}), 'data')
   const disk = await large(path)
   const volume = await disk.openVolume({ create: false, salvage: true })
@@ -117,6 +117,6 @@ t.test('what LevelDB finds damaged in a thread of its own is a refusal here', as
   writeSync(file, Buffer.alloc(100_000, 0xff), 0, 100_000, 0)
   closeSync(file)
   const damaged = await disk.openVolume({ create: false, salvage: true })
-  await t.rejects(packed(damaged, 500), { name: 'StorageRefusal', code: 'DAMAGED' })
+  await t.rejects(packed(damaged, 500), { name: 'StorageError', code: 'DAMAGED' })
   await damaged.close()
 })

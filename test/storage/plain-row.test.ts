@@ -19,7 +19,7 @@ const scalar = fc.oneof(
   fc.uint8Array({ maxLength: 4 }),
 )
 
-t.test('what it reads is what the general decoder reads; it gives up on nothing plain', async (t) => {
+t.test('decodes every plain row, and agrees with the general decoder', async (t) => {
   const plain = fc.oneof(
     fc.string({ maxLength: 255, unit: 'grapheme-ascii' }),
     fc.maxSafeNat(),
@@ -38,7 +38,7 @@ t.test('what it reads is what the general decoder reads; it gives up on nothing 
   )
 })
 
-t.test('it gives up on whatever is cut, or longer than its array', async (t) => {
+t.test('returns null for truncated input and trailing bytes', async (t) => {
   const bytes = encode(['name', 7, 300, 70_000, 2 ** 40, null, true, 'x'.repeat(40)])
   for (let length = 0; length < bytes.length; length++)
     t.equal(read(bytes.subarray(0, length)), null, `${length} bytes`)
@@ -50,7 +50,7 @@ t.test('it gives up on whatever is cut, or longer than its array', async (t) => 
     if (read(long.subarray(0, length)) !== null) t.fail(`${length} bytes`)
 })
 
-t.test('random bytes are read as the decoder reads them, or not at all', async (t) => {
+t.test('on random bytes, returns null or agrees with the general decoder', async (t) => {
   fc.assert(
     fc.property(fc.uint8Array({ maxLength: 40 }), (bytes) => {
       const got = read(bytes)

@@ -1,4 +1,4 @@
-/** The same claims on a disk in RAM and on the real one: whatever was flushed comes back, and nothing else. */
+/** Random operation sequences on MemoryDisk and LevelDB: a restart recovers exactly what was flushed. */
 
 import { join } from 'node:path'
 import { LevelDisk } from '@leasehold/server/leveldb'
@@ -39,7 +39,7 @@ async function run(disk: Disk, steps: readonly Step[]): Promise<void> {
       else await member[step.do]()
       if (wrong !== null) throw new Error(wrong)
     }
-    // Twice: in between, all that was durable is applied again, and has to meet the audit that is stored.
+    // Restart twice. The replay in between must reproduce the stored history.
     for (let end = 1; end <= 2; end += 1) {
       const wrong = await member.restart()
       if (wrong !== null) throw new Error(wrong)
@@ -53,7 +53,7 @@ async function run(disk: Disk, steps: readonly Step[]): Promise<void> {
 
 const steps = fc.array(step, { minLength: 10, maxLength: 100 })
 
-t.test('an entry that was applied is not replaced, nor after a restart that has to apply it again', async (t) => {
+t.test('the test member never overwrites an applied entry, even after a restart', async (t) => {
   const member = new Member(await formed(new MemoryDisk()))
   await member.open()
   await member.work(2, 1)
@@ -72,7 +72,7 @@ t.test('an entry that was applied is not replaced, nor after a restart that has 
   await member.store.close()
 })
 
-t.test('any sequence of flushes and restarts brings back what was flushed: in RAM', async (t) => {
+t.test('any sequence of flushes and restarts recovers what was flushed: in RAM', async (t) => {
   await fc.assert(
     fc.asyncProperty(steps, (steps) => run(new MemoryDisk(), steps)),
     { numRuns: 200 },
@@ -80,7 +80,7 @@ t.test('any sequence of flushes and restarts brings back what was flushed: in RA
   t.pass()
 })
 
-t.test('any sequence of flushes and restarts brings back what was flushed: on LevelDB', async (t) => {
+t.test('any sequence of flushes and restarts recovers what was flushed: on LevelDB', async (t) => {
   let number = 0
   const root = t.testdir({})
   const property = fc.asyncProperty(steps, (steps) => {

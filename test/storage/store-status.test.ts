@@ -1,4 +1,4 @@
-/** What a store tells others of its directory: how much room is left, and whether it came back older than it was. */
+/** The store's free space, and the flush number that exposes a rolled-back directory. */
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -7,7 +7,7 @@ import { MemoryDisk } from '@leasehold/server/storage'
 import t from 'tap'
 import { entryOf, formed, openOn } from './support/fixtures.js'
 
-t.test('a store tells the bytes that are free where its directory is', async (t) => {
+t.test('reports the free space of its disk', async (t) => {
   const disk = new MemoryDisk()
   disk.capacityBytes = 100_000
   const { store, flush } = await openOn(await formed(disk))
@@ -25,7 +25,7 @@ t.test('a store tells the bytes that are free where its directory is', async (t)
   await real.store.close()
 })
 
-t.test('a directory that came back older than it was tells an older batch than it told before', async (t) => {
+t.test('a rolled-back directory reports a lower flush number', async (t) => {
   const disk = await formed(new MemoryDisk())
   const { store, flush } = await openOn(disk)
   const told: number[] = [store.flushes]
@@ -33,7 +33,7 @@ t.test('a directory that came back older than it was tells an older batch than i
   for (let index = 1; index <= 4; index += 1) {
     store.stageEntries([entryOf(index)])
     const flushed = flush()
-    t.equal(store.flushes, told.at(-1), 'what is in flight is not told')
+    t.equal(store.flushes, told.at(-1), 'a batch in flight is not counted')
     await flushed
     told.push(store.flushes)
     if (index === 2) older = disk.copy({ unsynced: 'kept' })
@@ -47,6 +47,6 @@ t.test('a directory that came back older than it was tells an older batch than i
   t.equal(same.store.recovered.flushes, told.at(-1))
   await same.store.close()
   const back = await openOn(older)
-  t.equal(back.store.recovered.flushes, told[2], 'it opens, for it is whole: only others can know that there was more')
+  t.equal(back.store.recovered.flushes, told[2], 'it is consistent and opens; only peers can detect the rollback')
   await back.store.close()
 })

@@ -14,7 +14,7 @@ t.test('a new directory opens empty', async (t) => {
   await store.close()
 })
 
-t.test('what a flush wrote is there after a restart, whole', async (t) => {
+t.test('flushed data survives a restart', async (t) => {
   const disk = await formed(new MemoryDisk())
   const table = new PlainTable('t')
   const first = await openOn(disk, [table])
@@ -65,7 +65,7 @@ t.test('events are chained by SHA-256 over the previous hash and their canonical
   await store.close()
 })
 
-/** A directory whose two entries brought forth two events, neither of them below the checkpoint. */
+/** A directory with two entries and two events, all after the checkpoint. */
 async function withEvents(): Promise<MemoryDisk> {
   const disk = await formed(new MemoryDisk())
   const { store, flush } = await openOn(disk)
@@ -76,7 +76,7 @@ async function withEvents(): Promise<MemoryDisk> {
   return disk
 }
 
-t.test('a replay has to bring forth the events that are stored', async (t) => {
+t.test('replayed events are verified and not stored again', async (t) => {
   const disk = await withEvents()
   const { store, flush } = await openOn(disk)
   t.same(store.stageEvents([eventOf(1), eventOf(2)]), [])
@@ -90,24 +90,24 @@ t.test('a replay has to bring forth the events that are stored', async (t) => {
   await store.close()
 })
 
-t.test('a replay that brings forth other events is refused', async (t) => {
+t.test('rejects a replay that produces different events', async (t) => {
   const { store } = await openOn(await withEvents())
   t.same(store.stageEvents([eventOf(1, 'another')]), [])
-  t.throws(() => store.stageEvents([eventOf(2)]), { code: 'DAMAGED', message: /another audit/ })
+  t.throws(() => store.stageEvents([eventOf(2)]), { code: 'DAMAGED', message: /differs from the stored one/ })
   await store.close()
 })
 
-t.test('a replay that brings forth fewer events is refused before anything builds on it', async (t) => {
+t.test('rejects a checkpoint after a replay that produced too few events', async (t) => {
   const { store, flush } = await openOn(await withEvents())
   store.stageEvents([eventOf(1)])
   store.stageCheckpoint(logIndex(1), clusterMs(10))
   store.stageEntries([entryOf(3)])
   await flush()
-  t.throws(() => store.stageCheckpoint(logIndex(3), clusterMs(30)), { code: 'DAMAGED', message: /up to event 1 only/ })
+  t.throws(() => store.stageCheckpoint(logIndex(3), clusterMs(30)), { code: 'DAMAGED', message: /only up to event 1,/ })
   await store.close()
 })
 
-t.test('an entry replaced during a flush is not read back before the one in its place is durable', async (t) => {
+t.test('an index overwritten during a flush is unreadable until the new entry is durable', async (t) => {
   const { store, flush } = await openOn(await formed(new MemoryDisk()))
   const read = async () => {
     const entries = []

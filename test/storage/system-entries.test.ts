@@ -44,7 +44,7 @@ async function opensUntouched(t: Test, path: string): Promise<void> {
   )
 }
 
-t.test('a volume with system entries can be formed, restored into and recovered', async (t) => {
+t.test('a volume with system entries can be bootstrapped, restored into and recovered', async (t) => {
   const root = t.testdir({})
   const first = volume(root, 'first')
   t.equal(await directoryState(new LevelDisk(first)), 'empty')

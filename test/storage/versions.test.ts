@@ -1,6 +1,6 @@
 /**
- * Neighbouring versions: a made-up next version of Leasehold writes, and this one reads. What only adds fields is read and goes on being
- * chained; what says that it cannot be read is refused as newer, never as damaged.
+ * Forward compatibility with a simulated next version. Records that only add fields are read and stay in the hash
+ * chain. Records declared unreadable are rejected as NEWER_VERSION, never as DAMAGED.
  */
 import { createHash } from 'node:crypto'
 import { clusterMs, logIndex } from '@leasehold/protocol'
@@ -14,11 +14,11 @@ const HEAD_BYTES = 4
 const ADDED = Buffer.from('fields of a later version')
 
 interface Next {
-  /** May this version read it? */
+  /** Whether the record is declared readable by the current version. */
   readonly readable: boolean
 }
 
-/** A record as the next version would write it: its own version, who may read it, its fields, and new ones behind them. */
+/** Rewrites a record as the next version would, with a higher version and extra fields. */
 function asNext(record: Uint8Array, { readable }: Next): Buffer {
   const next = Buffer.concat([record, ADDED])
   next[0]! += 1
@@ -26,7 +26,7 @@ function asNext(record: Uint8Array, { readable }: Next): Buffer {
   return next
 }
 
-/** A row's value around a record. */
+/** Wraps a record in a checksummed row value. */
 function sealed(key: Uint8Array, record: Uint8Array): Buffer {
   const value = Buffer.concat([Buffer.alloc(HEAD_BYTES), record])
   value.writeInt32BE(crc32c(value, HEAD_BYTES, value.length, crc32c(key, 1, key.length)), 0)
@@ -38,7 +38,7 @@ function rowOf(disk: MemoryDisk, kind: string): { key: Uint8Array; record: Uint8
   return { key, record: value.subarray(HEAD_BYTES) }
 }
 
-/** Three entries with events and a checkpoint; the last entry and the marker are then those of the next version. */
+/** Writes three entries, events and a checkpoint, then upgrades the last entry and the superblock. */
 async function upgraded(next: { entry: Next; marker: Next }): Promise<MemoryDisk> {
   const disk = await formed(new MemoryDisk())
   const { store, flush } = await openOn(disk, [new PlainTable('rows')])
@@ -59,7 +59,7 @@ async function upgraded(next: { entry: Next; marker: Next }): Promise<MemoryDisk
 }
 
 t.test(
-  'entries and a marker of the next version, to which it has only added, are read, and gone on from',
+  'reads and extends a log whose entry and superblock have fields added by the next version',
   async (t) => {
     const disk = await upgraded({ entry: { readable: true }, marker: { readable: true } })
     for (const end of [3, 4, 5]) {
@@ -76,7 +76,7 @@ t.test(
   },
 )
 
-t.test('what the next version says is not for this one is refused as newer, and left as it is', async (t) => {
+t.test('rejects incompatible records as NEWER_VERSION and leaves them unchanged', async (t) => {
   for (const which of ['entry', 'marker'] as const) {
     const next = { entry: { readable: true }, marker: { readable: true }, [which]: { readable: false } }
     const disk = await upgraded(next)
@@ -88,7 +88,7 @@ t.test('what the next version says is not for this one is refused as newer, and 
   }
 })
 
-/** The chunks of a snapshot as the next version would make them, with a kind of its own among them. */
+/** Rewrites a snapshot's chunks as the next version would, and adds a chunk of an optional kind. */
 function snapshotOfNext(chunks: readonly Uint8Array[], next: Next): Buffer[] {
   const OPTIONAL = 200
   const made: Buffer[] = []
@@ -114,7 +114,7 @@ function snapshotOfNext(chunks: readonly Uint8Array[], next: Next): Buffer[] {
   return made
 }
 
-t.test('a snapshot of the next version, to which it has only added, is received', async (t) => {
+t.test('installs a snapshot from the next version only if it is declared readable', async (t) => {
   const from = await source(new MemoryDisk())
   const chunks = await chunksOf(from.store)
   const to = await Peer.formed(new MemoryDisk(), 'n2')
@@ -133,12 +133,12 @@ t.test('a snapshot of the next version, to which it has only added, is received'
   await from.store.close()
 })
 
-t.test('a record of a version that is too old is refused as such', async (t) => {
+t.test('rejects a record that is too old as OLDER_VERSION', async (t) => {
   const disk = await formed(new MemoryDisk())
   const marker = rowOf(disk, 'm')
   const record = Buffer.from(marker.record)
   record[0] = 1
   record[1] = 1
   disk.damageRow(marker.key, sealed(marker.key, record))
-  await t.rejects(openOn(disk), { code: 'OLDER_VERSION', message: /reads formats from 2 on/ })
+  await t.rejects(openOn(disk), { code: 'OLDER_VERSION', message: /reads format 2 and later/ })
 })

@@ -11,14 +11,14 @@ import { allEntries, entryOf, formed, openOn, PlainTable } from '../support/fixt
 
 async function refusal(work: Promise<unknown>): Promise<StorageError> {
   const error = await work.then(
-    () => new Error('nothing was refused'),
+    () => new Error('expected a StorageError, but the call succeeded'),
     (reason: unknown) => reason,
   )
   if (!(error instanceof StorageError)) throw error
   return error
 }
 
-t.test('a directory is formed once, and names who has it open', async (t) => {
+t.test('a directory can be bootstrapped only once, and records its owner while open', async (t) => {
   const path = join(t.testdir({}), 'data')
   const disk = await formed(new LevelDisk(path))
   t.equal((await refusal(formed(new LevelDisk(path)))).code, 'EXISTS')
@@ -32,10 +32,10 @@ t.test('a directory is formed once, and names who has it open', async (t) => {
   t.same(readdirSync(path).sort(), ['identity', 'side', 'volume'])
 })
 
-t.test('a second open within the process is refused, and leaves the lock alone', async (t) => {
+t.test('rejects a second open in the same process without releasing the lock', async (t) => {
   const path = join(t.testdir({}), 'data')
   const { store } = await openOn(await formed(new LevelDisk(path)))
-  t.match(await refusal(openOn(new LevelDisk(path))), { code: 'IN_USE', message: /this very process/ })
+  t.match(await refusal(openOn(new LevelDisk(path))), { code: 'IN_USE', message: /already open in this process/ })
   const other = await inAnotherProcess(path)
   t.match(other, { code: 'IN_USE' })
   t.match(other.message, `in use by process ${process.pid}`)
@@ -44,12 +44,12 @@ t.test('a second open within the process is refused, and leaves the lock alone',
   await again.store.close()
 })
 
-t.test('a directory that is in use is called that, whatever its files look like meanwhile', async (t) => {
+t.test('a directory under heavy writes is reported as in use, not as damaged', async (t) => {
   const path = join(t.testdir({}), 'data')
   const disk = new LevelDisk(path)
   const volume = await disk.openVolume({ create: true })
   let ended = false
-  // Values that do not compress, more than the write buffer holds: tables come and go.
+  // Incompressible values that overflow the write buffer, so that tables are created and deleted.
   const load = (async () => {
     for (let n = 0; !ended; n++) {
       const batch = volume.batch()
@@ -64,10 +64,10 @@ t.test('a directory that is in use is called that, whatever its files look like 
   t.match(await inAnotherProcess(path), { code: 'OPENED' })
 })
 
-t.test('a directory that is in use is not judged by its files', async (t) => {
+t.test('the lock is checked before the tables are verified', async (t) => {
   const path = join(t.testdir({}), 'data')
   await (await openOn(await formed(new LevelDisk(path)))).store.close()
-  // Its rows come to stand in a table when it is opened again.
+  // Reopening flushes the rows into a table.
   const { store } = await openOn(new LevelDisk(path))
   const folder = join(path, 'volume')
   const table = join(folder, readdirSync(folder).find((name) => name.endsWith('.ldb'))!)
@@ -78,7 +78,7 @@ t.test('a directory that is in use is not judged by its files', async (t) => {
     closeSync(file)
   }
   flip()
-  // Where the kernel lists no locks, the lock is only met after the files.
+  // Without /proc/locks, the tables are verified before the lock is noticed.
   t.match(await inAnotherProcess(path), { code: existsSync('/proc/locks') ? 'IN_USE' : 'DAMAGED' })
   await store.close()
   t.match(await inAnotherProcess(path), { code: 'DAMAGED' })
@@ -86,21 +86,20 @@ t.test('a directory that is in use is not judged by its files', async (t) => {
   t.match(await inAnotherProcess(path), { code: 'OPENED' })
 })
 
-/** What another process is told that opens the directory; the first that is not IN_USE of several tries, or the last. */
+/** Opens the directory in a child process, retrying while it is IN_USE, and returns the last result. */
 async function inAnotherProcess(path: string, tries = 1): Promise<{ code: string; message: string }> {
   const script = `
-    import { clusterMs, logIndex } from '@leasehold/protocol'
-import { LevelDisk } from '@leasehold/server/leveldb'
-    let told = { code: 'IN_USE', message: '' }
-    for (let tries = Number(process.argv[2]); tries > 0 && told.code === 'IN_USE'; tries--) {
+    import { LevelDisk } from '@leasehold/server/leveldb'
+    let result = { code: 'IN_USE', message: '' }
+    for (let tries = Number(process.argv[2]); tries > 0 && result.code === 'IN_USE'; tries--) {
       try {
         await new LevelDisk(process.argv[1]).openVolume({ create: false })
-        told = { code: 'OPENED', message: '' }
+        result = { code: 'OPENED', message: '' }
       } catch (error) {
-        told = { code: error.code, message: error.message }
+        result = { code: error.code, message: error.message }
       }
     }
-    console.log(JSON.stringify(told))
+    console.log(JSON.stringify(result))
     process.exit(0)`
   const child = spawn(process.execPath, ['--input-type=module', '-e', script, path, `${tries}`], {
     stdio: ['ignore', 'pipe', 'inherit'],
@@ -113,7 +112,7 @@ import { LevelDisk } from '@leasehold/server/leveldb'
   return JSON.parse(output)
 }
 
-t.test('what is not a directory of ours is refused, and left as it is', async (t) => {
+t.test('rejects a foreign directory and leaves it unchanged', async (t) => {
   const path = t.testdir({ foreign: { 'notes.txt': 'mine' }, file: 'a file' })
   t.match(await refusal(openOn(new LevelDisk(join(path, 'foreign')))), { code: 'NOT_OURS', message: /notes\.txt/ })
   t.match(await refusal(formed(new LevelDisk(join(path, 'foreign')))), { code: 'EXISTS' })
@@ -122,11 +121,11 @@ t.test('what is not a directory of ours is refused, and left as it is', async (t
   t.same(readdirSync(join(path, 'foreign')), ['notes.txt'])
 })
 
-t.test('a directory that cannot be written is refused as such', async (t) => {
+t.test('rejects an unwritable directory with READ_ONLY', async (t) => {
   t.match(await refusal(formed(new LevelDisk('/sys/leasehold'))), { code: 'READ_ONLY', message: /writable/ })
 })
 
-t.test('what another version wrote is refused, and not called damaged', async (t) => {
+t.test('data from another version is a version error, not DAMAGED', async (t) => {
   const path = join(t.testdir({}), 'data')
   const written = new PlainTable('later')
   const { store, flush } = await openOn(await formed(new LevelDisk(path)), [written])
@@ -156,7 +155,7 @@ t.test('what another version wrote is refused, and not called damaged', async (t
   t.match(await refusal(openOn(new LevelDisk(path), [written])), { code: 'OLDER_VERSION', message: /format 1/ })
 })
 
-t.test('without CURRENT no empty volume takes the place of the lost one', async (t) => {
+t.test('a volume without CURRENT is rejected, not replaced with an empty one', async (t) => {
   const path = join(t.testdir({}), 'data')
   const { store, flush } = await openOn(await formed(new LevelDisk(path)))
   store.stageEntries([entryOf(1)])
@@ -174,7 +173,7 @@ t.test('without CURRENT no empty volume takes the place of the lost one', async 
   await again.store.close()
 })
 
-t.test('a forming that was cut short is done over', async (t) => {
+t.test('an interrupted bootstrap can be repeated', async (t) => {
   const path = join(t.testdir({}), 'data')
   const disk = new LevelDisk(path)
   const real = disk.replaceFile.bind(disk)

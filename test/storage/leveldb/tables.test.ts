@@ -1,4 +1,4 @@
-/** Every byte of a volume's tables is held against LevelDB's own checksums before LevelDB opens it. */
+/** Every byte of a volume's tables is verified against LevelDB's checksums before LevelDB opens it. */
 import { mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { LevelDisk } from '@leasehold/server/leveldb'
@@ -10,15 +10,15 @@ import { copyDirectory, filesOf, seeded } from '../support/damage.js'
 import { compact, judge, writePristine } from '../support/pristine.js'
 
 const SEED = 20_261_122
-/** Filter, its index, index and footer of a small table. */
+/** Covers the filter, metaindex, index and footer of a small table. */
 const END_BYTES = 1_024
-/** Primes: they walk through all places within a row, and within what stands at the end. */
+/** The strides are prime, so that they hit every offset within a row. */
 const STEP_BYTES = 499
 const END_STEP_BYTES = 5
 
 t.setTimeout(600_000)
 
-/** What opening the volume comes to. */
+/** Opens the volume and returns `opened` or the error code. */
 async function opening(path: string): Promise<string> {
   try {
     await (await new LevelDisk(path).openVolume({ create: false })).close()
@@ -34,7 +34,7 @@ function tablesOf(path: string): string[] {
   return names.map((name) => join(path, 'volume', name))
 }
 
-/** Flips the byte for as long as `work` takes. */
+/** Flips bits of one byte while `work` runs. */
 async function flipped<T>(file: string, at: number, mask: number, work: () => Promise<T>): Promise<T> {
   const bytes = readFileSync(file)
   bytes[at]! ^= mask
@@ -45,7 +45,7 @@ async function flipped<T>(file: string, at: number, mask: number, work: () => Pr
   return result
 }
 
-t.test('a flipped byte anywhere in a table is refused, and nothing is changed', async (t) => {
+t.test('a flipped byte anywhere in a table is rejected, and no file changes', async (t) => {
   const path = join(t.testdir({}), 'data')
   const written = await writePristine(path, SEED, { rounds: 2, flushes: 2 })
   await compact(path)
@@ -66,7 +66,7 @@ t.test('a flipped byte anywhere in a table is refused, and nothing is changed', 
   t.match(await judge(path, written), { verdict: 'exact', wrong: null })
 })
 
-t.test('a table that is cut off is refused, and names itself', async (t) => {
+t.test('a truncated table is rejected with its path', async (t) => {
   const path = join(t.testdir({}), 'data')
   await writePristine(path, SEED, { rounds: 1, flushes: 1 })
   await compact(path)
@@ -81,7 +81,7 @@ t.test('a table that is cut off is refused, and names itself', async (t) => {
   t.equal(await opening(path), 'opened')
 })
 
-t.test('what is damaged is opened to save what is left in it', async (t) => {
+t.test('a damaged volume can be opened for salvage', async (t) => {
   const path = join(t.testdir({}), 'data')
   await writePristine(path, SEED, { rounds: 1, flushes: 1 })
   await compact(path)
@@ -94,7 +94,7 @@ t.test('what is damaged is opened to save what is left in it', async (t) => {
   await volume.close()
 })
 
-t.test('a table that a crash left half written is of no meaning', async (t) => {
+t.test('a half-written table left by a crash is ignored', async (t) => {
   const path = join(t.testdir({}), 'data')
   const written = await writePristine(path, SEED, { rounds: 1, flushes: 1 })
   await compact(path)
@@ -105,8 +105,8 @@ t.test('a table that a crash left half written is of no meaning', async (t) => {
 })
 
 /**
- * Many tables under long keys: their manifest is longer than its blocks, and indexes are packed. Written in the order of
- * their keys, so that there is nothing for LevelDB to merge.
+ * Writes many tables with long keys, so that the manifest spans several blocks and the indexes are compressed. Keys are
+ * written in order, which leaves LevelDB nothing to compact.
  */
 async function writeMany(path: string): Promise<void> {
   mkdirSync(path)
@@ -129,7 +129,7 @@ async function writeMany(path: string): Promise<void> {
   await level.close()
 }
 
-t.test('all tables are found, and their packed indexes are read', async (t) => {
+t.test('verifies every table of a large manifest, including compressed indexes', async (t) => {
   const root = t.testdir({})
   const path = join(root, 'data')
   await writeMany(path)
@@ -140,7 +140,7 @@ t.test('all tables are found, and their packed indexes are read', async (t) => {
   t.ok(manifest.bytes > 40_000, `a manifest of ${manifest.bytes} bytes`)
   const packed = tables.filter((table) => {
     const bytes = readFileSync(table)
-    // In front of the footer: the index, how it is packed, its checksum.
+    // The footer is preceded by the index, its compression type and its checksum.
     return bytes[bytes.length - 48 - 5] === 1
   })
   t.not(packed.length, 0)
@@ -154,7 +154,7 @@ t.test('all tables are found, and their packed indexes are read', async (t) => {
   t.equal(await opening(copy), 'MISSING_FILES')
 })
 
-t.test('Snappy is unpacked, or refused', async (t) => {
+t.test('decompresses valid Snappy and rejects malformed input', async (t) => {
   const unpack = (...bytes: number[]) => Buffer.from(unpackSnappy(Uint8Array.from(bytes), 1_000)).toString('latin1')
   const ab = [0x61, 0x62]
   t.equal(unpack(0), '')
@@ -166,16 +166,16 @@ t.test('Snappy is unpacked, or refused', async (t) => {
   t.equal(unpack(5, 1 << 2, ...ab, 3 | (2 << 2), 1, 0, 0, 0), 'abbbb')
   t.equal(unpack(0x80 | 2, 1, 60 << 2, 129, ...new Array(130).fill(0x78)), 'x'.repeat(130))
   for (const [what, bytes] of [
-    ['nothing', []],
-    ['a length without an end', [0x80]],
-    ['more than is allowed', [0xff, 0x7f]],
-    ['a literal that ends early', [2, 1 << 2, 0x61]],
-    ['a literal longer than the whole', [1, 1 << 2, ...ab]],
-    ['a copy longer than the whole', [3, 1 << 2, ...ab, 1, 2]],
+    ['empty input', []],
+    ['a truncated length', [0x80]],
+    ['a length above the limit', [0xff, 0x7f]],
+    ['a truncated literal', [2, 1 << 2, 0x61]],
+    ['a literal longer than the output', [1, 1 << 2, ...ab]],
+    ['a copy longer than the output', [3, 1 << 2, ...ab, 1, 2]],
     ['a copy from before the start', [6, 1 << 2, ...ab, 1, 3]],
-    ['a copy of nothing', [6, 1 << 2, ...ab, 1, 0]],
-    ['a copy that ends early', [6, 1 << 2, ...ab, 1]],
-    ['less than its length', [3, 1 << 2, ...ab]],
+    ['a copy with offset 0', [6, 1 << 2, ...ab, 1, 0]],
+    ['a truncated copy', [6, 1 << 2, ...ab, 1]],
+    ['output shorter than declared', [3, 1 << 2, ...ab]],
   ] as const) {
     t.throws(() => unpack(...bytes), RangeError, what)
   }

@@ -35,7 +35,7 @@ interface Running {
   flush(): Promise<void>
 }
 
-/** Opens a directory as a server does: state, then the log's end applied to it. */
+/** Opens a directory as a server does: loads the state, then replays the log. */
 async function start(path: string): Promise<Running> {
   const machine = new Machine()
   const fatal = (error: Error): void => {
@@ -74,7 +74,7 @@ function acquire(index: number, count: number): Entry {
   }
 }
 
-/** Twenty entries of ten leases each; a checkpoint after the tenth and the fifteenth. */
+/** Writes 20 entries of 10 leases each, with checkpoints at entries 5, 10 and 15. */
 async function written(path: string): Promise<void> {
   await formed(new LevelDisk(path)).then((disk) => disk.close())
   const { machine, store, flush } = await start(path)
@@ -90,7 +90,7 @@ async function written(path: string): Promise<void> {
   await store.close()
 }
 
-/** The damaged directory is refused, recovered, and then serves; returns the report and what serves. */
+/** Checks that the directory is rejected, recovers it, and returns the report and the reopened store. */
 async function recovered(t: Test, path: string) {
   await t.rejects(start(path), StorageError)
   const { report, damagedPath } = await recoverDirectory(path, OPTIONS)
@@ -102,7 +102,7 @@ async function recovered(t: Test, path: string) {
   return { report: report!, running, damagedPath }
 }
 
-/** Flips a bit of a row's value, as LevelDB would bring it back from a damaged table. */
+/** Flips one bit of a row's value, as a read from a corrupt LevelDB table would. */
 async function flipRow(path: string, key: string): Promise<void> {
   const options = { keyEncoding: 'utf8', valueEncoding: 'buffer', createIfMissing: false }
   const level = new Level<string, Buffer>(join(path, 'volume'), options)
@@ -112,7 +112,7 @@ async function flipRow(path: string, key: string): Promise<void> {
   await level.close()
 }
 
-/** No token is granted again that could have been granted before. */
+/** Checks that the next fencing token is at or above the floor. */
 async function grantsAbove(t: Test, { machine, store, flush }: Running, floor: number): Promise<void> {
   const { lastIndex } = store.recovered
   const entry = { ...acquire(lastIndex + 1, 1), term: term(2), timeMs: machine.timeMs }
@@ -127,7 +127,7 @@ async function grantsAbove(t: Test, { machine, store, flush }: Running, floor: n
   await store.close()
 }
 
-t.test('a whole directory is not given up', async (t) => {
+t.test('refuses to recover a directory that is intact or in use', async (t) => {
   const path = join(t.testdir({}), 'data')
   await written(path)
   await t.rejects(recoverDirectory(path, OPTIONS), { code: 'NOTHING_LOST' })
@@ -137,36 +137,36 @@ t.test('a whole directory is not given up', async (t) => {
   await store.close()
 })
 
-t.test('a lost tail is named, and everything before it kept', async (t) => {
+t.test('reports a lost tail and keeps everything before it', async (t) => {
   const path = join(t.testdir({}), 'data')
   await written(path)
   const log = filesOf(path).find(({ file }) => /\d+\.log$/.test(file))!
   truncateSync(join(path, log.file), Math.floor(log.bytes * 0.9))
   const { report, running } = await recovered(t, path)
-  t.match(report.lost.join('\n'), /The batches \d+ to 22, the last ones written, are lost/)
+  t.match(report.lost.join('\n'), /The most recent batches, \d+ to 22, are lost/)
   const { machine, store } = running
   t.ok(machine.leaseCount >= 150 && machine.leaseCount < 200, `${machine.leaseCount} leases`)
   const events = await allEvents(store)
-  t.equal(events.length, machine.leaseCount, 'the audit tells of all that is left, and of nothing else')
+  t.equal(events.length, machine.leaseCount, 'the history covers exactly the remaining leases')
   t.match((await allEntries(store)).at(-1)!.commands, [
     { op: INTERNAL_OP.raiseTokens, floor: fencingToken(report.tokenFloor) },
     { op: INTERNAL_OP.admitRun, member: 'n1' },
     { op: INTERNAL_OP.configure, configuration: { voters: ['n1@directory-2'] } },
   ])
-  t.same(machine.configuration?.voters, ['n1@directory-2'], 'it is alone in the cluster that begins')
+  t.same(machine.configuration?.voters, ['n1@directory-2'], 'it is the only voter of the new cluster')
   await grantsAbove(t, running, report.tokenFloor)
   const again = await start(path)
-  t.equal(again.machine.leaseCount, machine.leaseCount, 'and it stays so')
+  t.equal(again.machine.leaseCount, machine.leaseCount, 'the leases survive another restart')
   await again.store.close()
 })
 
-t.test('a state that is not whole keeps the leases that verify', async (t) => {
+t.test('an incomplete state keeps the leases that verify', async (t) => {
   const path = join(t.testdir({}), 'data')
   await written(path)
   await flipRow(path, '\x01sleases\0lease/3/4')
   const { report, running } = await recovered(t, path)
   t.match(report.lost.join('\n'), /The state row "leases\/lease\/3\/4" fails its checksum/)
-  t.match(report.lost.join('\n'), /The state is not whole: 150 of 151 rows verify/)
+  t.match(report.lost.join('\n'), /The state is incomplete: 150 of 151 rows verify/)
   t.equal(running.machine.lease('lease/3/4'), null)
   t.not(running.machine.lease('lease/3/5'), null)
   t.equal(running.machine.leaseCount, 199)
@@ -183,11 +183,11 @@ async function flipTable(path: string, fromEnd: number): Promise<void> {
   writeFileSync(join(path, table.file), bytes)
 }
 
-t.test('a damaged table costs the rows that stand there, or none', async (t) => {
+t.test('a damaged table loses at most the rows in the damaged block', async (t) => {
   const root = t.testdir({})
   const path = join(root, 'footer')
   await written(path)
-  // Of the footer's bytes those in front of its last eight are of no meaning.
+  // The footer bytes just before the 8-byte magic are padding.
   await flipTable(path, 9)
   const { report, running } = await recovered(t, path)
   t.same(report.lost, [])
@@ -195,15 +195,15 @@ t.test('a damaged table costs the rows that stand there, or none', async (t) => 
   await grantsAbove(t, running, report.tokenFloor)
   const other = join(root, 'block')
   await written(other)
-  // The last rows of a volume are those of its state.
+  // State rows sort last in the volume.
   await flipTable(other, 2_000)
   const cost = await recovered(t, other)
-  t.match(cost.report.lost.join('\n'), /The state is not whole/)
+  t.match(cost.report.lost.join('\n'), /The state is incomplete/)
   t.not(cost.running.machine.leaseCount, 0)
   await grantsAbove(t, cost.running, cost.report.tokenFloor)
 })
 
-t.test('with its volume gone, a directory starts over empty, above every token that its identity knows', async (t) => {
+t.test('without its volume, a directory restarts empty and above the token floor in its identity', async (t) => {
   const path = join(t.testdir({}), 'data')
   await written(path)
   rmSync(join(path, 'volume'), { recursive: true })
@@ -214,11 +214,11 @@ t.test('with its volume gone, a directory starts over empty, above every token t
   await grantsAbove(t, running, floor)
   rmSync(join(path, 'volume'), { recursive: true })
   const twice = await recoverDirectory(path, { ...OPTIONS, directoryId: 'directory-2' })
-  t.ok(twice.report!.tokenFloor >= floor + LIMITS.restoredTokenGap, 'a second loss goes above the first')
+  t.ok(twice.report!.tokenFloor >= floor + LIMITS.restoredTokenGap, 'a second recovery raises the floor again')
   t.match(twice.damagedPath, /damaged-2$/)
 })
 
-t.test('files that are missing come back from what is left', async (t) => {
+t.test('missing files are rebuilt from the remaining ones', async (t) => {
   for (const name of ['identity', 'side', 'volume/CURRENT']) {
     const path = join(t.testdir({}), `without-${name.replace('/', '-')}`)
     await written(path)
@@ -230,23 +230,23 @@ t.test('files that are missing come back from what is left', async (t) => {
   }
 })
 
-t.test('a switch that was cut short is refused, and finished by the same command', async (t) => {
+t.test('an interrupted file swap blocks startup until the recovery is run again', async (t) => {
   const path = join(t.testdir({}), 'data')
   await written(path)
   rmSync(join(path, 'side'))
   const { damagedPath } = await recoverDirectory(path, OPTIONS)
-  // As it stands when the power goes between two moves.
+  // Simulate a power loss between two renames.
   mkdirSync(join(path, 'recovering'))
   for (const name of ['identity', 'side']) renameSync(join(path, name), join(path, 'recovering', name))
   writeFileSync(join(path, 'switching'), 'damaged-1\n')
-  await t.rejects(start(path), { code: 'MISSING_FILES', message: /cut short: run it again/ })
+  await t.rejects(start(path), { code: 'MISSING_FILES', message: /interrupted: run it again/ })
   t.same(await recoverDirectory(path, OPTIONS), { report: null, damagedPath })
   const { machine, store } = await start(path)
   t.equal(machine.leaseCount, 200)
   await store.close()
 })
 
-t.test('one member of several is not made a cluster of its own by giving up what it lost', async (t) => {
+t.test('refuses to recover a member of a larger cluster on its own', async (t) => {
   const path = join(t.testdir({}), 'data')
   await formed(new LevelDisk(path)).then((disk) => disk.close())
   const { machine, store, flush } = await start(path)
@@ -262,6 +262,6 @@ t.test('one member of several is not made a cluster of its own by giving up what
   rmSync(join(path, 'side'))
   await t.rejects(recoverDirectory(path, OPTIONS), {
     code: 'NOT_ALONE',
-    message: /one of the 2 .*n1, n2.*add it again/,
+    message: /one of 2 .*n1, n2.*add it again/,
   })
 })

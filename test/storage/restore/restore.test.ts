@@ -1,4 +1,4 @@
-/** Backups, restores, and a cluster that begins anew with the one directory that is left of a lost majority. */
+/** Backup, restore, and recovery from a lost quorum. */
 
 import { join } from 'node:path'
 import { clusterMs, FORMATS, INTERNAL_OP, LIMITS, logIndex, OP, run, term, wallMs } from '@leasehold/protocol'
@@ -86,7 +86,7 @@ async function start(disk: Disk): Promise<Running> {
   return { machine, store, flush: () => new Promise((done) => store.flush(done)) }
 }
 
-/** A member of three with 60 leases: 50 in its checkpoint, ten more in five entries of its log. */
+/** Writes one member of three with 60 leases: 50 in the checkpoint, and 10 in five later log entries. */
 async function written(disk: Disk): Promise<Running> {
   await formDirectory(disk, OLD, FIRST)
   const running = await start(disk)
@@ -119,7 +119,7 @@ const disks: [string, (path: string) => Disk][] = [
 ]
 
 for (const [where, diskOf] of disks) {
-  t.test(`a backup is restored as a new cluster of one, above all tokens: ${where}`, async (t) => {
+  t.test(`restores a backup as a single-member cluster above all earlier fencing tokens: ${where}`, async (t) => {
     const path = t.testdir({})
     const old = await written(diskOf(join(path, 'old')))
     const bytes = await backupOf(old.store)
@@ -148,7 +148,7 @@ for (const [where, diskOf] of disks) {
       addresses: { 'n1@d9': 'host-1:7421' },
     })
     t.equal(machine.leaseCount, 50)
-    t.same(await allEvents(store), events, 'the history is there, chained as it was')
+    t.same(await allEvents(store), events, 'the history and its hash chain are preserved')
     const granted = machine.apply({ ...entry(28, ['new']), term: term(5) }).events[0]!
     t.ok(granted.token >= report.tokenFloor)
     await flush()
@@ -156,7 +156,7 @@ for (const [where, diskOf] of disks) {
   })
 }
 
-t.test('a backup of a cluster that was half upgraded is restored by the version before, too', async (t) => {
+t.test('the previous version can restore a backup taken during a rolling upgrade', async (t) => {
   const disk = new MemoryDisk()
   await formDirectory(disk, OLD, FIRST)
   const { store, machine, flush } = await start(disk)
@@ -174,15 +174,15 @@ t.test('a backup of a cluster that was half upgraded is restored by the version 
   const fresh = new MemoryDisk()
   await restoreBackup(fresh, pieces(bytes, 1_000), { ...BEGINNING, machine: () => new Machine({}, max - 1) })
   const again = await start(fresh)
-  t.equal(again.machine.format, max - 1, 'being alone brings nothing into use: starting a server does')
+  t.equal(again.machine.format, max - 1, 'the restore does not activate a newer format')
   await again.store.close()
 })
 
-t.test('a backup that is restored twice grants no token twice, nor does a backup of what was restored', async (t) => {
+t.test('repeated and chained restores never reuse a fencing token', async (t) => {
   const old = await written(new MemoryDisk())
   const bytes = await backupOf(old.store)
   await old.store.close()
-  /** Restores, grants one lease, and gives its token and a backup that holds it. */
+  /** Restores, grants one lease, and returns its fencing token and a new backup. */
   const restored = async (from: Uint8Array, atMs: number) => {
     const disk = new MemoryDisk()
     const { index } = await restoreBackup(disk, pieces(from, 100_000), { ...BEGINNING, wallMs: atMs })
@@ -207,18 +207,18 @@ t.test('a backup that is restored twice grants no token twice, nor does a backup
   t.same(
     tokens,
     [...new Set(tokens)].sort((a, b) => a - b),
-    'each is above all before',
+    'tokens strictly increase',
   )
   const setBack = await restored(first.backup, BEGINNING.wallMs - dayMs)
   t.ok(
     setBack.token >= first.token + LIMITS.restoredTokenGap,
-    'with a clock that was set back it is still above the backup',
+    'tokens stay above the backup if the clock was set back',
   )
   const unset = await restored(bytes, 1_000)
-  t.ok(unset.token >= LIMITS.restoredTokenGap, 'and where the clock was never set')
+  t.ok(unset.token >= LIMITS.restoredTokenGap, 'tokens stay above the backup if the clock was never set')
 })
 
-t.test('a backup that is cut off or altered anywhere is refused, and says what is wrong', async (t) => {
+t.test('rejects a backup that is truncated or altered anywhere, with the reason', async (t) => {
   const old = await written(new MemoryDisk())
   const bytes = await backupOf(old.store)
   await old.store.close()
@@ -240,11 +240,11 @@ t.test('a backup that is cut off or altered anywhere is refused, and says what i
     flipped[at]! ^= 1 << (at % 8)
     await refused(`flipped at ${at}`, flipped, some)
   }
-  await refused('goes on', Buffer.concat([bytes, bytes.subarray(8)]), /goes on/)
+  await refused('trailing chunks', Buffer.concat([bytes, bytes.subarray(8)]), /continues after its end/)
   await refused('something else', Buffer.from('{"not":"a backup"}'), /not a backup/)
 })
 
-t.test('a restore that a crash cut short is refused to servers, and done over by the same command', async (t) => {
+t.test('a restore interrupted by a crash blocks startup and can be run again', async (t) => {
   const old = await written(new MemoryDisk())
   const bytes = await backupOf(old.store)
   await old.store.close()
@@ -259,7 +259,7 @@ t.test('a restore that a crash cut short is refused to servers, and done over by
     t.equal(await directoryState(copy), at === 0 ? 'empty' : 'formed')
     if (at > 0) {
       const opening = openStore(copy, { tables: [], memberId: 'n1', fatal: () => {} })
-      await t.rejects(opening, { code: 'UNFINISHED', message: /cut short/ })
+      await t.rejects(opening, { code: 'UNFINISHED', message: /interrupted/ })
     }
     t.same(await restoreBackup(copy, pieces(bytes, 100_000), BEGINNING), wanted)
     const { store, machine } = await start(copy)
@@ -270,7 +270,7 @@ t.test('a restore that a crash cut short is refused to servers, and done over by
 })
 
 t.test(
-  'with the majority lost, one directory that is left begins a cluster of one, with all that it had',
+  'quorum recovery turns a surviving directory into a single-member cluster with all its data',
   async (t) => {
     const survivor = new MemoryDisk()
     const old = await written(survivor)
@@ -300,7 +300,7 @@ t.test(
   },
 )
 
-t.test('a survivor that has voted in a later term than its entries begins in one that is later still', async (t) => {
+t.test("quorum recovery starts in a term above the survivor's hard state", async (t) => {
   const survivor = new MemoryDisk()
   const old = await written(survivor)
   old.store.stageHardState({ term: term(9), votedFor: null })

@@ -1,10 +1,10 @@
-/** Snapshots that are cut short: by a crash at any moment, a close, a disk that fails; and what readers see while the state is switched. */
+/** Snapshot installation interrupted by a crash, a close or a disk failure, and reads during the switch. */
 import { auditSeq } from '@leasehold/protocol'
 import { MemoryDisk } from '@leasehold/server/storage'
 import t from 'tap'
 import { chunksOf, lagging, Peer, received, same, source } from '../support/copies.js'
 
-t.test('after a crash at any moment a member has the old state, or the new one, whole', async (t) => {
+t.test('a crash at any step leaves either the complete old state or the complete new one', async (t) => {
   const from = await source(new MemoryDisk())
   for (let row = 0; row < 3_000; row += 1) from.table.set(`many-${row}`, `${row}`)
   await from.live(81, 82, 2, true)
@@ -33,7 +33,7 @@ t.test('after a crash at any moment a member has the old state, or the new one, 
       if (same(found, old)) counts.old += 1
       else if (same(found, fresh)) counts.fresh += 1
       else t.fail(`crash ${at}: neither the old state nor the new one`)
-      // What is left of the other one goes, and it goes on.
+      // The member must keep working while the inactive prefix is cleared.
       await new Promise(setImmediate)
       await peer.vote(9, 'n1')
       await peer.store.close()
@@ -47,7 +47,7 @@ t.test('after a crash at any moment a member has the old state, or the new one, 
   await from.store.close()
 })
 
-t.test('rows of a snapshot that a crash interrupted are taken away at the next start', async (t) => {
+t.test('rows of an interrupted snapshot are deleted at the next start', async (t) => {
   const from = await source(new MemoryDisk())
   for (let row = 0; row < 5_000; row += 1) from.table.set(`many-${row}`, `${row}`)
   await from.live(81, 82, 2, true)
@@ -68,7 +68,7 @@ t.test('rows of a snapshot that a crash interrupted are taken away at the next s
 })
 
 t.test(
-  'a store that is closed while it receives or installs is closed, with the old state or the new one',
+  'closing the store during a snapshot leaves the old state or the new one',
   async (t) => {
     const from = await source(new MemoryDisk())
     const chunks = await chunksOf(from.store)
@@ -94,7 +94,7 @@ t.test(
   },
 )
 
-t.test('a disk that fails while a snapshot is received ends the process, as with every write', async (t) => {
+t.test('a disk failure while receiving a snapshot is fatal', async (t) => {
   const from = await source(new MemoryDisk())
   const disk = new MemoryDisk()
   const to = await lagging(disk)
@@ -116,7 +116,7 @@ t.test('a disk that fails while a snapshot is received ends the process, as with
 })
 
 t.test(
-  'pages of the audit that are read while the state is switched are of the one or the other, never damaged',
+  'history reads during the switch see the old state or the new one, and never fail',
   async (t) => {
     const from = await source(new MemoryDisk())
     const disk = new MemoryDisk()

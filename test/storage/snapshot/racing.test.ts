@@ -1,6 +1,6 @@
 /**
- * A snapshot is received while the member goes on voting and appending, on a disk whose steps take as long as a seed says, and a crash comes at
- * any moment: no vote that was acknowledged is lost, and the state is the old one or the new one.
+ * A member receives a snapshot while it votes and appends, on a disk with seeded delays, and crashes at a random point.
+ * No acknowledged vote may be lost, and the state must be the old one or the new one.
  */
 import { setImmediate as turn } from 'node:timers/promises'
 import { logIndex } from '@leasehold/protocol'
@@ -21,7 +21,7 @@ async function handedOver() {
   return { chunks, rows, events }
 }
 
-/** Votes, one flush after the other, each in a later term, and an entry now and then; returns the last term that was acknowledged. */
+/** Flushes votes in increasing terms, sometimes with an entry. Records the last acknowledged term in `acked`. */
 async function voting(
   peer: Peer,
   random: () => number,
@@ -36,7 +36,7 @@ async function voting(
     peer.store.stageHardState({ term: of as never, votedFor: `n${of % 3}` })
     if (random() < 0.3) {
       const { lastIndex } = peer.store.recovered
-      // The first entry after what opening, or the snapshot, found: replaced again and again.
+      // Repeatedly overwrite the first entry after the recovered log or the snapshot.
       peer.store.stageEntries([entryOf(lastIndex + 1, { term: of })])
     }
     const flushed = await Promise.race([
@@ -51,7 +51,7 @@ async function voting(
 }
 
 t.test(
-  'votes go on while a snapshot is received, and a crash at any moment leaves all that was acknowledged',
+  'votes acknowledged while a snapshot is received survive a crash at any point',
   async (t) => {
     const { chunks, rows, events } = await handedOver()
     const met = { old: 0, fresh: 0, installed: 0 }
@@ -86,17 +86,17 @@ t.test(
       const again = new Peer(disk, 'n2')
       await again.open()
       const { recovered } = again.store
-      t.ok(recovered.hardState.term >= acked.term, `seed ${seed}: the vote of term ${acked.term} stands`)
+      t.ok(recovered.hardState.term >= acked.term, `seed ${seed}: the vote of term ${acked.term} survives`)
       const found = await again.seen()
       const fresh = recovered.checkpointIndex === logIndex(82)
       if (fresh) {
-        t.ok(same([found.rows, found.events], [rows, events]), `seed ${seed}: the new state is whole`)
+        t.ok(same([found.rows, found.events], [rows, events]), `seed ${seed}: the new state is complete`)
         met.fresh += 1
       } else {
-        t.ok(same([found.rows, found.events], [old.rows, old.events]), `seed ${seed}: the old state is whole`)
+        t.ok(same([found.rows, found.events], [old.rows, old.events]), `seed ${seed}: the old state is complete`)
         met.old += 1
       }
-      if (installed) t.ok(fresh, `seed ${seed}: what was installed stays`)
+      if (installed) t.ok(fresh, `seed ${seed}: an installed snapshot is durable`)
       if (installed) met.installed += 1
       await again.store.close()
     }

@@ -1,4 +1,4 @@
-/** Snapshots: what is handed over, and how it is received beside what is live, whole or not at all. */
+/** Sending snapshots, and installing them atomically. */
 
 import { join } from 'node:path'
 import { logIndex, term } from '@leasehold/protocol'
@@ -11,7 +11,7 @@ import { allEvents, PlainTable } from '../support/fixtures.js'
 
 const turn = () => new Promise((resolve) => setImmediate(resolve))
 
-/** What the source's snapshot makes of a member, from its own words and the source's. */
+/** The receiver's current view, and the rows and events expected from the source's snapshot. */
 async function wanted(peer: Peer, of: Peer) {
   const before = await peer.seen()
   const after = await of.seen()
@@ -25,7 +25,7 @@ const disks: [string, (path: string) => Disk][] = [
 ]
 
 for (const [where, diskOf] of disks) {
-  t.test(`a member that lags receives state and audit, and goes on from there: ${where}`, async (t) => {
+  t.test(`a lagging member installs state and history, and continues from there: ${where}`, async (t) => {
     const path = t.testdir({})
     const from = await source(diskOf(join(path, 'from')))
     const to = await lagging(diskOf(join(path, 'to')))
@@ -48,13 +48,13 @@ for (const [where, diskOf] of disks) {
       await allEvents(to.store, { name: 'lease/3' }, 4),
       events.filter(({ name }) => name === 'lease/3'),
     )
-    // It goes on: the entries after the snapshot, and the events that they bring forth.
+    // Apply the entries after the snapshot.
     await to.live(61, 90, 3, true)
     const went = await to.seen()
     t.same(
       went.events.map(({ seq, hash }) => [seq, hash]).slice(0, 140),
       (await allEvents(from.store)).map(({ seq, hash }) => [seq, hash]),
-      'the chain is the same at both',
+      'both members have the same hash chain',
     )
     await to.store.close()
     await to.open()
@@ -66,7 +66,7 @@ for (const [where, diskOf] of disks) {
   })
 }
 
-t.test('a snapshot is one view, whatever is written while it is read', async (t) => {
+t.test('a snapshot is unaffected by concurrent writes', async (t) => {
   const from = await source(new MemoryDisk())
   const chunks = await chunksOf(from.store)
   const snapshot = await from.store.snapshot()
@@ -82,7 +82,7 @@ t.test('a snapshot is one view, whatever is written while it is read', async (t)
   await from.store.close()
 })
 
-t.test('entries after an open snapshot are kept for its receiver', async (t) => {
+t.test('entries after an open snapshot are not trimmed', async (t) => {
   const from = await source(new MemoryDisk())
   const snapshot = await from.store.snapshot()
   await from.live(81, 90, 2, true)
@@ -94,7 +94,7 @@ t.test('entries after an open snapshot are kept for its receiver', async (t) => 
   await from.store.close()
 })
 
-t.test('with all of its audit trimmed, the chain goes on where it ended', async (t) => {
+t.test('the hash chain continues after a snapshot whose history is fully trimmed', async (t) => {
   const from = await source(new MemoryDisk())
   await from.live(81, 90, 2, true)
   from.store.stageTrimAudit(from.store.audit.last)
@@ -112,7 +112,7 @@ t.test('with all of its audit trimmed, the chain goes on where it ended', async 
   await from.store.close()
 })
 
-t.test('chunks are bounded, also where one row is larger than all of them', async (t) => {
+t.test('chunks stay within the size limit even if one row exceeds it', async (t) => {
   const from = await Peer.formed(new MemoryDisk(), 'n1')
   await from.vote(2, 'n1')
   from.table.set('large', 'x'.repeat(3 * CHUNK_BYTES_MAX))
@@ -130,7 +130,7 @@ t.test('chunks are bounded, also where one row is larger than all of them', asyn
 })
 
 t.test(
-  'a chunk that is flipped, cut, missing, doubled or out of its turn is refused, and the old state stands',
+  'a corrupt, truncated, missing, duplicate or reordered chunk is rejected, and the old state is kept',
   async (t) => {
     const from = await source(new MemoryDisk())
     const large = 'z'.repeat(CHUNK_BYTES_MAX)
@@ -151,8 +151,8 @@ t.test(
       ['no head', chunks.slice(1)],
       ['two heads', [chunks[0]!, ...chunks]],
       ['no end', chunks.slice(0, -1)],
-      ['goes on', [...chunks, chunks.at(-1)!]],
-      ['nothing but its ends', [chunks[0]!, chunks.at(-1)!]],
+      ['trailing chunk', [...chunks, chunks.at(-1)!]],
+      ['only head and end', [chunks[0]!, chunks.at(-1)!]],
     ]
     for (let at = 0; at < chunks.length; at += 1) {
       for (const byte of [0, 4, 6, 7, 10, 11, chunks[at]!.length - 1])
@@ -163,18 +163,18 @@ t.test(
       if (at > 0) wrongs.push([`${at} too early`, chunks.toSpliced(at - 1, 2, chunks[at]!, chunks[at - 1]!)])
     }
     for (const [what, wrong] of wrongs) {
-      await t.rejects(received(to, wrong), { name: 'StorageRefusal', code: /BAD_COPY|_VERSION/ }, what)
-      if (!same(await to.seen(), before)) t.fail(`${what}: the old state is not as it was`)
+      await t.rejects(received(to, wrong), { name: 'StorageError', code: /BAD_COPY|_VERSION/ }, what)
+      if (!same(await to.seen(), before)) t.fail(`${what}: the old state changed`)
     }
     t.same(to.failures, [])
     await received(to, chunks)
-    t.same(to.table.content(), from.table.content(), 'the same member takes the whole one')
+    t.same(to.table.content(), from.table.content(), 'the member then accepts the intact snapshot')
     await to.store.close()
     await from.store.close()
   },
 )
 
-t.test('a chunk that is flipped is refused as it comes', async (t) => {
+t.test('a corrupt chunk is rejected on arrival', async (t) => {
   const from = await source(new MemoryDisk())
   const chunks = await chunksOf(from.store)
   const to = await lagging(new MemoryDisk())
@@ -192,22 +192,22 @@ t.test('a chunk that is flipped is refused as it comes', async (t) => {
   await from.store.close()
 })
 
-t.test('a snapshot of another cluster, or one that brings nothing, is refused', async (t) => {
+t.test('rejects a snapshot from another cluster, or one that is not newer', async (t) => {
   const to = await lagging(new MemoryDisk())
   const other = await source(new MemoryDisk(), 'another')
-  await t.rejects(received(to, await chunksOf(other.store)), { code: 'BAD_COPY', message: /of cluster another/ })
+  await t.rejects(received(to, await chunksOf(other.store)), { code: 'BAD_COPY', message: /to cluster another/ })
   const from = await source(new MemoryDisk())
   const chunks = await chunksOf(from.store)
   await to.live(11, 60, 3, true)
-  await t.rejects(received(to, chunks), { code: 'BAD_COPY', message: /as of entry 60/ })
+  await t.rejects(received(to, chunks), { code: 'BAD_COPY', message: /already at 60/ })
   for (const peer of [to, other, from]) await peer.store.close()
 })
 
-t.test('a member does not hand over what is damaged', async (t) => {
+t.test('a member never sends a corrupt or incomplete snapshot', async (t) => {
   const disk = new MemoryDisk()
   const from = await source(disk)
   for (const kind of ['s', 'a']) {
-    // The third segment: the first one's events are trimmed, and not handed over.
+    // Use the third row, because the first segment is trimmed and not sent.
     const [key, value] = disk.rows().filter(([key]) => key[1] === kind.charCodeAt(0))[2]!
     const flipped = Uint8Array.from(value)
     flipped[flipped.length - 1]! ^= 4
@@ -221,7 +221,7 @@ t.test('a member does not hand over what is damaged', async (t) => {
   await from.store.close()
 })
 
-t.test('a vote that is flushed while a snapshot is received stands after it', async (t) => {
+t.test('a vote cast while a snapshot is installed is kept', async (t) => {
   const from = await source(new MemoryDisk())
   const disk = new MemoryDisk()
   const to = await lagging(disk)
@@ -229,7 +229,7 @@ t.test('a vote that is flushed while a snapshot is received stands after it', as
   for (const chunk of await chunksOf(from.store)) await incoming.add(chunk)
   await to.vote(7, 'n3')
   disk.before = (step) => {
-    // Within the switch itself.
+    // Stage a vote while the switch batch is being written.
     if (step.kind === 'commit' && step.puts === 3) to.store.stageHardState({ term: term(8), votedFor: 'n2' })
   }
   const table = new PlainTable('rows')
@@ -245,16 +245,16 @@ t.test('a vote that is flushed while a snapshot is received stands after it', as
   await from.store.close()
 })
 
-t.test('a snapshot of a term that the member has not heard of is not installed', async (t) => {
+t.test("a snapshot from a term above the member's is not installed", async (t) => {
   const from = await source(new MemoryDisk())
   const to = await Peer.formed(new MemoryDisk(), 'n2')
   await t.rejects(received(to, await chunksOf(from.store)))
-  t.match(to.failures, [{ message: /of term 2 came to a log of term 0/ }])
+  t.match(to.failures, [{ message: /has term 2, but this member is still in term 0/ }])
   await to.store.close()
   await from.store.close()
 })
 
-t.test('one that is given up leaves nothing, and another one may be received at once', async (t) => {
+t.test('an aborted snapshot leaves no rows, and another can start immediately', async (t) => {
   const from = await source(new MemoryDisk())
   const chunks = await chunksOf(from.store)
   const disk = new MemoryDisk()
@@ -264,7 +264,7 @@ t.test('one that is given up leaves nothing, and another one may be received at 
   await first.add(chunks[0]!)
   await first.add(chunks[1]!)
   const second = to.store.receiveSnapshot()
-  await t.rejects(first.add(chunks[2]!), { message: /given up/ })
+  await t.rejects(first.add(chunks[2]!), { message: /aborted/ })
   await second.add(chunks[0]!)
   await second.abort()
   await second.abort()
@@ -276,7 +276,7 @@ t.test('one that is given up leaves nothing, and another one may be received at 
   await from.store.close()
 })
 
-t.test('what one that is given up still writes is over before another one begins', async (t) => {
+t.test('a new snapshot waits for the pending writes of an aborted one', async (t) => {
   const from = await source(new MemoryDisk())
   const chunks = await chunksOf(from.store)
   const disk = new MemoryDisk()
@@ -292,7 +292,7 @@ t.test('what one that is given up still writes is over before another one begins
   const { commits } = disk.done
   const second = received(to, chunks)
   for (let n = 0; n < 100; n++) await turn()
-  t.equal(disk.done.commits, commits, 'it waits for the write of the first')
+  t.equal(disk.done.commits, commits, 'the second waits for the write of the first')
   held[0]!()
   await Promise.all([...adding, aborted, second])
   disk.before = () => {}
@@ -303,14 +303,14 @@ t.test('what one that is given up still writes is over before another one begins
   await from.store.close()
 })
 
-t.test('clearing up behind one that was given up never touches what came after it', async (t) => {
+t.test('cleanup after an aborted snapshot never deletes rows of the next one', async (t) => {
   const from = await source(new MemoryDisk())
   const chunks = await chunksOf(from.store)
   const disk = new MemoryDisk()
   const to = await lagging(disk)
   const first = to.store.receiveSnapshot()
   for (const chunk of chunks) await first.add(chunk)
-  // The next look at what is staged takes until the second one stands, or longer than anybody waits.
+  // Delay the next scan until the second snapshot is installed, for at most 200 ms.
   let installed = () => {}
   const slow = Promise.race([
     new Promise<void>((resolve) => {

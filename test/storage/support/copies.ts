@@ -1,11 +1,11 @@
-/** Members with something to hand over, and what came of it at those that received it. */
+/** Fixtures for snapshot tests: a source member, a lagging member, and helpers to transfer a snapshot. */
 import { isDeepStrictEqual } from 'node:util'
 import { type AuditEvent, clusterMs, logIndex, term } from '@leasehold/protocol'
 import type { Disk } from '@leasehold/server/ports'
 import { formDirectory, openStore, type Store } from '@leasehold/server/storage'
 import { allEntries, allEvents, entryOf, eventOf, PlainTable } from './fixtures.js'
 
-/** One member of the cluster: its store, its rows, and how to flush. */
+/** A member's store with one table. */
 export class Peer {
   readonly disk: Disk
   readonly memberId: string
@@ -35,7 +35,7 @@ export class Peer {
     return new Promise((resolve) => this.store.flush(resolve))
   }
 
-  /** Entries `from` to `to`, each with two events and a row, as every member applies them. */
+  /** Appends and applies entries `from` to `to`. Each produces two events and changes a row, deterministically. */
   async live(from: number, to: number, of: number, checkpoint: boolean): Promise<void> {
     for (let index = from; index <= to; index += 1) {
       this.store.stageEntries([entryOf(index, { term: of, salt: `${index}` })])
@@ -53,7 +53,7 @@ export class Peer {
     await this.flush()
   }
 
-  /** What a reader sees of it. */
+  /** Everything that can be read from the store. */
   async seen() {
     const { recovered, audit } = this.store
     const { hardState, checkpointIndex, firstIndex, lastIndex, lastTimeMs, terms, identity } = recovered
@@ -73,8 +73,8 @@ export function eventsOf(index: number): AuditEvent[] {
 }
 
 /**
- * One with a snapshot to hand over: its state is as of entry 60, its audit begins at event 21, and goes on to event 160 within the very
- * segment in which the state ends; its log is at entry 80.
+ * A snapshot source with its checkpoint at entry 60 and its log at entry 80. Its history spans events 21 to 160, and
+ * the checkpoint falls in the middle of a segment.
  */
 export async function source(disk: Disk, clusterId?: string): Promise<Peer> {
   const peer = await Peer.formed(disk, 'n1', clusterId)
@@ -93,7 +93,7 @@ export async function source(disk: Disk, clusterId?: string): Promise<Peer> {
   return peer
 }
 
-/** One that lags: state, log and audit of its own, as of entry 10. */
+/** A lagging member whose state, log and history end at entry 10. */
 export async function lagging(disk: Disk): Promise<Peer> {
   const peer = await Peer.formed(disk, 'n2')
   await peer.vote(1, 'n2')

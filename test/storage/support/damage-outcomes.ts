@@ -1,4 +1,4 @@
-/** What a damaged directory may come to, claimed for damages of every kind: to all its files, before and after a compaction. */
+/** Checks that damage to any file, before or after a compaction, is either harmless or consistently reported. */
 import { existsSync, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -9,7 +9,7 @@ import { compact, judge, type Written, writePristine } from './pristine.js'
 const PLAIN_FILES = /^(side|identity)$|CURRENT$/
 const TIMEOUT = { timeout: 600_000 }
 
-/** Opens a damaged copy twice, and writes to one that is served. Returns what went wrong, and counts what came of it. */
+/** Opens each damaged copy twice, writing to it if it opens. Returns the violations and a count of each outcome. */
 async function endure(copy: string, pristine: string, written: Written, damages: readonly Damage[]) {
   const wrong: string[] = []
   const verdicts: Record<string, number> = {}
@@ -26,7 +26,7 @@ async function endure(copy: string, pristine: string, written: Written, damages:
   return { wrong, verdicts }
 }
 
-/** Of more than a thousand damages that `seed` decides, every `nth` is done. */
+/** Generates over a thousand corruptions from `seed`, and tests every `nth`. */
 export async function endureDamages(seed: number, nth: number): Promise<void> {
   const root = mkdtempSync(join(existsSync('/dev/shm') ? '/dev/shm' : tmpdir(), 'leasehold-damage-'))
   t.setTimeout(TIMEOUT.timeout)
@@ -36,7 +36,7 @@ export async function endureDamages(seed: number, nth: number): Promise<void> {
   copyDirectory(mixed, compacted)
   await compact(compacted)
   const writtenSmall = await writePristine(small, seed, { rounds: 2, flushes: 1 })
-  t.test('the pristine directories are what the claims are about', async (t) => {
+  t.test('the pristine directories have the expected files and size', async (t) => {
     const names = filesOf(mixed).map(({ file }) => file)
     for (const pattern of [/\.ldb$/, /\.log$/, /MANIFEST/, /CURRENT$/, /^identity$/, /^side$/]) {
       t.ok(
@@ -60,7 +60,7 @@ export async function endureDamages(seed: number, nth: number): Promise<void> {
     ['any file truncated or deleted after a compaction', compacted, written, cuts(compacted, seed)],
   ]
   for (const [what, pristine, content, all] of claims) {
-    t.test(`${what} is recovered from exactly, or refused for good`, TIMEOUT, async (t) => {
+    t.test(`${what} is recovered from exactly, or rejected consistently`, TIMEOUT, async (t) => {
       const damages = all.filter((_, at) => at % nth === 0)
       const { wrong, verdicts } = await endure(join(root, 'copy'), pristine, content, damages)
       t.same(wrong, [], `seed ${seed}`)

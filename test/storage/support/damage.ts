@@ -1,6 +1,6 @@
 /**
- * Damaging data directories on purpose: which damages there are, how one is done to a copy, and what may come of it. Seeded, so
- * that a failure can be repeated. Only closed directories are copied: opening a LOCK file again would drop its lock.
+ * Generates seeded file corruptions and applies them to copies of a data directory. Copy only closed directories:
+ * opening and closing the LOCK file would release its lock.
  */
 import {
   copyFileSync,
@@ -14,7 +14,7 @@ import {
 } from 'node:fs'
 import { dirname, join } from 'node:path'
 
-/** One damage to one file, named by its path within the directory. */
+/** One corruption of one file. `file` is relative to the data directory. */
 export type Damage =
   | { readonly kind: 'flip'; readonly file: string; readonly at: number; readonly mask: number }
   | { readonly kind: 'truncate'; readonly file: string; readonly length: number }
@@ -31,7 +31,7 @@ export function seeded(seed: number): () => number {
   }
 }
 
-/** All files below a directory with their sizes, the same order every time. */
+/** All files under a directory with their sizes, sorted by path. */
 export function filesOf(path: string, below = ''): { file: string; bytes: number }[] {
   const found: { file: string; bytes: number }[] = []
   for (const entry of readdirSync(join(path, below), { withFileTypes: true })) {
@@ -42,7 +42,7 @@ export function filesOf(path: string, below = ''): { file: string; bytes: number
   return found.sort((a, b) => (a.file < b.file ? -1 : 1))
 }
 
-/** `count` flipped bytes over all files: each file its share by size, and a few at least. */
+/** About `count` byte flips, spread over the files by size, with at least 8 per file. */
 export function flips(path: string, count: number, seed: number): Damage[] {
   const random = seeded(seed)
   const files = filesOf(path).filter(({ bytes }) => bytes > 0)
@@ -56,7 +56,7 @@ function flip(file: string, at: number, random: () => number): Damage {
   return { kind: 'flip', file, at: Math.floor(at), mask: 1 + Math.floor(random() * 255) }
 }
 
-/** Every byte of the files whose names match. */
+/** One flip for every byte of the matching files. */
 export function everyByte(path: string, files: RegExp, seed: number): Damage[] {
   const random = seeded(seed)
   const matching = filesOf(path).filter(({ file }) => files.test(file))
@@ -80,7 +80,7 @@ export function copyDirectory(from: string, to: string): void {
   }
 }
 
-/** Makes a damaged copy; what stood at `to` is removed. */
+/** Replaces `to` with a damaged copy of `from`. */
 export function damagedCopy(from: string, to: string, damage: Damage): void {
   rmSync(to, { recursive: true, force: true })
   copyDirectory(from, to)

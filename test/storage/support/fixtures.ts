@@ -1,4 +1,4 @@
-/** What the tests of storage share: a table to store, made-up entries and events, and a model of what was written. */
+/** Shared fixtures of the storage tests: a simple table, and synthetic entries and events. */
 import {
   type AuditEvent,
   auditSeq,
@@ -20,7 +20,7 @@ export interface PlainRow {
   value: string
 }
 
-/** A table of texts. */
+/** A table of strings. */
 export class PlainTable implements StoredTable<PlainRow> {
   readonly name: string
   readonly #rows = new Map<string, PlainRow>()
@@ -61,7 +61,7 @@ export class PlainTable implements StoredTable<PlainRow> {
     return [row.value]
   }
   load(key: string, fields: readonly unknown[], saved: number): void {
-    if (typeof fields[0] !== 'string') throw new Error('a text is expected')
+    if (typeof fields[0] !== 'string') throw new Error('expected a string')
     this.#rows.set(key, { value: fields[0], saved })
   }
   rows(): IterableIterator<readonly [string, PlainRow]> {
@@ -75,7 +75,7 @@ export class PlainTable implements StoredTable<PlainRow> {
 
 export const IDENTITY = { clusterId: 'cluster-1', memberId: 'n1', directoryId: 'directory-1' }
 
-/** An entry with commands whose content follows from `salt`. */
+/** An entry whose commands are derived from `salt`. */
 export function entryOf(index: number, options: { term?: number; commands?: number; salt?: string } = {}): Entry {
   const { salt = '', commands = 1 } = options
   return {
@@ -113,7 +113,7 @@ export function eventOf(seq: number, name = `lease/${seq % 7}`): AuditEvent {
   }
 }
 
-/** Opens a formed disk; a failed write rejects what waits for it. */
+/** Opens a bootstrapped disk. A failed write rejects the pending `flush`. */
 export async function openOn(disk: Disk, tables: readonly StoredTable[] = []) {
   const failures: Error[] = []
   let failed: (error: Error) => void = () => {}

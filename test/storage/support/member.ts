@@ -1,7 +1,7 @@
 /**
- * A member in small: entries go into the log, are applied once they are durable, and applying changes a table and brings
- * forth events, as a function of the entry alone. Beside it stands the truth, in plain arrays, and what of it was
- * durable at the last flush; a restart has to bring exactly that back.
+ * A miniature member for model-based tests. It appends entries and applies them once durable; each entry
+ * deterministically changes a table and produces events. A model records what was durable at the last flush, and a
+ * restart must recover exactly that.
  */
 import { isDeepStrictEqual } from 'node:util'
 import { type AuditEvent, auditSeq, type ChainedEvent, clusterMs, logIndex, term } from '@leasehold/protocol'
@@ -12,7 +12,7 @@ import { allEntries, allEvents, entryOf, eventOf, openOn, PlainTable } from './f
 
 const NAMES = 5
 
-/** What a restart has to bring back. */
+/** The state that a restart must recover. */
 export interface Durable {
   readonly log: readonly Entry[]
   readonly first: number
@@ -39,10 +39,10 @@ export class Member {
   #store!: Store
   #flush!: () => Promise<void>
   #applied = 0
-  /** The last entry that was ever applied, before restarts, too: it is committed, whether or not it must be applied again. */
+  /** The highest entry ever applied, across restarts. It is committed even if it has to be replayed. */
   #committed = 0
   #seq = 0
-  /** The truth. Events are those of the entries as they stand in the log. */
+  /** The model log. The expected events are derived from it. */
   readonly log: Entry[] = []
   #first = 1
   #checkpoint = 0
@@ -79,14 +79,14 @@ export class Member {
     this.#store.stageEntries(entries)
   }
 
-  /** Entries as they mostly go: appended, made durable, applied. */
+  /** The usual path: append, flush, apply. */
   async work(entries: number, commands: number): Promise<void> {
     this.append(entries, commands)
     await this.flush()
     this.apply(entries)
   }
 
-  /** Replaces the last entries that are not committed, as a lost election does. */
+  /** Overwrites the last uncommitted entries, as a new leader would. */
   replace(count: number): void {
     const from = Math.max(this.#committed, this.log.length - count) + 1
     if (from > this.log.length) return
@@ -159,7 +159,7 @@ export class Member {
     }
   }
 
-  /** Ends, whatever is staged is lost, and opens again. */
+  /** Closes the store, discarding staged changes, reopens it, and returns any difference from the model. */
   async restart(): Promise<string | null> {
     await this.#store.close()
     const { log, first, checkpoint, auditFirst, term, vote } = this.durable
@@ -174,7 +174,7 @@ export class Member {
     return this.compare(this.durable)
   }
 
-  /** What differs from `durable`, or null. Entries below the checkpoint may have been dropped, for they are damaged. */
+  /** Describes any difference from `durable`. Corrupt entries below the checkpoint may have been dropped. */
   async compare(durable: Durable): Promise<string | null> {
     const { recovered, audit } = this.#store
     const { log, checkpoint, term, vote } = durable
@@ -192,14 +192,14 @@ export class Member {
     const { auditFirst, auditLast } = durable
     const wanted = { first, last: log.length, checkpoint, term, vote, auditFirst, auditLast }
     if (!isDeepStrictEqual(found, wanted)) return `found ${JSON.stringify(found)}, wanted ${JSON.stringify(wanted)}`
-    if (!isDeepStrictEqual(this.#table.content(), stateOf(log.slice(0, checkpoint)))) return 'other rows'
-    if (!isDeepStrictEqual(await allEntries(this.#store), log.slice(first - 1))) return 'other entries'
+    if (!isDeepStrictEqual(this.#table.content(), stateOf(log.slice(0, checkpoint)))) return 'wrong rows'
+    if (!isDeepStrictEqual(await allEntries(this.#store), log.slice(first - 1))) return 'wrong entries'
     return this.compareAudit(eventsOf(log).slice(auditFirst - 1, auditLast))
   }
 
   async compareAudit(wanted: readonly AuditEvent[]): Promise<string | null> {
     const all = await allEvents(this.#store, {}, 7)
-    if (!isDeepStrictEqual(all.map(bare), wanted)) return 'other events'
+    if (!isDeepStrictEqual(all.map(bare), wanted)) return 'wrong events'
     for (const [at, event] of all.entries()) {
       if (at > 0 && event.previousHash !== all[at - 1]!.hash) return `the chain breaks at ${event.seq}`
     }
@@ -212,7 +212,7 @@ export class Member {
           all.filter((event) => event.name === name),
         )
       )
-        return `another history of ${name}`
+        return `wrong history of ${name}`
     }
     const prefixed = await allEvents(this.#store, { prefix: 'name/1' }, 3)
     return isDeepStrictEqual(
@@ -220,11 +220,11 @@ export class Member {
       all.filter((event) => event.name.startsWith('name/1')),
     )
       ? null
-      : 'another history of a prefix'
+      : 'wrong history of a prefix'
   }
 }
 
-/** Opens what a crash or damage has left. Returns null where it is one of these moments, exactly. Throws what opening throws. */
+/** Opens a crashed or damaged disk. Returns null if it matches one of the candidates exactly. Open errors propagate. */
 export async function judged(disk: () => Disk, moments: readonly Durable[]): Promise<string | null> {
   const wrong: string[] = []
   for (const moment of moments) {
@@ -242,7 +242,7 @@ export async function judged(disk: () => Disk, moments: readonly Durable[]): Pro
   return wrong.join('; ')
 }
 
-/** Tells the entry that brought it forth: another entry in its place brings forth another event. */
+/** Builds an event that identifies its entry, so that an overwritten entry produces a different one. */
 function madeEvent(entry: Entry, seq: number): AuditEvent {
   return { ...eventOf(seq, `name/${(seq * 7) % NAMES}`), term: entry.term, holder: `holder-${entry.index}` }
 }

@@ -1,4 +1,4 @@
-/** A directory of known content, written through the real Store, and the judgement of what comes back from a damaged copy. */
+/** Writes a directory of known content through the real Store, and checks what a damaged copy of it returns. */
 
 import { join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
@@ -19,14 +19,14 @@ export interface Written {
 
 const FULL = { rounds: 5, flushes: 8 }
 
-/** Text that no compression shrinks. */
+/** Incompressible text. */
 function noise(random: () => number, length: number): string {
   const bytes = Buffer.alloc(Math.ceil((length * 3) / 4))
   for (let at = 0; at < bytes.length; at += 1) bytes[at] = random() * 256
   return bytes.toString('base64').slice(0, length)
 }
 
-/** Writes the directory in several runs of the process, so that it has sorted tables and a log. */
+/** Writes the directory over several reopens, so that it has both sorted tables and a write-ahead log. */
 export async function writePristine(path: string, seed: number, { rounds, flushes } = FULL): Promise<Written> {
   const random = seeded(seed)
   await formed(new LevelDisk(path)).then((disk) => disk.close())
@@ -77,15 +77,15 @@ export async function compact(path: string): Promise<void> {
 }
 
 export interface Judgement {
-  /** What opening a directory came to: `exact`, `audit` (AUDIT_CORRUPT in a page), a refusal's code, `wrong` or `error`. */
+  /** `exact`, `audit` (a page failed with AUDIT_CORRUPT), a StorageError code, `wrong` or `error`. */
   readonly verdict: string
-  /** What was wrong. */
+  /** Describes the violation, if any. */
   readonly wrong: string | null
-  /** What stands there afterwards. */
+  /** The directory's expected content afterwards. */
   readonly left: Written
 }
 
-/** Judges what opening a directory brings back. Where it is served, it is written to as well, as every start of a server does. */
+/** Opens a directory and compares it with `written`. If it opens, also writes to it, as every server start does. */
 export async function judge(path: string, written: Written): Promise<Judgement> {
   const refused = (verdict: string, wrong: string | null): Judgement => ({ verdict, wrong, left: written })
   const tables = Object.keys(written.tables).map((name) => new PlainTable(name))
@@ -94,7 +94,7 @@ export async function judge(path: string, written: Written): Promise<Judgement> 
     opened = await openOn(new LevelDisk(path), tables)
   } catch (error) {
     if (error instanceof StorageError) return refused(error.code, null)
-    return refused('error', `not a refusal: ${error}`)
+    return refused('error', `not a StorageError: ${error}`)
   }
   try {
     const found = await judgeOpened(opened.store, tables, written)
@@ -110,17 +110,17 @@ type Verdict = Omit<Judgement, 'left'>
 
 async function judgeOpened(store: Store, tables: readonly PlainTable[], written: Written): Promise<Verdict> {
   const content = Object.fromEntries(tables.map((table) => [table.name, table.content()]))
-  if (!isDeepStrictEqual(content, written.tables)) return { verdict: 'wrong', wrong: 'other state' }
+  if (!isDeepStrictEqual(content, written.tables)) return { verdict: 'wrong', wrong: 'wrong state' }
   const { hardState, lastIndex, firstIndex } = store.recovered
-  if (hardState.term !== written.term) return { verdict: 'wrong', wrong: 'other term' }
-  if (lastIndex !== written.entries.length) return { verdict: 'wrong', wrong: 'other end of the log' }
+  if (hardState.term !== written.term) return { verdict: 'wrong', wrong: 'wrong term' }
+  if (lastIndex !== written.entries.length) return { verdict: 'wrong', wrong: 'wrong last index' }
   if (!isDeepStrictEqual(await allEntries(store), written.entries.slice(firstIndex - 1))) {
-    return { verdict: 'wrong', wrong: 'other entries' }
+    return { verdict: 'wrong', wrong: 'wrong entries' }
   }
   return judgeAudit(written, (query) => allEvents(store, query))
 }
 
-/** A new term, and its first entry. */
+/** Writes a new term and its first entry. */
 async function writeOn({ store, flush }: Awaited<ReturnType<typeof openOn>>, written: Written): Promise<Written> {
   const next = written.term + 1
   const entry = entryOf(written.entries.length + 1, { term: next })
@@ -141,7 +141,7 @@ async function judgeAudit(
       (event) => (query.name ?? event.name) === event.name && event.name.startsWith(query.prefix ?? ''),
     )
     try {
-      if (!isDeepStrictEqual(await read(query), wanted)) return { verdict: 'wrong', wrong: 'other events' }
+      if (!isDeepStrictEqual(await read(query), wanted)) return { verdict: 'wrong', wrong: 'wrong events' }
     } catch (error) {
       if ((error as ProtocolError).code !== 'AUDIT_CORRUPT') throw error
       verdict = 'audit'
