@@ -3,6 +3,7 @@
 export { type RefusalCode, StorageError } from './errors.js'
 export { crc32c } from './format/crc32c.js'
 export { IDENTITY_FILE, OWNER_FILE, SIDE_FILE, SWITCHING_FILE, VOLUME_NAME } from './format/files.js'
+export type { Identity } from './format/identity.js'
 export { packRows } from './format/packed-rows.js'
 export { HEADROOM, Headroom } from './free-space.js'
 export { type DiskHook, type DiskStep, diskError, MemoryDisk } from './memory/memory-disk.js'
