@@ -39,16 +39,16 @@ export class LevelBytes {
   }
 
   /** Skips a length-prefixed byte string. */
-  skipCounted(): void {
+  skipLengthPrefixed(): void {
     this.skip(this.varint())
   }
 }
 
 /** Whether the four bytes at `checksumAt` are the masked checksum of `bytes[from, to)`. */
-export function isChecked(bytes: Uint8Array, from: number, to: number, where: number): boolean {
+export function checksumMatches(bytes: Uint8Array, from: number, to: number, checksumAt: number): boolean {
   const checksum = crc32c(bytes, from, to)
   const masked = (((checksum >>> 15) | (checksum << 17)) + MASK_DELTA) | 0
-  return masked === (u32(bytes, where) | 0)
+  return masked === (u32(bytes, checksumAt) | 0)
 }
 
 /** Reads a little-endian 32-bit integer. */

@@ -9,14 +9,14 @@ import { join } from 'node:path'
 import { promisify } from 'node:util'
 import type { Disk, Slots, Volume } from '../ports/index.js'
 import { OWNER_FILE, StorageError, VOLUME_NAME } from '../storage/index.js'
-import { diskRefusal, unlessMissing } from './errors.js'
+import { translateError, unlessMissing } from './errors.js'
 import { isLocked } from './lock.js'
-import { makeFolder } from './make-directory.js'
+import { makeDirectory } from './make-directory.js'
 import { verifyTables } from './verify-tables.js'
 import { LevelVolume } from './volume.js'
 
 /** Real paths of the directories that this process has open. */
-const taken = new Set<string>()
+const openPaths = new Set<string>()
 
 /** Suffix of a file that is being replaced. One left behind by a crash is ignored. */
 const TEMPORARY = '.tmp'
@@ -33,9 +33,9 @@ export class LevelDisk implements Disk {
   }
 
   async openVolume(options: { create: boolean; salvage?: boolean }): Promise<Volume> {
-    return guarded(this.path, async () => {
+    return withStorageErrors(this.path, async () => {
       const path = join(this.path, VOLUME_NAME)
-      if (options.create) await makeFolder(path)
+      if (options.create) await makeDirectory(path)
       const current = await exists(join(path, 'CURRENT'))
       if (options.create && current) throw new StorageError('EXISTS', `${this.path} already contains a volume.`)
       if (!options.create && !current) {
@@ -52,7 +52,7 @@ export class LevelDisk implements Disk {
         })
       } catch (error) {
         this.#release()
-        throw await this.#withOwnerPid(diskRefusal(error, this.path))
+        throw await this.#withOwnerPid(translateError(error, this.path))
       }
       // Best effort: the owner file only supplies the pid for IN_USE messages.
       await writeFile(join(this.path, OWNER_FILE), `${process.pid}\n`).catch(() => {})
@@ -63,35 +63,35 @@ export class LevelDisk implements Disk {
   /** Marks the directory as open in this process. */
   async #claim(): Promise<void> {
     const real = await realpath(this.path)
-    if (taken.has(real)) {
+    if (openPaths.has(real)) {
       throw new StorageError('IN_USE', `The data directory ${this.path} is already open in this process.`)
     }
-    taken.add(real)
+    openPaths.add(real)
     this.#claimedPath = real
   }
 
   #release(): void {
-    if (this.#claimedPath !== null) taken.delete(this.#claimedPath)
+    if (this.#claimedPath !== null) openPaths.delete(this.#claimedPath)
     this.#claimedPath = null
     this.#volume = null
   }
 
   /** Adds the owner's pid to an IN_USE error, if the owner file has one. */
-  async #withOwnerPid(refusal: StorageError): Promise<StorageError> {
-    if (refusal.code !== 'IN_USE') return refusal
+  async #withOwnerPid(error: StorageError): Promise<StorageError> {
+    if (error.code !== 'IN_USE') return error
     const owner = await readFile(join(this.path, OWNER_FILE), 'utf8').catch(() => '')
-    if (!/^\d+\n$/.test(owner)) return refusal
-    const found = `The data directory ${this.path} is in use by process ${owner.trim()}.`
-    return new StorageError('IN_USE', found, { cause: refusal })
+    if (!/^\d+\n$/.test(owner)) return error
+    const detail = `The data directory ${this.path} is in use by process ${owner.trim()}.`
+    return new StorageError('IN_USE', detail, { cause: error })
   }
 
   readFile(name: string): Promise<Uint8Array | null> {
-    return guarded(this.path, () => unlessMissing(readFile(join(this.path, name))))
+    return withStorageErrors(this.path, () => unlessMissing(readFile(join(this.path, name))))
   }
 
   replaceFile(name: string, bytes: Uint8Array): Promise<void> {
-    return guarded(this.path, async () => {
-      await makeFolder(this.path)
+    return withStorageErrors(this.path, async () => {
+      await makeDirectory(this.path)
       const path = join(this.path, name)
       const file = await open(`${path}${TEMPORARY}`, 'w', 0o600)
       try {
@@ -111,7 +111,7 @@ export class LevelDisk implements Disk {
   }
 
   openSlots(name: string, options: { create: boolean; initial: Uint8Array }): Promise<Slots> {
-    return guarded(this.path, async () => {
+    return withStorageErrors(this.path, async () => {
       const path = join(this.path, name)
       if (!(await exists(path))) {
         if (!options.create) throw new StorageError('MISSING_FILES', `${path} is missing.`)
@@ -122,14 +122,14 @@ export class LevelDisk implements Disk {
   }
 
   list(): Promise<string[]> {
-    return guarded(this.path, async () => {
+    return withStorageErrors(this.path, async () => {
       const names = (await unlessMissing(readdir(this.path))) ?? []
       return names.filter((name) => !name.endsWith(TEMPORARY)).sort()
     })
   }
 
   freeBytes(): Promise<number> {
-    return guarded(this.path, async () => {
+    return withStorageErrors(this.path, async () => {
       const { bavail, bsize } = await statfs(this.path)
       return bavail * bsize
     })
@@ -146,7 +146,7 @@ async function openSlots(path: string, directory: string): Promise<Slots> {
   let closed = false
   return {
     read: () =>
-      guarded(directory, async () => {
+      withStorageErrors(directory, async () => {
         const bytes = Buffer.alloc((await stat(path)).size)
         const { bytesRead } = await fs.read(fd, bytes, 0, bytes.length, 0)
         return bytes.subarray(0, bytesRead)
@@ -156,9 +156,9 @@ async function openSlots(path: string, directory: string): Promise<Slots> {
         const count = writeSync(fd, bytes, 0, bytes.length, offset)
         if (count !== bytes.length) throw new Error(`only ${count} of ${bytes.length} bytes were written to ${path}`)
       } catch (error) {
-        throw diskRefusal(error, directory)
+        throw translateError(error, directory)
       }
-      return sync ? guarded(directory, () => fs.fdatasync(fd)) : null
+      return sync ? withStorageErrors(directory, () => fs.fdatasync(fd)) : null
     },
     close: async () => {
       if (closed) return
@@ -173,10 +173,10 @@ async function exists(path: string): Promise<boolean> {
 }
 
 /** Runs `work` and translates any system error into a StorageError. */
-async function guarded<T>(path: string, work: () => Promise<T>): Promise<T> {
+async function withStorageErrors<T>(path: string, work: () => Promise<T>): Promise<T> {
   try {
     return await work()
   } catch (error) {
-    throw diskRefusal(error, path)
+    throw translateError(error, path)
   }
 }

@@ -2,7 +2,7 @@
 import { type RefusalCode, StorageError } from '../storage/index.js'
 
 /** Patterns for errno codes and LevelDB messages. The first match wins. */
-const MEANINGS: readonly [RegExp, RefusalCode, string][] = [
+const ERROR_PATTERNS: readonly [RegExp, RefusalCode, string][] = [
   [/LEVEL_LOCKED/, 'IN_USE', 'is in use by another process'],
   [/ENOSPC|EDQUOT|No space left|Disk quota/, 'DISK_FULL', 'is on a disk that is full'],
   [/EACCES|EPERM|EROFS|Permission denied|Read-only|not permitted/, 'READ_ONLY', 'cannot be written'],
@@ -14,11 +14,11 @@ const MEANINGS: readonly [RegExp, RefusalCode, string][] = [
 ]
 
 /** Converts an error from the data directory at `path`. A StorageError is returned unchanged. */
-export function diskRefusal(error: unknown, path: string): StorageError {
+export function translateError(error: unknown, path: string): StorageError {
   if (error instanceof StorageError) return error
   const { text, reason } = describe(error)
-  const meaning = MEANINGS.find(([pattern]) => pattern.test(text))
-  const [code, what] = meaning ? [meaning[1], meaning[2]] : (['DISK_FAILED', 'could not be used'] as const)
+  const match = ERROR_PATTERNS.find(([pattern]) => pattern.test(text))
+  const [code, what] = match ? [match[1], match[2]] : (['DISK_FAILED', 'could not be used'] as const)
   return new StorageError(code, `The data directory ${path} ${what} (${reason}).`, { cause: error })
 }
 

@@ -9,14 +9,14 @@ import { join } from 'node:path'
 export async function isLocked(path: string): Promise<boolean> {
   try {
     const { dev, ino } = await stat(join(path, 'LOCK'), { bigint: true })
-    return listed(await readFile('/proc/locks', 'utf8'), dev, ino)
+    return hasWriteLock(await readFile('/proc/locks', 'utf8'), dev, ino)
   } catch {
     return false
   }
 }
 
 /** Parses proc(5) lines such as `1: POSIX  ADVISORY  WRITE 17394 fe:00:2213034 0 EOF`. Waiters are marked `->`. */
-function listed(locks: string, dev: bigint, ino: bigint): boolean {
+function hasWriteLock(locks: string, dev: bigint, ino: bigint): boolean {
   const major = ((dev >> 8n) & 0xfffn) | ((dev >> 32n) & ~0xfffn)
   const minor = (dev & 0xffn) | ((dev >> 12n) & ~0xffn)
   const file = ` ${twoDigits(major)}:${twoDigits(minor)}:${ino} `

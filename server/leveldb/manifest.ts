@@ -2,7 +2,7 @@
  * Reads the set of live tables from a LevelDB manifest (doc/log_format.md; tags from db/version_edit.cc). A crash can
  * leave other, half-written tables in the directory. LevelDB deletes those, so they must not be verified.
  */
-import { isChecked, LevelBytes } from './bytes.js'
+import { checksumMatches, LevelBytes } from './bytes.js'
 
 const BLOCK_BYTES = 32_768
 const HEAD_BYTES = 7
@@ -36,7 +36,7 @@ export function liveTables(manifest: Uint8Array): ReadonlyMap<number, number> {
 }
 
 function* records(log: Uint8Array): Generator<Uint8Array> {
-  let parts: Uint8Array[] = []
+  let fragments: Uint8Array[] = []
   for (let at = 0; at + HEAD_BYTES <= log.length; ) {
     const left = BLOCK_BYTES - (at % BLOCK_BYTES)
     if (left < HEAD_BYTES) {
@@ -46,10 +46,10 @@ function* records(log: Uint8Array): Generator<Uint8Array> {
     const length = log[at + 4]! | (log[at + 5]! << 8)
     const type = log[at + 6]!
     const end = at + HEAD_BYTES + length
-    if (length + HEAD_BYTES > left || end > log.length || !isChecked(log, at + 6, end, at)) return
-    if (type === FULL || type === FIRST) parts = []
-    parts.push(log.subarray(at + HEAD_BYTES, end))
-    if (type === FULL || type === LAST) yield Buffer.concat(parts)
+    if (length + HEAD_BYTES > left || end > log.length || !checksumMatches(log, at + 6, end, at)) return
+    if (type === FULL || type === FIRST) fragments = []
+    fragments.push(log.subarray(at + HEAD_BYTES, end))
+    if (type === FULL || type === LAST) yield Buffer.concat(fragments)
     at = end
   }
 }
@@ -61,7 +61,7 @@ function applyEdit(record: Uint8Array, tables: Map<number, number>): void {
     const tag = bytes.varint()
     switch (tag) {
       case TAG.comparator:
-        bytes.skipCounted()
+        bytes.skipLengthPrefixed()
         break
       case TAG.logNumber:
       case TAG.nextFile:
@@ -71,7 +71,7 @@ function applyEdit(record: Uint8Array, tables: Map<number, number>): void {
         break
       case TAG.compactPointer:
         bytes.varint()
-        bytes.skipCounted()
+        bytes.skipLengthPrefixed()
         break
       case TAG.deletedFile:
         bytes.varint()
@@ -80,8 +80,8 @@ function applyEdit(record: Uint8Array, tables: Map<number, number>): void {
       case TAG.newFile:
         bytes.varint()
         tables.set(bytes.varint(), bytes.varint())
-        bytes.skipCounted()
-        bytes.skipCounted()
+        bytes.skipLengthPrefixed()
+        bytes.skipLengthPrefixed()
         break
       default:
         throw new RangeError(`tag ${tag} is unknown`)

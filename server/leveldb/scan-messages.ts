@@ -5,7 +5,7 @@
 import type { PackedRows } from '../ports/index.js'
 
 /** The range to scan. Both threads must open the LevelDB under exactly the same path. */
-export interface Reading {
+export interface ScanRequest {
   readonly path: string
   /** Key bounds as strings: `gte <= key < lt`. */
   readonly gte: string
@@ -18,24 +18,24 @@ export interface Reading {
 export const CHUNKS_AHEAD = 4
 
 /** Sent to the worker: `more` when a chunk has been consumed, `stop` to cancel the scan. */
-export type Wish = 'more' | 'stop'
+export type WorkerCommand = 'more' | 'stop'
 
 /** Sent by the worker. A scan is complete only if its last message is `end`. */
-export type Word = { readonly rows: PackedRows } | { readonly end: true } | { readonly failure: Failure }
+export type WorkerMessage = { readonly rows: PackedRows } | { readonly end: true } | { readonly failure: SerializedError }
 
-export interface Failure {
+export interface SerializedError {
   readonly code: string | undefined
   readonly message: string
-  readonly cause: Failure | null
+  readonly cause: SerializedError | null
 }
 
-export function failureOf(error: unknown): Failure {
+export function serializeError(error: unknown): SerializedError {
   if (!(error instanceof Error)) return { code: undefined, message: String(error), cause: null }
   const { code, message, cause } = error as NodeJS.ErrnoException
-  return { code, message, cause: cause instanceof Error ? failureOf(cause) : null }
+  return { code, message, cause: cause instanceof Error ? serializeError(cause) : null }
 }
 
-export function errorOf({ code, message, cause }: Failure): Error {
-  const error = new Error(message, cause === null ? {} : { cause: errorOf(cause) })
+export function deserializeError({ code, message, cause }: SerializedError): Error {
+  const error = new Error(message, cause === null ? {} : { cause: deserializeError(cause) })
   return code === undefined ? error : Object.assign(error, { code })
 }

@@ -6,22 +6,22 @@ import { parentPort, workerData } from 'node:worker_threads'
 import { Level } from 'level'
 import type { Value } from '../ports/index.js'
 import { packRows } from '../storage/index.js'
-import { CHUNKS_AHEAD, failureOf, type Reading, type Wish, type Word } from './scan-messages.js'
+import { CHUNKS_AHEAD, serializeError, type ScanRequest, type WorkerCommand, type WorkerMessage } from './scan-messages.js'
 
 const port = parentPort!
-let allowed = CHUNKS_AHEAD
+let credits = CHUNKS_AHEAD
 let stopped = false
 let wake = () => {}
-port.on('message', (wish: Wish) => {
-  if (wish === 'stop') stopped = true
-  else allowed += 1
+port.on('message', (command: WorkerCommand) => {
+  if (command === 'stop') stopped = true
+  else credits += 1
   wake()
 })
 
-const say = (word: Word, transferred: ArrayBuffer[] = []): void => port.postMessage(word, transferred)
+const send = (message: WorkerMessage, transferred: ArrayBuffer[] = []): void => port.postMessage(message, transferred)
 
 /** Resolves to true if the whole range was read, or to false if the scan was canceled. */
-async function read({ path, gte, lt, chunkRows, chunkBytesMax }: Reading): Promise<boolean> {
+async function read({ path, gte, lt, chunkRows, chunkBytesMax }: ScanRequest): Promise<boolean> {
   const database = new Level<string, Value>(path, { multithreading: true, createIfMissing: false })
   await database.open()
   try {
@@ -35,20 +35,20 @@ async function read({ path, gte, lt, chunkRows, chunkBytesMax }: Reading): Promi
       // Read ahead while this chunk is packed and consumed. A canceled scan never awaits the result.
       next = iterator.nextv(chunkRows)
       next.catch(() => {})
-      while (allowed === 0 && !stopped) await new Promise<void>((resolve) => (wake = resolve))
+      while (credits === 0 && !stopped) await new Promise<void>((resolve) => (wake = resolve))
       if (stopped) return false
-      allowed -= 1
+      credits -= 1
       const rows = packRows(found)
-      say({ rows }, [rows.bytes.buffer as ArrayBuffer, rows.ends.buffer as ArrayBuffer])
+      send({ rows }, [rows.bytes.buffer as ArrayBuffer, rows.ends.buffer as ArrayBuffer])
     }
   } finally {
     await database.close()
   }
 }
 
-read(workerData as Reading)
+read(workerData as ScanRequest)
   .then(
-    (all) => all && say({ end: true }),
-    (error: unknown) => say({ failure: failureOf(error) }),
+    (all) => all && send({ end: true }),
+    (error: unknown) => send({ failure: serializeError(error) }),
   )
   .finally(() => port.close())

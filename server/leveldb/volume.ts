@@ -3,7 +3,7 @@ import { dirname } from 'node:path'
 import { Level } from 'level'
 import type { Key, PackedRows, Value, Volume, VolumeBatch, VolumeRange, VolumeView } from '../ports/index.js'
 import { packRows } from '../storage/index.js'
-import { diskRefusal } from './errors.js'
+import { translateError } from './errors.js'
 import { WorkerScan } from './worker-scan.js'
 
 const MIB = 1_048_576
@@ -30,7 +30,7 @@ type Database = Level<Uint8Array, Uint8Array> & {
 }
 
 /** Reads from `snapshot` if it is set, and from the current state otherwise. */
-type Moment = { readonly snapshot?: ReturnType<Database['snapshot']> }
+type ReadOptions = { readonly snapshot?: ReturnType<Database['snapshot']> }
 /** Key encoding and range of a scan. */
 interface Bounds<K> {
   readonly keyEncoding: 'view' | 'utf8'
@@ -46,7 +46,7 @@ const AHEAD_ROWS = 256
 /** Maximum number of bytes that a scan buffers. */
 const SCAN_BYTES_MAX = 4 * MIB
 /** Smallest range, in bytes on disk, that is worth the cost of starting a worker thread. */
-const APART_BYTES_MIN = 2 * MIB
+const WORKER_BYTES_MIN = 2 * MIB
 
 /** Callbacks that run just before and just after the volume releases its lock. */
 export interface VolumeHooks {
@@ -101,40 +101,40 @@ export class LevelVolume implements Volume {
   async *#scanPacked(range: VolumeRange, keys: Bounds<string>): AsyncGenerator<PackedRows> {
     try {
       const bytes = await this.#database.approximateSize(range.from, range.to, { keyEncoding: 'view' })
-      if (bytes >= APART_BYTES_MIN) yield* this.#scanInWorker(range, keys)
+      if (bytes >= WORKER_BYTES_MIN) yield* this.#scanInWorker(range, keys)
       else for await (const rows of this.#scan<string>(range, keys, {})) yield packRows(rows)
     } catch (error) {
-      throw diskRefusal(error, this.#path)
+      throw translateError(error, this.#path)
     }
   }
 
   async *#scanInWorker({ chunkRows = SCAN_ROWS }: VolumeRange, { gte, lt }: Bounds<string>): AsyncGenerator<PackedRows> {
     if (this.#closing !== null) throw new Error('the volume is closed')
     const path = this.#database.location
-    const reading = new WorkerScan({ path, gte, lt, chunkRows, chunkBytesMax: SCAN_BYTES_MAX })
-    this.#workerScans.add(reading)
+    const scan = new WorkerScan({ path, gte, lt, chunkRows, chunkBytesMax: SCAN_BYTES_MAX })
+    this.#workerScans.add(scan)
     try {
-      yield* reading.rows()
+      yield* scan.rows()
     } finally {
-      await reading.close()
-      this.#workerScans.delete(reading)
+      await scan.close()
+      this.#workerScans.delete(scan)
     }
   }
 
-  async #get(key: Key, at: Moment): Promise<Value | undefined> {
+  async #get(key: Key, readOptions: ReadOptions): Promise<Value | undefined> {
     try {
-      return await this.#database.get(key, at)
+      return await this.#database.get(key, readOptions)
     } catch (error) {
-      throw diskRefusal(error, this.#path)
+      throw translateError(error, this.#path)
     }
   }
 
   async *#scan<K extends Key | string>(
     { reverse = false, chunkRows = SCAN_ROWS }: VolumeRange,
     keys: Bounds<K>,
-    at: Moment,
+    readOptions: ReadOptions,
   ) {
-    const options = { ...keys, reverse, fillCache: false, highWaterMarkBytes: SCAN_BYTES_MAX, ...at }
+    const options = { ...keys, reverse, fillCache: false, highWaterMarkBytes: SCAN_BYTES_MAX, ...readOptions }
     const iterator = this.#database.iterator<K, Value>(options)
     try {
       let next = iterator.nextv(chunkRows)
@@ -142,12 +142,12 @@ export class LevelVolume implements Volume {
         const rows = await next
         if (rows.length === 0) return
         // Read the next chunk while the caller processes a large one.
-        if (chunkRows >= AHEAD_ROWS) next = settledLater(iterator.nextv(chunkRows))
+        if (chunkRows >= AHEAD_ROWS) next = ignoreUnhandled(iterator.nextv(chunkRows))
         yield rows
         if (chunkRows < AHEAD_ROWS) next = iterator.nextv(chunkRows)
       }
     } catch (error) {
-      throw diskRefusal(error, this.#path)
+      throw translateError(error, this.#path)
     } finally {
       await iterator.close()
     }
@@ -164,7 +164,7 @@ export class LevelVolume implements Volume {
       },
       commit: () =>
         batch.write(WRITE).catch((error: unknown) => {
-          throw diskRefusal(error, this.#path)
+          throw translateError(error, this.#path)
         }),
     }
   }
@@ -176,7 +176,7 @@ export class LevelVolume implements Volume {
 
   async #close(): Promise<void> {
     await this.#hooks.closing()
-    await Promise.all([...this.#workerScans].map((reading) => reading.close()))
+    await Promise.all([...this.#workerScans].map((scan) => scan.close()))
     await this.#database.close()
     this.#hooks.closed()
   }
@@ -196,7 +196,7 @@ function textOf(bound: Key): string {
 }
 
 /** Suppresses the unhandled rejection of a read-ahead that is never awaited because the caller stopped early. */
-function settledLater<T>(promise: Promise<T>): Promise<T> {
+function ignoreUnhandled<T>(promise: Promise<T>): Promise<T> {
   promise.catch(() => {})
   return promise
 }

@@ -5,17 +5,17 @@
 import { on } from 'node:events'
 import { Worker } from 'node:worker_threads'
 import type { PackedRows } from '../ports/index.js'
-import { errorOf, type Reading, type Wish, type Word } from './scan-messages.js'
+import { deserializeError, type ScanRequest, type WorkerCommand, type WorkerMessage } from './scan-messages.js'
 
 export class WorkerScan {
   readonly #worker: Worker
-  readonly #messages: AsyncIterable<[Word]>
+  readonly #messages: AsyncIterable<[WorkerMessage]>
   readonly #exited: Promise<unknown>
 
-  constructor(reading: Reading) {
+  constructor(request: ScanRequest) {
     // Do not inherit this process's flags, such as a profiler or a loader.
-    this.#worker = new Worker(new URL('./scan-worker.js', import.meta.url), { workerData: reading, execArgv: [] })
-    this.#messages = on(this.#worker, 'message', { close: ['exit'] }) as AsyncIterable<[Word]>
+    this.#worker = new Worker(new URL('./scan-worker.js', import.meta.url), { workerData: request, execArgv: [] })
+    this.#messages = on(this.#worker, 'message', { close: ['exit'] }) as AsyncIterable<[WorkerMessage]>
     this.#exited = new Promise((resolve) => this.#worker.once('exit', resolve))
     // `rows` reports a worker error. This listener keeps it from crashing the process when no one is reading.
     this.#worker.on('error', () => {})
@@ -23,10 +23,10 @@ export class WorkerScan {
 
   /** Yields the rows in key order. Call it only once. */
   async *rows(): AsyncGenerator<PackedRows> {
-    for await (const [word] of this.#messages) {
-      if ('failure' in word) throw errorOf(word.failure)
-      if ('end' in word) return
-      yield word.rows
+    for await (const [message] of this.#messages) {
+      if ('failure' in message) throw deserializeError(message.failure)
+      if ('end' in message) return
+      yield message.rows
       this.#send('more')
     }
     throw new Error('the scan worker exited before the end of the range')
@@ -38,7 +38,7 @@ export class WorkerScan {
     await this.#exited
   }
 
-  #send(wish: Wish): void {
-    this.#worker.postMessage(wish)
+  #send(command: WorkerCommand): void {
+    this.#worker.postMessage(command)
   }
 }

@@ -33,12 +33,12 @@ export class StorageError extends Error {
   override readonly name = 'StorageError'
   readonly code: RefusalCode
   /** The problem alone, without the advice. */
-  readonly found: string
+  readonly detail: string
 
-  constructor(code: RefusalCode, found: string, options?: ErrorOptions) {
-    super(`${found} ${ADVICE[code]}`, options)
+  constructor(code: RefusalCode, detail: string, options?: ErrorOptions) {
+    super(`${detail} ${ADVICE[code]}`, options)
     this.code = code
-    this.found = found
+    this.detail = detail
   }
 }
 
@@ -57,7 +57,7 @@ export function tryDecode<T>(decode: () => T): T | null {
 }
 
 /** Converts any error to a StorageError: DAMAGED for corruption, DISK_FAILED for an unknown error. */
-export function asRefusal(error: unknown): StorageError {
+export function toStorageError(error: unknown): StorageError {
   if (error instanceof StorageError) return error
   const reason = error instanceof Error ? error.message : String(error)
   if (error instanceof CorruptionError) return new StorageError('DAMAGED', reason, { cause: error })

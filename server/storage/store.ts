@@ -96,7 +96,7 @@ export interface Store {
    * Marks the directory as rolled back, so that every later open fails with BEHIND and the given explanation.
    * Resolves to that error once the mark is durable, and rejects if the write fails.
    */
-  disown(found: string): Promise<StorageError>
+  disown(detail: string): Promise<StorageError>
   /** Free disk space in bytes. */
   freeBytes(): Promise<number>
   /** Waits for the flush in flight, then releases the directory. Idempotent. */

@@ -20,14 +20,14 @@ import { BEHIND_FILE } from './format/files.js'
 import { encodeIdentity, type IdentityRecord } from './format/identity.js'
 import { KIND, LIVE_KEY, plainKey, seqKey } from './format/key-layout.js'
 import { ROW_HEAD_BYTES, sealRow, wrapRow } from './format/rows.js'
-import { type SideFile, type SideRecord, sideOf } from './format/side-file.js'
-import { type Superblock, writeMarker } from './format/superblock.js'
-import { AuditReader } from './history/history-reader.js'
-import { forgetBlock } from './history/read-rows.js'
+import { type SidecarFile, type SidecarRecord, toSidecarRecord } from './format/side-file.js'
+import { type Superblock, writeSuperblock } from './format/superblock.js'
+import { HistoryReader } from './history/history-reader.js'
+import { keysOfBlock } from './history/read-rows.js'
 import { LogTail } from './log/log-tail.js'
 import { type LogRange, readLog } from './log/read-log.js'
 import { type LiveRows, recoveredFrom } from './open/verify-rows.js'
-import { Snapshots } from './snapshot/snapshots.js'
+import { SnapshotStore } from './snapshot/snapshots.js'
 import {
   type EventPage,
   type EventQuery,
@@ -40,10 +40,10 @@ import {
 } from './store.js'
 
 /** The open, verified directory that the store takes over. */
-export interface Opened {
+export interface VolumeStoreDeps {
   readonly disk: Disk
   readonly volume: Volume
-  readonly side: SideFile
+  readonly sidecar: SidecarFile
   readonly identity: IdentityRecord
   readonly rows: LiveRows
   readonly fatal: (error: Error) => void
@@ -54,11 +54,11 @@ const ARENA_BYTES = 262_144
 const ARENA_KEPT_BYTES = 33_554_432
 
 export class VolumeStore implements Store {
-  readonly #deps: Opened
+  readonly #deps: VolumeStoreDeps
   #rows!: LiveRows
   #recovered!: Recovered
   #log!: LogTail
-  #reader!: AuditReader
+  #reader!: HistoryReader
   #batch: VolumeBatch | null = null
   /** Backs the keys and values of the next batch. `#spare` backs the batch in flight. */
   #arena = new Writer(ARENA_BYTES)
@@ -69,16 +69,16 @@ export class VolumeStore implements Store {
   #failed = false
   #syncedCheckpoint = 0
   #syncedFlush = 0
-  readonly #snapshots: Snapshots
+  readonly #snapshots: SnapshotStore
   #purging: Promise<void> | null = null
   #closing: Promise<void> | null = null
 
-  constructor(opened: Opened) {
-    const { rows, volume, identity } = opened
-    this.#deps = opened
+  constructor(deps: VolumeStoreDeps) {
+    const { rows, volume, identity } = deps
+    this.#deps = deps
     this.#adopt(rows)
     if (rows.dropped !== null) this.#deleteEntries(rows.dropped)
-    this.#snapshots = new Snapshots({
+    this.#snapshots = new SnapshotStore({
       volume,
       identity,
       live: () => this.#rows.live,
@@ -97,8 +97,8 @@ export class VolumeStore implements Store {
 
   async *entries(from: LogIndex, to: LogIndex): AsyncGenerator<readonly Entry[]> {
     // The scan takes its view now, so later trims and overwrites do not affect it.
-    const { live, marker } = this.#rows
-    const { first } = marker.log
+    const { live, superblock } = this.#rows
+    const { first } = superblock.log
     const last = this.#log.durable
     if (from < first || to > last) throw new NotInLog(from, to, first, last)
     yield* readLog(this.#deps.volume, live, { from, to })
@@ -114,41 +114,41 @@ export class VolumeStore implements Store {
 
   stageEntries(entries: readonly Entry[]): void {
     if (entries.length === 0) return
-    if (entries[0]!.index <= this.#rows.marker.checkpoint.index) {
+    if (entries[0]!.index <= this.#rows.superblock.checkpoint.index) {
       throw new RangeError(`entry ${entries[0]!.index} is at or below the checkpoint`)
     }
     this.#log.stage(entries, this.#nextBatch(), this.#arena)
   }
 
   stageHardState(state: HardState): void {
-    const { marker } = this.#rows
-    if (state.term < marker.term) throw new RangeError(`term ${state.term} is lower than ${marker.term}`)
-    if (state.term === marker.term && state.votedFor === marker.votedFor) return
+    const { superblock } = this.#rows
+    if (state.term < superblock.term) throw new RangeError(`term ${state.term} is lower than ${superblock.term}`)
+    if (state.term === superblock.term && state.votedFor === superblock.votedFor) return
     this.#nextBatch()
-    marker.term = state.term
-    marker.votedFor = state.votedFor
+    superblock.term = state.term
+    superblock.votedFor = state.votedFor
     this.#hardStateChanged = true
   }
 
   stageEvents(events: readonly AuditEvent[]): readonly ChainedEvent[] {
-    const { audit } = this.#rows
-    const chained = audit.stage(events)
-    if (audit.staged) {
+    const { history } = this.#rows
+    const chained = history.stage(events)
+    if (history.staged) {
       const batch = this.#nextBatch()
-      if (audit.full) audit.seal(batch, this.#arena)
+      if (history.full) history.seal(batch, this.#arena)
     }
     return chained
   }
 
   stageCheckpoint(applied: LogIndex, timeMs: ClusterMs): void {
-    const { state, audit, marker } = this.#rows
-    const { checkpoint, log } = marker
+    const { state, history, superblock } = this.#rows
+    const { checkpoint, log } = superblock
     if (applied < checkpoint.index || applied > log.last) {
       throw new RangeError(`entry ${applied} is not between checkpoint ${checkpoint.index} and last entry ${log.last}`)
     }
-    if (audit.behind && applied > this.#recovered.lastIndex) throw audit.shortfall()
+    if (history.replaying && applied > this.#recovered.lastIndex) throw history.incompleteReplayError()
     state.stage(this.#nextBatch(), this.#arena)
-    const { seq, hash } = audit.chainEnd
+    const { seq, hash } = history.chainEnd
     checkpoint.index = applied
     checkpoint.term = this.#log.termOf(applied)
     checkpoint.timeMs = timeMs
@@ -166,7 +166,7 @@ export class VolumeStore implements Store {
         `entries below ${first} are still needed: the synced checkpoint is ${this.#syncedCheckpoint}`,
       )
     }
-    const { log } = this.#rows.marker
+    const { log } = this.#rows.superblock
     if (first > log.first) {
       this.#deleteEntries({ from: log.first, to: first - 1 })
       this.#log.trim(first)
@@ -180,9 +180,9 @@ export class VolumeStore implements Store {
   }
 
   stageTrimAudit(through: AuditSeq): void {
-    const { audit } = this.#rows
-    if (through < audit.first) return
-    audit.trim(through)
+    const { history } = this.#rows
+    if (through < history.first) return
+    history.trim(through)
     this.#nextBatch()
     this.#purgeHistory()
   }
@@ -192,9 +192,9 @@ export class VolumeStore implements Store {
     if (this.#purging !== null) return
     const run = async (): Promise<void> => {
       const { volume } = this.#deps
-      const { audit, live } = this.#rows
-      for (let block = audit.takeForgotten(); block !== null; block = audit.takeForgotten()) {
-        const keys = await forgetBlock(volume, live, block)
+      const { history, live } = this.#rows
+      for (let block = history.takeTrimmed(); block !== null; block = history.takeTrimmed()) {
+        const keys = await keysOfBlock(volume, live, block)
         if (this.#failed || this.#closing !== null || this.#rows.live !== live) return
         const batch = this.#nextBatch()
         for (const key of keys) batch.del(key)
@@ -221,16 +221,16 @@ export class VolumeStore implements Store {
   flush(done: () => void): void {
     if (this.#inFlight !== null) throw new Error('a flush is in flight')
     const batch = this.#nextBatch()
-    const { audit, live, marker } = this.#rows
-    audit.seal(batch, this.#arena)
-    audit.mark(marker.audit)
-    this.#putSuperblock(batch, live, marker)
+    const { history, live, superblock } = this.#rows
+    history.seal(batch, this.#arena)
+    history.updateSuperblock(superblock.history)
+    this.#putSuperblock(batch, live, superblock)
     const sync = this.#hardStateChanged
-    const side = sideOf(marker)
-    const checkpoint = marker.checkpoint.index
-    const last = marker.log.last
+    const sidecar = toSidecarRecord(superblock)
+    const checkpoint = superblock.checkpoint.index
+    const last = superblock.log.last
     const log = this.#log
-    audit.flushing()
+    history.flushing()
     log.flushing()
     this.#batch = null
     this.#dirty = false
@@ -241,32 +241,32 @@ export class VolumeStore implements Store {
       if (this.#spare.capacityBytes > ARENA_KEPT_BYTES) this.#spare = new Writer(ARENA_BYTES)
       this.#spare.clear()
       this.#syncedCheckpoint = checkpoint
-      this.#syncedFlush = side.flush
+      this.#syncedFlush = sidecar.flush
       log.flushed(last, checkpoint)
-      audit.flushed()
-      if (audit.blocks.length > 0 && this.#closing === null) this.#purgeHistory()
+      history.flushed()
+      if (history.blocks.length > 0 && this.#closing === null) this.#purgeHistory()
       done()
     }
-    this.#inFlight = this.#write(batch, side, sync)
+    this.#inFlight = this.#write(batch, sidecar, sync)
     this.#inFlight.then(finish, (error: Error) => this.#fail(error))
   }
 
   /** Advances the flush number and adds the superblock to the batch. */
-  #putSuperblock(batch: VolumeBatch, live: number, marker: Superblock): void {
-    marker.flush += 1
-    const key = plainKey(live, KIND.marker)
+  #putSuperblock(batch: VolumeBatch, live: number, superblock: Superblock): void {
+    superblock.flush += 1
+    const key = plainKey(live, KIND.superblock)
     const from = this.#arena.length
     this.#arena.reserve(1_024)
     this.#arena.length += ROW_HEAD_BYTES
-    writeMarker(this.#arena, marker)
+    writeSuperblock(this.#arena, superblock)
     const value = this.#arena.view(from)
     sealRow(key, value)
     batch.put(key, value)
   }
 
-  async #write(batch: VolumeBatch, side: SideRecord, sync: boolean): Promise<void> {
+  async #write(batch: VolumeBatch, sidecar: SidecarRecord, sync: boolean): Promise<void> {
     await batch.commit()
-    await this.#deps.side.write(side, sync)
+    await this.#deps.sidecar.write(sidecar, sync)
   }
 
   #fail(error: Error): void {
@@ -300,19 +300,19 @@ export class VolumeStore implements Store {
     while (this.#inFlight !== null) await this.#inFlight
     if (this.#failed || this.#closing !== null)
       throw new StorageError('BAD_COPY', 'The snapshot arrived while the store was closing.')
-    const { live, marker } = rows
-    const old = this.#rows.marker
-    if (marker.term > old.term)
-      throw new RangeError(`the snapshot has term ${marker.term}, but this member is still in term ${old.term}`)
-    Object.assign(marker, { flush: old.flush, term: old.term, votedFor: old.votedFor })
+    const { live, superblock } = rows
+    const old = this.#rows.superblock
+    if (superblock.term > old.term)
+      throw new RangeError(`the snapshot has term ${superblock.term}, but this member is still in term ${old.term}`)
+    Object.assign(superblock, { flush: old.flush, term: old.term, votedFor: old.votedFor })
     this.#arena.clear()
     this.#batch = null
     const batch = this.#deps.volume.batch()
     const identity = plainKey(live, KIND.identity)
     batch.put(LIVE_KEY, wrapRow(LIVE_KEY, Uint8Array.of(live)))
     batch.put(identity, wrapRow(identity, encodeIdentity(this.#deps.identity)))
-    this.#putSuperblock(batch, live, marker)
-    this.#inFlight = this.#write(batch, sideOf(marker), true)
+    this.#putSuperblock(batch, live, superblock)
+    this.#inFlight = this.#write(batch, toSidecarRecord(superblock), true)
     await this.#inFlight
     this.#inFlight = null
     this.#arena.clear()
@@ -321,7 +321,7 @@ export class VolumeStore implements Store {
     this.#hardStateChanged = false
     this.#adopt(rows)
     // Keep a vote that was staged while the switch was in flight.
-    if (old.term > marker.term || old.votedFor !== marker.votedFor) {
+    if (old.term > superblock.term || old.votedFor !== superblock.votedFor) {
       this.stageHardState({ term: term(old.term), votedFor: old.votedFor })
     }
     return this.#recovered
@@ -332,14 +332,14 @@ export class VolumeStore implements Store {
     this.#rows = rows
     this.#recovered = recoveredFrom(identity, rows)
     this.#log = new LogTail(rows)
-    this.#reader = new AuditReader(volume, rows.live, rows.audit)
-    this.#syncedCheckpoint = rows.marker.checkpoint.index
-    this.#syncedFlush = rows.marker.flush
+    this.#reader = new HistoryReader(volume, rows.live, rows.history)
+    this.#syncedCheckpoint = rows.superblock.checkpoint.index
+    this.#syncedFlush = rows.superblock.flush
   }
 
-  async disown(found: string): Promise<StorageError> {
-    await this.#deps.disk.replaceFile(BEHIND_FILE, new TextEncoder().encode(found))
-    return new StorageError('BEHIND', found)
+  async disown(detail: string): Promise<StorageError> {
+    await this.#deps.disk.replaceFile(BEHIND_FILE, new TextEncoder().encode(detail))
+    return new StorageError('BEHIND', detail)
   }
 
   freeBytes(): Promise<number> {
@@ -347,8 +347,8 @@ export class VolumeStore implements Store {
   }
 
   get audit() {
-    const { audit } = this.#rows
-    return { first: audit.first, last: audit.last, bytes: audit.bytes, oldestMs: clusterMs(audit.oldestMs) }
+    const { history } = this.#rows
+    return { first: history.first, last: history.last, bytes: history.bytes, oldestMs: clusterMs(history.oldestMs) }
   }
 
   close(): Promise<void> {
@@ -357,11 +357,11 @@ export class VolumeStore implements Store {
   }
 
   async #close(): Promise<void> {
-    const { side, volume, disk } = this.#deps
+    const { sidecar, volume, disk } = this.#deps
     await this.#inFlight?.catch(() => {})
     await this.#purging
     await this.#snapshots.close()
-    await side.close()
+    await sidecar.close()
     await volume.close()
     await disk.close()
   }

@@ -8,7 +8,7 @@ import { formDirectory, MemoryDisk, openStore, readForming, writeForming } from 
 import t from 'tap'
 import { allEntries, entryOf, IDENTITY, openOn } from './support/fixtures.js'
 
-const FORMING = { memberId: 'n1', directoryId: 'd-7' }
+const PENDING = { memberId: 'n1', directoryId: 'd-7' }
 const BOOTSTRAP = entryOf(1, { commands: 2, salt: 'configuration' })
 
 const disks: [string, (path: string) => Disk][] = [
@@ -16,20 +16,20 @@ const disks: [string, (path: string) => Disk][] = [
   ['on LevelDB', (path) => new LevelDisk(path)],
 ]
 
-for (const [where, diskOf] of disks) {
-  t.test(`a pending directory keeps its id across restarts and through bootstrap: ${where}`, async (t) => {
-    const disk = diskOf(join(t.testdir({}), 'data'))
+for (const [diskName, createDisk] of disks) {
+  t.test(`a pending directory keeps its id across restarts and through bootstrap: ${diskName}`, async (t) => {
+    const disk = createDisk(join(t.testdir({}), 'data'))
     t.equal(await readForming(disk), null)
-    await writeForming(disk, FORMING)
-    t.same(await readForming(disk), FORMING)
-    t.same(await readForming(disk), FORMING)
+    await writeForming(disk, PENDING)
+    t.same(await readForming(disk), PENDING)
+    t.same(await readForming(disk), PENDING)
     await t.rejects(openStore(disk, { tables: [], memberId: 'n1', fatal: () => {} }), { code: 'NOT_FORMED' })
-    await formDirectory(disk, { ...FORMING, clusterId: 'c' }, BOOTSTRAP)
+    await formDirectory(disk, { ...PENDING, clusterId: 'c' }, BOOTSTRAP)
     await t.rejects(readForming(disk), { code: 'EXISTS' })
-    await t.rejects(writeForming(disk, FORMING), { code: 'EXISTS' })
+    await t.rejects(writeForming(disk, PENDING), { code: 'EXISTS' })
     const { store, flush } = await openOn(disk)
     t.match(store.recovered, {
-      identity: { ...FORMING, clusterId: 'c' },
+      identity: { ...PENDING, clusterId: 'c' },
       hardState: { term: 1, votedFor: null },
       checkpointIndex: 0,
       firstIndex: 1,
@@ -56,17 +56,17 @@ t.test(
   'after a crash during bootstrap, the directory keeps its id and accepts another first entry',
   async (t) => {
     const disk = new MemoryDisk()
-    await writeForming(disk, FORMING)
+    await writeForming(disk, PENDING)
     const left: MemoryDisk[] = []
     disk.before = () => {
       left.push(disk.copy({ unsynced: 'lost' }))
     }
-    await formDirectory(disk, { ...FORMING, clusterId: 'c' }, BOOTSTRAP)
+    await formDirectory(disk, { ...PENDING, clusterId: 'c' }, BOOTSTRAP)
     t.equal(left.length, 5)
     const other = entryOf(1, { commands: 1, salt: 'another' })
     for (const copy of left) {
-      t.same(await readForming(copy), FORMING)
-      await formDirectory(copy, { ...FORMING, clusterId: 'other' }, other)
+      t.same(await readForming(copy), PENDING)
+      await formDirectory(copy, { ...PENDING, clusterId: 'other' }, other)
       const { store } = await openOn(copy)
       t.equal(store.recovered.identity.clusterId, 'other')
       t.same(await allEntries(store), [other])

@@ -3,10 +3,10 @@ import { type DiskStep, directoryState, formDirectory, MemoryDisk, StorageError 
 import t from 'tap'
 import { seeded } from './support/damage.js'
 import { entryOf, formed, IDENTITY, openOn } from './support/fixtures.js'
-import { type Durable, judged, Member } from './support/member.js'
+import { type Durable, checkRecovery, Member } from './support/member.js'
 
 /** A workload with elections, overwritten entries, checkpoints, trims and restarts. */
-async function live(member: Member): Promise<void> {
+async function runWorkload(member: Member): Promise<void> {
   for (let round = 1; round <= 6; round += 1) {
     if (round % 2 === 1) member.vote()
     member.append(2, 3)
@@ -33,17 +33,17 @@ t.test('a crash at any step recovers exactly the acknowledged or the in-flight s
   for (const unsynced of ['kept', 'lost'] as const) {
     const disk = await formed(new MemoryDisk())
     const member = new Member(disk)
-    const crashes: { step: DiskStep; left: MemoryDisk; moments: Durable[] }[] = []
+    const crashes: { step: DiskStep; left: MemoryDisk; candidates: Durable[] }[] = []
     disk.before = (step) => {
-      const moments = member.inFlight === null ? [member.durable] : [member.durable, member.inFlight]
-      crashes.push({ step, left: disk.copy({ unsynced }), moments })
+      const candidates = member.inFlight === null ? [member.durable] : [member.durable, member.inFlight]
+      crashes.push({ step, left: disk.copy({ unsynced }), candidates })
     }
     await member.open()
-    await live(member)
+    await runWorkload(member)
     await member.store.close()
     t.ok(crashes.length > 40, `${crashes.length} crashes`)
-    for (const [at, { step, left, moments }] of crashes.entries()) {
-      const wrong = await judged(() => left.copy({ unsynced: 'kept' }), moments)
+    for (const [at, { step, left, candidates }] of crashes.entries()) {
+      const wrong = await checkRecovery(() => left.copy({ unsynced: 'kept' }), candidates)
       if (wrong !== null) t.fail(`crash ${at}, before ${step.kind}: ${wrong}`)
     }
   }
@@ -70,7 +70,7 @@ t.test('a crash during bootstrap leaves a directory that can be bootstrapped aga
 })
 
 /** Runs the workload and records every version of every row. */
-async function lived() {
+async function recordWorkload() {
   const disk = await formed(new MemoryDisk())
   const member = new Member(disk)
   await member.open()
@@ -84,18 +84,18 @@ async function lived() {
     }
   }
   disk.before = remember
-  await live(member)
+  await runWorkload(member)
   await member.store.close()
   disk.before = () => {}
   return { disk, versions, durable: member.durable }
 }
 
 /** Opens the disk twice. Both must give the exact state, or the same StorageError or AUDIT_CORRUPT. */
-async function endured(disk: MemoryDisk, durable: Durable): Promise<{ verdict: string; wrong: string | null }> {
+async function checkDamaged(disk: MemoryDisk, durable: Durable): Promise<{ verdict: string; wrong: string | null }> {
   const verdicts: string[] = []
   for (let start = 1; start <= 2; start += 1) {
     try {
-      const wrong = await judged(() => disk, [durable])
+      const wrong = await checkRecovery(() => disk, [durable])
       if (wrong !== null) return { verdict: 'wrong', wrong }
       verdicts.push('exact')
     } catch (error) {
@@ -108,7 +108,7 @@ async function endured(disk: MemoryDisk, durable: Durable): Promise<{ verdict: s
 }
 
 t.test('a corrupt, missing or stale row is never served', async (t) => {
-  const { disk, versions, durable } = await lived()
+  const { disk, versions, durable } = await recordWorkload()
   const random = seeded(7)
   const verdicts: Record<string, number> = {}
   const rows = disk.rows()
@@ -123,7 +123,7 @@ t.test('a corrupt, missing or stale row is never served', async (t) => {
     for (const damage of damages) {
       const copy = disk.copy({ unsynced: 'kept' })
       copy.damageRow(key, damage)
-      const { verdict, wrong } = await endured(copy, durable)
+      const { verdict, wrong } = await checkDamaged(copy, durable)
       verdicts[verdict] = (verdicts[verdict] ?? 0) + 1
       if (wrong !== null) t.fail(`row ${JSON.stringify(name)}: ${wrong}`)
     }
@@ -133,20 +133,20 @@ t.test('a corrupt, missing or stale row is never served', async (t) => {
 })
 
 t.test('deleted rows that reappear are never served', async (t) => {
-  const { disk, versions, durable } = await lived()
+  const { disk, versions, durable } = await recordWorkload()
   const present = new Set(disk.rows().map(([key]) => Buffer.from(key).toString('latin1')))
   const deleted = [...versions].filter(([name]) => !present.has(name))
   t.ok(deleted.length >= 5, `${deleted.length} rows reappear`)
   for (const [name, values] of deleted) {
     const copy = disk.copy({ unsynced: 'kept' })
     copy.damageRow(Buffer.from(name, 'latin1'), values.at(-1)!)
-    const { wrong } = await endured(copy, durable)
+    const { wrong } = await checkDamaged(copy, durable)
     if (wrong !== null) t.fail(`row ${JSON.stringify(name)}: ${wrong}`)
   }
 })
 
 t.test('rejects a history whose last segment is missing', async (t) => {
-  const { disk, versions } = await lived()
+  const { disk, versions } = await recordWorkload()
   const [key] = disk.rows().findLast(([key]) => key[1] === 'a'.charCodeAt(0))!
   t.equal(versions.get(Buffer.from(key).toString('latin1'))!.length, 1)
   disk.damageRow(key, null)
@@ -177,17 +177,17 @@ t.test('a failed write calls fatal once and is never acknowledged', async (t) =>
 t.test('a hung flush stays in flight until the disk responds', async (t) => {
   const disk = await formed(new MemoryDisk())
   const { store, flush } = await openOn(disk)
-  let goOn = (): void => {}
+  let resume = (): void => {}
   disk.before = () =>
     new Promise((resolve) => {
-      goOn = resolve
+      resume = resolve
     })
   store.stageEntries([entryOf(1)])
   const flushed = flush()
   await new Promise(setImmediate)
   t.equal(store.flushing, true)
   disk.before = () => {}
-  goOn()
+  resume()
   await flushed
   t.equal(store.flushing, false)
   await store.close()

@@ -1,4 +1,4 @@
 import { SEED } from '../support/seed.js'
-import { endureDamages } from './support/damage-outcomes.js'
+import { testDamages } from './support/damage-outcomes.js'
 
-await endureDamages(SEED, 1)
+await testDamages(SEED, 1)

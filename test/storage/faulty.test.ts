@@ -6,7 +6,7 @@ import { type DiskStep, diskError, MemoryDisk } from '@leasehold/server/storage'
 import t from 'tap'
 import { seeded } from './support/damage.js'
 import { formed } from './support/fixtures.js'
-import { judged, Member } from './support/member.js'
+import { checkRecovery, Member } from './support/member.js'
 
 const SEEDS = 15
 const ROUNDS = 12
@@ -14,9 +14,9 @@ const ROUNDS = 12
 type Fault = 'crash' | 'EIO' | 'ENOSPC'
 
 /** A disk that injects a fault at a random step after `arm`. */
-class Faulty {
+class FaultyDisk {
   readonly disk = new MemoryDisk()
-  readonly met: Record<Fault, number> = { crash: 0, EIO: 0, ENOSPC: 0 }
+  readonly injected: Record<Fault, number> = { crash: 0, EIO: 0, ENOSPC: 0 }
   readonly #random: () => number
   #stepsUntilFault = 0
   #fault: Fault = 'crash'
@@ -39,7 +39,7 @@ class Faulty {
     if (this.#stepsUntilFault === 0) return
     this.#stepsUntilFault -= 1
     if (this.#stepsUntilFault > 0) return
-    this.met[this.#fault] += 1
+    this.injected[this.#fault] += 1
     if (this.#fault !== 'crash') throw diskError(this.#fault)
     // The step hangs until the crash in the next event-loop iteration.
     setImmediate(() => this.crash())
@@ -52,7 +52,7 @@ class Faulty {
 }
 
 /** Runs random operations until a disk fault rejects a flush. */
-async function live(member: Member, random: () => number): Promise<void> {
+async function runWorkload(member: Member, random: () => number): Promise<void> {
   const pick = (below: number): number => Math.floor(random() * below)
   for (;;) {
     const what = pick(9)
@@ -67,21 +67,21 @@ async function live(member: Member, random: () => number): Promise<void> {
 }
 
 t.test('under any disk fault, acknowledged writes survive and the batch in flight is atomic', async (t) => {
-  const met = { crash: 0, EIO: 0, ENOSPC: 0 }
+  const injected = { crash: 0, EIO: 0, ENOSPC: 0 }
   for (let seed = 1; seed <= SEEDS; seed += 1) {
     const random = seeded(seed)
-    const faulty = new Faulty(random)
+    const faulty = new FaultyDisk(random)
     await formed(faulty.disk)
     const member = new Member(faulty.disk)
     await member.open()
     for (let round = 1; round <= ROUNDS; round += 1) {
       faulty.arm()
-      await t.rejects(live(member, random))
+      await t.rejects(runWorkload(member, random))
       faulty.disarm()
       faulty.crash()
       await member.store.close()
-      const moments = member.inFlight === null ? [member.durable] : [member.durable, member.inFlight]
-      const found = await settled(faulty.disk, moments)
+      const candidates = member.inFlight === null ? [member.durable] : [member.durable, member.inFlight]
+      const found = await findRecovered(faulty.disk, candidates)
       if (typeof found === 'string') throw new Error(`seed ${seed}, round ${round}: ${found}`)
       member.durable = found
       member.inFlight = null
@@ -89,18 +89,18 @@ t.test('under any disk fault, acknowledged writes survive and the batch in fligh
       if (wrong !== null) throw new Error(`seed ${seed}, round ${round}: ${wrong}`)
     }
     await member.store.close()
-    for (const fault of ['crash', 'EIO', 'ENOSPC'] as const) met[fault] += faulty.met[fault]
+    for (const fault of ['crash', 'EIO', 'ENOSPC'] as const) injected[fault] += faulty.injected[fault]
   }
-  t.comment(JSON.stringify(met))
-  for (const count of Object.values(met)) t.ok(count > SEEDS, 'each kind of fault was injected')
+  t.comment(JSON.stringify(injected))
+  for (const count of Object.values(injected)) t.ok(count > SEEDS, 'each kind of fault was injected')
 })
 
 /** Returns the candidate state that the disk holds, or a description of the mismatches. */
-async function settled<Moment extends Member['durable']>(disk: MemoryDisk, moments: readonly Moment[]) {
+async function findRecovered<Candidate extends Member['durable']>(disk: MemoryDisk, candidates: readonly Candidate[]) {
   const wrong: (string | null)[] = []
-  for (const moment of moments) {
-    const found = await judged(() => disk.copy({ unsynced: 'kept' }), [moment])
-    if (found === null) return moment
+  for (const candidate of candidates) {
+    const found = await checkRecovery(() => disk.copy({ unsynced: 'kept' }), [candidate])
+    if (found === null) return candidate
     wrong.push(found)
   }
   return wrong.join('; ')

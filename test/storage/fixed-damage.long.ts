@@ -1,3 +1,3 @@
-import { endureDamages } from './support/damage-outcomes.js'
+import { testDamages } from './support/damage-outcomes.js'
 
-await endureDamages(20_261_122, 17)
+await testDamages(20_261_122, 17)

@@ -25,7 +25,7 @@ async function write(): Promise<MemoryDisk> {
 
 const written = await write()
 
-async function longAudit() {
+async function longHistory() {
   const disk = written.copy({ unsynced: 'kept' })
   return { disk, ...(await openOn(disk)) }
 }
@@ -38,16 +38,16 @@ function rowsOf(disk: MemoryDisk, kind: string) {
   return disk.rows().filter(([key]) => key[1] === kind.charCodeAt(0))
 }
 
-async function reopened(disk: MemoryDisk, store: Store) {
+async function reopen(disk: MemoryDisk, store: Store) {
   await store.close()
   return openOn(disk)
 }
 
 t.test('reads a long history by page, name and prefix, before and after a restart', async (t) => {
-  const { disk, store } = await longAudit()
+  const { disk, store } = await longHistory()
   t.ok(rowsOf(disk, 'f').length >= 4, 'there are closed blocks')
   for (const opening of ['first', 'second']) {
-    const now = opening === 'first' ? store : (await reopened(disk, store)).store
+    const now = opening === 'first' ? store : (await reopen(disk, store)).store
     t.equal((await allEvents(now, {}, 1_000)).length, EVENTS)
     t.same(seqs(await allEvents(now, { name: 'rare' })), RARE)
     t.same(seqs(await allEvents(now, { prefix: 'rar' })), RARE)
@@ -64,20 +64,20 @@ t.test('reads a long history by page, name and prefix, before and after a restar
 })
 
 t.test('a query by name uses the index and reads only matching segments', async (t) => {
-  const { disk, store } = await longAudit()
-  const { store: again } = await reopened(disk, store)
+  const { disk, store } = await longHistory()
+  const { store: again } = await reopen(disk, store)
   // Deleting the segments that lack the name must not affect the query.
-  const mentioning = new Set(RARE.map((seq) => Math.floor((seq - 1) / BATCH) * BATCH + 1))
+  const matching = new Set(RARE.map((seq) => Math.floor((seq - 1) / BATCH) * BATCH + 1))
   const segments = rowsOf(disk, 'a')
   t.equal(segments.length, EVENTS / BATCH)
-  for (const [key] of segments) if (!mentioning.has(Buffer.from(key).readUInt32BE(6))) disk.damageRow(key, null)
+  for (const [key] of segments) if (!matching.has(Buffer.from(key).readUInt32BE(6))) disk.damageRow(key, null)
   t.same(seqs(await allEvents(again, { name: 'rare' })), RARE)
   await t.rejects(allEvents(again), { code: 'AUDIT_CORRUPT' })
   await again.close()
 })
 
 t.test('a page does bounded work, and the next page resumes where it stopped', async (t) => {
-  const { store } = await longAudit()
+  const { store } = await longHistory()
   const page = await store.readEvents({ after: auditSeq(0), limit: 1_000, prefix: 'absent' })
   t.same(page.events, [])
   t.ok(page.next !== null && page.next < EVENTS, `stopped after ${page.next}`)
@@ -99,7 +99,7 @@ t.test('events are readable while staged and while their batch is in flight', as
 })
 
 t.test('trimming hides events at once and deletes their rows later', async (t) => {
-  const { disk, store, flush } = await longAudit()
+  const { disk, store, flush } = await longHistory()
   const before = { segments: rowsOf(disk, 'a').length, blocks: rowsOf(disk, 'f').length, bytes: store.audit.bytes }
   store.stageTrimAudit(auditSeq(10_000))
   t.equal(store.audit.first, 10_001)
@@ -112,17 +112,17 @@ t.test('trimming hides events at once and deletes their rows later', async (t) =
   }
   t.ok(rowsOf(disk, 'a').length < 0.7 * before.segments, 'segments are deleted')
   t.ok(rowsOf(disk, 'f').length < before.blocks, 'index blocks are deleted')
-  const { store: again } = await reopened(disk, store)
+  const { store: again } = await reopen(disk, store)
   t.match(again.audit, { first: 10_001, last: EVENTS })
   t.equal((await allEvents(again, {}, 1_000)).length, 10_000)
   await again.close()
 })
 
 t.test('a corrupt segment fails only the pages that include it, with AUDIT_CORRUPT', async (t) => {
-  const { disk, store } = await longAudit()
+  const { disk, store } = await longHistory()
   const at = 7_001
   const [key, value] = rowsOf(disk, 'a').find(([key]) => Buffer.from(key).readUInt32BE(6) === at)!
-  const { store: again } = await reopened(disk, store)
+  const { store: again } = await reopen(disk, store)
   const flipped = Uint8Array.from(value)
   flipped[200]! ^= 4
   for (const damage of [flipped, null]) {
@@ -138,14 +138,14 @@ t.test('a corrupt segment fails only the pages that include it, with AUDIT_CORRU
 })
 
 t.test('events are still found when their index blocks are lost', async (t) => {
-  const { disk, store } = await longAudit()
+  const { disk, store } = await longHistory()
   const blocks = rowsOf(disk, 'f')
   disk.damageRow(blocks[1]![0], null)
   const flipped = Uint8Array.from(blocks[3]![1])
   flipped[flipped.length - 1]! ^= 1
   disk.damageRow(blocks[3]![0], flipped)
   for (const opening of ['first', 'second']) {
-    const now = opening === 'first' ? store : (await reopened(disk, store)).store
+    const now = opening === 'first' ? store : (await reopen(disk, store)).store
     t.same(seqs(await allEvents(now, { name: 'rare' })), RARE)
     t.equal((await allEvents(now, {}, 1_000)).length, EVENTS)
   }

@@ -95,11 +95,11 @@ const disks: [string, (path: string) => Disk][] = [
   ['on LevelDB', (path) => new LevelDisk(path)],
 ]
 
-for (const [where, diskOf] of disks) {
+for (const [diskName, createDisk] of disks) {
   t.test(
-    `a log read is unaffected by concurrent trims and overwrites: ${where}`,
+    `a log read is unaffected by concurrent trims and overwrites: ${diskName}`,
     async (t) => {
-      const { store, flush } = await openOn(await formed(diskOf(join(t.testdir({}), 'data'))))
+      const { store, flush } = await openOn(await formed(createDisk(join(t.testdir({}), 'data'))))
       const all = run(1, 1, 600)
       store.stageEntries(all)
       store.stageCheckpoint(logIndex(590), clusterMs(5_900))
@@ -143,7 +143,7 @@ const step: fc.Arbitrary<Step> = fc.oneof(
 )
 
 /** The store under test, with a model of its log. */
-class Replaced {
+class LogModel {
   readonly disk = new MemoryDisk()
   #store!: Store
   #term = 1
@@ -226,16 +226,16 @@ t.test(
   'with suffixes overwritten during flushes, only flushed and current entries are readable',
   async (t) => {
     const property = fc.asyncProperty(fc.array(step, { minLength: 5, maxLength: 40 }), async (steps) => {
-      const replaced = new Replaced()
-      await formed(replaced.disk)
-      await replaced.open()
+      const model = new LogModel()
+      await formed(model.disk)
+      await model.open()
       for (const step of steps) {
-        if (step.do === 'append' || step.do === 'replace') replaced[step.do](step.count)
-        else await replaced[step.do]()
-        const wrong = await replaced.wrong()
+        if (step.do === 'append' || step.do === 'replace') model[step.do](step.count)
+        else await model[step.do]()
+        const wrong = await model.wrong()
         if (wrong !== null) throw new Error(wrong)
       }
-      await replaced.close()
+      await model.close()
     })
     await fc.assert(property, { numRuns: 120 })
     t.pass()

@@ -10,7 +10,7 @@ const LOW = bytes('\0')
 const HIGH = bytes('\xff')
 
 /** The number of log entries that a store recovers from the disk. */
-async function held(disk: MemoryDisk): Promise<number> {
+async function countEntries(disk: MemoryDisk): Promise<number> {
   const { store } = await openOn(disk)
   const entries = await allEntries(store)
   await store.close()
@@ -18,7 +18,7 @@ async function held(disk: MemoryDisk): Promise<number> {
 }
 
 /** Flushes entries 1 and 2, and leaves the flush of entry 3 hanging. */
-async function hanging() {
+async function hangFlush() {
   const disk = await formed(new MemoryDisk())
   const failures: Error[] = []
   const store = await openStore(disk.mount(), { tables: [], memberId: 'n1', fatal: (error) => failures.push(error) })
@@ -37,7 +37,7 @@ async function hanging() {
 
 for (const cameAbout of [false, true]) {
   t.test(`a batch in flight at a crash is ${cameAbout ? 'applied' : 'lost'} atomically`, async (t) => {
-    const { disk, store, failures, done } = await hanging()
+    const { disk, store, failures, done } = await hangFlush()
     const asked: DiskStep[] = []
     disk.crash({
       cameAbout: (step) => {
@@ -50,7 +50,7 @@ for (const cameAbout of [false, true]) {
     t.same(asked, [{ kind: 'commit', puts: 2, dels: 0 }])
     t.match(failures, [{ message: 'this disk has crashed' }])
     t.equal(done(), 0, 'nothing is acknowledged')
-    t.equal(await held(disk), cameAbout ? 3 : 2)
+    t.equal(await countEntries(disk), cameAbout ? 3 : 2)
   })
 }
 
@@ -196,7 +196,7 @@ t.test('a flipped bit anywhere in a directory is either rejected or harmless', a
   for (let round = 0; round < 300; round += 1) {
     const copy = disk.copy({ unsynced: 'kept' })
     const hit = copy.flipBit(random())
-    const found = await held(copy).catch((error: { code?: string }) => error.code ?? `${error}`)
+    const found = await countEntries(copy).catch((error: { code?: string }) => error.code ?? `${error}`)
     if (typeof found === 'string') refused += 1
     if (found !== 5 && !/^(DAMAGED|NOT_OURS|NEWER_VERSION|OLDER_VERSION|LOST_TAIL)$/.test(`${found}`)) {
       t.fail(`${hit}: ${found}`)

@@ -4,8 +4,8 @@ import { readPlainRow } from '#server/storage/state/tables.js'
 import fc from '../support/fast-check.js'
 
 const HEAD = Buffer.from([1, 2, 3, 4])
-const behindHead = (bytes: Uint8Array) => Buffer.concat([HEAD, bytes])
-const read = (bytes: Uint8Array) => readPlainRow(behindHead(bytes), HEAD.length)
+const withHeader = (bytes: Uint8Array) => Buffer.concat([HEAD, bytes])
+const read = (bytes: Uint8Array) => readPlainRow(withHeader(bytes), HEAD.length)
 
 const scalar = fc.oneof(
   fc.string({ maxLength: 300, unit: 'grapheme' }),

@@ -28,25 +28,25 @@ t.test('reports the free space of its disk', async (t) => {
 t.test('a rolled-back directory reports a lower flush number', async (t) => {
   const disk = await formed(new MemoryDisk())
   const { store, flush } = await openOn(disk)
-  const told: number[] = [store.flushes]
+  const reported: number[] = [store.flushes]
   let older = disk
   for (let index = 1; index <= 4; index += 1) {
     store.stageEntries([entryOf(index)])
     const flushed = flush()
-    t.equal(store.flushes, told.at(-1), 'a batch in flight is not counted')
+    t.equal(store.flushes, reported.at(-1), 'a batch in flight is not counted')
     await flushed
-    told.push(store.flushes)
+    reported.push(store.flushes)
     if (index === 2) older = disk.copy({ unsynced: 'kept' })
   }
   t.same(
-    told,
-    [0, 1, 2, 3, 4].map((more) => told[0]! + more),
+    reported,
+    [0, 1, 2, 3, 4].map((more) => reported[0]! + more),
   )
   await store.close()
   const same = await openOn(disk)
-  t.equal(same.store.recovered.flushes, told.at(-1))
+  t.equal(same.store.recovered.flushes, reported.at(-1))
   await same.store.close()
   const back = await openOn(older)
-  t.equal(back.store.recovered.flushes, told[2], 'it is consistent and opens; only peers can detect the rollback')
+  t.equal(back.store.recovered.flushes, reported[2], 'it is consistent and opens; only peers can detect the rollback')
   await back.store.close()
 })

@@ -20,7 +20,7 @@ const SYSTEM_ENTRIES = [
   ...['.DS_Store', '._.DS_Store', '.Trashes', '.Trash-1000', 'System Volume Information', '$RECYCLE.BIN'],
 ]
 const IDENTITY = { clusterId: 'old', memberId: 'n1', directoryId: 'd1' }
-const BEGINNING = {
+const NEW_CLUSTER = {
   identity: { ...IDENTITY, clusterId: 'new' },
   wallMs: 1_700_000_000_000,
   machine: () => new Machine(),
@@ -54,17 +54,17 @@ t.test('a volume with system entries can be bootstrapped, restored into and reco
   await opensUntouched(t, first)
 
   const recovered = volume(root, 'recovered')
-  await recoverLostQuorum(new LevelDisk(first), new LevelDisk(recovered), BEGINNING)
+  await recoverLostQuorum(new LevelDisk(first), new LevelDisk(recovered), NEW_CLUSTER)
   await opensUntouched(t, recovered)
 
   const restored = volume(root, 'restored')
   const store = await open(recovered)
-  await restoreBackup(new LevelDisk(restored), backupBytes(await store.snapshot()), BEGINNING)
+  await restoreBackup(new LevelDisk(restored), backupBytes(await store.snapshot()), NEW_CLUSTER)
   await store.close()
   await opensUntouched(t, restored)
 
   rmSync(join(restored, SIDE_FILE))
-  await recoverDirectory(restored, { ...BEGINNING, memberId: 'n1', directoryId: 'd2', standalone: ['meta'] })
+  await recoverDirectory(restored, { ...NEW_CLUSTER, memberId: 'n1', directoryId: 'd2', standalone: ['meta'] })
   await opensUntouched(t, restored)
 })
 

@@ -6,7 +6,7 @@ import { createHash } from 'node:crypto'
 import { clusterMs, logIndex } from '@leasehold/protocol'
 import { crc32c, MemoryDisk } from '@leasehold/server/storage'
 import t from 'tap'
-import { chunksOf, Peer, received, source } from './support/copies.js'
+import { readChunks, Peer, installSnapshot, sourcePeer } from './support/copies.js'
 import { allEntries, allEvents, entryOf, eventOf, formed, openOn, PlainTable } from './support/fixtures.js'
 
 const sha256 = (...parts: Uint8Array[]) => createHash('sha256').update(Buffer.concat(parts)).digest()
@@ -39,7 +39,7 @@ function rowOf(disk: MemoryDisk, kind: string): { key: Uint8Array; record: Uint8
 }
 
 /** Writes three entries, events and a checkpoint, then upgrades the last entry and the superblock. */
-async function upgraded(next: { entry: Next; marker: Next }): Promise<MemoryDisk> {
+async function upgraded(next: { entry: Next; superblock: Next }): Promise<MemoryDisk> {
   const disk = await formed(new MemoryDisk())
   const { store, flush } = await openOn(disk, [new PlainTable('rows')])
   store.stageEntries([entryOf(1), entryOf(2), entryOf(3)])
@@ -50,18 +50,18 @@ async function upgraded(next: { entry: Next; marker: Next }): Promise<MemoryDisk
   const entry = rowOf(disk, 'e')
   const written = asNext(entry.record, next.entry)
   disk.damageRow(entry.key, sealed(entry.key, written))
-  const marker = rowOf(disk, 'm')
-  const record = Buffer.from(marker.record)
+  const superblock = rowOf(disk, 'm')
+  const record = Buffer.from(superblock.record)
   const hash = record.indexOf(sha256(entry.record))
   record.set(sha256(written), hash)
-  disk.damageRow(marker.key, sealed(marker.key, asNext(record, next.marker)))
+  disk.damageRow(superblock.key, sealed(superblock.key, asNext(record, next.superblock)))
   return disk
 }
 
 t.test(
   'reads and extends a log whose entry and superblock have fields added by the next version',
   async (t) => {
-    const disk = await upgraded({ entry: { readable: true }, marker: { readable: true } })
+    const disk = await upgraded({ entry: { readable: true }, superblock: { readable: true } })
     for (const end of [3, 4, 5]) {
       const { store, flush } = await openOn(disk, [new PlainTable('rows')])
       t.same(
@@ -77,8 +77,8 @@ t.test(
 )
 
 t.test('rejects incompatible records as NEWER_VERSION and leaves them unchanged', async (t) => {
-  for (const which of ['entry', 'marker'] as const) {
-    const next = { entry: { readable: true }, marker: { readable: true }, [which]: { readable: false } }
+  for (const which of ['entry', 'superblock'] as const) {
+    const next = { entry: { readable: true }, superblock: { readable: true }, [which]: { readable: false } }
     const disk = await upgraded(next)
     const before = disk.rows()
     for (let start = 1; start <= 2; start += 1) {
@@ -115,17 +115,17 @@ function snapshotOfNext(chunks: readonly Uint8Array[], next: Next): Buffer[] {
 }
 
 t.test('installs a snapshot from the next version only if it is declared readable', async (t) => {
-  const from = await source(new MemoryDisk())
-  const chunks = await chunksOf(from.store)
+  const from = await sourcePeer(new MemoryDisk())
+  const chunks = await readChunks(from.store)
   const to = await Peer.formed(new MemoryDisk(), 'n2')
   await to.vote(2, 'n1')
-  await received(to, snapshotOfNext(chunks, { readable: true }))
+  await installSnapshot(to, snapshotOfNext(chunks, { readable: true }))
   t.equal(to.store.recovered.checkpointIndex, 60)
   t.equal(to.table.content()['at-sixty'], 'as of entry 60')
   await to.store.close()
   const other = await Peer.formed(new MemoryDisk(), 'n3')
   await other.vote(2, 'n1')
-  const refused = received(other, snapshotOfNext(chunks, { readable: false }))
+  const refused = installSnapshot(other, snapshotOfNext(chunks, { readable: false }))
   await t.rejects(refused, { code: 'NEWER_VERSION' })
   t.equal(other.store.recovered.checkpointIndex, 0)
   t.same(other.failures, [])
@@ -135,10 +135,10 @@ t.test('installs a snapshot from the next version only if it is declared readabl
 
 t.test('rejects a record that is too old as OLDER_VERSION', async (t) => {
   const disk = await formed(new MemoryDisk())
-  const marker = rowOf(disk, 'm')
-  const record = Buffer.from(marker.record)
+  const superblock = rowOf(disk, 'm')
+  const record = Buffer.from(superblock.record)
   record[0] = 1
   record[1] = 1
-  disk.damageRow(marker.key, sealed(marker.key, record))
+  disk.damageRow(superblock.key, sealed(superblock.key, record))
   await t.rejects(openOn(disk), { code: 'OLDER_VERSION', message: /reads format 2 and later/ })
 })

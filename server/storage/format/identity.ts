@@ -55,7 +55,7 @@ export function decodeIdentity(bytes: Uint8Array): IdentityRecord {
   const format = readVersion(reader, FORMAT, 'The data directory')
   const identity = {
     format,
-    state: stateOf(reader.u8()),
+    state: decodeState(reader.u8()),
     clusterId: reader.text(),
     memberId: reader.text(),
     directoryId: reader.text(),
@@ -65,7 +65,7 @@ export function decodeIdentity(bytes: Uint8Array): IdentityRecord {
   return identity
 }
 
-function stateOf(code: number): IdentityState {
+function decodeState(code: number): IdentityState {
   const state = STATES[code]
   if (state === undefined) throw new CorruptionError(`The identity of the data directory has unknown state ${code}.`)
   return state

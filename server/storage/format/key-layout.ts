@@ -16,7 +16,7 @@ export const LIVE_KEY: Uint8Array = Buffer.from([0x00, 0x4c])
 /** The live prefix of a new directory. */
 export const FIRST_LIVE = 1
 
-export const KIND = { identity: 0x69, marker: 0x6d, entry: 0x65, state: 0x73, segment: 0x61, block: 0x66 } as const
+export const KIND = { identity: 0x69, superblock: 0x6d, entry: 0x65, state: 0x73, segment: 0x61, block: 0x66 } as const
 
 export type SeqKind = typeof KIND.entry | typeof KIND.segment | typeof KIND.block
 export const SEQ_KEY_BYTES = 10

@@ -9,9 +9,9 @@ const CHARACTER_BYTES_MAX = 3
 
 /** Writes keys as UTF-8. The buffer is not pooled, so it is safe to transfer. */
 export function packRows(rows: readonly (readonly [string, Value])[]): PackedRows {
-  let room = 0
-  for (const [key, value] of rows) room += key.length * CHARACTER_BYTES_MAX + value.length
-  const bytes = Buffer.allocUnsafeSlow(room)
+  let capacity = 0
+  for (const [key, value] of rows) capacity += key.length * CHARACTER_BYTES_MAX + value.length
+  const bytes = Buffer.allocUnsafeSlow(capacity)
   const ends = new Int32Array(2 * rows.length)
   let at = 0
   let end = 0

@@ -29,12 +29,12 @@ export function readVersion(reader: Reader, known: Version, what: string): numbe
   const version = reader.u8()
   const readableFrom = reader.u8()
   if (readableFrom > known.version) {
-    const found = `${what} has format ${version} and needs a version of Leasehold that reads format ${readableFrom}; this one reads ${known.version}.`
-    throw new StorageError('NEWER_VERSION', found)
+    const detail = `${what} has format ${version} and needs a version of Leasehold that reads format ${readableFrom}; this one reads ${known.version}.`
+    throw new StorageError('NEWER_VERSION', detail)
   }
   if (version < known.readsFrom) {
-    const found = `${what} has format ${version}; this version of Leasehold reads format ${known.readsFrom} and later.`
-    throw new StorageError('OLDER_VERSION', found)
+    const detail = `${what} has format ${version}; this version of Leasehold reads format ${known.readsFrom} and later.`
+    throw new StorageError('OLDER_VERSION', detail)
   }
   return version
 }

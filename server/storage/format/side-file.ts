@@ -17,13 +17,13 @@ const SLOTS = 2
 /** Offset of the flush number, after the checksum and the synced flag. */
 const FLUSH_AT = 5
 
-export interface SideRecord {
+export interface SidecarRecord {
   readonly flush: number
   readonly term: number
   readonly votedFor: string | null
 }
 
-function encodeSlot(record: SideRecord, synced: boolean): Uint8Array {
+function encodeSlot(record: SidecarRecord, synced: boolean): Uint8Array {
   const writer = new Writer(SLOT_BYTES)
   writer.u32(0)
   writer.u8(synced ? 1 : 0)
@@ -38,7 +38,7 @@ function encodeSlot(record: SideRecord, synced: boolean): Uint8Array {
   return bytes
 }
 
-function decodeSlot(bytes: Uint8Array): (SideRecord & { synced: boolean }) | null {
+function decodeSlot(bytes: Uint8Array): (SidecarRecord & { synced: boolean }) | null {
   if (bytes.length !== SLOT_BYTES || getU32(bytes, 0) !== crc32c(bytes, 4) >>> 0) return null
   const reader = new Reader(bytes.subarray(4))
   const synced = reader.u8() === 1
@@ -50,9 +50,9 @@ function decodeSlot(bytes: Uint8Array): (SideRecord & { synced: boolean }) | nul
 }
 
 /** Returns the newest valid record in the file's contents. Throws a CorruptionError if neither slot verifies. */
-export function readSide(bytes: Uint8Array): SideRecord & { slot: number; synced: boolean } {
+export function readSidecar(bytes: Uint8Array): SidecarRecord & { slot: number; synced: boolean } {
   if (bytes.length !== SLOTS * SLOT_BYTES) throw new CorruptionError(`The file "${SIDE_FILE}" has the wrong size.`)
-  let newest: (SideRecord & { slot: number; synced: boolean }) | null = null
+  let newest: (SidecarRecord & { slot: number; synced: boolean }) | null = null
   for (let slot = 0; slot < SLOTS; slot += 1) {
     const record = decodeSlot(bytes.subarray(slot * SLOT_BYTES, (slot + 1) * SLOT_BYTES))
     if (record !== null && (newest === null || record.flush > newest.flush)) newest = { ...record, slot }
@@ -61,12 +61,12 @@ export function readSide(bytes: Uint8Array): SideRecord & { slot: number; synced
   return newest
 }
 
-export class SideFile {
+export class SidecarFile {
   readonly #slots: Slots
   /** The slot that the next write goes to. */
   #scratch: number
   /** The last unsynced record. Its encoding is reused, because usually only the flush number changes. */
-  #last: SideRecord | null = null
+  #last: SidecarRecord | null = null
   #bytes: Uint8Array = new Uint8Array(SLOT_BYTES)
 
   private constructor(slots: Slots, scratch: number) {
@@ -75,7 +75,7 @@ export class SideFile {
   }
 
   /** Creates the file for a new directory, with both slots synced. */
-  static async create(disk: Disk, record: SideRecord): Promise<void> {
+  static async create(disk: Disk, record: SidecarRecord): Promise<void> {
     const slot = encodeSlot(record, true)
     const initial = new Uint8Array(SLOTS * SLOT_BYTES)
     for (let at = 0; at < SLOTS; at += 1) initial.set(slot, at * SLOT_BYTES)
@@ -83,11 +83,11 @@ export class SideFile {
   }
 
   /** Opens the file and reads its newest record. Throws a CorruptionError. */
-  static async open(disk: Disk): Promise<{ side: SideFile; record: SideRecord }> {
+  static async open(disk: Disk): Promise<{ sidecar: SidecarFile; record: SidecarRecord }> {
     const slots = await disk.openSlots(SIDE_FILE, { create: false, initial: new Uint8Array(SLOTS * SLOT_BYTES) })
     try {
-      const record = readSide(await slots.read())
-      return { side: new SideFile(slots, record.synced ? 1 - record.slot : record.slot), record }
+      const record = readSidecar(await slots.read())
+      return { sidecar: new SidecarFile(slots, record.synced ? 1 - record.slot : record.slot), record }
     } catch (error) {
       await slots.close()
       throw error
@@ -95,17 +95,17 @@ export class SideFile {
   }
 
   /** Set `sync` if the term or vote changed. Returns null if it finished synchronously. Writes must not overlap. */
-  write(record: SideRecord, sync: boolean): Promise<void> | null {
+  write(record: SidecarRecord, sync: boolean): Promise<void> | null {
     if (sync) return this.#writeSynced(record)
     return this.#slots.write(this.#scratch * SLOT_BYTES, this.#encode(record), { sync })
   }
 
-  async #writeSynced(record: SideRecord): Promise<void> {
+  async #writeSynced(record: SidecarRecord): Promise<void> {
     await this.#slots.write(this.#scratch * SLOT_BYTES, encodeSlot(record, true), { sync: true })
     this.#scratch = 1 - this.#scratch
   }
 
-  #encode(record: SideRecord): Uint8Array {
+  #encode(record: SidecarRecord): Uint8Array {
     const last = this.#last
     if (last === null || last.term !== record.term || last.votedFor !== record.votedFor) {
       this.#bytes = encodeSlot(record, false)
@@ -123,6 +123,6 @@ export class SideFile {
 }
 
 /** Copies the fields that the sidecar file stores out of a superblock. */
-export function sideOf({ flush, term, votedFor }: SideRecord): SideRecord {
+export function toSidecarRecord({ flush, term, votedFor }: SidecarRecord): SidecarRecord {
   return { flush, term, votedFor }
 }

@@ -35,7 +35,7 @@ export interface Superblock {
     auditSeq: number
     auditHash: Uint8Array
   }
-  audit: {
+  history: {
     first: number
     last: number
     lastHash: Uint8Array
@@ -44,24 +44,24 @@ export interface Superblock {
   }
 }
 
-export function emptyMarker(): Superblock {
+export function emptySuperblock(): Superblock {
   return {
     flush: 0,
     term: 0,
     votedFor: null,
     log: { first: 1, baseTerm: 0, last: 0, lastTerm: 0, lastTimeMs: 0, lastHash: NO_HASH },
     checkpoint: { index: 0, term: 0, timeMs: 0, rows: 0, digestLow: 0, digestHigh: 0, auditSeq: 0, auditHash: NO_HASH },
-    audit: { first: 1, last: 0, lastHash: NO_HASH, openFirst: 1 },
+    history: { first: 1, last: 0, lastHash: NO_HASH, openFirst: 1 },
   }
 }
 
-export function writeMarker(writer: Writer, marker: Superblock): void {
-  const { log, checkpoint, audit } = marker
+export function writeSuperblock(writer: Writer, superblock: Superblock): void {
+  const { log, checkpoint, history } = superblock
   writeVersion(writer, FORMAT)
-  writer.u64(marker.flush)
-  writer.u64(marker.term)
-  writer.u8(marker.votedFor === null ? 0 : 1)
-  writer.text(marker.votedFor ?? '')
+  writer.u64(superblock.flush)
+  writer.u64(superblock.term)
+  writer.u8(superblock.votedFor === null ? 0 : 1)
+  writer.text(superblock.votedFor ?? '')
   writer.u64(log.first)
   writer.u64(log.baseTerm)
   writer.u64(log.last)
@@ -76,21 +76,21 @@ export function writeMarker(writer: Writer, marker: Superblock): void {
   writer.u32(checkpoint.digestHigh)
   writer.u64(checkpoint.auditSeq)
   writer.bytes(checkpoint.auditHash)
-  writer.u64(audit.first)
-  writer.u64(audit.last)
-  writer.bytes(audit.lastHash)
-  writer.u64(audit.openFirst)
+  writer.u64(history.first)
+  writer.u64(history.last)
+  writer.bytes(history.lastHash)
+  writer.u64(history.openFirst)
 }
 
 /** Decodes a verified row. Throws a CorruptionError or a StorageError (NEWER_VERSION, OLDER_VERSION). */
-export function readMarker(payload: Uint8Array): Superblock {
+export function readSuperblock(payload: Uint8Array): Superblock {
   const reader = new Reader(payload)
   const version = readVersion(reader, FORMAT, 'The data directory')
   const flush = reader.u64()
   const term = reader.u64()
   const voted = reader.u8() === 1
   const vote = reader.text()
-  const marker: Superblock = {
+  const superblock: Superblock = {
     flush,
     term,
     votedFor: voted ? vote : null,
@@ -112,7 +112,7 @@ export function readMarker(payload: Uint8Array): Superblock {
       auditSeq: reader.u64(),
       auditHash: reader.bytes(HASH_BYTES),
     },
-    audit: {
+    history: {
       first: reader.u64(),
       last: reader.u64(),
       lastHash: reader.bytes(HASH_BYTES),
@@ -120,5 +120,5 @@ export function readMarker(payload: Uint8Array): Superblock {
     },
   }
   endRecord(reader, version, FORMAT)
-  return marker
+  return superblock
 }

@@ -7,9 +7,9 @@ import { auditSeq, type ChainedEvent, ProtocolError } from '@leasehold/protocol'
 import type { Volume } from '../../ports/index.js'
 import { CorruptionError, type RefusalCode, StorageError } from '../errors.js'
 import type { EventPage, EventQuery } from '../store.js'
-import type { AuditTail } from './history-tail.js'
-import { blockAt, segmentAt, segmentsFrom } from './read-rows.js'
-import { nameHash, type SegmentMention } from './segments.js'
+import type { HistoryTail } from './history-tail.js'
+import { readBlockAt, readSegmentAt, scanSegments } from './read-rows.js'
+import { nameHash, type SegmentSummary } from './segments.js'
 
 /** Limits on the work for one page. */
 const SEGMENTS_MAX = 128
@@ -19,7 +19,7 @@ const BLOCKS_MAX = 64
 const CHUNK_ROWS = 4
 
 /** A page being filled. */
-class Page {
+class PageBuilder {
   readonly events: ChainedEvent[] = []
   readonly #matches: (event: ChainedEvent) => boolean
   readonly #limit: number
@@ -28,10 +28,10 @@ class Page {
   #segmentsLeft = SEGMENTS_MAX
   #eventsLeft = EVENTS_MAX
 
-  constructor(covered: number, limit: number, wanted: (event: ChainedEvent) => boolean) {
+  constructor(covered: number, limit: number, matches: (event: ChainedEvent) => boolean) {
     this.covered = covered
     this.#limit = limit
-    this.#matches = wanted
+    this.#matches = matches
   }
 
   get full(): boolean {
@@ -39,7 +39,7 @@ class Page {
   }
 
   /** Scans events in order, skipping those already covered. */
-  look(events: readonly ChainedEvent[]): void {
+  scan(events: readonly ChainedEvent[]): void {
     this.#segmentsLeft -= 1
     this.#eventsLeft -= events.length
     for (const event of events) {
@@ -51,91 +51,91 @@ class Page {
   }
 }
 
-export class AuditReader {
+export class HistoryReader {
   readonly #volume: Volume
   readonly #live: number
-  readonly #audit: AuditTail
+  readonly #history: HistoryTail
 
-  constructor(volume: Volume, live: number, audit: AuditTail) {
+  constructor(volume: Volume, live: number, history: HistoryTail) {
     this.#volume = volume
     this.#live = live
-    this.#audit = audit
+    this.#history = history
   }
 
   /** Throws the ProtocolError AUDIT_CORRUPT if a row that the page needs is corrupt or missing. */
   async read(query: EventQuery): Promise<EventPage> {
     const { name, prefix } = query
-    const wanted = (event: ChainedEvent): boolean =>
+    const matches = (event: ChainedEvent): boolean =>
       (name === undefined || event.name === name) && (prefix === undefined || event.name.startsWith(prefix))
-    const page = new Page(Math.max(query.after, this.#audit.first - 1), query.limit, wanted)
-    const [durable, last, pending] = [this.#audit.durable, this.#audit.last, this.#audit.pending()]
+    const page = new PageBuilder(Math.max(query.after, this.#history.first - 1), query.limit, matches)
+    const [durable, last, pending] = [this.#history.durable, this.#history.last, this.#history.pending()]
     try {
       if (page.covered < durable) {
         if (name === undefined) await this.#readSpan(page, durable)
         else await this.#readByName(page, nameHash(name), durable)
       }
     } catch (error) {
-      throw corrupt(error)
+      throw toAuditCorrupt(error)
     }
-    if (page.covered >= durable && !page.full) page.look(pending)
+    if (page.covered >= durable && !page.full) page.scan(pending)
     return { events: page.events, next: page.covered < last ? auditSeq(page.covered) : null }
   }
 
-  async #readByName(page: Page, hash: number, durable: number): Promise<void> {
-    const { openFirst } = this.#audit
-    const spans: { first: number; last: number; damaged: boolean }[] = this.#audit.blocks.filter(
+  async #readByName(page: PageBuilder, hash: number, durable: number): Promise<void> {
+    const { openFirst } = this.#history
+    const spans: { first: number; last: number; damaged: boolean }[] = this.#history.blocks.filter(
       (block) => block.last > page.covered && block.first <= durable,
     )
     if (openFirst <= durable) spans.push({ first: openFirst, last: durable, damaged: false })
     for (const [at, span] of spans.entries()) {
       if (at >= BLOCKS_MAX || page.full) return
-      const mentions = span.damaged ? null : await this.#summaries(span.first)
-      if (mentions === null) await this.#readSpan(page, Math.min(span.last, durable))
-      else await this.#readMatching(page, mentions, hash, durable)
+      const summaries = span.damaged ? null : await this.#summaries(span.first)
+      if (summaries === null) await this.#readSpan(page, Math.min(span.last, durable))
+      else await this.#readMatching(page, summaries, hash, durable)
     }
   }
 
   /** Returns a block's segment summaries, or null if the block is unreadable and its segments must be scanned. */
-  async #summaries(first: number): Promise<readonly SegmentMention[] | null> {
-    const known = this.#audit.inMemory(first)
+  async #summaries(first: number): Promise<readonly SegmentSummary[] | null> {
+    const known = this.#history.cachedSummaries(first)
     if (known !== null) return known
     try {
-      return (await blockAt(this.#volume, this.#live, first)).segments
+      return (await readBlockAt(this.#volume, this.#live, first)).segments
     } catch {
       return null
     }
   }
 
-  async #readMatching(page: Page, mentions: readonly SegmentMention[], hash: number, durable: number): Promise<void> {
-    for (const mention of mentions) {
-      if (mention.last <= page.covered) continue
-      if (page.full || mention.first > durable) return
-      if (mention.names === null) {
-        await this.#readSpan(page, Math.min(mention.last, durable))
-      } else if (mention.names.includes(hash)) {
-        const segment = await segmentAt(this.#volume, this.#live, mention.first)
-        if (segment.head.last !== mention.last)
-          throw new CorruptionError(`The history is damaged from event ${mention.first}.`)
-        page.look(segment.events)
+  async #readMatching(page: PageBuilder, summaries: readonly SegmentSummary[], hash: number, durable: number): Promise<void> {
+    for (const summary of summaries) {
+      if (summary.last <= page.covered) continue
+      if (page.full || summary.first > durable) return
+      if (summary.names === null) {
+        await this.#readSpan(page, Math.min(summary.last, durable))
+      } else if (summary.names.includes(hash)) {
+        const segment = await readSegmentAt(this.#volume, this.#live, summary.first)
+        if (segment.head.last !== summary.last)
+          throw new CorruptionError(`The history is damaged from event ${summary.first}.`)
+        page.scan(segment.events)
       } else {
-        page.covered = mention.last
+        page.covered = summary.last
       }
     }
   }
 
-  async #readSpan(page: Page, last: number): Promise<void> {
+  async #readSpan(page: PageBuilder, last: number): Promise<void> {
     if (page.covered >= last) return
-    for await (const segment of segmentsFrom(this.#volume, this.#live, page.covered + 1, last, CHUNK_ROWS)) {
-      page.look(segment.events)
+    for await (const segment of scanSegments(this.#volume, this.#live, page.covered + 1, last, CHUNK_ROWS)) {
+      page.scan(segment.events)
       if (page.full) return
     }
   }
 }
 
 /** Maps corruption to AUDIT_CORRUPT and returns any other error unchanged. */
-function corrupt(error: unknown): unknown {
-  const damaged = error instanceof CorruptionError || (error instanceof StorageError && DAMAGES.has(error.code))
+function toAuditCorrupt(error: unknown): unknown {
+  const damaged = error instanceof CorruptionError || (error instanceof StorageError && CORRUPTION_CODES.has(error.code))
   return damaged ? new ProtocolError('AUDIT_CORRUPT', (error as Error).message) : error
 }
 
-const DAMAGES: ReadonlySet<RefusalCode> = new Set<RefusalCode>(['DAMAGED', 'MISSING_FILES'])
+const CORRUPTION_CODES: ReadonlySet<RefusalCode> = new Set<RefusalCode>(['DAMAGED', 'MISSING_FILES'])

@@ -17,7 +17,7 @@ import {
   OpenBlock,
   SEGMENT_BYTES_MAX,
   SEGMENT_EVENTS_MAX,
-  type SegmentMention,
+  type SegmentSummary,
   writeSegment,
 } from './segments.js'
 
@@ -32,7 +32,7 @@ export interface BlockSummary {
   readonly damaged: boolean
 }
 
-export class AuditTail {
+export class HistoryTail {
   readonly #live: number
   readonly #chain: Chain
   /** During replay, the stored end of the history that the chain must reach. Null afterwards. */
@@ -56,16 +56,16 @@ export class AuditTail {
   /** Number of events at the front of `#pending` that are in the batch in flight. */
   #inFlight = 0
 
-  constructor(live: number, marker: Superblock) {
-    const { checkpoint, audit } = marker
+  constructor(live: number, superblock: Superblock) {
+    const { checkpoint, history } = superblock
     this.#live = live
-    const behind = checkpoint.auditSeq < audit.last
-    this.#chain = new Chain(hexOf(behind ? checkpoint.auditHash : audit.lastHash))
-    this.#replayTarget = behind ? { seq: audit.last, hash: hexOf(audit.lastHash) } : null
-    this.#first = audit.first
-    this.#last = behind ? checkpoint.auditSeq : audit.last
-    this.#stored = audit.last
-    this.#durable = audit.last
+    const replaying = checkpoint.auditSeq < history.last
+    this.#chain = new Chain(hexOf(replaying ? checkpoint.auditHash : history.lastHash))
+    this.#replayTarget = replaying ? { seq: history.last, hash: hexOf(history.lastHash) } : null
+    this.#first = history.first
+    this.#last = replaying ? checkpoint.auditSeq : history.last
+    this.#stored = history.last
+    this.#durable = history.last
   }
 
   get first(): AuditSeq {
@@ -93,11 +93,11 @@ export class AuditTail {
     return this.#unsealed.length > 0
   }
   /** True until replay has reproduced all stored events. */
-  get behind(): boolean {
+  get replaying(): boolean {
     return this.#replayTarget !== null
   }
   /** The error for a replay that ended without reproducing all stored events. */
-  shortfall(): StorageError {
+  incompleteReplayError(): StorageError {
     return new StorageError(
       'DAMAGED',
       `Replaying the log produced history only up to event ${this.#last}, but it is stored up to event ${this.#stored}.`,
@@ -113,13 +113,13 @@ export class AuditTail {
   }
 
   /** Registers a closed block found at startup. */
-  foundBlock(block: BlockSummary): void {
+  addBlock(block: BlockSummary): void {
     this.blocks.push(block)
     this.#closedBytes += block.bytes
   }
 
   /** Adds a segment to the open block. */
-  foundOpen(segment: SegmentMention, firstMs: number, lastMs: number): void {
+  addOpenSegment(segment: SegmentSummary, firstMs: number, lastMs: number): void {
     this.#open.add(segment, firstMs, lastMs)
   }
 
@@ -142,12 +142,12 @@ export class AuditTail {
     return chained
   }
 
-  #checkReplay(meeting: { readonly seq: number; readonly hash: string }): void {
-    if (this.#last < meeting.seq) return
-    if (this.#chain.head !== meeting.hash) {
+  #checkReplay(target: { readonly seq: number; readonly hash: string }): void {
+    if (this.#last < target.seq) return
+    if (this.#chain.head !== target.hash) {
       throw new StorageError(
         'DAMAGED',
-        `Replaying the log produced a history that differs from the stored one, at or before event ${meeting.seq}.`,
+        `Replaying the log produced a history that differs from the stored one, at or before event ${target.seq}.`,
       )
     }
     this.#replayTarget = null
@@ -188,7 +188,7 @@ export class AuditTail {
     sealRow(key, value)
     batch.put(key, value)
     const names = namesIn(events)
-    this.foundOpen({ first: first.seq, last: last.seq, bytes: value.length, names }, first.clusterMs, last.clusterMs)
+    this.addOpenSegment({ first: first.seq, last: last.seq, bytes: value.length, names }, first.clusterMs, last.clusterMs)
     this.#unsealed = []
     this.#body.clear()
     if (this.#open.full) this.#closeBlock(batch)
@@ -206,11 +206,11 @@ export class AuditTail {
   }
 
   /** Updates the history fields of the superblock. Call `seal` first. */
-  mark(marker: Superblock['audit']): void {
-    marker.first = this.#first
-    marker.last = this.#stored
-    if (this.#replayTarget === null) marker.lastHash = Buffer.from(this.#chain.head, 'hex')
-    marker.openFirst = this.#open.first ?? this.#stored + 1
+  updateSuperblock(superblock: Superblock['history']): void {
+    superblock.first = this.#first
+    superblock.last = this.#stored
+    if (this.#replayTarget === null) superblock.lastHash = Buffer.from(this.#chain.head, 'hex')
+    superblock.openFirst = this.#open.first ?? this.#stored + 1
   }
 
   /** Call when a batch with all sealed events starts to flush. */
@@ -229,7 +229,7 @@ export class AuditTail {
   }
 
   /** Returns the segments of the block that starts at `first` if it is open or not durable yet, and null otherwise. */
-  inMemory(first: number): readonly SegmentMention[] | null {
+  cachedSummaries(first: number): readonly SegmentSummary[] | null {
     if (this.#open.first === first) return this.#open.segments.slice()
     return this.#closing.find((block) => block.first === first)?.segments ?? null
   }
@@ -245,7 +245,7 @@ export class AuditTail {
   }
 
   /** Removes and returns the oldest block if it is durable and fully trimmed. */
-  takeForgotten(): BlockSummary | null {
+  takeTrimmed(): BlockSummary | null {
     const block = this.blocks[0]
     if (block === undefined || block.last >= this.#first || block.last > this.#durable) return null
     this.blocks.shift()

@@ -26,7 +26,7 @@ const BLOCK_EVENTS = 4_096
 const BLOCK_SEGMENTS = 1_024
 
 /** A segment's entry in an index block. */
-export interface SegmentMention {
+export interface SegmentSummary {
   readonly first: number
   readonly last: number
   /** Size of the segment row's value. */
@@ -41,7 +41,7 @@ export interface Block {
   /** Cluster time of its first and last event. */
   readonly firstMs: number
   readonly lastMs: number
-  readonly segments: readonly SegmentMention[]
+  readonly segments: readonly SegmentSummary[]
 }
 
 /** Stored in place of the name count when `names` is null. */
@@ -65,7 +65,7 @@ export interface SegmentHead {
   readonly hash: string
 }
 
-export interface ReadSegment {
+export interface Segment {
   readonly head: SegmentHead
   readonly events: readonly ChainedEvent[]
   /** Size of the row's value. */
@@ -85,7 +85,7 @@ export function writeSegment(writer: Writer, head: SegmentHead, body: Uint8Array
 }
 
 /** Decodes a segment's header without its events. Throws a CorruptionError. */
-export function headOf(payload: Uint8Array): SegmentHead {
+export function readSegmentHead(payload: Uint8Array): SegmentHead {
   const reader = new Reader(payload)
   readVersion(reader, VERSION, 'A history segment')
   return readHead(reader)
@@ -116,7 +116,7 @@ export function readSegment(payload: Uint8Array): { head: SegmentHead; events: C
     const canonical = reader.bytes(reader.u32())
     const previousHash = chain.head
     const hash = chain.add(canonical)
-    const event = understood(canonical)
+    const event = decodeEvent(canonical)
     if (event.seq !== seq) throw new CorruptionError(`History event ${seq} is out of place.`)
     // Spreading an object of unknown shape enumerates its keys, which would cost more than the rest of this loop.
     events.push(Object.assign(event, { previousHash, hash }))
@@ -127,7 +127,7 @@ export function readSegment(payload: Uint8Array): { head: SegmentHead; events: C
   return { head, events }
 }
 
-function understood(canonical: Uint8Array): AuditEvent {
+function decodeEvent(canonical: Uint8Array): AuditEvent {
   try {
     return eventFromFields(unpack(canonical, 0, canonical.length, EVENT_BOUNDS))
   } catch (error) {
@@ -136,7 +136,7 @@ function understood(canonical: Uint8Array): AuditEvent {
 }
 
 /** Re-encodes a segment without the events after `last`, so that a copied history ends where its state does. */
-export function cutAfter(segment: ReadSegment, last: number): { segment: ReadSegment; value: Uint8Array } {
+export function truncateSegment(segment: Segment, last: number): { segment: Segment; value: Uint8Array } {
   const events = segment.events.filter((event) => event.seq <= last)
   const end = events.at(-1)!
   const head = { ...segment.head, count: events.length, last, lastMs: end.clusterMs, hash: end.hash }
@@ -195,7 +195,7 @@ export function readBlock(payload: Uint8Array): Block {
   const reader = new Reader(payload)
   const version = readVersion(reader, VERSION, 'A history index block')
   const [first, last, firstMs, lastMs] = [reader.u64(), reader.u64(), reader.u64(), reader.u64()]
-  const segments: SegmentMention[] = []
+  const segments: SegmentSummary[] = []
   let next = first
   for (let left = reader.u32(); left > 0; left -= 1) {
     const segment = { first: reader.u64(), last: reader.u64(), bytes: reader.u32(), names: readNames(reader) }
@@ -210,24 +210,24 @@ export function readBlock(payload: Uint8Array): Block {
 
 /** The index block that is being filled. */
 export class OpenBlock {
-  #segments: SegmentMention[] = []
+  #segments: SegmentSummary[] = []
   #firstMs = 0
   #lastMs = 0
   /** Total size of its segments' rows. */
   bytes = 0
 
-  add(segment: SegmentMention, firstMs: number, lastMs: number): void {
+  add(segment: SegmentSummary, firstMs: number, lastMs: number): void {
     if (this.#segments.length === 0) this.#firstMs = firstMs
     this.#lastMs = lastMs
     this.#segments.push(segment)
     this.bytes += segment.bytes
   }
 
-  addSegment({ head, events, bytes }: ReadSegment): void {
+  addSegment({ head, events, bytes }: Segment): void {
     this.add({ first: head.first, last: head.last, bytes, names: namesIn(events) }, head.firstMs, head.lastMs)
   }
 
-  get segments(): readonly SegmentMention[] {
+  get segments(): readonly SegmentSummary[] {
     return this.#segments
   }
   /** Its first event; null while it is empty. */

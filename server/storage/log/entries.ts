@@ -61,7 +61,7 @@ export function readEntry(payload: Uint8Array): EntryRecord {
 }
 
 /** Decodes the commands. Throws a StorageError (NEWER_VERSION) if this version does not know one of them. */
-export function entryOf(record: EntryRecord): Entry {
+export function decodeEntry(record: EntryRecord): Entry {
   const { index, term, timeMs, wallMs, member, run, batch } = record
   try {
     return { index, term, timeMs, wallMs, member, run, batch, commands: decodeCommands(record.commands) }

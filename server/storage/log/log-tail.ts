@@ -9,7 +9,7 @@ import { KIND, seqKey } from '../format/key-layout.js'
 import { ROW_HEAD_BYTES, sealRow } from '../format/rows.js'
 import type { Superblock } from '../format/superblock.js'
 import { writeEntry } from './entries.js'
-import type { Terms } from './term-index.js'
+import type { TermIndex } from './term-index.js'
 
 interface Link {
   readonly index: number
@@ -17,16 +17,16 @@ interface Link {
 }
 
 /** The log state that was loaded at startup. */
-export interface FoundLog {
+export interface LoadedLog {
   /** Hashes of the entries from the checkpoint on. */
   readonly links: readonly Link[]
-  readonly terms: Terms
+  readonly terms: TermIndex
 }
 
-interface Found {
+interface LogTailDeps {
   readonly live: number
-  readonly marker: Superblock
-  readonly log: FoundLog
+  readonly superblock: Superblock
+  readonly log: LoadedLog
 }
 
 export class LogTail {
@@ -34,17 +34,17 @@ export class LogTail {
   readonly #marker: Superblock
   /** Hashes of all entries from the synced checkpoint to the end of the log, in order. */
   #links: Link[]
-  readonly #terms: Terms
+  readonly #terms: TermIndex
   #durable: number
   /** The last entry not overwritten since the current flush began. That flush makes no later entry durable. */
   #lastUnchanged = Number.POSITIVE_INFINITY
 
-  constructor({ live, marker, log: { links, terms } }: Found) {
+  constructor({ live, superblock, log: { links, terms } }: LogTailDeps) {
     this.#live = live
-    this.#marker = marker
+    this.#marker = superblock
     this.#links = [...links]
     this.#terms = terms
-    this.#durable = marker.log.last
+    this.#durable = superblock.log.last
   }
 
   /** The last entry that can be read back. */
@@ -100,7 +100,7 @@ export class LogTail {
     if (kept < 0) throw new RangeError(`entry ${first} can no longer be replaced`)
     for (let index = first; index <= log.last; index += 1) batch.del(seqKey(this.#live, KIND.entry, index))
     this.#links = this.#links.slice(0, kept + 1)
-    this.#terms.cut(first)
+    this.#terms.truncate(first)
     log.last = first - 1
     log.lastHash = this.#links[kept]!.hash
     this.#durable = Math.min(this.#durable, first - 1)

@@ -4,7 +4,7 @@ import type { VolumeReader } from '../../ports/index.js'
 import { CorruptionError } from '../errors.js'
 import { KIND, seqKey } from '../format/key-layout.js'
 import { readRow } from '../format/rows.js'
-import { type EntryRecord, entryOf, readEntry } from './entries.js'
+import { type EntryRecord, decodeEntry, readEntry } from './entries.js'
 
 const CHUNK_ROWS = 256
 
@@ -43,5 +43,5 @@ export async function* readRecords(
 
 /** Like `readRecords`, with the commands decoded. */
 export async function* readLog(volume: VolumeReader, live: number, range: LogRange): AsyncGenerator<readonly Entry[]> {
-  for await (const records of readRecords(volume, live, range)) yield records.map(entryOf)
+  for await (const records of readRecords(volume, live, range)) yield records.map(decodeEntry)
 }

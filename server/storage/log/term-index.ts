@@ -9,7 +9,7 @@ export interface TermStart {
   readonly from: number
 }
 
-export class Terms {
+export class TermIndex {
   #starts: TermStart[]
 
   /** Starts with an empty log that continues after entry `base` of `term`. */
@@ -36,7 +36,7 @@ export class Terms {
   }
 
   /** Drops the entries from `first` on. */
-  cut(first: number): void {
+  truncate(first: number): void {
     while (this.#starts.length > 1 && this.#starts.at(-1)!.from >= first) this.#starts.pop()
   }
 

@@ -71,20 +71,20 @@ export class MemoryDisk implements Disk {
 
   /** Returns one process's handle on the disk, which stops working at the next crash. */
   mount(): Disk {
-    const life = this.#generation
-    const living = async <T>(work: () => Promise<T>): Promise<T> => {
-      if (this.#generation !== life) throw crashed()
+    const generation = this.#generation
+    const ifAlive = async <T>(work: () => Promise<T>): Promise<T> => {
+      if (this.#generation !== generation) throw crashError()
       return work()
     }
     return {
-      openVolume: (options) => living(() => this.openVolume(options)),
-      readFile: (name) => living(() => this.readFile(name)),
-      replaceFile: (name, bytes) => living(() => this.replaceFile(name, bytes)),
-      openSlots: (name, options) => living(() => this.openSlots(name, options)),
-      list: () => living(() => this.list()),
-      freeBytes: () => living(() => this.freeBytes()),
+      openVolume: (options) => ifAlive(() => this.openVolume(options)),
+      readFile: (name) => ifAlive(() => this.readFile(name)),
+      replaceFile: (name, bytes) => ifAlive(() => this.replaceFile(name, bytes)),
+      openSlots: (name, options) => ifAlive(() => this.openSlots(name, options)),
+      list: () => ifAlive(() => this.list()),
+      freeBytes: () => ifAlive(() => this.freeBytes()),
       close: async () => {
-        if (this.#generation === life) await this.close()
+        if (this.#generation === generation) await this.close()
       },
     }
   }
@@ -92,28 +92,28 @@ export class MemoryDisk implements Disk {
   /** Runs the hook and then applies the step, unless the disk crashes in between. */
   #step(step: DiskStep, apply: () => void): Promise<void> {
     return new Promise((resolve, reject) => {
-      const life = this.#generation
+      const generation = this.#generation
       const flight: InFlight = { step, apply, fail: reject }
-      const over = (settle: () => void): void => {
+      const finish = (settle: () => void): void => {
         this.#inFlight.delete(flight)
         settle()
       }
-      const go = (): void => {
-        if (this.#generation !== life) throw crashed()
+      const run = (): void => {
+        if (this.#generation !== generation) throw crashError()
         apply()
       }
       this.#inFlight.add(flight)
-      new Promise<void>((ready) => ready(this.before(step))).then(go).then(
-        () => over(resolve),
-        (error: unknown) => over(() => reject(error)),
+      new Promise<void>((ready) => ready(this.before(step))).then(run).then(
+        () => finish(resolve),
+        (error: unknown) => finish(() => reject(error)),
       )
     })
   }
 
   async #read(read: DiskRead): Promise<void> {
-    const life = this.#generation
+    const generation = this.#generation
     await this.beforeRead(read)
-    if (this.#generation !== life) throw crashed()
+    if (this.#generation !== generation) throw crashError()
   }
 
   async openVolume(options: { create: boolean }): Promise<Volume> {
@@ -127,36 +127,36 @@ export class MemoryDisk implements Disk {
     const rows = this.#rows
     const holder = {}
     this.#holder = holder
-    const life = this.#generation
-    const alive = (): void => {
-      if (this.#generation !== life || this.#holder !== holder) throw new Error('this volume is closed')
+    const generation = this.#generation
+    const assertOpen = (): void => {
+      if (this.#generation !== generation || this.#holder !== holder) throw new Error('this volume is closed')
     }
     return {
       get: async (key) => {
-        alive()
+        assertOpen()
         await this.#read({ kind: 'get' })
         return rows.get(key)
       },
       scan: (range) => {
-        alive()
+        assertOpen()
         return this.#scan(rows, range)
       },
       scanPacked: (range) => {
-        alive()
+        assertOpen()
         return this.#scanPacked(rows, range)
       },
       view: () => {
-        alive()
-        const then = new MemoryRows(rows)
+        assertOpen()
+        const frozen = new MemoryRows(rows)
         return {
-          get: async (key) => then.get(key),
-          scan: (range) => this.#scan(then, range),
+          get: async (key) => frozen.get(key),
+          scan: (range) => this.#scan(frozen, range),
           close: async () => {},
         }
       },
       batch: () => {
-        alive()
-        return this.#batch(rows, alive)
+        assertOpen()
+        return this.#batch(rows, assertOpen)
       },
       close: async () => {
         if (this.#holder === holder) this.#holder = null
@@ -180,7 +180,7 @@ export class MemoryDisk implements Disk {
     }
   }
 
-  #batch(rows: MemoryRows, alive: () => void): VolumeBatch {
+  #batch(rows: MemoryRows, assertOpen: () => void): VolumeBatch {
     const changes: RowChange[] = []
     let open = true
     let bytes = 0
@@ -195,12 +195,12 @@ export class MemoryDisk implements Disk {
       commit: async () => {
         if (!open) throw new Error('this batch was already committed')
         // A dead process must not register a step in flight, or a later crash could apply it.
-        alive()
+        assertOpen()
         open = false
         const puts = changes.filter((change) => change[1] !== null).length
         if (rows.bytes + bytes > this.capacityBytes) throw diskError('ENOSPC')
         await this.#step({ kind: 'commit', puts, dels: changes.length - puts }, () => {
-          alive()
+          assertOpen()
           rows.apply(changes)
           this.done.commits += 1
         })
@@ -229,7 +229,7 @@ export class MemoryDisk implements Disk {
       }
       await this.replaceFile(name, options.initial)
     }
-    const life = this.#generation
+    const generation = this.#generation
     let open = true
     return {
       read: async () => {
@@ -238,7 +238,7 @@ export class MemoryDisk implements Disk {
       },
       write: async (offset, bytes, { sync }) => {
         const copy = Uint8Array.from(bytes)
-        if (!open || this.#generation !== life) throw new Error('this slot file is closed')
+        if (!open || this.#generation !== generation) throw new Error('this slot file is closed')
         await this.#step({ kind: 'slot', name, sync }, () => this.#writeSlot(name, offset, copy, sync))
       },
       close: async () => {
@@ -286,7 +286,7 @@ export class MemoryDisk implements Disk {
       else file.written = file.synced
     }
     this.#rows?.undo(lostBatches)
-    for (const { fail } of steps) fail(crashed())
+    for (const { fail } of steps) fail(crashError())
   }
 
   /** Returns a new disk with the contents that a crash at this moment would leave. */
@@ -330,7 +330,7 @@ export class MemoryDisk implements Disk {
     const mask = 1 << (bit % 8)
     for (const [name, file] of files) {
       if (byte < file.written.length) {
-        this.damageFile(name, flipped(file.written, byte, mask))
+        this.damageFile(name, withFlippedBit(file.written, byte, mask))
         return `file ${name}`
       }
       byte -= file.written.length
@@ -338,12 +338,12 @@ export class MemoryDisk implements Disk {
     for (const [key, value] of rows) {
       if (byte < key.length) {
         this.damageRow(key, null)
-        this.damageRow(flipped(key, byte, mask), value)
+        this.damageRow(withFlippedBit(key, byte, mask), value)
         return `key ${Buffer.from(key).toString('hex')}`
       }
       byte -= key.length
       if (byte < value.length) {
-        this.damageRow(key, flipped(value, byte, mask))
+        this.damageRow(key, withFlippedBit(value, byte, mask))
         return `value of ${Buffer.from(key).toString('hex')}`
       }
       byte -= value.length
@@ -352,12 +352,12 @@ export class MemoryDisk implements Disk {
   }
 }
 
-function flipped(bytes: Uint8Array, at: number, mask: number): Uint8Array {
+function withFlippedBit(bytes: Uint8Array, at: number, mask: number): Uint8Array {
   const copy = Uint8Array.from(bytes)
   copy[at]! ^= mask
   return copy
 }
 
-function crashed(): Error {
+function crashError(): Error {
   return new Error('this disk has crashed')
 }

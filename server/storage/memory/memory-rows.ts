@@ -2,7 +2,7 @@
 import type { Key, Value } from '../../ports/index.js'
 
 /** Number of recent batches that can be undone. */
-const UNDONE_MAX = 64
+const UNDO_BATCHES_MAX = 64
 /** A batch with more changes than this drops the sorted key list, which is rebuilt on the next scan. */
 const INSERTED_MAX = 64
 
@@ -34,7 +34,7 @@ export class MemoryRows {
     if (changes.length > INSERTED_MAX) this.#sorted = null
     const undo = changes.map(([key, value]) => this.change(nameOf(key), value === null ? null : Uint8Array.from(value)))
     this.#undos.push(undo.reverse())
-    if (this.#undos.length > UNDONE_MAX) this.#undos.shift()
+    if (this.#undos.length > UNDO_BATCHES_MAX) this.#undos.shift()
   }
 
   /** Undoes the most recent batches, as far as the undo log reaches. */
@@ -52,7 +52,7 @@ export class MemoryRows {
     if (value !== null) this.#rows.set(name, value)
     else this.#rows.delete(name)
     if ((before !== null) !== (value !== null) && this.#sorted !== null) {
-      const at = firstAtLeast(this.#sorted, name)
+      const at = lowerBound(this.#sorted, name)
       if (value === null) this.#sorted.splice(at, 1)
       else this.#sorted.splice(at, 0, name)
     }
@@ -68,7 +68,7 @@ export class MemoryRows {
     const names = this.#sortedNames()
     const end = nameOf(to)
     const found: [Key, Value][] = []
-    for (let at = firstAtLeast(names, nameOf(from)); at < names.length && names[at]! < end; at += 1) {
+    for (let at = lowerBound(names, nameOf(from)); at < names.length && names[at]! < end; at += 1) {
       found.push([keyOf(names[at]!), this.#rows.get(names[at]!)!])
     }
     return found
@@ -84,7 +84,7 @@ export class MemoryRows {
   }
 }
 
-function firstAtLeast(sorted: readonly string[], wanted: string): number {
+function lowerBound(sorted: readonly string[], wanted: string): number {
   let low = 0
   let high = sorted.length
   while (low < high) {

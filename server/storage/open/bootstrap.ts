@@ -5,25 +5,25 @@
  */
 import type { Entry } from '../../machine/index.js'
 import type { Disk, Volume } from '../../ports/index.js'
-import { asRefusal, StorageError } from '../errors.js'
+import { toStorageError, StorageError } from '../errors.js'
 import { Writer } from '../format/bytes.js'
 import { FORMAT, IDENTITY_FILE, significantEntries, VOLUME_NAME } from '../format/files.js'
 import { decodeIdentity, encodeIdentity, type IdentityRecord } from '../format/identity.js'
 import { FIRST_LIVE, KIND, LIVE_KEY, plainKey, seqKey } from '../format/key-layout.js'
 import { ROW_HEAD_BYTES, sealRow, wrapRow } from '../format/rows.js'
-import { SideFile } from '../format/side-file.js'
-import { emptyMarker, type Superblock, writeMarker } from '../format/superblock.js'
+import { SidecarFile } from '../format/side-file.js'
+import { emptySuperblock, type Superblock, writeSuperblock } from '../format/superblock.js'
 import { writeEntry } from '../log/entries.js'
 
-const CLEARED_ROWS = 512
+const CLEAR_CHUNK_ROWS = 512
 
 /** The identity that a member advertises to its peers before the cluster is bootstrapped. */
-export interface Forming {
+export interface PendingIdentity {
   readonly memberId: string
   readonly directoryId: string
 }
 
-export interface NewIdentity extends Forming {
+export interface NewIdentity extends PendingIdentity {
   readonly clusterId: string
 }
 
@@ -43,9 +43,9 @@ export async function wasRestored(disk: Disk): Promise<boolean> {
 }
 
 /** Reads the pending identity, or null if there is none. Throws a StorageError if the directory is not empty. */
-export async function readForming(disk: Disk): Promise<Forming | null> {
-  return refusing(async () => {
-    await expectEmpty(disk)
+export async function readForming(disk: Disk): Promise<PendingIdentity | null> {
+  return withStorageErrors(async () => {
+    await assertEmpty(disk)
     const bytes = await disk.readFile(IDENTITY_FILE)
     if (bytes === null) return null
     const { memberId, directoryId } = decodeIdentity(bytes)
@@ -54,10 +54,10 @@ export async function readForming(disk: Disk): Promise<Forming | null> {
 }
 
 /** Persists an empty directory's identity, so that what it advertises survives a restart. Throws a StorageError. */
-export async function writeForming(disk: Disk, forming: Forming): Promise<void> {
-  return refusing(async () => {
-    await expectEmpty(disk)
-    const identity = { ...forming, clusterId: '', format: FORMAT.version, state: 'forming' as const, tokenFloor: 0 }
+export async function writeForming(disk: Disk, pending: PendingIdentity): Promise<void> {
+  return withStorageErrors(async () => {
+    await assertEmpty(disk)
+    const identity = { ...pending, clusterId: '', format: FORMAT.version, state: 'forming' as const, tokenFloor: 0 }
     await disk.replaceFile(IDENTITY_FILE, encodeIdentity(identity))
   })
 }
@@ -67,71 +67,71 @@ export async function writeForming(disk: Disk, forming: Forming): Promise<void> 
  * initial configuration, byte-identical on every member. Leaves the disk open. Throws a StorageError.
  */
 export async function formDirectory(disk: Disk, identity: NewIdentity, bootstrap: Entry | null = null): Promise<void> {
-  return refusing(async () => {
-    await expectEmpty(disk)
+  return withStorageErrors(async () => {
+    await assertEmpty(disk)
     const record = { ...identity, format: FORMAT.version, state: 'forming' as const, tokenFloor: 0 }
     await writeDirectory(disk, record, bootstrap)
   })
 }
 
-async function expectEmpty(disk: Disk): Promise<void> {
+async function assertEmpty(disk: Disk): Promise<void> {
   if ((await directoryState(disk)) === 'empty') return
   throw new StorageError('EXISTS', 'The data directory is not empty.')
 }
 
-async function refusing<T>(work: () => Promise<T>): Promise<T> {
+async function withStorageErrors<T>(work: () => Promise<T>): Promise<T> {
   try {
     return await work()
   } catch (error) {
-    throw asRefusal(error)
+    throw toStorageError(error)
   }
 }
 
 /** Writes entry 1. It takes effect only when the superblock that refers to it is written. */
-async function writeFirst(volume: Volume, entry: Entry, marker: Superblock): Promise<void> {
+async function writeFirstEntry(volume: Volume, entry: Entry, superblock: Superblock): Promise<void> {
   if (entry.index !== 1 || entry.term !== 1) throw new RangeError('a log begins with entry 1 of term 1')
   const writer = new Writer(1_024)
   writer.length = ROW_HEAD_BYTES
   const { index, term, timeMs } = entry
-  const hash = writeEntry(writer, entry, marker.log.lastHash)
+  const hash = writeEntry(writer, entry, superblock.log.lastHash)
   const key = seqKey(FIRST_LIVE, KIND.entry, index)
   const value = writer.view(0)
   sealRow(key, value)
   const batch = volume.batch()
   batch.put(key, value)
   await batch.commit()
-  marker.term = term
-  Object.assign(marker.log, { last: index, lastTerm: term, lastTimeMs: timeMs, lastHash: hash })
+  superblock.term = term
+  Object.assign(superblock.log, { last: index, lastTerm: term, lastTimeMs: timeMs, lastHash: hash })
 }
 
 /** Writes the initial rows and files, and marks the directory `formed` last. */
 async function writeDirectory(disk: Disk, identity: IdentityRecord, firstEntry: Entry | null): Promise<void> {
-  const marker = emptyMarker()
+  const superblock = emptySuperblock()
   const formed = { ...identity, state: 'formed' as const }
   await disk.replaceFile(IDENTITY_FILE, encodeIdentity(identity))
-  const volume = await emptyVolume(disk)
+  const volume = await openEmptyVolume(disk)
   try {
-    if (firstEntry !== null) await writeFirst(volume, firstEntry, marker)
-    marker.flush += 1
+    if (firstEntry !== null) await writeFirstEntry(volume, firstEntry, superblock)
+    superblock.flush += 1
     const writer = new Writer(1_024)
-    writeMarker(writer, marker)
+    writeSuperblock(writer, superblock)
     const batch = volume.batch()
     const put = (key: Uint8Array, payload: Uint8Array): void => batch.put(key, wrapRow(key, payload))
     put(LIVE_KEY, Uint8Array.of(FIRST_LIVE))
     put(plainKey(FIRST_LIVE, KIND.identity), encodeIdentity(formed))
-    put(plainKey(FIRST_LIVE, KIND.marker), writer.view(0))
+    put(plainKey(FIRST_LIVE, KIND.superblock), writer.view(0))
     await batch.commit()
   } finally {
     await volume.close()
   }
-  await SideFile.create(disk, { flush: marker.flush, term: marker.term, votedFor: marker.votedFor })
+  await SidecarFile.create(disk, { flush: superblock.flush, term: superblock.term, votedFor: superblock.votedFor })
   await disk.replaceFile(IDENTITY_FILE, encodeIdentity(formed))
 }
 
 /** Opens or creates the volume, and deletes any rows left by an interrupted attempt. */
-export async function emptyVolume(disk: Disk): Promise<Volume> {
+export async function openEmptyVolume(disk: Disk): Promise<Volume> {
   const volume = await openOrCreate(disk)
-  for await (const chunk of volume.scan({ from: Uint8Array.of(0), to: Uint8Array.of(255), chunkRows: CLEARED_ROWS })) {
+  for await (const chunk of volume.scan({ from: Uint8Array.of(0), to: Uint8Array.of(255), chunkRows: CLEAR_CHUNK_ROWS })) {
     const batch = volume.batch()
     for (const [key] of chunk) batch.del(key)
     await batch.commit()

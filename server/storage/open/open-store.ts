@@ -3,7 +3,7 @@
  * StorageError with advice for the operator. Opening never repairs, guesses or writes.
  */
 import type { Disk, Volume } from '../../ports/index.js'
-import { asRefusal, CorruptionError, StorageError } from '../errors.js'
+import { toStorageError, CorruptionError, StorageError } from '../errors.js'
 import {
   BEHIND_FILE,
   IDENTITY_FILE,
@@ -13,34 +13,34 @@ import {
   VOLUME_NAME,
 } from '../format/files.js'
 import { decodeIdentity, type IdentityRecord, sameIdentity } from '../format/identity.js'
-import { SideFile, type SideRecord } from '../format/side-file.js'
+import { SidecarFile, type SidecarRecord } from '../format/side-file.js'
 import type { Superblock } from '../format/superblock.js'
 import type { Store, StoreOptions } from '../store.js'
 import { VolumeStore } from '../volume-store.js'
-import { readIdentityRow, readLive, readMarkerRow, verifyLiveRows } from './verify-rows.js'
+import { readIdentityRow, readLivePrefix, readSuperblockRow, verifyLiveRows } from './verify-rows.js'
 
 /** Opens and verifies the directory, and loads its state into the tables. Closes the disk on a StorageError. */
 export async function openStore(disk: Disk, options: StoreOptions): Promise<Store> {
   let volume: Volume | null = null
-  let side: SideFile | null = null
+  let sidecar: SidecarFile | null = null
   try {
     const identity = await readIdentity(disk, options.memberId)
     volume = await disk.openVolume({ create: false })
-    const live = await readLive(volume)
+    const live = await readLivePrefix(volume)
     if (!sameIdentity(await readIdentityRow(volume, live), identity)) {
       throw new StorageError('NOT_OURS', `The file "${IDENTITY_FILE}" and the volume come from different directories.`)
     }
-    const marker = await readMarkerRow(volume, live)
-    const opened = await SideFile.open(disk)
-    side = opened.side
-    compareSide(opened.record, marker)
-    const rows = await verifyLiveRows(volume, live, marker, options.tables)
-    return new VolumeStore({ disk, volume, side, identity, rows, fatal: options.fatal })
+    const superblock = await readSuperblockRow(volume, live)
+    const opened = await SidecarFile.open(disk)
+    sidecar = opened.sidecar
+    verifySidecar(opened.record, superblock)
+    const rows = await verifyLiveRows(volume, live, superblock, options.tables)
+    return new VolumeStore({ disk, volume, sidecar, identity, rows, fatal: options.fatal })
   } catch (error) {
-    await side?.close().catch(() => {})
+    await sidecar?.close().catch(() => {})
     await volume?.close().catch(() => {})
     await disk.close().catch(() => {})
-    throw asRefusal(error)
+    throw toStorageError(error)
   }
 }
 
@@ -52,7 +52,7 @@ async function readIdentity(disk: Disk, memberId: string): Promise<IdentityRecor
   const bytes = await disk.readFile(IDENTITY_FILE)
   if (bytes === null) {
     const own = names.filter((name) => name === VOLUME_NAME || name === SIDE_FILE)
-    if (own.length > 0) throw missing(IDENTITY_FILE)
+    if (own.length > 0) throw missingFileError(IDENTITY_FILE)
     const [foreign] = significantEntries(names)
     if (foreign === undefined) throw new StorageError('NOT_FORMED', 'The data directory is empty.')
     throw new StorageError('NOT_OURS', `The data directory contains "${foreign}" but no Leasehold data.`)
@@ -71,24 +71,24 @@ async function readIdentity(disk: Disk, memberId: string): Promise<IdentityRecor
   }
   const behind = names.includes(BEHIND_FILE) ? await disk.readFile(BEHIND_FILE) : null
   if (behind !== null) throw new StorageError('BEHIND', new TextDecoder().decode(behind))
-  for (const name of [SIDE_FILE, VOLUME_NAME]) if (!names.includes(name)) throw missing(name)
+  for (const name of [SIDE_FILE, VOLUME_NAME]) if (!names.includes(name)) throw missingFileError(name)
   return identity
 }
 
-function missing(name: string): StorageError {
+function missingFileError(name: string): StorageError {
   return new StorageError('MISSING_FILES', `"${name}" is missing from the data directory.`)
 }
 
 /** The sidecar is written after its batch has synced, so it is never ahead, and agrees at the same flush number. */
-function compareSide(side: SideRecord, marker: Superblock): void {
-  if (side.flush > marker.flush) {
+function verifySidecar(sidecar: SidecarRecord, superblock: Superblock): void {
+  if (sidecar.flush > superblock.flush) {
     throw new StorageError(
       'LOST_TAIL',
-      `The end of the volume is lost: its last batch is ${marker.flush}, but batch ${side.flush} was written.`,
+      `The end of the volume is lost: its last batch is ${superblock.flush}, but batch ${sidecar.flush} was written.`,
     )
   }
-  const level = side.flush === marker.flush
-  const differs = level && (side.term !== marker.term || side.votedFor !== marker.votedFor)
-  if (differs || side.term > marker.term)
+  const sameFlush = sidecar.flush === superblock.flush
+  const differs = sameFlush && (sidecar.term !== superblock.term || sidecar.votedFor !== superblock.votedFor)
+  if (differs || sidecar.term > superblock.term)
     throw new CorruptionError(`The term or vote in the file "${SIDE_FILE}" does not match the volume.`)
 }

@@ -9,20 +9,20 @@
 import { type Configuration, memberOf, peersOf } from '@leasehold/protocol'
 import type { Entry, StoredTable } from '../../machine/index.js'
 import type { Disk, Value, Volume } from '../../ports/index.js'
-import { asRefusal, StorageError } from '../errors.js'
+import { toStorageError, StorageError } from '../errors.js'
 import { IDENTITY_FILE } from '../format/files.js'
 import { encodeIdentity } from '../format/identity.js'
 import { FIRST_LIVE, KIND, seqKey } from '../format/key-layout.js'
-import { emptyMarker, type Superblock } from '../format/superblock.js'
+import { emptySuperblock, type Superblock } from '../format/superblock.js'
 import { NO_HASH } from '../history/hash-chain.js'
-import { emptyVolume } from '../open/bootstrap.js'
+import { openEmptyVolume } from '../open/bootstrap.js'
 import { BulkLoader } from '../snapshot/bulk-loader.js'
 import { Digest } from '../state/digest.js'
-import { finalizeRestore, type NewBeginning, type RecoveryMachine, unfinished } from './finalize.js'
+import { finalizeRestore, type NewClusterOptions, type RecoveryMachine, unfinishedIdentity } from './finalize.js'
 import { Salvage } from './salvage.js'
-import { auditPlan, copyAudit } from './salvage-history.js'
+import { planHistory, copyHistory } from './salvage-history.js'
 
-export interface LossOptions extends Omit<NewBeginning, 'identity'> {
+export interface LossOptions extends Omit<NewClusterOptions, 'identity'> {
   /** Id of the new directory. */
   readonly directoryId: string
   /** Tables whose rows do not depend on other rows, and can be kept when those are lost. */
@@ -62,9 +62,9 @@ export async function acceptLoss(damaged: Disk, fresh: Disk, options: LossOption
   let salvage: Salvage | null = null
   try {
     salvage = await Salvage.open(damaged)
-    return await rescue(salvage, fresh, options)
+    return await rebuild(salvage, fresh, options)
   } catch (error) {
-    throw asRefusal(error)
+    throw toStorageError(error)
   } finally {
     await salvage?.close()
     await damaged.close()
@@ -72,67 +72,67 @@ export async function acceptLoss(damaged: Disk, fresh: Disk, options: LossOption
   }
 }
 
-async function rescue(salvage: Salvage, fresh: Disk, options: LossOptions): Promise<LossReport> {
-  const plan = await planOf(salvage, options)
-  expectAlone(plan)
-  const audit = await auditPlan(salvage, plan.auditLast)
-  const newest = Math.max(plan.position.term, audit.term, salvage.marker?.term ?? 0, salvage.side?.term ?? 0, 1)
+async function rebuild(salvage: Salvage, fresh: Disk, options: LossOptions): Promise<LossReport> {
+  const plan = await planRecovery(salvage, options)
+  assertSoleMember(plan)
+  const history = await planHistory(salvage, plan.auditLast)
+  const newest = Math.max(plan.position.term, history.term, salvage.superblock?.term ?? 0, salvage.sidecar?.term ?? 0, 1)
   const floors = {
-    token: Math.max(audit.tokenMax, salvage.identity.tokenFloor),
+    token: Math.max(history.tokenMax, salvage.identity.tokenFloor),
     term: newest,
-    timeMs: Math.max(audit.lastMs, salvage.marker?.log.lastTimeMs ?? 0),
+    timeMs: Math.max(history.lastMs, salvage.superblock?.log.lastTimeMs ?? 0),
   }
-  const marker = emptyMarker()
-  marker.term = newest
+  const superblock = emptySuperblock()
+  superblock.term = newest
   const { clusterId, memberId } = salvage.identity
   const identity = { clusterId, memberId, directoryId: options.directoryId }
-  await fresh.replaceFile(IDENTITY_FILE, encodeIdentity(unfinished(identity)))
-  const volume = await emptyVolume(fresh)
-  await copyState(salvage, volume, options.machine().tables, plan, marker)
-  await copyAudit(salvage, volume, audit, marker)
-  marker.checkpoint.auditSeq = marker.audit.last
-  marker.checkpoint.auditHash = marker.audit.lastHash
-  await writeLog(volume, plan, marker)
-  const { first: auditFirst, last: auditLast } = marker.audit
-  const kept = { stateRows: marker.checkpoint.rows, logEntries: plan.entries.length, auditFirst, auditLast }
-  const { tokenFloor } = await finalizeRestore(fresh, volume, marker, [], { ...options, identity }, floors)
+  await fresh.replaceFile(IDENTITY_FILE, encodeIdentity(unfinishedIdentity(identity)))
+  const volume = await openEmptyVolume(fresh)
+  await copyState(salvage, volume, options.machine().tables, plan, superblock)
+  await copyHistory(salvage, volume, history, superblock)
+  superblock.checkpoint.auditSeq = superblock.history.last
+  superblock.checkpoint.auditHash = superblock.history.lastHash
+  await writeLog(volume, plan, superblock)
+  const { first: auditFirst, last: auditLast } = superblock.history
+  const kept = { stateRows: superblock.checkpoint.rows, logEntries: plan.entries.length, auditFirst, auditLast }
+  const { tokenFloor } = await finalizeRestore(fresh, volume, superblock, [], { ...options, identity }, floors)
   return { lost: salvage.losses.all(), kept, tokenFloor }
 }
 
 /** A member of a larger cluster must not continue alone, because its peers still have the data that it lost. */
-function expectAlone({ configuration }: Plan): void {
+function assertSoleMember({ configuration }: Plan): void {
   const peers = configuration === null ? [] : peersOf(configuration)
   if (peers.length <= 1) return
-  const others = `This member is one of ${peers.length} in its cluster (${peers.map(memberOf).join(', ')}).`
-  throw new StorageError('NOT_ALONE', others)
+  const detail = `This member is one of ${peers.length} in its cluster (${peers.map(memberOf).join(', ')}).`
+  throw new StorageError('NOT_ALONE', detail)
 }
 
 /** Finds the largest consistent subset of the data by loading it into a scratch state machine. */
-async function planOf(salvage: Salvage, options: LossOptions): Promise<Plan> {
-  const whole = options.machine()
-  const state = await salvage.loadState(whole.tables)
-  if (state.intact) return replayed(salvage, whole, whole.tables)
+async function planRecovery(salvage: Salvage, options: LossOptions): Promise<Plan> {
+  const fullMachine = options.machine()
+  const state = await salvage.loadState(fullMachine.tables)
+  if (state.intact) return replayLog(salvage, fullMachine, fullMachine.tables)
   await salvage.listDamaged()
-  const part = options.machine()
-  const tables = part.tables.filter(({ name }) => options.standalone.includes(name))
+  const partialMachine = options.machine()
+  const tables = partialMachine.tables.filter(({ name }) => options.standalone.includes(name))
   const { rows } = await salvage.loadState(tables)
-  const named = salvage.marker?.checkpoint.rows
-  salvage.losses.add(`The state is incomplete: ${state.rows} of ${named ?? 'its'} rows verify, and some may be stale.`)
+  const expectedRows = salvage.superblock?.checkpoint.rows
+  salvage.losses.add(`The state is incomplete: ${state.rows} of ${expectedRows ?? 'its'} rows verify, and some may be stale.`)
   salvage.losses.add(
     `Only ${rows} rows are kept, from the tables ${options.standalone.map((name) => `"${name}"`).join(', ')}.`,
   )
-  return replayed(salvage, part, tables)
+  return replayLog(salvage, partialMachine, tables)
 }
 
 /** Replays the salvaged log, up to the first entry that cannot be applied. */
-async function replayed(
+async function replayLog(
   salvage: Salvage,
   machine: RecoveryMachine,
   tables: readonly StoredTable[],
 ): Promise<Plan> {
   machine.loaded()
-  const { marker, losses } = salvage
-  const base = Math.max(machine.position.index, marker?.checkpoint.index ?? 0)
+  const { superblock, losses } = salvage
+  const base = Math.max(machine.position.index, superblock?.checkpoint.index ?? 0)
   const [baseMs, auditLast, baseTerm] = [machine.timeMs, machine.audit.last, machine.position.term]
   const entries = await salvage.entriesAfter(base)
   const applied: SalvagedEntry[] = []
@@ -145,10 +145,10 @@ async function replayed(
     }
   }
   const last = base + applied.length
-  if (marker !== null && last < marker.log.last) {
-    losses.add(`Log entries ${last + 1} to ${marker.log.last} are lost, including every grant and release in them.`)
+  if (superblock !== null && last < superblock.log.last) {
+    losses.add(`Log entries ${last + 1} to ${superblock.log.last} are lost, including every grant and release in them.`)
   }
-  if (marker === null) losses.add(`Any log entries after entry ${last} are lost.`)
+  if (superblock === null) losses.add(`Any log entries after entry ${last} are lost.`)
   const { timeMs, position, configuration } = machine
   return {
     tables: tables.map(({ name }) => name),
@@ -168,18 +168,18 @@ async function copyState(
   volume: Volume,
   tables: readonly StoredTable[],
   plan: Plan,
-  marker: Superblock,
+  superblock: Superblock,
 ): Promise<void> {
   const kept = tables.filter(({ name }) => plan.tables.includes(name))
   const digest = new Digest()
-  const filling = new BulkLoader(volume)
-  for await (const { key, value, mark } of salvage.stateRows(kept)) {
-    digest.add(mark)
-    await filling.putUnder(FIRST_LIVE, key, value)
+  const loader = new BulkLoader(volume)
+  for await (const { key, value, tag } of salvage.stateRows(kept)) {
+    digest.add(tag)
+    await loader.putWithPrefix(FIRST_LIVE, key, value)
   }
-  await filling.end()
+  await loader.end()
   const { rows, digestLow, digestHigh } = digest
-  Object.assign(marker.checkpoint, {
+  Object.assign(superblock.checkpoint, {
     index: plan.base,
     term: plan.baseTerm,
     timeMs: plan.baseMs,
@@ -189,18 +189,18 @@ async function copyState(
   })
 }
 
-async function writeLog(volume: Volume, plan: Plan, marker: Superblock): Promise<void> {
-  const filling = new BulkLoader(volume)
-  const { log } = marker
+async function writeLog(volume: Volume, plan: Plan, superblock: Superblock): Promise<void> {
+  const loader = new BulkLoader(volume)
+  const { log } = superblock
   log.first = plan.base + 1
   log.baseTerm = plan.baseTerm
   log.last = plan.base
   log.lastHash = NO_HASH
   for (const { entry, value, hash } of plan.entries) {
-    await filling.put(seqKey(FIRST_LIVE, KIND.entry, entry.index), value)
+    await loader.put(seqKey(FIRST_LIVE, KIND.entry, entry.index), value)
     Object.assign(log, { last: entry.index, lastHash: hash })
   }
-  await filling.end()
+  await loader.end()
   const end = plan.entries.at(-1)?.entry
   Object.assign(log, { lastTerm: end?.term ?? plan.baseTerm, lastTimeMs: end?.timeMs ?? plan.baseMs })
 }

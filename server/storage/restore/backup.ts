@@ -16,7 +16,7 @@ export async function* backupBytes(snapshot: OutgoingSnapshot): AsyncGenerator<U
   try {
     yield MAGIC
     for await (const chunk of snapshot.chunks()) {
-      yield lengthOf(chunk)
+      yield lengthPrefix(chunk)
       yield chunk
     }
   } finally {
@@ -24,7 +24,7 @@ export async function* backupBytes(snapshot: OutgoingSnapshot): AsyncGenerator<U
   }
 }
 
-function lengthOf(chunk: Uint8Array): Uint8Array {
+function lengthPrefix(chunk: Uint8Array): Uint8Array {
   const bytes = new Uint8Array(LENGTH_BYTES)
   putU32(bytes, 0, chunk.length)
   return bytes
@@ -41,7 +41,7 @@ export async function* verifiedBackup(pieces: AsyncIterable<Uint8Array>): AsyncG
       const opened = reader.open(chunk)
       complete = opened.kind === CHUNK.end
       if (complete) reader.end(opened)
-      yield Buffer.concat([magic, lengthOf(chunk), chunk])
+      yield Buffer.concat([magic, lengthPrefix(chunk), chunk])
       magic = new Uint8Array(0)
     }
     if (!complete) throw new CorruptionError('The backup is cut off: its end is missing.')
@@ -53,16 +53,16 @@ export async function* verifiedBackup(pieces: AsyncIterable<Uint8Array>): AsyncG
 /** Splits a backup byte stream into chunks. Throws a StorageError (BAD_COPY). */
 export async function* backupChunks(pieces: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
   let bytes: Buffer = Buffer.alloc(0)
-  let known = false
+  let magicSeen = false
   let read = 0
   for await (const piece of pieces) {
     bytes = bytes.length === 0 ? Buffer.from(piece) : Buffer.concat([bytes, piece])
-    if (!known) {
+    if (!magicSeen) {
       if (bytes.length < MAGIC.length) continue
       if (Buffer.compare(bytes.subarray(0, MAGIC.length), MAGIC) !== 0) {
         throw new StorageError('BAD_COPY', 'This is not a backup of Leasehold.')
       }
-      known = true
+      magicSeen = true
       read = MAGIC.length
       bytes = bytes.subarray(MAGIC.length)
     }
@@ -77,7 +77,7 @@ export async function* backupChunks(pieces: AsyncIterable<Uint8Array>): AsyncGen
       read += LENGTH_BYTES + length
     }
   }
-  if (!known) throw new StorageError('BAD_COPY', 'This is not a backup of Leasehold.')
+  if (!magicSeen) throw new StorageError('BAD_COPY', 'This is not a backup of Leasehold.')
   if (bytes.length > 0)
     throw new StorageError('BAD_COPY', `The backup is cut off: it ends at byte ${read + bytes.length}.`)
 }

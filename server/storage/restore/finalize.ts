@@ -29,7 +29,7 @@ import { FORMAT, IDENTITY_FILE } from '../format/files.js'
 import { encodeIdentity, type IdentityRecord } from '../format/identity.js'
 import { FIRST_LIVE, KIND, LIVE_KEY, plainKey } from '../format/key-layout.js'
 import { wrapRow } from '../format/rows.js'
-import { SideFile, sideOf } from '../format/side-file.js'
+import { SidecarFile, toSidecarRecord } from '../format/side-file.js'
 import type { Superblock } from '../format/superblock.js'
 import type { NewIdentity } from '../open/bootstrap.js'
 import { verifyLiveRows } from '../open/verify-rows.js'
@@ -52,7 +52,7 @@ export interface RecoveryMachine {
 }
 
 /** The identity and settings of the cluster that a restore creates. */
-export interface NewBeginning {
+export interface NewClusterOptions {
   readonly identity: NewIdentity
   /** Wall-clock time, used in the history and to start fencing tokens above those of earlier restores. */
   readonly wallMs: number
@@ -61,7 +61,7 @@ export interface NewBeginning {
   readonly peerAddress: string
 }
 
-export interface Begun {
+export interface FinalizeResult {
   /** No fencing token below this is granted from now on. */
   readonly tokenFloor: number
   /** Index of the entry that raises the floor. It is both the last entry and the checkpoint. */
@@ -79,7 +79,7 @@ export type EntryChunks = AsyncIterable<readonly Entry[]> | Iterable<readonly En
 
 const NO_FLOORS: Floors = { token: 0, term: 0, timeMs: 0 }
 
-export function unfinished(identity: NewIdentity): IdentityRecord {
+export function unfinishedIdentity(identity: NewIdentity): IdentityRecord {
   return { ...identity, format: FORMAT.version, state: 'unfinished', tokenFloor: 0 }
 }
 
@@ -90,35 +90,35 @@ export function unfinished(identity: NewIdentity): IdentityRecord {
 export async function finalizeRestore(
   disk: Disk,
   volume: Volume,
-  marker: Superblock,
+  superblock: Superblock,
   entries: EntryChunks,
-  beginning: NewBeginning,
+  options: NewClusterOptions,
   floors: Floors = NO_FLOORS,
-): Promise<Begun> {
-  const machine = beginning.machine()
-  const identity = unfinished(beginning.identity)
-  let failed: (error: Error) => void = () => {}
-  await SideFile.create(disk, sideOf(marker))
-  const { side } = await SideFile.open(disk)
+): Promise<FinalizeResult> {
+  const machine = options.machine()
+  const identity = unfinishedIdentity(options.identity)
+  let onFatal: (error: Error) => void = () => {}
+  await SidecarFile.create(disk, toSidecarRecord(superblock))
+  const { sidecar } = await SidecarFile.open(disk)
   let store: VolumeStore | null = null
   try {
-    const rows = await verifyLiveRows(volume, FIRST_LIVE, marker, machine.tables)
-    store = new VolumeStore({ disk, volume, side, identity, rows, fatal: (error) => failed(error) })
+    const rows = await verifyLiveRows(volume, FIRST_LIVE, superblock, machine.tables)
+    store = new VolumeStore({ disk, volume, sidecar, identity, rows, fatal: (error) => onFatal(error) })
     const opened = store
     const flush = (): Promise<void> =>
       new Promise((resolve, reject) => {
-        failed = reject
+        onFatal = reject
         opened.flush(resolve)
       })
     machine.loaded()
-    const begun = await goOn(store, machine, entries, beginning, floors, flush)
-    await form(volume, identity, begun.tokenFloor)
+    const result = await startNewCluster(store, machine, entries, options, floors, flush)
+    await writeIdentityRows(volume, identity, result.tokenFloor)
     await store.close()
-    const formed = { ...identity, state: 'formed' as const, tokenFloor: begun.tokenFloor }
+    const formed = { ...identity, state: 'formed' as const, tokenFloor: result.tokenFloor }
     await disk.replaceFile(IDENTITY_FILE, encodeIdentity(formed))
-    return begun
+    return result
   } finally {
-    await (store ?? side).close()
+    await (store ?? sidecar).close()
   }
 }
 
@@ -126,14 +126,14 @@ export async function finalizeRestore(
 export const RESTORED_NONCE = 'recovered'
 
 /** Applies the remaining entries, then the first entry of the new cluster. */
-async function goOn(
+async function startNewCluster(
   store: Store,
   machine: RecoveryMachine,
   entries: EntryChunks,
-  beginning: NewBeginning,
+  options: NewClusterOptions,
   floors: Floors,
   flush: () => Promise<void>,
-): Promise<Begun> {
+): Promise<FinalizeResult> {
   await replay(store, machine)
   const { lastIndex, lastTimeMs, terms, hardState } = store.recovered
   let end: Pick<Entry, 'index' | 'term' | 'timeMs'> = { index: lastIndex, term: terms.at(-1)!.term, timeMs: lastTimeMs }
@@ -143,9 +143,9 @@ async function goOn(
     await flush()
     end = chunk.at(-1) ?? end
   }
-  const tokenFloor = nextTokenFloor(Math.max(machine.position.token, floors.token), beginning.wallMs)
+  const tokenFloor = nextTokenFloor(Math.max(machine.position.token, floors.token), options.wallMs)
   if (tokenFloor > LIMITS.tokenMax) throw new StorageError('DAMAGED', 'The range of fencing tokens is exhausted.')
-  const entry = firstEntry(end, tokenFloor, machine, beginning, floors)
+  const entry = firstEntry(end, tokenFloor, machine, options, floors)
   store.stageHardState({ term: term(Math.max(entry.term, hardState.term)), votedFor: null })
   store.stageEntries([entry])
   store.stageEvents(machine.apply(entry).events)
@@ -166,15 +166,15 @@ function firstEntry(
   end: Pick<Entry, 'index' | 'term' | 'timeMs'>,
   tokenFloor: number,
   { timeMs, format }: RecoveryMachine,
-  beginning: NewBeginning,
+  options: NewClusterOptions,
   floors: Floors,
 ): Entry {
-  const { memberId } = beginning.identity
+  const { memberId } = options.identity
   return {
     term: term(Math.max(end.term, floors.term) + 1),
     index: logIndex(end.index + 1),
     timeMs: clusterMs(Math.max(end.timeMs, timeMs, floors.timeMs)),
-    wallMs: wallMs(beginning.wallMs),
+    wallMs: wallMs(options.wallMs),
     member: memberId,
     run: run(0),
     batch: 0,
@@ -183,19 +183,19 @@ function firstEntry(
       // The member's old incarnation may have supported a newer format than the binary that will serve this directory,
       // and as the only member it would activate that format. The server reports its real maximum when it starts.
       { op: INTERNAL_OP.admitRun, member: memberId, nonce: RESTORED_NONCE, url: '', peerUrl: '', formatMax: format },
-      alone(beginning),
+      configureSingleVoter(options),
     ],
   }
 }
 
-function alone({ identity, peerAddress }: NewBeginning): Command {
+function configureSingleVoter({ identity, peerAddress }: NewClusterOptions): Command {
   const peer = peerIdOf(identity.memberId, identity.directoryId)
   const configuration = { voters: [peer], outgoing: [], learners: [], addresses: { [peer]: peerAddress } }
   return { op: INTERNAL_OP.configure, configuration }
 }
 
 /** Writes the live prefix and identity rows. The directory can be opened once the identity file matches them. */
-async function form(volume: Volume, identity: IdentityRecord, tokenFloor: number): Promise<void> {
+async function writeIdentityRows(volume: Volume, identity: IdentityRecord, tokenFloor: number): Promise<void> {
   const key = plainKey(FIRST_LIVE, KIND.identity)
   const formed = encodeIdentity({ ...identity, state: 'formed', tokenFloor })
   const batch = volume.batch()

@@ -5,18 +5,18 @@
  */
 import { type LogIndex, logIndex } from '@leasehold/protocol'
 import type { Disk } from '../../ports/index.js'
-import { asRefusal, CorruptionError, StorageError } from '../errors.js'
+import { toStorageError, CorruptionError, StorageError } from '../errors.js'
 import { IDENTITY_FILE, significantEntries } from '../format/files.js'
 import { decodeIdentity, encodeIdentity } from '../format/identity.js'
 import { FIRST_LIVE } from '../format/key-layout.js'
-import { emptyVolume } from '../open/bootstrap.js'
+import { openEmptyVolume } from '../open/bootstrap.js'
 import { openStore } from '../open/open-store.js'
 import type { SnapshotHead } from '../snapshot/header.js'
-import { Staging } from '../snapshot/staging.js'
+import { StagingArea } from '../snapshot/staging.js'
 import { backupChunks } from './backup.js'
-import { type Begun, type EntryChunks, type Floors, finalizeRestore, type NewBeginning, unfinished } from './finalize.js'
+import { type FinalizeResult, type EntryChunks, type Floors, finalizeRestore, type NewClusterOptions, unfinishedIdentity } from './finalize.js'
 
-export interface RestoreReport extends Begun {
+export interface RestoreReport extends FinalizeResult {
   /** The header of the snapshot that was restored. */
   readonly head: SnapshotHead
 }
@@ -35,9 +35,9 @@ export interface QuorumLossReport extends RestoreReport {
 export async function restoreBackup(
   disk: Disk,
   backup: AsyncIterable<Uint8Array>,
-  beginning: NewBeginning,
+  options: NewClusterOptions,
 ): Promise<RestoreReport> {
-  return begin(disk, backupChunks(backup), [], beginning)
+  return restoreSnapshot(disk, backupChunks(backup), [], options)
 }
 
 /**
@@ -47,12 +47,12 @@ export async function restoreBackup(
 export async function recoverLostQuorum(
   survivor: Disk,
   fresh: Disk,
-  beginning: NewBeginning,
+  options: NewClusterOptions,
 ): Promise<QuorumLossReport> {
-  const { memberId } = beginning.identity
+  const { memberId } = options.identity
   let failure: Error | null = null
   const store = await openStore(survivor, {
-    tables: beginning.machine().tables,
+    tables: options.machine().tables,
     memberId,
     fatal: (error) => {
       failure = error
@@ -66,16 +66,16 @@ export async function recoverLostQuorum(
     const snapshot = await store.snapshot()
     const rest = lastIndex > checkpointIndex ? store.entries(logIndex(checkpointIndex + 1), lastIndex) : []
     const floors = { token: 0, term: hardState.term, timeMs: 0 }
-    const report = await begin(fresh, snapshot.chunks(), rest, beginning, floors)
+    const report = await restoreSnapshot(fresh, snapshot.chunks(), rest, options, floors)
     if (failure !== null) throw failure
     const logEntries = lastIndex - checkpointIndex
-    return { ...report, lost: mayBeLost(checkpointIndex, lastIndex, hardState.term), logEntries }
+    return { ...report, lost: describeLosses(checkpointIndex, lastIndex, hardState.term), logEntries }
   } finally {
     await store.close()
   }
 }
 
-function mayBeLost(checkpoint: LogIndex, last: LogIndex, term: number): string[] {
+function describeLosses(checkpoint: LogIndex, last: LogIndex, term: number): string[] {
   const lines = [`Any write acknowledged after log entry ${last} had not reached this member and is lost.`]
   if (last > checkpoint) {
     lines.push(
@@ -86,35 +86,35 @@ function mayBeLost(checkpoint: LogIndex, last: LogIndex, term: number): string[]
   return lines
 }
 
-async function begin(
+async function restoreSnapshot(
   disk: Disk,
   chunks: AsyncIterable<Uint8Array>,
   entries: EntryChunks,
-  beginning: NewBeginning,
+  options: NewClusterOptions,
   floors?: Floors,
 ): Promise<RestoreReport> {
   try {
-    await expectFree(disk)
-    await disk.replaceFile(IDENTITY_FILE, encodeIdentity(unfinished(beginning.identity)))
-    const volume = await emptyVolume(disk)
+    await assertOverwritable(disk)
+    await disk.replaceFile(IDENTITY_FILE, encodeIdentity(unfinishedIdentity(options.identity)))
+    const volume = await openEmptyVolume(disk)
     try {
-      const staging = new Staging(volume, FIRST_LIVE)
+      const staging = new StagingArea(volume, FIRST_LIVE)
       for await (const chunk of chunks) await staging.add(chunk)
       if (!staging.complete) throw new CorruptionError('The backup is cut off: its end is missing.')
-      const begun = await finalizeRestore(disk, volume, staging.marker, entries, beginning, floors)
-      return { ...begun, head: staging.head! }
+      const result = await finalizeRestore(disk, volume, staging.superblock, entries, options, floors)
+      return { ...result, head: staging.head! }
     } finally {
       await volume.close()
     }
   } catch (error) {
     if (error instanceof CorruptionError) throw new StorageError('BAD_COPY', error.message, { cause: error })
-    throw asRefusal(error)
+    throw toStorageError(error)
   } finally {
     await disk.close()
   }
 }
 
-async function expectFree(disk: Disk): Promise<void> {
+async function assertOverwritable(disk: Disk): Promise<void> {
   const names = significantEntries(await disk.list())
   if (names.length === 0) return
   const bytes = await disk.readFile(IDENTITY_FILE)

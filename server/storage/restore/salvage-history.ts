@@ -6,11 +6,11 @@ import type { Volume } from '../../ports/index.js'
 import { FIRST_LIVE, KIND, seqKey } from '../format/key-layout.js'
 import type { Superblock } from '../format/superblock.js'
 import { NO_HASH } from '../history/hash-chain.js'
-import { cutAfter, encodeBlock, OpenBlock } from '../history/segments.js'
+import { truncateSegment, encodeBlock, OpenBlock } from '../history/segments.js'
 import { BulkLoader } from '../snapshot/bulk-loader.js'
 import type { Salvage } from './salvage.js'
 
-export interface AuditPlan {
+export interface HistoryPlan {
   /** First event of the first kept segment. Events `first` through `last` are kept, and none if `first > last`. */
   readonly from: number
   readonly first: number
@@ -22,9 +22,9 @@ export interface AuditPlan {
 }
 
 /** Scans all segments to choose what to keep, and records the losses. */
-export async function auditPlan(salvage: Salvage, last: number): Promise<AuditPlan> {
-  const { losses, marker } = salvage
-  const wanted = marker?.audit.first ?? 1
+export async function planHistory(salvage: Salvage, last: number): Promise<HistoryPlan> {
+  const { losses, superblock } = salvage
+  const wanted = superblock?.history.first ?? 1
   let run = { from: wanted, next: wanted, hash: '' }
   const seen = { tokenMax: 0, term: 0, lastMs: 0 }
   const gaps: [number, number][] = []
@@ -52,22 +52,22 @@ export async function auditPlan(salvage: Salvage, last: number): Promise<AuditPl
   return { from: reaches ? run.from : last + 1, first, last, ...seen }
 }
 
-export async function copyAudit(salvage: Salvage, volume: Volume, plan: AuditPlan, marker: Superblock): Promise<void> {
-  const filling = new BulkLoader(volume)
+export async function copyHistory(salvage: Salvage, volume: Volume, plan: HistoryPlan, superblock: Superblock): Promise<void> {
+  const loader = new BulkLoader(volume)
   const open = new OpenBlock()
   let hash = NO_HASH
   for await (const row of salvage.segments()) {
     const { head } = row.segment
     if (head.first < plan.from || head.first > plan.last) continue
-    const { segment, value } = head.last > plan.last ? cutAfter(row.segment, plan.last) : row
-    await filling.put(seqKey(FIRST_LIVE, KIND.segment, head.first), value)
+    const { segment, value } = head.last > plan.last ? truncateSegment(row.segment, plan.last) : row
+    await loader.put(seqKey(FIRST_LIVE, KIND.segment, head.first), value)
     open.addSegment(segment)
     hash = Buffer.from(segment.head.hash, 'hex')
     if (!open.full) continue
     const block = encodeBlock(FIRST_LIVE, open.close())
-    await filling.put(block.key, block.value)
+    await loader.put(block.key, block.value)
   }
-  await filling.end()
+  await loader.end()
   const { first, last } = plan
-  Object.assign(marker.audit, { first, last, lastHash: hash, openFirst: open.first ?? last + 1 })
+  Object.assign(superblock.history, { first, last, lastHash: hash, openFirst: open.first ?? last + 1 })
 }

@@ -9,13 +9,13 @@ import { IDENTITY_FILE, SIDE_FILE } from '../format/files.js'
 import { decodeIdentity, type IdentityRecord } from '../format/identity.js'
 import { FIRST_LIVE, KIND, kindEnd, LIVE_KEY, plainKey, seqKey } from '../format/key-layout.js'
 import { readRow, verifyRow } from '../format/rows.js'
-import { readSide, type SideRecord } from '../format/side-file.js'
+import { readSidecar, type SidecarRecord } from '../format/side-file.js'
 import type { Superblock } from '../format/superblock.js'
-import { segmentOf } from '../history/read-rows.js'
-import type { ReadSegment } from '../history/segments.js'
-import { readIdentityRow, readMarkerRow } from '../open/verify-rows.js'
-import { entryOf, readEntry } from '../log/entries.js'
-import { Digest, markOf } from '../state/digest.js'
+import { decodeSegmentRow } from '../history/read-rows.js'
+import type { Segment } from '../history/segments.js'
+import { readIdentityRow, readSuperblockRow } from '../open/verify-rows.js'
+import { decodeEntry, readEntry } from '../log/entries.js'
+import { Digest, toDigestTag } from '../state/digest.js'
 import { StateTables } from '../state/tables.js'
 
 const CHUNK_ROWS = 256
@@ -23,7 +23,7 @@ const CHUNK_ROWS = 256
 const LISTED_MAX = 1_000
 
 /** Collects human-readable descriptions of lost data. */
-export class Losses {
+export class LossList {
   readonly lines: string[] = []
   #more = 0
 
@@ -38,10 +38,10 @@ export class Losses {
 }
 
 export class Salvage {
-  readonly losses = new Losses()
+  readonly losses = new LossList()
   readonly identity: IdentityRecord
-  readonly marker: Superblock | null
-  readonly side: SideRecord | null
+  readonly superblock: Superblock | null
+  readonly sidecar: SidecarRecord | null
   readonly #volume: Volume | null
   readonly live: number
 
@@ -49,14 +49,14 @@ export class Salvage {
     identity: IdentityRecord,
     volume: Volume | null,
     live: number,
-    marker: Superblock | null,
-    side: SideRecord | null,
+    superblock: Superblock | null,
+    sidecar: SidecarRecord | null,
   ) {
     this.identity = identity
     this.#volume = volume
     this.live = live
-    this.marker = marker
-    this.side = side
+    this.superblock = superblock
+    this.sidecar = sidecar
   }
 
   /** Throws a StorageError if neither copy of the identity is readable. */
@@ -65,9 +65,9 @@ export class Salvage {
     const volume = await attempt(lost, 'The volume cannot be opened at all', () =>
       disk.openVolume({ create: false, salvage: true }),
     )
-    const live = (volume && (await attempt(lost, '', () => liveOf(volume)))) ?? FIRST_LIVE
+    const live = (volume && (await attempt(lost, '', () => salvageLivePrefix(volume)))) ?? FIRST_LIVE
     const file = await attempt(lost, `The file "${IDENTITY_FILE}" is lost`, async () => {
-      return decodeIdentity(some(await disk.readFile(IDENTITY_FILE)))
+      return decodeIdentity(required(await disk.readFile(IDENTITY_FILE)))
     })
     const identity =
       file ?? (volume && (await attempt(lost, 'The identity row is lost', () => readIdentityRow(volume, live))))
@@ -75,14 +75,14 @@ export class Salvage {
       await volume?.close()
       throw new StorageError('NOT_OURS', 'Neither the identity file nor the volume has a readable identity.')
     }
-    const marker = volume && (await attempt(lost, 'The superblock is lost', () => readMarkerRow(volume, live)))
-    const side = await attempt(lost, `The file "${SIDE_FILE}" is lost`, async () => {
-      return readSide(some(await disk.readFile(SIDE_FILE)))
+    const superblock = volume && (await attempt(lost, 'The superblock is lost', () => readSuperblockRow(volume, live)))
+    const sidecar = await attempt(lost, `The file "${SIDE_FILE}" is lost`, async () => {
+      return readSidecar(required(await disk.readFile(SIDE_FILE)))
     })
-    const salvage = new Salvage(identity, volume, live, marker, side)
+    const salvage = new Salvage(identity, volume, live, superblock, sidecar)
     for (const line of lost) salvage.losses.add(line)
-    if (marker && side && side.flush > marker.flush) {
-      salvage.losses.add(`The most recent batches, ${marker.flush + 1} to ${side.flush}, are lost.`)
+    if (superblock && sidecar && sidecar.flush > superblock.flush) {
+      salvage.losses.add(`The most recent batches, ${superblock.flush + 1} to ${sidecar.flush}, are lost.`)
     }
     return salvage
   }
@@ -91,27 +91,27 @@ export class Salvage {
   async loadState(tables: readonly StoredTable[]): Promise<{ intact: boolean; rows: number }> {
     const state = new StateTables(tables, this.live)
     const digest = new Digest()
-    for await (const { key, value, mark } of this.stateRows(tables)) {
-      state.loadOne(key, value, mark)
-      digest.add(mark)
+    for await (const { key, value, tag } of this.stateRows(tables)) {
+      state.loadOne(key, value, tag)
+      digest.add(tag)
     }
-    return { intact: this.marker !== null && digest.agrees(this.marker.checkpoint), rows: digest.rows }
+    return { intact: this.superblock !== null && digest.matches(this.superblock.checkpoint), rows: digest.rows }
   }
 
   /** Yields the tables' rows that pass their checksums. */
-  async *stateRows(tables: readonly StoredTable[]): AsyncGenerator<{ key: Key; value: Value; mark: number }> {
+  async *stateRows(tables: readonly StoredTable[]): AsyncGenerator<{ key: Key; value: Value; tag: number }> {
     const state = new StateTables(tables, this.live)
     for await (const [key, value] of this.rows(KIND.state)) {
       if (!state.owns(key)) continue
-      const mark = markIf(key, value)
-      if (mark !== null) yield { key, value, mark }
+      const tag = tagIfValid(key, value)
+      if (tag !== null) yield { key, value, tag }
     }
   }
 
   /** Records a loss for each state row that fails its checksum. */
   async listDamaged(): Promise<void> {
     for await (const [key, value] of this.rows(KIND.state)) {
-      if (markIf(key, value) === null) this.losses.add(`The state row "${readable(key)}" fails its checksum.`)
+      if (tagIfValid(key, value) === null) this.losses.add(`The state row "${printableKey(key)}" fails its checksum.`)
     }
   }
 
@@ -123,28 +123,28 @@ export class Salvage {
 
   /** Returns the unbroken run of entries after `index`, with their rows. */
   async entriesAfter(index: number): Promise<{ entry: Entry; value: Value; hash: Uint8Array }[]> {
-    const found: { entry: Entry; value: Value; hash: Uint8Array }[] = []
-    if (this.#volume === null) return found
+    const entries: { entry: Entry; value: Value; hash: Uint8Array }[] = []
+    if (this.#volume === null) return entries
     const range = [seqKey(this.live, KIND.entry, index + 1), kindEnd(this.live, KIND.entry)] as const
     for await (const [key, value] of salvageScan(this.#volume, ...range)) {
       try {
         const record = readEntry(readRow(key, value, 'A log entry'))
-        const before = found.at(-1)
+        const before = entries.at(-1)
         const follows = before === undefined || Buffer.compare(before.hash, record.previous) === 0
-        if (record.index !== index + 1 + found.length || !follows) break
-        if (this.marker !== null && record.index > this.marker.log.last) break
-        found.push({ entry: entryOf(record), value, hash: record.hash })
+        if (record.index !== index + 1 + entries.length || !follows) break
+        if (this.superblock !== null && record.index > this.superblock.log.last) break
+        entries.push({ entry: decodeEntry(record), value, hash: record.hash })
       } catch {
         break
       }
     }
-    return found
+    return entries
   }
 
   /** Yields, in order, the segments that verify individually. */
-  async *segments(): AsyncGenerator<{ segment: ReadSegment; value: Value }> {
+  async *segments(): AsyncGenerator<{ segment: Segment; value: Value }> {
     for await (const [key, value] of this.rows(KIND.segment)) {
-      const segment = tryDecode(() => segmentOf(key, value))
+      const segment = tryDecode(() => decodeSegmentRow(key, value))
       if (segment !== null) yield { segment, value }
     }
   }
@@ -159,28 +159,28 @@ async function attempt<T>(lost: string[], what: string, work: () => Promise<T>):
     return await work()
   } catch (error) {
     if (error instanceof StorageError && ['IN_USE', 'NEWER_VERSION', 'OLDER_VERSION'].includes(error.code)) throw error
-    if (what !== '') lost.push(`${what}: ${error instanceof StorageError ? error.found : (error as Error).message}`)
+    if (what !== '') lost.push(`${what}: ${error instanceof StorageError ? error.detail : (error as Error).message}`)
     return null
   }
 }
 
-function some<T>(value: T | null | undefined): T {
+function required<T>(value: T | null | undefined): T {
   if (value === null || value === undefined) throw new Error('it is missing.')
   return value
 }
 
-async function liveOf(volume: Volume): Promise<number> {
-  const payload = readRow(LIVE_KEY, some(await volume.get(LIVE_KEY)), 'The live prefix row')
-  return some(payload[0])
+async function salvageLivePrefix(volume: Volume): Promise<number> {
+  const payload = readRow(LIVE_KEY, required(await volume.get(LIVE_KEY)), 'The live prefix row')
+  return required(payload[0])
 }
 
 /** Returns the row's digest tag, or null if the row fails its checksum. */
-function markIf(key: Key, value: Value): number | null {
-  return tryDecode(() => markOf(verifyRow(key, value, 'A state row')))
+function tagIfValid(key: Key, value: Value): number | null {
+  return tryDecode(() => toDigestTag(verifyRow(key, value, 'A state row')))
 }
 
 /** Formats a state row's key as printable `table/key`. */
-function readable(key: Key): string {
+function printableKey(key: Key): string {
   const text = Buffer.from(key.subarray(2)).toString('utf8').replace('\0', '/')
   return text.replace(/[^\x20-\x7e]/g, '?').slice(0, 300)
 }

@@ -9,10 +9,10 @@
 import { LIMITS } from '@leasehold/protocol'
 
 /** 2020-01-01. A clock that reads earlier has never been set. */
-const SET_MS = 1_577_836_800_000
+const CLOCK_VALID_FROM_MS = 1_577_836_800_000
 
 /** `known` is the highest token in the data. A result above LIMITS.tokenMax means that tokens are exhausted. */
 export function nextTokenFloor(known: number, wallMs: number): number {
-  const byClock = wallMs < SET_MS ? 0 : Math.floor((wallMs / 1_000) * LIMITS.restoredTokensPerSecond)
+  const byClock = wallMs < CLOCK_VALID_FROM_MS ? 0 : Math.floor((wallMs / 1_000) * LIMITS.restoredTokensPerSecond)
   return byClock > known ? byClock : known + LIMITS.restoredTokenGap
 }

@@ -23,7 +23,7 @@ export class BulkLoader {
   }
 
   /** Writes the row with its prefix replaced by `live`. */
-  putUnder(live: number, key: Key, value: Value): Promise<void> {
+  putWithPrefix(live: number, key: Key, value: Value): Promise<void> {
     const moved = Uint8Array.from(key)
     moved[0] = live
     return this.put(moved, value)

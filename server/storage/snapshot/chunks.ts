@@ -21,9 +21,9 @@ export const CHUNK = { head: 1, rows: 2, end: 3, optional: 128 } as const
 /** The largest chunk that is accepted. */
 export const CHUNK_BYTES_MAX = 262_144
 /** The largest chunk that is written; verifying one blocks the event loop for a few ms. Larger rows span chunks. */
-const MADE_BYTES_MAX = 65_536
+const WRITTEN_BYTES_MAX = 65_536
 const HEAD_BYTES = 4 + 2 + 1 + 4
-export const PAYLOAD_BYTES_MAX = MADE_BYTES_MAX - HEAD_BYTES
+export const PAYLOAD_BYTES_MAX = WRITTEN_BYTES_MAX - HEAD_BYTES
 
 export const SNAPSHOT_VERSION: Version = { version: 1, readableFrom: 1, readsFrom: 1 }
 

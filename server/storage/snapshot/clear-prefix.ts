@@ -2,7 +2,7 @@
 import type { Key, Value, Volume } from '../../ports/index.js'
 
 /** The live prefix alternates between 1 and 2. */
-export function otherLive(live: number): number {
+export function otherPrefix(live: number): number {
   return live === 1 ? 2 : 1
 }
 
@@ -11,7 +11,7 @@ const CHUNK_ROWS = 512
 /** Deletes in bounded batches. Returns early once `stopped` is true; the next call starts over. */
 export async function clearPrefix(volume: Volume, prefix: number, stopped: () => boolean = () => false): Promise<void> {
   const range = { from: Uint8Array.of(prefix), to: Uint8Array.of(prefix + 1), chunkRows: CHUNK_ROWS }
-  for await (const chunk of readable(volume.scan(range))) {
+  for await (const chunk of untilReadError(volume.scan(range))) {
     if (stopped()) return
     const batch = volume.batch()
     for (const [key] of chunk) batch.del(key)
@@ -20,7 +20,7 @@ export async function clearPrefix(volume: Volume, prefix: number, stopped: () =>
 }
 
 /** Ends the scan at a read error. The unreadable rows stay behind, but they are not needed. */
-async function* readable(scan: AsyncIterable<readonly (readonly [Key, Value])[]>) {
+async function* untilReadError(scan: AsyncIterable<readonly (readonly [Key, Value])[]>) {
   const chunks = scan[Symbol.asyncIterator]()
   try {
     for (;;) {

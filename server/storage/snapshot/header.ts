@@ -18,7 +18,7 @@ import {
 } from '@leasehold/protocol'
 import { Reader, Writer } from '../format/bytes.js'
 import { endRecord, readVersion, writeVersion } from '../format/record-version.js'
-import { emptyMarker, type Superblock } from '../format/superblock.js'
+import { emptySuperblock, type Superblock } from '../format/superblock.js'
 import { HASH_BYTES, NO_HASH } from '../history/hash-chain.js'
 import type { Identity } from '../format/identity.js'
 import { SNAPSHOT_VERSION } from './chunks.js'
@@ -43,7 +43,7 @@ export interface SnapshotHead {
 }
 
 /** Builds the header for a snapshot of a directory's checkpoint. */
-export function snapshotHead(identity: Identity, { checkpoint, audit }: Superblock): SnapshotHead {
+export function snapshotHead(identity: Identity, { checkpoint, history }: Superblock): SnapshotHead {
   const { clusterId, memberId, directoryId } = identity
   return {
     clusterId,
@@ -56,22 +56,22 @@ export function snapshotHead(identity: Identity, { checkpoint, audit }: Superblo
     digestLow: checkpoint.digestLow,
     digestHigh: checkpoint.digestHigh,
     // The receiver reproduces events after the checkpoint by applying the later entries.
-    auditFirst: auditSeq(Math.min(audit.first, checkpoint.auditSeq + 1)),
+    auditFirst: auditSeq(Math.min(history.first, checkpoint.auditSeq + 1)),
     auditLast: auditSeq(checkpoint.auditSeq),
     auditHash: checkpoint.auditHash,
   }
 }
 
 /** Builds the superblock of a directory that holds only the snapshot, followed by an empty log. */
-export function markerOfHead(head: SnapshotHead): Superblock {
+export function superblockFromHead(head: SnapshotHead): Superblock {
   const { index, term, timeMs, rows, digestLow, digestHigh } = head
   const [auditSeq, auditHash] = [head.auditLast, head.auditHash]
   return {
-    ...emptyMarker(),
+    ...emptySuperblock(),
     term,
     log: { first: index + 1, baseTerm: term, last: index, lastTerm: term, lastTimeMs: timeMs, lastHash: NO_HASH },
     checkpoint: { index, term, timeMs, rows, digestLow, digestHigh, auditSeq, auditHash },
-    audit: { first: head.auditFirst, last: auditSeq, lastHash: auditHash, openFirst: head.auditFirst },
+    history: { first: head.auditFirst, last: auditSeq, lastHash: auditHash, openFirst: head.auditFirst },
   }
 }
 

@@ -4,16 +4,16 @@
  */
 import type { StoredTable } from '../../machine/index.js'
 import type { Volume } from '../../ports/index.js'
-import { asRefusal, CorruptionError, StorageError } from '../errors.js'
+import { toStorageError, CorruptionError, StorageError } from '../errors.js'
 import type { Identity } from '../format/identity.js'
 import { type LiveRows, verifyLiveRows } from '../open/verify-rows.js'
 import type { IncomingSnapshot, Recovered } from '../store.js'
 import { clearPrefix } from './clear-prefix.js'
 import type { SnapshotHead } from './header.js'
-import { Staging } from './staging.js'
+import { StagingArea } from './staging.js'
 
 /** What snapshot handling needs from the store. */
-export interface Host {
+export interface SnapshotDeps {
   readonly volume: Volume
   readonly identity: Identity
   /** The current live prefix. */
@@ -26,21 +26,21 @@ export interface Host {
 }
 
 export class SnapshotInstaller implements IncomingSnapshot {
-  readonly #host: Host
+  readonly #deps: SnapshotDeps
   readonly #live: number
   readonly #onEnd: () => void
-  readonly #staging: Staging
+  readonly #staging: StagingArea
   /** Tail of the promise chain that serializes all operations. */
   #queue: Promise<unknown>
   #ended = false
 
   /** Starts work after `before` has resolved. Calls `onEnd` when the snapshot is installed or aborted. */
-  constructor(host: Host, live: number, before: Promise<unknown>, onEnd: () => void) {
-    this.#host = host
+  constructor(deps: SnapshotDeps, live: number, before: Promise<unknown>, onEnd: () => void) {
+    this.#deps = deps
     this.#onEnd = onEnd
     this.#live = live
-    this.#staging = new Staging(host.volume, live)
-    this.#queue = before.then(() => this.#guard(() => clearPrefix(host.volume, live, () => this.#ended)))
+    this.#staging = new StagingArea(deps.volume, live)
+    this.#queue = before.then(() => this.#guard(() => clearPrefix(deps.volume, live, () => this.#ended)))
     this.#queue.catch(() => {})
   }
 
@@ -60,11 +60,11 @@ export class SnapshotInstaller implements IncomingSnapshot {
 
   #assertApplicable(): void {
     const head = this.#staging.head!
-    const { clusterId } = this.#host.identity
+    const { clusterId } = this.#deps.identity
     if (head.clusterId !== clusterId) {
       throw new CorruptionError(`The snapshot belongs to cluster ${head.clusterId}, not to ${clusterId}.`)
     }
-    const applied = this.#host.appliedIndex()
+    const applied = this.#deps.appliedIndex()
     if (head.index <= applied) {
       throw new CorruptionError(`The snapshot ends at entry ${head.index}, but the state is already at ${applied}.`)
     }
@@ -75,9 +75,9 @@ export class SnapshotInstaller implements IncomingSnapshot {
       if (!this.#staging.complete) throw new CorruptionError('The snapshot is incomplete.')
       this.#assertApplicable()
       // Read everything back with the startup checks while the old state is still live.
-      const rows = await verifyLiveRows(this.#host.volume, this.#live, this.#staging.marker, tables)
+      const rows = await verifyLiveRows(this.#deps.volume, this.#live, this.#staging.superblock, tables)
       if (rows.notices.length > 0) throw new CorruptionError(rows.notices[0]!)
-      const recovered = await this.#host.switchTo(rows)
+      const recovered = await this.#deps.switchTo(rows)
       this.#end()
       return recovered
     })
@@ -99,11 +99,11 @@ export class SnapshotInstaller implements IncomingSnapshot {
       return await work()
     } catch (error) {
       const damaged =
-        error instanceof CorruptionError || (error instanceof StorageError && COPY_REFUSALS.has(error.code))
+        error instanceof CorruptionError || (error instanceof StorageError && BAD_SNAPSHOT_CODES.has(error.code))
       if (!damaged) {
         this.#ended = true
-        this.#host.fatal(error as Error)
-        throw asRefusal(error)
+        this.#deps.fatal(error as Error)
+        throw toStorageError(error)
       }
       this.#end()
       throw error instanceof CorruptionError ? new StorageError('BAD_COPY', error.message, { cause: error }) : error
@@ -125,4 +125,4 @@ export class SnapshotInstaller implements IncomingSnapshot {
   }
 }
 
-const COPY_REFUSALS: ReadonlySet<string> = new Set(['BAD_COPY', 'NEWER_VERSION', 'OLDER_VERSION'])
+const BAD_SNAPSHOT_CODES: ReadonlySet<string> = new Set(['BAD_COPY', 'NEWER_VERSION', 'OLDER_VERSION'])

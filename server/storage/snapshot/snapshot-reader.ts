@@ -3,15 +3,15 @@
  * up to it. Every row is verified before it is sent, so a member never spreads its own corruption.
  */
 import type { Key, Value, VolumeReader, VolumeView } from '../../ports/index.js'
-import { asRefusal, CorruptionError } from '../errors.js'
+import { toStorageError, CorruptionError } from '../errors.js'
 import { Writer } from '../format/bytes.js'
 import { KIND, kindEnd, plainKey, seqKey } from '../format/key-layout.js'
 import { readRow, verifyRow } from '../format/rows.js'
 import { hexOf } from '../history/hash-chain.js'
-import { firstSegmentKey, segmentOf } from '../history/read-rows.js'
-import { cutAfter, headOf } from '../history/segments.js'
-import { readLive, readMarkerRow } from '../open/verify-rows.js'
-import { Digest, markOf } from '../state/digest.js'
+import { findSegmentKey, decodeSegmentRow } from '../history/read-rows.js'
+import { truncateSegment, readSegmentHead } from '../history/segments.js'
+import { readLivePrefix, readSuperblockRow } from '../open/verify-rows.js'
+import { Digest, toDigestTag } from '../state/digest.js'
 import type { Identity } from '../format/identity.js'
 import type { OutgoingSnapshot } from '../store.js'
 import { CHUNK, ChunkWriter, PAYLOAD_BYTES_MAX } from './chunks.js'
@@ -28,23 +28,23 @@ export class SnapshotReader implements OutgoingSnapshot {
   #closing: Promise<void> | null = null
   #viewClosed: Promise<void> | null = null
 
-  private constructor(view: VolumeView, live: number, head: SnapshotHead, closed: () => void) {
+  private constructor(view: VolumeView, live: number, head: SnapshotHead, onClosed: () => void) {
     this.#view = view
     this.#live = live
     this.head = head
-    this.#onClosed = closed
+    this.#onClosed = onClosed
   }
 
   /** Takes ownership of `view`. `onClosed` is called exactly once. Throws a StorageError. */
-  static async open(view: VolumeView, identity: Identity, closed: () => void): Promise<SnapshotReader> {
+  static async open(view: VolumeView, identity: Identity, onClosed: () => void): Promise<SnapshotReader> {
     try {
-      const live = await readLive(view)
-      const marker = await readMarkerRow(view, live)
-      return new SnapshotReader(view, live, snapshotHead(identity, marker), closed)
+      const live = await readLivePrefix(view)
+      const superblock = await readSuperblockRow(view, live)
+      return new SnapshotReader(view, live, snapshotHead(identity, superblock), onClosed)
     } catch (error) {
       await view.close()
-      closed()
-      throw asRefusal(error)
+      onClosed()
+      throw toStorageError(error)
     }
   }
 
@@ -54,17 +54,17 @@ export class SnapshotReader implements OutgoingSnapshot {
     const totals = { rows: 0, bytes: 0 }
     try {
       yield writer.seal(CHUNK.head, encodeHead(this.head))
-      for await (const rows of pieces(this.#rows(totals), totals)) yield writer.seal(CHUNK.rows, rows)
+      for await (const rows of toPayloads(this.#rows(totals), totals)) yield writer.seal(CHUNK.rows, rows)
       yield writer.end(totals)
     } catch (error) {
-      throw asRefusal(error)
+      throw toStorageError(error)
     } finally {
       await this.#closeView()
     }
   }
 
   async *#rows(totals: { rows: number }): AsyncGenerator<readonly [Key, Value]> {
-    for await (const row of auditRows(this.#view, this.#live, this.head)) {
+    for await (const row of historyRows(this.#view, this.#live, this.head)) {
       totals.rows += 1
       yield row
     }
@@ -72,12 +72,12 @@ export class SnapshotReader implements OutgoingSnapshot {
     const [from, to] = [plainKey(this.#live, KIND.state), kindEnd(this.#live, KIND.state)]
     for await (const chunk of this.#view.scan({ from, to, chunkRows: STATE_ROWS })) {
       for (const row of chunk) {
-        digest.add(markOf(verifyRow(row[0], row[1], 'A state row')))
+        digest.add(toDigestTag(verifyRow(row[0], row[1], 'A state row')))
         totals.rows += 1
         yield row
       }
     }
-    if (!digest.agrees(this.head)) throw new CorruptionError("The state does not match the superblock's digest.")
+    if (!digest.matches(this.head)) throw new CorruptionError("The state does not match the superblock's digest.")
   }
 
   /** Releases the view, and allows the log entries after the snapshot to be trimmed. */
@@ -93,22 +93,22 @@ export class SnapshotReader implements OutgoingSnapshot {
 }
 
 /** Yields consecutive history segments, the last one truncated at the checkpoint. */
-async function* auditRows(
+async function* historyRows(
   view: VolumeReader,
   live: number,
   { auditFirst: first, auditLast: last, auditHash }: SnapshotHead,
 ): AsyncGenerator<readonly [Key, Value]> {
   if (first > last) return
-  const from = await firstSegmentKey(view, live, first)
+  const from = await findSegmentKey(view, live, first)
   let next: number | null = null
   for await (const chunk of view.scan({ from, to: seqKey(live, KIND.segment, last + 1), chunkRows: SEGMENT_ROWS })) {
     for (const row of chunk) {
-      const head = headOf(readRow(row[0], row[1], 'A history segment'))
+      const head = readSegmentHead(readRow(row[0], row[1], 'A history segment'))
       if (head.first > (next ?? first))
         throw new CorruptionError(`The history is missing from event ${next ?? first}.`)
       next = head.last + 1
       if (head.last > last) {
-        const { segment, value } = cutAfter(segmentOf(row[0], row[1]), last)
+        const { segment, value } = truncateSegment(decodeSegmentRow(row[0], row[1]), last)
         if (segment.head.hash !== hexOf(auditHash))
           throw new CorruptionError(`History event ${last} does not match the superblock.`)
         yield [row[0], value]
@@ -121,7 +121,7 @@ async function* auditRows(
 }
 
 /** Serializes rows into a byte stream and splits it into chunk payloads. */
-async function* pieces(
+async function* toPayloads(
   rows: AsyncIterable<readonly [Key, Value]>,
   totals: { bytes: number },
 ): AsyncGenerator<Uint8Array> {

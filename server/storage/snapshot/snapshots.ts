@@ -3,18 +3,18 @@
  * switch or a crash left under the inactive prefix.
  */
 import type { IncomingSnapshot, OutgoingSnapshot } from '../store.js'
-import { clearPrefix, otherLive } from './clear-prefix.js'
-import { type Host, SnapshotInstaller } from './snapshot-installer.js'
+import { clearPrefix, otherPrefix } from './clear-prefix.js'
+import { type SnapshotDeps, SnapshotInstaller } from './snapshot-installer.js'
 import { SnapshotReader } from './snapshot-reader.js'
 
-export class Snapshots {
-  readonly #store: Host
+export class SnapshotStore {
+  readonly #store: SnapshotDeps
   readonly #outgoing = new Set<SnapshotReader>()
   #incoming: SnapshotInstaller | null = null
   #clearing: Promise<void> = Promise.resolve()
   #closed = false
 
-  constructor(store: Host) {
+  constructor(store: SnapshotDeps) {
     this.#store = store
     this.#clear()
   }
@@ -41,7 +41,7 @@ export class Snapshots {
       if (this.#incoming === incoming) this.#incoming = null
       this.#clear()
     }
-    const incoming = new SnapshotInstaller(this.#store, otherLive(this.#store.live()), before, onEnd)
+    const incoming = new SnapshotInstaller(this.#store, otherPrefix(this.#store.live()), before, onEnd)
     this.#incoming = incoming
     return incoming
   }
@@ -52,7 +52,7 @@ export class Snapshots {
       const live = this.#store.live()
       // A snapshot may be staged under this prefix, and even become live, before a slow disk answers.
       const stopped = () => this.#closed || this.#incoming !== null || this.#store.live() !== live
-      if (!stopped()) await clearPrefix(this.#store.volume, otherLive(live), stopped)
+      if (!stopped()) await clearPrefix(this.#store.volume, otherPrefix(live), stopped)
     }
     this.#clearing = this.#clearing.then(clear).catch((error: Error) => {
       if (!this.#closed) this.#store.fatal(error)

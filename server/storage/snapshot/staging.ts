@@ -10,12 +10,12 @@ import { KIND, SEQ_KEY_BYTES, seqKey, seqOfKey } from '../format/key-layout.js'
 import { verifyRow } from '../format/rows.js'
 import type { Superblock } from '../format/superblock.js'
 import { hexOf } from '../history/hash-chain.js'
-import { segmentOf } from '../history/read-rows.js'
+import { decodeSegmentRow } from '../history/read-rows.js'
 import { encodeBlock, OpenBlock, SEGMENT_BYTES_MAX } from '../history/segments.js'
-import { Digest, markOf } from '../state/digest.js'
+import { Digest, toDigestTag } from '../state/digest.js'
 import { BulkLoader } from './bulk-loader.js'
 import { CHUNK, type Chunk, ChunkReader } from './chunks.js'
-import { decodeHead, markerOfHead, type SnapshotHead } from './header.js'
+import { decodeHead, superblockFromHead, type SnapshotHead } from './header.js'
 
 const ROW_HEAD = 6
 const KEY_BYTES_MAX = 4_096
@@ -32,7 +32,7 @@ function rowBytes(bytes: Uint8Array, at: number): number {
   return ROW_HEAD + keyBytes + valueBytes
 }
 
-export class Staging {
+export class StagingArea {
   readonly #live: number
   readonly #loader: BulkLoader
   readonly #reader = new ChunkReader()
@@ -63,10 +63,10 @@ export class Staging {
     return this.#complete
   }
   /** The superblock for the staged rows. Valid once `complete` is true. */
-  get marker(): Superblock {
-    const marker = markerOfHead(this.#head!)
-    marker.audit.openFirst = this.#open.first ?? marker.audit.last + 1
-    return marker
+  get superblock(): Superblock {
+    const superblock = superblockFromHead(this.#head!)
+    superblock.history.openFirst = this.#open.first ?? superblock.history.last + 1
+    return superblock
   }
 
   /** Adds the next chunk. After a CorruptionError or a volume error, the staged rows are unusable. */
@@ -125,14 +125,14 @@ export class Staging {
     if (Buffer.compare(key, this.#lastKey) <= 0) throw new CorruptionError('The rows of the snapshot are out of order.')
     this.#lastKey = key
     this.#rows += 1
-    if (key[1] === KIND.state) this.#digest.add(markOf(verifyRow(key, value, 'A state row')))
+    if (key[1] === KIND.state) this.#digest.add(toDigestTag(verifyRow(key, value, 'A state row')))
     else if (key[1] === KIND.segment && key.length === SEQ_KEY_BYTES) await this.#addSegment(key, value)
     else throw new CorruptionError('The snapshot has a row that is neither state nor history.')
     await this.#loader.put(key, value)
   }
 
   async #addSegment(key: Key, value: Value): Promise<void> {
-    const segment = segmentOf(key, value)
+    const segment = decodeSegmentRow(key, value)
     const { head } = segment
     const { auditFirst, auditLast } = this.#head!
     const begins = this.#next === null && head.first <= auditFirst && head.last >= auditFirst
@@ -155,7 +155,7 @@ export class Staging {
       )
     }
     const head = this.#head!
-    if (!this.#digest.agrees(head))
+    if (!this.#digest.matches(head))
       throw new CorruptionError("The state does not match the snapshot header's digest.")
     if (head.auditFirst <= head.auditLast) {
       const reached = this.#next?.seq === head.auditLast + 1 && this.#next.hash === hexOf(head.auditHash)

@@ -15,7 +15,7 @@ function scramble(bits: number): number {
  * Converts a row's checksum to its digest tag, which is never 0 because 0 means "not on disk". Tags are signed because
  * V8 stores signed 32-bit integers inline, and would allocate a heap number per row for larger values.
  */
-export function markOf(checksum: number): number {
+export function toDigestTag(checksum: number): number {
   return checksum | 0 || 1
 }
 
@@ -31,19 +31,19 @@ export class Digest {
     return this.#high >>> 0
   }
 
-  add(mark: number): void {
+  add(tag: number): void {
     this.rows += 1
-    this.#low = (this.#low + scramble(mark)) | 0
-    this.#high = (this.#high + scramble(mark ^ 0x5bd1e995)) | 0
+    this.#low = (this.#low + scramble(tag)) | 0
+    this.#high = (this.#high + scramble(tag ^ 0x5bd1e995)) | 0
   }
 
-  remove(mark: number): void {
+  remove(tag: number): void {
     this.rows -= 1
-    this.#low = (this.#low - scramble(mark)) | 0
-    this.#high = (this.#high - scramble(mark ^ 0x5bd1e995)) | 0
+    this.#low = (this.#low - scramble(tag)) | 0
+    this.#high = (this.#high - scramble(tag ^ 0x5bd1e995)) | 0
   }
 
-  agrees(with_: { rows: number; digestLow: number; digestHigh: number }): boolean {
-    return this.rows === with_.rows && this.digestLow === with_.digestLow && this.digestHigh === with_.digestHigh
+  matches(expected: { rows: number; digestLow: number; digestHigh: number }): boolean {
+    return this.rows === expected.rows && this.digestLow === expected.digestLow && this.digestHigh === expected.digestHigh
   }
 }

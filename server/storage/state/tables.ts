@@ -9,7 +9,7 @@ import { StorageError } from '../errors.js'
 import type { Writer } from '../format/bytes.js'
 import { KIND, kindEnd, plainKey, tablePrefix } from '../format/key-layout.js'
 import { ROW_HEAD_BYTES, sealRow, verifyPacked } from '../format/rows.js'
-import { Digest, markOf } from './digest.js'
+import { Digest, toDigestTag } from './digest.js'
 
 const KEY_BYTES_MAX = 1_024
 const CHUNK_ROWS = 4_096
@@ -63,7 +63,7 @@ export class StateTables {
         writer.bytes(payload)
         const rowKey = writer.view(keyFrom, keyTo)
         const value = writer.view(keyTo)
-        row.saved = markOf(sealRow(rowKey, value))
+        row.saved = toDigestTag(sealRow(rowKey, value))
         this.digest.add(row.saved)
         batch.put(rowKey, value)
       }
@@ -81,13 +81,13 @@ export class StateTables {
       for (let at = 0; at < ends.length; at += 2) {
         const valueFrom = ends[at]!
         const to = ends[at + 1]!
-        const mark = markOf(verifyPacked(packed, from, valueFrom, to, 'A state row'))
+        const tag = toDigestTag(verifyPacked(packed, from, valueFrom, to, 'A state row'))
         if (current === undefined || !startsWith(packed, current.prefix, from, valueFrom)) {
           current = this.#tableOf(packed.subarray(from, valueFrom))
         }
-        this.digest.add(mark)
+        this.digest.add(tag)
         const key = packed.toString('utf8', from + current.prefix.length, valueFrom)
-        loadRow(current.table, key, packed, valueFrom + ROW_HEAD_BYTES, to, mark)
+        loadRow(current.table, key, packed, valueFrom + ROW_HEAD_BYTES, to, tag)
         from = to
       }
     }
@@ -99,9 +99,9 @@ export class StateTables {
   }
 
   /** Loads one row that has already been verified. */
-  loadOne(key: Uint8Array, value: Uint8Array, mark: number): void {
+  loadOne(key: Uint8Array, value: Uint8Array, tag: number): void {
     const { table, prefix } = this.#tableOf(key)
-    loadRow(table, bufferOf(key).toString('utf8', prefix.length), value, ROW_HEAD_BYTES, value.length, mark)
+    loadRow(table, bufferOf(key).toString('utf8', prefix.length), value, ROW_HEAD_BYTES, value.length, tag)
   }
 
   #tableOf(key: Uint8Array): { readonly table: StoredTable; readonly prefix: Uint8Array } {
@@ -113,10 +113,10 @@ export class StateTables {
 }
 
 /** Decodes the fields in `bytes[from, to)` and loads them into the table. */
-function loadRow(table: StoredTable, key: string, bytes: Uint8Array, from: number, to: number, mark: number): void {
+function loadRow(table: StoredTable, key: string, bytes: Uint8Array, from: number, to: number, tag: number): void {
   try {
     const fields = readPlainRow(bytes, from, to) ?? unpack(bytes, from, to, ROW_BOUNDS)
-    table.load(key, fields, mark)
+    table.load(key, fields, tag)
   } catch (error) {
     // The checksum matched, so this is not corruption: another version wrote the row.
     throw new StorageError('NEWER_VERSION', `This version does not understand a row: ${(error as Error).message}.`)

@@ -9,7 +9,7 @@ import { crc32c, StorageError } from '@leasehold/server/storage'
 import t from 'tap'
 import { allEntries, entryOf, formed, openOn, PlainTable } from '../support/fixtures.js'
 
-async function refusal(work: Promise<unknown>): Promise<StorageError> {
+async function storageErrorOf(work: Promise<unknown>): Promise<StorageError> {
   const error = await work.then(
     () => new Error('expected a StorageError, but the call succeeded'),
     (reason: unknown) => reason,
@@ -21,7 +21,7 @@ async function refusal(work: Promise<unknown>): Promise<StorageError> {
 t.test('a directory can be bootstrapped only once, and records its owner while open', async (t) => {
   const path = join(t.testdir({}), 'data')
   const disk = await formed(new LevelDisk(path))
-  t.equal((await refusal(formed(new LevelDisk(path)))).code, 'EXISTS')
+  t.equal((await storageErrorOf(formed(new LevelDisk(path)))).code, 'EXISTS')
   const { store, flush } = await openOn(disk)
   t.same(readdirSync(path).sort(), ['identity', 'owner', 'side', 'volume'])
   t.equal(readFileSync(join(path, 'owner'), 'utf8'), `${process.pid}\n`)
@@ -35,7 +35,7 @@ t.test('a directory can be bootstrapped only once, and records its owner while o
 t.test('rejects a second open in the same process without releasing the lock', async (t) => {
   const path = join(t.testdir({}), 'data')
   const { store } = await openOn(await formed(new LevelDisk(path)))
-  t.match(await refusal(openOn(new LevelDisk(path))), { code: 'IN_USE', message: /already open in this process/ })
+  t.match(await storageErrorOf(openOn(new LevelDisk(path))), { code: 'IN_USE', message: /already open in this process/ })
   const other = await inAnotherProcess(path)
   t.match(other, { code: 'IN_USE' })
   t.match(other.message, `in use by process ${process.pid}`)
@@ -114,15 +114,15 @@ async function inAnotherProcess(path: string, tries = 1): Promise<{ code: string
 
 t.test('rejects a foreign directory and leaves it unchanged', async (t) => {
   const path = t.testdir({ foreign: { 'notes.txt': 'mine' }, file: 'a file' })
-  t.match(await refusal(openOn(new LevelDisk(join(path, 'foreign')))), { code: 'NOT_OURS', message: /notes\.txt/ })
-  t.match(await refusal(formed(new LevelDisk(join(path, 'foreign')))), { code: 'EXISTS' })
-  t.match(await refusal(openOn(new LevelDisk(join(path, 'file')))), { code: 'NOT_OURS' })
-  t.match(await refusal(openOn(new LevelDisk(join(path, 'absent')))), { code: 'NOT_FORMED' })
+  t.match(await storageErrorOf(openOn(new LevelDisk(join(path, 'foreign')))), { code: 'NOT_OURS', message: /notes\.txt/ })
+  t.match(await storageErrorOf(formed(new LevelDisk(join(path, 'foreign')))), { code: 'EXISTS' })
+  t.match(await storageErrorOf(openOn(new LevelDisk(join(path, 'file')))), { code: 'NOT_OURS' })
+  t.match(await storageErrorOf(openOn(new LevelDisk(join(path, 'absent')))), { code: 'NOT_FORMED' })
   t.same(readdirSync(join(path, 'foreign')), ['notes.txt'])
 })
 
 t.test('rejects an unwritable directory with READ_ONLY', async (t) => {
-  t.match(await refusal(formed(new LevelDisk('/sys/leasehold'))), { code: 'READ_ONLY', message: /writable/ })
+  t.match(await storageErrorOf(formed(new LevelDisk('/sys/leasehold'))), { code: 'READ_ONLY', message: /writable/ })
 })
 
 t.test('data from another version is a version error, not DAMAGED', async (t) => {
@@ -134,17 +134,17 @@ t.test('data from another version is a version error, not DAMAGED', async (t) =>
   store.stageCheckpoint(logIndex(1), clusterMs(10))
   await flush()
   await store.close()
-  t.match(await refusal(openOn(new LevelDisk(path), [])), { code: 'NEWER_VERSION', message: /rows of "later"/ })
+  t.match(await storageErrorOf(openOn(new LevelDisk(path), [])), { code: 'NEWER_VERSION', message: /rows of "later"/ })
   const strict = new PlainTable('later')
   strict.load = () => {
     throw new Error('field 2 should be a whole number')
   }
-  t.match(await refusal(openOn(new LevelDisk(path), [strict])), { code: 'NEWER_VERSION', message: /field 2/ })
+  t.match(await storageErrorOf(openOn(new LevelDisk(path), [strict])), { code: 'NEWER_VERSION', message: /field 2/ })
   const identity = readFileSync(join(path, 'identity'))
   identity[identity.indexOf('leasehold') + 'leasehold'.length + 1] = 9
   identity.writeInt32BE(crc32c(identity, 4), 0)
   writeFileSync(join(path, 'identity'), identity)
-  t.match(await refusal(openOn(new LevelDisk(path), [written])), { code: 'NEWER_VERSION', message: /format 9/ })
+  t.match(await storageErrorOf(openOn(new LevelDisk(path), [written])), { code: 'NEWER_VERSION', message: /format 9/ })
   identity.fill(
     1,
     identity.indexOf('leasehold') + 'leasehold'.length,
@@ -152,7 +152,7 @@ t.test('data from another version is a version error, not DAMAGED', async (t) =>
   )
   identity.writeInt32BE(crc32c(identity, 4), 0)
   writeFileSync(join(path, 'identity'), identity)
-  t.match(await refusal(openOn(new LevelDisk(path), [written])), { code: 'OLDER_VERSION', message: /format 1/ })
+  t.match(await storageErrorOf(openOn(new LevelDisk(path), [written])), { code: 'OLDER_VERSION', message: /format 1/ })
 })
 
 t.test('a volume without CURRENT is rejected, not replaced with an empty one', async (t) => {
@@ -165,7 +165,7 @@ t.test('a volume without CURRENT is rejected, not replaced with an empty one', a
   const content = readFileSync(current)
   rmSync(current)
   for (let start = 1; start <= 2; start += 1) {
-    t.match(await refusal(openOn(new LevelDisk(path))), { code: 'MISSING_FILES', message: /CURRENT/ })
+    t.match(await storageErrorOf(openOn(new LevelDisk(path))), { code: 'MISSING_FILES', message: /CURRENT/ })
   }
   writeFileSync(current, content)
   const again = await openOn(new LevelDisk(path))
@@ -184,7 +184,7 @@ t.test('an interrupted bootstrap can be repeated', async (t) => {
     await real(name, bytes)
   }
   await t.rejects(formed(disk), { code: 'DISK_FAILED' })
-  t.match(await refusal(openOn(new LevelDisk(path))), { code: 'NOT_FORMED' })
+  t.match(await storageErrorOf(openOn(new LevelDisk(path))), { code: 'NOT_FORMED' })
   const { store } = await openOn(await formed(new LevelDisk(path)))
   await store.close()
 })

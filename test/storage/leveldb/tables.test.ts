@@ -7,7 +7,7 @@ import { Level } from 'level'
 import t from 'tap'
 import { unpackSnappy } from '#server/leveldb/snappy.js'
 import { copyDirectory, filesOf, seeded } from '../support/damage.js'
-import { compact, judge, writePristine } from '../support/pristine.js'
+import { compact, checkDirectory, writePristine } from '../support/pristine.js'
 
 const SEED = 20_261_122
 /** Covers the filter, metaindex, index and footer of a small table. */
@@ -19,7 +19,7 @@ const END_STEP_BYTES = 5
 t.setTimeout(600_000)
 
 /** Opens the volume and returns `opened` or the error code. */
-async function opening(path: string): Promise<string> {
+async function tryOpen(path: string): Promise<string> {
   try {
     await (await new LevelDisk(path).openVolume({ create: false })).close()
     return 'opened'
@@ -35,7 +35,7 @@ function tablesOf(path: string): string[] {
 }
 
 /** Flips bits of one byte while `work` runs. */
-async function flipped<T>(file: string, at: number, mask: number, work: () => Promise<T>): Promise<T> {
+async function withFlippedByte<T>(file: string, at: number, mask: number, work: () => Promise<T>): Promise<T> {
   const bytes = readFileSync(file)
   bytes[at]! ^= mask
   writeFileSync(file, bytes)
@@ -59,11 +59,11 @@ t.test('a flipped byte anywhere in a table is rejected, and no file changes', as
   for (let at = 0; at < bytes; at += at < bytes - END_BYTES ? STEP_BYTES : END_STEP_BYTES) {
     const mask = 1 + Math.floor(random() * 255)
     tried += 1
-    if ((await flipped(table!, at, mask, () => opening(path))) !== 'DAMAGED') missed.push(at)
+    if ((await withFlippedByte(table!, at, mask, () => tryOpen(path))) !== 'DAMAGED') missed.push(at)
   }
   t.same(missed, [], `${tried} bytes`)
   t.same(filesOf(path), before)
-  t.match(await judge(path, written), { verdict: 'exact', wrong: null })
+  t.match(await checkDirectory(path, written), { verdict: 'exact', wrong: null })
 })
 
 t.test('a truncated table is rejected with its path', async (t) => {
@@ -78,7 +78,7 @@ t.test('a truncated table is rejected with its path', async (t) => {
     await t.rejects(disk.openVolume({ create: false }), { code: 'DAMAGED', message: table })
   }
   writeFileSync(table, bytes)
-  t.equal(await opening(path), 'opened')
+  t.equal(await tryOpen(path), 'opened')
 })
 
 t.test('a damaged volume can be opened for salvage', async (t) => {
@@ -89,7 +89,7 @@ t.test('a damaged volume can be opened for salvage', async (t) => {
   const bytes = readFileSync(table)
   bytes[bytes.length >> 1]! ^= 1
   writeFileSync(table, bytes)
-  t.equal(await opening(path), 'DAMAGED')
+  t.equal(await tryOpen(path), 'DAMAGED')
   const volume = await new LevelDisk(path).openVolume({ create: false, salvage: true })
   await volume.close()
 })
@@ -100,7 +100,7 @@ t.test('a half-written table left by a crash is ignored', async (t) => {
   await compact(path)
   const stray = join(path, 'volume', '000999.ldb')
   writeFileSync(stray, readFileSync(tablesOf(path)[0]!).subarray(0, 5_000))
-  t.match(await judge(path, written), { verdict: 'exact', wrong: null })
+  t.match(await checkDirectory(path, written), { verdict: 'exact', wrong: null })
   t.notOk(tablesOf(path).includes(stray), 'LevelDB has removed it')
 })
 
@@ -133,7 +133,7 @@ t.test('verifies every table of a large manifest, including compressed indexes',
   const root = t.testdir({})
   const path = join(root, 'data')
   await writeMany(path)
-  t.equal(await opening(path), 'opened')
+  t.equal(await tryOpen(path), 'opened')
   const tables = tablesOf(path)
   t.ok(tables.length > 10, `${tables.length} tables`)
   const manifest = filesOf(path).find(({ file }) => /MANIFEST/.test(file))!
@@ -146,12 +146,12 @@ t.test('verifies every table of a large manifest, including compressed indexes',
   t.not(packed.length, 0)
   for (const table of tables) {
     const at = readFileSync(table).length >> 1
-    t.equal(await flipped(table, at, 4, () => opening(path)), 'DAMAGED')
+    t.equal(await withFlippedByte(table, at, 4, () => tryOpen(path)), 'DAMAGED')
   }
   const copy = join(root, 'copy')
   copyDirectory(path, copy)
   rmSync(tablesOf(copy)[0]!)
-  t.equal(await opening(copy), 'MISSING_FILES')
+  t.equal(await tryOpen(copy), 'MISSING_FILES')
 })
 
 t.test('decompresses valid Snappy and rejects malformed input', async (t) => {

@@ -75,7 +75,7 @@ function acquire(index: number, count: number): Entry {
 }
 
 /** Writes 20 entries of 10 leases each, with checkpoints at entries 5, 10 and 15. */
-async function written(path: string): Promise<void> {
+async function populate(path: string): Promise<void> {
   await formed(new LevelDisk(path)).then((disk) => disk.close())
   const { machine, store, flush } = await start(path)
   store.stageHardState({ term: term(1), votedFor: 'n1' })
@@ -113,7 +113,7 @@ async function flipRow(path: string, key: string): Promise<void> {
 }
 
 /** Checks that the next fencing token is at or above the floor. */
-async function grantsAbove(t: Test, { machine, store, flush }: Running, floor: number): Promise<void> {
+async function assertGrantsAbove(t: Test, { machine, store, flush }: Running, floor: number): Promise<void> {
   const { lastIndex } = store.recovered
   const entry = { ...acquire(lastIndex + 1, 1), term: term(2), timeMs: machine.timeMs }
   store.stageEntries([entry])
@@ -129,7 +129,7 @@ async function grantsAbove(t: Test, { machine, store, flush }: Running, floor: n
 
 t.test('refuses to recover a directory that is intact or in use', async (t) => {
   const path = join(t.testdir({}), 'data')
-  await written(path)
+  await populate(path)
   await t.rejects(recoverDirectory(path, OPTIONS), { code: 'NOTHING_LOST' })
   const { store, machine } = await start(path)
   await t.rejects(recoverDirectory(path, OPTIONS), { code: 'IN_USE' })
@@ -139,7 +139,7 @@ t.test('refuses to recover a directory that is intact or in use', async (t) => {
 
 t.test('reports a lost tail and keeps everything before it', async (t) => {
   const path = join(t.testdir({}), 'data')
-  await written(path)
+  await populate(path)
   const log = filesOf(path).find(({ file }) => /\d+\.log$/.test(file))!
   truncateSync(join(path, log.file), Math.floor(log.bytes * 0.9))
   const { report, running } = await recovered(t, path)
@@ -154,7 +154,7 @@ t.test('reports a lost tail and keeps everything before it', async (t) => {
     { op: INTERNAL_OP.configure, configuration: { voters: ['n1@directory-2'] } },
   ])
   t.same(machine.configuration?.voters, ['n1@directory-2'], 'it is the only voter of the new cluster')
-  await grantsAbove(t, running, report.tokenFloor)
+  await assertGrantsAbove(t, running, report.tokenFloor)
   const again = await start(path)
   t.equal(again.machine.leaseCount, machine.leaseCount, 'the leases survive another restart')
   await again.store.close()
@@ -162,7 +162,7 @@ t.test('reports a lost tail and keeps everything before it', async (t) => {
 
 t.test('an incomplete state keeps the leases that verify', async (t) => {
   const path = join(t.testdir({}), 'data')
-  await written(path)
+  await populate(path)
   await flipRow(path, '\x01sleases\0lease/3/4')
   const { report, running } = await recovered(t, path)
   t.match(report.lost.join('\n'), /The state row "leases\/lease\/3\/4" fails its checksum/)
@@ -170,7 +170,7 @@ t.test('an incomplete state keeps the leases that verify', async (t) => {
   t.equal(running.machine.lease('lease/3/4'), null)
   t.not(running.machine.lease('lease/3/5'), null)
   t.equal(running.machine.leaseCount, 199)
-  await grantsAbove(t, running, report.tokenFloor)
+  await assertGrantsAbove(t, running, report.tokenFloor)
 })
 
 /** Flips a bit of the one table of a compacted directory, `fromEnd` bytes before its end. */
@@ -186,32 +186,32 @@ async function flipTable(path: string, fromEnd: number): Promise<void> {
 t.test('a damaged table loses at most the rows in the damaged block', async (t) => {
   const root = t.testdir({})
   const path = join(root, 'footer')
-  await written(path)
+  await populate(path)
   // The footer bytes just before the 8-byte magic are padding.
   await flipTable(path, 9)
   const { report, running } = await recovered(t, path)
   t.same(report.lost, [])
   t.equal(running.machine.leaseCount, 200)
-  await grantsAbove(t, running, report.tokenFloor)
+  await assertGrantsAbove(t, running, report.tokenFloor)
   const other = join(root, 'block')
-  await written(other)
+  await populate(other)
   // State rows sort last in the volume.
   await flipTable(other, 2_000)
   const cost = await recovered(t, other)
   t.match(cost.report.lost.join('\n'), /The state is incomplete/)
   t.not(cost.running.machine.leaseCount, 0)
-  await grantsAbove(t, cost.running, cost.report.tokenFloor)
+  await assertGrantsAbove(t, cost.running, cost.report.tokenFloor)
 })
 
 t.test('without its volume, a directory restarts empty and above the token floor in its identity', async (t) => {
   const path = join(t.testdir({}), 'data')
-  await written(path)
+  await populate(path)
   rmSync(join(path, 'volume'), { recursive: true })
   const { report, running } = await recovered(t, path)
   t.match(report.lost.join('\n'), /The volume cannot be opened at all/)
   t.equal(running.machine.leaseCount, 0)
   const floor = report.tokenFloor
-  await grantsAbove(t, running, floor)
+  await assertGrantsAbove(t, running, floor)
   rmSync(join(path, 'volume'), { recursive: true })
   const twice = await recoverDirectory(path, { ...OPTIONS, directoryId: 'directory-2' })
   t.ok(twice.report!.tokenFloor >= floor + LIMITS.restoredTokenGap, 'a second recovery raises the floor again')
@@ -221,18 +221,18 @@ t.test('without its volume, a directory restarts empty and above the token floor
 t.test('missing files are rebuilt from the remaining ones', async (t) => {
   for (const name of ['identity', 'side', 'volume/CURRENT']) {
     const path = join(t.testdir({}), `without-${name.replace('/', '-')}`)
-    await written(path)
+    await populate(path)
     rmSync(join(path, name))
     const { report, running } = await recovered(t, path)
     t.equal(running.machine.leaseCount, 200, name)
     t.equal((await allEvents(running.store)).length, 200)
-    await grantsAbove(t, running, report.tokenFloor)
+    await assertGrantsAbove(t, running, report.tokenFloor)
   }
 })
 
 t.test('an interrupted file swap blocks startup until the recovery is run again', async (t) => {
   const path = join(t.testdir({}), 'data')
-  await written(path)
+  await populate(path)
   rmSync(join(path, 'side'))
   const { damagedPath } = await recoverDirectory(path, OPTIONS)
   // Simulate a power loss between two renames.

@@ -19,7 +19,7 @@ import t from 'tap'
 import { allEvents } from '../support/fixtures.js'
 
 const OLD = { clusterId: 'old', memberId: 'n1', directoryId: 'd1' }
-const BEGINNING = {
+const NEW_CLUSTER = {
   identity: { clusterId: 'new', memberId: 'n1', directoryId: 'd9' },
   wallMs: 1_700_000_000_000,
   machine: () => new Machine(),
@@ -87,7 +87,7 @@ async function start(disk: Disk): Promise<Running> {
 }
 
 /** Writes one member of three with 60 leases: 50 in the checkpoint, and 10 in five later log entries. */
-async function written(disk: Disk): Promise<Running> {
+async function populate(disk: Disk): Promise<Running> {
   await formDirectory(disk, OLD, FIRST)
   const running = await start(disk)
   const { store, machine, flush } = running
@@ -118,20 +118,20 @@ const disks: [string, (path: string) => Disk][] = [
   ['on LevelDB', (path) => new LevelDisk(path)],
 ]
 
-for (const [where, diskOf] of disks) {
-  t.test(`restores a backup as a single-member cluster above all earlier fencing tokens: ${where}`, async (t) => {
+for (const [diskName, createDisk] of disks) {
+  t.test(`restores a backup as a single-member cluster above all earlier fencing tokens: ${diskName}`, async (t) => {
     const path = t.testdir({})
-    const old = await written(diskOf(join(path, 'old')))
+    const old = await populate(createDisk(join(path, 'old')))
     const bytes = await backupOf(old.store)
     const events = (await allEvents(old.store)).slice(0, 50)
     await old.store.close()
-    const fresh = diskOf(join(path, 'fresh'))
-    const report = await restoreBackup(fresh, pieces(bytes, 1_000), BEGINNING)
+    const fresh = createDisk(join(path, 'fresh'))
+    const report = await restoreBackup(fresh, pieces(bytes, 1_000), NEW_CLUSTER)
     t.match(report, { index: 27, head: { clusterId: 'old', memberId: 'n1', index: 26 } })
     t.ok(report.tokenFloor > LIMITS.restoredTokenGap)
     const { store, machine, flush } = await start(fresh)
     t.match(store.recovered, {
-      identity: BEGINNING.identity,
+      identity: NEW_CLUSTER.identity,
       hardState: { term: 5, votedFor: null },
       checkpointIndex: 27,
       lastIndex: 27,
@@ -172,20 +172,20 @@ t.test('the previous version can restore a backup taken during a rolling upgrade
   const bytes = await backupOf(store)
   await store.close()
   const fresh = new MemoryDisk()
-  await restoreBackup(fresh, pieces(bytes, 1_000), { ...BEGINNING, machine: () => new Machine({}, max - 1) })
+  await restoreBackup(fresh, pieces(bytes, 1_000), { ...NEW_CLUSTER, machine: () => new Machine({}, max - 1) })
   const again = await start(fresh)
   t.equal(again.machine.format, max - 1, 'the restore does not activate a newer format')
   await again.store.close()
 })
 
 t.test('repeated and chained restores never reuse a fencing token', async (t) => {
-  const old = await written(new MemoryDisk())
+  const old = await populate(new MemoryDisk())
   const bytes = await backupOf(old.store)
   await old.store.close()
   /** Restores, grants one lease, and returns its fencing token and a new backup. */
   const restored = async (from: Uint8Array, atMs: number) => {
     const disk = new MemoryDisk()
-    const { index } = await restoreBackup(disk, pieces(from, 100_000), { ...BEGINNING, wallMs: atMs })
+    const { index } = await restoreBackup(disk, pieces(from, 100_000), { ...NEW_CLUSTER, wallMs: atMs })
     const { store, machine, flush } = await start(disk)
     const next = { ...entry(index + 1, [`new/${index}`]), term: store.recovered.hardState.term }
     store.stageEntries([next])
@@ -199,17 +199,17 @@ t.test('repeated and chained restores never reuse a fencing token', async (t) =>
     return { token: events[0]!.token, backup }
   }
   const dayMs = 86_400_000
-  const first = await restored(bytes, BEGINNING.wallMs)
-  const ofFirst = await restored(first.backup, BEGINNING.wallMs + 10)
-  const second = await restored(bytes, BEGINNING.wallMs + 20)
-  const ofFirstAgain = await restored(first.backup, BEGINNING.wallMs + dayMs)
+  const first = await restored(bytes, NEW_CLUSTER.wallMs)
+  const ofFirst = await restored(first.backup, NEW_CLUSTER.wallMs + 10)
+  const second = await restored(bytes, NEW_CLUSTER.wallMs + 20)
+  const ofFirstAgain = await restored(first.backup, NEW_CLUSTER.wallMs + dayMs)
   const tokens = [first, ofFirst, second, ofFirstAgain].map(({ token }) => token)
   t.same(
     tokens,
     [...new Set(tokens)].sort((a, b) => a - b),
     'tokens strictly increase',
   )
-  const setBack = await restored(first.backup, BEGINNING.wallMs - dayMs)
+  const setBack = await restored(first.backup, NEW_CLUSTER.wallMs - dayMs)
   t.ok(
     setBack.token >= first.token + LIMITS.restoredTokenGap,
     'tokens stay above the backup if the clock was set back',
@@ -219,13 +219,13 @@ t.test('repeated and chained restores never reuse a fencing token', async (t) =>
 })
 
 t.test('rejects a backup that is truncated or altered anywhere, with the reason', async (t) => {
-  const old = await written(new MemoryDisk())
+  const old = await populate(new MemoryDisk())
   const bytes = await backupOf(old.store)
   await old.store.close()
-  const refused = async (what: string, altered: Uint8Array, message: RegExp) => {
+  const assertRejected = async (what: string, altered: Uint8Array, message: RegExp) => {
     const disk = new MemoryDisk()
     await t.rejects(
-      restoreBackup(disk, pieces(altered, 4_096), BEGINNING),
+      restoreBackup(disk, pieces(altered, 4_096), NEW_CLUSTER),
       { code: /BAD_COPY|_VERSION/, message },
       what,
     )
@@ -233,19 +233,19 @@ t.test('rejects a backup that is truncated or altered anywhere, with the reason'
   }
   const some = /Leasehold|backup|snapshot|cut off|chain|checksum/
   for (const length of [0, 4, 8, 9, 12, 40, 200, bytes.length >> 1, bytes.length - 80, bytes.length - 1]) {
-    await refused(`cut at ${length}`, bytes.subarray(0, length), /Leasehold|cut off/)
+    await assertRejected(`cut at ${length}`, bytes.subarray(0, length), /Leasehold|cut off/)
   }
   for (let at = 0; at < bytes.length; at += Math.max(1, Math.floor(bytes.length / 150))) {
     const flipped = Uint8Array.from(bytes)
     flipped[at]! ^= 1 << (at % 8)
-    await refused(`flipped at ${at}`, flipped, some)
+    await assertRejected(`flipped at ${at}`, flipped, some)
   }
-  await refused('trailing chunks', Buffer.concat([bytes, bytes.subarray(8)]), /continues after its end/)
-  await refused('something else', Buffer.from('{"not":"a backup"}'), /not a backup/)
+  await assertRejected('trailing chunks', Buffer.concat([bytes, bytes.subarray(8)]), /continues after its end/)
+  await assertRejected('something else', Buffer.from('{"not":"a backup"}'), /not a backup/)
 })
 
 t.test('a restore interrupted by a crash blocks startup and can be run again', async (t) => {
-  const old = await written(new MemoryDisk())
+  const old = await populate(new MemoryDisk())
   const bytes = await backupOf(old.store)
   await old.store.close()
   const disk = new MemoryDisk()
@@ -253,7 +253,7 @@ t.test('a restore interrupted by a crash blocks startup and can be run again', a
   disk.before = () => {
     left.push(disk.copy({ unsynced: 'lost' }))
   }
-  const wanted = await restoreBackup(disk, pieces(bytes, 100_000), BEGINNING)
+  const wanted = await restoreBackup(disk, pieces(bytes, 100_000), NEW_CLUSTER)
   t.ok(left.length >= 7, `${left.length} crashes`)
   for (const [at, copy] of left.entries()) {
     t.equal(await directoryState(copy), at === 0 ? 'empty' : 'formed')
@@ -261,24 +261,24 @@ t.test('a restore interrupted by a crash blocks startup and can be run again', a
       const opening = openStore(copy, { tables: [], memberId: 'n1', fatal: () => {} })
       await t.rejects(opening, { code: 'UNFINISHED', message: /interrupted/ })
     }
-    t.same(await restoreBackup(copy, pieces(bytes, 100_000), BEGINNING), wanted)
+    t.same(await restoreBackup(copy, pieces(bytes, 100_000), NEW_CLUSTER), wanted)
     const { store, machine } = await start(copy)
     t.equal(machine.leaseCount, 50)
     await store.close()
   }
-  await t.rejects(restoreBackup(disk, pieces(bytes, 100_000), BEGINNING), { code: 'EXISTS' })
+  await t.rejects(restoreBackup(disk, pieces(bytes, 100_000), NEW_CLUSTER), { code: 'EXISTS' })
 })
 
 t.test(
   'quorum recovery turns a surviving directory into a single-member cluster with all its data',
   async (t) => {
     const survivor = new MemoryDisk()
-    const old = await written(survivor)
+    const old = await populate(survivor)
     const events = await allEvents(old.store)
     await old.store.close()
     const before = survivor.rows()
     const fresh = new MemoryDisk()
-    const report = await recoverLostQuorum(survivor, fresh, BEGINNING)
+    const report = await recoverLostQuorum(survivor, fresh, NEW_CLUSTER)
     t.same(survivor.rows(), before, 'the survivor is only read')
     t.match(report, { index: 32, logEntries: 5, head: { index: 26 } })
     t.match(report.lost.join('\n'), /after log entry 31 .* is lost/)
@@ -287,7 +287,7 @@ t.test(
     const { store, machine } = await start(fresh)
     t.equal(machine.leaseCount, 60)
     t.match(store.recovered, {
-      identity: BEGINNING.identity,
+      identity: NEW_CLUSTER.identity,
       hardState: { term: 5, votedFor: null },
       checkpointIndex: 32,
     })
@@ -295,19 +295,19 @@ t.test(
     t.same(await allEvents(store), events)
     t.ok(report.tokenFloor > LIMITS.restoredTokenGap)
     await store.close()
-    await t.rejects(recoverLostQuorum(survivor, fresh, BEGINNING), { code: 'EXISTS' })
-    await t.rejects(recoverLostQuorum(new MemoryDisk(), new MemoryDisk(), BEGINNING), { code: 'NOT_FORMED' })
+    await t.rejects(recoverLostQuorum(survivor, fresh, NEW_CLUSTER), { code: 'EXISTS' })
+    await t.rejects(recoverLostQuorum(new MemoryDisk(), new MemoryDisk(), NEW_CLUSTER), { code: 'NOT_FORMED' })
   },
 )
 
 t.test("quorum recovery starts in a term above the survivor's hard state", async (t) => {
   const survivor = new MemoryDisk()
-  const old = await written(survivor)
+  const old = await populate(survivor)
   old.store.stageHardState({ term: term(9), votedFor: null })
   await old.flush()
   await old.store.close()
   const fresh = new MemoryDisk()
-  await recoverLostQuorum(survivor, fresh, BEGINNING)
+  await recoverLostQuorum(survivor, fresh, NEW_CLUSTER)
   const { store } = await start(fresh)
   t.equal(store.recovered.hardState.term, 10)
   t.equal(store.recovered.terms.at(-1)!.term, 10)

@@ -6,23 +6,23 @@ import { setImmediate as turn } from 'node:timers/promises'
 import { logIndex } from '@leasehold/protocol'
 import { MemoryDisk } from '@leasehold/server/storage'
 import t from 'tap'
-import { chunksOf, Peer, same, source } from '../support/copies.js'
+import { readChunks, Peer, same, sourcePeer } from '../support/copies.js'
 import { seeded } from '../support/damage.js'
 import { entryOf, PlainTable } from '../support/fixtures.js'
 
 const SEEDS = 40
 
-async function handedOver() {
-  const from = await source(new MemoryDisk())
+async function createSnapshot() {
+  const from = await sourcePeer(new MemoryDisk())
   for (let row = 0; row < 800; row += 1) from.table.set(`many-${row}`, `${row}`)
-  await from.live(81, 82, 2, true)
-  const [chunks, rows, events] = [await chunksOf(from.store), from.table.content(), (await from.seen()).events]
+  await from.append(81, 82, 2, true)
+  const [chunks, rows, events] = [await readChunks(from.store), from.table.content(), (await from.readAll()).events]
   await from.store.close()
   return { chunks, rows, events }
 }
 
 /** Flushes votes in increasing terms, sometimes with an entry. Records the last acknowledged term in `acked`. */
-async function voting(
+async function keepVoting(
   peer: Peer,
   random: () => number,
   stopped: () => boolean,
@@ -53,25 +53,25 @@ async function voting(
 t.test(
   'votes acknowledged while a snapshot is received survive a crash at any point',
   async (t) => {
-    const { chunks, rows, events } = await handedOver()
-    const met = { old: 0, fresh: 0, installed: 0 }
+    const { chunks, rows, events } = await createSnapshot()
+    const counts = { old: 0, fresh: 0, installed: 0 }
     for (let seed = 1; seed <= SEEDS; seed += 1) {
       const random = seeded(seed)
       const disk = new MemoryDisk()
       const peer = await Peer.formed(disk, 'n2')
       await peer.vote(1, 'n2')
-      await peer.live(1, 10, 1, true)
+      await peer.append(1, 10, 1, true)
       await peer.vote(3, 'n1')
       await peer.store.close()
       await peer.open()
-      const old = await peer.seen()
+      const old = await peer.readAll()
       disk.before = async () => {
         for (let left = Math.floor(random() * 4); left > 0; left -= 1) await turn()
       }
       let crashed = false
       let installed = false
       const acked = { term: 3 }
-      const votes = voting(peer, random, () => crashed, acked)
+      const votes = keepVoting(peer, random, () => crashed, acked)
       const receiving = (async () => {
         const incoming = peer.store.receiveSnapshot()
         for (const chunk of chunks) await incoming.add(chunk)
@@ -87,20 +87,20 @@ t.test(
       await again.open()
       const { recovered } = again.store
       t.ok(recovered.hardState.term >= acked.term, `seed ${seed}: the vote of term ${acked.term} survives`)
-      const found = await again.seen()
+      const found = await again.readAll()
       const fresh = recovered.checkpointIndex === logIndex(82)
       if (fresh) {
         t.ok(same([found.rows, found.events], [rows, events]), `seed ${seed}: the new state is complete`)
-        met.fresh += 1
+        counts.fresh += 1
       } else {
         t.ok(same([found.rows, found.events], [old.rows, old.events]), `seed ${seed}: the old state is complete`)
-        met.old += 1
+        counts.old += 1
       }
       if (installed) t.ok(fresh, `seed ${seed}: an installed snapshot is durable`)
-      if (installed) met.installed += 1
+      if (installed) counts.installed += 1
       await again.store.close()
     }
-    t.comment(JSON.stringify(met))
-    t.ok(met.old >= 3 && met.fresh >= 3 && met.installed >= 3, JSON.stringify(met))
+    t.comment(JSON.stringify(counts))
+    t.ok(counts.old >= 3 && counts.fresh >= 3 && counts.installed >= 3, JSON.stringify(counts))
   },
 )

@@ -36,7 +36,7 @@ export class Peer {
   }
 
   /** Appends and applies entries `from` to `to`. Each produces two events and changes a row, deterministically. */
-  async live(from: number, to: number, of: number, checkpoint: boolean): Promise<void> {
+  async append(from: number, to: number, of: number, checkpoint: boolean): Promise<void> {
     for (let index = from; index <= to; index += 1) {
       this.store.stageEntries([entryOf(index, { term: of, salt: `${index}` })])
       this.table.set(`row-${index % 40}`, `${of}.${index}`)
@@ -54,7 +54,7 @@ export class Peer {
   }
 
   /** Everything that can be read from the store. */
-  async seen() {
+  async readAll() {
     const { recovered, audit } = this.store
     const { hardState, checkpointIndex, firstIndex, lastIndex, lastTimeMs, terms, identity } = recovered
     return {
@@ -76,10 +76,10 @@ export function eventsOf(index: number): AuditEvent[] {
  * A snapshot source with its checkpoint at entry 60 and its log at entry 80. Its history spans events 21 to 160, and
  * the checkpoint falls in the middle of a segment.
  */
-export async function source(disk: Disk, clusterId?: string): Promise<Peer> {
+export async function sourcePeer(disk: Disk, clusterId?: string): Promise<Peer> {
   const peer = await Peer.formed(disk, 'n1', clusterId)
   await peer.vote(2, 'n1')
-  await peer.live(1, 55, 2, false)
+  await peer.append(1, 55, 2, false)
   for (let index = 56; index <= 65; index += 1) {
     peer.store.stageEntries([entryOf(index, { term: 2, salt: `${index}` })])
     peer.store.stageEvents(eventsOf(index))
@@ -89,27 +89,27 @@ export async function source(disk: Disk, clusterId?: string): Promise<Peer> {
   }
   await peer.flush()
   peer.store.stageTrimAudit(20 as never)
-  await peer.live(66, 80, 2, false)
+  await peer.append(66, 80, 2, false)
   return peer
 }
 
 /** A lagging member whose state, log and history end at entry 10. */
-export async function lagging(disk: Disk): Promise<Peer> {
+export async function laggingPeer(disk: Disk): Promise<Peer> {
   const peer = await Peer.formed(disk, 'n2')
   await peer.vote(1, 'n2')
-  await peer.live(1, 10, 1, true)
+  await peer.append(1, 10, 1, true)
   await peer.vote(3, 'n1')
   return peer
 }
 
-export async function chunksOf(store: Store): Promise<Uint8Array[]> {
+export async function readChunks(store: Store): Promise<Uint8Array[]> {
   const snapshot = await store.snapshot()
   const chunks: Uint8Array[] = []
   for await (const chunk of snapshot.chunks()) chunks.push(Uint8Array.from(chunk))
   return chunks
 }
 
-export async function received(peer: Peer, chunks: readonly Uint8Array[]): Promise<void> {
+export async function installSnapshot(peer: Peer, chunks: readonly Uint8Array[]): Promise<void> {
   const incoming = peer.store.receiveSnapshot()
   for (const chunk of chunks) await incoming.add(chunk)
   const table = new PlainTable('rows')

@@ -4,19 +4,19 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import t from 'tap'
 import { copyDirectory, cuts, type Damage, damagedCopy, describeDamage, everyByte, filesOf, flips } from './damage.js'
-import { compact, judge, type Written, writePristine } from './pristine.js'
+import { compact, checkDirectory, type Written, writePristine } from './pristine.js'
 
 const PLAIN_FILES = /^(side|identity)$|CURRENT$/
 const TIMEOUT = { timeout: 600_000 }
 
 /** Opens each damaged copy twice, writing to it if it opens. Returns the violations and a count of each outcome. */
-async function endure(copy: string, pristine: string, written: Written, damages: readonly Damage[]) {
+async function tryDamages(copy: string, pristine: string, written: Written, damages: readonly Damage[]) {
   const wrong: string[] = []
   const verdicts: Record<string, number> = {}
   for (const damage of damages) {
     damagedCopy(pristine, copy, damage)
-    const first = await judge(copy, written)
-    const second = await judge(copy, first.left)
+    const first = await checkDirectory(copy, written)
+    const second = await checkDirectory(copy, first.left)
     verdicts[first.verdict] = (verdicts[first.verdict] ?? 0) + 1
     if (first.wrong !== null) wrong.push(`${describeDamage(damage)}: ${first.wrong}`)
     if (second.verdict !== first.verdict) {
@@ -27,7 +27,7 @@ async function endure(copy: string, pristine: string, written: Written, damages:
 }
 
 /** Generates over a thousand corruptions from `seed`, and tests every `nth`. */
-export async function endureDamages(seed: number, nth: number): Promise<void> {
+export async function testDamages(seed: number, nth: number): Promise<void> {
   const root = mkdtempSync(join(existsSync('/dev/shm') ? '/dev/shm' : tmpdir(), 'leasehold-damage-'))
   t.setTimeout(TIMEOUT.timeout)
   process.once('exit', () => rmSync(root, { recursive: true, force: true }))
@@ -49,20 +49,20 @@ export async function endureDamages(seed: number, nth: number): Promise<void> {
       t.ok(bytes >= 524_288 && bytes <= 1_310_720, `${bytes} bytes`)
       const copy = join(root, 'undamaged')
       copyDirectory(path, copy)
-      t.match(await judge(copy, written), { verdict: 'exact', wrong: null })
+      t.match(await checkDirectory(copy, written), { verdict: 'exact', wrong: null })
     }
   })
-  const claims: [string, string, Written, readonly Damage[]][] = [
+  const cases: [string, string, Written, readonly Damage[]][] = [
     ['a flipped byte anywhere', mixed, written, flips(mixed, 320, seed)],
     ['a flipped byte anywhere after a compaction', compacted, written, flips(compacted, 200, seed + 1)],
     ['a flipped byte of side, identity and CURRENT', small, writtenSmall, everyByte(small, PLAIN_FILES, seed)],
     ['any file truncated or deleted', mixed, written, cuts(mixed, seed)],
     ['any file truncated or deleted after a compaction', compacted, written, cuts(compacted, seed)],
   ]
-  for (const [what, pristine, content, all] of claims) {
+  for (const [what, pristine, content, all] of cases) {
     t.test(`${what} is recovered from exactly, or rejected consistently`, TIMEOUT, async (t) => {
       const damages = all.filter((_, at) => at % nth === 0)
-      const { wrong, verdicts } = await endure(join(root, 'copy'), pristine, content, damages)
+      const { wrong, verdicts } = await tryDamages(join(root, 'copy'), pristine, content, damages)
       t.same(wrong, [], `seed ${seed}`)
       t.ok(Object.keys(verdicts).some((verdict) => verdict !== 'exact'))
       t.comment(`${damages.length} damages: ${JSON.stringify(verdicts)}`)

@@ -113,7 +113,7 @@ export class Member {
       }
       this.#applied += 1
       if (events > 0) {
-        const made = Array.from({ length: events }, (_, at) => madeEvent(entry, this.#seq + 1 + at))
+        const made = Array.from({ length: events }, (_, at) => makeEvent(entry, this.#seq + 1 + at))
         this.#store.stageEvents(made)
       }
       this.#seq += events
@@ -139,7 +139,7 @@ export class Member {
   }
 
   async flush(): Promise<void> {
-    const next = this.truth()
+    const next = this.expectedState()
     this.inFlight = next
     await this.#flush()
     this.durable = next
@@ -147,7 +147,7 @@ export class Member {
   }
 
   /** What the flush that starts now makes durable. */
-  truth(): Durable {
+  expectedState(): Durable {
     return {
       log: this.log.slice(),
       first: this.#first,
@@ -194,12 +194,12 @@ export class Member {
     if (!isDeepStrictEqual(found, wanted)) return `found ${JSON.stringify(found)}, wanted ${JSON.stringify(wanted)}`
     if (!isDeepStrictEqual(this.#table.content(), stateOf(log.slice(0, checkpoint)))) return 'wrong rows'
     if (!isDeepStrictEqual(await allEntries(this.#store), log.slice(first - 1))) return 'wrong entries'
-    return this.compareAudit(eventsOf(log).slice(auditFirst - 1, auditLast))
+    return this.compareHistory(eventsOf(log).slice(auditFirst - 1, auditLast))
   }
 
-  async compareAudit(wanted: readonly AuditEvent[]): Promise<string | null> {
+  async compareHistory(wanted: readonly AuditEvent[]): Promise<string | null> {
     const all = await allEvents(this.#store, {}, 7)
-    if (!isDeepStrictEqual(all.map(bare), wanted)) return 'wrong events'
+    if (!isDeepStrictEqual(all.map(withoutHashes), wanted)) return 'wrong events'
     for (const [at, event] of all.entries()) {
       if (at > 0 && event.previousHash !== all[at - 1]!.hash) return `the chain breaks at ${event.seq}`
     }
@@ -225,14 +225,14 @@ export class Member {
 }
 
 /** Opens a crashed or damaged disk. Returns null if it matches one of the candidates exactly. Open errors propagate. */
-export async function judged(disk: () => Disk, moments: readonly Durable[]): Promise<string | null> {
+export async function checkRecovery(disk: () => Disk, candidates: readonly Durable[]): Promise<string | null> {
   const wrong: string[] = []
-  for (const moment of moments) {
+  for (const candidate of candidates) {
     const member = new Member(disk())
-    member.durable = moment
+    member.durable = candidate
     await member.open()
     try {
-      const difference = await member.compare(moment)
+      const difference = await member.compare(candidate)
       if (difference === null) return null
       wrong.push(difference)
     } finally {
@@ -243,7 +243,7 @@ export async function judged(disk: () => Disk, moments: readonly Durable[]): Pro
 }
 
 /** Builds an event that identifies its entry, so that an overwritten entry produces a different one. */
-function madeEvent(entry: Entry, seq: number): AuditEvent {
+function makeEvent(entry: Entry, seq: number): AuditEvent {
   return { ...eventOf(seq, `name/${(seq * 7) % NAMES}`), term: entry.term, holder: `holder-${entry.index}` }
 }
 
@@ -251,7 +251,7 @@ function eventsOf(entries: readonly Entry[]): AuditEvent[] {
   const events: AuditEvent[] = []
   for (const entry of entries) {
     const { events: count } = effects(entry)
-    for (let at = 0; at < count; at += 1) events.push(madeEvent(entry, events.length + 1))
+    for (let at = 0; at < count; at += 1) events.push(makeEvent(entry, events.length + 1))
   }
   return events
 }
@@ -267,6 +267,6 @@ function stateOf(entries: readonly Entry[]): Record<string, string> {
   return Object.fromEntries([...rows].sort(([a], [b]) => (a < b ? -1 : 1)))
 }
 
-function bare({ previousHash: _previous, hash: _hash, ...event }: ChainedEvent): AuditEvent {
+function withoutHashes({ previousHash: _previous, hash: _hash, ...event }: ChainedEvent): AuditEvent {
   return event
 }

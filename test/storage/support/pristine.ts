@@ -76,7 +76,7 @@ export async function compact(path: string): Promise<void> {
   await level.close()
 }
 
-export interface Judgement {
+export interface CheckResult {
   /** `exact`, `audit` (a page failed with AUDIT_CORRUPT), a StorageError code, `wrong` or `error`. */
   readonly verdict: string
   /** Describes the violation, if any. */
@@ -86,29 +86,29 @@ export interface Judgement {
 }
 
 /** Opens a directory and compares it with `written`. If it opens, also writes to it, as every server start does. */
-export async function judge(path: string, written: Written): Promise<Judgement> {
-  const refused = (verdict: string, wrong: string | null): Judgement => ({ verdict, wrong, left: written })
+export async function checkDirectory(path: string, written: Written): Promise<CheckResult> {
+  const unopened = (verdict: string, wrong: string | null): CheckResult => ({ verdict, wrong, left: written })
   const tables = Object.keys(written.tables).map((name) => new PlainTable(name))
   let opened: Awaited<ReturnType<typeof openOn>>
   try {
     opened = await openOn(new LevelDisk(path), tables)
   } catch (error) {
-    if (error instanceof StorageError) return refused(error.code, null)
-    return refused('error', `not a StorageError: ${error}`)
+    if (error instanceof StorageError) return unopened(error.code, null)
+    return unopened('error', `not a StorageError: ${error}`)
   }
   try {
-    const found = await judgeOpened(opened.store, tables, written)
-    return { ...found, left: found.wrong === null ? await writeOn(opened, written) : written }
+    const found = await checkOpened(opened.store, tables, written)
+    return { ...found, left: found.wrong === null ? await writeNextTerm(opened, written) : written }
   } catch (error) {
-    return refused('error', `${error}`)
+    return unopened('error', `${error}`)
   } finally {
     await opened.store.close()
   }
 }
 
-type Verdict = Omit<Judgement, 'left'>
+type Verdict = Omit<CheckResult, 'left'>
 
-async function judgeOpened(store: Store, tables: readonly PlainTable[], written: Written): Promise<Verdict> {
+async function checkOpened(store: Store, tables: readonly PlainTable[], written: Written): Promise<Verdict> {
   const content = Object.fromEntries(tables.map((table) => [table.name, table.content()]))
   if (!isDeepStrictEqual(content, written.tables)) return { verdict: 'wrong', wrong: 'wrong state' }
   const { hardState, lastIndex, firstIndex } = store.recovered
@@ -117,11 +117,11 @@ async function judgeOpened(store: Store, tables: readonly PlainTable[], written:
   if (!isDeepStrictEqual(await allEntries(store), written.entries.slice(firstIndex - 1))) {
     return { verdict: 'wrong', wrong: 'wrong entries' }
   }
-  return judgeAudit(written, (query) => allEvents(store, query))
+  return checkHistory(written, (query) => allEvents(store, query))
 }
 
 /** Writes a new term and its first entry. */
-async function writeOn({ store, flush }: Awaited<ReturnType<typeof openOn>>, written: Written): Promise<Written> {
+async function writeNextTerm({ store, flush }: Awaited<ReturnType<typeof openOn>>, written: Written): Promise<Written> {
   const next = written.term + 1
   const entry = entryOf(written.entries.length + 1, { term: next })
   store.stageHardState({ term: term(next), votedFor: 'n1' })
@@ -130,7 +130,7 @@ async function writeOn({ store, flush }: Awaited<ReturnType<typeof openOn>>, wri
   return { ...written, term: next, entries: [...written.entries, entry] }
 }
 
-async function judgeAudit(
+async function checkHistory(
   written: Written,
   read: (query: { name?: string; prefix?: string }) => Promise<ChainedEvent[]>,
 ): Promise<Verdict> {
