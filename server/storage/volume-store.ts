@@ -20,14 +20,14 @@ import { BEHIND_FILE } from './format/files.js'
 import { encodeIdentity, type IdentityRecord } from './format/identity.js'
 import { KIND, LIVE_KEY, plainKey, seqKey } from './format/key-layout.js'
 import { ROW_HEAD_BYTES, sealRow, wrapRow } from './format/rows.js'
-import { type SidecarFile, type SidecarRecord, toSidecarRecord } from './format/side-file.js'
+import { type SidecarFile, type SidecarRecord, toSidecarRecord } from './format/sidecar-file.js'
 import { type Superblock, writeSuperblock } from './format/superblock.js'
 import { HistoryReader } from './history/history-reader.js'
 import { keysOfBlock } from './history/read-rows.js'
 import { LogTail } from './log/log-tail.js'
 import { type LogRange, readLog } from './log/read-log.js'
 import { type LiveRows, recoveredFrom } from './open/verify-rows.js'
-import { SnapshotStore } from './snapshot/snapshots.js'
+import { SnapshotStore } from './snapshot/snapshot-store.js'
 import {
   type EventPage,
   type EventQuery,

@@ -11,7 +11,7 @@ import { FORMAT, IDENTITY_FILE, significantEntries, VOLUME_NAME } from '../forma
 import { decodeIdentity, encodeIdentity, type IdentityRecord } from '../format/identity.js'
 import { FIRST_LIVE, KIND, LIVE_KEY, plainKey, seqKey } from '../format/key-layout.js'
 import { ROW_HEAD_BYTES, sealRow, wrapRow } from '../format/rows.js'
-import { SidecarFile } from '../format/side-file.js'
+import { SidecarFile } from '../format/sidecar-file.js'
 import { emptySuperblock, type Superblock, writeSuperblock } from '../format/superblock.js'
 import { writeEntry } from '../log/entries.js'
 

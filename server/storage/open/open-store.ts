@@ -13,7 +13,7 @@ import {
   VOLUME_NAME,
 } from '../format/files.js'
 import { decodeIdentity, type IdentityRecord, sameIdentity } from '../format/identity.js'
-import { SidecarFile, type SidecarRecord } from '../format/side-file.js'
+import { SidecarFile, type SidecarRecord } from '../format/sidecar-file.js'
 import type { Superblock } from '../format/superblock.js'
 import type { Store, StoreOptions } from '../store.js'
 import { VolumeStore } from '../volume-store.js'

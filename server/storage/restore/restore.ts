@@ -12,7 +12,7 @@ import { FIRST_LIVE } from '../format/key-layout.js'
 import { openEmptyVolume } from '../open/bootstrap.js'
 import { openStore } from '../open/open-store.js'
 import type { SnapshotHead } from '../snapshot/header.js'
-import { StagingArea } from '../snapshot/staging.js'
+import { StagingArea } from '../snapshot/staging-area.js'
 import { backupChunks } from './backup.js'
 import { type FinalizeResult, type EntryChunks, type Floors, finalizeRestore, type NewClusterOptions, unfinishedIdentity } from './finalize.js'
 

@@ -10,7 +10,7 @@ import { type LiveRows, verifyLiveRows } from '../open/verify-rows.js'
 import type { IncomingSnapshot, Recovered } from '../store.js'
 import { clearPrefix } from './clear-prefix.js'
 import type { SnapshotHead } from './header.js'
-import { StagingArea } from './staging.js'
+import { StagingArea } from './staging-area.js'
 
 /** What snapshot handling needs from the store. */
 export interface SnapshotDeps {
