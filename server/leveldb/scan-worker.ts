@@ -6,7 +6,13 @@ import { parentPort, workerData } from 'node:worker_threads'
 import { Level } from 'level'
 import type { Value } from '../ports/index.js'
 import { packRows } from '../storage/index.js'
-import { CHUNKS_AHEAD, serializeError, type ScanRequest, type WorkerCommand, type WorkerMessage } from './scan-messages.js'
+import {
+  CHUNKS_AHEAD,
+  type ScanRequest,
+  serializeError,
+  type WorkerCommand,
+  type WorkerMessage,
+} from './scan-messages.js'
 
 const port = parentPort!
 let credits = CHUNKS_AHEAD

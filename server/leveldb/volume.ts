@@ -108,7 +108,10 @@ export class LevelVolume implements Volume {
     }
   }
 
-  async *#scanInWorker({ chunkRows = SCAN_ROWS }: VolumeRange, { gte, lt }: Bounds<string>): AsyncGenerator<PackedRows> {
+  async *#scanInWorker(
+    { chunkRows = SCAN_ROWS }: VolumeRange,
+    { gte, lt }: Bounds<string>,
+  ): AsyncGenerator<PackedRows> {
     if (this.#closing !== null) throw new Error('the volume is closed')
     const path = this.#database.location
     const scan = new WorkerScan({ path, gte, lt, chunkRows, chunkBytesMax: SCAN_BYTES_MAX })

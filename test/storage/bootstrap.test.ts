@@ -52,28 +52,25 @@ for (const [diskName, createDisk] of disks) {
   })
 }
 
-t.test(
-  'after a crash during bootstrap, the directory keeps its id and accepts another first entry',
-  async (t) => {
-    const disk = new MemoryDisk()
-    await writeForming(disk, PENDING)
-    const left: MemoryDisk[] = []
-    disk.before = () => {
-      left.push(disk.copy({ unsynced: 'lost' }))
-    }
-    await formDirectory(disk, { ...PENDING, clusterId: 'c' }, BOOTSTRAP)
-    t.equal(left.length, 5)
-    const other = entryOf(1, { commands: 1, salt: 'another' })
-    for (const copy of left) {
-      t.same(await readForming(copy), PENDING)
-      await formDirectory(copy, { ...PENDING, clusterId: 'other' }, other)
-      const { store } = await openOn(copy)
-      t.equal(store.recovered.identity.clusterId, 'other')
-      t.same(await allEntries(store), [other])
-      await store.close()
-    }
-  },
-)
+t.test('after a crash during bootstrap, the directory keeps its id and accepts another first entry', async (t) => {
+  const disk = new MemoryDisk()
+  await writeForming(disk, PENDING)
+  const left: MemoryDisk[] = []
+  disk.before = () => {
+    left.push(disk.copy({ unsynced: 'lost' }))
+  }
+  await formDirectory(disk, { ...PENDING, clusterId: 'c' }, BOOTSTRAP)
+  t.equal(left.length, 5)
+  const other = entryOf(1, { commands: 1, salt: 'another' })
+  for (const copy of left) {
+    t.same(await readForming(copy), PENDING)
+    await formDirectory(copy, { ...PENDING, clusterId: 'other' }, other)
+    const { store } = await openOn(copy)
+    t.equal(store.recovered.identity.clusterId, 'other')
+    t.same(await allEntries(store), [other])
+    await store.close()
+  }
+})
 
 t.test('rejects a first entry that is not entry 1 of term 1', async (t) => {
   await t.rejects(formDirectory(new MemoryDisk(), IDENTITY, entryOf(2)), { message: /begins with entry 1/ })

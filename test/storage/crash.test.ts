@@ -3,7 +3,7 @@ import { type DiskStep, directoryState, formDirectory, MemoryDisk, StorageError 
 import t from 'tap'
 import { seeded } from './support/damage.js'
 import { entryOf, formed, IDENTITY, openOn } from './support/fixtures.js'
-import { type Durable, checkRecovery, Member } from './support/member.js'
+import { checkRecovery, type Durable, Member } from './support/member.js'
 
 /** A workload with elections, overwritten entries, checkpoints, trims and restarts. */
 async function runWorkload(member: Member): Promise<void> {

@@ -96,28 +96,25 @@ const disks: [string, (path: string) => Disk][] = [
 ]
 
 for (const [diskName, createDisk] of disks) {
-  t.test(
-    `a log read is unaffected by concurrent trims and overwrites: ${diskName}`,
-    async (t) => {
-      const { store, flush } = await openOn(await formed(createDisk(join(t.testdir({}), 'data'))))
-      const all = run(1, 1, 600)
-      store.stageEntries(all)
-      store.stageCheckpoint(logIndex(590), clusterMs(5_900))
+  t.test(`a log read is unaffected by concurrent trims and overwrites: ${diskName}`, async (t) => {
+    const { store, flush } = await openOn(await formed(createDisk(join(t.testdir({}), 'data'))))
+    const all = run(1, 1, 600)
+    store.stageEntries(all)
+    store.stageCheckpoint(logIndex(590), clusterMs(5_900))
+    await flush()
+    const seen: Entry[] = []
+    for await (const chunk of store.entries(logIndex(1), logIndex(600))) {
+      seen.push(...chunk)
+      if (seen.length > chunk.length) continue
+      store.stageTrimLog(logIndex(550))
+      store.stageEntries(run(2, 595, 605))
       await flush()
-      const seen: Entry[] = []
-      for await (const chunk of store.entries(logIndex(1), logIndex(600))) {
-        seen.push(...chunk)
-        if (seen.length > chunk.length) continue
-        store.stageTrimLog(logIndex(550))
-        store.stageEntries(run(2, 595, 605))
-        await flush()
-      }
-      t.same(seen, all)
-      t.same(await read(store, 550, 605), [...all.slice(549, 594), ...run(2, 595, 605)])
-      await t.rejects(read(store, 1, 600), { name: 'NotInLogError', first: 550, last: 605 })
-      await store.close()
-    },
-  )
+    }
+    t.same(seen, all)
+    t.same(await read(store, 550, 605), [...all.slice(549, 594), ...run(2, 595, 605)])
+    await t.rejects(read(store, 1, 600), { name: 'NotInLogError', first: 550, last: 605 })
+    await store.close()
+  })
 }
 
 t.test('rejects entries at or below the checkpoint, with a gap, or with a decreasing term', async (t) => {
@@ -175,7 +172,8 @@ class LogModel {
   begin(): void {
     if (this.#writing !== null) return
     this.#writing = this.log
-    this.disk.before = (step) => (step.kind === 'commit' ? new Promise((resolve) => (this.#resume = resolve)) : undefined)
+    this.disk.before = (step) =>
+      step.kind === 'commit' ? new Promise((resolve) => (this.#resume = resolve)) : undefined
     this.#flushed = new Promise((resolve) => this.#store.flush(resolve))
   }
 
@@ -222,25 +220,22 @@ class LogModel {
   }
 }
 
-t.test(
-  'with suffixes overwritten during flushes, only flushed and current entries are readable',
-  async (t) => {
-    const property = fc.asyncProperty(fc.array(step, { minLength: 5, maxLength: 40 }), async (steps) => {
-      const model = new LogModel()
-      await formed(model.disk)
-      await model.open()
-      for (const step of steps) {
-        if (step.do === 'append' || step.do === 'replace') model[step.do](step.count)
-        else await model[step.do]()
-        const wrong = await model.wrong()
-        if (wrong !== null) throw new Error(wrong)
-      }
-      await model.close()
-    })
-    await fc.assert(property, { numRuns: 120 })
-    t.pass()
-  },
-)
+t.test('with suffixes overwritten during flushes, only flushed and current entries are readable', async (t) => {
+  const property = fc.asyncProperty(fc.array(step, { minLength: 5, maxLength: 40 }), async (steps) => {
+    const model = new LogModel()
+    await formed(model.disk)
+    await model.open()
+    for (const step of steps) {
+      if (step.do === 'append' || step.do === 'replace') model[step.do](step.count)
+      else await model[step.do]()
+      const wrong = await model.wrong()
+      if (wrong !== null) throw new Error(wrong)
+    }
+    await model.close()
+  })
+  await fc.assert(property, { numRuns: 120 })
+  t.pass()
+})
 
 t.test('NotInLogError reports the first available index', async (t) => {
   const { store, flush } = await openOn(await formed(new MemoryDisk()))

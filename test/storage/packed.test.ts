@@ -87,25 +87,22 @@ t.test('a worker scan returns all rows and leaves nothing open', async (t) => {
   }
 })
 
-t.test(
-  'a worker scan can be abandoned, and fails if the volume closes during it',
-  async (t) => {
-    const disk = await large(join(t.testdir({}), 'data'))
-    const volume = await disk.openVolume({ create: false })
-    for await (const { ends } of volume.scanPacked({ ...RANGE, chunkRows: 10 })) {
-      t.equal(ends.length, 20)
-      break
-    }
-    const chunks = volume.scanPacked({ ...RANGE, chunkRows: 10 })[Symbol.asyncIterator]()
-    t.equal((await chunks.next()).done, false)
-    await volume.close()
-    await t.rejects(async () => {
-      while ((await chunks.next()).done !== true);
-    }, StorageError)
-    await t.rejects(packed(volume, 10), StorageError)
-    await (await disk.openVolume({ create: false })).close()
-  },
-)
+t.test('a worker scan can be abandoned, and fails if the volume closes during it', async (t) => {
+  const disk = await large(join(t.testdir({}), 'data'))
+  const volume = await disk.openVolume({ create: false })
+  for await (const { ends } of volume.scanPacked({ ...RANGE, chunkRows: 10 })) {
+    t.equal(ends.length, 20)
+    break
+  }
+  const chunks = volume.scanPacked({ ...RANGE, chunkRows: 10 })[Symbol.asyncIterator]()
+  t.equal((await chunks.next()).done, false)
+  await volume.close()
+  await t.rejects(async () => {
+    while ((await chunks.next()).done !== true);
+  }, StorageError)
+  await t.rejects(packed(volume, 10), StorageError)
+  await (await disk.openVolume({ create: false })).close()
+})
 
 t.test('corruption found in the worker thread surfaces as a StorageError', async (t) => {
   const path = join(t.testdir({}), 'data')

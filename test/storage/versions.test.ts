@@ -6,7 +6,7 @@ import { createHash } from 'node:crypto'
 import { clusterMs, logIndex } from '@leasehold/protocol'
 import { crc32c, MemoryDisk } from '@leasehold/server/storage'
 import t from 'tap'
-import { readChunks, Peer, installSnapshot, sourcePeer } from './support/copies.js'
+import { installSnapshot, Peer, readChunks, sourcePeer } from './support/copies.js'
 import { allEntries, allEvents, entryOf, eventOf, formed, openOn, PlainTable } from './support/fixtures.js'
 
 const sha256 = (...parts: Uint8Array[]) => createHash('sha256').update(Buffer.concat(parts)).digest()
@@ -58,23 +58,20 @@ async function upgraded(next: { entry: Next; superblock: Next }): Promise<Memory
   return disk
 }
 
-t.test(
-  'reads and extends a log whose entry and superblock have fields added by the next version',
-  async (t) => {
-    const disk = await upgraded({ entry: { readable: true }, superblock: { readable: true } })
-    for (const end of [3, 4, 5]) {
-      const { store, flush } = await openOn(disk, [new PlainTable('rows')])
-      t.same(
-        await allEntries(store),
-        Array.from({ length: end }, (_, at) => entryOf(at + 1)),
-      )
-      t.equal((await allEvents(store)).length, 2)
-      store.stageEntries([entryOf(end + 1)])
-      await flush()
-      await store.close()
-    }
-  },
-)
+t.test('reads and extends a log whose entry and superblock have fields added by the next version', async (t) => {
+  const disk = await upgraded({ entry: { readable: true }, superblock: { readable: true } })
+  for (const end of [3, 4, 5]) {
+    const { store, flush } = await openOn(disk, [new PlainTable('rows')])
+    t.same(
+      await allEntries(store),
+      Array.from({ length: end }, (_, at) => entryOf(at + 1)),
+    )
+    t.equal((await allEvents(store)).length, 2)
+    store.stageEntries([entryOf(end + 1)])
+    await flush()
+    await store.close()
+  }
+})
 
 t.test('rejects incompatible records as NEWER_VERSION and leaves them unchanged', async (t) => {
   for (const which of ['entry', 'superblock'] as const) {

@@ -106,7 +106,12 @@ export class HistoryReader {
     }
   }
 
-  async #readMatching(page: PageBuilder, summaries: readonly SegmentSummary[], hash: number, durable: number): Promise<void> {
+  async #readMatching(
+    page: PageBuilder,
+    summaries: readonly SegmentSummary[],
+    hash: number,
+    durable: number,
+  ): Promise<void> {
     for (const summary of summaries) {
       if (summary.last <= page.covered) continue
       if (page.full || summary.first > durable) return
@@ -134,7 +139,8 @@ export class HistoryReader {
 
 /** Maps corruption to AUDIT_CORRUPT and returns any other error unchanged. */
 function toAuditCorrupt(error: unknown): unknown {
-  const damaged = error instanceof CorruptionError || (error instanceof StorageError && CORRUPTION_CODES.has(error.code))
+  const damaged =
+    error instanceof CorruptionError || (error instanceof StorageError && CORRUPTION_CODES.has(error.code))
   return damaged ? new ProtocolError('AUDIT_CORRUPT', (error as Error).message) : error
 }
 

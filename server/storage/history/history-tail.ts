@@ -188,7 +188,11 @@ export class HistoryTail {
     sealRow(key, value)
     batch.put(key, value)
     const names = namesIn(events)
-    this.addOpenSegment({ first: first.seq, last: last.seq, bytes: value.length, names }, first.clusterMs, last.clusterMs)
+    this.addOpenSegment(
+      { first: first.seq, last: last.seq, bytes: value.length, names },
+      first.clusterMs,
+      last.clusterMs,
+    )
     this.#unsealed = []
     this.#body.clear()
     if (this.#open.full) this.#closeBlock(batch)

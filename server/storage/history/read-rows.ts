@@ -4,7 +4,7 @@ import { CorruptionError } from '../errors.js'
 import { KIND, seqKey, seqOfKey } from '../format/key-layout.js'
 import { readRow } from '../format/rows.js'
 import type { BlockSummary } from './history-tail.js'
-import { type Block, type Segment, readBlock, readSegment } from './segments.js'
+import { type Block, readBlock, readSegment, type Segment } from './segments.js'
 
 export function decodeSegmentRow(key: Uint8Array, value: Uint8Array): Segment {
   return { ...readSegment(readRow(key, value, 'A history segment')), bytes: value.length }

@@ -9,7 +9,7 @@ import { readRow } from '../format/rows.js'
 import type { Superblock } from '../format/superblock.js'
 import { hexOf } from './hash-chain.js'
 import type { HistoryTail } from './history-tail.js'
-import { readSegmentCovering, decodeSegmentRow } from './read-rows.js'
+import { decodeSegmentRow, readSegmentCovering } from './read-rows.js'
 import { namesIn, readBlock } from './segments.js'
 
 const CHUNK_ROWS = 64

@@ -4,7 +4,7 @@ import type { VolumeReader } from '../../ports/index.js'
 import { CorruptionError } from '../errors.js'
 import { KIND, seqKey } from '../format/key-layout.js'
 import { readRow } from '../format/rows.js'
-import { type EntryRecord, decodeEntry, readEntry } from './entries.js'
+import { decodeEntry, type EntryRecord, readEntry } from './entries.js'
 
 const CHUNK_ROWS = 256
 

@@ -5,7 +5,7 @@
  */
 import type { Entry } from '../../machine/index.js'
 import type { Disk, Volume } from '../../ports/index.js'
-import { toStorageError, StorageError } from '../errors.js'
+import { StorageError, toStorageError } from '../errors.js'
 import { Writer } from '../format/bytes.js'
 import { FORMAT, IDENTITY_FILE, significantEntries, VOLUME_NAME } from '../format/files.js'
 import { decodeIdentity, encodeIdentity, type IdentityRecord } from '../format/identity.js'
@@ -131,7 +131,11 @@ async function writeDirectory(disk: Disk, identity: IdentityRecord, firstEntry: 
 /** Opens or creates the volume, and deletes any rows left by an interrupted attempt. */
 export async function openEmptyVolume(disk: Disk): Promise<Volume> {
   const volume = await openOrCreate(disk)
-  for await (const chunk of volume.scan({ from: Uint8Array.of(0), to: Uint8Array.of(255), chunkRows: CLEAR_CHUNK_ROWS })) {
+  for await (const chunk of volume.scan({
+    from: Uint8Array.of(0),
+    to: Uint8Array.of(255),
+    chunkRows: CLEAR_CHUNK_ROWS,
+  })) {
     const batch = volume.batch()
     for (const [key] of chunk) batch.del(key)
     await batch.commit()

@@ -3,7 +3,7 @@
  * StorageError with advice for the operator. Opening never repairs, guesses or writes.
  */
 import type { Disk, Volume } from '../../ports/index.js'
-import { toStorageError, CorruptionError, StorageError } from '../errors.js'
+import { CorruptionError, StorageError, toStorageError } from '../errors.js'
 import {
   BEHIND_FILE,
   IDENTITY_FILE,

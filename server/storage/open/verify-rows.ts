@@ -5,7 +5,8 @@
 import { clusterMs, logIndex, term } from '@leasehold/protocol'
 import type { StoredTable } from '../../machine/index.js'
 import type { Volume, VolumeReader } from '../../ports/index.js'
-import { toStorageError, CorruptionError } from '../errors.js'
+import { CorruptionError, toStorageError } from '../errors.js'
+import { decodeIdentity, type Identity, type IdentityRecord } from '../format/identity.js'
 import { KIND, LIVE_KEY, plainKey } from '../format/key-layout.js'
 import { readRow } from '../format/rows.js'
 import { readSuperblock, type Superblock } from '../format/superblock.js'
@@ -16,7 +17,6 @@ import type { LoadedLog } from '../log/log-tail.js'
 import { type LogRange, readRecords } from '../log/read-log.js'
 import { TermIndex } from '../log/term-index.js'
 import { StateTables } from '../state/tables.js'
-import { decodeIdentity, type Identity, type IdentityRecord } from '../format/identity.js'
 import type { Recovered } from '../store.js'
 
 export interface LiveRows {

@@ -9,7 +9,7 @@
 import { type Configuration, memberOf, peersOf } from '@leasehold/protocol'
 import type { Entry, StoredTable } from '../../machine/index.js'
 import type { Disk, Value, Volume } from '../../ports/index.js'
-import { toStorageError, StorageError } from '../errors.js'
+import { StorageError, toStorageError } from '../errors.js'
 import { IDENTITY_FILE } from '../format/files.js'
 import { encodeIdentity } from '../format/identity.js'
 import { FIRST_LIVE, KIND, seqKey } from '../format/key-layout.js'
@@ -20,7 +20,7 @@ import { BulkLoader } from '../snapshot/bulk-loader.js'
 import { Digest } from '../state/digest.js'
 import { finalizeRestore, type NewClusterOptions, type RecoveryMachine, unfinishedIdentity } from './finalize.js'
 import { Salvage } from './salvage.js'
-import { planHistory, copyHistory } from './salvage-history.js'
+import { copyHistory, planHistory } from './salvage-history.js'
 
 export interface LossOptions extends Omit<NewClusterOptions, 'identity'> {
   /** Id of the new directory. */
@@ -76,7 +76,13 @@ async function rebuild(salvage: Salvage, fresh: Disk, options: LossOptions): Pro
   const plan = await planRecovery(salvage, options)
   assertSoleMember(plan)
   const history = await planHistory(salvage, plan.auditLast)
-  const newest = Math.max(plan.position.term, history.term, salvage.superblock?.term ?? 0, salvage.sidecar?.term ?? 0, 1)
+  const newest = Math.max(
+    plan.position.term,
+    history.term,
+    salvage.superblock?.term ?? 0,
+    salvage.sidecar?.term ?? 0,
+    1,
+  )
   const floors = {
     token: Math.max(history.tokenMax, salvage.identity.tokenFloor),
     term: newest,
@@ -117,7 +123,9 @@ async function planRecovery(salvage: Salvage, options: LossOptions): Promise<Pla
   const tables = partialMachine.tables.filter(({ name }) => options.standalone.includes(name))
   const { rows } = await salvage.loadState(tables)
   const expectedRows = salvage.superblock?.checkpoint.rows
-  salvage.losses.add(`The state is incomplete: ${state.rows} of ${expectedRows ?? 'its'} rows verify, and some may be stale.`)
+  salvage.losses.add(
+    `The state is incomplete: ${state.rows} of ${expectedRows ?? 'its'} rows verify, and some may be stale.`,
+  )
   salvage.losses.add(
     `Only ${rows} rows are kept, from the tables ${options.standalone.map((name) => `"${name}"`).join(', ')}.`,
   )
@@ -125,11 +133,7 @@ async function planRecovery(salvage: Salvage, options: LossOptions): Promise<Pla
 }
 
 /** Replays the salvaged log, up to the first entry that cannot be applied. */
-async function replayLog(
-  salvage: Salvage,
-  machine: RecoveryMachine,
-  tables: readonly StoredTable[],
-): Promise<Plan> {
+async function replayLog(salvage: Salvage, machine: RecoveryMachine, tables: readonly StoredTable[]): Promise<Plan> {
   machine.loaded()
   const { superblock, losses } = salvage
   const base = Math.max(machine.position.index, superblock?.checkpoint.index ?? 0)

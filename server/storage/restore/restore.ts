@@ -5,7 +5,7 @@
  */
 import { type LogIndex, logIndex } from '@leasehold/protocol'
 import type { Disk } from '../../ports/index.js'
-import { toStorageError, CorruptionError, StorageError } from '../errors.js'
+import { CorruptionError, StorageError, toStorageError } from '../errors.js'
 import { IDENTITY_FILE, significantEntries } from '../format/files.js'
 import { decodeIdentity, encodeIdentity } from '../format/identity.js'
 import { FIRST_LIVE } from '../format/key-layout.js'
@@ -14,7 +14,14 @@ import { openStore } from '../open/open-store.js'
 import type { SnapshotHead } from '../snapshot/header.js'
 import { StagingArea } from '../snapshot/staging-area.js'
 import { backupChunks } from './backup.js'
-import { type FinalizeResult, type EntryChunks, type Floors, finalizeRestore, type NewClusterOptions, unfinishedIdentity } from './finalize.js'
+import {
+  type EntryChunks,
+  type FinalizeResult,
+  type Floors,
+  finalizeRestore,
+  type NewClusterOptions,
+  unfinishedIdentity,
+} from './finalize.js'
 
 export interface RestoreReport extends FinalizeResult {
   /** The header of the snapshot that was restored. */

@@ -6,7 +6,7 @@ import type { Volume } from '../../ports/index.js'
 import { FIRST_LIVE, KIND, seqKey } from '../format/key-layout.js'
 import type { Superblock } from '../format/superblock.js'
 import { NO_HASH } from '../history/hash-chain.js'
-import { truncateSegment, encodeBlock, OpenBlock } from '../history/segments.js'
+import { encodeBlock, OpenBlock, truncateSegment } from '../history/segments.js'
 import { BulkLoader } from '../snapshot/bulk-loader.js'
 import type { Salvage } from './salvage.js'
 
@@ -52,7 +52,12 @@ export async function planHistory(salvage: Salvage, last: number): Promise<Histo
   return { from: reaches ? run.from : last + 1, first, last, ...seen }
 }
 
-export async function copyHistory(salvage: Salvage, volume: Volume, plan: HistoryPlan, superblock: Superblock): Promise<void> {
+export async function copyHistory(
+  salvage: Salvage,
+  volume: Volume,
+  plan: HistoryPlan,
+  superblock: Superblock,
+): Promise<void> {
   const loader = new BulkLoader(volume)
   const open = new OpenBlock()
   let hash = NO_HASH

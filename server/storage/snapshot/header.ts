@@ -17,10 +17,10 @@ import {
   term,
 } from '@leasehold/protocol'
 import { Reader, Writer } from '../format/bytes.js'
+import type { Identity } from '../format/identity.js'
 import { endRecord, readVersion, writeVersion } from '../format/record-version.js'
 import { emptySuperblock, type Superblock } from '../format/superblock.js'
 import { HASH_BYTES, NO_HASH } from '../history/hash-chain.js'
-import type { Identity } from '../format/identity.js'
 import { SNAPSHOT_VERSION } from './chunks.js'
 
 export interface SnapshotHead {

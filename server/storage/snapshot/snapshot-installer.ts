@@ -4,7 +4,7 @@
  */
 import type { StoredTable } from '../../machine/index.js'
 import type { Volume } from '../../ports/index.js'
-import { toStorageError, CorruptionError, StorageError } from '../errors.js'
+import { CorruptionError, StorageError, toStorageError } from '../errors.js'
 import type { Identity } from '../format/identity.js'
 import { type LiveRows, verifyLiveRows } from '../open/verify-rows.js'
 import type { IncomingSnapshot, Recovered } from '../store.js'

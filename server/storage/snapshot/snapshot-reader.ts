@@ -3,16 +3,16 @@
  * up to it. Every row is verified before it is sent, so a member never spreads its own corruption.
  */
 import type { Key, Value, VolumeReader, VolumeView } from '../../ports/index.js'
-import { toStorageError, CorruptionError } from '../errors.js'
+import { CorruptionError, toStorageError } from '../errors.js'
 import { Writer } from '../format/bytes.js'
+import type { Identity } from '../format/identity.js'
 import { KIND, kindEnd, plainKey, seqKey } from '../format/key-layout.js'
 import { readRow, verifyRow } from '../format/rows.js'
 import { hexOf } from '../history/hash-chain.js'
-import { findSegmentKey, decodeSegmentRow } from '../history/read-rows.js'
-import { truncateSegment, readSegmentHead } from '../history/segments.js'
+import { decodeSegmentRow, findSegmentKey } from '../history/read-rows.js'
+import { readSegmentHead, truncateSegment } from '../history/segments.js'
 import { readLivePrefix, readSuperblockRow } from '../open/verify-rows.js'
 import { Digest, toDigestTag } from '../state/digest.js'
-import type { Identity } from '../format/identity.js'
 import type { OutgoingSnapshot } from '../store.js'
 import { CHUNK, ChunkWriter, PAYLOAD_BYTES_MAX } from './chunks.js'
 import { encodeHead, type SnapshotHead, snapshotHead } from './header.js'
@@ -104,8 +104,7 @@ async function* historyRows(
   for await (const chunk of view.scan({ from, to: seqKey(live, KIND.segment, last + 1), chunkRows: SEGMENT_ROWS })) {
     for (const row of chunk) {
       const head = readSegmentHead(readRow(row[0], row[1], 'A history segment'))
-      if (head.first > (next ?? first))
-        throw new CorruptionError(`The history is missing from event ${next ?? first}.`)
+      if (head.first > (next ?? first)) throw new CorruptionError(`The history is missing from event ${next ?? first}.`)
       next = head.last + 1
       if (head.last > last) {
         const { segment, value } = truncateSegment(decodeSegmentRow(row[0], row[1]), last)

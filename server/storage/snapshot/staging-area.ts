@@ -15,7 +15,7 @@ import { encodeBlock, OpenBlock, SEGMENT_BYTES_MAX } from '../history/segments.j
 import { Digest, toDigestTag } from '../state/digest.js'
 import { BulkLoader } from './bulk-loader.js'
 import { CHUNK, type Chunk, ChunkReader } from './chunks.js'
-import { decodeHead, superblockFromHead, type SnapshotHead } from './header.js'
+import { decodeHead, type SnapshotHead, superblockFromHead } from './header.js'
 
 const ROW_HEAD = 6
 const KEY_BYTES_MAX = 4_096
@@ -155,12 +155,10 @@ export class StagingArea {
       )
     }
     const head = this.#head!
-    if (!this.#digest.matches(head))
-      throw new CorruptionError("The state does not match the snapshot header's digest.")
+    if (!this.#digest.matches(head)) throw new CorruptionError("The state does not match the snapshot header's digest.")
     if (head.auditFirst <= head.auditLast) {
       const reached = this.#next?.seq === head.auditLast + 1 && this.#next.hash === hexOf(head.auditHash)
-      if (!reached)
-        throw new CorruptionError(`History event ${head.auditLast} does not match the snapshot header.`)
+      if (!reached) throw new CorruptionError(`History event ${head.auditLast} does not match the snapshot header.`)
     }
     await this.#loader.end()
     this.#complete = true

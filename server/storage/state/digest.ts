@@ -44,6 +44,8 @@ export class Digest {
   }
 
   matches(expected: { rows: number; digestLow: number; digestHigh: number }): boolean {
-    return this.rows === expected.rows && this.digestLow === expected.digestLow && this.digestHigh === expected.digestHigh
+    return (
+      this.rows === expected.rows && this.digestLow === expected.digestLow && this.digestHigh === expected.digestHigh
+    )
   }
 }

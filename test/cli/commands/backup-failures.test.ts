@@ -15,7 +15,7 @@ const peer = await Peer.formed(new MemoryDisk(), 'n1')
 await peer.vote(1, 'n1')
 // More than a pipe holds.
 peer.table.set('large', 'x'.repeat(1_000_000))
-await peer.live(1, 1, 1, true)
+await peer.append(1, 1, 1, true)
 const parts: Uint8Array[] = []
 for await (const part of backupBytes(await peer.store.snapshot())) parts.push(Uint8Array.from(part))
 const WHOLE = Buffer.concat(parts)

@@ -40,7 +40,7 @@ t.test('a full disk loses no acknowledged write', async (t) => {
   t.equal(code, 70)
   t.match(err, /fatal error: /)
   t.ok(granted.length > 0)
-  await refused(t, data, /full.*Make room/)
+  await refused(t, data, /full.*Free up disk space/)
   writeFileSync(ballast, '')
   const again = await serving(t, data, ['--disk-low-bytes', '0'])
   const body = (await (await fetch(`${again.url}/v1/leases?limit=1000`)).json()) as { leases: { name: string }[] }

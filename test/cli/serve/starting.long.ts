@@ -51,7 +51,7 @@ t.test('a server refuses a foreign directory, a plain file, and a newer format',
   const foreign = join(folder, 'foreign')
   mkdirSync(foreign)
   writeFileSync(join(foreign, 'thesis.txt'), 'years of work')
-  await refused(t, foreign, /holds "thesis\.txt" and nothing of Leasehold's\. Choose/)
+  await refused(t, foreign, /contains "thesis\.txt" but no Leasehold data\. Choose/)
   t.equal(readFileSync(join(foreign, 'thesis.txt'), 'utf8'), 'years of work')
   await refused(t, join(foreign, 'thesis.txt'), /is not a directory/)
 
@@ -68,7 +68,7 @@ t.test('a server refuses a foreign directory, a plain file, and a newer format',
   await refused(
     t,
     ours,
-    /has format 9, .*; this one reads 2\. Start the version of Leasehold that wrote it, or a newer one/,
+    /has format 9 .*; this one reads 2\. Start the version of Leasehold that wrote it, or a newer one/,
   )
   writeFileSync(join(ours, 'identity'), identity)
   const again = await serving(t, ours)
@@ -89,7 +89,7 @@ t.test(
   'a server refuses a directory that cannot be created',
   { skip: process.platform === 'linux' ? false : 'needs /proc' },
   async (t) => {
-    await refused(t, '/proc/data', /cannot be made .*Make the directory writable/)
+    await refused(t, '/proc/data', /cannot be created .*Make the directory writable/)
   },
 )
 

@@ -35,7 +35,10 @@ t.test('a directory can be bootstrapped only once, and records its owner while o
 t.test('rejects a second open in the same process without releasing the lock', async (t) => {
   const path = join(t.testdir({}), 'data')
   const { store } = await openOn(await formed(new LevelDisk(path)))
-  t.match(await storageErrorOf(openOn(new LevelDisk(path))), { code: 'IN_USE', message: /already open in this process/ })
+  t.match(await storageErrorOf(openOn(new LevelDisk(path))), {
+    code: 'IN_USE',
+    message: /already open in this process/,
+  })
   const other = await inAnotherProcess(path)
   t.match(other, { code: 'IN_USE' })
   t.match(other.message, `in use by process ${process.pid}`)
@@ -114,7 +117,10 @@ async function inAnotherProcess(path: string, tries = 1): Promise<{ code: string
 
 t.test('rejects a foreign directory and leaves it unchanged', async (t) => {
   const path = t.testdir({ foreign: { 'notes.txt': 'mine' }, file: 'a file' })
-  t.match(await storageErrorOf(openOn(new LevelDisk(join(path, 'foreign')))), { code: 'NOT_OURS', message: /notes\.txt/ })
+  t.match(await storageErrorOf(openOn(new LevelDisk(join(path, 'foreign')))), {
+    code: 'NOT_OURS',
+    message: /notes\.txt/,
+  })
   t.match(await storageErrorOf(formed(new LevelDisk(join(path, 'foreign')))), { code: 'EXISTS' })
   t.match(await storageErrorOf(openOn(new LevelDisk(join(path, 'file')))), { code: 'NOT_OURS' })
   t.match(await storageErrorOf(openOn(new LevelDisk(join(path, 'absent')))), { code: 'NOT_FORMED' })

@@ -7,7 +7,7 @@ import { Level } from 'level'
 import t from 'tap'
 import { unpackSnappy } from '#server/leveldb/snappy.js'
 import { copyDirectory, filesOf, seeded } from '../support/damage.js'
-import { compact, checkDirectory, writePristine } from '../support/pristine.js'
+import { checkDirectory, compact, writePristine } from '../support/pristine.js'
 
 const SEED = 20_261_122
 /** Covers the filter, metaindex, index and footer of a small table. */

@@ -210,10 +210,7 @@ t.test('repeated and chained restores never reuse a fencing token', async (t) =>
     'tokens strictly increase',
   )
   const setBack = await restored(first.backup, NEW_CLUSTER.wallMs - dayMs)
-  t.ok(
-    setBack.token >= first.token + LIMITS.restoredTokenGap,
-    'tokens stay above the backup if the clock was set back',
-  )
+  t.ok(setBack.token >= first.token + LIMITS.restoredTokenGap, 'tokens stay above the backup if the clock was set back')
   const unset = await restored(bytes, 1_000)
   t.ok(unset.token >= LIMITS.restoredTokenGap, 'tokens stay above the backup if the clock was never set')
 })
@@ -269,36 +266,33 @@ t.test('a restore interrupted by a crash blocks startup and can be run again', a
   await t.rejects(restoreBackup(disk, pieces(bytes, 100_000), NEW_CLUSTER), { code: 'EXISTS' })
 })
 
-t.test(
-  'quorum recovery turns a surviving directory into a single-member cluster with all its data',
-  async (t) => {
-    const survivor = new MemoryDisk()
-    const old = await populate(survivor)
-    const events = await allEvents(old.store)
-    await old.store.close()
-    const before = survivor.rows()
-    const fresh = new MemoryDisk()
-    const report = await recoverLostQuorum(survivor, fresh, NEW_CLUSTER)
-    t.same(survivor.rows(), before, 'the survivor is only read')
-    t.match(report, { index: 32, logEntries: 5, head: { index: 26 } })
-    t.match(report.lost.join('\n'), /after log entry 31 .* is lost/)
-    t.match(report.lost.join('\n'), /entries 27 to 31 are kept; some of them may never have been acknowledged/)
-    t.match(report.lost.join('\n'), /other members must never be started again/)
-    const { store, machine } = await start(fresh)
-    t.equal(machine.leaseCount, 60)
-    t.match(store.recovered, {
-      identity: NEW_CLUSTER.identity,
-      hardState: { term: 5, votedFor: null },
-      checkpointIndex: 32,
-    })
-    t.same(machine.configuration?.voters, ['n1@d9'])
-    t.same(await allEvents(store), events)
-    t.ok(report.tokenFloor > LIMITS.restoredTokenGap)
-    await store.close()
-    await t.rejects(recoverLostQuorum(survivor, fresh, NEW_CLUSTER), { code: 'EXISTS' })
-    await t.rejects(recoverLostQuorum(new MemoryDisk(), new MemoryDisk(), NEW_CLUSTER), { code: 'NOT_FORMED' })
-  },
-)
+t.test('quorum recovery turns a surviving directory into a single-member cluster with all its data', async (t) => {
+  const survivor = new MemoryDisk()
+  const old = await populate(survivor)
+  const events = await allEvents(old.store)
+  await old.store.close()
+  const before = survivor.rows()
+  const fresh = new MemoryDisk()
+  const report = await recoverLostQuorum(survivor, fresh, NEW_CLUSTER)
+  t.same(survivor.rows(), before, 'the survivor is only read')
+  t.match(report, { index: 32, logEntries: 5, head: { index: 26 } })
+  t.match(report.lost.join('\n'), /after log entry 31 .* is lost/)
+  t.match(report.lost.join('\n'), /entries 27 to 31 are kept; some of them may never have been acknowledged/)
+  t.match(report.lost.join('\n'), /other members must never be started again/)
+  const { store, machine } = await start(fresh)
+  t.equal(machine.leaseCount, 60)
+  t.match(store.recovered, {
+    identity: NEW_CLUSTER.identity,
+    hardState: { term: 5, votedFor: null },
+    checkpointIndex: 32,
+  })
+  t.same(machine.configuration?.voters, ['n1@d9'])
+  t.same(await allEvents(store), events)
+  t.ok(report.tokenFloor > LIMITS.restoredTokenGap)
+  await store.close()
+  await t.rejects(recoverLostQuorum(survivor, fresh, NEW_CLUSTER), { code: 'EXISTS' })
+  await t.rejects(recoverLostQuorum(new MemoryDisk(), new MemoryDisk(), NEW_CLUSTER), { code: 'NOT_FORMED' })
+})
 
 t.test("quorum recovery starts in a term above the survivor's hard state", async (t) => {
   const survivor = new MemoryDisk()

@@ -2,7 +2,7 @@
 import { auditSeq } from '@leasehold/protocol'
 import { MemoryDisk } from '@leasehold/server/storage'
 import t from 'tap'
-import { readChunks, laggingPeer, Peer, installSnapshot, same, sourcePeer } from '../support/copies.js'
+import { installSnapshot, laggingPeer, Peer, readChunks, same, sourcePeer } from '../support/copies.js'
 
 t.test('a crash at any step leaves either the complete old state or the complete new one', async (t) => {
   const from = await sourcePeer(new MemoryDisk())
@@ -67,32 +67,29 @@ t.test('rows of an interrupted snapshot are deleted at the next start', async (t
   await from.store.close()
 })
 
-t.test(
-  'closing the store during a snapshot leaves the old state or the new one',
-  async (t) => {
-    const from = await sourcePeer(new MemoryDisk())
-    const chunks = await readChunks(from.store)
-    await from.store.close()
-    const ends = new Set<number>()
-    for (let turns = 0; turns < 14; turns += 1) {
-      const disk = new MemoryDisk()
-      const to = await laggingPeer(disk)
-      disk.before = () => new Promise((resolve) => setImmediate(resolve))
-      const receiving = installSnapshot(to, chunks).catch((error) => error)
-      for (let left = turns; left > 0; left -= 1) await new Promise(setImmediate)
-      await to.store.close()
-      const failure = await receiving
-      if (failure !== undefined) t.match(failure, { code: 'BAD_COPY' })
-      t.same(to.failures, [], 'nothing has failed')
-      await to.open()
-      const { checkpointIndex } = to.store.recovered
-      t.equal(checkpointIndex, failure === undefined ? 60 : 10)
-      ends.add(checkpointIndex)
-      await to.store.close()
-    }
-    t.equal(ends.size, 2)
-  },
-)
+t.test('closing the store during a snapshot leaves the old state or the new one', async (t) => {
+  const from = await sourcePeer(new MemoryDisk())
+  const chunks = await readChunks(from.store)
+  await from.store.close()
+  const ends = new Set<number>()
+  for (let turns = 0; turns < 14; turns += 1) {
+    const disk = new MemoryDisk()
+    const to = await laggingPeer(disk)
+    disk.before = () => new Promise((resolve) => setImmediate(resolve))
+    const receiving = installSnapshot(to, chunks).catch((error) => error)
+    for (let left = turns; left > 0; left -= 1) await new Promise(setImmediate)
+    await to.store.close()
+    const failure = await receiving
+    if (failure !== undefined) t.match(failure, { code: 'BAD_COPY' })
+    t.same(to.failures, [], 'nothing has failed')
+    await to.open()
+    const { checkpointIndex } = to.store.recovered
+    t.equal(checkpointIndex, failure === undefined ? 60 : 10)
+    ends.add(checkpointIndex)
+    await to.store.close()
+  }
+  t.equal(ends.size, 2)
+})
 
 t.test('a disk failure while receiving a snapshot is fatal', async (t) => {
   const from = await sourcePeer(new MemoryDisk())
@@ -115,23 +112,20 @@ t.test('a disk failure while receiving a snapshot is fatal', async (t) => {
   await from.store.close()
 })
 
-t.test(
-  'history reads during the switch see the old state or the new one, and never fail',
-  async (t) => {
-    const from = await sourcePeer(new MemoryDisk())
-    const disk = new MemoryDisk()
-    const to = await laggingPeer(disk)
-    const reading: Promise<unknown>[] = []
-    disk.before = () => {
-      reading.push(to.store.readEvents({ after: auditSeq(0), limit: 500 }))
-    }
-    await installSnapshot(to, await readChunks(from.store))
-    await new Promise(setImmediate)
-    disk.before = () => {}
-    const pages = (await Promise.all(reading)) as { events: { seq: number }[] }[]
-    t.ok(pages.length > 3)
-    for (const { events } of pages) t.ok(events.length === 20 || events.length === 100, `${events.length} events`)
-    await to.store.close()
-    await from.store.close()
-  },
-)
+t.test('history reads during the switch see the old state or the new one, and never fail', async (t) => {
+  const from = await sourcePeer(new MemoryDisk())
+  const disk = new MemoryDisk()
+  const to = await laggingPeer(disk)
+  const reading: Promise<unknown>[] = []
+  disk.before = () => {
+    reading.push(to.store.readEvents({ after: auditSeq(0), limit: 500 }))
+  }
+  await installSnapshot(to, await readChunks(from.store))
+  await new Promise(setImmediate)
+  disk.before = () => {}
+  const pages = (await Promise.all(reading)) as { events: { seq: number }[] }[]
+  t.ok(pages.length > 3)
+  for (const { events } of pages) t.ok(events.length === 20 || events.length === 100, `${events.length} events`)
+  await to.store.close()
+  await from.store.close()
+})

@@ -6,7 +6,7 @@ import { setImmediate as turn } from 'node:timers/promises'
 import { logIndex } from '@leasehold/protocol'
 import { MemoryDisk } from '@leasehold/server/storage'
 import t from 'tap'
-import { readChunks, Peer, same, sourcePeer } from '../support/copies.js'
+import { Peer, readChunks, same, sourcePeer } from '../support/copies.js'
 import { seeded } from '../support/damage.js'
 import { entryOf, PlainTable } from '../support/fixtures.js'
 
@@ -50,57 +50,54 @@ async function keepVoting(
   }
 }
 
-t.test(
-  'votes acknowledged while a snapshot is received survive a crash at any point',
-  async (t) => {
-    const { chunks, rows, events } = await createSnapshot()
-    const counts = { old: 0, fresh: 0, installed: 0 }
-    for (let seed = 1; seed <= SEEDS; seed += 1) {
-      const random = seeded(seed)
-      const disk = new MemoryDisk()
-      const peer = await Peer.formed(disk, 'n2')
-      await peer.vote(1, 'n2')
-      await peer.append(1, 10, 1, true)
-      await peer.vote(3, 'n1')
-      await peer.store.close()
-      await peer.open()
-      const old = await peer.readAll()
-      disk.before = async () => {
-        for (let left = Math.floor(random() * 4); left > 0; left -= 1) await turn()
-      }
-      let crashed = false
-      let installed = false
-      const acked = { term: 3 }
-      const votes = keepVoting(peer, random, () => crashed, acked)
-      const receiving = (async () => {
-        const incoming = peer.store.receiveSnapshot()
-        for (const chunk of chunks) await incoming.add(chunk)
-        await incoming.install([new PlainTable('rows')])
-        installed = true
-      })().catch(() => {})
-      for (let turns = Math.floor(random() * 24); turns > 0; turns -= 1) await turn()
-      crashed = true
-      disk.crash({ cameAbout: () => random() < 0.5, kept: () => random() < 0.5 })
-      disk.before = () => {}
-      await Promise.all([votes, receiving, peer.store.close()])
-      const again = new Peer(disk, 'n2')
-      await again.open()
-      const { recovered } = again.store
-      t.ok(recovered.hardState.term >= acked.term, `seed ${seed}: the vote of term ${acked.term} survives`)
-      const found = await again.readAll()
-      const fresh = recovered.checkpointIndex === logIndex(82)
-      if (fresh) {
-        t.ok(same([found.rows, found.events], [rows, events]), `seed ${seed}: the new state is complete`)
-        counts.fresh += 1
-      } else {
-        t.ok(same([found.rows, found.events], [old.rows, old.events]), `seed ${seed}: the old state is complete`)
-        counts.old += 1
-      }
-      if (installed) t.ok(fresh, `seed ${seed}: an installed snapshot is durable`)
-      if (installed) counts.installed += 1
-      await again.store.close()
+t.test('votes acknowledged while a snapshot is received survive a crash at any point', async (t) => {
+  const { chunks, rows, events } = await createSnapshot()
+  const counts = { old: 0, fresh: 0, installed: 0 }
+  for (let seed = 1; seed <= SEEDS; seed += 1) {
+    const random = seeded(seed)
+    const disk = new MemoryDisk()
+    const peer = await Peer.formed(disk, 'n2')
+    await peer.vote(1, 'n2')
+    await peer.append(1, 10, 1, true)
+    await peer.vote(3, 'n1')
+    await peer.store.close()
+    await peer.open()
+    const old = await peer.readAll()
+    disk.before = async () => {
+      for (let left = Math.floor(random() * 4); left > 0; left -= 1) await turn()
     }
-    t.comment(JSON.stringify(counts))
-    t.ok(counts.old >= 3 && counts.fresh >= 3 && counts.installed >= 3, JSON.stringify(counts))
-  },
-)
+    let crashed = false
+    let installed = false
+    const acked = { term: 3 }
+    const votes = keepVoting(peer, random, () => crashed, acked)
+    const receiving = (async () => {
+      const incoming = peer.store.receiveSnapshot()
+      for (const chunk of chunks) await incoming.add(chunk)
+      await incoming.install([new PlainTable('rows')])
+      installed = true
+    })().catch(() => {})
+    for (let turns = Math.floor(random() * 24); turns > 0; turns -= 1) await turn()
+    crashed = true
+    disk.crash({ cameAbout: () => random() < 0.5, kept: () => random() < 0.5 })
+    disk.before = () => {}
+    await Promise.all([votes, receiving, peer.store.close()])
+    const again = new Peer(disk, 'n2')
+    await again.open()
+    const { recovered } = again.store
+    t.ok(recovered.hardState.term >= acked.term, `seed ${seed}: the vote of term ${acked.term} survives`)
+    const found = await again.readAll()
+    const fresh = recovered.checkpointIndex === logIndex(82)
+    if (fresh) {
+      t.ok(same([found.rows, found.events], [rows, events]), `seed ${seed}: the new state is complete`)
+      counts.fresh += 1
+    } else {
+      t.ok(same([found.rows, found.events], [old.rows, old.events]), `seed ${seed}: the old state is complete`)
+      counts.old += 1
+    }
+    if (installed) t.ok(fresh, `seed ${seed}: an installed snapshot is durable`)
+    if (installed) counts.installed += 1
+    await again.store.close()
+  }
+  t.comment(JSON.stringify(counts))
+  t.ok(counts.old >= 3 && counts.fresh >= 3 && counts.installed >= 3, JSON.stringify(counts))
+})

@@ -6,7 +6,7 @@ import { LevelDisk } from '@leasehold/server/leveldb'
 import type { Disk } from '@leasehold/server/ports'
 import { CHUNK_BYTES_MAX, MemoryDisk } from '@leasehold/server/storage'
 import t from 'tap'
-import { readChunks, laggingPeer, Peer, installSnapshot, same, sourcePeer } from '../support/copies.js'
+import { installSnapshot, laggingPeer, Peer, readChunks, same, sourcePeer } from '../support/copies.js'
 import { allEvents, PlainTable } from '../support/fixtures.js'
 
 const turn = () => new Promise((resolve) => setImmediate(resolve))
@@ -195,7 +195,10 @@ t.test('a corrupt chunk is rejected on arrival', async (t) => {
 t.test('rejects a snapshot from another cluster, or one that is not newer', async (t) => {
   const to = await laggingPeer(new MemoryDisk())
   const other = await sourcePeer(new MemoryDisk(), 'another')
-  await t.rejects(installSnapshot(to, await readChunks(other.store)), { code: 'BAD_COPY', message: /to cluster another/ })
+  await t.rejects(installSnapshot(to, await readChunks(other.store)), {
+    code: 'BAD_COPY',
+    message: /to cluster another/,
+  })
   const from = await sourcePeer(new MemoryDisk())
   const chunks = await readChunks(from.store)
   await to.append(11, 60, 3, true)

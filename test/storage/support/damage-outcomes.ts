@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import t from 'tap'
 import { copyDirectory, cuts, type Damage, damagedCopy, describeDamage, everyByte, filesOf, flips } from './damage.js'
-import { compact, checkDirectory, type Written, writePristine } from './pristine.js'
+import { checkDirectory, compact, type Written, writePristine } from './pristine.js'
 
 const PLAIN_FILES = /^(side|identity)$|CURRENT$/
 const TIMEOUT = { timeout: 600_000 }
