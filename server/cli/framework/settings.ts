@@ -2,15 +2,13 @@
  * Resolves a command's settings. Precedence is flag, environment variable, `--config` file, default. Every source is
  * validated in full, including overridden values, and all problems are reported at once.
  */
-import { createRequire } from 'node:module'
 import { parseArgs } from 'node:util'
-import type { envSchema as EnvSchema } from 'env-schema'
 import { type Command, type Flag, type Flags, type Setting, UsageError } from './command.js'
 import { readConfigFile } from './config-file.js'
 import { type Env, unknownVariables } from './environment.js'
 import { FLAGS_ELSEWHERE } from './foreign-aliases.js'
 import { meant, nearest } from './suggest.js'
-import { type FormatName, fault, TEXT_FORMATS } from './value-parsers.js'
+import { fault } from './value-parsers.js'
 
 type Values = Record<string, unknown>
 
@@ -21,8 +19,6 @@ export interface Settled {
   /** Oddities that do not prevent the command from running. */
   readonly warnings: readonly string[]
 }
-
-const require = createRequire(import.meta.url)
 
 /** `variables` are the environment variables that other commands read. Throws UsageError. */
 export function settle(
@@ -208,56 +204,37 @@ function readFile(command: Command, path: string, problems: string[]): Values {
   return values
 }
 
-/** Judges one source by the schema of the flags; env-schema turns texts into numbers and booleans in `values` on the way. */
+/** Validates the values of one source, and converts them in place to the types of their flags. */
 function checkSource(flags: Flags, values: Values, label: (key: string) => string, problems: string[]): void {
-  const properties = Object.fromEntries(Object.keys(values).map((key) => [key, schemaOf(flags[key]!)]))
-  // Mostly: a validator costs more than a command does.
-  if (Object.keys(properties).length === 0) return
-  const { envSchema } = require('env-schema') as { envSchema: typeof EnvSchema }
-  try {
-    const schema = { type: 'object', properties }
-    Object.assign(values, envSchema({ schema, data: values, env: false, ajv: { customOptions: addFormats } }))
-  } catch (error) {
-    const errors = (error as { errors?: { instancePath: string }[] }).errors
-    if (errors === undefined) throw error
-    const seen = new Set<string>()
-    for (const { instancePath } of errors) {
-      const [, key = '', at] = instancePath.split('/')
-      if (seen.has(key)) continue
-      seen.add(key)
-      problems.push(
-        `${label(key)} ${explain(flags[key]!, at === undefined ? values[key] : (values[key] as unknown[])[Number(at)])}`,
-      )
-    }
+  for (const key of Object.keys(values)) {
+    const flag = flags[key]!
+    if (!flag.many) values[key] = coerce(flag, values[key])
+    const all = flag.many ? (values[key] as unknown[]) : [values[key]]
+    const problem = all.map((value) => checkValue(flag, value)).find((found) => found !== null)
+    if (problem !== undefined) problems.push(`${label(key)} ${problem}`)
   }
 }
 
-/** Typed by shape: the validator behind env-schema is not this package's to import. */
-function addFormats<V extends { addFormat(name: string, check: (text: string) => boolean): unknown }>(validator: V): V {
-  for (const name of Object.keys(TEXT_FORMATS) as FormatName[]) {
-    validator.addFormat(name, (text) => fault(name, text) === null)
-  }
-  return validator
+/** Converts a scalar to the flag's type, as JSON Schema validators do. Returns it unchanged if that is impossible. */
+function coerce({ type }: Flag, value: unknown): unknown {
+  if (typeof value === 'object' && value !== null) return value
+  if (type === 'string') return String(value ?? '')
+  if (type === 'integer') return value !== '' && Number.isInteger(Number(value)) ? Number(value) : value
+  if (value === 'true' || value === 1) return true
+  return value === 'false' || value === 0 || value === null ? false : value
 }
 
-function schemaOf(flag: Flag): Record<string, unknown> {
-  if (flag.type === 'boolean') return { type: 'boolean' }
-  if (flag.type === 'integer') {
-    return { type: 'integer', minimum: flag.min ?? 0, maximum: flag.max ?? Number.MAX_SAFE_INTEGER }
-  }
-  if (flag.choices) return { type: 'string', enum: flag.choices }
-  const text = { type: 'string', minLength: 1, ...(flag.format && { format: flag.format }) }
-  return flag.many ? { type: 'array', items: text } : text
-}
-
-function explain(flag: Flag, value: unknown): string {
+/** Returns null if the value is valid, and otherwise a message that is meant to follow the flag's name. */
+function checkValue(flag: Flag, value: unknown): string | null {
   const got = `got ${JSON.stringify(value)}`
-  if (flag.type === 'boolean') return `expects true or false, ${got}`
+  if (flag.type === 'boolean') return typeof value === 'boolean' ? null : `expects true or false, ${got}`
   if (flag.type === 'integer') {
-    return `expects a whole number from ${flag.min ?? 0} to ${flag.max ?? Number.MAX_SAFE_INTEGER}, ${got}`
+    const { min = 0, max = Number.MAX_SAFE_INTEGER } = flag
+    const inRange = typeof value === 'number' && Number.isInteger(value) && value >= min && value <= max
+    return inRange ? null : `expects a whole number from ${min} to ${max}, ${got}`
   }
   if (typeof value !== 'string') return `expects a string, ${got}`
-  if (flag.choices) return `expects one of ${flag.choices.join(', ')}, ${got}`
+  if (flag.choices) return flag.choices.includes(value) ? null : `expects one of ${flag.choices.join(', ')}, ${got}`
   if (value === '') return 'must not be empty'
-  return (flag.format && fault(flag.format, value)) ?? `cannot be ${JSON.stringify(value)}`
+  return flag.format ? fault(flag.format, value) : null
 }

@@ -145,7 +145,7 @@ const path: Check = (text) => {
   if (/[\uFFFD\0]/.test(text)) throw new Error(`expects a path in UTF-8, got ${JSON.stringify(text)}`)
 }
 
-export const TEXT_FORMATS = {
+const TEXT_FORMATS = {
   path,
   name: (text) => checkName(text, 'it'),
   memberId: (text) => checkMemberId(text, 'it'),
