@@ -9,7 +9,7 @@ const HEDGE_MS = 1_000
  * Cap on the doubling hedge delay. It is below `LIMITS.lostWaiterKeptMs`, so a waiting acquire is repeated before it
  * loses its place in the queue, even if its connection was dropped silently.
  */
-export const HEDGE_MS_MAX = 4_000
+const HEDGE_MS_MAX = 4_000
 /** Maximum number of open attempts. Starting another closes the oldest. */
 export const OPEN_MAX = 3
 /**

@@ -1,12 +1,12 @@
 /** Paginated listing by name, shared by `lease list`, `quota list` and `pool list`. */
 import { LIMITS } from '@leasehold/protocol'
 import { clientFlags, connect } from '../flags/client.js'
-import { EXIT, type Io, type Settings } from '../framework/command.js'
+import type { Io, Settings } from '../framework/command.js'
 import { answerLine, Columns } from '../io/output.js'
 
 export const listFlags = {
-  prefix: { type: 'string', format: 'prefix', value: 'PREFIX', help: 'list only names with this prefix' },
-  limit: { type: 'integer', min: 1, max: LIMITS.pageMax, value: 'N', default: 100, help: 'maximum number of results' },
+  prefix: { type: 'string', format: 'prefix', help: 'list only names with this prefix' },
+  limit: { type: 'integer', min: 1, max: LIMITS.pageMax, default: 100, help: 'maximum number of results' },
   after: { type: 'string', value: 'NAME', help: 'start after this name, to continue from a previous page' },
   all: { type: 'boolean', help: 'fetch all pages, ignoring --limit (with --json: one object per line)' },
   ...clientFlags,
@@ -24,7 +24,7 @@ export async function list<Row>(
   { path, field, head, cells }: Listing<Row>,
   settings: Settings<typeof listFlags>,
   io: Io,
-): Promise<number> {
+): Promise<void> {
   const http = connect(settings, io)
   const columns = new Columns(head, io.color)
   const query = new URLSearchParams({ limit: String(settings.all ? LIMITS.pageMax : settings.limit) })
@@ -37,10 +37,10 @@ export async function list<Row>(
     if (!settings.json) await io.out(columns.lines(rows.map(cells)))
     else if (settings.all) await io.out(rows.map((row) => `${JSON.stringify(row)}\n`).join(''))
     else await io.out(answerLine(answer))
-    if (next === null) return EXIT.done
+    if (next === null) return
     if (!settings.all) {
       if (!settings.json) io.err(`more: --after ${next}, or --all\n`)
-      return EXIT.done
+      return
     }
     query.set('after', next)
   }

@@ -41,7 +41,6 @@ export const backup = command({
       : `${bytes} bytes${path === '-' ? '' : ` in ${path}`}\n`
     if (path === '-') io.err(told)
     else io.out(told)
-    return EXIT.done
   },
 })
 
@@ -170,13 +169,9 @@ export const restore = command({
         )
         io.out(`Fencing tokens resume at ${tokenFloor}. The server can be started.\n`)
       }
-      return EXIT.done
     } catch (error) {
-      if (error instanceof StorageError && error.code === 'BAD_COPY') {
-        throw new CliError(EXIT.refused, `${path}: ${error.message}`)
-      }
-      if (error instanceof StorageError) throw new CliError(EXIT.refused, `${settings.data}: ${error.message}`)
-      throw error
+      if (!(error instanceof StorageError)) throw error
+      throw new CliError(EXIT.refused, `${error.code === 'BAD_COPY' ? path : settings.data}: ${error.message}`)
     }
   },
 })

@@ -5,7 +5,7 @@ import type { Answer, HttpClient, Query } from '../api/http-client.js'
 import { clientFlags, connect } from '../flags/client.js'
 import { CliError, type Command, command, EXIT, type Io } from '../framework/command.js'
 import { readDuration } from '../framework/value-parsers.js'
-import { table } from '../io/output.js'
+import { answerLine, table } from '../io/output.js'
 
 export interface ClusterBody {
   readonly clusterId: string
@@ -59,9 +59,8 @@ export function membersTable({ members }: ClusterBody, color: boolean): string {
   return table(['MEMBER', 'ROLE', 'STATE', 'VOTES', 'URL', 'PEERS', 'APPLIED', 'DIRECTORY', 'FORMAT'], rows, color)
 }
 
-function told({ body, text }: Answer<ClusterBody>, json: boolean, io: Io): number {
-  io.out(json ? `${text.trimEnd()}\n` : membersTable(body, io.color))
-  return EXIT.done
+function told(answer: Answer<ClusterBody>, json: boolean, io: Io): void {
+  io.out(json ? answerLine(answer) : membersTable(answer.body, io.color))
 }
 
 /** Defines a command that requests one change and prints the resulting members. */
@@ -109,13 +108,11 @@ const replace = command({
     at: {
       type: 'string',
       format: 'address',
-      value: 'HOST:PORT',
       help: "peer address of the replacement (default: the member's current address)",
     },
     wait: {
       type: 'string',
       format: 'duration',
-      value: 'DURATION',
       default: '1h',
       help: 'how long to wait for the replacement to catch up',
     },

@@ -2,7 +2,7 @@
  * `leasehold completion`: prints a shell completion script. The script calls `leasehold __complete` for its candidates
  * (framework/completion.ts).
  */
-import { command, EXIT } from '../framework/command.js'
+import { command } from '../framework/command.js'
 
 const BASH = `# leasehold: completion for bash. In ~/.bashrc: source <(leasehold completion bash)
 _leasehold() {
@@ -54,6 +54,5 @@ export const completion = command({
   ],
   async run({ operands: [shell], io }) {
     io.out(shell === 'zsh' ? ZSH : BASH)
-    return EXIT.done
   },
 })

@@ -4,7 +4,7 @@ import { randomUUID } from 'node:crypto'
 import { type Answer, idempotent, type Query } from '../api/http-client.js'
 import { type Listing, list, listFlags } from '../api/pagination.js'
 import { clientFlags, connect, whoami, wishFlags } from '../flags/client.js'
-import { type CliError, type Command, command, EXIT, type Io } from '../framework/command.js'
+import { type CliError, type Command, command, type Io } from '../framework/command.js'
 import { readDuration } from '../framework/value-parsers.js'
 import { answerLine, pairs, seconds } from '../io/output.js'
 
@@ -30,7 +30,6 @@ const NAME = { name: 'NAME', format: 'name' } as const
 const tokenFlag = {
   type: 'string',
   format: 'token',
-  value: 'TOKEN',
   env: 'LEASEHOLD_TOKEN',
   help: 'fencing token of the grant (required)',
 } as const
@@ -63,7 +62,6 @@ const acquire = command({
     'lock-delay': {
       type: 'string',
       format: 'lockDelay',
-      value: 'DURATION',
       default: '0ms',
       help: 'how long the lease stays unavailable after it expires or is revoked',
     },
@@ -133,7 +131,6 @@ const release = command({
     const body = { token: Number(settings.token) }
     const answer = await connect(settings, io).ask(byToken(name, '/release', body))
     io.out(settings.json ? answerLine(answer) : `released ${name}\n`)
-    return EXIT.done
   },
 })
 
@@ -156,7 +153,6 @@ const transfer = command({
     const body = { token: Number(settings.token), to: settings.to }
     const answer = await connect(settings, io).ask(byToken(name, '/transfer', body))
     io.out(settings.json ? answerLine(answer) : `released ${name} and offered it to ${settings.to}\n`)
-    return EXIT.done
   },
 })
 
@@ -169,7 +165,6 @@ const revoke = command({
     const query = idempotent({ method: 'DELETE', path: leasePath(name) }, settings.key)
     const answer = await connect(settings, io).ask<{ token?: number }>(query)
     io.out(settings.json ? answerLine(answer) : `revoked ${name}\n`)
-    return EXIT.done
   },
 })
 
@@ -180,9 +175,7 @@ const get = command({
   flags: clientFlags,
   async run({ settings, operands: [name = ''], io }) {
     const answer = await connect(settings, io).ask<LeaseBody>({ method: 'GET', path: leasePath(name) })
-    if (settings.json) io.out(answerLine(answer))
-    else io.out(pairs(described(answer.body), io.color))
-    return EXIT.done
+    printGrant(answer, settings.json, io)
   },
 })
 
@@ -210,9 +203,8 @@ const LEASES: Listing<LeaseBody> = {
 
 export const leaseCommands: readonly Command[] = [acquire, renew, release, transfer, revoke, get, listed]
 
-function printGrant(answer: Answer<GrantBody>, json: boolean, io: Io): number {
+function printGrant(answer: Answer<GrantBody>, json: boolean, io: Io): void {
   io.out(json ? answerLine(answer) : pairs(described(answer.body), io.color))
-  return EXIT.done
 }
 
 function described(lease: LeaseBody): [string, string][] {

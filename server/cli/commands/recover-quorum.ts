@@ -59,7 +59,6 @@ export const recoverQuorum = command({
         io.out(`${into} is the directory of ${name}, the only member of the new cluster ${identity.clusterId}.\n`)
         io.out(`Fencing tokens resume at ${tokenFloor}. The server can be started.\n`)
       }
-      return EXIT.done
     } catch (error) {
       if (error instanceof StorageError) throw new CliError(EXIT.refused, `${data} into ${into}: ${error.message}`)
       throw error

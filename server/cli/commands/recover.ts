@@ -35,28 +35,24 @@ export const recover = command({
       )
     }
     const { StorageError } = await import('../../storage/index.js')
+    const { recoverDirectory } = await import('../../member/recover-directory.js')
+    const { Machine } = await import('../../machine/index.js')
     try {
-      print(await recovery(settings.data, settings.name, foundingAddress(settings)), settings.json, io)
-      return EXIT.done
+      const recovery = await recoverDirectory(settings.data, {
+        memberId: settings.name,
+        directoryId: newId(),
+        wallMs: Date.now(),
+        machine: () => new Machine(),
+        standalone: STANDALONE,
+        peerAddress: foundingAddress(settings),
+      })
+      print(recovery, settings.json, io)
     } catch (error) {
       if (error instanceof StorageError) throw new CliError(EXIT.refused, `${settings.data}: ${error.message}`)
       throw error
     }
   },
 })
-
-async function recovery(path: string, memberId: string, peerAddress: string): Promise<Recovery> {
-  const { recoverDirectory } = await import('../../member/recover-directory.js')
-  const { Machine } = await import('../../machine/index.js')
-  return recoverDirectory(path, {
-    memberId,
-    directoryId: newId(),
-    wallMs: Date.now(),
-    machine: () => new Machine(),
-    standalone: STANDALONE,
-    peerAddress,
-  })
-}
 
 function print({ report, damagedPath }: Recovery, json: boolean, io: Io): void {
   if (json) {

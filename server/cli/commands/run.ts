@@ -17,7 +17,6 @@ export const run = command({
     'at-least': {
       type: 'string',
       format: 'ttl',
-      value: 'DURATION',
       help: 'keep the lease for at least this long, even if the command exits sooner',
     },
     'skip-held': { type: 'boolean', help: 'if the lease is already held, exit 0 silently without running the command' },

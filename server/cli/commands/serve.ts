@@ -1,14 +1,14 @@
 /** `leasehold serve`: runs one member until it receives a stop signal. */
 import closeWithGrace from 'close-with-grace'
 import type { ServerTelemetry } from '../../http/index.js'
-import { type Address, parseAddress } from '../../member/address.js'
-import { type Peering, PeeringError, peeringFaults, peeringOf } from '../../member/peering.js'
+import { parseAddress } from '../../member/address.js'
+import { PeeringError, peeringFaults, peeringOf } from '../../member/peering.js'
 import type { RunningServer } from '../../member/server.js'
 import type { Telemetry } from '../../ports/index.js'
-import { type AccessWish, accessFaults, accessFlags, accessOf } from '../flags/access.js'
-import { lifecycleFlags, memberFlags, peerListenFlag } from '../flags/member.js'
-import { tlsFaults, tlsFlags, tlsOf } from '../flags/tls.js'
-import { CliError, command, EXIT, type Io } from '../framework/command.js'
+import { accessFaults, accessFlags, accessOf } from '../flags/access.js'
+import { lifecycleFlags, logLevelFlag, memberFlags, peerListenFlag } from '../flags/member.js'
+import { fileFlag, tlsFaults, tlsFlags, tlsOf } from '../flags/tls.js'
+import { CliError, command, EXIT, type Io, type Settings } from '../framework/command.js'
 import { readDuration } from '../framework/value-parsers.js'
 import { putHousekeepingLast } from '../process/compaction-priority.js'
 import { governHeap } from '../process/heap-growth.js'
@@ -25,115 +25,106 @@ const STOP_SIGNALS = ['SIGINT', 'SIGTERM'] as const
  */
 const CRASH_SIGNALS = ['SIGABRT', 'SIGBUS', 'SIGFPE', 'SIGILL', 'SIGSEGV', 'SIGTRAP'] as const
 
+const flags = {
+  ...memberFlags({
+    name: "this member's name; a data directory is tied to the name that created it",
+    data: 'data directory; created if absent',
+  }),
+  listen: {
+    type: 'string',
+    format: 'address',
+    env: 'LEASEHOLD_LISTEN',
+    default: '127.0.0.1:7420',
+    help: 'address to listen on for clients; port 0 picks a free port',
+  },
+  advertise: {
+    type: 'string',
+    format: 'url',
+    value: 'URL',
+    env: 'LEASEHOLD_ADVERTISE',
+    help: 'URL at which clients reach this member (default: the --listen address, with http:// or https://)',
+  },
+  'peer-listen': peerListenFlag,
+  cluster: {
+    type: 'string',
+    format: 'cluster',
+    value: 'NAME=HOST:PORT,...',
+    env: 'LEASEHOLD_CLUSTER',
+    help: 'names and peer addresses of all members; a new cluster bootstraps once all of them are reachable',
+  },
+  ...lifecycleFlags,
+  insecure: {
+    type: 'boolean',
+    env: 'LEASEHOLD_INSECURE',
+    help: 'allow non-loopback addresses without TLS, and serve any client while authentication is disabled',
+  },
+  ...tlsFlags,
+  ...accessFlags,
+  'audit-age': {
+    type: 'string',
+    format: 'duration',
+    env: 'LEASEHOLD_AUDIT_AGE',
+    help: 'how long to retain the history (default: 168h)',
+  },
+  'audit-bytes': {
+    type: 'integer',
+    min: 1_048_576,
+    value: 'BYTES',
+    env: 'LEASEHOLD_AUDIT_BYTES',
+    help: 'maximum size of the history (default: 1 GiB)',
+  },
+  'disk-low-bytes': {
+    type: 'integer',
+    min: 0,
+    value: 'BYTES',
+    env: 'LEASEHOLD_DISK_LOW_BYTES',
+    help: 'reject writes that consume space when free disk space is below this (default: 128 MiB)',
+  },
+  'state-bytes': {
+    type: 'integer',
+    min: 1_048_576,
+    max: 3_221_225_472,
+    value: 'BYTES',
+    env: 'LEASEHOLD_STATE_BYTES',
+    help: 'memory budget for leases and other state; above it, writes that add state are rejected (default: about a third of the heap)',
+  },
+  'quota-keys': {
+    type: 'integer',
+    min: 1_000,
+    value: 'KEYS',
+    env: 'LEASEHOLD_QUOTA_KEYS',
+    help: 'maximum number of keys that per-key quotas track at once, at about 40 bytes each (default: 1,000,000)',
+  },
+  'log-level': { ...logLevelFlag, env: 'LEASEHOLD_LOG_LEVEL', help: 'minimum level to log' },
+  'log-format': {
+    type: 'string',
+    choices: ['json', 'text', 'auto'],
+    value: 'FORMAT',
+    env: 'LEASEHOLD_LOG_FORMAT',
+    default: 'auto',
+    help: 'log format; auto is text on a terminal and JSON lines otherwise',
+  },
+  config: fileFlag(
+    'LEASEHOLD_CONFIG',
+    'JSON file of settings, keyed by flag name; flags and environment variables override it',
+  ),
+} as const
+
+type ServeSettings = Settings<typeof flags>
+
 export const serve = command({
   name: 'serve',
   summary: 'run a server',
   operands: [],
   configurable: true,
   longRunning: true,
-  flags: {
-    ...memberFlags({
-      name: "this member's name; a data directory is tied to the name that created it",
-      data: 'data directory; created if absent',
-    }),
-    listen: {
-      type: 'string',
-      format: 'address',
-      value: 'HOST:PORT',
-      env: 'LEASEHOLD_LISTEN',
-      default: '127.0.0.1:7420',
-      help: 'address to listen on for clients; port 0 picks a free port',
-    },
-    advertise: {
-      type: 'string',
-      format: 'url',
-      value: 'URL',
-      env: 'LEASEHOLD_ADVERTISE',
-      help: 'URL at which clients reach this member (default: the --listen address, with http:// or https://)',
-    },
-    'peer-listen': peerListenFlag,
-    cluster: {
-      type: 'string',
-      format: 'cluster',
-      value: 'NAME=HOST:PORT,...',
-      env: 'LEASEHOLD_CLUSTER',
-      help: 'names and peer addresses of all members; a new cluster bootstraps once all of them are reachable',
-    },
-    ...lifecycleFlags,
-    insecure: {
-      type: 'boolean',
-      env: 'LEASEHOLD_INSECURE',
-      help: 'allow non-loopback addresses without TLS, and serve any client while authentication is disabled',
-    },
-    ...tlsFlags,
-    ...accessFlags,
-    'audit-age': {
-      type: 'string',
-      format: 'duration',
-      value: 'DURATION',
-      env: 'LEASEHOLD_AUDIT_AGE',
-      help: 'how long to retain the history (default: 168h)',
-    },
-    'audit-bytes': {
-      type: 'integer',
-      min: 1_048_576,
-      value: 'BYTES',
-      env: 'LEASEHOLD_AUDIT_BYTES',
-      help: 'maximum size of the history (default: 1 GiB)',
-    },
-    'disk-low-bytes': {
-      type: 'integer',
-      min: 0,
-      value: 'BYTES',
-      env: 'LEASEHOLD_DISK_LOW_BYTES',
-      help: 'reject writes that consume space when free disk space is below this (default: 128 MiB)',
-    },
-    'state-bytes': {
-      type: 'integer',
-      min: 1_048_576,
-      max: 3_221_225_472,
-      value: 'BYTES',
-      env: 'LEASEHOLD_STATE_BYTES',
-      help: 'memory budget for leases and other state; above it, writes that add state are rejected (default: about a third of the heap)',
-    },
-    'quota-keys': {
-      type: 'integer',
-      min: 1_000,
-      value: 'KEYS',
-      env: 'LEASEHOLD_QUOTA_KEYS',
-      help: 'maximum number of keys that per-key quotas track at once, at about 40 bytes each (default: 1,000,000)',
-    },
-    'log-level': {
-      type: 'string',
-      choices: ['debug', 'info', 'warn', 'error', 'silent'],
-      value: 'LEVEL',
-      env: 'LEASEHOLD_LOG_LEVEL',
-      default: 'info',
-      help: 'minimum level to log',
-    },
-    'log-format': {
-      type: 'string',
-      choices: ['json', 'text', 'auto'],
-      value: 'FORMAT',
-      env: 'LEASEHOLD_LOG_FORMAT',
-      default: 'auto',
-      help: 'log format; auto is text on a terminal and JSON lines otherwise',
-    },
-    config: {
-      type: 'string',
-      format: 'path',
-      value: 'FILE',
-      env: 'LEASEHOLD_CONFIG',
-      help: 'JSON file of settings, keyed by flag name; flags and environment variables override it',
-    },
-  },
+  flags,
   faults: (settings) => [...tlsFaults(settings), ...accessFaults(settings), ...peeringFaults(settings)],
   notes: [
     'On SIGTERM or SIGINT, stops accepting requests, finishes and persists those in flight, and exits 0 within 5 s.',
     'Exits 1 if it cannot start, and 70 after a fatal error such as a failed disk write.',
   ],
   async run({ settings, io }) {
-    const address = parseAddress(settings.listen)
     process.stdout.on('error', () => undefined)
     // `dev` starts members with an IPC channel. Stop when it closes, so that the member does not outlive `dev`.
     process.once('disconnect', () => process.kill(process.pid, 'SIGTERM'))
@@ -146,7 +137,7 @@ export const serve = command({
     const leave = () => process.exit(EXIT.done)
     for (const signal of STOP_SIGNALS) process.on(signal, leave)
     await putHousekeepingLast()
-    const server = await start(settings, address, peeringOf(settings), tlsOf(settings), telemetry, die)
+    const server = await start(settings, telemetry, die)
     stopOnSignal(server, telemetry)
     for (const signal of STOP_SIGNALS) process.off(signal, leave)
     // Only now: while the state is loading, nearly the whole heap is live and collections would free nothing.
@@ -158,7 +149,7 @@ export const serve = command({
 })
 
 /** Imports lazily, as `start` does, because no other command needs these libraries. */
-async function telemetryOf(settings: Record<'name' | 'log-level' | 'log-format', string>, io: Io) {
+async function telemetryOf(settings: ServeSettings, io: Io) {
   const { ServerTelemetry } = await import('../../http/observability/telemetry.js')
   const { createLogger } = await import('../process/logger.js')
   const format = settings['log-format'] === 'auto' ? (process.stdout.isTTY ? 'text' : 'json') : settings['log-format']
@@ -166,56 +157,35 @@ async function telemetryOf(settings: Record<'name' | 'log-level' | 'log-format',
   return new ServerTelemetry(createLogger({ level, format, memberId: settings.name, write: io.out }))
 }
 
-interface Wish extends AccessWish {
-  readonly insecure: boolean
-  readonly bootstrap: string
-  readonly 'auto-replace': boolean
-  readonly name: string
-  readonly data: string
-  readonly advertise: string | undefined
-  readonly 'audit-age': string | undefined
-  readonly 'audit-bytes': number | undefined
-  readonly 'disk-low-bytes': number | undefined
-  readonly 'state-bytes': number | undefined
-  readonly 'quota-keys': number | undefined
-}
-
-async function start(
-  wish: Wish,
-  address: Address,
-  peering: Peering,
-  tls: ReturnType<typeof tlsOf>,
-  telemetry: ServerTelemetry,
-  fatal: (error: unknown) => never,
-) {
+async function start(settings: ServeSettings, telemetry: ServerTelemetry, fatal: (error: unknown) => never) {
   const { startServer, ListenError } = await import('../../member/server.js')
   const { StorageError } = await import('../../storage/index.js')
   const { TlsFault } = await import('../../tls/index.js')
   try {
     return await startServer({
-      memberId: wish.name,
-      dataPath: wish.data,
-      address,
-      peering,
-      ...tls,
-      ...accessOf(wish),
-      insecure: wish.insecure,
-      mayBootstrap: wish.bootstrap !== 'never',
-      autoReplace: wish['auto-replace'],
+      memberId: settings.name,
+      dataPath: settings.data,
+      address: parseAddress(settings.listen),
+      peering: peeringOf(settings),
+      ...tlsOf(settings),
+      ...accessOf(settings),
+      insecure: settings.insecure,
+      mayBootstrap: settings.bootstrap !== 'never',
+      autoReplace: settings['auto-replace'],
       version: version(),
       telemetry,
       fatal,
-      ...(wish.advertise !== undefined && { advertise: wish.advertise }),
-      ...(wish['audit-age'] !== undefined && { auditAgeMs: readDuration(wish['audit-age']) }),
-      ...(wish['audit-bytes'] !== undefined && { auditBytes: wish['audit-bytes'] }),
-      ...(wish['disk-low-bytes'] !== undefined && { diskLowBytes: wish['disk-low-bytes'] }),
-      ...(wish['state-bytes'] !== undefined && { stateBytesMax: wish['state-bytes'] }),
-      ...(wish['quota-keys'] !== undefined && { quotaKeysMax: wish['quota-keys'] }),
+      ...(settings.advertise !== undefined && { advertise: settings.advertise }),
+      ...(settings['audit-age'] !== undefined && { auditAgeMs: readDuration(settings['audit-age']) }),
+      ...(settings['audit-bytes'] !== undefined && { auditBytes: settings['audit-bytes'] }),
+      ...(settings['disk-low-bytes'] !== undefined && { diskLowBytes: settings['disk-low-bytes'] }),
+      ...(settings['state-bytes'] !== undefined && { stateBytesMax: settings['state-bytes'] }),
+      ...(settings['quota-keys'] !== undefined && { quotaKeysMax: settings['quota-keys'] }),
     })
   } catch (error) {
-    if (error instanceof PeeringError) throw new CliError(EXIT.refused, about(wish.data, error.message))
+    if (error instanceof PeeringError) throw new CliError(EXIT.refused, about(settings.data, error.message))
     if (error instanceof ListenError || error instanceof TlsFault) throw new CliError(EXIT.refused, error.message)
-    if (error instanceof StorageError) throw new CliError(EXIT.refused, about(wish.data, error.message))
+    if (error instanceof StorageError) throw new CliError(EXIT.refused, about(settings.data, error.message))
     throw error
   }
 }

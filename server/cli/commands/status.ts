@@ -2,7 +2,7 @@
 
 import { clientFlags, connect } from '../flags/client.js'
 import { command, EXIT } from '../framework/command.js'
-import { pairs, seconds } from '../io/output.js'
+import { answerLine, pairs, seconds } from '../io/output.js'
 import { type ClusterBody, membersTable } from './cluster.js'
 
 export const status = command({
@@ -14,26 +14,19 @@ export const status = command({
   async run({ settings, io }) {
     const http = connect(settings, io)
     const ready = await http.ask({ method: 'GET', path: '/readyz', expect: [503] })
-    const { body, text } = await http.ask<ClusterBody>({ method: 'GET', path: '/v1/cluster' })
-    if (settings.json) io.out(`${text.trimEnd()}\n`)
-    else {
-      io.out(
-        pairs(
-          [
-            ['ready', ready.status === 200 ? 'yes' : 'no'],
-            ['cluster', body.clusterId],
-            ['leader', body.leader ?? 'none'],
-            ['term', String(body.term)],
-            ['commit index', String(body.commitIndex)],
-            ['cluster time', seconds(body.clusterMs)],
-            ['version', body.version],
-            ['format', String(body.format)],
-          ],
-          io.color,
-        ),
-      )
-      io.out(`\n${membersTable(body, io.color)}`)
-    }
+    const answer = await http.ask<ClusterBody>({ method: 'GET', path: '/v1/cluster' })
+    const { body } = answer
+    const summary = [
+      ['ready', ready.status === 200 ? 'yes' : 'no'],
+      ['cluster', body.clusterId],
+      ['leader', body.leader ?? 'none'],
+      ['term', String(body.term)],
+      ['commit index', String(body.commitIndex)],
+      ['cluster time', seconds(body.clusterMs)],
+      ['version', body.version],
+      ['format', String(body.format)],
+    ] as const
+    io.out(settings.json ? answerLine(answer) : `${pairs(summary, io.color)}\n${membersTable(body, io.color)}`)
     return ready.status === 200 ? EXIT.done : EXIT.unavailable
   },
 })

@@ -18,14 +18,9 @@ export const watch = command({
   summary: 'stream changes to leases, quotas and pools',
   operands: [{ name: 'NAME', format: 'name', optional: true }],
   flags: {
-    prefix: {
-      type: 'string',
-      format: 'prefix',
-      value: 'PREFIX',
-      help: 'without NAME: show only names with this prefix',
-    },
+    prefix: { type: 'string', format: 'prefix', help: 'without NAME: show only names with this prefix' },
     after: { type: 'string', value: 'CURSOR', help: 'start after this cursor (default: with the next change)' },
-    count: { type: 'integer', min: 1, value: 'N', help: 'exit after N changes' },
+    count: { type: 'integer', min: 1, help: 'exit after N changes' },
     ...clientFlags,
   },
   notes: ['Without NAME, covers all names.', 'With --json, each line is one change: {"cursor":...,"event":{...}}.'],
@@ -45,9 +40,8 @@ export const watch = command({
       if (name !== '' && event.name !== name) continue
       io.out(settings.json ? `${JSON.stringify({ cursor, event })}\n` : eventLine(event))
       seen += 1
-      if (seen === settings.count) return EXIT.done
+      if (seen === settings.count) return
     }
-    return EXIT.done
   },
 })
 

@@ -24,7 +24,7 @@ export const accessFlags = {
   ),
 } as const
 
-export type AccessWish = { readonly [Name in keyof typeof accessFlags]: string | undefined }
+type AccessWish = { readonly [Name in keyof typeof accessFlags]: string | undefined }
 
 const JWT = ['jwt-keys', 'jwt-issuer', 'jwt-audience'] as const
 

@@ -3,8 +3,9 @@ import { hostname, userInfo } from 'node:os'
 import { LIMITS } from '@leasehold/protocol'
 import { followCredential } from '../api/credential.js'
 import { HttpClient } from '../api/http-client.js'
-import type { Io } from '../framework/command.js'
+import type { Io, Settings } from '../framework/command.js'
 import { readDuration, readUrls } from '../framework/value-parsers.js'
+import { fileFlag } from './tls.js'
 
 export const DEFAULT_URL = 'http://127.0.0.1:7420'
 
@@ -24,38 +25,16 @@ export const clientFlags = {
     env: 'LEASEHOLD_CLIENT',
     help: 'client name recorded in the history while authentication is disabled (default: user@host)',
   },
-  'credential-file': {
-    type: 'string',
-    format: 'path',
-    value: 'FILE',
-    env: 'LEASEHOLD_CREDENTIAL_FILE',
-    help: 'file with the API key or JWT to authenticate with (default: the value of LEASEHOLD_CREDENTIAL)',
-  },
-  ca: {
-    type: 'string',
-    format: 'path',
-    value: 'FILE',
-    env: 'LEASEHOLD_CA',
-    help: "CA certificates that verify an https:// server (default: Node's built-in CAs)",
-  },
-  cert: {
-    type: 'string',
-    format: 'path',
-    value: 'FILE',
-    env: 'LEASEHOLD_CERT',
-    help: 'client certificate, for a server that requests one',
-  },
-  'cert-key': {
-    type: 'string',
-    format: 'path',
-    value: 'FILE',
-    env: 'LEASEHOLD_CERT_KEY',
-    help: 'private key for --cert',
-  },
+  'credential-file': fileFlag(
+    'LEASEHOLD_CREDENTIAL_FILE',
+    'file with the API key or JWT to authenticate with (default: the value of LEASEHOLD_CREDENTIAL)',
+  ),
+  ca: fileFlag('LEASEHOLD_CA', "CA certificates that verify an https:// server (default: Node's built-in CAs)"),
+  cert: fileFlag('LEASEHOLD_CERT', 'client certificate, for a server that requests one'),
+  'cert-key': fileFlag('LEASEHOLD_CERT_KEY', 'private key for --cert'),
   timeout: {
     type: 'string',
     format: 'duration',
-    value: 'DURATION',
     default: '10s',
     help: 'how long to wait for a response, in addition to any --wait',
   },
@@ -67,17 +46,10 @@ export const wishFlags = {
   ttl: {
     type: 'string',
     format: 'ttl',
-    value: 'DURATION',
     default: '10s',
     help: 'time to live; the lease expires unless renewed within this time',
   },
-  wait: {
-    type: 'string',
-    format: 'wait',
-    value: 'DURATION',
-    default: '0ms',
-    help: 'how long to wait in the queue if the lease is held',
-  },
+  wait: { type: 'string', format: 'wait', default: '0ms', help: 'how long to wait in the queue if the lease is held' },
   holder: {
     type: 'string',
     format: 'name',
@@ -89,23 +61,12 @@ export const wishFlags = {
     type: 'integer',
     min: -1_000,
     max: 1_000,
-    value: 'N',
     default: 0,
     help: 'queue priority; higher values are served first',
   },
 } as const
 
-interface Connection {
-  readonly url: string
-  readonly 'credential-file': string | undefined
-  readonly ca: string | undefined
-  readonly cert: string | undefined
-  readonly 'cert-key': string | undefined
-  readonly client: string | undefined
-  readonly timeout: string
-}
-
-export function connect(settings: Connection, io: Io): HttpClient {
+export function connect(settings: Settings<typeof clientFlags>, io: Io): HttpClient {
   return new HttpClient({
     urls: readUrls(settings.url),
     clientName: settings.client ?? whoami(),

@@ -6,7 +6,6 @@ export const conditionFlag = (group: 'quota' | 'pool') =>
     'if-version': {
       type: 'integer',
       min: 0,
-      value: 'N',
       help: `apply only if the ${group} still has this version (see "${group} get"); 0 means that it must not exist`,
     },
   }) as const

@@ -7,30 +7,22 @@ import type { Flags } from '../framework/command.js'
 /** `--name` and `--data`, with the given help texts. */
 export function memberFlags({ name, data }: Readonly<Record<'name' | 'data', string>>) {
   return {
-    name: {
-      type: 'string',
-      format: 'memberId',
-      value: 'NAME',
-      env: 'LEASEHOLD_NAME',
-      default: 'n1',
-      help: name,
-    },
-    data: {
-      type: 'string',
-      format: 'path',
-      value: 'DIRECTORY',
-      env: 'LEASEHOLD_DATA',
-      default: './data',
-      help: data,
-    },
+    name: { type: 'string', format: 'memberId', value: 'NAME', env: 'LEASEHOLD_NAME', default: 'n1', help: name },
+    data: { type: 'string', format: 'path', value: 'DIRECTORY', env: 'LEASEHOLD_DATA', default: './data', help: data },
   } as const satisfies Flags
 }
 
-const PEER_LISTEN = { type: 'string', format: 'address', value: 'HOST:PORT' } as const
+export const logLevelFlag = {
+  type: 'string',
+  choices: ['debug', 'info', 'warn', 'error', 'silent'],
+  value: 'LEVEL',
+  default: 'info',
+} as const
 
 /** `--peer-listen` of `serve`. */
 export const peerListenFlag = {
-  ...PEER_LISTEN,
+  type: 'string',
+  format: 'address',
   env: 'LEASEHOLD_PEER_LISTEN',
   help: "address to listen on for other members (default: this member's address in --cluster, or none without --cluster)",
 } as const
@@ -58,7 +50,8 @@ export const lifecycleFlags = {
  */
 export const foundingFlag = {
   'peer-listen': {
-    ...PEER_LISTEN,
+    type: 'string',
+    format: 'address',
     default: ALONE.advertised,
     help: 'peer address at which members added later will reach this one',
   },

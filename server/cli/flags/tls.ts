@@ -1,8 +1,7 @@
 /** The TLS flags of `serve`, for the client port and the peer port. */
 import type { TlsPaths } from '../../tls/index.js'
 
-export const fileFlag = (env: string, help: string) =>
-  ({ type: 'string', format: 'path', value: 'FILE', env, help }) as const
+export const fileFlag = (env: string, help: string) => ({ type: 'string', format: 'path', env, help }) as const
 
 export const tlsFlags = {
   'tls-cert': fileFlag('LEASEHOLD_TLS_CERT', 'server certificate (PEM); enables TLS for clients'),
@@ -19,7 +18,7 @@ export const tlsFlags = {
   'peer-tls-ca': fileFlag('LEASEHOLD_PEER_TLS_CA', 'CA certificates that verify all members'),
 } as const
 
-export type TlsWish = { readonly [Name in keyof typeof tlsFlags]: string | undefined }
+type TlsWish = { readonly [Name in keyof typeof tlsFlags]: string | undefined }
 
 /** The settings must have passed `validateTlsSettings`. */
 export function tlsOf(wish: TlsWish): { readonly tls?: TlsPaths; readonly peerTls?: TlsPaths } {

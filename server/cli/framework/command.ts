@@ -2,6 +2,7 @@
  * Types that define a CLI command: its flags and operands as data, from which parsing, validation, help and completion
  * are derived, and a function that runs it. Commands print only through `Io`, and only `serve` calls `process.exit`.
  */
+import type { Env } from './environment.js'
 import type { FormatName } from './value-parsers.js'
 
 /** Exit codes. Only `serve` uses `fatal`. `run` passes on its child's exit code, and adds 75 to 77. */
@@ -16,7 +17,7 @@ export interface Flag {
   readonly choices?: readonly string[]
   readonly min?: number
   readonly max?: number
-  /** The placeholder for the value in the help. */
+  /** The placeholder for the value in the help, if the default of `placeholder` does not fit. */
   readonly value?: string
   /** The environment variable to read if the flag is absent. */
   readonly env?: string
@@ -24,6 +25,24 @@ export interface Flag {
   readonly help: string
 }
 export type Flags = Readonly<Record<string, Flag>>
+
+const PLACEHOLDERS: Partial<Record<FormatName, string>> = {
+  path: 'FILE',
+  duration: 'DURATION',
+  ttl: 'DURATION',
+  wait: 'DURATION',
+  lockDelay: 'DURATION',
+  moment: 'TIME',
+  address: 'HOST:PORT',
+  workers: 'WORKER,...',
+}
+
+/** The name of a flag's value in help and errors, such as `FILE` in `--config FILE`. */
+export function placeholder({ type, format, value }: Flag): string {
+  if (value !== undefined) return value
+  if (format !== undefined) return PLACEHOLDERS[format] ?? format.toUpperCase()
+  return type === 'integer' ? 'N' : 'VALUE'
+}
 
 export interface Operand {
   readonly name: string
@@ -52,7 +71,7 @@ export interface Io {
   /** Returns a promise under backpressure. A caller with much more to write should await it. */
   out(text: string | Uint8Array): void | Promise<void>
   err(text: string): void
-  readonly env: Readonly<Record<string, string | undefined>>
+  readonly env: Env
   /** Whether `out` is a terminal that shows colors. */
   readonly color: boolean
   /** Aborted on SIGINT and SIGTERM. */
@@ -95,14 +114,15 @@ interface Description {
 
 /** A command with its flag types erased, as the dispatcher and the help see it. */
 export interface Command extends Description {
-  run(call: Call<Readonly<Record<string, Setting>>>): Promise<number>
+  /** Resolves to the exit code, or to nothing for success. */
+  run(call: Call<Readonly<Record<string, Setting>>>): Promise<number> | Promise<void>
 }
 
 interface Definition<F extends Flags> extends Omit<Description, 'faults'> {
   readonly flags: F
   readonly faults?: (settings: Settings<F>) => readonly string[]
   readonly needs?: readonly (keyof F & string)[]
-  run(call: Call<Settings<F>>): Promise<number>
+  run(call: Call<Settings<F>>): Promise<number> | Promise<void>
 }
 
 /** Defines a command whose settings are typed by its flags. settings.ts validates against the same flags. */

@@ -14,7 +14,7 @@ const ANSWER_MS = 1_000
 const NAMES_MAX = 200
 
 /** A word and its description, or one of the directives `:files` and `:programs`. */
-export type Candidate = readonly [word: string, about: string]
+type Candidate = readonly [word: string, about: string]
 /** Directives that leave the completion to the shell. */
 const FILES: readonly Candidate[] = [[':files', '']]
 const PROGRAMS: readonly Candidate[] = [[':programs', '']]
@@ -24,16 +24,14 @@ export async function tellCandidates(words: readonly string[], io: Io): Promise<
   for (const [word, about] of await candidates(words, io)) io.out(`${word}\t${about}\n`)
 }
 
-export async function candidates(words: readonly string[], io: Io): Promise<readonly Candidate[]> {
+async function candidates(words: readonly string[], io: Io): Promise<readonly Candidate[]> {
   const typed = words.at(-1) ?? ''
   const before = words.slice(0, -1)
-  const [head, value] = /^--[^=]+=/.test(typed) ? [typed.slice(0, typed.indexOf('=') + 1), true] : ['', false]
-  const all = value
-    ? (await ofValue(flagOf(before, head.slice(0, -1)), before, io)).map(
-        ([word, about]) => [head + word, about] as const,
-      )
-    : await ofPlace(before, typed, io)
-  return all.filter(([word]) => word.startsWith(':') || word.startsWith(typed))
+  const [head = '', flag] = /^(--[^=]+)=/.exec(typed) ?? []
+  const all = await (flag === undefined ? ofPlace(before, typed, io) : ofValue(flagOf(before, flag), before, io))
+  return all
+    .map(([word, about]): Candidate => [head + word, about])
+    .filter(([word]) => word.startsWith(':') || word.startsWith(typed))
 }
 
 async function ofPlace(before: readonly string[], typed: string, io: Io): Promise<readonly Candidate[]> {

@@ -1,5 +1,5 @@
 /** Reads the `--config` file: one JSON object. Rejects anything that another parser might read differently. */
-import { parseJson } from '../../http/request/strict-json.js'
+import { scanJson } from '@leasehold/protocol'
 import { readTextFile } from '../io/text-file.js'
 
 /** Nesting limit. Settings are flat, so any small value works. */
@@ -16,12 +16,8 @@ export function readConfigFile(path: string): Readonly<Record<string, unknown>> 
     throw new Error(`${placed((error as Error).message, text)}. JSON allows no comments and no trailing commas`)
   }
   if (typeof parsed !== 'object' || parsed === null || Array.isArray(parsed)) throw new Error('expects one JSON object')
-  try {
-    // JSON.parse silently keeps the last of two duplicate keys.
-    parseJson(Buffer.from(text), DEPTH_MAX)
-  } catch (error) {
-    throw new Error((error as Error).message.replace(/^body: /, ''))
-  }
+  // JSON.parse silently keeps the last of two duplicate keys.
+  scanJson(text, DEPTH_MAX)
   return parsed as Record<string, unknown>
 }
 

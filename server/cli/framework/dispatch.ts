@@ -43,7 +43,7 @@ async function run(command: Command, argv: readonly string[], io: Io): Promise<n
     const { settings, operands, rest, warnings } = settle(command, argv, io.env, VARIABLES)
     for (const warning of warnings) io.err(`leasehold: ${warning}\n`)
     json = settings.json === true
-    return await command.run({ settings, operands, rest, io })
+    return (await command.run({ settings, operands, rest, io })) ?? EXIT.done
   } catch (error) {
     if (error instanceof UsageError) {
       for (const problem of error.problems) io.err(`leasehold: ${printable(problem)}\n`)

@@ -6,7 +6,7 @@ import { nearest } from './suggest.js'
 
 export type Env = Readonly<Record<string, string | undefined>>
 
-export const PREFIX = 'LEASEHOLD_'
+const PREFIX = 'LEASEHOLD_'
 
 /** Variables that are known even if no flag reads them: those that `leasehold run` sets, and the credential. */
 const TOLD = [

@@ -1,5 +1,5 @@
 /** Renders help from the command definitions, so that it always matches what is parsed. */
-import type { Command, Flag, Operand } from './command.js'
+import { type Command, type Flag, type Operand, placeholder } from './command.js'
 
 /** Lists the given commands: all of them, or those of `group`. */
 export function overview(commands: readonly Command[], group = ''): string {
@@ -18,7 +18,7 @@ export function overview(commands: readonly Command[], group = ''): string {
 
 export function helpOf(command: Command): string {
   const flags = Object.entries(command.flags)
-  const heads = flags.map(([key, flag]) => (flag.type === 'boolean' ? `--${key}` : `--${key} ${flag.value ?? 'VALUE'}`))
+  const heads = flags.map(([key, flag]) => (flag.type === 'boolean' ? `--${key}` : `--${key} ${placeholder(flag)}`))
   const width = Math.max(0, ...heads.map((head) => head.length))
   const lines = flags.map(([, flag], at) => `  ${heads[at]?.padEnd(width)}  ${describe(flag)}`)
   return [

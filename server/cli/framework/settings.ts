@@ -3,7 +3,7 @@
  * validated in full, including overridden values, and all problems are reported at once.
  */
 import { parseArgs } from 'node:util'
-import { type Command, type Flag, type Flags, type Setting, UsageError } from './command.js'
+import { type Command, type Flag, type Flags, placeholder, type Setting, UsageError } from './command.js'
 import { readConfigFile } from './config-file.js'
 import { type Env, unknownVariables } from './environment.js'
 import { FLAGS_ELSEWHERE } from './foreign-aliases.js'
@@ -98,7 +98,7 @@ function readLine(command: Command, argv: readonly string[], problems: string[],
       } else if (flag.type === 'boolean') {
         setOnce(token.name, token.value === undefined ? true : readSwitch(token.value))
       } else if (token.value === undefined || (!token.inlineValue && looksLikeFlag(token.value))) {
-        problems.push(`--${token.name}: needs a value (${flag.value ?? 'VALUE'})`)
+        problems.push(`--${token.name}: needs a value (${placeholder(flag)})`)
       } else if (flag.many) values[token.name] = [...((values[token.name] as string[]) ?? []), token.value]
       else setOnce(token.name, token.value)
     }

@@ -1,35 +1,15 @@
 /** History events as the HTTP API returns them: conversion to the hashed form, and text formatting. */
-import {
-  type AuditCause,
-  type AuditType,
-  auditSeq,
-  type ChainedEvent,
-  clusterMs,
-  fencingToken,
-  type LossReason,
-  term,
-  wallMs,
-} from '@leasehold/protocol'
+import { type AuditType, auditSeq, type ChainedEvent, clusterMs, fencingToken, term, wallMs } from '@leasehold/protocol'
 import { keyText, printable } from './output.js'
 
 /** An element of `events` in a history page, and the data of a watch message. */
-export interface EventBody {
+export interface EventBody extends Omit<ChainedEvent, 'seq' | 'token' | 'wallMs' | 'clusterMs' | 'term'> {
   readonly seq: number
-  readonly type: AuditType
-  readonly name: string
-  readonly holder: string
   readonly token: number
-  readonly reason: LossReason | null
-  readonly cause: AuditCause
-  readonly principal: string
+  /** `wallMs` in ISO 8601. */
   readonly at: string
   readonly clusterMs: number
-  readonly member: string
   readonly term: number
-  readonly renewals: number
-  readonly vacant: boolean
-  readonly previousHash: string
-  readonly hash: string
 }
 
 export interface HistoryBody {

@@ -3,6 +3,7 @@
  * (`9>lock`, `<(command)`, a service manager's sockets) and an ignored SIGHUP (nohup).
  */
 import { fstatSync, readdirSync, readFileSync, readlinkSync } from 'node:fs'
+import type { Env } from '../framework/environment.js'
 import { treats } from './processes.js'
 
 /**
@@ -47,7 +48,7 @@ function statOf(fd: number) {
  * Whether this process was started by nohup. Node resets all signal dispositions before user code runs, so this looks
  * for traces instead: `$_` names nohup, the parent also ignores SIGHUP, or stdin is a write-only /dev/null.
  */
-export function startedByNohup(env: Readonly<Record<string, string | undefined>>): boolean {
+export function startedByNohup(env: Env): boolean {
   return /(^|\/)nohup$/.test(env._ ?? '') || treats(process.ppid, 'SIGHUP', 'ignores') || deafInput()
 }
 

@@ -6,11 +6,10 @@ import { type ChildProcess, spawn } from 'node:child_process'
 import { accessSync, constants, statSync } from 'node:fs'
 import { constants as os } from 'node:os'
 import { join } from 'node:path'
-
-type Env = Readonly<Record<string, string | undefined>>
+import type { Env } from '../framework/environment.js'
 
 /** The exit codes that shells use for a command that cannot be started. */
-export const UNSTARTED = { notFound: 127, notExecutable: 126 } as const
+const UNSTARTED = { notFound: 127, notExecutable: 126 } as const
 
 export class StartError extends Error {
   readonly exitCode: number

@@ -98,7 +98,7 @@ t.test('all problems are reported at once, from every source, including overridd
   const line = ['--listen', '[::1]:1', '--level', 'loud', '--nope', '--count', '9', '--keep', '--config', 'a b', 'c']
   t.same(problems(line, env), [
     '--nope: unknown flag',
-    '--keep: needs a value (VALUE)',
+    '--keep: needs a value (DURATION)',
     'NAME "a b": it may only have A-Z a-z 0-9 . _ : @ / -, not " " (U+0020) at 1',
     '"c": unexpected argument',
     'LEASEHOLD_LEVLE: unknown environment variable; did you mean LEASEHOLD_LEVEL?',

@@ -21,7 +21,6 @@ interface KeyBody {
 const out = {
   type: 'string',
   format: 'path',
-  value: 'FILE',
   help: 'write the key to this new file, readable only by you (default: print it)',
 } as const
 
@@ -63,7 +62,6 @@ const create = command({
     from: {
       type: 'string',
       format: 'path',
-      value: 'FILE',
       help: 'register the key in this file (32 or more random characters) instead of generating one',
     },
     ...clientFlags,
@@ -88,7 +86,6 @@ const list = command({
     const answer = await connect(settings, io).ask<{ keys: KeyBody[] }>({ method: 'GET', path })
     const rows = answer.body.keys.map((key) => [key.id, key.principal, key.createdAt, key.createdBy])
     await io.out(settings.json ? answerLine(answer) : table(['ID', 'PRINCIPAL', 'MADE', 'BY'], rows, io.color))
-    return EXIT.done
   },
 })
 
@@ -101,7 +98,6 @@ const revoke = command({
   async run({ settings, operands: [id], io }) {
     const answer = await connect(settings, io).ask<KeyBody>({ method: 'DELETE', path: `/v1/access/keys/${id}` })
     io.out(settings.json ? answerLine(answer) : `revoked key ${id} of ${answer.body.principal}\n`)
-    return EXIT.done
   },
 })
 
@@ -116,7 +112,7 @@ async function make(
   io: Io,
   news: string,
   ask: (hash: string) => Promise<Answer<KeyBody>>,
-): Promise<number> {
+): Promise<void> {
   const key = readCredential(from, {}) ?? newKey()
   if (isToken(key)) throw new CliError(EXIT.usage, `${from}: contains a JWT, not an API key`)
   const path = from ?? out
@@ -131,7 +127,6 @@ async function make(
     const { body } = await ask(hash)
     show(body)
     if (!json) io.err(`${news}the key of ${body.principal} ${where}\n`)
-    return EXIT.done
   } catch (error) {
     if (error instanceof CliError && !inDoubt(error)) {
       if (out !== undefined) rmSync(out)

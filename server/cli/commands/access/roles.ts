@@ -11,11 +11,10 @@ const ROLE = [{ name: 'ROLE', format: 'name' }] as const
 const pathOf = (role: string): string => `/v1/access/roles/${encodeURIComponent(role)}`
 const ruleLines = (rules: readonly Rule[]) => rules.map((rule) => ['allow', ruleText(rule)] as const)
 
-function showRole(answer: Answer<Role>, json: boolean, io: Io): number {
+function showRole(answer: Answer<Role>, json: boolean, io: Io): void {
   const { name, rules, principals } = answer.body
   const lines = [['role', name], ...ruleLines(rules), ['for', principals.join(' ') || 'nobody']] as const
   io.out(json ? answerLine(answer) : pairs(lines, io.color))
-  return EXIT.done
 }
 
 const set = command({
@@ -91,7 +90,6 @@ const list = command({
       rules.map(ruleText).join(' '),
     ])
     await io.out(settings.json ? answerLine(answer) : table(['ROLE', 'FOR', 'ALLOW'], rows, io.color))
-    return EXIT.done
   },
 })
 
@@ -103,7 +101,6 @@ const remove = command({
   async run({ settings, operands: [role = ''], io }) {
     const answer = await connect(settings, io).ask({ method: 'DELETE', path: pathOf(role) })
     io.out(settings.json ? answerLine(answer) : `deleted role ${role}\n`)
-    return EXIT.done
   },
 })
 
@@ -126,7 +123,6 @@ const whoami = command({
     const rights = [['by', `${by} ${keyId ?? ''}`], ['roles', roles.join(' ') || 'none'], ...ruleLines(rules)] as const
     const lines = [['principal', principal], ...(access === 'on' ? rights : [['roles', OFF] as const])] as const
     io.out(settings.json ? answerLine(answer) : pairs(lines, io.color))
-    return EXIT.done
   },
 })
 

@@ -8,6 +8,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { fileURLToPath } from 'node:url'
 import { styleText } from 'node:util'
 import { HttpClient } from '../../api/http-client.js'
+import { logLevelFlag } from '../../flags/member.js'
 import { CliError, command, EXIT, type Io } from '../../framework/command.js'
 import { NODE_FLAGS } from '../../process/node-flags.js'
 import { DevMember } from './member-process.js'
@@ -26,7 +27,7 @@ export const dev = command({
   operands: [],
   longRunning: true,
   flags: {
-    members: { type: 'integer', min: 1, max: COLORS.length, value: 'N', default: 3, help: 'number of members' },
+    members: { type: 'integer', min: 1, max: COLORS.length, default: 3, help: 'number of members' },
     port: {
       type: 'integer',
       min: 1,
@@ -47,13 +48,7 @@ export const dev = command({
       help: 'enable TLS and authentication; certificates and the admin key are generated in DIRECTORY/secure',
     },
     prepare: { type: 'boolean', help: 'with --secure: generate those files and exit' },
-    'log-level': {
-      type: 'string',
-      choices: ['debug', 'info', 'warn', 'error', 'silent'],
-      value: 'LEVEL',
-      default: 'info',
-      help: 'log level of the members',
-    },
+    'log-level': { ...logLevelFlag, help: 'log level of the members' },
   },
   faults: (settings) => [
     ...(lastPort(settings) > PORT_MAX
@@ -76,7 +71,7 @@ export const dev = command({
         COLORS.map((_, at) => `n${at + 1}`),
       )
     }
-    if (settings.prepare) return EXIT.done
+    if (settings.prepare) return
     const plan = planOf({ members, port, data, secrets, logLevel: settings['log-level'] })
     return new DevCluster(plan, secrets, io).run()
   },
@@ -101,7 +96,7 @@ class DevCluster {
     this.#io = io
   }
 
-  async run(): Promise<number> {
+  async run(): Promise<void> {
     for (const { name, url, peerAddress } of this.#plan) this.#log(`${name}  ${url}  members: ${peerAddress}`)
     // Ctrl-C also reaches the members directly. They treat a second signal that follows so soon as a duplicate.
     const stop = () => this.#stop()
@@ -121,7 +116,6 @@ class DevCluster {
     this.#shutdown.abort()
     if (this.#failed) throw new CliError(EXIT.refused, 'not all members could start: see above')
     if (!this.#stopping) throw new CliError(EXIT.refused, 'all members have exited')
-    return EXIT.done
   }
 
   #onServing({ name }: PlannedMember, pid: number): void {

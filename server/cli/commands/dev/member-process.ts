@@ -13,7 +13,7 @@ export interface DevListener {
 }
 
 export class DevMember {
-  readonly plan: PlannedMember
+  readonly #plan: PlannedMember
   readonly #listener: DevListener
   readonly #child: ChildProcess
   /** Resolves once the process has exited and all of its output has been forwarded. */
@@ -21,7 +21,7 @@ export class DevMember {
 
   /** `program` is the executable and the arguments that precede the `leasehold` command. */
   constructor(plan: PlannedMember, program: readonly [string, ...string[]], listener: DevListener) {
-    this.plan = plan
+    this.#plan = plan
     this.#listener = listener
     const [file, ...before] = program
     // A member exits when its IPC channel closes, so it cannot outlive this process.
@@ -41,7 +41,7 @@ export class DevMember {
   async #watch(): Promise<void> {
     const { stdout, stderr } = this.#child
     createInterface({ input: stdout! }).on('line', (line) => this.#onLogLine(line))
-    createInterface({ input: stderr! }).on('line', (line) => this.#listener.line(this.plan, line))
+    createInterface({ input: stderr! }).on('line', (line) => this.#listener.line(this.#plan, line))
     let how: string
     try {
       const [code, signal] = (await once(this.#child, 'close')) as [number | null, NodeJS.Signals | null]
@@ -49,7 +49,7 @@ export class DevMember {
     } catch (error) {
       how = `before it started: ${(error as Error).message}`
     }
-    this.#listener.ended(this.plan, how)
+    this.#listener.ended(this.#plan, how)
   }
 
   #onLogLine(line: string): void {
@@ -59,7 +59,7 @@ export class DevMember {
     } catch {
       // Not a JSON log line: forward it unchanged.
     }
-    this.#listener.line(this.plan, text)
+    this.#listener.line(this.#plan, text)
   }
 }
 

@@ -3,7 +3,7 @@ import { LIMITS, POOL_DEFAULTS, type PoolSpec } from '@leasehold/protocol'
 import { idempotent } from '../../api/http-client.js'
 import { clientFlags, connect } from '../../flags/client.js'
 import { conditionFlag, conditionHeaders } from '../../flags/if-version.js'
-import { type Command, command, EXIT, type Settings } from '../../framework/command.js'
+import { type Command, command, type Settings } from '../../framework/command.js'
 import { readDuration } from '../../framework/value-parsers.js'
 import { answerLine, pairs, seconds } from '../../io/output.js'
 import { containmentWarning, described, type PoolBody, poolPath } from './format.js'
@@ -18,7 +18,6 @@ const specFlags = {
     type: 'integer',
     min: 1,
     max: LIMITS.shardSizeMax,
-    value: 'N',
     default: POOL_DEFAULTS.shardSize,
     help: 'number of workers per tenant',
   },
@@ -33,14 +32,12 @@ const specFlags = {
     type: 'integer',
     min: 0,
     max: LIMITS.isolatedShardMax - 1,
-    value: 'N',
     help: 'isolated class: maximum number of workers that two tenants share (default: half of --shard-size)',
   },
   'workers-max': {
     type: 'integer',
     min: 1,
     max: LIMITS.poolWorkersMax,
-    value: 'N',
     default: POOL_DEFAULTS.workersMax,
     help: 'maximum number of workers in the pool',
   },
@@ -48,21 +45,18 @@ const specFlags = {
     type: 'integer',
     min: 1,
     max: LIMITS.nameBytesMax,
-    value: 'N',
     default: POOL_DEFAULTS.workerBytesMax,
     help: 'maximum length of a worker ID, in bytes',
   },
   settle: {
     type: 'string',
     format: 'duration',
-    value: 'DURATION',
     default: '5s',
     help: 'interval at which workers that have joined enter the pool, as one batch',
   },
   forget: {
     type: 'string',
     format: 'duration',
-    value: 'DURATION',
     default: '1m',
     help: 'how long a worker may be down before it is replaced',
   },
@@ -70,14 +64,12 @@ const specFlags = {
     type: 'integer',
     min: 0,
     max: LIMITS.shardSizeMax,
-    value: 'N',
     default: POOL_DEFAULTS.replacementsMax,
     help: "maximum number of a tenant's workers replaced per hour",
   },
   lookback: {
     type: 'string',
     format: 'duration',
-    value: 'DURATION',
     default: '0ms',
     help: 'how far back "pool shard --lookback" and the client\'s lookback include a tenant\'s former workers',
   },
@@ -100,7 +92,6 @@ const set = command({
     const read = await cluster.ask<PoolBody>({ method: 'GET', path: poolPath(name) }).catch(() => answer)
     const warning = containmentWarning(read.body)
     if (warning !== null) io.err(warning)
-    return EXIT.done
   },
 })
 
@@ -128,7 +119,6 @@ const remove = command({
     const headers = conditionHeaders(settings['if-version'])
     const answer = await connect(settings, io).ask(idempotent({ method: 'DELETE', path: poolPath(name), headers }))
     io.out(settings.json ? answerLine(answer) : `deleted ${name}\n`)
-    return EXIT.done
   },
 })
 
@@ -142,24 +132,21 @@ const join = command({
   summary: 'join a pool as a worker, or check in',
   operands: [NAME, WORKER],
   flags: {
-    zone: { type: 'string', format: 'zone', value: 'ZONE', help: 'zone that the worker runs in (default: "default")' },
+    zone: { type: 'string', format: 'zone', help: 'zone that the worker runs in (default: "default")' },
     weight: {
       type: 'integer',
       min: 1,
       max: LIMITS.workerWeightMax,
-      value: 'N',
       help: 'share of tenants relative to the other workers in the zone (default: 1)',
     },
     ttl: {
       type: 'string',
       format: 'ttl',
-      value: 'DURATION',
       help: 'the worker is marked down unless it checks in within this time (default: 15s)',
     },
     token: {
       type: 'string',
       format: 'token',
-      value: 'TOKEN',
       help: 'check in instead of joining, with the fencing token that the join returned',
     },
     ...clientFlags,
@@ -182,7 +169,6 @@ const join = command({
       ['left', seconds(remainingMs)],
     ]
     io.out(settings.json ? answerLine(answer) : pairs(told, io.color))
-    return EXIT.done
   },
 })
 
@@ -191,12 +177,7 @@ const leave = command({
   summary: 'remove a worker from a pool immediately',
   operands: [NAME, WORKER],
   flags: {
-    token: {
-      type: 'string',
-      format: 'token',
-      value: 'TOKEN',
-      help: 'remove the worker only if it still has this fencing token',
-    },
+    token: { type: 'string', format: 'token', help: 'remove the worker only if it still has this fencing token' },
     ...clientFlags,
   },
   notes: ['Its tenants get other workers. Without --token, removes whichever process has joined under that ID.'],
@@ -205,7 +186,6 @@ const leave = command({
     const path = `${poolPath(name, 'workers', worker)}${query}`
     const answer = await connect(settings, io).ask({ method: 'DELETE', path })
     io.out(settings.json ? answerLine(answer) : `${worker} has left ${name}\n`)
-    return EXIT.done
   },
 })
 

@@ -1,24 +1,13 @@
 /** Response types of the pool routes, and their text formatting. */
+import type { PoolSpec } from '@leasehold/protocol'
 import { keyText, seconds } from '../../io/output.js'
 
 export function poolPath(name: string, ...more: readonly string[]): string {
   return `/v1/pools/${[name, ...more].map(encodeURIComponent).join('/')}`
 }
 
-export interface PolicyBody {
-  readonly shardSize: number
-  readonly class: 'stateless' | 'isolated'
-  readonly overlapMax: number | null
-  readonly workersMax: number
-  readonly lookbackMs: number
-  readonly forgetMs: number
-  readonly settleMs: number
-  readonly replacementsMax: number
-  readonly workerBytesMax: number
-}
-
 /** The optional fields are absent from the response to a change. */
-export interface PoolBody extends PolicyBody {
+export interface PoolBody extends PoolSpec {
   readonly name: string
   readonly version: number
   readonly workers?: Readonly<Record<'up' | 'down' | 'waiting' | 'forgotten', number>>
@@ -74,7 +63,7 @@ export function containmentWarning(pool: PoolBody): string | null {
 }
 
 /** For example `4 workers each`, followed by the overlap limit of an isolated pool. */
-export function shardsText({ shardSize, class: kind, overlapMax }: PolicyBody): string {
+export function shardsText({ shardSize, class: kind, overlapMax }: PoolSpec): string {
   const each = `${shardSize} workers each`
   return kind === 'isolated' ? `${each}, at most ${overlapMax} shared` : each
 }

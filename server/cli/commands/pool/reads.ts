@@ -2,7 +2,7 @@
 
 import { type Listing, list, listFlags } from '../../api/pagination.js'
 import { clientFlags, connect } from '../../flags/client.js'
-import { command, EXIT } from '../../framework/command.js'
+import { command } from '../../framework/command.js'
 import { type Bar, bars, named } from '../../io/chart.js'
 import { answerLine, keyText, pairs, seconds, table } from '../../io/output.js'
 import {
@@ -30,7 +30,6 @@ export const get = command({
     io.out(settings.json ? answerLine(answer) : pairs(described(answer.body), io.color))
     const warning = containmentWarning(answer.body)
     if (warning !== null) io.err(warning)
-    return EXIT.done
   },
 })
 
@@ -57,15 +56,11 @@ export const workers = command({
   async run({ settings, operands: [name = ''], io }) {
     const path = poolPath(name, 'workers')
     const answer = await connect(settings, io).ask<{ workers: readonly WorkerBody[] }>({ method: 'GET', path })
-    if (settings.json) {
-      io.out(answerLine(answer))
-      return EXIT.done
-    }
+    if (settings.json) return io.out(answerLine(answer))
     const rows = answer.body.workers.map(({ id, zone, weight, state, remainingMs, token, principal }) => {
       return [id, zone, String(weight), state, remainingMs > 0 ? seconds(remainingMs) : '-', String(token), principal]
     })
     io.out(table(['WORKER', 'ZONE', 'WEIGHT', 'STATE', 'LEFT', 'TOKEN', 'JOINED BY'], rows, io.color))
-    return EXIT.done
   },
 })
 
@@ -93,7 +88,6 @@ export const shard = command({
     if (settings.json) io.out(answerLine(answer))
     else if (settings.free) io.out(answer.body.freed ? `freed ${keyText(tenant)}\n` : 'the tenant had no shard\n')
     else io.out(pairs(describedShard(answer.body), io.color))
-    return EXIT.done
   },
 })
 
@@ -125,10 +119,7 @@ export const explain = command({
   async run({ settings, operands: [name = '', tenant = ''], io }) {
     const path = poolPath(name, 'explain', tenant)
     const answer = await connect(settings, io).ask<ExplainBody>({ method: 'GET', path })
-    if (settings.json) {
-      io.out(answerLine(answer))
-      return EXIT.done
-    }
+    if (settings.json) return io.out(answerLine(answer))
     const { zones, deal } = answer.body
     const shown = describedShard(answer.body)
     if (zones.length > 0) shown.push(['zones', zones.map(({ zone }) => zone).join(' ')])
@@ -139,7 +130,6 @@ export const explain = command({
     if (rows.length > 0) io.out(`\n${table(['ROUND', 'ZONE', 'WORKER', 'DRAW', 'THEREFORE'], rows, io.color)}`)
     else if (answer.body.workers.length === 0) io.err(`${name} has no workers\n`)
     else io.err('these workers were assigned, and stay assigned until the shard is freed\n')
-    return EXIT.done
   },
 })
 
@@ -154,15 +144,15 @@ export const blastRadius = command({
   summary: 'show how many tenants are affected if some workers fail',
   operands: [NAME],
   flags: {
-    workers: { type: 'string', format: 'workers', value: 'WORKER,...', help: 'assume that these workers fail' },
-    zone: { type: 'string', format: 'zone', value: 'ZONE', help: 'assume that all workers in this zone fail' },
+    workers: { type: 'string', format: 'workers', help: 'assume that these workers fail' },
+    zone: { type: 'string', format: 'zone', help: 'assume that all workers in this zone fail' },
     tenant: {
       type: 'string',
       format: 'tenant',
       value: 'TENANT',
       help: 'assume that this tenant crashes all of its workers',
     },
-    sample: { type: 'integer', min: 1, max: 10_000, value: 'N', default: 2_000, help: 'number of tenants to sample' },
+    sample: { type: 'integer', min: 1, max: 10_000, default: 2_000, help: 'number of tenants to sample' },
     ...clientFlags,
   },
   faults: ({ workers: ids, zone, tenant }) =>
@@ -175,17 +165,13 @@ export const blastRadius = command({
     }
     const path = `${poolPath(name, 'blast-radius')}?${query}`
     const answer = await connect(settings, io).ask<BlastBody>({ method: 'GET', path })
-    if (settings.json) {
-      io.out(answerLine(answer))
-      return EXIT.done
-    }
+    if (settings.json) return io.out(answerLine(answer))
     const { lost, loss, tenants } = answer.body
     if (lost.length === 0) {
       io.err(`nothing is lost: the tenant has no workers in ${name}\n`)
-      return EXIT.done
+      return
     }
     io.out(`Without ${named(lost)}, a tenant loses:\n${bars(loss, io.color)}`)
     io.err(`${tenants.all} of ${tenants.sample} tenants have no other worker\n`)
-    return EXIT.done
   },
 })

@@ -16,7 +16,7 @@ import { clientFlags, connect } from '../../flags/client.js'
 import { CliError, command, EXIT, type Io, type Settings, UsageError } from '../../framework/command.js'
 import { readWorkers } from '../../framework/value-parsers.js'
 import { readTenants } from '../../io/tenant-file.js'
-import { type PolicyBody, poolPath, type WorkerBody } from './format.js'
+import { poolPath, type WorkerBody } from './format.js'
 import { type Simulated, simulatedText } from './simulation-report.js'
 
 /** Flags that describe a synthetic pool. They cannot be used with a pool from the server. */
@@ -25,28 +25,24 @@ const madeUpFlags = {
     type: 'integer',
     min: 1,
     max: LIMITS.poolWorkersMax,
-    value: 'N',
     help: 'simulate a synthetic pool with this many workers',
   },
   zones: {
     type: 'integer',
     min: 1,
     max: LIMITS.zonesPerPoolMax,
-    value: 'N',
     help: 'number of zones in the synthetic pool (default: 1)',
   },
   'shard-size': {
     type: 'integer',
     min: 1,
     max: LIMITS.shardSizeMax,
-    value: 'N',
     help: `number of workers per tenant in the synthetic pool (default: ${POOL_DEFAULTS.shardSize})`,
   },
   overlap: {
     type: 'integer',
     min: 0,
     max: LIMITS.isolatedShardMax - 1,
-    value: 'N',
     help: 'make the synthetic pool isolated, with at most N workers shared by two tenants, and report how many tenants fit',
   },
 } as const
@@ -56,28 +52,19 @@ const flags = {
   lose: {
     type: 'string',
     format: 'workers',
-    value: 'WORKER,...',
     help: 'simulate losing these workers (synthetic workers are named w1, w2, ...)',
   },
   'lose-zone': {
     type: 'string',
     format: 'zone',
-    value: 'ZONE',
     help: 'simulate losing this zone (synthetic zones are named z1, z2, ...)',
   },
-  add: { type: 'integer', min: 1, max: LIMITS.poolWorkersMax, value: 'N', help: 'simulate adding this many workers' },
-  resize: {
-    type: 'integer',
-    min: 1,
-    max: LIMITS.shardSizeMax,
-    value: 'N',
-    help: 'simulate changing the shard size to N',
-  },
-  sample: { type: 'integer', min: 2, max: 1_000_000, value: 'N', default: 10_000, help: 'number of synthetic tenants' },
+  add: { type: 'integer', min: 1, max: LIMITS.poolWorkersMax, help: 'simulate adding this many workers' },
+  resize: { type: 'integer', min: 1, max: LIMITS.shardSizeMax, help: 'simulate changing the shard size to N' },
+  sample: { type: 'integer', min: 2, max: 1_000_000, default: 10_000, help: 'number of synthetic tenants' },
   tenants: {
     type: 'string',
     format: 'path',
-    value: 'FILE',
     help: 'use the tenants in this file instead, one per line; - reads standard input',
   },
   ...clientFlags,
@@ -111,7 +98,6 @@ export const simulate = command({
     const frozen = lost.size > 0 && tooManyMissing(lost.size, pool.cards.length, pool.spec)
     const found: Simulated = { ...study.forecast, frozen }
     io.out(json ? `${JSON.stringify(found)}\n` : simulatedText(found, io.color))
-    return EXIT.done
   },
 })
 
@@ -138,7 +124,7 @@ async function poolOf(name: string, settings: Asked, io: Io): Promise<Pool> {
   if (odd.length > 0)
     throw new UsageError(odd.map((flag) => `--${flag} cannot be combined with NAME; see --add and --resize`))
   const query = { method: 'GET', path: poolPath(name, 'map') } as const
-  const { body } = await connect(settings, io).ask<{ workers: readonly WorkerBody[]; policy: PolicyBody }>(query)
+  const { body } = await connect(settings, io).ask<{ workers: readonly WorkerBody[]; policy: PoolSpec }>(query)
   const all = body.workers.map((worker) => ({ ...worker, state: WORKER[worker.state] }))
   const cards = all.filter(({ state }) => state !== WORKER.forgotten)
   if (cards.length === 0)

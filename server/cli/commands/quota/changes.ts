@@ -23,7 +23,6 @@ const specFlags = {
     type: 'integer',
     min: 1,
     max: LIMITS.quotaTokensMax,
-    value: 'N',
     help: "bucket size for any --rate or --plan without :BURST (default: that rate's token count)",
   },
   parent: {
@@ -36,7 +35,6 @@ const specFlags = {
     type: 'integer',
     min: 1,
     max: LIMITS.quotaWeightMax,
-    value: 'N',
     default: 1,
     help: "share of the parent's tokens relative to sibling quotas, when tokens are scarce",
   },
@@ -53,7 +51,6 @@ const specFlags = {
     type: 'integer',
     min: 0,
     max: LIMITS.quotaTokensMax,
-    value: 'N',
     help: 'tokens in the bucket when the quota is created (default: full)',
   },
   'per-key': { type: 'boolean', help: 'keep a separate bucket for each key, such as a customer or an IP address' },
@@ -115,7 +112,6 @@ const set = command({
     const headers = await knownCondition(http, settings['if-version'])
     const answer = await http.ask<QuotaBody>(idempotent({ method: 'PUT', path: quotaPath(name), headers, body }))
     io.out(settings.json ? answerLine(answer) : pairs(described(answer.body), io.color))
-    return EXIT.done
   },
 })
 
@@ -155,16 +151,17 @@ const remove = command({
     const headers = await knownCondition(http, settings['if-version'])
     const answer = await http.ask(idempotent({ method: 'DELETE', path: quotaPath(name), headers }))
     io.out(settings.json ? answerLine(answer) : `deleted ${name}\n`)
-    return EXIT.done
   },
 })
 
-interface TakenBody {
-  readonly taken: number
+interface Balance {
   readonly remaining: number
   readonly limit: number
   readonly resetMs: number
-  readonly how: string
+}
+
+function balanceText({ remaining, limit, resetMs }: Balance): string {
+  return `${remaining} of ${limit} left${remaining < limit ? `, full in ${seconds(resetMs)}` : ''}`
 }
 
 /** Notes for takes that were admitted without passing the limit check, by the response's `how`. */
@@ -178,14 +175,7 @@ const take = command({
   summary: 'take tokens from a quota',
   operands: [NAME],
   flags: {
-    cost: {
-      type: 'integer',
-      min: 1,
-      max: LIMITS.quotaTokensMax,
-      value: 'N',
-      default: 1,
-      help: 'number of tokens to take',
-    },
+    cost: { type: 'integer', min: 1, max: LIMITS.quotaTokensMax, default: 1, help: 'number of tokens to take' },
     key: {
       type: 'string',
       format: 'quotaKey',
@@ -201,27 +191,17 @@ const take = command({
   notes: ['Exits 0 if the take is admitted. If it is denied, prints when to retry and exits 1.'],
   async run({ settings, operands: [name = ''], io }) {
     const { cost, key = null, plan, 'up-to': upTo, peek } = settings
-    const answer = await connect(settings, io).ask<TakenBody>({
+    const answer = await connect(settings, io).ask<Balance & { taken: number; how: string }>({
       method: 'POST',
       path: quotaPath(name, '/take'),
       body: { cost, key, upTo, peek, ...(plan !== undefined && { plan }) },
     })
-    if (settings.json) {
-      io.out(answerLine(answer))
-      return EXIT.done
-    }
-    const { taken, remaining, limit, resetMs, how } = answer.body
+    if (settings.json) return io.out(answerLine(answer))
+    const { taken, how } = answer.body
     const what = peek ? `${cost} would be admitted` : `took ${taken}`
-    const full = remaining < limit ? `, full in ${seconds(resetMs)}` : ''
-    io.out(`${what}; ${remaining} of ${limit} left${full}${HOW[how] ?? ''}\n`)
-    return EXIT.done
+    io.out(`${what}; ${balanceText(answer.body)}${HOW[how] ?? ''}\n`)
   },
 })
-
-interface KeyBody {
-  readonly remaining: number
-  readonly limit: number
-}
 
 const reset = command({
   name: 'quota reset',
@@ -231,17 +211,11 @@ const reset = command({
   notes: ['The reset applies at every member.'],
   async run({ settings, operands: [name = '', key = ''], io }) {
     const path = quotaPath(name, `/keys/${encodeURIComponent(key)}/reset`)
-    const answer = await connect(settings, io).ask<KeyBody>({ method: 'POST', path })
+    const answer = await connect(settings, io).ask<Omit<Balance, 'resetMs'>>({ method: 'POST', path })
     const { remaining, limit } = answer.body
     io.out(settings.json ? answerLine(answer) : `reset ${keyText(key)}; ${remaining} of ${limit} left\n`)
-    return EXIT.done
   },
 })
-
-interface KeyStateBody extends KeyBody {
-  readonly resetMs: number
-  readonly plan: string | null
-}
 
 const key = command({
   name: 'quota key',
@@ -265,12 +239,10 @@ const key = command({
     const { plan } = settings
     if (plan !== undefined) await http.ask(idempotent({ method: 'PUT', path, body: { plan } }))
     if (settings['no-plan']) await http.ask(idempotent({ method: 'DELETE', path }))
-    const answer = await http.ask<KeyStateBody>({ method: 'GET', path })
-    const { remaining, limit, resetMs, plan: own } = answer.body
-    const full = remaining < limit ? `, full in ${seconds(resetMs)}` : ''
+    const answer = await http.ask<Balance & { plan: string | null }>({ method: 'GET', path })
+    const { plan: own } = answer.body
     const under = own === null ? '' : ` under its plan ${own}`
-    io.out(settings.json ? answerLine(answer) : `${remaining} of ${limit} left${full}${under}\n`)
-    return EXIT.done
+    io.out(settings.json ? answerLine(answer) : `${balanceText(answer.body)}${under}\n`)
   },
 })
 

@@ -1,21 +1,16 @@
 /** Response types of the quota routes, and their text formatting. */
+import type { Bandwidth } from '@leasehold/protocol'
 import { keyText } from '../../io/output.js'
 
 export function quotaPath(name: string, action = ''): string {
   return `/v1/quotas/${encodeURIComponent(name)}${action}`
 }
 
-export interface BandwidthBody {
-  readonly tokens: number
-  readonly perMs: number
-  readonly burst: number
-}
-
 /** `available` and `outstanding` are absent from the response to a change. */
 export interface QuotaBody {
   readonly name: string
   readonly version: number
-  readonly bandwidths: readonly BandwidthBody[]
+  readonly bandwidths: readonly Bandwidth[]
   readonly parent: string | null
   readonly weight: number
   readonly guaranteedPercent: number
@@ -26,13 +21,13 @@ export interface QuotaBody {
   readonly whenUnavailable: string
   readonly keys: readonly (readonly [key: string, quota: string])[]
   /** Absent in responses from older versions. */
-  readonly plans?: Readonly<Record<string, { readonly bandwidths: readonly BandwidthBody[] }>>
+  readonly plans?: Readonly<Record<string, { readonly bandwidths: readonly Bandwidth[] }>>
   readonly available?: number
   readonly outstanding?: number
 }
 
 /** Formats a bandwidth as `--rate` accepts it, such as `100/s:200`. Omits a burst that equals the token count. */
-export function rateText({ tokens, perMs, burst }: BandwidthBody): string {
+function rateText({ tokens, perMs, burst }: Bandwidth): string {
   return `${tokens}/${perText(perMs)}${burst === tokens ? '' : `:${burst}`}`
 }
 

@@ -4,7 +4,7 @@ import { LIMITS } from '@leasehold/protocol'
 import type { Answer, HttpClient } from '../../api/http-client.js'
 import { type Listing, list, listFlags } from '../../api/pagination.js'
 import { clientFlags, connect } from '../../flags/client.js'
-import { command, EXIT, type Io } from '../../framework/command.js'
+import { command, type Io } from '../../framework/command.js'
 import { answerLine, keyText, pairs, table } from '../../io/output.js'
 import { described, kindOf, type QuotaBody, quotaPath, ratesText } from './format.js'
 
@@ -19,7 +19,6 @@ export const get = command({
   async run({ settings, operands: [name = ''], io }) {
     const answer = await connect(settings, io).ask<QuotaBody>({ method: 'GET', path: quotaPath(name) })
     io.out(settings.json ? answerLine(answer) : pairs(described(answer.body), io.color))
-    return EXIT.done
   },
 })
 
@@ -54,22 +53,18 @@ export const top = command({
   summary: 'show the busiest keys of a per-key quota',
   operands: [NAME],
   flags: {
-    limit: { type: 'integer', min: 1, max: LIMITS.pageMax, value: 'N', default: 20, help: 'maximum number of keys' },
+    limit: { type: 'integer', min: 1, max: LIMITS.pageMax, default: 20, help: 'maximum number of keys' },
     ...clientFlags,
   },
   notes: ['RATE/S is the recent rate of requested tokens per second. It overestimates by at most ERROR/S.'],
   async run({ settings, operands: [name = ''], io }) {
     const path = quotaPath(name, `/top?limit=${settings.limit}`)
     const answer = await connect(settings, io).ask<TopBody>({ method: 'GET', path })
-    if (settings.json) {
-      io.out(answerLine(answer))
-      return EXIT.done
-    }
+    if (settings.json) return io.out(answerLine(answer))
     const { keys, totalPerS } = answer.body
     const rows = keys.map(({ key, ratePerS, errorPerS }) => [rate(ratePerS), rate(errorPerS), keyText(key)])
     io.out(table(['RATE/S', 'ERROR/S', 'KEY'], rows, io.color))
     io.err(`all keys together: ${rate(totalPerS)}/s\n`)
-    return EXIT.done
   },
 })
 
@@ -79,7 +74,7 @@ export const watch = command({
   name: 'quota watch',
   summary: 'print a quota whenever it changes',
   operands: [NAME],
-  flags: { count: { type: 'integer', min: 1, value: 'N', help: 'exit after printing N lines' }, ...clientFlags },
+  flags: { count: { type: 'integer', min: 1, help: 'exit after printing N lines' }, ...clientFlags },
   notes: ['Polls about once a second until interrupted. With --json, each line is the whole quota.'],
   async run({ settings, operands: [name = ''], io }) {
     let seen = 0
@@ -88,7 +83,6 @@ export const watch = command({
       seen += 1
       if (seen === settings.count) break
     }
-    return EXIT.done
   },
 })
 
