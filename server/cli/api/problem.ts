@@ -27,6 +27,23 @@ export function refusalOf(status: number, body: unknown, url: string): CliError 
   return new CliError(EXIT.unavailable, `${url} returned status ${status}, which is not a Leasehold response`)
 }
 
+/** Maps a message about the user's flags to whether it applies. */
+export type FlagChecks = Readonly<Record<string, boolean>>
+
+export const failedChecks = (checks: FlagChecks): string[] => Object.keys(checks).filter((message) => checks[message])
+
+/**
+ * Returns a `catch` handler that rewords an INVALID_ARGUMENT rejection, which names API fields, with the checks that
+ * failed. The server remains the authority on what is valid.
+ */
+export function explainWithFlags(checks: FlagChecks): (error: CliError) => never {
+  return (error) => {
+    const problems = failedChecks(checks)
+    if (problems.length === 0 || (error.body as Problem | undefined)?.code !== 'INVALID_ARGUMENT') throw error
+    throw new CliError(error.exitCode, `${problems.join('; ')} (INVALID_ARGUMENT)`, error.body)
+  }
+}
+
 function sentence(problem: Problem): string {
   const { code } = problem
   if (code === 'LEASE_HELD' && problem.holder !== undefined) {

@@ -28,8 +28,7 @@ export function tlsReader({ ca, cert, key }: TlsFiles): () => Promise<TlsTexts> 
   let identity: Identity | undefined
   return async () => {
     if ((ca ?? cert ?? key) === undefined) return {}
-    if ((cert === undefined) !== (key === undefined))
-      throw new CliError(EXIT.usage, '--cert and --cert-key must be given together')
+    checkKeyPair({ cert, key })
     // Most commands use no TLS, and start faster without this module.
     const { certificateReader, readPem, TlsFault } = await import('../../tls/index.js')
     const reread = async <T>(previous: T | undefined, read: () => Promise<T>): Promise<T> => {
@@ -54,6 +53,12 @@ export function tlsReader({ ca, cert, key }: TlsFiles): () => Promise<TlsTexts> 
     }
     return { ...(authorities && { ca: trustStoreOf(authorities, nowMs) }), ...identity?.pem }
   }
+}
+
+/** Throws CliError if only one of the certificate and its key is given. */
+export function checkKeyPair({ cert, key }: TlsFiles): void {
+  if ((cert === undefined) !== (key === undefined))
+    throw new CliError(EXIT.usage, '--cert and --cert-key must be given together')
 }
 
 /** Environment variables that pass the files to a child process. Paths are absolute, in case it changes directory. */

@@ -14,7 +14,7 @@ import {
   LeaseLostError,
 } from '@leasehold/client'
 import { readCredential } from '../api/credential.js'
-import { type TlsFiles, tlsEnvironment } from '../api/tls.js'
+import { checkKeyPair, type TlsFiles, tlsEnvironment } from '../api/tls.js'
 import { CliError, EXIT, type Io } from '../framework/command.js'
 import { readUrls } from '../framework/value-parsers.js'
 import { CommandMonitor, GIVEN_AWAY } from './command-monitor.js'
@@ -77,6 +77,7 @@ function clientOf({ url, client: name, tls, credentialFile, io }: Plan): Client 
     ...(credentialFile !== undefined && { credentialFile }),
     ...(credential !== undefined && { credential }),
   }
+  checkKeyPair(tls)
   const { ca, cert, key } = tls
   const given = {
     ...(ca !== undefined && { ca }),
@@ -91,9 +92,14 @@ function clientOf({ url, client: name, tls, credentialFile, io }: Plan): Client 
       ...(Object.keys(given).length > 0 && { tls: given }),
     })
   } catch (error) {
-    if (error instanceof LeaseholdError) throw new CliError(EXIT.usage, error.message)
+    if (error instanceof LeaseholdError) throw new CliError(EXIT.usage, withFlagNames(error.message))
     throw error
   }
+}
+
+/** Replaces the client library's option names in a message with the flags that set them. */
+function withFlagNames(message: string): string {
+  return message.replace('in tls.ca', 'with --ca').replace(/\bcredentialFile\b/, '--credential-file')
 }
 
 /** Returns the exit code, unless the command died of a signal: then this process dies of the same signal. */
@@ -136,7 +142,7 @@ async function acquire(plan: Plan, { client, ear, witness, nohup }: Hands): Prom
     if (!(error instanceof LeaseholdError)) throw error
     if (plan.skipHeld && error instanceof LeaseHeldError && !stop.signal.aborted) return { code: 0, signal: null }
     const why = stop.signal.aborted ? `interrupted by ${(stop.signal.reason as Error).message}` : error.message
-    plan.io.err(`leasehold: ${name} not acquired: ${why.replace('in tls.ca', 'with --ca')}\n`)
+    plan.io.err(`leasehold: ${name} not acquired: ${withFlagNames(why)}\n`)
     if (error.code === 'UNAUTHENTICATED' || error.code === 'FORBIDDEN')
       return { code: EXIT_RUN.notAllowed, signal: null }
     // Die of SIGINT after Ctrl-C, so that a calling shell loop stops too. It would continue after any exit code.

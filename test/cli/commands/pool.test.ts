@@ -58,6 +58,22 @@ t.test('a pool is set, shown, listed and deleted', async (t) => {
   t.match(await text('delete', 'ingest'), { code: 0, out: 'deleted ingest\n' })
 })
 
+t.test('a rejected pool set names flags, not API fields', async (t) => {
+  const { json } = await world(t)
+  const cases: [flags: string, message: string][] = [
+    ['--workers-max 3', '--shard-size (4) cannot exceed --workers-max (3)'],
+    ['--overlap 1', '--overlap requires --class isolated'],
+    ['--class isolated --overlap 4', '--overlap (4) must be less than --shard-size (4)'],
+    ['--class isolated --shard-size 9', '--shard-size (9) cannot exceed 8 in an isolated pool'],
+    ['--settle 2h --forget 3h', '--settle (2h) cannot exceed 1 h; --forget (3h) cannot exceed 1 h'],
+    ['--lookback 32d', '--lookback (32d) cannot exceed 31 d'],
+  ]
+  for (const [flags, message] of cases) {
+    const { code, body, err } = await json('set', 'ingest', ...flags.split(' '))
+    t.same([code, body.code, err], [1, 'INVALID_ARGUMENT', `leasehold: ${message} (INVALID_ARGUMENT)\n`])
+  }
+})
+
 t.test('pool set has a flag for the length of worker ids', async (t) => {
   const { json } = await world(t)
   t.match((await json('set', 'ingest', '--worker-bytes-max', '100')).body, { workerBytesMax: 100 })
@@ -175,8 +191,12 @@ t.test('invalid pool arguments are reported as usage errors', async (t) => {
     [['blast-radius', 'a', '--workers', 'w1,,w2'], /--workers "w1,,w2": a worker must not be empty/],
     [['simulate'], /NAME \(a pool on the server\) or --workers/],
     [['simulate', 'a', '--workers', '5'], /--workers cannot be combined with NAME/],
-    [['simulate', '--workers', '3'], /shardSize must be at most workersMax, 3, not 4/],
-    [['simulate', '--workers', '20', '--shard-size', '2', '--overlap', '2'], /overlapMax must be/],
+    [['simulate', '--workers', '3'], /--shard-size \(4\) cannot exceed --workers \(3\)/],
+    [
+      ['simulate', '--workers', '20', '--shard-size', '2', '--overlap', '2'],
+      /--overlap \(2\) must be less than --shard-size \(2\)/,
+    ],
+    [['simulate', '--workers', '20', '--shard-size', '9', '--overlap', '2'], /--shard-size \(9\) cannot exceed 8/],
   ]
   for (const [args, says] of cases) {
     const { code, out, err } = await inProcess(['pool', ...args])

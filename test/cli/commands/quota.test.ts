@@ -5,6 +5,7 @@ import {
   clusterMs,
   ERRORS,
   fencingToken,
+  LIMITS,
   OK,
   OP,
   ProtocolError,
@@ -147,6 +148,30 @@ t.test('invalid quota arguments are reported as usage errors, and nothing is sen
   }
   t.match((await text('steal', 'api')).err, /unknown command "quota steal"/)
   t.same([replica.submitted.length, desk.takes.length], [0, 0])
+})
+
+t.test('a rejected quota set names flags, not API fields', async (t) => {
+  const { json } = await world(t)
+  const repeat = (max: number, flag: string) =>
+    Array.from({ length: max + 1 }, (_, n) => flag.replace('#', `${n}`)).join(' ')
+  const cases: [flags: string, message: RegExp][] = [
+    ['--rate 9/1s', /--rate takes at most \d+ rates, each with a different TIME/],
+    ['--per-key --plan a=1/s --plan a=2/s', /--plan takes at most \d+ rates per plan/],
+    [`--per-key ${repeat(LIMITS.quotaPlansMax, '--plan p#=1/s')}`, /--plan takes at most \d+ plans/],
+    [`--per-key ${repeat(LIMITS.quotaKeysMax, '--key k#=q')}`, /--key takes at most \d+ keys/],
+    ['--per-key --key k=a --key k=b', /--key names the same key twice/],
+    ['--initial 6', /--initial \(6\) cannot exceed the smallest burst \(5\)/],
+    ['--per-key --parent a', /--per-key and --parent cannot be combined/],
+    ['--per-key --initial 1', /--per-key and --initial cannot be combined/],
+    ['--key k=a', /--key requires --per-key/],
+    ['--plan a=1/s', /--plan requires --per-key/],
+    ['--guaranteed 5', /--guaranteed requires --parent/],
+    ['--parent a --no-borrow', /--no-borrow requires --guaranteed/],
+  ]
+  for (const [flags, err] of cases) {
+    const outcome = await json('set', 'api', '--rate', '5/s', ...flags.split(' '))
+    t.match(outcome, { code: 1, body: { code: 'INVALID_ARGUMENT' }, err })
+  }
 })
 
 t.test('a quota is shown, listed and deleted', async (t) => {

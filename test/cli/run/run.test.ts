@@ -45,6 +45,13 @@ t.test('no lease is kept for a command that cannot be started', async (t) => {
   t.match(await runs.start('none', []).done, { code: 2, err: /-- CMD: the command to run is missing/ })
 })
 
+t.test('errors about credentials and certificates name flags, not client options', async (t) => {
+  const missing = join(scratch(t), 'missing')
+  const run = (flag: string) => runs.start('flags', [flag, missing], 'true').done
+  t.match(await run('--cert'), { code: 2, err: /--cert and --cert-key must be given together/ })
+  t.match(await run('--credential-file'), { code: 2, err: /--credential-file / })
+})
+
 t.test('run exits 75 if the lease is held or the wait is interrupted', async (t) => {
   const holder = runs.start('held', [], 'sleep', '600')
   await until(() => runs.lease('held'))

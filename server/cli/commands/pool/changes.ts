@@ -1,6 +1,7 @@
 /** `leasehold pool set | delete | join | leave`: the commands that change a pool. */
 import { LIMITS, POOL_DEFAULTS, type PoolSpec } from '@leasehold/protocol'
 import { idempotent } from '../../api/http-client.js'
+import { explainWithFlags, type FlagChecks } from '../../api/problem.js'
 import { clientFlags, connect } from '../../flags/client.js'
 import { conditionFlag, conditionHeaders } from '../../flags/if-version.js'
 import { type Command, command, type Settings } from '../../framework/command.js'
@@ -8,7 +9,7 @@ import { readDuration } from '../../framework/value-parsers.js'
 import { answerLine, pairs, seconds } from '../../io/output.js'
 import { containmentWarning, described, type PoolBody, poolPath } from './format.js'
 import { blastRadius, explain, get, listed, shard, workers } from './reads.js'
-import { simulate } from './simulate.js'
+import { isolatedChecks, simulate } from './simulate.js'
 
 const NAME = { name: 'NAME', format: 'name' } as const
 const WORKER = { name: 'WORKER', format: 'name' } as const
@@ -85,7 +86,7 @@ const set = command({
     const headers = conditionHeaders(settings['if-version'])
     const query = { method: 'PUT', path: poolPath(name), headers, body: specOf(settings) } as const
     const cluster = connect(settings, io)
-    const answer = await cluster.ask<PoolBody>(idempotent(query))
+    const answer = await cluster.ask<PoolBody>(idempotent(query)).catch(explainWithFlags(specChecks(settings)))
     io.out(settings.json ? answerLine(answer) : pairs(described(answer.body), io.color))
     // The response has no worker counts. The change has been made, so a failed read (without pool:read, for example) is
     // not an error.
@@ -107,6 +108,21 @@ function specOf(settings: Settings<typeof specFlags>): Record<keyof PoolSpec, un
     settleMs: readDuration(settings.settle),
     replacementsMax: settings.replacements,
     workerBytesMax: settings['worker-bytes-max'],
+  }
+}
+
+function specChecks(settings: Settings<typeof specFlags>): FlagChecks {
+  const { 'shard-size': shardSize, 'workers-max': workersMax, overlap } = settings
+  const atMost = (flag: 'settle' | 'forget' | 'lookback', maxMs: number) => ({
+    [`--${flag} (${settings[flag]}) cannot exceed ${seconds(maxMs)}`]: readDuration(settings[flag]) > maxMs,
+  })
+  return {
+    [`--shard-size (${shardSize}) cannot exceed --workers-max (${workersMax})`]: shardSize > workersMax,
+    '--overlap requires --class isolated': settings.class !== 'isolated' && overlap !== undefined,
+    ...(settings.class === 'isolated' && isolatedChecks(shardSize, overlap)),
+    ...atMost('settle', LIMITS.poolPaceMsMax),
+    ...atMost('forget', LIMITS.poolPaceMsMax),
+    ...atMost('lookback', LIMITS.lookbackMsMax),
   }
 }
 

@@ -2,16 +2,9 @@
  * `leasehold pool simulate`: computes shard overlap and the effect of failures locally. The pool comes from a server or
  * is synthetic, so that settings can be chosen before any server exists.
  */
-import {
-  type Card,
-  checkPoolSpec,
-  LIMITS,
-  POOL_DEFAULTS,
-  type PoolSpec,
-  ProtocolError,
-  WORKER,
-} from '@leasehold/protocol'
+import { type Card, checkPoolSpec, LIMITS, POOL_DEFAULTS, type PoolSpec, WORKER } from '@leasehold/protocol'
 import type { Forecaster } from '../../../forecast/index.js'
+import { type FlagChecks, failedChecks } from '../../api/problem.js'
 import { clientFlags, connect } from '../../flags/client.js'
 import { CliError, command, EXIT, type Io, type Settings, UsageError } from '../../framework/command.js'
 import { readWorkers } from '../../framework/value-parsers.js'
@@ -108,13 +101,22 @@ async function madeUp(settings: Asked): Promise<Pool> {
     throw new UsageError(['NAME (a pool on the server) or --workers (a synthetic pool) is required'])
   const { syntheticWorkers } = await import('../../../forecast/index.js')
   const isolated = overlap === undefined ? {} : { class: 'isolated', overlapMax: overlap }
-  try {
-    return {
-      cards: syntheticWorkers(workers, zones),
-      spec: checkPoolSpec({ shardSize, workersMax: workers, ...isolated }),
-    }
-  } catch (error) {
-    throw error instanceof ProtocolError ? new UsageError([error.message]) : error
+  const problems = failedChecks({
+    [`--shard-size (${shardSize}) cannot exceed --workers (${workers})`]: shardSize > workers,
+    ...(overlap !== undefined && isolatedChecks(shardSize, overlap)),
+  })
+  if (problems.length > 0) throw new UsageError(problems)
+  return {
+    cards: syntheticWorkers(workers, zones),
+    spec: checkPoolSpec({ shardSize, workersMax: workers, ...isolated }),
+  }
+}
+
+export function isolatedChecks(shardSize: number, overlap = 0): FlagChecks {
+  const max = LIMITS.isolatedShardMax
+  return {
+    [`--shard-size (${shardSize}) cannot exceed ${max} in an isolated pool`]: shardSize > max,
+    [`--overlap (${overlap}) must be less than --shard-size (${shardSize})`]: overlap >= shardSize,
   }
 }
 

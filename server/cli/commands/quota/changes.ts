@@ -1,6 +1,7 @@
 /** `leasehold quota set | delete | take | key | reset`: the commands that change a quota or its tokens. */
 import { type Bandwidth, CONDITION_FORMAT, FIRST_FORMAT, LIMITS } from '@leasehold/protocol'
 import { type HttpClient, idempotent } from '../../api/http-client.js'
+import { explainWithFlags, type FlagChecks } from '../../api/problem.js'
 import { clientFlags, connect } from '../../flags/client.js'
 import { conditionFlag, conditionHeaders } from '../../flags/if-version.js'
 import { CliError, type Command, command, EXIT, type Settings } from '../../framework/command.js'
@@ -110,12 +111,13 @@ const set = command({
     const body = specOf(settings)
     const http = connect(settings, io)
     const headers = await knownCondition(http, settings['if-version'])
-    const answer = await http.ask<QuotaBody>(idempotent({ method: 'PUT', path: quotaPath(name), headers, body }))
+    const query = idempotent({ method: 'PUT', path: quotaPath(name), headers, body })
+    const answer = await http.ask<QuotaBody>(query).catch(explainWithFlags(specChecks(body)))
     io.out(settings.json ? answerLine(answer) : pairs(described(answer.body), io.color))
   },
 })
 
-function specOf(settings: Settings<typeof specFlags>): object {
+function specOf(settings: Settings<typeof specFlags>) {
   const filled = ({ tokens, perMs, burst }: Bandwidth): Bandwidth => {
     return { tokens, perMs, burst: burst || (settings.burst ?? tokens) }
   }
@@ -138,6 +140,30 @@ function specOf(settings: Settings<typeof specFlags>): object {
     whenUnavailable: settings['when-unavailable'],
     keys: settings.key.map(readNamedKey),
     ...(plans.size > 0 && { plans: Object.fromEntries(plans) }),
+  }
+}
+
+function specChecks(spec: ReturnType<typeof specOf>): FlagChecks {
+  const { bandwidths, parent, initial, perKey, keys, guaranteedPercent } = spec
+  const { quotaBandwidthsMax, quotaKeysMax, quotaPlansMax } = LIMITS
+  const plans = Object.values(spec.plans ?? {})
+  const burst = Math.min(...bandwidths.map((bandwidth) => bandwidth.burst))
+  const hasDuplicates = (values: readonly unknown[]) => new Set(values).size < values.length
+  const badRates = ({ bandwidths: rates }: { readonly bandwidths: readonly Bandwidth[] }) =>
+    rates.length > quotaBandwidthsMax || hasDuplicates(rates.map(({ perMs }) => perMs))
+  return {
+    [`--rate takes at most ${quotaBandwidthsMax} rates, each with a different TIME`]: badRates(spec),
+    [`--plan takes at most ${quotaBandwidthsMax} rates per plan, each with a different TIME`]: plans.some(badRates),
+    [`--plan takes at most ${quotaPlansMax} plans`]: plans.length > quotaPlansMax,
+    [`--key takes at most ${quotaKeysMax} keys`]: keys.length > quotaKeysMax,
+    '--key names the same key twice': hasDuplicates(keys.map(([key]) => key)),
+    [`--initial (${initial}) cannot exceed the smallest burst (${burst})`]: (initial ?? 0) > burst,
+    '--per-key and --parent cannot be combined': perKey && parent !== null,
+    '--per-key and --initial cannot be combined': perKey && initial !== null,
+    '--key requires --per-key': !perKey && keys.length > 0,
+    '--plan requires --per-key': !perKey && plans.length > 0,
+    '--guaranteed requires --parent': parent === null && guaranteedPercent > 0,
+    '--no-borrow requires --guaranteed': !spec.borrow && guaranteedPercent === 0,
   }
 }
 
