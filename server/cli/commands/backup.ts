@@ -5,11 +5,11 @@ import { randomBytes } from 'node:crypto'
 import { createReadStream } from 'node:fs'
 import { access, link, lstat, open, rename, rm } from 'node:fs/promises'
 import { dirname } from 'node:path'
-import { newIdentity } from '../../member/new-identity.js'
 import { clientFlags, connect } from '../flags/client.js'
-import { foundingAddress, foundingFaults, foundingFlag, memberFlags } from '../flags/member.js'
+import { foundingFaults, foundingFlag, memberFlags } from '../flags/member.js'
 import { CliError, command, EXIT, type Io } from '../framework/command.js'
 import { seconds } from '../io/output.js'
+import { newClusterOptions, newClusterReport } from './recover.js'
 
 /** How long the reader of standard output may stall. The server has the same limit. */
 const READER_PAUSE_MS = 60_000
@@ -148,27 +148,12 @@ export const restore = command({
       })
     const { restoreBackup, StorageError } = await import('../../storage/index.js')
     const { LevelDisk } = await import('../../leveldb/disk.js')
-    const { Machine } = await import('../../machine/index.js')
-    const identity = newIdentity(settings.name)
+    const options = await newClusterOptions(settings)
     try {
-      const report = await restoreBackup(
-        new LevelDisk(settings.data),
-        path === '-' ? process.stdin : createReadStream(path),
-        {
-          identity,
-          wallMs: Date.now(),
-          machine: () => new Machine(),
-          peerAddress: foundingAddress(settings),
-        },
-      )
-      const { tokenFloor } = report
-      if (settings.json) io.out(`${JSON.stringify({ ...identity, tokenFloor })}\n`)
-      else {
-        io.out(
-          `${settings.data} is the directory of ${settings.name}, the only member of the new cluster ${identity.clusterId}.\n`,
-        )
-        io.out(`Fencing tokens resume at ${tokenFloor}. The server can be started.\n`)
-      }
+      const source = path === '-' ? process.stdin : createReadStream(path)
+      const { tokenFloor } = await restoreBackup(new LevelDisk(settings.data), source, options)
+      if (settings.json) io.out(`${JSON.stringify({ ...options.identity, tokenFloor })}\n`)
+      else io.out(newClusterReport(settings.data, options.identity, tokenFloor))
     } catch (error) {
       if (!(error instanceof StorageError)) throw error
       throw new CliError(EXIT.refused, `${error.code === 'BAD_COPY' ? path : settings.data}: ${error.message}`)

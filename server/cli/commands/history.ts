@@ -95,14 +95,7 @@ async function last(count: number, newestFirst: AsyncIterable<HistoryBody>): Pro
 }
 
 /** Query parameters of a history request. */
-interface Page {
-  readonly limit: number
-  readonly after?: string | undefined
-  readonly prefix?: string | undefined
-  readonly since?: string | undefined
-  readonly until?: string | undefined
-  readonly order?: string | undefined
-}
+type Page = Readonly<Record<string, string | number | undefined>>
 
 function page(http: HttpClient, path: string, wish: Page) {
   const query = new URLSearchParams()

@@ -1,9 +1,12 @@
-/** `leasehold recover`: salvages a damaged data directory, so that a server can start from the data that remains. */
+/**
+ * Disaster recovery. `leasehold recover` salvages a damaged data directory, and `leasehold recover quorum` bootstraps a
+ * new cluster from one surviving member after permanent loss of quorum.
+ */
 
-import { newId } from '../../member/new-identity.js'
+import { newId, newIdentity } from '../../member/new-identity.js'
 import type { Recovery } from '../../member/recover-directory.js'
 import { foundingAddress, foundingFaults, foundingFlag, memberFlags } from '../flags/member.js'
-import { CliError, command, EXIT, type Io } from '../framework/command.js'
+import { CliError, command, EXIT, type Io, UsageError } from '../framework/command.js'
 
 /** State machine tables whose rows do not depend on any other table. */
 const STANDALONE = ['meta', 'leases', 'configuration', 'accesskeys', 'roles']
@@ -69,4 +72,72 @@ function print({ report, damagedPath }: Recovery, json: boolean, io: Io): void {
     io.out(`Fencing tokens resume at ${report.tokenFloor}.\n`)
   }
   io.out(`The damaged files are in ${damagedPath}. The server can be started.\n`)
+}
+
+export const recoverQuorum = command({
+  name: 'recover quorum',
+  summary: 'create a new cluster from one surviving member after losing quorum',
+  operands: [],
+  flags: {
+    ...memberFlags({
+      name: 'member name that the surviving server was started with',
+      data: 'the surviving data directory; it is only read',
+    }),
+    into: {
+      type: 'string',
+      format: 'path',
+      value: 'DIRECTORY',
+      help: 'data directory to create; must be empty or absent (required)',
+    },
+    ...foundingFlag,
+    'accept-loss': {
+      type: 'boolean',
+      help: 'confirm that writes known only to the other members are lost (required)',
+    },
+    json: { type: 'boolean', help: 'print the report as JSON' },
+  },
+  faults: foundingFaults,
+  notes: [
+    'Use this only if a majority is permanently gone. If those members can return, wait for them: then nothing is lost.',
+    'Stop all servers first, and never start the old members again.',
+    'The new cluster has its own ID and one member. The report lists what may be lost.',
+    'Fencing tokens resume far above any that the old cluster can have granted, so earlier holders are fenced off.',
+  ],
+  async run({ settings, io }) {
+    const { data, into } = settings
+    const missing = [
+      ...(into === undefined ? ['--into is required'] : []),
+      ...(settings['accept-loss']
+        ? []
+        : ['--accept-loss is required: writes known only to the other members will be lost']),
+    ]
+    if (into === undefined || missing.length > 0) throw new UsageError(missing)
+    const { recoverLostQuorum, StorageError } = await import('../../storage/index.js')
+    const { LevelDisk } = await import('../../leveldb/disk.js')
+    const options = await newClusterOptions(settings)
+    try {
+      const { lost, tokenFloor } = await recoverLostQuorum(new LevelDisk(data), new LevelDisk(into), options)
+      if (settings.json) io.out(`${JSON.stringify({ ...options.identity, tokenFloor, lost })}\n`)
+      else io.out([...lost, newClusterReport(into, options.identity, tokenFloor)].join('\n'))
+    } catch (error) {
+      if (error instanceof StorageError) throw new CliError(EXIT.refused, `${data} into ${into}: ${error.message}`)
+      throw error
+    }
+  },
+})
+
+/** Options for bootstrapping a single-member cluster, with a new identity, from existing data. */
+export async function newClusterOptions(settings: Readonly<Record<'name' | 'peer-listen', string>>) {
+  const { Machine } = await import('../../machine/index.js')
+  const identity = newIdentity(settings.name)
+  return { identity, wallMs: Date.now(), machine: () => new Machine(), peerAddress: foundingAddress(settings) }
+}
+
+export function newClusterReport(
+  path: string,
+  { memberId, clusterId }: ReturnType<typeof newIdentity>,
+  tokenFloor: number,
+): string {
+  const cluster = `${path} is the directory of ${memberId}, the only member of the new cluster ${clusterId}.`
+  return `${cluster}\nFencing tokens resume at ${tokenFloor}. The server can be started.\n`
 }

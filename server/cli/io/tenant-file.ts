@@ -1,4 +1,5 @@
 /** Reads tenant names, one per line, from a file or from standard input. */
+import { buffer } from 'node:stream/consumers'
 import { checkTenant, ProtocolError } from '@leasehold/protocol'
 import { CliError, EXIT } from '../framework/command.js'
 import { decodeText, readTextFile } from './text-file.js'
@@ -8,7 +9,7 @@ export async function readTenants(path: string): Promise<readonly string[]> {
   const file = path === '-' ? 'standard input' : path
   let text: string
   try {
-    text = path === '-' ? decodeText(await standardInput()) : readTextFile(path)
+    text = path === '-' ? decodeText(await buffer(process.stdin)) : readTextFile(path)
   } catch (error) {
     throw new CliError(EXIT.refused, `${file}: ${(error as Error).message}`)
   }
@@ -24,10 +25,4 @@ export async function readTenants(path: string): Promise<readonly string[]> {
   }
   if (tenants.size === 0) throw new CliError(EXIT.refused, `${file}: contains no tenants`)
   return [...tenants]
-}
-
-async function standardInput(): Promise<Uint8Array> {
-  const chunks: Buffer[] = []
-  for await (const chunk of process.stdin as AsyncIterable<Buffer>) chunks.push(chunk)
-  return Buffer.concat(chunks)
 }

@@ -73,24 +73,10 @@ interface Hands {
 /** Throws CliError if a certificate or credential is unusable. */
 function clientOf({ url, client: name, tls, credentialFile, io }: Plan): Client {
   const credential = credentialFile === undefined ? readCredential(undefined, io.env) : undefined
-  const shown = {
-    ...(credentialFile !== undefined && { credentialFile }),
-    ...(credential !== undefined && { credential }),
-  }
   checkKeyPair(tls)
-  const { ca, cert, key } = tls
-  const given = {
-    ...(ca !== undefined && { ca }),
-    ...(cert !== undefined && { cert }),
-    ...(key !== undefined && { key }),
-  }
+  const usesTls = (tls.ca ?? tls.cert) !== undefined
   try {
-    return createClient({
-      endpoints: readUrls(url),
-      name,
-      ...shown,
-      ...(Object.keys(given).length > 0 && { tls: given }),
-    })
+    return createClient({ endpoints: readUrls(url), name, credential, credentialFile, tls: usesTls ? tls : undefined })
   } catch (error) {
     if (error instanceof LeaseholdError) throw new CliError(EXIT.usage, withFlagNames(error.message))
     throw error

@@ -7,7 +7,7 @@ import { conditionFlag, conditionHeaders } from '../../flags/if-version.js'
 import { type Command, command, type Settings } from '../../framework/command.js'
 import { readDuration } from '../../framework/value-parsers.js'
 import { answerLine, pairs, seconds } from '../../io/output.js'
-import { containmentWarning, described, type PoolBody, poolPath } from './format.js'
+import { containmentWarning, described, type PoolBody, poolPath, type WorkerBody } from './format.js'
 import { blastRadius, explain, get, listed, shard, workers } from './reads.js'
 import { isolatedChecks, simulate } from './simulate.js'
 
@@ -138,11 +138,6 @@ const remove = command({
   },
 })
 
-interface GrantBody {
-  readonly token: number
-  readonly remainingMs: number
-}
-
 const join = command({
   name: 'pool join',
   summary: 'join a pool as a worker, or check in',
@@ -177,7 +172,9 @@ const join = command({
       ...(token !== undefined && { token: Number(token) }),
     }
     const path = poolPath(name, 'workers', worker)
-    const answer = await connect(settings, io).ask<GrantBody>(idempotent({ method: 'PUT', path, body }))
+    const answer = await connect(settings, io).ask<Pick<WorkerBody, 'token' | 'remainingMs'>>(
+      idempotent({ method: 'PUT', path, body }),
+    )
     const { token: granted, remainingMs } = answer.body
     const told: [string, string][] = [
       ['worker', worker],
