@@ -142,14 +142,15 @@ async function around(lease: Lease, plan: Plan, hands: Hands): Promise<Ending> {
   const { name, token } = lease
   const keptMs = performance.now() + atLeastMs
   const mark = randomBytes(8).toString('hex')
+  const credentialFile = plan.credentialFile && { LEASEHOLD_CREDENTIAL_FILE: resolve(plan.credentialFile) }
+  const authFiles = { ...tlsEnvironment(plan.tls), ...credentialFile }
   const env = {
     ...io.env,
     LEASEHOLD_TOKEN: String(token),
     LEASEHOLD_NAME: name,
     LEASEHOLD_HOLDER: plan.holder,
     LEASEHOLD_URL: url,
-    ...tlsEnvironment(plan.tls),
-    ...(plan.credentialFile !== undefined && { LEASEHOLD_CREDENTIAL_FILE: resolve(plan.credentialFile) }),
+    ...authFiles,
     // Keep the marks of enclosing runs: this command's processes belong to their trees too.
     LEASEHOLD_RUN: [io.env.LEASEHOLD_RUN, mark].filter(Boolean).join(','),
   }
@@ -163,7 +164,7 @@ async function around(lease: Lease, plan: Plan, hands: Hands): Promise<Ending> {
     token,
     url,
     release: atLeastMs === 0,
-    env: tlsEnvironment(plan.tls),
+    env: { ...authFiles, LEASEHOLD_CREDENTIAL: io.env.LEASEHOLD_CREDENTIAL },
   })
   guardian.lasts(lease.remainingMs())
   try {

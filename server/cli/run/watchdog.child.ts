@@ -2,6 +2,7 @@
  * Entry point of the watchdog process. It does nothing while `leasehold run` is responsive. It terminates the command
  * if `run` dies, or stays silent until the lease is about to expire.
  */
+import { stat } from 'node:fs/promises'
 import { createInterface } from 'node:readline'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { ProcessTree } from './process-tree.js'
@@ -73,6 +74,9 @@ async function orphaned(charge: Charge): Promise<void> {
 /** Runs a CLI command in this process and returns its output. Imports lazily, because it is rarely needed. */
 async function leasehold(env: Charge['env'], ...args: string[]): Promise<string> {
   const { dispatch } = await import('../framework/dispatch.js')
+  // Reading a pipe or /dev/stdin as the credential file could block this process forever.
+  const file = env.LEASEHOLD_CREDENTIAL_FILE
+  if (file !== undefined && !(await stat(file).catch(() => null))?.isFile()) return ''
   let printed = ''
   const out = (text: string) => {
     printed += text

@@ -5,6 +5,7 @@
  */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { fileURLToPath } from 'node:url'
+import type { Env } from '../framework/environment.js'
 import type { Kin } from './process-tree.js'
 
 /** What the watchdog knows. The parent sends partial updates as JSON lines. */
@@ -13,7 +14,7 @@ export interface Charge extends Kin {
   readonly token: number
   readonly url: string
   /** Environment for the watchdog's own requests to the cluster. */
-  readonly env: Readonly<Record<string, string>>
+  readonly env: Env
   /** Whether to release the lease after terminating the command. */
   readonly release: boolean
   /** When the lease expires, on the `monotonicMs` clock. */

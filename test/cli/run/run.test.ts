@@ -1,8 +1,9 @@
 /** `leasehold run` with real processes. The slow tests are in run.long.ts. */
-import { closeSync, copyFileSync, openSync } from 'node:fs'
+import { closeSync, copyFileSync, openSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import t from 'tap'
-import { inProcess, type Server, scratch, serving } from '../support/process.js'
+import { newKey } from '#server/access/index.js'
+import { inProcess, type Server, scratch, serving, startLeasehold } from '../support/process.js'
 import { atWork, Runs, until } from '../support/runs.js'
 
 let server: Server
@@ -86,6 +87,26 @@ t.test('if the lease is revoked, the whole process tree is killed at once and ru
   t.equal((await inProcess(['lease', 'revoke', 'revoked', '--url', server.url])).code, 0)
   t.match(await running.done, { code: 76, err: /revoked is lost \(revoked\): killed the command/ })
   t.same(atWork(...pids), [])
+})
+
+t.test('if run is killed, the watchdog authenticates to release the lease', async (t) => {
+  const folder = scratch(t)
+  const [key, keyFile] = [newKey(), join(folder, 'admin.key')]
+  writeFileSync(keyFile, key, { mode: 0o600 })
+  const { url } = await serving(t, join(folder, 'data'), ['--access-init-file', keyFile])
+  const admin = { LEASEHOLD_URL: url, LEASEHOLD_CREDENTIAL: key }
+  await until(async () => (await inProcess(['access', 'key', 'list'], admin)).code === 0)
+  for (const [name, env] of Object.entries({
+    variable: admin,
+    file: { LEASEHOLD_URL: url, LEASEHOLD_CREDENTIAL_FILE: keyFile },
+  })) {
+    const running = startLeasehold(['run', name, '--ttl', '1h', '--', 'sh', '-c', 'echo ready; exec sleep 600'], env)
+    await running.said('ready')
+    running.child.kill('SIGKILL')
+    // The watchdog shares stderr, so this also waits for the watchdog to exit.
+    await running.done
+    t.match(await inProcess(['lease', 'get', name], admin), { code: 1, err: /LEASE_NOT_FOUND/ }, name)
+  }
 })
 
 t.test('--at-least keeps the lease after run has exited', async (t) => {
