@@ -5,9 +5,9 @@
 import { type Card, Draws, deckOf, type PoolMap, type Shard, WORKER, zonesOf } from '@leasehold/protocol'
 
 /** `member`: in the shard. `forgotten`: skipped. `spare`: used only when every member is down. */
-export type Role = 'member' | 'forgotten' | 'spare'
+type Role = 'member' | 'forgotten' | 'spare'
 
-export interface DealtWorker {
+interface DealtWorker {
   readonly worker: string
   readonly zone: string
   /** The round of the deal, from 1. Each zone contributes one worker per round. */
@@ -17,7 +17,7 @@ export interface DealtWorker {
   readonly as: Role
 }
 
-export interface Explanation extends Pick<Shard, 'short' | 'uneven'> {
+interface Explanation extends Pick<Shard, 'short' | 'uneven'> {
   /** In the order in which they contribute workers. */
   readonly zones: readonly { readonly zone: string; readonly draw: number; readonly workers: number }[]
   /** In the order of the deal. */
@@ -28,10 +28,7 @@ export function explain(map: Pick<PoolMap, 'workers' | 'spec'>, tenant: string):
   const { workers } = map
   const deck = deckOf(map)
   const { members, short, uneven } = deck.shardOf(tenant)
-  const scores = scoreAll(
-    workers.map(({ id }) => id),
-    tenant,
-  )
+  const scores = scoreAll(workers, ({ id }) => id, tenant)
   const rounds = new Map<string, number>()
   const deal = deck.dealTo(tenant).map((card): DealtWorker => {
     const worker = workers[card]!
@@ -41,10 +38,7 @@ export function explain(map: Pick<PoolMap, 'workers' | 'spec'>, tenant: string):
     return { worker: worker.id, zone: worker.zone, round, draw: scores[card]! / worker.weight, as }
   })
   const zones = zonesOf(workers)
-  const zoneScores = scoreAll(
-    zones.map(({ name }) => name),
-    tenant,
-  )
+  const zoneScores = scoreAll(zones, ({ name }) => name, tenant)
   return {
     short,
     uneven,
@@ -58,8 +52,9 @@ export function explain(map: Pick<PoolMap, 'workers' | 'spec'>, tenant: string):
 const roleOf = ({ state }: Card, isMember: boolean): Role =>
   state === WORKER.forgotten ? 'forgotten' : isMember ? 'member' : 'spare'
 
-function scoreAll(names: readonly string[], tenant: string): readonly number[] {
-  const draws = new Draws(names, '')
+/** The tenant's unweighted rendezvous score for each item. */
+function scoreAll<T>(items: readonly T[], nameOf: (item: T) => string, tenant: string): readonly number[] {
+  const draws = new Draws(items.map(nameOf), '')
   draws.seat(tenant)
-  return names.map((_, at) => draws.of(at))
+  return items.map((_, at) => draws.of(at))
 }

@@ -17,10 +17,8 @@ interface Hand {
 /** The shape of a shard dealt from zones of the given sizes. */
 function dealHand(sizes: readonly number[], shardSize: number): Hand {
   const counts = sizes.map(() => 0)
-  let left = Math.min(
-    shardSize,
-    sizes.reduce((sum, size) => sum + size, 0),
-  )
+  const workers = sizes.reduce((sum, size) => sum + size, 0)
+  let left = Math.min(shardSize, workers)
   for (;;) {
     const open = sizes.map((size, zone) => counts[zone]! < size)
     const turns = open.filter(Boolean).length

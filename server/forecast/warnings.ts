@@ -55,10 +55,8 @@ function checkShort({ spec }: PoolView, active: number, forgotten: number): Pool
 
 function checkCrowded({ spec }: PoolView, active: readonly PoolWorker[]): PoolWarning[] {
   const zones = zonesOf(active)
-  const means = meanHand(
-    zones.map(({ cards }) => cards.length),
-    spec.shardSize,
-  )
+  const sizes = zones.map(({ cards }) => cards.length)
+  const means = meanHand(sizes, spec.shardSize)
   const fair = Math.min(spec.shardSize, active.length) / active.length
   return zones.flatMap(({ name, cards }, at) => {
     const times = means[at]! / cards.length / fair

@@ -34,7 +34,7 @@ export function encodeIfChanged(table: PoolMap, last: EncodedMap | null, limits:
 }
 
 /** The shortest interval between maps that keeps a client within its bandwidth limit. */
-export function mapIntervalMs(spec: PoolSpec, limits: PublishLimits): number {
+function mapIntervalMs(spec: PoolSpec, limits: PublishLimits): number {
   const { bytesPerSecondMax, mapEveryMsMin, statesEveryMs } = limits
   const leftForMaps = bytesPerSecondMax * (statesEveryMs / 1_000) - statesBytesOf(spec)
   return Math.max(mapEveryMsMin, Math.ceil((mapBytesOf(spec) + historyBytesOf(spec)) / leftForMaps) * statesEveryMs)

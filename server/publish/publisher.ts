@@ -40,8 +40,6 @@ interface Watcher {
   readonly reader: PoolReader
   /** It gets maps with the pool's history and states with REMOVED. Clients of 0.2.0 can read neither. */
   readonly extended: boolean
-  /** The time slot in which it is served. */
-  readonly slot: number
   /** Offset of its maps within the map interval, in seconds. */
   readonly delayS: number
   /** The map it received last. */
@@ -91,16 +89,17 @@ export class Publisher {
     const watcher = {
       reader,
       extended,
-      slot: phase % slots,
       delayS: Math.floor(phase / slots),
       received: latest,
       sentEarly: false,
       skips: 0,
     }
-    const slot = published.slots[watcher.slot]!
+    const slot = published.slots[phase % slots]!
     slot.add(watcher)
     this.#watches++
-    this.#start()
+    // The timer runs only while there are watchers.
+    if (this.#stopTimer === null) this.#lastSlot = this.#currentSlot()
+    this.#stopTimer ??= this.#options.clock.every(this.#slotMs, () => this.#tick())
     reader.send([mapFor(watcher, latest), statesFor(watcher, published, latest)])
     return { epoch: latest.table.epoch, close: () => this.#remove(name, slot, watcher) }
   }
@@ -127,16 +126,8 @@ export class Publisher {
     this.#watches--
     if (this.#pools.get(name)?.slots.every(({ size }) => size === 0)) this.#pools.delete(name)
     if (this.#pools.size > 0) return
-    this.#stopTimer?.()
-    this.#stopTimer = null
+    this.close()
     this.#updateGauges()
-  }
-
-  /** Starts the timer, which runs only while there are watchers. */
-  #start(): void {
-    if (this.#stopTimer !== null) return
-    this.#lastSlot = this.#currentSlot()
-    this.#stopTimer = this.#options.clock.every(this.#slotMs, () => this.#tick())
   }
 
   get #slotMs(): number {
@@ -192,7 +183,7 @@ export class Publisher {
   #refresh(): void {
     for (const [name, published] of this.#pools) {
       const current = this.#options.replica.state.poolMap(name)
-      if (current === null) this.#end(name, published)
+      if (current === null) this.#endWatches(name, published)
       else {
         published.current = current
         published.latest = encodeIfChanged(current, published.latest, this.#limits)
@@ -203,7 +194,7 @@ export class Publisher {
     this.#updateGauges()
   }
 
-  #end(name: string, { slots }: PublishedPool): void {
+  #endWatches(name: string, { slots }: PublishedPool): void {
     for (const slot of slots) {
       for (const watcher of [...slot]) {
         this.#remove(name, slot, watcher)
@@ -233,8 +224,7 @@ function isStranded({ current, latest, stranded }: PublishedPool, map: EncodedMa
   return result
 }
 
-const mapFor = ({ extended }: Watcher, latest: EncodedMap): Uint8Array =>
-  extended ? latest.mapWithHistory : latest.map
+const mapFor = ({ extended }: Watcher, { map, mapWithHistory }: EncodedMap) => (extended ? mapWithHistory : map)
 
 /** The states for the `wanted` map, or for the latest map if the pool has been deleted and re-created since. */
 function statesFor({ extended }: Watcher, { current, latest, states }: PublishedPool, wanted: EncodedMap): Uint8Array {

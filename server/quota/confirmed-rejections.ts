@@ -5,13 +5,10 @@
  */
 import { ProtocolError } from '@leasehold/protocol'
 import type { Recipient, Replica } from '../replica/index.js'
-import type { QuotaReplies } from './replies.js'
-import type { Rejection } from './validation.js'
+import type { QuotaReplies, Rejection, ReplyTarget } from './replies.js'
 
 interface Unconfirmed {
-  readonly to: Recipient
-  readonly id: number
-  readonly attempt: number
+  readonly target: ReplyTarget
   /** Runs the request again after the barrier. That result is final. */
   readonly retry: () => void
 }
@@ -29,24 +26,18 @@ export class ConfirmedRejections {
   }
 
   /** Rejects the request now if `retry` is null or a barrier cannot help. Otherwise calls `retry` after a barrier. */
-  reject(
-    { code, message, tooLarge }: Rejection,
-    to: Recipient,
-    id: number,
-    attempt: number,
-    retry: (() => void) | null,
-  ): void {
-    if (retry === null || code === 'SHUTTING_DOWN' || code === 'UPGRADE_PENDING') {
-      this.#replies.reject(to, id, attempt, code, message, tooLarge)
+  reject(target: ReplyTarget, rejection: Rejection, retry: (() => void) | null): void {
+    if (retry === null || rejection.code === 'SHUTTING_DOWN' || rejection.code === 'UPGRADE_PENDING') {
+      this.#replies.reject(target, rejection)
       return
     }
-    this.#unconfirmed.push({ to, id, attempt, retry })
+    this.#unconfirmed.push({ target, retry })
     if (!this.#confirming) void this.#confirm()
   }
 
   /** Drops the requests of a recipient that has disconnected. */
   forget(to: Recipient): void {
-    this.#unconfirmed = this.#unconfirmed.filter((request) => request.to !== to)
+    this.#unconfirmed = this.#unconfirmed.filter(({ target }) => target.to !== to)
   }
 
   async #confirm(): Promise<void> {
@@ -59,13 +50,12 @@ export class ConfirmedRejections {
       const failure = await caughtUp.then(() => null, toRejection)
       const confirmed = this.#unconfirmed.filter((request) => batch.has(request))
       this.#unconfirmed = this.#unconfirmed.filter((request) => !batch.has(request))
-      this.#replies.outside = true
-      for (const { to, id, attempt, retry } of confirmed) {
-        if (failure === null) retry()
-        else this.#replies.reject(to, id, attempt, failure.code, failure.message)
-      }
-      this.#replies.outside = false
-      this.#replies.flush()
+      this.#replies.batch(() => {
+        for (const { target, retry } of confirmed) {
+          if (failure === null) retry()
+          else this.#replies.reject(target, failure)
+        }
+      })
     }
     this.#confirming = false
   }

@@ -19,17 +19,22 @@ import {
 import type { Clock, Random, Telemetry } from '../ports/index.js'
 import type { Drawn, Recipient, Replica } from '../replica/index.js'
 import { ConfirmedRejections } from './confirmed-rejections.js'
-import { AdjustmentHandler } from './keyed/adjustment-handler.js'
-import { resolveKeyOverride } from './keyed/key-overrides.js'
+import type { AdjustmentOutcome } from './keyed/adjustment-forwarder.js'
 import { KeyedLimiter } from './keyed/keyed-limiter.js'
-import { withPlan } from './keyed/plans.js'
+import { resolveKeyOverride, withPlan } from './keyed/plans.js'
+import type { KeyResult } from './keyed/store/bucket-store.js'
 import type { KeyFiles } from './keyed/store/persistence.js'
 import { QUOTA_LIMITS as L } from './limits.js'
-import { DEADLINE_PASSED, SHUTTING_DOWN, TOO_MANY_WAITING } from './messages.js'
-import { Peeks } from './peek.js'
 import type { QuotaService, Top } from './quota-service.js'
-import { QuotaReplies } from './replies.js'
-import { Account } from './shared/account.js'
+import {
+  DEADLINE_PASSED,
+  LEADER_UNAVAILABLE,
+  QuotaReplies,
+  type ReplyTarget,
+  SHUTTING_DOWN,
+  TOO_MANY_WAITING,
+} from './replies.js'
+import { Account, refillWaitMs } from './shared/account.js'
 import { Accounts } from './shared/accounts.js'
 import { collectClaims } from './shared/claims.js'
 import { Dispenser } from './shared/dispenser.js'
@@ -66,9 +71,7 @@ export class MemberQuotas implements QuotaService {
   readonly #dispenser: Dispenser
   readonly #queues: QueueService
   readonly #keyed: KeyedLimiter
-  readonly #peeks: Peeks
-  readonly #adjustments: AdjustmentHandler
-  readonly #stops: (() => void)[]
+  readonly #unsubscribe: () => void
   /** The sequence number of the draw in flight, or 0 if there is none. */
   #drawSeq = 0
   /** When the last draw was sent. */
@@ -95,16 +98,7 @@ export class MemberQuotas implements QuotaService {
     this.#telemetry = telemetry
     const onResults = (seq: number) => this.#handleKeyResults(seq)
     this.#keyed = new KeyedLimiter({ ...options, keysMax, files: keyFiles ?? null, pending: this.#pending, onResults })
-    const parts = {
-      replica,
-      accounts: this.#accounts,
-      answers: this.#replies,
-      rules: this.#validator,
-      keys: this.#keyed,
-    }
-    this.#peeks = new Peeks(parts)
-    this.#adjustments = new AdjustmentHandler({ ...parts, doubts: this.#rejections })
-    this.#stops = [replica.onDrawn((drawn) => this.#handleDrawn(drawn))]
+    this.#unsubscribe = replica.onDrawn((drawn) => this.#handleDrawn(drawn))
   }
 
   // Requests
@@ -112,16 +106,17 @@ export class MemberQuotas implements QuotaService {
   /** `confirmed` is true when the request is retried after a read barrier; see ConfirmedRejections. */
   take(request: TakeRequest, to: Recipient, id: number, attempt: number, deadlineMs: number, confirmed = false): void {
     const nowMs = this.#clock.monotonicMs()
+    const target = { to, id, attempt }
     const { mode } = request
     const items = this.#validator.clampItems(request)
     const rejection = this.#draining ? SHUTTING_DOWN : this.#validator.validate(items)
     if (rejection !== null) {
       const retry = confirmed ? null : () => this.take(request, to, id, attempt, deadlineMs, true)
-      this.#rejections.reject(rejection, to, id, attempt, retry)
+      this.#rejections.reject(target, rejection, retry)
       return
     }
     if (mode === TAKE.peek) {
-      this.#peeks.peek(items[0]!, to, id, attempt, nowMs)
+      this.#peek(items[0]!, target, nowMs)
       this.#startTicking()
       return
     }
@@ -133,17 +128,17 @@ export class MemberQuotas implements QuotaService {
       if (result !== null && (result.granted > 0 || !view.spec.shadow)) {
         const planView = withPlan(view, single.plan)
         const { granted, remaining, retryAfterMs, fullMs } = result
-        if (granted > 0) this.#replies.admitted(to, id, attempt, planView, granted, remaining, 'key', undefined, fullMs)
-        else this.#replies.exceeded(to, id, attempt, planView, Math.max(retryAfterMs, L.cycleMsMin), remaining, fullMs)
+        if (granted > 0) this.#replies.admitted(target, planView, granted, remaining, 'key', undefined, fullMs)
+        else this.#replies.exceeded(target, planView, Math.max(retryAfterMs, L.cycleMsMin), remaining, fullMs)
         return
       }
     }
     const needs = this.#resolveNeeds(items, mode === TAKE.upTo, nowMs)
     if (needs === null) {
-      this.#replies.reject(to, id, attempt, 'OVERLOADED', TOO_MANY_WAITING)
+      this.#replies.reject(target, TOO_MANY_WAITING)
       return
     }
-    const pending = newTokenRequest(needs, to, id, attempt, deadlineMs, nowMs, null)
+    const pending = newTokenRequest(needs, target, deadlineMs, nowMs, null)
     const isFirst = this.#dispenser.isFirstInLine(pending)
     if (isFirst) this.#keyed.fetchLocally(pending, nowMs)
     if (isFirst && this.#dispenser.serve(pending, nowMs)) this.#prefetchIfLow(needs, nowMs)
@@ -160,6 +155,7 @@ export class MemberQuotas implements QuotaService {
     confirmed = false,
   ): void {
     const nowMs = this.#clock.monotonicMs()
+    const target = { to, id, attempt }
     const { quota, least, tab: allotmentId, spent, returned } = request
     const rejection =
       this.#draining && request.wanted > 0 ? SHUTTING_DOWN : this.#validator.validateDraw(quota, Math.max(1, least))
@@ -167,7 +163,7 @@ export class MemberQuotas implements QuotaService {
     const tooLarge = rejection?.tooLarge !== undefined
     if (rejection !== null && !(confirmed && tooLarge)) {
       const retry = confirmed ? null : () => this.draw(request, session, to, id, attempt, deadlineMs, true)
-      this.#rejections.reject(rejection, to, id, attempt, retry)
+      this.#rejections.reject(target, rejection, retry)
       return
     }
     const account = this.#accounts.open(quota, nowMs)
@@ -181,7 +177,7 @@ export class MemberQuotas implements QuotaService {
     const waitMs = request.waitMs ?? this.#impliedWaitMs(account, session, wanted, nowMs)
     const plain = { account, tokens: wanted, least: Math.max(1, Math.min(least, wanted)) }
     const need = waitMs === DRAW_STOCK && wanted > 0 ? this.#stockNeed(account, session, plain, nowMs) : plain
-    const pending = newTokenRequest([need], to, id, attempt, deadlineMs, nowMs, session)
+    const pending = newTokenRequest([need], target, deadlineMs, nowMs, session)
     const empty = need.tokens === 0 || tooLarge
     const shouldQueue = waitMs !== undefined && waitMs > 0 && !empty && !account.view.spec.shadow
     if (!shouldQueue && (wanted > 0 || waitMs !== undefined)) this.#queues.leave(account, session, nowMs)
@@ -210,13 +206,23 @@ export class MemberQuotas implements QuotaService {
     return { account, tokens: Math.max(1, allowed - this.#dispenser.heldBy(account, session)), least: 1, stock }
   }
 
-  change(change: KeyChange, to: Recipient, id: number, attempt: number): void {
+  change(change: KeyChange, to: Recipient, id: number, attempt: number, confirmed = false): void {
     this.#startTicking()
-    this.#adjustments.change(change, to, id, attempt, () => this.#clock.monotonicMs())
+    const target = { to, id, attempt }
+    const rejection = this.#validator.validateAdjustment(change)
+    if (rejection !== null) {
+      this.#rejections.reject(target, rejection, confirmed ? null : () => this.change(change, to, id, attempt, true))
+      return
+    }
+    this.#replies.whenDone<AdjustmentOutcome>(
+      (done) => this.#keyed.adjust(change, this.#clock.monotonicMs(), done),
+      (outcome) =>
+        'code' in outcome ? this.#replies.reject(target, outcome) : this.#replies.adjusted(target, outcome),
+    )
   }
 
   detach(to: Recipient): void {
-    this.#pending.removeIf((pending) => pending.to === to)
+    this.#pending.removeIf(({ target }) => target.to === to)
     this.#queues.detach(to)
     this.#dispenser.allotments.forget(to)
     this.#rejections.forget(to)
@@ -236,13 +242,10 @@ export class MemberQuotas implements QuotaService {
     this.#draining = true
     const nowMs = this.#clock.monotonicMs()
     this.#pending.removeIf((pending) => {
-      this.#replies.reject(pending.to, pending.id, pending.attempt, SHUTTING_DOWN.code, SHUTTING_DOWN.message)
+      this.#replies.reject(pending.target, SHUTTING_DOWN)
       return true
     })
-    this.#queues.clear((pending) =>
-      this.#replies.reject(pending.to, pending.id, pending.attempt, SHUTTING_DOWN.code, SHUTTING_DOWN.message),
-    )
-    this.#replies.flush()
+    this.#queues.clear((pending) => this.#replies.reject(pending.target, SHUTTING_DOWN))
     for (const account of this.#accounts.all()) if (account.freeAt(nowMs) > 0) account.returnFree()
     const mustReport = () => this.#drawSeq !== 0 || [...this.#accounts.all()].some((account) => account.unreported)
     if (!this.#closed && mustReport() && this.#replica.leaderPeer !== null) {
@@ -263,8 +266,29 @@ export class MemberQuotas implements QuotaService {
     this.#cancelDraw?.()
     this.#cancelQueueDraw?.()
     this.#stopTicking?.()
-    for (const stop of this.#stops) stop()
+    this.#unsubscribe()
     await this.#keyed.close(this.#clock.monotonicMs())
+  }
+
+  /** Replies as a take would, without taking anything. For a key, a follower has to ask the leader. */
+  #peek(item: TakeItem, target: ReplyTarget, nowMs: number): void {
+    const resolved = resolveKeyOverride(this.#replica, item)
+    const { quota, key, cost, plan } = resolved
+    const view = this.#replica.state.quota(quota)!
+    const planView = withPlan(view, plan)
+    if (key === null) {
+      const free = this.#accounts.open(quota, nowMs).freeAt(nowMs)
+      const afterMs = refillWaitMs(this.#replica.state.flowsOf(quota), cost - free)
+      this.#replies.peeked(target, planView, free + this.#validator.available(quota), afterMs, 'exact')
+      return
+    }
+    this.#replies.whenDone<KeyResult | null>(
+      (done) => this.#keyed.peek(view, resolved, nowMs, done),
+      (result) => {
+        if (result === null) this.#replies.reject(target, LEADER_UNAVAILABLE)
+        else this.#replies.peeked(target, planView, result.remaining, result.retryAfterMs, 'key', result.fullMs)
+      },
+    )
   }
 
   /** Resolves items to accounts, merging those that share one. Returns null if there are too many key accounts. */
@@ -291,8 +315,7 @@ export class MemberQuotas implements QuotaService {
     if (!joinsQueueDraw && this.#denyIfExhausted(pending, nowMs)) return
     if ((pending.awaiting & AWAITING.draw) !== 0 && this.#isUnavailable(nowMs))
       this.#dispenser.replyUnavailable(pending)
-    else if (this.#pending.count >= L.waitingMax)
-      this.#replies.reject(pending.to, pending.id, pending.attempt, 'OVERLOADED', TOO_MANY_WAITING)
+    else if (this.#pending.count >= L.waitingMax) this.#replies.reject(pending.target, TOO_MANY_WAITING)
     else {
       this.#pending.add(pending)
       if ((pending.awaiting & AWAITING.draw) !== 0 && !joinsQueueDraw) this.#scheduleDraw()
@@ -389,11 +412,10 @@ export class MemberQuotas implements QuotaService {
 
   #handleDrawn(drawn: Drawn | null): void {
     const nowMs = this.#clock.monotonicMs()
-    this.#replies.outside = true
-    if (drawn === null) this.#abandonDraw(nowMs)
-    else if (drawn.seq === this.#drawSeq) this.#applyDraw(drawn, nowMs)
-    this.#replies.outside = false
-    this.#replies.flush()
+    this.#replies.batch(() => {
+      if (drawn === null) this.#abandonDraw(nowMs)
+      else if (drawn.seq === this.#drawSeq) this.#applyDraw(drawn, nowMs)
+    })
     this.#onDrawDone?.()
     if (this.#pending.all.some((pending) => !this.#joinsQueueDraw(pending, nowMs)) || this.#isDrawDue(nowMs))
       this.#scheduleDraw()
@@ -423,10 +445,7 @@ export class MemberQuotas implements QuotaService {
     const nowMs = this.#clock.monotonicMs()
     const batch = this.#pending.all.filter((pending) => pending.keySeq === keySeq)
     for (const pending of batch) pending.awaiting &= ~AWAITING.keys
-    this.#replies.outside = true
-    this.#dispenser.distribute(this.#pending, batch, nowMs)
-    this.#replies.outside = false
-    this.#replies.flush()
+    this.#replies.batch(() => this.#dispenser.distribute(this.#pending, batch, nowMs))
   }
 
   /**
@@ -450,21 +469,7 @@ export class MemberQuotas implements QuotaService {
   /** Housekeeping: times out requests, returns idle tokens, sends draws that are due, and stops when all is idle. */
   #tick(): void {
     const nowMs = this.#clock.monotonicMs()
-    this.#replies.outside = true
-    const unavailable = this.#isUnavailable(nowMs)
-    this.#pending.removeIf((pending) => {
-      if (nowMs >= pending.deadlineMs)
-        this.#replies.reject(pending.to, pending.id, pending.attempt, 'OVERLOADED', DEADLINE_PASSED)
-      else if (unavailable && (pending.awaiting & AWAITING.draw) !== 0) this.#dispenser.replyUnavailable(pending)
-      else if ((pending.awaiting & AWAITING.keys) !== 0 && nowMs - pending.sinceMs >= L.unavailableMs)
-        this.#dispenser.replyUnavailable(pending)
-      else return false
-      return true
-    })
-    if (unavailable) this.#queues.clear((pending) => this.#dispenser.replyUnavailable(pending))
-    this.#queues.tick(nowMs)
-    this.#replies.outside = false
-    this.#replies.flush()
+    this.#replies.batch(() => this.#expireRequests(nowMs))
     this.#keyed.tick(nowMs)
     let active = this.#drawSeq !== 0 || this.#pending.count > 0 || this.#keyed.hasPending
     for (const account of this.#accounts.all()) {
@@ -476,17 +481,29 @@ export class MemberQuotas implements QuotaService {
     }
     this.#telemetry.gauge('quota_admitted_shadow', this.#dispenser.shadowAdmissions)
     this.#telemetry.gauge('quota_admitted_unavailable', this.#dispenser.unavailableAdmissions)
-    const unclaimed =
-      this.#drawSeq === 0 &&
-      this.#pending.all.some(
-        (pending) => (pending.awaiting & AWAITING.draw) !== 0 && !this.#joinsQueueDraw(pending, nowMs),
-      )
+    const needsDraw = (one: TokenRequest) => (one.awaiting & AWAITING.draw) !== 0 && !this.#joinsQueueDraw(one, nowMs)
+    const unclaimed = this.#drawSeq === 0 && this.#pending.all.some(needsDraw)
     if (this.#isDrawDue(nowMs)) this.#sendDraw(nowMs)
     else if (unclaimed) this.#scheduleDraw()
     for (const account of this.#queues.accounts) this.#scheduleQueueDraw(account, nowMs)
     if (active) return
     this.#stopTicking?.()
     this.#stopTicking = null
+  }
+
+  /** Replies to the requests that are past their deadline or have waited too long for the leader. */
+  #expireRequests(nowMs: number): void {
+    const unavailable = this.#isUnavailable(nowMs)
+    this.#pending.removeIf((pending) => {
+      const noDraw = unavailable && (pending.awaiting & AWAITING.draw) !== 0
+      const noKeys = (pending.awaiting & AWAITING.keys) !== 0 && nowMs - pending.sinceMs >= L.unavailableMs
+      if (nowMs >= pending.deadlineMs) this.#replies.reject(pending.target, DEADLINE_PASSED)
+      else if (noDraw || noKeys) this.#dispenser.replyUnavailable(pending)
+      else return false
+      return true
+    })
+    if (unavailable) this.#queues.clear((pending) => this.#dispenser.replyUnavailable(pending))
+    this.#queues.tick(nowMs)
   }
 
   /** Whether some account needs a draw for a report or a prefetch, even if no request is waiting. */
@@ -499,6 +516,4 @@ export class MemberQuotas implements QuotaService {
   }
 }
 
-export function createQuotas(options: QuotasOptions): MemberQuotas {
-  return new MemberQuotas(options)
-}
+export const createQuotas = (options: QuotasOptions): MemberQuotas => new MemberQuotas(options)

@@ -1,4 +1,7 @@
-/** Answers to requests for tokens. Those within a request's own call are sent by whoever called; the others are sent together, at the end of a step. */
+/**
+ * Encodes and sends the replies to quota requests. A reply given during the request's own call is flushed by the
+ * caller. Later replies must be given inside `batch`, which flushes each recipient once.
+ */
 import {
   burstOf,
   ERRORS,
@@ -11,28 +14,67 @@ import {
 } from '@leasehold/protocol'
 import type { Random } from '../ports/index.js'
 import type { Recipient } from '../replica/index.js'
-import type { AdjustmentResult } from './keyed/adjustment-forwarder.js'
+import type { AdjustmentResult } from './keyed/messages.js'
 import { QUOTA_LIMITS as L } from './limits.js'
+
+/** Where the reply to a request goes. */
+export interface ReplyTarget {
+  readonly to: Recipient
+  readonly id: number
+  readonly attempt: number
+}
+
+/** An error reply other than QUOTA_EXCEEDED. */
+export interface Rejection {
+  readonly code: ErrorCode
+  readonly message: string
+  /** Set if the cost exceeds what can ever be taken at once: the cost, and that maximum. */
+  readonly tooLarge?: readonly [cost: number, max: number]
+}
+
+const notTaken = (code: ErrorCode, reason: string): Rejection => ({ code, message: `${reason}; nothing was taken` })
+
+export const SHUTTING_DOWN = notTaken('SHUTTING_DOWN', 'this member is shutting down')
+export const TOO_MANY_WAITING = notTaken('OVERLOADED', 'too many requests are waiting for tokens')
+export const DEADLINE_PASSED = notTaken('OVERLOADED', 'the deadline passed while the request waited for tokens')
+export const LEADER_UNAVAILABLE = notTaken('NO_QUORUM', 'cannot check the quota because the leader is unavailable')
+export const TOO_MANY_ALLOTMENTS = notTaken('LIMIT_REACHED', 'too many client allotments are open')
 
 export class QuotaReplies {
   readonly #random: Random
-  readonly #touched = new Set<Recipient>()
-  /** No request's own call is under way. */
-  outside = false
+  readonly #unflushed = new Set<Recipient>()
+  #batching = false
 
   constructor(random: Random) {
     this.#random = random
   }
 
-  /** It is gone. */
-  forget(to: Recipient): void {
-    this.#touched.delete(to)
+  /** Runs `work`, and then flushes every recipient that it replied to. A nested batch leaves that to the outer one. */
+  batch(work: () => void): void {
+    const nested = this.#batching
+    this.#batching = true
+    work()
+    if (nested) return
+    this.#batching = false
+    for (const to of this.#unflushed) to.flush()
+    this.#unflushed.clear()
   }
 
+  /** Calls `reply` with the result of `start`, which may complete during this call, or later and then needs a flush. */
+  whenDone<T>(start: (done: (result: T) => void) => void, reply: (result: T) => void): void {
+    let inline = true
+    start((result) => (inline ? reply(result) : this.batch(() => reply(result))))
+    inline = false
+  }
+
+  /** Forgets a recipient that has disconnected. */
+  forget(to: Recipient): void {
+    this.#unflushed.delete(to)
+  }
+
+  /** `nextMs` and `resetMs` are the times until one more token and a full bucket. They are estimated if omitted. */
   admitted(
-    to: Recipient,
-    id: number,
-    attempt: number,
+    target: ReplyTarget,
     view: QuotaView,
     taken: number,
     remaining: number,
@@ -44,93 +86,56 @@ export class QuotaReplies {
     const left = Math.min(limit, remaining)
     const fullMs = resetMs ?? fullInMs(view, left)
     const moreMs = nextMs ?? nextInMs(view, left, resetMs ?? Number.POSITIVE_INFINITY)
-    this.send(to, id, attempt, OK, [taken, left, limit, fullMs, how, moreMs, windowOf(view)])
+    this.send(target, OK, [taken, left, limit, fullMs, how, moreMs, windowMs(view)])
   }
 
-  /** What a take would be answered now, as far as is known here: nothing is taken. `afterMs`: until there may be enough; 0: there is. */
-  peeked(
-    to: Recipient,
-    id: number,
-    attempt: number,
-    view: QuotaView,
-    left: number,
-    afterMs: number,
-    how: TakenHow,
-    resetMs?: number,
-  ): void {
-    const by = afterMs > 0 && view.spec.shadow ? 'shadow' : how
-    if (afterMs === 0 || by === 'shadow') this.admitted(to, id, attempt, view, 0, left, by, undefined, resetMs)
-    else this.exceeded(to, id, attempt, view, afterMs, left, resetMs)
+  /** Replies to a peek as to a take of no tokens. `afterMs` is the time until its cost is available, or 0. */
+  peeked(target: ReplyTarget, view: QuotaView, left: number, afterMs: number, how: TakenHow, resetMs?: number): void {
+    if (afterMs > 0 && !view.spec.shadow) this.exceeded(target, view, afterMs, left, resetMs)
+    else this.admitted(target, view, 0, left, afterMs > 0 ? 'shadow' : how, undefined, resetMs)
   }
 
-  /** What was counted under a key is put right. */
-  adjusted(to: Recipient, id: number, attempt: number, { remaining, limit, fullMs, replayed }: AdjustmentResult): void {
-    const fields: KeyChangedFields = [remaining, limit, fullMs, replayed]
-    this.send(to, id, attempt, OK, fields)
+  adjusted(target: ReplyTarget, { remaining, limit, fullMs, replayed }: AdjustmentResult): void {
+    this.send(target, OK, [remaining, limit, fullMs, replayed] satisfies KeyChangedFields)
   }
 
-  exceeded(
-    to: Recipient,
-    id: number,
-    attempt: number,
-    view: QuotaView,
-    retryAfterMs: number,
-    remaining: number,
-    resetMs?: number,
-  ): void {
-    const laterMs = Math.ceil(
-      retryAfterMs + this.#random.next() * Math.min(L.jitterMsMax, retryAfterMs * L.jitterRatio),
-    )
+  /** Replies QUOTA_EXCEEDED, with jitter added to the retry time. */
+  exceeded(target: ReplyTarget, view: QuotaView, retryAfterMs: number, remaining: number, resetMs?: number): void {
+    const jitterMs = this.#random.next() * Math.min(L.jitterMsMax, retryAfterMs * L.jitterRatio)
+    const laterMs = Math.ceil(retryAfterMs + jitterMs)
     const detail = `${view.name} is used up; nothing was taken`
-    // All tokens are never there before those that were asked for.
+    // The bucket cannot be full before the requested tokens are available.
     const fullMs = Math.max(laterMs, resetMs ?? fullInMs(view, remaining))
-    this.send(to, id, attempt, ERRORS.QUOTA_EXCEEDED.wire, [
-      detail,
-      Math.max(1, laterMs),
-      remaining,
-      burstOf(view.spec),
-      fullMs,
-      view.name,
-      windowOf(view),
-    ])
+    const fields = [detail, Math.max(1, laterMs), remaining, burstOf(view.spec), fullMs, view.name, windowMs(view)]
+    this.send(target, ERRORS.QUOTA_EXCEEDED.wire, fields)
   }
 
-  /** `more`: what the error's code alone does not say. */
-  reject(
-    to: Recipient,
-    id: number,
-    attempt: number,
-    code: ErrorCode,
-    detail: string,
-    more: readonly number[] = [],
-  ): void {
+  reject(target: ReplyTarget, { code, message, tooLarge }: Rejection): void {
     const retryAfterMs = ERRORS[code].retryable ? Math.ceil(L.cycleMsMax * (0.5 + this.#random.next())) : 0
-    this.send(to, id, attempt, ERRORS[code].wire, [detail, retryAfterMs, ...more])
+    this.send(target, ERRORS[code].wire, [message, retryAfterMs, ...(tooLarge ?? [])])
   }
 
-  send(to: Recipient, id: number, attempt: number, code: number, fields: readonly unknown[]): void {
+  send({ to, id, attempt }: ReplyTarget, code: number, fields: readonly unknown[]): void {
     to.reply(id, attempt, code, fields)
-    if (this.outside) this.#touched.add(to)
-  }
-
-  flush(): void {
-    for (const to of this.#touched) to.flush()
-    this.#touched.clear()
+    if (this.#batching) this.#unflushed.add(to)
   }
 }
 
 /** Milliseconds in which an empty bucket fills. Keeps its fraction, because RateLimit-Policy derives the rate from it. */
-function windowOf({ spec }: QuotaView): number {
+function windowMs({ spec }: QuotaView): number {
   const ms = burstOf(spec) / tokensPerMsOf(spec)
   return Math.abs(ms - Math.round(ms)) < ms * 1e-12 ? Math.round(ms) : ms
 }
 
-/** Until the bucket is full again, as far as is known here. */
+/** An estimate of the time until the bucket is full again. */
 function fullInMs({ spec }: QuotaView, remaining: number): number {
   return Math.ceil((burstOf(spec) - remaining) / tokensPerMsOf(spec))
 }
 
-/** Until one more token is there, at most. A bandwidth that has more than what is left, or it would not be full in `fullMs`, holds nobody up. */
+/**
+ * An upper bound on the time until one more token is available. A bandwidth that will be full within `fullMs` has a
+ * known minimum level. If that is above `left`, the bandwidth is not the limiting one.
+ */
 function nextInMs({ spec }: QuotaView, left: number, fullMs: number): number {
   let nextMs = 0
   for (const { tokens, perMs, burst } of spec.bandwidths)

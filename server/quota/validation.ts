@@ -2,7 +2,8 @@
 import {
   burstOf,
   ERRORS,
-  type ErrorCode,
+  KEY_FORMAT,
+  type KeyChange,
   planOf,
   QUOTA_FORMAT,
   type QuotaView,
@@ -12,18 +13,14 @@ import {
 } from '@leasehold/protocol'
 import type { Replica } from '../replica/index.js'
 import { KeyAccount } from './keyed/key-account.js'
-import { resolveKeyOverride } from './keyed/key-overrides.js'
-import { withPlan } from './keyed/plans.js'
+import { resolveKeyOverride, withPlan } from './keyed/plans.js'
+import type { Rejection } from './replies.js'
 import { Account } from './shared/account.js'
 import { chainOf } from './shared/accounts.js'
 import type { Need } from './shared/pending-requests.js'
 
-export interface Rejection {
-  readonly code: ErrorCode
-  readonly message: string
-  /** Set if the cost exceeds what can ever be taken at once: the cost, and that maximum. */
-  readonly tooLarge?: readonly [cost: number, most: number]
-}
+const UPGRADE_PENDING: Rejection = { code: 'UPGRADE_PENDING', message: ERRORS.UPGRADE_PENDING.help }
+const invalid = (message: string): Rejection => ({ code: 'INVALID_ARGUMENT', message })
 
 export class QuotaValidator {
   readonly #replica: Replica
@@ -35,8 +32,16 @@ export class QuotaValidator {
   /** Validates a client's draw. Per-key quotas cannot be drawn from. */
   validateDraw(quota: string, cost: number): Rejection | null {
     if (this.#replica.state.quota(quota)?.spec.perKey !== true) return this.validate([{ quota, cost, key: null }])
-    const message = `${quota} is a per-key quota, so its tokens cannot be prefetched: use admit(name, key)`
-    return { code: 'INVALID_ARGUMENT', message }
+    return invalid(`${quota} is a per-key quota, so its tokens cannot be prefetched: use admit(name, key)`)
+  }
+
+  /** Validates a settle or reset. The key must have a bucket of its own in this quota. */
+  validateAdjustment({ quota, key }: KeyChange): Rejection | null {
+    if (this.#replica.state.format < KEY_FORMAT) return UPGRADE_PENDING
+    const item = { quota, cost: 1, key }
+    const rejection = this.validate([item])
+    if (rejection !== null || resolveKeyOverride(this.#replica, item).quota === quota) return rejection
+    return invalid(`the key is mapped to another quota, so ${quota} has no bucket for it`)
   }
 
   /** Returns the request's items. The cost of an `upTo` take is lowered to the most that can be taken at once. */
@@ -47,20 +52,14 @@ export class QuotaValidator {
 
   /** Returns why the items are invalid, or null if they are valid. */
   validate(items: readonly TakeItem[]): Rejection | null {
-    if (this.#replica.state.format < QUOTA_FORMAT) {
-      return { code: 'UPGRADE_PENDING', message: ERRORS.UPGRADE_PENDING.help }
-    }
+    if (this.#replica.state.format < QUOTA_FORMAT) return UPGRADE_PENDING
     for (const item of items) {
       const { quota, cost, key, plan } = item
       const view = this.#replica.state.quota(quota)
       if (view === null) return { code: 'QUOTA_NOT_FOUND', message: `there is no quota ${quota}` }
-      if (key !== null && !view.spec.perKey) return { code: 'INVALID_ARGUMENT', message: `${quota} takes no key` }
-      if (key === null && view.spec.perKey) {
-        return { code: 'INVALID_ARGUMENT', message: `${quota} is a per-key quota: specify a key` }
-      }
-      if (plan !== undefined && planOf(view.spec, plan) === undefined) {
-        return { code: 'INVALID_ARGUMENT', message: `${quota} has no plan ${plan}` }
-      }
+      if (key !== null && !view.spec.perKey) return invalid(`${quota} takes no key`)
+      if (key === null && view.spec.perKey) return invalid(`${quota} is a per-key quota: specify a key`)
+      if (plan !== undefined && planOf(view.spec, plan) === undefined) return invalid(`${quota} has no plan ${plan}`)
       const resolved = resolveKeyOverride(this.#replica, item)
       const effective =
         resolved.quota === quota ? withPlan(view, resolved.plan) : this.#replica.state.quota(resolved.quota)

@@ -5,25 +5,24 @@
 import { KEY_FORMAT, type KeyChange, type PeerId, utf8Bytes } from '@leasehold/protocol'
 import type { Replica } from '../../replica/index.js'
 import { QUOTA_LIMITS as L } from '../limits.js'
-import type { KeyAccounts } from './key-accounts.js'
+import { type Rejection, TOO_MANY_WAITING } from '../replies.js'
 import {
   type AdjustedMessage,
   type AdjustMessage,
+  type AdjustmentResult,
   encodeKeyMessage,
   KEY_MESSAGE,
   type NumberedChange,
 } from './messages.js'
+import type { BucketStore } from './store/bucket-store.js'
 
-/** The state of a key's bucket after an adjustment. `replayed` is true if the adjustment was a duplicate. */
-export interface AdjustmentResult {
-  readonly remaining: number
-  readonly fullMs: number
-  readonly limit: number
-  readonly replayed: boolean
+export type AdjustmentOutcome = AdjustmentResult | Rejection
+
+const UNSENT: Rejection = { code: 'NO_QUORUM', message: 'the cluster has no leader; nothing was changed' }
+const UNANSWERED: Rejection = {
+  code: 'OUTCOME_UNKNOWN',
+  message: 'the leader did not reply; retry with the same idempotency key',
 }
-
-/** `unsent`: there was no leader. `unanswered`: it may have been executed. `overloaded`: too many are pending. */
-export type AdjustmentOutcome = AdjustmentResult | 'unsent' | 'unanswered' | 'overloaded'
 
 interface PendingAdjustment {
   readonly change: KeyChange
@@ -37,14 +36,14 @@ interface PendingAdjustment {
 
 export class AdjustmentForwarder {
   readonly #replica: Replica
-  readonly #accounts: KeyAccounts
+  readonly #buckets: BucketStore
   /** Adjustments that wait for the leader, by sequence number, in order. */
   readonly #pending = new Map<number, PendingAdjustment>()
   #lastNumber = 0
 
-  constructor(replica: Replica, accounts: KeyAccounts) {
+  constructor(replica: Replica, buckets: BucketStore) {
     this.#replica = replica
-    this.#accounts = accounts
+    this.#buckets = buckets
   }
 
   get hasPending(): boolean {
@@ -54,7 +53,7 @@ export class AdjustmentForwarder {
   /** Executes the adjustment immediately on the leader. A follower queues it for the next `tick`. */
   submit(change: KeyChange, nowMs: number, done: (outcome: AdjustmentOutcome) => void): void {
     if (this.#replica.leads) done(this.#execute(change, nowMs))
-    else if (this.#pending.size >= L.keyAdjustmentsMax) done('overloaded')
+    else if (this.#pending.size >= L.keyAdjustmentsMax) done(TOO_MANY_WAITING)
     else
       this.#pending.set(++this.#lastNumber, {
         change,
@@ -77,7 +76,7 @@ export class AdjustmentForwarder {
         done(this.#execute(change, nowMs))
       } else if (nowMs - sinceMs >= L.unavailableMs) {
         this.#pending.delete(number)
-        done(pending.to === null ? 'unsent' : 'unanswered')
+        done(pending.to === null ? UNSENT : UNANSWERED)
       } else if (to !== null && (pending.to !== to || nowMs - sentMs >= L.keyResendMs) && due.length < L.keyBatchMax) {
         bytes += utf8Bytes(change.key) + change.quota.length + change.request.length
         if (bytes > L.keyBytesMax) break
@@ -109,10 +108,9 @@ export class AdjustmentForwarder {
   }
 
   #execute(change: KeyChange, nowMs: number): AdjustmentResult {
-    const { buckets } = this.#accounts
     const view = this.#replica.state.quota(change.quota)!
-    const replayed = buckets.adjust(view, change, nowMs)
-    const { remaining, fullMs, limit } = buckets.inspect(view, change.key, nowMs)
+    const replayed = this.#buckets.adjust(view, change, nowMs)
+    const { remaining, fullMs, limit } = this.#buckets.inspect(view, change.key, nowMs)
     return { remaining, fullMs, limit, replayed }
   }
 }

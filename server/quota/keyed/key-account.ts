@@ -1,10 +1,23 @@
 /** A member's local state for one key: tokens that the leader granted, and a cached rejection. */
-import type { QuotaView, TakeItem } from '@leasehold/protocol'
+import { burstOf, type QuotaView, type TakeItem, tokensPerMsOf } from '@leasehold/protocol'
 import { QUOTA_LIMITS as L } from '../limits.js'
 import type { TokenBalance } from '../shared/token-balance.js'
-import type { KeyedQuota } from './keyed-quota.js'
 import { withPlan } from './plans.js'
 import type { KeyResult } from './store/bucket-store.js'
+
+/** The key accounts of one version of a per-key quota. */
+export class KeyedQuota {
+  readonly view: QuotaView
+  /** By key, prefixed with the plan if requests name one. */
+  readonly accounts = new Map<string, KeyAccount>()
+  /** Minimum time before a follower asks the leader again for an exhausted key. */
+  readonly backoffMs: number
+
+  constructor(view: QuotaView) {
+    this.view = view
+    this.backoffMs = Math.min(L.keyBackoffMs, burstOf(view.spec) / (4 * tokensPerMsOf(view.spec)))
+  }
+}
 
 export class KeyAccount implements TokenBalance {
   readonly how = 'key'
@@ -35,7 +48,7 @@ export class KeyAccount implements TokenBalance {
   }
 
   get name(): string {
-    return this.quota.name
+    return this.view.name
   }
   get remaining(): number {
     return this.free + this.#leaderRemaining
@@ -58,7 +71,8 @@ export class KeyAccount implements TokenBalance {
   }
 
   spend(tokens: number): void {
-    if (tokens > this.free) throw new Error(`quota ${this.name}: ${tokens} spent of ${this.free} under a key`)
+    if (tokens > this.free)
+      throw new Error(`quota ${this.name}: cannot spend ${tokens} tokens of a key with ${this.free} free`)
     this.free -= tokens
   }
 

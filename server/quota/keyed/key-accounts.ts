@@ -3,8 +3,7 @@ import type { QuotaView, TakeItem } from '@leasehold/protocol'
 import type { Replica } from '../../replica/index.js'
 import { QUOTA_LIMITS as L } from '../limits.js'
 import { SpaceSaving } from '../top-keys/space-saving.js'
-import { KeyAccount } from './key-account.js'
-import { KeyedQuota } from './keyed-quota.js'
+import { KeyAccount, KeyedQuota } from './key-account.js'
 import type { BucketStore } from './store/bucket-store.js'
 
 /** How many accounts are examined to find one to evict. */
@@ -80,7 +79,7 @@ export class KeyAccounts {
   /** Drops idle accounts and the state of quotas that are no longer per-key quotas, and returns unused tokens. */
   sweep(nowMs: number): void {
     const isKeyed = (name: string) => this.#replica.state.quota(name)?.spec.perKey === true
-    for (const { name, accounts } of [...this.#quotas.values()]) {
+    for (const [name, { accounts }] of this.#quotas) {
       if (isKeyed(name)) continue
       for (const account of accounts.values()) if (account.waiting === 0) this.#remove(account)
       this.#quotas.delete(name)

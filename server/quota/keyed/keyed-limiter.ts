@@ -57,7 +57,7 @@ export class KeyedLimiter {
     this.#deps = deps
     this.#accounts = new KeyAccounts(replica, buckets, () => this.scheduleSend())
     this.#requests = new LeaderRequests(replica, this.#accounts, random)
-    this.#adjustments = new AdjustmentForwarder(replica, this.#accounts)
+    this.#adjustments = new AdjustmentForwarder(replica, buckets)
     this.#persistence = new BucketPersistence(files, replica, buckets, telemetry)
     this.#sync = new PeriodicSync(replica, this.#accounts, this.#persistence, clock, telemetry)
     this.#unsubscribe = replica.onPeerMessage((from, message) => this.#handleMessage(from, message))
@@ -125,9 +125,9 @@ export class KeyedLimiter {
   tick(nowMs: number): void {
     const { pending, replica } = this.#deps
     this.#adjustments.tick(nowMs)
-    if (this.#requests.checkInFlight(pending, nowMs)) this.#requests.send(pending, nowMs)
+    this.#requests.checkInFlight(pending, nowMs)
     if (replica.leads) this.#serveAsLeader(nowMs)
-    else if (!this.#requests.isInFlight) this.#requests.send(pending, nowMs)
+    else this.#requests.send(pending, nowMs)
   }
 
   /** Whether a peek or an adjustment is waiting for the leader. */
@@ -162,7 +162,7 @@ export class KeyedLimiter {
   }
 
   #handleMessage(from: PeerId, message: Uint8Array): void {
-    // The files are older, and loading them would overwrite this message's effect. The sender will retry.
+    // Loading the older state from disk would overwrite this message's effect. Dropping it is like a loss.
     if (!this.#persistence.loaded) return
     const nowMs = this.#deps.clock.monotonicMs()
     const decoded = this.#decode(from, message)

@@ -4,7 +4,7 @@
  * unchanged, and the leader repeats its cached response, so a slow leader never charges a key twice. The tokens in a
  * response are lost only if the leader changes before it arrives.
  */
-import { LIMITS, type PeerId, type QuotaView, type TakeItem, utf8Bytes } from '@leasehold/protocol'
+import { LIMITS, type PeerId, type TakeItem, utf8Bytes } from '@leasehold/protocol'
 import type { Random } from '../../ports/index.js'
 import type { Replica } from '../../replica/index.js'
 import { QUOTA_LIMITS as L } from '../limits.js'
@@ -18,7 +18,7 @@ import {
   type KeyResponseMessage,
   type NamedKeyRequest,
 } from './messages.js'
-import type { KeyRequest, KeyResult } from './store/bucket-store.js'
+import type { KeyResult } from './store/bucket-store.js'
 
 /** A read of a key's bucket that takes nothing. */
 export interface Peek {
@@ -55,7 +55,7 @@ export const peekRequest = ({ quota, key, cost, plan }: TakeItem): NamedKeyReque
   least: cost,
   wanted: 0,
   returned: 0,
-  ...(plan !== undefined && { plan }),
+  plan,
 })
 
 export class LeaderRequests {
@@ -92,7 +92,7 @@ export class LeaderRequests {
     const { unused: returned, quota, key, plan } = account
     account.unused = 0
     const request = { least, wanted, returned, plan }
-    account.applyResult(this.#share(quota.view, key, request, nowMs), 0, nowMs)
+    account.applyResult(this.#accounts.buckets.take(quota.view, key, request, nowMs), 0, nowMs)
   }
 
   /** On the leader, fetches tokens for all unsent takes. Returns the batch's sequence number, or 0 if none. */
@@ -131,14 +131,7 @@ export class LeaderRequests {
       const lacking = Math.max(0, wanted - account.freeAt(nowMs))
       account.unused = 0
       this.#accounts.returning.delete(account)
-      return {
-        quota,
-        key,
-        least: Math.min(least, lacking),
-        wanted: lacking,
-        returned,
-        ...(plan !== undefined && { plan }),
-      }
+      return { quota, key, least: Math.min(least, lacking), wanted: lacking, returned, plan }
     })
     for (const { item } of peeks) requests.push(peekRequest(item))
     this.#seq = seq
@@ -158,7 +151,7 @@ export class LeaderRequests {
     }
     const results = requests.map((request) => {
       const view = this.#replica.state.quota(request.quota)
-      return view?.spec.perKey === true ? this.#share(view, request.key, request, nowMs) : NO_GRANT
+      return view?.spec.perKey === true ? this.#accounts.buckets.take(view, request.key, request, nowMs) : NO_GRANT
     })
     const message = encodeKeyMessage({ kind: KEY_MESSAGE.response, seq, results })
     this.#lastResponses.delete(from)
@@ -170,14 +163,7 @@ export class LeaderRequests {
   /** Applies the leader's response. Returns its sequence number, or 0 if it does not match the request in flight. */
   handleResponse(from: PeerId, { seq, results }: KeyResponseMessage, nowMs: number): number {
     const sent = this.#inFlight
-    if (
-      sent === null ||
-      sent.seq !== seq ||
-      sent.to !== from ||
-      results.length !== sent.accounts.length + sent.peeks.length
-    ) {
-      return 0
-    }
+    if (sent?.seq !== seq || sent.to !== from || results.length !== sent.accounts.length + sent.peeks.length) return 0
     this.#inFlight = null
     for (const [at, account] of sent.accounts.entries())
       account.applyResult(results[at]!, account.quota.backoffMs, nowMs)
@@ -187,22 +173,20 @@ export class LeaderRequests {
 
   /**
    * Times out peeks, and resends the request in flight if its response is overdue. If the leader has changed, abandons
-   * the request, marks its takes as unsent and returns true.
+   * the request and marks its takes as unsent.
    */
-  checkInFlight(pending: PendingTokenRequests, nowMs: number): boolean {
+  checkInFlight(pending: PendingTokenRequests, nowMs: number): void {
     this.#expirePeeks(nowMs)
     const sent = this.#inFlight
-    if (sent === null) return false
-    if (this.#replica.leaderPeer === sent.to) {
-      if (nowMs - sent.sentMs < L.keyResendMs) return false
+    if (sent === null) return
+    if (this.#replica.leaderPeer !== sent.to) {
+      this.#inFlight = null
+      this.#peeks.unshift(...sent.peeks)
+      for (const request of pending.all) if (request.keySeq === sent.seq) request.keySeq = 0
+    } else if (nowMs - sent.sentMs >= L.keyResendMs) {
       sent.sentMs = nowMs
       this.#replica.sendToPeer(sent.to, sent.message)
-      return false
     }
-    this.#inFlight = null
-    this.#peeks.unshift(...sent.peeks)
-    for (const request of pending.all) if (request.keySeq === sent.seq) request.keySeq = 0
-    return true
   }
 
   #expirePeeks(nowMs: number): void {
@@ -216,10 +200,6 @@ export class LeaderRequests {
       late.push(peek)
     }
     for (const { done } of late) done(null)
-  }
-
-  #share(view: QuotaView, key: string, request: KeyRequest, nowMs: number): KeyResult {
-    return this.#accounts.buckets.take(view, key, request, nowMs)
   }
 }
 

@@ -30,7 +30,6 @@ import {
 } from '@leasehold/protocol'
 import { QUOTA_LIMITS as L } from '../limits.js'
 import type { Summary } from '../top-keys/space-saving.js'
-import type { AdjustmentResult } from './adjustment-forwarder.js'
 import { type BucketRows, type KeyRequest, type KeyResult, rowBytes } from './store/bucket-store.js'
 import { SECRET_BYTES } from './store/siphash.js'
 
@@ -67,10 +66,6 @@ export interface KeyResponseMessage {
   readonly results: readonly KeyResult[]
 }
 
-export interface ListedMessage {
-  readonly kind: typeof KEY_MESSAGE.legacyList
-}
-
 export interface BucketsMessage extends BucketRows {
   readonly kind: typeof KEY_MESSAGE.buckets
   readonly secret: Uint8Array
@@ -88,6 +83,14 @@ export interface NumberedChange extends KeyChange {
 export interface AdjustMessage {
   readonly kind: typeof KEY_MESSAGE.adjust
   readonly changes: readonly NumberedChange[]
+}
+
+/** The state of a key's bucket after an adjustment. `replayed` is true if the adjustment was a duplicate. */
+export interface AdjustmentResult {
+  readonly remaining: number
+  readonly fullMs: number
+  readonly limit: number
+  readonly replayed: boolean
 }
 
 export interface AdjustedMessage {
@@ -123,7 +126,7 @@ export type ReplicationMessage =
 export type KeyMessage =
   | KeyRequestMessage
   | KeyResponseMessage
-  | ListedMessage
+  | { readonly kind: typeof KEY_MESSAGE.legacyList }
   | TopKeysMessage
   | AdjustMessage
   | AdjustedMessage
@@ -162,12 +165,11 @@ export function decodeKeyMessage(bytes: Uint8Array): KeyMessage {
       }))
       return { kind: KEY_MESSAGE.response, seq: checkNatural(f[1], 'seq'), results }
     }
-    case KEY_MESSAGE.legacyList:
-      return { kind: KEY_MESSAGE.legacyList }
     case KEY_MESSAGE.buckets:
       return decodeBuckets(f)
     case KEY_MESSAGE.progress:
       return decodeProgress(f)
+    case KEY_MESSAGE.legacyList:
     case KEY_MESSAGE.resync:
     case KEY_MESSAGE.versionQuery:
       return { kind: f[0] }

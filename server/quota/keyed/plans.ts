@@ -1,7 +1,9 @@
 /** Resolves the limit that applies to a key: a plan of its quota, or another quota that the key is mapped to. */
-import { planOf, type QuotaSpec, type QuotaView } from '@leasehold/protocol'
+import { planOf, type QuotaSpec, type QuotaView, type TakeItem } from '@leasehold/protocol'
+import type { Replica } from '../../replica/index.js'
 
-/** Specs are immutable, so they can be cache keys. */
+// Specs are immutable, so they can be cache keys.
+const mappedKeysCache = new WeakMap<QuotaSpec, ReadonlyMap<string, string>>()
 const planSpecCache = new WeakMap<QuotaSpec, Map<string, QuotaSpec>>()
 
 /** The quota with the bandwidths of the named plan. Returns `view` itself if there is no such plan. */
@@ -21,4 +23,23 @@ export function withPlan(view: QuotaView, name: string | undefined): QuotaView {
     specs.set(name, planSpec)
   }
   return { ...view, spec: planSpec }
+}
+
+/** Applies the key's override, if it has one: another quota to take from, or a plan assigned to the key. */
+export function resolveKeyOverride(replica: Replica, item: TakeItem): TakeItem {
+  if (item.key === null) return item
+  const { state } = replica
+  const spec = state.quota(item.quota)?.spec
+  const quota = spec === undefined || spec.keys.length === 0 ? undefined : mappedKeys(spec).get(item.key)
+  if (quota !== undefined) return { quota, cost: item.cost, key: null }
+  const plan = state.keyPlan(item.quota, item.key)
+  return plan === null ? item : { ...item, plan }
+}
+
+function mappedKeys(spec: QuotaSpec): ReadonlyMap<string, string> {
+  const cached = mappedKeysCache.get(spec)
+  if (cached !== undefined) return cached
+  const mapped = new Map(spec.keys)
+  mappedKeysCache.set(spec, mapped)
+  return mapped
 }

@@ -20,7 +20,6 @@ import {
 import type { DrawOutcome } from '../../replica/index.js'
 import { QUOTA_LIMITS as L } from '../limits.js'
 import type { ClientAllotment } from './client-allotments.js'
-import { refillWaitMs } from './refill-wait.js'
 import type { TokenBalance } from './token-balance.js'
 import { WaitQueue } from './wait-queue.js'
 
@@ -286,4 +285,14 @@ export class Account implements TokenBalance {
       `quota ${this.name}: ${this.free} free, ${this.spent} spent, ${this.returned} returned of ${this.drawn}`,
     )
   }
+}
+
+/** Milliseconds until every bucket holds `tokens`, assuming no takes. 0 if they all do now. */
+export function refillWaitMs(flows: readonly Flow[], tokens: number): number {
+  let longest = 0
+  for (const flow of flows) {
+    const ms = (tokens - flow.tokens) / flow.perMs
+    if (ms > longest) longest = ms
+  }
+  return longest
 }

@@ -43,11 +43,10 @@ export class Accounts {
 /** The quota followed by its ancestors, from this member's applied state. */
 export function chainOf({ state }: Replica, name: string): readonly QuotaView[] {
   const chain: QuotaView[] = []
-  for (
-    let view = state.quota(name);
-    view !== null;
-    view = view.spec.parent === null ? null : state.quota(view.spec.parent)
-  )
+  let view = state.quota(name)
+  while (view !== null) {
     chain.push(view)
+    view = view.spec.parent === null ? null : state.quota(view.spec.parent)
+  }
   return chain
 }

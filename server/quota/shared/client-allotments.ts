@@ -4,12 +4,16 @@
  */
 
 import { QUOTA_LIMITS as L } from '../limits.js'
-import type { Account } from './account.js'
+
+/** The member's current allotment of a quota. */
+interface Parent {
+  readonly name: string
+  readonly allotmentId: number
+}
 
 /** The counts are cumulative, and spent + returned <= granted. */
 export interface ClientAllotment {
   readonly id: number
-  readonly quota: string
   /** The ID of the member's allotment that the tokens came from. */
   readonly parentId: number
   granted: number
@@ -27,7 +31,7 @@ export class ClientAllotments {
   #count = 0
 
   /** The session's allotment of this quota, or null if it has none or it has expired. */
-  find(session: object, { name, allotmentId }: Account): ClientAllotment | null {
+  find(session: object, { name, allotmentId }: Parent): ClientAllotment | null {
     const found = this.#bySession.get(session)?.get(name)
     return found === undefined || found.expired || found.parentId !== allotmentId ? null : found
   }
@@ -38,13 +42,13 @@ export class ClientAllotments {
   }
 
   /** Opens an allotment, replacing an expired one. Returns null if there are too many. */
-  open(session: object, { name, allotmentId }: Account): ClientAllotment | null {
+  open(session: object, { name, allotmentId }: Parent): ClientAllotment | null {
     const allotments = this.#bySession.get(session) ?? new Map<string, ClientAllotment>()
     const isNew = !allotments.has(name)
     if (isNew && (allotments.size >= L.allotmentsPerSessionMax || this.#count >= L.allotmentsMax)) return null
     if (isNew) this.#count++
     const counts = { granted: 0, spent: 0, returned: 0, grantedMs: 0 }
-    const opened = { id: ++this.#lastId, quota: name, parentId: allotmentId, ...counts, expired: false }
+    const opened = { id: ++this.#lastId, parentId: allotmentId, ...counts, expired: false }
     allotments.set(name, opened)
     this.#bySession.set(session, allotments)
     return opened

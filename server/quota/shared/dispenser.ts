@@ -2,19 +2,17 @@
  * Serves requests from the tokens that this member holds, for both shared and per-key quotas. It must never hand out a
  * token twice, or one whose allotment has expired.
  */
-import { OK, share, type TakenHow } from '@leasehold/protocol'
+import { OK, share } from '@leasehold/protocol'
 import { QUOTA_LIMITS as L } from '../limits.js'
-import type { QuotaReplies } from '../replies.js'
+import { LEADER_UNAVAILABLE, type QuotaReplies, TOO_MANY_ALLOTMENTS } from '../replies.js'
 import type { QuotaValidator } from '../validation.js'
 import type { Account } from './account.js'
 import { ClientAllotments } from './client-allotments.js'
 import type { Need, PendingTokenRequests, TokenRequest } from './pending-requests.js'
 import type { TokenBalance } from './token-balance.js'
 
-const UNAVAILABLE = 'cannot check the quota: the leader is unavailable; nothing was taken'
-
 /** When a queued client should retry and poll; see DrawnFields. */
-export interface QueueAdvice {
+interface QueueAdvice {
   readonly retryAfterMs: number
   readonly pollMs: number
 }
@@ -54,17 +52,7 @@ export class Dispenser {
     const { view, remaining } = account
     // A leader on an older version does not send the time until a bucket is full.
     const resetMs = account.fullInMs?.(nowMs) || undefined
-    this.#replies.admitted(
-      request.to,
-      request.id,
-      request.attempt,
-      view,
-      taken,
-      remaining,
-      how,
-      account.nextMs?.(nowMs),
-      resetMs,
-    )
+    this.#replies.admitted(request.target, view, taken, remaining, how, account.nextMs?.(nowMs), resetMs)
     return true
   }
 
@@ -81,13 +69,14 @@ export class Dispenser {
     const [{ account, tokens }] = request.needs as readonly [Need, ...Need[]]
     if (request.session !== null) this.replyToClient(request, 0, nowMs)
     else if (request.needs.every((need) => need.account.view.spec.shadow)) {
-      this.#replies.admitted(request.to, request.id, request.attempt, account.view, tokens, 0, this.#shadow())
+      this.shadowAdmissions++
+      this.#replies.admitted(request.target, account.view, tokens, 0, 'shadow')
     } else {
       const retryAfterMs = this.#retryAtMs(request, nowMs) - nowMs
       const lacking = bottleneck(request.needs)
       const { view, remaining } = lacking
       const resetMs = lacking.fullInMs?.(nowMs)
-      this.#replies.exceeded(request.to, request.id, request.attempt, view, retryAfterMs, remaining, resetMs)
+      this.#replies.exceeded(request.target, view, retryAfterMs, remaining, resetMs)
     }
   }
 
@@ -98,18 +87,13 @@ export class Dispenser {
     if (request.session === null && request.needs.every(failsOpen)) {
       this.unavailableAdmissions++
       const { view, remaining } = account
-      this.#replies.admitted(request.to, request.id, request.attempt, view, tokens, remaining, 'unavailable')
-    } else this.#replies.reject(request.to, request.id, request.attempt, 'NO_QUORUM', UNAVAILABLE)
-  }
-
-  #shadow(): TakenHow {
-    this.shadowAdmissions++
-    return 'shadow'
+      this.#replies.admitted(request.target, view, tokens, remaining, 'unavailable')
+    } else this.#replies.reject(request.target, LEADER_UNAVAILABLE)
   }
 
   /** Grants `tokens` more to a client, and replies with the state of its allotment. */
   replyToClient(request: TokenRequest, tokens: number, nowMs: number, queued?: QueueAdvice): void {
-    const { to, id, attempt, session } = request
+    const { target, session } = request
     const account = request.needs[0]!.account as Account
     const { spec } = account.view
     account.repliedSessions.add(session!)
@@ -117,7 +101,7 @@ export class Dispenser {
     const allotment =
       this.allotments.find(session!, account) ?? (tokens > 0 ? this.allotments.open(session!, account) : null)
     if (allotment === null && tokens > 0) {
-      this.#replies.reject(to, id, attempt, 'LIMIT_REACHED', 'too many client allotments are open; nothing was taken')
+      this.#replies.reject(target, TOO_MANY_ALLOTMENTS)
       return
     }
     if (tokens > 0) account.grant(allotment!, tokens, nowMs)
@@ -134,7 +118,7 @@ export class Dispenser {
       queued?.pollMs ?? 0,
       stock === undefined ? 0 : this.allowedStock(account, session!, stock, nowMs),
     ]
-    this.#replies.send(to, id, attempt, OK, [...fields, spec.shadow, spec.whenUnavailable, ...advice])
+    this.#replies.send(target, OK, [...fields, spec.shadow, spec.whenUnavailable, ...advice])
   }
 
   /** Tokens that a client holds and has not reported as spent or returned. */
@@ -166,11 +150,7 @@ export class Dispenser {
     }
     for (const [account, group] of byAccount) {
       const wants = group.map(({ needs }) => needs[0]!.tokens)
-      const fair = share(
-        account.freeAt(nowMs),
-        wants,
-        wants.map(() => 1),
-      )
+      const fair = shareEqually(account.freeAt(nowMs), wants)
       for (const [at, request] of group.entries())
         if (fair[at]! > 0 && this.serve(request, nowMs, fair[at]!)) answered.add(request)
     }
@@ -210,6 +190,11 @@ export class Dispenser {
   #retryAtMs(request: TokenRequest, nowMs: number): number {
     return Math.max(this.availableAtMs(request), nowMs + L.cycleMsMin)
   }
+}
+
+/** Divides `tokens` among `wants` by max-min fairness, with equal weights. */
+export function shareEqually(tokens: number, wants: readonly number[]): readonly number[] {
+  return share(tokens, wants, new Array<number>(wants.length).fill(1))
 }
 
 /** Among the accounts that lack tokens, the one that will have them last. */

@@ -1,5 +1,5 @@
 /** The requests that wait for tokens, in arrival order. A request is removed when it is answered or abandoned. */
-import type { Recipient } from '../../replica/index.js'
+import type { ReplyTarget } from '../replies.js'
 import type { TokenBalance } from './token-balance.js'
 
 /** The tokens that a request needs from one account. */
@@ -15,9 +15,7 @@ export interface Need {
 /** A take, or a client's draw. */
 export interface TokenRequest {
   readonly needs: readonly Need[]
-  readonly to: Recipient
-  readonly id: number
-  readonly attempt: number
+  readonly target: ReplyTarget
   readonly deadlineMs: number
   readonly sinceMs: number
   /** For a draw, the session of the client that will spend the tokens. Null for a take. */
@@ -34,16 +32,14 @@ export const AWAITING = { draw: 1, keys: 2 } as const
 
 export function newTokenRequest(
   needs: readonly Need[],
-  to: Recipient,
-  id: number,
-  attempt: number,
+  target: ReplyTarget,
   deadlineMs: number,
   sinceMs: number,
   session: object | null,
 ): TokenRequest {
   let awaiting = 0
   for (const { account } of needs) awaiting |= account.how === 'exact' ? AWAITING.draw : AWAITING.keys
-  return { needs, to, id, attempt, deadlineMs, sinceMs, session, awaiting, drawSeq: 0, keySeq: 0 }
+  return { needs, target, deadlineMs, sinceMs, session, awaiting, drawSeq: 0, keySeq: 0 }
 }
 
 export class PendingTokenRequests {

@@ -2,11 +2,11 @@
  * Replies to clients in wait queues. A request is held while the client's turn is near, so that tokens reach it as
  * soon as they are drawn. Otherwise the reply sets a time to poll again, and the client keeps its place until then.
  */
-import { LIMITS, share } from '@leasehold/protocol'
+import { LIMITS } from '@leasehold/protocol'
 import { QUOTA_LIMITS as L } from '../limits.js'
 import type { QuotaValidator } from '../validation.js'
 import type { Account } from './account.js'
-import type { Dispenser } from './dispenser.js'
+import { type Dispenser, shareEqually } from './dispenser.js'
 import type { TokenRequest } from './pending-requests.js'
 import type { Waiter } from './wait-queue.js'
 
@@ -52,11 +52,7 @@ export class QueueService {
     const wants = ready.map(({ tokens, cost }) => tokens - cost)
     if (ready.length > 0)
       for (const { needs } of others) for (const need of needs) if (need.account === account) wants.push(need.tokens)
-    const extras = share(
-      account.free,
-      wants,
-      wants.map(() => 1),
-    )
+    const extras = shareEqually(account.free, wants)
     for (const [index, waiter] of ready.entries()) this.#deliver(account, waiter, extras[index]!, nowMs)
     for (const waiter of account.queue.all()) this.#release(account, waiter, nowMs)
   }

@@ -3,9 +3,22 @@
  * take, and keeps it between requests. The queue assigns free tokens to waiters, and computes when a draw is due.
  */
 
+import type { Bandwidth } from '@leasehold/protocol'
 import { QUOTA_LIMITS as L } from '../limits.js'
-import type { Account } from './account.js'
 import type { TokenRequest } from './pending-requests.js'
+
+/** The part of an Account that its queue uses. */
+interface QueueAccount {
+  free: number
+  readonly endMs: number
+  readonly sentMs: number
+  readonly exhaustedUntilMs: number
+  readonly unreported: boolean
+  readonly refillPerMs: number
+  readonly bandwidths: readonly Bandwidth[]
+  freeAt(nowMs: number): number
+  refillMs(tokens: number): number
+}
 
 export interface Waiter {
   readonly session: object
@@ -29,7 +42,7 @@ export interface Waiter {
 }
 
 export class WaitQueue {
-  readonly #account: Account
+  readonly #account: QueueAccount
   readonly #waiters = new Map<object, Waiter>()
   /** True if a claimed waiter has left without its tokens, and the leader does not know yet. */
   #withdrawn = false
@@ -41,7 +54,7 @@ export class WaitQueue {
   /** True while the draw in flight has this queue's claims. */
   claiming = false
 
-  constructor(account: Account) {
+  constructor(account: QueueAccount) {
     this.#account = account
   }
 

@@ -5,6 +5,7 @@
  */
 import { LIMITS, utf8Bytes } from '@leasehold/protocol'
 import { SECRET_BYTES, SipHash } from '../keyed/store/siphash.js'
+import type { Top } from '../quota-service.js'
 import { type Counter, CounterHeap } from './counter-heap.js'
 import { ForwardDecay } from './forward-decay.js'
 
@@ -109,14 +110,8 @@ export class SpaceSaving {
 /** Allowance for the encoded size of a row, excluding its strings. */
 const ROW_BYTES = 24
 
-export interface Talker {
-  readonly key: string
-  readonly ratePerS: number
-  readonly errorPerS: number
-}
-
 /** Merges the members' summaries for one quota, heaviest key first. Rates and errors add (Agarwal et al., 2012). */
-export function mergeSummaries(summaries: readonly Summary[], quota: string, max: number) {
+export function mergeSummaries(summaries: readonly Summary[], quota: string, max: number): Top {
   const sums = new Map<string, number>()
   let errorPerS = 0
   let totalPerS = 0
@@ -126,6 +121,6 @@ export function mergeSummaries(summaries: readonly Summary[], quota: string, max
     for (const [name, ratePerS] of totals) if (name === quota) totalPerS += ratePerS
   }
   const sorted = [...sums].sort(([one, a], [other, b]) => b - a || (one < other ? -1 : 1)).slice(0, max)
-  const keys = sorted.map(([key, ratePerS]): Talker => ({ key, ratePerS: ratePerS + errorPerS, errorPerS }))
+  const keys = sorted.map(([key, ratePerS]) => ({ key, ratePerS: ratePerS + errorPerS, errorPerS }))
   return { keys, totalPerS }
 }

@@ -28,17 +28,17 @@ const VERSIONS_PER_TERM = 2 ** 26
  * - `replicating`: sends updates to all other members.
  */
 type State =
-  | { readonly is: 'following'; fetcher: PeerId | null }
-  | { readonly is: 'polling'; readonly untilMs: number; readonly versions: Map<PeerId, number> }
-  | { readonly is: 'fetching'; readonly from: PeerId; readonly sinceMs: number }
-  | { readonly is: 'replicating' }
+  | { readonly name: 'following'; fetcher: PeerId | null }
+  | { readonly name: 'polling'; readonly untilMs: number; readonly versions: Map<PeerId, number> }
+  | { readonly name: 'fetching'; readonly from: PeerId; readonly sinceMs: number }
+  | { readonly name: 'replicating' }
 
 export class LeaderCatchUp {
   readonly #replica: Replica
   readonly #buckets: BucketStore
   readonly #sender: BucketSender
   readonly #receiver: BucketReceiver
-  #state: State = { is: 'following', fetcher: null }
+  #state: State = { name: 'following', fetcher: null }
   /** The term in which this member was last the leader. */
   #term = 0
 
@@ -57,15 +57,15 @@ export class LeaderCatchUp {
 
   /** Whether this member is taking part in a new leader's catch-up, on either side. */
   get busy(): boolean {
-    return this.#state.is === 'following' ? this.#state.fetcher !== null : this.#state.is !== 'replicating'
+    return this.#state.name === 'following' ? this.#state.fetcher !== null : this.#state.name !== 'replicating'
   }
 
   /** Changes state if this member has gained or lost leadership. Cheap enough to call for every take. */
   checkRole(nowMs: number): void {
     const { leads } = this.#replica
-    if (leads === (this.#state.is !== 'following')) return
+    if (leads === (this.#state.name !== 'following')) return
     if (!leads) {
-      this.#state = { is: 'following', fetcher: null }
+      this.#state = { name: 'following', fetcher: null }
       this.#discardUnsent(nowMs)
     } else if (this.#replica.state.format >= KEY_FORMAT) this.#startPolling(nowMs)
   }
@@ -74,12 +74,12 @@ export class LeaderCatchUp {
   tick(nowMs: number): void {
     this.checkRole(nowMs)
     const state = this.#state
-    if (state.is === 'following') this.#tickAsFollower(state, nowMs)
+    if (state.name === 'following') this.#tickAsFollower(state, nowMs)
     else if (this.#term !== this.#replica.status.term) this.#startPolling(nowMs)
-    else if (state.is === 'polling' && nowMs < state.untilMs) this.#queryVersions()
-    else if (state.is === 'polling') this.#chooseCopy(state.versions, nowMs)
+    else if (state.name === 'polling' && nowMs < state.untilMs) this.#queryVersions()
+    else if (state.name === 'polling') this.#chooseCopy(state.versions, nowMs)
     else if (
-      state.is === 'fetching' &&
+      state.name === 'fetching' &&
       nowMs - Math.max(state.sinceMs, this.#receiver.lastProgressMs) >= L.keyPeerTimeoutMs
     )
       this.#startPolling(nowMs)
@@ -88,7 +88,7 @@ export class LeaderCatchUp {
 
   /** Sends the changed buckets to all members, if this member's copy is authoritative. */
   replicate(nowMs: number): void {
-    if (this.#state.is !== 'replicating' || !this.#replica.leads) return
+    if (this.#state.name !== 'replicating' || !this.#replica.leads) return
     this.#buckets.copyVersion = Math.max(this.#buckets.copyVersion + 1, this.#term * VERSIONS_PER_TERM)
     this.#sendUpdates(this.peers, nowMs)
   }
@@ -96,7 +96,7 @@ export class LeaderCatchUp {
   handleMessage(from: PeerId, message: ReplicationMessage, nowMs: number): void {
     const state = this.#state
     // Updates from any other member are stale.
-    const isSource = from === (state.is === 'fetching' ? state.from : this.#replica.leaderPeer)
+    const isSource = from === (state.name === 'fetching' ? state.from : this.#replica.leaderPeer)
     if (message.kind === KEY_MESSAGE.versionQuery) this.#sendVersion(from)
     else if (message.kind === KEY_MESSAGE.version) this.#handleVersion(from, message.copyVersion, nowMs)
     else if (message.kind === KEY_MESSAGE.resync) this.#handleResync(from, nowMs)
@@ -127,7 +127,7 @@ export class LeaderCatchUp {
     this.#term = this.#replica.status.term
     const untilMs = nowMs + (this.#receiver.isCurrent(nowMs) ? L.keyResendMs : L.keyPeerTimeoutMs)
     const versions = new Map<PeerId, number>()
-    this.#state = { is: 'polling', untilMs, versions }
+    this.#state = { name: 'polling', untilMs, versions }
     for (const peer of this.#queryVersions()) versions.set(peer, Number.NaN)
     if (versions.size === 0) this.#chooseCopy(versions, nowMs)
   }
@@ -147,7 +147,7 @@ export class LeaderCatchUp {
   }
 
   #handleVersion(from: PeerId, version: number, nowMs: number): void {
-    if (this.#state.is !== 'polling') return
+    if (this.#state.name !== 'polling') return
     const versions = this.#state.versions.set(from, version)
     if (![...versions.values()].some(Number.isNaN)) this.#chooseCopy(versions, nowMs)
   }
@@ -157,7 +157,7 @@ export class LeaderCatchUp {
     const ahead = [...versions].filter(([, version]) => version > this.#buckets.copyVersion + 1)
     const from = ahead.sort(([, one], [, other]) => other - one)[0]?.[0]
     this.#sender.needsFullSync = true
-    this.#state = from === undefined ? { is: 'replicating' } : { is: 'fetching', from, sinceMs: nowMs }
+    this.#state = from === undefined ? { name: 'replicating' } : { name: 'fetching', from, sinceMs: nowMs }
     if (from === undefined) this.replicate(nowMs)
     else this.#replica.sendToPeer(from, encodeKeyMessage({ kind: KEY_MESSAGE.resync }))
   }
@@ -165,17 +165,17 @@ export class LeaderCatchUp {
   #handleResync(from: PeerId, nowMs: number): void {
     const state = this.#state
     this.#sender.needsFullSync = true
-    if (state.is !== 'following' || from !== this.#replica.leaderPeer || state.fetcher === from) return
+    if (state.name !== 'following' || from !== this.#replica.leaderPeer || state.fetcher === from) return
     state.fetcher = from
     this.#sendUpdates([from], nowMs)
   }
 
   #handleProgress(from: PeerId, progress: ProgressMessage, nowMs: number): void {
     const state = this.#state
-    if (state.is === 'following') state.fetcher = null
+    if (state.name === 'following') state.fetcher = null
     if (!this.#receiver.handleProgress(from, progress, nowMs))
       this.#replica.sendToPeer(from, encodeKeyMessage({ kind: KEY_MESSAGE.resync }))
-    else if (state.is === 'fetching' && progress.complete) this.#state = { is: 'replicating' }
+    else if (state.name === 'fetching' && progress.complete) this.#state = { name: 'replicating' }
   }
 
   #sendUpdates(peers: readonly PeerId[], nowMs: number): void {

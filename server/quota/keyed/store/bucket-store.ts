@@ -6,7 +6,7 @@
 import type { KeyChange, QuotaView } from '@leasehold/protocol'
 import { QUOTA_LIMITS as L } from '../../limits.js'
 import { AdjustmentDedup } from '../adjustment-dedup.js'
-import { GcraTable, MARK, type Segment } from './gcra-table.js'
+import { GcraTable, MARK, SEGMENTS, type Segment } from './gcra-table.js'
 import { SipHash } from './siphash.js'
 
 /** A request for tokens from one key's bucket. */
@@ -48,7 +48,6 @@ const DEBT_MS_MAX = 2 ** 40
 const EVICTION_SAMPLES = 16
 /** Segments per table that one sweep visits, so that eight sweeps cover a table. */
 const SEGMENTS_PER_SWEEP = 32
-const SEGMENTS = 256
 
 export class BucketStore {
   readonly #keysMax: number
@@ -202,7 +201,7 @@ export class BucketStore {
 
   /**
    * Serializes the buckets that have `mark`, and clears it. Stops after the segment in which `rowsMax` is reached, and
-   * resumes there at the next call, so no bucket is starved. Omits buckets that will be full within `skipWithinMs`,
+   * continues at the next call, so no bucket is starved. Omits buckets that will be full within `skipWithinMs`,
    * unless they were refunded.
    */
   drainRows(mark: number, rowsMax: number, skipWithinMs: number, nowMs: number): readonly BucketRows[] {
@@ -219,7 +218,7 @@ export class BucketStore {
       }
       this.#drainCursor = (this.#drainCursor + 1) % SEGMENTS
     }
-    return [...parts].map(([{ name, version, width }, rows]) => ({ quota: name, version, width, rows: joined(rows) }))
+    return [...parts].map(([{ name, version, width }, rows]) => ({ quota: name, version, width, rows: concat(rows) }))
   }
 
   /** Sets `mark` on every bucket, for a full sync or a full snapshot. */
@@ -373,7 +372,7 @@ function drainSegment(segment: Segment, mark: number, skipWithinMs: number, nowM
   return new Uint8Array(rows.buffer, 0, end)
 }
 
-function joined(parts: readonly Uint8Array[]): Uint8Array {
+function concat(parts: readonly Uint8Array[]): Uint8Array {
   const all = new Uint8Array(parts.reduce((sum, { length }) => sum + length, 0))
   let end = 0
   for (const part of parts) {

@@ -59,14 +59,3 @@ export function convertUsage(
     to[target + index] = nowMs + lackingMs
   }
 }
-
-export function carried(
-  before: readonly GcraRate[],
-  old: Float64Array,
-  after: readonly GcraRate[],
-  nowMs: number,
-): Float64Array {
-  const fullMs = new Float64Array(after.length)
-  convertUsage(conversionOf(before, after), old, 0, fullMs, 0, nowMs)
-  return fullMs
-}

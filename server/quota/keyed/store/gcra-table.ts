@@ -8,7 +8,7 @@
  * growth never causes a long pause.
  */
 import type { Bandwidth, QuotaView } from '@leasehold/protocol'
-import { carried, conversionOf, convertUsage, type GcraRate } from './convert-usage.js'
+import { conversionOf, convertUsage, type GcraRate } from './convert-usage.js'
 
 /** The limits of one version of the quota's spec, under which a segment's times are interpreted. */
 interface SpecEpoch {
@@ -26,21 +26,15 @@ interface SpecEpoch {
   readonly sinceMs: number
 }
 
-const SEGMENTS = 256
+export const SEGMENTS = 256
 const SLOTS_MIN = 8
 /** The jitter tolerance is this fraction of the emission interval, up to `EARLY_MS_MAX`. */
 const EARLY_RATIO = 0.05
 const EARLY_MS_MAX = 1_000
 
-export function toGcraRate(bandwidth: Bandwidth): GcraRate {
-  const { tokens, perMs, burst } = bandwidth
+function toGcraRate({ tokens, perMs, burst }: Bandwidth): GcraRate {
   const tokenMs = perMs / tokens
-  return {
-    perMs,
-    tokenMs,
-    burst,
-    earlyMs: Math.min(EARLY_RATIO * tokenMs, EARLY_MS_MAX),
-  }
+  return { perMs, tokenMs, burst, earlyMs: Math.min(EARLY_RATIO * tokenMs, EARLY_MS_MAX) }
 }
 
 /**
@@ -164,8 +158,9 @@ export class Segment {
   /** When each bandwidth would be full if the bucket were converted to `plan`. Does not modify the bucket. */
   #convert(slot: number, plan: number, nowMs: number): Float64Array {
     const { plans, width } = this.epoch
-    const own = this.fullMs.subarray(slot * width, (slot + 1) * width)
-    return carried(plans[this.plans[slot]!]!, own, plans[plan]!, nowMs)
+    const converted = new Float64Array(plans[plan]!.length)
+    convertUsage(conversionOf(plans[this.plans[slot]!]!, plans[plan]!), this.fullMs, slot * width, converted, 0, nowMs)
+    return converted
   }
 
   /** Time until `tokens` are available under `plan`. The bucket refills at the rate of the plan it is stored under. */

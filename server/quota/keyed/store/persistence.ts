@@ -106,14 +106,7 @@ export class BucketPersistence {
     const ids = dedup.drainUnsaved(isSnapshot, nowMs)
     if (this.#files === null || (tables.length + ids.length === 0 && !isSnapshot)) return
     const seq = ++this.#seq
-    const contents = {
-      seq,
-      clusterMs: this.#replica.state.timeMs,
-      secret,
-      tables,
-      copyVersion,
-      ids,
-    }
+    const contents = { seq, clusterMs: this.#replica.state.timeMs, secret, tables, copyVersion, ids }
     try {
       await this.#files.replace(isSnapshot ? SNAPSHOT_FILE : deltaFile(seq), encodeFile(contents))
     } catch (error) {
