@@ -62,7 +62,7 @@ export const QUOTA_LIMITS = {
   keyAccountsMax: 24_576,
   /** Maximum number of keys or adjustments in one message to the leader. */
   keyBatchMax: 512,
-  /** Maximum bytes of quota names and keys in one message. */
+  /** Maximum bytes of quota names, keys and plan names in one message. */
   keyBytesMax: 98_304,
   /** A message to the leader is resent if it has no response after this long. */
   keyResendMs: 250,

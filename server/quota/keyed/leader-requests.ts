@@ -115,16 +115,18 @@ export class LeaderRequests {
     if (this.#inFlight !== null || to === null || this.#replica.leads) return
     const seq = this.#seq + 1
     const demands = new Map<KeyAccount, KeyDemand>()
-    let bytes = 0
-    const fits = (account: KeyAccount) => {
-      if (demands.has(account)) return true
-      bytes += utf8Bytes(account.key) + utf8Bytes(account.name)
-      return demands.size < L.keyBatchMax && bytes <= L.keyBytesMax
+    // A request over either limit would never be delivered, and resending it would block all later ones.
+    let [entries, bytes] = [0, 0]
+    const reserve = (quota: string, key: string, plan = '') => {
+      bytes += utf8Bytes(quota) + utf8Bytes(key) + utf8Bytes(plan)
+      return ++entries <= L.keyBatchMax && bytes <= L.keyBytesMax
     }
+    const fits = (account: KeyAccount) => demands.has(account) || reserve(account.name, account.key, account.plan)
     collectDemands(pending, seq, demands, fits)
     for (const account of this.#accounts.returning)
       if (fits(account)) demands.set(account, demands.get(account) ?? NO_DEMAND)
-    const peeks = this.#peeks.splice(0, Math.max(0, L.keyBatchMax - demands.size))
+    const firstExcess = this.#peeks.findIndex(({ item }) => !reserve(item.quota, item.key!, item.plan))
+    const peeks = this.#peeks.splice(0, firstExcess < 0 ? this.#peeks.length : firstExcess)
     if (demands.size + peeks.length === 0) return
     const requests = [...demands].map(([account, { least, wanted }]): NamedKeyRequest => {
       const { name: quota, key, unused: returned, plan } = account

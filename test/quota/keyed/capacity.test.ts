@@ -1,8 +1,8 @@
 /** Per-key quotas under overload and when idle. */
-import { ERRORS, OK } from '@leasehold/protocol'
+import { ERRORS, LIMITS, OK, TAKE } from '@leasehold/protocol'
 import { QUOTA_LIMITS } from '@leasehold/server/quota'
 import t from 'tap'
-import { FakeCluster } from './fixture.js'
+import { FakeCluster, PER_KEY } from './fixture.js'
 
 t.test('takes beyond the waiting limit get OVERLOADED, and all others are served', async (t) => {
   const cluster = new FakeCluster()
@@ -22,6 +22,35 @@ t.test('takes beyond the waiting limit get OVERLOADED, and all others are served
   cluster.clock.advance(2_000)
   t.equal(answered, takes)
   t.equal(codes.get(OK), QUOTA_LIMITS.waitingMax)
+})
+
+t.test('a full batch with long keys and plan names is split into messages that can be sent', async (t) => {
+  const plan = 'p'.repeat(LIMITS.nameBytesMax)
+  for (const [mode, keyBytes, planName] of [
+    [TAKE.peek, LIMITS.quotaKeyBytesMax, undefined],
+    [TAKE.all, 4, plan],
+  ] as const) {
+    const cluster = new FakeCluster()
+    cluster.set('q', { ...PER_KEY, plans: { [plan]: { bandwidths: PER_KEY.bandwidths } } })
+    const calls = Array.from({ length: QUOTA_LIMITS.keyBatchMax }, (_, n) =>
+      cluster.take(1, [['q', String(n).padStart(keyBytes, 'k'), 1, planName]], { mode }),
+    )
+    cluster.clock.advance(2_000)
+    t.same(new Set(calls.map(({ outcome }) => outcome?.code)), new Set([OK]))
+    t.ok(cluster.admits(1, 'other'), 'the follower still serves other keys')
+  }
+})
+
+t.test('a take of several keys does not overfill a batch', async (t) => {
+  const cluster = new FakeCluster()
+  cluster.set('q')
+  const calls = [cluster.take(1, [['q', 'odd']])]
+  for (let n = 0; n < QUOTA_LIMITS.keyBatchMax / 2; n++) {
+    const items = ['a', 'b'].map((prefix) => ['q', `${prefix}${n}`] as const)
+    calls.push(cluster.take(1, items))
+  }
+  cluster.clock.advance(2_000)
+  t.same(new Set(calls.map(({ outcome }) => outcome?.code)), new Set([OK]))
 })
 
 t.test('no timers run while per-key quotas are idle, or after close', async (t) => {

@@ -28,6 +28,9 @@ import type { Drawn, DrawOutcome, Recipient, Replica } from '@leasehold/server/r
 import type { KeyFiles } from '#server/quota/keyed/store/persistence.js'
 import { VirtualClock } from '../../support/virtual-clock.js'
 
+/** The real replica refuses to send a larger peer message. */
+const MESSAGE_BYTES_MAX = 131_072
+
 export const PER_KEY = { bandwidths: [{ tokens: 100, perMs: 1_000, burst: 100 }], perKey: true }
 
 /** The reply to a request. */
@@ -128,6 +131,7 @@ class FakeReplica implements Peering, Drawing {
   sendToPeer(to: PeerId, message: Uint8Array): boolean {
     const other = this.#cluster.replicas.find(({ peer }) => peer === to)
     if (other === undefined || other === this || this.partitioned || other.partitioned) return false
+    if (message.length > MESSAGE_BYTES_MAX) return false
     const bytes = message.slice()
     this.#cluster.sent.push({ from: this.peer, to, bytes })
     this.#cluster.clock.after(this.#cluster.delayMs, () => {
