@@ -1,7 +1,7 @@
 /** Analysis of shuffle shards: overlap, blast radius, reassignment, and why a tenant has its shard. No I/O. */
-export { Census, countMoved } from './census.js'
+export { Census, countMoved } from './shard-stats.js'
 export { explain } from './explain.js'
-export { madeUpTenants, syntheticWorkers } from './fleet.js'
+export { madeUpTenants, syntheticWorkers } from './synthetic.js'
 export {
   type Forecaster,
   type IsolatedForecast,
@@ -11,6 +11,6 @@ export {
   rowsOf,
   type StatelessForecast,
   StatelessForecaster,
-} from './outlook.js'
+} from './forecaster.js'
 export { expectedLoss, expectedOverlap } from './overlap.js'
 export { warningsOf } from './warnings.js'

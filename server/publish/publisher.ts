@@ -10,7 +10,7 @@ import { type ErrorCode, type PoolMap, ProtocolError, REMOVED, WORKER } from '@l
 import type { Clock, Telemetry } from '../ports/index.js'
 import type { Replica } from '../replica/index.js'
 import { PUBLISH_LIMITS, type PublishLimits } from './limits.js'
-import { type EncodedMap, encodeCurrentStates, encodeIfChanged, hasActiveWorkers } from './published-pool.js'
+import { type EncodedMap, encodeCurrentStates, encodeIfChanged, hasActiveWorkers } from './encoded-map.js'
 
 /** The receiving end of a pool watch. */
 export interface PoolReader {
