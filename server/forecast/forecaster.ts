@@ -3,9 +3,9 @@
  * computed from the worker table, as clients do it, so no server is needed.
  */
 import { type Card, Deck, type PoolSpec, WORKER, zonesOf } from '@leasehold/protocol'
+import { choose, expectedLoss, expectedOverlap } from './overlap.js'
 import { Census, countMoved } from './shard-stats.js'
 import { addWorkers } from './synthetic.js'
-import { choose, expectedLoss, expectedOverlap } from './overlap.js'
 
 /** One row of a distribution: the fraction with this many workers, as sampled and as computed (null: no formula). */
 export interface Row {

@@ -1,7 +1,6 @@
 /** Analysis of shuffle shards: overlap, blast radius, reassignment, and why a tenant has its shard. No I/O. */
-export { Census, countMoved } from './shard-stats.js'
+
 export { explain } from './explain.js'
-export { madeUpTenants, syntheticWorkers } from './synthetic.js'
 export {
   type Forecaster,
   type IsolatedForecast,
@@ -13,4 +12,6 @@ export {
   StatelessForecaster,
 } from './forecaster.js'
 export { expectedLoss, expectedOverlap } from './overlap.js'
+export { Census, countMoved } from './shard-stats.js'
+export { madeUpTenants, syntheticWorkers } from './synthetic.js'
 export { warningsOf } from './warnings.js'

@@ -9,8 +9,8 @@
 import { type ErrorCode, type PoolMap, ProtocolError, REMOVED, WORKER } from '@leasehold/protocol'
 import type { Clock, Telemetry } from '../ports/index.js'
 import type { Replica } from '../replica/index.js'
-import { PUBLISH_LIMITS, type PublishLimits } from './limits.js'
 import { type EncodedMap, encodeCurrentStates, encodeIfChanged, hasActiveWorkers } from './encoded-map.js'
+import { PUBLISH_LIMITS, type PublishLimits } from './limits.js'
 
 /** The receiving end of a pool watch. */
 export interface PoolReader {
