@@ -13,9 +13,9 @@ if (!longRunning) {
   for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, () => stop.abort())
   process.stdout.on('error', (error: NodeJS.ErrnoException) => {
     // A reader that closes the pipe early (`| head`) is not an error. A full disk is.
-    if (error.code === 'EPIPE' && !needsWholeOutput) process.exit(EXIT.done)
+    if (error.code === 'EPIPE' && !needsWholeOutput) process.exit(EXIT.ok)
     process.stderr.write(`leasehold: cannot write the result: ${error.message}\n`)
-    process.exit(EXIT.refused)
+    process.exit(EXIT.rejected)
   })
 }
 
@@ -48,4 +48,4 @@ process.exitCode = await dispatch(argv, {
   signal: stop.signal,
 })
 // Unread output would keep the process alive.
-if (needsWholeOutput && process.exitCode !== EXIT.done) process.exit()
+if (needsWholeOutput && process.exitCode !== EXIT.ok) process.exit()

@@ -131,7 +131,7 @@ export class HttpClient {
 
   /** Throws CliError if the request is rejected (exit code 1) or no member responds in time (exit code 3). */
   ask<Body>(query: Query): Promise<Answer<Body>> {
-    return this.#request(query, (response, url) => answerOf<Body>(response, url, query.expect))
+    return this.#execute(query, (response, url) => answerOf<Body>(response, url, query.expect))
   }
 
   /**
@@ -160,7 +160,7 @@ export class HttpClient {
 
   async *#stream(query: Query, idleMs: number): AsyncGenerator<Uint8Array> {
     const { signal, clock = systemClock } = this.#options
-    const { response, url } = await this.#request(query, async (response, url) => {
+    const { response, url } = await this.#execute(query, async (response, url) => {
       const { statusCode = 0 } = response
       if (statusCode !== 200) throw refusalOf(statusCode, (await answerOf(response, url)).body, url)
       return { response, url }
@@ -186,7 +186,7 @@ export class HttpClient {
   }
 
   /** Runs one request with failover. `consume` reads the response, and throws unless it is a success. */
-  async #request<T>(query: Query, take: (response: IncomingMessage, url: string) => Promise<T>): Promise<T> {
+  async #execute<T>(query: Query, take: (response: IncomingMessage, url: string) => Promise<T>): Promise<T> {
     const { urls, timeoutMs, signal, clock = systemClock } = this.#options
     const { method, waitMs = 0, repeatable = method === 'GET' } = query
     this.#tls = await this.#readTls()
@@ -272,7 +272,7 @@ export class HttpClient {
       const { origin, pathname, search } = new URL(location)
       if (this.#options.credential !== undefined && route.url.startsWith('https:') && !origin.startsWith('https:'))
         throw new CliError(
-          EXIT.refused,
+          EXIT.rejected,
           `the leader is at ${origin}, which does not use TLS; refusing to send the credential there`,
         )
       const leader = { url: origin, address: null, signal: route.signal, agent: false } as const

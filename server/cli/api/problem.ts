@@ -17,7 +17,7 @@ interface Problem {
 
 /** The exit code is 3 if the server is temporarily unable to respond, and 1 if it rejected the request. */
 export function refusal(problem: Problem, hint = '', status = problem.status ?? 0): CliError {
-  const exit = status >= 500 && problem.code !== 'AUDIT_CORRUPT' ? EXIT.unavailable : EXIT.refused
+  const exit = status >= 500 && problem.code !== 'AUDIT_CORRUPT' ? EXIT.unavailable : EXIT.rejected
   return new CliError(exit, `${printable(sentence(problem))}${hint}`, problem)
 }
 

@@ -21,7 +21,7 @@ export class ChainCheck {
   /** Checks the next event in order. Returns false once the chain is broken. */
   add(event: EventBody): boolean {
     if (this.broken !== null) return false
-    const why = this.#fault(event)
+    const why = this.#findProblem(event)
     if (why !== null) {
       this.broken = { seq: event.seq, why }
       return false
@@ -36,7 +36,7 @@ export class ChainCheck {
     return true
   }
 
-  #fault(event: EventBody): string | null {
+  #findProblem(event: EventBody): string | null {
     if (this.events > 0 && event.seq !== this.lastSeq + 1) return `seq ${this.lastSeq + 1} is missing`
     if (this.events > 0 && event.previousHash !== this.lastHash)
       return 'its previousHash does not match the preceding event'

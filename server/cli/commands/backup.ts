@@ -77,7 +77,7 @@ function unlessStalled(drained: Promise<void>, signal: AbortSignal): Promise<voi
     }
     const interrupted = (): void => end(new CliError(EXIT.unavailable, 'interrupted'))
     const stalled = `standard output was not read for ${seconds(READER_PAUSE_MS)}; the backup is incomplete`
-    const timer = setTimeout(() => end(new CliError(EXIT.refused, stalled)), READER_PAUSE_MS)
+    const timer = setTimeout(() => end(new CliError(EXIT.rejected, stalled)), READER_PAUSE_MS)
     signal.addEventListener('abort', interrupted)
     if (signal.aborted) interrupted()
     void drained.then(() => end())
@@ -114,13 +114,13 @@ async function save(path: string, pieces: AsyncIterable<Uint8Array>): Promise<nu
   } catch (error) {
     await rm(partial, { force: true }).catch(() => {})
     if (error instanceof CliError) throw error
-    throw new CliError(EXIT.refused, `${path}: ${(error as Error).message}`)
+    throw new CliError(EXIT.rejected, `${path}: ${(error as Error).message}`)
   }
 }
 
 async function expectMissing(path: string): Promise<void> {
   if ((await lstat(path).catch(() => null)) === null) return
-  throw new CliError(EXIT.refused, `${path} already exists; choose another name, or move it away first`)
+  throw new CliError(EXIT.rejected, `${path} already exists; choose another name, or move it away first`)
 }
 
 export const restore = command({
@@ -135,7 +135,7 @@ export const restore = command({
     ...foundingFlag,
     json: { type: 'boolean', help: 'print the report as JSON' },
   },
-  faults: foundingFaults,
+  validate: foundingFaults,
   notes: [
     'Use - as FILE for standard input.',
     'The new cluster has its own ID. Clients must not use it alongside the old one. Add other members afterward.',
@@ -144,7 +144,7 @@ export const restore = command({
   async run({ settings, operands: [path = ''], io }) {
     if (path !== '-')
       await access(path).catch((error: Error) => {
-        throw new CliError(EXIT.refused, `${path}: ${error.message}`)
+        throw new CliError(EXIT.rejected, `${path}: ${error.message}`)
       })
     const { restoreBackup, StorageError } = await import('../../storage/index.js')
     const { LevelDisk } = await import('../../leveldb/disk.js')
@@ -156,7 +156,7 @@ export const restore = command({
       else io.out(newClusterReport(settings.data, options.identity, tokenFloor))
     } catch (error) {
       if (!(error instanceof StorageError)) throw error
-      throw new CliError(EXIT.refused, `${error.code === 'BAD_COPY' ? path : settings.data}: ${error.message}`)
+      throw new CliError(EXIT.rejected, `${error.code === 'BAD_COPY' ? path : settings.data}: ${error.message}`)
     }
   },
 })

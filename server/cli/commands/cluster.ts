@@ -157,7 +157,7 @@ async function replaceStep(http: HttpClient, query: Query): Promise<Answer<Clust
     if (code === 'OUTCOME_UNKNOWN' || code === 'SHUTTING_DOWN') return null
     if (code === 'ROUTE_NOT_FOUND') {
       const help = 'the server is too old for cluster replace: use cluster add, then cluster promote NAME@DIRECTORY'
-      throw new CliError(EXIT.refused, help, (error as CliError).body)
+      throw new CliError(EXIT.rejected, help, (error as CliError).body)
     }
     throw error
   }

@@ -39,7 +39,7 @@ export const history = command({
     verify: { type: 'boolean', help: 'verify the hash chain instead of listing changes' },
     ...clientFlags,
   },
-  faults: ({ tail, after, limit, all }) => {
+  validate: ({ tail, after, limit, all }) => {
     const others = { after: after !== undefined, limit: limit !== undefined, all }
     const given = Object.entries(others).filter(([, is]) => is)
     return tail === undefined ? [] : given.map(([flag]) => `--tail and --${flag} cannot be combined`)
@@ -68,17 +68,17 @@ export const history = command({
     if (tail !== undefined) {
       const events = await last(tail, pages(http, path, { ...query, limit: Math.min(tail, PAGE) }))
       await io.out(lines(reverse ? events : events.reverse()))
-      return EXIT.done
+      return EXIT.ok
     }
     if (settings.all || ((since ?? until) !== undefined && limit === undefined)) {
       for await (const { events } of pages(http, path, { ...query, limit: PAGE })) await io.out(lines(events))
-      return EXIT.done
+      return EXIT.ok
     }
     const answer = await page(http, path, { ...query, limit: limit ?? 100 })
     await io.out(json ? answerLine(answer) : lines(answer.body.events))
     if (!json && answer.body.next !== null)
       io.err(`more: --after ${answer.body.next}, or --all; the newest: --tail N\n`)
-    return EXIT.done
+    return EXIT.ok
   },
 })
 
@@ -119,7 +119,7 @@ async function* pages(http: HttpClient, path: string, first: Page): AsyncGenerat
 async function checkWhole(http: HttpClient): Promise<void> {
   const { body } = await http.ask<{ rules?: Rule[] }>({ method: 'GET', path: '/v1/access/whoami', expect: [404] })
   if (body.rules?.some(({ prefix, verbs }) => prefix === '' && verbs.includes('history:read')) === false)
-    throw new CliError(EXIT.refused, '--verify requires history:read on all names (FORBIDDEN)')
+    throw new CliError(EXIT.rejected, '--verify requires history:read on all names (FORBIDDEN)')
 }
 
 async function verify(http: HttpClient, json: boolean, io: Io): Promise<number> {
@@ -142,5 +142,5 @@ async function verify(http: HttpClient, json: boolean, io: Io): Promise<number> 
       `verified ${events} ${events === 1 ? 'change' : 'changes'} (seq ${firstSeq} to ${lastSeq}, ${since}) in ${took}\nlast hash ${lastHash}\n`,
     )
   }
-  return broken === null ? EXIT.done : EXIT.refused
+  return broken === null ? EXIT.ok : EXIT.rejected
 }

@@ -113,7 +113,7 @@ const renew = command({
   summary: 'extend a lease by resetting its TTL',
   operands: [NAME],
   flags: { token: tokenFlag, ...clientFlags },
-  needs: ['token'],
+  required: ['token'],
   async run({ settings, operands: [name = ''], io }) {
     const body = { token: Number(settings.token) }
     const answer = await connect(settings, io).ask<GrantBody>(byToken(name, '/renew', body))
@@ -126,7 +126,7 @@ const release = command({
   summary: 'release a lease',
   operands: [NAME],
   flags: { token: tokenFlag, ...clientFlags },
-  needs: ['token'],
+  required: ['token'],
   async run({ settings, operands: [name = ''], io }) {
     const body = { token: Number(settings.token) }
     const answer = await connect(settings, io).ask(byToken(name, '/release', body))
@@ -148,7 +148,7 @@ const transfer = command({
     },
     ...clientFlags,
   },
-  needs: ['token', 'to'],
+  required: ['token', 'to'],
   async run({ settings, operands: [name = ''], io }) {
     const body = { token: Number(settings.token), to: settings.to }
     const answer = await connect(settings, io).ask(byToken(name, '/transfer', body))

@@ -24,7 +24,7 @@ export const recover = command({
     'accept-loss': { type: 'boolean', help: 'confirm that data in the damaged files may be lost (required)' },
     json: { type: 'boolean', help: 'print the report as JSON' },
   },
-  faults: foundingFaults,
+  validate: foundingFaults,
   notes: [
     'Prefer restoring a backup if you have one. Stop the server first.',
     'The damaged files are kept in a subdirectory. The report lists what was lost.',
@@ -51,7 +51,7 @@ export const recover = command({
       })
       print(recovery, settings.json, io)
     } catch (error) {
-      if (error instanceof StorageError) throw new CliError(EXIT.refused, `${settings.data}: ${error.message}`)
+      if (error instanceof StorageError) throw new CliError(EXIT.rejected, `${settings.data}: ${error.message}`)
       throw error
     }
   },
@@ -96,7 +96,7 @@ export const recoverQuorum = command({
     },
     json: { type: 'boolean', help: 'print the report as JSON' },
   },
-  faults: foundingFaults,
+  validate: foundingFaults,
   notes: [
     'Use this only if a majority is permanently gone. If those members can return, wait for them: then nothing is lost.',
     'Stop all servers first, and never start the old members again.',
@@ -120,7 +120,7 @@ export const recoverQuorum = command({
       if (settings.json) io.out(`${JSON.stringify({ ...options.identity, tokenFloor, lost })}\n`)
       else io.out([...lost, newClusterReport(into, options.identity, tokenFloor)].join('\n'))
     } catch (error) {
-      if (error instanceof StorageError) throw new CliError(EXIT.refused, `${data} into ${into}: ${error.message}`)
+      if (error instanceof StorageError) throw new CliError(EXIT.rejected, `${data} into ${into}: ${error.message}`)
       throw error
     }
   },

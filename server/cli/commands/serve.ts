@@ -119,7 +119,7 @@ export const serve = command({
   configurable: true,
   longRunning: true,
   flags,
-  faults: (settings) => [...tlsFaults(settings), ...accessFaults(settings), ...peeringFaults(settings)],
+  validate: (settings) => [...tlsFaults(settings), ...accessFaults(settings), ...peeringFaults(settings)],
   notes: [
     'On SIGTERM or SIGINT, stops accepting requests, finishes and persists those in flight, and exits 0 within 5 s.',
     'Exits 1 if it cannot start, and 70 after a fatal error such as a failed disk write.',
@@ -134,7 +134,7 @@ export const serve = command({
     process.on('uncaughtException', die)
     process.on('unhandledRejection', die)
     // Until the server is serving, there is nothing to shut down cleanly.
-    const leave = () => process.exit(EXIT.done)
+    const leave = () => process.exit(EXIT.ok)
     for (const signal of STOP_SIGNALS) process.on(signal, leave)
     await putHousekeepingLast()
     const server = await start(settings, telemetry, die)
@@ -183,9 +183,9 @@ async function start(settings: ServeSettings, telemetry: ServerTelemetry, fatal:
       ...(settings['quota-keys'] !== undefined && { quotaKeysMax: settings['quota-keys'] }),
     })
   } catch (error) {
-    if (error instanceof PeeringError) throw new CliError(EXIT.refused, about(settings.data, error.message))
-    if (error instanceof ListenError || error instanceof TlsFault) throw new CliError(EXIT.refused, error.message)
-    if (error instanceof StorageError) throw new CliError(EXIT.refused, about(settings.data, error.message))
+    if (error instanceof PeeringError) throw new CliError(EXIT.rejected, about(settings.data, error.message))
+    if (error instanceof ListenError || error instanceof TlsFault) throw new CliError(EXIT.rejected, error.message)
+    if (error instanceof StorageError) throw new CliError(EXIT.rejected, about(settings.data, error.message))
     throw error
   }
 }
@@ -224,7 +224,7 @@ function oneWish(): void {
   for (const signal of STOP_SIGNALS) {
     process.removeAllListeners(signal)
     process.on(signal, () => {
-      if (performance.now() - startedMs > SAME_WISH_MS) process.exit(EXIT.refused)
+      if (performance.now() - startedMs > SAME_WISH_MS) process.exit(EXIT.rejected)
     })
   }
 }

@@ -27,6 +27,6 @@ export const status = command({
       ['format', String(body.format)],
     ] as const
     io.out(settings.json ? answerLine(answer) : `${pairs(summary, io.color)}\n${membersTable(body, io.color)}`)
-    return ready.status === 200 ? EXIT.done : EXIT.unavailable
+    return ready.status === 200 ? EXIT.ok : EXIT.unavailable
   },
 })

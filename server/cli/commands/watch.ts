@@ -14,7 +14,7 @@ const RESUME_MS = 100
 
 export const watch = command({
   name: 'watch',
-  also: 'lease watch',
+  alias: 'lease watch',
   summary: 'stream changes to leases, quotas and pools',
   operands: [{ name: 'NAME', format: 'name', optional: true }],
   flags: {

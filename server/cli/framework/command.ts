@@ -6,7 +6,7 @@ import type { Env } from './environment.js'
 import type { FormatName } from './value-parsers.js'
 
 /** Exit codes. Only `serve` uses `fatal`. `run` passes on its child's exit code, and adds 75 to 77. */
-export const EXIT = { done: 0, refused: 1, usage: 2, unavailable: 3, fatal: 70 } as const
+export const EXIT = { ok: 0, rejected: 1, usage: 2, unavailable: 3, fatal: 70 } as const
 
 export interface Flag {
   readonly type: 'string' | 'boolean' | 'integer'
@@ -92,16 +92,16 @@ export interface Call<S> {
 interface Description {
   readonly name: string
   /** An older name that still works. */
-  readonly also?: string
+  readonly alias?: string
   readonly summary: string
   readonly operands: readonly Operand[]
   /** Takes `-- CMD [ARG...]`. */
   readonly takesCommand?: boolean
   readonly flags: Flags
   /** Flags that must be given, by flag, environment or file. */
-  readonly needs?: readonly string[]
+  readonly required?: readonly string[]
   /** Cross-checks the settings once each is valid on its own. Returns one message per problem. */
-  readonly faults?: (settings: Readonly<Record<string, Setting>>) => readonly string[]
+  readonly validate?: (settings: Readonly<Record<string, Setting>>) => readonly string[]
   /** Also reads settings from the JSON file named by `--config`, and rejects misspelled LEASEHOLD_ variables. */
   readonly configurable?: boolean
   /** Handles signals and a closed standard output itself. */
@@ -118,10 +118,10 @@ export interface Command extends Description {
   run(call: Call<Readonly<Record<string, Setting>>>): Promise<number> | Promise<void>
 }
 
-interface Definition<F extends Flags> extends Omit<Description, 'faults'> {
+interface Definition<F extends Flags> extends Omit<Description, 'validate'> {
   readonly flags: F
-  readonly faults?: (settings: Settings<F>) => readonly string[]
-  readonly needs?: readonly (keyof F & string)[]
+  readonly validate?: (settings: Settings<F>) => readonly string[]
+  readonly required?: readonly (keyof F & string)[]
   run(call: Call<Settings<F>>): Promise<number> | Promise<void>
 }
 

@@ -25,7 +25,7 @@ export async function dispatch(argv: readonly string[], given: Io): Promise<numb
   if (first === '--version' || first === 'version') return say(`leasehold ${version()}\n`, io)
   if (first === '__complete') {
     await tellCandidates(argv.slice(1), io)
-    return EXIT.done
+    return EXIT.ok
   }
   if (first === 'help') return help(argv.slice(1), io)
   const end = argv.indexOf('--')
@@ -43,7 +43,7 @@ async function run(command: Command, argv: readonly string[], io: Io): Promise<n
     const { settings, operands, rest, warnings } = settle(command, argv, io.env, VARIABLES)
     for (const warning of warnings) io.err(`leasehold: ${warning}\n`)
     json = settings.json === true
-    return (await command.run({ settings, operands, rest, io })) ?? EXIT.done
+    return (await command.run({ settings, operands, rest, io })) ?? EXIT.ok
   } catch (error) {
     if (error instanceof UsageError) {
       for (const problem of error.problems) io.err(`leasehold: ${printable(problem)}\n`)
@@ -89,5 +89,5 @@ function unknown(words: readonly string[], io: Io): number {
 
 function say(text: string, io: Io): number {
   io.out(text)
-  return EXIT.done
+  return EXIT.ok
 }

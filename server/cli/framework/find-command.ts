@@ -17,7 +17,7 @@ export function find(argv: readonly string[]): Found | null {
   for (const count of [3, 2, 1]) {
     const taken = places.slice(0, count)
     const name = taken.map((at) => argv[at]).join(' ')
-    const command = taken.length === count ? commands.find((one) => one.name === name || one.also === name) : undefined
+    const command = taken.length === count ? commands.find((one) => one.name === name || one.alias === name) : undefined
     if (command !== undefined) return { command, rest: argv.filter((_, at) => !taken.includes(at)) }
   }
   return null

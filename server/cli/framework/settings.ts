@@ -38,7 +38,7 @@ export function settle(
   checkSource(command.flags, fromFile, (key) => `"${key}" in ${path}`, problems)
   checkSource(command.flags, fromEnv, (key) => command.flags[key]?.env ?? key, problems)
   checkSource(command.flags, line.values, (key) => `--${key}`, problems)
-  for (const key of command.needs ?? []) {
+  for (const key of command.required ?? []) {
     if ((line.values[key] ?? fromEnv[key] ?? fromFile[key]) === undefined) problems.push(`--${key} is required`)
   }
   if (problems.length > 0) throw new UsageError(problems)
@@ -48,7 +48,7 @@ export function settle(
     const given = line.values[key] ?? fromEnv[key] ?? fromFile[key] ?? flag.default
     settings[key] = (given as Setting) ?? absent(flag)
   }
-  const faults = command.faults?.(settings) ?? []
+  const faults = command.validate?.(settings) ?? []
   if (faults.length > 0) throw new UsageError(faults)
   return { settings, operands: line.operands, rest: line.rest, warnings }
 }

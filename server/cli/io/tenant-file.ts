@@ -11,7 +11,7 @@ export async function readTenants(path: string): Promise<readonly string[]> {
   try {
     text = path === '-' ? decodeText(await buffer(process.stdin)) : readTextFile(path)
   } catch (error) {
-    throw new CliError(EXIT.refused, `${file}: ${(error as Error).message}`)
+    throw new CliError(EXIT.rejected, `${file}: ${(error as Error).message}`)
   }
   const tenants = new Set<string>()
   for (const [at, line] of text.split(/\r?\n/).entries()) {
@@ -20,9 +20,9 @@ export async function readTenants(path: string): Promise<readonly string[]> {
       tenants.add(checkTenant(line, 'a tenant'))
     } catch (error) {
       if (!(error instanceof ProtocolError)) throw error
-      throw new CliError(EXIT.refused, `${file}, line ${at + 1}: ${error.message}`)
+      throw new CliError(EXIT.rejected, `${file}, line ${at + 1}: ${error.message}`)
     }
   }
-  if (tenants.size === 0) throw new CliError(EXIT.refused, `${file}: contains no tenants`)
+  if (tenants.size === 0) throw new CliError(EXIT.rejected, `${file}: contains no tenants`)
   return [...tenants]
 }

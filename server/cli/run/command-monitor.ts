@@ -26,10 +26,10 @@ export const GIVEN_AWAY: ReadonlySet<string | null> = new Set(['released', 'tran
 export interface VigilOptions {
   readonly client: Client
   readonly lease: Lease
-  readonly family: ProcessTree
-  readonly guardian: Watchdog
-  readonly ear: Ear
-  readonly witness: GroupSignalProbe
+  readonly tree: ProcessTree
+  readonly watchdog: Watchdog
+  readonly signals: Ear
+  readonly probe: GroupSignalProbe
   readonly nohup: boolean
   readonly io: Io
 }
@@ -41,7 +41,7 @@ export class CommandMonitor {
   #relinquished = false
 
   constructor(options: VigilOptions) {
-    const { client, lease, family, guardian, ear, io } = options
+    const { client, lease, tree, watchdog, signals, io } = options
     this.#options = options
     const grant = {
       remainingMs: () => lease.remainingMs(),
@@ -54,16 +54,16 @@ export class CommandMonitor {
       },
     }
     const group = {
-      signal: (name: 'SIGTERM' | 'SIGKILL') => (name === 'SIGKILL' ? family.kill() : family.pass(name, false)),
-      lasts: (remainingMs: number) => guardian.lasts(remainingMs),
+      signal: (name: 'SIGTERM' | 'SIGKILL') => (name === 'SIGKILL' ? tree.kill() : tree.pass(name, false)),
+      lasts: (remainingMs: number) => watchdog.lasts(remainingMs),
     }
     this.#supervisor = new Supervisor(grant, group, lease.ttlMs, (stage) => io.err(said(stage, lease)))
-    const woken = () => {
+    const onResume = () => {
       this.#supervisor.woken()
       return this.#relinquished || this.#supervisor.stage !== 'killed'
     }
-    this.#relay = new Relay({ ...options, woken })
-    ear.heard = (signal) => this.#relay.heard(signal)
+    this.#relay = new Relay({ ...options, onResume })
+    signals.heard = (signal) => this.#relay.heard(signal)
     // Must be registered before the supervisor's listener, which would kill the command.
     lease.lostSignal().addEventListener('abort', () => {
       if (GIVEN_AWAY.has(lease.lost)) this.#onRelinquished()
@@ -81,7 +81,7 @@ export class CommandMonitor {
   #onRelinquished(): void {
     this.#relinquished = true
     this.#supervisor.stop()
-    void this.#options.guardian.close()
+    void this.#options.watchdog.close()
   }
 
   /** Stops renewing and signaling. Safe to call twice. */
@@ -95,19 +95,19 @@ export class CommandMonitor {
    * command that was told to terminate may leave nothing.
    */
   readonly #remainingProcesses = (): Process[] => {
-    const { family } = this.#options
-    return this.#relay.ending || this.#supervisor.stage !== 'held' ? family.members() : family.atHome()
+    const { tree } = this.#options
+    return this.#relay.ending || this.#supervisor.stage !== 'held' ? tree.members() : tree.atHome()
   }
 
   async #reapLeftovers(): Promise<void> {
-    const { family, lease, io } = this.#options
+    const { tree, lease, io } = this.#options
     const killMs = performance.now() + LEFTOVERS_MS
     let told = false
     for (let pauseMs: number = LOOK_MS.min; ; pauseMs = Math.min(2 * pauseMs, LOOK_MS.max)) {
       const [one] = this.#remainingProcesses()
       if (one === undefined) return
       const lateMs = performance.now() - killMs
-      if (lateMs > 0 || this.#supervisor.stage === 'killed') family.kill(this.#remainingProcesses)
+      if (lateMs > 0 || this.#supervisor.stage === 'killed') tree.kill(this.#remainingProcesses)
       if (lateMs > KILLED_MS) {
         if (this.#supervisor.stage !== 'held') return
         if (!told)
@@ -122,7 +122,7 @@ export class CommandMonitor {
 }
 
 function said(stage: Stage, lease: Lease): string {
-  const did = stage === 'told' ? 'sent SIGTERM to the command' : 'killed the command'
+  const did = stage === 'terminating' ? 'sent SIGTERM to the command' : 'killed the command'
   const why = lease.lost === null ? `could not be renewed, ${lease.remainingMs()} ms left` : `is lost (${lease.lost})`
   return `leasehold: ${lease.name} ${why}: ${did}\n`
 }

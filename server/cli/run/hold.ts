@@ -64,8 +64,8 @@ export interface Plan {
 /** Resources that are set up before the acquire and live until the command has exited. */
 interface Hands {
   readonly client: Client
-  readonly ear: Ear
-  readonly witness: GroupSignalProbe
+  readonly signals: Ear
+  readonly probe: GroupSignalProbe
   readonly nohup: boolean
   readonly stdio: ReturnType<typeof inherited>
 }
@@ -93,12 +93,12 @@ export async function hold(plan: Plan): Promise<number> {
   const stdio = inherited()
   const nohup = startedByNohup(plan.io.env)
   const client = clientOf(plan)
-  const ear = new Ear()
-  const witness = new GroupSignalProbe()
+  const signals = new Ear()
+  const probe = new GroupSignalProbe()
   let ending: Ending
   try {
     checkCommand(plan.command[0] ?? '', plan.io.env)
-    const hands = { client, ear, witness, nohup, stdio }
+    const hands = { client, signals, probe, nohup, stdio }
     const lease = await acquire(plan, hands)
     ending = 'code' in lease ? lease : await around(lease, plan, hands)
   } catch (error) {
@@ -106,19 +106,19 @@ export async function hold(plan: Plan): Promise<number> {
     plan.io.err(`leasehold: ${error.message}\n`)
     ending = { code: error.exitCode, signal: null }
   } finally {
-    await Promise.all([client.close(), witness.close()])
-    ear.close()
+    await Promise.all([client.close(), probe.close()])
+    signals.close()
   }
   return endLike(ending)
 }
 
 /** Returns the lease, or else prints the reason and returns the exit status. A terminating signal cancels the wait. */
-async function acquire(plan: Plan, { client, ear, witness, nohup }: Hands): Promise<Lease | Ending> {
+async function acquire(plan: Plan, { client, signals, probe, nohup }: Hands): Promise<Lease | Ending> {
   const stop = new AbortController()
   let typed = Promise.resolve(false)
-  ear.heard = (signal) => {
+  signals.heard = (signal) => {
     if (!ENDING.has(signal) || (signal === 'SIGHUP' && nohup) || stop.signal.aborted) return
-    if (signal === 'SIGINT') typed = witness.saw(signal)
+    if (signal === 'SIGINT') typed = probe.saw(signal)
     stop.abort(new Error(signal))
   }
   const { name, ttlMs, waitMs, holder, priority } = plan
@@ -157,7 +157,7 @@ async function around(lease: Lease, plan: Plan, hands: Hands): Promise<Ending> {
   const { group = 0, session = 0, started = 0 } = processOf(process.pid) ?? {}
   const kin = { mark, group, session, started }
   // Start the watchdog first, so that the command is never unguarded.
-  const guardian = new Watchdog({
+  const watchdog = new Watchdog({
     ...kin,
     pid: 0,
     name,
@@ -166,19 +166,19 @@ async function around(lease: Lease, plan: Plan, hands: Hands): Promise<Ending> {
     release: atLeastMs === 0,
     env: { ...authFiles, LEASEHOLD_CREDENTIAL: io.env.LEASEHOLD_CREDENTIAL },
   })
-  guardian.lasts(lease.remainingMs())
+  watchdog.lasts(lease.remainingMs())
   try {
     const child = await startCommand({ ...hands, command: plan.command, env }).catch(async (error: unknown) => {
       await release(lease)
       throw error
     })
     const ending = ended(child)
-    guardian.guards(child.pid!)
+    watchdog.guards(child.pid!)
     const vigil = new CommandMonitor({
       ...hands,
       lease,
-      family: new ProcessTree({ ...kin, pid: child.pid! }),
-      guardian,
+      tree: new ProcessTree({ ...kin, pid: child.pid! }),
+      watchdog,
       io,
     })
     const held = await vigil.until(ending)
@@ -193,7 +193,7 @@ async function around(lease: Lease, plan: Plan, hands: Hands): Promise<Ending> {
     if (held) io.err(`leasehold: ${name} was lost before the command exited\n`)
     return { code: EXIT_RUN.lost, signal: null }
   } finally {
-    await guardian.close()
+    await watchdog.close()
   }
 }
 

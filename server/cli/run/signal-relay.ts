@@ -34,12 +34,12 @@ export class Ear {
 }
 
 export interface RelayOptions {
-  readonly family: ProcessTree
-  readonly witness: GroupSignalProbe
+  readonly tree: ProcessTree
+  readonly probe: GroupSignalProbe
   /** Started by nohup, so SIGHUP is ignored. */
   readonly nohup: boolean
   /** Called when this process resumes after being stopped. Returns false if the command must not resume. */
-  woken(): boolean
+  onResume(): boolean
 }
 
 export class Relay {
@@ -48,7 +48,7 @@ export class Relay {
   readonly #options: RelayOptions
   readonly #probing = new Set<NodeJS.Signals>()
   readonly #stop = (signal: NodeJS.Signals) => this.heard(signal)
-  readonly #wake = () => void this.#options.woken()
+  readonly #wake = () => void this.#options.onResume()
 
   constructor(options: RelayOptions) {
     this.#options = options
@@ -67,24 +67,24 @@ export class Relay {
     // An immediate repeat is the same signal, sent first to this process and then to its group.
     if (this.#probing.has(signal)) return
     this.#probing.add(signal)
-    void this.#options.witness.saw(signal).then((got) => {
+    void this.#options.probe.saw(signal).then((got) => {
       this.#probing.delete(signal)
       if (signal === 'SIGTSTP') void this.#suspend(got)
-      else this.#options.family.pass(signal, got, signal === 'SIGHUP' ? whoHangsUp() : undefined)
+      else this.#options.tree.pass(signal, got, signal === 'SIGHUP' ? whoHangsUp() : undefined)
     })
   }
 
   /** Handles Ctrl-Z. The watchdog enforces the lease while this process is stopped. */
   async #suspend(got: boolean): Promise<void> {
-    const { family, witness, woken } = this.#options
-    family.pause(got)
+    const { tree, probe, onResume } = this.#options
+    tree.pause(got)
     process.off('SIGTSTP', this.#stop)
     const awake = new Promise((resolve) => process.once('SIGCONT', resolve))
     process.kill(process.pid, 'SIGTSTP')
     await Promise.race([awake, sleep(STOPPED_AFTER_MS)])
     process.on('SIGTSTP', this.#stop)
-    witness.wake()
-    if (woken()) family.resume()
+    probe.wake()
+    if (onResume()) tree.resume()
   }
 }
 

@@ -32,20 +32,20 @@ export interface Group {
 }
 
 /** `held`: normal operation. `terminating`: SIGTERM was sent. `killed`: SIGKILL was sent. Only moves forward. */
-export type Stage = 'held' | 'told' | 'killed'
+export type Stage = 'held' | 'terminating' | 'killed'
 
 /** Chooses the action for the given remaining time. */
-export function judge(stage: Stage, remainingMs: number, ttlMs: number): 'wait' | 'renew' | 'tell' | 'kill' {
+export function judge(stage: Stage, remainingMs: number, ttlMs: number): 'wait' | 'renew' | 'terminate' | 'kill' {
   if (stage === 'killed') return 'wait'
   if (remainingMs <= ttlMs * SHARES.kill) return 'kill'
-  if (stage === 'told') return 'wait'
-  if (remainingMs <= ttlMs * SHARES.term) return 'tell'
+  if (stage === 'terminating') return 'wait'
+  if (remainingMs <= ttlMs * SHARES.term) return 'terminate'
   return remainingMs <= ttlMs * SHARES.renew ? 'renew' : 'wait'
 }
 
 /** The delay until the next check, chosen so that no threshold is overshot by more than timer latency. */
 export function nextLookMs(stage: Stage, remainingMs: number, ttlMs: number): number {
-  const share = stage === 'told' ? SHARES.kill : remainingMs > ttlMs * SHARES.renew ? SHARES.renew : SHARES.term
+  const share = stage === 'terminating' ? SHARES.kill : remainingMs > ttlMs * SHARES.renew ? SHARES.renew : SHARES.term
   return Math.max(LOOK_MS_MIN, Math.min(LOOK_MS_MAX, ttlMs / 10, remainingMs - ttlMs * share))
 }
 
@@ -98,7 +98,7 @@ export class Supervisor {
       this.#escalate('killed', 'SIGKILL')
       return
     }
-    if (verdict === 'tell') this.#escalate('told', 'SIGTERM')
+    if (verdict === 'terminate') this.#escalate('terminating', 'SIGTERM')
     if (verdict === 'renew') this.#request(() => this.#grant.renew())
     else if (performance.now() - this.#confirmedAtMs >= CONFIRM_MS) this.#request(() => this.#grant.confirm())
     this.#timer = setTimeout(this.#check, nextLookMs(this.stage, remainingMs, this.#ttlMs))

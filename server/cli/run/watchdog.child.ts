@@ -21,14 +21,14 @@ for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'SIGUSR1', 'SIGU
   process.on(signal, () => undefined)
 }
 
-let charge: Charge | null = null
+let state: Charge | null = null
 let end: NodeJS.Timeout | undefined
 let question: NodeJS.Timeout | undefined
 
 const lines = createInterface({ input: process.stdin })
 lines.on('line', (line) => {
-  const told = { ...charge, ...JSON.parse(line) } as Charge
-  charge = told
+  const told = { ...state, ...JSON.parse(line) } as Charge
+  state = told
   if (told.endMs === undefined) return
   clearTimeout(end)
   clearTimeout(question)
@@ -39,36 +39,36 @@ lines.on('line', (line) => {
 lines.on('close', () => {
   clearTimeout(end)
   clearTimeout(question)
-  if (charge !== null) void orphaned(charge)
+  if (state !== null) void orphaned(state)
 })
 
-function kill(charge: Charge): void {
-  new ProcessTree(charge).kill()
+function kill(state: Charge): void {
+  new ProcessTree(state).kill()
 }
 
-async function ask(charge: Charge): Promise<void> {
-  const { name, token, url, env } = charge
+async function ask(state: Charge): Promise<void> {
+  const { name, token, url, env } = state
   const answer = JSON.parse((await leasehold(env, 'lease', 'get', name, '--json', '--url', url)) || '{}')
-  if (answer.code === 'LEASE_NOT_FOUND' || (answer.token ?? token) !== token) kill(charge)
-  else question = setTimeout(ask, ASK_MS, charge)
+  if (answer.code === 'LEASE_NOT_FOUND' || (answer.token ?? token) !== token) kill(state)
+  else question = setTimeout(ask, ASK_MS, state)
 }
 
-async function orphaned(charge: Charge): Promise<void> {
-  const { name, token, url, endMs } = charge
-  const family = new ProcessTree(charge)
+async function orphaned(state: Charge): Promise<void> {
+  const { name, token, url, endMs } = state
+  const tree = new ProcessTree(state)
   // A command that was just being spawned has its mark by then.
   await sleep(LOOK_MS)
   const untilMs = Math.min(endMs, steadyMs() + TIDY_MS)
-  if (family.members().length > 0) {
+  if (tree.members().length > 0) {
     process.stderr.write(`leasehold: "leasehold run ${name}" was killed: terminating its command\n`)
-    family.pass('SIGTERM', false)
+    tree.pass('SIGTERM', false)
   }
-  while (family.members().length > 0) {
-    if (steadyMs() > untilMs) family.kill()
+  while (tree.members().length > 0) {
+    if (steadyMs() > untilMs) tree.kill()
     await sleep(LOOK_MS)
   }
   // Release the unused lease instead of letting it expire.
-  if (charge.release) await leasehold(charge.env, 'lease', 'release', name, '--token', String(token), '--url', url)
+  if (state.release) await leasehold(state.env, 'lease', 'release', name, '--token', String(token), '--url', url)
 }
 
 /** Runs a CLI command in this process and returns its output. Imports lazily, because it is rarely needed. */

@@ -24,7 +24,7 @@ export interface Charge extends Kin {
 export class Watchdog {
   readonly #child: ChildProcess
 
-  constructor(charge: Omit<Charge, 'endMs'>) {
+  constructor(state: Omit<Charge, 'endMs'>) {
     const { NODE_OPTIONS: _, ...env } = process.env
     const guard = fileURLToPath(new URL('./watchdog.child.js', import.meta.url))
     // Detached, so that signals to the process group, above all SIGKILL and SIGSTOP, do not reach it.
@@ -36,7 +36,7 @@ export class Watchdog {
     })
     this.#child.on('error', () => undefined)
     this.#child.stdin?.on('error', () => undefined)
-    this.#send(charge)
+    this.#send(state)
   }
 
   /** Reports the command's PID once it has started. */

@@ -21,8 +21,8 @@ import { inProcess, startLeasehold } from '../support/process.js'
 
 async function world(t: Test) {
   const replica = new FakeReplica()
-  const desk = new FakeQuotaService()
-  const served = await serve({ replica, quotas: desk })
+  const service = new FakeQuotaService()
+  const served = await serve({ replica, quotas: service })
   t.teardown(() => served.close())
   const text = (...args: string[]) => inProcess(['quota', ...args, '--url', served.url])
   const json = async (...args: string[]) => {
@@ -30,7 +30,7 @@ async function world(t: Test) {
     return { code, body: JSON.parse(out), err }
   }
   const spec = () => (replica.submitted.at(-1)!.command as QuotaSet).spec
-  return { replica, desk, served, text, json, spec }
+  return { replica, service, served, text, json, spec }
 }
 
 const SPEC = checkQuotaSpec({ bandwidths: [{ tokens: 100, perMs: 1_000, burst: 200 }] })
@@ -113,7 +113,7 @@ t.test('quota set builds the spec from its flags', async (t) => {
 })
 
 t.test('invalid quota arguments are reported as usage errors, and nothing is sent', async (t) => {
-  const { text, replica, desk } = await world(t)
+  const { text, replica, service } = await world(t)
   const cases: [args: string[], says: RegExp][] = [
     [['set', 'api'], /--rate is required/],
     [['set', 'api', '--rate', '100'], /--rate expects TOKENS\/TIME or TOKENS\/TIME:BURST, such as 100\/s, got "100"/],
@@ -147,7 +147,7 @@ t.test('invalid quota arguments are reported as usage errors, and nothing is sen
     t.match(err, says)
   }
   t.match((await text('steal', 'api')).err, /unknown command "quota steal"/)
-  t.same([replica.submitted.length, desk.takes.length], [0, 0])
+  t.same([replica.submitted.length, service.takes.length], [0, 0])
 })
 
 t.test('a rejected quota set names flags, not API fields', async (t) => {
@@ -198,30 +198,30 @@ t.test('a quota is shown, listed and deleted', async (t) => {
 })
 
 t.test('take exits 0 if admitted, 1 if denied, and 3 if the cluster cannot decide', async (t) => {
-  const { text, json, desk } = await world(t)
+  const { text, json, service } = await world(t)
   t.match(await text('take', 'api'), { code: 0, out: 'took 1; 199 of 200 left, full in 10 ms\n', err: '' })
   t.match(await json('take', 'api', '--cost', '5'), { code: 0, body: { admitted: true, taken: 5, remaining: 195 } })
   await text('take', 'api', '--key', 'k', '--plan', 'pro')
-  t.match(desk.takes.at(-1)?.request, { items: [{ key: 'k', plan: 'pro' }] })
+  t.match(service.takes.at(-1)?.request, { items: [{ key: 'k', plan: 'pro' }] })
   await text('take', 'api', '--cost', '9', '--key', '203.0.113.7', '--up-to')
-  t.same(desk.takes.at(-1)?.request, { mode: 1, items: [{ quota: 'api', cost: 9, key: '203.0.113.7' }] })
+  t.same(service.takes.at(-1)?.request, { mode: 1, items: [{ quota: 'api', cost: 9, key: '203.0.113.7' }] })
   for (const [how, taken, said] of [
     ['exact', 0, '3 would be admitted; 200 of 200 left\n'],
     ['shadow', 0, '3 would be admitted; 200 of 200 left; it would have been denied without --shadow\n'],
     ['unavailable', 0, '3 would be admitted; 200 of 200 left; admitted by --when-unavailable allow\n'],
   ] as const) {
-    desk.decide = () => ({ code: OK, fields: [taken, 200, 200, 0, how] })
+    service.decide = () => ({ code: OK, fields: [taken, 200, 200, 0, how] })
     t.match(await text('take', 'api', '--cost', '3', '--peek'), { code: 0, out: said })
   }
-  t.equal(desk.takes.at(-1)?.request.mode, 2)
-  desk.decide = () => ({ code: ERRORS.QUOTA_EXCEEDED.wire, fields: ['api is used up', 80, 0, 200, 2_000] })
+  t.equal(service.takes.at(-1)?.request.mode, 2)
+  service.decide = () => ({ code: ERRORS.QUOTA_EXCEEDED.wire, fields: ['api is used up', 80, 0, 200, 2_000] })
   const said = 'leasehold: api is used up (QUOTA_EXCEEDED); try again in 80 ms\n'
   t.match(await text('take', 'api'), { code: 1, out: '', err: said })
   t.match(await json('take', 'api'), { code: 1, body: { code: 'QUOTA_EXCEEDED', retryAfterMs: 80 }, err: said })
-  desk.decide = () => ({ code: ERRORS.OVERLOADED.wire, fields: ['busy', 80] })
+  service.decide = () => ({ code: ERRORS.OVERLOADED.wire, fields: ['busy', 80] })
   t.match(await text('take', 'api'), { code: 3, err: /busy \(OVERLOADED\)/ })
   const words = [['NO_QUORUM', 'nobody leads'] as const, ['SHUTTING_DOWN', 'it ends'] as const]
-  desk.decide = () => {
+  service.decide = () => {
     const [code, detail] = words.length > 1 ? words.shift()! : words[0]!
     return { code: ERRORS[code].wire, fields: [detail, 0] }
   }
@@ -229,8 +229,8 @@ t.test('take exits 0 if admitted, 1 if denied, and 3 if the cluster cannot decid
 })
 
 t.test('a key is shown, and given a plan', async (t) => {
-  const { text, json, replica, desk } = await world(t)
-  desk.decide = () => ({ code: OK, fields: [0, 150, 200, 5_000, 'key', 10] })
+  const { text, json, replica, service } = await world(t)
+  service.decide = () => ({ code: OK, fields: [0, 150, 200, 5_000, 'key', 10] })
   t.match(await text('key', 'api', 'a b'), { code: 0, out: '150 of 200 left, full in 5 s\n' })
   t.match(await json('key', 'api', 'a b'), { code: 0, body: { key: 'a b', remaining: 150, plan: null } })
   replica.respond = () => ({ code: OK, fields: [3, false] })
@@ -243,21 +243,21 @@ t.test('a key is shown, and given a plan', async (t) => {
 })
 
 t.test('quota reset refills a key', async (t) => {
-  const { text, json, desk } = await world(t)
+  const { text, json, service } = await world(t)
   t.match(await text('reset', 'api', 'a b'), { code: 0, out: 'reset "a b"; 150 of 200 left\n' })
-  t.match(desk.changes, [{ quota: 'api', key: 'a b', tokens: null }])
+  t.match(service.changes, [{ quota: 'api', key: 'a b', tokens: null }])
   t.match(await json('reset', 'api', 'k'), { code: 0, body: { key: 'k', remaining: 150 } })
   t.match(await text('reset', 'api'), { code: 2, err: /KEY is required/ })
 })
 
 t.test('quota top escapes keys that a terminal would interpret', async (t) => {
-  const { text, json, desk } = await world(t)
+  const { text, json, service } = await world(t)
   const keys = ['203.0.113.7', '日本', 'a b', '\u001b[2J', '\u202egnp'].map((key, at) => ({
     key,
     ratePerS: 40 - at,
     errorPerS: 0.25,
   }))
-  desk.top = ({ limit }) => ({ keys: keys.slice(0, limit), totalPerS: 200 })
+  service.top = ({ limit }) => ({ keys: keys.slice(0, limit), totalPerS: 200 })
   t.match(await text('top', 'api'), {
     code: 0,
     out: [
@@ -271,7 +271,7 @@ t.test('quota top escapes keys that a terminal would interpret', async (t) => {
     err: 'all keys together: 200.0/s\n',
   })
   t.match(await json('top', 'api', '--limit', '1'), { code: 0, body: { keys: keys.slice(0, 1), totalPerS: 200 } })
-  desk.top = () => {
+  service.top = () => {
     throw new ProtocolError('INVALID_ARGUMENT', 'api has no keys')
   }
   t.match(await text('top', 'api'), { code: 1, err: /api has no keys/ })

@@ -6,7 +6,7 @@ import { listed, type Process } from '#server/cli/run/processes.js'
 const KIN = { pid: 10, started: 5, mark: 'nowhere to be found', group: 1, session: 1 }
 
 /** `run` is 5, and the shell that started it is 1; the command is 10. */
-function family(...more: Partial<Process>[]) {
+function fakeTree(...more: Partial<Process>[]) {
   const list: Process[] = [{ pid: 10 }, ...more].map((one) => ({
     parent: 5,
     group: 1,
@@ -22,13 +22,13 @@ function family(...more: Partial<Process>[]) {
     if (signal === 'SIGKILL') gone.add(pid)
   }
   const alive = () => list.filter(({ pid }) => !gone.has(pid))
-  return { family: new ProcessTree(KIN, alive, deliver), list, sent }
+  return { tree: new ProcessTree(KIN, alive, deliver), list, sent }
 }
 const SHELL = { pid: 1, parent: 0, started: 1 }
 const RUN = { pid: 5, parent: 1, started: 5 }
 
 t.test('descendants are found by ancestry, and stay in the tree when they are orphaned', async (t) => {
-  const { family: found, list } = family(SHELL, RUN, { pid: 11, parent: 10 }, { pid: 12, parent: 11, session: 12 })
+  const { tree: found, list } = fakeTree(SHELL, RUN, { pid: 11, parent: 10 }, { pid: 12, parent: 11, session: 12 })
   const pids = () => found.members().map(({ pid }) => pid)
   t.same(pids(), [10, 11, 12])
   t.same(
@@ -46,16 +46,16 @@ t.test('a signal reaches each process once, and never the shell', async (t) => {
     { pid: 12, parent: 10, group: 12 },
     { pid: 13, parent: 12, group: 12 },
   ]
-  const alone = family(...others, ...apart)
-  alone.family.pass('SIGTERM', false)
+  const alone = fakeTree(...others, ...apart)
+  alone.tree.pass('SIGTERM', false)
   t.same(alone.sent, ['SIGTERM 10', 'SIGTERM 11', 'SIGTERM 12'])
-  const whole = family(...others, ...apart)
-  whole.family.pass('SIGINT', true)
+  const whole = fakeTree(...others, ...apart)
+  whole.tree.pass('SIGINT', true)
   t.same(whole.sent, ['SIGINT 12'])
 })
 
 t.test('all processes are stopped before any is killed, including one that starts meanwhile', async (t) => {
-  const { family: killed, sent, list } = family(RUN, { pid: 11, parent: 10 })
+  const { tree: killed, sent, list } = fakeTree(RUN, { pid: 11, parent: 10 })
   const late: Process = { pid: 12, parent: 11, group: 1, session: 1, started: 7 }
   let looks = 0
   killed.kill(() => {

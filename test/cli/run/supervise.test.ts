@@ -7,10 +7,10 @@ import fc from '../../support/fast-check.js'
 t.test('SIGTERM with a quarter of the TTL left, SIGKILL with a tenth, and each only once', async (t) => {
   t.equal(judge('held', 700, 1000), 'wait')
   t.equal(judge('held', 600, 1000), 'renew')
-  t.equal(judge('held', 250, 1000), 'tell')
-  t.equal(judge('told', 250, 1000), 'wait')
-  t.equal(judge('told', 900, 1000), 'wait', 'after SIGTERM, a late renewal changes nothing')
-  t.equal(judge('told', 100, 1000), 'kill')
+  t.equal(judge('held', 250, 1000), 'terminate')
+  t.equal(judge('terminating', 250, 1000), 'wait')
+  t.equal(judge('terminating', 900, 1000), 'wait', 'after SIGTERM, a late renewal changes nothing')
+  t.equal(judge('terminating', 100, 1000), 'kill')
   t.equal(judge('held', 0, 1000), 'kill', 'a lease that is lost at once leaves no time for SIGTERM')
   t.equal(judge('killed', 0, 1000), 'wait')
 })
@@ -24,7 +24,7 @@ t.test('the next check is never later than the next threshold', async () => {
       (ttlMs, share) => {
         const remainingMs = ttlMs * share
         const verdict = judge('held', remainingMs, ttlMs)
-        if (verdict === 'kill' || verdict === 'tell') return true
+        if (verdict === 'kill' || verdict === 'terminate') return true
         const next = shares.find((each) => ttlMs * each < remainingMs) ?? 0
         return nextLookMs('held', remainingMs, ttlMs) <= Math.max(5, remainingMs - ttlMs * next)
       },
@@ -74,10 +74,10 @@ t.test('the supervisor renews while it can, then sends SIGTERM, then SIGKILL', a
   t.same(sent, [])
   grant.left = 20
   await turn()
-  t.same(sent, ['SIGTERM', 'told'])
+  t.same(sent, ['SIGTERM', 'terminating'])
   grant.left = 5
   await turn()
-  t.same(sent, ['SIGTERM', 'told', 'SIGKILL', 'killed'])
+  t.same(sent, ['SIGTERM', 'terminating', 'SIGKILL', 'killed'])
   await turn()
   t.equal(sent.length, 4)
 })

@@ -37,7 +37,7 @@ const init = command({
       http.ask<KeyBody>({ method: 'POST', path: '/v1/access/init', body: { hash } }).catch((error: CliError) => {
         if (!/^access is on|lacks access manage/.test(error.message)) throw error
         throw new CliError(
-          EXIT.refused,
+          EXIT.rejected,
           'authentication is already enabled; use "access key create" for more keys',
           error.body,
         )
@@ -66,7 +66,7 @@ const create = command({
     },
     ...clientFlags,
   },
-  faults: ({ out, from }) => (out !== undefined && from !== undefined ? ['--out and --from cannot be combined'] : []),
+  validate: ({ out, from }) => (out !== undefined && from !== undefined ? ['--out and --from cannot be combined'] : []),
   notes: ['The key is shown only once. A principal may have several keys, all with the same permissions.'],
   run({ settings, operands: [principal], io }) {
     const http = connect(settings, io)
@@ -144,7 +144,7 @@ function save(path: string, key: string): void {
   } catch (error) {
     const { code, message } = error as NodeJS.ErrnoException
     throw new CliError(
-      EXIT.refused,
+      EXIT.rejected,
       code === 'EEXIST' ? `${path}: already exists and may contain a key; choose another file for --out` : message,
     )
   }

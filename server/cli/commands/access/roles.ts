@@ -39,7 +39,7 @@ const set = command({
     'for-nobody': { type: 'boolean', help: 'remove the role from all principals' },
     ...clientFlags,
   },
-  faults: (settings) => {
+  validate: (settings) => {
     const named = settings.for.length > 0
     if (named && settings['for-nobody']) return ['--for and --for-nobody cannot be combined']
     return named || settings['for-nobody'] || settings.allow.length > 0
@@ -146,7 +146,7 @@ const check = command({
     const { access, allowed, roles } = answer.body
     const why = access === 'on' ? `by the role ${roles.join(', and by ')}` : OFF
     io.out(settings.json ? answerLine(answer) : allowed ? `yes, ${why}\n` : `no: no role of ${principal} allows it\n`)
-    return allowed ? EXIT.done : EXIT.refused
+    return allowed ? EXIT.ok : EXIT.rejected
   },
 })
 

@@ -50,7 +50,7 @@ export const dev = command({
     prepare: { type: 'boolean', help: 'with --secure: generate those files and exit' },
     'log-level': { ...logLevelFlag, help: 'log level of the members' },
   },
-  faults: (settings) => [
+  validate: (settings) => [
     ...(lastPort(settings) > PORT_MAX
       ? [`--port ${settings.port}: not enough ports above it for ${settings.members} members`]
       : []),
@@ -114,8 +114,8 @@ class DevCluster {
     }
     await Promise.all(this.#members.map(({ done }) => done))
     this.#shutdown.abort()
-    if (this.#failed) throw new CliError(EXIT.refused, 'not all members could start: see above')
-    if (!this.#stopping) throw new CliError(EXIT.refused, 'all members have exited')
+    if (this.#failed) throw new CliError(EXIT.rejected, 'not all members could start: see above')
+    if (!this.#stopping) throw new CliError(EXIT.rejected, 'all members have exited')
   }
 
   #onServing({ name }: PlannedMember, pid: number): void {

@@ -33,7 +33,7 @@ export function makeSecrets(files: SecretFiles, members: readonly string[]): voi
     write(files.clientKey, client.key)
     write(files.ca, authority.cert)
   } catch (error) {
-    throw new CliError(EXIT.refused, `${dirname(files.ca)}: ${(error as Error).message}`)
+    throw new CliError(EXIT.rejected, `${dirname(files.ca)}: ${(error as Error).message}`)
   }
 }
 

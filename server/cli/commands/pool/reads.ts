@@ -77,7 +77,7 @@ export const shard = command({
     },
     ...clientFlags,
   },
-  faults: ({ assign, free, lookback }) => [
+  validate: ({ assign, free, lookback }) => [
     ...(assign && free ? ['--assign and --free cannot be combined'] : []),
     ...(lookback && (assign || free) ? ['--lookback cannot be combined with --assign or --free'] : []),
   ],
@@ -155,7 +155,7 @@ export const blastRadius = command({
     sample: { type: 'integer', min: 1, max: 10_000, default: 2_000, help: 'number of tenants to sample' },
     ...clientFlags,
   },
-  faults: ({ workers: ids, zone, tenant }) =>
+  validate: ({ workers: ids, zone, tenant }) =>
     (ids ?? zone ?? tenant) === undefined ? ['--workers, --zone or --tenant is required'] : [],
   async run({ settings, operands: [name = ''], io }) {
     const query = new URLSearchParams({ sample: String(settings.sample) })

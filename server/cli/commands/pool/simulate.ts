@@ -130,7 +130,7 @@ async function poolOf(name: string, settings: Asked, io: Io): Promise<Pool> {
   const all = body.workers.map((worker) => ({ ...worker, state: WORKER[worker.state] }))
   const cards = all.filter(({ state }) => state !== WORKER.forgotten)
   if (cards.length === 0)
-    throw new CliError(EXIT.refused, `${name} has no workers yet: simulate a synthetic pool with --workers instead`)
+    throw new CliError(EXIT.rejected, `${name} has no workers yet: simulate a synthetic pool with --workers instead`)
   return { cards, spec: checkPoolSpec(body.policy) }
 }
 
@@ -163,9 +163,9 @@ async function lookAt(study: Forecaster, tenants: Iterable<string>, signal: Abor
 function lostOf(cards: readonly Card[], { lose, 'lose-zone': zone }: Asked): ReadonlySet<string> {
   const ids = lose === undefined ? [] : readWorkers(lose)
   const stranger = ids.find((id) => !cards.some((card) => card.id === id))
-  if (stranger !== undefined) throw new CliError(EXIT.refused, `--lose: there is no worker ${stranger}`)
+  if (stranger !== undefined) throw new CliError(EXIT.rejected, `--lose: there is no worker ${stranger}`)
   const inZone = cards.filter((card) => card.zone === zone).map(({ id }) => id)
   if (zone !== undefined && inZone.length === 0)
-    throw new CliError(EXIT.refused, `--lose-zone: there are no workers in ${zone}`)
+    throw new CliError(EXIT.rejected, `--lose-zone: there are no workers in ${zone}`)
   return new Set([...ids, ...inZone])
 }

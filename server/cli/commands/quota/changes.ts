@@ -103,7 +103,7 @@ const set = command({
   summary: 'create a quota (rate limit), or replace its settings',
   operands: [NAME],
   flags: { ...specFlags, ...conditionFlag('quota'), ...clientFlags },
-  needs: ['rate'],
+  required: ['rate'],
   notes: [
     'Omitted settings are reset to their defaults, even if the quota had other values. A change never adds tokens.',
   ],
@@ -213,7 +213,7 @@ const take = command({
     peek: { type: 'boolean', help: 'report whether the take would be admitted, without taking anything' },
     ...clientFlags,
   },
-  faults: (settings) => (settings['up-to'] && settings.peek ? ['--up-to and --peek cannot be combined'] : []),
+  validate: (settings) => (settings['up-to'] && settings.peek ? ['--up-to and --peek cannot be combined'] : []),
   notes: ['Exits 0 if the take is admitted. If it is denied, prints when to retry and exits 1.'],
   async run({ settings, operands: [name = ''], io }) {
     const { cost, key = null, plan, 'up-to': upTo, peek } = settings
@@ -257,7 +257,7 @@ const key = command({
     'no-plan': { type: 'boolean', help: 'remove the plan assigned to the key' },
     ...clientFlags,
   },
-  faults: ({ plan, 'no-plan': none }) =>
+  validate: ({ plan, 'no-plan': none }) =>
     plan !== undefined && none ? ['--plan and --no-plan cannot be combined'] : [],
   async run({ settings, operands: [name = '', key = ''], io }) {
     const http = connect(settings, io)
