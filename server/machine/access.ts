@@ -1,4 +1,7 @@
-/** Keys and roles. Access is on as soon as there is one of either, and no command takes the last of them away. */
+/**
+ * API keys and roles. Authentication is enabled once a key or a role exists. It cannot be disabled again, because no
+ * command removes the last of them.
+ */
 
 import {
   type AccessKey,
@@ -13,7 +16,7 @@ import { ROW_BYTES, roleBytes, textBytes } from './heap-bytes.js'
 import type { Row } from './tables/dirty-rows.js'
 import { type Codec, Table } from './tables/table.js'
 
-/** Certificates and tokens may bring any number of principals. */
+/** Bounds the rights cache: certificates and JWTs can introduce any number of principals. */
 const CACHED_MAX = 20_000
 
 interface Kept<T> extends Row {
@@ -38,13 +41,16 @@ const roleCodec: Codec<Kept<Role>> = {
     kept({ name, version: f.int(), principals: principalsOf(f.text()), rules: rulesOfFields(f.rest()) }),
 }
 
-/** Keys and roles as readers see them. */
+/** The read-only part of `Access`. */
 export type AccessView = Pick<Access, 'on' | 'edition' | 'key' | 'keys' | 'role' | 'roles' | 'rightsOf'>
 
 export class Access {
   readonly keyTable = new Table(keyCodec)
   readonly roleTable = new Table(roleCodec)
-  /** Another one after each change, and in the machine of each snapshot: what was decided under it holds while it stays. */
+  /**
+   * Replaced on every change, and distinct in every machine instance, such as one loaded from a snapshot. A cached
+   * authorization decision is valid while this stays the same.
+   */
   edition = Symbol()
   readonly #rights = new Map<string, Rights>()
 
@@ -56,7 +62,7 @@ export class Access {
     return this.keyTable.get(id)?.value ?? null
   }
 
-  /** In the order of their ids. */
+  /** Sorted by id. */
   keys(): readonly AccessKey[] {
     return inOrder(this.keyTable)
   }
@@ -65,7 +71,7 @@ export class Access {
     return this.roleTable.get(name)?.value ?? null
   }
 
-  /** In the order of their names. */
+  /** Sorted by name. */
   roles(): readonly Role[] {
     return inOrder(this.roleTable)
   }
@@ -80,12 +86,12 @@ export class Access {
     return rights
   }
 
-  /** Null takes away one that is there. */
+  /** Stores the key, or deletes it if `key` is null. */
   putKey(id: string, key: AccessKey | null): void {
     this.#put(this.keyTable, id, key)
   }
 
-  /** Null takes away one that is there. */
+  /** Stores the role, or deletes it if `role` is null. */
   putRole(name: string, role: Role | null): void {
     this.#put(this.roleTable, name, role)
     this.#rights.clear()

@@ -1,7 +1,4 @@
-/**
- * What the log hands to the machine, and what comes back. An entry is one batch of commands under one stamp.
- * `apply` is a function of the state and the entry alone: every member, and every replay, gets the same.
- */
+/** The state machine's interface types: log entries, the results of applying them, and tables as storage sees them. */
 import type {
   AuditEvent,
   ClusterMs,
@@ -16,84 +13,83 @@ import type {
   WallMs,
 } from '@leasehold/protocol'
 
+/** One log entry: a batch of commands with one timestamp. */
 export interface Entry {
   readonly term: Term
   readonly index: LogIndex
-  /** The leader's stamp. Never less than the previous entry's. */
+  /** The cluster time assigned by the leader. Never less than the previous entry's. */
   readonly timeMs: ClusterMs
-  /** The leader's wall clock: for people (the audit), for nothing else. */
+  /** The leader's wall clock. Only shown to people, as in history events; no decision depends on it. */
   readonly wallMs: WallMs
-  /** The member whose clients these commands come from. */
+  /** The member whose clients sent these commands. */
   readonly member: string
-  /** Of that member's process; 0 where the leader speaks for itself (beats). */
+  /** That member's incarnation, or 0 for the leader's own entries, such as time entries. */
   readonly run: Run
   /**
-   * The member's number of this batch, 1, 2, 3 ... within the run; 0: not counted. A counted batch is executed only if its run
-   * is the member's current one and its number above the last one's: so it may be sent again while it is in doubt.
+   * The batch's number within the incarnation, starting at 1, or 0 if it is not deduplicated. A numbered batch executes
+   * only if its incarnation is current and its number is above the last executed one, so it is safe to resend.
    */
   readonly batch: number
   readonly commands: readonly Command[]
-  /** The commands as encodeCommands makes them, where they are at hand; the machine never looks at it. */
+  /** The output of `encodeCommands` for these commands, if already available. The machine ignores it. */
   readonly body?: Uint8Array
 }
 
-/** The final answer to an acquire that was QUEUED. Each waiter has exactly one, also where nobody listens any more. */
+/** The final reply to a QUEUED acquire. Every waiter gets exactly one, even if its client is gone. */
 export interface Settled {
   readonly waiter: WaiterId
   readonly reply: Reply
 }
 
-/**
- * A grant or an offer that was ended by somebody else: whoever had it is to be told. The event's principal is who did
- * it.
- */
+/** A grant or offer that a third party ended, and whose holder must be notified. */
 export interface Revocation {
-  /** Whose grant it was. */
+  /** The principal that held the grant. The history event names the one that ended it. */
   readonly principal: string
   readonly name: string
   readonly token: FencingToken
   readonly reason: LossReason
 }
 
-/** What a draw had of one quota. */
+/** The result of a draw for one quota. */
 export interface DrawOutcome {
   readonly quota: string
-  /** Of the specification by which it was judged; 0: there is no such quota, and nothing was granted. */
+  /** The version of the quota's spec, or 0 if there is no such shared quota and nothing was granted. */
   readonly version: number
-  /** The member's tab of this quota: opened by this draw where it has the draw's seq. 0: the member has none. */
+  /** The id of the member's allotment, which is the seq of the draw that opened it, or 0 if there is none. */
   readonly tab: number
-  /** Tokens granted by this draw: all that the tab holds may be spent until its end, which this draw has moved. */
+  /** Tokens granted by this draw. A grant extends the whole allotment to `endMs`. */
   readonly granted: number
-  /** Tokens that the tab has had in all. */
+  /** Total tokens granted to the allotment so far. */
   readonly drawn: number
-  /** The end of the tab, and how long that is after this entry's stamp. */
+  /** When the allotment expires. */
   readonly endMs: ClusterMs
+  /** How long a grant is valid, counted from this entry's timestamp. */
   readonly validMs: number
-  /** Where less was granted than was wanted: when something more may be there. 0 where all was granted. */
+  /** The time until more tokens may be available, or 0 if the request was met in full. */
   readonly retryAfterMs: number
-  /** Whole tokens that it could have had beside. */
+  /** Whole tokens that the draw could have had in addition. */
   readonly available: number
-  /** Present if a queued take, at any member, lacks tokens of this quota or of one above it. */
+  /** Present if a queued take, on any member, is short of tokens from this quota or an ancestor. */
   readonly contended?: true
 }
 
-/** A draw that was executed by this entry; one that came again has nothing here. */
+/** The result of a draw that this entry executed. A duplicate draw has none. */
 export interface Drawn {
   readonly member: string
   readonly run: Run
   readonly seq: number
-  /** In the order of its wants. */
+  /** In the order of the draw's `wants`. */
   readonly outcomes: readonly DrawOutcome[]
 }
 
-/** What a member has drawn from a quota, and what the state knows of it. */
+/** A member's allotment of one quota, as recorded in the replicated state. */
 export interface TabView {
   readonly quota: string
   readonly member: string
   readonly run: Run
-  /** The seq of the draw that opened it. */
+  /** The allotment's id: the seq of the draw that opened it. */
   readonly tab: number
-  /** Tokens, cumulative: drawn = spent + returned + what is outstanding. */
+  /** Cumulative tokens: drawn = spent + returned + outstanding. */
   readonly drawn: number
   readonly spent: number
   readonly returned: number
@@ -101,48 +97,42 @@ export interface TabView {
 }
 
 export interface Applied {
-  /** False for a batch that came again, or too late: time moved on and the sweep ran, but no command did. */
+  /** False for a duplicate or outdated batch. Time still advanced and the sweep ran, but no command did. */
   readonly executed: boolean
-  /** One per command, in their order; none where nothing was executed. A command without an answer of its own (internal ones) has a bare OK. */
+  /** One per command, in order, or empty if not executed. A command with no result gets a bare OK. */
   readonly replies: readonly Reply[]
-  /** Final answers to acquires that were QUEUED by this entry or an earlier one. */
+  /** Final replies to acquires that this entry or an earlier one queued. */
   readonly settled: readonly Settled[]
   readonly revoked: readonly Revocation[]
   readonly drawn: readonly Drawn[]
-  /** In order; seq continues from the last one. */
+  /** In order, with consecutive `seq` numbers. */
   readonly events: readonly AuditEvent[]
-  /** The sweep reached its bound: append a sweep entry at once. */
+  /** The sweep hit its per-entry limit, so the leader should append a sweep entry immediately. */
   readonly moreDue: boolean
 }
 
-/**
- * Rows carry storage's mark of what of them is written down; the machine never reads it. A fresh row has 0.
- * The machine mutates rows in place and reports them through its tables' changes.
- */
+/** The part of a row that storage owns. The machine changes rows in place and reports them through `takeChanges`. */
 export interface Saved {
-  /** Storage's checksum of the version on disk; 0 where there is none. */
+  /** The checksum of the version on disk, or 0 if the row has never been written. */
   saved: number
 }
 
-/** A table as storage sees it. Keys are unique within the table, at most 1 KiB of UTF-8. */
+/** A table as storage sees it. Keys are unique within the table and at most 1 KiB of UTF-8. */
 export interface StoredTable<Row extends Saved = Saved> {
-  /** Short and stable: it is part of the key on disk. */
+  /** Part of every key on disk, so it must be short and never change. */
   readonly name: string
   readonly size: number
-  /**
-   * Rows and keys changed since the last take. A row that was removed stands under its key as the removed row itself,
-   * with `removed` true.
-   */
+  /** The number of rows changed or removed since the last `takeChanges`. */
   readonly changeCount: number
   /**
-   * Those of them that are on disk in an older version. The others may come and go without ever being written: a lease
-   * that is released soon after.
+   * How many of the changed rows have an older version on disk. The others, such as short leases, may be removed before
+   * they are ever written.
    */
   readonly storedChangeCount: number
-  /** Hands over the changes and forgets them. Order is of no meaning. */
+  /** Returns the changes in no particular order, and clears them. A removed row is returned with `removed: true`. */
   takeChanges(): readonly { readonly key: string; readonly row: Row; readonly removed: boolean }[]
   encode(row: Row): readonly unknown[]
-  /** Puts a stored row back, while loading. Called in key order. Throws on a shape that it does not know. */
+  /** Loads a stored row. Called in key order. Throws if the row has an unknown shape. */
   load(key: string, fields: readonly unknown[], saved: number): void
   /** All live rows, for digests and snapshots. */
   rows(): IterableIterator<readonly [string, Row]>

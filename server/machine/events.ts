@@ -1,4 +1,4 @@
-/** Emits the audit's events in the order of the changes. Hashing them is storage's work. */
+/** Collects the history events of the entry being applied, in order. Storage hashes them later. */
 import type { AccessEvent, AuditCause, AuditEvent, AuditType, LossReason, PoolEvent } from '@leasehold/protocol'
 import { auditSeq, fencingToken } from '@leasehold/protocol'
 import type { MetaTable } from './cluster/meta.js'
@@ -19,7 +19,7 @@ export class Audit {
     this.#events = []
   }
 
-  /** The row as it was before an end, or as it is after a grant or an offer. */
+  /** Emits a lease event. Pass the row as it was before an end, or as it is after a grant or an offer. */
   emit(
     type: AuditType,
     lease: Lease,
@@ -47,17 +47,17 @@ export class Audit {
     })
   }
 
-  /** A quota's specification was set, or deleted; `holder`: the key that was given a plan of its own, or has none any more. */
+  /** Emits a quota event. For a change of a plan override, `holder` is the affected key. */
   emitQuota(type: 'quotaSet' | 'quotaDeleted', name: string, version: number, principal: string, holder = ''): void {
     this.#emitOther({ type, name, holder, cause: 'quota', principal }, version)
   }
 
-  /** Of a pool, or of a worker or a tenant in it. */
+  /** Emits a pool event. `holder` is the affected worker or tenant, if any. */
   emitPool(type: PoolEvent, name: string, holder: string, token: number, principal: string): void {
     this.#emitOther({ type, name, holder, cause: 'pool', principal }, token)
   }
 
-  /** Of a key or a role. Its token is the place of the change in the log. */
+  /** Emits an event for an API key or a role. Its `token` is the log index of the change. */
   emitAccess(type: AccessEvent, name: string, holder: string, principal: string): AuditEvent {
     return this.#emitOther({ type, name, holder, cause: 'access', principal }, this.#entry!.index)
   }

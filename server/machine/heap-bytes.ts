@@ -31,16 +31,16 @@ const STRING_BYTES = 24
 const OBJECT_BYTES = 96
 const BEYOND_LATIN_1 = /[\u0100-\uffff]/
 
-/** Of a name, which is ASCII. */
+/** For names, which are ASCII. */
 export const nameBytes = (name: string): number => STRING_BYTES + name.length
 
-/** Of free text. V8 uses two bytes for every character if any of them is beyond Latin-1. */
+/** For free text. V8 uses two bytes per character if any character is beyond Latin-1. */
 export function textBytes(text: string | null): number {
   if (text === null) return 0
   return STRING_BYTES + (BEYOND_LATIN_1.test(text) ? 2 : 1) * text.length
 }
 
-/** Of the parts of a quota's specification whose size varies. */
+/** Covers only the variable-size parts of a quota's spec. */
 export function specBytes({ keys, plans }: QuotaSpec): number {
   let bytes = 0
   for (const [key, quota] of keys) bytes += OBJECT_BYTES + textBytes(key) + nameBytes(quota)

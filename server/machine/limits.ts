@@ -1,6 +1,6 @@
 /**
- * The limits that the machine keeps, as one value, so that tests can make them small. Every member of a cluster must
- * run with the same ones: they are part of what `apply` computes.
+ * The state machine's limits, as one object so that tests can shrink them. They affect the result of `apply`, so every
+ * member must use the same values.
  */
 import { LIMITS } from '@leasehold/protocol'
 
@@ -63,14 +63,14 @@ export const MACHINE_LIMITS: MachineLimits = {
   searchStepsMax: 50_000,
 }
 
-/** Throws RangeError where the limits disagree. */
+/** Throws RangeError if the limits are inconsistent. */
 export function assertMachineLimits(l: MachineLimits): void {
   const relations: [boolean, string][] = [
-    [l.endingsMax % l.endingsPerRow === 0, 'the rows of endings are filled evenly'],
-    [l.endingsMax >= 2 * l.endingsPerRow, 'a full row of endings is kept beside the one that fills'],
-    [l.renewalsPerRow >= 1, 'a renewal finds room in a row'],
-    [l.sweepPerEntryMax >= 1, 'every sweep gets on'],
-    [l.holdMs < l.holdEveryMs, 'the horizon moves between holds'],
+    [l.endingsMax % l.endingsPerRow === 0, 'endingsPerRow must divide endingsMax'],
+    [l.endingsMax >= 2 * l.endingsPerRow, 'endingsMax must allow at least two rows'],
+    [l.renewalsPerRow >= 1, 'renewalsPerRow must be at least 1'],
+    [l.sweepPerEntryMax >= 1, 'sweepPerEntryMax must be at least 1'],
+    [l.holdMs < l.holdEveryMs, 'holdMs must be less than holdEveryMs'],
   ]
-  for (const [holds, claim] of relations) if (!holds) throw new RangeError(`limits disagree: ${claim}`)
+  for (const [holds, rule] of relations) if (!holds) throw new RangeError(`inconsistent machine limits: ${rule}`)
 }

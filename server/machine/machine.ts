@@ -1,10 +1,9 @@
 /**
- * The replicated state machine: `apply(entry)` -> replies, answers to those who waited, events. Pure and synchronous:
- * it never reads a clock, draws a random number, awaits or imports I/O. What it computes is a function of its state
- * and the entry alone, so every member, and every replay of the log, arrives at the same state.
+ * The replicated state machine. `apply(entry)` is synchronous and depends only on the state and the entry, with no
+ * clock, randomness or I/O, so every member and every replay of the log reaches the same state.
  *
- * Its tables are all of its state. Rows are loaded into them before the first apply or read, or not at all: what is
- * derived from rows (queues, what is due, the order of names) is built at the first use, or by `loaded()`.
+ * The tables hold all of the state. Stored rows must be loaded before the first apply or read; the indexes are built
+ * from them on first use.
  */
 import {
   type AuditSeq,
@@ -49,22 +48,19 @@ import { sweep, sweepDue } from './sweep.js'
 import { type KeptShard, listOf, poolsOf, quotasOf, shardsOf, viewOf, workerOf } from './view.js'
 
 export class Machine {
-  /** Not to be used before loaded(). */
-  readonly #rows: State
-  #derived = false
-  /** Everything that storage writes down and loads. */
+  /** The state without a guarantee that its indexes are built. Use `#state` for anything that needs them. */
+  readonly #rawState: State
+  #indexed = false
+  /** The tables that storage persists and loads. */
   readonly tables: readonly StoredTable[]
-  readonly #sized: readonly { readonly bytes: number }[]
+  readonly #sizedTables: readonly { readonly bytes: number }[]
 
-  /**
-   * Limits other than the usual are for tests: they are part of the state's meaning, the same on every member for
-   * ever. So is another newest format.
-   */
+  /** Only tests may override `limits` and `formatMax`. Limits must be the same on every member and on every replay. */
   constructor(limits: Partial<MachineLimits> = {}, formatMax = FORMATS.max) {
     const all = { ...MACHINE_LIMITS, ...limits }
     assertMachineLimits(all)
     const state = new State(all, formatMax)
-    this.#rows = state
+    this.#rawState = state
     const tables = [
       state.meta,
       state.leases.table,
@@ -87,24 +83,24 @@ export class Machine {
       state.access.roleTable,
     ]
     this.tables = tables
-    this.#sized = tables
+    this.#sizedTables = tables
   }
 
-  /** Builds what is derived from loaded rows. Safe to call twice; the first use of the machine calls it, too. */
+  /** Builds the indexes from the loaded rows. Idempotent, and called automatically on first use. */
   loaded(): void {
-    if (this.#derived) return
-    this.#derived = true
-    this.#rows.loaded()
+    if (this.#indexed) return
+    this.#indexed = true
+    this.#rawState.loaded()
   }
 
   get #state(): State {
     this.loaded()
-    return this.#rows
+    return this.#rawState
   }
 
   /**
-   * Throws for an entry that cannot follow the last one, for a command that this version does not know, and where the cluster goes on to a
-   * format that it does not know.
+   * Applies one committed entry. Throws if the entry is out of order, contains an unknown command, or activates a
+   * format that this version does not support.
    */
   apply(entry: Entry): Applied {
     const state = this.#state
@@ -136,47 +132,47 @@ export class Machine {
     return this.#state.time.horizonMs
   }
 
-  /** The format in use (cluster/format.ts): nothing newer may be written. */
+  /** The active format. Nothing that needs a newer one may be written. */
   get format(): number {
     return this.#state.meta.row.format
   }
 
-  /** What was applied last, and the last fencing token that was granted: for whoever goes on from a salvaged state. */
+  /** The last applied entry and the last fencing token issued. Used to resume from a recovered state. */
   get position(): { readonly index: LogIndex; readonly term: Term; readonly token: FencingToken } {
     const { index, term, token } = this.#state.meta.row
     return { index: index as LogIndex, term: term as Term, token: token as FencingToken }
   }
 
   /**
-   * Whether beats are needed: somebody may wait for time to move on (the end of a lease, an offer, a delay, a wait, a tab of tokens; a bucket that fills).
-   * Not so for what is only remembered: it is judged by the time of whoever asks, and swept with the next entry,
-   * whenever that comes.
+   * Whether the leader must append time entries, because a lease, offer, lock-delay, waiter, allotment or worker can
+   * expire, or a bucket is refilling. Records and tombstones do not count: their age is checked on lookup, and the next
+   * entry sweeps them.
    */
   get timed(): boolean {
     return this.#state.leases.size > 0 || this.#state.quotas.timed || this.#state.pools.timed
   }
 
-  /** Who votes, who learns, where each is reached. Null before any was configured. */
+  /** The Raft configuration, or null until the first one is applied. */
   get configuration(): Configuration | null {
     return this.#state.configuration.current
   }
-  /** Every member whose process was ever admitted and that was not removed, in the order of their ids. */
+  /** Every registered member that has not been removed, sorted by id. */
   get members(): readonly MemberView[] {
     return this.#state.members.views()
   }
 
-  /** Keys and roles. */
+  /** API keys and roles. */
   get access(): AccessView {
-    return this.#rows.access
+    return this.#rawState.access
   }
 
-  /** Null for a free name. */
+  /** Returns null if the lease is free. */
   lease(name: string): LeaseView | null {
     const lease = this.#state.leases.get(name)
     return lease === undefined ? null : viewOf(this.#state, lease)
   }
 
-  /** `next` is the last name of the page, or null where the listing ends. */
+  /** Lists leases by name. `next` is the cursor for the following page, or null on the last one. */
   list(query: { prefix: string; after: string | null; limit: number }): {
     leases: readonly LeaseView[]
     next: string | null
@@ -184,24 +180,26 @@ export class Machine {
     return listOf(this.#state, query)
   }
 
-  /** Null where there is none. */
   quota(name: string): QuotaView | null {
     const quota = this.#state.quotas.get(name)
     return quota === null ? null : this.#state.quotas.view(quota)
   }
 
-  /** The plan that a key has of its own in this quota; null where it has none. */
+  /** The key's plan override in this quota, or null. */
   keyPlan(quota: string, key: string): string | null {
     return this.#state.keyPlans.get(quota, key)
   }
 
-  /** Each bucket that a take from it comes out of; none where there is no such quota, or one for each key. */
+  /**
+   * The level and refill rate of every bucket that a take from this quota draws on. Empty for a missing or per-key
+   * quota.
+   */
   flowsOf(name: string): readonly Flow[] {
     const quota = this.#state.quotas.get(name)
     return quota === null ? [] : this.#state.quotas.flows(quota)
   }
 
-  /** `next` is the last name of the page, or null where the listing ends. */
+  /** Lists quotas by name. `next` is the cursor for the following page, or null on the last one. */
   listQuotas(query: { prefix: string; after: string | null; limit: number }): {
     quotas: readonly QuotaView[]
     next: string | null
@@ -209,23 +207,22 @@ export class Machine {
     return quotasOf(this.#state, query)
   }
 
-  /** What this member's process has drawn, of tabs that have not ended. */
+  /** The unexpired allotments of the member's current incarnation. */
   tabsOf(member: string): readonly TabView[] {
     return this.#state.quotas.tabsOf(member)
   }
 
-  /** The last draw of this member's process that was executed; 0 before any. */
+  /** The seq of the last executed draw of the member's current incarnation, or 0. */
   lastDrawOf(member: string): number {
     return this.#state.quotas.lastDrawOf(member)
   }
 
-  /** Null where there is none. */
   pool(name: string): PoolView | null {
     const pool = this.#state.pools.get(name)
     return pool === null ? null : this.#state.pools.view(pool)
   }
 
-  /** `next` is the last name of the page, or null where the listing ends. */
+  /** Lists pools by name. `next` is the cursor for the following page, or null on the last one. */
   listPools(query: { prefix: string; after: string | null; limit: number }): {
     pools: readonly PoolView[]
     next: string | null
@@ -233,24 +230,26 @@ export class Machine {
     return poolsOf(this.#state, query)
   }
 
-  /** All that decides who has which workers, as of the applied state. Null where there is no such pool. */
+  /** Everything needed to compute the pool's shards, or null if there is no such pool. */
   poolMap(name: string): PoolMap | null {
     const pool = this.#state.pools.get(name)
     return pool === null ? null : this.#state.pools.map(pool)
   }
 
-  /** In the order of their ids, with those that wait. None where there is no such pool. */
+  /** The pool's workers, including waiting ones, sorted by id. Empty if there is no such pool. */
   poolWorkers(name: string): readonly WorkerView[] {
     return this.#state.pools.get(name)?.workers.map((worker) => workerOf(this.#state, worker)) ?? []
   }
 
-  /** Null where nobody has, or lately had, this id. */
+  /** Returns null if the pool has neither a worker nor a tombstone with this id. */
   poolWorker(name: string, id: string): WorkerView | null {
     const worker = this.#state.pools.worker(name, id)
     return worker === null ? null : workerOf(this.#state, worker)
   }
 
-  /** Of the isolated class, in the order of the tenants; `next` is the last one of the page, or null where the listing ends. */
+  /**
+   * Lists an isolated pool's shards by tenant. `next` is the cursor for the following page, or null on the last one.
+   */
   listShards(
     name: string,
     query: { after: string | null; limit: number },
@@ -259,14 +258,14 @@ export class Machine {
     return pool === null ? { shards: [], next: null } : shardsOf(this.#state, pool, query)
   }
 
-  /** Of the isolated class: null where the tenant has none. */
+  /** The tenant's shard in an isolated pool, or null if it has none. */
   shard(name: string, tenant: string): ShardFields | null {
     const pool = this.#state.pools.get(name)
     const assignment = this.#state.pools.shards.get(name, tenant)
     return pool === null || assignment === null ? null : shardOf(pool, assignment)
   }
 
-  /** Held and offered ones, those included that have ended and wait for the sweep. */
+  /** The number of held and offered leases, including expired ones that have not been swept. */
   get leaseCount(): number {
     return this.#state.leases.liveCount
   }
@@ -276,25 +275,25 @@ export class Machine {
   /** The estimated heap size of the whole state (heap-bytes.ts). */
   get stateBytes(): number {
     let bytes = this.#state.pools.shards.indexBytes
-    for (const table of this.#sized) bytes += table.bytes
+    for (const table of this.#sizedTables) bytes += table.bytes
     return bytes
   }
-  /** Of the tombstones of ended grants. */
+  /** The size of the table of lease tombstones. */
   get endingsSize(): { readonly rows: number; readonly bytes: number } {
     const { size, bytes } = this.#state.endings.table
     return { rows: size, bytes }
   }
-  /** Records of requests, and marks of sessions. */
+  /** The number of idempotency records and ack marks. */
   get rememberedCount(): number {
     return this.#state.records.size + this.#state.scopes.size
   }
-  /** What is remembered of a request: itself, or only the mark of its session. */
+  /** What is stored for a request token: its record, only its session's ack mark, or nothing. */
   remembered(principal: string, scope: string, key: number | string): 'request' | 'session' | 'nothing' {
     const found = this.#state.scopes.find(principal, scope)
     if (found?.records.now.has(key)) return 'request'
     return found === null || found.mark === null ? 'nothing' : 'session'
   }
-  /** The seqs that are kept: none while first > last. */
+  /** The retained range of history events. It is empty if first > last. */
   get audit(): { readonly first: AuditSeq; readonly last: AuditSeq } {
     const meta = this.#state.meta.row
     return { first: auditSeq(meta.auditFirst), last: auditSeq(meta.auditLast) }
@@ -339,7 +338,7 @@ function execute(state: State, command: Command): Reply {
       return accessChange(state, command)
     case INTERNAL_OP.beat:
     case INTERNAL_OP.sweep:
-      return DONE // the entry itself has moved time on and swept
+      return DONE // Applying the entry has already advanced time and swept.
     case INTERNAL_OP.admitRun:
       return admitRun(state, command)
     case INTERNAL_OP.waiterLost:
@@ -355,6 +354,6 @@ function execute(state: State, command: Command): Reply {
     case INTERNAL_OP.allocate:
       return allocate(state, command)
     default:
-      throw new Error(`a command that this version does not know: ${JSON.stringify(command)}`)
+      throw new Error(`unknown command, possibly from a newer version: ${JSON.stringify(command)}`)
   }
 }

@@ -1,4 +1,4 @@
-/** Replies of the machine, each made in one place. Remaining times are of the stamp that is being answered. */
+/** Constructors for the machine's replies. Remaining times are relative to the current entry's timestamp. */
 import {
   clusterMs,
   ERRORS,
@@ -22,7 +22,7 @@ import {
 } from '@leasehold/protocol'
 import type { Lease } from './leases/lease.js'
 
-/** During a hold of the horizon an end may lie behind the stamp. */
+/** Clamped, because a live lease's expiry can be in the past while the watermark is held. */
 export const remainingMs = (endMs: number, nowMs: number) => Math.max(0, endMs - nowMs)
 
 export const DONE: Reply = { code: OK, fields: [] }
@@ -53,7 +53,7 @@ export function lost(token: number, reason: LossReason): Reply {
   return { code: ERRORS.LEASE_LOST.wire, fields }
 }
 
-/** Of a release or a transfer. */
+/** The reply to a release or a transfer. */
 export function passedOn(replayed: boolean): Reply {
   const fields: ReleasedFields & TransferredFields = [replayed]
   return { code: OK, fields }
@@ -68,3 +68,6 @@ export function refused(code: ErrorCode, detail: string): Reply {
   const fields: ErrorFields = [detail, 0]
   return { code: ERRORS[code].wire, fields }
 }
+
+export const atClusterLimit = (kind: string, max: number): Reply =>
+  refused('LIMIT_REACHED', `cannot create the ${kind}: the cluster already has the maximum of ${max}`)

@@ -1,7 +1,4 @@
-/**
- * All of the machine's state, and what the entry under way has brought about so far. It only holds; it decides
- * nothing.
- */
+/** Holds all of the machine's tables, and the output of the entry being applied. It contains no rules. */
 import type { Reply, WaiterId } from '@leasehold/protocol'
 import { Access } from './access.js'
 import { ConfigurationTable } from './cluster/configuration.js'
@@ -36,7 +33,7 @@ export class State {
   readonly pools: Pools
   readonly access = new Access()
   readonly configuration = new ConfigurationTable()
-  /** Of the entry under way. */
+  /** The member that the current entry came from. The arrays below collect that entry's output. */
   member = ''
   settled: Settled[] = []
   revoked: Revocation[] = []
@@ -56,7 +53,7 @@ export class State {
     this.pools = new Pools(limits, this.meta)
   }
 
-  /** The next fencing token. It never repeats and never goes back. */
+  /** Issues the next fencing token. Tokens strictly increase. */
   nextToken(): number {
     const meta = this.meta.row
     if (meta.token >= this.limits.tokenMax) throw new RangeError('the fencing tokens are used up')
@@ -67,7 +64,7 @@ export class State {
     this.settled.push({ waiter: waiter as WaiterId, reply })
   }
 
-  /** Builds what is derived, once, after all rows are loaded. */
+  /** Call once, after all rows are loaded. */
   loaded(): void {
     this.leases.loaded(this.time.horizonMs)
     this.waiters.loaded(this.time.nowMs)

@@ -1,6 +1,6 @@
 /**
- * Ends what has ended, a bounded number of steps an entry: first leases, offers and delays, then waits, then what is
- * remembered, then what was drawn from quotas, then workers of pools. The order is a function of the state alone, or members would part ways.
+ * The expiry sweep, which does a bounded number of steps per entry. The order is leases, waiters, idempotency records,
+ * ack marks, tombstones, quotas, pools. It must depend only on the state, or members would diverge.
  */
 
 import { dismiss, settle } from './leases/succession.js'

@@ -1,10 +1,10 @@
 /**
- * Cluster time as the machine keeps it, and the one predicate for the end of a grant.
+ * Cluster time and the expiry watermark. Leases, offers and lock-delays expire against the watermark; waiters and
+ * idempotency records expire against cluster time.
  *
- * The horizon equals time, except that the first entry of a term holds it still for a second, so that holders can
- * reconnect to a new leader before anything ends; unless a hold began within the last 10 s, so that a row of
- * elections cannot keep a dead holder's lease alive. Leases, offers and delays end on the horizon; waits, records and
- * retention run on time.
+ * The watermark equals cluster time, except that the first entry of a term holds it for 1 s, so that holders can
+ * reconnect to the new leader before anything expires. A hold never starts within 10 s of the previous one, so repeated
+ * elections cannot keep a dead holder's lease alive.
  */
 import type { ClusterMs } from '@leasehold/protocol'
 import type { MetaTable } from './cluster/meta.js'
@@ -27,17 +27,19 @@ export class Time {
     return this.#meta.row.horizonMs as ClusterMs
   }
 
-  /** Of a lease, an offer or a delay; for readers and commands alike, swept or not. */
+  /**
+   * The expiry predicate for leases, offers and lock-delays. Reads and commands share it, so sweep timing is invisible.
+   */
   ended(endMs: number): boolean {
     return endMs <= this.#meta.row.horizonMs
   }
 
-  /** Takes on an entry's stamp. Throws where the entry cannot follow what was applied last. */
+  /** Advances to the entry's timestamp. Throws if its index, term or time is out of order. */
   advance(entry: Entry): void {
     const meta = this.#meta.row
-    if (entry.index <= meta.index) throw new RangeError(`entry ${entry.index} comes after entry ${meta.index}`)
-    if (entry.term < meta.term) throw new RangeError(`entry ${entry.index}: its term ${entry.term} goes back`)
-    if (entry.timeMs < meta.timeMs) throw new RangeError(`entry ${entry.index}: its time ${entry.timeMs} goes back`)
+    if (entry.index <= meta.index) throw new RangeError(`entry ${entry.index} is not after applied entry ${meta.index}`)
+    if (entry.term < meta.term) throw new RangeError(`entry ${entry.index}: term ${entry.term} is below ${meta.term}`)
+    if (entry.timeMs < meta.timeMs) throw new RangeError(`entry ${entry.index}: time ${entry.timeMs} goes backward`)
     const heldLately = meta.holdBeganMs >= 0 && entry.timeMs - meta.holdBeganMs < this.#limits.holdEveryMs
     if (entry.term > meta.term && !heldLately) meta.holdBeganMs = entry.timeMs
     meta.term = entry.term

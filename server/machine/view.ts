@@ -1,4 +1,4 @@
-/** Leases as readers see them: by the time of the applied state, and by the same predicate as commands. */
+/** Read-only views and paginated listings of the state. They use the same expiry predicate as commands. */
 import {
   fencingToken,
   type LeaseView,
@@ -14,7 +14,7 @@ import type { Worker } from './pools/worker.js'
 import { remainingMs } from './replies.js'
 import type { State } from './state.js'
 
-/** Null where the name is free, also before a sweep has come by. */
+/** Returns null if the lease is free, even if its row has not been swept yet. */
 export function viewOf(state: State, lease: Lease): LeaseView | null {
   if (!state.time.ended(lease.endMs)) {
     const delayed = lease.state === LEASE_STATE.delayed
@@ -25,7 +25,7 @@ export function viewOf(state: State, lease: Lease): LeaseView | null {
   return state.time.ended(delayEndMs) ? null : view(state, lease, delayEndMs, 'delayed')
 }
 
-/** One page of names after `after`, at most `limit` of them. */
+/** Lists at most `limit` leases whose names come after `after`. */
 export function listOf(
   state: State,
   query: { prefix: string; after: string | null; limit: number },
@@ -96,7 +96,7 @@ export interface KeptShard {
   readonly shard: ShardFields
 }
 
-/** One page of a pool's tenants after `after`, at most `limit` of them. */
+/** Lists at most `limit` shards whose tenants come after `after`. */
 export function shardsOf(
   { pools }: State,
   pool: Pool,

@@ -1,4 +1,4 @@
-/** Keys and roles in the machine: replicated, bounded, on record, and never without somebody who can manage them. */
+/** API keys and roles are replicated, limited and recorded in the history, and some key can always manage them. */
 import {
   type AccessChange,
   type Command,
@@ -40,7 +40,7 @@ const role = (name: string, rules: Rule[] | null, principals: string[] | null = 
 })
 const drop = (name: string): AccessChange => ({ kind: 'roleDelete', name })
 
-t.test('each change is refused, or stands in the history; what is so already is no change', async (t) => {
+t.test('each access change is rejected or emits an event, except that a no-op emits none', async (t) => {
   const w = new QuotaWorld({ accessKeysMax: 3, rolesMax: 2, rolePrincipalsMax: 1 })
   const story: [AccessChange, string][] = [
     [create('b', 'one'), 'ACCESS_CONFLICT'],
@@ -76,7 +76,7 @@ t.test('each change is refused, or stands in the history; what is so already is 
   }
 })
 
-t.test('whatever is changed, some key manages access, and the disk gives the same rights as the cache', async (t) => {
+t.test('after any changes some key can manage access, and a reloaded machine computes the same rights', async (t) => {
   const digits = fc.constantFrom('a', 'b', 'c')
   const names = fc.constantFrom('admin', 'one')
   const changes = fc.oneof(
@@ -99,15 +99,15 @@ t.test('whatever is changed, some key manages access, and the disk gives the sam
       disk.checkpoint(w.machine)
       must(
         access.keys().some(({ principal }) => access.rightsOf(principal).may('access:manage', '')),
-        'a key manages',
+        'some key can manage access',
       )
-      must(seen(disk.load({})) === seen(w.machine), 'the disk says the same')
+      must(seen(disk.load({})) === seen(w.machine), 'the reloaded machine has the same rows and rights')
     }
   })
   t.doesNotThrow(() => fc.assert(property, { numRuns: 60 }))
 })
 
-t.test('rights are kept for a bounded number of principals', async (t) => {
+t.test('the rights cache is bounded', async (t) => {
   const { access } = new QuotaWorld().machine
   const first = access.rightsOf('first')
   t.equal(access.rightsOf('first'), first)
@@ -115,7 +115,7 @@ t.test('rights are kept for a bounded number of principals', async (t) => {
   t.not(access.rightsOf('first'), first)
 })
 
-t.test('a conflict names another quota only to those who may read it', async (t) => {
+t.test('a conflict names another quota only if the principal may read it', async (t) => {
   const w = new QuotaWorld()
   w.do(set('above', specOf([per(1, 1_000, 1)])))
   w.do(set('below', specOf([per(1, 1_000, 1)], { parent: 'above' })))
@@ -145,7 +145,7 @@ t.test('waiters that lose access are evicted from format 4 on, and no others', a
     }
 })
 
-t.test('detaching a quota is refused by intake before format 4, and by the machine from then on', async (t) => {
+t.test('detaching a quota is rejected by intake before format 4, and by the machine from then on', async (t) => {
   const spec = specOf([per(1, 1_000, 1)])
   const rules: Rule[] = [
     { prefix: 'below', verbs: ['quota:set'] },

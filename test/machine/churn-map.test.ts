@@ -1,9 +1,9 @@
-/** A map that is copied now and then is a map all the same. */
+/** ChurnMap behaves like a Map despite its periodic copies. */
 import assert from 'node:assert/strict'
 import t from 'tap'
 import { ChurnMap } from '#server/machine/collections/churn-map.js'
 
-/** Lets entries come and go beside so many that stay. Returns how often the map was copied. */
+/** Inserts and deletes `count` entries next to `staying` permanent ones. Returns how often the map was copied. */
 function churn(staying: number, count: number): number {
   const [ours, model] = [new ChurnMap<number, number>(), new Map<number, number>()]
   const seen = new Set([ours.now])
@@ -18,7 +18,7 @@ function churn(staying: number, count: number): number {
   return seen.size - 1
 }
 
-t.test('it keeps its entries and their order; a small one is copied seldom, a large one never', async (t) => {
+t.test('entries and their order are kept; a small map is copied rarely and a large one never', async (t) => {
   t.equal(churn(97, 10_000), Math.floor(10_000 / (64 + 8 * 100)))
   t.equal(churn(5_000, 100_000), 0)
 })

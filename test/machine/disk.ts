@@ -1,4 +1,4 @@
-/** What storage does with a machine's tables, as a Map: takes what changed, and loads it into a new one. */
+/** An in-memory stand-in for storage: checkpoints a machine's dirty rows and loads them into a new machine. */
 import { Machine, type MachineLimits } from '@leasehold/server/machine'
 import { must } from './model/invariants.js'
 
@@ -9,12 +9,12 @@ interface Stored {
   readonly saved: number
 }
 
-/** Where a lease's end and its count of renewals stand among the fields of its row. */
+/** The positions of `endMs` and `renewals` in a stored lease row. */
 const RENEWED_FIELDS = [6, 8]
 
 /**
- * Whether the stored row says what the row says. Of a renewed lease's end and renewals a row of renewals is believed, and
- * such a row may say more: of leases that stand elsewhere by now.
+ * Whether the stored fields match the live row. A renewed lease's end and renewal count are stored in a renewal row
+ * instead, and a stored renewal row may contain extra, outdated entries.
  */
 function says(table: string, stored: readonly unknown[], fields: readonly unknown[], row: object): boolean {
   if (table === 'renewals') {
@@ -32,21 +32,21 @@ export class Disk {
   readonly #rows = new Map<string, Stored>()
   #writes = 0
 
-  /** Takes the changes of all tables. Throws where a table breaks its contract with storage. */
+  /** Writes the changes of all tables. Throws if a table violates its contract with storage. */
   checkpoint(machine: Machine): void {
     for (const table of machine.tables) {
       const seen = new Set<string>()
       must(table.changeCount >= 0, 'changes are counted')
       const storedCount = table.storedChangeCount
       const changes = table.takeChanges()
-      must(storedCount === changes.filter(({ row }) => row.saved !== 0).length, 'of them, those on disk')
-      must(table.changeCount + table.storedChangeCount === 0, 'changes are handed over once')
+      must(storedCount === changes.filter(({ row }) => row.saved !== 0).length, 'storedChangeCount is exact')
+      must(table.changeCount + table.storedChangeCount === 0, 'takeChanges clears the changes')
       for (const { key, row, removed } of changes) {
-        must(!seen.has(key), `a key is handed over once: ${table.name}/${key}`)
+        must(!seen.has(key), `a key is returned once: ${table.name}/${key}`)
         seen.add(key)
         const at = `${table.name}/${key}`
-        must(row.saved === (this.#rows.get(at)?.saved ?? 0), `a row knows what is on disk: ${at}`)
-        if (removed) must(this.#rows.delete(at), `only what is on disk is removed: ${at}`)
+        must(row.saved === (this.#rows.get(at)?.saved ?? 0), `a row has the checksum that is on disk: ${at}`)
+        if (removed) must(this.#rows.delete(at), `only stored rows are reported as removed: ${at}`)
         else {
           row.saved = ++this.#writes
           const fields = structuredClone(table.encode(row))
@@ -58,7 +58,7 @@ export class Disk {
       for (const [key, row] of table.rows()) {
         const stored = this.#rows.get(`${table.name}/${key}`)
         must(stored !== undefined && stored.saved === row.saved, `the disk has ${table.name}/${key}`)
-        must(says(table.name, stored!.fields, table.encode(row), row), `as it is: ${table.name}/${key}`)
+        must(says(table.name, stored!.fields, table.encode(row), row), `the disk is up to date: ${table.name}/${key}`)
       }
     }
   }

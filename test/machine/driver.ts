@@ -1,4 +1,4 @@
-/** Drives one machine as tests like to say it: at this time, these commands. */
+/** Command builders, and a driver that applies commands to one machine at given times. */
 import {
   type Acquire,
   type AdmitRun,
@@ -71,7 +71,7 @@ export const cancelWait = (principal: string, scope: string, key: number | strin
 })
 export const waiterLost = (waiter: number): Command => ({ op: INTERNAL_OP.waiterLost, waiter: waiterId(waiter) })
 let starts = 0
-/** A start of the member's process, each time another one; of the same one where its nonce is given. */
+/** Registers a new incarnation of the member, or repeats a registration if its nonce is given. */
 export const admitRun = (member: string, nonce = `start-${++starts}`, formatMax = 1): AdmitRun => ({
   op: INTERNAL_OP.admitRun,
   member,
@@ -81,7 +81,7 @@ export const admitRun = (member: string, nonce = `start-${++starts}`, formatMax 
   formatMax,
 })
 
-/** The token of a library session's request. */
+/** A request token as the client library sends it. */
 export const request = (key: number | string, knownMs = 0, lowest = 0, scope = 's:1'): RequestToken => ({
   scope,
   key,
@@ -89,10 +89,10 @@ export const request = (key: number | string, knownMs = 0, lowest = 0, scope = '
   knownMs: clusterMs(knownMs),
 })
 
-/** An error reply as tests expect it, without its sentence. */
+/** The wire code of an error. */
 export const codeOf = (code: ErrorCode) => ERRORS[code].wire
 
-/** Every row of every table, through its stored form, in the order in which storage would load them. */
+/** Every row of every table in its stored form, in the order in which storage would load them. */
 export function stored(machine: Machine): [string, string, readonly unknown[]][] {
   const rows: [string, string, readonly unknown[]][] = []
   for (const table of machine.tables) {
@@ -101,7 +101,7 @@ export function stored(machine: Machine): [string, string, readonly unknown[]][]
   return rows.sort((a, b) => (a[0] === b[0] ? (a[1] < b[1] ? -1 : 1) : a[0] < b[0] ? -1 : 1))
 }
 
-/** A machine that was loaded from what this one would have stored. */
+/** Returns a new machine loaded from this one's stored rows. */
 export function reloaded(machine: Machine, limits: Partial<MachineLimits> = {}, formatMax?: number): Machine {
   const next = new Machine(limits, formatMax)
   for (const [name, key, fields] of stored(machine)) {
@@ -119,11 +119,11 @@ export class Driver {
   #index = 0
   term = 1
   member = 'n1'
-  /** Of the entries to come; a batch of 0 is not counted. */
+  /** The incarnation of the next entries. If `batch` is 0, they are not deduplicated. */
   run = 0
   batch = 0
 
-  /** Starts 10 s after the cluster's birth, so that no hold of the horizon is under way. */
+  /** Starts at 10 s of cluster time, after the first hold of the expiry watermark. */
   constructor(limits: Partial<MachineLimits> = {}) {
     this.#limits = limits
     this.machine = new Machine(limits)
@@ -148,7 +148,7 @@ export class Driver {
     return this.machine.apply(this.entry(timeMs, commands))
   }
 
-  /** The reply to one command. */
+  /** Applies one command and returns its reply. */
   ask(timeMs: number, command: Command): Reply {
     return this.at(timeMs, command).replies[0]!
   }

@@ -1,4 +1,4 @@
-/** The estimated size of the state is at least the heap that it takes, as applied and as loaded, and not far above. */
+/** The state's size estimate covers its real heap use, both after applying and after loading, and is not far above. */
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
 import { decodeCommands, encodeCommands, pack, unpack } from '@leasehold/protocol'
@@ -24,7 +24,7 @@ function filled({ setup = [], command }: Growth): Machine {
   driver.at(10_000, ...setup)
   driver.at(20_000)
   for (let n = 0; n < COMMANDS_MAX && machine.stateBytes < BYTES; n += 100) {
-    // Through the log's encoding, so that every string is a copy of its own, as in a server.
+    // Encode and decode, so that every string is a separate copy, as in a server.
     driver.at(20_000, ...decodeCommands(encodeCommands(Array.from({ length: 100 }, (_, at) => command(n + at)))))
     for (const table of machine.tables) for (const { row } of table.takeChanges()) table.encode(row)
   }

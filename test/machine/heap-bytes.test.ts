@@ -5,7 +5,7 @@ import { GROWTH, TOMBSTONES } from '../replica/support/fill-state.js'
 import { Driver, reloaded } from './driver.js'
 
 for (const [what, { setup = [], command }] of Object.entries(GROWTH)) {
-  t.test(`${what} count, and count the same after a restart`, async (t) => {
+  t.test(`${what} increase the size estimate, which is the same after a restart`, async (t) => {
     const driver = new Driver()
     driver.at(10_000, ...setup)
     driver.at(20_000)

@@ -20,17 +20,17 @@ const ask = (key: number | string, more = {}, token = {}) =>
   acquire('a', 'h1', { principal: 'p', ttlMs: 5_000, request: { ...request(key, 10_000), ...token }, ...more })
 const count = (d: Driver, table: string) => stored(d.machine).filter(([name]) => name === table).length
 
-t.test('a retry gets the same grant, with the time that is left now', async (t) => {
+t.test('a retry gets the same grant with its current remaining time', async (t) => {
   const d = new Driver()
   t.same(d.ask(10_000, ask(1)), { code: OK, fields: [1, 5_000, 5_000, false, 'h1', 10_000] })
   t.same(d.ask(11_000, ask(1)), { code: OK, fields: [1, 5_000, 4_000, true, 'h1', 11_000] })
   d.at(12_000, renew('a', 1))
   d.reload()
   t.same(d.ask(12_500, ask(1)), { code: OK, fields: [1, 5_000, 4_500, true, 'h1', 12_500] })
-  t.equal(d.machine.audit.last, 1, 'and it is one grant')
+  t.equal(d.machine.audit.last, 1, 'only one grant was made')
 })
 
-t.test('a late retry of a grant that has ended is told so, and never granted again', async (t) => {
+t.test('a late retry learns that its grant has ended and is never granted again', async (t) => {
   const d = new Driver()
   d.at(10_000, ask(1))
   d.at(10_001, release('a', 1))
@@ -40,22 +40,19 @@ t.test('a late retry of a grant that has ended is told so, and never granted aga
   t.equal(d.machine.lease('a'), null)
 })
 
-t.test(
-  'a retry while it waits joins the wait; after the offer it gets the offer, after the claim the grant',
-  async (t) => {
-    const d = new Driver()
-    d.at(10_000, acquire('a', 'h0', { ttlMs: 60_000 }))
-    t.same(d.ask(10_001, ask(1, { waitMs: 9_000 })), { code: QUEUED, fields: [1] })
-    t.same(d.ask(10_002, ask(1, { waitMs: 4_000 })), { code: QUEUED, fields: [1] }, 'also with another patience')
-    t.equal(d.machine.waiterCount, 1)
-    d.at(10_003, release('a', 1))
-    t.same(d.ask(11_003, ask(1, { waitMs: 9_000 })), { code: OFFERED, fields: [2, 2_000, 5_000, true] })
-    d.at(11_004, renew('a', 2))
-    t.same(d.ask(12_004, ask(1)), { code: OK, fields: [2, 5_000, 4_000, true, 'h1', 12_004] })
-  },
-)
+t.test('a retry joins the pending wait, then gets the offer, and after the claim gets the grant', async (t) => {
+  const d = new Driver()
+  d.at(10_000, acquire('a', 'h0', { ttlMs: 60_000 }))
+  t.same(d.ask(10_001, ask(1, { waitMs: 9_000 })), { code: QUEUED, fields: [1] })
+  t.same(d.ask(10_002, ask(1, { waitMs: 4_000 })), { code: QUEUED, fields: [1] }, 'even with a different waitMs')
+  t.equal(d.machine.waiterCount, 1)
+  d.at(10_003, release('a', 1))
+  t.same(d.ask(11_003, ask(1, { waitMs: 9_000 })), { code: OFFERED, fields: [2, 2_000, 5_000, true] })
+  d.at(11_004, renew('a', 2))
+  t.same(d.ask(12_004, ask(1)), { code: OK, fields: [2, 5_000, 4_000, true, 'h1', 12_004] })
+})
 
-t.test('a held name is a definitive outcome of a request, too', async (t) => {
+t.test('LEASE_HELD is a final outcome and is replayed', async (t) => {
   const d = new Driver()
   d.at(10_000, acquire('a', 'h0', { meta: 'm' }))
   t.same(d.ask(10_100, ask(1)), { code: codeOf('LEASE_HELD'), fields: ['h0', 900, 'm', false] })
@@ -65,7 +62,7 @@ t.test('a held name is a definitive outcome of a request, too', async (t) => {
   t.same(d.ask(20_000, ask(1)).fields, ['h0', 0, 'm', true])
 })
 
-t.test('a revoke is made once, and so is its finding nobody', async (t) => {
+t.test('a revoke executes once, and LEASE_NOT_FOUND is replayed too', async (t) => {
   const d = new Driver()
   d.at(10_000, acquire('a', 'h1'))
   t.same(d.ask(10_001, revoke('a', request(1, 10_000))), { code: OK, fields: [1, false] })
@@ -77,10 +74,10 @@ t.test('a revoke is made once, and so is its finding nobody', async (t) => {
   d.at(10_005, acquire('b', 'h2'))
   t.equal(d.ask(10_006, revoke('b', request(2, 10_000))).code, codeOf('LEASE_NOT_FOUND'))
   d.at(10_007, cancelWait('operator', 's:1', 3), cancelWait('operator', 's:1', 2))
-  t.equal(d.ask(10_008, revoke('b', request(3, 10_000))).code, STALE, 'given up before it arrived')
+  t.equal(d.ask(10_008, revoke('b', request(3, 10_000))).code, STALE, 'canceled before it arrived')
 })
 
-t.test('the same token with other parameters is refused, and the record is untouched', async (t) => {
+t.test('a request token reused with different parameters is rejected, and its record is unchanged', async (t) => {
   const d = new Driver()
   d.at(10_000, ask(1))
   const others = [
@@ -95,26 +92,26 @@ t.test('the same token with other parameters is refused, and the record is untou
   for (const other of others) t.equal(d.ask(10_001, ask(1, other)).code, codeOf('IDEMPOTENCY_MISMATCH'))
   t.equal(d.ask(10_002, revoke('a', request(1), 'p')).code, codeOf('IDEMPOTENCY_MISMATCH'))
   t.same(d.ask(10_003, ask(1)), { code: OK, fields: [1, 5_000, 4_997, true, 'h1', 10_003] })
-  t.equal(d.ask(10_004, ask('1', { name: 'b' })).code, OK, 'a text is no number')
-  t.equal(d.ask(10_004, ask(1, { name: 'c' }, { scope: 's:2' })).code, OK, 'another session, another request')
-  t.equal(d.ask(10_004, ask(1, { name: 'd', principal: 'q' })).code, OK, 'another principal, another request')
+  t.equal(d.ask(10_004, ask('1', { name: 'b' })).code, OK, 'a string key differs from a numeric key')
+  t.equal(d.ask(10_004, ask(1, { name: 'c' }, { scope: 's:2' })).code, OK, 'keys are scoped by session')
+  t.equal(d.ask(10_004, ask(1, { name: 'd', principal: 'q' })).code, OK, 'keys are scoped by principal')
 })
 
-t.test('what its session calls answered is forgotten, and never executed again', async (t) => {
+t.test('requests below the ack mark lose their records and never execute again', async (t) => {
   const d = new Driver()
   d.at(10_000, ask(1), ask(2, { name: 'b' }), ask(3, { name: 'c' }), ask('k', { name: 'e' }))
   t.equal(count(d, 'records'), 4)
   d.at(10_001, ask(4, { name: 'd' }, { lowest: 3 }))
   t.equal(count(d, 'records'), 3)
   t.equal(d.ask(10_002, ask(2, { name: 'b' })).code, STALE)
-  t.equal(d.ask(10_002, ask(3, { name: 'c' })).code, OK, 'at the mark it is remembered')
-  t.equal(d.ask(10_002, ask(5, { name: 'f' }, { lowest: 6 })).code, STALE, 'its own request calls itself answered')
-  t.same(d.ask(10_003, cancelWait('p', 's:1', 2)), { code: OK, fields: [] }, 'nothing to give up')
+  t.equal(d.ask(10_002, ask(3, { name: 'c' })).code, OK, 'the record at the mark is kept')
+  t.equal(d.ask(10_002, ask(5, { name: 'f' }, { lowest: 6 })).code, STALE, 'a request below its own mark')
+  t.same(d.ask(10_003, cancelWait('p', 's:1', 2)), { code: OK, fields: [] }, 'nothing to cancel')
   d.at(10_004, ask(2 ** 52, { name: 'g' }, { lowest: 2 ** 52 }))
   t.equal(count(d, 'records'), 2)
 })
 
-t.test('a record answers before the age of its request is judged', async (t) => {
+t.test('an existing record is replayed regardless of the age of the request', async (t) => {
   const d = new Driver()
   d.at(10_000, acquire('a', 'h0', { ttlMs: 3_600_000 }))
   const patient = ask(1, { waitMs: 3_000_000 })
@@ -124,24 +121,24 @@ t.test('a record answers before the age of its request is judged', async (t) => 
   t.equal(d.ask(1_210_002, patient).code, OFFERED)
 })
 
-t.test('a request first sent before the retention is not executed', async (t) => {
+t.test('a request first sent more than one retention period ago is not executed', async (t) => {
   const d = new Driver()
-  t.equal(d.ask(610_000, ask(1)).code, OK, 'known 600 s ago: just in time')
+  t.equal(d.ask(610_000, ask(1)).code, OK, 'first sent exactly 600 s ago')
   t.equal(d.ask(610_001, ask(2, { name: 'b' })).code, STALE)
   t.equal(d.machine.lease('b'), null)
-  t.equal(d.ask(610_001, ask('k', { name: 'b' })).code, STALE, 'also under a text key')
+  t.equal(d.ask(610_001, ask('k', { name: 'b' })).code, STALE, 'also with a string key')
 })
 
-t.test('records are kept for the retention, counted from the outcome', async (t) => {
+t.test('records are kept for one retention period after their outcome', async (t) => {
   const d = new Driver()
   d.at(10_000, acquire('a', 'h0', { ttlMs: 60_000 }), ask('k', { waitMs: 50_000 }))
   d.at(60_000, beat)
   t.equal(d.ask(660_000, ask('k', {}, { knownMs: 660_000 })).code, codeOf('LEASE_HELD'), 'the wait timed out at 60 s')
-  t.equal(d.ask(660_001, ask('k', {}, { knownMs: 660_001 })).code, OK, 'then it is another request')
+  t.equal(d.ask(660_001, ask('k', {}, { knownMs: 660_001 })).code, OK, 'afterwards it is a new request')
   t.equal(count(d, 'records'), 1)
 })
 
-t.test('an unswept record that is past its retention is no record', async (t) => {
+t.test('an expired record is ignored before it is swept', async (t) => {
   const d = new Driver({ sweepPerEntryMax: 1 })
   d.at(10_000, ask('k1', { ttlMs: 100 }), ask('k2', { name: 'b', ttlMs: 100 }), ask('k3', { name: 'c', ttlMs: 100 }))
   for (let i = 0; i < 3; i++) d.at(11_000, beat)
@@ -154,7 +151,7 @@ t.test('an unswept record that is past its retention is no record', async (t) =>
   t.equal(count(d, 'records'), 2)
 })
 
-t.test('a mark outlives its last raise by the retention, records or not', async (t) => {
+t.test('an ack mark is kept for one retention period after its last raise, even without records', async (t) => {
   const d = new Driver()
   const late = ask(1, {}, { knownMs: 10_000 })
   d.at(10_000, late)
@@ -165,13 +162,13 @@ t.test('a mark outlives its last raise by the retention, records or not', async 
   d.reload()
   d.at(615_001, beat)
   t.same([count(d, 'records'), count(d, 'marks')], [0, 1])
-  t.equal(d.ask(620_000, ask(1, {}, { knownMs: 620_000 })).code, STALE, 'a duplicate that lies about its age')
+  t.equal(d.ask(620_000, ask(1, {}, { knownMs: 620_000 })).code, STALE, 'a duplicate that understates its age')
   d.at(620_001, beat)
   t.equal(count(d, 'marks'), 0)
-  t.equal(d.ask(620_001, late).code, STALE, 'then its age speaks')
+  t.equal(d.ask(620_001, late).code, STALE, 'afterwards it is rejected as too old')
 })
 
-t.test('an unswept mark that is past its retention is no mark', async (t) => {
+t.test('an expired ack mark is ignored before it is swept', async (t) => {
   const d = new Driver({ sweepPerEntryMax: 1 })
   d.at(10_000, ask(5, { ttlMs: 100 }, { lowest: 5 }))
   d.at(10_000, ask(5, { name: 'b', ttlMs: 100 }, { lowest: 5, scope: 's:2' }))
@@ -184,21 +181,21 @@ t.test('an unswept mark that is past its retention is no mark', async (t) => {
   )
 })
 
-t.test('who fills his bound is refused, nobody else, and no record makes room', async (t) => {
+t.test('only the principal at its record limit is rejected, and no record is evicted', async (t) => {
   const d = new Driver({ recordsPerPrincipalMax: 3 })
   d.at(10_000, ask('k1'), ask('k2'), ask('k3'))
   t.equal(d.ask(10_001, ask('k4', { name: 'b' })).code, codeOf('LIMIT_REACHED'))
   t.equal(d.machine.lease('b'), null)
-  t.equal(d.ask(10_001, ask('k1')).code, OK, 'what he has is still answered')
+  t.equal(d.ask(10_001, ask('k1')).code, OK, 'its existing records are still replayed')
   t.equal(d.ask(10_001, ask('k4', { name: 'b', principal: 'q' })).code, OK)
-  t.equal(d.ask(10_001, ask('k5', { name: 'c', request: null })).code, OK, 'without a token there is nothing to keep')
+  t.equal(d.ask(10_001, ask('k5', { name: 'c', request: null })).code, OK, 'no request token, so no record is needed')
   t.equal(d.ask(10_001, cancelWait('p', 's:1', 'k6')).code, codeOf('LIMIT_REACHED'))
   t.equal(d.ask(10_001, ask(9, {}, { scope: 's:2', lowest: 9 })).code, codeOf('LIMIT_REACHED'), 'marks count, too')
   t.equal(count(d, 'marks'), 0)
-  t.equal(d.ask(610_001, ask('k4', { name: 'd' }, { knownMs: 610_000 })).code, OK, 'after the retention there is room')
+  t.equal(d.ask(610_001, ask('k4', { name: 'd' }, { knownMs: 610_000 })).code, OK, 'accepted once records expire')
 })
 
-t.test('a wait that its own session calls answered leaves the queue', async (t) => {
+t.test('a waiter is removed when the ack mark passes its request', async (t) => {
   const d = new Driver()
   d.at(10_000, acquire('a', 'h0'))
   d.at(10_001, ask(1, { waitMs: 9_000 }), ask(2, { waitMs: 9_000 }))
@@ -213,7 +210,7 @@ t.test('a wait that its own session calls answered leaves the queue', async (t) 
   t.equal(d.machine.waiterCount, 0)
 })
 
-t.test('a lost waiter that comes back through a retry is lost no more', async (t) => {
+t.test('a retry reconnects a disconnected waiter', async (t) => {
   const d = new Driver()
   d.at(10_000, acquire('a', 'h0', { ttlMs: 60_000 }))
   d.at(10_001, ask(1, { waitMs: 50_000 }))

@@ -17,7 +17,7 @@ import {
 const LOST = codeOf('LEASE_LOST')
 const HELD = codeOf('LEASE_HELD')
 
-t.test('a free name is granted, and each grant has a newer token', async (t) => {
+t.test('a free lease is granted, and each grant has a higher fencing token', async (t) => {
   const d = new Driver()
   t.same(d.ask(10_000, acquire('a', 'h1')), { code: OK, fields: [1, 1_000, 1_000, false, 'h1', 10_000] })
   t.same(d.ask(10_001, acquire('b', 'h1')), { code: OK, fields: [2, 1_000, 1_000, false, 'h1', 10_001] })
@@ -25,13 +25,13 @@ t.test('a free name is granted, and each grant has a newer token', async (t) => 
   t.same(d.ask(10_003, acquire('a', 'h2')), { code: OK, fields: [3, 1_000, 1_000, false, 'h2', 10_003] })
 })
 
-t.test('a held name says by whom and for how long, to its own holder name, too', async (t) => {
+t.test('LEASE_HELD reports the holder and remaining time, even to the same holder name', async (t) => {
   const d = new Driver()
   d.at(10_000, acquire('a', 'h1', { meta: 'here' }))
   t.same(d.ask(10_400, acquire('a', 'h1')), { code: HELD, fields: ['h1', 600, 'here', false] })
 })
 
-t.test('a renewal counts from its own stamp; one ordered after the end always fails', async (t) => {
+t.test('a renewal counts from its own timestamp, and fails if it is ordered after the expiry', async (t) => {
   const d = new Driver()
   d.at(10_000, acquire('a', 'h1'))
   t.same(d.ask(10_999, renew('a', 1)), { code: OK, fields: [1, 1_000, 1_000, false, 'h1', 10_999] })
@@ -42,7 +42,7 @@ t.test('a renewal counts from its own stamp; one ordered after the end always fa
   t.equal(d.machine.lease('a'), null)
 })
 
-t.test('a sweep ends what has ended, in the order of the ends', async (t) => {
+t.test('the sweep expires leases in order of expiry time', async (t) => {
   const d = new Driver()
   d.at(
     10_000,
@@ -57,37 +57,34 @@ t.test('a sweep ends what has ended, in the order of the ends', async (t) => {
   )
 })
 
-t.test(
-  'what an entry cannot sweep, the next one does; until then nobody sees it and every command ends it first',
-  async (t) => {
-    const d = new Driver({ sweepPerEntryMax: 1 })
-    d.at(10_000, acquire('a', 'h1'), acquire('b', 'h1'), acquire('c', 'h1', { lockDelayMs: 500 }))
-    const swept = d.at(11_000, beat)
-    t.equal(swept.moreDue, true)
-    t.equal(swept.events.length, 1)
-    t.equal(d.machine.leaseCount, 2, 'two wait for the sweep')
-    t.equal(d.machine.lease('b'), null)
-    t.same(d.machine.lease('c')!.slice(4, 6), [500, 'delayed'])
-    t.same(
-      d.machine.list({ prefix: '', after: null, limit: 10 }).leases.map(([name]) => name),
-      ['c'],
-    )
-    const e = new Driver({ sweepPerEntryMax: 1 })
-    e.at(10_000, acquire('a', 'h1'), acquire('b', 'h1'))
-    const { replies, events } = e.at(11_000, acquire('b', 'h2'))
-    t.equal(replies[0]!.code, OK, 'an ended lease that was not swept is no obstacle')
-    t.same(
-      events.map((one) => [one.type, one.token]),
-      [
-        ['expired', 1],
-        ['expired', 2],
-        ['granted', 3],
-      ],
-    )
-  },
-)
+t.test('an expired lease that is not swept yet is hidden from reads and expired first by any command', async (t) => {
+  const d = new Driver({ sweepPerEntryMax: 1 })
+  d.at(10_000, acquire('a', 'h1'), acquire('b', 'h1'), acquire('c', 'h1', { lockDelayMs: 500 }))
+  const swept = d.at(11_000, beat)
+  t.equal(swept.moreDue, true)
+  t.equal(swept.events.length, 1)
+  t.equal(d.machine.leaseCount, 2, 'two wait for the sweep')
+  t.equal(d.machine.lease('b'), null)
+  t.same(d.machine.lease('c')!.slice(4, 6), [500, 'delayed'])
+  t.same(
+    d.machine.list({ prefix: '', after: null, limit: 10 }).leases.map(([name]) => name),
+    ['c'],
+  )
+  const e = new Driver({ sweepPerEntryMax: 1 })
+  e.at(10_000, acquire('a', 'h1'), acquire('b', 'h1'))
+  const { replies, events } = e.at(11_000, acquire('b', 'h2'))
+  t.equal(replies[0]!.code, OK, 'an expired, unswept lease does not block an acquire')
+  t.same(
+    events.map((one) => [one.type, one.token]),
+    [
+      ['expired', 1],
+      ['expired', 2],
+      ['granted', 3],
+    ],
+  )
+})
 
-t.test('an old token learns what became of its grant', async (t) => {
+t.test('an old fencing token gets the reason why its grant ended', async (t) => {
   const d = new Driver()
   d.at(10_000, acquire('a', 'h1'), release('a', 1))
   d.at(10_000, acquire('a', 'h1'), revoke('a'))
@@ -97,30 +94,33 @@ t.test('an old token learns what became of its grant', async (t) => {
   t.same(reasonOf(1), [1, 'released'])
   t.same(reasonOf(2), [2, 'revoked'])
   t.same(reasonOf(3), [3, 'transferred'])
-  t.same(reasonOf(4), [4, 'expired'], 'an offer that nobody claimed')
+  t.same(reasonOf(4), [4, 'expired'], 'an unclaimed offer')
   t.same(reasonOf(5), [5, 'unknown'], 'never issued')
 })
 
-t.test('once the record is gone: superseded under a newer token, else unknown', async (t) => {
-  const d = new Driver({ endingKeptMs: 1_000 })
-  d.at(10_000, acquire('a', 'h1'), release('a', 1), acquire('b', 'h1', { ttlMs: 60_000 }))
-  t.same(d.ask(11_000, renew('a', 1)).fields, [1, 'released'], 'kept for its time')
-  t.same(d.ask(11_001, renew('a', 1)).fields, [1, 'unknown'], 'nobody has the name')
-  d.at(11_001, acquire('a', 'h2', { ttlMs: 60_000 }))
-  t.same(d.ask(11_002, renew('a', 1)).fields, [1, 'superseded'])
-  t.same(d.ask(11_002, release('a', 1)), { code: LOST, fields: [1, 'superseded'] })
-})
+t.test(
+  'without a tombstone the reason is superseded if the lease has a newer grant, and otherwise unknown',
+  async (t) => {
+    const d = new Driver({ endingKeptMs: 1_000 })
+    d.at(10_000, acquire('a', 'h1'), release('a', 1), acquire('b', 'h1', { ttlMs: 60_000 }))
+    t.same(d.ask(11_000, renew('a', 1)).fields, [1, 'released'], 'the tombstone has not expired yet')
+    t.same(d.ask(11_001, renew('a', 1)).fields, [1, 'unknown'], 'the lease is free')
+    d.at(11_001, acquire('a', 'h2', { ttlMs: 60_000 }))
+    t.same(d.ask(11_002, renew('a', 1)).fields, [1, 'superseded'])
+    t.same(d.ask(11_002, release('a', 1)), { code: LOST, fields: [1, 'superseded'] })
+  },
+)
 
-t.test('a token of another name is unknown, be that grant live or ended', async (t) => {
+t.test('the fencing token of another lease is unknown, whether its grant is live or has ended', async (t) => {
   const d = new Driver()
   d.at(10_000, acquire('a', 'h1'), acquire('b', 'h1'), acquire('c', 'h1'), release('c', 3))
   t.same(d.ask(10_001, renew('b', 1)).fields, [1, 'unknown'])
   t.same(d.ask(10_001, renew('a', 2)).fields, [2, 'unknown'])
   t.same(d.ask(10_001, release('a', 3)), { code: LOST, fields: [3, 'unknown'] })
-  t.equal(d.ask(10_001, renew('a', 1)).code, OK, 'and nothing was changed')
+  t.equal(d.ask(10_001, renew('a', 1)).code, OK, 'nothing was changed')
 })
 
-t.test('endings are bounded, row by row', async (t) => {
+t.test('tombstones are limited and dropped a row at a time', async (t) => {
   const d = new Driver({ endingsMax: 4, endingsPerRow: 2 })
   for (let token = 1; token <= 7; token++) d.at(10_000, acquire('a', 'h1'), release('a', token))
   t.same(
@@ -129,20 +129,20 @@ t.test('endings are bounded, row by row', async (t) => {
   )
   t.equal(stored(d.machine).filter(([table]) => table === 'endings').length, 2)
   t.same(d.at(10_000 + 2 * 3_600_000, beat).moreDue, false)
-  t.equal(stored(d.machine).filter(([table]) => table === 'endings').length, 1, 'the newest row alone stays')
+  t.equal(stored(d.machine).filter(([table]) => table === 'endings').length, 1, 'only the newest row stays')
 })
 
-t.test('a repeated release answers as it did', async (t) => {
+t.test('a repeated release succeeds as a replay', async (t) => {
   const d = new Driver()
   d.at(10_000, acquire('a', 'h1'))
   t.same(d.ask(10_001, release('a', 1)), { code: OK, fields: [false] })
   t.same(d.ask(10_002, release('a', 1)), { code: OK, fields: [true] })
   d.at(10_003, acquire('a', 'h2'))
   t.same(d.ask(10_004, release('a', 1)), { code: OK, fields: [true] })
-  t.equal(d.ask(10_005, renew('a', 2)).code, OK, 'and leaves the next grant alone')
+  t.equal(d.ask(10_005, renew('a', 2)).code, OK, 'the next grant is unaffected')
 })
 
-t.test('a revoke ends whatever grant there is, and says which; a free name has none', async (t) => {
+t.test('a revoke ends the current grant and returns its token, and fails for a free lease', async (t) => {
   const d = new Driver()
   d.at(10_000, acquire('a', 'h1', { principal: 'p1' }))
   const applied = d.at(10_001, revoke('a'), revoke('a'))
@@ -152,7 +152,7 @@ t.test('a revoke ends whatever grant there is, and says which; a free name has n
   t.match(applied.events, [{ type: 'revoked', holder: 'h1', principal: 'operator', vacant: true }])
 })
 
-t.test('the delay after an expiry counts from the end, not from its sweep', async (t) => {
+t.test('a lock-delay counts from the expiry time, not from the sweep', async (t) => {
   const d = new Driver()
   d.at(10_000, acquire('a', 'h1', { lockDelayMs: 5_000, meta: 'm' }))
   const { events } = d.at(13_000, beat)
@@ -168,14 +168,14 @@ t.test('the delay after an expiry counts from the end, not from its sweep', asyn
   t.equal(d.ask(16_000, acquire('a', 'h2')).code, OK)
 })
 
-t.test('a delay that is over when the end is swept delays nobody', async (t) => {
+t.test('a lock-delay that has already passed when the lease is swept is skipped', async (t) => {
   const d = new Driver()
   d.at(10_000, acquire('a', 'h1', { lockDelayMs: 500 }))
   d.at(11_500, beat)
   t.equal(d.machine.lease('a'), null)
 })
 
-t.test('a revoked lease is delayed, too; a released one and an unclaimed offer are not', async (t) => {
+t.test('a lock-delay follows a revoke, but not a release or an unclaimed offer', async (t) => {
   const d = new Driver()
   const delayed = { lockDelayMs: 5_000, waitMs: 60_000 }
   d.at(10_000, acquire('a', 'h1', delayed), revoke('a'))
@@ -185,12 +185,12 @@ t.test('a revoked lease is delayed, too; a released one and an unclaimed offer a
   d.at(10_000, acquire('c', 'h1'), acquire('c', 'h2', delayed), acquire('c', 'h3', delayed), release('c', 3))
   t.same(d.machine.lease('c')!.slice(1, 6), ['h2', 4, 1_000, 1_000, 'offered'])
   d.at(11_000, beat)
-  t.same(d.machine.lease('c')!.slice(1, 6), ['h3', 5, 1_000, 1_000, 'offered'], 'the lapsed offer was clean')
+  t.same(d.machine.lease('c')!.slice(1, 6), ['h3', 5, 1_000, 1_000, 'offered'], 'no delay after an expired offer')
   d.at(11_001, revoke('c'))
-  t.equal(d.machine.lease('c'), null, 'so is a revoked one: nobody worked under it')
+  t.equal(d.machine.lease('c'), null, 'no delay after a revoked offer')
 })
 
-t.test('a listing goes by prefix, in order, page by page', async (t) => {
+t.test('a listing is filtered by prefix, sorted and paginated', async (t) => {
   const d = new Driver()
   const names = Array.from({ length: 3_000 }, (_, i) => `jobs/${(i * 7_919) % 3_000}`)
   for (let at = 0; at < names.length; at += 500) {
@@ -220,13 +220,13 @@ t.test('a listing goes by prefix, in order, page by page', async (t) => {
   t.same(
     d.machine.list({ prefix: 'jobs/1', after: 'a', limit: 1 }).leases.length,
     1,
-    'a start before the prefix is no matter',
+    'a cursor before the prefix is ignored',
   )
   d.at(10_002, ...left.map((name) => release(name, names.indexOf(name) + 1)))
   t.same(d.machine.list({ prefix: '', after: null, limit: 1 }), { leases: [], next: null })
 })
 
-t.test('tokens are found among many that have ended', async (t) => {
+t.test('a live fencing token is found among many ended ones', async (t) => {
   const d = new Driver()
   d.at(10_000, acquire('old', 'h', { ttlMs: 60_000 }))
   for (let token = 2; token < 3_000; token++) d.at(10_001, acquire('b', 'h'), release('b', token))
@@ -235,7 +235,7 @@ t.test('tokens are found among many that have ended', async (t) => {
   t.same(d.ask(10_003, renew('old', 1)).code, OK)
 })
 
-t.test('ends far ahead are kept as well as near ones, also after a reload', async (t) => {
+t.test('distant and near expiry times fire in order, also after a reload', async (t) => {
   const day = 24 * 3_600_000
   const d = new Driver()
   const ttls = [100, 70_000, 3 * day, 2 * day, 3_600_000, 131_072, 3 * day]
@@ -249,7 +249,7 @@ t.test('ends far ahead are kept as well as near ones, also after a reload', asyn
   t.same(ended, ['n0', 'n1', 'n5', 'n4', 'n3', 'n2', 'n6'])
 })
 
-t.test('whatever leaves early, the rest ends in order', async (t) => {
+t.test('releasing some leases early keeps the expiry order of the rest', async (t) => {
   for (let seed = 1; seed <= 20; seed++) {
     const d = new Driver()
     const endOf = (i: number) => 10_950 + ((i * (2 * seed + 1)) % 50)
@@ -266,7 +266,7 @@ t.test('whatever leaves early, the rest ends in order', async (t) => {
   }
 })
 
-t.test('a name that is passed on in place leaves the order of the others alone', async (t) => {
+t.test('passing a lease to a waiter keeps the expiry order of the others', async (t) => {
   const all = Array.from({ length: 20 }, (_, i) => i)
   for (const passed of all) {
     const d = new Driver()
@@ -281,7 +281,7 @@ t.test('a name that is passed on in place leaves the order of the others alone',
   }
 })
 
-t.test('equal strings are shared where that helps, and never mixed up', async (t) => {
+t.test('string interning never mixes up holders or metadata', async (t) => {
   const d = new Driver()
   for (let i = 0; i < 5_000; i++)
     d.at(10_000, acquire(`n${i}`, `h${i}`, { principal: `p${i % 3}`, meta: `m${i % 2}`, ttlMs: 60_000 }))
@@ -291,19 +291,19 @@ t.test('equal strings are shared where that helps, and never mixed up', async (t
   }
 })
 
-t.test('the state after a reload is the state before, and goes on alike', async (t) => {
+t.test('a reloaded machine has the same state and continues from it', async (t) => {
   const d = new Driver()
   d.at(10_000, acquire('a', 'h1'), acquire('b', 'h2', { ttlMs: 60_000 }), admitRun('n1'))
   const before = stored(d.machine)
   d.reload()
   t.same(stored(d.machine), before)
-  t.same(d.ask(10_500, acquire('c', 'h3')).fields[0], 3, 'tokens go on')
-  t.same(d.ask(10_500, admitRun('n1')), { code: OK, fields: [2] }, 'runs go on')
+  t.same(d.ask(10_500, acquire('c', 'h3')).fields[0], 3, 'fencing tokens continue')
+  t.same(d.ask(10_500, admitRun('n1')), { code: OK, fields: [2] }, 'incarnation numbers continue')
   t.same(d.ask(11_000, renew('a', 1)), { code: LOST, fields: [1, 'expired'] })
   t.same(d.ask(11_001, renew('b', 2)).code, OK)
 })
 
-t.test('a live token is found among all others, however unevenly those that ended left them', async (t) => {
+t.test('a live fencing token is found however unevenly the live tokens are spread', async (t) => {
   const scattered = (n: number) => (Math.imul(n, 0x9e3779b1) >>> 0) / 2 ** 32
   for (let round = 0; round < 40; round++) {
     const limits = { endingKeptMs: 1 }
@@ -312,14 +312,14 @@ t.test('a live token is found among all others, however unevenly those that ende
     const tokens = 20 + round * 5
     for (let token = 1; token <= tokens; token++) {
       d.at(10_000, acquire(`n${token}`, 'h', { ttlMs: 60_000 }))
-      // some stretches stay nearly whole, others nearly empty
+      // Some ranges stay nearly full, others nearly empty.
       const stays = scattered(token + 1_000 * round) < (Math.floor(token / 32) % 2 === round % 2 ? 0.95 : 0.1)
       if (stays) live.set(token, `n${token}`)
       else d.at(10_000, release(`n${token}`, token))
     }
-    d.machine = reloaded(d.machine, limits) // which leaves the ended ones out
+    d.machine = reloaded(d.machine, limits) // Drops the ended tokens from the index.
     d.at(20_000, beat, acquire('last', 'h', { ttlMs: 60_000 }))
-    // Of an older token `last` can say that it was superseded, unless the token is another name's to this day.
+    // For the lease `last`, an older token is superseded unless another lease still uses it.
     const reasons = Array.from({ length: tokens }, (_, at) => d.ask(20_000, renew('last', at + 1)).fields[1])
     const expected = reasons.map((_, at) => (live.has(at + 1) ? 'unknown' : 'superseded'))
     t.same(reasons, expected, `${live.size} of ${tokens} tokens`)
@@ -327,7 +327,7 @@ t.test('a live token is found among all others, however unevenly those that ende
   }
 })
 
-t.test('a grant that has ended is not renewed, released or passed on, whether it was swept or not', async (t) => {
+t.test('an expired grant cannot be renewed, released or transferred, even before it is swept', async (t) => {
   const d = new Driver({ sweepPerEntryMax: 1 })
   const names = ['a', 'b', 'c', 'd']
   d.at(10_000, ...names.map((name) => acquire(name, 'h1')))

@@ -1,6 +1,6 @@
 /**
- * Measures the machine alone: `node --expose-gc test/dist/machine/measure.js`. Speed of batches of 500 commands, and
- * what a million leases weigh. No part of the tests: it judges nothing.
+ * A microbenchmark of the state machine: throughput with batches of 500 commands, and the heap size of a million
+ * leases. It asserts nothing. Run it with `node --expose-gc test/dist/machine/measure.js`.
  */
 import { type Command, clusterMs, fencingToken, logIndex, OP, run, term, wallMs } from '@leasehold/protocol'
 import { type Applied, Machine } from '@leasehold/server/machine'
@@ -19,7 +19,7 @@ class Bench {
   }
 }
 
-// a decoded command brings its own strings
+// A decoded command has its own copy of every string.
 const copy = (text: string) => Buffer.from(text).toString('latin1')
 const nameOf = (i: number) => copy(`tenants/${String(i % 977).padStart(6, '0')}/jobs/${String(i).padStart(19, '0')}`)
 const asked = (i: number, key: number) => ({
@@ -82,10 +82,10 @@ function million(): void {
     }
   })
   for (const table of bench.machine.tables) for (const { row } of table.takeChanges()) row.saved = 0xdeadbeef | 0
-  console.log(`bytes a lease: ${Math.round(((heapMiB() - before) * 2 ** 20) / MILLION)}`)
+  console.log(`bytes per lease: ${Math.round(((heapMiB() - before) * 2 ** 20) / MILLION)}`)
   const names = Array.from({ length: MILLION }, (_, i) => nameOf(i))
   let worstMs = 0
-  for (const label of ['renewals among a million', 'again, with every end to be corrected']) {
+  for (const label of ['renewals among a million', 'again, with every timer to be rescheduled']) {
     timed(label, MILLION, () => {
       for (let at = 0; at < MILLION; at += BATCH) {
         bench.timeMs += 10
@@ -111,7 +111,7 @@ function million(): void {
   })
 }
 
-/** A hundred thousand leases that end within the same second. */
+/** 100,000 leases that expire within the same second. */
 function expiry(): void {
   const bench = new Bench()
   const count = 100_000

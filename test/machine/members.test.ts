@@ -18,7 +18,7 @@ const configure = (voters: string[], learners: string[] = [], outgoing: string[]
   },
 })
 
-/** n1 is admitted, as run 1. */
+/** A driver in which n1 is registered as incarnation 1. */
 function admitted(): Driver {
   const d = new Driver()
   t.same(d.ask(10_000, admitRun('n1', 'first')), { code: OK, fields: [1] })
@@ -26,19 +26,19 @@ function admitted(): Driver {
   return d
 }
 
-t.test('a batch that is sent again is executed once', async (t) => {
+t.test('a resent batch is executed once', async (t) => {
   const d = admitted()
   d.batch = 1
   t.match(d.at(10_001, LEASE), { executed: true, replies: [{ code: OK }] })
   const again = d.at(10_002, LEASE, release('a', 1))
   t.match(again, { executed: false, replies: [], events: [] })
   t.equal(d.machine.lease('a')?.[2], 1, 'the lease is still there')
-  t.equal(d.machine.timeMs, 10_002, 'time moved on all the same')
+  t.equal(d.machine.timeMs, 10_002, 'time still advanced')
   d.batch = 2
   t.ok(d.at(10_003, release('a', 1)).executed)
 })
 
-t.test('a batch that comes after a later one is not executed, and a gap is no harm', async (t) => {
+t.test('a batch that arrives after a later one is not executed, and gaps are allowed', async (t) => {
   const d = admitted()
   d.batch = 4
   t.ok(d.at(10_001, LEASE).executed)
@@ -50,7 +50,7 @@ t.test('a batch that comes after a later one is not executed, and a gap is no ha
   t.ok(d.at(10_003, beat).executed)
 })
 
-t.test('a batch of a run that is over, or that never was, is not executed', async (t) => {
+t.test('a batch from an old or unknown incarnation is not executed', async (t) => {
   const d = admitted()
   t.same(d.ask(10_001, admitRun('n1', 'second')).fields, [2])
   d.batch = 9
@@ -60,13 +60,13 @@ t.test('a batch of a run that is over, or that never was, is not executed', asyn
   }
   d.run = 2
   d.member = 'n2'
-  t.notOk(d.at(10_002, LEASE).executed, "another member's run")
+  t.notOk(d.at(10_002, LEASE).executed, "another member's incarnation")
   d.member = 'n1'
   d.batch = 1
-  t.ok(d.at(10_003, LEASE).executed, 'batches of a new run count from 1')
+  t.ok(d.at(10_003, LEASE).executed, 'a new incarnation numbers its batches from 1')
 })
 
-t.test('an entry that is not executed sweeps what is due', async (t) => {
+t.test('an entry whose batch is not executed still sweeps', async (t) => {
   const d = admitted()
   d.batch = 1
   d.at(10_001, LEASE)
@@ -75,7 +75,7 @@ t.test('an entry that is not executed sweeps what is due', async (t) => {
   t.match(events, [{ type: 'expired', name: 'a' }])
 })
 
-t.test('an uncounted batch is always executed', async (t) => {
+t.test('an unnumbered batch is always executed', async (t) => {
   const d = admitted()
   for (const run of [0, 1, 77]) {
     d.run = run
@@ -84,21 +84,21 @@ t.test('an uncounted batch is always executed', async (t) => {
   }
 })
 
-t.test('a start that asks again gets the run that it has, and loses no waiter', async (t) => {
+t.test('a repeated registration returns the same incarnation and keeps its waiters', async (t) => {
   const d = admitted()
   d.batch = 1
   d.at(10_001, LEASE, acquire('a', 'h2', { waitMs: 60_000, ttlMs: 60_000, request: request(1, 10_000) }))
-  t.notOk(d.at(10_002, admitRun('n1', 'first')).executed, 'its batch was before')
+  t.notOk(d.at(10_002, admitRun('n1', 'first')).executed, 'the batch number is a duplicate')
   d.batch = 0
   t.same(d.ask(10_002, admitRun('n1', 'first')), { code: OK, fields: [1] })
   d.at(10_900, acquire('z', 'z'))
   d.batch = 1
   t.notOk(d.at(10_900, beat).executed, 'its last batch is still known')
   d.batch = 0
-  t.equal(d.at(11_100, beat).settled.length, 1, 'the waiter is offered')
+  t.equal(d.at(11_100, beat).settled.length, 1, 'the waiter gets an offer')
 })
 
-t.test('members are known by their last start, through a reload', async (t) => {
+t.test("each member's latest incarnation survives a reload", async (t) => {
   const d = admitted()
   d.at(10_001, admitRun('n3'), admitRun('n2', 'x'), admitRun('n1', 'second'))
   d.run = 4
@@ -117,7 +117,7 @@ t.test('members are known by their last start, through a reload', async (t) => {
   t.notOk(d.at(10_003, beat).executed, 'a batch that was applied before the reload')
 })
 
-t.test('the last batch is known through a reload, also where nothing else of its member changed', async (t) => {
+t.test('the last batch number survives a reload, even if nothing else in the row changed', async (t) => {
   const d = admitted()
   const disk = new Disk()
   for (const batch of [1, 2]) {
@@ -129,14 +129,14 @@ t.test('the last batch is known through a reload, also where nothing else of its
   }
 })
 
-t.test('members beyond the bound are refused, and those that are known are not', async (t) => {
+t.test('at the member limit, new members are rejected and known ones can still register', async (t) => {
   const d = new Driver({ membersMax: 2 })
   t.same([d.ask(10_000, admitRun('n1')).fields, d.ask(10_000, admitRun('n2')).fields], [[1], [2]])
   t.equal(d.ask(10_001, admitRun('n3')).code, codeOf('LIMIT_REACHED'))
   t.same(d.ask(10_002, admitRun('n2')).fields, [3])
 })
 
-t.test('the configuration is what was last configured, through a reload; before any there is none', async (t) => {
+t.test('the configuration starts as null, follows the last change, and survives a reload', async (t) => {
   const d = new Driver()
   t.equal(d.machine.configuration, null)
   const first = configure([peer('n1'), peer('n2'), peer('n3')])
@@ -148,7 +148,7 @@ t.test('the configuration is what was last configured, through a reload; before 
   t.same(d.machine.configuration, second.configuration)
 })
 
-t.test('a configuration that is not well formed changes nothing', async (t) => {
+t.test('an invalid configuration changes nothing', async (t) => {
   const d = new Driver()
   d.at(10_000, configure([peer('n1')]))
   const before = d.machine.configuration
@@ -157,34 +157,37 @@ t.test('a configuration that is not well formed changes nothing', async (t) => {
   t.same(d.machine.configuration, before)
 })
 
-t.test('who is in no list any more is forgotten, with its waiters; who changes its role is not', async (t) => {
-  const d = admitted()
-  d.at(10_000, admitRun('n2'), admitRun('n3'), acquire('a', 'h', { ttlMs: 60_000 }))
-  d.member = 'n2'
-  d.run = 2
-  d.batch = 1
-  d.at(10_001, acquire('a', 'w', { waitMs: 60_000 }))
-  d.batch = 2
-  d.run = 2
-  d.at(10_002, configure([peer('n1'), peer('n3')], [], [peer('n1'), peer('n2'), peer('n3')]))
-  t.equal(d.machine.members.length, 3, 'while it is outgoing it counts')
-  d.batch = 3
-  d.at(10_003, configure([peer('n1')], [peer('n3', 'e')]))
-  t.same(
-    d.machine.members.map(({ id }) => id),
-    ['n1', 'n3'],
-  )
-  d.batch = 4
-  t.notOk(d.at(10_004, beat).executed)
-  d.batch = 0
-  t.equal(d.at(15_100, beat).settled.length, 1, 'its waiter is lost')
-  t.same(d.ask(15_200, admitRun('n2')).fields, [4], 'it may come back, as another run')
-})
+t.test(
+  'a member removed from the configuration is dropped with its waiters; one that changes its role is kept',
+  async (t) => {
+    const d = admitted()
+    d.at(10_000, admitRun('n2'), admitRun('n3'), acquire('a', 'h', { ttlMs: 60_000 }))
+    d.member = 'n2'
+    d.run = 2
+    d.batch = 1
+    d.at(10_001, acquire('a', 'w', { waitMs: 60_000 }))
+    d.batch = 2
+    d.run = 2
+    d.at(10_002, configure([peer('n1'), peer('n3')], [], [peer('n1'), peer('n2'), peer('n3')]))
+    t.equal(d.machine.members.length, 3, 'an outgoing voter is kept')
+    d.batch = 3
+    d.at(10_003, configure([peer('n1')], [peer('n3', 'e')]))
+    t.same(
+      d.machine.members.map(({ id }) => id),
+      ['n1', 'n3'],
+    )
+    d.batch = 4
+    t.notOk(d.at(10_004, beat).executed)
+    d.batch = 0
+    t.equal(d.at(15_100, beat).settled.length, 1, 'its waiter is evicted')
+    t.same(d.ask(15_200, admitRun('n2')).fields, [4], 'it can return as a new incarnation')
+  },
+)
 
 const three = () => configure([peer('n1'), peer('n2'), peer('n3')])
 const knows = (member: string, formatMax: number) => admitRun(member, undefined, formatMax)
 
-/** A machine that knows formats up to 3, of three members of which n1 and n2 know them, too. */
+/** A machine that supports format 3, with three members of which n1 and n2 have registered with format 3. */
 function twoOfThree(): Driver {
   const d = new Driver()
   d.machine = new Machine({}, 3)
@@ -193,25 +196,25 @@ function twoOfThree(): Driver {
   return d
 }
 
-t.test('a format comes into use with the entry by which the last member says that it knows it', async (t) => {
+t.test('a format becomes active at the entry in which the last member registers support for it', async (t) => {
   const d = twoOfThree()
-  t.equal(d.machine.format, 1, 'of n3 nobody knows')
+  t.equal(d.machine.format, 1, 'n3 has not registered')
   d.at(10_002, knows('n3', 1))
   t.equal(d.machine.format, 1)
   d.at(10_003, knows('n3', 2))
-  t.equal(d.machine.format, 2, 'what all know')
+  t.equal(d.machine.format, 2, 'the newest that all support')
   d.at(10_004, knows('n3', 3))
   t.equal(d.machine.format, 3)
 })
 
-t.test('a format that is in use stays so, whoever comes', async (t) => {
+t.test('the active format never decreases', async (t) => {
   const d = twoOfThree()
   d.at(10_002, knows('n3', 3))
   d.at(10_003, knows('n1', 1), three())
   t.equal(d.machine.format, 3)
 })
 
-t.test('who goes back holds a format back', async (t) => {
+t.test('a downgraded member blocks a format from becoming active', async (t) => {
   const d = twoOfThree()
   d.at(10_002, knows('n1', 1))
   d.at(10_003, knows('n3', 3))
@@ -220,7 +223,7 @@ t.test('who goes back holds a format back', async (t) => {
   t.equal(d.machine.format, 2)
 })
 
-t.test('learners and those on their way out count, and who is removed holds nothing back', async (t) => {
+t.test('learners and outgoing voters block a new format, but removed members do not', async (t) => {
   const d = twoOfThree()
   d.at(10_002, knows('n3', 1))
   const voters = [peer('n1'), peer('n2')]
@@ -232,7 +235,7 @@ t.test('learners and those on their way out count, and who is removed holds noth
   t.equal(d.machine.format, 3)
 })
 
-t.test('a machine that is too old for a format ends where it comes into use, and loads nothing of it', async (t) => {
+t.test('a machine throws when an unsupported format becomes active or is loaded', async (t) => {
   const d = twoOfThree()
   const newer = FORMATS.max + 1
   d.at(10_002, knows('n1', newer), knows('n2', newer))
@@ -245,7 +248,7 @@ t.test('a machine that is too old for a format ends where it comes into use, and
   t.throws(() => reloaded(next.machine), told(FORMATS.max))
 })
 
-t.test('the first format leaves rows as they always were; of a later one all is known through a reload', async (t) => {
+t.test('the first format adds no fields to rows, and later formats survive a reload', async (t) => {
   const d = new Driver()
   d.at(10_000, configure([peer('n1')]), knows('n1', 1))
   const rows = new Map(stored(d.machine).map(([table, , fields]) => [table, fields.length]))

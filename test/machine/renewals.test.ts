@@ -11,7 +11,7 @@ const TTL_MS = 3_600_000
 const names = Array.from({ length: LEASES }, (_, at) => `n${at}`)
 const renewals = (machine: Machine) => machine.tables.find(({ name }) => name === 'renewals')!
 
-/** Twelve leases with the tokens 1 to 12, written down. */
+/** Twelve checkpointed leases with the fencing tokens 1 to 12. */
 function setUp(): { d: Driver; disk: Disk } {
   const d = new Driver(LIMITS)
   d.at(10_000, ...names.map((name) => acquire(name, 'h', { ttlMs: TTL_MS })))
@@ -20,13 +20,13 @@ function setUp(): { d: Driver; disk: Disk } {
   return { d, disk }
 }
 
-/** The fields of all rows of renewals that a machine would write now. */
+/** The renewal rows that the next checkpoint would write. */
 const written = (machine: Machine) =>
   renewals(machine)
     .takeChanges()
     .filter(({ removed }) => !removed)
 
-t.test('a renewal writes its token, end and count, and not its lease', async (t) => {
+t.test('a renewal writes its token, expiry and count, but not the lease row', async (t) => {
   const { d } = setUp()
   d.at(10_100, renew('n0', 1), renew('n1', 2))
   d.at(10_200, renew('n0', 1))
@@ -36,7 +36,7 @@ t.test('a renewal writes its token, end and count, and not its lease', async (t)
   t.same(renewals(d.machine).encode(row!.row), [1, 10_200 + TTL_MS, 2, 2, 10_100 + TTL_MS, 1])
 })
 
-t.test('renewed over and over, leases leave no rows behind, and the emptied ones are never written', async (t) => {
+t.test('repeated renewals do not accumulate rows, and emptied rows are never written', async (t) => {
   const { d, disk } = setUp()
   for (let round = 1; round <= 50; round++) d.at(10_000 + round, ...names.map((name, at) => renew(name, at + 1)))
   t.ok(renewals(d.machine).size <= LEASES / LIMITS.renewalsPerRow + 1, `${renewals(d.machine).size} rows`)
@@ -46,7 +46,7 @@ t.test('renewed over and over, leases leave no rows behind, and the emptied ones
   for (const name of names) t.same(after.lease(name), d.machine.lease(name))
 })
 
-t.test('renewed again in a row that is on disk already, a lease comes back with its last end', async (t) => {
+t.test('a second renewal in a row that is already on disk survives a reload', async (t) => {
   const { d, disk } = setUp()
   for (let round = 1; round <= 3; round++) {
     d.at(10_000 + round, renew('n0', 1))
@@ -56,7 +56,7 @@ t.test('renewed again in a row that is on disk already, a lease comes back with 
   }
 })
 
-t.test('rows that are mostly waste are cleaned up, whoever is renewed', async (t) => {
+t.test('rows that are mostly garbage are compacted, whichever leases are renewed', async (t) => {
   const limits = { renewalsPerRow: 16 }
   const d = new Driver(limits)
   const disk = new Disk()
@@ -65,7 +65,7 @@ t.test('rows that are mostly waste are cleaned up, whoever is renewed', async (t
   d.at(10_000, ...all.map((at) => acquire(`n${at}`, 'h', { ttlMs: TTL_MS })))
   d.at(10_000, ...all.map(renewed))
   let most = 0
-  // a tenth of them never again, the others at random: left alone, that would spread over some eighty rows
+  // A tenth are never renewed again and the others at random. Without compaction that would take about 80 rows.
   let seed = 1
   const random = () => {
     seed = (seed * 48_271) % 2_147_483_647
@@ -84,7 +84,7 @@ t.test('rows that are mostly waste are cleaned up, whoever is renewed', async (t
   for (const at of all) t.same(after.lease(`n${at}`), d.machine.lease(`n${at}`))
 })
 
-t.test('what a row of renewals says of an ended grant gives nobody its end back', async (t) => {
+t.test('a stored renewal of an ended grant has no effect after a reload', async (t) => {
   const { d, disk } = setUp()
   d.at(10_001, acquire('delayed', 'h', { ttlMs: 50_000, lockDelayMs: 1_000 }))
   d.at(10_100, renew('n0', 1), renew('n1', 2), renew('delayed', 13))
@@ -94,18 +94,14 @@ t.test('what a row of renewals says of an ended grant gives nobody its end back'
   for (const after of [disk.load(LIMITS), reloaded(d.machine, LIMITS)]) {
     t.equal(after.lease('n0'), null)
     t.same(after.lease('n1'), d.machine.lease('n1'))
-    t.equal(renewals(after).size, 1, 'the newest row stays, so that the numbers go on')
+    t.equal(renewals(after).size, 1, 'the newest row stays, so that numbering continues')
   }
   d.machine = disk.load(LIMITS)
-  t.equal(
-    d.ask(11_202, acquire('delayed', 'h3')).code,
-    OK,
-    'the delay ended when it should, not with the renewed grant',
-  )
-  t.equal(d.machine.lease('n1'), null, 'and so did the new grant')
+  t.equal(d.ask(11_202, acquire('delayed', 'h3')).code, OK, 'the lock-delay ended on time, not at the renewed expiry')
+  t.equal(d.machine.lease('n1'), null, 'the new grant expired on time')
 })
 
-t.test('a claim is written with its lease, and comes back as a grant', async (t) => {
+t.test('a claim is written to the lease row and reloads as a grant', async (t) => {
   const { d, disk } = setUp()
   d.at(10_100, acquire('n0', 'h2', { waitMs: 60_000, ttlMs: 30_000, request: request(1, 10_000) }))
   d.at(10_200, release('n0', 1))
@@ -116,7 +112,7 @@ t.test('a claim is written with its lease, and comes back as a grant', async (t)
   t.equal(d.ask(20_000, acquire('n0', 'h3')).code, codeOf('LEASE_HELD'), 'long after the offer would have lapsed')
 })
 
-t.test('a grant whose name stands in one row twice keeps its end through two starts', async (t) => {
+t.test('a lease that appears twice in one renewal row keeps its expiry across two restarts', async (t) => {
   const { d, disk } = setUp()
   d.at(10_100, renew('n0', 1))
   d.at(10_110, acquire('n0', 'h2', { ttlMs: TTL_MS, waitMs: 1_000 }), release('n0', 1))

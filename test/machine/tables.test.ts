@@ -14,14 +14,14 @@ t.test('an empty machine has no rows and nothing to write', async (t) => {
   t.same(machine.audit, { first: 1, last: 0 })
 })
 
-t.test('what comes and goes between two checkpoints is never written', async (t) => {
+t.test('a row created and removed between two checkpoints is never written', async (t) => {
   const d = new Driver()
   d.at(10_000, acquire('a', 'h', { request: request(1) }), release('a', 1))
   t.equal(table(d.machine, 'leases').changeCount, 0)
   t.same(table(d.machine, 'leases').takeChanges(), [])
 })
 
-t.test('a row that was written and removed is handed over once, as removed', async (t) => {
+t.test('a stored row that is removed is reported once, as removed', async (t) => {
   const d = new Driver()
   d.at(10_000, acquire('a', 'h'), acquire('b', 'h'), acquire('c', 'h'))
   const leases = table(d.machine, 'leases')
@@ -32,7 +32,7 @@ t.test('a row that was written and removed is handed over once, as removed', asy
   t.same(leases.takeChanges(), [])
 })
 
-t.test('a row in the place of a removed one knows what is on disk under its key', async (t) => {
+t.test('a row that replaces a removed one inherits its checksum', async (t) => {
   const d = new Driver()
   d.at(10_000, acquire('a', 'h'), acquire('b', 'h'))
   const leases = table(d.machine, 'leases')
@@ -47,7 +47,7 @@ t.test('a row in the place of a removed one knows what is on disk under its key'
   ])
 })
 
-t.test('a stored row of an unknown shape is refused, never guessed', async (t) => {
+t.test('a stored row with an unknown shape is rejected', async (t) => {
   const good: Record<string, [string, unknown[]]> = {
     meta: ['meta', [1, 1, 1, 1, 0, 0, 1, 1, 1, 1, -1]],
     leases: ['a', [1, 1, 'h', 'p', null, 1_000, 1_000, 0, 0]],
@@ -81,10 +81,10 @@ t.test('a stored row of an unknown shape is refused, never guessed', async (t) =
       )
     }
   }
-  t.throws(() => table(new Machine(), 'endings').load('0', [1, 'a', 9, null, 5], 1), /a reason/)
+  t.throws(() => table(new Machine(), 'endings').load('0', [1, 'a', 9, null, 5], 1), /unknown loss reason/)
 })
 
-t.test('the audit is trimmed forwards only, and never beyond its end', async (t) => {
+t.test('trimming the history only moves forward, and never past the last event', async (t) => {
   const d = new Driver()
   const trim = (through: number) => ({ op: INTERNAL_OP.trimAudit, through: auditSeq(through) })
   d.at(10_000, acquire('a', 'h'), acquire('b', 'h'), acquire('c', 'h'), trim(2))
@@ -97,7 +97,7 @@ t.test('the audit is trimmed forwards only, and never beyond its end', async (t)
   t.equal(d.at(10_002, acquire('d', 'h')).events[0]!.seq, 4)
 })
 
-t.test('an event carries the stamp of its entry, for people and for readers', async (t) => {
+t.test('an event has the wall time, cluster time, member and term of its entry', async (t) => {
   const d = new Driver()
   d.term = 4
   d.member = 'n7'
@@ -121,7 +121,7 @@ t.test('an event carries the stamp of its entry, for people and for readers', as
   ])
 })
 
-t.test('all that a machine remembers is on disk after a checkpoint, and comes back', async (t) => {
+t.test('a checkpoint stores the whole state, and loading it restores the state', async (t) => {
   const d = new Driver()
   const disk = new Disk()
   const ask = (name: string, key: number | string, lowest = 0) =>
@@ -159,10 +159,10 @@ t.test('all that a machine remembers is on disk after a checkpoint, and comes ba
   t.equal(d.ask(10_002, ask('a', 'k')).code, QUEUED)
 })
 
-t.test('a checkpoint that loses a changed row is caught', async (t) => {
+t.test('the test disk detects a lost dirty row', async (t) => {
   const d = new Driver()
   const disk = new Disk()
   d.at(10_000, acquire('a', 'h'))
   table(d.machine, 'leases').takeChanges()
-  t.throws(() => disk.checkpoint(d.machine), /broken/)
+  t.throws(() => disk.checkpoint(d.machine), /violated/)
 })

@@ -3,7 +3,7 @@ import { Machine } from '@leasehold/server/machine'
 import t from 'tap'
 import { acquire, beat, codeOf, Driver, renew } from './driver.js'
 
-t.test('the first entry of a term holds the horizon still for a second: holders can reconnect', async (t) => {
+t.test('the first entry of a term holds the watermark for a second, so that holders can reconnect', async (t) => {
   const d = new Driver()
   d.at(20_000, acquire('a', 'h1'))
   d.term = 2
@@ -13,10 +13,10 @@ t.test('the first entry of a term holds the horizon still for a second: holders 
   t.same(d.ask(21_800, acquire('a', 'h2')), { code: codeOf('LEASE_HELD'), fields: ['h1', 0, null, false] })
   t.same(d.ask(21_899, renew('a', 1)), { code: OK, fields: [1, 1_000, 1_000, false, 'h1', 21_899] })
   d.at(21_900, beat)
-  t.equal(d.machine.horizonMs, 21_900, 'then it is the time again')
+  t.equal(d.machine.horizonMs, 21_900, 'afterwards it equals cluster time again')
 })
 
-t.test('what was not renewed during the hold ends right after it', async (t) => {
+t.test('a lease that was not renewed during the hold expires right after it', async (t) => {
   const d = new Driver()
   d.at(20_000, acquire('a', 'h1'))
   d.term = 2
@@ -25,7 +25,7 @@ t.test('what was not renewed during the hold ends right after it', async (t) => 
   t.match(d.at(21_900, beat).events, [{ type: 'expired', name: 'a' }])
 })
 
-t.test('a hold comes at most every 10 s, however often the leader changes', async (t) => {
+t.test('a hold starts at most every 10 s, however often the leader changes', async (t) => {
   const d = new Driver()
   const horizons: number[] = []
   for (let timeMs = 20_000; timeMs <= 32_000; timeMs += 500) {
@@ -41,11 +41,11 @@ t.test('a hold comes at most every 10 s, however often the leader changes', asyn
   t.same(
     [...horizons].sort((a, b) => a - b),
     horizons,
-    'and it never goes back',
+    'the watermark never decreases',
   )
 })
 
-t.test('a hold under way goes on when the term changes again', async (t) => {
+t.test('another term change does not extend a hold in progress', async (t) => {
   const d = new Driver()
   d.term = 2
   d.at(20_000, beat)
@@ -56,7 +56,7 @@ t.test('a hold under way goes on when the term changes again', async (t) => {
   t.equal(d.machine.horizonMs, 21_000)
 })
 
-t.test('offers and delays stand still with the horizon; waits go on with time', async (t) => {
+t.test('offers expire against the watermark, and waiters against cluster time', async (t) => {
   const d = new Driver()
   d.at(20_000, acquire('a', 'h1'), acquire('a', 'h2', { waitMs: 60_000 }), acquire('a', 'h3', { waitMs: 1_500 }))
   d.at(21_000, beat)
@@ -65,27 +65,27 @@ t.test('offers and delays stand still with the horizon; waits go on with time', 
   const { settled } = d.at(21_900, beat)
   t.same(settled, [{ waiter: 2, reply: { code: codeOf('LEASE_HELD'), fields: ['h2', 100, null, false] } }])
   t.same(d.machine.lease('a')!.slice(4, 6), [100, 'offered'])
-  t.equal(d.ask(22_500, renew('a', 2)).code, OK, 'claimed after its window, before its end on the horizon')
+  t.equal(d.ask(22_500, renew('a', 2)).code, OK, 'claimed after its window, but before the watermark passed it')
 })
 
-t.test('an entry that cannot follow the last one is refused', async (t) => {
+t.test('an entry whose index, term or time is out of order is rejected', async (t) => {
   const d = new Driver()
   d.term = 3
   d.at(20_000, beat)
   const next = d.entry(20_000, [beat])
   const machine = d.machine
-  t.throws(() => machine.apply({ ...next, index: logIndex(1) }), /comes after/)
-  t.throws(() => machine.apply({ ...next, term: term(2) }), /term 2 goes back/)
-  t.throws(() => machine.apply({ ...next, timeMs: clusterMs(19_999) }), /time 19999 goes back/)
+  t.throws(() => machine.apply({ ...next, index: logIndex(1) }), /is not after applied entry/)
+  t.throws(() => machine.apply({ ...next, term: term(2) }), /term 2 is below 3/)
+  t.throws(() => machine.apply({ ...next, timeMs: clusterMs(19_999) }), /time 19999 goes backward/)
   t.ok(machine.apply(next))
 })
 
-t.test('a command that this version does not know throws', async (t) => {
+t.test('an unknown command throws', async (t) => {
   const d = new Driver()
-  t.throws(() => d.at(20_000, { op: 99 } as unknown as typeof beat), /does not know: {"op":99}/)
+  t.throws(() => d.at(20_000, { op: 99 } as unknown as typeof beat), /unknown command.*: {"op":99}/)
 })
 
-t.test('tokens are raised, never lowered, and never overflow', async (t) => {
+t.test('the fencing token counter can be raised, but never lowered or overflowed', async (t) => {
   const d = new Driver()
   const raise = (floor: number) => ({ op: INTERNAL_OP.raiseTokens, floor: fencingToken(floor) })
   d.at(20_000, raise(2 ** 40), raise(5))
@@ -97,7 +97,7 @@ t.test('tokens are raised, never lowered, and never overflow', async (t) => {
   t.throws(() => d.at(20_000, acquire('d', 'h')), /used up/)
 })
 
-t.test('whoever goes on from a state knows its position', async (t) => {
+t.test('a reloaded machine reports its last index, term and fencing token', async (t) => {
   const d = new Driver()
   d.term = 2
   d.at(20_000, acquire('a', 'h'), acquire('b', 'h'))
@@ -105,7 +105,7 @@ t.test('whoever goes on from a state knows its position', async (t) => {
   t.same(d.machine.position, { index: 3, term: 2, token: 2 })
 })
 
-t.test('limits that disagree are refused', async (t) => {
-  t.throws(() => new Machine({ endingsMax: 5, endingsPerRow: 2 }), /filled evenly/)
-  t.throws(() => new Machine({ holdMs: 10_000 }), /moves between holds/)
+t.test('inconsistent limits are rejected', async (t) => {
+  t.throws(() => new Machine({ endingsMax: 5, endingsPerRow: 2 }), /endingsPerRow must divide endingsMax/)
+  t.throws(() => new Machine({ holdMs: 10_000 }), /holdMs must be less than holdEveryMs/)
 })

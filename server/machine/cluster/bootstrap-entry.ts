@@ -1,5 +1,5 @@
 /**
- * The entry that every directory of a new cluster begins with: it names the members, is the same bytes in each of them, and is
+ * The first log entry of a new cluster, which holds the initial configuration. It is byte-identical on every member and
  * committed by definition.
  */
 import { type Configuration, clusterMs, INTERNAL_OP, logIndex, run, term, wallMs } from '@leasehold/protocol'

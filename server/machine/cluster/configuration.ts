@@ -1,6 +1,6 @@
 /**
- * The one row that holds the cluster's configuration: who votes, who learns, where each is reached. It stands in the
- * state, so that a checkpoint and a snapshot carry it, and the log before them may go.
+ * A single-row table with the Raft configuration: voters, learners and their addresses. It is part of the state so that
+ * checkpoints and snapshots include it and the log before them can be truncated.
  */
 import { type Configuration, configurationFields, configurationOfFields } from '@leasehold/protocol'
 import type { Row } from '../tables/dirty-rows.js'
@@ -32,12 +32,12 @@ export class ConfigurationTable extends Table<Configured> {
     super(codec)
   }
 
-  /** Null before any was set. */
+  /** Null until the first configuration is applied. */
   get current(): Configuration | null {
     return this.get(KEY)?.configuration ?? null
   }
 
-  /** Must be well formed. */
+  /** The caller must have validated the configuration. */
   set(configuration: Configuration): void {
     const row = this.get(KEY)
     if (row === undefined) this.insert(KEY, { saved: 0, change: -1, configuration })

@@ -1,9 +1,8 @@
 /**
- * The members of the cluster as far as the state must know them: which run of a member's process is the current one, and
- * which of its batches was the last. This is what makes a batch execute at most once: its origin may send it again,
- * through whichever leader, for as long as it is in doubt.
+ * Tracks each member's current incarnation and last executed batch, so that a batch executes at most once. A member may
+ * therefore resend a batch, through any leader, until it learns the outcome.
  *
- * A batch of a run that is over, or that does not come after the last one, must never be executed.
+ * A batch from an earlier incarnation, or numbered at or below the last executed one, must never be executed.
  */
 import type { AdmitRun, Run } from '@leasehold/protocol'
 import type { Entry } from '../entry.js'
@@ -15,19 +14,19 @@ import type { MetaTable } from './meta.js'
 
 export interface Member extends Row {
   readonly id: string
-  /** Of the process that was admitted last. */
+  /** The number of the current incarnation. */
   run: number
-  /** What that process was admitted under. */
+  /** The nonce with which that incarnation registered. */
   nonce: string
-  /** The number of its last executed batch; 0 before any. Only grows within a run. */
+  /** The number of the last executed batch, or 0. Never decreases within an incarnation. */
   batch: number
   url: string
   peerUrl: string
-  /** The newest format that process knows. */
+  /** The newest format that the incarnation supports. */
   formatMax: number
 }
 
-/** A member as readers see it. */
+/** A read-only copy of a member's row. */
 export interface MemberView {
   readonly id: string
   readonly run: Run
@@ -35,7 +34,6 @@ export interface MemberView {
   readonly batch: number
   readonly url: string
   readonly peerUrl: string
-  /** The newest format that its process knows. */
   readonly formatMax: number
 }
 
@@ -73,7 +71,7 @@ export class Members {
     return this.table.size >= this.#limits.membersMax
   }
 
-  /** Whether the entry's commands are to be executed; if so, its batch is the last one now. */
+  /** Returns whether the entry's commands should execute. If so, records its batch as the last executed one. */
   takes(entry: Entry): boolean {
     if (entry.batch === 0) return true
     const member = this.table.get(entry.member)
@@ -83,7 +81,7 @@ export class Members {
     return true
   }
 
-  /** A new run of this member. */
+  /** Registers a new incarnation of the member. */
   admit({ member: id, nonce, url, peerUrl, formatMax }: AdmitRun): Member {
     const run = ++this.#meta.row.runs
     const known = this.table.get(id)
@@ -97,7 +95,7 @@ export class Members {
     return known
   }
 
-  /** The member must be there. */
+  /** The member must exist. */
   forget(id: string): void {
     this.table.remove(id, this.table.get(id)!)
   }

@@ -1,6 +1,4 @@
-/**
- * The one row that holds the machine's counters and its time, so that storage writes and reloads them like any other.
- */
+/** A single-row table with the machine's counters and time, so that storage persists them like any other row. */
 import { FIRST_FORMAT } from '@leasehold/protocol'
 import type { Row } from '../tables/dirty-rows.js'
 import { laterFormat } from '../tables/field-reader.js'
@@ -8,26 +6,26 @@ import { type Codec, Table } from '../tables/table.js'
 import { checkKnown } from './format.js'
 
 export interface Meta extends Row {
-  /** The last fencing token that was granted. Only grows, by one a grant. */
+  /** The last fencing token issued. Never decreases. */
   token: number
-  /** The last waiter's id: the order of arrival. Only grows. */
+  /** The last waiter id issued. Ids give the order of arrival. */
   waiter: number
-  /** The last number of the order of outcomes and raised marks. Only grows. */
+  /** The last sequence number issued to order request outcomes, ack marks and allotments. */
   order: number
-  /** Seqs of the audit that are kept: empty while first > last. */
+  /** The retained range of history events is [auditFirst, auditLast]. It is empty if first > last. */
   auditFirst: number
   auditLast: number
-  /** Starts of members' processes so far. */
+  /** The number of incarnations registered so far, across all members. */
   runs: number
-  /** Of the last applied entry. */
+  /** The term of the last applied entry. `index` and `timeMs` are from the same entry. */
   term: number
   index: number
   timeMs: number
-  /** What ends of leases, offers and delays are judged by. Never ahead of timeMs, never goes back. */
+  /** Leases, offers and lock-delays expire against this time. Never exceeds `timeMs`, never decreases. */
   horizonMs: number
-  /** When the last hold of the horizon began; -1: there was none. */
+  /** When the last hold of the watermark began, or -1 if there has been none. */
   holdBeganMs: number
-  /** In use (format.ts). Only grows. */
+  /** The active format. Never decreases. */
   format: number
 }
 
@@ -69,7 +67,7 @@ const codec: Codec<Meta> = {
 }
 
 export class MetaTable extends Table<Meta> {
-  /** The row; a fresh one is not in the table before the first change, so that an empty machine has no rows. */
+  /** Inserted into the table on the first change, so that an empty machine has no rows. */
   row: Meta = {
     saved: 0,
     change: -1,
@@ -87,7 +85,7 @@ export class MetaTable extends Table<Meta> {
     format: FIRST_FORMAT,
   }
 
-  /** The newest format that this version knows. */
+  /** The newest format that this version supports. */
   readonly formatMax: number
 
   constructor(formatMax: number) {

@@ -1,19 +1,21 @@
 /**
- * A Map for entries that come and go by the thousand. V8 rebuilds a Map's table as entries are deleted, and once a table is in the old generation, so
- * are all its successors. Each of them is garbage that only a collection of the whole heap removes, and keeps its entries alive until then. So a small
- * map is copied now and then: the copy is young, and dies young.
+ * A Map that stays cheap for the garbage collector under many inserts and deletes.
+ *
+ * V8 rebuilds a Map's hash table as entries are deleted. Once a table is in the old generation, so are all its
+ * successors, and each discarded table keeps its entries alive until a full GC. Copying a small map periodically moves
+ * it back to the young generation, where garbage is cheap.
  */
 
-/** The table of a larger one would never be young. */
+/** The hash table of a larger map would never be in the young generation. */
 const YOUNG_SIZE_MAX = 4_096
-/** It is copied after so many deletions, and so many more for each entry. */
+/** The map is copied after `min + perEntry * size` deletions. */
 const DELETIONS = { least: 64, perEntry: 8 } as const
 
 export class ChurnMap<K, V> {
   #map = new Map<K, V>()
   #deleted = 0
 
-  /** To be read at once: after a deletion it may be another one. */
+  /** The underlying Map. Do not retain it: a deletion may replace it. */
   get now(): ReadonlyMap<K, V> {
     return this.#map
   }

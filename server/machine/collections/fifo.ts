@@ -1,4 +1,4 @@
-/** A list linked through its own items: what comes first goes first, and anything leaves in one step. */
+/** An intrusive doubly linked FIFO queue with O(1) removal of any item. */
 export interface Linked<T> {
   previous: T | null
   next: T | null

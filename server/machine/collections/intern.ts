@@ -1,7 +1,7 @@
 /**
- * One string for equal strings: a decoded command brings a fresh copy of its holder and principal each time, and a
- * million leases of ten services need ten of them. Bounded: it starts over when it is full, and sharing is only lost.
- * Where nearly every string is another one it gives up for a while.
+ * A bounded string interner. Every decoded command has its own copy of its holder and principal, but a million leases
+ * held by ten services need only ten strings. The table is cleared when full, which only loses sharing. If the hit rate
+ * is low, interning is bypassed for a while.
  */
 const INTERNED_MAX = 2_048
 const REST_MAX = 32_768
@@ -9,11 +9,11 @@ const REST_MAX = 32_768
 export class Interner {
   readonly #strings = new Map<string, string>()
   #hits = 0
-  #rest = 0
+  #bypassLeft = 0
 
   of(text: string): string {
-    if (this.#rest > 0) {
-      this.#rest--
+    if (this.#bypassLeft > 0) {
+      this.#bypassLeft--
       return text
     }
     const shared = this.#strings.get(text)
@@ -22,7 +22,7 @@ export class Interner {
       return shared
     }
     if (this.#strings.size >= INTERNED_MAX) {
-      if (this.#hits < INTERNED_MAX) this.#rest = REST_MAX
+      if (this.#hits < INTERNED_MAX) this.#bypassLeft = REST_MAX
       this.#hits = 0
       this.#strings.clear()
     }

@@ -1,20 +1,21 @@
 /**
- * What is due next, for a million items. Renewals only ever raise an item's end, so they do not come here at all: an
- * item stands under the end that it had when it was placed, and is placed anew when that moment comes.
+ * A hierarchical timing wheel (Varghese and Lauck, 1987) that finds the next item to expire among millions.
  *
- * A hierarchical timing wheel (Varghese and Lauck, 1987) of two rings holds the far items in plain arrays: placing,
- * removing and moving cost a few array accesses each. A small binary heap holds the near ones (up to 64 ms ahead),
- * exactly ordered by (end, serial). So the order in which items come out is a function of the items alone: it is the
- * same after a reload, whatever the arrays look like. A million items that are due within the same minute are moved up
- * little by little beforehand, never all at once. Nothing here reads a clock: the caller says what time it is.
+ * Two rings of plain arrays hold distant items, so adding, removing and moving one costs a few array accesses. A small
+ * binary heap holds the items due within 64 ms, ordered exactly by (end, serial). The expiry order therefore depends
+ * only on the items, not on the layout of the arrays, and is the same after a reload. Items cascade from the coarse
+ * ring gradually, so a million that are due in the same minute never move at once.
+ *
+ * Renewals only extend an item, so they do not touch the wheel: the item stays under its old time and is rescheduled
+ * when that time arrives. The caller supplies the current time.
  */
 
 export interface Due {
-  /** When it is due. May be raised in place at any time; to lower it call `lower`. */
+  /** The expiry time. May be increased in place; after decreasing it, call `TimerWheel.reschedule`. */
   endMs: number
-  /** The end under which it stands here. DueQueue alone writes this and `slot`. */
+  /** The time under which the item is scheduled. Only TimerWheel writes this and `slot`. */
   placedMs: number
-  /** Position within its bucket or the heap. */
+  /** The item's index in its bucket or in the heap. */
   slot: number
 }
 
@@ -22,10 +23,10 @@ const FINE_MS = 64
 const FINE_BUCKETS = 1_024
 const COARSE_MS = FINE_MS * FINE_BUCKETS
 const COARSE_BUCKETS = 2_048
-/** Items of the next coarse bucket that are moved up in each 64 ms: a million of them in good time. */
+/** Items cascaded from the next coarse bucket per 64 ms: enough for a million before that bucket is due. */
 const MOVED_UP_MAX = 1_000
 
-/** A bucket is made when it is first needed: most never are. */
+/** Buckets are allocated lazily, because most are never used. */
 type Ring<T> = (T[] | undefined)[]
 
 function bucketOf<T>(ring: Ring<T>, at: number): T[] {
@@ -34,15 +35,15 @@ function bucketOf<T>(ring: Ring<T>, at: number): T[] {
 }
 
 export class TimerWheel<T extends Due> {
-  /** Breaks ties of equal ends; unique among the items. */
+  /** Breaks ties between equal expiry times. Must be unique among the items. */
   readonly #serialOf: (item: T) => number
-  /** Binary heap of the items in fine buckets up to #fine. */
-  readonly #near: T[] = []
-  /** Items of the rest of the current coarse bucket, and those of the next one that were moved up already. */
+  /** A binary heap of the items in fine buckets up to and including `#fine`. */
+  readonly #heap: T[] = []
+  /** The rest of the current coarse bucket, plus the items already cascaded from the next one. */
   readonly #fineRing: Ring<T> = new Array(2 * FINE_BUCKETS)
-  /** Items of later coarse buckets; those beyond the ring stand in its last bucket and are placed anew from there. */
+  /** Later coarse buckets. Items beyond the ring's range wait in its last bucket and are rescheduled from there. */
   readonly #coarseRing: Ring<T> = new Array(COARSE_BUCKETS)
-  /** The fine and the coarse bucket that now lies in. */
+  /** The number of the fine bucket that contains the current time; `#coarse` is its coarse counterpart. */
   #fine = -1
   #coarse = -1
 
@@ -54,24 +55,22 @@ export class TimerWheel<T extends Due> {
     this.#place(item)
   }
 
-  /** The item must be here. */
+  /** The item must be in the wheel. */
   remove(item: T): void {
     this.#takeOut(item)
   }
 
-  /** The item's end was lowered. */
+  /** Moves the item to its current `endMs`. */
   lower(item: T): void {
     this.#takeOut(item)
     this.#place(item)
   }
 
-  /**
-   * The first item in the order of (end, serial) whose end is at or before `nowMs`, or null. It stays until removed.
-   */
+  /** Returns the first item in (end, serial) order that is due at `nowMs`, without removing it, or null. */
   peek(nowMs: number): T | null {
     this.#advance(nowMs)
     for (;;) {
-      const first = this.#near[0]
+      const first = this.#heap[0]
       if (first === undefined || first.placedMs > nowMs) return null
       if (first.endMs === first.placedMs) return first
       this.lower(first)
@@ -83,8 +82,8 @@ export class TimerWheel<T extends Due> {
     item.placedMs = endMs
     const fine = Math.floor(endMs / FINE_MS)
     if (fine <= this.#fine) {
-      this.#near.push(item)
-      this.#up(item, this.#near.length - 1)
+      this.#heap.push(item)
+      this.#siftUp(item, this.#heap.length - 1)
       return
     }
     const coarse = Math.floor(endMs / COARSE_MS)
@@ -106,7 +105,7 @@ export class TimerWheel<T extends Due> {
     const near = Math.floor(item.placedMs / FINE_MS) <= this.#fine
     const coarse = this.#coarseBucket(item.placedMs)
     const far = coarse[item.slot] === item ? coarse : this.#fineBucket(item.placedMs)
-    const home = near ? this.#near : far
+    const home = near ? this.#heap : far
     const last = home.pop()!
     if (last === item) return
     const at = item.slot
@@ -115,13 +114,13 @@ export class TimerWheel<T extends Due> {
       last.slot = at
       return
     }
-    // not by comparing with the item itself: its serial may have changed already
+    // Compare with the parent, not with the removed item, whose serial may already have changed.
     const parent = at > 0 ? home[(at - 1) >> 1]! : null
-    if (parent !== null && this.#before(last, parent)) this.#up(last, at)
-    else this.#down(last, at)
+    if (parent !== null && this.#precedes(last, parent)) this.#siftUp(last, at)
+    else this.#siftDown(last, at)
   }
 
-  /** Opens every bucket up to the one that `nowMs` lies in. */
+  /** Drains every bucket up to the one that contains `nowMs`. */
   #advance(nowMs: number): void {
     const fine = Math.floor(nowMs / FINE_MS)
     if (fine <= this.#fine) return
@@ -132,35 +131,35 @@ export class TimerWheel<T extends Due> {
     this.#fine = fine
     this.#coarse = Math.floor(nowMs / COARSE_MS)
     const lastCoarse = Math.min(this.#coarse, fromCoarse + COARSE_BUCKETS - 1)
-    for (let at = fromFine; at <= lastFine; at++) this.#spread(fineRing, at % fineRing.length)
-    for (let at = fromCoarse; at <= lastCoarse; at++) this.#spread(this.#coarseRing, at % COARSE_BUCKETS)
-    this.#moveUp(MOVED_UP_MAX * (lastFine - fromFine + 1))
+    for (let at = fromFine; at <= lastFine; at++) this.#drain(fineRing, at % fineRing.length)
+    for (let at = fromCoarse; at <= lastCoarse; at++) this.#drain(this.#coarseRing, at % COARSE_BUCKETS)
+    this.#cascade(MOVED_UP_MAX * (lastFine - fromFine + 1))
   }
 
-  /** Moves some items of the next coarse bucket to where they are due, so that few are left when its time has come. */
-  #moveUp(max: number): void {
+  /** Moves up to `max` items from the next coarse bucket to the fine ring, so that few remain when it is due. */
+  #cascade(max: number): void {
     const next = bucketOf(this.#coarseRing, (this.#coarse + 1) % COARSE_BUCKETS)
     for (let left = Math.min(max, next.length); left > 0; left--) this.#place(next.pop()!)
   }
 
-  #spread(ring: Ring<T>, at: number): void {
+  #drain(ring: Ring<T>, at: number): void {
     const items = ring[at]
     if (items === undefined) return
     ring[at] = undefined
     for (const item of items) this.#place(item)
   }
 
-  #before(a: T, b: T): boolean {
+  #precedes(a: T, b: T): boolean {
     return a.placedMs < b.placedMs || (a.placedMs === b.placedMs && this.#serialOf(a) < this.#serialOf(b))
   }
 
-  #up(item: T, from: number): void {
-    const heap = this.#near
+  #siftUp(item: T, from: number): void {
+    const heap = this.#heap
     let at = from
     while (at > 0) {
       const parentAt = (at - 1) >> 1
       const parent = heap[parentAt]!
-      if (!this.#before(item, parent)) break
+      if (!this.#precedes(item, parent)) break
       heap[at] = parent
       parent.slot = at
       at = parentAt
@@ -169,17 +168,17 @@ export class TimerWheel<T extends Due> {
     item.slot = at
   }
 
-  #down(item: T, from: number): void {
-    const heap = this.#near
+  #siftDown(item: T, from: number): void {
+    const heap = this.#heap
     const count = heap.length
     let at = from
     for (;;) {
       let childAt = 2 * at + 1
       if (childAt >= count) break
       const rightAt = childAt + 1
-      if (rightAt < count && this.#before(heap[rightAt]!, heap[childAt]!)) childAt = rightAt
+      if (rightAt < count && this.#precedes(heap[rightAt]!, heap[childAt]!)) childAt = rightAt
       const child = heap[childAt]!
-      if (!this.#before(child, item)) break
+      if (!this.#precedes(child, item)) break
       heap[at] = child
       child.slot = at
       at = childAt

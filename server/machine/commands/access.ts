@@ -1,6 +1,6 @@
 /**
- * Changes of keys and roles. Whether the asker may make them was decided at the front door. Must never leave a cluster in which no key may
- * manage access. An answer's one field is the key or the role that it is about.
+ * Handles changes to API keys and roles. Admission control has already authorized the caller. No change may leave the
+ * cluster without a key that can manage access. A successful reply has one field: the affected key or role.
  */
 import {
   type AccessChange,
@@ -18,7 +18,7 @@ import {
 } from '@leasehold/protocol'
 import { evict } from '../leases/succession.js'
 import type { Waiter } from '../leases/waiter.js'
-import { refused } from '../replies.js'
+import { atClusterLimit, refused } from '../replies.js'
 import type { State } from '../state.js'
 
 type Of<Kind> = Extract<AccessChange, { kind: Kind }>
@@ -26,12 +26,15 @@ type Wished = Omit<Role, 'version'>
 
 const done = (about: AccessKey | Role): Reply => ({ code: OK, fields: [about] })
 const noRole = (name: string) => refused('ROLE_NOT_FOUND', `there is no role ${name}`)
-const TAKEN = refused('ACCESS_CONFLICT', 'this key is taken: make another one')
-const LOCKED_OUT = refused('ACCESS_CONFLICT', 'after this no key could manage access: first make another one that can')
+const TAKEN = refused('ACCESS_CONFLICT', 'this key id is already in use: generate a new key')
+const LOCKED_OUT = refused(
+  'ACCESS_CONFLICT',
+  'after this change no key could manage access: first create another key that can',
+)
 
 export function accessChange(state: State, { change, principal }: AccessCommand): Reply {
   if (!state.access.on && change.kind !== 'init' && change.kind !== 'rescue')
-    return refused('ACCESS_CONFLICT', 'access is off: switch it on first')
+    return refused('ACCESS_CONFLICT', 'authentication is not enabled: run "leasehold access init" first')
   switch (change.kind) {
     case 'init':
     case 'rescue':
@@ -47,12 +50,13 @@ export function accessChange(state: State, { change, principal }: AccessCommand)
   }
 }
 
-/** No limit holds here: a full table must not stand in the way of a rescue. */
+/** Ignores the key and role limits, so that a full table cannot block a rescue. */
 function init(state: State, { kind, hash }: Of<'init' | 'rescue'>, by: string): Reply {
   const { access } = state
   if (isTaken(state, hash, ADMIN)) return TAKEN
   if (kind === 'init' && access.on) {
     const same = access.key(keyIdOf(hash))
+    // `leasehold access init` matches the start of this message, also in released versions.
     return same === null ? refused('ACCESS_CONFLICT', 'access is on already') : done(same)
   }
   const principals = [...(access.role(ADMIN)?.principals ?? []), ADMIN]
@@ -64,14 +68,14 @@ function keyCreate(state: State, { hash, owner, roles }: Of<'keyCreate'>, by: st
   const { access, limits } = state
   if (isTaken(state, hash, owner)) return TAKEN
   if (access.key(keyIdOf(hash)) === null && access.keyTable.size >= limits.accessKeysMax)
-    return refused('LIMIT_REACHED', `there are ${limits.accessKeysMax} keys, and no more may be`)
+    return atClusterLimit('key', limits.accessKeysMax)
   const wider: Wished[] = []
   for (const name of roles) {
     const role = access.role(name)
     if (role === null) return noRole(name)
     if (hasRole(owner, role)) continue
     if (role.principals.length >= limits.rolePrincipalsMax)
-      return refused('LIMIT_REACHED', `${name} has ${limits.rolePrincipalsMax} principals, and may have no more`)
+      return refused('LIMIT_REACHED', `role ${name} already has the maximum of ${limits.rolePrincipalsMax} principals`)
     wider.push({ ...role, principals: [...role.principals, owner] })
   }
   for (const role of wider) putRole(state, role, by)
@@ -86,7 +90,7 @@ function keyRevoke(state: State, id: string, by: string): Reply {
   if (!canManage(others, access.roles())) return LOCKED_OUT
   access.putKey(id, null)
   audit.emitAccess('keyRevoked', key.principal, id, by)
-  // A principal with another key may be rotating: its waiters keep their places for as long as after any lost connection.
+  // A principal that has another key may be rotating keys. Its waiters get the usual grace period for a disconnect.
   if (!others.some(({ principal }) => principal === key.principal))
     evictWaiters(state, ({ principal }) => principal === key.principal)
   return done(key)
@@ -96,8 +100,7 @@ function roleSet(state: State, { name, rules, principals }: Of<'roleSet'>, by: s
   const { access, limits } = state
   const before = access.role(name)
   if (before === null && rules === null) return noRole(name)
-  if (before === null && access.roleTable.size >= limits.rolesMax)
-    return refused('LIMIT_REACHED', `there are ${limits.rolesMax} roles, and no more may be`)
+  if (before === null && access.roleTable.size >= limits.rolesMax) return atClusterLimit('role', limits.rolesMax)
   const role = { name, rules: rules ?? before!.rules, principals: principals ?? before?.principals ?? [] }
   if (!canManage(access.keys(), [...access.roles().filter((one) => one !== before), role])) return LOCKED_OUT
   const stored = putRole(state, role, by)
@@ -123,14 +126,14 @@ function evictFormerHolders(state: State, role: Role): void {
   evictWaiters(state, (waiter) => !mayHold(waiter) && hasRole(waiter.principal, role))
 }
 
-/** In order of arrival, so that a member restored from a snapshot does the same as the others. */
+/** Evicts in order of arrival, not Map order, which differs on a member restored from a snapshot. */
 function evictWaiters(state: State, lostAccess: (waiter: Waiter) => boolean): void {
   if (state.meta.row.format < RIGHTS_FORMAT) return
   const evicted = [...state.waiters.values()].filter(lostAccess).sort((a, b) => a.id - b.id)
-  for (const waiter of evicted) evict(state, waiter, 'the wait lost its access and its place')
+  for (const waiter of evicted) evict(state, waiter, 'the request was removed from the queue because it lost access')
 }
 
-/** Certificates and tokens do not count: whether any member takes them is no part of the state. */
+/** Considers only API keys. Whether a member accepts certificates or JWTs is not part of the replicated state. */
 function canManage(keys: readonly AccessKey[], roles: readonly Wished[]): boolean {
   const managing = roles.filter(({ rules }) => rules.some(({ verbs }) => verbs.includes('access:manage')))
   return keys.some(({ principal }) => managing.some((role) => hasRole(principal, role)))
@@ -150,7 +153,7 @@ function putKey({ access, audit }: State, hash: string, principal: string, by: s
   return access.key(id)!
 }
 
-/** What is so already is no change. */
+/** Keeps the version and emits no event if the role is unchanged. */
 function putRole({ access, audit }: State, wished: Wished, by: string): Role {
   const { name, rules } = wished
   const principals = [...new Set(wished.principals)].sort()

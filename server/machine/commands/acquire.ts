@@ -1,4 +1,4 @@
-/** Acquire: a free name is granted at once; for any other one waits, or is told who has it. */
+/** Handles Acquire: grants a free lease, and otherwise queues the request or replies with the current holder. */
 import { type Acquire, OP, type Reply } from '@leasehold/protocol'
 import { digestOf } from '../idempotency/parameter-digest.js'
 import { OUTCOME, type RequestRecord } from '../idempotency/record.js'
@@ -25,14 +25,14 @@ function execute(state: State, c: Acquire, record: RequestRecord | null): Reply 
     if (record !== null) state.records.settle(record, OUTCOME.granted, fresh.token)
     return granted(fresh, nowMs, false)
   }
-  // the first attempt fixes the deadline, also for one that comes back after it lost its place
+  // The first attempt fixes the deadline, even for a retry that has lost its queue position.
   const deadlineMs = record?.outcome === OUTCOME.lostPlace ? record.ref : nowMs + c.waitMs
   if (deadlineMs <= nowMs) {
     if (record !== null) state.records.settle(record, OUTCOME.held, lease.endMs, lease.holder, lease.meta)
     return heldBy(lease.holder, lease.endMs, lease.meta, nowMs, false)
   }
   if (state.waiters.countOf(c.name) >= state.limits.waitersPerNameMax) {
-    return refused('LIMIT_REACHED', `the queue of ${c.name} is full`)
+    return refused('LIMIT_REACHED', `the wait queue of ${c.name} is full`)
   }
   return join(state, c, record, deadlineMs)
 }

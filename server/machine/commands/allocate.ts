@@ -1,6 +1,10 @@
 /**
- * Allocate: the draws of several members, judged together. First every quota that is touched is refilled, under what was outstanding until
- * now; then all reports are taken, so that what was spent makes room and what was returned is there; then the tokens are shared out.
+ * Handles Allocate, which decides the draws (prefetches of quota tokens) of several members together. The order
+ * matters:
+ *
+ * 1. Refill every affected quota, using the outstanding counts from before this command.
+ * 2. Apply all usage reports, so that spent tokens free bucket capacity and returned tokens are available.
+ * 3. Divide the available tokens.
  */
 import { type Allocate, type ClusterMs, type Draw, MICRO, type Reply, waitMs } from '@leasehold/protocol'
 import type { DrawOutcome } from '../entry.js'
@@ -71,7 +75,7 @@ function grant(state: State, draw: Draw, name: string, { tokens, lacking, left, 
   }
 }
 
-/** When so many more could be there, if nobody else took anything meanwhile. */
+/** The time until `tokens` tokens are available in the whole chain, assuming no other demand. */
 function retryAfterMs(chain: readonly Quota[], tokens: number): number {
   let longest = 1
   for (const { buckets } of chain) {

@@ -1,6 +1,6 @@
 /**
- * CancelWait: the client has given up on an acquire. It leaves the queue at once; a grant or an offer that raced it is
- * given back; and the request is remembered as given up, so that a late retry of it is never granted.
+ * Handles CancelWait, which a client sends when it abandons an acquire. Removes the waiter, releases any grant or offer
+ * that raced with the cancellation, and records the request as canceled so that a late retry is never granted.
  */
 import type { CancelWait, Reply } from '@leasehold/protocol'
 import { OUTCOME, type RequestRecord } from '../idempotency/record.js'
@@ -19,7 +19,7 @@ export function cancelWait(state: State, command: CancelWait): Reply {
     return DONE
   }
   if (scope !== null && typeof key === 'number' && key < state.scopes.lowestOf(scope)) return DONE
-  // the acquire itself may yet arrive
+  // The acquire itself may still arrive.
   if (state.scopes.full(principal)) return full(principal)
   const opened = scope ?? state.scopes.open(principal, command.scope)
   state.records.settle(state.records.create(opened, key, -1), OUTCOME.gaveUp)
@@ -27,7 +27,7 @@ export function cancelWait(state: State, command: CancelWait): Reply {
 }
 
 function giveUp(state: State, record: RequestRecord, principal: string): void {
-  // an end that is due comes first, also here: it may make the wait an offer
+  // Process a pending expiry first: it may turn this waiter into an offer.
   if (record.outcome === OUTCOME.queued) touch(state, state.waiters.get(record.ref)!.name)
   if (record.outcome === OUTCOME.granted) {
     const found = state.leases.byToken(record.ref)

@@ -1,4 +1,4 @@
-/** The commands that only members put into the log. */
+/** Handles the internal commands, which members propose and clients cannot. */
 import type { AdmitRun, Configure, RaiseTokens, Reply, TrimAudit, TrimEndings, WaiterLost } from '@leasehold/protocol'
 import { checkConfiguration, memberOf, OK, peersOf } from '@leasehold/protocol'
 import { raiseFormat } from '../cluster/format.js'
@@ -6,12 +6,15 @@ import type { Waiter } from '../leases/waiter.js'
 import { DONE, refused } from '../replies.js'
 import type { State } from '../state.js'
 
-/** The answer's one field is the run's number: a new one for a new nonce. LIMIT_REACHED where too many members ask. */
+/**
+ * Registers a member's incarnation and replies with its number. A repeated nonce gets the same number. Fails with
+ * LIMIT_REACHED if the member is new and the table is full.
+ */
 export function admitRun(state: State, command: AdmitRun): Reply {
   const { members } = state
   const known = members.get(command.member)
   if (known?.nonce === command.nonce) return { code: OK, fields: [known.run] }
-  if (known === undefined && members.full) return refused('LIMIT_REACHED', 'Too many members were admitted.')
+  if (known === undefined && members.full) return refused('LIMIT_REACHED', 'too many members are registered')
   loseAllOf(state, command.member)
   const { run } = members.admit(command)
   raiseFormat(state)
@@ -19,8 +22,8 @@ export function admitRun(state: State, command: AdmitRun): Reply {
 }
 
 /**
- * Members that the new configuration no longer names are forgotten: nothing of theirs is executed any more. One that is not
- * well formed changes nothing (INVALID_ARGUMENT).
+ * Stores a new configuration and removes the members that it omits, so that their batches no longer execute. An invalid
+ * configuration changes nothing and fails with INVALID_ARGUMENT.
  */
 export function configure(state: State, { configuration }: Configure): Reply {
   try {
@@ -40,7 +43,7 @@ export function configure(state: State, { configuration }: Configure): Reply {
   return DONE
 }
 
-/** Of the member whose connection it was: a client that has gone on to another member is not lost with its old connection. */
+/** Ignored unless it comes from the waiter's current member: the client may have reconnected to another one. */
 export function waiterLost(state: State, command: WaiterLost): Reply {
   const waiter = state.waiters.get(command.waiter)
   if (waiter !== undefined && waiter.member === state.member) lose(state, waiter)
@@ -53,7 +56,7 @@ export function trimAudit(state: State, command: TrimAudit): Reply {
   return DONE
 }
 
-/** The newest row always stays. */
+/** Drops the oldest tombstone rows, but never the newest. */
 export function trimEndings({ endings }: State, { keepRows }: TrimEndings): Reply {
   while (endings.table.size > Math.max(keepRows, 1)) endings.sweepOne()
   return DONE
@@ -69,7 +72,7 @@ function loseAllOf(state: State, member: string): void {
   for (const waiter of state.waiters.values()) if (waiter.member === member) lose(state, waiter)
 }
 
-/** Counts from the first loss; a wait that is over already stays over. */
+/** The grace period starts at the first disconnect; a repeated report does not extend it. */
 function lose(state: State, waiter: Waiter): void {
   const { nowMs } = state.time
   if (waiter.lostMs >= 0) return

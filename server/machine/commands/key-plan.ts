@@ -1,8 +1,8 @@
-/** KeyPlanSet: a key gets a plan of its own, or has none any more. */
+/** Handles KeyPlanSet, which sets or clears one key's plan override. */
 import { type KeyPlanSet, OK, OP, planOf, type Reply } from '@leasehold/protocol'
 import { digestOf } from '../idempotency/parameter-digest.js'
 import { OUTCOME, type RequestRecord } from '../idempotency/record.js'
-import { refused } from '../replies.js'
+import { atClusterLimit, refused } from '../replies.js'
 import type { State } from '../state.js'
 import { once } from './once.js'
 import { replay } from './quotas.js'
@@ -17,12 +17,12 @@ function set(state: State, command: KeyPlanSet, record: RequestRecord | null): R
   const { quotas, keyPlans, limits } = state
   const quota = quotas.get(name)
   if (quota === null) return refused('QUOTA_NOT_FOUND', `there is no quota ${name}`)
-  if (!quota.spec.perKey) return refused('QUOTA_CONFLICT', `${name} has no keys`)
+  if (!quota.spec.perKey) return refused('QUOTA_CONFLICT', `${name} is not a per-key quota`)
   if (plan !== null && planOf(quota.spec, plan) === undefined)
     return refused('QUOTA_CONFLICT', `${name} has no plan ${plan}`)
   const before = keyPlans.get(name, key)
   if (before === null && plan !== null && keyPlans.table.size >= limits.keyPlansMax)
-    return refused('LIMIT_REACHED', `${limits.keyPlansMax} keys have plans of their own, and no more may have`)
+    return atClusterLimit('plan override', limits.keyPlansMax)
   if (before !== plan) {
     if (plan === null) keyPlans.remove(name, key)
     else keyPlans.set(name, key, plan)

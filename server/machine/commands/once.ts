@@ -1,22 +1,28 @@
 /**
- * At most once: what a request token does, in its order. First the session's mark is raised; then a record answers;
- * then other parameters are refused, and what is too old, and who has filled his bound; only then is the command
- * executed.
+ * At-most-once execution of commands that carry a request token. In order:
+ *
+ * 1. Advance the session's ack mark.
+ * 2. If a record exists, replay its outcome, or reject the request if its parameters differ.
+ * 3. Otherwise reject the request if it is stale or its principal has too many records.
+ * 4. Execute the command.
  */
 import type { ClientCommand, Reply, RequestToken } from '@leasehold/protocol'
 import { OUTCOME, type RequestRecord, type Scope } from '../idempotency/record.js'
 import { refused } from '../replies.js'
 import type { State } from '../state.js'
 
-/** A command that has a request token. */
+/** A command that can carry a request token. */
 type Once = Extract<ClientCommand, { readonly request: RequestToken | null }>
 type Replay = (state: State, name: string, record: RequestRecord) => Reply | null
 type Execute<C> = (state: State, command: C, record: RequestRecord | null) => Reply
 
 export const STALE_DETAIL =
-  'the request was given up, answered before, or first sent too long ago: it was not executed now'
+  'the request was not executed: it was canceled, already answered, or first sent too long ago'
 
-/** `replay` answers from a record, or returns null where it has no outcome to answer with. `execute` gives it one. */
+/**
+ * Executes the command unless it is a duplicate. `replay` builds the reply from a record, or returns null to execute
+ * the command again. `execute` stores the outcome in the record; if it stores none, the record is dropped.
+ */
 export function once<C extends Once>(
   state: State,
   command: C,
@@ -31,7 +37,7 @@ export function once<C extends Once>(
   let record = scope === null ? null : state.records.find(scope, request.key)
   if (record !== null) {
     if (record.digest !== digest && record.digest !== -1) {
-      return refused('IDEMPOTENCY_MISMATCH', 'this request token was used with other parameters')
+      return refused('IDEMPOTENCY_MISMATCH', 'this request token was already used with different parameters')
     }
     const reply = replay(state, command.name, record)
     if (reply !== null) return reply
@@ -46,16 +52,19 @@ export function once<C extends Once>(
 }
 
 export const full = (principal: string) =>
-  refused('LIMIT_REACHED', `${principal} has as many unfinished or remembered requests as one principal may have`)
+  refused(
+    'LIMIT_REACHED',
+    `${principal} has reached the per-principal limit of pending requests and idempotency records`,
+  )
 
-/** A mark that would be one too many for its principal is not kept; the request itself is judged by it, anyway. */
+/** A new mark is not stored if the principal is at its limit. The request is still checked against its own mark. */
 function raiseMark(state: State, principal: string, request: RequestToken): void {
   const before = state.scopes.find(principal, request.scope)
   const mark = before === null ? 0 : state.scopes.lowestOf(before)
   if (request.lowest <= mark) return
   if ((before === null || before.mark === null) && state.scopes.full(principal)) return
   const scope = before ?? state.scopes.open(principal, request.scope)
-  // nobody listens for the answer of a wait that its own session counts as answered
+  // The session has acknowledged these requests, so it no longer waits for their replies.
   for (const id of state.records.dropBelow(scope, mark, request.lowest)) {
     state.waiters.remove(state.waiters.get(id)!)
     state.settle(id, refused('STALE', STALE_DETAIL))

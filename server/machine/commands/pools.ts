@@ -1,4 +1,4 @@
-/** PoolSet and PoolDelete: a pool is made, changed as a whole, or deleted with all that is in it. */
+/** Handles PoolSet, which creates a pool or replaces its spec, and PoolDelete, which also deletes its contents. */
 import {
   fencingToken,
   type LossReason,
@@ -17,7 +17,7 @@ import { recordShardSize, recordSpares } from '../pools/history.js'
 import { freshPool, type Pool } from '../pools/pool.js'
 import { turn } from '../pools/turn.js'
 import { isEntering, isInMap, isLive, type Worker } from '../pools/worker.js'
-import { refused } from '../replies.js'
+import { atClusterLimit, refused } from '../replies.js'
 import type { State } from '../state.js'
 import { once, STALE_DETAIL } from './once.js'
 
@@ -42,7 +42,10 @@ export function notifyEnded(state: State, worker: Worker, reason: LossReason): v
 function changedMeanwhile(version: number, { name, ifVersion = version }: PoolSet | PoolDelete): Reply | null {
   if (version === ifVersion) return null
   const now = version === 0 ? `there is no pool ${name}` : `${name} has version ${version}`
-  return refused('VERSION_CHANGED', `${now}, and the change was made for ${ifVersion === 0 ? 'none' : ifVersion}`)
+  return refused(
+    'VERSION_CHANGED',
+    `${now}, but the change expected ${ifVersion === 0 ? 'it not to exist' : `version ${ifVersion}`}`,
+  )
 }
 
 function set(state: State, command: PoolSet, record: RequestRecord | null): Reply {
@@ -51,9 +54,7 @@ function set(state: State, command: PoolSet, record: RequestRecord | null): Repl
   const before = pools.get(name)
   const late = changedMeanwhile(before?.version ?? 0, command)
   if (late !== null) return late
-  if (before === null && pools.size >= limits.poolsMax) {
-    return refused('LIMIT_REACHED', `there are ${limits.poolsMax} pools, and no more may be`)
-  }
+  if (before === null && pools.size >= limits.poolsMax) return atClusterLimit('pool', limits.poolsMax)
   const conflict = before === null ? null : conflictOf(state, before, spec)
   if (conflict !== null) return refused('POOL_CONFLICT', conflict)
   const same = before !== null && poolFields(before.spec).join() === poolFields(spec).join()
@@ -73,7 +74,7 @@ function set(state: State, command: PoolSet, record: RequestRecord | null): Repl
   return changed(state, pool.version, record)
 }
 
-/** What the pool has, and the new specification has no room for. */
+/** Explains why the pool's current workers or shards do not fit the new spec, or returns null if they do. */
 function conflictOf(state: State, { name, spec: was, workers }: Pool, spec: PoolSpec): string | null {
   // Vacant places are published too, and cannot be dropped while shards name them.
   const withVacant = state.pools.tracksReplacement && was.class === 'isolated'
@@ -83,7 +84,7 @@ function conflictOf(state: State, { name, spec: was, workers }: Pool, spec: Pool
     return `${name} has ${there.length} workers, and workersMax is ${spec.workersMax}`
   const long = there.find(({ id }) => id.length > spec.workerBytesMax)
   if (long !== undefined) return `the id ${long.id} is longer than workerBytesMax, ${spec.workerBytesMax}`
-  if (was.class !== spec.class && workers.length > 0) return `${name} has workers: its class cannot change any more`
+  if (was.class !== spec.class && workers.length > 0) return `${name} has workers, so its class cannot change`
   const tenants = state.pools.shards.countOf(name)
   const kept = was.shardSize === spec.shardSize && was.overlapMax === spec.overlapMax
   return tenants === 0 || kept ? null : `${tenants} tenants have shards of ${was.shardSize}: free them first`

@@ -1,4 +1,4 @@
-/** QuotaSet and QuotaDelete: a specification is made, changed as a whole, or deleted. None of these ever adds a token. */
+/** Handles QuotaSet, which creates a quota or replaces its spec, and QuotaDelete. No change ever adds tokens. */
 import {
   missingQuotaRight,
   OK,
@@ -16,7 +16,7 @@ import { OUTCOME, type RequestRecord } from '../idempotency/record.js'
 import { blankQuota } from '../quotas/quota.js'
 import { conflictOf, useOf } from '../quotas/quota-tree.js'
 import { rebucket } from '../quotas/rebucket.js'
-import { refused } from '../replies.js'
+import { atClusterLimit, refused } from '../replies.js'
 import type { State } from '../state.js'
 import { once, STALE_DETAIL } from './once.js'
 
@@ -32,11 +32,14 @@ export function quotaDelete(state: State, command: QuotaDelete): Reply {
 const conditionOf = ({ ifVersion }: QuotaSet | QuotaDelete): readonly number[] =>
   ifVersion === undefined ? [] : [ifVersion]
 
-/** Decided here, where all changes are in one order: two that were made for the same version, at whatever members, cannot both be executed. */
+/** Checked in log order, so that at most one of two changes that expect the same version succeeds. */
 function changedMeanwhile(version: number, { name, ifVersion = version }: QuotaSet | QuotaDelete): Reply | null {
   if (version === ifVersion) return null
   const now = version === 0 ? `there is no quota ${name}` : `${name} has version ${version}`
-  return refused('VERSION_CHANGED', `${now}, and the change was made for ${ifVersion === 0 ? 'none' : ifVersion}`)
+  return refused(
+    'VERSION_CHANGED',
+    `${now}, but the change expected ${ifVersion === 0 ? 'it not to exist' : `version ${ifVersion}`}`,
+  )
 }
 
 /** Checked here because a member's own copy of the quota tree may be stale, and two changes may race. */
@@ -53,14 +56,12 @@ function set(state: State, command: QuotaSet, record: RequestRecord | null): Rep
   const before = quotas.get(name)
   const refusal = forbidden(state, command, spec) ?? changedMeanwhile(before?.version ?? 0, command)
   if (refusal !== null) return refusal
-  // What was set before every member knew of the written rate goes on as it was, until it is set again.
+  // A quota that was set before RATE_FORMAT keeps its old refill rate until it is set again.
   const exact = state.meta.row.format >= RATE_FORMAT
   if (before !== null && before.exact === exact && same(before.spec, spec))
     return changed(state, before.version, record)
   const row = quotas.table.get(name)
-  if (row === undefined && quotas.table.size >= limits.quotasMax) {
-    return refused('LIMIT_REACHED', `there are ${limits.quotasMax} quotas, and no more may be`)
-  }
+  if (row === undefined && quotas.table.size >= limits.quotasMax) return atClusterLimit('quota', limits.quotasMax)
   const conflict = conflictOf(state, name, spec, command.principal)
   if (conflict !== null) return refused('QUOTA_CONFLICT', conflict)
   const quota = row ?? blankQuota(name, spec, exact, state.time.nowMs)
@@ -70,7 +71,7 @@ function set(state: State, command: QuotaSet, record: RequestRecord | null): Rep
     if (buckets.retired.length > limits.quotaRetiredMax) {
       return refused(
         'QUOTA_CONFLICT',
-        `${name} had too many other bandwidths lately: come back when their buckets would be full`,
+        `${name} changed its bandwidths too often: retry when the removed buckets would have refilled`,
       )
     }
     quota.buckets = buckets.live
@@ -81,7 +82,7 @@ function set(state: State, command: QuotaSet, record: RequestRecord | null): Rep
   quota.spec = spec
   quotas.table.resized(quota, bytesBefore)
   quota.exact = exact
-  // A deleted one stands under its old version until it is taken out.
+  // A deleted quota's timer is ordered by its old version, so `add` must remove the timer before the version changes.
   if (before === null) quotas.add(quota)
   quota.version = state.nextToken()
   if (before === null && exact) quota.made = quota.version

@@ -1,4 +1,4 @@
-/** Revoke: an operator ends whatever grant or offer a name has. */
+/** Handles Revoke, with which an operator ends a lease's current grant or offer. */
 import { fencingToken, OP, type Reply, type Revoke } from '@leasehold/protocol'
 import { digestOf } from '../idempotency/parameter-digest.js'
 import { OUTCOME, type RequestRecord } from '../idempotency/record.js'

@@ -1,4 +1,4 @@
-/** ShardAssign and ShardFree: the isolated class, whose shards the cluster keeps. Check and save are one command. */
+/** Handles ShardAssign and ShardFree for isolated pools. Finding a shard and storing it is one atomic command. */
 import { OK, OP, type Reply, type ShardAssign, type ShardFields, type ShardFree, WORKER } from '@leasehold/protocol'
 import { digestOf } from '../idempotency/parameter-digest.js'
 import { OUTCOME, type RequestRecord } from '../idempotency/record.js'
@@ -6,7 +6,7 @@ import type { Pool } from '../pools/pool.js'
 import type { Assignment } from '../pools/shards.js'
 import { turn } from '../pools/turn.js'
 import { isInMap } from '../pools/worker.js'
-import { refused } from '../replies.js'
+import { atClusterLimit, refused } from '../replies.js'
 import type { State } from '../state.js'
 import { once, STALE_DETAIL } from './once.js'
 import { noPool } from './pools.js'
@@ -25,7 +25,7 @@ export function shardFree(state: State, command: ShardFree): Reply {
   return once(state, command, digestOf([OP.shardFree, command.name, command.tenant]), replayed(command.tenant), free)
 }
 
-/** A tenant that has a shard is answered with it, whoever gave it: so only what was freed needs the record. */
+/** A retried assign returns the tenant's current shard, so only the record of a free needs to store a result. */
 const replayed = (tenant: string) => (state: State, name: string, record: RequestRecord) => {
   if (record.outcome === OUTCOME.freed) return { code: OK, fields: [record.ref === 1] }
   const pool = state.pools.get(name)
@@ -41,13 +41,12 @@ function assign(state: State, { name, tenant, principal }: ShardAssign, record: 
   if (pool.spec.class !== 'isolated') {
     return refused(
       'POOL_CONFLICT',
-      `${name} is of the stateless class: its shards are computed from the map, for every tenant`,
+      `${name} is of the stateless class: shards are computed from the map and cannot be assigned`,
     )
   }
   const before = pools.shards.get(name, tenant)
-  if (before === null && pools.shards.table.size >= limits.assignmentsMax) {
-    return refused('LIMIT_REACHED', `${limits.assignmentsMax} tenants have shards, and no more may have`)
-  }
+  if (before === null && pools.shards.table.size >= limits.assignmentsMax)
+    return atClusterLimit('shard', limits.assignmentsMax)
   const places = pool.workers.filter(isInMap).map(({ place }) => place)
   const assignment = before ?? pools.shards.assign(name, pool.spec, tenant, places)
   if (assignment === null) {

@@ -1,6 +1,6 @@
 /**
- * The commands that name their grant by its token: renew (the claim of an offer, too), release and transfer. They need
- * no record.
+ * Handles Renew (which also claims an offer), Release and Transfer. They identify their grant by its fencing token, so
+ * they need no idempotency record.
  */
 import type { LossReason, Release, Renew, Reply, Transfer } from '@leasehold/protocol'
 import { LEASE_STATE, type Lease } from '../leases/lease.js'
@@ -39,30 +39,30 @@ export function transfer(state: State, command: Transfer): Reply {
     return sameTo ? passedOn(true) : lost(token, reason)
   }
   const waiter = present(state, name, to) ?? state.waiters.firstUnder(name, to, state.time.nowMs)
-  if (waiter === null) return refused('NO_SUCH_WAITER', `nobody waits for ${name} under the holder name ${to}`)
+  if (waiter === null) return refused('NO_SUCH_WAITER', `no waiter for ${name} has the holder name ${to}`)
   endFor(state, lease, waiter, principal)
   return passedOn(false)
 }
 
 /**
- * The row of this name, touched. Where it stands under this token it is found by that, which spares a look at the names:
- * with a million of them, the most expensive part of a renewal.
+ * Like `currentLease`, but tries the fencing token first. With a million leases, the lookup by name would be the most
+ * expensive part of a renewal.
  */
 function touchUnder(state: State, name: string, token: number): Lease | undefined {
   const lease = state.leases.byToken(token)
   return lease?.name === name && !state.time.ended(lease.endMs) ? lease : touch(state, name)
 }
 
-/** Whether the row, which was touched, is the live grant or offer of this token. */
+/** Whether the row is the live grant or offer with this fencing token. Expiry must already have been processed. */
 export function isGrant(lease: Lease | undefined, token: number): lease is Lease {
   return lease !== undefined && lease.token === token && lease.state !== LEASE_STATE.delayed
 }
 
-/** Why `token` is not the live grant of `name`, whose row is `lease`. */
+/** Explains why `token` is not the live grant of `name`. `lease` is the current row of that name. */
 export function whyLost(state: State, lease: Lease | undefined, name: string, token: number): LossReason {
   const ending = state.endings.find(token, state.time.nowMs)
   if (ending !== null) return ending.name === name ? ending.reason : 'unknown'
   if (lease === undefined || lease.token <= token) return 'unknown'
-  // an older token than the name's: it was this name's, unless it is another name's to this day
+  // The token is older than the current grant. Assume it belonged to this name, unless another name still uses it.
   return state.leases.byToken(token) === undefined ? 'superseded' : 'unknown'
 }

@@ -1,4 +1,4 @@
-/** WorkerJoin, WorkerCheckIn and WorkerLeave: a worker is a lease on its id, and who holds it is in the map. */
+/** Handles WorkerJoin, WorkerCheckIn and WorkerLeave. Pool membership works like a lease on the worker's id. */
 import {
   clusterMs,
   fencingToken,
@@ -51,7 +51,7 @@ function join(state: State, command: WorkerJoin, record: RequestRecord | null): 
   const { pools, time } = state
   const pool = pools.get(name)
   if (pool === null) return noPool(name)
-  // Whose time is over makes way first.
+  // Expire overdue workers first, which may free the id or a slot.
   turn(state, pool)
   const there = pools.worker(name, id)
   const held = there !== null && isLive(there)
@@ -105,7 +105,7 @@ function newcomer(pool: string, id: string, sinceMs: number): Worker {
   }
 }
 
-/** A map has its size: what would not fit is refused here, and never cut off there. */
+/** Rejects a worker that would not fit. The published map has a fixed size and is never truncated. */
 function noRoom(
   state: State,
   { name, spec, workers }: Pool,
@@ -118,7 +118,8 @@ function noRoom(
       `worker must be at most ${spec.workerBytesMax} bytes in ${name}, not ${id.length}`,
     )
   }
-  // A replacement for a worker that is down may join a full pool, and waits for its slot. Format 3 refused it, so the pool stayed frozen.
+  // A replacement for a worker that is down may join a full pool and wait for a slot. Format 3 rejected it, which left
+  // the pool frozen.
   const counts = (one: Worker): boolean => isLive(one) || (isInMap(one) && !state.pools.tracksReplacement)
   const others = workers.filter((one) => one !== there && counts(one))
   const hasSlot = there !== null && (isInMap(there) || isLive(there))
@@ -128,7 +129,7 @@ function noRoom(
   const zones = new Set([zone, ...workers.flatMap((one) => [one.zone, one.nextZone])])
   zones.delete('')
   if (zones.size <= LIMITS.zonesPerPoolMax) return null
-  return refused('LIMIT_REACHED', `${name} has workers in ${LIMITS.zonesPerPoolMax} zones, and no more may be`)
+  return refused('LIMIT_REACHED', `${name} already has workers in the maximum of ${LIMITS.zonesPerPoolMax} zones`)
 }
 
 export function workerCheckIn(state: State, { name, worker: id, token, probe }: WorkerCheckIn): Reply {
@@ -146,7 +147,7 @@ export function workerLeave(state: State, { name, worker: id, token, principal, 
   if (pool === null) return noPool(name)
   turn(state, pool)
   const worker = state.pools.worker(name, id)
-  // It has left already, and this is the same request again.
+  // The worker has already left; this is a retry.
   if (worker === null) return DONE
   if (token !== 0 && worker.token !== token) return lost(token, whyLost(pool, worker, token))
   const byOperator = token === 0
@@ -169,7 +170,7 @@ export function workerLeave(state: State, { name, worker: id, token, principal, 
 const ended = (state: State, worker: Worker): boolean => !isLive(worker) || state.time.ended(worker.endMs)
 
 function whyLost(pool: Pool | null, worker: Worker | null, token: number) {
-  // One that was made anew knows nobody of the one before.
+  // A token older than the pool's epoch belongs to a deleted pool of the same name.
   if (pool === null || token < pool.epoch) return 'deleted'
   if (worker === null) return 'unknown'
   if (worker.token !== token) return worker.token > token ? 'superseded' : 'unknown'

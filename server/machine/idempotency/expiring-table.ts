@@ -1,4 +1,4 @@
-/** What tables have in common whose rows go once they are past the retention: the row whose time comes first stands first in line. */
+/** Base class for tables whose rows expire after the retention period. Rows are queued in order of expiry. */
 
 import type { MetaTable } from '../cluster/meta.js'
 import { Fifo, type Linked } from '../collections/fifo.js'
@@ -20,14 +20,13 @@ export abstract class ExpiringTable<R extends Row & Linked<R>> {
     this.changes = new Changes<R>(keyOf)
   }
 
-  /** Whether a row is past its retention. */
   protected abstract stale(row: R): boolean
 
   protected past(sinceMs: number): boolean {
     return this.meta.row.timeMs - sinceMs > this.limits.retentionMs
   }
 
-  /** Whether the first in line is past its retention. */
+  /** Whether the oldest row has expired. */
   get due(): boolean {
     const { first } = this.line
     return first !== null && this.stale(first)

@@ -1,14 +1,16 @@
 /**
- * A digest of a request's parameters, to tell a retry from another request under the same token. It guards against
- * mistakes, not against malice: whoever owns the token may as well send another request under another token. Two
- * 32-bit lanes, each a multiply-xor walk over the UTF-16 units with its own odd multiplier (after FNV-1a), mixed at
- * the end so that every bit counts; 53 bits of them are kept, so that the digest is a whole number.
+ * Hashes a request's parameters, to distinguish a retry from a different request with the same request token. Digests
+ * are stored, so the algorithm must not change. It detects mistakes and is not cryptographic: the owner of a request
+ * token could just as well use another one.
+ *
+ * Two 32-bit lanes run an FNV-1a-style multiply-xor over the UTF-16 code units, each with its own odd multiplier. After
+ * a final mix, 53 bits are kept so that the digest is a safe integer.
  */
 
 const LANE_A = 0x01000193
 const LANE_B = 0x5bd1e995
 
-/** Final mix of one lane (the avalanche step of Appleby's MurmurHash3). */
+/** The avalanche step of Appleby's MurmurHash3. */
 function mixed(lane: number): number {
   let h = lane ^ (lane >>> 16)
   h = Math.imul(h, 0x85ebca6b)
@@ -17,7 +19,7 @@ function mixed(lane: number): number {
   return (h ^ (h >>> 16)) >>> 0
 }
 
-/** Of an ordered list of fields; null, '' and 0 differ, and so do neighbours that share their text differently. */
+/** Hashes each field's type and length too, so null, '' and 0 differ, as do ['ab', 'c'] and ['a', 'bc']. */
 export function digestOf(fields: readonly (string | number | null)[]): number {
   let a = 0x811c9dc5 | 0
   let b = 0x2545f491 | 0

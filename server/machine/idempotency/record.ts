@@ -1,56 +1,52 @@
-/**
- * The memory of one request: which it was, and what came of it; and of one scope: which of its requests are history.
- */
+/** Row types for idempotency: the record of a request's outcome, and the scopes and ack marks that group records. */
 
 import type { ChurnMap } from '../collections/churn-map.js'
 import type { Linked } from '../collections/fifo.js'
 import type { Row } from '../tables/dirty-rows.js'
 
-/** Numbers are stored; never reuse one. */
+/** These numbers are stored on disk. Never reuse one. */
 export const OUTCOME = {
-  /** Not yet known; never stored. */
+  /** Not known yet. Never stored. */
   none: 0,
-  /** Waits: `ref` is the waiter's id. Has no retention. */
+  /** Queued; `ref` is the waiter's id. The record does not expire in this state. */
   queued: 1,
-  /** Granted or offered: `ref` is the token. */
+  /** Granted or offered; `ref` is the fencing token. */
   granted: 2,
-  /** LEASE_HELD: by `holder` with `meta` until `ref`. */
+  /** LEASE_HELD; `holder` and `meta` describe the holder, and `ref` is the lease's expiry time. */
   held: 3,
-  /** A revoke that ended the grant with the token `ref`. */
+  /** A successful revoke; `ref` is the revoked fencing token. */
   revoked: 4,
-  /** A revoke of a free name. */
+  /** The lease, quota or pool did not exist. */
   notFound: 5,
-  /** Cancelled before it had an outcome: never to be executed. */
+  /** Canceled before it had an outcome. The request must never execute. */
   gaveUp: 6,
-  /**
-   * A wait whose connection stayed away for too long: a retry waits anew, until `ref`, the first attempt's deadline.
-   */
+  /** Evicted from the queue. A retry queues again until `ref`, the first attempt's deadline. */
   lostPlace: 7,
-  /** A quota that was set or deleted: `ref` is the version. */
+  /** A quota was set or deleted; `ref` is its version. */
   quota: 8,
-  /** A pool that was set or deleted: `ref` is the version. */
+  /** A pool was set or deleted; `ref` is its version. */
   pool: 9,
-  /** A tenant got a shard, or had one. */
+  /** A tenant was assigned a shard, or already had one. */
   assigned: 10,
-  /** A tenant's shard was freed: `ref` is 0 where it had none. */
+  /** A tenant's shard was freed; `ref` is 1, or 0 if it had none. */
   freed: 11,
 } as const
 
 export interface RequestRecord extends Row, Linked<RequestRecord> {
   readonly scope: Scope
   readonly key: number | string
-  /** Of the parameters; -1: the request was given up before it arrived. */
+  /** The digest of the parameters, or -1 if the request was canceled before it arrived. */
   readonly digest: number
   outcome: number
   ref: number
   holder: string | null
   meta: string | null
-  /** Place in the order of outcomes, and when that was. 0 without an outcome. */
+  /** The outcome's sequence number, or 0 while there is no outcome. `atMs` is the outcome's time. */
   order: number
   atMs: number
 }
 
-/** One session's, or one HTTP principal's, requests. */
+/** A namespace of request tokens: one session, or one HTTP principal. */
 export interface Scope {
   readonly principal: Principal
   readonly name: string
@@ -58,23 +54,23 @@ export interface Scope {
   mark: Mark | null
 }
 
-/** Says that every request of its scope below `lowest` is answered. */
+/** Records that the client has received a reply to every request of the scope below `lowest`. */
 export interface Mark extends Row, Linked<Mark> {
   readonly scope: Scope
   lowest: number
   raisedMs: number
-  /** Place in the order of raises. */
+  /** The sequence number of the last raise. */
   order: number
 }
 
-/** Whoever requests are made for. Records and marks count against his bound. */
+/** The owner of scopes. `count` is the number of its records and marks, which is limited. */
 export interface Principal {
   readonly name: string
   readonly scopes: Map<string, Scope>
   count: number
 }
 
-/** Keys of requests are texts or numbers, and 7 is not '7'. Principals, scopes and keys have no spaces. */
+/** The prefix keeps the number 7 and the string '7' apart. Principals, scopes and keys contain no spaces. */
 export const recordKey = (record: RequestRecord) =>
   `${scopeKey(record.scope)} ${typeof record.key === 'number' ? '#' : '='}${record.key}`
 export const markKey = (mark: Mark) => scopeKey(mark.scope)

@@ -1,7 +1,7 @@
 /**
- * Idempotency: what came of each request, for as long as its client may ask again. Records go when their session's mark
- * passes them, or after the retention, counted from their outcome. No live record makes room for another: who fills his
- * bound is refused.
+ * The table of idempotency records, which keep each request's outcome for as long as its client may retry. A record is
+ * dropped when the session's ack mark passes it, or one retention period after its outcome. Live records are never
+ * evicted; a principal at its limit is rejected instead.
  */
 
 import type { MetaTable } from '../cluster/meta.js'
@@ -13,7 +13,7 @@ import { ExpiringTable } from './expiring-table.js'
 import { OUTCOME, type RequestRecord, recordKey, type Scope } from './record.js'
 import type { Scopes } from './scopes.js'
 
-/** In line are those with an outcome, in its order. */
+/** The expiry queue holds only records that have an outcome, oldest first. */
 export class RequestRecords extends ExpiringTable<RequestRecord> implements StoredTable<RequestRecord> {
   readonly name = 'records'
   readonly #scopes: Scopes
@@ -23,13 +23,13 @@ export class RequestRecords extends ExpiringTable<RequestRecord> implements Stor
     this.#scopes = scopes
   }
 
-  /** What is remembered of a request; past its retention it is nothing. */
+  /** An expired record counts as missing, even before it is swept. */
   find(scope: Scope, key: number | string): RequestRecord | null {
     const record = scope.records.now.get(key)
     return record === undefined || this.stale(record) ? null : record
   }
 
-  /** A record without an outcome. The principal's bound was checked. */
+  /** Creates a record without an outcome. The caller must have checked the principal's limit. */
   create(scope: Scope, key: number | string, digest: number): RequestRecord {
     const before = scope.records.now.get(key)
     if (before !== undefined) this.#remove(before)
@@ -42,9 +42,9 @@ export class RequestRecords extends ExpiringTable<RequestRecord> implements Stor
     return record
   }
 
-  /** The request waits: it has no outcome yet. */
+  /** Marks the request as queued, which stops the record from expiring. */
   queue(record: RequestRecord, waiterId: number): void {
-    this.#unsettle(record)
+    this.#cancelExpiry(record)
     record.outcome = OUTCOME.queued
     record.ref = waiterId
     this.changes.touch(record)
@@ -57,7 +57,7 @@ export class RequestRecords extends ExpiringTable<RequestRecord> implements Stor
     holder: string | null = null,
     meta: string | null = null,
   ): void {
-    this.#unsettle(record)
+    this.#cancelExpiry(record)
     record.outcome = outcome
     record.ref = ref
     this.bytes -= outcomeBytes(record)
@@ -75,7 +75,7 @@ export class RequestRecords extends ExpiringTable<RequestRecord> implements Stor
     this.#scopes.close(record.scope)
   }
 
-  /** Drops what is below the mark. Returns the waiters whose requests were among it, in the order of their keys. */
+  /** Drops the records with keys in [from, mark). Returns the waiter ids of the queued ones, in key order. */
   dropBelow(scope: Scope, from: number, mark: number): number[] {
     const waiters: number[] = []
     const records = scope.records
@@ -89,7 +89,7 @@ export class RequestRecords extends ExpiringTable<RequestRecord> implements Stor
     return waiters
   }
 
-  /** Drops the oldest outcome, which is due. */
+  /** Drops the oldest record, which must have expired. */
   sweepOne(): void {
     this.drop(this.line.first!)
   }
@@ -121,7 +121,7 @@ export class RequestRecords extends ExpiringTable<RequestRecord> implements Stor
     }
   }
 
-  /** Builds what is derived, once, after all rows are loaded. Returns the records of requests that wait. */
+  /** Rebuilds the expiry queue after all rows are loaded. Returns the records of queued requests. */
   loaded(): RequestRecord[] {
     const all: RequestRecord[] = []
     for (const scope of this.#scopes.all()) all.push(...scope.records.now.values())
@@ -137,7 +137,7 @@ export class RequestRecords extends ExpiringTable<RequestRecord> implements Stor
   }
 
   #remove(record: RequestRecord): void {
-    this.#unsettle(record)
+    this.#cancelExpiry(record)
     record.scope.records.delete(record.key)
     record.scope.principal.count--
     this.count--
@@ -145,7 +145,7 @@ export class RequestRecords extends ExpiringTable<RequestRecord> implements Stor
     this.changes.remove(record)
   }
 
-  #unsettle(record: RequestRecord): void {
+  #cancelExpiry(record: RequestRecord): void {
     if (record.order === 0) return
     this.line.remove(record)
     record.order = 0

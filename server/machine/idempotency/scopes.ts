@@ -1,8 +1,9 @@
 /**
- * The scopes of request tokens, by principal, and their marks. A mark says which of a session's requests are history;
- * it outlives its last raise by the retention: by then whatever is below it is too old to be executed, anyway (dropped
- * with its last record it would let a late duplicate through). Only scopes with a mark are stored; those without have
- * records.
+ * Request-token scopes by principal, and the table of their ack marks. Only marks are stored; a scope without one is
+ * recreated from its records.
+ *
+ * A mark is kept for one retention period after its last raise. By then every request below it is rejected as too old
+ * anyway. Dropping the mark with the scope's last record would let a late duplicate execute.
  */
 
 import type { MetaTable } from '../cluster/meta.js'
@@ -14,10 +15,10 @@ import { FieldReader } from '../tables/field-reader.js'
 import { ExpiringTable } from './expiring-table.js'
 import { type Mark, markKey, type Principal, type Scope } from './record.js'
 
-/** Includes its mark. */
+/** Includes the scope's mark. */
 const bytesOf = ({ principal, name }: Scope): number => ROW_BYTES.scope + nameBytes(principal.name) + nameBytes(name)
 
-/** In line are the marks, in the order of raises. */
+/** The expiry queue holds the marks, least recently raised first. */
 export class Scopes extends ExpiringTable<Mark> implements StoredTable<Mark> {
   readonly name = 'marks'
   readonly #principals = new Map<string, Principal>()
@@ -45,17 +46,17 @@ export class Scopes extends ExpiringTable<Mark> implements StoredTable<Mark> {
     return scope
   }
 
-  /** Whether this principal's records and marks fill his bound. */
+  /** Whether the principal has reached its limit of records and marks. */
   full(principal: string): boolean {
     return (this.#principals.get(principal)?.count ?? 0) >= this.limits.recordsPerPrincipalMax
   }
 
-  /** The lowest request that is not yet history; 0 without a mark, and where it is past its retention. */
+  /** The lowest unacknowledged sequence number, or 0 if the scope has no mark or it has expired. */
   lowestOf(scope: Scope): number {
     return scope.mark === null || this.stale(scope.mark) ? 0 : scope.mark.lowest
   }
 
-  /** A mark only grows while it is kept. */
+  /** `lowest` must be above `lowestOf(scope)`. */
   raise(scope: Scope, lowest: number): void {
     let { mark } = scope
     if (mark === null) {
@@ -71,7 +72,7 @@ export class Scopes extends ExpiringTable<Mark> implements StoredTable<Mark> {
     this.line.append(mark)
   }
 
-  /** Drops the oldest mark, which is due. */
+  /** Drops the oldest mark, which must have expired. */
   sweepOne(): void {
     const mark = this.line.first!
     const { scope } = mark
@@ -83,7 +84,7 @@ export class Scopes extends ExpiringTable<Mark> implements StoredTable<Mark> {
     this.close(scope)
   }
 
-  /** Forgets the scope if nothing needs it any more. */
+  /** Removes the scope if it has neither a mark nor records. */
   close(scope: Scope): void {
     if (scope.mark !== null || scope.records.now.size > 0) return
     scope.principal.scopes.delete(scope.name)
@@ -112,7 +113,7 @@ export class Scopes extends ExpiringTable<Mark> implements StoredTable<Mark> {
     for (const { mark } of this.all()) if (mark !== null) yield [markKey(mark), mark]
   }
 
-  /** Builds what is derived, once, after all rows are loaded. */
+  /** Rebuilds the expiry queue after all rows are loaded. */
   loaded(): void {
     const marks: Mark[] = []
     for (const { mark } of this.all()) if (mark !== null) marks.push(mark)

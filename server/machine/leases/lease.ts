@@ -1,38 +1,38 @@
-/** One name's row: a grant, an offer of one, or the delay after an unclean end. A name without a row is free. */
+/** The row of one lease name: a grant, an offer, or a lock-delay. A name without a row is free. */
 
 import type { Due } from '../collections/timer-wheel.js'
 import { nameBytes, ROW_BYTES, textBytes } from '../heap-bytes.js'
 import type { Row } from '../tables/dirty-rows.js'
 import type { Codec } from '../tables/table.js'
 
-/** Numbers are stored; never reuse one. */
+/** These numbers are stored on disk. Never reuse one. */
 export const LEASE_STATE = {
-  /** Not in the table any more. */
+  /** No longer in the table. */
   gone: 0,
   held: 1,
-  /** Waits to be claimed; nobody has the lease. */
+  /** Reserved for a waiter that has not claimed it yet. */
   offered: 2,
-  /** The last grant ended uncleanly; nobody may have the lease until the delay is over. */
+  /** The last grant expired or was revoked, and the lease cannot be granted until its lock-delay ends. */
   delayed: 3,
 } as const
 
-/** Rows of renewals are numbered from 0. */
+/** Not a valid row number, because renewal rows are numbered from 0. */
 export const NOT_RENEWED = -1
 
+/** During a lock-delay, `endMs` is the end of the delay and the other fields still describe the previous grant. */
 export interface Lease extends Row, Due {
   readonly name: string
   state: number
-  /** Of the grant, the offer, or the last grant before the delay. So are all fields but endMs. */
   token: number
   holder: string
-  /** On whose behalf it was asked for. */
+  /** The principal that requested the lease. */
   principal: string
   meta: string | null
   ttlMs: number
   lockDelayMs: number
-  /** Renewals of this grant so far; the claim of an offer is none. */
+  /** How often this grant has been renewed. Claiming an offer does not count. */
   renewals: number
-  /** The number of the row of renewals in which its end and renewals are stored; NOT_RENEWED while its own row has them. */
+  /** The number of the renewal row that stores `endMs` and `renewals`, or NOT_RENEWED if this row does. */
   renewed: number
 }
 
@@ -71,7 +71,7 @@ export const leaseCodec: Codec<Lease> = {
   },
 }
 
-/** A row to be filled. What a renewal reads and writes stands first, and so in one or two lines of the processor's cache. */
+/** The fields that a renewal uses come first, so that they share one or two CPU cache lines. */
 export function blankLease(name: string): Lease {
   return {
     state: LEASE_STATE.gone,

@@ -1,6 +1,6 @@
 /**
- * All leases by name, with what is derived from their rows: what is due next, the order of names, the live tokens.
- * It keeps these in step; what a change means is decided elsewhere.
+ * The lease table and its indexes: expiry timers, sorted names and live fencing tokens. This class only keeps them
+ * consistent; the rules for granting and ending leases are in succession.ts and the command handlers.
  */
 
 import { Interner } from '../collections/intern.js'
@@ -12,7 +12,7 @@ import { LiveTokens } from './live-tokens.js'
 import { OrderedNames } from './ordered-names.js'
 import { Renewals } from './renewals.js'
 
-/** What a new grant or offer puts into a row. */
+/** The requested properties of a new grant or offer. */
 export interface Grant {
   readonly holder: string
   readonly principal: string
@@ -24,23 +24,23 @@ export interface Grant {
 export class Leases {
   readonly table = new Table(leaseCodec)
   readonly renewals: Renewals
-  readonly #due = new TimerWheel<Lease>((lease) => lease.token)
+  readonly #timers = new TimerWheel<Lease>((lease) => lease.token)
   readonly #names = new OrderedNames()
   readonly #tokens = new LiveTokens()
   readonly #principals = new Interner()
   readonly #holders = new Interner()
   readonly #metas = new Interner()
-  #delayed = 0
+  #delayedCount = 0
 
   constructor(limits: MachineLimits) {
     this.renewals = new Renewals(limits)
   }
 
-  /** Held and offered ones. */
+  /** The number of held and offered leases. */
   get liveCount(): number {
-    return this.table.size - this.#delayed
+    return this.table.size - this.#delayedCount
   }
-  /** Rows of any kind. */
+  /** The number of rows, including lock-delays. */
   get size(): number {
     return this.table.size
   }
@@ -49,12 +49,12 @@ export class Leases {
     return this.table.get(name)
   }
 
-  /** The row under this token, whatever its name: a grant, an offer, or the delay after it. */
+  /** Finds the grant, offer or lock-delay with this fencing token. */
   byToken(token: number): Lease | undefined {
     return this.#tokens.find(token)
   }
 
-  /** A row for a free name. */
+  /** The name must be free. */
   add(name: string, state: number, token: number, endMs: number, grant: Grant): Lease {
     const lease = blankLease(name)
     lease.state = state
@@ -64,13 +64,13 @@ export class Leases {
     this.table.insert(name, lease)
     this.#names.add(name)
     this.#tokens.add(lease)
-    this.#due.add(lease)
+    this.#timers.add(lease)
     return lease
   }
 
-  /** The row's grant has ended, and its name goes to somebody else at once. */
+  /** Reuses the row of an ended grant or lock-delay for its successor. */
   replace(lease: Lease, state: number, token: number, endMs: number, grant: Grant): void {
-    if (lease.state === LEASE_STATE.delayed) this.#delayed--
+    if (lease.state === LEASE_STATE.delayed) this.#delayedCount--
     lease.state = state
     lease.token = token
     lease.renewals = 0
@@ -80,61 +80,61 @@ export class Leases {
     this.table.resized(lease, bytesBefore)
     this.#tokens.ended()
     this.#tokens.add(lease)
-    this.#moveEnd(lease, endMs)
+    this.#reschedule(lease, endMs)
   }
 
-  /** The offer is a grant from now on. The end only grows here. */
+  /** Turns an offer into a grant. `endMs` must not be earlier than the current expiry. */
   claim(lease: Lease, endMs: number): void {
     lease.state = LEASE_STATE.held
     lease.endMs = endMs
     this.table.touch(lease)
   }
 
-  /** The grant goes on. The end only grows here. */
+  /** Extends a grant. `endMs` must not be earlier than the current expiry. */
   renew(lease: Lease, endMs: number): void {
     lease.endMs = endMs
     lease.renewals++
     this.renewals.note(lease)
   }
 
-  /** The row's grant has ended uncleanly. */
+  /** Turns an ended grant into a lock-delay that lasts until `endMs`. */
   delay(lease: Lease, endMs: number): void {
     lease.state = LEASE_STATE.delayed
-    this.#delayed++
+    this.#delayedCount++
     this.renewals.forget(lease)
-    this.#moveEnd(lease, endMs)
+    this.#reschedule(lease, endMs)
   }
 
-  /** The name is free. */
+  /** Frees the name. */
   remove(lease: Lease): void {
-    if (lease.state === LEASE_STATE.delayed) this.#delayed--
+    if (lease.state === LEASE_STATE.delayed) this.#delayedCount--
     lease.state = LEASE_STATE.gone
     this.renewals.forget(lease)
     this.table.remove(lease.name, lease)
     this.#names.delete(lease.name)
-    this.#due.remove(lease)
+    this.#timers.remove(lease)
     this.#tokens.ended()
   }
 
-  /** The first row in the order of (end, token) that has ended at `horizonMs`; it stays until it is changed. */
+  /** Returns the first expired row in (end, token) order, without removing it. */
   due(horizonMs: number): Lease | null {
-    return this.#due.peek(horizonMs)
+    return this.#timers.peek(horizonMs)
   }
 
-  /** Rows in the order of their names, from `start` on. Must not be changed meanwhile. */
+  /** Yields rows in name order, beginning at `start`. The table must not change during iteration. */
   *from(start: string): Generator<Lease, void> {
     for (const name of this.#names.from(start)) yield this.table.get(name)!
   }
 
-  /** Builds what is derived, once, after all rows are loaded. */
+  /** Call once, after all rows are loaded. */
   loaded(horizonMs: number): void {
-    this.#due.peek(horizonMs) // so that each row is placed once, where it belongs
+    this.#timers.peek(horizonMs) // Advance the wheel first, so that each row is scheduled only once.
     this.#tokens.loaded([...this.table.values()].sort((a, b) => a.token - b.token))
     this.renewals.loaded((token) => this.#tokens.find(token))
     for (const lease of this.table.values()) {
       this.#fill(lease, lease)
-      if (lease.state === LEASE_STATE.delayed) this.#delayed++
-      this.#due.add(lease)
+      if (lease.state === LEASE_STATE.delayed) this.#delayedCount++
+      this.#timers.add(lease)
       this.#names.add(lease.name)
     }
   }
@@ -147,9 +147,9 @@ export class Leases {
     lease.lockDelayMs = grant.lockDelayMs
   }
 
-  #moveEnd(lease: Lease, endMs: number): void {
+  #reschedule(lease: Lease, endMs: number): void {
     lease.endMs = endMs
-    this.#due.lower(lease)
+    this.#timers.lower(lease)
     this.table.touch(lease)
   }
 }

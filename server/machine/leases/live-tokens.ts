@@ -1,53 +1,54 @@
 /**
- * Finds the live grant of a token. Tokens are handed out in growing order, so a search in an array of them does what a
- * map would, in a third of its memory, and sooner: neighbours were granted one after the other and lie side by side.
- * Entries of ended grants stay until they outnumber the live ones.
+ * An index from fencing token to lease row. Tokens are issued in increasing order, so a sorted array can replace a Map:
+ * it takes a third of the memory and has better locality. Entries of ended grants are compacted away once they
+ * outnumber the live ones.
  */
 import { LEASE_STATE, type Lease } from './lease.js'
 
 const SLACK = 1_024
 
-/** A delayed row keeps the token of a grant that is no more. */
+/** A row in a lock-delay counts as live: it keeps the token of the ended grant. */
 const live = (lease: Lease, token: number) => lease.token === token && lease.state !== LEASE_STATE.gone
 
 export class LiveTokens {
   #tokens: number[] = []
   #leases: Lease[] = []
-  #live = 0
+  #liveCount = 0
 
-  /** All rows that there are, in the order of their tokens: once, in front of all others. The array is kept. */
+  /**
+   * Initializes the index from all rows, sorted by token. Call once, before any `add`. Takes ownership of the array.
+   */
   loaded(leases: Lease[]): void {
     this.#tokens = leases.map((lease) => lease.token)
     this.#leases = leases
-    this.#live = leases.length
+    this.#liveCount = leases.length
   }
 
-  /** The row's token is the newest of all. */
+  /** The row's token must be the highest so far. */
   add(lease: Lease): void {
     this.#tokens.push(lease.token)
     this.#leases.push(lease)
-    this.#live++
+    this.#liveCount++
   }
 
-  /** A row's grant has ended, or it has left the table. Call it after the row was changed. */
+  /** Call after a row has received a new token or left the table. */
   ended(): void {
-    this.#live--
-    if (this.#tokens.length > 2 * this.#live + SLACK) this.#compact()
+    this.#liveCount--
+    if (this.#tokens.length > 2 * this.#liveCount + SLACK) this.#compact()
   }
 
-  /** The row that stands under this token: held, offered or delayed. */
+  /** Returns the held, offered or delayed row with this token. */
   find(token: number): Lease | undefined {
-    const lease = this.#leases[this.#firstFrom(token)]
+    const lease = this.#leases[this.#lowerBound(token)]
     return lease !== undefined && live(lease, token) ? lease : undefined
   }
 
   /**
-   * The position of the first token that is not under this one. Tokens of live grants lie almost evenly, so the search
-   * begins where this one should lie (interpolation search: Perl, Itai and Avni, 1978), looks about from there in steps
-   * that double (Bentley and Yao, 1976), and halves what is left. It touches two or three lines of the cache, where
-   * halving a million tokens from the start touches twenty.
+   * Returns the index of the first token >= `token`. Live tokens are spread almost evenly, so this starts with an
+   * interpolated guess (Perl, Itai and Avni, 1978), gallops from there (Bentley and Yao, 1976), and finishes with a
+   * binary search. It touches two or three cache lines; a plain binary search over a million tokens touches twenty.
    */
-  #firstFrom(token: number): number {
+  #lowerBound(token: number): number {
     const tokens = this.#tokens
     let low = 0
     let high = tokens.length
@@ -55,7 +56,7 @@ export class LiveTokens {
     const first = tokens[0]!
     if (token <= first) return 0
     const guess = Math.floor(((token - first) / (tokens[high - 1]! - first)) * (high - 1))
-    // All below `low` are under the token, none from `high` on is.
+    // Invariant: entries below `low` are < token, and entries from `high` on are >= token.
     if (tokens[guess]! < token) {
       low = guess + 1
       for (let step = 1; low + step < high; step *= 2) {

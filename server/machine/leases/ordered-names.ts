@@ -1,6 +1,6 @@
 /**
- * The names of all leases in order, for listings: a list of blocks of a few hundred names each. An insert costs two
- * binary searches and the shifting of one block, whatever the total.
+ * A sorted set of names for listings, stored as blocks of a few hundred. An insert costs two binary searches and a
+ * shift within one block, regardless of the total size.
  */
 
 const BLOCK_MAX = 512
@@ -19,10 +19,10 @@ function lowerBound(names: readonly string[], name: string): number {
 }
 
 export class OrderedNames {
-  /** Never empty blocks, in order. */
+  /** Sorted, and none is empty. */
   readonly #blocks: string[][] = []
 
-  /** The name must not be there yet. */
+  /** The name must not be in the set. */
   add(name: string): void {
     const last = this.#blocks[this.#blocks.length - 1]
     if (last === undefined || last[last.length - 1]! < name) {
@@ -35,13 +35,13 @@ export class OrderedNames {
     if (block.length > BLOCK_MAX) this.#blocks.splice(at + 1, 0, block.splice(BLOCK_MAX >> 1))
   }
 
-  /** Without a search: names that come in order, as a million do at a start, also fill their blocks, instead of leaving each half empty. */
+  /** Fast path for names that arrive in order, as at startup. It skips the search and fills blocks completely. */
   #append(last: string[] | undefined, name: string): void {
     if (last !== undefined && last.length < BLOCK_MAX) last.push(name)
     else this.#blocks.push([name])
   }
 
-  /** The name must be there. */
+  /** The name must be in the set. */
   delete(name: string): void {
     const at = this.#blockOf(name)
     const block = this.#blocks[at]!
@@ -49,10 +49,10 @@ export class OrderedNames {
     if (place === block.length - 1) block.pop()
     else block.splice(place, 1)
     if (block.length === 0) this.#blocks.splice(at, 1)
-    else this.#join(at)
+    else this.#merge(at)
   }
 
-  /** Names at or after `start`, in order. Must not be changed meanwhile. */
+  /** Yields the names at or after `start`, in order. The set must not change during iteration. */
   *from(start: string): Generator<string, void> {
     if (this.#blocks.length === 0) return
     let at = this.#blockOf(start)
@@ -64,7 +64,7 @@ export class OrderedNames {
     }
   }
 
-  /** The last block whose first name is at or before `name`, else the first one. */
+  /** The index of the last block whose first name is at or before `name`, or 0. */
   #blockOf(name: string): number {
     let low = 0
     let high = this.#blocks.length
@@ -76,8 +76,8 @@ export class OrderedNames {
     return Math.max(0, low - 1)
   }
 
-  /** Keeps blocks from becoming many and small. */
-  #join(at: number): void {
+  /** Merges the block with its successor if both are small. */
+  #merge(at: number): void {
     const block = this.#blocks[at]!
     const next = this.#blocks[at + 1]
     if (next === undefined || block.length + next.length > BLOCK_JOIN) return

@@ -1,8 +1,10 @@
 /**
- * The ends that renewals gave to leases, stored 256 to a row in the order in which they came, so that a renewal writes a
- * dozen bytes and not its lease's row. Every lease that was renewed stands in one row, and is moved to the newest when it is
- * renewed again; a row that nobody stands in is dropped, mostly before it was ever written. This is the log-structured
- * storage of Rosenblum and Ousterhout (1991): what is left of the oldest rows moves on, so that at most about half is waste.
+ * Log-structured storage for lease renewals (Rosenblum and Ousterhout, 1991). A renewal appends about a dozen bytes to
+ * a shared row of 256 entries instead of rewriting its lease's row.
+ *
+ * Each renewed lease has one live entry, which moves to the newest row on the next renewal. A row without live entries
+ * is dropped, usually before it was ever written. Compaction moves the survivors out of the oldest rows, so that at
+ * most about half of the entries are garbage.
  */
 
 import type { MachineLimits } from '../limits.js'
@@ -10,17 +12,17 @@ import type { Row } from '../tables/dirty-rows.js'
 import { type Codec, Table } from '../tables/table.js'
 import { LEASE_STATE, type Lease, NOT_RENEWED } from './lease.js'
 
-/** Rows that are not worth cleaning up. */
+/** Compaction tolerates this many rows beyond twice the minimum. */
 const CLEAN_ROWS = 8
 
-/** A row of renewals. The keys count up from 0; later rows overrule earlier ones. */
+/** Rows are numbered from 0. An entry in a later row overrides one in an earlier row. */
 export interface RenewalRow extends Row {
   readonly number: number
-  /** Those who were added. They stand here no more once their `renewed` says another row's number, or none. */
+  /** Every lease appended to this row. An entry is live only while the lease's `renewalRow` is this row's number. */
   readonly leases: Lease[]
-  /** How many of them stand here. */
+  /** The number of live entries. */
   live: number
-  /** As loaded, (token, end, renewals) each; empty once the leases are found. */
+  /** The (token, end, renewals) triples read from disk. Cleared once they are applied to the leases. */
   stored: readonly number[]
 }
 
@@ -45,19 +47,20 @@ const codec: Codec<RenewalRow> = {
 export class Renewals {
   readonly table = new Table(codec)
   readonly #perRow: number
-  /** By number. A lease names its row so, and not by a pointer that the garbage collector would have to follow from an old object. */
+  /** Rows by number. Leases refer to rows by number, so the GC has no old-to-young pointer to trace. */
   readonly #rows = new Map<number, RenewalRow>()
-  /** The rows' numbers lie between these; null before the first renewal. */
+  /** A lower bound for the row numbers. */
   #oldest = 0
+  /** Null before the first renewal. */
   #newest: RenewalRow | null = null
-  /** Leases that stand in a row. */
-  #live = 0
+  /** The number of live entries in all rows. */
+  #liveCount = 0
 
   constructor(limits: MachineLimits) {
     this.#perRow = limits.renewalsPerRow
   }
 
-  /** A renewal raised the lease's end. */
+  /** Records that a renewal extended the lease. */
   note(lease: Lease): void {
     const row = this.#newest
     if (row !== null && lease.renewed === row.number) {
@@ -66,20 +69,20 @@ export class Renewals {
     }
     this.forget(lease)
     this.#append(lease)
-    if (this.#newest !== row) this.#clean()
+    if (this.#newest !== row) this.#compact()
   }
 
-  /** The lease's own row says all that there is to say of it, or it is no more. */
+  /** Drops the lease's entry, because its own row is up to date or it was removed. */
   forget(lease: Lease): void {
     if (lease.renewed === NOT_RENEWED) return
     const row = this.#rows.get(lease.renewed)!
     lease.renewed = NOT_RENEWED
-    this.#live--
+    this.#liveCount--
     row.live--
     this.#dropIfEmpty(row)
   }
 
-  /** Gives the leases their ends, once, after all rows are loaded. */
+  /** Applies the stored renewals to the leases. Call once, after all rows are loaded. */
   loaded(find: (token: number) => Lease | undefined): void {
     const rows = [...this.table.values()].sort((a, b) => a.number - b.number)
     this.#oldest = rows[0]?.number ?? 0
@@ -98,23 +101,23 @@ export class Renewals {
       this.table.insert(String(row.number), row)
       if (full !== null) this.#dropIfEmpty(full)
     } else this.table.touch(row)
-    this.#enter(row, lease)
+    this.#addEntry(row, lease)
   }
 
-  #enter(row: RenewalRow, lease: Lease): void {
+  #addEntry(row: RenewalRow, lease: Lease): void {
     row.leases.push(lease)
     row.live++
     lease.renewed = row.number
-    this.#live++
+    this.#liveCount++
   }
 
   /**
-   * Moves those who stand in the two oldest rows to the newest, where rows are mostly waste. Two for each that fills, so
-   * that it comes round even where the oldest are those with the least waste.
+   * While most entries are garbage, moves the live entries of the oldest rows to the newest. It compacts two rows for
+   * each one that fills, so it makes progress even if the oldest rows have the least garbage.
    */
-  #clean(): void {
-    for (let left = 2; left > 0 && this.table.size > CLEAN_ROWS + (2 * this.#live) / this.#perRow; left--) {
-      const row = this.#first()
+  #compact(): void {
+    for (let left = 2; left > 0 && this.table.size > CLEAN_ROWS + (2 * this.#liveCount) / this.#perRow; left--) {
+      const row = this.#oldestRow()
       for (const lease of row.leases) if (lease.renewed === row.number) this.#move(lease)
     }
   }
@@ -124,8 +127,8 @@ export class Renewals {
     this.#append(lease)
   }
 
-  /** The oldest row that is left. The newest always is. */
-  #first(): RenewalRow {
+  /** The loop terminates because the newest row is never dropped. */
+  #oldestRow(): RenewalRow {
     for (;;) {
       const row = this.#rows.get(this.#oldest)
       if (row !== undefined) return row
@@ -143,14 +146,14 @@ export class Renewals {
     const { stored } = row
     for (let at = 0; at < stored.length; at += 3) {
       const lease = find(stored[at]!)
-      // A delay keeps its grant's token, and its end is its own.
+      // A lock-delay keeps the grant's token but has its own end time.
       if (lease?.state !== LEASE_STATE.held) continue
       lease.endMs = stored[at + 1]!
       lease.renewals = stored[at + 2]!
-      // A name stands here twice where it was granted anew since. Leaving the row in between would drop it from under the lease.
+      // A lease appears twice in a row if it was granted again. Removing its entry here could drop the row it needs.
       if (lease.renewed === row.number) continue
       this.forget(lease)
-      this.#enter(row, lease)
+      this.#addEntry(row, lease)
     }
     row.stored = []
     this.#dropIfEmpty(row)

@@ -1,6 +1,6 @@
 /**
- * How a grant ends, and who comes next. Whatever ends a grant does it here, so that the old token is remembered, the
- * audit is told, and the queue is offered before anybody else can have the name.
+ * Ends grants and passes leases to the next waiter. Every grant ends here, which guarantees that it leaves a tombstone,
+ * emits an event, and is offered to the queue before a new request can take it.
  */
 import { type AuditCause, type AuditType, type LossReason, PRESENCE_FORMAT } from '@leasehold/protocol'
 import { OUTCOME } from '../idempotency/record.js'
@@ -17,7 +17,7 @@ export interface End {
   readonly principal: string
 }
 
-/** The row of this name as it stands now: what has ended is ended first, and its queue is offered first. */
+/** Returns the name's row after processing a pending expiry, which may offer the lease to a waiter or free it. */
 export function touch(state: State, name: string): Lease | undefined {
   const lease = state.leases.get(name)
   if (lease === undefined || !state.time.ended(lease.endMs)) return lease
@@ -25,7 +25,7 @@ export function touch(state: State, name: string): Lease | undefined {
   return state.leases.get(name)
 }
 
-/** Does what is due for a row whose end has come: an end of a grant, a lapse of an offer, or the end of a delay. */
+/** Ends a grant, an offer or a lock-delay whose time is up. */
 export function settle(state: State, lease: Lease): void {
   if (lease.state === LEASE_STATE.delayed) {
     passOn(state, lease, next(state, lease), 'queue')
@@ -35,7 +35,7 @@ export function settle(state: State, lease: Lease): void {
   end(state, lease, { type: 'expired', reason: 'expired', cause, principal: lease.principal })
 }
 
-/** Ends a grant or an offer, and offers the name to whoever is next, unless a delay comes first. */
+/** Ends a grant or an offer, then starts its lock-delay or offers the lease to the next waiter. */
 export function end(state: State, lease: Lease, how: End): void {
   remember(state, lease, how.reason, null)
   const delayEndMs = delayEnd(state, lease, how.reason)
@@ -49,7 +49,7 @@ export function end(state: State, lease: Lease, how: End): void {
   passOn(state, lease, waiter, 'queue')
 }
 
-/** Ends a grant in favour of this waiter, who is in its queue. */
+/** Ends a grant and offers the lease to `waiter`, which must be in its queue. */
 export function endFor(state: State, lease: Lease, waiter: Waiter, principal: string): void {
   remember(state, lease, 'transferred', waiter.holder)
   state.waiters.remove(waiter)
@@ -61,13 +61,13 @@ export function endFor(state: State, lease: Lease, waiter: Waiter, principal: st
 export function evict(state: State, waiter: Waiter, why: string): void {
   state.waiters.remove(waiter)
   if (waiter.record !== null) state.records.settle(waiter.record, OUTCOME.lostPlace, waiter.deadlineMs)
-  state.settle(waiter.id, refused('OUTCOME_UNKNOWN', `${why}: repeat it with the same request token`))
+  state.settle(waiter.id, refused('OUTCOME_UNKNOWN', `${why}: retry it with the same request token`))
 }
 
-/** The waiter leaves the queue without an offer: its deadline has come, or its connection stayed away for too long. */
+/** Removes a waiter that reached its deadline or stayed disconnected for too long. */
 export function dismiss(state: State, waiter: Waiter): void {
   if (waiter.endMs < waiter.deadlineMs) {
-    evict(state, waiter, 'the wait lost its connection and its place')
+    evict(state, waiter, 'the request was removed from the queue because its connection was lost')
     return
   }
   state.waiters.remove(waiter)
@@ -82,8 +82,8 @@ function remember(state: State, lease: Lease, reason: LossReason, to: string | n
 }
 
 /**
- * When the delay after this end is over; 0: there is none. It counts from the end itself, not from its sweep. An offer
- * that nobody claimed leaves nobody behind who might still be at work.
+ * Returns when the lock-delay ends, or 0 if there is none. It counts from the expiry time, not from the sweep. An offer
+ * gets no delay, because no client can be working under it.
  */
 function delayEnd(state: State, lease: Lease, reason: LossReason): number {
   if (lease.lockDelayMs === 0 || lease.state !== LEASE_STATE.held) return 0
@@ -92,15 +92,15 @@ function delayEnd(state: State, lease: Lease, reason: LossReason): number {
 }
 
 /**
- * Who comes before all others of the queue: an offer to somebody whose connection is lost would keep the name from everybody for
- * as long as it stands. He keeps his place, and has his turn where nobody else waits. Null also in a format that does not know of it.
+ * Returns the first connected waiter, optionally only under one holder name. Connected waiters go first because an
+ * offer to a disconnected one blocks the lease until it expires. Always null before PRESENCE_FORMAT.
  */
 export function present(state: State, name: string, holder: string | null): Waiter | null {
   if (state.meta.row.format < PRESENCE_FORMAT) return null
   return state.waiters.firstPresent(name, holder, state.time.nowMs)
 }
 
-/** Takes the next one out of the queue who still waits. */
+/** Removes and returns the next waiter, timing out any expired ones at the head of the queue. */
 function next(state: State, lease: Lease): Waiter | null {
   for (;;) {
     const waiter = state.waiters.first(lease.name)

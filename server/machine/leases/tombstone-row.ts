@@ -1,6 +1,6 @@
 /**
- * Endings that are stored together. A busy member has its 131,072 all the time, and as objects they would be most of what its garbage collector walks
- * over. So a row is one list of numbers and one text, and takes the list over from the row that it ousts.
+ * A row of packed lease tombstones. A busy member always holds 131,072 tombstones, and as objects they would dominate
+ * GC marking. A row is therefore one number array and one string, and it reuses the array of the row that it evicts.
  */
 
 import type { LossReason } from '@leasehold/protocol'
@@ -12,28 +12,31 @@ export interface Ending {
   readonly token: number
   readonly name: string
   readonly reason: LossReason
-  /** Of a transfer: the holder name that it went to. */
+  /** The receiving holder's name if the lease was transferred. */
   readonly to: string | null
   readonly atMs: number
 }
 
-/** The position is what is stored; never change one. */
+/** The index is stored on disk. Never reorder these. */
 const REASONS: readonly LossReason[] = ['expired', 'released', 'revoked', 'transferred']
 
-/** The numbers of one ending. Its name, and then whom it went to, end at these places of the text; no holder name is empty. */
+/**
+ * The layout of one tombstone in the number array. `nameEnd` and `toEnd` are offsets into the string. They are equal if
+ * `to` is null, which is unambiguous because holder names are never empty.
+ */
 const FIELD = { token: 0, reason: 1, atMs: 2, nameEnd: 3, toEnd: 4, earlier: 5 } as const
 const WIDTH = 6
 
 export class EndingRow implements Row {
   saved = 0
   change = -1
-  /** Its key. They count up from 0 and are never reused. */
+  /** The row's key. Rows are numbered from 0, and numbers are never reused. */
   readonly number: number
   size = 0
   readonly #numbers: number[]
   #text = ''
 
-  /** `ousted` is never read again. */
+  /** `evicted` must not be used afterwards. */
   constructor(number: number, ousted?: EndingRow) {
     this.number = number
     this.#numbers = ousted === undefined ? [] : ousted.#numbers
@@ -59,7 +62,7 @@ export class EndingRow implements Row {
     numbers[base + FIELD.earlier] = -1
   }
 
-  /** For Endings: where the ending stands that is before this one in its chain. */
+  /** Stores the position of the previous tombstone in the same hash chain. */
   link(place: number, earlier: number): void {
     this.#numbers[place * WIDTH + FIELD.earlier] = earlier
   }
@@ -105,7 +108,7 @@ export const endingCodec: Codec<EndingRow> = {
       const token = fields.int()
       const name = fields.text()
       const reason = REASONS[fields.int()]
-      if (reason === undefined) throw new Error(`stored row endings/${key}: a reason that this version does not know`)
+      if (reason === undefined) throw new Error(`stored row endings/${key}: unknown loss reason`)
       row.add({ token, name, reason, to: fields.textOrNull(), atMs: fields.int() })
     }
     return row

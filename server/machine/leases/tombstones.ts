@@ -1,25 +1,26 @@
 /**
- * What became of ended grants, so that whoever comes with an old token learns why it is old. Kept for an hour, and for
- * the last 131,072 grants at most (fewer under a small memory budget); after that a token is unknown. They are stored 256 to a row, in the order in which
- * they ended, so that a release costs no row of its own.
+ * Tombstones of ended grants, which let a client with an old fencing token learn why it lost the lease. They are kept
+ * for an hour, and for at most the last 131,072 grants (fewer under a small memory budget). They are appended to shared
+ * rows of 256, so a release needs no row of its own.
  */
 
 import type { MachineLimits } from '../limits.js'
 import { Table } from '../tables/table.js'
 import { type Ending, EndingRow, endingCodec } from './tombstone-row.js'
 
-/** Endings in one chain, on average, where as many are kept as may be. */
+/** The average length of a hash chain when the table is full. */
 const CHAIN = 16
 
 export class Tombstones {
   readonly table = new Table(endingCodec)
   readonly #limits: MachineLimits
   /**
-   * Tokens with the same remainder form a chain, from the newest ending back. This is where each begins, counted over all rows there ever were. A chain
-   * ends where it leads into a row that was dropped, so nothing is ever taken out.
+   * The heads of the hash chains, indexed by token modulo length. A chain runs from the newest tombstone to the oldest,
+   * and positions count across all rows ever created. It ends where it points into a dropped row, so nothing is
+   * unlinked.
    */
   readonly #chains: Float64Array
-  /** Rows are numbered without a gap; the newest one always stays, so that the numbers go on after a reload. */
+  /** The oldest row's number. Rows are consecutive, and the newest is kept so that numbering survives a reload. */
   #first = 0
   #newest: EndingRow | null = null
 
@@ -43,7 +44,7 @@ export class Tombstones {
     this.table.touch(row)
   }
 
-  /** What is remembered of this token at `nowMs`. */
+  /** An expired tombstone counts as missing, even before it is swept. */
   find(token: number, nowMs: number): Ending | null {
     const { endingsPerRow } = this.#limits
     let at = this.#chains[token % this.#chains.length]!
@@ -53,14 +54,14 @@ export class Tombstones {
       at = row.earlierAt(place)
       if (row.tokenAt(place) !== token) continue
       const ending = row.at(place)
-      return this.#forgotten(ending.atMs, nowMs) ? null : ending
+      return this.#isExpired(ending.atMs, nowMs) ? null : ending
     }
     return null
   }
 
-  /** Whether all endings of the oldest row are forgotten. */
+  /** Whether every tombstone in the oldest row has expired. */
   due(nowMs: number): boolean {
-    return this.table.size >= 2 && this.#forgotten(this.table.get(String(this.#first))!.lastMs, nowMs)
+    return this.table.size >= 2 && this.#isExpired(this.table.get(String(this.#first))!.lastMs, nowMs)
   }
 
   /** Drops the oldest row. */
@@ -71,7 +72,7 @@ export class Tombstones {
     return row
   }
 
-  /** Builds what is derived, once, after all rows are loaded. */
+  /** Call once, after all rows are loaded. */
   loaded(): void {
     const rows = [...this.table.values()].sort((a, b) => a.number - b.number)
     this.#first = rows[0]?.number ?? 0
@@ -85,7 +86,7 @@ export class Tombstones {
     this.#chains[chain] = row.number * this.#limits.endingsPerRow + place
   }
 
-  #forgotten(atMs: number, nowMs: number): boolean {
+  #isExpired(atMs: number, nowMs: number): boolean {
     return nowMs - atMs > this.#limits.endingKeptMs
   }
 }

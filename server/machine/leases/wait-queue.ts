@@ -1,6 +1,6 @@
 /**
- * Who waits for which name: by priority, then first come first served. A queue holds at most 10,000 waiters (whoever
- * adds one checks that), so a sorted array with a binary search serves it.
+ * The wait queues of all leases, ordered by priority and then by arrival. Callers limit a queue to 10,000 waiters, so a
+ * sorted array is fast enough.
  */
 import { TimerWheel } from '../collections/timer-wheel.js'
 import { Table } from '../tables/table.js'
@@ -9,7 +9,7 @@ import { type Waiter, waiterCodec } from './waiter.js'
 /** The higher priority first, then the earlier arrival. */
 const before = (a: Waiter, b: Waiter) => a.priority > b.priority || (a.priority === b.priority && a.id < b.id)
 
-/** Index of the first waiter that does not come before `waiter`: its own, where it is there. */
+/** The waiter's index in the queue, or the index at which to insert it. */
 function placeOf(queue: readonly Waiter[], waiter: Waiter): number {
   let low = 0
   let high = queue.length
@@ -23,8 +23,8 @@ function placeOf(queue: readonly Waiter[], waiter: Waiter): number {
 
 export class Waiters {
   readonly table = new Table(waiterCodec)
-  readonly #due = new TimerWheel<Waiter>((waiter) => waiter.id)
-  /** No empty queues. */
+  readonly #timers = new TimerWheel<Waiter>((waiter) => waiter.id)
+  /** By lease name. Empty queues are removed. */
   readonly #queues = new Map<string, Waiter[]>()
 
   get size(): number {
@@ -43,7 +43,7 @@ export class Waiters {
     return this.#queues.get(name)?.[0] ?? null
   }
 
-  /** The first whose connection is not lost and who still waits at `nowMs`; of those under this holder name, unless it is null. */
+  /** The first connected waiter that has not timed out. If `holder` is not null, only waiters with that name count. */
   firstPresent(name: string, holder: string | null, nowMs: number): Waiter | null {
     for (const waiter of this.#queues.get(name) ?? []) {
       if (waiter.lostMs < 0 && waiter.endMs > nowMs && (holder === null || waiter.holder === holder)) return waiter
@@ -51,7 +51,7 @@ export class Waiters {
     return null
   }
 
-  /** The first waiter under this holder name that still waits at `nowMs`. */
+  /** The first waiter with this holder name that has not timed out, connected or not. */
   firstUnder(name: string, holder: string, nowMs: number): Waiter | null {
     for (const waiter of this.#queues.get(name) ?? []) {
       if (waiter.holder === holder && waiter.endMs > nowMs) return waiter
@@ -66,22 +66,22 @@ export class Waiters {
 
   remove(waiter: Waiter): void {
     this.table.remove(String(waiter.id), waiter)
-    this.#due.remove(waiter)
+    this.#timers.remove(waiter)
     const queue = this.#queues.get(waiter.name)!
     if (queue.length === 1) this.#queues.delete(waiter.name)
     else if (queue[0] === waiter) queue.shift()
     else queue.splice(placeOf(queue, waiter), 1)
   }
 
-  /** Its connection is lost: it is given up at `untilMs`, unless its deadline comes first. */
+  /** Marks the waiter as disconnected. It times out at `untilMs` or at its deadline, whichever is earlier. */
   lose(waiter: Waiter, nowMs: number, untilMs: number): void {
     waiter.lostMs = nowMs
     waiter.endMs = Math.min(waiter.deadlineMs, untilMs)
-    this.#due.lower(waiter)
+    this.#timers.lower(waiter)
     this.table.touch(waiter)
   }
 
-  /** The same request has come back, through this member. */
+  /** Marks the waiter as connected again, now through `member`. */
   found(waiter: Waiter, member: string): void {
     waiter.member = member
     waiter.lostMs = -1
@@ -89,24 +89,24 @@ export class Waiters {
     this.table.touch(waiter)
   }
 
-  /** The first waiter in the order of (end, arrival) that is over at `nowMs`; it stays until removed. */
+  /** Returns the first timed-out waiter in (end, arrival) order, without removing it. */
   due(nowMs: number): Waiter | null {
-    return this.#due.peek(nowMs)
+    return this.#timers.peek(nowMs)
   }
 
   values(): IterableIterator<Waiter> {
     return this.table.values()
   }
 
-  /** Builds what is derived, once, after all rows are loaded. */
+  /** Call once, after all rows are loaded. */
   loaded(nowMs: number): void {
-    this.#due.peek(nowMs) // so that each row is placed once, where it belongs
+    this.#timers.peek(nowMs) // Advance the wheel first, so that each row is scheduled only once.
     const inOrder = [...this.table.values()].sort((a, b) => a.id - b.id)
     for (const waiter of inOrder) this.#index(waiter)
   }
 
   #index(waiter: Waiter): void {
-    this.#due.add(waiter)
+    this.#timers.add(waiter)
     const queue = this.#queues.get(waiter.name)
     if (queue === undefined) this.#queues.set(waiter.name, [waiter])
     else queue.splice(placeOf(queue, waiter), 0, waiter)

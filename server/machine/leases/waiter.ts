@@ -1,4 +1,4 @@
-/** A queued acquire: what was asked for, and until when it waits. */
+/** The row of a queued acquire. */
 
 import type { Due } from '../collections/timer-wheel.js'
 import { nameBytes, ROW_BYTES, textBytes } from '../heap-bytes.js'
@@ -6,8 +6,9 @@ import type { RequestRecord } from '../idempotency/record.js'
 import type { Row } from '../tables/dirty-rows.js'
 import type { Codec } from '../tables/table.js'
 
+/** `endMs` is the deadline, or the end of the grace period if the waiter is disconnected and that is earlier. */
 export interface Waiter extends Row, Due {
-  /** Its place in the order of arrival. */
+  /** Increases in order of arrival. */
   readonly id: number
   readonly name: string
   readonly holder: string
@@ -16,15 +17,13 @@ export interface Waiter extends Row, Due {
   readonly ttlMs: number
   readonly lockDelayMs: number
   readonly priority: number
-  /** When the wait is over: fixed by the first attempt. On cluster time, as is endMs. */
+  /** The cluster time at which the wait times out. Fixed by the first attempt. */
   readonly deadlineMs: number
-  /** Whose client waits. */
+  /** The member that the client is connected to. */
   member: string
-  /** Since when its connection is lost; -1 while it is not. endMs is the deadline, or when a lost one is given up. */
+  /** When the connection was lost, or -1 while it is connected. */
   lostMs: number
-  /**
-   * The record of the request that waits; null where it came without a token. Not stored: the record names the waiter.
-   */
+  /** The idempotency record, or null without a request token. Not stored: it is restored from the record's `ref`. */
   record: RequestRecord | null
 }
 

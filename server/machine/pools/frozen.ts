@@ -1,6 +1,6 @@
 /**
- * Decides whether a pool is frozen. If many workers are down and none were started in their place, the cluster may just be cut off from them,
- * so they stay in their shards.
+ * Decides whether a pool is frozen. If many workers are down and have not been replaced, the cluster may just be
+ * partitioned from them, so they stay in their shards.
  */
 import { type PoolSpec, WORKER } from '@leasehold/protocol'
 import type { Pool } from './pool.js'
@@ -13,7 +13,7 @@ export function tooManyMissing(missing: number, there: number, spec: PoolSpec): 
   return 2 * missing >= there || (missing > MISSING_SHARE * there && missing > spec.shardSize + spec.replacementsMax)
 }
 
-/** Before POOL_REPLACEMENT_FORMAT (`tracksReplacement` is false), only workers that came after a loss was detected make up for it. */
+/** Before POOL_REPLACEMENT_FORMAT, only workers that joined after a loss was detected count as replacements. */
 export function frozen(pool: Pool, tracksReplacement: boolean): boolean {
   const down = pool.workers.filter(({ state }) => state === WORKER.down)
   if (down.length === 0) return false
@@ -33,7 +33,7 @@ export function replacementsFor(pool: Pool, lost: readonly Worker[]): number {
     ...lost.map((one) => Math.min(one.goneMs, Math.max(lastSeenMs(one), one.sinceMs + GENERATION_MS))),
   )
   const ahead = startedAhead(pool, lost)
-  // In any fleet a few workers happen to be newer than the lost ones. That is a replacement only if it accounts for most of them.
+  // In any fleet a few workers are newer than the lost ones. Count them only if they replace most of the lost ones.
   return Math.max(cameAfter(pool, lossMs), 2 * ahead > lost.length ? ahead : 0)
 }
 
@@ -43,8 +43,8 @@ function cameAfter({ workers }: Pool, timeMs: number): number {
 }
 
 /**
- * Counts replacements that were up before the old workers stopped. They show as two generations in one zone: the live workers are newer than
- * all lost ones, or the lost workers are older than all live ones. A zone that is lost as a whole has no live generation.
+ * Counts replacements that were up before the old workers stopped. They appear as two generations in one zone: live
+ * workers newer than all lost ones, or lost workers older than all live ones. A zone with no live worker counts none.
  */
 function startedAhead({ workers }: Pool, lost: readonly Worker[]): number {
   let count = 0

@@ -1,6 +1,6 @@
 /**
- * Records what lookback needs about a pool's earlier maps: former workers, larger shard sizes, and when spares may have been in use.
- * Readers filter it by time, so expired entries are dropped only when the pool's version changes anyway.
+ * Records what lookback needs about a pool's earlier maps: former workers, larger shard sizes, and when spares may have
+ * been in use. Readers filter by time, so expired entries are dropped only when the pool's version changes anyway.
  */
 import { type Departure, departuresMaxOf, keepsHistory, type Peak, type PoolHistory, WORKER } from '@leasehold/protocol'
 import type { State } from '../state.js'
@@ -39,17 +39,17 @@ function raised(state: State, pool: Pool, peak: Peak, value: number): Peak {
   return { value: Math.max(value, inWindow(state, pool, peak.untilMs) ? peak.value : 0), untilMs: state.time.nowMs }
 }
 
-/** Until now the pool had this shard size. */
+/** Records that the pool had this shard size until now. */
 export function recordShardSize(state: State, pool: Pool, shardSize: number): void {
   if (isRecording(state, pool)) pool.earlierSize = raised(state, pool, pool.earlierSize, shardSize)
 }
 
-/** Until now a worker was down or forgotten, so shards may have included this many spares. */
+/** Records that shards may have included this many spares until now, because a worker was down or forgotten. */
 export function recordSpares(state: State, pool: Pool, spares: number = pool.spec.replacementsMax): void {
   if (isRecording(state, pool)) pool.earlierSpares = raised(state, pool, pool.earlierSpares, spares)
 }
 
-/** Until now the worker was in the map, in its present zone. */
+/** Records that the worker was in the map, in its current zone, until now. */
 export function recordDeparture(state: State, pool: Pool, worker: Worker): void {
   if (!isRecording(state, pool)) return
   const key = keyOf(worker)
@@ -65,7 +65,10 @@ export function recordDeparture(state: State, pool: Pool, worker: Worker): void 
   pool.changed = true
 }
 
-/** Drops the departures that have expired or do not fit the published map. A tombstone's stays, or readers would take it for a recent one. */
+/**
+ * Drops the departures that have expired or do not fit the published map. A tombstone's departure is kept, or readers
+ * would treat the worker as having left recently.
+ */
 export function trimHistory(state: State, pool: Pool): void {
   const { spec, name } = pool
   let room = keepsHistory(spec) ? departuresMaxOf(spec) : 0

@@ -1,16 +1,19 @@
-/** Keeps the places of an isolated pool staffed. Shards name places, so a worker that takes over a place serves all of its tenants. */
+/**
+ * Assigns workers to the places (numbered positions) of an isolated pool. Shards refer to places, so a worker that
+ * takes over a place serves all of its tenants.
+ */
 import { WORKER } from '@leasehold/protocol'
 import type { State } from '../state.js'
 import type { Pool } from './pool.js'
 import { isNewer, isTombstone, type Worker } from './worker.js'
 
-/** The former holders of the places without a worker, the longest gone first. Each has a place, because a pool with rows cannot change its class. */
+/** The tombstones of vacant places, oldest first. Each has a place, because a pool with workers cannot change class. */
 const vacancies = ({ workers }: Pool): Worker[] =>
   workers.filter(isTombstone).sort((a, b) => a.goneMs - b.goneMs || a.place - b.place)
 
 /**
- * The place that has been vacant for longest, in the newcomer's zone if possible, or else the lowest unused one. Format 3 never drops a
- * place, so there the lowest unused one is the highest plus one, as its logs require.
+ * Takes the place that has been vacant longest, in the newcomer's zone if possible, or else the lowest unused one.
+ * Format 3 never drops a place, so there the lowest unused one is the highest plus one, as its logs require.
  */
 export function placeFor(state: State, pool: Pool, newcomer: Worker): number {
   const vacant = vacancies(pool)
@@ -26,9 +29,9 @@ export function placeFor(state: State, pool: Pool, newcomer: Worker): number {
 }
 
 /**
- * Drops the vacant places that no shard names, and moves workers without tenants into the others. Such a worker entered before the one
- * it replaces was gone. It must be of a later generation, and the newest goes first, so a tenant that crashes its workers is not handed one
- * idle worker after another.
+ * Drops the vacant places that no shard uses, and fills the others with workers that have no tenants because they
+ * entered before their predecessor was gone. Only workers of a later generation qualify, newest first, so that a tenant
+ * that crashes its workers is not handed one idle worker after another.
  */
 export function fillVacancies(state: State, pool: Pool): void {
   const { pools } = state

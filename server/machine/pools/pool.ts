@@ -1,4 +1,4 @@
-/** One pool: its specification, and its workers in the order of their ids. */
+/** The row of one worker pool. */
 import { NO_PEAK, type Peak, POOL_FIELDS, type PoolSpec, poolFields, poolOfFields } from '@leasehold/protocol'
 import type { Due } from '../collections/timer-wheel.js'
 import type { Row } from '../tables/dirty-rows.js'
@@ -7,26 +7,26 @@ import type { Codec } from '../tables/table.js'
 import type { DepartureRow } from './history.js'
 import type { Worker } from './worker.js'
 
-/** `endMs`: when it is looked at next. Stored, so that a member that starts anew looks at the same entries as the others. */
+/** `endMs` is when to reconcile the pool next. It is stored, so that a restarted member does so at the same entries. */
 export interface Pool extends Row, Due {
   readonly name: string
-  /** The token under which it was made. Unique. */
+  /** The fencing token issued when the pool was created. Unique. */
   readonly epoch: number
-  /** Of the specification and the table of workers. */
+  /** Increases whenever the spec or the published workers change. */
   version: number
   spec: PoolSpec
-  /** When the settle window ends in which workers gather; 0: none gathers. */
+  /** When the current settle window ends, or 0 if none is open. */
   windowMs: number
-  /** Lost workers (down, or tombstones) that no newcomer has made up for. */
+  /** The number of lost workers (down, or tombstones) that no newcomer has replaced. */
   unreplaced: number
   /** See PoolHistory. */
   earlierSize: Peak
   earlierSpares: Peak
-  /** The table of workers has changed within this entry, and the version has not yet. */
+  /** The published map has changed during this entry, and `version` has not been increased yet. */
   changed: boolean
-  /** Derived. Sorted by id. */
+  /** An index, sorted by id. Not stored with this row. */
   readonly workers: Worker[]
-  /** Derived. By the keys of their rows. */
+  /** An index, by row key. Not stored with this row. */
   readonly departures: Map<string, DepartureRow>
 }
 
@@ -58,7 +58,8 @@ function laterFields({ unreplaced, earlierSize, earlierSpares }: Pool): readonly
 const peakOf = (fields: FieldReader): Peak => ({ value: fields.int(), untilMs: fields.int() })
 
 const specOf = (fields: readonly unknown[]): PoolSpec => {
-  if (fields.length !== POOL_FIELDS) throw new RangeError(`a pool's row has ${fields.length} fields behind its version`)
+  if (fields.length !== POOL_FIELDS)
+    throw new RangeError(`stored pool spec has ${fields.length} fields, expected ${POOL_FIELDS}`)
   return poolOfFields(fields, 0)
 }
 
@@ -87,7 +88,7 @@ export const freshPool = (name: string, epoch: number, version: number, spec: Po
   spec,
 })
 
-/** Where the worker with this id stands, or would stand. */
+/** The index of the worker with this id, or the index at which to insert it. */
 export function indexOfWorker({ workers }: Pool, id: string): number {
   let low = 0
   let high = workers.length

@@ -1,6 +1,6 @@
 /**
- * All pools with their workers, and what is derived from the rows: who works where, what is due next, the order of names. It keeps these in step;
- * what a change means is decided elsewhere.
+ * The pool and worker tables and their indexes: workers by pool, timers and sorted names. This class only keeps them
+ * consistent; the rules are in reconcile.ts and the command handlers.
  */
 import { keepsHistory, POOL_REPLACEMENT_FORMAT, type PoolMap, type PoolView, WORKER } from '@leasehold/protocol'
 import type { MetaTable } from '../cluster/meta.js'
@@ -21,9 +21,9 @@ export class Pools {
   readonly shards: Shards
   readonly #meta: MetaTable
   readonly #names = new OrderedNames()
-  /** In which time must move on. */
-  readonly #timed = new Set<Pool>()
-  readonly #due = new TimerWheel<Pool>((pool) => pool.epoch)
+  /** The pools that need time entries. */
+  readonly #withTimers = new Set<Pool>()
+  readonly #timers = new TimerWheel<Pool>((pool) => pool.epoch)
 
   constructor(limits: MachineLimits, meta: MetaTable) {
     this.shards = new Shards(limits)
@@ -31,14 +31,14 @@ export class Pools {
   }
 
   loaded(): void {
-    for (const worker of this.workers.values()) this.#place(this.table.get(worker.pool)!, worker)
+    for (const worker of this.workers.values()) this.#indexWorker(this.table.get(worker.pool)!, worker)
     for (const [key, row] of this.departures.rows()) this.table.get(row.pool)!.departures.set(key, row)
     this.shards.loaded((name) => this.table.get(name)!.spec)
     for (const name of [...this.table.rows()].map(([key]) => key).sort()) {
       const pool = this.table.get(name)!
       this.#names.add(name)
-      this.#due.add(pool)
-      this.#time(pool)
+      this.#timers.add(pool)
+      this.#trackTimers(pool)
     }
   }
 
@@ -57,7 +57,7 @@ export class Pools {
   get size(): number {
     return this.table.size
   }
-  /** Names at or after this one, in order. */
+  /** Yields pool names at or after `name`, in order. */
   from(name: string): Generator<string, void> {
     return this.#names.from(name)
   }
@@ -66,17 +66,17 @@ export class Pools {
     this.table.insert(pool.name, pool)
     this.#names.add(pool.name)
     pool.endMs = Number.MAX_SAFE_INTEGER
-    this.#due.add(pool)
+    this.#timers.add(pool)
   }
 
-  /** With its workers and its shards. */
+  /** Also removes the pool's workers, departures and shards. */
   remove(pool: Pool): void {
     for (const worker of pool.workers) this.workers.remove(workerKey(pool.name, worker.id), worker)
     for (const [key, row] of pool.departures) this.departures.remove(key, row)
     this.shards.removeAll(pool.name)
     this.#names.delete(pool.name)
-    this.#due.remove(pool)
-    this.#timed.delete(pool)
+    this.#timers.remove(pool)
+    this.#withTimers.delete(pool)
     this.table.remove(pool.name, pool)
   }
 
@@ -85,11 +85,11 @@ export class Pools {
   }
 
   addWorker(pool: Pool, worker: Worker): void {
-    this.#place(pool, worker)
+    this.#indexWorker(pool, worker)
     this.workers.insert(workerKey(pool.name, worker.id), worker)
   }
 
-  #place(pool: Pool, worker: Worker): void {
+  #indexWorker(pool: Pool, worker: Worker): void {
     pool.workers.splice(indexOfWorker(pool, worker.id), 0, worker)
   }
 
@@ -99,30 +99,30 @@ export class Pools {
     this.workers.remove(workerKey(pool.name, worker.id), worker)
   }
 
-  /** The next moment at which time may change something in it. */
+  /** Sets when to reconcile the pool next. */
   schedule(pool: Pool, dueMs: number): void {
-    this.#time(pool)
+    this.#trackTimers(pool)
     if (pool.endMs === dueMs) return
     pool.endMs = dueMs
-    this.#due.lower(pool)
+    this.#timers.lower(pool)
     this.table.touch(pool)
   }
 
-  /** A pool for which something may be due; it stays until it is scheduled anew. */
+  /** Returns a pool that is due to be reconciled. It stays due until it is scheduled again. */
   due(): Pool | null {
-    return this.#due.peek(this.#meta.row.timeMs)
+    return this.#timers.peek(this.#meta.row.timeMs)
   }
 
   /** Time must advance while a worker may expire, enter or be forgotten. Tombstones can wait for the next entry. */
-  #time(pool: Pool): void {
+  #trackTimers(pool: Pool): void {
     const { workers } = pool
     const timed = workers.some(isLive) || (workers.some(({ state }) => state === WORKER.down) && !this.isFrozen(pool))
-    if (timed) this.#timed.add(pool)
-    else this.#timed.delete(pool)
+    if (timed) this.#withTimers.add(pool)
+    else this.#withTimers.delete(pool)
   }
 
   get timed(): boolean {
-    return this.#timed.size > 0
+    return this.#withTimers.size > 0
   }
 
   view(pool: Pool): PoolView {
@@ -144,7 +144,7 @@ export class Pools {
     }
   }
 
-  /** As of now. */
+  /** The pool's map at the current cluster time. */
   map(pool: Pool): PoolMap {
     const { name, epoch, version, spec } = pool
     const workers = pool.workers.flatMap(({ id, zone, weight, state, place, sinceMs, weightBefore }) =>

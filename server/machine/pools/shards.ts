@@ -1,6 +1,6 @@
 /**
- * Shards of the isolated class: which places each tenant has, and an index of the sets of places that no other tenant may have. No two
- * tenants of a pool share more than overlapMax places: so no set of overlapMax + 1 places is within two shards.
+ * The shard assignments of isolated pools. Two tenants may share at most overlapMax places, so each set of
+ * overlapMax + 1 places belongs to at most one shard. An index of the sets in use enforces this.
  */
 
 import { Draws, type PoolSpec } from '@leasehold/protocol'
@@ -13,11 +13,11 @@ import { type Codec, Table } from '../tables/table.js'
 export interface Assignment extends Row {
   readonly pool: string
   readonly tenant: string
-  /** In the tenant's own order. */
+  /** In the tenant's order of preference. */
   readonly places: readonly number[]
 }
 
-/** Names of pools have no spaces; those of tenants may. */
+/** Pool names contain no spaces; tenant names may. */
 const assignmentKey = (pool: string, tenant: string): string => `${pool} ${tenant}`
 
 const codec: Codec<Assignment> = {
@@ -34,10 +34,10 @@ const codec: Codec<Assignment> = {
 }
 
 interface InUse {
-  /** In order, for listings. */
+  /** Sorted, for listings. */
   readonly tenants: OrderedNames
   count: number
-  /** Sets of overlapMax + 1 places. */
+  /** The sets of overlapMax + 1 places that are in use. */
   readonly sets: Set<string>
   /** The number of tenants of each place. */
   readonly tenantsAt: number[]
@@ -46,16 +46,16 @@ interface InUse {
 export class Shards {
   readonly table = new Table(codec)
   readonly #limits: MachineLimits
-  /** By the names of pools. */
-  readonly #inUse = new Map<string, InUse>()
-  /** In the `sets` of all pools. */
+  /** By pool name. */
+  readonly #indexes = new Map<string, InUse>()
+  /** The total size of all pools' `sets`. */
   #setCount = 0
 
   constructor(limits: MachineLimits) {
     this.#limits = limits
   }
 
-  /** The estimated heap size of the index of sets, which the table's own does not include. */
+  /** The estimated heap size of the index of sets, which `table.bytes` does not include. */
   get indexBytes(): number {
     return this.#setCount * ROW_BYTES.placeSet
   }
@@ -69,22 +69,22 @@ export class Shards {
   }
 
   countOf(pool: string): number {
-    return this.#inUse.get(pool)?.count ?? 0
+    return this.#indexes.get(pool)?.count ?? 0
   }
 
   /** Whether any tenant's shard names this place. */
   isAssigned(pool: string, place: number): boolean {
-    return (this.#inUse.get(pool)?.tenantsAt[place] ?? 0) > 0
+    return (this.#indexes.get(pool)?.tenantsAt[place] ?? 0) > 0
   }
 
-  /** Tenants at or after this one, in order. */
+  /** Yields the pool's tenants at or after `tenant`, in order. */
   tenantsFrom(pool: string, tenant: string): Iterable<string> {
-    return this.#inUse.get(pool)?.tenants.from(tenant) ?? []
+    return this.#indexes.get(pool)?.tenants.from(tenant) ?? []
   }
 
-  /** Null where no set of these places is left, as far as the search went. */
+  /** Finds and stores a shard among `places`. Returns null if the search finds none within its step limit. */
   assign(pool: string, spec: PoolSpec, tenant: string, places: readonly number[]): Assignment | null {
-    const sets = this.#of(pool).sets
+    const sets = this.#indexOf(pool).sets
     const found = new Search(spec.shardSize, spec.overlapMax! + 1, sets, this.#limits.searchStepsMax).find(
       orderOf(tenant, places),
     )
@@ -97,7 +97,7 @@ export class Shards {
 
   free(assignment: Assignment, spec: PoolSpec): void {
     const { pool, tenant, places } = assignment
-    const inUse = this.#of(pool)
+    const inUse = this.#indexOf(pool)
     inUse.tenants.delete(tenant)
     inUse.count--
     for (const place of places) inUse.tenantsAt[place]!--
@@ -112,12 +112,12 @@ export class Shards {
       const key = assignmentKey(pool, tenant)
       this.table.remove(key, this.table.get(key)!)
     }
-    this.#setCount -= this.#of(pool).sets.size
-    this.#inUse.delete(pool)
+    this.#setCount -= this.#indexOf(pool).sets.size
+    this.#indexes.delete(pool)
   }
 
   #index({ pool, tenant, places }: Assignment, spec: PoolSpec): void {
-    const inUse = this.#of(pool)
+    const inUse = this.#indexOf(pool)
     inUse.tenants.add(tenant)
     inUse.count++
     for (const place of places) inUse.tenantsAt[place] = (inUse.tenantsAt[place] ?? 0) + 1
@@ -126,17 +126,17 @@ export class Shards {
     this.#setCount += inUse.sets.size - before
   }
 
-  #of(pool: string): InUse {
-    let inUse = this.#inUse.get(pool)
+  #indexOf(pool: string): InUse {
+    let inUse = this.#indexes.get(pool)
     if (inUse === undefined) {
       inUse = { tenants: new OrderedNames(), count: 0, sets: new Set(), tenantsAt: [] }
-      this.#inUse.set(pool, inUse)
+      this.#indexes.set(pool, inUse)
     }
     return inUse
   }
 }
 
-/** The places in an order of this tenant's own, so that tenants begin their searches apart. */
+/** Orders the places by a per-tenant hash, so that tenants start their searches at different places. */
 function orderOf(tenant: string, places: readonly number[]): readonly number[] {
   const draws = new Draws(places.map(String), 'places')
   draws.seat(tenant)
@@ -148,7 +148,7 @@ function orderOf(tenant: string, places: readonly number[]): readonly number[] {
 
 const setOf = (places: readonly number[]): string => String.fromCharCode(...places.toSorted((a, b) => a - b))
 
-/** All sets of `size` of them. */
+/** Yields the key of every subset of `size` places. */
 function* subsets(
   places: readonly number[],
   size: number,
@@ -164,10 +164,10 @@ function* subsets(
   }
 }
 
-/** The first feasible shard in the order of the places, by trying them one after the other and going back where none fits. */
+/** A bounded backtracking search for the first feasible shard in a given order of places. */
 class Search {
   readonly #size: number
-  /** Of a set that only one tenant may have. */
+  /** The size of the sets that tenants may not share: overlapMax + 1. */
   readonly #setSize: number
   readonly #taken: ReadonlySet<string>
   #stepsLeft: number
@@ -193,19 +193,19 @@ class Search {
     return null
   }
 
-  /** No set that has this place is another tenant's. */
+  /** Whether adding `place` to `chosen` creates no set that another tenant uses. */
   #fits(chosen: readonly number[], place: number): boolean {
     if (chosen.length + 1 < this.#setSize) return true
-    return this.#free(chosen, this.#setSize - 1, 0, [place])
+    return this.#areSetsFree(chosen, this.#setSize - 1, 0, [place])
   }
 
-  #free(chosen: readonly number[], missing: number, from: number, set: readonly number[]): boolean {
+  #areSetsFree(chosen: readonly number[], missing: number, from: number, set: readonly number[]): boolean {
     if (missing === 0) {
       this.#stepsLeft--
       return !this.#taken.has(setOf(set))
     }
     for (let at = from; at <= chosen.length - missing; at++) {
-      if (!this.#free(chosen, missing - 1, at + 1, [...set, chosen[at]!])) return false
+      if (!this.#areSetsFree(chosen, missing - 1, at + 1, [...set, chosen[at]!])) return false
     }
     return true
   }

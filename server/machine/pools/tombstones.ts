@@ -1,7 +1,8 @@
 /**
- * Decides which tombstones a stateless pool keeps. A tenant's shard comes from the first k + r workers of its deal, tombstones included
- * (k is shardSize, r is replacementsMax). Keeping a tombstone stops a tenant that crashes its workers from reaching another one; the price
- * is that other tenants may have short shards. So they are kept for an hour at most, and only as many as containment needs.
+ * Decides which tombstones a stateless pool keeps. A tenant's shard comes from the first k + r workers of its deal,
+ * including tombstones (k is shardSize, r is replacementsMax). A tombstone stops a tenant that crashes its workers from
+ * reaching another one, but may leave other tenants with short shards. So tombstones are kept for at most an hour, and
+ * only as many as containment needs.
  */
 import { LIMITS, type PoolSpec, WORKER } from '@leasehold/protocol'
 import type { State } from '../state.js'
@@ -17,7 +18,7 @@ const tenth = (count: number): number => Math.floor(0.1 * count)
 const areAllNewer = (workers: readonly Worker[], than: readonly Worker[]): boolean =>
   workers.every((one) => than.every((other) => isNewer(one, other)))
 
-/** To be called when `count` workers have just expired or been disposed of. */
+/** Call after `count` workers have expired or been disposed of. */
 export function recordLoss(state: State, pool: Pool, count: number): void {
   if (!state.pools.tracksReplacement || pool.spec.class === 'isolated') return
   const recentMs = state.time.nowMs - pool.spec.forgetMs
@@ -33,14 +34,14 @@ export function recordLoss(state: State, pool: Pool, count: number): void {
   setUnreplaced(state, pool, lost.length - replacementsFor(pool, lost))
 }
 
-/** To be called when a worker has joined, new or returning. */
+/** Call after a new or returning worker has joined. */
 export function recordJoin(state: State, pool: Pool): void {
   setUnreplaced(state, pool, pool.unreplaced - 1)
 }
 
 /**
- * Whether the loss is large enough to freeze the pool, and cannot be the work of one tenant or took the whole fleet. Workers that entered
- * after it began do not count, because one tenant can crash those in addition to its k + r.
+ * Whether the loss is large enough to freeze the pool, and either exceeds one tenant's reach or took the whole fleet.
+ * Workers that entered after it began do not count, because one tenant can crash those in addition to its k + r.
  */
 function isMassLoss({ workers, spec }: Pool, lost: readonly Worker[]): boolean {
   const beganMs = Math.min(...lost.map((one) => Math.max(lastSeenMs(one), one.sinceMs)))
@@ -75,8 +76,9 @@ const newestFirst = ({ workers }: Pool): Worker[] =>
   workers.filter(isTombstone).sort((a, b) => b.goneMs - a.goneMs || b.token - a.token)
 
 /**
- * The newest max(k + r, n/10) that one tenant may have caused, replaced or not. Then those that no newcomer has made up for, up to
- * max(2(k + r), n/10) in all. If a newer generation has replaced the whole fleet, that was a rolling update and no tenant is suspected.
+ * Keeps the newest max(k + r, n/10) tombstones that one tenant may have caused, replaced or not, and then unreplaced
+ * ones up to a total of max(2(k + r), n/10). If a newer generation has replaced the whole fleet, that was a rolling
+ * update and no tenant is suspected.
  */
 function toKeep(pool: Pool, all: readonly Worker[], lateMs: number): Worker[] {
   const { workers, spec } = pool
@@ -102,7 +104,7 @@ function toKeepInFormat3({ workers, spec }: Pool, all: readonly Worker[], lateMs
   return all.slice(0, most).filter((one) => !hasLeft(one) && one.goneMs > lateMs)
 }
 
-/** Slots of the published map that are empty or hold a tombstone. A returning worker keeps the slot of its own tombstone. */
+/** Counts the map's slots that are empty or hold a tombstone. A returning worker keeps its own tombstone's slot. */
 function freeSlots({ workers, spec }: Pool): number {
   return (
     spec.workersMax - workers.filter((one) => isInMap(one) || (isLive(one) && one.state === WORKER.forgotten)).length
@@ -110,8 +112,8 @@ function freeSlots({ workers, spec }: Pool): number {
 }
 
 /**
- * How many new workers fit into the map now. The tombstones that containment needs keep their slots, up to a tenth of workersMax;
- * otherwise each newcomer to a full pool would evict one.
+ * How many new workers fit into the map now. The tombstones that containment needs keep their slots, up to a tenth of
+ * workersMax; otherwise each newcomer to a full pool would evict one.
  */
 export function roomForNewcomers(pool: Pool): number {
   const { spec } = pool

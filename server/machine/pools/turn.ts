@@ -1,8 +1,9 @@
 /**
- * What time brings about in a pool: workers that did not check in are down, those who gathered enter, who has been down for long is forgotten.
+ * Reconciles a pool with the current time: marks expired workers down, admits waiting workers, and forgets workers that
+ * have been down for too long.
  *
- * Never may the map be empty where it was not, nor may many be forgotten at once: where many are missing, it may be the cluster that does not
- * see them, and the workers go on with their work.
+ * A non-empty map must never become empty, and many workers must never be forgotten at once: they may still be running
+ * and only partitioned from the cluster.
  */
 import { LIMITS, WORKER } from '@leasehold/protocol'
 import type { State } from '../state.js'
@@ -12,12 +13,12 @@ import type { Pool } from './pool.js'
 import { pruneTombstones, recordLoss, roomForNewcomers } from './tombstones.js'
 import { isEntering, isInMap, isLive, isWaiting, type Worker } from './worker.js'
 
-/** Of the settle window: the first workers of a pool enter once nobody has joined for so long. */
+/** A pool's first workers enter once none has joined for this fraction of the settle window. */
 const QUIET_SHARE = 0.25
 
 /**
- * To be called when the pool is due, and by each command about it. A turn between two moments that are due changes nothing: a member that was started
- * anew looks at other moments than the others, and must not part ways with them.
+ * Call when the pool is due and from every command that changes it. A call between two due times must change nothing,
+ * so that members stay identical however often each of them calls it.
  */
 export function turn(state: State, pool: Pool): void {
   lose(state, pool)
@@ -32,7 +33,7 @@ export function turn(state: State, pool: Pool): void {
   if (pool.changed) {
     trimHistory(state, pool)
     pool.changed = false
-    // The number of the entry, or the next one where that has another version already.
+    // Use the entry's index, unless the version has already reached it.
     pool.version = Math.max(pool.version + 1, state.meta.row.index)
     state.pools.table.touch(pool)
   }
@@ -74,7 +75,9 @@ function enter(state: State, pool: Pool): void {
   setWindow(state, pool, left > 0 ? nowMs + pool.spec.settleMs : 0)
 }
 
-/** Drops the newcomers for which the map has no slot yet, the last to join first. Format 3 refused their joins instead. */
+/**
+ * Drops the newcomers for which the map has no slot yet, the last to join first. Format 3 refused their joins instead.
+ */
 function thatFit(state: State, pool: Pool, entering: Worker[]): Worker[] {
   if (!state.pools.tracksReplacement || entering.length === 0) return entering
   const newcomers = entering.filter((one) => one.state === WORKER.waiting).sort((a, b) => a.token - b.token)
@@ -82,14 +85,20 @@ function thatFit(state: State, pool: Pool, entering: Worker[]): Worker[] {
   return entering.filter((one) => !blocked.has(one))
 }
 
-/** Tenants wait for them, and no shard changes: so they gather for no longer than it takes those who start together to have come. */
+/**
+ * When the first workers of an empty pool enter. Tenants are waiting and no shard can change, so the window ends as
+ * soon as workers that started together have joined.
+ */
 function firstMs({ spec }: Pool, entering: readonly Worker[]): number {
   const joinedMs = entering.map(({ sinceMs }) => sinceMs)
   const quietMs = Math.ceil(QUIET_SHARE * spec.settleMs)
   return Math.min(Math.min(...joinedMs) + spec.settleMs, Math.max(...joinedMs) + quietMs)
 }
 
-/** Takes a worker that has left or was disposed of out of its shards. The last one stays, marked down, because an empty map routes nowhere. */
+/**
+ * Removes a worker that has left or was disposed of from its shards. The last one stays, marked down, because an empty
+ * map routes nowhere.
+ */
 export function retire(state: State, pool: Pool, worker: Worker): void {
   if (!state.pools.tracksReplacement) succeed(state, pool, worker)
   const stays = mustStay(state, pool, worker)
@@ -98,14 +107,16 @@ export function retire(state: State, pool: Pool, worker: Worker): void {
   if (state.pools.tracksReplacement) succeed(state, pool, worker)
 }
 
-/** A waiting worker, of the same zone if possible, enters at once, so a rolling update never shrinks the fleet. */
+/** Admits a waiting worker at once, from the same zone if possible, so a rolling update never shrinks the fleet. */
 function succeed(state: State, pool: Pool, left: Worker): void {
   const waiting = thatFit(state, pool, pool.workers.filter(isWaiting)).sort((a, b) => a.token - b.token)
   const next = waiting.find(({ nextZone }) => nextZone === left.zone) ?? waiting[0]
   if (next !== undefined) enterOne(state, pool, next)
 }
 
-/** Readers find older shards by the last weight alone: the next change waits until nobody looks for the one before. */
+/**
+ * The earliest time for the worker's next change. Lookback sees only one earlier weight, so changes are that far apart.
+ */
 const settledMs = ({ spec }: Pool, worker: Worker): number =>
   isInMap(worker) && worker.weightBefore > 0 ? worker.sinceMs + spec.lookbackMs : 0
 
@@ -145,7 +156,7 @@ const isLastOne = (pool: Pool, worker: Worker): boolean =>
 const mustStay = (state: State, pool: Pool, worker: Worker): boolean =>
   isLastOne(pool, worker) && !(state.pools.tracksReplacement && pool.workers.some(isWaiting))
 
-/** The worker is down, or forgotten, from now on. */
+/** Marks the worker as down or forgotten. */
 function gone(state: State, pool: Pool, worker: Worker, as: typeof WORKER.down | typeof WORKER.forgotten): void {
   if (as === WORKER.forgotten) recordDeparture(state, pool, worker)
   worker.state = as
@@ -165,7 +176,7 @@ function setWindow(state: State, pool: Pool, windowMs: number): void {
   state.pools.table.touch(pool)
 }
 
-/** What is frozen is not thawed by time, but by workers that come: their commands look. */
+/** When to reconcile next. A frozen pool needs no timer to thaw: only a join can thaw it, and that reconciles it. */
 function nextMs(state: State, pool: Pool): number {
   const { nowMs } = state.time
   const isolated = pool.spec.class === 'isolated'
@@ -177,6 +188,6 @@ function nextMs(state: State, pool: Pool): number {
     if (worker.state === WORKER.down && !still) next = Math.min(next, worker.goneMs + pool.spec.forgetMs)
     if (worker.state === WORKER.forgotten && !isolated) next = Math.min(next, worker.goneMs + LIMITS.forgottenKeptMs)
   }
-  // An end that the horizon has not reached, though time has: the next entry looks again.
+  // If time has passed an expiry that the watermark has not, check again with the next entry.
   return Math.max(next, nowMs + 1)
 }

@@ -1,12 +1,19 @@
 /**
- * A worker of a pool, and what becomes of it:
+ * The row of one worker in a pool, and its state transitions:
  *
- *   joins -> waiting -- settle window --> up -- does not check in --> down -- forgetMs --> forgotten -- an hour --> gone
- *   waiting -- does not check in, or leaves --> gone
- *   up, down -- leaves --> gone, or forgotten in the isolated class          down -- joins --> up          forgotten -- joins, settle window --> up
+ *   (none)     -- join -->                 waiting
+ *   waiting    -- settle window -->        up
+ *   waiting    -- expiry or leave -->      (none)
+ *   up         -- expiry -->               down
+ *   down       -- join -->                 up
+ *   down       -- forgetMs -->             forgotten
+ *   up, down   -- leave -->                (none), or forgotten in an isolated pool
+ *   forgotten  -- join, settle window -->  up
+ *   forgotten  -- one hour -->             (none)
  *
- * A forgotten worker is a tombstone: it is in no shard but keeps its position in the deal, so a tenant that crashes its workers is not
- * given new ones without limit. A worker that is disposed of without leave() becomes a tombstone at once.
+ * A forgotten worker is a tombstone: it is in no shard but keeps its position in the deal, so a tenant that crashes its
+ * workers is not given new ones without limit. A worker that is disposed of without leave() becomes a tombstone at
+ * once.
  */
 
 import { WORKER, type WorkerState } from '@leasehold/protocol'
@@ -20,21 +27,21 @@ export interface Worker extends Row {
   zone: string
   weight: number
   state: WorkerState
-  /** Of its last grant. */
+  /** The fencing token of the last join. */
   token: number
   principal: string
-  /** 0: it has left. */
+  /** 0 after the worker has left. */
   ttlMs: number
-  /** Of the grant; 0 where it has none any more. */
+  /** When the worker's grant expires, or 0 if it has ended. */
   endMs: number
-  /** Of the isolated class; -1 in the other. */
+  /** The worker's position in an isolated pool, or -1. */
   place: number
-  /** In the map without a break, with this weight and in this zone. Where it waits: when it joined. */
+  /** Since when the worker has been in the map with this weight and zone. For a waiting worker, when it joined. */
   sinceMs: number
   weightBefore: number
-  /** Since when it is down, or forgotten; 0 for all others. */
+  /** When the worker went down or was forgotten, or 0. */
   goneMs: number
-  /** What it said last: enters the map with the next settle window. */
+  /** The zone from the last join. Like `nextWeight`, it takes effect with the next settle window. */
   nextZone: string
   nextWeight: number
   /** It was disposed of without leave(). Cleared when it joins again. */
@@ -47,7 +54,7 @@ export interface Worker extends Row {
 const DISPOSED = 1
 const MASS_LOSS = 2
 
-/** Neither names of pools nor ids of workers have spaces. */
+/** Pool names and worker ids contain no spaces. */
 export const workerKey = (pool: string, id: string): string => `${pool} ${id}`
 
 export const isLive = ({ endMs }: Worker): boolean => endMs > 0
@@ -64,7 +71,7 @@ export const GENERATION_MS = 1_000
 /** Whether `worker` belongs to a later generation than `other`, and so may have been started to replace it. */
 export const isNewer = (worker: Worker, other: Worker): boolean => worker.sinceMs >= other.sinceMs + GENERATION_MS
 
-/** Comes into the map, or changes there, with the next settle window. */
+/** Whether the worker enters the map, or changes its zone or weight, with the next settle window. */
 export function isEntering(worker: Worker): boolean {
   if (!isLive(worker)) return false
   return !isInMap(worker) || worker.nextZone !== worker.zone || worker.nextWeight !== worker.weight

@@ -1,6 +1,6 @@
 /**
- * What one member's process has drawn from one quota. What it has neither spent nor returned may still be spent somewhere, until the tab's end;
- * afterwards it counts as spent.
+ * Allotments: the tokens that one member incarnation has drawn from one quota. Tokens not reported as spent or returned
+ * may still be spent until the allotment expires, and count as spent after that.
  */
 
 import type { Due } from '../collections/timer-wheel.js'
@@ -11,17 +11,17 @@ export interface Tab extends Row, Due {
   readonly quota: string
   readonly member: string
   readonly run: number
-  /** The draw that opened it. */
+  /** The allotment's id: the seq of the draw that opened it. */
   readonly tab: number
-  /** Breaks ties of equal ends. Unique. */
+  /** Unique; breaks ties between equal expiry times. */
   readonly serial: number
-  /** Tokens, cumulative: spent + returned <= drawn. */
+  /** Cumulative tokens: spent + returned <= drawn. */
   drawn: number
   spent: number
   returned: number
 }
 
-/** Runs are unique among all members. */
+/** Incarnation numbers are unique across members. */
 export const tabKey = (run: number, quota: string): string => `${run}/${quota}`
 
 export const outstandingOf = ({ drawn, spent, returned }: Tab): number => drawn - spent - returned
@@ -47,11 +47,11 @@ export const tabCodec: Codec<Tab> = {
   }),
 }
 
-/** The last draw of a member's process that was executed. */
+/** A member's last executed draw, used to reject duplicates. */
 export interface Drawer extends Row {
   readonly member: string
   run: number
-  /** Only grows within a run. */
+  /** Never decreases within an incarnation. */
   seq: number
 }
 

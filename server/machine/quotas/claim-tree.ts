@@ -1,18 +1,18 @@
-/** Claims in the tree of the quotas that they are on, while tokens are shared out: what each gets is missing in its quota and in all above it. */
+/** A temporary tree of quotas and the claims on them. Tokens granted to a claim count against all its ancestors. */
 import type { Quota } from './quota.js'
 
-/** One claim, and what it gets. */
+/** One claim and the tokens granted to it so far. */
 export interface Wish {
   readonly node: Node
-  /** The number of the want that it is of. */
+  /** The index of the want that this claim belongs to. */
   readonly want: number
-  /** `tokens` and `least` exclude the credit. */
+  /** The tokens requested. Like `least`, the smallest useful grant, it excludes `credit`. */
   tokens: number
   readonly weight: number
   least: number
-  /** Set aside for this claim: it gets them if it is also granted `least`. */
+  /** Tokens set aside for this claim. It receives them only if it is also granted `least`. */
   credit: number
-  /** It has no use for less than `least`, even if the rest follows soon. */
+  /** A grant below `least` is useless, even if the rest would follow soon. */
   whole: boolean
   granted: number
 }
@@ -22,19 +22,19 @@ export interface Node {
   readonly parent: Node | null
   readonly children: Node[]
   readonly wishes: Wish[]
-  /** What all claims here and below can have at most. */
+  /** The total demand of this subtree, capped at `available`. */
   demand: number
-  /** That is there, and not kept for others. */
+  /** Tokens in the quota's buckets that are not reserved. */
   has: number
-  /** Tokens that may still be granted here and below. */
+  /** Tokens that may still be granted in this subtree. */
   left: number
-  /** Tokens that are out, with those that are granted by now. */
+  /** Outstanding tokens, including those granted so far. */
   out: number
   /** A queued take needs more than this quota has. */
   contended: boolean
 }
 
-/** So many more (or fewer) for one claim, out of its quota and all above it. */
+/** Grants tokens to a claim, or takes them back if `tokens` is negative. */
 export function grant(wish: Wish, tokens: number): void {
   wish.granted += tokens
   for (let node: Node | null = wish.node; node !== null; node = node.parent) {
@@ -43,7 +43,7 @@ export function grant(wish: Wish, tokens: number): void {
   }
 }
 
-/** Tokens that a quota and all above it have left for those who claim some. */
+/** The tokens that can still be granted from this quota, given the limits of its ancestors. */
 export function leftIn(node: Node): number {
   let left = node.left
   for (let above = node.parent; above !== null; above = above.parent) left = Math.min(left, above.left)

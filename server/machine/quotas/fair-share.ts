@@ -1,8 +1,10 @@
 /**
- * Who gets how much of what there is: from the top of each tree of quotas down. A quota's tokens are shared among its children, each as one
- * that wants what all below it want, by weight; what a child is guaranteed comes first. Who draws on a quota itself counts as one
- * more child, of weight 1. Below that, a quota's own claims share by their weights. Exact weighted max-min at every step; nobody gets
- * more than the quota itself and all above it have. Shares that are of no use to who has them are settled last (minimum-grant.ts).
+ * Divides scarce quota tokens by exact weighted max-min fairness, from the root of each quota tree down.
+ *
+ * A quota's tokens are split among its children, each demanding the total of its subtree: guaranteed shares first, then
+ * the rest by weight. Claims on the quota itself count as one more child of weight 1, and split that share by their own
+ * weights. No claim gets more than its quota and every ancestor has. Finally, shares too small to use are
+ * redistributed (minimum-grant.ts).
  */
 import { type Priority, type Reserved, share, type Want } from '@leasehold/protocol'
 import { grant, leftIn, type Node, type Wish } from './claim-tree.js'
@@ -10,12 +12,12 @@ import { enforceMinimumGrant } from './minimum-grant.js'
 import { availableOf, type Quota } from './quota.js'
 import type { Quotas } from './quotas.js'
 
-/** What became of one want. */
+/** The result for one want. */
 export interface Share {
   tokens: number
-  /** So many more and one of its claims, the most modest, would have been met. 0: all were. */
+  /** The smallest shortfall among the want's claims, or 0 if all were met. */
   lacking: number
-  /** Tokens that it could still have had. */
+  /** Tokens that the want could have had in addition. */
   left: number
   /** See DrawOutcome.contended. */
   contended: boolean
@@ -27,23 +29,23 @@ export class Sharing {
   readonly #quotas: Quotas
   readonly #nodes = new Map<string, Node>()
   readonly #roots: Node[] = []
-  readonly #wishes: Wish[] = []
-  /** For each want: where it stands. Null: there is no such quota to draw from. */
+  readonly #allClaims: Wish[] = []
+  /** Each want's node, or null if its quota is missing or per-key. */
   readonly #wants: (Node | null)[] = []
   /** The claims of each want, by member and quota. */
-  readonly #claims = new Map<string, readonly Wish[]>()
+  readonly #claimsByWant = new Map<string, readonly Wish[]>()
 
   constructor(quotas: Quotas) {
     this.#quotas = quotas
   }
 
-  /** Wants are numbered from 0 in the order in which they are told. One of a quota that cannot be drawn from gets nothing. */
+  /** Adds a want. Wants are numbered from 0 in call order. One for a missing or per-key quota gets nothing. */
   want(member: string, { quota: name, claims }: Want): void {
     const quota = this.#quotas.get(name)
     const node = quota === null || quota.spec.perKey ? null : this.#nodeOf(quota)
     const want = this.#wants.push(node) - 1
     if (node === null) return
-    const from = this.#wishes.length
+    const from = this.#allClaims.length
     for (const [tokens, weight, least] of claims) {
       if (tokens === 0) continue
       const wish = {
@@ -57,17 +59,20 @@ export class Sharing {
         granted: 0,
       }
       node.wishes.push(wish)
-      this.#wishes.push(wish)
+      this.#allClaims.push(wish)
     }
-    this.#claims.set(`${member} ${name}`, this.#wishes.slice(from))
+    this.#claimsByWant.set(`${member} ${name}`, this.#allClaims.slice(from))
   }
 
-  /** Sets tokens aside for one claim. They stay in the buckets until it can be met whole. Call after `want` and before `keep`. */
+  /**
+   * Sets tokens aside for one claim. They stay in the buckets until it can be met in full. Call after `addWant` and
+   * before `reserve`.
+   */
   prioritize({ member, quota: name, cost, credit }: Priority): void {
     const quota = this.#quotas.get(name)
     if (quota === null || quota.spec.perKey) return
     const chain = chainOf(this.#nodeOf(quota))
-    const wishes = this.#claims.get(`${member} ${name}`) ?? []
+    const wishes = this.#claimsByWant.get(`${member} ${name}`) ?? []
     for (const one of wishes) one.whole = true
     const [wish] = wishes
     const tokens = Math.min(credit, wish?.least ?? cost, ...chain.map(({ has }) => has))
@@ -81,20 +86,20 @@ export class Sharing {
     wish.least -= tokens
   }
 
-  /** Is not there for anybody now. */
+  /** Withholds tokens from all claims in this round. */
   keep({ quota: name, tokens }: Reserved): void {
     const quota = this.#quotas.get(name)
     if (quota === null || quota.spec.perKey) return
     for (const node of chainOf(this.#nodeOf(quota))) node.has = Math.max(0, node.has - tokens)
   }
 
-  /** For each want. `turn`: another one each time; who is first where not all can be served goes by it. */
+  /** Returns each want's share. `rotation` picks who goes first if not all can be served; vary it between calls. */
   shares(turn: number): readonly Share[] {
     for (const root of this.#roots) {
       measure(root)
       hand(root, root.demand, root.has)
     }
-    enforceMinimumGrant(this.#wishes, turn)
+    enforceMinimumGrant(this.#allClaims, turn)
     const shares = this.#wants.map(
       (node): Share => ({
         tokens: 0,
@@ -103,11 +108,11 @@ export class Sharing {
         contended: chainOf(node).some(({ contended }) => contended),
       }),
     )
-    for (const { want, tokens, least, credit, granted } of this.#wishes) {
+    for (const { want, tokens, least, credit, granted } of this.#allClaims) {
       const one = shares[want]!
       one.tokens += granted < least ? granted : granted + credit
       if (granted === tokens) continue
-      // Who is greedy comes back later than who is not: of what is drawn too often others find nothing.
+      // A greedy caller gets a longer retry delay than a modest one. Otherwise its frequent draws would starve others.
       const lacking = (granted < least ? least + credit : tokens) - granted
       one.lacking = one.lacking === 0 ? lacking : Math.min(one.lacking, lacking)
     }
@@ -140,7 +145,7 @@ const chainOf = (node: Node | null): readonly Node[] => (node === null ? [] : [n
 const sum = (numbers: readonly number[]): number => numbers.reduce((all, one) => all + one, 0)
 const wantedBy = ({ wishes }: Node): number => wishes.reduce((all, { tokens }) => all + tokens, 0)
 
-/** From the leaves up: nobody asks for more than there can be. */
+/** Computes each node's demand bottom-up, capped at its available tokens. */
 function measure(node: Node): void {
   let wanted = wantedBy(node)
   for (const child of node.children) {
@@ -150,7 +155,7 @@ function measure(node: Node): void {
   node.demand = Math.min(wanted, node.has)
 }
 
-/** So many tokens, no more than are wanted here and below. `most`: that there could be. */
+/** Distributes `tokens`, at most the subtree's demand, top-down. `ceiling` is the most that the subtree may get. */
 function hand(node: Node, tokens: number, most: number): void {
   const { children, wishes } = node
   node.left = most
@@ -173,5 +178,5 @@ function hand(node: Node, tokens: number, most: number): void {
   for (const [at, wish] of wishes.entries()) grant(wish, own[at]!)
 }
 
-/** Exact: percent x tokens stays below 2^53 for any bucket. */
+/** Exact, because percent * tokens is below 2^53 for any bucket. */
 const floorPercent = (tokens: number, percent: number): number => Math.floor((tokens * percent) / 100)

@@ -1,4 +1,4 @@
-/** Keys that have a plan of their own in a quota with a limit for each key: whoever takes under them has it, whatever plan he names. */
+/** Plan overrides for individual keys of per-key quotas. An override takes precedence over the plan in a request. */
 
 import { ROW_BYTES, textBytes } from '../heap-bytes.js'
 import type { Row } from '../tables/dirty-rows.js'
@@ -10,7 +10,7 @@ export interface KeyPlan extends Row {
   plan: string
 }
 
-/** Names of quotas have no spaces; keys may. */
+/** Quota names contain no spaces; keys may. */
 const rowKey = (quota: string, key: string): string => `${quota} ${key}`
 
 const codec: Codec<KeyPlan> = {
@@ -26,11 +26,11 @@ const codec: Codec<KeyPlan> = {
 
 export class KeyPlans {
   readonly table = new Table(codec)
-  /** How many each quota has. */
+  /** The number of overrides per quota. */
   readonly #counts = new Map<string, number>()
 
   loaded(): void {
-    for (const { quota } of this.table.values()) this.#count(quota, 1)
+    for (const { quota } of this.table.values()) this.#addToCount(quota, 1)
   }
 
   get(quota: string, key: string): string | null {
@@ -41,26 +41,26 @@ export class KeyPlans {
     const row = this.table.get(rowKey(quota, key))
     if (row === undefined) {
       this.table.insert(rowKey(quota, key), { saved: 0, change: -1, quota, key, plan })
-      this.#count(quota, 1)
+      this.#addToCount(quota, 1)
     } else {
       row.plan = plan
       this.table.touch(row)
     }
   }
 
-  /** It has one. */
+  /** The key must have an override. */
   remove(quota: string, key: string): void {
     this.table.remove(rowKey(quota, key), this.table.get(rowKey(quota, key))!)
-    this.#count(quota, -1)
+    this.#addToCount(quota, -1)
   }
 
-  /** Of a quota that has no keys any more. */
+  /** Call when the quota is deleted or is no longer per-key. */
   removeAll(quota: string): void {
     if (!this.#counts.has(quota)) return
     for (const row of [...this.table.values()]) if (row.quota === quota) this.remove(quota, row.key)
   }
 
-  #count(quota: string, more: number): void {
+  #addToCount(quota: string, more: number): void {
     const count = (this.#counts.get(quota) ?? 0) + more
     if (count === 0) this.#counts.delete(quota)
     else this.#counts.set(quota, count)

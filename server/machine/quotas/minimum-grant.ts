@@ -1,16 +1,18 @@
 /**
- * Who asks for five tokens and is shared three has nothing of them, and nobody else has them either: several such holders would keep all that there is
- * from each other, for good. So whoever's fair share is less than is of use to him gives it back; then they are served whole, one after the other, as far as
- * it goes. Who is left without gets his fair share all the same where the rest of it is sure to follow soon: then he has it all a little later, also
- * beside many others who want little.
+ * Redistributes fair shares that are too small to use. A caller that needs five tokens cannot use three, but would keep
+ * them from others, and several such callers could block each other forever.
+ *
+ * So shares below a claim's minimum are taken back, and those claims are then served in full, one at a time, while
+ * tokens last. A claim that is still unserved keeps its partial share if the rest will arrive soon. That way it
+ * completes a little later even when it competes with many small claims.
  */
 import { MICRO, waitMs } from '@leasehold/protocol'
 import { grant, leftIn, type Node, type Wish } from './claim-tree.js'
 
-/** What is still lacking must flow in within this: well before the tab ends, and before it is taken for idle. */
+/** The shortfall must refill within this time, well before the allotment expires or is considered idle. */
 const SOON_MS = 750
 
-/** `turn`: with whom it begins. */
+/** `rotation` selects the claim that is served first. */
 export function enforceMinimumGrant(wishes: readonly Wish[], turn: number): void {
   const unmet = wishes.filter(({ granted, least }) => granted < least)
   if (unmet.length === 0) return
@@ -25,7 +27,7 @@ export function enforceMinimumGrant(wishes: readonly Wish[], turn: number): void
   }
 }
 
-/** Whether what is lacking flows in soon, and has room beside all that is out: a bucket takes in nothing beyond that. */
+/** Whether the shortfall refills soon. A bucket refills only up to its burst minus the outstanding tokens. */
 function follows({ node, least }: Wish, lacking: number): boolean {
   for (let one: Node | null = node; one !== null; one = one.parent) {
     for (const { bandwidth, rate } of one.quota.buckets) {

@@ -1,9 +1,9 @@
-/** Whether a specification fits in among the others: its parent, those below it, what is guaranteed, and the quotas that its keys name. */
+/** Validates a quota's spec against the other quotas: its parent, its children, guarantees and key mappings. */
 import type { QuotaSpec } from '@leasehold/protocol'
 import type { State } from '../state.js'
 import type { Quota } from './quota.js'
 
-/** A sentence that says what stands against it; null: nothing. */
+/** Describes the first conflict, or returns null if there is none. */
 export function conflictOf(state: State, name: string, spec: QuotaSpec, principal: string): string | null {
   return (
     keysConflict(state, name, spec) ??
@@ -12,7 +12,7 @@ export function conflictOf(state: State, name: string, spec: QuotaSpec, principa
   )
 }
 
-/** Says which other quota uses this one, by name where the principal may read that; null: none does. */
+/** Describes a quota that depends on this one, or returns null. Names it only if the principal may read it. */
 export function useOf({ quotas, access }: State, name: string, principal: string): string | null {
   for (const one of quotas.live()) {
     if (one.spec.parent !== name && !one.spec.keys.some(([, named]) => named === name)) continue
@@ -25,8 +25,8 @@ export function useOf({ quotas, access }: State, name: string, principal: string
 function keysConflict({ quotas }: State, name: string, { keys }: QuotaSpec): string | null {
   for (const [key, named] of keys) {
     const other = quotas.get(named)
-    if (other === null || named === name) return `the key ${key} names ${named}, and there is no such quota`
-    if (other.spec.perKey) return `the key ${key} names ${named}, which has a bucket for each key itself`
+    if (other === null || named === name) return `key ${key} maps to ${named}, but there is no such quota`
+    if (other.spec.perKey) return `key ${key} maps to ${named}, which is itself a per-key quota`
   }
   return null
 }
@@ -34,9 +34,9 @@ function keysConflict({ quotas }: State, name: string, { keys }: QuotaSpec): str
 function outstandingConflict({ quotas }: State, name: string, spec: QuotaSpec): string | null {
   const before = quotas.table.get(name)
   if (before === undefined || before.outstanding === 0) return null
-  const tokens = `${before.outstanding} of its tokens are out`
-  if (before.spec.parent !== spec.parent) return `${name} cannot have another parent while ${tokens}`
-  return before.spec.perKey === spec.perKey ? null : `${name} cannot become a perKey quota while ${tokens}`
+  const tokens = `${before.outstanding} of its tokens are outstanding`
+  if (before.spec.parent !== spec.parent) return `${name} cannot change its parent while ${tokens}`
+  return before.spec.perKey === spec.perKey ? null : `${name} cannot become a per-key quota while ${tokens}`
 }
 
 function treeConflict(state: State, name: string, spec: QuotaSpec): string | null {
@@ -46,18 +46,18 @@ function treeConflict(state: State, name: string, spec: QuotaSpec): string | nul
   if (parent === null) return null
   const above = quotas.get(parent)
   if (above === null) return `there is no quota ${parent}`
-  if (above.spec.perKey) return `${parent} has a bucket for each key, and cannot be a parent`
+  if (above.spec.perKey) return `${parent} is a per-key quota and cannot be a parent`
   const chain = quotas.chain(above)
-  if (parent === name || chain.some((one) => one.name === name)) return `${name} would be above itself`
+  if (parent === name || chain.some((one) => one.name === name)) return `${name} would be its own ancestor`
   const depth = chain.length + 1 + heightOf(state, children)
-  if (depth > limits.quotaDepthMax) return `quotas stand at most ${limits.quotaDepthMax} above each other, not ${depth}`
+  if (depth > limits.quotaDepthMax) return `quotas nest at most ${limits.quotaDepthMax} levels deep, not ${depth}`
   let percent = spec.guaranteedPercent
   for (const one of quotas.live())
     if (one.spec.parent === parent && one.name !== name) percent += one.spec.guaranteedPercent
-  return percent > 100 ? `${percent} percent of ${parent} would be guaranteed` : null
+  return percent > 100 ? `the guarantees would add up to ${percent}% of ${parent}; the maximum is 100%` : null
 }
 
-/** Of the trees that these are the tops of. */
+/** The height of the tallest tree rooted at one of these quotas. */
 function heightOf(state: State, tops: readonly Quota[]): number {
   let height = 0
   for (const { name } of tops) {

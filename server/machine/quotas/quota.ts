@@ -1,7 +1,8 @@
 /**
- * One quota's row: its specification, a bucket for each bandwidth, and the tokens that members hold of it. For each bucket, whatever
- * happens, level + outstanding <= burst: refill stops at what is not outstanding, and whatever changes a level, what is outstanding, the rate or the
- * burst refills first, under what held until then.
+ * The row of one quota: its spec, a token bucket per bandwidth, and the count of tokens that members hold.
+ *
+ * Invariant for every bucket: level + outstanding <= burst (plus `spare`). Refill stops at that cap, and any change to
+ * the level, the outstanding count, the rate or the burst must first refill with the old values.
  */
 
 import {
@@ -28,52 +29,52 @@ import type { Codec } from '../tables/table.js'
 export interface Bucket extends Level {
   readonly bandwidth: Bandwidth
   readonly rate: Rate
-  /** Micro-tokens for which there is room above the burst. */
+  /** Extra capacity above the burst, in micro-tokens. */
   readonly spare: number
 }
 
-/** Stands in a queue of what is due only while it is deleted. */
+/** A quota has a timer only while it is deleted. */
 export interface Quota extends Row, Due {
   readonly name: string
-  /** Of the specification. Only grows. */
+  /** The version of the spec. Never decreases. */
   version: number
-  /** The version under which it was made; 0: before format 3. */
+  /** The version at which the quota was created, or 0 if that was before format 3. */
   made: number
   spec: QuotaSpec
-  /** In the order of the specification's bandwidths; none of a perKey quota. */
+  /** In the order of the spec's bandwidths. Empty for a per-key quota. */
   buckets: readonly Bucket[]
-  /** Of bandwidths that are gone, until they would be full: so that nothing is gained by taking one away and putting it back. */
+  /** Buckets of removed bandwidths, kept until full so that removing and restoring a bandwidth gains no tokens. */
   retired: readonly Bucket[]
-  /** Whole tokens that tabs hold, of this quota and of those below it. */
+  /** Whole tokens held in allotments of this quota and its descendants. */
   outstanding: number
-  /** All levels are as of then. */
+  /** The time of the last refill, to which all levels refer. */
   refilledMs: number
-  /** Kept until it would be full: so that nothing is gained by making it anew. */
+  /** A deleted quota is kept until it is full, so that recreating it gains no tokens. */
   deleted: boolean
-  /** Set in format 3 or later: refilled at the written rate itself. */
+  /** The spec was set in format 3 or later, so buckets refill at exactly the configured rate. */
   exact: boolean
 }
 
-/** `exact`: refilled at the written rate, with a little more room than its burst: Quota.exact. */
+/** If `exact` (see Quota.exact), the bucket refills at the configured rate and has spare capacity. */
 export function bucketOf(bandwidth: Bandwidth, exact: boolean, micro: number, rest = 0): Bucket {
   const rate = rateOf(bandwidth, exact ? SHARE.whole : SHARE.former)
   return { bandwidth, rate, spare: exact ? spareOf(rate) : 0, micro, rest }
 }
 
 /**
- * A bucket has room for a twentieth of a token above its burst, and for what flows in within a second at most. So nothing is lost while it is not yet known that a
- * token was spent, and who comes steadily at the limit, now and then a little early, is let in.
+ * Spare capacity is 1/20 of a token, or one second of refill if that is less. It prevents losing refill while a spent
+ * token is not yet reported, and admits a caller that runs steadily at the limit but is sometimes slightly early.
  */
 const SPARE_MICRO = MICRO / 20
 const SPARE_MS = 1_000
 const spareOf = ({ num, den }: Rate): number => Math.min(SPARE_MICRO, Math.floor((num * SPARE_MS) / den))
 
-/** What may be in the bucket beside what is outstanding. */
+/** The bucket's maximum level in micro-tokens, given the outstanding tokens. */
 export function capMicro({ bandwidth, spare }: Pick<Bucket, 'bandwidth' | 'spare'>, outstanding: number): number {
   return Math.max(0, bandwidth.burst - outstanding) * MICRO + spare
 }
 
-/** Lets flow in what has come since, under the rates and the outstanding of until now. False where no time has passed. */
+/** Refills up to `nowMs` with the current rates and outstanding count. Returns false if no time has passed. */
 export function refillQuota(quota: Quota, nowMs: number): boolean {
   const elapsedMs = nowMs - quota.refilledMs
   if (elapsedMs === 0) return false
@@ -89,14 +90,14 @@ export function refillQuota(quota: Quota, nowMs: number): boolean {
 
 export const isFull = ({ micro, bandwidth }: Bucket): boolean => micro >= bandwidth.burst * MICRO
 
-/** Whole tokens of the emptiest bucket, as of the last refill. */
+/** The whole tokens in the emptiest bucket at the last refill. */
 export function availableOf({ buckets }: Quota): number {
   let least = Number.MAX_SAFE_INTEGER
   for (const { micro } of buckets) if (micro < least) least = micro
   return tokensIn(least)
 }
 
-/** The same, by a later time. Changes nothing. */
+/** The whole tokens in the emptiest bucket at `nowMs`. Does not modify the quota. */
 export function availableAt({ buckets, outstanding, refilledMs }: Quota, nowMs: number): number {
   let least = Number.MAX_SAFE_INTEGER
   for (const bucket of buckets) {
@@ -107,7 +108,7 @@ export function availableAt({ buckets, outstanding, refilledMs }: Quota, nowMs: 
   return tokensIn(least)
 }
 
-/** Each bucket by a later time, and how fast it fills. Changes nothing. */
+/** Each bucket's level at `nowMs` and its refill rate. Does not modify the quota. */
 export function flowsAt({ buckets, outstanding, refilledMs }: Quota, nowMs: number): readonly Flow[] {
   return buckets.map((bucket) => {
     const { rate, micro, rest } = bucket
@@ -125,19 +126,19 @@ export function untilMs({ buckets }: Quota, tokens: (bandwidth: Bandwidth) => nu
   return longest
 }
 
-/** Throws where a bucket holds what is outstanding already: better no answer than a wrong one. */
+/** Throws if a bucket violates the invariant. Stopping is safer than granting tokens twice. */
 export function checkQuota({ name, buckets, outstanding }: Quota): void {
   for (const bucket of buckets) {
     const { micro, bandwidth } = bucket
     const fits = micro >= 0 && outstanding >= 0 && (micro === 0 || micro <= capMicro(bucket, outstanding))
     if (!fits)
       throw new Error(
-        `quota ${name}: ${micro} micro-tokens beside ${outstanding} outstanding tokens of ${bandwidth.burst}`,
+        `quota ${name}: invalid bucket with ${micro} micro-tokens, ${outstanding} outstanding, burst ${bandwidth.burst}`,
       )
   }
 }
 
-/** Of a stored row. */
+/** Flag bits of a stored row. */
 const DELETED = 1
 const EXACT = 2
 const MADE = 4
@@ -194,12 +195,12 @@ function specOf(name: string, fields: readonly unknown[]): QuotaSpec {
     const { spec, end } = quotaOfFields(fields, 0)
     if (end === fields.length) return spec
   } catch {
-    // as below
+    // Reported below.
   }
   throw unknown(name)
 }
 
-const unknown = (name: string) => new Error(`stored row quotas/${name}: a shape that this version does not know`)
+const unknown = (name: string) => new Error(`stored row quotas/${name}: unknown shape`)
 
 function list<T>(fields: FieldReader, item: () => T): T[] {
   const items: T[] = []
@@ -207,7 +208,7 @@ function list<T>(fields: FieldReader, item: () => T): T[] {
   return items
 }
 
-/** A fresh one: full, or as full as its specification says. */
+/** Creates a quota whose buckets hold `spec.initial` tokens, or are full by default. */
 export function blankQuota(name: string, spec: QuotaSpec, exact: boolean, nowMs: number): Quota {
   const { perKey, bandwidths, initial } = spec
   const begin = (bandwidth: Bandwidth) =>

@@ -1,6 +1,7 @@
 /**
- * All quotas, what was drawn from them, and who drew last. Tokens come out of every bucket of a quota and of all above it, or out of none;
- * what a tab holds is outstanding in all of them. Time, not the horizon, ends tabs: a grant of tokens is not held up by an election.
+ * The tables of quotas, allotments and last draws. A grant takes tokens atomically from every bucket of a quota and its
+ * ancestors, and they are outstanding in all of them. Allotments expire on cluster time, not on the expiry watermark,
+ * so an election does not extend them.
  */
 import { type ClusterMs, type Draw, type Flow, MICRO, type QuotaView, type Run } from '@leasehold/protocol'
 import type { Members } from '../cluster/members.js'
@@ -20,11 +21,11 @@ export class Quotas {
   readonly #limits: MachineLimits
   readonly #meta: MetaTable
   readonly #members: Members
-  /** Of those that are not deleted. */
+  /** Excludes deleted quotas. */
   readonly #names = new OrderedNames()
-  readonly #ending = new TimerWheel<Tab>((tab) => tab.serial)
-  readonly #deleted = new TimerWheel<Quota>((quota) => quota.version)
-  /** By then every bucket is full, if nothing more is taken. */
+  readonly #allotmentTimers = new TimerWheel<Tab>((tab) => tab.serial)
+  readonly #deletedTimers = new TimerWheel<Quota>((quota) => quota.version)
+  /** The time by which every bucket is full if no more tokens are taken. */
   #fullMs = 0
 
   constructor(limits: MachineLimits, meta: MetaTable, members: Members) {
@@ -37,27 +38,27 @@ export class Quotas {
     const live: string[] = []
     for (const quota of this.table.values()) {
       if (quota.deleted) {
-        quota.endMs = this.#goneMs(quota)
-        this.#deleted.add(quota)
+        quota.endMs = this.#removalMs(quota)
+        this.#deletedTimers.add(quota)
       } else live.push(quota.name)
-      this.#fills(quota)
+      this.#trackRefill(quota)
     }
     for (const name of live.sort()) this.#names.add(name)
-    for (const tab of this.tabs.values()) this.#ending.add(tab)
+    for (const tab of this.tabs.values()) this.#allotmentTimers.add(tab)
   }
 
-  /** Null where there is none, or it was deleted. */
+  /** Returns null for a missing or deleted quota. */
   get(name: string): Quota | null {
     const quota = this.table.get(name)
     return quota === undefined || quota.deleted ? null : quota
   }
 
-  /** Those that are not deleted, in no order. */
+  /** Yields the quotas that are not deleted, in no particular order. */
   *live(): Generator<Quota, void> {
     for (const quota of this.table.values()) if (!quota.deleted) yield quota
   }
 
-  /** Names at or after this one, in order. */
+  /** Yields quota names at or after `name`, in order. */
   from(name: string): Generator<string, void> {
     return this.#names.from(name)
   }
@@ -68,14 +69,16 @@ export class Quotas {
     return { name, version, made, spec, available, outstanding }
   }
 
-  /** Something is under way that only time ends. */
+  /** Whether an allotment is open or a bucket is refilling. */
   get timed(): boolean {
     return this.tabs.size > 0 || this.#fullMs > this.#meta.row.timeMs
   }
 
   // The tree
 
-  /** The quota, its parent, and so on. What is deleted takes part for as long as anything of it is outstanding. */
+  /**
+   * The quota and its ancestors, bottom-up. Includes deleted ones, which are kept while they have outstanding tokens.
+   */
   chain(quota: Quota): readonly Quota[] {
     const chain = [quota]
     for (let { parent } = quota.spec; parent !== null; ) {
@@ -87,49 +90,49 @@ export class Quotas {
     return chain
   }
 
-  /** What whoever takes from it takes from: its own buckets, and those of all above it. */
+  /** The level and refill rate of every bucket of the quota and its ancestors. */
   flows(quota: Quota): readonly Flow[] {
     return this.chain(quota).flatMap((one) => flowsAt(one, this.#meta.row.timeMs))
   }
 
-  /** As of now, under what held until now: the quota and all above it. */
+  /** Refills the quota and its ancestors up to the current time, and returns them. */
   refill(quota: Quota): readonly Quota[] {
     const chain = this.chain(quota)
     for (const one of chain) if (refillQuota(one, this.#meta.row.timeMs)) this.table.touch(one)
     return chain
   }
 
-  // Specifications
+  // Specs
 
-  /** A fresh row, or one that was deleted comes back. */
+  /** Adds a new quota or revives a deleted one. */
   add(quota: Quota): void {
     if (this.table.get(quota.name) === undefined) this.table.insert(quota.name, quota)
     else {
-      this.#deleted.remove(quota)
+      this.#deletedTimers.remove(quota)
       quota.deleted = false
     }
     this.#names.add(quota.name)
     this.changed(quota)
   }
 
-  /** It was refilled before. */
+  /** Checks the invariant and marks the row dirty. The quota must have been refilled before it was changed. */
   changed(quota: Quota): void {
     checkQuota(quota)
-    this.#fills(quota)
+    this.#trackRefill(quota)
     this.table.touch(quota)
   }
 
   remove(quota: Quota): void {
     quota.deleted = true
     this.#names.delete(quota.name)
-    quota.endMs = this.#goneMs(quota)
-    this.#deleted.add(quota)
+    quota.endMs = this.#removalMs(quota)
+    this.#deletedTimers.add(quota)
     this.changed(quota)
   }
 
   // Draws
 
-  /** Whether this draw is to be executed; if so, it is the last one now. */
+  /** Returns whether the draw should execute. If so, records it as the member's last one. */
   takes({ member, run, seq }: Draw): boolean {
     if (this.#members.get(member)?.run !== run) return false
     const last = this.drawers.get(member)
@@ -149,7 +152,7 @@ export class Quotas {
     return last !== undefined && this.#members.get(member)?.run === last.run ? last.seq : 0
   }
 
-  /** Of this member's process, those that have not ended. */
+  /** The unexpired allotments of the member's current incarnation. */
   tabsOf(member: string): readonly TabView[] {
     const run = this.#members.get(member)?.run
     const views: TabView[] = []
@@ -160,13 +163,13 @@ export class Quotas {
     return views
   }
 
-  /** A member that is no longer one. Its tabs run out by themselves. */
+  /** Drops a removed member's last draw. Its allotments expire on their own. */
   forget(member: string): void {
     const drawer: Drawer | undefined = this.drawers.get(member)
     if (drawer !== undefined) this.drawers.remove(member, drawer)
   }
 
-  /** Null where there is none, or its end has come. */
+  /** Returns the open allotment, or null. Ends it first if it has expired. */
   tab(run: number, quota: string): Tab | null {
     const tab = this.tabs.get(tabKey(run, quota))
     if (tab === undefined) return null
@@ -175,7 +178,7 @@ export class Quotas {
     return null
   }
 
-  /** Tokens leave every bucket of the chain, and are outstanding: the tab is opened, or lasts longer. All of the chain was refilled. */
+  /** Moves tokens from every bucket of the refilled chain into an allotment, which is opened or extended. */
   grant(chain: readonly Quota[], { member, run, seq }: Draw, tokens: number): Tab {
     const [{ name: quota }] = chain as [Quota]
     for (const one of chain) {
@@ -207,11 +210,11 @@ export class Quotas {
       endMs,
     }
     this.tabs.insert(tabKey(run, quota), tab)
-    this.#ending.add(tab)
+    this.#allotmentTimers.add(tab)
     return tab
   }
 
-  /** What became of tokens, cumulative: never more than were drawn. Spent ones are gone; returned ones flow back. */
+  /** Applies a cumulative usage report, capped at the tokens drawn. Returned tokens go back into the buckets. */
   report(tab: Tab, spent: number, returned: number): void {
     const nowSpent = Math.max(tab.spent, Math.min(spent, tab.drawn - tab.returned))
     const nowReturned = Math.max(tab.returned, Math.min(returned, tab.drawn - nowSpent))
@@ -224,12 +227,12 @@ export class Quotas {
     this.#settle(tab, settled, back)
   }
 
-  /** Its time is over: what is left of it counts as spent. */
+  /** Ends an expired allotment. Its remaining tokens count as spent. */
   end(tab: Tab): void {
     const left = outstandingOf(tab)
-    // A quota that was deleted may be gone by now, where nothing of it was outstanding.
+    // If nothing is outstanding, a deleted quota's row may already be gone.
     if (left > 0) this.#settle(tab, left, 0)
-    this.#ending.remove(tab)
+    this.#allotmentTimers.remove(tab)
     this.tabs.remove(tabKey(tab.run, tab.quota), tab)
   }
 
@@ -246,37 +249,37 @@ export class Quotas {
 
   get due(): boolean {
     const nowMs = this.#meta.row.timeMs
-    return this.#ending.peek(nowMs) !== null || this.#deleted.peek(nowMs) !== null
+    return this.#allotmentTimers.peek(nowMs) !== null || this.#deletedTimers.peek(nowMs) !== null
   }
 
   sweepOne(): void {
     const nowMs = this.#meta.row.timeMs
-    const tab = this.#ending.peek(nowMs)
+    const tab = this.#allotmentTimers.peek(nowMs)
     if (tab !== null) {
       this.end(tab)
       return
     }
-    const quota = this.#deleted.peek(nowMs)!
+    const quota = this.#deletedTimers.peek(nowMs)!
     this.refill(quota)
-    if (quota.outstanding > 0 || this.#emptyMs(quota) > 0) {
-      quota.endMs = Math.max(nowMs + 1, this.#goneMs(quota))
+    if (quota.outstanding > 0 || this.#msUntilFull(quota) > 0) {
+      quota.endMs = Math.max(nowMs + 1, this.#removalMs(quota))
       return
     }
-    this.#deleted.remove(quota)
+    this.#deletedTimers.remove(quota)
     this.table.remove(quota.name, quota)
   }
 
-  /** Until it is full again. */
-  #emptyMs(quota: Quota): number {
+  /** The time from the last refill until all buckets, including retired ones, are full. */
+  #msUntilFull(quota: Quota): number {
     const buckets = quota.retired.length === 0 ? quota.buckets : [...quota.buckets, ...quota.retired]
     return untilMs({ ...quota, buckets }, ({ burst }) => burst)
   }
 
-  #goneMs(quota: Quota): number {
-    return quota.refilledMs + this.#emptyMs(quota) + (quota.outstanding > 0 ? this.#limits.quotaGrantMs : 0)
+  #removalMs(quota: Quota): number {
+    return quota.refilledMs + this.#msUntilFull(quota) + (quota.outstanding > 0 ? this.#limits.quotaGrantMs : 0)
   }
 
-  #fills(quota: Quota): void {
-    this.#fullMs = Math.max(this.#fullMs, quota.refilledMs + this.#emptyMs(quota))
+  #trackRefill(quota: Quota): void {
+    this.#fullMs = Math.max(this.#fullMs, quota.refilledMs + this.#msUntilFull(quota))
   }
 }

@@ -1,7 +1,10 @@
 /**
- * What becomes of a quota's buckets where its bandwidths change. Bandwidths are told apart by their time (perMs): of one that stays, the level
- * stays, cut to what its burst leaves beside what is outstanding. One that comes in another's place has no more than that one had; one that
- * returns no more than it would have by now. Only a bandwidth that comes in addition begins full.
+ * Carries bucket levels over when a quota's bandwidths change. Bandwidths are identified by their period (`perMs`).
+ *
+ * - One that stays keeps its level, capped at its burst minus the outstanding tokens.
+ * - One that replaces another starts with at most that one's level.
+ * - One that is restored starts with at most the level that it would have reached by now.
+ * - Only one that is purely added starts full.
  */
 import type { Bandwidth, QuotaSpec } from '@leasehold/protocol'
 import { type Bucket, bucketOf, capMicro, isFull, type Quota } from './quota.js'
@@ -11,7 +14,7 @@ export interface Rebucketed {
   readonly retired: readonly Bucket[]
 }
 
-/** The quota was refilled before. */
+/** The quota must have been refilled. */
 export function rebucket(
   { buckets, retired, outstanding }: Quota,
   { bandwidths, perKey }: QuotaSpec,
@@ -19,7 +22,7 @@ export function rebucket(
 ): Rebucketed {
   const wanted = perKey ? [] : bandwidths
   const gone = buckets.filter(({ bandwidth }) => !wanted.some(({ perMs }) => perMs === bandwidth.perMs))
-  // Of one that had a bucket for each key meanwhile, what it had before.
+  // A quota that was per-key in between replaces the buckets that it had before.
   const replaced = buckets.length === 0 ? [...retired] : [...gone]
   const live = wanted.map((bandwidth) => {
     const stays = buckets.find((bucket) => bucket.bandwidth.perMs === bandwidth.perMs)
@@ -33,7 +36,7 @@ export function rebucket(
   return { live, retired: [...retired.filter((bucket) => !back(bucket)), ...gone.filter((bucket) => !isFull(bucket))] }
 }
 
-/** The remainder is in parts of the rate's denominator: of another rate it means nothing, and is let go. */
+/** The remainder is in units of the rate's denominator, so it is dropped if the denominator changes. */
 function over(
   { rate: before, micro, rest }: Bucket,
   bandwidth: Bandwidth,

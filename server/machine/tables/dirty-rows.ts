@@ -1,12 +1,11 @@
 /**
- * Remembers which rows of one table changed since storage last asked. It costs a renewal nothing but a comparison once
- * its row is known to have changed, and never holds more than the live changed rows and the removed rows that are on
- * disk. A key is never handed over twice in one take.
+ * Tracks the rows of one table that changed since the last checkpoint. Touching a row that is already dirty costs one
+ * comparison. It holds only live dirty rows and removed rows that are on disk, and `take` returns each key once.
  */
 import type { Saved } from '../entry.js'
 
 export interface Row extends Saved {
-  /** Position among the changed rows of its table; -1 while unchanged. Changes alone writes it. */
+  /** The row's index among its table's dirty rows, or -1 if it is clean. Only DirtyRows writes this. */
   change: number
 }
 
@@ -20,10 +19,10 @@ export interface Change<R> {
 export class Changes<R extends Row> {
   readonly #keyOf: (row: R) => string
   #changed: R[] = []
-  /** Rows that are on disk and no longer in the table. */
+  /** Removed rows that are still on disk. */
   #removed = new Map<string, R>()
-  /** Changed rows that are on disk in an older version. */
-  #stored = 0
+  /** The number of dirty rows that have an older version on disk. */
+  #dirtyOnDisk = 0
 
   constructor(keyOf: (row: R) => string) {
     this.#keyOf = keyOf
@@ -33,19 +32,19 @@ export class Changes<R extends Row> {
     return this.#changed.length + this.#removed.size
   }
 
-  /** Of them, those that are on disk. */
+  /** The number of dirty or removed rows that have a version on disk. */
   get storedCount(): number {
-    return this.#stored + this.#removed.size
+    return this.#dirtyOnDisk + this.#removed.size
   }
 
   touch(row: R): void {
     if (row.change >= 0) return
-    if (row.saved !== 0) this.#stored++
+    if (row.saved !== 0) this.#dirtyOnDisk++
     row.change = this.#changed.length
     this.#changed.push(row)
   }
 
-  /** A row joins the table. What its key has on disk from a row before it becomes this row's to replace. */
+  /** If a removed row with the same key is still on disk, the new row inherits its checksum and overwrites it. */
   insert(row: R): void {
     if (this.#removed.size > 0) {
       const key = this.#keyOf(row)
@@ -58,7 +57,7 @@ export class Changes<R extends Row> {
     this.touch(row)
   }
 
-  /** A row leaves the table. One that was never on disk is forgotten on the spot. */
+  /** A row that was never written leaves no trace. */
   remove(row: R): void {
     if (row.change >= 0) {
       const last = this.#changed.pop()!
@@ -67,7 +66,7 @@ export class Changes<R extends Row> {
         last.change = row.change
       }
       row.change = -1
-      if (row.saved !== 0) this.#stored--
+      if (row.saved !== 0) this.#dirtyOnDisk--
     }
     if (row.saved !== 0) this.#removed.set(this.#keyOf(row), row)
   }
@@ -80,8 +79,8 @@ export class Changes<R extends Row> {
     }
     for (const [key, row] of this.#removed) taken.push({ key, row, removed: true })
     this.#changed = []
-    this.#stored = 0
-    // One that is cleared would stay old (collections/churn-map.ts).
+    this.#dirtyOnDisk = 0
+    // A cleared Map would stay in the old generation (see collections/churn-map.ts).
     if (this.#removed.size > 0) this.#removed = new Map()
     return taken
   }

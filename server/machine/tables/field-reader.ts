@@ -1,18 +1,16 @@
-/**
- * Reads the fields of a stored row in their order. A shape that this version does not know throws; it never guesses.
- */
+/** Reads the fields of a stored row in order. Throws on an unknown shape instead of guessing. */
 import { checkLaterFormat, FIRST_FORMAT } from '@leasehold/protocol'
 
-/** The last field of a row that has none in the first format: so rows stay as they were for as long as that is in use. */
+/** Encodes a trailing format field. It is omitted for the first format, so that those rows keep their bytes. */
 export const laterFormat = (format: number): readonly number[] => (format > FIRST_FORMAT ? [format] : [])
 
 export class FieldReader {
-  #where = ''
+  #location = ''
   #fields: readonly unknown[] = []
   #at = 0
 
   open(table: string, key: string, fields: readonly unknown[]): this {
-    this.#where = `${table}/${key}`
+    this.#location = `${table}/${key}`
     this.#fields = fields
     this.#at = 0
     return this
@@ -20,19 +18,19 @@ export class FieldReader {
 
   int(): number {
     const value = this.#fields[this.#at++]
-    if (typeof value !== 'number' || !Number.isSafeInteger(value)) throw this.#unknown('a whole number')
+    if (typeof value !== 'number' || !Number.isSafeInteger(value)) throw this.#shapeError('an integer')
     return value
   }
 
   text(): string {
     const value = this.#fields[this.#at++]
-    if (typeof value !== 'string') throw this.#unknown('a text')
+    if (typeof value !== 'string') throw this.#shapeError('a string')
     return value
   }
 
   textOrNull(): string | null {
     const value = this.#fields[this.#at++]
-    if (value !== null && typeof value !== 'string') throw this.#unknown('a text or null')
+    if (value !== null && typeof value !== 'string') throw this.#shapeError('a string or null')
     return value
   }
 
@@ -40,13 +38,13 @@ export class FieldReader {
     return typeof this.#fields[this.#at] === 'string' ? this.text() : this.int()
   }
 
-  /** What laterFormat() wrote. */
+  /** Reads the optional field written by `formatField`. */
   laterFormat(): number {
     if (!this.more) return FIRST_FORMAT
     try {
       return checkLaterFormat(this.int())
     } catch {
-      throw this.#unknown('a format after the first')
+      throw this.#shapeError('a format after the first')
     }
   }
 
@@ -56,7 +54,7 @@ export class FieldReader {
     return this.#fields.slice(this.#at - count, this.#at)
   }
 
-  /** All that is left. */
+  /** All remaining fields. */
   rest(): readonly unknown[] {
     const rest = this.#fields.slice(this.#at)
     this.#at = this.#fields.length
@@ -68,10 +66,10 @@ export class FieldReader {
   }
 
   done(): void {
-    if (this.more) throw this.#unknown('the end of the row')
+    if (this.more) throw this.#shapeError('the end of the row')
   }
 
-  #unknown(expected: string): Error {
-    return new Error(`stored row ${this.#where}: field ${this.#at} should be ${expected}`)
+  #shapeError(expected: string): Error {
+    return new Error(`stored row ${this.#location}: field ${this.#at} should be ${expected}`)
   }
 }

@@ -1,6 +1,6 @@
 /**
- * A table of the machine's state: a Map that remembers which rows changed since storage last asked. The set of changed
- * rows is what gets written down, so no snapshot ever stops the world. Rows are changed in place and then touched.
+ * A table of replicated state: a Map that tracks its dirty rows. Storage writes only those, so there is no
+ * stop-the-world snapshot. Change a row in place, then call `touch`.
  */
 
 import { ChurnMap } from '../collections/churn-map.js'
@@ -11,6 +11,7 @@ import { FieldReader } from './field-reader.js'
 
 /** How the rows of one table are stored. The key is not repeated among the fields. */
 export interface Codec<R extends Row> {
+  /** The table's name on disk. Never change it. */
   readonly name: string
   keyOf(row: R): string
   /** The row's estimated heap size (heap-bytes.ts); ROW_BYTES.other if left out. If it changes, call `resized`. */
@@ -22,13 +23,13 @@ export interface Codec<R extends Row> {
 export class Table<R extends Row> implements StoredTable<R> {
   readonly #codec: Codec<R>
   readonly #rows = new ChurnMap<string, R>()
-  readonly #changes: Changes<R>
+  readonly #dirtyRows: Changes<R>
   readonly #reader = new FieldReader()
   #bytes = 0
 
   constructor(codec: Codec<R>) {
     this.#codec = codec
-    this.#changes = new Changes((row) => codec.keyOf(row))
+    this.#dirtyRows = new Changes((row) => codec.keyOf(row))
   }
 
   get name(): string {
@@ -42,10 +43,10 @@ export class Table<R extends Row> implements StoredTable<R> {
     return this.#bytes
   }
   get changeCount(): number {
-    return this.#changes.count
+    return this.#dirtyRows.count
   }
   get storedChangeCount(): number {
-    return this.#changes.storedCount
+    return this.#dirtyRows.storedCount
   }
 
   get(key: string): R | undefined {
@@ -53,32 +54,32 @@ export class Table<R extends Row> implements StoredTable<R> {
   }
   insert(key: string, row: R): void {
     this.#rows.set(key, row)
-    this.#changes.insert(row)
+    this.#dirtyRows.insert(row)
     this.#bytes += this.bytesOf(row)
   }
-  /** Says that the row was changed in place. */
+  /** Marks a row as dirty after it was changed in place. */
   touch(row: R): void {
-    this.#changes.touch(row)
+    this.#dirtyRows.touch(row)
   }
   remove(key: string, row: R): void {
     this.#rows.delete(key)
-    this.#changes.remove(row)
+    this.#dirtyRows.remove(row)
     this.#bytes -= this.bytesOf(row)
   }
   bytesOf(row: R): number {
     return this.#codec.bytesOf?.(row) ?? ROW_BYTES.other
   }
-  /** The row was changed in place, and had this size before. */
+  /** Updates the size estimate after the row was changed in place. */
   resized(row: R, bytesBefore: number): void {
     this.#bytes += this.bytesOf(row) - bytesBefore
   }
-  /** No row must be removed meanwhile. */
+  /** Do not remove rows during iteration. */
   values(): IterableIterator<R> {
     return this.#rows.now.values()
   }
 
   takeChanges(): readonly Change<R>[] {
-    return this.#changes.take()
+    return this.#dirtyRows.take()
   }
   encode(row: R): readonly unknown[] {
     return this.#codec.encode(row)

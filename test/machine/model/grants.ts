@@ -1,11 +1,8 @@
-/**
- * Grants of the naive model (model.ts): who has a name, who is next, how a grant ends, and what is told of it.
- */
+/** The part of the naive model (model.ts) that grants leases, ends grants, picks the next waiter and emits events. */
 import type { Acquire, AuditCause, AuditType, LossReason, QuotaSet, Reply } from '@leasehold/protocol'
 import { ERRORS, OFFERED, OK, quotaFields } from '@leasehold/protocol'
 import { type Delay, drop, type Grant, ModelMemory, no, type Waiting } from './memory.js'
 
-/** Knows how grants begin and end. */
 export class ModelGrants extends ModelMemory {
   overAt(w: Waiting): number {
     return w.lostMs === null ? w.deadlineMs : Math.min(w.deadlineMs, w.lostMs + this.limits.lostWaiterKeptMs)
@@ -23,7 +20,7 @@ export class ModelGrants extends ModelMemory {
       .sort((a, b) => b.ask.priority - a.ask.priority || a.id - b.id)
   }
 
-  /** What has ended is ended before anybody touches it. */
+  /** Processes a pending expiry before a command uses the name. */
   touch(name: string): void {
     const grant = this.grantOf(name)
     if (grant !== undefined && grant.endMs <= this.horizonMs) this.endOfTime(grant)
@@ -58,7 +55,7 @@ export class ModelGrants extends ModelMemory {
     if (next !== undefined) this.offer(next, 'queue')
   }
 
-  /** The first in the queue who still waits; those before him who do not any more are told so. */
+  /** Chooses the next waiter, after timing out any expired ones at the head of the queue. */
   nextFor(name: string): Waiting | undefined {
     for (const w of this.queueOf(name)) {
       if (this.overAt(w) > this.timeMs) return this.choose(this.queueOf(name))
@@ -67,7 +64,7 @@ export class ModelGrants extends ModelMemory {
     return undefined
   }
 
-  /** Of those who still wait the first; from format 3 on the first whose connection is not lost, where there is one. */
+  /** The first waiter that has not timed out. From format 3 on, connected waiters go first. */
   choose(queue: Waiting[]): Waiting | undefined {
     const still = queue.filter((w) => this.overAt(w) > this.timeMs)
     return (this.format >= 3 ? still.find((w) => w.lostMs === null) : undefined) ?? still[0]
@@ -89,7 +86,7 @@ export class ModelGrants extends ModelMemory {
     return g
   }
 
-  /** A wait is over without an offer. */
+  /** Ends a wait without an offer. */
   giveUpOn(w: Waiting): void {
     drop(this.waiting, w)
     if (this.overAt(w) < w.deadlineMs) {
@@ -133,7 +130,7 @@ export class ModelGrants extends ModelMemory {
     return { code: ERRORS.LEASE_HELD.wire, fields: [by.holder, leftMs, by.meta, replayed] }
   }
 
-  /** Of a quota that nothing stands against: its version, and that it changed. What is drawn from it others judge. */
+  /** Models only the version and the event of a valid quota change. Other checkers cover draws. */
   quotaSet({ name, spec, principal }: QuotaSet): Reply {
     const text = JSON.stringify(quotaFields(spec))
     const before = this.quotas.get(name)

@@ -1,7 +1,4 @@
-/**
- * What the naive model (model.ts) knows, and what it remembers of what is over: endings, outcomes of requests, marks.
- * Plain arrays; whatever is asked for is found by walking.
- */
+/** The state of the naive model (model.ts), with its tombstones, records and ack marks. All lookups scan arrays. */
 import type { Acquire, Configuration, LossReason, Reply, RequestToken } from '@leasehold/protocol'
 import { ERRORS, type ErrorCode } from '@leasehold/protocol'
 import type { Entry, MachineLimits } from '@leasehold/server/machine'
@@ -50,7 +47,7 @@ export interface Remembered {
   principal: string
   scope: string
   key: number | string
-  /** null: given up before it arrived. */
+  /** Null if the request was canceled before it arrived. */
   parameters: string | null
   outcome: Outcome
   atMs: number
@@ -62,7 +59,7 @@ export interface Mark {
   atMs: number
 }
 
-/** One start of a member's process, as it was admitted. */
+/** A registered incarnation of a member. */
 export interface Start {
   member: string
   run: number
@@ -75,7 +72,6 @@ export interface Start {
 export const no = (code: ErrorCode): Reply => ({ code: ERRORS[code].wire, fields: [] })
 export const drop = <T>(list: T[], item: T) => void list.splice(list.indexOf(item), 1)
 
-/** All that the model holds. */
 export class ModelMemory {
   readonly limits: MachineLimits
   timeMs = 0
@@ -87,41 +83,41 @@ export class ModelMemory {
   readonly quotas = new Map<string, { text: string; version: number }>()
   waiterIds = 0
   runs = 0
-  /** The current start of each member that is known. */
+  /** The current incarnation of each registered member. */
   starts: Start[] = []
-  /** The last counted batch of each run that was executed. */
+  /** The last executed numbered batch of each incarnation. */
   executed: { member: string; run: number; batch: number }[] = []
   configuration: Configuration | null = null
   audit = { first: 1, last: 0 }
   grants: Grant[] = []
   delays: Delay[] = []
   waiting: Waiting[] = []
-  /** Ever since the beginning; what is forgotten is judged when it is asked for. */
+  /** Every tombstone ever created. Expiry and eviction are applied on lookup. */
   endings: Ended[] = []
   endingRowsGone = 0
-  /** In the order of their outcomes; queued ones anywhere. */
+  /** In order of outcome. Queued records may be anywhere. */
   remembered: Remembered[] = []
-  /** In the order of their raises. */
+  /** Least recently raised first. */
   marks: Mark[] = []
   entry!: Entry
   settled: { waiter: number; reply: Reply }[] = []
   revoked: { principal: string; name: string; token: number; reason: string }[] = []
   events: unknown[] = []
-  /** Knows of pools; null where nobody speaks of them. */
+  /** Supplies the results of pool commands. Null if the test uses no pools. */
   beside: Beside | null = null
 
   constructor(limits: MachineLimits) {
     this.limits = limits
   }
 
-  /** Events of pools come first, where they do. */
+  /** Copies the pool events that the real machine emitted at the current position. */
   pass(): void {
     for (const event of this.beside?.eventsAt(this.events.length) ?? []) {
       this.audit.last++
       this.events.push(event)
     }
   }
-  /** Endings are forgotten by age, and row by row of `endingsPerRow` beyond `endingsMax`. */
+  /** The retained tombstones in rows of `endingsPerRow`. Whole rows are dropped beyond `endingsMax`. */
   endingRows(): Ended[][] {
     const { endingsPerRow, endingsMax } = this.limits
     const rows: Ended[][] = []

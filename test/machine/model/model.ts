@@ -1,9 +1,8 @@
 /**
- * A naive model of the machine, written from the text of the design alone: plain arrays, no heaps, no indexes, no rows. Everything
- * is looked up by walking, and every due thing is found by sorting all of them. It shares no code with the machine, so that
- * the two can only agree where both are right (or the text was read wrongly twice).
+ * A naive reference model of the state machine, written from the design alone. It uses plain arrays, linear scans and
+ * sorting, and shares no code with the machine, so the two agree only if both are right or both misread the design.
  *
- * For tests of the machine, for simulations (the log order replayed against it), and for planted faults.
+ * The machine's property tests use it, and so do simulations, which replay the log against it.
  */
 import type {
   Acquire,
@@ -23,13 +22,13 @@ import { ModelGrants } from './grants.js'
 import { drop, type Grant, no, type Remembered, type Start } from './memory.js'
 import { isOfPool } from './pools.js'
 
-/** Replies are compared without the sentences meant for people. */
+/** Strips the human-readable message from an error reply, for comparison. */
 export const withoutDetail = (reply: Reply): Reply =>
   reply.code >= 10 && typeof reply.fields[1] === 'number' && reply.fields.length === 2
     ? { code: reply.code, fields: [] }
     : reply
 
-/** All of the machine: its time, its commands, its readers. */
+/** The complete model: time, commands and reads. */
 export class Model extends ModelGrants {
   apply(entry: Entry): Applied {
     this.entry = entry
@@ -67,7 +66,7 @@ export class Model extends ModelGrants {
     if (this.timeMs - this.holdAtMs >= this.limits.holdMs) this.horizonMs = this.timeMs
   }
 
-  /** Everything that is due, the most urgent first, as what is to be done about it. */
+  /** An action for everything that is due, in sweep order. */
   due(): (() => void)[] {
     const byEnd = [
       ...this.grants.map((g) => ({ endMs: g.endMs, token: g.token, end: () => this.endOfTime(g) })),
@@ -153,7 +152,7 @@ export class Model extends ModelGrants {
     return { code: OK, fields: [] }
   }
 
-  /** To the newest format that all members were admitted with. */
+  /** Raises the format to the newest one that all members registered with. */
   raiseFormat(): void {
     const c = this.configuration
     if (c === null) return
@@ -165,13 +164,13 @@ export class Model extends ModelGrants {
     return this.starts.find((one) => one.member === member)
   }
 
-  /** The member's process is no more. */
+  /** Drops the member's incarnation and disconnects its waiters. */
   gone(member: string): void {
     for (const w of this.waiting) if (w.member === member) w.lostMs ??= this.timeMs
     this.starts = this.starts.filter((one) => one.member !== member)
   }
 
-  /** Whether the entry is executed: an uncounted one, or a batch of the current run above all that were. */
+  /** Whether the entry executes: it is unnumbered, or a new highest batch of the current incarnation. */
   counts({ member, run, batch }: Entry): boolean {
     if (batch === 0) return true
     if (this.startOf(member)?.run !== run || batch <= this.lastBatch(run)) return false
@@ -199,12 +198,12 @@ export class Model extends ModelGrants {
     const answered = typeof key === 'number' && key < Math.max(lowest, this.lowest(principal, scope))
     if (answered || this.timeMs - knownMs > this.limits.retentionMs) return no('STALE')
     if (this.full(principal)) return no('LIMIT_REACHED')
-    // one that is past its retention, and was not swept yet, makes way
+    // Replace an expired record that has not been swept yet.
     this.remembered = this.remembered.filter((r) => !(r.principal === principal && r.scope === scope && r.key === key))
     return run({ principal, scope, key, parameters, outcome: { is: 'nobody' }, atMs: 0 })
   }
 
-  /** The answer to a retry; undefined where there is no outcome to answer with. */
+  /** The reply to a retry, or undefined if the command must execute again. */
   again(name: string, r: Remembered): Reply | undefined {
     if (r.outcome.is === 'queued') {
       const { waiter } = r.outcome
@@ -334,7 +333,7 @@ export class Model extends ModelGrants {
     return { code: ERRORS.LEASE_LOST.wire, fields: [token, reason] }
   }
 
-  // --- readers
+  // --- reads
 
   view(name: string): LeaseView | null {
     const g = this.grantOf(name)

@@ -1,6 +1,6 @@
 /**
- * What the model leaves to others to judge: pools. A machine of its own gets the same entries, and tells what they brought about in pools, so that
- * everything else (tokens, the order of events) is still the model's own word.
+ * Supplies pool results to the model, which does not implement pools. A separate real machine receives the same entries
+ * and provides pool replies and events; the model still computes everything else, including fencing tokens.
  */
 import { type AuditEvent, isPoolCommand, OK, OP, type PoolCommand, type Reply } from '@leasehold/protocol'
 import { type Applied, type Entry, Machine, type MachineLimits } from '@leasehold/server/machine'
@@ -18,14 +18,14 @@ export class Beside {
     this.#applied = this.#machine.apply(entry)
   }
 
-  /** Those of pools that stand at this place among the entry's events. */
+  /** The consecutive pool events that start at this index of the entry's events. */
   eventsAt(place: number): readonly AuditEvent[] {
     const rest = this.#applied!.events.slice(place)
     const end = rest.findIndex(({ cause }) => cause !== 'pool')
     return end === -1 ? rest : rest.slice(0, end)
   }
 
-  /** To the entry's command at this place, and the last token that is given by then. */
+  /** The reply to the entry's command at this index, and the last fencing token issued after it. */
   reply(place: number, command: PoolCommand, token: number): { readonly reply: Reply; readonly token: number } {
     const reply = this.#applied!.replies[place]!
     if (reply.code !== OK) return { reply, token }

@@ -1,7 +1,7 @@
 /**
- * Generated lives of a cluster: entries whose times jump, terms that change, retries, stale tokens, and what storage
- * does in between. Alphabets are small, so that things collide. Steps are abstract (the second last request, again); a
- * Scenario makes commands of them as it goes.
+ * Generates random cluster histories with time jumps, term changes, retries, stale tokens, checkpoints and crashes.
+ * Alphabets are small to force collisions. Steps are abstract, such as "retry the second-to-last request"; a Scenario
+ * turns them into commands as it runs.
  */
 import {
   type Acquire,
@@ -39,11 +39,11 @@ const CONFIGURATIONS = [
 })
 const STRING_KEYS = ['k1', 'k2', 'k3']
 
-/** How a request gets its token. */
+/** How to choose a request token. */
 type Naming =
   | { is: 'none' }
   | { is: 'key'; key: number }
-  /** The next number of a session; `keep` requests before it count as unanswered. */
+  /** The session's next sequence number. The previous `keep` requests are still unacknowledged. */
   | { is: 'sequence'; session: number; keep: number; skip: number; knownAgoMs: number }
 
 export type Act =
@@ -70,17 +70,17 @@ export type Act =
   | { is: 'raise'; by: number }
   | { is: 'beat' | 'sweep' }
 
-/** How the entry's batch is numbered; `again` is the member's last counted batch, commands and all. */
+/** How the entry's batch is numbered. `again` resends the member's last numbered batch with the same commands. */
 const COUNTED = ['no', 'next', 'next', 'skip', 'again', 'again', 'earlier', 'old run', 'no run'] as const
 type Counted = (typeof COUNTED)[number]
 
 export type Step =
   | { is: 'entry'; afterMs: number; terms: number; member: number; counted: Counted; acts: Act[] }
-  /** Storage takes what changed. */
+  /** Storage writes the dirty rows. */
   | { is: 'checkpoint' }
-  /** All rows go through their stored form. */
+  /** All rows are stored and loaded again. */
   | { is: 'reload' }
-  /** The process dies: the last checkpoint is loaded, and the log from there on replayed. */
+  /** The process crashes, loads the last checkpoint and replays the log from there. */
   | { is: 'recover' }
 
 const naming: fc.Arbitrary<Naming> = fc.oneof(
@@ -181,7 +181,7 @@ const step: fc.Arbitrary<Step> = fc.oneof(
 
 export const life: fc.Arbitrary<Step[]> = fc.array(step, { minLength: 1, maxLength: 40 })
 
-/** Small limits, so that they are met. */
+/** Limits small enough to be reached. */
 export const limits: fc.Arbitrary<MachineLimits> = fc.record({
   waitersPerNameMax: fc.constantFrom(1, 2, 4),
   claimWithinMs: fc.constantFrom(50, 300),
@@ -212,10 +212,10 @@ export const limits: fc.Arbitrary<MachineLimits> = fc.record({
 
 type Batch = Pick<Entry, 'member' | 'run' | 'batch' | 'commands'>
 
-/** Makes entries of steps, by what the model knows. */
-/** Members' processes know formats up to one of 1, 2 and this. */
+/** Generated incarnations support formats up to a random value between 1 and this. */
 export const FORMAT_MAX = 4
 
+/** Turns abstract steps into entries, based on the model's current state. */
 export class Scenario {
   readonly #model: Model
   #index = 0
@@ -293,7 +293,7 @@ export class Scenario {
       case 'lost':
         return { op: INTERNAL_OP.waiterLost, waiter: waiterId(this.#model.waiting[act.pick]?.id ?? act.pick) }
       case 'run':
-        return this.#start(MEMBERS[act.member]!, act.again)
+        return this.#register(MEMBERS[act.member]!, act.again)
       case 'configure':
         return { op: INTERNAL_OP.configure, configuration: CONFIGURATIONS[act.pick]! }
       case 'trim':
@@ -307,7 +307,7 @@ export class Scenario {
     }
   }
 
-  #start(member: string, again: boolean): Command {
+  #register(member: string, again: boolean): Command {
     const nonce = (again ? this.#model.startOf(member)?.nonce : undefined) ?? `start-${++this.#starts}`
     const formatMax = 1 + (this.#starts % FORMAT_MAX)
     return { op: INTERNAL_OP.admitRun, member, nonce, url: `http://${member}:${nonce}`, peerUrl: nonce, formatMax }
@@ -340,7 +340,7 @@ export class Scenario {
     return sent
   }
 
-  /** A live grant's token with its own name, mostly; else one counted back from the newest, also one never issued. */
+  /** Usually a live grant's token and name; otherwise an older token or one that was never issued. */
   #byToken(act: Extract<Act, { is: 'renew' | 'release' | 'transfer' }>): Command {
     const live = this.#model.grants[act.pick]
     const token = fencingToken(Math.max(1, live?.token ?? this.#model.token - act.pick - 2))

@@ -1,4 +1,4 @@
-/** Generated lives of a machine, each judged at every step against a naive model, through reloads and replays. */
+/** Runs random histories on the machine, with reloads and replays, and compares it with the model at every step. */
 import type { Reply } from '@leasehold/protocol'
 import { type Applied, type Entry, Machine, type MachineLimits } from '@leasehold/server/machine'
 import type { Test } from 'tap'
@@ -9,15 +9,15 @@ import { Judge, must } from './invariants.js'
 import { Model, withoutDetail } from './model.js'
 import { FORMAT_MAX, life, limits, Scenario, type Step } from './scenario.js'
 
-/** One machine beside its model, its judge and its disk. */
+/** One machine with its model, invariant checker and disk. */
 class Trial {
   readonly #limits: MachineLimits
   readonly #model: Model
   readonly #scenario: Scenario
-  readonly #judge = new Judge()
+  readonly #checker = new Judge()
   readonly #disk = new Disk()
   #machine: Machine
-  /** Entries since the last checkpoint, with what they brought. */
+  /** The entries since the last checkpoint, with their results. */
   #log: [Entry, Applied][] = []
 
   constructor(all: MachineLimits) {
@@ -30,16 +30,16 @@ class Trial {
   take(step: Step): void {
     if (step.is === 'entry') this.#apply(this.#scenario.entry(step))
     else if (step.is === 'reload') {
-      // what storage knows of the rows stays true
+      // Checkpoint first, so that the disk matches the rows.
       this.#checkpoint()
       this.#machine = reloaded(this.#machine, this.#limits, FORMAT_MAX)
       this.#machine = this.#disk.load(this.#limits, FORMAT_MAX)
     } else if (step.is === 'checkpoint') this.#checkpoint()
     else {
       this.#machine = this.#disk.load(this.#limits, FORMAT_MAX)
-      for (const [entry, before] of this.#log) same(this.#machine.apply(entry), before, 'a replay brings the same')
+      for (const [entry, before] of this.#log) same(this.#machine.apply(entry), before, 'replay is deterministic')
     }
-    this.#views()
+    this.#compareViews()
   }
 
   #checkpoint(): void {
@@ -51,11 +51,11 @@ class Trial {
     const expected = this.#model.apply(entry)
     const applied = this.#machine.apply(entry)
     this.#log.push([entry, applied])
-    same(bare(applied), bare(expected), 'the machine does what the model does')
-    this.#judge.check(entry, applied, this.#machine.horizonMs)
+    same(bare(applied), bare(expected), 'the machine matches the model')
+    this.#checker.check(entry, applied, this.#machine.horizonMs)
   }
 
-  #views(): void {
+  #compareViews(): void {
     const machine = this.#machine
     const model = this.#model
     for (const name of ['a', 'a/b', 'b', 'c']) same(machine.lease(name), model.view(name), `the view of ${name}`)
@@ -75,7 +75,7 @@ class Trial {
       [model.members(), model.configuration, model.format],
       'the cluster',
     )
-    must(this.#judge.waiters === machine.waiterCount, 'every waiter is still to be settled')
+    must(this.#checker.waiters === machine.waiterCount, 'exactly the queued waiters are unsettled')
   }
 }
 
@@ -90,7 +90,7 @@ const bare = (applied: Applied) => ({
 
 function same(found: unknown, wanted: unknown, claim: string): void {
   const [a, b] = [JSON.stringify(found), JSON.stringify(wanted)]
-  if (a !== b) throw new Error(`broken: ${claim}\n  found  ${a}\n  wanted ${b}`)
+  if (a !== b) throw new Error(`violated: ${claim}\n  found  ${a}\n  wanted ${b}`)
 }
 
 export function liveLives(t: Test, lives: number): void {
@@ -101,5 +101,5 @@ export function liveLives(t: Test, lives: number): void {
     }),
     { numRuns: lives },
   )
-  t.pass(`${lives} lives`)
+  t.pass(`${lives} histories`)
 }

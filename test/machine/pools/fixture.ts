@@ -1,4 +1,4 @@
-/** A machine with pools as tests like to speak of them: workers that check in, crash, leave and come back. */
+/** A machine with one pool, and helpers to make workers join, check in, crash and leave. */
 import {
   checkPoolSpec,
   deckOf,
@@ -65,9 +65,9 @@ export const free = (tenant: string): PoolCommand => {
 
 export class PoolWorld extends Driver {
   nowMs = 10_000
-  /** Of the workers that join from now on. */
+  /** The TTL for workers that join from now on. */
   ttlMs = TTL_MS
-  /** Tokens of those who check in. */
+  /** The fencing tokens of the workers that are still checking in. */
   readonly alive = new Map<string, number>()
 
   constructor(spec: Partial<PoolSpec> = {}, limits: Partial<MachineLimits> = {}, format = FORMATS.max) {
@@ -78,7 +78,7 @@ export class PoolWorld extends Driver {
     this.do(setPool(spec))
   }
 
-  /** The only member restarts with a version that knows this format. */
+  /** Restarts the only member with a version that supports this format. */
   upgrade(format: number): void {
     this.at(this.nowMs, admitRun('n1', undefined, format))
   }
@@ -93,7 +93,7 @@ export class PoolWorld extends Driver {
     this.alive.set(worker, reply.fields[0] as number)
   }
 
-  /** It does not check in any more, and nobody is told. */
+  /** Stops the worker's check-ins without notifying the cluster. */
   crash(worker: string): void {
     this.alive.delete(worker)
   }
@@ -109,7 +109,7 @@ export class PoolWorld extends Driver {
     this.alive.delete(worker)
   }
 
-  /** Time goes by, second by second, with everybody at work. `each` is called after each of them. */
+  /** Advances time second by second while live workers check in. Calls `each` after every second. */
   pass(ms: number, each: () => void = () => {}): void {
     const endMs = this.nowMs + ms
     while (this.nowMs < endMs) {
@@ -121,7 +121,7 @@ export class PoolWorld extends Driver {
     }
   }
 
-  /** Advances time in one step, which must be shorter than the ttl, and checks every live worker in. */
+  /** Advances time in one step, which must be shorter than the TTL, and checks every live worker in. */
   step(ms: number): void {
     this.nowMs += ms
     this.at(this.nowMs, beat, ...[...this.alive].map(([worker, token]) => checkIn(worker, token)))
@@ -139,7 +139,7 @@ export class PoolWorld extends Driver {
     return Object.entries(WORKER).find(([, one]) => one === state)?.[0]
   }
 
-  /** The shards of many, by one deck. */
+  /** Computes the shards of many tenants from one deck. */
   shards(tenants: readonly string[]): Map<string, string[]> {
     const { map } = this
     const deck = deckOf(map)

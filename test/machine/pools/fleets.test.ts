@@ -1,4 +1,4 @@
-/** What a pool is for: fleets through an hour with a poisonous tenant, a rolling update, a lost zone. Everybody else keeps a worker that works. */
+/** Tenants keep a working worker through an hour with a poisonous tenant, a rolling update, and the loss of a zone. */
 import { deckOf, type PoolMap, WORKER } from '@leasehold/protocol'
 import t, { type Test } from 'tap'
 import { PoolWorld } from './fixture.js'
@@ -6,7 +6,7 @@ import { PoolWorld } from './fixture.js'
 const HOUR_MS = 3_600_000
 const TENANTS = Array.from({ length: 300 }, (_, i) => `tenant-${i}`)
 
-/** Workers that are up, as the map has it and in truth. */
+/** The workers that are up in the map and really alive. */
 const working = (w: PoolWorld, { workers }: PoolMap) =>
   new Set(workers.filter(({ id, state }) => state === WORKER.up && w.alive.has(id)).map(({ id }) => id))
 
@@ -16,7 +16,7 @@ function stranded(w: PoolWorld): string[] {
   return [...w.shards(TENANTS)].filter(([, shard]) => !shard.some((id) => up.has(id))).map(([tenant]) => tenant)
 }
 
-/** Nobody was stranded, at any look. */
+/** Collects the tenants that are stranded, sampling on every 20th call. */
 class Watch {
   #seconds = 0
   readonly found = new Set<string>()
@@ -36,7 +36,7 @@ function fleet(count: number, zones: number, spec: ConstructorParameters<typeof 
   return w
 }
 
-/** A tenant whose requests kill whoever serves them, for an hour. Returns whom it has killed. */
+/** For an hour, one tenant kills every worker that serves it. Returns the killed workers. */
 function poison(
   w: PoolWorld,
   afterMs: number,
@@ -64,7 +64,7 @@ function poison(
   return { killed, watch }
 }
 
-t.test('a poisonous tenant reaches its shard and the replacements, of 200 workers, in an hour', async (t) => {
+t.test('in an hour a poisonous tenant kills only its shard and the replacements, out of 200 workers', async (t) => {
   for (const afterMs of [15_000, 120_000]) {
     const w = fleet(200, 3)
     const { killed, watch } = poison(w, afterMs, (id) => id)
@@ -73,7 +73,7 @@ t.test('a poisonous tenant reaches its shard and the replacements, of 200 worker
   }
 })
 
-t.test('it reaches a few more where workers come back under new names, as pods do', async (t) => {
+t.test('a poisonous tenant kills a few more if workers return under new ids, as pods do', async (t) => {
   for (const afterMs of [15_000, 120_000]) {
     const w = fleet(200, 3)
     let names = 0
@@ -90,7 +90,7 @@ function keepsAll(t: Test, w: PoolWorld, what: (w: PoolWorld) => void): void {
   t.same([...watch.found], [])
 }
 
-t.test('in a rolling update everybody keeps a worker, under the same names and under new ones', async (t) => {
+t.test('every tenant keeps a worker during a rolling update, with the same ids or new ones', async (t) => {
   for (const rename of [false, true]) {
     const w = fleet(60, 3)
     const watch = new Watch(w)
@@ -106,7 +106,7 @@ t.test('in a rolling update everybody keeps a worker, under the same names and u
   }
 })
 
-t.test('a fleet that is renewed one by one never shrinks for it, however fast that goes', async (t) => {
+t.test('replacing workers one by one never shrinks the fleet, however fast it is done', async (t) => {
   for (const spec of [{}, { class: 'isolated' } as const]) {
     const w = fleet(10, 2, spec)
     let fewest = 10
@@ -146,7 +146,7 @@ t.test(
   },
 )
 
-t.test('the loss of a zone leaves everybody a worker, and moves nobody', async (t) => {
+t.test('after the loss of a zone every tenant still has a worker, and no shard moves', async (t) => {
   const w = fleet(30, 3)
   const before = w.shards(TENANTS)
   keepsAll(t, w, () => {
@@ -156,13 +156,13 @@ t.test('the loss of a zone leaves everybody a worker, and moves nobody', async (
   t.same(w.shards(TENANTS), before)
 })
 
-t.test('of six workers one is lost: it is replaced, and everybody keeps the others', async (t) => {
+t.test('if one of six workers is lost, it is forgotten and every tenant keeps a worker', async (t) => {
   const w = fleet(6, 1)
   keepsAll(t, w, () => w.crash('w0'))
   t.match(w.view, { up: 5, forgotten: 1 })
 })
 
-t.test('a first start is one change of the map, not a hundred', async (t) => {
+t.test('starting 100 workers changes the map once', async (t) => {
   const w = new PoolWorld({ workersMax: 100 })
   const versions = new Set<number>([w.view.version])
   for (let i = 0; i < 100; i++) {

@@ -1,6 +1,6 @@
 /**
- * Lives of pools, at random: a machine that was loaded from disk at any moment does what the others do, to the last row, and what a pool promises holds
- * after each entry.
+ * Random pool histories. A machine reloaded at any point stays identical to one that was not, and the pool's invariants
+ * hold after every entry.
  */
 import assert from 'node:assert/strict'
 import { type Command, LIMITS, OK, WORKER } from '@leasehold/protocol'
@@ -10,7 +10,7 @@ import fc from '../../support/fast-check.js'
 import { admitRun, beat, reloaded, stored } from '../driver.js'
 import { assign, checkIn, dispose, free, join, leave, POOL, PoolWorld, setPool, TTL_MS } from './fixture.js'
 
-/** A second pool, that wants to be looked at as well. */
+/** A second pool, which competes for sweep steps. */
 const OTHER = 'other'
 
 const step = fc.record({
@@ -46,7 +46,7 @@ const spec = fc.record({
   lookbackMs: fc.constantFrom(0, 20_000),
 })
 
-t.test('who was started anew never parts ways, and every map is whole', async (t) => {
+t.test('a reloaded machine never diverges, and every map is valid', async (t) => {
   const sweeps = fc.constantFrom(1, 256)
   const property = fc.property(
     spec,
@@ -104,14 +104,14 @@ t.test('who was started anew never parts ways, and every map is whole', async (t
   t.doesNotThrow(() => fc.assert(property, { numRuns: 100 }))
 })
 
-t.test('an end that the horizon holds back comes at the same entry for all', async (t) => {
+t.test('an expiry delayed by a hold of the watermark happens at the same entry after a reload', async (t) => {
   const w = new PoolWorld({ settleMs: 0 })
   w.join('w1')
   w.join('w2')
   w.term++
   w.nowMs += TTL_MS + 5
   w.at(w.nowMs, beat)
-  t.equal(w.stateOf('w1'), 'up', 'a new leader gives them a second')
+  t.equal(w.stateOf('w1'), 'up', 'a new term delays expiry by a second')
   w.nowMs += LIMITS.holdMs - 1
   w.at(w.nowMs, beat)
   t.equal(w.stateOf('w1'), 'up')

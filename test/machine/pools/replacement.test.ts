@@ -1,4 +1,4 @@
-/** Which lost workers a pool replaces, and which tombstones it keeps. sweeps.long.ts covers the whole range of sizes. */
+/** Which lost workers a pool replaces, and which tombstones it keeps. sweeps.long.ts covers more pool sizes. */
 import { lookbackOf, OK, OP, type PoolCommand, WORKER } from '@leasehold/protocol'
 import t from 'tap'
 import { codeOf, reloaded, request, stored } from '../driver.js'

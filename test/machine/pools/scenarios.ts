@@ -1,4 +1,7 @@
-/** Scenarios for the pool sweeps: a poisonous tenant, and the replacement of a fleet. They run the state machine in simulated time. */
+/**
+ * Scenarios for the pool sweeps: a poisonous tenant, and the replacement of a fleet. They run the state machine in
+ * simulated time.
+ */
 import { deckOf, OK, type PoolClass, type PoolSpec, targetsOf, WORKER } from '@leasehold/protocol'
 import type { Test } from 'tap'
 import { assign, POOL, PoolWorld } from './fixture.js'
@@ -151,7 +154,10 @@ const ORDERS: Readonly<Record<string, Order>> = {
   'rolling fast, new first': rolling('new', 4, STEP_MS),
 }
 
-/** Replaces the fleet twice in each order. `full`: workersMax leaves no room for a second fleet, so the old one has to stop first. */
+/**
+ * Replaces the fleet twice in each order. `full`: workersMax leaves no room for a second fleet, so the old one has to
+ * stop first.
+ */
 export function sweepReplacement(t: Test, shape: Shape, full = false): void {
   const failures: string[] = []
   for (const [name, order] of Object.entries(ORDERS)) {
@@ -171,7 +177,8 @@ export function sweepReplacement(t: Test, shape: Shape, full = false): void {
         )
         fleet.advance(4 * MINUTE_MS)
         const settled = () => fleet.view.up === shape.n && fleet.underserved.length === 0
-        // Workers that were killed one by one may leave tombstones for an hour. So may the last ones to be disposed of beside a new fleet.
+        // Workers that were killed one by one may leave tombstones for an hour. So may the last ones to be disposed of
+        // beside a new fleet.
         const oneByOne = name.startsWith('rolling') || (end === 'dispose' && name.startsWith('new first'))
         if (!settled() && end !== 'leave' && oneByOne) fleet.advance(60 * MINUTE_MS)
         const { up, down, frozen } = fleet.view

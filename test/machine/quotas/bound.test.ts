@@ -1,6 +1,6 @@
 /**
- * The bound, whatever happens: an outside clock that writes down all that holders spend finds burst + rate x time in no window exceeded. The
- * holders are greedy and dishonest about nothing but time: they spend all they can, whenever they like, until their tabs end.
+ * Checks the quota bound: in any interval of length t, holders spend at most burst + rate * t. The holders are greedy
+ * and spend at arbitrary times, but respect the expiry of their allotments.
  */
 import { type Bandwidth, INTERNAL_OP, type QuotaSpec, type TabReport } from '@leasehold/protocol'
 import t from 'tap'
@@ -10,7 +10,7 @@ import { Disk } from '../disk.js'
 import { per, QuotaWorld, remove, set, specOf } from './fixture.js'
 
 const MEMBERS = ['n1', 'n2']
-/** As each may be set: the bound is that of the largest burst and the largest rate, since no change may add anything. */
+/** The specs that each quota can take. No change may add tokens, so the largest burst and rate give the bound. */
 const WAYS: Readonly<Record<string, readonly QuotaSpec[]>> = {
   all: [specOf([per(20, 1_000, 40)]), specOf([per(20, 1_000, 15)]), specOf([per(5, 1_000, 40)])],
   a: [
@@ -60,11 +60,11 @@ const step: fc.Arbitrary<Step> = fc.oneof(
   { weight: 1, arbitrary: fc.constant({ is: 'reload' as const }) },
 )
 
-/** What a holder has of one tab. After a restart nobody reports it any more, but it may still be spent. */
+/** A holder's side of one allotment. After a restart it is no longer reported, but its tokens may still be spent. */
 interface Held {
   readonly quota: string
   readonly tab: number
-  /** The quotas above as they were when it was drawn: none may change while tokens are out. */
+  /** The quota and its ancestors at the time of the draw. They cannot change while tokens are outstanding. */
   chain: readonly string[]
   endMs: number
   left: number
@@ -95,7 +95,7 @@ class Story {
       this.disk.checkpoint(world.machine)
       world.machine = this.disk.load({ quotaRetiredMax: 8 })
     } else this.#use(one.is, this.held.get(`${one.member} ${one.quota}`), one.tokens)
-    // Now and then somebody spends what a process had that is gone.
+    // Occasionally spend tokens that an earlier incarnation drew.
     for (const orphan of this.orphans)
       if (orphan.left > 0 && world.nowMs % 3 === 0) this.#use('spend', orphan, orphan.left)
   }
@@ -116,14 +116,14 @@ class Story {
     const applied = this.world.at(this.world.nowMs, { op: INTERNAL_OP.allocate, draws, reserved: [], priorities })
     for (const { member: name, outcomes } of applied.drawn) {
       for (const { quota: of, tab, granted, endMs } of outcomes) {
-        if (granted > 0) this.#has(`${name} ${of}`, of, tab, granted, endMs)
+        if (granted > 0) this.#recordGrant(`${name} ${of}`, of, tab, granted, endMs)
       }
     }
     if (again && this.world.at(this.world.nowMs, { op: INTERNAL_OP.allocate, draws, reserved: [] }).drawn.length > 0)
       throw new Error('a draw was executed twice')
   }
 
-  #has(key: string, of: string, tab: number, granted: number, endMs: number): void {
+  #recordGrant(key: string, of: string, tab: number, granted: number, endMs: number): void {
     const chain: string[] = []
     let name: string | null = of
     while (name !== null) {
@@ -132,7 +132,7 @@ class Story {
     }
     const known = this.held.get(key)
     if (known?.tab === tab) {
-      // Another parent than before, where nothing was out meanwhile.
+      // The parent may have changed while no tokens were outstanding.
       known.chain = chain
       known.left += granted
       known.endMs = endMs
@@ -168,19 +168,16 @@ class Story {
   }
 }
 
-t.test(
-  'over no window more is admitted than the burst and what flows in, through changes, ends and restarts',
-  async (t) => {
-    let admitted = 0
-    fc.assert(
-      fc.property(fc.constantFrom(1, 3), fc.array(step, { minLength: 40, maxLength: 200 }), (format, steps) => {
-        const story = new Story(format)
-        for (const name of Object.keys(WAYS)) story.world.do(set(name, WAYS[name]![0]!))
-        for (const one of steps) story.play(one)
-        admitted += story.admitted
-      }),
-      { numRuns: 250 },
-    )
-    t.ok(admitted > 5_000, `${admitted} tokens were admitted`)
-  },
-)
+t.test('no interval admits more than burst + rate * time, across spec changes, expiry and restarts', async (t) => {
+  let admitted = 0
+  fc.assert(
+    fc.property(fc.constantFrom(1, 3), fc.array(step, { minLength: 40, maxLength: 200 }), (format, steps) => {
+      const story = new Story(format)
+      for (const name of Object.keys(WAYS)) story.world.do(set(name, WAYS[name]![0]!))
+      for (const one of steps) story.play(one)
+      admitted += story.admitted
+    }),
+    { numRuns: 250 },
+  )
+  t.ok(admitted > 5_000, `${admitted} tokens were admitted`)
+})

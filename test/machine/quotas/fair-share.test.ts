@@ -1,10 +1,10 @@
-/** How tokens are shared out where there are not enough for all: fairly, whole where a part is of no use, and with regard to who is away. */
+/** How scarce quota tokens are divided: fair shares, minimum grants, reservations and credit for queued takes. */
 
 import { type Claim, INTERNAL_OP, PRIORITY_FORMAT, type Priority, type QuotaSpec } from '@leasehold/protocol'
 import t from 'tap'
 import { per, QuotaWorld, set, specOf } from './fixture.js'
 
-t.test('where there is not enough, it is shared: by claims, by weights, what is guaranteed first', async (t) => {
+t.test('scarce tokens are divided by claim and weight, with guaranteed shares first', async (t) => {
   const claims = (...counts: number[]): Claim[] => counts.map((count) => [count, 1, 1] as const)
   const w = new QuotaWorld({}, ['n1', 'n2'])
   const small = specOf([per(1, 60_000, 120)])
@@ -27,8 +27,8 @@ t.test('where there is not enough, it is shared: by claims, by weights, what is 
   t.same(shares({}, {}, { a: 100, b: 10 }), [100, 10])
   t.same(shares({ guaranteedPercent: 75 }, {}, { a: 1_000, b: 1_000 }), [105, 15], 'the rest by weight')
   t.same(shares({ guaranteedPercent: 75, borrow: false }, {}, { a: 1_000, b: 1_000 }), [90, 30])
-  t.same(shares({ guaranteedPercent: 20, borrow: false }, {}, { a: 10, b: 10 }), [10, 10], 'of all that is there')
-  t.same(shares({}, {}, { a: 1_000, b: 1_000, p: 1_000 }), [40, 40, 40], 'who draws above is one more child')
+  t.same(shares({ guaranteedPercent: 20, borrow: false }, {}, { a: 10, b: 10 }), [10, 10], 'a share of all available')
+  t.same(shares({}, {}, { a: 1_000, b: 1_000, p: 1_000 }), [40, 40, 40], 'a draw on the parent counts as a child')
   const deep = new QuotaWorld()
   deep.do(set('g', specOf([per(1, 60_000, 60)])))
   deep.do(set('p', specOf([per(1, 60_000, 120)], { parent: 'g' })))
@@ -37,7 +37,7 @@ t.test('where there is not enough, it is shared: by claims, by weights, what is 
   t.same(deep.granted('n1', { a: 100, p: 100, o: 100 }), [23, 7, 30])
 })
 
-t.test('who needs all that he asks for gets all of it, or nothing that others could use', async (t) => {
+t.test('a claim with a minimum is met in full, or gets no tokens that others could use', async (t) => {
   const whole = (...counts: number[]): Claim[] => counts.map((count) => [count, 1, count] as const)
   const slow = [per(10, 3_600_000, 10)]
   const shares = (wants: readonly Claim[], bandwidths = slow, nowMs = 10_000) => {
@@ -47,10 +47,10 @@ t.test('who needs all that he asks for gets all of it, or nothing that others co
     const { drawn } = w.allocate(...wants.map((claim, at) => w.of('n1', { q: [claim] }, [], at + 1)))
     return drawn.map(({ outcomes }) => outcomes[0]!.granted)
   }
-  t.same(shares(whole(6, 6, 6), slow, 10_000), [0, 6, 0], 'a third of ten helps nobody')
-  t.same(shares(whole(6, 6, 6), slow, 10_001), [0, 0, 6], 'another one is first at another time')
-  t.same(shares(whole(6, 3, 6, 1)), [6, 3, 0, 1], 'who is served by his fair share has it first')
-  t.same(shares([[9, 1, 1], ...whole(9)]), [5, 0], 'a part is of use to one of them')
+  t.same(shares(whole(6, 6, 6), slow, 10_000), [0, 6, 0], 'a third of ten would satisfy no claim')
+  t.same(shares(whole(6, 6, 6), slow, 10_001), [0, 0, 6], 'the first claim served rotates over time')
+  t.same(shares(whole(6, 3, 6, 1)), [6, 3, 0, 1], 'claims met by their fair share keep it')
+  t.same(shares([[9, 1, 1], ...whole(9)]), [5, 0], 'only the first claim can use a partial grant')
   const half = new QuotaWorld()
   half.do(set('q', specOf([per(10, 3_600_000, 10)])))
   half.draw('n1', { q: 7 })
@@ -58,7 +58,7 @@ t.test('who needs all that he asks for gets all of it, or nothing that others co
   t.match(
     half.draw('n1', { q: whole(6, 5) }),
     [{ granted: 0, retryAfterMs: 723_619 }],
-    'three are left, and the rest is far away',
+    'three are left, and the rest will not refill soon',
   )
   const fast = [per(20, 1_000, 20)]
   t.same(shares(whole(20, 20), fast), [20, 0])
@@ -66,23 +66,23 @@ t.test('who needs all that he asks for gets all of it, or nothing that others co
   busy.do(set('top', specOf([per(1_000, 1_000, 40)])))
   busy.do(set('q', specOf([per(20, 1_000, 30)], { parent: 'top' })))
   busy.draw('n1', { q: 20 })
-  t.same(busy.granted('n2', { q: whole(18) }), [0], 'no room for all of it beside what is out')
+  t.same(busy.granted('n2', { q: whole(18) }), [0], 'the claim plus the outstanding tokens exceeds the burst')
   busy.draw('n1', {}, [{ quota: 'q', tab: 1, spent: 20, returned: 0 }])
-  t.same(busy.granted('n2', { q: whole(18) }), [10], 'the rest flows in soon')
+  t.same(busy.granted('n2', { q: whole(18) }), [10], 'a partial grant, because the rest refills soon')
   t.same(busy.granted('n1', { q: whole(25) }), [0])
   busy.nowMs += 403
-  t.same(busy.granted('n2', { q: whole(8) }), [8], 'and he has it all')
+  t.same(busy.granted('n2', { q: whole(8) }), [8], 'the rest is granted later')
   const tight = specOf([per(1_000, 1_000, 30)], { parent: 'top', guaranteedPercent: 25, borrow: false })
   busy.do(set('top2', specOf([per(1, 3_600_000, 40)])))
   busy.do(set('r', { ...tight, parent: 'top2' }))
   t.same(
     busy.granted('n1', { r: whole(12), top2: whole(35) }),
     [0, 35],
-    'nor more than is guaranteed where no more is lent',
+    'a quota that may not borrow gets at most its guarantee',
   )
 })
 
-t.test('what is kept for others is left where it is, here and above', async (t) => {
+t.test('reserved tokens are withheld in their quota and its ancestors', async (t) => {
   const w = new QuotaWorld()
   const spec = specOf([per(1, 60_000, 100)])
   w.do(set('p', spec))
@@ -95,12 +95,12 @@ t.test('what is kept for others is left where it is, here and above', async (t) 
     return drawn[0]!.outcomes.map((one) => [one.granted, one.available])[0]
   }
   t.same(granted('a', 50, ['b', 70], ['gone', 9], ['keyed', 9]), [30, 0])
-  t.same(granted('a', 10, ['b', 40]), [10, 20], 'who wants little notices nothing')
-  t.same(granted('b', 90), [60, 0], 'and then it is there')
+  t.same(granted('a', 10, ['b', 40]), [10, 20], 'a small draw is unaffected')
+  t.same(granted('b', 90), [60, 0], 'the withheld tokens are available later')
   t.equal(granted('b', 1, ['b', 500])![0], 0)
 })
 
-t.test('credit is set aside for a queued take until it can be met whole', async (t) => {
+t.test('credit is set aside for a queued take until it can be met in full', async (t) => {
   const outcomes = (initial: number, priority: Partial<Priority>, wants: Record<string, readonly Claim[]>) => {
     const w = new QuotaWorld({}, ['n1', 'n2'], PRIORITY_FORMAT)
     w.do(set('p', specOf([per(100, 1_000, 100)], { initial })))
@@ -113,9 +113,9 @@ t.test('credit is set aside for a queued take until it can be met whole', async 
   }
   const large: Claim[] = [[50, 1, 50]]
   const greedy: Claim[] = [[100, 1, 1]]
-  t.match(outcomes(40, {}, { n2: greedy }), [{ 0: 10, 2: true }], 'while its member is away')
-  t.match(outcomes(20, {}, { n2: greedy }), [{ 0: 0 }], 'all there is, if that is less')
-  t.same(outcomes(40, {}, { n1: large }), [[0, 100, true]], 'it gets no part, and learns when all will be there')
+  t.match(outcomes(40, {}, { n2: greedy }), [{ 0: 10, 2: true }], 'even while its member is not drawing')
+  t.match(outcomes(20, {}, { n2: greedy }), [{ 0: 0 }], 'all available tokens, if they are fewer than the credit')
+  t.same(outcomes(40, {}, { n1: large }), [[0, 100, true]], 'no partial grant; the retry delay covers the whole cost')
   t.match(outcomes(70, {}, { n1: large, n2: greedy }), [[50, 0, false], [20]], 'it competes for the rest')
   t.match(outcomes(50, { credit: 50 }, { n1: large, n2: greedy }), [[50], [0]], 'with full credit it goes first')
   for (const quota of ['gone', 'keyed']) t.match(outcomes(40, { quota }, { n2: greedy }), [{ 0: 40, 2: false }])

@@ -1,4 +1,4 @@
-/** A machine with quotas as tests like to speak of them: members that were admitted, what they draw and report. */
+/** A machine with registered members, and helpers to set quotas, draw tokens and report usage. */
 import {
   type Bandwidth,
   type Claim,
@@ -61,13 +61,13 @@ export class QuotaWorld extends Driver {
     for (const member of members) this.admit(member)
   }
 
-  /** The member's process starts (again). */
+  /** Registers a new incarnation of the member. */
   admit(member: string): void {
     this.runs.set(member, this.ask(this.nowMs, admitRun(member, undefined, this.#format)).fields[0] as number)
     this.#seqs.set(member, 0)
   }
 
-  /** At the machine's own time, after all that it has seen. */
+  /** Applies the command at the machine's own time with a high index, for a machine that this driver did not build. */
   entryOf(command: Command): Applied {
     return this.machine.apply({ ...this.entry(this.machine.timeMs, [command]), index: logIndex(1_000) })
   }
@@ -76,7 +76,7 @@ export class QuotaWorld extends Driver {
     return this.ask(this.nowMs, command)
   }
 
-  /** A draw to be executed; each has the next number unless it is told another. */
+  /** Builds a draw with the member's next seq, unless `seq` is given. */
   of(member: string, wants: Wants, reports: readonly TabReport[] = [], seq?: number): Draw {
     const next = seq ?? this.#seqs.get(member)! + 1
     this.#seqs.set(member, Math.max(next, this.#seqs.get(member)!))
@@ -91,12 +91,12 @@ export class QuotaWorld extends Driver {
     return this.beside([], ...draws)
   }
 
-  /** The same, while something is kept for others. */
+  /** Like `allocate`, but with tokens reserved for others. */
   beside(reserved: readonly Reserved[], ...draws: Draw[]): Applied {
     return this.at(this.nowMs, { op: INTERNAL_OP.allocate, draws, reserved })
   }
 
-  /** One member draws; the outcomes of its wants. */
+  /** Executes one member's draw and returns the outcome of each want. */
   draw(member: string, wants: Wants, reports: readonly TabReport[] = []): readonly DrawOutcome[] {
     return this.allocate(this.of(member, wants, reports)).drawn[0]!.outcomes
   }
@@ -105,7 +105,7 @@ export class QuotaWorld extends Driver {
     return this.draw(member, wants, reports).map(({ granted }) => granted)
   }
 
-  /** What the member would say of its tab of this quota. */
+  /** The member's open allotment of this quota, or null. */
   tab(member: string, quota: string) {
     return this.machine.tabsOf(member).find((one) => one.quota === quota) ?? null
   }

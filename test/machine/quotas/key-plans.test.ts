@@ -1,4 +1,4 @@
-/** Keys with plans of their own, in the machine: replicated, bounded, and gone with their quota. */
+/** Per-key plan overrides are replicated, limited in number, and deleted with their quota. */
 import { type KeyPlanSet, OK, OP, type RequestToken } from '@leasehold/protocol'
 import t from 'tap'
 import { codeOf, reloaded, request, stored } from '../driver.js'
@@ -11,35 +11,38 @@ const give = (key: string, plan: string | null, name = 'q', token: RequestToken 
   return { op: OP.keyPlanSet, principal: 'operator', name, key, plan, request: token }
 }
 
-t.test('a key has the plan that it was given last, until it has none, or its quota has no keys', async (t) => {
-  const w = new QuotaWorld()
-  w.do(set('q', KEYED))
-  w.do(set('r', KEYED))
-  for (const [key, plan] of [
-    ['a b', 'free'],
-    ['a b', 'pro'],
-    ['c', 'free'],
-    ['c', null],
-    ['none', null],
-  ] as const)
-    t.equal(w.do(give(key, plan)).code, OK)
-  w.do(give('a b', 'free', 'r'))
-  const plans = (machine = w.machine) => [
-    machine.keyPlan('q', 'a b'),
-    machine.keyPlan('q', 'c'),
-    machine.keyPlan('r', 'a b'),
-  ]
-  t.same(plans(), ['pro', null, 'free'])
-  const copy = reloaded(w.machine)
-  t.same([plans(copy), stored(copy)], [plans(), stored(w.machine)])
-  w.do(set('q', { ...KEYED, perKey: false, plans: {} }))
-  t.same(plans(), [null, null, 'free'])
-  w.do(remove('r'))
-  t.same(plans(), [null, null, null])
-  w.do(remove('q'))
-})
+t.test(
+  'an override lasts until it is replaced or cleared, or its quota is deleted or stops being per-key',
+  async (t) => {
+    const w = new QuotaWorld()
+    w.do(set('q', KEYED))
+    w.do(set('r', KEYED))
+    for (const [key, plan] of [
+      ['a b', 'free'],
+      ['a b', 'pro'],
+      ['c', 'free'],
+      ['c', null],
+      ['none', null],
+    ] as const)
+      t.equal(w.do(give(key, plan)).code, OK)
+    w.do(give('a b', 'free', 'r'))
+    const plans = (machine = w.machine) => [
+      machine.keyPlan('q', 'a b'),
+      machine.keyPlan('q', 'c'),
+      machine.keyPlan('r', 'a b'),
+    ]
+    t.same(plans(), ['pro', null, 'free'])
+    const copy = reloaded(w.machine)
+    t.same([plans(copy), stored(copy)], [plans(), stored(w.machine)])
+    w.do(set('q', { ...KEYED, perKey: false, plans: {} }))
+    t.same(plans(), [null, null, 'free'])
+    w.do(remove('r'))
+    t.same(plans(), [null, null, null])
+    w.do(remove('q'))
+  },
+)
 
-t.test('a change is made once and stands in the audit with its key; what changes nothing does not', async (t) => {
+t.test('a change of override executes once and emits an event with its key; a no-op emits none', async (t) => {
   const w = new QuotaWorld()
   w.do(set('q', KEYED))
   const { events } = w.at(w.nowMs, give('k', 'pro', 'q', request(1)))
@@ -51,7 +54,7 @@ t.test('a change is made once and stands in the audit with its key; what changes
   t.equal(w.do(give('k', 'free', 'q', request(1))).code, codeOf('IDEMPOTENCY_MISMATCH'))
 })
 
-t.test('what does not fit is refused', async (t) => {
+t.test('an override is rejected for a missing quota or plan, a shared quota, or at the limit', async (t) => {
   const w = new QuotaWorld({ keyPlansMax: 1 })
   w.do(set('q', KEYED))
   w.do(set('plain', specOf([per(1, 1_000, 1)])))
@@ -59,5 +62,5 @@ t.test('what does not fit is refused', async (t) => {
   t.same(codes, [codeOf('QUOTA_NOT_FOUND'), codeOf('QUOTA_CONFLICT'), codeOf('QUOTA_CONFLICT')])
   t.equal(w.do(give('k', 'pro')).code, OK)
   t.equal(w.do(give('l', 'pro')).code, codeOf('LIMIT_REACHED'))
-  t.equal(w.do(give('k', 'free')).code, OK, 'one that has a plan may have another')
+  t.equal(w.do(give('k', 'free')).code, OK, 'an existing override can still be changed')
 })

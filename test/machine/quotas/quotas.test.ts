@@ -1,4 +1,4 @@
-/** Quotas in the machine: specifications, levels, tabs, and who gets what. */
+/** Quotas in the state machine: specs, bucket levels, draws and allotments. */
 import { type ERRORS, INTERNAL_OP, OK, OP, type QuotaSpec } from '@leasehold/protocol'
 import { Machine } from '@leasehold/server/machine'
 import t from 'tap'
@@ -8,7 +8,7 @@ import { per, QuotaWorld, remove, set, specOf } from './fixture.js'
 const PLAIN = specOf([per(100, 1_000, 200)])
 const QUOTA_MS = 5_000
 
-t.test('a fresh quota is full, or as full as it is told; what was set is read back, page by page', async (t) => {
+t.test('a new quota starts full or at its initial level, and quotas are listed page by page', async (t) => {
   const w = new QuotaWorld()
   t.match(w.do(set('b', PLAIN)), { code: OK, fields: [1, false] })
   w.do(set('a', specOf([per(10, 1_000, 50), per(1_000, 60_000, 1_000)], { initial: 20 })))
@@ -28,10 +28,10 @@ t.test('a fresh quota is full, or as full as it is told; what was set is read ba
   t.equal(w.machine.quota('x'), null)
   w.nowMs += 1_000
   w.do(set('e', PLAIN))
-  t.equal(w.available('a'), 29, '0.995 of ten flow in a second')
+  t.equal(w.available('a'), 29, 'before format 3, buckets refill at 99.5% of the rate')
 })
 
-t.test('the same specification again changes nothing, another one is a new version, in the audit', async (t) => {
+t.test('an identical spec changes nothing; a different one gets a new version and an event', async (t) => {
   const w = new QuotaWorld()
   w.do(set('q', PLAIN))
   t.same(w.at(w.nowMs, set('q', PLAIN)).events, [])
@@ -46,41 +46,44 @@ t.test('the same specification again changes nothing, another one is a new versi
   t.equal(w.machine.quota('q'), null)
 })
 
-t.test('of two changes that were made for the same version one is made, and the other is told', async (t) => {
+t.test('of two changes that expect the same version, one succeeds and the other gets VERSION_CHANGED', async (t) => {
   const w = new QuotaWorld()
   const changed = codeOf('VERSION_CHANGED')
   t.same(w.do({ ...set('q', PLAIN), ifVersion: 3 }), {
     code: changed,
-    fields: ['there is no quota q, and the change was made for 3', 0],
+    fields: ['there is no quota q, but the change expected version 3', 0],
   })
-  t.equal(w.do({ ...set('q', PLAIN), ifVersion: 0 }).code, OK, 'made where there is none')
+  t.equal(w.do({ ...set('q', PLAIN), ifVersion: 0 }).code, OK, 'version 0 creates a missing quota')
   t.equal(w.do({ ...set('q', PLAIN), ifVersion: 0 }).code, changed)
   const [mine, theirs] = [set('q', { ...PLAIN, weight: 2 }, request(1)), set('q', { ...PLAIN, weight: 3 })]
   t.same(w.do({ ...mine, ifVersion: 1 }).fields, [2, false])
   t.equal(w.do({ ...theirs, ifVersion: 1 }).code, changed)
   t.equal(w.machine.quota('q')!.spec.weight, 2)
-  t.same(w.do({ ...mine, ifVersion: 1 }).fields, [2, true], 'who repeats his request is no other')
+  t.same(w.do({ ...mine, ifVersion: 1 }).fields, [2, true], 'a retry does not conflict with itself')
   t.equal(w.do({ ...mine, ifVersion: 2 }).code, codeOf('IDEMPOTENCY_MISMATCH'))
   t.equal(w.do({ ...remove('q'), ifVersion: 1 }).code, changed)
   t.equal(w.do({ ...remove('q'), ifVersion: 2 }).code, OK)
 })
 
-t.test('a change is made once, whatever the attempts; a token with other parameters is refused', async (t) => {
-  const w = new QuotaWorld()
-  t.same(w.do(set('q', PLAIN, request(1))).fields, [1, false])
-  w.do(set('q', { ...PLAIN, weight: 7 }))
-  t.same(w.do(set('q', PLAIN, request(1))).fields, [1, true])
-  t.equal(w.machine.quota('q')!.spec.weight, 7)
-  t.equal(w.do(set('q', { ...PLAIN, weight: 3 }, request(1))).code, codeOf('IDEMPOTENCY_MISMATCH'))
-  t.same(w.do(remove('q', request(2))).fields, [2, false])
-  t.same(w.do(remove('q', request(2))).fields, [2, true])
-  t.equal(w.do(remove('q', request(3))).code, codeOf('QUOTA_NOT_FOUND'))
-  t.equal(w.do(remove('q', request(3))).code, codeOf('QUOTA_NOT_FOUND'))
-  w.do({ op: OP.cancelWait, principal: 'operator', scope: 's:1', key: 4 })
-  t.equal(w.do(set('q', PLAIN, request(4))).code, codeOf('STALE'), 'given up before it came')
-})
+t.test(
+  'a retried change executes once, and a request token reused with different parameters is rejected',
+  async (t) => {
+    const w = new QuotaWorld()
+    t.same(w.do(set('q', PLAIN, request(1))).fields, [1, false])
+    w.do(set('q', { ...PLAIN, weight: 7 }))
+    t.same(w.do(set('q', PLAIN, request(1))).fields, [1, true])
+    t.equal(w.machine.quota('q')!.spec.weight, 7)
+    t.equal(w.do(set('q', { ...PLAIN, weight: 3 }, request(1))).code, codeOf('IDEMPOTENCY_MISMATCH'))
+    t.same(w.do(remove('q', request(2))).fields, [2, false])
+    t.same(w.do(remove('q', request(2))).fields, [2, true])
+    t.equal(w.do(remove('q', request(3))).code, codeOf('QUOTA_NOT_FOUND'))
+    t.equal(w.do(remove('q', request(3))).code, codeOf('QUOTA_NOT_FOUND'))
+    w.do({ op: OP.cancelWait, principal: 'operator', scope: 's:1', key: 4 })
+    t.equal(w.do(set('q', PLAIN, request(4))).code, codeOf('STALE'), 'canceled before it arrived')
+  },
+)
 
-t.test('what is drawn is outstanding until it is reported, returned, or its tab ends', async (t) => {
+t.test('drawn tokens are outstanding until they are spent or returned, or their allotment expires', async (t) => {
   const w = new QuotaWorld()
   w.do(set('q', specOf([per(1, 1_000, 100)])))
   t.match(w.draw('n1', { q: 60 }), [
@@ -88,11 +91,11 @@ t.test('what is drawn is outstanding until it is reported, returned, or its tab 
   ])
   t.same([w.available('q'), w.outstanding('q')], [40, 60])
   w.granted('n1', {}, [{ quota: 'q', tab: 1, spent: 10, returned: 20 }])
-  t.same([w.available('q'), w.outstanding('q')], [60, 30], 'returned ones are there again')
+  t.same([w.available('q'), w.outstanding('q')], [60, 30], 'returned tokens are available again')
   w.granted('n1', {}, [{ quota: 'q', tab: 1, spent: 5, returned: 0 }])
-  t.equal(w.outstanding('q'), 30, 'less than was said before changes nothing')
+  t.equal(w.outstanding('q'), 30, 'a report below an earlier one changes nothing')
   w.granted('n1', {}, [{ quota: 'q', tab: 1, spent: 1_000, returned: 1_000 }])
-  t.equal(w.outstanding('q'), 0, 'nor is more believed than was drawn')
+  t.equal(w.outstanding('q'), 0, 'a report is capped at the tokens drawn')
   t.equal(w.granted('n1', { q: 7 })[0], 7)
   t.match(w.tab('n1', 'q'), { drawn: 67, tab: 1 })
   const { endMs } = w.tab('n1', 'q')!
@@ -102,13 +105,13 @@ t.test('what is drawn is outstanding until it is reported, returned, or its tab 
   const before = w.available('q')
   w.nowMs = endMs
   w.granted('n2', {}, [{ quota: 'q', tab: 1, spent: 0, returned: 0 }])
-  t.same([w.outstanding('q'), w.tab('n1', 'q')], [0, null], 'its time is over')
-  t.ok(w.available('q') <= before + 1, 'what was left of it counts as spent')
+  t.same([w.outstanding('q'), w.tab('n1', 'q')], [0, null], 'the allotment has expired')
+  t.ok(w.available('q') <= before + 1, 'its remaining tokens count as spent')
   w.granted('n1', {}, [{ quota: 'q', tab: 1, spent: 0, returned: 7 }])
-  t.ok(w.available('q') <= before + 1, 'and comes back by no report')
+  t.ok(w.available('q') <= before + 1, 'a late report does not return them')
 })
 
-t.test('a draw is executed once, in its order, and only of the process that runs', async (t) => {
+t.test('a draw executes once, in order, and only for the current incarnation', async (t) => {
   const w = new QuotaWorld()
   w.do(set('q', PLAIN))
   const first = w.of('n1', { q: 10 })
@@ -125,13 +128,13 @@ t.test('a draw is executed once, in its order, and only of the process that runs
   t.equal(w.outstanding('q'), 23, 'the old process may still spend')
   t.equal(w.machine.tabsOf('n1').length, 1)
   t.equal(w.machine.tabsOf('n9').length, 0)
-  t.same(w.allocate({ ...w.of('n1', { q: 1 }), member: 'n9' }).drawn, [], 'of nobody')
+  t.same(w.allocate({ ...w.of('n1', { q: 1 }), member: 'n9' }).drawn, [], 'ignored for an unknown member')
   const configuration = { voters: ['n2@d'], learners: [], outgoing: [], addresses: { 'n2@d': 'n2:7421' } }
   w.do({ op: INTERNAL_OP.configure, configuration })
-  t.same(w.allocate(w.of('n1', { q: 1 })).drawn, [], 'nor of who was removed')
+  t.same(w.allocate(w.of('n1', { q: 1 })).drawn, [], 'ignored for a removed member')
 })
 
-t.test('what there is not is not drawn, and the outcome says when there is more', async (t) => {
+t.test('a draw gets only the available tokens, and its outcome has a retry delay', async (t) => {
   const w = new QuotaWorld()
   w.do(set('q', specOf([per(10, 1_000, 20)])))
   w.do(set('keyed', { ...specOf([per(1, 1_000, 1)]), perKey: true }))
@@ -154,7 +157,7 @@ t.test('what there is not is not drawn, and the outcome says when there is more'
   t.match(w.draw('n1', { q: [[most, 1, most]] }), [{ retryAfterMs: 3_600_000 }], 'an hour at most')
 })
 
-t.test('children take from their parent, and its parent, all or nothing', async (t) => {
+t.test('a draw takes the same tokens from the quota and all its ancestors', async (t) => {
   const w = new QuotaWorld()
   w.do(set('top', specOf([per(1, 60_000, 50)])))
   w.do(set('mid', specOf([per(1, 60_000, 40)], { parent: 'top' })))
@@ -175,7 +178,7 @@ t.test('children take from their parent, and its parent, all or nothing', async 
   )
 })
 
-t.test('a change cuts what is above it, and adds nothing', async (t) => {
+t.test('a spec change caps the level at the new burst and never adds tokens', async (t) => {
   const w = new QuotaWorld()
   const of = (...bandwidths: ReturnType<typeof per>[]) => w.do(set('q', specOf(bandwidths)))
   of(per(1, 60_000, 100))
@@ -183,14 +186,14 @@ t.test('a change cuts what is above it, and adds nothing', async (t) => {
   of(per(1, 60_000, 80))
   t.same([w.available('q'), w.outstanding('q')], [10, 70])
   of(per(1, 60_000, 50))
-  t.same([w.available('q'), w.outstanding('q')], [0, 70], 'more is out than it holds')
+  t.same([w.available('q'), w.outstanding('q')], [0, 70], 'more tokens are outstanding than the burst')
   of(per(2, 60_000, 100))
-  t.equal(w.available('q'), 0, 'put back, it holds what it held')
+  t.equal(w.available('q'), 0, 'restoring the burst adds no tokens')
   w.draw('n1', {}, [{ quota: 'q', tab: 1, spent: 0, returned: 70 }])
-  t.equal(w.available('q'), 70, 'and what came back')
+  t.equal(w.available('q'), 70, 'returned tokens are added')
 })
 
-t.test('a bandwidth that is taken away and put back holds what it would have held', async (t) => {
+t.test('removing and restoring a bandwidth gains no tokens', async (t) => {
   const w = new QuotaWorld({ quotaRetiredMax: 2 })
   const slow = per(1, 60_000, 100)
   const fast = per(10, 1_000, 100)
@@ -203,19 +206,19 @@ t.test('a bandwidth that is taken away and put back holds what it would have hel
   w.do(set('q', specOf([fast, slow])))
   t.equal(w.available('q'), 10)
   w.do(set('q', specOf([fast, per(1, 50_000, 100)])))
-  t.equal(w.available('q'), 10, 'another one in its place has no more than it had')
+  t.equal(w.available('q'), 10, 'a replacement starts at the level of the bandwidth it replaces')
   w.do(set('q', specOf([fast, slow])))
   t.equal(w.available('q'), 10)
   w.do(set('q', specOf([fast, slow, per(5, 5_000, 100)])))
   t.equal(w.available('q'), 10)
   w.do(set('q', specOf([fast, per(1, 40_000, 100)])))
   const { code, fields } = w.do(set('q', specOf([fast, per(1, 30_000, 100)])))
-  t.same([code, /too many other bandwidths/.test(String(fields[0]))], [codeOf('QUOTA_CONFLICT'), true])
+  t.same([code, /changed its bandwidths too often/.test(String(fields[0]))], [codeOf('QUOTA_CONFLICT'), true])
   w.nowMs += 6_000_000
-  t.equal(w.do(set('q', specOf([fast, per(1, 30_000, 100)]))).code, OK, 'in time they are full, and forgotten')
+  t.equal(w.do(set('q', specOf([fast, per(1, 30_000, 100)]))).code, OK, 'retired buckets are dropped once full')
 })
 
-t.test('a quota that had a bucket for each key meanwhile has no more than before', async (t) => {
+t.test('making a quota per-key and back gains no tokens', async (t) => {
   const w = new QuotaWorld()
   w.do(set('q', specOf([per(1, 60_000, 100)])))
   w.draw('n1', { q: 90 })
@@ -225,7 +228,7 @@ t.test('a quota that had a bucket for each key meanwhile has no more than before
   t.equal(w.available('q'), 10)
 })
 
-t.test('a quota that is deleted and made again holds what it would have held, until it would be full', async (t) => {
+t.test('deleting and recreating a quota gains no tokens, and its row is dropped once it is full', async (t) => {
   const w = new QuotaWorld()
   const spec = specOf([per(1, 1_000, 10)])
   w.do(set('q', spec))
@@ -248,13 +251,13 @@ t.test('a quota that is deleted and made again holds what it would have held, un
   w.draw('n2', {})
   t.notOk(
     stored(w.machine).some(([table]) => table === 'quotas'),
-    'full by now, and forgotten',
+    'the row is dropped once it is full',
   )
   w.do(set('q', spec))
   t.equal(w.available('q'), 10)
 })
 
-t.test('what does not fit in among the others is refused with a word', async (t) => {
+t.test('a spec that conflicts with other quotas is rejected with an explanation', async (t) => {
   const w = new QuotaWorld({ quotasMax: 8, quotaDepthMax: 3 })
   const refused = (
     command: ReturnType<typeof set> | ReturnType<typeof remove>,
@@ -268,39 +271,39 @@ t.test('what does not fit in among the others is refused with a word', async (t)
   const keyed = (...keys: [string, string][]) => ({ ...specOf([per(1, 1_000, 10)]), perKey: true, keys })
   w.do(set('a', specOf([per(1, 1_000, 10)])))
   refused(set('x', under('nobody')), 'QUOTA_CONFLICT', /no quota nobody/)
-  refused(set('a', under('a')), 'QUOTA_CONFLICT', /above itself/)
+  refused(set('a', under('a')), 'QUOTA_CONFLICT', /its own ancestor/)
   w.do(set('b', under('a')))
-  refused(set('a', under('b')), 'QUOTA_CONFLICT', /above itself/)
+  refused(set('a', under('b')), 'QUOTA_CONFLICT', /its own ancestor/)
   w.do(set('c', under('b')))
-  refused(set('d', under('c')), 'QUOTA_CONFLICT', /at most 3 above each other, not 4/)
+  refused(set('d', under('c')), 'QUOTA_CONFLICT', /at most 3 levels deep, not 4/)
   w.do(set('top', specOf([per(1, 1_000, 10)])))
-  refused(set('a', under('top')), 'QUOTA_CONFLICT', /at most 3 above each other, not 4/)
+  refused(set('a', under('top')), 'QUOTA_CONFLICT', /at most 3 levels deep, not 4/)
   w.do(set('g', under('a', { guaranteedPercent: 60 })))
-  refused(set('h', under('a', { guaranteedPercent: 41 })), 'QUOTA_CONFLICT', /101 percent of a/)
+  refused(set('h', under('a', { guaranteedPercent: 41 })), 'QUOTA_CONFLICT', /101% of a/)
   t.equal(w.do(set('g', under('a', { guaranteedPercent: 100 }))).code, OK)
   refused(remove('a'), 'QUOTA_CONFLICT', /b uses a/)
   w.do(set('k', keyed(['vip', 'c'])))
   refused(remove('c'), 'QUOTA_CONFLICT', /k uses c/)
-  refused(set('k', keyed(['vip', 'x'])), 'QUOTA_CONFLICT', /names x, and there is no/)
-  refused(set('k', keyed(['vip', 'k'])), 'QUOTA_CONFLICT', /names k, and there is no/)
+  refused(set('k', keyed(['vip', 'x'])), 'QUOTA_CONFLICT', /maps to x, but there is no/)
+  refused(set('k', keyed(['vip', 'k'])), 'QUOTA_CONFLICT', /maps to k, but there is no/)
   w.do(set('k2', keyed()))
-  refused(set('k', keyed(['vip', 'k2'])), 'QUOTA_CONFLICT', /has a bucket for each key itself/)
+  refused(set('k', keyed(['vip', 'k2'])), 'QUOTA_CONFLICT', /is itself a per-key quota/)
   refused(set('x', under('k')), 'QUOTA_CONFLICT', /cannot be a parent/)
   refused(set('a', keyed()), 'QUOTA_CONFLICT', /uses a/)
   refused(set('c', keyed()), 'QUOTA_CONFLICT', /k uses c/)
   w.do(set('e', specOf([per(1, 1_000, 10)])))
-  refused(set('f', specOf([per(1, 1_000, 10)])), 'LIMIT_REACHED', /no more may be/)
+  refused(set('f', specOf([per(1, 1_000, 10)])), 'LIMIT_REACHED', /maximum of 8/)
   w.draw('n1', { c: 1 })
-  refused(set('c', under('a')), 'QUOTA_CONFLICT', /another parent while 1 of its tokens/)
+  refused(set('c', under('a')), 'QUOTA_CONFLICT', /change its parent while 1 of its tokens/)
   w.draw('n1', { e: 1 })
-  refused(set('e', keyed()), 'QUOTA_CONFLICT', /perKey quota while 1/)
+  refused(set('e', keyed()), 'QUOTA_CONFLICT', /per-key quota while 1/)
   w.draw('n1', {}, [{ quota: 'e', tab: 2, spent: 1, returned: 0 }])
   t.equal(w.do(set('e', keyed())).code, OK)
   t.match(w.machine.quota('e'), { available: 0, spec: { perKey: true } })
   t.same(reloaded(w.machine).quota('e'), w.machine.quota('e'))
 })
 
-t.test('a bucket that cannot be is noticed before anything comes of it', async (t) => {
+t.test('a bucket that violates its invariant makes the machine throw', async (t) => {
   const w = new QuotaWorld()
   w.do(set('q', PLAIN))
   for (const wrong of [
@@ -319,7 +322,7 @@ t.test('a bucket that cannot be is noticed before anything comes of it', async (
   }
 })
 
-t.test('time must move on while a tab is open or a bucket fills, and not after', async (t) => {
+t.test('time entries are needed only while an allotment is open or a bucket is refilling', async (t) => {
   const w = new QuotaWorld()
   t.equal(w.machine.timed, false)
   w.do(set('q', specOf([per(1_000, 1_000, 10)])))
@@ -329,13 +332,13 @@ t.test('time must move on while a tab is open or a bucket fills, and not after',
   t.equal(reloaded(w.machine).timed, true)
   w.nowMs += 5_000
   w.draw('n2', {})
-  t.equal(w.machine.timed, true, 'its bucket fills')
+  t.equal(w.machine.timed, true, 'the bucket is refilling')
   w.nowMs += 11
   w.draw('n2', {})
   t.equal(w.machine.timed, false)
 })
 
-t.test('a tab outlives its quota where nothing of it is outstanding, and a quota its parent', async (t) => {
+t.test('a settled allotment can outlive its deleted quota, and a deleted quota its parent', async (t) => {
   const w = new QuotaWorld()
   w.do(set('p', specOf([per(1_000, 1_000, 10)])))
   w.do(set('slow', specOf([per(1, 60_000, 10)], { parent: 'p' })))
@@ -353,10 +356,10 @@ t.test('a tab outlives its quota where nothing of it is outstanding, and a quota
   w.nowMs += QUOTA_MS
   w.draw('n2', { slow: 1 })
   t.same(w.machine.tabsOf('n1'), [])
-  t.equal(w.do(set('slow', specOf([per(1, 60_000, 10)]))).code, OK, 'it comes back without its parent')
+  t.equal(w.do(set('slow', specOf([per(1, 60_000, 10)]))).code, OK, 'it can be recreated without its parent')
 })
 
-t.test('a stored quota whose levels are not those of its bandwidths is refused', async (t) => {
+t.test('a stored quota whose levels do not match its bandwidths is rejected', async (t) => {
   const w = new QuotaWorld()
   w.do(set('q', PLAIN))
   const [, , fields] = stored(w.machine).find(([table]) => table === 'quotas')!
@@ -364,7 +367,7 @@ t.test('a stored quota whose levels are not those of its bandwidths is refused',
   t.throws(() => table.load('q', [...fields.slice(0, 4), 0, ...fields.slice(7)], 1), /stored row quotas\/q/)
 })
 
-t.test('tabs that have ended are swept a few at a time, and are over for whoever asks', async (t) => {
+t.test('expired allotments are swept gradually, and count as ended before that', async (t) => {
   const w = new QuotaWorld({ sweepPerEntryMax: 1 }, ['n1', 'n2', 'n3'])
   w.do(set('q', specOf([per(1, 60_000, 100)])))
   for (const member of ['n1', 'n2', 'n3']) w.draw(member, { q: 10 })
