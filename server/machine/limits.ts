@@ -4,43 +4,13 @@
  */
 import { LIMITS } from '@leasehold/protocol'
 
-export interface MachineLimits {
-  readonly waitersPerNameMax: number
-  readonly claimWithinMs: number
-  readonly lostWaiterKeptMs: number
-  readonly endingKeptMs: number
-  readonly endingsMax: number
-  /** Endings stored in one row. Divides endingsMax. */
-  readonly endingsPerRow: number
-  /** Renewals stored in one row. */
-  readonly renewalsPerRow: number
-  readonly retentionMs: number
-  readonly recordsPerPrincipalMax: number
-  readonly sweepPerEntryMax: number
-  readonly holdMs: number
-  readonly holdEveryMs: number
-  readonly tokenMax: number
-  readonly membersMax: number
-  readonly quotasMax: number
-  readonly quotaDepthMax: number
-  readonly quotaRetiredMax: number
-  readonly quotaGrantMs: number
-  readonly keyPlansMax: number
-  readonly accessKeysMax: number
-  readonly rolesMax: number
-  readonly rolePrincipalsMax: number
-  readonly poolsMax: number
-  readonly assignmentsMax: number
-  /** Sets of places that the search for one shard looks up: some milliseconds of it. */
-  readonly searchStepsMax: number
-}
-
-export const MACHINE_LIMITS: MachineLimits = {
+export const MACHINE_LIMITS = {
   waitersPerNameMax: LIMITS.waitersPerNameMax,
   claimWithinMs: LIMITS.claimWithinMs,
   lostWaiterKeptMs: LIMITS.lostWaiterKeptMs,
   endingKeptMs: LIMITS.endingKeptMs,
   endingsMax: LIMITS.endingsMax,
+  /** Tombstones per stored row. Must divide endingsMax. */
   endingsPerRow: 256,
   renewalsPerRow: 256,
   retentionMs: LIMITS.retentionMs,
@@ -60,8 +30,11 @@ export const MACHINE_LIMITS: MachineLimits = {
   rolePrincipalsMax: LIMITS.rolePrincipalsMax,
   poolsMax: LIMITS.poolsMax,
   assignmentsMax: LIMITS.assignmentsMax,
+  /** Index lookups allowed in the search for one isolated shard, which is a few milliseconds of work. */
   searchStepsMax: 50_000,
-}
+} as const
+
+export type MachineLimits = { readonly [Name in keyof typeof MACHINE_LIMITS]: number }
 
 /** Throws RangeError if the limits are inconsistent. */
 export function assertMachineLimits(l: MachineLimits): void {

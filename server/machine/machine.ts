@@ -33,9 +33,8 @@ import { acquire } from './commands/acquire.js'
 import { allocate } from './commands/allocate.js'
 import { cancelWait } from './commands/cancel.js'
 import { admitRun, configure, raiseTokens, trimAudit, trimEndings, waiterLost } from './commands/internal.js'
-import { keyPlanSet } from './commands/key-plan.js'
 import { poolDelete, poolSet } from './commands/pools.js'
-import { quotaDelete, quotaSet } from './commands/quotas.js'
+import { keyPlanSet, quotaDelete, quotaSet } from './commands/quotas.js'
 import { revoke } from './commands/revoke.js'
 import { shardAssign, shardFree, shardOf } from './commands/shards.js'
 import { release, renew, transfer } from './commands/tokens.js'
@@ -45,7 +44,7 @@ import { assertMachineLimits, MACHINE_LIMITS, type MachineLimits } from './limit
 import { DONE } from './replies.js'
 import { State } from './state.js'
 import { sweep, sweepDue } from './sweep.js'
-import { type KeptShard, listOf, poolsOf, quotasOf, shardsOf, viewOf, workerOf } from './view.js'
+import { type KeptShard, listOf, type PageQuery, pageOf, shardsOf, viewOf, workerOf } from './view.js'
 
 export class Machine {
   /** The state without a guarantee that its indexes are built. Use `#state` for anything that needs them. */
@@ -173,10 +172,7 @@ export class Machine {
   }
 
   /** Lists leases by name. `next` is the cursor for the following page, or null on the last one. */
-  list(query: { prefix: string; after: string | null; limit: number }): {
-    leases: readonly LeaseView[]
-    next: string | null
-  } {
+  list(query: PageQuery): { leases: readonly LeaseView[]; next: string | null } {
     return listOf(this.#state, query)
   }
 
@@ -200,11 +196,9 @@ export class Machine {
   }
 
   /** Lists quotas by name. `next` is the cursor for the following page, or null on the last one. */
-  listQuotas(query: { prefix: string; after: string | null; limit: number }): {
-    quotas: readonly QuotaView[]
-    next: string | null
-  } {
-    return quotasOf(this.#state, query)
+  listQuotas(query: PageQuery): { quotas: readonly QuotaView[]; next: string | null } {
+    const { rows, next } = pageOf(this.#state.quotas, query)
+    return { quotas: rows, next }
   }
 
   /** The unexpired allotments of the member's current incarnation. */
@@ -223,11 +217,9 @@ export class Machine {
   }
 
   /** Lists pools by name. `next` is the cursor for the following page, or null on the last one. */
-  listPools(query: { prefix: string; after: string | null; limit: number }): {
-    pools: readonly PoolView[]
-    next: string | null
-  } {
-    return poolsOf(this.#state, query)
+  listPools(query: PageQuery): { pools: readonly PoolView[]; next: string | null } {
+    const { rows, next } = pageOf(this.#state.pools, query)
+    return { pools: rows, next }
   }
 
   /** Everything needed to compute the pool's shards, or null if there is no such pool. */
@@ -250,10 +242,7 @@ export class Machine {
   /**
    * Lists an isolated pool's shards by tenant. `next` is the cursor for the following page, or null on the last one.
    */
-  listShards(
-    name: string,
-    query: { after: string | null; limit: number },
-  ): { shards: readonly KeptShard[]; next: string | null } {
+  listShards(name: string, query: Omit<PageQuery, 'prefix'>): { shards: readonly KeptShard[]; next: string | null } {
     const pool = this.#state.pools.get(name)
     return pool === null ? { shards: [], next: null } : shardsOf(this.#state, pool, query)
   }

@@ -71,3 +71,6 @@ export function refused(code: ErrorCode, detail: string): Reply {
 
 export const atClusterLimit = (kind: string, max: number): Reply =>
   refused('LIMIT_REACHED', `cannot create the ${kind}: the cluster already has the maximum of ${max}`)
+
+export const staleReply = (): Reply =>
+  refused('STALE', 'the request was not executed: it was canceled, already answered, or first sent too long ago')

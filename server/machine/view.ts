@@ -1,12 +1,5 @@
 /** Read-only views and paginated listings of the state. They use the same expiry predicate as commands. */
-import {
-  fencingToken,
-  type LeaseView,
-  type PoolView,
-  type QuotaView,
-  type ShardFields,
-  type WorkerView,
-} from '@leasehold/protocol'
+import { fencingToken, type LeaseView, type ShardFields, type WorkerView } from '@leasehold/protocol'
 import { shardOf } from './commands/shards.js'
 import { LEASE_STATE, type Lease } from './leases/lease.js'
 import type { Pool } from './pools/pool.js'
@@ -26,11 +19,7 @@ export function viewOf(state: State, lease: Lease): LeaseView | null {
 }
 
 /** Lists at most `limit` leases whose names come after `after`. */
-export function listOf(
-  state: State,
-  query: { prefix: string; after: string | null; limit: number },
-): { leases: readonly LeaseView[]; next: string | null } {
-  const { prefix, after, limit } = query
+export function listOf(state: State, { prefix, after, limit }: PageQuery) {
   const leases: LeaseView[] = []
   let last: string | null = null
   for (const lease of state.leases.from(after !== null && after > prefix ? after : prefix)) {
@@ -51,19 +40,8 @@ function view(state: State, lease: Lease, endMs: number, what: LeaseView[5]): Le
   return [lease.name, lease.holder, fencingToken(lease.token), lease.ttlMs, left, what, waiters, lease.meta]
 }
 
-/** One page of quotas' names after `after`, at most `limit` of them. */
-export function quotasOf({ quotas }: State, query: Page): { quotas: readonly QuotaView[]; next: string | null } {
-  const { rows, next } = pageOf(quotas, query)
-  return { quotas: rows, next }
-}
-
-/** The same of pools. */
-export function poolsOf({ pools }: State, query: Page): { pools: readonly PoolView[]; next: string | null } {
-  const { rows, next } = pageOf(pools, query)
-  return { pools: rows, next }
-}
-
-interface Page {
+/** Selects at most `limit` names that start with `prefix` and come after `after`. */
+export interface PageQuery {
   readonly prefix: string
   readonly after: string | null
   readonly limit: number
@@ -75,7 +53,8 @@ interface Named<Row, View> {
   view(row: Row): View
 }
 
-function pageOf<Row, View extends { readonly name: string }>(all: Named<Row, View>, { prefix, after, limit }: Page) {
+/** Lists one page of quotas or pools. */
+export function pageOf<Row, View extends { name: string }>(all: Named<Row, View>, { prefix, after, limit }: PageQuery) {
   const rows: View[] = []
   for (const name of all.from(after !== null && after > prefix ? after : prefix)) {
     if (!name.startsWith(prefix)) break
@@ -97,11 +76,7 @@ export interface KeptShard {
 }
 
 /** Lists at most `limit` shards whose tenants come after `after`. */
-export function shardsOf(
-  { pools }: State,
-  pool: Pool,
-  { after, limit }: { after: string | null; limit: number },
-): { shards: readonly KeptShard[]; next: string | null } {
+export function shardsOf({ pools }: State, pool: Pool, { after, limit }: Omit<PageQuery, 'prefix'>) {
   const shards: KeptShard[] = []
   for (const tenant of pools.shards.tenantsFrom(pool.name, after ?? '')) {
     if (tenant === after) continue

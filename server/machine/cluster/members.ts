@@ -12,7 +12,7 @@ import { laterFormat } from '../tables/field-reader.js'
 import { type Codec, Table } from '../tables/table.js'
 import type { MetaTable } from './meta.js'
 
-export interface Member extends Row {
+interface Member extends Row {
   readonly id: string
   /** The number of the current incarnation. */
   run: number
@@ -27,15 +27,7 @@ export interface Member extends Row {
 }
 
 /** A read-only copy of a member's row. */
-export interface MemberView {
-  readonly id: string
-  readonly run: Run
-  readonly nonce: string
-  readonly batch: number
-  readonly url: string
-  readonly peerUrl: string
-  readonly formatMax: number
-}
+export type MemberView = Readonly<Omit<Member, keyof Row | 'run'>> & { readonly run: Run }
 
 const codec: Codec<Member> = {
   name: 'members',

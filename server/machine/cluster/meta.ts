@@ -3,9 +3,8 @@ import { FIRST_FORMAT } from '@leasehold/protocol'
 import type { Row } from '../tables/dirty-rows.js'
 import { laterFormat } from '../tables/field-reader.js'
 import { type Codec, Table } from '../tables/table.js'
-import { checkKnown } from './format.js'
 
-export interface Meta extends Row {
+interface Meta extends Row {
   /** The last fencing token issued. Never decreases. */
   token: number
   /** The last waiter id issued. Ids give the order of arrival. */
@@ -86,11 +85,11 @@ export class MetaTable extends Table<Meta> {
   }
 
   /** The newest format that this version supports. */
-  readonly formatMax: number
+  readonly #formatMax: number
 
   constructor(formatMax: number) {
     super(codec)
-    this.formatMax = formatMax
+    this.#formatMax = formatMax
   }
 
   changed(): void {
@@ -101,6 +100,14 @@ export class MetaTable extends Table<Meta> {
   override load(key: string, fields: readonly unknown[], saved: number): void {
     super.load(key, fields, saved)
     this.row = this.get(KEY)!
-    checkKnown(this.row.format, this.formatMax)
+    this.checkSupported(this.row.format)
+  }
+
+  /** Throws if this version is too old for the format that the cluster uses. */
+  checkSupported(format: number): void {
+    if (format <= this.#formatMax) return
+    throw new RangeError(
+      `the cluster uses format ${format}, and this version of Leasehold knows formats up to ${this.#formatMax}: start the newer version`,
+    )
   }
 }

@@ -51,19 +51,10 @@ export class TimerWheel<T extends Due> {
     this.#serialOf = serialOf
   }
 
-  add(item: T): void {
-    this.#place(item)
-  }
-
-  /** The item must be in the wheel. */
-  remove(item: T): void {
-    this.#takeOut(item)
-  }
-
   /** Moves the item to its current `endMs`. */
   lower(item: T): void {
-    this.#takeOut(item)
-    this.#place(item)
+    this.remove(item)
+    this.add(item)
   }
 
   /** Returns the first item in (end, serial) order that is due at `nowMs`, without removing it, or null. */
@@ -77,7 +68,7 @@ export class TimerWheel<T extends Due> {
     }
   }
 
-  #place(item: T): void {
+  add(item: T): void {
     const endMs = item.endMs
     item.placedMs = endMs
     const fine = Math.floor(endMs / FINE_MS)
@@ -101,7 +92,8 @@ export class TimerWheel<T extends Due> {
     return bucketOf(this.#coarseRing, Math.floor(placedMs / COARSE_MS) % COARSE_BUCKETS)
   }
 
-  #takeOut(item: T): void {
+  /** The item must be in the wheel. */
+  remove(item: T): void {
     const near = Math.floor(item.placedMs / FINE_MS) <= this.#fine
     const coarse = this.#coarseBucket(item.placedMs)
     const far = coarse[item.slot] === item ? coarse : this.#fineBucket(item.placedMs)
@@ -139,14 +131,14 @@ export class TimerWheel<T extends Due> {
   /** Moves up to `max` items from the next coarse bucket to the fine ring, so that few remain when it is due. */
   #cascade(max: number): void {
     const next = bucketOf(this.#coarseRing, (this.#coarse + 1) % COARSE_BUCKETS)
-    for (let left = Math.min(max, next.length); left > 0; left--) this.#place(next.pop()!)
+    for (let left = Math.min(max, next.length); left > 0; left--) this.add(next.pop()!)
   }
 
   #drain(ring: Ring<T>, at: number): void {
     const items = ring[at]
     if (items === undefined) return
     ring[at] = undefined
-    for (const item of items) this.#place(item)
+    for (const item of items) this.add(item)
   }
 
   #precedes(a: T, b: T): boolean {

@@ -4,9 +4,9 @@ import { digestOf } from '../idempotency/parameter-digest.js'
 import { OUTCOME, type RequestRecord } from '../idempotency/record.js'
 import { LEASE_STATE } from '../leases/lease.js'
 import { dismiss, touch } from '../leases/succession.js'
-import { granted, heldBy, lost, offered, queued, refused } from '../replies.js'
+import { granted, heldBy, lost, offered, queued, refused, staleReply } from '../replies.js'
 import type { State } from '../state.js'
-import { once, STALE_DETAIL } from './once.js'
+import { once } from './once.js'
 import { isGrant, whyLost } from './tokens.js'
 
 export function acquire(state: State, c: Acquire): Reply {
@@ -78,5 +78,5 @@ function replay(state: State, name: string, record: RequestRecord): Reply | null
     return lease.state === LEASE_STATE.held ? granted(lease, nowMs, true) : offered(lease, nowMs, true)
   }
   if (record.outcome === OUTCOME.held) return heldBy(record.holder!, record.ref, record.meta, nowMs, true)
-  return record.outcome === OUTCOME.lostPlace ? null : refused('STALE', STALE_DETAIL)
+  return record.outcome === OUTCOME.lostPlace ? null : staleReply()
 }

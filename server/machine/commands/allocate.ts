@@ -47,17 +47,8 @@ function grant(state: State, draw: Draw, name: string, { tokens, lacking, left, 
   const validMs = limits.quotaGrantMs
   const quota = quotas.get(name)
   if (quota === null || quota.spec.perKey) {
-    const none = {
-      version: 0,
-      tab: 0,
-      granted: 0,
-      drawn: 0,
-      endMs: 0 as ClusterMs,
-      validMs,
-      retryAfterMs: 0,
-      available: 0,
-    }
-    return { quota: name, ...none }
+    const endMs = 0 as ClusterMs
+    return { quota: name, version: 0, tab: 0, granted: 0, drawn: 0, endMs, validMs, retryAfterMs: 0, available: 0 }
   }
   const chain = quotas.chain(quota)
   const tab = tokens > 0 ? quotas.grant(chain, draw, tokens) : quotas.tab(draw.run, name)

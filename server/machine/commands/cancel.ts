@@ -5,9 +5,9 @@
 import type { CancelWait, Reply } from '@leasehold/protocol'
 import { OUTCOME, type RequestRecord } from '../idempotency/record.js'
 import { end, touch } from '../leases/succession.js'
-import { DONE, refused } from '../replies.js'
+import { DONE, staleReply } from '../replies.js'
 import type { State } from '../state.js'
-import { full, STALE_DETAIL } from './once.js'
+import { full } from './once.js'
 import { isGrant } from './tokens.js'
 
 export function cancelWait(state: State, command: CancelWait): Reply {
@@ -40,7 +40,7 @@ function giveUp(state: State, record: RequestRecord, principal: string): void {
   if (record.outcome === OUTCOME.queued) {
     const waiter = state.waiters.get(record.ref)!
     state.waiters.remove(waiter)
-    state.settle(waiter.id, refused('STALE', STALE_DETAIL))
+    state.settle(waiter.id, staleReply())
     state.records.settle(record, OUTCOME.gaveUp)
   } else if (record.outcome === OUTCOME.lostPlace) state.records.settle(record, OUTCOME.gaveUp)
 }

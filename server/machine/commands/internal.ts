@@ -1,7 +1,6 @@
 /** Handles the internal commands, which members propose and clients cannot. */
 import type { AdmitRun, Configure, RaiseTokens, Reply, TrimAudit, TrimEndings, WaiterLost } from '@leasehold/protocol'
-import { checkConfiguration, memberOf, OK, peersOf } from '@leasehold/protocol'
-import { raiseFormat } from '../cluster/format.js'
+import { checkConfiguration, FIRST_FORMAT, memberOf, OK, peersOf } from '@leasehold/protocol'
 import type { Waiter } from '../leases/waiter.js'
 import { DONE, refused } from '../replies.js'
 import type { State } from '../state.js'
@@ -77,4 +76,23 @@ function lose(state: State, waiter: Waiter): void {
   const { nowMs } = state.time
   if (waiter.lostMs >= 0) return
   state.waiters.lose(waiter, nowMs, nowMs + state.limits.lostWaiterKeptMs)
+}
+
+/**
+ * Raises the active format to the newest one that the current incarnation of every configured member supports. It never
+ * decreases. Call this after an incarnation is registered or the configuration changes. The result depends only on the
+ * state, so all members switch at the same entry; nothing that needs the new format may be written before that entry.
+ */
+function raiseFormat(state: State): void {
+  const configuration = state.configuration.current
+  if (configuration === null) return
+  let known = Number.MAX_SAFE_INTEGER
+  for (const peer of peersOf(configuration)) {
+    // A member that has not registered yet is assumed to support only the first format.
+    known = Math.min(known, state.members.get(memberOf(peer))?.formatMax ?? FIRST_FORMAT)
+  }
+  const meta = state.meta.row
+  if (known <= meta.format) return
+  state.meta.checkSupported(known)
+  meta.format = known
 }

@@ -8,16 +8,13 @@
  */
 import type { ClientCommand, Reply, RequestToken } from '@leasehold/protocol'
 import { OUTCOME, type RequestRecord, type Scope } from '../idempotency/record.js'
-import { refused } from '../replies.js'
+import { refused, staleReply } from '../replies.js'
 import type { State } from '../state.js'
 
 /** A command that can carry a request token. */
 type Once = Extract<ClientCommand, { readonly request: RequestToken | null }>
 type Replay = (state: State, name: string, record: RequestRecord) => Reply | null
 type Execute<C> = (state: State, command: C, record: RequestRecord | null) => Reply
-
-export const STALE_DETAIL =
-  'the request was not executed: it was canceled, already answered, or first sent too long ago'
 
 /**
  * Executes the command unless it is a duplicate. `replay` builds the reply from a record, or returns null to execute
@@ -42,7 +39,7 @@ export function once<C extends Once>(
     const reply = replay(state, command.name, record)
     if (reply !== null) return reply
   } else {
-    if (stale(state, scope, request)) return refused('STALE', STALE_DETAIL)
+    if (stale(state, scope, request)) return staleReply()
     if (state.scopes.full(principal)) return full(principal)
     record = state.records.create(state.scopes.open(principal, request.scope), request.key, digest)
   }
@@ -67,7 +64,7 @@ function raiseMark(state: State, principal: string, request: RequestToken): void
   // The session has acknowledged these requests, so it no longer waits for their replies.
   for (const id of state.records.dropBelow(scope, mark, request.lowest)) {
     state.waiters.remove(state.waiters.get(id)!)
-    state.settle(id, refused('STALE', STALE_DETAIL))
+    state.settle(id, staleReply())
   }
   state.scopes.raise(scope, request.lowest)
 }

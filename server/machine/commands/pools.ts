@@ -2,7 +2,6 @@
 import {
   fencingToken,
   type LossReason,
-  OK,
   OP,
   type PoolDelete,
   type PoolSet,
@@ -19,7 +18,10 @@ import { turn } from '../pools/turn.js'
 import { isEntering, isInMap, isLive, type Worker } from '../pools/worker.js'
 import { atClusterLimit, refused } from '../replies.js'
 import type { State } from '../state.js'
-import { once, STALE_DETAIL } from './once.js'
+import { once } from './once.js'
+import { noSuch, replayChange, succeeded, versionConflict } from './versioned.js'
+
+const replay = replayChange('pool')
 
 export function poolSet(state: State, command: PoolSet): Reply {
   const fields = [OP.poolSet, command.name, ...poolFields(command.spec), command.ifVersion ?? null]
@@ -31,34 +33,23 @@ export function poolDelete(state: State, command: PoolDelete): Reply {
   return once(state, command, digestOf(fields), replay, remove)
 }
 
-export const noPool = (name: string): Reply => refused('POOL_NOT_FOUND', `there is no pool ${name}`)
-
 /** Notifies the worker's client that its grant was ended by someone else. */
 export function notifyEnded(state: State, worker: Worker, reason: LossReason): void {
   const { principal, pool: name, token } = worker
   if (isLive(worker)) state.revoked.push({ principal, name, token: fencingToken(token), reason })
 }
 
-function changedMeanwhile(version: number, { name, ifVersion = version }: PoolSet | PoolDelete): Reply | null {
-  if (version === ifVersion) return null
-  const now = version === 0 ? `there is no pool ${name}` : `${name} has version ${version}`
-  return refused(
-    'VERSION_CHANGED',
-    `${now}, but the change expected ${ifVersion === 0 ? 'it not to exist' : `version ${ifVersion}`}`,
-  )
-}
-
 function set(state: State, command: PoolSet, record: RequestRecord | null): Reply {
   const { name, spec, principal } = command
   const { pools, limits } = state
   const before = pools.get(name)
-  const late = changedMeanwhile(before?.version ?? 0, command)
+  const late = versionConflict('pool', before?.version ?? 0, command)
   if (late !== null) return late
   if (before === null && pools.size >= limits.poolsMax) return atClusterLimit('pool', limits.poolsMax)
   const conflict = before === null ? null : conflictOf(state, before, spec)
   if (conflict !== null) return refused('POOL_CONFLICT', conflict)
   const same = before !== null && poolFields(before.spec).join() === poolFields(spec).join()
-  if (same) return changed(state, before.version, record)
+  if (same) return succeeded(state, 'pool', before.version, record)
   const pool = before ?? freshPool(name, state.nextToken(), state.meta.row.index, spec)
   if (before === null) pools.add(pool)
   else {
@@ -71,7 +62,7 @@ function set(state: State, command: PoolSet, record: RequestRecord | null): Repl
     pools.table.touch(pool)
   }
   state.audit.emitPool('poolSet', name, '', pool.version, principal)
-  return changed(state, pool.version, record)
+  return succeeded(state, 'pool', pool.version, record)
 }
 
 /** Explains why the pool's current workers or shards do not fit the new spec, or returns null if they do. */
@@ -95,22 +86,12 @@ function remove(state: State, command: PoolDelete, record: RequestRecord | null)
   const pool = state.pools.get(name)
   if (pool === null) {
     if (record !== null) state.records.settle(record, OUTCOME.notFound)
-    return noPool(name)
+    return noSuch('pool', name)
   }
-  const late = changedMeanwhile(pool.version, command)
+  const late = versionConflict('pool', pool.version, command)
   if (late !== null) return late
   for (const worker of pool.workers) notifyEnded(state, worker, 'deleted')
   state.pools.remove(pool)
   state.audit.emitPool('poolDeleted', name, '', pool.version, principal)
-  return changed(state, pool.version, record)
-}
-
-function changed(state: State, version: number, record: RequestRecord | null): Reply {
-  if (record !== null) state.records.settle(record, OUTCOME.pool, version)
-  return { code: OK, fields: [version, false] }
-}
-
-function replay(_state: State, name: string, record: RequestRecord): Reply {
-  if (record.outcome === OUTCOME.pool) return { code: OK, fields: [record.ref, true] }
-  return record.outcome === OUTCOME.notFound ? noPool(name) : refused('STALE', STALE_DETAIL)
+  return succeeded(state, 'pool', pool.version, record)
 }

@@ -1,8 +1,12 @@
-/** Handles QuotaSet, which creates a quota or replaces its spec, and QuotaDelete. No change ever adds tokens. */
+/**
+ * Handles QuotaSet, which creates a quota or replaces its spec, QuotaDelete, and KeyPlanSet, which sets or clears one
+ * key's plan override. No change of a spec ever adds tokens.
+ */
 import {
+  type KeyPlanSet,
   missingQuotaRight,
-  OK,
   OP,
+  planOf,
   type QuotaDelete,
   type QuotaSet,
   type QuotaSpec,
@@ -18,7 +22,10 @@ import { conflictOf, useOf } from '../quotas/quota-tree.js'
 import { rebucket } from '../quotas/rebucket.js'
 import { atClusterLimit, refused } from '../replies.js'
 import type { State } from '../state.js'
-import { once, STALE_DETAIL } from './once.js'
+import { once } from './once.js'
+import { noSuch, replayChange, succeeded, versionConflict } from './versioned.js'
+
+const replay = replayChange('quota')
 
 export function quotaSet(state: State, command: QuotaSet): Reply {
   const fields = quotaFields(command.spec).map((field) => (typeof field === 'boolean' ? String(field) : field))
@@ -32,16 +39,6 @@ export function quotaDelete(state: State, command: QuotaDelete): Reply {
 const conditionOf = ({ ifVersion }: QuotaSet | QuotaDelete): readonly number[] =>
   ifVersion === undefined ? [] : [ifVersion]
 
-/** Checked in log order, so that at most one of two changes that expect the same version succeeds. */
-function changedMeanwhile(version: number, { name, ifVersion = version }: QuotaSet | QuotaDelete): Reply | null {
-  if (version === ifVersion) return null
-  const now = version === 0 ? `there is no quota ${name}` : `${name} has version ${version}`
-  return refused(
-    'VERSION_CHANGED',
-    `${now}, but the change expected ${ifVersion === 0 ? 'it not to exist' : `version ${ifVersion}`}`,
-  )
-}
-
 /** Checked here because a member's own copy of the quota tree may be stale, and two changes may race. */
 function forbidden(state: State, { name, principal }: QuotaSet | QuotaDelete, after: QuotaSpec | null): Reply | null {
   const { access, quotas, meta } = state
@@ -54,12 +51,12 @@ function set(state: State, command: QuotaSet, record: RequestRecord | null): Rep
   const { name, spec, principal } = command
   const { quotas, limits } = state
   const before = quotas.get(name)
-  const refusal = forbidden(state, command, spec) ?? changedMeanwhile(before?.version ?? 0, command)
+  const refusal = forbidden(state, command, spec) ?? versionConflict('quota', before?.version ?? 0, command)
   if (refusal !== null) return refusal
   // A quota that was set before RATE_FORMAT keeps its old refill rate until it is set again.
   const exact = state.meta.row.format >= RATE_FORMAT
   if (before !== null && before.exact === exact && same(before.spec, spec))
-    return changed(state, before.version, record)
+    return succeeded(state, 'quota', before.version, record)
   const row = quotas.table.get(name)
   if (row === undefined && quotas.table.size >= limits.quotasMax) return atClusterLimit('quota', limits.quotasMax)
   const conflict = conflictOf(state, name, spec, command.principal)
@@ -88,7 +85,7 @@ function set(state: State, command: QuotaSet, record: RequestRecord | null): Rep
   if (before === null && exact) quota.made = quota.version
   quotas.changed(quota)
   state.audit.emitQuota('quotaSet', name, quota.version, principal)
-  return changed(state, quota.version, record)
+  return succeeded(state, 'quota', quota.version, record)
 }
 
 function remove(state: State, command: QuotaDelete, record: RequestRecord | null): Reply {
@@ -97,9 +94,9 @@ function remove(state: State, command: QuotaDelete, record: RequestRecord | null
   const quota = quotas.get(name)
   if (quota === null) {
     if (record !== null) state.records.settle(record, OUTCOME.notFound)
-    return notFound(name)
+    return noSuch('quota', name)
   }
-  const refusal = forbidden(state, command, null) ?? changedMeanwhile(quota.version, command)
+  const refusal = forbidden(state, command, null) ?? versionConflict('quota', quota.version, command)
   if (refusal !== null) return refusal
   const use = useOf(state, name, command.principal)
   if (use !== null) return refused('QUOTA_CONFLICT', use)
@@ -107,20 +104,32 @@ function remove(state: State, command: QuotaDelete, record: RequestRecord | null
   quotas.remove(quota)
   state.keyPlans.removeAll(name)
   state.audit.emitQuota('quotaDeleted', name, quota.version, principal)
-  return changed(state, quota.version, record)
+  return succeeded(state, 'quota', quota.version, record)
 }
-
-function changed(state: State, version: number, record: RequestRecord | null): Reply {
-  if (record !== null) state.records.settle(record, OUTCOME.quota, version)
-  return { code: OK, fields: [version, false] }
-}
-
-export function replay(_state: State, name: string, record: RequestRecord): Reply {
-  if (record.outcome === OUTCOME.quota) return { code: OK, fields: [record.ref, true] }
-  return record.outcome === OUTCOME.notFound ? notFound(name) : refused('STALE', STALE_DETAIL)
-}
-
-const notFound = (name: string) => refused('QUOTA_NOT_FOUND', `there is no quota ${name}`)
 
 const same = (one: QuotaSpec, other: QuotaSpec): boolean =>
   JSON.stringify(quotaFields(one)) === JSON.stringify(quotaFields(other))
+
+export function keyPlanSet(state: State, command: KeyPlanSet): Reply {
+  const { name, key, plan } = command
+  return once(state, command, digestOf([OP.keyPlanSet, name, key, plan]), replay, setKeyPlan)
+}
+
+function setKeyPlan(state: State, command: KeyPlanSet, record: RequestRecord | null): Reply {
+  const { name, key, plan, principal } = command
+  const { quotas, keyPlans, limits } = state
+  const quota = quotas.get(name)
+  if (quota === null) return noSuch('quota', name)
+  if (!quota.spec.perKey) return refused('QUOTA_CONFLICT', `${name} is not a per-key quota`)
+  if (plan !== null && planOf(quota.spec, plan) === undefined)
+    return refused('QUOTA_CONFLICT', `${name} has no plan ${plan}`)
+  const before = keyPlans.get(name, key)
+  if (before === null && plan !== null && keyPlans.table.size >= limits.keyPlansMax)
+    return atClusterLimit('plan override', limits.keyPlansMax)
+  if (before !== plan) {
+    if (plan === null) keyPlans.remove(name, key)
+    else keyPlans.set(name, key, plan)
+    state.audit.emitQuota('quotaSet', name, quota.version, principal, key)
+  }
+  return succeeded(state, 'quota', quota.version, record)
+}

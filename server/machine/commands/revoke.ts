@@ -4,9 +4,9 @@ import { digestOf } from '../idempotency/parameter-digest.js'
 import { OUTCOME, type RequestRecord } from '../idempotency/record.js'
 import { LEASE_STATE } from '../leases/lease.js'
 import { end, touch } from '../leases/succession.js'
-import { refused, revoked } from '../replies.js'
+import { refused, revoked, staleReply } from '../replies.js'
 import type { State } from '../state.js'
-import { once, STALE_DETAIL } from './once.js'
+import { once } from './once.js'
 
 export function revoke(state: State, command: Revoke): Reply {
   touch(state, command.name)
@@ -29,7 +29,7 @@ function execute(state: State, command: Revoke, record: RequestRecord | null): R
 
 function replay(_state: State, name: string, record: RequestRecord): Reply {
   if (record.outcome === OUTCOME.revoked) return revoked(record.ref, true)
-  return record.outcome === OUTCOME.notFound ? notFound(name) : refused('STALE', STALE_DETAIL)
+  return record.outcome === OUTCOME.notFound ? notFound(name) : staleReply()
 }
 
 const notFound = (name: string) => refused('LEASE_NOT_FOUND', `nobody holds ${name}`)

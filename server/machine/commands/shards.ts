@@ -6,19 +6,14 @@ import type { Pool } from '../pools/pool.js'
 import type { Assignment } from '../pools/shards.js'
 import { turn } from '../pools/turn.js'
 import { isInMap } from '../pools/worker.js'
-import { atClusterLimit, refused } from '../replies.js'
+import { atClusterLimit, refused, staleReply } from '../replies.js'
 import type { State } from '../state.js'
-import { once, STALE_DETAIL } from './once.js'
-import { noPool } from './pools.js'
+import { once } from './once.js'
+import { noSuch } from './versioned.js'
 
 export function shardAssign(state: State, command: ShardAssign): Reply {
-  return once(
-    state,
-    command,
-    digestOf([OP.shardAssign, command.name, command.tenant]),
-    replayed(command.tenant),
-    assign,
-  )
+  const digest = digestOf([OP.shardAssign, command.name, command.tenant])
+  return once(state, command, digest, replayed(command.tenant), assign)
 }
 
 export function shardFree(state: State, command: ShardFree): Reply {
@@ -31,13 +26,13 @@ const replayed = (tenant: string) => (state: State, name: string, record: Reques
   const pool = state.pools.get(name)
   const assignment = state.pools.shards.get(name, tenant)
   const found = record.outcome === OUTCOME.assigned && pool !== null && assignment !== null
-  return found ? shardReply(pool, assignment) : refused('STALE', STALE_DETAIL)
+  return found ? shardReply(pool, assignment) : staleReply()
 }
 
 function assign(state: State, { name, tenant, principal }: ShardAssign, record: RequestRecord | null): Reply {
   const { pools, limits } = state
   const pool = pools.get(name)
-  if (pool === null) return noPool(name)
+  if (pool === null) return noSuch('pool', name)
   if (pool.spec.class !== 'isolated') {
     return refused(
       'POOL_CONFLICT',
@@ -62,7 +57,7 @@ function assign(state: State, { name, tenant, principal }: ShardAssign, record: 
 
 function free(state: State, { name, tenant, principal }: ShardFree, record: RequestRecord | null): Reply {
   const pool = state.pools.get(name)
-  if (pool === null) return noPool(name)
+  if (pool === null) return noSuch('pool', name)
   const assignment = state.pools.shards.get(name, tenant)
   if (assignment !== null) {
     state.pools.shards.free(assignment, pool.spec)

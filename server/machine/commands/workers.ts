@@ -19,28 +19,22 @@ import type { Pool } from '../pools/pool.js'
 import { recordJoin, recordLoss } from '../pools/tombstones.js'
 import { retire, turn } from '../pools/turn.js'
 import { isInMap, isLive, isTombstone, type Worker } from '../pools/worker.js'
-import { DONE, heldBy, lost, refused, remainingMs } from '../replies.js'
+import { DONE, heldBy, lost, refused, remainingMs, staleReply } from '../replies.js'
 import type { State } from '../state.js'
-import { once, STALE_DETAIL } from './once.js'
-import { noPool, notifyEnded } from './pools.js'
+import { once } from './once.js'
+import { notifyEnded } from './pools.js'
+import { noSuch } from './versioned.js'
 
 export function workerJoin(state: State, command: WorkerJoin): Reply {
   const { name, worker, zone, weight, ttlMs, supersedes } = command
-  const digest = digestOf([
-    OP.workerJoin,
-    name,
-    worker,
-    zone,
-    weight,
-    ttlMs,
-    ...(supersedes === undefined ? [] : [supersedes]),
-  ])
+  const fields = [OP.workerJoin, name, worker, zone, weight, ttlMs]
+  if (supersedes !== undefined) fields.push(supersedes)
   const replay = (_: State, _name: string, record: RequestRecord) => replayed(state, command, record)
-  return once(state, command, digest, replay, join)
+  return once(state, command, digestOf(fields), replay, join)
 }
 
 function replayed(state: State, { name, worker: id }: WorkerJoin, record: RequestRecord): Reply {
-  if (record.outcome !== OUTCOME.granted) return refused('STALE', STALE_DETAIL)
+  if (record.outcome !== OUTCOME.granted) return staleReply()
   const worker = state.pools.worker(name, id)
   const holds = worker !== null && worker.token === record.ref && !ended(state, worker)
   return holds ? granted(state, worker, true) : lost(record.ref, whyLost(state.pools.get(name), worker, record.ref))
@@ -50,7 +44,7 @@ function join(state: State, command: WorkerJoin, record: RequestRecord | null): 
   const { name, worker: id, principal, zone, weight, ttlMs } = command
   const { pools, time } = state
   const pool = pools.get(name)
-  if (pool === null) return noPool(name)
+  if (pool === null) return noSuch('pool', name)
   // Expire overdue workers first, which may free the id or a slot.
   turn(state, pool)
   const there = pools.worker(name, id)
@@ -144,7 +138,7 @@ export function workerCheckIn(state: State, { name, worker: id, token, probe }: 
 
 export function workerLeave(state: State, { name, worker: id, token, principal, disposed }: WorkerLeave): Reply {
   const pool = state.pools.get(name)
-  if (pool === null) return noPool(name)
+  if (pool === null) return noSuch('pool', name)
   turn(state, pool)
   const worker = state.pools.worker(name, id)
   // The worker has already left; this is a retry.

@@ -123,8 +123,7 @@ export class RequestRecords extends ExpiringTable<RequestRecord> implements Stor
 
   /** Rebuilds the expiry queue after all rows are loaded. Returns the records of queued requests. */
   loaded(): RequestRecord[] {
-    const all: RequestRecord[] = []
-    for (const scope of this.#scopes.all()) all.push(...scope.records.now.values())
+    const all = [...this.#scopes.all()].flatMap((scope) => [...scope.records.now.values()])
     const settled = all.filter((record) => record.order > 0).sort((a, b) => a.order - b.order)
     for (const record of settled) this.line.append(record)
     return all.filter((record) => record.outcome === OUTCOME.queued)

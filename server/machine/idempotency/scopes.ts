@@ -115,8 +115,7 @@ export class Scopes extends ExpiringTable<Mark> implements StoredTable<Mark> {
 
   /** Rebuilds the expiry queue after all rows are loaded. */
   loaded(): void {
-    const marks: Mark[] = []
-    for (const { mark } of this.all()) if (mark !== null) marks.push(mark)
+    const marks = [...this.all()].flatMap(({ mark }) => mark ?? [])
     for (const mark of marks.sort((a, b) => a.order - b.order)) this.line.append(mark)
   }
 

@@ -13,7 +13,7 @@ import { OrderedNames } from './ordered-names.js'
 import { Renewals } from './renewals.js'
 
 /** The requested properties of a new grant or offer. */
-export interface Grant {
+interface Grant {
   readonly holder: string
   readonly principal: string
   readonly meta: string | null

@@ -16,7 +16,7 @@ import { LEASE_STATE, type Lease, NOT_RENEWED } from './lease.js'
 const CLEAN_ROWS = 8
 
 /** Rows are numbered from 0. An entry in a later row overrides one in an earlier row. */
-export interface RenewalRow extends Row {
+interface RenewalRow extends Row {
   readonly number: number
   /** Every lease appended to this row. An entry is live only while the lease's `renewalRow` is this row's number. */
   readonly leases: Lease[]
@@ -118,13 +118,12 @@ export class Renewals {
   #compact(): void {
     for (let left = 2; left > 0 && this.table.size > CLEAN_ROWS + (2 * this.#liveCount) / this.#perRow; left--) {
       const row = this.#oldestRow()
-      for (const lease of row.leases) if (lease.renewed === row.number) this.#move(lease)
+      for (const lease of row.leases) {
+        if (lease.renewed !== row.number) continue
+        this.forget(lease)
+        this.#append(lease)
+      }
     }
-  }
-
-  #move(lease: Lease): void {
-    this.forget(lease)
-    this.#append(lease)
   }
 
   /** The loop terminates because the newest row is never dropped. */

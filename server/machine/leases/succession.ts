@@ -10,7 +10,7 @@ import { LEASE_STATE, type Lease } from './lease.js'
 import type { Waiter } from './waiter.js'
 
 /** How a grant ended. */
-export interface End {
+interface End {
   readonly type: AuditType
   readonly reason: LossReason
   readonly cause: AuditCause

@@ -2,31 +2,10 @@
  * Records what lookback needs about a pool's earlier maps: former workers, larger shard sizes, and when spares may have
  * been in use. Readers filter by time, so expired entries are dropped only when the pool's version changes anyway.
  */
-import { type Departure, departuresMaxOf, keepsHistory, type Peak, type PoolHistory, WORKER } from '@leasehold/protocol'
+import { departuresMaxOf, keepsHistory, type Peak, WORKER } from '@leasehold/protocol'
 import type { State } from '../state.js'
-import type { Row } from '../tables/dirty-rows.js'
-import type { Codec } from '../tables/table.js'
-import type { Pool } from './pool.js'
+import { departureKey, departuresNewestFirst, type Pool } from './pool.js'
 import type { Worker } from './worker.js'
-
-export interface DepartureRow extends Row, Departure {
-  readonly pool: string
-  weight: number
-  untilMs: number
-}
-
-/** Pool names, worker ids and zones contain no spaces. */
-const keyOf = ({ pool, id, zone }: Pick<DepartureRow, 'pool' | 'id' | 'zone'>): string => `${pool} ${id} ${zone}`
-
-export const departureCodec: Codec<DepartureRow> = {
-  name: 'departures',
-  keyOf,
-  encode: ({ weight, untilMs }) => [weight, untilMs],
-  decode: (key, fields) => {
-    const [pool, id, zone] = key.split(' ') as [string, string, string]
-    return { saved: 0, change: -1, pool, id, zone, weight: fields.int(), untilMs: fields.int() }
-  },
-}
 
 const isRecording = (state: State, { spec }: Pool): boolean => state.pools.tracksReplacement && keepsHistory(spec)
 
@@ -52,7 +31,7 @@ export function recordSpares(state: State, pool: Pool, spares: number = pool.spe
 /** Records that the worker was in the map, in its current zone, until now. */
 export function recordDeparture(state: State, pool: Pool, worker: Worker): void {
   if (!isRecording(state, pool)) return
-  const key = keyOf(worker)
+  const key = departureKey(worker)
   let row = pool.departures.get(key)
   if (row === undefined) {
     row = { saved: 0, change: -1, pool: pool.name, id: worker.id, zone: worker.zone, weight: 0, untilMs: 0 }
@@ -72,22 +51,10 @@ export function recordDeparture(state: State, pool: Pool, worker: Worker): void 
 export function trimHistory(state: State, pool: Pool): void {
   const { spec, name } = pool
   let room = keepsHistory(spec) ? departuresMaxOf(spec) : 0
-  for (const row of newestFirst(pool)) {
+  for (const row of departuresNewestFirst(pool)) {
     const needed = inWindow(state, pool, row.untilMs) || state.pools.worker(name, row.id)?.state === WORKER.forgotten
     if (needed && row.id.length <= spec.workerBytesMax && room-- > 0) continue
-    pool.departures.delete(keyOf(row))
-    state.pools.departures.remove(keyOf(row), row)
+    pool.departures.delete(departureKey(row))
+    state.pools.departures.remove(departureKey(row), row)
   }
 }
-
-export function historyOf(pool: Pool): PoolHistory {
-  const departures = newestFirst(pool).map(({ id, zone, weight, untilMs }) => ({ id, zone, weight, untilMs }))
-  return { shardSize: pool.earlierSize, spares: pool.earlierSpares, departures }
-}
-
-/** Ties are broken by key, because the order of the Map differs after a restart. */
-const newestFirst = ({ departures }: Pool): DepartureRow[] =>
-  [...departures.keys()]
-    .sort()
-    .map((key) => departures.get(key)!)
-    .sort((a, b) => b.untilMs - a.untilMs)

@@ -1,10 +1,18 @@
-/** The row of one worker pool. */
-import { NO_PEAK, type Peak, POOL_FIELDS, type PoolSpec, poolFields, poolOfFields } from '@leasehold/protocol'
+/** The rows of a worker pool and of its former workers. */
+import {
+  type Departure,
+  NO_PEAK,
+  type Peak,
+  POOL_FIELDS,
+  type PoolHistory,
+  type PoolSpec,
+  poolFields,
+  poolOfFields,
+} from '@leasehold/protocol'
 import type { Due } from '../collections/timer-wheel.js'
 import type { Row } from '../tables/dirty-rows.js'
 import type { FieldReader } from '../tables/field-reader.js'
 import type { Codec } from '../tables/table.js'
-import type { DepartureRow } from './history.js'
 import type { Worker } from './worker.js'
 
 /** `endMs` is when to reconcile the pool next. It is stored, so that a restarted member does so at the same entries. */
@@ -99,3 +107,36 @@ export function indexOfWorker({ workers }: Pool, id: string): number {
   }
   return low
 }
+
+/** A worker that was in the map earlier, kept for lookback (history.ts). */
+export interface DepartureRow extends Row, Departure {
+  readonly pool: string
+  weight: number
+  untilMs: number
+}
+
+/** Pool names, worker ids and zones contain no spaces. */
+export const departureKey = ({ pool, id, zone }: Pick<DepartureRow, 'pool' | 'id' | 'zone'>): string =>
+  `${pool} ${id} ${zone}`
+
+export const departureCodec: Codec<DepartureRow> = {
+  name: 'departures',
+  keyOf: departureKey,
+  encode: ({ weight, untilMs }) => [weight, untilMs],
+  decode: (key, fields) => {
+    const [pool, id, zone] = key.split(' ') as [string, string, string]
+    return { saved: 0, change: -1, pool, id, zone, weight: fields.int(), untilMs: fields.int() }
+  },
+}
+
+export function historyOf(pool: Pool): PoolHistory {
+  const departures = departuresNewestFirst(pool).map(({ id, zone, weight, untilMs }) => ({ id, zone, weight, untilMs }))
+  return { shardSize: pool.earlierSize, spares: pool.earlierSpares, departures }
+}
+
+/** Ties are broken by key, because the order of the Map differs after a restart. */
+export const departuresNewestFirst = ({ departures }: Pool): DepartureRow[] =>
+  [...departures.keys()]
+    .sort()
+    .map((key) => departures.get(key)!)
+    .sort((a, b) => b.untilMs - a.untilMs)

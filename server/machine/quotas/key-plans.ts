@@ -4,7 +4,7 @@ import { ROW_BYTES, textBytes } from '../heap-bytes.js'
 import type { Row } from '../tables/dirty-rows.js'
 import { type Codec, Table } from '../tables/table.js'
 
-export interface KeyPlan extends Row {
+interface KeyPlan extends Row {
   readonly quota: string
   readonly key: string
   plan: string

@@ -118,11 +118,11 @@ export function flowsAt({ buckets, outstanding, refilledMs }: Quota, nowMs: numb
   })
 }
 
-/** Until every bucket has so many tokens, if nothing is taken; from the last refill on. */
-export function untilMs({ buckets }: Quota, tokens: (bandwidth: Bandwidth) => number): number {
+/** The time from the last refill until all buckets, including retired ones, are full. */
+export function msUntilFull({ buckets, retired }: Quota): number {
   let longest = 0
-  for (const bucket of buckets)
-    longest = Math.max(longest, waitMs(bucket, bucket.rate, tokens(bucket.bandwidth) * MICRO))
+  for (const bucket of retired.length === 0 ? buckets : [...buckets, ...retired])
+    longest = Math.max(longest, waitMs(bucket, bucket.rate, bucket.bandwidth.burst * MICRO))
   return longest
 }
 

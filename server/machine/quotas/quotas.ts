@@ -11,8 +11,17 @@ import type { TabView } from '../entry.js'
 import { OrderedNames } from '../leases/ordered-names.js'
 import type { MachineLimits } from '../limits.js'
 import { Table } from '../tables/table.js'
-import { type Drawer, drawerCodec, outstandingOf, type Tab, tabCodec, tabKey } from './allotment.js'
-import { availableAt, capMicro, checkQuota, flowsAt, type Quota, quotaCodec, refillQuota, untilMs } from './quota.js'
+import { drawerCodec, outstandingOf, type Tab, tabCodec, tabKey } from './allotment.js'
+import {
+  availableAt,
+  capMicro,
+  checkQuota,
+  flowsAt,
+  msUntilFull,
+  type Quota,
+  quotaCodec,
+  refillQuota,
+} from './quota.js'
 
 export class Quotas {
   readonly table = new Table(quotaCodec)
@@ -165,7 +174,7 @@ export class Quotas {
 
   /** Drops a removed member's last draw. Its allotments expire on their own. */
   forget(member: string): void {
-    const drawer: Drawer | undefined = this.drawers.get(member)
+    const drawer = this.drawers.get(member)
     if (drawer !== undefined) this.drawers.remove(member, drawer)
   }
 
@@ -261,7 +270,7 @@ export class Quotas {
     }
     const quota = this.#deletedTimers.peek(nowMs)!
     this.refill(quota)
-    if (quota.outstanding > 0 || this.#msUntilFull(quota) > 0) {
+    if (quota.outstanding > 0 || msUntilFull(quota) > 0) {
       quota.endMs = Math.max(nowMs + 1, this.#removalMs(quota))
       return
     }
@@ -269,17 +278,11 @@ export class Quotas {
     this.table.remove(quota.name, quota)
   }
 
-  /** The time from the last refill until all buckets, including retired ones, are full. */
-  #msUntilFull(quota: Quota): number {
-    const buckets = quota.retired.length === 0 ? quota.buckets : [...quota.buckets, ...quota.retired]
-    return untilMs({ ...quota, buckets }, ({ burst }) => burst)
-  }
-
   #removalMs(quota: Quota): number {
-    return quota.refilledMs + this.#msUntilFull(quota) + (quota.outstanding > 0 ? this.#limits.quotaGrantMs : 0)
+    return quota.refilledMs + msUntilFull(quota) + (quota.outstanding > 0 ? this.#limits.quotaGrantMs : 0)
   }
 
   #trackRefill(quota: Quota): void {
-    this.#fullMs = Math.max(this.#fullMs, quota.refilledMs + this.#msUntilFull(quota))
+    this.#fullMs = Math.max(this.#fullMs, quota.refilledMs + msUntilFull(quota))
   }
 }

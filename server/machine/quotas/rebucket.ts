@@ -9,17 +9,12 @@
 import type { Bandwidth, QuotaSpec } from '@leasehold/protocol'
 import { type Bucket, bucketOf, capMicro, isFull, type Quota } from './quota.js'
 
-export interface Rebucketed {
-  readonly live: readonly Bucket[]
-  readonly retired: readonly Bucket[]
-}
-
 /** The quota must have been refilled. */
 export function rebucket(
   { buckets, retired, outstanding }: Quota,
   { bandwidths, perKey }: QuotaSpec,
   exact: boolean,
-): Rebucketed {
+): { live: Bucket[]; retired: Bucket[] } {
   const wanted = perKey ? [] : bandwidths
   const gone = buckets.filter(({ bandwidth }) => !wanted.some(({ perMs }) => perMs === bandwidth.perMs))
   // A quota that was per-key in between replaces the buckets that it had before.
