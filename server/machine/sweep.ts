@@ -4,7 +4,7 @@
  */
 
 import { dismiss, settle } from './leases/succession.js'
-import { turn } from './pools/turn.js'
+import { turn } from './pools/reconcile.js'
 import type { State } from './state.js'
 
 export function sweep(state: State): void {

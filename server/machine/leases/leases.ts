@@ -3,7 +3,7 @@
  * consistent; the rules for granting and ending leases are in succession.ts and the command handlers.
  */
 
-import { Interner } from '../collections/intern.js'
+import { Interner } from '../collections/interner.js'
 import { TimerWheel } from '../collections/timer-wheel.js'
 import type { MachineLimits } from '../limits.js'
 import { Table } from '../tables/table.js'
