@@ -264,8 +264,8 @@ export class ReplicaLifecycle implements Replica {
     this.#watchdog.tick(nowMs, this.#store.flushing)
     if (this.#state === 'dead') return false
     this.#log.tick(this.#watchdog.slow)
-    const { appliedIndex, peerHealth: standings } = this.#applier
-    this.#lag.tick(nowMs, appliedIndex, Math.max(this.#log.lastIndex, standings.appliedMax))
+    const { appliedIndex, peerHealth } = this.#applier
+    this.#lag.tick(nowMs, appliedIndex, Math.max(this.#log.lastIndex, peerHealth.appliedMax))
     if (this.#stuck) this.#applier.abandon()
     const idle = this.#applier.tick(nowMs, nowMs + LOG_LIMITS.tickMs)
     if (this.#state !== 'serving') return false
@@ -328,8 +328,8 @@ export class ReplicaLifecycle implements Replica {
   #yieldLeadership(): boolean {
     const nowMs = this.#clock.monotonicMs()
     if (nowMs - this.#transferredMs < REPLICA_LIMITS.transferRetryMs) return false
-    const { spaceGuard: growth } = this.#applier
-    const done = this.#log.handOver(null, (peer) => growth.hasSpace(peer))
+    const { spaceGuard } = this.#applier
+    const done = this.#log.handOver(null, (peer) => spaceGuard.hasSpace(peer))
     if (done) this.#transferredMs = nowMs
     return done
   }

@@ -16,7 +16,7 @@ const configuration: Configuration = checkConfiguration({
 /** Member m1 of three. m2 has published its client URL, and m3 has not. */
 class Member extends FakeReplica {
   override leader: string | null = 'm1'
-  heardOf = new Set(['m2@d2', 'm3@d3'])
+  connectedPeers = new Set(['m2@d2', 'm3@d3'])
   format = 1
   constructor() {
     super()
@@ -31,14 +31,14 @@ class Member extends FakeReplica {
       { peer: 'm1@d1', address: 'h1:7421', voter: true, match: logIndex(9), active: true },
       { peer: 'm3@d3', address: 'h3:7421', voter: false, match: logIndex(4), active: false },
     ]
-    const standings = new Map([['m2@d2', 7]])
+    const peerApplied = new Map([['m2@d2', 7]])
     return {
       ...super.status,
       leader: this.leader,
       format: this.format,
       appliedIndex: 8,
-      peerApplied: standings,
-      connectedPeers: this.heardOf,
+      peerApplied,
+      connectedPeers: this.connectedPeers,
       peers,
     }
   }
@@ -93,7 +93,7 @@ t.test('the cluster shows each member with its role, addresses and progress', as
 t.test('a member whose link is down is reported as not reached, with its last applied index', async (t) => {
   const replica = new Member()
   const { api } = await start(t, replica)
-  replica.heardOf.delete('m2@d2')
+  replica.connectedPeers.delete('m2@d2')
   t.match((await api('GET', '/v1/cluster')).body.members, [{}, { id: 'm2', appliedIndex: 7, reached: false }])
 })
 

@@ -65,9 +65,9 @@ t.test('/metrics', async (t) => {
         active.map((one, i) => ({ peer: `m${i + 1}@d1`, address: '', voter: i < 3, match: logIndex(1), active: one }))
       for (const [overrides, live] of [
         [{ peers: peers([true, true, true, true]) }, 3],
-        [{ peers: peers([true, true, false, true]), heardOf: new Set(['m2@d1', 'm3@d1']) }, 2],
-        [{ peers: peers([null, null, null, null]), heardOf: new Set(['m2@d1', 'm4@d1']) }, 2],
-        [{ peers: peers([null, null, null, null]), heardOf: new Set<string>() }, 1],
+        [{ peers: peers([true, true, false, true]), connectedPeers: new Set(['m2@d1', 'm3@d1']) }, 2],
+        [{ peers: peers([null, null, null, null]), connectedPeers: new Set(['m2@d1', 'm4@d1']) }, 2],
+        [{ peers: peers([null, null, null, null]), connectedPeers: new Set<string>() }, 1],
       ] as const) {
         replica.overrides = { ...overrides, leaderChanges: 7 }
         const all = await scrape()

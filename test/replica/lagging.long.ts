@@ -166,19 +166,19 @@ function fakeLeader(
   outgoing: string[],
   up: Record<string, 'replicate' | 'snapshot'>,
 ) {
-  const said: string[] = []
+  const calls: string[] = []
   const configuration = { voters, outgoing, learners: ['n9@d'], addresses: {} }
   const progress = Object.entries(up).map(([peer, state]) => ({ peer, state, active: true }))
   const status = { id: 'n1@a', role: 'leader', leader: 'n1@a' as string | null, configuration, progress }
-  const resigning = new CorruptionStepDown(
+  const stepDown = new CorruptionStepDown(
     { clock, telemetry: silent },
     {
       status: () => status as unknown as Status,
-      handOver: () => said.push('hand over') > 0,
-      fatal: ({ message }) => said.push(message),
+      handOver: () => calls.push('transfer') > 0,
+      fatal: ({ message }) => calls.push(message),
     },
   )
-  return { said, resigning, status }
+  return { calls, stepDown, status }
 }
 
 t.test('a leader that detects corruption transfers leadership, waits for a successor and exits', async (t) => {
@@ -191,24 +191,24 @@ t.test('a leader that detects corruption transfers leadership, waits for a succe
     [['n1@a', 'n2@b'], ['n1@a'], {}],
   ] as const) {
     const one = fakeLeader(clock, [...voters], [...outgoing], up)
-    t.equal(one.resigning.broken(new Error('damaged')), true)
-    t.equal(one.resigning.broken(new Error('again')), true)
+    t.equal(one.stepDown.broken(new Error('damaged')), true)
+    t.equal(one.stepDown.broken(new Error('again')), true)
     await clock.run(LOG_LIMITS.handoverMsMax - 1)
-    one.resigning.tick()
+    one.stepDown.tick()
     const hasSuccessor = Object.keys(up).length > 0
-    t.same(one.said, hasSuccessor ? ['hand over', 'hand over'] : [], 'it tries for a while')
+    t.same(one.calls, hasSuccessor ? ['transfer', 'transfer'] : [], 'it tries for a while')
     await clock.run(1)
-    one.resigning.tick()
-    t.equal(one.said.at(-1), 'damaged')
+    one.stepDown.tick()
+    t.equal(one.calls.at(-1), 'damaged')
   }
   const deposed = fakeLeader(clock, ['n1@a', 'n2@b', 'n3@c'], [], {})
-  deposed.resigning.broken(new Error('damaged'))
+  deposed.stepDown.broken(new Error('damaged'))
   Object.assign(deposed.status, { role: 'follower', leader: null })
-  deposed.resigning.tick()
-  t.notMatch(deposed.said, ['damaged'], 'its vote may be needed')
+  deposed.stepDown.tick()
+  t.notMatch(deposed.calls, ['damaged'], 'its vote may be needed')
   deposed.status.leader = 'n2@b'
-  deposed.resigning.tick()
-  t.equal(deposed.said.at(-1), 'damaged')
+  deposed.stepDown.tick()
+  t.equal(deposed.calls.at(-1), 'damaged')
 })
 
 t.test('a leader that detects corruption keeps running if the cluster needs it', async (t) => {
@@ -220,19 +220,19 @@ t.test('a leader that detects corruption keeps running if the cluster needs it',
     [['n2@b', 'n3@c'], ['n1@a'], { 'n2@b': 'replicate', 'n3@c': 'replicate', 'n9@d': 'snapshot' }],
   ] as const) {
     const one = fakeLeader(clock, [...voters], [...outgoing], up)
-    t.equal(one.resigning.broken(new Error('damaged')), false)
+    t.equal(one.stepDown.broken(new Error('damaged')), false)
     const successors = voters.filter((peer) => peer in up).length
     for (let attempt = 0; attempt < 3; attempt++) {
-      for (let i = 0; i < 3; i++) one.resigning.tick()
+      for (let i = 0; i < 3; i++) one.stepDown.tick()
       await clock.run(LOG_LIMITS.handoverMsMax)
-      one.resigning.tick()
-      t.same(one.said, Array(successors).fill('hand over'), 'each other voter is offered leadership once')
-      t.equal(one.resigning.broken(new Error('damaged')), false)
+      one.stepDown.tick()
+      t.same(one.calls, Array(successors).fill('transfer'), 'each other voter is offered leadership once')
+      t.equal(one.stepDown.broken(new Error('damaged')), false)
     }
     await clock.run(LOG_LIMITS.damagedHandoverAgainMs)
-    one.resigning.tick()
-    t.equal(one.resigning.broken(new Error('damaged')), false)
-    t.equal(one.said.length, successors + Math.min(1, successors), 'and again much later')
+    one.stepDown.tick()
+    t.equal(one.stepDown.broken(new Error('damaged')), false)
+    t.equal(one.calls.length, successors + Math.min(1, successors), 'and again much later')
   }
 })
 

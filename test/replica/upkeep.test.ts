@@ -385,7 +385,7 @@ t.test('a nearly full disk rejects only space-consuming writes, and recovers at 
   )
   free = 1_100
   await clock.run(1_100)
-  t.equal(headroom.low, true, 'a little more room is not enough')
+  t.equal(headroom.low, true, 'a little more space is not enough')
   free = 1_300
   await clock.run(1_100)
   t.equal(headroom.low, false)

@@ -189,8 +189,8 @@ function membersBody(context: Context): object[] {
     self,
     leader,
     appliedIndex,
-    peerApplied: standings,
-    connectedPeers: heardOf,
+    peerApplied,
+    connectedPeers,
     peers,
   } = context.replica.status
   const { configuration, members } = context.replica.state
@@ -205,9 +205,9 @@ function membersBody(context: Context): object[] {
       url: id === memberId ? context.url() : urlOf(context, id),
       peerUrl: configuration?.addresses[peer] ?? null,
       voter,
-      appliedIndex: peer === self ? appliedIndex : (standings.get(peer) ?? known.get(peer)?.match ?? null),
+      appliedIndex: peer === self ? appliedIndex : (peerApplied.get(peer) ?? known.get(peer)?.match ?? null),
       directoryId: peer.slice(id.length + 1),
-      reached: peer === self ? true : (known.get(peer)?.active ?? heardOf?.has(peer) ?? null),
+      reached: peer === self ? true : (known.get(peer)?.active ?? connectedPeers?.has(peer) ?? null),
       format: members.find((member) => member.id === id)?.formatMax ?? null,
     }
   })

@@ -22,6 +22,7 @@ export interface QueuedBatch {
   readonly batch: number
   readonly commands: readonly Command[]
   readonly body: Uint8Array
+  /** Authentication was enabled on the origin member (see auth-barrier.ts). */
   readonly guarded: boolean
 }
 

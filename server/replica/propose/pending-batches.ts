@@ -17,6 +17,7 @@ export interface PendingBatch {
   readonly internalCount: number
   readonly commands: readonly Command[]
   readonly body: Uint8Array
+  /** Authentication was enabled on the origin member (see auth-barrier.ts). */
   readonly guarded: boolean
   /** It was sent to the current leader, or is in its log. */
   sent: boolean
@@ -129,7 +130,7 @@ export class PendingBatches {
     if (this.#pending.every(({ abandoned }) => abandoned)) return []
     const batches = this.#pending.flatMap(({ batch }) => batch ?? [])
     this.#pending = this.#pending
-      .filter(({ internalCount: own }) => own > 0)
+      .filter(({ internalCount }) => internalCount > 0)
       .map((pending) => {
         const commands = pending.commands.slice(0, pending.internalCount)
         return { ...pending, batch: null, commands, body: encodeCommands(commands), abandoned: true }

@@ -66,8 +66,8 @@ export class StateLimits {
   tick(): void {
     const { machine, log } = this.#deps
     const state = machine.current
-    const { peerHealth: standings, appliedIndex } = this.#applier
-    this.#budget.update(standings.budgets, state)
+    const { peerHealth, appliedIndex } = this.#applier
+    this.#budget.update(peerHealth.budgets, state)
     if (!log.leading || state.format < TRIM_ENDINGS_FORMAT || appliedIndex === this.#trimmedAt) return
     const keepRows = this.#budget.tombstoneRowsToKeep(state)
     if (keepRows === null) return

@@ -180,7 +180,7 @@ t.test(
         others.every((code) => code === OK || code === ERRORS.NO_QUORUM.wire),
         `renewals are not rejected: ${others}`,
       )
-      const told = new Set(submitted.filter((_, i) => replies[i]!.code === OK).map(({ name }) => name))
+      const acknowledged = new Set(submitted.filter((_, i) => replies[i]!.code === OK).map(({ name }) => name))
       freeSpace(...cluster.members)
       cluster.network.swallow = () => false
       await victim.start()
@@ -188,8 +188,8 @@ t.test(
       const events = (await assertSameHistory(t, cluster)).filter(
         ({ type, name }) => type === 'granted' && name.startsWith('n/'),
       )
-      t.equal(events.length, told.size, `seed ${seed}: ${told.size} granted`)
-      t.same(new Set(events.map(({ name }) => name)), told)
+      t.equal(events.length, acknowledged.size, `seed ${seed}: ${acknowledged.size} granted`)
+      t.same(new Set(events.map(({ name }) => name)), acknowledged)
       await cluster.close()
     }
   },

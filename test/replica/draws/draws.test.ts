@@ -51,7 +51,7 @@ function createCoordinator(t: Test, format = FORMATS.max) {
   draws.onDrawn((drawn) => results.push(drawn))
   const drawn = (seq: number, of = 7): Drawn => ({ member: 'n1', run: run(of), seq, outcomes: [] })
   t.equal(draws.leader, null)
-  return { clock, sent, ordered: proposed, logged, draws, told: results, drawn }
+  return { clock, sent, proposed, logged, draws, results, drawn }
 }
 
 const drawOf = (member: string, over: Partial<Draw> = {}): Draw => ({
@@ -65,7 +65,7 @@ const drawOf = (member: string, over: Partial<Draw> = {}): Draw => ({
 const forwardedDraw = (draw: Draw, of = 3): ForwardedDraw => ({ kind: FORWARD.draw, term: term(of), draw })
 
 t.test('a draw is resent to the current leader until it is applied', async (t) => {
-  const { clock, sent, draws, told: results, drawn } = createCoordinator(t)
+  const { clock, sent, draws, results, drawn } = createCoordinator(t)
   const seq = draws.draw([], WANT)
   t.equal(sent.length, 0, 'there is no leader')
   t.throws(() => draws.draw([], WANT), /one draw at a time/)
@@ -90,7 +90,7 @@ t.test('a draw is resent to the current leader until it is applied', async (t) =
 })
 
 t.test('a snapshot completes the draws that it covers, and numbering continues after them', async (t) => {
-  const { draws, told: results } = createCoordinator(t)
+  const { draws, results } = createCoordinator(t)
   const seq = draws.draw([], WANT)
   draws.onSnapshot(seq - 1)
   t.equal(draws.drawing, true, 'the snapshot does not cover this draw')
@@ -101,7 +101,7 @@ t.test('a snapshot completes the draws that it covers, and numbering continues a
 })
 
 t.test('the leader waits for members that drew recently, and proposes their draws together', async (t) => {
-  const { clock, ordered: proposed, draws } = createCoordinator(t)
+  const { clock, proposed, draws } = createCoordinator(t)
   draws.lead(term(3))
   draws.draw([], WANT)
   t.equal(proposed.length, 1, 'no other member is expected')
@@ -132,7 +132,7 @@ t.test('the leader waits for members that drew recently, and proposes their draw
 })
 
 t.test('the draws in one entry are bounded', async (t) => {
-  const { clock, ordered: proposed, draws } = createCoordinator(t)
+  const { clock, proposed, draws } = createCoordinator(t)
   draws.lead(term(3))
   const wants = MANY.slice(0, LIMITS.drawQuotasMax).map(({ quota }) => ({
     quota,
@@ -291,7 +291,7 @@ t.test('quotas are enabled once every member supports them, and older members re
 
 t.test('priorities enter the log only once every member supports them', async (t) => {
   const priorities = (format: number) => {
-    const { draws, ordered: proposed } = createCoordinator(t, format)
+    const { draws, proposed } = createCoordinator(t, format)
     draws.lead(term(3))
     draws.draw([], [{ quota: 'q', claims: [[5, 1, 5]], waitedMs: [40] }])
     t.strictSame(proposed[0]!.draws[0]!.wants, [{ quota: 'q', claims: [[5, 1, 5]] }])

@@ -18,29 +18,29 @@ function createFixture(available: Readonly<Record<string, number>>) {
     wants: [{ quota, claims }],
   })
   /** The tokens of all claims, in order. */
-  const ordered = (...draws: Draw[]) =>
+  const propose = (...draws: Draw[]) =>
     limiter.trim(draws).flatMap(({ wants }) => wants.flatMap(({ claims }) => claims.map(([tokens]) => tokens)))
-  return { advances: limiter, draw, ordered }
+  return { limiter, draw, propose }
 }
 
 t.test('waiting requests on any member come first, and prefetches get the rest', async (t) => {
-  const { draw, ordered } = createFixture({ top: 10, a: 10 })
-  t.same(ordered(draw('n1', 1, 'a', [6, 1, IN_ADVANCE]), draw('n2', 1, 'a', [5, 1, 5], [4, 1, 1])), [1, 5, 4])
+  const { draw, propose } = createFixture({ top: 10, a: 10 })
+  t.same(propose(draw('n1', 1, 'a', [6, 1, IN_ADVANCE]), draw('n2', 1, 'a', [5, 1, 5], [4, 1, 1])), [1, 5, 4])
 })
 
 t.test('sibling quotas share the tokens of their parent, and a deleted quota is not trimmed', async (t) => {
-  const { draw, ordered } = createFixture({ top: 10, a: 8, b: 8 })
-  t.same(ordered(draw('n1', 1, 'a', [8, 1, IN_ADVANCE]), draw('n2', 1, 'b', [7, 1, 7])), [3, 7])
-  t.same(ordered(draw('n1', 2, 'gone', [8, 1, IN_ADVANCE])), [8])
+  const { draw, propose } = createFixture({ top: 10, a: 8, b: 8 })
+  t.same(propose(draw('n1', 1, 'a', [8, 1, IN_ADVANCE]), draw('n2', 1, 'b', [7, 1, 7])), [3, 7])
+  t.same(propose(draw('n1', 2, 'gone', [8, 1, IN_ADVANCE])), [8])
 })
 
 t.test('tokens of draws that are proposed but not yet applied count as spent', async (t) => {
-  const { advances: limiter, draw, ordered } = createFixture({ top: 10, a: 10 })
-  t.same(ordered(draw('n1', 1, 'a', [7, 1, 7])), [7])
-  t.same(ordered(draw('n2', 1, 'a', [5, 1, IN_ADVANCE])), [3])
-  t.same(ordered(draw('n1', 1, 'a', [7, 1, 7]), draw('n2', 1, 'a', [5, 1, IN_ADVANCE])), [7, 3], 'sent again')
+  const { limiter, draw, propose } = createFixture({ top: 10, a: 10 })
+  t.same(propose(draw('n1', 1, 'a', [7, 1, 7])), [7])
+  t.same(propose(draw('n2', 1, 'a', [5, 1, IN_ADVANCE])), [3])
+  t.same(propose(draw('n1', 1, 'a', [7, 1, 7]), draw('n2', 1, 'a', [5, 1, IN_ADVANCE])), [7, 3], 'sent again')
   limiter.onApplied({ member: 'n1', seq: 1 })
-  t.same(ordered(draw('n2', 2, 'a', [15, 1, IN_ADVANCE])), [10])
+  t.same(propose(draw('n2', 2, 'a', [15, 1, IN_ADVANCE])), [10])
   limiter.clear()
-  t.same(ordered(draw('n1', 3, 'a', [15, 1, IN_ADVANCE])), [10])
+  t.same(propose(draw('n1', 3, 'a', [15, 1, IN_ADVANCE])), [10])
 })

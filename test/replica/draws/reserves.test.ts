@@ -20,7 +20,7 @@ function createFixture() {
       nowMs += ms
     },
     /** Makes each of these members draw now. Returns the reserved tokens by quota. */
-    beside: (wants: Readonly<Record<string, Readonly<Record<string, number | readonly [number, number]>>>>) => {
+    reserve: (wants: Readonly<Record<string, Readonly<Record<string, number | readonly [number, number]>>>>) => {
       const draws = Object.entries(wants).map(
         ([member, quotas]): Draw => ({
           member,
@@ -39,67 +39,67 @@ function createFixture() {
 }
 
 t.test('an absent member keeps its share of the refill, up to what it requested', async (t) => {
-  const { set, wait, beside, reserves } = createFixture()
+  const { set, wait, reserve, reserves } = createFixture()
   set('q')
-  t.same(beside({ n1: { q: 50 }, n2: { q: 200 } }), {}, 'no member is absent')
+  t.same(reserve({ n1: { q: 50 }, n2: { q: 200 } }), {}, 'no member is absent')
   wait(60)
-  t.same(beside({ n1: { q: 50 } }), { q: 30 }, 'half of the refill for 60 ms')
+  t.same(reserve({ n1: { q: 50 } }), { q: 30 }, 'half of the refill for 60 ms')
   wait(240)
-  t.same(beside({ n1: { q: 50 } }), { q: 150 })
+  t.same(reserve({ n1: { q: 50 } }), { q: 150 })
   wait(200)
-  t.same(beside({ n3: { q: 0 } }), {}, 'no tokens are requested')
-  t.same(beside({ n3: { q: 1 } }), { q: 216 }, 'a third of the refill each, capped at 50 for n1')
+  t.same(reserve({ n3: { q: 0 } }), {}, 'no tokens are requested')
+  t.same(reserve({ n3: { q: 1 } }), { q: 216 }, 'a third of the refill each, capped at 50 for n1')
   wait(REPLICA_LIMITS.drawRecentMs)
-  t.same(beside({ n1: { q: 50 } }), {}, 'inactive members are forgotten')
+  t.same(reserve({ n1: { q: 50 } }), {}, 'inactive members are forgotten')
   wait(100)
   reserves.clear()
-  t.same(beside({ n2: { q: 50 } }), {}, 'a new term starts without reserves')
+  t.same(reserve({ n2: { q: 50 } }), {}, 'a new term starts without reserves')
 })
 
 t.test('sibling quotas share by weight, however many members draw from each', async (t) => {
-  const { set, wait, beside } = createFixture()
+  const { set, wait, reserve } = createFixture()
   set('p')
   set('a', { parent: 'p', weight: 3 })
   set('b', { parent: 'p' })
   set('other')
-  beside({ n1: { a: 500, other: 500 }, n2: { a: 500, b: 500 } })
+  reserve({ n1: { a: 500, other: 500 }, n2: { a: 500, b: 500 } })
   wait(100)
-  t.same(beside({ n3: { b: 500 } }), { a: 75, b: 12 }, "each of b's two members has half of its share")
-  t.same(beside({ n3: { gone: 5 } }), {}, 'other quota trees are not affected')
+  t.same(reserve({ n3: { b: 500 } }), { a: 75, b: 12 }, "each of b's two members has half of its share")
+  t.same(reserve({ n3: { gone: 5 } }), {}, 'other quota trees are not affected')
 })
 
 t.test('guaranteed shares are reserved first, and the rest by weight', async (t) => {
-  const { set, wait, beside } = createFixture()
+  const { set, wait, reserve } = createFixture()
   set('p')
   set('a', { parent: 'p', weight: 3 })
   set('b', { parent: 'p', guaranteedPercent: 60 })
   set('b/all', { parent: 'b', guaranteedPercent: 100 })
-  beside({ n1: { a: 500, b: 500 } })
+  reserve({ n1: { a: 500, b: 500 } })
   wait(100)
-  t.same(beside({ n2: { p: 1 } }), { a: 24, b: 68 }, 'b has 60 of 100, and a fifth of the rest')
-  beside({ n1: { b: 500, 'b/all': 500 } })
+  t.same(reserve({ n2: { p: 1 } }), { a: 24, b: 68 }, 'b has 60 of 100, and a fifth of the rest')
+  reserve({ n1: { b: 500, 'b/all': 500 } })
   wait(100)
-  t.same(beside({ n2: { a: 1 } }), { b: 50, 'b/all': 50 }, 'never more than the refill')
+  t.same(reserve({ n2: { a: 1 } }), { b: 50, 'b/all': 50 }, 'never more than the refill')
 })
 
 t.test('nothing is reserved below the minimum grant, or for a quota that refills slowly', async (t) => {
-  const { set, wait, beside } = createFixture()
+  const { set, wait, reserve } = createFixture()
   set('q')
   set('slow', { bandwidths: [{ tokens: 10, perMs: 3_600_000 }] })
-  beside({ n1: { q: [80, 80], slow: 1 } })
+  reserve({ n1: { q: [80, 80], slow: 1 } })
   wait(100)
-  t.same(beside({ n2: { q: 1, slow: 10 } }), {}, 'n1 needs 80, and its share is 50')
+  t.same(reserve({ n2: { q: 1, slow: 10 } }), {}, 'n1 needs 80, and its share is 50')
   wait(100)
-  t.same(beside({ n2: { q: 1 } }), { q: 80 })
+  t.same(reserve({ n2: { q: 1 } }), { q: 80 })
 })
 
 t.test('the reserves in one allocation are bounded', async (t) => {
-  const { set, wait, beside } = createFixture()
+  const { set, wait, reserve } = createFixture()
   set('p')
   const names = Array.from({ length: REPLICA_LIMITS.reservedMax + 10 }, (_, n) => `q${n}`)
   for (const name of names) set(name, { parent: 'p' })
-  beside({ n1: Object.fromEntries(names.map((name) => [name, 5])) })
+  reserve({ n1: Object.fromEntries(names.map((name) => [name, 5])) })
   wait(900)
-  t.equal(Object.keys(beside({ n2: { p: 1 } })).length, REPLICA_LIMITS.reservedMax)
+  t.equal(Object.keys(reserve({ n2: { p: 1 } })).length, REPLICA_LIMITS.reservedMax)
   t.ok(REPLICA_LIMITS.reservedMax < LIMITS.drawRowsMax)
 })

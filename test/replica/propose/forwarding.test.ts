@@ -89,11 +89,11 @@ function createPending(count: number) {
       numbers.push(number)
       return true
     })
-  return { origin: pending, numbers, send }
+  return { pending, numbers, send }
 }
 
 t.test('batches are sent in order while there is room, and all are resent after a link failure', async (t) => {
-  const { origin: pending, numbers, send } = createPending(4)
+  const { pending, numbers, send } = createPending(4)
   send(2)
   t.same(numbers, [1, 2])
   send()
@@ -106,7 +106,7 @@ t.test('batches are sent in order while there is room, and all are resent after 
 })
 
 t.test('only a batch that was sent once and rejected is known not to have executed', async (t) => {
-  const { origin: pending, send } = createPending(3)
+  const { pending, send } = createPending(3)
   send()
   t.equal(pending.onRejected(2, true)?.number, 2, 'sent once')
   pending.markUnsent()
@@ -120,7 +120,7 @@ t.test('only a batch that was sent once and rejected is known not to have execut
 })
 
 t.test('applying a batch removes it and all earlier ones', async (t) => {
-  const { origin: pending, send } = createPending(4)
+  const { pending, send } = createPending(4)
   send()
   const { done, skipped } = pending.onApplied(3)
   t.equal(done?.number, 3)

@@ -4,8 +4,8 @@ import t from 'tap'
 import { Recorder, renewal, startFakeReplica } from '../support/fakes.js'
 
 const NEVER = Number.POSITIVE_INFINITY
-const { groupLingerRepliesMin: MANY, groupLingerShare: returningShare, groupLingerMs: returningMs } = REPLICA_LIMITS
-const MOST = Math.ceil(MANY * returningShare)
+const { groupLingerRepliesMin: MANY, groupLingerShare, groupLingerMs } = REPLICA_LIMITS
+const MOST = Math.ceil(MANY * groupLingerShare)
 
 /** A replica that has just answered a batch of `count` commands. */
 async function afterReplies(count: number) {
@@ -37,10 +37,10 @@ t.test('after many replies, the next batch lingers until most of those clients h
 t.test('the linger ends 1 ms after the replies', async (t) => {
   const { clock, submit, batches } = await afterReplies(MANY)
   submit(1)
-  await clock.run(returningMs / 2)
+  await clock.run(groupLingerMs / 2)
   t.same(batches(), [MANY])
   submit(1)
-  await clock.run(returningMs / 2)
+  await clock.run(groupLingerMs / 2)
   t.same(batches(), [MANY, 2], 'the commands that have arrived by then')
   submit(1)
   await clock.settle()
@@ -50,7 +50,7 @@ t.test('the linger ends 1 ms after the replies', async (t) => {
 
 t.test('a command that arrives after the linger period is not delayed', async (t) => {
   const { clock, submit, batches } = await afterReplies(2 * MANY)
-  await clock.run(returningMs)
+  await clock.run(groupLingerMs)
   submit(1)
   await clock.settle()
   t.same(batches(), [2 * MANY, 1])
@@ -78,7 +78,7 @@ t.test('a batch as large as the last one does not linger', async (t) => {
   submit(MOST - 1)
   await clock.settle()
   t.same(batches(), [MANY, MANY, MANY])
-  await clock.run(returningMs)
+  await clock.run(groupLingerMs)
   t.same(batches(), [MANY, MANY, MANY, MOST - 1])
 })
 
