@@ -25,7 +25,7 @@ import {
 } from '@leasehold/protocol'
 import { FORWARD, LOG_LIMITS, type ReplicatedLog } from '../log/index.js'
 import type { Clock, Telemetry } from '../ports/index.js'
-import type { EventPage, EventQuery, Headroom, Store } from '../storage/index.js'
+import type { EventPage, EventQuery, Store } from '../storage/index.js'
 import { Applier } from './apply/applier.js'
 import { ApplyLag } from './apply/apply-lag.js'
 import { HistoryRetention } from './apply/history-retention.js'
@@ -33,7 +33,7 @@ import { SlowLeaderDetector } from './disk/slow-leader-detector.js'
 import { StallWatchdog } from './disk/stall-watchdog.js'
 import { REPLICA_LIMITS } from './limits.js'
 import type { MembershipChange } from './membership/plan-change.js'
-import type { ReplicaOptions } from './options.js'
+import type { ReplicaDeps, ReplicaOptions } from './options.js'
 import { StateLimits } from './propose/state-limits.js'
 import type {
   DrawnListener,
@@ -55,21 +55,18 @@ const STUCK = "this member's disk is not responding; nothing was executed"
 type State = 'starting' | 'serving' | 'draining' | 'closed' | 'dead'
 
 export class ReplicaLifecycle implements Replica {
+  readonly #deps: ReplicaDeps
   readonly #log: ReplicatedLog
   readonly #store: Store
   readonly #machine: MachineRef
   readonly #clock: Clock
   readonly #telemetry: Telemetry
-  readonly #memberId: string
-  readonly #self: PeerId
-  readonly #fatal: (error: Error) => void
   readonly #applier: Applier
   readonly #retention: HistoryRetention
   readonly #watchdog: StallWatchdog
   readonly #slowLeader: SlowLeaderDetector
   readonly #lag: ApplyLag
   readonly #limits: StateLimits
-  readonly #headroom: Pick<Headroom, 'low' | 'check'>
   /** Whether this member is in the applied configuration: not yet, currently, or no longer. */
   #membership: 'unknown' | 'member' | 'removed' = 'unknown'
   readonly #ticks: TickTimer
@@ -84,20 +81,18 @@ export class ReplicaLifecycle implements Replica {
   constructor(given: ReplicaOptions) {
     const headroom = given.headroom ?? { low: false, check: async () => false }
     const { identity } = given.store.recovered
-    this.#self = peerIdOf(identity.memberId, identity.directoryId)
-    const deps = { ...given, machine: { current: given.machine }, headroom, self: this.#self }
+    const self = peerIdOf(identity.memberId, identity.directoryId)
+    const deps = { ...given, machine: { current: given.machine }, headroom, self }
+    this.#deps = deps
     this.#log = deps.log
     this.#store = deps.store
     this.#machine = deps.machine
     this.#clock = deps.clock
     this.#telemetry = deps.telemetry
-    this.#memberId = deps.memberId
-    this.#fatal = deps.fatal
     this.#clockRate = new ClockRateMonitor(deps.telemetry)
     const nowMs = deps.clock.monotonicMs()
     this.#historyCheckedMs = nowMs
     this.#retention = new HistoryRetention(deps.store, deps)
-    this.#headroom = headroom
     this.#watchdog = new StallWatchdog(nowMs, (error) => this.#die(error))
     this.#slowLeader = new SlowLeaderDetector(nowMs)
     this.#lag = new ApplyLag(nowMs)
@@ -117,7 +112,7 @@ export class ReplicaLifecycle implements Replica {
     try {
       await this.#log.start(this.#applier)
       // A single member registers within milliseconds, so it serves once started. Peers may not be running yet.
-      if (this.#log.status.peers.every(({ peer }) => peer === this.#self)) await registered
+      if (this.#log.status.peers.every(({ peer }) => peer === this.#deps.self)) await registered
       this.#state = 'serving'
     } catch (error) {
       this.#ticks.stop()
@@ -129,8 +124,8 @@ export class ReplicaLifecycle implements Replica {
     return {
       ...this.#log.status,
       clusterId: this.#store.recovered.identity.clusterId,
-      memberId: this.#memberId,
-      self: this.#self,
+      memberId: this.#deps.memberId,
+      self: this.#deps.self,
       appliedIndex: this.#applier.appliedIndex,
       peerApplied: this.#applier.peerHealth.applied,
       connectedPeers: this.#applier.peerHealth.connected,
@@ -158,13 +153,13 @@ export class ReplicaLifecycle implements Replica {
   }
 
   get #avoidedForLowDisk(): boolean {
-    return this.#headroom.low && this.#applier.spaceGuard.othersHaveSpace
+    return this.#deps.headroom.low && this.#applier.spaceGuard.othersHaveSpace
   }
 
   /** This directory is a learner, and an older directory of the same member still has the vote. */
   get #awaitsPromotion(): boolean {
     const { learners = [], voters = [] } = this.state.configuration ?? {}
-    return learners.includes(this.#self) && voters.some((peer) => memberOf(peer) === this.#memberId)
+    return learners.includes(this.#deps.self) && voters.some((peer) => memberOf(peer) === this.#deps.memberId)
   }
 
   get sealedMs(): number {
@@ -303,9 +298,9 @@ export class ReplicaLifecycle implements Replica {
   }
 
   async #checkDisk(): Promise<void> {
-    const before = this.#headroom.low
+    const before = this.#deps.headroom.low
     try {
-      const low = await this.#headroom.check()
+      const low = await this.#deps.headroom.check()
       this.#telemetry.gauge('disk_low', Number(low))
       if (low && !before) this.#telemetry.log('error', 'disk nearly full')
       if (!low && before) this.#telemetry.log('info', 'disk has room again')
@@ -338,11 +333,11 @@ export class ReplicaLifecycle implements Replica {
   #checkMembership(): void {
     const { configuration } = this.state
     if (configuration === null) return
-    const named = configuration.addresses[this.#self] !== undefined
+    const named = configuration.addresses[this.#deps.self] !== undefined
     if (named) this.#membership = 'member'
     else if (this.#membership === 'member') {
       this.#membership = 'removed'
-      this.#telemetry.log('error', 'removed from the cluster', { peer: this.#self })
+      this.#telemetry.log('error', 'removed from the cluster', { peer: this.#deps.self })
       this.#applier.abandon()
     }
   }
@@ -354,7 +349,7 @@ export class ReplicaLifecycle implements Replica {
     this.#ticks.stop()
     this.#applier.stop()
     this.#log.close().catch(() => {})
-    this.#fatal(error)
+    this.#deps.fatal(error)
   }
 
   async #shutDown(): Promise<void> {

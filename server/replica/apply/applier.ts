@@ -21,10 +21,10 @@ import {
   type Term,
   type WaiterId,
 } from '@leasehold/protocol'
-import { FORWARD, type Forward, type LogFollower, type ReplicaEntry, type ReplicatedLog } from '../../log/index.js'
+import { FORWARD, type Forward, type LogFollower, type ReplicaEntry } from '../../log/index.js'
 import { type Applied, Machine, type StoredTable } from '../../machine/index.js'
 import type { Clock } from '../../ports/index.js'
-import type { Recovered, Store } from '../../storage/index.js'
+import type { Recovered } from '../../storage/index.js'
 import { Condition } from '../condition.js'
 import { DISK_LOW, SpaceGuard } from '../disk/space-guard.js'
 import { DrawCoordinator } from '../draws/draw-coordinator.js'
@@ -64,8 +64,6 @@ export class Applier implements LogFollower {
   readonly peerHealth = new PeerHealth()
   readonly draws: DrawCoordinator
   readonly #proposer: Proposer
-  readonly #log: ReplicatedLog
-  readonly #store: Store
   readonly #machine: MachineRef
   readonly #deps: ReplicaDeps
   readonly #clock: Clock
@@ -90,8 +88,6 @@ export class Applier implements LogFollower {
 
   constructor(deps: ReplicaDeps, hooks: ApplierHooks) {
     this.#deps = deps
-    this.#log = deps.log
-    this.#store = deps.store
     this.#machine = deps.machine
     this.#clock = deps.clock
     this.#hooks = hooks
@@ -222,11 +218,11 @@ export class Applier implements LogFollower {
 
   /** Sends this member's health report to its peers. */
   reportHealth(): void {
-    const { term, peers } = this.#log.status
+    const { term, peers } = this.#deps.log.status
     const { headroom, stateBytesMax } = this.#deps
     const budget = stateBytesMax === undefined ? {} : { budgetBytes: stateBytesMax }
     const message = { kind: FORWARD.standing, term, applied: this.#appliedIndex, low: headroom.low, ...budget } as const
-    for (const { peer } of peers) this.#log.send(peer, message)
+    for (const { peer } of peers) this.#deps.log.send(peer, message)
   }
 
   checkpoint(): void {
@@ -250,7 +246,7 @@ export class Applier implements LogFollower {
     fresh.loaded()
     this.#machine.current = fresh
     this.#appliedIndex = recovered.checkpointIndex
-    this.#checkpoint = new Checkpoint(this.#store, this.#log, fresh.tables, this.#deps)
+    this.#checkpoint = new Checkpoint(this.#deps.store, this.#deps.log, fresh.tables, this.#deps)
     this.#proposer.onSnapshot()
     this.draws.onSnapshot(this.#machine.current.lastDrawOf(this.#deps.memberId))
     this.#checkRegistered()
@@ -276,9 +272,9 @@ export class Applier implements LogFollower {
       this.draws.tick(nowMs)
       this.reconfigurer.tick(this.#appliedIndex !== this.#tickedIndex)
       this.#tickedIndex = this.#appliedIndex
-      if (this.#replacement === null && !this.#store.flushing && this.#checkpoint.isIdleFlushDue(nowMs)) {
+      if (this.#replacement === null && !this.#deps.store.flushing && this.#checkpoint.isIdleFlushDue(nowMs)) {
         this.#checkpoint.stage()
-        this.#log.flush()
+        this.#deps.log.flush()
       }
     })
     return !this.#checkpoint.dirty && !this.draws.drawing && this.#proposer.isIdleAt(nextMs)
@@ -300,7 +296,7 @@ export class Applier implements LogFollower {
 
   /** Resolves once this member is no longer the leader, or at `untilMs`. */
   waitForStepDown(untilMs: number): Promise<void> {
-    return this.#progress.waitWhile(() => this.#log.leading, untilMs)
+    return this.#progress.waitWhile(() => this.#deps.log.leading, untilMs)
   }
 
   /**
@@ -308,15 +304,15 @@ export class Applier implements LogFollower {
    * Commands that are still in flight at `untilMs` are abandoned.
    */
   async drain(untilMs: number): Promise<void> {
-    const isBusy = () => this.inFlight > 0 || this.#proposer.busy || this.#store.flushing
+    const isBusy = () => this.inFlight > 0 || this.#proposer.busy || this.#deps.store.flushing
     await this.#progress.waitWhile(isBusy, untilMs)
     if (this.inFlight > 0) this.#proposer.abandon()
     for (const { to, id, attempt } of this.#waiters.drain())
       this.reject(to, id, attempt, 'OUTCOME_UNKNOWN', WAITER_AT_SHUTDOWN)
     this.#replies.flush()
     this.checkpoint()
-    this.#log.flush()
-    await this.#progress.waitWhile(() => this.#store.flushing, Number.POSITIVE_INFINITY)
+    this.#deps.log.flush()
+    await this.#progress.waitWhile(() => this.#deps.store.flushing, Number.POSITIVE_INFINITY)
   }
 
   /** Runs a step. An exception means that an invariant is broken, so it is fatal: no reply beats a wrong reply. */
@@ -390,14 +386,15 @@ export class Applier implements LogFollower {
 
   /** Stages the entry's history events and trims, and notifies subscribers. */
   #recordEffects(entry: ReplicaEntry, applied: Applied, nowMs: number): void {
-    const { first } = this.#store.audit
+    const { first } = this.#deps.store.audit
     // Storage only verifies events that are replayed after a restart, and does not return them.
-    const chained = applied.events.length > 0 ? this.#store.stageEvents(applied.events) : []
+    const chained = applied.events.length > 0 ? this.#deps.store.stageEvents(applied.events) : []
     let timeOnly = applied.events.length === 0
     for (const command of entry.commands) {
       if (command.op !== INTERNAL_OP.beat) timeOnly = false
       if (!applied.executed) continue
-      if (command.op === INTERNAL_OP.trimAudit && command.through >= first) this.#store.stageTrimAudit(command.through)
+      if (command.op === INTERNAL_OP.trimAudit && command.through >= first)
+        this.#deps.store.stageTrimAudit(command.through)
     }
     this.#checkpoint.onApplied(entry, entry.bytes, !timeOnly, nowMs)
     if (chained.length > 0) this.feed.publish(chained)
