@@ -46,7 +46,7 @@ import type {
   UnreadyCause,
 } from './replica.js'
 import type { AppliedState, MachineRef } from './state-machine.js'
-import { TickTimer } from './ticks.js'
+import { Ticks } from './ticks.js'
 import { ClockRateMonitor } from './time/clock-rate-monitor.js'
 
 const REMOVED = 'this member was removed from its cluster; nothing was executed'
@@ -69,7 +69,7 @@ export class ReplicaLifecycle implements Replica {
   readonly #limits: StateLimits
   /** Whether this member is in the applied configuration: not yet, currently, or no longer. */
   #membership: 'unknown' | 'member' | 'removed' = 'unknown'
-  readonly #ticks: TickTimer
+  readonly #ticks: Ticks
   readonly #clockRate: ClockRateMonitor
   #state: State = 'starting'
   #reportedMs = Number.NEGATIVE_INFINITY
@@ -103,7 +103,7 @@ export class ReplicaLifecycle implements Replica {
     })
     this.#limits = new StateLimits(deps, this.#applier, (...args) => this.submit(...args))
     this.#machine.current.loaded()
-    this.#ticks = new TickTimer(deps.clock, () => this.#tick())
+    this.#ticks = new Ticks(deps.clock, () => this.#tick())
   }
 
   /** Joins the cluster. Call once. In a single-member cluster it resolves only after this process is registered. */

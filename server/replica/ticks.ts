@@ -7,7 +7,7 @@ import type { Clock } from '../ports/index.js'
 
 const { tickMs } = LOG_LIMITS
 
-export class TickTimer {
+export class Ticks {
   readonly #clock: Pick<Clock, 'every'>
   /** Returns whether the next tick may be skipped. */
   readonly #onTick: () => boolean

@@ -3,7 +3,7 @@ import { LIMITS } from '@leasehold/protocol'
 import { LOG_LIMITS } from '@leasehold/server/log'
 import t from 'tap'
 import { SkippedTick } from '#server/log/skipped-tick.js'
-import { TickTimer } from '#server/replica/ticks.js'
+import { Ticks } from '#server/replica/ticks.js'
 import fc from '../support/fast-check.js'
 import { VirtualClock } from '../support/virtual-clock.js'
 import { Cluster } from './support/cluster.js'
@@ -15,7 +15,7 @@ t.test('every second tick is skipped while idle, and none while busy', async (t)
   const clock = new VirtualClock({ monotonicMs: 0 })
   const at: number[] = []
   let rests = false
-  const ticks = new TickTimer(clock, () => {
+  const ticks = new Ticks(clock, () => {
     at.push(clock.monotonicMs() / tickMs)
     return rests
   })
@@ -37,7 +37,7 @@ t.test('every input sees the same tick count as if no tick had been skipped', as
       let ticks = 0
       let rests = false
       const skipped = new SkippedTick(clock, () => ticks++)
-      const timer = new TickTimer(clock, () => {
+      const timer = new Ticks(clock, () => {
         skipped.makeUp()
         skipped.next()
         return rests && skipped.begin()

@@ -184,15 +184,7 @@ function clusterBody(context: Context): object {
 }
 
 function membersBody(context: Context): object[] {
-  const {
-    memberId,
-    self,
-    leader,
-    appliedIndex,
-    peerApplied,
-    connectedPeers,
-    peers,
-  } = context.replica.status
+  const { memberId, self, leader, appliedIndex, peerApplied, connectedPeers, peers } = context.replica.status
   const { configuration, members } = context.replica.state
   const known = new Map(peers.map((status) => [status.peer, status]))
   const peerIds = configuration === null ? [self] : Object.keys(configuration.addresses).sort()

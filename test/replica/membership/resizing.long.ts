@@ -1,5 +1,5 @@
 import t from 'tap'
-import { joinLate, killMidway, resize } from '../support/resized.js'
+import { joinLate, killMidway, resize } from '../support/resize-scenarios.js'
 
 t.setTimeout(600_000)
 

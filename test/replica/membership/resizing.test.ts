@@ -1,4 +1,4 @@
-import { killMidway, resize } from '../support/resized.js'
+import { killMidway, resize } from '../support/resize-scenarios.js'
 
 resize(1)
 killMidway(3)

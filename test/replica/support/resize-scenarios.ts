@@ -8,7 +8,7 @@ import t, { type Test } from 'tap'
 import { judgeChaos } from '../../chaos/checker.js'
 import { Cluster, type Member } from './cluster.js'
 import { acquire, assertSameHistory } from './commands.js'
-import { change, ResizedClients } from './resizing.js'
+import { change, ResizedClients } from './resize-workload.js'
 
 /** Keeps so little of the log that most joining members need a snapshot. */
 const SHORT = { tailEntries: 64 }
