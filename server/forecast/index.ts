@@ -14,4 +14,4 @@ export {
 export { expectedLoss, expectedOverlap } from './overlap.js'
 export { Census, countMoved } from './shard-stats.js'
 export { madeUpTenants, syntheticWorkers } from './synthetic.js'
-export { warningsOf } from './warnings.js'
+export { poolWarnings } from './warnings.js'

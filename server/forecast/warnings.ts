@@ -18,7 +18,7 @@ export interface PoolWarning {
   readonly detail: string
 }
 
-export function warningsOf(view: PoolView, workers: readonly PoolWorker[]): readonly PoolWarning[] {
+export function poolWarnings(view: PoolView, workers: readonly PoolWorker[]): readonly PoolWarning[] {
   const active = workers.filter(({ state }) => state !== WORKER.forgotten)
   const forgotten = workers.length - active.length
   const { frozen, down, spec } = view

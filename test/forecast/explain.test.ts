@@ -1,7 +1,7 @@
 /** Explanations agree with the real deal, pool warnings appear when they should, and shard statistics are correct. */
 import assert from 'node:assert/strict'
 import { checkPoolSpec, deckOf, type PoolView, type PoolWorker, WORKER } from '@leasehold/protocol'
-import { Census, countMoved, explain, warningsOf } from '@leasehold/server/forecast'
+import { Census, countMoved, explain, poolWarnings } from '@leasehold/server/forecast'
 import t from 'tap'
 import fc from '../support/fast-check.js'
 
@@ -65,12 +65,12 @@ const view = (over: Partial<PoolView> = {}, spec: object = {}): PoolView => ({
   tenants: 0,
   ...over,
 })
-const kinds = (...args: Parameters<typeof warningsOf>) => warningsOf(...args).map(({ kind }) => kind)
+const kinds = (...args: Parameters<typeof poolWarnings>) => poolWarnings(...args).map(({ kind }) => kind)
 
 t.test('an unhealthy pool has warnings, and a healthy one has none', async (t) => {
   t.same(kinds(view(), [...makeWorkers(5, 'a'), ...makeWorkers(5, 'b'), ...makeWorkers(4, 'c')]), [])
   t.same(kinds(view(), makeWorkers(3)), ['short'])
-  const [lone] = warningsOf(view(), [...makeWorkers(9, 'a'), ...makeWorkers(9, 'b'), worker('lone', 'c')])
+  const [lone] = poolWarnings(view(), [...makeWorkers(9, 'a'), ...makeWorkers(9, 'b'), worker('lone', 'c')])
   t.match(lone, { kind: 'crowded', detail: /zone c, which has 1 of 19, has 4\.8 times its fair share/ })
   t.same(
     kinds(view(), [...makeWorkers(6, 'a'), ...makeWorkers(4, 'b')]),
@@ -78,7 +78,7 @@ t.test('an unhealthy pool has warnings, and a healthy one has none', async (t) =
     '1.25 times the fair share is not reported',
   )
   t.same(kinds(view({ frozen: true, down: 5 }), makeWorkers(10)), ['frozen'])
-  const [gone] = warningsOf(view(), [...makeWorkers(10), ...makeWorkers(3, 'a', WORKER.forgotten)])
+  const [gone] = poolWarnings(view(), [...makeWorkers(10), ...makeWorkers(3, 'a', WORKER.forgotten)])
   // A shard is short if all three forgotten workers are among the first six of 13: 20 of 286 combinations.
   t.match(gone, { kind: 'short', detail: /one tenant in 14 has fewer than 4/ })
   t.same(

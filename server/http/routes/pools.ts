@@ -2,7 +2,7 @@
 
 import { checkName, checkPoolSpec, OP, type PoolMap, type PoolView, ProtocolError } from '@leasehold/protocol'
 import type { FastifyRequest } from 'fastify'
-import { warningsOf } from '../../forecast/index.js'
+import { poolWarnings } from '../../forecast/index.js'
 import { listPools } from '../../intake/index.js'
 import type { App, Context } from '../context.js'
 import { parseRequestToken, submitCommand } from '../dispatch/mutation.js'
@@ -89,7 +89,7 @@ function readRoutes(app: App, context: Context): void {
     async (request, reply) => {
       const { view, map } = await readPool(context, request, request.params.name)
       reply.header('etag', etagOf(view.version))
-      return sendOk(request, reply, { ...viewBody(view), warnings: warningsOf(view, map.workers) })
+      return sendOk(request, reply, { ...viewBody(view), warnings: poolWarnings(view, map.workers) })
     },
   )
   listRoute(app, context, { name: 'pools', op: OP.poolList, rowSchema: PoolSummary, list: listPools, toBody: viewBody })
