@@ -4,7 +4,7 @@
  */
 import { peerIdOf } from '@leasehold/protocol'
 import { foundingEntry } from '@leasehold/server/machine'
-import { formDirectory, MemoryDisk } from '@leasehold/server/storage'
+import { bootstrapDirectory, MemoryDisk } from '@leasehold/server/storage'
 import { type Client, createClient } from '../client.js'
 import { systemWorld } from '../core/environment.js'
 import type { ClientOptions } from '../types.js'
@@ -56,7 +56,7 @@ export class TestCluster implements AsyncDisposable {
     const voters = [peerIdOf(MEMBER_ID, DIRECTORY_ID)]
     const configuration = { voters, outgoing: [], learners: [], addresses: { [voters[0]!]: 'member.test:7421' } }
     const identity = { clusterId: 'c0ffee', memberId: MEMBER_ID, directoryId: DIRECTORY_ID }
-    await formDirectory(cluster.disk, identity, foundingEntry(configuration))
+    await bootstrapDirectory(cluster.disk, identity, foundingEntry(configuration))
     await cluster.start()
     return cluster
   }

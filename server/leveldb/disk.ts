@@ -7,7 +7,7 @@ import { close, constants, fdatasync, open as openFd, read, writeSync } from 'no
 import { open, readdir, readFile, realpath, rename, rm, stat, statfs, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { promisify } from 'node:util'
-import type { Disk, Slots, Volume } from '../ports/index.js'
+import type { Disk, SlotFile, Volume } from '../ports/index.js'
 import { OWNER_FILE, StorageError, VOLUME_NAME } from '../storage/index.js'
 import { translateError, unlessMissing } from './errors.js'
 import { isLocked } from './lock.js'
@@ -110,7 +110,7 @@ export class LevelDisk implements Disk {
     })
   }
 
-  openSlots(name: string, options: { create: boolean; initial: Uint8Array }): Promise<Slots> {
+  openSlots(name: string, options: { create: boolean; initial: Uint8Array }): Promise<SlotFile> {
     return withStorageErrors(this.path, async () => {
       const path = join(this.path, name)
       if (!(await exists(path))) {
@@ -141,7 +141,7 @@ export class LevelDisk implements Disk {
 }
 
 /** Writes are synchronous: they only reach the page cache, which takes about 1% of a thread pool round trip. */
-async function openSlots(path: string, directory: string): Promise<Slots> {
+async function openSlots(path: string, directory: string): Promise<SlotFile> {
   const fd = await fs.open(path, constants.O_RDWR)
   let closed = false
   return {

@@ -1,8 +1,8 @@
 /** Translates system and LevelDB errors into StorageErrors. */
-import { type RefusalCode, StorageError } from '../storage/index.js'
+import { StorageError, type StorageErrorCode } from '../storage/index.js'
 
 /** Patterns for errno codes and LevelDB messages. The first match wins. */
-const ERROR_PATTERNS: readonly [RegExp, RefusalCode, string][] = [
+const ERROR_PATTERNS: readonly [RegExp, StorageErrorCode, string][] = [
   [/LEVEL_LOCKED/, 'IN_USE', 'is in use by another process'],
   [/ENOSPC|EDQUOT|No space left|Disk quota/, 'DISK_FULL', 'is on a disk that is full'],
   [/EACCES|EPERM|EROFS|Permission denied|Read-only|not permitted/, 'READ_ONLY', 'cannot be written'],

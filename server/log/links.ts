@@ -63,7 +63,7 @@ export class Links implements TransportListener {
     if (format <= this.#format) return
     this.#format = format
     this.#telemetry.log('info', 'format in use', { format })
-    this.#transport?.speakFrom(format)
+    this.#transport?.setMinFormat(format)
   }
 
   /** Leave at once, before this member's own disk is asked. What cannot be sent now is dropped: consensus says it again. */
@@ -72,7 +72,7 @@ export class Links implements TransportListener {
     let last: Message<ReplicaEntry> | null = null
     let bytes: Uint8Array | null = null
     for (const { to, message } of all) {
-      if (!this.#transport.linked(to)) continue
+      if (!this.#transport.isLinked(to)) continue
       // Peers that get the same get the same object, one after the other.
       if (message !== last || bytes === null) bytes = encodeMessage(message)
       last = message
@@ -82,12 +82,12 @@ export class Links implements TransportListener {
   }
 
   forward(to: PeerId, message: Forward): boolean {
-    if (this.#transport?.linked(to) !== true) return false
+    if (this.#transport?.isLinked(to) !== true) return false
     return this.#transport.send(to, CHANNEL.forward, encodeForward(message))
   }
 
   bulk(to: PeerId, bytes: Uint8Array): boolean {
-    return this.#transport?.linked(to) === true && this.#transport.send(to, CHANNEL.bulk, bytes)
+    return this.#transport?.isLinked(to) === true && this.#transport.send(to, CHANNEL.bulk, bytes)
   }
 
   async close(): Promise<void> {
@@ -112,7 +112,7 @@ export class Links implements TransportListener {
   linkDown(peer: PeerId): void {
     this.#listener.changed(peer, 'down')
   }
-  room(peer: PeerId, channel: Channel): void {
+  writable(peer: PeerId, channel: Channel): void {
     if (channel === CHANNEL.forward) this.#listener.changed(peer, 'room')
     if (channel === CHANNEL.bulk) this.#listener.bulkRoom(peer)
   }

@@ -12,7 +12,7 @@ import type { Store } from '../storage/index.js'
 import { LOG_LIMITS } from './limits.js'
 
 export interface BehindOptions {
-  readonly store: Pick<Store, 'disown'>
+  readonly store: Pick<Store, 'markRolledBack'>
   readonly clock: Clock
   readonly telemetry: Telemetry
 }
@@ -52,7 +52,7 @@ export class RollbackGuard {
     if (this.#sinceMs === null) {
       this.#sinceMs = nowMs
       telemetry.log('error', 'own data behind what was acknowledged', { leader, term, index })
-      store.disown(found).then((refusal) => {
+      store.markRolledBack(found).then((refusal) => {
         this.#refusal = refusal
       }, this.#fatal)
     } else if (this.#refusal !== null && nowMs - this.#sinceMs >= LOG_LIMITS.farewellMs) {

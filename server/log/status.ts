@@ -16,9 +16,9 @@ export function statusOf(
   core: RaftStatus | null,
   recovered: Recovered,
   addresses: Readonly<Record<PeerId, string>>,
-  transport: Pick<Transport, 'refusal'> | null,
+  transport: Pick<Transport, 'rejection'> | null,
 ): LogStatus {
-  const refusal = transport?.refusal ?? null
+  const refusal = transport?.rejection ?? null
   if (core === null) {
     const { hardState, checkpointIndex: commitIndex, firstIndex, lastIndex } = recovered
     const { term } = hardState

@@ -16,7 +16,13 @@ import {
 import { foundingEntry } from '../machine/index.js'
 import { type Answer, askPeer, formCluster, type PeerListener, VERSIONS } from '../peers/index.js'
 import type { Disk, Random } from '../ports/index.js'
-import { directoryState, formDirectory, readForming, type Store, writeForming } from '../storage/index.js'
+import {
+  bootstrapDirectory,
+  directoryState,
+  readPendingIdentity,
+  type Store,
+  writePendingIdentity,
+} from '../storage/index.js'
 
 const CLUSTER_ID_BYTES = 8
 const DIRECTORY_ID_BYTES = 8
@@ -38,15 +44,15 @@ export async function formAlone(disk: Disk, memberId: string, address: string, r
   const directoryId = await directoryIdOf(disk, memberId, random)
   const configuration = configurationOf([peerIdOf(memberId, directoryId)], new Map([[memberId, address]]))
   const clusterId = id(random, CLUSTER_ID_BYTES)
-  await formDirectory(disk, { clusterId, memberId, directoryId }, foundingEntry(configuration))
+  await bootstrapDirectory(disk, { clusterId, memberId, directoryId }, foundingEntry(configuration))
 }
 
 /** The id of an unformed directory, written down before anybody is told of it. */
 async function directoryIdOf(disk: Disk, memberId: string, random: Random): Promise<string> {
-  const known = await readForming(disk)
+  const known = await readPendingIdentity(disk)
   if (known !== null && known.memberId === memberId) return known.directoryId
   const directoryId = id(random, DIRECTORY_ID_BYTES)
-  await writeForming(disk, { memberId, directoryId })
+  await writePendingIdentity(disk, { memberId, directoryId })
   return directoryId
 }
 
@@ -81,7 +87,7 @@ export async function formTogether(disk: Disk, together: Together): Promise<void
       const first = founding === null ? null : firstConfiguration(founding)
       // Whoever came later gets everything from the leader, the first entry, too.
       const named = first !== null && peersOf(first).includes(self)
-      return formDirectory(disk, { clusterId, memberId, directoryId }, named ? foundingEntry(first) : null)
+      return bootstrapDirectory(disk, { clusterId, memberId, directoryId }, named ? foundingEntry(first) : null)
     },
   })
 }

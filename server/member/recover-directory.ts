@@ -14,15 +14,15 @@ import {
   type LossReport,
   OWNER_FILE,
   openStore,
-  type RefusalCode,
-  SIDE_FILE,
+  SIDECAR_FILE,
   StorageError,
+  type StorageErrorCode,
   SWITCHING_FILE,
   VOLUME_NAME,
 } from '../storage/index.js'
 
 /** Only these are damage; all other refusals stand. */
-const RECOVERABLE: ReadonlySet<RefusalCode> = new Set<RefusalCode>([
+const RECOVERABLE: ReadonlySet<StorageErrorCode> = new Set<StorageErrorCode>([
   'DAMAGED',
   'LOST_TAIL',
   'MISSING_FILES',
@@ -81,7 +81,7 @@ async function expectDamage(path: string, options: RecoverOptions): Promise<void
 /** A copy to read from, repaired by LevelDB where it cannot be opened as it is. */
 async function copyOf(path: string, copy: string): Promise<void> {
   await mkdir(copy, { recursive: true })
-  for (const name of [IDENTITY_FILE, SIDE_FILE, VOLUME_NAME]) {
+  for (const name of [IDENTITY_FILE, SIDECAR_FILE, VOLUME_NAME]) {
     await cp(join(path, name), join(copy, name), { recursive: true }).catch(unlessMissing)
   }
   if (!(await readdir(copy)).includes(VOLUME_NAME)) return
@@ -106,7 +106,7 @@ async function finishSwitch(path: string, keptName: string): Promise<string> {
   if (!inKept.includes(IDENTITY_FILE)) {
     await cp(join(path, IDENTITY_FILE), join(kept, IDENTITY_FILE)).catch(unlessMissing)
   }
-  for (const name of [VOLUME_NAME, SIDE_FILE, IDENTITY_FILE]) {
+  for (const name of [VOLUME_NAME, SIDECAR_FILE, IDENTITY_FILE]) {
     if (!inFresh.includes(name)) continue
     if (name !== IDENTITY_FILE && !inKept.includes(name)) {
       await rename(join(path, name), join(kept, name)).catch(unlessMissing)

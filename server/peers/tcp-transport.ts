@@ -106,7 +106,7 @@ export class TcpTransport implements Transport {
       stands: (link) => this.#contacts.get(link.peer)?.stands(link),
       message: (link, channel, bytes) => this.#listener?.message(link.peer, channel, bytes),
       down: (link, reason) => this.#contacts.get(link.peer)?.ended(link, reason),
-      room: (link, channel) => this.#listener?.room(link.peer, channel),
+      room: (link, channel) => this.#listener?.writable(link.peer, channel),
       dirty: (link) => this.#markDirty(link),
     }
   }
@@ -166,7 +166,7 @@ export class TcpTransport implements Transport {
     return this.#contacts.get(to)?.link?.send(channel, bytes) ?? false
   }
 
-  linked(peer: PeerId): boolean {
+  isLinked(peer: PeerId): boolean {
     return (this.#contacts.get(peer)?.link ?? null) !== null
   }
 
@@ -175,12 +175,12 @@ export class TcpTransport implements Transport {
     return this.#contacts.get(peer)?.silentMs ?? 0
   }
 
-  get refusal(): string | null {
+  get rejection(): string | null {
     for (const { refusal } of this.#contacts.values()) if (refusal !== null) return refusal
     return null
   }
 
-  speakFrom(format: number): void {
+  setMinFormat(format: number): void {
     const { min, max } = this.#versions
     if (format <= min) return
     this.#versions = { min: Math.min(format, max), max }

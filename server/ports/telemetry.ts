@@ -50,7 +50,7 @@ export type RefusalCause = 'busy' | 'share' | 'deadline' | 'disk' | 'bound' | 's
  * Why a connection was rejected or closed: too many `connections` or `sessions`, a `slow` peer that did not read its
  * replies, or an invalid `credential`.
  */
-export type ConnectionRefusal = 'connections' | 'sessions' | 'slow' | 'credential'
+export type ConnectionRejection = 'connections' | 'sessions' | 'slow' | 'credential'
 
 export interface Telemetry {
   /** Logs a process-level event, such as startup, recovery or shutdown. */
@@ -61,7 +61,7 @@ export interface Telemetry {
   received(count: number): void
   /** Counts a rejection by admission control, in addition to `request`. Called once per rejection, so keep it cheap. */
   refused(workClass: string, cause: RefusalCause): void
-  connectionRefused(reason: ConnectionRefusal): void
+  connectionRefused(reason: ConnectionRejection): void
   /** Records the duration of a stage, once per batch. */
   stage(stage: Stage, seconds: number): void
   gauge(name: GaugeName, value: number): void

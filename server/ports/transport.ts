@@ -27,7 +27,7 @@ export interface TransportListener {
    */
   linkDown(peer: PeerId): void
   /** The channel has buffer space again after `send` returned false. */
-  room(peer: PeerId, channel: Channel): void
+  writable(peer: PeerId, channel: Channel): void
 }
 
 export interface Transport {
@@ -44,11 +44,11 @@ export interface Transport {
   send(to: PeerId, channel: Channel, bytes: Uint8Array): boolean
   /** Writes queued messages now instead of at the end of the event-loop iteration. Does not call the listener. */
   flush(): void
-  linked(peer: PeerId): boolean
+  isLinked(peer: PeerId): boolean
   /** The human-readable reason why a peer currently rejects this member. Null or absent if none is known to. */
-  readonly refusal?: string | null
+  readonly rejection?: string | null
   /** Sets the format that the cluster uses. Peers without support for it are disconnected and told why. */
-  speakFrom(format: number): void
+  setMinFormat(format: number): void
   /** Idempotent. */
   close(): Promise<void>
 }

@@ -239,7 +239,7 @@ export class ReplicaLifecycle implements Replica {
     return this.#store.readEvents(query)
   }
   get audit() {
-    return this.#store.audit
+    return this.#store.history
   }
   subscribe(subscriber: Subscriber): () => void {
     return this.#applier.feed.subscribe(subscriber)

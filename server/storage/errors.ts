@@ -26,16 +26,16 @@ const ADVICE = {
   NOTHING_LOST: 'There is nothing to recover: start the server.',
 } as const
 
-export type RefusalCode = keyof typeof ADVICE
+export type StorageErrorCode = keyof typeof ADVICE
 
 /** A data directory or backup that cannot be used. `code` is stable; `message` gives the problem and what to do. */
 export class StorageError extends Error {
   override readonly name = 'StorageError'
-  readonly code: RefusalCode
+  readonly code: StorageErrorCode
   /** The problem alone, without the advice. */
   readonly detail: string
 
-  constructor(code: RefusalCode, detail: string, options?: ErrorOptions) {
+  constructor(code: StorageErrorCode, detail: string, options?: ErrorOptions) {
     super(`${detail} ${ADVICE[code]}`, options)
     this.code = code
     this.detail = detail

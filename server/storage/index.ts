@@ -1,13 +1,19 @@
 /** The storage module's interface to the other modules. */
 
-export { type RefusalCode, StorageError } from './errors.js'
+export { StorageError, type StorageErrorCode } from './errors.js'
 export { crc32c } from './format/crc32c.js'
-export { IDENTITY_FILE, OWNER_FILE, SIDE_FILE, SWITCHING_FILE, VOLUME_NAME } from './format/files.js'
+export { IDENTITY_FILE, OWNER_FILE, SIDECAR_FILE, SWITCHING_FILE, VOLUME_NAME } from './format/files.js'
 export type { Identity } from './format/identity.js'
 export { packRows } from './format/packed-rows.js'
 export { HEADROOM, Headroom } from './headroom.js'
 export { type DiskHook, type DiskStep, diskError, MemoryDisk } from './memory/memory-disk.js'
-export { directoryState, formDirectory, readForming, wasRestored, writeForming } from './open/bootstrap.js'
+export {
+  bootstrapDirectory,
+  directoryState,
+  readPendingIdentity,
+  wasRestored,
+  writePendingIdentity,
+} from './open/bootstrap.js'
 export { openStore } from './open/open-store.js'
 export { acceptLoss, type LossOptions, type LossReport } from './restore/accept-loss.js'
 export { backupBytes } from './restore/backup.js'

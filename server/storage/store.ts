@@ -64,7 +64,7 @@ export interface Store {
    * first index. Throws if that would delete an entry above the synced checkpoint.
    */
   stageTrimLog(first: LogIndex): LogIndex
-  stageTrimAudit(through: AuditSeq): void
+  stageTrimHistory(through: AuditSeq): void
   /** True if there are staged changes that no flush has taken yet. */
   readonly staged: boolean
   readonly flushing: boolean
@@ -79,7 +79,7 @@ export interface Store {
   /** Reads a page of events, including staged ones, optionally filtered by name or prefix. Throws AUDIT_CORRUPT. */
   readEvents(query: EventQuery): Promise<EventPage>
   /** The retained history: its range (empty if first > last), approximate size, and approximate oldest cluster time. */
-  readonly audit: {
+  readonly history: {
     readonly first: AuditSeq
     readonly last: AuditSeq
     readonly bytes: number
@@ -96,7 +96,7 @@ export interface Store {
    * Marks the directory as rolled back, so that every later open fails with BEHIND and the given explanation.
    * Resolves to that error once the mark is durable, and rejects if the write fails.
    */
-  disown(detail: string): Promise<StorageError>
+  markRolledBack(detail: string): Promise<StorageError>
   /** Free disk space in bytes. */
   freeBytes(): Promise<number>
   /** Waits for the flush in flight, then releases the directory. Idempotent. */
@@ -139,7 +139,7 @@ export interface IncomingSnapshot {
 }
 
 /** The requested entries cannot be read: those below `first` are trimmed, those above `last` are not durable yet. */
-export class NotInLog extends RangeError {
+export class NotInLogError extends RangeError {
   override readonly name = 'NotInLogError'
   readonly first: number
   readonly last: number

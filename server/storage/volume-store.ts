@@ -33,7 +33,7 @@ import {
   type EventQuery,
   type HardState,
   type IncomingSnapshot,
-  NotInLog,
+  NotInLogError,
   type OutgoingSnapshot,
   type Recovered,
   type Store,
@@ -100,7 +100,7 @@ export class VolumeStore implements Store {
     const { live, superblock } = this.#rows
     const { first } = superblock.log
     const last = this.#log.durable
-    if (from < first || to > last) throw new NotInLog(from, to, first, last)
+    if (from < first || to > last) throw new NotInLogError(from, to, first, last)
     yield* readLog(this.#deps.volume, live, { from, to })
   }
 
@@ -179,7 +179,7 @@ export class VolumeStore implements Store {
     for (let index = from; index <= to; index += 1) batch.del(seqKey(this.#rows.live, KIND.entry, index))
   }
 
-  stageTrimAudit(through: AuditSeq): void {
+  stageTrimHistory(through: AuditSeq): void {
     const { history } = this.#rows
     if (through < history.first) return
     history.trim(through)
@@ -337,7 +337,7 @@ export class VolumeStore implements Store {
     this.#syncedFlush = rows.superblock.flush
   }
 
-  async disown(detail: string): Promise<StorageError> {
+  async markRolledBack(detail: string): Promise<StorageError> {
     await this.#deps.disk.replaceFile(BEHIND_FILE, new TextEncoder().encode(detail))
     return new StorageError('BEHIND', detail)
   }
@@ -346,7 +346,7 @@ export class VolumeStore implements Store {
     return this.#deps.disk.freeBytes()
   }
 
-  get audit() {
+  get history() {
     const { history } = this.#rows
     return { first: history.first, last: history.last, bytes: history.bytes, oldestMs: clusterMs(history.oldestMs) }
   }

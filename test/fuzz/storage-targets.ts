@@ -5,7 +5,7 @@ import { pack } from '@leasehold/protocol'
 import { Machine } from '@leasehold/server/machine'
 import {
   backupBytes,
-  formDirectory,
+  bootstrapDirectory,
   MemoryDisk,
   openStore,
   restoreBackup,
@@ -14,7 +14,7 @@ import {
 import { CorruptionError } from '#server/storage/errors.js'
 import { Writer } from '#server/storage/format/bytes.js'
 import { FIRST_LIVE, tablePrefix } from '#server/storage/format/key-layout.js'
-import { Chain } from '#server/storage/history/hash-chain.js'
+import { HashChain } from '#server/storage/history/hash-chain.js'
 import { readSegment, writeSegment } from '#server/storage/history/segments.js'
 import { CHUNK, CHUNK_BYTES_MAX, ChunkReader, ChunkWriter } from '#server/storage/snapshot/chunks.js'
 import { StateTables } from '#server/storage/state/tables.js'
@@ -23,7 +23,7 @@ import { BATCH, type Target, type Targets, u32 } from './targets.js'
 const identity = { clusterId: 'c', memberId: 'n1', directoryId: 'd1' }
 const disk = new MemoryDisk()
 const machine = new Machine()
-await formDirectory(disk, identity)
+await bootstrapDirectory(disk, identity)
 const store = await openStore(disk, { tables: machine.tables, memberId: 'n1', fatal: () => process.abort() })
 const stamp = {
   timeMs: protocol.clusterMs(10),
@@ -93,7 +93,7 @@ export const TARGETS: Targets = {
     decode: readSegment,
     wrap: (input) => {
       const [writer, previous] = [new Writer(256), '00'.repeat(32)]
-      const hashes = { previous, hash: new Chain(previous).add(input) }
+      const hashes = { previous, hash: new HashChain(previous).add(input) }
       writeSegment(
         writer,
         { count: 1, first: 1, last: 1, firstMs: 10, lastMs: 10, ...hashes },

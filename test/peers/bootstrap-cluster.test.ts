@@ -158,7 +158,7 @@ t.test('a door that has formed its cluster serves links at once, on the same por
     await transport.start(new Recorder())
     transport.peers(all.map(({ peer, port }) => ({ peer, address: `127.0.0.1:${port}` })))
   }
-  await until(() => transports[0]!.linked('n2@dn2') && transports[1]!.linked('n1@dn1'))
+  await until(() => transports[0]!.isLinked('n2@dn2') && transports[1]!.isLinked('n1@dn1'))
   t.same(
     transports[0]!.views.map(({ peer, version }) => [peer, version]),
     [['n2@dn2', VERSIONS.max]],

@@ -23,7 +23,7 @@ export class Recorder implements TransportListener {
   linkDown(peer: PeerId): void {
     this.events.push({ kind: 'down', peer })
   }
-  room(peer: PeerId, channel: Channel): void {
+  writable(peer: PeerId, channel: Channel): void {
     this.events.push({ kind: 'room', peer, channel })
   }
   count(kind: PeerEvent['kind'], peer?: PeerId): number {
@@ -85,7 +85,7 @@ async function pair(world: PeersWorld): Promise<[Member, Member]> {
   const a = await world.member(A)
   const b = await world.member(B)
   introduce(a, b)
-  await world.until(() => a.transport.linked(B) && b.transport.linked(A))
+  await world.until(() => a.transport.isLinked(B) && b.transport.isLinked(A))
   return [a, b]
 }
 
@@ -153,7 +153,7 @@ const delivery: Readonly<Record<string, Case>> = {
     const a = await world.member(A)
     a.transport.peers([{ peer: B, address: '127.0.0.1:1' }])
     for (const to of [B, 'n9@d9', A]) {
-      t.notOk(a.transport.linked(to))
+      t.notOk(a.transport.isLinked(to))
       t.notOk(a.transport.send(to, CHANNEL.raft, numbered(1, 4)))
     }
     t.same(a.seen.events, [])
@@ -202,7 +202,7 @@ const lives: Readonly<Record<string, Case>> = {
     await world.until(() => a.seen.count('down') === 1 && b.seen.count('down') === 1)
     t.notOk(a.transport.send(B, CHANNEL.raft, numbered(1, 4)))
     world.release(A, B)
-    await world.until(() => a.transport.linked(B) && b.transport.linked(A))
+    await world.until(() => a.transport.isLinked(B) && b.transport.isLinked(A))
     t.ok(a.transport.send(B, CHANNEL.raft, numbered(2, 4)))
     await world.until(() => b.seen.numbers(CHANNEL.raft).includes(2))
     t.same(b.seen.numbers(CHANNEL.raft), [2])
@@ -214,7 +214,7 @@ const lives: Readonly<Record<string, Case>> = {
     t.notOk(a.transport.send(B, CHANNEL.raft, numbered(1, 4)))
     const again = await world.member(B)
     introduce(a, again)
-    await world.until(() => a.transport.linked(B) && again.transport.linked(A))
+    await world.until(() => a.transport.isLinked(B) && again.transport.isLinked(A))
     t.ok(a.transport.send(B, CHANNEL.raft, numbered(2, 4)))
     await world.until(() => again.seen.count('message') === 1)
     t.same(again.seen.numbers(CHANNEL.raft), [2])
@@ -224,7 +224,7 @@ const lives: Readonly<Record<string, Case>> = {
     const [a, b] = await pair(world)
     for (const n of upTo(20)) t.ok(a.transport.send(B, CHANNEL.raft, numbered(n, 20_000)))
     a.transport.peers([])
-    t.notOk(a.transport.linked(B))
+    t.notOk(a.transport.isLinked(B))
     t.notOk(a.transport.send(B, CHANNEL.raft, numbered(1, 4)))
     t.equal(a.seen.count('down'), 0, 'nothing is told within the call')
     await world.until(() => a.seen.count('down') === 1 && b.seen.count('down') === 1)
@@ -232,7 +232,7 @@ const lives: Readonly<Record<string, Case>> = {
     t.same([a.seen.count('up'), b.seen.count('up')], [1, 1])
     t.same(b.seen.numbers(CHANNEL.raft), upTo(20), 'to the last word')
     introduce(a, b)
-    await world.until(() => a.transport.linked(B) && b.transport.linked(A))
+    await world.until(() => a.transport.isLinked(B) && b.transport.isLinked(A))
   },
   'a wiped directory is another peer: it is refused until it is named': async (t, world) => {
     const [a, b] = await pair(world)
@@ -241,15 +241,15 @@ const lives: Readonly<Record<string, Case>> = {
     wiped.transport.peers([a])
     a.transport.peers([{ peer: B, address: wiped.address }])
     await world.pass(2 * world.silenceMsMax)
-    t.notOk(a.transport.linked(B))
+    t.notOk(a.transport.isLinked(B))
     t.same(wiped.seen.events, [])
     introduce(a, wiped)
-    await world.until(() => a.transport.linked('n2@d3') && wiped.transport.linked(A))
+    await world.until(() => a.transport.isLinked('n2@d3') && wiped.transport.isLinked(A))
   },
   'three members have a link for each pair, and one that ends leaves the others alone': async (t, world) => {
     const members = [await world.member(A), await world.member(B), await world.member('n3@d3')]
     introduce(...members)
-    const all = () => members.every((one) => members.every((o) => o === one || one.transport.linked(o.peer)))
+    const all = () => members.every((one) => members.every((o) => o === one || one.transport.isLinked(o.peer)))
     await world.until(all)
     world.sever(A, B)
     await world.until(() => members[0]!.seen.count('down') === 1 && members[1]!.seen.count('down') === 1)
@@ -263,7 +263,7 @@ const lives: Readonly<Record<string, Case>> = {
     const [a, b] = await pair(world)
     b.transport.send(A, CHANNEL.raft, numbered(1, 4))
     const closing = a.transport.close()
-    t.notOk(a.transport.linked(B))
+    t.notOk(a.transport.isLinked(B))
     t.notOk(a.transport.send(B, CHANNEL.raft, numbered(1, 4)))
     await closing
     await a.transport.close()

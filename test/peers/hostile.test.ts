@@ -79,7 +79,7 @@ async function serves(t: Test, served: Served): Promise<void> {
   // Nobody is there: it has to come in by the door.
   served.transport.peers([{ peer: good.peer, address: '127.0.0.1:1' }])
   good.transport.peers([served])
-  await until(() => good.transport.linked(A))
+  await until(() => good.transport.isLinked(A))
   // On a busy machine one link may be given up for its silence, and another one come.
   await until(() => {
     good.transport.send(A, CHANNEL.raft, Uint8Array.of(7))
@@ -197,7 +197,7 @@ t.test('a connection that greets and then breaks the contract is no link any mor
   for (const [name, bytes, expected] of cases) {
     const from = events.length
     await say(t, served, Buffer.concat([greeting(hello()), bytes])).closed
-    await until(() => !served.transport.linked(peer))
+    await until(() => !served.transport.isLinked(peer))
     t.same(
       events.slice(from).map(({ kind }) => kind),
       expected,
@@ -211,7 +211,7 @@ t.test('a peer that reads nothing costs a bounded amount of memory, and is given
   const served = await serve(t)
   served.transport.peers([{ peer: B, address: '127.0.0.1:1' }])
   const { socket, closed } = say(t, served, Buffer.concat([greeting(hello()), GO]))
-  await until(() => served.transport.linked(B))
+  await until(() => served.transport.isLinked(B))
   socket.pause()
   const pings = setInterval(() => socket.write(frame(17, new Uint8Array(0))), 20)
   t.teardown(() => clearInterval(pings))
@@ -231,7 +231,7 @@ t.test('a peer that reads nothing costs a bounded amount of memory, and is given
   t.ok(refused > 50, 'it is full before long')
   t.ok(served.transport.send(B, CHANNEL.raft, chunk), 'consensus has a bound of its own')
   clearInterval(pings)
-  await until(() => !served.transport.linked(B))
+  await until(() => !served.transport.isLinked(B))
   socket.resume()
   await closed
 })

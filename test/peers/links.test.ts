@@ -44,7 +44,7 @@ t.test('neighbouring formats work together, in what both speak; others are refus
   const old = await member(t, A, { versions: { min: 1, max: 1 } })
   const next = await member(t, B, { versions: { min: 1, max: 2 } })
   introduce(old, next)
-  await until(() => old.transport.linked(B) && next.transport.linked(A))
+  await until(() => old.transport.isLinked(B) && next.transport.isLinked(A))
   t.same([old.transport.views[0]?.version, next.transport.views[0]?.version], [1, 1])
 
   const upgraded = await member(t, 'n3@d3', { versions: { min: 2, max: 3 } })
@@ -53,13 +53,13 @@ t.test('neighbouring formats work together, in what both speak; others are refus
   introduce(next, upgraded)
   introduce(left, upgraded)
   upgraded.transport.peers([next, left])
-  await until(() => next.transport.linked('n3@d3') && upgraded.transport.linked(B))
+  await until(() => next.transport.isLinked('n3@d3') && upgraded.transport.isLinked(B))
   t.same(
     next.transport.views.map(({ version }) => version),
     [2],
   )
   await until(() => telemetry.logs.some(({ fields }) => /formats/.test(String(fields.reason))))
-  t.notOk(left.transport.linked('n3@d3'))
+  t.notOk(left.transport.isLinked('n3@d3'))
 })
 
 t.test(
@@ -80,7 +80,7 @@ t.test(
       t.teardown(() => transport.close())
       transport.peers([A, B, 'n3@d3'].map((peer) => ({ peer, address: gone })))
     }
-    await until(() => transports[0]!.linked(B) && transports[1]!.linked(A))
+    await until(() => transports[0]!.isLinked(B) && transports[1]!.isLinked(A))
     await until(() => telemetry.logs.some(({ event }) => event === 'peer not reached'))
     const { fields } = telemetry.logs.find(({ event }) => event === 'peer not reached')!
     t.match(fields, { peer: 'n3@d3', at: gone, reason: /ECONNREFUSED/ })
@@ -100,21 +100,21 @@ t.test(
     next.transport.peers([old, other])
     other.transport.peers([old, next])
     old.transport.peers([next, other])
-    await until(() => [A, 'n3@d3'].every((peer) => next.transport.linked(peer)))
+    await until(() => [A, 'n3@d3'].every((peer) => next.transport.isLinked(peer)))
     next.seen.events.length = 0
-    next.transport.speakFrom(2)
-    next.transport.speakFrom(2)
-    t.notOk(next.transport.linked(A))
-    t.ok(next.transport.linked('n3@d3'), 'who speaks it keeps its link')
+    next.transport.setMinFormat(2)
+    next.transport.setMinFormat(2)
+    t.notOk(next.transport.isLinked(A))
+    t.ok(next.transport.isLinked('n3@d3'), 'who speaks it keeps its link')
     await until(() =>
       telemetry.logs.some(({ fields }) => /speaks formats 2 to 2, .* speaks 1 to 1/.test(String(fields.reason))),
     )
-    await until(() => !old.transport.linked(B))
-    t.notOk(next.transport.linked(A))
-    t.match(old.transport.refusal, /n2@d2 speaks formats 2 to 2, n1@d1 speaks 1 to 1/)
-    t.equal(other.transport.refusal, null)
+    await until(() => !old.transport.isLinked(B))
+    t.notOk(next.transport.isLinked(A))
+    t.match(old.transport.rejection, /n2@d2 speaks formats 2 to 2, n1@d1 speaks 1 to 1/)
+    t.equal(other.transport.rejection, null)
     t.same([next.seen.count('down'), next.seen.count('up')], [1, 0], 'it was told that the link is gone')
-    t.ok(old.transport.linked('n3@d3'), 'while others do not use it yet')
+    t.ok(old.transport.isLinked('n3@d3'), 'while others do not use it yet')
   },
 )
 
@@ -130,7 +130,7 @@ t.test('two that dial each other at the same moment end with one link, told once
     const a = await member(t, A, { sockets, clock: patient })
     const b = await member(t, B, { sockets, clock: patient })
     introduce(a, b)
-    await until(() => a.transport.linked(B) && b.transport.linked(A))
+    await until(() => a.transport.isLinked(B) && b.transport.isLinked(A))
     a.transport.send(B, CHANNEL.raft, numbered(round, 4))
     b.transport.send(A, CHANNEL.raft, numbered(round, 4))
     await until(() => a.seen.count('message') === 1 && b.seen.count('message') === 1)
@@ -147,13 +147,13 @@ t.test('a peer that was away for long is linked as soon as it is back: it dials 
   const port = Number(b.address.split(':')[1])
   const a = await member(t, A, { clock: patient })
   introduce(a, b)
-  await until(() => a.transport.linked(B))
+  await until(() => a.transport.isLinked(B))
   await b.transport.close()
   for (let round = 0; round < 8; round++) {
-    await until(() => !a.transport.linked(B))
+    await until(() => !a.transport.isLinked(B))
     const again = await member(t, B, { port })
     introduce(a, again)
-    await until(() => a.transport.linked(B) && again.transport.linked(A))
+    await until(() => a.transport.isLinked(B) && again.transport.isLinked(A))
     await again.transport.close()
   }
   t.equal(a.seen.count('up'), 9, 'each time, though the other side does not try again')
@@ -187,7 +187,7 @@ t.test('what is sent in one turn of the loop leaves in one write, consensus firs
   const a = await member(t, A, { sockets })
   const b = await member(t, B)
   introduce(a, b)
-  await until(() => a.transport.linked(B) && b.transport.linked(A))
+  await until(() => a.transport.isLinked(B) && b.transport.isLinked(A))
   // No ping happens to fall into a few turns of the loop, or else the next try has none.
   for (let tries = 0; ; tries++) {
     if (tries === 20) throw new Error('it never was one write')
@@ -225,7 +225,7 @@ t.test('a process that stood still does not take its peers for dead', async (t) 
   const a = await member(t, A, { clock })
   const b = await member(t, B)
   introduce(a, b)
-  await until(() => a.transport.linked(B) && b.transport.linked(A))
+  await until(() => a.transport.isLinked(B) && b.transport.isLinked(A))
   const from = addedMs
   await until(() => addedMs - from > 200_000)
   t.same([a.seen.count('down'), b.seen.count('down')], [0, 0])

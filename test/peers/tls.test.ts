@@ -36,7 +36,7 @@ async function meeting(t: Test, a: Sockets, b: Sockets) {
   const [one, two] = [await world.member(A), await world.member(B)]
   for (const { transport } of [one, two]) transport.peers([one, two])
   const said = (event: string) => telemetry.logs.filter((log) => log.event === event).map(({ fields }) => fields)
-  return { world, one, two, said, linked: () => one.transport.linked(B) && two.transport.linked(A) }
+  return { world, one, two, said, linked: () => one.transport.isLinked(B) && two.transport.isLinked(A) }
 }
 
 t.test('a member whose certificate names somebody else is refused, whoever dials', async (t) => {

@@ -67,7 +67,7 @@ async function three(seed: number, settings: Partial<NetworkSettings> = {}): Pro
 }
 
 const linked = (members: readonly Member[]) =>
-  members.map((one) => members.map((other) => (one.transport.linked(other.peer) ? 1 : 0)).join('')).join(' ')
+  members.map((one) => members.map((other) => (one.transport.isLinked(other.peer) ? 1 : 0)).join('')).join(' ')
 
 t.test('a way that is blocked in one direction alone takes the link down on both sides', async (t) => {
   const [world, members] = await three(7)
@@ -142,7 +142,7 @@ t.test('a process dies as its link begins: the other end hears of both or of nei
       },
       linkDown: (peer) => seen.linkDown(peer),
       message: () => {},
-      room: () => {},
+      writable: () => {},
     })
     b.peers([a])
     a.transport.peers([{ peer: 'n2@d2', address: 'n2:7421' }])
@@ -151,19 +151,19 @@ t.test('a process dies as its link begins: the other end hears of both or of nei
     t.match(a.seen.events.map(({ kind }) => kind).join(), /^(up,(message,)?down)?$/, `seed ${seed}`)
     const again = await world.member('n2@d2')
     introduce(a, again)
-    await world.until(() => a.transport.linked('n2@d2') && again.transport.linked('n1@d1'))
+    await world.until(() => a.transport.isLinked('n2@d2') && again.transport.isLinked('n1@d1'))
     await world.close()
   }
 })
 
 t.test('of a process that is gone the end comes, whatever becomes of the way; its successor gets a link', async (t) => {
-  const oneEnd = ([a, b]: readonly Member[]) => a!.transport.linked(b!.peer) !== b!.transport.linked(a!.peer)
+  const oneEnd = ([a, b]: readonly Member[]) => a!.transport.isLinked(b!.peer) !== b!.transport.isLinked(a!.peer)
   const bothEnds = (members: readonly Member[]) => linked(members) === '011 101 110'
   for (const begun of [oneEnd, bothEnds]) {
     for (const silent of [false, true]) {
       const [world, members] = await three(12, { delayMs: { usual: 5, most: 5 } })
       await world.until(() => begun(members))
-      const [gone, other] = members[0]!.transport.linked(members[1]!.peer) ? members : [members[1]!, members[0]!]
+      const [gone, other] = members[0]!.transport.isLinked(members[1]!.peer) ? members : [members[1]!, members[0]!]
       world.network.crash(gone!.peer, { silent })
       for (let n = 0; n < 4; n++) {
         world.network.block(gone!.peer, other!.peer)
@@ -174,7 +174,7 @@ t.test('of a process that is gone the end comes, whatever becomes of the way; it
       t.equal(other!.seen.count('up', gone!.peer), other!.seen.count('down', gone!.peer), `silent: ${silent}`)
       const again = await world.member(gone!.peer)
       introduce(again, ...members.filter((member) => member !== gone))
-      await world.until(() => again.transport.linked(other!.peer) && other!.transport.linked(again.peer))
+      await world.until(() => again.transport.isLinked(other!.peer) && other!.transport.isLinked(again.peer))
     }
   }
 })

@@ -4,7 +4,13 @@ import { join } from 'node:path'
 import { logIndex, term } from '@leasehold/protocol'
 import { LevelDisk } from '@leasehold/server/leveldb'
 import type { Disk } from '@leasehold/server/ports'
-import { formDirectory, MemoryDisk, openStore, readForming, writeForming } from '@leasehold/server/storage'
+import {
+  bootstrapDirectory,
+  MemoryDisk,
+  openStore,
+  readPendingIdentity,
+  writePendingIdentity,
+} from '@leasehold/server/storage'
 import t from 'tap'
 import { allEntries, entryOf, IDENTITY, openOn } from './support/fixtures.js'
 
@@ -19,14 +25,14 @@ const disks: [string, (path: string) => Disk][] = [
 for (const [diskName, createDisk] of disks) {
   t.test(`a pending directory keeps its id across restarts and through bootstrap: ${diskName}`, async (t) => {
     const disk = createDisk(join(t.testdir({}), 'data'))
-    t.equal(await readForming(disk), null)
-    await writeForming(disk, PENDING)
-    t.same(await readForming(disk), PENDING)
-    t.same(await readForming(disk), PENDING)
+    t.equal(await readPendingIdentity(disk), null)
+    await writePendingIdentity(disk, PENDING)
+    t.same(await readPendingIdentity(disk), PENDING)
+    t.same(await readPendingIdentity(disk), PENDING)
     await t.rejects(openStore(disk, { tables: [], memberId: 'n1', fatal: () => {} }), { code: 'NOT_FORMED' })
-    await formDirectory(disk, { ...PENDING, clusterId: 'c' }, BOOTSTRAP)
-    await t.rejects(readForming(disk), { code: 'EXISTS' })
-    await t.rejects(writeForming(disk, PENDING), { code: 'EXISTS' })
+    await bootstrapDirectory(disk, { ...PENDING, clusterId: 'c' }, BOOTSTRAP)
+    await t.rejects(readPendingIdentity(disk), { code: 'EXISTS' })
+    await t.rejects(writePendingIdentity(disk, PENDING), { code: 'EXISTS' })
     const { store, flush } = await openOn(disk)
     t.match(store.recovered, {
       identity: { ...PENDING, clusterId: 'c' },
@@ -54,17 +60,17 @@ for (const [diskName, createDisk] of disks) {
 
 t.test('after a crash during bootstrap, the directory keeps its id and accepts another first entry', async (t) => {
   const disk = new MemoryDisk()
-  await writeForming(disk, PENDING)
+  await writePendingIdentity(disk, PENDING)
   const left: MemoryDisk[] = []
   disk.before = () => {
     left.push(disk.copy({ unsynced: 'lost' }))
   }
-  await formDirectory(disk, { ...PENDING, clusterId: 'c' }, BOOTSTRAP)
+  await bootstrapDirectory(disk, { ...PENDING, clusterId: 'c' }, BOOTSTRAP)
   t.equal(left.length, 5)
   const other = entryOf(1, { commands: 1, salt: 'another' })
   for (const copy of left) {
-    t.same(await readForming(copy), PENDING)
-    await formDirectory(copy, { ...PENDING, clusterId: 'other' }, other)
+    t.same(await readPendingIdentity(copy), PENDING)
+    await bootstrapDirectory(copy, { ...PENDING, clusterId: 'other' }, other)
     const { store } = await openOn(copy)
     t.equal(store.recovered.identity.clusterId, 'other')
     t.same(await allEntries(store), [other])
@@ -73,15 +79,15 @@ t.test('after a crash during bootstrap, the directory keeps its id and accepts a
 })
 
 t.test('rejects a first entry that is not entry 1 of term 1', async (t) => {
-  await t.rejects(formDirectory(new MemoryDisk(), IDENTITY, entryOf(2)), { message: /begins with entry 1/ })
-  await t.rejects(formDirectory(new MemoryDisk(), IDENTITY, entryOf(1, { term: 2 })), {
+  await t.rejects(bootstrapDirectory(new MemoryDisk(), IDENTITY, entryOf(2)), { message: /begins with entry 1/ })
+  await t.rejects(bootstrapDirectory(new MemoryDisk(), IDENTITY, entryOf(1, { term: 2 })), {
     message: /begins with entry 1/,
   })
 })
 
 t.test('bootstrap without a first entry leaves an empty log', async (t) => {
   const disk = new MemoryDisk()
-  await formDirectory(disk, IDENTITY)
+  await bootstrapDirectory(disk, IDENTITY)
   const { store } = await openOn(disk)
   t.match(store.recovered, { hardState: { term: 0, votedFor: null }, firstIndex: 1, lastIndex: 0 })
   t.equal(store.recovered.terms[0]!.from, logIndex(0))

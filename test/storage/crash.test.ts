@@ -1,8 +1,8 @@
 /** Crashes at every disk write, and corruption of every row, on an in-memory disk. */
-import { type DiskStep, directoryState, formDirectory, MemoryDisk, StorageError } from '@leasehold/server/storage'
+import { bootstrapDirectory, type DiskStep, directoryState, MemoryDisk, StorageError } from '@leasehold/server/storage'
 import t from 'tap'
 import { seeded } from './support/damage.js'
-import { entryOf, formed, IDENTITY, openOn } from './support/fixtures.js'
+import { bootstrapped, entryOf, IDENTITY, openOn } from './support/fixtures.js'
 import { checkRecovery, type Durable, Member } from './support/member.js'
 
 /** A workload with elections, overwritten entries, checkpoints, trims and restarts. */
@@ -19,7 +19,7 @@ async function runWorkload(member: Member): Promise<void> {
     member.apply(9)
     if (round % 2 === 0) member.checkpoint()
     if (round === 5) member.trimLog()
-    if (round === 5) member.trimAudit()
+    if (round === 5) member.trimHistory()
     await member.flush()
     if (round === 4) await member.restart()
   }
@@ -31,7 +31,7 @@ async function runWorkload(member: Member): Promise<void> {
 
 t.test('a crash at any step recovers exactly the acknowledged or the in-flight state', async (t) => {
   for (const unsynced of ['kept', 'lost'] as const) {
-    const disk = await formed(new MemoryDisk())
+    const disk = await bootstrapped(new MemoryDisk())
     const member = new Member(disk)
     const crashes: { step: DiskStep; left: MemoryDisk; candidates: Durable[] }[] = []
     disk.before = (step) => {
@@ -55,23 +55,23 @@ t.test('a crash during bootstrap leaves a directory that can be bootstrapped aga
   disk.before = () => {
     left.push(disk.copy({ unsynced: 'lost' }))
   }
-  await formDirectory(disk, IDENTITY)
+  await bootstrapDirectory(disk, IDENTITY)
   t.equal(left.length, 4)
   for (const copy of left) {
     t.equal(await directoryState(copy), 'empty')
     await t.rejects(openOn(copy.copy({ unsynced: 'kept' })), { code: 'NOT_FORMED' })
-    await formDirectory(copy, { ...IDENTITY, directoryId: 'another' })
+    await bootstrapDirectory(copy, { ...IDENTITY, directoryId: 'another' })
     const { store } = await openOn(copy)
     t.equal(store.recovered.identity.directoryId, 'another')
     await store.close()
   }
   t.equal(await directoryState(disk), 'formed')
-  await t.rejects(formDirectory(disk, IDENTITY), { code: 'EXISTS' })
+  await t.rejects(bootstrapDirectory(disk, IDENTITY), { code: 'EXISTS' })
 })
 
 /** Runs the workload and records every version of every row. */
 async function recordWorkload() {
-  const disk = await formed(new MemoryDisk())
+  const disk = await bootstrapped(new MemoryDisk())
   const member = new Member(disk)
   await member.open()
   const versions = new Map<string, Uint8Array[]>()
@@ -156,7 +156,7 @@ t.test('rejects a history whose last segment is missing', async (t) => {
 })
 
 t.test('a failed write calls fatal once and is never acknowledged', async (t) => {
-  const disk = await formed(new MemoryDisk())
+  const disk = await bootstrapped(new MemoryDisk())
   const { store, failures } = await openOn(disk)
   disk.before = (step) => {
     if (step.kind === 'commit') throw new Error('the disk is gone')
@@ -175,7 +175,7 @@ t.test('a failed write calls fatal once and is never acknowledged', async (t) =>
 })
 
 t.test('a hung flush stays in flight until the disk responds', async (t) => {
-  const disk = await formed(new MemoryDisk())
+  const disk = await bootstrapped(new MemoryDisk())
   const { store, flush } = await openOn(disk)
   let resume = (): void => {}
   disk.before = () =>
@@ -194,7 +194,7 @@ t.test('a hung flush stays in flight until the disk responds', async (t) => {
 })
 
 t.test('the sidecar file is synced only when the term or vote changes', async (t) => {
-  const disk = await formed(new MemoryDisk())
+  const disk = await bootstrapped(new MemoryDisk())
   const member = new Member(disk)
   await member.open()
   member.vote()

@@ -5,7 +5,7 @@
 import { type DiskStep, diskError, MemoryDisk } from '@leasehold/server/storage'
 import t from 'tap'
 import { seeded } from './support/damage.js'
-import { formed } from './support/fixtures.js'
+import { bootstrapped } from './support/fixtures.js'
 import { checkRecovery, Member } from './support/member.js'
 
 const SEEDS = 15
@@ -47,7 +47,7 @@ class FaultyDisk {
   }
 
   crash(): void {
-    this.disk.crash({ cameAbout: () => this.#random() < 0.5, kept: () => this.#random() < 0.5 })
+    this.disk.crash({ applied: () => this.#random() < 0.5, kept: () => this.#random() < 0.5 })
   }
 }
 
@@ -61,7 +61,7 @@ async function runWorkload(member: Member, random: () => number): Promise<void> 
     else if (what === 4) member.vote()
     else if (what === 5) member.replace(1 + pick(2))
     else if (what === 6) member.checkpoint()
-    else if (what === 7) (pick(2) === 0 ? member.trimLog : member.trimAudit).call(member)
+    else if (what === 7) (pick(2) === 0 ? member.trimLog : member.trimHistory).call(member)
     else await member.flush()
   }
 }
@@ -71,7 +71,7 @@ t.test('under any disk fault, acknowledged writes survive and the batch in fligh
   for (let seed = 1; seed <= SEEDS; seed += 1) {
     const random = seeded(seed)
     const faulty = new FaultyDisk(random)
-    await formed(faulty.disk)
+    await bootstrapped(faulty.disk)
     const member = new Member(faulty.disk)
     await member.open()
     for (let round = 1; round <= ROUNDS; round += 1) {

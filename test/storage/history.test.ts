@@ -2,14 +2,14 @@
 import { auditSeq, type ProtocolError } from '@leasehold/protocol'
 import { MemoryDisk, type Store } from '@leasehold/server/storage'
 import t from 'tap'
-import { allEvents, eventOf, formed, openOn } from './support/fixtures.js'
+import { allEvents, bootstrapped, eventOf, openOn } from './support/fixtures.js'
 
 const EVENTS = 20_000
 const BATCH = 50
 
 /** Writes a history in which every thousandth event is named `rare`. */
 async function write(): Promise<MemoryDisk> {
-  const disk = await formed(new MemoryDisk())
+  const disk = await bootstrapped(new MemoryDisk())
   const opened = await openOn(disk)
   for (let first = 1; first <= EVENTS; first += BATCH) {
     const events = Array.from({ length: BATCH }, (_, at) => {
@@ -86,7 +86,7 @@ t.test('a page does bounded work, and the next page resumes where it stopped', a
 })
 
 t.test('events are readable while staged and while their batch is in flight', async (t) => {
-  const { store, flush } = await openOn(await formed(new MemoryDisk()))
+  const { store, flush } = await openOn(await bootstrapped(new MemoryDisk()))
   store.stageEvents([eventOf(1, 'a'), eventOf(2, 'b')])
   const flushed = flush()
   store.stageEvents([eventOf(3, 'a')])
@@ -100,10 +100,10 @@ t.test('events are readable while staged and while their batch is in flight', as
 
 t.test('trimming hides events at once and deletes their rows later', async (t) => {
   const { disk, store, flush } = await longHistory()
-  const before = { segments: rowsOf(disk, 'a').length, blocks: rowsOf(disk, 'f').length, bytes: store.audit.bytes }
-  store.stageTrimAudit(auditSeq(10_000))
-  t.equal(store.audit.first, 10_001)
-  t.ok(store.audit.bytes < 0.7 * before.bytes, 'trimmed bytes are not counted')
+  const before = { segments: rowsOf(disk, 'a').length, blocks: rowsOf(disk, 'f').length, bytes: store.history.bytes }
+  store.stageTrimHistory(auditSeq(10_000))
+  t.equal(store.history.first, 10_001)
+  t.ok(store.history.bytes < 0.7 * before.bytes, 'trimmed bytes are not counted')
   t.same(seqs(await allEvents(store, {}, 1_000))[0], 10_001)
   t.same(seqs(await allEvents(store, { name: 'rare' })), RARE.slice(10))
   for (let round = 0; round < 5; round += 1) {
@@ -113,7 +113,7 @@ t.test('trimming hides events at once and deletes their rows later', async (t) =
   t.ok(rowsOf(disk, 'a').length < 0.7 * before.segments, 'segments are deleted')
   t.ok(rowsOf(disk, 'f').length < before.blocks, 'index blocks are deleted')
   const { store: again } = await reopen(disk, store)
-  t.match(again.audit, { first: 10_001, last: EVENTS })
+  t.match(again.history, { first: 10_001, last: EVENTS })
   t.equal((await allEvents(again, {}, 1_000)).length, 10_000)
   await again.close()
 })

@@ -9,7 +9,7 @@ import type { Disk } from '@leasehold/server/ports'
 import { MemoryDisk, type Store } from '@leasehold/server/storage'
 import t from 'tap'
 import fc from '../support/fast-check.js'
-import { allEntries, entryOf, formed, openOn } from './support/fixtures.js'
+import { allEntries, bootstrapped, entryOf, openOn } from './support/fixtures.js'
 
 /** Entries `from` to `to` of a term. */
 function run(of: number, from: number, to: number): Entry[] {
@@ -34,7 +34,7 @@ function termsOf(entries: readonly Entry[], base: { term: number; index: number 
 }
 
 t.test('opening reports where each term starts, also after trimming', async (t) => {
-  const disk = await formed(new MemoryDisk())
+  const disk = await bootstrapped(new MemoryDisk())
   const first = await openOn(disk)
   t.same(first.store.recovered.terms, starts([0, 0]))
   first.store.stageEntries([...run(1, 1, 3), ...run(2, 4, 4), ...run(5, 5, 9)])
@@ -58,7 +58,7 @@ t.test('opening reports where each term starts, also after trimming', async (t) 
 })
 
 t.test('a fully trimmed log keeps the term of its last entry', async (t) => {
-  const disk = await formed(new MemoryDisk())
+  const disk = await bootstrapped(new MemoryDisk())
   const first = await openOn(disk)
   first.store.stageEntries(run(3, 1, 4))
   first.store.stageCheckpoint(logIndex(4), clusterMs(40))
@@ -76,7 +76,7 @@ t.test('a fully trimmed log keeps the term of its last entry', async (t) => {
 })
 
 t.test('reading trimmed entries or past the end throws NotInLogError', async (t) => {
-  const { store, flush } = await openOn(await formed(new MemoryDisk()))
+  const { store, flush } = await openOn(await bootstrapped(new MemoryDisk()))
   store.stageEntries(run(1, 1, 6))
   store.stageCheckpoint(logIndex(6), clusterMs(60))
   await flush()
@@ -97,7 +97,7 @@ const disks: [string, (path: string) => Disk][] = [
 
 for (const [diskName, createDisk] of disks) {
   t.test(`a log read is unaffected by concurrent trims and overwrites: ${diskName}`, async (t) => {
-    const { store, flush } = await openOn(await formed(createDisk(join(t.testdir({}), 'data'))))
+    const { store, flush } = await openOn(await bootstrapped(createDisk(join(t.testdir({}), 'data'))))
     const all = run(1, 1, 600)
     store.stageEntries(all)
     store.stageCheckpoint(logIndex(590), clusterMs(5_900))
@@ -118,7 +118,7 @@ for (const [diskName, createDisk] of disks) {
 }
 
 t.test('rejects entries at or below the checkpoint, with a gap, or with a decreasing term', async (t) => {
-  const { store, flush } = await openOn(await formed(new MemoryDisk()))
+  const { store, flush } = await openOn(await bootstrapped(new MemoryDisk()))
   store.stageEntries(run(1, 1, 4))
   store.stageCheckpoint(logIndex(3), clusterMs(30))
   t.throws(() => store.stageEntries(run(2, 3, 4)), /at or below the checkpoint/)
@@ -223,7 +223,7 @@ class LogModel {
 t.test('with suffixes overwritten during flushes, only flushed and current entries are readable', async (t) => {
   const property = fc.asyncProperty(fc.array(step, { minLength: 5, maxLength: 40 }), async (steps) => {
     const model = new LogModel()
-    await formed(model.disk)
+    await bootstrapped(model.disk)
     await model.open()
     for (const step of steps) {
       if (step.do === 'append' || step.do === 'replace') model[step.do](step.count)
@@ -238,7 +238,7 @@ t.test('with suffixes overwritten during flushes, only flushed and current entri
 })
 
 t.test('NotInLogError reports the first available index', async (t) => {
-  const { store, flush } = await openOn(await formed(new MemoryDisk()))
+  const { store, flush } = await openOn(await bootstrapped(new MemoryDisk()))
   store.stageHardState({ term: term(1), votedFor: 'n1@directory-1' })
   store.stageEntries(run(1, 1, 3))
   store.stageCheckpoint(logIndex(3), clusterMs(30))

@@ -3,7 +3,7 @@ import { logIndex, term } from '@leasehold/protocol'
 import { type DiskStep, diskError, MemoryDisk, openStore } from '@leasehold/server/storage'
 import t from 'tap'
 import { seeded } from './support/damage.js'
-import { allEntries, entryOf, formed, openOn } from './support/fixtures.js'
+import { allEntries, bootstrapped, entryOf, openOn } from './support/fixtures.js'
 
 const bytes = (text: string) => Buffer.from(text)
 const LOW = bytes('\0')
@@ -19,7 +19,7 @@ async function countEntries(disk: MemoryDisk): Promise<number> {
 
 /** Flushes entries 1 and 2, and leaves the flush of entry 3 hanging. */
 async function hangFlush() {
-  const disk = await formed(new MemoryDisk())
+  const disk = await bootstrapped(new MemoryDisk())
   const failures: Error[] = []
   const store = await openStore(disk.mount(), { tables: [], memberId: 'n1', fatal: (error) => failures.push(error) })
   for (const index of [1, 2]) {
@@ -35,14 +35,14 @@ async function hangFlush() {
   return { disk, store, failures, done: () => done }
 }
 
-for (const cameAbout of [false, true]) {
-  t.test(`a batch in flight at a crash is ${cameAbout ? 'applied' : 'lost'} atomically`, async (t) => {
+for (const applied of [false, true]) {
+  t.test(`a batch in flight at a crash is ${applied ? 'applied' : 'lost'} atomically`, async (t) => {
     const { disk, store, failures, done } = await hangFlush()
     const asked: DiskStep[] = []
     disk.crash({
-      cameAbout: (step) => {
+      applied: (step) => {
         asked.push(step)
-        return cameAbout
+        return applied
       },
     })
     disk.before = () => {}
@@ -50,12 +50,12 @@ for (const cameAbout of [false, true]) {
     t.same(asked, [{ kind: 'commit', puts: 2, dels: 0 }])
     t.match(failures, [{ message: 'this disk has crashed' }])
     t.equal(done(), 0, 'nothing is acknowledged')
-    t.equal(await countEntries(disk), cameAbout ? 3 : 2)
+    t.equal(await countEntries(disk), applied ? 3 : 2)
   })
 }
 
 t.test('a handle mounted before a crash has no effect after it', async (t) => {
-  const disk = await formed(new MemoryDisk())
+  const disk = await bootstrapped(new MemoryDisk())
   const old = disk.mount()
   disk.crash()
   await t.rejects(old.openVolume({ create: false }), { message: 'this disk has crashed' })
@@ -68,7 +68,7 @@ t.test('a handle mounted before a crash has no effect after it', async (t) => {
 })
 
 t.test('losing synced batches is detected as LOST_TAIL', async (t) => {
-  const disk = await formed(new MemoryDisk())
+  const disk = await bootstrapped(new MemoryDisk())
   const { store, flush } = await openOn(disk)
   for (let index = 1; index <= 3; index += 1) {
     store.stageEntries([entryOf(index)])
@@ -184,7 +184,7 @@ t.test('flipBit is deterministic and can reach every bit', async (t) => {
 })
 
 t.test('a flipped bit anywhere in a directory is either rejected or harmless', async (t) => {
-  const disk = await formed(new MemoryDisk())
+  const disk = await bootstrapped(new MemoryDisk())
   const { store, flush } = await openOn(disk)
   for (let index = 1; index <= 5; index += 1) {
     store.stageEntries([entryOf(index, { commands: 2, salt: 'x' })])

@@ -6,13 +6,13 @@ import type { Disk } from '@leasehold/server/ports'
 import { MemoryDisk } from '@leasehold/server/storage'
 import t from 'tap'
 import fc from '../support/fast-check.js'
-import { formed } from './support/fixtures.js'
+import { bootstrapped } from './support/fixtures.js'
 import { Member } from './support/member.js'
 
 type Step =
   | { readonly do: 'append' | 'work'; readonly entries: number; readonly commands: number }
   | { readonly do: 'replace' | 'apply'; readonly count: number }
-  | { readonly do: 'vote' | 'checkpoint' | 'trimLog' | 'trimAudit' | 'flush' | 'restart' }
+  | { readonly do: 'vote' | 'checkpoint' | 'trimLog' | 'trimHistory' | 'flush' | 'restart' }
 
 const small = fc.integer({ min: 1, max: 4 })
 const step: fc.Arbitrary<Step> = fc.oneof(
@@ -22,11 +22,11 @@ const step: fc.Arbitrary<Step> = fc.oneof(
   },
   { weight: 3, arbitrary: fc.record({ do: fc.constantFrom('apply', 'apply', 'replace'), count: small }) },
   { weight: 8, arbitrary: fc.record({ do: fc.constantFrom('flush', 'checkpoint', 'checkpoint') }) },
-  { weight: 5, arbitrary: fc.record({ do: fc.constantFrom('vote', 'trimLog', 'trimAudit', 'restart', 'restart') }) },
+  { weight: 5, arbitrary: fc.record({ do: fc.constantFrom('vote', 'trimLog', 'trimHistory', 'restart', 'restart') }) },
 )
 
 async function run(disk: Disk, steps: readonly Step[]): Promise<void> {
-  const member = new Member(await formed(disk))
+  const member = new Member(await bootstrapped(disk))
   await member.open()
   try {
     for (const step of steps) {
@@ -54,7 +54,7 @@ async function run(disk: Disk, steps: readonly Step[]): Promise<void> {
 const steps = fc.array(step, { minLength: 10, maxLength: 100 })
 
 t.test('the test member never overwrites an applied entry, even after a restart', async (t) => {
-  const member = new Member(await formed(new MemoryDisk()))
+  const member = new Member(await bootstrapped(new MemoryDisk()))
   await member.open()
   await member.work(2, 1)
   await member.flush()

@@ -5,12 +5,12 @@ import { join } from 'node:path'
 import { LevelDisk } from '@leasehold/server/leveldb'
 import { MemoryDisk } from '@leasehold/server/storage'
 import t from 'tap'
-import { entryOf, formed, openOn } from './support/fixtures.js'
+import { bootstrapped, entryOf, openOn } from './support/fixtures.js'
 
 t.test('reports the free space of its disk', async (t) => {
   const disk = new MemoryDisk()
   disk.capacityBytes = 100_000
-  const { store, flush } = await openOn(await formed(disk))
+  const { store, flush } = await openOn(await bootstrapped(disk))
   const before = await store.freeBytes()
   store.stageEntries([entryOf(1, { commands: 20, salt: 'x' })])
   await flush()
@@ -19,14 +19,14 @@ t.test('reports the free space of its disk', async (t) => {
   await store.close()
   const path = mkdtempSync(join(tmpdir(), 'leasehold-headroom-'))
   t.teardown(() => rmSync(path, { recursive: true, force: true }))
-  const real = await openOn(await formed(new LevelDisk(join(path, 'data'))))
+  const real = await openOn(await bootstrapped(new LevelDisk(join(path, 'data'))))
   const free = await real.store.freeBytes()
   t.ok(free > 0 && Number.isFinite(free), `${free} bytes`)
   await real.store.close()
 })
 
 t.test('a rolled-back directory reports a lower flush number', async (t) => {
-  const disk = await formed(new MemoryDisk())
+  const disk = await bootstrapped(new MemoryDisk())
   const { store, flush } = await openOn(disk)
   const reported: number[] = [store.flushes]
   let older = disk

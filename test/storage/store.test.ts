@@ -2,20 +2,20 @@ import { createHash } from 'node:crypto'
 import { clusterMs, eventBytes, logIndex, term } from '@leasehold/protocol'
 import { MemoryDisk } from '@leasehold/server/storage'
 import t from 'tap'
-import { allEntries, allEvents, entryOf, eventOf, formed, openOn, PlainTable } from './support/fixtures.js'
+import { allEntries, allEvents, bootstrapped, entryOf, eventOf, openOn, PlainTable } from './support/fixtures.js'
 
 t.test('a new directory opens empty', async (t) => {
-  const { store } = await openOn(await formed(new MemoryDisk()))
+  const { store } = await openOn(await bootstrapped(new MemoryDisk()))
   t.match(store.recovered, { checkpointIndex: 0, firstIndex: 1, lastIndex: 0, lastTimeMs: 0 })
   t.match(store.recovered.identity, { clusterId: 'cluster-1', memberId: 'n1', directoryId: 'directory-1' })
-  t.same(store.audit, { first: 1, last: 0, bytes: 0, oldestMs: 0 })
+  t.same(store.history, { first: 1, last: 0, bytes: 0, oldestMs: 0 })
   t.equal(store.staged, false)
   await store.close()
   await store.close()
 })
 
 t.test('flushed data survives a restart', async (t) => {
-  const disk = await formed(new MemoryDisk())
+  const disk = await bootstrapped(new MemoryDisk())
   const table = new PlainTable('t')
   const first = await openOn(disk, [table])
   first.store.stageHardState({ term: term(3), votedFor: 'n1' })
@@ -49,7 +49,7 @@ t.test('flushed data survives a restart', async (t) => {
 })
 
 t.test('events are chained by SHA-256 over the previous hash and their canonical bytes', async (t) => {
-  const { store, flush } = await openOn(await formed(new MemoryDisk()))
+  const { store, flush } = await openOn(await bootstrapped(new MemoryDisk()))
   const chained = store.stageEvents([eventOf(1), eventOf(2)])
   await flush()
   let previous: Uint8Array = new Uint8Array(32)
@@ -67,7 +67,7 @@ t.test('events are chained by SHA-256 over the previous hash and their canonical
 
 /** A directory with two entries and two events, all after the checkpoint. */
 async function withEvents(): Promise<MemoryDisk> {
-  const disk = await formed(new MemoryDisk())
+  const disk = await bootstrapped(new MemoryDisk())
   const { store, flush } = await openOn(disk)
   store.stageEntries([entryOf(1), entryOf(2)])
   store.stageEvents([eventOf(1), eventOf(2)])
@@ -108,7 +108,7 @@ t.test('rejects a checkpoint after a replay that produced too few events', async
 })
 
 t.test('an index overwritten during a flush is unreadable until the new entry is durable', async (t) => {
-  const { store, flush } = await openOn(await formed(new MemoryDisk()))
+  const { store, flush } = await openOn(await bootstrapped(new MemoryDisk()))
   const read = async () => {
     const entries = []
     for await (const chunk of store.entries(logIndex(1), logIndex(2))) entries.push(...chunk)

@@ -5,12 +5,12 @@ import { LevelDisk } from '@leasehold/server/leveldb'
 import { foundingEntry, Machine } from '@leasehold/server/machine'
 import {
   backupBytes,
+  bootstrapDirectory,
   directoryState,
-  formDirectory,
   openStore,
   recoverLostQuorum,
   restoreBackup,
-  SIDE_FILE,
+  SIDECAR_FILE,
 } from '@leasehold/server/storage'
 import t, { type Test } from 'tap'
 import { recoverDirectory } from '#server/member/recover-directory.js'
@@ -50,7 +50,7 @@ t.test('a volume with system entries can be bootstrapped, restored into and reco
   t.equal(await directoryState(new LevelDisk(first)), 'empty')
   await t.rejects(open(first), { code: 'NOT_FORMED' })
   const configuration = { voters: ['n1@d1'], outgoing: [], learners: [], addresses: { 'n1@d1': 'host:7421' } }
-  await formDirectory(new LevelDisk(first), IDENTITY, foundingEntry(configuration))
+  await bootstrapDirectory(new LevelDisk(first), IDENTITY, foundingEntry(configuration))
   await opensUntouched(t, first)
 
   const recovered = volume(root, 'recovered')
@@ -63,7 +63,7 @@ t.test('a volume with system entries can be bootstrapped, restored into and reco
   await store.close()
   await opensUntouched(t, restored)
 
-  rmSync(join(restored, SIDE_FILE))
+  rmSync(join(restored, SIDECAR_FILE))
   await recoverDirectory(restored, { ...NEW_CLUSTER, memberId: 'n1', directoryId: 'd2', standalone: ['meta'] })
   await opensUntouched(t, restored)
 })

@@ -7,7 +7,7 @@ import { clusterMs, logIndex } from '@leasehold/protocol'
 import { crc32c, MemoryDisk } from '@leasehold/server/storage'
 import t from 'tap'
 import { installSnapshot, Peer, readChunks, sourcePeer } from './support/copies.js'
-import { allEntries, allEvents, entryOf, eventOf, formed, openOn, PlainTable } from './support/fixtures.js'
+import { allEntries, allEvents, bootstrapped, entryOf, eventOf, openOn, PlainTable } from './support/fixtures.js'
 
 const sha256 = (...parts: Uint8Array[]) => createHash('sha256').update(Buffer.concat(parts)).digest()
 const HEAD_BYTES = 4
@@ -40,7 +40,7 @@ function rowOf(disk: MemoryDisk, kind: string): { key: Uint8Array; record: Uint8
 
 /** Writes three entries, events and a checkpoint, then upgrades the last entry and the superblock. */
 async function upgraded(next: { entry: Next; superblock: Next }): Promise<MemoryDisk> {
-  const disk = await formed(new MemoryDisk())
+  const disk = await bootstrapped(new MemoryDisk())
   const { store, flush } = await openOn(disk, [new PlainTable('rows')])
   store.stageEntries([entryOf(1), entryOf(2), entryOf(3)])
   store.stageEvents([eventOf(1), eventOf(2)])
@@ -114,13 +114,13 @@ function snapshotOfNext(chunks: readonly Uint8Array[], next: Next): Buffer[] {
 t.test('installs a snapshot from the next version only if it is declared readable', async (t) => {
   const from = await sourcePeer(new MemoryDisk())
   const chunks = await readChunks(from.store)
-  const to = await Peer.formed(new MemoryDisk(), 'n2')
+  const to = await Peer.create(new MemoryDisk(), 'n2')
   await to.vote(2, 'n1')
   await installSnapshot(to, snapshotOfNext(chunks, { readable: true }))
   t.equal(to.store.recovered.checkpointIndex, 60)
   t.equal(to.table.content()['at-sixty'], 'as of entry 60')
   await to.store.close()
-  const other = await Peer.formed(new MemoryDisk(), 'n3')
+  const other = await Peer.create(new MemoryDisk(), 'n3')
   await other.vote(2, 'n1')
   const refused = installSnapshot(other, snapshotOfNext(chunks, { readable: false }))
   await t.rejects(refused, { code: 'NEWER_VERSION' })
@@ -131,7 +131,7 @@ t.test('installs a snapshot from the next version only if it is declared readabl
 })
 
 t.test('rejects a record that is too old as OLDER_VERSION', async (t) => {
-  const disk = await formed(new MemoryDisk())
+  const disk = await bootstrapped(new MemoryDisk())
   const superblock = rowOf(disk, 'm')
   const record = Buffer.from(superblock.record)
   record[0] = 1

@@ -5,7 +5,7 @@ import { RaftLog } from '@leasehold/server/log'
 import { Machine } from '@leasehold/server/machine'
 import { silent, type Telemetry } from '@leasehold/server/ports'
 import { createReplica, type Recipient, type Replica, type ReplicaOptions } from '@leasehold/server/replica'
-import { formDirectory, MemoryDisk, openStore, type Store } from '@leasehold/server/storage'
+import { bootstrapDirectory, MemoryDisk, openStore, type Store } from '@leasehold/server/storage'
 import { realRandom } from './real.js'
 import { VirtualClock } from './virtual-clock.js'
 
@@ -58,7 +58,7 @@ export class World {
 
   static async serving(options: WorldOptions = {}): Promise<World> {
     const world = new World(options)
-    await formDirectory(world.disk, { clusterId: 'cluster', memberId: 'n1', directoryId: 'd1' })
+    await bootstrapDirectory(world.disk, { clusterId: 'cluster', memberId: 'n1', directoryId: 'd1' })
     await world.start()
     return world
   }

@@ -12,7 +12,7 @@ import { type Entry, foundingEntry, Machine } from '@leasehold/server/machine'
 import { silent } from '@leasehold/server/ports'
 import { createReplica, type Replica } from '@leasehold/server/replica'
 import { createSessions, type Sessions, type Socket, type SocketHandle } from '@leasehold/server/session'
-import { formDirectory, MemoryDisk, openStore, type Store } from '@leasehold/server/storage'
+import { bootstrapDirectory, MemoryDisk, openStore, type Store } from '@leasehold/server/storage'
 import { Authenticator } from '#server/access/index.js'
 import { VirtualNetwork } from './virtual-network.js'
 
@@ -79,7 +79,7 @@ export class TrioMember {
   }
 
   async form(): Promise<void> {
-    await formDirectory(
+    await bootstrapDirectory(
       this.disk,
       { clusterId: 'trio', memberId: this.name, directoryId: directoryOf(this.name) },
       founding(),

@@ -116,7 +116,7 @@ export class VirtualNetwork {
   /** Whether a link stands between these processes, and both ways are open. */
   joined(a: PeerId, b: PeerId): boolean {
     if (this.world.blocked(a, b) || this.world.blocked(b, a)) return false
-    return this.find(a)?.linked(b) === true && this.find(b)?.linked(a) === true
+    return this.find(a)?.isLinked(b) === true && this.find(b)?.isLinked(a) === true
   }
 
   /** Nothing gets from one member to the other any more; the other way stays as it is. */
@@ -253,7 +253,7 @@ export class VirtualTransport implements Transport, EndOwner {
   }
 
   /** All members of a world are of one version. */
-  speakFrom(): void {}
+  setMinFormat(): void {}
 
   send(to: PeerId, channel: Channel, bytes: Uint8Array): boolean {
     const { settings, counts, world } = this.#network
@@ -273,7 +273,7 @@ export class VirtualTransport implements Transport, EndOwner {
   /** Each message is on its way as soon as it is sent. */
   flush(): void {}
 
-  linked(peer: PeerId): boolean {
+  isLinked(peer: PeerId): boolean {
     return this.#ends.get(peer)?.state === 'up'
   }
 
@@ -318,7 +318,7 @@ export class VirtualTransport implements Transport, EndOwner {
   }
 
   room(end: LinkEnd, channel: Channel): void {
-    this.#tell((listener) => listener.room(end.peer, channel))
+    this.#tell((listener) => listener.writable(end.peer, channel))
   }
 
   #tell(what: (listener: TransportListener) => void): void {

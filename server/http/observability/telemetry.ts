@@ -5,7 +5,7 @@
 import { CLASS, ERRORS, type LossReason, OP } from '@leasehold/protocol'
 import type { Logger } from 'pino'
 import { Counter, Gauge, Histogram, Registry } from 'prom-client'
-import type { ConnectionRefusal, GaugeName, RefusalCause, Stage, Telemetry } from '../../ports/index.js'
+import type { ConnectionRejection, GaugeName, RefusalCause, Stage, Telemetry } from '../../ports/index.js'
 import type { PoolMetrics } from './pool-metrics.js'
 import { registerProcessMetrics } from './process-metrics.js'
 
@@ -30,7 +30,7 @@ const valuesOf = <Value extends string>(all: Record<Value, 0>) => Object.keys(al
 
 const STAGES = valuesOf<Stage>({ intake: 0, queue: 0, apply: 0, reply: 0 })
 const REFUSAL_CAUSES = valuesOf<RefusalCause>({ busy: 0, share: 0, deadline: 0, disk: 0, bound: 0, stopping: 0 })
-const CONNECTION_REFUSALS = valuesOf<ConnectionRefusal>({ connections: 0, sessions: 0, slow: 0, credential: 0 })
+const CONNECTION_REFUSALS = valuesOf<ConnectionRejection>({ connections: 0, sessions: 0, slow: 0, credential: 0 })
 const LOSS_REASONS = valuesOf<Exclude<LossReason, 'suspended' | 'unreachable'>>({
   expired: 0,
   released: 0,
@@ -203,7 +203,7 @@ export class ServerTelemetry implements Telemetry, MetricsSource {
     causes.set(cause, (causes.get(cause) ?? 0) + 1)
   }
 
-  connectionRefused(reason: ConnectionRefusal): void {
+  connectionRefused(reason: ConnectionRejection): void {
     this.#connectionsRefused.inc({ reason })
   }
 

@@ -386,7 +386,7 @@ export class Applier implements LogFollower {
 
   /** Stages the entry's history events and trims, and notifies subscribers. */
   #recordEffects(entry: ReplicaEntry, applied: Applied, nowMs: number): void {
-    const { first } = this.#deps.store.audit
+    const { first } = this.#deps.store.history
     // Storage only verifies events that are replayed after a restart, and does not return them.
     const chained = applied.events.length > 0 ? this.#deps.store.stageEvents(applied.events) : []
     let timeOnly = applied.events.length === 0
@@ -394,7 +394,7 @@ export class Applier implements LogFollower {
       if (command.op !== INTERNAL_OP.beat) timeOnly = false
       if (!applied.executed) continue
       if (command.op === INTERNAL_OP.trimAudit && command.through >= first)
-        this.#deps.store.stageTrimAudit(command.through)
+        this.#deps.store.stageTrimHistory(command.through)
     }
     this.#checkpoint.onApplied(entry, entry.bytes, !timeOnly, nowMs)
     if (chained.length > 0) this.feed.publish(chained)

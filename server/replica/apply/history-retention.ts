@@ -13,7 +13,7 @@ export interface RetentionOptions {
   readonly auditBytes?: number
 }
 
-type HistoryStore = Pick<Store, 'audit' | 'readEvents'>
+type HistoryStore = Pick<Store, 'history' | 'readEvents'>
 
 export class HistoryRetention {
   readonly #store: HistoryStore
@@ -35,7 +35,7 @@ export class HistoryRetention {
     if (this.#checking) return null
     this.#checking = true
     try {
-      const { first, last, oldestMs } = this.#store.audit
+      const { first, last, oldestMs } = this.#store.history
       if (first > last) return null
       const bySize = this.#lastOverSize()
       const cutoffMs = clusterMs - this.#ageMs
@@ -49,7 +49,7 @@ export class HistoryRetention {
 
   /** The last event to delete for the size limit, or 0. Rows are similar in size, so the average size is used. */
   #lastOverSize(): number {
-    const { first, last, bytes } = this.#store.audit
+    const { first, last, bytes } = this.#store.history
     if (bytes <= this.#bytesMax) return 0
     return Math.min(last, first + Math.ceil((bytes - this.#bytesMax) / (bytes / (last - first + 1))) - 1)
   }

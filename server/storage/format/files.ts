@@ -2,7 +2,7 @@
 import type { Version } from './record-version.js'
 
 export const IDENTITY_FILE = 'identity'
-export const SIDE_FILE = 'side'
+export const SIDECAR_FILE = 'side'
 /** The folder that holds the volume, in every Disk implementation. */
 export const VOLUME_NAME = 'volume'
 /** Holds the pid of the process that has the directory open. Used only in error messages. */

@@ -5,11 +5,11 @@
  * It has two slots, and all writes go to the one that was not fsynced last. Only a change of term or vote is fsynced,
  * which swaps the slots' roles. The last fsynced record is therefore never overwritten before the next is durable.
  */
-import type { Disk, Slots } from '../../ports/index.js'
+import type { Disk, SlotFile } from '../../ports/index.js'
 import { CorruptionError } from '../errors.js'
 import { getU32, putU32, putU64, Reader, Writer } from './bytes.js'
 import { crc32c } from './crc32c.js'
-import { SIDE_FILE } from './files.js'
+import { SIDECAR_FILE } from './files.js'
 
 /** One sector, which a disk writes atomically. */
 const SLOT_BYTES = 512
@@ -51,25 +51,25 @@ function decodeSlot(bytes: Uint8Array): (SidecarRecord & { synced: boolean }) | 
 
 /** Returns the newest valid record in the file's contents. Throws a CorruptionError if neither slot verifies. */
 export function readSidecar(bytes: Uint8Array): SidecarRecord & { slot: number; synced: boolean } {
-  if (bytes.length !== SLOTS * SLOT_BYTES) throw new CorruptionError(`The file "${SIDE_FILE}" has the wrong size.`)
+  if (bytes.length !== SLOTS * SLOT_BYTES) throw new CorruptionError(`The file "${SIDECAR_FILE}" has the wrong size.`)
   let newest: (SidecarRecord & { slot: number; synced: boolean }) | null = null
   for (let slot = 0; slot < SLOTS; slot += 1) {
     const record = decodeSlot(bytes.subarray(slot * SLOT_BYTES, (slot + 1) * SLOT_BYTES))
     if (record !== null && (newest === null || record.flush > newest.flush)) newest = { ...record, slot }
   }
-  if (newest === null) throw new CorruptionError(`The file "${SIDE_FILE}" fails its checksums.`)
+  if (newest === null) throw new CorruptionError(`The file "${SIDECAR_FILE}" fails its checksums.`)
   return newest
 }
 
 export class SidecarFile {
-  readonly #slots: Slots
+  readonly #slots: SlotFile
   /** The slot that the next write goes to. */
   #scratch: number
   /** The last unsynced record. Its encoding is reused, because usually only the flush number changes. */
   #last: SidecarRecord | null = null
   #bytes: Uint8Array = new Uint8Array(SLOT_BYTES)
 
-  private constructor(slots: Slots, scratch: number) {
+  private constructor(slots: SlotFile, scratch: number) {
     this.#slots = slots
     this.#scratch = scratch
   }
@@ -79,12 +79,12 @@ export class SidecarFile {
     const slot = encodeSlot(record, true)
     const initial = new Uint8Array(SLOTS * SLOT_BYTES)
     for (let at = 0; at < SLOTS; at += 1) initial.set(slot, at * SLOT_BYTES)
-    await disk.replaceFile(SIDE_FILE, initial)
+    await disk.replaceFile(SIDECAR_FILE, initial)
   }
 
   /** Opens the file and reads its newest record. Throws a CorruptionError. */
   static async open(disk: Disk): Promise<{ sidecar: SidecarFile; record: SidecarRecord }> {
-    const slots = await disk.openSlots(SIDE_FILE, { create: false, initial: new Uint8Array(SLOTS * SLOT_BYTES) })
+    const slots = await disk.openSlots(SIDECAR_FILE, { create: false, initial: new Uint8Array(SLOTS * SLOT_BYTES) })
     try {
       const record = readSidecar(await slots.read())
       return { sidecar: new SidecarFile(slots, record.synced ? 1 - record.slot : record.slot), record }

@@ -16,7 +16,7 @@ export function hexOf(bytes: Uint8Array): string {
 }
 
 /** Computes the chain one event at a time. */
-export class Chain {
+export class HashChain {
   #scratch = Buffer.alloc(HASH_BYTES + 1_024)
   /** The last hash in lower-case hex. */
   head: string

@@ -5,7 +5,7 @@
  */
 import { auditSeq, type ChainedEvent, ProtocolError } from '@leasehold/protocol'
 import type { Volume } from '../../ports/index.js'
-import { CorruptionError, type RefusalCode, StorageError } from '../errors.js'
+import { CorruptionError, StorageError, type StorageErrorCode } from '../errors.js'
 import type { EventPage, EventQuery } from '../store.js'
 import type { HistoryTail } from './history-tail.js'
 import { readBlockAt, readSegmentAt, scanSegments } from './read-rows.js'
@@ -144,4 +144,4 @@ function toAuditCorrupt(error: unknown): unknown {
   return damaged ? new ProtocolError('AUDIT_CORRUPT', (error as Error).message) : error
 }
 
-const CORRUPTION_CODES: ReadonlySet<RefusalCode> = new Set<RefusalCode>(['DAMAGED', 'MISSING_FILES'])
+const CORRUPTION_CODES: ReadonlySet<StorageErrorCode> = new Set<StorageErrorCode>(['DAMAGED', 'MISSING_FILES'])

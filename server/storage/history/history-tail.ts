@@ -9,7 +9,7 @@ import { Writer } from '../format/bytes.js'
 import { KIND, seqKey } from '../format/key-layout.js'
 import { sealRow } from '../format/rows.js'
 import type { Superblock } from '../format/superblock.js'
-import { Chain, hexOf } from './hash-chain.js'
+import { HashChain, hexOf } from './hash-chain.js'
 import {
   type Block,
   encodeBlock,
@@ -34,7 +34,7 @@ export interface BlockSummary {
 
 export class HistoryTail {
   readonly #live: number
-  readonly #chain: Chain
+  readonly #chain: HashChain
   /** During replay, the stored end of the history that the chain must reach. Null afterwards. */
   #replayTarget: { readonly seq: number; readonly hash: string } | null
   #first: number
@@ -60,7 +60,7 @@ export class HistoryTail {
     const { checkpoint, history } = superblock
     this.#live = live
     const replaying = checkpoint.auditSeq < history.last
-    this.#chain = new Chain(hexOf(replaying ? checkpoint.auditHash : history.lastHash))
+    this.#chain = new HashChain(hexOf(replaying ? checkpoint.auditHash : history.lastHash))
     this.#replayTarget = replaying ? { seq: history.last, hash: hexOf(history.lastHash) } : null
     this.#first = history.first
     this.#last = replaying ? checkpoint.auditSeq : history.last

@@ -15,7 +15,7 @@ import { Reader, Writer } from '../format/bytes.js'
 import { FIRST_LIVE, KIND, seqKey } from '../format/key-layout.js'
 import { endRecord, readVersion, type Version, writeVersion } from '../format/record-version.js'
 import { ROW_HEAD_BYTES, sealRow } from '../format/rows.js'
-import { Chain, HASH_BYTES, hexOf } from './hash-chain.js'
+import { HASH_BYTES, HashChain, hexOf } from './hash-chain.js'
 
 const VERSION: Version = { version: 2, readableFrom: 2, readsFrom: 2 }
 export const SEGMENT_EVENTS_MAX = 4_096
@@ -110,7 +110,7 @@ export function readSegment(payload: Uint8Array): { head: SegmentHead; events: C
   const head = readHead(reader)
   if (head.count === 0 || head.last !== head.first + head.count - 1)
     throw new CorruptionError(`The history segment at event ${head.first} has the wrong event count.`)
-  const chain = new Chain(head.previous)
+  const chain = new HashChain(head.previous)
   const events: ChainedEvent[] = []
   for (let seq = head.first; seq <= head.last; seq += 1) {
     const canonical = reader.bytes(reader.u32())

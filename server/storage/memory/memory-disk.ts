@@ -5,7 +5,7 @@
  *
  * A simulated process opens its store on `mount()`, so that it cannot touch the disk after it has crashed.
  */
-import type { Disk, Key, Slots, Value, Volume, VolumeBatch, VolumeRange } from '../../ports/index.js'
+import type { Disk, Key, SlotFile, Value, Volume, VolumeBatch, VolumeRange } from '../../ports/index.js'
 import { StorageError } from '../errors.js'
 import { VOLUME_NAME } from '../format/files.js'
 import { packRows } from '../format/packed-rows.js'
@@ -26,9 +26,9 @@ export type DiskRead =
 export type DiskHook<Step = DiskStep> = (step: Step) => void | Promise<void>
 
 /** Chooses what survives a crash. */
-export interface Crash {
+export interface CrashOptions {
   /** Whether a step in flight took effect. Called in the order the steps began. Default: none did. */
-  readonly cameAbout?: (step: DiskStep) => boolean
+  readonly applied?: (step: DiskStep) => boolean
   /** Whether unsynced writes to a file survive. By default they are lost. */
   readonly kept?: (name: string) => boolean
   /** Number of recent synced batches to lose, as on a disk that ignores fsync. At most 64; default 0. */
@@ -222,7 +222,7 @@ export class MemoryDisk implements Disk {
     })
   }
 
-  async openSlots(name: string, options: { create: boolean; initial: Uint8Array }): Promise<Slots> {
+  async openSlots(name: string, options: { create: boolean; initial: Uint8Array }): Promise<SlotFile> {
     if (!this.#files.has(name)) {
       if (!options.create) {
         throw new StorageError('MISSING_FILES', `The file "${name}" is missing from the data directory.`)
@@ -274,10 +274,10 @@ export class MemoryDisk implements Disk {
   }
 
   /** Simulates a crash. Open handles and steps in flight fail, and unsynced writes are lost by default. */
-  crash({ cameAbout = () => false, kept = () => false, lostBatches = 0 }: Crash = {}): void {
+  crash({ applied = () => false, kept = () => false, lostBatches = 0 }: CrashOptions = {}): void {
     const steps = [...this.#inFlight]
     this.#inFlight.clear()
-    for (const { step, apply } of steps) if (cameAbout(step)) apply()
+    for (const { step, apply } of steps) if (applied(step)) apply()
     this.#generation += 1
     this.#holder = null
     for (const [name, file] of this.#files) {

@@ -43,7 +43,7 @@ export async function wasRestored(disk: Disk): Promise<boolean> {
 }
 
 /** Reads the pending identity, or null if there is none. Throws a StorageError if the directory is not empty. */
-export async function readForming(disk: Disk): Promise<PendingIdentity | null> {
+export async function readPendingIdentity(disk: Disk): Promise<PendingIdentity | null> {
   return withStorageErrors(async () => {
     await assertEmpty(disk)
     const bytes = await disk.readFile(IDENTITY_FILE)
@@ -54,7 +54,7 @@ export async function readForming(disk: Disk): Promise<PendingIdentity | null> {
 }
 
 /** Persists an empty directory's identity, so that what it advertises survives a restart. Throws a StorageError. */
-export async function writeForming(disk: Disk, pending: PendingIdentity): Promise<void> {
+export async function writePendingIdentity(disk: Disk, pending: PendingIdentity): Promise<void> {
   return withStorageErrors(async () => {
     await assertEmpty(disk)
     const identity = { ...pending, clusterId: '', format: FORMAT.version, state: 'forming' as const, tokenFloor: 0 }
@@ -66,7 +66,11 @@ export async function writeForming(disk: Disk, pending: PendingIdentity): Promis
  * Bootstraps a directory that is empty or whose bootstrap was interrupted. `bootstrap` becomes entry 1 of term 1: the
  * initial configuration, byte-identical on every member. Leaves the disk open. Throws a StorageError.
  */
-export async function formDirectory(disk: Disk, identity: NewIdentity, bootstrap: Entry | null = null): Promise<void> {
+export async function bootstrapDirectory(
+  disk: Disk,
+  identity: NewIdentity,
+  bootstrap: Entry | null = null,
+): Promise<void> {
   return withStorageErrors(async () => {
     await assertEmpty(disk)
     const record = { ...identity, format: FORMAT.version, state: 'forming' as const, tokenFloor: 0 }

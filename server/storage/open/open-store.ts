@@ -7,7 +7,7 @@ import { CorruptionError, StorageError, toStorageError } from '../errors.js'
 import {
   BEHIND_FILE,
   IDENTITY_FILE,
-  SIDE_FILE,
+  SIDECAR_FILE,
   SWITCHING_FILE,
   significantEntries,
   VOLUME_NAME,
@@ -51,7 +51,7 @@ async function readIdentity(disk: Disk, memberId: string): Promise<IdentityRecor
   }
   const bytes = await disk.readFile(IDENTITY_FILE)
   if (bytes === null) {
-    const own = names.filter((name) => name === VOLUME_NAME || name === SIDE_FILE)
+    const own = names.filter((name) => name === VOLUME_NAME || name === SIDECAR_FILE)
     if (own.length > 0) throw missingFileError(IDENTITY_FILE)
     const [foreign] = significantEntries(names)
     if (foreign === undefined) throw new StorageError('NOT_FORMED', 'The data directory is empty.')
@@ -71,7 +71,7 @@ async function readIdentity(disk: Disk, memberId: string): Promise<IdentityRecor
   }
   const behind = names.includes(BEHIND_FILE) ? await disk.readFile(BEHIND_FILE) : null
   if (behind !== null) throw new StorageError('BEHIND', new TextDecoder().decode(behind))
-  for (const name of [SIDE_FILE, VOLUME_NAME]) if (!names.includes(name)) throw missingFileError(name)
+  for (const name of [SIDECAR_FILE, VOLUME_NAME]) if (!names.includes(name)) throw missingFileError(name)
   return identity
 }
 
@@ -90,5 +90,5 @@ function verifySidecar(sidecar: SidecarRecord, superblock: Superblock): void {
   const sameFlush = sidecar.flush === superblock.flush
   const differs = sameFlush && (sidecar.term !== superblock.term || sidecar.votedFor !== superblock.votedFor)
   if (differs || sidecar.term > superblock.term)
-    throw new CorruptionError(`The term or vote in the file "${SIDE_FILE}" does not match the volume.`)
+    throw new CorruptionError(`The term or vote in the file "${SIDECAR_FILE}" does not match the volume.`)
 }

@@ -5,7 +5,7 @@
 import type { Entry, StoredTable } from '../../machine/index.js'
 import type { Disk, Key, Value, Volume } from '../../ports/index.js'
 import { StorageError, tryDecode } from '../errors.js'
-import { IDENTITY_FILE, SIDE_FILE } from '../format/files.js'
+import { IDENTITY_FILE, SIDECAR_FILE } from '../format/files.js'
 import { decodeIdentity, type IdentityRecord } from '../format/identity.js'
 import { FIRST_LIVE, KIND, kindEnd, LIVE_KEY, plainKey, seqKey } from '../format/key-layout.js'
 import { readRow, verifyRow } from '../format/rows.js'
@@ -76,8 +76,8 @@ export class Salvage {
       throw new StorageError('NOT_OURS', 'Neither the identity file nor the volume has a readable identity.')
     }
     const superblock = volume && (await attempt(lost, 'The superblock is lost', () => readSuperblockRow(volume, live)))
-    const sidecar = await attempt(lost, `The file "${SIDE_FILE}" is lost`, async () => {
-      return readSidecar(required(await disk.readFile(SIDE_FILE)))
+    const sidecar = await attempt(lost, `The file "${SIDECAR_FILE}" is lost`, async () => {
+      return readSidecar(required(await disk.readFile(SIDECAR_FILE)))
     })
     const salvage = new Salvage(identity, volume, live, superblock, sidecar)
     for (const line of lost) salvage.losses.add(line)

@@ -11,7 +11,7 @@ import { Peer } from '../../storage/support/copies.js'
 import { until } from '../../support/until.js'
 import { inProcess, MAIN, scratch, startLeasehold } from '../support/process.js'
 
-const peer = await Peer.formed(new MemoryDisk(), 'n1')
+const peer = await Peer.create(new MemoryDisk(), 'n1')
 await peer.vote(1, 'n1')
 // More than a pipe holds.
 peer.table.set('large', 'x'.repeat(1_000_000))

@@ -4,7 +4,7 @@ import type { RaftLog } from '@leasehold/server/log'
 import { foundingEntry, type Machine } from '@leasehold/server/machine'
 import { type Clock, type Random, silent, type Telemetry } from '@leasehold/server/ports'
 import type { Replica, ReplicaOptions } from '@leasehold/server/replica'
-import { formDirectory, MemoryDisk, type Store } from '@leasehold/server/storage'
+import { bootstrapDirectory, MemoryDisk, type Store } from '@leasehold/server/storage'
 import { Inbox } from '../../support/replica-fixture.js'
 import { VirtualClock } from '../../support/virtual-clock.js'
 import { Network } from './network.js'
@@ -164,7 +164,7 @@ export class Cluster {
     const addresses = Object.fromEntries(voters.map((peer) => [peer, `${peer}:1`]))
     for (const { id, disk } of cluster.members) {
       const identity = { clusterId: 'cluster', memberId: id, directoryId: `d-${id}` }
-      await formDirectory(disk, identity, foundingEntry({ voters, outgoing: [], learners: [], addresses }))
+      await bootstrapDirectory(disk, identity, foundingEntry({ voters, outgoing: [], learners: [], addresses }))
     }
     for (const member of cluster.members) await member.start(options)
     await cluster.settled()
@@ -176,7 +176,7 @@ export class Cluster {
     const member = new Member(this, id, directoryId)
     this.members.push(member)
     member.introduced = this.leader.replica.state.configuration?.addresses ?? {}
-    await formDirectory(member.disk, { clusterId: 'cluster', memberId: id, directoryId }, null)
+    await bootstrapDirectory(member.disk, { clusterId: 'cluster', memberId: id, directoryId }, null)
     await member.start(options)
     return member
   }

@@ -51,7 +51,7 @@ export class FakeStore implements Store {
   /** Unless this is set, a flush completes in the next event-loop iteration. */
   held = false
   staged = false
-  audit = { first: auditSeq(1), last: auditSeq(0), bytes: 0, oldestMs: clusterMs(0) }
+  history = { first: auditSeq(1), last: auditSeq(0), bytes: 0, oldestMs: clusterMs(0) }
   closed = 0
   #done: (() => void) | null = null
 
@@ -68,8 +68,8 @@ export class FakeStore implements Store {
   }
   stageEvents(events: readonly AuditEvent[]): readonly ChainedEvent[] {
     this.staged = true
-    const fresh = events.filter((event) => event.seq > this.audit.last)
-    this.audit = { ...this.audit, last: events.at(-1)!.seq }
+    const fresh = events.filter((event) => event.seq > this.history.last)
+    this.history = { ...this.history, last: events.at(-1)!.seq }
     return fresh.map((event) => ({ ...event, previousHash: '', hash: `${event.seq}` }))
   }
   stageCheckpoint(applied: number): void {
@@ -90,13 +90,13 @@ export class FakeStore implements Store {
   receiveSnapshot(): IncomingSnapshot {
     throw new Error('the fake store cannot receive snapshots')
   }
-  async disown(): Promise<never> {
+  async markRolledBack(): Promise<never> {
     throw new Error('the fake store is never rolled back')
   }
   async freeBytes(): Promise<number> {
     return Number.POSITIVE_INFINITY
   }
-  stageTrimAudit(through: number): void {
+  stageTrimHistory(through: number): void {
     this.staged = true
     this.auditTrims.push(through)
   }

@@ -64,8 +64,8 @@ export class Network {
       },
       send: (to, channel, bytes) => network.#send(name, to, channel, bytes),
       flush() {},
-      linked: (peer) => network.#links.has(pair(name, peer)),
-      speakFrom(format) {
+      isLinked: (peer) => network.#links.has(pair(name, peer)),
+      setMinFormat(format) {
         const node = network.#nodes.get(name)
         if (node === undefined) return
         node.formats = { min: format, max: node.formats.max }

@@ -67,7 +67,7 @@ export class SimulatedDisk {
       if (!keep) count('unsynced write lost')
       return keep
     }
-    this.memory.crash({ cameAbout, kept })
+    this.memory.crash({ applied: cameAbout, kept })
     this.#durable.crashed()
   }
 

@@ -8,7 +8,7 @@ import { foundingEntry, type MachineLimits } from '@leasehold/server/machine'
 import { silent, type Telemetry, type Transport } from '@leasehold/server/ports'
 import { createQuotas } from '@leasehold/server/quota'
 import { createReplica, type Replica } from '@leasehold/server/replica'
-import { formDirectory, openStore, StorageError, type Store } from '@leasehold/server/storage'
+import { bootstrapDirectory, openStore, StorageError, type Store } from '@leasehold/server/storage'
 import type { VirtualNetwork } from '../../support/virtual-network.js'
 import { type Ledger, WatchedMachine } from '../checkers/committed-log.js'
 import { Durable, tampered } from '../checkers/durable.js'
@@ -101,7 +101,7 @@ export class Member {
   /** Its directory begins with the entry that forms the cluster, the same in every member. */
   async form(peers: readonly PeerId[]): Promise<void> {
     this.#introduced = addressesOf(peers)
-    await formDirectory(this.disk.memory, this.#identity, founding(peers))
+    await bootstrapDirectory(this.disk.memory, this.#identity, founding(peers))
     this.durable.formed()
   }
 
@@ -115,7 +115,7 @@ export class Member {
     this.durable = new Durable()
     this.#parts.durables.set(this.peer, this.durable)
     this.disk.wipe(this.durable)
-    await formDirectory(this.disk.memory, this.#identity)
+    await bootstrapDirectory(this.disk.memory, this.#identity)
   }
 
   get #identity() {

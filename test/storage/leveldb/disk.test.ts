@@ -7,7 +7,7 @@ import { clusterMs, logIndex } from '@leasehold/protocol'
 import { LevelDisk } from '@leasehold/server/leveldb'
 import { crc32c, StorageError } from '@leasehold/server/storage'
 import t from 'tap'
-import { allEntries, entryOf, formed, openOn, PlainTable } from '../support/fixtures.js'
+import { allEntries, bootstrapped, entryOf, openOn, PlainTable } from '../support/fixtures.js'
 
 async function storageErrorOf(work: Promise<unknown>): Promise<StorageError> {
   const error = await work.then(
@@ -20,8 +20,8 @@ async function storageErrorOf(work: Promise<unknown>): Promise<StorageError> {
 
 t.test('a directory can be bootstrapped only once, and records its owner while open', async (t) => {
   const path = join(t.testdir({}), 'data')
-  const disk = await formed(new LevelDisk(path))
-  t.equal((await storageErrorOf(formed(new LevelDisk(path)))).code, 'EXISTS')
+  const disk = await bootstrapped(new LevelDisk(path))
+  t.equal((await storageErrorOf(bootstrapped(new LevelDisk(path)))).code, 'EXISTS')
   const { store, flush } = await openOn(disk)
   t.same(readdirSync(path).sort(), ['identity', 'owner', 'side', 'volume'])
   t.equal(readFileSync(join(path, 'owner'), 'utf8'), `${process.pid}\n`)
@@ -34,7 +34,7 @@ t.test('a directory can be bootstrapped only once, and records its owner while o
 
 t.test('rejects a second open in the same process without releasing the lock', async (t) => {
   const path = join(t.testdir({}), 'data')
-  const { store } = await openOn(await formed(new LevelDisk(path)))
+  const { store } = await openOn(await bootstrapped(new LevelDisk(path)))
   t.match(await storageErrorOf(openOn(new LevelDisk(path))), {
     code: 'IN_USE',
     message: /already open in this process/,
@@ -69,7 +69,7 @@ t.test('a directory under heavy writes is reported as in use, not as damaged', a
 
 t.test('the lock is checked before the tables are verified', async (t) => {
   const path = join(t.testdir({}), 'data')
-  await (await openOn(await formed(new LevelDisk(path)))).store.close()
+  await (await openOn(await bootstrapped(new LevelDisk(path)))).store.close()
   // Reopening flushes the rows into a table.
   const { store } = await openOn(new LevelDisk(path))
   const folder = join(path, 'volume')
@@ -121,20 +121,23 @@ t.test('rejects a foreign directory and leaves it unchanged', async (t) => {
     code: 'NOT_OURS',
     message: /notes\.txt/,
   })
-  t.match(await storageErrorOf(formed(new LevelDisk(join(path, 'foreign')))), { code: 'EXISTS' })
+  t.match(await storageErrorOf(bootstrapped(new LevelDisk(join(path, 'foreign')))), { code: 'EXISTS' })
   t.match(await storageErrorOf(openOn(new LevelDisk(join(path, 'file')))), { code: 'NOT_OURS' })
   t.match(await storageErrorOf(openOn(new LevelDisk(join(path, 'absent')))), { code: 'NOT_FORMED' })
   t.same(readdirSync(join(path, 'foreign')), ['notes.txt'])
 })
 
 t.test('rejects an unwritable directory with READ_ONLY', async (t) => {
-  t.match(await storageErrorOf(formed(new LevelDisk('/sys/leasehold'))), { code: 'READ_ONLY', message: /writable/ })
+  t.match(await storageErrorOf(bootstrapped(new LevelDisk('/sys/leasehold'))), {
+    code: 'READ_ONLY',
+    message: /writable/,
+  })
 })
 
 t.test('data from another version is a version error, not DAMAGED', async (t) => {
   const path = join(t.testdir({}), 'data')
   const written = new PlainTable('later')
-  const { store, flush } = await openOn(await formed(new LevelDisk(path)), [written])
+  const { store, flush } = await openOn(await bootstrapped(new LevelDisk(path)), [written])
   store.stageEntries([entryOf(1)])
   written.set('key', 'value')
   store.stageCheckpoint(logIndex(1), clusterMs(10))
@@ -163,7 +166,7 @@ t.test('data from another version is a version error, not DAMAGED', async (t) =>
 
 t.test('a volume without CURRENT is rejected, not replaced with an empty one', async (t) => {
   const path = join(t.testdir({}), 'data')
-  const { store, flush } = await openOn(await formed(new LevelDisk(path)))
+  const { store, flush } = await openOn(await bootstrapped(new LevelDisk(path)))
   store.stageEntries([entryOf(1)])
   await flush()
   await store.close()
@@ -189,8 +192,8 @@ t.test('an interrupted bootstrap can be repeated', async (t) => {
     if (writes === 3) throw new Error('the power is gone')
     await real(name, bytes)
   }
-  await t.rejects(formed(disk), { code: 'DISK_FAILED' })
+  await t.rejects(bootstrapped(disk), { code: 'DISK_FAILED' })
   t.match(await storageErrorOf(openOn(new LevelDisk(path))), { code: 'NOT_FORMED' })
-  const { store } = await openOn(await formed(new LevelDisk(path)))
+  const { store } = await openOn(await bootstrapped(new LevelDisk(path)))
   await store.close()
 })

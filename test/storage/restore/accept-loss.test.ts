@@ -17,7 +17,7 @@ import { Level } from 'level'
 import t, { type Test } from 'tap'
 import { recoverDirectory } from '#server/member/recover-directory.js'
 import { filesOf } from '../support/damage.js'
-import { allEntries, allEvents, formed } from '../support/fixtures.js'
+import { allEntries, allEvents, bootstrapped } from '../support/fixtures.js'
 import { compact } from '../support/pristine.js'
 
 const OPTIONS = {
@@ -76,7 +76,7 @@ function acquire(index: number, count: number): Entry {
 
 /** Writes 20 entries of 10 leases each, with checkpoints at entries 5, 10 and 15. */
 async function populate(path: string): Promise<void> {
-  await formed(new LevelDisk(path)).then((disk) => disk.close())
+  await bootstrapped(new LevelDisk(path)).then((disk) => disk.close())
   const { machine, store, flush } = await start(path)
   store.stageHardState({ term: term(1), votedFor: 'n1' })
   for (let index = 1; index <= 20; index += 1) {
@@ -248,7 +248,7 @@ t.test('an interrupted file swap blocks startup until the recovery is run again'
 
 t.test('refuses to recover a member of a larger cluster on its own', async (t) => {
   const path = join(t.testdir({}), 'data')
-  await formed(new LevelDisk(path)).then((disk) => disk.close())
+  await bootstrapped(new LevelDisk(path)).then((disk) => disk.close())
   const { machine, store, flush } = await start(path)
   const addresses = { 'n1@directory-1': 'h1:7421', 'n2@d2': 'h2:7421' }
   const configuration = { voters: ['n1@directory-1'], outgoing: [], learners: ['n2@d2'], addresses }

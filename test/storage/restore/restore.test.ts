@@ -7,8 +7,8 @@ import { type Entry, Machine } from '@leasehold/server/machine'
 import type { Disk } from '@leasehold/server/ports'
 import {
   backupBytes,
+  bootstrapDirectory,
   directoryState,
-  formDirectory,
   MemoryDisk,
   openStore,
   recoverLostQuorum,
@@ -88,7 +88,7 @@ async function start(disk: Disk): Promise<Running> {
 
 /** Writes one member of three with 60 leases: 50 in the checkpoint, and 10 in five later log entries. */
 async function populate(disk: Disk): Promise<Running> {
-  await formDirectory(disk, OLD, FIRST)
+  await bootstrapDirectory(disk, OLD, FIRST)
   const running = await start(disk)
   const { store, machine, flush } = running
   store.stageHardState({ term: term(4), votedFor: 'n2@d2' })
@@ -158,7 +158,7 @@ for (const [diskName, createDisk] of disks) {
 
 t.test('the previous version can restore a backup taken during a rolling upgrade', async (t) => {
   const disk = new MemoryDisk()
-  await formDirectory(disk, OLD, FIRST)
+  await bootstrapDirectory(disk, OLD, FIRST)
   const { store, machine, flush } = await start(disk)
   const admitted = (member: string, formatMax: number) =>
     ({ op: INTERNAL_OP.admitRun, member, nonce: member, url: '', peerUrl: '', formatMax }) as const

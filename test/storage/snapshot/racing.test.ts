@@ -56,7 +56,7 @@ t.test('votes acknowledged while a snapshot is received survive a crash at any p
   for (let seed = 1; seed <= SEEDS; seed += 1) {
     const random = seeded(seed)
     const disk = new MemoryDisk()
-    const peer = await Peer.formed(disk, 'n2')
+    const peer = await Peer.create(disk, 'n2')
     await peer.vote(1, 'n2')
     await peer.append(1, 10, 1, true)
     await peer.vote(3, 'n1')
@@ -78,7 +78,7 @@ t.test('votes acknowledged while a snapshot is received survive a crash at any p
     })().catch(() => {})
     for (let turns = Math.floor(random() * 24); turns > 0; turns -= 1) await turn()
     crashed = true
-    disk.crash({ cameAbout: () => random() < 0.5, kept: () => random() < 0.5 })
+    disk.crash({ applied: () => random() < 0.5, kept: () => random() < 0.5 })
     disk.before = () => {}
     await Promise.all([votes, receiving, peer.store.close()])
     const again = new Peer(disk, 'n2')

@@ -42,8 +42,8 @@ for (const [diskName, createDisk] of disks) {
     })
     t.equal(to.table.content()['at-sixty'], 'as of entry 60')
     t.same(await allEvents(to.store), events)
-    t.equal(to.store.audit.first, 21)
-    t.equal(to.store.audit.last, 120)
+    t.equal(to.store.history.first, 21)
+    t.equal(to.store.history.last, 120)
     t.same(
       await allEvents(to.store, { name: 'lease/3' }, 4),
       events.filter(({ name }) => name === 'lease/3'),
@@ -97,11 +97,11 @@ t.test('entries after an open snapshot are not trimmed', async (t) => {
 t.test('the hash chain continues after a snapshot whose history is fully trimmed', async (t) => {
   const from = await sourcePeer(new MemoryDisk())
   await from.append(81, 90, 2, true)
-  from.store.stageTrimAudit(from.store.audit.last)
+  from.store.stageTrimHistory(from.store.history.last)
   await from.flush()
   const to = await laggingPeer(new MemoryDisk())
   await installSnapshot(to, await readChunks(from.store))
-  t.match(to.store.audit, { first: 181, last: 180 })
+  t.match(to.store.history, { first: 181, last: 180 })
   for (const peer of [from, to]) await peer.append(91, 92, 3, true)
   t.same(await allEvents(to.store), await allEvents(from.store))
   t.equal((await allEvents(to.store)).length, 4)
@@ -113,7 +113,7 @@ t.test('the hash chain continues after a snapshot whose history is fully trimmed
 })
 
 t.test('chunks stay within the size limit even if one row exceeds it', async (t) => {
-  const from = await Peer.formed(new MemoryDisk(), 'n1')
+  const from = await Peer.create(new MemoryDisk(), 'n1')
   await from.vote(2, 'n1')
   from.table.set('large', 'x'.repeat(3 * CHUNK_BYTES_MAX))
   from.table.set('small', 'y')
@@ -121,7 +121,7 @@ t.test('chunks stay within the size limit even if one row exceeds it', async (t)
   const chunks = await readChunks(from.store)
   t.ok(chunks.length > 4)
   t.ok(chunks.every((chunk) => chunk.length <= CHUNK_BYTES_MAX))
-  const to = await Peer.formed(new MemoryDisk(), 'n2')
+  const to = await Peer.create(new MemoryDisk(), 'n2')
   await to.vote(2, 'n1')
   await installSnapshot(to, chunks)
   t.same(to.table.content(), from.table.content())
@@ -250,7 +250,7 @@ t.test('a vote cast while a snapshot is installed is kept', async (t) => {
 
 t.test("a snapshot from a term above the member's is not installed", async (t) => {
   const from = await sourcePeer(new MemoryDisk())
-  const to = await Peer.formed(new MemoryDisk(), 'n2')
+  const to = await Peer.create(new MemoryDisk(), 'n2')
   await t.rejects(installSnapshot(to, await readChunks(from.store)))
   t.match(to.failures, [{ message: /has term 2, but this member is still in term 0/ }])
   await to.store.close()

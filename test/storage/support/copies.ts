@@ -2,7 +2,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import { type AuditEvent, clusterMs, logIndex, term } from '@leasehold/protocol'
 import type { Disk } from '@leasehold/server/ports'
-import { formDirectory, openStore, type Store } from '@leasehold/server/storage'
+import { bootstrapDirectory, openStore, type Store } from '@leasehold/server/storage'
 import { allEntries, allEvents, entryOf, eventOf, PlainTable } from './fixtures.js'
 
 /** A member's store with one table. */
@@ -18,8 +18,8 @@ export class Peer {
     this.memberId = memberId
   }
 
-  static async formed(disk: Disk, memberId: string, clusterId = 'cluster-1'): Promise<Peer> {
-    await formDirectory(disk, { clusterId, memberId, directoryId: `directory-${memberId}` })
+  static async create(disk: Disk, memberId: string, clusterId = 'cluster-1'): Promise<Peer> {
+    await bootstrapDirectory(disk, { clusterId, memberId, directoryId: `directory-${memberId}` })
     const peer = new Peer(disk, memberId)
     await peer.open()
     return peer
@@ -55,7 +55,7 @@ export class Peer {
 
   /** Everything that can be read from the store. */
   async readAll() {
-    const { recovered, audit } = this.store
+    const { recovered, history: audit } = this.store
     const { hardState, checkpointIndex, firstIndex, lastIndex, lastTimeMs, terms, identity } = recovered
     return {
       rows: this.table.content(),
@@ -77,7 +77,7 @@ export function eventsOf(index: number): AuditEvent[] {
  * the checkpoint falls in the middle of a segment.
  */
 export async function sourcePeer(disk: Disk, clusterId?: string): Promise<Peer> {
-  const peer = await Peer.formed(disk, 'n1', clusterId)
+  const peer = await Peer.create(disk, 'n1', clusterId)
   await peer.vote(2, 'n1')
   await peer.append(1, 55, 2, false)
   for (let index = 56; index <= 65; index += 1) {
@@ -88,14 +88,14 @@ export async function sourcePeer(disk: Disk, clusterId?: string): Promise<Peer> 
     peer.store.stageCheckpoint(logIndex(60), clusterMs(600))
   }
   await peer.flush()
-  peer.store.stageTrimAudit(20 as never)
+  peer.store.stageTrimHistory(20 as never)
   await peer.append(66, 80, 2, false)
   return peer
 }
 
 /** A lagging member whose state, log and history end at entry 10. */
 export async function laggingPeer(disk: Disk): Promise<Peer> {
-  const peer = await Peer.formed(disk, 'n2')
+  const peer = await Peer.create(disk, 'n2')
   await peer.vote(1, 'n2')
   await peer.append(1, 10, 1, true)
   await peer.vote(3, 'n1')

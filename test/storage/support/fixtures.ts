@@ -13,7 +13,7 @@ import {
 } from '@leasehold/protocol'
 import type { Entry, StoredTable } from '@leasehold/server/machine'
 import type { Disk } from '@leasehold/server/ports'
-import { formDirectory, openStore, type Store } from '@leasehold/server/storage'
+import { bootstrapDirectory, openStore, type Store } from '@leasehold/server/storage'
 
 export interface PlainRow {
   saved: number
@@ -133,8 +133,8 @@ export async function openOn(disk: Disk, tables: readonly StoredTable[] = []) {
   return { store, flush, failures }
 }
 
-export async function formed<T extends Disk>(disk: T): Promise<T> {
-  await formDirectory(disk, IDENTITY)
+export async function bootstrapped<T extends Disk>(disk: T): Promise<T> {
+  await bootstrapDirectory(disk, IDENTITY)
   return disk
 }
 

@@ -131,11 +131,11 @@ export class Member {
     this.#store.stageTrimLog(logIndex(this.#first))
   }
 
-  trimAudit(): void {
-    const { first, last } = this.#store.audit
+  trimHistory(): void {
+    const { first, last } = this.#store.history
     if (first > last) return
     this.#auditFirst = first + Math.floor((last - first) / 2)
-    this.#store.stageTrimAudit(auditSeq(this.#auditFirst - 1))
+    this.#store.stageTrimHistory(auditSeq(this.#auditFirst - 1))
   }
 
   async flush(): Promise<void> {
@@ -153,7 +153,7 @@ export class Member {
       first: this.#first,
       checkpoint: this.#checkpoint,
       auditFirst: this.#auditFirst,
-      auditLast: Math.max(this.#seq, this.#store.audit.last),
+      auditLast: Math.max(this.#seq, this.#store.history.last),
       term: this.#term,
       vote: this.#vote,
     }
@@ -176,7 +176,7 @@ export class Member {
 
   /** Describes any difference from `durable`. Corrupt entries below the checkpoint may have been dropped. */
   async compare(durable: Durable): Promise<string | null> {
-    const { recovered, audit } = this.#store
+    const { recovered, history: audit } = this.#store
     const { log, checkpoint, term, vote } = durable
     const dropped = recovered.notices.some((notice) => notice.startsWith('Log entries'))
     const first = dropped ? checkpoint + 1 : durable.first

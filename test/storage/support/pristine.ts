@@ -8,7 +8,7 @@ import type { Entry } from '@leasehold/server/machine'
 import { StorageError, type Store } from '@leasehold/server/storage'
 import { Level } from 'level'
 import { seeded } from './damage.js'
-import { allEntries, allEvents, entryOf, eventOf, formed, openOn, PlainTable } from './fixtures.js'
+import { allEntries, allEvents, bootstrapped, entryOf, eventOf, openOn, PlainTable } from './fixtures.js'
 
 export interface Written {
   readonly entries: readonly Entry[]
@@ -29,7 +29,7 @@ function noise(random: () => number, length: number): string {
 /** Writes the directory over several reopens, so that it has both sorted tables and a write-ahead log. */
 export async function writePristine(path: string, seed: number, { rounds, flushes } = FULL): Promise<Written> {
   const random = seeded(seed)
-  await formed(new LevelDisk(path)).then((disk) => disk.close())
+  await bootstrapped(new LevelDisk(path)).then((disk) => disk.close())
   const entries: Entry[] = []
   const events: ChainedEvent[] = []
   const tables = [new PlainTable('alpha'), new PlainTable('beta')]
