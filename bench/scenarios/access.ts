@@ -37,8 +37,8 @@ async function guarded(bench: Bench, folder: string, { cert, key }: Certificate)
     credential: () => credential,
   })
   const rules = Array.from({ length: RULES }, (_, i) => ({ prefix: `bench/${i}/`, verbs: ['lease:hold'] }))
-  await http.ask({ method: 'PUT', path: '/v1/access/roles/bench', body: { rules, principals: ['bench'] } })
-  const made = await http.ask<{ key: string }>({
+  await http.request({ method: 'PUT', path: '/v1/access/roles/bench', body: { rules, principals: ['bench'] } })
+  const made = await http.request<{ key: string }>({
     method: 'POST',
     path: '/v1/access/keys',
     body: { principal: 'bench' },

@@ -1,10 +1,10 @@
 /** The parts of the CLI that tests, benchmarks and embedders may use. */
 export { LevelDisk } from '../leveldb/index.js'
 export { startServer } from '../member/index.js'
-export { ChainCheck } from './api/verify-chain.js'
+export { ChainVerifier } from './api/verify-chain.js'
 export { commands } from './commands/index.js'
 export { command, placeholder, UsageError } from './framework/command.js'
 export { dispatch } from './framework/dispatch.js'
-export { helpOf, overview } from './framework/help.js'
-export { settle } from './framework/settings.js'
+export { commandHelp, overview } from './framework/help.js'
+export { resolveSettings } from './framework/settings.js'
 export { chainedEvent, type EventBody } from './io/events.js'

@@ -4,11 +4,11 @@ import { writeSync } from 'node:fs'
 import { isatty } from 'node:tty'
 import { EXIT } from './framework/command.js'
 import { dispatch } from './framework/dispatch.js'
-import { find } from './framework/find-command.js'
+import { findCommand } from './framework/find-command.js'
 
 const argv = process.argv.slice(2)
 const stop = new AbortController()
-const { longRunning = false, needsWholeOutput = false } = find(argv)?.command ?? {}
+const { longRunning = false, needsWholeOutput = false } = findCommand(argv)?.command ?? {}
 if (!longRunning) {
   for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, () => stop.abort())
   process.stdout.on('error', (error: NodeJS.ErrnoException) => {

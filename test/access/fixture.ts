@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
 import { type Client, type ClientOptions, createClient } from '@leasehold/client'
 import type { Test } from 'tap'
-import { readRule } from '#server/cli/flags/role-rules.js'
+import { parseRule } from '#server/cli/flags/role-rules.js'
 import { createLogger } from '#server/cli/process/logger.js'
 import { ServerTelemetry } from '#server/http/observability/telemetry.js'
 import { type RunningServer, type ServerConfig, startServer } from '#server/member/server.js'
@@ -118,7 +118,7 @@ export class AccessWorld {
   /** From now on the principal has these rules, as the command line writes them, and no others. */
   async allow(principal: string, ...rules: string[]): Promise<void> {
     await this.must(`PUT /v1/access/roles/${principal.replaceAll(/\W/g, '-')}`, {
-      rules: rules.map(readRule),
+      rules: rules.map(parseRule),
       principals: [principal],
     })
   }

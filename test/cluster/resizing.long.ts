@@ -25,7 +25,7 @@ const voters = (cluster: TestCluster, at: string, names: readonly string[]) =>
 /** A member that the others reach makes room for the next one, which learns and then votes. */
 async function grow(cluster: TestCluster, members: readonly string[], name: string): Promise<void> {
   const asked = members[members.length - 1]!
-  await cluster.start(name, [...members, name]).said(/waiting to form/)
+  await cluster.start(name, [...members, name]).waitForOutput(/waiting to form/)
   await cluster.change(asked, 'add', `${name}=${cluster.peerAddress(name)}`)
   await cluster.change(asked, 'promote', name)
 }
@@ -33,7 +33,7 @@ async function grow(cluster: TestCluster, members: readonly string[], name: stri
 /** It is taken out, knows of it, and is stopped. */
 async function shrink(t: Test, cluster: TestCluster, members: readonly string[], name: string): Promise<void> {
   await cluster.change(members.find((one) => one !== name)!, 'remove', name)
-  await cluster.running.get(name)!.said('removed from the cluster')
+  await cluster.running.get(name)!.waitForOutput('removed from the cluster')
   const { child, done } = cluster.running.get(name)!
   child.kill('SIGTERM')
   t.equal((await done).code, 0, `${name} ends cleanly`)
@@ -43,7 +43,7 @@ async function shrink(t: Test, cluster: TestCluster, members: readonly string[],
 t.test('one server becomes three, five, three and one under load', async (t) => {
   const cluster = new TestCluster(t)
   await cluster.plan(...NAMES)
-  await cluster.startAlone('n1').said('"event":"serving"')
+  await cluster.startAlone('n1').waitForOutput('"event":"serving"')
   const endpoints = NAMES.map((name) => cluster.url(name))
   const clients: Client[] = []
   t.teardown(() => Promise.all(clients.map((one) => one.close())))
@@ -54,7 +54,7 @@ t.test('one server becomes three, five, three and one under load', async (t) => 
   await load.progress(PROGRESS)
 
   await cluster.kill('n1', 'SIGTERM')
-  await cluster.startAlone('n1', '--peer-listen', cluster.peerAddress('n1')).said('"event":"serving"')
+  await cluster.startAlone('n1', '--peer-listen', cluster.peerAddress('n1')).waitForOutput('"event":"serving"')
   let members: readonly string[] = ['n1']
   for (const name of NAMES.slice(1)) {
     await grow(cluster, members, name)
@@ -83,7 +83,7 @@ t.test('one server becomes three, five, three and one under load', async (t) => 
   t.ok(operations > 300, `${operations} operations`)
 
   await cluster.kill(last, 'SIGTERM')
-  await cluster.startAlone(last).said('"event":"serving"')
+  await cluster.startAlone(last).waitForOutput('"event":"serving"')
   await held.renew()
   t.equal((await first.get('held'))?.token, held.token, 'what was granted in the beginning is held in the end')
 })

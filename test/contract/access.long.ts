@@ -25,7 +25,7 @@ async function devSecure(t: Test) {
     return dev.done
   }
   t.teardown(end)
-  const [, line] = await dev.said(/dev: export (.*)\n/)
+  const [, line] = await dev.waitForOutput(/dev: export (.*)\n/)
   const env = Object.fromEntries(line!.split(' ').map((pair) => pair.split('=')))
   return { dev, end, env, files: secretFilesIn(data) }
 }

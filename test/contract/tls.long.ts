@@ -22,7 +22,7 @@ t.test('three members over TLS serve clients over TLS, and go on without one of 
   })
   await cluster.plan(...NAMES)
   for (const name of NAMES) cluster.start(name)
-  await Promise.all(NAMES.map((name) => cluster.running.get(name)!.said('"event":"serving"')))
+  await Promise.all(NAMES.map((name) => cluster.running.get(name)!.waitForOutput('"event":"serving"')))
   const { cert, key, ca } = files.write('client', clients.issue('billing'), [members])
   const endpoints = NAMES.map((name) => cluster.url(name).replace('http', 'https'))
   const client = createClient({ endpoints, tls: { cert, key, ca }, timeout: '30s' })

@@ -3,7 +3,7 @@
  * Unknown outcomes may have happened or not; whatever was acknowledged must have happened, and must never be undone.
  */
 import { type ChainedEvent, LIMITS } from '@leasehold/protocol'
-import { ChainCheck } from '@leasehold/server/cli'
+import { ChainVerifier } from '@leasehold/server/cli'
 import type { Asked, KillHistory, Look } from './history.js'
 
 /** What the client's own clock makes of an answer: counted from before the attempt that was answered was sent. */
@@ -70,7 +70,7 @@ function believedAt(grant: Held, ms: number): number {
 }
 
 function chain(events: readonly ChainedEvent[]): string[] {
-  const check = new ChainCheck()
+  const check = new ChainVerifier()
   for (const event of events) {
     if (!check.add({ ...event, at: new Date(event.wallMs).toISOString() })) break
   }

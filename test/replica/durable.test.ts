@@ -1,6 +1,6 @@
 /** A real replica on an in-memory disk: acknowledged writes survive a crash, and failed ones are never acknowledged. */
 import { type ClientCommand, ERRORS, fencingToken, OFFERED, OK, QUEUED, type Reply } from '@leasehold/protocol'
-import { ChainCheck } from '@leasehold/server/cli'
+import { ChainVerifier } from '@leasehold/server/cli'
 import t from 'tap'
 import fc from '../support/fast-check.js'
 import { Inbox, World } from '../support/replica-fixture.js'
@@ -13,7 +13,7 @@ async function submit(fixture: World, command: ClientCommand): Promise<Reply> {
 }
 
 async function verifyChain(fixture: World): Promise<string | null> {
-  const check = new ChainCheck()
+  const check = new ChainVerifier()
   for (const event of await history(fixture)) check.add({ ...event, at: new Date(event.wallMs).toISOString() })
   return check.broken === null ? null : `event ${check.broken.seq}: ${check.broken.why}`
 }

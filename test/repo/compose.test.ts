@@ -1,6 +1,6 @@
 /** Checks compose.yaml: each member's settings are valid and consistent, and no port is published beyond loopback. */
 import { readFileSync } from 'node:fs'
-import { commands, settle } from '@leasehold/server/cli'
+import { commands, resolveSettings } from '@leasehold/server/cli'
 import t from 'tap'
 import { inProcess, scratch } from '../cli/support/process.js'
 
@@ -27,7 +27,7 @@ t.test('the keys service creates every file that the members refer to', async (t
 t.test('each of the three members has valid settings and its own name', async (t) => {
   t.same([...services.keys()], ['n1', 'n2', 'n3'])
   const lists = [...services.keys()].map((name) => {
-    const { settings } = settle(serve, list(name, 'command').slice(1), env)
+    const { settings } = resolveSettings(serve, list(name, 'command').slice(1), env)
     t.same([settings.name, settings.data, settings.insecure], [name, '/data', false])
     t.match(services.get(name), /^ {4}<<: \*member$/m)
     return settings.cluster
@@ -40,7 +40,7 @@ t.test('each member advertises its published loopback port and keeps its data in
   for (const name of services.keys()) {
     const [port] = list(name, 'ports')
     const [host, outside, inside] = port!.split(':')
-    const { settings } = settle(serve, list(name, 'command').slice(1), env)
+    const { settings } = resolveSettings(serve, list(name, 'command').slice(1), env)
     t.equal(settings.advertise, `https://${host}:${outside}`)
     t.same([host, inside], ['127.0.0.1', '7420'])
     t.same(list(name, 'volumes'), [`${name}:/data`, 'keys:/keys:ro'])

@@ -23,7 +23,7 @@ export function readCredential(path: string | undefined, env: Env): string | und
  * Like `readCredential`, but returns a getter that rereads the file, so that a long command picks up a rotated
  * credential. It keeps the last good value if the file is unreadable or is a pipe, which can be read only once.
  */
-export function followCredential(path: string | undefined, env: Env): (() => string) | undefined {
+export function credentialReader(path: string | undefined, env: Env): (() => string) | undefined {
   let last = readCredential(path, env)
   if (last === undefined) return undefined
   return () => {

@@ -65,7 +65,7 @@ export interface FailoverPlan<T> {
   readonly clock: FailoverClock
   attempt(attempt: Attempt): Promise<T>
   /** Classifies a failure. `retryAfterMs` is the minimum backoff that the server requested. */
-  judge(error: unknown, attempt: Attempt): { readonly verdict: Verdict; readonly retryAfterMs?: number }
+  classify(error: unknown, attempt: Attempt): { readonly verdict: Verdict; readonly retryAfterMs?: number }
   /** The error if there is no result: all addresses failed, the time is up, or the signal aborted. */
   giveUp(open: readonly Attempt[]): Error
 }
@@ -84,7 +84,7 @@ interface OpenAttempt extends Attempt {
 
 /** Resolves with the first result of an attempt. Rejects with a `final` failure, or with `plan.giveUp()`. */
 export function failover<T>(plan: FailoverPlan<T>): Promise<T> {
-  return new Promise((resolve, reject) => new Failover(plan, resolve, reject).begin())
+  return new Promise((resolve, reject) => new Failover(plan, resolve, reject).start())
 }
 
 class Failover<T> {
@@ -105,12 +105,12 @@ class Failover<T> {
     this.#plan = plan
     this.#resolve = resolve
     this.#reject = reject
-    this.#candidates = plan.urls.map((url) => candidate(url, null))
+    this.#candidates = plan.urls.map((url) => newCandidate(url, null))
     this.#hedgeMs = Math.min(HEDGE_MS, plan.timeoutMs / 4)
     this.#retryUntilMs = plan.clock.monotonicMs() + plan.timeoutMs
   }
 
-  begin(): void {
+  start(): void {
     const { clock, signal, timeoutMs, waitMs } = this.#plan
     if (signal.aborted) {
       this.#giveUp()
@@ -177,7 +177,7 @@ class Failover<T> {
   }
 
   #failed(attempt: OpenAttempt, error: unknown): void {
-    const { verdict, retryAfterMs = 0 } = this.#plan.judge(error, attempt)
+    const { verdict, retryAfterMs = 0 } = this.#plan.classify(error, attempt)
     this.#open = this.#open.filter((other) => other !== attempt)
     attempt.controller.abort()
     if (verdict === 'final') {
@@ -202,7 +202,7 @@ class Failover<T> {
   #resolved(target: Candidate, [first, ...others]: readonly string[]): void {
     if (target.address !== null || first === undefined) return
     target.address = first
-    const siblings = others.map((address) => candidate(target.url, address))
+    const siblings = others.map((address) => newCandidate(target.url, address))
     this.#candidates.splice(this.#candidates.indexOf(target) + 1, 0, ...siblings)
   }
 
@@ -225,6 +225,6 @@ class Failover<T> {
   }
 }
 
-function candidate(url: string, address: string | null): Candidate {
+function newCandidate(url: string, address: string | null): Candidate {
   return { url, address, failures: 0, excluded: false, notBeforeMs: Number.NEGATIVE_INFINITY }
 }

@@ -14,19 +14,19 @@ import { Agent as HttpAgent, type IncomingMessage, request as requestHttp } from
 import { Agent as HttpsAgent, request as requestHttps } from 'node:https'
 import { isIP, type LookupFunction } from 'node:net'
 import { CliError, EXIT } from '../framework/command.js'
-import { seconds } from '../io/output.js'
+import { formatDuration } from '../io/output.js'
 import { type Attempt, type FailoverClock, failover, type Target, type Verdict } from './failover.js'
-import { refusalOf } from './problem.js'
-import { type TlsFiles, type TlsTexts, tlsFailure, tlsReader } from './tls.js'
+import { responseError } from './problem.js'
+import { describeTlsFailure, type TlsFiles, type TlsPem, tlsReader } from './tls.js'
 
 /** Large enough for a page of events, each under 4 KiB. */
-const ANSWER_BYTES_MAX = 16 * 1024 * 1024
+const RESPONSE_BYTES_MAX = 16 * 1024 * 1024
 
-const ELSEWHERE = 307
+const TEMPORARY_REDIRECT = 307
 /** Redirects to follow. Leadership may change twice during one request. */
-const HOPS_MAX = 3
+const REDIRECTS_MAX = 3
 
-const PROBE: Query = { method: 'GET', path: '/healthz' }
+const PROBE: ApiRequest = { method: 'GET', path: '/healthz' }
 /** Statuses that a proxy returns when the member behind it failed or was too slow. */
 const GATEWAY_STATUSES: ReadonlySet<unknown> = new Set([502, 503, 504])
 const GATEWAY = 'BAD_GATEWAY'
@@ -41,7 +41,7 @@ const UNREACHABLE: ReadonlySet<unknown> = new Set([
   'EAI_AGAIN',
 ])
 /** Rejections that are specific to one member, so another member may succeed. Nothing was executed. */
-const MEMBER_REFUSALS: ReadonlyMap<unknown, Verdict> = new Map([
+const MEMBER_REJECTIONS: ReadonlyMap<unknown, Verdict> = new Map([
   ['NO_QUORUM', 'transient'],
   ['SHUTTING_DOWN', 'retry'],
   ['OVERLOADED', 'skip'],
@@ -59,7 +59,7 @@ const systemClock: FailoverClock = {
 }
 
 /** Whether the failed request may have been executed. That includes failures reported by a proxy. */
-export function inDoubt(failure: CliError): boolean {
+export function isInDoubt(failure: CliError): boolean {
   if (failure.exitCode !== EXIT.unavailable) return false
   if (failure.body !== undefined) return (failure.body as { executed?: boolean }).executed !== false
   return failure.cause === undefined || failure.message.endsWith(IN_DOUBT)
@@ -79,7 +79,7 @@ export interface HttpClientOptions {
   readonly clock?: FailoverClock
 }
 
-export interface Query {
+export interface ApiRequest {
   readonly method: 'GET' | 'PUT' | 'POST' | 'DELETE'
   /** Already percent-encoded. */
   readonly path: string
@@ -93,7 +93,7 @@ export interface Query {
   readonly expect?: readonly number[]
 }
 
-export interface Answer<Body> {
+export interface ApiResponse<Body> {
   readonly status: number
   readonly body: Body
   /** The raw body. */
@@ -101,7 +101,7 @@ export interface Answer<Body> {
 }
 
 /** Makes a write safe to repeat by giving it an Idempotency-Key. Only for routes that honor that header. */
-export function idempotent(query: Query, key: string = randomUUID()): Query {
+export function idempotent(query: ApiRequest, key: string = randomUUID()): ApiRequest {
   return { ...query, headers: { ...query.headers, 'idempotency-key': key }, repeatable: true }
 }
 
@@ -114,8 +114,8 @@ interface Route extends Target {
 
 export class HttpClient {
   readonly #options: HttpClientOptions
-  readonly #readTls: () => Promise<TlsTexts>
-  #tls: TlsTexts = {}
+  readonly #readTls: () => Promise<TlsPem>
+  #tls: TlsPem = {}
   /** The address that responded last. The next request starts there. */
   #preferred: Target | null = null
 
@@ -125,13 +125,13 @@ export class HttpClient {
   }
 
   /** Whether requests carry a credential or a client certificate. */
-  get identified(): boolean {
+  get hasCredentials(): boolean {
     return (this.#options.credential ?? this.#options.tls?.cert) !== undefined
   }
 
   /** Throws CliError if the request is rejected (exit code 1) or no member responds in time (exit code 3). */
-  ask<Body>(query: Query): Promise<Answer<Body>> {
-    return this.#execute(query, (response, url) => answerOf<Body>(response, url, query.expect))
+  request<Body>(query: ApiRequest): Promise<ApiResponse<Body>> {
+    return this.#execute(query, (response, url) => readResponse<Body>(response, url, query.expect))
   }
 
   /**
@@ -150,7 +150,7 @@ export class HttpClient {
       for await (const chunk of this.#stream({ method: 'GET', path, headers }, idleMs)) {
         const lines = (rest + text.decode(chunk, { stream: true })).split('\n')
         rest = lines.pop() ?? ''
-        if (rest.length > ANSWER_BYTES_MAX) throw new CliError(EXIT.unavailable, 'a line of the stream is too long')
+        if (rest.length > RESPONSE_BYTES_MAX) throw new CliError(EXIT.unavailable, 'a line of the stream is too long')
         for (const line of lines) yield line.endsWith('\r') ? line.slice(0, -1) : line
       }
     } catch (error) {
@@ -158,15 +158,16 @@ export class HttpClient {
     }
   }
 
-  async *#stream(query: Query, idleMs: number): AsyncGenerator<Uint8Array> {
+  async *#stream(query: ApiRequest, idleMs: number): AsyncGenerator<Uint8Array> {
     const { signal, clock = systemClock } = this.#options
     const { response, url } = await this.#execute(query, async (response, url) => {
       const { statusCode = 0 } = response
-      if (statusCode !== 200) throw refusalOf(statusCode, (await answerOf(response, url)).body, url)
+      if (statusCode !== 200) throw responseError(statusCode, (await readResponse(response, url)).body, url)
       return { response, url }
     })
     const interrupt = () => response.destroy(new CliError(EXIT.unavailable, 'interrupted'))
-    const stalled = () => response.destroy(new CliError(EXIT.unavailable, `${url} sent nothing for ${seconds(idleMs)}`))
+    const stalled = () =>
+      response.destroy(new CliError(EXIT.unavailable, `${url} sent nothing for ${formatDuration(idleMs)}`))
     signal.addEventListener('abort', interrupt)
     if (signal.aborted) interrupt()
     let cancel = clock.after(idleMs, stalled)
@@ -178,7 +179,7 @@ export class HttpClient {
         cancel = clock.after(idleMs, stalled)
       }
     } catch (error) {
-      throw failureOf(error as Error, url, false)
+      throw toCliError(error as Error, url, false)
     } finally {
       cancel()
       signal.removeEventListener('abort', interrupt)
@@ -186,7 +187,7 @@ export class HttpClient {
   }
 
   /** Runs one request with failover. `consume` reads the response, and throws unless it is a success. */
-  async #execute<T>(query: Query, take: (response: IncomingMessage, url: string) => Promise<T>): Promise<T> {
+  async #execute<T>(query: ApiRequest, consume: (response: IncomingMessage, url: string) => Promise<T>): Promise<T> {
     const { urls, timeoutMs, signal, clock = systemClock } = this.#options
     const { method, waitMs = 0, repeatable = method === 'GET' } = query
     this.#tls = await this.#readTls()
@@ -208,31 +209,34 @@ export class HttpClient {
           const route = await this.#connect(attempt, !repeatable)
           if (!repeatable) attempt.commit()
           sent.add(attempt)
-          const result = await take(await this.#follow(route, query), url)
+          const result = await consume(await this.#follow(route, query), url)
           this.#preferred = { url, address: route.address }
           return result
         } catch (error) {
-          throw failureOf(error as Error, url, mayExecute(attempt))
+          throw toCliError(error as Error, url, mayExecute(attempt))
         }
       },
-      judge: (error, attempt) => {
+      classify: (error, attempt) => {
         const failure = error as CliError
-        const code = codeOf(failure)
-        const doubt = mayExecute(attempt) && !MEMBER_REFUSALS.has(code) && inDoubt(failure)
-        const rank = doubt ? 2 : Number(failure.body !== undefined)
+        const code = errorCode(failure)
+        const uncertain = mayExecute(attempt) && !MEMBER_REJECTIONS.has(code) && isInDoubt(failure)
+        const rank = uncertain ? 2 : Number(failure.body !== undefined)
         if (worst === null || rank >= Math.max(worst.rank, 1)) worst = { failure, rank }
         const { retryAfterMs = 0 } = (failure.body ?? {}) as { readonly retryAfterMs?: number }
         // A wait must be repeated before it loses its place, whatever the server suggests.
-        return { verdict: doubt && !repeatable ? 'final' : verdictOf(failure), retryAfterMs: doubt ? 0 : retryAfterMs }
+        return {
+          verdict: uncertain && !repeatable ? 'final' : classifyFailure(failure),
+          retryAfterMs: uncertain ? 0 : retryAfterMs,
+        }
       },
       giveUp: (open) => {
-        const doubt = open.some(mayExecute) || worst?.rank === 2
+        const uncertain = open.some(mayExecute) || worst?.rank === 2
         const failed = (text: string) =>
-          new CliError(EXIT.unavailable, text + (doubt ? IN_DOUBT : ''), undefined, { cause: new Error(text) })
+          new CliError(EXIT.unavailable, text + (uncertain ? IN_DOUBT : ''), undefined, { cause: new Error(text) })
         if (signal.aborted) return failed('interrupted')
-        if (worst !== null && (open.length === 0 || (!doubt && worst.rank > 0))) return worst.failure
+        if (worst !== null && (open.length === 0 || (!uncertain && worst.rank > 0))) return worst.failure
         const silent = [...new Set(open.map(({ target }) => target.url))].join(', ')
-        return failed(`no answer from ${silent} within ${seconds(timeoutMs + waitMs)}`)
+        return failed(`no answer from ${silent} within ${formatDuration(timeoutMs + waitMs)}`)
       },
     })
   }
@@ -257,15 +261,15 @@ export class HttpClient {
   async #addresses(url: string): Promise<readonly string[]> {
     const hostname = hostnameOf(new URL(url))
     if (isIP(hostname) !== 0) return [hostname]
-    const addresses = await (this.#options.resolve ?? resolveBySystem)(hostname)
+    const addresses = await (this.#options.resolve ?? resolveWithSystem)(hostname)
     const rank = (address: string) => Number(address !== this.#preferred?.address)
     return [...addresses].sort((a, b) => rank(a) - rank(b))
   }
 
   /** Sends the request and follows redirects, which members use for changes that only the leader can make. */
-  async #follow(route: Route, query: Query): Promise<IncomingMessage> {
+  async #follow(route: Route, query: ApiRequest): Promise<IncomingMessage> {
     let response = await this.#send(route, query)
-    for (let hops = 0; response.statusCode === ELSEWHERE && hops < HOPS_MAX; hops++) {
+    for (let hops = 0; response.statusCode === TEMPORARY_REDIRECT && hops < REDIRECTS_MAX; hops++) {
       const { location } = response.headers
       if (location === undefined || !URL.canParse(location)) break
       response.resume()
@@ -281,7 +285,7 @@ export class HttpClient {
     return response
   }
 
-  async #send({ url, address, signal, agent }: Route, query: Query): Promise<IncomingMessage> {
+  async #send({ url, address, signal, agent }: Route, query: ApiRequest): Promise<IncomingMessage> {
     const target = new URL(url)
     const body = query.body === undefined ? null : JSON.stringify(query.body)
     return new Promise((resolve, reject) => {
@@ -314,7 +318,7 @@ export class HttpClient {
   }
 }
 
-async function resolveBySystem(hostname: string): Promise<readonly string[]> {
+async function resolveWithSystem(hostname: string): Promise<readonly string[]> {
   return (await lookup(hostname, { all: true, hints: ADDRCONFIG })).map(({ address }) => address)
 }
 
@@ -329,7 +333,7 @@ function hostnameOf({ hostname }: URL): string {
 }
 
 /** Converts an attempt's failure to a CliError. `mayExecute` is true for a write that may have been sent. */
-function failureOf(error: NodeJS.ErrnoException, url: string, mayExecute: boolean): CliError {
+function toCliError(error: NodeJS.ErrnoException, url: string, mayExecute: boolean): CliError {
   const executed = mayExecute ? IN_DOUBT : ''
   const failed = (text: string) => new CliError(EXIT.unavailable, text, undefined, { cause: error })
   if (error instanceof CliError) return error
@@ -337,25 +341,25 @@ function failureOf(error: NodeJS.ErrnoException, url: string, mayExecute: boolea
   if (code === GATEWAY) return failed(`${error.message}${executed}`)
   if (code === 'ECONNREFUSED') return failed(`nothing is listening at ${url}: start a server with "leasehold serve"`)
   if (code === 'ECONNRESET') return failed(`${url} closed the connection${executed}`)
-  const aboutTls = tlsFailure(url, error)
-  if (aboutTls !== null) return failed(aboutTls)
+  const tlsMessage = describeTlsFailure(url, error)
+  if (tlsMessage !== null) return failed(tlsMessage)
   return failed(`cannot reach ${url}: ${error.message || code}${UNREACHABLE.has(code) ? '' : executed}`)
 }
 
 function gatewayFailure(status: number, url: string): Error {
-  return Object.assign(new Error(refusalOf(status, null, url).message), { code: GATEWAY })
+  return Object.assign(new Error(responseError(status, null, url).message), { code: GATEWAY })
 }
 
 /** The code of the server's problem document, or else of the system error. */
-function codeOf({ body, cause }: CliError): unknown {
+function errorCode({ body, cause }: CliError): unknown {
   return ((body ?? cause ?? {}) as { readonly code?: unknown }).code
 }
 
 /** Decides how to continue after a failure, assuming that the request is safe to send again. */
-function verdictOf(failure: CliError): Verdict {
-  const code = codeOf(failure)
+function classifyFailure(failure: CliError): Verdict {
+  const code = errorCode(failure)
   if (RETRYABLE.has(code)) return 'retry'
-  if (failure.body !== undefined) return MEMBER_REFUSALS.get(code) ?? 'final'
+  if (failure.body !== undefined) return MEMBER_REJECTIONS.get(code) ?? 'final'
   return failure.exitCode === EXIT.unavailable && failure.cause !== undefined ? 'skip' : 'final'
 }
 
@@ -363,12 +367,12 @@ function isProblem(body: unknown): boolean {
   return typeof body === 'object' && body !== null && 'code' in body
 }
 
-async function answerOf<Body>(response: IncomingMessage, url: string, expect: readonly number[] = []) {
+async function readResponse<Body>(response: IncomingMessage, url: string, expect: readonly number[] = []) {
   const { statusCode: status = 0 } = response
   const text = await readAll(response)
   const body = parseBody(text)
   if (GATEWAY_STATUSES.has(status) && !isProblem(body)) throw gatewayFailure(status, url)
-  if ((status < 200 || status >= 300) && !expect.includes(status)) throw refusalOf(status, body, url)
+  if ((status < 200 || status >= 300) && !expect.includes(status)) throw responseError(status, body, url)
   return { status, body: body as Body, text }
 }
 
@@ -377,7 +381,7 @@ async function readAll(response: IncomingMessage): Promise<string> {
   let bytes = 0
   for await (const chunk of response as AsyncIterable<Buffer>) {
     bytes += chunk.length
-    if (bytes > ANSWER_BYTES_MAX) throw new Error(`the response exceeds ${ANSWER_BYTES_MAX} bytes`)
+    if (bytes > RESPONSE_BYTES_MAX) throw new Error(`the response exceeds ${RESPONSE_BYTES_MAX} bytes`)
     chunks.push(chunk)
   }
   return Buffer.concat(chunks).toString('utf8')

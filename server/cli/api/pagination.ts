@@ -2,7 +2,7 @@
 import { LIMITS } from '@leasehold/protocol'
 import { clientFlags, connect } from '../flags/client.js'
 import type { Io, Settings } from '../framework/command.js'
-import { answerLine, Columns } from '../io/output.js'
+import { Columns, jsonLine } from '../io/output.js'
 
 export const listFlags = {
   prefix: { type: 'string', format: 'prefix', help: 'list only names with this prefix' },
@@ -31,12 +31,12 @@ export async function list<Row>(
   if (settings.prefix !== undefined) query.set('prefix', settings.prefix)
   if (settings.after !== undefined) query.set('after', settings.after)
   for (;;) {
-    const answer = await http.ask<Record<string, unknown>>({ method: 'GET', path: `${path}?${query}` })
-    const rows = answer.body[field] as readonly Row[]
-    const next = answer.body.next as string | null
+    const response = await http.request<Record<string, unknown>>({ method: 'GET', path: `${path}?${query}` })
+    const rows = response.body[field] as readonly Row[]
+    const next = response.body.next as string | null
     if (!settings.json) await io.out(columns.lines(rows.map(cells)))
     else if (settings.all) await io.out(rows.map((row) => `${JSON.stringify(row)}\n`).join(''))
-    else await io.out(answerLine(answer))
+    else await io.out(jsonLine(response))
     if (next === null) return
     if (!settings.all) {
       if (!settings.json) io.err(`more: --after ${next}, or --all\n`)

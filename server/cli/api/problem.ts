@@ -1,7 +1,7 @@
 /** Converts a server's error response to a one-line message and an exit code. */
 import { ERRORS, type ErrorCode } from '@leasehold/protocol'
 import { CliError, EXIT } from '../framework/command.js'
-import { printable, seconds } from '../io/output.js'
+import { formatDuration, printable } from '../io/output.js'
 
 interface Problem {
   readonly code: ErrorCode
@@ -16,14 +16,14 @@ interface Problem {
 }
 
 /** The exit code is 3 if the server is temporarily unable to respond, and 1 if it rejected the request. */
-export function refusal(problem: Problem, hint = '', status = problem.status ?? 0): CliError {
+export function problemError(problem: Problem, hint = '', status = problem.status ?? 0): CliError {
   const exit = status >= 500 && problem.code !== 'AUDIT_CORRUPT' ? EXIT.unavailable : EXIT.rejected
-  return new CliError(exit, `${printable(sentence(problem))}${hint}`, problem)
+  return new CliError(exit, `${printable(describeProblem(problem))}${hint}`, problem)
 }
 
 /** `body` is null if the response is not JSON. */
-export function refusalOf(status: number, body: unknown, url: string): CliError {
-  if (typeof body === 'object' && body !== null && 'code' in body) return refusal(body as Problem, '', status)
+export function responseError(status: number, body: unknown, url: string): CliError {
+  if (typeof body === 'object' && body !== null && 'code' in body) return problemError(body as Problem, '', status)
   return new CliError(EXIT.unavailable, `${url} returned status ${status}, which is not a Leasehold response`)
 }
 
@@ -44,17 +44,17 @@ export function explainWithFlags(checks: FlagChecks): (error: CliError) => never
   }
 }
 
-function sentence(problem: Problem): string {
+function describeProblem(problem: Problem): string {
   const { code } = problem
   if (code === 'LEASE_HELD' && problem.holder !== undefined) {
-    return `held by ${problem.holder} for another ${seconds(problem.remainingMs ?? 0)} (${code})`
+    return `held by ${problem.holder} for another ${formatDuration(problem.remainingMs ?? 0)} (${code})`
   }
   if (code === 'LEASE_LOST')
     return `the grant with token ${problem.token ?? '?'} has ended: ${problem.reason} (${code})`
   const row: { title: string; help: string } | undefined = ERRORS[code]
-  const said = problem.detail ?? problem.title ?? row?.title ?? 'rejected'
-  const hint = problem.retryAfterMs ? `; try again in ${seconds(problem.retryAfterMs)}` : ''
-  if (code === 'UNAUTHENTICATED' && said.startsWith('access is on'))
-    return `${said} (${code}); pass the credential with --credential-file or LEASEHOLD_CREDENTIAL_FILE`
-  return `${said.replace(/\.$/, '')} (${code})${hint}`
+  const detail = problem.detail ?? problem.title ?? row?.title ?? 'rejected'
+  const hint = problem.retryAfterMs ? `; try again in ${formatDuration(problem.retryAfterMs)}` : ''
+  if (code === 'UNAUTHENTICATED' && detail.startsWith('access is on'))
+    return `${detail} (${code}); pass the credential with --credential-file or LEASEHOLD_CREDENTIAL_FILE`
+  return `${detail.replace(/\.$/, '')} (${code})${hint}`
 }

@@ -13,7 +13,7 @@ export interface TlsFiles {
   readonly key?: string | undefined
 }
 
-export interface TlsTexts {
+export interface TlsPem {
   readonly ca?: string
   readonly cert?: string
   readonly key?: string
@@ -23,7 +23,7 @@ export interface TlsTexts {
  * Returns a function that rereads the files for each request, so that a long command such as `watch` picks up renewed
  * certificates. The function throws CliError for a bad file only if it has no good version of that file yet.
  */
-export function tlsReader({ ca, cert, key }: TlsFiles): () => Promise<TlsTexts> {
+export function tlsReader({ ca, cert, key }: TlsFiles): () => Promise<TlsPem> {
   let authorities: Authorities | undefined
   let identity: Identity | undefined
   return async () => {
@@ -71,18 +71,18 @@ export function tlsEnvironment({ ca, cert, key }: TlsFiles): Readonly<Record<str
 }
 
 /** Describes a TLS failure. Returns null if the error is not about TLS. */
-export function tlsFailure(url: string, { code, message }: NodeJS.ErrnoException): string | null {
+export function describeTlsFailure(url: string, { code, message }: NodeJS.ErrnoException): string | null {
   if (code === 'ERR_TLS_CERT_ALTNAME_INVALID') return `${url} presented a certificate for other names: ${message}`
   if (code === 'CERT_HAS_EXPIRED') return `the certificate of ${url} has expired`
   if (code === 'CERT_NOT_YET_VALID') return `the certificate of ${url} is not valid yet`
-  if (code !== undefined && UNKNOWN.has(code))
+  if (code !== undefined && UNKNOWN_CA_CODES.has(code))
     return `the certificate of ${url} was issued by an unknown CA: pass the CA certificate with --ca or LEASEHOLD_CA`
   if (message.includes('wrong version number') || message.includes('packet length too long'))
     return `${url} does not speak TLS: use http:// instead of https://`
   return null
 }
 
-const UNKNOWN: ReadonlySet<string> = new Set([
+const UNKNOWN_CA_CODES: ReadonlySet<string> = new Set([
   'DEPTH_ZERO_SELF_SIGNED_CERT',
   'SELF_SIGNED_CERT_IN_CHAIN',
   'UNABLE_TO_VERIFY_LEAF_SIGNATURE',

@@ -9,7 +9,7 @@ import { chainedEvent, type EventBody } from '../io/events.js'
 /** The `previousHash` of a cluster's first event. */
 const GENESIS = '0'.repeat(64)
 
-export class ChainCheck {
+export class ChainVerifier {
   events = 0
   firstSeq = 0
   lastSeq = 0

@@ -6,9 +6,9 @@ import { createReadStream } from 'node:fs'
 import { access, link, lstat, open, rename, rm } from 'node:fs/promises'
 import { dirname } from 'node:path'
 import { clientFlags, connect } from '../flags/client.js'
-import { foundingFaults, foundingFlag, memberFlags } from '../flags/member.js'
+import { bootstrapFlag, memberFlags, validateBootstrapAddress } from '../flags/member.js'
 import { CliError, command, EXIT, type Io } from '../framework/command.js'
-import { seconds } from '../io/output.js'
+import { formatDuration } from '../io/output.js'
 import { newClusterOptions, newClusterReport } from './recover.js'
 
 /** How long the reader of standard output may stall. The server has the same limit. */
@@ -34,22 +34,22 @@ export const backup = command({
         'refusing to write a binary backup to a terminal; redirect it: leasehold backup - > FILE',
       )
     }
-    const pieces = verified(connect(settings, io).bytes('/v1/cluster/backup'))
-    const bytes = path === '-' ? await pass(pieces, io) : await save(path, pieces)
-    const told = settings.json
+    const chunks = verifyStream(connect(settings, io).bytes('/v1/cluster/backup'))
+    const bytes = path === '-' ? await writeToStdout(chunks, io) : await writeToFile(path, chunks)
+    const report = settings.json
       ? `${JSON.stringify({ file: path, bytes })}\n`
       : `${bytes} bytes${path === '-' ? '' : ` in ${path}`}\n`
-    if (path === '-') io.err(told)
-    else io.out(told)
+    if (path === '-') io.err(report)
+    else io.out(report)
   },
 })
 
 /** Verifies the stream. A proxy can end a truncated response cleanly, so only the content proves completeness. */
-async function* verified(pieces: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
+async function* verifyStream(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
   const { verifiedBackup } = await import('../../storage/restore/backup.js')
   const { StorageError } = await import('../../storage/errors.js')
   try {
-    yield* verifiedBackup(pieces)
+    yield* verifiedBackup(chunks)
   } catch (error) {
     if (!(error instanceof StorageError)) throw error
     throw new CliError(EXIT.unavailable, `the backup did not arrive intact; try again. ${error.message}`)
@@ -57,17 +57,17 @@ async function* verified(pieces: AsyncIterable<Uint8Array>): AsyncGenerator<Uint
 }
 
 /** Writes to standard output, with backpressure. Returns the size in bytes. */
-async function pass(pieces: AsyncIterable<Uint8Array>, io: Io): Promise<number> {
+async function writeToStdout(chunks: AsyncIterable<Uint8Array>, io: Io): Promise<number> {
   let bytes = 0
-  for await (const piece of pieces) {
-    const drained = io.out(piece)
-    if (drained !== undefined) await unlessStalled(drained, io.signal)
-    bytes += piece.length
+  for await (const chunk of chunks) {
+    const drained = io.out(chunk)
+    if (drained !== undefined) await waitForDrain(drained, io.signal)
+    bytes += chunk.length
   }
   return bytes
 }
 
-function unlessStalled(drained: Promise<void>, signal: AbortSignal): Promise<void> {
+function waitForDrain(drained: Promise<void>, signal: AbortSignal): Promise<void> {
   return new Promise((resolve, reject) => {
     const end = (error?: CliError): void => {
       clearTimeout(timer)
@@ -76,7 +76,7 @@ function unlessStalled(drained: Promise<void>, signal: AbortSignal): Promise<voi
       else reject(error)
     }
     const interrupted = (): void => end(new CliError(EXIT.unavailable, 'interrupted'))
-    const stalled = `standard output was not read for ${seconds(READER_PAUSE_MS)}; the backup is incomplete`
+    const stalled = `standard output was not read for ${formatDuration(READER_PAUSE_MS)}; the backup is incomplete`
     const timer = setTimeout(() => end(new CliError(EXIT.rejected, stalled)), READER_PAUSE_MS)
     signal.addEventListener('abort', interrupted)
     if (signal.aborted) interrupted()
@@ -85,7 +85,7 @@ function unlessStalled(drained: Promise<void>, signal: AbortSignal): Promise<voi
 }
 
 /** Writes a temporary file, and gives it the final name only once it is complete and durable. Returns its size. */
-async function save(path: string, pieces: AsyncIterable<Uint8Array>): Promise<number> {
+async function writeToFile(path: string, chunks: AsyncIterable<Uint8Array>): Promise<number> {
   // Unique, so that two backups to the same name cannot write into one file.
   const partial = `${path}.${randomBytes(4).toString('hex')}.partial`
   let bytes = 0
@@ -93,9 +93,9 @@ async function save(path: string, pieces: AsyncIterable<Uint8Array>): Promise<nu
     await expectMissing(path)
     const file = await open(partial, 'wx')
     try {
-      for await (const piece of pieces) {
-        await file.writeFile(piece)
-        bytes += piece.length
+      for await (const chunk of chunks) {
+        await file.writeFile(chunk)
+        bytes += chunk.length
       }
       await file.sync()
     } finally {
@@ -132,10 +132,10 @@ export const restore = command({
       name: 'member name that the server will be started with',
       data: 'data directory to create; must be empty or absent',
     }),
-    ...foundingFlag,
+    ...bootstrapFlag,
     json: { type: 'boolean', help: 'print the report as JSON' },
   },
-  validate: foundingFaults,
+  validate: validateBootstrapAddress,
   notes: [
     'Use - as FILE for standard input.',
     'The new cluster has its own ID. Clients must not use it alongside the old one. Add other members afterward.',

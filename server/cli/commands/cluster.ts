@@ -1,11 +1,11 @@
 /** `leasehold cluster ...`: show and change membership. Any member accepts a change and forwards it to the leader. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { parseMember } from '../../member/cluster-list.js'
-import type { Answer, HttpClient, Query } from '../api/http-client.js'
+import type { ApiRequest, ApiResponse, HttpClient } from '../api/http-client.js'
 import { clientFlags, connect } from '../flags/client.js'
 import { CliError, type Command, command, EXIT, type Io } from '../framework/command.js'
-import { readDuration } from '../framework/value-parsers.js'
-import { answerLine, table } from '../io/output.js'
+import { parseDuration } from '../framework/value-parsers.js'
+import { jsonLine, table } from '../io/output.js'
 
 export interface ClusterBody {
   readonly clusterId: string
@@ -30,14 +30,14 @@ export interface ClusterBody {
 }
 
 /** Extra timeout for a membership change, which needs two commits and may wait for the leader to be ready. */
-const CHANGE_MS = 15_000
+const CHANGE_TIMEOUT_MS = 15_000
 const NAME = { name: 'NAME', format: 'peer' } as const
-const AFTER = 'Any member accepts the request and forwards it to the leader.'
+const FORWARDING_NOTE = 'Any member accepts the request and forwards it to the leader.'
 /**
  * Asks the member to forward the request, because a redirect to the leader fails if all members share one address.
  * Older servers ignore the header and redirect.
  */
-const FORWARDED = { waitMs: CHANGE_MS, headers: { 'leasehold-forward': 'true' } } as const
+const FORWARDED = { waitMs: CHANGE_TIMEOUT_MS, headers: { 'leasehold-forward': 'true' } } as const
 const PEER_NOTE = 'If the member has two directories, write NAME@DIRECTORY, with the ID from "cluster status".'
 const REPLACE_POLL_MS = 500
 
@@ -59,27 +59,27 @@ export function membersTable({ members }: ClusterBody, color: boolean): string {
   return table(['MEMBER', 'ROLE', 'STATE', 'VOTES', 'URL', 'PEERS', 'APPLIED', 'DIRECTORY', 'FORMAT'], rows, color)
 }
 
-function told(answer: Answer<ClusterBody>, json: boolean, io: Io): void {
-  io.out(json ? answerLine(answer) : membersTable(answer.body, io.color))
+function printMembers(response: ApiResponse<ClusterBody>, json: boolean, io: Io): void {
+  io.out(json ? jsonLine(response) : membersTable(response.body, io.color))
 }
 
 /** Defines a command that requests one change and prints the resulting members. */
-function change(
+function changeCommand(
   name: string,
   summary: string,
   operand: Command['operands'][number],
   notes: readonly string[],
-  query: (operand: string) => Query,
+  query: (operand: string) => ApiRequest,
 ): Command {
   return command({
     name: `cluster ${name}`,
     summary,
     operands: [operand],
     flags: clientFlags,
-    notes: [...notes, AFTER],
+    notes: [...notes, FORWARDING_NOTE],
     async run({ settings, operands: [first = ''], io }) {
       const http = connect(settings, io)
-      return told(await http.ask<ClusterBody>({ ...FORWARDED, ...query(first) }), settings.json, io)
+      return printMembers(await http.request<ClusterBody>({ ...FORWARDED, ...query(first) }), settings.json, io)
     },
   })
 }
@@ -94,11 +94,11 @@ const status = command({
   ],
   async run({ settings, io }) {
     const http = connect(settings, io)
-    return told(await http.ask<ClusterBody>({ method: 'GET', path: '/v1/cluster' }), settings.json, io)
+    return printMembers(await http.request<ClusterBody>({ method: 'GET', path: '/v1/cluster' }), settings.json, io)
   },
 })
 
-const path = (name: string) => `/v1/cluster/members/${encodeURIComponent(name)}`
+const memberPath = (name: string) => `/v1/cluster/members/${encodeURIComponent(name)}`
 
 const replace = command({
   name: 'cluster replace',
@@ -122,19 +122,19 @@ const replace = command({
     'First start the replacement under the old name, with an empty directory and --bootstrap never.',
     'It joins as a learner and takes over the old vote once it has caught up. Progress goes to standard error.',
     'If the command is interrupted or --wait expires (exit code 3), run it again to continue.',
-    AFTER,
+    FORWARDING_NOTE,
   ],
   async run({ settings, operands: [name = ''], io }) {
     const http = connect(settings, io)
     const body = settings.at === undefined ? {} : { peerUrl: settings.at }
-    const query = { ...FORWARDED, method: 'POST', path: `${path(name)}/replace`, body } as const
-    const deadlineMs = performance.now() + readDuration(settings.wait)
+    const query = { ...FORWARDED, method: 'POST', path: `${memberPath(name)}/replace`, body } as const
+    const deadlineMs = performance.now() + parseDuration(settings.wait)
     for (let shown: string | null = null; ; ) {
-      const answer = await replaceStep(http, query)
-      const pending = answer === null ? 'the outcome of the last step is unknown' : answer.body.pending
-      if (answer !== null && pending === undefined) {
+      const response = await replaceStep(http, query)
+      const pending = response === null ? 'the outcome of the last step is unknown' : response.body.pending
+      if (response !== null && pending === undefined) {
         if (shown === null) io.err(`${name} is up to date: the directory at its address needs no further step\n`)
-        return told(answer, settings.json, io)
+        return printMembers(response, settings.json, io)
       }
       if (pending !== shown) io.err(`replacing ${name}: ${pending}\n`)
       shown = pending ?? null
@@ -149,9 +149,12 @@ const replace = command({
 })
 
 /** Returns null if the leader changed or stopped during the step. The step is safe to repeat. */
-async function replaceStep(http: HttpClient, query: Query): Promise<Answer<ClusterBody & { pending?: string }> | null> {
+async function replaceStep(
+  http: HttpClient,
+  query: ApiRequest,
+): Promise<ApiResponse<ClusterBody & { pending?: string }> | null> {
   try {
-    return await http.ask(query)
+    return await http.request(query)
   } catch (error) {
     const { code } = ((error as CliError).body ?? {}) as { readonly code?: string }
     if (code === 'OUTCOME_UNKNOWN' || code === 'SHUTTING_DOWN') return null
@@ -165,7 +168,7 @@ async function replaceStep(http: HttpClient, query: Query): Promise<Answer<Clust
 
 export const clusterCommands: readonly Command[] = [
   status,
-  change(
+  changeCommand(
     'add',
     'add a member as a learner (non-voting until promoted)',
     { name: 'NAME=HOST:PORT', format: 'member' },
@@ -183,7 +186,7 @@ export const clusterCommands: readonly Command[] = [
       }
     },
   ),
-  change(
+  changeCommand(
     'promote',
     'promote a learner to voter',
     NAME,
@@ -191,17 +194,17 @@ export const clusterCommands: readonly Command[] = [
       'Rejected until the learner has caught up. It replaces an older directory of the same member, if there is one.',
       PEER_NOTE,
     ],
-    (name) => ({ method: 'POST', path: `${path(name)}/promote` }),
+    (name) => ({ method: 'POST', path: `${memberPath(name)}/promote` }),
   ),
   replace,
-  change(
+  changeCommand(
     'remove',
     'remove a member',
     NAME,
     ['Rejected unless a majority of the remaining voters is reachable. Stop the member afterward.', PEER_NOTE],
-    (name) => ({ method: 'DELETE', path: path(name) }),
+    (name) => ({ method: 'DELETE', path: memberPath(name) }),
   ),
-  change('transfer', 'transfer leadership to another voter', NAME, [], (name) => ({
+  changeCommand('transfer', 'transfer leadership to another voter', NAME, [], (name) => ({
     method: 'POST',
     path: '/v1/cluster/transfer',
     body: { to: name },

@@ -2,15 +2,15 @@
 
 import type { Rule } from '@leasehold/protocol'
 import type { HttpClient } from '../api/http-client.js'
-import { ChainCheck } from '../api/verify-chain.js'
+import { ChainVerifier } from '../api/verify-chain.js'
 import { clientFlags, connect } from '../flags/client.js'
 import { CliError, command, EXIT, type Io } from '../framework/command.js'
-import { readMoment } from '../framework/value-parsers.js'
+import { parseTime } from '../framework/value-parsers.js'
 import { cellsWithPrincipal, type EventBody, eventCells, type HistoryBody } from '../io/events.js'
-import { answerLine, Columns, seconds } from '../io/output.js'
+import { Columns, formatDuration, jsonLine } from '../io/output.js'
 import { leasePath } from './lease.js'
 
-const PAGE = 1_000
+const PAGE_SIZE = 1_000
 /** Limit of `--tail`, which buffers all of its events before printing the first. */
 const TAIL_MAX = 100_000
 
@@ -30,7 +30,7 @@ export const history = command({
     limit: {
       type: 'integer',
       min: 1,
-      max: PAGE,
+      max: PAGE_SIZE,
       help: 'maximum number of changes (default: 100, or all with --since or --until)',
     },
     after: { type: 'string', value: 'CURSOR', help: 'start after this cursor, to continue from a previous page' },
@@ -41,7 +41,7 @@ export const history = command({
   },
   validate: ({ tail, after, limit, all }) => {
     const others = { after: after !== undefined, limit: limit !== undefined, all }
-    const given = Object.entries(others).filter(([, is]) => is)
+    const given = Object.entries(others).filter(([, isSet]) => isSet)
     return tail === undefined ? [] : given.map(([flag]) => `--tail and --${flag} cannot be combined`)
   },
   notes: [
@@ -57,35 +57,35 @@ export const history = command({
     const query = {
       after: settings.after,
       prefix: name === '' ? settings.prefix : undefined,
-      since: since === undefined ? undefined : new Date(readMoment(since)).toISOString(),
-      until: until === undefined ? undefined : new Date(readMoment(until)).toISOString(),
+      since: since === undefined ? undefined : new Date(parseTime(since)).toISOString(),
+      until: until === undefined ? undefined : new Date(parseTime(until)).toISOString(),
       order: reverse || tail !== undefined ? 'newest' : undefined,
     }
-    const columns = new Columns(http.identified ? [...HEAD, 'BY'] : HEAD, io.color)
-    const cells = http.identified ? cellsWithPrincipal : eventCells
+    const columns = new Columns(http.hasCredentials ? [...HEADER, 'BY'] : HEADER, io.color)
+    const cells = http.hasCredentials ? cellsWithPrincipal : eventCells
     const lines = (events: readonly EventBody[]) =>
       json ? events.map((event) => `${JSON.stringify(event)}\n`).join('') : columns.lines(events.map(cells))
     if (tail !== undefined) {
-      const events = await last(tail, pages(http, path, { ...query, limit: Math.min(tail, PAGE) }))
+      const events = await takeNewest(tail, fetchPages(http, path, { ...query, limit: Math.min(tail, PAGE_SIZE) }))
       await io.out(lines(reverse ? events : events.reverse()))
       return EXIT.ok
     }
     if (settings.all || ((since ?? until) !== undefined && limit === undefined)) {
-      for await (const { events } of pages(http, path, { ...query, limit: PAGE })) await io.out(lines(events))
+      for await (const { events } of fetchPages(http, path, { ...query, limit: PAGE_SIZE })) await io.out(lines(events))
       return EXIT.ok
     }
-    const answer = await page(http, path, { ...query, limit: limit ?? 100 })
-    await io.out(json ? answerLine(answer) : lines(answer.body.events))
-    if (!json && answer.body.next !== null)
-      io.err(`more: --after ${answer.body.next}, or --all; the newest: --tail N\n`)
+    const response = await fetchPage(http, path, { ...query, limit: limit ?? 100 })
+    await io.out(json ? jsonLine(response) : lines(response.body.events))
+    if (!json && response.body.next !== null)
+      io.err(`more: --after ${response.body.next}, or --all; the newest: --tail N\n`)
     return EXIT.ok
   },
 })
 
-const HEAD = ['AT', 'CHANGE', 'NAME', 'HOLDER', 'TOKEN', 'WHY']
+const HEADER = ['AT', 'CHANGE', 'NAME', 'HOLDER', 'TOKEN', 'WHY']
 
 /** Collects the newest `count` events, newest first. */
-async function last(count: number, newestFirst: AsyncIterable<HistoryBody>): Promise<EventBody[]> {
+async function takeNewest(count: number, newestFirst: AsyncIterable<HistoryBody>): Promise<EventBody[]> {
   const found: EventBody[] = []
   for await (const { events } of newestFirst) {
     found.push(...events.slice(0, count - found.length))
@@ -95,17 +95,17 @@ async function last(count: number, newestFirst: AsyncIterable<HistoryBody>): Pro
 }
 
 /** Query parameters of a history request. */
-type Page = Readonly<Record<string, string | number | undefined>>
+type PageQuery = Readonly<Record<string, string | number | undefined>>
 
-function page(http: HttpClient, path: string, wish: Page) {
+function fetchPage(http: HttpClient, path: string, params: PageQuery) {
   const query = new URLSearchParams()
-  for (const [key, value] of Object.entries(wish)) if (value !== undefined) query.set(key, String(value))
-  return http.ask<HistoryBody>({ method: 'GET', path: `${path}?${query}` })
+  for (const [key, value] of Object.entries(params)) if (value !== undefined) query.set(key, String(value))
+  return http.request<HistoryBody>({ method: 'GET', path: `${path}?${query}` })
 }
 
-async function* pages(http: HttpClient, path: string, first: Page): AsyncGenerator<HistoryBody> {
+async function* fetchPages(http: HttpClient, path: string, first: PageQuery): AsyncGenerator<HistoryBody> {
   for (let next = first; ; ) {
-    const { body } = await page(http, path, next)
+    const { body } = await fetchPage(http, path, next)
     yield body
     if (body.next === null) return
     next = { ...first, after: body.next }
@@ -116,28 +116,28 @@ async function* pages(http: HttpClient, path: string, first: Page): AsyncGenerat
  * Fails if the caller may read only part of the history, because the gaps would look like corruption. Older servers
  * have no such route, and return everything.
  */
-async function checkWhole(http: HttpClient): Promise<void> {
-  const { body } = await http.ask<{ rules?: Rule[] }>({ method: 'GET', path: '/v1/access/whoami', expect: [404] })
+async function requireFullAccess(http: HttpClient): Promise<void> {
+  const { body } = await http.request<{ rules?: Rule[] }>({ method: 'GET', path: '/v1/access/whoami', expect: [404] })
   if (body.rules?.some(({ prefix, verbs }) => prefix === '' && verbs.includes('history:read')) === false)
     throw new CliError(EXIT.rejected, '--verify requires history:read on all names (FORBIDDEN)')
 }
 
 async function verify(http: HttpClient, json: boolean, io: Io): Promise<number> {
-  await checkWhole(http)
+  await requireFullAccess(http)
   const startMs = performance.now()
-  const check = new ChainCheck()
-  for await (const body of pages(http, '/v1/history', { limit: PAGE })) {
-    for (const event of body.events) if (!check.add(event)) break
-    if (check.broken !== null) break
+  const verifier = new ChainVerifier()
+  for await (const body of fetchPages(http, '/v1/history', { limit: PAGE_SIZE })) {
+    for (const event of body.events) if (!verifier.add(event)) break
+    if (verifier.broken !== null) break
   }
-  const { events, firstSeq, lastSeq, lastHash, anchor, broken } = check
+  const { events, firstSeq, lastSeq, lastHash, anchor, broken } = verifier
   if (json)
     io.out(`${JSON.stringify({ verified: broken === null, events, firstSeq, lastSeq, lastHash, anchor, broken })}\n`)
   else if (broken !== null) io.out(`BROKEN at seq ${broken.seq}: ${broken.why}\n`)
   else if (events === 0) io.out('verified: the history is empty\n')
   else {
     const since = anchor === null ? 'from the first change' : `from the anchor ${anchor}: earlier changes were trimmed`
-    const took = seconds(performance.now() - startMs)
+    const took = formatDuration(performance.now() - startMs)
     io.out(
       `verified ${events} ${events === 1 ? 'change' : 'changes'} (seq ${firstSeq} to ${lastSeq}, ${since}) in ${took}\nlast hash ${lastHash}\n`,
     )

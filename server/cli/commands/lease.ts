@@ -1,12 +1,12 @@
 /** `leasehold lease ...`: acquire, renew, release, transfer, revoke and inspect leases over HTTP. */
 
 import { randomUUID } from 'node:crypto'
-import { type Answer, idempotent, type Query } from '../api/http-client.js'
+import { type ApiRequest, type ApiResponse, idempotent } from '../api/http-client.js'
 import { type Listing, list, listFlags } from '../api/pagination.js'
-import { clientFlags, connect, whoami, wishFlags } from '../flags/client.js'
+import { acquireFlags, clientFlags, connect, defaultName } from '../flags/client.js'
 import { type CliError, type Command, command, type Io } from '../framework/command.js'
-import { readDuration } from '../framework/value-parsers.js'
-import { answerLine, pairs, seconds } from '../io/output.js'
+import { parseDuration } from '../framework/value-parsers.js'
+import { formatDuration, formatPairs, jsonLine } from '../io/output.js'
 
 interface GrantBody {
   readonly name: string
@@ -46,7 +46,7 @@ export function leasePath(name: string, action = ''): string {
 }
 
 /** Builds a request that its fencing token makes safe to repeat. */
-function byToken(name: string, action: string, body: { readonly token: number }): Query {
+function tokenRequest(name: string, action: string, body: { readonly token: number }): ApiRequest {
   return { method: 'POST', path: leasePath(name, action), body, repeatable: true }
 }
 
@@ -58,7 +58,7 @@ const acquire = command({
   summary: 'acquire a lease, optionally waiting for it',
   operands: [NAME],
   flags: {
-    ...wishFlags,
+    ...acquireFlags,
     'lock-delay': {
       type: 'string',
       format: 'lockDelay',
@@ -75,35 +75,37 @@ const acquire = command({
   ],
   async run({ settings, operands: [name = ''], io }) {
     const http = connect(settings, io)
-    const waitMs = readDuration(settings.wait, 'wait')
+    const waitMs = parseDuration(settings.wait, 'wait')
     const key = settings.key ?? randomUUID()
-    const query: Query = {
+    const query: ApiRequest = {
       method: 'PUT',
       path: leasePath(name),
       waitMs,
       body: {
-        holder: settings.holder ?? whoami(),
-        ttlMs: readDuration(settings.ttl, 'ttl'),
+        holder: settings.holder ?? defaultName(),
+        ttlMs: parseDuration(settings.ttl, 'ttl'),
         waitMs,
         priority: settings.priority,
-        lockDelayMs: readDuration(settings['lock-delay'], 'lock-delay'),
+        lockDelayMs: parseDuration(settings['lock-delay'], 'lock-delay'),
         ...(settings.meta !== undefined && { meta: settings.meta }),
       },
     }
-    const answer = await http.ask<GrantBody | OfferBody>(idempotent(query, key)).catch(async (error: CliError) => {
-      // A generated key dies with this process, so no retry could reclaim the place in the queue or a late grant.
-      if (io.signal.aborted && settings.key === undefined) {
-        const cancel = idempotent({ method: 'POST', path: leasePath(name, '/cancel') }, key)
-        const uninterrupted = { ...io, signal: new AbortController().signal }
-        await connect({ ...settings, timeout: CANCEL_TIMEOUT }, uninterrupted)
-          .ask(cancel)
-          .catch(() => undefined)
-      }
-      throw error
-    })
-    if (!('offered' in answer.body)) return printGrant(answer as Answer<GrantBody>, settings.json, io)
-    const { token } = answer.body
-    const claimed = await http.ask<GrantBody>(byToken(name, '/renew', { token }))
+    const response = await http
+      .request<GrantBody | OfferBody>(idempotent(query, key))
+      .catch(async (error: CliError) => {
+        // A generated key dies with this process, so no retry could reclaim the place in the queue or a late grant.
+        if (io.signal.aborted && settings.key === undefined) {
+          const cancel = idempotent({ method: 'POST', path: leasePath(name, '/cancel') }, key)
+          const uninterrupted = { ...io, signal: new AbortController().signal }
+          await connect({ ...settings, timeout: CANCEL_TIMEOUT }, uninterrupted)
+            .request(cancel)
+            .catch(() => undefined)
+        }
+        throw error
+      })
+    if (!('offered' in response.body)) return printGrant(response as ApiResponse<GrantBody>, settings.json, io)
+    const { token } = response.body
+    const claimed = await http.request<GrantBody>(tokenRequest(name, '/renew', { token }))
     return printGrant(claimed, settings.json, io)
   },
 })
@@ -116,8 +118,8 @@ const renew = command({
   required: ['token'],
   async run({ settings, operands: [name = ''], io }) {
     const body = { token: Number(settings.token) }
-    const answer = await connect(settings, io).ask<GrantBody>(byToken(name, '/renew', body))
-    return printGrant(answer, settings.json, io)
+    const response = await connect(settings, io).request<GrantBody>(tokenRequest(name, '/renew', body))
+    return printGrant(response, settings.json, io)
   },
 })
 
@@ -129,8 +131,8 @@ const release = command({
   required: ['token'],
   async run({ settings, operands: [name = ''], io }) {
     const body = { token: Number(settings.token) }
-    const answer = await connect(settings, io).ask(byToken(name, '/release', body))
-    io.out(settings.json ? answerLine(answer) : `released ${name}\n`)
+    const response = await connect(settings, io).request(tokenRequest(name, '/release', body))
+    io.out(settings.json ? jsonLine(response) : `released ${name}\n`)
   },
 })
 
@@ -151,8 +153,8 @@ const transfer = command({
   required: ['token', 'to'],
   async run({ settings, operands: [name = ''], io }) {
     const body = { token: Number(settings.token), to: settings.to }
-    const answer = await connect(settings, io).ask(byToken(name, '/transfer', body))
-    io.out(settings.json ? answerLine(answer) : `released ${name} and offered it to ${settings.to}\n`)
+    const response = await connect(settings, io).request(tokenRequest(name, '/transfer', body))
+    io.out(settings.json ? jsonLine(response) : `released ${name} and offered it to ${settings.to}\n`)
   },
 })
 
@@ -163,8 +165,8 @@ const revoke = command({
   flags: { key: keyFlag, ...clientFlags },
   async run({ settings, operands: [name = ''], io }) {
     const query = idempotent({ method: 'DELETE', path: leasePath(name) }, settings.key)
-    const answer = await connect(settings, io).ask<{ token?: number }>(query)
-    io.out(settings.json ? answerLine(answer) : `revoked ${name}\n`)
+    const response = await connect(settings, io).request<{ token?: number }>(query)
+    io.out(settings.json ? jsonLine(response) : `revoked ${name}\n`)
   },
 })
 
@@ -174,12 +176,12 @@ const get = command({
   operands: [NAME],
   flags: clientFlags,
   async run({ settings, operands: [name = ''], io }) {
-    const answer = await connect(settings, io).ask<LeaseBody>({ method: 'GET', path: leasePath(name) })
-    printGrant(answer, settings.json, io)
+    const response = await connect(settings, io).request<LeaseBody>({ method: 'GET', path: leasePath(name) })
+    printGrant(response, settings.json, io)
   },
 })
 
-const listed = command({
+const listLeases = command({
   name: 'lease list',
   summary: 'list held leases, sorted by name',
   operands: [],
@@ -195,25 +197,25 @@ const LEASES: Listing<LeaseBody> = {
     name,
     holder,
     String(token),
-    seconds(remainingMs),
+    formatDuration(remainingMs),
     state,
     String(waiters),
   ],
 }
 
-export const leaseCommands: readonly Command[] = [acquire, renew, release, transfer, revoke, get, listed]
+export const leaseCommands: readonly Command[] = [acquire, renew, release, transfer, revoke, get, listLeases]
 
-function printGrant(answer: Answer<GrantBody>, json: boolean, io: Io): void {
-  io.out(json ? answerLine(answer) : pairs(described(answer.body), io.color))
+function printGrant(response: ApiResponse<GrantBody>, json: boolean, io: Io): void {
+  io.out(json ? jsonLine(response) : formatPairs(describeLease(response.body), io.color))
 }
 
-function described(lease: LeaseBody): [string, string][] {
+function describeLease(lease: LeaseBody): [string, string][] {
   const entries: [string, string][] = [
     ['name', lease.name],
     ['holder', lease.holder],
     ['token', String(lease.token)],
-    ['ttl', seconds(lease.ttlMs)],
-    ['left', seconds(lease.remainingMs)],
+    ['ttl', formatDuration(lease.ttlMs)],
+    ['left', formatDuration(lease.remainingMs)],
   ]
   if (lease.state !== undefined) entries.push(['state', lease.state])
   if (lease.waiters !== undefined) entries.push(['waiters', String(lease.waiters)])

@@ -5,11 +5,11 @@
 
 import { newId, newIdentity } from '../../member/new-identity.js'
 import type { Recovery } from '../../member/recover-directory.js'
-import { foundingAddress, foundingFaults, foundingFlag, memberFlags } from '../flags/member.js'
+import { bootstrapAddress, bootstrapFlag, memberFlags, validateBootstrapAddress } from '../flags/member.js'
 import { CliError, command, EXIT, type Io, UsageError } from '../framework/command.js'
 
 /** State machine tables whose rows do not depend on any other table. */
-const STANDALONE = ['meta', 'leases', 'configuration', 'accesskeys', 'roles']
+const STANDALONE_TABLES = ['meta', 'leases', 'configuration', 'accesskeys', 'roles']
 
 export const recover = command({
   name: 'recover',
@@ -20,11 +20,11 @@ export const recover = command({
       name: 'member name that the server was started with',
       data: 'the damaged data directory',
     }),
-    ...foundingFlag,
+    ...bootstrapFlag,
     'accept-loss': { type: 'boolean', help: 'confirm that data in the damaged files may be lost (required)' },
     json: { type: 'boolean', help: 'print the report as JSON' },
   },
-  validate: foundingFaults,
+  validate: validateBootstrapAddress,
   notes: [
     'Prefer restoring a backup if you have one. Stop the server first.',
     'The damaged files are kept in a subdirectory. The report lists what was lost.',
@@ -46,10 +46,10 @@ export const recover = command({
         directoryId: newId(),
         wallMs: Date.now(),
         machine: () => new Machine(),
-        standalone: STANDALONE,
-        peerAddress: foundingAddress(settings),
+        standalone: STANDALONE_TABLES,
+        peerAddress: bootstrapAddress(settings),
       })
-      print(recovery, settings.json, io)
+      printRecovery(recovery, settings.json, io)
     } catch (error) {
       if (error instanceof StorageError) throw new CliError(EXIT.rejected, `${settings.data}: ${error.message}`)
       throw error
@@ -57,7 +57,7 @@ export const recover = command({
   },
 })
 
-function print({ report, damagedPath }: Recovery, json: boolean, io: Io): void {
+function printRecovery({ report, damagedPath }: Recovery, json: boolean, io: Io): void {
   if (json) {
     io.out(`${JSON.stringify({ ...report, damagedPath })}\n`)
     return
@@ -89,14 +89,14 @@ export const recoverQuorum = command({
       value: 'DIRECTORY',
       help: 'data directory to create; must be empty or absent (required)',
     },
-    ...foundingFlag,
+    ...bootstrapFlag,
     'accept-loss': {
       type: 'boolean',
       help: 'confirm that writes known only to the other members are lost (required)',
     },
     json: { type: 'boolean', help: 'print the report as JSON' },
   },
-  validate: foundingFaults,
+  validate: validateBootstrapAddress,
   notes: [
     'Use this only if a majority is permanently gone. If those members can return, wait for them: then nothing is lost.',
     'Stop all servers first, and never start the old members again.',
@@ -130,7 +130,7 @@ export const recoverQuorum = command({
 export async function newClusterOptions(settings: Readonly<Record<'name' | 'peer-listen', string>>) {
   const { Machine } = await import('../../machine/index.js')
   const identity = newIdentity(settings.name)
-  return { identity, wallMs: Date.now(), machine: () => new Machine(), peerAddress: foundingAddress(settings) }
+  return { identity, wallMs: Date.now(), machine: () => new Machine(), peerAddress: bootstrapAddress(settings) }
 }
 
 export function newClusterReport(

@@ -2,9 +2,9 @@
  * Definition of `leasehold run NAME -- CMD`. The implementation is in `run/`, which is loaded only for this command.
  */
 
-import { clientFlags, whoami, wishFlags } from '../flags/client.js'
+import { acquireFlags, clientFlags, defaultName } from '../flags/client.js'
 import { command } from '../framework/command.js'
-import { readDuration } from '../framework/value-parsers.js'
+import { parseDuration } from '../framework/value-parsers.js'
 
 export const run = command({
   name: 'run',
@@ -13,7 +13,7 @@ export const run = command({
   takesCommand: true,
   longRunning: true,
   flags: {
-    ...wishFlags,
+    ...acquireFlags,
     'at-least': {
       type: 'string',
       format: 'ttl',
@@ -36,17 +36,17 @@ export const run = command({
   ],
   async run({ settings, operands: [name = ''], rest, io }) {
     const { hold } = await import('../run/hold.js')
-    const atLeastMs = settings['at-least'] === undefined ? 0 : readDuration(settings['at-least'], 'at-least')
+    const atLeastMs = settings['at-least'] === undefined ? 0 : parseDuration(settings['at-least'], 'at-least')
     return hold({
       name,
-      ttlMs: Math.max(readDuration(settings.ttl, 'ttl'), atLeastMs),
-      waitMs: readDuration(settings.wait, 'wait'),
+      ttlMs: Math.max(parseDuration(settings.ttl, 'ttl'), atLeastMs),
+      waitMs: parseDuration(settings.wait, 'wait'),
       atLeastMs,
       skipHeld: settings['skip-held'],
-      holder: settings.holder ?? whoami(),
+      holder: settings.holder ?? defaultName(),
       priority: settings.priority,
       url: settings.url,
-      client: settings.client ?? whoami(),
+      client: settings.client ?? defaultName(),
       credentialFile: settings['credential-file'],
       tls: { ca: settings.ca, cert: settings.cert, key: settings['cert-key'] },
       command: rest,

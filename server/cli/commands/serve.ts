@@ -5,19 +5,19 @@ import { parseAddress } from '../../member/address.js'
 import { PeeringError, peeringFaults, peeringOf } from '../../member/peering.js'
 import type { RunningServer } from '../../member/server.js'
 import type { Telemetry } from '../../ports/index.js'
-import { accessFaults, accessFlags, accessOf } from '../flags/access.js'
+import { accessFlags, toAuthOptions, validateAccessSettings } from '../flags/access.js'
 import { lifecycleFlags, logLevelFlag, memberFlags, peerListenFlag } from '../flags/member.js'
-import { fileFlag, tlsFaults, tlsFlags, tlsOf } from '../flags/tls.js'
+import { fileFlag, tlsFlags, toTlsOptions, validateTlsSettings } from '../flags/tls.js'
 import { CliError, command, EXIT, type Io, type Settings } from '../framework/command.js'
-import { readDuration } from '../framework/value-parsers.js'
-import { putHousekeepingLast } from '../process/compaction-priority.js'
-import { governHeap } from '../process/heap-growth.js'
+import { parseDuration } from '../framework/value-parsers.js'
+import { deprioritizeCompaction } from '../process/compaction-priority.js'
+import { tuneHeapGrowth } from '../process/heap-growth.js'
 import { version } from '../version.js'
 
 /** Deadline for a clean shutdown, after which the process exits anyway. */
 const CLOSE_MS_MAX = 4_800
 /** A second signal within this time is a duplicate: under npm, Ctrl-C arrives from both the terminal and npm. */
-const SAME_WISH_MS = 1_000
+const DUPLICATE_SIGNAL_MS = 1_000
 const STOP_SIGNALS = ['SIGINT', 'SIGTERM'] as const
 /**
  * Signals that keep their default action, so that a crashed process dies at once. Node runs handlers later, from the
@@ -119,7 +119,11 @@ export const serve = command({
   configurable: true,
   longRunning: true,
   flags,
-  validate: (settings) => [...tlsFaults(settings), ...accessFaults(settings), ...peeringFaults(settings)],
+  validate: (settings) => [
+    ...validateTlsSettings(settings),
+    ...validateAccessSettings(settings),
+    ...peeringFaults(settings),
+  ],
   notes: [
     'On SIGTERM or SIGINT, stops accepting requests, finishes and persists those in flight, and exits 0 within 5 s.',
     'Exits 1 if it cannot start, and 70 after a fatal error such as a failed disk write.',
@@ -129,19 +133,19 @@ export const serve = command({
     // `dev` starts members with an IPC channel. Stop when it closes, so that the member does not outlive `dev`.
     process.once('disconnect', () => process.kill(process.pid, 'SIGTERM'))
     process.channel?.unref()
-    const telemetry = await telemetryOf(settings, io)
+    const telemetry = await createTelemetry(settings, io)
     const die = (error: unknown) => fail(error, telemetry, io)
     process.on('uncaughtException', die)
     process.on('unhandledRejection', die)
     // Until the server is serving, there is nothing to shut down cleanly.
-    const leave = () => process.exit(EXIT.ok)
-    for (const signal of STOP_SIGNALS) process.on(signal, leave)
-    await putHousekeepingLast()
+    const exitNow = () => process.exit(EXIT.ok)
+    for (const signal of STOP_SIGNALS) process.on(signal, exitNow)
+    await deprioritizeCompaction()
     const server = await start(settings, telemetry, die)
     stopOnSignal(server, telemetry)
-    for (const signal of STOP_SIGNALS) process.off(signal, leave)
+    for (const signal of STOP_SIGNALS) process.off(signal, exitNow)
     // Only now: while the state is loading, nearly the whole heap is live and collections would free nothing.
-    governHeap()
+    tuneHeapGrowth()
     telemetry.log('info', 'serving', { url: server.url, data: settings.data, pid: process.pid })
     process.send?.({ serving: server.url })
     return new Promise<never>(() => undefined)
@@ -149,7 +153,7 @@ export const serve = command({
 })
 
 /** Imports lazily, as `start` does, because no other command needs these libraries. */
-async function telemetryOf(settings: ServeSettings, io: Io) {
+async function createTelemetry(settings: ServeSettings, io: Io) {
   const { ServerTelemetry } = await import('../../http/observability/telemetry.js')
   const { createLogger } = await import('../process/logger.js')
   const format = settings['log-format'] === 'auto' ? (process.stdout.isTTY ? 'text' : 'json') : settings['log-format']
@@ -167,8 +171,8 @@ async function start(settings: ServeSettings, telemetry: ServerTelemetry, fatal:
       dataPath: settings.data,
       address: parseAddress(settings.listen),
       peering: peeringOf(settings),
-      ...tlsOf(settings),
-      ...accessOf(settings),
+      ...toTlsOptions(settings),
+      ...toAuthOptions(settings),
       insecure: settings.insecure,
       mayBootstrap: settings.bootstrap !== 'never',
       autoReplace: settings['auto-replace'],
@@ -176,22 +180,22 @@ async function start(settings: ServeSettings, telemetry: ServerTelemetry, fatal:
       telemetry,
       fatal,
       ...(settings.advertise !== undefined && { advertise: settings.advertise }),
-      ...(settings['audit-age'] !== undefined && { auditAgeMs: readDuration(settings['audit-age']) }),
+      ...(settings['audit-age'] !== undefined && { auditAgeMs: parseDuration(settings['audit-age']) }),
       ...(settings['audit-bytes'] !== undefined && { auditBytes: settings['audit-bytes'] }),
       ...(settings['disk-low-bytes'] !== undefined && { diskLowBytes: settings['disk-low-bytes'] }),
       ...(settings['state-bytes'] !== undefined && { stateBytesMax: settings['state-bytes'] }),
       ...(settings['quota-keys'] !== undefined && { quotaKeysMax: settings['quota-keys'] }),
     })
   } catch (error) {
-    if (error instanceof PeeringError) throw new CliError(EXIT.rejected, about(settings.data, error.message))
+    if (error instanceof PeeringError) throw new CliError(EXIT.rejected, withPath(settings.data, error.message))
     if (error instanceof ListenError || error instanceof TlsFault) throw new CliError(EXIT.rejected, error.message)
-    if (error instanceof StorageError) throw new CliError(EXIT.rejected, about(settings.data, error.message))
+    if (error instanceof StorageError) throw new CliError(EXIT.rejected, withPath(settings.data, error.message))
     throw error
   }
 }
 
 /** Prefixes the message with the path, unless it already contains it. */
-function about(path: string, message: string): string {
+function withPath(path: string, message: string): string {
   return message.includes(path) ? message : `${path}: ${message}`
 }
 
@@ -205,7 +209,7 @@ function stopOnSignal(server: RunningServer, telemetry: Telemetry): void {
       onTimeout: (ms) => telemetry.log('error', 'not stopped in time', { ms }),
     },
     async ({ signal }) => {
-      oneWish()
+      ignoreDuplicateSignals()
       telemetry.log('info', 'stopping', { signal })
       try {
         await server.close()
@@ -219,12 +223,12 @@ function stopOnSignal(server: RunningServer, telemetry: Telemetry): void {
 }
 
 /** During shutdown, another signal forces an exit only if it arrives after DUPLICATE_SIGNAL_MS. */
-function oneWish(): void {
+function ignoreDuplicateSignals(): void {
   const startedMs = performance.now()
   for (const signal of STOP_SIGNALS) {
     process.removeAllListeners(signal)
     process.on(signal, () => {
-      if (performance.now() - startedMs > SAME_WISH_MS) process.exit(EXIT.rejected)
+      if (performance.now() - startedMs > DUPLICATE_SIGNAL_MS) process.exit(EXIT.rejected)
     })
   }
 }

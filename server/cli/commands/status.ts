@@ -2,7 +2,7 @@
 
 import { clientFlags, connect } from '../flags/client.js'
 import { command, EXIT } from '../framework/command.js'
-import { answerLine, pairs, seconds } from '../io/output.js'
+import { formatDuration, formatPairs, jsonLine } from '../io/output.js'
 import { type ClusterBody, membersTable } from './cluster.js'
 
 export const status = command({
@@ -13,20 +13,20 @@ export const status = command({
   notes: ['Exits 3 if the server is unreachable or not ready.'],
   async run({ settings, io }) {
     const http = connect(settings, io)
-    const ready = await http.ask({ method: 'GET', path: '/readyz', expect: [503] })
-    const answer = await http.ask<ClusterBody>({ method: 'GET', path: '/v1/cluster' })
-    const { body } = answer
+    const ready = await http.request({ method: 'GET', path: '/readyz', expect: [503] })
+    const response = await http.request<ClusterBody>({ method: 'GET', path: '/v1/cluster' })
+    const { body } = response
     const summary = [
       ['ready', ready.status === 200 ? 'yes' : 'no'],
       ['cluster', body.clusterId],
       ['leader', body.leader ?? 'none'],
       ['term', String(body.term)],
       ['commit index', String(body.commitIndex)],
-      ['cluster time', seconds(body.clusterMs)],
+      ['cluster time', formatDuration(body.clusterMs)],
       ['version', body.version],
       ['format', String(body.format)],
     ] as const
-    io.out(settings.json ? answerLine(answer) : `${pairs(summary, io.color)}\n${membersTable(body, io.color)}`)
+    io.out(settings.json ? jsonLine(response) : `${formatPairs(summary, io.color)}\n${membersTable(body, io.color)}`)
     return ready.status === 200 ? EXIT.ok : EXIT.unavailable
   },
 })

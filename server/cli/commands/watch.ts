@@ -3,7 +3,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { HTTP_LIMITS } from '../../http/limits.js'
 import type { HttpClient } from '../api/http-client.js'
-import { refusal } from '../api/problem.js'
+import { problemError } from '../api/problem.js'
 import { clientFlags, connect } from '../flags/client.js'
 import { CliError, command, EXIT } from '../framework/command.js'
 import { type EventBody, eventLine } from '../io/events.js'
@@ -31,11 +31,11 @@ export const watch = command({
     if (settings.after !== undefined) query.set('after', settings.after)
     let cursor = settings.after
     let seen = 0
-    for await (const message of following(connect(settings, io), query, io.signal)) {
+    for await (const message of followChanges(connect(settings, io), query, io.signal)) {
       if (message.id !== '') cursor = message.id
       // The first message carries only a cursor. An `end` message carries the reason why the stream cannot continue.
       if (message.data === '') continue
-      if (message.event === 'end') throw refusal(JSON.parse(message.data), resume(cursor))
+      if (message.event === 'end') throw problemError(JSON.parse(message.data), resumeHint(cursor))
       const event = JSON.parse(message.data) as EventBody
       if (name !== '' && event.name !== name) continue
       io.out(settings.json ? `${JSON.stringify({ cursor, event })}\n` : eventLine(event))
@@ -45,7 +45,7 @@ export const watch = command({
   },
 })
 
-function resume(cursor: string | undefined): string {
+function resumeHint(cursor: string | undefined): string {
   return cursor === undefined ? '' : `; resume with --after ${cursor}`
 }
 
@@ -53,13 +53,13 @@ function resume(cursor: string | undefined): string {
  * Yields messages, resuming from the last cursor at any member when the stream ends or breaks. It also resumes after
  * the credential expires, because the file may have been rotated. Throws CliError if the stream cannot be reopened.
  */
-async function* following(http: HttpClient, query: URLSearchParams, signal: AbortSignal): AsyncGenerator<Message> {
+async function* followChanges(http: HttpClient, query: URLSearchParams, signal: AbortSignal): AsyncGenerator<Message> {
   let expired: Message | null = null
   for (let resumed = false; !signal.aborted; resumed = true) {
     let opened = false
     try {
       const lines = http.lines(`/v1/watch?${query}`, { accept: 'text/event-stream, application/json' }, IDLE_MS)
-      for await (const message of messages(lines)) {
+      for await (const message of parseEventStream(lines)) {
         opened = true
         if (message.id !== '') query.set('after', message.id)
         expired = message.event === 'end' && JSON.parse(message.data).code === 'UNAUTHENTICATED' ? message : null
@@ -69,7 +69,7 @@ async function* following(http: HttpClient, query: URLSearchParams, signal: Abor
     } catch (error) {
       if (!(error instanceof CliError) || (!opened && !resumed)) throw error
       if (!opened && expired !== null) return yield expired
-      const text = `the server ended the stream: ${error.message}${resume(query.get('after') ?? undefined)}`
+      const text = `the server ended the stream: ${error.message}${resumeHint(query.get('after') ?? undefined)}`
       if (!opened) throw new CliError(error.exitCode, text, error.body)
     }
     await sleep(RESUME_MS, undefined, { signal }).catch(() => undefined)
@@ -83,7 +83,7 @@ interface Message {
 }
 
 /** Parses server-sent events (WHATWG HTML, section 9.2): fields up to an empty line. Comments start with a colon. */
-async function* messages(lines: AsyncIterable<string>): AsyncGenerator<Message> {
+async function* parseEventStream(lines: AsyncIterable<string>): AsyncGenerator<Message> {
   let message: Message = { id: '', event: 'message', data: '' }
   for await (const line of lines) {
     if (line === '') {

@@ -1,10 +1,10 @@
 /** Flags shared by all commands that call a server, and the HTTP client built from them. */
 import { hostname, userInfo } from 'node:os'
 import { LIMITS } from '@leasehold/protocol'
-import { followCredential } from '../api/credential.js'
+import { credentialReader } from '../api/credential.js'
 import { HttpClient } from '../api/http-client.js'
 import type { Io, Settings } from '../framework/command.js'
-import { readDuration, readUrls } from '../framework/value-parsers.js'
+import { parseDuration, parseUrls } from '../framework/value-parsers.js'
 import { fileFlag } from './tls.js'
 
 export const DEFAULT_URL = 'http://127.0.0.1:7420'
@@ -42,7 +42,7 @@ export const clientFlags = {
 } as const
 
 /** Flags of the commands that acquire a lease. */
-export const wishFlags = {
+export const acquireFlags = {
   ttl: {
     type: 'string',
     format: 'ttl',
@@ -68,17 +68,17 @@ export const wishFlags = {
 
 export function connect(settings: Settings<typeof clientFlags>, io: Io): HttpClient {
   return new HttpClient({
-    urls: readUrls(settings.url),
-    clientName: settings.client ?? whoami(),
-    timeoutMs: readDuration(settings.timeout, 'timeout'),
+    urls: parseUrls(settings.url),
+    clientName: settings.client ?? defaultName(),
+    timeoutMs: parseDuration(settings.timeout, 'timeout'),
     signal: io.signal,
-    credential: followCredential(settings['credential-file'], io.env),
+    credential: credentialReader(settings['credential-file'], io.env),
     tls: { ca: settings.ca, cert: settings.cert, key: settings['cert-key'] },
   })
 }
 
 /** `user@host`, sanitized and truncated to be a valid name. */
-export function whoami(): string {
+export function defaultName(): string {
   let user = 'somebody'
   try {
     user = userInfo().username

@@ -48,7 +48,7 @@ export const lifecycleFlags = {
  * `--peer-listen` of the commands that bootstrap a single-member cluster. It is the address that later members dial, so
  * it has no environment variable: the address that `serve` binds need not be reachable from elsewhere.
  */
-export const foundingFlag = {
+export const bootstrapFlag = {
   'peer-listen': {
     type: 'string',
     format: 'address',
@@ -58,12 +58,12 @@ export const foundingFlag = {
 } as const satisfies Flags
 
 /** Rejects wildcard hosts and port 0. The value must be a well-formed address. */
-export function foundingFaults(settings: { readonly 'peer-listen': string }): readonly string[] {
+export function validateBootstrapAddress(settings: { readonly 'peer-listen': string }): readonly string[] {
   const { host, port } = parseAddress(settings['peer-listen'])
   if (port !== 0 && host !== '0.0.0.0' && host !== '::') return []
   return [`--peer-listen must be an address that other members can reach, got "${settings['peer-listen']}"`]
 }
 
 /** The peer address in the canonical form that is stored in the cluster's configuration. */
-export const foundingAddress = ({ 'peer-listen': at }: { readonly 'peer-listen': string }): string =>
+export const bootstrapAddress = ({ 'peer-listen': at }: { readonly 'peer-listen': string }): string =>
   addressText(parseAddress(at))

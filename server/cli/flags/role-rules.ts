@@ -5,7 +5,7 @@
 import { checkRule, ProtocolError, type Rule } from '@leasehold/protocol'
 
 /** Throws ProtocolError INVALID_ARGUMENT. */
-export function readRule(text: string): Rule {
+export function parseRule(text: string): Rule {
   const [, words = '', prefix] = /^([^=]*)(?:=(.*))?$/s.exec(text)!
   // An unset variable in a script must not grant access to all names.
   if (prefix === '')
@@ -22,8 +22,8 @@ export function readRule(text: string): Rule {
 
 export function ruleText({ prefix, verbs }: Rule): string {
   const words = verbs.map((verb, at) => {
-    const [noun, alone] = verb.split(':')
-    return verbs[at - 1]?.startsWith(`${noun}:`) ? alone : verb
+    const [noun, action] = verb.split(':')
+    return verbs[at - 1]?.startsWith(`${noun}:`) ? action : verb
   })
   return `${words.join(',')}${prefix === '' ? '' : `=${prefix}`}`
 }

@@ -18,30 +18,34 @@ export const tlsFlags = {
   'peer-tls-ca': fileFlag('LEASEHOLD_PEER_TLS_CA', 'CA certificates that verify all members'),
 } as const
 
-type TlsWish = { readonly [Name in keyof typeof tlsFlags]: string | undefined }
+type TlsSettings = { readonly [Name in keyof typeof tlsFlags]: string | undefined }
 
 /** The settings must have passed `validateTlsSettings`. */
-export function tlsOf(wish: TlsWish): { readonly tls?: TlsPaths; readonly peerTls?: TlsPaths } {
-  const tls = pathsOf(wish['tls-cert'], wish['tls-key'], wish['tls-ca'])
-  const peerTls = pathsOf(wish['peer-tls-cert'], wish['peer-tls-key'], wish['peer-tls-ca'])
+export function toTlsOptions(settings: TlsSettings): { readonly tls?: TlsPaths; readonly peerTls?: TlsPaths } {
+  const tls = toPaths(settings['tls-cert'], settings['tls-key'], settings['tls-ca'])
+  const peerTls = toPaths(settings['peer-tls-cert'], settings['peer-tls-key'], settings['peer-tls-ca'])
   return { ...(tls !== null && { tls }), ...(peerTls !== null && { peerTls }) }
 }
 
-function pathsOf(cert?: string, key?: string, ca?: string): TlsPaths | null {
+function toPaths(cert?: string, key?: string, ca?: string): TlsPaths | null {
   return cert === undefined || key === undefined ? null : { cert, key, ...(ca !== undefined && { ca }) }
 }
 
 /** Returns one message per missing flag. */
-export function tlsFaults(wish: TlsWish): string[] {
-  const clients = missing(wish, ['tls-cert', 'tls-key'], ['tls-ca'])
-  const members = missing(wish, ['peer-tls-cert', 'peer-tls-key', 'peer-tls-ca'])
+export function validateTlsSettings(settings: TlsSettings): string[] {
+  const clients = missingFlags(settings, ['tls-cert', 'tls-key'], ['tls-ca'])
+  const members = missingFlags(settings, ['peer-tls-cert', 'peer-tls-key', 'peer-tls-ca'])
   return [
     ...clients.map((name) => `--${name} is missing: TLS needs a certificate and its key`),
     ...members.map((name) => `--${name} is missing: TLS between members needs a certificate, its key and a CA`),
   ]
 }
 
-function missing(wish: TlsWish, needed: readonly (keyof TlsWish)[], others: readonly (keyof TlsWish)[] = []) {
-  const given = [...needed, ...others].some((name) => wish[name] !== undefined)
-  return given ? needed.filter((name) => wish[name] === undefined) : []
+function missingFlags(
+  settings: TlsSettings,
+  needed: readonly (keyof TlsSettings)[],
+  others: readonly (keyof TlsSettings)[] = [],
+) {
+  const given = [...needed, ...others].some((name) => settings[name] !== undefined)
+  return given ? needed.filter((name) => settings[name] === undefined) : []
 }

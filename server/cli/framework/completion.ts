@@ -1,16 +1,16 @@
 /** Computes shell completion candidates from the command table, and from names fetched from the server. */
 
-import { followCredential } from '../api/credential.js'
+import { credentialReader } from '../api/credential.js'
 import { HttpClient } from '../api/http-client.js'
 import { commands } from '../commands/index.js'
 import { poolPath } from '../commands/pool/format.js'
 import { clientFlags, DEFAULT_URL } from '../flags/client.js'
 import type { Command, Flag, Io, Operand } from './command.js'
-import { find, nextWords } from './find-command.js'
-import { readUrls } from './value-parsers.js'
+import { findCommand, nextWords } from './find-command.js'
+import { parseUrls } from './value-parsers.js'
 
 /** Short, because the user is waiting at the prompt. */
-const ANSWER_MS = 1_000
+const TIMEOUT_MS = 1_000
 const NAMES_MAX = 200
 
 /** A word and its description, or one of the directives `:files` and `:programs`. */
@@ -20,49 +20,56 @@ const FILES: readonly Candidate[] = [[':files', '']]
 const PROGRAMS: readonly Candidate[] = [[':programs', '']]
 
 /** Prints the candidates for the last word, one per line, as `word<TAB>description`. */
-export async function tellCandidates(words: readonly string[], io: Io): Promise<void> {
-  for (const [word, about] of await candidates(words, io)) io.out(`${word}\t${about}\n`)
+export async function printCandidates(words: readonly string[], io: Io): Promise<void> {
+  for (const [word, description] of await candidates(words, io)) io.out(`${word}\t${description}\n`)
 }
 
 async function candidates(words: readonly string[], io: Io): Promise<readonly Candidate[]> {
   const typed = words.at(-1) ?? ''
   const before = words.slice(0, -1)
   const [head = '', flag] = /^(--[^=]+)=/.exec(typed) ?? []
-  const all = await (flag === undefined ? ofPlace(before, typed, io) : ofValue(flagOf(before, flag), before, io))
+  const all = await (flag === undefined
+    ? completeWord(before, typed, io)
+    : completeValue(findFlag(before, flag), before, io))
   return all
-    .map(([word, about]): Candidate => [head + word, about])
+    .map(([word, description]): Candidate => [head + word, description])
     .filter(([word]) => word.startsWith(':') || word.startsWith(typed))
 }
 
-async function ofPlace(before: readonly string[], typed: string, io: Io): Promise<readonly Candidate[]> {
-  const found = find(before)
+async function completeWord(before: readonly string[], typed: string, io: Io): Promise<readonly Candidate[]> {
+  const found = findCommand(before)
   if (before.includes('--')) return found?.command.takesCommand ? (before.at(-1) === '--' ? PROGRAMS : FILES) : []
-  const flag = flagOf(before, before.at(-1) ?? '')
-  if (flag !== undefined && flag.type !== 'boolean') return ofValue(flag, before, io)
+  const flag = findFlag(before, before.at(-1) ?? '')
+  if (flag !== undefined && flag.type !== 'boolean') return completeValue(flag, before, io)
   if (typed.startsWith('-')) {
     return Object.entries(found?.command.flags ?? clientFlags).map(([name, { help }]) => [`--${name}`, help])
   }
   const named = before.filter((word) => !word.startsWith('-'))
-  const longer = ofCommands(named)
-  if (found === null) return named[0] === 'help' ? ofCommands(named.slice(1)) : longer
+  const longer = completeCommand(named)
+  if (found === null) return named[0] === 'help' ? completeCommand(named.slice(1)) : longer
   const given = operandsIn(found.rest, found.command)
   const operand = found.command.operands[given.length]
-  return operand === undefined ? longer : [...longer, ...(await ofOperand(operand, found.command, given, before, io))]
+  return operand === undefined
+    ? longer
+    : [...longer, ...(await completeOperand(operand, found.command, given, before, io))]
 }
 
 /** The words that can follow `named` in a command name. */
-function ofCommands(named: readonly string[]): readonly Candidate[] {
+function completeCommand(named: readonly string[]): readonly Candidate[] {
   const words =
     named.length > 0 ? nextWords(named.join(' ')) : [...new Set(commands.map(({ name }) => name.split(' ')[0]!))]
   const all = words.map((word): Candidate => {
-    const whole = [...named, word].join(' ')
-    return [word, commands.find(({ name }) => name === whole)?.summary ?? `${word} ${nextWords(whole).join(' | ')}`]
+    const fullName = [...named, word].join(' ')
+    return [
+      word,
+      commands.find(({ name }) => name === fullName)?.summary ?? `${word} ${nextWords(fullName).join(' | ')}`,
+    ]
   })
   return named.length > 0 ? all : [...all, ['help', 'show the flags of a command']]
 }
 
-function flagOf(before: readonly string[], word: string): Flag | undefined {
-  const flags: Readonly<Record<string, Flag>> = find(before)?.command.flags ?? clientFlags
+function findFlag(before: readonly string[], word: string): Flag | undefined {
+  const flags: Readonly<Record<string, Flag>> = findCommand(before)?.command.flags ?? clientFlags
   return word.startsWith('--') && Object.hasOwn(flags, word.slice(2)) ? flags[word.slice(2)] : undefined
 }
 
@@ -75,14 +82,14 @@ function operandsIn(rest: readonly string[], { flags }: Command): readonly strin
   return rest.filter((word, at) => !word.startsWith('-') && !isValue(at))
 }
 
-async function ofValue(flag: Flag | undefined, before: readonly string[], io: Io): Promise<readonly Candidate[]> {
+async function completeValue(flag: Flag | undefined, before: readonly string[], io: Io): Promise<readonly Candidate[]> {
   if (flag?.choices !== undefined) return flag.choices.map((choice) => [choice, ''])
   if (flag?.format === 'path') return FILES
-  if (flag?.value === 'ROLE') return names('/v1/access/roles', 'roles', before, io)
-  return flag?.value === 'QUOTA' ? names('/v1/quotas', 'quotas', before, io) : []
+  if (flag?.value === 'ROLE') return fetchNames('/v1/access/roles', 'roles', before, io)
+  return flag?.value === 'QUOTA' ? fetchNames('/v1/quotas', 'quotas', before, io) : []
 }
 
-async function ofOperand(
+async function completeOperand(
   { name: operand, format, choices }: Operand,
   { name }: Command,
   [first = '']: readonly string[],
@@ -91,26 +98,31 @@ async function ofOperand(
 ): Promise<readonly Candidate[]> {
   if (choices !== undefined) return choices.map((choice) => [choice, ''])
   if (format === 'path') return FILES
-  if (format === 'peer') return names('/v1/cluster', 'members', before, io)
-  if (format === 'keyId') return names('/v1/access/keys', 'keys', before, io)
-  if (operand === 'ROLE') return names('/v1/access/roles', 'roles', before, io)
+  if (format === 'peer') return fetchNames('/v1/cluster', 'members', before, io)
+  if (format === 'keyId') return fetchNames('/v1/access/keys', 'keys', before, io)
+  if (operand === 'ROLE') return fetchNames('/v1/access/roles', 'roles', before, io)
   if (format !== 'name' || operand === 'PRINCIPAL') return []
-  if (operand === 'WORKER') return names(poolPath(first, 'workers'), 'workers', before, io)
+  if (operand === 'WORKER') return fetchNames(poolPath(first, 'workers'), 'workers', before, io)
   const plural = ['quotas', 'pools'].find((noun) => name.startsWith(`${noun.slice(0, -1)} `)) ?? 'leases'
-  return names(`/v1/${plural}`, plural, before, io)
+  return fetchNames(`/v1/${plural}`, plural, before, io)
 }
 
 /** Fetches names from the server. Returns none on any failure, including a timeout. */
-async function names(path: string, field: string, before: readonly string[], io: Io): Promise<readonly Candidate[]> {
-  const told = before[before.indexOf('--url') + 1]
-  const url = (before.includes('--url') ? told : io.env.LEASEHOLD_URL) || DEFAULT_URL
+async function fetchNames(
+  path: string,
+  field: string,
+  before: readonly string[],
+  io: Io,
+): Promise<readonly Candidate[]> {
+  const urlArgument = before[before.indexOf('--url') + 1]
+  const url = (before.includes('--url') ? urlArgument : io.env.LEASEHOLD_URL) || DEFAULT_URL
   try {
-    const credential = followCredential(io.env.LEASEHOLD_CREDENTIAL_FILE, io.env)
-    const options = { clientName: 'completion', credential, timeoutMs: ANSWER_MS, signal: io.signal }
+    const credential = credentialReader(io.env.LEASEHOLD_CREDENTIAL_FILE, io.env)
+    const options = { clientName: 'completion', credential, timeoutMs: TIMEOUT_MS, signal: io.signal }
     const { LEASEHOLD_CA: ca, LEASEHOLD_CERT: cert, LEASEHOLD_CERT_KEY: key } = io.env
-    const http = new HttpClient({ ...options, tls: { ca, cert, key }, urls: readUrls(url) })
+    const http = new HttpClient({ ...options, tls: { ca, cert, key }, urls: parseUrls(url) })
     const query = path === `/v1/${field}` ? `?limit=${NAMES_MAX}` : ''
-    const { body } = await http.ask<Record<string, unknown>>({ method: 'GET', path: `${path}${query}` })
+    const { body } = await http.request<Record<string, unknown>>({ method: 'GET', path: `${path}${query}` })
     const rows = body[field] as readonly Partial<Record<string, string>>[]
     return rows.map(({ name, id, holder, role, zone, principal }) => [
       name ?? id ?? '',

@@ -13,7 +13,9 @@ export function readConfigFile(path: string): Readonly<Record<string, unknown>> 
   try {
     parsed = JSON.parse(text)
   } catch (error) {
-    throw new Error(`${placed((error as Error).message, text)}. JSON allows no comments and no trailing commas`)
+    throw new Error(
+      `${withLineAndColumn((error as Error).message, text)}. JSON allows no comments and no trailing commas`,
+    )
   }
   if (typeof parsed !== 'object' || parsed === null || Array.isArray(parsed)) throw new Error('expects one JSON object')
   // JSON.parse silently keeps the last of two duplicate keys.
@@ -22,9 +24,9 @@ export function readConfigFile(path: string): Readonly<Record<string, unknown>> 
 }
 
 /** Adds the line and column to a JSON.parse error. Older versions of V8 report only the offset. */
-function placed(said: string, text: string): string {
+function withLineAndColumn(original: string, text: string): string {
   // Some versions quote the source over several lines.
-  const message = said.replaceAll(/\s+/g, ' ')
+  const message = original.replaceAll(/\s+/g, ' ')
   const position = /at position (\d+)$/.exec(message)?.[1]
   if (position === undefined) return message
   const before = text.slice(0, Number(position)).split('\n')

@@ -9,7 +9,7 @@ export type Env = Readonly<Record<string, string | undefined>>
 const PREFIX = 'LEASEHOLD_'
 
 /** Variables that are known even if no flag reads them: those that `leasehold run` sets, and the credential. */
-const TOLD = [
+const ALWAYS_KNOWN = [
   'LEASEHOLD_URL',
   'LEASEHOLD_TOKEN',
   'LEASEHOLD_NAME',
@@ -31,18 +31,18 @@ function isServiceLink(name: string, value: string): boolean {
   return SERVICE_LINK.test(name) || (name.endsWith('_PORT') && LINK_URL.test(value))
 }
 
-export interface Stranger {
+export interface UnknownVariable {
   readonly name: string
   /** Known variables with a similar name, if any. */
-  readonly meant: readonly string[]
+  readonly suggestions: readonly string[]
 }
 
 /** Returns the LEASEHOLD_ variables that nothing reads. */
-export function unknownVariables(env: Env, ours: Iterable<string>): readonly Stranger[] {
-  const known = new Set([...ours, ...TOLD])
+export function unknownVariables(env: Env, ours: Iterable<string>): readonly UnknownVariable[] {
+  const known = new Set([...ours, ...ALWAYS_KNOWN])
   const names = Object.keys(env).filter((name) => name.startsWith(PREFIX) && !known.has(name))
   const bare = (name: string) => name.slice(PREFIX.length)
   return names
     .filter((name) => !isServiceLink(name, env[name] ?? ''))
-    .map((name) => ({ name, meant: nearest(bare(name), [...known].map(bare)).map((near) => PREFIX + near) }))
+    .map((name) => ({ name, suggestions: nearest(bare(name), [...known].map(bare)).map((near) => PREFIX + near) }))
 }

@@ -2,20 +2,20 @@
 
 import { commands } from '../commands/index.js'
 import type { Command } from './command.js'
-import { COMMANDS_ELSEWHERE } from './foreign-aliases.js'
+import { FOREIGN_COMMANDS } from './foreign-aliases.js'
 import { nearest } from './suggest.js'
 
-export interface Found {
+export interface CommandMatch {
   readonly command: Command
   /** The arguments without the command's name. */
   readonly rest: readonly string[]
 }
 
 /** Matches the longest command name formed by the first positional arguments. */
-export function find(argv: readonly string[]): Found | null {
-  const places = wordsOf(argv)
+export function findCommand(argv: readonly string[]): CommandMatch | null {
+  const indexes = positionalIndexes(argv)
   for (const count of [3, 2, 1]) {
-    const taken = places.slice(0, count)
+    const taken = indexes.slice(0, count)
     const name = taken.map((at) => argv[at]).join(' ')
     const command = taken.length === count ? commands.find((one) => one.name === name || one.alias === name) : undefined
     if (command !== undefined) return { command, rest: argv.filter((_, at) => !taken.includes(at)) }
@@ -24,18 +24,18 @@ export function find(argv: readonly string[]): Found | null {
 }
 
 /** The first three positional arguments, which may name a command. */
-export function namingWords(argv: readonly string[]): readonly string[] {
-  return wordsOf(argv).map((at) => argv[at]!)
+export function commandWords(argv: readonly string[]): readonly string[] {
+  return positionalIndexes(argv).map((at) => argv[at]!)
 }
 
-function wordsOf(argv: readonly string[]): readonly number[] {
-  const places: number[] = []
-  for (let at = 0; at < argv.length && argv[at] !== '--' && places.length < 3; at++) {
+function positionalIndexes(argv: readonly string[]): readonly number[] {
+  const indexes: number[] = []
+  for (let at = 0; at < argv.length && argv[at] !== '--' && indexes.length < 3; at++) {
     const word = argv[at]!
-    if (!word.startsWith('-') || word === '-') places.push(at)
+    if (!word.startsWith('-') || word === '-') indexes.push(at)
     else if (takesValue(word)) at++
   }
-  return places
+  return indexes
 }
 
 /** Whether the next argument is this flag's value. A flag name is either boolean in all commands or in none. */
@@ -45,27 +45,27 @@ function takesValue(word: string): boolean {
   return word.startsWith('--') && flag !== undefined && flag.type !== 'boolean'
 }
 
-export const groupOf = (word: string | undefined): readonly Command[] =>
+export const commandsInGroup = (word: string | undefined): readonly Command[] =>
   commands.filter(({ name }) => name.startsWith(`${word} `))
 
 /** The distinct words that can follow `group` in a command name. */
 export const nextWords = (group: string): readonly string[] => [
-  ...new Set(groupOf(group).map(({ name }) => name.slice(group.length + 1).split(' ')[0]!)),
+  ...new Set(commandsInGroup(group).map(({ name }) => name.slice(group.length + 1).split(' ')[0]!)),
 ]
 
 /** Joins the first two words if they name a nested group, such as `access key`. */
-export function grouped(words: readonly string[]): readonly string[] {
+export function joinNestedGroup(words: readonly string[]): readonly string[] {
   const two = words.slice(0, 2).join(' ')
-  return groupOf(two).length > 0 ? [two, ...words.slice(2)] : words
+  return commandsInGroup(two).length > 0 ? [two, ...words.slice(2)] : words
 }
 
 /** Commands that the user may have meant by these words, if any. */
-export function near([first = '', second = '', third = '']: readonly string[]): readonly string[] {
-  if (groupOf(`${first} ${second}`).length > 0) return nearWithin(`${first} ${second}`, third)
+export function suggestCommands([first = '', second = '', third = '']: readonly string[]): readonly string[] {
+  if (commandsInGroup(`${first} ${second}`).length > 0) return suggestInGroup(`${first} ${second}`, third)
   const names = commands.map(({ name }) => name)
   const groups = new Set(names.filter((name) => name.includes(' ')).map((name) => name.split(' ')[0]!))
-  const meantGroups = nearest(first, groups)
-  const within = meantGroups.flatMap((group) => nearWithin(group, second))
+  const similarGroups = nearest(first, groups)
+  const within = similarGroups.flatMap((group) => suggestInGroup(group, second))
   if (within.length > 0) return within
   const single = nearest(
     first,
@@ -74,14 +74,14 @@ export function near([first = '', second = '', third = '']: readonly string[]): 
   if (single.length > 0) return single
   const tails = names.filter((name) => name.endsWith(` ${first}`))
   if (tails.length > 0) return tails
-  const known = elsewhere(first)
-  return known.length > 0 ? known : meantGroups.filter((group) => group !== first)
+  const known = foreignAliases(first)
+  return known.length > 0 ? known : similarGroups.filter((group) => group !== first)
 }
 
-function nearWithin(group: string, word: string): readonly string[] {
-  const names = groupOf(group).map(({ name }) => name)
-  const meant = nearest(word, nextWords(group)).map((tail) => `${group} ${tail}`)
-  return meant.length > 0 ? meant : elsewhere(word).filter((name) => names.includes(name))
+function suggestInGroup(group: string, word: string): readonly string[] {
+  const names = commandsInGroup(group).map(({ name }) => name)
+  const similar = nearest(word, nextWords(group)).map((tail) => `${group} ${tail}`)
+  return similar.length > 0 ? similar : foreignAliases(word).filter((name) => names.includes(name))
 }
 
-const elsewhere = (word: string) => (Object.hasOwn(COMMANDS_ELSEWHERE, word) ? COMMANDS_ELSEWHERE[word]! : [])
+const foreignAliases = (word: string) => (Object.hasOwn(FOREIGN_COMMANDS, word) ? FOREIGN_COMMANDS[word]! : [])

@@ -1,6 +1,6 @@
 /** Command and flag names from other tools (etcdctl, consul, kubectl), mapped to ours. Used only for suggestions. */
 
-export const COMMANDS_ELSEWHERE: Readonly<Record<string, readonly string[]>> = {
+export const FOREIGN_COMMANDS: Readonly<Record<string, readonly string[]>> = {
   leases: ['lease list'],
   quotas: ['quota list'],
   pools: ['pool list'],
@@ -38,7 +38,7 @@ export const COMMANDS_ELSEWHERE: Readonly<Record<string, readonly string[]>> = {
   start: ['serve'],
 }
 
-export const FLAGS_ELSEWHERE: Readonly<Record<string, readonly string[]>> = {
+export const FOREIGN_FLAGS: Readonly<Record<string, readonly string[]>> = {
   o: ['json'],
   output: ['json'],
   format: ['json'],

@@ -16,11 +16,11 @@ export function overview(commands: readonly Command[], group = ''): string {
   ].join('\n')
 }
 
-export function helpOf(command: Command): string {
+export function commandHelp(command: Command): string {
   const flags = Object.entries(command.flags)
   const heads = flags.map(([key, flag]) => (flag.type === 'boolean' ? `--${key}` : `--${key} ${placeholder(flag)}`))
   const width = Math.max(0, ...heads.map((head) => head.length))
-  const lines = flags.map(([, flag], at) => `  ${heads[at]?.padEnd(width)}  ${describe(flag)}`)
+  const lines = flags.map(([, flag], at) => `  ${heads[at]?.padEnd(width)}  ${describeFlag(flag)}`)
   return [
     `usage: leasehold ${usage(command)}${flags.length > 0 ? (command.takesCommand ? '   (flags before --)' : ' [FLAGS]') : ''}`,
     '',
@@ -32,15 +32,15 @@ export function helpOf(command: Command): string {
 }
 
 function usage(command: Command): string {
-  const operands = command.operands.map(shown)
+  const operands = command.operands.map(formatOperand)
   return [command.name, ...operands, ...(command.takesCommand ? ['-- CMD [ARG...]'] : [])].join(' ')
 }
 
-function shown({ name, optional }: Operand): string {
+function formatOperand({ name, optional }: Operand): string {
   return optional ? `[${name}]` : name
 }
 
-function describe(flag: Flag): string {
+function describeFlag(flag: Flag): string {
   const extras = [
     ...(flag.choices ? [flag.choices.join(' | ')] : []),
     ...(flag.default === undefined || flag.default === '' ? [] : [`default ${flag.default}`]),

@@ -6,13 +6,13 @@ import { parseArgs } from 'node:util'
 import { type Command, type Flag, type Flags, placeholder, type Setting, UsageError } from './command.js'
 import { readConfigFile } from './config-file.js'
 import { type Env, unknownVariables } from './environment.js'
-import { FLAGS_ELSEWHERE } from './foreign-aliases.js'
-import { meant, nearest } from './suggest.js'
-import { fault } from './value-parsers.js'
+import { FOREIGN_FLAGS } from './foreign-aliases.js'
+import { didYouMean, nearest } from './suggest.js'
+import { checkFormat } from './value-parsers.js'
 
 type Values = Record<string, unknown>
 
-export interface Settled {
+export interface Invocation {
   readonly settings: Readonly<Record<string, Setting>>
   readonly operands: readonly string[]
   readonly rest: readonly string[]
@@ -21,17 +21,17 @@ export interface Settled {
 }
 
 /** `variables` are the environment variables that other commands read. Throws UsageError. */
-export function settle(
+export function resolveSettings(
   command: Command,
   argv: readonly string[],
   env: Env,
   variables: readonly string[] = [],
-): Settled {
+): Invocation {
   const problems: string[] = []
   const warnings: string[] = []
-  const line = readLine(command, argv, problems, warnings)
+  const line = parseCommandLine(command, argv, problems, warnings)
   const fromEnv = readEnv(command, env, line.operands[0])
-  judgeStrangers(command, env, variables, problems, warnings)
+  checkUnknownVariables(command, env, variables, problems, warnings)
   const path = command.configurable ? (line.values.config ?? fromEnv.config) : undefined
   const fromFile = typeof path === 'string' ? readFile(command, path, problems) : {}
 
@@ -46,25 +46,25 @@ export function settle(
   const settings: Record<string, Setting> = {}
   for (const [key, flag] of Object.entries(command.flags)) {
     const given = line.values[key] ?? fromEnv[key] ?? fromFile[key] ?? flag.default
-    settings[key] = (given as Setting) ?? absent(flag)
+    settings[key] = (given as Setting) ?? emptyValue(flag)
   }
-  const faults = command.validate?.(settings) ?? []
-  if (faults.length > 0) throw new UsageError(faults)
+  const conflicts = command.validate?.(settings) ?? []
+  if (conflicts.length > 0) throw new UsageError(conflicts)
   return { settings, operands: line.operands, rest: line.rest, warnings }
 }
 
-function absent(flag: Flag): Setting {
+function emptyValue(flag: Flag): Setting {
   if (flag.type === 'boolean') return false
   return flag.many ? [] : undefined
 }
 
 /** Parses the command line and records structural problems. Flag values are validated later. */
-function readLine(command: Command, argv: readonly string[], problems: string[], warnings: string[]) {
+function parseCommandLine(command: Command, argv: readonly string[], problems: string[], warnings: string[]) {
   const options = Object.fromEntries(
     Object.entries(command.flags).map(([key, flag]) => [key, { type: flag.type === 'boolean' ? 'boolean' : 'string' }]),
   ) as Record<string, { type: 'boolean' | 'string' }>
   const { tokens } = parseArgs({
-    args: twoDashes(argv, command.flags),
+    args: normalizeDashes(argv, command.flags),
     options,
     strict: false,
     allowPositionals: true,
@@ -84,19 +84,23 @@ function readLine(command: Command, argv: readonly string[], problems: string[],
   const rest: string[] = []
   let ended = false
   // The argument after an unknown flag may be its value, so it is not reported as a second problem.
-  let doubtfulAt = -1
+  let possibleValueIndex = -1
   for (const token of tokens) {
     if (token.kind === 'option-terminator') ended = true
-    else if (token.index === doubtfulAt && token.kind === 'positional' && given.length >= command.operands.length)
+    else if (
+      token.index === possibleValueIndex &&
+      token.kind === 'positional' &&
+      given.length >= command.operands.length
+    )
       continue
     else if (token.kind === 'positional') (ended && command.takesCommand ? rest : given).push(token.value)
     else {
       const flag = command.flags[token.name]
       if (flag === undefined || !token.rawName.startsWith('--')) {
-        problems.push(`${token.rawName}: unknown flag${meant(nearFlags(command, token.name))}`)
-        doubtfulAt = token.index + 1
+        problems.push(`${token.rawName}: unknown flag${didYouMean(suggestFlags(command, token.name))}`)
+        possibleValueIndex = token.index + 1
       } else if (flag.type === 'boolean') {
-        setOnce(token.name, token.value === undefined ? true : readSwitch(token.value))
+        setOnce(token.name, token.value === undefined ? true : parseBoolean(token.value))
       } else if (token.value === undefined || (!token.inlineValue && looksLikeFlag(token.value))) {
         problems.push(`--${token.name}: needs a value (${placeholder(flag)})`)
       } else if (flag.many) values[token.name] = [...((values[token.name] as string[]) ?? []), token.value]
@@ -109,16 +113,16 @@ function readLine(command: Command, argv: readonly string[], problems: string[],
 }
 
 /** Accepts Go-style `-json` for `--json`. That is unambiguous because there are no single-letter flags. */
-function twoDashes(argv: readonly string[], flags: Flags): string[] {
+function normalizeDashes(argv: readonly string[], flags: Flags): string[] {
   const end = argv.includes('--') ? argv.indexOf('--') : argv.length
   const known = (word: string) => /^-[a-z]/.test(word) && Object.hasOwn(flags, word.slice(1).replace(/=.*$/s, ''))
   return argv.map((word, at) => (at < end && known(word) ? `-${word}` : word))
 }
 
-function nearFlags({ flags }: Command, name: string): readonly string[] {
-  const meantElsewhere = Object.hasOwn(FLAGS_ELSEWHERE, name) ? FLAGS_ELSEWHERE[name]! : []
+function suggestFlags({ flags }: Command, name: string): readonly string[] {
+  const aliases = Object.hasOwn(FOREIGN_FLAGS, name) ? FOREIGN_FLAGS[name]! : []
   const near = nearest(name, Object.keys(flags))
-  const names = near.length > 0 ? near : meantElsewhere.filter((other) => Object.hasOwn(flags, other))
+  const names = near.length > 0 ? near : aliases.filter((other) => Object.hasOwn(flags, other))
   return names.map((other) => `--${other}`)
 }
 
@@ -132,8 +136,8 @@ function readOperands(command: Command, given: readonly string[], problems: stri
   for (const [at, operand] of command.operands.entries()) {
     const value = given[at]
     if (value === undefined && !operand.optional) problems.push(`${operand.name} is required`)
-    const wrong = value !== undefined && operand.format !== undefined ? fault(operand.format, value) : null
-    if (wrong !== null) problems.push(`${operand.name} ${wrong}`)
+    const problem = value !== undefined && operand.format !== undefined ? checkFormat(operand.format, value) : null
+    if (problem !== null) problems.push(`${operand.name} ${problem}`)
     if (value !== undefined && operand.choices?.includes(value) === false)
       problems.push(`${operand.name} expects one of ${operand.choices.join(', ')}, got "${value}"`)
     operands.push(value ?? '')
@@ -156,7 +160,7 @@ function readEnv(command: Command, env: Env, name: string | undefined): Values {
     if (flag.env === 'LEASEHOLD_NAME' && env.LEASEHOLD_TOKEN !== undefined) continue
     // The fencing token from `leasehold run` applies only to the lease that it holds.
     if (flag.env === 'LEASEHOLD_TOKEN' && env.LEASEHOLD_RUN !== undefined && env.LEASEHOLD_NAME !== name) continue
-    values[key] = flag.type === 'boolean' ? readSwitch(value) : value
+    values[key] = flag.type === 'boolean' ? parseBoolean(value) : value
   }
   return values
 }
@@ -166,7 +170,7 @@ function readEnv(command: Command, env: Env, name: string | undefined): Values {
  * It only warns about a variable that resembles none of ours, which may be the user's own. Other commands warn about
  * misspellings and ignore the rest.
  */
-function judgeStrangers(
+function checkUnknownVariables(
   command: Command,
   env: Env,
   variables: readonly string[],
@@ -174,14 +178,14 @@ function judgeStrangers(
   warnings: string[],
 ): void {
   const own = Object.values(command.flags).flatMap((flag) => flag.env ?? [])
-  for (const { name, meant: near } of unknownVariables(env, [...own, ...variables])) {
-    const told = `${name}: unknown environment variable${meant(near)}`
-    if (command.configurable && near.length > 0) problems.push(told)
-    else if (command.configurable || near.length > 0) warnings.push(`${told}${near.length > 0 ? '' : '; ignored'}`)
+  for (const { name, suggestions: near } of unknownVariables(env, [...own, ...variables])) {
+    const message = `${name}: unknown environment variable${didYouMean(near)}`
+    if (command.configurable && near.length > 0) problems.push(message)
+    else if (command.configurable || near.length > 0) warnings.push(`${message}${near.length > 0 ? '' : '; ignored'}`)
   }
 }
 
-function readSwitch(value: string): boolean | string {
+function parseBoolean(value: string): boolean | string {
   if (value === '1' || value === 'true') return true
   return value === '0' || value === 'false' ? false : value
 }
@@ -198,7 +202,7 @@ function readFile(command: Command, path: string, problems: string[]): Values {
   for (const [key, value] of Object.entries(parsed)) {
     if (key === 'config' || !Object.hasOwn(command.flags, key)) {
       const others = Object.keys(command.flags).filter((flag) => flag !== 'config')
-      problems.push(`"${key}" in ${path}: unknown key${meant(nearest(key, others))}`)
+      problems.push(`"${key}" in ${path}: unknown key${didYouMean(nearest(key, others))}`)
     } else values[key] = value
   }
   return values
@@ -236,5 +240,5 @@ function checkValue(flag: Flag, value: unknown): string | null {
   if (typeof value !== 'string') return `expects a string, ${got}`
   if (flag.choices) return flag.choices.includes(value) ? null : `expects one of ${flag.choices.join(', ')}, ${got}`
   if (value === '') return 'must not be empty'
-  return flag.format ? fault(flag.format, value) : null
+  return flag.format ? checkFormat(flag.format, value) : null
 }

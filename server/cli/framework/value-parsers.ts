@@ -22,7 +22,7 @@ import {
 } from '@leasehold/protocol'
 import { parseAddress } from '../../member/address.js'
 import { parseCluster, parseMember } from '../../member/cluster-list.js'
-import { readRule } from '../flags/role-rules.js'
+import { parseRule } from '../flags/role-rules.js'
 
 /** Throws an Error that describes what is wrong with the text. */
 type Check = (text: string) => unknown
@@ -35,7 +35,7 @@ const url: Check = (text) => {
 }
 
 /** Parses comma-separated member URLs. Throws an Error for an invalid one. */
-export function readUrls(text: string): readonly string[] {
+export function parseUrls(text: string): readonly string[] {
   const urls = text.split(',').map((one) => one.trim())
   for (const one of urls) url(one)
   return urls
@@ -61,8 +61,8 @@ const keyId: Check = (text) => {
 const UNIT_WORDS = /(sec(ond)?|min(ute)?|hour|day)s?(?![a-z])/g
 
 /** Parses `10s`, `250ms`, `1h30m`, `5min`, `2days` or a bare `5000` into milliseconds. Throws ProtocolError. */
-export function readDuration(written: string, field = 'it'): number {
-  const text = written.replace(UNIT_WORDS, ([letter = '']) => letter)
+export function parseDuration(input: string, field = 'it'): number {
+  const text = input.replace(UNIT_WORDS, ([letter = '']) => letter)
   const parts = text.match(/\d+(\.\d+)?[a-z]+/g) ?? []
   if (parts.length > 1 && parts.join('') === text) return parts.reduce((ms, part) => ms + durationMs(part, field), 0)
   return durationMs(/^[0-9]+(\.[0-9]+)?$/.test(text) ? Number(text) : text, field)
@@ -79,8 +79,8 @@ const HOUR = /^([01]?\d|2[0-3]):([0-5]\d)$/
  * 18:18` or `2026-11-22T18:18:05Z`. Times without a zone are local. Throws an Error whose message is meant to follow
  * the flag's name.
  */
-export function readMoment(text: string, nowMs = Date.now()): number {
-  if (AGO.test(text)) return nowMs - readDuration(text)
+export function parseTime(text: string, nowMs = Date.now()): number {
+  if (AGO.test(text)) return nowMs - parseDuration(text)
   const [isHour, hour, minute] = HOUR.exec(text) ?? []
   if (isHour !== undefined) {
     const moment = new Date(nowMs)
@@ -105,40 +105,40 @@ const RATE = /^(\d+)\/([^:]+)(?::(\d+))?$/
  * Parses `100/s`, `1000/1h` or `1000/1h:50` (a burst of 50). The burst is 0 if omitted. Throws ProtocolError, or an
  * Error whose message is meant to follow the flag's name.
  */
-export function readRate(text: string): Bandwidth {
+export function parseRate(text: string): Bandwidth {
   const [, tokens, per = '', burst] = RATE.exec(text) ?? []
   if (tokens === undefined) throw new Error(`expects TOKENS/TIME or TOKENS/TIME:BURST, such as 100/s, got "${text}"`)
-  const perMs = readPer(per)
+  const perMs = parsePeriod(per)
   checkInteger(perMs, 'TIME', 1, LIMITS.quotaPerMsMax)
   const whole = (digits: string, field: string) => checkInteger(Number(digits), field, 1, LIMITS.quotaTokensMax)
   return { tokens: whole(tokens, 'TOKENS'), perMs, burst: burst === undefined ? 0 : whole(burst, 'BURST') }
 }
 
-function readPer(text: string): number {
+function parsePeriod(text: string): number {
   try {
-    return readDuration(/^\d/.test(text) ? text : `1${text}`)
+    return parseDuration(/^\d/.test(text) ? text : `1${text}`)
   } catch {
-    const wish = `TIME must be s, min, h or day, or a duration such as 250ms, 10s or 2h, not "${text}"`
-    throw new ProtocolError('INVALID_ARGUMENT', wish)
+    const message = `TIME must be s, min, h or day, or a duration such as 250ms, 10s or 2h, not "${text}"`
+    throw new ProtocolError('INVALID_ARGUMENT', message)
   }
 }
 
 /** Parses `KEY=QUOTA`. A key may contain `=`, a quota name may not. Throws like `parseRate`. */
-export function readNamedKey(text: string): readonly [key: string, quota: string] {
+export function parseKeyOverride(text: string): readonly [key: string, quota: string] {
   const at = text.lastIndexOf('=')
   if (at < 0) throw new Error(`expects KEY=QUOTA, got "${text}"`)
   return [checkQuotaKey(text.slice(0, at), 'KEY'), checkName(text.slice(at + 1), 'QUOTA')]
 }
 
 /** Parses `NAME=RATE`. A plan name cannot contain `=`. Throws like `parseRate`. */
-export function readPlan(text: string): readonly [name: string, bandwidth: Bandwidth] {
+export function parsePlan(text: string): readonly [name: string, bandwidth: Bandwidth] {
   const at = text.indexOf('=')
   if (at < 0) throw new Error(`expects NAME=RATE, got "${text}"`)
-  return [checkName(text.slice(0, at), 'NAME'), readRate(text.slice(at + 1))]
+  return [checkName(text.slice(0, at), 'NAME'), parseRate(text.slice(at + 1))]
 }
 
 /** Parses a list such as `w1,w2`. Throws ProtocolError. */
-export const readWorkers = (text: string): readonly string[] => text.split(',').map((id) => checkName(id, 'a worker'))
+export const parseWorkers = (text: string): readonly string[] => text.split(',').map((id) => checkName(id, 'a worker'))
 
 /** Node decodes invalid UTF-8 as U+FFFD, which would name a different file than the user meant. */
 const path: Check = (text) => {
@@ -154,34 +154,34 @@ const TEXT_FORMATS = {
   member: parseMember,
   cluster: parseCluster,
   prefix: (text) => checkPrefix(text, 'it'),
-  duration: (text) => readDuration(text),
-  moment: (text) => readMoment(text),
-  ttl: (text) => checkTtlMs(readDuration(text), 'it'),
-  wait: (text) => checkWaitMs(readDuration(text), 'it'),
-  lockDelay: (text) => checkLockDelayMs(readDuration(text), 'it'),
+  duration: (text) => parseDuration(text),
+  moment: (text) => parseTime(text),
+  ttl: (text) => checkTtlMs(parseDuration(text), 'it'),
+  wait: (text) => checkWaitMs(parseDuration(text), 'it'),
+  lockDelay: (text) => checkLockDelayMs(parseDuration(text), 'it'),
   meta: (text) => checkMeta(text, 'it'),
   idempotencyKey: (text) => checkIdempotencyKey(text, 'it'),
-  rate: readRate,
+  rate: parseRate,
   quotaKey: (text) => checkQuotaKey(text, 'it'),
-  namedKey: readNamedKey,
-  plan: readPlan,
+  namedKey: parseKeyOverride,
+  plan: parsePlan,
   tenant: (text) => checkTenant(text, 'it'),
   zone: (text) => checkZone(text, 'it'),
-  rule: readRule,
+  rule: parseRule,
   principal: checkPrincipal,
   principals: (text) => text.split(',').map(checkPrincipal),
   keyId,
-  workers: readWorkers,
+  workers: parseWorkers,
   address: parseAddress,
   url,
-  urls: readUrls,
+  urls: parseUrls,
   token,
 } as const satisfies Record<string, Check>
 
 export type FormatName = keyof typeof TEXT_FORMATS
 
 /** Returns null if `text` has the format, and otherwise a message that is meant to follow the flag's name. */
-export function fault(format: FormatName, text: string): string | null {
+export function checkFormat(format: FormatName, text: string): string | null {
   try {
     TEXT_FORMATS[format](text)
     return null

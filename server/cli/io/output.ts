@@ -38,7 +38,7 @@ export function table(head: readonly string[], rows: readonly (readonly string[]
 }
 
 /** Formats aligned `key  value` lines. */
-export function pairs(entries: readonly (readonly [string, string])[], color: boolean): string {
+export function formatPairs(entries: readonly (readonly [string, string])[], color: boolean): string {
   const width = Math.max(...entries.map(([key]) => key.length))
   return entries
     .map(([key, value]) => `${color ? bold(key.padEnd(width)) : key.padEnd(width)}  ${printable(value)}`.trimEnd())
@@ -47,17 +47,17 @@ export function pairs(entries: readonly (readonly [string, string])[], color: bo
 }
 
 /** The raw response body as one line, for `--json`. */
-export function answerLine({ text }: { readonly text: string }): string {
+export function jsonLine({ text }: { readonly text: string }): string {
   return `${text.trimEnd()}\n`
 }
 
 /** Formats milliseconds as `850 ms`, `9.4 s`, `12 min` or `7 d`. */
-export function seconds(ms: number): string {
+export function formatDuration(ms: number): string {
   if (ms < 1_000) return `${Math.round(ms)} ms`
-  if (ms < 60_000) return `${trim(ms / 1_000)} s`
-  if (ms < 3_600_000) return `${trim(ms / 60_000)} min`
-  if (ms < 172_800_000) return `${trim(ms / 3_600_000)} h`
-  return `${trim(ms / 86_400_000)} d`
+  if (ms < 60_000) return `${oneDecimal(ms / 1_000)} s`
+  if (ms < 3_600_000) return `${oneDecimal(ms / 60_000)} min`
+  if (ms < 172_800_000) return `${oneDecimal(ms / 3_600_000)} h`
+  return `${oneDecimal(ms / 86_400_000)} d`
 }
 
 /** Control characters, line separators and bidirectional overrides, which a terminal interprets. */
@@ -82,12 +82,14 @@ function jsonEscape(character: string): string {
 
 /** Formats a key or tenant, which may be any string. Quotes and escapes it if it has spaces or control characters. */
 export function keyText(key: string): string {
-  return /^[\p{L}\p{N}\p{P}\p{S}]+$/u.test(key) ? key : JSON.stringify(key).replaceAll(/[^\x20-\x7e]/gu, escaped)
+  return /^[\p{L}\p{N}\p{P}\p{S}]+$/u.test(key)
+    ? key
+    : JSON.stringify(key).replaceAll(/[^\x20-\x7e]/gu, escapeCodePoint)
 }
 
-const escaped = (character: string): string => `\\u{${character.codePointAt(0)?.toString(16)}}`
+const escapeCodePoint = (character: string): string => `\\u{${character.codePointAt(0)?.toString(16)}}`
 
-function trim(value: number): string {
+function oneDecimal(value: number): string {
   return (Math.floor(value * 10) / 10).toString()
 }
 

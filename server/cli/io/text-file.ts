@@ -2,7 +2,7 @@
 import { readFileSync } from 'node:fs'
 
 /** Byte-order marks, which select the encoding and are not part of the text. */
-const MARKS: readonly (readonly [encoding: string, ...bytes: number[]])[] = [
+const BYTE_ORDER_MARKS: readonly (readonly [encoding: string, ...bytes: number[]])[] = [
   ['utf-16le', 0xff, 0xfe],
   ['utf-16be', 0xfe, 0xff],
 ]
@@ -21,19 +21,21 @@ export function readTextFile(path: string): string {
 
 /** Throws like `readTextFile`. */
 export function decodeText(bytes: Uint8Array): string {
-  const marked = MARKS.find(([, ...mark]) => mark.every((byte, at) => bytes[at] === byte))
+  const marked = BYTE_ORDER_MARKS.find(([, ...mark]) => mark.every((byte, at) => bytes[at] === byte))
   let text: string
   try {
     text = new TextDecoder(marked?.[0] ?? 'utf-8', { fatal: true }).decode(bytes)
   } catch {
-    throw new Error(marked === undefined ? `is not UTF-8, ${where(bytes)}: save it as UTF-8` : 'is not valid UTF-16')
+    throw new Error(
+      marked === undefined ? `is not UTF-8, ${locateInvalidUtf8(bytes)}: save it as UTF-8` : 'is not valid UTF-16',
+    )
   }
   if (text.includes('\0')) throw new Error('contains NUL bytes; if it is UTF-16, save it as UTF-8')
   return text
 }
 
 /** Locates the first line that is not valid UTF-8. */
-function where(bytes: Uint8Array): string {
+function locateInvalidUtf8(bytes: Uint8Array): string {
   const decoder = new TextDecoder('utf-8', { fatal: true })
   let line = 1
   for (let from = 0; from < bytes.length; line++) {

@@ -7,25 +7,25 @@ import { readdir } from 'node:fs/promises'
 import { availableParallelism, constants, getPriority, setPriority } from 'node:os'
 
 /** At this niceness a thread still gets a sixth of a busy CPU, 3x what compaction needs in the long run. */
-const NICER = 7
-const LOOK_MS = 5_000
+const NICE_INCREMENT = 7
+const SCAN_INTERVAL_MS = 5_000
 
 const threads = (): Promise<string[]> => readdir('/proc/self/task').catch(() => [])
 
 /** Deprioritizes all threads that start after this resolves. Does not keep the process alive. */
-export async function putHousekeepingLast(lookMs = LOOK_MS): Promise<void> {
-  const first = new Set(await threads())
-  if (first.size === 0) return
-  const look = async () => {
+export async function deprioritizeCompaction(intervalMs = SCAN_INTERVAL_MS): Promise<void> {
+  const initial = new Set(await threads())
+  if (initial.size === 0) return
+  const scan = async () => {
     if (availableParallelism() > 1) return
-    for (const thread of await threads()) if (!first.has(thread)) lower(Number(thread))
+    for (const thread of await threads()) if (!initial.has(thread)) lowerPriority(Number(thread))
   }
-  setInterval(look, lookMs).unref()
+  setInterval(scan, intervalMs).unref()
 }
 
-function lower(thread: number): void {
+function lowerPriority(thread: number): void {
   try {
-    setPriority(thread, Math.min(getPriority() + NICER, constants.priority.PRIORITY_LOW))
+    setPriority(thread, Math.min(getPriority() + NICE_INCREMENT, constants.priority.PRIORITY_LOW))
   } catch {
     // The thread has exited, or the system forbids the change. It keeps its normal priority.
   }

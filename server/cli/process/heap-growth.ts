@@ -9,18 +9,18 @@ import { getHeapStatistics, setFlagsFromString } from 'node:v8'
 const GROWTH = { percentMin: 60, percentMax: 200, bytes: 96 * 1_048_576 } as const
 
 /** The percentage by which a heap with this much live data may grow. */
-export function growthPercent(aliveBytes: number): number {
-  const percent = Math.round((100 * GROWTH.bytes) / aliveBytes)
+export function growthPercent(liveBytes: number): number {
+  const percent = Math.round((100 * GROWTH.bytes) / liveBytes)
   return Math.min(Math.max(percent, GROWTH.percentMin), GROWTH.percentMax)
 }
 
 /** Adjusts the growth factor now and after every major collection. Does not keep the process alive. */
-export function governHeap(): void {
+export function tuneHeapGrowth(): void {
   const set = () => setFlagsFromString(`--heap-growing-percent=${growthPercent(getHeapStatistics().used_heap_size)}`)
-  const isWhole = (entry: object) =>
+  const isMajor = (entry: object) =>
     (entry as { detail: NodeGCPerformanceDetail }).detail.kind === constants.NODE_PERFORMANCE_GC_MAJOR
   new PerformanceObserver((list) => {
-    if (list.getEntries().some(isWhole)) set()
+    if (list.getEntries().some(isMajor)) set()
   }).observe({ type: 'gc' })
   set()
 }

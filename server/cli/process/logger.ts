@@ -3,7 +3,7 @@
 import { withoutSecrets } from '@leasehold/protocol'
 import { type Logger, pino } from 'pino'
 import { REDACTED } from '../../http/observability/telemetry.js'
-import { readable } from './pretty-log.js'
+import { prettyLogLine } from './pretty-log.js'
 
 export interface LoggerOptions {
   /** A pino level. */
@@ -23,6 +23,6 @@ export function createLogger({ level, format, memberId, write }: LoggerOptions):
       formatters: { level: (label) => ({ level: label }) },
       redact: { paths: [...REDACTED], censor: '[redacted]' },
     },
-    { write: (line) => write(withoutSecrets(format === 'json' ? line : readable(line))) },
+    { write: (line) => write(withoutSecrets(format === 'json' ? line : prettyLogLine(line))) },
   )
 }

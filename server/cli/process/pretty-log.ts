@@ -2,7 +2,7 @@
 import { printable } from '../io/output.js'
 
 /** `17:03:21.042 info  serving  url=http://127.0.0.1:7420` */
-export function readable(line: string): string {
+export function prettyLogLine(line: string): string {
   const { time, level, event, member: _, ...fields } = JSON.parse(line) as Record<string, unknown>
   const rest = Object.entries(fields).map(([key, value]) => {
     return `  ${key}=${typeof value === 'string' ? value : JSON.stringify(value)}`

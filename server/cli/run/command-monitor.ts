@@ -10,37 +10,37 @@ import type { Io } from '../framework/command.js'
 import type { GroupSignalProbe } from './group-signal-probe.js'
 import type { ProcessTree } from './process-tree.js'
 import type { Process } from './processes.js'
-import { type Ear, Relay } from './signal-relay.js'
+import { type SignalListener, SignalRelay } from './signal-relay.js'
 import { type Stage, Supervisor } from './supervise.js'
 import type { Watchdog } from './watchdog.js'
 
 /** Grace period for processes that outlive the command, before they are killed and the lease is released. */
-const LEFTOVERS_MS = 2_000
+const GRACE_MS = 2_000
 /** A process that survives SIGKILL for this long is blocked on disk I/O or belongs to another user. */
-const KILLED_MS = 1_000
-const LOOK_MS = { min: 5, max: 100 } as const
+const UNKILLABLE_AFTER_MS = 1_000
+const POLL_MS = { min: 5, max: 100 } as const
 const CONFIRM_MS_MAX = 5_000
 /** Loss reasons that require the fencing token, so the command itself caused them. It continues without the lease. */
-export const GIVEN_AWAY: ReadonlySet<string | null> = new Set(['released', 'transferred'])
+export const RELINQUISHED_REASONS: ReadonlySet<string | null> = new Set(['released', 'transferred'])
 
-export interface VigilOptions {
+export interface CommandMonitorDeps {
   readonly client: Client
   readonly lease: Lease
   readonly tree: ProcessTree
   readonly watchdog: Watchdog
-  readonly signals: Ear
+  readonly signals: SignalListener
   readonly probe: GroupSignalProbe
   readonly nohup: boolean
   readonly io: Io
 }
 
 export class CommandMonitor {
-  readonly #options: VigilOptions
+  readonly #options: CommandMonitorDeps
   readonly #supervisor: Supervisor
-  readonly #relay: Relay
+  readonly #relay: SignalRelay
   #relinquished = false
 
-  constructor(options: VigilOptions) {
+  constructor(options: CommandMonitorDeps) {
     const { client, lease, tree, watchdog, signals, io } = options
     this.#options = options
     const grant = {
@@ -54,25 +54,25 @@ export class CommandMonitor {
       },
     }
     const group = {
-      signal: (name: 'SIGTERM' | 'SIGKILL') => (name === 'SIGKILL' ? tree.kill() : tree.pass(name, false)),
-      lasts: (remainingMs: number) => watchdog.lasts(remainingMs),
+      signal: (name: 'SIGTERM' | 'SIGKILL') => (name === 'SIGKILL' ? tree.kill() : tree.forward(name, false)),
+      reportRemaining: (remainingMs: number) => watchdog.reportRemaining(remainingMs),
     }
-    this.#supervisor = new Supervisor(grant, group, lease.ttlMs, (stage) => io.err(said(stage, lease)))
+    this.#supervisor = new Supervisor(grant, group, lease.ttlMs, (stage) => io.err(describeStage(stage, lease)))
     const onResume = () => {
-      this.#supervisor.woken()
+      this.#supervisor.onResume()
       return this.#relinquished || this.#supervisor.stage !== 'killed'
     }
-    this.#relay = new Relay({ ...options, onResume })
-    signals.heard = (signal) => this.#relay.heard(signal)
+    this.#relay = new SignalRelay({ ...options, onResume })
+    signals.onSignal = (signal) => this.#relay.handle(signal)
     // Must be registered before the supervisor's listener, which would kill the command.
     lease.lostSignal().addEventListener('abort', () => {
-      if (GIVEN_AWAY.has(lease.lost)) this.#onRelinquished()
+      if (RELINQUISHED_REASONS.has(lease.lost)) this.#onRelinquished()
     })
     this.#supervisor.start()
   }
 
   /** Resolves once the whole process tree has exited. Returns false if it was terminated because the lease was lost. */
-  async until(ended: Promise<unknown>): Promise<boolean> {
+  async waitForExit(ended: Promise<unknown>): Promise<boolean> {
     await ended
     if (!this.#relinquished) await this.#reapLeftovers()
     return this.#relinquished || this.#supervisor.stage === 'held'
@@ -96,33 +96,35 @@ export class CommandMonitor {
    */
   readonly #remainingProcesses = (): Process[] => {
     const { tree } = this.#options
-    return this.#relay.ending || this.#supervisor.stage !== 'held' ? tree.members() : tree.atHome()
+    return this.#relay.terminationRequested || this.#supervisor.stage !== 'held'
+      ? tree.members()
+      : tree.sessionMembers()
   }
 
   async #reapLeftovers(): Promise<void> {
     const { tree, lease, io } = this.#options
-    const killMs = performance.now() + LEFTOVERS_MS
-    let told = false
-    for (let pauseMs: number = LOOK_MS.min; ; pauseMs = Math.min(2 * pauseMs, LOOK_MS.max)) {
-      const [one] = this.#remainingProcesses()
-      if (one === undefined) return
+    const killMs = performance.now() + GRACE_MS
+    let warned = false
+    for (let delayMs: number = POLL_MS.min; ; delayMs = Math.min(2 * delayMs, POLL_MS.max)) {
+      const [survivor] = this.#remainingProcesses()
+      if (survivor === undefined) return
       const lateMs = performance.now() - killMs
       if (lateMs > 0 || this.#supervisor.stage === 'killed') tree.kill(this.#remainingProcesses)
-      if (lateMs > KILLED_MS) {
+      if (lateMs > UNKILLABLE_AFTER_MS) {
         if (this.#supervisor.stage !== 'held') return
-        if (!told)
+        if (!warned)
           io.err(
-            `leasehold: ${lease.name} stays held until process ${one.pid} exits, because that process cannot be killed\n`,
+            `leasehold: ${lease.name} stays held until process ${survivor.pid} exits, because that process cannot be killed\n`,
           )
-        told = true
+        warned = true
       }
-      await sleep(pauseMs)
+      await sleep(delayMs)
     }
   }
 }
 
-function said(stage: Stage, lease: Lease): string {
-  const did = stage === 'terminating' ? 'sent SIGTERM to the command' : 'killed the command'
+function describeStage(stage: Stage, lease: Lease): string {
+  const action = stage === 'terminating' ? 'sent SIGTERM to the command' : 'killed the command'
   const why = lease.lost === null ? `could not be renewed, ${lease.remainingMs()} ms left` : `is lost (${lease.lost})`
-  return `leasehold: ${lease.name} ${why}: ${did}\n`
+  return `leasehold: ${lease.name} ${why}: ${action}\n`
 }

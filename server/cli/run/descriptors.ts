@@ -4,13 +4,13 @@
  */
 import { fstatSync, readdirSync, readFileSync, readlinkSync } from 'node:fs'
 import type { Env } from '../framework/environment.js'
-import { treats } from './processes.js'
+import { hasDisposition } from './processes.js'
 
 /**
  * Returns a `stdio` option that passes each inherited descriptor under its own number. Call before opening any file.
  */
-export function inherited(): ('inherit' | 'ignore' | number)[] {
-  const open = descriptors().map((fd) => [fd, statOf(fd)] as const)
+export function inheritedStdio(): ('inherit' | 'ignore' | number)[] {
+  const open = openDescriptors().map((fd) => [fd, tryStat(fd)] as const)
   const inodes = open.map(([, stat]) => stat?.ino)
   // Node's first own descriptor has no file type (epoll, for example). All lower numbers were inherited.
   const firstOwn = open.find(([, stat]) => stat !== null && (stat.mode & 0o170000) === 0)?.[0] ?? 0
@@ -26,7 +26,7 @@ export function inherited(): ('inherit' | 'ignore' | number)[] {
   return stdio
 }
 
-function descriptors(): number[] {
+function openDescriptors(): number[] {
   try {
     return readdirSync('/dev/fd')
       .map(Number)
@@ -36,7 +36,7 @@ function descriptors(): number[] {
   }
 }
 
-function statOf(fd: number) {
+function tryStat(fd: number) {
   try {
     return fstatSync(fd)
   } catch {
@@ -49,10 +49,10 @@ function statOf(fd: number) {
  * for traces instead: `$_` names nohup, the parent also ignores SIGHUP, or stdin is a write-only /dev/null.
  */
 export function startedByNohup(env: Env): boolean {
-  return /(^|\/)nohup$/.test(env._ ?? '') || treats(process.ppid, 'SIGHUP', 'ignores') || deafInput()
+  return /(^|\/)nohup$/.test(env._ ?? '') || hasDisposition(process.ppid, 'SIGHUP', 'ignores') || isStdinWriteOnlyNull()
 }
 
-function deafInput(): boolean {
+function isStdinWriteOnlyNull(): boolean {
   try {
     const flags = /^flags:\s*([0-7]+)/m.exec(readFileSync('/proc/self/fdinfo/0', 'utf8'))?.[1]
     return readlinkSync('/proc/self/fd/0') === '/dev/null' && (Number.parseInt(flags ?? '0', 8) & 3) === 1

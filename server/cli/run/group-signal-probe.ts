@@ -6,14 +6,14 @@
 import { type ChildProcessByStdio, spawn } from 'node:child_process'
 import type { Readable, Writable } from 'node:stream'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { end } from './watchdog.js'
+import { killAndWait } from './watchdog.js'
 
 /** How long to wait for senders such as timeout(1), which signal the process first and its group afterward. */
 const GROUP_AFTER_MS = 20
 /** The probe's exit may be observed this long before our own signal. */
-const BEFORE_MS = 50
+const EARLY_EXIT_MS = 50
 /** SIGTSTP only stops the probe. It counts as stopped if it does not echo within this time. */
-const SILENT_MS = 100
+const ECHO_TIMEOUT_MS = 100
 
 type Cat = ChildProcessByStdio<Writable, Readable, null>
 
@@ -25,37 +25,37 @@ export class GroupSignalProbe {
   readonly #killedAtMs = new Map<NodeJS.Signals, number>()
 
   /** Whether the group also received the signal that this process just received. False if `cat` is unavailable. */
-  async saw(signal: NodeJS.Signals): Promise<boolean> {
-    const sinceMs = performance.now() - BEFORE_MS
+  async groupReceived(signal: NodeJS.Signals): Promise<boolean> {
+    const sinceMs = performance.now() - EARLY_EXIT_MS
     await sleep(GROUP_AFTER_MS)
     if (this.#cat.pid === undefined || this.#cat.exitCode !== null) return false
-    if (signal === 'SIGTSTP') return !(await Promise.race([this.#ping(), sleep(SILENT_MS, false)]))
+    if (signal === 'SIGTSTP') return !(await Promise.race([this.#ping(), sleep(ECHO_TIMEOUT_MS, false)]))
     await this.#ping()
     return (this.#killedAtMs.get(signal) ?? Number.NEGATIVE_INFINITY) >= sinceMs
   }
 
   /** Resumes the probe if it was stopped with the group. */
-  wake(): void {
+  resume(): void {
     this.#cat.kill('SIGCONT')
   }
 
   /** Resolves once the probe has exited. Safe to call twice. */
   async close(): Promise<void> {
     this.#closed = true
-    await end(this.#cat)
+    await killAndWait(this.#cat)
   }
 
   /** Resolves to true when the probe echoes, or to false when it exits. */
   #ping(): Promise<boolean> {
     const cat = this.#cat
-    const question = `${this.#pings++}\n`
+    const ping = `${this.#pings++}\n`
     return new Promise((resolve) => {
       cat.stdout.on('data', (text) => {
-        if (String(text).includes(question)) resolve(true)
+        if (String(text).includes(ping)) resolve(true)
       })
       cat.once('exit', () => resolve(false))
       if (cat.signalCode !== null) resolve(false)
-      cat.stdin.write(question)
+      cat.stdin.write(ping)
     })
   }
 

@@ -16,23 +16,23 @@ import {
 import { readCredential } from '../api/credential.js'
 import { checkKeyPair, type TlsFiles, tlsEnvironment } from '../api/tls.js'
 import { CliError, EXIT, type Io } from '../framework/command.js'
-import { readUrls } from '../framework/value-parsers.js'
-import { CommandMonitor, GIVEN_AWAY } from './command-monitor.js'
-import { inherited, startedByNohup } from './descriptors.js'
+import { parseUrls } from '../framework/value-parsers.js'
+import { CommandMonitor, RELINQUISHED_REASONS } from './command-monitor.js'
+import { inheritedStdio, startedByNohup } from './descriptors.js'
 import { GroupSignalProbe } from './group-signal-probe.js'
-import { keepFor } from './keep-lease.js'
+import { keepLease } from './keep-lease.js'
 import { ProcessTree } from './process-tree.js'
-import { processOf } from './processes.js'
-import { Ear, ENDING } from './signal-relay.js'
+import { readProcess } from './processes.js'
+import { SignalListener, TERMINATING_SIGNALS } from './signal-relay.js'
 import {
   checkCommand,
-  codeOf,
-  type Ending,
-  ended,
-  endLike,
-  neverRan,
+  type ExitStatus,
+  execFailed,
+  exitWith,
   StartError,
+  signalExitCode,
   startCommand,
+  waitForExit,
 } from './start-command.js'
 import { Watchdog } from './watchdog.js'
 
@@ -41,7 +41,7 @@ const EXIT_RUN = { notAcquired: 75, lost: 76, notAllowed: 77 } as const
 /** Timeout of the release. If it fails, the lease expires by itself. */
 const RELEASE_MS_MAX = 2_000
 
-export interface Plan {
+export interface RunOptions {
   readonly name: string
   readonly ttlMs: number
   readonly waitMs: number
@@ -62,21 +62,21 @@ export interface Plan {
 }
 
 /** Resources that are set up before the acquire and live until the command has exited. */
-interface Hands {
+interface RunContext {
   readonly client: Client
-  readonly signals: Ear
+  readonly signals: SignalListener
   readonly probe: GroupSignalProbe
   readonly nohup: boolean
-  readonly stdio: ReturnType<typeof inherited>
+  readonly stdio: ReturnType<typeof inheritedStdio>
 }
 
 /** Throws CliError if a certificate or credential is unusable. */
-function clientOf({ url, client: name, tls, credentialFile, io }: Plan): Client {
+function openClient({ url, client: name, tls, credentialFile, io }: RunOptions): Client {
   const credential = credentialFile === undefined ? readCredential(undefined, io.env) : undefined
   checkKeyPair(tls)
   const usesTls = (tls.ca ?? tls.cert) !== undefined
   try {
-    return createClient({ endpoints: readUrls(url), name, credential, credentialFile, tls: usesTls ? tls : undefined })
+    return createClient({ endpoints: parseUrls(url), name, credential, credentialFile, tls: usesTls ? tls : undefined })
   } catch (error) {
     if (error instanceof LeaseholdError) throw new CliError(EXIT.usage, withFlagNames(error.message))
     throw error
@@ -89,76 +89,81 @@ function withFlagNames(message: string): string {
 }
 
 /** Returns the exit code, unless the command died of a signal: then this process dies of the same signal. */
-export async function hold(plan: Plan): Promise<number> {
-  const stdio = inherited()
-  const nohup = startedByNohup(plan.io.env)
-  const client = clientOf(plan)
-  const signals = new Ear()
+export async function hold(options: RunOptions): Promise<number> {
+  const stdio = inheritedStdio()
+  const nohup = startedByNohup(options.io.env)
+  const client = openClient(options)
+  const signals = new SignalListener()
   const probe = new GroupSignalProbe()
-  let ending: Ending
+  let status: ExitStatus
   try {
-    checkCommand(plan.command[0] ?? '', plan.io.env)
-    const hands = { client, signals, probe, nohup, stdio }
-    const lease = await acquire(plan, hands)
-    ending = 'code' in lease ? lease : await around(lease, plan, hands)
+    checkCommand(options.command[0] ?? '', options.io.env)
+    const context = { client, signals, probe, nohup, stdio }
+    const lease = await acquire(options, context)
+    status = 'code' in lease ? lease : await runCommand(lease, options, context)
   } catch (error) {
     if (!(error instanceof StartError)) throw error
-    plan.io.err(`leasehold: ${error.message}\n`)
-    ending = { code: error.exitCode, signal: null }
+    options.io.err(`leasehold: ${error.message}\n`)
+    status = { code: error.exitCode, signal: null }
   } finally {
     await Promise.all([client.close(), probe.close()])
     signals.close()
   }
-  return endLike(ending)
+  return exitWith(status)
 }
 
 /** Returns the lease, or else prints the reason and returns the exit status. A terminating signal cancels the wait. */
-async function acquire(plan: Plan, { client, signals, probe, nohup }: Hands): Promise<Lease | Ending> {
+async function acquire(
+  options: RunOptions,
+  { client, signals, probe, nohup }: RunContext,
+): Promise<Lease | ExitStatus> {
   const stop = new AbortController()
-  let typed = Promise.resolve(false)
-  signals.heard = (signal) => {
-    if (!ENDING.has(signal) || (signal === 'SIGHUP' && nohup) || stop.signal.aborted) return
-    if (signal === 'SIGINT') typed = probe.saw(signal)
+  let fromTerminal = Promise.resolve(false)
+  signals.onSignal = (signal) => {
+    if (!TERMINATING_SIGNALS.has(signal) || (signal === 'SIGHUP' && nohup) || stop.signal.aborted) return
+    if (signal === 'SIGINT') fromTerminal = probe.groupReceived(signal)
     stop.abort(new Error(signal))
   }
-  const { name, ttlMs, waitMs, holder, priority } = plan
+  const { name, ttlMs, waitMs, holder, priority } = options
   try {
     return await client.acquire(name, { ttl: ttlMs, wait: waitMs, holder, priority, signal: stop.signal })
   } catch (error) {
     if (!(error instanceof LeaseholdError)) throw error
-    if (plan.skipHeld && error instanceof LeaseHeldError && !stop.signal.aborted) return { code: 0, signal: null }
+    if (options.skipHeld && error instanceof LeaseHeldError && !stop.signal.aborted) return { code: 0, signal: null }
     const why = stop.signal.aborted ? `interrupted by ${(stop.signal.reason as Error).message}` : error.message
-    plan.io.err(`leasehold: ${name} not acquired: ${withFlagNames(why)}\n`)
+    options.io.err(`leasehold: ${name} not acquired: ${withFlagNames(why)}\n`)
     if (error.code === 'UNAUTHENTICATED' || error.code === 'FORBIDDEN')
       return { code: EXIT_RUN.notAllowed, signal: null }
     // Die of SIGINT after Ctrl-C, so that a calling shell loop stops too. It would continue after any exit code.
-    return (await typed) ? { code: codeOf('SIGINT'), signal: 'SIGINT' } : { code: EXIT_RUN.notAcquired, signal: null }
+    return (await fromTerminal)
+      ? { code: signalExitCode('SIGINT'), signal: 'SIGINT' }
+      : { code: EXIT_RUN.notAcquired, signal: null }
   }
 }
 
 /** Runs the command under the lease. If it cannot be started, releases the lease and throws StartError. */
-async function around(lease: Lease, plan: Plan, hands: Hands): Promise<Ending> {
-  const { io, atLeastMs, url } = plan
+async function runCommand(lease: Lease, options: RunOptions, context: RunContext): Promise<ExitStatus> {
+  const { io, atLeastMs, url } = options
   const { name, token } = lease
-  const keptMs = performance.now() + atLeastMs
+  const holdUntilMs = performance.now() + atLeastMs
   const mark = randomBytes(8).toString('hex')
-  const credentialFile = plan.credentialFile && { LEASEHOLD_CREDENTIAL_FILE: resolve(plan.credentialFile) }
-  const authFiles = { ...tlsEnvironment(plan.tls), ...credentialFile }
+  const credentialFile = options.credentialFile && { LEASEHOLD_CREDENTIAL_FILE: resolve(options.credentialFile) }
+  const authFiles = { ...tlsEnvironment(options.tls), ...credentialFile }
   const env = {
     ...io.env,
     LEASEHOLD_TOKEN: String(token),
     LEASEHOLD_NAME: name,
-    LEASEHOLD_HOLDER: plan.holder,
+    LEASEHOLD_HOLDER: options.holder,
     LEASEHOLD_URL: url,
     ...authFiles,
     // Keep the marks of enclosing runs: this command's processes belong to their trees too.
     LEASEHOLD_RUN: [io.env.LEASEHOLD_RUN, mark].filter(Boolean).join(','),
   }
-  const { group = 0, session = 0, started = 0 } = processOf(process.pid) ?? {}
-  const kin = { mark, group, session, started }
+  const { group = 0, session = 0, started = 0 } = readProcess(process.pid) ?? {}
+  const root = { mark, group, session, started }
   // Start the watchdog first, so that the command is never unguarded.
   const watchdog = new Watchdog({
-    ...kin,
+    ...root,
     pid: 0,
     name,
     token,
@@ -166,30 +171,30 @@ async function around(lease: Lease, plan: Plan, hands: Hands): Promise<Ending> {
     release: atLeastMs === 0,
     env: { ...authFiles, LEASEHOLD_CREDENTIAL: io.env.LEASEHOLD_CREDENTIAL },
   })
-  watchdog.lasts(lease.remainingMs())
+  watchdog.reportRemaining(lease.remainingMs())
   try {
-    const child = await startCommand({ ...hands, command: plan.command, env }).catch(async (error: unknown) => {
+    const child = await startCommand({ ...context, command: options.command, env }).catch(async (error: unknown) => {
       await release(lease)
       throw error
     })
-    const ending = ended(child)
-    watchdog.guards(child.pid!)
-    const vigil = new CommandMonitor({
-      ...hands,
+    const status = waitForExit(child)
+    watchdog.setPid(child.pid!)
+    const monitor = new CommandMonitor({
+      ...context,
       lease,
-      tree: new ProcessTree({ ...kin, pid: child.pid! }),
+      tree: new ProcessTree({ ...root, pid: child.pid! }),
       watchdog,
       io,
     })
-    const held = await vigil.until(ending)
-    vigil.close()
-    if (neverRan(await ending)) {
+    const held = await monitor.waitForExit(status)
+    monitor.close()
+    if (execFailed(await status)) {
       await release(lease)
-      throw new StartError(plan.command[0]!)
+      throw new StartError(options.command[0]!)
     }
-    const restMs = keptMs - performance.now()
-    const whole = await (held && restMs > 0 ? keepFor(hands.client, lease, restMs) : release(lease))
-    if (held && (whole || (await givenAway(lease, hands.client)))) return await ending
+    const restMs = holdUntilMs - performance.now()
+    const heldToEnd = await (held && restMs > 0 ? keepLease(context.client, lease, restMs) : release(lease))
+    if (held && (heldToEnd || (await wasRelinquished(lease, context.client)))) return await status
     if (held) io.err(`leasehold: ${name} was lost before the command exited\n`)
     return { code: EXIT_RUN.lost, signal: null }
   } finally {
@@ -203,7 +208,7 @@ function release(lease: Lease): Promise<boolean> {
 }
 
 /** Whether the command itself released or transferred the lease. */
-async function givenAway({ name, token }: Lease, client: Client): Promise<boolean> {
+async function wasRelinquished({ name, token }: Lease, client: Client): Promise<boolean> {
   const why = await client.resume(name, token).catch((error: unknown) => error)
-  return why instanceof LeaseLostError && GIVEN_AWAY.has(why.reason)
+  return why instanceof LeaseLostError && RELINQUISHED_REASONS.has(why.reason)
 }

@@ -6,33 +6,33 @@ import { LIMITS } from '@leasehold/protocol'
 /** A lease that would expire at most this much too late is left unchanged. */
 const LATE_MS = 500
 /** Timeout and poll interval while waiting for the successor's acquire to reach the queue. */
-const QUEUED_MS = { max: 2_000, look: 20 } as const
+const QUEUED_MS = { max: 2_000, poll: 20 } as const
 
 /**
  * Arranges for the lease to expire in `restMs` or slightly later. If it would last longer, it is transferred to a grant
  * with exactly that TTL, which is never renewed. Returns false if the lease had already been lost.
  */
-export async function keepFor(client: Client, lease: Lease, restMs: number): Promise<boolean> {
+export async function keepLease(client: Client, lease: Lease, restMs: number): Promise<boolean> {
   const { name, token } = lease
   if (lease.remainingMs() <= restMs + LATE_MS) {
-    const seen = await client.get(name, { timeout: QUEUED_MS.max }).catch(() => lease)
-    return seen?.token === token
+    const info = await client.get(name, { timeout: QUEUED_MS.max }).catch(() => lease)
+    return info?.token === token
   }
   // Use a unique holder name, because other waiters may share the current one.
   const holder = `${lease.holder.slice(0, LIMITS.nameBytesMax - 20)}/${token}`
   const ttl = Math.max(LIMITS.ttlMsMin, Math.ceil(restMs))
   const claimed = client.acquire(name, { ttl, wait: QUEUED_MS.max, holder }).catch(() => null)
   const untilMs = performance.now() + QUEUED_MS.max
-  for (let mine = lease; performance.now() < untilMs; await sleep(QUEUED_MS.look)) {
+  for (let current = lease; performance.now() < untilMs; await sleep(QUEUED_MS.poll)) {
     try {
-      await mine.transfer(holder, { timeout: QUEUED_MS.max })
+      await current.transfer(holder, { timeout: QUEUED_MS.max })
       await claimed
       return true
     } catch (error) {
       if (error instanceof LeaseLostError) return false
       // If the cluster is unreachable, the lease lasts for its current TTL.
       if (!(error instanceof NotTransferredError)) return true
-      mine = error.kept
+      current = error.kept
     }
   }
   return true

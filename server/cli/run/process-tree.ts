@@ -3,12 +3,12 @@
  * orphaned. They are found by ancestry and by a mark in their environment. Signals go to individual PIDs, never to a
  * process group, because the calling shell shares the command's group.
  */
-import { carries, type Process, processes } from './processes.js'
+import { hasMark, listProcesses, type Process } from './processes.js'
 
 /** Bound on the rounds of stopping processes and scanning for new ones. Each round leaves fewer that can fork. */
 const ROUNDS_MAX = 100
 
-export interface Kin {
+export interface TreeRoot {
   /** The command's PID. */
   readonly pid: number
   /** Lower bound on the start time of the tree's processes. */
@@ -22,14 +22,14 @@ export interface Kin {
 }
 
 export class ProcessTree {
-  readonly #root: Kin
+  readonly #root: TreeRoot
   readonly #list: () => Process[]
   readonly #send: (pid: number, signal: NodeJS.Signals) => void
   /** Start times by PID. A process that was seen once stays in the tree even if it is orphaned. */
   readonly #seen = new Map<number, number>()
 
-  constructor(kin: Kin, list = processes, deliver = send) {
-    this.#root = kin
+  constructor(root: TreeRoot, list = listProcesses, deliver = send) {
+    this.#root = root
     this.#list = list
     this.#send = deliver
   }
@@ -38,20 +38,20 @@ export class ProcessTree {
   members(): Process[] {
     const all = new Map(this.#list().map((process) => [process.pid, process]))
     if (all.size === 0) return this.#rootOnly()
-    const verdicts = new Map<number, boolean>([[process.pid, false]])
-    const belongs = (one: Process | undefined): boolean => {
-      if (one === undefined) return false
-      const known = verdicts.get(one.pid)
+    const membership = new Map<number, boolean>([[process.pid, false]])
+    const belongs = (entry: Process | undefined): boolean => {
+      if (entry === undefined) return false
+      const known = membership.get(entry.pid)
       if (known !== undefined) return known
       // Provisional entry that breaks cycles in the parent chain.
-      verdicts.set(one.pid, false)
-      const is =
-        one.pid === this.#root.pid ||
-        this.#seen.get(one.pid) === one.started ||
-        belongs(all.get(one.parent)) ||
-        (one.started >= this.#root.started && carries(one.pid, this.#root.mark))
-      verdicts.set(one.pid, is)
-      return is
+      membership.set(entry.pid, false)
+      const inTree =
+        entry.pid === this.#root.pid ||
+        this.#seen.get(entry.pid) === entry.started ||
+        belongs(all.get(entry.parent)) ||
+        (entry.started >= this.#root.started && hasMark(entry.pid, this.#root.mark))
+      membership.set(entry.pid, inTree)
+      return inTree
     }
     const found = [...all.values()].filter(belongs)
     for (const { pid, started } of found) this.#seen.set(pid, started)
@@ -69,7 +69,7 @@ export class ProcessTree {
   }
 
   /** The processes that are still in the command's session, which excludes daemons. */
-  atHome(): Process[] {
+  sessionMembers(): Process[] {
     return this.members().filter(({ session }) => session === this.#root.session)
   }
 
@@ -78,12 +78,12 @@ export class ProcessTree {
    * other groups only the topmost process is signaled, because such a process (timeout, a shell) forwards signals
    * itself.
    */
-  pass(signal: NodeJS.Signals, got: boolean, only: (pid: number) => boolean = () => true): void {
+  forward(signal: NodeJS.Signals, groupReceived: boolean, only: (pid: number) => boolean = () => true): void {
     const members = this.members()
     const groups = new Map(members.map(({ pid, group }) => [pid, group]))
     for (const { pid, parent, group } of members) {
-      const meant = group === this.#root.group ? !got : groups.get(parent) !== group
-      if (meant && only(pid)) this.#send(pid, signal)
+      const isTarget = group === this.#root.group ? !groupReceived : groups.get(parent) !== group
+      if (isTarget && only(pid)) this.#send(pid, signal)
     }
   }
 
@@ -97,17 +97,17 @@ export class ProcessTree {
   }
 
   /** Stops all processes before killing any, so that none can react to another's death or fork unnoticed. */
-  kill(which: () => Process[] = () => this.members()): void {
-    const still = new Set<number>()
+  kill(select: () => Process[] = () => this.members()): void {
+    const stopped = new Set<number>()
     for (let round = 0; round < ROUNDS_MAX; round++) {
-      const fresh = which().filter(({ pid }) => !still.has(pid))
-      if (fresh.length === 0) break
-      for (const { pid } of fresh) {
-        still.add(pid)
+      const running = select().filter(({ pid }) => !stopped.has(pid))
+      if (running.length === 0) break
+      for (const { pid } of running) {
+        stopped.add(pid)
         this.#send(pid, 'SIGSTOP')
       }
     }
-    for (const pid of still) this.#send(pid, 'SIGKILL')
+    for (const pid of stopped) this.#send(pid, 'SIGKILL')
   }
 }
 

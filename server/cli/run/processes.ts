@@ -19,19 +19,19 @@ export interface Process {
 const LINUX = process.platform === 'linux'
 
 /** Lists all processes except zombies. Returns an empty list if the process table is unavailable. */
-export function processes(): Process[] {
+export function listProcesses(): Process[] {
   try {
-    if (!LINUX) return listed(execFileSync('ps', ['-A', '-o', 'pid=,ppid=,pgid=,stat='], { encoding: 'utf8' }))
-    return readdirSync('/proc').flatMap((entry) => (/^\d/.test(entry) ? (processOf(Number(entry)) ?? []) : []))
+    if (!LINUX) return parsePsOutput(execFileSync('ps', ['-A', '-o', 'pid=,ppid=,pgid=,stat='], { encoding: 'utf8' }))
+    return readdirSync('/proc').flatMap((entry) => (/^\d/.test(entry) ? (readProcess(Number(entry)) ?? []) : []))
   } catch {
     return []
   }
 }
 
 /** Returns null if the process has exited or cannot be inspected. */
-export function processOf(pid: number): Process | null {
-  if (!LINUX) return processes().find((one) => one.pid === pid) ?? null
-  const stat = read(pid, 'stat')
+export function readProcess(pid: number): Process | null {
+  if (!LINUX) return listProcesses().find((one) => one.pid === pid) ?? null
+  const stat = readProcFile(pid, 'stat')
   if (stat === null) return null
   // The command name is in parentheses, and may itself contain parentheses.
   const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ')
@@ -41,7 +41,7 @@ export function processOf(pid: number): Process | null {
 }
 
 /** Parses the output of `ps`, skipping zombies. */
-export function listed(text: string): Process[] {
+export function parsePsOutput(text: string): Process[] {
   return text.split('\n').flatMap((line) => {
     const [pid = '', parent, group, state = 'Z'] = line.trim().split(/\s+/)
     if (state.startsWith('Z')) return []
@@ -50,18 +50,18 @@ export function listed(text: string): Process[] {
 }
 
 /** Whether the process was started with `mark` in its environment. False if unknown. */
-export function carries(pid: number, mark: string): boolean {
-  return read(pid, 'environ')?.includes(mark) ?? false
+export function hasMark(pid: number, mark: string): boolean {
+  return readProcFile(pid, 'environ')?.includes(mark) ?? false
 }
 
 /** Whether the process ignores or handles the signal. False if unknown. */
-export function treats(pid: number, signal: NodeJS.Signals, how: 'ignores' | 'handles'): boolean {
-  const field = how === 'ignores' ? /^SigIgn:\s*([0-9a-f]+)/m : /^SigCgt:\s*([0-9a-f]+)/m
-  const mask = field.exec(read(pid, 'status') ?? '')?.[1] ?? '0'
+export function hasDisposition(pid: number, signal: NodeJS.Signals, disposition: 'ignores' | 'handles'): boolean {
+  const field = disposition === 'ignores' ? /^SigIgn:\s*([0-9a-f]+)/m : /^SigCgt:\s*([0-9a-f]+)/m
+  const mask = field.exec(readProcFile(pid, 'status') ?? '')?.[1] ?? '0'
   return ((BigInt(`0x${mask}`) >> BigInt(constants.signals[signal] - 1)) & 1n) === 1n
 }
 
-function read(pid: number, what: 'stat' | 'status' | 'environ'): string | null {
+function readProcFile(pid: number, what: 'stat' | 'status' | 'environ'): string | null {
   if (!LINUX) return null
   try {
     return readFileSync(`/proc/${pid}/${what}`, 'latin1')

@@ -7,24 +7,24 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { isatty } from 'node:tty'
 import type { GroupSignalProbe } from './group-signal-probe.js'
 import type { ProcessTree } from './process-tree.js'
-import { processOf, treats } from './processes.js'
+import { hasDisposition, readProcess } from './processes.js'
 
 /** SIGSTOP and SIGKILL cannot be caught, so they cannot be forwarded. */
-const PASSED: readonly NodeJS.Signals[] = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'SIGUSR1', 'SIGUSR2']
+const FORWARDED_SIGNALS: readonly NodeJS.Signals[] = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'SIGUSR1', 'SIGUSR2']
 /** Signals that request termination. */
-export const ENDING: ReadonlySet<NodeJS.Signals> = new Set(['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT'])
+export const TERMINATING_SIGNALS: ReadonlySet<NodeJS.Signals> = new Set(['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT'])
 /** The kernel discards SIGTSTP in an orphaned process group. If no SIGCONT arrives within this time, assume that. */
 const STOPPED_AFTER_MS = 100
 
 /** Listens for signals for the whole run, so that none is missed between the acquire and the command's start. */
-export class Ear {
-  heard: (signal: NodeJS.Signals) => void = () => undefined
+export class SignalListener {
+  onSignal: (signal: NodeJS.Signals) => void = () => undefined
   readonly #signals: readonly NodeJS.Signals[]
-  readonly #listener = (signal: NodeJS.Signals) => this.heard(signal)
+  readonly #listener = (signal: NodeJS.Signals) => this.onSignal(signal)
 
   constructor() {
     // A terminal sends SIGWINCH to the whole group itself.
-    this.#signals = [0, 1, 2].some(isatty) ? PASSED : [...PASSED, 'SIGWINCH']
+    this.#signals = [0, 1, 2].some(isatty) ? FORWARDED_SIGNALS : [...FORWARDED_SIGNALS, 'SIGWINCH']
     for (const signal of this.#signals) process.on(signal, this.#listener)
   }
 
@@ -33,7 +33,7 @@ export class Ear {
   }
 }
 
-export interface RelayOptions {
+export interface SignalRelayDeps {
   readonly tree: ProcessTree
   readonly probe: GroupSignalProbe
   /** Started by nohup, so SIGHUP is ignored. */
@@ -42,15 +42,15 @@ export interface RelayOptions {
   onResume(): boolean
 }
 
-export class Relay {
+export class SignalRelay {
   /** Whether a terminating signal was received. */
-  ending = false
-  readonly #options: RelayOptions
+  terminationRequested = false
+  readonly #options: SignalRelayDeps
   readonly #probing = new Set<NodeJS.Signals>()
-  readonly #stop = (signal: NodeJS.Signals) => this.heard(signal)
+  readonly #stop = (signal: NodeJS.Signals) => this.handle(signal)
   readonly #wake = () => void this.#options.onResume()
 
-  constructor(options: RelayOptions) {
+  constructor(options: SignalRelayDeps) {
     this.#options = options
     process.on('SIGTSTP', this.#stop)
     process.on('SIGCONT', this.#wake)
@@ -61,29 +61,29 @@ export class Relay {
     process.off('SIGCONT', this.#wake)
   }
 
-  heard(signal: NodeJS.Signals): void {
+  handle(signal: NodeJS.Signals): void {
     if (signal === 'SIGHUP' && this.#options.nohup) return
-    if (ENDING.has(signal)) this.ending = true
+    if (TERMINATING_SIGNALS.has(signal)) this.terminationRequested = true
     // An immediate repeat is the same signal, sent first to this process and then to its group.
     if (this.#probing.has(signal)) return
     this.#probing.add(signal)
-    void this.#options.probe.saw(signal).then((got) => {
+    void this.#options.probe.groupReceived(signal).then((groupReceived) => {
       this.#probing.delete(signal)
-      if (signal === 'SIGTSTP') void this.#suspend(got)
-      else this.#options.tree.pass(signal, got, signal === 'SIGHUP' ? whoHangsUp() : undefined)
+      if (signal === 'SIGTSTP') void this.#suspend(groupReceived)
+      else this.#options.tree.forward(signal, groupReceived, signal === 'SIGHUP' ? hangupFilter() : undefined)
     })
   }
 
   /** Handles Ctrl-Z. The watchdog enforces the lease while this process is stopped. */
-  async #suspend(got: boolean): Promise<void> {
+  async #suspend(groupReceived: boolean): Promise<void> {
     const { tree, probe, onResume } = this.#options
-    tree.pause(got)
+    tree.pause(groupReceived)
     process.off('SIGTSTP', this.#stop)
     const awake = new Promise((resolve) => process.once('SIGCONT', resolve))
     process.kill(process.pid, 'SIGTSTP')
     await Promise.race([awake, sleep(STOPPED_AFTER_MS)])
     process.on('SIGTSTP', this.#stop)
-    probe.wake()
+    probe.resume()
     if (onResume()) tree.resume()
   }
 }
@@ -93,8 +93,8 @@ export class Relay {
  * terminal is gone and all processes get it (undefined). Otherwise it means "reload", and only processes with a handler
  * get it: Node resets an ignored SIGHUP at startup, so the command could not inherit that disposition.
  */
-function whoHangsUp(): ((pid: number) => boolean) | undefined {
-  const self = processOf(process.pid)
+function hangupFilter(): ((pid: number) => boolean) | undefined {
+  const self = readProcess(process.pid)
   if (self === null || self.session === 0 || self.session === self.pid) return undefined
-  return (pid) => treats(pid, 'SIGHUP', 'handles')
+  return (pid) => hasDisposition(pid, 'SIGHUP', 'handles')
 }

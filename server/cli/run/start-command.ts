@@ -9,27 +9,27 @@ import { join } from 'node:path'
 import type { Env } from '../framework/environment.js'
 
 /** The exit codes that shells use for a command that cannot be started. */
-const UNSTARTED = { notFound: 127, notExecutable: 126 } as const
+const EXIT_START_FAILED = { notFound: 127, notExecutable: 126 } as const
 
 export class StartError extends Error {
   readonly exitCode: number
   constructor(file: string, code?: string) {
     const missing = code === 'ENOENT'
     super(`${file} cannot be run: ${missing ? 'not found' : 'not executable'}${code === undefined ? '' : ` (${code})`}`)
-    this.exitCode = missing ? UNSTARTED.notFound : UNSTARTED.notExecutable
+    this.exitCode = missing ? EXIT_START_FAILED.notFound : EXIT_START_FAILED.notExecutable
   }
 }
 
 /** Throws StartError if the command is not found, searching as execvp(3) does, or is not executable. */
 export function checkCommand(file: string, env: Env): void {
   if (env.PATH === undefined && !file.includes('/')) return
-  const places = file.includes('/') ? [file] : env.PATH!.split(':').map((folder) => join(folder || '.', file))
-  const faults = places.map(faultOf)
-  if (file !== '' && faults.includes(null)) return
-  throw new StartError(file === '' ? '""' : file, faults.find((fault) => fault !== 'ENOENT') ?? 'ENOENT')
+  const candidates = file.includes('/') ? [file] : env.PATH!.split(':').map((folder) => join(folder || '.', file))
+  const errors = candidates.map(executableError)
+  if (file !== '' && errors.includes(null)) return
+  throw new StartError(file === '' ? '""' : file, errors.find((code) => code !== 'ENOENT') ?? 'ENOENT')
 }
 
-function faultOf(path: string): string | null {
+function executableError(path: string): string | null {
   try {
     if (!statSync(path).isFile()) return 'EACCES'
     accessSync(path, constants.X_OK)
@@ -40,7 +40,7 @@ function faultOf(path: string): string | null {
   }
 }
 
-export interface Start {
+export interface StartOptions {
   readonly command: readonly string[]
   readonly env: Env
   readonly stdio: ('inherit' | 'ignore' | number)[]
@@ -51,8 +51,8 @@ export interface Start {
  * Resolves once the command is running. Throws StartError if it cannot start, for example with ETXTBSY or E2BIG. If a
  * wrapper shell was needed, such a failure shows only in the exit status: see `execFailed`.
  */
-export async function startCommand({ command, env, stdio, nohup }: Start): Promise<ChildProcess> {
-  const [file = '', ...args] = [...prelude(env, nohup), ...command]
+export async function startCommand({ command, env, stdio, nohup }: StartOptions): Promise<ChildProcess> {
+  const [file = '', ...args] = [...shellWrapper(env, nohup), ...command]
   try {
     const child = spawn(file, args, { stdio, env: { ...env } })
     if (child.pid !== undefined) return child
@@ -63,10 +63,10 @@ export async function startCommand({ command, env, stdio, nohup }: Start): Promi
 }
 
 /** The signal with which the wrapper shell kills itself if `exec` fails. Programs do not normally die of it. */
-const STUCK = 'SIGVTALRM'
+const EXEC_FAILED_SIGNAL = 'SIGVTALRM'
 
 /** Returns a shell wrapper, if one is needed, for setup that must happen inside the command's own process. */
-function prelude(env: Env, nohup: boolean): string[] {
+function shellWrapper(env: Env, nohup: boolean): string[] {
   const steps = nohup ? ["trap '' HUP"] : []
   // A service manager ties socket activation and its watchdog to a PID.
   for (const name of ['LISTEN_PID', 'WATCHDOG_PID']) {
@@ -74,31 +74,31 @@ function prelude(env: Env, nohup: boolean): string[] {
   }
   if (steps.length === 0) return []
   // An exit code could be mistaken for the command's. bash runs the trap after a failed `exec` only with execfail.
-  const told = `trap 'kill -s ${STUCK.slice(3)} $$' EXIT; shopt -s execfail 2>/dev/null`
-  return ['/bin/sh', '-c', `${steps.join('; ')}; ${told}; exec "$0" "$@"`]
+  const onExecFailure = `trap 'kill -s ${EXEC_FAILED_SIGNAL.slice(3)} $$' EXIT; shopt -s execfail 2>/dev/null`
+  return ['/bin/sh', '-c', `${steps.join('; ')}; ${onExecFailure}; exec "$0" "$@"`]
 }
 
-export interface Ending {
+export interface ExitStatus {
   /** The exit code as a shell reports it: 128 + n after signal n. */
   readonly code: number
   readonly signal: NodeJS.Signals | null
 }
 
 /** Whether the wrapper shell failed to start the command. It has printed the reason on stderr. */
-export const neverRan = ({ signal }: Ending): boolean => signal === STUCK
+export const execFailed = ({ signal }: ExitStatus): boolean => signal === EXEC_FAILED_SIGNAL
 
-export function ended(child: ChildProcess): Promise<Ending> {
+export function waitForExit(child: ChildProcess): Promise<ExitStatus> {
   return new Promise((resolve) => {
-    child.once('exit', (code, signal) => resolve({ code: code ?? codeOf(signal ?? 'SIGKILL'), signal }))
+    child.once('exit', (code, signal) => resolve({ code: code ?? signalExitCode(signal ?? 'SIGKILL'), signal }))
   })
 }
 
-export function codeOf(signal: NodeJS.Signals): number {
+export function signalExitCode(signal: NodeJS.Signals): number {
   return 128 + os.signals[signal]
 }
 
 /** Signals that dump core. Re-raising one would replace the command's core dump with ours. */
-const CORE: ReadonlySet<NodeJS.Signals> = new Set([
+const CORE_SIGNALS: ReadonlySet<NodeJS.Signals> = new Set([
   'SIGQUIT',
   'SIGILL',
   'SIGTRAP',
@@ -115,8 +115,8 @@ const CORE: ReadonlySet<NodeJS.Signals> = new Set([
  * Ends this process the way the command ended. Dying of the same signal lets a calling shell stop its loop. Returns the
  * equivalent exit code if that is not possible.
  */
-export async function endLike({ code, signal }: Ending): Promise<number> {
-  if (signal === null || CORE.has(signal)) return code
+export async function exitWith({ code, signal }: ExitStatus): Promise<number> {
+  if (signal === null || CORE_SIGNALS.has(signal)) return code
   // Node ignores some signals, such as SIGPIPE. Adding and removing a listener restores the default action.
   if (signal !== 'SIGKILL') process.once(signal, () => undefined).removeAllListeners(signal)
   process.kill(process.pid, signal)

@@ -5,15 +5,15 @@
  */
 
 /** Fractions of the TTL remaining at which the lease is renewed, SIGTERM is sent, and SIGKILL is sent. */
-export const SHARES = { renew: 2 / 3, term: 1 / 4, kill: 1 / 10 } as const
+export const TTL_FRACTIONS = { renew: 2 / 3, term: 1 / 4, kill: 1 / 10 } as const
 /** The lease is checked at least this often, whatever its TTL. */
-const LOOK_MS_MAX = 1_000
-const LOOK_MS_MIN = 5
+const CHECK_MS_MAX = 1_000
+const CHECK_MS_MIN = 5
 /** After this long without a renewal or confirmation, ask the cluster whether the lease is still held. */
 const CONFIRM_MS = 2_500
 
 /** The part of a lease that the supervisor uses. */
-export interface Grant {
+export interface SupervisedLease {
   /** Never throws; 0 once the lease is lost. */
   remainingMs(): number
   /** Rejects if the renewal fails. */
@@ -25,34 +25,39 @@ export interface Grant {
 }
 
 /** The command and all of its descendants. */
-export interface Group {
+export interface SupervisedCommand {
   signal(name: 'SIGTERM' | 'SIGKILL'): void
   /** Reports the lease's remaining time after each renewal or confirmation. */
-  lasts(remainingMs: number): void
+  reportRemaining(remainingMs: number): void
 }
 
 /** `held`: normal operation. `terminating`: SIGTERM was sent. `killed`: SIGKILL was sent. Only moves forward. */
 export type Stage = 'held' | 'terminating' | 'killed'
 
 /** Chooses the action for the given remaining time. */
-export function judge(stage: Stage, remainingMs: number, ttlMs: number): 'wait' | 'renew' | 'terminate' | 'kill' {
+export function nextAction(stage: Stage, remainingMs: number, ttlMs: number): 'wait' | 'renew' | 'terminate' | 'kill' {
   if (stage === 'killed') return 'wait'
-  if (remainingMs <= ttlMs * SHARES.kill) return 'kill'
+  if (remainingMs <= ttlMs * TTL_FRACTIONS.kill) return 'kill'
   if (stage === 'terminating') return 'wait'
-  if (remainingMs <= ttlMs * SHARES.term) return 'terminate'
-  return remainingMs <= ttlMs * SHARES.renew ? 'renew' : 'wait'
+  if (remainingMs <= ttlMs * TTL_FRACTIONS.term) return 'terminate'
+  return remainingMs <= ttlMs * TTL_FRACTIONS.renew ? 'renew' : 'wait'
 }
 
 /** The delay until the next check, chosen so that no threshold is overshot by more than timer latency. */
-export function nextLookMs(stage: Stage, remainingMs: number, ttlMs: number): number {
-  const share = stage === 'terminating' ? SHARES.kill : remainingMs > ttlMs * SHARES.renew ? SHARES.renew : SHARES.term
-  return Math.max(LOOK_MS_MIN, Math.min(LOOK_MS_MAX, ttlMs / 10, remainingMs - ttlMs * share))
+export function nextCheckMs(stage: Stage, remainingMs: number, ttlMs: number): number {
+  const fraction =
+    stage === 'terminating'
+      ? TTL_FRACTIONS.kill
+      : remainingMs > ttlMs * TTL_FRACTIONS.renew
+        ? TTL_FRACTIONS.renew
+        : TTL_FRACTIONS.term
+  return Math.max(CHECK_MS_MIN, Math.min(CHECK_MS_MAX, ttlMs / 10, remainingMs - ttlMs * fraction))
 }
 
 export class Supervisor {
   stage: Stage = 'held'
-  readonly #grant: Grant
-  readonly #processes: Group
+  readonly #grant: SupervisedLease
+  readonly #processes: SupervisedCommand
   readonly #ttlMs: number
   readonly #onStage: (stage: Stage) => void
   readonly #check = () => this.#tick()
@@ -61,7 +66,7 @@ export class Supervisor {
   #confirmedAtMs = 0
   #timer: NodeJS.Timeout | null = null
 
-  constructor(grant: Grant, group: Group, ttlMs: number, onStage: (stage: Stage) => void) {
+  constructor(grant: SupervisedLease, group: SupervisedCommand, ttlMs: number, onStage: (stage: Stage) => void) {
     this.#grant = grant
     this.#processes = group
     this.#ttlMs = ttlMs
@@ -75,7 +80,7 @@ export class Supervisor {
   }
 
   /** Call when this process resumes after being stopped. Checks the lease immediately. */
-  woken(): void {
+  onResume(): void {
     this.#confirmedAtMs = Number.NEGATIVE_INFINITY
     this.#tick()
   }
@@ -93,15 +98,15 @@ export class Supervisor {
     this.#timer = null
     if (this.stage === 'killed') return
     const remainingMs = this.#grant.remainingMs()
-    const verdict = judge(this.stage, remainingMs, this.#ttlMs)
-    if (verdict === 'kill') {
+    const action = nextAction(this.stage, remainingMs, this.#ttlMs)
+    if (action === 'kill') {
       this.#escalate('killed', 'SIGKILL')
       return
     }
-    if (verdict === 'terminate') this.#escalate('terminating', 'SIGTERM')
-    if (verdict === 'renew') this.#request(() => this.#grant.renew())
+    if (action === 'terminate') this.#escalate('terminating', 'SIGTERM')
+    if (action === 'renew') this.#request(() => this.#grant.renew())
     else if (performance.now() - this.#confirmedAtMs >= CONFIRM_MS) this.#request(() => this.#grant.confirm())
-    this.#timer = setTimeout(this.#check, nextLookMs(this.stage, remainingMs, this.#ttlMs))
+    this.#timer = setTimeout(this.#check, nextCheckMs(this.stage, remainingMs, this.#ttlMs))
   }
 
   #escalate(stage: Stage, signal: 'SIGTERM' | 'SIGKILL'): void {
@@ -112,10 +117,10 @@ export class Supervisor {
   }
 
   /** Keeps at most one request in flight. A failed one is retried at the next check; the client applies backoff. */
-  #request(question: () => Promise<unknown>): void {
+  #request(send: () => Promise<unknown>): void {
     if (this.#requestInFlight) return
     this.#requestInFlight = true
-    question()
+    send()
       .then(
         () => this.#onConfirmed(),
         () => undefined,
@@ -127,6 +132,6 @@ export class Supervisor {
 
   #onConfirmed(): void {
     this.#confirmedAtMs = performance.now()
-    this.#processes.lasts(this.#grant.remainingMs())
+    this.#processes.reportRemaining(this.#grant.remainingMs())
   }
 }

@@ -6,73 +6,73 @@ import { stat } from 'node:fs/promises'
 import { createInterface } from 'node:readline'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { ProcessTree } from './process-tree.js'
-import { SHARES } from './supervise.js'
-import { type Charge, steadyMs } from './watchdog.js'
+import { TTL_FRACTIONS } from './supervise.js'
+import { monotonicMs, type WatchdogState } from './watchdog.js'
 
 /** Grace period between SIGTERM and SIGKILL after `run` has died. */
-const TIDY_MS = 2_000
-const LOOK_MS = 50
+const GRACE_MS = 2_000
+const PROCESS_POLL_MS = 50
 /** A responsive `run` reports more often than this. After this much silence the watchdog polls the lease itself. */
 const SILENT_MS = 6_000
-const ASK_MS = 2_500
+const LEASE_POLL_MS = 2_500
 
 /** Only `run` stops the watchdog. Signals sent to a whole service or container are meant for the command. */
 for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'SIGUSR1', 'SIGUSR2', 'SIGTSTP'] as const) {
   process.on(signal, () => undefined)
 }
 
-let state: Charge | null = null
-let end: NodeJS.Timeout | undefined
-let question: NodeJS.Timeout | undefined
+let current: WatchdogState | null = null
+let killTimer: NodeJS.Timeout | undefined
+let pollTimer: NodeJS.Timeout | undefined
 
 const lines = createInterface({ input: process.stdin })
 lines.on('line', (line) => {
-  const told = { ...state, ...JSON.parse(line) } as Charge
-  state = told
-  if (told.endMs === undefined) return
-  clearTimeout(end)
-  clearTimeout(question)
+  const next = { ...current, ...JSON.parse(line) } as WatchdogState
+  current = next
+  if (next.endMs === undefined) return
+  clearTimeout(killTimer)
+  clearTimeout(pollTimer)
   // Later than the threshold at which a responsive `run` kills the command itself.
-  end = setTimeout(kill, (told.endMs - steadyMs()) * (1 - SHARES.kill / 2), told)
-  question = setTimeout(ask, SILENT_MS, told)
+  killTimer = setTimeout(kill, (next.endMs - monotonicMs()) * (1 - TTL_FRACTIONS.kill / 2), next)
+  pollTimer = setTimeout(pollLease, SILENT_MS, next)
 })
 lines.on('close', () => {
-  clearTimeout(end)
-  clearTimeout(question)
-  if (state !== null) void orphaned(state)
+  clearTimeout(killTimer)
+  clearTimeout(pollTimer)
+  if (current !== null) void onParentExit(current)
 })
 
-function kill(state: Charge): void {
+function kill(state: WatchdogState): void {
   new ProcessTree(state).kill()
 }
 
-async function ask(state: Charge): Promise<void> {
+async function pollLease(state: WatchdogState): Promise<void> {
   const { name, token, url, env } = state
-  const answer = JSON.parse((await leasehold(env, 'lease', 'get', name, '--json', '--url', url)) || '{}')
-  if (answer.code === 'LEASE_NOT_FOUND' || (answer.token ?? token) !== token) kill(state)
-  else question = setTimeout(ask, ASK_MS, state)
+  const response = JSON.parse((await runCli(env, 'lease', 'get', name, '--json', '--url', url)) || '{}')
+  if (response.code === 'LEASE_NOT_FOUND' || (response.token ?? token) !== token) kill(state)
+  else pollTimer = setTimeout(pollLease, LEASE_POLL_MS, state)
 }
 
-async function orphaned(state: Charge): Promise<void> {
+async function onParentExit(state: WatchdogState): Promise<void> {
   const { name, token, url, endMs } = state
   const tree = new ProcessTree(state)
   // A command that was just being spawned has its mark by then.
-  await sleep(LOOK_MS)
-  const untilMs = Math.min(endMs, steadyMs() + TIDY_MS)
+  await sleep(PROCESS_POLL_MS)
+  const untilMs = Math.min(endMs, monotonicMs() + GRACE_MS)
   if (tree.members().length > 0) {
     process.stderr.write(`leasehold: "leasehold run ${name}" was killed: terminating its command\n`)
-    tree.pass('SIGTERM', false)
+    tree.forward('SIGTERM', false)
   }
   while (tree.members().length > 0) {
-    if (steadyMs() > untilMs) tree.kill()
-    await sleep(LOOK_MS)
+    if (monotonicMs() > untilMs) tree.kill()
+    await sleep(PROCESS_POLL_MS)
   }
   // Release the unused lease instead of letting it expire.
-  if (state.release) await leasehold(state.env, 'lease', 'release', name, '--token', String(token), '--url', url)
+  if (state.release) await runCli(state.env, 'lease', 'release', name, '--token', String(token), '--url', url)
 }
 
 /** Runs a CLI command in this process and returns its output. Imports lazily, because it is rarely needed. */
-async function leasehold(env: Charge['env'], ...args: string[]): Promise<string> {
+async function runCli(env: WatchdogState['env'], ...args: string[]): Promise<string> {
   const { dispatch } = await import('../framework/dispatch.js')
   // Reading a pipe or /dev/stdin as the credential file could block this process forever.
   const file = env.LEASEHOLD_CREDENTIAL_FILE

@@ -6,10 +6,10 @@
 import { type ChildProcess, spawn } from 'node:child_process'
 import { fileURLToPath } from 'node:url'
 import type { Env } from '../framework/environment.js'
-import type { Kin } from './process-tree.js'
+import type { TreeRoot } from './process-tree.js'
 
 /** What the watchdog knows. The parent sends partial updates as JSON lines. */
-export interface Charge extends Kin {
+export interface WatchdogState extends TreeRoot {
   readonly name: string
   readonly token: number
   readonly url: string
@@ -24,11 +24,11 @@ export interface Charge extends Kin {
 export class Watchdog {
   readonly #child: ChildProcess
 
-  constructor(state: Omit<Charge, 'endMs'>) {
+  constructor(state: Omit<WatchdogState, 'endMs'>) {
     const { NODE_OPTIONS: _, ...env } = process.env
-    const guard = fileURLToPath(new URL('./watchdog.child.js', import.meta.url))
+    const script = fileURLToPath(new URL('./watchdog.child.js', import.meta.url))
     // Detached, so that signals to the process group, above all SIGKILL and SIGSTOP, do not reach it.
-    this.#child = spawn(process.execPath, [guard], {
+    this.#child = spawn(process.execPath, [script], {
       stdio: ['pipe', 'ignore', 'inherit'],
       detached: true,
       cwd: '/',
@@ -40,32 +40,32 @@ export class Watchdog {
   }
 
   /** Reports the command's PID once it has started. */
-  guards(pid: number): void {
+  setPid(pid: number): void {
     this.#send({ pid })
   }
 
   /** Reports the lease's remaining time. It is sent as a deadline, because the watchdog may still be starting. */
-  lasts(remainingMs: number): void {
-    this.#send({ endMs: steadyMs() + remainingMs })
+  reportRemaining(remainingMs: number): void {
+    this.#send({ endMs: monotonicMs() + remainingMs })
   }
 
-  #send(part: Partial<Charge>): void {
-    this.#child.stdin?.write(`${JSON.stringify(part)}\n`)
+  #send(update: Partial<WatchdogState>): void {
+    this.#child.stdin?.write(`${JSON.stringify(update)}\n`)
   }
 
   /** Resolves once the watchdog has exited. Safe to call twice. */
   close(): Promise<void> {
-    return end(this.#child)
+    return killAndWait(this.#child)
   }
 }
 
 /** A monotonic clock that all processes on the machine share. */
-export function steadyMs(): number {
+export function monotonicMs(): number {
   return Number(process.hrtime.bigint()) / 1e6
 }
 
 /** Kills a helper process and waits for its exit, which closes the files that it inherited. Safe to call twice. */
-export async function end(child: ChildProcess): Promise<void> {
+export async function killAndWait(child: ChildProcess): Promise<void> {
   if (child.pid === undefined || child.exitCode !== null || child.signalCode !== null) return
   const gone = new Promise((resolve) => child.once('exit', resolve))
   child.kill('SIGKILL')

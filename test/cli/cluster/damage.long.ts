@@ -4,7 +4,7 @@ import t from 'tap'
 import { copyDirectory, type Damage, flips } from '../../storage/support/damage.js'
 import { compact } from '../../storage/support/pristine.js'
 import { SEED } from '../../support/seed.js'
-import { endureAll, root, start, stop, written } from '../support/damaged.js'
+import { assertSurvivesDamages, populate, root, start, stop } from '../support/damaged.js'
 import type { Server } from '../support/process.js'
 
 const EACH = 30
@@ -12,13 +12,13 @@ const EACH = 30
 const LEASES = 400
 
 /** Spreads corruptions over all files that are ever read, which excludes LevelDB's info log and the lock files. */
-function spread(path: string, seed: number): Damage[] {
+function spreadDamages(path: string, seed: number): Damage[] {
   const all = flips(path, EACH, seed).filter(({ file }) => !/(LOG|LOG\.old|LOCK|owner)$/.test(file))
   return Array.from({ length: EACH }, (_, at) => all[Math.floor((at * all.length) / EACH)]!)
 }
 
 const killed = join(root, 'killed')
-const wanted = await written(killed, LEASES)
+const wanted = await populate(killed, LEASES)
 const compacted = join(root, 'compacted')
 copyDirectory(killed, compacted)
 const again = (await start(compacted)) as Server
@@ -30,6 +30,6 @@ for (const [what, pristine, seed] of [
   ['a compacted directory', compacted, SEED + 1],
 ] as const) {
   t.test(`after a byte flip in ${what}, the server serves exactly the acknowledged data or refuses to start`, (t) =>
-    endureAll(t, pristine, wanted, spread(pristine, seed)),
+    assertSurvivesDamages(t, pristine, wanted, spreadDamages(pristine, seed)),
   )
 }

@@ -24,15 +24,19 @@ t.test('a leader or follower with a hung disk responds in time', { skip: missing
     })
     await client.acquire(`${role}-before`)
     const injection = await inject(cluster.running.get(stuck)!.pid, 'delay_enter=12000000')
-    const asked = async (method: string, name: string) => {
+    const timedRequest = async (method: string, name: string) => {
       const startedMs = performance.now()
       const body = method === 'PUT' ? { body: '{"holder":"h","ttlMs":60000}' } : {}
       const headers = { 'content-type': 'application/json' }
       const { status } = await fetch(`${cluster.url(stuck)}/v1/leases/${role}-${name}`, { method, headers, ...body })
       return { status, ms: performance.now() - startedMs }
     }
-    const answers = await Promise.all([asked('PUT', 'a'), asked('PUT', 'b'), asked('GET', 'before')])
-    for (const { status, ms } of answers) t.ok(ms < WITHIN_MS, `${role}: ${status} after ${Math.round(ms)} ms`)
+    const responses = await Promise.all([
+      timedRequest('PUT', 'a'),
+      timedRequest('PUT', 'b'),
+      timedRequest('GET', 'before'),
+    ])
+    for (const { status, ms } of responses) t.ok(ms < WITHIN_MS, `${role}: ${status} after ${Math.round(ms)} ms`)
     const lease = await client.acquire(`${role}-after`)
     t.ok(lease.remainingMs() > 0, 'the client fails over to another member')
     await injection.stop()

@@ -32,7 +32,7 @@ t.test(
     const load = async (ms: number) => {
       for (const list of Object.values(statuses)) list.length = 0
       const startedMs = performance.now()
-      for (; performance.now() - startedMs < ms; await sleep(20)) for (const ask of services) ask()
+      for (; performance.now() - startedMs < ms; await sleep(20)) for (const request of services) request()
       await sleep(500)
       return (performance.now() - startedMs) / 1_000
     }

@@ -10,7 +10,7 @@ t.test('three servers bootstrap a cluster, and a lease survives the loss of the 
   await cluster.plan('n1', 'n2', 'n3')
   cluster.start('n1')
   cluster.start('n2')
-  await cluster.running.get('n2')!.said(/waiting to form.*n3/)
+  await cluster.running.get('n2')!.waitForOutput(/waiting to form.*n3/)
   cluster.start('n3')
   const first = await cluster.settled('n1', 'n2', 'n3')
   const seen = await cluster.until(
@@ -69,12 +69,12 @@ t.test('during bootstrap a member reports what it is waiting for, and then serve
   const cluster = new TestCluster(t)
   await cluster.plan('n1', 'n2')
   const first = cluster.start('n1')
-  await first.said('waiting to form')
-  const ask = async (path: string) => {
-    const answer = await fetch(`${cluster.url('n1')}${path}`)
-    return { status: answer.status, type: answer.headers.get('content-type'), body: await answer.json() }
+  await first.waitForOutput('waiting to form')
+  const get = async (path: string) => {
+    const response = await fetch(`${cluster.url('n1')}${path}`)
+    return { status: response.status, type: response.headers.get('content-type'), body: await response.json() }
   }
-  t.same(await ask('/healthz'), { status: 200, type: 'application/json', body: { ok: true } })
+  t.same(await get('/healthz'), { status: 200, type: 'application/json', body: { ok: true } })
   const forming = {
     status: 503,
     type: 'application/problem+json',
@@ -82,7 +82,7 @@ t.test('during bootstrap a member reports what it is waiting for, and then serve
   }
   const detail = `forming: waiting for n2 at ${cluster.peerAddress('n2')}: n2 does not answer`
   for (const path of ['/readyz', '/v1/leases/a', '/nowhere']) {
-    const found = await ask(path)
+    const found = await get(path)
     t.match(found, forming, path)
     t.ok((found.body as { detail: string }).detail.startsWith(detail), (found.body as { detail: string }).detail)
   }
@@ -91,7 +91,7 @@ t.test('during bootstrap a member reports what it is waiting for, and then serve
   t.ok(status.err.includes(detail), status.err)
   cluster.start('n2')
   await cluster.settled('n1', 'n2')
-  t.match(await ask('/readyz'), { status: 200, body: { ready: true } })
+  t.match(await get('/readyz'), { status: 200, body: { ready: true } })
 })
 
 t.test('a member that listens on port 0 advertises its actual port', async (t) => {
@@ -99,12 +99,12 @@ t.test('a member that listens on port 0 advertises its actual port', async (t) =
   await cluster.plan('n1', 'n2')
   const first = cluster.start('n1', ['n1', 'n2'], '127.0.0.1:0')
   cluster.start('n2')
-  const [, url] = await first.said(/"event":"serving","url":"([^"]+)"/)
-  const told = ({ members }: ClusterBody) => members.find(({ id }) => id === 'n1')?.url
-  await cluster.until('n2', (body) => told(body) === url)
+  const [, url] = await first.waitForOutput(/"event":"serving","url":"([^"]+)"/)
+  const advertisedUrl = ({ members }: ClusterBody) => members.find(({ id }) => id === 'n1')?.url
+  await cluster.until('n2', (body) => advertisedUrl(body) === url)
   await cluster.kill('n1')
   const again = cluster.start('n1', ['n1', 'n2'], '127.0.0.1:0')
-  const [, next] = await again.said(/"event":"serving","url":"([^"]+)"/)
-  await cluster.until('n2', (body) => told(body) === next)
+  const [, next] = await again.waitForOutput(/"event":"serving","url":"([^"]+)"/)
+  await cluster.until('n2', (body) => advertisedUrl(body) === next)
   t.equal((await fetch(`${next}/healthz`)).status, 200)
 })

@@ -9,7 +9,7 @@ t.setTimeout(180_000)
 const FIRST = ['n1', 'n2', 'n3']
 
 /** Bootstraps a cluster of three, and reserves ports for n4. */
-async function three(t: Test): Promise<TestCluster> {
+async function startThree(t: Test): Promise<TestCluster> {
   const cluster = new TestCluster(t)
   await cluster.plan(...FIRST, 'n4')
   for (const name of FIRST) cluster.start(name, FIRST)
@@ -20,10 +20,10 @@ async function three(t: Test): Promise<TestCluster> {
 const ids = ({ members }: ClusterBody) => members.map(({ id, voter }) => (voter ? id : `${id}?`)).join()
 
 t.test('a member is added, promoted and made leader, and another is removed', async (t) => {
-  const cluster = await three(t)
+  const cluster = await startThree(t)
   const granted = await leasehold(['lease', 'acquire', 'a', '--ttl', '10m', '--url', cluster.url('n2'), '--json'])
   const waiting = cluster.start('n4')
-  await waiting.said(/waiting to form.*leasehold cluster add/)
+  await waiting.waitForOutput(/waiting to form.*leasehold cluster add/)
   t.equal(ids(await cluster.change('n2', 'add', `n4=${cluster.peerAddress('n4')}`)), 'n1,n2,n3,n4?')
   await cluster.settled(...FIRST, 'n4')
   t.equal(ids(await cluster.change('n3', 'promote', 'n4')), 'n1,n2,n3,n4')
@@ -39,26 +39,26 @@ t.test('a member is added, promoted and made leader, and another is removed', as
 })
 
 t.test('a removed member that restarts waits until it is added again', async (t) => {
-  const cluster = await three(t)
+  const cluster = await startThree(t)
   await cluster.change('n1', 'remove', 'n3')
-  await cluster.running.get('n3')!.said('removed from the cluster')
+  await cluster.running.get('n3')!.waitForOutput('removed from the cluster')
   await cluster.kill('n3', 'SIGTERM')
   // Its stored state does not say where the others are now.
   cluster.start('n3', FIRST)
-  const says = async () => (await fetch(`${cluster.url('n3')}/readyz`)).text()
+  const readyzText = async () => (await fetch(`${cluster.url('n3')}/readyz`)).text()
   const waits = /joining: waiting for a member whose cluster names this directory/
-  while (!waits.test(await says().catch(() => ''))) await new Promise((resolve) => setTimeout(resolve, 25))
+  while (!waits.test(await readyzText().catch(() => ''))) await new Promise((resolve) => setTimeout(resolve, 25))
   t.equal(ids(await cluster.change('n2', 'add', `n3=${cluster.peerAddress('n3')}`)), 'n1,n2,n3?')
   await cluster.settled(...FIRST)
   t.equal(ids(await cluster.change('n2', 'promote', 'n3')), 'n1,n2,n3')
 })
 
 t.test('a dead member whose directory is lost is replaced under its old name', async (t) => {
-  const cluster = await three(t)
+  const cluster = await startThree(t)
   await cluster.kill('n3')
   rmSync(cluster.data('n3'), { recursive: true })
   const again = cluster.start('n3', FIRST)
-  await again.said(/waiting to form.*leasehold cluster add/)
+  await again.waitForOutput(/waiting to form.*leasehold cluster add/)
   const body = await cluster.change('n1', 'add', `n3=${cluster.peerAddress('n3')}`)
   t.same(ids(body).split(',').sort(), ['n1', 'n2', 'n3', 'n3?'], 'the wiped member is a learner next to its old entry')
   const learner = body.members.find(({ voter }) => !voter)!
@@ -72,17 +72,17 @@ t.test('a dead member whose directory is lost is replaced under its old name', a
 })
 
 t.test('invalid membership changes are rejected with a reason', async (t) => {
-  const cluster = await three(t)
-  const refused = async (args: string[], sentence: RegExp) => {
+  const cluster = await startThree(t)
+  const expectRejected = async (args: string[], message: RegExp) => {
     const { code, err } = await leasehold(['cluster', ...args, '--url', cluster.url('n1')])
     t.equal(code, 1, args.join(' '))
-    t.match(err, sentence)
+    t.match(err, message)
   }
-  await refused(['remove', 'n9'], /has no member n9 \(MEMBER_NOT_FOUND\)/)
-  await refused(['add', `n4=${cluster.peerAddress('n4')}`], /no member answers at .* start it there first/)
-  await refused(['add', `n9=${cluster.peerAddress('n2')}`], /at .* is n2, not n9/)
-  await refused(['transfer', 'n9'], /no voter is named n9/)
+  await expectRejected(['remove', 'n9'], /has no member n9 \(MEMBER_NOT_FOUND\)/)
+  await expectRejected(['add', `n4=${cluster.peerAddress('n4')}`], /no member answers at .* start it there first/)
+  await expectRejected(['add', `n9=${cluster.peerAddress('n2')}`], /at .* is n2, not n9/)
+  await expectRejected(['transfer', 'n9'], /no voter is named n9/)
   await cluster.kill('n3')
-  await refused(['remove', 'n2'], /do not answer.*no majority would be left|do not answer: n3/)
+  await expectRejected(['remove', 'n2'], /do not answer.*no majority would be left|do not answer: n3/)
   t.equal((await leasehold(['cluster', 'add', 'n4'])).code, 2, 'usage')
 })

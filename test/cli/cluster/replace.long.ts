@@ -19,7 +19,7 @@ t.test('the wiped first server of a grown cluster waits, and one command at a fo
   const cluster = new TestCluster(t)
   await cluster.plan(...NAMES)
   const startFirst = () => cluster.startAlone('n1', '--peer-listen', cluster.peerAddress('n1'))
-  await startFirst().said('"event":"serving"')
+  await startFirst().waitForOutput('"event":"serving"')
   for (const name of NAMES.slice(1)) {
     cluster.start(name)
     await cluster.change('n1', 'add', `${name}=${cluster.peerAddress(name)}`)
@@ -31,7 +31,7 @@ t.test('the wiped first server of a grown cluster waits, and one command at a fo
   await cluster.settled(...NAMES)
   await cluster.kill('n1')
   rmSync(cluster.data('n1'), { recursive: true })
-  await startFirst().said(/waiting to form.*leasehold cluster replace n1/)
+  await startFirst().waitForOutput(/waiting to form.*leasehold cluster replace n1/)
   const { leader } = await cluster.until('n2', (body) => body.leader !== null && body.leader !== 'n1')
   const replace = [
     'cluster',
@@ -46,7 +46,7 @@ t.test('the wiped first server of a grown cluster waits, and one command at a fo
   const replaced = await leasehold(replace)
   t.match(replaced, { code: 0, err: /^replacing n1: added n1@\w+ as a learner\n/ })
   t.equal(voters(JSON.parse(replaced.out)), 'n1,n2,n3')
-  await cluster.running.get(leader!)!.said('cluster change forwarded')
+  await cluster.running.get(leader!)!.waitForOutput('cluster change forwarded')
   t.match(await leasehold(replace), { code: 0, err: /n1 is up to date/ }, 'repeating it changes nothing')
   await cluster.settled(...NAMES)
   t.match(await acquire('b'), { code: 1, err: /held by a/ })
@@ -65,29 +65,31 @@ t.test(
       const tls = ['--peer-tls-cert', cert, '--peer-tls-key', key, '--peer-tls-ca', ca]
       return [...tls, '--access-init-file', keyFile, '--auto-replace']
     })
-    const ask = async (at: string, args: string[], env: Record<string, string> = admin) => {
+    const cli = async (at: string, args: string[], env: Record<string, string> = admin) => {
       for (;;) {
         const outcome = await leasehold([...args, '--url', cluster.url(at), '--json'], env)
         if (outcome.code !== 3 && !outcome.out.includes('MEMBERSHIP_CONFLICT')) return outcome
       }
     }
     await cluster.plan(...NAMES)
-    await Promise.all(NAMES.map((name) => cluster.start(name).said('"event":"serving"')))
-    t.equal((await ask('n1', ['cluster', 'transfer', 'n1'])).code, 0)
-    const { key } = JSON.parse((await ask('n2', ['access', 'key', 'create', 'guest'])).out) as { key: string }
+    await Promise.all(NAMES.map((name) => cluster.start(name).waitForOutput('"event":"serving"')))
+    t.equal((await cli('n1', ['cluster', 'transfer', 'n1'])).code, 0)
+    const { key } = JSON.parse((await cli('n2', ['access', 'key', 'create', 'guest'])).out) as { key: string }
     const remove = ['cluster', 'remove', 'n3']
-    t.match((await ask('n2', remove, {})).out, /UNAUTHENTICATED/)
-    t.match((await ask('n2', remove, { LEASEHOLD_CREDENTIAL: key })).out, /FORBIDDEN/)
-    t.match((await ask('n2', ['cluster', 'remove', 'n9'])).out, /MEMBER_NOT_FOUND/, "the leader's rejection is relayed")
+    t.match((await cli('n2', remove, {})).out, /UNAUTHENTICATED/)
+    t.match((await cli('n2', remove, { LEASEHOLD_CREDENTIAL: key })).out, /FORBIDDEN/)
+    t.match((await cli('n2', ['cluster', 'remove', 'n9'])).out, /MEMBER_NOT_FOUND/, "the leader's rejection is relayed")
 
     await cluster.kill('n3')
     rmSync(cluster.data('n3'), { recursive: true })
     await cluster.plan('n3')
     cluster.start('n3')
     const leader = await Promise.any(
-      ['n1', 'n2'].map(async (name) => (await cluster.running.get(name)!.said('"event":"member replaced"')) && name),
+      ['n1', 'n2'].map(
+        async (name) => (await cluster.running.get(name)!.waitForOutput('"event":"member replaced"')) && name,
+      ),
     )
-    const body = JSON.parse((await ask(leader, ['cluster', 'status'])).out) as ClusterBody
+    const body = JSON.parse((await cli(leader, ['cluster', 'status'])).out) as ClusterBody
     t.same([voters(body), body.members[2]?.peerUrl], ['n1,n2,n3', cluster.peerAddress('n3')])
   },
 )

@@ -15,7 +15,7 @@ t.test(
     const cluster = new TestCluster(t)
     await cluster.plan('n1', 'n2')
     const first = cluster.startAlone('n1')
-    await first.said('"event":"serving"')
+    await first.waitForOutput('"event":"serving"')
     const file = join(cluster.folder, 'backup')
     t.equal((await leasehold(['backup', file, '--url', cluster.url('n1')])).code, 0)
     await cluster.kill('n1')
@@ -31,7 +31,7 @@ t.test(
     t.equal(floors.size, 2)
     await Promise.any(
       ['n1', 'n2'].map((name) =>
-        cluster.running.get(name)!.said(/--cluster lists n[12], which belongs to the cluster/),
+        cluster.running.get(name)!.waitForOutput(/--cluster lists n[12], which belongs to the cluster/),
       ),
     )
   },

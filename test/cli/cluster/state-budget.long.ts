@@ -49,7 +49,7 @@ t.test('leaked leases end in rejections, and the members keep working at the bud
       }),
     )
   }
-  await cluster.start(follower).said('snapshot installed')
+  await cluster.start(follower).waitForOutput('snapshot installed')
   await cluster.settled(...NAMES)
   const at = ['--url', cluster.url(follower)]
   t.match(await inProcess(['lease', 'acquire', 'new', ...at]), { err: /memory budget/ })

@@ -5,7 +5,7 @@ import type { AddressInfo } from 'node:net'
 import t, { type Test } from 'tap'
 import { inProcess, startLeasehold } from '../support/process.js'
 
-async function answering(t: Test, listener: RequestListener): Promise<string> {
+async function mockServer(t: Test, listener: RequestListener): Promise<string> {
   // The probe that precedes some writes is answered here: failover.test.ts covers it.
   const server = createServer((request, response) =>
     request.url === '/healthz' ? response.end('{"ok":true}') : listener(request, response),
@@ -44,7 +44,7 @@ t.test('a problem document becomes one line and an exit code', async (t) => {
     [400, { code: 'OF_A_LATER_VERSION', detail: 'Something new' }, 1, /Something new \(OF_A_LATER_VERSION\)/],
   ]
   for (const [status, body, code, line] of cases) {
-    const url = await answering(t, always(status, body))
+    const url = await mockServer(t, always(status, body))
     const outcome = await inProcess(['lease', 'get', 'a', '--url', url, '--json'])
     t.equal(outcome.code, code, `${status}`)
     t.match(outcome.err, line)
@@ -53,45 +53,45 @@ t.test('a problem document becomes one line and an exit code', async (t) => {
 })
 
 t.test('a read is retried after a dropped connection, but a write without an idempotency key is not', async (t) => {
-  let asked = 0
-  const url = await answering(t, (request, response) => {
-    if (asked++ === 0) request.socket.destroy()
+  let requests = 0
+  const url = await mockServer(t, (request, response) => {
+    if (requests++ === 0) request.socket.destroy()
     else always(200, { leases: [], next: null })(request, response)
   })
   t.equal((await inProcess(['lease', 'list', '--url', url])).code, 0)
-  t.equal(asked, 2)
-  asked = 0
+  t.equal(requests, 2)
+  requests = 0
   t.match(await inProcess(['quota', 'take', 'a', '--url', url]), {
     code: 3,
     err: /closed the connection; .* may or may not/,
   })
-  t.equal(asked, 1)
+  t.equal(requests, 1)
 })
 
 t.test(
   'a command uses the first member that serves, and does not repeat a write that may have been executed',
   async (t) => {
-    const asked: string[] = []
+    const requests: string[] = []
     const member = (name: string, status: number, body: object) =>
-      answering(t, (request, response) => {
-        asked.push(name)
+      mockServer(t, (request, response) => {
+        requests.push(name)
         always(status, body)(request, response)
       })
     const lease = { name: 'a', holder: 'h', token: 3, ttlMs: 1, remainingMs: 1, state: 'held', waiters: 0, meta: null }
-    const gone = await answering(t, always(200, lease))
-    const going = await member('going', 503, { code: 'SHUTTING_DOWN' })
+    const gone = await mockServer(t, always(200, lease))
+    const stopping = await member('going', 503, { code: 'SHUTTING_DOWN' })
     const alone = await member('alone', 503, { code: 'NO_QUORUM', detail: 'No quorum here', retryAfterMs: 9_000 })
     const serving = await member('serving', 200, lease)
-    const unsure = await member('unsure', 504, { code: 'OUTCOME_UNKNOWN', title: 'Outcome unknown' })
-    const nobody = 'http://127.0.0.1:9'
+    const uncertain = await member('unsure', 504, { code: 'OUTCOME_UNKNOWN', title: 'Outcome unknown' })
+    const unreachable = 'http://127.0.0.1:9'
     const found = await inProcess(['lease', 'get', 'a', '--json'], {
-      LEASEHOLD_URL: [nobody, going, alone, serving, gone].join(),
+      LEASEHOLD_URL: [unreachable, stopping, alone, serving, gone].join(),
     })
     t.same([found.code, JSON.parse(found.out)], [0, lease])
-    t.same(asked, ['going', 'alone', 'serving'])
-    const doubt = await inProcess(['quota', 'take', 'a', '--url', `${unsure},${serving}`])
-    t.same([doubt.code, asked.at(-1)], [3, 'unsure'])
-    for (const urls of [`${nobody}, ${going}`, `${going}, ${nobody}`]) {
+    t.same(requests, ['going', 'alone', 'serving'])
+    const doubt = await inProcess(['quota', 'take', 'a', '--url', `${uncertain},${serving}`])
+    t.same([doubt.code, requests.at(-1)], [3, 'unsure'])
+    for (const urls of [`${unreachable}, ${stopping}`, `${stopping}, ${unreachable}`]) {
       const none = await inProcess(['lease', 'get', 'a', '--url', urls])
       t.equal(none.code, 3)
       t.match(none.err, /SHUTTING_DOWN/, 'one of them says why')
@@ -102,43 +102,43 @@ t.test(
 )
 
 t.test('reads and writes are retried until the timeout after NO_QUORUM, but not after other rejections', async (t) => {
-  let asked = 0
+  let requests = 0
   const electing = (times: number, then: RequestListener): RequestListener => {
-    asked = 0
+    requests = 0
     return (request, response) =>
-      (++asked > times ? then : always(503, { code: 'NO_QUORUM', detail: 'None yet', retryAfterMs: 10 }))(
+      (++requests > times ? then : always(503, { code: 'NO_QUORUM', detail: 'None yet', retryAfterMs: 10 }))(
         request,
         response,
       )
   }
   const granted = always(200, { name: 'a', holder: 'h', token: 3, ttlMs: 1_000, remainingMs: 1_000 })
-  const late = await answering(t, electing(2, granted))
+  const late = await mockServer(t, electing(2, granted))
   const outcome = await inProcess(['lease', 'acquire', 'a', '--url', late])
-  t.match([outcome.code, asked, outcome.out], [0, 3, /token\s+3/])
-  const busy = await answering(t, electing(1, always(503, { code: 'OVERLOADED', detail: 'Busy', retryAfterMs: 10 })))
+  t.match([outcome.code, requests, outcome.out], [0, 3, /token\s+3/])
+  const busy = await mockServer(t, electing(1, always(503, { code: 'OVERLOADED', detail: 'Busy', retryAfterMs: 10 })))
   t.match(await inProcess(['lease', 'acquire', 'a', '--url', busy]), { code: 3, err: /Busy/ })
-  t.equal(asked, 2)
-  const never = await answering(t, electing(Number.POSITIVE_INFINITY, granted))
+  t.equal(requests, 2)
+  const never = await mockServer(t, electing(Number.POSITIVE_INFINITY, granted))
   // Retries stop at --timeout, regardless of --wait.
   t.match(await inProcess(['lease', 'acquire', 'a', '--url', never, '--timeout', '500ms', '--wait', '1h']), {
     code: 3,
     err: /None yet \(NO_QUORUM\)/,
   })
-  t.ok(asked <= 6, `asked ${asked} times`)
+  t.ok(requests <= 6, `asked ${requests} times`)
 })
 
 t.test('a response that is not from Leasehold is reported as such', async (t) => {
-  const url = await answering(t, always(502, '<html>Bad gateway</html>'))
+  const url = await mockServer(t, always(502, '<html>Bad gateway</html>'))
   const outcome = await inProcess(['status', '--url', url])
   t.equal(outcome.code, 3)
   t.match(outcome.err, /returned status 502, which is not a Leasehold response/)
 })
 
 t.test('refused, closed, timed-out and interrupted requests exit 3', async (t) => {
-  const asked = new EventEmitter()
-  const url = await answering(t, (request) => {
+  const requests = new EventEmitter()
+  const url = await mockServer(t, (request) => {
     if (request.method === 'GET') request.socket.destroy()
-    asked.emit(request.method ?? '')
+    requests.emit(request.method ?? '')
   })
   const closed = await inProcess(['lease', 'get', 'a', '--url', url])
   t.equal(closed.code, 3)
@@ -148,22 +148,22 @@ t.test('refused, closed, timed-out and interrupted requests exit 3', async (t) =
   t.equal(slow.code, 3)
   t.match(slow.err, /no answer from .* within 100 ms; the request may or may not have been executed/)
 
-  const put = once(asked, 'PUT')
+  const put = once(requests, 'PUT')
   const interrupted = startLeasehold(['lease', 'acquire', 'a', '--url', url, '--wait', '1m'])
   await put
   interrupted.child.kill('SIGINT')
   t.match(await interrupted.done, { code: 3, err: /interrupted; the request may/ })
 
-  const nobody = await inProcess(['status'], { LEASEHOLD_URL: 'http://127.0.0.1:1' })
-  t.equal(nobody.code, 3)
+  const unreachable = await inProcess(['status'], { LEASEHOLD_URL: 'http://127.0.0.1:1' })
+  t.equal(unreachable.code, 3)
   const secure = await inProcess(['status', '--url', url.replace('http:', 'https:')])
   t.match(secure, { code: 3, err: /does not speak TLS: use http:\/\/ instead of https:\/\/\n$/ })
-  t.match(nobody.err, /nothing is listening at http:\/\/127\.0\.0\.1:1: start a server/)
+  t.match(unreachable.err, /nothing is listening at http:\/\/127\.0\.0\.1:1: start a server/)
 })
 
 t.test('flags are sent as the request body and headers', async (t) => {
   const seen: { method: string; url: string; headers: object; body: unknown }[] = []
-  const url = await answering(t, async (request, response) => {
+  const url = await mockServer(t, async (request, response) => {
     let body = ''
     for await (const chunk of request) body += chunk
     seen.push({
@@ -216,7 +216,7 @@ t.test('watch prints changes as they arrive, and reports the cursor to resume fr
     cause: 'acquire',
     at: '2026-01-02T03:04:05.678Z',
   }
-  const url = await answering(t, (request, response) => {
+  const url = await mockServer(t, (request, response) => {
     const after = new URL(request.url ?? '', 'http://host').searchParams.get('after')
     if (after === 'c.8') return always(503, { code: 'SHUTTING_DOWN', detail: 'Stopping' })(request, response)
     response.writeHead(200, { 'content-type': 'text/event-stream' })
@@ -232,7 +232,7 @@ t.test('watch prints changes as they arrive, and reports the cursor to resume fr
   )
   t.match(lines, { code: 3, err: /the server ended the stream: Stopping \(SHUTTING_DOWN\); resume with --after c\.8/ })
   const gone = { code: 'CURSOR_COMPACTED', status: 410, detail: 'Too far behind' }
-  const behind = await answering(t, (_request, response) => {
+  const behind = await mockServer(t, (_request, response) => {
     response.writeHead(200, { 'content-type': 'text/event-stream' })
     response.end(`id: c.6\n: from here\n\nevent: end\ndata: ${JSON.stringify(gone)}\n\n`)
   })
@@ -246,16 +246,16 @@ t.test('watch prints changes as they arrive, and reports the cursor to resume fr
 })
 
 t.test('--if-version is not sent to a cluster whose older members would ignore it', async (t) => {
-  const asked: string[] = []
+  const requests: string[] = []
   let format = 2
-  const url = await answering(t, (request, response) => {
-    asked.push(`${request.method} ${request.url}`)
+  const url = await mockServer(t, (request, response) => {
+    requests.push(`${request.method} ${request.url}`)
     response.end(JSON.stringify({ format }))
   })
   const remove = () => inProcess(['quota', 'delete', 'q', '--if-version', '7', '--url', url])
   t.match(await remove(), { code: 3, err: /--if-version: .* finish the upgrade/ })
-  t.same(asked, ['GET /v1/cluster'])
+  t.same(requests, ['GET /v1/cluster'])
   format = 3
   t.match(await remove(), { code: 0 })
-  t.same(asked.slice(1), ['GET /v1/cluster', 'DELETE /v1/quotas/q'])
+  t.same(requests.slice(1), ['GET /v1/cluster', 'DELETE /v1/quotas/q'])
 })

@@ -10,7 +10,7 @@ t.before(async () => {
   server = await serving(t, join(scratch(t), 'data'))
 })
 
-async function backedUp(url: string, folder: string): Promise<string> {
+async function takeBackup(url: string, folder: string): Promise<string> {
   const file = join(folder, 'backup')
   const { code, err } = await leasehold(['backup', file, '--url', url])
   if (code !== 0) throw new Error(err)
@@ -22,7 +22,7 @@ t.test('a backup is restored as a new cluster, which fences off the old holders'
   const at = ['--url', server.url]
   for (const name of ['a', 'b'])
     await leasehold(['lease', 'acquire', name, '--ttl', '1h', '--holder', `holder-of-${name}`, ...at])
-  const file = await backedUp(server.url, folder)
+  const file = await takeBackup(server.url, folder)
   t.ok(readFileSync(file).includes('holder-of-b'), 'it contains the last acknowledged write')
   t.same(readdirSync(folder), ['backup'])
   t.match(await leasehold(['backup', file, ...at]), { code: 1, err: /exists/ }, 'an existing file is not overwritten')
@@ -55,7 +55,7 @@ t.test('backup can be piped into restore', async (t) => {
 
 t.test('restore rejects an incomplete backup and a non-empty directory', async (t) => {
   const folder = scratch(t)
-  const file = await backedUp(server.url, folder)
+  const file = await takeBackup(server.url, folder)
   const bytes = readFileSync(file)
   const broken = join(folder, 'broken')
   const cases: [Uint8Array, RegExp][] = [
@@ -63,9 +63,9 @@ t.test('restore rejects an incomplete backup and a non-empty directory', async (
     [Buffer.from('something else entirely'), /not a backup/],
     [bytes.map((byte, at) => (at === bytes.length - 20 ? byte ^ 1 : byte)), /broken: /],
   ]
-  for (const [content, sentence] of cases) {
+  for (const [content, message] of cases) {
     writeFileSync(broken, content)
-    t.match(await leasehold(['restore', broken, '--data', join(folder, 'new')]), { code: 1, err: sentence })
+    t.match(await leasehold(['restore', broken, '--data', join(folder, 'new')]), { code: 1, err: message })
   }
   t.equal(
     (await leasehold(['restore', file, '--data', join(folder, 'new')])).code,

@@ -7,7 +7,7 @@ import t, { type Test } from 'tap'
 import { inProcess, MAIN } from '../support/process.js'
 
 /** Starts a mock server with a few names to complete. */
-async function knowing(t: Test): Promise<string> {
+async function mockServer(t: Test): Promise<string> {
   const bodies: Record<string, object> = {
     '/v1/leases': { leases: [{ name: 'a/b:1', holder: 'h' }, { name: 'a/b:2' }, { name: 'c' }], next: null },
     '/v1/quotas': { quotas: [{ name: 'api' }], next: null },
@@ -24,7 +24,7 @@ async function knowing(t: Test): Promise<string> {
 }
 
 t.test('each position in a command line has the right candidates', async (t) => {
-  const env = { LEASEHOLD_URL: await knowing(t) }
+  const env = { LEASEHOLD_URL: await mockServer(t) }
   const words = async (line: string) => {
     const { out, code } = await inProcess(['__complete', ...line.split(' ')], env)
     t.equal(code, 0)
@@ -58,7 +58,7 @@ t.test('each position in a command line has the right candidates', async (t) => 
 })
 
 t.test('bash completes names with colons, although it splits words at them', async (t) => {
-  const env = { LEASEHOLD_URL: await knowing(t), NODE: process.execPath, MAIN }
+  const env = { LEASEHOLD_URL: await mockServer(t), NODE: process.execPath, MAIN }
   const script = `
     leasehold() { "$NODE" "$MAIN" "$@"; }
     source <(leasehold completion bash)

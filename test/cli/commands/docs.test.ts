@@ -1,6 +1,6 @@
 /** docs/cli.md must contain the current help of every command, with the shared client flags listed only once. */
 import { readFileSync } from 'node:fs'
-import { commands, helpOf, overview } from '@leasehold/server/cli'
+import { commandHelp, commands, overview } from '@leasehold/server/cli'
 import t from 'tap'
 import { clientFlags } from '#server/cli/flags/client.js'
 
@@ -9,26 +9,26 @@ const page = readFileSync(new URL('../../../../docs/cli.md', import.meta.url), '
 type Command = (typeof commands)[number]
 
 const SHARED = Object.entries(clientFlags)
-const sharedOf = ({ flags }: Command) => SHARED.filter(([name, flag]) => flags[name] === flag).map(([name]) => name)
+const sharedFlags = ({ flags }: Command) => SHARED.filter(([name, flag]) => flags[name] === flag).map(([name]) => name)
 
 /** The help as the page shows it: without the shared flags. */
-function shown(command: Command): string {
-  const shared = sharedOf(command)
+function documentedHelp(command: Command): string {
+  const shared = sharedFlags(command)
   const flags = Object.entries(command.flags).filter(([name]) => !shared.includes(name))
-  return helpOf({ ...command, flags: Object.fromEntries(flags) })
+  return commandHelp({ ...command, flags: Object.fromEntries(flags) })
 }
 
 t.test('docs/cli.md shows every help text word for word', async (t) => {
   t.ok(page.includes(`\`\`\`text\n${overview(commands)}\`\`\``), 'the overview')
-  for (const command of commands) t.ok(page.includes(`\`\`\`text\n${shown(command)}\`\`\``), command.name)
+  for (const command of commands) t.ok(page.includes(`\`\`\`text\n${documentedHelp(command)}\`\`\``), command.name)
 })
 
 t.test('the shared flags are listed once, and only run takes a subset of them', async (t) => {
   const [status] = commands.filter(({ name }) => name === 'status')
-  const flags = helpOf(status!).split('\n\n').at(-1)!
+  const flags = commandHelp(status!).split('\n\n').at(-1)!
   t.equal(page.split(`\`\`\`text\n${flags}\`\`\``).length, 2, flags)
-  const few = commands.filter((command) => ![0, SHARED.length].includes(sharedOf(command).length))
-  t.same(Object.fromEntries(few.map((command) => [command.name, sharedOf(command)])), {
+  const few = commands.filter((command) => ![0, SHARED.length].includes(sharedFlags(command).length))
+  t.same(Object.fromEntries(few.map((command) => [command.name, sharedFlags(command)])), {
     run: ['url', 'client', 'credential-file', 'ca', 'cert', 'cert-key'],
   })
 })

@@ -4,7 +4,13 @@ import type { AddressInfo } from 'node:net'
 import { LIMITS } from '@leasehold/protocol'
 import t, { type Test } from 'tap'
 import { type FailoverClock, failover, OPEN_MAX, TRIES_MAX, type Verdict } from '#server/cli/api/failover.js'
-import { HttpClient, type HttpClientOptions, idempotent, inDoubt, type Query } from '#server/cli/api/http-client.js'
+import {
+  type ApiRequest,
+  HttpClient,
+  type HttpClientOptions,
+  idempotent,
+  isInDoubt,
+} from '#server/cli/api/http-client.js'
 import { VirtualClock } from '../../support/virtual-clock.js'
 
 /** The outcome of an attempt: a response, silence, or a failure after some time. */
@@ -28,7 +34,7 @@ async function simulate(urls: string[], behave: (url: string, n: number) => Beha
         if (behavior === 'answers') resolve('answer')
         else if (behavior !== 'silent') clock.after(behavior.afterMs, () => reject(behavior.verdict))
       }),
-    judge: (verdict) => ({ verdict: verdict as Verdict }),
+    classify: (verdict) => ({ verdict: verdict as Verdict }),
     giveUp: () => new Error('gave up'),
   }).then(end, end)
   await clock.run(timeoutMs + waitMs + 1)
@@ -90,7 +96,7 @@ async function listen(t: Test, listener: RequestListener, host = '127.0.0.1', po
 }
 
 /** Hedges come ten times sooner; the timeout of a minute is left as it is. */
-const hurried: FailoverClock = {
+const fastClock: FailoverClock = {
   monotonicMs: () => performance.now(),
   after(delayMs, task) {
     const timer = setTimeout(task, delayMs < 60_000 ? delayMs / 10 : delayMs)
@@ -98,14 +104,14 @@ const hurried: FailoverClock = {
   },
 }
 
-function clientOf(urls: string[], more: Partial<HttpClientOptions> = {}): HttpClient {
+function newClient(urls: string[], more: Partial<HttpClientOptions> = {}): HttpClient {
   const { signal } = new AbortController()
-  return new HttpClient({ urls, clientName: 'test', timeoutMs: 60_000, signal, clock: hurried, ...more })
+  return new HttpClient({ urls, clientName: 'test', timeoutMs: 60_000, signal, clock: fastClock, ...more })
 }
 
-const READ: Query = { method: 'GET', path: '/read' }
+const READ: ApiRequest = { method: 'GET', path: '/read' }
 const KEYED = idempotent({ method: 'PUT', path: '/keyed' }, 'k')
-const ONCE: Query = { method: 'POST', path: '/once' }
+const ONCE: ApiRequest = { method: 'POST', path: '/once' }
 
 t.test('a frozen member is skipped, and never receives a write that must not be repeated', async (t) => {
   for (const layout of ['two URLs', 'one name', 'load balancer'] as const) {
@@ -119,13 +125,13 @@ t.test('a frozen member is skipped, and never receives a write that must not be 
     let client: () => HttpClient
     if (layout === 'two URLs') {
       const ports = [await listen(t, frozen), await listen(t, serving)]
-      client = () => clientOf(ports.map((port) => `http://127.0.0.1:${port}`))
+      client = () => newClient(ports.map((port) => `http://127.0.0.1:${port}`))
     } else if (layout === 'one name') {
       // Nothing listens at the first address.
       const port = await listen(t, frozen, '127.0.0.2')
       await listen(t, serving, '127.0.0.3', port)
       const resolve = async () => ['127.0.0.4', '127.0.0.2', '127.0.0.3']
-      client = () => clientOf([`http://members.test:${port}`], { resolve })
+      client = () => newClient([`http://members.test:${port}`], { resolve })
     } else {
       const backends = new Map<object, RequestListener>()
       const port = await listen(t, (request, response) => {
@@ -134,10 +140,11 @@ t.test('a frozen member is skipped, and never receives a write that must not be 
       })
       client = () => {
         backends.clear()
-        return clientOf([`http://127.0.0.1:${port}`])
+        return newClient([`http://127.0.0.1:${port}`])
       }
     }
-    for (const query of [READ, KEYED, ONCE]) t.equal((await client().ask(query)).status, 200, `${layout} ${query.path}`)
+    for (const query of [READ, KEYED, ONCE])
+      t.equal((await client().request(query)).status, 200, `${layout} ${query.path}`)
     t.same([...new Set(seen.frozen)], ['/read', '/keyed k', '/healthz'])
     t.ok(seen.serving.includes('/keyed k'), 'the repeated write has the same key')
     t.equal(seen.serving.filter((path) => path === '/once').length, 1)
@@ -155,10 +162,10 @@ t.test('a write that may have been executed is repeated only if that is safe', a
     const port = await listen(t, (request, response) =>
       request.method !== 'GET' && writes++ === 0 ? fail(request, response) : response.end('{}'),
     )
-    const client = clientOf([`http://127.0.0.1:${port}`])
-    t.same([await client.ask(ONCE).then(() => false, inDoubt), writes], [true, 1], name)
+    const client = newClient([`http://127.0.0.1:${port}`])
+    t.same([await client.request(ONCE).then(() => false, isInDoubt), writes], [true, 1], name)
     writes = 0
-    t.equal((await client.ask(KEYED)).status, 200, name)
+    t.equal((await client.request(KEYED)).status, 200, name)
   }
 })
 
@@ -170,20 +177,20 @@ t.test('an overloaded member is skipped, and the next request starts at the memb
   })
   const idle = await listen(t, (_, response) => response.end('{}'))
   const clock = new VirtualClock()
-  const client = clientOf([`http://127.0.0.1:${busy}`, `http://127.0.0.1:${idle}`], { clock })
-  t.same([(await client.ask(ONCE)).status, (await client.ask(ONCE)).status, refused], [200, 200, 1])
+  const client = newClient([`http://127.0.0.1:${busy}`, `http://127.0.0.1:${idle}`], { clock })
+  t.same([(await client.request(ONCE)).status, (await client.request(ONCE)).status, refused], [200, 200, 1])
 })
 
 t.test('a stream that stalls fails, and a write whose probe times out is not in doubt', async (t) => {
   const clock = new VirtualClock()
   const stalling = await listen(t, ({ url }, response) => (url === '/healthz' ? response.end() : response.write('a')))
-  const stream = clientOf([`http://127.0.0.1:${stalling}`], { clock }).bytes('/stream')
+  const stream = newClient([`http://127.0.0.1:${stalling}`], { clock }).bytes('/stream')
   await stream.next()
   const rejected = t.rejects(stream.next(), /sent nothing for/)
   await clock.run(60_001)
   await rejected
   const frozen = await listen(t, () => clock.advance(60_000))
-  const asked = clientOf([`http://127.0.0.1:${frozen}`], { clock }).ask(ONCE)
-  await t.rejects(asked, /no answer from \S+ within [^;]*$/)
-  t.equal(await asked.catch(inDoubt), false)
+  const pending = newClient([`http://127.0.0.1:${frozen}`], { clock }).request(ONCE)
+  await t.rejects(pending, /no answer from \S+ within [^;]*$/)
+  t.equal(await pending.catch(isInDoubt), false)
 })

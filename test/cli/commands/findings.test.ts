@@ -48,12 +48,12 @@ t.test('corruption of data that is no longer needed is logged as a warning at st
   const data = join(scratch(t), 'data')
   const first = await start(t, data)
   for (const name of ['a', 'b', 'c']) {
-    const answer = await fetch(`${first.url}/v1/leases/${name}`, {
+    const response = await fetch(`${first.url}/v1/leases/${name}`, {
       method: 'PUT',
       headers: { 'content-type': 'application/json' },
       body: JSON.stringify({ holder: 'h' }),
     })
-    t.equal(answer.status, 200)
+    t.equal(response.status, 200)
   }
   await first.close()
   t.same(first.warnings(), [], 'an undamaged directory has none')

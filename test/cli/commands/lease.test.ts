@@ -99,8 +99,16 @@ t.test('a waiter gets the lease when it is released, transferred or revoked', as
     t.match(second, { holder: 'h2', name })
     t.ok(second.token > Number(first.body.token), 'fencing tokens increase')
   }
-  const nobody = await json('lease', 'acquire', 'w/transfer2', '--ttl', '1m')
-  const refused = await json('lease', 'transfer', 'w/transfer2', '--token', String(nobody.body.token), '--to', 'h9')
+  const withoutWaiters = await json('lease', 'acquire', 'w/transfer2', '--ttl', '1m')
+  const refused = await json(
+    'lease',
+    'transfer',
+    'w/transfer2',
+    '--token',
+    String(withoutWaiters.body.token),
+    '--to',
+    'h9',
+  )
   t.match(refused, { code: 1, body: { code: 'NO_SUCH_WAITER' } })
 })
 
@@ -140,7 +148,7 @@ t.test('watch streams changes, and resumes from a cursor', async (t) => {
   t.same(JSON.parse((await text(...one)).out), second, 'filtered by name')
   t.match(await text('lease', 'watch', '--after', 'f00f00f00f00f00f.1'), { code: 1, err: /CURSOR_COMPACTED/ })
   const stopped = startLeasehold(['lease', 'watch', '--url', server.url, '--after', first.cursor])
-  await stopped.said('watched/')
+  await stopped.waitForOutput('watched/')
   stopped.child.kill('SIGTERM')
   t.equal((await stopped.done).code, 0, 'SIGTERM ends a watch successfully')
 })

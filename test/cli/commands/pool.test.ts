@@ -7,7 +7,7 @@ import t, { type Test } from 'tap'
 import { memoryReplica, serve } from '../../support/member.js'
 import { inProcess, MAIN, scratch } from '../support/process.js'
 
-async function world(t: Test) {
+async function setup(t: Test) {
   const served = await serve({ replica: await memoryReplica({ formed: true }) })
   t.teardown(() => served.close())
   const text = (...args: string[]) => inProcess(['pool', ...args, '--url', served.url])
@@ -15,18 +15,18 @@ async function world(t: Test) {
     const { code, out, err } = await text(...args, '--json')
     return { code, body: JSON.parse(out), err }
   }
-  const staffed = async (name: string, count: number, ...flags: string[]) => {
+  const createPool = async (name: string, count: number, ...flags: string[]) => {
     t.equal((await text('set', name, '--settle', '0', ...flags)).code, 0)
     const ids = Array.from({ length: count }, (_, i) => `w${i + 1}`)
     await Promise.all(ids.map((id, i) => text('join', name, id, '--ttl', '1h', '--zone', `z${1 + (i % 3)}`)))
   }
-  return { served, text, json, staffed }
+  return { served, text, json, staffed: createPool }
 }
 
 const line = (key: string, value: string) => new RegExp(`^${key} +${value}$`, 'm')
 
 t.test('a pool is set, shown, listed and deleted', async (t) => {
-  const { text, json } = await world(t)
+  const { text, json } = await setup(t)
   t.match(await text('get', 'ingest'), { code: 1, err: /there is no pool ingest \(POOL_NOT_FOUND\)/ })
   const made = await json('set', 'ingest')
   t.match(made, { code: 0, body: { shardSize: 4, class: 'stateless', settleMs: 5_000, forgetMs: 60_000 } })
@@ -59,7 +59,7 @@ t.test('a pool is set, shown, listed and deleted', async (t) => {
 })
 
 t.test('a rejected pool set names flags, not API fields', async (t) => {
-  const { json } = await world(t)
+  const { json } = await setup(t)
   const cases: [flags: string, message: string][] = [
     ['--workers-max 3', '--shard-size (4) cannot exceed --workers-max (3)'],
     ['--overlap 1', '--overlap requires --class isolated'],
@@ -75,12 +75,12 @@ t.test('a rejected pool set names flags, not API fields', async (t) => {
 })
 
 t.test('pool set has a flag for the length of worker ids', async (t) => {
-  const { json } = await world(t)
+  const { json } = await setup(t)
   t.match((await json('set', 'ingest', '--worker-bytes-max', '100')).body, { workerBytesMax: 100 })
 })
 
 t.test('pool set and pool get warn on stderr if one tenant can reach more than half of the pool', async (t) => {
-  const { text, json, staffed } = await world(t)
+  const { text, json, staffed } = await setup(t)
   const warning = /^leasehold: warning: one tenant can crash 4 of the 6 workers of ingest; .* at least 8 workers\n$/
   await staffed('ingest', 6, '--shard-size', '1')
   t.equal((await text('get', 'ingest')).err, '')
@@ -93,7 +93,7 @@ t.test('pool set and pool get warn on stderr if one tenant can reach more than h
 })
 
 t.test('pool shard --lookback includes the workers of an earlier, larger shard', async (t) => {
-  const { text, json, staffed } = await world(t)
+  const { text, json, staffed } = await setup(t)
   await staffed('ingest', 6, '--lookback', '1h')
   const before = (await json('shard', 'ingest', 'acme')).body.workers as string[]
   await text('set', 'ingest', '--shard-size', '1', '--lookback', '1h')
@@ -103,7 +103,7 @@ t.test('pool shard --lookback includes the workers of an earlier, larger shard',
 })
 
 t.test('a worker joins, checks in and leaves', async (t) => {
-  const { text, json } = await world(t)
+  const { text, json } = await setup(t)
   await text('set', 'ingest', '--settle', '0')
   const { body } = await json('join', 'ingest', 'w1', '--zone', 'a', '--weight', '2', '--ttl', '1h')
   t.match(body, { worker: 'w1', ttlMs: 3_600_000 })
@@ -118,7 +118,7 @@ t.test('a worker joins, checks in and leaves', async (t) => {
 })
 
 t.test('shard, explain, blast-radius and simulate report on a pool', async (t) => {
-  const { text, json, staffed } = await world(t)
+  const { text, json, staffed } = await setup(t)
   await staffed('ingest', 9)
   const { body } = await json('shard', 'ingest', 'tenant 42')
   const shown = await text('shard', 'ingest', 'tenant 42')
@@ -142,7 +142,7 @@ t.test('shard, explain, blast-radius and simulate report on a pool', async (t) =
 })
 
 t.test('commands report a pool without workers instead of inventing results', async (t) => {
-  const { text } = await world(t)
+  const { text } = await setup(t)
   await text('set', 'empty')
   t.match(await text('explain', 'empty', 'acme'), { code: 0, err: 'empty has no workers\n' })
   const lost = await text('blast-radius', 'empty', '--tenant', 'acme')
@@ -151,7 +151,7 @@ t.test('commands report a pool without workers instead of inventing results', as
 })
 
 t.test('shards of the isolated class are assigned and freed', async (t) => {
-  const { text, staffed } = await world(t)
+  const { text, staffed } = await setup(t)
   await staffed('state', 5, '--class', 'isolated', '--shard-size', '2', '--overlap', '0')
   t.match(await text('shard', 'state', 'a'), { code: 1, err: /"a" has no shard in state: assign one first/ })
   t.match(await text('shard', 'state', 'a', '--assign'), { code: 0, out: /^workers +w\d w\d$/m })
@@ -198,10 +198,10 @@ t.test('invalid pool arguments are reported as usage errors', async (t) => {
     ],
     [['simulate', '--workers', '20', '--shard-size', '9', '--overlap', '2'], /--shard-size \(9\) cannot exceed 8/],
   ]
-  for (const [args, says] of cases) {
+  for (const [args, expected] of cases) {
     const { code, out, err } = await inProcess(['pool', ...args])
     t.same([code, out], [2, ''], args.join(' ').slice(0, 60))
-    t.match(err, says)
+    t.match(err, expected)
   }
 })
 
@@ -228,11 +228,11 @@ t.test('simulating a synthetic pool needs no server', async (t) => {
 })
 
 t.test('a long simulation can be interrupted', async (t) => {
-  const said: string[] = []
-  const io = { out: () => {}, err: (text: string) => void said.push(text), env: {}, color: false }
+  const errors: string[] = []
+  const io = { out: () => {}, err: (text: string) => void errors.push(text), env: {}, color: false }
   const args = ['pool', 'simulate', '--workers', '2000', '--sample', '1000000']
   t.equal(await dispatch(args, { ...io, signal: AbortSignal.abort() }), 3)
-  t.same(said, ['leasehold: interrupted\n'])
+  t.same(errors, ['leasehold: interrupted\n'])
 })
 
 t.test('simulate reads tenants from a file or from standard input', async (t) => {

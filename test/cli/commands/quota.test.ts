@@ -19,7 +19,7 @@ import { FakeReplica } from '../../http/support/fake-replica.js'
 import { serve } from '../../support/member.js'
 import { inProcess, startLeasehold } from '../support/process.js'
 
-async function world(t: Test) {
+async function setup(t: Test) {
   const replica = new FakeReplica()
   const service = new FakeQuotaService()
   const served = await serve({ replica, quotas: service })
@@ -37,7 +37,7 @@ const SPEC = checkQuotaSpec({ bandwidths: [{ tokens: 100, perMs: 1_000, burst: 2
 const KEYED = checkQuotaSpec({ ...SPEC, perKey: true, shadow: true, keys: [['a b', 'api/gold']] })
 
 t.test('quota set builds the spec from its flags', async (t) => {
-  const { text, json, spec, replica } = await world(t)
+  const { text, json, spec, replica } = await setup(t)
   t.match(await json('set', 'api', '--rate', '100/s'), { code: 0, body: { name: 'api', version: 3, replayed: false } })
   t.same(spec(), checkQuotaSpec({ bandwidths: [{ tokens: 100, perMs: 1_000 }] }), 'with defaults for all else')
   const rates: [rate: string, perMs: number, burst: number][] = [
@@ -113,7 +113,7 @@ t.test('quota set builds the spec from its flags', async (t) => {
 })
 
 t.test('invalid quota arguments are reported as usage errors, and nothing is sent', async (t) => {
-  const { text, replica, service } = await world(t)
+  const { text, replica, service } = await setup(t)
   const cases: [args: string[], says: RegExp][] = [
     [['set', 'api'], /--rate is required/],
     [['set', 'api', '--rate', '100'], /--rate expects TOKENS\/TIME or TOKENS\/TIME:BURST, such as 100\/s, got "100"/],
@@ -141,17 +141,17 @@ t.test('invalid quota arguments are reported as usage errors, and nothing is sen
     [['top', 'api', '--limit', '0'], /--limit expects/],
     [['get', 'api', '--rate', '1/s'], /--rate: unknown flag/],
   ]
-  for (const [args, says] of cases) {
+  for (const [args, expected] of cases) {
     const { code, out, err } = await text(...args)
     t.same([code, out], [2, ''], args.join(' '))
-    t.match(err, says)
+    t.match(err, expected)
   }
   t.match((await text('steal', 'api')).err, /unknown command "quota steal"/)
   t.same([replica.submitted.length, service.takes.length], [0, 0])
 })
 
 t.test('a rejected quota set names flags, not API fields', async (t) => {
-  const { json } = await world(t)
+  const { json } = await setup(t)
   const repeat = (max: number, flag: string) =>
     Array.from({ length: max + 1 }, (_, n) => flag.replace('#', `${n}`)).join(' ')
   const cases: [flags: string, message: RegExp][] = [
@@ -175,7 +175,7 @@ t.test('a rejected quota set names flags, not API fields', async (t) => {
 })
 
 t.test('a quota is shown, listed and deleted', async (t) => {
-  const { text, json, replica } = await world(t)
+  const { text, json, replica } = await setup(t)
   t.match(await json('get', 'api'), { code: 1, body: { code: 'QUOTA_NOT_FOUND' }, err: /no quota api \(QUOTA_NOT/ })
   replica.state.quotas.set('api', { name: 'api', version: 4, spec: SPEC, available: 120, outstanding: 5 })
   replica.state.quotas.set('keyed', { name: 'keyed', version: 5, spec: KEYED, available: 0, outstanding: 0 })
@@ -198,26 +198,26 @@ t.test('a quota is shown, listed and deleted', async (t) => {
 })
 
 t.test('take exits 0 if admitted, 1 if denied, and 3 if the cluster cannot decide', async (t) => {
-  const { text, json, service } = await world(t)
+  const { text, json, service } = await setup(t)
   t.match(await text('take', 'api'), { code: 0, out: 'took 1; 199 of 200 left, full in 10 ms\n', err: '' })
   t.match(await json('take', 'api', '--cost', '5'), { code: 0, body: { admitted: true, taken: 5, remaining: 195 } })
   await text('take', 'api', '--key', 'k', '--plan', 'pro')
   t.match(service.takes.at(-1)?.request, { items: [{ key: 'k', plan: 'pro' }] })
   await text('take', 'api', '--cost', '9', '--key', '203.0.113.7', '--up-to')
   t.same(service.takes.at(-1)?.request, { mode: 1, items: [{ quota: 'api', cost: 9, key: '203.0.113.7' }] })
-  for (const [how, taken, said] of [
+  for (const [how, taken, output] of [
     ['exact', 0, '3 would be admitted; 200 of 200 left\n'],
     ['shadow', 0, '3 would be admitted; 200 of 200 left; it would have been denied without --shadow\n'],
     ['unavailable', 0, '3 would be admitted; 200 of 200 left; admitted by --when-unavailable allow\n'],
   ] as const) {
     service.decide = () => ({ code: OK, fields: [taken, 200, 200, 0, how] })
-    t.match(await text('take', 'api', '--cost', '3', '--peek'), { code: 0, out: said })
+    t.match(await text('take', 'api', '--cost', '3', '--peek'), { code: 0, out: output })
   }
   t.equal(service.takes.at(-1)?.request.mode, 2)
   service.decide = () => ({ code: ERRORS.QUOTA_EXCEEDED.wire, fields: ['api is used up', 80, 0, 200, 2_000] })
-  const said = 'leasehold: api is used up (QUOTA_EXCEEDED); try again in 80 ms\n'
-  t.match(await text('take', 'api'), { code: 1, out: '', err: said })
-  t.match(await json('take', 'api'), { code: 1, body: { code: 'QUOTA_EXCEEDED', retryAfterMs: 80 }, err: said })
+  const output = 'leasehold: api is used up (QUOTA_EXCEEDED); try again in 80 ms\n'
+  t.match(await text('take', 'api'), { code: 1, out: '', err: output })
+  t.match(await json('take', 'api'), { code: 1, body: { code: 'QUOTA_EXCEEDED', retryAfterMs: 80 }, err: output })
   service.decide = () => ({ code: ERRORS.OVERLOADED.wire, fields: ['busy', 80] })
   t.match(await text('take', 'api'), { code: 3, err: /busy \(OVERLOADED\)/ })
   const words = [['NO_QUORUM', 'nobody leads'] as const, ['SHUTTING_DOWN', 'it ends'] as const]
@@ -229,7 +229,7 @@ t.test('take exits 0 if admitted, 1 if denied, and 3 if the cluster cannot decid
 })
 
 t.test('a key is shown, and given a plan', async (t) => {
-  const { text, json, replica, service } = await world(t)
+  const { text, json, replica, service } = await setup(t)
   service.decide = () => ({ code: OK, fields: [0, 150, 200, 5_000, 'key', 10] })
   t.match(await text('key', 'api', 'a b'), { code: 0, out: '150 of 200 left, full in 5 s\n' })
   t.match(await json('key', 'api', 'a b'), { code: 0, body: { key: 'a b', remaining: 150, plan: null } })
@@ -243,7 +243,7 @@ t.test('a key is shown, and given a plan', async (t) => {
 })
 
 t.test('quota reset refills a key', async (t) => {
-  const { text, json, service } = await world(t)
+  const { text, json, service } = await setup(t)
   t.match(await text('reset', 'api', 'a b'), { code: 0, out: 'reset "a b"; 150 of 200 left\n' })
   t.match(service.changes, [{ quota: 'api', key: 'a b', tokens: null }])
   t.match(await json('reset', 'api', 'k'), { code: 0, body: { key: 'k', remaining: 150 } })
@@ -251,7 +251,7 @@ t.test('quota reset refills a key', async (t) => {
 })
 
 t.test('quota top escapes keys that a terminal would interpret', async (t) => {
-  const { text, json, service } = await world(t)
+  const { text, json, service } = await setup(t)
   const keys = ['203.0.113.7', '日本', 'a b', '\u001b[2J', '\u202egnp'].map((key, at) => ({
     key,
     ratePerS: 40 - at,
@@ -278,7 +278,7 @@ t.test('quota top escapes keys that a terminal would interpret', async (t) => {
 })
 
 t.test('the history shows who set a quota, and its version', async (t) => {
-  const { replica, served } = await world(t)
+  const { replica, served } = await setup(t)
   const event = {
     seq: auditSeq(1),
     name: 'api',
@@ -309,7 +309,7 @@ t.test('the history shows who set a quota, and its version', async (t) => {
 })
 
 t.test('quota watch prints changes until it is interrupted or the quota is deleted', async (t) => {
-  const { text, replica, served } = await world(t)
+  const { text, replica, served } = await setup(t)
   const view = { name: 'api', version: 4, spec: SPEC, available: 120, outstanding: 5 }
   replica.state.quotas.set('api', view)
   const once = 'api  v4  100/s:200  available 120  outstanding 5\n'
@@ -318,11 +318,11 @@ t.test('quota watch prints changes until it is interrupted or the quota is delet
   t.match(await text('watch', 'keyed', '--count', '1'), { code: 0, out: 'keyed  v4  100/s:200\n' })
 
   const watching = startLeasehold(['quota', 'watch', 'api', '--json', '--url', served.url])
-  await watching.said('"available":120')
+  await watching.waitForOutput('"available":120')
   const { barriers } = replica
   while (replica.barriers < barriers + 2) await new Promise((resolve) => setTimeout(resolve, 20))
   replica.state.quotas.set('api', { ...view, available: 119 })
-  await watching.said('"available":119')
+  await watching.waitForOutput('"available":119')
   watching.child.kill('SIGINT')
   const { code, out } = await watching.done
   t.equal(code, 0, 'SIGINT is not a failure')
@@ -336,7 +336,7 @@ t.test('quota watch prints changes until it is interrupted or the quota is delet
   )
 
   const lost = startLeasehold(['quota', 'watch', 'api', '--url', served.url])
-  await lost.said('available 119')
+  await lost.waitForOutput('available 119')
   replica.state.quotas.delete('api')
   t.match(await lost.done, { code: 1, err: /QUOTA_NOT_FOUND/ })
 })

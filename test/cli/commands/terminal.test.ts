@@ -2,7 +2,7 @@
 import { withoutSecrets } from '@leasehold/protocol'
 import t from 'tap'
 import { printableOutput } from '#server/cli/io/output.js'
-import { readable } from '#server/cli/process/pretty-log.js'
+import { prettyLogLine } from '#server/cli/process/pretty-log.js'
 import { AccessWorld, QUOTA } from '../../access/fixture.js'
 import { inProcess } from '../support/process.js'
 
@@ -40,7 +40,7 @@ t.test('every command escapes user text, in tables, in JSON and in errors', asyn
 
 t.test('the text log has one line per event, and our own styles survive', async (t) => {
   const line = (reason: string) =>
-    readable(JSON.stringify({ time: '', level: 'warn', event: 'e', reason, all: [reason] }))
+    prettyLogLine(JSON.stringify({ time: '', level: 'warn', event: 'e', reason, all: [reason] }))
   t.notMatch(line(HOSTILE), UNSAFE)
   t.notMatch(withoutSecrets(line(`\nlh_${'k'.repeat(43)}`)), /lh_/, 'a key after an escape is still redacted')
   t.equal(printableOutput('\x1b[1mNAME\x1b[22m\té\x1b[2J\n', true), '\x1b[1mNAME\x1b[22m\té\\u001b[2J\n')

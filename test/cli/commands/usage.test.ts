@@ -1,9 +1,9 @@
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { command, settle, UsageError } from '@leasehold/server/cli'
+import { command, resolveSettings, UsageError } from '@leasehold/server/cli'
 import t from 'tap'
-import { readMoment } from '#server/cli/framework/value-parsers.js'
+import { parseTime } from '#server/cli/framework/value-parsers.js'
 import { inProcess, leasehold } from '../support/process.js'
 
 const sample = command({
@@ -24,7 +24,7 @@ const sample = command({
 
 function problems(argv: string[], env: Record<string, string> = {}, of = sample): readonly string[] {
   try {
-    settle(of, argv, env)
+    resolveSettings(of, argv, env)
     return []
   } catch (error) {
     if (error instanceof UsageError) return error.problems
@@ -34,12 +34,12 @@ function problems(argv: string[], env: Record<string, string> = {}, of = sample)
 
 t.test('a time without a date means its most recent occurrence', async (t) => {
   const now = new Date(2026, 4, 2, 3, 30).getTime()
-  t.equal(readMoment('03:00', now), new Date(2026, 4, 2, 3, 0).getTime())
-  t.equal(readMoment('3:30', now), now)
-  t.equal(readMoment('23:05', now), new Date(2026, 4, 1, 23, 5).getTime())
-  t.equal(readMoment('1h30m', now), now - 5_400_000)
+  t.equal(parseTime('03:00', now), new Date(2026, 4, 2, 3, 0).getTime())
+  t.equal(parseTime('3:30', now), now)
+  t.equal(parseTime('23:05', now), new Date(2026, 4, 1, 23, 5).getTime())
+  t.equal(parseTime('1h30m', now), now - 5_400_000)
   for (const wrong of ['24:00', '3am', '3', '1x', 'yesterday'])
-    t.throws(() => readMoment(wrong, now), { message: /^expects 1h \(ago\), 03:00,/ }, wrong)
+    t.throws(() => parseTime(wrong, now), { message: /^expects 1h \(ago\), 03:00,/ }, wrong)
 })
 
 t.test('precedence is flag, environment, config file, default', async (t) => {
@@ -48,7 +48,7 @@ t.test('precedence is flag, environment, config file, default', async (t) => {
   const file = join(directory, 'c.json')
   writeFileSync(file, JSON.stringify({ keep: '1h', count: 2, level: 'debug' }))
   const env = { LEASEHOLD_CONFIG: file, LEASEHOLD_COUNT: '3', LEASEHOLD_KEEP: '2h' }
-  const { settings } = settle(sample, ['--keep', '3h', '--insecure'], env)
+  const { settings } = resolveSettings(sample, ['--keep', '3h', '--insecure'], env)
   t.same(settings, { listen: '127.0.0.1:7420', keep: '3h', count: 3, level: 'debug', insecure: true, config: file })
 
   writeFileSync(file, JSON.stringify({ keeep: '1h', count: 'many', insecure: 'perhaps', config: 'x' }))
@@ -74,7 +74,7 @@ t.test('a config file is read in common encodings, or rejected with its name and
   const readable = { plain: text, marked: `\ufeff${text}`, utf16, swapped: Buffer.from(utf16).swap16() }
   for (const [how, content] of Object.entries(readable)) {
     writeFileSync(file, content)
-    t.match(settle(sample, ['--config', file], {}).settings, { keep: '1h', level: 'debug' }, how)
+    t.match(resolveSettings(sample, ['--config', file], {}).settings, { keep: '1h', level: 'debug' }, how)
   }
   const refused: [string | Buffer, RegExp][] = [
     [Buffer.from('{"keep":"1h",\n"level":"caf\xe9"}', 'latin1'), /: is not UTF-8, line 2: save it as UTF-8$/],
@@ -119,21 +119,27 @@ t.test('a repeatable flag collects its values in order', async (t) => {
     flags: { rate: { type: 'string', many: true, format: 'duration', value: 'TIME', help: 'how often' } },
     run: async () => 0,
   })
-  t.same(settle(many, ['--rate', '1s', '--rate=2s', '--rate', '1s'], {}).settings, { rate: ['1s', '2s', '1s'] })
-  t.same(settle(many, [], {}).settings, { rate: [] }, 'an empty list, not undefined')
+  t.same(resolveSettings(many, ['--rate', '1s', '--rate=2s', '--rate', '1s'], {}).settings, {
+    rate: ['1s', '2s', '1s'],
+  })
+  t.same(resolveSettings(many, [], {}).settings, { rate: [] }, 'an empty list, not undefined')
   t.match(problems(['--rate', '1s', '--rate', 'soon', '--rate', 'x'], {}, many), [/^--rate "soon": it must be/])
   t.same(problems(['--rate', '1s', '--rate', ''], {}, many), ['--rate must not be empty'])
   t.same(problems(['--rate', '1s', '--rate'], {}, many), ['--rate: needs a value (TIME)'])
 })
 
 t.test('unusual but valid spellings are accepted, and invalid ones are rejected', async (t) => {
-  t.equal(settle(sample, ['--count', '-5'], {}).settings.count, -5, 'a negative number is a value')
-  t.equal(settle(sample, ['--keep=5000'], {}).settings.keep, '5000', 'a bare number is milliseconds')
-  t.equal(settle(sample, [], { LEASEHOLD_LISTEN: '' }).settings.listen, '127.0.0.1:7420', 'empty counts as absent')
-  t.equal(settle(sample, [], { LEASEHOLD_INSECURE: '1' }).settings.insecure, true)
-  t.equal(settle(sample, ['--insecure=false'], { LEASEHOLD_INSECURE: '1' }).settings.insecure, false)
-  t.equal(settle(sample, ['-keep', '1m', '-level=debug'], {}).settings.keep, '1m', 'Go-style single dash')
-  t.same(settle(sample, ['--count', '2', '--', '-x'], {}).operands, ['-x'], 'after -- nothing is a flag')
+  t.equal(resolveSettings(sample, ['--count', '-5'], {}).settings.count, -5, 'a negative number is a value')
+  t.equal(resolveSettings(sample, ['--keep=5000'], {}).settings.keep, '5000', 'a bare number is milliseconds')
+  t.equal(
+    resolveSettings(sample, [], { LEASEHOLD_LISTEN: '' }).settings.listen,
+    '127.0.0.1:7420',
+    'empty counts as absent',
+  )
+  t.equal(resolveSettings(sample, [], { LEASEHOLD_INSECURE: '1' }).settings.insecure, true)
+  t.equal(resolveSettings(sample, ['--insecure=false'], { LEASEHOLD_INSECURE: '1' }).settings.insecure, false)
+  t.equal(resolveSettings(sample, ['-keep', '1m', '-level=debug'], {}).settings.keep, '1m', 'Go-style single dash')
+  t.same(resolveSettings(sample, ['--count', '2', '--', '-x'], {}).operands, ['-x'], 'after -- nothing is a flag')
   t.same(problems(['--insecure=perhaps', '-x', '--cuont', '1h30', '--', 'ls']), [
     '-x: unknown flag',
     '--cuont: unknown flag; did you mean --count?',
@@ -170,17 +176,17 @@ t.test(
       LEASEHOLD_N1_PORT_7420_TCP_ADDR: '10.0.0.1',
       LEASEHOLD_LISTEN_SERVICE_HOST: '10.0.0.2',
     }
-    t.same(settle(sample, [], links).warnings, [], "a Kubernetes service's own variables")
+    t.same(resolveSettings(sample, [], links).warnings, [], "a Kubernetes service's own variables")
     const own = { LEASEHOLD_IMAGE_TAG: '1.2', LEASEHOLD_PORT: '7500' }
-    t.same(settle(sample, [], own).warnings, [
+    t.same(resolveSettings(sample, [], own).warnings, [
       'LEASEHOLD_IMAGE_TAG: unknown environment variable; ignored',
       'LEASEHOLD_PORT: unknown environment variable; ignored',
     ])
     t.same(problems([], { LEASEHOLD_CONFIG_FILE: 'x' }), [
       'LEASEHOLD_CONFIG_FILE: unknown environment variable; did you mean LEASEHOLD_CONFIG?',
     ])
-    const asked = await inProcess(['lease', 'get', 'a//b'], { LEASEHOLD_ULR: 'x', LEASEHOLD_IMAGE_TAG: '1.2' })
-    t.notMatch(asked.err, /ULR|IMAGE/, 'usage errors take priority over warnings')
+    const cases = await inProcess(['lease', 'get', 'a//b'], { LEASEHOLD_ULR: 'x', LEASEHOLD_IMAGE_TAG: '1.2' })
+    t.notMatch(cases.err, /ULR|IMAGE/, 'usage errors take priority over warnings')
   },
 )
 
@@ -202,8 +208,8 @@ t.test('a usage error is explained and exits 2', async (t) => {
 })
 
 t.test('help exits 0', async (t) => {
-  const asked = [['help'], ['--help'], ['-h'], ['help', 'lease'], ['lease', '--help'], ['quota', '-h'], ['--version']]
-  for (const args of [...asked, ['version'], ['lease', 'acquire', 'x', '--help'], ['help', 'lease', 'get']]) {
+  const cases = [['help'], ['--help'], ['-h'], ['help', 'lease'], ['lease', '--help'], ['quota', '-h'], ['--version']]
+  for (const args of [...cases, ['version'], ['lease', 'acquire', 'x', '--help'], ['help', 'lease', 'get']]) {
     const { code, out, err } = await inProcess(args)
     t.equal(code, 0, args.join(' '))
     t.not(out, '')
@@ -213,7 +219,7 @@ t.test('help exits 0', async (t) => {
 })
 
 t.test('an unknown command gets suggestions and exits 2', async (t) => {
-  const meant: [string, string][] = [
+  const cases: [string, string][] = [
     ['help nosuch', 'unknown command "nosuch"\n'],
     ['help lease gte', 'did you mean lease get?'],
     ['stauts', 'did you mean status?'],
@@ -226,10 +232,10 @@ t.test('an unknown command gets suggestions and exits 2', async (t) => {
     ['lease ls', 'did you mean lease list?'],
     ['lease', 'missing subcommand for "lease"'],
   ]
-  for (const [line, says] of meant) {
+  for (const [line, expected] of cases) {
     const { code, out, err } = await inProcess(line.split(' '))
     t.same([code, out], [2, ''], line)
-    t.ok(err.includes(says), `${line}: ${err}`)
+    t.ok(err.includes(expected), `${line}: ${err}`)
   }
 })
 

@@ -1,7 +1,7 @@
 /** The hash chain verifier detects altered, missing, reordered and inserted events. */
 import { createHash } from 'node:crypto'
 import { eventBytes } from '@leasehold/protocol'
-import { ChainCheck, chainedEvent, type EventBody } from '@leasehold/server/cli'
+import { ChainVerifier, chainedEvent, type EventBody } from '@leasehold/server/cli'
 import t from 'tap'
 import fc from '../../support/fast-check.js'
 
@@ -35,10 +35,10 @@ function chain(count: number): EventBody[] {
   return events
 }
 
-function check(events: readonly EventBody[]): ChainCheck {
-  const verdict = new ChainCheck()
-  for (const event of events) verdict.add(event)
-  return verdict
+function check(events: readonly EventBody[]): ChainVerifier {
+  const verifier = new ChainVerifier()
+  for (const event of events) verifier.add(event)
+  return verifier
 }
 
 t.test('an unmodified history verifies, even if its beginning was trimmed', async (t) => {
@@ -79,8 +79,8 @@ t.test('any change to one field is detected at the right event', async () => {
   fc.assert(
     fc.property(field, fc.nat({ max: 5 }), (key, pair) => {
       const at = pair * 2
-      const verdict = check(events.map((event, n) => (n === at ? { ...event, [key]: altered[key] } : event)))
-      return verdict.broken !== null && verdict.events === at
+      const verifier = check(events.map((event, n) => (n === at ? { ...event, [key]: altered[key] } : event)))
+      return verifier.broken !== null && verifier.events === at
     }),
   )
 })

@@ -7,7 +7,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import t, { type Test } from 'tap'
 import { WITHOUT_RUNNER } from '../../support/without-runner.js'
 import { leasehold, MAIN, type Server, scratch, serving, startLeasehold } from '../support/process.js'
-import { atWork, Runs, until } from '../support/runs.js'
+import { alivePids, Runs, until } from '../support/runs.js'
 
 let server: Server
 t.setTimeout(1_200_000)
@@ -36,7 +36,7 @@ t.test('run renews the lease while the command is alive, and forwards signals', 
   const script = "trap 'echo got USR1; exit 5' USR1; echo ready; while :; do sleep 0.05; done"
   const ttlMs = 3_000
   const running = runs.start('long', ['--ttl', `${ttlMs}ms`], 'sh', '-c', script)
-  await running.said('ready')
+  await running.waitForOutput('ready')
   const first = await runs.lease('long')
   const seenMs = await clusterMs()
   // Use cluster time, which is what expires leases and may lag on a busy machine.
@@ -50,10 +50,10 @@ t.test('run renews the lease while the command is alive, and forwards signals', 
 t.test('leftover processes are killed before the lease is released, except daemons', async (t) => {
   const script = 'sleep 600 & a=$!; timeout 600 sleep 599 & b=$!; setsid sleep 600 & echo $a $b $!; exit 0'
   const running = runs.start('rest', [], 'sh', '-c', script)
-  const [, a, b, server] = await running.said(/^(\d+) (\d+) (\d+)\n/)
+  const [, a, b, server] = await running.waitForOutput(/^(\d+) (\d+) (\d+)\n/)
   await until(async () => (await runs.lease('rest')) === null)
-  t.same(atWork(a, b), [])
-  t.same(atWork(server), [server], 'the daemon has its own session')
+  t.same(alivePids(a, b), [])
+  t.same(alivePids(server), [server], 'the daemon has its own session')
   process.kill(Number(server), 'SIGKILL')
   t.equal((await running.done).code, 0)
 })
@@ -65,10 +65,10 @@ t.test('a command that releases the lease itself keeps running', async (t) => {
 })
 
 /** Runs a command whose renewals fail, because the server is stopped. */
-async function unrenewed(t: Test, script: string) {
+async function runWithoutRenewals(t: Test, script: string) {
   const own = await serving(t, join(scratch(t), 'data'))
   const running = startLeasehold(['run', 'x', '--ttl', '6s', '--url', own.url, '--', 'sh', '-c', script])
-  await running.said('ready')
+  await running.waitForOutput('ready')
   own.child.kill('SIGSTOP')
   const outcome = await running.done
   own.child.kill('SIGCONT')
@@ -78,7 +78,7 @@ async function unrenewed(t: Test, script: string) {
 t.test('if renewals fail, run sends SIGTERM first, does not kill a command that exits, and exits 76', async (t) => {
   const note = join(scratch(t), 'note')
   const script = `trap 'echo tidy > ${note}; exit 0' TERM; echo ready; while :; do sleep 0.05; done`
-  const { outcome } = await unrenewed(t, script)
+  const { outcome } = await runWithoutRenewals(t, script)
   t.equal(outcome.code, 76)
   t.match(outcome.err, /leasehold: x could not be renewed, \d+ ms left: sent SIGTERM to the command\n/)
   t.notMatch(outcome.err, /killed/)
@@ -88,7 +88,7 @@ t.test('if renewals fail, run sends SIGTERM first, does not kill a command that 
 t.test('a command that ignores SIGTERM is killed with its descendants before the lease expires', async (t) => {
   const note = join(scratch(t), 'note')
   const script = `trap '' TERM; (sleep 30; echo late > ${note}) & echo ready $$ $!; sleep 30; echo late > ${note}`
-  const { outcome } = await unrenewed(t, script)
+  const { outcome } = await runWithoutRenewals(t, script)
   t.equal(outcome.code, 76)
   t.match(
     outcome.err,
@@ -96,7 +96,7 @@ t.test('a command that ignores SIGTERM is killed with its descendants before the
   )
   const [, ...pids] = /ready (\d+) (\d+)/.exec(outcome.out) ?? []
   t.equal(pids.length, 2)
-  t.same(atWork(...pids), [])
+  t.same(alivePids(...pids), [])
   t.notOk(existsSync(note))
 })
 
@@ -140,18 +140,18 @@ t.test('a terminal hangup ends the command, unless run was started by nohup', as
 t.test('the watchdog ends the command if run is frozen or killed', async (t) => {
   const script = 'echo $$; while :; do sleep 0.1; done'
   const frozen = runs.start('frozen', ['--ttl', '3s'], 'sh', '-c', script)
-  const [, one] = await frozen.said(/^(\d+)\n/)
+  const [, one] = await frozen.waitForOutput(/^(\d+)\n/)
   frozen.child.kill('SIGSTOP')
   t.equal((await leasehold(['lease', 'acquire', 'frozen', '--wait', '1m', '--url', server.url])).code, 0)
-  t.same(atWork(one), [], 'the command is gone by the time the next holder has the lease')
+  t.same(alivePids(one), [], 'the command is gone by the time the next holder has the lease')
   frozen.child.kill('SIGCONT')
   t.match(await frozen.done, { code: 76 })
 
   const killed = runs.start('killed', ['--ttl', '1h'], 'sh', '-c', script)
-  const [, other] = await killed.said(/^(\d+)\n/)
+  const [, other] = await killed.waitForOutput(/^(\d+)\n/)
   killed.child.kill('SIGKILL')
   await until(async () => (await runs.lease('killed')) === null)
-  t.same(atWork(other), [])
+  t.same(alivePids(other), [])
 })
 
 t.test('after Ctrl-Z the command resumes if the lease is still valid, and is killed otherwise', async (t) => {

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import t from 'tap'
 import { newKey } from '#server/access/index.js'
 import { inProcess, type Server, scratch, serving, startLeasehold } from '../support/process.js'
-import { atWork, Runs, until } from '../support/runs.js'
+import { alivePids, Runs, until } from '../support/runs.js'
 
 let server: Server
 t.setTimeout(600_000)
@@ -72,21 +72,21 @@ t.test('run exits 75 if the lease is held or the wait is interrupted', async (t)
 
 t.test('a process that left the process group is terminated too', async (t) => {
   const running = runs.start('apart', [], 'sh', '-c', "timeout 600 sh -c 'echo $$; exec sleep 600'; true")
-  const [, pid] = await running.said(/^(\d+)\n/)
+  const [, pid] = await running.waitForOutput(/^(\d+)\n/)
   running.child.kill('SIGTERM')
   t.equal((await running.done).signal, 'SIGTERM')
-  t.same(atWork(pid), [])
+  t.same(alivePids(pid), [])
   t.equal(await runs.lease('apart'), null)
 })
 
 t.test('if the lease is revoked, the whole process tree is killed at once and run exits 76', async (t) => {
   const script = "trap '' TERM; sleep 600 & a=$!; setsid sleep 600 & echo $$ $a $!; sleep 600"
   const running = runs.start('revoked', ['--ttl', '1h'], 'sh', '-c', script)
-  const [, ...pids] = await running.said(/^(\d+) (\d+) (\d+)\n/)
-  t.same(atWork(...pids), pids)
+  const [, ...pids] = await running.waitForOutput(/^(\d+) (\d+) (\d+)\n/)
+  t.same(alivePids(...pids), pids)
   t.equal((await inProcess(['lease', 'revoke', 'revoked', '--url', server.url])).code, 0)
   t.match(await running.done, { code: 76, err: /revoked is lost \(revoked\): killed the command/ })
-  t.same(atWork(...pids), [])
+  t.same(alivePids(...pids), [])
 })
 
 t.test('if run is killed, the watchdog authenticates to release the lease', async (t) => {
@@ -101,7 +101,7 @@ t.test('if run is killed, the watchdog authenticates to release the lease', asyn
     file: { LEASEHOLD_URL: url, LEASEHOLD_CREDENTIAL_FILE: keyFile },
   })) {
     const running = startLeasehold(['run', name, '--ttl', '1h', '--', 'sh', '-c', 'echo ready; exec sleep 600'], env)
-    await running.said('ready')
+    await running.waitForOutput('ready')
     running.child.kill('SIGKILL')
     // The watchdog shares stderr, so this also waits for the watchdog to exit.
     await running.done

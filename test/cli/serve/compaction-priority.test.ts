@@ -8,10 +8,10 @@ const PROGRAM = `
 import { readdirSync } from 'node:fs'
 import { getPriority } from 'node:os'
 import { Worker } from 'node:worker_threads'
-import { putHousekeepingLast } from '${import.meta.resolve('#server/cli/process/compaction-priority.js')}'
+import { deprioritizeCompaction } from '${import.meta.resolve('#server/cli/process/compaction-priority.js')}'
 
 const before = getPriority()
-await putHousekeepingLast(10)
+await deprioritizeCompaction(10)
 new Worker('setInterval(() => {}, 1000)', { eval: true })
 setInterval(() => {
   const nicer = readdirSync('/proc/self/task').filter((thread) => getPriority(Number(thread)) > before)
@@ -23,8 +23,8 @@ setInterval(() => {
 const skip = spawnSync('taskset', ['--version']).status === 0 ? false : 'needs Linux, and taskset'
 
 t.test('on a single CPU, only threads that start later are deprioritized', { skip }, async (t) => {
-  const processor = /Cpus_allowed_list:\s*(\d+)/.exec(readFileSync('/proc/self/status', 'utf8'))![1]!
-  const command = ['--cpu-list', processor, process.execPath, '--input-type=module', '--eval', PROGRAM]
+  const cpu = /Cpus_allowed_list:\s*(\d+)/.exec(readFileSync('/proc/self/status', 'utf8'))![1]!
+  const command = ['--cpu-list', cpu, process.execPath, '--input-type=module', '--eval', PROGRAM]
   const { stdout } = await promisify(execFile)('taskset', command, { timeout: 30_000 })
   t.same(JSON.parse(stdout), [1, 0])
 })

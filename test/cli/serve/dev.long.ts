@@ -13,17 +13,17 @@ t.test('dev runs a cluster of three, does not restart a dead member, and stops a
   const port = await firstPort()
   const dev = startLeasehold(['dev', '--data', data, '--port', String(port)])
   t.teardown(() => dev.child.kill('SIGKILL'))
-  await dev.said('all members serve')
+  await dev.waitForOutput('all members serve')
   t.match(dev.out(), /^n1 \| .* info {2}serving {2}url=http/m, 'each log line begins with its member')
   t.match(dev.out(), /^n3 \| /m)
   const [, pid] = /n2 serves, as process (\d+)/.exec(dev.err())!
   process.kill(Number(pid), 'SIGKILL')
-  const [, again] = await dev.said(/n2 ended by SIGKILL\n.*start it again with: leasehold (serve .*)\n/)
+  const [, again] = await dev.waitForOutput(/n2 ended by SIGKILL\n.*start it again with: leasehold (serve .*)\n/)
   const granted = await leasehold(['lease', 'acquire', 'a', '--url', `http://127.0.0.1:${port}`])
   t.equal(granted.code, 0, granted.err)
   const second = startLeasehold(again!.split(' '))
   t.teardown(() => second.child.kill('SIGKILL'))
-  await second.said('"event":"serving"')
+  await second.waitForOutput('"event":"serving"')
 
   dev.child.kill('SIGINT')
   t.equal((await dev.done).code, 0)
@@ -44,7 +44,7 @@ t.test('members exit when dev is killed, and dev detects their start at any log 
     '--members',
     '1',
   ])
-  const [, pid] = await dev.said(/n1 serves, as process (\d+)/)
+  const [, pid] = await dev.waitForOutput(/n1 serves, as process (\d+)/)
   dev.child.kill('SIGKILL')
   await dev.done
   const lives = () => {
@@ -63,7 +63,7 @@ t.test('dev exits with the reason if a member cannot start', async (t) => {
   const port = await firstPort()
   const first = startLeasehold(['dev', '--data', data, '--port', String(port), '--members', '1'])
   t.teardown(() => first.child.kill('SIGKILL'))
-  await first.said('all members serve')
+  await first.waitForOutput('all members serve')
   const second = await leasehold(['dev', '--data', `${data}2`, '--port', String(port), '--members', '1'])
   t.equal(second.code, 1)
   t.match(second.out, /^n1 \| leasehold: 127\.0\.0\.1:\d+ is in use/m)

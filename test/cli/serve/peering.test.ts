@@ -1,4 +1,4 @@
-import { commands, settle, UsageError } from '@leasehold/server/cli'
+import { commands, resolveSettings, UsageError } from '@leasehold/server/cli'
 import t from 'tap'
 
 const serve = commands.find(({ name }) => name === 'serve')!
@@ -7,7 +7,7 @@ const THREE = 'n1=127.0.0.1:7421,n2=127.0.0.1:7423,n3=[::1]:7425'
 
 function problems(argv: string[], env: Record<string, string> = {}, command = serve): readonly string[] {
   try {
-    settle(command, argv, env)
+    resolveSettings(command, argv, env)
     return []
   } catch (error) {
     if (error instanceof UsageError) return error.problems
@@ -28,7 +28,7 @@ t.test('--cluster takes NAME=HOST:PORT entries with unique names and addresses',
     ['n1=127.0.0.1:7421,n2=127.0.0.1:7421', /lists 127\.0\.0\.1:7421 twice/],
     [Array.from({ length: 10 }, (_, at) => `n${at}=127.0.0.1:${7000 + at}`).join(), /lists 10 members; at most 9 vote/],
   ]
-  for (const [list, sentence] of bad) t.match(problems(['--cluster', list])[0], sentence, list)
+  for (const [list, message] of bad) t.match(problems(['--cluster', list])[0], message, list)
 })
 
 t.test('all conflicting address flags are reported at once', async (t) => {
@@ -49,12 +49,7 @@ t.test('all conflicting address flags are reported at once', async (t) => {
   ])
   t.equal(found.length, 3)
   const wrong = problems(['--name', 'n1@d', '--cluster', 'n1', '--peer-listen', 'here', '--advertise', 'there'])
-  t.same(wrong.map((sentence) => sentence.split(' ')[0]).sort(), [
-    '--advertise',
-    '--cluster',
-    '--name',
-    '--peer-listen',
-  ])
+  t.same(wrong.map((message) => message.split(' ')[0]).sort(), ['--advertise', '--cluster', '--name', '--peer-listen'])
 })
 
 t.test('the loopback rule also applies to the peer address from --cluster', async (t) => {

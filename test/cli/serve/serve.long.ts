@@ -3,8 +3,8 @@ import { execFileSync } from 'node:child_process'
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import t from 'tap'
-import { mounted, scratch, serving } from '../support/process.js'
-import { refused } from '../support/refused.js'
+import { scratch, serving, tryMount } from '../support/process.js'
+import { assertRefusesToStart } from '../support/refused.js'
 import { acquire } from '../support/stopping.js'
 
 t.setTimeout(600_000)
@@ -15,15 +15,15 @@ t.test('a server refuses to start on a read-only directory', async (t) => {
   server.child.kill('SIGTERM')
   await server.done
   // Use a read-only mount, because permissions do not stop root.
-  if (!mounted(t, '--bind', data, data)) return
+  if (!tryMount(t, '--bind', data, data)) return
   execFileSync('mount', ['-o', 'remount,ro,bind', data])
-  await refused(t, data, /cannot be written .*Make the directory writable/)
+  await assertRefusesToStart(t, data, /cannot be written .*Make the directory writable/)
 })
 
 t.test('a full disk loses no acknowledged write', async (t) => {
   const disk = join(scratch(t), 'disk')
   mkdirSync(disk)
-  if (!mounted(t, '-t', 'tmpfs', '-o', 'size=1m', 'tmpfs', disk)) return
+  if (!tryMount(t, '-t', 'tmpfs', '-o', 'size=1m', 'tmpfs', disk)) return
   const data = join(disk, 'data')
   const ballast = join(disk, 'ballast')
   writeFileSync(ballast, Buffer.alloc(512 * 1024))
@@ -32,15 +32,15 @@ t.test('a full disk loses no acknowledged write', async (t) => {
   const granted: number[] = []
   const meta = 'x'.repeat(1_000)
   for (let n = 0; n < 5_000 && server.child.exitCode === null; n++) {
-    const answer = await acquire(server.url, `full/${n}`, { meta }).catch(() => null)
-    if (answer?.status !== 200) break
+    const response = await acquire(server.url, `full/${n}`, { meta }).catch(() => null)
+    if (response?.status !== 200) break
     granted.push(n)
   }
   const { code, err } = await server.done
   t.equal(code, 70)
   t.match(err, /fatal error: /)
   t.ok(granted.length > 0)
-  await refused(t, data, /full.*Free up disk space/)
+  await assertRefusesToStart(t, data, /full.*Free up disk space/)
   writeFileSync(ballast, '')
   const again = await serving(t, data, ['--disk-low-bytes', '0'])
   const body = (await (await fetch(`${again.url}/v1/leases?limit=1000`)).json()) as { leases: { name: string }[] }

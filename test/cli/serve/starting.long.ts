@@ -5,7 +5,7 @@ import { createServer } from 'node:net'
 import { join } from 'node:path'
 import t from 'tap'
 import { inProcess, scratch, serving, startLeasehold } from '../support/process.js'
-import { PORT, refused } from '../support/refused.js'
+import { assertRefusesToStart, PORT } from '../support/refused.js'
 import { acquire } from '../support/stopping.js'
 
 // Nearly every test here starts processes one after the other.
@@ -17,11 +17,15 @@ t.test('a server refuses to start on an address that is in use or not local', as
   await new Promise((resolve) => other.once('listening', resolve))
   t.teardown(() => other.close())
   const { port } = other.address() as AddressInfo
-  await refused(t, data, /127\.0\.0\.1:\d+ is in use: end the process .* \(--listen\)/, [
+  await assertRefusesToStart(t, data, /127\.0\.0\.1:\d+ is in use: end the process .* \(--listen\)/, [
     '--listen',
     `127.0.0.1:${port}`,
   ])
-  await refused(t, data, /192\.0\.2\.1:0 is no address of this machine/, ['--listen', '192.0.2.1:0', '--insecure'])
+  await assertRefusesToStart(t, data, /192\.0\.2\.1:0 is no address of this machine/, [
+    '--listen',
+    '192.0.2.1:0',
+    '--insecure',
+  ])
   t.notOk(existsSync(data), 'no directory is left behind')
 })
 
@@ -38,12 +42,12 @@ t.test('a non-loopback address without TLS requires --insecure', async (t) => {
 t.test('a server refuses a data directory that is in use or belongs to another member', async (t) => {
   const data = join(scratch(t), 'data')
   const server = await serving(t, data)
-  await refused(t, data, new RegExp(`is in use by process ${server.pid}\\. Stop that process`))
-  await refused(t, data, /is in use by process/)
+  await assertRefusesToStart(t, data, new RegExp(`is in use by process ${server.pid}\\. Stop that process`))
+  await assertRefusesToStart(t, data, /is in use by process/)
   t.equal((await inProcess(['status', '--url', server.url])).code, 0, 'the first one is not disturbed')
   server.child.kill('SIGTERM')
   await server.done
-  await refused(t, data, /belongs to member "n1"; this server is "n2"/, [...PORT, '--name', 'n2'])
+  await assertRefusesToStart(t, data, /belongs to member "n1"; this server is "n2"/, [...PORT, '--name', 'n2'])
 })
 
 t.test('a server refuses a foreign directory, a plain file, and a newer format', async (t) => {
@@ -51,9 +55,9 @@ t.test('a server refuses a foreign directory, a plain file, and a newer format',
   const foreign = join(folder, 'foreign')
   mkdirSync(foreign)
   writeFileSync(join(foreign, 'thesis.txt'), 'years of work')
-  await refused(t, foreign, /contains "thesis\.txt" but no Leasehold data\. Choose/)
+  await assertRefusesToStart(t, foreign, /contains "thesis\.txt" but no Leasehold data\. Choose/)
   t.equal(readFileSync(join(foreign, 'thesis.txt'), 'utf8'), 'years of work')
-  await refused(t, join(foreign, 'thesis.txt'), /is not a directory/)
+  await assertRefusesToStart(t, join(foreign, 'thesis.txt'), /is not a directory/)
 
   const ours = join(folder, 'ours')
   const server = await serving(t, ours)
@@ -65,7 +69,7 @@ t.test('a server refuses a foreign directory, a plain file, and a newer format',
   newer.writeUInt32BE(crc32c(newer.subarray(4)))
   t.equal(crc32c(identity.subarray(4)), identity.readUInt32BE(), 'the test computes the same checksum')
   writeFileSync(join(ours, 'identity'), newer)
-  await refused(
+  await assertRefusesToStart(
     t,
     ours,
     /has format 9 .*; this one reads 2\. Start the version of Leasehold that wrote it, or a newer one/,
@@ -89,7 +93,7 @@ t.test(
   'a server refuses a directory that cannot be created',
   { skip: process.platform === 'linux' ? false : 'needs /proc' },
   async (t) => {
-    await refused(t, '/proc/data', /cannot be created .*Make the directory writable/)
+    await assertRefusesToStart(t, '/proc/data', /cannot be created .*Make the directory writable/)
   },
 )
 
@@ -123,7 +127,7 @@ t.test('the log follows the configured format and level', async (t) => {
     .map((line) => JSON.parse(line).event)
   t.same(events, ['leading', 'format in use', 'serving', 'stopping', 'stopped'])
   const text = startLeasehold(['serve', '--data', join(folder, 'b'), ...PORT, '--log-format', 'text'])
-  await text.said(/^\d\d:\d\d:\d\d\.\d{3} info {2}serving {2}url=http:/m)
+  await text.waitForOutput(/^\d\d:\d\d:\d\d\.\d{3} info {2}serving {2}url=http:/m)
   text.child.kill('SIGTERM')
   t.equal((await text.done).code, 0)
 })

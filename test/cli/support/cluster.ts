@@ -93,9 +93,9 @@ export class TestCluster {
   }
 
   async body(name: string): Promise<ClusterBody> {
-    const answer = await fetch(`${this.url(name)}/v1/cluster`, { headers: this.headers })
-    if (!answer.ok) throw new Error(`${name} returned ${answer.status}`)
-    return (await answer.json()) as ClusterBody
+    const response = await fetch(`${this.url(name)}/v1/cluster`, { headers: this.headers })
+    if (!response.ok) throw new Error(`${name} returned ${response.status}`)
+    return (await response.json()) as ClusterBody
   }
 
   /** Runs `leasehold cluster ...` at a member, retrying while the leader is new or a learner is behind. */
@@ -109,10 +109,10 @@ export class TestCluster {
   }
 
   /** Polls the member's cluster status until it matches. */
-  async until(name: string, holds: (body: ClusterBody) => boolean): Promise<ClusterBody> {
+  async until(name: string, matches: (body: ClusterBody) => boolean): Promise<ClusterBody> {
     for (;;) {
       const body = await this.body(name).catch(() => null)
-      if (body !== null && holds(body)) return body
+      if (body !== null && matches(body)) return body
       await new Promise((resolve) => setTimeout(resolve, 25))
     }
   }
@@ -123,7 +123,7 @@ export class TestCluster {
 
   /** Waits until all of these members are ready and agree on the leader. Returns the leader. */
   async settled(...names: string[]): Promise<string> {
-    await Promise.all(names.map((name) => this.running.get(name)!.said('"event":"serving"')))
+    await Promise.all(names.map((name) => this.running.get(name)!.waitForOutput('"event":"serving"')))
     const [first] = await Promise.all(names.map((name) => this.until(name, ({ leader }) => leader !== null)))
     const { leader } = first!
     await Promise.all(names.map((name) => this.until(name, (body) => body.leader === leader)))

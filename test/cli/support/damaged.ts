@@ -33,7 +33,7 @@ t.teardown(() => rmSync(root, { recursive: true, force: true }))
 export async function start(data: string): Promise<Server | Outcome> {
   const started = startLeasehold(['serve', '--data', data, '--listen', '127.0.0.1:0', '--log-level', 'info'])
   try {
-    const [, url = ''] = await started.said(/"event":"serving","url":"([^"]+)"/)
+    const [, url = ''] = await started.waitForOutput(/"event":"serving","url":"([^"]+)"/)
     return { ...started, url, data }
   } catch {
     return started.done
@@ -48,9 +48,9 @@ export async function stop(server: Server, signal: NodeJS.Signals): Promise<void
 async function page<T>(url: string, path: string, key: string): Promise<T[]> {
   const found: T[] = []
   for (let after = ''; ; ) {
-    const answer = await fetch(`${url}${path}?limit=1000${after}`)
-    const body = (await answer.json()) as Record<string, unknown> & { code?: string; next: string | null }
-    if (answer.status !== 200) throw new Error(body.code)
+    const response = await fetch(`${url}${path}?limit=1000${after}`)
+    const body = (await response.json()) as Record<string, unknown> & { code?: string; next: string | null }
+    if (response.status !== 200) throw new Error(body.code)
     found.push(...(body[key] as T[]))
     if (body.next === null) return found
     after = `&after=${encodeURIComponent(body.next)}`
@@ -69,17 +69,17 @@ async function content(url: string): Promise<Content> {
 /**
  * Fills a directory with incompressible leases of 1 to 2 KiB each, kills the server, and returns what it acknowledged.
  */
-export async function written(data: string, leases: number): Promise<Content> {
+export async function populate(data: string, leases: number): Promise<Content> {
   const server = (await start(data)) as Server
   const put = async (n: number) => {
     const name = `damage/${n}`
     const meta = randomBytes(768).toString('base64')
-    const answer = await fetch(`${server.url}/v1/leases/${encodeURIComponent(name)}`, {
+    const response = await fetch(`${server.url}/v1/leases/${encodeURIComponent(name)}`, {
       method: 'PUT',
       headers: { 'content-type': 'application/json' },
       body: JSON.stringify({ holder: `holder-${n}`, ttlMs: 3_600_000, meta }),
     })
-    if (answer.status !== 200) throw new Error(`not granted: ${answer.status}`)
+    if (response.status !== 200) throw new Error(`not granted: ${response.status}`)
   }
   for (let n = 0; n < leases; n += 8) await Promise.all(Array.from({ length: 8 }, (_, at) => put(n + at)))
   const all = await content(server.url)
@@ -90,7 +90,7 @@ export async function written(data: string, leases: number): Promise<Content> {
 /**
  * Returns `exact`, `refused: ...`, `audit` (the leases are exact, but the history is AUDIT_CORRUPT) or `WRONG: ...`.
  */
-async function judge(data: string, wanted: Content): Promise<string> {
+async function checkDirectory(data: string, wanted: Content): Promise<string> {
   const started = await start(data)
   if (!('url' in started)) {
     const oneLine = /^leasehold: [^\n]+\n$/.test(started.err)
@@ -110,7 +110,7 @@ async function judge(data: string, wanted: Content): Promise<string> {
   }
 }
 
-async function endure(
+async function tryDamages(
   pristine: string,
   wanted: Content,
   damages: readonly Damage[],
@@ -121,7 +121,7 @@ async function endure(
     const copy = join(root, `copy-${id}`)
     for (let damage = rest.shift(); damage !== undefined; damage = rest.shift()) {
       damagedCopy(pristine, copy, damage)
-      verdicts.push([describeDamage(damage), await judge(copy, wanted), await judge(copy, wanted)])
+      verdicts.push([describeDamage(damage), await checkDirectory(copy, wanted), await checkDirectory(copy, wanted)])
     }
   }
   await Promise.all(Array.from({ length: AT_ONCE }, (_, id) => worker(id)))
@@ -129,12 +129,17 @@ async function endure(
 }
 
 /** Checks every corruption. At least one must be detected, since corruptions that are never read prove nothing. */
-export async function endureAll(t: Test, pristine: string, wanted: Content, damages: readonly Damage[]): Promise<void> {
+export async function assertSurvivesDamages(
+  t: Test,
+  pristine: string,
+  wanted: Content,
+  damages: readonly Damage[],
+): Promise<void> {
   const copy = join(root, 'undamaged')
   copyDirectory(pristine, copy)
-  t.equal(await judge(copy, wanted), 'exact', 'the undamaged copy is exact')
+  t.equal(await checkDirectory(copy, wanted), 'exact', 'the undamaged copy is exact')
   rmSync(copy, { recursive: true })
-  const verdicts = await endure(pristine, wanted, damages)
+  const verdicts = await tryDamages(pristine, wanted, damages)
   t.equal(verdicts.length, damages.length)
   t.same(
     verdicts.filter((verdict) => verdict.some((part) => part.startsWith('WRONG'))),

@@ -27,7 +27,7 @@ export interface Started {
   out(): string
   err(): string
   /** Resolves once the text appears on stdout or stderr. Rejects if the process exits first. */
-  said(text: string | RegExp): Promise<RegExpExecArray>
+  waitForOutput(text: string | RegExp): Promise<RegExpExecArray>
   readonly done: Promise<Outcome>
 }
 
@@ -71,25 +71,25 @@ export function startLeasehold(
     }),
   )
   const done = once(child, 'close').then(([code, signal]) => ({ code, signal, out, err }) as Outcome)
-  const said = (text: string | RegExp) => {
+  const waitForOutput = (text: string | RegExp) => {
     const pattern = typeof text === 'string' ? new RegExp(text.replaceAll(/[.*+?^${}()|[\]\\]/g, '\\$&')) : text
     return new Promise<RegExpExecArray>((resolve, reject) => {
-      const look = () => {
+      const check = () => {
         const found = pattern.exec(out) ?? pattern.exec(err)
         if (found !== null) {
-          changed.delete(look)
+          changed.delete(check)
           resolve(found)
         }
       }
-      changed.add(look)
+      changed.add(check)
       void done.then(() => {
-        changed.delete(look)
+        changed.delete(check)
         reject(new Error(`exited without printing ${pattern}: ${out}${err}`))
       })
-      look()
+      check()
     })
   }
-  return { child, pid: child.pid ?? 0, out: () => out, err: () => err, said, done }
+  return { child, pid: child.pid ?? 0, out: () => out, err: () => err, waitForOutput, done }
 }
 
 /** Runs a command to completion in a child process. */
@@ -128,7 +128,7 @@ export function scratch(t: Test): string {
 }
 
 /** Mounts a file system for the test. If that fails (it needs root), logs why and returns false. */
-export function mounted(t: Test, ...args: string[]): boolean {
+export function tryMount(t: Test, ...args: string[]): boolean {
   try {
     execFileSync('mount', args, { stdio: 'pipe' })
     t.teardown(() => execFileSync('umount', ['-l', args.at(-1) ?? '']))
@@ -146,6 +146,6 @@ export async function serving(t: Test, data: string, args: readonly string[] = [
     server.child.kill('SIGKILL')
     await server.done
   })
-  const [, url = ''] = await server.said(/"event":"serving","url":"([^"]+)"/)
+  const [, url = ''] = await server.waitForOutput(/"event":"serving","url":"([^"]+)"/)
   return { ...server, url, data }
 }

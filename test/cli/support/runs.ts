@@ -3,7 +3,7 @@ import { existsSync, readFileSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { type Server, type Started, startLeasehold } from './process.js'
 
-export interface LeaseSeen {
+export interface LeaseInfo {
   readonly token: number
   readonly holder: string
   readonly remainingMs: number
@@ -24,24 +24,24 @@ export class Runs {
     return startLeasehold(['run', name, '--url', this.#server().url, ...flags, '--', ...cmd], env)
   }
 
-  async lease(name: string): Promise<LeaseSeen | null> {
-    const answer = await fetch(`${this.#server().url}/v1/leases/${name}`)
-    return answer.status === 200 ? ((await answer.json()) as LeaseSeen) : null
+  async lease(name: string): Promise<LeaseInfo | null> {
+    const response = await fetch(`${this.#server().url}/v1/leases/${name}`)
+    return response.status === 200 ? ((await response.json()) as LeaseInfo) : null
   }
 
   async history(name: string): Promise<{ type: string; renewals: number; reason: string }[]> {
-    const answer = await fetch(`${this.#server().url}/v1/leases/${name}/history`)
-    return ((await answer.json()) as { events: { type: string; renewals: number; reason: string }[] }).events
+    const response = await fetch(`${this.#server().url}/v1/leases/${name}/history`)
+    return ((await response.json()) as { events: { type: string; renewals: number; reason: string }[] }).events
   }
 }
 
 /** The given PIDs that are alive and not zombies. Linux only. */
-export function atWork(...pids: (string | number | undefined)[]): (string | number | undefined)[] {
+export function alivePids(...pids: (string | number | undefined)[]): (string | number | undefined)[] {
   return pids.filter(
     (pid) => existsSync(`/proc/${pid}`) && !/\) [ZX]/.test(readFileSync(`/proc/${pid}/stat`, 'latin1')),
   )
 }
 
-export async function until(holds: () => unknown): Promise<void> {
-  while (!(await holds())) await sleep(20)
+export async function until(condition: () => unknown): Promise<void> {
+  while (!(await condition())) await sleep(20)
 }

@@ -23,9 +23,9 @@ export async function stopUnderLoad(t: Test): Promise<number> {
   const worker = async (id: number) => {
     for (let n = 0; !stopped; n++) {
       const name = `load/${id}/${n}`
-      const answer = await acquire(server.url, name).catch(() => null)
-      if (answer === null || answer.status === 503) return
-      t.equal(answer.status, 200)
+      const response = await acquire(server.url, name).catch(() => null)
+      if (response === null || response.status === 503) return
+      t.equal(response.status, 200)
       granted.push(name)
     }
   }
@@ -36,7 +36,7 @@ export async function stopUnderLoad(t: Test): Promise<number> {
     body: JSON.stringify({ holder: 'w', ttlMs: 60_000, waitMs: 600_000 }),
   }).catch(() => null)
   const stream = fetch(`${server.url}/v1/watch`)
-    .then((answer) => answer.text())
+    .then((response) => response.text())
     .catch(() => null)
   const workers = Array.from({ length: 16 }, (_, id) => worker(id))
   while (granted.length < 200) await sleep(10)

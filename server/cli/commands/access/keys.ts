@@ -6,10 +6,10 @@ import { rmSync, writeFileSync } from 'node:fs'
 import { isToken, keyIdOf } from '@leasehold/protocol'
 import { hashOf, newKey } from '../../../access/keys.js'
 import { readCredential } from '../../api/credential.js'
-import { type Answer, inDoubt } from '../../api/http-client.js'
+import { type ApiResponse, isInDoubt } from '../../api/http-client.js'
 import { clientFlags, connect } from '../../flags/client.js'
 import { CliError, command, EXIT, type Io } from '../../framework/command.js'
-import { answerLine, table } from '../../io/output.js'
+import { jsonLine, table } from '../../io/output.js'
 
 interface KeyBody {
   readonly id: string
@@ -33,8 +33,8 @@ const init = command({
   run({ settings, io }) {
     // This needs no credential, and the configured credential file may be the one that is about to be written.
     const http = connect({ ...settings, 'credential-file': undefined }, { ...io, env: {} })
-    return make(settings, io, 'authentication is enabled: ', (hash) =>
-      http.ask<KeyBody>({ method: 'POST', path: '/v1/access/init', body: { hash } }).catch((error: CliError) => {
+    return registerKey(settings, io, 'authentication is enabled: ', (hash) =>
+      http.request<KeyBody>({ method: 'POST', path: '/v1/access/init', body: { hash } }).catch((error: CliError) => {
         if (!/^access is on|lacks access manage/.test(error.message)) throw error
         throw new CliError(
           EXIT.rejected,
@@ -70,8 +70,12 @@ const create = command({
   notes: ['The key is shown only once. A principal may have several keys, all with the same permissions.'],
   run({ settings, operands: [principal], io }) {
     const http = connect(settings, io)
-    return make(settings, io, '', (hash) =>
-      http.ask<KeyBody>({ method: 'POST', path: '/v1/access/keys', body: { principal, roles: settings.role, hash } }),
+    return registerKey(settings, io, '', (hash) =>
+      http.request<KeyBody>({
+        method: 'POST',
+        path: '/v1/access/keys',
+        body: { principal, roles: settings.role, hash },
+      }),
     )
   },
 })
@@ -83,9 +87,9 @@ const list = command({
   flags: clientFlags,
   async run({ settings, operands: [principal = ''], io }) {
     const path = `/v1/access/keys${principal === '' ? '' : `?${new URLSearchParams({ principal })}`}`
-    const answer = await connect(settings, io).ask<{ keys: KeyBody[] }>({ method: 'GET', path })
-    const rows = answer.body.keys.map((key) => [key.id, key.principal, key.createdAt, key.createdBy])
-    await io.out(settings.json ? answerLine(answer) : table(['ID', 'PRINCIPAL', 'MADE', 'BY'], rows, io.color))
+    const response = await connect(settings, io).request<{ keys: KeyBody[] }>({ method: 'GET', path })
+    const rows = response.body.keys.map((key) => [key.id, key.principal, key.createdAt, key.createdBy])
+    await io.out(settings.json ? jsonLine(response) : table(['ID', 'PRINCIPAL', 'MADE', 'BY'], rows, io.color))
   },
 })
 
@@ -96,8 +100,8 @@ const revoke = command({
   flags: clientFlags,
   notes: ['ID is shown by "access key list". Leases acquired with the key remain until they expire or are revoked.'],
   async run({ settings, operands: [id], io }) {
-    const answer = await connect(settings, io).ask<KeyBody>({ method: 'DELETE', path: `/v1/access/keys/${id}` })
-    io.out(settings.json ? answerLine(answer) : `revoked key ${id} of ${answer.body.principal}\n`)
+    const response = await connect(settings, io).request<KeyBody>({ method: 'DELETE', path: `/v1/access/keys/${id}` })
+    io.out(settings.json ? jsonLine(response) : `revoked key ${id} of ${response.body.principal}\n`)
   },
 })
 
@@ -107,38 +111,38 @@ export const keyCommands = [init, create, list, revoke]
  * Generates or reads a key and registers its hash. The key is saved before the request is sent, and is kept if the
  * outcome is unknown.
  */
-async function make(
+async function registerKey(
   { out, from, json }: { readonly from?: string | undefined; readonly out: string | undefined; readonly json: boolean },
   io: Io,
-  news: string,
-  ask: (hash: string) => Promise<Answer<KeyBody>>,
+  successPrefix: string,
+  register: (hash: string) => Promise<ApiResponse<KeyBody>>,
 ): Promise<void> {
   const key = readCredential(from, {}) ?? newKey()
   if (isToken(key)) throw new CliError(EXIT.usage, `${from}: contains a JWT, not an API key`)
   const path = from ?? out
   const hash = hashOf(key)
-  if (out !== undefined) save(out, key)
-  const show = (about: object) => {
-    if (json) io.out(`${JSON.stringify({ ...about, ...(path === undefined ? { key } : { file: path }) })}\n`)
+  if (out !== undefined) saveKey(out, key)
+  const show = (fields: object) => {
+    if (json) io.out(`${JSON.stringify({ ...fields, ...(path === undefined ? { key } : { file: path }) })}\n`)
     else if (path === undefined) io.out(`${key}\n`)
   }
-  const where = path === undefined ? 'is shown only once' : `is in ${path}`
+  const location = path === undefined ? 'is shown only once' : `is in ${path}`
   try {
-    const { body } = await ask(hash)
+    const { body } = await register(hash)
     show(body)
-    if (!json) io.err(`${news}the key of ${body.principal} ${where}\n`)
+    if (!json) io.err(`${successPrefix}the key of ${body.principal} ${location}\n`)
   } catch (error) {
-    if (error instanceof CliError && !inDoubt(error)) {
+    if (error instanceof CliError && !isInDoubt(error)) {
       if (out !== undefined) rmSync(out)
       throw error
     }
     show({ id: keyIdOf(hash) })
-    const help = `The key ${where}: run "leasehold access whoami" with it to check whether it was registered`
+    const help = `The key ${location}: run "leasehold access whoami" with it to check whether it was registered`
     throw new CliError(EXIT.unavailable, `${(error as Error).message}. ${help}`)
   }
 }
 
-function save(path: string, key: string): void {
+function saveKey(path: string, key: string): void {
   try {
     writeFileSync(path, `${key}\n`, { flag: 'wx', mode: 0o600, flush: true })
   } catch (error) {

@@ -1,20 +1,20 @@
 /** `leasehold access role ...`, `access whoami` and `access check`: roles and permissions. */
 import { hasRole, isNameless, type Role, type Rule, VERBS, type Verb } from '@leasehold/protocol'
-import type { Answer } from '../../api/http-client.js'
+import type { ApiResponse } from '../../api/http-client.js'
 import { clientFlags, connect } from '../../flags/client.js'
-import { readRule, ruleText } from '../../flags/role-rules.js'
+import { parseRule, ruleText } from '../../flags/role-rules.js'
 import { command, EXIT, type Io, UsageError } from '../../framework/command.js'
-import { answerLine, pairs, table } from '../../io/output.js'
+import { formatPairs, jsonLine, table } from '../../io/output.js'
 import { keyCommands } from './keys.js'
 
 const ROLE = [{ name: 'ROLE', format: 'name' }] as const
-const pathOf = (role: string): string => `/v1/access/roles/${encodeURIComponent(role)}`
+const rolePath = (role: string): string => `/v1/access/roles/${encodeURIComponent(role)}`
 const ruleLines = (rules: readonly Rule[]) => rules.map((rule) => ['allow', ruleText(rule)] as const)
 
-function showRole(answer: Answer<Role>, json: boolean, io: Io): void {
-  const { name, rules, principals } = answer.body
+function showRole(response: ApiResponse<Role>, json: boolean, io: Io): void {
+  const { name, rules, principals } = response.body
   const lines = [['role', name], ...ruleLines(rules), ['for', principals.join(' ') || 'nobody']] as const
-  io.out(json ? answerLine(answer) : pairs(lines, io.color))
+  io.out(json ? jsonLine(response) : formatPairs(lines, io.color))
 }
 
 const set = command({
@@ -40,9 +40,9 @@ const set = command({
     ...clientFlags,
   },
   validate: (settings) => {
-    const named = settings.for.length > 0
-    if (named && settings['for-nobody']) return ['--for and --for-nobody cannot be combined']
-    return named || settings['for-nobody'] || settings.allow.length > 0
+    const hasPrincipals = settings.for.length > 0
+    if (hasPrincipals && settings['for-nobody']) return ['--for and --for-nobody cannot be combined']
+    return hasPrincipals || settings['for-nobody'] || settings.allow.length > 0
       ? []
       : ['--allow, --for or --for-nobody is required']
   },
@@ -53,17 +53,17 @@ const set = command({
   ],
   async run({ settings, operands: [role = ''], io }) {
     const body = {
-      ...(settings.allow.length > 0 && { rules: settings.allow.map(readRule) }),
+      ...(settings.allow.length > 0 && { rules: settings.allow.map(parseRule) }),
       ...((settings.for.length > 0 || settings['for-nobody']) && {
-        principals: settings.for.flatMap((some) => some.split(',')),
+        principals: settings.for.flatMap((entry) => entry.split(',')),
       }),
     }
     const http = connect(settings, io)
-    const before = await http.ask<Partial<Role>>({ method: 'GET', path: pathOf(role), expect: [404] })
-    const answer = await http.ask<Role>({ method: 'PUT', path: pathOf(role), body })
-    const losers = before.body.principals?.filter((one) => !hasRole(one, answer.body)) ?? []
-    if (losers.length > 0) io.err(`${role} was removed from: ${losers.join(' ')}\n`)
-    return showRole(answer, settings.json, io)
+    const before = await http.request<Partial<Role>>({ method: 'GET', path: rolePath(role), expect: [404] })
+    const response = await http.request<Role>({ method: 'PUT', path: rolePath(role), body })
+    const removed = before.body.principals?.filter((principal) => !hasRole(principal, response.body)) ?? []
+    if (removed.length > 0) io.err(`${role} was removed from: ${removed.join(' ')}\n`)
+    return showRole(response, settings.json, io)
   },
 })
 
@@ -73,7 +73,7 @@ const get = command({
   operands: ROLE,
   flags: clientFlags,
   async run({ settings, operands: [role = ''], io }) {
-    return showRole(await connect(settings, io).ask({ method: 'GET', path: pathOf(role) }), settings.json, io)
+    return showRole(await connect(settings, io).request({ method: 'GET', path: rolePath(role) }), settings.json, io)
   },
 })
 
@@ -83,13 +83,13 @@ const list = command({
   operands: [],
   flags: clientFlags,
   async run({ settings, io }) {
-    const answer = await connect(settings, io).ask<{ roles: Role[] }>({ method: 'GET', path: '/v1/access/roles' })
-    const rows = answer.body.roles.map(({ name, principals, rules }) => [
+    const response = await connect(settings, io).request<{ roles: Role[] }>({ method: 'GET', path: '/v1/access/roles' })
+    const rows = response.body.roles.map(({ name, principals, rules }) => [
       name,
       principals.join(' ') || '-',
       rules.map(ruleText).join(' '),
     ])
-    await io.out(settings.json ? answerLine(answer) : table(['ROLE', 'FOR', 'ALLOW'], rows, io.color))
+    await io.out(settings.json ? jsonLine(response) : table(['ROLE', 'FOR', 'ALLOW'], rows, io.color))
   },
 })
 
@@ -99,17 +99,17 @@ const remove = command({
   operands: ROLE,
   flags: clientFlags,
   async run({ settings, operands: [role = ''], io }) {
-    const answer = await connect(settings, io).ask({ method: 'DELETE', path: pathOf(role) })
-    io.out(settings.json ? answerLine(answer) : `deleted role ${role}\n`)
+    const response = await connect(settings, io).request({ method: 'DELETE', path: rolePath(role) })
+    io.out(settings.json ? jsonLine(response) : `deleted role ${role}\n`)
   },
 })
 
-interface Judged {
+interface AuthStatus {
   readonly access: 'on' | 'off'
   readonly roles: readonly string[]
 }
 
-const OFF = 'authentication is disabled: every request is allowed'
+const AUTH_DISABLED = 'authentication is disabled: every request is allowed'
 
 const whoami = command({
   name: 'access whoami',
@@ -117,12 +117,15 @@ const whoami = command({
   operands: [],
   flags: clientFlags,
   async run({ settings, io }) {
-    type Body = Judged & { principal: string; by: string; keyId: string | null; rules: Rule[] }
-    const answer = await connect(settings, io).ask<Body>({ method: 'GET', path: '/v1/access/whoami' })
-    const { access, principal, by, keyId, roles, rules } = answer.body
+    type Body = AuthStatus & { principal: string; by: string; keyId: string | null; rules: Rule[] }
+    const response = await connect(settings, io).request<Body>({ method: 'GET', path: '/v1/access/whoami' })
+    const { access, principal, by, keyId, roles, rules } = response.body
     const rights = [['by', `${by} ${keyId ?? ''}`], ['roles', roles.join(' ') || 'none'], ...ruleLines(rules)] as const
-    const lines = [['principal', principal], ...(access === 'on' ? rights : [['roles', OFF] as const])] as const
-    io.out(settings.json ? answerLine(answer) : pairs(lines, io.color))
+    const lines = [
+      ['principal', principal],
+      ...(access === 'on' ? rights : [['roles', AUTH_DISABLED] as const]),
+    ] as const
+    io.out(settings.json ? jsonLine(response) : formatPairs(lines, io.color))
   },
 })
 
@@ -142,10 +145,10 @@ const check = command({
   async run({ settings, operands: [principal = '', verb = '', name = ''], io }) {
     if (name !== '' && isNameless(verb as Verb)) throw new UsageError([`NAME: ${verb} does not take a name`])
     const path = `/v1/access/check?${new URLSearchParams({ principal, verb, name })}`
-    const answer = await connect(settings, io).ask<Judged & { allowed: boolean }>({ method: 'GET', path })
-    const { access, allowed, roles } = answer.body
-    const why = access === 'on' ? `by the role ${roles.join(', and by ')}` : OFF
-    io.out(settings.json ? answerLine(answer) : allowed ? `yes, ${why}\n` : `no: no role of ${principal} allows it\n`)
+    const response = await connect(settings, io).request<AuthStatus & { allowed: boolean }>({ method: 'GET', path })
+    const { access, allowed, roles } = response.body
+    const why = access === 'on' ? `by the role ${roles.join(', and by ')}` : AUTH_DISABLED
+    io.out(settings.json ? jsonLine(response) : allowed ? `yes, ${why}\n` : `no: no role of ${principal} allows it\n`)
     return allowed ? EXIT.ok : EXIT.rejected
   },
 })

@@ -11,14 +11,14 @@ import { HttpClient } from '../../api/http-client.js'
 import { logLevelFlag } from '../../flags/member.js'
 import { CliError, command, EXIT, type Io } from '../../framework/command.js'
 import { NODE_FLAGS } from '../../process/node-flags.js'
-import { DevMember } from './member-process.js'
-import { lastPort, type PlannedMember, planOf, type SecretFiles, secretFilesIn } from './plan.js'
+import { MemberProcess } from './member-process.js'
+import { lastPort, type PlannedMember, planMembers, type SecretFiles, secretFilesIn } from './plan.js'
 
 const PORT_MAX = 65_535
 /** Members are killed after this long, which is more than a clean shutdown takes. */
 const STOP_MS_MAX = 6_000
 /** Timeout and interval of the readiness poll. */
-const READY_MS = { answer: 1_000, between: 50 } as const
+const READY_MS = { timeout: 1_000, interval: 50 } as const
 const COLORS = ['cyan', 'yellow', 'magenta', 'green', 'blue'] as const
 
 export const dev = command({
@@ -65,26 +65,27 @@ export const dev = command({
     const { members, port, data } = settings
     const secrets = settings.secure ? secretFilesIn(data) : undefined
     if (secrets !== undefined) {
-      const { makeSecrets } = await import('./secrets.js')
-      makeSecrets(
+      const { ensureSecrets } = await import('./secrets.js')
+      ensureSecrets(
         secrets,
         COLORS.map((_, at) => `n${at + 1}`),
       )
     }
     if (settings.prepare) return
-    const plan = planOf({ members, port, data, secrets, logLevel: settings['log-level'] })
+    const plan = planMembers({ members, port, data, secrets, logLevel: settings['log-level'] })
     return new DevCluster(plan, secrets, io).run()
   },
 })
 
 /** Quotes a word for a shell. */
-const quoted = (word: string): string => (/^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`)
+const shellQuote = (word: string): string =>
+  /^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`
 
 class DevCluster {
   readonly #plan: readonly PlannedMember[]
   readonly #secrets: SecretFiles | undefined
   readonly #io: Io
-  readonly #members: DevMember[] = []
+  readonly #members: MemberProcess[] = []
   readonly #serving = new Set<string>()
   readonly #shutdown = new AbortController()
   #stopping = false
@@ -105,10 +106,10 @@ class DevCluster {
     const main = fileURLToPath(new URL('../../main.js', import.meta.url))
     for (const plan of this.#plan) {
       this.#members.push(
-        new DevMember(plan, [process.execPath, ...NODE_FLAGS, ...process.execArgv, main], {
-          line: (member, text) => this.#io.out(`${this.#prefix(member)} ${text}\n`),
-          serving: (member, pid) => this.#onServing(member, pid),
-          ended: (member, how) => this.#onExit(member, how),
+        new MemberProcess(plan, [process.execPath, ...NODE_FLAGS, ...process.execArgv, main], {
+          onLine: (member, text) => this.#io.out(`${this.#prefix(member)} ${text}\n`),
+          onServing: (member, pid) => this.#onServing(member, pid),
+          onExit: (member, cause) => this.#onExit(member, cause),
         }),
       )
     }
@@ -129,24 +130,24 @@ class DevCluster {
     const { signal } = this.#shutdown
     const tls = { ca: this.#secrets?.ca }
     for (const { url } of this.#plan) {
-      const http = new HttpClient({ urls: [url], clientName: 'dev', timeoutMs: READY_MS.answer, signal, tls })
-      const ready = () => http.ask({ method: 'GET', path: '/readyz' }).catch(() => null)
-      while (!signal.aborted && (await ready()) === null) await sleep(READY_MS.between)
+      const http = new HttpClient({ urls: [url], clientName: 'dev', timeoutMs: READY_MS.timeout, signal, tls })
+      const ready = () => http.request({ method: 'GET', path: '/readyz' }).catch(() => null)
+      while (!signal.aborted && (await ready()) === null) await sleep(READY_MS.interval)
     }
     if (signal.aborted) return
     if (this.#secrets !== undefined) {
-      const [ca, admin] = [this.#secrets.ca, this.#secrets.admin].map((path) => quoted(resolve(path)))
+      const [ca, admin] = [this.#secrets.ca, this.#secrets.admin].map((path) => shellQuote(resolve(path)))
       const urls = this.#plan.map(({ url }) => url).join()
       this.#log(`export LEASEHOLD_URL=${urls} LEASEHOLD_CA=${ca} LEASEHOLD_CREDENTIAL_FILE=${admin}`)
     }
     this.#log(`all members serve: try "leasehold status --url ${this.#plan[0]!.url}"; Ctrl-C stops them`)
   }
 
-  #onExit(member: PlannedMember, how: string): void {
+  #onExit(member: PlannedMember, cause: string): void {
     if (this.#stopping) return
-    this.#log(`${member.name} ended ${how}`)
+    this.#log(`${member.name} ended ${cause}`)
     if (this.#serving.has(member.name)) {
-      this.#log(`start it again with: leasehold ${member.args.map(quoted).join(' ')}`)
+      this.#log(`start it again with: leasehold ${member.args.map(shellQuote).join(' ')}`)
       return
     }
     this.#failed = true
@@ -164,7 +165,7 @@ class DevCluster {
   }
 
   #prefix({ name }: PlannedMember): string {
-    const at = this.#plan.findIndex((one) => one.name === name)
+    const at = this.#plan.findIndex((member) => member.name === name)
     return this.#io.color ? styleText(COLORS[at]!, `${name} |`, { validateStream: false }) : `${name} |`
   }
 

@@ -2,35 +2,35 @@
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { createInterface } from 'node:readline'
-import { readable } from '../../process/pretty-log.js'
+import { prettyLogLine } from '../../process/pretty-log.js'
 import type { PlannedMember } from './plan.js'
 
-export interface DevListener {
+export interface MemberListener {
   /** Called for each line of the member's stdout and stderr. */
-  line(member: PlannedMember, text: string): void
-  serving(member: PlannedMember, pid: number): void
-  ended(member: PlannedMember, how: string): void
+  onLine(member: PlannedMember, text: string): void
+  onServing(member: PlannedMember, pid: number): void
+  onExit(member: PlannedMember, cause: string): void
 }
 
-export class DevMember {
+export class MemberProcess {
   readonly #plan: PlannedMember
-  readonly #listener: DevListener
+  readonly #listener: MemberListener
   readonly #child: ChildProcess
   /** Resolves once the process has exited and all of its output has been forwarded. */
   readonly done: Promise<void>
 
   /** `program` is the executable and the arguments that precede the `leasehold` command. */
-  constructor(plan: PlannedMember, program: readonly [string, ...string[]], listener: DevListener) {
+  constructor(plan: PlannedMember, program: readonly [string, ...string[]], listener: MemberListener) {
     this.#plan = plan
     this.#listener = listener
-    const [file, ...before] = program
+    const [file, ...programArgs] = program
     // A member exits when its IPC channel closes, so it cannot outlive this process.
-    this.#child = spawn(file, [...before, ...plan.args], {
+    this.#child = spawn(file, [...programArgs, ...plan.args], {
       stdio: ['ignore', 'pipe', 'pipe', 'ipc'],
       env: environment(),
     })
     // The log has a `serving` event too, but not at every log level.
-    this.#child.once('message', () => listener.serving(plan, this.#child.pid!))
+    this.#child.once('message', () => listener.onServing(plan, this.#child.pid!))
     this.done = this.#watch()
   }
 
@@ -41,25 +41,25 @@ export class DevMember {
   async #watch(): Promise<void> {
     const { stdout, stderr } = this.#child
     createInterface({ input: stdout! }).on('line', (line) => this.#onLogLine(line))
-    createInterface({ input: stderr! }).on('line', (line) => this.#listener.line(this.#plan, line))
-    let how: string
+    createInterface({ input: stderr! }).on('line', (line) => this.#listener.onLine(this.#plan, line))
+    let cause: string
     try {
       const [code, signal] = (await once(this.#child, 'close')) as [number | null, NodeJS.Signals | null]
-      how = signal === null ? `with exit code ${code}` : `by ${signal}`
+      cause = signal === null ? `with exit code ${code}` : `by ${signal}`
     } catch (error) {
-      how = `before it started: ${(error as Error).message}`
+      cause = `before it started: ${(error as Error).message}`
     }
-    this.#listener.ended(this.#plan, how)
+    this.#listener.onExit(this.#plan, cause)
   }
 
   #onLogLine(line: string): void {
     let text = line
     try {
-      text = readable(line).trimEnd()
+      text = prettyLogLine(line).trimEnd()
     } catch {
       // Not a JSON log line: forward it unchanged.
     }
-    this.#listener.line(this.#plan, text)
+    this.#listener.onLine(this.#plan, text)
   }
 }
 

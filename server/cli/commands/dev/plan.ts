@@ -46,16 +46,16 @@ export function lastPort({ members, port }: Pick<DevOptions, 'members' | 'port'>
   return port + PORTS_PER_MEMBER * members - 1
 }
 
-export function planOf(wish: DevOptions): readonly PlannedMember[] {
-  const places = Array.from({ length: wish.members }, (_, at) => {
-    const port = wish.port + PORTS_PER_MEMBER * at
+export function planMembers(options: DevOptions): readonly PlannedMember[] {
+  const members = Array.from({ length: options.members }, (_, at) => {
+    const port = options.port + PORTS_PER_MEMBER * at
     return { name: `n${at + 1}`, address: `${HOST}:${port}`, peerAddress: `${HOST}:${port + 1}` }
   })
-  const cluster = places.map(({ name, peerAddress }) => `${name}=${peerAddress}`).join(',')
-  return places.map(({ name, address, peerAddress }) => {
-    const settings = { name, data: join(wish.data, name), listen: address, cluster, 'log-level': wish.logLevel }
-    const all = { ...settings, ...(wish.secrets && secureFlags(wish.secrets)), 'log-format': 'json' }
+  const cluster = members.map(({ name, peerAddress }) => `${name}=${peerAddress}`).join(',')
+  return members.map(({ name, address, peerAddress }) => {
+    const settings = { name, data: join(options.data, name), listen: address, cluster, 'log-level': options.logLevel }
+    const all = { ...settings, ...(options.secrets && secureFlags(options.secrets)), 'log-format': 'json' }
     const flags = Object.entries(all).flatMap(([flag, value]) => [`--${flag}`, value])
-    return { name, url: `${wish.secrets ? 'https' : 'http'}://${address}`, peerAddress, args: ['serve', ...flags] }
+    return { name, url: `${options.secrets ? 'https' : 'http'}://${address}`, peerAddress, args: ['serve', ...flags] }
   })
 }

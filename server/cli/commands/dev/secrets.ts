@@ -11,24 +11,24 @@ import { CliError, EXIT } from '../../framework/command.js'
 import type { SecretFiles } from './plan.js'
 
 const DAY_MS = 86_400_000
-const LIFE_MS = 365 * DAY_MS
+const VALIDITY_MS = 365 * DAY_MS
 const RENEW_MS = 30 * DAY_MS
 
 /** Creates missing files, and replaces certificates that expire soon. Throws CliError. */
-export function makeSecrets(files: SecretFiles, members: readonly string[]): void {
+export function ensureSecrets(files: SecretFiles, members: readonly string[]): void {
   const write = (path: string, text: string) => writeFileSync(path, text, { mode: 0o600, flush: true })
   try {
     mkdirSync(dirname(files.ca), { recursive: true, mode: 0o700 })
     if (!existsSync(files.admin)) write(files.admin, `${newKey()}\n`)
-    if (Object.values(files).every(existsSync) && endOf(files.ca) > Date.now() + RENEW_MS) return
+    if (Object.values(files).every(existsSync) && expiryMs(files.ca) > Date.now() + RENEW_MS) return
     // The CA file is removed first and written last, so an interrupted run is redone from scratch.
     rmSync(files.ca, { force: true })
-    const toMs = Date.now() + LIFE_MS
+    const toMs = Date.now() + VALIDITY_MS
     const authority = new Authority('leasehold dev', { toMs })
-    const own = authority.issue('members', { names: [...members, 'localhost'], toMs })
+    const server = authority.issue('members', { names: [...members, 'localhost'], toMs })
     const client = authority.issue('client', { uses: ['client'], toMs })
-    write(files.cert, own.cert)
-    write(files.key, own.key)
+    write(files.cert, server.cert)
+    write(files.key, server.key)
     write(files.clientCert, client.cert)
     write(files.clientKey, client.key)
     write(files.ca, authority.cert)
@@ -37,4 +37,4 @@ export function makeSecrets(files: SecretFiles, members: readonly string[]): voi
   }
 }
 
-const endOf = (path: string): number => Date.parse(new X509Certificate(readFileSync(path)).validTo)
+const expiryMs = (path: string): number => Date.parse(new X509Certificate(readFileSync(path)).validTo)

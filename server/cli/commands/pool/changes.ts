@@ -5,10 +5,10 @@ import { explainWithFlags, type FlagChecks } from '../../api/problem.js'
 import { clientFlags, connect } from '../../flags/client.js'
 import { conditionFlag, conditionHeaders } from '../../flags/if-version.js'
 import { type Command, command, type Settings } from '../../framework/command.js'
-import { readDuration } from '../../framework/value-parsers.js'
-import { answerLine, pairs, seconds } from '../../io/output.js'
-import { containmentWarning, described, type PoolBody, poolPath, type WorkerBody } from './format.js'
-import { blastRadius, explain, get, listed, shard, workers } from './reads.js'
+import { parseDuration } from '../../framework/value-parsers.js'
+import { formatDuration, formatPairs, jsonLine } from '../../io/output.js'
+import { containmentWarning, describePool, type PoolBody, poolPath, type WorkerBody } from './format.js'
+import { blastRadius, explain, get, listPools, shard, workers } from './reads.js'
 import { isolatedChecks, simulate } from './simulate.js'
 
 const NAME = { name: 'NAME', format: 'name' } as const
@@ -84,28 +84,28 @@ const set = command({
   notes: ['Omitted settings are reset to their defaults, even if the pool had other values.'],
   async run({ settings, operands: [name = ''], io }) {
     const headers = conditionHeaders(settings['if-version'])
-    const query = { method: 'PUT', path: poolPath(name), headers, body: specOf(settings) } as const
+    const query = { method: 'PUT', path: poolPath(name), headers, body: buildSpec(settings) } as const
     const cluster = connect(settings, io)
-    const answer = await cluster.ask<PoolBody>(idempotent(query)).catch(explainWithFlags(specChecks(settings)))
-    io.out(settings.json ? answerLine(answer) : pairs(described(answer.body), io.color))
+    const response = await cluster.request<PoolBody>(idempotent(query)).catch(explainWithFlags(specChecks(settings)))
+    io.out(settings.json ? jsonLine(response) : formatPairs(describePool(response.body), io.color))
     // The response has no worker counts. The change has been made, so a failed read (without pool:read, for example) is
     // not an error.
-    const read = await cluster.ask<PoolBody>({ method: 'GET', path: poolPath(name) }).catch(() => answer)
+    const read = await cluster.request<PoolBody>({ method: 'GET', path: poolPath(name) }).catch(() => response)
     const warning = containmentWarning(read.body)
     if (warning !== null) io.err(warning)
   },
 })
 
 /** The return type makes a setting without a flag a compile error. */
-function specOf(settings: Settings<typeof specFlags>): Record<keyof PoolSpec, unknown> {
+function buildSpec(settings: Settings<typeof specFlags>): Record<keyof PoolSpec, unknown> {
   return {
     shardSize: settings['shard-size'],
     class: settings.class,
     overlapMax: settings.overlap ?? null,
     workersMax: settings['workers-max'],
-    lookbackMs: readDuration(settings.lookback),
-    forgetMs: readDuration(settings.forget),
-    settleMs: readDuration(settings.settle),
+    lookbackMs: parseDuration(settings.lookback),
+    forgetMs: parseDuration(settings.forget),
+    settleMs: parseDuration(settings.settle),
     replacementsMax: settings.replacements,
     workerBytesMax: settings['worker-bytes-max'],
   }
@@ -114,7 +114,7 @@ function specOf(settings: Settings<typeof specFlags>): Record<keyof PoolSpec, un
 function specChecks(settings: Settings<typeof specFlags>): FlagChecks {
   const { 'shard-size': shardSize, 'workers-max': workersMax, overlap } = settings
   const atMost = (flag: 'settle' | 'forget' | 'lookback', maxMs: number) => ({
-    [`--${flag} (${settings[flag]}) cannot exceed ${seconds(maxMs)}`]: readDuration(settings[flag]) > maxMs,
+    [`--${flag} (${settings[flag]}) cannot exceed ${formatDuration(maxMs)}`]: parseDuration(settings[flag]) > maxMs,
   })
   return {
     [`--shard-size (${shardSize}) cannot exceed --workers-max (${workersMax})`]: shardSize > workersMax,
@@ -133,8 +133,10 @@ const remove = command({
   flags: { ...conditionFlag('pool'), ...clientFlags },
   async run({ settings, operands: [name = ''], io }) {
     const headers = conditionHeaders(settings['if-version'])
-    const answer = await connect(settings, io).ask(idempotent({ method: 'DELETE', path: poolPath(name), headers }))
-    io.out(settings.json ? answerLine(answer) : `deleted ${name}\n`)
+    const response = await connect(settings, io).request(
+      idempotent({ method: 'DELETE', path: poolPath(name), headers }),
+    )
+    io.out(settings.json ? jsonLine(response) : `deleted ${name}\n`)
   },
 })
 
@@ -168,20 +170,20 @@ const join = command({
     const body = {
       zone,
       weight,
-      ttlMs: ttl === undefined ? undefined : readDuration(ttl),
+      ttlMs: ttl === undefined ? undefined : parseDuration(ttl),
       ...(token !== undefined && { token: Number(token) }),
     }
     const path = poolPath(name, 'workers', worker)
-    const answer = await connect(settings, io).ask<Pick<WorkerBody, 'token' | 'remainingMs'>>(
+    const response = await connect(settings, io).request<Pick<WorkerBody, 'token' | 'remainingMs'>>(
       idempotent({ method: 'PUT', path, body }),
     )
-    const { token: granted, remainingMs } = answer.body
-    const told: [string, string][] = [
+    const { token: granted, remainingMs } = response.body
+    const fields: [string, string][] = [
       ['worker', worker],
       ['token', String(granted)],
-      ['left', seconds(remainingMs)],
+      ['left', formatDuration(remainingMs)],
     ]
-    io.out(settings.json ? answerLine(answer) : pairs(told, io.color))
+    io.out(settings.json ? jsonLine(response) : formatPairs(fields, io.color))
   },
 })
 
@@ -197,15 +199,15 @@ const leave = command({
   async run({ settings, operands: [name = '', worker = ''], io }) {
     const query = settings.token === undefined ? '' : `?token=${settings.token}`
     const path = `${poolPath(name, 'workers', worker)}${query}`
-    const answer = await connect(settings, io).ask({ method: 'DELETE', path })
-    io.out(settings.json ? answerLine(answer) : `${worker} has left ${name}\n`)
+    const response = await connect(settings, io).request({ method: 'DELETE', path })
+    io.out(settings.json ? jsonLine(response) : `${worker} has left ${name}\n`)
   },
 })
 
 export const poolCommands: readonly Command[] = [
   set,
   get,
-  listed,
+  listPools,
   remove,
   join,
   leave,

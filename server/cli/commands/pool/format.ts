@@ -1,6 +1,6 @@
 /** Response types of the pool routes, and their text formatting. */
 import type { PoolSpec } from '@leasehold/protocol'
-import { keyText, seconds } from '../../io/output.js'
+import { formatDuration, keyText } from '../../io/output.js'
 
 export function poolPath(name: string, ...more: readonly string[]): string {
   return `/v1/pools/${[name, ...more].map(encodeURIComponent).join('/')}`
@@ -33,7 +33,7 @@ export interface ShardBody {
   readonly down?: readonly string[]
 }
 
-export function described(pool: PoolBody): [string, string][] {
+export function describePool(pool: PoolBody): [string, string][] {
   const { workers, tenants, lookbackMs } = pool
   const entries: [string, string][] = [
     ['name', pool.name],
@@ -43,9 +43,9 @@ export function described(pool: PoolBody): [string, string][] {
   if (workers !== undefined) entries.push(['workers', workersText(workers)])
   entries.push(['room', `${pool.workersMax} workers`])
   if (typeof tenants === 'number') entries.push(['tenants', String(tenants)])
-  entries.push(['settle', seconds(pool.settleMs)], ['forget', seconds(pool.forgetMs)])
+  entries.push(['settle', formatDuration(pool.settleMs)], ['forget', formatDuration(pool.forgetMs)])
   entries.push(['replaced', `at most ${pool.replacementsMax} per shard per hour`])
-  if (lookbackMs > 0) entries.push(['lookback', seconds(lookbackMs)])
+  if (lookbackMs > 0) entries.push(['lookback', formatDuration(lookbackMs)])
   for (const { detail } of pool.warnings ?? []) entries.push(['warning', detail])
   return entries
 }
@@ -70,11 +70,11 @@ export function shardsText({ shardSize, class: kind, overlapMax }: PoolSpec): st
 
 /** For example `12 up, 1 down`. States with no workers are omitted. */
 export function workersText(counts: NonNullable<PoolBody['workers']>): string {
-  const some = Object.entries(counts).filter(([, count]) => count > 0)
-  return some.map(([state, count]) => `${count} ${state}`).join(', ') || 'none'
+  const nonzero = Object.entries(counts).filter(([, count]) => count > 0)
+  return nonzero.map(([state, count]) => `${count} ${state}`).join(', ') || 'none'
 }
 
-export function describedShard({ tenant, workers, version, flags, down = [] }: ShardBody): [string, string][] {
+export function describeShard({ tenant, workers, version, flags, down = [] }: ShardBody): [string, string][] {
   const entries: [string, string][] = [
     ['tenant', keyText(tenant)],
     ['workers', workers.join(' ') || 'none'],

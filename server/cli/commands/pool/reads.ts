@@ -3,12 +3,12 @@
 import { type Listing, list, listFlags } from '../../api/pagination.js'
 import { clientFlags, connect } from '../../flags/client.js'
 import { command } from '../../framework/command.js'
-import { type Bar, bars, named } from '../../io/chart.js'
-import { answerLine, keyText, pairs, seconds, table } from '../../io/output.js'
+import { type Bar, barChart, formatIdList } from '../../io/chart.js'
+import { formatDuration, formatPairs, jsonLine, keyText, table } from '../../io/output.js'
 import {
   containmentWarning,
-  described,
-  describedShard,
+  describePool,
+  describeShard,
   type PoolBody,
   poolPath,
   type ShardBody,
@@ -26,14 +26,14 @@ export const get = command({
   operands: [NAME],
   flags: clientFlags,
   async run({ settings, operands: [name = ''], io }) {
-    const answer = await connect(settings, io).ask<PoolBody>({ method: 'GET', path: poolPath(name) })
-    io.out(settings.json ? answerLine(answer) : pairs(described(answer.body), io.color))
-    const warning = containmentWarning(answer.body)
+    const response = await connect(settings, io).request<PoolBody>({ method: 'GET', path: poolPath(name) })
+    io.out(settings.json ? jsonLine(response) : formatPairs(describePool(response.body), io.color))
+    const warning = containmentWarning(response.body)
     if (warning !== null) io.err(warning)
   },
 })
 
-export const listed = command({
+export const listPools = command({
   name: 'pool list',
   summary: 'list pools, sorted by name',
   operands: [],
@@ -55,10 +55,18 @@ export const workers = command({
   flags: clientFlags,
   async run({ settings, operands: [name = ''], io }) {
     const path = poolPath(name, 'workers')
-    const answer = await connect(settings, io).ask<{ workers: readonly WorkerBody[] }>({ method: 'GET', path })
-    if (settings.json) return io.out(answerLine(answer))
-    const rows = answer.body.workers.map(({ id, zone, weight, state, remainingMs, token, principal }) => {
-      return [id, zone, String(weight), state, remainingMs > 0 ? seconds(remainingMs) : '-', String(token), principal]
+    const response = await connect(settings, io).request<{ workers: readonly WorkerBody[] }>({ method: 'GET', path })
+    if (settings.json) return io.out(jsonLine(response))
+    const rows = response.body.workers.map(({ id, zone, weight, state, remainingMs, token, principal }) => {
+      return [
+        id,
+        zone,
+        String(weight),
+        state,
+        remainingMs > 0 ? formatDuration(remainingMs) : '-',
+        String(token),
+        principal,
+      ]
     })
     io.out(table(['WORKER', 'ZONE', 'WEIGHT', 'STATE', 'LEFT', 'TOKEN', 'JOINED BY'], rows, io.color))
   },
@@ -84,10 +92,10 @@ export const shard = command({
   async run({ settings, operands: [name = '', tenant = ''], io }) {
     const method = settings.assign ? 'PUT' : settings.free ? 'DELETE' : 'GET'
     const path = poolPath(name, 'shards', tenant) + (settings.lookback ? '?lookback=true' : '')
-    const answer = await connect(settings, io).ask<ShardBody & { freed?: boolean }>({ method, path })
-    if (settings.json) io.out(answerLine(answer))
-    else if (settings.free) io.out(answer.body.freed ? `freed ${keyText(tenant)}\n` : 'the tenant had no shard\n')
-    else io.out(pairs(describedShard(answer.body), io.color))
+    const response = await connect(settings, io).request<ShardBody & { freed?: boolean }>({ method, path })
+    if (settings.json) io.out(jsonLine(response))
+    else if (settings.free) io.out(response.body.freed ? `freed ${keyText(tenant)}\n` : 'the tenant had no shard\n')
+    else io.out(formatPairs(describeShard(response.body), io.color))
   },
 })
 
@@ -118,17 +126,17 @@ export const explain = command({
   ],
   async run({ settings, operands: [name = '', tenant = ''], io }) {
     const path = poolPath(name, 'explain', tenant)
-    const answer = await connect(settings, io).ask<ExplainBody>({ method: 'GET', path })
-    if (settings.json) return io.out(answerLine(answer))
-    const { zones, deal } = answer.body
-    const shown = describedShard(answer.body)
+    const response = await connect(settings, io).request<ExplainBody>({ method: 'GET', path })
+    if (settings.json) return io.out(jsonLine(response))
+    const { zones, deal } = response.body
+    const shown = describeShard(response.body)
     if (zones.length > 0) shown.push(['zones', zones.map(({ zone }) => zone).join(' ')])
-    io.out(pairs(shown, io.color))
+    io.out(formatPairs(shown, io.color))
     const rows = deal.map(({ round, zone, worker, draw, as }) => {
       return [String(round), zone, worker, draw.toFixed(3), ROLES[as] ?? as]
     })
     if (rows.length > 0) io.out(`\n${table(['ROUND', 'ZONE', 'WORKER', 'DRAW', 'THEREFORE'], rows, io.color)}`)
-    else if (answer.body.workers.length === 0) io.err(`${name} has no workers\n`)
+    else if (response.body.workers.length === 0) io.err(`${name} has no workers\n`)
     else io.err('these workers were assigned, and stay assigned until the shard is freed\n')
   },
 })
@@ -164,14 +172,14 @@ export const blastRadius = command({
       if (value !== undefined) query.set(key, value)
     }
     const path = `${poolPath(name, 'blast-radius')}?${query}`
-    const answer = await connect(settings, io).ask<BlastBody>({ method: 'GET', path })
-    if (settings.json) return io.out(answerLine(answer))
-    const { lost, loss, tenants } = answer.body
+    const response = await connect(settings, io).request<BlastBody>({ method: 'GET', path })
+    if (settings.json) return io.out(jsonLine(response))
+    const { lost, loss, tenants } = response.body
     if (lost.length === 0) {
       io.err(`nothing is lost: the tenant has no workers in ${name}\n`)
       return
     }
-    io.out(`Without ${named(lost)}, a tenant loses:\n${bars(loss, io.color)}`)
+    io.out(`Without ${formatIdList(lost)}, a tenant loses:\n${barChart(loss, io.color)}`)
     io.err(`${tenants.all} of ${tenants.sample} tenants have no other worker\n`)
   },
 })

@@ -7,13 +7,13 @@ import type { Forecaster } from '../../../forecast/index.js'
 import { type FlagChecks, failedChecks } from '../../api/problem.js'
 import { clientFlags, connect } from '../../flags/client.js'
 import { CliError, command, EXIT, type Io, type Settings, UsageError } from '../../framework/command.js'
-import { readWorkers } from '../../framework/value-parsers.js'
+import { parseWorkers } from '../../framework/value-parsers.js'
 import { readTenants } from '../../io/tenant-file.js'
 import { poolPath, type WorkerBody } from './format.js'
-import { type Simulated, simulatedText } from './simulation-report.js'
+import { formatSimulation, type SimulationResult } from './simulation-report.js'
 
 /** Flags that describe a synthetic pool. They cannot be used with a pool from the server. */
-const madeUpFlags = {
+const syntheticFlags = {
   workers: {
     type: 'integer',
     min: 1,
@@ -41,7 +41,7 @@ const madeUpFlags = {
 } as const
 
 const flags = {
-  ...madeUpFlags,
+  ...syntheticFlags,
   lose: {
     type: 'string',
     format: 'workers',
@@ -63,10 +63,10 @@ const flags = {
   ...clientFlags,
 } as const
 
-type Asked = Settings<typeof flags>
+type SimulateSettings = Settings<typeof flags>
 
 /** Tenants to process between yields to the event loop. */
-const STRETCH = 200
+const TENANTS_PER_YIELD = 200
 
 interface Pool {
   readonly cards: readonly Card[]
@@ -80,22 +80,22 @@ export const simulate = command({
   flags,
   notes: ['With NAME, fetches the pool from the server. With --workers, builds a synthetic pool and needs no server.'],
   async run({ settings, operands: [name = ''], io }) {
-    const pool = name === '' ? await madeUp(settings) : await poolOf(name, settings, io)
+    const pool = name === '' ? await syntheticPool(settings) : await fetchPool(name, settings, io)
     const { json, sample, tenants: path } = settings
     const { madeUpTenants } = await import('../../../forecast/index.js')
     const tenants = path === undefined ? madeUpTenants(sample) : await readTenants(path)
-    const lost = lostOf(pool.cards, settings)
-    const study = await studyOf(pool, lost, settings)
-    await lookAt(study, tenants, io.signal)
+    const lost = selectLostWorkers(pool.cards, settings)
+    const forecaster = await createForecaster(pool, lost, settings)
+    await addTenants(forecaster, tenants, io.signal)
     const { tooManyMissing } = await import('../../../machine/pools/frozen.js')
     const frozen = lost.size > 0 && tooManyMissing(lost.size, pool.cards.length, pool.spec)
-    const found: Simulated = { ...study.forecast, frozen }
-    io.out(json ? `${JSON.stringify(found)}\n` : simulatedText(found, io.color))
+    const result: SimulationResult = { ...forecaster.forecast, frozen }
+    io.out(json ? `${JSON.stringify(result)}\n` : formatSimulation(result, io.color))
   },
 })
 
 /** Throws UsageError. */
-async function madeUp(settings: Asked): Promise<Pool> {
+async function syntheticPool(settings: SimulateSettings): Promise<Pool> {
   const { workers, zones = 1, overlap, 'shard-size': shardSize = POOL_DEFAULTS.shardSize } = settings
   if (workers === undefined)
     throw new UsageError(['NAME (a pool on the server) or --workers (a synthetic pool) is required'])
@@ -121,12 +121,14 @@ export function isolatedChecks(shardSize: number, overlap = 0): FlagChecks {
 }
 
 /** Throws UsageError, CliError. */
-async function poolOf(name: string, settings: Asked, io: Io): Promise<Pool> {
-  const odd = Object.keys(madeUpFlags).filter((key) => settings[key as keyof typeof madeUpFlags] !== undefined)
-  if (odd.length > 0)
-    throw new UsageError(odd.map((flag) => `--${flag} cannot be combined with NAME; see --add and --resize`))
+async function fetchPool(name: string, settings: SimulateSettings, io: Io): Promise<Pool> {
+  const conflicting = Object.keys(syntheticFlags).filter(
+    (key) => settings[key as keyof typeof syntheticFlags] !== undefined,
+  )
+  if (conflicting.length > 0)
+    throw new UsageError(conflicting.map((flag) => `--${flag} cannot be combined with NAME; see --add and --resize`))
   const query = { method: 'GET', path: poolPath(name, 'map') } as const
-  const { body } = await connect(settings, io).ask<{ workers: readonly WorkerBody[]; policy: PoolSpec }>(query)
+  const { body } = await connect(settings, io).request<{ workers: readonly WorkerBody[]; policy: PoolSpec }>(query)
   const all = body.workers.map((worker) => ({ ...worker, state: WORKER[worker.state] }))
   const cards = all.filter(({ state }) => state !== WORKER.forgotten)
   if (cards.length === 0)
@@ -135,7 +137,11 @@ async function poolOf(name: string, settings: Asked, io: Io): Promise<Pool> {
 }
 
 /** Throws UsageError. */
-async function studyOf({ cards, spec }: Pool, lost: ReadonlySet<string>, settings: Asked): Promise<Forecaster> {
+async function createForecaster(
+  { cards, spec }: Pool,
+  lost: ReadonlySet<string>,
+  settings: SimulateSettings,
+): Promise<Forecaster> {
   const { add: added = 0, resize: shardSize = spec.shardSize } = settings
   const { StatelessForecaster, IsolatedForecaster } = await import('../../../forecast/index.js')
   if (spec.class === 'stateless') return new StatelessForecaster(cards, spec, { lost, added, shardSize })
@@ -149,21 +155,21 @@ async function studyOf({ cards, spec }: Pool, lost: ReadonlySet<string>, setting
 }
 
 /** Adds the tenants to the study, yielding regularly so that Ctrl-C is handled. Throws CliError if interrupted. */
-async function lookAt(study: Forecaster, tenants: Iterable<string>, signal: AbortSignal): Promise<void> {
+async function addTenants(forecaster: Forecaster, tenants: Iterable<string>, signal: AbortSignal): Promise<void> {
   let count = 0
   for (const tenant of tenants) {
-    if (!study.add(tenant)) return
-    if (++count % STRETCH > 0) continue
+    if (!forecaster.add(tenant)) return
+    if (++count % TENANTS_PER_YIELD > 0) continue
     await new Promise((resolve) => setImmediate(resolve))
     if (signal.aborted) throw new CliError(EXIT.unavailable, 'interrupted')
   }
 }
 
 /** The workers selected by `--lose` and `--lose-zone`. Throws CliError for an unknown worker or an empty zone. */
-function lostOf(cards: readonly Card[], { lose, 'lose-zone': zone }: Asked): ReadonlySet<string> {
-  const ids = lose === undefined ? [] : readWorkers(lose)
-  const stranger = ids.find((id) => !cards.some((card) => card.id === id))
-  if (stranger !== undefined) throw new CliError(EXIT.rejected, `--lose: there is no worker ${stranger}`)
+function selectLostWorkers(cards: readonly Card[], { lose, 'lose-zone': zone }: SimulateSettings): ReadonlySet<string> {
+  const ids = lose === undefined ? [] : parseWorkers(lose)
+  const unknownId = ids.find((id) => !cards.some((card) => card.id === id))
+  if (unknownId !== undefined) throw new CliError(EXIT.rejected, `--lose: there is no worker ${unknownId}`)
   const inZone = cards.filter((card) => card.zone === zone).map(({ id }) => id)
   if (zone !== undefined && inZone.length === 0)
     throw new CliError(EXIT.rejected, `--lose-zone: there are no workers in ${zone}`)

@@ -1,33 +1,33 @@
 /** Formats the result of `pool simulate` as text. */
 import type { IsolatedForecast, StatelessForecast } from '../../../forecast/index.js'
-import { bars, named, wholeText } from '../../io/chart.js'
+import { barChart, formatIdList, formatInteger } from '../../io/chart.js'
 
 /** `frozen` is true if the loss is large enough that the cluster would stop replacing workers. */
-export type Simulated = (StatelessForecast | IsolatedForecast) & { readonly frozen: boolean }
+export type SimulationResult = (StatelessForecast | IsolatedForecast) & { readonly frozen: boolean }
 
-export function simulatedText(found: Simulated, color: boolean): string {
-  const { workers, zones, shardSize, tenants, load, overlap, lost, loss, frozen } = found
-  const where = zones === 1 ? '' : ` in ${zones} zones`
-  const parts = [
-    `${counted(workers, 'worker')}${where}, ${shardSize} per tenant\n`,
-    'full' in found ? fitText(found) : '',
-    `${counted(tenants, 'tenant')}: ${wholeText(load.least)} to ${wholeText(load.most)} per worker\n`,
+export function formatSimulation(result: SimulationResult, color: boolean): string {
+  const { workers, zones, shardSize, tenants, load, overlap, lost, loss, frozen } = result
+  const inZones = zones === 1 ? '' : ` in ${zones} zones`
+  const sections = [
+    `${pluralize(workers, 'worker')}${inZones}, ${shardSize} per tenant\n`,
+    'full' in result ? formatCapacity(result) : '',
+    `${pluralize(tenants, 'tenant')}: ${formatInteger(load.least)} to ${formatInteger(load.most)} per worker\n`,
     '\nIf one tenant crashes its workers, each other tenant loses:\n',
-    bars(overlap, color),
+    barChart(overlap, color),
   ]
-  if (lost.length > 0) parts.push(`\nWithout ${named(lost)}, a tenant loses:\n`, bars(loss, color))
+  if (lost.length > 0) sections.push(`\nWithout ${formatIdList(lost)}, a tenant loses:\n`, barChart(loss, color))
   if (frozen)
-    parts.push('Too many workers are missing: none is replaced until others join or an operator removes them.\n')
-  if ('moved' in found && found.moved[0]!.sample < 1)
-    parts.push('\nWorkers reassigned per tenant:\n', bars(found.moved, color))
-  return parts.join('')
+    sections.push('Too many workers are missing: none is replaced until others join or an operator removes them.\n')
+  if ('moved' in result && result.moved[0]!.sample < 1)
+    sections.push('\nWorkers reassigned per tenant:\n', barChart(result.moved, color))
+  return sections.join('')
 }
 
-function fitText({ tenants, full, tenantsMax, overlapMax }: IsolatedForecast): string {
-  const apart = `with an overlap of at most ${overlapMax}`
+function formatCapacity({ tenants, full, tenantsMax, overlapMax }: IsolatedForecast): string {
+  const overlapLimit = `with an overlap of at most ${overlapMax}`
   return full
-    ? `${wholeText(tenants)} tenants fit ${apart}; no assignment can fit more than ${wholeText(tenantsMax)}\n`
-    : `All tenants fit ${apart}\n`
+    ? `${formatInteger(tenants)} tenants fit ${overlapLimit}; no assignment can fit more than ${formatInteger(tenantsMax)}\n`
+    : `All tenants fit ${overlapLimit}\n`
 }
 
-const counted = (count: number, noun: string): string => `${wholeText(count)} ${noun}${count === 1 ? '' : 's'}`
+const pluralize = (count: number, noun: string): string => `${formatInteger(count)} ${noun}${count === 1 ? '' : 's'}`

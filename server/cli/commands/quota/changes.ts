@@ -5,10 +5,10 @@ import { explainWithFlags, type FlagChecks } from '../../api/problem.js'
 import { clientFlags, connect } from '../../flags/client.js'
 import { conditionFlag, conditionHeaders } from '../../flags/if-version.js'
 import { CliError, type Command, command, EXIT, type Settings } from '../../framework/command.js'
-import { readNamedKey, readPlan, readRate } from '../../framework/value-parsers.js'
-import { answerLine, keyText, pairs, seconds } from '../../io/output.js'
-import { described, type QuotaBody, quotaPath } from './format.js'
-import { get, listed, top, watch } from './reads.js'
+import { parseKeyOverride, parsePlan, parseRate } from '../../framework/value-parsers.js'
+import { formatDuration, formatPairs, jsonLine, keyText } from '../../io/output.js'
+import { describeQuota, type QuotaBody, quotaPath } from './format.js'
+import { get, listQuotas, top, watch } from './reads.js'
 
 const NAME = { name: 'NAME', format: 'name' } as const
 
@@ -83,9 +83,12 @@ const specFlags = {
  * Returns the headers for `--if-version`. An older member would ignore them and apply the change, so this first checks
  * the cluster's format: once it includes conditions, no such member is serving.
  */
-async function knownCondition(http: HttpClient, version: number | undefined): Promise<Record<string, string>> {
+async function supportedConditionHeaders(
+  http: HttpClient,
+  version: number | undefined,
+): Promise<Record<string, string>> {
   if (version === undefined) return {}
-  const { status, body } = await http.ask<{ readonly format?: number }>({
+  const { status, body } = await http.request<{ readonly format?: number }>({
     method: 'GET',
     path: '/v1/cluster',
     expect: [403],
@@ -108,24 +111,24 @@ const set = command({
     'Omitted settings are reset to their defaults, even if the quota had other values. A change never adds tokens.',
   ],
   async run({ settings, operands: [name = ''], io }) {
-    const body = specOf(settings)
+    const body = buildSpec(settings)
     const http = connect(settings, io)
-    const headers = await knownCondition(http, settings['if-version'])
+    const headers = await supportedConditionHeaders(http, settings['if-version'])
     const query = idempotent({ method: 'PUT', path: quotaPath(name), headers, body })
-    const answer = await http.ask<QuotaBody>(query).catch(explainWithFlags(specChecks(body)))
-    io.out(settings.json ? answerLine(answer) : pairs(described(answer.body), io.color))
+    const response = await http.request<QuotaBody>(query).catch(explainWithFlags(specChecks(body)))
+    io.out(settings.json ? jsonLine(response) : formatPairs(describeQuota(response.body), io.color))
   },
 })
 
-function specOf(settings: Settings<typeof specFlags>) {
-  const filled = ({ tokens, perMs, burst }: Bandwidth): Bandwidth => {
+function buildSpec(settings: Settings<typeof specFlags>) {
+  const withBurst = ({ tokens, perMs, burst }: Bandwidth): Bandwidth => {
     return { tokens, perMs, burst: burst || (settings.burst ?? tokens) }
   }
-  const bandwidths = settings.rate.map(readRate).map(filled)
+  const bandwidths = settings.rate.map(parseRate).map(withBurst)
   const plans = new Map<string, { readonly bandwidths: Bandwidth[] }>()
-  for (const [name, bandwidth] of settings.plan.map(readPlan)) {
+  for (const [name, bandwidth] of settings.plan.map(parsePlan)) {
     const plan = plans.get(name) ?? { bandwidths: [] }
-    plan.bandwidths.push(filled(bandwidth))
+    plan.bandwidths.push(withBurst(bandwidth))
     plans.set(name, plan)
   }
   return {
@@ -138,12 +141,12 @@ function specOf(settings: Settings<typeof specFlags>) {
     perKey: settings['per-key'],
     shadow: settings.shadow,
     whenUnavailable: settings['when-unavailable'],
-    keys: settings.key.map(readNamedKey),
+    keys: settings.key.map(parseKeyOverride),
     ...(plans.size > 0 && { plans: Object.fromEntries(plans) }),
   }
 }
 
-function specChecks(spec: ReturnType<typeof specOf>): FlagChecks {
+function specChecks(spec: ReturnType<typeof buildSpec>): FlagChecks {
   const { bandwidths, parent, initial, perKey, keys, guaranteedPercent } = spec
   const { quotaBandwidthsMax, quotaKeysMax, quotaPlansMax } = LIMITS
   const plans = Object.values(spec.plans ?? {})
@@ -174,9 +177,9 @@ const remove = command({
   flags: { ...conditionFlag('quota'), ...clientFlags },
   async run({ settings, operands: [name = ''], io }) {
     const http = connect(settings, io)
-    const headers = await knownCondition(http, settings['if-version'])
-    const answer = await http.ask(idempotent({ method: 'DELETE', path: quotaPath(name), headers }))
-    io.out(settings.json ? answerLine(answer) : `deleted ${name}\n`)
+    const headers = await supportedConditionHeaders(http, settings['if-version'])
+    const response = await http.request(idempotent({ method: 'DELETE', path: quotaPath(name), headers }))
+    io.out(settings.json ? jsonLine(response) : `deleted ${name}\n`)
   },
 })
 
@@ -187,11 +190,11 @@ interface Balance {
 }
 
 function balanceText({ remaining, limit, resetMs }: Balance): string {
-  return `${remaining} of ${limit} left${remaining < limit ? `, full in ${seconds(resetMs)}` : ''}`
+  return `${remaining} of ${limit} left${remaining < limit ? `, full in ${formatDuration(resetMs)}` : ''}`
 }
 
 /** Notes for takes that were admitted without passing the limit check, by the response's `how`. */
-const HOW: Readonly<Record<string, string>> = {
+const ADMISSION_NOTES: Readonly<Record<string, string>> = {
   shadow: '; it would have been denied without --shadow',
   unavailable: '; admitted by --when-unavailable allow',
 }
@@ -217,15 +220,15 @@ const take = command({
   notes: ['Exits 0 if the take is admitted. If it is denied, prints when to retry and exits 1.'],
   async run({ settings, operands: [name = ''], io }) {
     const { cost, key = null, plan, 'up-to': upTo, peek } = settings
-    const answer = await connect(settings, io).ask<Balance & { taken: number; how: string }>({
+    const response = await connect(settings, io).request<Balance & { taken: number; how: string }>({
       method: 'POST',
       path: quotaPath(name, '/take'),
       body: { cost, key, upTo, peek, ...(plan !== undefined && { plan }) },
     })
-    if (settings.json) return io.out(answerLine(answer))
-    const { taken, how } = answer.body
+    if (settings.json) return io.out(jsonLine(response))
+    const { taken, how } = response.body
     const what = peek ? `${cost} would be admitted` : `took ${taken}`
-    io.out(`${what}; ${balanceText(answer.body)}${HOW[how] ?? ''}\n`)
+    io.out(`${what}; ${balanceText(response.body)}${ADMISSION_NOTES[how] ?? ''}\n`)
   },
 })
 
@@ -237,9 +240,9 @@ const reset = command({
   notes: ['The reset applies at every member.'],
   async run({ settings, operands: [name = '', key = ''], io }) {
     const path = quotaPath(name, `/keys/${encodeURIComponent(key)}/reset`)
-    const answer = await connect(settings, io).ask<Omit<Balance, 'resetMs'>>({ method: 'POST', path })
-    const { remaining, limit } = answer.body
-    io.out(settings.json ? answerLine(answer) : `reset ${keyText(key)}; ${remaining} of ${limit} left\n`)
+    const response = await connect(settings, io).request<Omit<Balance, 'resetMs'>>({ method: 'POST', path })
+    const { remaining, limit } = response.body
+    io.out(settings.json ? jsonLine(response) : `reset ${keyText(key)}; ${remaining} of ${limit} left\n`)
   },
 })
 
@@ -263,13 +266,13 @@ const key = command({
     const http = connect(settings, io)
     const path = quotaPath(name, `/keys/${encodeURIComponent(key)}`)
     const { plan } = settings
-    if (plan !== undefined) await http.ask(idempotent({ method: 'PUT', path, body: { plan } }))
-    if (settings['no-plan']) await http.ask(idempotent({ method: 'DELETE', path }))
-    const answer = await http.ask<Balance & { plan: string | null }>({ method: 'GET', path })
-    const { plan: own } = answer.body
-    const under = own === null ? '' : ` under its plan ${own}`
-    io.out(settings.json ? answerLine(answer) : `${balanceText(answer.body)}${under}\n`)
+    if (plan !== undefined) await http.request(idempotent({ method: 'PUT', path, body: { plan } }))
+    if (settings['no-plan']) await http.request(idempotent({ method: 'DELETE', path }))
+    const response = await http.request<Balance & { plan: string | null }>({ method: 'GET', path })
+    const { plan: assignedPlan } = response.body
+    const planNote = assignedPlan === null ? '' : ` under its plan ${assignedPlan}`
+    io.out(settings.json ? jsonLine(response) : `${balanceText(response.body)}${planNote}\n`)
   },
 })
 
-export const quotaCommands: readonly Command[] = [set, get, listed, remove, take, key, reset, top, watch]
+export const quotaCommands: readonly Command[] = [set, get, listQuotas, remove, take, key, reset, top, watch]

@@ -28,13 +28,13 @@ export interface QuotaBody {
 
 /** Formats a bandwidth as `--rate` accepts it, such as `100/s:200`. Omits a burst that equals the token count. */
 function rateText({ tokens, perMs, burst }: Bandwidth): string {
-  return `${tokens}/${perText(perMs)}${burst === tokens ? '' : `:${burst}`}`
+  return `${tokens}/${periodText(perMs)}${burst === tokens ? '' : `:${burst}`}`
 }
 
 export const ratesText = ({ bandwidths }: QuotaBody): string => bandwidths.map(rateText).join(' ')
 
 /** The quota's fields as key-value pairs, omitting settings that have their default. */
-export function described(quota: QuotaBody): [string, string][] {
+export function describeQuota(quota: QuotaBody): [string, string][] {
   const { parent, weight, guaranteedPercent, borrow, initial, available, outstanding } = quota
   const entries: [string, string][] = [
     ['name', quota.name],
@@ -44,23 +44,23 @@ export function described(quota: QuotaBody): [string, string][] {
   if (parent !== null) entries.push(['parent', parent], ['weight', String(weight)])
   if (guaranteedPercent > 0) entries.push(['guaranteed', `${guaranteedPercent}%${borrow ? '' : ', no borrowing'}`])
   if (initial !== null) entries.push(['initial', String(initial)])
-  if (kindOf(quota) !== '') entries.push(['kind', kindOf(quota)])
+  if (kindText(quota) !== '') entries.push(['kind', kindText(quota)])
   for (const [name, { bandwidths }] of Object.entries(quota.plans ?? {}))
     entries.push(['plan', `${name} ${bandwidths.map(rateText).join(' ')}`])
-  for (const [key, own] of quota.keys) entries.push(['key', `${keyText(key)} has ${own}`])
+  for (const [key, override] of quota.keys) entries.push(['key', `${keyText(key)} has ${override}`])
   if (available !== undefined && !quota.perKey) entries.push(['available', String(available)])
   if (outstanding !== undefined && !quota.perKey) entries.push(['outstanding', String(outstanding)])
   return entries
 }
 
 /** Summarizes the quota's non-default modes, such as `per key, shadow`. */
-export function kindOf({ perKey, shadow, whenUnavailable }: QuotaBody): string {
+export function kindText({ perKey, shadow, whenUnavailable }: QuotaBody): string {
   const words = [perKey && 'per key', shadow && 'shadow', whenUnavailable === 'allow' && 'allows when unavailable']
   return words.filter((word) => word !== false).join(', ')
 }
 
 /** Formats a period in the largest unit that divides it: `s`, `10s`, `1h`. */
-function perText(perMs: number): string {
+function periodText(perMs: number): string {
   const units = [
     ['d', 86_400_000],
     ['h', 3_600_000],

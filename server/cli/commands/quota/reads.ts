@@ -1,15 +1,15 @@
 /** `leasehold quota get | list | top | watch`: inspect quotas and their busiest keys. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { LIMITS } from '@leasehold/protocol'
-import type { Answer, HttpClient } from '../../api/http-client.js'
+import type { ApiResponse, HttpClient } from '../../api/http-client.js'
 import { type Listing, list, listFlags } from '../../api/pagination.js'
 import { clientFlags, connect } from '../../flags/client.js'
 import { command, type Io } from '../../framework/command.js'
-import { answerLine, keyText, pairs, table } from '../../io/output.js'
-import { described, kindOf, type QuotaBody, quotaPath, ratesText } from './format.js'
+import { formatPairs, jsonLine, keyText, table } from '../../io/output.js'
+import { describeQuota, kindText, type QuotaBody, quotaPath, ratesText } from './format.js'
 
 const NAME = { name: 'NAME', format: 'name' } as const
-const WATCH_MS = 1_000
+const POLL_INTERVAL_MS = 1_000
 
 export const get = command({
   name: 'quota get',
@@ -17,12 +17,12 @@ export const get = command({
   operands: [NAME],
   flags: clientFlags,
   async run({ settings, operands: [name = ''], io }) {
-    const answer = await connect(settings, io).ask<QuotaBody>({ method: 'GET', path: quotaPath(name) })
-    io.out(settings.json ? answerLine(answer) : pairs(described(answer.body), io.color))
+    const response = await connect(settings, io).request<QuotaBody>({ method: 'GET', path: quotaPath(name) })
+    io.out(settings.json ? jsonLine(response) : formatPairs(describeQuota(response.body), io.color))
   },
 })
 
-export const listed = command({
+export const listQuotas = command({
   name: 'quota list',
   summary: 'list quotas, sorted by name',
   operands: [],
@@ -39,7 +39,7 @@ const QUOTAS: Listing<QuotaBody> = {
     ratesText(quota),
     ...(quota.perKey ? ['-', '-'] : [String(quota.available), String(quota.outstanding)]),
     quota.parent ?? '-',
-    kindOf(quota),
+    kindText(quota),
   ],
 }
 
@@ -59,16 +59,16 @@ export const top = command({
   notes: ['RATE/S is the recent rate of requested tokens per second. It overestimates by at most ERROR/S.'],
   async run({ settings, operands: [name = ''], io }) {
     const path = quotaPath(name, `/top?limit=${settings.limit}`)
-    const answer = await connect(settings, io).ask<TopBody>({ method: 'GET', path })
-    if (settings.json) return io.out(answerLine(answer))
-    const { keys, totalPerS } = answer.body
-    const rows = keys.map(({ key, ratePerS, errorPerS }) => [rate(ratePerS), rate(errorPerS), keyText(key)])
+    const response = await connect(settings, io).request<TopBody>({ method: 'GET', path })
+    if (settings.json) return io.out(jsonLine(response))
+    const { keys, totalPerS } = response.body
+    const rows = keys.map(({ key, ratePerS, errorPerS }) => [formatRate(ratePerS), formatRate(errorPerS), keyText(key)])
     io.out(table(['RATE/S', 'ERROR/S', 'KEY'], rows, io.color))
-    io.err(`all keys together: ${rate(totalPerS)}/s\n`)
+    io.err(`all keys together: ${formatRate(totalPerS)}/s\n`)
   },
 })
 
-const rate = (perS: number): string => perS.toFixed(1)
+const formatRate = (perS: number): string => perS.toFixed(1)
 
 export const watch = command({
   name: 'quota watch',
@@ -78,7 +78,7 @@ export const watch = command({
   notes: ['Polls about once a second until interrupted. With --json, each line is the whole quota.'],
   async run({ settings, operands: [name = ''], io }) {
     let seen = 0
-    for await (const { body } of changes(connect(settings, io), name, io)) {
+    for await (const { body } of pollChanges(connect(settings, io), name, io)) {
       io.out(settings.json ? `${JSON.stringify(body)}\n` : watchLine(body))
       seen += 1
       if (seen === settings.count) break
@@ -87,16 +87,16 @@ export const watch = command({
 })
 
 /** Yields the quota now and after each change, until interrupted. Throws CliError, for example if it is deleted. */
-async function* changes(http: HttpClient, name: string, io: Io): AsyncGenerator<Answer<QuotaBody>> {
+async function* pollChanges(http: HttpClient, name: string, io: Io): AsyncGenerator<ApiResponse<QuotaBody>> {
   for (let last = ''; !io.signal.aborted; ) {
-    const answer = await http.ask<QuotaBody>({ method: 'GET', path: quotaPath(name) }).catch((error: unknown) => {
+    const response = await http.request<QuotaBody>({ method: 'GET', path: quotaPath(name) }).catch((error: unknown) => {
       if (io.signal.aborted) return null
       throw error
     })
-    if (answer === null) return
-    if (answer.text !== last) yield answer
-    last = answer.text
-    await sleep(WATCH_MS, undefined, { signal: io.signal }).catch(() => undefined)
+    if (response === null) return
+    if (response.text !== last) yield response
+    last = response.text
+    await sleep(POLL_INTERVAL_MS, undefined, { signal: io.signal }).catch(() => undefined)
   }
 }
 
