@@ -121,7 +121,7 @@ export class QuotaReplies {
   }
 }
 
-/** Milliseconds in which an empty bucket fills. Keeps its fraction, because RateLimit-Policy derives the rate from it. */
+/** Milliseconds to fill an empty bucket. Not rounded, because RateLimit-Policy derives the rate from it. */
 function windowMs({ spec }: QuotaView): number {
   const ms = burstOf(spec) / tokensPerMsOf(spec)
   return Math.abs(ms - Math.round(ms)) < ms * 1e-12 ? Math.round(ms) : ms

@@ -105,7 +105,7 @@ t.test('every key has its own bucket up to the capacity, and full buckets are re
   for (let n = 0; n < 200_000; n += 7) more += buckets.take(DAY, `customer-${n}`, want(1), 1_000).granted
   t.same([more, buckets.count, buckets.evicted], [0, 200_000, 0])
   buckets.drainRows(MARK.replicate, Number.POSITIVE_INFINITY, 0, 0)
-  for (let turn = 0; turn < 8; turn++) buckets.sweep(90_000_000)
+  for (let tick = 0; tick < 8; tick++) buckets.sweep(90_000_000)
   t.equal(buckets.count, 0)
 })
 
@@ -156,9 +156,9 @@ t.test('every changed bucket is eventually replicated, even if changes exceed th
   const buckets = new BucketStore(2_000, SECRET)
   const busy = viewOf([{ tokens: 1_000, perMs: 86_400_000 }], 1, 'busy')
   const replicated = new Set<string>()
-  for (let turn = 0; turn < 20; turn++) {
+  for (let tick = 0; tick < 20; tick++) {
     for (let n = 0; n < 1_000; n++) buckets.take(busy, `k${n}`, want(1), 0)
-    if (turn === 0) buckets.take(DAY, 'rare', want(1), 0)
+    if (tick === 0) buckets.take(DAY, 'rare', want(1), 0)
     const changes = buckets.drainRows(MARK.replicate, 100, 0, 0)
     const rows = changes.reduce((sum, { rows, width }) => sum + rows.length / (9 + 8 * width), 0)
     t.ok(rows < 150, `${rows} at once`)

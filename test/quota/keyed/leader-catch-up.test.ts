@@ -10,99 +10,99 @@ const LIMIT = 100
 
 /** Members with files, and a limit so slow that nothing is refilled during a test. */
 async function setup() {
-  const world = new FakeCluster()
-  world.set('q', { ...PER_KEY, bandwidths: [{ tokens: 1, perMs: 86_400_000, burst: LIMIT }] })
-  const files = world.services.map(() => new MemoryFiles())
+  const cluster = new FakeCluster()
+  cluster.set('q', { ...PER_KEY, bandwidths: [{ tokens: 1, perMs: 86_400_000, burst: LIMIT }] })
+  const files = cluster.services.map(() => new MemoryFiles())
   const restart = (at: number, memberFiles = files[at]!) => {
     files[at] = memberFiles
-    return world.restartWith(at, memberFiles)
+    return cluster.restartWith(at, memberFiles)
   }
   for (const at of files.keys()) await restart(at)
   const wait = async (seconds: number) => {
     for (let n = 0; n < seconds; n++) {
-      world.clock.advance(1_005)
+      cluster.clock.advance(1_005)
       await new Promise(setImmediate)
     }
   }
   const left = (key: string) => {
-    const leader = world.replicas.findIndex(({ leads }) => leads)
-    const { code, fields } = world.take(leader, [['q', key]], { mode: TAKE.peek }).outcome!
+    const leader = cluster.replicas.findIndex(({ leads }) => leads)
+    const { code, fields } = cluster.take(leader, [['q', key]], { mode: TAKE.peek }).outcome!
     return fields[code === OK ? 1 : 2]
   }
-  return { world, restart, wait, left }
+  return { cluster, restart, wait, left }
 }
 
 t.test('resets and the IDs of adjustments survive a restart of all members', async (t) => {
   for (const next of [0, 1]) {
-    const { world, restart, wait, left } = await setup()
+    const { cluster, restart, wait, left } = await setup()
     const keys = Array.from({ length: 20 }, (_, n) => `reset-${n}`)
-    for (const key of keys) world.admits(0, key, 60)
+    for (const key of keys) cluster.admits(0, key, 60)
     await wait(12)
-    for (const key of keys) world.adjust(0, key, null, 'r')
-    world.adjust(0, 'settled', 20, 's')
+    for (const key of keys) cluster.adjust(0, key, null, 'r')
+    cluster.adjust(0, 'settled', 20, 's')
     await wait(12)
-    world.elect(null)
+    cluster.elect(null)
     for (const at of [0, 1, 2]) await restart(at)
-    world.elect(next)
+    cluster.elect(next)
     t.same(new Set(keys.map(left)), new Set([LIMIT]))
-    t.match(world.adjust(next, 'settled', 20, 's').outcome!.fields, [80, LIMIT, Number, true])
+    t.match(cluster.adjust(next, 'settled', 20, 's').outcome!.fields, [80, LIMIT, Number, true])
   }
 })
 
 t.test('a member that becomes leader after a partition learns the takes and resets that it missed', async (t) => {
   for (const seconds of [0, 1, 5]) {
-    const { world, wait, left } = await setup()
-    world.admits(0, 'reset', LIMIT)
-    world.admits(0, 'used', 10)
+    const { cluster, wait, left } = await setup()
+    cluster.admits(0, 'reset', LIMIT)
+    cluster.admits(0, 'used', 10)
     await wait(2)
-    world.replicas[1]!.partitioned = true
-    world.adjust(0, 'reset', null, 'r')
-    world.admits(0, 'used', 80)
+    cluster.replicas[1]!.partitioned = true
+    cluster.adjust(0, 'reset', null, 'r')
+    cluster.admits(0, 'used', 80)
     await wait(25)
-    world.replicas[1]!.partitioned = false
+    cluster.replicas[1]!.partitioned = false
     await wait(seconds)
-    world.replicas[0]!.partitioned = true
-    world.elect(1)
-    t.ok(world.admits(1, 'new', 30), 'it serves takes while it catches up')
+    cluster.replicas[0]!.partitioned = true
+    cluster.elect(1)
+    t.ok(cluster.admits(1, 'new', 30), 'it serves takes while it catches up')
     await wait(2)
     t.same(['reset', 'used', 'new'].map(left), [LIMIT, 10, 70], `after ${seconds} s`)
   }
 })
 
 t.test('a leader with no buckets fetches a copy over several ticks, even if its first source fails', async (t) => {
-  const { world, wait, left } = await setup()
+  const { cluster, wait, left } = await setup()
   const count = 2.2 * QUOTA_LIMITS.keyRowsPerTick
-  for (let n = 0; n < count; n++) world.admits(0, `k${n}`, 7)
+  for (let n = 0; n < count; n++) cluster.admits(0, `k${n}`, 7)
   await wait(7)
-  world.restart(1)
-  world.elect(1)
-  world.admits(1, 'first')
-  world.clock.advance(10)
-  world.replicas[0]!.partitioned = true
+  cluster.restart(1)
+  cluster.elect(1)
+  cluster.admits(1, 'first')
+  cluster.clock.advance(10)
+  cluster.replicas[0]!.partitioned = true
   await wait(8)
   t.same(new Set(Array.from({ length: 200 }, (_, n) => left(`k${n * 500}`))), new Set([93]))
 })
 
 t.test('a restarted leader fetches the fast-refilling buckets that its files omit', async (t) => {
-  const { world, restart, wait, left } = await setup()
-  world.set('q', { ...PER_KEY, bandwidths: [{ tokens: 1, perMs: 20_000, burst: LIMIT }] })
-  world.admits(0, 'fast', 2)
+  const { cluster, restart, wait, left } = await setup()
+  cluster.set('q', { ...PER_KEY, bandwidths: [{ tokens: 1, perMs: 20_000, burst: LIMIT }] })
+  cluster.admits(0, 'fast', 2)
   await wait(2)
-  world.admits(0, 'slow', 50)
+  cluster.admits(0, 'slow', 50)
   await restart(0)
-  world.elect(0)
+  cluster.elect(0)
   await wait(2)
   t.same(['fast', 'slow'].map(left), [98, 50])
 })
 
 t.test('a leader that shuts down replicates its last changes', async (t) => {
-  const { world, wait, left } = await setup()
-  world.admits(0, 'k', 1)
+  const { cluster, wait, left } = await setup()
+  cluster.admits(0, 'k', 1)
   await wait(1)
-  world.admits(0, 'k', 40)
-  world.restart(0)
-  world.clock.advance(2)
-  world.elect(1)
+  cluster.admits(0, 'k', 40)
+  cluster.restart(0)
+  cluster.clock.advance(2)
+  cluster.elect(1)
   t.equal(left('k'), 59)
 })
 
@@ -118,23 +118,23 @@ const steps = fc.array(
 
 t.test('with one fault at a time, usage older than a few seconds is never lost', async () => {
   const property = fc.asyncProperty(steps, async (all) => {
-    const { world, restart, wait, left } = await setup()
+    const { cluster, restart, wait, left } = await setup()
     const model = [LIMIT, LIMIT, LIMIT]
     let leader = 0
     for (const [step, { what, at, key, tokens }] of all.entries()) {
-      if (what === 'take') model[key]! -= world.admits(leader, `k${key}`, tokens) ? tokens : 0
+      if (what === 'take') model[key]! -= cluster.admits(leader, `k${key}`, tokens) ? tokens : 0
       else if (what === 'settle' || what === 'reset') {
-        world.adjust(leader, `k${key}`, what === 'reset' ? null : -tokens, `change-${step}`)
+        cluster.adjust(leader, `k${key}`, what === 'reset' ? null : -tokens, `change-${step}`)
         model[key] = what === 'reset' ? LIMIT : Math.min(LIMIT, model[key]! + tokens)
       } else if (what === 'wait') await wait(tokens)
       else {
-        for (const replica of world.replicas) replica.partitioned = false
+        for (const replica of cluster.replicas) replica.partitioned = false
         leader = what === 'partition' ? (at + 1) % 3 : key
-        world.elect(null)
-        world.replicas[at]!.partitioned = what === 'partition'
+        cluster.elect(null)
+        cluster.replicas[at]!.partitioned = what === 'partition'
         if (what === 'wipe') await restart(at, new MemoryFiles())
         for (const one of what === 'all' ? [0, 1, 2] : what === 'restart' ? [at] : []) await restart(one)
-        world.elect(leader)
+        cluster.elect(leader)
       }
       await wait(4)
       assert.deepEqual(['k0', 'k1', 'k2'].map(left), model)
