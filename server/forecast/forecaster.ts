@@ -4,7 +4,7 @@
  */
 import { type Card, Deck, type PoolSpec, WORKER, zonesOf } from '@leasehold/protocol'
 import { choose, expectedLoss, expectedOverlap } from './overlap.js'
-import { Census, countMoved } from './shard-stats.js'
+import { countMoved, ShardStats } from './shard-stats.js'
 import { addWorkers } from './synthetic.js'
 
 /** One row of a distribution: the fraction with this many workers, as sampled and as computed (null: no formula). */
@@ -67,7 +67,7 @@ export class StatelessForecaster implements Forecaster {
   readonly #cardsAfter: Cards
   readonly #deckBefore: Deck
   readonly #deckAfter: Deck
-  readonly #stats: Census
+  readonly #stats: ShardStats
   readonly #shardSize: number
   readonly #lost: ReadonlySet<string>
   readonly #moved: number[]
@@ -81,7 +81,7 @@ export class StatelessForecaster implements Forecaster {
     this.#deckAfter = new Deck(this.#cardsAfter, change.shardSize, replacementsMax)
     this.#shardSize = shardSize
     this.#lost = change.lost
-    this.#stats = new Census(cards.length, shardSize, this.#isLost)
+    this.#stats = new ShardStats(cards.length, shardSize, this.#isLost)
     this.#moved = new Array<number>(Math.max(shardSize, change.shardSize) + 1).fill(0)
   }
 
@@ -99,7 +99,7 @@ export class StatelessForecaster implements Forecaster {
       ...summarize(this.#cards, this.#shardSize, this.#lost, this.#stats),
       overlap: overlapRows(this.#stats, this.#cards, this.#shardSize),
       loss: lossRows(this.#stats, this.#cards, this.#shardSize, this.#isLost),
-      moved: rowsOf(this.#moved, null),
+      moved: toRows(this.#moved, null),
     }
   }
 
@@ -112,7 +112,7 @@ export class IsolatedForecaster implements Forecaster {
   readonly #spec: Pick<PoolSpec, 'shardSize' | 'overlapMax'>
   readonly #lost: ReadonlySet<string>
   readonly #assign: (tenant: string) => readonly number[] | null
-  readonly #stats: Census
+  readonly #stats: ShardStats
   #full = false
 
   /** `assign` places a tenant and returns the indexes of its workers, or null if the pool is full. */
@@ -126,7 +126,7 @@ export class IsolatedForecaster implements Forecaster {
     this.#spec = spec
     this.#lost = lost
     this.#assign = assign
-    this.#stats = new Census(cards.length, spec.shardSize, (card) => lost.has(cards[card]!.id))
+    this.#stats = new ShardStats(cards.length, spec.shardSize, (card) => lost.has(cards[card]!.id))
   }
 
   add(tenant: string): boolean {
@@ -145,7 +145,7 @@ export class IsolatedForecaster implements Forecaster {
   }
 }
 
-function summarize(cards: Cards, shardSize: number, lost: ReadonlySet<string>, stats: Census): Forecast {
+function summarize(cards: Cards, shardSize: number, lost: ReadonlySet<string>, stats: ShardStats): Forecast {
   const { tenants, loads } = stats
   const mean = loads.reduce((sum, load) => sum + load, 0) / Math.max(1, cards.length)
   return {
@@ -154,9 +154,9 @@ function summarize(cards: Cards, shardSize: number, lost: ReadonlySet<string>, s
     shardSize,
     tenants,
     load: { least: Math.min(...loads), mean: Math.round(mean), most: Math.max(...loads) },
-    overlap: rowsOf(stats.shared, null),
+    overlap: toRows(stats.shared, null),
     lost: [...lost],
-    loss: rowsOf(stats.lost, null),
+    loss: toRows(stats.lost, null),
   }
 }
 
@@ -164,13 +164,13 @@ function summarize(cards: Cards, shardSize: number, lost: ReadonlySet<string>, s
 const activeZones = (cards: Cards): readonly (readonly number[])[] =>
   zonesOf(cards).map((zone) => [...zone.cards].filter((card) => cards[card]!.state !== WORKER.forgotten))
 
-export function overlapRows({ shared }: Census, cards: Cards, shardSize: number): readonly Row[] {
+export function overlapRows({ shared }: ShardStats, cards: Cards, shardSize: number): readonly Row[] {
   const sizes = activeZones(cards).map(({ length }) => length)
-  return rowsOf(shared, expectedOverlap(sizes, shardSize))
+  return toRows(shared, expectedOverlap(sizes, shardSize))
 }
 
 export function lossRows(
-  { lost }: Census,
+  { lost }: ShardStats,
   cards: Cards,
   shardSize: number,
   isLost: (card: number) => boolean,
@@ -178,11 +178,11 @@ export function lossRows(
   const zones = activeZones(cards)
   const sizes = zones.map(({ length }) => length)
   const gone = zones.map((zone) => zone.filter(isLost).length)
-  return rowsOf(lost, expectedLoss(sizes, gone, shardSize))
+  return toRows(lost, expectedLoss(sizes, gone, shardSize))
 }
 
 /** Converts counts to fractions of their total. */
-export function rowsOf(counts: readonly number[], formula: readonly number[] | null): readonly Row[] {
+export function toRows(counts: readonly number[], formula: readonly number[] | null): readonly Row[] {
   const all = counts.reduce((sum, count) => sum + count, 0)
   return counts.map((count, workers) => ({
     workers,

@@ -7,11 +7,11 @@ export {
   IsolatedForecaster,
   lossRows,
   overlapRows,
-  rowsOf,
   type StatelessForecast,
   StatelessForecaster,
+  toRows,
 } from './forecaster.js'
 export { expectedLoss, expectedOverlap } from './overlap.js'
-export { Census, countMoved } from './shard-stats.js'
+export { countMoved, ShardStats } from './shard-stats.js'
 export { madeUpTenants, syntheticWorkers } from './synthetic.js'
 export { poolWarnings } from './warnings.js'

@@ -3,14 +3,14 @@
 /** Overlap is sampled by comparing each tenant with this many of its predecessors. */
 const NEIGHBORS = 10
 
-export class Census {
+export class ShardStats {
   tenants = 0
   /** `shared[n]` counts the sampled pairs of tenants that share n workers. */
   readonly shared: number[]
   /** `lost[n]` counts the tenants that lose n workers. */
   readonly lost: number[]
   /** Tenants that lose none of their workers, one of several, several but not all, and all. */
-  readonly touched = { none: 0, one: 0, some: 0, all: 0 }
+  readonly impact = { none: 0, one: 0, some: 0, all: 0 }
   /** Number of tenants per worker. */
   readonly loads: Uint32Array
   readonly #isLost: (worker: number) => boolean
@@ -36,7 +36,7 @@ export class Census {
       if (this.#isLost(member)) lost++
     }
     this.lost[lost]!++
-    this.touched[lost === 0 ? 'none' : lost === members.length ? 'all' : lost === 1 ? 'one' : 'some']++
+    this.impact[lost === 0 ? 'none' : lost === members.length ? 'all' : lost === 1 ? 'one' : 'some']++
     for (const other of this.#neighbors) {
       let shared = 0
       for (const member of other) if (this.#lastTenant[member] === tenant) shared++

@@ -1,7 +1,7 @@
 /** Explanations agree with the real deal, pool warnings appear when they should, and shard statistics are correct. */
 import assert from 'node:assert/strict'
 import { checkPoolSpec, deckOf, type PoolView, type PoolWorker, WORKER } from '@leasehold/protocol'
-import { Census, countMoved, explain, poolWarnings } from '@leasehold/server/forecast'
+import { countMoved, explain, poolWarnings, ShardStats } from '@leasehold/server/forecast'
 import t from 'tap'
 import fc from '../support/fast-check.js'
 
@@ -92,9 +92,9 @@ t.test('an unhealthy pool has warnings, and a healthy one has none', async (t) =
 })
 
 t.test('shard statistics count tenants that lose none, one, some or all of their workers', async (t) => {
-  const stats = new Census(6, 3, (card) => card < 3)
+  const stats = new ShardStats(6, 3, (card) => card < 3)
   for (const members of [[3, 4, 5], [0, 3, 4], [0, 1, 3], [0, 1, 2], [0], []]) stats.add(members)
-  t.same(stats.touched, { none: 2, one: 1, some: 1, all: 2 })
+  t.same(stats.impact, { none: 2, one: 1, some: 1, all: 2 })
   t.same(stats.lost, [2, 2, 1, 1])
   t.equal(stats.pairs, 15)
   t.same(stats.shared, [7, 5, 3, 0])

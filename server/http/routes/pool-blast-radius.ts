@@ -13,7 +13,7 @@ import {
   zonesOf,
 } from '@leasehold/protocol'
 import type { FastifyRequest } from 'fastify'
-import { Census, lossRows, madeUpTenants, overlapRows, rowsOf } from '../../forecast/index.js'
+import { lossRows, madeUpTenants, overlapRows, ShardStats, toRows } from '../../forecast/index.js'
 import type { App, Context } from '../context.js'
 import { sendOk } from '../request/content-negotiation.js'
 import { NameParams, responses } from '../schemas/common.js'
@@ -41,7 +41,7 @@ export function blastRadiusRoute(app: App, context: Context): void {
       const { sample = SAMPLE.default } = request.query
       const { map } = await readPool(context, request, request.params.name)
       const lost = await resolveLostWorkers(context, request, map)
-      const census = new Census(map.workers.length, map.spec.shardSize, (worker) => lost.has(worker))
+      const census = new ShardStats(map.workers.length, map.spec.shardSize, (worker) => lost.has(worker))
       await countShards(context, map, census, sample, request.query.tenant)
       return sendOk(request, reply, blastRadiusBody(map, lost, census))
     },
@@ -82,7 +82,7 @@ async function resolveLostWorkers(
 async function countShards(
   { clock, replica }: Context,
   map: PoolMap,
-  census: Census,
+  census: ShardStats,
   sample: number,
   excludedTenant: string | undefined,
 ): Promise<void> {
@@ -118,14 +118,14 @@ function* assignedShards(replica: Context['replica'], { name, workers }: PoolMap
   }
 }
 
-function blastRadiusBody({ version, workers, spec }: PoolMap, lost: ReadonlySet<number>, census: Census): object {
+function blastRadiusBody({ version, workers, spec }: PoolMap, lost: ReadonlySet<number>, census: ShardStats): object {
   const { shardSize } = spec
   const isolated = spec.class === 'isolated'
   return {
     version,
     lost: [...lost].map((worker) => workers[worker]!.id).sort(),
-    tenants: { sample: census.tenants, ...census.touched },
-    loss: isolated ? rowsOf(census.lost, null) : lossRows(census, workers, shardSize, (worker) => lost.has(worker)),
-    overlap: isolated ? rowsOf(census.shared, null) : overlapRows(census, workers, shardSize),
+    tenants: { sample: census.tenants, ...census.impact },
+    loss: isolated ? toRows(census.lost, null) : lossRows(census, workers, shardSize, (worker) => lost.has(worker)),
+    overlap: isolated ? toRows(census.shared, null) : overlapRows(census, workers, shardSize),
   }
 }
