@@ -1,131 +1,141 @@
-/** Limits of the front door. Counts are of requests, bytes are of their bodies as they arrived. */
+/** Limits of admission control. Counts are requests; bytes are request bodies as received. */
 import { LIMITS } from '@leasehold/protocol'
 
 export const INTAKE_LIMITS = {
-  // accepted and not yet answered; waiting acquires are counted apart
+  // Admitted and not yet answered. Waiting acquires are counted separately.
   inFlightPerSessionMax: 4_096,
   inFlightBytesPerSessionMax: 4_194_304,
   inFlightMax: 32_768,
   inFlightBytesMax: 67_108_864,
 
-  // acquires that stand in a queue
+  // Acquires that wait in a lease's queue.
   waitingPerSessionMax: 16_384,
   waitingMax: 200_000,
 
-  // a page is up to a thousand rows: few at a time, and those of the audit are read from disk
+  // Concurrent paged reads. A page has up to 1,000 rows, and history pages are read from disk.
   pagesPerSessionMax: 16,
   historyReadsMax: 64,
 
-  /** Pools of which it is kept what deals need: the others are looked at anew for each tenant. */
+  /** Number of pools whose deck is cached for shard lookups. */
   cachedDecksMax: 64,
 
-  // what a refused client is told; drawn anew for each, so that they do not come back together
+  // Range of the `retryAfterMs` of a rejection. It is random, so that clients do not retry together.
   retryAfterMsMin: 25,
   retryAfterMsMax: 250,
 
-  // now and then it is said who is refused: of so many clients those with most refusals
+  // The periodic `overloaded` log event, which names the clients with the most rejections.
   overloadReportS: 10,
   rejectedClientsTrackedMax: 1_024,
   rejectedClientsReportedMax: 5,
 
-  // one structured event per unit of work, as far as it is affordable
+  // Sampling and rate limits (per second) of the `request` log event.
   eventsOfOneKindMax: 30,
   sampleEvery: 100,
   slowMs: 1_000,
   eventsPerSecondMax: 50,
 } as const
 
-/** How the gate follows what it measures: limiter/concurrency-limiter.ts. */
+/** Tuning of the concurrency limiter. README.md lists what each mechanism prevents. */
 export const LIMITER = {
-  /** Changes on their way at a time, where nothing says that this is too much, */
+  /** Ceiling and initial value of the adaptive in-flight limit. */
   inFlightMax: INTAKE_LIMITS.inFlightMax,
-  /** and where everything does. */
+  /** Floor of the adaptive in-flight limit. */
   inFlightMin: 64,
-  /** So long a change may wait for others, beyond twice what it takes alone, */
-  patienceMs: 25,
-  /** and twice the time for which the member stood still, of which so much counts: less would refuse what can be served; */
-  stillMsMax: 75,
-  /** but no longer than this in all. */
-  patienceMsMax: 500,
-  /** Longer than an election, and shorter than the time after which it is said that nobody leads: what has waited for so long is not executed any more. */
+  /** Queueing delay that is tolerated on top of twice the baseline latency and twice the longest recent stall. */
+  targetDelayMs: 25,
+  /** The longest stall that the target latency allows for. A lower value rejects load that the member can serve. */
+  stallMsMax: 75,
+  /** Ceiling of the target latency. */
+  targetMsMax: 500,
+  /**
+   * A write that has waited this long to enter the log is rejected, unless it is a renewal or release. Longer than an
+   * election, and shorter than the time after which a member reports that there is no leader.
+   */
   queuedMsMax: 1_000,
-  /** A window is as long as the period in which a container's share of a processor is counted, or longer, */
+  /** Minimum length of a measurement window. It covers one CPU quota period of a container. */
   windowMs: 100,
-  /** until it has so many answers, */
-  answersMin: 32,
-  /** or for so long: then there is no queue. */
+  /** A window is extended until this many writes have completed. */
+  windowSamplesMin: 32,
+  /** A window that still has too few samples ends after this time, and counts as having no queue. */
   windowMsMax: 1_000,
-  /** With each window the limit grows by so much, or by more where nobody has to wait for long, */
+  /** Factor by which the limit rises per window, and by which it backs off in the state `overloaded`. */
   growth: 1.1,
-  growthMax: 1.5,
-  /** or falls to this share of itself at least, and to no less than this share of what was on its way. */
-  decayLeast: 0.93,
-  decay: 0.7,
-  /** After so long without a refusal a queue may be a hiccup: for so long the limit leaves room */
+  /** Factor by which the limit rises per window with almost no queueing delay, or with nothing in flight. */
+  fastGrowth: 1.5,
+  /** With a standing queue, each window lowers the limit to at most this share of itself. */
+  slowDecay: 0.93,
+  /** With a standing queue, each window leaves at least this share of the part of the limit that was in use. */
+  fastDecay: 0.7,
+  /** After this long without a rejection, a standing queue is first treated as a backlog to catch up with. */
   calmMs: 2_000,
-  hiccupMs: 2_500,
-  /** for what was served in this time before. With much more, callers give up, and their cancels come on top. */
-  hiccupRoomMs: 600,
-  /** So many answers in a window tell what a member can do. Where more than a window's work waits, it lets in that of this time, and so many at least. */
-  surgeAnswers: 256,
-  surgeRoomMs: 400,
-  surgeRoomMin: INTAKE_LIMITS.inFlightPerSessionMax,
-  /** Where so many are turned away for each that is finished, the limit gives way where changes wait for more than this part of what they may. */
-  pressedExcess: 0.05,
-  pressedShare: 0.45,
-  /** A member that had nothing to do for this part of about so long is not pressed, however many it refuses. */
-  leisureShare: 0.3,
-  leisureMs: 1_000,
-  /** What is finished in a millisecond, and the excess, are averaged over so long. */
+  /** How long the member may try to catch up with a backlog. */
+  catchUpMs: 2_500,
+  /** Backlog admitted while catching up, as time at mean throughput. With much more, callers time out and cancel. */
+  catchUpBacklogMs: 600,
+  /** Completions in one window that give a usable throughput estimate, or rejections that indicate a flood. */
+  surgeSamples: 256,
+  /** Backlog admitted at the onset of a surge, as time at the measured throughput. */
+  surgeBacklogMs: 400,
+  /** The surge cap always admits this many writes: one session's full burst. */
+  surgeBacklogMin: INTAKE_LIMITS.inFlightPerSessionMax,
+  /** Mean rejections per completed write above which a member without spare CPU counts as overloaded. */
+  overloadRejectionRatio: 0.05,
+  /** Share of the target latency that queueing delay may reach before an overloaded limiter backs off. */
+  overloadDelayShare: 0.45,
+  /** A member whose event loop is idle for more than this share of the time is not overloaded, whatever it rejects. */
+  spareIdleRatio: 0.3,
+  /** Time constant of the moving average of the idle ratio. */
+  idleAverageMs: 1_000,
+  /** Time constant of the moving averages of throughput and rejection ratio. */
   averageMs: 2_000,
-  /** What was asked for so long ago counts half. */
-  demandMs: 1_000,
-  /** Who asks for this part of all, and for so many times as much as another, is refused in the other's place, */
-  greedyShare: 1 / 3,
-  greedyTimes: 8,
-  /** while what is on its way is finished in this time. */
-  modestMs: 500,
-  /** Where the others ask for this part of all, and there is a queue, he is on a leash: changes wait no longer than this for his. */
-  othersShare: 0.1,
-  greedyMs: 10,
-  /** It allows so many on their way at least, and is let out by so much with a window. */
-  leashMin: 16,
-  leashGrowth: 1.25,
-  /** A limit that has fallen for so long has ended every queue. */
-  fallingMsMax: 3_000,
-  /** Up to so much of the limit the usual requests are let in, */
-  usualShare: 0.9,
-  /** critical ones, which need room beyond what releases and bursts bring on top, */
+  /** Half-life of the per-principal request counts. */
+  rateHalfLifeMs: 1_000,
+  /** A heavy client sends at least this share of all requests. */
+  heavyShare: 1 / 3,
+  /** A heavy client sends at least this many times the requests of an average other client, or of a light one. */
+  heavyFactor: 8,
+  /** Light clients are admitted beyond the limit while the backlog is less than this time at mean throughput. */
+  lightBacklogMs: 500,
+  /** A heavy client is capped only if the other principals together send at least this share of all requests. */
+  othersShareMin: 0.1,
+  /** Mean delay that a heavy client may add to other writes before its cap is halved. */
+  heavyDelayMs: 10,
+  /** Floor of a heavy client's in-flight cap. */
+  heavyCapMin: 16,
+  /** Factor by which a heavy client's cap rises per window without delay. */
+  heavyCapGrowth: 1.25,
+  /** After the limit has fallen for this long, any queue has drained, and the remaining latency is the new baseline. */
+  rebaselineMs: 3_000,
+  /** Share of the limit up to which first attempts of default criticality are admitted. Retries get the whole limit. */
+  defaultShare: 0.9,
+  /** Share of the limit up to which critical requests are admitted. Releases and bursts overshoot 1, so it is more. */
   criticalShare: 1.8,
-  /** and those that their callers can do without. */
+  /** Share of the limit up to which sheddable requests are admitted. */
   sheddableShare: 0.5,
-  /** A class that is turned away keeps so much all the same: none starves. */
-  floorShare: 0.05,
-  /** Who is turned away stays away up to so many times longer. */
-  excessMax: 20,
+  /** Share of the limit that each work class may always use, so that none starves. */
+  classFloorShare: 0.05,
+  /** Cap on the rejection ratio by which `retryAfterMs` is scaled. */
+  rejectionRatioMax: 20,
 } as const
 
-/** The relations that hold between these limits and the wire's. Throws RangeError. */
+/** Upper bound on the slots of one dispatcher. A request's ticket is `generation * SLOTS_MAX + index`. */
+export const SLOTS_MAX = 32_768
+
+/** Checks that these limits are consistent with each other and with the wire limits. Throws RangeError. */
 export function assertIntakeLimits(l: { readonly [K in keyof typeof INTAKE_LIMITS]: number }): void {
   const relations: [boolean, string][] = [
-    [LIMITS.frameRequestsMax <= l.inFlightPerSessionMax, 'a full frame fits an idle lane'],
-    [LIMITS.frameBytesMax <= l.inFlightBytesPerSessionMax, 'the largest frame fits an idle lane'],
-    [l.inFlightPerSessionMax <= l.inFlightMax, 'one lane does not exceed all lanes'],
-    [l.inFlightPerSessionMax + l.waitingPerSessionMax < SLOTS_MAX, 'every slot of a lane has its number'],
-    [l.pagesPerSessionMax <= l.historyReadsMax, 'one lane does not exceed all lanes in pages'],
-    [l.eventsOfOneKindMax < l.eventsPerSecondMax, 'a flood of one kind of event leaves room for the others'],
-    [l.rejectedClientsReportedMax <= l.rejectedClientsTrackedMax, 'who is told of was counted'],
-    [l.retryAfterMsMin < l.retryAfterMsMax, 'there is room for jitter'],
-    [
-      l.retryAfterMsMax * (1 + LIMITER.excessMax) <= 10_000,
-      'nobody is sent away for longer than a lease usually lasts',
-    ],
-    [LIMITER.inFlightMin * LIMITER.floorShare > 1, 'the smallest floor is a request at least'],
+    [LIMITS.frameRequestsMax <= l.inFlightPerSessionMax, 'an idle session must admit a full frame'],
+    [LIMITS.frameBytesMax <= l.inFlightBytesPerSessionMax, 'an idle session must admit the largest frame'],
+    [l.inFlightPerSessionMax <= l.inFlightMax, "a session's in-flight limit must not exceed the member's"],
+    [l.inFlightPerSessionMax + l.waitingPerSessionMax < SLOTS_MAX, 'every slot index must fit in a ticket'],
+    [l.pagesPerSessionMax <= l.historyReadsMax, "a session's page limit must not exceed the member's"],
+    [l.eventsOfOneKindMax < l.eventsPerSecondMax, 'one kind of log event must leave room for the others'],
+    [l.rejectedClientsReportedMax <= l.rejectedClientsTrackedMax, 'reported clients must be tracked'],
+    [l.retryAfterMsMin < l.retryAfterMsMax, 'retryAfterMs needs a range for jitter'],
+    [l.retryAfterMsMax * (1 + LIMITER.rejectionRatioMax) <= 10_000, 'retryAfterMs must not exceed a typical lease TTL'],
+    [LIMITER.inFlightMin * LIMITER.classFloorShare > 1, 'the class floor must be at least one request'],
   ]
-  for (const [holds, claim] of relations) if (!holds) throw new RangeError(`intake limits disagree: ${claim}`)
+  for (const [holds, rule] of relations) if (!holds) throw new RangeError(`inconsistent intake limits: ${rule}`)
 }
-
-/** Slots of one lane; a request's ticket is its slot and how often the slot was used before. */
-export const SLOTS_MAX = 32_768
 
 assertIntakeLimits(INTAKE_LIMITS)

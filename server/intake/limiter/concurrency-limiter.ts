@@ -1,146 +1,133 @@
 /**
- * How much may be on its way through the log, and whose. A member that is offered more than it can do would otherwise let all of it in,
- * and answer everybody too late. So it lets in what it finishes soon, and turns the rest away at once, for the price of a header.
+ * Adaptive concurrency limiter: caps in-flight writes, overall and per principal. Without it an overloaded member would
+ * admit everything and answer every request too late. It admits what the member can finish soon and rejects the rest
+ * immediately, at the cost of reading a header.
  *
- * The limit follows what is measured. Where even the quickest of a window's changes had to wait for others, there was a queue that
- * never went down: the limit falls to what is finished in the time that a change may wait. Where one came through quickly, it rises.
- * (CoDel's sign of a standing queue; the limit by Little's law.) What a change takes where few are on their way, a slow disk or far
- * members, is no queue, and is allowed for. So is the time for which nothing at all was finished: a member that is kept from running, or
- * collects garbage, has no use for a shorter queue. It would only have smaller batches, and do less.
+ * The limit is adjusted once per window. If even the fastest write of a window exceeded the target latency, there is a
+ * standing queue (as in CoDel), and the limit falls toward throughput × target latency (Little's law). Otherwise it
+ * rises. The target allows for the baseline latency (a slow disk, distant members) and for stalls (garbage collection,
+ * CPU throttling). Neither is queueing: a lower limit would only make batches smaller and reduce throughput.
  *
- * A member that has served everybody is given a moment to catch up before it refuses the same load. One that refuses all the time keeps its queue
- * short, since renewals stand in it as well. And where one principal asks for far more than the others, it is that one who is refused.
- *
- * Renewals and releases are never turned away here: they are few, keep leases alive, and make room.
+ * Renewals and releases are never rejected here: they are few, keep leases alive and free capacity.
  */
 import { CLASS, CRITICALITY, type Criticality, classOf, isChange, type Op, type WorkClass } from '@leasehold/protocol'
 import { LIMITER } from '../limits.js'
 import { HeavyClientCap } from './heavy-client-cap.js'
 import { IdleRatio } from './idle-ratio.js'
-import { type Asker, RequestRates } from './request-rates.js'
+import { type RequestCount, RequestRates } from './request-rates.js'
 
-/** Why a request is turned away by its header. */
 export type LimiterRejection =
-  /** As much is on its way as this member finishes soon. */
+  /** The in-flight limit is reached. */
   | 'busy'
-  /** The same, and most of it is of this principal. */
+  /** This principal has used up its share of the limit. */
   | 'share'
-  /** It could not be answered in the time that it has left. */
+  /** The request could not be answered before its deadline. */
   | 'late'
 
-/** One principal, over all its lanes. */
-export interface PrincipalLoad extends Asker {
+/** The load of one principal, over all its sessions and HTTP requests. */
+export interface PrincipalLoad extends RequestCount {
   readonly principal: string
   dispatchers: number
   inFlight: number
 }
 
-const UNKNOWN_PRINCIPAL: PrincipalLoad = { principal: '', dispatchers: 0, inFlight: 0, asked: 0, period: 0 }
+const UNKNOWN_PRINCIPAL: PrincipalLoad = { principal: '', dispatchers: 0, inFlight: 0, requests: 0, period: 0 }
 
-/**
- * Each state, and what leads out of it:
- *
- *   open          the limit grows with each window. Even the quickest change has waited for too long: catching up, or closing where somebody was refused lately
- *   catching up   the limit leaves room for a backlog. One comes through in time: open. The room or the time is used up: closing
- *   closing       the limit falls to what is finished soon. One comes through in time: open, or pressed where many are refused
- *   pressed       the limit gives way before there is a queue, and grows only while it is used. Few are refused for some seconds, or there is time to spare: open
- */
 export class ConcurrencyLimiter {
-  /** Changes that may be on their way at a time. */
+  /** The current in-flight limit. A request is compared with a share of it: see `shareOfLimit`. */
   limit: number = LIMITER.inFlightMax
-  /** Changes that are on their way, waiting ones not counted. */
+  /** Writes in flight. Acquires that wait in a lease's queue do not count. */
   inFlight = 0
-  /** How often somebody was turned away; and how often for crowding others out, on a short leash. */
+  /** Total number of rejections. */
   rejected = 0
+  /** Total number of rejections of a heavy client while its cap was tight. */
   heavyRejected = 0
-  readonly #parties = new Map<string, PrincipalLoad>()
-  /** Those that have something on its way. */
-  #busyParties = 0
-  readonly #ofClass = new Int32Array(CLASS.audit + 1)
-  readonly #demand = new RequestRates()
-  readonly #leash = new HeavyClientCap()
-  readonly #leisure: IdleRatio
+  readonly #principals = new Map<string, PrincipalLoad>()
+  /** Number of principals with a write in flight. */
+  #activePrincipals = 0
+  readonly #inFlightByClass = new Int32Array(CLASS.audit + 1)
+  readonly #requestRates = new RequestRates()
+  readonly #heavyClientCap = new HeavyClientCap()
+  readonly #idleRatio: IdleRatio
 
-  // of this window
-  #sinceMs = 0
-  #done = 0
-  #tookMs = 0
-  #turnedAway = 0
-  #quickestMs = Number.POSITIVE_INFINITY
-  /** The same without renewals, which pass the queue, and say nothing of it. */
-  #quickestInLineMs = Number.POSITIVE_INFINITY
-  #most = 0
-  /** The longest time in which changes were on their way, and none was finished. */
-  #stillMs = 0
+  // The current window.
+  #windowStartMs = 0
+  #completed = 0
+  #latencySumMs = 0
+  #windowRejected = 0
+  #fastestMs = Number.POSITIVE_INFINITY
+  /** The lowest latency excluding renewals, which bypass the queue and would hide it. */
+  #fastestQueuedMs = Number.POSITIVE_INFINITY
+  #peakInFlight = 0
+  /** The longest time during which writes were in flight and none completed. */
+  #stallMs = 0
 
-  /** When one was finished last. */
-  #lastMs = 0
-  /** The longest standstill of the window before. */
-  #stillBeforeMs = 0
-
-  /** What the quickest change takes that waits for nobody. */
-  #usualMs = 0
-  /** Since when the limit has only fallen; null: it has not. */
+  /** When a write last completed, or the limiter was last seen empty. */
+  #lastProgressMs = 0
+  #previousStallMs = 0
+  /** Estimated latency of a write that does not queue. */
+  #baselineMs = 0
+  /** Since when the limit has only fallen; null if it is not falling. */
   #fallingSinceMs: number | null = null
-  /** What the quickest change of the last window took; nobody is answered sooner while there is a queue. */
-  #soonestMs = 0
-  /** For each change that was finished, so many were turned away. */
-  #excess = 0
-  /** The same, and what is finished in a millisecond, over the last seconds. */
-  #meanExcess = 0
+  /** The lowest latency since the previous window began. While there is a queue, no new write completes sooner. */
+  #recentFastestMs = 0
+  /** Rejections per completed write in the previous window. */
+  #rejectionRatio = 0
+  /** Moving average of `#rejectionRatio`, each sample capped at 1. */
+  #meanRejectionRatio = 0
+  /** Moving average of completed writes per millisecond. */
   #meanPerMs = 0
-  /** When the last window ended in which somebody was turned away. */
-  #refusedMs = Number.NEGATIVE_INFINITY
-  /** The limit does not fall below this while the queue may be a hiccup. */
-  #hiccupLimit = 0
+  /** The end of the last window with a rejection. */
+  #lastRejectionMs = Number.NEGATIVE_INFINITY
+  /** Floor of the limit while the member catches up with a backlog. */
+  #catchUpLimit = 0
 
-  /** `idleMs`: as the clock has it. */
+  /** `idleMs` returns the event loop's cumulative idle time. */
   constructor(idleMs: () => number = () => 0) {
-    this.#leisure = new IdleRatio(idleMs)
+    this.#idleRatio = new IdleRatio(idleMs)
   }
 
-  /** How many principals are here. */
   get principalCount(): number {
-    return this.#parties.size
+    return this.#principals.size
   }
 
-  /** How long changes wait for others lately: even the quickest of them did. */
+  /** The standing queueing delay: how long even the fastest recent write waited behind others. */
   get queueMs(): number {
-    return this.inFlight === 0 ? 0 : Math.max(0, this.#soonestMs - this.#usualMs)
+    return this.inFlight === 0 ? 0 : Math.max(0, this.#recentFastestMs - this.#baselineMs)
   }
 
-  /** Longer than this nobody should have to wait for others. */
-  get patienceMs(): number {
-    const stillMs = Math.min(Math.max(this.#stillMs, this.#stillBeforeMs), LIMITER.stillMsMax)
-    return Math.min(LIMITER.patienceMs + 2 * (this.#usualMs + stillMs), LIMITER.patienceMsMax)
+  /** The latency above which a write counts as having been in a standing queue. */
+  get #targetMs(): number {
+    const stallMs = Math.min(Math.max(this.#stallMs, this.#previousStallMs), LIMITER.stallMsMax)
+    return Math.min(LIMITER.targetDelayMs + 2 * (this.#baselineMs + stallMs), LIMITER.targetMsMax)
   }
 
-  /** How many times as long as usual those who are turned away should stay away. */
+  /** Multiplier for the `retryAfterMs` of rejections. It grows with the rejection ratio. */
   get retryAfterFactor(): number {
-    return 1 + Math.min(this.#excess, LIMITER.excessMax)
+    return 1 + Math.min(this.#rejectionRatio, LIMITER.rejectionRatioMax)
   }
 
-  /** It has been turning many away, and has no time to spare. */
+  /** True if the member has been rejecting many requests for a while and has no spare CPU. */
   get overloaded(): boolean {
-    return this.#meanExcess > LIMITER.pressedExcess && !this.#leisure.ample
+    return this.#meanRejectionRatio > LIMITER.overloadRejectionRatio && !this.#idleRatio.hasSpareCpu
   }
 
-  /** The same, or it has just begun to: no window ends while nothing is finished. */
+  /** Like `overloaded`, but also true at the onset of a flood: no window ends while nothing completes. */
   get rejectingHeavily(): boolean {
-    return this.overloaded || (this.inFlight > 0 && this.#turnedAway >= LIMITER.surgeAnswers)
+    return this.overloaded || (this.inFlight > 0 && this.#windowRejected >= LIMITER.surgeSamples)
   }
 
-  /** For how long changes have been on their way, and none was finished. */
+  /** How long writes have been in flight without any completing. */
   stalledForMs(nowMs: number): number {
-    return this.inFlight === 0 ? 0 : nowMs - this.#lastMs
+    return this.inFlight === 0 ? 0 : nowMs - this.#lastProgressMs
   }
 
-  /** One more lane of this principal. To be given back by part(). */
+  /** Registers one more dispatcher of this principal. Pair with `unregister`. */
   register(principal: string): PrincipalLoad {
-    let load = this.#parties.get(principal)
+    let load = this.#principals.get(principal)
     if (load === undefined) {
-      load = { principal, dispatchers: 0, inFlight: 0, asked: 0, period: 0 }
-      this.#parties.set(principal, load)
+      load = { principal, dispatchers: 0, inFlight: 0, requests: 0, period: 0 }
+      this.#principals.set(principal, load)
     }
     load.dispatchers++
     return load
@@ -148,10 +135,10 @@ export class ConcurrencyLimiter {
 
   unregister(load: PrincipalLoad): void {
     load.dispatchers--
-    if (load.dispatchers === 0 && this.#parties.get(load.principal) === load) this.#parties.delete(load.principal)
+    if (load.dispatchers === 0 && this.#principals.get(load.principal) === load) this.#principals.delete(load.principal)
   }
 
-  /** Null lets it in. */
+  /** Returns why the request is rejected, or null to admit it. */
   check(
     op: Op,
     attempt: number,
@@ -159,42 +146,24 @@ export class ConcurrencyLimiter {
     load: PrincipalLoad,
     remainingMs: number,
   ): LimiterRejection | null {
-    if (!isChange(op)) return this.#judgeOther(op, criticality)
+    if (!isChange(op)) return this.#checkNonWrite(op, criticality)
     const workClass = classOf(op, attempt)
     if (workClass <= CLASS.release) return null
-    if (load !== UNKNOWN_PRINCIPAL) this.#demand.count(load)
-    if (this.inFlight > 0 && remainingMs < this.#soonestMs) return this.#away('late')
-    if (criticality !== CRITICALITY.critical && this.#crowdsOut(load)) {
-      if (this.#leash.short) this.heavyRejected++
-      return this.#away('share')
+    if (load !== UNKNOWN_PRINCIPAL) this.#requestRates.count(load)
+    if (this.inFlight > 0 && remainingMs < this.#recentFastestMs) return this.#reject('late')
+    if (criticality !== CRITICALITY.critical && this.#exceedsHeavyClientCap(load)) {
+      if (this.#heavyClientCap.isTight) this.heavyRejected++
+      return this.#reject('share')
     }
-    const room = this.limit * shareOf(workClass, criticality)
-    if (this.inFlight + load.inFlight < room) return null
-    const matters = criticality !== CRITICALITY.sheddable
-    if (matters && (this.#owed(load, room) || this.#spared(load, workClass))) return null
-    return this.#away(this.inFlight < room ? 'share' : 'busy')
+    const allowed = this.limit * shareOfLimit(workClass, criticality)
+    // The principal's own writes count twice, so that it cannot take more than half of what the others leave.
+    if (this.inFlight + load.inFlight < allowed) return null
+    const sheddable = criticality === CRITICALITY.sheddable
+    if (!sheddable && (this.#isBelowFairShare(load, allowed) || this.#isExempt(load, workClass))) return null
+    return this.#reject(this.inFlight < allowed ? 'share' : 'busy')
   }
 
-  /** Who has less on its way than twice its equal part, or half of all, is let in however much others have: requests come in bursts. */
-  #owed(load: PrincipalLoad, room: number): boolean {
-    const busy = load.inFlight === 0 ? this.#busyParties + 1 : this.#busyParties
-    return load.inFlight < Math.floor(room * Math.min(2 / busy, 0.5))
-  }
-
-  /** A greedy one has what the others leave, and no queue of his own making for them to stand in. */
-  #crowdsOut(load: PrincipalLoad): boolean {
-    if (load.inFlight < this.#leash.length) return false
-    const bearableMs = this.#leisure.ample ? this.patienceMs : LIMITER.patienceMs + this.#usualMs
-    return (this.overloaded || this.queueMs > bearableMs) && this.#demand.isGreedy(load)
-  }
-
-  /** No class starves, and nobody pays for another's greed. */
-  #spared(load: PrincipalLoad, workClass: WorkClass): boolean {
-    if (this.#ofClass[workClass]! < this.limit * LIMITER.floorShare) return true
-    return this.#demand.isModest(load) && this.inFlight < this.#meanPerMs * LIMITER.modestMs
-  }
-
-  /** The same for one who has no lane yet. */
+  /** Like `check`, for an HTTP request that has no dispatcher yet. */
   precheck(
     op: Op,
     attempt: number,
@@ -202,152 +171,174 @@ export class ConcurrencyLimiter {
     principal: string,
     remainingMs: number,
   ): LimiterRejection | null {
-    return this.check(op, attempt, criticality, this.#parties.get(principal) ?? UNKNOWN_PRINCIPAL, remainingMs)
+    return this.check(op, attempt, criticality, this.#principals.get(principal) ?? UNKNOWN_PRINCIPAL, remainingMs)
   }
 
-  /** What does not go through the log costs hardly more than its refusal. So only what its caller can do without is turned away. */
-  #judgeOther(op: Op, criticality: Criticality): LimiterRejection | null {
+  /** Requests arrive in bursts, so a principal may have twice its equal share (at most half), whatever others have. */
+  #isBelowFairShare(load: PrincipalLoad, allowed: number): boolean {
+    const active = load.inFlight === 0 ? this.#activePrincipals + 1 : this.#activePrincipals
+    return load.inFlight < Math.floor(allowed * Math.min(2 / active, 0.5))
+  }
+
+  /** A heavy client gets the capacity that the others leave, but may not build a queue that delays them. */
+  #exceedsHeavyClientCap(load: PrincipalLoad): boolean {
+    if (load.inFlight < this.#heavyClientCap.limit) return false
+    const tolerableMs = this.#idleRatio.hasSpareCpu ? this.#targetMs : LIMITER.targetDelayMs + this.#baselineMs
+    return (this.overloaded || this.queueMs > tolerableMs) && this.#requestRates.isHeavy(load)
+  }
+
+  /** Admits beyond the limit so that no class starves and no light client is rejected because of a heavy one. */
+  #isExempt(load: PrincipalLoad, workClass: WorkClass): boolean {
+    if (this.#inFlightByClass[workClass]! < this.limit * LIMITER.classFloorShare) return true
+    return this.#requestRates.isLight(load) && this.inFlight < this.#meanPerMs * LIMITER.lightBacklogMs
+  }
+
+  /** A request that bypasses the log costs little more than its rejection, so only sheddable ones are rejected. */
+  #checkNonWrite(op: Op, criticality: Criticality): LimiterRejection | null {
     if (criticality !== CRITICALITY.sheddable || classOf(op, 1) <= CLASS.release) return null
-    return this.inFlight < this.limit * LIMITER.sheddableShare ? null : this.#away('busy')
+    return this.inFlight < this.limit * LIMITER.sheddableShare ? null : this.#reject('busy')
   }
 
-  #away(cause: LimiterRejection): LimiterRejection {
-    this.#turnedAway++
+  #reject(reason: LimiterRejection): LimiterRejection {
+    this.#windowRejected++
     this.rejected++
-    return cause
+    return reason
   }
 
-  /** A change was let in. */
+  /** Counts an admitted write as in flight. */
   begin(load: PrincipalLoad, workClass: WorkClass): void {
-    if (load.inFlight++ === 0) this.#busyParties++
-    this.#ofClass[workClass]!++
+    if (load.inFlight++ === 0) this.#activePrincipals++
+    this.#inFlightByClass[workClass]!++
     this.inFlight++
-    if (this.inFlight > this.#most) this.#most = this.inFlight
+    if (this.inFlight > this.#peakInFlight) this.#peakInFlight = this.inFlight
   }
 
-  /** It is answered, or stands in a lease's queue, or its sender is gone. */
+  /** The write is no longer in flight: it was answered, joined a lease's queue, or its sender disconnected. */
   end(load: PrincipalLoad, workClass: WorkClass): void {
-    if (--load.inFlight === 0) this.#busyParties--
-    this.#ofClass[workClass]!--
+    if (--load.inFlight === 0) this.#activePrincipals--
+    this.#inFlightByClass[workClass]!--
     this.inFlight--
   }
 
   /**
-   * Requests come. As long as nothing was on its way there was no queue: that time is no part of a window, and the limit has risen with it.
-   * Or else a burst after a pause would be judged by the burst before.
+   * Call before checking requests that have just arrived. Time with nothing in flight is excluded from the window and
+   * raises the limit. Otherwise a burst after a pause would be limited by what the previous burst left behind.
    */
   noteArrival(nowMs: number): void {
-    this.#leisure.at(nowMs)
+    this.#idleRatio.sample(nowMs)
     if (this.inFlight > 0) return
-    const idleMs = nowMs - this.#lastMs
-    this.#lastMs = nowMs
-    this.#sinceMs += idleMs
-    this.#soonestMs = Math.min(this.#soonestMs, this.#usualMs)
-    this.#meanExcess *= Math.max(0, 1 - idleMs / LIMITER.averageMs)
+    const idleMs = nowMs - this.#lastProgressMs
+    this.#lastProgressMs = nowMs
+    this.#windowStartMs += idleMs
+    this.#recentFastestMs = Math.min(this.#recentFastestMs, this.#baselineMs)
+    this.#meanRejectionRatio *= Math.max(0, 1 - idleMs / LIMITER.averageMs)
     if (this.overloaded && idleMs < LIMITER.windowMs) return
-    this.limit = Math.min(this.limit * LIMITER.growthMax ** (idleMs / LIMITER.windowMs), LIMITER.inFlightMax)
+    this.limit = Math.min(this.limit * LIMITER.fastGrowth ** (idleMs / LIMITER.windowMs), LIMITER.inFlightMax)
   }
 
-  /** A change was executed `tookMs` after it came. */
-  recordLatency(nowMs: number, tookMs: number, renewal = false): void {
-    if (nowMs - this.#sinceMs >= LIMITER.windowMs) this.#turn(nowMs)
-    this.#done++
-    this.#tookMs += tookMs
-    // Before this change came, there may have been nothing to do.
-    const stillMs = Math.min(nowMs - this.#lastMs, tookMs)
-    if (stillMs > this.#stillMs) this.#stillMs = stillMs
-    this.#lastMs = nowMs
-    if (tookMs < this.#quickestMs) this.#quickestMs = tookMs
-    if (renewal) return
-    if (tookMs < this.#quickestInLineMs) this.#quickestInLineMs = tookMs
-    if (tookMs < this.#soonestMs) this.#soonestMs = tookMs
+  /** Records that a write was executed `latencyMs` after it arrived. */
+  recordLatency(nowMs: number, latencyMs: number, isRenewal = false): void {
+    if (nowMs - this.#windowStartMs >= LIMITER.windowMs) this.#endWindow(nowMs)
+    this.#completed++
+    this.#latencySumMs += latencyMs
+    // Time before this write arrived may have been idle time, not a stall.
+    const stallMs = Math.min(nowMs - this.#lastProgressMs, latencyMs)
+    if (stallMs > this.#stallMs) this.#stallMs = stallMs
+    this.#lastProgressMs = nowMs
+    if (latencyMs < this.#fastestMs) this.#fastestMs = latencyMs
+    if (isRenewal) return
+    if (latencyMs < this.#fastestQueuedMs) this.#fastestQueuedMs = latencyMs
+    if (latencyMs < this.#recentFastestMs) this.#recentFastestMs = latencyMs
   }
 
-  #turn(nowMs: number): void {
-    const forMs = nowMs - this.#sinceMs
-    const few = this.#done < LIMITER.answersMin
-    if (few && forMs < LIMITER.windowMsMax) return
-    const quickestMs = [this.#quickestInLineMs, this.#quickestMs].find(Number.isFinite) ?? 0
-    if (this.#most <= LIMITER.inFlightMin || quickestMs < this.#usualMs) this.#usualMs = quickestMs
-    if (!few && quickestMs > this.patienceMs) this.#shrink(nowMs, forMs, quickestMs)
-    else this.#follow(quickestMs - this.#usualMs)
-    if (this.#done >= LIMITER.surgeAnswers && !this.#leisure.lasts) this.#stem(this.#done / forMs)
-    const queued = quickestMs - this.#usualMs > this.patienceMs * LIMITER.pressedShare
-    this.#leash.follow(quickestMs, this.#tookMs / Math.max(this.#done, 1), this.#most, queued)
-    this.#soonestMs = few ? 0 : quickestMs
-    this.#excess = this.#turnedAway / Math.max(this.#done, 1)
-    this.#remember(nowMs, forMs)
-    this.#sinceMs = nowMs
-    this.#done = this.#tookMs = this.#turnedAway = 0
-    this.#quickestMs = this.#quickestInLineMs = Number.POSITIVE_INFINITY
-    this.#stillBeforeMs = this.#stillMs
-    this.#stillMs = 0
-    this.#most = this.inFlight
+  #endWindow(nowMs: number): void {
+    const elapsedMs = nowMs - this.#windowStartMs
+    const fewSamples = this.#completed < LIMITER.windowSamplesMin
+    if (fewSamples && elapsedMs < LIMITER.windowMsMax) return
+    const fastestMs = [this.#fastestQueuedMs, this.#fastestMs].find(Number.isFinite) ?? 0
+    if (this.#peakInFlight <= LIMITER.inFlightMin || fastestMs < this.#baselineMs) this.#baselineMs = fastestMs
+    if (!fewSamples && fastestMs > this.#targetMs) this.#shrink(nowMs, elapsedMs, fastestMs)
+    else this.#grow(fastestMs - this.#baselineMs)
+    if (this.#completed >= LIMITER.surgeSamples && !this.#idleRatio.stillHasSpareCpu)
+      this.#capSurge(this.#completed / elapsedMs)
+    const queued = fastestMs - this.#baselineMs > this.#targetMs * LIMITER.overloadDelayShare
+    this.#heavyClientCap.update(
+      fastestMs,
+      this.#latencySumMs / Math.max(this.#completed, 1),
+      this.#peakInFlight,
+      queued,
+    )
+    this.#recentFastestMs = fewSamples ? 0 : fastestMs
+    this.#rejectionRatio = this.#windowRejected / Math.max(this.#completed, 1)
+    this.#updateAverages(nowMs, elapsedMs)
+    this.#windowStartMs = nowMs
+    this.#completed = this.#latencySumMs = this.#windowRejected = 0
+    this.#fastestMs = this.#fastestQueuedMs = Number.POSITIVE_INFINITY
+    this.#previousStallMs = this.#stallMs
+    this.#stallMs = 0
+    this.#peakInFlight = this.inFlight
   }
 
-  /** The limit under which so many are on their way. A lone principal has half of it, and many have twice as much together. */
+  /** The limit that admits `inFlight` writes. A lone principal gets half of the limit; four or more get twice it. */
   #limitFor(inFlight: number): number {
-    return (2 * inFlight) / Math.min(Math.max(this.#busyParties, 1), 4)
+    return (2 * inFlight) / Math.min(Math.max(this.#activePrincipals, 1), 4)
   }
 
-  /** By the time that a surge shows in what changes took, seconds of work would be in. It shows sooner in how many are on their way. */
-  #stem(perMs: number): void {
-    if (this.inFlight < perMs * (LIMITER.windowMs + 2 * this.#usualMs)) return
-    const room = Math.max(perMs, this.#meanPerMs) * (LIMITER.surgeRoomMs + 4 * this.#usualMs)
-    this.limit = Math.min(this.limit, this.#limitFor(Math.max(room, LIMITER.surgeRoomMin)))
+  /** A surge shows in the number in flight first. By the time it shows in latency, seconds of work would be admitted. */
+  #capSurge(perMs: number): void {
+    if (this.inFlight < perMs * (LIMITER.windowMs + 2 * this.#baselineMs)) return
+    const backlog = Math.max(perMs, this.#meanPerMs) * (LIMITER.surgeBacklogMs + 4 * this.#baselineMs)
+    this.limit = Math.min(this.limit, this.#limitFor(Math.max(backlog, LIMITER.surgeBacklogMin)))
   }
 
-  #remember(nowMs: number, forMs: number): void {
-    const weight = Math.min(forMs / LIMITER.averageMs, 1)
-    this.#meanPerMs += weight * (this.#done / forMs - this.#meanPerMs)
-    this.#meanExcess += weight * (Math.min(this.#excess, 1) - this.#meanExcess)
-    if (this.#turnedAway > 0) this.#refusedMs = nowMs
-    this.#demand.at(nowMs)
+  #updateAverages(nowMs: number, elapsedMs: number): void {
+    const weight = Math.min(elapsedMs / LIMITER.averageMs, 1)
+    this.#meanPerMs += weight * (this.#completed / elapsedMs - this.#meanPerMs)
+    this.#meanRejectionRatio += weight * (Math.min(this.#rejectionRatio, 1) - this.#meanRejectionRatio)
+    if (this.#windowRejected > 0) this.#lastRejectionMs = nowMs
+    this.#requestRates.advance(nowMs)
   }
 
-  /** After a window in which somebody came through in time. */
-  #follow(waitedMs: number): void {
+  /** Adjusts the limit after a window without a standing queue. */
+  #grow(delayMs: number): void {
     this.#fallingSinceMs = null
-    if (this.overloaded && waitedMs > this.patienceMs * LIMITER.pressedShare) {
-      // No shorter queue is to be had: it is the way through the log that is long.
-      if (this.limit <= LIMITER.inFlightMin) this.#usualMs += waitedMs
+    if (this.overloaded && delayMs > this.#targetMs * LIMITER.overloadDelayShare) {
+      // The queue cannot get shorter, so the delay is part of the baseline.
+      if (this.limit <= LIMITER.inFlightMin) this.#baselineMs += delayMs
       this.limit = Math.max(this.limit / LIMITER.growth, LIMITER.inFlightMin)
       return
     }
-    // A limit that nobody uses does not grow: those who were sent away come back together.
-    if (this.overloaded && this.#most < this.limit / 4) return
-    const atEase = waitedMs < LIMITER.patienceMs / 8
-    this.limit = Math.min(this.limit * (atEase ? LIMITER.growthMax : LIMITER.growth), LIMITER.inFlightMax)
+    // An unused limit must not grow: the rejected clients will come back together.
+    if (this.overloaded && this.#peakInFlight < this.limit / 4) return
+    const noDelay = delayMs < LIMITER.targetDelayMs / 8
+    this.limit = Math.min(this.limit * (noDelay ? LIMITER.fastGrowth : LIMITER.growth), LIMITER.inFlightMax)
   }
 
-  #shrink(nowMs: number, forMs: number, quickestMs: number): void {
+  /** Lowers the limit after a window with a standing queue. */
+  #shrink(nowMs: number, elapsedMs: number, fastestMs: number): void {
     if (this.#fallingSinceMs === null) {
       this.#fallingSinceMs = nowMs
-      this.#hiccupLimit = Math.min(this.limit, this.#meanPerMs * LIMITER.hiccupRoomMs)
+      this.#catchUpLimit = Math.min(this.limit, this.#meanPerMs * LIMITER.catchUpBacklogMs)
     }
-    const calm = this.#turnedAway === 0 && nowMs - this.#refusedMs >= LIMITER.calmMs
-    if (this.#hiccupLimit > 0 && (!calm || nowMs - this.#fallingSinceMs >= LIMITER.hiccupMs)) {
-      this.#hiccupLimit = 0
+    const calm = this.#windowRejected === 0 && nowMs - this.#lastRejectionMs >= LIMITER.calmMs
+    if (this.#catchUpLimit > 0 && (!calm || nowMs - this.#fallingSinceMs >= LIMITER.catchUpMs)) {
+      this.#catchUpLimit = 0
       this.#fallingSinceMs = nowMs
     }
-    // There is no queue left that this could be: it is the way through the log that is long.
-    const drained = this.limit <= LIMITER.inFlightMin && this.#limitFor(this.#most) <= 2 * LIMITER.inFlightMin
-    if (drained || nowMs - this.#fallingSinceMs >= LIMITER.fallingMsMax) this.#usualMs = quickestMs
-    const held = Math.min(this.limit, this.#limitFor(this.#most)) * LIMITER.decay ** (forMs / LIMITER.windowMs)
-    const soon = (this.#done / forMs) * this.patienceMs
-    // It falls in any case: a queue that stayed as it is would soon be taken for a long way.
-    this.limit = Math.max(
-      Math.min(soon, this.limit * LIMITER.decayLeast ** (forMs / LIMITER.windowMs)),
-      held,
-      this.#hiccupLimit,
-      LIMITER.inFlightMin,
-    )
+    // Any queue must have drained by now, so the remaining latency is the new baseline.
+    const drained = this.limit <= LIMITER.inFlightMin && this.#limitFor(this.#peakInFlight) <= 2 * LIMITER.inFlightMin
+    if (drained || nowMs - this.#fallingSinceMs >= LIMITER.rebaselineMs) this.#baselineMs = fastestMs
+    const windows = elapsedMs / LIMITER.windowMs
+    const floor = Math.min(this.limit, this.#limitFor(this.#peakInFlight)) * LIMITER.fastDecay ** windows
+    // Little's law. The limit falls in any case, or a constant queue would be mistaken for the baseline.
+    const wanted = Math.min((this.#completed / elapsedMs) * this.#targetMs, this.limit * LIMITER.slowDecay ** windows)
+    this.limit = Math.max(wanted, floor, this.#catchUpLimit, LIMITER.inFlightMin)
   }
 }
 
-/** Up to which part of the limit a request is let in: those that matter less find the door closed sooner. */
-function shareOf(workClass: WorkClass, criticality: Criticality): number {
+/** The share of the limit up to which a request is admitted. Less important requests are rejected first. */
+function shareOfLimit(workClass: WorkClass, criticality: Criticality): number {
   if (criticality === CRITICALITY.sheddable) return LIMITER.sheddableShare
   if (criticality === CRITICALITY.critical) return LIMITER.criticalShare
-  return workClass === CLASS.retried ? 1 : LIMITER.usualShare
+  return workClass === CLASS.retried ? 1 : LIMITER.defaultShare
 }

@@ -1,26 +1,27 @@
 /**
- * How much a greedy principal may have on its way while the gate is pressed: what the others do not feel. The leash is halved after a window in which
- * changes waited, and is let out after any other. Must never stay short at a member that has room: the principal's own refusals keep the gate pressed.
+ * In-flight cap for a heavy client during overload: as many writes as do not delay other principals. It is halved after
+ * a window in which writes were delayed, and grows after any other. It must not stay tight on a member with spare
+ * capacity, because the client's own rejections would keep the limiter overloaded.
  */
 import { LIMITER } from '../limits.js'
 
 export class HeavyClientCap {
-  length: number = LIMITER.inFlightMax
-  /** What the quickest change takes that has no greedy one in front of it. */
-  #aloneMs = 0
+  limit: number = LIMITER.inFlightMax
+  /** Latency of the fastest write that has none of the heavy client's writes ahead of it. */
+  #baselineMs = 0
 
-  /** Even refusals are felt then. */
-  get short(): boolean {
-    return this.length < LIMITER.inFlightMin
+  /** True if the cap is so low that even the cost of rejecting the heavy client delays the others. */
+  get isTight(): boolean {
+    return this.limit < LIMITER.inFlightMin
   }
 
-  /** A window has ended, with at `most` so many on their way. `queued`: the gate has seen a queue in it. */
-  follow(quickestMs: number, meanMs: number, most: number, queued: boolean): void {
-    if (this.length === LIMITER.leashMin || quickestMs < this.#aloneMs) this.#aloneMs = quickestMs
-    // A change may have to wait for one write before its own.
-    const felt = queued || meanMs > 2 * this.#aloneMs + LIMITER.greedyMs
-    this.length = felt
-      ? Math.max(Math.min(this.length, most) / 2, LIMITER.leashMin)
-      : Math.min(this.length * LIMITER.leashGrowth, LIMITER.inFlightMax)
+  /** Call at the end of each window. `queued` is true if the limiter saw queueing delay in it. */
+  update(fastestMs: number, meanMs: number, peakInFlight: number, queued: boolean): void {
+    if (this.limit === LIMITER.heavyCapMin || fastestMs < this.#baselineMs) this.#baselineMs = fastestMs
+    // Twice the baseline, because a write may have to wait for one flush before its own.
+    const delayed = queued || meanMs > 2 * this.#baselineMs + LIMITER.heavyDelayMs
+    this.limit = delayed
+      ? Math.max(Math.min(this.limit, peakInFlight) / 2, LIMITER.heavyCapMin)
+      : Math.min(this.limit * LIMITER.heavyCapGrowth, LIMITER.inFlightMax)
   }
 }

@@ -1,39 +1,38 @@
 /**
- * Whether the member has time to spare. Refusals do not tell: a gate that is strict because it refuses would refuse because it is strict, long after
- * the overload has gone.
+ * Smoothed share of time that the event loop is idle. It shows when an overload is over. Rejections cannot show that: a
+ * limiter that is strict because it rejects would keep rejecting because it is strict.
  */
 import { LIMITER } from '../limits.js'
 
 export class IdleRatio {
   readonly #idleMs: () => number
-  #lookedMs = 0
-  #idleBeforeMs = 0
-  /** Of the last second or so. */
-  #share = 0
-  /** It still had moments with nothing to do when it was last looked at. */
-  #idled = false
+  #sampledMs = 0
+  #previousIdleMs = 0
+  #ratio = 0
+  #idleInLastSample = false
 
-  /** `idleMs`: as the clock has it. */
+  /** `idleMs` returns the event loop's cumulative idle time. */
   constructor(idleMs: () => number) {
     this.#idleMs = idleMs
   }
 
-  get ample(): boolean {
-    return this.#share > LIMITER.leisureShare
+  get hasSpareCpu(): boolean {
+    return this.#ratio > LIMITER.spareIdleRatio
   }
 
-  /** The same, and no surge has just ended it. */
-  get lasts(): boolean {
-    return this.ample && this.#idled
+  /** Like `hasSpareCpu`, but false as soon as a surge begins. */
+  get stillHasSpareCpu(): boolean {
+    return this.hasSpareCpu && this.#idleInLastSample
   }
 
-  at(nowMs: number): void {
-    const forMs = nowMs - this.#lookedMs
-    if (forMs < LIMITER.windowMs) return
+  sample(nowMs: number): void {
+    const elapsedMs = nowMs - this.#sampledMs
+    if (elapsedMs < LIMITER.windowMs) return
     const idleMs = this.#idleMs()
-    this.#share += Math.min(forMs / LIMITER.leisureMs, 1) * ((idleMs - this.#idleBeforeMs) / forMs - this.#share)
-    this.#idled = idleMs - this.#idleBeforeMs > (forMs * LIMITER.leisureShare) / 2
-    this.#lookedMs = nowMs
-    this.#idleBeforeMs = idleMs
+    const ratio = (idleMs - this.#previousIdleMs) / elapsedMs
+    this.#ratio += Math.min(elapsedMs / LIMITER.idleAverageMs, 1) * (ratio - this.#ratio)
+    this.#idleInLastSample = ratio > LIMITER.spareIdleRatio / 2
+    this.#sampledMs = nowMs
+    this.#previousIdleMs = idleMs
   }
 }

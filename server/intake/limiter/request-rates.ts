@@ -1,55 +1,56 @@
 /**
- * Who asks for how much lately, whether it was let in or not. What a principal has on its way does not tell: one who asks for little has a whole burst
- * there after each standstill, and one who is mostly refused has next to nothing. Must never walk over all principals.
+ * Exponentially decayed request counts per principal, admitted or not, which identify heavy and light clients.
+ * In-flight counts cannot: a light client has a whole burst in flight after each stall, and a client that is mostly
+ * rejected has almost nothing. Every operation is O(1): none may iterate over the principals.
  */
 import { LIMITER } from '../limits.js'
 
-export interface Asker {
-  /** Its requests: each period halves those before it. */
-  asked: number
-  /** The period as of which that is. */
+export interface RequestCount {
+  /** Number of requests, halved with each period. */
+  requests: number
+  /** The period up to which `requests` has been decayed. */
   period: number
 }
 
 export class RequestRates {
   #period = 0
-  /** Of the one who asks for most, and of all. */
-  #most = 0
-  #all = 0
-  /** How many have asked in this period, and in the one before. */
-  #askers = 0
-  #askersBefore = 0
+  /** The decayed count of the principal with the most requests. */
+  #highest = 0
+  #total = 0
+  /** Number of principals that sent a request in this period. */
+  #senders = 0
+  #previousSenders = 0
 
-  at(nowMs: number): void {
-    const period = Math.floor(nowMs / LIMITER.demandMs)
+  advance(nowMs: number): void {
+    const period = Math.floor(nowMs / LIMITER.rateHalfLifeMs)
     if (period <= this.#period) return
-    const left = 0.5 ** (period - this.#period)
-    this.#most *= left
-    this.#all *= left
+    const decay = 0.5 ** (period - this.#period)
+    this.#highest *= decay
+    this.#total *= decay
     this.#period = period
-    this.#askersBefore = this.#askers
-    this.#askers = 0
+    this.#previousSenders = this.#senders
+    this.#senders = 0
   }
 
-  count(asker: Asker): void {
-    if (asker.period !== this.#period) {
-      asker.asked *= 0.5 ** (this.#period - asker.period)
-      asker.period = this.#period
-      this.#askers++
+  count(sender: RequestCount): void {
+    if (sender.period !== this.#period) {
+      sender.requests *= 0.5 ** (this.#period - sender.period)
+      sender.period = this.#period
+      this.#senders++
     }
-    this.#all++
-    if (++asker.asked > this.#most) this.#most = asker.asked
+    this.#total++
+    if (++sender.requests > this.#highest) this.#highest = sender.requests
   }
 
-  /** This one asks for a large part of all, and for many times as much as the others do on average, who matter together. */
-  isGreedy({ asked }: Asker): boolean {
-    const rest = this.#all - asked
-    if (asked < this.#all * LIMITER.greedyShare || rest < this.#all * LIMITER.othersShare) return false
-    return asked * (Math.max(this.#askers, this.#askersBefore) - 1) >= rest * LIMITER.greedyTimes
+  /** True if it sends a large share of all requests and many times the others' average, and the others matter. */
+  isHeavy({ requests }: RequestCount): boolean {
+    const others = this.#total - requests
+    if (requests < this.#total * LIMITER.heavyShare || others < this.#total * LIMITER.othersShareMin) return false
+    return requests * (Math.max(this.#senders, this.#previousSenders) - 1) >= others * LIMITER.heavyFactor
   }
 
-  /** Another one asks for a large part of all, and for many times as much as this one. */
-  isModest({ asked }: Asker): boolean {
-    return this.#most >= this.#all * LIMITER.greedyShare && asked * LIMITER.greedyTimes <= this.#most
+  /** True if another principal sends a large share of all requests, and many times as many as this one. */
+  isLight({ requests }: RequestCount): boolean {
+    return this.#highest >= this.#total * LIMITER.heavyShare && requests * LIMITER.heavyFactor <= this.#highest
   }
 }
