@@ -15,6 +15,7 @@ import { LIMITER } from '../limits.js'
 import { HeavyClientCap } from './heavy-client-cap.js'
 import { IdleRatio } from './idle-ratio.js'
 import { type RequestCount, RequestRates } from './request-rates.js'
+import { type LimiterState, nextState } from './state.js'
 
 export type LimiterRejection =
   /** The in-flight limit is reached. */
@@ -50,6 +51,9 @@ export class ConcurrencyLimiter {
   readonly #heavyClientCap = new HeavyClientCap()
   readonly #idleRatio: IdleRatio
 
+  #state: LimiterState = 'open'
+  #stateSinceMs = 0
+
   // The current window.
   #windowStartMs = 0
   #completed = 0
@@ -67,8 +71,6 @@ export class ConcurrencyLimiter {
   #previousStallMs = 0
   /** Estimated latency of a write that does not queue. */
   #baselineMs = 0
-  /** Since when the limit has only fallen; null if it is not falling. */
-  #fallingSinceMs: number | null = null
   /** The lowest latency since the previous window began. While there is a queue, no new write completes sooner. */
   #recentFastestMs = 0
   /** Rejections per completed write in the previous window. */
@@ -79,12 +81,17 @@ export class ConcurrencyLimiter {
   #meanPerMs = 0
   /** The end of the last window with a rejection. */
   #lastRejectionMs = Number.NEGATIVE_INFINITY
-  /** Floor of the limit while the member catches up with a backlog. */
+  /** Floor of the limit in the state `catchingUp`; 0 in the others. */
   #catchUpLimit = 0
 
   /** `idleMs` returns the event loop's cumulative idle time. */
   constructor(idleMs: () => number = () => 0) {
     this.#idleRatio = new IdleRatio(idleMs)
+  }
+
+  /** Changes only at the end of a window. */
+  get state(): LimiterState {
+    return this.#state
   }
 
   get principalCount(): number {
@@ -107,7 +114,7 @@ export class ConcurrencyLimiter {
     return 1 + Math.min(this.#rejectionRatio, LIMITER.rejectionRatioMax)
   }
 
-  /** True if the member has been rejecting many requests for a while and has no spare CPU. */
+  /** True if the member has been rejecting many requests for a while and has no spare CPU, in whichever state. */
   get overloaded(): boolean {
     return this.#meanRejectionRatio > LIMITER.overloadRejectionRatio && !this.#idleRatio.hasSpareCpu
   }
@@ -257,8 +264,10 @@ export class ConcurrencyLimiter {
     if (fewSamples && elapsedMs < LIMITER.windowMsMax) return
     const fastestMs = [this.#fastestQueuedMs, this.#fastestMs].find(Number.isFinite) ?? 0
     if (this.#peakInFlight <= LIMITER.inFlightMin || fastestMs < this.#baselineMs) this.#baselineMs = fastestMs
-    if (!fewSamples && fastestMs > this.#targetMs) this.#shrink(nowMs, elapsedMs, fastestMs)
-    else this.#grow(fastestMs - this.#baselineMs)
+    this.#transition(nowMs, !fewSamples && fastestMs > this.#targetMs)
+    if (this.#state === 'open') this.#grow(fastestMs - this.#baselineMs)
+    else if (this.#state === 'overloaded') this.#holdQueueShort(fastestMs - this.#baselineMs)
+    else this.#shrink(nowMs, elapsedMs, fastestMs)
     if (this.#completed >= LIMITER.surgeSamples && !this.#idleRatio.stillHasSpareCpu)
       this.#capSurge(this.#completed / elapsedMs)
     const queued = fastestMs - this.#baselineMs > this.#targetMs * LIMITER.overloadDelayShare
@@ -299,35 +308,37 @@ export class ConcurrencyLimiter {
     this.#requestRates.advance(nowMs)
   }
 
-  /** Adjusts the limit after a window without a standing queue. */
+  #transition(nowMs: number, standingQueue: boolean): void {
+    const calm = this.#windowRejected === 0 && nowMs - this.#lastRejectionMs >= LIMITER.calmMs
+    const timedOut = this.#state === 'catchingUp' && nowMs - this.#stateSinceMs >= LIMITER.catchUpMs
+    // Before the first window there is no throughput by which to size the backlog.
+    const mayCatchUp = calm && !timedOut && this.#meanPerMs > 0
+    const state = nextState(this.#state, { standingQueue, overloaded: this.overloaded, mayCatchUp })
+    if (state === this.#state) return
+    this.#state = state
+    this.#stateSinceMs = nowMs
+    this.#catchUpLimit = state === 'catchingUp' ? Math.min(this.limit, this.#meanPerMs * LIMITER.catchUpBacklogMs) : 0
+  }
+
   #grow(delayMs: number): void {
-    this.#fallingSinceMs = null
-    if (this.overloaded && delayMs > this.#targetMs * LIMITER.overloadDelayShare) {
-      // The queue cannot get shorter, so the delay is part of the baseline.
-      if (this.limit <= LIMITER.inFlightMin) this.#baselineMs += delayMs
-      this.limit = Math.max(this.limit / LIMITER.growth, LIMITER.inFlightMin)
-      return
-    }
-    // An unused limit must not grow: the rejected clients will come back together.
-    if (this.overloaded && this.#peakInFlight < this.limit / 4) return
     const noDelay = delayMs < LIMITER.targetDelayMs / 8
     this.limit = Math.min(this.limit * (noDelay ? LIMITER.fastGrowth : LIMITER.growth), LIMITER.inFlightMax)
   }
 
+  /** Backs off before a standing queue forms. An unused limit does not grow: rejected clients come back together. */
+  #holdQueueShort(delayMs: number): void {
+    if (delayMs > this.#targetMs * LIMITER.overloadDelayShare) {
+      // The queue cannot get shorter, so the delay is part of the baseline.
+      if (this.limit <= LIMITER.inFlightMin) this.#baselineMs += delayMs
+      this.limit = Math.max(this.limit / LIMITER.growth, LIMITER.inFlightMin)
+    } else if (this.#peakInFlight >= this.limit / 4) this.#grow(delayMs)
+  }
+
   /** Lowers the limit after a window with a standing queue. */
   #shrink(nowMs: number, elapsedMs: number, fastestMs: number): void {
-    if (this.#fallingSinceMs === null) {
-      this.#fallingSinceMs = nowMs
-      this.#catchUpLimit = Math.min(this.limit, this.#meanPerMs * LIMITER.catchUpBacklogMs)
-    }
-    const calm = this.#windowRejected === 0 && nowMs - this.#lastRejectionMs >= LIMITER.calmMs
-    if (this.#catchUpLimit > 0 && (!calm || nowMs - this.#fallingSinceMs >= LIMITER.catchUpMs)) {
-      this.#catchUpLimit = 0
-      this.#fallingSinceMs = nowMs
-    }
     // Any queue must have drained by now, so the remaining latency is the new baseline.
     const drained = this.limit <= LIMITER.inFlightMin && this.#limitFor(this.#peakInFlight) <= 2 * LIMITER.inFlightMin
-    if (drained || nowMs - this.#fallingSinceMs >= LIMITER.rebaselineMs) this.#baselineMs = fastestMs
+    if (drained || nowMs - this.#stateSinceMs >= LIMITER.rebaselineMs) this.#baselineMs = fastestMs
     const windows = elapsedMs / LIMITER.windowMs
     const floor = Math.min(this.limit, this.#limitFor(this.#peakInFlight)) * LIMITER.fastDecay ** windows
     // Little's law. The limit falls in any case, or a constant queue would be mistaken for the baseline.
