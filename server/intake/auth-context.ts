@@ -1,33 +1,33 @@
 /**
- * Who asks, and what he may. A pass belongs to a session or to one HTTP request, and judges by the keys and roles that are applied at that moment.
- * Must never allow anything by a role that has changed since, and a refusal never depends on whether a name exists.
+ * The principal behind a session or HTTP request, and its permissions. Every check uses the keys and roles applied at
+ * that moment, so a role that has changed never grants anything. A denial never depends on whether a name exists.
  */
 import { type AuditEvent, isOfPool, ProtocolError, Rights, VERBS, type Verb } from '@leasehold/protocol'
 import type { Replica } from '../replica/index.js'
 
-/** How somebody has shown who he is. */
+/** How a principal was authenticated. */
 export interface Authentication {
   readonly by: 'key' | 'certificate' | 'token'
-  /** Of a key: its id. */
+  /** The id of the API key, if one was used. */
   readonly key?: string
-  /** Of the others: why it proves nothing any more; null while it does. */
+  /** For a certificate or JWT: returns why it is no longer valid, or null while it is. */
   readonly invalidReason?: () => string | null
 }
 
-export const NO_CREDENTIAL = 'access is on: show a key, a token or a client certificate'
+export const NO_CREDENTIAL = 'authentication is enabled: present an API key, a JWT or a client certificate'
 
 const ALL_RIGHTS = new Rights([{ name: '', version: 0, principals: [], rules: [{ prefix: '', verbs: VERBS }] }])
 const NO_RIGHTS = new Rights([])
 
 export class AuthContext {
   readonly principal: string
-  /** Null: he came in while access was off, under whatever name he liked. */
+  /** Null if the client connected while authentication was disabled, under a name of its own choice. */
   readonly authentication: Authentication | null
   readonly #replica: Pick<Replica, 'state'>
-  #edition: symbol | null = null
+  #accessVersion: symbol | null = null
   #rights = NO_RIGHTS
-  /** Once it is void, it stays so. */
-  #fault: string | null = null
+  /** Why this context is invalid. Once set, it is never cleared. */
+  #invalidReason: string | null = null
 
   constructor(replica: Pick<Replica, 'state'>, principal: string, authentication: Authentication | null = null) {
     this.#replica = replica
@@ -37,34 +37,34 @@ export class AuthContext {
 
   get rights(): Rights {
     const { access } = this.#replica.state
-    if (access.edition === this.#edition) return this.#rights
-    this.#edition = access.edition
+    if (access.edition === this.#accessVersion) return this.#rights
+    this.#accessVersion = access.edition
     const { authentication } = this
-    if (authentication === null && access.on) this.#fault ??= NO_CREDENTIAL
+    if (authentication === null && access.on) this.#invalidReason ??= NO_CREDENTIAL
     if (authentication?.key !== undefined && access.key(authentication.key)?.principal !== this.principal)
-      this.#fault ??= 'the key was revoked'
-    if (this.#fault !== null) this.#rights = NO_RIGHTS
+      this.#invalidReason ??= 'the key was revoked'
+    if (this.#invalidReason !== null) this.#rights = NO_RIGHTS
     else this.#rights = authentication === null ? ALL_RIGHTS : access.rightsOf(this.principal)
     return this.#rights
   }
 
-  /** Whether it is good for nothing any more. Whoever keeps a pass asks at least once a second: only this reads a clock. */
+  /** Only this method checks expiry, so the owner of a long-lived context must call it at least once a second. */
   isInvalid(): boolean {
-    this.#fault ??= this.authentication?.invalidReason?.() ?? null
-    if (this.#fault !== null) this.#rights = NO_RIGHTS
+    this.#invalidReason ??= this.authentication?.invalidReason?.() ?? null
+    if (this.#invalidReason !== null) this.#rights = NO_RIGHTS
     return this.rights === NO_RIGHTS
   }
 
   /** Throws ProtocolError UNAUTHENTICATED. */
   assertValid(): void {
-    if (this.isInvalid()) throw new ProtocolError('UNAUTHENTICATED', this.#fault!)
+    if (this.isInvalid()) throw new ProtocolError('UNAUTHENTICATED', this.#invalidReason!)
   }
 
   may(verb: Verb, name: string): boolean {
     return this.rights.may(verb, name)
   }
 
-  /** `or`: a verb that does as well. Throws ProtocolError FORBIDDEN, UNAUTHENTICATED. */
+  /** Requires `verb` or `alternative` on `name`. Throws ProtocolError FORBIDDEN or UNAUTHENTICATED. */
   authorize(verb: Verb, name: string, alternative?: Verb): void {
     if (!this.may(verb, name) && (alternative === undefined || !this.may(alternative, name)))
       throw this.deniedError(verb, name)
@@ -75,24 +75,24 @@ export class AuthContext {
     return verbs.some((verb) => this.rights.within(verb, prefix).length > 0)
   }
 
-  /** Throws ProtocolError FORBIDDEN, UNAUTHENTICATED. */
+  /** Like `mayAny`, but throws ProtocolError FORBIDDEN or UNAUTHENTICATED. */
   authorizeAny(verbs: readonly Verb[], prefix: string): void {
     if (!this.mayAny(verbs, prefix)) throw this.deniedError(verbs[0]!, prefix)
   }
 
-  /** Says what was missing. */
+  /** The error that names the missing permission, or why the credential is invalid. */
   deniedError(verb: Verb, name: string): ProtocolError {
-    if (this.#fault !== null) return new ProtocolError('UNAUTHENTICATED', this.#fault)
+    if (this.#invalidReason !== null) return new ProtocolError('UNAUTHENTICATED', this.#invalidReason)
     const on = name === '' ? '' : ` on ${name}`
     return new ProtocolError('FORBIDDEN', `${this.principal} lacks ${verb.replace(':', ' ')}${on}`)
   }
 
-  /** In the history. Changes of access are shown to those who may read all of it, whatever name they have. */
+  /** For history reads. Access changes, whatever their name, require permission to read the whole history. */
   mayReadEvent({ cause, name }: AuditEvent): boolean {
     return this.may('history:read', cause === 'access' ? '' : name)
   }
 
-  /** In a watch: who may read something may also hear that it changes. */
+  /** For watches. A principal that may read an object may also watch it change. */
   mayWatchEvent(event: AuditEvent): boolean {
     if (this.mayReadEvent(event)) return true
     if (event.cause === 'access') return false
@@ -100,5 +100,5 @@ export class AuthContext {
   }
 }
 
-/** Finds out who shows this credential, or none, under this name. Throws, or rejects with, ProtocolError. */
+/** Authenticates a client by its credential, if any, and its name. Throws, or rejects with, ProtocolError. */
 export type Authenticate = (credential: string | null, name: string) => AuthContext | Promise<AuthContext>

@@ -1,7 +1,4 @@
-/**
- * Pages of history, as both fronts serve them. Must never begin at a place from which events are missing without
- * saying so.
- */
+/** Paged history reads, for sessions and HTTP. A cursor after which events are missing is always an error. */
 import {
   auditSeq,
   type ChainedEvent,
@@ -18,16 +15,16 @@ import type { AuthContext } from './auth-context.js'
 import type { Intake } from './intake.js'
 
 /**
- * Null where a watch, or a page, may begin at this cursor at once. Where the cursor is ahead of what this member has applied,
- * since its reader comes from another one, resolves once everything is here that was committed by now.
- * Throws ProtocolError INVALID_ARGUMENT, CURSOR_COMPACTED; rejects with NO_QUORUM.
+ * Returns null if a watch or page can start at this cursor now. If the cursor is ahead of what this member has applied
+ * (the reader got it from another member), returns a read barrier to wait for.
+ * Throws ProtocolError INVALID_ARGUMENT or CURSOR_COMPACTED; rejects with NO_QUORUM.
  */
 export function catchUpTo(replica: Replica, cursor: string | null): Promise<void> | null {
   if (cursor === null || decodeCursor(cursor, replica.status.clusterId) <= replica.audit.last) return null
   return replica.readBarrier()
 }
 
-/** Which events a reader can understand, beside those of leases and quotas. */
+/** Which kinds of events a reader understands, besides those of leases and quotas. */
 export interface EventSupport {
   readonly pools: boolean
   readonly access?: boolean
@@ -37,20 +34,20 @@ export const isSupported = ({ pools, access = false }: EventSupport, event: Chai
   event.cause === 'access' ? access : pools || !isOfPool(event)
 
 export interface PageQuery extends HistoryQuery, EventSupport {
-  /** By the leaders' wall clocks, which people go by. */
+  /** Inclusive start, by the leaders' wall clocks. */
   readonly sinceMs?: number | undefined
-  /** What happened then is no longer part of it. */
+  /** Exclusive end, by the leaders' wall clocks. */
   readonly untilMs?: number | undefined
-  /** The cursor is then the one in front of which to go on. */
+  /** If true, the page holds the events before the cursor. */
   readonly newestFirst?: boolean
 }
 
-/** Events that a page looks through, where the newest come first and only some are wanted. */
+/** Number of events scanned for one filtered newest-first page. */
 const BACKWARD_SCAN_EVENTS = 4_096
 
 /**
- * One page of the audit; `next` is the cursor where more follow. A page may be short, even empty, and yet have a next.
- * Throws ProtocolError FORBIDDEN, INVALID_ARGUMENT, CURSOR_COMPACTED, AUDIT_CORRUPT, OVERLOADED, NO_QUORUM.
+ * Reads one page of history. `next` is the cursor of the following page; a short or even empty page may have one.
+ * Throws ProtocolError FORBIDDEN, INVALID_ARGUMENT, CURSOR_COMPACTED, AUDIT_CORRUPT, OVERLOADED or NO_QUORUM.
  */
 export async function readHistoryPage(
   intake: Intake,
@@ -93,19 +90,19 @@ async function readForward(replica: Replica, query: PageQuery, cursorSeq: number
   }
 }
 
-/** Where the history begins, or what is wanted of it. */
+/** The sequence number of the first event in the query's range. */
 async function findFirstSeq(replica: Replica, { sinceMs }: PageQuery): Promise<number> {
   return sinceMs === undefined ? Math.max(1, replica.audit.first) : findSeqAtTime(replica, sinceMs)
 }
 
-/** The number behind the last event that is wanted. */
+/** The sequence number just after the query's range. */
 async function findEndSeq(replica: Replica, { untilMs }: PageQuery): Promise<number> {
   return untilMs === undefined ? Number.POSITIVE_INFINITY : findSeqAtTime(replica, untilMs)
 }
 
-/** The first event of this time or a later one; the number of the next one where there is none. */
+/** The sequence number of the first event at or after `wallMs`, or of the next event to be written if there is none. */
 async function findSeqAtTime(replica: Replica, wallMs: number): Promise<number> {
-  // By halves: time goes on as the numbers of events do.
+  // Binary search: time increases with the sequence number.
   let before = Math.max(1, replica.audit.first) - 1
   let notBefore = replica.audit.last + 1
   while (notBefore - before > 1) {
@@ -117,7 +114,7 @@ async function findSeqAtTime(replica: Replica, wallMs: number): Promise<number> 
   return notBefore
 }
 
-/** The storage reads forwards: a stretch that ends in front of the cursor is read whole, and turned round. */
+/** Storage only reads forward, so this reads a whole span that ends before the cursor and reverses it. */
 async function readBackward(replica: Replica, query: PageQuery, cursorSeq: number | null): Promise<EventPage> {
   const { limit } = query
   const first = await findFirstSeq(replica, query)

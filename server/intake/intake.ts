@@ -1,7 +1,7 @@
 /**
- * The front door: who is let in, and who is told to come back. Holds the counts that all lanes share; a lane (one per
- * session, one per HTTP request) asks here before anything is decoded. Must never queue: what it lets in goes straight
- * on to the replica, what it does not is answered at once.
+ * Admission control: the limits, counters and services that all request dispatchers of a member share. A dispatcher
+ * checks here before it decodes a body. Nothing is queued: an admitted request goes straight to the replica, and any
+ * other is rejected immediately.
  */
 import { OP, type Op } from '@leasehold/protocol'
 import type { Clock, Random, Telemetry } from '../ports/index.js'
@@ -14,18 +14,17 @@ import { TenantShards } from './tenant-shards.js'
 
 export interface IntakeOptions {
   readonly replica: Replica
-  /** Left out: nothing can be taken here. */
+  /** If omitted, quota requests cannot be served. */
   readonly quotas?: QuotaService
   readonly clock: Clock
   readonly random: Random
   readonly telemetry: Telemetry
-  /** Limits to use instead, in tests. */
+  /** Overrides, for tests. */
   readonly limits?: Partial<IntakeLimits>
 }
 
 export type IntakeLimits = { readonly [K in keyof typeof INTAKE_LIMITS]: number }
 
-/** Why a request is not let in. */
 export type Rejection = 'OVERLOADED' | 'SHUTTING_DOWN'
 
 export class Intake {
@@ -40,7 +39,7 @@ export class Intake {
   readonly #quotas: QuotaService | null
   #draining = false
 
-  // shared counts; only lanes change them, each by what it let in itself
+  // Totals for the member. The code that increments one for a request also decrements it.
   inFlight = 0
   inFlightBytes = 0
   waiting = 0
@@ -57,13 +56,13 @@ export class Intake {
     this.shards = new TenantShards(options.replica)
   }
 
-  /** Throws where this front door was made without quotas. */
+  /** Throws if this intake was created without a quota service. */
   get quotas(): QuotaService {
-    if (this.#quotas === null) throw new Error('there is no desk for quotas here')
+    if (this.#quotas === null) throw new Error('this intake was created without a quota service')
     return this.#quotas
   }
 
-  /** From now on every new request is refused with SHUTTING_DOWN; what was let in is still answered. */
+  /** Rejects new requests with SHUTTING_DOWN from now on. Admitted requests are still answered. */
   drain(): void {
     this.#draining = true
   }
@@ -73,9 +72,9 @@ export class Intake {
   }
 
   /**
-   * Judges a request by its header alone. Null lets it in.
-   * Giving up a wait is let in even while draining: it only ever makes room. So is a draw: it may give tokens back, and the desk
-   * knows how long it gives any.
+   * Checks a request's header against the member's fixed limits; null admits it. Two operations are admitted even while
+   * draining: canceling a wait, which only frees resources, and a draw, which may return quota tokens (the quota
+   * service decides when to stop granting them).
    */
   check(op: Op, bytes: number, remainingMs: number): Rejection | null {
     if (this.#draining && op !== OP.cancelWait && op !== OP.draw) return 'SHUTTING_DOWN'
@@ -85,7 +84,7 @@ export class Intake {
     return null
   }
 
-  /** When a refused client may come back, in whole milliseconds, drawn anew for each; later where many are refused. */
+  /** A random retry delay for a rejection, in whole milliseconds. It is longer when many requests are rejected. */
   retryAfterMs(): number {
     const { retryAfterMsMin: min, retryAfterMsMax: max } = this.limits
     return Math.round((min + this.#random.next() * (max - min)) * this.limiter.retryAfterFactor)

@@ -1,6 +1,7 @@
 /**
- * Pages of names, of those that the asker may read. Only the allowed prefixes are walked: neither the length of a page nor its `next` may tell of
- * other names. All of these throw ProtocolError FORBIDDEN where he may read no name that was asked for.
+ * Paged listings of the leases, quotas and pools that the caller may read. Only allowed prefixes are scanned, so
+ * neither a page's length nor its `next` reveals other names. Throws ProtocolError FORBIDDEN if the caller may read
+ * no name under the requested prefix.
  */
 import type { ListQuery, Verb } from '@leasehold/protocol'
 import type { AppliedState } from '../replica/index.js'
@@ -31,7 +32,7 @@ function listAllowed<Row>(
   auth.authorizeAny([verb], prefix)
   const rows: Row[] = []
   for (const allowed of auth.rights.within(verb, prefix)) {
-    // One more than fits tells that the listing goes on.
+    // One extra row shows whether there is a next page.
     rows.push(...read({ prefix: allowed, after, limit: limit + 1 - rows.length }))
     if (rows.length > limit) return { rows: rows.slice(0, limit), next: name(rows[limit - 1]!) }
   }

@@ -1,6 +1,6 @@
 /**
- * What each operation needs, over sessions and over HTTP alike. An operation that has no row here does not compile. All of these throw
- * ProtocolError FORBIDDEN or UNAUTHENTICATED.
+ * The permissions that each operation requires, for sessions and HTTP alike. An operation that is missing from the
+ * table is a compile error. The `authorize` functions throw ProtocolError FORBIDDEN or UNAUTHENTICATED.
  */
 import {
   type ClientCommand,
@@ -20,14 +20,14 @@ import type { AuthContext } from './auth-context.js'
 
 export const WATCH_VERBS: readonly Verb[] = ['lease:read', 'quota:read', 'pool:read', 'history:read']
 
-/** The verb on the name that is asked about, and one that does as well. Null: it is about the asker's own requests, or about nothing. */
+/** The verb required on the request's name, and an alternative. Null if the operation touches no named object. */
 const REQUIRED_VERBS: Readonly<Record<Op, readonly [Verb, Verb?] | null>> = {
   [OP.acquire]: ['lease:hold'],
   [OP.renew]: ['lease:hold'],
   [OP.release]: ['lease:hold'],
   [OP.transfer]: ['lease:hold'],
   [OP.revoke]: ['lease:operate'],
-  // A holder asks whether it still holds, and an acquire would tell it who does.
+  // A holder needs to check that it still holds the lease, and an acquire would reveal the holder anyway.
   [OP.get]: ['lease:read', 'lease:hold'],
   [OP.list]: ['lease:read'],
   [OP.watch]: ['lease:read'],
@@ -53,14 +53,14 @@ const REQUIRED_VERBS: Readonly<Record<Op, readonly [Verb, Verb?] | null>> = {
   [OP.poolWatch]: ['pool:read'],
   [OP.shardGet]: ['pool:read'],
   [OP.accessChange]: ['access:manage'],
-  // For the HTTP route, which has a name. On a session a cancel has none, and needs nothing.
+  // For the HTTP route, which names the lease. On a session a cancel has no name and needs no permission.
   [OP.cancelWait]: ['lease:hold'],
   [OP.unwatch]: null,
   [OP.poolUnwatch]: null,
   [OP.time]: null,
 }
 
-/** What can be told without the body. Commands, takes and changes of keys may need more: see below. */
+/** The check that needs no request body. Commands, takes and key changes have further checks below. */
 export function authorizeOp(auth: AuthContext, op: Op, name: string): void {
   const verbs = REQUIRED_VERBS[op]
   if (verbs !== null) auth.authorize(verbs[0], name, verbs[1])
@@ -82,7 +82,7 @@ export function authorizeTake(auth: AuthContext, { mode, items }: TakeRequest): 
   for (const { quota } of items) auth.authorize('quota:take', quota, mode === TAKE.peek ? 'quota:read' : undefined)
 }
 
-/** A key may be mapped to another quota. If the caller may not read that one, the denial names the quota that it asked for. */
+/** A key may be mapped to another quota. If the caller may not read that one, the denial names the requested quota. */
 export function redactDenial(
   auth: AuthContext,
   { items }: TakeRequest,
@@ -99,7 +99,7 @@ export function redactDenial(
   return [detail.replace(usedUp, quota), retryAfterMs, remaining, limit, resetMs, quota, windowMs!]
 }
 
-/** Who takes may settle what he took. A fresh start is the operator's to give. */
+/** A caller that may take tokens may also settle them. Resetting a key requires `quota:set`. */
 export function authorizeKeyChange(auth: AuthContext, { quota, tokens }: KeyChange): void {
   auth.authorize(tokens === null ? 'quota:set' : 'quota:take', quota)
 }

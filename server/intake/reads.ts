@@ -1,6 +1,6 @@
 /**
- * Reads of one frame. Those of the present state stand behind one barrier that they share; time and history are
- * answered from what this member has applied. Must never let a failed read take the others down with it.
+ * Serves the reads of one frame. Linearizable reads share one read barrier; time, history and top keys are answered
+ * from local state. A failed read never fails the others.
  */
 import {
   chainedFields,
@@ -53,7 +53,7 @@ export interface Read {
   readonly auth: AuthContext
 }
 
-/** Throws ProtocolError INVALID_ARGUMENT for a body, or an operation, that is none. */
+/** Throws ProtocolError INVALID_ARGUMENT for a malformed body or an unknown operation. */
 export function parseQuery(op: Op, fields: readonly unknown[]): Query {
   switch (op) {
     case OP.get:
@@ -76,7 +76,7 @@ export function parseQuery(op: Op, fields: readonly unknown[]): Query {
     case OP.quotaTop:
       return { op, query: parseTop(fields) }
     default:
-      throw new ProtocolError('INVALID_ARGUMENT', `op: ${op} is no operation of this version`)
+      throw new ProtocolError('INVALID_ARGUMENT', `op: unknown operation ${op}`)
   }
 }
 
@@ -97,7 +97,7 @@ export async function serveReads(intake: Intake, reads: readonly Read[], recipie
   recipient.flush()
 }
 
-/** Leases, quotas and pools as they are now: whoever reads them sees everything that was acknowledged before, by whichever member. */
+/** Reads of leases, quotas and pools see every write that any member acknowledged before them. */
 const needsBarrier = ({ op }: Query): boolean => LINEARIZABLE_OPS.has(op)
 const LINEARIZABLE_OPS: ReadonlySet<Op> = new Set([
   OP.get,
@@ -109,7 +109,7 @@ const LINEARIZABLE_OPS: ReadonlySet<Op> = new Set([
   OP.shardGet,
 ])
 
-/** Rights are judged behind the barrier, by the state that is read. Throws ProtocolError. */
+/** Permissions are checked after the barrier, against the state that is read. Throws ProtocolError. */
 function executeRead(
   intake: Intake,
   auth: AuthContext,
@@ -152,10 +152,10 @@ function executeRead(
   }
 }
 
-/** An everyday answer, which is not worth the stack of an exception. */
+/** Returned instead of thrown: it is too common to pay for a stack trace. */
 const notFound = (code: ErrorCode, detail: string): ReadFailure => ({ code, detail, retryAfterMs: 0 })
 
-/** What throws a ProtocolError is refused with it. */
+/** Replies with the result of `fields`, or with the ProtocolError that it throws. */
 function respond(recipient: Recipient, read: Read, fields: () => readonly unknown[] | ReadFailure): void {
   try {
     const found = fields()
@@ -197,7 +197,7 @@ interface ReadFailure {
   readonly retryAfterMs: number
 }
 
-/** Null once `work` is done; what to answer where it failed. A failure that is no answer is a defect, and is logged. */
+/** Resolves to null if `work` succeeds, or else to the error reply. Anything but a ProtocolError is logged as a bug. */
 async function catchFailure(intake: Intake, work: Promise<unknown>): Promise<ReadFailure | null> {
   try {
     await work

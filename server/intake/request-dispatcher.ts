@@ -1,7 +1,6 @@
 /**
- * One sender's way through the front door: what it has in flight, in slots that are used over and over, and the one
- * recipient that the replica answers to for all of them. Must never answer a request twice, and never keep anything for
- * a request once its final answer went out.
+ * Admits, decodes and routes the requests of one session or HTTP request, and receives their replies from the replica
+ * and the quota service. A request never gets two final replies, and nothing is retained after the final one.
  */
 import {
   type ClientCommand,
@@ -35,13 +34,13 @@ import { parseQuery, type Query, type Read, serveReads } from './reads.js'
 import { type Outcome, opName, outcomeOf, type RequestEvent, reasonOf } from './request-log.js'
 import { type Header, isPaged, isVital, type Slot, Slots, ticketOf } from './slots.js'
 
-/** Where a lane's answers go. `flush`: nothing more for now, send them. */
+/** Receives a dispatcher's replies. `flush` means that no more follow for now, so they should be sent. */
 export interface ReplySink {
   answer(id: number, attempt: number, code: number, fields: readonly unknown[]): void
   flush(): void
 }
 
-/** A request as the wire brings it: the header is there, the body is decoded when asked for. */
+/** A request in a frame. Its header is parsed; its body is decoded on demand. */
 export interface WireRequest extends Header {
   readonly op: number
   fields(): readonly unknown[]
@@ -50,28 +49,29 @@ export interface WireRequest extends Header {
 export class RequestDispatcher implements Recipient {
   readonly #intake: Intake
   readonly #sender: Sender
-  readonly #pass: AuthContext
-  readonly #outlet: ReplySink
-  /** Its owner tells of its requests itself. */
+  readonly #auth: AuthContext
+  readonly #sink: ReplySink
+  /** If true, the owner counts and logs finished requests itself. */
   readonly #quiet: boolean
   readonly #slots: Slots
   #reads: Read[] = []
   #nowMs = 0
-  #unsent = false
+  #needsFlush = false
   #closed = false
-  /** Has taken or drawn: the desk may keep something for it. */
+  /** True after any quota request: the quota service may hold state for this dispatcher. */
   #usesQuotas = false
 
+  /** Without `options.auth`, requests are only allowed while authentication is disabled. */
   constructor(intake: Intake, sender: Sender, sink: ReplySink, options: { quiet?: boolean; auth?: AuthContext } = {}) {
     this.#intake = intake
     this.#sender = sender
-    this.#pass = options.auth ?? new AuthContext(intake.replica, sender.principal)
-    this.#outlet = sink
+    this.#auth = options.auth ?? new AuthContext(intake.replica, sender.principal)
+    this.#sink = sink
     this.#quiet = options.quiet ?? false
-    this.#slots = new Slots(intake, sender.principal, (slot) => this.#gone(slot))
+    this.#slots = new Slots(intake, sender.principal, (slot) => this.#countAbandoned(slot))
   }
 
-  /** Accepted and not yet answered; waiting acquires are counted apart. */
+  /** Requests admitted and not yet answered, excluding waiting acquires. */
   get inFlight(): number {
     return this.#slots.inFlight
   }
@@ -80,69 +80,68 @@ export class RequestDispatcher implements Recipient {
     return this.#slots.waiting
   }
 
-  /** True while the sender should not be read from: it has as much in flight as it may. */
+  /** True while the sender is at its in-flight limit and should not be read from. */
   get full(): boolean {
-    const { inFlightPerSessionMax: inFlightPerLaneMax, inFlightBytesPerSessionMax: inFlightBytesPerLaneMax } =
-      this.#intake.limits
-    return this.#slots.inFlight >= inFlightPerLaneMax || this.#slots.inFlightBytes >= inFlightBytesPerLaneMax
+    const { inFlightPerSessionMax, inFlightBytesPerSessionMax } = this.#intake.limits
+    return this.#slots.inFlight >= inFlightPerSessionMax || this.#slots.inFlightBytes >= inFlightBytesPerSessionMax
   }
 
-  /** Before the requests of a frame: one reading of the clock for all of them. */
+  /** Call before the requests of a frame. Reads the clock once for all of them. */
   beginFrame(): void {
     this.#nowMs = this.#intake.clock.monotonicMs()
     this.#intake.limiter.noteArrival(this.#nowMs)
   }
 
-  /** One request off the wire. Whatever is wrong with it is its own answer, never an exception. */
+  /** Handles one request of a frame. An invalid or rejected request gets an error reply; it does not throw. */
   dispatch(request: WireRequest): void {
     const op = request.op as Op
-    if (!this.#admits(op, request)) return
+    if (!this.#admit(op, request)) return
     try {
       const fields = request.fields()
       if (isChange(op)) this.#submit(parseCommand(op, fields, this.#sender), request)
       else if (op === OP.take || op === OP.draw) this.#quotas(op, fields, request)
-      else if (op === OP.keyChange) this.#changeOf(parseKeyChange(fields), request)
-      else this.#read(op, parseQuery(op, fields), request)
+      else if (op === OP.keyChange) this.#submitKeyChange(parseKeyChange(fields), request)
+      else this.#queueRead(op, parseQuery(op, fields), request)
     } catch (error) {
       if (!(error instanceof ProtocolError)) throw error
-      this.#refuse(op, request.id, request.attempt, error.code, error.message)
+      this.#reject(op, request.id, request.attempt, error.code, error.message)
     }
   }
 
-  /** One checked command, from HTTP. Where it is not let in, that is its answer. */
+  /** Handles a validated command from HTTP. */
   submitCommand(command: ClientCommand, header: Header): void {
-    this.#checked(command.op, header, () => this.#submit(command, header))
+    this.#admitAndRun(command.op, header, () => this.#submit(command, header))
   }
 
-  /** One checked take, from HTTP. Where it is not let in, that is its answer. */
+  /** Handles a validated take from HTTP. */
   takeTokens(request: TakeRequest, header: Header): void {
-    this.#checked(OP.take, header, () => this.#takeFrom(request, header))
+    this.#admitAndRun(OP.take, header, () => this.#submitTake(request, header))
   }
 
-  /** The same of a change of what was counted under a key. */
+  /** Handles a validated settle or reset of a per-key quota from HTTP. */
   changeKey(change: KeyChange, header: Header): void {
-    this.#checked(OP.keyChange, header, () => this.#changeOf(change, header))
+    this.#admitAndRun(OP.keyChange, header, () => this.#submitKeyChange(change, header))
   }
 
-  #checked(op: Op, header: Header, forward: () => void): void {
-    if (!this.#admits(op, header)) return
+  #admitAndRun(op: Op, header: Header, forward: () => void): void {
+    if (!this.#admit(op, header)) return
     try {
       forward()
     } catch (error) {
       if (!(error instanceof ProtocolError)) throw error
-      this.#refuse(op, header.id, header.attempt, error.code, error.message)
+      this.#reject(op, header.id, header.attempt, error.code, error.message)
     }
   }
 
-  /** The requests of a frame are over: starts its reads, all behind one barrier, and sends what is answered already. */
+  /** Call after the requests of a frame. Starts its reads behind one barrier, and flushes the replies so far. */
   endFrame(): void {
     if (this.#reads.length > 0) {
       const reads = this.#reads
       this.#reads = []
       void serveReads(this.#intake, reads, this)
     }
-    if (this.#unsent) this.flush()
-    // What is answered later reads the clock anew.
+    if (this.#needsFlush) this.flush()
+    // A later reply must read the clock again.
     else this.#nowMs = 0
   }
 
@@ -150,23 +149,22 @@ export class RequestDispatcher implements Recipient {
     const slot = this.#slots.find(ticket)
     if (this.#closed || slot === undefined) return
     if (this.#nowMs === 0) this.#nowMs = this.#intake.clock.monotonicMs()
-    this.#unsent = true
+    this.#needsFlush = true
     if (slot.workClass !== 0) this.#executed(slot, code)
     if (code === QUEUED) {
       this.#slots.queue(slot)
-      this.#outlet.answer(slot.id, slot.attempt, code, fields)
+      this.#sink.answer(slot.id, slot.attempt, code, fields)
       return
     }
     const { id, attempt, take } = slot
-    this.#finished(slot, code, fields)
+    this.#countFinished(slot, code, fields)
     if (slot.op === OP.cancelWait && code === OK && slot.key !== null) this.#slots.dequeue(slot.key)
     this.#slots.release(slot)
     const denied = take !== null && code === ERRORS.QUOTA_EXCEEDED.wire
-    const shown = denied ? redactDenial(this.#pass, take, fields as ExceededFields, this.#intake.replica.state) : fields
-    this.#outlet.answer(id, attempt, code, shown)
+    const shown = denied ? redactDenial(this.#auth, take, fields as ExceededFields, this.#intake.replica.state) : fields
+    this.#sink.answer(id, attempt, code, shown)
   }
 
-  /** What was refused says nothing of how long the log takes. */
   #executed(slot: Slot, code: number): void {
     if (!isExecuted(code)) return
     this.#intake.limiter.recordLatency(this.#nowMs, this.#nowMs - slot.startMs, slot.op === OP.renew)
@@ -174,11 +172,11 @@ export class RequestDispatcher implements Recipient {
 
   flush(): void {
     this.#nowMs = 0
-    this.#unsent = false
-    if (!this.#closed) this.#outlet.flush()
+    this.#needsFlush = false
+    if (!this.#closed) this.#sink.flush()
   }
 
-  /** The sender is gone: nothing is answered any more; its waiters are kept a while for the same requests to come back. */
+  /** The sender disconnected: sends no more replies. The replica keeps its waiters for a while, in case it retries. */
   close(): void {
     if (this.#closed) return
     this.#closed = true
@@ -188,68 +186,68 @@ export class RequestDispatcher implements Recipient {
     this.#reads = []
   }
 
-  /** Judges a request by its header alone. Where it is not let in, that is its answer. */
-  #admits(op: Op, header: Header): boolean {
-    const rejection = this.#judge(op, header)
+  /** Checks a request by its header alone, and replies with the rejection if there is one. */
+  #admit(op: Op, header: Header): boolean {
+    const rejection = this.#check(op, header)
     if (rejection === null) return true
     const code = rejection === 'SHUTTING_DOWN' ? rejection : 'OVERLOADED'
     this.#intake.requestLog.countRejected(op, header.attempt, REJECTION_CAUSES[rejection], this.#sender)
-    this.#refuse(op, header.id, header.attempt, code, REJECTION_DETAILS[rejection])
+    this.#reject(op, header.id, header.attempt, code, REJECTION_DETAILS[rejection])
     return false
   }
 
-  #judge(op: Op, { bodyBytes, remainingMs, attempt, criticality }: Header): keyof typeof REJECTION_DETAILS | null {
-    const { limits, limiter: gate } = this.#intake
-    const { inFlight, inFlightBytes, pages, load: party } = this.#slots
+  #check(op: Op, { bodyBytes, remainingMs, attempt, criticality }: Header): keyof typeof REJECTION_DETAILS | null {
+    const { limits, limiter } = this.#intake
+    const { inFlight, inFlightBytes, pages, load } = this.#slots
     if (inFlight >= limits.inFlightPerSessionMax) return 'full'
     if (inFlightBytes + bodyBytes > limits.inFlightBytesPerSessionMax) return 'full'
     if (isPaged(op) && pages >= limits.pagesPerSessionMax) return 'full'
     const rejection = this.#intake.check(op, bodyBytes, remainingMs)
     if (rejection === 'OVERLOADED') return remainingMs <= 0 ? 'past' : 'full'
-    return rejection ?? gate.check(op, attempt, criticality, party, remainingMs)
+    return rejection ?? limiter.check(op, attempt, criticality, load, remainingMs)
   }
 
-  /** Throws ProtocolError: FORBIDDEN, LIMIT_REACHED for one waiter too many, INVALID_ARGUMENT for what is not served here. */
+  /** Throws ProtocolError: FORBIDDEN, LIMIT_REACHED if too many wait, INVALID_ARGUMENT for an unsupported command. */
   #submit(command: ClientCommand, header: Header): void {
-    authorizeCommand(this.#pass, command, this.#intake.replica.state)
+    authorizeCommand(this.#auth, command, this.#intake.replica.state)
     const key = waiterKey(command)
     if (command.op === OP.acquire && key !== null) this.#checkWaiters(key)
     const slot = this.#slots.occupy(command.op, header, this.#nowMs)
     slot.key = key
-    // Whatever its deadline, nobody is served by an answer to what was asked long ago; those who keep a lease alive or give it back are.
+    // A long-delayed write is useless whatever its deadline, unless it renews or releases a lease.
     if (!isVital(slot.workClass)) slot.dueMs = Math.min(slot.dueMs, this.#nowMs + LIMITER.queuedMsMax)
     this.#intake.replica.submit(command, this, ticketOf(slot), header.attempt, slot.dueMs)
   }
 
-  /** Throws ProtocolError for a body that is none. */
+  /** Throws ProtocolError for a malformed body. */
   #quotas(op: typeof OP.take | typeof OP.draw, fields: readonly unknown[], header: WireRequest): void {
     if (op === OP.take) {
-      this.#takeFrom(parseTake(fields), header)
+      this.#submitTake(parseTake(fields), header)
       return
     }
     const request = parseDraw(fields)
-    authorizeOp(this.#pass, op, request.quota)
+    authorizeOp(this.#auth, op, request.quota)
     this.#usesQuotas = true
     const ticket = ticketOf(this.#slots.occupy(OP.draw, header, this.#nowMs))
     this.#intake.quotas.draw(request, this, this, ticket, header.attempt, this.#nowMs + header.remainingMs)
   }
 
-  #takeFrom(request: TakeRequest, header: Header): void {
-    authorizeTake(this.#pass, request)
+  #submitTake(request: TakeRequest, header: Header): void {
+    authorizeTake(this.#auth, request)
     this.#usesQuotas = true
     const slot = this.#slots.occupy(OP.take, header, this.#nowMs)
     slot.take = request
     this.#intake.quotas.take(request, this, ticketOf(slot), header.attempt, this.#nowMs + header.remainingMs)
   }
 
-  #changeOf(change: KeyChange, header: Header): void {
-    authorizeKeyChange(this.#pass, change)
+  #submitKeyChange(change: KeyChange, header: Header): void {
+    authorizeKeyChange(this.#auth, change)
     this.#usesQuotas = true
     const ticket = ticketOf(this.#slots.occupy(OP.keyChange, header, this.#nowMs))
     this.#intake.quotas.change(change, this, ticket, header.attempt)
   }
 
-  /** A place in a queue that is taken over is no new one. */
+  /** A retry that takes over its own place in a queue does not count as a new waiter. */
   #checkWaiters(key: number | string): void {
     const { limits, waiting } = this.#intake
     if (this.#slots.waiting < limits.waitingPerSessionMax && waiting < limits.waitingMax) return
@@ -258,41 +256,43 @@ export class RequestDispatcher implements Recipient {
     throw new ProtocolError('LIMIT_REACHED', 'too many acquires are waiting; nothing was executed')
   }
 
-  #read(op: Op, query: Query, header: WireRequest): void {
+  #queueRead(op: Op, query: Query, header: WireRequest): void {
     const slot = this.#slots.occupy(op, header, this.#nowMs)
-    this.#reads.push({ ticket: ticketOf(slot), attempt: header.attempt, query, auth: this.#pass })
+    this.#reads.push({ ticket: ticketOf(slot), attempt: header.attempt, query, auth: this.#auth })
   }
 
-  #refuse(op: Op, id: number, attempt: number, code: ErrorCode, detail: string): void {
+  #reject(op: Op, id: number, attempt: number, code: ErrorCode, detail: string): void {
     const retryAfterMs = ERRORS[code].status === 503 ? this.#intake.retryAfterMs() : 0
     const fields = [detail, retryAfterMs] as const
     const { wire } = ERRORS[code]
-    this.#unsent = true
-    this.#outlet.answer(id, attempt, wire, fields)
+    this.#needsFlush = true
+    this.#sink.answer(id, attempt, wire, fields)
     if (this.#quiet || !this.#intake.requestLog.count(op, wire, fields, 0, false)) return
-    const { inFlight: depth, limiter: gate } = this.#intake
-    this.#emit({ op, id, attempt, depth, queueMs: gate.queueMs }, outcomeOf(wire), reasonOf(wire, fields), { total: 0 })
+    const { inFlight: depth, limiter } = this.#intake
+    this.#emit({ op, id, attempt, depth, queueMs: limiter.queueMs }, outcomeOf(wire), reasonOf(wire, fields), {
+      total: 0,
+    })
   }
 
-  #finished(slot: Slot, code: number, fields: readonly unknown[]): void {
-    const { requestLog: journal } = this.#intake
+  #countFinished(slot: Slot, code: number, fields: readonly unknown[]): void {
+    const { requestLog } = this.#intake
     const op = slot.op as Op
     if (code === ERRORS.OVERLOADED.wire)
-      journal.countRejected(op, slot.attempt, this.#causeOf(slot, fields), this.#sender)
+      requestLog.countRejected(op, slot.attempt, this.#lateRejectionCause(slot, fields), this.#sender)
     if (this.#quiet) return
     const totalMs = this.#nowMs - slot.startMs
-    if (journal.count(op, code, fields, totalMs, slot.waiting))
-      this.#emit(slot, outcomeOf(code), reasonOf(code, fields), this.#stagesOf(slot, code))
+    if (requestLog.count(op, code, fields, totalMs, slot.waiting))
+      this.#emit(slot, outcomeOf(code), reasonOf(code, fields), this.#stageDurations(slot, code))
   }
 
-  /** Why it was refused after it had been let in. */
-  #causeOf({ dueMs }: Slot, [detail]: readonly unknown[]): RefusalCause {
+  /** Why an admitted request was rejected later. */
+  #lateRejectionCause({ dueMs }: Slot, [detail]: readonly unknown[]): RefusalCause {
     if (detail === DISK_LOW) return 'disk'
     return this.#nowMs >= dueMs ? 'deadline' : 'busy'
   }
 
-  /** Nobody hears any more how it went: its sender is gone, or asks again, or has given it up. */
-  #gone(slot: Slot): void {
+  /** Counts a request that will get no reply: its sender disconnected, retried it or canceled it. */
+  #countAbandoned(slot: Slot): void {
     if (this.#quiet) return
     const nowMs = this.#nowMs === 0 ? this.#intake.clock.monotonicMs() : this.#nowMs
     const totalMs = nowMs - slot.startMs
@@ -300,8 +300,8 @@ export class RequestDispatcher implements Recipient {
       this.#emit(slot, 'gone', '', { total: rounded(totalMs) })
   }
 
-  /** Of a change that was executed: how long it waited for its turn, and how long it took from then on. */
-  #stagesOf(slot: Slot, code: number): RequestEvent['ms'] {
+  /** The total duration and, for an executed write, the time before and after its batch was sealed. */
+  #stageDurations(slot: Slot, code: number): RequestEvent['ms'] {
     const totalMs = this.#nowMs - slot.startMs
     const total = rounded(totalMs)
     if (!isChange(slot.op) || slot.waiting || !isExecuted(code)) return { total }
@@ -331,20 +331,20 @@ export class RequestDispatcher implements Recipient {
   }
 }
 
-/** What names a waiter, for those who wait and those who give a wait up. */
+/** The key that identifies a waiter, for a waiting acquire or its cancellation. */
 function waiterKey(command: ClientCommand): number | string | null {
   if (command.op === OP.cancelWait) return command.key
   return command.op === OP.acquire && command.waitMs > 0 ? (command.request?.key ?? null) : null
 }
 
-/** What was refused says nothing of how long the log takes. */
+/** Only executed writes are latency samples: a rejection does not show how long the log takes. */
 const isExecuted = (code: number): boolean => code <= QUEUED || ERRORS[errorOfWire(code)].status < 500
 
 const rounded = (ms: number): number => Math.round(ms * 1_000) / 1_000
 
 type RejectionReason = LimiterRejection | 'SHUTTING_DOWN' | 'past' | 'full'
 
-/** As it is counted. */
+/** The `cause` label of the metric, by rejection reason. */
 export const REJECTION_CAUSES: Readonly<Record<RejectionReason, RefusalCause>> = {
   SHUTTING_DOWN: 'stopping',
   past: 'deadline',
@@ -354,12 +354,12 @@ export const REJECTION_CAUSES: Readonly<Record<RejectionReason, RefusalCause>> =
   share: 'share',
 }
 
-/** What a refused sender is told, by why it was refused. */
+/** The error message for the client, by rejection reason. */
 export const REJECTION_DETAILS: Readonly<Record<RejectionReason, string>> = {
   SHUTTING_DOWN: 'this member is shutting down; nothing was executed',
-  past: 'the deadline had passed when the request came; nothing was executed',
+  past: 'the deadline had already passed when the request arrived; nothing was executed',
   late: 'this member is busy and could not answer before the deadline; nothing was executed',
   full: 'too many requests are in flight; nothing was executed',
-  busy: 'this member is asked for more than it can do; nothing was executed',
-  share: 'this member is busy, most of all with requests of this client; nothing was executed',
+  busy: 'this member is overloaded; nothing was executed',
+  share: 'this member is overloaded, and this client has used up its share; nothing was executed',
 }

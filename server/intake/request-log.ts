@@ -1,7 +1,7 @@
 /**
- * What is told of each finished request: a count always, a structured event where it is worth one (errors, slow ones,
- * one in `sampleEvery` of the rest, with that rate in it). A flood of events is cut, and what was cut is counted.
- * Must never cost a request more than a few dozen nanoseconds when nothing is emitted.
+ * Metrics and log events for finished requests. Every request is counted. Errors and slow requests are logged, and so
+ * is one in `sampleEvery` of the rest, with the sampling rate. Events are rate limited, and dropped ones are counted.
+ * A request that is not logged must cost no more than a few dozen nanoseconds.
  */
 import {
   CLASS,
@@ -26,7 +26,7 @@ export const opName = (op: number): string => opNames.get(op) ?? 'unknown'
 
 const classNames = new Map<number, string>(Object.entries(CLASS).map(([name, workClass]) => [workClass, name]))
 
-/** `ok` and `offered`; `refused` when the state or the request says no; `failed` when the service could not do it. */
+/** `refused`: the request or the state did not allow it (4xx). `failed`: the service could not do it (5xx). */
 export type Outcome = 'ok' | 'offered' | 'refused' | 'failed' | 'gone'
 
 export function outcomeOf(code: number): Outcome {
@@ -35,14 +35,14 @@ export function outcomeOf(code: number): Outcome {
   return ERRORS[errorOfWire(code)].status >= 500 ? 'failed' : 'refused'
 }
 
-/** The error's code, for a lost lease why it was lost, and nothing for a success: a small closed set. */
+/** The error code, the reason for a lost lease, or '' for a success. A small closed set, so usable as a label. */
 export function reasonOf(code: number, fields: readonly unknown[]): string {
   if (code <= QUEUED) return ''
   const error = errorOfWire(code)
   return error === 'LEASE_LOST' && typeof fields[1] === 'string' ? fields[1] : error
 }
 
-/** A unit of work as the event has it. */
+/** The fields of the `request` log event. */
 export interface RequestEvent {
   readonly op: string
   readonly class: WorkClass
@@ -54,8 +54,9 @@ export interface RequestEvent {
   readonly status?: number
   /** Durations by stage, in milliseconds; `total` is always there. */
   readonly ms: Readonly<Record<string, number>> & { readonly total: number }
-  /** Requests in flight when this one came, and how long changes had to wait for others then. */
+  /** Requests in flight when this one arrived. */
   readonly depth: number
+  /** The limiter's queueing delay when this request arrived. */
   readonly queueMs: number
 }
 
@@ -64,22 +65,22 @@ export class RequestLog {
   readonly #stop: () => void
   #untilSample = 1
 
-  // of this second
-  #left: number = INTAKE_LIMITS.eventsPerSecondMax
-  readonly #told = new Map<string, number>()
-  readonly #cut = new Map<string, number>()
+  // The current second.
+  #eventsLeft: number = INTAKE_LIMITS.eventsPerSecondMax
+  readonly #loggedByKind = new Map<string, number>()
+  readonly #droppedByKind = new Map<string, number>()
 
-  // since it was last said who is refused
+  // Rejections since the last `overloaded` event.
   #seconds = 0
-  readonly #causes = new Map<RefusalCause, number>()
-  readonly #clients = new Map<string, number>()
+  readonly #rejectionsByCause = new Map<RefusalCause, number>()
+  readonly #rejectionsByClient = new Map<string, number>()
 
   constructor(clock: Clock, telemetry: Telemetry) {
     this.#telemetry = telemetry
-    this.#stop = clock.every(1_000, () => this.#second())
+    this.#stop = clock.every(1_000, () => this.#tick())
   }
 
-  /** Counts one finished request; true when it also deserves an event. */
+  /** Counts a finished request. Returns true if it should also be logged. */
   count(op: Op, code: number, fields: readonly unknown[], totalMs: number, waited: boolean): boolean {
     const outcome = outcomeOf(code)
     const reason = reasonOf(code, fields)
@@ -87,30 +88,33 @@ export class RequestLog {
     return this.shouldLog(outcome, waited ? 0 : totalMs, reason)
   }
 
-  /** Counts a request whose answer nobody waits for any more; true when it also deserves an event. */
+  /** Counts a request whose reply is no longer awaited. Returns true if it should also be logged. */
   countAbandoned(op: Op, totalMs: number): boolean {
     this.#telemetry.request(opName(op), 'gone', '')
     return this.shouldLog('gone', totalMs)
   }
 
-  /** Notes why the front door refused a request, and whose it was. It is counted as finished besides. */
+  /** Counts a rejection by cause and principal. The caller must also count the request as finished. */
   countRejected(op: Op, attempt: number, cause: RefusalCause, { principal }: Pick<Sender, 'principal'>): void {
     this.#telemetry.refused(classNames.get(classOf(op, attempt)) ?? 'unknown', cause)
     if (cause === 'stopping') return
-    increment(this.#causes, cause)
-    if (this.#clients.size < INTAKE_LIMITS.rejectedClientsTrackedMax || this.#clients.has(principal))
-      increment(this.#clients, principal)
+    increment(this.#rejectionsByCause, cause)
+    if (
+      this.#rejectionsByClient.size < INTAKE_LIMITS.rejectedClientsTrackedMax ||
+      this.#rejectionsByClient.has(principal)
+    )
+      increment(this.#rejectionsByClient, principal)
   }
 
-  /** Whether a unit of work with this outcome is worth an event now. */
+  /** Whether to log a request with this outcome. A true result is charged to this second's budget. */
   shouldLog(outcome: Outcome, totalMs: number, reason = ''): boolean {
-    if (totalMs >= INTAKE_LIMITS.slowMs) return this.#afford(reason === '' ? 'slow' : reason)
+    if (totalMs >= INTAKE_LIMITS.slowMs) return this.#takeBudget(reason === '' ? 'slow' : reason)
     if (outcome === 'gone') return false
-    if (outcome !== 'ok' && outcome !== 'offered') return this.#afford(reason)
+    if (outcome !== 'ok' && outcome !== 'offered') return this.#takeBudget(reason)
     this.#untilSample--
     if (this.#untilSample > 0) return false
     this.#untilSample = INTAKE_LIMITS.sampleEvery
-    return this.#afford('usual')
+    return this.#takeBudget('usual')
   }
 
   emit(event: RequestEvent): void {
@@ -122,46 +126,49 @@ export class RequestLog {
   }
 
   close(): void {
-    this.#second()
-    this.#tellRefused()
+    this.#tick()
+    this.#reportOverload()
     this.#stop()
   }
 
-  /** One kind of event leaves room for the others. */
-  #afford(kind: string): boolean {
-    if (this.#left > 0 && (this.#told.get(kind) ?? 0) < INTAKE_LIMITS.eventsOfOneKindMax) {
-      this.#left--
-      increment(this.#told, kind)
+  /** Charges one event to the budget. The per-kind cap leaves room for other kinds. */
+  #takeBudget(kind: string): boolean {
+    if (this.#eventsLeft > 0 && (this.#loggedByKind.get(kind) ?? 0) < INTAKE_LIMITS.eventsOfOneKindMax) {
+      this.#eventsLeft--
+      increment(this.#loggedByKind, kind)
       return true
     }
-    increment(this.#cut, kind)
+    increment(this.#droppedByKind, kind)
     return false
   }
 
-  #second(): void {
-    this.#left = INTAKE_LIMITS.eventsPerSecondMax
-    this.#told.clear()
-    if (this.#cut.size > 0) {
-      this.#telemetry.log('warn', 'requests.cut', { events: sum(this.#cut), kinds: Object.fromEntries(this.#cut) })
-      this.#cut.clear()
+  #tick(): void {
+    this.#eventsLeft = INTAKE_LIMITS.eventsPerSecondMax
+    this.#loggedByKind.clear()
+    if (this.#droppedByKind.size > 0) {
+      this.#telemetry.log('warn', 'requests.cut', {
+        events: sum(this.#droppedByKind),
+        kinds: Object.fromEntries(this.#droppedByKind),
+      })
+      this.#droppedByKind.clear()
     }
-    if (this.#causes.size > 0 && ++this.#seconds >= INTAKE_LIMITS.overloadReportS) this.#tellRefused()
+    if (this.#rejectionsByCause.size > 0 && ++this.#seconds >= INTAKE_LIMITS.overloadReportS) this.#reportOverload()
   }
 
-  /** By whom the member is asked for too much: whoever asks for most is refused most. */
-  #tellRefused(): void {
+  /** Logs the clients with the most rejections, which are those that cause the overload. */
+  #reportOverload(): void {
     this.#seconds = 0
-    if (this.#causes.size === 0) return
-    const top = [...this.#clients]
+    if (this.#rejectionsByCause.size === 0) return
+    const top = [...this.#rejectionsByClient]
       .sort(([, one], [, other]) => other - one)
       .slice(0, INTAKE_LIMITS.rejectedClientsReportedMax)
     this.#telemetry.log('warn', 'overloaded', {
-      refused: sum(this.#causes),
-      causes: Object.fromEntries(this.#causes),
+      refused: sum(this.#rejectionsByCause),
+      causes: Object.fromEntries(this.#rejectionsByCause),
       clients: top.map(([client, refused]) => ({ client, refused })),
     })
-    this.#causes.clear()
-    this.#clients.clear()
+    this.#rejectionsByCause.clear()
+    this.#rejectionsByClient.clear()
   }
 }
 

@@ -1,6 +1,6 @@
 /**
- * What one lane has on its way: slots that are used over and over, so that a request makes no object of its own; and what they add up
- * to, here and for all lanes. Every count that a slot raises it lowers again, once, however its request ends.
+ * The outstanding requests of one dispatcher, and their totals for the dispatcher and the member. Slots are reused, so
+ * a request allocates no object. Every counter that a slot increments is decremented once, however the request ends.
  */
 import {
   CLASS,
@@ -16,7 +16,7 @@ import type { Intake } from './intake.js'
 import type { PrincipalLoad } from './limiter/concurrency-limiter.js'
 import { SLOTS_MAX } from './limits.js'
 
-/** What the header of a request says of it, beside what it asks for. */
+/** A request's header, without its operation. */
 export interface Header {
   readonly id: number
   readonly attempt: number
@@ -26,28 +26,29 @@ export interface Header {
 }
 
 /**
- * A slot is free, in flight (accepted, not yet answered), or waiting (an acquire that stands in a lease's queue), in this order; and free
- * again out of either.
+ * A slot goes from free to in flight (admitted, not yet answered), possibly to waiting (an acquire in a lease's queue),
+ * and back to free.
  */
 export interface Slot {
   readonly index: number
-  /** How often the slot was used: an answer that comes after its request was dropped must not reach the next one. */
+  /** How often the slot has been used. It keeps a late reply to a dropped request from reaching the next one. */
   generation: number
   id: number
   attempt: number
-  /** 0: free. */
+  /** 0 if the slot is free. */
   op: Op | 0
   bytes: number
   startMs: number
-  /** After this it is refused, unless it is on its way by then. */
+  /** The request is rejected if it has not entered the log by this time. */
   dueMs: number
-  /** Requests that were in flight when it came, and how long changes had to wait for others then. */
+  /** Requests in flight when this one arrived. */
   depth: number
+  /** The limiter's queueing delay when this request arrived. */
   queueMs: number
   waiting: boolean
-  /** Of a change that is on its way through the log; 0: it is none. */
+  /** Set while the limiter counts the request as an in-flight write; otherwise 0. */
   workClass: WorkClass | 0
-  /** The request token's key, for an acquire; a later attempt of the same request takes its place in the queue over. */
+  /** An acquire's request token key, by which a retry takes over its place in the queue. */
   key: number | string | null
   /** The request, if it is a take. */
   take: TakeRequest | null
@@ -56,30 +57,29 @@ export interface Slot {
 export class Slots {
   readonly load: PrincipalLoad
   readonly #intake: Intake
-  readonly #gone: (slot: Slot) => void
+  readonly #onAbandoned: (slot: Slot) => void
   readonly #all: Slot[] = []
   readonly #free: Slot[] = []
-  /** Acquires that stand in a queue, by the key of their request token. */
+  /** Waiting acquires, by the key of their request token. */
   readonly #queued = new Map<number | string, Slot>()
   inFlight = 0
   inFlightBytes = 0
   waiting = 0
   pages = 0
 
-  /** `gone`: told of each request that is freed without an answer. */
+  /** `onAbandoned` is called for each request that is freed without a reply. */
   constructor(intake: Intake, principal: string, onAbandoned: (slot: Slot) => void) {
     this.#intake = intake
-    this.#gone = onAbandoned
+    this.#onAbandoned = onAbandoned
     this.load = intake.limiter.register(principal)
   }
 
-  /** The slot that a ticket stands for; undefined once its request has had its answer. */
+  /** The slot of a ticket, or undefined if its request has already ended. */
   find(ticket: number): Slot | undefined {
     const slot = this.#all[ticket % SLOTS_MAX]
     return slot !== undefined && slot.op !== 0 && ticketOf(slot) === ticket ? slot : undefined
   }
 
-  /** Whether this request, by its key, stands in a queue already. */
   isQueued(key: number | string): boolean {
     return this.#queued.has(key)
   }
@@ -121,7 +121,7 @@ export class Slots {
     this.#free.push(slot)
   }
 
-  /** The acquire stands in the queue now. An earlier attempt of the same request will get no answer of its own. */
+  /** Marks an acquire as waiting. An earlier attempt of the same request is dropped without a reply. */
   queue(slot: Slot): void {
     if (slot.waiting) return
     this.#leaveFlight(slot)
@@ -135,17 +135,17 @@ export class Slots {
 
   dequeue(key: number | string): void {
     const earlier = this.#queued.get(key)
-    if (earlier !== undefined) this.#leave(earlier)
+    if (earlier !== undefined) this.#abandon(earlier)
   }
 
-  /** Frees all of them. */
+  /** Frees all slots. */
   close(): void {
-    for (const slot of this.#all) if (slot.op !== 0) this.#leave(slot)
+    for (const slot of this.#all) if (slot.op !== 0) this.#abandon(slot)
     this.#intake.limiter.unregister(this.load)
   }
 
-  #leave(slot: Slot): void {
-    this.#gone(slot)
+  #abandon(slot: Slot): void {
+    this.#onAbandoned(slot)
     this.release(slot)
   }
 
@@ -185,5 +185,5 @@ export const ticketOf = (slot: Slot): number => slot.generation * SLOTS_MAX + sl
 const PAGED_OPS: ReadonlySet<Op | 0> = new Set([OP.list, OP.history, OP.quotaList, OP.quotaTop, OP.poolList])
 export const isPaged = (op: Op | 0): boolean => PAGED_OPS.has(op)
 
-/** Whether it keeps a lease alive, or gives it back: such requests are not turned away while the member can take them at all. */
+/** True for the classes that renew or release a lease. Only the fixed limits reject them. */
 export const isVital = (workClass: WorkClass | 0): boolean => workClass !== 0 && workClass <= CLASS.release

@@ -1,6 +1,6 @@
 /**
- * Which workers a tenant has, as a member answers it. Shards of the isolated class are kept; those of the stateless one are dealt here, as
- * every client deals them. What deals need of a pool is made once for as long as the pool stays as it is.
+ * Looks up the workers of a tenant. Isolated shards are read from the state. Stateless shards are dealt here, exactly
+ * as every client deals them, from a deck that is cached until the pool changes.
  */
 import {
   type Deck,
@@ -14,7 +14,7 @@ import type { AppliedState, Replica } from '../replica/index.js'
 import { INTAKE_LIMITS } from './limits.js'
 
 interface CachedDeck {
-  /** Of the pool as it was then. Within a version workers are only ever forgotten, so their count tells whether it still is. */
+  /** With `version` and `forgotten`, identifies the pool's state: within a version, workers are only ever forgotten. */
   readonly epoch: number
   readonly version: number
   readonly forgotten: number
@@ -24,13 +24,13 @@ interface CachedDeck {
 
 export class TenantShards {
   readonly #replica: Pick<Replica, 'state'>
-  readonly #dealers = new Map<string, CachedDeck>()
+  readonly #decks = new Map<string, CachedDeck>()
 
   constructor(replica: Pick<Replica, 'state'>) {
     this.#replica = replica
   }
 
-  /** Throws ProtocolError: POOL_NOT_FOUND, and SHARD_NOT_FOUND for a tenant of the isolated class that has none. */
+  /** Throws ProtocolError POOL_NOT_FOUND, or SHARD_NOT_FOUND if a tenant of an isolated pool has no shard. */
   find({ name, tenant }: ShardQuery): ShardFields {
     const { state } = this.#replica
     const pool = state.pool(name)
@@ -44,23 +44,23 @@ export class TenantShards {
         )
       return stored
     }
-    const cached = this.#dealers.get(name)
+    const cached = this.#decks.get(name)
     const isCurrent =
       cached?.epoch === pool.epoch && cached.version === pool.version && cached.forgotten === pool.forgotten
-    const { deck, ids } = isCurrent ? cached : this.#dealer(state, name)
+    const { deck, ids } = isCurrent ? cached : this.#cacheDeck(state, name)
     const { members, short, uneven } = deck.shardOf(tenant)
     const flags: ShardFlag[] = [...(short ? ['short' as const] : []), ...(uneven ? ['uneven' as const] : [])]
     return [members.map((member) => ids[member]!), pool.version, flags]
   }
 
-  #dealer(state: AppliedState, name: string): CachedDeck {
+  #cacheDeck(state: AppliedState, name: string): CachedDeck {
     const map = state.poolMap(name)!
     const { forgotten } = state.pool(name)!
     const ids = map.workers.map(({ id }) => id)
     const entry = { epoch: map.epoch, version: map.version, forgotten, deck: deckOf(map), ids }
-    this.#dealers.delete(name)
-    if (this.#dealers.size >= INTAKE_LIMITS.cachedDecksMax) this.#dealers.delete(this.#dealers.keys().next().value!)
-    this.#dealers.set(name, entry)
+    this.#decks.delete(name)
+    if (this.#decks.size >= INTAKE_LIMITS.cachedDecksMax) this.#decks.delete(this.#decks.keys().next().value!)
+    this.#decks.set(name, entry)
     return entry
   }
 }

@@ -1,11 +1,10 @@
 /**
- * Tells sessions that this member is not the one to ask any more: it goes, or it has no quorum. Those who
- * have another one to go to move without an error. Must never send anybody away from a member that serves.
+ * Asks clients to move to another member, like HTTP/2 GOAWAY, when this one is shutting down or has no quorum. Clients
+ * with another endpoint then move without an error. A member that can serve never sends this.
  */
 import { ERRORS, type ErrorCode, type Push } from '@leasehold/protocol'
 import type { Replica } from '../replica/index.js'
 
-/** A session, as far as it can be told. */
 export interface PushTarget {
   push(pushes: readonly Push[]): void
 }
@@ -13,53 +12,54 @@ export interface PushTarget {
 export interface GoAwayNotifierDeps {
   readonly replica: Pick<Replica, 'ready' | 'leaderPeer' | 'leads'>
   readonly awayAfterMs: number
-  /** Those that have greeted. */
+  /** The sessions that have completed their handshake. */
   readonly sessions: () => Iterable<PushTarget>
   /** The address of the leader; null while it is not known. */
   readonly leaderUrl: () => string | null
 }
 
 export class GoAwayNotifier {
-  readonly #parts: GoAwayNotifierDeps
-  readonly #told = new WeakSet<PushTarget>()
-  /** It led when somebody was last known to lead. */
-  #led = false
-  /** Since when nobody is; null: somebody leads. */
-  #leaderlessMs: number | null = null
-  #anyTold = false
+  readonly #deps: GoAwayNotifierDeps
+  readonly #notified = new WeakSet<PushTarget>()
+  /** Whether this member was the last known leader. */
+  #wasLeader = false
+  /** Since when no leader is known; null if one is. */
+  #leaderlessSinceMs: number | null = null
+  #anyNotified = false
 
   constructor(deps: GoAwayNotifierDeps) {
-    this.#parts = deps
+    this.#deps = deps
   }
 
   /**
-   * Now and then. A member without a leader is ready for as long as an election may take, and nobody is sent round for that. Only a
-   * leader that has lost its quorum does not wait: its clients have waited for it already, and the others are electing
-   * somebody else, or have.
+   * Call periodically. A member without a leader stays ready for as long as an election may take, and keeps its
+   * clients. Only a leader that has lost its quorum does not wait: its clients have already waited, and the other
+   * members are electing a new leader or have one.
    */
   poll(nowMs: number): void {
-    const { replica, awayAfterMs } = this.#parts
+    const { replica, awayAfterMs } = this.#deps
     const { leaderPeer: leader } = replica
-    this.#leaderlessMs = leader === null ? (this.#leaderlessMs ?? nowMs) : null
-    if (leader !== null) this.#led = replica.leads
-    const deposed = this.#led && this.#leaderlessMs !== null && nowMs - this.#leaderlessMs >= awayAfterMs
+    this.#leaderlessSinceMs = leader === null ? (this.#leaderlessSinceMs ?? nowMs) : null
+    if (leader !== null) this.#wasLeader = replica.leads
+    const deposed =
+      this.#wasLeader && this.#leaderlessSinceMs !== null && nowMs - this.#leaderlessSinceMs >= awayAfterMs
     if (!replica.ready || deposed) this.notify('NO_QUORUM', 'this member has no quorum now')
-    else if (this.#anyTold && leader !== null) this.#forget()
+    else if (this.#anyNotified && leader !== null) this.#reset()
   }
 
-  /** Tells all who have not been told yet. */
+  /** Notifies every session that has not been notified yet. */
   notify(code: ErrorCode, detail: string): void {
-    const push: Push = ['away', ERRORS[code].wire, this.#parts.leaderUrl(), detail]
-    for (const session of this.#parts.sessions()) {
-      if (this.#told.has(session)) continue
-      this.#told.add(session)
-      this.#anyTold = true
+    const push: Push = ['away', ERRORS[code].wire, this.#deps.leaderUrl(), detail]
+    for (const session of this.#deps.sessions()) {
+      if (this.#notified.has(session)) continue
+      this.#notified.add(session)
+      this.#anyNotified = true
       session.push([push])
     }
   }
 
-  #forget(): void {
-    this.#anyTold = false
-    for (const session of this.#parts.sessions()) this.#told.delete(session)
+  #reset(): void {
+    this.#anyNotified = false
+    for (const session of this.#deps.sessions()) this.#notified.delete(session)
   }
 }

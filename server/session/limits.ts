@@ -1,27 +1,29 @@
-/** Limits of sessions. Bytes are of frames as the socket holds them. */
+/** Limits of sessions. Bytes are encoded frames in the socket's buffer. */
 import { LIMITS } from '@leasehold/protocol'
 
 export const SESSION_LIMITS = {
   sessionsMax: 20_000,
-  /** From the connection to its whole greeting. */
+  /** Time from connecting until the client's hello has arrived. */
   handshakeTimeoutMs: 10_000,
-  /** How often greetings and slow readers are looked at. */
+  /** Interval of the checks for late handshakes and slow readers. */
   tickMs: 1_000,
-  /** How often it is looked at whether this member serves. */
+  /** Interval of the check whether this member can serve. */
   pollMs: 100,
-  /** A leader that has lost its office, and hears of no other leader for so long, sends its sessions elsewhere. */
+  /** A deposed leader that learns of no other leader for this long sends its clients elsewhere. */
   awayAfterMs: 100,
-  /** So long a greedy client's session is not read once it was refused: less than a client waits for the answer to a ping. */
+  /** How long a heavy client's session is not read after a rejection. Shorter than the client's ping timeout. */
   heavyClientPauseMs: 200,
-  /** So many refusals in one read are a flood. Where nothing was finished for so long, so many such sessions are read in a turn. */
+  /** A session with this many rejections in one read is flooding the member. */
   floodRejections: 32,
+  /** Flooding sessions are paused once no write has completed for this long. */
   floodStallMs: 100,
+  /** Number of paused flooding sessions that are resumed per event-loop iteration. */
   resumesPerIteration: 4,
-  /** Reading stops while this much waits to be sent. */
+  /** A session is not read while more than this is waiting to be sent to it. */
   pauseBytes: 2_097_152,
-  /** So long may that much wait before the reader counts as gone. */
+  /** A session whose send buffer stays above `pauseBytes` for this long is dropped. */
   stuckMs: 30_000,
-  /** A reader that lets this much gather is closed. */
+  /** A session whose send buffer exceeds this is dropped immediately. */
   outBytesMax: 33_554_432,
   repliesPerFrameMax: 4_096,
   watchesPerSessionMax: 64,
@@ -33,14 +35,14 @@ export type SessionLimits = { readonly [K in keyof typeof SESSION_LIMITS]: numbe
 
 export function assertSessionLimits(l: SessionLimits): void {
   const relations: [boolean, string][] = [
-    [l.pauseBytes >= 2 * LIMITS.frameBytesMax, 'two frames may wait before reading stops'],
-    [l.outBytesMax >= 8 * l.pauseBytes, 'reading stops long before a reader is closed'],
-    [l.tickMs < l.handshakeTimeoutMs, 'a greeting is looked at before it is late'],
-    [l.pollMs <= l.awayAfterMs, 'one look may come too early, two do not'],
-    [l.repliesPerFrameMax <= 65_535, 'the count of a frame is a u16'],
-    [l.watchPage <= LIMITS.pageMax, 'a page of a watch is a page'],
+    [l.pauseBytes >= 2 * LIMITS.frameBytesMax, 'two frames must fit in the send buffer before reading pauses'],
+    [l.outBytesMax >= 8 * l.pauseBytes, 'reading must pause long before a session is dropped'],
+    [l.tickMs < l.handshakeTimeoutMs, 'handshakes must be checked more often than they time out'],
+    [l.pollMs <= l.awayAfterMs, 'a deposed leader must notice by the second poll'],
+    [l.repliesPerFrameMax <= 65_535, "a frame's reply count must fit in a u16"],
+    [l.watchPage <= LIMITS.pageMax, "a watch's page must not exceed the maximum page size"],
   ]
-  for (const [holds, claim] of relations) if (!holds) throw new RangeError(`session limits disagree: ${claim}`)
+  for (const [holds, rule] of relations) if (!holds) throw new RangeError(`inconsistent session limits: ${rule}`)
 }
 
 assertSessionLimits(SESSION_LIMITS)

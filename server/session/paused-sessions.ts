@@ -1,6 +1,7 @@
 /**
- * Sessions that flood a member which cannot even keep up with refusing. Node reads all connections in each turn of its loop, so each turn would be longer
- * than the one before, and renewals and probes wait for several. Of these sessions a few are read again in each turn, in the order in which they came.
+ * Round-robin resumption of sessions that flood a member faster than it can even reject. Node reads every connection in
+ * each event-loop iteration, so each iteration would be longer than the last, and renewals and health checks wait for
+ * several. Instead, only a few of these sessions are resumed per iteration, in the order in which they were paused.
  */
 import type { Clock } from '../ports/index.js'
 import { SESSION_LIMITS } from './limits.js'
@@ -13,14 +14,14 @@ export class PausedSessions {
     this.#clock = clock
   }
 
-  /** `over` is called when the session's turn has come. */
-  add(over: () => void): void {
-    if (this.#waiting.push(over) === 1) this.#clock.soon(this.#turn)
+  /** Calls `resume` when it is the session's turn. */
+  add(resume: () => void): void {
+    if (this.#waiting.push(resume) === 1) this.#clock.soon(this.#resumeNext)
   }
 
-  readonly #turn = (): void => {
+  readonly #resumeNext = (): void => {
     const due = this.#waiting.splice(0, SESSION_LIMITS.resumesPerIteration)
-    if (this.#waiting.length > 0) this.#clock.soon(this.#turn)
-    for (const over of due) over()
+    if (this.#waiting.length > 0) this.#clock.soon(this.#resumeNext)
+    for (const resume of due) resume()
   }
 }

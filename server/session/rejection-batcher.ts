@@ -1,6 +1,7 @@
 /**
- * Makes a session's refusals cheap while the member refuses much. A write costs as much as dozens of them, so frames that were read together are answered
- * together; and the session of a greedy client, or of a flood, is not read for a moment after it was refused. Must never hold anything back at a member that refuses little.
+ * Makes a session's rejections cheap under overload. One socket write costs as much as dozens of rejections, so frames
+ * that were read together are answered together. The session of a heavy client or of a flood is also paused briefly
+ * after a rejection. Nothing is delayed on a member that rejects little.
  */
 import type { Intake } from '../intake/index.js'
 import { SESSION_LIMITS } from './limits.js'
@@ -8,48 +9,49 @@ import type { PausedSessions } from './paused-sessions.js'
 
 export class RejectionBatcher {
   readonly #intake: Intake
-  readonly #goOn: () => void
-  readonly #rests: PausedSessions
-  #greedyBefore = 0
-  /** As of the first of the frames that were read together. */
-  #refusedBefore = 0
-  /** Answers are not to be sent yet. */
-  gathers = false
-  /** The session is not to be read. */
-  rests = false
+  readonly #onResume: () => void
+  readonly #pausedSessions: PausedSessions
+  #heavyRejectedBefore = 0
+  /** The limiter's rejection count before the first of the frames that were read together. */
+  #rejectedBefore = 0
+  /** True while replies must be buffered. */
+  batching = false
+  /** True while the session must not be read. */
+  paused = false
 
-  /** `goOn`: one of the two has ended. */
-  constructor(intake: Intake, rests: PausedSessions, goOn: () => void) {
+  /** `onResume` is called whenever `batching` or `paused` becomes false. */
+  constructor(intake: Intake, pausedSessions: PausedSessions, onResume: () => void) {
     this.#intake = intake
-    this.#rests = rests
-    this.#goOn = goOn
+    this.#pausedSessions = pausedSessions
+    this.#onResume = onResume
   }
 
   beforeFrame(): void {
-    const { limiter: gate, clock } = this.#intake
-    this.#greedyBefore = gate.heavyRejected
-    if (this.gathers || !gate.rejectingHeavily) return
-    this.gathers = true
-    this.#refusedBefore = gate.rejected
+    const { limiter, clock } = this.#intake
+    this.#heavyRejectedBefore = limiter.heavyRejected
+    if (this.batching || !limiter.rejectingHeavily) return
+    this.batching = true
+    this.#rejectedBefore = limiter.rejected
     clock.next(() => {
-      this.gathers = false
-      this.#goOn()
+      this.batching = false
+      this.#onResume()
     })
   }
 
   afterFrame(): void {
-    const { limiter: gate, clock } = this.#intake
-    if (!this.gathers || this.rests) return
-    const { heavyClientPauseMs: restMs, floodRejections: floodRefusals, floodStallMs: floodStillMs } = SESSION_LIMITS
-    const floods = gate.rejected - this.#refusedBefore >= floodRefusals
-    if (gate.heavyRejected > this.#greedyBefore) clock.after(restMs, this.#rested)
-    else if (floods && gate.stalledForMs(clock.monotonicMs()) >= floodStillMs) this.#rests.add(this.#rested)
+    const { limiter, clock } = this.#intake
+    if (!this.batching || this.paused) return
+    const { heavyClientPauseMs, floodRejections, floodStallMs } = SESSION_LIMITS
+    const flooding = limiter.rejected - this.#rejectedBefore >= floodRejections
+    if (limiter.heavyRejected > this.#heavyRejectedBefore) clock.after(heavyClientPauseMs, this.#resume)
+    else if (flooding && limiter.stalledForMs(clock.monotonicMs()) >= floodStallMs)
+      this.#pausedSessions.add(this.#resume)
     else return
-    this.rests = true
+    this.paused = true
   }
 
-  readonly #rested = (): void => {
-    this.rests = false
-    this.#goOn()
+  readonly #resume = (): void => {
+    this.paused = false
+    this.#onResume()
   }
 }

@@ -1,7 +1,4 @@
-/**
- * Replies of one session between two flushes: gathered, then sent as one frame, or as few as their size allows.
- * Must never hold anything after a flush.
- */
+/** Collects one session's replies between flushes, and sends them in as few frames as the size limits allow. */
 import { encodeReplies, LIMITS, type WireReply } from '@leasehold/protocol'
 import { SESSION_LIMITS } from './limits.js'
 
@@ -32,7 +29,7 @@ export class ReplyBuffer {
   }
 }
 
-/** Halves until each frame is within the limit; a single reply goes whatever its size. */
+/** Splits in halves until each frame is within the size limit. A single reply is sent whatever its size. */
 function sendSplit(replies: readonly WireReply[], send: (frame: Uint8Array) => void): void {
   const frame = encodeReplies(replies)
   if (frame.byteLength <= LIMITS.frameBytesMax || replies.length === 1) {

@@ -1,6 +1,6 @@
 /**
- * One client's session: greeting, frames of requests in, frames of replies and pushes out. Whatever arrives that breaks
- * the contract ends this session with a word that says why. Must never throw into its socket, and never touch another one.
+ * One client's session: a handshake, then request frames in, and reply and push frames out. A protocol violation closes
+ * the session with an error that names it. A session never throws into its socket and never affects another session.
  */
 import {
   decodeHello,
@@ -22,47 +22,47 @@ import { CLOSE, type Socket, type SocketHandle } from './socket.js'
 import { isWatchOp, SessionWatches } from './watches.js'
 
 export class Session implements SocketHandle, ReplySink {
-  readonly #all: Sessions
+  readonly #context: Sessions
   readonly #socket: Socket
-  readonly #outbox = new ReplyBuffer()
+  readonly #replies = new ReplyBuffer()
   readonly #watches: SessionWatches
-  readonly #thrift: RejectionBatcher
+  readonly #rejectionBatcher: RejectionBatcher
   readonly #send: (frame: Uint8Array) => void
-  readonly #identify: Authenticate
-  #lane: RequestDispatcher | null = null
-  #pass: AuthContext | null = null
-  /** Frames that came while the credential is being checked; null: none is. Reading has stopped, so they are few. */
-  #early: Uint8Array[] | null = null
+  readonly #authenticate: Authenticate
+  #dispatcher: RequestDispatcher | null = null
+  #auth: AuthContext | null = null
+  /** Frames received while authentication is pending; otherwise null. Reading is paused then, so there are few. */
+  #earlyFrames: Uint8Array[] | null = null
   #hello: Hello | null = null
   #paused = false
-  /** Since when more waits to be sent than should; 0: it does not. */
-  #stuckSinceMs = 0
+  /** Since when the session has been congested; 0 if it is not. */
+  #congestedSinceMs = 0
   #closed = false
   readonly openedMs: number
 
   constructor(context: Sessions, socket: Socket, openedMs: number, authenticate: Authenticate) {
-    this.#identify = authenticate
-    this.#all = context
+    this.#authenticate = authenticate
+    this.#context = context
     this.#socket = socket
     this.openedMs = openedMs
     this.#watches = new SessionWatches(context, this)
-    this.#thrift = new RejectionBatcher(context.intake, context.pausedSessions, () => this.flush())
+    this.#rejectionBatcher = new RejectionBatcher(context.intake, context.pausedSessions, () => this.flush())
     this.#send = (frame) => socket.send(frame)
   }
 
-  /** Null before the greeting. */
+  /** Null before the handshake. */
   get hello(): Hello | null {
     return this.#hello
   }
 
-  /** Null before the greeting. */
+  /** Null before the handshake. */
   get auth(): AuthContext | null {
-    return this.#pass
+    return this.#auth
   }
 
-  /** Whether somebody waits in a queue here. */
+  /** Whether an acquire of this session is waiting in a lease's queue. */
   get hasWaiters(): boolean {
-    return (this.#lane?.waiting ?? 0) > 0
+    return (this.#dispatcher?.waiting ?? 0) > 0
   }
 
   message(data: Uint8Array | string): void {
@@ -72,38 +72,41 @@ export class Session implements SocketHandle, ReplySink {
         this.reject('INVALID_ARGUMENT', 'frame: must be binary, not text', CLOSE.unsupported)
       else if (data.byteLength > LIMITS.frameBytesMax)
         this.reject('TOO_LARGE', `frame: ${data.byteLength} bytes, at most ${LIMITS.frameBytesMax}`, CLOSE.tooBig)
-      else if (this.#early !== null) this.#early.push(Uint8Array.from(data))
-      else if (this.#lane === null) this.#greet(decodeHello(data))
-      else this.#requests(data, this.#lane)
+      else if (this.#earlyFrames !== null) this.#earlyFrames.push(Uint8Array.from(data))
+      else if (this.#dispatcher === null) this.#handleHello(decodeHello(data))
+      else this.#handleRequests(data, this.#dispatcher)
     } catch (error) {
-      this.#failed(error)
+      this.#fail(error)
     }
   }
 
   drained(): void {
-    if (!this.#closed) this.#pace()
+    if (!this.#closed) this.#applyBackpressure()
   }
 
-  /** Now and then: a peer that has not read for long is gone, whatever its connection says. */
+  /** Call periodically. Drops a client that has not read for a long time, even if its connection is still open. */
   tick(nowMs: number): void {
-    if (!this.congested) this.#stuckSinceMs = 0
-    else if (this.#stuckSinceMs === 0) this.#stuckSinceMs = nowMs
-    else if (nowMs - this.#stuckSinceMs >= this.#all.limits.stuckMs) this.#drop(this.#socket.bufferedBytes)
+    if (!this.congested) this.#congestedSinceMs = 0
+    else if (this.#congestedSinceMs === 0) this.#congestedSinceMs = nowMs
+    else if (nowMs - this.#congestedSinceMs >= this.#context.limits.stuckMs) this.#drop(this.#socket.bufferedBytes)
     this.drained()
   }
 
-  /** Ends what its pass is not good for any more. Nobody is refused here: the client comes back, and may have a newer credential by then. */
+  /**
+   * Ends whatever the credential no longer allows. An invalid credential closes the session without an error frame, so
+   * that the client reconnects, perhaps with a newer credential.
+   */
   reauthorize(): void {
-    if (this.#pass === null) return
-    if (this.#pass.isInvalid()) this.close(CLOSE.policy, 'show a credential anew')
-    else this.#watches.reauthorize(this.#pass)
+    if (this.#auth === null) return
+    if (this.#auth.isInvalid()) this.close(CLOSE.policy, 'the credential is no longer valid; authenticate again')
+    else this.#watches.reauthorize(this.#auth)
   }
 
   closed(): void {
     this.#end()
   }
 
-  /** Says why, and closes. */
+  /** Sends an error frame and closes the session. */
   reject(code: ErrorCode, detail: string, closeCode: number): void {
     if (this.#closed) return
     this.#socket.send(encodeRefused(ERRORS[code].wire, detail))
@@ -116,99 +119,99 @@ export class Session implements SocketHandle, ReplySink {
     this.#socket.close(closeCode, reason)
   }
 
-  // as the outlet of its lane
+  // ReplySink, for the dispatcher.
 
   answer(id: number, attempt: number, code: number, fields: readonly unknown[]): void {
-    this.#outbox.add(id, attempt, code, fields)
+    this.#replies.add(id, attempt, code, fields)
   }
 
   flush(): void {
-    if (this.#closed || this.#thrift.gathers) return
-    this.#outbox.flush(this.#send)
-    this.#pace()
+    if (this.#closed || this.#rejectionBatcher.batching) return
+    this.#replies.flush(this.#send)
+    this.#applyBackpressure()
   }
 
   push(pushes: readonly Push[]): void {
     if (this.#closed) return
     this.#socket.send(encodePushes(pushes))
-    this.#pace()
+    this.#applyBackpressure()
   }
 
-  /** Frames that others get as well. `left`: they are out. */
+  /** Sends frames that are shared with other sessions. `onSent` is called once the last one has been written. */
   publish(frames: readonly Uint8Array[], onSent: () => void): void {
     if (this.#closed) return
     for (const [i, frame] of frames.entries()) this.#socket.send(frame, i === frames.length - 1 ? onSent : undefined)
   }
 
-  /** Spreads sessions over time: the same for all connections of one. */
+  /** A number that spreads sessions' periodic work over time. It stays the same across reconnects. */
   get phase(): number {
     return Number.parseInt(this.#hello?.sessionId.slice(0, 8) ?? '0', 16)
   }
 
-  /** More waits to be sent than a push should add to. */
+  /** True if the send buffer is too full for more pushes. */
   get congested(): boolean {
-    return this.#socket.bufferedBytes > this.#all.limits.pauseBytes
+    return this.#socket.bufferedBytes > this.#context.limits.pauseBytes
   }
 
-  #greet(hello: Hello): void {
-    const result = this.#identify(hello.credential, hello.clientName)
+  #handleHello(hello: Hello): void {
+    const result = this.#authenticate(hello.credential, hello.clientName)
     if (!(result instanceof Promise)) {
       this.#welcome(hello, result)
       return
     }
-    this.#early = []
+    this.#earlyFrames = []
     this.#socket.pause()
     result
       .finally(() => this.#socket.resume())
       .then((auth) => this.#welcome(hello, auth))
-      .catch((error) => this.#failed(error))
+      .catch((error) => this.#fail(error))
   }
 
   #welcome(hello: Hello, auth: AuthContext): void {
     if (this.#closed) return
     this.#hello = { ...hello, credential: null }
-    this.#pass = auth
+    this.#auth = auth
     const sender = { principal: auth.principal, scope: `s:${hello.sessionId}` }
-    this.#lane = new RequestDispatcher(this.#all.intake, sender, this, { auth: auth })
-    this.#all.register(this, hello, auth)
-    this.#socket.send(encodeWelcome(this.#all.welcome()))
-    const early = this.#early ?? []
-    this.#early = null
+    this.#dispatcher = new RequestDispatcher(this.#context.intake, sender, this, { auth })
+    this.#context.register(this, hello, auth)
+    this.#socket.send(encodeWelcome(this.#context.welcome()))
+    const early = this.#earlyFrames ?? []
+    this.#earlyFrames = null
     for (const frame of early) this.message(frame)
   }
 
-  #requests(frame: Uint8Array, dispatcher: RequestDispatcher): void {
-    const { reader, intake, clock } = this.#all
-    // Its requests come again with the next connection, and do not fail for a credential that was replaced.
-    if (this.#pass!.isInvalid()) {
+  #handleRequests(frame: Uint8Array, dispatcher: RequestDispatcher): void {
+    const { reader, intake, clock } = this.#context
+    // The client resends these requests on its next connection, so they do not fail because a credential was rotated.
+    if (this.#auth!.isInvalid()) {
       this.reauthorize()
       return
     }
     intake.telemetry.received(reader.open(frame))
     dispatcher.beginFrame()
-    this.#thrift.beforeFrame()
+    this.#rejectionBatcher.beforeFrame()
     const startMs = clock.monotonicMs()
     while (reader.next()) {
       if (isWatchOp(reader.op)) this.#watches.dispatch(reader)
       else dispatcher.dispatch(reader)
     }
     dispatcher.endFrame()
-    this.#thrift.afterFrame()
-    if (!this.#outbox.empty) this.flush()
+    this.#rejectionBatcher.afterFrame()
+    if (!this.#replies.empty) this.flush()
     intake.telemetry.stage('intake', (clock.monotonicMs() - startMs) / 1_000)
-    if (dispatcher.full) this.#pace()
+    if (dispatcher.full) this.#applyBackpressure()
   }
 
-  /** Reads on, or not: by what is in flight, and by what the peer has not taken yet. */
-  #pace(): void {
+  /** Pauses or resumes reading, depending on the requests in flight and the send buffer. */
+  #applyBackpressure(): void {
     const buffered = this.#socket.bufferedBytes
-    if (buffered > this.#all.limits.outBytesMax) {
+    if (buffered > this.#context.limits.outBytesMax) {
       this.#drop(buffered)
       return
     }
-    const congested = buffered > this.#all.limits.pauseBytes
+    const congested = buffered > this.#context.limits.pauseBytes
     if (!congested) this.#watches.wake()
-    const full = congested || this.#thrift.rests || (this.#lane?.full ?? false)
+    const full = congested || this.#rejectionBatcher.paused || (this.#dispatcher?.full ?? false)
     if (full === this.#paused) return
     this.#paused = full
     if (full) this.#socket.pause()
@@ -216,15 +219,15 @@ export class Session implements SocketHandle, ReplySink {
   }
 
   #drop(bufferedBytes: number): void {
-    this.#all.telemetry.connectionRefused('slow')
-    this.#all.telemetry.log('warn', 'session.slow', { client: this.#hello?.clientName, bufferedBytes })
+    this.#context.telemetry.connectionRefused('slow')
+    this.#context.telemetry.log('warn', 'session.slow', { client: this.#hello?.clientName, bufferedBytes })
     this.#end()
     this.#socket.drop()
   }
 
-  #failed(error: unknown): void {
+  #fail(error: unknown): void {
     if (!(error instanceof ProtocolError)) {
-      this.#all.telemetry.log('error', 'session.defect', { client: this.#hello?.clientName, error })
+      this.#context.telemetry.log('error', 'session.defect', { client: this.#hello?.clientName, error })
       this.reject('INTERNAL', 'the frame could not be handled', CLOSE.internal)
     } else if (error.code === 'TOO_LARGE') this.reject(error.code, error.message, CLOSE.tooBig)
     else if (error.code === 'UNAUTHENTICATED') this.reject(error.code, error.message, CLOSE.policy)
@@ -236,8 +239,8 @@ export class Session implements SocketHandle, ReplySink {
     if (this.#closed) return
     this.#closed = true
     this.#watches.close()
-    this.#lane?.close()
-    this.#outbox.clear()
-    this.#all.unregister(this)
+    this.#dispatcher?.close()
+    this.#replies.clear()
+    this.#context.unregister(this)
   }
 }

@@ -1,6 +1,6 @@
 /**
- * All sessions of this member: who may open one, who of them is told of a revocation, and one timer for greetings that
- * do not come. Must never let one session's end touch another's.
+ * The registry of a member's sessions. It accepts connections, pushes revocations to lease holders, and runs the timers
+ * that all sessions share. Ending one session never affects another.
  */
 import { type Hello, LIMITS, RequestReader, type Welcome } from '@leasehold/protocol'
 import { AuthContext, type Authenticate, type Intake } from '../intake/index.js'
@@ -22,12 +22,12 @@ export interface SessionInfo {
 export interface SessionsOptions {
   readonly replica: Replica
   readonly intake: Intake
-  /** Left out: no pool can be watched here. */
+  /** If omitted, pools cannot be watched. */
   readonly publisher?: Publisher
   readonly clock: Clock
   readonly telemetry: Telemetry
   readonly info: SessionInfo
-  /** Limits to use instead, in tests. */
+  /** Overrides, for tests. */
   readonly limits?: Partial<SessionLimits>
 }
 
@@ -39,18 +39,18 @@ export class Sessions {
   readonly limits: SessionLimits
   readonly feed: WatchFeed
   readonly pausedSessions: PausedSessions
-  /** One for all: frames are read one after the other, each to its end. */
+  /** Shared by all sessions: each frame is read to its end before the next. */
   readonly reader = new RequestReader()
   readonly #publisher: Publisher | null
   readonly #info: SessionInfo
   readonly #open = new Set<Session>()
   readonly #byId = new Map<string, Session>()
   readonly #byClient = new Map<string, Set<Session>>()
-  readonly #away: GoAwayNotifier
+  readonly #goAway: GoAwayNotifier
   readonly #stops: (() => void)[]
   #welcome: Welcome | null = null
-  /** Of keys and roles, when all sessions were last held against them. */
-  #edition: symbol | null = null
+  /** The version of the keys and roles against which the sessions were last checked. */
+  #accessVersion: symbol | null = null
   #closed = false
 
   constructor(options: SessionsOptions) {
@@ -63,17 +63,17 @@ export class Sessions {
     this.#publisher = options.publisher ?? null
     this.#info = options.info
     this.feed = new WatchFeed(options.replica, options.telemetry, this.limits)
-    this.#away = new GoAwayNotifier({
+    this.#goAway = new GoAwayNotifier({
       replica: options.replica,
       awayAfterMs: this.limits.awayAfterMs,
       sessions: () => this.#byId.values(),
       leaderUrl: () => options.info.leaderUrl,
     })
     this.#stops = [
-      options.clock.every(this.limits.pollMs, () => this.#look()),
+      options.clock.every(this.limits.pollMs, () => this.#poll()),
       options.clock.every(this.limits.tickMs, () => this.#tick()),
       options.replica.onRevoked((principal, name, token, reason) => {
-        // `name` is that of a lease, or of the pool of a worker.
+        // `name` is a lease's name, or the name of a worker's pool.
         for (const session of this.#byClient.get(principal) ?? [])
           if (session.auth!.may('lease:hold', name) || session.auth!.may('pool:join', name))
             session.push([['ended', name, token, reason]])
@@ -81,9 +81,9 @@ export class Sessions {
     ]
   }
 
-  /** Throws where these sessions were made without one. */
+  /** Throws if the registry was created without a publisher. */
   get publisher(): Publisher {
-    if (this.#publisher === null) throw new Error('nothing is published here')
+    if (this.#publisher === null) throw new Error('these sessions were created without a publisher')
     return this.#publisher
   }
 
@@ -91,7 +91,10 @@ export class Sessions {
     return this.#open.size
   }
 
-  /** Takes a connection over. One that is not welcome is told so and closed at once. Without `identify` it is good while access is off. */
+  /**
+   * Takes over a connection, or rejects and closes it. Without `authenticate`, the session only works while
+   * authentication is disabled.
+   */
   accept(socket: Socket, authenticate: Authenticate = (_, name) => new AuthContext(this.replica, name)): Session {
     const session = new Session(this, socket, this.clock.monotonicMs(), authenticate)
     this.#open.add(session)
@@ -101,11 +104,11 @@ export class Sessions {
       this.telemetry.connectionRefused('sessions')
       session.reject('LIMIT_REACHED', `at most ${this.limits.sessionsMax} sessions`, CLOSE.tryAgainLater)
     }
-    this.#gauge()
+    this.#updateGauge()
     return session
   }
 
-  /** What a client is told once it has greeted. Thousands may greet at once: all but the time is put together anew with each look. */
+  /** The reply to a hello. Thousands may arrive at once, so everything but the time is cached until the next poll. */
   welcome(): Welcome {
     this.#welcome ??= this.#newWelcome()
     return { ...this.#welcome, clusterMs: this.replica.state.timeMs }
@@ -127,12 +130,12 @@ export class Sessions {
     }
   }
 
-  /** This member goes: all are told, so that they move before anything is refused. What is under way is still answered. */
+  /** Asks all clients to move to another member before shutdown. Requests in flight are still answered. */
   drain(): void {
-    this.#away.notify('SHUTTING_DOWN', 'this member is shutting down')
+    this.#goAway.notify('SHUTTING_DOWN', 'this member is shutting down')
   }
 
-  /** Says goodbye to all of them. Safe to call twice. */
+  /** Closes all sessions. Idempotent. */
   close(): void {
     if (this.#closed) return
     this.#closed = true
@@ -141,12 +144,12 @@ export class Sessions {
     this.feed.close()
   }
 
-  // for sessions
+  // Called by sessions.
 
-  /** A session has its name. An older connection of the same session gives way: its waiters go over to the retries. */
+  /** Call after the handshake. Closes an older connection of the same session; retries take over its waiters. */
   register(session: Session, hello: Hello, auth: AuthContext): void {
     const id = sessionKey(hello, auth)
-    this.#byId.get(id)?.close(CLOSE.policy, 'the session goes on on a newer connection')
+    this.#byId.get(id)?.close(CLOSE.policy, 'the session was resumed on a newer connection')
     this.#byId.set(id, session)
     for (const name of holderNames(hello, auth))
       this.#byClient.set(name, (this.#byClient.get(name) ?? new Set()).add(session))
@@ -164,45 +167,45 @@ export class Sessions {
         if (named?.size === 0) this.#byClient.delete(name)
       }
     }
-    this.#gauge()
+    this.#updateGauge()
   }
 
-  #look(): void {
+  #poll(): void {
     this.#welcome = null
-    if (this.replica.state.access.edition !== this.#edition) this.#review()
-    if (!this.intake.draining) this.#away.poll(this.clock.monotonicMs())
+    if (this.replica.state.access.edition !== this.#accessVersion) this.#reauthorize()
+    if (!this.intake.draining) this.#goAway.poll(this.clock.monotonicMs())
   }
 
-  /** Sessions first: the watches of one that comes back go on. */
-  #review(): void {
-    this.#edition = this.replica.state.access.edition
+  /** Sessions first: a closed session's watches resume when the client reconnects, instead of ending with an error. */
+  #reauthorize(): void {
+    this.#accessVersion = this.replica.state.access.edition
     for (const session of this.#open) session.reauthorize()
     this.feed.reauthorize()
   }
 
   #tick(): void {
-    // Tokens and certificates run out without any change of the state.
-    if (this.replica.state.access.on) this.#review()
+    // JWTs and certificates expire without any change of the state.
+    if (this.replica.state.access.on) this.#reauthorize()
     const nowMs = this.clock.monotonicMs()
     const lateMs = nowMs - this.limits.handshakeTimeoutMs
     for (const session of [...this.#open]) {
-      // Where thousands come at once, an honest client may be as slow: it is to come again.
+      // When thousands connect at once, a well-behaved client can be this slow, so the error is retryable.
       if (session.hello === null && session.openedMs <= lateMs)
-        session.reject('OVERLOADED', `no greeting within ${this.limits.handshakeTimeoutMs} ms`, CLOSE.tryAgainLater)
+        session.reject('OVERLOADED', `no handshake within ${this.limits.handshakeTimeoutMs} ms`, CLOSE.tryAgainLater)
       else session.tick(nowMs)
     }
   }
 
-  #gauge(): void {
+  #updateGauge(): void {
     this.telemetry.gauge('sessions', this.#open.size)
   }
 }
 
-/** Nobody takes over the session of another principal. */
+/** Includes the principal, so that no client can take over another principal's session. */
 const sessionKey = ({ sessionId }: Hello, { principal, authentication: proof }: AuthContext): string =>
   proof === null ? sessionId : `${sessionId} ${principal}`
 
-/** A lease that was taken before access was on stands under the client's name. */
+/** A lease acquired before authentication was enabled is recorded under the client's name. */
 const holderNames = ({ clientName }: Hello, { principal }: AuthContext): readonly string[] => [principal, clientName]
 
 export function createSessions(options: SessionsOptions): Sessions {

@@ -1,35 +1,35 @@
 /**
- * What a session needs of a connection. WebSocket in production (http/), a pair in memory in simulations and in the
- * client's testing entry: the code above is the same.
+ * The connection under a session: a WebSocket in production (http/), an in-memory pair in simulations and in the
+ * client's testing entry point.
  */
 export interface Socket {
   /**
-   * Queues one binary message. Must not throw, also not after the connection is gone. `left` is called once all of it is out: later than now,
-   * and never where the connection ends first.
+   * Queues one binary message. Must not throw, even after the connection has closed. `onSent` is called asynchronously
+   * once the whole message has been written, and never if the connection closes first.
    */
   send(bytes: Uint8Array, onSent?: () => void): void
-  /** Closes with a WebSocket code. Safe to call twice. What was sent before still goes out. */
+  /** Closes with a WebSocket code, after the queued messages have been sent. Idempotent. */
   close(code: number, reason: string): void
-  /** Gives up on a peer that does not read. */
+  /** Destroys the connection of a peer that does not read. */
   drop(): void
-  /** What was sent and has not left yet. */
+  /** Bytes queued and not yet written. */
   readonly bufferedBytes: number
-  /** Stops reading, and goes on. A message or two may still arrive after a pause. */
+  /** Stops reading. A message or two may still arrive. */
   pause(): void
   resume(): void
 }
 
-/** How a connection tells its session what happens. */
+/** The callbacks by which a connection drives its session. */
 export interface SocketHandle {
-  /** A text message comes as a string, and is refused. */
+  /** A text message is passed as a string, and is rejected. */
   message(data: Uint8Array | string): void
-  /** Something that was buffered has left: reading may go on. */
+  /** The send buffer has shrunk, so reading may resume. */
   drained(): void
-  /** The connection is gone. Safe to call twice. */
+  /** The connection has closed. Idempotent. */
   closed(): void
 }
 
-/** WebSocket close codes (RFC 6455, section 7.4.1, and the registry behind it). */
+/** WebSocket close codes (RFC 6455, section 7.4.1, and the IANA registry). */
 export const CLOSE = {
   normal: 1000,
   goingAway: 1001,

@@ -1,7 +1,7 @@
 /**
- * The stream of changes, for watches of both fronts (session frames and server-sent events). A watch is live, or it is
- * behind and reads pages of the audit until it has caught up; nothing is ever queued for a slow reader, it falls behind
- * instead. Must never skip an event, repeat one, or let one watch's reading hold up another's.
+ * Delivers history events to watches, for sessions and server-sent events. A watch is either live, or behind and
+ * reading pages of history until it has caught up. Nothing is queued for a slow reader: it falls behind instead. No
+ * event is skipped or repeated, and one watch's reading never holds up another's.
  */
 import {
   type AuditSeq,
@@ -18,15 +18,15 @@ import type { Telemetry } from '../ports/index.js'
 import type { Replica } from '../replica/index.js'
 import type { SessionLimits } from './limits.js'
 
-/** Who reads a watch. */
+/** The consumer of a watch. */
 export interface WatchSink {
-  /** Says which events the reader is shown. */
+  /** Determines which events the reader may see. */
   readonly auth: AuthContext
   /** In order, never empty. */
   events(events: readonly ChainedEvent[]): void
-  /** The watch is over: nothing follows. */
+  /** The watch has ended; no further call follows. */
   end(code: ErrorCode, detail: string): void
-  /** Takes no more for now; `wake` tells the watch when it does. */
+  /** True while the sink accepts no events. Call the watch's `wake` when it does again. */
   readonly congested: boolean
 }
 
@@ -38,11 +38,11 @@ export class WatchFeed {
   readonly replica: Replica
   readonly telemetry: Telemetry
   readonly limits: SessionLimits
-  /** Those that want the same. */
+  /** Watches grouped by filter, so that each filter runs once per batch of events. */
   readonly #groups = new Map<string, Set<Watch>>()
-  readonly #due: Watch[] = []
+  readonly #pageQueue: Watch[] = []
   readonly #stop: () => void
-  #reading = 0
+  #pagesInFlight = 0
   #count = 0
 
   constructor(replica: Replica, telemetry: Telemetry, limits: SessionLimits) {
@@ -53,14 +53,14 @@ export class WatchFeed {
   }
 
   /**
-   * From behind the cursor, or from now on where it is null. What is ahead of this member must be waited for first (`caughtUp`).
-   * Throws ProtocolError FORBIDDEN, INVALID_ARGUMENT (no cursor), CURSOR_COMPACTED, LIMIT_REACHED.
+   * Starts a watch after the cursor, or from now if it is null. For a cursor ahead of this member, await `catchUpTo`
+   * first. Throws ProtocolError FORBIDDEN, INVALID_ARGUMENT (malformed cursor), CURSOR_COMPACTED or LIMIT_REACHED.
    */
   open(query: WatchQuery & EventSupport, sink: WatchSink): Watch {
     sink.auth.authorizeAny(WATCH_VERBS, query.prefix)
     if (this.#count >= this.limits.watchesMax)
       throw new ProtocolError('LIMIT_REACHED', `at most ${this.limits.watchesMax} watches on a member`)
-    const watch = new Watch(this, query, this.#start(query.cursor), sink)
+    const watch = new Watch(this, query, this.#startSeq(query.cursor), sink)
     const group = this.#groups.get(watch.group)
     if (group === undefined) this.#groups.set(watch.group, new Set([watch]))
     else group.add(watch)
@@ -69,18 +69,18 @@ export class WatchFeed {
     return watch
   }
 
-  /** Ends the watches that could not be opened now. */
+  /** Ends the watches that their principals may no longer open. */
   reauthorize(): void {
     for (const group of this.#groups.values()) for (const watch of group) watch.reauthorize()
   }
 
-  /** Ends every watch without a word: their connections say goodbye themselves. */
+  /** Ends every watch silently. Closing the connections informs the clients. */
   close(): void {
     this.#stop()
     for (const group of [...this.#groups.values()]) for (const watch of [...group]) watch.close()
   }
 
-  // for watches
+  // Called by watches.
 
   remove(watch: Watch): void {
     const group = this.#groups.get(watch.group)
@@ -89,30 +89,33 @@ export class WatchFeed {
     if (group.size === 0) this.#groups.delete(watch.group)
   }
 
-  /** Queues one page for a watch that is behind; the next one queues again, behind the others. */
+  /** Queues one page read for a watch that is behind. Its next page queues again, so watches take turns. */
   schedulePage(watch: Watch): void {
-    this.#due.push(watch)
-    this.#read()
+    this.#pageQueue.push(watch)
+    this.#readPages()
   }
 
-  #read(): void {
-    while (this.#reading < CONCURRENT_PAGES_MAX) {
-      const watch = this.#due.shift()
+  #readPages(): void {
+    while (this.#pagesInFlight < CONCURRENT_PAGES_MAX) {
+      const watch = this.#pageQueue.shift()
       if (watch === undefined) return
-      this.#reading++
+      this.#pagesInFlight++
       void watch.readPage().finally(() => {
-        this.#reading--
-        this.#read()
+        this.#pagesInFlight--
+        this.#readPages()
       })
     }
   }
 
-  #start(cursor: string | null): AuditSeq {
+  #startSeq(cursor: string | null): AuditSeq {
     const { audit, status } = this.replica
     if (cursor === null) return audit.last
     const seq = decodeCursor(cursor, status.clusterId)
     if (seq + 1 < audit.first || seq > audit.last)
-      throw new ProtocolError('CURSOR_COMPACTED', 'cursor: what follows it is not kept here; start over without one')
+      throw new ProtocolError(
+        'CURSOR_COMPACTED',
+        'cursor: the events after it are not available; start over without one',
+      )
     return auditSeq(seq)
   }
 
@@ -130,12 +133,12 @@ export class WatchFeed {
 }
 
 export class Watch {
-  /** The same for all that want the same events. */
+  /** Equal for all watches with the same filter. */
   readonly group: string
   readonly #query: WatchFilter
   readonly #feed: WatchFeed
   readonly #sink: WatchSink
-  /** Every event up to here was delivered, or is of another prefix. */
+  /** Every event up to this one was delivered or filtered out. */
   #seq: AuditSeq
   #state: 'live' | 'behind' | 'paging' | 'closed' = 'behind'
 
@@ -147,12 +150,12 @@ export class Watch {
     this.#sink = sink
   }
 
-  /** Where a reader that has seen all that was delivered goes on. */
+  /** The cursor from which to resume after all delivered events. */
   get cursor(): string {
     return encodeCursor(this.#feed.replica.status.clusterId, this.#seq)
   }
 
-  /** The sink takes events again. */
+  /** Call when the sink accepts events again. */
   wake(): void {
     if (this.#state !== 'behind') return
     if (this.#seq >= this.#feed.replica.audit.last) {
@@ -163,13 +166,13 @@ export class Watch {
     this.#feed.schedulePage(this)
   }
 
-  /** Safe to call twice. */
+  /** Idempotent. */
   close(): void {
     this.#state = 'closed'
     this.#feed.remove(this)
   }
 
-  // for the feed
+  // Called by the feed.
 
   reauthorize(): void {
     const { auth } = this.#sink
@@ -179,7 +182,7 @@ export class Watch {
     this.#end(code, message)
   }
 
-  /** Without those that its reader cannot know. */
+  /** The events that match the prefix and that the reader understands. */
   filter(events: readonly ChainedEvent[]): readonly ChainedEvent[] {
     return events.filter((event) => event.name.startsWith(this.#query.prefix) && isSupported(this.#query, event))
   }
@@ -227,7 +230,7 @@ export class Watch {
     }
   }
 
-  /** A sink that fails ends its own watch, not the feed of all others. */
+  /** A sink that throws ends only its own watch. */
   #deliver(events: readonly ChainedEvent[]): void {
     const { auth } = this.#sink
     const shown = auth.may('history:read', '') ? events : events.filter((event) => auth.mayWatchEvent(event))

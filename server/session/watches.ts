@@ -1,7 +1,6 @@
 /**
- * The watches of one session, of changes and of pools: each is named by the id of the request that opened it. Changes, and the end of any watch, come
- * as pushes; what is published of a pool has frames of its own.
- * Must never outlive its session.
+ * The history watches and pool watches of one session, each identified by the id of the request that opened it. Events
+ * and the end of any watch are sent as pushes; pool maps have their own frames. No watch outlives its session.
  */
 import {
   type ChainedEvent,
@@ -28,7 +27,7 @@ import type { Sessions } from './sessions.js'
 import { CLOSE } from './socket.js'
 import type { WatchSink } from './watch-feed.js'
 
-/** An attempt that speaks of what this member has not applied yet. */
+/** A watch request that waits for this member to catch up. */
 interface PendingWatch {
   readonly op: Op
   readonly attempt: number
@@ -37,7 +36,7 @@ interface PendingWatch {
 interface OpenWatch {
   close(): void
   wake?(): void
-  /** Of a watch of a pool: its name. */
+  /** The pool's name, for a pool watch. */
   readonly pool?: string
 }
 
@@ -45,153 +44,153 @@ const WATCH_OPS: ReadonlySet<number> = new Set([OP.watch, OP.unwatch, OP.poolWat
 export const isWatchOp = (op: number): boolean => WATCH_OPS.has(op)
 
 export class SessionWatches {
-  readonly #all: Sessions
+  readonly #context: Sessions
   readonly #session: Session
   readonly #open = new Map<number, OpenWatch>()
-  /** By the id of their watch. */
-  readonly #coming = new Map<number, PendingWatch>()
+  /** By watch id. */
+  readonly #pending = new Map<number, PendingWatch>()
 
   constructor(context: Sessions, session: Session) {
-    this.#all = context
+    this.#context = context
     this.#session = session
   }
 
-  /** A watch or unwatch off the wire, answered at once; a watch of what this member does not know yet, once it has caught up. */
+  /** Handles a watch or unwatch. It is answered immediately, unless this member must first catch up. */
   dispatch(request: RequestReader): void {
     const { id, attempt } = request
     const op = request.op as Op
     try {
-      if (op === OP.watch) this.#ofChanges(id, attempt, parseWatch(request.fields()))
-      else if (op === OP.poolWatch) this.#ofPool(id, attempt, parsePoolWatch(request.fields()))
+      if (op === OP.watch) this.#watchHistory(id, attempt, parseWatch(request.fields()))
+      else if (op === OP.poolWatch) this.#watchPool(id, attempt, parsePoolWatch(request.fields()))
       else {
         this.#unwatch(parseUnwatch(request.fields()))
         this.#answer(op, id, attempt, OK, [])
       }
     } catch (error) {
-      this.#refuse(op, id, attempt, error)
+      this.#reject(op, id, attempt, error)
     }
   }
 
-  /** The socket takes more again. */
+  /** Call when the socket accepts data again. */
   wake(): void {
     for (const watch of this.#open.values()) watch.wake?.()
   }
 
-  /** Ends the watches of pools that may not be read any more. The feed does so for its own. */
+  /** Ends the watches of pools that may no longer be read. The feed does the same for history watches. */
   reauthorize(auth: AuthContext): void {
     for (const [id, watch] of this.#open) {
       if (watch.pool === undefined || auth.may('pool:read', watch.pool)) continue
       const { code, message } = auth.deniedError('pool:read', watch.pool)
       watch.close()
-      this.#ended(id, code, message)
+      this.#sendEnd(id, code, message)
     }
   }
 
   close(): void {
     for (const watch of this.#open.values()) watch.close()
     this.#open.clear()
-    for (const id of [...this.#coming.keys()]) this.#unwatch(id)
+    for (const id of [...this.#pending.keys()]) this.#unwatch(id)
   }
 
-  #ofChanges(id: number, attempt: number, query: WatchQuery): void {
+  #watchHistory(id: number, attempt: number, query: WatchQuery): void {
     const open = () => {
-      const watch = this.#all.feed.open(query, this.#sink(id))
+      const watch = this.#context.feed.open(query, this.#createSink(id))
       this.#open.set(id, watch)
       return [watch.cursor]
     }
-    this.#begin(OP.watch, id, attempt, catchUpTo(this.#all.replica, query.cursor), open)
+    this.#begin(OP.watch, id, attempt, catchUpTo(this.#context.replica, query.cursor), open)
   }
 
-  /** One that was made through another member may not be known here yet. */
-  #ofPool(id: number, attempt: number, { name, history }: PoolWatchQuery): void {
-    const { replica, publisher } = this.#all
+  /** A pool that was created through another member may not be known here yet. */
+  #watchPool(id: number, attempt: number, { name, history }: PoolWatchQuery): void {
+    const { replica, publisher } = this.#context
     const authorize = () => authorizeOp(this.#session.auth!, OP.poolWatch, name)
-    // Now, since a wait would tell that there is no such pool; and again after it.
+    // Before the barrier, because the delay would reveal that the pool does not exist; and again after it.
     authorize()
     const open = () => {
       authorize()
-      const watch = publisher.watch(name, this.#session.phase, this.#reader(id), history)
+      const watch = publisher.watch(name, this.#session.phase, this.#createPoolReader(id), history)
       this.#open.set(id, { pool: name, close: () => watch.close() })
       return [watch.epoch]
     }
     this.#begin(OP.poolWatch, id, attempt, replica.state.pool(name) === null ? replica.readBarrier() : null, open)
   }
 
-  /** `open` gives the fields of the answer; `behind`: not before then. A repeated request replaces its own watch. */
+  /** Calls `open` after `barrier`, if any, and replies with its result. A retry replaces its own watch. */
   #begin(op: Op, id: number, attempt: number, barrier: Promise<void> | null, open: () => readonly unknown[]): void {
     this.#unwatch(id)
-    this.#checkRoom()
+    this.#checkLimits()
     if (barrier === null) {
       this.#answer(op, id, attempt, OK, open())
       return
     }
-    this.#coming.set(id, { op, attempt })
+    this.#pending.set(id, { op, attempt })
     void barrier.then(
-      () => this.#caughtUp(op, id, attempt, () => this.#answer(op, id, attempt, OK, open())),
-      (error) => this.#caughtUp(op, id, attempt, () => this.#refuse(op, id, attempt, this.#told(error))),
+      () => this.#afterBarrier(op, id, attempt, () => this.#answer(op, id, attempt, OK, open())),
+      (error) => this.#afterBarrier(op, id, attempt, () => this.#reject(op, id, attempt, this.#toProtocolError(error))),
     )
   }
 
-  /** Answers, unless another attempt, an unwatch or the end of the session was faster. */
-  #caughtUp(op: Op, id: number, attempt: number, answer: () => void): void {
-    if (this.#coming.get(id)?.attempt !== attempt) return
-    this.#coming.delete(id)
+  /** Replies, unless a retry, an unwatch or the end of the session came first. */
+  #afterBarrier(op: Op, id: number, attempt: number, answer: () => void): void {
+    if (this.#pending.get(id)?.attempt !== attempt) return
+    this.#pending.delete(id)
     try {
       answer()
     } catch (error) {
-      this.#refuse(op, id, attempt, error)
+      this.#reject(op, id, attempt, error)
     }
     this.#session.flush()
   }
 
-  /** A barrier that fails otherwise than by saying so is a defect, and is logged. */
-  #told(error: unknown): ProtocolError {
+  /** A barrier that fails with anything but a ProtocolError is logged as a bug. */
+  #toProtocolError(error: unknown): ProtocolError {
     if (error instanceof ProtocolError) return error
-    this.#all.telemetry.log('error', 'watch.failed', { error })
-    return new ProtocolError('INTERNAL', 'the watch could not begin')
+    this.#context.telemetry.log('error', 'watch.failed', { error })
+    return new ProtocolError('INTERNAL', 'the watch could not be started')
   }
 
-  #refuse(op: Op, id: number, attempt: number, error: unknown): void {
+  #reject(op: Op, id: number, attempt: number, error: unknown): void {
     if (!(error instanceof ProtocolError)) throw error
-    const retryAfterMs = ERRORS[error.code].status === 503 ? this.#all.intake.retryAfterMs() : 0
+    const retryAfterMs = ERRORS[error.code].status === 503 ? this.#context.intake.retryAfterMs() : 0
     this.#answer(op, id, attempt, ERRORS[error.code].wire, [error.message, retryAfterMs])
   }
 
   #answer(op: Op, id: number, attempt: number, code: number, fields: readonly unknown[]): void {
     this.#session.answer(id, attempt, code, fields)
-    this.#all.intake.requestLog.count(op, code, fields, 0, false)
+    this.#context.intake.requestLog.count(op, code, fields, 0, false)
   }
 
-  #checkRoom(): void {
-    if (this.#all.intake.draining) throw new ProtocolError('SHUTTING_DOWN', 'this member is shutting down')
-    const { watchesPerSessionMax } = this.#all.limits
-    if (this.#open.size + this.#coming.size >= watchesPerSessionMax)
+  #checkLimits(): void {
+    if (this.#context.intake.draining) throw new ProtocolError('SHUTTING_DOWN', 'this member is shutting down')
+    const { watchesPerSessionMax } = this.#context.limits
+    if (this.#open.size + this.#pending.size >= watchesPerSessionMax)
       throw new ProtocolError('LIMIT_REACHED', `at most ${watchesPerSessionMax} watches on a session`)
   }
 
   #unwatch(id: number): void {
     this.#open.get(id)?.close()
     this.#open.delete(id)
-    const pending = this.#coming.get(id)
+    const pending = this.#pending.get(id)
     if (pending === undefined) return
-    this.#coming.delete(id)
-    this.#all.intake.requestLog.countAbandoned(pending.op, 0)
+    this.#pending.delete(id)
+    this.#context.intake.requestLog.countAbandoned(pending.op, 0)
   }
 
-  #sink(id: number): WatchSink {
+  #createSink(id: number): WatchSink {
     const session = this.#session
     return {
       auth: session.auth!,
       events: (events) => this.#push(id, events),
-      end: (code, detail) => this.#ended(id, code, detail),
+      end: (code, detail) => this.#sendEnd(id, code, detail),
       get congested() {
         return session.congested
       },
     }
   }
 
-  /** Has one edition on its way at a time. */
-  #reader(id: number): PoolReader {
+  /** Sends one version of the pool at a time. */
+  #createPoolReader(id: number): PoolReader {
     let sending = false
     return {
       send: (frames) => {
@@ -203,24 +202,24 @@ export class SessionWatches {
         return true
       },
       onTooSlow: (detail) => {
-        this.#all.telemetry.connectionRefused('slow')
+        this.#context.telemetry.connectionRefused('slow')
         this.#session.reject('OVERLOADED', detail, CLOSE.tryAgainLater)
       },
-      onEnded: (code, detail) => this.#ended(id, code, detail),
+      onEnded: (code, detail) => this.#sendEnd(id, code, detail),
     }
   }
 
   #push(id: number, events: readonly ChainedEvent[]): void {
-    const { clusterId } = this.#all.replica.status
-    for (let from = 0; from < events.length; from += this.#all.limits.watchPage) {
+    const { clusterId } = this.#context.replica.status
+    for (let from = 0; from < events.length; from += this.#context.limits.watchPage) {
       const pushes: Push[] = []
-      for (const event of events.slice(from, from + this.#all.limits.watchPage))
+      for (const event of events.slice(from, from + this.#context.limits.watchPage))
         pushes.push(['event', id, encodeCursor(clusterId, event.seq), chainedFields(event)])
       this.#session.push(pushes)
     }
   }
 
-  #ended(id: number, code: ErrorCode, detail: string): void {
+  #sendEnd(id: number, code: ErrorCode, detail: string): void {
     this.#open.delete(id)
     this.#session.push([['watchEnd', id, ERRORS[code].wire, detail]])
   }

@@ -1,15 +1,15 @@
-/** The gate in front of a member in miniature, in virtual time: what it lets through when more is asked than can be done, and for whom. */
+/** The concurrency limiter in front of a simulated member: what it admits under overload, and for which principals. */
 import { CRITICALITY, OP } from '@leasehold/protocol'
 import t from 'tap'
 import { ConcurrencyLimiter } from '#server/intake/limiter/concurrency-limiter.js'
 import { LIMITER } from '#server/intake/limits.js'
 import { type MemberOptions, SimulatedMember } from './simulated-load.js'
 
-/** Held to a quarter of a core, as in a container: it runs for 25 ms of each 100. */
+/** A container with a quarter of a core: the member runs for 25 ms of every 100 ms. */
 const QUARTER: MemberOptions = { changeMs: 1 / 16, rejectionMs: 1 / 600, runMs: 25 }
 const CAPACITY = 4_000
 
-/** The same as it was measured: large batches are cheaper, and garbage is collected. */
+/** A quarter of a core with measured costs: large batches are cheaper per write, and garbage is collected. */
 const CONTAINER: MemberOptions = {
   changeMs: 0.028,
   batchMs: 1.2,
@@ -18,29 +18,29 @@ const CONTAINER: MemberOptions = {
   gcMs: 20,
   runMs: 25,
 }
-/** The same share, in shorter pieces. */
+/** The same CPU share as CONTAINER, with a shorter quota period. */
 const SLOW: MemberOptions = { ...CONTAINER, periodMs: 20, runMs: 5 }
-/** What either can do without a gate while 99 % are served within 400 ms. */
+/** Writes per second that CONTAINER and SLOW sustain without a limiter at a p99 of 400 ms. */
 const MEASURED = 7_600
 
 const percentile = (sorted: readonly number[], share: number): number => sorted[Math.floor(sorted.length * share)]!
 
-t.test('nothing is turned away at 0.9 of what the member can do', async (t) => {
+t.test('nothing is rejected at 0.9x capacity', async (t) => {
   t.equal(new SimulatedMember(QUARTER).run(20, [{ perS: 0.9 * CAPACITY }]).rejected, 0)
   t.equal(new SimulatedMember({ changeMs: 1 / 70 }).run(5, [{ perS: 63_000 }]).rejected, 0)
 })
 
-t.test('nor is anything because the member collects garbage, and is behind for a while', async (t) => {
+t.test('garbage collection pauses cause no rejections below capacity', async (t) => {
   for (const options of [CONTAINER, SLOW])
     t.equal(new SimulatedMember(options).run(60, [{ perS: 0.8 * MEASURED }]).rejected, 0)
 })
 
-t.test('a disk that is slow from the first moment on is no queue', async (t) => {
+t.test('a disk that is slow from the start is not mistaken for queueing delay', async (t) => {
   for (const flushMs of [20, 40, 80, 150])
     t.equal(new SimulatedMember({ changeMs: 1 / 70, flushMs }).run(10, [{ perS: 10_000 }]).rejected, 0, `${flushMs} ms`)
 })
 
-t.test('those who are let in by a busy member wait no longer than twice as long as before', async (t) => {
+t.test('the p99 of admitted writes at 2x capacity is at most twice that at 0.9x', async (t) => {
   for (const options of [CONTAINER, SLOW]) {
     const calm = new SimulatedMember(options).run(20, [{ perS: 0.9 * MEASURED }])
     const member = new SimulatedMember(options)
@@ -50,7 +50,7 @@ t.test('those who are let in by a busy member wait no longer than twice as long 
   }
 })
 
-t.test('offered more than it can do, it does what it can', async (t) => {
+t.test('goodput stays near capacity under overload', async (t) => {
   for (const [times, least] of [
     [2, 0.9],
     [5, 0.8],
@@ -58,18 +58,21 @@ t.test('offered more than it can do, it does what it can', async (t) => {
     const member = new SimulatedMember(QUARTER)
     member.run(3, [{ perS: times * CAPACITY }])
     const busy = member.run(20, [{ perS: times * CAPACITY }])
-    t.ok(busy.goodputPerS >= least * CAPACITY, `${busy.goodputPerS} a second at ${times} times`)
+    t.ok(busy.goodputPerS >= least * CAPACITY, `${busy.goodputPerS} writes/s at ${times}x`)
   }
 })
 
-t.test('without a gate the same load would leave nothing', async (t) => {
+t.test('without the limiter, goodput collapses under the same load', async (t) => {
   const member = new SimulatedMember(QUARTER)
   member.limiter.check = () => null
   member.run(3, [{ perS: 2 * CAPACITY }])
-  t.ok(member.run(10, [{ perS: 2 * CAPACITY }]).goodputPerS < 0.2 * CAPACITY, 'or else this world proves nothing')
+  t.ok(
+    member.run(10, [{ perS: 2 * CAPACITY }]).goodputPerS < 0.2 * CAPACITY,
+    'otherwise this simulation proves nothing',
+  )
 })
 
-t.test('it is itself again seconds after the load has gone', async (t) => {
+t.test('the limit recovers within seconds after an overload', async (t) => {
   const member = new SimulatedMember(QUARTER)
   member.run(10, [{ perS: 10 * CAPACITY }])
   member.run(3, [{ perS: 0.8 * CAPACITY }])
@@ -77,7 +80,7 @@ t.test('it is itself again seconds after the load has gone', async (t) => {
   t.equal(member.limiter.limit, LIMITER.inFlightMax)
 })
 
-t.test('a burst after a pause is let in, whatever the burst before came to', async (t) => {
+t.test('a burst after a pause is admitted, however slow the previous burst was', async (t) => {
   const limiter = new ConcurrencyLimiter()
   const principal = limiter.register('one')
   for (const atMs of [0, 5_000, 10_000]) {
@@ -95,37 +98,37 @@ t.test('a burst after a pause is let in, whatever the burst before came to', asy
   }
 })
 
-t.test('a member that becomes slower is asked for less, and for more once it is quick again', async (t) => {
+t.test('the limit follows a member that slows down and speeds up again', async (t) => {
   const member = new SimulatedMember({ changeMs: 0.1 })
   member.run(3, [{ perS: 7_000 }])
   member.changeMs = 0.25
   member.run(2, [{ perS: 7_000 }])
-  t.ok(member.run(8, [{ perS: 7_000 }]).goodputPerS > 3_600, 'nine tenths of the 4,000 that it can do')
+  t.ok(member.run(8, [{ perS: 7_000 }]).goodputPerS > 3_600, '90% of its capacity of 4,000/s')
   member.changeMs = 0.1
   member.run(3, [{ perS: 7_000 }])
   t.equal(member.run(5, [{ perS: 7_000 }]).rejected, 0)
 })
 
-t.test('far members are no queue', async (t) => {
+t.test('network latency between members is not mistaken for queueing delay', async (t) => {
   const member = new SimulatedMember({ changeMs: 1 / 70, flushMs: 80 })
   member.run(3, [{ perS: 100 }])
   t.equal(member.run(10, [{ perS: 20_000 }]).rejected, 0)
   const started = new SimulatedMember({ changeMs: 1 / 70, flushMs: 80 })
   started.run(5, [{ perS: 20_000 }])
-  t.equal(started.run(10, [{ perS: 20_000 }]).rejected, 0, 'nor where many ask from the first moment on')
+  t.equal(started.run(10, [{ perS: 20_000 }]).rejected, 0, 'also with full load from the start')
 })
 
-t.test('who asks for a hundred times his share takes little from the others', async (t) => {
+t.test('a heavy client takes little goodput from the others', async (t) => {
   const others = Array.from({ length: 9 }, (_, i) => ({ perS: 0.08 * CAPACITY, principal: `other-${i}` }))
   const member = new SimulatedMember(QUARTER)
-  const load = [...others, { perS: 2 * CAPACITY, principal: 'greedy' }]
+  const load = [...others, { perS: 2 * CAPACITY, principal: 'heavy' }]
   member.run(3, load)
   const { servedByPrincipal } = member.run(10, load)
   for (const { principal, perS } of others)
     t.ok(servedByPrincipal.get(principal)! >= 0.95 * perS * 10, `${principal}: ${servedByPrincipal.get(principal)}`)
 })
 
-/** Fifty who ask for so much together. They stay connected from one run to the next. */
+/** Fifty principals that share `perS`. They stay registered from one run to the next. */
 function crowd({ limiter }: SimulatedMember, perS: number) {
   return Array.from({ length: 50 }, (_, i) => ({
     perS: perS / 50,
@@ -133,21 +136,28 @@ function crowd({ limiter }: SimulatedMember, perS: number) {
   }))
 }
 
-t.test('nor do they wait for more than twice as long because of him, or pay for him in a slow moment', async (t) => {
-  const member = new SimulatedMember(SLOW)
-  const others = crowd(member, 0.5 * MEASURED)
-  const before = member.run(3, others).worstMsByPrincipal.get('other-49')!
-  const load = [{ perS: MEASURED, principal: member.limiter.register('greedy').principal }, ...others]
-  member.run(3, load)
-  const beside = member.run(3, load).worstMsByPrincipal.get('other-49')!
-  t.ok(beside <= 2 * before, `${beside} ms, and ${before} ms before`)
-  member.limiter.limit = LIMITER.inFlightMin
-  const modest = member.limiter.register('other-49')
-  for (let i = 0; i < LIMITER.inFlightMin; i++) member.limiter.begin(modest, 4)
-  t.equal(member.limiter.check(OP.acquire, 1, CRITICALITY.default, modest, 1_000), null, 'a burst, at the lowest limit')
-})
+t.test(
+  'a heavy client at most doubles the latency of light clients, which are admitted even at the lowest limit',
+  async (t) => {
+    const member = new SimulatedMember(SLOW)
+    const others = crowd(member, 0.5 * MEASURED)
+    const before = member.run(3, others).worstMsByPrincipal.get('other-49')!
+    const load = [{ perS: MEASURED, principal: member.limiter.register('heavy').principal }, ...others]
+    member.run(3, load)
+    const beside = member.run(3, load).worstMsByPrincipal.get('other-49')!
+    t.ok(beside <= 2 * before, `${beside} ms, and ${before} ms before`)
+    member.limiter.limit = LIMITER.inFlightMin
+    const modest = member.limiter.register('other-49')
+    for (let i = 0; i < LIMITER.inFlightMin; i++) member.limiter.begin(modest, 4)
+    t.equal(
+      member.limiter.check(OP.acquire, 1, CRITICALITY.default, modest, 1_000),
+      null,
+      'a burst, at the lowest limit',
+    )
+  },
+)
 
-t.test('a member that is slow for half a second catches up, and refuses nobody', async (t) => {
+t.test('a member that is slow for half a second catches up without rejections', async (t) => {
   const member = new SimulatedMember(SLOW)
   const load = crowd(member, 0.5 * MEASURED)
   member.run(4, load)
@@ -157,7 +167,7 @@ t.test('a member that is slow for half a second catches up, and refuses nobody',
   t.equal(rejected + member.run(2, load).rejected, 0)
 })
 
-t.test('nor does one whose storage takes half of its processor for two seconds', async (t) => {
+t.test('a member that loses half its CPU for two seconds catches up without rejections', async (t) => {
   const member = new SimulatedMember(SLOW)
   const load = crowd(member, 0.7 * MEASURED)
   member.run(6, load)
@@ -167,7 +177,7 @@ t.test('nor does one whose storage takes half of its processor for two seconds',
   t.equal(rejected + member.run(3, load).rejected, 0)
 })
 
-t.test('of a sudden surge no more is let in than is served in time', async (t) => {
+t.test('a sudden surge admits no more than is served before the deadline', async (t) => {
   const member = new SimulatedMember({ ...SLOW, batchCommands: 384 })
   member.run(4, crowd(member, 0.5 * MEASURED))
   const { worstMsByPrincipal } = member.run(3, crowd(member, 3 * MEASURED))
@@ -175,7 +185,7 @@ t.test('of a sudden surge no more is let in than is served in time', async (t) =
   t.ok(worstMs < 1_000, `${worstMs} ms`)
 })
 
-t.test('renewals that pass a queue do not hide it', async (t) => {
+t.test('renewals that bypass a queue do not hide it', async (t) => {
   const limiter = new ConcurrencyLimiter()
   const principal = limiter.register('one')
   for (let i = 0; i < 900; i++) limiter.begin(principal, 4)
@@ -187,7 +197,7 @@ t.test('renewals that pass a queue do not hide it', async (t) => {
   t.equal(limiter.check(OP.acquire, 1, CRITICALITY.default, principal, 10_000), 'busy')
 })
 
-t.test('while many are refused, a lull does not open the door wide', async (t) => {
+t.test('a lull during an overload does not raise the limit far', async (t) => {
   const member = new SimulatedMember(QUARTER)
   member.run(4, crowd(member, 3 * CAPACITY))
   const { limit } = member.limiter
@@ -195,7 +205,7 @@ t.test('while many are refused, a lull does not open the door wide', async (t) =
   t.ok(member.limiter.limit < CAPACITY / 2, `${limit}, then ${member.limiter.limit}`)
 })
 
-t.test('a disk that became slow during an overload does not keep the door shut afterwards', async (t) => {
+t.test('a disk that becomes slow during an overload causes no rejections afterwards', async (t) => {
   const member = new SimulatedMember({ changeMs: 0.25 })
   member.run(3, crowd(member, 2 * CAPACITY))
   member.flushMs = 100
@@ -203,7 +213,7 @@ t.test('a disk that became slow during an overload does not keep the door shut a
   t.equal(member.run(2, crowd(member, 0.5 * CAPACITY)).rejected, 0)
 })
 
-/** A gate that takes so many, of which `inFlight` are on their way for others. */
+/** A limiter with the given limit, and `inFlight` writes of other principals. */
 function filledLimiter(limit: number, inFlight: number): ConcurrencyLimiter {
   const limiter = new ConcurrencyLimiter()
   limiter.limit = limit
@@ -212,7 +222,7 @@ function filledLimiter(limit: number, inFlight: number): ConcurrencyLimiter {
   return limiter
 }
 
-t.test('who keeps a lease alive, or gives it back, is let in whatever there is', async (t) => {
+t.test('renewals and releases are admitted at any load', async (t) => {
   const limiter = filledLimiter(1_000, 5_000)
   const principal = limiter.register('holder')
   for (let i = 0; i < 1_000; i++) limiter.begin(principal, 1)
@@ -221,7 +231,7 @@ t.test('who keeps a lease alive, or gives it back, is let in whatever there is',
   t.equal(limiter.check(OP.acquire, 1, CRITICALITY.critical, principal, 10_000), 'busy')
 })
 
-t.test('those who would be missed less are turned away sooner, on whichever way they come', async (t) => {
+t.test('requests of lower criticality are rejected first, writes and reads alike', async (t) => {
   const decisions = (inFlight: number, op: 1 | 16 | 22, attempt = 1) => {
     const limiter = filledLimiter(1_000, inFlight)
     const principal = limiter.register('one')
@@ -232,26 +242,26 @@ t.test('those who would be missed less are turned away sooner, on whichever way 
   }
   t.strictSame(decisions(0, OP.acquire), ['share', 'share', null])
   t.strictSame(decisions(50, OP.acquire), ['busy', 'share', null])
-  t.strictSame(decisions(50, OP.acquire, 2), ['busy', null, null], 'who tries again has waited before')
+  t.strictSame(decisions(50, OP.acquire, 2), ['busy', null, null], 'a retry is preferred to a first attempt')
   t.strictSame(decisions(900, OP.acquire), ['busy', 'busy', null])
   for (const op of [OP.get, OP.take]) {
     t.strictSame(
       decisions(900, op),
       ['busy', null, null],
-      'what does not go through the log is served, if it is missed at all',
+      'a request that bypasses the log is rejected only if it is sheddable',
     )
     t.strictSame(decisions(0, op), [null, null, null])
   }
 })
 
-t.test('nobody is owed room for what he can do without', async (t) => {
+t.test('the fair share does not apply to sheddable requests', async (t) => {
   const limiter = filledLimiter(1_000, 600)
   const principal = limiter.register('one')
   t.equal(limiter.check(OP.acquire, 1, CRITICALITY.sheddable, principal, 10_000), 'busy')
   t.equal(limiter.check(OP.acquire, 1, CRITICALITY.default, principal, 10_000), null)
 })
 
-t.test('the largest client has all that he asks for again, once the member has room', async (t) => {
+t.test('a heavy client is fully served again once the member has spare capacity', async (t) => {
   for (const burst of [1, 1_000]) {
     const member = new SimulatedMember({ changeMs: 0.04, queuedMsMax: LIMITER.queuedMsMax })
     const load = [
@@ -260,13 +270,13 @@ t.test('the largest client has all that he asks for again, once the member has r
     ]
     member.run(2, load)
     Object.assign(member, { changeMs: 1 }).run(5, load)
-    t.ok(member.limiter.heavyRejected > 0, 'he was taken for greedy')
+    t.ok(member.limiter.heavyRejected > 0, 'it was classified as heavy')
     Object.assign(member, { changeMs: 0.04 }).run(5, load)
     t.equal(member.run(3, load).rejected, 0, `in bursts of ${burst}`)
   }
 })
 
-t.test('what could not be answered in time is not begun', async (t) => {
+t.test('a write that cannot finish before its deadline is rejected', async (t) => {
   const limiter = new ConcurrencyLimiter()
   const principal = limiter.register('one')
   const check = (remainingMs: number) => limiter.check(OP.acquire, 1, CRITICALITY.default, principal, remainingMs)
@@ -276,11 +286,11 @@ t.test('what could not be answered in time is not begun', async (t) => {
   t.equal(check(25), null)
   t.equal(limiter.queueMs, 20)
   for (let i = 0; i < 100; i++) limiter.end(principal, 4)
-  t.equal(check(15), null, 'with nobody before it, it may be')
+  t.equal(check(15), null, 'admitted when nothing is in flight')
   t.equal(limiter.queueMs, 0)
 })
 
-t.test('principals are forgotten with their last lane', async (t) => {
+t.test('a principal is forgotten with its last dispatcher', async (t) => {
   const limiter = new ConcurrencyLimiter()
   const principal = limiter.register('one')
   t.equal(limiter.register('one'), principal)

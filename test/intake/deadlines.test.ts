@@ -1,4 +1,4 @@
-/** What nobody waits for any more costs the log nothing: its entries are counted. In virtual time, on a disk that takes as long as it is told. */
+/** Expired requests write no log entries. Runs in virtual time, on a disk whose flushes the test controls. */
 import { type ClientCommand, CRITICALITY, ERRORS, OK } from '@leasehold/protocol'
 import { createIntake, RequestDispatcher } from '@leasehold/server/intake'
 import t from 'tap'
@@ -7,7 +7,7 @@ import { Remembered, realRandom } from '../support/real.js'
 
 const OVERLOADED = ERRORS.OVERLOADED.wire
 
-/** A front door, and how many entries the log has had since the last look. */
+/** A dispatcher in front of a replica. `entries` returns the number of log entries since its last call. */
 async function setup() {
   const { clock, store, replica, machine } = await startFakeReplica()
   const intake = createIntake({ replica, clock, random: realRandom, telemetry: new Remembered() })
@@ -40,11 +40,11 @@ async function setup() {
     return seen - before
   }
   const codes = () => answers.splice(0).map(([, code]) => code)
-  return { clock, store, machine, ask: send, entries, codes }
+  return { clock, store, machine, send: send, entries, codes }
 }
 
-t.test('requests whose time was over when they came make no entry', async (t) => {
-  const { clock, ask: send, entries, codes } = await setup()
+t.test('requests that arrive after their deadline write no log entry', async (t) => {
+  const { clock, send, entries, codes } = await setup()
   send(1_000, 0)
   await clock.run(1_000)
   t.same(new Set(codes()), new Set([OVERLOADED]))
@@ -52,15 +52,15 @@ t.test('requests whose time was over when they came make no entry', async (t) =>
   send(1, 100)
   await clock.settle()
   t.same(codes(), [OK])
-  t.equal(entries(), 1, 'one that is in time does')
+  t.equal(entries(), 1, 'a request within its deadline writes one')
 })
 
-t.test('nor do those whose time ends while the disk is busy with others', async (t) => {
-  const { clock, store, machine, ask: send, entries, codes } = await setup()
+t.test('requests that expire while the disk is busy write no log entry', async (t) => {
+  const { clock, store, machine, send, entries, codes } = await setup()
   store.held = true
   send(1, 1_000)
   await clock.settle()
-  t.equal(entries(), 1, 'it is being written')
+  t.equal(entries(), 1, 'the first entry is being written')
   send(500, 100)
   send(1, 1_000)
   await clock.run(300)
@@ -70,7 +70,7 @@ t.test('nor do those whose time ends while the disk is busy with others', async 
   const all = codes()
   t.equal(all.filter((code) => code === OVERLOADED).length, 500)
   t.equal(all.filter((code) => code === OK).length, 2)
-  t.equal(entries(), 1, 'the entry of the one that was still in time')
+  t.equal(entries(), 1, 'only the request within its deadline is written')
   t.equal(
     machine.applied.reduce((sum, { commands }) => sum + commands.length, 0),
     2,

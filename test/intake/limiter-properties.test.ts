@@ -1,4 +1,4 @@
-/** What holds of the gate after any history of loads, processors and disks. */
+/** Properties of the concurrency limiter that hold after any history of loads, CPU speeds and disk latencies. */
 import assert from 'node:assert/strict'
 import { CRITICALITY, OP } from '@leasehold/protocol'
 import t from 'tap'
@@ -6,7 +6,7 @@ import { LIMITER } from '#server/intake/limits.js'
 import fc from '../support/fast-check.js'
 import { SimulatedMember } from './simulated-load.js'
 
-/** The member can do 2,000 a second. */
+/** A member with a capacity of 2,000 writes/s. */
 const HEALTHY = { changeMs: 0.5, flushMs: 1 }
 const CAPACITY = 1_000 / HEALTHY.changeMs
 const RUNS = { numRuns: 40 }
@@ -26,7 +26,7 @@ type History = typeof histories extends fc.Arbitrary<infer T> ? T : never
 const evenLoad = (times: number, principals: number) =>
   Array.from({ length: principals }, (_, i) => ({ perS: (times * CAPACITY) / principals, principal: `p${i}` }))
 
-/** A member that is well again after it. `each` is called after each step. */
+/** Plays the history, and returns the member with its CPU and disk healthy again. */
 function replay(history: History, afterStep: (member: SimulatedMember) => void = () => {}): SimulatedMember {
   const member = new SimulatedMember({
     ...HEALTHY,
@@ -43,7 +43,7 @@ function replay(history: History, afterStep: (member: SimulatedMember) => void =
 }
 
 t.test(
-  'the limit stays within its bounds, renewals and releases pass, and who matters more is never worse off',
+  'the limit stays within bounds, renewals and releases are admitted, and higher criticality never fares worse',
   async () => {
     const check = ({ limiter }: SimulatedMember) => {
       assert(
@@ -64,7 +64,7 @@ t.test(
   },
 )
 
-t.test('ten seconds after anything, nothing is refused at 0.8 of what the member can do', async () => {
+t.test('ten seconds after any history, nothing is rejected at 0.8x capacity', async () => {
   fc.assert(
     fc.property(histories, fc.constantFrom(1, 12), (history, principals) => {
       const member = replay(history)
@@ -75,7 +75,7 @@ t.test('ten seconds after anything, nothing is refused at 0.8 of what the member
   )
 })
 
-t.test('and offered five times as much, it serves four fifths of what it can in time', async () => {
+t.test('after any history, goodput at 5x capacity is at least 80% of capacity', async () => {
   fc.assert(
     fc.property(histories, fc.constantFrom(1, 12), (history, principals) => {
       const member = replay(history)
@@ -87,7 +87,7 @@ t.test('and offered five times as much, it serves four fifths of what it can in 
   )
 })
 
-t.test('a load that was served before a slow moment is served again after it, however uneven it is', async () => {
+t.test('a load that was served before a slowdown is served again after it, however uneven it is', async () => {
   const shapes = fc.record({
     perS: fc.constantFrom(300, 3_000, 9_000),
     burst: fc.constantFrom(1, 100, 1_000),

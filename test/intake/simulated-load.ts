@@ -1,54 +1,55 @@
 /**
- * A member in miniature, in virtual time, in front of which a real gate stands: one thread that reads requests, refuses or executes them
- * in batches, each batch with a synced write, and that may be kept from running for a part of each period, as in a
- * container. So the gate can be judged by what it brings about, in milliseconds of real time.
+ * A simulated member behind a real concurrency limiter, in virtual time. One thread reads requests and rejects them or
+ * executes them in batches, with one flush per batch. It can be throttled for part of each period, as in a container.
+ * Tests can thus check the limiter's effect on goodput and latency in milliseconds of real time.
  */
 import { OP } from '@leasehold/protocol'
 import { ConcurrencyLimiter, type PrincipalLoad } from '#server/intake/limiter/concurrency-limiter.js'
 import { SESSION_LIMITS } from '#server/session/limits.js'
 
 export interface Load {
-  /** Changes a second, evenly. */
+  /** Writes per second, evenly spaced. */
   readonly perS: number
   readonly principal?: string
-  /** Or so many at a time. */
+  /** Writes that arrive together. Default: 1. */
   readonly burst?: number
 }
 
 export interface MemberOptions {
-  /** Processor time of a change, and of a refusal. */
+  /** CPU time per write. */
   readonly changeMs: number
+  /** CPU time per rejection. */
   readonly rejectionMs?: number
-  /** Of each batch, while the processor is free: a synced write, and the way to other members. */
+  /** Latency per batch that uses no CPU: the fsync and the round trip to other members. */
   readonly flushMs?: number
-  /** Processor time of each batch, beside that of its changes: large ones are cheaper. */
+  /** Fixed CPU time per batch, which makes large batches cheaper per write. */
   readonly batchMs?: number
-  /** Of each period the thread runs for so long. */
+  /** The CPU quota period. The thread runs for `runMs` of each. */
   readonly periodMs?: number
   readonly runMs?: number
-  /** Now and then the thread has something else to do for so long: it collects garbage. */
+  /** Interval between garbage collections, each of which takes `gcMs` of CPU time. */
   readonly gcEveryMs?: number
   readonly gcMs?: number
   readonly batchCommands?: number
-  /** What has waited in front of the log for so long is refused there. */
+  /** A write that has waited this long to enter the log is rejected. */
   readonly queuedMsMax?: number
-  /** What is answered later than this came too late. */
+  /** A later reply does not count as goodput. */
   readonly deadlineMs?: number
 }
 
 interface Write {
   readonly atMs: number
-  /** From when on the gate counts. */
+  /** When the member could first have read the write. The limiter measures latency from here. */
   readonly seenMs: number
-  readonly party: PrincipalLoad
+  readonly load: PrincipalLoad
 }
 
 interface Sender {
-  readonly party: PrincipalLoad
+  readonly load: PrincipalLoad
   readonly burst: number
   readonly everyMs: number
   nextMs: number
-  /** As a greedy client's session does. */
+  /** Models the pause of a heavy client's session. */
   pausedUntilMs: number
 }
 
@@ -58,7 +59,7 @@ export interface Outcome {
   readonly goodputPerS: number
   readonly rejected: number
   readonly latencyMs: readonly number[]
-  /** The longest that each principal waited. */
+  /** The highest latency of each principal. */
   readonly worstMsByPrincipal: ReadonlyMap<string, number>
   readonly servedByPrincipal: ReadonlyMap<string, number>
 }
@@ -73,7 +74,7 @@ export class SimulatedMember {
   #flushing: Write[] = []
   #flushedMs = 0
   #idleMs = 0
-  #elseAtMs: number
+  #nextGcMs: number
 
   constructor(options: MemberOptions) {
     const defaults = {
@@ -87,90 +88,90 @@ export class SimulatedMember {
       queuedMsMax: Number.POSITIVE_INFINITY,
     }
     this.#options = { ...defaults, runMs: options.periodMs ?? defaults.periodMs, deadlineMs: 1_000, ...options }
-    this.#elseAtMs = this.#options.gcEveryMs
+    this.#nextGcMs = this.#options.gcEveryMs
     this.flushMs = this.#options.flushMs
     this.changeMs = options.changeMs
   }
 
-  /** Plays so many seconds of these loads. */
+  /** Applies the loads for this many seconds. */
   run(seconds: number, loads: readonly Load[]): Outcome {
-    const { limiter: gate } = this
+    const { limiter } = this
     const startMs = this.nowMs
     const untilMs = startMs + seconds * 1_000
     const senders = loads.map(({ perS, principal = 'one', burst = 1 }) => ({
-      party: gate.register(principal),
+      load: limiter.register(principal),
       burst,
       everyMs: (1_000 * burst) / perS,
       pausedUntilMs: 0,
       nextMs: startMs,
     }))
     const latencyMs: number[] = []
-    const inTimeOf = new Map<string, number>()
-    const worstMsOf = new Map<string, number>()
-    let refused = 0
+    const servedByPrincipal = new Map<string, number>()
+    const worstMsByPrincipal = new Map<string, number>()
+    let rejected = 0
     while (this.nowMs < untilMs) {
       this.#idle(Math.min(...senders.map(readableMs)))
       const readMs = this.nowMs
-      if (senders.some((one) => readableMs(one) <= readMs)) gate.noteArrival(readMs)
-      for (const sender of senders) if (readableMs(sender) <= readMs) refused += this.#read(sender, readMs)
-      refused += this.#expire()
-      for (const { atMs, party } of this.#turn()) {
+      if (senders.some((one) => readableMs(one) <= readMs)) limiter.noteArrival(readMs)
+      for (const sender of senders) if (readableMs(sender) <= readMs) rejected += this.#read(sender, readMs)
+      rejected += this.#expire()
+      for (const { atMs, load } of this.#advanceLog()) {
         const tookMs = this.nowMs - atMs
-        worstMsOf.set(party.principal, Math.max(worstMsOf.get(party.principal) ?? 0, tookMs))
+        worstMsByPrincipal.set(load.principal, Math.max(worstMsByPrincipal.get(load.principal) ?? 0, tookMs))
         if (tookMs > this.#options.deadlineMs) continue
         latencyMs.push(tookMs)
-        inTimeOf.set(party.principal, (inTimeOf.get(party.principal) ?? 0) + 1)
+        servedByPrincipal.set(load.principal, (servedByPrincipal.get(load.principal) ?? 0) + 1)
       }
     }
-    for (const { party } of senders) gate.unregister(party)
+    for (const { load } of senders) limiter.unregister(load)
     latencyMs.sort((a, b) => a - b)
     return {
       goodputPerS: latencyMs.length / seconds,
-      rejected: refused,
+      rejected,
       latencyMs,
-      servedByPrincipal: inTimeOf,
-      worstMsByPrincipal: worstMsOf,
+      servedByPrincipal,
+      worstMsByPrincipal,
     }
   }
 
-  /** Returns how many were refused. */
+  /** Returns the number of rejections. */
   #read(sender: Sender, readMs: number): number {
-    const { limiter: gate } = this
-    const { rejected: refused, heavyRejected: greedyRefused } = gate
-    const { party } = sender
+    const { limiter } = this
+    const { rejected, heavyRejected } = limiter
+    const { load } = sender
     for (; sender.nextMs <= readMs; sender.nextMs += sender.everyMs) {
       for (let i = 0; i < sender.burst; i++) {
-        if (gate.check(OP.acquire, 1, 0, party, this.#options.deadlineMs) === null) {
-          gate.begin(party, 4)
-          this.#queue.push({ atMs: sender.nextMs, seenMs: readableMs(sender), party })
+        if (limiter.check(OP.acquire, 1, 0, load, this.#options.deadlineMs) === null) {
+          limiter.begin(load, 4)
+          this.#queue.push({ atMs: sender.nextMs, seenMs: readableMs(sender), load })
         } else this.#work(this.#options.rejectionMs)
       }
     }
-    if (gate.heavyRejected > greedyRefused) sender.pausedUntilMs = this.nowMs + SESSION_LIMITS.heavyClientPauseMs
-    return gate.rejected - refused
+    if (limiter.heavyRejected > heavyRejected) sender.pausedUntilMs = this.nowMs + SESSION_LIMITS.heavyClientPauseMs
+    return limiter.rejected - rejected
   }
 
   #expire(): number {
     const fresh = this.#queue.findIndex(({ atMs }) => this.nowMs - atMs < this.#options.queuedMsMax)
     const stale = this.#queue.splice(0, fresh === -1 ? this.#queue.length : fresh)
-    for (const { party } of stale) this.limiter.end(party, 4)
+    for (const { load } of stale) this.limiter.end(load, 4)
     return stale.length
   }
 
-  /** Answers the batch whose write is over, and writes the next one. */
-  #turn(): readonly Write[] {
+  /** Answers the batch whose flush has finished, and starts the next flush. */
+  #advanceLog(): readonly Write[] {
     if (this.nowMs < this.#flushedMs) return []
     const batch = this.#flushing
     this.#flushing = this.#queue.splice(0, this.#options.batchCommands)
     this.#flushedMs = this.nowMs + this.flushMs
-    if (this.nowMs >= this.#elseAtMs) {
-      this.#elseAtMs = this.nowMs + this.#options.gcEveryMs
+    if (this.nowMs >= this.#nextGcMs) {
+      this.#nextGcMs = this.nowMs + this.#options.gcEveryMs
       this.#work(this.#options.gcMs)
     }
     if (batch.length > 0) this.#work(this.#options.batchMs + batch.length * this.changeMs)
-    for (const { seenMs, party } of batch) {
+    for (const { seenMs, load } of batch) {
       this.limiter.recordLatency(this.nowMs, this.nowMs - seenMs)
-      this.limiter.end(party, 4)
+      this.limiter.end(load, 4)
     }
     return batch
   }
@@ -179,30 +180,29 @@ export class SimulatedMember {
     const wakeMs = this.#queue.length + this.#flushing.length > 0 ? Math.min(nextMs, this.#flushedMs) : nextMs
     this.#idleMs += Math.max(0, wakeMs - this.nowMs)
     if (wakeMs > this.nowMs) this.nowMs = wakeMs
-    this.#freeze()
+    this.#throttle()
   }
 
   #work(ms: number): void {
     let leftMs = ms
     for (;;) {
-      const untilMs = this.#periodMs() + this.#options.runMs
+      const untilMs = this.#periodStartMs() + this.#options.runMs
       if (this.nowMs + leftMs < untilMs) break
       leftMs -= untilMs - this.nowMs
       this.nowMs = untilMs
-      this.#freeze()
+      this.#throttle()
     }
     this.nowMs += leftMs
   }
 
-  /** The share of the processor is used up: nothing happens until the next period. */
-  #freeze(): void {
+  /** If the CPU quota is used up, skips to the next period. */
+  #throttle(): void {
     const { periodMs, runMs } = this.#options
-    const startMs = this.#periodMs()
+    const startMs = this.#periodStartMs()
     if (runMs < periodMs && this.nowMs >= startMs + runMs) this.nowMs = startMs + periodMs
   }
 
-  /** When this period began. */
-  #periodMs(): number {
+  #periodStartMs(): number {
     const { periodMs } = this.#options
     return Math.floor(this.nowMs / periodMs) * periodMs
   }

@@ -21,7 +21,7 @@ class State extends EmptyState {
     tenant === 'a' ? [['w1', ''], 9, ['vacant']] : null
 }
 
-t.test('a member deals as every client does, by the pool as it is now', async (t) => {
+t.test('a member deals the same shards as a client, from the current pool', async (t) => {
   const state = new State()
   const shards = new TenantShards({ state })
   const dealt = (map: PoolMap, tenant: string) =>
@@ -35,7 +35,7 @@ t.test('a member deals as every client does, by the pool as it is now', async (t
     }
   }
   checkAgainst(poolMap())
-  t.equal(state.mapReads, 1, 'what deals need is made once')
+  t.equal(state.mapReads, 1, 'the deck is built once')
   const gone = dealt(poolMap(), 'x')[0]!
   checkAgainst(
     poolMap({ workers: workers(12).map((one) => (one.id === gone ? { ...one, state: WORKER.forgotten } : one)) }),
@@ -48,7 +48,7 @@ t.test('a member deals as every client does, by the pool as it is now', async (t
   t.same(shards.find({ name: 'ingest', tenant: 'x' })[2], ['short'])
 })
 
-t.test('shards that are kept are told as they are; what is not there is refused by name', async (t) => {
+t.test('isolated shards are returned as stored, and a missing pool or shard is an error', async (t) => {
   const state = new State()
   const shards = new TenantShards({ state })
   t.throws(() => shards.find({ name: 'ingest', tenant: 'a' }), { code: 'POOL_NOT_FOUND' })
@@ -57,7 +57,7 @@ t.test('shards that are kept are told as they are; what is not there is refused 
   t.throws(() => shards.find({ name: 'ingest', tenant: 'b' }), { code: 'SHARD_NOT_FOUND' })
 })
 
-t.test('it keeps what deals need of the last few pools alone', async (t) => {
+t.test('only the decks of the most recent pools are cached', async (t) => {
   const state = new State()
   const shards = new TenantShards({ state })
   const names = Array.from({ length: 65 }, (_, i) => `p${i}`)

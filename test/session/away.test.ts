@@ -1,4 +1,4 @@
-/** A member that is not the one to ask says so, and says it to nobody for nothing. */
+/** A member sends `away` to its sessions when it cannot serve, and only then. */
 import { ERRORS } from '@leasehold/protocol'
 import { createIntake } from '@leasehold/server/intake'
 import { createSessions } from '@leasehold/server/session'
@@ -26,7 +26,7 @@ function setup(t: Test) {
 
 const NO_QUORUM = ['away', ERRORS.NO_QUORUM.wire, 'http://leader', 'this member has no quorum now']
 
-t.test('a follower whose leader is gone sends nobody away while it is ready', async (t) => {
+t.test('a follower that has lost its leader sends no away while it is ready', async (t) => {
   const { clock, replica, join } = setup(t)
   replica.leader = 'm2'
   const peer = join()
@@ -40,7 +40,7 @@ t.test('a follower whose leader is gone sends nobody away while it is ready', as
   t.same(peer.pushes, [])
 })
 
-t.test('a member that is not ready tells every session once, also those that come later', async (t) => {
+t.test('a member that is not ready notifies every session once, including later ones', async (t) => {
   const { clock, replica, join, info } = setup(t)
   replica.leader = 'm2'
   const first = join()
@@ -56,11 +56,11 @@ t.test('a member that is not ready tells every session once, also those that com
   replica.ready = false
   info.leaderUrl = null
   clock.advance(100)
-  t.equal(first.pushes.length, 2, 'and the next time again')
+  t.equal(first.pushes.length, 2, 'notified again after the next loss of quorum')
   t.same(first.pushes[1]?.[2], null)
 })
 
-t.test('a leader that has lost its quorum tells its sessions at once: they have waited for it already', async (t) => {
+t.test('a leader that has lost its quorum notifies its sessions without waiting for an election', async (t) => {
   const { clock, replica, join } = setup(t)
   const peer = join()
   clock.advance(1_000)
@@ -71,7 +71,7 @@ t.test('a leader that has lost its quorum tells its sessions at once: they have 
   t.equal(peer.pushes.length, 1)
 })
 
-t.test('a leader that hands its office over sends nobody away', async (t) => {
+t.test('a leadership transfer sends no away', async (t) => {
   const { clock, replica, join } = setup(t)
   const peer = join()
   clock.advance(950)
@@ -81,10 +81,10 @@ t.test('a leader that hands its office over sends nobody away', async (t) => {
   clock.advance(2_000)
   replica.leader = null
   clock.advance(500)
-  t.same(peer.pushes, [], 'nor does it later, as a follower')
+  t.same(peer.pushes, [], 'none is sent later as a follower either')
 })
 
-t.test('a member that drains tells its sessions, and not those who have not said who they are', async (t) => {
+t.test('a draining member notifies only the sessions that have completed the handshake', async (t) => {
   const { clock, replica, intake, sessions, join } = setup(t)
   const peer = join()
   const beforeHandshake = new Peer(sessions, null)
@@ -94,7 +94,7 @@ t.test('a member that drains tells its sessions, and not those who have not said
   t.same(peer.pushes, [['away', ERRORS.SHUTTING_DOWN.wire, 'http://leader', 'this member is shutting down']])
   replica.ready = false
   clock.advance(2_000)
-  t.equal(peer.pushes.length, 1, 'once is enough')
+  t.equal(peer.pushes.length, 1, 'no second notification')
   t.same(beforeHandshake.pushes, [])
   const late = join()
   t.equal(late.refused?.code, ERRORS.SHUTTING_DOWN.wire)

@@ -1,4 +1,4 @@
-/** What gathers by what sessions do has a bound each. Its refusal names the bound, says that a retry may help, and is counted. */
+/** Every resource that sessions consume is bounded. A rejection names the bound, is retryable, and is counted. */
 import { ERRORS, errorOfWire, OK, OP, QUEUED, waiterId } from '@leasehold/protocol'
 import { createIntake, type IntakeLimits } from '@leasehold/server/intake'
 import { createPublisher } from '@leasehold/server/publish'
@@ -23,7 +23,7 @@ interface Bound {
 const acquire = [1, 1, 0, 'a', 'host-1', 10_000, 60_000, 0, 0, null]
 const page = [null, null, null, 10]
 
-/** Each lets one of a kind be. The second one is another client's. */
+/** Each bound is set to 1. The second request comes from another client. */
 const BOUNDS: readonly Bound[] = [
   {
     what: 'watches of a member',
@@ -79,7 +79,7 @@ for (const { what, limits, op, fields, code, detail } of BOUNDS) {
     const shared = { replica, clock, telemetry }
     replica.state.poolMap = () => poolMap()
     replica.state.pool = () => ({}) as never
-    // Whatever is asked for stays under way.
+    // Every request stays outstanding.
     replica.readEvents = () => new Promise(() => {})
     replica.respond = () => ({ code: QUEUED, fields: [waiterId(1)] })
     const intake = createIntake({ ...shared, random: realRandom, limits })
@@ -93,19 +93,19 @@ for (const { what, limits, op, fields, code, detail } of BOUNDS) {
     const [first, second] = ['1', '2'].map((n) => new Peer(sessions, hello({ clientName: n, sessionId: n.repeat(32) })))
     first!.ask(op, 1, fields).go()
     await turns()
-    t.ok((first!.replyTo(1)?.[2] ?? OK) <= QUEUED, 'the first one is let in')
+    t.ok((first!.replyTo(1)?.[2] ?? OK) <= QUEUED, 'the first request is admitted')
     second!.ask(op, 1, fields).go()
     await turns()
     const [, , wire, [message, retryAfterMs]] = second!.replyTo(1)!
     t.equal(errorOfWire(wire), code)
     t.match(message, detail)
-    t.ok(ERRORS[code].retryable && Number(retryAfterMs) > 0, 'and when to come back')
+    t.ok(ERRORS[code].retryable && Number(retryAfterMs) > 0, 'it is retryable and has a retry delay')
     t.equal(telemetry.requests.at(-1)?.[2], code, 'it is counted')
   })
 }
 
 t.test(
-  'a member that refuses much answers frames that were read together with one write, and lets the greedy wait',
+  'an overloaded member answers frames that were read together in one write, and pauses a heavy client',
   async (t) => {
     const clock = new VirtualClock()
     const shared = { replica: new FakeReplica(), clock, telemetry: new Remembered() }
@@ -127,44 +127,45 @@ t.test(
     }
     peer.ask(OP.acquire, 4, acquire).go()
     await clock.settle()
-    t.same([peer.replies.length, peer.paused], [7, true], 'he hears of it at once, and is not read')
+    t.same(
+      [peer.replies.length, peer.paused],
+      [7, true],
+      'the rejection is sent immediately, and the session is paused',
+    )
     await clock.run(SESSION_LIMITS.heavyClientPauseMs)
     t.notOk(peer.paused)
   },
 )
 
-t.test(
-  'where a member finishes nothing, sessions that flood it are read in turns, and others all the time',
-  async (t) => {
-    const clock = new VirtualClock()
-    const shared = { replica: new FakeReplica(), clock, telemetry: new Remembered() }
-    const intake = createIntake({ ...shared, random: realRandom })
-    const sessions = createSessions({ ...shared, intake, info: { leaderUrl: null } })
-    const peers = Array.from({ length: 10 }, (_, n) => new Peer(sessions, hello({ sessionId: String(n).repeat(32) })))
-    intake.limiter.limit = 0
-    intake.limiter.noteArrival(clock.monotonicMs())
-    intake.limiter.begin(intake.limiter.register('earlier'), 4)
-    const turns: (() => void)[] = []
-    clock.next = queueMicrotask
-    clock.soon = (task) => void turns.push(task)
-    const paused = () => peers.filter((peer) => peer.paused).length
-    const flood = async () => {
-      for (const peer of peers) {
-        for (let id = 1; id <= (peer === peers[0] ? 3 : 50); id++) peer.ask(OP.acquire, id, acquire)
-        peer.go()
-      }
-      await clock.settle()
+t.test('a stalled member resumes flooding sessions round-robin, and does not pause the others', async (t) => {
+  const clock = new VirtualClock()
+  const shared = { replica: new FakeReplica(), clock, telemetry: new Remembered() }
+  const intake = createIntake({ ...shared, random: realRandom })
+  const sessions = createSessions({ ...shared, intake, info: { leaderUrl: null } })
+  const peers = Array.from({ length: 10 }, (_, n) => new Peer(sessions, hello({ sessionId: String(n).repeat(32) })))
+  intake.limiter.limit = 0
+  intake.limiter.noteArrival(clock.monotonicMs())
+  intake.limiter.begin(intake.limiter.register('earlier'), 4)
+  const turns: (() => void)[] = []
+  clock.next = queueMicrotask
+  clock.soon = (task) => void turns.push(task)
+  const paused = () => peers.filter((peer) => peer.paused).length
+  const flood = async () => {
+    for (const peer of peers) {
+      for (let id = 1; id <= (peer === peers[0] ? 3 : 50); id++) peer.ask(OP.acquire, id, acquire)
+      peer.go()
     }
-    await flood()
-    t.equal(paused(), 0, 'it has only just begun')
-    await clock.run(SESSION_LIMITS.floodStallMs)
-    await flood()
-    t.same([peers[0]!.paused, peers[9]!.replies.length], [false, 100])
-    const seen = [paused()]
-    for (const turn of turns) {
-      turn()
-      seen.push(paused())
-    }
-    t.same(seen, [9, 5, 1, 0])
-  },
-)
+    await clock.settle()
+  }
+  await flood()
+  t.equal(paused(), 0, 'the stall has only just begun')
+  await clock.run(SESSION_LIMITS.floodStallMs)
+  await flood()
+  t.same([peers[0]!.paused, peers[9]!.replies.length], [false, 100])
+  const seen = [paused()]
+  for (const turn of turns) {
+    turn()
+    seen.push(paused())
+  }
+  t.same(seen, [9, 5, 1, 0])
+})

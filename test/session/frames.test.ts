@@ -21,14 +21,14 @@ interface End {
   readonly refused: { code: number; detail: string } | null
 }
 
-/** Opens a connection, sends these messages as they are, and tells how it ended. */
+/** Opens a connection, sends the messages verbatim, and resolves to how the server closed it. */
 function sendUntilClosed(served: Served, messages: readonly (Uint8Array | string)[], limitMs = 60_000): Promise<End> {
   return new Promise((resolve, reject) => {
     const socket = new WebSocket(`${served.url.replace('http', 'ws')}/v1/session`)
     let refused: End['refused'] = null
     const timer = setTimeout(() => {
       socket.terminate()
-      reject(new Error('the server let it be'))
+      reject(new Error('the server did not close the connection'))
     }, limitMs)
     socket.on('open', () => {
       for (const message of messages) socket.send(message)
@@ -58,7 +58,7 @@ function frameOf(count: number): Buffer {
   return Buffer.from(writer.take())
 }
 
-t.test('a frame that breaks the contract ends its session with a word that says why', async (t) => {
+t.test('a frame that violates the protocol closes its session with an error that names the violation', async (t) => {
   const served = await setup(t)
   const bystander = await RawSession.connect(served.url, 'bystander', 'b'.repeat(32))
   t.teardown(() => bystander.close())
@@ -74,38 +74,38 @@ t.test('a frame that breaks the contract ends its session with a word that says 
     messages: (Uint8Array | string)[],
     code: number,
     error: keyof typeof ERRORS,
-    says: RegExp,
+    detail: RegExp,
   ][] = [
-    ['text instead of a greeting', ['hello'], 1003, 'INVALID_ARGUMENT', /binary/],
+    ['text instead of a hello', ['hello'], 1003, 'INVALID_ARGUMENT', /binary/],
     ['text in a session', [randomHello(), 'hello'], 1003, 'INVALID_ARGUMENT', /binary/],
-    ['requests before the greeting', [whole], 1002, 'INVALID_ARGUMENT', /hello is expected/],
-    ['a second greeting', [randomHello(), randomHello()], 1002, 'INVALID_ARGUMENT', /requests is expected/],
+    ['requests before the hello', [whole], 1002, 'INVALID_ARGUMENT', /hello is expected/],
+    ['a second hello', [randomHello(), randomHello()], 1002, 'INVALID_ARGUMENT', /requests is expected/],
     ['an empty frame', [randomHello(), Buffer.alloc(0)], 1002, 'INVALID_ARGUMENT', /at least 4 bytes/],
     ['garbage', [randomHello(), Buffer.alloc(100, 0xff)], 1002, 'INVALID_ARGUMENT', /version/],
     ['another version', [randomHello(), version], 1002, 'INVALID_ARGUMENT', /version 9/],
     ['an unknown kind', [randomHello(), kind], 1002, 'INVALID_ARGUMENT', /kind 77/],
     ['half a frame', [randomHello(), whole.subarray(0, 30)], 1002, 'INVALID_ARGUMENT', /half a frame/],
     [
-      'bytes behind the last request',
+      'bytes after the last request',
       [randomHello(), Buffer.concat([whole, Buffer.of(1)])],
       1002,
       'INVALID_ARGUMENT',
       /follow/,
     ],
     ['10,000 requests in one frame', [randomHello(), overCount], 1009, 'TOO_LARGE', /at most 1024 requests, not 10000/],
-    ['a name that is none', [hello({ clientName: 'a b' })], 1002, 'INVALID_ARGUMENT', /clientName/],
+    ['an invalid client name', [hello({ clientName: 'a b' })], 1002, 'INVALID_ARGUMENT', /clientName/],
   ]
   for (const [claim, messages, code, error, detail] of cases) {
     const end = await sendUntilClosed(served, messages)
     t.equal(end.code, code, claim)
-    t.match(end.refused, { code: ERRORS[error].wire, detail: detail }, claim)
+    t.match(end.refused, { code: ERRORS[error].wire, detail }, claim)
   }
   const large = await sendUntilClosed(served, [randomHello(), Buffer.alloc(LIMITS.frameBytesMax + 1)])
-  t.equal(large.code, 1009, 'over 1 MiB nothing is read at all')
-  t.match(await bystander.send(OP.time, []).last, { code: OK }, 'other sessions have not noticed')
+  t.equal(large.code, 1009, 'a frame over 1 MiB is not read')
+  t.match(await bystander.send(OP.time, []).last, { code: OK }, 'other sessions are unaffected')
 })
 
-t.test('a full frame of the largest count is served', async (t) => {
+t.test('a frame with the maximum number of requests is served', async (t) => {
   const served = await setup(t)
   const session = await RawSession.connect(served.url, 'busy', 'b'.repeat(32))
   t.teardown(() => session.close())
@@ -121,30 +121,27 @@ t.test('a full frame of the largest count is served', async (t) => {
   )
 })
 
-t.test(
-  'of those who wait for a lease it is noticed within seconds that they are gone, and the next one has it',
-  async (t) => {
-    const served = await serve({ limits: { waitingPingMs: 40 } })
-    t.teardown(() => served.close())
-    const acquire = (seq: number, waitMs: number) => [seq, 1, 0, 'n', 'h', 60_000, waitMs, 0, 0, null]
-    const holder = await RawSession.connect(served.url, 'holder', 'a'.repeat(32))
-    const { fields } = await holder.send(OP.acquire, acquire(1, 0)).last
-    const mute = new WebSocket(`${served.url.replace('http', 'ws')}/v1/session`, { autoPong: false })
-    const gone = new Promise((resolve) => mute.once('close', resolve))
-    await new Promise((resolve) => mute.once('open', resolve))
-    mute.send(randomHello())
-    const writer = new RequestFrameWriter()
-    writer.add(OP.acquire, 1, 1, 60_000, acquire(1, 60_000))
-    mute.send(writer.take())
-    t.equal(await gone, 1006)
-    const next = holder.send(OP.acquire, acquire(2, 60_000))
-    await holder.send(OP.release, ['n', fields[0]]).last
-    t.match(await next.last, { code: OFFERED })
-    await holder.close()
-  },
-)
+t.test('a dead waiter is detected within seconds, and the lease goes to the next waiter', async (t) => {
+  const served = await serve({ limits: { waitingPingMs: 40 } })
+  t.teardown(() => served.close())
+  const acquire = (seq: number, waitMs: number) => [seq, 1, 0, 'n', 'h', 60_000, waitMs, 0, 0, null]
+  const holder = await RawSession.connect(served.url, 'holder', 'a'.repeat(32))
+  const { fields } = await holder.send(OP.acquire, acquire(1, 0)).last
+  const mute = new WebSocket(`${served.url.replace('http', 'ws')}/v1/session`, { autoPong: false })
+  const gone = new Promise((resolve) => mute.once('close', resolve))
+  await new Promise((resolve) => mute.once('open', resolve))
+  mute.send(randomHello())
+  const writer = new RequestFrameWriter()
+  writer.add(OP.acquire, 1, 1, 60_000, acquire(1, 60_000))
+  mute.send(writer.take())
+  t.equal(await gone, 1006)
+  const next = holder.send(OP.acquire, acquire(2, 60_000))
+  await holder.send(OP.release, ['n', fields[0]]).last
+  t.match(await next.last, { code: OFFERED })
+  await holder.close()
+})
 
-t.test('a connection that no longer answers pings is given up, one that does is kept', async (t) => {
+t.test('a connection that stops answering pings is dropped, and one that answers is kept', async (t) => {
   const served = await serve({ limits: { pingMs: 40 } })
   t.teardown(() => served.close())
   const alive = await RawSession.connect(served.url, 'alive', 'a'.repeat(32))

@@ -29,13 +29,13 @@ function setup(t: Test) {
     publisher.close()
     intake.close()
   })
-  return { clock, replica, there: exists, intake, telemetry, peer: new Peer(sessions) }
+  return { clock, replica, exists, intake, telemetry, peer: new Peer(sessions) }
 }
 
 const kinds = (peer: Peer) => peer.frames.map((frame) => openFrame(frame).kind)
 const published = (peer: Peer) => kinds(peer).filter((kind) => kind === FRAME_KIND.map || kind === FRAME_KIND.states)
 
-t.test('a session watches a pool until it says that it does not any more, or ends', async (t) => {
+t.test('a pool watch lasts until the unwatch or the end of the session', async (t) => {
   const { clock, peer } = setup(t)
   peer.ask(OP.poolWatch, 1, ['ingest']).go()
   t.same(peer.replyTo(1), [1, 1, OK, [7]])
@@ -44,7 +44,7 @@ t.test('a session watches a pool until it says that it does not any more, or end
   clock.advance(1_000)
   t.equal(published(peer).length, 3)
   peer.ask(OP.poolWatch, 1, ['ingest'], { attempt: 2 }).go()
-  t.equal(published(peer).length, 5, 'asked again, it begins again')
+  t.equal(published(peer).length, 5, 'a retry restarts the watch')
   peer.read()
   peer.ask(OP.poolUnwatch, 2, [1]).ask(OP.poolUnwatch, 3, [77]).go()
   t.same([peer.replyTo(2)?.[2], peer.replyTo(3)?.[2]], [OK, OK])
@@ -58,8 +58,8 @@ t.test('a session watches a pool until it says that it does not any more, or end
   t.equal(clock.timers, timers)
 })
 
-t.test('a pool that is not known here is looked for once this member has caught up', async (t) => {
-  const { replica, there: exists, peer } = setup(t)
+t.test('an unknown pool is looked up again after a read barrier', async (t) => {
+  const { replica, exists, peer } = setup(t)
   exists.pool = false
   replica.barrier = async () => {
     exists.pool = true
@@ -77,26 +77,29 @@ t.test('a pool that is not known here is looked for once this member has caught 
   t.same([peer.replyTo(2)?.[2], peer.replyTo(3)?.[2]], [ERRORS.POOL_NOT_FOUND.wire, ERRORS.NO_QUORUM.wire])
 })
 
-t.test('a pool that is deleted ends its watch with a word', async (t) => {
-  const { clock, there: exists, peer } = setup(t)
+t.test('deleting a pool ends its watch with an error', async (t) => {
+  const { clock, exists, peer } = setup(t)
   peer.ask(OP.poolWatch, 1, ['ingest']).go()
   exists.pool = false
   clock.advance(1_000)
   t.match(peer.pushes, [['watchEnd', 1, ERRORS.POOL_NOT_FOUND.wire, /deleted/]])
 })
 
-t.test('who does not read its maps is closed with a reason, and nothing has queued', async (t) => {
-  const { clock, peer } = setup(t)
-  peer.ask(OP.poolWatch, 1, ['ingest']).go()
-  clock.advance(9_000)
-  t.equal(peer.closedWith, null)
-  clock.advance(1_000)
-  t.match(peer.refused, { code: ERRORS.OVERLOADED.wire, detail: /was not read for 10 s/ })
-  t.equal(peer.closedWith, 1013)
-  t.equal(published(peer).length, 2)
-})
+t.test(
+  'a session that does not read its pool maps is closed with a reason, and nothing is queued for it',
+  async (t) => {
+    const { clock, peer } = setup(t)
+    peer.ask(OP.poolWatch, 1, ['ingest']).go()
+    clock.advance(9_000)
+    t.equal(peer.closedWith, null)
+    clock.advance(1_000)
+    t.match(peer.refused, { code: ERRORS.OVERLOADED.wire, detail: /was not read for 10 s/ })
+    t.equal(peer.closedWith, 1013)
+    t.equal(published(peer).length, 2)
+  },
+)
 
-t.test('nobody begins to watch at a member that shuts down', async (t) => {
+t.test('a draining member rejects new watches', async (t) => {
   const { intake, peer } = setup(t)
   intake.drain()
   peer.ask(OP.poolWatch, 1, ['ingest']).go()

@@ -26,7 +26,7 @@ function setup(t: Test, limits: Partial<IntakeLimits> = {}, sessionLimits: Parti
 
 const acquire = (seq: number, name: string, waitMs = 0) => [seq, 1, 0, name, 'host-1', 10_000, waitMs, 0, 0, null]
 
-t.test('a session greets, asks and is answered, in frames', async (t) => {
+t.test('a session completes the handshake and gets replies to a frame of requests', async (t) => {
   const { sessions, replica, telemetry } = setup(t)
   const peer = new Peer(sessions)
   t.match(peer.welcome, { clusterId: 'c1', memberId: 'm1', leaderUrl: 'http://here', limits: { inFlightMax: 4_096 } })
@@ -54,7 +54,7 @@ t.test('a session greets, asks and is answered, in frames', async (t) => {
   ])
 })
 
-t.test('a change took as long as the log took, whatever else came in its frame', async (t) => {
+t.test('the latency of a write is measured at its reply, not at the end of its frame', async (t) => {
   const { clock, sessions, replica, intake } = setup(t)
   replica.respond = () => null
   const took: number[] = []
@@ -66,7 +66,7 @@ t.test('a change took as long as the log took, whatever else came in its frame',
   t.same(took, [250])
 })
 
-t.test('a waiting acquire is told that it is queued, and later how it went', async (t) => {
+t.test('a waiting acquire gets QUEUED first and its result later', async (t) => {
   const { sessions, replica, intake } = setup(t)
   replica.respond = () => null
   const peer = new Peer(sessions)
@@ -82,7 +82,7 @@ t.test('a waiting acquire is told that it is queued, and later how it went', asy
   t.same([intake.inFlight, intake.waiting], [0, 0])
 })
 
-t.test('one bad request in a frame is answered for itself, the others are executed', async (t) => {
+t.test('a bad request in a frame fails alone, and the others are executed', async (t) => {
   const { sessions } = setup(t)
   const peer = new Peer(sessions)
   peer
@@ -115,7 +115,7 @@ t.test('a reconnect takes the session over', async (t) => {
   t.equal(sessions.count, 2)
 })
 
-t.test('a retry of a queued acquire takes its place over; giving up frees it', async (t) => {
+t.test('a retry of a queued acquire takes over its place, and a cancel frees it', async (t) => {
   const { sessions, replica, intake } = setup(t)
   replica.respond = () => null
   const peer = new Peer(sessions)
@@ -125,16 +125,16 @@ t.test('a retry of a queued acquire takes its place over; giving up frees it', a
   replica.answer(QUEUED, [waiterId(3)])
   t.same([intake.inFlight, intake.waiting], [0, 1], 'one place, not two')
   replica.answer(OFFERED, [8, 3_000, 10_000, false], 0)
-  t.equal(peer.replies.length, 2, 'the first attempt is answered by the second')
+  t.equal(peer.replies.length, 2, 'the replaced attempt gets no reply')
   peer.ask(OP.cancelWait, 3, [1]).go()
   replica.answer(OK, [])
   t.same(peer.replies.at(-1), [3, 1, OK, []])
   t.same([intake.inFlight, intake.waiting], [0, 0])
   replica.answer(OFFERED, [8, 3_000, 10_000, false], 1)
-  t.equal(peer.replies.length, 3, 'an answer that comes after the end reaches nobody')
+  t.equal(peer.replies.length, 3, 'a reply after the cancel is dropped')
 })
 
-t.test('an answer to a request that was dropped never reaches the next one in its slot', async (t) => {
+t.test('a reply to a dropped request never reaches the next request in its slot', async (t) => {
   const { sessions, replica } = setup(t)
   replica.respond = () => null
   const peer = new Peer(sessions)
@@ -147,7 +147,7 @@ t.test('an answer to a request that was dropped never reaches the next one in it
   t.same(peer.replyTo(2)?.[3], [2, 10, 10, false, 'h'])
 })
 
-t.test('a session that has all it may in flight is not read from, until there is room', async (t) => {
+t.test('a session at its in-flight limit is not read until a request completes', async (t) => {
   const { sessions, replica, intake } = setup(t, { inFlightPerSessionMax: 1_024 })
   replica.respond = () => null
   const peer = new Peer(sessions)
@@ -160,11 +160,11 @@ t.test('a session that has all it may in flight is not read from, until there is
   t.equal(peer.paused, false)
   t.equal(intake.inFlight, 1_023)
   peer.handle.closed()
-  t.same([intake.inFlight, intake.inFlightBytes], [0, 0], 'who leaves gives everything back')
+  t.same([intake.inFlight, intake.inFlightBytes], [0, 0], 'closing releases all counters')
   t.equal(replica.detached.length, 1)
 })
 
-t.test('a peer that does not read is not read from, then dropped', async (t) => {
+t.test('a client that does not read is paused, then dropped', async (t) => {
   const { sessions, clock } = setup(t)
   const peer = new Peer(sessions)
   peer.bufferedBytes = 3 * 1_048_576
@@ -182,32 +182,39 @@ t.test('a peer that does not read is not read from, then dropped', async (t) => 
   clock.advance(30_000)
   t.equal(stuck.dropped, false)
   clock.advance(2_000)
-  t.equal(stuck.dropped, true, 'a connection that says nothing of it does not help')
+  t.equal(stuck.dropped, true, 'dropped although the connection is still open')
   t.equal(sessions.count, 0)
 })
 
-t.test('who does not greet in time is told and closed, who is one too many at once', async (t) => {
-  const { sessions, clock, intake } = setup(t, {}, { sessionsMax: 2 })
-  const slow = new Peer(sessions, null)
-  const prompt = new Peer(sessions)
-  clock.advance(4_000)
-  t.equal(slow.closedWith, null)
-  const third = new Peer(sessions, null)
-  t.equal(third.closedWith, 1013)
-  t.match(third.refused, { code: ERRORS.LIMIT_REACHED.wire })
-  clock.advance(7_000)
-  t.equal(slow.closedWith, 1013)
-  t.match(slow.refused, { code: ERRORS.OVERLOADED.wire, detail: /greeting within 10000 ms/ }, 'it may come again')
-  t.equal(prompt.closedWith, null)
-  intake.drain()
-  const late = new Peer(sessions, null)
-  t.equal(late.closedWith, 1001)
-  sessions.close()
-  sessions.close()
-  t.equal(prompt.closedWith, 1001)
-})
+t.test(
+  'a session is rejected if its handshake is late, the session limit is reached, or the member drains',
+  async (t) => {
+    const { sessions, clock, intake } = setup(t, {}, { sessionsMax: 2 })
+    const slow = new Peer(sessions, null)
+    const prompt = new Peer(sessions)
+    clock.advance(4_000)
+    t.equal(slow.closedWith, null)
+    const third = new Peer(sessions, null)
+    t.equal(third.closedWith, 1013)
+    t.match(third.refused, { code: ERRORS.LIMIT_REACHED.wire })
+    clock.advance(7_000)
+    t.equal(slow.closedWith, 1013)
+    t.match(
+      slow.refused,
+      { code: ERRORS.OVERLOADED.wire, detail: /handshake within 10000 ms/ },
+      'the error is retryable',
+    )
+    t.equal(prompt.closedWith, null)
+    intake.drain()
+    const late = new Peer(sessions, null)
+    t.equal(late.closedWith, 1001)
+    sessions.close()
+    sessions.close()
+    t.equal(prompt.closedWith, 1001)
+  },
+)
 
-t.test('while draining, requests are refused and giving up is let in', async (t) => {
+t.test('a draining member rejects requests but admits cancellations', async (t) => {
   const { sessions, intake } = setup(t)
   const peer = new Peer(sessions)
   intake.drain()
@@ -217,7 +224,7 @@ t.test('while draining, requests are refused and giving up is let in', async (t)
   t.equal(peer.replyTo(4)?.[2], OK)
 })
 
-t.test('reads of a frame share one barrier, and fail for themselves', async (t) => {
+t.test('the reads of a frame share one barrier and fail independently', async (t) => {
   const { sessions, replica, telemetry } = setup(t)
   replica.state.leases.set('a', ['a', 'h', fencingToken(4), 10, 5, 'held', 0, null])
   const peer = new Peer(sessions)
@@ -232,17 +239,17 @@ t.test('reads of a frame share one barrier, and fail for themselves', async (t) 
   t.same(peer.replyTo(5), [5, 1, OK, [[], null]])
   t.equal(peer.replyTo(6)?.[2], ERRORS.INVALID_ARGUMENT.wire)
   replica.barrier = () => Promise.reject(new ProtocolError('NO_QUORUM', 'alone'))
-  replica.readEvents = () => Promise.reject(new TypeError('the inside'))
+  replica.readEvents = () => Promise.reject(new TypeError('internal detail'))
   peer.ask(OP.get, 11, ['a']).ask(OP.list, 12, ['', null, 10]).ask(OP.history, 13, [null, null, null, 10]).go()
   await turn()
   t.same(peer.replyTo(11)?.slice(2), [ERRORS.NO_QUORUM.wire, ['alone', 138]])
-  t.equal(peer.replyTo(12)?.[2], ERRORS.NO_QUORUM.wire, 'a listing shows the present state, too, or nothing')
+  t.equal(peer.replyTo(12)?.[2], ERRORS.NO_QUORUM.wire, 'a listing needs the barrier too')
   t.same(peer.replyTo(13)?.slice(2), [ERRORS.INTERNAL.wire, ['the read failed', 0]])
   t.match(telemetry.logs.at(-1) ?? {}, { event: 'request' })
   t.ok(telemetry.logs.some(({ event }) => event === 'read.failed'))
 })
 
-t.test('pages are large: a session has few of them in flight', async (t) => {
+t.test('the number of paged reads in flight per session is limited', async (t) => {
   const { sessions } = setup(t)
   const peer = new Peer(sessions)
   for (let id = 0; id < 20; id++) peer.ask(OP.list, id, ['', null, 1_000])
@@ -253,10 +260,10 @@ t.test('pages are large: a session has few of them in flight', async (t) => {
   t.same(codes.filter((code) => code === ERRORS.OVERLOADED.wire).length, 4)
   peer.ask(OP.list, 99, ['', null, 1_000]).go()
   await turn()
-  t.equal(peer.replyTo(99)?.[2], OK, 'and then there is room again')
+  t.equal(peer.replyTo(99)?.[2], OK, 'admitted once the earlier pages are done')
 })
 
-t.test('replies are split where a frame could not hold them', async (t) => {
+t.test('replies that exceed the frame size are split into several frames', async (t) => {
   const { sessions, replica } = setup(t)
   for (let i = 0; i < 1_000; i++) {
     const name = `n${String(i).padStart(4, '0')}`
@@ -271,7 +278,7 @@ t.test('replies are split where a frame could not hold them', async (t) => {
   t.ok(peer.frames.every((frame) => frame.byteLength < 1_048_576))
 })
 
-t.test('the holder of a revoked lease is told at once, on every session of its name', async (t) => {
+t.test('a revocation is pushed immediately to every session of the holder', async (t) => {
   const { sessions, replica } = setup(t)
   const one = new Peer(sessions)
   const two = new Peer(sessions, hello({ sessionId: 'f'.repeat(32) }))
@@ -281,7 +288,7 @@ t.test('the holder of a revoked lease is told at once, on every session of its n
   t.same(other.pushes, [])
 })
 
-t.test('the units of work of a session are sampled, errors are told', async (t) => {
+t.test('successful requests are logged by sampling, and errors always', async (t) => {
   const { sessions, telemetry } = setup(t)
   const peer = new Peer(sessions)
   for (let id = 0; id < 300; id++) peer.ask(OP.renew, id, ['a', 1])
@@ -304,12 +311,12 @@ t.test('the units of work of a session are sampled, errors are told', async (t) 
   t.equal(telemetry.requests.length, 301)
 })
 
-t.test('a defect ends its session, and is logged', async (t) => {
+t.test('an unexpected exception closes only its own session and is logged', async (t) => {
   const { sessions, replica, telemetry } = setup(t)
   const bystander = new Peer(sessions, hello({ sessionId: 'f'.repeat(32) }))
   const peer = new Peer(sessions)
   replica.respond = () => {
-    throw new TypeError('the inside')
+    throw new TypeError('internal detail')
   }
   peer.ask(OP.renew, 1, ['a', 1]).go()
   t.equal(peer.closedWith, 1011)
@@ -318,7 +325,7 @@ t.test('a defect ends its session, and is logged', async (t) => {
   t.equal(bystander.closedWith, null)
 })
 
-t.test('waiters are bounded; who does not wait, or takes his own place over, is let in', async (t) => {
+t.test('the waiter limit does not apply to non-waiting acquires or to retries of queued ones', async (t) => {
   const { sessions, replica } = setup(t, { waitingPerSessionMax: 1 })
   replica.respond = () => null
   const peer = new Peer(sessions)

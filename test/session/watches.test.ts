@@ -28,11 +28,11 @@ function setup(t: Test, limits: Partial<SessionLimits> = {}) {
   return { replica, sessions, peer: new Peer(sessions) }
 }
 
-/** The sequence numbers that a watch was told of. */
+/** The sequence numbers of the events that a watch received. */
 const received = (peer: Peer, watch: number): number[] =>
   peer.pushes.flatMap((push) => (push[0] === 'event' && push[1] === watch ? [chainedFromFields(push[3]).seq] : []))
 
-t.test('a watch begins now, or behind its cursor, and is told of its prefix', async (t) => {
+t.test('a watch starts now or after its cursor, and receives the events under its prefix', async (t) => {
   const { replica, peer } = setup(t)
   for (let seq = 1; seq <= 700; seq++) replica.events.push(event(seq))
   peer.ask(OP.watch, 1, ['', null]).ask(OP.watch, 2, ['', 'c1.5']).ask(OP.watch, 3, ['n70', 'c1.690']).go()
@@ -55,7 +55,7 @@ t.test('a watch begins now, or behind its cursor, and is told of its prefix', as
   t.same(received(peer, 1), [701, 702])
 })
 
-t.test('a watch that cannot begin is refused; repeating one replaces it', async (t) => {
+t.test('an invalid watch is rejected, and a retry replaces its own watch', async (t) => {
   const { replica, peer } = setup(t, { watchesPerSessionMax: 2 })
   replica.first = 10
   for (let seq = 10; seq <= 20; seq++) replica.events.push(event(seq))
@@ -71,7 +71,7 @@ t.test('a watch that cannot begin is refused; repeating one replaces it', async 
   t.same(received(peer, 5), [21], 'once')
 })
 
-t.test('a cursor ahead of this member waits until it has caught up: its reader comes from another one', async (t) => {
+t.test('a watch whose cursor is ahead of this member waits until the member has caught up', async (t) => {
   const { replica, peer } = setup(t)
   for (let seq = 1; seq <= 3; seq++) replica.events.push(event(seq))
   let caughtUp = (): void => {}
@@ -89,46 +89,43 @@ t.test('a cursor ahead of this member waits until it has caught up: its reader c
   peer.ask(OP.watch, 2, ['', 'c1.99']).go()
   caughtUp()
   await turns()
-  t.equal(peer.replyTo(2)?.[2], ERRORS.CURSOR_COMPACTED.wire, 'what nobody has is not waited for again')
+  t.equal(peer.replyTo(2)?.[2], ERRORS.CURSOR_COMPACTED.wire, 'a cursor ahead of the cluster fails after one barrier')
   replica.barrier = () => Promise.reject(new ProtocolError('NO_QUORUM', 'alone'))
   peer.ask(OP.watch, 3, ['', 'c1.99']).go()
-  replica.barrier = () => Promise.reject(new TypeError('the inside'))
+  replica.barrier = () => Promise.reject(new TypeError('internal detail'))
   peer.ask(OP.watch, 4, ['', 'c1.99']).go()
   await turns()
   t.same([peer.replyTo(3)?.[2], peer.replyTo(4)?.[2]], [ERRORS.NO_QUORUM.wire, ERRORS.INTERNAL.wire])
 })
 
-t.test(
-  'a watch that waits for this member counts, is replaced by its repetition, and ends with its session',
-  async (t) => {
-    const { replica, peer } = setup(t, { watchesPerSessionMax: 2 })
-    const waiting: (() => void)[] = []
-    replica.barrier = () => new Promise((resolve) => waiting.push(resolve))
-    peer.ask(OP.watch, 1, ['', 'c1.2']).ask(OP.watch, 2, ['', 'c1.2']).ask(OP.watch, 3, ['', 'c1.2']).go()
-    t.equal(peer.replyTo(3)?.[2], ERRORS.LIMIT_REACHED.wire)
-    peer.ask(OP.watch, 1, ['', 'c1.2'], { attempt: 2 }).ask(OP.unwatch, 4, [2]).go()
-    replica.publish(event(1), event(2))
-    for (const resolve of waiting) resolve()
-    await turns()
-    t.same(
-      peer.replies.map(([id, attempt, code]) => [id, attempt, code]),
-      [
-        [3, 1, ERRORS.LIMIT_REACHED.wire],
-        [4, 1, OK],
-        [1, 2, OK],
-      ],
-    )
-    replica.publish(event(3))
-    t.same([received(peer, 1), received(peer, 2)], [[3], []])
-    peer.ask(OP.watch, 5, ['', 'c1.9']).go()
-    peer.handle.closed()
-    for (const resolve of waiting) resolve()
-    await turns()
-    t.equal(peer.replyTo(5), undefined)
-  },
-)
+t.test('a pending watch counts toward the limit, is replaced by its retry, and ends with its session', async (t) => {
+  const { replica, peer } = setup(t, { watchesPerSessionMax: 2 })
+  const waiting: (() => void)[] = []
+  replica.barrier = () => new Promise((resolve) => waiting.push(resolve))
+  peer.ask(OP.watch, 1, ['', 'c1.2']).ask(OP.watch, 2, ['', 'c1.2']).ask(OP.watch, 3, ['', 'c1.2']).go()
+  t.equal(peer.replyTo(3)?.[2], ERRORS.LIMIT_REACHED.wire)
+  peer.ask(OP.watch, 1, ['', 'c1.2'], { attempt: 2 }).ask(OP.unwatch, 4, [2]).go()
+  replica.publish(event(1), event(2))
+  for (const resolve of waiting) resolve()
+  await turns()
+  t.same(
+    peer.replies.map(([id, attempt, code]) => [id, attempt, code]),
+    [
+      [3, 1, ERRORS.LIMIT_REACHED.wire],
+      [4, 1, OK],
+      [1, 2, OK],
+    ],
+  )
+  replica.publish(event(3))
+  t.same([received(peer, 1), received(peer, 2)], [[3], []])
+  peer.ask(OP.watch, 5, ['', 'c1.9']).go()
+  peer.handle.closed()
+  for (const resolve of waiting) resolve()
+  await turns()
+  t.equal(peer.replyTo(5), undefined)
+})
 
-t.test('events of pools go to those who say that they know them, live and from the audit', async (t) => {
+t.test('pool events go only to readers that declare support for them, live and from history', async (t) => {
   const { replica, peer } = setup(t)
   const joined = (seq: number) => ({ ...event(seq), type: 'workerJoined' as const, cause: 'pool' as const })
   replica.events.push(event(1), joined(2), event(3))
@@ -158,7 +155,7 @@ t.test('events of pools go to those who say that they know them, live and from t
   )
 })
 
-t.test('a watch that falls behind what is kept is told and ended', async (t) => {
+t.test('a watch that falls behind the retained history ends with CURSOR_COMPACTED', async (t) => {
   const { replica, peer } = setup(t)
   peer.ask(OP.watch, 1, ['', null]).go()
   peer.bufferedBytes = 3 * MIB
@@ -173,7 +170,7 @@ t.test('a watch that falls behind what is kept is told and ended', async (t) => 
   t.equal(peer.pushes.length, 1, 'nothing follows')
 })
 
-t.test('whatever the socket does, a watch skips nothing, repeats nothing, and queues nothing', async (t) => {
+t.test('under any backpressure, a watch skips, repeats and queues nothing', async (t) => {
   const step = fc.oneof(
     fc.record({ publish: fc.integer({ min: 1, max: 400 }) }),
     fc.constant('full' as const),
@@ -210,7 +207,7 @@ t.test('whatever the socket does, a watch skips nothing, repeats nothing, and qu
   )
 })
 
-t.test('a reader that fails ends its own watch, and no other', async (t) => {
+t.test('a sink that throws ends only its own watch', async (t) => {
   const { replica, peer, sessions } = setup(t)
   let seen = 0
   sessions.feed.open(
@@ -220,9 +217,9 @@ t.test('a reader that fails ends its own watch, and no other', async (t) => {
       congested: false,
       events: () => {
         seen++
-        throw new TypeError('the inside')
+        throw new TypeError('internal detail')
       },
-      end: () => t.fail('a reader that failed is not told'),
+      end: () => t.fail('a sink that threw must not be called again'),
     },
   )
   peer.ask(OP.watch, 1, ['', null]).go()
