@@ -13,16 +13,30 @@ import {
   LIMITS,
   ProtocolError,
   type Push,
+  type RequestReader,
+  type Welcome,
 } from '@leasehold/protocol'
 import { type AuthContext, type Authenticate, type ReplySink, RequestDispatcher } from '../intake/index.js'
+import type { Clock, Telemetry } from '../ports/index.js'
+import type { PausedSessions } from './paused-sessions.js'
 import { RejectionBatcher } from './rejection-batcher.js'
 import { ReplyBuffer } from './reply-buffer.js'
-import type { Sessions } from './sessions.js'
 import { CLOSE, type Socket, type SocketHandle } from './socket.js'
-import { isWatchOp, SessionWatches } from './watches.js'
+import { isWatchOp, SessionWatches, type WatchContext } from './watches.js'
+
+/** What a session needs from the registry of all sessions. */
+interface SessionContext extends WatchContext {
+  readonly clock: Clock
+  readonly telemetry: Telemetry
+  readonly pausedSessions: PausedSessions
+  readonly reader: RequestReader
+  welcome(): Welcome
+  register(session: Session, hello: Hello, auth: AuthContext): void
+  unregister(session: Session): void
+}
 
 export class Session implements SocketHandle, ReplySink {
-  readonly #context: Sessions
+  readonly #context: SessionContext
   readonly #socket: Socket
   readonly #replies = new ReplyBuffer()
   readonly #watches: SessionWatches
@@ -40,7 +54,7 @@ export class Session implements SocketHandle, ReplySink {
   #closed = false
   readonly openedMs: number
 
-  constructor(context: Sessions, socket: Socket, openedMs: number, authenticate: Authenticate) {
+  constructor(context: SessionContext, socket: Socket, openedMs: number, authenticate: Authenticate) {
     this.#authenticate = authenticate
     this.#context = context
     this.#socket = socket

@@ -20,12 +20,29 @@ import {
   type RequestReader,
   type WatchQuery,
 } from '@leasehold/protocol'
-import { type AuthContext, authorizeOp, catchUpTo } from '../intake/index.js'
-import type { PoolReader } from '../publish/index.js'
-import type { Session } from './session.js'
-import type { Sessions } from './sessions.js'
+import { type AuthContext, authorizeOp, catchUpTo, type Intake, type ReplySink } from '../intake/index.js'
+import type { PoolReader, Publisher } from '../publish/index.js'
+import type { SessionLimits } from './limits.js'
 import { CLOSE } from './socket.js'
-import type { WatchSink } from './watch-feed.js'
+import type { WatchFeed, WatchSink } from './watch-feed.js'
+
+/** What the watches of all sessions share. */
+export interface WatchContext {
+  readonly intake: Intake
+  readonly limits: SessionLimits
+  readonly feed: WatchFeed
+  readonly publisher: Publisher
+}
+
+/** The session that the watches belong to. */
+interface WatchOwner extends ReplySink {
+  readonly auth: AuthContext | null
+  readonly phase: number
+  readonly congested: boolean
+  push(pushes: readonly Push[]): void
+  publish(frames: readonly Uint8Array[], onSent: () => void): void
+  reject(code: ErrorCode, detail: string, closeCode: number): void
+}
 
 /** A watch request that waits for this member to catch up. */
 interface PendingWatch {
@@ -44,13 +61,13 @@ const WATCH_OPS: ReadonlySet<number> = new Set([OP.watch, OP.unwatch, OP.poolWat
 export const isWatchOp = (op: number): boolean => WATCH_OPS.has(op)
 
 export class SessionWatches {
-  readonly #context: Sessions
-  readonly #session: Session
+  readonly #context: WatchContext
+  readonly #session: WatchOwner
   readonly #open = new Map<number, OpenWatch>()
   /** By watch id. */
   readonly #pending = new Map<number, PendingWatch>()
 
-  constructor(context: Sessions, session: Session) {
+  constructor(context: WatchContext, session: WatchOwner) {
     this.#context = context
     this.#session = session
   }
@@ -98,12 +115,13 @@ export class SessionWatches {
       this.#open.set(id, watch)
       return [watch.cursor]
     }
-    this.#begin(OP.watch, id, attempt, catchUpTo(this.#context.replica, query.cursor), open)
+    this.#begin(OP.watch, id, attempt, catchUpTo(this.#context.feed.replica, query.cursor), open)
   }
 
   /** A pool that was created through another member may not be known here yet. */
   #watchPool(id: number, attempt: number, { name, history }: PoolWatchQuery): void {
-    const { replica, publisher } = this.#context
+    const { publisher } = this.#context
+    const { replica } = this.#context.feed
     const authorize = () => authorizeOp(this.#session.auth!, OP.poolWatch, name)
     // Before the barrier, because the delay would reveal that the pool does not exist; and again after it.
     authorize()
@@ -146,7 +164,7 @@ export class SessionWatches {
   /** A barrier that fails with anything but a ProtocolError is logged as a bug. */
   #toProtocolError(error: unknown): ProtocolError {
     if (error instanceof ProtocolError) return error
-    this.#context.telemetry.log('error', 'watch.failed', { error })
+    this.#context.feed.telemetry.log('error', 'watch.failed', { error })
     return new ProtocolError('INTERNAL', 'the watch could not be started')
   }
 
@@ -202,7 +220,7 @@ export class SessionWatches {
         return true
       },
       onTooSlow: (detail) => {
-        this.#context.telemetry.connectionRefused('slow')
+        this.#context.feed.telemetry.connectionRefused('slow')
         this.#session.reject('OVERLOADED', detail, CLOSE.tryAgainLater)
       },
       onEnded: (code, detail) => this.#sendEnd(id, code, detail),
@@ -210,7 +228,7 @@ export class SessionWatches {
   }
 
   #push(id: number, events: readonly ChainedEvent[]): void {
-    const { clusterId } = this.#context.replica.status
+    const { clusterId } = this.#context.feed.replica.status
     for (let from = 0; from < events.length; from += this.#context.limits.watchPage) {
       const pushes: Push[] = []
       for (const event of events.slice(from, from + this.#context.limits.watchPage))
