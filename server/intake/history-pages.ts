@@ -132,11 +132,6 @@ async function readBackward(replica: Replica, query: PageQuery, cursorSeq: numbe
   return { events: page, next: start <= first ? null : auditSeq(start) }
 }
 
-function eventQuery(query: HistoryQuery, after: number): EventQuery {
-  return {
-    after: auditSeq(after),
-    limit: query.limit,
-    ...(query.name !== null && { name: query.name }),
-    ...(query.prefix !== null && { prefix: query.prefix }),
-  }
+function eventQuery({ limit, name, prefix }: HistoryQuery, after: number): EventQuery {
+  return { after: auditSeq(after), limit, ...(name !== null && { name }), ...(prefix !== null && { prefix }) }
 }

@@ -122,7 +122,7 @@ export const LIMITER = {
 export const SLOTS_MAX = 32_768
 
 /** Checks that these limits are consistent with each other and with the wire limits. Throws RangeError. */
-export function assertIntakeLimits(l: { readonly [K in keyof typeof INTAKE_LIMITS]: number }): void {
+function assertIntakeLimits(l: typeof INTAKE_LIMITS): void {
   const relations: [boolean, string][] = [
     [LIMITS.frameRequestsMax <= l.inFlightPerSessionMax, 'an idle session must admit a full frame'],
     [LIMITS.frameBytesMax <= l.inFlightBytesPerSessionMax, 'an idle session must admit the largest frame'],

@@ -35,15 +35,11 @@ import { listLeases, listPools, listQuotas } from './name-pages.js'
 import { authorizeOp } from './permissions.js'
 
 export type Query =
-  | { readonly op: typeof OP.get; readonly name: string }
-  | { readonly op: typeof OP.list; readonly query: ListQuery }
+  | { readonly op: typeof OP.get | typeof OP.quotaGet | typeof OP.poolGet; readonly name: string }
+  | { readonly op: typeof OP.list | typeof OP.quotaList | typeof OP.poolList; readonly query: ListQuery }
   | { readonly op: typeof OP.history; readonly query: HistoryQuery }
   | { readonly op: typeof OP.time }
-  | { readonly op: typeof OP.quotaGet; readonly name: string }
-  | { readonly op: typeof OP.quotaList; readonly query: ListQuery }
   | { readonly op: typeof OP.quotaTop; readonly query: TopQuery }
-  | { readonly op: typeof OP.poolGet; readonly name: string }
-  | { readonly op: typeof OP.poolList; readonly query: ListQuery }
   | { readonly op: typeof OP.shardGet; readonly query: ShardQuery }
 
 export interface Read {
@@ -56,18 +52,16 @@ export interface Read {
 /** Throws ProtocolError INVALID_ARGUMENT for a malformed body or an unknown operation. */
 export function parseQuery(op: Op, fields: readonly unknown[]): Query {
   switch (op) {
-    case OP.get:
-      return { op, name: parseGet(fields) }
-    case OP.list:
-      return { op, query: parseList(fields) }
     case OP.history:
       return { op, query: parseHistory(fields) }
     case OP.time:
       parseTime(fields)
       return { op }
+    case OP.get:
     case OP.quotaGet:
     case OP.poolGet:
       return { op, name: parseGet(fields) }
+    case OP.list:
     case OP.quotaList:
     case OP.poolList:
       return { op, query: parseList(fields) }
@@ -137,8 +131,10 @@ function executeRead(
       const { rows, next } = listQuotas(state, auth, query.query)
       return [rows.map(quotaRow), next]
     }
-    case OP.quotaTop:
-      return topFields(intake, query.query)
+    case OP.quotaTop: {
+      const { keys, totalPerS } = intake.quotas.top(query.query)
+      return [keys.map(({ key, ratePerS, errorPerS }) => [key, ratePerS, errorPerS]), totalPerS]
+    }
     case OP.poolGet: {
       const pool = state.pool(query.name)
       return pool === null ? notFound('POOL_NOT_FOUND', `there is no pool ${query.name}`) : [poolRow(pool)]
@@ -165,11 +161,6 @@ function respond(recipient: Recipient, read: Read, fields: () => readonly unknow
     if (!(error instanceof ProtocolError)) throw error
     reject(recipient, read, { code: error.code, detail: error.message, retryAfterMs: 0 })
   }
-}
-
-function topFields(intake: Intake, query: TopQuery): readonly unknown[] {
-  const { keys, totalPerS } = intake.quotas.top(query)
-  return [keys.map(({ key, ratePerS, errorPerS }) => [key, ratePerS, errorPerS]), totalPerS]
 }
 
 function poolRow({ name, epoch, version, spec, up, down, waiting, forgotten, frozen, tenants }: PoolView): PoolRow {

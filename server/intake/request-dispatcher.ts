@@ -5,6 +5,7 @@
 import {
   type ClientCommand,
   classOf,
+  type DrawRequest,
   ERRORS,
   type ErrorCode,
   type ExceededFields,
@@ -71,11 +72,6 @@ export class RequestDispatcher implements Recipient {
     this.#slots = new Slots(intake, sender.principal, (slot) => this.#countAbandoned(slot))
   }
 
-  /** Requests admitted and not yet answered, excluding waiting acquires. */
-  get inFlight(): number {
-    return this.#slots.inFlight
-  }
-
   get waiting(): number {
     return this.#slots.waiting
   }
@@ -99,7 +95,8 @@ export class RequestDispatcher implements Recipient {
     try {
       const fields = request.fields()
       if (isChange(op)) this.#submit(parseCommand(op, fields, this.#sender), request)
-      else if (op === OP.take || op === OP.draw) this.#quotas(op, fields, request)
+      else if (op === OP.take) this.#submitTake(parseTake(fields), request)
+      else if (op === OP.draw) this.#submitDraw(parseDraw(fields), request)
       else if (op === OP.keyChange) this.#submitKeyChange(parseKeyChange(fields), request)
       else this.#queueRead(op, parseQuery(op, fields), request)
     } catch (error) {
@@ -150,7 +147,8 @@ export class RequestDispatcher implements Recipient {
     if (this.#closed || slot === undefined) return
     if (this.#nowMs === 0) this.#nowMs = this.#intake.clock.monotonicMs()
     this.#needsFlush = true
-    if (slot.workClass !== 0) this.#executed(slot, code)
+    if (slot.workClass !== 0 && isExecuted(code))
+      this.#intake.limiter.recordLatency(this.#nowMs, this.#nowMs - slot.startMs, slot.op === OP.renew)
     if (code === QUEUED) {
       this.#slots.queue(slot)
       this.#sink.answer(slot.id, slot.attempt, code, fields)
@@ -163,11 +161,6 @@ export class RequestDispatcher implements Recipient {
     const denied = take !== null && code === ERRORS.QUOTA_EXCEEDED.wire
     const shown = denied ? redactDenial(this.#auth, take, fields as ExceededFields, this.#intake.replica.state) : fields
     this.#sink.answer(id, attempt, code, shown)
-  }
-
-  #executed(slot: Slot, code: number): void {
-    if (!isExecuted(code)) return
-    this.#intake.limiter.recordLatency(this.#nowMs, this.#nowMs - slot.startMs, slot.op === OP.renew)
   }
 
   flush(): void {
@@ -219,14 +212,8 @@ export class RequestDispatcher implements Recipient {
     this.#intake.replica.submit(command, this, ticketOf(slot), header.attempt, slot.dueMs)
   }
 
-  /** Throws ProtocolError for a malformed body. */
-  #quotas(op: typeof OP.take | typeof OP.draw, fields: readonly unknown[], header: WireRequest): void {
-    if (op === OP.take) {
-      this.#submitTake(parseTake(fields), header)
-      return
-    }
-    const request = parseDraw(fields)
-    authorizeOp(this.#auth, op, request.quota)
+  #submitDraw(request: DrawRequest, header: Header): void {
+    authorizeOp(this.#auth, OP.draw, request.quota)
     this.#usesQuotas = true
     const ticket = ticketOf(this.#slots.occupy(OP.draw, header, this.#nowMs))
     this.#intake.quotas.draw(request, this, this, ticket, header.attempt, this.#nowMs + header.remainingMs)

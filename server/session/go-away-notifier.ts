@@ -5,11 +5,11 @@
 import { ERRORS, type ErrorCode, type Push } from '@leasehold/protocol'
 import type { Replica } from '../replica/index.js'
 
-export interface PushTarget {
+interface PushTarget {
   push(pushes: readonly Push[]): void
 }
 
-export interface GoAwayNotifierDeps {
+interface GoAwayNotifierDeps {
   readonly replica: Pick<Replica, 'ready' | 'leaderPeer' | 'leads'>
   readonly awayAfterMs: number
   /** The sessions that have completed their handshake. */
@@ -20,12 +20,11 @@ export interface GoAwayNotifierDeps {
 
 export class GoAwayNotifier {
   readonly #deps: GoAwayNotifierDeps
-  readonly #notified = new WeakSet<PushTarget>()
+  #notified = new WeakSet<PushTarget>()
   /** Whether this member was the last known leader. */
   #wasLeader = false
   /** Since when no leader is known; null if one is. */
   #leaderlessSinceMs: number | null = null
-  #anyNotified = false
 
   constructor(deps: GoAwayNotifierDeps) {
     this.#deps = deps
@@ -44,7 +43,7 @@ export class GoAwayNotifier {
     const deposed =
       this.#wasLeader && this.#leaderlessSinceMs !== null && nowMs - this.#leaderlessSinceMs >= awayAfterMs
     if (!replica.ready || deposed) this.notify('NO_QUORUM', 'this member has no quorum now')
-    else if (this.#anyNotified && leader !== null) this.#reset()
+    else if (leader !== null) this.#notified = new WeakSet()
   }
 
   /** Notifies every session that has not been notified yet. */
@@ -53,13 +52,7 @@ export class GoAwayNotifier {
     for (const session of this.#deps.sessions()) {
       if (this.#notified.has(session)) continue
       this.#notified.add(session)
-      this.#anyNotified = true
       session.push([push])
     }
-  }
-
-  #reset(): void {
-    this.#anyNotified = false
-    for (const session of this.#deps.sessions()) this.#notified.delete(session)
   }
 }

@@ -1,4 +1,4 @@
-export { SESSION_LIMITS, type SessionLimits } from './limits.js'
-export { createSessions, type SessionInfo, Sessions, type SessionsOptions } from './sessions.js'
-export { CLOSE, type Socket, type SocketHandle } from './socket.js'
-export { type Watch, WatchFeed, type WatchSink } from './watch-feed.js'
+export type { SessionLimits } from './limits.js'
+export { createSessions, Sessions, type SessionsOptions } from './sessions.js'
+export type { Socket, SocketHandle } from './socket.js'
+export type { Watch, WatchSink } from './watch-feed.js'

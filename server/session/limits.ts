@@ -33,7 +33,7 @@ export const SESSION_LIMITS = {
 
 export type SessionLimits = { readonly [K in keyof typeof SESSION_LIMITS]: number }
 
-export function assertSessionLimits(l: SessionLimits): void {
+function assertSessionLimits(l: SessionLimits): void {
   const relations: [boolean, string][] = [
     [l.pauseBytes >= 2 * LIMITS.frameBytesMax, 'two frames must fit in the send buffer before reading pauses'],
     [l.outBytesMax >= 8 * l.pauseBytes, 'reading must pause long before a session is dropped'],

@@ -8,6 +8,7 @@ import {
   type ErrorCode,
   encodePushes,
   encodeRefused,
+  encodeReplies,
   encodeWelcome,
   type Hello,
   LIMITS,
@@ -15,12 +16,11 @@ import {
   type Push,
   type RequestReader,
   type Welcome,
+  type WireReply,
 } from '@leasehold/protocol'
 import { type AuthContext, type Authenticate, type ReplySink, RequestDispatcher } from '../intake/index.js'
 import type { Clock, Telemetry } from '../ports/index.js'
-import type { PausedSessions } from './paused-sessions.js'
-import { RejectionBatcher } from './rejection-batcher.js'
-import { ReplyBuffer } from './reply-buffer.js'
+import { type PausedSessions, RejectionBatcher } from './rejection-batcher.js'
 import { CLOSE, type Socket, type SocketHandle } from './socket.js'
 import { isWatchOp, SessionWatches, type WatchContext } from './watches.js'
 
@@ -38,21 +38,23 @@ interface SessionContext extends WatchContext {
 export class Session implements SocketHandle, ReplySink {
   readonly #context: SessionContext
   readonly #socket: Socket
-  readonly #replies = new ReplyBuffer()
   readonly #watches: SessionWatches
   readonly #rejectionBatcher: RejectionBatcher
-  readonly #send: (frame: Uint8Array) => void
   readonly #authenticate: Authenticate
   #dispatcher: RequestDispatcher | null = null
-  #auth: AuthContext | null = null
+  /** Replies since the last flush. */
+  #replies: WireReply[] = []
   /** Frames received while authentication is pending; otherwise null. Reading is paused then, so there are few. */
   #earlyFrames: Uint8Array[] | null = null
-  #hello: Hello | null = null
   #paused = false
   /** Since when the session has been congested; 0 if it is not. */
   #congestedSinceMs = 0
   #closed = false
   readonly openedMs: number
+  /** Set by the handshake. */
+  hello: Hello | null = null
+  /** Set by the handshake. */
+  auth: AuthContext | null = null
 
   constructor(context: SessionContext, socket: Socket, openedMs: number, authenticate: Authenticate) {
     this.#authenticate = authenticate
@@ -61,17 +63,6 @@ export class Session implements SocketHandle, ReplySink {
     this.openedMs = openedMs
     this.#watches = new SessionWatches(context, this)
     this.#rejectionBatcher = new RejectionBatcher(context.intake, context.pausedSessions, () => this.flush())
-    this.#send = (frame) => socket.send(frame)
-  }
-
-  /** Null before the handshake. */
-  get hello(): Hello | null {
-    return this.#hello
-  }
-
-  /** Null before the handshake. */
-  get auth(): AuthContext | null {
-    return this.#auth
   }
 
   /** Whether an acquire of this session is waiting in a lease's queue. */
@@ -111,13 +102,9 @@ export class Session implements SocketHandle, ReplySink {
    * that the client reconnects, perhaps with a newer credential.
    */
   reauthorize(): void {
-    if (this.#auth === null) return
-    if (this.#auth.isInvalid()) this.close(CLOSE.policy, 'the credential is no longer valid; authenticate again')
-    else this.#watches.reauthorize(this.#auth)
-  }
-
-  closed(): void {
-    this.#end()
+    if (this.auth === null) return
+    if (this.auth.isInvalid()) this.close(CLOSE.policy, 'the credential is no longer valid; authenticate again')
+    else this.#watches.reauthorize(this.auth)
   }
 
   /** Sends an error frame and closes the session. */
@@ -129,19 +116,23 @@ export class Session implements SocketHandle, ReplySink {
 
   close(closeCode: number, reason: string): void {
     if (this.#closed) return
-    this.#end()
+    this.closed()
     this.#socket.close(closeCode, reason)
   }
 
   // ReplySink, for the dispatcher.
 
   answer(id: number, attempt: number, code: number, fields: readonly unknown[]): void {
-    this.#replies.add(id, attempt, code, fields)
+    this.#replies.push([id, attempt, code, fields])
   }
 
   flush(): void {
     if (this.#closed || this.#rejectionBatcher.batching) return
-    this.#replies.flush(this.#send)
+    const replies = this.#replies
+    if (replies.length > 0) this.#replies = []
+    const { repliesPerFrameMax } = this.#context.limits
+    for (let from = 0; from < replies.length; from += repliesPerFrameMax)
+      this.#sendReplies(replies.length <= repliesPerFrameMax ? replies : replies.slice(from, from + repliesPerFrameMax))
     this.#applyBackpressure()
   }
 
@@ -159,12 +150,22 @@ export class Session implements SocketHandle, ReplySink {
 
   /** A number that spreads sessions' periodic work over time. It stays the same across reconnects. */
   get phase(): number {
-    return Number.parseInt(this.#hello?.sessionId.slice(0, 8) ?? '0', 16)
+    return Number.parseInt(this.hello?.sessionId.slice(0, 8) ?? '0', 16)
   }
 
   /** True if the send buffer is too full for more pushes. */
   get congested(): boolean {
     return this.#socket.bufferedBytes > this.#context.limits.pauseBytes
+  }
+
+  /** Splits in halves until each frame is within the size limit. A single reply is sent whatever its size. */
+  #sendReplies(replies: readonly WireReply[]): void {
+    const frame = encodeReplies(replies)
+    if (frame.byteLength <= LIMITS.frameBytesMax || replies.length === 1) this.#socket.send(frame)
+    else {
+      this.#sendReplies(replies.slice(0, replies.length >> 1))
+      this.#sendReplies(replies.slice(replies.length >> 1))
+    }
   }
 
   #handleHello(hello: Hello): void {
@@ -183,8 +184,8 @@ export class Session implements SocketHandle, ReplySink {
 
   #welcome(hello: Hello, auth: AuthContext): void {
     if (this.#closed) return
-    this.#hello = { ...hello, credential: null }
-    this.#auth = auth
+    this.hello = { ...hello, credential: null }
+    this.auth = auth
     const sender = { principal: auth.principal, scope: `s:${hello.sessionId}` }
     this.#dispatcher = new RequestDispatcher(this.#context.intake, sender, this, { auth })
     this.#context.register(this, hello, auth)
@@ -197,7 +198,7 @@ export class Session implements SocketHandle, ReplySink {
   #handleRequests(frame: Uint8Array, dispatcher: RequestDispatcher): void {
     const { reader, intake, clock } = this.#context
     // The client resends these requests on its next connection, so they do not fail because a credential was rotated.
-    if (this.#auth!.isInvalid()) {
+    if (this.auth!.isInvalid()) {
       this.reauthorize()
       return
     }
@@ -211,7 +212,7 @@ export class Session implements SocketHandle, ReplySink {
     }
     dispatcher.endFrame()
     this.#rejectionBatcher.afterFrame()
-    if (!this.#replies.empty) this.flush()
+    if (this.#replies.length > 0) this.flush()
     intake.telemetry.stage('intake', (clock.monotonicMs() - startMs) / 1_000)
     if (dispatcher.full) this.#applyBackpressure()
   }
@@ -234,14 +235,14 @@ export class Session implements SocketHandle, ReplySink {
 
   #drop(bufferedBytes: number): void {
     this.#context.telemetry.connectionRefused('slow')
-    this.#context.telemetry.log('warn', 'session.slow', { client: this.#hello?.clientName, bufferedBytes })
-    this.#end()
+    this.#context.telemetry.log('warn', 'session.slow', { client: this.hello?.clientName, bufferedBytes })
+    this.closed()
     this.#socket.drop()
   }
 
   #fail(error: unknown): void {
     if (!(error instanceof ProtocolError)) {
-      this.#context.telemetry.log('error', 'session.defect', { client: this.#hello?.clientName, error })
+      this.#context.telemetry.log('error', 'session.defect', { client: this.hello?.clientName, error })
       this.reject('INTERNAL', 'the frame could not be handled', CLOSE.internal)
     } else if (error.code === 'TOO_LARGE') this.reject(error.code, error.message, CLOSE.tooBig)
     else if (error.code === 'UNAUTHENTICATED') this.reject(error.code, error.message, CLOSE.policy)
@@ -249,12 +250,13 @@ export class Session implements SocketHandle, ReplySink {
     else this.reject(error.code, error.message, CLOSE.protocolError)
   }
 
-  #end(): void {
+  /** Releases everything that the session holds. Idempotent. */
+  closed(): void {
     if (this.#closed) return
     this.#closed = true
     this.#watches.close()
     this.#dispatcher?.close()
-    this.#replies.clear()
+    this.#replies = []
     this.#context.unregister(this)
   }
 }

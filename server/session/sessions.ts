@@ -9,15 +9,10 @@ import type { Publisher } from '../publish/index.js'
 import type { Replica } from '../replica/index.js'
 import { GoAwayNotifier } from './go-away-notifier.js'
 import { SESSION_LIMITS, type SessionLimits } from './limits.js'
-import { PausedSessions } from './paused-sessions.js'
+import { PausedSessions } from './rejection-batcher.js'
 import { Session } from './session.js'
 import { CLOSE, type Socket } from './socket.js'
 import { WatchFeed } from './watch-feed.js'
-
-export interface SessionInfo {
-  /** The address at which clients reach the leader; null while it is not known. */
-  readonly leaderUrl: string | null
-}
 
 export interface SessionsOptions {
   readonly replica: Replica
@@ -26,7 +21,8 @@ export interface SessionsOptions {
   readonly publisher?: Publisher
   readonly clock: Clock
   readonly telemetry: Telemetry
-  readonly info: SessionInfo
+  /** `leaderUrl` is the address at which clients reach the leader, or null while it is unknown. */
+  readonly info: { readonly leaderUrl: string | null }
   /** Overrides, for tests. */
   readonly limits?: Partial<SessionLimits>
 }
@@ -42,7 +38,7 @@ export class Sessions {
   /** Shared by all sessions: each frame is read to its end before the next. */
   readonly reader = new RequestReader()
   readonly #publisher: Publisher | null
-  readonly #info: SessionInfo
+  readonly #info: SessionsOptions['info']
   readonly #open = new Set<Session>()
   readonly #byId = new Map<string, Session>()
   readonly #byClient = new Map<string, Set<Session>>()
@@ -110,24 +106,13 @@ export class Sessions {
 
   /** The reply to a hello. Thousands may arrive at once, so everything but the time is cached until the next poll. */
   welcome(): Welcome {
-    this.#welcome ??= this.#newWelcome()
-    return { ...this.#welcome, clusterMs: this.replica.state.timeMs }
-  }
-
-  #newWelcome(): Welcome {
-    const { clusterId, memberId, term, clusterMs } = this.replica.status
-    return {
-      clusterId,
-      memberId,
-      term,
-      leaderUrl: this.#info.leaderUrl,
-      clusterMs,
-      limits: {
-        frameBytesMax: LIMITS.frameBytesMax,
-        frameRequestsMax: LIMITS.frameRequestsMax,
-        inFlightMax: this.intake.limits.inFlightPerSessionMax,
-      },
+    if (this.#welcome === null) {
+      const { clusterId, memberId, term, clusterMs } = this.replica.status
+      const { frameBytesMax, frameRequestsMax } = LIMITS
+      const limits = { frameBytesMax, frameRequestsMax, inFlightMax: this.intake.limits.inFlightPerSessionMax }
+      this.#welcome = { clusterId, memberId, term, leaderUrl: this.#info.leaderUrl, clusterMs, limits }
     }
+    return { ...this.#welcome, clusterMs: this.replica.state.timeMs }
   }
 
   /** Asks all clients to move to another member before shutdown. Requests in flight are still answered. */

@@ -61,9 +61,7 @@ export class WatchFeed {
     if (this.#count >= this.limits.watchesMax)
       throw new ProtocolError('LIMIT_REACHED', `at most ${this.limits.watchesMax} watches on a member`)
     const watch = new Watch(this, query, this.#startSeq(query.cursor), sink)
-    const group = this.#groups.get(watch.group)
-    if (group === undefined) this.#groups.set(watch.group, new Set([watch]))
-    else group.add(watch)
+    this.#groups.set(watch.group, (this.#groups.get(watch.group) ?? new Set()).add(watch))
     this.#count++
     watch.wake()
     return watch
