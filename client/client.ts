@@ -2,14 +2,14 @@
 
 import { checkName, OP, type RevokedFields } from '@leasehold/protocol'
 import { assemble, type Core, prepare, type Setup } from './core/assemble.js'
-import { systemWorld, type World } from './core/environment.js'
+import { systemEnvironment, type Environment } from './core/environment.js'
 import { checked } from './errors.js'
 import { Reads } from './lease/lease-reader.js'
 import { LeaseClient } from './lease-client.js'
 import { PoolFeed } from './pool/frame-router.js'
 import type { Pool } from './pool/pool.js'
 import { ClientPools } from './pool/pool-api.js'
-import type { PoolChangeOptions, PoolInfo, PoolListOptions, PoolOptions, PoolPage, PoolWish } from './pool/types.js'
+import type { PoolChangeOptions, PoolInfo, PoolListOptions, PoolOptions, PoolPage, PoolInput } from './pool/types.js'
 import type { Quota } from './quota/quota.js'
 import { ClientQuotas } from './quota/quota-api.js'
 import type {
@@ -20,7 +20,7 @@ import type {
   QuotaItem,
   QuotaListOptions,
   QuotaPage,
-  QuotaWish,
+  QuotaInput,
   TopKeys,
   TopKeysOptions,
 } from './quota/types.js'
@@ -107,7 +107,7 @@ export class Client extends LeaseClient {
   }
 
   /** Makes a quota, or changes it as a whole; a change never adds tokens. Returns the version of its specification. */
-  async setQuota(name: string, wish: QuotaWish, options: WaitOptions = {}): Promise<number> {
+  async setQuota(name: string, wish: QuotaInput, options: WaitOptions = {}): Promise<number> {
     return this.#quotas.set(name, wish, options)
   }
 
@@ -155,7 +155,7 @@ export class Client extends LeaseClient {
   }
 
   /** Makes a pool, or changes its specification as a whole: what is left out has its default. Returns its version. */
-  async setPool(name: string, wish: PoolWish = {}, options: PoolChangeOptions = {}): Promise<number> {
+  async setPool(name: string, wish: PoolInput = {}, options: PoolChangeOptions = {}): Promise<number> {
     return this.#pools.set(name, wish, options)
   }
 
@@ -211,6 +211,6 @@ function assembleWithStreams(setup: Setup): ClientCore {
   return { ...core, watches, poolFrames, reassemble: () => assembleWithStreams(setup) }
 }
 
-export function createClient(options: ClientOptions, environment: World = systemWorld): Client {
+export function createClient(options: ClientOptions, environment: Environment = systemEnvironment): Client {
   return new Client(assembleWithStreams(prepare(options, environment)))
 }

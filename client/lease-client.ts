@@ -2,7 +2,7 @@
 
 import { checkName, checkToken } from '@leasehold/protocol/core'
 import { assemble, type Core, prepare } from './core/assemble.js'
-import { systemWorld, type World } from './core/environment.js'
+import { systemEnvironment, type Environment } from './core/environment.js'
 import { aborted, checked, LeaseHeldError } from './errors.js'
 import { acquire, checkAcquire } from './lease/acquire.js'
 import { Grant } from './lease/grant.js'
@@ -10,7 +10,7 @@ import { Leading, type LeadOptions, type Work } from './lease/lead.js'
 import { DISPOSE_MS, Lease } from './lease/lease.js'
 import { giveBack } from './lease/release.js'
 import { claim } from './lease/renewals.js'
-import { checkWork, runWithLease, type UnderLease } from './lease/with-lease.js'
+import { checkWork, runWithLease, type LeaseWork } from './lease/with-lease.js'
 import { parseCallOptions } from './rpc/call-options.js'
 import { fetchClusterTime } from './rpc/request.js'
 import { Timeout } from './time/timer-wheel.js'
@@ -69,7 +69,7 @@ export class LeaseClient implements AsyncDisposable {
    * Acquires, runs the work, and releases whatever happens. The work is to check the lease, or to heed the signal, which fires when the lease is lost
    * or the caller's signal does. Work that came to its end after the lease did: LeaseLostError.
    */
-  async withLease<T>(name: string, options: AcquireOptions, work: UnderLease<T>): Promise<T> {
+  async withLease<T>(name: string, options: AcquireOptions, work: LeaseWork<T>): Promise<T> {
     checkWork(work)
     const lease = await this.acquire(name, options)
     // Not `await using`: after finish() it would wait for an unanswered release a second time.
@@ -160,6 +160,6 @@ export class LeaseClient implements AsyncDisposable {
   }
 }
 
-export function createLeaseClient(options: ClientOptions, environment: World = systemWorld): LeaseClient {
+export function createLeaseClient(options: ClientOptions, environment: Environment = systemEnvironment): LeaseClient {
   return new LeaseClient(assemble(prepare(options, environment)))
 }

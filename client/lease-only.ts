@@ -3,11 +3,11 @@
  * faster start. The main entry point re-exports everything here, so classes and types are the same in both.
  */
 export type { CriticalityName, Duration, ErrorCode, LossReason } from '@leasehold/protocol/core'
-export { systemWorld, type World } from './core/environment.js'
+export { systemEnvironment, type Environment } from './core/environment.js'
 export { type Executed, LeaseHeldError, LeaseholdError, LeaseLostError } from './errors.js'
 export type { LeadOptions, Work } from './lease/lead.js'
 export { type Lease, NotTransferredError } from './lease/lease.js'
-export type { UnderLease } from './lease/with-lease.js'
+export type { LeaseWork } from './lease/with-lease.js'
 export { createLeaseClient, LeaseClient } from './lease-client.js'
 export type * from './stats/types.js'
 export type { Clocks, Timer } from './time/clocks.js'

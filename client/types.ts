@@ -95,7 +95,7 @@ export interface CloseOptions {
 }
 
 /** What a leader's work wants next: to be called again, or to step down. */
-export type LeadVerdict = 'again' | 'stop'
+export type LeadDecision = 'again' | 'stop'
 
 /** A lease as readers see it. */
 export interface LeaseInfo {

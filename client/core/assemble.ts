@@ -27,7 +27,7 @@ import type { Dial } from '../transport/socket.js'
 import { TlsContext } from '../transport/tls-context.js'
 import type { ClientOptions } from '../types.js'
 import { type Config, checkOptions } from './config.js'
-import type { World } from './environment.js'
+import type { Environment } from './environment.js'
 
 /** Receives what members send for watches and pools. */
 export interface Streams {
@@ -51,13 +51,13 @@ export interface Core extends AcquireDeps, LeadDeps {
 /** What outlives a session. A client that follows its pools to another cluster is assembled again from this. */
 export interface Setup {
   readonly config: Config
-  readonly environment: World
+  readonly environment: Environment
   readonly stats: StatsRecorder
   readonly warn: (detail: string) => void
 }
 
 /** Validates the options, and loads the credential and TLS files. Throws INVALID_ARGUMENT. */
-export function prepare(options: ClientOptions, environment: World): Setup {
+export function prepare(options: ClientOptions, environment: Environment): Setup {
   const warn = (detail: string) => environment.warn?.(detail)
   const config = checkOptions(options, warn)
   const stats = new StatsRecorder(config.name, environment.clocks, environment.channels)

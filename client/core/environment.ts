@@ -5,7 +5,7 @@ import type { Channels } from '../stats/types.js'
 import { type Clocks, systemClocks } from '../time/clocks.js'
 import { type Dial, dialWebSocket } from '../transport/socket.js'
 
-export interface World {
+export interface Environment {
   readonly clocks: Clocks
   readonly dial: Dial
   /** Unpredictable bytes: the session's id, and through it the jitter's seed. */
@@ -16,7 +16,7 @@ export interface World {
   readonly channels?: Channels | undefined
 }
 
-export const systemWorld: World = {
+export const systemEnvironment: Environment = {
   clocks: systemClocks,
   dial: dialWebSocket,
   randomBytes,

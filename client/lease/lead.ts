@@ -8,7 +8,7 @@ import { type Duration, durationMs, LIMITS } from '@leasehold/protocol/core'
 import { aborted, checked, LeaseholdError, LeaseLostError } from '../errors.js'
 import type { Session } from '../rpc/session.js'
 import { heed, pause, type SleepDeps } from '../time/sleep.js'
-import type { AcquireOptions, LeadVerdict } from '../types.js'
+import type { AcquireOptions, LeadDecision } from '../types.js'
 import { jitter } from '../util/backoff.js'
 import type { ActiveWork } from './active-work.js'
 import { DISPOSE_MS, type Lease } from './lease.js'
@@ -18,7 +18,7 @@ import { runWithLease } from './with-lease.js'
  * What a leader does: called with the lease while it is held, again and again. The signal fires when the lease is lost, and when
  * the one that lead() was given does: work that takes long should heed it.
  */
-export type Work = (lease: Lease, signal: AbortSignal) => Promise<LeadVerdict>
+export type Work = (lease: Lease, signal: AbortSignal) => Promise<LeadDecision>
 
 const PAUSE_BASE_MS = 500
 const PAUSE_MAX_MS = 30_000

@@ -6,7 +6,7 @@ import type { ActiveWork } from './active-work.js'
 import type { Lease } from './lease.js'
 
 /** `signal` fires when the lease is lost or ended here, and when the caller's own does; its reason is theirs. */
-export type UnderLease<T> = (lease: Lease, signal: AbortSignal) => Promise<T> | T
+export type LeaseWork<T> = (lease: Lease, signal: AbortSignal) => Promise<T> | T
 
 /** Throws INVALID_ARGUMENT, before anything is waited for. */
 export function checkWork(work: unknown): void {
@@ -18,7 +18,7 @@ export async function runWithLease<T>(
   activeWork: ActiveWork,
   lease: Lease,
   caller: AbortSignal | undefined,
-  work: UnderLease<T>,
+  work: LeaseWork<T>,
 ): Promise<T> {
   const stop = new AbortController()
   const stops: (() => void)[] = []

@@ -19,7 +19,7 @@ import { heedOptions, type Known } from '../util/unknown-options.js'
 import { PoolFile } from './map-file.js'
 import { PoolMirror, type PoolMirrorDeps } from './map-mirror.js'
 import { Pool, type PoolDeps } from './pool.js'
-import type { PoolChangeOptions, PoolInfo, PoolListOptions, PoolOptions, PoolPage, PoolWish } from './types.js'
+import type { PoolChangeOptions, PoolInfo, PoolListOptions, PoolOptions, PoolPage, PoolInput } from './types.js'
 
 const OPTIONS: Known<PoolOptions> = { file: true }
 const CHANGE_OPTIONS: Known<PoolChangeOptions> = { ...WAIT_OPTIONS, ifVersion: true }
@@ -101,7 +101,7 @@ export class ClientPools {
     if (before !== this.#deps) void end(before)
   }
 
-  async set(name: string, wish: PoolWish, options: PoolChangeOptions): Promise<number> {
+  async set(name: string, wish: PoolInput, options: PoolChangeOptions): Promise<number> {
     const asked = parseCallOptions(this.#deps, 'setPool', options, CHANGE_OPTIONS)
     const args = checked(() => [checkName(name, 'name'), ...poolFields(checkPoolSpec(wish)), conditionOf(options)])
     return (await sendMutation(this.#deps, { op: OP.poolSet, args, read: readVersion }, asked))!

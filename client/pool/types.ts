@@ -4,7 +4,7 @@ import type { Duration, PoolSpec } from '@leasehold/protocol'
 import type { WaitOptions } from '../types.js'
 
 /** What a pool is made of, as far as it differs from the defaults. */
-export type PoolWish = { readonly [K in keyof PoolSpec]?: PoolSpec[K] | undefined }
+export type PoolInput = { readonly [K in keyof PoolSpec]?: PoolSpec[K] | undefined }
 
 export interface PoolChangeOptions extends WaitOptions {
   /** Only where the pool has this version; 0: where there is none. Otherwise VERSION_CHANGED, and nothing was changed. */

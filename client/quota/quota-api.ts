@@ -32,7 +32,7 @@ import type {
   QuotaItem,
   QuotaListOptions,
   QuotaPage,
-  QuotaWish,
+  QuotaInput,
   TopKeys,
   TopKeysOptions,
 } from './types.js'
@@ -77,7 +77,7 @@ export class ClientQuotas {
     return decide(this.#deps, TAKE.all, items, parseCallOptions(this.#deps, 'takeAll', options))
   }
 
-  async set(name: string, wish: QuotaWish, options: WaitOptions): Promise<number> {
+  async set(name: string, wish: QuotaInput, options: WaitOptions): Promise<number> {
     const asked = parseCallOptions(this.#deps, 'setQuota', options)
     const args = checked(() => [checkName(name, 'name'), ...quotaFields(checkQuotaSpec(wish))])
     return sendMutation(this.#deps, { op: OP.quotaSet, args, read: expectOk(versionOf) }, asked)

@@ -22,7 +22,7 @@ import { type Reservation, reserve } from './reservation.js'
 import { ALLOWED, denied, exceeded, neverAdmitted, SHADOWED, silent, TAKEN } from './results.js'
 import { BURST_MS, Stock } from './stock.js'
 import { type QueuedTake, TakeQueue } from './take-queue.js'
-import type { QuotaCounts, ReserveOptions, Taken, TakeOptions, TryTaken } from './types.js'
+import type { QuotaCounts, ReserveOptions, Taken, TakeOptions, TryTakeResult } from './types.js'
 import { UsageReporter, type UsageReporterDeps } from './usage-reporter.js'
 
 const OPTIONS: Known<TakeOptions> = { ...WAIT_OPTIONS, upTo: true }
@@ -115,7 +115,7 @@ export class Quota implements AsyncDisposable {
   }
 
   /** Whether so many tokens may be used now. No I/O, no waiting; what runs low is drawn alongside. Throws for what can never be admitted. */
-  tryTake(tokens = 1): TryTaken {
+  tryTake(tokens = 1): TryTakeResult {
     if (!this.#spends(tokens)) return this.#without(tokens)
     this.#tried(tokens)
     return TAKEN
@@ -241,7 +241,7 @@ export class Quota implements AsyncDisposable {
     return false
   }
 
-  #without(tokens: number): TryTaken {
+  #without(tokens: number): TryTakeResult {
     checked(() => checkCost(tokens, 'tokens'))
     const nowMs = this.#deps.clocks.monotonicMs()
     // A closed quota never reopens, so `whenUnavailable: 'allow'` would disable the limit for good.
@@ -264,27 +264,27 @@ export class Quota implements AsyncDisposable {
   }
 
   /** The limit may have been raised since: that is asked alongside. */
-  #tooMany(tokens: number, nowMs: number): TryTaken {
+  #tooMany(tokens: number, nowMs: number): TryTakeResult {
     const holds = this.#facts.holds(nowMs, nowMs)
     if (!holds) this.#draw(tokens, tokens, nowMs)
     if (this.#facts.refuses(nowMs)) throw neverAdmitted(this.name, tokens, this.#facts.limit)
     return denied('cold', COLD_RETRY_MS)
   }
 
-  #troubled(trouble: LeaseholdError, nowMs: number): TryTaken {
+  #troubled(trouble: LeaseholdError, nowMs: number): TryTakeResult {
     const afterMs = Math.max(COLD_RETRY_MS, this.#troubleUntilMs - nowMs)
     if (trouble.code === 'QUOTA_NOT_FOUND') return denied('notFound', afterMs)
     if (trouble.retryable || trouble.code === 'CLOSED') return this.#unavailable(afterMs)
     throw trouble
   }
 
-  #unavailable(afterMs: number): TryTaken {
+  #unavailable(afterMs: number): TryTakeResult {
     if (!this.#facts.lenient) return denied('unavailable', afterMs)
     this.counts.unavailable++
     return ALLOWED
   }
 
-  #shadowed(): TryTaken {
+  #shadowed(): TryTakeResult {
     this.counts.shadow++
     return SHADOWED
   }

@@ -1,13 +1,13 @@
 /** What a quota says to who takes from it. The common answers are made once: they are on the hot path. */
 
 import { LeaseholdError, NeverAdmittedError } from '../errors.js'
-import type { TryTaken } from './types.js'
+import type { TryTakeResult } from './types.js'
 
-export const TAKEN: TryTaken = Object.freeze({ ok: true, how: 'exact' })
-export const SHADOWED: TryTaken = Object.freeze({ ok: true, how: 'shadow' })
-export const ALLOWED: TryTaken = Object.freeze({ ok: true, how: 'unavailable' })
+export const TAKEN: TryTakeResult = Object.freeze({ ok: true, how: 'exact' })
+export const SHADOWED: TryTakeResult = Object.freeze({ ok: true, how: 'shadow' })
+export const ALLOWED: TryTakeResult = Object.freeze({ ok: true, how: 'unavailable' })
 
-export function denied(reason: Exclude<TryTaken, { ok: true }>['reason'], retryAfterMs: number): TryTaken {
+export function denied(reason: Exclude<TryTakeResult, { ok: true }>['reason'], retryAfterMs: number): TryTakeResult {
   return { ok: false, reason, retryAfterMs: Math.ceil(retryAfterMs) }
 }
 

@@ -7,7 +7,7 @@ import type { WaitOptions } from '../types.js'
  * `cold`: nothing was drawn yet, or nothing is left and more is on its way. `empty`: used up. `unavailable`: no member could say, or the client is
  * closed. `notFound`: there is no such quota.
  */
-export type TryTaken =
+export type TryTakeResult =
   | { readonly ok: true; readonly how: 'exact' | 'shadow' | 'unavailable' }
   | {
       readonly ok: false
@@ -27,6 +27,9 @@ export interface Taken {
   readonly how: 'exact' | 'shadow' | 'unavailable'
 }
 
+/** Why a request was admitted. */
+export type AdmissionBasis = TakenHow
+
 export interface QuotaCounts {
   shadow: number
   unavailable: number
@@ -43,7 +46,7 @@ export type Admission =
       readonly remaining: number
       readonly limit: number
       readonly resetMs: number
-      readonly how: TakenHow
+      readonly how: AdmissionBasis
       readonly nextMs?: number
       readonly windowMs?: number
     }
@@ -82,14 +85,14 @@ export interface QuotaItem {
 }
 
 /** What a quota is made of: bandwidths (a burst that is left out is as many as the tokens), and what else differs from the defaults. */
-export interface QuotaWish extends Optional<Omit<QuotaSpec, 'bandwidths' | 'plans'>> {
+export interface QuotaInput extends Optional<Omit<QuotaSpec, 'bandwidths' | 'plans'>> {
   readonly bandwidths: readonly BandwidthInput[]
   readonly plans?: Readonly<Record<string, { readonly bandwidths: readonly BandwidthInput[] }>> | undefined
 }
 
 type Optional<T> = { readonly [Key in keyof T]?: T[Key] | undefined }
 
-type BandwidthInput = Omit<Bandwidth, 'burst'> & { readonly burst?: number | undefined }
+export type BandwidthInput = Omit<Bandwidth, 'burst'> & { readonly burst?: number | undefined }
 
 export interface QuotaInfo extends QuotaSpec {
   readonly name: string

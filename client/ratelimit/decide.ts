@@ -12,7 +12,7 @@ import {
   type WhenUnavailable,
 } from '@leasehold/protocol'
 import { LeaseholdError, NeverAdmittedError } from '../errors.js'
-import type { Admission, AdmitOptions, Taken, TakeOptions, TryTaken } from '../quota/types.js'
+import type { Admission, AdmitOptions, Taken, TakeOptions, TryTakeResult } from '../quota/types.js'
 import { ASIDE, heedOptions, type Known } from '../util/unknown-options.js'
 import { type KeyAndCost, told, type WishOptions, type WithoutKey, warn, wishOf } from './key-and-cost.js'
 
@@ -20,7 +20,7 @@ import { type KeyAndCost, told, type WishOptions, type WithoutKey, warn, wishOf 
 export interface Limiter {
   readonly closed?: boolean | undefined
   quota(name: string): {
-    tryTake(tokens?: number): TryTaken
+    tryTake(tokens?: number): TryTakeResult
     take(tokens?: number, options?: TakeOptions): Promise<Taken>
   }
   admit(name: string, key?: string | null, cost?: number, options?: AdmitOptions): Promise<Admission>
@@ -184,7 +184,7 @@ function judge(
 }
 
 /** Null where it throws: a limit may have been raised since, so a member is asked. */
-function tryTake(quota: ReturnType<Limiter['quota']>, cost: number): TryTaken | null {
+function tryTake(quota: ReturnType<Limiter['quota']>, cost: number): TryTakeResult | null {
   try {
     return quota.tryTake(cost)
   } catch (error) {

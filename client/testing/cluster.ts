@@ -6,7 +6,7 @@ import { peerIdOf } from '@leasehold/protocol'
 import { foundingEntry } from '@leasehold/server/machine'
 import { bootstrapDirectory, MemoryDisk } from '@leasehold/server/storage'
 import { type Client, createClient } from '../client.js'
-import { systemWorld } from '../core/environment.js'
+import { systemEnvironment } from '../core/environment.js'
 import type { ClientOptions } from '../types.js'
 import { type MachineOptions, TestMachine } from './machine.js'
 import { MEMBER_ID, type Tampering, TestMember } from './member.js'
@@ -80,7 +80,7 @@ export class TestCluster implements AsyncDisposable {
         clocks: machine.clocks(),
         dial: this.network.dialler(machine, () => this.#member),
         randomBytes: (count) => this.random.bytes(count),
-        channels: systemWorld.channels!,
+        channels: systemEnvironment.channels!,
       },
     )
     this.#clients.push(client)

@@ -50,8 +50,8 @@ const clientOptions: Unset<Main.ClientOptions> = {
   tls: _,
 }
 
-const bandwidth: Unset<Main.QuotaWish['bandwidths'][number]> = { burst: _ }
-const quotaWish: Unset<Main.QuotaWish> = {
+const bandwidth: Unset<Main.BandwidthInput> = { burst: _ }
+const quotaWish: Unset<Main.QuotaInput> = {
   parent: _,
   weight: _,
   guaranteedPercent: _,
@@ -70,7 +70,7 @@ const item: Unset<Main.QuotaItem> = { cost: _, key: _, plan: _ }
 const quotaList: Unset<Main.QuotaListOptions> = page
 const topKeys: Unset<Main.TopKeysOptions> = { ...wait, limit: _ }
 
-const poolWish: Unset<Main.PoolWish> = {
+const poolWish: Unset<Main.PoolInput> = {
   shardSize: _,
   class: _,
   overlapMax: _,
@@ -169,7 +169,7 @@ t.test('this file covers every exported option type', async (t) => {
   const indexes = ['index', 'lease-only', 'fence/index', 'ratelimit/index', 'testing/index']
   const wholeFiles = ['types', 'quota/types', 'pool/types', 'stats/types']
   const exported = [...indexes, ...wholeFiles].flatMap(
-    (file) => read(`client/${file}.ts`).match(/\b[A-Z]\w*(?:Options|Wish)\b/g) ?? [],
+    (file) => read(`client/${file}.ts`).match(/\b[A-Z]\w*(?:Options|Input)\b/g) ?? [],
   )
   t.ok(exported.length > 20)
   t.same(
