@@ -2,25 +2,25 @@
 
 import { checkName, OP, type RevokedFields } from '@leasehold/protocol'
 import { assemble, type Core, prepare, type Setup } from './core/assemble.js'
-import { systemEnvironment, type Environment } from './core/environment.js'
+import { type Environment, systemEnvironment } from './core/environment.js'
 import { checked } from './errors.js'
-import { Reads } from './lease/lease-reader.js'
+import { LeaseReader } from './lease/lease-reader.js'
 import { LeaseClient } from './lease-client.js'
-import { PoolFeed } from './pool/frame-router.js'
+import { PoolFrameRouter } from './pool/frame-router.js'
 import type { Pool } from './pool/pool.js'
-import { ClientPools } from './pool/pool-api.js'
-import type { PoolChangeOptions, PoolInfo, PoolListOptions, PoolOptions, PoolPage, PoolInput } from './pool/types.js'
+import { PoolApi } from './pool/pool-api.js'
+import type { PoolChangeOptions, PoolInfo, PoolInput, PoolListOptions, PoolOptions, PoolPage } from './pool/types.js'
 import type { Quota } from './quota/quota.js'
-import { ClientQuotas } from './quota/quota-api.js'
+import { QuotaApi } from './quota/quota-api.js'
 import type {
   Admission,
   AdmitOptions,
   KeyInfo,
   QuotaInfo,
+  QuotaInput,
   QuotaItem,
   QuotaListOptions,
   QuotaPage,
-  QuotaInput,
   TopKeys,
   TopKeysOptions,
 } from './quota/types.js'
@@ -40,45 +40,45 @@ import type {
 } from './types.js'
 import { history } from './watch/history.js'
 import { Watch } from './watch/watch.js'
-import { Watches } from './watch/watch-registry.js'
+import { WatchRegistry } from './watch/watch-registry.js'
 
 interface ClientCore extends Core {
-  readonly watches: Watches
-  readonly poolFrames: PoolFeed
+  readonly watches: WatchRegistry
+  readonly poolFrames: PoolFrameRouter
   readonly reassemble: () => ClientCore
 }
 
 export class Client extends LeaseClient {
   readonly #core: ClientCore
-  readonly #reads: Reads
-  readonly #quotas: ClientQuotas
-  readonly #pools: ClientPools
+  readonly #leaseReader: LeaseReader
+  readonly #quotas: QuotaApi
+  readonly #pools: PoolApi
 
   /** Use `createClient`. */
   constructor(core: ClientCore) {
     super(core, () => Promise.all([this.#quotas.close(), this.#pools.close()]))
     this.#core = core
-    this.#reads = new Reads(core)
-    this.#quotas = new ClientQuotas(core)
-    this.#pools = new ClientPools(core)
+    this.#leaseReader = new LeaseReader(core)
+    this.#quotas = new QuotaApi(core)
+    this.#pools = new PoolApi(core)
   }
 
   /** Ends whatever grant the name has: for operators. Null where there was none; else the token that was ended. */
   async revoke(name: string, options: WaitOptions = {}): Promise<number | null> {
-    const asked = parseCallOptions(this.#core, 'revoke', options)
+    const callOptions = parseCallOptions(this.#core, 'revoke', options)
     const args = checked(() => [checkName(name, 'name')])
     const read = okOrNull('LEASE_NOT_FOUND', ([token]: RevokedFields) => token as number)
-    return sendMutation(this.#core, { op: OP.revoke, args, read }, asked)
+    return sendMutation(this.#core, { op: OP.revoke, args, read }, callOptions)
   }
 
   /** The lease of this name as the cluster knows it, or null where nobody has it. */
   async get(name: string, options: GetOptions = {}): Promise<LeaseInfo | null> {
-    return this.#reads.get(name, options)
+    return this.#leaseReader.get(name, options)
   }
 
   /** One page of leases, by name. */
   async list(options: ListOptions = {}): Promise<LeasePage> {
-    return this.#reads.list(options)
+    return this.#leaseReader.list(options)
   }
 
   /** Changes of leases from now on, or from a cursor. Throws CURSOR_COMPACTED where it cannot go on. */
@@ -107,8 +107,8 @@ export class Client extends LeaseClient {
   }
 
   /** Makes a quota, or changes it as a whole; a change never adds tokens. Returns the version of its specification. */
-  async setQuota(name: string, wish: QuotaInput, options: WaitOptions = {}): Promise<number> {
-    return this.#quotas.set(name, wish, options)
+  async setQuota(name: string, spec: QuotaInput, options: WaitOptions = {}): Promise<number> {
+    return this.#quotas.set(name, spec, options)
   }
 
   /** False where there was none. */
@@ -155,8 +155,8 @@ export class Client extends LeaseClient {
   }
 
   /** Makes a pool, or changes its specification as a whole: what is left out has its default. Returns its version. */
-  async setPool(name: string, wish: PoolInput = {}, options: PoolChangeOptions = {}): Promise<number> {
-    return this.#pools.set(name, wish, options)
+  async setPool(name: string, spec: PoolInput = {}, options: PoolChangeOptions = {}): Promise<number> {
+    return this.#pools.set(name, spec, options)
   }
 
   /** With all its workers and shards. False where there was none. */
@@ -189,9 +189,9 @@ export class Client extends LeaseClient {
         requests: Math.floor(retryController.requests.tokens),
         renewals: Math.floor(retryController.renewals.tokens),
       }),
-      connections: Object.freeze({ endpoint: connections.used, opened, failed }),
+      connections: Object.freeze({ endpoint: connections.connectedEndpoint, opened, failed }),
       caches: Object.freeze({
-        leases: Object.freeze({ ...stats.leases, entries: this.#reads.size }),
+        leases: Object.freeze({ ...stats.leases, entries: this.#leaseReader.size }),
         shards: Object.freeze({ ...stats.shards, entries: this.#pools.size }),
       }),
     })
@@ -200,13 +200,13 @@ export class Client extends LeaseClient {
 
 /** Adds the receivers for watches and pool maps to the layers that every client has. */
 function assembleWithStreams(setup: Setup): ClientCore {
-  const watches = new Watches()
-  const poolFrames = new PoolFeed(setup.warn)
+  const watches = new WatchRegistry()
+  const poolFrames = new PoolFrameRouter(setup.warn)
   const core = assemble(setup, {
     push: (push) => watches.push(push),
-    poolFrame: (frame) => poolFrames.published(frame),
+    poolFrame: (frame) => poolFrames.route(frame),
     lost: () => watches.lost(),
-    hasPools: () => poolFrames.any,
+    hasPools: () => poolFrames.hasReceivers,
   })
   return { ...core, watches, poolFrames, reassemble: () => assembleWithStreams(setup) }
 }

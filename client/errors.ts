@@ -54,7 +54,7 @@ export class LeaseHeldError extends LeaseholdError {
   }
 }
 
-const HELP: Partial<Record<LossReason, string>> = {
+const LOSS_HINTS: Partial<Record<LossReason, string>> = {
   // What newcomers miss most: nothing renews it beside the work.
   expired: '. It lasts for its ttl unless the work renews it: see ensure()',
   deleted: '. Its pool was deleted',
@@ -68,7 +68,7 @@ export class LeaseLostError extends LeaseholdError {
 
   constructor(leaseName: string, token: number, reason: LossReason, executed: Executed = 'yes', detail?: string) {
     const text = `the grant of ${leaseName} with token ${token} has ended: ${reason}`
-    super('LEASE_LOST', detail ?? text + (HELP[reason] ?? ''), { executed })
+    super('LEASE_LOST', detail ?? text + (LOSS_HINTS[reason] ?? ''), { executed })
     this.reason = reason
     this.token = token
   }
@@ -127,7 +127,7 @@ export function checked<T>(check: () => T): T {
 }
 
 /** These come by the ten thousand, and a stack trace would be most of what each costs. */
-export function overloaded(detail: string, details: ErrorDetails): LeaseholdError {
+export function overloadedError(detail: string, details: ErrorDetails): LeaseholdError {
   const { stackTraceLimit } = Error
   // Where the built-in objects are frozen, this changes nothing, and an assignment would throw.
   Reflect.set(Error, 'stackTraceLimit', 0)
@@ -137,11 +137,11 @@ export function overloaded(detail: string, details: ErrorDetails): LeaseholdErro
 }
 
 /** The caller's signal has fired. */
-export function aborted(signal: AbortSignal, executed: Executed): LeaseholdError {
+export function abortedError(signal: AbortSignal, executed: Executed): LeaseholdError {
   return new LeaseholdError('ABORTED', null, { executed, cause: signal.reason })
 }
 
 /** The client was closed before the request was answered. */
-export function closed(executed: Executed): LeaseholdError {
+export function closedError(executed: Executed): LeaseholdError {
   return new LeaseholdError('CLOSED', null, { executed })
 }

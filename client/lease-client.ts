@@ -2,27 +2,27 @@
 
 import { checkName, checkToken } from '@leasehold/protocol/core'
 import { assemble, type Core, prepare } from './core/assemble.js'
-import { systemEnvironment, type Environment } from './core/environment.js'
-import { aborted, checked, LeaseHeldError } from './errors.js'
+import { type Environment, systemEnvironment } from './core/environment.js'
+import { abortedError, checked, LeaseHeldError } from './errors.js'
 import { acquire, checkAcquire } from './lease/acquire.js'
 import { Grant } from './lease/grant.js'
-import { Leading, type LeadOptions, type Work } from './lease/lead.js'
+import { LeaderLoop, type LeadOptions, type Work } from './lease/lead.js'
 import { DISPOSE_MS, Lease } from './lease/lease.js'
-import { giveBack } from './lease/release.js'
+import { releaseGrant } from './lease/release.js'
 import { claim } from './lease/renewals.js'
-import { checkWork, runWithLease, type LeaseWork } from './lease/with-lease.js'
+import { checkWork, type LeaseWork, runWithLease } from './lease/with-lease.js'
 import { parseCallOptions } from './rpc/call-options.js'
 import { fetchClusterTime } from './rpc/request.js'
 import { Timeout } from './time/timer-wheel.js'
 import type { AcquireOptions, ClientOptions, CloseOptions, TryAcquireOptions, WaitOptions } from './types.js'
-import { heedOptions, type Known } from './util/unknown-options.js'
+import { checkOptionNames, type KnownOptions } from './util/unknown-options.js'
 
-const CLOSE_OPTIONS: Known<CloseOptions> = { release: true }
+const CLOSE_OPTIONS: KnownOptions<CloseOptions> = { release: true }
 
 /** The longest that close() waits for the cluster. */
-const GOODBYE_MS = 1_000
+const CLOSE_MS = 1_000
 /** The same if it releases leases, which includes waiting for the work under them to stop. */
-const GIVE_BACK_MS = 2_000
+const CLOSE_RELEASE_MS = 2_000
 
 export class LeaseClient implements AsyncDisposable {
   readonly #core: Core
@@ -86,9 +86,9 @@ export class LeaseClient implements AsyncDisposable {
   /** Leads under the name until the work says 'stop' or the signal fires. See lease/lead.ts. */
   async lead(name: string, options: LeadOptions, work: Work): Promise<void> {
     checkWork(work)
-    const { min: _min, onError: _onError, ...wanted } = options
-    checkAcquire(this.#core, name, wanted)
-    await new Leading(this.#core, name, (waiting) => this.acquire(name, waiting), options, work).run()
+    const { min: _min, onError: _onError, ...acquireOptions } = options
+    checkAcquire(this.#core, name, acquireOptions)
+    await new LeaderLoop(this.#core, name, (acquireOptions) => this.acquire(name, acquireOptions), options, work).run()
   }
 
   /**
@@ -98,15 +98,15 @@ export class LeaseClient implements AsyncDisposable {
   async resume(name: string, token: number, options: WaitOptions = {}): Promise<Lease> {
     const core = this.#core
     const { signal, timeoutMs } = parseCallOptions(core, 'resume', options)
-    if (signal?.aborted) throw aborted(signal, 'no')
-    const is = checked(() => ({
+    if (signal?.aborted) throw abortedError(signal, 'no')
+    const info = checked(() => ({
       name: checkName(name, 'name'),
       token: checkToken(token),
       holder: core.holder,
       meta: null,
       ttlMs: 0,
     }))
-    const grant = await claim(core, new Grant(core, is, core.timeline.mark()), timeoutMs, signal)
+    const grant = await claim(core, new Grant(core, info, core.timeline.mark()), timeoutMs, signal)
     return new Lease(core, grant)
   }
 
@@ -116,7 +116,7 @@ export class LeaseClient implements AsyncDisposable {
    * back once the work under it has stopped. Where it does not, the lease ends by itself. Safe to call twice.
    */
   close(options: CloseOptions = {}): Promise<void> {
-    heedOptions(this.#core, 'close', options, CLOSE_OPTIONS)
+    checkOptionNames(this.#core, 'close', options, CLOSE_OPTIONS)
     this.#closed ??= this.#close(options.release ?? false)
     return this.#closed
   }
@@ -130,9 +130,9 @@ export class LeaseClient implements AsyncDisposable {
     closing.abort()
     const held = release ? grants.held() : []
     for (const grant of held) {
-      grants.givenUp(grant)
-      activeWork.whenLeft(grant.is.token, () => {
-        giveBack(this.#core, grant, { timeoutMs: GIVE_BACK_MS }).catch(() => {})
+      grants.markReleased(grant)
+      activeWork.whenIdle(grant.info.token, () => {
+        releaseGrant(this.#core, grant, { timeoutMs: CLOSE_RELEASE_MS }).catch(() => {})
       })
     }
     // One timeout covers all steps.
@@ -140,18 +140,18 @@ export class LeaseClient implements AsyncDisposable {
     const expired = new Promise<void>((resolve) => {
       timeout.due = () => resolve()
     })
-    wheel.start(timeout, held.length > 0 ? GIVE_BACK_MS : GOODBYE_MS)
+    wheel.start(timeout, held.length > 0 ? CLOSE_RELEASE_MS : CLOSE_MS)
     await this.#closeFeatures()
     calls.close(false)
     if ((connections.open || held.length > 0) && calls.size + activeWork.awaited > 0) {
       const idle = new Promise<void>((resolve) => {
-        calls.whenIdle = () => {
+        calls.onIdle = () => {
           if (activeWork.awaited === 0) resolve()
         }
       })
-      calls.setAwake(timeout, true)
+      calls.setWaiter(timeout, true)
       await Promise.race([idle, expired])
-      calls.setAwake(timeout, false)
+      calls.setWaiter(timeout, false)
     }
     calls.close(true)
     streams?.lost()

@@ -3,7 +3,7 @@
  * faster start. The main entry point re-exports everything here, so classes and types are the same in both.
  */
 export type { CriticalityName, Duration, ErrorCode, LossReason } from '@leasehold/protocol/core'
-export { systemEnvironment, type Environment } from './core/environment.js'
+export { type Environment, systemEnvironment } from './core/environment.js'
 export { type Executed, LeaseHeldError, LeaseholdError, LeaseLostError } from './errors.js'
 export type { LeadOptions, Work } from './lease/lead.js'
 export { type Lease, NotTransferredError } from './lease/lease.js'

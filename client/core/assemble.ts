@@ -6,7 +6,7 @@
 import type { Hello, LossReason, Push } from '@leasehold/protocol/core'
 import type { LeaseholdError } from '../errors.js'
 import type { AcquireDeps } from '../lease/acquire.js'
-import { Cancels } from '../lease/acquire-cancellation.js'
+import { AcquireCancellations } from '../lease/acquire-cancellation.js'
 import { ActiveWork } from '../lease/active-work.js'
 import { ExpiryPoller } from '../lease/expiry-poller.js'
 import { GrantTable } from '../lease/grant-table.js'
@@ -19,8 +19,8 @@ import { Session } from '../rpc/session.js'
 import { StatsRecorder } from '../stats/recorder.js'
 import { ClockRateMonitor } from '../time/clock-rate-monitor.js'
 import { Timeline } from '../time/clocks.js'
-import { DeadlineWheel } from '../time/timer-wheel.js'
-import { ConnectionManager, type ContactOwner } from '../transport/connection-manager.js'
+import { TimerWheel } from '../time/timer-wheel.js'
+import { type ConnectionListener, ConnectionManager } from '../transport/connection-manager.js'
 import { AuthRetryWindow } from '../transport/credential.js'
 import { Endpoints, seedOf } from '../transport/endpoints.js'
 import type { Dial } from '../transport/socket.js'
@@ -73,18 +73,18 @@ export function assemble({ config, environment, stats, warn }: Setup, streams?: 
   // Time
   const { clocks } = environment
   const timeline = new Timeline(clocks)
-  const wheel = new DeadlineWheel(clocks)
+  const wheel = new TimerWheel(clocks)
   const clockRate = new ClockRateMonitor(timeline, drift, warn)
 
   // Transport. It reaches the layers above it only through these callbacks.
   const session = new Session(environment.randomBytes(16), timeline)
-  const authRetryWindow = new AuthRetryWindow(clocks, config.renewable)
-  const owner: ContactOwner = {
+  const authRetryWindow = new AuthRetryWindow(clocks, config.reloadable)
+  const listener: ConnectionListener = {
     opened(welcome) {
-      authRetryWindow.welcomed()
-      session.greeted(welcome.clusterId)
-      session.learn(welcome.clusterMs)
-      clockRate.told(welcome.clusterMs)
+      authRetryWindow.accepted()
+      session.bindCluster(welcome.clusterId)
+      session.observeTime(welcome.clusterMs)
+      clockRate.observe(welcome.clusterMs)
       calls.opened()
       cancellations.opened()
       revocations.opened()
@@ -93,21 +93,21 @@ export function assemble({ config, environment, stats, warn }: Setup, streams?: 
     pushes(pushes) {
       for (const push of pushes) {
         if (push[0] === 'ended') grants.ended(push[1], push[2], push[3] as LossReason)
-        else if (push[0] === 'away') connections.leave(push[3], push[2])
+        else if (push[0] === 'away') connections.failOver(push[3], push[2])
         else streams?.push(push)
       }
     },
-    published: (frame) => streams?.poolFrame(frame),
+    poolFrame: (frame) => streams?.poolFrame(frame),
     lost() {
       calls.lost()
       streams?.lost()
-      if (revocations.any) connections.want()
+      if (revocations.active) connections.connect()
     },
     stayed: () => calls.opened(),
-    wanted: () => calls.size > 0 || calls.listening || revocations.any,
-    listening: () => calls.listening || revocations.any || streams?.hasPools() === true,
-    idle: () => calls.idle && !revocations.any,
-    refused: (code, detail) => calls.refused(code, detail, authRetryWindow.mayPass(code)),
+    needsConnection: () => calls.size > 0 || calls.awaitsPush || revocations.active,
+    awaitsPush: () => calls.awaitsPush || revocations.active || streams?.hasPools() === true,
+    isIdle: () => calls.idle && !revocations.active,
+    rejected: (code, detail) => calls.failAll(code, detail, authRetryWindow.isRetryable(code)),
     clusterId: () => session.clusterId,
   }
   const hello = (): Hello => ({
@@ -117,27 +117,27 @@ export function assemble({ config, environment, stats, warn }: Setup, streams?: 
     credential: config.credential(),
   })
   const endpoints = new Endpoints(config.endpoints, session.seed ^ seedOf(name))
-  const connections = new ConnectionManager({ environment, endpoints, seed: session.seed, hello, owner, stats })
+  const connections = new ConnectionManager({ environment, endpoints, seed: session.seed, hello, listener, stats })
 
   // RPC
   const retryController = new RetryController(session.seed, config.retries)
   let fetchingTime = false
   const timeFetched = (error: LeaseholdError | null) => {
     fetchingTime = false
-    calls.timed(error)
+    calls.timeFetched(error)
   }
-  const askTime = () => {
+  const fetchTime = () => {
     if (fetchingTime) return
     fetchingTime = true
     fetchClusterTime(rpc, { timeoutMs }, false).then(() => timeFetched(null), timeFetched)
   }
   const base = { clocks, timeline, wheel, session, connections, retryController, stats }
-  const calls: PendingCalls = new PendingCalls({ ...base, attemptMs, criticality, askTime })
+  const calls: PendingCalls = new PendingCalls({ ...base, attemptMs, criticality, fetchTime })
   const rpc = { ...base, calls, timeoutMs }
 
   // Leases
   const grants = new GrantTable()
-  const cancellations = new Cancels(rpc)
+  const cancellations = new AcquireCancellations(rpc)
   const revocations = new RevocationTracker(rpc)
   return {
     ...rpc,
@@ -156,7 +156,7 @@ export function assemble({ config, environment, stats, warn }: Setup, streams?: 
     warn,
     onGrantWatched: (grant) => revocations.add(grant),
     onGrantEnded(grant) {
-      if (grant.is.worker === undefined) stats.lease(grant.is, grant.lossReason!)
+      if (grant.info.worker === undefined) stats.lease(grant.info, grant.lossReason!)
       grants.remove(grant)
       revocations.remove(grant)
     },

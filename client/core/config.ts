@@ -10,12 +10,12 @@ import {
   LIMITS,
 } from '@leasehold/protocol/core'
 import { checked, invalidArgument } from '../errors.js'
-import { criticalityOf } from '../rpc/call-options.js'
-import { NO_RETRIES, RETRIES, type RetryPolicy } from '../rpc/retry-budget.js'
+import { parseCriticality } from '../rpc/call-options.js'
+import { DEFAULT_RETRIES, NO_RETRIES, type RetryPolicy } from '../rpc/retry-budget.js'
 import { checkDrift } from '../time/validity.js'
-import { credentialFrom } from '../transport/credential.js'
+import { credentialFileReader } from '../transport/credential.js'
 import type { ClientOptions, RetryOptions, TlsOptions } from '../types.js'
-import { ASIDE, heedOptions, type Known, refuseStrange } from '../util/unknown-options.js'
+import { checkOptionNames, type KnownOptions, PROCESS_WARNINGS, rejectUnknownOptions } from '../util/unknown-options.js'
 
 export interface Config {
   /** Origins, without a path. */
@@ -26,7 +26,7 @@ export interface Config {
   /** For a connection that is made now. */
   readonly credential: () => string | null
   /** What it shows may be replaced in its file. */
-  readonly renewable: boolean
+  readonly reloadable: boolean
   readonly drift: number
   readonly timeoutMs: number
   /** An attempt without an answer for so long is made again. */
@@ -47,7 +47,7 @@ const ATTEMPT_MS_MIN = 50
 const MINUTE_MS = 60_000
 const RETRIES_MAX = 1_000
 
-const KNOWN: Known<ClientOptions> = {
+const CLIENT_OPTIONS: KnownOptions<ClientOptions> = {
   endpoints: true,
   name: true,
   holder: true,
@@ -61,29 +61,35 @@ const KNOWN: Known<ClientOptions> = {
   tls: true,
   credentialFile: true,
 }
-const TLS_OPTIONS: Known<TlsOptions> = { ca: true, cert: true, key: true }
-const RETRY_OPTIONS: Known<RetryOptions> = { start: true, max: true, perSuccess: true, pause: true, pauseMax: true }
+const TLS_OPTIONS: KnownOptions<TlsOptions> = { ca: true, cert: true, key: true }
+const RETRY_OPTIONS: KnownOptions<RetryOptions> = {
+  start: true,
+  max: true,
+  perSuccess: true,
+  pause: true,
+  pauseMax: true,
+}
 
 /** Throws LeaseholdError INVALID_ARGUMENT naming the option. */
 export function checkOptions(options: ClientOptions, warn: (detail: string) => void = () => {}): Config {
-  heedOptions(ASIDE, 'createClient', options, KNOWN)
+  checkOptionNames(PROCESS_WARNINGS, 'createClient', options, CLIENT_OPTIONS)
   return checked(() => ({
     endpoints: checkEndpoints(options.endpoints),
-    name: checkName(options.name ?? machineName(), 'name'),
+    name: checkName(options.name ?? defaultName(), 'name'),
     holder: options.holder === undefined ? null : checkName(options.holder, 'holder'),
-    credential: checkShown(options, warn),
-    renewable: (options.credentialFile ?? options.tls?.cert) !== undefined,
+    credential: checkCredentialOptions(options, warn),
+    reloadable: (options.credentialFile ?? options.tls?.cert) !== undefined,
     drift: checkDrift(options.drift ?? LIMITS.driftMin),
     timeoutMs: checkMs(options.timeout ?? TIMEOUT_MS, 'timeout', 1, TIMEOUT_MS_MAX),
     attemptMs: checkMs(options.attemptTimeout ?? ATTEMPT_MS, 'attemptTimeout', ATTEMPT_MS_MIN, MINUTE_MS),
     retries: checkRetries(options.retries),
-    criticality: criticalityOf(options.criticality) ?? CRITICALITY.default,
-    cache: checkSwitch(options.cache ?? true, 'cache'),
+    criticality: parseCriticality(options.criticality) ?? CRITICALITY.default,
+    cache: checkFlag(options.cache ?? true, 'cache'),
     tls: options.tls === undefined ? null : checkTls(options.tls),
   }))
 }
 
-function checkShown(
+function checkCredentialOptions(
   { credential, credentialFile }: ClientOptions,
   warn: (detail: string) => void,
 ): Config['credential'] {
@@ -96,30 +102,35 @@ function checkShown(
   if (credential !== undefined) throw invalidArgument('give credential or credentialFile, not both')
   if (typeof credentialFile !== 'string' || credentialFile === '')
     throw invalidArgument('credentialFile must be a path')
-  return credentialFrom(credentialFile, warn)
+  return credentialFileReader(credentialFile, warn)
 }
 
 function checkRetries(options: RetryOptions | false | undefined): RetryPolicy {
-  if (options === undefined) return RETRIES
+  if (options === undefined) return DEFAULT_RETRIES
   if (options === false) return NO_RETRIES
   if (typeof options !== 'object' || options === null)
     throw invalidArgument(`retries must be false, or an object such as { max: 20 }, not ${String(options)}`)
-  refuseStrange('retries', options, RETRY_OPTIONS)
-  const { start, perSuccess = RETRIES.perSuccess, pause, pauseMax } = options
-  const max = checkWithin(options.max ?? RETRIES.max, 'retries.max', 1, RETRIES_MAX)
-  const pauseMsMax = checkMs(pauseMax ?? RETRIES.pauseMsMax, 'retries.pauseMax', 1, MINUTE_MS)
+  rejectUnknownOptions('retries', options, RETRY_OPTIONS)
+  const { start, perSuccess = DEFAULT_RETRIES.perSuccess, pause, pauseMax } = options
+  const max = checkRange(options.max ?? DEFAULT_RETRIES.max, 'retries.max', 1, RETRIES_MAX)
+  const backoffMaxMs = checkMs(pauseMax ?? DEFAULT_RETRIES.backoffMaxMs, 'retries.pauseMax', 1, MINUTE_MS)
   return {
-    start: checkWithin(start ?? Math.min(RETRIES.start, max), 'retries.start', 0, max),
+    start: checkRange(start ?? Math.min(DEFAULT_RETRIES.start, max), 'retries.start', 0, max),
     max,
-    perSuccess: checkWithin(perSuccess, 'retries.perSuccess', 0, 1),
-    pauseMs: checkMs(pause ?? Math.min(RETRIES.pauseMs, pauseMsMax), 'retries.pause', 1, pauseMsMax),
-    pauseMsMax,
+    perSuccess: checkRange(perSuccess, 'retries.perSuccess', 0, 1),
+    backoffBaseMs: checkMs(
+      pause ?? Math.min(DEFAULT_RETRIES.backoffBaseMs, backoffMaxMs),
+      'retries.pause',
+      1,
+      backoffMaxMs,
+    ),
+    backoffMaxMs,
   }
 }
 
 function checkTls(tls: TlsOptions): TlsOptions {
   if (typeof tls !== 'object' || tls === null) throw invalidArgument("tls must be an object such as { ca: 'ca.crt' }")
-  refuseStrange('tls', tls, TLS_OPTIONS)
+  rejectUnknownOptions('tls', tls, TLS_OPTIONS)
   for (const [name, value] of Object.entries(tls)) {
     if (value !== undefined && !(value instanceof Uint8Array) && (typeof value !== 'string' || value === ''))
       throw invalidArgument(`tls.${name} must be a path, or a text in PEM form`)
@@ -129,18 +140,18 @@ function checkTls(tls: TlsOptions): TlsOptions {
   return tls
 }
 
-function checkMs(value: Duration, option: string, leastMs: number, mostMs: number): number {
+function checkMs(value: Duration, option: string, minMs: number, maxMs: number): number {
   const ms = durationMs(value, option)
-  if (ms >= leastMs && ms <= mostMs) return ms
-  throw invalidArgument(`${option} must be ${leastMs} ms to ${mostMs} ms, not ${ms} ms`)
+  if (ms >= minMs && ms <= maxMs) return ms
+  throw invalidArgument(`${option} must be ${minMs} ms to ${maxMs} ms, not ${ms} ms`)
 }
 
-function checkWithin(value: unknown, option: string, least: number, most: number): number {
-  if (typeof value === 'number' && value >= least && value <= most) return value
-  throw invalidArgument(`${option} must be a number from ${least} to ${most}, not ${String(value)}`)
+function checkRange(value: unknown, option: string, min: number, max: number): number {
+  if (typeof value === 'number' && value >= min && value <= max) return value
+  throw invalidArgument(`${option} must be a number from ${min} to ${max}, not ${String(value)}`)
 }
 
-function checkSwitch(value: unknown, option: string): boolean {
+function checkFlag(value: unknown, option: string): boolean {
   if (typeof value === 'boolean') return value
   throw invalidArgument(`${option} must be true or false, not ${String(value)}`)
 }
@@ -150,10 +161,10 @@ function checkEndpoints(endpoints: unknown): readonly string[] {
     throw invalidArgument(
       `endpoints must be an array of 1 to ${ENDPOINTS_MAX} addresses such as 'http://127.0.0.1:7420'`,
     )
-  return endpoints.map((endpoint, i) => origin(endpoint, `endpoints[${i}]`))
+  return endpoints.map((endpoint, i) => checkEndpoint(endpoint, `endpoints[${i}]`))
 }
 
-function origin(endpoint: unknown, field: string): string {
+function checkEndpoint(endpoint: unknown, field: string): string {
   // A session is a WebSocket, so some write it that way.
   const text = typeof endpoint === 'string' ? endpoint.replace(/^ws(?=s?:)/i, 'http') : ''
   const url = URL.canParse(text) ? new URL(text) : null
@@ -173,7 +184,7 @@ function origin(endpoint: unknown, field: string): string {
 }
 
 /** The machine's name, as far as it is a valid name. */
-function machineName(): string {
+function defaultName(): string {
   const name = hostname()
     .replaceAll(/[^A-Za-z0-9_-]+/g, '-')
     .slice(0, 63)

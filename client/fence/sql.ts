@@ -8,7 +8,7 @@
  */
 
 import { LeaseholdError } from '../errors.js'
-import { ASIDE, heedOptions, type Known } from '../util/unknown-options.js'
+import { checkOptionNames, type KnownOptions, PROCESS_WARNINGS } from '../util/unknown-options.js'
 import { checkedToken } from './fence.js'
 
 export type SqlValue = string | number | bigint | boolean | null | Uint8Array
@@ -46,7 +46,7 @@ export interface SqlFence {
   predicate(token: number, first?: number): SqlStatement
 }
 
-const OPTIONS: Known<SqlFenceOptions> = {
+const OPTIONS: KnownOptions<SqlFenceOptions> = {
   table: true,
   key: true,
   tokenColumn: true,
@@ -58,7 +58,7 @@ const IDENTIFIER = /^[A-Za-z_][A-Za-z0-9_]{0,62}$/
 
 /** Throws INVALID_ARGUMENT for an identifier that is not letters, digits and underscores. */
 export function sqlFence(options: SqlFenceOptions): SqlFence {
-  heedOptions(ASIDE, 'sqlFence', options, OPTIONS)
+  checkOptionNames(PROCESS_WARNINGS, 'sqlFence', options, OPTIONS)
   const table = quoted(options.table)
   const tokenName = options.tokenColumn ?? 'fencing_token'
   const column = quoted(tokenName)

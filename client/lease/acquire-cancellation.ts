@@ -12,57 +12,57 @@ import type { Mark } from '../time/validity.js'
 const CANCEL_MS = 5_000
 /** Older than this, a request is STALE wherever it turns up: nothing is left to cancel. */
 const FORGET_MS = LIMITS.retentionMs + 60_000
-const OWED_MAX = 65_536
+const PENDING_MAX = 65_536
 
 export interface AcquireCancellationDeps extends RequestDeps {
   readonly timeline: Timeline
 }
 
-interface Owed {
+interface PendingCancel {
   readonly seq: number
   readonly mark: Mark
-  underWay: boolean
+  inFlight: boolean
 }
 
-export class Cancels {
+export class AcquireCancellations {
   readonly #deps: AcquireCancellationDeps
-  readonly #owed = new Map<number, Owed>()
+  readonly #pending = new Map<number, PendingCancel>()
 
   constructor(deps: AcquireCancellationDeps) {
     this.#deps = deps
   }
 
   /** The request with this sequence number is given up, and an attempt of it was sent. */
-  giveUp(seq: number): void {
-    const oldest = this.#owed.size >= OWED_MAX ? this.#owed.values().next().value : undefined
+  cancel(seq: number): void {
+    const oldest = this.#pending.size >= PENDING_MAX ? this.#pending.values().next().value : undefined
     if (oldest !== undefined) this.#forget(oldest)
-    const owed = { seq, mark: this.#deps.timeline.mark(), underWay: false }
-    this.#owed.set(seq, owed)
-    this.#send(owed, true)
+    const pending = { seq, mark: this.#deps.timeline.mark(), inFlight: false }
+    this.#pending.set(seq, pending)
+    this.#send(pending, true)
   }
 
   /** There is a new connection: tries again what an earlier one left without an answer. Keeps no process alive for it. */
   opened(): void {
-    for (const owed of [...this.#owed.values()]) {
-      if (owed.underWay) continue
-      if (this.#deps.timeline.leftMs(owed.mark, FORGET_MS) <= 0) this.#forget(owed)
-      else this.#send(owed, false)
+    for (const pending of [...this.#pending.values()]) {
+      if (pending.inFlight) continue
+      if (this.#deps.timeline.leftMs(pending.mark, FORGET_MS) <= 0) this.#forget(pending)
+      else this.#send(pending, false)
     }
   }
 
-  #send(owed: Owed, holds: boolean): void {
+  #send(pending: PendingCancel, keepAlive: boolean): void {
     const { calls, clocks } = this.#deps
-    owed.underWay = true
+    pending.inFlight = true
     const failed = () => {
-      owed.underWay = false
+      pending.inFlight = false
     }
-    const answered = () => this.#forget(owed)
-    const call = new CallbackCall({ op: OP.cancelWait, holds, fields: () => [owed.seq], answered, failed })
+    const answered = () => this.#forget(pending)
+    const call = new CallbackCall({ op: OP.cancelWait, keepAlive, fields: () => [pending.seq], answered, failed })
     calls.submit(call, clocks.monotonicMs() + CANCEL_MS)
   }
 
-  #forget(owed: Owed): void {
-    if (!this.#owed.delete(owed.seq)) return
-    this.#deps.session.answered(owed.seq)
+  #forget(pending: PendingCancel): void {
+    if (!this.#pending.delete(pending.seq)) return
+    this.#deps.session.answered(pending.seq)
   }
 }

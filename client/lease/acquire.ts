@@ -21,16 +21,16 @@ import {
   OK,
   OP,
 } from '@leasehold/protocol/core'
-import { aborted, checked, LeaseHeldError, LeaseholdError } from '../errors.js'
+import { abortedError, checked, LeaseHeldError, LeaseholdError } from '../errors.js'
 import { Call } from '../rpc/call.js'
 import { parseCallOptions, WAIT_OPTIONS } from '../rpc/call-options.js'
-import { type AskOptions, grantError } from '../rpc/request.js'
-import { pause, type SleepDeps } from '../time/sleep.js'
+import { grantError, type RequestOptions } from '../rpc/request.js'
+import { type SleepDeps, sleep } from '../time/sleep.js'
 import type { Mark } from '../time/validity.js'
 import type { AcquireOptions } from '../types.js'
 import { onAbort } from '../util/abort.js'
-import type { Known } from '../util/unknown-options.js'
-import type { Cancels } from './acquire-cancellation.js'
+import type { KnownOptions } from '../util/unknown-options.js'
+import type { AcquireCancellations } from './acquire-cancellation.js'
 import { Grant, type GrantDeps } from './grant.js'
 import { Lease, type LeaseDeps } from './lease.js'
 import { claim } from './renewals.js'
@@ -38,11 +38,11 @@ import { claim } from './renewals.js'
 export interface AcquireDeps extends LeaseDeps, GrantDeps, SleepDeps {
   /** The default holder name. */
   readonly holder: string
-  readonly cancellations: Cancels
+  readonly cancellations: AcquireCancellations
 }
 
 /** Checked arguments of one acquire. */
-export interface Wanted {
+export interface AcquireArgs {
   readonly name: string
   readonly holder: string
   readonly ttlMs: number
@@ -50,10 +50,10 @@ export interface Wanted {
   readonly priority: number
   readonly lockDelayMs: number
   readonly meta: string | null
-  readonly asked: AskOptions
+  readonly callOptions: RequestOptions
 }
 
-const OPTIONS: Known<AcquireOptions> = {
+const OPTIONS: KnownOptions<AcquireOptions> = {
   ttl: true,
   wait: true,
   priority: true,
@@ -64,8 +64,8 @@ const OPTIONS: Known<AcquireOptions> = {
 }
 
 /** Throws INVALID_ARGUMENT or TOO_LARGE naming the field. */
-export function checkAcquire(deps: AcquireDeps, name: unknown, options: AcquireOptions): Wanted {
-  const asked = parseCallOptions(deps, 'acquire', options, OPTIONS)
+export function checkAcquire(deps: AcquireDeps, name: unknown, options: AcquireOptions): AcquireArgs {
+  const callOptions = parseCallOptions(deps, 'acquire', options, OPTIONS)
   return checked(() => ({
     name: checkName(name, 'name'),
     holder: checkName(options.holder ?? deps.holder, 'holder'),
@@ -74,11 +74,11 @@ export function checkAcquire(deps: AcquireDeps, name: unknown, options: AcquireO
     priority: checkPriority(options.priority ?? 0),
     lockDelayMs: checkLockDelayMs(durationMs(options.lockDelay ?? 0, 'lockDelay'), 'lockDelay'),
     meta: checkMeta(options.meta ?? null),
-    asked,
+    callOptions,
   }))
 }
 
-interface Answer {
+interface Reply {
   readonly code: number
   readonly fields: readonly unknown[]
   readonly mark: Mark
@@ -86,28 +86,28 @@ interface Answer {
 
 class AcquireCall extends Call {
   override readonly op = OP.acquire
-  override readonly timed = true
-  override readonly deferrable = true
+  override readonly needsClusterTime = true
+  override readonly paced = true
   readonly seq: number
   readonly #deps: AcquireDeps
-  readonly #wanted: Wanted
+  readonly #args: AcquireArgs
   readonly #waitEndMs: number
-  readonly #resolve: (answer: Answer) => void
+  readonly #resolve: (reply: Reply) => void
   readonly #reject: (error: LeaseholdError) => void
   #knownMs = -1
 
   constructor(
     deps: AcquireDeps,
-    wanted: Wanted,
+    args: AcquireArgs,
     waitEndMs: number,
-    resolve: (answer: Answer) => void,
+    resolve: (reply: Reply) => void,
     reject: (error: LeaseholdError) => void,
   ) {
     super()
-    this.criticality = wanted.asked.criticality ?? null
-    this.seq = deps.session.open()
+    this.criticality = args.callOptions.criticality ?? null
+    this.seq = deps.session.nextSeq()
     this.#deps = deps
-    this.#wanted = wanted
+    this.#args = args
     this.#waitEndMs = waitEndMs
     this.#resolve = resolve
     this.#reject = reject
@@ -121,8 +121,8 @@ class AcquireCall extends Call {
     const { session } = this.#deps
     // Of the first attempt, whatever is known by now: with it the cluster judges whether the request is stale.
     if (this.#knownMs < 0) this.#knownMs = session.knownMs() ?? 0
-    const { name, holder, ttlMs, priority, lockDelayMs, meta } = this.#wanted
-    const waitMs = this.#wanted.waitMs === 0 ? 0 : Math.ceil(this.queuedForMs())
+    const { name, holder, ttlMs, priority, lockDelayMs, meta } = this.#args
+    const waitMs = this.#args.waitMs === 0 ? 0 : Math.ceil(this.queuedForMs())
     return [this.seq, session.lowest, this.#knownMs, name, holder, ttlMs, waitMs, priority, lockDelayMs, meta]
   }
 
@@ -131,84 +131,88 @@ class AcquireCall extends Call {
   }
 
   override failed(error: LeaseholdError): void {
-    this.forget()
+    this.abandon()
     this.#reject(error)
   }
 
   /** No answer is waited for any more. */
-  forget(): void {
+  abandon(): void {
     if (this.executed === 'no') this.#deps.session.answered(this.seq)
-    else this.#deps.cancellations.giveUp(this.seq)
+    else this.#deps.cancellations.cancel(this.seq)
   }
 }
 
 /** Resolves with the lease, or throws LeaseHeldError, LeaseLostError, ABORTED, or what kept it from an answer. */
-export async function acquire(deps: AcquireDeps, wanted: Wanted): Promise<Lease> {
-  const waitEndMs = deps.clocks.monotonicMs() + wanted.waitMs
+export async function acquire(deps: AcquireDeps, args: AcquireArgs): Promise<Lease> {
+  const waitEndMs = deps.clocks.monotonicMs() + args.waitMs
   for (;;) {
-    const { call, answer } = await request(deps, wanted, waitEndMs)
-    if (answer.code !== OK && answer.code !== OFFERED) {
+    const { call, reply } = await sendAcquire(deps, args, waitEndMs)
+    if (reply.code !== OK && reply.code !== OFFERED) {
       deps.session.answered(call.seq)
-      throw outcome(wanted.name, answer)
+      throw acquireError(args.name, reply)
     }
-    const grant = grantOf(deps, wanted, answer)
-    if (answer.code === OK) {
-      grant.renewed(answer.mark, answer.fields as GrantedFields)
+    const grant = grantOf(deps, args, reply)
+    if (reply.code === OK) {
+      grant.renewed(reply.mark, reply.fields as GrantedFields)
       if (grant.usable) {
         deps.session.answered(call.seq)
         return new Lease(deps, grant)
       }
     }
-    const withinMs = answer.code === OK ? grant.is.ttlMs : (answer.fields as OfferedFields)[1]
+    const withinMs = reply.code === OK ? grant.info.ttlMs : (reply.fields as OfferedFields)[1]
     try {
-      await claim(deps, grant, withinMs, wanted.asked.signal)
+      await claim(deps, grant, withinMs, args.callOptions.signal)
       deps.session.answered(call.seq)
       return new Lease(deps, grant)
     } catch (error) {
-      deps.cancellations.giveUp(call.seq)
+      deps.cancellations.cancel(call.seq)
       // The offer lapsed on its way, or the claim's answer did not come: back into the queue for what is left of the wait.
-      const lapsed = error instanceof LeaseholdError && (error.retryable || error.code === 'LEASE_LOST')
-      if (!lapsed || deps.clocks.monotonicMs() >= waitEndMs) throw error
+      const retryable = error instanceof LeaseholdError && (error.retryable || error.code === 'LEASE_LOST')
+      if (!retryable || deps.clocks.monotonicMs() >= waitEndMs) throw error
     }
   }
 }
 
 /** Sends one acquire and waits for its final answer. Its sequence number stays unanswered when this resolves. */
-function request(deps: AcquireDeps, wanted: Wanted, waitEndMs: number): Promise<{ call: AcquireCall; answer: Answer }> {
-  const { signal, timeoutMs } = wanted.asked
-  if (signal?.aborted) return Promise.reject(aborted(signal, 'no'))
+function sendAcquire(
+  deps: AcquireDeps,
+  args: AcquireArgs,
+  waitEndMs: number,
+): Promise<{ call: AcquireCall; reply: Reply }> {
+  const { signal, timeoutMs } = args.callOptions
+  if (signal?.aborted) return Promise.reject(abortedError(signal, 'no'))
   return new Promise((resolve, reject) => {
     const stop = onAbort(signal, () => {
       deps.calls.withdraw(call)
-      call.forget()
-      reject(aborted(signal!, call.executed))
+      call.abandon()
+      reject(abortedError(signal!, call.executed))
     })
-    const answered = (answer: Answer) => {
+    const answered = (reply: Reply) => {
       stop()
-      resolve({ call, answer })
+      resolve({ call, reply: reply })
     }
     const failed = (error: LeaseholdError) => {
       stop()
       // One that was held back has cost no member anything: it is put off for as long as it may wait.
-      const pauseMs = error.code === 'OVERLOADED' && call.attempt === 0 ? (error.retryAfterMs ?? 0) : 0
-      if (pauseMs === 0 || pauseMs >= call.queuedForMs()) reject(error)
-      else resolve(pause(deps, pauseMs, signal).then(() => request(deps, wanted, waitEndMs)))
+      const delayMs = error.code === 'OVERLOADED' && call.attempt === 0 ? (error.retryAfterMs ?? 0) : 0
+      if (delayMs === 0 || delayMs >= call.queuedForMs()) reject(error)
+      else resolve(sleep(deps, delayMs, signal).then(() => sendAcquire(deps, args, waitEndMs)))
     }
-    const call = new AcquireCall(deps, wanted, waitEndMs, answered, failed)
+    const call = new AcquireCall(deps, args, waitEndMs, answered, failed)
     deps.calls.submit(call, Math.max(waitEndMs, deps.clocks.monotonicMs()) + timeoutMs)
   })
 }
 
-function grantOf(deps: GrantDeps, wanted: Wanted, answer: Answer): Grant {
-  const { name, meta } = wanted
-  const [token, second] = answer.fields as GrantedFields
-  const offered = answer.code === OFFERED
-  const ttlMs = offered ? (answer.fields as OfferedFields)[2] : second
-  const holder = offered ? wanted.holder : (answer.fields as GrantedFields)[4]
-  return new Grant(deps, { name, token, holder, meta, ttlMs }, answer.mark)
+function grantOf(deps: GrantDeps, args: AcquireArgs, reply: Reply): Grant {
+  const { name, meta } = args
+  const [token, second] = reply.fields as GrantedFields
+  const offered = reply.code === OFFERED
+  const ttlMs = offered ? (reply.fields as OfferedFields)[2] : second
+  const holder = offered ? args.holder : (reply.fields as GrantedFields)[4]
+  return new Grant(deps, { name, token, holder, meta, ttlMs }, reply.mark)
 }
 
-function outcome(name: string, { code, fields }: Answer): LeaseholdError {
+function acquireError(name: string, { code, fields }: Reply): LeaseholdError {
   if (code !== ERRORS.LEASE_HELD.wire) return grantError(name, code, fields)
   const [holder, remainingMs, meta] = fields as HeldFields
   return new LeaseHeldError(name, holder, remainingMs, meta)

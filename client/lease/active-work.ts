@@ -3,33 +3,33 @@
  * were let in earlier would work beside it.
  */
 export class ActiveWork {
-  readonly #pieces = new Map<number, number>()
-  readonly #whenLeft = new Map<number, () => void>()
+  readonly #counts = new Map<number, number>()
+  readonly #onIdle = new Map<number, () => void>()
 
   /** Leases that somebody waits for to be left. */
   get awaited(): number {
-    return this.#whenLeft.size
+    return this.#onIdle.size
   }
 
   enter(token: number): void {
-    this.#pieces.set(token, (this.#pieces.get(token) ?? 0) + 1)
+    this.#counts.set(token, (this.#counts.get(token) ?? 0) + 1)
   }
 
   leave(token: number): void {
-    const others = (this.#pieces.get(token) ?? 1) - 1
+    const others = (this.#counts.get(token) ?? 1) - 1
     if (others > 0) {
-      this.#pieces.set(token, others)
+      this.#counts.set(token, others)
       return
     }
-    this.#pieces.delete(token)
-    const left = this.#whenLeft.get(token)
-    this.#whenLeft.delete(token)
-    left?.()
+    this.#counts.delete(token)
+    const onIdle = this.#onIdle.get(token)
+    this.#onIdle.delete(token)
+    onIdle?.()
   }
 
   /** Calls once no work goes on under this lease: at once, where none does. */
-  whenLeft(token: number, then: () => void): void {
-    if (this.#pieces.has(token)) this.#whenLeft.set(token, then)
-    else then()
+  whenIdle(token: number, callback: () => void): void {
+    if (this.#counts.has(token)) this.#onIdle.set(token, callback)
+    else callback()
   }
 }

@@ -1,12 +1,12 @@
 /** Counts work in flight under a lease, so that a handover can wait until it has stopped. Refuses new work once asked to drain. */
 
 import type { Clocks } from '../time/clocks.js'
-import { Alarm, type DeadlineWheel } from '../time/timer-wheel.js'
+import { Alarm, type TimerWheel } from '../time/timer-wheel.js'
 import { onAbort } from '../util/abort.js'
 
 export interface DrainDeps {
   readonly clocks: Clocks
-  readonly wheel: DeadlineWheel
+  readonly wheel: TimerWheel
 }
 
 export class Drain {

@@ -6,19 +6,19 @@
 
 import type { Clocks, Timeline, Timer } from '../time/clocks.js'
 
-const LOOK_MS = 250
+const POLL_MS = 250
 
 /** Who waits for a moment that may come sooner than a timer says. */
-export interface Waiting {
+export interface TimeJumpListener {
   /** Time has leapt: it may be over. */
-  leapt(): void
+  timeJumped(): void
 }
 
 export class ExpiryPoller {
   readonly #clocks: Clocks
   readonly #timeline: Timeline
-  readonly #waiting = new Set<Waiting>()
-  #leaps = 0
+  readonly #listeners = new Set<TimeJumpListener>()
+  #jumps = 0
   #timer: Timer | null = null
 
   constructor(clocks: Clocks, timeline: Timeline) {
@@ -26,24 +26,24 @@ export class ExpiryPoller {
     this.#timeline = timeline
   }
 
-  add(one: Waiting): void {
-    if (this.#waiting.size === 0) this.#leaps = this.#timeline.leaps
-    this.#waiting.add(one)
-    this.#timer ??= this.#clocks.after(LOOK_MS, this.#look)
+  add(listener: TimeJumpListener): void {
+    if (this.#listeners.size === 0) this.#jumps = this.#timeline.jumps
+    this.#listeners.add(listener)
+    this.#timer ??= this.#clocks.after(POLL_MS, this.#poll)
   }
 
-  delete(one: Waiting): void {
-    this.#waiting.delete(one)
+  delete(listener: TimeJumpListener): void {
+    this.#listeners.delete(listener)
     // The timer finds out by itself: who renews a signal's grant often does not set one each time.
   }
 
-  readonly #look = (): void => {
+  readonly #poll = (): void => {
     this.#timer = null
-    if (this.#waiting.size === 0) return
-    this.#timer = this.#clocks.after(LOOK_MS, this.#look)
+    if (this.#listeners.size === 0) return
+    this.#timer = this.#clocks.after(POLL_MS, this.#poll)
     this.#timeline.mark()
-    if (this.#timeline.leaps === this.#leaps) return
-    this.#leaps = this.#timeline.leaps
-    for (const one of [...this.#waiting]) one.leapt()
+    if (this.#timeline.jumps === this.#jumps) return
+    this.#jumps = this.#timeline.jumps
+    for (const listener of [...this.#listeners]) listener.timeJumped()
   }
 }

@@ -18,11 +18,11 @@ export class GrantTable {
       for (const held of [...this.#byToken.values()]) held.remainingMs()
       this.#sweepAt = Math.max(SWEEP_MIN, 2 * this.#byToken.size)
     }
-    this.#byToken.set(grant.is.token, grant)
+    this.#byToken.set(grant.info.token, grant)
   }
 
   remove(grant: Grant): void {
-    if (this.#byToken.get(grant.is.token) === grant) this.#byToken.delete(grant.is.token)
+    if (this.#byToken.get(grant.info.token) === grant) this.#byToken.delete(grant.info.token)
   }
 
   /** Those that are still held, as far as a look tells. */
@@ -33,12 +33,12 @@ export class GrantTable {
   /** Somebody else ended it. For a worker, `name` is its pool. */
   ended(name: string, token: number, reason: LossReason): void {
     const grant = this.#byToken.get(token)
-    if (grant !== undefined && (grant.is.worker?.pool ?? grant.is.name) === name) grant.endedThere(reason)
+    if (grant !== undefined && (grant.info.worker?.pool ?? grant.info.name) === name) grant.markEndedOnCluster(reason)
   }
 
   /** This process gives it back: no object that stands for it may be used any more. */
-  givenUp(grant: Grant): void {
+  markReleased(grant: Grant): void {
     grant.lose('released')
-    this.#byToken.get(grant.is.token)?.lose('released')
+    this.#byToken.get(grant.info.token)?.lose('released')
   }
 }

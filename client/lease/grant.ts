@@ -5,17 +5,17 @@
 
 import type { GrantedFields, LossReason } from '@leasehold/protocol/core'
 import { LeaseLostError } from '../errors.js'
-import type { AskOptions } from '../rpc/request.js'
+import type { RequestOptions } from '../rpc/request.js'
 import type { ClockRateMonitor } from '../time/clock-rate-monitor.js'
 import type { Timeline } from '../time/clocks.js'
-import { type DeadlineWheel, Due } from '../time/timer-wheel.js'
+import { type TimerWheel, WheelEntry } from '../time/timer-wheel.js'
 import { type Mark, validityMs } from '../time/validity.js'
-import type { ExpiryPoller, Waiting } from './expiry-poller.js'
+import type { ExpiryPoller, TimeJumpListener } from './expiry-poller.js'
 
 /** What is the same for all grants of a client. */
 export interface GrantDeps {
   readonly timeline: Timeline
-  readonly wheel: DeadlineWheel
+  readonly wheel: TimerWheel
   readonly expiryPoller: ExpiryPoller
   readonly clockRate: ClockRateMonitor
   readonly connections: { readonly generation: number }
@@ -33,10 +33,10 @@ export interface PendingRenewal {
 
 /** A release that is in flight or complete. Its result is null on success, or the reason why the grant had already ended. */
 export interface PendingRelease {
-  wait(options: AskOptions): Promise<LossReason | null>
+  wait(options: RequestOptions): Promise<LossReason | null>
 }
 
-export interface Granted {
+export interface GrantInfo {
   readonly name: string
   readonly token: number
   readonly holder: string
@@ -47,12 +47,12 @@ export interface Granted {
 }
 
 /** How requests name it. */
-export const grantKey = ({ name, token, worker }: Granted): readonly unknown[] =>
+export const grantKey = ({ name, token, worker }: GrantInfo): readonly unknown[] =>
   worker === undefined ? [name, token] : [worker.pool, worker.id, token]
 
 /** In the wheel it stands for its lost signal, at its local end. */
-export class Grant extends Due implements Waiting {
-  is: Granted
+export class Grant extends WheelEntry implements TimeJumpListener {
+  info: GrantInfo
   readonly #deps: GrantDeps
   #mark: Mark
   #validityMs = 0
@@ -63,21 +63,21 @@ export class Grant extends Due implements Waiting {
   /** The connection, by its number, over which the cluster last said that it is held. */
   connection = 0
   /** The cluster has said that it is over: there is nothing left to give back. */
-  over = false
+  endedOnCluster = false
   /** The renewal under way. */
   renewal: PendingRenewal | null = null
   /** Its release: under way, or answered. */
-  givingBack: PendingRelease | null = null
+  release: PendingRelease | null = null
   /** Renewals that failed since the last that succeeded. */
   failures = 0
   /** The next renewal is not sent before this moment. */
   notBeforeMs = 0
 
   /** Not usable before a reply says so: see renewed(). */
-  constructor(deps: GrantDeps, is: Granted, mark: Mark) {
+  constructor(deps: GrantDeps, info: GrantInfo, mark: Mark) {
     super()
     this.#deps = deps
-    this.is = is
+    this.info = info
     this.#mark = mark
   }
 
@@ -86,7 +86,7 @@ export class Grant extends Due implements Waiting {
     if (this.#ended !== null) return 0
     const leftMs = this.#deps.timeline.leftMs(this.#mark, this.#validityMs)
     if (leftMs >= 1) return Math.floor(leftMs)
-    this.#lapse()
+    this.#endLocally()
     return 0
   }
 
@@ -96,7 +96,7 @@ export class Grant extends Due implements Waiting {
   }
 
   /** Its answer came too late to be of use. */
-  expired(): LeaseLostError {
+  expire(): LeaseLostError {
     this.lose('expired')
     return this.lost!
   }
@@ -107,7 +107,7 @@ export class Grant extends Due implements Waiting {
 
   /** The same error each time. */
   get lost(): LeaseLostError | null {
-    if (this.#ended !== null) this.#lost ??= new LeaseLostError(this.is.name, this.is.token, this.#ended)
+    if (this.#ended !== null) this.#lost ??= new LeaseLostError(this.info.name, this.info.token, this.#ended)
     return this.#lost
   }
 
@@ -118,7 +118,7 @@ export class Grant extends Due implements Waiting {
     if (this.#ended !== null) return
     this.failures = 0
     this.connection = this.#deps.connections.generation
-    if (this.is.ttlMs !== ttlMs) this.is = { ...this.is, ttlMs, holder }
+    if (this.info.ttlMs !== ttlMs) this.info = { ...this.info, ttlMs, holder }
     const forMs = validityMs(remainingMs, clockRate.drift)
     // Replies may come out of order; each is a promise of its own, and the longest counts.
     if (timeline.leftMs(mark, forMs) <= timeline.leftMs(this.#mark, this.#validityMs)) return
@@ -139,8 +139,8 @@ export class Grant extends Due implements Waiting {
   }
 
   /** The cluster says that it has ended. */
-  endedThere(reason: LossReason): void {
-    this.over = true
+  markEndedOnCluster(reason: LossReason): void {
+    this.endedOnCluster = true
     this.lose(reason)
   }
 
@@ -157,8 +157,8 @@ export class Grant extends Due implements Waiting {
   }
 
   /** A new object for the same grant, as the cluster has kept it although this one was told to end. */
-  again(): Grant {
-    const grant = new Grant(this.#deps, this.is, this.#mark)
+  clone(): Grant {
+    const grant = new Grant(this.#deps, this.info, this.#mark)
     grant.#validityMs = this.#validityMs
     return grant
   }
@@ -169,7 +169,7 @@ export class Grant extends Due implements Waiting {
   }
 
   /** The timer knows nothing of it. */
-  leapt(): void {
+  timeJumped(): void {
     this.due()
   }
 
@@ -178,7 +178,7 @@ export class Grant extends Due implements Waiting {
     this.#deps.wheel.set(this, this.#deps.timeline.endMs(this.#mark, this.#validityMs))
   }
 
-  #lapse(): void {
+  #endLocally(): void {
     const slept = this.#deps.timeline.suspended(this.#mark, this.#validityMs)
     const tried = this.renewal !== null || this.failures > 0
     this.lose(slept ? 'suspended' : tried ? 'unreachable' : 'expired')

@@ -5,9 +5,9 @@
  */
 
 import { type Duration, durationMs, LIMITS } from '@leasehold/protocol/core'
-import { aborted, checked, LeaseholdError, LeaseLostError } from '../errors.js'
+import { abortedError, checked, LeaseholdError, LeaseLostError } from '../errors.js'
 import type { Session } from '../rpc/session.js'
-import { heed, pause, type SleepDeps } from '../time/sleep.js'
+import { type SleepDeps, sleep, throwIfStopped } from '../time/sleep.js'
 import type { AcquireOptions, LeadDecision } from '../types.js'
 import { jitter } from '../util/backoff.js'
 import type { ActiveWork } from './active-work.js'
@@ -20,10 +20,10 @@ import { runWithLease } from './with-lease.js'
  */
 export type Work = (lease: Lease, signal: AbortSignal) => Promise<LeadDecision>
 
-const PAUSE_BASE_MS = 500
-const PAUSE_MAX_MS = 30_000
+const BACKOFF_BASE_MS = 500
+const BACKOFF_MAX_MS = 30_000
 /** From one candidacy to the next, where the first one came to nothing at once; and between two calls of work that does not say what it wants. */
-const PACE_MS = 1_000
+const INTERVAL_MS = 1_000
 
 export interface LeadOptions extends AcquireOptions {
   /** What must be left of the lease before the work is called (again). A quarter of the ttl by default. */
@@ -55,31 +55,31 @@ export interface LeadDeps extends SleepDeps {
 /**
  * Resolves when the work says 'stop'; rejects with ABORTED when the signal fires, and with what no waiting can mend.
  */
-export class Leading {
+export class LeaderLoop {
   readonly #deps: LeadDeps
   readonly #name: string
   readonly #acquire: () => Promise<Lease>
   readonly #signal: AbortSignal | undefined
   readonly #minMs: number | null
-  readonly #tell: (error: unknown) => void
+  readonly #onError: (error: unknown) => void
   readonly #work: Work
   /** Candidacies that failed since the work last came to its end. */
   #failures = 0
-  #toldOfVerdict = false
+  #warnedOfDecision = false
 
   constructor(
     deps: LeadDeps,
     name: string,
     acquire: (options: AcquireOptions) => Promise<Lease>,
-    { min, onError, ...wanted }: LeadOptions,
+    { min, onError, ...options }: LeadOptions,
     work: Work,
   ) {
     this.#deps = deps
     this.#name = name
-    this.#acquire = () => acquire({ ...wanted, wait: wanted.wait ?? LIMITS.waitMsMax })
-    this.#signal = wanted.signal
+    this.#acquire = () => acquire({ ...options, wait: options.wait ?? LIMITS.waitMsMax })
+    this.#signal = options.signal
     this.#minMs = min === undefined ? null : checked(() => durationMs(min, 'min'))
-    this.#tell = onError ?? ((error) => deps.warn(`leading ${name}: ${textOf(error)}`))
+    this.#onError = onError ?? ((error) => deps.warn(`leading ${name}: ${formatError(error)}`))
     this.#work = work
   }
 
@@ -87,32 +87,32 @@ export class Leading {
     const { clocks, session } = this.#deps
     for (let round = 1; ; round++) {
       const fromMs = clocks.monotonicMs()
-      const { stop, failed, error } = await this.#candidacy()
-      if (error !== null) this.#tell(error)
+      const { stop, failed, error } = await this.#campaign()
+      if (error !== null) this.#onError(error)
       if (stop) return
-      const draw = jitter(session.seed, round, this.#failures)
+      const roll = jitter(session.seed, round, this.#failures)
       if (failed)
-        await pause(
+        await sleep(
           this.#deps,
-          draw * Math.min(PAUSE_MAX_MS, PAUSE_BASE_MS * 2 ** Math.min(this.#failures++, 16)),
+          roll * Math.min(BACKOFF_MAX_MS, BACKOFF_BASE_MS * 2 ** Math.min(this.#failures++, 16)),
           this.#signal,
         )
-      else await pause(this.#deps, fromMs + PACE_MS * (1 - draw / 2) - clocks.monotonicMs(), this.#signal)
+      else await sleep(this.#deps, fromMs + INTERVAL_MS * (1 - roll / 2) - clocks.monotonicMs(), this.#signal)
     }
   }
 
   /** One try to be elected and, that done, one term of office. */
-  async #candidacy(): Promise<Outcome> {
-    heed(this.#deps, this.#signal)
+  async #campaign(): Promise<Outcome> {
+    throwIfStopped(this.#deps, this.#signal)
     let lease: Lease
     try {
       lease = await this.#acquire()
     } catch (error) {
-      return mendable(error, false)
+      return recover(error, false)
     }
     let outcome: Outcome | undefined
     try {
-      outcome = await this.#office(lease)
+      outcome = await this.#runAsLeader(lease)
       return outcome
     } finally {
       // On 'stop', finish() has already waited for the release.
@@ -121,54 +121,54 @@ export class Leading {
   }
 
   /** Until the work stops, throws, or the lease is lost. */
-  async #office(lease: Lease): Promise<Outcome> {
+  async #runAsLeader(lease: Lease): Promise<Outcome> {
     const minMs = this.#minMs ?? Math.floor(lease.ttlMs / 4)
     for (;;) {
-      heed(this.#deps, this.#signal)
+      throwIfStopped(this.#deps, this.#signal)
       try {
         await lease.ensure(minMs, { signal: this.#signal })
       } catch (error) {
-        return mendable(error, true)
+        return recover(error, true)
       }
-      let verdict: unknown
+      let decision: unknown
       try {
-        verdict = await runWithLease(this.#deps.activeWork, lease, this.#signal, this.#work)
+        decision = await runWithLease(this.#deps.activeWork, lease, this.#signal, this.#work)
       } catch (error) {
-        return this.#threw(lease, error)
+        return this.#workFailed(lease, error)
       }
       this.#failures = 0
-      if (verdict === 'stop') return await finished(lease)
-      if (verdict === 'again')
+      if (decision === 'stop') return await stepDown(lease)
+      if (decision === 'again')
         await new Promise<void>((resolve) => this.#deps.clocks.soon(resolve)) // others have their turn
-      else await this.#unclear(verdict, lease)
+      else await this.#invalidDecision(decision, lease)
     }
   }
 
   /** Work that stops because of the caller's signal has not failed. A lost lease is reported, but needs no backoff. */
-  #threw(lease: Lease, error: unknown): Outcome {
-    const told = error instanceof Error && (error.name === 'AbortError' || error.cause instanceof LeaseLostError)
+  #workFailed(lease: Lease, error: unknown): Outcome {
+    const interrupted = error instanceof Error && (error.name === 'AbortError' || error.cause instanceof LeaseLostError)
     if (this.#signal?.aborted) {
-      if (!told && error !== this.#signal.reason) this.#tell(error)
-      throw aborted(this.#signal, 'no')
+      if (!interrupted && error !== this.#signal.reason) this.#onError(error)
+      throw abortedError(this.#signal, 'no')
     }
-    if (error instanceof LeaseLostError && error.token === lease.token) return mendable(error, true)
-    if (told && lease.lost !== null) return mendable(lease.lostSignal().reason, true)
+    if (error instanceof LeaseLostError && error.token === lease.token) return recover(error, true)
+    if (interrupted && lease.lost !== null) return recover(lease.lostSignal().reason, true)
     return { stop: false, failed: true, error }
   }
 
   /** Work that forgot to return a verdict is called again, but not in a tight loop, and not in silence. */
-  async #unclear(verdict: unknown, lease: Lease): Promise<void> {
-    if (!this.#toldOfVerdict) {
-      const detail = `leading ${this.#name}: the work must return 'again' or 'stop', not ${String(verdict)}: it is called again after a pause`
+  async #invalidDecision(decision: unknown, lease: Lease): Promise<void> {
+    if (!this.#warnedOfDecision) {
+      const detail = `leading ${this.#name}: the work must return 'again' or 'stop', not ${String(decision)}: it is called again after a pause`
       this.#deps.warn(detail)
     }
-    this.#toldOfVerdict = true
-    await pause(this.#deps, Math.min(PACE_MS, lease.ttlMs / 4), this.#signal)
+    this.#warnedOfDecision = true
+    await sleep(this.#deps, Math.min(INTERVAL_MS, lease.ttlMs / 4), this.#signal)
   }
 }
 
 /** The work has said 'stop': it is told of where it worked on without the lease. */
-async function finished(lease: Lease): Promise<Outcome> {
+async function stepDown(lease: Lease): Promise<Outcome> {
   try {
     await lease.finish({ timeout: DISPOSE_MS })
     return STOP
@@ -178,16 +178,17 @@ async function finished(lease: Lease): Promise<Outcome> {
 }
 
 /** What comes of a lease that could not be had or kept; throws what no waiting can mend. */
-function mendable(error: unknown, held: boolean): Outcome {
+function recover(error: unknown, held: boolean): Outcome {
   if (!(error instanceof LeaseholdError)) throw error
   if (error.code === 'LEASE_HELD') return LOST
-  if (error.code === 'LEASE_LOST') return held && !givenUp(error) ? { ...LOST, error } : LOST
+  if (error.code === 'LEASE_LOST') return held && !wasGivenUp(error) ? { ...LOST, error } : LOST
   if (error.retryable) return { stop: false, failed: true, error }
   throw error
 }
 
 /** Work may pass the lease on, or give it back, and want to lead again. */
-const givenUp = (error: LeaseholdError) =>
+const wasGivenUp = (error: LeaseholdError) =>
   error instanceof LeaseLostError && (error.reason === 'released' || error.reason === 'transferred')
 
-const textOf = (error: unknown): string => (error instanceof Error ? (error.stack ?? error.message) : String(error))
+const formatError = (error: unknown): string =>
+  error instanceof Error ? (error.stack ?? error.message) : String(error)

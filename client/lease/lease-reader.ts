@@ -14,22 +14,22 @@ import {
   type ListFields,
   OP,
 } from '@leasehold/protocol/core'
-import { aborted, checked, LeaseholdError } from '../errors.js'
+import { abortedError, checked, LeaseholdError } from '../errors.js'
 import { PAGE_OPTIONS, parseCallOptions, type RpcDeps, WAIT_OPTIONS } from '../rpc/call-options.js'
 import { LoadingCache, type LoadingCacheDeps } from '../rpc/loading-cache.js'
-import { type AskOptions, ask, expectOk, okOrNull } from '../rpc/request.js'
+import { expectOk, okOrNull, type RequestOptions, sendRequest } from '../rpc/request.js'
 import type { StatsRecorder } from '../stats/recorder.js'
 import type { Timeline } from '../time/clocks.js'
 import type { Mark } from '../time/validity.js'
 import type { GetOptions, LeaseInfo, LeasePage, ListOptions } from '../types.js'
-import type { Known } from '../util/unknown-options.js'
+import type { KnownOptions } from '../util/unknown-options.js'
 
-const GET_OPTIONS: Known<GetOptions> = { ...WAIT_OPTIONS, maxAge: true, maxStale: true }
+const GET_OPTIONS: KnownOptions<GetOptions> = { ...WAIT_OPTIONS, maxAge: true, maxStale: true }
 
 const ENTRIES_MAX = 1_000
 const ABSENT_MS_MAX = 1_000
 /** Of the age that is allowed: from then on an answer is asked for beside the use of the last one, so that nobody has to wait for it. */
-const SOFT_SHARE = 3 / 4
+const REFRESH_FRACTION = 3 / 4
 /** An age beyond all that is asked for. */
 const AGE_MS_MAX = 2 ** 40
 
@@ -51,64 +51,67 @@ function leaseInfo(view: LeaseView): LeaseInfo {
   return { name, holder, token, ttlMs, remainingMs, state, waiters, meta }
 }
 
-export class Reads {
+export class LeaseReader {
   readonly #deps: LeaseReaderDeps
-  readonly #shelf: LoadingCache<Entry>
+  readonly #cache: LoadingCache<Entry>
 
   constructor(deps: LeaseReaderDeps) {
     this.#deps = deps
-    const ask = (name: string, options: AskOptions) => this.#ask(name, options)
-    this.#shelf = new LoadingCache({ deps: () => deps, max: ENTRIES_MAX, counts: deps.stats.leases, ask })
+    const load = (name: string, options: RequestOptions) => this.#load(name, options)
+    this.#cache = new LoadingCache({ deps: () => deps, max: ENTRIES_MAX, counts: deps.stats.leases, load })
   }
 
   /** Leases that are remembered. */
   get size(): number {
-    return this.#shelf.size
+    return this.#cache.size
   }
 
   /** The lease, or null where nobody has the name. */
   async get(name: string, options: GetOptions): Promise<LeaseInfo | null> {
-    const asked = parseCallOptions(this.#deps, 'get', options, GET_OPTIONS)
+    const callOptions = parseCallOptions(this.#deps, 'get', options, GET_OPTIONS)
     const { maxAgeMs, maxStaleMs } = checked(() => ({
       name: checkName(name, 'name'),
       maxAgeMs: durationMs(options.maxAge ?? 0, 'maxAge'),
       maxStaleMs: durationMs(options.maxStale ?? 0, 'maxStale'),
     }))
-    if (options.signal?.aborted) throw aborted(options.signal, 'no')
-    const caches = this.#deps.cache && maxAgeMs + maxStaleMs > 0
-    const kept = caches ? this.#shelf.get(name) : undefined
-    const ageMs = kept === undefined ? Number.POSITIVE_INFINITY : this.#ageMs(kept)
-    if (kept !== undefined && ageMs <= maxAgeMs) {
-      this.#shelf.hit()
-      if (kept.lease !== null && ageMs > SOFT_SHARE * maxAgeMs) this.#shelf.refresh(name)
-      return this.#aged(kept)
+    if (options.signal?.aborted) throw abortedError(options.signal, 'no')
+    const useCache = this.#deps.cache && maxAgeMs + maxStaleMs > 0
+    const cached = useCache ? this.#cache.get(name) : undefined
+    const ageMs = cached === undefined ? Number.POSITIVE_INFINITY : this.#ageMs(cached)
+    if (cached !== undefined && ageMs <= maxAgeMs) {
+      this.#cache.hit()
+      if (cached.lease !== null && ageMs > REFRESH_FRACTION * maxAgeMs) this.#cache.refresh(name)
+      return this.#toInfo(cached)
     }
     try {
-      return this.#aged(await (caches && maxAgeMs > 0 ? this.#shelf.fetch(name, asked) : this.#ask(name, asked)))
+      return this.#toInfo(
+        await (useCache && maxAgeMs > 0 ? this.#cache.fetch(name, callOptions) : this.#load(name, callOptions)),
+      )
     } catch (error) {
-      const away = error instanceof LeaseholdError && error.retryable
-      if (away && kept !== undefined && this.#ageMs(kept) <= maxAgeMs + maxStaleMs) return this.#aged(kept)
+      const unavailable = error instanceof LeaseholdError && error.retryable
+      if (unavailable && cached !== undefined && this.#ageMs(cached) <= maxAgeMs + maxStaleMs)
+        return this.#toInfo(cached)
       throw error
     }
   }
 
   /** One page of leases by name. */
   list(options: ListOptions): Promise<LeasePage> {
-    const asked = parseCallOptions(this.#deps, 'list', options, PAGE_OPTIONS)
+    const callOptions = parseCallOptions(this.#deps, 'list', options, PAGE_OPTIONS)
     const query = checked(() => {
       const after = options.after === undefined ? null : checkName(options.after, 'after')
       return [checkPrefix(options.prefix ?? '', 'prefix'), after, checkLimit(options.limit ?? LIMITS.pageDefault)]
     })
     const read = expectOk(([leases, next]: ListFields) => ({ leases: leases.map(leaseInfo), next }))
-    return ask(this.#deps, { op: OP.list, body: () => query, read }, asked)
+    return sendRequest(this.#deps, { op: OP.list, body: () => query, read }, callOptions)
   }
 
-  async #ask(name: string, options: AskOptions): Promise<Entry> {
+  async #load(name: string, options: RequestOptions): Promise<Entry> {
     const mark = this.#deps.timeline.mark()
     const read = okOrNull('LEASE_NOT_FOUND', ([view]: GetFields) => leaseInfo(view))
-    const lease = await ask(this.#deps, { op: OP.get, body: () => [name], read }, options)
+    const lease = await sendRequest(this.#deps, { op: OP.get, body: () => [name], read }, options)
     const entry = { lease, mark }
-    if (this.#deps.cache) this.#shelf.set(name, entry)
+    if (this.#deps.cache) this.#cache.set(name, entry)
     return entry
   }
 
@@ -117,7 +120,7 @@ export class Reads {
     return entry.lease === null && ageMs > ABSENT_MS_MAX ? Number.POSITIVE_INFINITY : ageMs
   }
 
-  #aged({ lease, mark }: Entry): LeaseInfo | null {
+  #toInfo({ lease, mark }: Entry): LeaseInfo | null {
     if (lease === null) return null
     return { ...lease, remainingMs: Math.max(0, Math.floor(this.#deps.timeline.leftMs(mark, lease.remainingMs))) }
   }

@@ -4,30 +4,30 @@
  */
 
 import { checkName, type Duration, durationMs, ERRORS, LIMITS, type LossReason, OK, OP } from '@leasehold/protocol/core'
-import { aborted, brandError, checked, invalidArgument, LeaseholdError, LeaseLostError } from '../errors.js'
+import { abortedError, brandError, checked, invalidArgument, LeaseholdError, LeaseLostError } from '../errors.js'
 import { parseCallOptions, type RpcDeps, WAIT_OPTIONS } from '../rpc/call-options.js'
-import { type AskOptions, ask, grantError, outcomeError } from '../rpc/request.js'
+import { grantError, outcomeError, type RequestOptions, sendRequest } from '../rpc/request.js'
 import type { StatsRecorder } from '../stats/recorder.js'
 import { cachedDurationMs, knownDurationMs } from '../time/timer-wheel.js'
 import { validityMs } from '../time/validity.js'
 import type { HandoverOptions, WaitOptions } from '../types.js'
-import { heedOptions, type Known } from '../util/unknown-options.js'
+import { checkOptionNames, type KnownOptions } from '../util/unknown-options.js'
 import type { ActiveWork } from './active-work.js'
 import { Drain } from './drain.js'
 import type { Grant } from './grant.js'
 import type { GrantTable } from './grant-table.js'
-import { giveBack, type ReleaseDeps } from './release.js'
-import { renewal, unlessAborted } from './renewals.js'
+import { type ReleaseDeps, releaseGrant } from './release.js'
+import { startRenewal, unlessAborted } from './renewals.js'
 
-const HANDOVER_OPTIONS: Known<HandoverOptions> = { ...WAIT_OPTIONS, drain: true, to: true }
+const HANDOVER_OPTIONS: KnownOptions<HandoverOptions> = { ...WAIT_OPTIONS, drain: true, to: true }
 
 const DONE: Promise<void> = Promise.resolve()
 const DRAIN_MS = 10_000
 /** An ensure() that still has less than it wants after so many renewals gives up. */
 const RENEWALS_MAX = 3
 
-const tooMuch = (minMs: number, mostMs: number, ttlMs: number) =>
-  invalidArgument(`min must be at most ${mostMs} ms with a ttl of ${ttlMs} ms, not ${minMs}`)
+const minTooLargeError = (minMs: number, maxMs: number, ttlMs: number) =>
+  invalidArgument(`min must be at most ${maxMs} ms with a ttl of ${ttlMs} ms, not ${minMs}`)
 
 /** `await using` waits no longer than this for the release. */
 export const DISPOSE_MS = 2_000
@@ -61,7 +61,7 @@ export class Lease implements AsyncDisposable {
   /** Given back or passed on by its holder. */
   #givenUp = false
   /** The grant as it was before a transfer whose outcome is not known: the transfer may be repeated. */
-  #passing: Grant | null = null
+  #beforeTransfer: Grant | null = null
   #handover: Promise<boolean> | null = null
 
   /** Made by acquire(). */
@@ -69,26 +69,26 @@ export class Lease implements AsyncDisposable {
     this.#deps = deps
     this.#grant = grant
     this.#drain = new Drain(deps)
-    this.#fullMs = validityMs(grant.is.ttlMs, deps.drift)
+    this.#fullMs = validityMs(grant.info.ttlMs, deps.drift)
     deps.grants.add(grant)
-    deps.stats.lease(grant.is, 'held')
+    deps.stats.lease(grant.info, 'held')
   }
 
   get name(): string {
-    return this.#grant.is.name
+    return this.#grant.info.name
   }
   /** The fencing token: grows with every grant of the cluster. Send it along with whatever the lease protects. */
   get token(): number {
-    return this.#grant.is.token
+    return this.#grant.info.token
   }
   get holder(): string {
-    return this.#grant.is.holder
+    return this.#grant.info.holder
   }
   get meta(): string | null {
-    return this.#grant.is.meta
+    return this.#grant.info.meta
   }
   get ttlMs(): number {
-    return this.#grant.is.ttlMs
+    return this.#grant.info.ttlMs
   }
   /** Why it has ended, or null while it has not, as far as a check has found. Checks nothing itself. */
   get lost(): LossReason | null {
@@ -115,16 +115,16 @@ export class Lease implements AsyncDisposable {
    * the lease is not lost yet, with what kept the renewal from its answer.
    */
   ensure(min: Duration = 1, options?: Pick<WaitOptions, 'signal'>): Promise<void> {
-    if (options?.signal?.aborted) return Promise.reject(aborted(options.signal, 'no'))
+    if (options?.signal?.aborted) return Promise.reject(abortedError(options.signal, 'no'))
     const minMs = knownDurationMs(min)
     const leftMs = this.#grant.remainingMs()
-    if (leftMs > 0 && minMs >= 0 && leftMs >= minMs) return this.#enough(leftMs)
+    if (leftMs > 0 && minMs >= 0 && leftMs >= minMs) return this.#renewIfLow(leftMs)
     return this.#ensure(min, options)
   }
 
   /** Renews now, whatever is left; joins a renewal under way. Rejects as ensure() does, also if the lease was lost in the meantime. */
   async renew(options?: Pick<WaitOptions, 'signal'>): Promise<void> {
-    if (options?.signal?.aborted) throw aborted(options.signal, 'no')
+    if (options?.signal?.aborted) throw abortedError(options.signal, 'no')
     const leftMs = this.#grant.remainingMs()
     if (this.#grant.lost !== null) throw this.#grant.lost
     await this.#renew(leftMs, options?.signal)
@@ -168,7 +168,7 @@ export class Lease implements AsyncDisposable {
    * the client then goes on giving it back, and repeating the call waits for that.
    */
   async release(options: WaitOptions = {}): Promise<boolean> {
-    return (await this.#giveBack(this.#waiting('release', options))) === null
+    return (await this.#release(this.#parseOptions('release', options))) === null
   }
 
   /**
@@ -176,11 +176,11 @@ export class Lease implements AsyncDisposable {
    * else may have worked at the same time. Where the cluster does not answer, the lease's own clock decides.
    */
   async finish(options: WaitOptions = {}): Promise<void> {
-    const asked = this.#waiting('finish', options)
+    const callOptions = this.#parseOptions('finish', options)
     const kept = this.#grant.remainingMs() > 0
     const { lost } = this.#grant
     const byHolder = this.#givenUp
-    const ended = await this.#giveBack(asked).catch(() => (kept ? null : 'unreachable'))
+    const ended = await this.#release(callOptions).catch(() => (kept ? null : 'unreachable'))
     // Time that ran out on the way back ran out after the work.
     if (byHolder || ended === null || (kept && ended === 'expired')) return
     throw lost ?? new LeaseLostError(this.name, this.token, ended)
@@ -192,24 +192,24 @@ export class Lease implements AsyncDisposable {
    * Without an answer it may be repeated, or the lease released.
    */
   async transfer(to: string, options: WaitOptions = {}): Promise<void> {
-    const taker = checked(() => checkName(to, 'to'))
-    const asked = this.#waiting('transfer', options)
-    if (this.#passing === null) this.assert()
+    const recipient = checked(() => checkName(to, 'to'))
+    const callOptions = this.#parseOptions('transfer', options)
+    if (this.#beforeTransfer === null) this.assert()
     const grant = this.#grant
-    const kept = this.#passing ?? grant.again()
-    this.#passing = kept
+    const kept = this.#beforeTransfer ?? grant.clone()
+    this.#beforeTransfer = kept
     this.#givenUp = true
     grant.lose('transferred')
     const { name, token } = this
     const read = (code: number, fields: readonly unknown[]) => {
-      this.#passing = null
+      this.#beforeTransfer = null
       if (code === ERRORS.NO_SUCH_WAITER.wire)
         throw new NotTransferredError(outcomeError(code, fields).message, new Lease(this.#deps, kept))
       if (code !== OK && code !== ERRORS.LEASE_LOST.wire) throw outcomeError(code, fields)
-      grant.over = true
+      grant.endedOnCluster = true
       if (code !== OK) throw grantError(name, code, fields)
     }
-    await ask<void>(this.#deps, { op: OP.transfer, body: () => [name, token, taker], read }, asked)
+    await sendRequest<void>(this.#deps, { op: OP.transfer, body: () => [name, token, recipient], read }, callOptions)
   }
 
   /**
@@ -218,7 +218,7 @@ export class Lease implements AsyncDisposable {
    * before calls it off (ABORTED). Asked twice, it is one handover, the first one's.
    */
   handover(options: HandoverOptions = {}): Promise<boolean> {
-    if (options.signal?.aborted) return Promise.reject(aborted(options.signal, 'no'))
+    if (options.signal?.aborted) return Promise.reject(abortedError(options.signal, 'no'))
     this.#handover ??= this.#stepDown(options).finally(() => {
       this.#handover = null
     })
@@ -226,7 +226,7 @@ export class Lease implements AsyncDisposable {
   }
 
   async #stepDown(options: HandoverOptions): Promise<boolean> {
-    heedOptions(this.#deps, 'handover', options, HANDOVER_OPTIONS)
+    checkOptionNames(this.#deps, 'handover', options, HANDOVER_OPTIONS)
     const { to, drain = DRAIN_MS, ...others } = options
     const drainMs = checked(() => durationMs(drain, 'drain'))
     if (drainMs > LIMITS.handoverDrainMsMax)
@@ -235,7 +235,7 @@ export class Lease implements AsyncDisposable {
     const drained = await this.#drain.close(drainMs, [this.lostSignal(), options.signal])
     if (options.signal?.aborted) {
       this.#drain.reopen()
-      throw aborted(options.signal, 'no')
+      throw abortedError(options.signal, 'no')
     }
     if (to === undefined) await this.release(others)
     else await this.transfer(to, others)
@@ -247,9 +247,9 @@ export class Lease implements AsyncDisposable {
     await this.release({ timeout: DISPOSE_MS }).catch(() => {})
   }
 
-  #enough(leftMs: number): Promise<void> {
+  #renewIfLow(leftMs: number): Promise<void> {
     const grant = this.#grant
-    if (leftMs < grant.is.ttlMs / 2 && grant.renewal === null) renewal(this.#deps, grant, leftMs)
+    if (leftMs < grant.info.ttlMs / 2 && grant.renewal === null) startRenewal(this.#deps, grant, leftMs)
     return DONE
   }
 
@@ -259,16 +259,16 @@ export class Lease implements AsyncDisposable {
     for (let renewals = 0; ; renewals++) {
       const leftMs = grant.remainingMs()
       if (grant.lost !== null) throw grant.lost
-      if (leftMs >= minMs) return this.#enough(leftMs)
+      if (leftMs >= minMs) return this.#renewIfLow(leftMs)
       // Answers take too long for it, or this machine's clocks are slow: who went on would ask without end.
-      if (renewals === RENEWALS_MAX) throw tooMuch(minMs, leftMs, this.ttlMs)
+      if (renewals === RENEWALS_MAX) throw minTooLargeError(minMs, leftMs, this.ttlMs)
       await this.#renew(leftMs, options?.signal)
     }
   }
 
   async #renew(leftMs: number, signal: AbortSignal | undefined): Promise<void> {
     try {
-      await unlessAborted(renewal(this.#deps, this.#grant, leftMs).wait(), signal)
+      await unlessAborted(startRenewal(this.#deps, this.#grant, leftMs).wait(), signal)
     } finally {
       // The lease may have ended while the renewal was in flight. That takes precedence over any answer or error.
       this.assert()
@@ -279,21 +279,21 @@ export class Lease implements AsyncDisposable {
   #minMs(min: Duration): number {
     const minMs = checked(() => cachedDurationMs(min, 'min'))
     if (minMs <= this.#fullMs) return minMs
-    throw tooMuch(minMs, this.#fullMs, this.ttlMs)
+    throw minTooLargeError(minMs, this.#fullMs, this.ttlMs)
   }
 
   /** Ended here first, in every object that stands for it. */
-  async #giveBack(options: AskOptions): Promise<LossReason | null> {
+  async #release(options: RequestOptions): Promise<LossReason | null> {
     const grant = this.#grant
     this.#givenUp = true
-    if (grant.over && grant.givingBack === null) return grant.lossReason
-    this.#deps.grants.givenUp(grant)
-    return giveBack(this.#deps, grant, options)
+    if (grant.endedOnCluster && grant.release === null) return grant.lossReason
+    this.#deps.grants.markReleased(grant)
+    return releaseGrant(this.#deps, grant, options)
   }
 
   /** Throws where the signal has fired already: then nothing has changed. */
-  #waiting(call: string, options: WaitOptions): AskOptions {
-    if (options.signal?.aborted) throw aborted(options.signal, 'no')
-    return parseCallOptions(this.#deps, call, options)
+  #parseOptions(method: string, options: WaitOptions): RequestOptions {
+    if (options.signal?.aborted) throw abortedError(options.signal, 'no')
+    return parseCallOptions(this.#deps, method, options)
   }
 }

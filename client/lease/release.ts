@@ -7,25 +7,25 @@
 import { ERRORS, type LossReason, OK, OP, type Op } from '@leasehold/protocol/core'
 import type { LeaseholdError } from '../errors.js'
 import { Call } from '../rpc/call.js'
-import { type AskOptions, grantError, type RequestDeps } from '../rpc/request.js'
-import { within } from '../time/sleep.js'
-import type { DeadlineWheel } from '../time/timer-wheel.js'
+import { grantError, type RequestDeps, type RequestOptions } from '../rpc/request.js'
+import { withTimeout } from '../time/sleep.js'
+import type { TimerWheel } from '../time/timer-wheel.js'
 import { type Grant, grantKey, type PendingRelease } from './grant.js'
 
 export interface ReleaseDeps extends Pick<RequestDeps, 'calls' | 'clocks'> {
-  readonly wheel: DeadlineWheel
+  readonly wheel: TimerWheel
 }
 
 /** Null: it was this holder's until now. Else why it had ended before. */
-type GivenBack = LossReason | null
+type ReleaseResult = LossReason | null
 
 class ReleaseCall extends Call implements PendingRelease {
   override readonly op: Op
-  override readonly patient = true
+  override readonly persistent = true
   readonly #deps: ReleaseDeps
   readonly #grant: Grant
-  readonly #answer: Promise<GivenBack>
-  #resolve!: (answer: GivenBack) => void
+  readonly #result: Promise<ReleaseResult>
+  #resolve!: (result: ReleaseResult) => void
   #reject!: (error: LeaseholdError) => void
   #callers = 0
   readonly #disposed: boolean
@@ -35,18 +35,18 @@ class ReleaseCall extends Call implements PendingRelease {
     this.#disposed = disposed
     this.#deps = deps
     this.#grant = grant
-    this.op = grant.is.worker === undefined ? OP.release : OP.workerLeave
-    this.holds = false
-    this.#answer = new Promise((resolve, reject) => {
+    this.op = grant.info.worker === undefined ? OP.release : OP.workerLeave
+    this.keepAlive = false
+    this.#result = new Promise((resolve, reject) => {
       this.#resolve = resolve
       this.#reject = reject
     })
     // Nobody may be waiting any more.
-    this.#answer.catch(() => {})
+    this.#result.catch(() => {})
   }
 
   override fields(): readonly unknown[] {
-    const key = grantKey(this.#grant.is)
+    const key = grantKey(this.#grant.info)
     return this.#disposed ? [...key, true] : key
   }
 
@@ -54,35 +54,40 @@ class ReleaseCall extends Call implements PendingRelease {
     if (code === OK) this.#resolve(null)
     else if (code === ERRORS.LEASE_LOST.wire) this.#resolve(fields[1] as LossReason)
     else if (code === ERRORS.POOL_NOT_FOUND.wire) this.#resolve('deleted')
-    else this.failed(grantError(this.#grant.is.name, code, fields))
+    else this.failed(grantError(this.#grant.info.name, code, fields))
   }
 
   /** It may be tried again. */
   override failed(error: LeaseholdError): void {
-    this.#grant.givingBack = null
+    this.#grant.release = null
     this.#reject(error)
   }
 
   /** The answer, for one caller: who gives up waiting does not call it off. */
-  async wait(options: AskOptions): Promise<GivenBack> {
+  async wait(options: RequestOptions): Promise<ReleaseResult> {
     const { calls } = this.#deps
-    if (this.#callers++ === 0) calls.setHolds(this, true)
+    if (this.#callers++ === 0) calls.setKeepAlive(this, true)
     try {
-      const late = () => calls.errorOf(this)
-      return await within(this.#deps.wheel, this.#answer, options, late, () => this.executed)
+      const timeoutError = () => calls.errorOf(this)
+      return await withTimeout(this.#deps.wheel, this.#result, options, timeoutError, () => this.executed)
     } finally {
-      if (--this.#callers === 0) calls.setHolds(this, false)
+      if (--this.#callers === 0) calls.setKeepAlive(this, false)
     }
   }
 }
 
 /** Joins what is under way, or begins. The grant has to have ended here before. `disposed`: see WorkerLeave. */
-export function giveBack(deps: ReleaseDeps, grant: Grant, options: AskOptions, disposed = false): Promise<GivenBack> {
-  if (grant.givingBack === null) {
+export function releaseGrant(
+  deps: ReleaseDeps,
+  grant: Grant,
+  options: RequestOptions,
+  disposed = false,
+): Promise<ReleaseResult> {
+  if (grant.release === null) {
     const call = new ReleaseCall(deps, grant, disposed)
-    grant.givingBack = call
+    grant.release = call
     call.criticality = options.criticality ?? null
-    deps.calls.submit(call, deps.clocks.monotonicMs() + Math.max(grant.is.ttlMs, options.timeoutMs))
+    deps.calls.submit(call, deps.clocks.monotonicMs() + Math.max(grant.info.ttlMs, options.timeoutMs))
   }
-  return grant.givingBack.wait(options)
+  return grant.release.wait(options)
 }

@@ -4,11 +4,11 @@
  */
 
 import { type GrantedFields, type LossReason, OK, OP, type Op } from '@leasehold/protocol/core'
-import { aborted, type LeaseholdError } from '../errors.js'
+import { abortedError, type LeaseholdError } from '../errors.js'
 import { Call } from '../rpc/call.js'
 import type { RpcDeps } from '../rpc/call-options.js'
 import { grantError } from '../rpc/request.js'
-import { RENEWAL_PAUSE_MS_MAX } from '../rpc/retry-budget.js'
+import { RENEWAL_BACKOFF_MS_MAX } from '../rpc/retry-budget.js'
 import type { Mark } from '../time/validity.js'
 import { onAbort } from '../util/abort.js'
 import { backoffMs } from '../util/backoff.js'
@@ -17,10 +17,10 @@ import { type Grant, grantKey, type PendingRenewal } from './grant.js'
 export type RenewalDeps = Pick<RpcDeps, 'calls' | 'clocks' | 'session' | 'timeoutMs'>
 
 /** One renewal, all its attempts; or the claim of an offer, which is the same. */
-class Renewal extends Call implements PendingRenewal {
+class RenewalCall extends Call implements PendingRenewal {
   override readonly op: Op
-  override readonly renewal = true
-  override readonly patient = true
+  override readonly isRenewal = true
+  override readonly persistent = true
   readonly #deps: RenewalDeps
   readonly #grant: Grant
   #promise: Promise<void> | null = null
@@ -31,14 +31,14 @@ class Renewal extends Call implements PendingRenewal {
     super()
     this.#deps = deps
     this.#grant = grant
-    this.op = grant.is.worker === undefined ? OP.renew : OP.workerCheckIn
-    this.holds = false
+    this.op = grant.info.worker === undefined ? OP.renew : OP.workerCheckIn
+    this.keepAlive = false
   }
 
   /** Resolves once renewed. Who waits keeps the process alive. */
   wait(): Promise<void> {
     if (this.#promise === null) {
-      this.#deps.calls.setHolds(this, true)
+      this.#deps.calls.setKeepAlive(this, true)
       this.#promise = new Promise((resolve, reject) => {
         this.#resolve = resolve
         this.#reject = reject
@@ -48,7 +48,7 @@ class Renewal extends Call implements PendingRenewal {
   }
 
   override fields(): readonly unknown[] {
-    return grantKey(this.#grant.is)
+    return grantKey(this.#grant.info)
   }
 
   /** GrantedFields or LostFields: only remainingMs counts, of this attempt's own stamp. */
@@ -60,8 +60,8 @@ class Renewal extends Call implements PendingRenewal {
       grant.lost === null ? this.#resolve?.() : this.#reject?.(grant.lost)
       return
     }
-    const error = grantError(grant.is.name, code, fields)
-    if (error.code === 'LEASE_LOST') grant.endedThere(fields[1] as LossReason)
+    const error = grantError(grant.info.name, code, fields)
+    if (error.code === 'LEASE_LOST') grant.markEndedOnCluster(fields[1] as LossReason)
     this.#reject?.(grant.lost ?? error)
   }
 
@@ -77,15 +77,15 @@ class Renewal extends Call implements PendingRenewal {
     grant.renewal = null
     grant.failures++
     grant.notBeforeMs =
-      clocks.monotonicMs() + backoffMs(session.seed, grant.is.token | 0, grant.failures, RENEWAL_PAUSE_MS_MAX)
+      clocks.monotonicMs() + backoffMs(session.seed, grant.info.token | 0, grant.failures, RENEWAL_BACKOFF_MS_MAX)
     this.#reject?.(error)
   }
 }
 
 /** Joins the renewal under way, or starts one; its deadline is the client's timeout, or the local end if that comes first. */
-export function renewal(deps: RenewalDeps, grant: Grant, leftMs: number): PendingRenewal {
+export function startRenewal(deps: RenewalDeps, grant: Grant, leftMs: number): PendingRenewal {
   if (grant.renewal !== null) return grant.renewal
-  const call = new Renewal(deps, grant)
+  const call = new RenewalCall(deps, grant)
   grant.renewal = call
   const nowMs = deps.clocks.monotonicMs()
   const startMs = grant.failures === 0 ? 0 : Math.max(grant.notBeforeMs, nowMs)
@@ -104,12 +104,12 @@ export async function claim(
   withinMs: number,
   signal: AbortSignal | undefined,
 ): Promise<Grant> {
-  const call = new Renewal(deps, grant)
+  const call = new RenewalCall(deps, grant)
   grant.renewal = call
   const claimed = call.wait()
   deps.calls.submit(call, deps.clocks.monotonicMs() + withinMs)
   await unlessAborted(claimed, signal)
-  if (!grant.usable) throw grant.expired()
+  if (!grant.usable) throw grant.expire()
   return grant
 }
 
@@ -118,10 +118,10 @@ export function unlessAborted(wait: Promise<void>, signal: AbortSignal | undefin
   if (signal === undefined) return wait
   if (signal.aborted) {
     wait.catch(() => {})
-    return Promise.reject(aborted(signal, 'unknown'))
+    return Promise.reject(abortedError(signal, 'unknown'))
   }
   return new Promise((resolve, reject) => {
-    const stop = onAbort(signal, () => reject(aborted(signal, 'unknown')))
+    const stop = onAbort(signal, () => reject(abortedError(signal, 'unknown')))
     wait.then(
       () => {
         stop()

@@ -7,7 +7,7 @@ import { ERRORS, type GetFields, LIMITS, type LossReason, OK, OP } from '@leaseh
 import { type Call, CallbackCall } from '../rpc/call.js'
 import type { ConnectionManager } from '../transport/connection-manager.js'
 import { type Grant, grantKey } from './grant.js'
-import { type RenewalDeps, renewal } from './renewals.js'
+import { type RenewalDeps, startRenewal } from './renewals.js'
 
 export interface RevocationTrackerDeps extends RenewalDeps {
   readonly connections: ConnectionManager
@@ -22,55 +22,55 @@ export class RevocationTracker {
     this.#deps = deps
   }
 
-  get any(): boolean {
+  get active(): boolean {
     return this.#grants.size > 0
   }
 
   add(grant: Grant): void {
     const { connections } = this.#deps
     this.#grants.set(grant, null)
-    if (!connections.open) connections.want()
-    else if (grant.connection !== connections.generation) this.#look(grant)
-    connections.listen()
+    if (!connections.open) connections.connect()
+    else if (grant.connection !== connections.generation) this.#check(grant)
+    connections.startPinging()
   }
 
   /** Safe for one that is not there. */
   remove(grant: Grant): void {
-    const look = this.#grants.get(grant)
-    if (look !== null && look !== undefined) this.#deps.calls.withdraw(look)
+    const check = this.#grants.get(grant)
+    if (check !== null && check !== undefined) this.#deps.calls.withdraw(check)
     this.#grants.delete(grant)
   }
 
   /** There is a connection: from now on its member tells what ends. */
   opened(): void {
-    for (const [grant, look] of this.#grants) if (look === null) this.#look(grant)
+    for (const [grant, check] of this.#grants) if (check === null) this.#check(grant)
   }
 
   /** Reads whether the cluster still has the grant. For a worker that is a check-in that extends nothing. */
-  #look(grant: Grant): void {
+  #check(grant: Grant): void {
     const deps = this.#deps
-    const isWorker = grant.is.worker !== undefined
+    const isWorker = grant.info.worker !== undefined
     const done = () => {
       if (this.#grants.has(grant)) this.#grants.set(grant, null)
     }
-    const look = new CallbackCall({
+    const check = new CallbackCall({
       op: isWorker ? OP.workerCheckIn : OP.get,
-      patient: true,
-      fields: () => (isWorker ? [...grantKey(grant.is), true] : [grant.is.name]),
+      persistent: true,
+      fields: () => (isWorker ? [...grantKey(grant.info), true] : [grant.info.name]),
       answered: (code, fields) => {
         done()
         if (isWorker) {
-          if (code === ERRORS.LEASE_LOST.wire) grant.endedThere(fields[1] as LossReason)
+          if (code === ERRORS.LEASE_LOST.wire) grant.markEndedOnCluster(fields[1] as LossReason)
           return
         }
         const lease = code === OK ? (fields as GetFields)[0] : null
-        const held = lease?.[2] === grant.is.token && lease[5] === 'held'
+        const held = lease?.[2] === grant.info.token && lease[5] === 'held'
         // Its answer says why it has ended; that it has is certain, so nothing is prolonged.
-        if (!held && grant.lossReason === null) renewal(deps, grant, deps.timeoutMs)
+        if (!held && grant.lossReason === null) startRenewal(deps, grant, deps.timeoutMs)
       },
       failed: done,
     })
-    this.#grants.set(grant, look)
-    deps.calls.submit(look, deps.clocks.monotonicMs() + LIMITS.ttlMsMax)
+    this.#grants.set(grant, check)
+    deps.calls.submit(check, deps.clocks.monotonicMs() + LIMITS.ttlMsMax)
   }
 }

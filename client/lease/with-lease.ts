@@ -31,6 +31,6 @@ export async function runWithLease<T>(
     return await work(lease, stop.signal)
   } finally {
     activeWork.leave(lease.token)
-    for (const leave of stops) leave()
+    for (const unsubscribe of stops) unsubscribe()
   }
 }

@@ -14,17 +14,17 @@ import {
   type PublishedStates,
 } from '@leasehold/protocol'
 
-export interface MapHolder {
+export interface PoolFrameReceiver {
   readonly name: string
   /** Of the map that it has. */
   readonly digest: string | null
   /** `frame`: as it came. */
-  tookMap(map: PublishedMap, frame: Uint8Array): void
-  tookStates(states: PublishedStates, frame: Uint8Array): void
+  receiveMap(map: PublishedMap, frame: Uint8Array): void
+  receiveStates(states: PublishedStates, frame: Uint8Array): void
 }
 
-export class PoolFeed {
-  readonly #holders = new Map<string, MapHolder>()
+export class PoolFrameRouter {
+  readonly #receivers = new Map<string, PoolFrameReceiver>()
   readonly #warn: (detail: string) => void
   #warned = false
 
@@ -33,21 +33,21 @@ export class PoolFeed {
   }
 
   /** Somebody wants to hear every second that the cluster is there. */
-  get any(): boolean {
-    return this.#holders.size > 0
+  get hasReceivers(): boolean {
+    return this.#receivers.size > 0
   }
 
-  add(holder: MapHolder): void {
-    this.#holders.set(holder.name, holder)
+  add(receiver: PoolFrameReceiver): void {
+    this.#receivers.set(receiver.name, receiver)
   }
-  remove(holder: MapHolder): void {
-    if (this.#holders.get(holder.name) === holder) this.#holders.delete(holder.name)
+  remove(receiver: PoolFrameReceiver): void {
+    if (this.#receivers.get(receiver.name) === receiver) this.#receivers.delete(receiver.name)
   }
 
-  published(frame: Uint8Array): void {
+  route(frame: Uint8Array): void {
     try {
-      if (openFrame(frame).kind === FRAME_KIND.states) this.#states(decodeStates(frame), frame)
-      else this.#map(frame)
+      if (openFrame(frame).kind === FRAME_KIND.states) this.#routeStates(decodeStates(frame), frame)
+      else this.#routeMap(frame)
     } catch (error) {
       if (!(error instanceof ProtocolError)) throw error
       if (!this.#warned) this.#warn(`what was published of a pool cannot be read, and is passed over: ${error.message}`)
@@ -55,15 +55,16 @@ export class PoolFeed {
     }
   }
 
-  #states(states: PublishedStates, frame: Uint8Array): void {
-    for (const holder of this.#holders.values()) if (holder.digest === states.digest) holder.tookStates(states, frame)
+  #routeStates(states: PublishedStates, frame: Uint8Array): void {
+    for (const receiver of this.#receivers.values())
+      if (receiver.digest === states.digest) receiver.receiveStates(states, frame)
   }
 
   /** Most maps are the one that is here already. */
-  #map(frame: Uint8Array): void {
+  #routeMap(frame: Uint8Array): void {
     const digest = digestOfMap(frame)
-    for (const holder of this.#holders.values()) if (holder.digest === digest) return
+    for (const receiver of this.#receivers.values()) if (receiver.digest === digest) return
     const published = decodeMap(frame)
-    this.#holders.get(published.map.name)?.tookMap(published, frame)
+    this.#receivers.get(published.map.name)?.receiveMap(published, frame)
   }
 }

@@ -4,19 +4,19 @@
  */
 
 import { checkTenant, type FreedFields, OP, type ShardFields } from '@leasehold/protocol'
-import { aborted, checked, LeaseholdError } from '../errors.js'
+import { abortedError, checked, LeaseholdError } from '../errors.js'
 import { LoadingCache, type LoadingCacheDeps } from '../rpc/loading-cache.js'
-import { type AskOptions, ask, expectOk, okOrNull, type RequestDeps, sendMutation } from '../rpc/request.js'
+import { expectOk, okOrNull, type RequestDeps, type RequestOptions, sendMutation, sendRequest } from '../rpc/request.js'
 import type { StatsRecorder } from '../stats/recorder.js'
-import type { Held } from './map-state.js'
+import type { CurrentMap } from './map-state.js'
 import type { ShardTable } from './shard-table.js'
 
 /** Older than this, it is looked up beside being used; */
-const SOFT_MS = 60_000
+const SOFT_TTL_MS = 60_000
 /** older than this, it is not used any more. */
-const HARD_MS = 24 * 3_600_000
+const HARD_TTL_MS = 24 * 3_600_000
 /** That a tenant has no shard is believed for so long. */
-const ABSENT_MS = 1_000
+const NEGATIVE_TTL_MS = 1_000
 const TENANTS_MAX = 10_000
 
 export interface IsolatedShardCacheDeps extends RequestDeps, LoadingCacheDeps {
@@ -25,7 +25,7 @@ export interface IsolatedShardCacheDeps extends RequestDeps, LoadingCacheDeps {
   readonly stats: StatsRecorder
 }
 
-export interface KeptShard {
+export interface IsolatedShard {
   /** '' for a place that nobody has. */
   readonly ids: readonly string[]
   /** Of the pool, when it was looked up. */
@@ -33,7 +33,7 @@ export interface KeptShard {
 }
 
 interface Entry {
-  readonly shard: KeptShard | null
+  readonly shard: IsolatedShard | null
   /** Who said so. */
   readonly clusterId: string | null
   /** Before it was asked for, on the monotonic clock. */
@@ -43,37 +43,37 @@ interface Entry {
 export class IsolatedShardCache {
   readonly #pool: string
   readonly #deps: () => IsolatedShardCacheDeps
-  readonly #shelf: LoadingCache<Entry>
+  readonly #cache: LoadingCache<Entry>
 
   constructor(pool: string, deps: () => IsolatedShardCacheDeps) {
     this.#pool = pool
     this.#deps = deps
     const { shards: counts } = deps().stats
-    const ask = (tenant: string, options: AskOptions) => this.#ask(tenant, options)
-    this.#shelf = new LoadingCache({ deps, max: TENANTS_MAX, counts, ask })
+    const load = (tenant: string, options: RequestOptions) => this.#load(tenant, options)
+    this.#cache = new LoadingCache({ deps, max: TENANTS_MAX, counts, load })
   }
 
   /** Tenants that are remembered. */
   get size(): number {
-    return this.#shelf.size
+    return this.#cache.size
   }
 
   /** Null where the tenant has none. */
-  async find(tenant: string, options: AskOptions, { clusterId, table }: Held): Promise<KeptShard | null> {
+  async find(tenant: string, options: RequestOptions, { clusterId, table }: CurrentMap): Promise<IsolatedShard | null> {
     checked(() => checkTenant(tenant))
-    if (options.signal?.aborted) throw aborted(options.signal, 'no')
-    if (!this.#deps().cache) return (await this.#ask(tenant, options)).shard
-    const kept = this.#shelf.get(tenant)
-    const ageMs = kept?.clusterId === clusterId ? this.#deps().clocks.monotonicMs() - kept.atMs : HARD_MS
-    if (kept?.shard === null && ageMs < ABSENT_MS) return this.#used(null)
-    const shard = ageMs < HARD_MS ? (kept?.shard ?? null) : null
+    if (options.signal?.aborted) throw abortedError(options.signal, 'no')
+    if (!this.#deps().cache) return (await this.#load(tenant, options)).shard
+    const cached = this.#cache.get(tenant)
+    const ageMs = cached?.clusterId === clusterId ? this.#deps().clocks.monotonicMs() - cached.atMs : HARD_TTL_MS
+    if (cached?.shard === null && ageMs < NEGATIVE_TTL_MS) return this.#hit(null)
+    const shard = ageMs < HARD_TTL_MS ? (cached?.shard ?? null) : null
     if (shard !== null && !isOutdated(shard, table)) {
       const changed = shard.version < table.map.version
-      if (changed || ageMs >= SOFT_MS) this.#shelf.refresh(tenant)
-      return this.#used(shard)
+      if (changed || ageMs >= SOFT_TTL_MS) this.#cache.refresh(tenant)
+      return this.#hit(shard)
     }
     try {
-      return (await this.#shelf.fetch(tenant, options)).shard
+      return (await this.#cache.fetch(tenant, options)).shard
     } catch (error) {
       if (shard !== null && error instanceof LeaseholdError && error.retryable) return shard
       throw error
@@ -81,48 +81,48 @@ export class IsolatedShardCache {
   }
 
   /** The one that it has, or a new one. Throws POOL_FULL. */
-  async assign(tenant: string, options: AskOptions): Promise<KeptShard> {
+  async assign(tenant: string, options: RequestOptions): Promise<IsolatedShard> {
     const args = checked(() => [this.#pool, checkTenant(tenant)])
     const shard = await sendMutation(this.#deps(), { op: OP.shardAssign, args, read: expectOk(shardOfFields) }, options)
-    this.#keep(tenant, shard, this.#deps().clocks.monotonicMs())
+    this.#store(tenant, shard, this.#deps().clocks.monotonicMs())
     return shard
   }
 
   /** False where there was none. */
-  async free(tenant: string, options: AskOptions): Promise<boolean> {
+  async free(tenant: string, options: RequestOptions): Promise<boolean> {
     const args = checked(() => [this.#pool, checkTenant(tenant)])
     const read = expectOk(([freed]: FreedFields) => freed)
     const freed = await sendMutation(this.#deps(), { op: OP.shardFree, args, read }, options)
-    this.#keep(tenant, null, this.#deps().clocks.monotonicMs())
+    this.#store(tenant, null, this.#deps().clocks.monotonicMs())
     return freed
   }
 
-  #used(shard: KeptShard | null): KeptShard | null {
-    this.#shelf.hit()
+  #hit(shard: IsolatedShard | null): IsolatedShard | null {
+    this.#cache.hit()
     return shard
   }
 
-  async #ask(tenant: string, options: AskOptions): Promise<Entry> {
+  async #load(tenant: string, options: RequestOptions): Promise<Entry> {
     const read = okOrNull('SHARD_NOT_FOUND', shardOfFields)
-    const askedMs = this.#deps().clocks.monotonicMs()
-    const shard = await ask(this.#deps(), { op: OP.shardGet, body: () => [this.#pool, tenant], read }, options)
-    return this.#keep(tenant, shard, askedMs)
+    const requestedMs = this.#deps().clocks.monotonicMs()
+    const shard = await sendRequest(this.#deps(), { op: OP.shardGet, body: () => [this.#pool, tenant], read }, options)
+    return this.#store(tenant, shard, requestedMs)
   }
 
   /** Unless something newer is known: it may have been assigned, or freed, while the answer was on its way. */
-  #keep(tenant: string, shard: KeptShard | null, atMs: number): Entry {
+  #store(tenant: string, shard: IsolatedShard | null, atMs: number): Entry {
     const { cache, session } = this.#deps()
     const entry = { shard, clusterId: session.clusterId, atMs }
-    const isNewest = atMs >= (this.#shelf.get(tenant)?.atMs ?? atMs)
-    if (cache && isNewest) this.#shelf.set(tenant, entry)
+    const isNewest = atMs >= (this.#cache.get(tenant)?.atMs ?? atMs)
+    if (cache && isNewest) this.#cache.set(tenant, entry)
     return entry
   }
 }
 
 /** It names a worker that has gone since, or a place that somebody may have taken. A map that is older than the shard cannot tell. */
-function isOutdated({ ids, version }: KeptShard, table: ShardTable): boolean {
+function isOutdated({ ids, version }: IsolatedShard, table: ShardTable): boolean {
   if (version > table.map.version) return false
   return ids.some((id) => (id === '' ? version < table.map.version : !table.has(id)))
 }
 
-const shardOfFields = ([ids, version]: ShardFields): KeptShard => ({ ids, version })
+const shardOfFields = ([ids, version]: ShardFields): IsolatedShard => ({ ids, version })

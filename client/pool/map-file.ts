@@ -8,17 +8,17 @@ import { rename, writeFile } from 'node:fs/promises'
 import { decodeMap, decodeStates, type PublishedMap, type PublishedStates } from '@leasehold/protocol'
 
 /** As they came from a member. */
-export interface KeptMap {
+export interface SavedMap {
   readonly clusterId: string
   readonly map: Uint8Array
   readonly states: Uint8Array
 }
 
 /** It is written no more often, however much changes. */
-const EVERY_MS = 10_000
+const WRITE_EVERY_MS = 10_000
 const LAYOUT = 1
 
-export class PoolFile {
+export class PoolMapFile {
   readonly path: string
   readonly #pool: string
   readonly #warn: (detail: string) => void
@@ -37,9 +37,9 @@ export class PoolFile {
   read(): { readonly clusterId: string; readonly map: PublishedMap; readonly states: PublishedStates } | null {
     try {
       const { clusterId, map, states } = parse(readFileSync(this.path, 'utf8'))
-      const kept = { clusterId, map: decodeMap(map), states: decodeStates(states) }
-      if (kept.map.map.name === this.#pool) return kept
-      this.#warn(`${this.path} holds the map of ${kept.map.map.name}, not of ${this.#pool}: it is passed over`)
+      const saved = { clusterId, map: decodeMap(map), states: decodeStates(states) }
+      if (saved.map.map.name === this.#pool) return saved
+      this.#warn(`${this.path} holds the map of ${saved.map.map.name}, not of ${this.#pool}: it is passed over`)
     } catch (error) {
       if ((error as NodeJS.ErrnoException).code === 'ENOENT') return null
       this.#warn(`the map in ${this.path} cannot be used, and is passed over: ${(error as Error).message}`)
@@ -48,13 +48,13 @@ export class PoolFile {
   }
 
   /** False where it is too early: offer what there is then, later. */
-  write(kept: KeptMap, nowMs: number): boolean {
+  write(saved: SavedMap, nowMs: number): boolean {
     if (this.#writing || nowMs < this.#notBeforeMs) return false
     this.#writing = true
-    this.#notBeforeMs = nowMs + EVERY_MS
-    const fresh = `${this.path}.${process.pid}.new`
-    this.written = writeFile(fresh, textOf(kept))
-      .then(() => rename(fresh, this.path))
+    this.#notBeforeMs = nowMs + WRITE_EVERY_MS
+    const temporary = `${this.path}.${process.pid}.new`
+    this.written = writeFile(temporary, serialize(saved))
+      .then(() => rename(temporary, this.path))
       .catch((error: Error) => {
         if (!this.#warned) this.#warn(`the map of ${this.#pool} cannot be kept: ${error.message}`)
         this.#warned = true
@@ -69,13 +69,13 @@ export class PoolFile {
 const hashOf = (...deps: readonly string[]): string => createHash('sha256').update(deps.join('\n')).digest('hex')
 const base64 = (bytes: Uint8Array): string => Buffer.from(bytes).toString('base64')
 
-function textOf({ clusterId, map, states }: KeptMap): string {
+function serialize({ clusterId, map, states }: SavedMap): string {
   const texts = [clusterId, base64(map), base64(states)] as const
   return `${JSON.stringify({ layout: LAYOUT, texts, hash: hashOf(...texts) })}\n`
 }
 
 /** Throws for what is no whole file of this layout. */
-function parse(text: string): KeptMap {
+function parse(text: string): SavedMap {
   const { layout, texts, hash } = JSON.parse(text) as { layout: unknown; texts: readonly string[]; hash: unknown }
   if (layout !== LAYOUT) throw new Error(`its layout is ${layout}, not ${LAYOUT}`)
   const [clusterId, map, states] = texts as readonly [string, string, string]

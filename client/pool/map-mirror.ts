@@ -4,22 +4,22 @@
  */
 
 import type { PublishedMap, PublishedStates } from '@leasehold/protocol'
-import { aborted, closed, LeaseholdError } from '../errors.js'
-import type { AskOptions } from '../rpc/request.js'
-import { Alarm, type DeadlineWheel, Timeout } from '../time/timer-wheel.js'
+import { abortedError, closedError, LeaseholdError } from '../errors.js'
+import type { RequestOptions } from '../rpc/request.js'
+import { Alarm, Timeout, type TimerWheel } from '../time/timer-wheel.js'
 import { onAbort } from '../util/abort.js'
 import type { SubscriptionDeps } from '../watch/watch-registry.js'
-import type { MapHolder, PoolFeed } from './frame-router.js'
-import type { PoolFile } from './map-file.js'
-import { type Held, PoolMapState } from './map-state.js'
-import { PoolWatch } from './subscription.js'
+import type { PoolFrameReceiver, PoolFrameRouter } from './frame-router.js'
+import type { PoolMapFile } from './map-file.js'
+import { type CurrentMap, PoolMapState } from './map-state.js'
+import { PoolSubscription } from './subscription.js'
 import type { PoolChange } from './types.js'
 
 export type PoolListener = (change: PoolChange) => void
 
 export interface PoolMirrorDeps extends SubscriptionDeps {
-  readonly wheel: DeadlineWheel
-  readonly poolFrames: PoolFeed
+  readonly wheel: TimerWheel
+  readonly poolFrames: PoolFrameRouter
   readonly warn: (detail: string) => void
 }
 
@@ -28,44 +28,44 @@ export interface MirrorOptions {
   /** The client's; another one where it has moved on to another cluster. */
   readonly deps: () => PoolMirrorDeps
   /** All endpoints belong to another cluster: calls moved() once there is a core for that one. */
-  readonly foreign: () => void
+  readonly onWrongCluster: () => void
 }
 
-interface Waiting {
+interface MapWaiter {
   readonly done: () => void
   readonly failed: (error: LeaseholdError) => void
 }
 
-export class PoolMirror implements MapHolder {
+export class PoolMapMirror implements PoolFrameReceiver {
   readonly name: string
   readonly #options: MirrorOptions
   readonly #map = new PoolMapState()
-  #watch: PoolWatch | null = null
+  #subscription: PoolSubscription | null = null
   #closed = false
-  readonly #waiting = new Set<Waiting>()
+  readonly #waiters = new Set<MapWaiter>()
   readonly #listeners = new Set<PoolListener>()
-  #file: PoolFile | null = null
+  #file: PoolMapFile | null = null
   /** The map as it came, and whether the file has yet to hear of it, or of what has happened to its workers. */
   #frame: Uint8Array | null = null
-  #unkept = false
+  #dirty = false
   /** As those who listen were told last. */
   #wasStale = false
   #wasDeleted = false
-  readonly #alarm = new Alarm(() => this.#look())
+  readonly #alarm = new Alarm(() => this.#checkStale())
 
   constructor(options: MirrorOptions) {
     this.#options = options
     this.name = options.name
   }
 
-  get held(): Held | null {
-    return this.#map.held
+  get current(): CurrentMap | null {
+    return this.#map.current
   }
   get clusterMs(): number {
     return this.#map.clusterMs
   }
   get digest(): string | null {
-    return this.held?.digest ?? null
+    return this.current?.digest ?? null
   }
 
   /** The cluster has not vouched for the map lately. One reading of a clock. */
@@ -74,149 +74,149 @@ export class PoolMirror implements MapHolder {
   }
 
   /** What the file has is used until something comes from the cluster, which it is told of. */
-  keepIn(file: PoolFile): void {
+  persistTo(file: PoolMapFile): void {
     this.#file = file
-    this.#unkept = true
-    if (this.held !== null) return
-    const kept = file.read()
-    if (kept === null) return
-    this.#map.takeMap(kept.map, kept.clusterId)
-    this.#map.takeStates(kept.states, Number.NEGATIVE_INFINITY)
+    this.#dirty = true
+    if (this.current !== null) return
+    const saved = file.read()
+    if (saved === null) return
+    this.#map.applyMap(saved.map, saved.clusterId)
+    this.#map.applyStates(saved.states, Number.NEGATIVE_INFINITY)
     this.#wasStale = true
   }
 
   /** From now on the map is wanted. Safe to call again and again. */
-  begin(): void {
-    if (this.#watch !== null || this.#closed) return
+  subscribe(): void {
+    if (this.#subscription !== null || this.#closed) return
     const deps = this.#options.deps()
     deps.poolFrames.add(this)
-    this.#watch = new PoolWatch(deps, this.name, (error) => this.#refused(error))
+    this.#subscription = new PoolSubscription(deps, this.name, (error) => this.#rejected(error))
   }
 
   /** Resolves once there is a map, an old one too. */
-  async ready({ signal, timeoutMs }: AskOptions): Promise<void> {
-    if (signal?.aborted) throw aborted(signal, 'no')
-    if (this.#closed) throw closed('no')
-    this.begin()
+  async ready({ signal, timeoutMs }: RequestOptions): Promise<void> {
+    if (signal?.aborted) throw abortedError(signal, 'no')
+    if (this.#closed) throw closedError('no')
+    this.subscribe()
     if (this.#map.complete) return
-    this.#watch!.hasten()
+    this.#subscription!.retryNow()
     const { calls, wheel } = this.#options.deps()
     let stop = () => {}
-    const late = new Timeout(() => {})
-    let waiting: Waiting | null = null
+    const timeout = new Timeout(() => {})
+    let waiter: MapWaiter | null = null
     try {
       await new Promise<void>((done, failed) => {
-        waiting = { done, failed }
-        this.#waiting.add(waiting)
-        calls.setAwake(waiting, true)
-        late.due = () => failed(this.#tooLate())
-        wheel.start(late, timeoutMs)
-        stop = onAbort(signal, () => failed(aborted(signal!, 'no')))
+        waiter = { done, failed }
+        this.#waiters.add(waiter)
+        calls.setWaiter(waiter, true)
+        timeout.due = () => failed(this.#timeoutError())
+        wheel.start(timeout, timeoutMs)
+        stop = onAbort(signal, () => failed(abortedError(signal!, 'no')))
       })
     } finally {
-      wheel.clear(late)
+      wheel.clear(timeout)
       stop()
-      this.#waiting.delete(waiting!)
-      calls.setAwake(waiting!, false)
+      this.#waiters.delete(waiter!)
+      calls.setWaiter(waiter!, false)
     }
   }
 
   /** Returns how to stop. */
   listen(listener: PoolListener): () => void {
-    this.begin()
+    this.subscribe()
     const own: PoolListener = (change) => listener(change)
-    if (this.#listeners.size === 0) this.#wasStale = this.held !== null && this.stale
+    if (this.#listeners.size === 0) this.#wasStale = this.current !== null && this.stale
     this.#listeners.add(own)
     return () => void this.#listeners.delete(own)
   }
 
   /** Its core is another one now. */
-  moved(before: PoolMirrorDeps): void {
-    if (this.#watch === null) return
-    this.#leave(before)
-    this.begin()
+  resubscribe(previous: PoolMirrorDeps): void {
+    if (this.#subscription === null) return
+    this.#unsubscribe(previous)
+    this.subscribe()
   }
 
   /** Resolves once the file is whole. Safe to call twice. */
   async close(): Promise<void> {
-    if (!this.#closed) this.#leave(this.#options.deps())
+    if (!this.#closed) this.#unsubscribe(this.#options.deps())
     this.#closed = true
-    for (const waiting of [...this.#waiting]) waiting.failed(closed('no'))
+    for (const waiter of [...this.#waiters]) waiter.failed(closedError('no'))
     this.#listeners.clear()
     await this.#file?.written
   }
 
   // as one of those who are told by members
 
-  tookMap(published: PublishedMap, frame: Uint8Array): void {
-    const first = this.held === null
+  receiveMap(published: PublishedMap, frame: Uint8Array): void {
+    const first = this.current === null
     const { clusterId } = this.#options.deps().session
-    if (this.#map.takeMap(published, clusterId!) !== null) return
+    if (this.#map.applyMap(published, clusterId!) !== null) return
     this.#wasDeleted = false
     this.#frame = frame
-    this.#unkept = true
+    this.#dirty = true
     if (first) this.#wasStale = false
-    this.#tell('workers')
+    this.#notify('workers')
   }
 
-  tookStates(states: PublishedStates, frame: Uint8Array): void {
+  receiveStates(states: PublishedStates, frame: Uint8Array): void {
     const nowMs = this.#options.deps().clocks.monotonicMs()
-    const changed = this.#map.takeStates(states, nowMs)
-    if (changed) this.#unkept = true
-    this.#keep(frame, nowMs)
-    for (const waiting of [...this.#waiting]) waiting.done()
-    if (changed) this.#tell('states')
+    const changed = this.#map.applyStates(states, nowMs)
+    if (changed) this.#dirty = true
+    this.#save(frame, nowMs)
+    for (const waiter of [...this.#waiters]) waiter.done()
+    if (changed) this.#notify('states')
     if (this.stale) return
-    if (this.#wasStale) this.#tell('fresh')
+    if (this.#wasStale) this.#notify('fresh')
     this.#wasStale = false
-    if (this.#listeners.size > 0 && this.#alarm.slot < 0) this.#watchTime()
+    if (this.#listeners.size > 0 && this.#alarm.slot < 0) this.#scheduleStaleCheck()
   }
 
-  #keep(states: Uint8Array, nowMs: number): void {
-    const { clusterId = '' } = this.held ?? {}
-    if (!this.#unkept || this.#frame === null) return
-    if (this.#file?.write({ clusterId, map: this.#frame, states }, nowMs)) this.#unkept = false
+  #save(states: Uint8Array, nowMs: number): void {
+    const { clusterId = '' } = this.current ?? {}
+    if (!this.#dirty || this.#frame === null) return
+    if (this.#file?.write({ clusterId, map: this.#frame, states }, nowMs)) this.#dirty = false
   }
 
-  #refused(error: LeaseholdError): void {
+  #rejected(error: LeaseholdError): void {
     if (error.code === 'WRONG_CLUSTER') {
-      this.#options.foreign()
+      this.#options.onWrongCluster()
       return
     }
-    for (const waiting of [...this.#waiting]) waiting.failed(error)
+    for (const waiter of [...this.#waiters]) waiter.failed(error)
     if (error.code !== 'POOL_NOT_FOUND' || this.#wasDeleted) return
     this.#wasDeleted = true
-    if (this.held !== null) this.#tell('deleted')
+    if (this.current !== null) this.#notify('deleted')
   }
 
-  #leave(deps: PoolMirrorDeps): void {
+  #unsubscribe(deps: PoolMirrorDeps): void {
     deps.poolFrames.remove(this)
     deps.wheel.clear(this.#alarm)
-    this.#watch?.end()
-    this.#watch = null
+    this.#subscription?.end()
+    this.#subscription = null
   }
 
-  #tooLate(): LeaseholdError {
+  #timeoutError(): LeaseholdError {
     const { connections } = this.#options.deps()
-    const why = connections.open
+    const reason = connections.open
       ? `${this.name} has no workers yet`
-      : `no member could be reached: ${connections.trouble}`
-    return new LeaseholdError('UNREACHABLE', `no map has come in time: ${why}`, { executed: 'no' })
+      : `no member could be reached: ${connections.disconnectReason}`
+    return new LeaseholdError('UNREACHABLE', `no map has come in time: ${reason}`, { executed: 'no' })
   }
 
-  #watchTime(): void {
+  #scheduleStaleCheck(): void {
     this.#options.deps().wheel.set(this.#alarm, this.#map.staleFromMs)
   }
 
-  #look(): void {
+  #checkStale(): void {
     if (this.#listeners.size === 0 || this.#wasStale) return
     if (this.stale) {
       this.#wasStale = true
-      this.#tell('stale')
-    } else this.#watchTime()
+      this.#notify('stale')
+    } else this.#scheduleStaleCheck()
   }
 
-  #tell(change: PoolChange): void {
+  #notify(change: PoolChange): void {
     for (const listener of [...this.#listeners]) {
       try {
         listener(change)

@@ -13,16 +13,16 @@ import {
 } from '@leasehold/protocol'
 import { checked, invalidArgument } from '../errors.js'
 import { PAGE_OPTIONS, pageQuery, parseCallOptions, WAIT_OPTIONS } from '../rpc/call-options.js'
-import { ask, expectOk, okOrNull, sendMutation } from '../rpc/request.js'
+import { expectOk, okOrNull, sendMutation, sendRequest } from '../rpc/request.js'
 import type { WaitOptions } from '../types.js'
-import { heedOptions, type Known } from '../util/unknown-options.js'
-import { PoolFile } from './map-file.js'
-import { PoolMirror, type PoolMirrorDeps } from './map-mirror.js'
+import { checkOptionNames, type KnownOptions } from '../util/unknown-options.js'
+import { PoolMapFile } from './map-file.js'
+import { PoolMapMirror, type PoolMirrorDeps } from './map-mirror.js'
 import { Pool, type PoolDeps } from './pool.js'
-import type { PoolChangeOptions, PoolInfo, PoolListOptions, PoolOptions, PoolPage, PoolInput } from './types.js'
+import type { PoolChangeOptions, PoolInfo, PoolInput, PoolListOptions, PoolOptions, PoolPage } from './types.js'
 
-const OPTIONS: Known<PoolOptions> = { file: true }
-const CHANGE_OPTIONS: Known<PoolChangeOptions> = { ...WAIT_OPTIONS, ifVersion: true }
+const OPTIONS: KnownOptions<PoolOptions> = { file: true }
+const CHANGE_OPTIONS: KnownOptions<PoolChangeOptions> = { ...WAIT_OPTIONS, ifVersion: true }
 
 /** Of which there is a map here; as many as a member lets a session watch. */
 const POOLS_MAX = 64
@@ -33,18 +33,18 @@ export type PoolApiDeps = PoolDeps &
     readonly reassemble: () => PoolApiDeps
   }
 
-interface Open {
+interface OpenPool {
   readonly pool: Pool
-  readonly mirror: PoolMirror
+  readonly mirror: PoolMapMirror
   /** The path of its map. */
   file: string | undefined
 }
 
-export class ClientPools {
+export class PoolApi {
   readonly #deps: PoolApiDeps
   /** For maps, shards and workers: another one than the client's where its endpoints have moved on to another cluster. */
   #mapDeps: PoolApiDeps
-  readonly #open = new Map<string, Open>()
+  readonly #open = new Map<string, OpenPool>()
 
   constructor(deps: PoolApiDeps) {
     this.#deps = deps
@@ -59,25 +59,25 @@ export class ClientPools {
   }
 
   pool(name: string, options: PoolOptions): Pool {
-    heedOptions(this.#deps, 'pool', options, OPTIONS)
+    checkOptionNames(this.#deps, 'pool', options, OPTIONS)
     const { file } = options
-    const open = this.#open.get(name) ?? this.#begin(name)
+    const open = this.#open.get(name) ?? this.#openPool(name)
     if (file !== undefined && open.file === undefined) {
       open.file = file
-      open.mirror.keepIn(new PoolFile(file, name, this.#deps.warn))
+      open.mirror.persistTo(new PoolMapFile(file, name, this.#deps.warn))
     }
     if (file !== undefined && file !== open.file)
       throw invalidArgument(`the map of ${name} is kept in ${open.file} already`)
     return open.pool
   }
 
-  #begin(name: string): Open {
+  #openPool(name: string): OpenPool {
     if (this.#open.size >= POOLS_MAX) throw invalidArgument(`a client has the maps of ${POOLS_MAX} pools at most`)
     const deps = () => this.#mapDeps
-    const mirror = new PoolMirror({
+    const mirror = new PoolMapMirror({
       name: checked(() => checkName(name, 'name')),
       deps,
-      foreign: () => this.#moveOn(),
+      onWrongCluster: () => this.#switchCluster(),
     })
     const open = { pool: new Pool(mirror, deps), mirror, file: undefined }
     this.#open.set(name, open)
@@ -86,49 +86,49 @@ export class ClientPools {
 
   async close(): Promise<void> {
     await Promise.all([...this.#open.values()].map(({ mirror }) => mirror.close()))
-    if (this.#mapDeps !== this.#deps) await end(this.#mapDeps)
+    if (this.#mapDeps !== this.#deps) await shutDown(this.#mapDeps)
   }
 
   /**
    * All endpoints belong to another cluster: one that was restored from a backup, say. Leases of the old one mean nothing there, but work has to go somewhere, so its
    * maps are taken.
    */
-  #moveOn(): void {
-    const before = this.#mapDeps
-    this.#mapDeps = before.reassemble()
+  #switchCluster(): void {
+    const previous = this.#mapDeps
+    this.#mapDeps = previous.reassemble()
     this.#deps.warn('all endpoints belong to another cluster now: the maps of pools are taken from there')
-    for (const { mirror } of this.#open.values()) mirror.moved(before)
-    if (before !== this.#deps) void end(before)
+    for (const { mirror } of this.#open.values()) mirror.resubscribe(previous)
+    if (previous !== this.#deps) void shutDown(previous)
   }
 
-  async set(name: string, wish: PoolInput, options: PoolChangeOptions): Promise<number> {
-    const asked = parseCallOptions(this.#deps, 'setPool', options, CHANGE_OPTIONS)
-    const args = checked(() => [checkName(name, 'name'), ...poolFields(checkPoolSpec(wish)), conditionOf(options)])
-    return (await sendMutation(this.#deps, { op: OP.poolSet, args, read: readVersion }, asked))!
+  async set(name: string, spec: PoolInput, options: PoolChangeOptions): Promise<number> {
+    const callOptions = parseCallOptions(this.#deps, 'setPool', options, CHANGE_OPTIONS)
+    const args = checked(() => [checkName(name, 'name'), ...poolFields(checkPoolSpec(spec)), conditionOf(options)])
+    return (await sendMutation(this.#deps, { op: OP.poolSet, args, read: readVersion }, callOptions))!
   }
 
   async delete(name: string, options: PoolChangeOptions): Promise<boolean> {
-    const asked = parseCallOptions(this.#deps, 'deletePool', options, CHANGE_OPTIONS)
+    const callOptions = parseCallOptions(this.#deps, 'deletePool', options, CHANGE_OPTIONS)
     const args = checked(() => [checkName(name, 'name'), conditionOf(options)])
-    return (await sendMutation(this.#deps, { op: OP.poolDelete, args, read: readVersion }, asked)) !== null
+    return (await sendMutation(this.#deps, { op: OP.poolDelete, args, read: readVersion }, callOptions)) !== null
   }
 
   async get(name: string, options: WaitOptions): Promise<PoolInfo | null> {
-    const asked = parseCallOptions(this.#deps, 'getPool', options)
+    const callOptions = parseCallOptions(this.#deps, 'getPool', options)
     const checkedName = checked(() => checkName(name, 'name'))
     const read = okOrNull('POOL_NOT_FOUND', ([row]: readonly [PoolRow]) => infoOf(row))
-    return ask(this.#deps, { op: OP.poolGet, body: () => [checkedName], read }, asked)
+    return sendRequest(this.#deps, { op: OP.poolGet, body: () => [checkedName], read }, callOptions)
   }
 
   async list(options: PoolListOptions): Promise<PoolPage> {
-    const asked = parseCallOptions(this.#deps, 'listPools', options, PAGE_OPTIONS)
+    const callOptions = parseCallOptions(this.#deps, 'listPools', options, PAGE_OPTIONS)
     const query = pageQuery(options)
     const read = expectOk(([pools, next]: PoolListFields) => ({ pools: pools.map(infoOf), next }))
-    return ask(this.#deps, { op: OP.poolList, body: () => query, read }, asked)
+    return sendRequest(this.#deps, { op: OP.poolList, body: () => query, read }, callOptions)
   }
 }
 
-async function end({ calls, closing, connections }: PoolApiDeps): Promise<void> {
+async function shutDown({ calls, closing, connections }: PoolApiDeps): Promise<void> {
   closing.abort()
   calls.close(true)
   await connections.close()

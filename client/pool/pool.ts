@@ -9,27 +9,27 @@ import { LeaseholdError } from '../errors.js'
 import type { Grant } from '../lease/grant.js'
 import { parseCallOptions } from '../rpc/call-options.js'
 import type { WaitOptions } from '../types.js'
-import { heedOptions, type Known } from '../util/unknown-options.js'
-import { IsolatedShardCache, type IsolatedShardCacheDeps, type KeptShard } from './isolated-shard-cache.js'
-import type { PoolListener, PoolMirror } from './map-mirror.js'
+import { checkOptionNames, type KnownOptions } from '../util/unknown-options.js'
+import { type IsolatedShard, IsolatedShardCache, type IsolatedShardCacheDeps } from './isolated-shard-cache.js'
+import type { PoolListener, PoolMapMirror } from './map-mirror.js'
 import type { JoinOptions, PoolShard, ShardOptions } from './types.js'
 import { type JoinedGrants, joinPool, type PoolWorker, type PoolWorkerDeps } from './worker.js'
 
-const SHARD_OPTIONS: Known<ShardOptions> = { layer: true, size: true, lookback: true }
+const SHARD_OPTIONS: KnownOptions<ShardOptions> = { layer: true, size: true, lookback: true }
 
 export type PoolDeps = PoolWorkerDeps & IsolatedShardCacheDeps
 
 export class Pool {
-  readonly #mirror: PoolMirror
+  readonly #mirror: PoolMapMirror
   readonly #deps: () => PoolDeps
-  readonly #kept: IsolatedShardCache
+  readonly #isolated: IsolatedShardCache
   readonly #joined: JoinedGrants = new LRUCache<string, Grant>({ max: LIMITS.poolWorkersMax })
 
   /** Made by Client.pool(). */
-  constructor(mirror: PoolMirror, deps: () => PoolDeps) {
+  constructor(mirror: PoolMapMirror, deps: () => PoolDeps) {
     this.#mirror = mirror
     this.#deps = deps
-    this.#kept = new IsolatedShardCache(mirror.name, deps)
+    this.#isolated = new IsolatedShardCache(mirror.name, deps)
   }
 
   get name(): string {
@@ -37,15 +37,15 @@ export class Pool {
   }
   /** Tenants whose shards are remembered, since the cluster keeps them. */
   get size(): number {
-    return this.#kept.size
+    return this.#isolated.size
   }
   /** Of the map that is here; 0 before there is one. Never goes back while the pool lives. */
   get version(): number {
-    return this.#mirror.held?.table.map.version ?? 0
+    return this.#mirror.current?.table.map.version ?? 0
   }
   /** What the pool is made of, as the map says; null before there is one. */
   get spec(): PoolSpec | null {
-    return this.#mirror.held?.table.map.spec ?? null
+    return this.#mirror.current?.table.map.spec ?? null
   }
   /** The cluster has not vouched for the map for 5 s. It is used on. */
   get stale(): boolean {
@@ -65,12 +65,12 @@ export class Pool {
    * isolated class, whose shards the cluster keeps (see find).
    */
   shardOf(tenant: string, options?: ShardOptions): PoolShard {
-    if (options !== undefined) heedOptions(this.#deps(), 'shardOf', options, SHARD_OPTIONS)
-    const { held } = this.#mirror
-    this.#mirror.begin()
-    if (held === null) throw notReady(this.name)
-    if (held.table.map.spec.class === 'isolated') throw isKept(this.name)
-    return held.table.shardOf(tenant, options, this.#mirror.stale, this.#mirror.clusterMs)
+    if (options !== undefined) checkOptionNames(this.#deps(), 'shardOf', options, SHARD_OPTIONS)
+    const { current } = this.#mirror
+    this.#mirror.subscribe()
+    if (current === null) throw notReadyError(this.name)
+    if (current.table.map.spec.class === 'isolated') throw isolatedClassError(this.name)
+    return current.table.shardOf(tenant, options, this.#mirror.stale, this.#mirror.clusterMs)
   }
 
   /**
@@ -78,11 +78,11 @@ export class Pool {
    * without asking, and on while the cluster is away.
    */
   async find(tenant: string, options: WaitOptions = {}): Promise<PoolShard | null> {
-    const asked = parseCallOptions(this.#deps(), 'find', options)
-    await this.#mirror.ready(asked)
+    const callOptions = parseCallOptions(this.#deps(), 'find', options)
+    await this.#mirror.ready(callOptions)
     if (this.spec!.class === 'stateless') return this.shardOf(tenant)
-    const shard = await this.#kept.find(tenant, asked, this.#mirror.held!)
-    return shard === null ? null : this.#shown(shard)
+    const shard = await this.#isolated.find(tenant, callOptions, this.#mirror.current!)
+    return shard === null ? null : this.#resolve(shard)
   }
 
   /**
@@ -90,15 +90,15 @@ export class Pool {
    * where no such set of workers is left.
    */
   async assign(tenant: string, options: WaitOptions = {}): Promise<PoolShard> {
-    const asked = parseCallOptions(this.#deps(), 'assign', options)
-    const shard = await this.#kept.assign(tenant, asked)
-    await this.#mirror.ready(asked)
-    return this.#shown(shard)
+    const callOptions = parseCallOptions(this.#deps(), 'assign', options)
+    const shard = await this.#isolated.assign(tenant, callOptions)
+    await this.#mirror.ready(callOptions)
+    return this.#resolve(shard)
   }
 
   /** Of the isolated class: its workers may be others' from now on. False where the tenant had no shard. */
   async free(tenant: string, options: WaitOptions = {}): Promise<boolean> {
-    return this.#kept.free(tenant, parseCallOptions(this.#deps(), 'free', options))
+    return this.#isolated.free(tenant, parseCallOptions(this.#deps(), 'free', options))
   }
 
   /** Calls the listener when the map or the state of a worker changes, and when the cluster goes away or comes back. Returns how to stop. */
@@ -114,15 +114,15 @@ export class Pool {
     return joinPool(this.#deps(), this.name, id, options, this.#joined)
   }
 
-  #shown({ ids }: KeptShard): PoolShard {
-    return this.#mirror.held!.table.shardOfIds(ids, this.#mirror.stale)
+  #resolve({ ids }: IsolatedShard): PoolShard {
+    return this.#mirror.current!.table.shardOfIds(ids, this.#mirror.stale)
   }
 }
 
-const notReady = (name: string) =>
+const notReadyError = (name: string) =>
   new LeaseholdError('UNREACHABLE', `there is no map of ${name} yet: await ready() first`, { executed: 'no' })
 
-const isKept = (name: string) =>
+const isolatedClassError = (name: string) =>
   new LeaseholdError('POOL_CONFLICT', `the cluster keeps the shards of ${name}: use await find(tenant)`, {
     executed: 'no',
   })

@@ -30,7 +30,7 @@ const TENANTS_MAX = 10_000
 const DECKS_MAX = 16
 
 /** As much of a cache as is used. Its library's own types are no part of the client's, and would need those of Node. */
-interface Kept {
+interface Lru {
   get(key: string): PoolShard | undefined
   set(key: string, shard: PoolShard): unknown
   clear(): void
@@ -39,9 +39,9 @@ interface Kept {
 /** Shards that were computed. Outlives the maps that they were computed from, since it takes longer to make than to empty. */
 export class ShardCache {
   /** By tenant. */
-  readonly plain: Kept = new LRUCache<string, PoolShard>({ max: TENANTS_MAX })
+  readonly plain: Lru = new LRUCache<string, PoolShard>({ max: TENANTS_MAX })
   /** By layer, size, whether it is a lookback, and tenant. */
-  readonly others: Kept = new LRUCache<string, PoolShard>({ max: TENANTS_MAX })
+  readonly others: Lru = new LRUCache<string, PoolShard>({ max: TENANTS_MAX })
 
   clear(): void {
     this.plain.clear()
@@ -62,9 +62,9 @@ export class ShardTable {
   /** The rows that are not REMOVED. Decks return indexes into this. */
   #cards: readonly Row[] = []
   /** What callers are shown of each card. */
-  #shown: readonly ShardWorker[] = []
+  #workers: readonly ShardWorker[] = []
   /** Not forgotten. */
-  #there = 0
+  #servingCount = 0
   #stale = true
   readonly #cache: ShardCache
   /** For the pool's own size and no layer. Built on first use. */
@@ -73,7 +73,7 @@ export class ShardTable {
   /** The map's history, and what the states have shown since. */
   #history: PoolHistory
   /** The next cluster time at which a change leaves the lookback window. */
-  #steadyMs = 0
+  #lookbackChangeMs = 0
 
   /** The cache is its own for as long as it is in use. */
   constructor(map: PoolMap, cache = new ShardCache()) {
@@ -103,14 +103,14 @@ export class ShardTable {
   /** Other workers took its position while it was removed, so lookback must treat it as a newcomer. */
   #recordReturn(row: Row, clusterMs: number): void {
     row.sinceMs = Math.max(row.sinceMs, clusterMs)
-    this.#steadyMs = 0
+    this.#lookbackChangeMs = 0
   }
 
   /** A worker is back, so spares may have been in use until now. The server records the same, but the next map comes later. */
   #recordSpares(untilMs: number): void {
     const value = Math.max(this.#history.spares.value, this.map.spec.replacementsMax)
     this.#history = { ...this.#history, spares: { value, untilMs: Math.max(untilMs, this.#history.spares.untilMs) } }
-    this.#steadyMs = 0
+    this.#lookbackChangeMs = 0
   }
 
   stateOf(id: string): WorkerState | null {
@@ -130,7 +130,7 @@ export class ShardTable {
       this.#stale = stale
       this.#cache.clear()
     }
-    if (options !== undefined) return this.#special(tenant, options, clusterMs)
+    if (options !== undefined) return this.#withOptions(tenant, options, clusterMs)
     return this.#cache.plain.get(tenant) ?? this.#plain(tenant)
   }
 
@@ -140,7 +140,7 @@ export class ShardTable {
       const at = this.#indexes.get(id)
       if (at === undefined) return id === '' ? [] : [{ id, zone: '', state: 'up' }]
       const row = this.#rows[at]!
-      return isServing(row.state) ? [shown(row)] : []
+      return isServing(row.state) ? [toShardWorker(row)] : []
     })
     return this.#shard(upFirst(workers), { short: workers.length < ids.length, uneven: false }, stale)
   }
@@ -153,15 +153,15 @@ export class ShardTable {
     return shard
   }
 
-  #special(tenant: string, options: ShardOptions, clusterMs: number) {
+  #withOptions(tenant: string, options: ShardOptions, clusterMs: number) {
     const { layer = '', size = this.map.spec.shardSize, lookback = false } = options
-    if (clusterMs >= this.#steadyMs) {
+    if (clusterMs >= this.#lookbackChangeMs) {
       this.#cache.others.clear()
-      this.#steadyMs = this.#nextSteadyMs(clusterMs)
+      this.#lookbackChangeMs = this.#nextLookbackChangeMs(clusterMs)
     }
     const key = `${layer} ${options.size} ${lookback} ${tenant}`
-    const kept = this.#cache.others.get(key)
-    if (kept !== undefined) return kept
+    const cached = this.#cache.others.get(key)
+    if (cached !== undefined) return cached
     checked(() => {
       checkTenant(tenant)
       checkInteger(size, 'size', 1, LIMITS.shardSizeMax)
@@ -177,8 +177,8 @@ export class ShardTable {
 
   #deal(deck: Deck, tenant: string, size: number): PoolShard {
     const dealt = deck.shardOf(tenant)
-    const targets = targetsOf(dealt, this.#cards, size + this.map.spec.replacementsMax, this.#there)
-    return this.#shard(upFirst(targets.map((at) => this.#shown[at]!)), dealt)
+    const targets = targetsOf(dealt, this.#cards, size + this.map.spec.replacementsMax, this.#servingCount)
+    return this.#shard(upFirst(targets.map((at) => this.#workers[at]!)), dealt)
   }
 
   #lookback(tenant: string, layer: string, size: number | undefined, clusterMs: number): PoolShard {
@@ -186,10 +186,10 @@ export class ShardTable {
     const workers = this.#rows.map((row) => (row.state === REMOVED ? { ...row, state: WORKER.forgotten } : row))
     const found = lookbackOf({ ...this.map, clusterMs, workers, history: this.#history }, tenant, layer, size)
     const short = found.filter(({ state }) => state !== WORKER.forgotten).length < (size ?? this.map.spec.shardSize)
-    return this.#shard(upFirst(found.map(shown)), { short, uneven: false })
+    return this.#shard(upFirst(found.map(toShardWorker)), { short, uneven: false })
   }
 
-  #nextSteadyMs(clusterMs: number): number {
+  #nextLookbackChangeMs(clusterMs: number): number {
     const { shardSize, spares, departures } = this.#history
     const changes = [
       ...this.#rows.map(({ sinceMs }) => sinceMs),
@@ -224,15 +224,19 @@ export class ShardTable {
   /** Recomputes or drops everything that is derived from the states. */
   #refresh(): void {
     this.#cards = this.#rows.filter(({ state }) => state !== REMOVED)
-    this.#shown = this.#cards.map(shown)
-    this.#there = this.#cards.filter(({ state }) => isServing(state)).length
+    this.#workers = this.#cards.map(toShardWorker)
+    this.#servingCount = this.#cards.filter(({ state }) => isServing(state)).length
     this.#deck = null
     this.#decks.clear()
     this.#cache.clear()
   }
 }
 
-const shown = ({ id, zone, state }: Card): ShardWorker => ({ id, zone, state: state === WORKER.up ? 'up' : 'down' })
+const toShardWorker = ({ id, zone, state }: Card): ShardWorker => ({
+  id,
+  zone,
+  state: state === WORKER.up ? 'up' : 'down',
+})
 const isUp = ({ state }: ShardWorker): boolean => state === 'up'
 const upFirst = (workers: readonly ShardWorker[]): readonly ShardWorker[] =>
   workers.every(isUp) ? workers : [...workers.filter(isUp), ...workers.filter((worker) => !isUp(worker))]

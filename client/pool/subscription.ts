@@ -8,16 +8,16 @@ import { LeaseholdError } from '../errors.js'
 import { type Call, CallbackCall } from '../rpc/call.js'
 import { outcomeError } from '../rpc/request.js'
 import { backoffMs } from '../util/backoff.js'
-import { type SubscriptionDeps, unsubscribe, type Watching } from '../watch/watch-registry.js'
+import { type Subscriber, type SubscriptionDeps, unsubscribe } from '../watch/watch-registry.js'
 
 /** Longest pause before a pool that was not there is looked for again. */
-const PAUSE_MS_MAX = 10_000
+const BACKOFF_MS_MAX = 10_000
 
-export class PoolWatch implements Watching {
+export class PoolSubscription implements Subscriber {
   readonly name: string
   readonly #deps: SubscriptionDeps
   /** The member will not have it, and why: it is asked again, unless the watch ends meanwhile. */
-  readonly #refused: (error: LeaseholdError) => void
+  readonly #onRejected: (error: LeaseholdError) => void
   #call: Call | null = null
   #openId = 0
   #failures = 0
@@ -26,15 +26,15 @@ export class PoolWatch implements Watching {
   #withHistory = true
 
   /** Begins at once. */
-  constructor(deps: SubscriptionDeps, name: string, refused: (error: LeaseholdError) => void) {
+  constructor(deps: SubscriptionDeps, name: string, onRejected: (error: LeaseholdError) => void) {
     this.#deps = deps
     this.name = name
-    this.#refused = refused
+    this.#onRejected = onRejected
     this.#open(0)
   }
 
   /** Asks now, where it pauses because the member would not have it. */
-  hasten(): void {
+  retryNow(): void {
     if (this.#failures === 0 || this.#call === null || this.#openId !== 0) return
     this.#withdraw()
     this.#open(0)
@@ -57,7 +57,7 @@ export class PoolWatch implements Watching {
   ended(code: number, detail: string): void {
     this.#detach()
     this.#withdraw()
-    this.#again(new LeaseholdError(errorOfWire(code), detail, { executed: 'yes' }))
+    this.#retryLater(new LeaseholdError(errorOfWire(code), detail, { executed: 'yes' }))
   }
 
   lost(): void {
@@ -72,22 +72,22 @@ export class PoolWatch implements Watching {
     if (error === null) {
       this.#failures = 0
       this.#deps.calls.reserve(call.id)
-      this.#deps.connections.listen()
-      this.#deps.connections.settle()
+      this.#deps.connections.startPinging()
+      this.#deps.connections.scheduleRebalance()
       return
     }
     this.#detach()
     if (error.code === 'INVALID_ARGUMENT' && this.#withHistory) {
       this.#withHistory = false
       this.#open(0)
-    } else if (error.code !== 'CLOSED') this.#again(error)
+    } else if (error.code !== 'CLOSED') this.#retryLater(error)
   }
 
-  #again(error: LeaseholdError): void {
+  #retryLater(error: LeaseholdError): void {
     const { clocks, session } = this.#deps
     this.#failures++
-    this.#refused(error)
-    this.#open(clocks.monotonicMs() + backoffMs(session.seed, 0, this.#failures, PAUSE_MS_MAX))
+    this.#onRejected(error)
+    this.#open(clocks.monotonicMs() + backoffMs(session.seed, 0, this.#failures, BACKOFF_MS_MAX))
   }
 
   #open(startMs: number): void {
@@ -95,7 +95,7 @@ export class PoolWatch implements Watching {
     const { calls, clocks } = this.#deps
     const call: Call = new CallbackCall({
       op: OP.poolWatch,
-      patient: true,
+      persistent: true,
       fields: () => {
         this.#deps.watches.add(call.id, this)
         this.#openId = call.id

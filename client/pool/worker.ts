@@ -19,24 +19,24 @@ import {
   OK,
   OP,
 } from '@leasehold/protocol'
-import { aborted, checked, LeaseHeldError, LeaseholdError } from '../errors.js'
+import { abortedError, checked, LeaseHeldError, LeaseholdError } from '../errors.js'
 import { Grant, type GrantDeps } from '../lease/grant.js'
 import type { GrantTable } from '../lease/grant-table.js'
 import { DISPOSE_MS } from '../lease/lease.js'
-import { giveBack, type ReleaseDeps } from '../lease/release.js'
-import { claim, renewal } from '../lease/renewals.js'
+import { type ReleaseDeps, releaseGrant } from '../lease/release.js'
+import { claim, startRenewal } from '../lease/renewals.js'
 import { parseCallOptions, type RpcDeps, WAIT_OPTIONS } from '../rpc/call-options.js'
 import { grantError, sendMutation } from '../rpc/request.js'
-import { pause, type SleepDeps } from '../time/sleep.js'
+import { type SleepDeps, sleep } from '../time/sleep.js'
 import type { Mark } from '../time/validity.js'
 import type { WaitOptions } from '../types.js'
-import { type Known, refuseStrange } from '../util/unknown-options.js'
+import { type KnownOptions, rejectUnknownOptions } from '../util/unknown-options.js'
 import type { JoinOptions } from './types.js'
 
-const ZONE = 'default'
-const OPTIONS: Known<JoinOptions> = { ...WAIT_OPTIONS, zone: true, weight: true, ttl: true, wait: true }
+const DEFAULT_ZONE = 'default'
+const OPTIONS: KnownOptions<JoinOptions> = { ...WAIT_OPTIONS, zone: true, weight: true, ttl: true, wait: true }
 /** Who waits for an id asks no more often. */
-const AGAIN_MS_MIN = 100
+const RETRY_MS_MIN = 100
 
 export interface PoolWorkerDeps extends RpcDeps, ReleaseDeps, GrantDeps, SleepDeps {
   /** The client's name. */
@@ -59,17 +59,17 @@ export class PoolWorker implements AsyncDisposable {
   }
 
   get pool(): string {
-    return this.#grant.is.worker!.pool
+    return this.#grant.info.worker!.pool
   }
   get id(): string {
-    return this.#grant.is.worker!.id
+    return this.#grant.info.worker!.id
   }
   /** The fencing token: a later process under this id has a higher one. */
   get token(): number {
-    return this.#grant.is.token
+    return this.#grant.info.token
   }
   get ttlMs(): number {
-    return this.#grant.is.ttlMs
+    return this.#grant.info.ttlMs
   }
   /** Why it is no worker any more, or null while it is, as far as a check has found. Checks nothing itself. */
   get lost(): LossReason | null {
@@ -89,7 +89,7 @@ export class PoolWorker implements AsyncDisposable {
     const grant = this.#grant
     const leftMs = grant.remainingMs()
     if (grant.lost !== null) throw grant.lost
-    if (leftMs < grant.is.ttlMs / 2 && grant.renewal === null) renewal(this.#deps, grant, leftMs)
+    if (leftMs < grant.info.ttlMs / 2 && grant.renewal === null) startRenewal(this.#deps, grant, leftMs)
   }
 
   /** Fires when the worker expires, leaves, is removed by an operator, or its pool is deleted. Its reason is the LeaseLostError. */
@@ -103,13 +103,13 @@ export class PoolWorker implements AsyncDisposable {
    */
   async leave(options: WaitOptions = {}): Promise<boolean> {
     const { signal } = options
-    if (signal?.aborted) throw aborted(signal, 'no')
-    const asked = parseCallOptions(this.#deps, 'leave', options)
+    if (signal?.aborted) throw abortedError(signal, 'no')
+    const callOptions = parseCallOptions(this.#deps, 'leave', options)
     const grant = this.#grant
     this.#leaveCalled = true
-    if (grant.over && grant.givingBack === null) return false
-    this.#deps.grants.givenUp(grant)
-    return (await giveBack(this.#deps, grant, asked)) === null
+    if (grant.endedOnCluster && grant.release === null) return false
+    this.#deps.grants.markReleased(grant)
+    return (await releaseGrant(this.#deps, grant, callOptions)) === null
   }
 
   /**
@@ -124,12 +124,12 @@ export class PoolWorker implements AsyncDisposable {
 
   async #dispose(): Promise<void> {
     const untilMs = this.#deps.clocks.monotonicMs() + DISPOSE_MS
-    this.#deps.grants.givenUp(this.#grant)
+    this.#deps.grants.markReleased(this.#grant)
     try {
-      await giveBack(this.#deps, this.#grant, { timeoutMs: DISPOSE_MS }, true)
+      await releaseGrant(this.#deps, this.#grant, { timeoutMs: DISPOSE_MS }, true)
     } catch (error) {
       if (!isUnsupported(error)) throw error
-      await giveBack(this.#deps, this.#grant, { timeoutMs: Math.max(0, untilMs - this.#deps.clocks.monotonicMs()) })
+      await releaseGrant(this.#deps, this.#grant, { timeoutMs: Math.max(0, untilMs - this.#deps.clocks.monotonicMs()) })
     }
   }
 }
@@ -152,29 +152,34 @@ export async function joinPool(
   joined: JoinedGrants,
 ): Promise<PoolWorker> {
   const { signal } = options
-  const { waitMs, ...wanted } = checked(() => checkJoin(deps, pool, id, options))
+  const { waitMs, ...args } = checked(() => checkJoin(deps, pool, id, options))
   const untilMs = deps.clocks.monotonicMs() + waitMs
   for (;;) {
     try {
-      const grant = await joinOrTakeOver(deps, wanted, joined.get(id))
+      const grant = await joinOrTakeOver(deps, args, joined.get(id))
       joined.set(id, grant)
-      return new PoolWorker(deps, grant, wanted.zone)
+      return new PoolWorker(deps, grant, args.zone)
     } catch (error) {
       const leftMs = untilMs - deps.clocks.monotonicMs()
       if (!(error instanceof LeaseHeldError) || leftMs <= 0) throw error
-      await pause(deps, Math.min(leftMs, Math.max(error.remainingMs, AGAIN_MS_MIN)), signal)
+      await sleep(deps, Math.min(leftMs, Math.max(error.remainingMs, RETRY_MS_MIN)), signal)
     }
   }
 }
 
 /** Cluster time stops during an outage, so the cluster may still hold a grant that has ended in this process. A new one then supersedes it. */
-async function joinOrTakeOver(deps: PoolWorkerDeps, wanted: Wanted, previous: Grant | undefined): Promise<Grant> {
+async function joinOrTakeOver(deps: PoolWorkerDeps, args: JoinArgs, previous: Grant | undefined): Promise<Grant> {
   try {
-    return await join(deps, wanted, [])
+    return await join(deps, args, [])
   } catch (held) {
-    if (!(held instanceof LeaseHeldError) || previous === undefined || previous.over || previous.remainingMs() > 0)
+    if (
+      !(held instanceof LeaseHeldError) ||
+      previous === undefined ||
+      previous.endedOnCluster ||
+      previous.remainingMs() > 0
+    )
       throw held
-    return join(deps, wanted, [previous.is.token]).catch((error: unknown) => {
+    return join(deps, args, [previous.info.token]).catch((error: unknown) => {
       throw isUnsupported(error) ? held : error
     })
   }
@@ -182,23 +187,23 @@ async function joinOrTakeOver(deps: PoolWorkerDeps, wanted: Wanted, previous: Gr
 
 function checkJoin(deps: PoolWorkerDeps, pool: string, id: string, options: JoinOptions) {
   // A zone that was misspelt would be the default one, and a worker alone in its zone is in nearly every shard.
-  refuseStrange('join', options, OPTIONS)
+  rejectUnknownOptions('join', options, OPTIONS)
   return {
     pool: checkName(pool, 'pool'),
     id: checkWorkerId(id, 'id'),
-    zone: checkZone(options.zone ?? ZONE),
+    zone: checkZone(options.zone ?? DEFAULT_ZONE),
     weight: checkWorkerWeight(options.weight ?? 1),
     ttlMs: checkTtlMs(durationMs(options.ttl ?? LIMITS.ttlMsDefault, 'ttl'), 'ttl'),
     waitMs: checkWaitMs(durationMs(options.wait ?? 0, 'wait'), 'wait'),
-    asked: parseCallOptions(deps, 'join', options, OPTIONS),
+    callOptions: parseCallOptions(deps, 'join', options, OPTIONS),
   }
 }
 
-type Wanted = Omit<ReturnType<typeof checkJoin>, 'waitMs'>
+type JoinArgs = Omit<ReturnType<typeof checkJoin>, 'waitMs'>
 
 async function join(
   deps: PoolWorkerDeps,
-  { pool, id, zone, weight, ttlMs, asked }: Wanted,
+  { pool, id, zone, weight, ttlMs, callOptions }: JoinArgs,
   supersedes: readonly number[],
 ): Promise<Grant> {
   const name = `worker ${id} of ${pool}`
@@ -215,8 +220,8 @@ async function join(
       return grant
     },
   }
-  const grant = await sendMutation(deps, request, asked)
-  return grant.usable ? grant : claim(deps, grant, ttlMs, asked.signal)
+  const grant = await sendMutation(deps, request, callOptions)
+  return grant.usable ? grant : claim(deps, grant, ttlMs, callOptions.signal)
 }
 
 const heldError = (name: string, [holder, remainingMs, meta]: HeldFields) =>

@@ -4,7 +4,7 @@ import type { Timeline } from '../time/clocks.js'
 import { type Mark, validityMs } from '../time/validity.js'
 
 /** granted = left + spent + returned, always. */
-export class Tab {
+export class Allotment {
   /** The member's name for it. */
   readonly number: number
   /** The connection that it came over: no other member knows of it. */
@@ -24,16 +24,16 @@ export class Tab {
 
   /** By an answer to a request that was sent after `mark`: all that was ever granted, and for how long all of it is good. Returns how many came. */
   granted(tokens: number, validForMs: number, drift: number, mark: Mark): number {
-    const came = Math.max(0, tokens - this.#granted)
-    this.left += came
-    this.#granted += came
+    const added = Math.max(0, tokens - this.#granted)
+    this.left += added
+    this.#granted += added
     this.#mark = mark
     this.#validityMs = validityMs(validForMs, drift)
-    return came
+    return added
   }
 
   /** False where its time is over, or cannot be told: after a suspend, say. What is left is lost then. */
-  live(timeline: Timeline): boolean {
+  isValid(timeline: Timeline): boolean {
     return timeline.leftMs(this.#mark, this.#validityMs) > 0
   }
 
@@ -57,7 +57,7 @@ export class Tab {
   }
 
   /** Gives up what is left beyond `keep` tokens, for good. */
-  seal(keep = 0): void {
+  returnUnused(keep = 0): void {
     const back = Math.max(0, this.left - keep)
     this.returned += back
     this.left -= back

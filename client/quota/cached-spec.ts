@@ -6,7 +6,7 @@
 import type { DrawnFields, WhenUnavailable } from '@leasehold/protocol'
 
 /** So long a limit is taken for what it was. */
-const LIMIT_MS = 250
+const LIMIT_TTL_MS = 250
 
 export class CachedQuotaSpec {
   /** The most that can be had at once; 0: not known. */
@@ -14,30 +14,30 @@ export class CachedQuotaSpec {
   shadow = false
   whenUnavailable: WhenUnavailable = 'deny'
   /** So many may be asked for in advance. */
-  ahead = Number.POSITIVE_INFINITY
+  prefetchMax = Number.POSITIVE_INFINITY
   /** As of when the limit is known. */
   #limitMs = Number.NEGATIVE_INFINITY
   /** Somebody heard already that he wants too much. */
-  #refused = false
+  #rejected = false
 
   /** In answer to a request that was sent at `askedMs`. */
-  heard([, , , , limit, shadow, whenUnavailable, ahead]: DrawnFields, askedMs: number): void {
-    if (limit !== this.limit) this.#refused = false
+  update([, , , , limit, shadow, whenUnavailable, ahead]: DrawnFields, requestedMs: number): void {
+    if (limit !== this.limit) this.#rejected = false
     this.limit = limit
-    this.#limitMs = askedMs
+    this.#limitMs = requestedMs
     this.shadow = shadow
     this.whenUnavailable = whenUnavailable
-    this.ahead = ahead ?? Math.max(1, Math.floor(limit / 2))
+    this.prefetchMax = ahead ?? Math.max(1, Math.floor(limit / 2))
   }
 
   /** What was known may be wrong. */
   forget(): void {
     this.limit = 0
-    this.ahead = 0
+    this.prefetchMax = 0
   }
 
   /** Passes where nobody can say. */
-  get lenient(): boolean {
+  get failsOpen(): boolean {
     return this.whenUnavailable === 'allow' || this.shadow
   }
 
@@ -47,14 +47,14 @@ export class CachedQuotaSpec {
   }
 
   /** It still holds, for who began to ask then. */
-  holds(sinceMs: number, nowMs: number): boolean {
-    return this.#limitMs >= sinceMs || nowMs - this.#limitMs < LIMIT_MS
+  isCurrent(sinceMs: number, nowMs: number): boolean {
+    return this.#limitMs >= sinceMs || nowMs - this.#limitMs < LIMIT_TTL_MS
   }
 
   /** Whether to refuse at once who wants too much: not the first one after the limit may have changed. */
-  refuses(nowMs: number): boolean {
-    const refuses = this.#refused || this.holds(nowMs, nowMs)
-    this.#refused = true
-    return refuses
+  shouldReject(nowMs: number): boolean {
+    const reject = this.#rejected || this.isCurrent(nowMs, nowMs)
+    this.#rejected = true
+    return reject
   }
 }

@@ -3,7 +3,7 @@
  * somebody did not use his; so whoever goes on wanting some asks again now and then.
  */
 
-const ASK_AGAIN_MS = 1_000
+const POLL_MS = 1_000
 /** For this long an answer is trusted to reject a take without asking again. */
 const CURRENT_MS = 250
 
@@ -11,20 +11,20 @@ export class ExhaustionCache {
   #untilMs = 0
   /** So many were refused; fewer may be there all the same. */
   #tokens = 1
-  #againMs = 0
-  #heardMs = Number.NEGATIVE_INFINITY
+  #pollMs = 0
+  #updatedMs = Number.NEGATIVE_INFINITY
 
   /** By a member's answer: whoever wants so many may come back after this. 0: there was enough. `final`: see isCurrent. */
-  heard(tokens: number, retryAfterMs: number, final: boolean, nowMs: number): void {
-    this.#heardMs = final ? nowMs : Number.NEGATIVE_INFINITY
+  update(tokens: number, retryAfterMs: number, final: boolean, nowMs: number): void {
+    this.#updatedMs = final ? nowMs : Number.NEGATIVE_INFINITY
     this.#tokens = tokens
     this.#untilMs = nowMs + retryAfterMs
-    this.#againMs = nowMs + Math.min(retryAfterMs, ASK_AGAIN_MS)
+    this.#pollMs = nowMs + Math.min(retryAfterMs, POLL_MS)
   }
 
   /** Whether a take may be rejected on the last answer: it is recent, and joining the member's queue would not give a better one. */
   isCurrent(nowMs: number): boolean {
-    return nowMs - this.#heardMs < CURRENT_MS
+    return nowMs - this.#updatedMs < CURRENT_MS
   }
 
   /** Until there may be so many; 0: there may be now. */
@@ -33,7 +33,7 @@ export class ExhaustionCache {
   }
 
   /** When it is time to ask for so many. */
-  askMs(tokens: number, nowMs: number): number {
-    return this.leftMs(tokens, nowMs) === 0 ? nowMs : Math.max(nowMs, this.#againMs)
+  nextRequestMs(tokens: number, nowMs: number): number {
+    return this.leftMs(tokens, nowMs) === 0 ? nowMs : Math.max(nowMs, this.#pollMs)
   }
 }

@@ -19,31 +19,31 @@ import { LRUCache } from 'lru-cache'
 import { checked } from '../errors.js'
 import { PAGE_OPTIONS, pageQuery, parseCallOptions, WAIT_OPTIONS } from '../rpc/call-options.js'
 import { atMost } from '../rpc/loading-cache.js'
-import { ask, expectOk, okOrNull, sendMutation } from '../rpc/request.js'
+import { expectOk, okOrNull, sendMutation, sendRequest } from '../rpc/request.js'
 import type { WaitOptions } from '../types.js'
-import type { Known } from '../util/unknown-options.js'
-import { changeKey, decide, nameOfChange } from './key-requests.js'
+import type { KnownOptions } from '../util/unknown-options.js'
+import { adjustKey, newAdjustmentId, sendTake } from './key-requests.js'
 import { Quota, type QuotaDeps } from './quota.js'
 import type {
   Admission,
   AdmitOptions,
   KeyInfo,
   QuotaInfo,
+  QuotaInput,
   QuotaItem,
   QuotaListOptions,
   QuotaPage,
-  QuotaInput,
   TopKeys,
   TopKeysOptions,
 } from './types.js'
 
-const ADMIT_OPTIONS: Known<AdmitOptions> = { ...WAIT_OPTIONS, plan: true }
-const TOP_OPTIONS: Known<TopKeysOptions> = { ...WAIT_OPTIONS, limit: true }
+const ADMIT_OPTIONS: KnownOptions<AdmitOptions> = { ...WAIT_OPTIONS, plan: true }
+const TOP_OPTIONS: KnownOptions<TopKeysOptions> = { ...WAIT_OPTIONS, limit: true }
 
 /** Quotas that this process takes from at a time; one that has not been used for longest makes way, and gives back what it has. */
 const QUOTAS_MAX = 1_000
 
-export class ClientQuotas {
+export class QuotaApi {
   readonly #deps: QuotaDeps
   readonly #open: LRUCache<string, Quota>
 
@@ -69,74 +69,74 @@ export class ClientQuotas {
   }
 
   admit(quota: string, key: string | null, cost: number, options: AdmitOptions): Promise<Admission> {
-    const asked = parseCallOptions(this.#deps, 'admit', options, ADMIT_OPTIONS)
-    return decide(this.#deps, TAKE.all, [{ quota, key, cost, plan: options.plan }], asked)
+    const callOptions = parseCallOptions(this.#deps, 'admit', options, ADMIT_OPTIONS)
+    return sendTake(this.#deps, TAKE.all, [{ quota, key, cost, plan: options.plan }], callOptions)
   }
 
   takeAll(items: readonly QuotaItem[], options: WaitOptions): Promise<Admission> {
-    return decide(this.#deps, TAKE.all, items, parseCallOptions(this.#deps, 'takeAll', options))
+    return sendTake(this.#deps, TAKE.all, items, parseCallOptions(this.#deps, 'takeAll', options))
   }
 
-  async set(name: string, wish: QuotaInput, options: WaitOptions): Promise<number> {
-    const asked = parseCallOptions(this.#deps, 'setQuota', options)
-    const args = checked(() => [checkName(name, 'name'), ...quotaFields(checkQuotaSpec(wish))])
-    return sendMutation(this.#deps, { op: OP.quotaSet, args, read: expectOk(versionOf) }, asked)
+  async set(name: string, spec: QuotaInput, options: WaitOptions): Promise<number> {
+    const callOptions = parseCallOptions(this.#deps, 'setQuota', options)
+    const args = checked(() => [checkName(name, 'name'), ...quotaFields(checkQuotaSpec(spec))])
+    return sendMutation(this.#deps, { op: OP.quotaSet, args, read: expectOk(versionOf) }, callOptions)
   }
 
   async delete(name: string, options: WaitOptions): Promise<boolean> {
-    const asked = parseCallOptions(this.#deps, 'deleteQuota', options)
+    const callOptions = parseCallOptions(this.#deps, 'deleteQuota', options)
     const args = checked(() => [checkName(name, 'name')])
     const read = okOrNull('QUOTA_NOT_FOUND', versionOf)
-    return ((await sendMutation(this.#deps, { op: OP.quotaDelete, args, read }, asked)) ?? 0) !== 0
+    return ((await sendMutation(this.#deps, { op: OP.quotaDelete, args, read }, callOptions)) ?? 0) !== 0
   }
 
   get(name: string, options: WaitOptions): Promise<QuotaInfo | null> {
-    const asked = parseCallOptions(this.#deps, 'getQuota', options)
+    const callOptions = parseCallOptions(this.#deps, 'getQuota', options)
     const checkedName = checked(() => checkName(name, 'name'))
     const read = okOrNull('QUOTA_NOT_FOUND', ([row]: QuotaGetFields) => infoOf(row))
-    return ask(this.#deps, { op: OP.quotaGet, body: () => [checkedName], read }, asked)
+    return sendRequest(this.#deps, { op: OP.quotaGet, body: () => [checkedName], read }, callOptions)
   }
 
   list(options: QuotaListOptions): Promise<QuotaPage> {
-    const asked = parseCallOptions(this.#deps, 'listQuotas', options, PAGE_OPTIONS)
+    const callOptions = parseCallOptions(this.#deps, 'listQuotas', options, PAGE_OPTIONS)
     const query = pageQuery(options)
     const read = expectOk(([quotas, next]: QuotaListFields) => ({ quotas: quotas.map(infoOf), next }))
-    return ask(this.#deps, { op: OP.quotaList, body: () => query, read }, asked)
+    return sendRequest(this.#deps, { op: OP.quotaList, body: () => query, read }, callOptions)
   }
 
   top(name: string, options: TopKeysOptions): Promise<TopKeys> {
-    const asked = parseCallOptions(this.#deps, 'topKeys', options, TOP_OPTIONS)
+    const callOptions = parseCallOptions(this.#deps, 'topKeys', options, TOP_OPTIONS)
     const { limit = 20 } = options
     const query = checked(() => [checkName(name, 'name'), checkLimit(limit)])
     const read = expectOk(([keys, totalPerS]: QuotaTopFields) => ({
       keys: keys.map(([key, ratePerS, errorPerS]) => ({ key, ratePerS, errorPerS })),
       totalPerS,
     }))
-    return ask(this.#deps, { op: OP.quotaTop, body: () => query, read }, asked)
+    return sendRequest(this.#deps, { op: OP.quotaTop, body: () => query, read }, callOptions)
   }
 
   /** What is left under a key, as whoever leads has it. */
   async getKey(name: string, key: string, options: AdmitOptions): Promise<KeyInfo> {
-    const asked = parseCallOptions(this.#deps, 'getKey', options, ADMIT_OPTIONS)
+    const callOptions = parseCallOptions(this.#deps, 'getKey', options, ADMIT_OPTIONS)
     const items = [{ quota: name, key, plan: options.plan }]
-    const { remaining, limit, resetMs } = await decide(this.#deps, TAKE.peek, items, asked)
+    const { remaining, limit, resetMs } = await sendTake(this.#deps, TAKE.peek, items, callOptions)
     return { remaining, limit, resetMs }
   }
 
   resetKey(name: string, key: string, options: WaitOptions): Promise<KeyInfo> {
-    const asked = parseCallOptions(this.#deps, 'resetKey', options)
-    return changeKey(this.#deps, name, key, null, nameOfChange(this.#deps), asked)
+    const callOptions = parseCallOptions(this.#deps, 'resetKey', options)
+    return adjustKey(this.#deps, name, key, null, newAdjustmentId(this.#deps), callOptions)
   }
 
   /** `plan`: null where it is to have none of its own any more. */
   async setKeyPlan(name: string, key: string, plan: string | null, options: WaitOptions): Promise<void> {
-    const asked = parseCallOptions(this.#deps, 'setKeyPlan', options)
+    const callOptions = parseCallOptions(this.#deps, 'setKeyPlan', options)
     const args = checked(() => [
       checkName(name, 'name'),
       checkQuotaKey(key),
       plan === null ? null : checkName(plan, 'plan'),
     ])
-    await sendMutation(this.#deps, { op: OP.keyPlanSet, args, read: expectOk(versionOf) }, asked)
+    await sendMutation(this.#deps, { op: OP.keyPlanSet, args, read: expectOk(versionOf) }, callOptions)
   }
 }
 

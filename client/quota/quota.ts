@@ -5,7 +5,7 @@
  */
 
 import { checkCost, DRAW_STOCK, type DrawnFields, LIMITS, OP } from '@leasehold/protocol'
-import { aborted, checked, closed, LeaseholdError } from '../errors.js'
+import { abortedError, checked, closedError, LeaseholdError } from '../errors.js'
 import { type Call, CallbackCall } from '../rpc/call.js'
 import { parseCallOptions, type RpcDeps, WAIT_OPTIONS } from '../rpc/call-options.js'
 import { outcomeError } from '../rpc/request.js'
@@ -13,19 +13,19 @@ import type { ClockRateMonitor } from '../time/clock-rate-monitor.js'
 import { Alarm, Timeout } from '../time/timer-wheel.js'
 import type { Mark } from '../time/validity.js'
 import { onAbort } from '../util/abort.js'
-import type { Known } from '../util/unknown-options.js'
-import { Tab } from './allotment.js'
+import type { KnownOptions } from '../util/unknown-options.js'
+import { Allotment } from './allotment.js'
 import { CachedQuotaSpec } from './cached-spec.js'
 import { DemandEstimator } from './demand-estimator.js'
 import { ExhaustionCache } from './exhaustion-cache.js'
 import { type Reservation, reserve } from './reservation.js'
-import { ALLOWED, denied, exceeded, neverAdmitted, SHADOWED, silent, TAKEN } from './results.js'
+import { ALLOWED, denied, exceededError, neverAdmittedError, SHADOWED, TAKEN, unreachableError } from './results.js'
 import { BURST_MS, Stock } from './stock.js'
 import { type QueuedTake, TakeQueue } from './take-queue.js'
 import type { QuotaCounts, ReserveOptions, Taken, TakeOptions, TryTakeResult } from './types.js'
 import { UsageReporter, type UsageReporterDeps } from './usage-reporter.js'
 
-const OPTIONS: Known<TakeOptions> = { ...WAIT_OPTIONS, upTo: true }
+const OPTIONS: KnownOptions<TakeOptions> = { ...WAIT_OPTIONS, upTo: true }
 
 /** Two draws in advance are at least so far apart. */
 const DRAW_EVERY_MS = 40
@@ -37,14 +37,14 @@ const WAITING_MAX = 65_536
 /** A stock is renewed this long before it expires: before the Teller returns it. */
 const RENEW_MS = 1_500
 /** Between two requests for stock while the quota is exhausted. */
-const RESTOCK_AGAIN_MS = 1_000
+const RESTOCK_RETRY_MS = 1_000
 
 export interface QuotaDeps extends RpcDeps, UsageReporterDeps {
   readonly clockRate: Pick<ClockRateMonitor, 'drift'>
 }
 
 /** What a draw request asked for. */
-interface Asked {
+interface DrawSpec {
   /** `queue`: for waiting takes, with a place in the member's queue. `leave`: gives that place up. */
   readonly kind: 'plain' | 'queue' | 'leave' | 'stock'
   readonly tokens: number
@@ -72,10 +72,10 @@ export class Quota implements AsyncDisposable {
   /** Admissions without tokens, by right of the quota's specification. */
   readonly counts: QuotaCounts = { shadow: 0, unavailable: 0 }
   readonly #deps: QuotaDeps
-  #tab: Tab | null = null
+  #allotment: Allotment | null = null
   /** The one before, of another member: what is left of it is good until its end. */
-  #before: Tab | null = null
-  readonly #teller: UsageReporter
+  #previousAllotment: Allotment | null = null
+  readonly #reporter: UsageReporter
   #drawing: Call | null = null
   /** The draw in flight has had no answer for UNAVAILABLE_MS, not counting stalls of this process. */
   #unanswered = false
@@ -84,7 +84,7 @@ export class Quota implements AsyncDisposable {
   })
   readonly #waiting = new TakeQueue()
   /** The take for which this client has a place in the member's queue, and when to ask for it again. */
-  #placed: QueuedTake | null = null
+  #queuedAtMember: QueuedTake | null = null
   #pollMs = 0
   /** The connection whose member has queues and stocks; those up to 0.2.0 have neither. -1: none. */
   #capable = -1
@@ -94,13 +94,13 @@ export class Quota implements AsyncDisposable {
   #lowMs = Number.NEGATIVE_INFINITY
   readonly #stockAlarm = new Alarm((nowMs) => this.#restock(nowMs))
   readonly #alarm: Alarm
-  readonly #facts = new CachedQuotaSpec()
-  readonly #scarcity = new ExhaustionCache()
+  readonly #spec = new CachedQuotaSpec()
+  readonly #exhaustion = new ExhaustionCache()
   /** When a member has answered last. */
-  #heardMs = Number.NEGATIVE_INFINITY
+  #repliedMs = Number.NEGATIVE_INFINITY
   /** Why there was no answer to the last request, or one that no waiting mends; null: there was one. Asked again from the moment below on. */
-  #trouble: LeaseholdError | null = null
-  #troubleUntilMs = 0
+  #lastError: LeaseholdError | null = null
+  #backoffUntilMs = 0
   readonly #demand: DemandEstimator
   #drawnMs = Number.NEGATIVE_INFINITY
   #closed = false
@@ -109,15 +109,15 @@ export class Quota implements AsyncDisposable {
   constructor(deps: QuotaDeps, name: string) {
     this.#deps = deps
     this.name = name
-    this.#teller = new UsageReporter(deps, name, this.#facts)
+    this.#reporter = new UsageReporter(deps, name, this.#spec)
     this.#demand = new DemandEstimator(deps.clocks.monotonicMs())
-    this.#alarm = new Alarm((nowMs) => this.#next(nowMs))
+    this.#alarm = new Alarm((nowMs) => this.#serveWaiters(nowMs))
   }
 
   /** Whether so many tokens may be used now. No I/O, no waiting; what runs low is drawn alongside. Throws for what can never be admitted. */
   tryTake(tokens = 1): TryTakeResult {
-    if (!this.#spends(tokens)) return this.#without(tokens)
-    this.#tried(tokens)
+    if (!this.#trySpend(tokens)) return this.#tryTakeSlow(tokens)
+    this.#recordTry(tokens)
     return TAKEN
   }
 
@@ -126,9 +126,9 @@ export class Quota implements AsyncDisposable {
     const { signal, timeoutMs, criticality = null } = parseCallOptions(this.#deps, 'take', options, OPTIONS)
     const { upTo = false } = options
     checked(() => checkCost(tokens, 'tokens'))
-    if (signal?.aborted) throw aborted(signal, 'no')
-    if (this.#closed) throw closed('no')
-    if (this.#spends(tokens) || this.#spendsBefore(tokens)) return { taken: tokens, how: 'exact' }
+    if (signal?.aborted) throw abortedError(signal, 'no')
+    if (this.#closed) throw closedError('no')
+    if (this.#trySpend(tokens) || this.#trySpendPrevious(tokens)) return { taken: tokens, how: 'exact' }
     if (this.#waiting.size >= WAITING_MAX) {
       throw new LeaseholdError('LIMIT_REACHED', `more than ${WAITING_MAX} wait for tokens of ${this.name}`, {
         executed: 'no',
@@ -147,7 +147,7 @@ export class Quota implements AsyncDisposable {
         least: upTo ? 1 : tokens,
         sinceMs: nowMs,
         criticality,
-        scarce: this.#scarcity.leftMs(tokens, nowMs) > 0,
+        wasExhausted: this.#exhaustion.leftMs(tokens, nowMs) > 0,
         done: (taken: Taken) => {
           leave()
           resolve(taken)
@@ -159,12 +159,12 @@ export class Quota implements AsyncDisposable {
       }
       const take = this.#waiting.add(request, this.#timedOut)
       const stop = onAbort(signal, () => {
-        take.failed(aborted(signal!, 'no'))
-        this.#nextSoon()
+        take.failed(abortedError(signal!, 'no'))
+        this.#serveWaitersSoon()
       })
       wheel.start(take.timeout, timeoutMs)
-      this.#hold(true)
-      this.#next(clocks.monotonicMs())
+      this.#setKeepAlive(true)
+      this.#serveWaiters(clocks.monotonicMs())
     })
   }
 
@@ -176,16 +176,16 @@ export class Quota implements AsyncDisposable {
   /** Tokens that are here now. */
   peek(): number {
     const { timeline } = this.#deps
-    return this.#tab?.live(timeline) === true ? this.#tab.left : 0
+    return this.#allotment?.isValid(timeline) === true ? this.#allotment.left : 0
   }
 
   /** Tokens that were taken here and not used can be taken again; of those that the cluster counts as spent already, none. Returns how many. */
   giveBack(tokens: number): number {
     checked(() => checkCost(tokens, 'tokens'))
-    const tab = this.#tab
-    if (tab === null || !tab.live(this.#deps.timeline)) return 0
-    const back = tab.giveBack(tokens, this.#teller.told)
-    this.#next(this.#deps.clocks.monotonicMs())
+    const allotment = this.#allotment
+    if (allotment === null || !allotment.isValid(this.#deps.timeline)) return 0
+    const back = allotment.giveBack(tokens, this.#reporter.reported)
+    this.#serveWaiters(this.#deps.clocks.monotonicMs())
     return back
   }
 
@@ -193,10 +193,10 @@ export class Quota implements AsyncDisposable {
   async close(): Promise<void> {
     if (this.#closed) return
     this.#closed = true
-    while (this.#waiting.first !== null) this.#waiting.first.failed(closed('no'))
-    this.#next(this.#deps.clocks.monotonicMs())
+    while (this.#waiting.first !== null) this.#waiting.first.failed(closedError('no'))
+    this.#serveWaiters(this.#deps.clocks.monotonicMs())
     this.#deps.wheel.clear(this.#stockAlarm)
-    await new Promise<void>((resolve) => this.#teller.close(resolve))
+    await new Promise<void>((resolve) => this.#reporter.close(resolve))
   }
 
   /** Somebody asked the client for it again. */
@@ -209,77 +209,83 @@ export class Quota implements AsyncDisposable {
   }
 
   /** From tokens at hand; who waits is served first. */
-  #spends(tokens: number): boolean {
+  #trySpend(tokens: number): boolean {
     if (!(tokens >= 1 && Number.isInteger(tokens))) return false
-    this.#demand.asked += tokens
-    const tab = this.#tab
-    if (tab === null || tab.left < tokens || this.#waiting.size > 0 || !tab.live(this.#deps.timeline)) return false
-    tab.spend(tokens)
-    if (this.#teller.quiet) this.#teller.spent()
-    if (tab.left < this.#demand.low) this.#ahead()
+    this.#demand.requested += tokens
+    const allotment = this.#allotment
+    if (
+      allotment === null ||
+      allotment.left < tokens ||
+      this.#waiting.size > 0 ||
+      !allotment.isValid(this.#deps.timeline)
+    )
+      return false
+    allotment.spend(tokens)
+    if (this.#reporter.upToDate) this.#reporter.spent()
+    if (allotment.left < this.#demand.lowWatermark) this.#prefetch()
     return true
   }
 
-  #tried(tokens: number): void {
+  #recordTry(tokens: number): void {
     const stock = this.#stock
-    if (stock.asked === 0) this.#checkStockBy(this.#deps.clocks.monotonicMs() + BURST_MS)
-    stock.asked += tokens
+    if (stock.requested === 0) this.#checkStockBy(this.#deps.clocks.monotonicMs() + BURST_MS)
+    stock.requested += tokens
     if (tokens > stock.largest) stock.largest = tokens
   }
 
   // Without tokens at hand
 
-  #spendsBefore(tokens: number): boolean {
-    const before = this.#before
-    if (before === null || this.#waiting.size > 0) return false
-    if (!before.live(this.#deps.timeline)) this.#before = null
-    else if (before.left >= tokens) {
-      before.spend(tokens)
-      this.#ahead()
+  #trySpendPrevious(tokens: number): boolean {
+    const previous = this.#previousAllotment
+    if (previous === null || this.#waiting.size > 0) return false
+    if (!previous.isValid(this.#deps.timeline)) this.#previousAllotment = null
+    else if (previous.left >= tokens) {
+      previous.spend(tokens)
+      this.#prefetch()
       return true
     }
     return false
   }
 
-  #without(tokens: number): TryTakeResult {
+  #tryTakeSlow(tokens: number): TryTakeResult {
     checked(() => checkCost(tokens, 'tokens'))
     const nowMs = this.#deps.clocks.monotonicMs()
     // A closed quota never reopens, so `whenUnavailable: 'allow'` would disable the limit for good.
     if (this.#closed) return denied('unavailable', UNAVAILABLE_MS)
-    if (this.#facts.exceededBy(tokens)) return this.#tooMany(tokens, nowMs)
-    this.#tried(tokens)
-    if (this.#spendsBefore(tokens)) return TAKEN
-    const lacking = Math.max(1, tokens - this.peek())
-    const emptyMs = this.#scarcity.leftMs(lacking, nowMs)
+    if (this.#spec.exceededBy(tokens)) return this.#tooMany(tokens, nowMs)
+    this.#recordTry(tokens)
+    if (this.#trySpendPrevious(tokens)) return TAKEN
+    const shortfall = Math.max(1, tokens - this.peek())
+    const emptyMs = this.#exhaustion.leftMs(shortfall, nowMs)
     if (emptyMs > 0) {
-      if (this.#scarcity.askMs(lacking, nowMs) <= nowMs) this.#draw(lacking, lacking, nowMs)
-      return this.#facts.shadow ? this.#shadowed() : denied('empty', emptyMs)
+      if (this.#exhaustion.nextRequestMs(shortfall, nowMs) <= nowMs) this.#draw(shortfall, shortfall, nowMs)
+      return this.#spec.shadow ? this.#shadowed() : denied('empty', emptyMs)
     }
-    this.#draw(Math.max(lacking, this.#advance()), lacking, nowMs)
-    if (this.#trouble !== null) return this.#troubled(this.#trouble, nowMs)
+    this.#draw(Math.max(shortfall, this.#prefetchSize()), shortfall, nowMs)
+    if (this.#lastError !== null) return this.#resultAfterError(this.#lastError, nowMs)
     if (this.#unanswered) return this.#unavailable(COLD_RETRY_MS)
-    if (this.#facts.shadow) return this.#shadowed()
+    if (this.#spec.shadow) return this.#shadowed()
     // Nothing says that the limit is used up: more is on its way.
     return denied('cold', COLD_RETRY_MS)
   }
 
   /** The limit may have been raised since: that is asked alongside. */
   #tooMany(tokens: number, nowMs: number): TryTakeResult {
-    const holds = this.#facts.holds(nowMs, nowMs)
-    if (!holds) this.#draw(tokens, tokens, nowMs)
-    if (this.#facts.refuses(nowMs)) throw neverAdmitted(this.name, tokens, this.#facts.limit)
+    const isCurrent = this.#spec.isCurrent(nowMs, nowMs)
+    if (!isCurrent) this.#draw(tokens, tokens, nowMs)
+    if (this.#spec.shouldReject(nowMs)) throw neverAdmittedError(this.name, tokens, this.#spec.limit)
     return denied('cold', COLD_RETRY_MS)
   }
 
-  #troubled(trouble: LeaseholdError, nowMs: number): TryTakeResult {
-    const afterMs = Math.max(COLD_RETRY_MS, this.#troubleUntilMs - nowMs)
-    if (trouble.code === 'QUOTA_NOT_FOUND') return denied('notFound', afterMs)
-    if (trouble.retryable || trouble.code === 'CLOSED') return this.#unavailable(afterMs)
-    throw trouble
+  #resultAfterError(error: LeaseholdError, nowMs: number): TryTakeResult {
+    const afterMs = Math.max(COLD_RETRY_MS, this.#backoffUntilMs - nowMs)
+    if (error.code === 'QUOTA_NOT_FOUND') return denied('notFound', afterMs)
+    if (error.retryable || error.code === 'CLOSED') return this.#unavailable(afterMs)
+    throw error
   }
 
   #unavailable(afterMs: number): TryTakeResult {
-    if (!this.#facts.lenient) return denied('unavailable', afterMs)
+    if (!this.#spec.failsOpen) return denied('unavailable', afterMs)
     this.counts.unavailable++
     return ALLOWED
   }
@@ -292,16 +298,16 @@ export class Quota implements AsyncDisposable {
   // Drawing
 
   /** It runs low: more comes before it has run out. */
-  #ahead(): void {
+  #prefetch(): void {
     if (this.#drawing !== null) return
     const nowMs = this.#deps.clocks.monotonicMs()
-    if (nowMs - this.#drawnMs < DRAW_EVERY_MS || this.#scarcity.leftMs(1, nowMs) > 0) return
-    this.#draw(Math.max(1, this.#advance()), 1, nowMs)
+    if (nowMs - this.#drawnMs < DRAW_EVERY_MS || this.#exhaustion.leftMs(1, nowMs) > 0) return
+    this.#draw(Math.max(1, this.#prefetchSize()), 1, nowMs)
   }
 
   /** So many more are to be here. */
-  #advance(): number {
-    return Math.max(0, Math.min(this.#demand.ahead, this.#facts.ahead) - this.peek())
+  #prefetchSize(): number {
+    return Math.max(0, Math.min(this.#demand.prefetch, this.#spec.prefetchMax) - this.peek())
   }
 
   /** For `tryTake`. While takes wait, their request draws for it too. */
@@ -313,37 +319,37 @@ export class Quota implements AsyncDisposable {
   }
 
   /** One request at a time. `wish` runs for each attempt as it is sent, and is told whether the member has queues and stocks. */
-  #request(wish: (capable: boolean) => Asked, nowMs: number): void {
-    const waited = this.#waiting.size > 0
-    if (this.#drawing !== null || this.#pausedUntilMs(waited) > nowMs) return
+  #request(plan: (capable: boolean) => DrawSpec, nowMs: number): void {
+    const hasWaiters = this.#waiting.size > 0
+    if (this.#drawing !== null || this.#blockedUntilMs(hasWaiters) > nowMs) return
     this.#drawnMs = nowMs
     const { calls, connections } = this.#deps
-    let asked: Asked
+    let spec: DrawSpec
     let first: QueuedTake | null = null
     let connection = 0
     const body = () => {
       connection = connections.generation
-      const tab = this.#tab?.connection === connection ? this.#tab : null
-      asked = wish(this.#capable === connection)
+      const allotment = this.#allotment?.connection === connection ? this.#allotment : null
+      spec = plan(this.#capable === connection)
       first = this.#waiting.first
       // Too few for the first take. Kept, they could block a take of another client that needs the whole burst.
-      if (asked.kind === 'queue') this.#tab?.seal()
-      const { tokens, least, waitMs } = asked
-      const wanted = Math.max(least, Math.min(tokens, this.#facts.limit || LIMITS.quotaTokensMax))
-      return [this.name, wanted, least, ...this.#teller.report(tab), ...(waitMs === undefined ? [] : [waitMs])]
+      if (spec.kind === 'queue') this.#allotment?.returnUnused()
+      const { tokens, least, waitMs } = spec
+      const amount = Math.max(least, Math.min(tokens, this.#spec.limit || LIMITS.quotaTokensMax))
+      return [this.name, amount, least, ...this.#reporter.report(allotment), ...(waitMs === undefined ? [] : [waitMs])]
     }
     const answered = (code: number, fields: readonly unknown[], mark: Mark) => {
       this.#drawEnded()
-      this.#placed = code === 0 && asked.kind === 'queue' ? first : null
-      if (code === 0) this.#answered(fields as DrawnFields, mark, connection, asked, nowMs)
+      this.#queuedAtMember = code === 0 && spec.kind === 'queue' ? first : null
+      if (code === 0) this.#answered(fields as DrawnFields, mark, connection, spec, nowMs)
       else this.#failed(outcomeError(code, fields))
     }
     const failed = (error: LeaseholdError) => {
       this.#drawEnded()
-      this.#placed = null
+      this.#queuedAtMember = null
       this.#failed(error)
     }
-    this.#drawing = new CallbackCall({ op: OP.draw, holds: waited, fields: body, answered, failed })
+    this.#drawing = new CallbackCall({ op: OP.draw, keepAlive: hasWaiters, fields: body, answered, failed })
     this.#drawing.criticality = this.#waiting.criticality
     this.#deps.wheel.start(this.#drawTimeout, UNAVAILABLE_MS)
     calls.submit(this.#drawing, nowMs + DRAW_MS_MAX)
@@ -356,18 +362,18 @@ export class Quota implements AsyncDisposable {
   }
 
   /** What the waiting takes need now, or that none is left. */
-  readonly #wishOfTakes = (capable: boolean): Asked => {
+  readonly #planForWaiters = (capable: boolean): DrawSpec => {
     const { first, tokens } = this.#waiting
     if (first === null) return { kind: 'leave', tokens: 0, least: 0, ...(capable && { waitMs: 0 }) }
-    if (!capable || this.#facts.shadow) {
+    if (!capable || this.#spec.shadow) {
       return {
         kind: 'plain',
-        tokens: tokens + this.#advance() - this.peek(),
-        least: Math.max(1, this.#lackedBy(first)),
+        tokens: tokens + this.#prefetchSize() - this.peek(),
+        least: Math.max(1, this.#shortfall(first)),
       }
     }
     const waitMs = Math.max(1, Math.ceil(first.timeout.deadlineMs - this.#deps.clocks.monotonicMs()))
-    return { kind: 'queue', tokens: tokens + this.#advance(), least: first.least, waitMs }
+    return { kind: 'queue', tokens: tokens + this.#prefetchSize(), least: first.least, waitMs }
   }
 
   get #isCapable(): boolean {
@@ -383,19 +389,19 @@ export class Quota implements AsyncDisposable {
   #restock(nowMs: number): void {
     const stock = this.#stock
     stock.measure(nowMs)
-    if (this.#closed || this.#capable < 0 || !stock.isWarm(nowMs) || this.#trouble?.retryable === false) return
-    const empty = this.#scarcity.leftMs(stock.cost, nowMs) > 0
+    if (this.#closed || this.#capable < 0 || !stock.isWarm(nowMs) || this.#lastError?.retryable === false) return
+    const empty = this.#exhaustion.leftMs(stock.cost, nowMs) > 0
     // Stocks never take more than half of a bucket. While it is empty, the request still finds out about a raised limit.
-    if (2 * stock.cost > this.#facts.limit && !empty) return
-    const renewMs = (this.#tab?.leftMs(this.#deps.timeline) ?? 0) - RENEW_MS
+    if (2 * stock.cost > this.#spec.limit && !empty) return
+    const renewMs = (this.#allotment?.leftMs(this.#deps.timeline) ?? 0) - RENEW_MS
     const left = this.peek()
     if (renewMs > 0 && left > 0 && left >= Math.min(stock.target, stock.allowed)) {
       this.#checkStockBy(nowMs + renewMs)
       return
     }
-    const pauseMs = (empty ? this.#drawnMs + RESTOCK_AGAIN_MS : this.#restockedMs + BURST_MS) - nowMs
-    this.#checkStockBy(nowMs + (pauseMs > 0 ? pauseMs : BURST_MS))
-    if (pauseMs > 0 || this.#waiting.size > 0) return
+    const delayMs = (empty ? this.#drawnMs + RESTOCK_RETRY_MS : this.#restockedMs + BURST_MS) - nowMs
+    this.#checkStockBy(nowMs + (delayMs > 0 ? delayMs : BURST_MS))
+    if (delayMs > 0 || this.#waiting.size > 0) return
     if (this.#drawing === null) this.#restockedMs = nowMs
     const { target: tokens, cost: least } = stock
     this.#request(
@@ -406,55 +412,55 @@ export class Quota implements AsyncDisposable {
   }
 
   /** After an error that no waiting mends, who waits asks all the same: a quota that was not there may have been made. */
-  #pausedUntilMs(waited: boolean): number {
-    return waited && this.#trouble?.retryable === false ? 0 : this.#troubleUntilMs
+  #blockedUntilMs(hasWaiters: boolean): number {
+    return hasWaiters && this.#lastError?.retryable === false ? 0 : this.#backoffUntilMs
   }
 
-  #answered(fields: DrawnFields, mark: Mark, connection: number, { kind, least }: Asked, askedMs: number): void {
+  #answered(fields: DrawnFields, mark: Mark, connection: number, { kind, least }: DrawSpec, requestedMs: number): void {
     const nowMs = this.#deps.clocks.monotonicMs()
     const [number, granted, validForMs, retryAfterMs, , , , , pollMs, allowed = 0] = fields
-    this.#facts.heard(fields, askedMs)
+    this.#spec.update(fields, requestedMs)
     this.#capable = pollMs === undefined ? -1 : connection
     this.#pollMs = nowMs + (pollMs ?? 0)
-    this.#heardMs = nowMs
-    this.#trouble = null
-    this.#troubleUntilMs = 0
-    let came = 0
+    this.#repliedMs = nowMs
+    this.#lastError = null
+    this.#backoffUntilMs = 0
+    let added = 0
     let borrowed = false
     if (number !== 0) {
-      if (this.#tab?.number !== number || this.#tab.connection !== connection) {
-        this.#before = this.#tab
-        this.#tab = new Tab(number, connection, mark)
+      if (this.#allotment?.number !== number || this.#allotment.connection !== connection) {
+        this.#previousAllotment = this.#allotment
+        this.#allotment = new Allotment(number, connection, mark)
       }
-      came = this.#tab.granted(granted, validForMs, this.#deps.clockRate.drift, mark)
+      added = this.#allotment.granted(granted, validForMs, this.#deps.clockRate.drift, mark)
       borrowed = kind === 'queue' && (retryAfterMs > 0 || this.#waiting.size === 0)
-      this.#teller.holds(this.#tab, borrowed, nowMs)
+      this.#reporter.track(this.#allotment, borrowed, nowMs)
     }
-    if (came > 0) this.#placed = null
+    if (added > 0) this.#queuedAtMember = null
     // Only a request for tokens that somebody needs now says whether the quota is exhausted.
-    if (kind === 'plain' || kind === 'queue' || came > 0) {
+    if (kind === 'plain' || kind === 'queue' || added > 0) {
       const final = kind === 'queue' || pollMs === undefined
-      this.#scarcity.heard(came > 0 ? 1 : least, kind === 'stock' ? 0 : retryAfterMs, final, nowMs)
+      this.#exhaustion.update(added > 0 ? 1 : least, kind === 'stock' ? 0 : retryAfterMs, final, nowMs)
     }
     if (kind === 'stock') this.#stock.allowed = allowed
     // A caller that keeps running low spends its tokens within moments.
     const busy = this.#waiting.size > 0 || nowMs - this.#lowMs < BURST_MS
     const surplus = kind === 'stock' && !busy && this.peek() > allowed
-    if (surplus) this.#tab!.seal(allowed)
-    this.#next(nowMs, this.#scarcity.isCurrent(nowMs))
+    if (surplus) this.#allotment!.returnUnused(allowed)
+    this.#serveWaiters(nowMs, this.#exhaustion.isCurrent(nowMs))
     // A small bucket does not refill until it learns that its tokens were spent.
-    if (surplus || (borrowed && came > 0)) this.#teller.hurry(nowMs)
+    if (surplus || (borrowed && added > 0)) this.#reporter.reportSoon(nowMs)
   }
 
   #failed(error: LeaseholdError): void {
     const nowMs = this.#deps.clocks.monotonicMs()
-    this.#trouble = error
-    this.#troubleUntilMs = nowMs + Math.max(UNAVAILABLE_MS, error.retryAfterMs ?? 0)
+    this.#lastError = error
+    this.#backoffUntilMs = nowMs + Math.max(UNAVAILABLE_MS, error.retryAfterMs ?? 0)
     if (!error.retryable) {
-      this.#facts.forget()
+      this.#spec.forget()
       while (this.#waiting.first !== null) this.#waiting.first.failed(error)
     }
-    this.#next(nowMs)
+    this.#serveWaiters(nowMs)
   }
 
   // Waiting takes
@@ -463,7 +469,7 @@ export class Quota implements AsyncDisposable {
    * Serves takes in order, until one has to wait. Then draws for it, or sets the alarm for when to. `answered`: a member has just
    * said whether there are tokens.
    */
-  #next(nowMs: number, answered = false): void {
+  #serveWaiters(nowMs: number, answered = false): void {
     const { wheel } = this.#deps
     const waiting = this.#waiting
     wheel.checkStall()
@@ -479,66 +485,66 @@ export class Quota implements AsyncDisposable {
     }
     const { first } = waiting
     if (first === null) {
-      this.#hold(false)
+      this.#setKeepAlive(false)
       wheel.clear(this.#alarm)
-      if (this.#placed !== null) this.#request(this.#wishOfTakes, nowMs)
+      if (this.#queuedAtMember !== null) this.#request(this.#planForWaiters, nowMs)
       return
     }
-    const againMs = Math.max(this.#pausedUntilMs(true), this.#askMs(first, nowMs))
-    if (againMs > nowMs) wheel.set(this.#alarm, againMs)
+    const nextMs = Math.max(this.#blockedUntilMs(true), this.#nextRequestMs(first, nowMs))
+    if (nextMs > nowMs) wheel.set(this.#alarm, nextMs)
     else if (this.#drawing === null) {
       this.#demand.measure(nowMs)
-      this.#request(this.#wishOfTakes, nowMs)
+      this.#request(this.#planForWaiters, nowMs)
     }
   }
 
   /** After a take has left: not at once, because the same signal or deadline may be ending the takes behind it. */
-  #nextSoon(): void {
-    if (this.#waiting.size === 0) this.#next(this.#deps.clocks.monotonicMs())
+  #serveWaitersSoon(): void {
+    if (this.#waiting.size === 0) this.#serveWaiters(this.#deps.clocks.monotonicMs())
     else this.#deps.wheel.set(this.#alarm, 0)
   }
 
   /** False where it has to wait on. */
-  #serve(one: QueuedTake, nowMs: number): boolean {
-    const lacking = this.#lackedBy(one)
-    const facts = this.#facts
-    if (lacking === 0) {
-      const taken = Math.min(this.peek(), one.tokens)
-      this.#tab!.spend(taken)
-      if (this.#teller.quiet) this.#teller.spent()
-      one.done({ taken, how: 'exact' })
-    } else if (facts.shadow && (one.least > facts.limit || this.#scarcity.leftMs(lacking, nowMs) > 0)) {
+  #serve(take: QueuedTake, nowMs: number): boolean {
+    const shortfall = this.#shortfall(take)
+    const spec = this.#spec
+    if (shortfall === 0) {
+      const taken = Math.min(this.peek(), take.tokens)
+      this.#allotment!.spend(taken)
+      if (this.#reporter.upToDate) this.#reporter.spent()
+      take.done({ taken, how: 'exact' })
+    } else if (spec.shadow && (take.least > spec.limit || this.#exhaustion.leftMs(shortfall, nowMs) > 0)) {
       this.counts.shadow++
-      one.done({ taken: one.tokens, how: 'shadow' })
-    } else if (facts.exceededBy(one.least) && facts.holds(one.sinceMs, nowMs))
-      one.failed(neverAdmitted(this.name, one.least, facts.limit))
-    else if (this.#trouble?.retryable === true && facts.lenient) this.#lets(one)
+      take.done({ taken: take.tokens, how: 'shadow' })
+    } else if (spec.exceededBy(take.least) && spec.isCurrent(take.sinceMs, nowMs))
+      take.failed(neverAdmittedError(this.name, take.least, spec.limit))
+    else if (this.#lastError?.retryable === true && spec.failsOpen) this.#failOpen(take)
     else return false
     return true
   }
 
   /** Although nobody can say. */
-  #lets({ tokens, done }: QueuedTake): void {
+  #failOpen({ tokens, done }: QueuedTake): void {
     this.counts.unavailable++
     done({ taken: tokens, how: 'unavailable' })
   }
 
   /** So many more, and it is served. */
-  #lackedBy({ least }: QueuedTake): number {
+  #shortfall({ least }: QueuedTake): number {
     return Math.max(0, least - this.peek())
   }
 
   /** When to ask for the first take. */
-  #askMs(first: QueuedTake, nowMs: number): number {
-    if (this.#facts.exceededBy(first.least)) return nowMs
-    if (this.#isCapable && !this.#facts.shadow) return this.#placed === first ? this.#pollMs : nowMs
+  #nextRequestMs(first: QueuedTake, nowMs: number): number {
+    if (this.#spec.exceededBy(first.least)) return nowMs
+    if (this.#isCapable && !this.#spec.shadow) return this.#queuedAtMember === first ? this.#pollMs : nowMs
     // The limit may have been raised: a take is rejected only on a current answer.
-    return this.#isLate(first, nowMs) ? nowMs : this.#scarcity.askMs(this.#lackedBy(first), nowMs)
+    return this.#isLate(first, nowMs) ? nowMs : this.#exhaustion.nextRequestMs(this.#shortfall(first), nowMs)
   }
 
   /** How long the take's tokens are certain to be missing, by the last answer. */
   #emptyMs(take: QueuedTake, nowMs: number): number {
-    return this.#facts.exceededBy(take.least) ? 0 : this.#scarcity.leftMs(this.#lackedBy(take), nowMs)
+    return this.#spec.exceededBy(take.least) ? 0 : this.#exhaustion.leftMs(this.#shortfall(take), nowMs)
   }
 
   #isLate(take: QueuedTake, nowMs: number): boolean {
@@ -548,24 +554,24 @@ export class Quota implements AsyncDisposable {
 
   /** Rejects a take early if a current answer shows that its tokens cannot come in time. */
   #rejectHopeless(take: QueuedTake, nowMs: number): boolean {
-    if (!this.#isLate(take, nowMs) || !this.#scarcity.isCurrent(nowMs)) return false
-    take.failed(exceeded(this.name, Math.max(this.#emptyMs(take, nowMs), COLD_RETRY_MS)))
+    if (!this.#isLate(take, nowMs) || !this.#exhaustion.isCurrent(nowMs)) return false
+    take.failed(exceededError(this.name, Math.max(this.#emptyMs(take, nowMs), COLD_RETRY_MS)))
     return true
   }
 
   /** QUOTA_EXCEEDED if a member said that tokens are missing. Otherwise nobody could say. */
   readonly #timedOut = (take: QueuedTake, nowMs: number): void => {
     const emptyMs = this.#emptyMs(take, nowMs)
-    const told = take.scarce || this.#placed !== null || this.#heardMs >= take.sinceMs
-    if (emptyMs > 0 || (told && this.#trouble === null && !this.#unanswered)) {
-      take.failed(exceeded(this.name, Math.max(emptyMs, COLD_RETRY_MS)))
-    } else if (this.#facts.lenient) this.#lets(take)
-    else take.failed(this.#trouble ?? silent(this.name))
-    this.#nextSoon()
+    const replied = take.wasExhausted || this.#queuedAtMember !== null || this.#repliedMs >= take.sinceMs
+    if (emptyMs > 0 || (replied && this.#lastError === null && !this.#unanswered)) {
+      take.failed(exceededError(this.name, Math.max(emptyMs, COLD_RETRY_MS)))
+    } else if (this.#spec.failsOpen) this.#failOpen(take)
+    else take.failed(this.#lastError ?? unreachableError(this.name))
+    this.#serveWaitersSoon()
   }
 
   /** The process stays alive while somebody waits, also where no request is under way. */
-  #hold(on: boolean): void {
-    this.#deps.calls.setAwake(this, on)
+  #setKeepAlive(on: boolean): void {
+    this.#deps.calls.setWaiter(this, on)
   }
 }

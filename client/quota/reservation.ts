@@ -4,12 +4,12 @@ import { checkInteger, LIMITS, TAKE } from '@leasehold/protocol'
 import { checked, invalidArgument } from '../errors.js'
 import { parseCallOptions, type RpcDeps, WAIT_OPTIONS } from '../rpc/call-options.js'
 import type { WaitOptions } from '../types.js'
-import type { Known } from '../util/unknown-options.js'
-import { changeKey, decide, nameOfChange } from './key-requests.js'
-import { exceeded } from './results.js'
+import type { KnownOptions } from '../util/unknown-options.js'
+import { adjustKey, newAdjustmentId, sendTake } from './key-requests.js'
+import { exceededError } from './results.js'
 import type { KeyInfo, ReserveOptions } from './types.js'
 
-const OPTIONS: Known<ReserveOptions> = { ...WAIT_OPTIONS, key: true, plan: true }
+const OPTIONS: KnownOptions<ReserveOptions> = { ...WAIT_OPTIONS, key: true, plan: true }
 
 export class Reservation {
   readonly quota: string
@@ -17,12 +17,12 @@ export class Reservation {
   /** That were taken: none where the quota let the work pass without any (`shadow`, `whenUnavailable: 'allow'`). */
   readonly tokens: number
   readonly #deps: RpcDeps
-  readonly #name: string
+  readonly #adjustmentId: string
 
   /** See Quota.reserve. */
   constructor(deps: RpcDeps, quota: string, key: string, tokens: number) {
     this.#deps = deps
-    this.#name = nameOfChange(deps)
+    this.#adjustmentId = newAdjustmentId(deps)
     this.quota = quota
     this.key = key
     this.tokens = tokens
@@ -33,9 +33,9 @@ export class Reservation {
    * nothing. After an error it can be called again: it counts once.
    */
   async settle(actual: number, options: WaitOptions = {}): Promise<KeyInfo> {
-    const asked = parseCallOptions(this.#deps, 'settle', options)
+    const callOptions = parseCallOptions(this.#deps, 'settle', options)
     checked(() => checkInteger(actual, 'actual', 0, LIMITS.quotaTokensMax))
-    return changeKey(this.#deps, this.quota, this.key, actual - this.tokens, this.#name, asked)
+    return adjustKey(this.#deps, this.quota, this.key, actual - this.tokens, this.#adjustmentId, callOptions)
   }
 }
 
@@ -43,14 +43,14 @@ export async function reserve(
   deps: RpcDeps,
   quota: string,
   tokens: number,
-  wish: ReserveOptions,
+  options: ReserveOptions,
 ): Promise<Reservation> {
   // Whoever writes no types may leave it out.
-  const { key, plan } = wish ?? {}
+  const { key, plan } = options ?? {}
   if (typeof key !== 'string') throw invalidArgument(`say whose tokens of ${quota}: reserve(${tokens}, { key })`)
-  const asked = parseCallOptions(deps, 'reserve', wish, OPTIONS)
-  const admission = await decide(deps, TAKE.all, [{ quota, key, cost: tokens, plan }], asked)
-  if (!admission.admitted) throw exceeded(quota, admission.retryAfterMs)
+  const callOptions = parseCallOptions(deps, 'reserve', options, OPTIONS)
+  const admission = await sendTake(deps, TAKE.all, [{ quota, key, cost: tokens, plan }], callOptions)
+  if (!admission.admitted) throw exceededError(quota, admission.retryAfterMs)
   const { how, taken } = admission
   return new Reservation(deps, quota, key, how === 'key' || how === 'exact' ? taken : 0)
 }

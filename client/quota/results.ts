@@ -11,13 +11,13 @@ export function denied(reason: Exclude<TryTakeResult, { ok: true }>['reason'], r
   return { ok: false, reason, retryAfterMs: Math.ceil(retryAfterMs) }
 }
 
-export function exceeded(name: string, retryAfterMs: number): LeaseholdError {
+export function exceededError(name: string, retryAfterMs: number): LeaseholdError {
   const afterMs = Math.max(1, Math.ceil(retryAfterMs))
   const detail = `${name} is used up for ${afterMs} ms; nothing was taken`
   return new LeaseholdError('QUOTA_EXCEEDED', detail, { executed: 'no', retryAfterMs: afterMs })
 }
 
-export function neverAdmitted(name: string, tokens: number, limit: number): LeaseholdError {
+export function neverAdmittedError(name: string, tokens: number, limit: number): LeaseholdError {
   return new NeverAdmittedError(
     `${tokens} tokens can never be admitted: ${name} admits ${limit} at once`,
     tokens,
@@ -26,7 +26,7 @@ export function neverAdmitted(name: string, tokens: number, limit: number): Leas
 }
 
 /** The time was over before any member had said anything. */
-export function silent(name: string): LeaseholdError {
+export function unreachableError(name: string): LeaseholdError {
   return new LeaseholdError('UNREACHABLE', `no member said in time whether there are tokens of ${name}`, {
     executed: 'no',
   })

@@ -15,7 +15,7 @@ interface Peak {
 
 export class Stock {
   /** Tokens asked for in the current burst, and the largest cost among them. `tryTake` updates both directly. */
-  asked = 0
+  requested = 0
   largest = 0
   /** The most that the member last allowed. */
   allowed = Number.POSITIVE_INFINITY
@@ -26,16 +26,16 @@ export class Stock {
 
   /** Ends the current burst. */
   measure(nowMs: number): void {
-    if (this.asked === 0) return
+    if (this.requested === 0) return
     if (nowMs - this.#currentSinceMs >= WARM_MS) {
       this.#previous = this.isWarm(nowMs) ? this.#current : { tokens: 0, cost: 0 }
       this.#current = { tokens: 0, cost: 0 }
       this.#currentSinceMs = nowMs
     }
     const peak = this.#current
-    peak.tokens = Math.max(peak.tokens, this.asked)
+    peak.tokens = Math.max(peak.tokens, this.requested)
     peak.cost = Math.max(peak.cost, this.largest)
-    this.asked = this.largest = 0
+    this.requested = this.largest = 0
     this.#usedMs = nowMs
   }
 

@@ -11,7 +11,7 @@ export interface TakeRequest {
   readonly least: number
   readonly sinceMs: number
   /** The quota was known to be exhausted when it arrived. */
-  readonly scarce: boolean
+  readonly wasExhausted: boolean
   /** Null: the client's default. */
   readonly criticality: Criticality | null
   readonly done: (taken: Taken) => void
@@ -37,13 +37,13 @@ export class TakeQueue {
   #sheddable = 0
 
   add(request: TakeRequest, timedOut: (take: QueuedTake, nowMs: number) => void): QueuedTake {
-    const { tokens, least, sinceMs, scarce, criticality, done, failed } = request
+    const { tokens, least, sinceMs, wasExhausted, criticality, done, failed } = request
     const timeout = new Timeout((nowMs) => timedOut(take, nowMs))
     const take: QueuedTake = {
       tokens,
       least,
       sinceMs,
-      scarce,
+      wasExhausted,
       criticality,
       done,
       failed,

@@ -13,7 +13,7 @@ import {
 } from '@leasehold/protocol'
 import { LeaseholdError, NeverAdmittedError } from '../errors.js'
 import type { Admission, AdmitOptions, Taken, TakeOptions, TryTakeResult } from '../quota/types.js'
-import { ASIDE, heedOptions, type Known } from '../util/unknown-options.js'
+import { checkOptionNames, type KnownOptions, PROCESS_WARNINGS } from '../util/unknown-options.js'
 import { type KeyAndCost, told, type WishOptions, type WithoutKey, warn, wishOf } from './key-and-cost.js'
 
 /** What of a client is needed here. */
@@ -79,7 +79,7 @@ const AFTER_MS = 1_000
 /** Errors that only a change of the program mends. */
 const MISTAKES: ReadonlySet<ErrorCode> = new Set(['INVALID_ARGUMENT', 'TOO_LARGE'])
 
-const OPTIONS: Known<RateLimitOptions<never>> = {
+const OPTIONS: KnownOptions<RateLimitOptions<never>> = {
   cost: true,
   key: true,
   plan: true,
@@ -97,7 +97,7 @@ const CHOICES = {
 
 /** Throws what would otherwise be found out by requests, or by nobody. */
 export function checkOptions(options: RateLimitOptions<never>): void {
-  heedOptions(ASIDE, 'a rate limit', options, OPTIONS)
+  checkOptionNames(PROCESS_WARNINGS, 'a rate limit', options, OPTIONS)
   for (const name of ['withoutKey', 'whenMissing'] as const) {
     const value = options[name]
     const choices: readonly string[] = CHOICES[name]

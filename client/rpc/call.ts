@@ -34,12 +34,12 @@ export interface CallTable {
 }
 
 /** A reply that says: not now. */
-export interface Refusal {
+export interface Rejection {
   readonly code: ErrorCode
   readonly detail: string
   readonly retryAfterMs: number
   /** What the code alone does not say. */
-  readonly more: readonly unknown[]
+  readonly extra: readonly unknown[]
 }
 
 export abstract class Call extends Deadline {
@@ -52,27 +52,27 @@ export abstract class Call extends Deadline {
   attempt = 0
   state: State = STATE.idle
   /** When its caller asked, on the monotonic clock; 0 where nobody listens to such events. */
-  askedMs = 0
+  startedMs = 0
   /** When the attempt under way was sent. */
   sentMs = 0
   /** Attempts that were sent and neither answered nor refused: each may have been, or may yet be, executed. */
-  open = 0
+  unresolved = 0
   /** An attempt has stood in a queue, so the request has been executed, whatever became of its place. */
   queued = false
   /** Renewals retry on a budget of their own. */
-  readonly renewal: boolean = false
+  readonly isRenewal: boolean = false
   /** Waits for retry budget even after an OVERLOADED refusal, which fails other calls. */
-  readonly patient: boolean = false
+  readonly persistent: boolean = false
   /** A caller waits for it, so it is paced, and may be shed under overload. */
-  readonly deferrable: boolean = false
+  readonly paced: boolean = false
   /** Needs the cluster time before it can be sent (it carries a request token). */
-  readonly timed: boolean = false
+  readonly needsClusterTime: boolean = false
   /** Whether the process stays alive for its answer. */
-  holds = true
+  keepAlive = true
   /** How much it would be missed. Null: as much as the client says. */
   criticality: Criticality | null = null
   /** The last refusal, for the error if there is no better answer. */
-  refusal: Refusal | null = null
+  rejection: Rejection | null = null
   table: CallTable | null = null
   /** Where it waits to be sent, and its neighbors while it does. */
   queue: SendQueue<Call> | null = null
@@ -94,7 +94,7 @@ export abstract class Call extends Deadline {
 
   /** Whether the cluster may have executed this request, as far as anybody here knows. */
   get executed(): Executed {
-    return this.open > 0 || this.queued ? 'unknown' : 'no'
+    return this.unresolved > 0 || this.queued ? 'unknown' : 'no'
   }
 
   override due(nowMs: number): void {
@@ -104,7 +104,7 @@ export abstract class Call extends Deadline {
   /** The next attempt is about to be sent; `mark` was taken before. */
   begin(mark: Mark, nowMs: number): void {
     this.attempt++
-    this.open++
+    this.unresolved++
     this.sentMs = nowMs
     if (this.attempt === 1) this.#first = mark
     else this.#marks[this.attempt % MARKS_MAX] = mark
@@ -119,12 +119,12 @@ export abstract class Call extends Deadline {
 }
 
 type CallbackCallOptions = Pick<Call, 'op' | 'fields' | 'answered' | 'failed'> &
-  Partial<Pick<Call, 'holds' | 'patient'>>
+  Partial<Pick<Call, 'keepAlive' | 'persistent'>>
 
 /** A call defined by callbacks, for the library's own requests. By default it does not keep the process alive. */
 export class CallbackCall extends Call {
   override readonly op: Op
-  override readonly patient: boolean
+  override readonly persistent: boolean
   override readonly fields: Call['fields']
   override readonly answered: Call['answered']
   override readonly failed: Call['failed']
@@ -132,8 +132,8 @@ export class CallbackCall extends Call {
   constructor(options: CallbackCallOptions) {
     super()
     this.op = options.op
-    this.holds = options.holds ?? false
-    this.patient = options.patient ?? false
+    this.keepAlive = options.keepAlive ?? false
+    this.persistent = options.persistent ?? false
     this.fields = options.fields
     this.answered = options.answered
     this.failed = options.failed

@@ -7,25 +7,25 @@ import { LRUCache } from 'lru-cache'
 import { LeaseholdError } from '../errors.js'
 import type { CacheCounts } from '../stats/recorder.js'
 import type { Clocks } from '../time/clocks.js'
-import { within } from '../time/sleep.js'
-import type { DeadlineWheel } from '../time/timer-wheel.js'
+import { withTimeout } from '../time/sleep.js'
+import type { TimerWheel } from '../time/timer-wheel.js'
 import type { ConnectionManager } from '../transport/connection-manager.js'
-import { noAnswer } from './reply-errors.js'
-import type { AskOptions } from './request.js'
+import { noReplyError } from './reply-errors.js'
+import type { RequestOptions } from './request.js'
 
 /** After a question beside the use of an old answer has failed, no other is asked so for as long: somebody has too much to do already. */
-const REST_MS = 1_000
+const REFRESH_BACKOFF_MS = 1_000
 
 /** One question for all who wait for its answer. It is called off when nobody does any more. */
-interface Flight<Entry> {
-  readonly answer: Promise<Entry>
+interface Load<Entry> {
+  readonly result: Promise<Entry>
   readonly stop: AbortController
-  waiting: number
+  waiters: number
 }
 
 export interface LoadingCacheDeps {
   readonly clocks: Clocks
-  readonly wheel: DeadlineWheel
+  readonly wheel: TimerWheel
   readonly connections: ConnectionManager
   readonly timeoutMs: number
 }
@@ -34,7 +34,7 @@ export interface LoadingCacheOptions<Entry> {
   readonly deps: () => LoadingCacheDeps
   readonly max: number
   readonly counts: CacheCounts
-  readonly ask: (key: string, options: AskOptions) => Promise<Entry>
+  readonly load: (key: string, options: RequestOptions) => Promise<Entry>
 }
 
 /** Bounds a cache as `max` does, which would take the room for all entries at once: most clients never use theirs. */
@@ -42,24 +42,24 @@ export const atMost = (entries: number) => ({ maxSize: entries, sizeCalculation:
 
 export class LoadingCache<Entry extends object> {
   readonly #options: LoadingCacheOptions<Entry>
-  readonly #kept: LRUCache<string, Entry>
-  readonly #flights = new Map<string, Flight<Entry>>()
-  #restUntilMs = Number.NEGATIVE_INFINITY
+  readonly #entries: LRUCache<string, Entry>
+  readonly #loads = new Map<string, Load<Entry>>()
+  #noRefreshUntilMs = Number.NEGATIVE_INFINITY
 
   constructor(options: LoadingCacheOptions<Entry>) {
     this.#options = options
-    this.#kept = new LRUCache(atMost(options.max))
+    this.#entries = new LRUCache(atMost(options.max))
   }
 
   get size(): number {
-    return this.#kept.size
+    return this.#entries.size
   }
 
   get(key: string): Entry | undefined {
-    return this.#kept.get(key)
+    return this.#entries.get(key)
   }
   set(key: string, entry: Entry): void {
-    this.#kept.set(key, entry)
+    this.#entries.set(key, entry)
   }
 
   /** What was kept does. */
@@ -68,48 +68,49 @@ export class LoadingCache<Entry extends object> {
   }
 
   /** It does not: asks, or waits for the answer that is on its way. */
-  async fetch(key: string, options: AskOptions): Promise<Entry> {
+  async fetch(key: string, options: RequestOptions): Promise<Entry> {
     this.#options.counts.misses++
     const deps = this.#options.deps()
-    const flight = this.#flights.get(key) ?? this.#begin(key, options)
-    flight.waiting++
+    const load = this.#loads.get(key) ?? this.#startLoad(key, options)
+    load.waiters++
     try {
-      const late = () => noAnswer({ executed: 'unknown', refusal: null }, deps.connections)
-      return await within(deps.wheel, flight.answer, options, late, () => 'unknown')
+      const timeoutError = () => noReplyError({ executed: 'unknown', rejection: null }, deps.connections)
+      return await withTimeout(deps.wheel, load.result, options, timeoutError, () => 'unknown')
     } finally {
-      if (--flight.waiting === 0) this.#callOff(key, flight)
+      if (--load.waiters === 0) this.#cancel(key, load)
     }
   }
 
   /** What was kept does, and will soon be too old: asks beside its use. */
   refresh(key: string): void {
     const { clocks, timeoutMs } = this.#options.deps()
-    if (this.#flights.has(key) || clocks.monotonicMs() < this.#restUntilMs) return
-    const flight = this.#begin(key, { timeoutMs })
-    flight.waiting++
-    flight.answer.catch((error: unknown) => {
-      if (error instanceof LeaseholdError && error.retryable) this.#restUntilMs = clocks.monotonicMs() + REST_MS
+    if (this.#loads.has(key) || clocks.monotonicMs() < this.#noRefreshUntilMs) return
+    const load = this.#startLoad(key, { timeoutMs })
+    load.waiters++
+    load.result.catch((error: unknown) => {
+      if (error instanceof LeaseholdError && error.retryable)
+        this.#noRefreshUntilMs = clocks.monotonicMs() + REFRESH_BACKOFF_MS
     })
   }
 
-  #begin(key: string, { timeoutMs, criticality }: AskOptions): Flight<Entry> {
+  #startLoad(key: string, { timeoutMs, criticality }: RequestOptions): Load<Entry> {
     const stop = new AbortController()
     // Others may join, and have more time than the first.
     const untilMs = Math.max(timeoutMs, this.#options.deps().timeoutMs)
-    const answer = this.#options.ask(key, { signal: stop.signal, timeoutMs: untilMs, criticality })
-    const flight = { answer, stop, waiting: 0 }
-    this.#flights.set(key, flight)
-    const landed = () => this.#land(key, flight)
-    answer.then(landed, landed)
-    return flight
+    const result = this.#options.load(key, { signal: stop.signal, timeoutMs: untilMs, criticality })
+    const load = { result, stop, waiters: 0 }
+    this.#loads.set(key, load)
+    const settled = () => this.#forget(key, load)
+    result.then(settled, settled)
+    return load
   }
 
-  #callOff(key: string, flight: Flight<Entry>): void {
-    this.#land(key, flight)
-    flight.stop.abort()
+  #cancel(key: string, load: Load<Entry>): void {
+    this.#forget(key, load)
+    load.stop.abort()
   }
 
-  #land(key: string, flight: Flight<Entry>): void {
-    if (this.#flights.get(key) === flight) this.#flights.delete(key)
+  #forget(key: string, load: Load<Entry>): void {
+    if (this.#loads.get(key) === load) this.#loads.delete(key)
   }
 }

@@ -6,7 +6,7 @@
 
 import { CLASS, CRITICALITY, classOf, isChange, RequestFrameWriter } from '@leasehold/protocol/core'
 import type { Clocks, Timeline } from '../time/clocks.js'
-import { Alarm, type DeadlineWheel } from '../time/timer-wheel.js'
+import { Alarm, type TimerWheel } from '../time/timer-wheel.js'
 import type { Mark } from '../time/validity.js'
 import type { ConnectionManager } from '../transport/connection-manager.js'
 import { type Call, STATE, type State } from './call.js'
@@ -19,7 +19,7 @@ const PAGES_MAX = 16
 const RESERVED = 1 / 8
 
 /** An overload has ended after this time without a refusal. */
-const CALM_MS = 2_000
+const OVERLOAD_END_MS = 2_000
 /** Equal timeouts differ by the time that it took to submit their calls. */
 const TIMEOUT_TOLERANCE = 1.1
 
@@ -36,7 +36,7 @@ const hasCalls = ({ size }: SendQueue<Call>): boolean => size > 0
 export interface OutboxDeps {
   readonly clocks: Clocks
   readonly timeline: Timeline
-  readonly wheel: DeadlineWheel
+  readonly wheel: TimerWheel
   readonly session: Session
   readonly connections: ConnectionManager
   /** An attempt of this call leaves with the frame. */
@@ -44,7 +44,7 @@ export interface OutboxDeps {
   /** This call cannot be written. */
   readonly unsendable: (call: Call, error: Error) => void
   /** Calls wait for the cluster time: ask for it. */
-  readonly askTime: () => void
+  readonly fetchTime: () => void
 }
 
 export class Outbox {
@@ -70,11 +70,11 @@ export class Outbox {
   #inFlight = 0
   /** The longest timeout that ran out in a congested queue, and when that overload counts as ended. */
   #outlastedMs = 0
-  #calmAtMs = Number.NEGATIVE_INFINITY
-  #untimed: Call[] = []
+  #overloadEndMs = Number.NEGATIVE_INFINITY
+  #awaitingTime: Call[] = []
   #scheduled = false
   /** The last frame carried one request. */
-  #alone = false
+  #lastFrameWasSingle = false
   readonly #flushTask = () => this.#flush()
 
   constructor(deps: OutboxDeps) {
@@ -100,7 +100,7 @@ export class Outbox {
   }
 
   /** Whether the call is paced by a congestion window. */
-  paces({ queue }: Call): boolean {
+  isPaced({ queue }: Call): boolean {
     return queue !== this.#renewals && queue !== this.#urgent && queue !== this.#unpaced
   }
 
@@ -109,20 +109,20 @@ export class Outbox {
    * a timeout skip the queue: they are served or refused at once, instead of late.
    */
   expired({ timeoutMs }: Call, nowMs: number): void {
-    this.#outlastedMs = Math.max(nowMs < this.#calmAtMs ? this.#outlastedMs : 0, timeoutMs)
-    this.#calmAtMs = nowMs + CALM_MS
+    this.#outlastedMs = Math.max(nowMs < this.#overloadEndMs ? this.#outlastedMs : 0, timeoutMs)
+    this.#overloadEndMs = nowMs + OVERLOAD_END_MS
   }
 
   /** The member has refused a call as overloaded. */
-  refused(nowMs: number): void {
-    if (nowMs < this.#calmAtMs) this.#calmAtMs = nowMs + CALM_MS
+  rejected(nowMs: number): void {
+    if (nowMs < this.#overloadEndMs) this.#overloadEndMs = nowMs + OVERLOAD_END_MS
   }
 
   /** The member has refused a paced call: queues it again under a smaller window. If no answer is pending, the queue pauses until `resumeMs`. */
   requeue(call: Call, resumeMs: number): void {
     const queue = call.queue!
     this.setState(call, STATE.backoff)
-    queue.refused()
+    queue.rejected()
     this.add(call)
     if (queue.inFlight > 0 || queue.paused) return
     queue.paused = true
@@ -144,19 +144,19 @@ export class Outbox {
     this.#scheduled = true
     const { clocks } = this.#deps
     // A turn of the loop is worth its time where others come along.
-    if (this.#alone && this.#inFlight === 0) clocks.next(this.#flushTask)
+    if (this.#lastFrameWasSingle && this.#inFlight === 0) clocks.next(this.#flushTask)
     else clocks.soon(this.#flushTask)
   }
 
   /** The cluster time is known: what waited for it is sent. */
-  timed(): void {
-    for (const call of this.takeUntimed()) this.add(call)
+  resumeAwaitingTime(): void {
+    for (const call of this.takeAwaitingTime()) this.add(call)
   }
 
   /** Hands over what waits for the cluster time. */
-  takeUntimed(): Call[] {
-    const waiting = this.#untimed.filter((call) => call.state === STATE.ready)
-    this.#untimed = []
+  takeAwaitingTime(): Call[] {
+    const waiting = this.#awaitingTime.filter((call) => call.state === STATE.ready)
+    this.#awaitingTime = []
     return waiting
   }
 
@@ -164,24 +164,24 @@ export class Outbox {
     this.#scheduled = false
     const { connections, timeline, wheel } = this.#deps
     if (!connections.open) {
-      connections.want()
+      connections.connect()
       return
     }
     wheel.checkStall()
     const mark = timeline.mark()
     for (const queue of this.#queues) if (queue.size > 0) this.#write(queue, mark)
-    this.#alone = this.#writer.count === 1
+    this.#lastFrameWasSingle = this.#writer.count === 1
     if (this.#writer.count > 0) connections.send(this.#writer.take())
-    if (this.#untimed.length > 0) this.#deps.askTime()
+    if (this.#awaitingTime.length > 0) this.#deps.fetchTime()
   }
 
-  #queueOf({ op, deferrable, criticality, timeoutMs }: Call): SendQueue<Call> {
+  #queueOf({ op, paced, criticality, timeoutMs }: Call): SendQueue<Call> {
     const workClass = classOf(op, 1)
     if (workClass === CLASS.renew) return this.#renewals
-    if (workClass === CLASS.release || !deferrable) return this.#urgent
+    if (workClass === CLASS.release || !paced) return this.#urgent
     const { reads, pages, writes } = this.#paced[criticality!]
     if (workClass >= CLASS.staleRead) return pages
-    if (timeoutMs <= this.#outlastedMs * TIMEOUT_TOLERANCE && this.#deps.clocks.monotonicMs() < this.#calmAtMs)
+    if (timeoutMs <= this.#outlastedMs * TIMEOUT_TOLERANCE && this.#deps.clocks.monotonicMs() < this.#overloadEndMs)
       return this.#unpaced
     return isChange(op) ? writes : reads
   }
@@ -195,7 +195,7 @@ export class Outbox {
     while (this.#inFlight < limit) {
       const call = queue.take(mark.monotonicMs)
       if (call === null) return
-      if (call.timed && call.attempt === 0 && session.knownMs() === null) this.#untimed.push(call)
+      if (call.needsClusterTime && call.attempt === 0 && session.knownMs() === null) this.#awaitingTime.push(call)
       else this.#writeOne(call, mark)
     }
   }

@@ -17,30 +17,30 @@ import {
   QUEUED,
   type WireReply,
 } from '@leasehold/protocol/core'
-import { closed, LeaseholdError, overloaded } from '../errors.js'
+import { closedError, LeaseholdError, overloadedError } from '../errors.js'
 import type { StatsRecorder } from '../stats/recorder.js'
 import { BACKOFF_BASE_MS } from '../util/backoff.js'
-import { AdaptiveThrottle, weightOf } from './adaptive-throttle.js'
+import { AdaptiveThrottle, effectiveCriticality } from './adaptive-throttle.js'
 import { type Call, type CallTable, STATE } from './call.js'
 import { LocalRejections } from './local-rejections.js'
 import { Outbox, type OutboxDeps } from './outbox.js'
 import { ProcessKeepAlive } from './process-keep-alive.js'
-import { fateOf, noAnswer } from './reply-errors.js'
+import { executionStatus, noReplyError } from './reply-errors.js'
 import type { RetryBudget } from './retry-budget.js'
 import type { RetryController } from './retry-controller.js'
 
 /** After so long without an answer, somebody asks whether the member is there at all. */
-const SUSPECT_MS = 250
+const PROBE_MS = 250
 /** A refusal that took this long means that the member stalled, not that it sheds load. */
 const STALL_MS = 1_000
 /** Unanswered requests of one client. Renewals and releases are accepted beyond it. */
 const CALLS_MAX = 65_536
 
 /** A refusal of this member, not of the cluster: another one may do. */
-const ELSEWHERE: ReadonlySet<ErrorCode> = new Set(['NO_QUORUM', 'SHUTTING_DOWN'])
+const FAILOVER_CODES: ReadonlySet<ErrorCode> = new Set(['NO_QUORUM', 'SHUTTING_DOWN'])
 
 /** Sent while the client closes. */
-const GOODBYES: ReadonlySet<number> = new Set([OP.cancelWait, OP.release, OP.workerLeave])
+const CLEANUP_OPS: ReadonlySet<number> = new Set([OP.cancelWait, OP.release, OP.workerLeave])
 
 export interface PendingCallsDeps extends Omit<OutboxDeps, 'sent' | 'unsendable'> {
   readonly retryController: RetryController
@@ -57,23 +57,23 @@ export class PendingCalls implements CallTable {
   readonly #byId = new Map<number, Call>()
   /** Ids that answers still refer to after their request was answered: watches. */
   readonly #reserved = new Set<number>()
-  readonly #vigil: ProcessKeepAlive
-  readonly #turnedBack: LocalRejections
-  readonly #restraint: AdaptiveThrottle
+  readonly #keepAlive: ProcessKeepAlive
+  readonly #localRejections: LocalRejections
+  readonly #throttle: AdaptiveThrottle
   /** Those whose pause is over, and that only lack the budget for their next attempt. */
-  readonly #poor = new Set<Call>()
+  readonly #awaitingBudget = new Set<Call>()
   #lastId = 0
   #closed = false
   /** Called when the last request has its answer. */
-  whenIdle: (() => void) | null = null
+  onIdle: (() => void) | null = null
 
   constructor(deps: PendingCallsDeps) {
     this.#deps = deps
-    this.#restraint = new AdaptiveThrottle(deps.session.seed)
-    this.#turnedBack = new LocalRejections(deps.clocks)
-    this.#vigil = new ProcessKeepAlive((on) => {
-      deps.connections.hold(on)
-      deps.wheel.hold(on)
+    this.#throttle = new AdaptiveThrottle(deps.session.seed)
+    this.#localRejections = new LocalRejections(deps.clocks)
+    this.#keepAlive = new ProcessKeepAlive((on) => {
+      deps.connections.setKeepAlive(on)
+      deps.wheel.setKeepAlive(on)
     })
     this.#outbox = new Outbox({
       ...deps,
@@ -91,12 +91,12 @@ export class PendingCalls implements CallTable {
   /** Hands a call in. `startMs`: not before then (it is itself a retry, and pays for it). Its end is told by answered() or failed(), later. */
   submit(call: Call, deadlineMs: number, startMs = 0): void {
     const { criticality, stats } = this.#deps
-    stats.asked(call)
-    call.criticality = weightOf(call.op, call.criticality ?? criticality)
-    const refusal = this.#refusalOf(call)
-    if (refusal !== null) {
-      stats.gaveUp(call, refusal.code)
-      this.#turnedBack.add(call, refusal)
+    stats.started(call)
+    call.criticality = effectiveCriticality(call.op, call.criticality ?? criticality)
+    const rejection = this.#checkLocally(call)
+    if (rejection !== null) {
+      stats.abandoned(call, rejection.code)
+      this.#localRejections.add(call, rejection)
       return
     }
     call.id = this.#newId()
@@ -104,7 +104,7 @@ export class PendingCalls implements CallTable {
     call.deadlineMs = deadlineMs
     call.timeoutMs = deadlineMs - this.#deps.clocks.monotonicMs()
     this.#byId.set(call.id, call)
-    if (call.holds) this.#vigil.enter()
+    if (call.keepAlive) this.#keepAlive.enter()
     if (startMs > 0) {
       call.state = STATE.backoff
       this.#deps.wheel.set(call, Math.min(startMs, deadlineMs))
@@ -118,31 +118,31 @@ export class PendingCalls implements CallTable {
   withdraw(call: Call): void {
     if (call.id === 0 || this.#byId.get(call.id) !== call) return
     this.#remove(call)
-    this.#deps.stats.gaveUp(call, 'ABORTED')
+    this.#deps.stats.abandoned(call, 'ABORTED')
     this.#outbox.schedule()
   }
 
   /** Whether the process stays alive for this call's answer. */
-  setHolds(call: Call, on: boolean): void {
-    if (call.holds === on) return
-    call.holds = on
+  setKeepAlive(call: Call, on: boolean): void {
+    if (call.keepAlive === on) return
+    call.keepAlive = on
     if (this.#byId.get(call.id) !== call) return
-    on ? this.#vigil.enter() : this.#vigil.leave()
+    on ? this.#keepAlive.enter() : this.#keepAlive.leave()
   }
 
   /** Keeps the process alive as long as somebody waits for what no request stands for: the next event of a watch. */
-  setAwake(who: object, on: boolean): void {
-    if (this.#vigil.set(who, on) && on) this.#deps.connections.listen()
+  setWaiter(waiter: object, on: boolean): void {
+    if (this.#keepAlive.setWaiter(waiter, on) && on) this.#deps.connections.startPinging()
   }
 
   /** The cluster time is known, or cannot be had. */
-  timed(error: LeaseholdError | null): void {
+  timeFetched(error: LeaseholdError | null): void {
     if (error === null) {
-      this.#outbox.timed()
+      this.#outbox.resumeAwaitingTime()
       return
     }
     const { code, message, retryAfterMs } = error
-    for (const call of this.#outbox.takeUntimed())
+    for (const call of this.#outbox.takeAwaitingTime())
       this.#fail(call, new LeaseholdError(code, message, { executed: call.executed, retryAfterMs }))
   }
 
@@ -155,22 +155,22 @@ export class PendingCalls implements CallTable {
   }
 
   /** Whether a request stands in a queue, or somebody waits for an event: the member has the word. */
-  get listening(): boolean {
-    if (this.#vigil.any) return true
+  get awaitsPush(): boolean {
+    if (this.#keepAlive.hasWaiters) return true
     for (const call of this.#byId.values()) if (call.state === STATE.queued) return true
     return false
   }
 
   /** Nobody waits for anything but to be told of pools. */
   get idle(): boolean {
-    if (this.#vigil.any) return false
+    if (this.#keepAlive.hasWaiters) return false
     for (const call of this.#byId.values()) if (call.op !== OP.poolWatch) return false
     return true
   }
 
   /** There is a connection: what was under way when the last one went is sent again, for one token of each budget. */
   opened(): void {
-    this.#restraint.forget()
+    this.#throttle.reset()
     const nowMs = this.#deps.clocks.monotonicMs()
     const paid = new Map<RetryBudget, boolean>()
     for (const call of this.#byId.values()) {
@@ -180,7 +180,7 @@ export class PendingCalls implements CallTable {
       if (paid.get(budget)) this.#outbox.add(call)
       else this.#waitForBudget(call, nowMs)
     }
-    this.#outbox.timed()
+    this.#outbox.resumeAwaitingTime()
     this.#outbox.schedule()
   }
 
@@ -190,11 +190,11 @@ export class PendingCalls implements CallTable {
     for (const call of this.#byId.values()) {
       if (call.state === STATE.sent || call.state === STATE.queued) this.#strand(call)
     }
-    if (this.#byId.size > 0) this.#deps.connections.want()
+    if (this.#byId.size > 0) this.#deps.connections.connect()
   }
 
   /** The cluster will not have this client. */
-  refused(code: ErrorCode, detail: string, retryable: boolean): void {
+  failAll(code: ErrorCode, detail: string, retryable: boolean): void {
     for (const call of [...this.#byId.values()])
       this.#fail(call, new LeaseholdError(code, detail, { executed: call.executed, retryable }))
   }
@@ -212,7 +212,7 @@ export class PendingCalls implements CallTable {
   close(all: boolean): void {
     this.#closed = all
     for (const call of [...this.#byId.values()]) {
-      if (all || !GOODBYES.has(call.op)) this.#fail(call, closed(call.executed))
+      if (all || !CLEANUP_OPS.has(call.op)) this.#fail(call, closedError(call.executed))
     }
   }
 
@@ -223,21 +223,21 @@ export class PendingCalls implements CallTable {
       return
     }
     if (call.state === STATE.backoff) {
-      this.#again(call, nowMs)
+      this.#retry(call, nowMs)
       return
     }
     if (call.state === STATE.sent || call.state === STATE.queued) {
-      this.#deps.connections.suspect()
+      this.#deps.connections.probe()
       const { attemptMs, retryController } = this.#deps
       if (call.state === STATE.sent && nowMs < call.sentMs + attemptMs) {
-        this.#deps.wheel.set(call, Math.min(call.deadlineMs, call.sentMs + attemptMs, nowMs + SUSPECT_MS))
+        this.#deps.wheel.set(call, Math.min(call.deadlineMs, call.sentMs + attemptMs, nowMs + PROBE_MS))
         return
       }
       const waitMs = retryController.waitMs(call, nowMs)
       // Without budget the attempt stays in flight: its answer may still come, and its slot must not admit more.
       if (waitMs > 0) this.#deps.wheel.set(call, Math.min(call.deadlineMs, nowMs + waitMs))
-      else if (call.patient) this.#backOff(call, nowMs, retryController.pauseMs(call, nowMs, 0))
-      else this.#again(call, nowMs)
+      else if (call.persistent) this.#backOff(call, nowMs, retryController.backoffMs(call, nowMs, 0))
+      else this.#retry(call, nowMs)
       return
     }
     this.#deps.wheel.set(call, call.deadlineMs)
@@ -249,14 +249,14 @@ export class PendingCalls implements CallTable {
     if (congested && call.state === STATE.ready) {
       const detail =
         'timed out in the send queue: the member is overloaded; send fewer requests at once, or raise the timeout'
-      this.#fail(call, overloaded(detail, { executed: call.executed, retryAfterMs: STALL_MS }))
+      this.#fail(call, overloadedError(detail, { executed: call.executed, retryAfterMs: STALL_MS }))
     } else this.#fail(call, this.errorOf(call))
     this.#outbox.schedule()
   }
 
   /** Why a call has no answer: the last refusal, or else that nobody answered. */
   errorOf(call: Call): LeaseholdError {
-    return noAnswer(call, this.#deps.connections)
+    return noReplyError(call, this.#deps.connections)
   }
 
   #reply(call: Call, attempt: number, code: number, fields: readonly unknown[], nowMs: number): void {
@@ -267,8 +267,8 @@ export class PendingCalls implements CallTable {
       return
     }
     const error = code === OK || code === OFFERED ? null : errorOfWire(code)
-    if (error !== null && fateOf(error) !== 'yes') {
-      this.#turnedAway(call, attempt, error, fields)
+    if (error !== null && executionStatus(error) !== 'yes') {
+      this.#rejected(call, attempt, error, fields)
       return
     }
     const { connections, stats, retryController } = this.#deps
@@ -276,26 +276,26 @@ export class PendingCalls implements CallTable {
     this.#accepted(call, nowMs)
     connections.served()
     this.#remove(call)
-    if (this.#poor.size > 0) this.#relieve()
+    if (this.#awaitingBudget.size > 0) this.#resumeAwaitingBudget()
     stats.answered(call, code)
     call.answered(code, fields, mark)
   }
 
   #accepted(call: Call, nowMs: number): void {
     if (call.queued) return
-    this.#restraint.accepted(call)
+    this.#throttle.accepted(call)
     call.queue!.accepted(nowMs - call.sentMs)
     // The window avoids refusals, so a backlog behind it is what remains of the overload.
     if (call.queue!.congested) this.#deps.connections.overloaded()
   }
 
   /** The cluster serves again: those who only saved its strength go on together, in one frame. */
-  #relieve(): void {
-    for (const call of this.#poor) {
+  #resumeAwaitingBudget(): void {
+    for (const call of this.#awaitingBudget) {
       this.#deps.wheel.set(call, call.deadlineMs)
       this.#outbox.add(call)
     }
-    this.#poor.clear()
+    this.#awaitingBudget.clear()
   }
 
   #queued(call: Call, attempt: number, nowMs: number): void {
@@ -304,49 +304,49 @@ export class PendingCalls implements CallTable {
     if (attempt !== call.attempt || call.state !== STATE.sent) return
     this.#outbox.setState(call, STATE.queued)
     this.#deps.connections.served()
-    this.#deps.connections.listen()
-    if (this.#poor.size > 0) this.#relieve()
-    const patienceMs = call.queuedForMs() + this.#deps.attemptMs
-    this.#deps.wheel.set(call, Math.min(call.deadlineMs, nowMs + patienceMs))
+    this.#deps.connections.startPinging()
+    if (this.#awaitingBudget.size > 0) this.#resumeAwaitingBudget()
+    const replyWithinMs = call.queuedForMs() + this.#deps.attemptMs
+    this.#deps.wheel.set(call, Math.min(call.deadlineMs, nowMs + replyWithinMs))
   }
 
-  #turnedAway(call: Call, attempt: number, code: ErrorCode, fields: readonly unknown[]): void {
+  #rejected(call: Call, attempt: number, code: ErrorCode, fields: readonly unknown[]): void {
     const detail = typeof fields[0] === 'string' ? fields[0] : ''
     const retryAfterMs = typeof fields[1] === 'number' && fields[1] > 0 ? fields[1] : 0
     const nowMs = this.#deps.clocks.monotonicMs()
-    call.refusal = { code, detail, retryAfterMs, more: fields.slice(2) }
-    this.#deps.stats.refused(code)
-    if (fateOf(code) === 'no') call.open--
+    call.rejection = { code, detail, retryAfterMs, extra: fields.slice(2) }
+    this.#deps.stats.rejected(code)
+    if (executionStatus(code) === 'no') call.unresolved--
     if (code === 'OVERLOADED') this.#deps.connections.overloaded()
     if (attempt !== call.attempt || call.state === STATE.backoff || call.state === STATE.ready) return
     if (code === 'OVERLOADED') {
-      this.#outbox.refused(nowMs)
+      this.#outbox.rejected(nowMs)
       if (this.#requeue(call, nowMs, retryAfterMs)) return
-      this.#restraint.refused(call, nowMs)
+      this.#throttle.rejected(call, nowMs)
     }
     if (!ERRORS[code].retryable) {
       this.#fail(call, this.errorOf(call))
       return
     }
-    if (ELSEWHERE.has(code) && this.#deps.connections.leave(detail)) {
+    if (FAILOVER_CODES.has(code) && this.#deps.connections.failOver(detail)) {
       this.#strand(call)
       return
     }
     const { retryController } = this.#deps
     // An outage may end at any moment, so the backoff leaves time for another attempt.
-    const pauseMsMax =
+    const delayMsMax =
       code === 'OVERLOADED'
         ? Number.POSITIVE_INFINITY
         : Math.max((call.deadlineMs - nowMs) / 2, retryAfterMs, BACKOFF_BASE_MS)
-    const pauseMs = Math.min(retryController.pauseMs(call, nowMs, retryAfterMs), pauseMsMax)
-    const poor =
+    const delayMs = Math.min(retryController.backoffMs(call, nowMs, retryAfterMs), delayMsMax)
+    const outOfBudget =
       !retryController.waitsForBudget(call) &&
-      (retryController.waitMs(call, nowMs) > 0 || this.#restraint.forbidsRetry(call, nowMs))
+      (retryController.waitMs(call, nowMs) > 0 || this.#throttle.forbidsRetry(call, nowMs))
     // The next answer takes as long as this one did, unless the member stalled.
     const tookMs = nowMs - call.sentMs
-    const answeredMs = nowMs + pauseMs + (tookMs < STALL_MS ? tookMs : 0)
-    if (poor || answeredMs >= call.deadlineMs) this.#fail(call, this.errorOf(call))
-    else this.#backOff(call, nowMs, pauseMs)
+    const answeredMs = nowMs + delayMs + (tookMs < STALL_MS ? tookMs : 0)
+    if (outOfBudget || answeredMs >= call.deadlineMs) this.#fail(call, this.errorOf(call))
+    else this.#backOff(call, nowMs, delayMs)
   }
 
   /**
@@ -355,12 +355,16 @@ export class PendingCalls implements CallTable {
    */
   #requeue(call: Call, nowMs: number, retryAfterMs: number): boolean {
     const { retryController, wheel } = this.#deps
-    if (!this.#outbox.paces(call) || retryController.isOnce(call) || call.criticality === CRITICALITY.sheddable)
+    if (
+      !this.#outbox.isPaced(call) ||
+      retryController.isSingleAttempt(call) ||
+      call.criticality === CRITICALITY.sheddable
+    )
       return false
     const stalled = nowMs - call.sentMs >= STALL_MS
     if (!stalled && !call.queue!.bursting) return false
-    const resumeMs = nowMs + retryController.pauseMs(call, nowMs, retryAfterMs)
-    call.refusal = null
+    const resumeMs = nowMs + retryController.backoffMs(call, nowMs, retryAfterMs)
+    call.rejection = null
     wheel.set(call, call.deadlineMs)
     if (call.queue!.bursting) this.#outbox.requeue(call, resumeMs)
     else this.#outbox.add(call)
@@ -368,30 +372,30 @@ export class PendingCalls implements CallTable {
   }
 
   /** Why it is not even sent, or null. */
-  #refusalOf(call: Call): LeaseholdError | null {
-    if (this.#closed) return closed('no')
+  #checkLocally(call: Call): LeaseholdError | null {
+    if (this.#closed) return closedError('no')
     if (this.#byId.size >= CALLS_MAX && classOf(call.op, 1) > CLASS.release) {
       const detail = `more than ${CALLS_MAX} requests of this client wait for an answer`
       return new LeaseholdError('LIMIT_REACHED', detail, { executed: 'no' })
     }
-    const heldBack = this.#restraint.judge(call, this.#deps.clocks)
-    if (heldBack !== null) this.#deps.stats.heldBack++
-    return heldBack
+    const throttled = this.#throttle.check(call, this.#deps.clocks)
+    if (throttled !== null) this.#deps.stats.heldBack++
+    return throttled
   }
 
   #waitForBudget(call: Call, nowMs: number): void {
     this.#backOff(call, nowMs, this.#deps.retryController.budgetOf(call).waitMs(nowMs))
-    this.#poor.add(call)
+    this.#awaitingBudget.add(call)
   }
 
-  #backOff(call: Call, nowMs: number, pauseMs: number): void {
+  #backOff(call: Call, nowMs: number, delayMs: number): void {
     this.#outbox.setState(call, STATE.backoff)
-    this.#deps.wheel.set(call, Math.min(call.deadlineMs, nowMs + pauseMs))
+    this.#deps.wheel.set(call, Math.min(call.deadlineMs, nowMs + delayMs))
   }
 
   /** It is sent again with the next connection, if at all. */
   #strand(call: Call): void {
-    if (this.#deps.retryController.isOnce(call)) {
+    if (this.#deps.retryController.isSingleAttempt(call)) {
       this.#fail(call, this.errorOf(call))
       return
     }
@@ -400,8 +404,8 @@ export class PendingCalls implements CallTable {
   }
 
   /** The pause is over: another attempt, if the budget has it. Otherwise it waits for the budget, or fails. */
-  #again(call: Call, nowMs: number): void {
-    const waited = this.#poor.delete(call)
+  #retry(call: Call, nowMs: number): void {
+    const waited = this.#awaitingBudget.delete(call)
     if (this.#deps.retryController.spend(call, nowMs)) {
       this.#deps.wheel.set(call, call.deadlineMs)
       this.#outbox.add(call)
@@ -412,22 +416,22 @@ export class PendingCalls implements CallTable {
   #sent(call: Call, nowMs: number): void {
     const { attemptMs, stats, wheel } = this.#deps
     stats.sent(call)
-    wheel.set(call, Math.min(call.deadlineMs, nowMs + Math.min(attemptMs, SUSPECT_MS)))
+    wheel.set(call, Math.min(call.deadlineMs, nowMs + Math.min(attemptMs, PROBE_MS)))
   }
 
   #fail(call: Call, error: LeaseholdError): void {
     this.#remove(call)
-    this.#deps.stats.gaveUp(call, error.code)
+    this.#deps.stats.abandoned(call, error.code)
     call.failed(error)
   }
 
   #remove(call: Call): void {
     this.#byId.delete(call.id)
-    this.#poor.delete(call)
+    this.#awaitingBudget.delete(call)
     this.#outbox.setState(call, STATE.idle)
     this.#deps.wheel.clear(call)
-    if (call.holds) this.#vigil.leave()
-    if (this.#byId.size === 0) this.whenIdle?.()
+    if (call.keepAlive) this.#keepAlive.leave()
+    if (this.#byId.size === 0) this.onIdle?.()
   }
 
   #newId(): number {

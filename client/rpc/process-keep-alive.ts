@@ -1,31 +1,31 @@
 /** What keeps the process alive: requests whose callers wait, and whoever waits for what no request stands for. */
 export class ProcessKeepAlive {
-  readonly #hold: (on: boolean) => void
-  readonly #awake = new Set<object>()
+  readonly #onChange: (on: boolean) => void
+  readonly #waiters = new Set<object>()
   #count = 0
 
   /** `hold`: told when the first one comes, and when the last one goes. */
-  constructor(hold: (on: boolean) => void) {
-    this.#hold = hold
+  constructor(onChange: (on: boolean) => void) {
+    this.#onChange = onChange
   }
 
   /** Somebody waits for what members say by themselves. */
-  get any(): boolean {
-    return this.#awake.size > 0
+  get hasWaiters(): boolean {
+    return this.#waiters.size > 0
   }
 
   enter(): void {
-    if (this.#count++ === 0) this.#hold(true)
+    if (this.#count++ === 0) this.#onChange(true)
   }
   leave(): void {
-    if (--this.#count === 0) this.#hold(false)
+    if (--this.#count === 0) this.#onChange(false)
   }
 
   /** False where that is so already. */
-  set(who: object, on: boolean): boolean {
-    if (on === this.#awake.has(who)) return false
-    if (on) this.#awake.add(who)
-    else this.#awake.delete(who)
+  setWaiter(waiter: object, on: boolean): boolean {
+    if (on === this.#waiters.has(waiter)) return false
+    if (on) this.#waiters.add(waiter)
+    else this.#waiters.delete(waiter)
     on ? this.enter() : this.leave()
     return true
   }

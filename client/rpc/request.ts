@@ -11,7 +11,7 @@ import {
   type Op,
   type TimeFields,
 } from '@leasehold/protocol/core'
-import { aborted, LeaseholdError, LeaseLostError } from '../errors.js'
+import { abortedError, LeaseholdError, LeaseLostError } from '../errors.js'
 import type { Clocks } from '../time/clocks.js'
 import type { Mark } from '../time/validity.js'
 import { onAbort } from '../util/abort.js'
@@ -26,29 +26,29 @@ export interface RequestDeps {
   readonly calls: PendingCalls
 }
 
-export interface AskOptions {
+export interface RequestOptions {
   readonly signal?: AbortSignal | undefined
   readonly timeoutMs: number
   /** The client's, where it is left out. */
   readonly criticality?: Criticality | undefined
 }
 
-class Ask<T> extends Call {
+class UnaryCall<T> extends Call {
   override readonly op: Op
-  override readonly timed: boolean
-  override readonly deferrable: boolean
+  override readonly needsClusterTime: boolean
+  override readonly paced: boolean
   readonly #body: () => readonly unknown[]
   readonly #read: ReplyReader<T>
   readonly #resolve: (value: T) => void
   readonly #reject: (error: unknown) => void
   stopListening = () => {}
 
-  constructor(request: Request<T>, resolve: (value: T) => void, reject: (error: unknown) => void) {
+  constructor(request: RequestSpec<T>, resolve: (value: T) => void, reject: (error: unknown) => void) {
     super()
     this.op = request.op
-    this.timed = request.timed ?? false
-    this.holds = request.holds ?? true
-    this.deferrable = this.holds
+    this.needsClusterTime = request.needsClusterTime ?? false
+    this.keepAlive = request.keepAlive ?? true
+    this.paced = this.keepAlive
     this.#body = request.body
     this.#read = request.read
     this.#resolve = resolve
@@ -75,28 +75,28 @@ class Ask<T> extends Call {
 /** Turns a reply into a result, or throws. `code` is OK or an error's wire code. `mark` precedes the answered attempt. */
 export type ReplyReader<T> = (code: number, fields: readonly unknown[], mark: Mark) => T
 
-export interface Request<T> {
+export interface RequestSpec<T> {
   readonly op: Op
   /** Called once per attempt. */
   readonly body: () => readonly unknown[]
   readonly read: ReplyReader<T>
   /** Carries a request token. */
-  readonly timed?: boolean
+  readonly needsClusterTime?: boolean
   /** Whether the process stays alive for the answer; by default it does. */
-  readonly holds?: boolean
+  readonly keepAlive?: boolean
 }
 
 /** Sends the request; rejects with what `read` throws, ABORTED, or a LeaseholdError of the transport. */
-export function ask<T>(deps: RequestDeps, request: Request<T>, options: AskOptions): Promise<T> {
+export function sendRequest<T>(deps: RequestDeps, request: RequestSpec<T>, options: RequestOptions): Promise<T> {
   const { signal } = options
-  if (signal?.aborted) return Promise.reject(aborted(signal, 'no'))
+  if (signal?.aborted) return Promise.reject(abortedError(signal, 'no'))
   return new Promise((resolve, reject) => {
-    const call = new Ask<T>(request, resolve, reject)
+    const call = new UnaryCall<T>(request, resolve, reject)
     call.criticality = options.criticality ?? null
     if (signal !== undefined) {
       call.stopListening = onAbort(signal, () => {
         deps.calls.withdraw(call)
-        reject(aborted(signal, call.executed))
+        reject(abortedError(signal, call.executed))
       })
     }
     deps.calls.submit(call, deps.clocks.monotonicMs() + options.timeoutMs)
@@ -110,23 +110,23 @@ export function ask<T>(deps: RequestDeps, request: Request<T>, options: AskOptio
 export function sendMutation<T>(
   deps: RequestDeps,
   { op, args, read }: { readonly op: Op; readonly args: readonly unknown[]; readonly read: ReplyReader<T> },
-  options: AskOptions,
+  options: RequestOptions,
 ): Promise<T> {
   const { session } = deps
-  const seq = session.open()
+  const seq = session.nextSeq()
   let knownMs: number | null = null
   const body = () => {
     // Every attempt carries the cluster time of the first one. The cluster uses it to detect stale requests.
     knownMs ??= session.knownMs() ?? 0
     return [seq, session.lowest, knownMs, ...args]
   }
-  return ask(deps, { op, timed: true, body, read }, options).finally(() => session.answered(seq))
+  return sendRequest(deps, { op, needsClusterTime: true, body, read }, options).finally(() => session.answered(seq))
 }
 
 /** Requests the cluster time and records it in the session. */
-export function fetchClusterTime(deps: RequestDeps, options: AskOptions, holds: boolean): Promise<void> {
-  const read = (_: number, fields: readonly unknown[]) => deps.session.learn((fields as TimeFields)[0])
-  return ask(deps, { op: OP.time, body: () => [], read, holds }, options)
+export function fetchClusterTime(deps: RequestDeps, options: RequestOptions, keepAlive: boolean): Promise<void> {
+  const read = (_: number, fields: readonly unknown[]) => deps.session.observeTime((fields as TimeFields)[0])
+  return sendRequest(deps, { op: OP.time, body: () => [], read, keepAlive }, options)
 }
 
 /** A reader that parses an OK reply and throws on any other. */

@@ -7,7 +7,7 @@ import { LIMITS } from '@leasehold/protocol/core'
 import { BACKOFF_BASE_MS, BACKOFF_MAX_MS, jitter } from '../util/backoff.js'
 
 /** Of renewals: once there is a leader again, holders are back within the time for which a new term ends nothing. */
-export const RENEWAL_PAUSE_MS_MAX = LIMITS.holdMs
+export const RENEWAL_BACKOFF_MS_MAX = LIMITS.holdMs
 
 /** All who were refused together may have been told the same moment to come back at: they spread behind it, over so long at least. */
 const SPREAD_MS = 800
@@ -18,25 +18,31 @@ export interface RetryPolicy {
   readonly max: number
   readonly perSuccess: number
   /** Bounds of the pause before the first retry, and before any. */
-  readonly pauseMs: number
-  readonly pauseMsMax: number
+  readonly backoffBaseMs: number
+  readonly backoffMaxMs: number
 }
 
-export const RETRIES: RetryPolicy = {
+export const DEFAULT_RETRIES: RetryPolicy = {
   start: 10,
   max: 50,
   perSuccess: 0.1,
-  pauseMs: BACKOFF_BASE_MS,
-  pauseMsMax: BACKOFF_MAX_MS,
+  backoffBaseMs: BACKOFF_BASE_MS,
+  backoffMaxMs: BACKOFF_MAX_MS,
 }
-export const NO_RETRIES: RetryPolicy = { ...RETRIES, start: 0, max: 0 }
+export const NO_RETRIES: RetryPolicy = { ...DEFAULT_RETRIES, start: 0, max: 0 }
 
 /** An empty budget still lets one retry through this often: or else a long grant would outlive an outage and die of thrift. */
 export const PROBE_EVERY_MS = LIMITS.holdMs
 
 /** The same where the member has said when to come back: no sooner, and spread behind that moment. `roomMs`: behind it, at most. */
-export function hintedMs(client: number, request: number, attempt: number, hintMs: number, roomMs: number): number {
-  return hintMs + jitter(client, request, attempt) * Math.min(Math.max(SPREAD_MS, hintMs), roomMs)
+export function hintedBackoffMs(
+  client: number,
+  request: number,
+  attempt: number,
+  hintMs: number,
+  spreadMsMax: number,
+): number {
+  return hintMs + jitter(client, request, attempt) * Math.min(Math.max(SPREAD_MS, hintMs), spreadMsMax)
 }
 
 /** Tokens for retries: a few at first, a little more with each success, one less with each retry. */
@@ -45,7 +51,7 @@ export class RetryBudget {
   #tokens: number
   #probedMs = Number.NEGATIVE_INFINITY
 
-  constructor(policy: RetryPolicy = RETRIES) {
+  constructor(policy: RetryPolicy = DEFAULT_RETRIES) {
     this.#policy = policy
     this.#tokens = policy.start
   }
@@ -54,7 +60,7 @@ export class RetryBudget {
     return this.#tokens
   }
   /** There are no retries, ever. */
-  get none(): boolean {
+  get disabled(): boolean {
     return this.#policy.max === 0
   }
 
@@ -66,7 +72,7 @@ export class RetryBudget {
   /** Milliseconds until spend() would say yes if nothing succeeds meanwhile; 0 where it would now. `probes`: also without a token, now and then. */
   waitMs(nowMs: number, probes = true): number {
     if (this.#tokens >= 1) return 0
-    return probes && !this.none ? Math.max(0, this.#probedMs + PROBE_EVERY_MS - nowMs) : Number.POSITIVE_INFINITY
+    return probes && !this.disabled ? Math.max(0, this.#probedMs + PROBE_EVERY_MS - nowMs) : Number.POSITIVE_INFINITY
   }
 
   /** Takes one token for one retry, or says no. */

@@ -24,7 +24,7 @@ export interface QueueItem<Item> {
   behind: Item | null
 }
 
-export class SendQueue<Call extends QueueItem<Call>> {
+export class SendQueue<Item extends QueueItem<Item>> {
   /** Sent and not yet answered. */
   inFlight = 0
   /** The member has refused part of a burst, and the backlog has not drained since. */
@@ -36,13 +36,13 @@ export class SendQueue<Call extends QueueItem<Call>> {
   #window: number
   /** Slow start applies below it: half of what was in flight when the latest run of refusals began. */
   #threshold = Number.POSITIVE_INFINITY
-  #refusing = false
+  #rejecting = false
   #roundTripMs = 0
   #size = 0
-  #first: Call | null = null
-  #last: Call | null = null
+  #first: Item | null = null
+  #last: Item | null = null
   /** The last call that was put at the front since a call was taken. */
-  #cursor: Call | null = null
+  #cursor: Item | null = null
 
   constructor(windowMax = Number.POSITIVE_INFINITY, windowStart = Math.min(WINDOW_START, windowMax)) {
     this.#windowMax = windowMax
@@ -59,7 +59,7 @@ export class SendQueue<Call extends QueueItem<Call>> {
     return this.congested || this.#size + this.inFlight > BURST_MIN
   }
 
-  add(call: Call): void {
+  add(call: Item): void {
     const front = this.congested || call.attempt > 0
     const ahead = front ? this.#cursor : this.#last
     const behind = ahead === null ? this.#first : ahead.behind
@@ -70,7 +70,7 @@ export class SendQueue<Call extends QueueItem<Call>> {
   }
 
   /** Does nothing if the call is not in the queue. */
-  remove(call: Call): void {
+  remove(call: Item): void {
     if (call.ahead === null && this.#first !== call) return
     if (this.#cursor === call) this.#cursor = call.ahead
     this.#join(call.ahead, call.behind)
@@ -80,7 +80,7 @@ export class SendQueue<Call extends QueueItem<Call>> {
   }
 
   /** Removes and returns the next call, if the window allows one. Calls that could not be answered in time are left to expire. */
-  take(nowMs: number): Call | null {
+  take(nowMs: number): Item | null {
     this.#cursor = null
     while (this.#first !== null && !this.paused && this.inFlight + 1 <= this.#window) {
       const call = this.#first
@@ -94,27 +94,27 @@ export class SendQueue<Call extends QueueItem<Call>> {
     this.#roundTripMs = Math.min(roundTripMs, ROUND_TRIP_MS_MAX)
     const increase = this.#window < this.#threshold ? 1 : Math.max(INCREASE, 1 / this.#window)
     this.#window = Math.min(this.#window + increase, this.#windowMax)
-    this.#refusing = false
+    this.#rejecting = false
     if (this.#size === 0) this.congested = false
   }
 
   /** Call after the refused call has left `inFlight`. */
-  refused(): void {
+  rejected(): void {
     this.congested = true
-    if (!this.#refusing) this.#threshold = this.inFlight / 2
-    this.#refusing = true
+    if (!this.#rejecting) this.#threshold = this.inFlight / 2
+    this.#rejecting = true
     this.#window = Math.max(1, Math.min(this.#window, DECREASE * this.inFlight))
   }
 
   reset(): void {
     this.#window = this.#windowStart
     this.#threshold = Number.POSITIVE_INFINITY
-    this.#refusing = false
+    this.#rejecting = false
     this.congested = false
     this.paused = false
   }
 
-  #join(ahead: Call | null, behind: Call | null): void {
+  #join(ahead: Item | null, behind: Item | null): void {
     if (ahead === null) this.#first = behind
     else ahead.behind = behind
     if (behind === null) this.#last = ahead

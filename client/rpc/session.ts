@@ -43,7 +43,7 @@ export class Session {
   }
 
   /** A number for one request, unanswered from now on. */
-  open(): number {
+  nextSeq(): number {
     const seq = this.#next++
     this.#unanswered.add(seq)
     return seq
@@ -61,12 +61,12 @@ export class Session {
   }
 
   /** The first greeting; later ones are of the same cluster. */
-  greeted(clusterId: string): void {
+  bindCluster(clusterId: string): void {
     this.#clusterId = clusterId
   }
 
   /** Cluster time as a member told it. One that lags behind teaches nothing. */
-  learn(clusterMs: number): void {
+  observeTime(clusterMs: number): void {
     if (clusterMs < this.#knownMs) return
     this.#knownMs = clusterMs
     this.#known = this.#timeline.mark()

@@ -7,13 +7,18 @@ import { type ErrorCode, errorOfWire, OFFERED, OK, OP, type Op } from '@leasehol
 import type { Clocks } from '../time/clocks.js'
 import type { Channel, Channels, ConnectionEvent, LeaseChange } from './types.js'
 
-const NOBODY: Channel<unknown> = { hasSubscribers: false, publish() {} }
-const SILENT: Channels = { request: NOBODY, retry: NOBODY, connection: NOBODY, lease: NOBODY }
+const NULL_CHANNEL: Channel<unknown> = { hasSubscribers: false, publish() {} }
+const NULL_CHANNELS: Channels = {
+  request: NULL_CHANNEL,
+  retry: NULL_CHANNEL,
+  connection: NULL_CHANNEL,
+  lease: NULL_CHANNEL,
+}
 
 /** Made when first needed. */
 let names: ReadonlyMap<Op, string> | null = null
 
-function nameOf(op: Op): string {
+function opName(op: Op): string {
   names ??= new Map(Object.entries(OP).map(([name, number]) => [number, name]))
   return names.get(op)!
 }
@@ -22,8 +27,8 @@ function nameOf(op: Op): string {
 export interface RecordedCall {
   readonly op: Op
   readonly attempt: number
-  readonly refusal: { readonly code: ErrorCode } | null
-  askedMs: number
+  readonly rejection: { readonly code: ErrorCode } | null
+  startedMs: number
 }
 
 /** Of one cache. */
@@ -47,7 +52,7 @@ export class StatsRecorder {
   readonly leases = new CacheCounts()
   readonly shards = new CacheCounts()
 
-  constructor(client: string, clocks: Clocks, channels = SILENT) {
+  constructor(client: string, clocks: Clocks, channels = NULL_CHANNELS) {
     this.#client = client
     this.#clocks = clocks
     this.#channels = channels
@@ -60,30 +65,30 @@ export class StatsRecorder {
     this.retries++
     const { retry } = this.#channels
     if (!retry.hasSubscribers) return
-    const { attempt, refusal } = call
-    retry.publish({ client: this.#client, request: nameOf(call.op), attempt, reason: refusal?.code ?? 'UNREACHABLE' })
+    const { attempt, rejection } = call
+    retry.publish({ client: this.#client, request: opName(call.op), attempt, reason: rejection?.code ?? 'UNREACHABLE' })
   }
 
   /** A request begins, whether or not there is somebody to send it to. */
-  asked(call: RecordedCall): void {
+  started(call: RecordedCall): void {
     this.requests++
-    if (this.#channels.request.hasSubscribers) call.askedMs = this.#clocks.monotonicMs()
+    if (this.#channels.request.hasSubscribers) call.startedMs = this.#clocks.monotonicMs()
   }
 
   /** A member has refused an attempt. */
-  refused(code: ErrorCode): void {
+  rejected(code: ErrorCode): void {
     this.refusals[code] = (this.refusals[code] ?? 0) + 1
   }
 
   /** A request has its outcome. `code`: of the wire. */
   answered(call: RecordedCall, code: number): void {
     if (this.#channels.request.hasSubscribers)
-      this.#tellEnd(call, code === OK || code === OFFERED ? 'ok' : errorOfWire(code))
+      this.#publishEnd(call, code === OK || code === OFFERED ? 'ok' : errorOfWire(code))
   }
 
   /** There will be none. */
-  gaveUp(call: RecordedCall, outcome: ErrorCode): void {
-    if (this.#channels.request.hasSubscribers) this.#tellEnd(call, outcome)
+  abandoned(call: RecordedCall, outcome: ErrorCode): void {
+    if (this.#channels.request.hasSubscribers) this.#publishEnd(call, outcome)
   }
 
   connection(event: Omit<ConnectionEvent, 'client'>): void {
@@ -98,10 +103,10 @@ export class StatsRecorder {
     if (lease.hasSubscribers) lease.publish({ client: this.#client, name, token, state })
   }
 
-  #tellEnd(call: RecordedCall, outcome: ErrorCode | 'ok'): void {
-    const { attempt: attempts, askedMs } = call
+  #publishEnd(call: RecordedCall, outcome: ErrorCode | 'ok'): void {
+    const { attempt: attempts, startedMs } = call
     // Who listens only now does not know when it began.
-    const durationMs = askedMs === 0 ? 0 : this.#clocks.monotonicMs() - askedMs
-    this.#channels.request.publish({ client: this.#client, request: nameOf(call.op), outcome, attempts, durationMs })
+    const durationMs = startedMs === 0 ? 0 : this.#clocks.monotonicMs() - startedMs
+    this.#channels.request.publish({ client: this.#client, request: opName(call.op), outcome, attempts, durationMs })
   }
 }

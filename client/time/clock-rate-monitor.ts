@@ -13,25 +13,25 @@ import type { Mark } from './validity.js'
 const SHORT_MS = 1_000
 const LONG_MS = 10_000
 /** Two good clocks part by no more than this. As much is taken off on top of what was found: answers take time, and hide some of it. */
-const USUAL = 0.01
+const NORMAL_DRIFT = 0.01
 /** No clock that somebody corrects is slower than this; what goes beyond it, and beyond `LEAP_MS`, was a leap. */
-const SLOWEST = 0.1
-const LEAP_MS = 100
+const SLEW_MAX = 0.1
+const JUMP_MS = 100
 /** Stamps are whole milliseconds. */
-const STAMP_MS = 1
+const TIMESTAMP_MS = 1
 
 /** From one answer to later ones. */
-class Stretch {
+class RateWindow {
   readonly #timeline: Timeline
   readonly #lengthMs: number
   /** At this mark it was no later than `#fromMs` at the cluster. */
   #from: Mark | null = null
   #fromMs = 0
   /** Of the time since then, what the clocks of this machine did not show. */
-  #lackedMs = 0
+  #lagMs = 0
   /** By which share of the time they were behind at least: since then, and in the stretch before. */
-  slower = 0
-  before = 0
+  slowness = 0
+  previousSlowness = 0
 
   constructor(timeline: Timeline, lengthMs: number) {
     this.#timeline = timeline
@@ -39,40 +39,42 @@ class Stretch {
   }
 
   /** What the clocks lack where it is so late at the cluster. */
-  lackedMs(clusterMs: number): number {
-    return this.#from === null ? 0 : Math.max(0, clusterMs - this.#fromMs - STAMP_MS - this.#shownMs(this.#from))
+  lagMs(clusterMs: number): number {
+    return this.#from === null
+      ? 0
+      : Math.max(0, clusterMs - this.#fromMs - TIMESTAMP_MS - this.#localElapsedMs(this.#from))
   }
 
   /** The share of so much since the beginning; more than a clock may be slow by where it was a leap. */
-  shareOf(lackedMs: number): number {
-    return this.#from === null ? 0 : (lackedMs - LEAP_MS) / (this.#shownMs(this.#from) + lackedMs)
+  lagRatio(lagMs: number): number {
+    return this.#from === null ? 0 : (lagMs - JUMP_MS) / (this.#localElapsedMs(this.#from) + lagMs)
   }
 
   /** So much was lacking, and has been made good. */
-  mended(lackedMs: number): void {
+  recordLag(lagMs: number): void {
     if (this.#from === null) return
-    this.#lackedMs += lackedMs
-    const passedMs = this.#shownMs(this.#from)
-    if (passedMs >= SHORT_MS) this.slower = Math.max(this.slower, Math.min(this.#lackedMs / passedMs, SLOWEST))
+    this.#lagMs += lagMs
+    const passedMs = this.#localElapsedMs(this.#from)
+    if (passedMs >= SHORT_MS) this.slowness = Math.max(this.slowness, Math.min(this.#lagMs / passedMs, SLEW_MAX))
   }
 
   /** An answer came from which the next stretch may begin. True where one does. */
-  next(mark: Mark, clusterMs: number): boolean {
-    if (this.#from !== null && this.#shownMs(this.#from) < this.#lengthMs) return false
-    this.before = this.slower
-    this.slower = 0
-    this.#lackedMs = 0
+  rollOver(mark: Mark, clusterMs: number): boolean {
+    if (this.#from !== null && this.#localElapsedMs(this.#from) < this.#lengthMs) return false
+    this.previousSlowness = this.slowness
+    this.slowness = 0
+    this.#lagMs = 0
     this.#from = mark
     this.#fromMs = clusterMs
     return true
   }
 
   /** A leap tells nothing about rates. */
-  drop(): void {
+  reset(): void {
     this.#from = null
   }
 
-  #shownMs(from: Mark): number {
+  #localElapsedMs(from: Mark): number {
     return -this.#timeline.leftMs(from, 0)
   }
 }
@@ -81,13 +83,13 @@ export class ClockRateMonitor {
   readonly #timeline: Timeline
   readonly #drift: number
   readonly #warn: (detail: string) => void
-  readonly #short: Stretch
-  readonly #long: Stretch
+  readonly #short: RateWindow
+  readonly #long: RateWindow
   /** The newest stamp, the mark that it came with, and what was made of that. */
   #newestMs = 0
-  #given: Mark | null = null
-  #mended: Mark | null = null
-  #slowerBefore = 0
+  #originalMark: Mark | null = null
+  #correctedMark: Mark | null = null
+  #previousSlowness = 0
   #warned = false
 
   /** `drift` is taken off in any case. */
@@ -95,14 +97,17 @@ export class ClockRateMonitor {
     this.#timeline = timeline
     this.#drift = drift
     this.#warn = warn
-    this.#short = new Stretch(timeline, SHORT_MS)
-    this.#long = new Stretch(timeline, LONG_MS)
+    this.#short = new RateWindow(timeline, SHORT_MS)
+    this.#long = new RateWindow(timeline, LONG_MS)
   }
 
   /** The share to take off what is granted now. */
   get drift(): number {
-    const [one, other] = [this.#short, this.#long]
-    return Math.max(this.#drift, Math.max(one.slower, one.before, other.slower, other.before) + USUAL)
+    const [short, long] = [this.#short, this.#long]
+    return Math.max(
+      this.#drift,
+      Math.max(short.slowness, short.previousSlowness, long.slowness, long.previousSlowness) + NORMAL_DRIFT,
+    )
   }
 
   /**
@@ -111,38 +116,38 @@ export class ClockRateMonitor {
    */
   answered(mark: Mark, clusterMs: number | undefined): Mark {
     if (clusterMs === undefined) return mark
-    if (clusterMs <= this.#newestMs) return mark === this.#given ? this.#mended! : mark
+    if (clusterMs <= this.#newestMs) return mark === this.#originalMark ? this.#correctedMark! : mark
     this.#newestMs = clusterMs
-    const lackedMs = this.told(clusterMs)
-    const mended = lackedMs === 0 ? mark : { ...mark, steadyMs: mark.steadyMs + lackedMs }
-    this.#given = mark
-    this.#mended = mended
-    this.#short.next(mended, clusterMs)
-    if (this.#long.next(mended, clusterMs)) this.#look()
-    return mended
+    const lagMs = this.observe(clusterMs)
+    const corrected = lagMs === 0 ? mark : { ...mark, steadyMs: mark.steadyMs + lagMs }
+    this.#originalMark = mark
+    this.#correctedMark = corrected
+    this.#short.rollOver(corrected, clusterMs)
+    if (this.#long.rollOver(corrected, clusterMs)) this.#warnIfSlow()
+    return corrected
   }
 
   /** It was at least so late at the cluster when this was said. Returns what the clocks of this machine lacked, which is made good. */
-  told(clusterMs: number): number {
-    const [one, other] = [this.#short, this.#long]
-    const lackedMs = Math.max(one.lackedMs(clusterMs), other.lackedMs(clusterMs))
-    const leapt = one.shareOf(lackedMs) > SLOWEST
-    if (lackedMs > 0) this.#timeline.lacked(lackedMs, leapt)
-    for (const stretch of [one, other]) {
-      if (leapt) stretch.drop()
-      else stretch.mended(lackedMs)
+  observe(clusterMs: number): number {
+    const [short, long] = [this.#short, this.#long]
+    const lagMs = Math.max(short.lagMs(clusterMs), long.lagMs(clusterMs))
+    const jumped = short.lagRatio(lagMs) > SLEW_MAX
+    if (lagMs > 0) this.#timeline.advance(lagMs, jumped)
+    for (const window of [short, long]) {
+      if (jumped) window.reset()
+      else window.recordLag(lagMs)
     }
-    return lackedMs
+    return lagMs
   }
 
   /** Says once, of what has lasted for a while, that grants are shorter here, and why. */
-  #look(): void {
-    const slower = Math.min(this.#long.before, this.#slowerBefore)
-    this.#slowerBefore = this.#long.before
-    if (this.#warned || slower <= USUAL) return
+  #warnIfSlow(): void {
+    const slowness = Math.min(this.#long.previousSlowness, this.#previousSlowness)
+    this.#previousSlowness = this.#long.previousSlowness
+    if (this.#warned || slowness <= NORMAL_DRIFT) return
     this.#warned = true
     this.#warn(
-      `The clocks of this machine go ${(100 * slower).toFixed(1)} % slower than the cluster's: leases are kept for as much less time here. Somebody corrects one of them faster than 0.5 %: with chrony, set maxslewrate 5000`,
+      `The clocks of this machine go ${(100 * slowness).toFixed(1)} % slower than the cluster's: leases are kept for as much less time here. Somebody corrects one of them faster than 0.5 %: with chrony, set maxslewrate 5000`,
     )
   }
 }

@@ -4,14 +4,14 @@
  */
 import { uptime } from 'node:os'
 import {
-  ACCOUNT_MS,
-  type Account,
-  firstAccount,
+  CALIBRATION_MS,
+  type Calibration,
+  type ClockReading,
+  DIVERGENCE_MS,
+  firstCalibration,
+  hasDiverged,
   type Mark,
-  PARTING_MS,
-  parted,
-  type Reading,
-  settle,
+  recalibrate,
 } from './validity.js'
 
 export interface Timer {
@@ -45,7 +45,7 @@ function readUptimeMs(): number {
 }
 
 const TIMER_MS_MAX = 2 ** 31 - 1
-const HELD_UP_MS = 5
+const READ_DELAY_MS_MAX = 5
 const READS_MAX = 4
 
 export const systemClocks: Clocks = {
@@ -74,16 +74,16 @@ export const systemClocks: Clocks = {
 /** Marks moments and tells how much of a validity is left. One per client: all its grants share the account. */
 export class Timeline {
   readonly #clocks: Clocks
-  #account: Account | null = null
+  #calibration: Calibration | null = null
   // Copies of what the hot path needs, so that a check touches two clocks and a few numbers.
   #offsetMs = 0
   #shiftMs = 0
   /** When it was last noticed, on the monotonic clock, that time had leapt. */
-  #leaptMs = Number.NEGATIVE_INFINITY
+  #jumpedMs = Number.NEGATIVE_INFINITY
   /** Lacked, and too little yet to tell those who wait. */
-  #untoldMs = 0
+  #unannouncedMs = 0
   /** Counts what moved the ends of grants: who waits for one looks again. */
-  leaps = 0
+  jumps = 0
 
   constructor(clocks: Clocks) {
     this.#clocks = clocks
@@ -91,11 +91,15 @@ export class Timeline {
 
   /** Now. Taken before an attempt is sent, it is what the validity of its answer counts from. */
   mark(): Mark {
-    const account = this.#account
+    const calibration = this.#calibration
     const monotonicMs = this.#clocks.monotonicMs()
     const wallMs = this.#clocks.wallMs()
-    if (account === null || monotonicMs - account.monotonicMs > ACCOUNT_MS || parted(account, monotonicMs, wallMs))
-      return this.#settled()
+    if (
+      calibration === null ||
+      monotonicMs - calibration.monotonicMs > CALIBRATION_MS ||
+      hasDiverged(calibration, monotonicMs, wallMs)
+    )
+      return this.#recalibrate()
     return { monotonicMs, steadyMs: wallMs + this.#shiftMs }
   }
 
@@ -104,7 +108,7 @@ export class Timeline {
     const monotonicMs = this.#clocks.monotonicMs()
     const wallMs = this.#clocks.wallMs()
     const gapMs = wallMs - monotonicMs - this.#offsetMs
-    if (!(gapMs <= PARTING_MS && gapMs >= -PARTING_MS)) return this.#leftAfterParting(mark, validityMs)
+    if (!(gapMs <= DIVERGENCE_MS && gapMs >= -DIVERGENCE_MS)) return this.#leftAfterDivergence(mark, validityMs)
     const awakeMs = monotonicMs - mark.monotonicMs
     const steadyMs = wallMs + this.#shiftMs - mark.steadyMs
     return validityMs - (awakeMs > steadyMs ? awakeMs : steadyMs)
@@ -117,48 +121,48 @@ export class Timeline {
 
   /** Whether a leap of time ended it (a sleep, a pause, a clock set forward): it was over when that was noticed, and not by the monotonic clock. */
   suspended(mark: Mark, validityMs: number): boolean {
-    const awakeMs = this.#leaptMs - mark.monotonicMs
+    const awakeMs = this.#jumpedMs - mark.monotonicMs
     if (!(awakeMs >= 0 && awakeMs < validityMs)) return false
-    const sinceMs = this.#clocks.monotonicMs() - this.#leaptMs
+    const sinceMs = this.#clocks.monotonicMs() - this.#jumpedMs
     return this.leftMs(mark, validityMs) + sinceMs < 1
   }
 
   /** So much time has passed that no clock of this machine has shown: at once, or little by little. */
-  lacked(ms: number, atOnce: boolean): void {
-    if (this.#account === null) return
-    this.#account = { ...this.#account, shiftMs: this.#account.shiftMs + ms }
-    this.#shiftMs = this.#account.shiftMs
-    this.#untoldMs += ms
-    if (this.#untoldMs < PARTING_MS) return
-    this.#untoldMs = 0
-    this.leaps++
-    if (atOnce) this.#leaptMs = this.#clocks.monotonicMs()
+  advance(ms: number, isJump: boolean): void {
+    if (this.#calibration === null) return
+    this.#calibration = { ...this.#calibration, shiftMs: this.#calibration.shiftMs + ms }
+    this.#shiftMs = this.#calibration.shiftMs
+    this.#unannouncedMs += ms
+    if (this.#unannouncedMs < DIVERGENCE_MS) return
+    this.#unannouncedMs = 0
+    this.jumps++
+    if (isJump) this.#jumpedMs = this.#clocks.monotonicMs()
   }
 
-  #leftAfterParting(mark: Mark, validityMs: number): number {
-    const now = this.#settled()
+  #leftAfterDivergence(mark: Mark, validityMs: number): number {
+    const now = this.#recalibrate()
     return validityMs - Math.max(now.monotonicMs - mark.monotonicMs, now.steadyMs - mark.steadyMs)
   }
 
   /** All clocks at one moment. A process that was held up between them tries again: it would find that they have parted. */
-  #read(): Reading {
+  #read(): ClockReading {
     const clocks = this.#clocks
     for (let tries = 1; ; tries++) {
       const reading = { monotonicMs: clocks.monotonicMs(), wallMs: clocks.wallMs(), uptimeMs: clocks.uptimeMs() }
-      if (clocks.monotonicMs() - reading.monotonicMs < HELD_UP_MS || tries === READS_MAX) return reading
+      if (clocks.monotonicMs() - reading.monotonicMs < READ_DELAY_MS_MAX || tries === READS_MAX) return reading
     }
   }
 
-  #settled(): Mark {
+  #recalibrate(): Mark {
     const reading = this.#read()
-    const account = this.#account === null ? firstAccount(reading) : settle(this.#account, reading)
-    this.#account = account
-    this.#offsetMs = account.wallMs - account.monotonicMs
-    this.#shiftMs = account.shiftMs
-    if (account.leapMs > 0) {
-      this.#leaptMs = account.monotonicMs
-      this.leaps++
+    const calibration = this.#calibration === null ? firstCalibration(reading) : recalibrate(this.#calibration, reading)
+    this.#calibration = calibration
+    this.#offsetMs = calibration.wallMs - calibration.monotonicMs
+    this.#shiftMs = calibration.shiftMs
+    if (calibration.jumpMs > 0) {
+      this.#jumpedMs = calibration.monotonicMs
+      this.jumps++
     }
-    return { monotonicMs: account.monotonicMs, steadyMs: account.wallMs + account.shiftMs }
+    return { monotonicMs: calibration.monotonicMs, steadyMs: calibration.wallMs + calibration.shiftMs }
   }
 }

@@ -21,34 +21,34 @@ const LATE_MS = 10
 const EXTENSIONS_MAX = 16
 
 /** Something with a moment at which it wants to be called. Belongs to one wheel at most. */
-export abstract class Due {
+export abstract class WheelEntry {
   dueMs = 0
   /** Where it is in the wheel; -1: not there; -2: taken out, about to be called. */
   slot = -1
-  next: Due = this
-  previous: Due = this
+  next: WheelEntry = this
+  previous: WheelEntry = this
   /** Called at, or soon after, dueMs; it is no longer in the wheel then. */
   abstract due(nowMs: number): void
 }
 
-class Ring extends Due {
+class Ring extends WheelEntry {
   override due(): void {}
 }
 
 /** Stands in the wheel for whatever is to be done at a moment. */
-export class Alarm extends Due {
-  readonly #ring: (nowMs: number) => void
-  constructor(ring: (nowMs: number) => void) {
+export class Alarm extends WheelEntry {
+  readonly #callback: (nowMs: number) => void
+  constructor(callback: (nowMs: number) => void) {
     super()
-    this.#ring = ring
+    this.#callback = callback
   }
   override due(nowMs: number): void {
-    this.#ring(nowMs)
+    this.#callback(nowMs)
   }
 }
 
 /** Waits for the cluster until `deadlineMs`. The wheel postpones that after a stall, and lets pending I/O run before it calls `due`. */
-export abstract class Deadline extends Due {
+export abstract class Deadline extends WheelEntry {
   /** On the monotonic clock. */
   deadlineMs = 0
   /** When `due` is to be called. `dueMs` is earlier if the wheel must start to watch for stalls before then. */
@@ -68,7 +68,7 @@ export class Timeout extends Deadline {
   }
 }
 
-export class DeadlineWheel {
+export class TimerWheel {
   readonly #clocks: Clocks
   /** Made when first needed. */
   readonly #rings: (Ring | undefined)[] = new Array<Ring | undefined>(SLOTS).fill(undefined)
@@ -77,7 +77,7 @@ export class DeadlineWheel {
   #armedMs = Number.POSITIVE_INFINITY
   /** All that was due up to here has been called. */
   #firedMs: number
-  #held = false
+  #keepAlive = false
   /** The latest deadline that is near: the timer ticks until then. */
   #watchUntilMs = 0
   /** The timer should have fired by then. */
@@ -96,7 +96,7 @@ export class DeadlineWheel {
   }
 
   /** Sets (or moves) the moment at which `item` is called, on the monotonic clock. */
-  set(item: Due, dueMs: number): void {
+  set(item: WheelEntry, dueMs: number): void {
     if (item.slot >= 0) this.#unlink(item)
     if (!(item instanceof Deadline)) {
       this.#link(item, dueMs)
@@ -137,7 +137,7 @@ export class DeadlineWheel {
     return nowMs
   }
 
-  #link(item: Due, dueMs: number): void {
+  #link(item: WheelEntry, dueMs: number): void {
     item.dueMs = dueMs
     item.slot = Math.floor(Math.max(dueMs, this.#firedMs) / SLOT_MS) % SLOTS
     this.#rings[item.slot] ??= new Ring()
@@ -151,19 +151,19 @@ export class DeadlineWheel {
   }
 
   /** Takes it away; nothing happens when it is not there. */
-  clear(item: Due): void {
+  clear(item: WheelEntry): void {
     if (item.slot >= 0) this.#unlink(item)
     item.slot = -1
     // The timer stays as it is: what is next is found when it fires, so that a request in flight alone needs no timer of its own.
   }
 
   /** Whether the process shall stay alive for what is waited for. */
-  hold(on: boolean): void {
-    this.#held = on
+  setKeepAlive(on: boolean): void {
+    this.#keepAlive = on
     this.#timer?.hold(on)
   }
 
-  #unlink(item: Due): void {
+  #unlink(item: WheelEntry): void {
     item.previous.next = item.next
     item.next.previous = item.previous
     item.next = item
@@ -178,7 +178,7 @@ export class DeadlineWheel {
     this.#armedMs = dueMs
     this.#expectedMs = Math.max(dueMs, nowMs)
     this.#timer = this.#clocks.after(dueMs - nowMs, () => this.#fire())
-    if (this.#held) this.#timer.hold(true)
+    if (this.#keepAlive) this.#timer.hold(true)
   }
 
   #fire(): void {
@@ -212,8 +212,8 @@ export class DeadlineWheel {
   }
 
   /** What is due, in order of its moment. Slots passed since the last fire are walked once, whatever they hold for later rounds stays. */
-  #takeDue(nowMs: number): Due[] {
-    const found: Due[] = []
+  #takeDue(nowMs: number): WheelEntry[] {
+    const found: WheelEntry[] = []
     const first = Math.floor(this.#firedMs / SLOT_MS)
     const last = Math.floor(nowMs / SLOT_MS)
     const slots = Math.min(last - first + 1, SLOTS)

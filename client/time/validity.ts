@@ -10,18 +10,18 @@
 import { LIMITS, ProtocolError } from '@leasehold/protocol/core'
 
 /** How far the wall clock may part from the monotonic one, within one account, before all clocks are read anew. */
-export const PARTING_MS = 50
+export const DIVERGENCE_MS = 50
 /** Taken off every validity: rounding at both sides. */
 export const ROUNDING_MS = 2
 /** An account is renewed on use when it is older, so that slow corrections of the wall clock do not add up. */
-export const ACCOUNT_MS = 60_000
+export const CALIBRATION_MS = 60_000
 /** How far the rates of the clocks of one machine may differ (corrections of the wall clock included). */
 const RATE_SLACK = 0.001
 /** Of a gap that no clock can tell the length of: longer than any grant lasts. */
 const UNKNOWN_MS = 2 * LIMITS.ttlMsMax
 
 /** All in milliseconds. */
-export interface Reading {
+export interface ClockReading {
   readonly monotonicMs: number
   readonly wallMs: number
   /** Since the machine started, sleep included; NaN where it cannot be had. */
@@ -35,15 +35,15 @@ export interface Mark {
 }
 
 /** The last reading of all three clocks, and what it was found to mean. */
-export interface Account extends Reading {
+export interface Calibration extends ClockReading {
   /** Added to the wall clock gives the steady one. Only grows. */
   readonly shiftMs: number
   /** Since the reading before, so much more time has passed than a clock counts that runs on: a sleep, a pause, a clock set forward. 0: none. */
-  readonly leapMs: number
+  readonly jumpMs: number
 }
 
-export function firstAccount(reading: Reading): Account {
-  return { ...reading, shiftMs: 0, leapMs: 0 }
+export function firstCalibration(reading: ClockReading): Calibration {
+  return { ...reading, shiftMs: 0, jumpMs: 0 }
 }
 
 /** Milliseconds for which a grant may be used, counted from before the answered attempt was sent. */
@@ -59,39 +59,39 @@ export function checkDrift(drift: number): number {
 }
 
 /** The uptime ticks in whole seconds on some systems, in hundredths on others: one reading of hundredths tells. */
-function grainMs(before: number, now: number): number {
+function uptimeResolutionMs(before: number, now: number): number {
   return before % 1_000 === 0 && now % 1_000 === 0 ? 1_000 : 10
 }
 
 /** Most that the machine has slept between two readings, as its uptime has it: 0 within what that can tell, NaN where it makes no sense. */
-function sleptMs(before: Reading, now: Reading, awakeMs: number): number {
+function sleptMs(before: ClockReading, now: ClockReading, awakeMs: number): number {
   const asleepMs = now.uptimeMs - before.uptimeMs - awakeMs
-  const slackMs = grainMs(before.uptimeMs, now.uptimeMs) + 10 + awakeMs * RATE_SLACK
+  const slackMs = uptimeResolutionMs(before.uptimeMs, now.uptimeMs) + 10 + awakeMs * RATE_SLACK
   if (!(asleepMs >= -slackMs)) return Number.NaN
   return asleepMs > slackMs ? asleepMs + slackMs : 0
 }
 
 /** What the wall clock hides of the time between two readings, because it was set back. */
-function hiddenMs(before: Reading, now: Reading, awakeMs: number): number {
-  const shownMs = now.wallMs - before.wallMs
-  if (!(awakeMs >= 0) || !Number.isFinite(shownMs)) return UNKNOWN_MS
-  const passedMs = awakeMs + sleptMs(before, now, awakeMs)
-  if (Number.isNaN(passedMs)) return shownMs >= awakeMs - PARTING_MS ? 0 : UNKNOWN_MS
+function hiddenMs(before: ClockReading, now: ClockReading, awakeMs: number): number {
+  const wallElapsedMs = now.wallMs - before.wallMs
+  if (!(awakeMs >= 0) || !Number.isFinite(wallElapsedMs)) return UNKNOWN_MS
+  const elapsedMs = awakeMs + sleptMs(before, now, awakeMs)
+  if (Number.isNaN(elapsedMs)) return wallElapsedMs >= awakeMs - DIVERGENCE_MS ? 0 : UNKNOWN_MS
   // A mark within the bound may have been ahead by as much as the bound: that is added, so that none ever gains.
-  return passedMs - shownMs > PARTING_MS ? passedMs - shownMs + PARTING_MS : 0
+  return elapsedMs - wallElapsedMs > DIVERGENCE_MS ? elapsedMs - wallElapsedMs + DIVERGENCE_MS : 0
 }
 
 /** A new account from the last one and a reading of all three clocks. */
-export function settle(last: Account, now: Reading): Account {
+export function recalibrate(last: Calibration, now: ClockReading): Calibration {
   const awakeMs = now.monotonicMs - last.monotonicMs
   const shiftMs = last.shiftMs + hiddenMs(last, now, awakeMs)
   const aheadMs = now.wallMs + shiftMs - (last.wallMs + last.shiftMs) - awakeMs
-  const leapt = aheadMs > 2 * PARTING_MS + Math.max(0, awakeMs) * RATE_SLACK
-  return { ...now, shiftMs, leapMs: leapt ? aheadMs : 0 }
+  const jumped = aheadMs > 2 * DIVERGENCE_MS + Math.max(0, awakeMs) * RATE_SLACK
+  return { ...now, shiftMs, jumpMs: jumped ? aheadMs : 0 }
 }
 
 /** Whether the two quick clocks have parted since the account, so that settle() must be asked. */
-export function parted(account: Account, monotonicMs: number, wallMs: number): boolean {
-  const gapMs = wallMs - account.wallMs - (monotonicMs - account.monotonicMs)
-  return !(gapMs <= PARTING_MS && gapMs >= -PARTING_MS)
+export function hasDiverged(calibration: Calibration, monotonicMs: number, wallMs: number): boolean {
+  const gapMs = wallMs - calibration.wallMs - (monotonicMs - calibration.monotonicMs)
+  return !(gapMs <= DIVERGENCE_MS && gapMs >= -DIVERGENCE_MS)
 }

@@ -27,9 +27,9 @@ import { hedgedDial } from './hedged-dial.js'
 import type { Dial, Socket } from './socket.js'
 
 /** A ping that found nobody for so long makes its owner look elsewhere; */
-const QUIET_MS = 250
+const UNRESPONSIVE_MS = 250
 /** for so long, it ends the connection. */
-const SILENCE_MS = 3_000
+const DEAD_MS = 3_000
 const CLOSE_MS = 1_000
 
 /** The part of the client's environment that connections use. */
@@ -44,25 +44,25 @@ export interface ConnectionOwner {
   replies(replies: readonly WireReply[]): void
   pushes(pushes: readonly Push[]): void
   /** The map or the states of a pool: not read yet. */
-  published(frame: Uint8Array): void
+  poolFrame(frame: Uint8Array): void
   /** A ping has found nobody so far. */
-  quiet(connection: Connection): void
+  unresponsive(connection: Connection): void
   /** After `quiet`: the member has sent something after all. */
   recovered(connection: Connection): void
   /** Turned away; `ended` follows. */
-  refused(code: ErrorCode, detail: string): void
+  rejected(code: ErrorCode, detail: string): void
   /** Once, unless it was given up or closed before. */
-  ended(connection: Connection, why: string): void
+  ended(connection: Connection, reason: string): void
 }
 
 /** How long a member is waited for. */
-export interface Patience {
+export interface HandshakePolicy {
   /** From the dial to the welcome, */
-  readonly greetingMs: number
+  readonly handshakeMs: number
   /** or longer, where the member says that many came at once. */
-  readonly queues: boolean
+  readonly waitsInQueue: boolean
   /** There is nobody else to go to: a machine that takes the connection is enough to wait. */
-  readonly alone: boolean
+  readonly soleEndpoint: boolean
 }
 
 export class Connection {
@@ -72,17 +72,17 @@ export class Connection {
   readonly #hello: () => Hello
   readonly #socket: Socket
   #state: 'dialling' | 'open' | 'closing' | 'over' = 'dialling'
-  #heardMs = 0
+  #receivedMs = 0
   #pinged = false
-  #silent = false
+  #unresponsive = false
   #timer: Pick<Timer, 'cancel'>
-  #whenGone: (() => void) | null = null
+  #onClosed: (() => void) | null = null
 
   /** Dials. No event comes before the constructor has returned. */
   constructor(
     environment: TransportEnvironment,
     endpoint: Endpoint,
-    { greetingMs, queues, alone }: Patience,
+    { handshakeMs, waitsInQueue, soleEndpoint }: HandshakePolicy,
     hello: () => Hello,
     owner: ConnectionOwner,
   ) {
@@ -90,18 +90,18 @@ export class Connection {
     this.#environment = environment
     this.#owner = owner
     this.#hello = hello
-    this.#timer = stallAwareTimeout(environment.clocks, greetingMs, () => this.#late(greetingMs))
-    const dial = alone ? hedgedDial(environment.dial, environment.clocks) : environment.dial
+    this.#timer = stallAwareTimeout(environment.clocks, handshakeMs, () => this.#handshakeTimedOut(handshakeMs))
+    const dial = soleEndpoint ? hedgedDial(environment.dial, environment.clocks) : environment.dial
     this.#socket = dial(endpoint.url, {
-      reached: () => alone && this.#wait(LINE_FIRST_WORD_MS),
-      inLine: () => queues && this.#wait(LINE_WORD_MS),
-      opened: () => this.#greet(),
+      reached: () => soleEndpoint && this.#extendHandshake(LINE_FIRST_WORD_MS),
+      inLine: () => waitsInQueue && this.#extendHandshake(LINE_WORD_MS),
+      opened: () => this.#sendHello(),
       message: (bytes) => this.#message(bytes),
-      pong: () => this.#heard(),
+      pong: () => this.#received(),
       refused: (code, detail) => {
-        if (this.#state === 'dialling') this.#owner.refused(code, `${endpoint.url}: ${detail}`)
+        if (this.#state === 'dialling') this.#owner.rejected(code, `${endpoint.url}: ${detail}`)
       },
-      ended: (why) => this.#ended(why),
+      ended: (reason) => this.#ended(reason),
     })
   }
 
@@ -110,8 +110,8 @@ export class Connection {
   }
 
   /** A ping has found nobody so far. */
-  get silent(): boolean {
-    return this.#silent
+  get unresponsive(): boolean {
+    return this.#unresponsive
   }
 
   send(frame: Uint8Array): void {
@@ -119,21 +119,21 @@ export class Connection {
   }
 
   /** Whether it keeps the process alive. */
-  hold(on: boolean): void {
+  setKeepAlive(on: boolean): void {
     this.#socket.hold(on)
   }
 
   /** Asks whether anybody is there, unless somebody was heard within the last `sinceMs`. */
-  suspect(sinceMs: number): void {
+  probe(sinceMs: number): void {
     const { clocks } = this.#environment
-    const askedMs = clocks.monotonicMs()
-    if (this.#state !== 'open' || this.#pinged || askedMs - this.#heardMs < sinceMs) return
+    const nowMs = clocks.monotonicMs()
+    if (this.#state !== 'open' || this.#pinged || nowMs - this.#receivedMs < sinceMs) return
     this.#pinged = true
     this.#socket.ping()
-    this.#after(QUIET_MS, () => {
-      this.#after(SILENCE_MS - QUIET_MS, () => this.#fail(`${this.endpoint.url} does not answer`))
-      this.#silent = true
-      this.#owner.quiet(this)
+    this.#after(UNRESPONSIVE_MS, () => {
+      this.#after(DEAD_MS - UNRESPONSIVE_MS, () => this.#fail(`${this.endpoint.url} does not answer`))
+      this.#unresponsive = true
+      this.#owner.unresponsive(this)
     })
   }
 
@@ -142,7 +142,7 @@ export class Connection {
     if (this.#state === 'over') return
     this.#state = 'over'
     this.#timer.cancel()
-    this.#whenGone?.()
+    this.#onClosed?.()
     this.#socket.terminate()
   }
 
@@ -152,17 +152,17 @@ export class Connection {
     this.#state = 'closing'
     return new Promise((resolve) => {
       this.#after(CLOSE_MS, () => this.drop())
-      this.#whenGone = resolve
+      this.#onClosed = resolve
       this.#socket.close()
     })
   }
 
   /** Others came as well. Who gave up and came again would make it worse. */
-  #wait(forMs: number): void {
-    if (this.#state === 'dialling') this.#after(forMs, () => this.#late(forMs))
+  #extendHandshake(forMs: number): void {
+    if (this.#state === 'dialling') this.#after(forMs, () => this.#handshakeTimedOut(forMs))
   }
 
-  #late(waitedMs: number): void {
+  #handshakeTimedOut(waitedMs: number): void {
     this.#fail(`${this.endpoint.url} did not greet within ${waitedMs} ms`)
   }
 
@@ -171,24 +171,24 @@ export class Connection {
     this.#timer = stallAwareTimeout(this.#environment.clocks, delayMs, task)
   }
 
-  #greet(): void {
+  #sendHello(): void {
     if (this.#state === 'dialling') this.#socket.send(encodeHello(this.#hello()))
   }
 
-  #heard(): void {
-    this.#heardMs = this.#environment.clocks.monotonicMs()
+  #received(): void {
+    this.#receivedMs = this.#environment.clocks.monotonicMs()
     if (!this.#pinged) return
     this.#pinged = false
-    const wasSilent = this.#silent
-    this.#silent = false
+    const wasUnresponsive = this.#unresponsive
+    this.#unresponsive = false
     if (this.#state !== 'open') return
     this.#timer.cancel()
-    if (wasSilent) this.#owner.recovered(this)
+    if (wasUnresponsive) this.#owner.recovered(this)
   }
 
   #message(bytes: Uint8Array): void {
     if (this.#state === 'over' || this.#state === 'closing') return
-    this.#heard()
+    this.#received()
     try {
       this.#frame(bytes)
     } catch (error) {
@@ -198,12 +198,12 @@ export class Connection {
 
   #frame(bytes: Uint8Array): void {
     const { kind } = openFrame(bytes)
-    const greeted = this.#state !== 'dialling'
-    if (kind === FRAME_KIND.replies && greeted) this.#owner.replies(decodeReplies(bytes))
-    else if (kind === FRAME_KIND.pushes && greeted) this.#owner.pushes(decodePushes(bytes))
-    else if ((kind === FRAME_KIND.map || kind === FRAME_KIND.states) && greeted) this.#owner.published(bytes)
-    else if (kind === FRAME_KIND.welcome && !greeted) this.#welcomed(decodeWelcome(bytes))
-    else if (kind === FRAME_KIND.refused) this.#refused(decodeRefused(bytes))
+    const established = this.#state !== 'dialling'
+    if (kind === FRAME_KIND.replies && established) this.#owner.replies(decodeReplies(bytes))
+    else if (kind === FRAME_KIND.pushes && established) this.#owner.pushes(decodePushes(bytes))
+    else if ((kind === FRAME_KIND.map || kind === FRAME_KIND.states) && established) this.#owner.poolFrame(bytes)
+    else if (kind === FRAME_KIND.welcome && !established) this.#welcomed(decodeWelcome(bytes))
+    else if (kind === FRAME_KIND.refused) this.#rejected(decodeRefused(bytes))
     else this.#fail(`${this.endpoint.url} sent a frame of kind ${kind} out of turn`)
   }
 
@@ -213,24 +213,24 @@ export class Connection {
     this.#owner.welcomed(this, welcome)
   }
 
-  #refused(refusal: { code: number; detail: string }): void {
-    this.#owner.refused(errorOfWire(refusal.code), refusal.detail)
-    this.#fail(`${this.endpoint.url} refused the session: ${refusal.detail}`)
+  #rejected(rejection: { code: number; detail: string }): void {
+    this.#owner.rejected(errorOfWire(rejection.code), rejection.detail)
+    this.#fail(`${this.endpoint.url} refused the session: ${rejection.detail}`)
   }
 
-  #fail(why: string): void {
+  #fail(reason: string): void {
     if (this.#state === 'over') return
-    this.#ended(why)
+    this.#ended(reason)
     this.#socket.terminate()
   }
 
-  #ended(why: string): void {
+  #ended(reason: string): void {
     if (this.#state === 'over') return
     const closing = this.#state === 'closing'
     this.#state = 'over'
     this.#timer.cancel()
-    this.#whenGone?.()
-    if (!closing) this.#owner.ended(this, why)
+    this.#onClosed?.()
+    if (!closing) this.#owner.ended(this, reason)
   }
 }
 

@@ -5,7 +5,7 @@ import { checked, invalidArgument } from '../errors.js'
 import type { Clocks } from '../time/clocks.js'
 
 /** Throws INVALID_ARGUMENT, which names the file. What it returns never throws. */
-export function credentialFrom(path: string, warn: (detail: string) => void): () => string {
+export function credentialFileReader(path: string, warn: (detail: string) => void): () => string {
   let credential = read(path)
   let warned = ''
   return () => {
@@ -33,7 +33,7 @@ function read(path: string): string {
   return checked(() => credentialIn(text, `credentialFile ${path}`))
 }
 
-const HOPE_MS = 60_000
+const RETRY_WINDOW_MS = 60_000
 
 /**
  * Whether a credential that is refused may be good again soon. A token is often renewed a moment after its end, and that must not end leaders and
@@ -41,24 +41,24 @@ const HOPE_MS = 60_000
  */
 export class AuthRetryWindow {
   readonly #clocks: Clocks
-  readonly #renewable: boolean
+  readonly #reloadable: boolean
   /** Null: the last greeting was a welcome. */
   #untilMs: number | null = Number.NEGATIVE_INFINITY
 
-  constructor(clocks: Clocks, renewable: boolean) {
+  constructor(clocks: Clocks, reloadable: boolean) {
     this.#clocks = clocks
-    this.#renewable = renewable
+    this.#reloadable = reloadable
   }
 
-  welcomed(): void {
+  accepted(): void {
     this.#untilMs = null
   }
 
   /** A greeting was refused. */
-  mayPass(code: ErrorCode): boolean {
-    if (code !== 'UNAUTHENTICATED' || !this.#renewable) return false
+  isRetryable(code: ErrorCode): boolean {
+    if (code !== 'UNAUTHENTICATED' || !this.#reloadable) return false
     const nowMs = this.#clocks.monotonicMs()
-    this.#untilMs ??= nowMs + HOPE_MS
+    this.#untilMs ??= nowMs + RETRY_WINDOW_MS
     return nowMs < this.#untilMs
   }
 }

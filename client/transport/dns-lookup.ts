@@ -9,35 +9,38 @@ import { SmallLru } from '../util/small-lru.js'
 
 /** An answer that took so long came too late for whoever asked first, or nearly so. */
 const SLOW_MS = 500
-const KEPT_MS = 30_000
+const CACHE_MS = 30_000
 const NAMES_MAX = 64
 
-type Found = (error: NodeJS.ErrnoException | null, address: string | LookupAddress[], family?: number) => void
-type Find = (name: string, options: LookupOptions, found: Found) => void
+type LookupCallback = (error: NodeJS.ErrnoException | null, address: string | LookupAddress[], family?: number) => void
+type SystemLookup = (name: string, options: LookupOptions, callback: LookupCallback) => void
 
 /** A lookup as node's sockets take it. `find` asks the system. */
-export function patientLookup(find: Find = lookup, nowMs: () => number = () => performance.now()): LookupFunction {
-  const underWay = new Map<string, Found[]>()
-  const slow = new SmallLru<{ readonly answer: Parameters<Found>; readonly untilMs: number }>(NAMES_MAX)
-  return (name, options, found) => {
+export function coalescingLookup(
+  systemLookup: SystemLookup = lookup,
+  nowMs: () => number = () => performance.now(),
+): LookupFunction {
+  const inFlight = new Map<string, LookupCallback[]>()
+  const slow = new SmallLru<{ readonly answer: Parameters<LookupCallback>; readonly untilMs: number }>(NAMES_MAX)
+  return (name, options, callback) => {
     const key = JSON.stringify([name, options.family, options.hints, options.all])
-    const kept = slow.get(key)
-    if (kept !== undefined && nowMs() < kept.untilMs) {
-      process.nextTick(found, ...kept.answer)
+    const cached = slow.get(key)
+    if (cached !== undefined && nowMs() < cached.untilMs) {
+      process.nextTick(callback, ...cached.answer)
       return
     }
-    const waiting = underWay.get(key)
+    const waiting = inFlight.get(key)
     if (waiting !== undefined) {
-      waiting.push(found)
+      waiting.push(callback)
       return
     }
-    const all = [found]
-    underWay.set(key, all)
+    const all = [callback]
+    inFlight.set(key, all)
     const sinceMs = nowMs()
-    find(name, options, (...answer) => {
-      underWay.delete(key)
-      const nowIsMs = nowMs()
-      if (answer[0] === null && nowIsMs - sinceMs >= SLOW_MS) slow.set(key, { answer, untilMs: nowIsMs + KEPT_MS })
+    systemLookup(name, options, (...answer) => {
+      inFlight.delete(key)
+      const doneMs = nowMs()
+      if (answer[0] === null && doneMs - sinceMs >= SLOW_MS) slow.set(key, { answer, untilMs: doneMs + CACHE_MS })
       for (const one of all) one(...answer)
     })
   }
@@ -58,15 +61,19 @@ export class RotatingLookup {
   }
 
   lookupFor(host: string): LookupFunction {
-    return (name, options, found) =>
+    return (name, options, callback) =>
       this.#lookup(name, options, (error, all, family) => {
-        if (error !== null || !Array.isArray(all)) return found(error, all, family)
+        if (error !== null || !Array.isArray(all)) return callback(error, all, family)
         const last = all.find(({ address }) => address === this.#last.get(host))
-        if (last === undefined) return found(null, all)
+        if (last === undefined) return callback(null, all)
         // Sorted, because DNS servers rotate their answers too. The family that worked stays first.
         const same = all.filter((one) => one.family === last.family).sort((a, b) => (a.address < b.address ? -1 : 1))
         const next = same.indexOf(last) + 1
-        found(null, [...same.slice(next), ...same.slice(0, next), ...all.filter((one) => one.family !== last.family)])
+        callback(null, [
+          ...same.slice(next),
+          ...same.slice(0, next),
+          ...all.filter((one) => one.family !== last.family),
+        ])
       })
   }
 }

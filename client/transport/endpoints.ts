@@ -15,7 +15,7 @@ export interface Endpoint {
   /** When it last failed, on the monotonic clock. */
   failedMs: number
   /** Another cluster answered there, when last asked. */
-  foreign: boolean
+  wrongCluster: boolean
 }
 
 export class Endpoints {
@@ -26,9 +26,9 @@ export class Endpoints {
 
   /** `seed` decides the order: a function of the client's name and of chance. */
   constructor(urls: readonly string[], seed: number) {
-    const drawn = [...new Set(urls)].map((url, i) => ({ url, draw: jitter(seed, i, 0) }))
-    drawn.sort((a, b) => a.draw - b.draw)
-    this.#all = drawn.map(({ url }) => ({ url, failedMs: Number.NEGATIVE_INFINITY, foreign: false }))
+    const shuffled = [...new Set(urls)].map((url, i) => ({ url, draw: jitter(seed, i, 0) }))
+    shuffled.sort((a, b) => a.draw - b.draw)
+    this.#all = shuffled.map(({ url }) => ({ url, failedMs: Number.NEGATIVE_INFINITY, wrongCluster: false }))
   }
 
   get count(): number {
@@ -36,26 +36,26 @@ export class Endpoints {
   }
 
   /** Whether another cluster answered wherever somebody did. */
-  get allForeign(): boolean {
-    return this.#all.every((endpoint) => endpoint.foreign)
+  get allInWrongCluster(): boolean {
+    return this.#all.every((endpoint) => endpoint.wrongCluster)
   }
 
   /** The one to dial now. `but`: not this one, where there is any other. */
-  next(nowMs: number, but: Endpoint | null): Endpoint {
+  next(nowMs: number, except: Endpoint | null): Endpoint {
     const round = this.#all.map((_, i) => this.#all[(this.#at + 1 + i) % this.#all.length]!)
-    const others = this.#all.length === 1 ? round : round.filter((one) => one !== but)
-    const fit = others.filter((one) => !one.foreign && nowMs - one.failedMs >= FAILED_MS)
-    const hinted = fit.find((one) => one === this.#hinted)
+    const others = this.#all.length === 1 ? round : round.filter((one) => one !== except)
+    const healthy = others.filter((one) => !one.wrongCluster && nowMs - one.failedMs >= FAILED_MS)
+    const hinted = healthy.find((one) => one === this.#hinted)
     this.#hinted = null
-    const chosen = hinted ?? fit[0] ?? others.reduce((a, b) => (b.failedMs < a.failedMs ? b : a))
+    const chosen = hinted ?? healthy[0] ?? others.reduce((a, b) => (b.failedMs < a.failedMs ? b : a))
     this.#at = this.#all.indexOf(chosen)
     return chosen
   }
 
   /** The next one to go to is the first in this client's order. False where that is `current`, or has failed too lately. */
-  home(nowMs: number, current: Endpoint): boolean {
+  preferFirst(nowMs: number, current: Endpoint): boolean {
     const first = this.#all[0]!
-    if (first === current || first.foreign || nowMs - first.failedMs < FAILED_MS) return false
+    if (first === current || first.wrongCluster || nowMs - first.failedMs < FAILED_MS) return false
     this.#hinted = first
     return true
   }

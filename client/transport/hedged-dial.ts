@@ -12,7 +12,7 @@ const HEDGE_MS = 2_000
 
 export function hedgedDial(dial: Dial, clocks: Clocks): Dial {
   return (endpoint, events) => {
-    let held = false
+    let keepAlive = false
     let timer: Timer | null = null
     let hedge: Socket | null = null
     /** The socket whose events count: the first one, until the hedge gets a response. */
@@ -42,7 +42,7 @@ export function hedgedDial(dial: Dial, clocks: Clocks): Dial {
         },
       }
       const socket = dial(endpoint, filtered)
-      socket.hold(held)
+      socket.hold(keepAlive)
       return socket
     }
 
@@ -72,7 +72,7 @@ export function hedgedDial(dial: Dial, clocks: Clocks): Dial {
         current.terminate()
       },
       hold: (on) => {
-        held = on
+        keepAlive = on
         current.hold(on)
         hedge?.hold(on)
       },

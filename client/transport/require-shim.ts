@@ -5,10 +5,10 @@
 import { createRequire } from 'node:module'
 
 const scope = globalThis as { require?: unknown }
-const lent = scope.require === undefined
+const installed = scope.require === undefined
 // Any absolute path will do: Node's own modules are the same everywhere.
-if (lent) scope.require = createRequire(process.execPath)
+if (installed) scope.require = createRequire(process.execPath)
 
-export function takeBack(): void {
-  if (lent) delete scope.require
+export function removeRequireShim(): void {
+  if (installed) delete scope.require
 }

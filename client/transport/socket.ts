@@ -8,12 +8,12 @@ import type { ClientRequest, IncomingMessage } from 'node:http'
 import type { LookupFunction } from 'node:net'
 import type { SecureContext } from 'node:tls'
 import { ERRORS, type ErrorCode, LIMITS, LINE_HEADER, LINE_PROTOCOL } from '@leasehold/protocol/core'
-import { patientLookup, RotatingLookup } from './dns-lookup.js'
-import { takeBack } from './require-shim.js'
-import { distrust, type TlsContext } from './tls-context.js'
+import { coalescingLookup, RotatingLookup } from './dns-lookup.js'
+import { removeRequireShim } from './require-shim.js'
+import { explainTlsError, type TlsContext } from './tls-context.js'
 import { WebSocket } from './ws.cjs'
 
-takeBack()
+removeRequireShim()
 
 export interface SocketEvents {
   /** The machine has taken the connection: somebody may greet, or not. */
@@ -27,7 +27,7 @@ export interface SocketEvents {
   /** The member will not have this client; `ended` follows. */
   refused?(code: ErrorCode, detail: string): void
   /** Once, at the end, whatever happened before. Nothing follows. */
-  ended(why: string): void
+  ended(reason: string): void
 }
 
 export interface Socket {
@@ -43,16 +43,16 @@ export interface Socket {
 }
 
 /** Begins to connect to a member's session. Never throws, and calls no event before it has returned. `trust`: over TLS. */
-export type Dial = (endpoint: string, events: SocketEvents, trust?: TlsContext) => Socket
+export type Dial = (endpoint: string, events: SocketEvents, tls?: TlsContext) => Socket
 
 const CLOSE_MS = 1_000
 /** Of an answer that is no session, so much is read. */
-const ANSWER_CHARS_MAX = 4_096
+const RESPONSE_CHARS_MAX = 4_096
 /** Trying again would not help. */
-const UNWELCOME: ReadonlySet<ErrorCode> = new Set(['UNAUTHENTICATED', 'FORBIDDEN'])
+const AUTH_ERRORS: ReadonlySet<ErrorCode> = new Set(['UNAUTHENTICATED', 'FORBIDDEN'])
 const SESSION_PATH = '/v1/session'
 
-interface Holdable {
+interface Refable {
   ref?(): unknown
   unref?(): unknown
 }
@@ -63,12 +63,12 @@ type Lookup = (hostname: string, options: never, found: never) => void
 /** A `Dial` that resolves names with `lookup`. Each connection to a name starts at the address after the last one used. */
 export function webSocketDialer(lookup: Lookup): Dial {
   const addresses = new RotatingLookup(lookup as LookupFunction)
-  return (endpoint, events, trust) => connect(addresses, endpoint, events, trust)
+  return (endpoint, events, tls) => connect(addresses, endpoint, events, tls)
 }
 
-export const dialWebSocket: Dial = webSocketDialer(patientLookup())
+export const dialWebSocket: Dial = webSocketDialer(coalescingLookup())
 
-function optionsOf(url: URL, addresses: RotatingLookup, events: SocketEvents, trust: TlsContext | undefined) {
+function socketOptions(url: URL, addresses: RotatingLookup, events: SocketEvents, tls: TlsContext | undefined) {
   const isSecure = url.protocol === 'https:' || url.protocol === 'wss:'
   return {
     perMessageDeflate: false,
@@ -79,7 +79,7 @@ function optionsOf(url: URL, addresses: RotatingLookup, events: SocketEvents, tr
     // Falls back to the next address if one refuses the connection or is unreachable.
     autoSelectFamily: true,
     ALPNProtocols: ['http/1.1', LINE_PROTOCOL],
-    ...(trust !== undefined && isSecure && { secureContext: trust.context as SecureContext }),
+    ...(tls !== undefined && isSecure && { secureContext: tls.context as SecureContext }),
     headers: { [LINE_HEADER]: '1' },
     finishRequest: (request: ClientRequest) => {
       request.once('socket', (socket) =>
@@ -96,42 +96,43 @@ function optionsOf(url: URL, addresses: RotatingLookup, events: SocketEvents, tr
   }
 }
 
-function connect(addresses: RotatingLookup, endpoint: string, events: SocketEvents, trust?: TlsContext): Socket {
+function connect(addresses: RotatingLookup, endpoint: string, events: SocketEvents, tls?: TlsContext): Socket {
   const url = new URL(SESSION_PATH, endpoint)
-  const ws = new WebSocket(url, optionsOf(url, addresses, events, trust))
-  let raw: Holdable | null = null
-  let held = false
-  let why = 'closed'
+  const ws = new WebSocket(url, socketOptions(url, addresses, events, tls))
+  let raw: Refable | null = null
+  let keepAlive = false
+  let reason = 'closed'
   /** The member itself said why. */
-  let told = false
+  let reasonFromServer = false
   const hold = (on: boolean) => {
-    held = on
+    keepAlive = on
     if (on) raw?.ref?.()
     else raw?.unref?.()
   }
   ws.on('upgrade', (response) => {
     raw = response.socket
-    hold(held)
+    hold(keepAlive)
   })
   ws.on('open', () => events.opened())
   ws.on('message', (data, isBinary) => {
     if (isBinary && data instanceof Uint8Array) return events.message(data)
-    why = 'the server sent text'
+    reason = 'the server sent text'
     ws.terminate()
   })
   ws.on('pong', () => events.pong())
   ws.on('error', (error) => {
-    if (!told) why = distrust(error) ?? (error.message || String((error as { code?: unknown }).code ?? error.name))
+    if (!reasonFromServer)
+      reason = explainTlsError(error) ?? (error.message || String((error as { code?: unknown }).code ?? error.name))
   })
   ws.on('unexpected-response', (_request, response) => {
-    heard(response, (code, detail) => {
-      if (code !== null && UNWELCOME.has(code)) events.refused?.(code, detail)
+    readErrorResponse(response, (code, detail) => {
+      if (code !== null && AUTH_ERRORS.has(code)) events.refused?.(code, detail)
       ws.terminate()
-      why = detail
-      told = true
+      reason = detail
+      reasonFromServer = true
     })
   })
-  ws.on('close', (code) => events.ended(code === 1006 || code === 1005 ? why : `${why} (${code})`))
+  ws.on('close', (code) => events.ended(code === 1006 || code === 1005 ? reason : `${reason} (${code})`))
   return {
     send: (bytes) => {
       if (ws.readyState === WebSocket.OPEN) ws.send(bytes)
@@ -146,21 +147,21 @@ function connect(addresses: RotatingLookup, endpoint: string, events: SocketEven
 }
 
 /** What a member says that opens no session: mostly a problem document. Calls `done` once. */
-function heard(response: IncomingMessage, done: (code: ErrorCode | null, detail: string) => void): void {
+function readErrorResponse(response: IncomingMessage, done: (code: ErrorCode | null, detail: string) => void): void {
   let text = ''
   response.setEncoding('utf8')
   response.on('data', (chunk: string) => {
-    text = (text + chunk).slice(0, ANSWER_CHARS_MAX)
+    text = (text + chunk).slice(0, RESPONSE_CHARS_MAX)
   })
   response.on('error', () => {})
   response.once('close', () => {
-    const { code, detail = text.trim() } = problemIn(text)
+    const { code, detail = text.trim() } = parseProblem(text)
     const known = code !== undefined && Object.hasOwn(ERRORS, code) ? (code as ErrorCode) : null
     done(known, `the server answered ${response.statusCode}${detail === '' ? '' : `: ${detail}`}`)
   })
 }
 
-function problemIn(text: string): { readonly code?: string; readonly detail?: string } {
+function parseProblem(text: string): { readonly code?: string; readonly detail?: string } {
   try {
     return JSON.parse(text) ?? {}
   } catch {

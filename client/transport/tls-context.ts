@@ -20,7 +20,7 @@ import type { TlsOptions } from '../types.js'
 import { SmallLru } from '../util/small-lru.js'
 
 /** Files are not read more often than this, however many connections are tried. */
-const LOOK_MS = 1_000
+const RELOAD_MS = 1_000
 /** Clients of one process with the same files share what is made of them: each is larger than a client. */
 const loaded = new SmallLru<Loaded>(8)
 const contexts = new SmallLru<SecureContext>(8)
@@ -41,7 +41,7 @@ export class TlsContext {
   readonly #nowMs: () => number
   #loaded: Loaded
   #context: SecureContext
-  #lookedMs: number
+  #reloadedMs: number
   #warned = ''
 
   /** Throws INVALID_ARGUMENT, which names the file. */
@@ -56,13 +56,13 @@ export class TlsContext {
       throw invalidArgument(error.message)
     }
     this.#context = contextOf(this.#loaded)
-    this.#lookedMs = nowMs()
+    this.#reloadedMs = nowMs()
   }
 
   /** For a connection that is made now. */
   get context(): SecureContext {
-    if (this.#nowMs() - this.#lookedMs < LOOK_MS) return this.#context
-    this.#lookedMs = this.#nowMs()
+    if (this.#nowMs() - this.#reloadedMs < RELOAD_MS) return this.#context
+    this.#reloadedMs = this.#nowMs()
     this.#reload()
     this.#context = contextOf(this.#loaded)
     return this.#context
@@ -70,12 +70,12 @@ export class TlsContext {
 
   /** The CA file and the certificate are replaced independently, so a fault in one does not hold back the other. */
   #reload(): void {
-    const faults: string[] = []
+    const errors: string[] = []
     const reread = <T>(previous: T | undefined, again: (previous: T) => T): T | undefined => {
       try {
         return previous && again(previous)
       } catch (error) {
-        faults.push((error as Error).message)
+        errors.push((error as Error).message)
         return previous
       }
     }
@@ -86,7 +86,7 @@ export class TlsContext {
       reader.identity(file('cert'), file('key'), { uses: ['client'], nowMs, authorities, previous }),
     )
     this.#loaded = { authorities, identity }
-    const message = faults.join('; ')
+    const message = errors.join('; ')
     if (message !== '' && message !== this.#warned) this.#warn(`${message}; what was read before stays in use`)
     this.#warned = message
   }
@@ -101,9 +101,9 @@ function load(options: TlsOptions): Loaded {
   const nowMs = Date.now()
   const authorities = ca && reader.authorities(ca, nowMs)
   // The extended key usage is left to the server: a client with a credential needs no usable certificate.
-  const made = { authorities, identity: cert && key && reader.identity(cert, key, { uses: [], nowMs, authorities }) }
-  loaded.set(name, made)
-  return made
+  const result = { authorities, identity: cert && key && reader.identity(cert, key, { uses: [], nowMs, authorities }) }
+  loaded.set(name, result)
+  return result
 }
 
 function contextOf({ authorities, identity }: Loaded): SecureContext {
@@ -129,7 +129,7 @@ function read(options: TlsOptions, name: keyof TlsOptions): PemFile | undefined 
   }
 }
 
-const UNKNOWN: ReadonlySet<unknown> = new Set([
+const UNKNOWN_CA_CODES: ReadonlySet<unknown> = new Set([
   'DEPTH_ZERO_SELF_SIGNED_CERT',
   'SELF_SIGNED_CERT_IN_CHAIN',
   'UNABLE_TO_VERIFY_LEAF_SIGNATURE',
@@ -139,9 +139,9 @@ const UNKNOWN: ReadonlySet<unknown> = new Set([
 ])
 
 /** Why a connection failed, where the words of TLS do not say what to do; null where they do, or it is about something else. */
-export function distrust(error: Error): string | null {
+export function explainTlsError(error: Error): string | null {
   const { code, message } = error as NodeJS.ErrnoException
-  if (UNKNOWN.has(code))
+  if (UNKNOWN_CA_CODES.has(code))
     return `the member's certificate is of an authority that is not known here: name it in tls.ca (${message})`
   return code === 'EPROTO' && /wrong version|too long/.test(message) ? 'the member speaks no TLS: say http://' : null
 }

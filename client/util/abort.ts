@@ -3,10 +3,10 @@
  * listener: it walks through all that it has for each one that comes or goes, and Node warns of the eleventh.
  */
 
-const nothing = () => {}
+const noop = () => {}
 
 /** Those who wait under one signal. */
-class Waits {
+class AbortListeners {
   readonly #signal: AbortSignal
   readonly #tasks = new Set<{ readonly run: () => void }>()
 
@@ -15,14 +15,14 @@ class Waits {
   }
 
   /** Returns how to leave; safe to call twice. */
-  join(run: () => void): () => void {
+  add(run: () => void): () => void {
     const task = { run }
     if (this.#tasks.size === 0) this.#signal.addEventListener('abort', this.#fire)
     this.#tasks.add(task)
-    return () => this.#leave(task)
+    return () => this.#remove(task)
   }
 
-  #leave(task: { readonly run: () => void }): void {
+  #remove(task: { readonly run: () => void }): void {
     if (this.#tasks.delete(task) && this.#tasks.size === 0) this.#signal.removeEventListener('abort', this.#fire)
   }
 
@@ -30,21 +30,21 @@ class Waits {
     // Who comes now comes too late, and who leaves because of one in front of him is not called.
     for (const task of [...this.#tasks]) {
       if (!this.#tasks.has(task)) continue
-      this.#leave(task)
+      this.#remove(task)
       task.run()
     }
   }
 }
 
-const bySignal = new WeakMap<AbortSignal, Waits>()
+const bySignal = new WeakMap<AbortSignal, AbortListeners>()
 
 /** Calls `task` once when the signal fires (not when it has already fired). Returns how to stop listening. */
 export function onAbort(signal: AbortSignal | undefined, task: () => void): () => void {
-  if (signal === undefined) return nothing
-  let waits = bySignal.get(signal)
-  if (waits === undefined) {
-    waits = new Waits(signal)
-    bySignal.set(signal, waits)
+  if (signal === undefined) return noop
+  let listeners = bySignal.get(signal)
+  if (listeners === undefined) {
+    listeners = new AbortListeners(signal)
+    bySignal.set(signal, listeners)
   }
-  return waits.join(task)
+  return listeners.add(task)
 }

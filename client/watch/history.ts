@@ -11,17 +11,17 @@ import {
 } from '@leasehold/protocol'
 import { checked } from '../errors.js'
 import { PAGE_OPTIONS, parseCallOptions, type RpcDeps } from '../rpc/call-options.js'
-import { ask, expectOk } from '../rpc/request.js'
+import { expectOk, sendRequest } from '../rpc/request.js'
 import type { HistoryOptions, HistoryPage } from '../types.js'
-import type { Known } from '../util/unknown-options.js'
+import type { KnownOptions } from '../util/unknown-options.js'
 import { poolsField } from './watch.js'
 
-const OPTIONS: Known<HistoryOptions> = { ...PAGE_OPTIONS, name: true, pools: true }
+const OPTIONS: KnownOptions<HistoryOptions> = { ...PAGE_OPTIONS, name: true, pools: true }
 
 /** Pages until the end of what is there now. Throws CURSOR_COMPACTED where it cannot go on from `after`. */
 export async function* history(deps: RpcDeps, options: HistoryOptions): AsyncGenerator<HistoryPage, void, undefined> {
   let after = options.after ?? null
-  const asked = parseCallOptions(deps, 'history', options, OPTIONS)
+  const callOptions = parseCallOptions(deps, 'history', options, OPTIONS)
   const { name, prefix, limit } = checked(() => ({
     name: options.name === undefined ? null : checkName(options.name, 'name'),
     prefix: options.prefix === undefined ? null : checkPrefix(options.prefix, 'prefix'),
@@ -31,7 +31,7 @@ export async function* history(deps: RpcDeps, options: HistoryOptions): AsyncGen
   const read = expectOk(([events, next]: HistoryFields) => ({ events: events.map(chainedFromFields), next }))
   for (;;) {
     const query = [name, prefix, after, limit, ...pools]
-    const page = await ask(deps, { op: OP.history, body: () => query, read }, asked)
+    const page = await sendRequest(deps, { op: OP.history, body: () => query, read }, callOptions)
     yield page
     if (page.next === null || page.next === after) return
     after = page.next

@@ -1,24 +1,24 @@
 /** The watches that have a place on the connection, by the id of the request that opened them: whom a push is for. */
 
 import type { Op, Push } from '@leasehold/protocol'
-import { ask, type RequestDeps } from '../rpc/request.js'
+import { type RequestDeps, sendRequest } from '../rpc/request.js'
 import type { ConnectionManager } from '../transport/connection-manager.js'
 
 /** What a watch of leases or of a pool needs. */
 export interface SubscriptionDeps extends RequestDeps {
   readonly timeoutMs: number
   readonly connections: ConnectionManager
-  readonly watches: Watches
+  readonly watches: WatchRegistry
 }
 
 /** Ends the subscription that request `id` opened (0: none) on the member. Best effort. */
 export function unsubscribe(deps: SubscriptionDeps, op: Op, id: number): void {
   if (id === 0 || !deps.connections.open) return
-  const request = { op, body: () => [id], read: () => undefined, holds: false }
-  ask(deps, request, { timeoutMs: deps.timeoutMs }).catch(() => {})
+  const request = { op, body: () => [id], read: () => undefined, keepAlive: false }
+  sendRequest(deps, request, { timeoutMs: deps.timeoutMs }).catch(() => {})
 }
 
-export interface Watching {
+export interface Subscriber {
   event(cursor: string, fields: readonly unknown[]): void
   /** The server ends it: the wire number of an error, and why. */
   ended(code: number, detail: string): void
@@ -26,11 +26,11 @@ export interface Watching {
   lost(): void
 }
 
-export class Watches {
-  readonly #byId = new Map<number, Watching>()
+export class WatchRegistry {
+  readonly #byId = new Map<number, Subscriber>()
 
-  add(id: number, watching: Watching): void {
-    this.#byId.set(id, watching)
+  add(id: number, subscriber: Subscriber): void {
+    this.#byId.set(id, subscriber)
   }
   remove(id: number): void {
     this.#byId.delete(id)
@@ -44,6 +44,6 @@ export class Watches {
   lost(): void {
     const all = [...this.#byId.values()]
     this.#byId.clear()
-    for (const watching of all) watching.lost()
+    for (const subscriber of all) subscriber.lost()
   }
 }

@@ -14,16 +14,16 @@ import {
   OP,
   type WatchFields,
 } from '@leasehold/protocol'
-import { aborted, checked, closed, LeaseholdError } from '../errors.js'
+import { abortedError, checked, closedError, LeaseholdError } from '../errors.js'
 import { type Call, CallbackCall } from '../rpc/call.js'
 import { outcomeError } from '../rpc/request.js'
 import type { LeaseEvent, WatchOptions } from '../types.js'
 import { onAbort } from '../util/abort.js'
 import { backoffMs } from '../util/backoff.js'
-import { heedOptions, type Known, type Told } from '../util/unknown-options.js'
-import { type SubscriptionDeps, unsubscribe, type Watching } from './watch-registry.js'
+import { checkOptionNames, type KnownOptions, type OptionWarnings } from '../util/unknown-options.js'
+import { type Subscriber, type SubscriptionDeps, unsubscribe } from './watch-registry.js'
 
-const OPTIONS: Known<WatchOptions> = { prefix: true, after: true, pools: true, signal: true }
+const OPTIONS: KnownOptions<WatchOptions> = { prefix: true, after: true, pools: true, signal: true }
 
 /** Events that wait for a slow reader; with more, the watch is given up and resumed once they are read. */
 const BUFFER_MAX = 4_096
@@ -31,19 +31,19 @@ const BUFFER_MAX = 4_096
 /** The field behind the others of a watch and of a history: left out, any member understands the request. */
 export const poolsField = (pools = false): readonly true[] => (pools ? [true] : [])
 
-interface Waiting {
+interface Reader {
   resolve(result: IteratorResult<LeaseEvent, undefined>): void
   reject(error: unknown): void
 }
 
-export class Watch implements AsyncIterableIterator<LeaseEvent>, Watching {
+export class Watch implements AsyncIterableIterator<LeaseEvent>, Subscriber {
   readonly #deps: SubscriptionDeps
   readonly #prefix: string
   readonly #pools: readonly true[]
   readonly #stopListening: () => void
   #cursor: string | null
   readonly #events: LeaseEvent[] = []
-  readonly #waiting: Waiting[] = []
+  readonly #readers: Reader[] = []
   #call: Call | null = null
   #openId = 0
   #lastSeq = 0
@@ -51,15 +51,15 @@ export class Watch implements AsyncIterableIterator<LeaseEvent>, Watching {
   #resumeMs = 0
   #end: { error: unknown } | null = null
 
-  constructor(deps: SubscriptionDeps & Told, options: WatchOptions) {
-    heedOptions(deps, 'watch', options, OPTIONS)
+  constructor(deps: SubscriptionDeps & OptionWarnings, options: WatchOptions) {
+    checkOptionNames(deps, 'watch', options, OPTIONS)
     const { prefix = '', after, pools } = options
     this.#prefix = checked(() => checkPrefix(prefix, 'prefix'))
     this.#pools = poolsField(pools)
     this.#cursor = after === undefined ? null : checked(() => checkVisible(after, 'after', LIMITS.cursorBytesMax))
     this.#deps = deps
-    this.#stopListening = onAbort(options.signal, () => this.#finish(aborted(options.signal!, 'no')))
-    if (options.signal?.aborted) this.#finish(aborted(options.signal, 'no'))
+    this.#stopListening = onAbort(options.signal, () => this.#finish(abortedError(options.signal!, 'no')))
+    if (options.signal?.aborted) this.#finish(abortedError(options.signal, 'no'))
   }
 
   /** Where another watch would go on. Null until the first answer where it began without one. */
@@ -79,8 +79,8 @@ export class Watch implements AsyncIterableIterator<LeaseEvent>, Watching {
     }
     if (this.#end !== null) return this.#ended()
     return new Promise((resolve, reject) => {
-      this.#waiting.push({ resolve, reject })
-      this.#deps.calls.setAwake(this, true)
+      this.#readers.push({ resolve, reject })
+      this.#deps.calls.setWaiter(this, true)
       this.#open()
     })
   }
@@ -98,16 +98,16 @@ export class Watch implements AsyncIterableIterator<LeaseEvent>, Watching {
     if (event.seq <= this.#lastSeq) return
     this.#lastSeq = event.seq
     this.#failures = 0
-    const waiting = this.#waiting.shift()
-    if (waiting !== undefined) {
+    const reader = this.#readers.shift()
+    if (reader !== undefined) {
       this.#cursor = cursor
-      waiting.resolve({ done: false, value: event })
-      if (this.#waiting.length === 0) this.#deps.calls.setAwake(this, false)
+      reader.resolve({ done: false, value: event })
+      if (this.#readers.length === 0) this.#deps.calls.setWaiter(this, false)
       return
     }
     this.#events.push(event)
     // What does not fit is read again later, from the last event that did.
-    if (this.#events.length >= BUFFER_MAX) this.#leave()
+    if (this.#events.length >= BUFFER_MAX) this.#unsubscribe()
   }
 
   ended(code: number, detail: string): void {
@@ -142,7 +142,7 @@ export class Watch implements AsyncIterableIterator<LeaseEvent>, Watching {
     this.#call = null
     this.#detach()
     if (!error.retryable) {
-      this.#finish(error.code === 'CLOSED' ? closed('no') : error)
+      this.#finish(error.code === 'CLOSED' ? closedError('no') : error)
       return
     }
     this.#resumeLater()
@@ -158,7 +158,7 @@ export class Watch implements AsyncIterableIterator<LeaseEvent>, Watching {
 
   /** Goes on where somebody waits for it; otherwise with the next call of next(). */
   #resume(): void {
-    if (this.#end === null && this.#waiting.length > 0) this.#open()
+    if (this.#end === null && this.#readers.length > 0) this.#open()
   }
 
   #open(): void {
@@ -183,7 +183,7 @@ export class Watch implements AsyncIterableIterator<LeaseEvent>, Watching {
   }
 
   /** Gives the watch on this connection up. The server's pushes that are on their way find nobody. */
-  #leave(): void {
+  #unsubscribe(): void {
     const id = this.#openId
     this.#detach()
     if (this.#call !== null) this.#deps.calls.withdraw(this.#call)
@@ -202,15 +202,15 @@ export class Watch implements AsyncIterableIterator<LeaseEvent>, Watching {
   #finish(error: unknown): void {
     if (this.#end !== null) return
     // Who waits now is told; otherwise whoever asks next.
-    this.#end = { error: this.#waiting.length > 0 ? null : error }
+    this.#end = { error: this.#readers.length > 0 ? null : error }
     // What was not handed over yet is for whoever goes on from the cursor.
     if (error instanceof LeaseholdError && error.code === 'ABORTED') this.#events.length = 0
-    this.#leave()
+    this.#unsubscribe()
     this.#stopListening()
-    this.#deps.calls.setAwake(this, false)
-    for (const waiting of this.#waiting.splice(0)) {
-      if (error === null) waiting.resolve({ done: true, value: undefined })
-      else waiting.reject(error)
+    this.#deps.calls.setWaiter(this, false)
+    for (const reader of this.#readers.splice(0)) {
+      if (error === null) reader.resolve({ done: true, value: undefined })
+      else reader.reject(error)
     }
   }
 

@@ -113,7 +113,7 @@ t.test(
     t.ok(world.timeline.suspended(before.mark, before.validityMs))
     t.ok(world.leftMs(after) > 9_800, 'what is granted now loses nothing by it')
     world.paused(61_000)
-    world.pace.told(world.clusterMs)
+    world.pace.observe(world.clusterMs)
     t.ok(world.leftMs(after) <= 0, 'a greeting tells as well')
   },
 )

@@ -1,5 +1,5 @@
 /** For how long a grant may be used: whatever time, sleep and people do to the clocks, never longer than the cluster keeps it. */
-import { type Clocks, checkDrift, type Mark, PARTING_MS, Timeline, validityMs } from '@leasehold/client/internals'
+import { type Clocks, checkDrift, DIVERGENCE_MS, type Mark, Timeline, validityMs } from '@leasehold/client/internals'
 import { ProtocolError } from '@leasehold/protocol'
 import t from 'tap'
 import fc from '../../support/fast-check.js'
@@ -136,7 +136,7 @@ t.test('a wall clock set back costs a grant next to nothing, and never gives it 
     machine.setWall(byMs)
     const leftMs = timeline.leftMs(mark, 10_000)
     t.ok(leftMs <= 9_000, `${byMs}: never more than is left`)
-    t.ok(leftMs >= 9_000 - 2 * PARTING_MS, `${byMs}: ${leftMs} ms are left`)
+    t.ok(leftMs >= 9_000 - 2 * DIVERGENCE_MS, `${byMs}: ${leftMs} ms are left`)
     machine.work(1_000)
     t.ok(timeline.leftMs(timeline.mark(), 10_000) > 9_900, 'a later grant loses nothing')
   }
@@ -208,7 +208,7 @@ t.test('a process that is held up between two clocks does not take them for part
   }
   t.ok(timeline.leftMs(mark, 10_000) > 9_500)
   heldUp = 0
-  t.equal(timeline.leaps, 0)
+  t.equal(timeline.jumps, 0)
   t.ok(timeline.leftMs(mark, 10_000) > 9_500, 'and none of it adds up')
 })
 

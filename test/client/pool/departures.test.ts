@@ -43,14 +43,14 @@ function watch(t: Test, w: PoolWorld, extended = true) {
   const take = (frames: readonly Uint8Array[]): boolean => {
     for (const frame of frames) {
       sizes.push(frame.length)
-      if (openFrame(frame).kind === FRAME_KIND.map) held.takeMap(decodeMap(frame), 'c1')
-      else held.takeStates(decodeStates(frame), clock.monotonicMs())
+      if (openFrame(frame).kind === FRAME_KIND.map) held.applyMap(decodeMap(frame), 'c1')
+      else held.applyStates(decodeStates(frame), clock.monotonicMs())
     }
     return true
   }
   publisher.watch(POOL, 0, { send: take, onTooSlow: () => {}, onEnded: () => {} }, extended)
   const ids = (tenant: string, options?: object): string[] =>
-    held.held!.table.shardOf(tenant, options, false, held.clusterMs).workers.map(({ id }) => id)
+    held.current!.table.shardOf(tenant, options, false, held.clusterMs).workers.map(({ id }) => id)
   const second = (): void => {
     w.step(1_000)
     clock.advance(1_000)
@@ -131,7 +131,7 @@ t.test('a 0.2.0 client still sees a worker that left as forgotten', async (t) =>
   const client = watch(t, w, false)
   w.leave('w0')
   client.second()
-  t.equal(client.held.held!.table.stateOf('w0'), WORKER.forgotten)
+  t.equal(client.held.current!.table.stateOf('w0'), WORKER.forgotten)
 })
 
 t.test('a client keeps its shards if all of its workers are removed before the next map', async (t) => {

@@ -20,38 +20,38 @@ const inState = (state: WorkerState) => (one: PoolWorker) => ({ ...one, state })
 
 t.test('a map never makes way for an older one, or an empty one, but for any of another cluster', async (t) => {
   const held = new PoolMapState()
-  t.equal(held.takeMap(published(poolMap({ workers: [] })), 'c1'), 'empty')
-  t.equal(held.held, null)
-  t.equal(held.takeMap(published(poolMap({ epoch: 7, version: 20 })), 'c1'), null)
-  t.equal(held.takeMap(published(poolMap({ epoch: 7, version: 19 })), 'c1'), 'older')
-  t.equal(held.takeMap(published(poolMap({ epoch: 6, version: 90 })), 'c1'), 'older')
-  t.equal(held.takeMap(published(poolMap({ epoch: 7, version: 21, workers: [] })), 'c1'), 'empty')
-  t.equal(held.takeMap(published(poolMap({ epoch: 7, version: 20, clusterMs: 99_000 })), 'c1'), 'same')
-  t.equal(held.held!.table.map.version, 20)
-  t.equal(held.takeMap(published(poolMap({ epoch: 2, version: 3 })), 'c2'), null)
-  t.equal(held.held!.table.map.version, 3)
+  t.equal(held.applyMap(published(poolMap({ workers: [] })), 'c1'), 'empty')
+  t.equal(held.current, null)
+  t.equal(held.applyMap(published(poolMap({ epoch: 7, version: 20 })), 'c1'), null)
+  t.equal(held.applyMap(published(poolMap({ epoch: 7, version: 19 })), 'c1'), 'older')
+  t.equal(held.applyMap(published(poolMap({ epoch: 6, version: 90 })), 'c1'), 'older')
+  t.equal(held.applyMap(published(poolMap({ epoch: 7, version: 21, workers: [] })), 'c1'), 'empty')
+  t.equal(held.applyMap(published(poolMap({ epoch: 7, version: 20, clusterMs: 99_000 })), 'c1'), 'same')
+  t.equal(held.current!.table.map.version, 20)
+  t.equal(held.applyMap(published(poolMap({ epoch: 2, version: 3 })), 'c2'), null)
+  t.equal(held.current!.table.map.version, 3)
 })
 
 t.test('states belong to the map of their digest, never go back, and never leave nobody', async (t) => {
   const held = new PoolMapState()
   const map = poolMap({ clusterMs: 60_000 })
-  held.takeMap(published(map), 'c1')
+  held.applyMap(published(map), 'c1')
   t.equal(held.complete, false)
   const down = { ...map, workers: map.workers.with(2, worker(2, { state: WORKER.down })) }
-  t.equal(held.takeStates(statesOf(poolMap({ version: 10 })), 0), false)
+  t.equal(held.applyStates(statesOf(poolMap({ version: 10 })), 0), false)
   t.equal(held.complete, false, 'states of another map say nothing')
-  t.equal(held.takeStates(statesOf(down), 1_000), true)
+  t.equal(held.applyStates(statesOf(down), 1_000), true)
   t.equal(held.staleFromMs, 1_000 + STALE_MS)
-  t.equal(held.takeStates(statesOf(map), 2_000), false, 'time stood still')
-  t.equal(held.takeStates(statesOf({ ...map, clusterMs: 59_000 }), 2_000), false, 'a member that lags behind')
-  t.equal(held.held!.table.stateOf('w0002'), WORKER.down)
+  t.equal(held.applyStates(statesOf(map), 2_000), false, 'time stood still')
+  t.equal(held.applyStates(statesOf({ ...map, clusterMs: 59_000 }), 2_000), false, 'a member that lags behind')
+  t.equal(held.current!.table.stateOf('w0002'), WORKER.down)
   t.equal(held.staleFromMs, 1_000 + STALE_MS)
   const gone = { ...map, clusterMs: 61_000, workers: map.workers.map(inState(WORKER.forgotten)) }
-  t.equal(held.takeStates(statesOf(gone), 3_000), false)
-  t.equal(held.held!.table.stateOf('w0001'), WORKER.up)
+  t.equal(held.applyStates(statesOf(gone), 3_000), false)
+  t.equal(held.current!.table.stateOf('w0001'), WORKER.up)
   t.equal(held.staleFromMs, 3_000 + STALE_MS, 'the cluster is there')
-  held.takeMap(published({ ...map, version: 11, workers: workers(13) }), 'c1')
-  t.equal(held.held!.table.stateOf('w0002'), WORKER.down, 'a new map brings nobody back to life')
+  held.applyMap(published({ ...map, version: 11, workers: workers(13) }), 'c1')
+  t.equal(held.current!.table.stateOf('w0002'), WORKER.down, 'a new map brings nobody back to life')
 })
 
 t.test('whatever comes in whatever order, the version of one cluster never goes back', async () => {
@@ -65,9 +65,9 @@ t.test('whatever comes in whatever order, the version of one cluster never goes 
       const held = new PoolMapState()
       let last = [0, 0]
       for (const { epoch, version, size } of frames) {
-        held.takeMap(published(poolMap({ epoch, version: 10 * epoch + version, workers: workers(size) })), 'c1')
-        if (held.held === null) continue
-        const { map } = held.held.table
+        held.applyMap(published(poolMap({ epoch, version: 10 * epoch + version, workers: workers(size) })), 'c1')
+        if (held.current === null) continue
+        const { map } = held.current.table
         if (map.workers.length === 0) throw new Error('an empty map was taken')
         if (map.epoch < last[0]! || (map.epoch === last[0] && map.version < last[1]!)) throw new Error('it went back')
         last = [map.epoch, map.version]

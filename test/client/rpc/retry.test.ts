@@ -3,11 +3,11 @@ import {
   BACKOFF_BASE_MS,
   BACKOFF_MAX_MS,
   backoffMs,
-  DeadlineWheel,
-  Due,
   jitter,
   PROBE_EVERY_MS,
   RetryBudget,
+  TimerWheel,
+  WheelEntry,
 } from '@leasehold/client/internals'
 import { TestMachine, TestTime } from '@leasehold/client/testing'
 import { OP } from '@leasehold/protocol'
@@ -127,7 +127,7 @@ t.test('a connection that opens and breaks again and again costs the budget, too
   await world.time.until(client.close())
 })
 
-class Probe extends Due {
+class Probe extends WheelEntry {
   readonly firedMs: number[] = []
   override due(nowMs: number): void {
     this.firedMs.push(nowMs)
@@ -140,7 +140,7 @@ t.test('the wheel calls everything once, never early, and on time, whatever its 
     fc.asyncProperty(delays, fc.array(fc.nat(29)), fc.array(fc.nat(29)), async (delaysMs, cleared, moved) => {
       const time = new TestTime()
       const machine = new TestMachine(time)
-      const wheel = new DeadlineWheel(machine.clocks())
+      const wheel = new TimerWheel(machine.clocks())
       const startMs = machine.monotonicMs()
       const probes = delaysMs.map(() => new Probe())
       const dueMs = delaysMs.map((delayMs) => startMs + delayMs)

@@ -1,11 +1,11 @@
 /** Names that take the system longer to look up than a connection may take. */
-import { patientLookup } from '@leasehold/client/internals'
+import { coalescingLookup } from '@leasehold/client/internals'
 import t from 'tap'
 
 t.test('a name that is looked up slowly is asked for once, and the next try has it at once', async (t) => {
   let nowMs = 0
   const asked: ((error: null, address: string, family: number) => void)[] = []
-  const lookUp = patientLookup(
+  const lookUp = coalescingLookup(
     (_name, _options, found) => void asked.push(found),
     () => nowMs,
   )
@@ -29,7 +29,7 @@ t.test('a name that is looked up slowly is asked for once, and the next try has 
 
 t.test('a quick answer, and a failure, are asked for anew', async (t) => {
   let asked = 0
-  const lookUp = patientLookup(
+  const lookUp = coalescingLookup(
     (_name, _options, found) => (++asked === 1 ? found(null, '10.0.0.1', 4) : found(new Error('ENOTFOUND'), '')),
     () => asked * 100,
   )
