@@ -17,28 +17,28 @@ import type { Row } from './tables/dirty-rows.js'
 import { type Codec, Table } from './tables/table.js'
 
 /** Bounds the rights cache: certificates and JWTs can introduce any number of principals. */
-const CACHED_MAX = 20_000
+const RIGHTS_CACHE_MAX = 20_000
 
-interface Kept<T> extends Row {
+interface ValueRow<T> extends Row {
   value: T
 }
-const kept = <T>(value: T): Kept<T> => ({ saved: 0, change: -1, value })
+const toRow = <T>(value: T): ValueRow<T> => ({ saved: 0, change: -1, value })
 
-const keyCodec: Codec<Kept<AccessKey>> = {
+const keyCodec: Codec<ValueRow<AccessKey>> = {
   name: 'accesskeys',
   keyOf: ({ value }) => value.id,
   bytesOf: ({ value }) => ROW_BYTES.accessKey + textBytes(value.principal) + textBytes(value.createdBy),
   encode: ({ value }) => [value.hash, value.principal, value.createdBy, value.createdMs],
-  decode: (id, f) => kept({ id, hash: f.text(), principal: f.text(), createdBy: f.text(), createdMs: f.int() }),
+  decode: (id, f) => toRow({ id, hash: f.text(), principal: f.text(), createdBy: f.text(), createdMs: f.int() }),
 }
 
-const roleCodec: Codec<Kept<Role>> = {
+const roleCodec: Codec<ValueRow<Role>> = {
   name: 'roles',
   keyOf: ({ value }) => value.name,
   bytesOf: ({ value }) => roleBytes(value),
   encode: ({ value }) => [value.version, value.principals.join(' '), ...ruleFields(value.rules)],
   decode: (name, f) =>
-    kept({ name, version: f.int(), principals: principalsOf(f.text()), rules: rulesOfFields(f.rest()) }),
+    toRow({ name, version: f.int(), principals: principalsOf(f.text()), rules: rulesOfFields(f.rest()) }),
 }
 
 /** The read-only part of `Access`. */
@@ -64,7 +64,7 @@ export class Access {
 
   /** Sorted by id. */
   keys(): readonly AccessKey[] {
-    return inOrder(this.keyTable)
+    return sortedValues(this.keyTable)
   }
 
   role(name: string): Role | null {
@@ -73,14 +73,14 @@ export class Access {
 
   /** Sorted by name. */
   roles(): readonly Role[] {
-    return inOrder(this.roleTable)
+    return sortedValues(this.roleTable)
   }
 
   rightsOf(principal: string): Rights {
     let rights = this.#rights.get(principal)
     if (rights === undefined) {
-      if (this.#rights.size >= CACHED_MAX) this.#rights.clear()
-      rights = new Rights(inOrder(this.roleTable, (role) => hasRole(principal, role)))
+      if (this.#rights.size >= RIGHTS_CACHE_MAX) this.#rights.clear()
+      rights = new Rights(sortedValues(this.roleTable, (role) => hasRole(principal, role)))
       this.#rights.set(principal, rights)
     }
     return rights
@@ -97,16 +97,16 @@ export class Access {
     this.#rights.clear()
   }
 
-  #put<T>(table: Table<Kept<T>>, key: string, value: T | null): void {
+  #put<T>(table: Table<ValueRow<T>>, key: string, value: T | null): void {
     const row = table.get(key)
     if (row !== undefined) table.remove(key, row)
-    if (value !== null) table.insert(key, kept(value))
+    if (value !== null) table.insert(key, toRow(value))
     this.edition = Symbol()
   }
 }
 
-function inOrder<T>(table: Table<Kept<T>>, wanted: (value: T) => boolean = () => true): T[] {
+function sortedValues<T>(table: Table<ValueRow<T>>, filter: (value: T) => boolean = () => true): T[] {
   const keys: string[] = []
-  for (const [key, { value }] of table.rows()) if (wanted(value)) keys.push(key)
+  for (const [key, { value }] of table.rows()) if (filter(value)) keys.push(key)
   return keys.sort().map((key) => table.get(key)!.value)
 }

@@ -36,7 +36,7 @@ export interface Entry {
 }
 
 /** The final reply to a QUEUED acquire. Every waiter gets exactly one, even if its client is gone. */
-export interface Settled {
+export interface WaiterReply {
   readonly waiter: WaiterId
   readonly reply: Reply
 }
@@ -83,7 +83,7 @@ export interface Drawn {
 }
 
 /** A member's allotment of one quota, as recorded in the replicated state. */
-export interface TabView {
+export interface AllotmentView {
   readonly quota: string
   readonly member: string
   readonly run: Run
@@ -102,7 +102,7 @@ export interface Applied {
   /** One per command, in order, or empty if not executed. A command with no result gets a bare OK. */
   readonly replies: readonly Reply[]
   /** Final replies to acquires that this entry or an earlier one queued. */
-  readonly settled: readonly Settled[]
+  readonly settled: readonly WaiterReply[]
   readonly revoked: readonly Revocation[]
   readonly drawn: readonly Drawn[]
   /** In order, with consecutive `seq` numbers. */
@@ -112,13 +112,13 @@ export interface Applied {
 }
 
 /** The part of a row that storage owns. The machine changes rows in place and reports them through `takeChanges`. */
-export interface Saved {
+export interface SavedRow {
   /** The checksum of the version on disk, or 0 if the row has never been written. */
   saved: number
 }
 
 /** A table as storage sees it. Keys are unique within the table and at most 1 KiB of UTF-8. */
-export interface StoredTable<Row extends Saved = Saved> {
+export interface StoredTable<Row extends SavedRow = SavedRow> {
   /** Part of every key on disk, so it must be short and never change. */
   readonly name: string
   readonly size: number

@@ -5,7 +5,7 @@ import type { MetaTable } from './cluster/meta.js'
 import type { Entry } from './entry.js'
 import type { Lease } from './leases/lease.js'
 
-export class Audit {
+export class EventRecorder {
   readonly #meta: MetaTable
   #entry: Entry | null = null
   #events: AuditEvent[] = []

@@ -9,7 +9,7 @@ import type { QuotaSpec, Role } from '@leasehold/protocol'
 export const ROW_BYTES = {
   lease: 360,
   waiter: 480,
-  ending: 128,
+  tombstone: 128,
   record: 256,
   scope: 768,
   quota: 2_048,

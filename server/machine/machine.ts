@@ -32,19 +32,26 @@ import { accessChange } from './commands/access.js'
 import { acquire } from './commands/acquire.js'
 import { allocate } from './commands/allocate.js'
 import { cancelWait } from './commands/cancel.js'
-import { admitRun, configure, raiseTokens, trimAudit, trimEndings, waiterLost } from './commands/internal.js'
+import {
+  configure,
+  raiseTokens,
+  registerIncarnation,
+  trimHistoryEvents,
+  trimTombstones,
+  waiterLost,
+} from './commands/internal.js'
 import { poolDelete, poolSet } from './commands/pools.js'
 import { keyPlanSet, quotaDelete, quotaSet } from './commands/quotas.js'
 import { revoke } from './commands/revoke.js'
 import { shardAssign, shardFree, shardOf } from './commands/shards.js'
 import { release, renew, transfer } from './commands/tokens.js'
 import { workerCheckIn, workerJoin, workerLeave } from './commands/workers.js'
-import type { Applied, Entry, StoredTable, TabView } from './entry.js'
+import type { AllotmentView, Applied, Entry, StoredTable } from './entry.js'
 import { assertMachineLimits, MACHINE_LIMITS, type MachineLimits } from './limits.js'
 import { DONE } from './replies.js'
 import { State } from './state.js'
 import { sweep, sweepDue } from './sweep.js'
-import { type KeptShard, listOf, type PageQuery, pageOf, shardsOf, viewOf, workerOf } from './view.js'
+import { leaseView, listLeases, listPage, listShards, type PageQuery, type TenantShard, workerView } from './view.js'
 
 export class Machine {
   /** The state without a guarantee that its indexes are built. Use `#state` for anything that needs them. */
@@ -65,14 +72,14 @@ export class Machine {
       state.leases.table,
       state.leases.renewals.table,
       state.waiters.table,
-      state.endings.table,
+      state.tombstones.table,
       state.scopes,
       state.records,
       state.members.table,
       state.configuration,
       state.quotas.table,
-      state.quotas.tabs,
-      state.quotas.drawers,
+      state.quotas.allotments,
+      state.quotas.lastDraws,
       state.keyPlans.table,
       state.pools.table,
       state.pools.workers,
@@ -89,7 +96,7 @@ export class Machine {
   loaded(): void {
     if (this.#indexed) return
     this.#indexed = true
-    this.#rawState.loaded()
+    this.#rawState.buildIndexes()
   }
 
   get #state(): State {
@@ -108,9 +115,9 @@ export class Machine {
     state.settled = []
     state.revoked = []
     state.drawn = []
-    state.audit.begin(entry)
+    state.events.begin(entry)
     sweep(state)
-    const executed = state.members.takes(entry)
+    const executed = state.members.acceptBatch(entry)
     const replies: Reply[] = []
     if (executed) for (const command of entry.commands) replies.push(execute(state, command))
     return {
@@ -119,7 +126,7 @@ export class Machine {
       settled: state.settled,
       revoked: state.revoked,
       drawn: state.drawn,
-      events: state.audit.end(),
+      events: state.events.end(),
       moreDue: sweepDue(state),
     }
   }
@@ -128,7 +135,7 @@ export class Machine {
     return this.#state.time.nowMs
   }
   get horizonMs(): ClusterMs {
-    return this.#state.time.horizonMs
+    return this.#state.time.watermarkMs
   }
 
   /** The active format. Nothing that needs a newer one may be written. */
@@ -148,7 +155,7 @@ export class Machine {
    * entry sweeps them.
    */
   get timed(): boolean {
-    return this.#state.leases.size > 0 || this.#state.quotas.timed || this.#state.pools.timed
+    return this.#state.leases.size > 0 || this.#state.quotas.hasTimers || this.#state.pools.hasTimers
   }
 
   /** The Raft configuration, or null until the first one is applied. */
@@ -168,12 +175,12 @@ export class Machine {
   /** Returns null if the lease is free. */
   lease(name: string): LeaseView | null {
     const lease = this.#state.leases.get(name)
-    return lease === undefined ? null : viewOf(this.#state, lease)
+    return lease === undefined ? null : leaseView(this.#state, lease)
   }
 
   /** Lists leases by name. `next` is the cursor for the following page, or null on the last one. */
   list(query: PageQuery): { leases: readonly LeaseView[]; next: string | null } {
-    return listOf(this.#state, query)
+    return listLeases(this.#state, query)
   }
 
   quota(name: string): QuotaView | null {
@@ -197,13 +204,13 @@ export class Machine {
 
   /** Lists quotas by name. `next` is the cursor for the following page, or null on the last one. */
   listQuotas(query: PageQuery): { quotas: readonly QuotaView[]; next: string | null } {
-    const { rows, next } = pageOf(this.#state.quotas, query)
+    const { rows, next } = listPage(this.#state.quotas, query)
     return { quotas: rows, next }
   }
 
   /** The unexpired allotments of the member's current incarnation. */
-  tabsOf(member: string): readonly TabView[] {
-    return this.#state.quotas.tabsOf(member)
+  allotmentsOf(member: string): readonly AllotmentView[] {
+    return this.#state.quotas.allotmentsOf(member)
   }
 
   /** The seq of the last executed draw of the member's current incarnation, or 0. */
@@ -218,7 +225,7 @@ export class Machine {
 
   /** Lists pools by name. `next` is the cursor for the following page, or null on the last one. */
   listPools(query: PageQuery): { pools: readonly PoolView[]; next: string | null } {
-    const { rows, next } = pageOf(this.#state.pools, query)
+    const { rows, next } = listPage(this.#state.pools, query)
     return { pools: rows, next }
   }
 
@@ -230,21 +237,21 @@ export class Machine {
 
   /** The pool's workers, including waiting ones, sorted by id. Empty if there is no such pool. */
   poolWorkers(name: string): readonly WorkerView[] {
-    return this.#state.pools.get(name)?.workers.map((worker) => workerOf(this.#state, worker)) ?? []
+    return this.#state.pools.get(name)?.workers.map((worker) => workerView(this.#state, worker)) ?? []
   }
 
   /** Returns null if the pool has neither a worker nor a tombstone with this id. */
   poolWorker(name: string, id: string): WorkerView | null {
     const worker = this.#state.pools.worker(name, id)
-    return worker === null ? null : workerOf(this.#state, worker)
+    return worker === null ? null : workerView(this.#state, worker)
   }
 
   /**
    * Lists an isolated pool's shards by tenant. `next` is the cursor for the following page, or null on the last one.
    */
-  listShards(name: string, query: Omit<PageQuery, 'prefix'>): { shards: readonly KeptShard[]; next: string | null } {
+  listShards(name: string, query: Omit<PageQuery, 'prefix'>): { shards: readonly TenantShard[]; next: string | null } {
     const pool = this.#state.pools.get(name)
-    return pool === null ? { shards: [], next: null } : shardsOf(this.#state, pool, query)
+    return pool === null ? { shards: [], next: null } : listShards(this.#state, pool, query)
   }
 
   /** The tenant's shard in an isolated pool, or null if it has none. */
@@ -268,8 +275,8 @@ export class Machine {
     return bytes
   }
   /** The size of the table of lease tombstones. */
-  get endingsSize(): { readonly rows: number; readonly bytes: number } {
-    const { size, bytes } = this.#state.endings.table
+  get tombstonesSize(): { readonly rows: number; readonly bytes: number } {
+    const { size, bytes } = this.#state.tombstones.table
     return { rows: size, bytes }
   }
   /** The number of idempotency records and ack marks. */
@@ -277,9 +284,9 @@ export class Machine {
     return this.#state.records.size + this.#state.scopes.size
   }
   /** What is stored for a request token: its record, only its session's ack mark, or nothing. */
-  remembered(principal: string, scope: string, key: number | string): 'request' | 'session' | 'nothing' {
+  idempotencyState(principal: string, scope: string, key: number | string): 'request' | 'session' | 'nothing' {
     const found = this.#state.scopes.find(principal, scope)
-    if (found?.records.now.has(key)) return 'request'
+    if (found?.records.current.has(key)) return 'request'
     return found === null || found.mark === null ? 'nothing' : 'session'
   }
   /** The retained range of history events. It is empty if first > last. */
@@ -329,13 +336,13 @@ function execute(state: State, command: Command): Reply {
     case INTERNAL_OP.sweep:
       return DONE // Applying the entry has already advanced time and swept.
     case INTERNAL_OP.admitRun:
-      return admitRun(state, command)
+      return registerIncarnation(state, command)
     case INTERNAL_OP.waiterLost:
       return waiterLost(state, command)
     case INTERNAL_OP.trimAudit:
-      return trimAudit(state, command)
+      return trimHistoryEvents(state, command)
     case INTERNAL_OP.trimEndings:
-      return trimEndings(state, command)
+      return trimTombstones(state, command)
     case INTERNAL_OP.raiseTokens:
       return raiseTokens(state, command)
     case INTERNAL_OP.configure:

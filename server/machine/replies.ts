@@ -54,7 +54,7 @@ export function lost(token: number, reason: LossReason): Reply {
 }
 
 /** The reply to a release or a transfer. */
-export function passedOn(replayed: boolean): Reply {
+export function handedOver(replayed: boolean): Reply {
   const fields: ReleasedFields & TransferredFields = [replayed]
   return { code: OK, fields }
 }
@@ -64,13 +64,13 @@ export function revoked(token: number, replayed: boolean): Reply {
   return { code: OK, fields }
 }
 
-export function refused(code: ErrorCode, detail: string): Reply {
+export function rejected(code: ErrorCode, detail: string): Reply {
   const fields: ErrorFields = [detail, 0]
   return { code: ERRORS[code].wire, fields }
 }
 
 export const atClusterLimit = (kind: string, max: number): Reply =>
-  refused('LIMIT_REACHED', `cannot create the ${kind}: the cluster already has the maximum of ${max}`)
+  rejected('LIMIT_REACHED', `cannot create the ${kind}: the cluster already has the maximum of ${max}`)
 
 export const staleReply = (): Reply =>
-  refused('STALE', 'the request was not executed: it was canceled, already answered, or first sent too long ago')
+  rejected('STALE', 'the request was not executed: it was canceled, already answered, or first sent too long ago')

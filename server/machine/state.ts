@@ -4,13 +4,13 @@ import { Access } from './access.js'
 import { ConfigurationTable } from './cluster/configuration.js'
 import { Members } from './cluster/members.js'
 import { MetaTable } from './cluster/meta.js'
-import type { Drawn, Revocation, Settled } from './entry.js'
-import { Audit } from './event-recorder.js'
+import type { Drawn, Revocation, WaiterReply } from './entry.js'
+import { EventRecorder } from './event-recorder.js'
 import { RequestRecords } from './idempotency/records.js'
 import { Scopes } from './idempotency/scopes.js'
 import { Leases } from './leases/leases.js'
 import { Tombstones } from './leases/tombstones.js'
-import { Waiters } from './leases/wait-queues.js'
+import { WaitQueues } from './leases/wait-queues.js'
 import type { MachineLimits } from './limits.js'
 import { Pools } from './pools/pools.js'
 import { KeyPlans } from './quotas/key-plans.js'
@@ -21,10 +21,10 @@ export class State {
   readonly limits: MachineLimits
   readonly meta: MetaTable
   readonly leases: Leases
-  readonly waiters = new Waiters()
-  readonly audit: Audit
+  readonly waiters = new WaitQueues()
+  readonly events: EventRecorder
   readonly time: Time
-  readonly endings: Tombstones
+  readonly tombstones: Tombstones
   readonly scopes: Scopes
   readonly records: RequestRecords
   readonly members: Members
@@ -35,17 +35,17 @@ export class State {
   readonly configuration = new ConfigurationTable()
   /** The member that the current entry came from. The arrays below collect that entry's output. */
   member = ''
-  settled: Settled[] = []
+  settled: WaiterReply[] = []
   revoked: Revocation[] = []
   drawn: Drawn[] = []
 
   constructor(limits: MachineLimits, formatMax: number) {
     this.limits = limits
     this.meta = new MetaTable(formatMax)
-    this.audit = new Audit(this.meta)
+    this.events = new EventRecorder(this.meta)
     this.leases = new Leases(limits)
     this.time = new Time(this.meta, limits)
-    this.endings = new Tombstones(limits)
+    this.tombstones = new Tombstones(limits)
     this.scopes = new Scopes(limits, this.meta)
     this.records = new RequestRecords(limits, this.meta, this.scopes)
     this.members = new Members(limits, this.meta)
@@ -65,14 +65,14 @@ export class State {
   }
 
   /** Call once, after all rows are loaded. */
-  loaded(): void {
-    this.leases.loaded(this.time.horizonMs)
-    this.waiters.loaded(this.time.nowMs)
-    this.endings.loaded()
-    this.scopes.loaded()
-    this.quotas.loaded()
-    this.keyPlans.loaded()
-    this.pools.loaded()
-    for (const record of this.records.loaded()) this.waiters.get(record.ref)!.record = record
+  buildIndexes(): void {
+    this.leases.buildIndexes(this.time.watermarkMs)
+    this.waiters.buildIndexes(this.time.nowMs)
+    this.tombstones.buildIndexes()
+    this.scopes.buildIndexes()
+    this.quotas.buildIndexes()
+    this.keyPlans.buildIndexes()
+    this.pools.buildIndexes()
+    for (const record of this.records.buildIndexes()) this.waiters.get(record.ref)!.record = record
   }
 }

@@ -3,40 +3,40 @@
  * ack marks, tombstones, quotas, pools. It must depend only on the state, or members would diverge.
  */
 
-import { dismiss, settle } from './leases/succession.js'
-import { turn } from './pools/reconcile.js'
+import { expire, timeOut } from './leases/succession.js'
+import { reconcile } from './pools/reconcile.js'
 import type { State } from './state.js'
 
 export function sweep(state: State): void {
-  const { horizonMs, nowMs } = state.time
+  const { watermarkMs: horizonMs, nowMs } = state.time
   for (let steps = state.limits.sweepPerEntryMax; steps > 0; steps--) {
     const lease = state.leases.due(horizonMs)
     if (lease !== null) {
-      settle(state, lease)
+      expire(state, lease)
       continue
     }
     const waiter = state.waiters.due(nowMs)
-    if (waiter !== null) dismiss(state, waiter)
+    if (waiter !== null) timeOut(state, waiter)
     else if (state.records.due) state.records.sweepOne()
     else if (state.scopes.due) state.scopes.sweepOne()
-    else if (state.endings.due(nowMs)) state.endings.sweepOne()
+    else if (state.tombstones.due(nowMs)) state.tombstones.sweepOne()
     else if (state.quotas.due) state.quotas.sweepOne()
     else {
       const pool = state.pools.due()
       if (pool === null) return
-      turn(state, pool)
+      reconcile(state, pool)
     }
   }
 }
 
 export function sweepDue(state: State): boolean {
-  const { horizonMs, nowMs } = state.time
+  const { watermarkMs: horizonMs, nowMs } = state.time
   return (
     state.leases.due(horizonMs) !== null ||
     state.waiters.due(nowMs) !== null ||
     state.records.due ||
     state.scopes.due ||
-    state.endings.due(nowMs) ||
+    state.tombstones.due(nowMs) ||
     state.quotas.due ||
     state.pools.due() !== null
   )

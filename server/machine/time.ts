@@ -23,15 +23,15 @@ export class Time {
   get nowMs(): ClusterMs {
     return this.#meta.row.timeMs as ClusterMs
   }
-  get horizonMs(): ClusterMs {
-    return this.#meta.row.horizonMs as ClusterMs
+  get watermarkMs(): ClusterMs {
+    return this.#meta.row.watermarkMs as ClusterMs
   }
 
   /**
    * The expiry predicate for leases, offers and lock-delays. Reads and commands share it, so sweep timing is invisible.
    */
-  ended(endMs: number): boolean {
-    return endMs <= this.#meta.row.horizonMs
+  hasExpired(endMs: number): boolean {
+    return endMs <= this.#meta.row.watermarkMs
   }
 
   /** Advances to the entry's timestamp. Throws if its index, term or time is out of order. */
@@ -40,13 +40,13 @@ export class Time {
     if (entry.index <= meta.index) throw new RangeError(`entry ${entry.index} is not after applied entry ${meta.index}`)
     if (entry.term < meta.term) throw new RangeError(`entry ${entry.index}: term ${entry.term} is below ${meta.term}`)
     if (entry.timeMs < meta.timeMs) throw new RangeError(`entry ${entry.index}: time ${entry.timeMs} goes backward`)
-    const heldLately = meta.holdBeganMs >= 0 && entry.timeMs - meta.holdBeganMs < this.#limits.holdEveryMs
-    if (entry.term > meta.term && !heldLately) meta.holdBeganMs = entry.timeMs
+    const heldRecently = meta.holdStartMs >= 0 && entry.timeMs - meta.holdStartMs < this.#limits.holdEveryMs
+    if (entry.term > meta.term && !heldRecently) meta.holdStartMs = entry.timeMs
     meta.term = entry.term
     meta.index = entry.index
     meta.timeMs = entry.timeMs
-    const held = meta.holdBeganMs >= 0 && entry.timeMs - meta.holdBeganMs < this.#limits.holdMs
-    if (!held) meta.horizonMs = entry.timeMs
-    this.#meta.changed()
+    const held = meta.holdStartMs >= 0 && entry.timeMs - meta.holdStartMs < this.#limits.holdMs
+    if (!held) meta.watermarkMs = entry.timeMs
+    this.#meta.markDirty()
   }
 }

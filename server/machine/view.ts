@@ -8,24 +8,24 @@ import { remainingMs } from './replies.js'
 import type { State } from './state.js'
 
 /** Returns null if the lease is free, even if its row has not been swept yet. */
-export function viewOf(state: State, lease: Lease): LeaseView | null {
-  if (!state.time.ended(lease.endMs)) {
+export function leaseView(state: State, lease: Lease): LeaseView | null {
+  if (!state.time.hasExpired(lease.endMs)) {
     const delayed = lease.state === LEASE_STATE.delayed
     return view(state, lease, lease.endMs, delayed ? 'delayed' : lease.state === LEASE_STATE.held ? 'held' : 'offered')
   }
   if (lease.state !== LEASE_STATE.held) return null
   const delayEndMs = lease.endMs + lease.lockDelayMs
-  return state.time.ended(delayEndMs) ? null : view(state, lease, delayEndMs, 'delayed')
+  return state.time.hasExpired(delayEndMs) ? null : view(state, lease, delayEndMs, 'delayed')
 }
 
 /** Lists at most `limit` leases whose names come after `after`. */
-export function listOf(state: State, { prefix, after, limit }: PageQuery) {
+export function listLeases(state: State, { prefix, after, limit }: PageQuery) {
   const leases: LeaseView[] = []
   let last: string | null = null
   for (const lease of state.leases.from(after !== null && after > prefix ? after : prefix)) {
     if (!lease.name.startsWith(prefix)) break
     if (lease.name === after) continue
-    const seen = viewOf(state, lease)
+    const seen = leaseView(state, lease)
     if (seen === null) continue
     if (leases.length === limit) return { leases, next: last }
     leases.push(seen)
@@ -47,14 +47,17 @@ export interface PageQuery {
   readonly limit: number
 }
 
-interface Named<Row, View> {
+interface NamedRows<Row, View> {
   get(name: string): Row | null
   from(name: string): Iterable<string>
   view(row: Row): View
 }
 
 /** Lists one page of quotas or pools. */
-export function pageOf<Row, View extends { name: string }>(all: Named<Row, View>, { prefix, after, limit }: PageQuery) {
+export function listPage<Row, View extends { name: string }>(
+  all: NamedRows<Row, View>,
+  { prefix, after, limit }: PageQuery,
+) {
   const rows: View[] = []
   for (const name of all.from(after !== null && after > prefix ? after : prefix)) {
     if (!name.startsWith(prefix)) break
@@ -65,19 +68,19 @@ export function pageOf<Row, View extends { name: string }>(all: Named<Row, View>
   return { rows, next: null }
 }
 
-export function workerOf({ time }: State, worker: Worker): WorkerView {
+export function workerView({ time }: State, worker: Worker): WorkerView {
   const { id, nextZone: zone, nextWeight: weight, state, token, principal, ttlMs, endMs } = worker
   return { id, zone, weight, state, token, principal, ttlMs, remainingMs: remainingMs(endMs, time.nowMs) }
 }
 
-export interface KeptShard {
+export interface TenantShard {
   readonly tenant: string
   readonly shard: ShardFields
 }
 
 /** Lists at most `limit` shards whose tenants come after `after`. */
-export function shardsOf({ pools }: State, pool: Pool, { after, limit }: Omit<PageQuery, 'prefix'>) {
-  const shards: KeptShard[] = []
+export function listShards({ pools }: State, pool: Pool, { after, limit }: Omit<PageQuery, 'prefix'>) {
+  const shards: TenantShard[] = []
   for (const tenant of pools.shards.tenantsFrom(pool.name, after ?? '')) {
     if (tenant === after) continue
     if (shards.length === limit) return { shards, next: shards.at(-1)!.tenant }

@@ -15,16 +15,16 @@ import t from 'tap'
 import { AuthContext } from '#server/intake/auth-context.js'
 import { authorizeCommand } from '#server/intake/permissions.js'
 import fc from '../support/fast-check.js'
-import { Disk } from './disk.js'
+import { FakeDisk } from './disk.js'
 import { acquire, request, stored } from './driver.js'
 import { must } from './model/invariants.js'
-import { per, QuotaWorld, remove, set, specOf } from './quotas/fixture.js'
+import { per, QuotaFixture, remove, set, specOf } from './quotas/fixture.js'
 
 const hash = (digit: string) => digit.repeat(64)
 const MANAGE: Rule[] = [{ prefix: '', verbs: ['access:manage'] }]
 const HOLD: Rule[] = [{ prefix: 'a/', verbs: ['lease:hold'] }]
 const INIT: AccessChange = { kind: 'init', hash: hash('a') }
-const asked = (change: AccessChange): Command => ({ op: OP.accessChange, principal: 'operator', change })
+const accessCommand = (change: AccessChange): Command => ({ op: OP.accessChange, principal: 'operator', change })
 const create = (digit: string, owner: string, ...roles: string[]): AccessChange => ({
   kind: 'keyCreate',
   hash: hash(digit),
@@ -41,8 +41,8 @@ const role = (name: string, rules: Rule[] | null, principals: string[] | null = 
 const drop = (name: string): AccessChange => ({ kind: 'roleDelete', name })
 
 t.test('each access change is rejected or emits an event, except that a no-op emits none', async (t) => {
-  const w = new QuotaWorld({ accessKeysMax: 3, rolesMax: 2, rolePrincipalsMax: 1 })
-  const story: [AccessChange, string][] = [
+  const f = new QuotaFixture({ accessKeysMax: 3, rolesMax: 2, rolePrincipalsMax: 1 })
+  const steps: [AccessChange, string][] = [
     [create('b', 'one'), 'ACCESS_CONFLICT'],
     [INIT, 'roleSet admin, keyCreated admin'],
     [INIT, ''],
@@ -69,10 +69,10 @@ t.test('each access change is rejected or emits an event, except that a no-op em
     [revoke('a'), 'keyRevoked admin'],
     [revoke('a'), 'KEY_NOT_FOUND'],
   ]
-  for (const [change, expected] of story) {
-    const { replies, events } = w.at(w.nowMs, asked(change))
-    const refusal = replies[0]!.code === OK ? '' : errorOfWire(replies[0]!.code)
-    t.equal(refusal + events.map(({ type, name }) => `${type} ${name}`).join(', '), expected, JSON.stringify(change))
+  for (const [change, expected] of steps) {
+    const { replies, events } = f.at(f.nowMs, accessCommand(change))
+    const rejection = replies[0]!.code === OK ? '' : errorOfWire(replies[0]!.code)
+    t.equal(rejection + events.map(({ type, name }) => `${type} ${name}`).join(', '), expected, JSON.stringify(change))
   }
 })
 
@@ -89,26 +89,26 @@ t.test('after any changes some key can manage access, and a reloaded machine com
     digits.map(revoke),
     names.map(drop),
   )
-  const seen = (machine: Machine) =>
+  const snapshot = (machine: Machine) =>
     JSON.stringify([stored(machine), ...['admin', 'one'].map((one) => machine.access.rightsOf(one).roles)])
   const property = fc.property(fc.array(changes, { maxLength: 20 }), (all) => {
-    const [w, disk] = [new QuotaWorld(), new Disk()]
-    const { access } = w.machine
-    for (const command of decodeCommands(encodeCommands([INIT, ...all].map(asked)))) {
-      w.do(command)
-      disk.checkpoint(w.machine)
+    const [f, disk] = [new QuotaFixture(), new FakeDisk()]
+    const { access } = f.machine
+    for (const command of decodeCommands(encodeCommands([INIT, ...all].map(accessCommand)))) {
+      f.do(command)
+      disk.checkpoint(f.machine)
       must(
         access.keys().some(({ principal }) => access.rightsOf(principal).may('access:manage', '')),
         'some key can manage access',
       )
-      must(seen(disk.load({})) === seen(w.machine), 'the reloaded machine has the same rows and rights')
+      must(snapshot(disk.load({})) === snapshot(f.machine), 'the reloaded machine has the same rows and rights')
     }
   })
   t.doesNotThrow(() => fc.assert(property, { numRuns: 60 }))
 })
 
 t.test('the rights cache is bounded', async (t) => {
-  const { access } = new QuotaWorld().machine
+  const { access } = new QuotaFixture().machine
   const first = access.rightsOf('first')
   t.equal(access.rightsOf('first'), first)
   for (let i = 0; i < 20_000; i++) access.rightsOf(`jwt:${i}`)
@@ -116,12 +116,12 @@ t.test('the rights cache is bounded', async (t) => {
 })
 
 t.test('a conflict names another quota only if the principal may read it', async (t) => {
-  const w = new QuotaWorld()
-  w.do(set('above', specOf([per(1, 1_000, 1)])))
-  w.do(set('below', specOf([per(1, 1_000, 1)], { parent: 'above' })))
-  w.do(asked(INIT))
-  const told = (principal: string) => w.do({ ...remove('above'), principal }).fields[0]
-  t.same([told('admin'), told('other')], ['below uses above', 'another quota uses above'])
+  const f = new QuotaFixture()
+  f.do(set('above', specOf([per(1, 1_000, 1)])))
+  f.do(set('below', specOf([per(1, 1_000, 1)], { parent: 'above' })))
+  f.do(accessCommand(INIT))
+  const detailFor = (principal: string) => f.do({ ...remove('above'), principal }).fields[0]
+  t.same([detailFor('admin'), detailFor('other')], ['below uses above', 'another quota uses above'])
 })
 
 t.test('waiters that lose access are evicted from format 4 on, and no others', async (t) => {
@@ -135,13 +135,13 @@ t.test('waiters that lose access are evicted from format 4 on, and no others', a
   ]
   for (const format of [RIGHTS_FORMAT - 1, RIGHTS_FORMAT])
     for (const [change, remaining] of cases) {
-      const w = new QuotaWorld({}, ['n1'], format)
+      const f = new QuotaFixture({}, ['n1'], format)
       const keys = [create('b', 'one', 'r'), create('c', 'two', 'r'), create('d', 'two')]
-      for (const setup of [INIT, role('r', HOLD), ...keys]) w.do(asked(setup))
-      for (const holder of ['admin', 'admin', 'one', 'two']) w.do(acquire('a/x', holder, { waitMs: 60_000 }))
-      w.do(acquire('a/x', 'one', { waitMs: 60_000, request: request(1, w.nowMs) }))
-      w.do(asked(change))
-      t.equal(w.machine.lease('a/x')![6], format < RIGHTS_FORMAT ? 4 : remaining, JSON.stringify(change))
+      for (const setup of [INIT, role('r', HOLD), ...keys]) f.do(accessCommand(setup))
+      for (const holder of ['admin', 'admin', 'one', 'two']) f.do(acquire('a/x', holder, { waitMs: 60_000 }))
+      f.do(acquire('a/x', 'one', { waitMs: 60_000, request: request(1, f.nowMs) }))
+      f.do(accessCommand(change))
+      t.equal(f.machine.lease('a/x')![6], format < RIGHTS_FORMAT ? 4 : remaining, JSON.stringify(change))
     }
 })
 
@@ -153,21 +153,21 @@ t.test('detaching a quota is rejected by intake before format 4, and by the mach
   ]
   for (const format of [RIGHTS_FORMAT - 1, RIGHTS_FORMAT])
     for (const change of [set('below', spec), remove('below')]) {
-      const w = new QuotaWorld({}, ['n1'], format)
-      w.do(set('above', spec))
-      w.do(set('below', { ...spec, parent: 'above' }))
-      for (const setup of [INIT, role('r', rules, ['tenant'])]) w.do(asked(setup))
+      const f = new QuotaFixture({}, ['n1'], format)
+      f.do(set('above', spec))
+      f.do(set('below', { ...spec, parent: 'above' }))
+      for (const setup of [INIT, role('r', rules, ['tenant'])]) f.do(accessCommand(setup))
       const command = { ...change, principal: 'tenant' }
       const admit = () =>
-        authorizeCommand(new AuthContext({ state: w.machine }, 'tenant', { by: 'token' }), command, w.machine)
+        authorizeCommand(new AuthContext({ state: f.machine }, 'tenant', { by: 'token' }), command, f.machine)
       const message = /^tenant lacks quota set on above, which limits below/
       if (format < RIGHTS_FORMAT) {
         t.throws(admit, { code: 'FORBIDDEN', message })
-        t.equal(w.do(command).code, OK, 'an old log replays as it did')
+        t.equal(f.do(command).code, OK, 'an old log replays as it did')
       } else {
         t.doesNotThrow(admit)
-        t.match(w.do(command).fields[0], message)
-        t.equal(w.do({ ...change, principal: 'admin' }).code, OK)
+        t.match(f.do(command).fields[0], message)
+        t.equal(f.do({ ...change, principal: 'admin' }).code, OK)
       }
     }
 })

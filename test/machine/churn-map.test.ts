@@ -6,15 +6,15 @@ import { ChurnMap } from '#server/machine/collections/churn-map.js'
 /** Inserts and deletes `count` entries next to `staying` permanent ones. Returns how often the map was copied. */
 function churn(staying: number, count: number): number {
   const [ours, model] = [new ChurnMap<number, number>(), new Map<number, number>()]
-  const seen = new Set([ours.now])
+  const seen = new Set([ours.current])
   for (let key = 0; key < staying + count; key++) {
     for (const map of [ours, model]) {
       map.set(key, -key)
       if (key >= staying + 3) map.delete(key - 3)
     }
-    seen.add(ours.now)
+    seen.add(ours.current)
   }
-  assert.deepEqual([...ours.now], [...model])
+  assert.deepEqual([...ours.current], [...model])
   return seen.size - 1
 }
 

@@ -16,19 +16,19 @@ const RENEWED_FIELDS = [6, 8]
  * Whether the stored fields match the live row. A renewed lease's end and renewal count are stored in a renewal row
  * instead, and a stored renewal row may contain extra, outdated entries.
  */
-function says(table: string, stored: readonly unknown[], fields: readonly unknown[], row: object): boolean {
+function matches(table: string, stored: readonly unknown[], fields: readonly unknown[], row: object): boolean {
   if (table === 'renewals') {
     const triples = (all: readonly unknown[]) =>
       all.flatMap((_, i) => (i % 3 === 0 ? [all.slice(i, i + 3).join()] : []))
-    const there = new Set(triples(stored))
-    return triples(fields).every((triple) => there.has(triple))
+    const onDisk = new Set(triples(stored))
+    return triples(fields).every((triple) => onDisk.has(triple))
   }
-  const passed = 'renewed' in row && row.renewed !== -1 ? RENEWED_FIELDS : []
-  const known = (all: readonly unknown[]) => JSON.stringify(all.map((field, at) => (passed.includes(at) ? 0 : field)))
+  const ignored = 'renewalRow' in row && row.renewalRow !== -1 ? RENEWED_FIELDS : []
+  const known = (all: readonly unknown[]) => JSON.stringify(all.map((field, at) => (ignored.includes(at) ? 0 : field)))
   return known(stored) === known(fields)
 }
 
-export class Disk {
+export class FakeDisk {
   readonly #rows = new Map<string, Stored>()
   #writes = 0
 
@@ -58,7 +58,10 @@ export class Disk {
       for (const [key, row] of table.rows()) {
         const stored = this.#rows.get(`${table.name}/${key}`)
         must(stored !== undefined && stored.saved === row.saved, `the disk has ${table.name}/${key}`)
-        must(says(table.name, stored!.fields, table.encode(row), row), `the disk is up to date: ${table.name}/${key}`)
+        must(
+          matches(table.name, stored!.fields, table.encode(row), row),
+          `the disk is up to date: ${table.name}/${key}`,
+        )
       }
     }
   }

@@ -23,7 +23,7 @@ import {
 } from '@leasehold/protocol'
 import { type Applied, type Entry, Machine, type MachineLimits } from '@leasehold/server/machine'
 
-export const beat: Command = { op: INTERNAL_OP.beat }
+export const timeEntry: Command = { op: INTERNAL_OP.beat }
 
 export const acquire = (name: string, holder: string, more: Partial<Acquire> = {}): Acquire => ({
   op: OP.acquire,
@@ -127,8 +127,8 @@ export class Driver {
   constructor(limits: Partial<MachineLimits> = {}) {
     this.#limits = limits
     this.machine = new Machine(limits)
-    this.at(0, beat)
-    this.at(10_000, beat)
+    this.at(0, timeEntry)
+    this.at(10_000, timeEntry)
   }
 
   entry(timeMs: number, commands: readonly Command[]): Entry {
@@ -149,7 +149,7 @@ export class Driver {
   }
 
   /** Applies one command and returns its reply. */
-  ask(timeMs: number, command: Command): Reply {
+  execute(timeMs: number, command: Command): Reply {
     return this.at(timeMs, command).replies[0]!
   }
 

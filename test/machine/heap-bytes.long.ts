@@ -47,17 +47,17 @@ function loaded(from: Machine): Machine {
   return machine
 }
 
-const kept: Machine[] = []
+const machines: Machine[] = []
 for (const [what, growth] of Object.entries({ ...GROWTH, tombstones: TOMBSTONES })) {
   t.test(what, async (t) => {
-    kept.length = 0
-    const ratios = [() => filled(growth), () => loaded(kept[0]!)].map((make) => {
+    machines.length = 0
+    const ratios = [() => filled(growth), () => loaded(machines[0]!)].map((make) => {
       const before = heapBytes()
-      kept.push(make())
-      return (heapBytes() - before) / kept.at(-1)!.stateBytes
+      machines.push(make())
+      return (heapBytes() - before) / machines.at(-1)!.stateBytes
     })
-    t.ok(kept[0]!.stateBytes >= BYTES, 'the commands grew the state')
-    t.equal(kept[1]!.stateBytes, kept[0]!.stateBytes, 'a restart arrives at the same estimate')
+    t.ok(machines[0]!.stateBytes >= BYTES, 'the commands grew the state')
+    t.equal(machines[1]!.stateBytes, machines[0]!.stateBytes, 'a restart arrives at the same estimate')
     const worst = Math.max(...ratios)
     t.ok(worst <= 1.05 && worst >= 0.25, `heap per estimated byte: ${ratios.map((ratio) => ratio.toFixed(2))}`)
   })

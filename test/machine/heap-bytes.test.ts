@@ -19,7 +19,7 @@ for (const [what, { setup = [], command }] of Object.entries(GROWTH)) {
 t.test('trimEndings drops the oldest rows of tombstones, but never the newest', async (t) => {
   const driver = new Driver({ endingsPerRow: 2 })
   driver.at(10_000, ...Array.from({ length: 16 }, (_, n) => TOMBSTONES.command(n)))
-  const rowBytes = driver.machine.endingsSize.bytes / 4
+  const rowBytes = driver.machine.tombstonesSize.bytes / 4
   for (const [keepRows, rows] of [
     [9, 4],
     [2, 2],
@@ -27,6 +27,6 @@ t.test('trimEndings drops the oldest rows of tombstones, but never the newest', 
     [0, 1],
   ] as const) {
     driver.at(10_000, { op: INTERNAL_OP.trimEndings, keepRows })
-    t.same(driver.machine.endingsSize, { rows, bytes: rows * rowBytes })
+    t.same(driver.machine.tombstonesSize, { rows, bytes: rows * rowBytes })
   }
 })

@@ -3,7 +3,6 @@ import t from 'tap'
 import {
   acquire,
   admitRun,
-  beat,
   codeOf,
   Driver,
   release,
@@ -11,6 +10,7 @@ import {
   renew,
   revoke,
   stored,
+  timeEntry,
   transfer,
 } from './driver.js'
 
@@ -19,26 +19,26 @@ const HELD = codeOf('LEASE_HELD')
 
 t.test('a free lease is granted, and each grant has a higher fencing token', async (t) => {
   const d = new Driver()
-  t.same(d.ask(10_000, acquire('a', 'h1')), { code: OK, fields: [1, 1_000, 1_000, false, 'h1', 10_000] })
-  t.same(d.ask(10_001, acquire('b', 'h1')), { code: OK, fields: [2, 1_000, 1_000, false, 'h1', 10_001] })
-  t.same(d.ask(10_002, release('a', 1)), { code: OK, fields: [false] })
-  t.same(d.ask(10_003, acquire('a', 'h2')), { code: OK, fields: [3, 1_000, 1_000, false, 'h2', 10_003] })
+  t.same(d.execute(10_000, acquire('a', 'h1')), { code: OK, fields: [1, 1_000, 1_000, false, 'h1', 10_000] })
+  t.same(d.execute(10_001, acquire('b', 'h1')), { code: OK, fields: [2, 1_000, 1_000, false, 'h1', 10_001] })
+  t.same(d.execute(10_002, release('a', 1)), { code: OK, fields: [false] })
+  t.same(d.execute(10_003, acquire('a', 'h2')), { code: OK, fields: [3, 1_000, 1_000, false, 'h2', 10_003] })
 })
 
 t.test('LEASE_HELD reports the holder and remaining time, even to the same holder name', async (t) => {
   const d = new Driver()
   d.at(10_000, acquire('a', 'h1', { meta: 'here' }))
-  t.same(d.ask(10_400, acquire('a', 'h1')), { code: HELD, fields: ['h1', 600, 'here', false] })
+  t.same(d.execute(10_400, acquire('a', 'h1')), { code: HELD, fields: ['h1', 600, 'here', false] })
 })
 
 t.test('a renewal counts from its own timestamp, and fails if it is ordered after the expiry', async (t) => {
   const d = new Driver()
   d.at(10_000, acquire('a', 'h1'))
-  t.same(d.ask(10_999, renew('a', 1)), { code: OK, fields: [1, 1_000, 1_000, false, 'h1', 10_999] })
+  t.same(d.execute(10_999, renew('a', 1)), { code: OK, fields: [1, 1_000, 1_000, false, 'h1', 10_999] })
   t.equal(d.machine.lease('a')![4], 1_000)
-  d.at(11_998, beat)
+  d.at(11_998, timeEntry)
   t.equal(d.machine.lease('a')![4], 1)
-  t.same(d.ask(11_999, renew('a', 1)), { code: LOST, fields: [1, 'expired'] })
+  t.same(d.execute(11_999, renew('a', 1)), { code: LOST, fields: [1, 'expired'] })
   t.equal(d.machine.lease('a'), null)
 })
 
@@ -50,7 +50,7 @@ t.test('the sweep expires leases in order of expiry time', async (t) => {
     acquire('early', 'h1', { ttlMs: 200 }),
     acquire('tie', 'h1', { ttlMs: 300 }),
   )
-  const { events } = d.at(10_500, beat)
+  const { events } = d.at(10_500, timeEntry)
   t.same(
     events.map((e) => [e.type, e.name, e.reason, e.cause, e.vacant, e.principal]),
     ['early', 'late', 'tie'].map((name) => ['expired', name, 'expired', 'ttl', true, 'h1']),
@@ -60,7 +60,7 @@ t.test('the sweep expires leases in order of expiry time', async (t) => {
 t.test('an expired lease that is not swept yet is hidden from reads and expired first by any command', async (t) => {
   const d = new Driver({ sweepPerEntryMax: 1 })
   d.at(10_000, acquire('a', 'h1'), acquire('b', 'h1'), acquire('c', 'h1', { lockDelayMs: 500 }))
-  const swept = d.at(11_000, beat)
+  const swept = d.at(11_000, timeEntry)
   t.equal(swept.moreDue, true)
   t.equal(swept.events.length, 1)
   t.equal(d.machine.leaseCount, 2, 'two wait for the sweep')
@@ -89,8 +89,8 @@ t.test('an old fencing token gets the reason why its grant ended', async (t) => 
   d.at(10_000, acquire('a', 'h1'), release('a', 1))
   d.at(10_000, acquire('a', 'h1'), revoke('a'))
   d.at(10_000, acquire('a', 'h1'), acquire('a', 'h2', { waitMs: 100 }), transfer('a', 3, 'h2'))
-  d.at(15_000, beat)
-  const reasonOf = (token: number) => d.ask(15_000, renew('a', token)).fields
+  d.at(15_000, timeEntry)
+  const reasonOf = (token: number) => d.execute(15_000, renew('a', token)).fields
   t.same(reasonOf(1), [1, 'released'])
   t.same(reasonOf(2), [2, 'revoked'])
   t.same(reasonOf(3), [3, 'transferred'])
@@ -103,43 +103,43 @@ t.test(
   async (t) => {
     const d = new Driver({ endingKeptMs: 1_000 })
     d.at(10_000, acquire('a', 'h1'), release('a', 1), acquire('b', 'h1', { ttlMs: 60_000 }))
-    t.same(d.ask(11_000, renew('a', 1)).fields, [1, 'released'], 'the tombstone has not expired yet')
-    t.same(d.ask(11_001, renew('a', 1)).fields, [1, 'unknown'], 'the lease is free')
+    t.same(d.execute(11_000, renew('a', 1)).fields, [1, 'released'], 'the tombstone has not expired yet')
+    t.same(d.execute(11_001, renew('a', 1)).fields, [1, 'unknown'], 'the lease is free')
     d.at(11_001, acquire('a', 'h2', { ttlMs: 60_000 }))
-    t.same(d.ask(11_002, renew('a', 1)).fields, [1, 'superseded'])
-    t.same(d.ask(11_002, release('a', 1)), { code: LOST, fields: [1, 'superseded'] })
+    t.same(d.execute(11_002, renew('a', 1)).fields, [1, 'superseded'])
+    t.same(d.execute(11_002, release('a', 1)), { code: LOST, fields: [1, 'superseded'] })
   },
 )
 
 t.test('the fencing token of another lease is unknown, whether its grant is live or has ended', async (t) => {
   const d = new Driver()
   d.at(10_000, acquire('a', 'h1'), acquire('b', 'h1'), acquire('c', 'h1'), release('c', 3))
-  t.same(d.ask(10_001, renew('b', 1)).fields, [1, 'unknown'])
-  t.same(d.ask(10_001, renew('a', 2)).fields, [2, 'unknown'])
-  t.same(d.ask(10_001, release('a', 3)), { code: LOST, fields: [3, 'unknown'] })
-  t.equal(d.ask(10_001, renew('a', 1)).code, OK, 'nothing was changed')
+  t.same(d.execute(10_001, renew('b', 1)).fields, [1, 'unknown'])
+  t.same(d.execute(10_001, renew('a', 2)).fields, [2, 'unknown'])
+  t.same(d.execute(10_001, release('a', 3)), { code: LOST, fields: [3, 'unknown'] })
+  t.equal(d.execute(10_001, renew('a', 1)).code, OK, 'nothing was changed')
 })
 
 t.test('tombstones are limited and dropped a row at a time', async (t) => {
   const d = new Driver({ endingsMax: 4, endingsPerRow: 2 })
   for (let token = 1; token <= 7; token++) d.at(10_000, acquire('a', 'h1'), release('a', token))
   t.same(
-    [1, 2, 3, 4, 5, 6, 7].map((token) => d.ask(10_001, release('a', token)).code === OK),
+    [1, 2, 3, 4, 5, 6, 7].map((token) => d.execute(10_001, release('a', token)).code === OK),
     [false, false, false, false, true, true, true],
   )
   t.equal(stored(d.machine).filter(([table]) => table === 'endings').length, 2)
-  t.same(d.at(10_000 + 2 * 3_600_000, beat).moreDue, false)
+  t.same(d.at(10_000 + 2 * 3_600_000, timeEntry).moreDue, false)
   t.equal(stored(d.machine).filter(([table]) => table === 'endings').length, 1, 'only the newest row stays')
 })
 
 t.test('a repeated release succeeds as a replay', async (t) => {
   const d = new Driver()
   d.at(10_000, acquire('a', 'h1'))
-  t.same(d.ask(10_001, release('a', 1)), { code: OK, fields: [false] })
-  t.same(d.ask(10_002, release('a', 1)), { code: OK, fields: [true] })
+  t.same(d.execute(10_001, release('a', 1)), { code: OK, fields: [false] })
+  t.same(d.execute(10_002, release('a', 1)), { code: OK, fields: [true] })
   d.at(10_003, acquire('a', 'h2'))
-  t.same(d.ask(10_004, release('a', 1)), { code: OK, fields: [true] })
-  t.equal(d.ask(10_005, renew('a', 2)).code, OK, 'the next grant is unaffected')
+  t.same(d.execute(10_004, release('a', 1)), { code: OK, fields: [true] })
+  t.equal(d.execute(10_005, renew('a', 2)).code, OK, 'the next grant is unaffected')
 })
 
 t.test('a revoke ends the current grant and returns its token, and fails for a free lease', async (t) => {
@@ -155,23 +155,23 @@ t.test('a revoke ends the current grant and returns its token, and fails for a f
 t.test('a lock-delay counts from the expiry time, not from the sweep', async (t) => {
   const d = new Driver()
   d.at(10_000, acquire('a', 'h1', { lockDelayMs: 5_000, meta: 'm' }))
-  const { events } = d.at(13_000, beat)
+  const { events } = d.at(13_000, timeEntry)
   t.match(events, [{ type: 'expired', vacant: true }])
-  t.same(d.ask(13_500, acquire('a', 'h2')), { code: HELD, fields: ['h1', 2_500, 'm', false] })
+  t.same(d.execute(13_500, acquire('a', 'h2')), { code: HELD, fields: ['h1', 2_500, 'm', false] })
   t.same(d.machine.lease('a'), ['a', 'h1', 1, 1_000, 2_500, 'delayed', 0, 'm'])
   t.same([d.machine.leaseCount, d.machine.timed], [0, true])
-  t.equal(d.ask(13_600, revoke('a')).code, codeOf('LEASE_NOT_FOUND'), 'there is no grant to end')
-  t.same(d.ask(13_700, renew('a', 1)), { code: LOST, fields: [1, 'expired'] })
-  t.same(d.ask(13_700, release('a', 1)), { code: LOST, fields: [1, 'expired'] })
+  t.equal(d.execute(13_600, revoke('a')).code, codeOf('LEASE_NOT_FOUND'), 'there is no grant to end')
+  t.same(d.execute(13_700, renew('a', 1)), { code: LOST, fields: [1, 'expired'] })
+  t.same(d.execute(13_700, release('a', 1)), { code: LOST, fields: [1, 'expired'] })
   d.reload()
-  t.equal(d.ask(15_999, acquire('a', 'h2')).code, HELD)
-  t.equal(d.ask(16_000, acquire('a', 'h2')).code, OK)
+  t.equal(d.execute(15_999, acquire('a', 'h2')).code, HELD)
+  t.equal(d.execute(16_000, acquire('a', 'h2')).code, OK)
 })
 
 t.test('a lock-delay that has already passed when the lease is swept is skipped', async (t) => {
   const d = new Driver()
   d.at(10_000, acquire('a', 'h1', { lockDelayMs: 500 }))
-  d.at(11_500, beat)
+  d.at(11_500, timeEntry)
   t.equal(d.machine.lease('a'), null)
 })
 
@@ -184,7 +184,7 @@ t.test('a lock-delay follows a revoke, but not a release or an unclaimed offer',
   t.equal(d.machine.lease('b'), null)
   d.at(10_000, acquire('c', 'h1'), acquire('c', 'h2', delayed), acquire('c', 'h3', delayed), release('c', 3))
   t.same(d.machine.lease('c')!.slice(1, 6), ['h2', 4, 1_000, 1_000, 'offered'])
-  d.at(11_000, beat)
+  d.at(11_000, timeEntry)
   t.same(d.machine.lease('c')!.slice(1, 6), ['h3', 5, 1_000, 1_000, 'offered'], 'no delay after an expired offer')
   d.at(11_001, revoke('c'))
   t.equal(d.machine.lease('c'), null, 'no delay after a revoked offer')
@@ -231,8 +231,8 @@ t.test('a live fencing token is found among many ended ones', async (t) => {
   d.at(10_000, acquire('old', 'h', { ttlMs: 60_000 }))
   for (let token = 2; token < 3_000; token++) d.at(10_001, acquire('b', 'h'), release('b', token))
   d.at(10_002, acquire('b', 'h', { ttlMs: 60_000 }))
-  t.same(d.ask(10_003, renew('b', 1)).fields, [1, 'unknown'], 'live under another name')
-  t.same(d.ask(10_003, renew('old', 1)).code, OK)
+  t.same(d.execute(10_003, renew('b', 1)).fields, [1, 'unknown'], 'live under another name')
+  t.same(d.execute(10_003, renew('old', 1)).code, OK)
 })
 
 t.test('distant and near expiry times fire in order, also after a reload', async (t) => {
@@ -243,7 +243,7 @@ t.test('distant and near expiry times fire in order, also after a reload', async
   d.reload()
   const ended: string[] = []
   for (let timeMs = 10_000; d.machine.timed; timeMs += 50_000) {
-    ended.push(...d.at(timeMs, beat).events.map((e) => e.name))
+    ended.push(...d.at(timeMs, timeEntry).events.map((e) => e.name))
     if (timeMs === 10_000 + day) d.reload()
   }
   t.same(ended, ['n0', 'n1', 'n5', 'n4', 'n3', 'n2', 'n6'])
@@ -255,10 +255,10 @@ t.test('releasing some leases early keeps the expiry order of the rest', async (
     const endOf = (i: number) => 10_950 + ((i * (2 * seed + 1)) % 50)
     const all = Array.from({ length: 60 }, (_, i) => i)
     d.at(10_000, ...all.map((i) => acquire(`n${i}`, 'h', { ttlMs: endOf(i) - 10_000 })))
-    d.at(10_945, beat)
+    d.at(10_945, timeEntry)
     const left = all.filter((i) => (i * 7 + seed) % 3 !== 0)
     d.at(10_946, ...all.filter((i) => !left.includes(i)).map((i) => release(`n${i}`, i + 1)))
-    const ended = d.at(11_000, beat).events.map(({ name }) => name)
+    const ended = d.at(11_000, timeEntry).events.map(({ name }) => name)
     t.same(
       ended,
       left.toSorted((a, b) => endOf(a) - endOf(b) || a - b).map((i) => `n${i}`),
@@ -271,9 +271,9 @@ t.test('passing a lease to a waiter keeps the expiry order of the others', async
   for (const passed of all) {
     const d = new Driver()
     d.at(10_000, ...all.map((i) => acquire(`n${i}`, 'h')), acquire(`n${passed}`, 'h2', { waitMs: 60_000 }))
-    d.at(10_990, beat)
+    d.at(10_990, timeEntry)
     d.at(10_990, release(`n${passed}`, passed + 1))
-    const ended = d.at(11_000, beat).events.map(({ name }) => name)
+    const ended = d.at(11_000, timeEntry).events.map(({ name }) => name)
     t.same(
       ended,
       all.filter((i) => i !== passed).map((i) => `n${i}`),
@@ -297,10 +297,10 @@ t.test('a reloaded machine has the same state and continues from it', async (t) 
   const before = stored(d.machine)
   d.reload()
   t.same(stored(d.machine), before)
-  t.same(d.ask(10_500, acquire('c', 'h3')).fields[0], 3, 'fencing tokens continue')
-  t.same(d.ask(10_500, admitRun('n1')), { code: OK, fields: [2] }, 'incarnation numbers continue')
-  t.same(d.ask(11_000, renew('a', 1)), { code: LOST, fields: [1, 'expired'] })
-  t.same(d.ask(11_001, renew('b', 2)).code, OK)
+  t.same(d.execute(10_500, acquire('c', 'h3')).fields[0], 3, 'fencing tokens continue')
+  t.same(d.execute(10_500, admitRun('n1')), { code: OK, fields: [2] }, 'incarnation numbers continue')
+  t.same(d.execute(11_000, renew('a', 1)), { code: LOST, fields: [1, 'expired'] })
+  t.same(d.execute(11_001, renew('b', 2)).code, OK)
 })
 
 t.test('a live fencing token is found however unevenly the live tokens are spread', async (t) => {
@@ -318,12 +318,12 @@ t.test('a live fencing token is found however unevenly the live tokens are sprea
       else d.at(10_000, release(`n${token}`, token))
     }
     d.machine = reloaded(d.machine, limits) // Drops the ended tokens from the index.
-    d.at(20_000, beat, acquire('last', 'h', { ttlMs: 60_000 }))
+    d.at(20_000, timeEntry, acquire('last', 'h', { ttlMs: 60_000 }))
     // For the lease `last`, an older token is superseded unless another lease still uses it.
-    const reasons = Array.from({ length: tokens }, (_, at) => d.ask(20_000, renew('last', at + 1)).fields[1])
+    const reasons = Array.from({ length: tokens }, (_, at) => d.execute(20_000, renew('last', at + 1)).fields[1])
     const expected = reasons.map((_, at) => (live.has(at + 1) ? 'unknown' : 'superseded'))
     t.same(reasons, expected, `${live.size} of ${tokens} tokens`)
-    for (const [token, name] of live) t.equal(d.ask(20_000, renew(name, token)).code, OK)
+    for (const [token, name] of live) t.equal(d.execute(20_000, renew(name, token)).code, OK)
   }
 })
 

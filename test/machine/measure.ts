@@ -22,7 +22,7 @@ class Bench {
 // A decoded command has its own copy of every string.
 const copy = (text: string) => Buffer.from(text).toString('latin1')
 const nameOf = (i: number) => copy(`tenants/${String(i % 977).padStart(6, '0')}/jobs/${String(i).padStart(19, '0')}`)
-const asked = (i: number, key: number) => ({
+const acquireCommand = (i: number, key: number) => ({
   ...acquire(nameOf(i), copy(`worker-${i}`), { principal: copy('billing'), ttlMs: 60_000 }),
   request: { scope: copy(`s:${'0'.repeat(31)}${i % 8}`), key, lowest: Math.max(1, key - 64), knownMs: clusterMs(0) },
 })
@@ -45,7 +45,7 @@ function pairs(requests: boolean, count: number): void {
   for (let at = 0; at < count; at += BATCH / 2) {
     const commands: Command[] = []
     for (let i = at; i < at + BATCH / 2; i++) {
-      const one = asked(i, Math.floor(i / 8) + 1)
+      const one = acquireCommand(i, Math.floor(i / 8) + 1)
       commands.push(requests ? one : { ...one, request: null })
     }
     batches.push(commands)
@@ -77,7 +77,7 @@ function million(): void {
   timed('a million acquires', MILLION, () => {
     for (let at = 0; at < MILLION; at += BATCH) {
       bench.timeMs += 10
-      bench.apply(Array.from({ length: BATCH }, (_, i) => asked(at + i, Math.floor((at + i) / 8) + 1)))
+      bench.apply(Array.from({ length: BATCH }, (_, i) => acquireCommand(at + i, Math.floor((at + i) / 8) + 1)))
       if (at % 50_000 === 0) for (const table of bench.machine.tables) table.takeChanges()
     }
   })
@@ -117,7 +117,7 @@ function expiry(): void {
   const count = 100_000
   for (let at = 0; at < count; at += BATCH) {
     bench.timeMs += 5
-    bench.apply(Array.from({ length: BATCH }, (_, i) => asked(at + i, Math.floor((at + i) / 8) + 1)))
+    bench.apply(Array.from({ length: BATCH }, (_, i) => acquireCommand(at + i, Math.floor((at + i) / 8) + 1)))
     for (const table of bench.machine.tables) for (const { row } of table.takeChanges()) row.saved = 0xdeadbeef | 0
   }
   const entries: number[] = []

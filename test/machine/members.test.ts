@@ -1,8 +1,8 @@
 import { FORMATS, INTERNAL_OP, OK } from '@leasehold/protocol'
 import { Machine } from '@leasehold/server/machine'
 import t from 'tap'
-import { Disk } from './disk.js'
-import { acquire, admitRun, beat, codeOf, Driver, release, reloaded, request, stored } from './driver.js'
+import { FakeDisk } from './disk.js'
+import { acquire, admitRun, codeOf, Driver, release, reloaded, request, stored, timeEntry } from './driver.js'
 
 const LEASE = acquire('a', 'h')
 const peer = (member: string, directory = 'd') => `${member}@${directory}`
@@ -19,15 +19,15 @@ const configure = (voters: string[], learners: string[] = [], outgoing: string[]
 })
 
 /** A driver in which n1 is registered as incarnation 1. */
-function admitted(): Driver {
+function registered(): Driver {
   const d = new Driver()
-  t.same(d.ask(10_000, admitRun('n1', 'first')), { code: OK, fields: [1] })
+  t.same(d.execute(10_000, admitRun('n1', 'first')), { code: OK, fields: [1] })
   d.run = 1
   return d
 }
 
 t.test('a resent batch is executed once', async (t) => {
-  const d = admitted()
+  const d = registered()
   d.batch = 1
   t.match(d.at(10_001, LEASE), { executed: true, replies: [{ code: OK }] })
   const again = d.at(10_002, LEASE, release('a', 1))
@@ -39,7 +39,7 @@ t.test('a resent batch is executed once', async (t) => {
 })
 
 t.test('a batch that arrives after a later one is not executed, and gaps are allowed', async (t) => {
-  const d = admitted()
+  const d = registered()
   d.batch = 4
   t.ok(d.at(10_001, LEASE).executed)
   for (const batch of [1, 3, 4]) {
@@ -47,12 +47,12 @@ t.test('a batch that arrives after a later one is not executed, and gaps are all
     t.notOk(d.at(10_002, release('a', 1)).executed, `batch ${batch}`)
   }
   d.batch = 5
-  t.ok(d.at(10_003, beat).executed)
+  t.ok(d.at(10_003, timeEntry).executed)
 })
 
 t.test('a batch from an old or unknown incarnation is not executed', async (t) => {
-  const d = admitted()
-  t.same(d.ask(10_001, admitRun('n1', 'second')).fields, [2])
+  const d = registered()
+  t.same(d.execute(10_001, admitRun('n1', 'second')).fields, [2])
   d.batch = 9
   for (const run of [0, 1, 3]) {
     d.run = run
@@ -67,7 +67,7 @@ t.test('a batch from an old or unknown incarnation is not executed', async (t) =
 })
 
 t.test('an entry whose batch is not executed still sweeps', async (t) => {
-  const d = admitted()
+  const d = registered()
   d.batch = 1
   d.at(10_001, LEASE)
   const { executed, events } = d.at(20_000, LEASE)
@@ -76,34 +76,34 @@ t.test('an entry whose batch is not executed still sweeps', async (t) => {
 })
 
 t.test('an unnumbered batch is always executed', async (t) => {
-  const d = admitted()
+  const d = registered()
   for (const run of [0, 1, 77]) {
     d.run = run
     d.batch = 0
-    t.ok(d.at(10_001, beat).executed)
+    t.ok(d.at(10_001, timeEntry).executed)
   }
 })
 
 t.test('a repeated registration returns the same incarnation and keeps its waiters', async (t) => {
-  const d = admitted()
+  const d = registered()
   d.batch = 1
   d.at(10_001, LEASE, acquire('a', 'h2', { waitMs: 60_000, ttlMs: 60_000, request: request(1, 10_000) }))
   t.notOk(d.at(10_002, admitRun('n1', 'first')).executed, 'the batch number is a duplicate')
   d.batch = 0
-  t.same(d.ask(10_002, admitRun('n1', 'first')), { code: OK, fields: [1] })
+  t.same(d.execute(10_002, admitRun('n1', 'first')), { code: OK, fields: [1] })
   d.at(10_900, acquire('z', 'z'))
   d.batch = 1
-  t.notOk(d.at(10_900, beat).executed, 'its last batch is still known')
+  t.notOk(d.at(10_900, timeEntry).executed, 'its last batch is still known')
   d.batch = 0
-  t.equal(d.at(11_100, beat).settled.length, 1, 'the waiter gets an offer')
+  t.equal(d.at(11_100, timeEntry).settled.length, 1, 'the waiter gets an offer')
 })
 
 t.test("each member's latest incarnation survives a reload", async (t) => {
-  const d = admitted()
+  const d = registered()
   d.at(10_001, admitRun('n3'), admitRun('n2', 'x'), admitRun('n1', 'second'))
   d.run = 4
   d.batch = 7
-  d.at(10_002, beat)
+  d.at(10_002, timeEntry)
   const wanted = [
     { id: 'n1', run: 4, nonce: 'second', batch: 7, url: 'http://n1:7420', peerUrl: 'n1:7421' },
     { id: 'n2', run: 3, nonce: 'x', batch: 0 },
@@ -114,33 +114,33 @@ t.test("each member's latest incarnation survives a reload", async (t) => {
   d.reload()
   t.same(stored(d.machine), before)
   t.match(d.machine.members, wanted)
-  t.notOk(d.at(10_003, beat).executed, 'a batch that was applied before the reload')
+  t.notOk(d.at(10_003, timeEntry).executed, 'a batch that was applied before the reload')
 })
 
 t.test('the last batch number survives a reload, even if nothing else in the row changed', async (t) => {
-  const d = admitted()
-  const disk = new Disk()
+  const d = registered()
+  const disk = new FakeDisk()
   for (const batch of [1, 2]) {
     d.batch = batch
-    t.ok(d.at(10_000 + batch, beat).executed)
+    t.ok(d.at(10_000 + batch, timeEntry).executed)
     disk.checkpoint(d.machine)
     d.machine = disk.load({})
-    t.notOk(d.at(10_000 + batch, beat).executed, `batch ${batch} is not executed again`)
+    t.notOk(d.at(10_000 + batch, timeEntry).executed, `batch ${batch} is not executed again`)
   }
 })
 
 t.test('at the member limit, new members are rejected and known ones can still register', async (t) => {
   const d = new Driver({ membersMax: 2 })
-  t.same([d.ask(10_000, admitRun('n1')).fields, d.ask(10_000, admitRun('n2')).fields], [[1], [2]])
-  t.equal(d.ask(10_001, admitRun('n3')).code, codeOf('LIMIT_REACHED'))
-  t.same(d.ask(10_002, admitRun('n2')).fields, [3])
+  t.same([d.execute(10_000, admitRun('n1')).fields, d.execute(10_000, admitRun('n2')).fields], [[1], [2]])
+  t.equal(d.execute(10_001, admitRun('n3')).code, codeOf('LIMIT_REACHED'))
+  t.same(d.execute(10_002, admitRun('n2')).fields, [3])
 })
 
 t.test('the configuration starts as null, follows the last change, and survives a reload', async (t) => {
   const d = new Driver()
   t.equal(d.machine.configuration, null)
   const first = configure([peer('n1'), peer('n2'), peer('n3')])
-  t.same(d.ask(10_000, first), { code: OK, fields: [] })
+  t.same(d.execute(10_000, first), { code: OK, fields: [] })
   t.same(d.machine.configuration, first.configuration)
   const second = configure([peer('n1'), peer('n2')], [peer('n3', 'e')], [peer('n1'), peer('n2'), peer('n3')])
   d.at(10_001, second)
@@ -152,7 +152,7 @@ t.test('an invalid configuration changes nothing', async (t) => {
   const d = new Driver()
   d.at(10_000, configure([peer('n1')]))
   const before = d.machine.configuration
-  const { code, fields } = d.ask(10_001, configure([]))
+  const { code, fields } = d.execute(10_001, configure([]))
   t.same([code, fields[0]], [codeOf('INVALID_ARGUMENT'), 'voters must not be empty'])
   t.same(d.machine.configuration, before)
 })
@@ -160,7 +160,7 @@ t.test('an invalid configuration changes nothing', async (t) => {
 t.test(
   'a member removed from the configuration is dropped with its waiters; one that changes its role is kept',
   async (t) => {
-    const d = admitted()
+    const d = registered()
     d.at(10_000, admitRun('n2'), admitRun('n3'), acquire('a', 'h', { ttlMs: 60_000 }))
     d.member = 'n2'
     d.run = 2
@@ -177,55 +177,55 @@ t.test(
       ['n1', 'n3'],
     )
     d.batch = 4
-    t.notOk(d.at(10_004, beat).executed)
+    t.notOk(d.at(10_004, timeEntry).executed)
     d.batch = 0
-    t.equal(d.at(15_100, beat).settled.length, 1, 'its waiter is evicted')
-    t.same(d.ask(15_200, admitRun('n2')).fields, [4], 'it can return as a new incarnation')
+    t.equal(d.at(15_100, timeEntry).settled.length, 1, 'its waiter is evicted')
+    t.same(d.execute(15_200, admitRun('n2')).fields, [4], 'it can return as a new incarnation')
   },
 )
 
 const three = () => configure([peer('n1'), peer('n2'), peer('n3')])
-const knows = (member: string, formatMax: number) => admitRun(member, undefined, formatMax)
+const supports = (member: string, formatMax: number) => admitRun(member, undefined, formatMax)
 
 /** A machine that supports format 3, with three members of which n1 and n2 have registered with format 3. */
 function twoOfThree(): Driver {
   const d = new Driver()
   d.machine = new Machine({}, 3)
   d.at(10_000, three())
-  d.at(10_001, knows('n1', 3), knows('n2', 3))
+  d.at(10_001, supports('n1', 3), supports('n2', 3))
   return d
 }
 
 t.test('a format becomes active at the entry in which the last member registers support for it', async (t) => {
   const d = twoOfThree()
   t.equal(d.machine.format, 1, 'n3 has not registered')
-  d.at(10_002, knows('n3', 1))
+  d.at(10_002, supports('n3', 1))
   t.equal(d.machine.format, 1)
-  d.at(10_003, knows('n3', 2))
+  d.at(10_003, supports('n3', 2))
   t.equal(d.machine.format, 2, 'the newest that all support')
-  d.at(10_004, knows('n3', 3))
+  d.at(10_004, supports('n3', 3))
   t.equal(d.machine.format, 3)
 })
 
 t.test('the active format never decreases', async (t) => {
   const d = twoOfThree()
-  d.at(10_002, knows('n3', 3))
-  d.at(10_003, knows('n1', 1), three())
+  d.at(10_002, supports('n3', 3))
+  d.at(10_003, supports('n1', 1), three())
   t.equal(d.machine.format, 3)
 })
 
 t.test('a downgraded member blocks a format from becoming active', async (t) => {
   const d = twoOfThree()
-  d.at(10_002, knows('n1', 1))
-  d.at(10_003, knows('n3', 3))
+  d.at(10_002, supports('n1', 1))
+  d.at(10_003, supports('n3', 3))
   t.equal(d.machine.format, 1)
-  d.at(10_004, knows('n1', 2))
+  d.at(10_004, supports('n1', 2))
   t.equal(d.machine.format, 2)
 })
 
 t.test('learners and outgoing voters block a new format, but removed members do not', async (t) => {
   const d = twoOfThree()
-  d.at(10_002, knows('n3', 1))
+  d.at(10_002, supports('n3', 1))
   const voters = [peer('n1'), peer('n2')]
   d.at(10_003, configure(voters, [], [...voters, peer('n3')]))
   t.equal(d.machine.format, 1)
@@ -238,23 +238,23 @@ t.test('learners and outgoing voters block a new format, but removed members do 
 t.test('a machine throws when an unsupported format becomes active or is loaded', async (t) => {
   const d = twoOfThree()
   const newer = FORMATS.max + 1
-  d.at(10_002, knows('n1', newer), knows('n2', newer))
-  const told = (max: number) =>
+  d.at(10_002, supports('n1', newer), supports('n2', newer))
+  const message = (max: number) =>
     new RegExp(`the cluster uses format ${newer}, and this version .* knows formats up to ${max}`)
-  t.throws(() => d.at(10_003, knows('n3', newer)), told(3))
+  t.throws(() => d.at(10_003, supports('n3', newer)), message(3))
   const next = new Driver()
   next.machine = new Machine({}, newer)
-  next.at(10_000, configure([peer('n1')]), knows('n1', newer))
-  t.throws(() => reloaded(next.machine), told(FORMATS.max))
+  next.at(10_000, configure([peer('n1')]), supports('n1', newer))
+  t.throws(() => reloaded(next.machine), message(FORMATS.max))
 })
 
 t.test('the first format adds no fields to rows, and later formats survive a reload', async (t) => {
   const d = new Driver()
-  d.at(10_000, configure([peer('n1')]), knows('n1', 1))
+  d.at(10_000, configure([peer('n1')]), supports('n1', 1))
   const rows = new Map(stored(d.machine).map(([table, , fields]) => [table, fields.length]))
   t.same([rows.get('meta'), rows.get('members')], [11, 5])
   const next = twoOfThree()
-  next.at(10_002, knows('n3', 2))
+  next.at(10_002, supports('n3', 2))
   const again = reloaded(next.machine, {}, 3)
   t.equal(again.format, 2)
   t.same(

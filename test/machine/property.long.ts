@@ -1,8 +1,8 @@
 import t from 'tap'
-import { liveLives } from './model/trial.js'
+import { checkHistories } from './model/trial.js'
 
 t.setTimeout(900_000)
 
 t.test('the machine matches the naive model across reloads and replays', { timeout: 900_000 }, async (t) =>
-  liveLives(t, 10_000),
+  checkHistories(t, 10_000),
 )

@@ -1,7 +1,7 @@
 import { OK } from '@leasehold/protocol'
 import type { Machine } from '@leasehold/server/machine'
 import t from 'tap'
-import { Disk } from './disk.js'
+import { FakeDisk } from './disk.js'
 import { acquire, codeOf, Driver, release, reloaded, renew, request, revoke } from './driver.js'
 
 const LEASES = 12
@@ -12,10 +12,10 @@ const names = Array.from({ length: LEASES }, (_, at) => `n${at}`)
 const renewals = (machine: Machine) => machine.tables.find(({ name }) => name === 'renewals')!
 
 /** Twelve checkpointed leases with the fencing tokens 1 to 12. */
-function setUp(): { d: Driver; disk: Disk } {
+function setUp(): { d: Driver; disk: FakeDisk } {
   const d = new Driver(LIMITS)
   d.at(10_000, ...names.map((name) => acquire(name, 'h', { ttlMs: TTL_MS })))
-  const disk = new Disk()
+  const disk = new FakeDisk()
   disk.checkpoint(d.machine)
   return { d, disk }
 }
@@ -59,7 +59,7 @@ t.test('a second renewal in a row that is already on disk survives a reload', as
 t.test('rows that are mostly garbage are compacted, whichever leases are renewed', async (t) => {
   const limits = { renewalsPerRow: 16 }
   const d = new Driver(limits)
-  const disk = new Disk()
+  const disk = new FakeDisk()
   const all = Array.from({ length: 400 }, (_, at) => at)
   const renewed = (at: number) => renew(`n${at}`, at + 1)
   d.at(10_000, ...all.map((at) => acquire(`n${at}`, 'h', { ttlMs: TTL_MS })))
@@ -97,7 +97,11 @@ t.test('a stored renewal of an ended grant has no effect after a reload', async 
     t.equal(renewals(after).size, 1, 'the newest row stays, so that numbering continues')
   }
   d.machine = disk.load(LIMITS)
-  t.equal(d.ask(11_202, acquire('delayed', 'h3')).code, OK, 'the lock-delay ended on time, not at the renewed expiry')
+  t.equal(
+    d.execute(11_202, acquire('delayed', 'h3')).code,
+    OK,
+    'the lock-delay ended on time, not at the renewed expiry',
+  )
   t.equal(d.machine.lease('n1'), null, 'the new grant expired on time')
 })
 
@@ -106,10 +110,10 @@ t.test('a claim is written to the lease row and reloads as a grant', async (t) =
   d.at(10_100, acquire('n0', 'h2', { waitMs: 60_000, ttlMs: 30_000, request: request(1, 10_000) }))
   d.at(10_200, release('n0', 1))
   disk.checkpoint(d.machine)
-  t.equal(d.ask(10_300, renew('n0', 13)).code, OK)
+  t.equal(d.execute(10_300, renew('n0', 13)).code, OK)
   disk.checkpoint(d.machine)
   d.machine = disk.load(LIMITS)
-  t.equal(d.ask(20_000, acquire('n0', 'h3')).code, codeOf('LEASE_HELD'), 'long after the offer would have lapsed')
+  t.equal(d.execute(20_000, acquire('n0', 'h3')).code, codeOf('LEASE_HELD'), 'long after the offer would have lapsed')
 })
 
 t.test('a lease that appears twice in one renewal row keeps its expiry across two restarts', async (t) => {

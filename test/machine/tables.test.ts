@@ -1,8 +1,8 @@
 import { auditSeq, INTERNAL_OP, QUEUED } from '@leasehold/protocol'
 import { Machine } from '@leasehold/server/machine'
 import t from 'tap'
-import { Disk } from './disk.js'
-import { acquire, beat, Driver, release, request, stored } from './driver.js'
+import { FakeDisk } from './disk.js'
+import { acquire, Driver, release, request, stored, timeEntry } from './driver.js'
 
 const table = (machine: Machine, name: string) => machine.tables.find((one) => one.name === name)!
 
@@ -26,7 +26,7 @@ t.test('a stored row that is removed is reported once, as removed', async (t) =>
   d.at(10_000, acquire('a', 'h'), acquire('b', 'h'), acquire('c', 'h'))
   const leases = table(d.machine, 'leases')
   for (const { row } of leases.takeChanges()) row.saved = 7
-  d.at(10_001, release('b', 2), beat)
+  d.at(10_001, release('b', 2), timeEntry)
   t.equal(leases.changeCount, 1)
   t.match(leases.takeChanges(), [{ key: 'b', removed: true, row: { saved: 7 } }])
   t.same(leases.takeChanges(), [])
@@ -123,7 +123,7 @@ t.test('an event has the wall time, cluster time, member and term of its entry',
 
 t.test('a checkpoint stores the whole state, and loading it restores the state', async (t) => {
   const d = new Driver()
-  const disk = new Disk()
+  const disk = new FakeDisk()
   const ask = (name: string, key: number | string, lowest = 0) =>
     acquire(name, 'h', { request: request(key, 10_000, lowest), waitMs: 500 })
   d.at(10_000, ask('a', 1, 1), ask('a', 'k'), ask('b', 2, 2), release('b', 2))
@@ -156,12 +156,12 @@ t.test('a checkpoint stores the whole state, and loading it restores the state',
     ],
   )
   d.machine = disk.load({})
-  t.equal(d.ask(10_002, ask('a', 'k')).code, QUEUED)
+  t.equal(d.execute(10_002, ask('a', 'k')).code, QUEUED)
 })
 
 t.test('the test disk detects a lost dirty row', async (t) => {
   const d = new Driver()
-  const disk = new Disk()
+  const disk = new FakeDisk()
   d.at(10_000, acquire('a', 'h'))
   table(d.machine, 'leases').takeChanges()
   t.throws(() => disk.checkpoint(d.machine), /violated/)

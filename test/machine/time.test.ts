@@ -1,18 +1,18 @@
 import { clusterMs, fencingToken, INTERNAL_OP, logIndex, OK, term } from '@leasehold/protocol'
 import { Machine } from '@leasehold/server/machine'
 import t from 'tap'
-import { acquire, beat, codeOf, Driver, renew } from './driver.js'
+import { acquire, codeOf, Driver, renew, timeEntry } from './driver.js'
 
 t.test('the first entry of a term holds the watermark for a second, so that holders can reconnect', async (t) => {
   const d = new Driver()
   d.at(20_000, acquire('a', 'h1'))
   d.term = 2
-  d.at(20_900, beat)
-  d.at(21_500, beat)
+  d.at(20_900, timeEntry)
+  d.at(21_500, timeEntry)
   t.same([d.machine.timeMs, d.machine.horizonMs], [21_500, 20_000])
-  t.same(d.ask(21_800, acquire('a', 'h2')), { code: codeOf('LEASE_HELD'), fields: ['h1', 0, null, false] })
-  t.same(d.ask(21_899, renew('a', 1)), { code: OK, fields: [1, 1_000, 1_000, false, 'h1', 21_899] })
-  d.at(21_900, beat)
+  t.same(d.execute(21_800, acquire('a', 'h2')), { code: codeOf('LEASE_HELD'), fields: ['h1', 0, null, false] })
+  t.same(d.execute(21_899, renew('a', 1)), { code: OK, fields: [1, 1_000, 1_000, false, 'h1', 21_899] })
+  d.at(21_900, timeEntry)
   t.equal(d.machine.horizonMs, 21_900, 'afterwards it equals cluster time again')
 })
 
@@ -20,9 +20,9 @@ t.test('a lease that was not renewed during the hold expires right after it', as
   const d = new Driver()
   d.at(20_000, acquire('a', 'h1'))
   d.term = 2
-  d.at(20_900, beat)
-  t.same(d.at(21_899, beat).events, [])
-  t.match(d.at(21_900, beat).events, [{ type: 'expired', name: 'a' }])
+  d.at(20_900, timeEntry)
+  t.same(d.at(21_899, timeEntry).events, [])
+  t.match(d.at(21_900, timeEntry).events, [{ type: 'expired', name: 'a' }])
 })
 
 t.test('a hold starts at most every 10 s, however often the leader changes', async (t) => {
@@ -30,7 +30,7 @@ t.test('a hold starts at most every 10 s, however often the leader changes', asy
   const horizons: number[] = []
   for (let timeMs = 20_000; timeMs <= 32_000; timeMs += 500) {
     d.term++
-    d.at(timeMs, beat)
+    d.at(timeMs, timeEntry)
     horizons.push(d.machine.horizonMs)
   }
   const held = horizons.map((horizonMs, i) => horizonMs !== 20_000 + 500 * i)
@@ -48,31 +48,31 @@ t.test('a hold starts at most every 10 s, however often the leader changes', asy
 t.test('another term change does not extend a hold in progress', async (t) => {
   const d = new Driver()
   d.term = 2
-  d.at(20_000, beat)
+  d.at(20_000, timeEntry)
   d.term = 3
-  d.at(20_400, beat)
+  d.at(20_400, timeEntry)
   t.equal(d.machine.horizonMs, 10_000)
-  d.at(21_000, beat)
+  d.at(21_000, timeEntry)
   t.equal(d.machine.horizonMs, 21_000)
 })
 
 t.test('offers expire against the watermark, and waiters against cluster time', async (t) => {
   const d = new Driver()
   d.at(20_000, acquire('a', 'h1'), acquire('a', 'h2', { waitMs: 60_000 }), acquire('a', 'h3', { waitMs: 1_500 }))
-  d.at(21_000, beat)
+  d.at(21_000, timeEntry)
   t.same(d.machine.lease('a')!.slice(1, 6), ['h2', 2, 1_000, 1_000, 'offered'])
   d.term = 2
-  const { settled } = d.at(21_900, beat)
+  const { settled } = d.at(21_900, timeEntry)
   t.same(settled, [{ waiter: 2, reply: { code: codeOf('LEASE_HELD'), fields: ['h2', 100, null, false] } }])
   t.same(d.machine.lease('a')!.slice(4, 6), [100, 'offered'])
-  t.equal(d.ask(22_500, renew('a', 2)).code, OK, 'claimed after its window, but before the watermark passed it')
+  t.equal(d.execute(22_500, renew('a', 2)).code, OK, 'claimed after its window, but before the watermark passed it')
 })
 
 t.test('an entry whose index, term or time is out of order is rejected', async (t) => {
   const d = new Driver()
   d.term = 3
-  d.at(20_000, beat)
-  const next = d.entry(20_000, [beat])
+  d.at(20_000, timeEntry)
+  const next = d.entry(20_000, [timeEntry])
   const machine = d.machine
   t.throws(() => machine.apply({ ...next, index: logIndex(1) }), /is not after applied entry/)
   t.throws(() => machine.apply({ ...next, term: term(2) }), /term 2 is below 3/)
@@ -82,18 +82,18 @@ t.test('an entry whose index, term or time is out of order is rejected', async (
 
 t.test('an unknown command throws', async (t) => {
   const d = new Driver()
-  t.throws(() => d.at(20_000, { op: 99 } as unknown as typeof beat), /unknown command.*: {"op":99}/)
+  t.throws(() => d.at(20_000, { op: 99 } as unknown as typeof timeEntry), /unknown command.*: {"op":99}/)
 })
 
 t.test('the fencing token counter can be raised, but never lowered or overflowed', async (t) => {
   const d = new Driver()
   const raise = (floor: number) => ({ op: INTERNAL_OP.raiseTokens, floor: fencingToken(floor) })
   d.at(20_000, raise(2 ** 40), raise(5))
-  t.equal(d.ask(20_000, acquire('a', 'h')).fields[0], 2 ** 40)
+  t.equal(d.execute(20_000, acquire('a', 'h')).fields[0], 2 ** 40)
   d.reload()
-  t.equal(d.ask(20_000, acquire('b', 'h')).fields[0], 2 ** 40 + 1)
+  t.equal(d.execute(20_000, acquire('b', 'h')).fields[0], 2 ** 40 + 1)
   d.at(20_000, raise(Number.MAX_SAFE_INTEGER))
-  t.equal(d.ask(20_000, acquire('c', 'h')).fields[0], Number.MAX_SAFE_INTEGER)
+  t.equal(d.execute(20_000, acquire('c', 'h')).fields[0], Number.MAX_SAFE_INTEGER)
   t.throws(() => d.at(20_000, acquire('d', 'h')), /used up/)
 })
 

@@ -3,7 +3,6 @@ import t from 'tap'
 import {
   acquire,
   admitRun,
-  beat,
   cancelWait,
   codeOf,
   Driver,
@@ -12,6 +11,7 @@ import {
   request,
   revoke,
   stored,
+  timeEntry,
   transfer,
   waiterLost,
 } from './driver.js'
@@ -47,7 +47,7 @@ t.test('waiters are served by priority, then by arrival, one per release', async
 
 t.test('a waiter claims its offer with a renewal, and the TTL counts from the claim', async (t) => {
   const d = held()
-  t.same(d.ask(10_001, wait('h2', 1, { lockDelayMs: 7 })), { code: QUEUED, fields: [1] })
+  t.same(d.execute(10_001, wait('h2', 1, { lockDelayMs: 7 })), { code: QUEUED, fields: [1] })
   const { settled, events } = d.at(10_002, release('a', 1))
   t.same(settled, [{ waiter: 1, reply: { code: OFFERED, fields: [2, 3_000, 10_000, false] } }])
   t.match(events, [
@@ -55,7 +55,7 @@ t.test('a waiter claims its offer with a renewal, and the TTL counts from the cl
     { type: 'offered', holder: 'h2', token: 2, cause: 'queue', principal: 'p', reason: null, vacant: false },
   ])
   t.same(d.machine.lease('a')!.slice(4, 6), [3_000, 'offered'])
-  t.same(d.ask(11_000, acquire('a', 'h3')), { code: HELD, fields: ['h2', 2_002, null, false] })
+  t.same(d.execute(11_000, acquire('a', 'h3')), { code: HELD, fields: ['h2', 2_002, null, false] })
   const claim = d.at(13_001, renew('a', 2))
   t.same(claim.replies[0], { code: OK, fields: [2, 10_000, 10_000, false, 'h2', 13_001] })
   t.match(claim.events, [{ type: 'granted', cause: 'claim', token: 2, renewals: 0 }])
@@ -74,14 +74,14 @@ t.test('when a lock-delay ends, a waiter gets the offer before any new request',
   d.at(10_000, acquire('a', 'h1', { ttlMs: 10_000, lockDelayMs: 2_000 }), wait('h2', 1), revoke('a'))
   t.same(d.machine.lease('a')!.slice(1, 7), ['h1', 1, 10_000, 2_000, 'delayed', 1])
   d.at(10_001, acquire('b', 'h', { ttlMs: 100 }))
-  t.same(d.at(11_999, beat).settled, [])
+  t.same(d.at(11_999, timeEntry).settled, [])
   d.at(11_999, acquire('b', 'h', { ttlMs: 1 }), acquire('c', 'h', { ttlMs: 1 }))
   d.reload()
-  const { replies, settled } = d.at(12_000, beat, acquire('a', 'h9'))
+  const { replies, settled } = d.at(12_000, timeEntry, acquire('a', 'h9'))
   t.same(replies[1], { code: HELD, fields: ['h2', 3_000, null, false] })
   t.same(settled[0]!.reply, { code: OFFERED, fields: [5, 3_000, 10_000, false] })
   t.match(
-    d.at(15_000, beat).events,
+    d.at(15_000, timeEntry).events,
     [{ type: 'expired', name: 'b' }],
     'the offer has expired too, but is not swept yet',
   )
@@ -92,13 +92,13 @@ t.test('an unclaimed offer goes to the next waiter', async (t) => {
   const d = held()
   d.at(10_001, wait('h2', 1), wait('h3', 2))
   d.at(10_002, release('a', 1))
-  t.same(d.at(13_001, beat).events, [])
-  const { events } = d.at(13_002, beat)
+  t.same(d.at(13_001, timeEntry).events, [])
+  const { events } = d.at(13_002, timeEntry)
   t.match(events, [
     { type: 'expired', cause: 'unclaimed', reason: 'expired', token: 2, vacant: false },
     { type: 'offered', holder: 'h3', token: 3 },
   ])
-  t.same(d.ask(13_003, renew('a', 2)).fields, [2, 'expired'], 'a late claim fails')
+  t.same(d.execute(13_003, renew('a', 2)).fields, [2, 'expired'], 'a late claim fails')
   t.match(d.at(13_003, release('a', 3)).events, [{ type: 'released', vacant: true }], 'an offer can be released')
 })
 
@@ -115,11 +115,11 @@ t.test('a wait that times out gets LEASE_HELD with the current holder', async (t
   const d = held()
   d.at(10_001, wait('h2', 1, { waitMs: 500 }))
   d.at(10_400, renew('a', 1))
-  t.same(d.at(10_500, beat).settled, [])
-  t.same(d.at(10_501, beat).settled, [{ waiter: 1, reply: { code: HELD, fields: ['h1', 9_899, null, false] } }])
+  t.same(d.at(10_500, timeEntry).settled, [])
+  t.same(d.at(10_501, timeEntry).settled, [{ waiter: 1, reply: { code: HELD, fields: ['h1', 9_899, null, false] } }])
   t.equal(d.machine.waiterCount, 0)
   t.same(
-    d.ask(10_600, wait('h2', 1, { waitMs: 500 })),
+    d.execute(10_600, wait('h2', 1, { waitMs: 500 })),
     { code: HELD, fields: ['h1', 9_800, null, true] },
     'a retry gets the same outcome',
   )
@@ -154,8 +154,8 @@ t.test('a disconnected waiter keeps its position if it retries within 5 s', asyn
   d.at(11_000, waiterLost(1), waiterLost(1), waiterLost(99))
   d.at(12_000, waiterLost(1))
   d.reload()
-  t.same(d.ask(15_999, wait('h2', 1)), { code: QUEUED, fields: [1] }, 'the same waiter')
-  d.at(30_000, beat)
+  t.same(d.execute(15_999, wait('h2', 1)), { code: QUEUED, fields: [1] }, 'the same waiter')
+  d.at(30_000, timeEntry)
   t.equal(d.machine.lease('a')![1], 'h2', 'it kept its position')
 })
 
@@ -163,11 +163,11 @@ t.test('a waiter that reconnected to another member is unaffected by the loss of
   const d = held()
   d.at(10_001, wait('h2', 1), wait('h3', 2))
   d.member = 'n2'
-  t.same(d.ask(10_500, wait('h2', 1)), { code: QUEUED, fields: [1] }, 'it reconnects to n2 first')
+  t.same(d.execute(10_500, wait('h2', 1)), { code: QUEUED, fields: [1] }, 'it reconnects to n2 first')
   d.member = 'n1'
   d.at(11_000, waiterLost(1))
   d.at(15_000, admitRun('n1'))
-  t.same(d.at(19_000, beat).settled, [])
+  t.same(d.at(19_000, timeEntry).settled, [])
   t.equal(d.at(20_000, release('a', 1)).settled[0]!.waiter, 1, 'it kept its position')
   d.member = 'n2'
   t.equal(d.machine.waiterCount, 0, 'the waiter of the restarted member is evicted after 5 s')
@@ -179,13 +179,13 @@ t.test(
     const d = held()
     d.at(10_001, wait('h2', 1, { waitMs: 8_000 }), wait('h3', 2))
     d.at(11_000, waiterLost(1))
-    t.same(d.at(15_999, beat).settled, [])
-    const { settled } = d.at(16_000, beat)
+    t.same(d.at(15_999, timeEntry).settled, [])
+    const { settled } = d.at(16_000, timeEntry)
     t.same([settled[0]!.waiter, settled[0]!.reply.code], [1, codeOf('OUTCOME_UNKNOWN')])
     d.reload()
-    t.same(d.ask(17_000, wait('h2', 1, { waitMs: 8_000 })), { code: QUEUED, fields: [3] })
+    t.same(d.execute(17_000, wait('h2', 1, { waitMs: 8_000 })), { code: QUEUED, fields: [3] })
     t.same(
-      d.at(18_001, beat).settled.map(({ waiter, reply }) => [waiter, reply.code]),
+      d.at(18_001, timeEntry).settled.map(({ waiter, reply }) => [waiter, reply.code]),
       [[3, HELD]],
       'the first attempt fixed the deadline',
     )
@@ -196,17 +196,17 @@ t.test('after its deadline, an evicted waiter that retries gets LEASE_HELD, or t
   const d = held()
   d.at(10_001, wait('h2', 1, { waitMs: 8_000 }), wait('h3', 2, { waitMs: 8_000 }))
   d.at(11_000, waiterLost(1), waiterLost(2))
-  d.at(16_000, beat)
-  t.equal(d.ask(18_001, wait('h2', 1)).code, HELD)
-  d.at(20_000, beat)
-  t.equal(d.ask(20_001, wait('h3', 2)).code, OK)
+  d.at(16_000, timeEntry)
+  t.equal(d.execute(18_001, wait('h2', 1)).code, HELD)
+  d.at(20_000, timeEntry)
+  t.equal(d.execute(20_001, wait('h3', 2)).code, OK)
 })
 
 t.test('a disconnected waiter times out at its deadline if that comes before the 5 s', async (t) => {
   const d = held()
   d.at(10_001, wait('h2', 1, { waitMs: 2_000 }))
   d.at(11_000, waiterLost(1))
-  t.same(d.at(12_001, beat).settled[0]!.reply.code, HELD)
+  t.same(d.at(12_001, timeEntry).settled[0]!.reply.code, HELD)
 })
 
 t.test('a restart disconnects only the waiters of that member', async (t) => {
@@ -218,7 +218,7 @@ t.test('a restart disconnects only the waiters of that member', async (t) => {
   d.at(10_003, wait('h4', 3))
   d.at(11_000, admitRun('n2'))
   d.reload()
-  const { settled } = d.at(16_000, beat)
+  const { settled } = d.at(16_000, timeEntry)
   t.same(
     settled.map(({ waiter }) => waiter),
     [2],
@@ -229,10 +229,10 @@ t.test('a restart disconnects only the waiters of that member', async (t) => {
 t.test('a full queue rejects a request without recording it, so a later retry can join', async (t) => {
   const d = held({ waitersPerNameMax: 2 })
   d.at(10_001, wait('h2', 1), wait('h3', 2))
-  t.equal(d.ask(10_002, wait('h4', 3)).code, codeOf('LIMIT_REACHED'))
+  t.equal(d.execute(10_002, wait('h4', 3)).code, codeOf('LIMIT_REACHED'))
   t.equal(stored(d.machine).filter(([table]) => table === 'records').length, 2)
   d.at(10_003, release('a', 1))
-  t.equal(d.ask(10_004, wait('h4', 3)).code, QUEUED)
+  t.equal(d.execute(10_004, wait('h4', 3)).code, QUEUED)
 })
 
 t.test('a transfer offers the lease to the first waiter with that holder name, ahead of all others', async (t) => {
@@ -245,18 +245,18 @@ t.test('a transfer offers the lease to the first waiter with that holder name, a
     { type: 'transferred', reason: 'transferred', cause: 'transfer', token: 1, vacant: false },
     { type: 'offered', holder: 'h3', cause: 'transfer', token: 2 },
   ])
-  t.same(d.ask(10_003, transfer('a', 1, 'h3')), { code: OK, fields: [true] }, 'a retry succeeds as a replay')
-  t.same(d.ask(10_003, transfer('a', 1, 'h2')), { code: codeOf('LEASE_LOST'), fields: [1, 'transferred'] })
-  t.same(d.ask(10_003, release('a', 1)), { code: codeOf('LEASE_LOST'), fields: [1, 'transferred'] })
+  t.same(d.execute(10_003, transfer('a', 1, 'h3')), { code: OK, fields: [true] }, 'a retry succeeds as a replay')
+  t.same(d.execute(10_003, transfer('a', 1, 'h2')), { code: codeOf('LEASE_LOST'), fields: [1, 'transferred'] })
+  t.same(d.execute(10_003, release('a', 1)), { code: codeOf('LEASE_LOST'), fields: [1, 'transferred'] })
 })
 
 t.test('a transfer to a holder that is not waiting fails and keeps the lease', async (t) => {
   const d = held({ sweepPerEntryMax: 1 })
-  t.equal(d.ask(10_001, transfer('a', 1, 'h3')).code, codeOf('NO_SUCH_WAITER'))
+  t.equal(d.execute(10_001, transfer('a', 1, 'h3')).code, codeOf('NO_SUCH_WAITER'))
   d.at(10_001, acquire('b', 'h1', { ttlMs: 100 }), wait('h3', 1, { waitMs: 100 }))
-  t.equal(d.ask(10_101, transfer('a', 1, 'h3')).code, codeOf('NO_SUCH_WAITER'), 'also if its wait has timed out')
-  t.equal(d.ask(10_102, renew('a', 1)).code, OK)
-  t.same(d.ask(10_103, transfer('a', 7, 'h3')), { code: codeOf('LEASE_LOST'), fields: [7, 'unknown'] })
+  t.equal(d.execute(10_101, transfer('a', 1, 'h3')).code, codeOf('NO_SUCH_WAITER'), 'also if its wait has timed out')
+  t.equal(d.execute(10_102, renew('a', 1)).code, OK)
+  t.same(d.execute(10_103, transfer('a', 7, 'h3')), { code: codeOf('LEASE_LOST'), fields: [7, 'unknown'] })
 })
 
 t.test('a canceled waiter leaves the queue at once, and a late retry is never granted', async (t) => {
@@ -270,7 +270,7 @@ t.test('a canceled waiter leaves the queue at once, and a late retry is never gr
   d.at(10_003, release('a', 1))
   t.equal(d.machine.lease('a')![1], 'h3')
   d.at(10_003, release('a', 2))
-  t.equal(d.ask(10_004, wait('h2', 1)).code, codeOf('STALE'))
+  t.equal(d.execute(10_004, wait('h2', 1)).code, codeOf('STALE'))
   t.equal(d.machine.lease('a'), null)
 })
 
@@ -282,7 +282,7 @@ t.test('a cancellation releases an offer or a grant that raced with it', async (
     { type: 'released', reason: 'released', cause: 'gave-up', token: 2, vacant: false },
     { type: 'offered', token: 3, holder: 'h3' },
   ])
-  t.same(d.ask(10_003, wait('h2', 1)), { code: codeOf('LEASE_LOST'), fields: [2, 'released'] })
+  t.same(d.execute(10_003, wait('h2', 1)), { code: codeOf('LEASE_LOST'), fields: [2, 'released'] })
   d.at(10_004, renew('a', 3))
   t.match(d.at(10_005, cancelWait('p', 's:1', 2)).events, [
     { type: 'released', cause: 'gave-up', token: 3, vacant: true },
@@ -292,8 +292,8 @@ t.test('a cancellation releases an offer or a grant that raced with it', async (
 
 t.test('a request canceled before it arrives is never granted', async (t) => {
   const d = new Driver()
-  t.same(d.ask(10_001, cancelWait('p', 's:1', 1)), { code: OK, fields: [] })
-  t.equal(d.ask(10_002, wait('h2', 1)).code, codeOf('STALE'))
+  t.same(d.execute(10_001, cancelWait('p', 's:1', 1)), { code: OK, fields: [] })
+  t.equal(d.execute(10_002, wait('h2', 1)).code, codeOf('STALE'))
   t.equal(d.machine.lease('a'), null)
 })
 
@@ -302,7 +302,7 @@ t.test('a cancellation after an eviction is final too', async (t) => {
   d.at(10_001, wait('h2', 1))
   d.at(10_001, waiterLost(1))
   d.at(16_000, cancelWait('p', 's:1', 1))
-  t.equal(d.ask(16_001, wait('h2', 1)).code, codeOf('STALE'))
+  t.equal(d.execute(16_001, wait('h2', 1)).code, codeOf('STALE'))
 })
 
 t.test('a pending expiry is processed before a cancellation', async (t) => {
@@ -320,16 +320,16 @@ t.test('a pending expiry is processed before a cancellation', async (t) => {
   )
   d.at(20_000, acquire('b', 'h1', { ttlMs: 1_000 }), acquire('a', 'h2', { principal: 'p', request: request(2) }))
   d.at(21_000, cancelWait('p', 's:1', 2))
-  t.same(d.ask(21_000, renew('a', 5)).fields, [5, 'expired'], 'an expired grant is not released')
+  t.same(d.execute(21_000, renew('a', 5)).fields, [5, 'expired'], 'an expired grant is not released')
 })
 
 t.test('a waiter without a request token times out, is evicted and gets offers like any other', async (t) => {
   const d = held()
-  t.equal(d.ask(10_001, wait('h2', 1, { request: null })).code, QUEUED)
-  t.equal(d.ask(10_001, wait('h3', 1, { request: null, waitMs: 100 })).code, QUEUED)
+  t.equal(d.execute(10_001, wait('h2', 1, { request: null })).code, QUEUED)
+  t.equal(d.execute(10_001, wait('h3', 1, { request: null, waitMs: 100 })).code, QUEUED)
   d.at(10_002, waiterLost(1))
-  t.same(d.at(10_101, beat).settled[0]!.reply.code, HELD)
-  t.same(d.at(15_002, beat).settled[0]!.reply.code, codeOf('OUTCOME_UNKNOWN'))
+  t.same(d.at(10_101, timeEntry).settled[0]!.reply.code, HELD)
+  t.same(d.at(15_002, timeEntry).settled[0]!.reply.code, codeOf('OUTCOME_UNKNOWN'))
   d.at(15_003, wait('h4', 1, { request: null }))
   t.equal(d.at(15_004, release('a', 1)).settled[0]!.reply.code, OFFERED)
 })
@@ -345,8 +345,8 @@ function heldInPresence(): Driver {
 
 t.test('in the presence format too, a transfer to a holder that is not waiting keeps the lease', async (t) => {
   const d = heldInPresence()
-  t.equal(d.ask(10_001, transfer('a', 1, 'h2')).code, codeOf('NO_SUCH_WAITER'))
-  t.equal(d.ask(10_002, renew('a', 1)).code, OK)
+  t.equal(d.execute(10_001, transfer('a', 1, 'h2')).code, codeOf('NO_SUCH_WAITER'))
+  t.equal(d.execute(10_002, renew('a', 1)).code, OK)
 })
 
 t.test('connected waiters get offers before disconnected ones, which keep their positions', async (t) => {
@@ -355,7 +355,7 @@ t.test('connected waiters get offers before disconnected ones, which keep their 
   d.at(10_002, waiterLost(1), waiterLost(2))
   d.reload()
   t.equal(d.at(10_003, release('a', 1)).settled[0]!.waiter, 3)
-  t.same(d.ask(10_004, wait('h2', 1)), { code: QUEUED, fields: [1] }, 'it reconnects')
+  t.same(d.execute(10_004, wait('h2', 1)), { code: QUEUED, fields: [1] }, 'it reconnects')
   t.equal(d.at(10_005, release('a', 2)).settled[0]!.waiter, 1, 'it kept its position')
   t.equal(d.at(10_006, release('a', 3)).settled[0]!.waiter, 4)
   t.equal(d.at(10_007, release('a', 4)).settled[0]!.waiter, 2, 'a disconnected waiter gets the offer if it is the last')

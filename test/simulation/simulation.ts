@@ -4,7 +4,7 @@
  */
 import { auditSeq, type ChainedEvent, type PeerId, peerIdOf } from '@leasehold/protocol'
 import { LOG_LIMITS } from '#server/log/index.js'
-import { Beside } from '../machine/model/pools.js'
+import { PoolOracle } from '../machine/model/pools.js'
 import { VirtualNetwork } from '../support/virtual-network.js'
 import { Ledger, type WatchedMachine } from './checkers/committed-log.js'
 import { digestOf } from './checkers/digest.js'
@@ -130,7 +130,7 @@ class World implements ClientWorld {
     }
     for (let i = 0; i < plan.clients; i++) this.clients.push(new Client(i, this, this.#dice.fork()))
     const { members } = this
-    const timed = () => ledger.model.timed
+    const timed = () => ledger.model.hasTimers
     this.#health = new Health({ times, scheduler, members, network, reigns, timed })
     this.#dues = new Dues({ claims, ledger, reigns, times, sweepPerEntryMax: limits.sweepPerEntryMax })
     const disturbed = () => this.#health.disturbed()
@@ -138,7 +138,7 @@ class World implements ClientWorld {
     const chances = new Dice(~seed)
     this.#takers = chances.chance(QUOTAS_SHARE) ? new Takers(this, chances.fork()) : null
     this.#fleet = chances.chance(POOLS_SHARE) ? new Fleet(this, chances.fork()) : null
-    if (this.#fleet !== null) ledger.model.beside = new Beside(limits)
+    if (this.#fleet !== null) ledger.model.poolOracle = new PoolOracle(limits)
     const paths = {
       breakOne: () => this.#breakOne(),
       cut: (client: number, member: string, direction: 'both' | 'there' | 'back') =>

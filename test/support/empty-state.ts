@@ -13,8 +13,8 @@ export class EmptyState implements AppliedState {
   waiterCount = 0
   rememberedCount = 0
   stateBytes = 0
-  endingsSize = { rows: 0, bytes: 0 }
-  remembered: AppliedState['remembered'] = () => 'nothing'
+  tombstonesSize = { rows: 0, bytes: 0 }
+  idempotencyState: AppliedState['idempotencyState'] = () => 'nothing'
   readonly format: number = 1
   lease: AppliedState['lease'] = () => null
   list: AppliedState['list'] = () => ({ leases: [], next: null })
@@ -22,7 +22,7 @@ export class EmptyState implements AppliedState {
   keyPlan: AppliedState['keyPlan'] = () => null
   flowsOf: AppliedState['flowsOf'] = () => []
   listQuotas: AppliedState['listQuotas'] = () => ({ quotas: [], next: null })
-  tabsOf: AppliedState['tabsOf'] = () => []
+  allotmentsOf: AppliedState['allotmentsOf'] = () => []
   lastDrawOf: AppliedState['lastDrawOf'] = () => 0
   pool: AppliedState['pool'] = () => null
   listPools: AppliedState['listPools'] = () => ({ pools: [], next: null })

@@ -6,13 +6,13 @@ import { type Configuration, configurationFields, configurationOfFields } from '
 import type { Row } from '../tables/dirty-rows.js'
 import { type Codec, Table } from '../tables/table.js'
 
-interface Configured extends Row {
+interface ConfigurationRow extends Row {
   configuration: Configuration
 }
 
 const KEY = 'configuration'
 
-const codec: Codec<Configured> = {
+const codec: Codec<ConfigurationRow> = {
   name: 'configuration',
   keyOf: () => KEY,
   encode: (row) => configurationFields(row.configuration),
@@ -27,7 +27,7 @@ const codec: Codec<Configured> = {
   },
 }
 
-export class ConfigurationTable extends Table<Configured> {
+export class ConfigurationTable extends Table<ConfigurationRow> {
   constructor() {
     super(codec)
   }

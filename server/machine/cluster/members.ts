@@ -8,7 +8,7 @@ import type { AdmitRun, Run } from '@leasehold/protocol'
 import type { Entry } from '../entry.js'
 import type { MachineLimits } from '../limits.js'
 import type { Row } from '../tables/dirty-rows.js'
-import { laterFormat } from '../tables/field-reader.js'
+import { formatField } from '../tables/field-reader.js'
 import { type Codec, Table } from '../tables/table.js'
 import type { MetaTable } from './meta.js'
 
@@ -32,7 +32,7 @@ export type MemberView = Readonly<Omit<Member, keyof Row | 'run'>> & { readonly 
 const codec: Codec<Member> = {
   name: 'members',
   keyOf: (member) => member.id,
-  encode: (m) => [m.run, m.nonce, m.batch, m.url, m.peerUrl, ...laterFormat(m.formatMax)],
+  encode: (m) => [m.run, m.nonce, m.batch, m.url, m.peerUrl, ...formatField(m.formatMax)],
   decode: (id, fields) => ({
     saved: 0,
     change: -1,
@@ -42,7 +42,7 @@ const codec: Codec<Member> = {
     batch: fields.int(),
     url: fields.text(),
     peerUrl: fields.text(),
-    formatMax: fields.laterFormat(),
+    formatMax: fields.format(),
   }),
 }
 
@@ -59,12 +59,12 @@ export class Members {
   get(id: string): Member | undefined {
     return this.table.get(id)
   }
-  get full(): boolean {
+  get isFull(): boolean {
     return this.table.size >= this.#limits.membersMax
   }
 
   /** Returns whether the entry's commands should execute. If so, records its batch as the last executed one. */
-  takes(entry: Entry): boolean {
+  acceptBatch(entry: Entry): boolean {
     if (entry.batch === 0) return true
     const member = this.table.get(entry.member)
     if (member === undefined || member.run !== entry.run || entry.batch <= member.batch) return false
@@ -74,8 +74,8 @@ export class Members {
   }
 
   /** Registers a new incarnation of the member. */
-  admit({ member: id, nonce, url, peerUrl, formatMax }: AdmitRun): Member {
-    const run = ++this.#meta.row.runs
+  register({ member: id, nonce, url, peerUrl, formatMax }: AdmitRun): Member {
+    const run = ++this.#meta.row.incarnations
     const known = this.table.get(id)
     if (known === undefined) {
       const member: Member = { saved: 0, change: -1, id, run, nonce, batch: 0, url, peerUrl, formatMax }
@@ -88,7 +88,7 @@ export class Members {
   }
 
   /** The member must exist. */
-  forget(id: string): void {
+  remove(id: string): void {
     this.table.remove(id, this.table.get(id)!)
   }
 

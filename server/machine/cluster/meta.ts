@@ -1,7 +1,7 @@
 /** A single-row table with the machine's counters and time, so that storage persists them like any other row. */
 import { FIRST_FORMAT } from '@leasehold/protocol'
 import type { Row } from '../tables/dirty-rows.js'
-import { laterFormat } from '../tables/field-reader.js'
+import { formatField } from '../tables/field-reader.js'
 import { type Codec, Table } from '../tables/table.js'
 
 interface Meta extends Row {
@@ -15,15 +15,15 @@ interface Meta extends Row {
   auditFirst: number
   auditLast: number
   /** The number of incarnations registered so far, across all members. */
-  runs: number
+  incarnations: number
   /** The term of the last applied entry. `index` and `timeMs` are from the same entry. */
   term: number
   index: number
   timeMs: number
   /** Leases, offers and lock-delays expire against this time. Never exceeds `timeMs`, never decreases. */
-  horizonMs: number
+  watermarkMs: number
   /** When the last hold of the watermark began, or -1 if there has been none. */
-  holdBeganMs: number
+  holdStartMs: number
   /** The active format. Never decreases. */
   format: number
 }
@@ -39,13 +39,13 @@ const codec: Codec<Meta> = {
     m.order,
     m.auditFirst,
     m.auditLast,
-    m.runs,
+    m.incarnations,
     m.term,
     m.index,
     m.timeMs,
-    m.horizonMs,
-    m.holdBeganMs,
-    ...laterFormat(m.format),
+    m.watermarkMs,
+    m.holdStartMs,
+    ...formatField(m.format),
   ],
   decode: (_key, fields) => ({
     saved: 0,
@@ -55,13 +55,13 @@ const codec: Codec<Meta> = {
     order: fields.int(),
     auditFirst: fields.int(),
     auditLast: fields.int(),
-    runs: fields.int(),
+    incarnations: fields.int(),
     term: fields.int(),
     index: fields.int(),
     timeMs: fields.int(),
-    horizonMs: fields.int(),
-    holdBeganMs: fields.int(),
-    format: fields.laterFormat(),
+    watermarkMs: fields.int(),
+    holdStartMs: fields.int(),
+    format: fields.format(),
   }),
 }
 
@@ -75,12 +75,12 @@ export class MetaTable extends Table<Meta> {
     order: 0,
     auditFirst: 1,
     auditLast: 0,
-    runs: 0,
+    incarnations: 0,
     term: 0,
     index: 0,
     timeMs: 0,
-    horizonMs: 0,
-    holdBeganMs: -1,
+    watermarkMs: 0,
+    holdStartMs: -1,
     format: FIRST_FORMAT,
   }
 
@@ -92,7 +92,7 @@ export class MetaTable extends Table<Meta> {
     this.#formatMax = formatMax
   }
 
-  changed(): void {
+  markDirty(): void {
     if (this.size === 0) this.insert(KEY, this.row)
     else this.touch(this.row)
   }

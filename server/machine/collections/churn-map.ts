@@ -9,14 +9,14 @@
 /** The hash table of a larger map would never be in the young generation. */
 const YOUNG_SIZE_MAX = 4_096
 /** The map is copied after `min + perEntry * size` deletions. */
-const DELETIONS = { least: 64, perEntry: 8 } as const
+const DELETIONS = { min: 64, perEntry: 8 } as const
 
 export class ChurnMap<K, V> {
   #map = new Map<K, V>()
   #deleted = 0
 
   /** The underlying Map. Do not retain it: a deletion may replace it. */
-  get now(): ReadonlyMap<K, V> {
+  get current(): ReadonlyMap<K, V> {
     return this.#map
   }
 
@@ -27,7 +27,7 @@ export class ChurnMap<K, V> {
   delete(key: K): void {
     this.#map.delete(key)
     const { size } = this.#map
-    if (++this.#deleted < DELETIONS.least + DELETIONS.perEntry * size) return
+    if (++this.#deleted < DELETIONS.min + DELETIONS.perEntry * size) return
     this.#deleted = 0
     if (size <= YOUNG_SIZE_MAX) this.#map = new Map(this.#map)
   }

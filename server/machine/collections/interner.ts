@@ -4,14 +4,14 @@
  * is low, interning is bypassed for a while.
  */
 const INTERNED_MAX = 2_048
-const REST_MAX = 32_768
+const BYPASS_CALLS = 32_768
 
 export class Interner {
   readonly #strings = new Map<string, string>()
   #hits = 0
   #bypassLeft = 0
 
-  of(text: string): string {
+  intern(text: string): string {
     if (this.#bypassLeft > 0) {
       this.#bypassLeft--
       return text
@@ -22,7 +22,7 @@ export class Interner {
       return shared
     }
     if (this.#strings.size >= INTERNED_MAX) {
-      if (this.#hits < INTERNED_MAX) this.#bypassLeft = REST_MAX
+      if (this.#hits < INTERNED_MAX) this.#bypassLeft = BYPASS_CALLS
       this.#hits = 0
       this.#strings.clear()
     }

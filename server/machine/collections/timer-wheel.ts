@@ -10,7 +10,7 @@
  * when that time arrives. The caller supplies the current time.
  */
 
-export interface Due {
+export interface Timer {
   /** The expiry time. May be increased in place; after decreasing it, call `TimerWheel.reschedule`. */
   endMs: number
   /** The time under which the item is scheduled. Only TimerWheel writes this and `slot`. */
@@ -24,7 +24,7 @@ const FINE_BUCKETS = 1_024
 const COARSE_MS = FINE_MS * FINE_BUCKETS
 const COARSE_BUCKETS = 2_048
 /** Items cascaded from the next coarse bucket per 64 ms: enough for a million before that bucket is due. */
-const MOVED_UP_MAX = 1_000
+const CASCADE_MAX = 1_000
 
 /** Buckets are allocated lazily, because most are never used. */
 type Ring<T> = (T[] | undefined)[]
@@ -34,7 +34,7 @@ function bucketOf<T>(ring: Ring<T>, at: number): T[] {
   return ring[at]
 }
 
-export class TimerWheel<T extends Due> {
+export class TimerWheel<T extends Timer> {
   /** Breaks ties between equal expiry times. Must be unique among the items. */
   readonly #serialOf: (item: T) => number
   /** A binary heap of the items in fine buckets up to and including `#fine`. */
@@ -52,7 +52,7 @@ export class TimerWheel<T extends Due> {
   }
 
   /** Moves the item to its current `endMs`. */
-  lower(item: T): void {
+  reschedule(item: T): void {
     this.remove(item)
     this.add(item)
   }
@@ -64,7 +64,7 @@ export class TimerWheel<T extends Due> {
       const first = this.#heap[0]
       if (first === undefined || first.placedMs > nowMs) return null
       if (first.endMs === first.placedMs) return first
-      this.lower(first)
+      this.reschedule(first)
     }
   }
 
@@ -97,17 +97,17 @@ export class TimerWheel<T extends Due> {
     const near = Math.floor(item.placedMs / FINE_MS) <= this.#fine
     const coarse = this.#coarseBucket(item.placedMs)
     const far = coarse[item.slot] === item ? coarse : this.#fineBucket(item.placedMs)
-    const home = near ? this.#heap : far
-    const last = home.pop()!
+    const container = near ? this.#heap : far
+    const last = container.pop()!
     if (last === item) return
     const at = item.slot
     if (!near) {
-      home[at] = last
+      container[at] = last
       last.slot = at
       return
     }
     // Compare with the parent, not with the removed item, whose serial may already have changed.
-    const parent = at > 0 ? home[(at - 1) >> 1]! : null
+    const parent = at > 0 ? container[(at - 1) >> 1]! : null
     if (parent !== null && this.#precedes(last, parent)) this.#siftUp(last, at)
     else this.#siftDown(last, at)
   }
@@ -125,7 +125,7 @@ export class TimerWheel<T extends Due> {
     const lastCoarse = Math.min(this.#coarse, fromCoarse + COARSE_BUCKETS - 1)
     for (let at = fromFine; at <= lastFine; at++) this.#drain(fineRing, at % fineRing.length)
     for (let at = fromCoarse; at <= lastCoarse; at++) this.#drain(this.#coarseRing, at % COARSE_BUCKETS)
-    this.#cascade(MOVED_UP_MAX * (lastFine - fromFine + 1))
+    this.#cascade(CASCADE_MAX * (lastFine - fromFine + 1))
   }
 
   /** Moves up to `max` items from the next coarse bucket to the fine ring, so that few remain when it is due. */

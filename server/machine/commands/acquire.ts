@@ -3,14 +3,14 @@ import { type Acquire, OP, type Reply } from '@leasehold/protocol'
 import { digestOf } from '../idempotency/parameter-digest.js'
 import { OUTCOME, type RequestRecord } from '../idempotency/record.js'
 import { LEASE_STATE } from '../leases/lease.js'
-import { dismiss, touch } from '../leases/succession.js'
-import { granted, heldBy, lost, offered, queued, refused, staleReply } from '../replies.js'
+import { currentLease, timeOut } from '../leases/succession.js'
+import { granted, heldBy, lost, offered, queued, rejected, staleReply } from '../replies.js'
 import type { State } from '../state.js'
 import { once } from './once.js'
-import { isGrant, whyLost } from './tokens.js'
+import { isGrant, lossReason } from './tokens.js'
 
 export function acquire(state: State, c: Acquire): Reply {
-  touch(state, c.name)
+  currentLease(state, c.name)
   if (c.request === null) return execute(state, c, null)
   const digest = digestOf([OP.acquire, c.name, c.holder, c.ttlMs, c.priority, c.lockDelayMs, c.meta])
   return once(state, c, digest, replay, execute)
@@ -21,23 +21,23 @@ function execute(state: State, c: Acquire, record: RequestRecord | null): Reply 
   const lease = state.leases.get(c.name)
   if (lease === undefined) {
     const fresh = state.leases.add(c.name, LEASE_STATE.held, state.nextToken(), nowMs + c.ttlMs, c)
-    state.audit.emit('granted', fresh, null, 'acquire', c.principal, false)
+    state.events.emit('granted', fresh, null, 'acquire', c.principal, false)
     if (record !== null) state.records.settle(record, OUTCOME.granted, fresh.token)
     return granted(fresh, nowMs, false)
   }
   // The first attempt fixes the deadline, even for a retry that has lost its queue position.
-  const deadlineMs = record?.outcome === OUTCOME.lostPlace ? record.ref : nowMs + c.waitMs
+  const deadlineMs = record?.outcome === OUTCOME.evicted ? record.ref : nowMs + c.waitMs
   if (deadlineMs <= nowMs) {
     if (record !== null) state.records.settle(record, OUTCOME.held, lease.endMs, lease.holder, lease.meta)
     return heldBy(lease.holder, lease.endMs, lease.meta, nowMs, false)
   }
   if (state.waiters.countOf(c.name) >= state.limits.waitersPerNameMax) {
-    return refused('LIMIT_REACHED', `the wait queue of ${c.name} is full`)
+    return rejected('LIMIT_REACHED', `the wait queue of ${c.name} is full`)
   }
-  return join(state, c, record, deadlineMs)
+  return enqueue(state, c, record, deadlineMs)
 }
 
-function join(state: State, c: Acquire, record: RequestRecord | null, deadlineMs: number): Reply {
+function enqueue(state: State, c: Acquire, record: RequestRecord | null, deadlineMs: number): Reply {
   const id = ++state.meta.row.waiter
   state.waiters.add({
     saved: 0,
@@ -67,16 +67,16 @@ function replay(state: State, name: string, record: RequestRecord): Reply | null
   if (record.outcome === OUTCOME.queued) {
     const waiter = state.waiters.get(record.ref)!
     if (waiter.endMs > nowMs) {
-      state.waiters.found(waiter, state.member)
+      state.waiters.reconnect(waiter, state.member)
       return queued(waiter.id)
     }
-    dismiss(state, waiter)
+    timeOut(state, waiter)
   }
   if (record.outcome === OUTCOME.granted) {
     const lease = state.leases.get(name)
-    if (!isGrant(lease, record.ref)) return lost(record.ref, whyLost(state, lease, name, record.ref))
+    if (!isGrant(lease, record.ref)) return lost(record.ref, lossReason(state, lease, name, record.ref))
     return lease.state === LEASE_STATE.held ? granted(lease, nowMs, true) : offered(lease, nowMs, true)
   }
   if (record.outcome === OUTCOME.held) return heldBy(record.holder!, record.ref, record.meta, nowMs, true)
-  return record.outcome === OUTCOME.lostPlace ? null : staleReply()
+  return record.outcome === OUTCOME.evicted ? null : staleReply()
 }

@@ -8,7 +8,7 @@
  */
 import { type Allocate, type ClusterMs, type Draw, MICRO, type Reply, waitMs } from '@leasehold/protocol'
 import type { DrawOutcome } from '../entry.js'
-import { type Share, Sharing } from '../quotas/fair-share.js'
+import { FairShare, type Share } from '../quotas/fair-share.js'
 import type { Quota } from '../quotas/quota.js'
 import { DONE } from '../replies.js'
 import type { State } from '../state.js'
@@ -17,32 +17,37 @@ const RETRY_MS_MAX = 3_600_000
 
 export function allocate(state: State, { draws, reserved, priorities = [] }: Allocate): Reply {
   const { quotas } = state
-  const taken = draws.filter((draw) => quotas.takes(draw))
-  const touched = taken.flatMap(({ reports, wants }): readonly { quota: string }[] => [...reports, ...wants])
+  const accepted = draws.filter((draw) => quotas.acceptDraw(draw))
+  const touched = accepted.flatMap(({ reports, wants }): readonly { quota: string }[] => [...reports, ...wants])
   for (const { quota } of [...touched, ...reserved, ...priorities]) {
     const row = quotas.table.get(quota)
     if (row !== undefined) quotas.refill(row)
   }
-  for (const { run, reports } of taken) {
+  for (const { run, reports } of accepted) {
     for (const { quota, tab, spent, returned } of reports) {
-      const open = quotas.tab(run, quota)
+      const open = quotas.allotment(run, quota)
       if (open?.tab === tab) quotas.report(open, spent, returned)
     }
   }
-  const sharing = new Sharing(quotas)
-  for (const draw of taken) for (const want of draw.wants) sharing.want(draw.member, want)
-  for (const priority of priorities) sharing.prioritize(priority)
-  for (const one of reserved) sharing.keep(one)
-  const shares = sharing.shares(state.time.nowMs)
+  const fairShare = new FairShare(quotas)
+  for (const draw of accepted) for (const want of draw.wants) fairShare.addWant(draw.member, want)
+  for (const priority of priorities) fairShare.prioritize(priority)
+  for (const one of reserved) fairShare.reserve(one)
+  const shares = fairShare.shares(state.time.nowMs)
   let at = 0
-  for (const draw of taken) {
+  for (const draw of accepted) {
     const outcomes = draw.wants.map(({ quota }) => grant(state, draw, quota, shares[at++]!))
     state.drawn.push({ member: draw.member, run: draw.run, seq: draw.seq, outcomes })
   }
   return DONE
 }
 
-function grant(state: State, draw: Draw, name: string, { tokens, lacking, left, contended }: Share): DrawOutcome {
+function grant(
+  state: State,
+  draw: Draw,
+  name: string,
+  { tokens, shortfall: lacking, left, contended }: Share,
+): DrawOutcome {
   const { quotas, limits } = state
   const validMs = limits.quotaGrantMs
   const quota = quotas.get(name)
@@ -51,7 +56,7 @@ function grant(state: State, draw: Draw, name: string, { tokens, lacking, left, 
     return { quota: name, version: 0, tab: 0, granted: 0, drawn: 0, endMs, validMs, retryAfterMs: 0, available: 0 }
   }
   const chain = quotas.chain(quota)
-  const tab = tokens > 0 ? quotas.grant(chain, draw, tokens) : quotas.tab(draw.run, name)
+  const tab = tokens > 0 ? quotas.grant(chain, draw, tokens) : quotas.allotment(draw.run, name)
   return {
     quota: name,
     version: quota.version,

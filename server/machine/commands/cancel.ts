@@ -4,10 +4,10 @@
  */
 import type { CancelWait, Reply } from '@leasehold/protocol'
 import { OUTCOME, type RequestRecord } from '../idempotency/record.js'
-import { end, touch } from '../leases/succession.js'
+import { currentLease, endGrant } from '../leases/succession.js'
 import { DONE, staleReply } from '../replies.js'
 import type { State } from '../state.js'
-import { full } from './once.js'
+import { tooManyRecords } from './once.js'
 import { isGrant } from './tokens.js'
 
 export function cancelWait(state: State, command: CancelWait): Reply {
@@ -15,32 +15,32 @@ export function cancelWait(state: State, command: CancelWait): Reply {
   const scope = state.scopes.find(principal, command.scope)
   const record = scope === null ? null : state.records.find(scope, key)
   if (record !== null) {
-    giveUp(state, record, principal)
+    cancelRecord(state, record, principal)
     return DONE
   }
   if (scope !== null && typeof key === 'number' && key < state.scopes.lowestOf(scope)) return DONE
   // The acquire itself may still arrive.
-  if (state.scopes.full(principal)) return full(principal)
+  if (state.scopes.isFull(principal)) return tooManyRecords(principal)
   const opened = scope ?? state.scopes.open(principal, command.scope)
-  state.records.settle(state.records.create(opened, key, -1), OUTCOME.gaveUp)
+  state.records.settle(state.records.create(opened, key, -1), OUTCOME.canceled)
   return DONE
 }
 
-function giveUp(state: State, record: RequestRecord, principal: string): void {
+function cancelRecord(state: State, record: RequestRecord, principal: string): void {
   // Process a pending expiry first: it may turn this waiter into an offer.
-  if (record.outcome === OUTCOME.queued) touch(state, state.waiters.get(record.ref)!.name)
+  if (record.outcome === OUTCOME.queued) currentLease(state, state.waiters.get(record.ref)!.name)
   if (record.outcome === OUTCOME.granted) {
     const found = state.leases.byToken(record.ref)
     if (!isGrant(found, record.ref)) return
-    const lease = touch(state, found.name)
+    const lease = currentLease(state, found.name)
     if (isGrant(lease, record.ref))
-      end(state, lease, { type: 'released', reason: 'released', cause: 'gave-up', principal })
+      endGrant(state, lease, { type: 'released', reason: 'released', cause: 'gave-up', principal })
     return
   }
   if (record.outcome === OUTCOME.queued) {
     const waiter = state.waiters.get(record.ref)!
     state.waiters.remove(waiter)
     state.settle(waiter.id, staleReply())
-    state.records.settle(record, OUTCOME.gaveUp)
-  } else if (record.outcome === OUTCOME.lostPlace) state.records.settle(record, OUTCOME.gaveUp)
+    state.records.settle(record, OUTCOME.canceled)
+  } else if (record.outcome === OUTCOME.evicted) state.records.settle(record, OUTCOME.canceled)
 }

@@ -2,20 +2,20 @@
 import type { AdmitRun, Configure, RaiseTokens, Reply, TrimAudit, TrimEndings, WaiterLost } from '@leasehold/protocol'
 import { checkConfiguration, FIRST_FORMAT, memberOf, OK, peersOf } from '@leasehold/protocol'
 import type { Waiter } from '../leases/waiter.js'
-import { DONE, refused } from '../replies.js'
+import { DONE, rejected } from '../replies.js'
 import type { State } from '../state.js'
 
 /**
  * Registers a member's incarnation and replies with its number. A repeated nonce gets the same number. Fails with
  * LIMIT_REACHED if the member is new and the table is full.
  */
-export function admitRun(state: State, command: AdmitRun): Reply {
+export function registerIncarnation(state: State, command: AdmitRun): Reply {
   const { members } = state
   const known = members.get(command.member)
   if (known?.nonce === command.nonce) return { code: OK, fields: [known.run] }
-  if (known === undefined && members.full) return refused('LIMIT_REACHED', 'too many members are registered')
-  loseAllOf(state, command.member)
-  const { run } = members.admit(command)
+  if (known === undefined && members.isFull) return rejected('LIMIT_REACHED', 'too many members are registered')
+  disconnectWaitersOf(state, command.member)
+  const { run } = members.register(command)
   raiseFormat(state)
   return { code: OK, fields: [run] }
 }
@@ -28,15 +28,15 @@ export function configure(state: State, { configuration }: Configure): Reply {
   try {
     checkConfiguration(configuration)
   } catch (error) {
-    return refused('INVALID_ARGUMENT', (error as Error).message)
+    return rejected('INVALID_ARGUMENT', (error as Error).message)
   }
   state.configuration.set(configuration)
   const named = new Set(peersOf(configuration).map(memberOf))
   for (const { id } of state.members.views()) {
     if (named.has(id)) continue
-    state.members.forget(id)
-    state.quotas.forget(id)
-    loseAllOf(state, id)
+    state.members.remove(id)
+    state.quotas.removeMember(id)
+    disconnectWaitersOf(state, id)
   }
   raiseFormat(state)
   return DONE
@@ -45,18 +45,18 @@ export function configure(state: State, { configuration }: Configure): Reply {
 /** Ignored unless it comes from the waiter's current member: the client may have reconnected to another one. */
 export function waiterLost(state: State, command: WaiterLost): Reply {
   const waiter = state.waiters.get(command.waiter)
-  if (waiter !== undefined && waiter.member === state.member) lose(state, waiter)
+  if (waiter !== undefined && waiter.member === state.member) disconnect(state, waiter)
   return DONE
 }
 
-export function trimAudit(state: State, command: TrimAudit): Reply {
+export function trimHistoryEvents(state: State, command: TrimAudit): Reply {
   const meta = state.meta.row
   meta.auditFirst = Math.max(meta.auditFirst, Math.min(command.through, meta.auditLast) + 1)
   return DONE
 }
 
 /** Drops the oldest tombstone rows, but never the newest. */
-export function trimEndings({ endings }: State, { keepRows }: TrimEndings): Reply {
+export function trimTombstones({ tombstones: endings }: State, { keepRows }: TrimEndings): Reply {
   while (endings.table.size > Math.max(keepRows, 1)) endings.sweepOne()
   return DONE
 }
@@ -67,15 +67,15 @@ export function raiseTokens(state: State, command: RaiseTokens): Reply {
   return DONE
 }
 
-function loseAllOf(state: State, member: string): void {
-  for (const waiter of state.waiters.values()) if (waiter.member === member) lose(state, waiter)
+function disconnectWaitersOf(state: State, member: string): void {
+  for (const waiter of state.waiters.values()) if (waiter.member === member) disconnect(state, waiter)
 }
 
 /** The grace period starts at the first disconnect; a repeated report does not extend it. */
-function lose(state: State, waiter: Waiter): void {
+function disconnect(state: State, waiter: Waiter): void {
   const { nowMs } = state.time
   if (waiter.lostMs >= 0) return
-  state.waiters.lose(waiter, nowMs, nowMs + state.limits.lostWaiterKeptMs)
+  state.waiters.disconnect(waiter, nowMs, nowMs + state.limits.lostWaiterKeptMs)
 }
 
 /**
@@ -86,13 +86,13 @@ function lose(state: State, waiter: Waiter): void {
 function raiseFormat(state: State): void {
   const configuration = state.configuration.current
   if (configuration === null) return
-  let known = Number.MAX_SAFE_INTEGER
+  let supported = Number.MAX_SAFE_INTEGER
   for (const peer of peersOf(configuration)) {
     // A member that has not registered yet is assumed to support only the first format.
-    known = Math.min(known, state.members.get(memberOf(peer))?.formatMax ?? FIRST_FORMAT)
+    supported = Math.min(supported, state.members.get(memberOf(peer))?.formatMax ?? FIRST_FORMAT)
   }
   const meta = state.meta.row
-  if (known <= meta.format) return
-  state.meta.checkSupported(known)
-  meta.format = known
+  if (supported <= meta.format) return
+  state.meta.checkSupported(supported)
+  meta.format = supported
 }

@@ -8,11 +8,11 @@
  */
 import type { ClientCommand, Reply, RequestToken } from '@leasehold/protocol'
 import { OUTCOME, type RequestRecord, type Scope } from '../idempotency/record.js'
-import { refused, staleReply } from '../replies.js'
+import { rejected, staleReply } from '../replies.js'
 import type { State } from '../state.js'
 
 /** A command that can carry a request token. */
-type Once = Extract<ClientCommand, { readonly request: RequestToken | null }>
+type IdempotentCommand = Extract<ClientCommand, { readonly request: RequestToken | null }>
 type Replay = (state: State, name: string, record: RequestRecord) => Reply | null
 type Execute<C> = (state: State, command: C, record: RequestRecord | null) => Reply
 
@@ -20,7 +20,7 @@ type Execute<C> = (state: State, command: C, record: RequestRecord | null) => Re
  * Executes the command unless it is a duplicate. `replay` builds the reply from a record, or returns null to execute
  * the command again. `execute` stores the outcome in the record; if it stores none, the record is dropped.
  */
-export function once<C extends Once>(
+export function once<C extends IdempotentCommand>(
   state: State,
   command: C,
   digest: number,
@@ -34,13 +34,13 @@ export function once<C extends Once>(
   let record = scope === null ? null : state.records.find(scope, request.key)
   if (record !== null) {
     if (record.digest !== digest && record.digest !== -1) {
-      return refused('IDEMPOTENCY_MISMATCH', 'this request token was already used with different parameters')
+      return rejected('IDEMPOTENCY_MISMATCH', 'this request token was already used with different parameters')
     }
     const reply = replay(state, command.name, record)
     if (reply !== null) return reply
   } else {
-    if (stale(state, scope, request)) return staleReply()
-    if (state.scopes.full(principal)) return full(principal)
+    if (isStale(state, scope, request)) return staleReply()
+    if (state.scopes.isFull(principal)) return tooManyRecords(principal)
     record = state.records.create(state.scopes.open(principal, request.scope), request.key, digest)
   }
   const reply = execute(state, command, record)
@@ -48,8 +48,8 @@ export function once<C extends Once>(
   return reply
 }
 
-export const full = (principal: string) =>
-  refused(
+export const tooManyRecords = (principal: string) =>
+  rejected(
     'LIMIT_REACHED',
     `${principal} has reached the per-principal limit of pending requests and idempotency records`,
   )
@@ -59,7 +59,7 @@ function raiseMark(state: State, principal: string, request: RequestToken): void
   const before = state.scopes.find(principal, request.scope)
   const mark = before === null ? 0 : state.scopes.lowestOf(before)
   if (request.lowest <= mark) return
-  if ((before === null || before.mark === null) && state.scopes.full(principal)) return
+  if ((before === null || before.mark === null) && state.scopes.isFull(principal)) return
   const scope = before ?? state.scopes.open(principal, request.scope)
   // The session has acknowledged these requests, so it no longer waits for their replies.
   for (const id of state.records.dropBelow(scope, mark, request.lowest)) {
@@ -69,7 +69,7 @@ function raiseMark(state: State, principal: string, request: RequestToken): void
   state.scopes.raise(scope, request.lowest)
 }
 
-function stale(state: State, scope: Scope | null, request: RequestToken): boolean {
+function isStale(state: State, scope: Scope | null, request: RequestToken): boolean {
   if (state.time.nowMs - request.knownMs > state.limits.retentionMs) return true
   if (typeof request.key === 'string') return false
   return request.key < request.lowest || (scope !== null && request.key < state.scopes.lowestOf(scope))

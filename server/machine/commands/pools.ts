@@ -13,10 +13,10 @@ import {
 import { digestOf } from '../idempotency/parameter-digest.js'
 import { OUTCOME, type RequestRecord } from '../idempotency/record.js'
 import { recordShardSize, recordSpares } from '../pools/history.js'
-import { freshPool, type Pool } from '../pools/pool.js'
-import { turn } from '../pools/reconcile.js'
+import { newPool, type Pool } from '../pools/pool.js'
+import { reconcile } from '../pools/reconcile.js'
 import { isEntering, isInMap, isLive, type Worker } from '../pools/worker.js'
-import { atClusterLimit, refused } from '../replies.js'
+import { atClusterLimit, rejected } from '../replies.js'
 import type { State } from '../state.js'
 import { once } from './once.js'
 import { noSuch, replayChange, succeeded, versionConflict } from './versioned.js'
@@ -43,42 +43,42 @@ function set(state: State, command: PoolSet, record: RequestRecord | null): Repl
   const { name, spec, principal } = command
   const { pools, limits } = state
   const before = pools.get(name)
-  const late = versionConflict('pool', before?.version ?? 0, command)
-  if (late !== null) return late
+  const mismatch = versionConflict('pool', before?.version ?? 0, command)
+  if (mismatch !== null) return mismatch
   if (before === null && pools.size >= limits.poolsMax) return atClusterLimit('pool', limits.poolsMax)
-  const conflict = before === null ? null : conflictOf(state, before, spec)
-  if (conflict !== null) return refused('POOL_CONFLICT', conflict)
+  const conflict = before === null ? null : findConflict(state, before, spec)
+  if (conflict !== null) return rejected('POOL_CONFLICT', conflict)
   const same = before !== null && poolFields(before.spec).join() === poolFields(spec).join()
   if (same) return succeeded(state, 'pool', before.version, record)
-  const pool = before ?? freshPool(name, state.nextToken(), state.meta.row.index, spec)
+  const pool = before ?? newPool(name, state.nextToken(), state.meta.row.index, spec)
   if (before === null) pools.add(pool)
   else {
-    const was = pool.spec
+    const oldSpec = pool.spec
     pool.spec = spec
-    if (spec.shardSize < was.shardSize) recordShardSize(state, pool, was.shardSize)
-    if (pool.workers.some((one) => one.state > WORKER.up)) recordSpares(state, pool, was.replacementsMax)
+    if (spec.shardSize < oldSpec.shardSize) recordShardSize(state, pool, oldSpec.shardSize)
+    if (pool.workers.some((one) => one.state > WORKER.up)) recordSpares(state, pool, oldSpec.replacementsMax)
     pool.changed = true
-    turn(state, pool)
+    reconcile(state, pool)
     pools.table.touch(pool)
   }
-  state.audit.emitPool('poolSet', name, '', pool.version, principal)
+  state.events.emitPool('poolSet', name, '', pool.version, principal)
   return succeeded(state, 'pool', pool.version, record)
 }
 
 /** Explains why the pool's current workers or shards do not fit the new spec, or returns null if they do. */
-function conflictOf(state: State, { name, spec: was, workers }: Pool, spec: PoolSpec): string | null {
+function findConflict(state: State, { name, spec: oldSpec, workers }: Pool, spec: PoolSpec): string | null {
   // Vacant places are published too, and cannot be dropped while shards name them.
-  const withVacant = state.pools.tracksReplacement && was.class === 'isolated'
-  const there = workers.filter((one) => withVacant || isInMap(one) || isEntering(one))
+  const withVacant = state.pools.tracksReplacement && oldSpec.class === 'isolated'
+  const counted = workers.filter((one) => withVacant || isInMap(one) || isEntering(one))
   // Replacements that wait for a slot may exceed the present workersMax.
-  if (there.length > spec.workersMax && spec.workersMax < was.workersMax)
-    return `${name} has ${there.length} workers, and workersMax is ${spec.workersMax}`
-  const long = there.find(({ id }) => id.length > spec.workerBytesMax)
+  if (counted.length > spec.workersMax && spec.workersMax < oldSpec.workersMax)
+    return `${name} has ${counted.length} workers, and workersMax is ${spec.workersMax}`
+  const long = counted.find(({ id }) => id.length > spec.workerBytesMax)
   if (long !== undefined) return `the id ${long.id} is longer than workerBytesMax, ${spec.workerBytesMax}`
-  if (was.class !== spec.class && workers.length > 0) return `${name} has workers, so its class cannot change`
+  if (oldSpec.class !== spec.class && workers.length > 0) return `${name} has workers, so its class cannot change`
   const tenants = state.pools.shards.countOf(name)
-  const kept = was.shardSize === spec.shardSize && was.overlapMax === spec.overlapMax
-  return tenants === 0 || kept ? null : `${tenants} tenants have shards of ${was.shardSize}: free them first`
+  const compatible = oldSpec.shardSize === spec.shardSize && oldSpec.overlapMax === spec.overlapMax
+  return tenants === 0 || compatible ? null : `${tenants} tenants have shards of ${oldSpec.shardSize}: free them first`
 }
 
 function remove(state: State, command: PoolDelete, record: RequestRecord | null): Reply {
@@ -88,10 +88,10 @@ function remove(state: State, command: PoolDelete, record: RequestRecord | null)
     if (record !== null) state.records.settle(record, OUTCOME.notFound)
     return noSuch('pool', name)
   }
-  const late = versionConflict('pool', pool.version, command)
-  if (late !== null) return late
+  const mismatch = versionConflict('pool', pool.version, command)
+  if (mismatch !== null) return mismatch
   for (const worker of pool.workers) notifyEnded(state, worker, 'deleted')
   state.pools.remove(pool)
-  state.audit.emitPool('poolDeleted', name, '', pool.version, principal)
+  state.events.emitPool('poolDeleted', name, '', pool.version, principal)
   return succeeded(state, 'pool', pool.version, record)
 }

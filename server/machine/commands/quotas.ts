@@ -17,10 +17,10 @@ import {
 } from '@leasehold/protocol'
 import { digestOf } from '../idempotency/parameter-digest.js'
 import { OUTCOME, type RequestRecord } from '../idempotency/record.js'
-import { blankQuota } from '../quotas/quota.js'
-import { conflictOf, useOf } from '../quotas/quota-tree.js'
+import { newQuota } from '../quotas/quota.js'
+import { findConflict, findDependent } from '../quotas/quota-tree.js'
 import { rebucket } from '../quotas/rebucket.js'
-import { atClusterLimit, refused } from '../replies.js'
+import { atClusterLimit, rejected } from '../replies.js'
 import type { State } from '../state.js'
 import { once } from './once.js'
 import { noSuch, replayChange, succeeded, versionConflict } from './versioned.js'
@@ -40,33 +40,33 @@ const conditionOf = ({ ifVersion }: QuotaSet | QuotaDelete): readonly number[] =
   ifVersion === undefined ? [] : [ifVersion]
 
 /** Checked here because a member's own copy of the quota tree may be stale, and two changes may race. */
-function forbidden(state: State, { name, principal }: QuotaSet | QuotaDelete, after: QuotaSpec | null): Reply | null {
+function checkRights(state: State, { name, principal }: QuotaSet | QuotaDelete, after: QuotaSpec | null): Reply | null {
   const { access, quotas, meta } = state
   if (!access.on || meta.row.format < RIGHTS_FORMAT) return null
   const missing = missingQuotaRight(access.rightsOf(principal), (one) => quotas.get(one)?.spec, name, after)
-  return missing === null ? null : refused('FORBIDDEN', `${principal} ${missing}`)
+  return missing === null ? null : rejected('FORBIDDEN', `${principal} ${missing}`)
 }
 
 function set(state: State, command: QuotaSet, record: RequestRecord | null): Reply {
   const { name, spec, principal } = command
   const { quotas, limits } = state
   const before = quotas.get(name)
-  const refusal = forbidden(state, command, spec) ?? versionConflict('quota', before?.version ?? 0, command)
-  if (refusal !== null) return refusal
+  const rejection = checkRights(state, command, spec) ?? versionConflict('quota', before?.version ?? 0, command)
+  if (rejection !== null) return rejection
   // A quota that was set before RATE_FORMAT keeps its old refill rate until it is set again.
   const exact = state.meta.row.format >= RATE_FORMAT
-  if (before !== null && before.exact === exact && same(before.spec, spec))
+  if (before !== null && before.exact === exact && isSameSpec(before.spec, spec))
     return succeeded(state, 'quota', before.version, record)
   const row = quotas.table.get(name)
   if (row === undefined && quotas.table.size >= limits.quotasMax) return atClusterLimit('quota', limits.quotasMax)
-  const conflict = conflictOf(state, name, spec, command.principal)
-  if (conflict !== null) return refused('QUOTA_CONFLICT', conflict)
-  const quota = row ?? blankQuota(name, spec, exact, state.time.nowMs)
+  const conflict = findConflict(state, name, spec, command.principal)
+  if (conflict !== null) return rejected('QUOTA_CONFLICT', conflict)
+  const quota = row ?? newQuota(name, spec, exact, state.time.nowMs)
   if (row !== undefined) {
     quotas.refill(quota)
     const buckets = rebucket(quota, spec, exact)
     if (buckets.retired.length > limits.quotaRetiredMax) {
-      return refused(
+      return rejected(
         'QUOTA_CONFLICT',
         `${name} changed its bandwidths too often: retry when the removed buckets would have refilled`,
       )
@@ -83,8 +83,8 @@ function set(state: State, command: QuotaSet, record: RequestRecord | null): Rep
   if (before === null) quotas.add(quota)
   quota.version = state.nextToken()
   if (before === null && exact) quota.made = quota.version
-  quotas.changed(quota)
-  state.audit.emitQuota('quotaSet', name, quota.version, principal)
+  quotas.markDirty(quota)
+  state.events.emitQuota('quotaSet', name, quota.version, principal)
   return succeeded(state, 'quota', quota.version, record)
 }
 
@@ -96,18 +96,18 @@ function remove(state: State, command: QuotaDelete, record: RequestRecord | null
     if (record !== null) state.records.settle(record, OUTCOME.notFound)
     return noSuch('quota', name)
   }
-  const refusal = forbidden(state, command, null) ?? versionConflict('quota', quota.version, command)
-  if (refusal !== null) return refusal
-  const use = useOf(state, name, command.principal)
-  if (use !== null) return refused('QUOTA_CONFLICT', use)
+  const rejection = checkRights(state, command, null) ?? versionConflict('quota', quota.version, command)
+  if (rejection !== null) return rejection
+  const use = findDependent(state, name, command.principal)
+  if (use !== null) return rejected('QUOTA_CONFLICT', use)
   quotas.refill(quota)
   quotas.remove(quota)
   state.keyPlans.removeAll(name)
-  state.audit.emitQuota('quotaDeleted', name, quota.version, principal)
+  state.events.emitQuota('quotaDeleted', name, quota.version, principal)
   return succeeded(state, 'quota', quota.version, record)
 }
 
-const same = (one: QuotaSpec, other: QuotaSpec): boolean =>
+const isSameSpec = (one: QuotaSpec, other: QuotaSpec): boolean =>
   JSON.stringify(quotaFields(one)) === JSON.stringify(quotaFields(other))
 
 export function keyPlanSet(state: State, command: KeyPlanSet): Reply {
@@ -120,16 +120,16 @@ function setKeyPlan(state: State, command: KeyPlanSet, record: RequestRecord | n
   const { quotas, keyPlans, limits } = state
   const quota = quotas.get(name)
   if (quota === null) return noSuch('quota', name)
-  if (!quota.spec.perKey) return refused('QUOTA_CONFLICT', `${name} is not a per-key quota`)
+  if (!quota.spec.perKey) return rejected('QUOTA_CONFLICT', `${name} is not a per-key quota`)
   if (plan !== null && planOf(quota.spec, plan) === undefined)
-    return refused('QUOTA_CONFLICT', `${name} has no plan ${plan}`)
+    return rejected('QUOTA_CONFLICT', `${name} has no plan ${plan}`)
   const before = keyPlans.get(name, key)
   if (before === null && plan !== null && keyPlans.table.size >= limits.keyPlansMax)
     return atClusterLimit('plan override', limits.keyPlansMax)
   if (before !== plan) {
     if (plan === null) keyPlans.remove(name, key)
     else keyPlans.set(name, key, plan)
-    state.audit.emitQuota('quotaSet', name, quota.version, principal, key)
+    state.events.emitQuota('quotaSet', name, quota.version, principal, key)
   }
   return succeeded(state, 'quota', quota.version, record)
 }

@@ -3,13 +3,13 @@ import { fencingToken, OP, type Reply, type Revoke } from '@leasehold/protocol'
 import { digestOf } from '../idempotency/parameter-digest.js'
 import { OUTCOME, type RequestRecord } from '../idempotency/record.js'
 import { LEASE_STATE } from '../leases/lease.js'
-import { end, touch } from '../leases/succession.js'
-import { refused, revoked, staleReply } from '../replies.js'
+import { currentLease, endGrant } from '../leases/succession.js'
+import { rejected, revoked, staleReply } from '../replies.js'
 import type { State } from '../state.js'
 import { once } from './once.js'
 
 export function revoke(state: State, command: Revoke): Reply {
-  touch(state, command.name)
+  currentLease(state, command.name)
   return once(state, command, digestOf([OP.revoke, command.name]), replay, execute)
 }
 
@@ -22,7 +22,7 @@ function execute(state: State, command: Revoke, record: RequestRecord | null): R
   }
   const { token } = lease
   state.revoked.push({ principal: lease.principal, name, token: fencingToken(token), reason: 'revoked' })
-  end(state, lease, { type: 'revoked', reason: 'revoked', cause: 'revoke', principal })
+  endGrant(state, lease, { type: 'revoked', reason: 'revoked', cause: 'revoke', principal })
   if (record !== null) state.records.settle(record, OUTCOME.revoked, token)
   return revoked(token, false)
 }
@@ -32,4 +32,4 @@ function replay(_state: State, name: string, record: RequestRecord): Reply {
   return record.outcome === OUTCOME.notFound ? notFound(name) : staleReply()
 }
 
-const notFound = (name: string) => refused('LEASE_NOT_FOUND', `nobody holds ${name}`)
+const notFound = (name: string) => rejected('LEASE_NOT_FOUND', `nobody holds ${name}`)

@@ -3,25 +3,25 @@ import { OK, OP, type Reply, type ShardAssign, type ShardFields, type ShardFree,
 import { digestOf } from '../idempotency/parameter-digest.js'
 import { OUTCOME, type RequestRecord } from '../idempotency/record.js'
 import type { Pool } from '../pools/pool.js'
-import { turn } from '../pools/reconcile.js'
+import { reconcile } from '../pools/reconcile.js'
 import type { Assignment } from '../pools/shards.js'
 import { isInMap } from '../pools/worker.js'
-import { atClusterLimit, refused, staleReply } from '../replies.js'
+import { atClusterLimit, rejected, staleReply } from '../replies.js'
 import type { State } from '../state.js'
 import { once } from './once.js'
 import { noSuch } from './versioned.js'
 
 export function shardAssign(state: State, command: ShardAssign): Reply {
   const digest = digestOf([OP.shardAssign, command.name, command.tenant])
-  return once(state, command, digest, replayed(command.tenant), assign)
+  return once(state, command, digest, replayFor(command.tenant), assign)
 }
 
 export function shardFree(state: State, command: ShardFree): Reply {
-  return once(state, command, digestOf([OP.shardFree, command.name, command.tenant]), replayed(command.tenant), free)
+  return once(state, command, digestOf([OP.shardFree, command.name, command.tenant]), replayFor(command.tenant), free)
 }
 
 /** A retried assign returns the tenant's current shard, so only the record of a free needs to store a result. */
-const replayed = (tenant: string) => (state: State, name: string, record: RequestRecord) => {
+const replayFor = (tenant: string) => (state: State, name: string, record: RequestRecord) => {
   if (record.outcome === OUTCOME.freed) return { code: OK, fields: [record.ref === 1] }
   const pool = state.pools.get(name)
   const assignment = state.pools.shards.get(name, tenant)
@@ -34,7 +34,7 @@ function assign(state: State, { name, tenant, principal }: ShardAssign, record: 
   const pool = pools.get(name)
   if (pool === null) return noSuch('pool', name)
   if (pool.spec.class !== 'isolated') {
-    return refused(
+    return rejected(
       'POOL_CONFLICT',
       `${name} is of the stateless class: shards are computed from the map and cannot be assigned`,
     )
@@ -45,12 +45,12 @@ function assign(state: State, { name, tenant, principal }: ShardAssign, record: 
   const places = pool.workers.filter(isInMap).map(({ place }) => place)
   const assignment = before ?? pools.shards.assign(name, pool.spec, tenant, places)
   if (assignment === null) {
-    return refused(
+    return rejected(
       'POOL_FULL',
       `${name} has no ${pool.spec.shardSize} workers left that share at most ${pool.spec.overlapMax} with each tenant`,
     )
   }
-  if (before === null) state.audit.emitPool('shardAssigned', name, tenant, pool.version, principal)
+  if (before === null) state.events.emitPool('shardAssigned', name, tenant, pool.version, principal)
   if (record !== null) state.records.settle(record, OUTCOME.assigned)
   return shardReply(pool, assignment)
 }
@@ -61,9 +61,9 @@ function free(state: State, { name, tenant, principal }: ShardFree, record: Requ
   const assignment = state.pools.shards.get(name, tenant)
   if (assignment !== null) {
     state.pools.shards.free(assignment, pool.spec)
-    state.audit.emitPool('shardFreed', name, tenant, pool.version, principal)
+    state.events.emitPool('shardFreed', name, tenant, pool.version, principal)
     // Its workers may now be free to fill vacant places.
-    if (state.pools.tracksReplacement) turn(state, pool)
+    if (state.pools.tracksReplacement) reconcile(state, pool)
   }
   if (record !== null) state.records.settle(record, OUTCOME.freed, assignment === null ? 0 : 1)
   return { code: OK, fields: [assignment !== null] }

@@ -1,14 +1,14 @@
 /** Reply helpers shared by the commands that change a versioned spec, which are those for quotas and pools. */
 import { OK, type Reply } from '@leasehold/protocol'
 import { OUTCOME, type RequestRecord } from '../idempotency/record.js'
-import { refused, staleReply } from '../replies.js'
+import { rejected, staleReply } from '../replies.js'
 import type { State } from '../state.js'
 
 type Kind = 'quota' | 'pool'
 type Conditional = { readonly name: string; readonly ifVersion?: number }
 
 export const noSuch = (kind: Kind, name: string): Reply =>
-  refused(kind === 'pool' ? 'POOL_NOT_FOUND' : 'QUOTA_NOT_FOUND', `there is no ${kind} ${name}`)
+  rejected(kind === 'pool' ? 'POOL_NOT_FOUND' : 'QUOTA_NOT_FOUND', `there is no ${kind} ${name}`)
 
 /**
  * Returns a rejection unless `version` (0 if missing) is the expected one. This is checked in log order, so at most one
@@ -18,7 +18,7 @@ export function versionConflict(kind: Kind, version: number, { name, ifVersion =
   if (version === ifVersion) return null
   const actual = version === 0 ? `there is no ${kind} ${name}` : `${name} has version ${version}`
   const expected = ifVersion === 0 ? 'it not to exist' : `version ${ifVersion}`
-  return refused('VERSION_CHANGED', `${actual}, but the change expected ${expected}`)
+  return rejected('VERSION_CHANGED', `${actual}, but the change expected ${expected}`)
 }
 
 /** Records a successful change and returns its reply. */

@@ -16,10 +16,10 @@ import { digestOf } from '../idempotency/parameter-digest.js'
 import { OUTCOME, type RequestRecord } from '../idempotency/record.js'
 import { recordSpares } from '../pools/history.js'
 import type { Pool } from '../pools/pool.js'
-import { retire, turn } from '../pools/reconcile.js'
+import { reconcile, retire } from '../pools/reconcile.js'
 import { recordJoin, recordLoss } from '../pools/tombstones.js'
 import { isInMap, isLive, isTombstone, type Worker } from '../pools/worker.js'
-import { DONE, heldBy, lost, refused, remainingMs, staleReply } from '../replies.js'
+import { DONE, heldBy, lost, rejected, remainingMs, staleReply } from '../replies.js'
 import type { State } from '../state.js'
 import { once } from './once.js'
 import { notifyEnded } from './pools.js'
@@ -29,15 +29,15 @@ export function workerJoin(state: State, command: WorkerJoin): Reply {
   const { name, worker, zone, weight, ttlMs, supersedes } = command
   const fields = [OP.workerJoin, name, worker, zone, weight, ttlMs]
   if (supersedes !== undefined) fields.push(supersedes)
-  const replay = (_: State, _name: string, record: RequestRecord) => replayed(state, command, record)
+  const replay = (_: State, _name: string, record: RequestRecord) => replayJoin(state, command, record)
   return once(state, command, digestOf(fields), replay, join)
 }
 
-function replayed(state: State, { name, worker: id }: WorkerJoin, record: RequestRecord): Reply {
+function replayJoin(state: State, { name, worker: id }: WorkerJoin, record: RequestRecord): Reply {
   if (record.outcome !== OUTCOME.granted) return staleReply()
   const worker = state.pools.worker(name, id)
-  const holds = worker !== null && worker.token === record.ref && !ended(state, worker)
-  return holds ? granted(state, worker, true) : lost(record.ref, whyLost(state.pools.get(name), worker, record.ref))
+  const holds = worker !== null && worker.token === record.ref && !hasExpired(state, worker)
+  return holds ? granted(state, worker, true) : lost(record.ref, lossReason(state.pools.get(name), worker, record.ref))
 }
 
 function join(state: State, command: WorkerJoin, record: RequestRecord | null): Reply {
@@ -46,13 +46,14 @@ function join(state: State, command: WorkerJoin, record: RequestRecord | null): 
   const pool = pools.get(name)
   if (pool === null) return noSuch('pool', name)
   // Expire overdue workers first, which may free the id or a slot.
-  turn(state, pool)
-  const there = pools.worker(name, id)
-  const held = there !== null && isLive(there)
-  if (held && there.token !== command.supersedes) return heldBy(there.principal, there.endMs, null, time.nowMs, false)
-  const refusal = noRoom(state, pool, there, command)
-  if (refusal !== null) return refusal
-  const worker = there ?? newcomer(name, id, time.nowMs)
+  reconcile(state, pool)
+  const existing = pools.worker(name, id)
+  const held = existing !== null && isLive(existing)
+  if (held && existing.token !== command.supersedes)
+    return heldBy(existing.principal, existing.endMs, null, time.nowMs, false)
+  const rejection = checkCapacity(state, pool, existing, command)
+  if (rejection !== null) return rejection
+  const worker = existing ?? newWorker(name, id, time.nowMs)
   worker.token = state.nextToken()
   worker.principal = principal
   worker.ttlMs = ttlMs
@@ -61,7 +62,7 @@ function join(state: State, command: WorkerJoin, record: RequestRecord | null): 
   worker.nextWeight = weight
   worker.disposed = false
   worker.massLoss = false
-  if (there === null) pools.addWorker(pool, worker)
+  if (existing === null) pools.addWorker(pool, worker)
   else if (worker.state === WORKER.down) {
     worker.state = WORKER.up
     worker.goneMs = 0
@@ -69,13 +70,13 @@ function join(state: State, command: WorkerJoin, record: RequestRecord | null): 
   }
   if (!held) recordJoin(state, pool)
   pools.workers.touch(worker)
-  state.audit.emitPool('workerJoined', name, id, worker.token, principal)
-  turn(state, pool)
+  state.events.emitPool('workerJoined', name, id, worker.token, principal)
+  reconcile(state, pool)
   if (record !== null) state.records.settle(record, OUTCOME.granted, worker.token)
   return granted(state, worker, false)
 }
 
-function newcomer(pool: string, id: string, sinceMs: number): Worker {
+function newWorker(pool: string, id: string, sinceMs: number): Worker {
   return {
     saved: 0,
     change: -1,
@@ -100,14 +101,14 @@ function newcomer(pool: string, id: string, sinceMs: number): Worker {
 }
 
 /** Rejects a worker that would not fit. The published map has a fixed size and is never truncated. */
-function noRoom(
+function checkCapacity(
   state: State,
   { name, spec, workers }: Pool,
-  there: Worker | null,
+  existing: Worker | null,
   { worker: id, zone }: WorkerJoin,
 ): Reply | null {
   if (id.length > spec.workerBytesMax) {
-    return refused(
+    return rejected(
       'INVALID_ARGUMENT',
       `worker must be at most ${spec.workerBytesMax} bytes in ${name}, not ${id.length}`,
     )
@@ -115,21 +116,21 @@ function noRoom(
   // A replacement for a worker that is down may join a full pool and wait for a slot. Format 3 rejected it, which left
   // the pool frozen.
   const counts = (one: Worker): boolean => isLive(one) || (isInMap(one) && !state.pools.tracksReplacement)
-  const others = workers.filter((one) => one !== there && counts(one))
-  const hasSlot = there !== null && (isInMap(there) || isLive(there))
+  const others = workers.filter((one) => one !== existing && counts(one))
+  const hasSlot = existing !== null && (isInMap(existing) || isLive(existing))
   if (!hasSlot && others.length >= spec.workersMax) {
-    return refused('LIMIT_REACHED', `${name} has ${others.length} workers, as many as its workersMax allows`)
+    return rejected('LIMIT_REACHED', `${name} has ${others.length} workers, as many as its workersMax allows`)
   }
   const zones = new Set([zone, ...workers.flatMap((one) => [one.zone, one.nextZone])])
   zones.delete('')
   if (zones.size <= LIMITS.zonesPerPoolMax) return null
-  return refused('LIMIT_REACHED', `${name} already has workers in the maximum of ${LIMITS.zonesPerPoolMax} zones`)
+  return rejected('LIMIT_REACHED', `${name} already has workers in the maximum of ${LIMITS.zonesPerPoolMax} zones`)
 }
 
 export function workerCheckIn(state: State, { name, worker: id, token, probe }: WorkerCheckIn): Reply {
   const worker = state.pools.worker(name, id)
-  if (worker === null || worker.token !== token || ended(state, worker))
-    return lost(token, whyLost(state.pools.get(name), worker, token))
+  if (worker === null || worker.token !== token || hasExpired(state, worker))
+    return lost(token, lossReason(state.pools.get(name), worker, token))
   if (probe) return granted(state, worker, false)
   worker.endMs = Math.max(worker.endMs, state.time.nowMs + worker.ttlMs)
   state.pools.workers.touch(worker)
@@ -139,11 +140,11 @@ export function workerCheckIn(state: State, { name, worker: id, token, probe }: 
 export function workerLeave(state: State, { name, worker: id, token, principal, disposed }: WorkerLeave): Reply {
   const pool = state.pools.get(name)
   if (pool === null) return noSuch('pool', name)
-  turn(state, pool)
+  reconcile(state, pool)
   const worker = state.pools.worker(name, id)
   // The worker has already left; this is a retry.
   if (worker === null) return DONE
-  if (token !== 0 && worker.token !== token) return lost(token, whyLost(pool, worker, token))
+  if (token !== 0 && worker.token !== token) return lost(token, lossReason(pool, worker, token))
   const byOperator = token === 0
   // An operator may remove a tombstone.
   if (isTombstone(worker) && !(byOperator && state.pools.tracksReplacement)) return DONE
@@ -152,18 +153,18 @@ export function workerLeave(state: State, { name, worker: id, token, principal, 
   worker.endMs = 0
   worker.ttlMs = 0
   worker.disposed = disposed === true
-  state.audit.emitPool('workerLeft', name, id, worker.token, principal)
+  state.events.emitPool('workerLeft', name, id, worker.token, principal)
   if (isInMap(worker)) retire(state, pool, worker)
   else if (worker.state === WORKER.waiting) state.pools.removeWorker(pool, worker)
   else state.pools.workers.touch(worker)
   if (disposed && wasLive) recordLoss(state, pool, 1)
-  turn(state, pool)
+  reconcile(state, pool)
   return DONE
 }
 
-const ended = (state: State, worker: Worker): boolean => !isLive(worker) || state.time.ended(worker.endMs)
+const hasExpired = (state: State, worker: Worker): boolean => !isLive(worker) || state.time.hasExpired(worker.endMs)
 
-function whyLost(pool: Pool | null, worker: Worker | null, token: number) {
+function lossReason(pool: Pool | null, worker: Worker | null, token: number) {
   // A token older than the pool's epoch belongs to a deleted pool of the same name.
   if (pool === null || token < pool.epoch) return 'deleted'
   if (worker === null) return 'unknown'
@@ -171,9 +172,9 @@ function whyLost(pool: Pool | null, worker: Worker | null, token: number) {
   return worker.ttlMs === 0 ? 'released' : 'expired'
 }
 
-function granted(state: State, { id, token, ttlMs, endMs }: Worker, again: boolean): Reply {
+function granted(state: State, { id, token, ttlMs, endMs }: Worker, replayed: boolean): Reply {
   const { nowMs } = state.time
   const left = remainingMs(endMs, nowMs)
-  const fields: WorkerFields = [fencingToken(token), ttlMs, left, again, id, clusterMs(nowMs)]
+  const fields: WorkerFields = [fencingToken(token), ttlMs, left, replayed, id, clusterMs(nowMs)]
   return { code: OK, fields }
 }

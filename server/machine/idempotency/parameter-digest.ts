@@ -11,7 +11,7 @@ const LANE_A = 0x01000193
 const LANE_B = 0x5bd1e995
 
 /** The avalanche step of Appleby's MurmurHash3. */
-function mixed(lane: number): number {
+function avalanche(lane: number): number {
   let h = lane ^ (lane >>> 16)
   h = Math.imul(h, 0x85ebca6b)
   h ^= h >>> 13
@@ -34,5 +34,5 @@ export function digestOf(fields: readonly (string | number | null)[]): number {
       b = Math.imul(b ^ unit, LANE_B) + (a >>> 15)
     }
   }
-  return (mixed(a) & 0x1fffff) * 2 ** 32 + mixed(b ^ a)
+  return (avalanche(a) & 0x1fffff) * 2 ** 32 + avalanche(b ^ a)
 }

@@ -19,9 +19,9 @@ export const OUTCOME = {
   /** The lease, quota or pool did not exist. */
   notFound: 5,
   /** Canceled before it had an outcome. The request must never execute. */
-  gaveUp: 6,
+  canceled: 6,
   /** Evicted from the queue. A retry queues again until `ref`, the first attempt's deadline. */
-  lostPlace: 7,
+  evicted: 7,
   /** A quota was set or deleted; `ref` is its version. */
   quota: 8,
   /** A pool was set or deleted; `ref` is its version. */
@@ -51,11 +51,11 @@ export interface Scope {
   readonly principal: Principal
   readonly name: string
   readonly records: ChurnMap<number | string, RequestRecord>
-  mark: Mark | null
+  mark: AckMark | null
 }
 
 /** Records that the client has received a reply to every request of the scope below `lowest`. */
-export interface Mark extends Row, Linked<Mark> {
+export interface AckMark extends Row, Linked<AckMark> {
   readonly scope: Scope
   lowest: number
   raisedMs: number
@@ -73,5 +73,5 @@ export interface Principal {
 /** The prefix keeps the number 7 and the string '7' apart. Principals, scopes and keys contain no spaces. */
 export const recordKey = (record: RequestRecord) =>
   `${scopeKey(record.scope)} ${typeof record.key === 'number' ? '#' : '='}${record.key}`
-export const markKey = (mark: Mark) => scopeKey(mark.scope)
+export const markKey = (mark: AckMark) => scopeKey(mark.scope)
 const scopeKey = (scope: Scope) => `${scope.principal.name} ${scope.name}`

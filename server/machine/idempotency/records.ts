@@ -25,20 +25,20 @@ export class RequestRecords extends ExpiringTable<RequestRecord> implements Stor
 
   /** An expired record counts as missing, even before it is swept. */
   find(scope: Scope, key: number | string): RequestRecord | null {
-    const record = scope.records.now.get(key)
-    return record === undefined || this.stale(record) ? null : record
+    const record = scope.records.current.get(key)
+    return record === undefined || this.isExpired(record) ? null : record
   }
 
   /** Creates a record without an outcome. The caller must have checked the principal's limit. */
   create(scope: Scope, key: number | string, digest: number): RequestRecord {
-    const before = scope.records.now.get(key)
+    const before = scope.records.current.get(key)
     if (before !== undefined) this.#remove(before)
-    const record = fresh(scope, key, digest)
+    const record = newRecord(scope, key, digest)
     scope.records.set(key, record)
     scope.principal.count++
     this.count++
     this.bytes += bytesOf(record)
-    this.changes.insert(record)
+    this.dirtyRows.insert(record)
     return record
   }
 
@@ -47,7 +47,7 @@ export class RequestRecords extends ExpiringTable<RequestRecord> implements Stor
     this.#cancelExpiry(record)
     record.outcome = OUTCOME.queued
     record.ref = waiterId
-    this.changes.touch(record)
+    this.dirtyRows.touch(record)
   }
 
   settle(
@@ -66,32 +66,32 @@ export class RequestRecords extends ExpiringTable<RequestRecord> implements Stor
     this.bytes += outcomeBytes(record)
     record.order = ++this.meta.row.order
     record.atMs = this.meta.row.timeMs
-    this.line.append(record)
-    this.changes.touch(record)
+    this.expiryQueue.append(record)
+    this.dirtyRows.touch(record)
   }
 
   drop(record: RequestRecord): void {
     this.#remove(record)
-    this.#scopes.close(record.scope)
+    this.#scopes.removeIfUnused(record.scope)
   }
 
   /** Drops the records with keys in [from, mark). Returns the waiter ids of the queued ones, in key order. */
   dropBelow(scope: Scope, from: number, mark: number): number[] {
     const waiters: number[] = []
     const records = scope.records
-    if (mark - from <= records.now.size) {
-      for (let key = from; key < mark; key++) this.#dropOne(records.now.get(key), waiters)
+    if (mark - from <= records.current.size) {
+      for (let key = from; key < mark; key++) this.#dropOne(records.current.get(key), waiters)
     } else {
       const below: number[] = []
-      for (const key of records.now.keys()) if (typeof key === 'number' && key < mark) below.push(key)
-      for (const key of below.sort((a, b) => a - b)) this.#dropOne(records.now.get(key), waiters)
+      for (const key of records.current.keys()) if (typeof key === 'number' && key < mark) below.push(key)
+      for (const key of below.sort((a, b) => a - b)) this.#dropOne(records.current.get(key), waiters)
     }
     return waiters
   }
 
   /** Drops the oldest record, which must have expired. */
   sweepOne(): void {
-    this.drop(this.line.first!)
+    this.drop(this.expiryQueue.first!)
   }
 
   encode(r: RequestRecord): readonly unknown[] {
@@ -101,7 +101,7 @@ export class RequestRecords extends ExpiringTable<RequestRecord> implements Stor
   load(key: string, fields: readonly unknown[], saved: number): void {
     const reader = new FieldReader().open(this.name, key, fields)
     const scope = this.#scopes.open(reader.text(), reader.text())
-    const record = fresh(scope, reader.intOrText(), reader.int())
+    const record = newRecord(scope, reader.intOrText(), reader.int())
     record.outcome = reader.int()
     record.ref = reader.int()
     record.holder = reader.textOrNull()
@@ -117,15 +117,15 @@ export class RequestRecords extends ExpiringTable<RequestRecord> implements Stor
   }
   *rows(): Generator<readonly [string, RequestRecord], void> {
     for (const scope of this.#scopes.all()) {
-      for (const record of scope.records.now.values()) yield [recordKey(record), record]
+      for (const record of scope.records.current.values()) yield [recordKey(record), record]
     }
   }
 
   /** Rebuilds the expiry queue after all rows are loaded. Returns the records of queued requests. */
-  loaded(): RequestRecord[] {
-    const all = [...this.#scopes.all()].flatMap((scope) => [...scope.records.now.values()])
+  buildIndexes(): RequestRecord[] {
+    const all = [...this.#scopes.all()].flatMap((scope) => [...scope.records.current.values()])
     const settled = all.filter((record) => record.order > 0).sort((a, b) => a.order - b.order)
-    for (const record of settled) this.line.append(record)
+    for (const record of settled) this.expiryQueue.append(record)
     return all.filter((record) => record.outcome === OUTCOME.queued)
   }
 
@@ -141,17 +141,17 @@ export class RequestRecords extends ExpiringTable<RequestRecord> implements Stor
     record.scope.principal.count--
     this.count--
     this.bytes -= bytesOf(record)
-    this.changes.remove(record)
+    this.dirtyRows.remove(record)
   }
 
   #cancelExpiry(record: RequestRecord): void {
     if (record.order === 0) return
-    this.line.remove(record)
+    this.expiryQueue.remove(record)
     record.order = 0
   }
 
-  protected stale(record: RequestRecord): boolean {
-    return record.order > 0 && this.past(record.atMs)
+  protected isExpired(record: RequestRecord): boolean {
+    return record.order > 0 && this.isPastRetention(record.atMs)
   }
 }
 
@@ -161,7 +161,7 @@ function bytesOf(record: RequestRecord): number {
   return ROW_BYTES.record + (typeof record.key === 'string' ? nameBytes(record.key) : 0) + outcomeBytes(record)
 }
 
-function fresh(scope: Scope, key: number | string, digest: number): RequestRecord {
+function newRecord(scope: Scope, key: number | string, digest: number): RequestRecord {
   return {
     saved: 0,
     change: -1,

@@ -13,13 +13,13 @@ import { nameBytes, ROW_BYTES } from '../heap-bytes.js'
 import type { MachineLimits } from '../limits.js'
 import { FieldReader } from '../tables/field-reader.js'
 import { ExpiringTable } from './expiring-table.js'
-import { type Mark, markKey, type Principal, type Scope } from './record.js'
+import { type AckMark, markKey, type Principal, type Scope } from './record.js'
 
 /** Includes the scope's mark. */
 const bytesOf = ({ principal, name }: Scope): number => ROW_BYTES.scope + nameBytes(principal.name) + nameBytes(name)
 
 /** The expiry queue holds the marks, least recently raised first. */
-export class Scopes extends ExpiringTable<Mark> implements StoredTable<Mark> {
+export class Scopes extends ExpiringTable<AckMark> implements StoredTable<AckMark> {
   readonly name = 'marks'
   readonly #principals = new Map<string, Principal>()
 
@@ -47,13 +47,13 @@ export class Scopes extends ExpiringTable<Mark> implements StoredTable<Mark> {
   }
 
   /** Whether the principal has reached its limit of records and marks. */
-  full(principal: string): boolean {
+  isFull(principal: string): boolean {
     return (this.#principals.get(principal)?.count ?? 0) >= this.limits.recordsPerPrincipalMax
   }
 
   /** The lowest unacknowledged sequence number, or 0 if the scope has no mark or it has expired. */
   lowestOf(scope: Scope): number {
-    return scope.mark === null || this.stale(scope.mark) ? 0 : scope.mark.lowest
+    return scope.mark === null || this.isExpired(scope.mark) ? 0 : scope.mark.lowest
   }
 
   /** `lowest` must be above `lowestOf(scope)`. */
@@ -61,32 +61,32 @@ export class Scopes extends ExpiringTable<Mark> implements StoredTable<Mark> {
     let { mark } = scope
     if (mark === null) {
       mark = this.#insert(scope)
-      this.changes.insert(mark)
+      this.dirtyRows.insert(mark)
     } else {
-      this.line.remove(mark)
-      this.changes.touch(mark)
+      this.expiryQueue.remove(mark)
+      this.dirtyRows.touch(mark)
     }
     mark.lowest = lowest
     mark.raisedMs = this.meta.row.timeMs
     mark.order = ++this.meta.row.order
-    this.line.append(mark)
+    this.expiryQueue.append(mark)
   }
 
   /** Drops the oldest mark, which must have expired. */
   sweepOne(): void {
-    const mark = this.line.first!
+    const mark = this.expiryQueue.first!
     const { scope } = mark
-    this.line.remove(mark)
-    this.changes.remove(mark)
+    this.expiryQueue.remove(mark)
+    this.dirtyRows.remove(mark)
     this.count--
     scope.principal.count--
     scope.mark = null
-    this.close(scope)
+    this.removeIfUnused(scope)
   }
 
   /** Removes the scope if it has neither a mark nor records. */
-  close(scope: Scope): void {
-    if (scope.mark !== null || scope.records.now.size > 0) return
+  removeIfUnused(scope: Scope): void {
+    if (scope.mark !== null || scope.records.current.size > 0) return
     scope.principal.scopes.delete(scope.name)
     this.bytes -= bytesOf(scope)
     if (scope.principal.scopes.size === 0) this.#principals.delete(scope.principal.name)
@@ -96,7 +96,7 @@ export class Scopes extends ExpiringTable<Mark> implements StoredTable<Mark> {
     for (const principal of this.#principals.values()) yield* principal.scopes.values()
   }
 
-  encode(mark: Mark): readonly unknown[] {
+  encode(mark: AckMark): readonly unknown[] {
     const { scope } = mark
     return [scope.principal.name, scope.name, mark.lowest, mark.raisedMs, mark.order]
   }
@@ -109,25 +109,25 @@ export class Scopes extends ExpiringTable<Mark> implements StoredTable<Mark> {
     reader.done()
     mark.saved = saved
   }
-  *rows(): Generator<readonly [string, Mark], void> {
+  *rows(): Generator<readonly [string, AckMark], void> {
     for (const { mark } of this.all()) if (mark !== null) yield [markKey(mark), mark]
   }
 
   /** Rebuilds the expiry queue after all rows are loaded. */
-  loaded(): void {
+  buildIndexes(): void {
     const marks = [...this.all()].flatMap(({ mark }) => mark ?? [])
-    for (const mark of marks.sort((a, b) => a.order - b.order)) this.line.append(mark)
+    for (const mark of marks.sort((a, b) => a.order - b.order)) this.expiryQueue.append(mark)
   }
 
-  #insert(scope: Scope): Mark {
-    const mark: Mark = { saved: 0, change: -1, previous: null, next: null, scope, lowest: 0, raisedMs: 0, order: 0 }
+  #insert(scope: Scope): AckMark {
+    const mark: AckMark = { saved: 0, change: -1, previous: null, next: null, scope, lowest: 0, raisedMs: 0, order: 0 }
     scope.mark = mark
     scope.principal.count++
     this.count++
     return mark
   }
 
-  protected stale({ raisedMs }: Mark): boolean {
-    return this.past(raisedMs)
+  protected isExpired({ raisedMs }: AckMark): boolean {
+    return this.isPastRetention(raisedMs)
   }
 }

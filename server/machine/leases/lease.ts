@@ -1,6 +1,6 @@
 /** The row of one lease name: a grant, an offer, or a lock-delay. A name without a row is free. */
 
-import type { Due } from '../collections/timer-wheel.js'
+import type { Timer } from '../collections/timer-wheel.js'
 import { nameBytes, ROW_BYTES, textBytes } from '../heap-bytes.js'
 import type { Row } from '../tables/dirty-rows.js'
 import type { Codec } from '../tables/table.js'
@@ -20,7 +20,7 @@ export const LEASE_STATE = {
 export const NOT_RENEWED = -1
 
 /** During a lock-delay, `endMs` is the end of the delay and the other fields still describe the previous grant. */
-export interface Lease extends Row, Due {
+export interface Lease extends Row, Timer {
   readonly name: string
   state: number
   token: number
@@ -33,7 +33,7 @@ export interface Lease extends Row, Due {
   /** How often this grant has been renewed. Claiming an offer does not count. */
   renewals: number
   /** The number of the renewal row that stores `endMs` and `renewals`, or NOT_RENEWED if this row does. */
-  renewed: number
+  renewalRow: number
 }
 
 export const leaseCodec: Codec<Lease> = {
@@ -80,7 +80,7 @@ export function blankLease(name: string): Lease {
     ttlMs: 0,
     change: -1,
     renewals: 0,
-    renewed: NOT_RENEWED,
+    renewalRow: NOT_RENEWED,
     holder: '',
     name,
     saved: 0,

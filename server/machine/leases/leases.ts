@@ -74,11 +74,11 @@ export class Leases {
     lease.state = state
     lease.token = token
     lease.renewals = 0
-    this.renewals.forget(lease)
+    this.renewals.discard(lease)
     const bytesBefore = this.table.bytesOf(lease)
     this.#fill(lease, grant)
     this.table.resized(lease, bytesBefore)
-    this.#tokens.ended()
+    this.#tokens.noteEnded()
     this.#tokens.add(lease)
     this.#reschedule(lease, endMs)
   }
@@ -94,14 +94,14 @@ export class Leases {
   renew(lease: Lease, endMs: number): void {
     lease.endMs = endMs
     lease.renewals++
-    this.renewals.note(lease)
+    this.renewals.record(lease)
   }
 
   /** Turns an ended grant into a lock-delay that lasts until `endMs`. */
   delay(lease: Lease, endMs: number): void {
     lease.state = LEASE_STATE.delayed
     this.#delayedCount++
-    this.renewals.forget(lease)
+    this.renewals.discard(lease)
     this.#reschedule(lease, endMs)
   }
 
@@ -109,16 +109,16 @@ export class Leases {
   remove(lease: Lease): void {
     if (lease.state === LEASE_STATE.delayed) this.#delayedCount--
     lease.state = LEASE_STATE.gone
-    this.renewals.forget(lease)
+    this.renewals.discard(lease)
     this.table.remove(lease.name, lease)
     this.#names.delete(lease.name)
     this.#timers.remove(lease)
-    this.#tokens.ended()
+    this.#tokens.noteEnded()
   }
 
   /** Returns the first expired row in (end, token) order, without removing it. */
-  due(horizonMs: number): Lease | null {
-    return this.#timers.peek(horizonMs)
+  due(watermarkMs: number): Lease | null {
+    return this.#timers.peek(watermarkMs)
   }
 
   /** Yields rows in name order, beginning at `start`. The table must not change during iteration. */
@@ -127,10 +127,10 @@ export class Leases {
   }
 
   /** Call once, after all rows are loaded. */
-  loaded(horizonMs: number): void {
-    this.#timers.peek(horizonMs) // Advance the wheel first, so that each row is scheduled only once.
-    this.#tokens.loaded([...this.table.values()].sort((a, b) => a.token - b.token))
-    this.renewals.loaded((token) => this.#tokens.find(token))
+  buildIndexes(watermarkMs: number): void {
+    this.#timers.peek(watermarkMs) // Advance the wheel first, so that each row is scheduled only once.
+    this.#tokens.build([...this.table.values()].sort((a, b) => a.token - b.token))
+    this.renewals.applyStored((token) => this.#tokens.find(token))
     for (const lease of this.table.values()) {
       this.#fill(lease, lease)
       if (lease.state === LEASE_STATE.delayed) this.#delayedCount++
@@ -140,16 +140,16 @@ export class Leases {
   }
 
   #fill(lease: Lease, grant: Grant): void {
-    lease.principal = this.#principals.of(grant.principal)
-    lease.holder = grant.holder === grant.principal ? lease.principal : this.#holders.of(grant.holder)
-    lease.meta = grant.meta === null ? null : this.#metas.of(grant.meta)
+    lease.principal = this.#principals.intern(grant.principal)
+    lease.holder = grant.holder === grant.principal ? lease.principal : this.#holders.intern(grant.holder)
+    lease.meta = grant.meta === null ? null : this.#metas.intern(grant.meta)
     lease.ttlMs = grant.ttlMs
     lease.lockDelayMs = grant.lockDelayMs
   }
 
   #reschedule(lease: Lease, endMs: number): void {
     lease.endMs = endMs
-    this.#timers.lower(lease)
+    this.#timers.reschedule(lease)
     this.table.touch(lease)
   }
 }

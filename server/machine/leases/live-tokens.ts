@@ -8,7 +8,7 @@ import { LEASE_STATE, type Lease } from './lease.js'
 const SLACK = 1_024
 
 /** A row in a lock-delay counts as live: it keeps the token of the ended grant. */
-const live = (lease: Lease, token: number) => lease.token === token && lease.state !== LEASE_STATE.gone
+const isLive = (lease: Lease, token: number) => lease.token === token && lease.state !== LEASE_STATE.gone
 
 export class LiveTokens {
   #tokens: number[] = []
@@ -18,7 +18,7 @@ export class LiveTokens {
   /**
    * Initializes the index from all rows, sorted by token. Call once, before any `add`. Takes ownership of the array.
    */
-  loaded(leases: Lease[]): void {
+  build(leases: Lease[]): void {
     this.#tokens = leases.map((lease) => lease.token)
     this.#leases = leases
     this.#liveCount = leases.length
@@ -32,7 +32,7 @@ export class LiveTokens {
   }
 
   /** Call after a row has received a new token or left the table. */
-  ended(): void {
+  noteEnded(): void {
     this.#liveCount--
     if (this.#tokens.length > 2 * this.#liveCount + SLACK) this.#compact()
   }
@@ -40,7 +40,7 @@ export class LiveTokens {
   /** Returns the held, offered or delayed row with this token. */
   find(token: number): Lease | undefined {
     const lease = this.#leases[this.#lowerBound(token)]
-    return lease !== undefined && live(lease, token) ? lease : undefined
+    return lease !== undefined && isLive(lease, token) ? lease : undefined
   }
 
   /**
@@ -83,7 +83,7 @@ export class LiveTokens {
     for (let at = 0; at < this.#tokens.length; at++) {
       const lease = this.#leases[at]!
       const token = this.#tokens[at]!
-      if (!live(lease, token)) continue
+      if (!isLive(lease, token)) continue
       this.#tokens[kept] = token
       this.#leases[kept] = lease
       kept++

@@ -4,7 +4,7 @@
  */
 
 const BLOCK_MAX = 512
-const BLOCK_JOIN = 256
+const BLOCK_MERGE_MAX = 256
 
 /** Index of the first element at or after `name`. */
 function lowerBound(names: readonly string[], name: string): number {
@@ -45,9 +45,9 @@ export class OrderedNames {
   delete(name: string): void {
     const at = this.#blockOf(name)
     const block = this.#blocks[at]!
-    const place = lowerBound(block, name)
-    if (place === block.length - 1) block.pop()
-    else block.splice(place, 1)
+    const offset = lowerBound(block, name)
+    if (offset === block.length - 1) block.pop()
+    else block.splice(offset, 1)
     if (block.length === 0) this.#blocks.splice(at, 1)
     else this.#merge(at)
   }
@@ -56,11 +56,11 @@ export class OrderedNames {
   *from(start: string): Generator<string, void> {
     if (this.#blocks.length === 0) return
     let at = this.#blockOf(start)
-    let place = lowerBound(this.#blocks[at]!, start)
+    let offset = lowerBound(this.#blocks[at]!, start)
     for (; at < this.#blocks.length; at++) {
       const block = this.#blocks[at]!
-      for (; place < block.length; place++) yield block[place]!
-      place = 0
+      for (; offset < block.length; offset++) yield block[offset]!
+      offset = 0
     }
   }
 
@@ -80,7 +80,7 @@ export class OrderedNames {
   #merge(at: number): void {
     const block = this.#blocks[at]!
     const next = this.#blocks[at + 1]
-    if (next === undefined || block.length + next.length > BLOCK_JOIN) return
+    if (next === undefined || block.length + next.length > BLOCK_MERGE_MAX) return
     for (const name of next) block.push(name)
     this.#blocks.splice(at + 1, 1)
   }

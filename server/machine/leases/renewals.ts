@@ -13,7 +13,7 @@ import { type Codec, Table } from '../tables/table.js'
 import { LEASE_STATE, type Lease, NOT_RENEWED } from './lease.js'
 
 /** Compaction tolerates this many rows beyond twice the minimum. */
-const CLEAN_ROWS = 8
+const SLACK_ROWS = 8
 
 /** Rows are numbered from 0. An entry in a later row overrides one in an earlier row. */
 interface RenewalRow extends Row {
@@ -34,7 +34,7 @@ const codec: Codec<RenewalRow> = {
   encode: (row) => {
     const fields: number[] = []
     for (const lease of row.leases)
-      if (lease.renewed === row.number) fields.push(lease.token, lease.endMs, lease.renewals)
+      if (lease.renewalRow === row.number) fields.push(lease.token, lease.endMs, lease.renewals)
     return fields
   },
   decode: (key, fields) => {
@@ -61,29 +61,29 @@ export class Renewals {
   }
 
   /** Records that a renewal extended the lease. */
-  note(lease: Lease): void {
+  record(lease: Lease): void {
     const row = this.#newest
-    if (row !== null && lease.renewed === row.number) {
+    if (row !== null && lease.renewalRow === row.number) {
       this.table.touch(row)
       return
     }
-    this.forget(lease)
+    this.discard(lease)
     this.#append(lease)
     if (this.#newest !== row) this.#compact()
   }
 
   /** Drops the lease's entry, because its own row is up to date or it was removed. */
-  forget(lease: Lease): void {
-    if (lease.renewed === NOT_RENEWED) return
-    const row = this.#rows.get(lease.renewed)!
-    lease.renewed = NOT_RENEWED
+  discard(lease: Lease): void {
+    if (lease.renewalRow === NOT_RENEWED) return
+    const row = this.#rows.get(lease.renewalRow)!
+    lease.renewalRow = NOT_RENEWED
     this.#liveCount--
     row.live--
     this.#dropIfEmpty(row)
   }
 
   /** Applies the stored renewals to the leases. Call once, after all rows are loaded. */
-  loaded(find: (token: number) => Lease | undefined): void {
+  applyStored(find: (token: number) => Lease | undefined): void {
     const rows = [...this.table.values()].sort((a, b) => a.number - b.number)
     this.#oldest = rows[0]?.number ?? 0
     this.#newest = rows[rows.length - 1] ?? null
@@ -107,7 +107,7 @@ export class Renewals {
   #addEntry(row: RenewalRow, lease: Lease): void {
     row.leases.push(lease)
     row.live++
-    lease.renewed = row.number
+    lease.renewalRow = row.number
     this.#liveCount++
   }
 
@@ -116,11 +116,11 @@ export class Renewals {
    * each one that fills, so it makes progress even if the oldest rows have the least garbage.
    */
   #compact(): void {
-    for (let left = 2; left > 0 && this.table.size > CLEAN_ROWS + (2 * this.#liveCount) / this.#perRow; left--) {
+    for (let left = 2; left > 0 && this.table.size > SLACK_ROWS + (2 * this.#liveCount) / this.#perRow; left--) {
       const row = this.#oldestRow()
       for (const lease of row.leases) {
-        if (lease.renewed !== row.number) continue
-        this.forget(lease)
+        if (lease.renewalRow !== row.number) continue
+        this.discard(lease)
         this.#append(lease)
       }
     }
@@ -150,8 +150,8 @@ export class Renewals {
       lease.endMs = stored[at + 1]!
       lease.renewals = stored[at + 2]!
       // A lease appears twice in a row if it was granted again. Removing its entry here could drop the row it needs.
-      if (lease.renewed === row.number) continue
-      this.forget(lease)
+      if (lease.renewalRow === row.number) continue
+      this.discard(lease)
       this.#addEntry(row, lease)
     }
     row.stored = []

@@ -8,7 +8,7 @@ import { ROW_BYTES } from '../heap-bytes.js'
 import type { Row } from '../tables/dirty-rows.js'
 import type { Codec } from '../tables/table.js'
 
-export interface Ending {
+export interface Tombstone {
   readonly token: number
   readonly name: string
   readonly reason: LossReason
@@ -27,7 +27,7 @@ const REASONS: readonly LossReason[] = ['expired', 'released', 'revoked', 'trans
 const FIELD = { token: 0, reason: 1, atMs: 2, nameEnd: 3, toEnd: 4, earlier: 5 } as const
 const WIDTH = 6
 
-export class EndingRow implements Row {
+export class TombstoneRow implements Row {
   saved = 0
   change = -1
   /** The row's key. Rows are numbered from 0, and numbers are never reused. */
@@ -37,20 +37,20 @@ export class EndingRow implements Row {
   #text = ''
 
   /** `evicted` must not be used afterwards. */
-  constructor(number: number, ousted?: EndingRow) {
+  constructor(number: number, evicted?: TombstoneRow) {
     this.number = number
-    this.#numbers = ousted === undefined ? [] : ousted.#numbers
+    this.#numbers = evicted === undefined ? [] : evicted.#numbers
   }
 
   get bytes(): number {
-    return this.size * ROW_BYTES.ending + this.#text.length
+    return this.size * ROW_BYTES.tombstone + this.#text.length
   }
 
   get lastMs(): number {
     return this.#numbers[(this.size - 1) * WIDTH + FIELD.atMs]!
   }
 
-  add({ token, name, reason, to, atMs }: Ending): void {
+  add({ token, name, reason, to, atMs }: Tombstone): void {
     const numbers = this.#numbers
     const base = this.size++ * WIDTH
     numbers[base + FIELD.token] = token
@@ -63,26 +63,26 @@ export class EndingRow implements Row {
   }
 
   /** Stores the position of the previous tombstone in the same hash chain. */
-  link(place: number, earlier: number): void {
-    this.#numbers[place * WIDTH + FIELD.earlier] = earlier
+  link(index: number, earlier: number): void {
+    this.#numbers[index * WIDTH + FIELD.earlier] = earlier
   }
 
-  earlierAt(place: number): number {
-    return this.#numbers[place * WIDTH + FIELD.earlier]!
+  earlierAt(index: number): number {
+    return this.#numbers[index * WIDTH + FIELD.earlier]!
   }
 
-  tokenAt(place: number): number {
-    return this.#numbers[place * WIDTH + FIELD.token]!
+  tokenAt(index: number): number {
+    return this.#numbers[index * WIDTH + FIELD.token]!
   }
 
-  at(place: number): Ending {
+  at(index: number): Tombstone {
     const numbers = this.#numbers
-    const base = place * WIDTH
+    const base = index * WIDTH
     const nameEnd = numbers[base + FIELD.nameEnd]!
     const toEnd = numbers[base + FIELD.toEnd]!
     return {
-      token: this.tokenAt(place),
-      name: this.#text.slice(place === 0 ? 0 : numbers[base - WIDTH + FIELD.toEnd], nameEnd),
+      token: this.tokenAt(index),
+      name: this.#text.slice(index === 0 ? 0 : numbers[base - WIDTH + FIELD.toEnd], nameEnd),
       reason: REASONS[numbers[base + FIELD.reason]!]!,
       to: toEnd === nameEnd ? null : this.#text.slice(nameEnd, toEnd),
       atMs: numbers[base + FIELD.atMs]!,
@@ -90,20 +90,20 @@ export class EndingRow implements Row {
   }
 }
 
-export const endingCodec: Codec<EndingRow> = {
+export const tombstoneCodec: Codec<TombstoneRow> = {
   name: 'endings',
   keyOf: (row) => String(row.number),
   bytesOf: (row) => row.bytes,
   encode: (row) => {
     const fields: (number | string | null)[] = []
-    for (let place = 0; place < row.size; place++) {
-      const { token, name, reason, to, atMs } = row.at(place)
+    for (let index = 0; index < row.size; index++) {
+      const { token, name, reason, to, atMs } = row.at(index)
       fields.push(token, name, REASONS.indexOf(reason), to, atMs)
     }
     return fields
   },
   decode: (key, fields) => {
-    const row = new EndingRow(Number(key))
+    const row = new TombstoneRow(Number(key))
     while (fields.more) {
       const token = fields.int()
       const name = fields.text()

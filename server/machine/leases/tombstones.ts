@@ -6,13 +6,13 @@
 
 import type { MachineLimits } from '../limits.js'
 import { Table } from '../tables/table.js'
-import { type Ending, EndingRow, endingCodec } from './tombstone-row.js'
+import { type Tombstone, TombstoneRow, tombstoneCodec } from './tombstone-row.js'
 
 /** The average length of a hash chain when the table is full. */
-const CHAIN = 16
+const CHAIN_LENGTH = 16
 
 export class Tombstones {
-  readonly table = new Table(endingCodec)
+  readonly table = new Table(tombstoneCodec)
   readonly #limits: MachineLimits
   /**
    * The heads of the hash chains, indexed by token modulo length. A chain runs from the newest tombstone to the oldest,
@@ -22,39 +22,39 @@ export class Tombstones {
   readonly #chains: Float64Array
   /** The oldest row's number. Rows are consecutive, and the newest is kept so that numbering survives a reload. */
   #first = 0
-  #newest: EndingRow | null = null
+  #newest: TombstoneRow | null = null
 
   constructor(limits: MachineLimits) {
     this.#limits = limits
-    this.#chains = new Float64Array(Math.ceil(limits.endingsMax / CHAIN)).fill(-1)
+    this.#chains = new Float64Array(Math.ceil(limits.endingsMax / CHAIN_LENGTH)).fill(-1)
   }
 
-  add(ending: Ending): void {
+  add(tombstone: Tombstone): void {
     let row = this.#newest
     if (row === null || row.size >= this.#limits.endingsPerRow) {
       const full = this.table.size + 1 > this.#limits.endingsMax / this.#limits.endingsPerRow
-      row = new EndingRow(row === null ? 0 : row.number + 1, full ? this.sweepOne() : undefined)
+      row = new TombstoneRow(row === null ? 0 : row.number + 1, full ? this.sweepOne() : undefined)
       this.#newest = row
       this.table.insert(String(row.number), row)
     }
     const bytesBefore = row.bytes
-    row.add(ending)
+    row.add(tombstone)
     this.table.resized(row, bytesBefore)
     this.#link(row, row.size - 1)
     this.table.touch(row)
   }
 
   /** An expired tombstone counts as missing, even before it is swept. */
-  find(token: number, nowMs: number): Ending | null {
+  find(token: number, nowMs: number): Tombstone | null {
     const { endingsPerRow } = this.#limits
     let at = this.#chains[token % this.#chains.length]!
     while (at >= this.#first * endingsPerRow) {
       const row = this.table.get(String(Math.floor(at / endingsPerRow)))!
-      const place = at % endingsPerRow
-      at = row.earlierAt(place)
-      if (row.tokenAt(place) !== token) continue
-      const ending = row.at(place)
-      return this.#isExpired(ending.atMs, nowMs) ? null : ending
+      const index = at % endingsPerRow
+      at = row.earlierAt(index)
+      if (row.tokenAt(index) !== token) continue
+      const tombstone = row.at(index)
+      return this.#isExpired(tombstone.atMs, nowMs) ? null : tombstone
     }
     return null
   }
@@ -65,7 +65,7 @@ export class Tombstones {
   }
 
   /** Drops the oldest row. */
-  sweepOne(): EndingRow {
+  sweepOne(): TombstoneRow {
     const key = String(this.#first++)
     const row = this.table.get(key)!
     this.table.remove(key, row)
@@ -73,17 +73,17 @@ export class Tombstones {
   }
 
   /** Call once, after all rows are loaded. */
-  loaded(): void {
+  buildIndexes(): void {
     const rows = [...this.table.values()].sort((a, b) => a.number - b.number)
     this.#first = rows[0]?.number ?? 0
     this.#newest = rows[rows.length - 1] ?? null
-    for (const row of rows) for (let place = 0; place < row.size; place++) this.#link(row, place)
+    for (const row of rows) for (let index = 0; index < row.size; index++) this.#link(row, index)
   }
 
-  #link(row: EndingRow, place: number): void {
-    const chain = row.tokenAt(place) % this.#chains.length
-    row.link(place, this.#chains[chain]!)
-    this.#chains[chain] = row.number * this.#limits.endingsPerRow + place
+  #link(row: TombstoneRow, index: number): void {
+    const chain = row.tokenAt(index) % this.#chains.length
+    row.link(index, this.#chains[chain]!)
+    this.#chains[chain] = row.number * this.#limits.endingsPerRow + index
   }
 
   #isExpired(atMs: number, nowMs: number): boolean {

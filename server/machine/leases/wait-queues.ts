@@ -7,21 +7,21 @@ import { Table } from '../tables/table.js'
 import { type Waiter, waiterCodec } from './waiter.js'
 
 /** The higher priority first, then the earlier arrival. */
-const before = (a: Waiter, b: Waiter) => a.priority > b.priority || (a.priority === b.priority && a.id < b.id)
+const precedes = (a: Waiter, b: Waiter) => a.priority > b.priority || (a.priority === b.priority && a.id < b.id)
 
 /** The waiter's index in the queue, or the index at which to insert it. */
-function placeOf(queue: readonly Waiter[], waiter: Waiter): number {
+function positionOf(queue: readonly Waiter[], waiter: Waiter): number {
   let low = 0
   let high = queue.length
   while (low < high) {
     const mid = (low + high) >>> 1
-    if (before(queue[mid]!, waiter)) low = mid + 1
+    if (precedes(queue[mid]!, waiter)) low = mid + 1
     else high = mid
   }
   return low
 }
 
-export class Waiters {
+export class WaitQueues {
   readonly table = new Table(waiterCodec)
   readonly #timers = new TimerWheel<Waiter>((waiter) => waiter.id)
   /** By lease name. Empty queues are removed. */
@@ -44,7 +44,7 @@ export class Waiters {
   }
 
   /** The first connected waiter that has not timed out. If `holder` is not null, only waiters with that name count. */
-  firstPresent(name: string, holder: string | null, nowMs: number): Waiter | null {
+  firstConnected(name: string, holder: string | null, nowMs: number): Waiter | null {
     for (const waiter of this.#queues.get(name) ?? []) {
       if (waiter.lostMs < 0 && waiter.endMs > nowMs && (holder === null || waiter.holder === holder)) return waiter
     }
@@ -52,7 +52,7 @@ export class Waiters {
   }
 
   /** The first waiter with this holder name that has not timed out, connected or not. */
-  firstUnder(name: string, holder: string, nowMs: number): Waiter | null {
+  firstByHolder(name: string, holder: string, nowMs: number): Waiter | null {
     for (const waiter of this.#queues.get(name) ?? []) {
       if (waiter.holder === holder && waiter.endMs > nowMs) return waiter
     }
@@ -70,19 +70,19 @@ export class Waiters {
     const queue = this.#queues.get(waiter.name)!
     if (queue.length === 1) this.#queues.delete(waiter.name)
     else if (queue[0] === waiter) queue.shift()
-    else queue.splice(placeOf(queue, waiter), 1)
+    else queue.splice(positionOf(queue, waiter), 1)
   }
 
   /** Marks the waiter as disconnected. It times out at `untilMs` or at its deadline, whichever is earlier. */
-  lose(waiter: Waiter, nowMs: number, untilMs: number): void {
+  disconnect(waiter: Waiter, nowMs: number, untilMs: number): void {
     waiter.lostMs = nowMs
     waiter.endMs = Math.min(waiter.deadlineMs, untilMs)
-    this.#timers.lower(waiter)
+    this.#timers.reschedule(waiter)
     this.table.touch(waiter)
   }
 
   /** Marks the waiter as connected again, now through `member`. */
-  found(waiter: Waiter, member: string): void {
+  reconnect(waiter: Waiter, member: string): void {
     waiter.member = member
     waiter.lostMs = -1
     waiter.endMs = waiter.deadlineMs
@@ -99,7 +99,7 @@ export class Waiters {
   }
 
   /** Call once, after all rows are loaded. */
-  loaded(nowMs: number): void {
+  buildIndexes(nowMs: number): void {
     this.#timers.peek(nowMs) // Advance the wheel first, so that each row is scheduled only once.
     const inOrder = [...this.table.values()].sort((a, b) => a.id - b.id)
     for (const waiter of inOrder) this.#index(waiter)
@@ -109,6 +109,6 @@ export class Waiters {
     this.#timers.add(waiter)
     const queue = this.#queues.get(waiter.name)
     if (queue === undefined) this.#queues.set(waiter.name, [waiter])
-    else queue.splice(placeOf(queue, waiter), 0, waiter)
+    else queue.splice(positionOf(queue, waiter), 0, waiter)
   }
 }

@@ -1,13 +1,13 @@
 /** The row of a queued acquire. */
 
-import type { Due } from '../collections/timer-wheel.js'
+import type { Timer } from '../collections/timer-wheel.js'
 import { nameBytes, ROW_BYTES, textBytes } from '../heap-bytes.js'
 import type { RequestRecord } from '../idempotency/record.js'
 import type { Row } from '../tables/dirty-rows.js'
 import type { Codec } from '../tables/table.js'
 
 /** `endMs` is the deadline, or the end of the grace period if the waiter is disconnected and that is earlier. */
-export interface Waiter extends Row, Due {
+export interface Waiter extends Row, Timer {
   /** Increases in order of arrival. */
   readonly id: number
   readonly name: string

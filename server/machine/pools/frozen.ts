@@ -9,18 +9,18 @@ import { GENERATION_MS, isInMap, isLive, isNewer, isWaiting, type Worker } from 
 /** A pool freezes if more than this share of its workers is missing, and more than one tenant can reach. */
 const MISSING_SHARE = 0.15
 
-export function tooManyMissing(missing: number, there: number, spec: PoolSpec): boolean {
-  return 2 * missing >= there || (missing > MISSING_SHARE * there && missing > spec.shardSize + spec.replacementsMax)
+export function tooManyMissing(missing: number, total: number, spec: PoolSpec): boolean {
+  return 2 * missing >= total || (missing > MISSING_SHARE * total && missing > spec.shardSize + spec.replacementsMax)
 }
 
 /** Before POOL_REPLACEMENT_FORMAT, only workers that joined after a loss was detected count as replacements. */
-export function frozen(pool: Pool, tracksReplacement: boolean): boolean {
+export function isFrozen(pool: Pool, tracksReplacement: boolean): boolean {
   const down = pool.workers.filter(({ state }) => state === WORKER.down)
   if (down.length === 0) return false
-  const came = tracksReplacement
+  const replaced = tracksReplacement
     ? replacementsFor(pool, down)
-    : cameAfter(pool, Math.min(...down.map(({ goneMs }) => goneMs)))
-  const missing = down.length - came
+    : countJoinedAfter(pool, Math.min(...down.map(({ goneMs }) => goneMs)))
+  const missing = down.length - replaced
   return missing > 0 && tooManyMissing(missing, pool.workers.filter(isInMap).length, pool.spec)
 }
 
@@ -32,12 +32,12 @@ export function replacementsFor(pool: Pool, lost: readonly Worker[]): number {
   const lossMs = Math.min(
     ...lost.map((one) => Math.min(one.goneMs, Math.max(lastSeenMs(one), one.sinceMs + GENERATION_MS))),
   )
-  const ahead = startedAhead(pool, lost)
+  const ahead = countStartedAhead(pool, lost)
   // In any fleet a few workers are newer than the lost ones. Count them only if they replace most of the lost ones.
-  return Math.max(cameAfter(pool, lossMs), 2 * ahead > lost.length ? ahead : 0)
+  return Math.max(countJoinedAfter(pool, lossMs), 2 * ahead > lost.length ? ahead : 0)
 }
 
-function cameAfter({ workers }: Pool, timeMs: number): number {
+function countJoinedAfter({ workers }: Pool, timeMs: number): number {
   return workers.filter((one) => isWaiting(one) || (isLive(one) && one.sinceMs > timeMs && one.weightBefore === 0))
     .length
 }
@@ -46,7 +46,7 @@ function cameAfter({ workers }: Pool, timeMs: number): number {
  * Counts replacements that were up before the old workers stopped. They appear as two generations in one zone: live
  * workers newer than all lost ones, or lost workers older than all live ones. A zone with no live worker counts none.
  */
-function startedAhead({ workers }: Pool, lost: readonly Worker[]): number {
+function countStartedAhead({ workers }: Pool, lost: readonly Worker[]): number {
   let count = 0
   for (const zone of new Set(lost.map((one) => one.zone))) {
     const old = lost.filter((one) => one.zone === zone).sort((a, b) => a.sinceMs - b.sinceMs)

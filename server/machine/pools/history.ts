@@ -13,19 +13,19 @@ const isRecording = (state: State, { spec }: Pool): boolean => state.pools.track
 const inWindow = (state: State, { spec }: Pool, timeMs: number): boolean =>
   timeMs + 1_000 > state.time.nowMs - spec.lookbackMs
 
-function raised(state: State, pool: Pool, peak: Peak, value: number): Peak {
+function raisePeak(state: State, pool: Pool, peak: Peak, value: number): Peak {
   pool.changed = true
   return { value: Math.max(value, inWindow(state, pool, peak.untilMs) ? peak.value : 0), untilMs: state.time.nowMs }
 }
 
 /** Records that the pool had this shard size until now. */
 export function recordShardSize(state: State, pool: Pool, shardSize: number): void {
-  if (isRecording(state, pool)) pool.earlierSize = raised(state, pool, pool.earlierSize, shardSize)
+  if (isRecording(state, pool)) pool.earlierSize = raisePeak(state, pool, pool.earlierSize, shardSize)
 }
 
 /** Records that shards may have included this many spares until now, because a worker was down or forgotten. */
 export function recordSpares(state: State, pool: Pool, spares: number = pool.spec.replacementsMax): void {
-  if (isRecording(state, pool)) pool.earlierSpares = raised(state, pool, pool.earlierSpares, spares)
+  if (isRecording(state, pool)) pool.earlierSpares = raisePeak(state, pool, pool.earlierSpares, spares)
 }
 
 /** Records that the worker was in the map, in its current zone, until now. */
@@ -50,10 +50,10 @@ export function recordDeparture(state: State, pool: Pool, worker: Worker): void 
  */
 export function trimHistory(state: State, pool: Pool): void {
   const { spec, name } = pool
-  let room = keepsHistory(spec) ? departuresMaxOf(spec) : 0
+  let slots = keepsHistory(spec) ? departuresMaxOf(spec) : 0
   for (const row of departuresNewestFirst(pool)) {
     const needed = inWindow(state, pool, row.untilMs) || state.pools.worker(name, row.id)?.state === WORKER.forgotten
-    if (needed && row.id.length <= spec.workerBytesMax && room-- > 0) continue
+    if (needed && row.id.length <= spec.workerBytesMax && slots-- > 0) continue
     pool.departures.delete(departureKey(row))
     state.pools.departures.remove(departureKey(row), row)
   }

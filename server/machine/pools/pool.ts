@@ -9,14 +9,14 @@ import {
   poolFields,
   poolOfFields,
 } from '@leasehold/protocol'
-import type { Due } from '../collections/timer-wheel.js'
+import type { Timer } from '../collections/timer-wheel.js'
 import type { Row } from '../tables/dirty-rows.js'
 import type { FieldReader } from '../tables/field-reader.js'
 import type { Codec } from '../tables/table.js'
 import type { Worker } from './worker.js'
 
 /** `endMs` is when to reconcile the pool next. It is stored, so that a restarted member does so at the same entries. */
-export interface Pool extends Row, Due {
+export interface Pool extends Row, Timer {
   readonly name: string
   /** The fencing token issued when the pool was created. Unique. */
   readonly epoch: number
@@ -47,7 +47,7 @@ export const poolCodec: Codec<Pool> = {
     pool.windowMs,
     pool.endMs,
     ...poolFields(pool.spec),
-    ...laterFields(pool),
+    ...replacementFields(pool),
   ],
   decode: (name, fields) => ({
     ...blankPool(name, fields.int(), fields.int(), fields.int()),
@@ -58,7 +58,7 @@ export const poolCodec: Codec<Pool> = {
 }
 
 /** Omitted while they are all 0, as they are before POOL_REPLACEMENT_FORMAT. */
-function laterFields({ unreplaced, earlierSize, earlierSpares }: Pool): readonly number[] {
+function replacementFields({ unreplaced, earlierSize, earlierSpares }: Pool): readonly number[] {
   const fields = [unreplaced, earlierSize.value, earlierSize.untilMs, earlierSpares.value, earlierSpares.untilMs]
   return fields.some((field) => field !== 0) ? fields : []
 }
@@ -91,7 +91,7 @@ function blankPool(name: string, epoch: number, version: number, windowMs: numbe
   }
 }
 
-export const freshPool = (name: string, epoch: number, version: number, spec: PoolSpec): Pool => ({
+export const newPool = (name: string, epoch: number, version: number, spec: PoolSpec): Pool => ({
   ...blankPool(name, epoch, version, 0),
   spec,
 })

@@ -8,7 +8,7 @@ import { TimerWheel } from '../collections/timer-wheel.js'
 import { OrderedNames } from '../leases/ordered-names.js'
 import type { MachineLimits } from '../limits.js'
 import { Table } from '../tables/table.js'
-import { frozen } from './frozen.js'
+import { isFrozen } from './frozen.js'
 import { departureCodec, historyOf, indexOfWorker, type Pool, poolCodec } from './pool.js'
 import { Shards } from './shards.js'
 import { isLive, type Worker, workerCodec, workerKey } from './worker.js'
@@ -29,10 +29,10 @@ export class Pools {
     this.#meta = meta
   }
 
-  loaded(): void {
+  buildIndexes(): void {
     for (const worker of this.workers.values()) this.#indexWorker(this.table.get(worker.pool)!, worker)
     for (const [key, row] of this.departures.rows()) this.table.get(row.pool)!.departures.set(key, row)
-    this.shards.loaded((name) => this.table.get(name)!.spec)
+    this.shards.buildIndexes((name) => this.table.get(name)!.spec)
     for (const name of [...this.table.rows()].map(([key]) => key).sort()) {
       const pool = this.table.get(name)!
       this.#names.add(name)
@@ -47,7 +47,7 @@ export class Pools {
   }
 
   isFrozen(pool: Pool): boolean {
-    return frozen(pool, this.tracksReplacement)
+    return isFrozen(pool, this.tracksReplacement)
   }
 
   get(name: string): Pool | null {
@@ -103,7 +103,7 @@ export class Pools {
     this.#trackTimers(pool)
     if (pool.endMs === dueMs) return
     pool.endMs = dueMs
-    this.#timers.lower(pool)
+    this.#timers.reschedule(pool)
     this.table.touch(pool)
   }
 
@@ -115,12 +115,13 @@ export class Pools {
   /** Time must advance while a worker may expire, enter or be forgotten. Tombstones can wait for the next entry. */
   #trackTimers(pool: Pool): void {
     const { workers } = pool
-    const timed = workers.some(isLive) || (workers.some(({ state }) => state === WORKER.down) && !this.isFrozen(pool))
-    if (timed) this.#withTimers.add(pool)
+    const hasTimers =
+      workers.some(isLive) || (workers.some(({ state }) => state === WORKER.down) && !this.isFrozen(pool))
+    if (hasTimers) this.#withTimers.add(pool)
     else this.#withTimers.delete(pool)
   }
 
-  get timed(): boolean {
+  get hasTimers(): boolean {
     return this.#withTimers.size > 0
   }
 

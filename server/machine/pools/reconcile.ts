@@ -10,7 +10,7 @@ import type { State } from '../state.js'
 import { recordDeparture, recordSpares, trimHistory } from './history.js'
 import { fillVacancies, placeFor } from './places.js'
 import type { Pool } from './pool.js'
-import { pruneTombstones, recordLoss, roomForNewcomers } from './tombstones.js'
+import { pruneTombstones, recordLoss, slotsForNewcomers } from './tombstones.js'
 import { isEntering, isInMap, isLive, isWaiting, type Worker } from './worker.js'
 
 /** A pool's first workers enter once none has joined for this fraction of the settle window. */
@@ -20,15 +20,15 @@ const QUIET_SHARE = 0.25
  * Call when the pool is due and from every command that changes it. A call between two due times must change nothing,
  * so that members stay identical however often each of them calls it.
  */
-export function turn(state: State, pool: Pool): void {
-  lose(state, pool)
-  enter(state, pool)
-  forget(state, pool)
-  makeRoom(state, pool)
+export function reconcile(state: State, pool: Pool): void {
+  expireWorkers(state, pool)
+  admitWorkers(state, pool)
+  forgetWorkers(state, pool)
+  pruneForgotten(state, pool)
   if (state.pools.tracksReplacement && pool.workers.some(isWaiting)) {
     // Slots may have become free for workers that were waiting for one.
-    enter(state, pool)
-    makeRoom(state, pool)
+    admitWorkers(state, pool)
+    pruneForgotten(state, pool)
   }
   if (pool.changed) {
     trimHistory(state, pool)
@@ -37,51 +37,53 @@ export function turn(state: State, pool: Pool): void {
     pool.version = Math.max(pool.version + 1, state.meta.row.index)
     state.pools.table.touch(pool)
   }
-  state.pools.schedule(pool, nextMs(state, pool))
+  state.pools.schedule(pool, nextDueMs(state, pool))
 }
 
-function lose(state: State, pool: Pool): void {
+function expireWorkers(state: State, pool: Pool): void {
   let count = 0
   for (const worker of [...pool.workers]) {
-    if (!isLive(worker) || !state.time.ended(worker.endMs)) continue
+    if (!isLive(worker) || !state.time.hasExpired(worker.endMs)) continue
     worker.endMs = 0
     count++
-    state.audit.emitPool('workerLost', pool.name, worker.id, worker.token, worker.principal)
+    state.events.emitPool('workerLost', pool.name, worker.id, worker.token, worker.principal)
     if (worker.state === WORKER.waiting) state.pools.removeWorker(pool, worker)
-    else if (worker.state === WORKER.up) gone(state, pool, worker, WORKER.down)
+    else if (worker.state === WORKER.up) markGone(state, pool, worker, WORKER.down)
     else state.pools.workers.touch(worker)
   }
   if (count > 0) recordLoss(state, pool, count)
 }
 
 /** Workers that joined within one settle window enter together. */
-function enter(state: State, pool: Pool): void {
+function admitWorkers(state: State, pool: Pool): void {
   const { nowMs } = state.time
-  const entering = thatFit(
+  const entering = limitToSlots(
     state,
     pool,
-    pool.workers.filter((one) => isEntering(one) && settledMs(pool, one) <= nowMs),
+    pool.workers.filter((one) => isEntering(one) && nextChangeMs(pool, one) <= nowMs),
   )
-  const there = pool.workers.filter(isInMap).length
+  const serving = pool.workers.filter(isInMap).length
   if (entering.length === 0) setWindow(state, pool, 0)
-  else if (there === 0) setWindow(state, pool, firstMs(pool, entering))
+  else if (serving === 0) setWindow(state, pool, firstEntryMs(pool, entering))
   else if (pool.spec.settleMs > 0 && pool.windowMs === 0) setWindow(state, pool, nowMs + pool.spec.settleMs)
   if (entering.length === 0 || pool.windowMs > nowMs) return
   // Format 3 admitted a tenth of the map in each window, in the order of joining.
-  const all = state.pools.tracksReplacement || entering.length >= there || pool.spec.settleMs === 0
-  const now = all ? entering : entering.sort((a, b) => a.token - b.token).slice(0, Math.max(1, Math.floor(0.1 * there)))
-  for (const worker of now) enterOne(state, pool, worker)
-  const left = entering.length - now.length
+  const all = state.pools.tracksReplacement || entering.length >= serving || pool.spec.settleMs === 0
+  const admitted = all
+    ? entering
+    : entering.sort((a, b) => a.token - b.token).slice(0, Math.max(1, Math.floor(0.1 * serving)))
+  for (const worker of admitted) admitWorker(state, pool, worker)
+  const left = entering.length - admitted.length
   setWindow(state, pool, left > 0 ? nowMs + pool.spec.settleMs : 0)
 }
 
 /**
  * Drops the newcomers for which the map has no slot yet, the last to join first. Format 3 refused their joins instead.
  */
-function thatFit(state: State, pool: Pool, entering: Worker[]): Worker[] {
+function limitToSlots(state: State, pool: Pool, entering: Worker[]): Worker[] {
   if (!state.pools.tracksReplacement || entering.length === 0) return entering
   const newcomers = entering.filter((one) => one.state === WORKER.waiting).sort((a, b) => a.token - b.token)
-  const blocked = new Set(newcomers.slice(roomForNewcomers(pool)))
+  const blocked = new Set(newcomers.slice(slotsForNewcomers(pool)))
   return entering.filter((one) => !blocked.has(one))
 }
 
@@ -89,7 +91,7 @@ function thatFit(state: State, pool: Pool, entering: Worker[]): Worker[] {
  * When the first workers of an empty pool enter. Tenants are waiting and no shard can change, so the window ends as
  * soon as workers that started together have joined.
  */
-function firstMs({ spec }: Pool, entering: readonly Worker[]): number {
+function firstEntryMs({ spec }: Pool, entering: readonly Worker[]): number {
   const joinedMs = entering.map(({ sinceMs }) => sinceMs)
   const quietMs = Math.ceil(QUIET_SHARE * spec.settleMs)
   return Math.min(Math.min(...joinedMs) + spec.settleMs, Math.max(...joinedMs) + quietMs)
@@ -100,32 +102,32 @@ function firstMs({ spec }: Pool, entering: readonly Worker[]): number {
  * map routes nowhere.
  */
 export function retire(state: State, pool: Pool, worker: Worker): void {
-  if (!state.pools.tracksReplacement) succeed(state, pool, worker)
+  if (!state.pools.tracksReplacement) admitSuccessor(state, pool, worker)
   const stays = mustStay(state, pool, worker)
-  gone(state, pool, worker, stays ? WORKER.down : WORKER.forgotten)
+  markGone(state, pool, worker, stays ? WORKER.down : WORKER.forgotten)
   // Afterwards, so that the successor can take the worker's slot and place.
-  if (state.pools.tracksReplacement) succeed(state, pool, worker)
+  if (state.pools.tracksReplacement) admitSuccessor(state, pool, worker)
 }
 
 /** Admits a waiting worker at once, from the same zone if possible, so a rolling update never shrinks the fleet. */
-function succeed(state: State, pool: Pool, left: Worker): void {
-  const waiting = thatFit(state, pool, pool.workers.filter(isWaiting)).sort((a, b) => a.token - b.token)
+function admitSuccessor(state: State, pool: Pool, left: Worker): void {
+  const waiting = limitToSlots(state, pool, pool.workers.filter(isWaiting)).sort((a, b) => a.token - b.token)
   const next = waiting.find(({ nextZone }) => nextZone === left.zone) ?? waiting[0]
-  if (next !== undefined) enterOne(state, pool, next)
+  if (next !== undefined) admitWorker(state, pool, next)
 }
 
 /**
  * The earliest time for the worker's next change. Lookback sees only one earlier weight, so changes are that far apart.
  */
-const settledMs = ({ spec }: Pool, worker: Worker): number =>
+const nextChangeMs = ({ spec }: Pool, worker: Worker): number =>
   isInMap(worker) && worker.weightBefore > 0 ? worker.sinceMs + spec.lookbackMs : 0
 
-function enterOne(state: State, pool: Pool, worker: Worker): void {
+function admitWorker(state: State, pool: Pool, worker: Worker): void {
   const { nowMs } = state.time
-  const was = isInMap(worker) && worker.zone === worker.nextZone
-  if (isInMap(worker) && !was) recordDeparture(state, pool, worker)
+  const staysInZone = isInMap(worker) && worker.zone === worker.nextZone
+  if (isInMap(worker) && !staysInZone) recordDeparture(state, pool, worker)
   if (worker.state === WORKER.forgotten) recordSpares(state, pool)
-  worker.weightBefore = was ? worker.weight : 0
+  worker.weightBefore = staysInZone ? worker.weight : 0
   worker.zone = worker.nextZone
   worker.weight = worker.nextWeight
   worker.sinceMs = nowMs
@@ -136,16 +138,16 @@ function enterOne(state: State, pool: Pool, worker: Worker): void {
   state.pools.workers.touch(worker)
 }
 
-function forget(state: State, pool: Pool): void {
-  const lateMs = state.time.nowMs - pool.spec.forgetMs
-  const late = pool.workers.filter((one) => one.state === WORKER.down && one.goneMs <= lateMs)
-  if (late.length === 0 || state.pools.isFrozen(pool)) return
-  for (const worker of late) {
+function forgetWorkers(state: State, pool: Pool): void {
+  const cutoffMs = state.time.nowMs - pool.spec.forgetMs
+  const overdue = pool.workers.filter((one) => one.state === WORKER.down && one.goneMs <= cutoffMs)
+  if (overdue.length === 0 || state.pools.isFrozen(pool)) return
+  for (const worker of overdue) {
     if (mustStay(state, pool, worker)) continue
     const last = isLastOne(pool, worker)
-    gone(state, pool, worker, WORKER.forgotten)
-    state.audit.emitPool('workerForgotten', pool.name, worker.id, worker.token, worker.principal)
-    if (last) succeed(state, pool, worker)
+    markGone(state, pool, worker, WORKER.forgotten)
+    state.events.emitPool('workerForgotten', pool.name, worker.id, worker.token, worker.principal)
+    if (last) admitSuccessor(state, pool, worker)
   }
 }
 
@@ -157,15 +159,20 @@ const mustStay = (state: State, pool: Pool, worker: Worker): boolean =>
   isLastOne(pool, worker) && !(state.pools.tracksReplacement && pool.workers.some(isWaiting))
 
 /** Marks the worker as down or forgotten. */
-function gone(state: State, pool: Pool, worker: Worker, as: typeof WORKER.down | typeof WORKER.forgotten): void {
-  if (as === WORKER.forgotten) recordDeparture(state, pool, worker)
-  worker.state = as
+function markGone(
+  state: State,
+  pool: Pool,
+  worker: Worker,
+  newState: typeof WORKER.down | typeof WORKER.forgotten,
+): void {
+  if (newState === WORKER.forgotten) recordDeparture(state, pool, worker)
+  worker.state = newState
   worker.goneMs = state.time.nowMs
   state.pools.workers.touch(worker)
 }
 
 /** Removes the forgotten workers that the pool no longer needs. */
-function makeRoom(state: State, pool: Pool): void {
+function pruneForgotten(state: State, pool: Pool): void {
   if (pool.spec.class === 'stateless') pruneTombstones(state, pool)
   else if (state.pools.tracksReplacement) fillVacancies(state, pool)
 }
@@ -177,15 +184,15 @@ function setWindow(state: State, pool: Pool, windowMs: number): void {
 }
 
 /** When to reconcile next. A frozen pool needs no timer to thaw: only a join can thaw it, and that reconciles it. */
-function nextMs(state: State, pool: Pool): number {
+function nextDueMs(state: State, pool: Pool): number {
   const { nowMs } = state.time
   const isolated = pool.spec.class === 'isolated'
-  const still = state.pools.isFrozen(pool)
+  const frozen = state.pools.isFrozen(pool)
   let next = pool.windowMs > 0 ? pool.windowMs : Number.MAX_SAFE_INTEGER
   for (const worker of pool.workers) {
     if (isLive(worker)) next = Math.min(next, worker.endMs)
-    if (isEntering(worker) && settledMs(pool, worker) > nowMs) next = Math.min(next, settledMs(pool, worker))
-    if (worker.state === WORKER.down && !still) next = Math.min(next, worker.goneMs + pool.spec.forgetMs)
+    if (isEntering(worker) && nextChangeMs(pool, worker) > nowMs) next = Math.min(next, nextChangeMs(pool, worker))
+    if (worker.state === WORKER.down && !frozen) next = Math.min(next, worker.goneMs + pool.spec.forgetMs)
     if (worker.state === WORKER.forgotten && !isolated) next = Math.min(next, worker.goneMs + LIMITS.forgottenKeptMs)
   }
   // If time has passed an expiry that the watermark has not, check again with the next entry.

@@ -33,7 +33,7 @@ const codec: Codec<Assignment> = {
   },
 }
 
-interface InUse {
+interface ShardIndex {
   /** Sorted, for listings. */
   readonly tenants: OrderedNames
   count: number
@@ -47,7 +47,7 @@ export class Shards {
   readonly table = new Table(codec)
   readonly #limits: MachineLimits
   /** By pool name. */
-  readonly #indexes = new Map<string, InUse>()
+  readonly #indexes = new Map<string, ShardIndex>()
   /** The total size of all pools' `sets`. */
   #setCount = 0
 
@@ -60,7 +60,7 @@ export class Shards {
     return this.#setCount * ROW_BYTES.placeSet
   }
 
-  loaded(specOf: (pool: string) => PoolSpec): void {
+  buildIndexes(specOf: (pool: string) => PoolSpec): void {
     for (const assignment of this.table.values()) this.#index(assignment, specOf(assignment.pool))
   }
 
@@ -85,8 +85,8 @@ export class Shards {
   /** Finds and stores a shard among `places`. Returns null if the search finds none within its step limit. */
   assign(pool: string, spec: PoolSpec, tenant: string, places: readonly number[]): Assignment | null {
     const sets = this.#indexOf(pool).sets
-    const found = new Search(spec.shardSize, spec.overlapMax! + 1, sets, this.#limits.searchStepsMax).find(
-      orderOf(tenant, places),
+    const found = new ShardSearch(spec.shardSize, spec.overlapMax! + 1, sets, this.#limits.searchStepsMax).find(
+      preferenceOrder(tenant, places),
     )
     if (found === null) return null
     const assignment: Assignment = { saved: 0, change: -1, pool, tenant, places: found }
@@ -97,13 +97,13 @@ export class Shards {
 
   free(assignment: Assignment, spec: PoolSpec): void {
     const { pool, tenant, places } = assignment
-    const inUse = this.#indexOf(pool)
-    inUse.tenants.delete(tenant)
-    inUse.count--
-    for (const place of places) inUse.tenantsAt[place]!--
-    const before = inUse.sets.size
-    for (const set of subsets(places, spec.overlapMax! + 1)) inUse.sets.delete(set)
-    this.#setCount += inUse.sets.size - before
+    const index = this.#indexOf(pool)
+    index.tenants.delete(tenant)
+    index.count--
+    for (const place of places) index.tenantsAt[place]!--
+    const before = index.sets.size
+    for (const set of subsets(places, spec.overlapMax! + 1)) index.sets.delete(set)
+    this.#setCount += index.sets.size - before
     this.table.remove(assignmentKey(pool, tenant), assignment)
   }
 
@@ -117,27 +117,27 @@ export class Shards {
   }
 
   #index({ pool, tenant, places }: Assignment, spec: PoolSpec): void {
-    const inUse = this.#indexOf(pool)
-    inUse.tenants.add(tenant)
-    inUse.count++
-    for (const place of places) inUse.tenantsAt[place] = (inUse.tenantsAt[place] ?? 0) + 1
-    const before = inUse.sets.size
-    for (const set of subsets(places, spec.overlapMax! + 1)) inUse.sets.add(set)
-    this.#setCount += inUse.sets.size - before
+    const index = this.#indexOf(pool)
+    index.tenants.add(tenant)
+    index.count++
+    for (const place of places) index.tenantsAt[place] = (index.tenantsAt[place] ?? 0) + 1
+    const before = index.sets.size
+    for (const set of subsets(places, spec.overlapMax! + 1)) index.sets.add(set)
+    this.#setCount += index.sets.size - before
   }
 
-  #indexOf(pool: string): InUse {
-    let inUse = this.#indexes.get(pool)
-    if (inUse === undefined) {
-      inUse = { tenants: new OrderedNames(), count: 0, sets: new Set(), tenantsAt: [] }
-      this.#indexes.set(pool, inUse)
+  #indexOf(pool: string): ShardIndex {
+    let index = this.#indexes.get(pool)
+    if (index === undefined) {
+      index = { tenants: new OrderedNames(), count: 0, sets: new Set(), tenantsAt: [] }
+      this.#indexes.set(pool, index)
     }
-    return inUse
+    return index
   }
 }
 
 /** Orders the places by a per-tenant hash, so that tenants start their searches at different places. */
-function orderOf(tenant: string, places: readonly number[]): readonly number[] {
+function preferenceOrder(tenant: string, places: readonly number[]): readonly number[] {
   const draws = new Draws(places.map(String), 'places')
   draws.seat(tenant)
   return places
@@ -146,7 +146,7 @@ function orderOf(tenant: string, places: readonly number[]): readonly number[] {
     .map(({ place }) => place)
 }
 
-const setOf = (places: readonly number[]): string => String.fromCharCode(...places.toSorted((a, b) => a - b))
+const setKey = (places: readonly number[]): string => String.fromCharCode(...places.toSorted((a, b) => a - b))
 
 /** Yields the key of every subset of `size` places. */
 function* subsets(
@@ -156,7 +156,7 @@ function* subsets(
   chosen: readonly number[] = [],
 ): Generator<string> {
   if (chosen.length === size) {
-    yield setOf(chosen)
+    yield setKey(chosen)
     return
   }
   for (let at = from; at <= places.length - (size - chosen.length); at++) {
@@ -165,7 +165,7 @@ function* subsets(
 }
 
 /** A bounded backtracking search for the first feasible shard in a given order of places. */
-class Search {
+class ShardSearch {
   readonly #size: number
   /** The size of the sets that tenants may not share: overlapMax + 1. */
   readonly #setSize: number
@@ -202,7 +202,7 @@ class Search {
   #areSetsFree(chosen: readonly number[], missing: number, from: number, set: readonly number[]): boolean {
     if (missing === 0) {
       this.#stepsLeft--
-      return !this.#taken.has(setOf(set))
+      return !this.#taken.has(setKey(set))
     }
     for (let at = from; at <= chosen.length - missing; at++) {
       if (!this.#areSetsFree(chosen, missing - 1, at + 1, [...set, chosen[at]!])) return false

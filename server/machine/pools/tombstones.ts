@@ -62,8 +62,10 @@ function setUnreplaced(state: State, pool: Pool, count: number): void {
 /** Removes the tombstones that are not kept, and the workers that have left. */
 export function pruneTombstones(state: State, pool: Pool): void {
   const all = newestFirst(pool)
-  const lateMs = state.time.nowMs - LIMITS.forgottenKeptMs
-  const kept = new Set(state.pools.tracksReplacement ? toKeep(pool, all, lateMs) : toKeepInFormat3(pool, all, lateMs))
+  const cutoffMs = state.time.nowMs - LIMITS.forgottenKeptMs
+  const kept = new Set(
+    state.pools.tracksReplacement ? toKeep(pool, all, cutoffMs) : toKeepInFormat3(pool, all, cutoffMs),
+  )
   for (const worker of all) {
     if (kept.has(worker)) continue
     state.pools.removeWorker(pool, worker)
@@ -80,9 +82,9 @@ const newestFirst = ({ workers }: Pool): Worker[] =>
  * ones up to a total of max(2(k + r), n/10). If a newer generation has replaced the whole fleet, that was a rolling
  * update and no tenant is suspected.
  */
-function toKeep(pool: Pool, all: readonly Worker[], lateMs: number): Worker[] {
+function toKeep(pool: Pool, all: readonly Worker[], cutoffMs: number): Worker[] {
   const { workers, spec } = pool
-  const eligible = all.filter((one) => !hasLeft(one) && one.goneMs > lateMs && one.id.length <= spec.workerBytesMax)
+  const eligible = all.filter((one) => !hasLeft(one) && one.goneMs > cutoffMs && one.id.length <= spec.workerBytesMax)
   const serving = workers.filter(isInMap)
   const share = tenth(serving.length)
   const single = eligible.filter(({ massLoss }) => !massLoss)
@@ -97,11 +99,11 @@ function toKeep(pool: Pool, all: readonly Worker[], lateMs: number): Worker[] {
 }
 
 /** Format 3 logs must replay as they were applied: it kept fewer tombstones than containment needs in small pools. */
-function toKeepInFormat3({ workers, spec }: Pool, all: readonly Worker[], lateMs: number): Worker[] {
-  const there = workers.filter(isInMap).length
-  const few = Math.min(reachOf(spec), Math.max(1, Math.floor(there / 4)))
-  const most = Math.min(Math.max(few, tenth(there)), spec.workersMax - there)
-  return all.slice(0, most).filter((one) => !hasLeft(one) && one.goneMs > lateMs)
+function toKeepInFormat3({ workers, spec }: Pool, all: readonly Worker[], cutoffMs: number): Worker[] {
+  const total = workers.filter(isInMap).length
+  const few = Math.min(reachOf(spec), Math.max(1, Math.floor(total / 4)))
+  const most = Math.min(Math.max(few, tenth(total)), spec.workersMax - total)
+  return all.slice(0, most).filter((one) => !hasLeft(one) && one.goneMs > cutoffMs)
 }
 
 /** Counts the map's slots that are empty or hold a tombstone. A returning worker keeps its own tombstone's slot. */
@@ -115,7 +117,7 @@ function freeSlots({ workers, spec }: Pool): number {
  * How many new workers fit into the map now. The tombstones that containment needs keep their slots, up to a tenth of
  * workersMax; otherwise each newcomer to a full pool would evict one.
  */
-export function roomForNewcomers(pool: Pool): number {
+export function slotsForNewcomers(pool: Pool): number {
   const { spec } = pool
   const suspect = pool.workers.filter((one) => isTombstone(one) && !hasLeft(one) && !one.massLoss).length
   const reserved = spec.class === 'isolated' ? 0 : Math.min(suspect, reachOf(spec), tenth(spec.workersMax))

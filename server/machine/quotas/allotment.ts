@@ -3,11 +3,11 @@
  * may still be spent until the allotment expires, and count as spent after that.
  */
 
-import type { Due } from '../collections/timer-wheel.js'
+import type { Timer } from '../collections/timer-wheel.js'
 import type { Row } from '../tables/dirty-rows.js'
 import type { Codec } from '../tables/table.js'
 
-export interface Tab extends Row, Due {
+export interface Allotment extends Row, Timer {
   readonly quota: string
   readonly member: string
   readonly run: number
@@ -22,13 +22,13 @@ export interface Tab extends Row, Due {
 }
 
 /** Incarnation numbers are unique across members. */
-export const tabKey = (run: number, quota: string): string => `${run}/${quota}`
+export const allotmentKey = (run: number, quota: string): string => `${run}/${quota}`
 
-export const outstandingOf = ({ drawn, spent, returned }: Tab): number => drawn - spent - returned
+export const outstandingOf = ({ drawn, spent, returned }: Allotment): number => drawn - spent - returned
 
-export const tabCodec: Codec<Tab> = {
+export const allotmentCodec: Codec<Allotment> = {
   name: 'tabs',
-  keyOf: (tab) => tabKey(tab.run, tab.quota),
+  keyOf: (allotment) => allotmentKey(allotment.run, allotment.quota),
   encode: (t) => [t.quota, t.member, t.run, t.tab, t.serial, t.drawn, t.spent, t.returned, t.endMs],
   decode: (_key, fields) => ({
     saved: 0,
@@ -48,16 +48,16 @@ export const tabCodec: Codec<Tab> = {
 }
 
 /** A member's last executed draw, used to reject duplicates. */
-export interface Drawer extends Row {
+export interface LastDraw extends Row {
   readonly member: string
   run: number
   /** Never decreases within an incarnation. */
   seq: number
 }
 
-export const drawerCodec: Codec<Drawer> = {
+export const lastDrawCodec: Codec<LastDraw> = {
   name: 'drawers',
-  keyOf: (drawer) => drawer.member,
-  encode: (drawer) => [drawer.run, drawer.seq],
+  keyOf: (last) => last.member,
+  encode: (last) => [last.run, last.seq],
   decode: (member, fields) => ({ saved: 0, change: -1, member, run: fields.int(), seq: fields.int() }),
 }

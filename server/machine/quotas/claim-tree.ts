@@ -2,8 +2,8 @@
 import type { Quota } from './quota.js'
 
 /** One claim and the tokens granted to it so far. */
-export interface Wish {
-  readonly node: Node
+export interface ClaimState {
+  readonly node: QuotaNode
   /** The index of the want that this claim belongs to. */
   readonly want: number
   /** The tokens requested. Like `least`, the smallest useful grant, it excludes `credit`. */
@@ -17,34 +17,34 @@ export interface Wish {
   granted: number
 }
 
-export interface Node {
+export interface QuotaNode {
   readonly quota: Quota
-  readonly parent: Node | null
-  readonly children: Node[]
-  readonly wishes: Wish[]
+  readonly parent: QuotaNode | null
+  readonly children: QuotaNode[]
+  readonly claims: ClaimState[]
   /** The total demand of this subtree, capped at `available`. */
   demand: number
   /** Tokens in the quota's buckets that are not reserved. */
-  has: number
+  available: number
   /** Tokens that may still be granted in this subtree. */
   left: number
   /** Outstanding tokens, including those granted so far. */
-  out: number
+  outstanding: number
   /** A queued take needs more than this quota has. */
   contended: boolean
 }
 
 /** Grants tokens to a claim, or takes them back if `tokens` is negative. */
-export function grant(wish: Wish, tokens: number): void {
-  wish.granted += tokens
-  for (let node: Node | null = wish.node; node !== null; node = node.parent) {
+export function grant(claim: ClaimState, tokens: number): void {
+  claim.granted += tokens
+  for (let node: QuotaNode | null = claim.node; node !== null; node = node.parent) {
     node.left -= tokens
-    node.out += tokens
+    node.outstanding += tokens
   }
 }
 
 /** The tokens that can still be granted from this quota, given the limits of its ancestors. */
-export function leftIn(node: Node): number {
+export function leftIn(node: QuotaNode): number {
   let left = node.left
   for (let above = node.parent; above !== null; above = above.parent) left = Math.min(left, above.left)
   return left

@@ -7,7 +7,7 @@
  * redistributed (minimum-grant.ts).
  */
 import { type Priority, type Reserved, share, type Want } from '@leasehold/protocol'
-import { grant, leftIn, type Node, type Wish } from './claim-tree.js'
+import { type ClaimState, grant, leftIn, type QuotaNode } from './claim-tree.js'
 import { enforceMinimumGrant } from './minimum-grant.js'
 import { availableOf, type Quota } from './quota.js'
 import type { Quotas } from './quotas.js'
@@ -16,7 +16,7 @@ import type { Quotas } from './quotas.js'
 export interface Share {
   tokens: number
   /** The smallest shortfall among the want's claims, or 0 if all were met. */
-  lacking: number
+  shortfall: number
   /** Tokens that the want could have had in addition. */
   left: number
   /** See DrawOutcome.contended. */
@@ -25,22 +25,22 @@ export interface Share {
 
 const DIRECT_WEIGHT = 1
 
-export class Sharing {
+export class FairShare {
   readonly #quotas: Quotas
-  readonly #nodes = new Map<string, Node>()
-  readonly #roots: Node[] = []
-  readonly #allClaims: Wish[] = []
+  readonly #nodes = new Map<string, QuotaNode>()
+  readonly #roots: QuotaNode[] = []
+  readonly #allClaims: ClaimState[] = []
   /** Each want's node, or null if its quota is missing or per-key. */
-  readonly #wants: (Node | null)[] = []
+  readonly #wants: (QuotaNode | null)[] = []
   /** The claims of each want, by member and quota. */
-  readonly #claimsByWant = new Map<string, readonly Wish[]>()
+  readonly #claimsByWant = new Map<string, readonly ClaimState[]>()
 
   constructor(quotas: Quotas) {
     this.#quotas = quotas
   }
 
   /** Adds a want. Wants are numbered from 0 in call order. One for a missing or per-key quota gets nothing. */
-  want(member: string, { quota: name, claims }: Want): void {
+  addWant(member: string, { quota: name, claims }: Want): void {
     const quota = this.#quotas.get(name)
     const node = quota === null || quota.spec.perKey ? null : this.#nodeOf(quota)
     const want = this.#wants.push(node) - 1
@@ -58,7 +58,7 @@ export class Sharing {
         whole: false,
         granted: 0,
       }
-      node.wishes.push(wish)
+      node.claims.push(wish)
       this.#allClaims.push(wish)
     }
     this.#claimsByWant.set(`${member} ${name}`, this.#allClaims.slice(from))
@@ -75,10 +75,10 @@ export class Sharing {
     const wishes = this.#claimsByWant.get(`${member} ${name}`) ?? []
     for (const one of wishes) one.whole = true
     const [wish] = wishes
-    const tokens = Math.min(credit, wish?.least ?? cost, ...chain.map(({ has }) => has))
+    const tokens = Math.min(credit, wish?.least ?? cost, ...chain.map(({ available: has }) => has))
     for (const node of chain) {
-      if (node.has < cost) node.contended = true
-      node.has -= tokens
+      if (node.available < cost) node.contended = true
+      node.available -= tokens
     }
     if (wish === undefined) return
     wish.credit += tokens
@@ -87,23 +87,23 @@ export class Sharing {
   }
 
   /** Withholds tokens from all claims in this round. */
-  keep({ quota: name, tokens }: Reserved): void {
+  reserve({ quota: name, tokens }: Reserved): void {
     const quota = this.#quotas.get(name)
     if (quota === null || quota.spec.perKey) return
-    for (const node of chainOf(this.#nodeOf(quota))) node.has = Math.max(0, node.has - tokens)
+    for (const node of chainOf(this.#nodeOf(quota))) node.available = Math.max(0, node.available - tokens)
   }
 
   /** Returns each want's share. `rotation` picks who goes first if not all can be served; vary it between calls. */
-  shares(turn: number): readonly Share[] {
+  shares(rotation: number): readonly Share[] {
     for (const root of this.#roots) {
-      measure(root)
-      hand(root, root.demand, root.has)
+      computeDemand(root)
+      distribute(root, root.demand, root.available)
     }
-    enforceMinimumGrant(this.#allClaims, turn)
+    enforceMinimumGrant(this.#allClaims, rotation)
     const shares = this.#wants.map(
       (node): Share => ({
         tokens: 0,
-        lacking: 0,
+        shortfall: 0,
         left: node === null ? 0 : leftIn(node),
         contended: chainOf(node).some(({ contended }) => contended),
       }),
@@ -113,26 +113,26 @@ export class Sharing {
       one.tokens += granted < least ? granted : granted + credit
       if (granted === tokens) continue
       // A greedy caller gets a longer retry delay than a modest one. Otherwise its frequent draws would starve others.
-      const lacking = (granted < least ? least + credit : tokens) - granted
-      one.lacking = one.lacking === 0 ? lacking : Math.min(one.lacking, lacking)
+      const shortfall = (granted < least ? least + credit : tokens) - granted
+      one.shortfall = one.shortfall === 0 ? shortfall : Math.min(one.shortfall, shortfall)
     }
     return shares
   }
 
-  #nodeOf(quota: Quota): Node {
+  #nodeOf(quota: Quota): QuotaNode {
     const known = this.#nodes.get(quota.name)
     if (known !== undefined) return known
     const [, above] = this.#quotas.chain(quota)
     const parent = above === undefined ? null : this.#nodeOf(above)
-    const node: Node = {
+    const node: QuotaNode = {
       quota,
       parent,
       children: [],
-      wishes: [],
+      claims: [],
       demand: 0,
-      has: availableOf(quota),
+      available: availableOf(quota),
       left: 0,
-      out: quota.outstanding,
+      outstanding: quota.outstanding,
       contended: false,
     }
     this.#nodes.set(quota.name, node)
@@ -141,25 +141,25 @@ export class Sharing {
   }
 }
 
-const chainOf = (node: Node | null): readonly Node[] => (node === null ? [] : [node, ...chainOf(node.parent)])
+const chainOf = (node: QuotaNode | null): readonly QuotaNode[] => (node === null ? [] : [node, ...chainOf(node.parent)])
 const sum = (numbers: readonly number[]): number => numbers.reduce((all, one) => all + one, 0)
-const wantedBy = ({ wishes }: Node): number => wishes.reduce((all, { tokens }) => all + tokens, 0)
+const wantedBy = ({ claims: wishes }: QuotaNode): number => wishes.reduce((all, { tokens }) => all + tokens, 0)
 
 /** Computes each node's demand bottom-up, capped at its available tokens. */
-function measure(node: Node): void {
+function computeDemand(node: QuotaNode): void {
   let wanted = wantedBy(node)
   for (const child of node.children) {
-    measure(child)
+    computeDemand(child)
     wanted += child.demand
   }
-  node.demand = Math.min(wanted, node.has)
+  node.demand = Math.min(wanted, node.available)
 }
 
 /** Distributes `tokens`, at most the subtree's demand, top-down. `ceiling` is the most that the subtree may get. */
-function hand(node: Node, tokens: number, most: number): void {
-  const { children, wishes } = node
-  node.left = most
-  const base = tokens < node.demand ? tokens : node.has
+function distribute(node: QuotaNode, tokens: number, ceiling: number): void {
+  const { children, claims: wishes } = node
+  node.left = ceiling
+  const base = tokens < node.demand ? tokens : node.available
   const guaranteed = children.map(({ quota }) => floorPercent(base, quota.spec.guaranteedPercent))
   const first = children.map(({ demand }, at) => Math.min(demand, guaranteed[at]!))
   const more = children.map(({ quota, demand }, at) => (quota.spec.borrow ? demand - first[at]! : 0))
@@ -167,8 +167,8 @@ function hand(node: Node, tokens: number, most: number): void {
   const direct = Math.min(wantedBy(node), tokens)
   const rest = share(tokens - sum(first), [...more, direct], [...weights, DIRECT_WEIGHT])
   for (const [at, child] of children.entries()) {
-    const most = child.quota.spec.borrow ? child.has : Math.min(child.has, guaranteed[at]!)
-    hand(child, first[at]! + rest[at]!, most)
+    const ceiling = child.quota.spec.borrow ? child.available : Math.min(child.available, guaranteed[at]!)
+    distribute(child, first[at]! + rest[at]!, ceiling)
   }
   const own = share(
     rest[children.length]!,

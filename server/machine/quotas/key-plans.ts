@@ -29,7 +29,7 @@ export class KeyPlans {
   /** The number of overrides per quota. */
   readonly #counts = new Map<string, number>()
 
-  loaded(): void {
+  buildIndexes(): void {
     for (const { quota } of this.table.values()) this.#addToCount(quota, 1)
   }
 
@@ -60,8 +60,8 @@ export class KeyPlans {
     for (const row of [...this.table.values()]) if (row.quota === quota) this.remove(quota, row.key)
   }
 
-  #addToCount(quota: string, more: number): void {
-    const count = (this.#counts.get(quota) ?? 0) + more
+  #addToCount(quota: string, delta: number): void {
+    const count = (this.#counts.get(quota) ?? 0) + delta
     if (count === 0) this.#counts.delete(quota)
     else this.#counts.set(quota, count)
   }

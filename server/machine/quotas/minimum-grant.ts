@@ -7,32 +7,32 @@
  * completes a little later even when it competes with many small claims.
  */
 import { MICRO, waitMs } from '@leasehold/protocol'
-import { grant, leftIn, type Node, type Wish } from './claim-tree.js'
+import { type ClaimState, grant, leftIn, type QuotaNode } from './claim-tree.js'
 
 /** The shortfall must refill within this time, well before the allotment expires or is considered idle. */
 const SOON_MS = 750
 
 /** `rotation` selects the claim that is served first. */
-export function enforceMinimumGrant(wishes: readonly Wish[], turn: number): void {
-  const unmet = wishes.filter(({ granted, least }) => granted < least)
+export function enforceMinimumGrant(claims: readonly ClaimState[], rotation: number): void {
+  const unmet = claims.filter(({ granted, least }) => granted < least)
   if (unmet.length === 0) return
-  const first = turn % unmet.length
-  const inTurn = [...unmet.slice(first), ...unmet.slice(0, first)]
-  const fair = inTurn.map(({ granted }) => granted)
-  for (const wish of inTurn) grant(wish, -wish.granted)
-  for (const wish of inTurn) if (leftIn(wish.node) >= wish.least) grant(wish, wish.least)
-  for (const [at, wish] of inTurn.entries()) {
-    const part = Math.min(fair[at]!, leftIn(wish.node))
-    if (!wish.whole && wish.granted === 0 && part > 0 && follows(wish, wish.least - part)) grant(wish, part)
+  const first = rotation % unmet.length
+  const rotated = [...unmet.slice(first), ...unmet.slice(0, first)]
+  const fair = rotated.map(({ granted }) => granted)
+  for (const claim of rotated) grant(claim, -claim.granted)
+  for (const claim of rotated) if (leftIn(claim.node) >= claim.least) grant(claim, claim.least)
+  for (const [at, claim] of rotated.entries()) {
+    const part = Math.min(fair[at]!, leftIn(claim.node))
+    if (!claim.whole && claim.granted === 0 && part > 0 && refillsSoon(claim, claim.least - part)) grant(claim, part)
   }
 }
 
 /** Whether the shortfall refills soon. A bucket refills only up to its burst minus the outstanding tokens. */
-function follows({ node, least }: Wish, lacking: number): boolean {
-  for (let one: Node | null = node; one !== null; one = one.parent) {
+function refillsSoon({ node, least }: ClaimState, shortfall: number): boolean {
+  for (let one: QuotaNode | null = node; one !== null; one = one.parent) {
     for (const { bandwidth, rate } of one.quota.buckets) {
-      if (one.out + least > bandwidth.burst) return false
-      if (waitMs({ micro: 0, rest: 0 }, rate, lacking * MICRO) > SOON_MS) return false
+      if (one.outstanding + least > bandwidth.burst) return false
+      if (waitMs({ micro: 0, rest: 0 }, rate, shortfall * MICRO) > SOON_MS) return false
     }
   }
   return true

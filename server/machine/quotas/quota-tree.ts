@@ -4,18 +4,18 @@ import type { State } from '../state.js'
 import type { Quota } from './quota.js'
 
 /** Describes the first conflict, or returns null if there is none. */
-export function conflictOf(state: State, name: string, spec: QuotaSpec, principal: string): string | null {
+export function findConflict(state: State, name: string, spec: QuotaSpec, principal: string): string | null {
   return (
     keysConflict(state, name, spec) ??
     outstandingConflict(state, name, spec) ??
-    (spec.perKey ? useOf(state, name, principal) : treeConflict(state, name, spec))
+    (spec.perKey ? findDependent(state, name, principal) : treeConflict(state, name, spec))
   )
 }
 
 /** Describes a quota that depends on this one, or returns null. Names it only if the principal may read it. */
-export function useOf({ quotas, access }: State, name: string, principal: string): string | null {
+export function findDependent({ quotas, access }: State, name: string, principal: string): string | null {
   for (const one of quotas.live()) {
-    if (one.spec.parent !== name && !one.spec.keys.some(([, named]) => named === name)) continue
+    if (one.spec.parent !== name && !one.spec.keys.some(([, target]) => target === name)) continue
     const hidden = access.on && !access.rightsOf(principal).may('quota:read', one.name)
     return `${hidden ? 'another quota' : one.name} uses ${name}`
   }
@@ -23,10 +23,10 @@ export function useOf({ quotas, access }: State, name: string, principal: string
 }
 
 function keysConflict({ quotas }: State, name: string, { keys }: QuotaSpec): string | null {
-  for (const [key, named] of keys) {
-    const other = quotas.get(named)
-    if (other === null || named === name) return `key ${key} maps to ${named}, but there is no such quota`
-    if (other.spec.perKey) return `key ${key} maps to ${named}, which is itself a per-key quota`
+  for (const [key, target] of keys) {
+    const other = quotas.get(target)
+    if (other === null || target === name) return `key ${key} maps to ${target}, but there is no such quota`
+    if (other.spec.perKey) return `key ${key} maps to ${target}, which is itself a per-key quota`
   }
   return null
 }
@@ -58,9 +58,9 @@ function treeConflict(state: State, name: string, spec: QuotaSpec): string | nul
 }
 
 /** The height of the tallest tree rooted at one of these quotas. */
-function heightOf(state: State, tops: readonly Quota[]): number {
+function heightOf(state: State, roots: readonly Quota[]): number {
   let height = 0
-  for (const { name } of tops) {
+  for (const { name } of roots) {
     const below = [...state.quotas.live()].filter((one) => one.spec.parent === name)
     height = Math.max(height, 1 + heightOf(state, below))
   }

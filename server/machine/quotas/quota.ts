@@ -20,7 +20,7 @@ import {
   tokensIn,
   waitMs,
 } from '@leasehold/protocol'
-import type { Due } from '../collections/timer-wheel.js'
+import type { Timer } from '../collections/timer-wheel.js'
 import { nameBytes, ROW_BYTES, specBytes } from '../heap-bytes.js'
 import type { Row } from '../tables/dirty-rows.js'
 import type { FieldReader } from '../tables/field-reader.js'
@@ -34,7 +34,7 @@ export interface Bucket extends Level {
 }
 
 /** A quota has a timer only while it is deleted. */
-export interface Quota extends Row, Due {
+export interface Quota extends Row, Timer {
   readonly name: string
   /** The version of the spec. Never decreases. */
   version: number
@@ -162,16 +162,16 @@ export const quotaCodec: Codec<Quota> = {
     const [version, refilledMs, outstanding, flags] = [fields.int(), fields.int(), fields.int(), fields.int()]
     const exact = (flags & EXACT) !== 0
     const made = (flags & MADE) === 0 ? 0 : fields.int()
-    const levels = list(fields, () => ({ micro: fields.int(), rest: fields.int() }))
-    const retired = list(fields, () => {
+    const levels = readList(fields, () => ({ micro: fields.int(), rest: fields.int() }))
+    const retired = readList(fields, () => {
       const bandwidth = { tokens: fields.int(), perMs: fields.int(), burst: fields.int() }
       return bucketOf(bandwidth, exact, fields.int(), fields.int())
     })
     const spec = specOf(name, fields.rest())
-    if (levels.length !== (spec.perKey ? 0 : spec.bandwidths.length)) throw unknown(name)
+    if (levels.length !== (spec.perKey ? 0 : spec.bandwidths.length)) throw unknownShape(name)
     const buckets = levels.map(({ micro, rest }, at) => bucketOf(spec.bandwidths[at]!, exact, micro, rest))
     const due = { endMs: 0, placedMs: 0, slot: 0 }
-    const is = {
+    const stored = {
       name,
       version,
       made,
@@ -183,7 +183,7 @@ export const quotaCodec: Codec<Quota> = {
       deleted: (flags & DELETED) !== 0,
       exact,
     }
-    return { saved: 0, change: -1, ...due, ...is }
+    return { saved: 0, change: -1, ...due, ...stored }
   },
 }
 
@@ -197,19 +197,19 @@ function specOf(name: string, fields: readonly unknown[]): QuotaSpec {
   } catch {
     // Reported below.
   }
-  throw unknown(name)
+  throw unknownShape(name)
 }
 
-const unknown = (name: string) => new Error(`stored row quotas/${name}: unknown shape`)
+const unknownShape = (name: string) => new Error(`stored row quotas/${name}: unknown shape`)
 
-function list<T>(fields: FieldReader, item: () => T): T[] {
+function readList<T>(fields: FieldReader, item: () => T): T[] {
   const items: T[] = []
   for (let left = fields.int(); left > 0; left--) items.push(item())
   return items
 }
 
 /** Creates a quota whose buckets hold `spec.initial` tokens, or are full by default. */
-export function blankQuota(name: string, spec: QuotaSpec, exact: boolean, nowMs: number): Quota {
+export function newQuota(name: string, spec: QuotaSpec, exact: boolean, nowMs: number): Quota {
   const { perKey, bandwidths, initial } = spec
   const begin = (bandwidth: Bandwidth) =>
     bucketOf(bandwidth, exact, Math.min(initial ?? bandwidth.burst, bandwidth.burst) * MICRO)

@@ -7,11 +7,11 @@ import { type ClusterMs, type Draw, type Flow, MICRO, type QuotaView, type Run }
 import type { Members } from '../cluster/members.js'
 import type { MetaTable } from '../cluster/meta.js'
 import { TimerWheel } from '../collections/timer-wheel.js'
-import type { TabView } from '../entry.js'
+import type { AllotmentView } from '../entry.js'
 import { OrderedNames } from '../leases/ordered-names.js'
 import type { MachineLimits } from '../limits.js'
 import { Table } from '../tables/table.js'
-import { drawerCodec, outstandingOf, type Tab, tabCodec, tabKey } from './allotment.js'
+import { type Allotment, allotmentCodec, allotmentKey, lastDrawCodec, outstandingOf } from './allotment.js'
 import {
   availableAt,
   capMicro,
@@ -25,14 +25,14 @@ import {
 
 export class Quotas {
   readonly table = new Table(quotaCodec)
-  readonly tabs = new Table(tabCodec)
-  readonly drawers = new Table(drawerCodec)
+  readonly allotments = new Table(allotmentCodec)
+  readonly lastDraws = new Table(lastDrawCodec)
   readonly #limits: MachineLimits
   readonly #meta: MetaTable
   readonly #members: Members
   /** Excludes deleted quotas. */
   readonly #names = new OrderedNames()
-  readonly #allotmentTimers = new TimerWheel<Tab>((tab) => tab.serial)
+  readonly #allotmentTimers = new TimerWheel<Allotment>((tab) => tab.serial)
   readonly #deletedTimers = new TimerWheel<Quota>((quota) => quota.version)
   /** The time by which every bucket is full if no more tokens are taken. */
   #fullMs = 0
@@ -43,7 +43,7 @@ export class Quotas {
     this.#members = members
   }
 
-  loaded(): void {
+  buildIndexes(): void {
     const live: string[] = []
     for (const quota of this.table.values()) {
       if (quota.deleted) {
@@ -53,7 +53,7 @@ export class Quotas {
       this.#trackRefill(quota)
     }
     for (const name of live.sort()) this.#names.add(name)
-    for (const tab of this.tabs.values()) this.#allotmentTimers.add(tab)
+    for (const tab of this.allotments.values()) this.#allotmentTimers.add(tab)
   }
 
   /** Returns null for a missing or deleted quota. */
@@ -79,8 +79,8 @@ export class Quotas {
   }
 
   /** Whether an allotment is open or a bucket is refilling. */
-  get timed(): boolean {
-    return this.tabs.size > 0 || this.#fullMs > this.#meta.row.timeMs
+  get hasTimers(): boolean {
+    return this.allotments.size > 0 || this.#fullMs > this.#meta.row.timeMs
   }
 
   // The tree
@@ -121,11 +121,11 @@ export class Quotas {
       quota.deleted = false
     }
     this.#names.add(quota.name)
-    this.changed(quota)
+    this.markDirty(quota)
   }
 
   /** Checks the invariant and marks the row dirty. The quota must have been refilled before it was changed. */
-  changed(quota: Quota): void {
+  markDirty(quota: Quota): void {
     checkQuota(quota)
     this.#trackRefill(quota)
     this.table.touch(quota)
@@ -136,36 +136,36 @@ export class Quotas {
     this.#names.delete(quota.name)
     quota.endMs = this.#removalMs(quota)
     this.#deletedTimers.add(quota)
-    this.changed(quota)
+    this.markDirty(quota)
   }
 
   // Draws
 
   /** Returns whether the draw should execute. If so, records it as the member's last one. */
-  takes({ member, run, seq }: Draw): boolean {
+  acceptDraw({ member, run, seq }: Draw): boolean {
     if (this.#members.get(member)?.run !== run) return false
-    const last = this.drawers.get(member)
+    const last = this.lastDraws.get(member)
     if (last === undefined) {
-      this.drawers.insert(member, { saved: 0, change: -1, member, run, seq })
+      this.lastDraws.insert(member, { saved: 0, change: -1, member, run, seq })
       return true
     }
     if (last.run === run && seq <= last.seq) return false
     last.run = run
     last.seq = seq
-    this.drawers.touch(last)
+    this.lastDraws.touch(last)
     return true
   }
 
   lastDrawOf(member: string): number {
-    const last = this.drawers.get(member)
+    const last = this.lastDraws.get(member)
     return last !== undefined && this.#members.get(member)?.run === last.run ? last.seq : 0
   }
 
   /** The unexpired allotments of the member's current incarnation. */
-  tabsOf(member: string): readonly TabView[] {
+  allotmentsOf(member: string): readonly AllotmentView[] {
     const run = this.#members.get(member)?.run
-    const views: TabView[] = []
-    for (const { quota, run: of, tab, drawn, spent, returned, endMs } of this.tabs.values()) {
+    const views: AllotmentView[] = []
+    for (const { quota, run: of, tab, drawn, spent, returned, endMs } of this.allotments.values()) {
       if (of !== run || endMs <= this.#meta.row.timeMs) continue
       views.push({ quota, member, run: of as Run, tab, drawn, spent, returned, endMs: endMs as ClusterMs })
     }
@@ -173,14 +173,14 @@ export class Quotas {
   }
 
   /** Drops a removed member's last draw. Its allotments expire on their own. */
-  forget(member: string): void {
-    const drawer = this.drawers.get(member)
-    if (drawer !== undefined) this.drawers.remove(member, drawer)
+  removeMember(member: string): void {
+    const last = this.lastDraws.get(member)
+    if (last !== undefined) this.lastDraws.remove(member, last)
   }
 
   /** Returns the open allotment, or null. Ends it first if it has expired. */
-  tab(run: number, quota: string): Tab | null {
-    const tab = this.tabs.get(tabKey(run, quota))
+  allotment(run: number, quota: string): Allotment | null {
+    const tab = this.allotments.get(allotmentKey(run, quota))
     if (tab === undefined) return null
     if (tab.endMs > this.#meta.row.timeMs) return tab
     this.end(tab)
@@ -188,24 +188,24 @@ export class Quotas {
   }
 
   /** Moves tokens from every bucket of the refilled chain into an allotment, which is opened or extended. */
-  grant(chain: readonly Quota[], { member, run, seq }: Draw, tokens: number): Tab {
+  grant(chain: readonly Quota[], { member, run, seq }: Draw, tokens: number): Allotment {
     const [{ name: quota }] = chain as [Quota]
     for (const one of chain) {
       for (const bucket of one.buckets) bucket.micro -= tokens * MICRO
       one.outstanding += tokens
-      this.changed(one)
+      this.markDirty(one)
     }
     const endMs = this.#meta.row.timeMs + this.#limits.quotaGrantMs
-    const open = this.tab(run, quota)
+    const open = this.allotment(run, quota)
     if (open !== null) {
       open.drawn += tokens
       open.endMs = endMs
-      this.tabs.touch(open)
+      this.allotments.touch(open)
       return open
     }
     const serial = ++this.#meta.row.order
     const counts = { drawn: tokens, spent: 0, returned: 0 }
-    const tab: Tab = {
+    const tab: Allotment = {
       saved: 0,
       change: -1,
       placedMs: 0,
@@ -218,39 +218,39 @@ export class Quotas {
       ...counts,
       endMs,
     }
-    this.tabs.insert(tabKey(run, quota), tab)
+    this.allotments.insert(allotmentKey(run, quota), tab)
     this.#allotmentTimers.add(tab)
     return tab
   }
 
   /** Applies a cumulative usage report, capped at the tokens drawn. Returned tokens go back into the buckets. */
-  report(tab: Tab, spent: number, returned: number): void {
+  report(tab: Allotment, spent: number, returned: number): void {
     const nowSpent = Math.max(tab.spent, Math.min(spent, tab.drawn - tab.returned))
     const nowReturned = Math.max(tab.returned, Math.min(returned, tab.drawn - nowSpent))
-    const back = nowReturned - tab.returned
-    const settled = nowSpent - tab.spent + back
+    const refund = nowReturned - tab.returned
+    const settled = nowSpent - tab.spent + refund
     if (settled === 0) return
     tab.spent = nowSpent
     tab.returned = nowReturned
-    this.tabs.touch(tab)
-    this.#settle(tab, settled, back)
+    this.allotments.touch(tab)
+    this.#settle(tab, settled, refund)
   }
 
   /** Ends an expired allotment. Its remaining tokens count as spent. */
-  end(tab: Tab): void {
+  end(tab: Allotment): void {
     const left = outstandingOf(tab)
     // If nothing is outstanding, a deleted quota's row may already be gone.
     if (left > 0) this.#settle(tab, left, 0)
     this.#allotmentTimers.remove(tab)
-    this.tabs.remove(tabKey(tab.run, tab.quota), tab)
+    this.allotments.remove(allotmentKey(tab.run, tab.quota), tab)
   }
 
-  #settle(tab: Tab, settled: number, back: number): void {
+  #settle(tab: Allotment, settled: number, refund: number): void {
     for (const one of this.refill(this.table.get(tab.quota)!)) {
       one.outstanding -= settled
       for (const bucket of one.buckets)
-        bucket.micro = Math.min(bucket.micro + back * MICRO, capMicro(bucket, one.outstanding))
-      this.changed(one)
+        bucket.micro = Math.min(bucket.micro + refund * MICRO, capMicro(bucket, one.outstanding))
+      this.markDirty(one)
     }
   }
 

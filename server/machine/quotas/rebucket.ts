@@ -16,23 +16,26 @@ export function rebucket(
   exact: boolean,
 ): { live: Bucket[]; retired: Bucket[] } {
   const wanted = perKey ? [] : bandwidths
-  const gone = buckets.filter(({ bandwidth }) => !wanted.some(({ perMs }) => perMs === bandwidth.perMs))
+  const removed = buckets.filter(({ bandwidth }) => !wanted.some(({ perMs }) => perMs === bandwidth.perMs))
   // A quota that was per-key in between replaces the buckets that it had before.
-  const replaced = buckets.length === 0 ? [...retired] : [...gone]
+  const replaced = buckets.length === 0 ? [...retired] : [...removed]
   const live = wanted.map((bandwidth) => {
     const stays = buckets.find((bucket) => bucket.bandwidth.perMs === bandwidth.perMs)
-    if (stays !== undefined) return over(stays, bandwidth, exact, outstanding)
+    if (stays !== undefined) return carryOver(stays, bandwidth, exact, outstanding)
     const before = [replaced.shift(), retired.find((bucket) => bucket.bandwidth.perMs === bandwidth.perMs)]
     let micro = capMicro(bucketOf(bandwidth, exact, 0), outstanding)
     for (const bucket of before) if (bucket !== undefined) micro = Math.min(micro, bucket.micro)
     return bucketOf(bandwidth, exact, micro)
   })
-  const back = (bucket: Bucket) => wanted.some(({ perMs }) => perMs === bucket.bandwidth.perMs)
-  return { live, retired: [...retired.filter((bucket) => !back(bucket)), ...gone.filter((bucket) => !isFull(bucket))] }
+  const isRestored = (bucket: Bucket) => wanted.some(({ perMs }) => perMs === bucket.bandwidth.perMs)
+  return {
+    live,
+    retired: [...retired.filter((bucket) => !isRestored(bucket)), ...removed.filter((bucket) => !isFull(bucket))],
+  }
 }
 
 /** The remainder is in units of the rate's denominator, so it is dropped if the denominator changes. */
-function over(
+function carryOver(
   { rate: before, micro, rest }: Bucket,
   bandwidth: Bandwidth,
   exact: boolean,

@@ -2,9 +2,9 @@
  * Tracks the rows of one table that changed since the last checkpoint. Touching a row that is already dirty costs one
  * comparison. It holds only live dirty rows and removed rows that are on disk, and `take` returns each key once.
  */
-import type { Saved } from '../entry.js'
+import type { SavedRow } from '../entry.js'
 
-export interface Row extends Saved {
+export interface Row extends SavedRow {
   /** The row's index among its table's dirty rows, or -1 if it is clean. Only DirtyRows writes this. */
   change: number
 }
@@ -16,7 +16,7 @@ export interface Change<R> {
   readonly removed: boolean
 }
 
-export class Changes<R extends Row> {
+export class DirtyRows<R extends Row> {
   readonly #keyOf: (row: R) => string
   #changed: R[] = []
   /** Removed rows that are still on disk. */

@@ -2,7 +2,7 @@
 import { checkLaterFormat, FIRST_FORMAT } from '@leasehold/protocol'
 
 /** Encodes a trailing format field. It is omitted for the first format, so that those rows keep their bytes. */
-export const laterFormat = (format: number): readonly number[] => (format > FIRST_FORMAT ? [format] : [])
+export const formatField = (format: number): readonly number[] => (format > FIRST_FORMAT ? [format] : [])
 
 export class FieldReader {
   #location = ''
@@ -39,7 +39,7 @@ export class FieldReader {
   }
 
   /** Reads the optional field written by `formatField`. */
-  laterFormat(): number {
+  format(): number {
     if (!this.more) return FIRST_FORMAT
     try {
       return checkLaterFormat(this.int())

@@ -6,7 +6,7 @@
 import { ChurnMap } from '../collections/churn-map.js'
 import type { StoredTable } from '../entry.js'
 import { ROW_BYTES } from '../heap-bytes.js'
-import { type Change, Changes, type Row } from './dirty-rows.js'
+import { type Change, DirtyRows, type Row } from './dirty-rows.js'
 import { FieldReader } from './field-reader.js'
 
 /** How the rows of one table are stored. The key is not repeated among the fields. */
@@ -23,20 +23,20 @@ export interface Codec<R extends Row> {
 export class Table<R extends Row> implements StoredTable<R> {
   readonly #codec: Codec<R>
   readonly #rows = new ChurnMap<string, R>()
-  readonly #dirtyRows: Changes<R>
+  readonly #dirtyRows: DirtyRows<R>
   readonly #reader = new FieldReader()
   #bytes = 0
 
   constructor(codec: Codec<R>) {
     this.#codec = codec
-    this.#dirtyRows = new Changes((row) => codec.keyOf(row))
+    this.#dirtyRows = new DirtyRows((row) => codec.keyOf(row))
   }
 
   get name(): string {
     return this.#codec.name
   }
   get size(): number {
-    return this.#rows.now.size
+    return this.#rows.current.size
   }
   /** The estimated heap size of all rows. */
   get bytes(): number {
@@ -50,7 +50,7 @@ export class Table<R extends Row> implements StoredTable<R> {
   }
 
   get(key: string): R | undefined {
-    return this.#rows.now.get(key)
+    return this.#rows.current.get(key)
   }
   insert(key: string, row: R): void {
     this.#rows.set(key, row)
@@ -75,7 +75,7 @@ export class Table<R extends Row> implements StoredTable<R> {
   }
   /** Do not remove rows during iteration. */
   values(): IterableIterator<R> {
-    return this.#rows.now.values()
+    return this.#rows.current.values()
   }
 
   takeChanges(): readonly Change<R>[] {
@@ -93,6 +93,6 @@ export class Table<R extends Row> implements StoredTable<R> {
     this.#bytes += this.bytesOf(row)
   }
   rows(): IterableIterator<readonly [string, R]> {
-    return this.#rows.now.entries()
+    return this.#rows.current.entries()
   }
 }

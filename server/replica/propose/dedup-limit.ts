@@ -9,17 +9,18 @@ import type { AppliedState } from '../state-machine.js'
 export const DEDUP_LIMIT_REACHED = 'the cluster has reached its limit on idempotency records; nothing was executed'
 
 /** Whether the command would increase the number of idempotency records. */
-export function addsDedupRecord(state: Pick<AppliedState, 'remembered'>, command: ClientCommand): boolean {
-  if (command.op === OP.cancelWait) return state.remembered(command.principal, command.scope, command.key) !== 'request'
+export function addsDedupRecord(state: Pick<AppliedState, 'idempotencyState'>, command: ClientCommand): boolean {
+  if (command.op === OP.cancelWait)
+    return state.idempotencyState(command.principal, command.scope, command.key) !== 'request'
   if (!('request' in command) || command.request === null) return false
   const { scope, key, lowest } = command.request
-  const known = state.remembered(command.principal, scope, key)
+  const known = state.idempotencyState(command.principal, scope, key)
   // If a session has received all earlier replies, this request frees their records.
   return known === 'session' ? key !== lowest : known === 'nothing'
 }
 
 /** Whether the command repeats a request that has a record. */
-export function hasDedupRecord(state: Pick<AppliedState, 'remembered'>, command: Command): boolean {
+export function hasDedupRecord(state: Pick<AppliedState, 'idempotencyState'>, command: Command): boolean {
   if (!('request' in command) || command.request === null) return false
-  return state.remembered(command.principal, command.request.scope, command.request.key) === 'request'
+  return state.idempotencyState(command.principal, command.request.scope, command.request.key) === 'request'
 }

@@ -70,7 +70,7 @@ export class StateBudget {
   }
 
   /** How many rows of tombstones to keep; null if they are within their share. */
-  tombstoneRowsToKeep({ endingsSize: { rows, bytes } }: AppliedState): number | null {
+  tombstoneRowsToKeep({ tombstonesSize: { rows, bytes } }: AppliedState): number | null {
     const bytesMax = this.bytes * STATE_BUDGET.tombstonesShare
     return bytes > bytesMax && rows > 1 ? Math.floor((rows * bytesMax) / bytes) : null
   }

@@ -12,7 +12,7 @@ import {
 } from '@leasehold/protocol'
 import { createPublisher } from '@leasehold/server/publish'
 import t, { type Test } from 'tap'
-import { leave, POOL, PoolWorld } from '../../machine/pools/fixture.js'
+import { leave, POOL, PoolFixture } from '../../machine/pools/fixture.js'
 import { EmptyState } from '../../support/empty-state.js'
 import { Remembered } from '../../support/real.js'
 import { VirtualClock } from '../../support/virtual-clock.js'
@@ -23,8 +23,8 @@ const TENANTS = Array.from({ length: 40 }, (_, i) => `t${i}`)
 const idsUpTo = (count: number): string[] => Array.from({ length: count }, (_, i) => `w${i}`)
 
 /** A pool whose workers have been up for longer than its lookback. */
-function fleet(size: number, spec: Partial<PoolSpec> = {}): PoolWorld {
-  const w = new PoolWorld({ settleMs: 0, lookbackMs: LOOKBACK_MS, workersMax: 200, ...spec })
+function fleet(size: number, spec: Partial<PoolSpec> = {}): PoolFixture {
+  const w = new PoolFixture({ settleMs: 0, lookbackMs: LOOKBACK_MS, workersMax: 200, ...spec })
   w.ttlMs = 2 * LIMITS.forgottenKeptMs
   for (const [i, id] of idsUpTo(size).entries()) w.join(id, 'abc'[i % 3])
   w.step(2 * LOOKBACK_MS)
@@ -32,7 +32,7 @@ function fleet(size: number, spec: Partial<PoolSpec> = {}): PoolWorld {
 }
 
 /** A client that has the pool's current map, and gets no other for nine seconds. */
-function watch(t: Test, w: PoolWorld, extended = true) {
+function watch(t: Test, w: PoolFixture, extended = true) {
   const clock = new VirtualClock()
   const state = new EmptyState()
   state.poolMap = () => w.map

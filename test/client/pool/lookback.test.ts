@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { ShardCache, ShardTable } from '@leasehold/client/internals'
 import { appendHistory, decodeMap, encodeMap, lookbackOf, OK, type PoolMap, WORKER } from '@leasehold/protocol'
 import t from 'tap'
-import { join, PoolWorld, setPool } from '../../machine/pools/fixture.js'
+import { join, PoolFixture, setPool } from '../../machine/pools/fixture.js'
 import fc from '../../support/fast-check.js'
 
 const LOOKBACK_MS = 90_000
@@ -40,7 +40,7 @@ t.test(
       fc.constantFrom(0, 5_000),
       (steps, forgetMs, settleMs) => {
         const spec = { shardSize: 2, lookbackMs: LOOKBACK_MS, forgetMs, settleMs, workerBytesMax: 3 }
-        const w = new PoolWorld(spec)
+        const w = new PoolFixture(spec)
         for (let i = 0; i < 12; i++) w.join(`w${i}`, 'xyz'[i % 3])
         for (let i = 0; i < 12; i++) w.step(9_000)
         /** By tenant, when each worker was last returned. */
@@ -79,7 +79,7 @@ t.test(
 
 t.test('once the window has passed, lookback is the shard again, without a new map', async (t) => {
   const spec = { lookbackMs: LOOKBACK_MS, settleMs: 0 }
-  const w = new PoolWorld(spec)
+  const w = new PoolFixture(spec)
   for (let i = 0; i < 12; i++) w.join(`w${i}`)
   const [left] = w.shard('a') as [string]
   w.leave(left)
@@ -90,9 +90,9 @@ t.test('once the window has passed, lookback is the shard again, without a new m
 })
 
 t.test('a client remembers the spares of a worker that came back before the next map arrives', async (t) => {
-  const w = new PoolWorld({ shardSize: 1, lookbackMs: 1_000, settleMs: 0 })
+  const w = new PoolFixture({ shardSize: 1, lookbackMs: 1_000, settleMs: 0 })
   for (let i = 0; i < 12; i++) w.join(`w${i}`)
-  w.pass(5_000)
+  w.runFor(5_000)
   const table = tableOf(w.map)
   const [own] = w.shard('a')
   table.setStates((at) => (table.map.workers[at]!.id === own ? WORKER.down : WORKER.up), w.nowMs)

@@ -1,10 +1,10 @@
 /** The part of the naive model (model.ts) that grants leases, ends grants, picks the next waiter and emits events. */
 import type { Acquire, AuditCause, AuditType, LossReason, QuotaSet, Reply } from '@leasehold/protocol'
 import { ERRORS, OFFERED, OK, quotaFields } from '@leasehold/protocol'
-import { type Delay, drop, type Grant, ModelMemory, no, type Waiting } from './memory.js'
+import { type Delay, drop, errorReply, type Grant, ModelMemory, type Waiter } from './memory.js'
 
 export class ModelGrants extends ModelMemory {
-  overAt(w: Waiting): number {
+  timeoutMs(w: Waiter): number {
     return w.lostMs === null ? w.deadlineMs : Math.min(w.deadlineMs, w.lostMs + this.limits.lostWaiterKeptMs)
   }
 
@@ -14,38 +14,38 @@ export class ModelGrants extends ModelMemory {
   delayOf(name: string): Delay | undefined {
     return this.delays.find((d) => d.grant.name === name)
   }
-  queueOf(name: string): Waiting[] {
+  queueOf(name: string): Waiter[] {
     return this.waiting
-      .filter((w) => w.ask.name === name)
-      .sort((a, b) => b.ask.priority - a.ask.priority || a.id - b.id)
+      .filter((w) => w.command.name === name)
+      .sort((a, b) => b.command.priority - a.command.priority || a.id - b.id)
   }
 
   /** Processes a pending expiry before a command uses the name. */
-  touch(name: string): void {
+  expireIfDue(name: string): void {
     const grant = this.grantOf(name)
-    if (grant !== undefined && grant.endMs <= this.horizonMs) this.endOfTime(grant)
+    if (grant !== undefined && grant.endMs <= this.watermarkMs) this.expire(grant)
     const delay = this.delayOf(name)
-    if (delay !== undefined && delay.untilMs <= this.horizonMs) this.endDelay(delay)
+    if (delay !== undefined && delay.untilMs <= this.watermarkMs) this.endDelay(delay)
   }
 
-  endOfTime(g: Grant): void {
+  expire(g: Grant): void {
     this.end(g, 'expired', 'expired', g.claimed ? 'ttl' : 'unclaimed', g.principal)
   }
 
   end(g: Grant, type: AuditType, reason: LossReason, cause: AuditCause, principal: string): void {
-    this.endings.push({ token: g.token, name: g.name, reason, to: null, atMs: this.timeMs })
+    this.tombstones.push({ token: g.token, name: g.name, reason, to: null, atMs: this.timeMs })
     const endedMs = reason === 'expired' ? g.endMs : this.timeMs
     const unclean = g.claimed && g.lockDelayMs > 0 && (reason === 'expired' || reason === 'revoked')
     const untilMs = endedMs + g.lockDelayMs
-    if (unclean && untilMs > this.horizonMs) {
+    if (unclean && untilMs > this.watermarkMs) {
       drop(this.grants, g)
       this.delays.push({ grant: g, untilMs })
-      this.tell(type, g, reason, cause, principal, true)
+      this.emit(type, g, reason, cause, principal, true)
       return
     }
     const next = this.nextFor(g.name)
     drop(this.grants, g)
-    this.tell(type, g, reason, cause, principal, next === undefined)
+    this.emit(type, g, reason, cause, principal, next === undefined)
     if (next !== undefined) this.offer(next, 'queue')
   }
 
@@ -56,46 +56,46 @@ export class ModelGrants extends ModelMemory {
   }
 
   /** Chooses the next waiter, after timing out any expired ones at the head of the queue. */
-  nextFor(name: string): Waiting | undefined {
+  nextFor(name: string): Waiter | undefined {
     for (const w of this.queueOf(name)) {
-      if (this.overAt(w) > this.timeMs) return this.choose(this.queueOf(name))
-      this.giveUpOn(w)
+      if (this.timeoutMs(w) > this.timeMs) return this.choose(this.queueOf(name))
+      this.timeOut(w)
     }
     return undefined
   }
 
   /** The first waiter that has not timed out. From format 3 on, connected waiters go first. */
-  choose(queue: Waiting[]): Waiting | undefined {
-    const still = queue.filter((w) => this.overAt(w) > this.timeMs)
+  choose(queue: Waiter[]): Waiter | undefined {
+    const still = queue.filter((w) => this.timeoutMs(w) > this.timeMs)
     return (this.format >= 3 ? still.find((w) => w.lostMs === null) : undefined) ?? still[0]
   }
 
-  offer(w: Waiting, cause: AuditCause): void {
+  offer(w: Waiter, cause: AuditCause): void {
     drop(this.waiting, w)
-    const windowMs = Math.min(this.limits.claimWithinMs, w.ask.ttlMs)
-    const g = this.newGrant(w.ask, this.timeMs + windowMs, false)
-    this.tell('offered', g, null, cause, g.principal, false)
-    this.outcomeOf(w.id, { is: 'granted', token: g.token })
+    const windowMs = Math.min(this.limits.claimWithinMs, w.command.ttlMs)
+    const g = this.newGrant(w.command, this.timeMs + windowMs, false)
+    this.emit('offered', g, null, cause, g.principal, false)
+    this.recordWaiterOutcome(w.id, { kind: 'granted', token: g.token })
     this.settled.push({ waiter: w.id, reply: { code: OFFERED, fields: [g.token, windowMs, g.ttlMs, false] } })
   }
 
-  newGrant(ask: Acquire, endMs: number, claimed: boolean): Grant {
-    const { name, holder, principal, ttlMs, lockDelayMs, meta } = ask
+  newGrant(command: Acquire, endMs: number, claimed: boolean): Grant {
+    const { name, holder, principal, ttlMs, lockDelayMs, meta } = command
     const g = { name, holder, principal, token: ++this.token, ttlMs, endMs, lockDelayMs, meta, renewals: 0, claimed }
     this.grants.push(g)
     return g
   }
 
   /** Ends a wait without an offer. */
-  giveUpOn(w: Waiting): void {
+  timeOut(w: Waiter): void {
     drop(this.waiting, w)
-    if (this.overAt(w) < w.deadlineMs) {
-      this.outcomeOf(w.id, { is: 'place lost', deadlineMs: w.deadlineMs })
-      this.settled.push({ waiter: w.id, reply: no('OUTCOME_UNKNOWN') })
+    if (this.timeoutMs(w) < w.deadlineMs) {
+      this.recordWaiterOutcome(w.id, { kind: 'evicted', deadlineMs: w.deadlineMs })
+      this.settled.push({ waiter: w.id, reply: errorReply('OUTCOME_UNKNOWN') })
       return
     }
-    const by = this.blockerOf(w.ask.name)!
-    this.outcomeOf(w.id, { is: 'held', ...by })
+    const by = this.blockerOf(w.command.name)!
+    this.recordWaiterOutcome(w.id, { kind: 'held', ...by })
     this.settled.push({ waiter: w.id, reply: this.held(by, false) })
   }
 
@@ -106,8 +106,8 @@ export class ModelGrants extends ModelMemory {
     return d && { holder: d.grant.holder, untilMs: d.untilMs, meta: d.grant.meta }
   }
 
-  tell(type: AuditType, g: Grant, reason: LossReason | null, cause: AuditCause, principal: string, vacant: boolean) {
-    this.pass()
+  emit(type: AuditType, g: Grant, reason: LossReason | null, cause: AuditCause, principal: string, vacant: boolean) {
+    this.copyPoolEvents()
     this.events.push({
       seq: ++this.audit.last,
       type,
@@ -135,7 +135,7 @@ export class ModelGrants extends ModelMemory {
     const text = JSON.stringify(quotaFields(spec))
     const before = this.quotas.get(name)
     if (before?.text === text) return { code: OK, fields: [before.version, false] }
-    this.pass()
+    this.copyPoolEvents()
     const version = ++this.token
     this.quotas.set(name, { text, version })
     const { wallMs, member } = this.entry

@@ -2,7 +2,7 @@
 import { type AuditEvent, type Command, OK, OP } from '@leasehold/protocol'
 import type { Applied, Entry } from '@leasehold/server/machine'
 
-export class Judge {
+export class InvariantChecker {
   /** The live fencing token of each lease, according to the events. */
   readonly #live = new Map<string, number>()
   readonly #waiters = new Set<number>()
@@ -14,12 +14,12 @@ export class Judge {
   #seq = 0
 
   /** Throws if an invariant is violated. */
-  check(entry: Entry, applied: Applied, horizonMs: number): void {
+  check(entry: Entry, applied: Applied, watermarkMs: number): void {
     const { replies, settled, events } = applied
     must(replies.length === (applied.executed ? entry.commands.length : 0), 'every executed command has a reply')
     if (applied.executed && entry.batch > 0) this.#checkBatch(entry)
-    must(horizonMs <= entry.timeMs, 'the watermark is never ahead of cluster time')
-    for (const event of events) this.#checkEvent(event, entry, horizonMs)
+    must(watermarkMs <= entry.timeMs, 'the watermark is never ahead of cluster time')
+    for (const event of events) this.#checkEvent(event, entry, watermarkMs)
     const commands = applied.executed ? entry.commands : []
     for (const [at, command] of commands.entries()) this.#checkReply(command, applied, at, entry.timeMs)
     for (const { reply, waiter } of applied.settled) {
@@ -41,7 +41,7 @@ export class Judge {
     this.#batches.set(member, { run, batch })
   }
 
-  #checkEvent(event: AuditEvent, entry: Entry, horizonMs: number): void {
+  #checkEvent(event: AuditEvent, entry: Entry, watermarkMs: number): void {
     const { type, name, token } = event
     must(event.seq === ++this.#seq, 'the history has no gap')
     must(event.clusterMs === entry.timeMs && event.term === entry.term, 'an event has the timestamp of its entry')
@@ -56,7 +56,7 @@ export class Judge {
       must(live === token, 'only a live grant ends')
       this.#live.delete(name)
       const endMs = this.#endMs.get(token)
-      if (type === 'expired' && endMs !== undefined) must(endMs <= horizonMs, 'nothing expires before its end')
+      if (type === 'expired' && endMs !== undefined) must(endMs <= watermarkMs, 'nothing expires before its end')
     }
   }
 

@@ -3,7 +3,7 @@ import type { Acquire, Configuration, LossReason, Reply, RequestToken } from '@l
 import { ERRORS, type ErrorCode } from '@leasehold/protocol'
 import type { Entry, MachineLimits } from '@leasehold/server/machine'
 
-import type { Beside } from './pools.js'
+import type { PoolOracle } from './pools.js'
 
 export interface Grant {
   name: string
@@ -21,14 +21,14 @@ export interface Delay {
   grant: Grant
   untilMs: number
 }
-export interface Waiting {
+export interface Waiter {
   id: number
-  ask: Acquire
+  command: Acquire
   deadlineMs: number
   member: string
   lostMs: number | null
 }
-export interface Ended {
+export interface Tombstone {
   token: number
   name: string
   reason: LossReason
@@ -36,14 +36,14 @@ export interface Ended {
   atMs: number
 }
 export type Outcome =
-  | { is: 'queued'; waiter: number }
-  | { is: 'granted'; token: number }
-  | { is: 'held'; holder: string; untilMs: number; meta: string | null }
-  | { is: 'revoked'; token: number }
-  | { is: 'nobody' }
-  | { is: 'given up' }
-  | { is: 'place lost'; deadlineMs: number }
-export interface Remembered {
+  | { kind: 'queued'; waiter: number }
+  | { kind: 'granted'; token: number }
+  | { kind: 'held'; holder: string; untilMs: number; meta: string | null }
+  | { kind: 'revoked'; token: number }
+  | { kind: 'notFound' }
+  | { kind: 'canceled' }
+  | { kind: 'evicted'; deadlineMs: number }
+export interface RequestRecord {
   principal: string
   scope: string
   key: number | string
@@ -60,7 +60,7 @@ export interface Mark {
 }
 
 /** A registered incarnation of a member. */
-export interface Start {
+export interface Incarnation {
   member: string
   run: number
   nonce: string
@@ -69,13 +69,13 @@ export interface Start {
   formatMax: number
 }
 
-export const no = (code: ErrorCode): Reply => ({ code: ERRORS[code].wire, fields: [] })
+export const errorReply = (code: ErrorCode): Reply => ({ code: ERRORS[code].wire, fields: [] })
 export const drop = <T>(list: T[], item: T) => void list.splice(list.indexOf(item), 1)
 
 export class ModelMemory {
   readonly limits: MachineLimits
   timeMs = 0
-  horizonMs = 0
+  watermarkMs = 0
   term = 0
   format = 1
   holdAtMs = Number.NEGATIVE_INFINITY
@@ -84,19 +84,19 @@ export class ModelMemory {
   waiterIds = 0
   runs = 0
   /** The current incarnation of each registered member. */
-  starts: Start[] = []
+  incarnations: Incarnation[] = []
   /** The last executed numbered batch of each incarnation. */
   executed: { member: string; run: number; batch: number }[] = []
   configuration: Configuration | null = null
   audit = { first: 1, last: 0 }
   grants: Grant[] = []
   delays: Delay[] = []
-  waiting: Waiting[] = []
+  waiting: Waiter[] = []
   /** Every tombstone ever created. Expiry and eviction are applied on lookup. */
-  endings: Ended[] = []
-  endingRowsGone = 0
+  tombstones: Tombstone[] = []
+  droppedTombstoneRows = 0
   /** In order of outcome. Queued records may be anywhere. */
-  remembered: Remembered[] = []
+  records: RequestRecord[] = []
   /** Least recently raised first. */
   marks: Mark[] = []
   entry!: Entry
@@ -104,57 +104,57 @@ export class ModelMemory {
   revoked: { principal: string; name: string; token: number; reason: string }[] = []
   events: unknown[] = []
   /** Supplies the results of pool commands. Null if the test uses no pools. */
-  beside: Beside | null = null
+  poolOracle: PoolOracle | null = null
 
   constructor(limits: MachineLimits) {
     this.limits = limits
   }
 
   /** Copies the pool events that the real machine emitted at the current position. */
-  pass(): void {
-    for (const event of this.beside?.eventsAt(this.events.length) ?? []) {
+  copyPoolEvents(): void {
+    for (const event of this.poolOracle?.eventsAt(this.events.length) ?? []) {
       this.audit.last++
       this.events.push(event)
     }
   }
   /** The retained tombstones in rows of `endingsPerRow`. Whole rows are dropped beyond `endingsMax`. */
-  endingRows(): Ended[][] {
+  tombstoneRows(): Tombstone[][] {
     const { endingsPerRow, endingsMax } = this.limits
-    const rows: Ended[][] = []
-    for (let at = 0; at < this.endings.length; at += endingsPerRow)
-      rows.push(this.endings.slice(at, at + endingsPerRow))
-    this.endingRowsGone = Math.max(this.endingRowsGone, rows.length - endingsMax / endingsPerRow)
-    return rows.slice(this.endingRowsGone)
+    const rows: Tombstone[][] = []
+    for (let at = 0; at < this.tombstones.length; at += endingsPerRow)
+      rows.push(this.tombstones.slice(at, at + endingsPerRow))
+    this.droppedTombstoneRows = Math.max(this.droppedTombstoneRows, rows.length - endingsMax / endingsPerRow)
+    return rows.slice(this.droppedTombstoneRows)
   }
 
-  endingOf(token: number): Ended | undefined {
-    const found = this.endingRows()
+  tombstoneOf(token: number): Tombstone | undefined {
+    const found = this.tombstoneRows()
       .flat()
       .find((e) => e.token === token)
     return found && this.timeMs - found.atMs <= this.limits.endingKeptMs ? found : undefined
   }
 
-  outcomeOf(waiter: number, outcome: Outcome): void {
-    const r = this.remembered.find((one) => one.outcome.is === 'queued' && one.outcome.waiter === waiter)
-    if (r !== undefined) this.remember(r, outcome)
+  recordWaiterOutcome(waiter: number, outcome: Outcome): void {
+    const r = this.records.find((one) => one.outcome.kind === 'queued' && one.outcome.waiter === waiter)
+    if (r !== undefined) this.recordOutcome(r, outcome)
   }
 
-  remember(r: Remembered | null, outcome: Outcome): void {
+  recordOutcome(r: RequestRecord | null, outcome: Outcome): void {
     if (r === null) return
-    if (this.remembered.includes(r)) drop(this.remembered, r)
+    if (this.records.includes(r)) drop(this.records, r)
     r.outcome = outcome
     r.atMs = this.timeMs
-    this.remembered.push(r)
+    this.records.push(r)
   }
 
-  find(principal: string, scope: string, key: number | string): Remembered | undefined {
-    const r = this.remembered.find((one) => one.principal === principal && one.scope === scope && one.key === key)
-    if (r === undefined || r.outcome.is === 'queued') return r
+  find(principal: string, scope: string, key: number | string): RequestRecord | undefined {
+    const r = this.records.find((one) => one.principal === principal && one.scope === scope && one.key === key)
+    if (r === undefined || r.outcome.kind === 'queued') return r
     return this.timeMs - r.atMs > this.limits.retentionMs ? undefined : r
   }
 
-  full(principal: string): boolean {
-    const count = [...this.remembered, ...this.marks].filter((one) => one.principal === principal).length
+  isFull(principal: string): boolean {
+    const count = [...this.records, ...this.marks].filter((one) => one.principal === principal).length
     return count >= this.limits.recordsPerPrincipalMax
   }
 
@@ -169,18 +169,18 @@ export class ModelMemory {
   raise(principal: string, { scope, lowest }: RequestToken): void {
     if (lowest <= this.lowest(principal, scope)) return
     const before = this.markOf(principal, scope)
-    if (before === undefined && this.full(principal)) return
+    if (before === undefined && this.isFull(principal)) return
     if (before !== undefined) drop(this.marks, before)
     this.marks.push({ principal, scope, lowest, atMs: this.timeMs })
-    const below = this.remembered
+    const below = this.records
       .filter((r) => r.principal === principal && r.scope === scope && typeof r.key === 'number' && r.key < lowest)
       .sort((a, b) => Number(a.key) - Number(b.key))
     for (const r of below) {
-      drop(this.remembered, r)
+      drop(this.records, r)
       const { outcome } = r
-      if (outcome.is !== 'queued') continue
+      if (outcome.kind !== 'queued') continue
       this.waiting = this.waiting.filter((w) => w.id !== outcome.waiter)
-      this.settled.push({ waiter: outcome.waiter, reply: no('STALE') })
+      this.settled.push({ waiter: outcome.waiter, reply: errorReply('STALE') })
     }
   }
 }

@@ -5,7 +5,7 @@
 import { type AuditEvent, isPoolCommand, OK, OP, type PoolCommand, type Reply } from '@leasehold/protocol'
 import { type Applied, type Entry, Machine, type MachineLimits } from '@leasehold/server/machine'
 
-export class Beside {
+export class PoolOracle {
   readonly #machine: Machine
   readonly #pools = new Set<string>()
   #applied: Applied | null = null
@@ -19,15 +19,15 @@ export class Beside {
   }
 
   /** The consecutive pool events that start at this index of the entry's events. */
-  eventsAt(place: number): readonly AuditEvent[] {
-    const rest = this.#applied!.events.slice(place)
+  eventsAt(index: number): readonly AuditEvent[] {
+    const rest = this.#applied!.events.slice(index)
     const end = rest.findIndex(({ cause }) => cause !== 'pool')
     return end === -1 ? rest : rest.slice(0, end)
   }
 
   /** The reply to the entry's command at this index, and the last fencing token issued after it. */
-  reply(place: number, command: PoolCommand, token: number): { readonly reply: Reply; readonly token: number } {
-    const reply = this.#applied!.replies[place]!
+  reply(index: number, command: PoolCommand, token: number): { readonly reply: Reply; readonly token: number } {
+    const reply = this.#applied!.replies[index]!
     if (reply.code !== OK) return { reply, token }
     if (command.op === OP.workerJoin) return { reply, token: Math.max(token, Number(reply.fields[0])) }
     if (command.op === OP.poolDelete) this.#pools.delete(command.name)
@@ -36,9 +36,9 @@ export class Beside {
     return { reply, token: token + 1 }
   }
 
-  get timed(): boolean {
+  get hasTimers(): boolean {
     return this.#machine.timed
   }
 }
 
-export const isOfPool = (command: { readonly op: number }): command is PoolCommand => isPoolCommand(command.op)
+export const isForPool = (command: { readonly op: number }): command is PoolCommand => isPoolCommand(command.op)

@@ -40,15 +40,15 @@ const CONFIGURATIONS = [
 const STRING_KEYS = ['k1', 'k2', 'k3']
 
 /** How to choose a request token. */
-type Naming =
-  | { is: 'none' }
-  | { is: 'key'; key: number }
+type TokenChoice =
+  | { kind: 'none' }
+  | { kind: 'key'; key: number }
   /** The session's next sequence number. The previous `keep` requests are still unacknowledged. */
-  | { is: 'sequence'; session: number; keep: number; skip: number; knownAgoMs: number }
+  | { kind: 'sequence'; session: number; keep: number; skip: number; knownAgoMs: number }
 
-export type Act =
+export type Action =
   | {
-      is: 'acquire'
+      kind: 'acquire'
       name: number
       holder: number
       principal: number
@@ -57,39 +57,39 @@ export type Act =
       priority: number
       lockDelayMs: number
       meta: string | null
-      naming: Naming
+      naming: TokenChoice
     }
-  | { is: 'revoke'; name: number; principal: number; naming: Naming }
-  | { is: 'retry'; back: number; change: 'none' | 'wait' | 'name' | 'lowest' }
-  | { is: 'renew' | 'release' | 'transfer'; pick: number; name: number | null; to: number; principal: number }
-  | { is: 'cancel'; back: number; ahead: boolean }
-  | { is: 'lost'; pick: number }
-  | { is: 'run'; member: number; again: boolean }
-  | { is: 'configure'; pick: number }
-  | { is: 'trim'; back: number }
-  | { is: 'raise'; by: number }
-  | { is: 'beat' | 'sweep' }
+  | { kind: 'revoke'; name: number; principal: number; naming: TokenChoice }
+  | { kind: 'retry'; back: number; change: 'none' | 'wait' | 'name' | 'lowest' }
+  | { kind: 'renew' | 'release' | 'transfer'; pick: number; name: number | null; to: number; principal: number }
+  | { kind: 'cancel'; back: number; ahead: boolean }
+  | { kind: 'lost'; pick: number }
+  | { kind: 'run'; member: number; again: boolean }
+  | { kind: 'configure'; pick: number }
+  | { kind: 'trim'; back: number }
+  | { kind: 'raise'; by: number }
+  | { kind: 'beat' | 'sweep' }
 
 /** How the entry's batch is numbered. `again` resends the member's last numbered batch with the same commands. */
-const COUNTED = ['no', 'next', 'next', 'skip', 'again', 'again', 'earlier', 'old run', 'no run'] as const
-type Counted = (typeof COUNTED)[number]
+const NUMBERINGS = ['no', 'next', 'next', 'skip', 'again', 'again', 'earlier', 'old run', 'no run'] as const
+type Numbering = (typeof NUMBERINGS)[number]
 
 export type Step =
-  | { is: 'entry'; afterMs: number; terms: number; member: number; counted: Counted; acts: Act[] }
+  | { kind: 'entry'; afterMs: number; terms: number; member: number; counted: Numbering; acts: Action[] }
   /** Storage writes the dirty rows. */
-  | { is: 'checkpoint' }
+  | { kind: 'checkpoint' }
   /** All rows are stored and loaded again. */
-  | { is: 'reload' }
+  | { kind: 'reload' }
   /** The process crashes, loads the last checkpoint and replays the log from there. */
-  | { is: 'recover' }
+  | { kind: 'recover' }
 
-const naming: fc.Arbitrary<Naming> = fc.oneof(
-  { weight: 2, arbitrary: fc.constant<Naming>({ is: 'none' }) },
-  { weight: 2, arbitrary: fc.record({ is: fc.constant('key' as const), key: fc.nat(STRING_KEYS.length - 1) }) },
+const naming: fc.Arbitrary<TokenChoice> = fc.oneof(
+  { weight: 2, arbitrary: fc.constant<TokenChoice>({ kind: 'none' }) },
+  { weight: 2, arbitrary: fc.record({ kind: fc.constant('key' as const), key: fc.nat(STRING_KEYS.length - 1) }) },
   {
     weight: 5,
     arbitrary: fc.record({
-      is: fc.constant('sequence' as const),
+      kind: fc.constant('sequence' as const),
       session: fc.nat(1),
       keep: fc.nat(3),
       skip: fc.constantFrom(0, 0, 0, 1, 20),
@@ -99,7 +99,7 @@ const naming: fc.Arbitrary<Naming> = fc.oneof(
 )
 
 const acquire = fc.record({
-  is: fc.constant('acquire' as const),
+  kind: fc.constant('acquire' as const),
   name: fc.nat(NAMES.length - 1),
   holder: fc.nat(HOLDERS.length - 1),
   principal: fc.constantFrom(0, 0, 0, 1),
@@ -112,24 +112,24 @@ const acquire = fc.record({
 })
 
 const byToken = fc.record({
-  is: fc.constantFrom('renew' as const, 'renew' as const, 'release' as const, 'transfer' as const),
+  kind: fc.constantFrom('renew' as const, 'renew' as const, 'release' as const, 'transfer' as const),
   pick: fc.integer({ min: -3, max: 6 }),
   name: fc.oneof({ weight: 5, arbitrary: fc.constant(null) }, { weight: 1, arbitrary: fc.nat(NAMES.length - 1) }),
   to: fc.nat(HOLDERS.length - 1),
   principal: fc.nat(1),
 })
 
-const act: fc.Arbitrary<Act> = fc.oneof(
+const act: fc.Arbitrary<Action> = fc.oneof(
   { weight: 10, arbitrary: acquire },
   { weight: 9, arbitrary: byToken },
   {
     weight: 2,
-    arbitrary: fc.record({ is: fc.constant('revoke' as const), name: fc.nat(2), principal: fc.nat(1), naming }),
+    arbitrary: fc.record({ kind: fc.constant('revoke' as const), name: fc.nat(2), principal: fc.nat(1), naming }),
   },
   {
     weight: 6,
     arbitrary: fc.record({
-      is: fc.constant('retry' as const),
+      kind: fc.constant('retry' as const),
       back: fc.nat(5),
       change: fc.constantFrom(
         'none' as const,
@@ -144,20 +144,20 @@ const act: fc.Arbitrary<Act> = fc.oneof(
   {
     weight: 2,
     arbitrary: fc.record({
-      is: fc.constant('cancel' as const),
+      kind: fc.constant('cancel' as const),
       back: fc.nat(4),
       ahead: fc.constantFrom(false, false, true),
     }),
   },
-  { weight: 2, arbitrary: fc.record({ is: fc.constant('lost' as const), pick: fc.nat(4) }) },
+  { weight: 2, arbitrary: fc.record({ kind: fc.constant('lost' as const), pick: fc.nat(4) }) },
   {
     weight: 1,
     arbitrary: fc.oneof(
-      fc.record({ is: fc.constant('run' as const), member: fc.nat(1), again: fc.boolean() }),
-      fc.record({ is: fc.constant('configure' as const), pick: fc.nat(CONFIGURATIONS.length - 1) }),
-      fc.record({ is: fc.constant('trim' as const), back: fc.integer({ min: -1, max: 5 }) }),
-      fc.record({ is: fc.constant('raise' as const), by: fc.integer({ min: -2, max: 9 }) }),
-      fc.record({ is: fc.constantFrom('beat' as const, 'sweep' as const) }),
+      fc.record({ kind: fc.constant('run' as const), member: fc.nat(1), again: fc.boolean() }),
+      fc.record({ kind: fc.constant('configure' as const), pick: fc.nat(CONFIGURATIONS.length - 1) }),
+      fc.record({ kind: fc.constant('trim' as const), back: fc.integer({ min: -1, max: 5 }) }),
+      fc.record({ kind: fc.constant('raise' as const), by: fc.integer({ min: -2, max: 9 }) }),
+      fc.record({ kind: fc.constantFrom('beat' as const, 'sweep' as const) }),
     ),
   },
 )
@@ -166,20 +166,20 @@ const step: fc.Arbitrary<Step> = fc.oneof(
   {
     weight: 12,
     arbitrary: fc.record({
-      is: fc.constant('entry' as const),
+      kind: fc.constant('entry' as const),
       afterMs: fc.constantFrom(0, 1, 7, 40, 100, 150, 260, 500, 1_000, 2_500, 12_000, 90_000),
       terms: fc.constantFrom(0, 0, 0, 0, 0, 1, 2),
       member: fc.nat(1),
-      counted: fc.constantFrom(...COUNTED),
+      counted: fc.constantFrom(...NUMBERINGS),
       acts: fc.array(act, { maxLength: 4 }),
     }),
   },
-  { weight: 1, arbitrary: fc.constant<Step>({ is: 'checkpoint' }) },
-  { weight: 1, arbitrary: fc.constant<Step>({ is: 'reload' }) },
-  { weight: 1, arbitrary: fc.constant<Step>({ is: 'recover' }) },
+  { weight: 1, arbitrary: fc.constant<Step>({ kind: 'checkpoint' }) },
+  { weight: 1, arbitrary: fc.constant<Step>({ kind: 'reload' }) },
+  { weight: 1, arbitrary: fc.constant<Step>({ kind: 'recover' }) },
 )
 
-export const life: fc.Arbitrary<Step[]> = fc.array(step, { minLength: 1, maxLength: 40 })
+export const history: fc.Arbitrary<Step[]> = fc.array(step, { minLength: 1, maxLength: 40 })
 
 /** Limits small enough to be reached. */
 export const limits: fc.Arbitrary<MachineLimits> = fc.record({
@@ -230,7 +230,7 @@ export class Scenario {
     this.#model = model
   }
 
-  entry(step: Extract<Step, { is: 'entry' }>): Entry {
+  entry(step: Extract<Step, { kind: 'entry' }>): Entry {
     this.#term += step.terms
     this.#timeMs += step.afterMs
     return {
@@ -242,11 +242,11 @@ export class Scenario {
     }
   }
 
-  #batch({ member: at, counted, acts }: Extract<Step, { is: 'entry' }>): Batch {
+  #batch({ member: at, counted, acts }: Extract<Step, { kind: 'entry' }>): Batch {
     const member = MEMBERS[at]!
     const before = this.#batches.get(member)
     if (counted === 'again' && before !== undefined) return before
-    const current = this.#model.startOf(member)?.run ?? 0
+    const current = this.#model.incarnationOf(member)?.run ?? 0
     const last = this.#model.lastBatch(current)
     const commands = acts.map((one) => this.#command(one))
     if (counted === 'no') return { member, run: run(0), batch: 0, commands }
@@ -259,10 +259,10 @@ export class Scenario {
     return batch
   }
 
-  #command(act: Act): Command {
-    switch (act.is) {
+  #command(act: Action): Command {
+    switch (act.kind) {
       case 'acquire': {
-        const { is: _is, naming: named, ...rest } = act
+        const { kind: _kind, naming: named, ...rest } = act
         const principal = PRINCIPALS[act.principal]!
         return this.#send({
           ...rest,
@@ -308,7 +308,7 @@ export class Scenario {
   }
 
   #register(member: string, again: boolean): Command {
-    const nonce = (again ? this.#model.startOf(member)?.nonce : undefined) ?? `start-${++this.#starts}`
+    const nonce = (again ? this.#model.incarnationOf(member)?.nonce : undefined) ?? `start-${++this.#starts}`
     const formatMax = 1 + (this.#starts % FORMAT_MAX)
     return { op: INTERNAL_OP.admitRun, member, nonce, url: `http://${member}:${nonce}`, peerUrl: nonce, formatMax }
   }
@@ -318,9 +318,9 @@ export class Scenario {
     return command
   }
 
-  #request(principal: string, named: Naming): RequestToken | null {
-    if (named.is === 'none') return null
-    if (named.is === 'key') {
+  #request(principal: string, named: TokenChoice): RequestToken | null {
+    if (named.kind === 'none') return null
+    if (named.kind === 'key') {
       return { scope: `p:${principal}`, key: STRING_KEYS[named.key]!, lowest: 0, knownMs: clusterMs(this.#timeMs) }
     }
     const scope = `s:${named.session}`
@@ -330,7 +330,7 @@ export class Scenario {
     return { scope, key, lowest: Math.max(1, key - named.keep), knownMs }
   }
 
-  #retry({ back, change }: Extract<Act, { is: 'retry' }>): Command {
+  #retry({ back, change }: Extract<Action, { kind: 'retry' }>): Command {
     const sent = this.#sent.at(-1 - back)
     if (sent === undefined) return { op: INTERNAL_OP.beat }
     if (change === 'wait' && sent.op === OP.acquire) return { ...sent, waitMs: 2_000 }
@@ -341,19 +341,19 @@ export class Scenario {
   }
 
   /** Usually a live grant's token and name; otherwise an older token or one that was never issued. */
-  #byToken(act: Extract<Act, { is: 'renew' | 'release' | 'transfer' }>): Command {
+  #byToken(act: Extract<Action, { kind: 'renew' | 'release' | 'transfer' }>): Command {
     const live = this.#model.grants[act.pick]
     const token = fencingToken(Math.max(1, live?.token ?? this.#model.token - act.pick - 2))
     const name = act.name !== null ? NAMES[act.name]! : (live?.name ?? NAMES[0]!)
     const principal = PRINCIPALS[act.principal]!
-    if (act.is === 'transfer') {
-      const wanted = this.#model.queueOf(name)[act.to]?.ask.holder ?? HOLDERS[act.to]!
+    if (act.kind === 'transfer') {
+      const wanted = this.#model.queueOf(name)[act.to]?.command.holder ?? HOLDERS[act.to]!
       return { op: OP.transfer, principal, name, token, to: wanted }
     }
-    return { op: OP[act.is], principal, name, token }
+    return { op: OP[act.kind], principal, name, token }
   }
 
-  #cancel({ back, ahead }: Extract<Act, { is: 'cancel' }>): Command {
+  #cancel({ back, ahead }: Extract<Action, { kind: 'cancel' }>): Command {
     const sent = this.#sent.at(-1 - back)
     const principal = sent?.principal ?? PRINCIPALS[0]!
     const scope = sent?.request?.scope ?? 's:9'

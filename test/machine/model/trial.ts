@@ -3,19 +3,19 @@ import type { Reply } from '@leasehold/protocol'
 import { type Applied, type Entry, Machine, type MachineLimits } from '@leasehold/server/machine'
 import type { Test } from 'tap'
 import fc from '../../support/fast-check.js'
-import { Disk } from '../disk.js'
+import { FakeDisk } from '../disk.js'
 import { reloaded } from '../driver.js'
-import { Judge, must } from './invariants.js'
+import { InvariantChecker, must } from './invariants.js'
 import { Model, withoutDetail } from './model.js'
-import { FORMAT_MAX, life, limits, Scenario, type Step } from './scenario.js'
+import { FORMAT_MAX, history, limits, Scenario, type Step } from './scenario.js'
 
 /** One machine with its model, invariant checker and disk. */
 class Trial {
   readonly #limits: MachineLimits
   readonly #model: Model
   readonly #scenario: Scenario
-  readonly #checker = new Judge()
-  readonly #disk = new Disk()
+  readonly #checker = new InvariantChecker()
+  readonly #disk = new FakeDisk()
   #machine: Machine
   /** The entries since the last checkpoint, with their results. */
   #log: [Entry, Applied][] = []
@@ -28,16 +28,16 @@ class Trial {
   }
 
   take(step: Step): void {
-    if (step.is === 'entry') this.#apply(this.#scenario.entry(step))
-    else if (step.is === 'reload') {
+    if (step.kind === 'entry') this.#apply(this.#scenario.entry(step))
+    else if (step.kind === 'reload') {
       // Checkpoint first, so that the disk matches the rows.
       this.#checkpoint()
       this.#machine = reloaded(this.#machine, this.#limits, FORMAT_MAX)
       this.#machine = this.#disk.load(this.#limits, FORMAT_MAX)
-    } else if (step.is === 'checkpoint') this.#checkpoint()
+    } else if (step.kind === 'checkpoint') this.#checkpoint()
     else {
       this.#machine = this.#disk.load(this.#limits, FORMAT_MAX)
-      for (const [entry, before] of this.#log) same(this.#machine.apply(entry), before, 'replay is deterministic')
+      for (const [entry, before] of this.#log) assertSame(this.#machine.apply(entry), before, 'replay is deterministic')
     }
     this.#compareViews()
   }
@@ -51,26 +51,26 @@ class Trial {
     const expected = this.#model.apply(entry)
     const applied = this.#machine.apply(entry)
     this.#log.push([entry, applied])
-    same(bare(applied), bare(expected), 'the machine matches the model')
+    assertSame(bare(applied), bare(expected), 'the machine matches the model')
     this.#checker.check(entry, applied, this.#machine.horizonMs)
   }
 
   #compareViews(): void {
     const machine = this.#machine
     const model = this.#model
-    for (const name of ['a', 'a/b', 'b', 'c']) same(machine.lease(name), model.view(name), `the view of ${name}`)
+    for (const name of ['a', 'a/b', 'b', 'c']) assertSame(machine.lease(name), model.view(name), `the view of ${name}`)
     for (const query of [
       { prefix: '', after: null, limit: 2 },
       { prefix: 'a', after: 'a', limit: 10 },
     ]) {
-      same(machine.list(query), model.list(query), 'a listing')
+      assertSame(machine.list(query), model.list(query), 'a listing')
     }
-    same(
+    assertSame(
       [machine.timeMs, machine.horizonMs, machine.timed, machine.waiterCount, machine.leaseCount, machine.audit],
-      [model.timeMs, model.horizonMs, model.timed, model.waiting.length, model.grants.length, model.audit],
+      [model.timeMs, model.watermarkMs, model.hasTimers, model.waiting.length, model.grants.length, model.audit],
       'the counts',
     )
-    same(
+    assertSame(
       [machine.members, machine.configuration, machine.format],
       [model.members(), model.configuration, model.format],
       'the cluster',
@@ -88,18 +88,18 @@ const bare = (applied: Applied) => ({
   })),
 })
 
-function same(found: unknown, wanted: unknown, claim: string): void {
+function assertSame(found: unknown, wanted: unknown, claim: string): void {
   const [a, b] = [JSON.stringify(found), JSON.stringify(wanted)]
   if (a !== b) throw new Error(`violated: ${claim}\n  found  ${a}\n  wanted ${b}`)
 }
 
-export function liveLives(t: Test, lives: number): void {
+export function checkHistories(t: Test, count: number): void {
   fc.assert(
-    fc.property(limits, life, (all, steps) => {
+    fc.property(limits, history, (all, steps) => {
       const trial = new Trial(all)
       for (const one of steps) trial.take(one)
     }),
-    { numRuns: lives },
+    { numRuns: count },
   )
-  t.pass(`${lives} histories`)
+  t.pass(`${count} histories`)
 }

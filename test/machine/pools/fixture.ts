@@ -14,7 +14,7 @@ import {
   WORKER,
 } from '@leasehold/protocol'
 import type { MachineLimits } from '@leasehold/server/machine'
-import { admitRun, beat, Driver } from '../driver.js'
+import { admitRun, Driver, timeEntry } from '../driver.js'
 
 export const POOL = 'ingest'
 export const TTL_MS = 10_000
@@ -63,7 +63,7 @@ export const free = (tenant: string): PoolCommand => {
   return { op: OP.shardFree, principal, name: POOL, tenant, request: null }
 }
 
-export class PoolWorld extends Driver {
+export class PoolFixture extends Driver {
   nowMs = 10_000
   /** The TTL for workers that join from now on. */
   ttlMs = TTL_MS
@@ -84,7 +84,7 @@ export class PoolWorld extends Driver {
   }
 
   do(command: PoolCommand): Reply {
-    return this.ask(this.nowMs, command)
+    return this.execute(this.nowMs, command)
   }
 
   join(worker: string, zone = 'a', weight = 1): void {
@@ -110,12 +110,12 @@ export class PoolWorld extends Driver {
   }
 
   /** Advances time second by second while live workers check in. Calls `each` after every second. */
-  pass(ms: number, each: () => void = () => {}): void {
+  runFor(ms: number, each: () => void = () => {}): void {
     const endMs = this.nowMs + ms
     while (this.nowMs < endMs) {
       this.nowMs = Math.min(endMs, this.nowMs + 1_000)
       const due = Math.round(this.nowMs / 1_000) % 3 === 0
-      const checks = due ? [...this.alive].map(([worker, token]) => checkIn(worker, token)) : [beat]
+      const checks = due ? [...this.alive].map(([worker, token]) => checkIn(worker, token)) : [timeEntry]
       this.at(this.nowMs, ...checks)
       each()
     }
@@ -124,7 +124,7 @@ export class PoolWorld extends Driver {
   /** Advances time in one step, which must be shorter than the TTL, and checks every live worker in. */
   step(ms: number): void {
     this.nowMs += ms
-    this.at(this.nowMs, beat, ...[...this.alive].map(([worker, token]) => checkIn(worker, token)))
+    this.at(this.nowMs, timeEntry, ...[...this.alive].map(([worker, token]) => checkIn(worker, token)))
   }
 
   get view(): PoolView {

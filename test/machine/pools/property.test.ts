@@ -7,8 +7,8 @@ import { type Command, LIMITS, OK, WORKER } from '@leasehold/protocol'
 import type { Applied } from '@leasehold/server/machine'
 import t from 'tap'
 import fc from '../../support/fast-check.js'
-import { admitRun, beat, reloaded, stored } from '../driver.js'
-import { assign, checkIn, dispose, free, join, leave, POOL, PoolWorld, setPool, TTL_MS } from './fixture.js'
+import { admitRun, reloaded, stored, timeEntry } from '../driver.js'
+import { assign, checkIn, dispose, free, join, leave, POOL, PoolFixture, setPool, TTL_MS } from './fixture.js'
 
 /** A second pool, which competes for sweep steps. */
 const OTHER = 'other'
@@ -55,9 +55,9 @@ t.test('a reloaded machine never diverges, and every map is valid', async (t) =>
     fc.array(step, { maxLength: 60, size: 'max' }),
     (given, sweepPerEntryMax, format, steps) => {
       const limits = { sweepPerEntryMax }
-      const w = new PoolWorld(given, limits, format)
-      w.do(setPool(given, { name: OTHER }))
-      let other = reloaded(w.machine, limits)
+      const f = new PoolFixture(given, limits, format)
+      f.do(setPool(given, { name: OTHER }))
+      let other = reloaded(f.machine, limits)
       const tokens = new Map<string, number>()
       let nonEmpty = false
       for (const { kind, worker, zone, weight, afterMs, newTerm, elsewhere } of steps) {
@@ -68,28 +68,28 @@ t.test('a reloaded machine never diverges, and every map is valid', async (t) =>
         }
         const commands: Record<string, () => Command> = {
           upgrade: () => admitRun('n1', undefined, 4),
-          dispose: () => (w.machine.format < 4 ? leave : dispose)(id, tokens.get(id) ?? 1),
+          dispose: () => (f.machine.format < 4 ? leave : dispose)(id, tokens.get(id) ?? 1),
           join: () => join(id, { zone, weight }),
           checkIn: () => checkIn(id, tokens.get(id) ?? 1),
           leave: () => leave(id, tokens.get(id) ?? 0),
           assign: () => assign(`t${worker}`),
           free: () => free(`t${worker}`),
           set: () => setPool({ ...given, settleMs: worker * 100 }),
-          beat: () => beat,
+          beat: () => timeEntry,
         }
-        w.nowMs += afterMs
-        if (newTerm && afterMs >= 1_000) w.term++
+        f.nowMs += afterMs
+        if (newTerm && afterMs >= 1_000) f.term++
         const command = commands[kind]!()
-        const there = elsewhere && 'name' in command
-        const entry = w.entry(w.nowMs, [there ? { ...command, name: OTHER } : command])
-        const applied: Applied = w.machine.apply(entry)
+        const inOtherPool = elsewhere && 'name' in command
+        const entry = f.entry(f.nowMs, [inOtherPool ? { ...command, name: OTHER } : command])
+        const applied: Applied = f.machine.apply(entry)
         assert.deepEqual(other.apply(entry), applied)
-        assert.deepEqual(stored(other), stored(w.machine))
-        assert.deepEqual(other.poolMap(POOL), w.map)
-        assert.equal(other.timed, w.machine.timed)
-        if (kind === 'join' && !there && applied.replies[0]!.code === OK)
+        assert.deepEqual(stored(other), stored(f.machine))
+        assert.deepEqual(other.poolMap(POOL), f.map)
+        assert.equal(other.timed, f.machine.timed)
+        if (kind === 'join' && !inOtherPool && applied.replies[0]!.code === OK)
           tokens.set(id, applied.replies[0]!.fields[0] as number)
-        const { workers, spec: now } = w.map
+        const { workers, spec: now } = f.map
         assert.ok(workers.length <= now.workersMax, 'it fits its frame')
         const serving = workers.filter(({ state }) => state !== WORKER.forgotten).length
         assert.ok(serving > 0 || !nonEmpty, 'it is never empty again')
@@ -105,20 +105,20 @@ t.test('a reloaded machine never diverges, and every map is valid', async (t) =>
 })
 
 t.test('an expiry delayed by a hold of the watermark happens at the same entry after a reload', async (t) => {
-  const w = new PoolWorld({ settleMs: 0 })
-  w.join('w1')
-  w.join('w2')
-  w.term++
-  w.nowMs += TTL_MS + 5
-  w.at(w.nowMs, beat)
-  t.equal(w.stateOf('w1'), 'up', 'a new term delays expiry by a second')
-  w.nowMs += LIMITS.holdMs - 1
-  w.at(w.nowMs, beat)
-  t.equal(w.stateOf('w1'), 'up')
-  const other = reloaded(w.machine)
-  const entry = w.entry(w.nowMs + 1, [beat])
-  w.machine.apply(entry)
+  const f = new PoolFixture({ settleMs: 0 })
+  f.join('w1')
+  f.join('w2')
+  f.term++
+  f.nowMs += TTL_MS + 5
+  f.at(f.nowMs, timeEntry)
+  t.equal(f.stateOf('w1'), 'up', 'a new term delays expiry by a second')
+  f.nowMs += LIMITS.holdMs - 1
+  f.at(f.nowMs, timeEntry)
+  t.equal(f.stateOf('w1'), 'up')
+  const other = reloaded(f.machine)
+  const entry = f.entry(f.nowMs + 1, [timeEntry])
+  f.machine.apply(entry)
   other.apply(entry)
-  t.equal(w.stateOf('w1'), 'down')
-  t.same(stored(other), stored(w.machine))
+  t.equal(f.stateOf('w1'), 'down')
+  t.same(stored(other), stored(f.machine))
 })

@@ -2,7 +2,7 @@
 import { lookbackOf, OK, OP, type PoolCommand, WORKER } from '@leasehold/protocol'
 import t from 'tap'
 import { codeOf, reloaded, request, stored } from '../driver.js'
-import { assign, checkIn, free, join, leave, POOL, PoolWorld, setPool, TTL_MS } from './fixture.js'
+import { assign, checkIn, free, join, leave, POOL, PoolFixture, setPool, TTL_MS } from './fixture.js'
 import { ENDS, Fleet, MINUTE_MS, poison, type Shape, shapes, sweepContainment, sweepReplacement } from './scenarios.js'
 
 const shape = (n: number, more: Partial<Shape> = {}): Shape => ({
@@ -64,22 +64,22 @@ t.test('a lost zone, or half of a fleet of mixed ages, still freezes the pool', 
 t.test(
   'a pool that froze in format 3 recovers after the upgrade; until then its rows are those of format 3',
   async (t) => {
-    const w = new PoolWorld({ shardSize: 2, lookbackMs: 60_000 }, {}, 3)
-    for (let i = 0; i < 7; i++) w.join(`old${i}`)
-    w.pass(20_000)
-    w.leave('old6')
-    for (let i = 0; i < 6; i++) w.crash(`old${i}`)
-    for (let i = 0; i < 6; i++) w.join(`new${i}`)
-    w.pass(120_000)
-    t.match(w.view, { up: 6, down: 6, frozen: true })
-    const widths = stored(w.machine).map(([table, , fields]) => `${table} ${fields.length}`)
+    const f = new PoolFixture({ shardSize: 2, lookbackMs: 60_000 }, {}, 3)
+    for (let i = 0; i < 7; i++) f.join(`old${i}`)
+    f.runFor(20_000)
+    f.leave('old6')
+    for (let i = 0; i < 6; i++) f.crash(`old${i}`)
+    for (let i = 0; i < 6; i++) f.join(`new${i}`)
+    f.runFor(120_000)
+    t.match(f.view, { up: 6, down: 6, frozen: true })
+    const widths = stored(f.machine).map(([table, , fields]) => `${table} ${fields.length}`)
     t.same(
       new Set(widths.filter((one) => /^(pools|workers|departures)/.test(one))),
       new Set(['pools 13', 'workers 13']),
     )
-    w.upgrade(4)
-    w.pass(20_000)
-    t.match(w.view, { up: 6, down: 0, frozen: false })
+    f.upgrade(4)
+    f.runFor(20_000)
+    t.match(f.view, { up: 6, down: 0, frozen: false })
   },
 )
 
@@ -100,64 +100,64 @@ t.test('isolated: a worker whose tenant is freed fills a vacant place', async (t
 })
 
 t.test('an operator can remove a tombstone, and one whose id no longer fits the map is dropped', async (t) => {
-  const w = new PoolWorld({ settleMs: 0, lookbackMs: 60_000 })
-  for (const id of ['a', 'b', 'c', 'd', 'long']) w.join(id)
-  const token = w.alive.get('a')!
-  w.dispose('a')
-  w.dispose('long')
-  w.do(leave('a', token))
-  t.equal(w.view.forgotten, 2, 'a repeated request changes nothing')
-  t.same(stored(reloaded(w.machine)), stored(w.machine))
-  w.do(leave('a', 0))
-  t.equal(w.stateOf('a'), undefined)
-  w.do(setPool({ settleMs: 0, lookbackMs: 60_000, workerBytesMax: 1 }))
-  t.same([w.view.forgotten, w.map.history!.departures.map(({ id }) => id)], [0, ['a']])
-  w.do({ op: OP.poolDelete, principal: 'p', name: POOL, request: null })
-  t.notOk(stored(w.machine).some(([table]) => table === 'departures'))
+  const f = new PoolFixture({ settleMs: 0, lookbackMs: 60_000 })
+  for (const id of ['a', 'b', 'c', 'd', 'long']) f.join(id)
+  const token = f.alive.get('a')!
+  f.dispose('a')
+  f.dispose('long')
+  f.do(leave('a', token))
+  t.equal(f.view.forgotten, 2, 'a repeated request changes nothing')
+  t.same(stored(reloaded(f.machine)), stored(f.machine))
+  f.do(leave('a', 0))
+  t.equal(f.stateOf('a'), undefined)
+  f.do(setPool({ settleMs: 0, lookbackMs: 60_000, workerBytesMax: 1 }))
+  t.same([f.view.forgotten, f.map.history!.departures.map(({ id }) => id)], [0, ['a']])
+  f.do({ op: OP.poolDelete, principal: 'p', name: POOL, request: null })
+  t.notOk(stored(f.machine).some(([table]) => table === 'departures'))
 })
 
 t.test('the history holds the newest workersMax departures', async (t) => {
-  const w = new PoolWorld({ settleMs: 0, lookbackMs: 60_000, workersMax: 4 })
-  w.join('stays')
+  const f = new PoolFixture({ settleMs: 0, lookbackMs: 60_000, workersMax: 4 })
+  f.join('stays')
   for (let i = 0; i < 6; i++) {
-    w.join(`w${i}`)
-    w.pass(1_000)
-    w.leave(`w${i}`)
+    f.join(`w${i}`)
+    f.runFor(1_000)
+    f.leave(`w${i}`)
   }
   t.same(
-    w.map.history!.departures.map(({ id }) => id),
+    f.map.history!.departures.map(({ id }) => id),
     ['w5', 'w4', 'w3', 'w2'],
   )
 })
 
 t.test('a join supersedes only the grant that it names, and a probe extends nothing', async (t) => {
-  const w = new PoolWorld({ settleMs: 0 })
-  w.join('w1')
-  const old = w.alive.get('w1')!
-  const { version } = w.view
-  t.equal(w.do(join('w1', { supersedes: old + 1 })).code, codeOf('LEASE_HELD'))
-  const token = w.do(join('w1', { supersedes: old, request: request(1) })).fields[0] as number
-  t.same(w.do(checkIn('w1', old)).fields, [old, 'superseded'])
-  t.same([w.view.version, w.map.workers[0]!.state], [version, WORKER.up], 'no shard has changed')
-  w.nowMs += 4_000
-  t.match(w.do({ ...checkIn('w1', token), probe: true } as PoolCommand).fields, [token, TTL_MS, TTL_MS - 4_000])
+  const f = new PoolFixture({ settleMs: 0 })
+  f.join('w1')
+  const old = f.alive.get('w1')!
+  const { version } = f.view
+  t.equal(f.do(join('w1', { supersedes: old + 1 })).code, codeOf('LEASE_HELD'))
+  const token = f.do(join('w1', { supersedes: old, request: request(1) })).fields[0] as number
+  t.same(f.do(checkIn('w1', old)).fields, [old, 'superseded'])
+  t.same([f.view.version, f.map.workers[0]!.state], [version, WORKER.up], 'no shard has changed')
+  f.nowMs += 4_000
+  t.match(f.do({ ...checkIn('w1', token), probe: true } as PoolCommand).fields, [token, TTL_MS, TTL_MS - 4_000])
 })
 
 t.test('in format 3 the places of an isolated pool have no gaps, so a new place is the highest plus one', async (t) => {
-  const w = new PoolWorld({ settleMs: 0 }, {}, 3)
-  const isolate = () => w.do(setPool({ class: 'isolated', settleMs: 0 })).fields[0]
-  for (const id of ['a', 'b']) w.join(id)
-  w.join('c')
-  w.crash('c')
-  w.pass(80_000)
-  t.equal(w.stateOf('c'), 'forgotten')
+  const f = new PoolFixture({ settleMs: 0 }, {}, 3)
+  const isolate = () => f.do(setPool({ class: 'isolated', settleMs: 0 })).fields[0]
+  for (const id of ['a', 'b']) f.join(id)
+  f.join('c')
+  f.crash('c')
+  f.runFor(80_000)
+  t.equal(f.stateOf('c'), 'forgotten')
   t.match(isolate(), /its class cannot change/, 'so no row without a place reaches an isolated pool')
 
-  const isolated = new PoolWorld({ class: 'isolated', settleMs: 0 }, {}, 3)
+  const isolated = new PoolFixture({ class: 'isolated', settleMs: 0 }, {}, 3)
   for (const id of ['a', 'b', 'c']) isolated.join(id)
   isolated.leave('b')
   isolated.do(leave('b', 0))
-  isolated.pass(2_000)
+  isolated.runFor(2_000)
   t.equal(isolated.stateOf('b'), 'forgotten', 'a vacant place is never dropped')
   for (const id of ['d', 'e']) isolated.join(id)
   t.same(
@@ -168,12 +168,12 @@ t.test('in format 3 the places of an isolated pool have no gaps, so a new place 
 
 t.test('lookback keeps the workers of a larger shard size until the window has passed', async (t) => {
   const spec = { settleMs: 0, lookbackMs: 60_000 }
-  const w = new PoolWorld({ ...spec, shardSize: 4 })
-  for (let at = 0; at < 12; at++) w.join(`w${at}`)
-  w.pass(61_000)
-  w.do(setPool({ ...spec, shardSize: 2 }))
-  w.pass(59_000)
-  t.equal(lookbackOf(w.map, 'acme').length, 4)
-  w.pass(2_000)
-  t.equal(lookbackOf(w.map, 'acme').length, 2)
+  const f = new PoolFixture({ ...spec, shardSize: 4 })
+  for (let at = 0; at < 12; at++) f.join(`w${at}`)
+  f.runFor(61_000)
+  f.do(setPool({ ...spec, shardSize: 2 }))
+  f.runFor(59_000)
+  t.equal(lookbackOf(f.map, 'acme').length, 4)
+  f.runFor(2_000)
+  t.equal(lookbackOf(f.map, 'acme').length, 2)
 })

@@ -4,7 +4,7 @@
  */
 import { deckOf, OK, type PoolClass, type PoolSpec, targetsOf, WORKER } from '@leasehold/protocol'
 import type { Test } from 'tap'
-import { assign, POOL, PoolWorld } from './fixture.js'
+import { assign, POOL, PoolFixture } from './fixture.js'
 
 const STEP_MS = 20_000
 const TTL_MS = 50_000
@@ -20,7 +20,7 @@ export interface Shape {
 }
 
 /** A pool of `n` workers that are up, with tenants. */
-export class Fleet extends PoolWorld {
+export class Fleet extends PoolFixture {
   readonly tenants: readonly string[]
   readonly zones = new Map<string, string>()
   readonly shape: Shape

@@ -6,12 +6,12 @@ import { type Bandwidth, INTERNAL_OP, type QuotaSpec, type TabReport } from '@le
 import t from 'tap'
 import { Admissions } from '#bench/measure/admissions.js'
 import fc from '../../support/fast-check.js'
-import { Disk } from '../disk.js'
-import { per, QuotaWorld, remove, set, specOf } from './fixture.js'
+import { FakeDisk } from '../disk.js'
+import { per, QuotaFixture, remove, set, specOf } from './fixture.js'
 
 const MEMBERS = ['n1', 'n2']
 /** The specs that each quota can take. No change may add tokens, so the largest burst and rate give the bound. */
-const WAYS: Readonly<Record<string, readonly QuotaSpec[]>> = {
+const SPECS: Readonly<Record<string, readonly QuotaSpec[]>> = {
   all: [specOf([per(20, 1_000, 40)]), specOf([per(20, 1_000, 15)]), specOf([per(5, 1_000, 40)])],
   a: [
     specOf([per(10, 1_000, 30)], { parent: 'all' }),
@@ -30,34 +30,34 @@ const BOUNDS: Readonly<Record<string, Bandwidth>> = {
 }
 
 type Step =
-  | { is: 'wait'; ms: number }
-  | { is: 'set'; quota: string; way: number }
-  | { is: 'delete'; quota: string }
-  | { is: 'draw'; wants: readonly { member: string; quota: string; tokens: number }[]; again: boolean }
-  | { is: 'spend'; member: string; quota: string; tokens: number }
-  | { is: 'giveBack'; member: string; quota: string; tokens: number }
-  | { is: 'restart'; member: string }
-  | { is: 'reload' }
+  | { kind: 'wait'; ms: number }
+  | { kind: 'set'; quota: string; way: number }
+  | { kind: 'delete'; quota: string }
+  | { kind: 'draw'; wants: readonly { member: string; quota: string; tokens: number }[]; again: boolean }
+  | { kind: 'spend'; member: string; quota: string; tokens: number }
+  | { kind: 'giveBack'; member: string; quota: string; tokens: number }
+  | { kind: 'restart'; member: string }
+  | { kind: 'reload' }
 
-const quota = fc.constantFrom(...Object.keys(WAYS))
+const quota = fc.constantFrom(...Object.keys(SPECS))
 const member = fc.constantFrom(...MEMBERS)
 const tokens = fc.integer({ min: 1, max: 30 })
 const step: fc.Arbitrary<Step> = fc.oneof(
-  { weight: 4, arbitrary: fc.record({ is: fc.constant('wait' as const), ms: fc.oneof(fc.nat(50), fc.nat(3_000)) }) },
-  { weight: 2, arbitrary: fc.record({ is: fc.constant('set' as const), quota, way: fc.nat(2) }) },
-  { weight: 1, arbitrary: fc.record({ is: fc.constant('delete' as const), quota }) },
+  { weight: 4, arbitrary: fc.record({ kind: fc.constant('wait' as const), ms: fc.oneof(fc.nat(50), fc.nat(3_000)) }) },
+  { weight: 2, arbitrary: fc.record({ kind: fc.constant('set' as const), quota, way: fc.nat(2) }) },
+  { weight: 1, arbitrary: fc.record({ kind: fc.constant('delete' as const), quota }) },
   {
     weight: 8,
     arbitrary: fc.record({
-      is: fc.constant('draw' as const),
+      kind: fc.constant('draw' as const),
       wants: fc.array(fc.record({ member, quota, tokens }), { maxLength: 4 }),
       again: fc.boolean(),
     }),
   },
-  { weight: 8, arbitrary: fc.record({ is: fc.constant('spend' as const), member, quota, tokens }) },
-  { weight: 2, arbitrary: fc.record({ is: fc.constant('giveBack' as const), member, quota, tokens }) },
-  { weight: 1, arbitrary: fc.record({ is: fc.constant('restart' as const), member }) },
-  { weight: 1, arbitrary: fc.constant({ is: 'reload' as const }) },
+  { weight: 8, arbitrary: fc.record({ kind: fc.constant('spend' as const), member, quota, tokens }) },
+  { weight: 2, arbitrary: fc.record({ kind: fc.constant('giveBack' as const), member, quota, tokens }) },
+  { weight: 1, arbitrary: fc.record({ kind: fc.constant('restart' as const), member }) },
+  { weight: 1, arbitrary: fc.constant({ kind: 'reload' as const }) },
 )
 
 /** A holder's side of one allotment. After a restart it is no longer reported, but its tokens may still be spent. */
@@ -72,32 +72,32 @@ interface Held {
   returned: number
 }
 
-class Story {
-  readonly world: QuotaWorld
-  readonly disk = new Disk()
-  readonly books = new Map(Object.entries(BOUNDS).map(([name, bound]) => [name, new Admissions([bound], 0)]))
+class QuotaScenario {
+  readonly fixture: QuotaFixture
+  readonly disk = new FakeDisk()
+  readonly admissions = new Map(Object.entries(BOUNDS).map(([name, bound]) => [name, new Admissions([bound], 0)]))
   readonly held = new Map<string, Held>()
   readonly orphans: Held[] = []
   admitted = 0
 
   constructor(format: number) {
-    this.world = new QuotaWorld({ quotaRetiredMax: 8 }, MEMBERS, format)
+    this.fixture = new QuotaFixture({ quotaRetiredMax: 8 }, MEMBERS, format)
   }
 
   play(one: Step): void {
-    const { world } = this
-    if (one.is === 'wait') world.nowMs += one.ms
-    else if (one.is === 'set') world.do(set(one.quota, WAYS[one.quota]![one.way % WAYS[one.quota]!.length]!))
-    else if (one.is === 'delete') world.do(remove(one.quota))
-    else if (one.is === 'draw') this.#draw(one.wants, one.again)
-    else if (one.is === 'restart') this.#restart(one.member)
-    else if (one.is === 'reload') {
-      this.disk.checkpoint(world.machine)
-      world.machine = this.disk.load({ quotaRetiredMax: 8 })
-    } else this.#use(one.is, this.held.get(`${one.member} ${one.quota}`), one.tokens)
+    const { fixture } = this
+    if (one.kind === 'wait') fixture.nowMs += one.ms
+    else if (one.kind === 'set') fixture.do(set(one.quota, SPECS[one.quota]![one.way % SPECS[one.quota]!.length]!))
+    else if (one.kind === 'delete') fixture.do(remove(one.quota))
+    else if (one.kind === 'draw') this.#draw(one.wants, one.again)
+    else if (one.kind === 'restart') this.#restart(one.member)
+    else if (one.kind === 'reload') {
+      this.disk.checkpoint(fixture.machine)
+      fixture.machine = this.disk.load({ quotaRetiredMax: 8 })
+    } else this.#use(one.kind, this.held.get(`${one.member} ${one.quota}`), one.tokens)
     // Occasionally spend tokens that an earlier incarnation drew.
     for (const orphan of this.orphans)
-      if (orphan.left > 0 && world.nowMs % 3 === 0) this.#use('spend', orphan, orphan.left)
+      if (orphan.left > 0 && fixture.nowMs % 3 === 0) this.#use('spend', orphan, orphan.left)
   }
 
   #draw(wants: readonly { member: string; quota: string; tokens: number }[], again: boolean): void {
@@ -108,18 +108,21 @@ class Story {
       const reports: TabReport[] = []
       for (const [key, { quota: of, tab, spent, returned }] of this.held)
         if (key.startsWith(name)) reports.push({ quota: of, tab, spent, returned })
-      return this.world.of(name, own, reports)
+      return this.fixture.makeDraw(name, own, reports)
     })
     const priorities = wants
       .filter(({ tokens }) => tokens % 2 === 1)
-      .map(({ member, quota, tokens }) => ({ member, quota, cost: tokens, credit: this.world.nowMs % (tokens + 5) }))
-    const applied = this.world.at(this.world.nowMs, { op: INTERNAL_OP.allocate, draws, reserved: [], priorities })
+      .map(({ member, quota, tokens }) => ({ member, quota, cost: tokens, credit: this.fixture.nowMs % (tokens + 5) }))
+    const applied = this.fixture.at(this.fixture.nowMs, { op: INTERNAL_OP.allocate, draws, reserved: [], priorities })
     for (const { member: name, outcomes } of applied.drawn) {
       for (const { quota: of, tab, granted, endMs } of outcomes) {
         if (granted > 0) this.#recordGrant(`${name} ${of}`, of, tab, granted, endMs)
       }
     }
-    if (again && this.world.at(this.world.nowMs, { op: INTERNAL_OP.allocate, draws, reserved: [] }).drawn.length > 0)
+    if (
+      again &&
+      this.fixture.at(this.fixture.nowMs, { op: INTERNAL_OP.allocate, draws, reserved: [] }).drawn.length > 0
+    )
       throw new Error('a draw was executed twice')
   }
 
@@ -128,7 +131,7 @@ class Story {
     let name: string | null = of
     while (name !== null) {
       chain.push(name)
-      name = this.world.machine.quota(name)!.spec.parent
+      name = this.fixture.machine.quota(name)!.spec.parent
     }
     const known = this.held.get(key)
     if (known?.tab === tab) {
@@ -143,7 +146,7 @@ class Story {
   }
 
   #restart(name: string): void {
-    this.world.admit(name)
+    this.fixture.register(name)
     for (const [key, held] of this.held) {
       if (!key.startsWith(name)) continue
       this.held.delete(key)
@@ -152,7 +155,7 @@ class Story {
   }
 
   #use(how: 'spend' | 'giveBack', held: Held | undefined, most: number): void {
-    const { nowMs } = this.world
+    const { nowMs } = this.fixture
     if (held === undefined || nowMs >= held.endMs) return
     const count = Math.min(most, held.left)
     held.left -= count
@@ -161,7 +164,7 @@ class Story {
       held.spent += count
       this.admitted += count
       for (const name of held.chain) {
-        const over = this.books.get(name)!.admit(count, nowMs)
+        const over = this.admissions.get(name)!.admit(count, nowMs)
         if (over !== null) throw new Error(`${name} admitted ${over.tokens} too many by ${nowMs}`)
       }
     }
@@ -172,10 +175,10 @@ t.test('no interval admits more than burst + rate * time, across spec changes, e
   let admitted = 0
   fc.assert(
     fc.property(fc.constantFrom(1, 3), fc.array(step, { minLength: 40, maxLength: 200 }), (format, steps) => {
-      const story = new Story(format)
-      for (const name of Object.keys(WAYS)) story.world.do(set(name, WAYS[name]![0]!))
-      for (const one of steps) story.play(one)
-      admitted += story.admitted
+      const scenario = new QuotaScenario(format)
+      for (const name of Object.keys(SPECS)) scenario.fixture.do(set(name, SPECS[name]![0]!))
+      for (const one of steps) scenario.play(one)
+      admitted += scenario.admitted
     }),
     { numRuns: 250 },
   )

@@ -2,25 +2,25 @@
 
 import { type Claim, INTERNAL_OP, PRIORITY_FORMAT, type Priority, type QuotaSpec } from '@leasehold/protocol'
 import t from 'tap'
-import { per, QuotaWorld, set, specOf } from './fixture.js'
+import { per, QuotaFixture, set, specOf } from './fixture.js'
 
 t.test('scarce tokens are divided by claim and weight, with guaranteed shares first', async (t) => {
   const claims = (...counts: number[]): Claim[] => counts.map((count) => [count, 1, 1] as const)
-  const w = new QuotaWorld({}, ['n1', 'n2'])
+  const f = new QuotaFixture({}, ['n1', 'n2'])
   const small = specOf([per(1, 60_000, 120)])
-  w.do(set('q', small))
-  const { drawn } = w.allocate(w.of('n1', { q: claims(1_000) }), w.of('n2', { q: claims(60, 10) }))
+  f.do(set('q', small))
+  const { drawn } = f.allocate(f.makeDraw('n1', { q: claims(1_000) }), f.makeDraw('n2', { q: claims(60, 10) }))
   t.same(
     drawn.map(({ outcomes }) => outcomes[0]!.granted),
     [55, 65],
   )
   const child = (more: Partial<QuotaSpec>) => specOf([per(1, 60_000, 1_000)], { parent: 'p', ...more })
   const shares = (a: Partial<QuotaSpec>, b: Partial<QuotaSpec>, wants: Record<string, number>) => {
-    const world = new QuotaWorld()
-    world.do(set('p', small))
-    world.do(set('a', child(a)))
-    world.do(set('b', child(b)))
-    return world.granted('n1', wants)
+    const fixture = new QuotaFixture()
+    fixture.do(set('p', small))
+    fixture.do(set('a', child(a)))
+    fixture.do(set('b', child(b)))
+    return fixture.granted('n1', wants)
   }
   t.same(shares({}, {}, { a: 1_000, b: 1_000 }), [60, 60])
   t.same(shares({ weight: 3 }, {}, { a: 1_000, b: 1_000 }), [90, 30])
@@ -29,7 +29,7 @@ t.test('scarce tokens are divided by claim and weight, with guaranteed shares fi
   t.same(shares({ guaranteedPercent: 75, borrow: false }, {}, { a: 1_000, b: 1_000 }), [90, 30])
   t.same(shares({ guaranteedPercent: 20, borrow: false }, {}, { a: 10, b: 10 }), [10, 10], 'a share of all available')
   t.same(shares({}, {}, { a: 1_000, b: 1_000, p: 1_000 }), [40, 40, 40], 'a draw on the parent counts as a child')
-  const deep = new QuotaWorld()
+  const deep = new QuotaFixture()
   deep.do(set('g', specOf([per(1, 60_000, 60)])))
   deep.do(set('p', specOf([per(1, 60_000, 120)], { parent: 'g' })))
   deep.do(set('a', child({ guaranteedPercent: 50 })))
@@ -41,17 +41,17 @@ t.test('a claim with a minimum is met in full, or gets no tokens that others cou
   const whole = (...counts: number[]): Claim[] => counts.map((count) => [count, 1, count] as const)
   const slow = [per(10, 3_600_000, 10)]
   const shares = (wants: readonly Claim[], bandwidths = slow, nowMs = 10_000) => {
-    const w = new QuotaWorld()
-    w.do(set('q', specOf(bandwidths)))
-    w.nowMs = nowMs
-    const { drawn } = w.allocate(...wants.map((claim, at) => w.of('n1', { q: [claim] }, [], at + 1)))
+    const f = new QuotaFixture()
+    f.do(set('q', specOf(bandwidths)))
+    f.nowMs = nowMs
+    const { drawn } = f.allocate(...wants.map((claim, at) => f.makeDraw('n1', { q: [claim] }, [], at + 1)))
     return drawn.map(({ outcomes }) => outcomes[0]!.granted)
   }
   t.same(shares(whole(6, 6, 6), slow, 10_000), [0, 6, 0], 'a third of ten would satisfy no claim')
   t.same(shares(whole(6, 6, 6), slow, 10_001), [0, 0, 6], 'the first claim served rotates over time')
   t.same(shares(whole(6, 3, 6, 1)), [6, 3, 0, 1], 'claims met by their fair share keep it')
   t.same(shares([[9, 1, 1], ...whole(9)]), [5, 0], 'only the first claim can use a partial grant')
-  const half = new QuotaWorld()
+  const half = new QuotaFixture()
   half.do(set('q', specOf([per(10, 3_600_000, 10)])))
   half.draw('n1', { q: 7 })
   half.draw('n1', {}, [{ quota: 'q', tab: 1, spent: 7, returned: 0 }])
@@ -62,7 +62,7 @@ t.test('a claim with a minimum is met in full, or gets no tokens that others cou
   )
   const fast = [per(20, 1_000, 20)]
   t.same(shares(whole(20, 20), fast), [20, 0])
-  const busy = new QuotaWorld()
+  const busy = new QuotaFixture()
   busy.do(set('top', specOf([per(1_000, 1_000, 40)])))
   busy.do(set('q', specOf([per(20, 1_000, 30)], { parent: 'top' })))
   busy.draw('n1', { q: 20 })
@@ -83,15 +83,15 @@ t.test('a claim with a minimum is met in full, or gets no tokens that others cou
 })
 
 t.test('reserved tokens are withheld in their quota and its ancestors', async (t) => {
-  const w = new QuotaWorld()
+  const f = new QuotaFixture()
   const spec = specOf([per(1, 60_000, 100)])
-  w.do(set('p', spec))
-  w.do(set('a', { ...spec, parent: 'p' }))
-  w.do(set('b', { ...spec, parent: 'p' }))
-  w.do(set('keyed', { ...spec, perKey: true }))
+  f.do(set('p', spec))
+  f.do(set('a', { ...spec, parent: 'p' }))
+  f.do(set('b', { ...spec, parent: 'p' }))
+  f.do(set('keyed', { ...spec, perKey: true }))
   const granted = (quota: string, tokens: number, ...kept: [string, number][]) => {
     const reserved = kept.map(([name, count]) => ({ quota: name, tokens: count }))
-    const { drawn } = w.beside(reserved, w.of('n1', { [quota]: tokens }))
+    const { drawn } = f.allocateReserving(reserved, f.makeDraw('n1', { [quota]: tokens }))
     return drawn[0]!.outcomes.map((one) => [one.granted, one.available])[0]
   }
   t.same(granted('a', 50, ['b', 70], ['gone', 9], ['keyed', 9]), [30, 0])
@@ -102,13 +102,13 @@ t.test('reserved tokens are withheld in their quota and its ancestors', async (t
 
 t.test('credit is set aside for a queued take until it can be met in full', async (t) => {
   const outcomes = (initial: number, priority: Partial<Priority>, wants: Record<string, readonly Claim[]>) => {
-    const w = new QuotaWorld({}, ['n1', 'n2'], PRIORITY_FORMAT)
-    w.do(set('p', specOf([per(100, 1_000, 100)], { initial })))
-    w.do(set('q', specOf([per(100, 1_000, 100)], { parent: 'p' })))
-    w.do(set('keyed', specOf([per(100, 1_000, 100)], { perKey: true })))
-    const draws = Object.entries(wants).map(([member, claims]) => w.of(member, { q: claims }))
+    const f = new QuotaFixture({}, ['n1', 'n2'], PRIORITY_FORMAT)
+    f.do(set('p', specOf([per(100, 1_000, 100)], { initial })))
+    f.do(set('q', specOf([per(100, 1_000, 100)], { parent: 'p' })))
+    f.do(set('keyed', specOf([per(100, 1_000, 100)], { perKey: true })))
+    const draws = Object.entries(wants).map(([member, claims]) => f.makeDraw(member, { q: claims }))
     const priorities = [{ member: 'n1', quota: 'q', cost: 50, credit: 30, ...priority }]
-    const { drawn } = w.at(w.nowMs, { op: INTERNAL_OP.allocate, draws, reserved: [], priorities })
+    const { drawn } = f.at(f.nowMs, { op: INTERNAL_OP.allocate, draws, reserved: [], priorities })
     return drawn.map(({ outcomes: [one] }) => [one!.granted, one!.retryAfterMs, one!.contended ?? false])
   }
   const large: Claim[] = [[50, 1, 50]]

@@ -45,7 +45,7 @@ export const remove = (name: string, request: RequestToken | null = null): Quota
 
 type Wants = Readonly<Record<string, number | readonly Claim[]>>
 
-export class QuotaWorld extends Driver {
+export class QuotaFixture extends Driver {
   readonly runs = new Map<string, number>()
   readonly #seqs = new Map<string, number>()
   nowMs = 10_000
@@ -57,27 +57,27 @@ export class QuotaWorld extends Driver {
     const voters = members.map((member) => `${member}@d`)
     const addresses = Object.fromEntries(voters.map((peer) => [peer, 'here:1']))
     const configuration = { voters, outgoing: [], learners: [], addresses }
-    if (format > 1) this.ask(this.nowMs, { op: INTERNAL_OP.configure, configuration })
-    for (const member of members) this.admit(member)
+    if (format > 1) this.execute(this.nowMs, { op: INTERNAL_OP.configure, configuration })
+    for (const member of members) this.register(member)
   }
 
   /** Registers a new incarnation of the member. */
-  admit(member: string): void {
-    this.runs.set(member, this.ask(this.nowMs, admitRun(member, undefined, this.#format)).fields[0] as number)
+  register(member: string): void {
+    this.runs.set(member, this.execute(this.nowMs, admitRun(member, undefined, this.#format)).fields[0] as number)
     this.#seqs.set(member, 0)
   }
 
   /** Applies the command at the machine's own time with a high index, for a machine that this driver did not build. */
-  entryOf(command: Command): Applied {
+  applyLate(command: Command): Applied {
     return this.machine.apply({ ...this.entry(this.machine.timeMs, [command]), index: logIndex(1_000) })
   }
 
   do(command: Command): Reply {
-    return this.ask(this.nowMs, command)
+    return this.execute(this.nowMs, command)
   }
 
   /** Builds a draw with the member's next seq, unless `seq` is given. */
-  of(member: string, wants: Wants, reports: readonly TabReport[] = [], seq?: number): Draw {
+  makeDraw(member: string, wants: Wants, reports: readonly TabReport[] = [], seq?: number): Draw {
     const next = seq ?? this.#seqs.get(member)! + 1
     this.#seqs.set(member, Math.max(next, this.#seqs.get(member)!))
     const list = Object.entries(wants).map(([quota, claims]) => ({
@@ -88,17 +88,17 @@ export class QuotaWorld extends Driver {
   }
 
   allocate(...draws: Draw[]): Applied {
-    return this.beside([], ...draws)
+    return this.allocateReserving([], ...draws)
   }
 
   /** Like `allocate`, but with tokens reserved for others. */
-  beside(reserved: readonly Reserved[], ...draws: Draw[]): Applied {
+  allocateReserving(reserved: readonly Reserved[], ...draws: Draw[]): Applied {
     return this.at(this.nowMs, { op: INTERNAL_OP.allocate, draws, reserved })
   }
 
   /** Executes one member's draw and returns the outcome of each want. */
   draw(member: string, wants: Wants, reports: readonly TabReport[] = []): readonly DrawOutcome[] {
-    return this.allocate(this.of(member, wants, reports)).drawn[0]!.outcomes
+    return this.allocate(this.makeDraw(member, wants, reports)).drawn[0]!.outcomes
   }
 
   granted(member: string, wants: Wants, reports: readonly TabReport[] = []): number[] {
@@ -106,8 +106,8 @@ export class QuotaWorld extends Driver {
   }
 
   /** The member's open allotment of this quota, or null. */
-  tab(member: string, quota: string) {
-    return this.machine.tabsOf(member).find((one) => one.quota === quota) ?? null
+  allotment(member: string, quota: string) {
+    return this.machine.allotmentsOf(member).find((one) => one.quota === quota) ?? null
   }
 
   available(quota: string): number {

@@ -3,149 +3,149 @@ import { type ERRORS, INTERNAL_OP, OK, OP, type QuotaSpec } from '@leasehold/pro
 import { Machine } from '@leasehold/server/machine'
 import t from 'tap'
 import { codeOf, reloaded, request, stored } from '../driver.js'
-import { per, QuotaWorld, remove, set, specOf } from './fixture.js'
+import { per, QuotaFixture, remove, set, specOf } from './fixture.js'
 
 const PLAIN = specOf([per(100, 1_000, 200)])
 const QUOTA_MS = 5_000
 
 t.test('a new quota starts full or at its initial level, and quotas are listed page by page', async (t) => {
-  const w = new QuotaWorld()
-  t.match(w.do(set('b', PLAIN)), { code: OK, fields: [1, false] })
-  w.do(set('a', specOf([per(10, 1_000, 50), per(1_000, 60_000, 1_000)], { initial: 20 })))
-  w.do(set('c/d', PLAIN))
-  t.equal(w.available('b'), 200)
-  t.equal(w.available('a'), 20)
+  const f = new QuotaFixture()
+  t.match(f.do(set('b', PLAIN)), { code: OK, fields: [1, false] })
+  f.do(set('a', specOf([per(10, 1_000, 50), per(1_000, 60_000, 1_000)], { initial: 20 })))
+  f.do(set('c/d', PLAIN))
+  t.equal(f.available('b'), 200)
+  t.equal(f.available('a'), 20)
   t.same(
-    w.machine.listQuotas({ prefix: '', after: null, limit: 2 }).quotas.map(({ name }) => name),
+    f.machine.listQuotas({ prefix: '', after: null, limit: 2 }).quotas.map(({ name }) => name),
     ['a', 'b'],
   )
-  t.equal(w.machine.listQuotas({ prefix: '', after: null, limit: 2 }).next, 'b')
+  t.equal(f.machine.listQuotas({ prefix: '', after: null, limit: 2 }).next, 'b')
   t.same(
-    w.machine.listQuotas({ prefix: '', after: 'b', limit: 2 }).quotas.map(({ name }) => name),
+    f.machine.listQuotas({ prefix: '', after: 'b', limit: 2 }).quotas.map(({ name }) => name),
     ['c/d'],
   )
-  t.same(w.machine.listQuotas({ prefix: 'b', after: null, limit: 2 }), { quotas: [w.machine.quota('b')], next: null })
-  t.equal(w.machine.quota('x'), null)
-  w.nowMs += 1_000
-  w.do(set('e', PLAIN))
-  t.equal(w.available('a'), 29, 'before format 3, buckets refill at 99.5% of the rate')
+  t.same(f.machine.listQuotas({ prefix: 'b', after: null, limit: 2 }), { quotas: [f.machine.quota('b')], next: null })
+  t.equal(f.machine.quota('x'), null)
+  f.nowMs += 1_000
+  f.do(set('e', PLAIN))
+  t.equal(f.available('a'), 29, 'before format 3, buckets refill at 99.5% of the rate')
 })
 
 t.test('an identical spec changes nothing; a different one gets a new version and an event', async (t) => {
-  const w = new QuotaWorld()
-  w.do(set('q', PLAIN))
-  t.same(w.at(w.nowMs, set('q', PLAIN)).events, [])
-  const { replies, events } = w.at(w.nowMs, set('q', { ...PLAIN, weight: 2 }))
+  const f = new QuotaFixture()
+  f.do(set('q', PLAIN))
+  t.same(f.at(f.nowMs, set('q', PLAIN)).events, [])
+  const { replies, events } = f.at(f.nowMs, set('q', { ...PLAIN, weight: 2 }))
   t.same(replies, [{ code: OK, fields: [2, false] }])
   t.match(events, [{ type: 'quotaSet', name: 'q', token: 2, cause: 'quota', holder: '', principal: 'operator' }])
-  t.match(w.at(w.nowMs, remove('q')), {
+  t.match(f.at(f.nowMs, remove('q')), {
     replies: [{ code: OK, fields: [2, false] }],
     events: [{ type: 'quotaDeleted' }],
   })
-  t.equal(w.do(remove('q')).code, codeOf('QUOTA_NOT_FOUND'))
-  t.equal(w.machine.quota('q'), null)
+  t.equal(f.do(remove('q')).code, codeOf('QUOTA_NOT_FOUND'))
+  t.equal(f.machine.quota('q'), null)
 })
 
 t.test('of two changes that expect the same version, one succeeds and the other gets VERSION_CHANGED', async (t) => {
-  const w = new QuotaWorld()
+  const f = new QuotaFixture()
   const changed = codeOf('VERSION_CHANGED')
-  t.same(w.do({ ...set('q', PLAIN), ifVersion: 3 }), {
+  t.same(f.do({ ...set('q', PLAIN), ifVersion: 3 }), {
     code: changed,
     fields: ['there is no quota q, but the change expected version 3', 0],
   })
-  t.equal(w.do({ ...set('q', PLAIN), ifVersion: 0 }).code, OK, 'version 0 creates a missing quota')
-  t.equal(w.do({ ...set('q', PLAIN), ifVersion: 0 }).code, changed)
+  t.equal(f.do({ ...set('q', PLAIN), ifVersion: 0 }).code, OK, 'version 0 creates a missing quota')
+  t.equal(f.do({ ...set('q', PLAIN), ifVersion: 0 }).code, changed)
   const [mine, theirs] = [set('q', { ...PLAIN, weight: 2 }, request(1)), set('q', { ...PLAIN, weight: 3 })]
-  t.same(w.do({ ...mine, ifVersion: 1 }).fields, [2, false])
-  t.equal(w.do({ ...theirs, ifVersion: 1 }).code, changed)
-  t.equal(w.machine.quota('q')!.spec.weight, 2)
-  t.same(w.do({ ...mine, ifVersion: 1 }).fields, [2, true], 'a retry does not conflict with itself')
-  t.equal(w.do({ ...mine, ifVersion: 2 }).code, codeOf('IDEMPOTENCY_MISMATCH'))
-  t.equal(w.do({ ...remove('q'), ifVersion: 1 }).code, changed)
-  t.equal(w.do({ ...remove('q'), ifVersion: 2 }).code, OK)
+  t.same(f.do({ ...mine, ifVersion: 1 }).fields, [2, false])
+  t.equal(f.do({ ...theirs, ifVersion: 1 }).code, changed)
+  t.equal(f.machine.quota('q')!.spec.weight, 2)
+  t.same(f.do({ ...mine, ifVersion: 1 }).fields, [2, true], 'a retry does not conflict with itself')
+  t.equal(f.do({ ...mine, ifVersion: 2 }).code, codeOf('IDEMPOTENCY_MISMATCH'))
+  t.equal(f.do({ ...remove('q'), ifVersion: 1 }).code, changed)
+  t.equal(f.do({ ...remove('q'), ifVersion: 2 }).code, OK)
 })
 
 t.test(
   'a retried change executes once, and a request token reused with different parameters is rejected',
   async (t) => {
-    const w = new QuotaWorld()
-    t.same(w.do(set('q', PLAIN, request(1))).fields, [1, false])
-    w.do(set('q', { ...PLAIN, weight: 7 }))
-    t.same(w.do(set('q', PLAIN, request(1))).fields, [1, true])
-    t.equal(w.machine.quota('q')!.spec.weight, 7)
-    t.equal(w.do(set('q', { ...PLAIN, weight: 3 }, request(1))).code, codeOf('IDEMPOTENCY_MISMATCH'))
-    t.same(w.do(remove('q', request(2))).fields, [2, false])
-    t.same(w.do(remove('q', request(2))).fields, [2, true])
-    t.equal(w.do(remove('q', request(3))).code, codeOf('QUOTA_NOT_FOUND'))
-    t.equal(w.do(remove('q', request(3))).code, codeOf('QUOTA_NOT_FOUND'))
-    w.do({ op: OP.cancelWait, principal: 'operator', scope: 's:1', key: 4 })
-    t.equal(w.do(set('q', PLAIN, request(4))).code, codeOf('STALE'), 'canceled before it arrived')
+    const f = new QuotaFixture()
+    t.same(f.do(set('q', PLAIN, request(1))).fields, [1, false])
+    f.do(set('q', { ...PLAIN, weight: 7 }))
+    t.same(f.do(set('q', PLAIN, request(1))).fields, [1, true])
+    t.equal(f.machine.quota('q')!.spec.weight, 7)
+    t.equal(f.do(set('q', { ...PLAIN, weight: 3 }, request(1))).code, codeOf('IDEMPOTENCY_MISMATCH'))
+    t.same(f.do(remove('q', request(2))).fields, [2, false])
+    t.same(f.do(remove('q', request(2))).fields, [2, true])
+    t.equal(f.do(remove('q', request(3))).code, codeOf('QUOTA_NOT_FOUND'))
+    t.equal(f.do(remove('q', request(3))).code, codeOf('QUOTA_NOT_FOUND'))
+    f.do({ op: OP.cancelWait, principal: 'operator', scope: 's:1', key: 4 })
+    t.equal(f.do(set('q', PLAIN, request(4))).code, codeOf('STALE'), 'canceled before it arrived')
   },
 )
 
 t.test('drawn tokens are outstanding until they are spent or returned, or their allotment expires', async (t) => {
-  const w = new QuotaWorld()
-  w.do(set('q', specOf([per(1, 1_000, 100)])))
-  t.match(w.draw('n1', { q: 60 }), [
+  const f = new QuotaFixture()
+  f.do(set('q', specOf([per(1, 1_000, 100)])))
+  t.match(f.draw('n1', { q: 60 }), [
     { granted: 60, drawn: 60, tab: 1, validMs: QUOTA_MS, retryAfterMs: 0, available: 40 },
   ])
-  t.same([w.available('q'), w.outstanding('q')], [40, 60])
-  w.granted('n1', {}, [{ quota: 'q', tab: 1, spent: 10, returned: 20 }])
-  t.same([w.available('q'), w.outstanding('q')], [60, 30], 'returned tokens are available again')
-  w.granted('n1', {}, [{ quota: 'q', tab: 1, spent: 5, returned: 0 }])
-  t.equal(w.outstanding('q'), 30, 'a report below an earlier one changes nothing')
-  w.granted('n1', {}, [{ quota: 'q', tab: 1, spent: 1_000, returned: 1_000 }])
-  t.equal(w.outstanding('q'), 0, 'a report is capped at the tokens drawn')
-  t.equal(w.granted('n1', { q: 7 })[0], 7)
-  t.match(w.tab('n1', 'q'), { drawn: 67, tab: 1 })
-  const { endMs } = w.tab('n1', 'q')!
-  w.nowMs = endMs - 1
-  w.draw('n2', {})
-  t.equal(w.outstanding('q'), 7)
-  const before = w.available('q')
-  w.nowMs = endMs
-  w.granted('n2', {}, [{ quota: 'q', tab: 1, spent: 0, returned: 0 }])
-  t.same([w.outstanding('q'), w.tab('n1', 'q')], [0, null], 'the allotment has expired')
-  t.ok(w.available('q') <= before + 1, 'its remaining tokens count as spent')
-  w.granted('n1', {}, [{ quota: 'q', tab: 1, spent: 0, returned: 7 }])
-  t.ok(w.available('q') <= before + 1, 'a late report does not return them')
+  t.same([f.available('q'), f.outstanding('q')], [40, 60])
+  f.granted('n1', {}, [{ quota: 'q', tab: 1, spent: 10, returned: 20 }])
+  t.same([f.available('q'), f.outstanding('q')], [60, 30], 'returned tokens are available again')
+  f.granted('n1', {}, [{ quota: 'q', tab: 1, spent: 5, returned: 0 }])
+  t.equal(f.outstanding('q'), 30, 'a report below an earlier one changes nothing')
+  f.granted('n1', {}, [{ quota: 'q', tab: 1, spent: 1_000, returned: 1_000 }])
+  t.equal(f.outstanding('q'), 0, 'a report is capped at the tokens drawn')
+  t.equal(f.granted('n1', { q: 7 })[0], 7)
+  t.match(f.allotment('n1', 'q'), { drawn: 67, tab: 1 })
+  const { endMs } = f.allotment('n1', 'q')!
+  f.nowMs = endMs - 1
+  f.draw('n2', {})
+  t.equal(f.outstanding('q'), 7)
+  const before = f.available('q')
+  f.nowMs = endMs
+  f.granted('n2', {}, [{ quota: 'q', tab: 1, spent: 0, returned: 0 }])
+  t.same([f.outstanding('q'), f.allotment('n1', 'q')], [0, null], 'the allotment has expired')
+  t.ok(f.available('q') <= before + 1, 'its remaining tokens count as spent')
+  f.granted('n1', {}, [{ quota: 'q', tab: 1, spent: 0, returned: 7 }])
+  t.ok(f.available('q') <= before + 1, 'a late report does not return them')
 })
 
 t.test('a draw executes once, in order, and only for the current incarnation', async (t) => {
-  const w = new QuotaWorld()
-  w.do(set('q', PLAIN))
-  const first = w.of('n1', { q: 10 })
-  const second = w.of('n1', { q: 20 })
-  t.equal(w.allocate(second).drawn.length, 1)
-  t.same([w.allocate(second).drawn, w.allocate(first).drawn], [[], []])
-  t.equal(w.outstanding('q'), 20)
-  t.equal(w.machine.lastDrawOf('n1'), 2)
-  const old = w.of('n1', { q: 5 })
-  w.admit('n1')
-  t.equal(w.machine.lastDrawOf('n1'), 0)
-  t.same(w.allocate(old).drawn, [])
-  t.equal(w.draw('n1', { q: 3 })[0]!.tab, 1)
-  t.equal(w.outstanding('q'), 23, 'the old process may still spend')
-  t.equal(w.machine.tabsOf('n1').length, 1)
-  t.equal(w.machine.tabsOf('n9').length, 0)
-  t.same(w.allocate({ ...w.of('n1', { q: 1 }), member: 'n9' }).drawn, [], 'ignored for an unknown member')
+  const f = new QuotaFixture()
+  f.do(set('q', PLAIN))
+  const first = f.makeDraw('n1', { q: 10 })
+  const second = f.makeDraw('n1', { q: 20 })
+  t.equal(f.allocate(second).drawn.length, 1)
+  t.same([f.allocate(second).drawn, f.allocate(first).drawn], [[], []])
+  t.equal(f.outstanding('q'), 20)
+  t.equal(f.machine.lastDrawOf('n1'), 2)
+  const old = f.makeDraw('n1', { q: 5 })
+  f.register('n1')
+  t.equal(f.machine.lastDrawOf('n1'), 0)
+  t.same(f.allocate(old).drawn, [])
+  t.equal(f.draw('n1', { q: 3 })[0]!.tab, 1)
+  t.equal(f.outstanding('q'), 23, 'the old process may still spend')
+  t.equal(f.machine.allotmentsOf('n1').length, 1)
+  t.equal(f.machine.allotmentsOf('n9').length, 0)
+  t.same(f.allocate({ ...f.makeDraw('n1', { q: 1 }), member: 'n9' }).drawn, [], 'ignored for an unknown member')
   const configuration = { voters: ['n2@d'], learners: [], outgoing: [], addresses: { 'n2@d': 'n2:7421' } }
-  w.do({ op: INTERNAL_OP.configure, configuration })
-  t.same(w.allocate(w.of('n1', { q: 1 })).drawn, [], 'ignored for a removed member')
+  f.do({ op: INTERNAL_OP.configure, configuration })
+  t.same(f.allocate(f.makeDraw('n1', { q: 1 })).drawn, [], 'ignored for a removed member')
 })
 
 t.test('a draw gets only the available tokens, and its outcome has a retry delay', async (t) => {
-  const w = new QuotaWorld()
-  w.do(set('q', specOf([per(10, 1_000, 20)])))
-  w.do(set('keyed', { ...specOf([per(1, 1_000, 1)]), perKey: true }))
-  t.match(w.draw('n1', { q: 50, x: 1, keyed: 1 }), [
+  const f = new QuotaFixture()
+  f.do(set('q', specOf([per(10, 1_000, 20)])))
+  f.do(set('keyed', { ...specOf([per(1, 1_000, 1)]), perKey: true }))
+  t.match(f.draw('n1', { q: 50, x: 1, keyed: 1 }), [
     { granted: 20, retryAfterMs: 3_016, available: 0 },
     { version: 0, granted: 0, tab: 0 },
     { version: 0, granted: 0, tab: 0 },
   ])
-  t.match(w.draw('n2', { q: [[5, 1, 5]] }), [{ granted: 0, tab: 0, retryAfterMs: 503, version: 1 }])
+  t.match(f.draw('n2', { q: [[5, 1, 5]] }), [{ granted: 0, tab: 0, retryAfterMs: 503, version: 1 }])
   t.match(
-    w.draw('n1', {
+    f.draw('n1', {
       q: [
         [0, 1, 0],
         [2, 1, 2],
@@ -154,227 +154,227 @@ t.test('a draw gets only the available tokens, and its outcome has a retry delay
     [{ granted: 0, tab: 1, retryAfterMs: 202 }],
   )
   const most = 1_000_000_000
-  t.match(w.draw('n1', { q: [[most, 1, most]] }), [{ retryAfterMs: 3_600_000 }], 'an hour at most')
+  t.match(f.draw('n1', { q: [[most, 1, most]] }), [{ retryAfterMs: 3_600_000 }], 'an hour at most')
 })
 
 t.test('a draw takes the same tokens from the quota and all its ancestors', async (t) => {
-  const w = new QuotaWorld()
-  w.do(set('top', specOf([per(1, 60_000, 50)])))
-  w.do(set('mid', specOf([per(1, 60_000, 40)], { parent: 'top' })))
-  w.do(set('low', specOf([per(1, 60_000, 100)], { parent: 'mid' })))
-  t.match(w.draw('n1', { low: 60 }), [{ granted: 40, available: 0 }])
+  const f = new QuotaFixture()
+  f.do(set('top', specOf([per(1, 60_000, 50)])))
+  f.do(set('mid', specOf([per(1, 60_000, 40)], { parent: 'top' })))
+  f.do(set('low', specOf([per(1, 60_000, 100)], { parent: 'mid' })))
+  t.match(f.draw('n1', { low: 60 }), [{ granted: 40, available: 0 }])
   t.same(
-    ['top', 'mid', 'low'].map((name) => w.outstanding(name)),
+    ['top', 'mid', 'low'].map((name) => f.outstanding(name)),
     [40, 40, 40],
   )
   t.same(
-    ['top', 'mid', 'low'].map((name) => w.available(name)),
+    ['top', 'mid', 'low'].map((name) => f.available(name)),
     [10, 0, 60],
   )
-  w.draw('n1', {}, [{ quota: 'low', tab: 1, spent: 0, returned: 40 }])
+  f.draw('n1', {}, [{ quota: 'low', tab: 1, spent: 0, returned: 40 }])
   t.same(
-    ['top', 'mid', 'low'].map((name) => w.available(name)),
+    ['top', 'mid', 'low'].map((name) => f.available(name)),
     [50, 40, 100],
   )
 })
 
 t.test('a spec change caps the level at the new burst and never adds tokens', async (t) => {
-  const w = new QuotaWorld()
-  const of = (...bandwidths: ReturnType<typeof per>[]) => w.do(set('q', specOf(bandwidths)))
+  const f = new QuotaFixture()
+  const of = (...bandwidths: ReturnType<typeof per>[]) => f.do(set('q', specOf(bandwidths)))
   of(per(1, 60_000, 100))
-  w.draw('n1', { q: 70 })
+  f.draw('n1', { q: 70 })
   of(per(1, 60_000, 80))
-  t.same([w.available('q'), w.outstanding('q')], [10, 70])
+  t.same([f.available('q'), f.outstanding('q')], [10, 70])
   of(per(1, 60_000, 50))
-  t.same([w.available('q'), w.outstanding('q')], [0, 70], 'more tokens are outstanding than the burst')
+  t.same([f.available('q'), f.outstanding('q')], [0, 70], 'more tokens are outstanding than the burst')
   of(per(2, 60_000, 100))
-  t.equal(w.available('q'), 0, 'restoring the burst adds no tokens')
-  w.draw('n1', {}, [{ quota: 'q', tab: 1, spent: 0, returned: 70 }])
-  t.equal(w.available('q'), 70, 'returned tokens are added')
+  t.equal(f.available('q'), 0, 'restoring the burst adds no tokens')
+  f.draw('n1', {}, [{ quota: 'q', tab: 1, spent: 0, returned: 70 }])
+  t.equal(f.available('q'), 70, 'returned tokens are added')
 })
 
 t.test('removing and restoring a bandwidth gains no tokens', async (t) => {
-  const w = new QuotaWorld({ quotaRetiredMax: 2 })
+  const f = new QuotaFixture({ quotaRetiredMax: 2 })
   const slow = per(1, 60_000, 100)
   const fast = per(10, 1_000, 100)
-  w.do(set('q', specOf([slow, fast])))
-  w.draw('n1', { q: 90 }, [])
-  w.draw('n1', {}, [{ quota: 'q', tab: 1, spent: 90, returned: 0 }])
-  w.do(set('q', specOf([fast])))
-  w.nowMs += 10_000
-  w.draw('n2', {})
-  w.do(set('q', specOf([fast, slow])))
-  t.equal(w.available('q'), 10)
-  w.do(set('q', specOf([fast, per(1, 50_000, 100)])))
-  t.equal(w.available('q'), 10, 'a replacement starts at the level of the bandwidth it replaces')
-  w.do(set('q', specOf([fast, slow])))
-  t.equal(w.available('q'), 10)
-  w.do(set('q', specOf([fast, slow, per(5, 5_000, 100)])))
-  t.equal(w.available('q'), 10)
-  w.do(set('q', specOf([fast, per(1, 40_000, 100)])))
-  const { code, fields } = w.do(set('q', specOf([fast, per(1, 30_000, 100)])))
+  f.do(set('q', specOf([slow, fast])))
+  f.draw('n1', { q: 90 }, [])
+  f.draw('n1', {}, [{ quota: 'q', tab: 1, spent: 90, returned: 0 }])
+  f.do(set('q', specOf([fast])))
+  f.nowMs += 10_000
+  f.draw('n2', {})
+  f.do(set('q', specOf([fast, slow])))
+  t.equal(f.available('q'), 10)
+  f.do(set('q', specOf([fast, per(1, 50_000, 100)])))
+  t.equal(f.available('q'), 10, 'a replacement starts at the level of the bandwidth it replaces')
+  f.do(set('q', specOf([fast, slow])))
+  t.equal(f.available('q'), 10)
+  f.do(set('q', specOf([fast, slow, per(5, 5_000, 100)])))
+  t.equal(f.available('q'), 10)
+  f.do(set('q', specOf([fast, per(1, 40_000, 100)])))
+  const { code, fields } = f.do(set('q', specOf([fast, per(1, 30_000, 100)])))
   t.same([code, /changed its bandwidths too often/.test(String(fields[0]))], [codeOf('QUOTA_CONFLICT'), true])
-  w.nowMs += 6_000_000
-  t.equal(w.do(set('q', specOf([fast, per(1, 30_000, 100)]))).code, OK, 'retired buckets are dropped once full')
+  f.nowMs += 6_000_000
+  t.equal(f.do(set('q', specOf([fast, per(1, 30_000, 100)]))).code, OK, 'retired buckets are dropped once full')
 })
 
 t.test('making a quota per-key and back gains no tokens', async (t) => {
-  const w = new QuotaWorld()
-  w.do(set('q', specOf([per(1, 60_000, 100)])))
-  w.draw('n1', { q: 90 })
-  w.draw('n1', {}, [{ quota: 'q', tab: 1, spent: 90, returned: 0 }])
-  w.do(set('q', { ...specOf([per(1, 60_000, 100)]), perKey: true }))
-  w.do(set('q', specOf([per(1, 59_000, 100)])))
-  t.equal(w.available('q'), 10)
+  const f = new QuotaFixture()
+  f.do(set('q', specOf([per(1, 60_000, 100)])))
+  f.draw('n1', { q: 90 })
+  f.draw('n1', {}, [{ quota: 'q', tab: 1, spent: 90, returned: 0 }])
+  f.do(set('q', { ...specOf([per(1, 60_000, 100)]), perKey: true }))
+  f.do(set('q', specOf([per(1, 59_000, 100)])))
+  t.equal(f.available('q'), 10)
 })
 
 t.test('deleting and recreating a quota gains no tokens, and its row is dropped once it is full', async (t) => {
-  const w = new QuotaWorld()
+  const f = new QuotaFixture()
   const spec = specOf([per(1, 1_000, 10)])
-  w.do(set('q', spec))
-  t.equal(w.granted('n1', { q: 10 })[0], 10)
-  w.do(remove('q'))
-  t.match(w.draw('n2', { q: 1 }), [{ version: 0 }])
-  w.do(set('q', spec))
-  t.same([w.available('q'), w.outstanding('q')], [0, 10])
-  w.do(remove('q'))
-  w.nowMs += 5_000
-  w.draw('n2', {})
-  t.ok(stored(w.machine).some(([table, key]) => table === 'quotas' && key === 'q'))
-  w.machine = reloaded(w.machine)
-  w.nowMs += 4_000
-  w.draw('n2', {})
-  w.do(set('q', spec))
-  t.ok(w.available('q') < 10)
-  w.do(remove('q'))
-  w.nowMs += 60_000
-  w.draw('n2', {})
+  f.do(set('q', spec))
+  t.equal(f.granted('n1', { q: 10 })[0], 10)
+  f.do(remove('q'))
+  t.match(f.draw('n2', { q: 1 }), [{ version: 0 }])
+  f.do(set('q', spec))
+  t.same([f.available('q'), f.outstanding('q')], [0, 10])
+  f.do(remove('q'))
+  f.nowMs += 5_000
+  f.draw('n2', {})
+  t.ok(stored(f.machine).some(([table, key]) => table === 'quotas' && key === 'q'))
+  f.machine = reloaded(f.machine)
+  f.nowMs += 4_000
+  f.draw('n2', {})
+  f.do(set('q', spec))
+  t.ok(f.available('q') < 10)
+  f.do(remove('q'))
+  f.nowMs += 60_000
+  f.draw('n2', {})
   t.notOk(
-    stored(w.machine).some(([table]) => table === 'quotas'),
+    stored(f.machine).some(([table]) => table === 'quotas'),
     'the row is dropped once it is full',
   )
-  w.do(set('q', spec))
-  t.equal(w.available('q'), 10)
+  f.do(set('q', spec))
+  t.equal(f.available('q'), 10)
 })
 
 t.test('a spec that conflicts with other quotas is rejected with an explanation', async (t) => {
-  const w = new QuotaWorld({ quotasMax: 8, quotaDepthMax: 3 })
-  const refused = (
+  const f = new QuotaFixture({ quotasMax: 8, quotaDepthMax: 3 })
+  const assertRejected = (
     command: ReturnType<typeof set> | ReturnType<typeof remove>,
     code: keyof typeof ERRORS,
-    says: RegExp,
+    pattern: RegExp,
   ) => {
-    const reply = w.do(command)
-    t.same([reply.code, says.test(String(reply.fields[0]))], [codeOf(code), true], String(says))
+    const reply = f.do(command)
+    t.same([reply.code, pattern.test(String(reply.fields[0]))], [codeOf(code), true], String(pattern))
   }
   const under = (parent: string, more: Partial<QuotaSpec> = {}) => specOf([per(1, 1_000, 10)], { parent, ...more })
   const keyed = (...keys: [string, string][]) => ({ ...specOf([per(1, 1_000, 10)]), perKey: true, keys })
-  w.do(set('a', specOf([per(1, 1_000, 10)])))
-  refused(set('x', under('nobody')), 'QUOTA_CONFLICT', /no quota nobody/)
-  refused(set('a', under('a')), 'QUOTA_CONFLICT', /its own ancestor/)
-  w.do(set('b', under('a')))
-  refused(set('a', under('b')), 'QUOTA_CONFLICT', /its own ancestor/)
-  w.do(set('c', under('b')))
-  refused(set('d', under('c')), 'QUOTA_CONFLICT', /at most 3 levels deep, not 4/)
-  w.do(set('top', specOf([per(1, 1_000, 10)])))
-  refused(set('a', under('top')), 'QUOTA_CONFLICT', /at most 3 levels deep, not 4/)
-  w.do(set('g', under('a', { guaranteedPercent: 60 })))
-  refused(set('h', under('a', { guaranteedPercent: 41 })), 'QUOTA_CONFLICT', /101% of a/)
-  t.equal(w.do(set('g', under('a', { guaranteedPercent: 100 }))).code, OK)
-  refused(remove('a'), 'QUOTA_CONFLICT', /b uses a/)
-  w.do(set('k', keyed(['vip', 'c'])))
-  refused(remove('c'), 'QUOTA_CONFLICT', /k uses c/)
-  refused(set('k', keyed(['vip', 'x'])), 'QUOTA_CONFLICT', /maps to x, but there is no/)
-  refused(set('k', keyed(['vip', 'k'])), 'QUOTA_CONFLICT', /maps to k, but there is no/)
-  w.do(set('k2', keyed()))
-  refused(set('k', keyed(['vip', 'k2'])), 'QUOTA_CONFLICT', /is itself a per-key quota/)
-  refused(set('x', under('k')), 'QUOTA_CONFLICT', /cannot be a parent/)
-  refused(set('a', keyed()), 'QUOTA_CONFLICT', /uses a/)
-  refused(set('c', keyed()), 'QUOTA_CONFLICT', /k uses c/)
-  w.do(set('e', specOf([per(1, 1_000, 10)])))
-  refused(set('f', specOf([per(1, 1_000, 10)])), 'LIMIT_REACHED', /maximum of 8/)
-  w.draw('n1', { c: 1 })
-  refused(set('c', under('a')), 'QUOTA_CONFLICT', /change its parent while 1 of its tokens/)
-  w.draw('n1', { e: 1 })
-  refused(set('e', keyed()), 'QUOTA_CONFLICT', /per-key quota while 1/)
-  w.draw('n1', {}, [{ quota: 'e', tab: 2, spent: 1, returned: 0 }])
-  t.equal(w.do(set('e', keyed())).code, OK)
-  t.match(w.machine.quota('e'), { available: 0, spec: { perKey: true } })
-  t.same(reloaded(w.machine).quota('e'), w.machine.quota('e'))
+  f.do(set('a', specOf([per(1, 1_000, 10)])))
+  assertRejected(set('x', under('nobody')), 'QUOTA_CONFLICT', /no quota nobody/)
+  assertRejected(set('a', under('a')), 'QUOTA_CONFLICT', /its own ancestor/)
+  f.do(set('b', under('a')))
+  assertRejected(set('a', under('b')), 'QUOTA_CONFLICT', /its own ancestor/)
+  f.do(set('c', under('b')))
+  assertRejected(set('d', under('c')), 'QUOTA_CONFLICT', /at most 3 levels deep, not 4/)
+  f.do(set('top', specOf([per(1, 1_000, 10)])))
+  assertRejected(set('a', under('top')), 'QUOTA_CONFLICT', /at most 3 levels deep, not 4/)
+  f.do(set('g', under('a', { guaranteedPercent: 60 })))
+  assertRejected(set('h', under('a', { guaranteedPercent: 41 })), 'QUOTA_CONFLICT', /101% of a/)
+  t.equal(f.do(set('g', under('a', { guaranteedPercent: 100 }))).code, OK)
+  assertRejected(remove('a'), 'QUOTA_CONFLICT', /b uses a/)
+  f.do(set('k', keyed(['vip', 'c'])))
+  assertRejected(remove('c'), 'QUOTA_CONFLICT', /k uses c/)
+  assertRejected(set('k', keyed(['vip', 'x'])), 'QUOTA_CONFLICT', /maps to x, but there is no/)
+  assertRejected(set('k', keyed(['vip', 'k'])), 'QUOTA_CONFLICT', /maps to k, but there is no/)
+  f.do(set('k2', keyed()))
+  assertRejected(set('k', keyed(['vip', 'k2'])), 'QUOTA_CONFLICT', /is itself a per-key quota/)
+  assertRejected(set('x', under('k')), 'QUOTA_CONFLICT', /cannot be a parent/)
+  assertRejected(set('a', keyed()), 'QUOTA_CONFLICT', /uses a/)
+  assertRejected(set('c', keyed()), 'QUOTA_CONFLICT', /k uses c/)
+  f.do(set('e', specOf([per(1, 1_000, 10)])))
+  assertRejected(set('f', specOf([per(1, 1_000, 10)])), 'LIMIT_REACHED', /maximum of 8/)
+  f.draw('n1', { c: 1 })
+  assertRejected(set('c', under('a')), 'QUOTA_CONFLICT', /change its parent while 1 of its tokens/)
+  f.draw('n1', { e: 1 })
+  assertRejected(set('e', keyed()), 'QUOTA_CONFLICT', /per-key quota while 1/)
+  f.draw('n1', {}, [{ quota: 'e', tab: 2, spent: 1, returned: 0 }])
+  t.equal(f.do(set('e', keyed())).code, OK)
+  t.match(f.machine.quota('e'), { available: 0, spec: { perKey: true } })
+  t.same(reloaded(f.machine).quota('e'), f.machine.quota('e'))
 })
 
 t.test('a bucket that violates its invariant makes the machine throw', async (t) => {
-  const w = new QuotaWorld()
-  w.do(set('q', PLAIN))
+  const f = new QuotaFixture()
+  f.do(set('q', PLAIN))
   for (const wrong of [
     [-1, 0],
     [1, -5],
   ]) {
-    const rows = stored(w.machine).map(([table, key, fields]) => {
+    const rows = stored(f.machine).map(([table, key, fields]) => {
       if (table !== 'quotas') return [table, key, fields] as const
       return [table, key, fields.with(5, wrong[0]!).with(2, wrong[1]!)] as const
     })
     const broken = new Machine()
     for (const [name, key, fields] of rows) broken.tables.find((table) => table.name === name)!.load(key, fields, 1)
-    const at = new QuotaWorld()
+    const at = new QuotaFixture()
     at.machine = broken
-    t.throws(() => at.entryOf(set('q', { ...PLAIN, weight: 9 })), /quota q: /, String(wrong))
+    t.throws(() => at.applyLate(set('q', { ...PLAIN, weight: 9 })), /quota q: /, String(wrong))
   }
 })
 
 t.test('time entries are needed only while an allotment is open or a bucket is refilling', async (t) => {
-  const w = new QuotaWorld()
-  t.equal(w.machine.timed, false)
-  w.do(set('q', specOf([per(1_000, 1_000, 10)])))
-  t.equal(w.machine.timed, false)
-  w.draw('n1', { q: 10 })
-  t.equal(w.machine.timed, true)
-  t.equal(reloaded(w.machine).timed, true)
-  w.nowMs += 5_000
-  w.draw('n2', {})
-  t.equal(w.machine.timed, true, 'the bucket is refilling')
-  w.nowMs += 11
-  w.draw('n2', {})
-  t.equal(w.machine.timed, false)
+  const f = new QuotaFixture()
+  t.equal(f.machine.timed, false)
+  f.do(set('q', specOf([per(1_000, 1_000, 10)])))
+  t.equal(f.machine.timed, false)
+  f.draw('n1', { q: 10 })
+  t.equal(f.machine.timed, true)
+  t.equal(reloaded(f.machine).timed, true)
+  f.nowMs += 5_000
+  f.draw('n2', {})
+  t.equal(f.machine.timed, true, 'the bucket is refilling')
+  f.nowMs += 11
+  f.draw('n2', {})
+  t.equal(f.machine.timed, false)
 })
 
 t.test('a settled allotment can outlive its deleted quota, and a deleted quota its parent', async (t) => {
-  const w = new QuotaWorld()
-  w.do(set('p', specOf([per(1_000, 1_000, 10)])))
-  w.do(set('slow', specOf([per(1, 60_000, 10)], { parent: 'p' })))
-  w.do(set('quick', specOf([per(1_000, 1_000, 10)])))
-  w.draw('n1', { slow: 1, quick: 1 })
+  const f = new QuotaFixture()
+  f.do(set('p', specOf([per(1_000, 1_000, 10)])))
+  f.do(set('slow', specOf([per(1, 60_000, 10)], { parent: 'p' })))
+  f.do(set('quick', specOf([per(1_000, 1_000, 10)])))
+  f.draw('n1', { slow: 1, quick: 1 })
   const spent = (quota: string) => ({ quota, tab: 1, spent: 1, returned: 0 })
-  w.draw('n1', {}, [spent('slow'), spent('quick')])
-  for (const name of ['slow', 'p', 'quick']) t.equal(w.do(remove(name)).code, OK)
-  w.nowMs += 1_000
-  w.draw('n2', {})
+  f.draw('n1', {}, [spent('slow'), spent('quick')])
+  for (const name of ['slow', 'p', 'quick']) t.equal(f.do(remove(name)).code, OK)
+  f.nowMs += 1_000
+  f.draw('n2', {})
   t.same(
-    stored(w.machine).flatMap(([table, key]) => (table === 'quotas' ? [key] : [])),
+    stored(f.machine).flatMap(([table, key]) => (table === 'quotas' ? [key] : [])),
     ['slow'],
   )
-  w.nowMs += QUOTA_MS
-  w.draw('n2', { slow: 1 })
-  t.same(w.machine.tabsOf('n1'), [])
-  t.equal(w.do(set('slow', specOf([per(1, 60_000, 10)]))).code, OK, 'it can be recreated without its parent')
+  f.nowMs += QUOTA_MS
+  f.draw('n2', { slow: 1 })
+  t.same(f.machine.allotmentsOf('n1'), [])
+  t.equal(f.do(set('slow', specOf([per(1, 60_000, 10)]))).code, OK, 'it can be recreated without its parent')
 })
 
 t.test('a stored quota whose levels do not match its bandwidths is rejected', async (t) => {
-  const w = new QuotaWorld()
-  w.do(set('q', PLAIN))
-  const [, , fields] = stored(w.machine).find(([table]) => table === 'quotas')!
+  const f = new QuotaFixture()
+  f.do(set('q', PLAIN))
+  const [, , fields] = stored(f.machine).find(([table]) => table === 'quotas')!
   const table = new Machine().tables.find(({ name }) => name === 'quotas')!
   t.throws(() => table.load('q', [...fields.slice(0, 4), 0, ...fields.slice(7)], 1), /stored row quotas\/q/)
 })
 
 t.test('expired allotments are swept gradually, and count as ended before that', async (t) => {
-  const w = new QuotaWorld({ sweepPerEntryMax: 1 }, ['n1', 'n2', 'n3'])
-  w.do(set('q', specOf([per(1, 60_000, 100)])))
-  for (const member of ['n1', 'n2', 'n3']) w.draw(member, { q: 10 })
-  w.nowMs += QUOTA_MS
-  const { moreDue } = w.allocate()
+  const f = new QuotaFixture({ sweepPerEntryMax: 1 }, ['n1', 'n2', 'n3'])
+  f.do(set('q', specOf([per(1, 60_000, 100)])))
+  for (const member of ['n1', 'n2', 'n3']) f.draw(member, { q: 10 })
+  f.nowMs += QUOTA_MS
+  const { moreDue } = f.allocate()
   t.equal(moreDue, true)
-  t.equal(w.machine.tabsOf('n3').length, 0)
-  t.match(w.draw('n3', { q: 5 }), [{ granted: 5, drawn: 5 }])
-  t.equal(w.outstanding('q'), 5)
+  t.equal(f.machine.allotmentsOf('n3').length, 0)
+  t.match(f.draw('n3', { q: 5 }), [{ granted: 5, drawn: 5 }])
+  t.equal(f.outstanding('q'), 5)
 })

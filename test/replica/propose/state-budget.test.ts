@@ -180,8 +180,8 @@ t.test('tombstones never fill the budget: the oldest are dropped on every member
   }
   t.same([...codes], [OK])
   await assertSameHistory(t, cluster)
-  t.ok(leader.machine.endingsSize.bytes <= BUDGET / 2)
-  for (const { machine } of cluster.members) t.same(machine.endingsSize, leader.machine.endingsSize)
+  t.ok(leader.machine.tombstonesSize.bytes <= BUDGET / 2)
+  for (const { machine } of cluster.members) t.same(machine.tombstonesSize, leader.machine.tombstonesSize)
 })
 
 t.test('the default budget follows the heap, from the smallest to the largest', async (t) => {

@@ -76,7 +76,7 @@ export class Dues {
     this.#claims.hold(
       lateMs <= 0,
       () =>
-        `kept in office: ${name} under ${token} ends at ${endMs}, it is ${model.timeMs}, the horizon ${model.horizonMs}: ${lateMs} ms too late`,
+        `kept in office: ${name} under ${token} ends at ${endMs}, it is ${model.timeMs}, the horizon ${model.watermarkMs}: ${lateMs} ms too late`,
     )
   }
 }
