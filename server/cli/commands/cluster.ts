@@ -173,8 +173,8 @@ export const clusterCommands: readonly Command[] = [
     'add a member as a learner (non-voting until promoted)',
     { name: 'NAME=HOST:PORT', format: 'member' },
     [
-      "HOST:PORT is the new member's peer address. Start that member first, with an empty directory,",
-      '--bootstrap never, and a --cluster that lists it along with the others.',
+      "HOST:PORT is the new member's peer address.",
+      'Start it first, with an empty directory, --bootstrap never, and a --cluster that lists it along with the others.',
       'For a member whose directory was lost, use "cluster replace".',
     ],
     (operand) => {

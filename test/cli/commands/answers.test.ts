@@ -94,7 +94,7 @@ t.test(
     for (const urls of [`${unreachable}, ${stopping}`, `${stopping}, ${unreachable}`]) {
       const none = await inProcess(['lease', 'get', 'a', '--url', urls])
       t.equal(none.code, 3)
-      t.match(none.err, /SHUTTING_DOWN/, 'one of them says why')
+      t.match(none.err, /SHUTTING_DOWN/, 'the most informative failure is reported')
     }
     const typo = await inProcess(['lease', 'get', 'a', '--url', `${serving},,${serving}`])
     t.equal(typo.code, 2)

@@ -6,13 +6,13 @@ import { MAIN } from '../support/process.js'
 const TYPED = `
   zmodload zsh/zpty
   zpty z "zsh -f -i"
-  until_said() { local out; said=; while [[ $said != *$1* ]]; do zpty -r z out || return 1; said+=$out; done }
+  wait_for() { local out; output=; while [[ $output != *$1* ]]; do zpty -r z out || return 1; output+=$out; done }
   zpty -w z 'leasehold() { "$NODE" "$MAIN" "$@"; }'
   zpty -w z 'autoload -U compinit; compinit -u -D; source <(leasehold completion zsh); print rea""dy'
-  until_said ready
+  wait_for ready
   zpty -w -n z $'leasehold quota \\t'
-  until_said 'delete a quota'
-  print -r -- $said
+  wait_for 'delete a quota'
+  print -r -- $output
   zpty -d z`
 
 t.test('zsh lists commands with their summaries', async (t) => {

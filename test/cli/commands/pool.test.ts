@@ -176,7 +176,7 @@ t.test('pool set is rejected while some member does not support pools', async (t
 })
 
 t.test('invalid pool arguments are reported as usage errors', async (t) => {
-  const cases: [args: string[], says: RegExp][] = [
+  const cases: [args: string[], expected: RegExp][] = [
     [['set', 'a', '--shard-size', '0'], /--shard-size expects a whole number from 1 to 64/],
     [['set', 'a', '--class', 'shared'], /--class expects one of stateless, isolated/],
     [['set', 'a', '--settle', 'soon'], /--settle "soon"/],

@@ -114,7 +114,7 @@ t.test('quota set builds the spec from its flags', async (t) => {
 
 t.test('invalid quota arguments are reported as usage errors, and nothing is sent', async (t) => {
   const { text, replica, service } = await setup(t)
-  const cases: [args: string[], says: RegExp][] = [
+  const cases: [args: string[], expected: RegExp][] = [
     [['set', 'api'], /--rate is required/],
     [['set', 'api', '--rate', '100'], /--rate expects TOKENS\/TIME or TOKENS\/TIME:BURST, such as 100\/s, got "100"/],
     [['set', 'api', '--rate', '1/s', '--rate', '0/s'], /--rate "0\/s": TOKENS must be a whole number/],
@@ -220,7 +220,7 @@ t.test('take exits 0 if admitted, 1 if denied, and 3 if the cluster cannot decid
   t.match(await json('take', 'api'), { code: 1, body: { code: 'QUOTA_EXCEEDED', retryAfterMs: 80 }, err: output })
   service.decide = () => ({ code: ERRORS.OVERLOADED.wire, fields: ['busy', 80] })
   t.match(await text('take', 'api'), { code: 3, err: /busy \(OVERLOADED\)/ })
-  const words = [['NO_QUORUM', 'nobody leads'] as const, ['SHUTTING_DOWN', 'it ends'] as const]
+  const words = [['NO_QUORUM', 'no leader'] as const, ['SHUTTING_DOWN', 'it ends'] as const]
   service.decide = () => {
     const [code, detail] = words.length > 1 ? words.shift()! : words[0]!
     return { code: ERRORS[code].wire, fields: [detail, 0] }

@@ -29,7 +29,7 @@ const init = command({
   summary: 'enable authentication and create the admin API key',
   operands: [],
   flags: { out, ...clientFlags },
-  notes: ['Afterward every request needs an API key, a JWT or a client certificate. This cannot be undone.'],
+  notes: ['Afterward clients must authenticate with an API key, a JWT or a client certificate. This cannot be undone.'],
   run({ settings, io }) {
     // This needs no credential, and the configured credential file may be the one that is about to be written.
     const http = connect({ ...settings, 'credential-file': undefined }, { ...io, env: {} })
