@@ -83,7 +83,7 @@ const CHANGES: readonly Change[] = [
     // Each batch of client commands increments the tally of its first command's lease.
     find: 'const batch = this.#internal.queued ? null : this.#takeBatch(nowMs);',
     replace: `const batch = this.#internal.queued ? null : this.#takeBatch(nowMs);
-        if (batch !== null && this.#machine.current.format >= ${NEXT}) own.push({ op: ${TALLY}, name: batch.commands[0].name });`,
+        if (batch !== null && this.#machine.current.format >= ${NEXT}) internal.push({ op: ${TALLY}, name: batch.commands[0].name });`,
   },
   {
     find: 'return [m.kind, m.term, m.commit, m.round];',
