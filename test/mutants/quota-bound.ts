@@ -1,7 +1,7 @@
 /** Faults of quotas that let more be admitted than the bound, and what catches each: directed tests, and the simulated worlds by themselves. */
 import type { Mutant } from './mutant.js'
 
-const worlds = { tests: ['test/simulation/slice1.long.ts'], timeLimitMs: 900_000 }
+const worlds = { tests: ['test/simulation/slice1.long.ts'], timeoutMs: 900_000 }
 const machine = { tests: ['test/machine/quotas/quotas.test.ts', 'test/machine/quotas/bound.test.ts'] }
 const BOUND = 'over no window more is admitted than the burst and what flows in'
 

@@ -7,7 +7,7 @@ import type { Mutant } from './mutant.js'
 /** In the first slices of the simulated worlds, 200 seeds, each of which ends at its first failure. */
 const worlds = {
   tests: [1, 2, 3, 4].map((slice) => `test/simulation/slice${slice}.long.ts`),
-  timeLimitMs: 900_000,
+  timeoutMs: 900_000,
 }
 
 export const simulationFaults: readonly Mutant[] = [
