@@ -41,9 +41,9 @@ export function blastRadiusRoute(app: App, context: Context): void {
       const { sample = SAMPLE.default } = request.query
       const { map } = await readPool(context, request, request.params.name)
       const lost = await resolveLostWorkers(context, request, map)
-      const census = new ShardStats(map.workers.length, map.spec.shardSize, (worker) => lost.has(worker))
-      await countShards(context, map, census, sample, request.query.tenant)
-      return sendOk(request, reply, blastRadiusBody(map, lost, census))
+      const stats = new ShardStats(map.workers.length, map.spec.shardSize, (worker) => lost.has(worker))
+      await countShards(context, map, stats, sample, request.query.tenant)
+      return sendOk(request, reply, blastRadiusBody(map, lost, stats))
     },
   )
 }
@@ -78,18 +78,18 @@ async function resolveLostWorkers(
   return lost
 }
 
-/** Adds the sampled shards to `census`. The tenant that causes the loss does not count as a victim. */
+/** Adds the sampled shards to `stats`. The tenant that causes the loss does not count as a victim. */
 async function countShards(
   { clock, replica }: Context,
   map: PoolMap,
-  census: ShardStats,
+  stats: ShardStats,
   sample: number,
   excludedTenant: string | undefined,
 ): Promise<void> {
   const shards = map.spec.class === 'isolated' ? assignedShards(replica, map, sample) : computedShards(map, sample)
   let yieldAtMs = clock.monotonicMs() + TIME_SLICE_MS
   for (const [tenant, members] of shards) {
-    if (tenant !== excludedTenant) census.add(members)
+    if (tenant !== excludedTenant) stats.add(members)
     if (clock.monotonicMs() < yieldAtMs) continue
     await new Promise<void>((resolve) => clock.soon(resolve))
     yieldAtMs = clock.monotonicMs() + TIME_SLICE_MS
@@ -118,14 +118,14 @@ function* assignedShards(replica: Context['replica'], { name, workers }: PoolMap
   }
 }
 
-function blastRadiusBody({ version, workers, spec }: PoolMap, lost: ReadonlySet<number>, census: ShardStats): object {
+function blastRadiusBody({ version, workers, spec }: PoolMap, lost: ReadonlySet<number>, stats: ShardStats): object {
   const { shardSize } = spec
   const isolated = spec.class === 'isolated'
   return {
     version,
     lost: [...lost].map((worker) => workers[worker]!.id).sort(),
-    tenants: { sample: census.tenants, ...census.impact },
-    loss: isolated ? toRows(census.lost, null) : lossRows(census, workers, shardSize, (worker) => lost.has(worker)),
-    overlap: isolated ? toRows(census.shared, null) : overlapRows(census, workers, shardSize),
+    tenants: { sample: stats.tenants, ...stats.impact },
+    loss: isolated ? toRows(stats.lost, null) : lossRows(stats, workers, shardSize, (worker) => lost.has(worker)),
+    overlap: isolated ? toRows(stats.shared, null) : overlapRows(stats, workers, shardSize),
   }
 }

@@ -18,7 +18,7 @@ interface Stream {
 }
 
 interface Tally {
-  asked: number
+  sent: number
   admitted: number
   denied: number
   other: number
@@ -33,12 +33,12 @@ function play(cluster: FakeCluster, streams: readonly Stream[], forMs: number, e
     else if (isDenied(outcome)) tally.denied++
     else tally.other++
   }
-  for (const { key } of streams) tallies.set(key, { asked: 0, admitted: 0, denied: 0, other: 0 })
+  for (const { key } of streams) tallies.set(key, { sent: 0, admitted: 0, denied: 0, other: 0 })
   for (let ms = 0; ms < forMs; ms++) {
     for (const [index, { key, at, perS }] of streams.entries()) {
       for (; due[index]! <= ms; due[index]! += 1_000 / perS) {
         const tally = tallies.get(key)!
-        tally.asked++
+        tally.sent++
         cluster.take(at, [['q', key]], { done: done(tally) })
       }
     }
@@ -69,8 +69,8 @@ t.test('keys above the limit are held to it, and keys below it are never denied'
     ...Array.from({ length: 200 }, (_, n) => ({ key: `light-${n}`, at: n % 3, perS: 3 })),
   ]
   const tallies = play(cluster, streams, seconds * 1_000)
-  for (const [key, { asked, admitted, denied, other }] of tallies) {
-    t.equal(asked, admitted + denied, `${key} is answered, ${other} with errors`)
+  for (const [key, { sent, admitted, denied, other }] of tallies) {
+    t.equal(sent, admitted + denied, `${key} is answered, ${other} with errors`)
     if (key.startsWith('half') || key.startsWith('light')) t.equal(denied, 0, `${key} is below the limit`)
     else {
       const bound = BURST + LIMIT_PER_S * seconds
@@ -91,8 +91,8 @@ t.test('a fast-refilling limit is exceeded by at most one burst per leader chang
     const since = changes.findIndex((at) => at + 700 === ms)
     if (since >= 0) cluster.elect((since + 1) % 3)
   })
-  for (const [key, { asked, admitted, denied }] of tallies) {
-    t.equal(asked, admitted + denied, `${key} is answered`)
+  for (const [key, { sent, admitted, denied }] of tallies) {
+    t.equal(sent, admitted + denied, `${key} is answered`)
     if (key !== 'hot') t.equal(denied, 0, key)
   }
   const { admitted } = tallies.get('hot')!
@@ -122,16 +122,16 @@ t.test('without a leader, takes wait, then fail with NO_QUORUM or are admitted i
   cluster.set('open', { ...PER_KEY, whenUnavailable: 'allow' })
   cluster.set('shade', { ...PER_KEY, shadow: true })
   cluster.elect(null)
-  const asked = (['q', 'open', 'shade'] as const).map((quota) => cluster.take(1, [[quota, 'heavy', 50]]))
+  const calls = (['q', 'open', 'shade'] as const).map((quota) => cluster.take(1, [[quota, 'heavy', 50]]))
   cluster.clock.advance(QUOTA_LIMITS.unavailableMs - 50)
-  for (const { outcome } of asked) t.equal(outcome, null, 'they wait for a leader')
+  for (const { outcome } of calls) t.equal(outcome, null, 'they wait for a leader')
   cluster.clock.advance(100)
   t.same(
-    asked.map(({ outcome }) => outcome!.code),
+    calls.map(({ outcome }) => outcome!.code),
     [ERRORS.NO_QUORUM.wire, OK, OK],
   )
   t.same(
-    asked.slice(1).map(({ outcome }) => outcome!.fields[4]),
+    calls.slice(1).map(({ outcome }) => outcome!.fields[4]),
     ['unavailable', 'unavailable'],
   )
   cluster.elect(1)
@@ -143,13 +143,13 @@ t.test('a take that waits for a leader is served by the next one, even if that i
     const cluster = new FakeCluster()
     cluster.set('q')
     cluster.elect(null)
-    const asked = cluster.take(1, [['q', 'heavy', 60]])
+    const call = cluster.take(1, [['q', 'heavy', 60]])
     cluster.clock.advance(500)
-    t.equal(asked.outcome, null)
+    t.equal(call.outcome, null)
     cluster.elect(next)
     cluster.clock.advance(100)
-    t.equal(asked.outcome?.code, OK, `n${next} leads`)
-    t.equal(asked.outcome?.fields[4], 'key')
+    t.equal(call.outcome?.code, OK, `n${next} leads`)
+    t.equal(call.outcome?.fields[4], 'key')
   }
 })
 
@@ -157,13 +157,13 @@ t.test('a response from a deposed leader is ignored', async (t) => {
   const cluster = new FakeCluster()
   cluster.set('q')
   cluster.delayMs = 40
-  const asked = cluster.take(1, [['q', 'heavy', 60]])
+  const call = cluster.take(1, [['q', 'heavy', 60]])
   cluster.clock.advance(45)
   cluster.elect(2)
   cluster.clock.advance(45)
-  t.equal(asked.outcome, null, 'the response of the old leader arrived after the change')
+  t.equal(call.outcome, null, 'the response of the old leader arrived after the change')
   cluster.clock.advance(200)
-  t.equal(asked.outcome?.code, OK)
+  t.equal(call.outcome?.code, OK)
 })
 
 t.test('a denial has a retry time, and is cached until then', async (t) => {
@@ -190,9 +190,9 @@ t.test('upTo takes, peeks and multi-quota takes work with keys', async (t) => {
   const cluster = new FakeCluster()
   cluster.set('q')
   cluster.set('r', { ...PER_KEY, bandwidths: [{ tokens: 10, perMs: 1_000, burst: 10 }] })
-  const until = (asked: { outcome: Outcome | null }) => {
-    for (let ms = 0; asked.outcome === null && ms < 1_000; ms++) cluster.clock.advance(1)
-    return asked.outcome!
+  const until = (call: { outcome: Outcome | null }) => {
+    for (let ms = 0; call.outcome === null && ms < 1_000; ms++) cluster.clock.advance(1)
+    return call.outcome!
   }
   const peek = (at: number) => until(cluster.take(at, [['q', 'k']], { mode: TAKE.peek })).fields
   t.match(peek(1), [0, 100, 100, 0, 'key'])
@@ -264,9 +264,9 @@ t.test('invalid takes are rejected before anything is taken', async (t) => {
   cluster.set('q')
   cluster.set('plain', { bandwidths: PER_KEY.bandwidths })
   const rejection = async (quota: string, key: string | null, cost = 1) => {
-    const asked = cluster.take(1, [[quota, key, cost]])
+    const call = cluster.take(1, [[quota, key, cost]])
     await afterBarrier()
-    return [asked.outcome?.code, asked.outcome?.fields[0]]
+    return [call.outcome?.code, call.outcome?.fields[0]]
   }
   t.match(await rejection('q', null), [ERRORS.INVALID_ARGUMENT.wire, /per-key quota: specify a key/])
   t.match(await rejection('plain', 'k'), [ERRORS.INVALID_ARGUMENT.wire, /takes no key/])
@@ -277,15 +277,15 @@ t.test('invalid takes are rejected before anything is taken', async (t) => {
 t.test('a member catches up with committed changes before it rejects a take as invalid', async (t) => {
   const cluster = new FakeCluster()
   cluster.unapplied.push(() => cluster.set('fresh'))
-  const asked = [cluster.take(1, [['fresh', 'k']]), cluster.take(2, [['fresh', 'k', 101]])]
+  const calls = [cluster.take(1, [['fresh', 'k']]), cluster.take(2, [['fresh', 'k', 101]])]
   t.same(
-    asked.map(({ outcome }) => outcome),
+    calls.map(({ outcome }) => outcome),
     [null, null],
   )
   await afterBarrier()
   cluster.clock.advance(20)
   t.match(
-    asked.map(({ outcome }) => outcome?.code),
+    calls.map(({ outcome }) => outcome?.code),
     [OK, ERRORS.INVALID_ARGUMENT.wire],
   )
 })
