@@ -9,7 +9,7 @@ import { join } from 'node:path'
 import { promisify } from 'node:util'
 import type { Disk, SlotFile, Volume } from '../ports/index.js'
 import { OWNER_FILE, StorageError, VOLUME_NAME } from '../storage/index.js'
-import { translateError, unlessMissing } from './errors.js'
+import { translateError, unlessMissing, withStorageErrors } from './errors.js'
 import { isLocked } from './lock.js'
 import { makeDirectory } from './make-directory.js'
 import { verifyTables } from './verify-tables.js'
@@ -170,13 +170,4 @@ async function openSlots(path: string, directory: string): Promise<SlotFile> {
 
 async function exists(path: string): Promise<boolean> {
   return (await unlessMissing(stat(path))) !== null
-}
-
-/** Runs `work` and translates any system error into a StorageError. */
-async function withStorageErrors<T>(path: string, work: () => Promise<T>): Promise<T> {
-  try {
-    return await work()
-  } catch (error) {
-    throw translateError(error, path)
-  }
 }

@@ -43,3 +43,12 @@ export async function unlessMissing<T>(work: Promise<T>): Promise<T | null> {
     throw error
   }
 }
+
+/** Runs `work` and translates any system error into a StorageError. */
+export async function withStorageErrors<T>(path: string, work: () => Promise<T>): Promise<T> {
+  try {
+    return await work()
+  } catch (error) {
+    throw translateError(error, path)
+  }
+}

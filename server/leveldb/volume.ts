@@ -3,7 +3,7 @@ import { dirname } from 'node:path'
 import { Level } from 'level'
 import type { Key, PackedRows, Value, Volume, VolumeBatch, VolumeRange, VolumeView } from '../ports/index.js'
 import { packRows } from '../storage/index.js'
-import { translateError } from './errors.js'
+import { translateError, withStorageErrors } from './errors.js'
 import { WorkerScan } from './worker-scan.js'
 
 const MIB = 1_048_576
@@ -101,17 +101,14 @@ export class LevelVolume implements Volume {
   async *#scanPacked(range: VolumeRange, keys: Bounds<string>): AsyncGenerator<PackedRows> {
     try {
       const bytes = await this.#database.approximateSize(range.from, range.to, { keyEncoding: 'view' })
-      if (bytes >= WORKER_BYTES_MIN) yield* this.#scanInWorker(range, keys)
+      if (bytes >= WORKER_BYTES_MIN) yield* this.#scanInWorker(keys, range.chunkRows)
       else for await (const rows of this.#scan<string>(range, keys, {})) yield packRows(rows)
     } catch (error) {
       throw translateError(error, this.#path)
     }
   }
 
-  async *#scanInWorker(
-    { chunkRows = SCAN_ROWS }: VolumeRange,
-    { gte, lt }: Bounds<string>,
-  ): AsyncGenerator<PackedRows> {
+  async *#scanInWorker({ gte, lt }: Bounds<string>, chunkRows = SCAN_ROWS): AsyncGenerator<PackedRows> {
     if (this.#closing !== null) throw new Error('the volume is closed')
     const path = this.#database.location
     const scan = new WorkerScan({ path, gte, lt, chunkRows, chunkBytesMax: SCAN_BYTES_MAX })
@@ -124,12 +121,8 @@ export class LevelVolume implements Volume {
     }
   }
 
-  async #get(key: Key, readOptions: ReadOptions): Promise<Value | undefined> {
-    try {
-      return await this.#database.get(key, readOptions)
-    } catch (error) {
-      throw translateError(error, this.#path)
-    }
+  #get(key: Key, readOptions: ReadOptions): Promise<Value | undefined> {
+    return withStorageErrors(this.#path, () => this.#database.get(key, readOptions))
   }
 
   async *#scan<K extends Key | string>(
@@ -159,12 +152,8 @@ export class LevelVolume implements Volume {
   batch(): VolumeBatch {
     const batch = this.#database.batch()
     return {
-      put: (key, value) => {
-        batch.put(key, value)
-      },
-      del: (key) => {
-        batch.del(key)
-      },
+      put: (key, value) => void batch.put(key, value),
+      del: (key) => void batch.del(key),
       commit: () =>
         batch.write(WRITE).catch((error: unknown) => {
           throw translateError(error, this.#path)

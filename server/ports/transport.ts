@@ -47,7 +47,7 @@ export interface Transport {
   isLinked(peer: PeerId): boolean
   /** The human-readable reason why a peer currently rejects this member. Null or absent if none is known to. */
   readonly rejection?: string | null
-  /** Sets the format that the cluster uses. Peers without support for it are disconnected and told why. */
+  /** Sets the format that the cluster uses. Peers without support for it are rejected, with a reason. */
   setMinFormat(format: number): void
   /** Idempotent. */
   close(): Promise<void>

@@ -1,7 +1,7 @@
 /** Reads history rows from the volume. A missing or altered row throws a CorruptionError. */
 import type { VolumeReader } from '../../ports/index.js'
 import { CorruptionError } from '../errors.js'
-import { KIND, seqKey, seqOfKey } from '../format/key-layout.js'
+import { KIND, seqKey } from '../format/key-layout.js'
 import { readRow } from '../format/rows.js'
 import type { BlockSummary } from './history-tail.js'
 import { type Block, readBlock, readSegment, type Segment } from './segments.js'
@@ -51,12 +51,6 @@ export async function* scanSegments(
     }
   }
   throw new CorruptionError(`The history is missing from event ${next ?? from}.`)
-}
-
-/** The last segment that begins at or before event `seq`. */
-export async function readSegmentCovering(volume: VolumeReader, live: number, seq: number): Promise<Segment> {
-  const key = await findSegmentKey(volume, live, seq)
-  return readSegmentAt(volume, live, seqOfKey(key))
 }
 
 /** Key of the last segment that begins at or before event `seq`. */

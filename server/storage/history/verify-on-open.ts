@@ -9,7 +9,7 @@ import { readRow } from '../format/rows.js'
 import type { Superblock } from '../format/superblock.js'
 import { hexOf } from './hash-chain.js'
 import type { HistoryTail } from './history-tail.js'
-import { decodeSegmentRow, readSegmentCovering } from './read-rows.js'
+import { decodeSegmentRow, findSegmentKey, readSegmentAt } from './read-rows.js'
 import { namesIn, readBlock } from './segments.js'
 
 const CHUNK_ROWS = 64
@@ -25,7 +25,7 @@ export async function loadHistory(
 ): Promise<string[]> {
   const end = superblock.history
   if (end.last < end.first) return []
-  const tail = await readSegmentCovering(volume, live, end.last)
+  const tail = await readSegmentAt(volume, live, seqOfKey(await findSegmentKey(volume, live, end.last)))
   if (tail.head.last !== end.last || tail.head.hash !== hexOf(end.lastHash)) {
     throw new CorruptionError(`History event ${end.last} does not match the superblock.`)
   }
