@@ -31,7 +31,7 @@ interface LogTailDeps {
 
 export class LogTail {
   readonly #live: number
-  readonly #marker: Superblock
+  readonly #superblock: Superblock
   /** Hashes of all entries from the synced checkpoint to the end of the log, in order. */
   #links: Link[]
   readonly #terms: TermIndex
@@ -41,7 +41,7 @@ export class LogTail {
 
   constructor({ live, superblock, log: { links, terms } }: LogTailDeps) {
     this.#live = live
-    this.#marker = superblock
+    this.#superblock = superblock
     this.#links = [...links]
     this.#terms = terms
     this.#durable = superblock.log.last
@@ -49,7 +49,7 @@ export class LogTail {
 
   /** The last entry that can be read back. */
   get durable(): number {
-    return Math.min(this.#durable, this.#marker.log.last)
+    return Math.min(this.#durable, this.#superblock.log.last)
   }
 
   /** The term of an entry in the log, or of the entry just before the first. */
@@ -59,7 +59,7 @@ export class LogTail {
 
   /** Adds entries to the batch. Throws a RangeError, and stages nothing, if they do not continue the log. */
   stage(entries: readonly Entry[], batch: VolumeBatch, writer: Writer): void {
-    const { log } = this.#marker
+    const { log } = this.#superblock
     const first = entries[0]!.index
     if (first > log.last + 1) throw new RangeError(`entry ${first} does not follow ${log.last}`)
     this.#assertOrdered(entries)
@@ -95,7 +95,7 @@ export class LogTail {
 
   /** Deletes the entries from `first` on. */
   #truncate(first: number, batch: VolumeBatch): void {
-    const { log } = this.#marker
+    const { log } = this.#superblock
     const kept = this.#links.findIndex((link) => link.index === first - 1)
     if (kept < 0) throw new RangeError(`entry ${first} can no longer be replaced`)
     for (let index = first; index <= log.last; index += 1) batch.del(seqKey(this.#live, KIND.entry, index))
@@ -109,7 +109,7 @@ export class LogTail {
 
   /** Records that entries below `first` have been deleted. */
   trim(first: number): void {
-    const { log } = this.#marker
+    const { log } = this.#superblock
     log.baseTerm = this.#terms.at(first - 1)
     log.first = first
     this.#terms.trim(first)

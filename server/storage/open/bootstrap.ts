@@ -63,18 +63,18 @@ export async function writePendingIdentity(disk: Disk, pending: PendingIdentity)
 }
 
 /**
- * Bootstraps a directory that is empty or whose bootstrap was interrupted. `bootstrap` becomes entry 1 of term 1: the
+ * Bootstraps a directory that is empty or whose bootstrap was interrupted. `firstEntry` becomes entry 1 of term 1: the
  * initial configuration, byte-identical on every member. Leaves the disk open. Throws a StorageError.
  */
 export async function bootstrapDirectory(
   disk: Disk,
   identity: NewIdentity,
-  bootstrap: Entry | null = null,
+  firstEntry: Entry | null = null,
 ): Promise<void> {
   return withStorageErrors(async () => {
     await assertEmpty(disk)
     const record = { ...identity, format: FORMAT.version, state: 'forming' as const, tokenFloor: 0 }
-    await writeDirectory(disk, record, bootstrap)
+    await writeDirectory(disk, record, firstEntry)
   })
 }
 
@@ -135,11 +135,8 @@ async function writeDirectory(disk: Disk, identity: IdentityRecord, firstEntry: 
 /** Opens or creates the volume, and deletes any rows left by an interrupted attempt. */
 export async function openEmptyVolume(disk: Disk): Promise<Volume> {
   const volume = await openOrCreate(disk)
-  for await (const chunk of volume.scan({
-    from: Uint8Array.of(0),
-    to: Uint8Array.of(255),
-    chunkRows: CLEAR_CHUNK_ROWS,
-  })) {
+  const range = { from: Uint8Array.of(0), to: Uint8Array.of(255), chunkRows: CLEAR_CHUNK_ROWS }
+  for await (const chunk of volume.scan(range)) {
     const batch = volume.batch()
     for (const [key] of chunk) batch.del(key)
     await batch.commit()

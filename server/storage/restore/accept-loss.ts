@@ -7,8 +7,8 @@
  */
 
 import { type Configuration, memberOf, peersOf } from '@leasehold/protocol'
-import type { Entry, StoredTable } from '../../machine/index.js'
-import type { Disk, Value, Volume } from '../../ports/index.js'
+import type { StoredTable } from '../../machine/index.js'
+import type { Disk, Volume } from '../../ports/index.js'
 import { StorageError, toStorageError } from '../errors.js'
 import { IDENTITY_FILE } from '../format/files.js'
 import { encodeIdentity } from '../format/identity.js'
@@ -19,7 +19,7 @@ import { openEmptyVolume } from '../open/bootstrap.js'
 import { BulkLoader } from '../snapshot/bulk-loader.js'
 import { Digest } from '../state/digest.js'
 import { finalizeRestore, type NewClusterOptions, type RecoveryMachine, unfinishedIdentity } from './finalize.js'
-import { Salvage } from './salvage.js'
+import { Salvage, type SalvagedEntry } from './salvage.js'
 import { copyHistory, planHistory } from './salvage-history.js'
 
 export interface LossOptions extends Omit<NewClusterOptions, 'identity'> {
@@ -41,8 +41,6 @@ export interface LossReport {
   /** No fencing token below this is granted from now on. */
   readonly tokenFloor: number
 }
-
-type SalvagedEntry = { readonly entry: Entry; readonly value: Value; readonly hash: Uint8Array }
 
 /** What will be written to the new directory. */
 interface Plan {

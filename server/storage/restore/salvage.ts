@@ -22,6 +22,8 @@ const CHUNK_ROWS = 256
 /** Losses beyond this number are only counted. */
 const LISTED_MAX = 1_000
 
+export type SalvagedEntry = { readonly entry: Entry; readonly value: Value; readonly hash: Uint8Array }
+
 /** Collects human-readable descriptions of lost data. */
 export class LossList {
   readonly lines: string[] = []
@@ -122,8 +124,8 @@ export class Salvage {
   }
 
   /** Returns the unbroken run of entries after `index`, with their rows. */
-  async entriesAfter(index: number): Promise<{ entry: Entry; value: Value; hash: Uint8Array }[]> {
-    const entries: { entry: Entry; value: Value; hash: Uint8Array }[] = []
+  async entriesAfter(index: number): Promise<SalvagedEntry[]> {
+    const entries: SalvagedEntry[] = []
     if (this.#volume === null) return entries
     const range = [seqKey(this.live, KIND.entry, index + 1), kindEnd(this.live, KIND.entry)] as const
     for await (const [key, value] of salvageScan(this.#volume, ...range)) {
