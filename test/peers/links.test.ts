@@ -241,7 +241,7 @@ t.test('a process with links, and pauses before the next try, ends when it has n
       const transport = new TcpTransport({ self, clusterId: 'c', door, random: realRandom })
       let up
       const linked = new Promise((resolve) => (up = resolve))
-      await transport.start({ message() {}, linkUp: () => up(), linkDown() {}, room() {} })
+      await transport.start({ message() {}, linkUp: () => up(), linkDown() {}, writable() {} })
       return { peer: self, address: '127.0.0.1:' + door.port, transport, linked }
     }
     const [a, b] = [await make('a@1'), await make('b@1')]
