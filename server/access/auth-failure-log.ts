@@ -15,7 +15,7 @@ export class AuthFailureLog {
   }
 
   count(from: string, reason: string): void {
-    this.#telemetry.connectionRefused('credential')
+    this.#telemetry.connectionRejected('credential')
     const address = this.#untold.has(from) || this.#untold.size < ACCESS_LIMITS.wrongAddressesMax ? from : 'others'
     const before = this.#untold.get(address)
     if (before === undefined) this.#say(address, 1, reason)

@@ -24,7 +24,7 @@ import {
   type Sender,
   type TakeRequest,
 } from '@leasehold/protocol'
-import type { RefusalCause } from '../ports/index.js'
+import type { RejectionCause } from '../ports/index.js'
 import { DISK_LOW, type Recipient } from '../replica/index.js'
 import { AuthContext } from './auth-context.js'
 import type { Intake } from './intake.js'
@@ -273,7 +273,7 @@ export class RequestDispatcher implements Recipient {
   }
 
   /** Why an admitted request was rejected later. */
-  #lateRejectionCause({ dueMs }: Slot, [detail]: readonly unknown[]): RefusalCause {
+  #lateRejectionCause({ dueMs }: Slot, [detail]: readonly unknown[]): RejectionCause {
     if (detail === DISK_LOW) return 'disk'
     return this.#nowMs >= dueMs ? 'deadline' : 'busy'
   }
@@ -332,7 +332,7 @@ const rounded = (ms: number): number => Math.round(ms * 1_000) / 1_000
 type RejectionReason = LimiterRejection | 'SHUTTING_DOWN' | 'past' | 'full'
 
 /** The `cause` label of the metric, by rejection reason. */
-export const REJECTION_CAUSES: Readonly<Record<RejectionReason, RefusalCause>> = {
+export const REJECTION_CAUSES: Readonly<Record<RejectionReason, RejectionCause>> = {
   SHUTTING_DOWN: 'stopping',
   past: 'deadline',
   late: 'deadline',

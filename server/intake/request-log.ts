@@ -16,7 +16,7 @@ import {
   type Sender,
   type WorkClass,
 } from '@leasehold/protocol'
-import type { Clock, RefusalCause, Telemetry } from '../ports/index.js'
+import type { Clock, RejectionCause, Telemetry } from '../ports/index.js'
 import { INTAKE_LIMITS } from './limits.js'
 
 const opNames = new Map<number, string>(Object.entries(OP).map(([name, op]) => [op, name]))
@@ -72,7 +72,7 @@ export class RequestLog {
 
   // Rejections since the last `overloaded` event.
   #seconds = 0
-  readonly #rejectionsByCause = new Map<RefusalCause, number>()
+  readonly #rejectionsByCause = new Map<RejectionCause, number>()
   readonly #rejectionsByClient = new Map<string, number>()
 
   constructor(clock: Clock, telemetry: Telemetry) {
@@ -95,8 +95,8 @@ export class RequestLog {
   }
 
   /** Counts a rejection by cause and principal. The caller must also count the request as finished. */
-  countRejected(op: Op, attempt: number, cause: RefusalCause, { principal }: Pick<Sender, 'principal'>): void {
-    this.#telemetry.refused(classNames.get(classOf(op, attempt)) ?? 'unknown', cause)
+  countRejected(op: Op, attempt: number, cause: RejectionCause, { principal }: Pick<Sender, 'principal'>): void {
+    this.#telemetry.rejected(classNames.get(classOf(op, attempt)) ?? 'unknown', cause)
     if (cause === 'stopping') return
     increment(this.#rejectionsByCause, cause)
     if (

@@ -44,7 +44,7 @@ export type Stage = 'intake' | 'queue' | 'apply' | 'reply'
  * - `bound`: a fixed limit that does not depend on load was reached.
  * - `stopping`: the member is shutting down.
  */
-export type RefusalCause = 'busy' | 'share' | 'deadline' | 'disk' | 'bound' | 'stopping'
+export type RejectionCause = 'busy' | 'share' | 'deadline' | 'disk' | 'bound' | 'stopping'
 
 /**
  * Why a connection was rejected or closed: too many `connections` or `sessions`, a `slow` peer that did not read its
@@ -60,8 +60,8 @@ export interface Telemetry {
   /** Counts arriving requests, once per frame and before admission. Each one later ends in a call to `request`. */
   received(count: number): void
   /** Counts a rejection by admission control, in addition to `request`. Called once per rejection, so keep it cheap. */
-  refused(workClass: string, cause: RefusalCause): void
-  connectionRefused(reason: ConnectionRejection): void
+  rejected(workClass: string, cause: RejectionCause): void
+  connectionRejected(reason: ConnectionRejection): void
   /** Records the duration of a stage, once per batch. */
   stage(stage: Stage, seconds: number): void
   gauge(name: GaugeName, value: number): void
@@ -74,8 +74,8 @@ export const silent: Telemetry = {
   log() {},
   request() {},
   received() {},
-  refused() {},
-  connectionRefused() {},
+  rejected() {},
+  connectionRejected() {},
   stage() {},
   gauge() {},
   flush() {},

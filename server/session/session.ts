@@ -234,7 +234,7 @@ export class Session implements SocketHandle, ReplySink {
   }
 
   #drop(bufferedBytes: number): void {
-    this.#context.telemetry.connectionRefused('slow')
+    this.#context.telemetry.connectionRejected('slow')
     this.#context.telemetry.log('warn', 'session.slow', { client: this.hello?.clientName, bufferedBytes })
     this.closed()
     this.#socket.drop()

@@ -97,7 +97,7 @@ export class Sessions {
     if (this.#closed || this.intake.draining)
       session.reject('SHUTTING_DOWN', 'this member is shutting down', CLOSE.goingAway)
     else if (this.#open.size > this.limits.sessionsMax) {
-      this.telemetry.connectionRefused('sessions')
+      this.telemetry.connectionRejected('sessions')
       session.reject('LIMIT_REACHED', `at most ${this.limits.sessionsMax} sessions`, CLOSE.tryAgainLater)
     }
     this.#updateGauge()

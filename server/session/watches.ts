@@ -220,7 +220,7 @@ export class SessionWatches {
         return true
       },
       onTooSlow: (detail) => {
-        this.#context.feed.telemetry.connectionRefused('slow')
+        this.#context.feed.telemetry.connectionRejected('slow')
         this.#session.reject('OVERLOADED', detail, CLOSE.tryAgainLater)
       },
       onEnded: (code, detail) => this.#sendEnd(id, code, detail),

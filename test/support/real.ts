@@ -43,10 +43,10 @@ export class Remembered implements Telemetry {
   received(count: number): void {
     this.came += count
   }
-  refused(workClass: string, cause: string): void {
+  rejected(workClass: string, cause: string): void {
     this.refusals.push([workClass, cause])
   }
-  connectionRefused(reason: string): void {
+  connectionRejected(reason: string): void {
     this.connectionsRefused.push(reason)
   }
   stage(stage: string): void {

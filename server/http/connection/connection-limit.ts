@@ -44,7 +44,7 @@ export class ConnectionLimit {
   /** Throws ProtocolError LIMIT_REACHED if the connection is over the limit and the route is not exempt. */
   check(request: FastifyRequest): void {
     if (!this.isOverLimit(request) || request.routeOptions.config.ignoresConnectionLimit === true) return
-    this.#telemetry.connectionRefused('connections')
+    this.#telemetry.connectionRejected('connections')
     throw new ProtocolError('LIMIT_REACHED', `this member allows at most ${this.#limits.connectionsMax} connections`)
   }
 
@@ -61,7 +61,7 @@ export class ConnectionLimit {
   #dropOldest(): void {
     const [oldest] = this.#overLimit
     this.#overLimit.delete(oldest!)
-    this.#telemetry.connectionRefused('connections')
+    this.#telemetry.connectionRejected('connections')
     oldest!.destroy()
   }
 }

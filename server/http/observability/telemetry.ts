@@ -5,7 +5,7 @@
 import { CLASS, ERRORS, type LossReason, OP } from '@leasehold/protocol'
 import type { Logger } from 'pino'
 import { Counter, Gauge, Histogram, Registry } from 'prom-client'
-import type { ConnectionRejection, GaugeName, RefusalCause, Stage, Telemetry } from '../../ports/index.js'
+import type { ConnectionRejection, GaugeName, RejectionCause, Stage, Telemetry } from '../../ports/index.js'
 import type { PoolMetrics } from './pool-metrics.js'
 import { registerProcessMetrics } from './process-metrics.js'
 
@@ -29,7 +29,7 @@ const FLUSH_COMMANDS = [1, 4, 16, 64, 256, 1_024, 4_096, 16_384]
 const valuesOf = <Value extends string>(all: Record<Value, 0>) => Object.keys(all) as Value[]
 
 const STAGES = valuesOf<Stage>({ intake: 0, queue: 0, apply: 0, reply: 0 })
-const REFUSAL_CAUSES = valuesOf<RefusalCause>({ busy: 0, share: 0, deadline: 0, disk: 0, bound: 0, stopping: 0 })
+const REFUSAL_CAUSES = valuesOf<RejectionCause>({ busy: 0, share: 0, deadline: 0, disk: 0, bound: 0, stopping: 0 })
 const CONNECTION_REFUSALS = valuesOf<ConnectionRejection>({ connections: 0, sessions: 0, slow: 0, credential: 0 })
 const LOSS_REASONS = valuesOf<Exclude<LossReason, 'suspended' | 'unreachable'>>({
   expired: 0,
@@ -198,12 +198,12 @@ export class ServerTelemetry implements Telemetry, MetricsSource {
     this.#received += count
   }
 
-  refused(workClass: string, cause: RefusalCause): void {
+  rejected(workClass: string, cause: RejectionCause): void {
     const causes = getOrCreate(this.#refusals, workClass)
     causes.set(cause, (causes.get(cause) ?? 0) + 1)
   }
 
-  connectionRefused(reason: ConnectionRejection): void {
+  connectionRejected(reason: ConnectionRejection): void {
     this.#connectionsRefused.inc({ reason })
   }
 

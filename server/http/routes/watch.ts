@@ -156,7 +156,7 @@ class WatchStream implements WatchSink {
     const { raw } = this.#reply
     if (!this.congested) raw.write(': still here\n\n')
     else if (++this.#stalledHeartbeats > STALLED_HEARTBEATS_MAX) {
-      this.#context.telemetry.connectionRefused('slow')
+      this.#context.telemetry.connectionRejected('slow')
       raw.destroy()
     }
   }
