@@ -1,7 +1,8 @@
 /**
- * When a leader's followers hear what is committed. Under load the next entries follow within a millisecond or two and carry the
- * news; on its own it would cost each member another message and another turn of its loop. So it waits a little, unless somebody
- * at a follower waits for it: the batch of another member was committed. (Who reads there is told with the answer to his read.)
+ * Decides when the leader sends a new commit index to its followers. Under load the next append follows within 1 to
+ * 2 ms and carries it for free, whereas a separate message costs every member an event-loop iteration. So the update
+ * is deferred briefly, unless a follower may be waiting for it: a forwarded batch or an internal entry was committed.
+ * A follower with a pending read gets the commit index with the read's reply.
  */
 import type { Clock } from '../ports/index.js'
 import { LOG_LIMITS } from './limits.js'
@@ -10,41 +11,41 @@ import type { ReplicaEntry } from './log-entry.js'
 export class CommitNotifier {
   readonly #clock: Clock
   readonly #memberId: string
-  readonly #due: () => void
-  /** Ends the wait that is under way. */
-  #stop: (() => void) | null = null
-  /** They leave with the next messages. */
-  #now = false
+  readonly #onDue: () => void
+  /** Cancels the running timer. */
+  #cancelTimer: (() => void) | null = null
+  /** The update must go out with the next messages. */
+  #sendNow = false
 
-  /** `due`: they have waited long enough. */
+  /** `onDue` is called when a deferred update has waited long enough. */
   constructor(clock: Clock, memberId: string, due: () => void) {
     this.#clock = clock
     this.#memberId = memberId
-    this.#due = due
+    this.#onDue = due
   }
 
-  /** Whether they wait; asked once for each taking of messages. */
+  /** Whether to defer the update. Reading it resets it, so read it once per `takeMessages` call. */
   get held(): boolean {
-    const held = !this.#now
-    this.#now = false
+    const held = !this.#sendNow
+    this.#sendNow = false
     return held
   }
 
-  /** These are committed, and about to be applied. */
+  /** Called with newly committed entries, before they are applied. */
   committed(entries: readonly ReplicaEntry[]): void {
-    if (entries.some(({ batch, member }) => batch === 0 || member !== this.#memberId)) this.#now = true
-    else this.#stop ??= this.#clock.after(LOG_LIMITS.noticeMs, this.#waited)
+    if (entries.some(({ batch, member }) => batch === 0 || member !== this.#memberId)) this.#sendNow = true
+    else this.#cancelTimer ??= this.#clock.after(LOG_LIMITS.noticeMs, this.#onTimeout)
   }
 
   /** Safe to call twice. */
   close(): void {
-    this.#stop?.()
-    this.#stop = null
+    this.#cancelTimer?.()
+    this.#cancelTimer = null
   }
 
-  readonly #waited = (): void => {
-    this.#stop = null
-    this.#now = true
-    this.#due()
+  readonly #onTimeout = (): void => {
+    this.#cancelTimer = null
+    this.#sendNow = true
+    this.#onDue()
   }
 }

@@ -1,9 +1,10 @@
 /**
- * What a leader does when it cannot read data that another member needs: it transfers leadership, waits a bounded time for a
- * successor, and exits. Nothing is lost by that: if no other voter is up to date, nothing can be committed here either.
+ * Handles a leader that cannot read data that another member needs: it transfers leadership, waits a bounded time for a
+ * successor, and exits. Exiting costs no availability: if no other voter is up to date, nothing can commit anyway.
  *
- * It must not exit if the quorum depends on it. Such a member keeps running and offers leadership to each other voter at most once per
- * `damagedHandoverAgainMs`: a voter that gives it back is damaged too, and the two would otherwise pass it back and forth.
+ * It must not exit if the quorum depends on it. It then keeps running, and offers leadership to each voter at most once
+ * per `corruptTransferRetryMs`: a voter that returns leadership is corrupt too, and the two would otherwise pass it
+ * back and forth.
  */
 import type { PeerId } from '@leasehold/protocol'
 import type { Clock, Telemetry } from '../ports/index.js'
@@ -25,18 +26,18 @@ export interface ResigningHooks {
 }
 
 export class CorruptionStepDown {
-  readonly #options: ResigningOptions
+  readonly #deps: ResigningOptions
   readonly #hooks: ResigningHooks
-  /** Why it is transferring leadership, and until when at the latest; null while it is not. */
+  /** The error that started the current step-down, or null if none is in progress. */
   #reason: Error | null = null
   #deadlineMs = 0
-  /** The quorum needed this member when it found damage. Never reset, or damaged members would restart in turn without end. */
+  /** The quorum needed this member when it found corruption. Never reset, or corrupt members would restart in turn. */
   #staysUp = false
   /** When each voter was last offered leadership. */
   readonly #offeredMs = new Map<PeerId, number>()
 
   constructor(options: ResigningOptions, hooks: ResigningHooks) {
-    this.#options = options
+    this.#deps = options
     this.#hooks = hooks
   }
 
@@ -45,7 +46,7 @@ export class CorruptionStepDown {
     const status = this.#hooks.status()
     if (status === null) return true
     if (this.#reason !== null) return !this.#staysUp
-    const { clock, telemetry } = this.#options
+    const { clock, telemetry } = this.#deps
     this.#staysUp ||= isNeeded(status)
     telemetry.log('error', 'own data damaged', { reason: String(error), goesOn: this.#staysUp })
     this.#reason = error instanceof Error ? error : new Error(String(error))
@@ -56,9 +57,9 @@ export class CorruptionStepDown {
 
   tick(): void {
     if (this.#reason === null) return
-    const nowMs = this.#options.clock.monotonicMs()
+    const nowMs = this.#deps.clock.monotonicMs()
     const status = this.#hooks.status()
-    // Until a successor leads, it may need this member's vote.
+    // Stay until a successor is elected, because it may need this member's vote.
     const succeeded = status === null || (status.role !== 'leader' && status.leader !== null)
     if (!succeeded && nowMs < this.#deadlineMs) this.#offer(status, nowMs)
     else if (this.#staysUp) this.#reason = null
@@ -73,7 +74,7 @@ export class CorruptionStepDown {
   }
 }
 
-/** For a leader: the members that answer can commit with it, and are no majority without it. */
+/** Whether this member is the leader, and the responsive members form a quorum with it but not without it. */
 function isNeeded({ id, role, configuration, progress }: RaftStatus): boolean {
   if (role !== 'leader') return false
   // A member that is being sent a snapshot is connected, and may just not have answered yet.

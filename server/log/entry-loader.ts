@@ -1,6 +1,6 @@
 /**
- * Entries that the core has no longer in memory, read from the store for it: for a follower that lags, and at a start for this
- * member itself. What is no longer there is said so, and never guessed.
+ * Reads entries from the store when the Raft core does not have them in memory: for a lagging follower, or for this
+ * member after a restart. Missing entries are reported as a failed fetch.
  */
 import type { PeerId } from '@leasehold/protocol'
 import type { Fetch } from '../raft/index.js'
@@ -12,17 +12,17 @@ export interface FetchingOptions {
   readonly self: PeerId
   fetched(to: PeerId, entries: readonly ReplicaEntry[]): void
   failed(to: PeerId): void
-  /** The own store could not be read for a follower. False where this member goes on all the same. */
+  /** Reading the local store for a follower failed. Returns whether the process is going to exit. */
   broken(error: unknown): boolean
   fatal(error: Error): void
 }
 
 export class EntryLoader {
-  readonly #options: FetchingOptions
+  readonly #deps: FetchingOptions
   #closed = false
 
   constructor(options: FetchingOptions) {
-    this.#options = options
+    this.#deps = options
   }
 
   start(fetches: readonly Fetch[]): void {
@@ -34,14 +34,14 @@ export class EntryLoader {
   }
 
   async #run(fetch: Fetch): Promise<void> {
-    const { self, fetched, failed, broken, fatal } = this.#options
+    const { self, fetched, failed, broken, fatal } = this.#deps
     let entries: ReplicaEntry[]
     try {
       entries = await this.#read(fetch)
     } catch (error) {
       if (this.#closed) return
       if (fetch.to === self) fatal(error instanceof Error ? error : new Error(String(error)))
-      // Where the entries cannot be had, the state can.
+      // If the entries are trimmed or unreadable, fall back to a snapshot.
       else if (error instanceof RangeError || !broken(error)) failed(fetch.to)
       return
     }
@@ -54,7 +54,7 @@ export class EntryLoader {
   async #read({ from, through, bytesMax }: Fetch): Promise<ReplicaEntry[]> {
     const entries: ReplicaEntry[] = []
     let bytes = 0
-    for await (const chunk of this.#options.store.entries(from, through)) {
+    for await (const chunk of this.#deps.store.entries(from, through)) {
       for (const stored of chunk) {
         const entry = carried(stored)
         entries.push(entry)

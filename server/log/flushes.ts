@@ -1,4 +1,4 @@
-/** The log's flushes, one at a time: what travels in the one under way, and who waits for its end. */
+/** Runs the log's flushes one at a time, and tracks the Raft write in each and the callers that wait for it. */
 import type { Clock, Telemetry } from '../ports/index.js'
 import type { Write } from '../raft/index.js'
 import type { Store } from '../storage/index.js'
@@ -11,38 +11,38 @@ export interface FlushesOptions {
 }
 
 export class Flushes {
-  readonly #options: FlushesOptions
-  readonly #done: (write: Write<ReplicaEntry> | null) => void
-  /** In flight; null also while a flush without a write is. */
+  readonly #deps: FlushesOptions
+  readonly #onFlushed: (write: Write<ReplicaEntry> | null) => void
+  /** The Raft write in the current flush. Null if there is no flush, or it has no Raft write. */
   #write: Write<ReplicaEntry> | null = null
   #running = false
   #startedMs = 0
-  #landed: (() => void)[] = []
+  #waiters: (() => void)[] = []
 
-  /** `done` is told of each end, before those who wait for it. */
+  /** `onFlushed` is called after each flush, before any waiter resumes. */
   constructor(options: FlushesOptions, done: (write: Write<ReplicaEntry> | null) => void) {
-    this.#options = options
-    this.#done = done
+    this.#deps = options
+    this.#onFlushed = done
   }
 
   get busy(): boolean {
-    return this.#running || this.#options.store.flushing
+    return this.#running || this.#deps.store.flushing
   }
 
-  /** Makes durable what is staged; `write` is part of it. Never while busy. */
+  /** Flushes everything staged in the store, which includes `write`. Must not be called while `busy`. */
   start(write: Write<ReplicaEntry> | null): void {
     this.#write = write
     this.#running = true
-    this.#startedMs = this.#options.clock.monotonicMs()
-    this.#options.store.flush(this.#flushed)
+    this.#startedMs = this.#deps.clock.monotonicMs()
+    this.#deps.store.flush(this.#complete)
   }
 
-  /** Resolves at the end of the one under way; at once where there is none. */
+  /** Resolves when the current flush completes, or immediately if there is none. */
   async end(): Promise<void> {
-    if (this.#running) await new Promise<void>((resolve) => this.#landed.push(resolve))
+    if (this.#running) await new Promise<void>((resolve) => this.#waiters.push(resolve))
   }
 
-  /** Resolves once what this asks for is durable. What is asked for during a flush travels in the next one. */
+  /** Calls `stage`, and resolves once what it staged is durable. Data staged during a flush goes into the next one. */
   async carrying(ask: () => void): Promise<void> {
     await this.end()
     const { busy } = this
@@ -51,21 +51,21 @@ export class Flushes {
     if (busy) await this.end()
   }
 
-  readonly #flushed = (): void => {
+  readonly #complete = (): void => {
     const write = this.#write
-    const { clock, telemetry } = this.#options
+    const { clock, telemetry } = this.#deps
     const seconds = (clock.monotonicMs() - this.#startedMs) / 1_000
     const commands = commandsIn(write)
     this.#write = null
     this.#running = false
-    // Whoever waits for an answer comes before those who measure.
-    this.#done(write)
+    // Replies take priority over metrics.
+    this.#onFlushed(write)
     telemetry.flush(seconds, commands)
-    for (const landed of this.#landed.splice(0)) landed()
+    for (const landed of this.#waiters.splice(0)) landed()
   }
 }
 
-/** Of clients. Asked before they are applied: afterwards an entry has none. */
+/** Counts client commands. Call it before the entries are applied, which releases their commands. */
 function commandsIn(write: Write<ReplicaEntry> | null): number {
   let commands = 0
   for (const entry of write?.entries ?? []) if (entry.batch > 0) commands += entry.commands.length

@@ -1,7 +1,7 @@
 /**
- * What members say to each other about batches on their way to the leader (CHANNEL.forward). A batch is named by the run of
- * its origin's process and its number there; a leader takes those of its own term alone, or else a message that was long on its way
- * would be appended in a reign that its sender knew nothing of.
+ * The messages on `CHANNEL.forward`: batches and draws forwarded to the leader, health reports and quota messages. A
+ * batch is identified by its origin's incarnation (`run`) and a sequence number. A leader accepts only batches
+ * addressed to its own term. Otherwise a delayed message could be appended in a term that its sender never saw.
  */
 import type { Draw, LogIndex, Run, Term } from '@leasehold/protocol'
 
@@ -9,57 +9,57 @@ export const FORWARD = { batch: 1, refusal: 2, standing: 3, draw: 4, told: 5 } a
 
 export interface ForwardedBatch {
   readonly kind: typeof FORWARD.batch
-  /** The term of the leader that it is meant for. */
+  /** The term of the leader that it is addressed to. */
   readonly term: Term
-  /** The member id of its origin. */
+  /** The id of the member that sealed the batch. */
   readonly member: string
-  /** 0 with batch 0: not counted (a process asks for its run). */
+  /** The origin's incarnation. `run` and `batch` are both 0 in a request to register an incarnation. */
   readonly run: Run
   readonly batch: number
-  /** The commands, as encodeCommands gives them. */
+  /** The output of `encodeCommands`. */
   readonly body: Uint8Array
-  /** Access was on where its commands were let in. Left out: it was not. */
+  /** Whether authentication was enabled when the commands were admitted. Defaults to false. */
   readonly guarded?: boolean
 }
 
 export const REFUSAL = {
-  /** The queue is full: come back later. */
+  /** The leader's queue is full. Retry later. */
   full: 1,
-  /** Not the leader, or not in that term. */
+  /** The receiver is not the leader of that term. */
   notLeading: 2,
 } as const
 export type RefusalReason = (typeof REFUSAL)[keyof typeof REFUSAL]
 
-/** Of one batch, which this sending of it did not bring into the log. */
+/** Reports that this attempt to forward a batch did not append it. An earlier attempt may have. */
 export interface ForwardRefusal {
   readonly kind: typeof FORWARD.refusal
-  /** Of the message that is refused. */
+  /** The term in the rejected message. */
   readonly term: Term
   readonly run: Run
   readonly batch: number
   readonly reason: RefusalReason
 }
 
-/** How a member is: each tells the others now and then. */
+/** A member's health, which it periodically sends to the others. */
 export interface Standing {
   readonly kind: typeof FORWARD.standing
   readonly term: Term
-  /** How far it is, for people: nothing is decided by it. */
+  /** The applied index. For display only. */
   readonly applied: LogIndex
-  /** Its disk is low: whether growth is taken, and who is to lead, depends on it. */
+  /** The member is low on disk space. This affects space-consuming writes and the choice of leader. */
   readonly low: boolean
-  /** Its own memory budget for the state, if it has one. */
+  /** The member's memory budget for the state, if it has one. */
   readonly budgetBytes?: number
 }
 
-/** A member's draw, for the leader of this term. Sent again until it is seen applied: nobody answers it. */
+/** A token prefetch for the leader of `term`. It has no reply: the sender repeats it until it sees it applied. */
 export interface ForwardedDraw {
   readonly kind: typeof FORWARD.draw
   readonly term: Term
   readonly draw: Draw
 }
 
-/** What the quotas of one member say to those of another. It may be lost. */
+/** An opaque message between the quota services of two members. Delivery is best effort. */
 export interface Told {
   readonly kind: typeof FORWARD.told
   readonly term: Term

@@ -1,4 +1,4 @@
-/** The seam ReplicatedLog, and what implements it: Raft, driven by ticks, messages and flushes. */
+/** The `ReplicatedLog` interface, and its implementation on the Raft core. */
 export {
   FORWARD,
   type Forward,

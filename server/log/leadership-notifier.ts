@@ -1,6 +1,6 @@
 /**
- * Tells the follower of a log who leads, once each. Of an own reign it hears only when all of the log is known here, since a new
- * leader's time goes on from the end of its log.
+ * Notifies the log's listener of each leader change, once. This member's own leadership is announced only when the last
+ * entry of its log is known, because a new leader continues cluster time from that entry's timestamp.
  */
 import { memberOf, type PeerId, type Term } from '@leasehold/protocol'
 import type { Telemetry } from '../ports/index.js'
@@ -14,10 +14,10 @@ export interface ReignHooks {
 export class LeadershipNotifier {
   readonly #telemetry: Telemetry
   readonly #hooks: ReignHooks
-  /** What was told last. */
-  #told: { readonly term: Term; readonly leader: PeerId | null; readonly leading: boolean } | null = null
+  /** The last state that was announced. */
+  #announced: { readonly term: Term; readonly leader: PeerId | null; readonly leading: boolean } | null = null
   /** The newest term in which a leader was known; null before the first. */
-  #ledTerm: Term | null = null
+  #lastLeaderTerm: Term | null = null
   /** New leaders seen since the first. A leader that is elected again in a later term counts. */
   leaderChanges = 0
 
@@ -27,33 +27,33 @@ export class LeadershipNotifier {
   }
 
   get leading(): boolean {
-    return this.#told?.leading === true
+    return this.#announced?.leading === true
   }
 
-  /** The term that was told last; there must be one. */
+  /** The last announced term. Must not be read before the first announcement. */
   get term(): Term {
-    return this.#told!.term
+    return this.#announced!.term
   }
 
-  /** `complete`: the end of the log is known here. */
+  /** Announces any change in the core's status. `lastEntryKnown`: the driver has seen the core's last entry. */
   notice({ id, role, term, leader }: RaftStatus, complete: boolean): void {
-    const told = this.#told
-    if (leader !== null && term !== this.#ledTerm) {
-      if (this.#ledTerm !== null) this.leaderChanges++
-      this.#ledTerm = term
+    const told = this.#announced
+    if (leader !== null && term !== this.#lastLeaderTerm) {
+      if (this.#lastLeaderTerm !== null) this.leaderChanges++
+      this.#lastLeaderTerm = term
     }
     if (role === 'leader') {
       if (told?.leading && told.term === term) return
-      if (told?.leading) this.#follow(term, null)
+      if (told?.leading) this.#announceFollowing(term, null)
       if (!complete) return
-      this.#told = { term, leader: id, leading: true }
+      this.#announced = { term, leader: id, leading: true }
       this.#telemetry.log('info', 'leading', { term })
       this.#hooks.lead(term)
-    } else if (told === null || told.leading || told.term !== term || told.leader !== leader) this.#follow(term, leader)
+    } else if (told === null || told.leading || told.term !== term || told.leader !== leader) this.#announceFollowing(term, leader)
   }
 
-  #follow(term: Term, leader: PeerId | null): void {
-    this.#told = { term, leader, leading: false }
+  #announceFollowing(term: Term, leader: PeerId | null): void {
+    this.#announced = { term, leader, leading: false }
     if (leader !== null) this.#telemetry.log('info', 'following', { term, leader: memberOf(leader) })
     this.#hooks.follow(term, leader)
   }

@@ -1,65 +1,65 @@
-/** Limits and paces of what drives consensus, and the relations between them, asserted at import. */
+/** The timeouts and size limits of the Raft driver. Their consistency is checked on import. */
 import { RAFT_LIMITS } from '../raft/index.js'
 
 const TICK_MS = 30
 
 export const LOG_LIMITS = {
   tickMs: TICK_MS,
-  /** Nobody stands for election after a shorter silence, */
+  /** The minimum election timeout. */
   electionMsMin: RAFT_LIMITS.electionTicksMin * TICK_MS,
-  /** and everybody after this. */
+  /** The maximum election timeout. */
   electionMsMax: RAFT_LIMITS.electionTicksMax * TICK_MS,
-  /** What waits for a disk or a peer counts no more than this between two ticks: waking up is no silence. */
+  /** The most that one tick adds to a disk or peer timeout, so that a pause of this process does not trigger it. */
   gainMsMax: 2 * TICK_MS,
 
-  // entries
-  /** Applied in one turn of the loop. */
+  // Entries.
+  /** Bytes of entries applied in one time slice. */
   applyBytes: 65_536,
-  /** With so many more to apply a member is one that catches up: it rests after such a share, for as long as that took */
+  /** A follower with this many entries or more left to apply sleeps after each slice, for as long as it took. */
   behindEntries: 64,
-  /** and no longer than this. */
+  /** The longest sleep between two slices. */
   breathMsMax: 50,
-  /** A write of no more commands is applied before the next one starts. */
+  /** A write with at most this many commands is applied before the next write starts. */
   promptCommands: 8,
-  /** So long a follower's news of a commit waits for entries that carry it. */
+  /** How long a new commit index waits for an append to carry it. */
   noticeMs: 2,
 
-  // reads
+  // Reads.
   readAgainMs: 90,
   readMsMax: 1_500,
 
-  // snapshots
-  /** Chunks on their way to one member. */
+  // Snapshots.
+  /** Unacknowledged chunks in flight to one member. */
   snapshotWindow: 16,
-  /** After a chunk its receiver rests so many times as long as it took, */
+  /** After each chunk, the receiver sleeps for this multiple of the time that the chunk took. */
   snapshotRest: 2,
-  /** but no longer than this. */
+  /** The longest sleep between two chunks. */
   snapshotRestMsMax: 100,
-  /** A transfer of which nothing was acknowledged for so long is given up. */
+  /** A transfer that makes no progress for this long is aborted. */
   snapshotStallMsMax: 30_000,
-  /** So long a receiver may verify and load what it has; then its word is taken for lost. */
+  /** How long the sender waits for the receiver to verify and install a complete snapshot. */
   snapshotInstallMsMax: 600_000,
 
-  // the end of an office
-  /** So long a leader that ends waits for another one to have taken over. */
+  // Stepping down.
+  /** How long a leader that is about to exit waits for a successor. */
   handoverMsMax: 1_000,
-  /** A damaged leader that keeps running offers leadership to the same voter at most this often. */
+  /** A corrupt leader that keeps running offers leadership to the same voter at most this often. */
   damagedHandoverAgainMs: 600_000,
-  /** Whose directory came back older than it was stays this long, so that its leader learns of it. */
+  /** How long a member with a rolled-back directory keeps running, so that the leader learns of the loss. */
   farewellMs: 1_000,
 } as const
 
-/** Throws RangeError where limits disagree. */
+/** Throws RangeError if the limits are inconsistent. */
 export function assertLogLimits(l: { readonly [K in keyof typeof LOG_LIMITS]: number }): void {
   const relations: [boolean, string][] = [
-    [l.gainMsMax === 2 * l.tickMs, 'a gain is bounded by two ticks'],
-    [l.breathMsMax < l.electionMsMax / 4, 'who rests is no silent leader, and soon a ready one'],
-    [l.electionMsMax < l.readMsMax, 'a read outlives an election'],
-    [l.readMsMax + 2 * l.tickMs < 2_000, 'a read that nobody can serve keeps nobody for two seconds'],
-    [l.snapshotRestMsMax < l.snapshotStallMsMax / 100, 'who rests does not seem to stand still'],
-    [l.snapshotStallMsMax <= l.snapshotInstallMsMax, 'loading all of it takes longer than taking a piece'],
+    [l.gainMsMax === 2 * l.tickMs, 'one tick must count for at most two'],
+    [l.breathMsMax < l.electionMsMax / 4, 'a catch-up pause must be much shorter than an election'],
+    [l.electionMsMax < l.readMsMax, 'a read must outlast an election'],
+    [l.readMsMax + 2 * l.tickMs < 2_000, 'a read must time out within 2 s'],
+    [l.snapshotRestMsMax < l.snapshotStallMsMax / 100, 'a pause between chunks must not look like a stall'],
+    [l.snapshotStallMsMax <= l.snapshotInstallMsMax, 'an installation must get at least as long as a chunk'],
   ]
-  for (const [holds, claim] of relations) if (!holds) throw new RangeError(`limits of the log disagree: ${claim}`)
+  for (const [holds, claim] of relations) if (!holds) throw new RangeError(`inconsistent log limits: ${claim}`)
 }
 
 assertLogLimits(LOG_LIMITS)

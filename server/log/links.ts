@@ -1,7 +1,7 @@
 /**
- * The links to the other members as the log uses them: consensus messages, batches on their way to the leader. What arrives and
- * cannot be understood is dropped with a warning, as if it had been lost; but for entries of a format that is not known here: they would come
- * again and again, and this member would stand still for good while it seems to take part.
+ * Adapts the peer transport for the log: encodes outgoing messages, and decodes and routes incoming ones. A message
+ * that cannot be decoded is logged and dropped, as if it had been lost. An entry in an unknown format is fatal instead:
+ * the leader would resend it forever, and this member would look healthy while making no progress.
  */
 import { type Configuration, FIRST_FORMAT, FORMATS, type PeerId, ProtocolError, peersOf } from '@leasehold/protocol'
 import { CHANNEL, type Channel, type Telemetry, type Transport, type TransportListener } from '../ports/index.js'
@@ -11,10 +11,10 @@ import type { ReplicaEntry } from './log-entry.js'
 import { decodeForward, decodeMessage, encodeForward, encodeMessage, NewerEntry } from './messages.js'
 
 export interface LinksOptions {
-  /** Null where there are no other members, and never will be. */
+  /** Null for a standalone member. */
   readonly transport: Transport | null
   readonly telemetry: Telemetry
-  /** Of a directory that no configuration names as far as it knows: where the members are. */
+  /** The addresses that a joining member connects to until a configuration includes it. */
   readonly introduced?: Readonly<Record<PeerId, string>>
 }
 
@@ -24,7 +24,7 @@ export interface LinksListener {
   bulk(from: PeerId, bytes: Uint8Array): void
   bulkRoom(peer: PeerId): void
   changed(peer: PeerId, change: 'up' | 'down' | 'room'): void
-  /** This version is too old for what the cluster uses: the process must end. */
+  /** This version is too old for the cluster's format. The process must exit. */
   outdated(error: Error): void
 }
 
@@ -34,7 +34,7 @@ export class Links implements TransportListener {
   readonly #listener: LinksListener
   #format = FIRST_FORMAT
   readonly #introduced: Readonly<Record<PeerId, string>>
-  /** Nothing of consensus is said: a leader that cannot write must lose its office, and would keep it by asking for reads alone. */
+  /** Drop outgoing Raft messages. A leader whose disk hangs must be deposed, and read heartbeats would prevent that. */
   silent = false
 
   constructor({ transport, telemetry, introduced = {} }: LinksOptions, listener: LinksListener) {
@@ -49,8 +49,8 @@ export class Links implements TransportListener {
   }
 
   /**
-   * Whom to keep links with: all of them but this member itself. Who catches up sees old configurations first. They name neither this member
-   * nor, perhaps, anybody who is still there: until one does, those who introduced the cluster are kept, or nothing more would come.
+   * Sets the peers to stay connected to. A joining member replays old configurations first, which do not include it and
+   * may list only members that are gone. So it also keeps the seed peers until a configuration includes it.
    */
   keep(self: PeerId, configuration: Configuration): void {
     const introduced = peersOf(configuration).includes(self) ? {} : this.#introduced
@@ -58,7 +58,7 @@ export class Links implements TransportListener {
     this.#transport?.peers(others.map(([peer, address]) => ({ peer, address })))
   }
 
-  /** The cluster uses this format. Called often. */
+  /** Sets the format that the cluster uses, which peers must support. Cheap if it is unchanged. */
   speakFrom(format: number): void {
     if (format <= this.#format) return
     this.#format = format
@@ -66,14 +66,14 @@ export class Links implements TransportListener {
     this.#transport?.setMinFormat(format)
   }
 
-  /** Leave at once, before this member's own disk is asked. What cannot be sent now is dropped: consensus says it again. */
+  /** Sends immediately, before the local write starts. Messages that cannot be sent are dropped, and Raft retries. */
   messages(all: readonly Addressed<ReplicaEntry>[]): void {
     if (this.#transport === null || this.silent) return
     let last: Message<ReplicaEntry> | null = null
     let bytes: Uint8Array | null = null
     for (const { to, message } of all) {
       if (!this.#transport.isLinked(to)) continue
-      // Peers that get the same get the same object, one after the other.
+      // Consecutive recipients of the same message share one object, so it is encoded once.
       if (message !== last || bytes === null) bytes = encodeMessage(message)
       last = message
       this.#transport.send(to, CHANNEL.raft, bytes)
@@ -120,6 +120,6 @@ export class Links implements TransportListener {
 
 function outdated(from: PeerId, { message }: NewerEntry): Error {
   return new Error(
-    `${from} sent an entry that this version of Leasehold does not understand (${message}); it knows formats up to ${FORMATS.max}: start the newer version`,
+    `${from} sent an entry that this version of Leasehold does not understand (${message}); it supports formats up to ${FORMATS.max}: start the newer version`,
   )
 }

@@ -1,6 +1,6 @@
 /**
- * An entry as the consensus core carries it: the machine's entry, and what the core must know of it. The latter is derived
- * from the entry itself, so that nothing of it is stored or sent.
+ * The log entry type: a state machine entry plus the fields that the Raft core needs. Those fields are derived from the
+ * entry, and are neither stored nor sent.
  */
 import {
   type ClusterMs,
@@ -16,12 +16,12 @@ import type { LogEntry } from '../raft/index.js'
 import type { Draft } from './log.js'
 
 export interface ReplicaEntry extends Entry, LogEntry {
-  /** Until it is applied; then its body says all of it. */
+  /** Emptied once the entry is applied. `body` keeps the encoded commands. */
   commands: readonly Command[]
   readonly body: Uint8Array
 }
 
-/** Besides its body, about. */
+/** The approximate size of an entry without its body. */
 const HEAD_BYTES = 96
 
 export function carried(entry: Entry): ReplicaEntry {
@@ -35,14 +35,14 @@ function placed(draft: Draft, term: Term, index: LogIndex): ReplicaEntry {
   return { term, index, timeMs, wallMs, member, run, batch, commands, body, bytes, reconfigures: reconfigures(draft) }
 }
 
-/** Of entries that are not applied yet. */
+/** Counts the commands of entries that have not been applied yet. */
 export function commandsOf(entries: readonly ReplicaEntry[]): number {
   let count = 0
   for (const entry of entries) count += entry.commands.length
   return count
 }
 
-/** The entries that a leader makes of these, from `first` on. Throws where a stamp is below the one before it. */
+/** Turns a leader's drafts into entries, numbered from `first`. Throws if a timestamp decreases. */
 export function entered(
   drafts: readonly Draft[],
   term: Term,
@@ -51,7 +51,7 @@ export function entered(
 ): readonly ReplicaEntry[] {
   let timeMs = lastTimeMs
   return drafts.map((draft, i) => {
-    if (draft.timeMs < timeMs) throw new Error('cluster time never goes back')
+    if (draft.timeMs < timeMs) throw new Error('cluster time must not decrease')
     timeMs = draft.timeMs
     return placed(draft, term, logIndex(first + i))
   })
@@ -60,14 +60,14 @@ export function entered(
 const APPLIED: readonly Command[] = []
 
 /**
- * The entry was applied: what stays in memory for followers that lag is its body. A million commands as objects would be the heap's
- * largest part, and outlive every collection.
+ * Drops an applied entry's decoded commands, and keeps only its body for lagging followers. A million command objects
+ * would dominate the heap and survive every garbage collection.
  */
 export function spent(entry: ReplicaEntry): void {
   entry.commands = APPLIED
 }
 
-/** Only a leader speaks for the cluster, and never in a counted batch. */
+/** Whether this is a configuration entry. Only the leader creates those, and never in a numbered batch. */
 export function reconfigures({ batch, commands }: Pick<Entry, 'batch' | 'commands'>): boolean {
   return batch === 0 && commands.some((command) => command.op === INTERNAL_OP.configure)
 }

@@ -1,6 +1,6 @@
 /**
- * The seam between consensus and everything above it. Entries come to the follower in order, once committed, exactly once per
- * process; a leader appends drafts, several in one go, each one batch of one member under the stamp of its close.
+ * The interface between consensus and the modules above it. The leader appends drafts, each of which is one member's
+ * batch with a timestamp. The listener receives committed entries in order, exactly once per process.
  */
 import type { ClusterMs, Command, Configuration, LogIndex, PeerId, Run, Term, WallMs } from '@leasehold/protocol'
 import type { StoredTable } from '../machine/index.js'
@@ -9,63 +9,63 @@ import type { Recovered } from '../storage/index.js'
 import type { Forward } from './forwards.js'
 import type { ReplicaEntry } from './log-entry.js'
 
-/** An entry to be: what the log adds is its term and its index. */
+/** An entry before the log has assigned its term and index. */
 export interface Draft {
   readonly timeMs: ClusterMs
   readonly wallMs: WallMs
-  /** The member whose batch it is, its run, and its number there (0 and 0: not counted). */
+  /** The member that the batch came from. `run` is its incarnation and `batch` its sequence number, or both are 0. */
   readonly member: string
   readonly run: Run
   readonly batch: number
   readonly commands: readonly Command[]
-  /** The commands as encodeCommands gives them, where at hand. */
+  /** The output of `encodeCommands`, if it is already available. */
   readonly body?: Uint8Array | undefined
 }
 
 export interface LogFollower {
-  /** As of what was applied; null before any. */
+  /** The applied configuration, or null before the first one. */
   readonly configuration: Configuration | null
-  /** In use as of what was applied: links to who does not know it end. */
+  /** The applied cluster format. Links to peers that do not support it are closed. */
   readonly format: number
-  /** A committed entry. */
+  /** Applies a committed entry. */
   apply(entry: ReplicaEntry): void
   /**
-   * This member leads from now on; `baseMs` is the time of the last entry of its log, uncommitted ones included. It must append
-   * at once: a leader's first entry is what commits all before it.
+   * This member became the leader. `baseMs` is the timestamp of its last entry, committed or not. The listener must
+   * append immediately, because earlier entries commit only together with an entry of the new term.
    */
   lead(term: Term, baseMs: ClusterMs): void
-  /** This member follows that leader, or nobody. */
+  /** This member is not the leader. `leader` is null if it is unknown. */
   follow(term: Term, leader: PeerId | null): void
-  /** There is room: the next batch may close, so that the disk works while this one is applied; after it, where this one is small. */
+  /** The next batch may be sealed. Called before a large write is applied, to overlap I/O, but after a small one. */
   room(): void
-  /** A flush is about to start: what else is due may be staged, and travels in it. */
+  /** A flush is about to start. Anything staged now is included in it. */
   flushing(): void
-  /** A flush has come to its end: what was staged before it is durable. */
+  /** A flush has completed, so everything staged before it is durable. */
   flushed(): void
-  /** A message about batches came from this peer. */
+  /** A message arrived on the forwarding channel. */
   forwarded(from: PeerId, message: Forward): void
-  /** Everything is applied up to here, and to be written down with the next flush. */
+  /** Stages a checkpoint of the applied state for the next flush. */
   checkpoint(): void
-  /** A snapshot is about to replace the state: tables for it to be loaded into. Nothing is applied until it is there. */
+  /** Returns empty tables to load a snapshot into. No entry is applied until the installation ends. */
   replacement(): readonly StoredTable[]
-  /** It is there; null: it is not, and all goes on as before. */
+  /** The installation has ended. `recovered` is null if no snapshot was installed and the old state remains. */
   installed(recovered: Recovered | null): void
-  /** The link to this peer came up, went down, or has room again. What was sent over one that went down may be lost. */
+  /** A link opened, closed or became writable again. Messages sent over a link that closed may have been lost. */
   linked(peer: PeerId, change: 'up' | 'down' | 'room'): void
 }
 
 /**
- * How far a peer's copy of the log is. `caughtUp`: it has everything that was committed an election timeout ago. `snapshot`: it needs a
- * snapshot, and has not installed it yet.
+ * A peer's replication state. `caughtUp`: it has everything that was committed an election timeout ago. `snapshot`: it
+ * needs a snapshot, and has not installed it yet.
  */
 export type ReplicationState = 'caughtUp' | 'behind' | 'snapshot'
 
-/** One peer of the configuration, as this member knows it. */
+/** This member's view of one peer in the configuration. */
 export interface PeerStatus {
   readonly peer: PeerId
   readonly address: string
   readonly voter: boolean
-  /** How much of the log it has, and whether it was heard lately: leaders know; else null. */
+  /** The peer's match index. Null unless this member is the leader, as is `active`. */
   readonly match: LogIndex | null
   readonly active: boolean | null
   /** Only a leader knows it. */
@@ -78,11 +78,11 @@ export interface LogStatus {
   /** The member id of the leader. */
   readonly leader: string | null
   readonly commitIndex: LogIndex
-  /** Of the log as it is kept: lastIndex + 1 where it is empty. */
+  /** The first retained entry, or `lastIndex + 1` if the log is empty. */
   readonly firstIndex: LogIndex
   readonly lastIndex: LogIndex
   readonly peers: readonly PeerStatus[]
-  /** What another member says that turns this one away, for people; null or left out: none does. */
+  /** The reason that another member gave for rejecting this member's connection, if any. For display. */
   readonly refusal?: string | null
   /** Leader changes that this process has seen. */
   readonly leaderChanges?: number
@@ -90,39 +90,39 @@ export interface LogStatus {
 
 export interface ReplicatedLog {
   readonly status: LogStatus
-  /** As in `status`, but without its cost. */
+  /** Equal to `status.lastIndex`, but cheaper. */
   readonly lastIndex: LogIndex
-  /** This member leads, and its follower knows. */
+  /** This member is the leader, and the listener has been notified. */
   readonly leading: boolean
-  /** Of a leader: a quorum has answered lately. Cluster time is gathered only while it is true. */
+  /** Leader only: a quorum has replied recently. Cluster time advances only while this holds. */
   readonly quorumFresh: boolean
-  /** Of a leader: a change of the configuration may be appended now. */
+  /** Leader only: a configuration change may be appended now. */
   readonly mayReconfigure: boolean
-  /** Joins the cluster; resolves once it takes part, whether or not there is a leader. */
+  /** Resolves once this member participates in consensus, whether or not there is a leader. */
   start(follower: LogFollower): Promise<void>
-  /** At every tick. `hung`: the disk does not answer: who cannot write falls silent, and so loses its office. */
+  /** Call on every tick. If `hung`, the disk is unresponsive: a leader stops sending, so that it is replaced. */
   tick(hung: boolean): void
   /**
-   * Whether the next tick may be left out; where it may, it is: the log makes up for it as soon as anything comes in after its time. So
-   * nothing that it does depends on how often a process at rest wakes up.
+   * Skips the next tick if it has nothing to do, and returns whether it did. The log replays the tick before any later
+   * input, so its behavior does not depend on how often an idle process wakes up.
    */
   leaveOut(): boolean
-  /** True while a leader's next batch may close: nothing waits for a flush, and not too much waits for its commit. */
+  /** Leader only: the next batch may be sealed: no flush is pending, and the uncommitted limit is not reached. */
   readonly ready: boolean
   /**
-   * Of a leader: appends these in order, under stamps taken now. Returns the index of the first. Each comes as apply once it is
-   * committed, or never. Never from within the call itself.
+   * Leader only: appends the drafts in order, and returns the index of the first. Their timestamps must be current.
+   * Each reaches the listener's `apply` if it commits, but never during this call.
    */
   append(drafts: readonly Draft[]): LogIndex
-  /** Writes down what is staged, also where no entry asks for it. */
+  /** Flushes whatever is staged in the store, even if there are no new entries. */
   flush(): void
-  /** About batches, to a member. False, with nothing sent, where there is no link or no room. */
+  /** Sends on the forwarding channel. Returns false, and sends nothing, if the link is down or its buffer is full. */
   send(to: PeerId, message: Forward): boolean
-  /** Resolves once all that was committed before the call is applied here. NO_QUORUM where nobody can tell, in bounded time. */
+  /** Resolves once everything committed before the call is applied locally. Rejects with NO_QUORUM on timeout. */
   readBarrier(): Promise<void>
-  /** Entries up to here are no longer needed for recovery. */
+  /** Discards the entries up to and including `through`, which recovery no longer needs. */
   trim(through: LogIndex): void
-  /** Hands leadership to this peer, or to whoever of those that are able (left out: all) has most of the log. False where that cannot be. */
+  /** Starts a transfer to `to` or, if null, to the most up-to-date eligible voter. Returns false if it cannot. */
   handOver(to: PeerId | null, able?: (peer: PeerId) => boolean): boolean
   close(): Promise<void>
 }

@@ -1,9 +1,9 @@
 /**
- * The bytes of what members say to each other: consensus messages (CHANNEL.raft) and batches on their way to the leader
- * (CHANNEL.forward), as MessagePack arrays, kind and term first. Pure. A body of commands goes in and comes out as it is: nobody encodes it
- * twice, and what is read is a view of what came. Whatever the bytes are, decoding throws ProtocolError INVALID_ARGUMENT and nothing else.
+ * The wire format of Raft messages (`CHANNEL.raft`) and forwarding messages (`CHANNEL.forward`). Each is a MessagePack
+ * array that starts with its kind and term. Command bodies are passed through without re-encoding, and a decoded body
+ * is a view of the input. For any input, decoding throws only ProtocolError INVALID_ARGUMENT.
  *
- *   preVote, vote            [kind, term, lastIndex, lastTerm, handover]
+ *   preVote, vote            [kind, term, lastIndex, lastTerm, transfer]
  *   preVoteReply, voteReply  [kind, term, granted, commit, commitTerm]
  *   append                   [kind, term, previousIndex, previousTerm, commit, entries]
  *     an entry               [term, index, timeMs, wallMs, member, run, batch, body]
@@ -12,15 +12,16 @@
  *   snapshot                 [kind, term, index, lastTerm]          snapshotReply   [kind, term, installed, index]
  *   timeoutNow               [kind, term]
  *   readIndex                [kind, term, read]                     readIndexReply  [kind, term, read, index]
- *   reminder                 [kind, term, index, entryTerm]         lost            [kind, term, index]
+ *   ackCheck                 [kind, term, index, entryTerm]         lost            [kind, term, index]
  *
- *   forwarded batch          [kind, term, member, run, batch, body, true where access is on]
- *   draw                     [kind, term, then the draw (allocaterecords.ts of the protocol)]
- *   something told           [kind, term, body]
- *   refusal of one           [kind, term, run, batch, reason]      standing        [kind, term, applied, low, budgetBytes if any]
+ *   batch                    [kind, term, member, run, batch, body, true if authentication is enabled]
+ *   rejection                [kind, term, run, batch, reason]
+ *   health                   [kind, term, applied, low, budgetBytes if any]
+ *   draw                     [kind, term, ...drawFields(draw)]
+ *   peerMessage              [kind, term, body]
  *
- * A message may have more fields than these: a later version's, which say more and change nothing, are passed over. Not so an entry: all
- * members must hold the same, so one that has more, or commands that are not known here, is NewerEntry.
+ * Extra trailing fields in a message are ignored, so later versions can add optional ones. Entries must be identical on
+ * all members, so an entry with extra fields or unknown commands throws NewerEntryError.
  */
 import {
   type Command,
@@ -48,23 +49,23 @@ import { FORWARD, type Forward, REFUSAL, type RefusalReason } from './forwards.j
 import { carried, type ReplicaEntry } from './log-entry.js'
 
 export const MESSAGE_LIMITS = {
-  /** Of an append. */
+  /** Entries in one append. */
   entriesMax: 16_384,
-  /** Of the commands of one forwarded batch, or of all entries of an append together. */
+  /** Bytes of commands in one forwarded batch, or in all entries of one append. */
   bodyBytesMax: LIMITS.replyBytesMax,
 } as const
 
 const ENTRY_FIELDS = 8
-/** A message, its entries, and each one of them. */
+/** The three levels are a message, its list of entries, and an entry. */
 const BOUNDS = { depthMax: 3, itemsMax: (ENTRY_FIELDS + 1) * MESSAGE_LIMITS.entriesMax + 8 }
 
 type Fields = readonly unknown[]
 const refuse = (detail: string) => new ProtocolError('INVALID_ARGUMENT', detail)
 
-/** An entry of a later format: this version is too old for what the cluster uses. */
+/** An entry is in a later format, so this version is too old for the cluster. */
 export class NewerEntry extends ProtocolError {}
 
-/** Bytes of their own. Throws RangeError for more entries, or a larger body, than a message may have. */
+/** Returns a new buffer. Throws RangeError if the message exceeds `MESSAGE_LIMITS`. */
 export function encodeMessage(message: Message<ReplicaEntry>): Uint8Array {
   return pack(messageFields(message))
 }
@@ -74,7 +75,7 @@ export function decodeMessage(bytes: Uint8Array): Message<ReplicaEntry> {
   return messageOf(unpack(bytes, 0, bytes.length, BOUNDS))
 }
 
-/** Bytes of their own. Throws RangeError for a larger body than a message may have. */
+/** Returns a new buffer. Throws RangeError if the body exceeds `MESSAGE_LIMITS`. */
 export function encodeForward(forward: Forward): Uint8Array {
   switch (forward.kind) {
     case FORWARD.batch:
@@ -104,7 +105,7 @@ export function encodeForward(forward: Forward): Uint8Array {
   }
 }
 
-/** Throws ProtocolError. The body is a view of the bytes, and not looked into. */
+/** Throws ProtocolError. The body is a view of `bytes`, and is not decoded. */
 export function decodeForward(bytes: Uint8Array): Forward {
   const f = unpack(bytes, 0, bytes.length, BOUNDS)
   switch (f[0]) {
@@ -120,7 +121,7 @@ export function decodeForward(bytes: Uint8Array): Forward {
         ...(f[6] === true && { guarded: true }),
       }
     case FORWARD.refusal:
-      checkAtLeast(f, 5, 'a refusal')
+      checkAtLeast(f, 5, 'a rejection')
       return {
         kind: FORWARD.refusal,
         term: termAt(f, 1),
@@ -129,7 +130,7 @@ export function decodeForward(bytes: Uint8Array): Forward {
         reason: reasonAt(f, 4),
       }
     case FORWARD.standing:
-      checkAtLeast(f, 4, 'a standing')
+      checkAtLeast(f, 4, 'a health report')
       return {
         kind: FORWARD.standing,
         term: termAt(f, 1),
@@ -140,10 +141,10 @@ export function decodeForward(bytes: Uint8Array): Forward {
     case FORWARD.draw:
       return { kind: FORWARD.draw, term: termAt(f, 1), draw: drawOfFields(f.slice(2)) }
     case FORWARD.told:
-      checkAtLeast(f, 3, 'something told')
+      checkAtLeast(f, 3, 'a peer message')
       return { kind: FORWARD.told, term: termAt(f, 1), body: bodyAt(f, 2) }
     default:
-      throw refuse('a forwarded message has a kind that this version does not know')
+      throw refuse('unknown kind of forwarded message')
   }
 }
 
@@ -151,7 +152,7 @@ function messageFields(m: Message<ReplicaEntry>): Fields {
   switch (m.kind) {
     case MESSAGE.preVote:
     case MESSAGE.vote:
-      return [m.kind, m.term, m.lastIndex, m.lastTerm, m.handover]
+      return [m.kind, m.term, m.lastIndex, m.lastTerm, m.transfer]
     case MESSAGE.preVoteReply:
     case MESSAGE.voteReply:
       return [m.kind, m.term, m.granted, m.commit, m.commitTerm]
@@ -173,7 +174,7 @@ function messageFields(m: Message<ReplicaEntry>): Fields {
       return [m.kind, m.term, m.read]
     case MESSAGE.readIndexReply:
       return [m.kind, m.term, m.read, m.index]
-    case MESSAGE.reminder:
+    case MESSAGE.ackCheck:
       return [m.kind, m.term, m.index, m.entryTerm]
     case MESSAGE.lost:
       return [m.kind, m.term, m.index]
@@ -190,7 +191,7 @@ function bounded(body: Uint8Array): Uint8Array {
   return body
 }
 
-/** Fields of each kind, kind and term included. */
+/** The number of fields in each kind of message, including kind and term. */
 const COUNTS: ReadonlyMap<unknown, number> = new Map([
   [MESSAGE.preVote, 5],
   [MESSAGE.vote, 5],
@@ -205,20 +206,20 @@ const COUNTS: ReadonlyMap<unknown, number> = new Map([
   [MESSAGE.timeoutNow, 2],
   [MESSAGE.readIndex, 3],
   [MESSAGE.readIndexReply, 4],
-  [MESSAGE.reminder, 4],
+  [MESSAGE.ackCheck, 4],
   [MESSAGE.lost, 3],
 ])
 
 function messageOf(f: Fields): Message<ReplicaEntry> {
   const kind = f[0] as Message<ReplicaEntry>['kind']
   const count = COUNTS.get(kind)
-  if (count === undefined) throw refuse('a consensus message has a kind that this version does not know')
+  if (count === undefined) throw refuse('unknown kind of consensus message')
   checkAtLeast(f, count, `consensus message ${kind}`)
   const term = termAt(f, 1)
   switch (kind) {
     case MESSAGE.preVote:
     case MESSAGE.vote:
-      return { kind, term, lastIndex: indexAt(f, 2), lastTerm: termAt(f, 3), handover: checkBoolean(f[4], 'handover') }
+      return { kind, term, lastIndex: indexAt(f, 2), lastTerm: termAt(f, 3), transfer: checkBoolean(f[4], 'transfer') }
     case MESSAGE.preVoteReply:
     case MESSAGE.voteReply: {
       const committed = { commit: indexAt(f, 3), commitTerm: termAt(f, 4) }
@@ -250,14 +251,14 @@ function messageOf(f: Fields): Message<ReplicaEntry> {
       return { kind, term, read: checkNatural(f[2], 'read') }
     case MESSAGE.readIndexReply:
       return { kind, term, read: checkNatural(f[2], 'read'), index: indexAt(f, 3) }
-    case MESSAGE.reminder:
+    case MESSAGE.ackCheck:
       return { kind, term, index: indexAt(f, 2), entryTerm: termAt(f, 3) }
     case MESSAGE.lost:
       return { kind, term, index: indexAt(f, 2) }
   }
 }
 
-/** The size of an entry's commands, before they are decoded. entryOf rejects an entry that has none. */
+/** The size of an entry's undecoded commands. An entry without a body counts as 0, and `decodeEntry` rejects it. */
 function bodyBytesOf(entry: unknown): number {
   const body: unknown = Array.isArray(entry) ? entry[ENTRY_FIELDS - 1] : null
   return body instanceof Uint8Array ? body.length : 0
@@ -313,6 +314,6 @@ function bodyAt(f: Fields, at: number): Uint8Array {
 function reasonAt(f: Fields, at: number): RefusalReason {
   const reason = checkInteger(f[at], 'reason', 0, Number.MAX_SAFE_INTEGER)
   const known = Object.values(REFUSAL).find((one) => one === reason)
-  if (known === undefined) throw refuse(`a refusal has the unknown reason ${reason}`)
+  if (known === undefined) throw refuse(`unknown rejection reason ${reason}`)
   return known
 }

@@ -1,19 +1,19 @@
-/** What a log must read of its own entries before it can take part. */
+/** Startup of the log: reads the entries that the Raft core depends on, and creates the core. */
 import { type Configuration, type LogIndex, logIndex, peerIdOf } from '@leasehold/protocol'
 import type { Random } from '../ports/index.js'
 import { RAFT_LIMITS, Raft, type RaftLimits } from '../raft/index.js'
 import type { Recovered, Store } from '../storage/index.js'
 import { carried, type ReplicaEntry, reconfigures } from './log-entry.js'
 
-/** The first entry of every directory forms the cluster: it is committed by definition. */
+/** The first entry bootstraps the cluster, and is committed by definition. */
 export const FORMING = logIndex(1)
 
 export async function formingEntry(store: Pick<Store, 'entries'>): Promise<ReplicaEntry> {
   for await (const chunk of store.entries(FORMING, FORMING)) for (const entry of chunk) return carried(entry)
-  throw new Error('the log does not begin with its first entry')
+  throw new Error('the first entry of the log is missing')
 }
 
-/** Entries after `applied` that change the configuration: it is not known yet whether they are committed. */
+/** The indexes of the configuration entries after `applied`, which may or may not be committed. */
 export async function reconfigurationsAfter(
   store: Pick<Store, 'entries'>,
   applied: LogIndex,
@@ -30,13 +30,13 @@ export async function reconfigurationsAfter(
 export interface Opened {
   readonly configuration: Configuration
   readonly applied: LogIndex
-  /** Behind what is applied. */
+  /** The configuration entries after `applied`. */
   readonly reconfigurations: readonly LogIndex[]
   readonly random: Random
   readonly limits?: Partial<RaftLimits>
 }
 
-/** The core of a member whose store holds this, as it was when the member ended. */
+/** Creates the Raft core from the recovered state. */
 export function coreOf(recovered: Recovered, opened: Opened) {
   const { configuration, applied, reconfigurations, random, limits } = opened
   const { identity, hardState, firstIndex, lastIndex, terms } = recovered

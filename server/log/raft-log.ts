@@ -1,9 +1,9 @@
 /**
- * The log that Raft keeps: drives the pure core over the store, the transport and the clock. After every input it pumps: messages leave at
- * once, one write at a time goes to the store, and what is committed is applied last, so that disk, links and processor overlap.
+ * Implements `ReplicatedLog` by driving the Raft core with the store, the transport and the clock. After every input it
+ * sends messages, starts the next write, and then applies committed entries, so disk, network and CPU work overlap.
  *
- * It must never let a vote or an acknowledgement leave before the sync of what it promises, and never hand its follower an entry
- * that is not committed and synced here.
+ * Invariants: a vote or an acknowledgment is sent only after the sync that it depends on. The listener receives only
+ * entries that are committed and synced locally.
  */
 import {
   type ClusterMs,
@@ -40,12 +40,12 @@ export interface RaftLogOptions {
   readonly clock: Clock
   readonly random: Random
   readonly telemetry: Telemetry
-  /** Null where there are no other members, and never will be. */
+  /** Null for a standalone member. */
   readonly transport: Transport | null
-  /** Of a directory that joins a cluster, until a configuration names it: where the members are. Before any configuration it decides nothing. */
+  /** The addresses that a joining member connects to until a configuration includes it. It cannot lead before that. */
   readonly introduced?: Readonly<Record<PeerId, string>>
   readonly limits?: Partial<RaftLimits>
-  /** Something that cannot be went wrong here: the process must end. */
+  /** Called on an unrecoverable error. The process must exit. */
   readonly fatal: (error: Error) => void
 }
 
@@ -55,30 +55,30 @@ export class RaftLog implements ReplicatedLog {
   readonly #self: PeerId
   readonly #links: Links
   readonly #reads: Reads
-  readonly #fetching: EntryLoader
+  readonly #entryLoader: EntryLoader
   readonly #flushes: Flushes
-  /** Null where nobody else is to hear. */
-  readonly #notices: CommitNotifier | null
-  readonly #reign: LeadershipNotifier
-  readonly #resigning: CorruptionStepDown
-  readonly #behind: RollbackGuard
-  readonly #breath: TimeSlicer
-  readonly #leftOut: SkippedTick
+  /** Null for a standalone member. */
+  readonly #commitNotifier: CommitNotifier | null
+  readonly #leadership: LeadershipNotifier
+  readonly #stepDown: CorruptionStepDown
+  readonly #rollbackGuard: RollbackGuard
+  readonly #timeSlicer: TimeSlicer
+  readonly #skippedTick: SkippedTick
   #snapshots: Snapshots | null = null
   #core!: Raft<ReplicaEntry>
-  #follower!: LogFollower
+  #listener!: LogFollower
   #state: 'new' | 'starting' | 'live' | 'closed' = 'new'
   #appliedIndex: LogIndex
-  /** The end of the log as far as writes were taken from the core, or drafts were appended; and the time there. */
+  /** The last entry that was appended here or taken from the core for writing. `#lastTimeMs` is its timestamp. */
   #lastIndex: LogIndex
   #lastTimeMs: ClusterMs
   #pumping = false
-  #again = false
-  #flushWanted = false
-  /** Appended, and not yet in a flush. */
+  #pumpAgain = false
+  #flushRequested = false
+  /** Entries were appended that no flush includes yet. */
   #unwritten = false
-  /** A flush has ended, and the follower does not know yet. */
-  #roomDue = false
+  /** A flush has completed, and the listener's `onReady` has not been called yet. */
+  #readyDue = false
   /** A snapshot is being installed: nothing is written, acknowledged or applied. */
   #installing = false
   constructor(options: RaftLogOptions) {
@@ -91,10 +91,10 @@ export class RaftLog implements ReplicatedLog {
     this.#lastTimeMs = lastTimeMs
     this.#links = new Links(options, {
       step: (from, message) => this.#input(() => this.#core.step(from, message)),
-      forwarded: (from, message) => this.#input(() => this.#follower.forwarded(from, message)),
+      forwarded: (from, message) => this.#input(() => this.#listener.forwarded(from, message)),
       bulk: (from, bytes) => this.#snapshots?.message(from, bytes),
       bulkRoom: (peer) => this.#snapshots?.room(peer),
-      changed: (peer, change) => this.#input(() => this.#linked(peer, change)),
+      changed: (peer, change) => this.#input(() => this.#onLinkChange(peer, change)),
       outdated: this.#fail,
     })
     this.#reads = new Reads({
@@ -103,30 +103,30 @@ export class RaftLog implements ReplicatedLog {
       ask: (read) => this.#input(() => this.#core.readIndex(read)),
       applied: () => this.#appliedIndex,
     })
-    this.#reign = new LeadershipNotifier(options.telemetry, {
-      lead: (term) => this.#follower.lead(term, this.#lastTimeMs),
+    this.#leadership = new LeadershipNotifier(options.telemetry, {
+      lead: (term) => this.#listener.lead(term, this.#lastTimeMs),
       follow: (term, leader) => {
         this.#snapshots?.follow()
-        this.#follower.follow(term, leader)
+        this.#listener.follow(term, leader)
       },
     })
-    this.#notices =
+    this.#commitNotifier =
       options.transport && new CommitNotifier(options.clock, identity.memberId, () => this.#input(() => {}))
-    this.#flushes = new Flushes(options, (write) => this.#flushed(write))
-    this.#behind = new RollbackGuard(options, this.#fail)
-    this.#breath = new TimeSlicer(options.clock, () => this.#input(() => {}))
-    this.#leftOut = new SkippedTick(options.clock, () => this.#core.tick())
-    this.#resigning = new CorruptionStepDown(options, {
+    this.#flushes = new Flushes(options, (write) => this.#onFlushed(write))
+    this.#rollbackGuard = new RollbackGuard(options, this.#fail)
+    this.#timeSlicer = new TimeSlicer(options.clock, () => this.#input(() => {}))
+    this.#skippedTick = new SkippedTick(options.clock, () => this.#core.tick())
+    this.#stepDown = new CorruptionStepDown(options, {
       status: () => (this.#state === 'live' ? this.#core.status : null),
       handOver: (to) => this.handOver(to),
       fatal: this.#fail,
     })
-    this.#fetching = new EntryLoader({
+    this.#entryLoader = new EntryLoader({
       store: options.store,
       self: this.#self,
       fetched: (to, entries) => this.#input(() => this.#core.fetched(to, entries)),
       failed: (to) => this.#input(() => this.#core.fetchFailed(to)),
-      broken: (error) => this.#resigning.broken(error),
+      broken: (error) => this.#stepDown.broken(error),
       fatal: this.#fail,
     })
   }
@@ -134,7 +134,7 @@ export class RaftLog implements ReplicatedLog {
   get status(): LogStatus {
     const core = this.#state === 'live' ? this.#core.status : null
     const status = statusOf(core, this.#store.recovered, this.#configuration.addresses, this.#options.transport)
-    return { ...status, leaderChanges: this.#reign.leaderChanges }
+    return { ...status, leaderChanges: this.#leadership.leaderChanges }
   }
 
   get lastIndex(): LogIndex {
@@ -142,7 +142,7 @@ export class RaftLog implements ReplicatedLog {
   }
 
   get leading(): boolean {
-    return this.#reign.leading && this.#state === 'live'
+    return this.#leadership.leading && this.#state === 'live'
   }
 
   get quorumFresh(): boolean {
@@ -158,9 +158,9 @@ export class RaftLog implements ReplicatedLog {
   }
 
   async start(follower: LogFollower): Promise<void> {
-    if (this.#state !== 'new') throw new Error('a log is started once')
+    if (this.#state !== 'new') throw new Error('a log can be started only once')
     this.#state = 'starting'
-    this.#follower = follower
+    this.#listener = follower
     const { lastIndex } = this.#store.recovered
     if (this.#appliedIndex < FORMING && lastIndex >= FORMING) {
       const entry = await formingEntry(this.#store)
@@ -173,7 +173,7 @@ export class RaftLog implements ReplicatedLog {
     const opened = { ...this.#options, configuration, applied: this.#appliedIndex, reconfigurations }
     this.#core = coreOf(this.#store.recovered, opened)
     this.#state = 'live'
-    this.#snapshots = this.#snapshotsOf(follower)
+    this.#snapshots = this.#createSnapshots(follower)
     await this.#links.start()
     this.#links.keep(this.#self, this.#configuration)
     if (areMajority(configuration, (peer) => peer === this.#self)) this.#input(() => this.#core.campaign())
@@ -185,19 +185,19 @@ export class RaftLog implements ReplicatedLog {
     this.#reads.tick()
     if (hung) return
     this.#snapshots?.tick()
-    this.#input(() => this.#leftOut.next())
-    this.#behind.tick(this.#core.status)
-    this.#resigning.tick()
+    this.#input(() => this.#skippedTick.next())
+    this.#rollbackGuard.tick(this.#core.status)
+    this.#stepDown.tick()
   }
 
   leaveOut(): boolean {
-    return this.#state === 'live' && this.#core.idle && !this.#reads.waiting && this.#leftOut.begin()
+    return this.#state === 'live' && this.#core.idle && !this.#reads.waiting && this.#skippedTick.begin()
   }
 
   append(drafts: readonly Draft[]): LogIndex {
-    if (!this.leading) throw new Error('only a leader appends')
+    if (!this.leading) throw new Error('only a leader can append')
     const first = logIndex(this.#lastIndex + 1)
-    const entries = entered(drafts, this.#reign.term, first, this.#lastTimeMs)
+    const entries = entered(drafts, this.#leadership.term, first, this.#lastTimeMs)
     this.#lastIndex = logIndex(this.#lastIndex + entries.length)
     this.#lastTimeMs = entries.at(-1)?.timeMs ?? this.#lastTimeMs
     this.#unwritten = true
@@ -206,7 +206,7 @@ export class RaftLog implements ReplicatedLog {
   }
 
   flush(): void {
-    this.#flushWanted = true
+    this.#flushRequested = true
     this.#input(() => {})
   }
 
@@ -215,7 +215,7 @@ export class RaftLog implements ReplicatedLog {
   }
 
   readBarrier(): Promise<void> {
-    if (this.#state !== 'live') return Promise.reject(new ProtocolError('NO_QUORUM', 'this member does not serve'))
+    if (this.#state !== 'live') return Promise.reject(new ProtocolError('NO_QUORUM', 'this member is not serving'))
     return this.#reads.barrier()
   }
 
@@ -226,7 +226,7 @@ export class RaftLog implements ReplicatedLog {
   async currentSnapshot(): Promise<OutgoingSnapshot> {
     await this.readBarrier()
     const index = this.#appliedIndex
-    await this.#checkpointed()
+    await this.#checkpoint()
     const snapshot = await this.#options.store.snapshot()
     if (snapshot.head.index >= index) return snapshot
     await snapshot.close()
@@ -235,7 +235,7 @@ export class RaftLog implements ReplicatedLog {
 
   trim(through: LogIndex): void {
     const first = logIndex(through + 1)
-    // What follows a snapshot that is being handed over stays for its receiver.
+    // The store may trim less: it keeps the entries that follow a snapshot in transfer, for its receiver.
     const begin = this.#store.stageTrimLog(first)
     this.#input(() => this.#core.trimmed(begin))
   }
@@ -250,28 +250,28 @@ export class RaftLog implements ReplicatedLog {
     return done
   }
 
-  /** Waits for the flush under way and its outcome. Safe to call twice. */
+  /** Waits for the flush in flight, and handles its completion. Safe to call twice. */
   async close(): Promise<void> {
     if (this.#state !== 'closed') await this.#flushes.end()
     this.#state = 'closed'
-    this.#fetching.close()
-    this.#notices?.close()
+    this.#entryLoader.close()
+    this.#commitNotifier?.close()
     this.#snapshots?.close()
     this.#reads.close()
     await this.#links.close()
   }
 
   get #configuration(): Configuration {
-    return this.#follower?.configuration ?? beginning(this.#self, this.#options.introduced)
+    return this.#listener?.configuration ?? beginning(this.#self, this.#options.introduced)
   }
 
   readonly #isClosed = (): boolean => this.#state === 'closed'
 
-  /** Whatever throws in here has broken an invariant: better no answer than a wrong one. */
+  /** Runs an input and processes its outputs. An exception means a broken invariant, so it is fatal. */
   #input(step: () => void): void {
     if (this.#state !== 'live') return
     try {
-      this.#leftOut.makeUp()
+      this.#skippedTick.makeUp()
       step()
       this.#pump()
     } catch (error) {
@@ -286,21 +286,21 @@ export class RaftLog implements ReplicatedLog {
   }
 
   #pump(): void {
-    this.#again = true
+    this.#pumpAgain = true
     if (this.#pumping) return
     this.#pumping = true
     try {
-      while (this.#again && this.#state === 'live') {
-        this.#again = false
-        this.#core.holdsNotices = this.#notices?.held ?? false
-        this.#links.speakFrom(this.#follower.format)
+      while (this.#pumpAgain && this.#state === 'live') {
+        this.#pumpAgain = false
+        this.#core.holdsNotices = this.#commitNotifier?.held ?? false
+        this.#links.speakFrom(this.#listener.format)
         this.#links.messages(this.#core.takeMessages())
         this.#startFlush()
-        this.#reign.notice(this.#core.status, this.#lastIndex === this.#core.status.lastIndex)
-        if (this.#again) continue
+        this.#leadership.notice(this.#core.status, this.#lastIndex === this.#core.status.lastIndex)
+        if (this.#pumpAgain) continue
         this.#applyCommitted()
-        this.#giveRoom()
-        this.#fetching.start(this.#core.takeFetches())
+        this.#notifyReady()
+        this.#entryLoader.start(this.#core.takeFetches())
         this.#snapshots?.start(this.#core.takeSnapshots())
         this.#reads.answered(this.#core.takeReads())
       }
@@ -312,13 +312,13 @@ export class RaftLog implements ReplicatedLog {
   #startFlush(): void {
     if (this.#flushes.busy || this.#installing) return
     const write = this.#core.takeWrite()
-    if (write === null && !this.#flushWanted) return
-    this.#follower.flushing()
-    this.#flushWanted = this.#unwritten = false
+    if (write === null && !this.#flushRequested) return
+    this.#listener.flushing()
+    this.#flushRequested = this.#unwritten = false
     if (write !== null) this.#stage(write)
-    // Where nothing is staged, all that these replies speak of is durable already.
+    // If nothing is staged, everything that the replies depend on is already durable.
     if (this.#store.staged) this.#flushes.start(write)
-    else if (write !== null) this.#written(write)
+    else if (write !== null) this.#onWritten(write)
   }
 
   #stage({ entries, hardState }: Write<ReplicaEntry>): void {
@@ -330,42 +330,42 @@ export class RaftLog implements ReplicatedLog {
     this.#lastTimeMs = last.timeMs
   }
 
-  #flushed(write: Write<ReplicaEntry> | null): void {
+  #onFlushed(write: Write<ReplicaEntry> | null): void {
     this.#input(() => {
-      if (write !== null) this.#written(write)
-      this.#follower.flushed()
-      // The next batch starts its way to the disk before what is committed is applied; but a few commands are answered sooner.
-      this.#roomDue = true
-      if (commandsOf(write?.entries ?? []) > LOG_LIMITS.promptCommands) this.#giveRoom()
+      if (write !== null) this.#onWritten(write)
+      this.#listener.flushed()
+      // Start the next write before applying this one, unless this one is small and its replies can go out sooner.
+      this.#readyDue = true
+      if (commandsOf(write?.entries ?? []) > LOG_LIMITS.promptCommands) this.#notifyReady()
     })
   }
 
-  #giveRoom(): void {
-    if (!this.#roomDue) return
-    this.#roomDue = false
-    if (this.ready) this.#follower.room()
+  #notifyReady(): void {
+    if (!this.#readyDue) return
+    this.#readyDue = false
+    if (this.ready) this.#listener.room()
   }
 
-  #written(write: Write<ReplicaEntry>): void {
+  #onWritten(write: Write<ReplicaEntry>): void {
     this.#core.written()
     this.#links.messages(write.replies)
-    this.#again = true
+    this.#pumpAgain = true
   }
 
-  /** A share at a time: a member that catches up must not be deaf meanwhile. */
+  /** Applies one time slice of committed entries, so that the member stays responsive during catch-up. */
   #applyCommitted(): void {
-    if (this.#installing || (this.#breath.resting && !this.leading)) return
+    if (this.#installing || (this.#timeSlicer.resting && !this.leading)) return
     const startedMs = this.#options.clock.monotonicMs()
     const entries = this.#core.takeCommitted(LOG_LIMITS.applyBytes)
     if (entries.length === 0) return
-    this.#notices?.committed(entries)
+    this.#commitNotifier?.committed(entries)
     for (const entry of entries) {
       if (this.#state !== 'live') return
-      this.#follower.apply(entry)
+      this.#listener.apply(entry)
       this.#appliedIndex = entry.index
       if (entry.reconfigures) {
         this.#core.reconfigured(this.#configuration)
-        // Those who go hear of it before their links end.
+        // Send removed members the commit index before their links are closed.
         this.#links.messages(this.#core.takeMessages())
         this.#links.keep(this.#self, this.#configuration)
       }
@@ -374,27 +374,27 @@ export class RaftLog implements ReplicatedLog {
     this.#core.applied(this.#appliedIndex)
     this.#reads.applied()
     const { backlog } = this.#core
-    if (backlog === 0) this.#again = true
-    else if (this.leading || backlog < LOG_LIMITS.behindEntries) this.#breath.pause()
-    else this.#breath.rest(this.#options.clock.monotonicMs() - startedMs)
+    if (backlog === 0) this.#pumpAgain = true
+    else if (this.leading || backlog < LOG_LIMITS.behindEntries) this.#timeSlicer.pause()
+    else this.#timeSlicer.rest(this.#options.clock.monotonicMs() - startedMs)
   }
 
-  #linked(peer: PeerId, change: 'up' | 'down' | 'room'): void {
+  #onLinkChange(peer: PeerId, change: 'up' | 'down' | 'room'): void {
     if (change === 'up') this.#core.linkUp(peer)
     if (change === 'down') this.#core.linkDown(peer)
     if (change === 'down') this.#snapshots?.linkDown(peer)
-    this.#follower.linked(peer, change)
+    this.#listener.linked(peer, change)
   }
 
-  /** Resolves once the state as applied now is on disk, unless a snapshot is being installed. */
-  #checkpointed(): Promise<void> {
+  /** Resolves once the currently applied state is on disk, unless a snapshot is being installed. */
+  #checkpoint(): Promise<void> {
     return this.#flushes.carrying(() => {
-      this.#follower.checkpoint()
+      this.#listener.checkpoint()
       this.flush()
     })
   }
 
-  #snapshotsOf(follower: LogFollower): Snapshots {
+  #createSnapshots(follower: LogFollower): Snapshots {
     const { store, clock, telemetry } = this.#options
     return new Snapshots({
       store,
@@ -402,22 +402,22 @@ export class RaftLog implements ReplicatedLog {
       telemetry,
       follower,
       links: this.#links,
-      checkpointed: () => this.#checkpointed(),
+      checkpointed: () => this.#checkpoint(),
       needed: ({ index, term }) => this.#state === 'live' && this.#core.needsSnapshot(index, term),
       paused: async () => {
         this.#installing = true
         await this.#flushes.end()
       },
-      resumed: (installed, head) => this.#resumed(installed, head),
+      resumed: (installed, head) => this.#resume(installed, head),
       failed: (to) => this.#input(() => this.#core.snapshotFailed(to)),
-      broken: (error) => this.#resigning.broken(error),
+      broken: (error) => this.#stepDown.broken(error),
     })
   }
 
-  #resumed(installed: Recovered | null, { index, term }: SnapshotHead): void {
+  #resume(installed: Recovered | null, { index, term }: SnapshotHead): void {
     this.#installing = false
     this.#input(() => {
-      this.#follower.installed(installed)
+      this.#listener.installed(installed)
       if (installed === null) return
       this.#appliedIndex = this.#lastIndex = index
       this.#lastTimeMs = installed.lastTimeMs

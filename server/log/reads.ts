@@ -1,7 +1,7 @@
 /**
- * Read barriers: all that was committed before the call is applied here when one resolves. Calls share rounds of the core's
- * read-index: one round is under way at a time, and whoever comes meanwhile joins the next one, never the one that began before
- * the call. A round that gets no answer is asked for again; a caller hears NO_QUORUM in bounded time.
+ * Read barriers. A barrier resolves once everything committed before the call is applied locally. Callers share rounds
+ * of ReadIndex: one round is in flight at a time, and a new caller joins the next round, never one that has already
+ * started. An unanswered request is retried, and a round that times out rejects with NO_QUORUM.
  */
 import { ProtocolError } from '@leasehold/protocol'
 import type { Random } from '../ports/index.js'
@@ -13,23 +13,23 @@ interface Round {
   readonly resolve: () => void
   readonly reject: (error: Error) => void
   readonly beganMs: number
-  /** The first number that was asked for it; an answer to any later one serves, too. */
+  /** The id of the round's first request. A reply to any retry, which has a higher id, is valid too. */
   first: number
   askedMs: number
-  /** What must be applied; 0 while unknown. */
+  /** The read index, or 0 while it is unknown. */
   index: number
 }
 
 export interface ReadsOptions {
   readonly nowMs: () => number
-  /** Numbers begin above this: never one that an earlier process of this member used. */
+  /** Read ids start above this. They must differ from those of this member's earlier processes. */
   readonly from: number
-  /** Asks the core; the answer comes through `answered`. */
+  /** Calls the core's `readIndex`. The result arrives through `onReadStates`. */
   readonly ask: (read: number) => void
   readonly applied: () => number
 }
 
-/** Reads of one process are numbered from a random number below this. */
+/** Each process numbers its reads from a random value below this. */
 const READS_FROM = 2 ** 44
 
 export function firstRead(random: Random): number {
@@ -37,94 +37,94 @@ export function firstRead(random: Random): number {
 }
 
 export class Reads {
-  readonly #options: ReadsOptions
-  #last: number
-  #asked: Round | null = null
+  readonly #deps: ReadsOptions
+  #lastId: number
+  #inFlight: Round | null = null
   #next: Round | null = null
-  /** Answered, and not yet applied. */
-  readonly #landing: Round[] = []
+  /** Rounds that have a read index and wait for it to be applied. */
+  readonly #awaitingApply: Round[] = []
 
   constructor(options: ReadsOptions) {
-    this.#options = options
-    this.#last = options.from
+    this.#deps = options
+    this.#lastId = options.from
   }
 
   barrier(): Promise<void> {
-    if (this.#asked === null) {
-      const round = this.#open()
-      this.#asked = round
-      this.#ask(round)
+    if (this.#inFlight === null) {
+      const round = this.#createRound()
+      this.#inFlight = round
+      this.#request(round)
       return round.promise
     }
-    this.#next ??= this.#open()
+    this.#next ??= this.#createRound()
     return this.#next.promise
   }
 
-  /** Somebody waits: his question may have to be asked again, or given up. */
+  /** Whether any barrier is pending, and so needs ticks for retries and timeouts. */
   get waiting(): boolean {
-    return this.#asked !== null || this.#landing.length > 0
+    return this.#inFlight !== null || this.#awaitingApply.length > 0
   }
 
   answered(states: readonly ReadState[]): void {
     for (const { read, index } of states) {
-      const round = this.#asked
-      // Refused ones are asked for again at a tick.
+      const round = this.#inFlight
+      // A rejected request is retried on a later tick.
       if (round === null || read < round.first || index === 0) continue
       round.index = index
-      this.#landing.push(round)
-      this.#asked = this.#next
+      this.#awaitingApply.push(round)
+      this.#inFlight = this.#next
       this.#next = null
-      if (this.#asked !== null) this.#ask(this.#asked)
+      if (this.#inFlight !== null) this.#request(this.#inFlight)
     }
-    if (this.#landing.length > 0) this.applied()
+    if (this.#awaitingApply.length > 0) this.applied()
   }
 
-  /** More was applied. */
+  /** Resolves the rounds whose read index has been applied. */
   applied(): void {
-    if (this.#landing.length === 0) return
-    const index = this.#options.applied()
-    while (this.#landing.length > 0 && this.#landing[0]!.index <= index) this.#landing.shift()!.resolve()
+    if (this.#awaitingApply.length === 0) return
+    const index = this.#deps.applied()
+    while (this.#awaitingApply.length > 0 && this.#awaitingApply[0]!.index <= index) this.#awaitingApply.shift()!.resolve()
   }
 
   tick(): void {
-    const nowMs = this.#options.nowMs()
+    const nowMs = this.#deps.nowMs()
     const late = (round: Round) => nowMs - round.beganMs >= LOG_LIMITS.readMsMax
-    while (this.#landing.length > 0 && late(this.#landing[0]!)) this.#refuse(this.#landing.shift()!)
-    if (this.#asked !== null && late(this.#asked)) {
-      this.#refuse(this.#asked)
-      this.#asked = this.#next
+    while (this.#awaitingApply.length > 0 && late(this.#awaitingApply[0]!)) this.#reject(this.#awaitingApply.shift()!)
+    if (this.#inFlight !== null && late(this.#inFlight)) {
+      this.#reject(this.#inFlight)
+      this.#inFlight = this.#next
       this.#next = null
-      if (this.#asked !== null) this.#ask(this.#asked)
+      if (this.#inFlight !== null) this.#request(this.#inFlight)
     }
-    if (this.#asked !== null && nowMs - this.#asked.askedMs >= LOG_LIMITS.readAgainMs) this.#ask(this.#asked)
+    if (this.#inFlight !== null && nowMs - this.#inFlight.askedMs >= LOG_LIMITS.readAgainMs) this.#request(this.#inFlight)
   }
 
-  /** Nobody will answer any more. */
+  /** Rejects all pending barriers. */
   close(): void {
-    for (const round of this.#landing.splice(0)) this.#refuse(round)
-    if (this.#asked !== null) this.#refuse(this.#asked)
-    if (this.#next !== null) this.#refuse(this.#next)
-    this.#asked = this.#next = null
+    for (const round of this.#awaitingApply.splice(0)) this.#reject(round)
+    if (this.#inFlight !== null) this.#reject(this.#inFlight)
+    if (this.#next !== null) this.#reject(this.#next)
+    this.#inFlight = this.#next = null
   }
 
-  #open(): Round {
+  #createRound(): Round {
     let resolve = () => {}
     let reject: (error: Error) => void = () => {}
     const promise = new Promise<void>((done, failed) => {
       resolve = done
       reject = failed
     })
-    return { promise, resolve, reject, beganMs: this.#options.nowMs(), first: 0, askedMs: 0, index: 0 }
+    return { promise, resolve, reject, beganMs: this.#deps.nowMs(), first: 0, askedMs: 0, index: 0 }
   }
 
-  #ask(round: Round): void {
-    const read = ++this.#last
+  #request(round: Round): void {
+    const read = ++this.#lastId
     if (round.first === 0) round.first = read
-    round.askedMs = this.#options.nowMs()
-    this.#options.ask(read)
+    round.askedMs = this.#deps.nowMs()
+    this.#deps.ask(read)
   }
 
-  #refuse(round: Round): void {
-    round.reject(new ProtocolError('NO_QUORUM', 'nobody could tell what is committed'))
+  #reject(round: Round): void {
+    round.reject(new ProtocolError('NO_QUORUM', 'could not confirm with a quorum that this member is up to date'))
   }
 }

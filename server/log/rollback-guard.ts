@@ -1,9 +1,9 @@
 /**
- * What a member does whose directory came back older than what it has acknowledged: put back from a copy, say. Consensus has fallen silent
- * by then. It must never take part again: it marks the directory, so that each later start refuses it, and ends the process.
+ * Stops a member whose data directory was rolled back (restored from a copy, for example) and lost acknowledged writes.
+ * The Raft core has already stopped participating. The guard marks the directory, so that every later start fails, and
+ * exits the process after a short delay, in which the leader learns of the loss and stops counting the member.
  *
- * It stays for a moment first, and says what it lost to whoever reminds it, so that its leader stops counting it. And a leader says
- * so to people, once.
+ * On the leader, it logs each such member once.
  */
 import type { PeerId } from '@leasehold/protocol'
 import type { Clock, Telemetry } from '../ports/index.js'
@@ -18,45 +18,45 @@ export interface BehindOptions {
 }
 
 export class RollbackGuard {
-  readonly #options: BehindOptions
+  readonly #deps: BehindOptions
   readonly #fatal: (error: Error) => void
-  /** Since this member knows it of itself, or null. */
+  /** When this member detected its own data loss, or null. */
   #sinceMs: number | null = null
-  #refusal: Error | null = null
-  /** Others of which it was said, in this reign. */
-  #said: ReadonlySet<PeerId> = new Set()
+  #exitError: Error | null = null
+  /** The peers whose data loss has been logged in this term. */
+  #logged: ReadonlySet<PeerId> = new Set()
 
   constructor(options: BehindOptions, fatal: (error: Error) => void) {
-    this.#options = options
+    this.#deps = options
     this.#fatal = fatal
   }
 
   tick(status: RaftStatus): void {
     const { lost, progress } = status
-    if (lost !== null) this.#own(lost)
+    if (lost !== null) this.#onLocalLoss(lost)
     const others = progress.filter(({ state }) => state === 'lost').map(({ peer }) => peer)
-    for (const peer of others) if (!this.#said.has(peer)) this.#say(peer)
-    if (others.length !== this.#said.size) this.#said = new Set(others)
+    for (const peer of others) if (!this.#logged.has(peer)) this.#logPeer(peer)
+    if (others.length !== this.#logged.size) this.#logged = new Set(others)
   }
 
-  #say(peer: PeerId): void {
-    this.#options.telemetry.log('error', 'member behind what it acknowledged', { peer, counts: false })
+  #logPeer(peer: PeerId): void {
+    this.#deps.telemetry.log('error', 'member lost acknowledged writes', { peer, counts: false })
   }
 
-  #own({ leader, term, index }: NonNullable<RaftStatus['lost']>): void {
-    const { store, clock, telemetry } = this.#options
+  #onLocalLoss({ leader, term, index }: NonNullable<RaftStatus['lost']>): void {
+    const { store, clock, telemetry } = this.#deps
     const nowMs = clock.monotonicMs()
     const found =
-      `The data directory came back older than it was: it had acknowledged entry ${index} to the leader "${leader}" in term ${term}, ` +
-      'and no longer holds what it promised.'
+      `The data directory was rolled back: it acknowledged entry ${index} to the leader "${leader}" in term ${term}, ` +
+      'and has since lost acknowledged writes.'
     if (this.#sinceMs === null) {
       this.#sinceMs = nowMs
-      telemetry.log('error', 'own data behind what was acknowledged', { leader, term, index })
+      telemetry.log('error', 'data directory rolled back', { leader, term, index })
       store.markRolledBack(found).then((refusal) => {
-        this.#refusal = refusal
+        this.#exitError = refusal
       }, this.#fatal)
-    } else if (this.#refusal !== null && nowMs - this.#sinceMs >= LOG_LIMITS.farewellMs) {
-      this.#fatal(this.#refusal)
+    } else if (this.#exitError !== null && nowMs - this.#sinceMs >= LOG_LIMITS.farewellMs) {
+      this.#fatal(this.#exitError)
     }
   }
 }

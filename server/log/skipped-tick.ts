@@ -1,6 +1,6 @@
 /**
- * The tick that a member at rest does not wake up for. Nothing would have come of it; but those who count ticks must not notice: so it is
- * made up for before anything that comes in after its time, and at the next tick at the latest.
+ * Replays a tick that an idle member did not wake up for. The tick has nothing to do, but tick counts must stay exact.
+ * So it runs before the first input that arrives after it was due, or at the following tick at the latest.
  */
 import type { Clock } from '../ports/index.js'
 import { LOG_LIMITS } from './limits.js'
@@ -9,34 +9,34 @@ const NONE = Number.POSITIVE_INFINITY
 
 export class SkippedTick {
   readonly #clock: Pick<Clock, 'monotonicMs'>
-  readonly #tick: () => void
+  readonly #onTick: () => void
   #dueMs = NONE
 
   constructor(clock: Pick<Clock, 'monotonicMs'>, tick: () => void) {
     this.#clock = clock
-    this.#tick = tick
+    this.#onTick = tick
   }
 
-  /** The next one is left out. Called at a tick; true. */
+  /** Skips the next tick. Call it during a tick. */
   begin(): true {
     this.#dueMs = this.#clock.monotonicMs() + LOG_LIMITS.tickMs
     return true
   }
 
-  /** Something comes in. */
+  /** Runs the skipped tick if it is overdue. Call it before every input. */
   makeUp(): void {
-    if (this.#dueMs !== NONE && this.#clock.monotonicMs() >= this.#dueMs) this.#end()
+    if (this.#dueMs !== NONE && this.#clock.monotonicMs() >= this.#dueMs) this.#replay()
   }
 
-  /** The tick after it is here, or the next one, where none was left out. */
+  /** Runs a regular tick, preceded by the skipped one if that is still pending. */
   next(): void {
-    this.#end()
-    this.#tick()
+    this.#replay()
+    this.#onTick()
   }
 
-  #end(): void {
+  #replay(): void {
     if (this.#dueMs === NONE) return
     this.#dueMs = NONE
-    this.#tick()
+    this.#onTick()
   }
 }

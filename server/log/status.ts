@@ -1,17 +1,17 @@
-/** Where a log stands, as people and the rooms above see it. */
+/** Builds the log's status from the Raft core's, and answers quorum questions about it. */
 import { type Configuration, logIndex, memberOf, type PeerId } from '@leasehold/protocol'
 import type { Transport } from '../ports/index.js'
 import type { PeerProgress, RaftStatus } from '../raft/index.js'
 import type { Recovered } from '../storage/index.js'
 import type { LogStatus, PeerStatus, ReplicationState } from './log.js'
 
-/** Before the first configuration: alone, or among those it was introduced to, where it decides nothing. */
+/** The configuration before any is applied: a standalone member is the sole voter, and a joining member knows none. */
 export function beginning(self: PeerId, introduced?: Readonly<Record<PeerId, string>>): Configuration {
   const voters = introduced === undefined ? [self] : []
   return { voters, outgoing: [], learners: [], addresses: introduced ?? { [self]: '' } }
 }
 
-/** `core` is null before there is one. */
+/** `core` is null unless the log is running. */
 export function statusOf(
   core: RaftStatus | null,
   recovered: Recovered,
@@ -59,7 +59,7 @@ function replicationOf({ state, caughtUp }: PeerProgress): ReplicationState {
   return caughtUp ? 'caughtUp' : 'behind'
 }
 
-/** Who of the other voters that are able has most of a leader's log, and answers; null: nobody does. */
+/** The active, eligible voter with the highest match index, other than the leader. Null if there is none. */
 export function successorOf(
   { id, progress, configuration }: RaftStatus,
   able: (peer: PeerId) => boolean,
@@ -68,7 +68,7 @@ export function successorOf(
   return there.filter(({ peer }) => able(peer)).sort((a, b) => b.match - a.match)[0]?.peer ?? null
 }
 
-/** Those who are able could decide without the others. Where nobody votes, nobody can. */
+/** Whether the peers that satisfy `included` form a quorum. False if there are no voters. */
 export function areMajority(
   { voters, outgoing }: Pick<Configuration, 'voters' | 'outgoing'>,
   able: (peer: PeerId) => boolean,

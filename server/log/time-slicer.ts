@@ -1,48 +1,48 @@
 /**
- * Who has much to do in one go does a share of it at a time: a member that catches up must not be deaf meanwhile. After each share it rests
- * for as long as that took, so that it leaves half of a processor to whatever serves beside it; whoever leads is in a hurry, and
- * only lets others speak.
+ * Time-slices long work, such as catch-up, so that the event loop stays responsive. A member that is far behind sleeps
+ * after each slice for as long as the slice took, so it uses at most half a CPU. Urgent work, such as the leader's,
+ * only yields to the event loop.
  */
 import type { Clock } from '../ports/index.js'
 import { LOG_LIMITS } from './limits.js'
 
 export class TimeSlicer {
   readonly #clock: Clock
-  readonly #over: () => void
-  #resting = false
-  #soon = false
+  readonly #onResume: () => void
+  #sleeping = false
+  #yielding = false
 
-  /** `over`: the next share may begin. */
+  /** `onResume` is called when the next slice may start. */
   constructor(clock: Clock, over: () => void) {
     this.#clock = clock
-    this.#over = over
+    this.#onResume = over
   }
 
   get resting(): boolean {
-    return this.#resting
+    return this.#sleeping
   }
 
-  /** A share took so long, and there is more to do. */
+  /** Sleeps after a slice that took `workedMs`. */
   rest(workedMs: number): void {
-    if (this.#resting) return
-    this.#resting = true
-    this.#clock.after(Math.min(workedMs, LOG_LIMITS.breathMsMax), this.#rested)
+    if (this.#sleeping) return
+    this.#sleeping = true
+    this.#clock.after(Math.min(workedMs, LOG_LIMITS.breathMsMax), this.#afterSleep)
   }
 
-  /** There is more to do, and it is urgent. */
+  /** Resumes on the next event-loop iteration. */
   pause(): void {
-    if (this.#soon) return
-    this.#soon = true
-    this.#clock.soon(this.#paused)
+    if (this.#yielding) return
+    this.#yielding = true
+    this.#clock.soon(this.#afterYield)
   }
 
-  readonly #rested = (): void => {
-    this.#resting = false
-    this.#over()
+  readonly #afterSleep = (): void => {
+    this.#sleeping = false
+    this.#onResume()
   }
 
-  readonly #paused = (): void => {
-    this.#soon = false
-    this.#over()
+  readonly #afterYield = (): void => {
+    this.#yielding = false
+    this.#onResume()
   }
 }

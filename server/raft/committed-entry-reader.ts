@@ -1,6 +1,6 @@
 /**
- * Committed entries on their way to the owner. What was on disk at the start, or has left memory, is read back first, in the
- * same way as for a follower.
+ * Returns committed entries to the driver, in order. Entries that are not in memory (they were on disk at startup, or
+ * have been evicted) are fetched first, in the same way as for a follower.
  */
 import { type LogIndex, logIndex } from '@leasehold/protocol'
 import type { Node } from './node.js'
@@ -8,12 +8,11 @@ import type { Fetch, LogEntry } from './types.js'
 
 export class CommittedEntryReader<E extends LogEntry> {
   readonly #node: Node<E>
-  /** Read back, not handed over yet. They continue what was handed over last. */
+  /** Fetched and not yet returned. They directly follow `log.applying`. */
   #entries: readonly E[] = []
-  /** A read is under way. */
   #fetching = false
-  /** Its answer is of a log that is no more. */
-  #void = false
+  /** The fetch in flight started before a snapshot replaced the log, so its result must be discarded. */
+  #fetchIsStale = false
 
   constructor(node: Node<E>) {
     this.#node = node
@@ -23,7 +22,7 @@ export class CommittedEntryReader<E extends LogEntry> {
     const { log } = this.#node
     const next = log.handover
     if (next === null) return []
-    const entries = this.#entries.length > 0 ? this.#read(bytesMax) : this.#inMemory(next.from, next.through, bytesMax)
+    const entries = this.#entries.length > 0 ? this.#takeFetched(bytesMax) : this.#takeFromMemory(next.from, next.through, bytesMax)
     if (entries.length > 0) log.handedOver(entries[entries.length - 1]!.index)
     return entries
   }
@@ -38,30 +37,30 @@ export class CommittedEntryReader<E extends LogEntry> {
   }
 
   fetched(entries: readonly E[]): void {
-    if (!this.#fetching) throw new Error('nothing was asked for')
+    if (!this.#fetching) throw new Error('no fetch is in flight')
     this.#fetching = false
-    if (this.#void) {
-      this.#void = false
+    if (this.#fetchIsStale) {
+      this.#fetchIsStale = false
       return
     }
     const { log } = this.#node
     const fits = entries.every(({ index, term }, i) => index === log.handed + 1 + i && log.termAt(index) === term)
-    if (!fits || entries.length === 0) throw new Error('these are not the entries that were asked for')
+    if (!fits || entries.length === 0) throw new Error('the fetched entries do not match the request')
     this.#entries = entries
   }
 
-  /** The log continues after a snapshot. */
+  /** Called after a snapshot has replaced the log. */
   restarted(): void {
     this.#entries = []
-    this.#void = this.#fetching
+    this.#fetchIsStale = this.#fetching
   }
 
-  #inMemory(from: LogIndex, through: LogIndex, bytesMax: number): readonly E[] {
+  #takeFromMemory(from: LogIndex, through: LogIndex, bytesMax: number): readonly E[] {
     const { log } = this.#node
     return from < log.inMemoryFrom ? [] : log.sliceTo(from, through, bytesMax)
   }
 
-  #read(bytesMax: number): readonly E[] {
+  #takeFetched(bytesMax: number): readonly E[] {
     let bytes = 0
     let count = 0
     while (count < this.#entries.length) {

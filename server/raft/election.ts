@@ -1,53 +1,54 @@
 /**
- * Who leads. A follower that hears from no leader first asks whether it could win (pre-vote: nothing is promised and no term grows, so
- * that one who was cut off disturbs nobody when it returns), then asks for votes in a new term. Voters that hear from a
- * leader stay loyal to it. (Ongaro's thesis, 3.4, 4.2.3, 9.6.)
+ * Leader election with pre-vote. On an election timeout a follower first asks whether it could win. That changes no
+ * term and no vote, so a member that returns from a partition disrupts nothing. Only then does it request votes in a
+ * new term. Voters that are in contact with a leader reject both requests. (Ongaro's thesis, 3.4, 4.2.3, 9.6.)
  *
- * It must never count a vote, its own included, that is not durable, and never campaign over a configuration that it has not applied.
+ * Invariants: a vote, including the candidate's own, counts only once it is durable. A member never campaigns while it
+ * has a committed configuration that it has not applied.
  */
 import { type PeerId, type Term, term } from '@leasehold/protocol'
 import type { Node } from './node.js'
 import { type LogEntry, MESSAGE, type PreVote, type VoteReply } from './types.js'
 
-/** What the election asks of whoever holds the roles together. */
+/** The role transitions that an election triggers. */
 export interface Reign {
-  /** Won: leads from now on. */
+  /** Called when the election is won. `supporters` are the peers that granted their vote. */
   lead(supporters: readonly PeerId[]): void
-  /** Not a leader (any more), in this term or in a newer one. */
+  /** `leader` is null if it is unknown. */
   follow(leader: PeerId | null): void
 }
 
 interface Campaign {
-  /** Granted or refused, by voters that have answered. */
+  /** The replies so far: true if the vote was granted. */
   readonly votes: Map<PeerId, boolean>
-  readonly handover: boolean
+  readonly transfer: boolean
 }
 
 export class Election<E extends LogEntry> {
   readonly #node: Node<E>
-  readonly #reign: Reign
-  /** Ticks since the leader was heard, a vote given, or the timeout drawn. */
+  readonly #hooks: Reign
+  /** Ticks since the timer was last reset: by a message from the leader, a granted vote or a role change. */
   #elapsed = 0
   #timeout = 0
-  /** The next draws come from [1, this] ticks, doubling; null: from the full range. */
-  #haste: number | null = null
+  /** If set, the timeout is chosen from [1, this] ticks instead of the normal range. Doubles on each lost vote. */
+  #fastTicksMax: number | null = null
   #campaign: Campaign | null = null
-  /** Asked to take over in this term, and not yet able to. */
-  #asked: Term | null = null
+  /** The term of a TimeoutNow request that is waiting for a configuration to be applied. */
+  #timeoutNowTerm: Term | null = null
 
   constructor(node: Node<E>, reign: Reign) {
     this.#node = node
-    this.#reign = reign
-    this.#redraw()
+    this.#hooks = reign
+    this.#resetTimer()
   }
 
-  /** It hears from a leader, and so refuses to help anyone else. */
+  /** Whether this member is the leader or has been in recent contact with one. If so, it rejects candidates. */
   get loyal(): boolean {
     const { role, leader, limits } = this.#node
     return role === 'leader' || (leader !== null && this.#elapsed < limits.electionTicksMin)
   }
 
-  /** It has heard from its leader lately. */
+  /** Whether the leader's last message is so recent that the next tick cannot start an election. */
   get idle(): boolean {
     const { role, leader, limits } = this.#node
     return role === 'follower' && leader !== null && this.#elapsed < 2 * limits.heartbeatTicks
@@ -60,23 +61,23 @@ export class Election<E extends LogEntry> {
     if (!alone && this.#elapsed < this.#timeout) return
     if (node.promotable) this.campaign()
     // A learner cannot campaign, but must notice that its leader is gone.
-    else if (!node.log.reconfigured) this.#reign.follow(null)
+    else if (!node.log.reconfigured) this.#hooks.follow(null)
   }
 
-  /** A leader spoke, or the role has changed: no campaign, and time to wait. */
+  /** Ends any campaign and restarts the normal election timer. Called on a leader's message or a role change. */
   settle(): void {
-    this.#haste = null
+    this.#fastTicksMax = null
     if (this.#campaign !== null) {
       this.#campaign = null
       this.#node.outbox.withdrawRequests()
     }
-    this.#redraw()
+    this.#resetTimer()
   }
 
-  /** The leader is gone for sure: whoever draws the shortest lot campaigns, in a few ticks. */
+  /** Shortens the election timeout to a few ticks. Called when the link to the leader closes. */
   hurry(): void {
-    this.#haste = this.#node.limits.hasteTicksMax
-    this.#redraw()
+    this.#fastTicksMax = this.#node.limits.hasteTicksMax
+    this.#resetTimer()
   }
 
   campaign(): void {
@@ -85,169 +86,169 @@ export class Election<E extends LogEntry> {
     node.role = 'preCandidate'
     node.leader = null
     node.outbox.withdrawRequests()
-    this.#begin({ votes: new Map([[node.id, true]]), handover: false })
-    const asked = this.#request(MESSAGE.preVote, node.term + 1)
+    this.#startCampaign({ votes: new Map([[node.id, true]]), transfer: false })
+    const asked = this.#buildRequest(MESSAGE.preVote, node.term + 1)
     for (const peer of node.membership.voters) {
       if (peer !== node.id && !node.unlinked.has(peer)) node.outbox.send(peer, asked)
     }
-    this.#count()
+    this.#tally()
   }
 
-  /** The leader asks it to take over: no time is lost with asking first. It waits until a committed configuration is applied. */
+  /** Campaigns without a pre-vote, for a leadership transfer, as soon as any committed configuration is applied. */
   takeOver(): void {
-    this.#asked = this.#node.term
+    this.#timeoutNowTerm = this.#node.term
     this.applied()
   }
 
-  /** Something was applied, the configuration perhaps. */
+  /** Starts the campaign for a pending TimeoutNow, unless a committed configuration is still unapplied. */
   applied(): void {
     const node = this.#node
-    if (this.#asked === null || node.log.reconfigured) return
-    const asked = this.#asked
-    this.#asked = null
-    if (asked === node.term && node.role === 'follower' && node.promotable) this.#stand(true)
+    if (this.#timeoutNowTerm === null || node.log.reconfigured) return
+    const asked = this.#timeoutNowTerm
+    this.#timeoutNowTerm = null
+    if (asked === node.term && node.role === 'follower' && node.promotable) this.#becomeCandidate(true)
   }
 
-  /** The link to a peer has closed: nobody waits for its answer any more. */
+  /** Recounts the votes: a disconnected peer that has not replied counts as a rejection. */
   linkDown(): void {
-    if (this.#campaign !== null) this.#count()
+    if (this.#campaign !== null) this.#tally()
   }
 
-  /** The link to a peer is there (again): it has not heard of this campaign. */
+  /** Sends the current request to a peer that has just connected, and may have missed it. */
   linkUp(peer: PeerId): void {
     const node = this.#node
     const campaign = this.#campaign
     if (campaign === null || campaign.votes.has(peer) || !node.membership.votes(peer)) return
-    if (node.role === 'preCandidate') node.outbox.send(peer, this.#request(MESSAGE.preVote, node.term + 1))
-    else node.outbox.promise(peer, this.#request(MESSAGE.vote, node.term))
+    if (node.role === 'preCandidate') node.outbox.send(peer, this.#buildRequest(MESSAGE.preVote, node.term + 1))
+    else node.outbox.promise(peer, this.#buildRequest(MESSAGE.vote, node.term))
   }
 
-  /** A write is durable. The own vote counts like any other: once it is on disk. */
+  /** Counts the candidate's own vote once it is durable. */
   written(): void {
     const node = this.#node
     if (node.role !== 'candidate' || this.#campaign!.votes.has(node.id)) return
     const { term: durable, votedFor } = node.outbox.durable
     if (durable !== node.term || votedFor !== node.id) return
     this.#campaign!.votes.set(node.id, true)
-    this.#count()
+    this.#tally()
   }
 
   onPreVote(from: PeerId, asked: PreVote): void {
     const node = this.#node
-    const free = asked.term > node.term || (asked.term === node.term && this.#mayVoteFor(from))
+    const free = asked.term > node.term || (asked.term === node.term && this.#canVoteFor(from))
     const granted = free && !this.loyal && node.log.isOutdone(asked.lastIndex, asked.lastTerm)
-    // Granted: in the term that was asked for. Refused: tells the own one, which may be news.
-    node.outbox.send(from, this.#reply(MESSAGE.preVoteReply, granted ? asked.term : node.term, granted))
+    // A grant echoes the requested term. A rejection carries the local term, which may be newer.
+    node.outbox.send(from, this.#buildReply(MESSAGE.preVoteReply, granted ? asked.term : node.term, granted))
   }
 
-  /** In the own term. */
+  /** Handles a vote request of the current term. */
   onVote(from: PeerId, asked: PreVote): void {
     const node = this.#node
-    if (!this.#mayVoteFor(from) || !node.log.isOutdone(asked.lastIndex, asked.lastTerm)) {
+    if (!this.#canVoteFor(from) || !node.log.isOutdone(asked.lastIndex, asked.lastTerm)) {
       this.refuse(from, asked)
       return
     }
     node.vote(from)
-    // Somebody is about to lead: whoever lost the last leader must not outrun its successor's disk.
-    this.#haste = null
-    this.#redraw()
-    node.outbox.promise(from, this.#reply(MESSAGE.voteReply, node.term, true))
+    // Wait a full timeout, so that this member does not campaign while the new leader is still syncing.
+    this.#fastTicksMax = null
+    this.#resetTimer()
+    node.outbox.promise(from, this.#buildReply(MESSAGE.voteReply, node.term, true))
   }
 
-  /** Refusing binds nobody: it leaves at once, and the own term stays what it is. */
+  /** A rejection needs no durable state: it is sent immediately and leaves the local term unchanged. */
   refuse(from: PeerId, asked: PreVote): void {
-    this.#node.outbox.send(from, this.#reply(MESSAGE.voteReply, asked.term, false))
+    this.#node.outbox.send(from, this.#buildReply(MESSAGE.voteReply, asked.term, false))
   }
 
-  /** An answer to the pre-vote. One that is late does no harm: a vote follows, and only that one binds. */
+  /** A stale pre-vote reply is harmless, because only the real vote that follows is binding. */
   onPreVoteReply(from: PeerId, reply: VoteReply): void {
     const node = this.#node
     if (node.role !== 'preCandidate' || (reply.granted && reply.term !== node.term + 1)) return
-    this.#answered(from, reply)
+    this.#recordVote(from, reply)
   }
 
-  /** In the own term. */
+  /** Handles a vote reply of the current term. */
   onVoteReply(from: PeerId, reply: VoteReply): void {
-    if (this.#node.role === 'candidate') this.#answered(from, reply)
+    if (this.#node.role === 'candidate') this.#recordVote(from, reply)
   }
 
-  #answered(from: PeerId, { granted, commit, commitTerm }: VoteReply): void {
+  #recordVote(from: PeerId, { granted, commit, commitTerm }: VoteReply): void {
     const { membership, log } = this.#node
     const { votes } = this.#campaign!
     if (!membership.votes(from)) return
     if (log.isCommitNews(commit, commitTerm)) log.commitTo(commit)
     if (log.reconfigured) {
-      // It campaigns under a configuration of the past.
-      this.#reign.follow(null)
+      // The reply revealed a committed configuration, so this campaign uses an outdated set of voters.
+      this.#hooks.follow(null)
       return
     }
     if (votes.get(from) === true) return
     votes.set(from, granted)
-    this.#count()
+    this.#tally()
   }
 
-  #reply(kind: VoteReply['kind'], of: Term, granted: boolean): VoteReply {
+  #buildReply(kind: VoteReply['kind'], of: Term, granted: boolean): VoteReply {
     const { commit, commitTerm } = this.#node.log
     return { kind, term: of, granted, commit, commitTerm }
   }
 
-  #mayVoteFor(peer: PeerId): boolean {
+  #canVoteFor(peer: PeerId): boolean {
     const { votedFor, leader } = this.#node
     return votedFor === peer || (votedFor === null && leader === null)
   }
 
-  /** Asks for votes in a new term. The own vote, and the requests, wait for the disk. */
-  #stand(handover: boolean): void {
+  /** Starts a new term and requests votes. The requests and the candidate's own vote wait for the sync. */
+  #becomeCandidate(transfer: boolean): void {
     const node = this.#node
     node.role = 'candidate'
     node.leader = null
     node.enter(term(node.term + 1))
     node.vote(node.id)
-    this.#begin({ votes: new Map(), handover })
-    const asked = this.#request(MESSAGE.vote, node.term)
+    this.#startCampaign({ votes: new Map(), transfer })
+    const asked = this.#buildRequest(MESSAGE.vote, node.term)
     for (const peer of node.membership.voters) {
       if (peer !== node.id && !node.unlinked.has(peer)) node.outbox.promise(peer, asked)
     }
   }
 
-  #begin(campaign: Campaign): void {
+  #startCampaign(campaign: Campaign): void {
     this.#campaign = campaign
     this.#elapsed = 0
-    this.#timeout = this.#fullDraw()
+    this.#timeout = this.#randomTimeout()
   }
 
-  #count(): void {
+  #tally(): void {
     const node = this.#node
     const { votes } = this.#campaign!
     const verdict = node.membership.verdict((peer) => {
-      // The own vote comes from the own disk, over no link.
+      // The candidate's own vote depends on its disk, not on a link.
       return votes.get(peer) ?? (peer !== node.id && node.unlinked.has(peer) ? false : null)
     })
     if (verdict === 'lost') this.#lose()
-    else if (verdict === 'won' && node.role === 'preCandidate') this.#stand(false)
-    else if (verdict === 'won') this.#reign.lead([...votes].filter(([, granted]) => granted).map(([peer]) => peer))
+    else if (verdict === 'won' && node.role === 'preCandidate') this.#becomeCandidate(false)
+    else if (verdict === 'won') this.#hooks.lead([...votes].filter(([, granted]) => granted).map(([peer]) => peer))
   }
 
   #lose(): void {
-    const haste = this.#haste
+    const haste = this.#fastTicksMax
     const { electionTicksMin } = this.#node.limits
-    this.#reign.follow(null)
-    // Those who lost together draw again, from a wider range each time.
-    this.#haste = haste !== null && haste * 2 < electionTicksMin ? haste * 2 : null
-    this.#redraw()
+    this.#hooks.follow(null)
+    // Exponential backoff resolves split votes.
+    this.#fastTicksMax = haste !== null && haste * 2 < electionTicksMin ? haste * 2 : null
+    this.#resetTimer()
   }
 
-  #request(kind: PreVote['kind'], of: number): PreVote {
+  #buildRequest(kind: PreVote['kind'], of: number): PreVote {
     const { last, lastTerm } = this.#node.log
-    return { kind, term: term(of), lastIndex: last, lastTerm, handover: this.#campaign?.handover ?? false }
+    return { kind, term: term(of), lastIndex: last, lastTerm, transfer: this.#campaign?.transfer ?? false }
   }
 
-  #redraw(): void {
+  #resetTimer(): void {
     this.#elapsed = 0
-    this.#timeout = this.#haste === null ? this.#fullDraw() : 1 + Math.floor(this.#node.random() * this.#haste)
+    this.#timeout = this.#fastTicksMax === null ? this.#randomTimeout() : 1 + Math.floor(this.#node.random() * this.#fastTicksMax)
   }
 
-  #fullDraw(): number {
+  #randomTimeout(): number {
     const { electionTicksMin: min, electionTicksMax: max } = this.#node.limits
     return min + Math.floor(this.#node.random() * (max - min + 1))
   }

@@ -1,8 +1,9 @@
 /**
- * A follower's side of replication: it takes what its leader sends where it fits, says where it does not, and acknowledges what
- * is on its disk. (Raft, figure 2.)
+ * The follower's side of log replication: appends the leader's entries if the logs match, and otherwise rejects them
+ * with a conflict hint. (Raft paper, figure 2.)
  *
- * It must never acknowledge what is not durable, and never commit beyond what it knows to be the leader's log.
+ * Invariants: only durable entries are acknowledged. The commit index never passes the last entry that is known to
+ * match the leader's log.
  */
 import { type LogIndex, logIndex, type PeerId, type Term, term } from '@leasehold/protocol'
 import type { Node } from './node.js'
@@ -12,8 +13,8 @@ const NOTHING = logIndex(0)
 
 export class Follower<E extends LogEntry> {
   readonly #node: Node<E>
-  /** Up to here this log is the log of the leader of `#term`. */
-  #agreed: LogIndex = NOTHING
+  /** The log matches that of the leader of `#term` up to this index. */
+  #matched: LogIndex = NOTHING
   #term: Term
 
   constructor(node: Node<E>) {
@@ -25,20 +26,20 @@ export class Follower<E extends LogEntry> {
     const { log, outbox } = this.#node
     const { entries } = append
     const end = logIndex(append.previousIndex + entries.length)
-    // What is committed is the same in every log: only what comes after it needs a look.
+    // Committed entries are the same in every log, so the consistency check can start at the commit index.
     const behind = append.previousIndex < log.commit
     const at = behind ? logIndex(Math.min(log.commit, end)) : append.previousIndex
     const of = at === append.previousIndex ? append.previousTerm : entries[at - append.previousIndex - 1]!.term
     const known = log.termAt(at)
-    if (behind && known !== null && known !== of) return // a leader without what is committed: there is none
+    if (behind && known !== null && known !== of) return // No real leader contradicts a committed entry.
     if (!behind && known !== of) {
-      this.#refuse(from, append)
+      this.#reject(from, append)
       return
     }
-    if (!this.#take(entries, at - append.previousIndex)) return
-    const quiet = entries.length === 0 && this.#isNotice(append)
-    this.#agree(end)
-    this.#commit(append.commit)
+    if (!this.#appendEntries(entries, at - append.previousIndex)) return
+    const quiet = entries.length === 0 && this.#isCommitUpdate(append)
+    this.#advanceMatch(end)
+    this.#advanceCommit(append.commit)
     if (!quiet) {
       outbox.promise(from, {
         kind: MESSAGE.appendReply,
@@ -52,29 +53,31 @@ export class Follower<E extends LogEntry> {
   }
 
   onHeartbeat(from: PeerId, heartbeat: Heartbeat): void {
-    this.#commit(heartbeat.commit)
+    this.#advanceCommit(heartbeat.commit)
     const { outbox, term } = this.#node
     outbox.send(from, { kind: MESSAGE.heartbeatReply, term, round: heartbeat.round })
   }
 
   /**
-   * A snapshot is on its way, unless all of it is here already. What could be acknowledged no more when a link broke is here without being
-   * known to be committed: a leader that has forgotten those entries would offer them, and this member would refuse them, for ever.
+   * Replies to a snapshot offer if the log already has everything in the snapshot. That happens when a link broke
+   * before the entries were acknowledged, so they are here but not known to be committed. Without this reply, a leader
+   * that has trimmed them would keep sending a snapshot that this member would keep rejecting.
    */
   onSnapshot(from: PeerId, offer: SnapshotOffer): void {
     const { log, outbox, term } = this.#node
     if (log.termAt(offer.index) === offer.lastTerm) {
-      this.#agree(offer.index)
-      this.#commit(offer.index)
+      this.#advanceMatch(offer.index)
+      this.#advanceCommit(offer.index)
     }
     if (log.commit < offer.index) return
     outbox.promise(from, { kind: MESSAGE.snapshotReply, term, installed: true, index: log.commit })
   }
 
   /**
-   * Whether this directory came back older than what it has acknowledged. An acknowledgement leaves after the sync of its term and its
-   * entries; an older term is nowhere on a disk afterwards, and in this one the leader's log replaces none of them. In a later term another
-   * leader may have. So however late a reminder comes, it accuses nobody who lost nothing.
+   * Whether the data directory has lost something that this member acknowledged. An acknowledgment is sent only after
+   * its term and entries are synced. So the stored term cannot be lower afterward, and within that term the leader
+   * overwrites none of the entries. In a later term another leader may have, so nothing is concluded. A check can
+   * therefore arrive arbitrarily late without causing a false positive.
    */
   hasLost({ term, index, entryTerm }: Reminder): boolean {
     const { term: own, log } = this.#node
@@ -83,17 +86,17 @@ export class Follower<E extends LogEntry> {
     return index > log.last || (entryTerm > 0 && known !== null && known !== entryTerm)
   }
 
-  /** The log continues after a snapshot; what is committed is the same in every leader's log. */
+  /** Called after a snapshot has replaced the log. Committed entries match every leader's log. */
   restarted(): void {
-    this.#agreed = this.#node.log.commit
+    this.#matched = this.#node.log.commit
     this.#term = this.#node.term
   }
 
-  /** Takes entries from the `skip`-th on. False where they would take back what is committed. */
-  #take(entries: readonly E[], skip: number): boolean {
+  /** Appends the entries after the first `skip`. Returns false if that would overwrite a committed entry. */
+  #appendEntries(entries: readonly E[], skip: number): boolean {
     const { log } = this.#node
     let i = skip
-    // What is here already stays, also if this message is older than what came after it.
+    // Only a conflict truncates the log: this append may be older than entries that are already here.
     while (i < entries.length && log.termAt(entries[i]!.index) === entries[i]!.term) i++
     if (i === entries.length) return true
     const { index } = entries[i]!
@@ -103,16 +106,16 @@ export class Follower<E extends LogEntry> {
     return true
   }
 
-  /** Only moves the commit on, for one who has acknowledged all in front of it: that needs no answer. */
-  #isNotice({ previousIndex, commit }: Append<E>): boolean {
+  /** Whether an empty append only advances the commit index over acknowledged entries, and so needs no reply. */
+  #isCommitUpdate({ previousIndex, commit }: Append<E>): boolean {
     const { log } = this.#node
-    const acknowledged = this.#agreedNow >= previousIndex && log.synced >= previousIndex
+    const acknowledged = this.#matchedInTerm >= previousIndex && log.synced >= previousIndex
     return acknowledged && Math.min(commit, previousIndex) > log.commit
   }
 
-  #refuse(from: PeerId, append: Append<E>): void {
+  #reject(from: PeerId, append: Append<E>): void {
     const { log, outbox, term: own } = this.#node
-    // Skips a whole term that cannot agree at a time, on both sides; so a leader needs a probe per term, not per entry.
+    // The hint skips whole terms that cannot match, so the leader needs one probe per term, not one per entry.
     const hintIndex = log.lastAtMost(logIndex(Math.min(append.previousIndex, log.last)), append.previousTerm)
     outbox.send(from, {
       kind: MESSAGE.appendReply,
@@ -124,17 +127,17 @@ export class Follower<E extends LogEntry> {
     })
   }
 
-  get #agreedNow(): LogIndex {
-    return this.#term === this.#node.term ? this.#agreed : NOTHING
+  get #matchedInTerm(): LogIndex {
+    return this.#term === this.#node.term ? this.#matched : NOTHING
   }
 
-  #agree(index: LogIndex): void {
-    this.#agreed = logIndex(Math.max(this.#agreedNow, index))
+  #advanceMatch(index: LogIndex): void {
+    this.#matched = logIndex(Math.max(this.#matchedInTerm, index))
     this.#term = this.#node.term
   }
 
-  #commit(index: LogIndex): void {
-    const known = logIndex(Math.min(index, this.#agreedNow))
+  #advanceCommit(index: LogIndex): void {
+    const known = logIndex(Math.min(index, this.#matchedInTerm))
     if (known > this.#node.log.commit) this.#node.log.commitTo(known)
   }
 }

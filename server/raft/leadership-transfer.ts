@@ -1,6 +1,6 @@
 /**
- * Leadership handed over on purpose (Ongaro's thesis 3.10): the target is brought up to date, then told to campaign at once. If it does not
- * take over within an election timeout, this leader goes on.
+ * Leadership transfer (Ongaro's thesis, 3.10): the leader brings the target up to date, then sends it TimeoutNow. The
+ * transfer is aborted if the target has not taken over within an election timeout.
  */
 import type { PeerId } from '@leasehold/protocol'
 import type { Node } from './node.js'
@@ -9,52 +9,52 @@ import { type LogEntry, MESSAGE } from './types.js'
 
 export class Handover<E extends LogEntry> {
   readonly #node: Node<E>
-  readonly #cohort: ProgressTracker<E>
-  #to: PeerId | null = null
+  readonly #tracker: ProgressTracker<E>
+  #target: PeerId | null = null
   #deadlineTick = 0
-  #told = false
+  #timeoutNowSent = false
 
   constructor(node: Node<E>, cohort: ProgressTracker<E>) {
     this.#node = node
-    this.#cohort = cohort
+    this.#tracker = cohort
   }
 
-  /** Nothing should be proposed meanwhile: the target would have to catch up with it. */
+  /** While this is true, nothing should be proposed: the target would have to catch up again. */
   get underWay(): boolean {
-    return this.#to !== null
+    return this.#target !== null
   }
 
   begin(to: PeerId, nowTick: number): boolean {
-    if (this.#to !== null) return this.#to === to
-    const progress = this.#cohort.get(to)
+    if (this.#target !== null) return this.#target === to
+    const progress = this.#tracker.get(to)
     const able = progress?.linked && progress.state === 'replicate' && this.#node.membership.stays(to)
     if (!able) return false
-    this.#to = to
+    this.#target = to
     this.#deadlineTick = nowTick + this.#node.limits.electionTicksMin
-    this.#told = false
+    this.#timeoutNowSent = false
     this.proceed()
     return true
   }
 
-  /** Tells the target once it has everything. */
+  /** Sends TimeoutNow, once, when the target has the whole log. */
   proceed(): void {
-    if (this.#to === null || this.#told) return
+    if (this.#target === null || this.#timeoutNowSent) return
     const { outbox, term, log } = this.#node
-    if (this.#cohort.get(this.#to)?.match !== log.last) return
-    outbox.send(this.#to, { kind: MESSAGE.timeoutNow, term })
-    this.#told = true
+    if (this.#tracker.get(this.#target)?.match !== log.last) return
+    outbox.send(this.#target, { kind: MESSAGE.timeoutNow, term })
+    this.#timeoutNowSent = true
   }
 
   tick(nowTick: number): void {
-    if (nowTick >= this.#deadlineTick) this.#to = null
+    if (nowTick >= this.#deadlineTick) this.#target = null
   }
 
-  /** It cannot take over any more. */
+  /** Aborts the transfer if `peer`, which is disconnected or has lost data, is its target. */
   lost(peer: PeerId): void {
-    if (this.#to === peer) this.#to = null
+    if (this.#target === peer) this.#target = null
   }
 
   reconfigured(): void {
-    if (this.#to !== null && !this.#node.membership.stays(this.#to)) this.#to = null
+    if (this.#target !== null && !this.#node.membership.stays(this.#target)) this.#target = null
   }
 }

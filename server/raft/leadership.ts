@@ -1,8 +1,9 @@
 /**
- * One reign of a leader: from the election that it won to its end. It proposes, decides what is committed, watches that a
- * quorum still answers, and is thrown away as a whole.
+ * The leader's state for one term. It appends proposals, advances the commit index and runs CheckQuorum. It is created
+ * when an election is won, and discarded when the leader steps down.
  *
- * It must never commit an entry of an earlier term by counting: only what commits after it in its own term commits it (Raft 5.4.2).
+ * Invariant: an entry of an earlier term is never committed by counting replicas. It commits only together with a later
+ * entry of the current term (Raft paper, 5.4.2).
  */
 import { type LogIndex, logIndex, type PeerId } from '@leasehold/protocol'
 import { Handover } from './leadership-transfer.js'
@@ -26,55 +27,55 @@ const presentOf = (progress: Progress) => progress.presentTick
 
 export class Leadership<E extends LogEntry> {
   readonly #node: Node<E>
-  readonly #cohort: ProgressTracker<E>
+  readonly #tracker: ProgressTracker<E>
   readonly #replication: Replication<E>
-  readonly #handover: Handover<E>
+  readonly #transfer: Handover<E>
   readonly reads: ReadRounds<E>
-  /** The end of the log when it was elected; entries after it are its own. */
-  readonly #electedAt: LogIndex
+  /** The last index at the time of the election. Every later entry is of this term. */
+  readonly #electionIndex: LogIndex
   #nowTick = 0
   /** The commit index at each tick of the last election timeout: a ring, indexed by tick. */
   readonly #recentCommits: Float64Array
-  /** Voters that were named at this tick need not have answered before it. */
+  /** When the configuration last changed. CheckQuorum restarts here, to give new voters time to reply. */
   #graceTick = 0
-  /** Of own entries that are not committed. */
+  /** The total size of this term's uncommitted entries. */
   #uncommittedBytes = 0
 
   constructor(node: Node<E>, supporters: readonly PeerId[]) {
     this.#node = node
-    this.#electedAt = node.log.last
+    this.#electionIndex = node.log.last
     this.#recentCommits = new Float64Array(node.limits.electionTicksMin)
-    this.#cohort = new ProgressTracker(node)
-    this.#replication = new Replication(node, this.#cohort)
-    this.#handover = new Handover(node, this.#cohort)
-    this.reads = new ReadRounds(node, this.#cohort)
+    this.#tracker = new ProgressTracker(node)
+    this.#replication = new Replication(node, this.#tracker)
+    this.#transfer = new Handover(node, this.#tracker)
+    this.reads = new ReadRounds(node, this.#tracker)
     for (const peer of supporters) {
-      const progress = this.#cohort.get(peer)
+      const progress = this.#tracker.get(peer)
       if (progress?.linked) progress.heard(0)
     }
   }
 
   get quorumFresh(): boolean {
-    return this.#nowTick - this.#cohort.reached(presentOf) < this.#node.limits.electionTicksMin
+    return this.#nowTick - this.#tracker.reached(presentOf) < this.#node.limits.electionTicksMin
   }
-  /** No heartbeat is due at the next tick, nor is the end of this reign, or of an attempt to hand over. */
+  /** Whether the next tick has nothing to do: no heartbeat, no CheckQuorum failure and no transfer in progress. */
   get idle(): boolean {
     const next = this.#nowTick + 1
-    return next % this.#node.limits.heartbeatTicks !== 0 && !this.#handover.underWay && this.#lastsAt(next)
+    return next % this.#node.limits.heartbeatTicks !== 0 && !this.#transfer.underWay && this.#hasQuorumAt(next)
   }
   get roomBytes(): number {
-    return this.#handover.underWay ? 0 : this.#node.limits.uncommittedBytesMax - this.#uncommittedBytes
+    return this.#transfer.underWay ? 0 : this.#node.limits.uncommittedBytesMax - this.#uncommittedBytes
   }
   get mayReconfigure(): boolean {
     const { log } = this.#node
-    return !log.reconfigures && this.#ownCommitted && log.applied >= this.#electedAt
+    return !log.reconfigures && this.#committedInTerm && log.applied >= this.#electionIndex
   }
-  get #ownCommitted(): boolean {
-    return this.#node.log.commit > this.#electedAt
+  get #committedInTerm(): boolean {
+    return this.#node.log.commit > this.#electionIndex
   }
   get progress(): readonly PeerProgress[] {
     const oldestCommit = this.#recentCommits[(this.#nowTick + 1) % this.#recentCommits.length]!
-    return this.#cohort.others.map((progress) => {
+    return this.#tracker.others.map((progress) => {
       const { peer, state, match, next, presentTick, trackedFrom } = progress
       const active = this.#nowTick - presentTick < this.#node.limits.electionTicksMin
       const caughtUp = state === 'replicate' && match >= Math.max(oldestCommit, trackedFrom)
@@ -82,14 +83,14 @@ export class Leadership<E extends LogEntry> {
     })
   }
 
-  /** False: no quorum has answered within an election timeout; the reign must end. */
+  /** Returns false if no quorum has replied within an election timeout. The leader must then step down. */
   tick(): boolean {
     const { heartbeatTicks } = this.#node.limits
     this.#nowTick++
     this.#recentCommits[this.#nowTick % this.#recentCommits.length] = this.#node.log.commit
-    if (this.#nowTick % heartbeatTicks === 0) for (const progress of this.#cohort.others) progress.heartbeatDue = true
-    this.#handover.tick(this.#nowTick)
-    return this.#lastsAt(this.#nowTick)
+    if (this.#nowTick % heartbeatTicks === 0) for (const progress of this.#tracker.others) progress.heartbeatDue = true
+    this.#transfer.tick(this.#nowTick)
+    return this.#hasQuorumAt(this.#nowTick)
   }
 
   propose(entries: readonly E[]): void {
@@ -97,25 +98,25 @@ export class Leadership<E extends LogEntry> {
     let reconfigurations = this.mayReconfigure ? 0 : 1
     entries.forEach((entry, i) => {
       if (entry.index !== log.last + 1 + i || entry.term !== term)
-        throw new Error('entries continue the log in the own term')
-      if (entry.reconfigures && ++reconfigurations > 1) throw new Error('one change of the configuration at a time')
+        throw new Error('proposed entries must continue the log in the current term')
+      if (entry.reconfigures && ++reconfigurations > 1) throw new Error('only one configuration change at a time')
     })
-    if (log.last === this.#electedAt) this.#replication.begin()
+    if (log.last === this.#electionIndex) this.#replication.begin()
     for (const entry of entries) {
       log.append(entry)
       this.#uncommittedBytes += entry.bytes
     }
   }
 
-  /** A write is durable. */
+  /** Counts the leader's own synced entries toward the quorum. */
   written(): void {
-    this.#cohort.self.match = this.#node.log.synced
-    this.#commit()
+    this.#tracker.self.match = this.#node.log.synced
+    this.#maybeCommit()
   }
 
   /** Puts everything that may be sent now into the outbox. */
   pump(holdsNotices: boolean): void {
-    this.reads.pump(this.#ownCommitted)
+    this.reads.pump(this.#committedInTerm)
     this.#replication.pump(this.#nowTick, this.reads.round, holdsNotices)
   }
 
@@ -127,96 +128,96 @@ export class Leadership<E extends LogEntry> {
   }
 
   onAppendReply(from: PeerId, reply: AppendReply): void {
-    const progress = this.#heard(from)
+    const progress = this.#recordReply(from)
     if (progress === undefined) return
     this.#replication.onAppendReply(progress, reply)
-    this.#commit()
-    this.#handover.proceed()
+    this.#maybeCommit()
+    this.#transfer.proceed()
   }
 
   onHeartbeatReply(from: PeerId, reply: HeartbeatReply): void {
-    const progress = this.#heard(from)
+    const progress = this.#recordReply(from)
     if (progress === undefined) return
     this.#replication.onHeartbeatReply(progress)
     this.reads.confirmed(progress, reply.round)
   }
 
   onSnapshotReply(from: PeerId, reply: SnapshotReply): void {
-    const progress = this.#heard(from)
+    const progress = this.#recordReply(from)
     if (progress !== undefined) this.#replication.onSnapshotReply(progress, reply)
   }
 
-  /** Its own word: whatever it has acknowledged, in this term or before, counts no more. */
+  /** The follower reports that it has lost data. None of its acknowledgments, from any term, count any longer. */
   onLost(from: PeerId): void {
-    this.#cohort.get(from)?.lose()
-    this.#handover.lost(from)
+    this.#tracker.get(from)?.lose()
+    this.#transfer.lost(from)
   }
 
   snapshotFailed(peer: PeerId): void {
-    const progress = this.#cohort.get(peer)
+    const progress = this.#tracker.get(peer)
     if (progress !== undefined) this.#replication.snapshotFailed(progress)
   }
 
   fetched(peer: PeerId, entries: readonly E[]): void {
-    const progress = this.#cohort.get(peer)
+    const progress = this.#tracker.get(peer)
     if (progress !== undefined) this.#replication.fetched(progress, entries)
   }
 
   fetchFailed(peer: PeerId): void {
-    const progress = this.#cohort.get(peer)
+    const progress = this.#tracker.get(peer)
     if (progress !== undefined) this.#replication.fetchFailed(progress)
   }
 
   linkDown(peer: PeerId): void {
-    const progress = this.#cohort.get(peer)
+    const progress = this.#tracker.get(peer)
     if (progress !== undefined) this.#replication.linkDown(progress)
-    this.#handover.lost(peer)
+    this.#transfer.lost(peer)
   }
 
   linkUp(peer: PeerId): void {
-    const progress = this.#cohort.get(peer)
+    const progress = this.#tracker.get(peer)
     if (progress !== undefined) this.#replication.linkUp(progress)
   }
 
   reconfigured(): void {
     this.#graceTick = this.#nowTick
-    this.#cohort.reconfigure()
-    this.#handover.reconfigured()
-    this.#commit()
+    this.#tracker.reconfigure()
+    this.#transfer.reconfigured()
+    this.#maybeCommit()
     this.reads.settle()
   }
 
   handOver(to: PeerId): boolean {
-    return this.#handover.begin(to, this.#nowTick)
+    return this.#transfer.begin(to, this.#nowTick)
   }
 
-  /** It is no longer one of those who may lead. What it knows to be committed is told before it goes, and somebody else is asked to lead. */
+  /** Called before a removed leader steps down. Sends the commit index, and TimeoutNow to an up-to-date voter. */
   depart(): void {
     const { outbox, membership, log, term } = this.#node
     this.pump(false)
-    const heir = this.#cohort.others.find(({ peer, linked, match }) => {
+    const heir = this.#tracker.others.find(({ peer, linked, match }) => {
       return linked && match === log.last && membership.stays(peer)
     })
     if (heir !== undefined) outbox.send(heir.peer, { kind: MESSAGE.timeoutNow, term })
   }
 
-  /** By this tick, a quorum has answered within an election timeout, as far as is known now. */
-  #lastsAt(tick: number): boolean {
-    return tick - Math.max(this.#cohort.reached(heardOf), this.#graceTick) < this.#node.limits.electionTicksMin
+  /** Whether CheckQuorum passes at `tick`, given the replies so far. */
+  #hasQuorumAt(tick: number): boolean {
+    return tick - Math.max(this.#tracker.reached(heardOf), this.#graceTick) < this.#node.limits.electionTicksMin
   }
 
-  #heard(from: PeerId): Progress | undefined {
-    const progress = this.#cohort.get(from)
+  #recordReply(from: PeerId): Progress | undefined {
+    const progress = this.#tracker.get(from)
     if (progress === undefined || progress.state === 'lost') return undefined
     progress.heard(this.#nowTick)
     return progress
   }
 
-  #commit(): void {
+  #maybeCommit(): void {
     const { log, term } = this.#node
-    const index = logIndex(this.#cohort.reached(matchOf))
+    const index = logIndex(this.#tracker.reached(matchOf))
     if (index <= log.commit || log.termAt(index) !== term) return
-    for (let i = Math.max(log.commit, this.#electedAt) + 1; i <= index; i++) {
+    for (let i = Math.max(log.commit, this.#electionIndex) + 1; i <= index; i++) {
       this.#uncommittedBytes -= log.bytesOf(logIndex(i))
     }
     log.commitTo(index)

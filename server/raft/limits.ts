@@ -1,30 +1,30 @@
 /**
- * The bounds of the consensus core, as one value, so that tests can make them small. Members may run with different ones:
- * nothing that is replicated depends on them.
+ * The timeouts and size limits of the Raft core, in one object so that tests can shrink them. Members may use different
+ * values: no replicated state depends on them.
  */
 export interface RaftLimits {
-  /** A leader sends heartbeats this often. */
+  /** The heartbeat interval. */
   readonly heartbeatTicks: number
-  /** Silence of a leader, or of a quorum, that counts as its loss. Within it, voters stay loyal to their leader. */
+  /** The minimum election timeout. Also the CheckQuorum period, and how long contact with a leader blocks votes. */
   readonly electionTicksMin: number
-  /** Election timeouts are drawn from [min, max] at every reset. */
+  /** The maximum election timeout. A new timeout is chosen from [min, max] on every reset. */
   readonly electionTicksMax: number
-  /** First campaign after the link to the leader closed: drawn from [1, this]; doubled with each election lost. */
+  /** After the link to the leader closes, the timeout is chosen from [1, this]. Doubles with each lost election. */
   readonly hasteTicksMax: number
-  /** Entries of one append. At least one always travels. */
+  /** The size of the entries in one append. A single larger entry is still sent. */
   readonly appendBytesMax: number
   readonly appendEntriesMax: number
-  /** What one follower may be sent before it has acknowledged any of it. */
+  /** Unacknowledged bytes in flight to one follower. */
   readonly windowBytesMax: number
   readonly windowMessagesMax: number
-  /** What a leader takes before some of it is committed. */
+  /** Uncommitted bytes at which a leader stops accepting proposals. */
   readonly uncommittedBytesMax: number
-  /** Entries kept in memory. What is not yet durable and committed is kept beyond it. */
+  /** Bytes of entries kept in memory. An entry is never evicted before it is both durable and committed. */
   readonly tailBytesMax: number
   readonly tailEntriesMax: number
-  /** Reads that wait for an answer, each of own and others' ones. */
+  /** Reads queued for the leader's next round, or forwarded by a follower and not yet answered. */
   readonly readsMax: number
-  /** Terms and indexes above it are no peer's but garbage. */
+  /** The largest valid term or index. A message with a larger one is malformed. */
   readonly numberMax: number
 }
 
@@ -47,20 +47,20 @@ export const RAFT_LIMITS: RaftLimits = {
   numberMax: 2 ** 48,
 }
 
-/** Throws RangeError where the limits disagree. */
+/** Throws RangeError if the limits are inconsistent. */
 export function assertRaftLimits(l: RaftLimits): void {
   const relations: [boolean, string][] = [
-    [l.heartbeatTicks >= 1, 'heartbeats have a period'],
-    [2 * l.heartbeatTicks < l.electionTicksMin, 'one lost heartbeat is no lost leader'],
-    [l.electionTicksMin < l.electionTicksMax, 'election timeouts differ'],
-    [l.hasteTicksMax >= 1 && l.hasteTicksMax < l.electionTicksMin, 'a closed link is noticed sooner than silence'],
-    [l.appendEntriesMax >= 1 && l.appendBytesMax >= 1, 'an append carries something'],
-    [l.windowMessagesMax >= 1 && l.appendBytesMax <= l.windowBytesMax, 'a full append fits into the window'],
-    [l.uncommittedBytesMax >= l.appendBytesMax, 'a full append may be proposed'],
-    [2 * l.uncommittedBytesMax <= l.tailBytesMax, 'followers that keep up are served from memory'],
-    [l.appendEntriesMax <= l.tailEntriesMax, 'an append fits into memory'],
-    [l.readsMax >= 1, 'reads are possible'],
-    [l.numberMax < Number.MAX_SAFE_INTEGER, 'numbers stay exact'],
+    [l.heartbeatTicks >= 1, 'the heartbeat interval must be at least one tick'],
+    [2 * l.heartbeatTicks < l.electionTicksMin, 'one lost heartbeat must not start an election'],
+    [l.electionTicksMin < l.electionTicksMax, 'election timeouts must vary'],
+    [l.hasteTicksMax >= 1 && l.hasteTicksMax < l.electionTicksMin, 'the fast timeout must be shorter'],
+    [l.appendEntriesMax >= 1 && l.appendBytesMax >= 1, 'an append must hold at least one entry'],
+    [l.windowMessagesMax >= 1 && l.appendBytesMax <= l.windowBytesMax, 'a full append must fit in the window'],
+    [l.uncommittedBytesMax >= l.appendBytesMax, 'a full append must fit in the uncommitted limit'],
+    [2 * l.uncommittedBytesMax <= l.tailBytesMax, 'followers that keep up must be served from memory'],
+    [l.appendEntriesMax <= l.tailEntriesMax, 'a full append must fit in memory'],
+    [l.readsMax >= 1, 'at least one read must be allowed'],
+    [l.numberMax < Number.MAX_SAFE_INTEGER, 'terms and indexes must be safe integers'],
   ]
-  for (const [holds, claim] of relations) if (!holds) throw new RangeError(`limits disagree: ${claim}`)
+  for (const [holds, claim] of relations) if (!holds) throw new RangeError(`inconsistent Raft limits: ${claim}`)
 }

@@ -1,10 +1,10 @@
 /**
- * The log as this peer knows it: where it ends, what of it is durable, committed, handed over, applied.
+ * The local Raft log, and the indexes up to which it is synced, committed and applied.
  *
- *   applied <= handed <= commit <= last,  handed <= synced < staged from <= last + 1
+ *   applied <= applying <= commit <= last,  applying <= synced < stagedFrom <= last + 1
  *
- * It must never take back what is committed, and never take an entry for durable whose place was overwritten while it was on its way to
- * the disk.
+ * Invariants: a committed entry is never overwritten. An entry that replaced another while the write of that other
+ * entry was in flight is not considered durable when the write completes.
  */
 import { type LogIndex, logIndex, type Term } from '@leasehold/protocol'
 import type { RaftLimits } from './limits.js'
@@ -19,35 +19,35 @@ export class Log<E extends LogEntry> {
   #terms: Terms
   readonly #tail: Tail<E>
   #last: LogIndex
-  /** What is committed is in the log of a majority for ever. Never goes back, but for a snapshot that ends in front of it. */
+  /** Never decreases, except when a snapshot with a lower index is restored. */
   #commit: LogIndex
-  /** Given to the owner to be applied. */
-  #handed: LogIndex
+  /** The last entry that was returned to the driver to be applied. */
+  #applying: LogIndex
   #applied: LogIndex
-  /** Up to here the disk holds just what this log holds. Goes back only when a suffix is replaced. */
+  /** The disk matches this log up to this index. Decreases only when a suffix is replaced. */
   #synced: LogIndex
   /**
-   * Entries from here on wait for the next write; those between synced and here are on their way to the disk. A replaced
-   * suffix moves it back, so that the write under way counts only for what is still in front of it.
+   * The first entry of the next write. Entries between `synced` and this index are in the write in flight. Truncation
+   * moves it back, so that write counts only for the entries that were not replaced.
    */
   #stagedFrom: LogIndex
-  /** Known entries above `applied` that change the configuration, in order. */
+  /** The indexes of the configuration entries after `applied`, in order. */
   readonly #reconfigurations: LogIndex[]
 
   constructor(start: RaftStart, limits: RaftLimits) {
     const { firstIndex, lastIndex, applied, commit } = start
     const sound = firstIndex - 1 <= applied && applied <= commit && commit <= lastIndex
-    if (!sound) throw new Error('a start needs first - 1 <= applied <= commit <= last')
+    if (!sound) throw new Error('the initial state must have first - 1 <= applied <= commit <= last')
     this.#limits = limits
     this.#terms = new Terms(logIndex(firstIndex - 1), start.terms)
     this.#last = lastIndex
     this.#tail = new Tail<E>(logIndex(lastIndex + 1))
     this.#applied = applied
-    this.#handed = applied
+    this.#applying = applied
     this.#synced = lastIndex
     this.#stagedFrom = logIndex(lastIndex + 1)
     this.#reconfigurations = [...start.reconfigurations]
-    // A leader proposes the next one only after it has applied the last: so all but the newest are committed.
+    // A leader proposes a change only after it has applied the previous one, so all but the newest are committed.
     this.#commit = logIndex(Math.max(commit, this.#reconfigurations.at(-2) ?? 0))
   }
 
@@ -67,62 +67,62 @@ export class Log<E extends LogEntry> {
     return this.#applied
   }
   get handed(): LogIndex {
-    return this.#handed
+    return this.#applying
   }
   get synced(): LogIndex {
     return this.#synced
   }
-  /** From here on entries are in memory. */
+  /** The first index that is in memory. */
   get inMemoryFrom(): LogIndex {
     return this.#tail.first
   }
-  /** Something waits to be written. */
+  /** Whether any entries are waiting for the next write. */
   get staged(): boolean {
     return this.#stagedFrom <= this.#last
   }
-  /** Some unapplied entry changes the configuration. */
+  /** Whether the log has an unapplied configuration entry. */
   get reconfigures(): boolean {
     return this.#reconfigurations.length > 0
   }
-  /** A committed, unapplied entry changes the configuration: the one in force is of the past. */
+  /** Whether a configuration entry is committed but unapplied, which makes the active configuration outdated. */
   get reconfigured(): boolean {
     return this.#reconfigurations.length > 0 && this.#reconfigurations[0]! <= this.#commit
   }
 
-  /** Null where the log says nothing of this index: trimmed, or not there yet. */
+  /** Returns null if the entry has been trimmed or is beyond the end of the log. */
   termAt(index: LogIndex): Term | null {
     return index < this.#terms.base || index > this.#last ? null : this.#terms.at(index)
   }
-  /** The last entry at or before `index` whose term is at most `of`; may lie in front of the log, where nothing is known. */
+  /** The last index at or before `index` whose term is at most `maxTerm`. It may lie before the start of the log. */
   lastAtMost(index: LogIndex, of: Term): LogIndex {
     return index < this.#terms.base ? index : this.#terms.lastAtMost(index, of)
   }
-  /** The term of the last entry that is known to be committed. */
+  /** The term of the entry at the commit index. */
   get commitTerm(): Term {
     return this.#terms.at(this.#commit)
   }
 
-  /** Somebody knows that this entry is committed. True if it is here, and that is news. */
+  /** Whether an entry that a peer reports as committed is in this log and above the commit index. */
   isCommitNews(index: LogIndex, of: Term): boolean {
     return index > this.#commit && this.termAt(index) === of
   }
 
-  /** A log with this end holds all that is committed, as far as this peer can tell (Raft's restriction on votes). */
+  /** Whether a candidate's log that ends at this entry is at least as up to date as this one (Raft paper, 5.4.1). */
   isOutdone(lastIndex: LogIndex, lastTerm: Term): boolean {
     return lastTerm > this.lastTerm || (lastTerm === this.lastTerm && lastIndex >= this.#last)
   }
 
-  /** Entries in [from, last] from memory; `from` is there. */
+  /** Returns entries from `from` on, which must be in memory. */
   slice(from: LogIndex, bytesMax: number, countMax: number): E[] {
     return this.#tail.slice(from, this.#last, bytesMax, countMax)
   }
 
-  /** Of an entry in memory. */
+  /** The entry must be in memory. */
   bytesOf(index: LogIndex): number {
     return this.#tail.at(index).bytes
   }
 
-  /** Continues the log. The caller has checked that index and term fit. */
+  /** The caller must have checked that the entry's index and term continue the log. */
   append(entry: E): void {
     this.#terms.add(entry.index, entry.term)
     this.#tail.add(entry)
@@ -130,7 +130,7 @@ export class Log<E extends LogEntry> {
     if (entry.reconfigures) this.#reconfigurations.push(entry.index)
   }
 
-  /** Entries from here on contradict the leader's: they are to be replaced. */
+  /** Removes the entries from `from` on, which conflict with the leader's log. */
   cut(from: LogIndex): void {
     if (from <= this.#commit) throw new Error(`entry ${from} is committed and cannot be replaced`)
     this.#terms.cut(from)
@@ -142,39 +142,39 @@ export class Log<E extends LogEntry> {
   }
 
   commitTo(index: LogIndex): void {
-    if (index > this.#last) throw new Error(`entry ${index} is not there to be committed`)
+    if (index > this.#last) throw new Error(`cannot commit entry ${index}: it is beyond the end of the log`)
     if (index <= this.#commit) return
     this.#commit = index
     this.#evict()
   }
 
-  /** Hands over what waits to be written; it is on its way from now on. */
+  /** Returns the entries for the next write, and marks them as in flight. */
   stage(): E[] {
     const out = this.staged ? this.#tail.slice(this.#stagedFrom, this.#last, ALL, ALL) : []
     this.#stagedFrom = logIndex(this.#last + 1)
     return out
   }
 
-  /** The write is durable: all that is still in front of what is staged. */
+  /** Called when the write in flight is durable. */
   landed(): void {
     this.#synced = logIndex(this.#stagedFrom - 1)
     this.#evict()
   }
 
-  /** What may be handed over next, or null where nothing may. */
+  /** The range of entries that are committed, synced and not yet returned to the driver. Null if it is empty. */
   get handover(): { readonly from: LogIndex; readonly through: LogIndex } | null {
     const through = logIndex(Math.min(this.#commit, this.#synced))
-    return through > this.#handed ? { from: logIndex(this.#handed + 1), through } : null
+    return through > this.#applying ? { from: logIndex(this.#applying + 1), through } : null
   }
   sliceTo(from: LogIndex, through: LogIndex, bytesMax: number): E[] {
     return this.#tail.slice(from, through, bytesMax, ALL)
   }
   handedOver(through: LogIndex): void {
-    this.#handed = through
+    this.#applying = through
   }
 
   appliedTo(index: LogIndex): void {
-    if (index < this.#applied || index > this.#handed) throw new Error(`entry ${index} was not handed over`)
+    if (index < this.#applied || index > this.#applying) throw new Error(`applied index ${index} is out of range`)
     this.#applied = index
     while (this.#reconfigurations.length > 0 && this.#reconfigurations[0]! <= index) this.#reconfigurations.shift()
   }
@@ -187,23 +187,23 @@ export class Log<E extends LogEntry> {
   }
 
   /**
-   * The log is empty and continues after this entry, which is durable and applied. While the snapshot was installed nothing was written;
-   * so what came meanwhile was not acknowledged, and comes again. Also knowledge of a later commit does.
+   * Replaces the log with a snapshot that is durable and applied. Nothing is written during an installation, so entries
+   * that arrived meanwhile were never acknowledged. The leader sends them again, along with its commit index.
    */
   restart(index: LogIndex, of: Term): void {
-    if (index < this.#handed) throw new Error(`a snapshot of entry ${index} is older than what is applied`)
+    if (index < this.#applying) throw new Error(`a snapshot of entry ${index} is older than what is applied`)
     this.#terms = new Terms(index, [{ term: of, from: index }])
     this.#tail.restart(logIndex(index + 1))
     this.#last = index
     this.#commit = index
-    this.#handed = index
+    this.#applying = index
     this.#applied = index
     this.#synced = index
     this.#stagedFrom = logIndex(index + 1)
     this.#reconfigurations.length = 0
   }
 
-  /** What is durable and committed may leave memory. */
+  /** Evicts durable, committed entries while the tail is over its limits. */
   #evict(): void {
     const tail = this.#tail
     const free = Math.min(this.#commit, this.#synced)

@@ -1,13 +1,13 @@
-/** The configuration in force, and the questions that are asked of it. It takes effect when its entry is applied. */
+/** The active configuration, indexed for lookups. A configuration takes effect when its entry is applied. */
 import type { PeerId } from '@leasehold/protocol'
 import { jointVerdict, type Verdict, verdictOf } from './quorum.js'
 import type { Configuration } from './types.js'
 
 export class Membership {
   readonly configuration: Configuration
-  /** Everyone named, once. */
+  /** All voters and learners, without duplicates. */
   readonly all: readonly PeerId[]
-  /** Everyone whose vote counts, once. */
+  /** Incoming and outgoing voters, without duplicates. */
   readonly voters: readonly PeerId[]
   readonly #all: ReadonlySet<PeerId>
   readonly #voters: ReadonlySet<PeerId>
@@ -24,12 +24,12 @@ export class Membership {
     return this.#all.has(peer)
   }
 
-  /** Its vote counts, in one majority at least. */
+  /** Whether the peer is an incoming or an outgoing voter. */
   votes(peer: PeerId): boolean {
     return this.#voters.has(peer)
   }
 
-  /** It will still be a voter when the change under way is over: it is worth being handed leadership. */
+  /** Whether the peer remains a voter after the change in progress. Only such a peer is a useful transfer target. */
   stays(peer: PeerId): boolean {
     return this.configuration.voters.includes(peer)
   }
@@ -40,7 +40,7 @@ export class Membership {
 
   verdict(say: (peer: PeerId) => boolean | null): Verdict {
     const { voters, outgoing } = this.configuration
-    // No voters: nobody was named yet. Nothing can be decided.
+    // A joining member has no configuration yet, and cannot win.
     if (voters.length === 0) return 'lost'
     const incoming = verdictOf(voters, say)
     return outgoing.length === 0 ? incoming : jointVerdict(incoming, verdictOf(outgoing, say))

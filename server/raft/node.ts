@@ -1,6 +1,6 @@
 /**
- * What every part of the core shares: who this peer is, its term, its vote and whom it follows. The parts change it through the
- * three transitions here and in the election, never field by field, so that term and vote are always staged to be written.
+ * The state that all parts of the Raft core share: identity, role, term, vote, log and outbox. The term and the vote
+ * change only through `enterTerm` and `vote`, so every change is staged to be written.
  */
 import type { PeerId, Term } from '@leasehold/protocol'
 import type { RaftLimits } from './limits.js'
@@ -15,19 +15,19 @@ export class Node<E extends LogEntry> {
   readonly random: () => number
   readonly log: Log<E>
   readonly outbox: Outbox<E>
-  /** Answers to own reads, to be taken. */
+  /** Results of local reads, until the driver takes them. */
   reads: ReadState[] = []
-  /** Peers whose link is known to be closed. Of all others it is taken to be up. */
+  /** Peers whose link is known to be closed. All others are assumed to be connected. */
   readonly unlinked = new Set<PeerId>()
   membership: Membership
   role: Role = 'follower'
-  /** Null where it is not known. Of a leader: itself. */
+  /** Null if unknown. On the leader, its own id. */
   leader: PeerId | null = null
-  /** Its directory came back older than what it has acknowledged. Once set, for good. */
+  /** Set, permanently, if the data directory turns out to have lost acknowledged writes. */
   lost: LostWord | null = null
-  /** Never goes back. */
+  /** Never decreases. */
   #term: Term
-  /** Set at most once in a term. */
+  /** Set at most once per term. */
   #votedFor: PeerId | null
 
   constructor(start: RaftStart, limits: RaftLimits) {
@@ -39,7 +39,7 @@ export class Node<E extends LogEntry> {
     this.log = new Log<E>(start, limits)
     this.outbox = new Outbox<E>(this.log, start.hardState)
     this.membership = new Membership(start.configuration)
-    if (this.log.lastTerm > this.#term) throw new Error('the log is ahead of the term on disk')
+    if (this.log.lastTerm > this.#term) throw new Error('the last log entry has a higher term than the stored term')
   }
 
   get term(): Term {
@@ -50,16 +50,16 @@ export class Node<E extends LogEntry> {
   }
 
   /**
-   * It may lead: its vote counts, and it knows the configuration that is in force. Also one that is on its way out: those who stay
-   * may all lack what a majority of the outgoing ones has.
+   * Whether this member may become leader: it is a voter, its configuration is current, and it has lost no data. An
+   * outgoing voter qualifies too, because all incoming voters may lack entries that the outgoing majority has.
    */
   get promotable(): boolean {
     return this.membership.votes(this.id) && !this.log.reconfigured && this.lost === null
   }
 
-  /** A newer term, in which it has not voted. */
+  /** Moves to a higher term and clears the vote. */
   enter(term: Term): void {
-    if (term <= this.#term) throw new Error('a term never goes back')
+    if (term <= this.#term) throw new Error('the term must increase')
     this.#term = term
     this.#votedFor = null
     this.outbox.stageHardState({ term, votedFor: null })
@@ -67,7 +67,7 @@ export class Node<E extends LogEntry> {
 
   vote(peer: PeerId): void {
     if (this.#votedFor === peer) return
-    if (this.#votedFor !== null) throw new Error('one vote a term')
+    if (this.#votedFor !== null) throw new Error('already voted in this term')
     this.#votedFor = peer
     this.outbox.stageHardState({ term: this.#term, votedFor: peer })
   }

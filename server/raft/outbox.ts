@@ -1,8 +1,8 @@
 /**
- * What leaves this peer, and when. Promises (a vote, an acknowledgement, a request for votes that speaks of the log) leave
- * only once all that they rest on is durable; everything else leaves at once.
+ * Outgoing messages and pending writes of the Raft core.
  *
- * It must never let a promise out before its write.
+ * Invariant: granted votes, vote requests and acknowledgments are sent only after the state that they depend on is
+ * durable. All other messages are sent immediately.
  */
 import type { PeerId } from '@leasehold/protocol'
 import type { Log } from './log.js'
@@ -11,12 +11,12 @@ import { type Addressed, type HardState, type LogEntry, MESSAGE, type Message, t
 export class Outbox<E extends LogEntry> {
   readonly #log: Log<E>
   #messages: Addressed<E>[] = []
-  /** These rest on what is staged, or under way, now. All of the current term; at most one acknowledgement. */
-  #promises: Addressed<E>[] = []
-  /** Not yet taken by a write. */
+  /** Messages that wait for a sync. All are of the current term, with at most one per peer and kind. */
+  #afterSync: Addressed<E>[] = []
+  /** The term and vote for the next write, if they have changed. */
   #hardState: HardState | null = null
-  /** Of the write under way. */
-  #flying: HardState | null = null
+  /** The term and vote in the write in flight, if it has any. */
+  #inFlightState: HardState | null = null
   #inFlight = false
   #durable: HardState
 
@@ -25,7 +25,7 @@ export class Outbox<E extends LogEntry> {
     this.#durable = durable
   }
 
-  /** What is on disk of term and vote. */
+  /** The term and vote that are on disk. */
   get durable(): HardState {
     return this.#durable
   }
@@ -37,28 +37,28 @@ export class Outbox<E extends LogEntry> {
     this.#messages.push({ to, message })
   }
 
-  /** Leaves once everything that is staged or under way now is durable. */
+  /** Sends the message once everything that is now staged or in flight is durable. */
   promise(to: PeerId, message: Message<E>): void {
     if (!this.#unsynced) {
       this.send(to, message)
       return
     }
-    // The furthest acknowledgement says all that the others do; so they do not pile up behind a slow disk.
-    const same = this.#promises.findIndex((p) => p.to === to && p.message.kind === message.kind)
-    if (same < 0) this.#promises.push({ to, message })
-    else if (!saysLess(message, this.#promises[same]!.message)) this.#promises[same] = { to, message }
+    // The highest acknowledgment subsumes the others, so they do not pile up behind a slow disk.
+    const same = this.#afterSync.findIndex((p) => p.to === to && p.message.kind === message.kind)
+    if (same < 0) this.#afterSync.push({ to, message })
+    else if (!saysLess(message, this.#afterSync[same]!.message)) this.#afterSync[same] = { to, message }
   }
 
-  /** Term or vote have changed. What was promised in an earlier term interests nobody any more. */
+  /** Stages a new term or vote. A new term drops the waiting messages of earlier terms. */
   stageHardState(state: HardState): void {
-    const before = this.#hardState ?? this.#flying ?? this.#durable
-    if (state.term > before.term) this.#promises = []
+    const before = this.#hardState ?? this.#inFlightState ?? this.#durable
+    if (state.term > before.term) this.#afterSync = []
     this.#hardState = state
   }
 
-  /** The campaign is over: nobody needs to vote. */
+  /** Drops vote requests that still wait for a sync, because the campaign is over. */
   withdrawRequests(): void {
-    if (this.#promises.length > 0) this.#promises = this.#promises.filter((p) => p.message.kind !== MESSAGE.vote)
+    if (this.#afterSync.length > 0) this.#afterSync = this.#afterSync.filter((p) => p.message.kind !== MESSAGE.vote)
   }
 
   takeMessages(): readonly Addressed<E>[] {
@@ -69,30 +69,30 @@ export class Outbox<E extends LogEntry> {
 
   takeWrite(): Write<E> | null {
     if (this.#inFlight || !this.#unsynced) return null
-    const write = { hardState: this.#hardState, entries: this.#log.stage(), replies: this.#promises }
+    const write = { hardState: this.#hardState, entries: this.#log.stage(), replies: this.#afterSync }
     this.#inFlight = true
-    this.#flying = this.#hardState
+    this.#inFlightState = this.#hardState
     this.#hardState = null
-    this.#promises = []
+    this.#afterSync = []
     return write
   }
 
   written(): void {
-    if (!this.#inFlight) throw new Error('no write is under way')
+    if (!this.#inFlight) throw new Error('no write is in flight')
     this.#inFlight = false
-    this.#durable = this.#flying ?? this.#durable
-    this.#flying = null
+    this.#durable = this.#inFlightState ?? this.#durable
+    this.#inFlightState = null
     this.#log.landed()
     if (this.#unsynced) return
-    // These rested on the write that has just landed, and on nothing that is staged.
-    for (const promise of this.#promises) this.#messages.push(promise)
-    this.#promises = []
+    // Nothing is staged, so these messages depended only on the write that has just completed.
+    for (const promise of this.#afterSync) this.#messages.push(promise)
+    this.#afterSync = []
   }
 
-  /** The log was replaced by a snapshot: what was to be written and acknowledged of it is of no meaning now. */
+  /** Called when a snapshot replaces the log. Drops the acknowledgments of the old log. */
   restarted(): void {
-    if (this.#inFlight) throw new Error('a snapshot is installed while nothing is being written')
-    this.#promises = []
+    if (this.#inFlight) throw new Error('cannot restore a snapshot while a write is in flight')
+    this.#afterSync = []
   }
 
   get #unsynced(): boolean {
@@ -100,7 +100,7 @@ export class Outbox<E extends LogEntry> {
   }
 }
 
-/** An acknowledgement that reaches less far than another one: of an append that came late, or twice. */
+/** Whether `a` acknowledges fewer entries than `b`, as the reply to a delayed or duplicate append does. */
 function saysLess<E extends LogEntry>(a: Message<E>, b: Message<E>): boolean {
   return a.kind === MESSAGE.appendReply && b.kind === MESSAGE.appendReply && a.index < b.index
 }

@@ -1,4 +1,4 @@
-/** The progress of every member, as its leader keeps it, and what a quorum of them has reached. */
+/** The leader's `Progress` record for every member, and quorum calculations over those records. */
 import { logIndex, type PeerId } from '@leasehold/protocol'
 import type { Node } from './node.js'
 import { Progress } from './progress.js'
@@ -10,9 +10,9 @@ const ALWAYS = Number.POSITIVE_INFINITY
 export class ProgressTracker<E extends LogEntry> {
   readonly #node: Node<E>
   readonly #byPeer = new Map<PeerId, Progress>()
-  /** This peer's own: it hears itself at all times, and its match is what its disk has. */
+  /** The leader's own record. It is always active, and its `match` is the synced index. */
   readonly self: Progress
-  /** Everyone else, learners too. */
+  /** All other members, including learners. */
   others: readonly Progress[] = []
   #voters: readonly Progress[] = []
   #outgoing: readonly Progress[] = []
@@ -32,7 +32,7 @@ export class ProgressTracker<E extends LogEntry> {
     return peer === this.self.peer ? undefined : this.#byPeer.get(peer)
   }
 
-  /** Takes over the node's membership. Newcomers start from what is known of them: nothing. */
+  /** Adds and removes records to match the node's membership. New members start in the probe state. */
   reconfigure(): void {
     const { membership, id, log, limits, unlinked } = this.#node
     for (const peer of this.#byPeer.keys()) if (!membership.has(peer)) this.#byPeer.delete(peer)
@@ -50,7 +50,7 @@ export class ProgressTracker<E extends LogEntry> {
     this.#scratch = new Float64Array(Math.max(voters.length, outgoing.length))
   }
 
-  /** The highest value that a quorum has at least: a majority, of both sets of voters during a change. */
+  /** The highest value that a majority has reached. In a joint configuration, the lower of the two majorities. */
   reached(value: (progress: Progress) => number): number {
     const incoming = this.#majority(this.#voters, value)
     return this.#outgoing.length === 0 ? incoming : Math.min(incoming, this.#majority(this.#outgoing, value))

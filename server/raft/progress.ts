@@ -1,8 +1,8 @@
-/** Where one follower stands, as its leader sees it, and what is on its way to it. */
+/** The leader's view of one follower: its replication state and the appends in flight to it. */
 import { type LogIndex, logIndex, type PeerId, type Term, term } from '@leasehold/protocol'
 import type { RaftLimits } from './limits.js'
 
-/** Appends on their way: how far each reaches, and its bytes. A ring that is never allocated again. */
+/** The flow-control window: a fixed-size ring of the last index and the size of each append in flight. */
 export class Window {
   readonly #bytesMax: number
   readonly #ends: Float64Array
@@ -29,7 +29,7 @@ export class Window {
     this.#bytes += bytes
   }
 
-  /** All that reaches no further has arrived. */
+  /** Frees every append that ends at or before `through`. */
   acknowledge(through: LogIndex): void {
     while (this.#count > 0 && this.#ends[this.#first]! <= through) {
       this.#bytes -= this.#sizes[this.#first]!
@@ -52,39 +52,40 @@ export class Progress {
   /** The leader's last index when it began to track this peer. */
   readonly trackedFrom: LogIndex
   /**
-   * probe: where the logs agree is not known; one append at a time asks. replicate: it is known; appends stream through the
-   * window. snapshot: what it lacks is no longer in the log; nothing is sent until it has a snapshot. lost: its directory is behind what
-   * it acknowledged; it is sent nothing more, and counts for nothing, until it is replaced.
+   * - probe: the last matching entry is unknown. One append at a time searches for it.
+   * - replicate: appends are pipelined through the window.
+   * - snapshot: the entries it needs have been trimmed. No appends are sent until it has installed a snapshot.
+   * - lost: it has lost acknowledged writes. It is sent nothing and counts toward no quorum until it is replaced.
    */
   state: 'probe' | 'replicate' | 'snapshot' | 'lost' = 'probe'
-  /** Durable there, and the same as here. Never goes back in a term, but to 0 where it is lost. */
+  /** The last entry known to match and be durable there. Never decreases in a term, except to 0 in the lost state. */
   match: LogIndex = logIndex(0)
-  /** To be sent next. Above match. */
+  /** The next entry to send. Greater than `match`. */
   next: LogIndex
   linked = true
-  /** When it answered last, in the leader's ticks. */
+  /** The leader's tick at the last reply. Used for CheckQuorum. */
   heardTick = NEVER
-  /** The same, but never if its link has closed since. */
+  /** Like `lastReplyTick`, but cleared when the link closes. */
   presentTick = NEVER
-  /** The newest round of reads that it has confirmed. */
+  /** The latest read round that it has confirmed. */
   round = 0
-  /** In probe: one is on its way; or none is worth sending before there is an entry to send with it, or an answer to a heartbeat. */
+  /** In probe: send no probe now, because one is in flight, or there is no new entry or heartbeat reply yet. */
   paused = true
-  /** When the last one was sent. */
+  /** When the last probe was sent. */
   probedTick = NEVER
-  /** In probe: nothing is sent before this tick; its snapshot has failed. In snapshot: when it is reminded. */
+  /** In probe: the end of the backoff after a failed snapshot. In snapshot: when to repeat the offer. */
   retryTick = 0
-  /** In snapshot: the one on its way holds at least this much. */
+  /** In snapshot: the snapshot in flight includes at least this index. */
   offered: LogIndex = logIndex(0)
   offeredTerm: Term = term(0)
-  /** Its entries are being read from the disk. */
+  /** Entries for it are being read from disk. */
   fetching = false
-  /** It may have missed something: it is to be sent an append, be it empty, that shows. */
+  /** Send an append even if it is empty, to detect a lost append or to deliver the commit index. */
   nudge = false
   heartbeatDue = true
-  /** It is to be reminded of `match`: it may have restarted since it acknowledged that, on another directory than it says. */
+  /** Send an `AckCheck` for `match`: it may have restarted from an older copy of its data directory. */
   reminderDue = false
-  /** The highest commit it was told of in an append. */
+  /** The highest commit index that it has been sent. */
   told: LogIndex = logIndex(0)
 
   constructor(peer: PeerId, next: LogIndex, limits: RaftLimits) {
@@ -99,24 +100,24 @@ export class Progress {
     this.next = next
     this.paused = false
     this.told = logIndex(0)
-    this.#restart()
+    this.#resetInflights()
   }
 
   replicate(): void {
     this.state = 'replicate'
     this.retryTick = 0
     this.next = logIndex(this.match + 1)
-    this.#restart()
+    this.#resetInflights()
   }
 
   awaitSnapshot(offered: LogIndex, offeredTerm: Term): void {
     this.state = 'snapshot'
     this.offered = offered
     this.offeredTerm = offeredTerm
-    this.#restart()
+    this.#resetInflights()
   }
 
-  /** What it acknowledged is gone there: neither its match nor its presence stands for anything. */
+  /** Discards the follower's match index and activity, so that it counts toward no quorum. */
   lose(): void {
     this.state = 'lost'
     this.match = logIndex(0)
@@ -124,7 +125,7 @@ export class Progress {
     this.presentTick = NEVER
     this.round = 0
     this.reminderDue = false
-    this.#restart()
+    this.#resetInflights()
   }
 
   heard(nowTick: number): void {
@@ -132,7 +133,7 @@ export class Progress {
     this.presentTick = nowTick
   }
 
-  #restart(): void {
+  #resetInflights(): void {
     this.window.clear()
     this.nudge = false
   }

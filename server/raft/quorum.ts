@@ -1,8 +1,8 @@
-/** Majorities, of one set of voters or of both during a change (joint consensus). Pure functions. */
+/** Pure quorum arithmetic, for simple and joint configurations. */
 
-/** What a quorum has reached: the highest value that a majority of these has at least. Sorts `values` in place. */
+/** The highest value that a majority of the first `count` values has reached. Sorts them in place. */
 export function majorityReached(values: Float64Array, count: number): number {
-  // Sets of voters are small: insertion beats everything, and nothing is allocated.
+  // Insertion sort: there are few voters, and it does not allocate.
   for (let i = 1; i < count; i++) {
     const value = values[i]!
     let at = i - 1
@@ -14,7 +14,7 @@ export function majorityReached(values: Float64Array, count: number): number {
 
 export type Verdict = 'won' | 'lost' | 'open'
 
-/** Of a vote: `say` is true or false of those who have answered, and null of whom an answer may still come from. */
+/** Counts a vote. `voteOf` returns true for a grant, false for a rejection, and null if a reply may still arrive. */
 export function verdictOf<Voter>(voters: readonly Voter[], say: (voter: Voter) => boolean | null): Verdict {
   const needed = (voters.length >> 1) + 1
   let granted = 0
@@ -28,7 +28,7 @@ export function verdictOf<Voter>(voters: readonly Voter[], say: (voter: Voter) =
   return granted + open < needed ? 'lost' : 'open'
 }
 
-/** Both majorities decide. */
+/** A joint vote is won only if it is won in both configurations. */
 export function jointVerdict(a: Verdict, b: Verdict): Verdict {
   if (a === 'lost' || b === 'lost') return 'lost'
   return a === 'won' && b === 'won' ? 'won' : 'open'

@@ -1,6 +1,6 @@
 /**
- * Raft as one object: takes the inputs, sees to terms, and passes everything on to the part that knows. The parts: election
- * (who leads), leadership (one reign), following, reads, and the outbox (what leaves when).
+ * The entry point of the Raft core. It applies the term rules to each message, switches roles, and dispatches inputs to
+ * the election, the leader's or follower's state, and the outbox. `RaftCore` documents the public methods.
  */
 import type { LogIndex, PeerId, Term } from '@leasehold/protocol'
 import { CommittedEntryReader } from './committed-entry-reader.js'
@@ -34,10 +34,10 @@ import { isWellFormed } from './validate-message.js'
 export class Raft<E extends LogEntry> implements RaftCore<E> {
   readonly #node: Node<E>
   readonly #election: Election<E>
-  readonly #following: Follower<E>
-  readonly #requests: ReadRequests<E>
-  readonly #own: CommittedEntryReader<E>
-  /** While it leads; null otherwise. */
+  readonly #follower: Follower<E>
+  readonly #readRequests: ReadRequests<E>
+  readonly #committed: CommittedEntryReader<E>
+  /** Null unless this member is the leader. */
   #leadership: Leadership<E> | null = null
   readonly status: RaftStatus
   holdsNotices = false
@@ -45,12 +45,12 @@ export class Raft<E extends LogEntry> implements RaftCore<E> {
   constructor(start: RaftStart, limits: RaftLimits = RAFT_LIMITS) {
     assertRaftLimits(limits)
     this.#node = new Node<E>(start, limits)
-    this.#following = new Follower(this.#node)
-    this.#requests = new ReadRequests(this.#node)
-    this.#own = new CommittedEntryReader(this.#node)
+    this.#follower = new Follower(this.#node)
+    this.#readRequests = new ReadRequests(this.#node)
+    this.#committed = new CommittedEntryReader(this.#node)
     this.#election = new Election(this.#node, {
-      lead: (supporters) => this.#lead(supporters),
-      follow: (leader) => this.#follow(leader),
+      lead: (supporters) => this.#becomeLeader(supporters),
+      follow: (leader) => this.#becomeFollower(leader),
     })
     this.status = new StatusView(this.#node, () => this.#leadership?.progress ?? [])
   }
@@ -70,35 +70,35 @@ export class Raft<E extends LogEntry> implements RaftCore<E> {
 
   tick(): void {
     if (this.#leadership === null) this.#election.tick()
-    else if (!this.#leadership.tick()) this.#follow(null)
+    else if (!this.#leadership.tick()) this.#becomeFollower(null)
   }
 
   step(from: PeerId, message: Message<E>): void {
     const node = this.#node
     if (from === node.id || !isWellFormed(message, node.limits)) return
-    // Who speaks is there.
+    // A message proves that the link is up.
     if (node.unlinked.has(from)) this.linkUp(from)
-    if (message.kind === MESSAGE.reminder) this.#reminded(from, message)
+    if (message.kind === MESSAGE.ackCheck) this.#onAckCheck(from, message)
     if (node.lost !== null) return
     switch (message.kind) {
       case MESSAGE.preVote:
         this.#election.onPreVote(from, message)
         return
       case MESSAGE.vote:
-        if (message.term > node.term && this.#election.loyal && !message.handover) {
+        if (message.term > node.term && this.#election.loyal && !message.transfer) {
           this.#election.refuse(from, message)
           return
         }
         break
       case MESSAGE.preVoteReply:
-        // Granted speaks of a term that does not exist yet.
+        // A granted pre-vote carries a term that has not started, so it must not advance the local term.
         if (message.granted || message.term <= node.term) {
           this.#election.onPreVoteReply(from, message)
           return
         }
         break
     }
-    if (this.#isOfThisTerm(from, message)) this.#dispatch(from, message)
+    if (this.#checkTerm(from, message)) this.#dispatch(from, message)
   }
 
   linkDown(peer: PeerId): void {
@@ -107,7 +107,7 @@ export class Raft<E extends LogEntry> implements RaftCore<E> {
     this.#leadership?.linkDown(peer)
     if (node.role === 'follower' && node.leader === peer) {
       node.leader = null
-      this.#requests.leaderChanged()
+      this.#readRequests.leaderChanged()
       this.#election.hurry()
     } else if (node.role !== 'leader') this.#election.linkDown()
   }
@@ -119,12 +119,12 @@ export class Raft<E extends LogEntry> implements RaftCore<E> {
   }
 
   propose(entries: readonly E[]): void {
-    if (this.#leadership === null) throw new Error('only a leader proposes')
+    if (this.#leadership === null) throw new Error('only a leader can propose')
     this.#leadership.propose(entries)
   }
 
   readIndex(read: number): void {
-    if (this.#leadership === null) this.#requests.ask(read)
+    if (this.#leadership === null) this.#readRequests.ask(read)
     else this.#leadership.reads.ask(null, read)
   }
 
@@ -135,12 +135,12 @@ export class Raft<E extends LogEntry> implements RaftCore<E> {
   }
 
   fetched(to: PeerId, entries: readonly E[]): void {
-    if (to === this.#node.id) this.#own.fetched(entries)
+    if (to === this.#node.id) this.#committed.fetched(entries)
     else this.#leadership?.fetched(to, entries)
   }
 
   fetchFailed(to: PeerId): void {
-    if (to === this.#node.id) throw new Error('a committed entry that is not applied is gone from the log')
+    if (to === this.#node.id) throw new Error('a committed, unapplied entry is missing from the log')
     this.#leadership?.fetchFailed(to)
   }
 
@@ -151,18 +151,18 @@ export class Raft<E extends LogEntry> implements RaftCore<E> {
 
   reconfigured(configuration: Configuration): void {
     const node = this.#node
-    // Whoever is no longer named is told that it is so, before it is forgotten.
+    // Send the commit index to removed members while they are still tracked, so that they learn of their removal.
     this.#leadership?.pump(false)
     node.membership = new Membership(configuration)
     if (this.#leadership === null) {
-      // Votes that were asked for under another configuration decide nothing.
-      if (node.role !== 'follower') this.#follow(null)
+      // Votes that were requested under the old configuration are invalid.
+      if (node.role !== 'follower') this.#becomeFollower(null)
       return
     }
     this.#leadership.reconfigured()
     if (node.membership.votes(node.id)) return
     this.#leadership.depart()
-    this.#follow(null)
+    this.#becomeFollower(null)
   }
 
   trimmed(first: LogIndex): void {
@@ -179,11 +179,11 @@ export class Raft<E extends LogEntry> implements RaftCore<E> {
     if (node.role === 'leader') throw new Error('a leader needs no snapshot')
     node.outbox.restarted()
     node.log.restart(index, term)
-    this.#own.restarted()
+    this.#committed.restarted()
     node.membership = new Membership(configuration)
     if (term > node.term) node.enter(term)
-    this.#following.restarted()
-    if (node.role !== 'follower') this.#follow(null)
+    this.#follower.restarted()
+    if (node.role !== 'follower') this.#becomeFollower(null)
     if (node.leader !== null) {
       const installed = { kind: MESSAGE.snapshotReply, term: node.term, installed: true, index }
       node.outbox.promise(node.leader, installed)
@@ -212,10 +212,10 @@ export class Raft<E extends LogEntry> implements RaftCore<E> {
   }
 
   takeCommitted(bytesMax: number): readonly E[] {
-    return this.#own.takeCommitted(bytesMax)
+    return this.#committed.takeCommitted(bytesMax)
   }
 
-  /** Entries that takeCommitted has still to give, those included that must be read back first. */
+  /** How many entries `takeCommitted` has yet to return, including those that must be fetched first. */
   get backlog(): number {
     const next = this.#node.log.handover
     return next === null ? 0 : next.through - next.from + 1
@@ -231,7 +231,7 @@ export class Raft<E extends LogEntry> implements RaftCore<E> {
   takeFetches(): readonly Fetch[] {
     this.#leadership?.pump(this.holdsNotices)
     const others = this.#leadership?.takeFetches() ?? []
-    const own = this.#own.takeFetch()
+    const own = this.#committed.takeFetch()
     return own === null ? others : [...others, own]
   }
 
@@ -240,35 +240,35 @@ export class Raft<E extends LogEntry> implements RaftCore<E> {
     return this.#leadership?.takeSnapshots() ?? []
   }
 
-  /** Who has lost what it is reminded of gives up all that it might still promise, and says so as often as it is asked. */
-  #reminded(from: PeerId, reminder: Reminder): void {
+  /** A member that has lost data stops participating for good, and reports the loss in reply to every check. */
+  #onAckCheck(from: PeerId, reminder: Reminder): void {
     const node = this.#node
-    if (node.lost === null && !this.#following.hasLost(reminder)) return
+    if (node.lost === null && !this.#follower.hasLost(reminder)) return
     const { term, index } = reminder
     if (node.lost === null) {
       node.lost = { leader: from, term, index }
-      this.#follow(null)
+      this.#becomeFollower(null)
     }
     node.outbox.send(from, { kind: MESSAGE.lost, term, index })
   }
 
-  /** Sees to it that terms agree: takes over a newer one, tells who is behind, and ignores old answers. */
-  #isOfThisTerm(from: PeerId, message: Message<E>): boolean {
+  /** Adopts a higher term, and rejects or ignores a lower one. Returns whether the message should be handled. */
+  #checkTerm(from: PeerId, message: Message<E>): boolean {
     const node = this.#node
     const speaksAsLeader = isLeaders(message)
     if (message.term > node.term) {
-      // A leader of a newer term, or a candidate that nobody here is loyal against, may be unknown here yet. Whoever else is must not disturb.
+      // A new leader or candidate may be missing from the local configuration. Other unknown senders must not disrupt.
       if (!speaksAsLeader && message.kind !== MESSAGE.vote && !node.membership.has(from)) return false
       node.enter(message.term)
-      this.#follow(speaksAsLeader ? from : null)
+      this.#becomeFollower(speaksAsLeader ? from : null)
     }
     if (message.term === node.term) return true
-    this.#tellNewerTerm(from, message)
+    this.#rejectStale(from, message)
     return false
   }
 
-  /** Answers in kind, so that a deposed leader learns of it. */
-  #tellNewerTerm(from: PeerId, message: Message<E>): void {
+  /** Replies to a request from an earlier term with the current term, so that a deposed leader steps down. */
+  #rejectStale(from: PeerId, message: Message<E>): void {
     const { outbox, term } = this.#node
     const none = 0 as LogIndex
     switch (message.kind) {
@@ -297,18 +297,18 @@ export class Raft<E extends LogEntry> implements RaftCore<E> {
     }
   }
 
-  /** In the own term. */
+  /** Handles a message of the current term. */
   #dispatch(from: PeerId, message: Message<E>): void {
     const node = this.#node
     switch (message.kind) {
       case MESSAGE.append:
-        if (this.#hears(from)) this.#following.onAppend(from, message)
+        if (this.#acceptLeader(from)) this.#follower.onAppend(from, message)
         return
       case MESSAGE.heartbeat:
-        if (this.#hears(from)) this.#following.onHeartbeat(from, message)
+        if (this.#acceptLeader(from)) this.#follower.onHeartbeat(from, message)
         return
       case MESSAGE.snapshot:
-        if (this.#hears(from)) this.#following.onSnapshot(from, message)
+        if (this.#acceptLeader(from)) this.#follower.onSnapshot(from, message)
         return
       case MESSAGE.vote:
         this.#election.onVote(from, message)
@@ -334,43 +334,43 @@ export class Raft<E extends LogEntry> implements RaftCore<E> {
       case MESSAGE.readIndex:
         if (!node.membership.has(from)) return
         if (this.#leadership !== null) this.#leadership.reads.ask(from, message.read)
-        else this.#refuseRead(from, message.read)
+        else this.#rejectRead(from, message.read)
         return
       case MESSAGE.readIndexReply:
-        if (node.leader === from) this.#requests.onReply(message)
+        if (node.leader === from) this.#readRequests.onReply(message)
         return
     }
   }
 
-  #refuseRead(from: PeerId, read: number): void {
+  #rejectRead(from: PeerId, read: number): void {
     const { outbox, term } = this.#node
     outbox.send(from, { kind: MESSAGE.readIndexReply, term, read, index: 0 as LogIndex })
   }
 
-  /** The leader of this term speaks. False where somebody else is known to be it. */
-  #hears(from: PeerId): boolean {
+  /** Accepts the sender as this term's leader and resets the election timer. False if the term has another leader. */
+  #acceptLeader(from: PeerId): boolean {
     const node = this.#node
     if (node.role === 'leader' || (node.leader !== null && node.leader !== from)) return false
     if (node.role === 'follower' && node.leader === from) this.#election.settle()
-    else this.#follow(from)
+    else this.#becomeFollower(from)
     return true
   }
 
-  #lead(supporters: readonly PeerId[]): void {
+  #becomeLeader(supporters: readonly PeerId[]): void {
     const node = this.#node
     node.role = 'leader'
     node.leader = node.id
     this.#election.settle()
-    this.#requests.leaderChanged()
+    this.#readRequests.leaderChanged()
     this.#leadership = new Leadership(node, supporters)
   }
 
-  #follow(leader: PeerId | null): void {
+  #becomeFollower(leader: PeerId | null): void {
     const node = this.#node
     node.role = 'follower'
     node.leader = leader
     this.#election.settle()
-    this.#requests.leaderChanged()
+    this.#readRequests.leaderChanged()
     const reign = this.#leadership
     this.#leadership = null
     reign?.reads.drop()

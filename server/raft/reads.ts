@@ -1,9 +1,10 @@
 /**
- * Reads without a log entry (read-index, Ongaro's thesis 6.4). The leader notes its commit index, asks a quorum in a round of heartbeats
- * whether it still leads, and only then answers. All reads that come while a round is under way share the next one.
+ * Linearizable reads without a log entry (ReadIndex; Ongaro's thesis, 6.4). The leader records its commit index,
+ * confirms its leadership with a round of heartbeats, and then replies. Reads that arrive during a round share the
+ * next one.
  *
- * It must never answer before an entry of its own term is committed (until then it does not know what is), nor without a
- * round that began after the read.
+ * Invariants: a read is confirmed only by a round that started after it arrived. No round starts before an entry of the
+ * current term is committed, because until then the leader's commit index may be too low.
  */
 import { logIndex, type PeerId } from '@leasehold/protocol'
 import type { Node } from './node.js'
@@ -15,45 +16,45 @@ const REFUSED = logIndex(0)
 const roundOf = (progress: Progress) => progress.round
 
 interface Asked {
-  /** Null: this peer itself. */
+  /** Null for a local read. */
   readonly from: PeerId | null
   readonly read: number
 }
 
-/** A leader's part. Lives for one reign. */
+/** The leader's side of ReadIndex, for one term. */
 export class ReadRounds<E extends LogEntry> {
   readonly #node: Node<E>
-  readonly #cohort: ProgressTracker<E>
-  /** Wait for the next round. */
-  #gathering: Asked[] = []
-  /** Wait for the round under way. */
-  #waiting: Asked[] = []
+  readonly #tracker: ProgressTracker<E>
+  /** Reads that wait for the next round. */
+  #queued: Asked[] = []
+  /** Reads in the current round. */
+  #inFlight: Asked[] = []
   #index = REFUSED
   #round = 0
 
   constructor(node: Node<E>, cohort: ProgressTracker<E>) {
     this.#node = node
-    this.#cohort = cohort
+    this.#tracker = cohort
   }
 
-  /** To be carried by heartbeats: the round under way, or 0. */
+  /** The round number to put in heartbeats, or 0 if no round is in progress. */
   get round(): number {
-    return this.#waiting.length > 0 ? this.#round : 0
+    return this.#inFlight.length > 0 ? this.#round : 0
   }
 
   ask(from: PeerId | null, read: number): void {
-    if (this.#gathering.length < this.#node.limits.readsMax) this.#gathering.push({ from, read })
-    else this.#answer({ from, read }, REFUSED)
+    if (this.#queued.length < this.#node.limits.readsMax) this.#queued.push({ from, read })
+    else this.#reply({ from, read }, REFUSED)
   }
 
-  /** Starts the next round where there is one to start; answers at once where this peer is a quorum. */
+  /** Starts the next round if one is due. It completes immediately if the leader alone is a quorum. */
   pump(ownCommitted: boolean): void {
-    if (!ownCommitted || this.#gathering.length === 0 || this.#waiting.length > 0) return
-    this.#waiting = this.#gathering
-    this.#gathering = []
+    if (!ownCommitted || this.#queued.length === 0 || this.#inFlight.length > 0) return
+    this.#inFlight = this.#queued
+    this.#queued = []
     this.#index = this.#node.log.commit
     this.#round++
-    for (const progress of this.#cohort.others) progress.heartbeatDue = true
+    for (const progress of this.#tracker.others) progress.heartbeatDue = true
     this.settle()
   }
 
@@ -62,39 +63,39 @@ export class ReadRounds<E extends LogEntry> {
     this.settle()
   }
 
-  /** Answers the round under way if a quorum has confirmed it. */
+  /** Completes the current round if a quorum has confirmed it. */
   settle(): void {
-    if (this.#waiting.length === 0 || this.#cohort.reached(roundOf) < this.#round) return
-    for (const asked of this.#waiting) this.#answer(asked, this.#index)
-    this.#waiting = []
+    if (this.#inFlight.length === 0 || this.#tracker.reached(roundOf) < this.#round) return
+    for (const asked of this.#inFlight) this.#reply(asked, this.#index)
+    this.#inFlight = []
   }
 
-  /** The reign is over: nobody is answered any more. */
+  /** Rejects all pending reads. Called when the leader steps down. */
   drop(): void {
-    for (const asked of [...this.#waiting, ...this.#gathering]) this.#answer(asked, REFUSED)
-    this.#waiting = []
-    this.#gathering = []
+    for (const asked of [...this.#inFlight, ...this.#queued]) this.#reply(asked, REFUSED)
+    this.#inFlight = []
+    this.#queued = []
   }
 
-  #answer({ from, read }: Asked, index: typeof REFUSED): void {
+  #reply({ from, read }: Asked, index: typeof REFUSED): void {
     const { reads, outbox, term } = this.#node
     if (from === null) {
       reads.push({ read, index })
       return
     }
     outbox.send(from, { kind: MESSAGE.readIndexReply, term, read, index })
-    // It may not know yet that it has all that its reader must see.
-    const progress = this.#cohort.get(from)
+    // The follower cannot serve the read until its own commit index reaches the read index.
+    const progress = this.#tracker.get(from)
     if (progress !== undefined && progress.told < index) progress.nudge = true
   }
 }
 
-/** A follower's part: it asks its leader. */
+/** The follower's side of ReadIndex: forwards reads to the leader. */
 export class ReadRequests<E extends LogEntry> {
   readonly #node: Node<E>
-  /** Not answered yet, in order. */
-  #asked: number[] = []
-  /** Who was asked, in which term. */
+  /** The ids of unanswered reads, in order. */
+  #pending: number[] = []
+  /** The leader that they were sent to, in `#term`. */
   #leader: PeerId | null = null
   #term = 0
 
@@ -104,34 +105,34 @@ export class ReadRequests<E extends LogEntry> {
 
   ask(read: number): void {
     const { leader, reads, limits, outbox, term } = this.#node
-    if (leader === null || this.#asked.length >= limits.readsMax) {
+    if (leader === null || this.#pending.length >= limits.readsMax) {
       reads.push({ read, index: REFUSED })
       return
     }
-    this.#asked.push(read)
+    this.#pending.push(read)
     this.#leader = leader
     this.#term = term
     outbox.send(leader, { kind: MESSAGE.readIndex, term, read })
   }
 
   onReply(reply: ReadIndexReply): void {
-    if (!this.#asked.includes(reply.read)) return
+    if (!this.#pending.includes(reply.read)) return
     if (reply.index === REFUSED) {
-      this.#asked = this.#asked.filter((read) => read !== reply.read)
+      this.#pending = this.#pending.filter((read) => read !== reply.read)
       this.#node.reads.push({ read: reply.read, index: REFUSED })
       return
     }
-    // What is confirmed for a later read was confirmed after an earlier one, whose own answer may be lost.
+    // An index confirmed for a later read is also valid for earlier reads, whose own replies may have been lost.
     let count = 0
-    while (count < this.#asked.length && this.#asked[count]! <= reply.read) count++
-    for (const read of this.#asked.splice(0, count)) this.#node.reads.push({ read, index: reply.index })
+    while (count < this.#pending.length && this.#pending[count]! <= reply.read) count++
+    for (const read of this.#pending.splice(0, count)) this.#node.reads.push({ read, index: reply.index })
   }
 
-  /** Whoever was asked no longer leads as far as this peer knows, or leads anew: its answers may never come. */
+  /** Rejects the pending reads if the leader or the term has changed, because their replies may never arrive. */
   leaderChanged(): void {
     const { leader, term, reads } = this.#node
-    if (this.#asked.length === 0 || (this.#leader === leader && this.#term === term)) return
-    for (const read of this.#asked) reads.push({ read, index: REFUSED })
-    this.#asked = []
+    if (this.#pending.length === 0 || (this.#leader === leader && this.#term === term)) return
+    for (const read of this.#pending) reads.push({ read, index: REFUSED })
+    this.#pending = []
   }
 }

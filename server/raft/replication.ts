@@ -1,8 +1,9 @@
 /**
- * A leader's side of replication: what each follower is sent, and what its answers say. Sending is done in one place, when messages are
- * taken: so entries that were proposed together, and news of a commit, travel in one append.
+ * The leader's side of log replication: decides what to send each follower, and handles the replies. Messages are built
+ * when the driver takes them, so entries that were proposed together share one append with the commit index.
  *
- * It must never send more than a follower's window holds, and never take an answer to an old question for one to the last.
+ * Invariants: appends in flight never exceed a follower's window. A reply to an earlier probe is never mistaken for the
+ * reply to the latest one.
  */
 import { type LogIndex, logIndex, type PeerId, term } from '@leasehold/protocol'
 import type { Node } from './node.js'
@@ -14,39 +15,39 @@ const NO_TERM = term(0)
 
 export class Replication<E extends LogEntry> {
   readonly #node: Node<E>
-  readonly #cohort: ProgressTracker<E>
+  readonly #tracker: ProgressTracker<E>
   #fetches: Fetch[] = []
   #snapshots: PeerId[] = []
   #nowTick = 0
-  #holdsNotices = false
-  /** Followers that stand at the same place are sent the same append. Good within one pump: nothing changes the log meanwhile. */
-  #same: Append<E> | null = null
+  #defersCommitUpdates = false
+  /** The last append, reused for followers at the same index. Valid within one `pump`, while the log cannot change. */
+  #lastAppend: Append<E> | null = null
 
   constructor(node: Node<E>, cohort: ProgressTracker<E>) {
     this.#node = node
-    this.#cohort = cohort
+    this.#tracker = cohort
   }
 
   /** Puts everything that may be sent now into the outbox. */
   pump(nowTick: number, round: number, holdsNotices: boolean): void {
     this.#nowTick = nowTick
-    this.#holdsNotices = holdsNotices
-    for (const progress of this.#cohort.others) {
+    this.#defersCommitUpdates = holdsNotices
+    for (const progress of this.#tracker.others) {
       if (!progress.linked || progress.state === 'lost') continue
-      // First of all: it is to look before anything else makes it move.
-      if (progress.reminderDue) this.#remind(progress)
-      if (progress.heartbeatDue) this.#heartbeat(progress, round)
-      if (progress.state === 'replicate') this.#stream(progress)
+      // Send the check first, so that the follower runs it before other messages change its term or log.
+      if (progress.reminderDue) this.#sendAckCheck(progress)
+      if (progress.heartbeatDue) this.#sendHeartbeat(progress, round)
+      if (progress.state === 'replicate') this.#replicate(progress)
       else if (nowTick < progress.retryTick) continue
-      else if (progress.state === 'probe') this.#probe(progress)
-      else this.#remindOfSnapshot(progress)
+      else if (progress.state === 'probe') this.#sendProbe(progress)
+      else this.#sendSnapshotOffer(progress)
     }
-    this.#same = null
+    this.#lastAppend = null
   }
 
-  /** The first entries of the term are there: the first question to each follower carries them. */
+  /** Unpauses probing when the first entries of the term are proposed, so that the first probe carries them. */
   begin(): void {
-    for (const progress of this.#cohort.others) progress.paused = false
+    for (const progress of this.#tracker.others) progress.paused = false
   }
 
   takeFetches(): readonly Fetch[] {
@@ -64,7 +65,7 @@ export class Replication<E extends LogEntry> {
   onAppendReply(progress: Progress, reply: AppendReply): void {
     const { log } = this.#node
     if (!reply.accepted) {
-      this.#refused(progress, reply)
+      this.#onRejected(progress, reply)
       return
     }
     if (reply.index > log.last || reply.index < progress.match) return
@@ -76,9 +77,9 @@ export class Replication<E extends LogEntry> {
     else if (progress.state === 'snapshot' && log.termAt(reply.index) !== null) progress.replicate()
   }
 
-  /** It is there. If it lacks something of which it has not said so, the next append shows. */
+  /** The follower is reachable. If it has unacknowledged entries, another append detects whether they were lost. */
   onHeartbeatReply(progress: Progress): void {
-    // An answer that came this soon overtook that to the last probe, which waits for a disk.
+    // Do not probe again too soon: a heartbeat reply can overtake the probe's reply, which waits for a sync.
     if (this.#nowTick - progress.probedTick >= this.#node.limits.heartbeatTicks) progress.paused = false
     progress.nudge = progress.match < progress.next - 1
   }
@@ -86,10 +87,10 @@ export class Replication<E extends LogEntry> {
   onSnapshotReply(progress: Progress, reply: SnapshotReply): void {
     if (progress.state === 'replicate') return
     if (!reply.installed) this.snapshotFailed(progress)
-    // A reply to an earlier offer says nothing of this one. One that comes after the snapshot was given up is welcome.
+    // Ignore a reply to an earlier offer, but accept one that arrives after this snapshot was abandoned.
     else if (reply.index >= progress.offered && reply.index <= this.#node.log.last) {
       const next = logIndex(Math.max(progress.match, reply.index) + 1)
-      // Every reminder is answered. Probing again for each could find the log trimmed meanwhile, and send a needless snapshot.
+      // Each repeated offer gets a reply. Probing for each could find the log trimmed, and send a needless snapshot.
       if (progress.state !== 'probe' || progress.next !== next) progress.probe(next)
       progress.retryTick = 0
     }
@@ -97,15 +98,15 @@ export class Replication<E extends LogEntry> {
 
   snapshotFailed(progress: Progress): void {
     if (progress.state !== 'snapshot') return
-    this.#startOver(progress)
+    this.#restartProbe(progress)
     progress.retryTick = this.#nowTick + this.#node.limits.electionTicksMin
   }
 
   linkDown(progress: Progress): void {
     progress.linked = false
     progress.presentTick = Number.NEGATIVE_INFINITY
-    // Whatever was on its way is lost.
-    if (progress.state !== 'lost') this.#startOver(progress)
+    // Everything in flight is lost.
+    if (progress.state !== 'lost') this.#restartProbe(progress)
   }
 
   linkUp(progress: Progress): void {
@@ -122,28 +123,28 @@ export class Replication<E extends LogEntry> {
     progress.fetching = false
     const fits = entries.every(({ index, term }, i) => index === progress.next + i && log.termAt(index) === term)
     if (progress.state !== 'replicate' || entries.length === 0 || !fits || !progress.window.open) return
-    this.#append(progress, entries)
-    this.#same = null
+    this.#sendEntries(progress, entries)
+    this.#lastAppend = null
   }
 
   fetchFailed(progress: Progress): void {
     if (!progress.fetching) return
     progress.fetching = false
-    if (progress.state === 'replicate') this.#offerSnapshot(progress)
+    if (progress.state === 'replicate') this.#startSnapshot(progress)
   }
 
   /**
-   * Of what it has acknowledged in this term. Only the follower itself can tell a directory that came back older from a refusal that is
-   * older than the acknowledgement; and whenever this arrives, one that lost nothing holds the entry.
+   * Asks the follower to verify that it still has what it acknowledged in this term. The leader cannot distinguish a
+   * rolled-back directory from a delayed rejection. The follower can: if it lost nothing, it has the entry.
    */
-  #remind(progress: Progress): void {
+  #sendAckCheck(progress: Progress): void {
     const { outbox, term, log } = this.#node
     const { peer, match: index } = progress
     progress.reminderDue = false
-    outbox.send(peer, { kind: MESSAGE.reminder, term, index, entryTerm: log.termAt(index) ?? NO_TERM })
+    outbox.send(peer, { kind: MESSAGE.ackCheck, term, index, entryTerm: log.termAt(index) ?? NO_TERM })
   }
 
-  #heartbeat(progress: Progress, round: number): void {
+  #sendHeartbeat(progress: Progress, round: number): void {
     const { outbox, term, log } = this.#node
     progress.heartbeatDue = false
     const commit = logIndex(Math.min(log.commit, progress.match))
@@ -151,39 +152,39 @@ export class Replication<E extends LogEntry> {
     if (progress.told < commit) progress.told = commit
   }
 
-  /** One append at a time; it carries entries where they are at hand, so that a guess that was right costs nothing. */
-  #probe(progress: Progress): void {
+  /** Sends one append and pauses. It carries entries if they are in memory, so a correct guess costs no round trip. */
+  #sendProbe(progress: Progress): void {
     if (progress.paused) return
     const { log } = this.#node
     if (log.termAt(logIndex(progress.next - 1)) === null) {
-      this.#offerSnapshot(progress)
+      this.#startSnapshot(progress)
       return
     }
     const atHand = progress.next <= log.last && progress.next >= log.inMemoryFrom
     const entries = atHand ? this.#entriesFrom(progress.next) : []
-    this.#send(progress, this.#appendOf(progress.next, entries))
+    this.#send(progress, this.#buildAppend(progress.next, entries))
     progress.paused = true
     progress.probedTick = this.#nowTick
   }
 
-  #stream(progress: Progress): void {
+  #replicate(progress: Progress): void {
     const { log } = this.#node
-    // Also with a full window: what was on its way may be lost, and what follows is gone from the log.
+    // Check this even if the window is full: the appends in flight may be lost, and the next entries are trimmed.
     if (log.termAt(logIndex(progress.next - 1)) === null) {
-      this.#offerSnapshot(progress)
+      this.#startSnapshot(progress)
       return
     }
     while (progress.next <= log.last && progress.window.open && !progress.fetching) {
       if (progress.next < log.inMemoryFrom) this.#fetch(progress)
-      else this.#append(progress, this.#entriesFrom(progress.next))
+      else this.#sendEntries(progress, this.#entriesFrom(progress.next))
     }
     const toTell = Math.min(log.commit, progress.next - 1)
-    if (progress.nudge || (progress.told < toTell && !this.#holdsNotices))
-      this.#send(progress, this.#appendOf(progress.next, []))
+    if (progress.nudge || (progress.told < toTell && !this.#defersCommitUpdates))
+      this.#send(progress, this.#buildAppend(progress.next, []))
   }
 
-  #append(progress: Progress, entries: readonly E[]): void {
-    const append = this.#appendOf(progress.next, entries)
+  #sendEntries(progress: Progress, entries: readonly E[]): void {
+    const append = this.#buildAppend(progress.next, entries)
     let bytes = 0
     for (let i = 0; i < entries.length; i++) bytes += entries[i]!.bytes
     progress.next = logIndex(progress.next + entries.length)
@@ -199,19 +200,19 @@ export class Replication<E extends LogEntry> {
 
   #entriesFrom(next: LogIndex): readonly E[] {
     const { log, limits } = this.#node
-    const same = this.#same
+    const same = this.#lastAppend
     if (same !== null && same.previousIndex === next - 1 && same.entries.length > 0) return same.entries
     return log.slice(next, limits.appendBytesMax, limits.appendEntriesMax)
   }
 
-  #appendOf(next: LogIndex, entries: readonly E[]): Append<E> {
+  #buildAppend(next: LogIndex, entries: readonly E[]): Append<E> {
     const { term, log } = this.#node
     const previousIndex = logIndex(next - 1)
-    const same = this.#same
+    const same = this.#lastAppend
     if (same !== null && same.previousIndex === previousIndex && same.entries.length === entries.length) return same
     const previousTerm = log.termAt(previousIndex)!
-    this.#same = { kind: MESSAGE.append, term, previousIndex, previousTerm, commit: log.commit, entries }
-    return this.#same
+    this.#lastAppend = { kind: MESSAGE.append, term, previousIndex, previousTerm, commit: log.commit, entries }
+    return this.#lastAppend
   }
 
   #fetch(progress: Progress): void {
@@ -226,36 +227,36 @@ export class Replication<E extends LogEntry> {
     })
   }
 
-  #offerSnapshot(progress: Progress): void {
+  #startSnapshot(progress: Progress): void {
     const { log } = this.#node
     progress.awaitSnapshot(log.applied, log.termAt(log.applied)!)
-    this.#remindOfSnapshot(progress)
+    this.#sendSnapshotOffer(progress)
     this.#snapshots.push(progress.peer)
   }
 
-  /** Once more from time to time: the answer may be lost. Who has all that was offered says so. */
-  #remindOfSnapshot(progress: Progress): void {
+  /** The offer is repeated periodically, because the reply may be lost. A follower that has the index replies. */
+  #sendSnapshotOffer(progress: Progress): void {
     const { outbox, term, limits } = this.#node
     const { peer, offered: index, offeredTerm: lastTerm } = progress
     outbox.send(peer, { kind: MESSAGE.snapshot, term, index, lastTerm })
     progress.retryTick = this.#nowTick + limits.electionTicksMin
   }
 
-  /** From what it is known to have; of one that has said nothing yet, it is guessed that it has everything. */
-  #startOver(progress: Progress): void {
+  /** Probes again from `match`, or from the end of the log if the follower has acknowledged nothing. */
+  #restartProbe(progress: Progress): void {
     progress.probe(logIndex((progress.match > 0 ? progress.match : this.#node.log.last) + 1))
   }
 
-  #refused(progress: Progress, reply: AppendReply): void {
+  #onRejected(progress: Progress, reply: AppendReply): void {
     const { log } = this.#node
-    // It has acknowledged that: either this is older, or its directory is.
+    // It rejects an index that it has acknowledged: either the reply is stale, or its directory was rolled back.
     if (progress.match > 0 && reply.index <= progress.match) progress.reminderDue = true
     if (progress.state === 'replicate') {
-      // Something got lost on the way. A refusal of what has since been acknowledged is an old one.
-      if (reply.index > progress.match) this.#startOver(progress)
+      // An append was lost, unless the index has since been acknowledged, in which case the rejection is stale.
+      if (reply.index > progress.match) this.#restartProbe(progress)
     } else if (progress.state === 'probe' && reply.index === progress.next - 1) {
       const hint = logIndex(Math.min(reply.hintIndex, log.last))
-      // Of this log's entries up to there, the first whose term the follower may share.
+      // Skip back to the last local entry whose term the follower may share.
       const agree = reply.hintTerm > 0 ? log.lastAtMost(hint, reply.hintTerm) : hint
       progress.probe(logIndex(Math.max(progress.match, Math.min(reply.index - 1, agree)) + 1))
     }

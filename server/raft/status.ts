@@ -1,4 +1,4 @@
-/** The core as others see it: a live view, so that looking costs nothing. */
+/** A live, read-only view of the Raft core. Reading it copies no state. */
 import type { LogIndex, PeerId, Term } from '@leasehold/protocol'
 import type { Node } from './node.js'
 import type { Configuration, LogEntry, LostWord, PeerProgress, RaftStatus, Role } from './types.js'

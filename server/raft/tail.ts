@@ -1,23 +1,23 @@
-/** The newest entries of the log, in memory: those that wait to be durable or committed, and as many older ones as fit. */
+/** The in-memory suffix of the log: all entries not yet durable and committed, and as many older ones as fit. */
 import { type LogIndex, logIndex } from '@leasehold/protocol'
 import type { LogEntry } from './types.js'
 
-/** Dropped places at the front are given back once there are this many, and more than half. */
+/** The array is compacted once its empty leading slots exceed both this number and half of its length. */
 const SLACK = 1_024
 
 export class Tail<E extends LogEntry> {
-  /** Entries stand from `#head` on; in front of it are places of dropped ones. */
+  /** Slots before `#head` belonged to dropped entries. */
   #entries: (E | undefined)[] = []
   #head = 0
   #first: LogIndex
   #bytes = 0
 
-  /** `first` is the index that the first entry to come will have. */
+  /** `first` is the index of the next entry to be added. */
   constructor(first: LogIndex) {
     this.#first = first
   }
 
-  /** Of what is in memory; one past the end of the log where nothing is. */
+  /** The first index in memory, or one past the end of the log if the tail is empty. */
   get first(): LogIndex {
     return this.#first
   }
@@ -37,7 +37,7 @@ export class Tail<E extends LogEntry> {
     this.#bytes += entry.bytes
   }
 
-  /** Forgets the entries from `from` on. */
+  /** Removes the entries from `from` on. */
   cut(from: LogIndex): void {
     if (from <= this.#first) {
       this.restart(from)
@@ -46,7 +46,7 @@ export class Tail<E extends LogEntry> {
     while (this.#first + this.count > from) this.#bytes -= this.#entries.pop()!.bytes
   }
 
-  /** Forgets everything; `first` is the index that comes next. */
+  /** Removes all entries. `first` is the index of the next entry to be added. */
   restart(first: LogIndex): void {
     this.#entries = []
     this.#head = 0
@@ -64,7 +64,7 @@ export class Tail<E extends LogEntry> {
     }
   }
 
-  /** Entries in [from, through], as many as fit the bounds, the first one always. `from` is in memory. */
+  /** Returns as many entries in [from, through] as fit the limits, but at least one. `from` must be in memory. */
   slice(from: LogIndex, through: LogIndex, bytesMax: number, countMax: number): E[] {
     const out: E[] = []
     let bytes = 0

@@ -1,31 +1,31 @@
 /**
- * The term of every entry of the log, without the entries: terms only grow along a log, so a run per term says it all. So
- * a leader can compare logs with a follower, and answer for entries that are no longer in memory.
+ * The term of every log entry, run-length encoded: terms never decrease along a log, so there is one run per term. This
+ * lets the core compare logs without loading entries that are no longer in memory.
  */
 import { type LogIndex, logIndex, type Term, term } from '@leasehold/protocol'
 
 export interface TermRun {
   readonly term: Term
-  /** Its first entry. */
+  /** The index of the run's first entry. */
   readonly from: LogIndex
 }
 
 export class Terms {
-  /** Terms and first entries both grow strictly. The first run holds the base; never empty. */
+  /** Strictly increasing in both term and index. Never empty: the first run starts at the base. */
   readonly #runs: TermRun[]
   #base: LogIndex
 
-  /** `base` is the index in front of the log: the last entry that was trimmed, or 0. */
+  /** `base` is the index just before the log: the last trimmed entry, or 0. */
   constructor(base: LogIndex, runs: readonly TermRun[]) {
     this.#base = base
     this.#runs = runs.map((run) => ({ term: run.term, from: logIndex(Math.max(run.from, base)) }))
     if (this.#runs[0]?.from !== base) {
-      if (base !== 0) throw new Error(`nobody says the term of entry ${base}, in front of the log`)
+      if (base !== 0) throw new Error(`the term of entry ${base}, just before the log, is unknown`)
       this.#runs.unshift({ term: term(0), from: base })
     }
     for (let i = 1; i < this.#runs.length; i++) {
       const [a, b] = [this.#runs[i - 1]!, this.#runs[i]!]
-      if (a.term >= b.term || a.from >= b.from) throw new Error('terms grow along a log')
+      if (a.term >= b.term || a.from >= b.from) throw new Error('terms must increase along the log')
     }
   }
 
@@ -37,22 +37,22 @@ export class Terms {
     return this.#runs[this.#runs.length - 1]!.term
   }
 
-  /** For an index from base to the end of the log (of which this knows nothing). */
+  /** `index` must lie between the base and the end of the log. The upper bound is not checked. */
   at(index: LogIndex): Term {
     return this.#runs[this.#find(index)]!.term
   }
 
-  /** The entry that follows the last one. */
+  /** Records the term of a newly appended entry. */
   add(index: LogIndex, of: Term): void {
     if (of !== this.last) this.#runs.push({ term: of, from: index })
   }
 
-  /** Entries from here on are gone. */
+  /** Removes the entries from `from` on. */
   cut(from: LogIndex): void {
     while (this.#runs.length > 1 && this.#runs[this.#runs.length - 1]!.from >= from) this.#runs.pop()
   }
 
-  /** Entries up to here are gone; the term of the last one of them stays known. */
+  /** Removes the entries up to and including `base`, but keeps the term of `base`. */
   trim(base: LogIndex): void {
     const keep = this.#find(base)
     this.#runs.splice(0, keep)
@@ -60,7 +60,7 @@ export class Terms {
     this.#base = base
   }
 
-  /** The last entry at or before `index` whose term is at most `of`; below the base where there is none. */
+  /** The last index at or before `index` whose term is at most `maxTerm`, or `base - 1` if there is none. */
   lastAtMost(index: LogIndex, of: Term): LogIndex {
     for (let i = this.#find(index), end = index as number; i >= 0; i--) {
       const run = this.#runs[i]!
@@ -71,8 +71,8 @@ export class Terms {
   }
 
   #find(index: LogIndex): number {
-    if (index < this.#base) throw new Error(`the log says nothing of entry ${index}`)
-    // Nearly always asked about the newest terms.
+    if (index < this.#base) throw new Error(`entry ${index} has been trimmed`)
+    // Search backward, because nearly all lookups are for recent terms.
     let i = this.#runs.length - 1
     while (this.#runs[i]!.from > index) i--
     return i

@@ -1,37 +1,37 @@
 /**
- * The words of the consensus core: peers, configurations, messages, and what goes in and out of it. Types only.
+ * The interface of the Raft core: its messages, inputs and outputs.
  *
- * The core is pure and synchronous. It never reads a clock or a disk; randomness is handed in. It compares the ids of peers, and knows nothing else about them.
- * Whoever drives it (`server/log/raft-log.ts`) calls one of its inputs, and then takes what has come of it:
+ * The core is deterministic and synchronous. It reads no clock or disk, its randomness is injected, and peer ids are
+ * opaque to it. The driver (`server/log/raft-log.ts`) calls an input and then takes the outputs:
  *
- *   each tick:                   raft.tick()
- *   a message has come:          raft.step(from, message)
- *   there are commands:          raft.propose(entries)                   while it leads, as far as raft.roomBytes allows
+ *   on each tick:                raft.tick()
+ *   on a message:                raft.step(from, message)
+ *   on new commands:             raft.propose(entries)              leader only, while raft.proposalBytesLeft > 0
  *
- *   after each of these:         send(raft.takeMessages())
- *     no write is under way:     write = raft.takeWrite(); save write.hardState, then write.entries; sync; and then
- *                                raft.written(); send(write.replies)     never before: they promise what was written
- *     something is committed:    apply(raft.takeCommitted(bytes)); raft.applied(index)
- *                                raft.reconfigured(configuration)        for an entry that changes it
+ *   after each input:            send(raft.takeMessages())
+ *     if no write is in flight:  write = raft.takeWrite(); save write.hardState, then write.entries; sync;
+ *                                raft.written(); send(write.replies)    never before the sync
+ *     committed entries:         apply(raft.takeCommitted(bytes)); raft.applied(index)
+ *                                raft.reconfigured(configuration)       for each configuration entry
  *     reads, fetches, snapshots: raft.takeReads(), takeFetches(), takeSnapshots()
  */
 import type { LogIndex, PeerId, Term } from '@leasehold/protocol'
 
-/** Who votes and who only learns. A majority of `voters`, and of `outgoing` while there are any (joint consensus), decides. */
+/** The cluster's members. A quorum is a majority of `voters` and, during joint consensus, also of `outgoing`. */
 export interface Configuration {
   readonly voters: readonly PeerId[]
-  /** The voters before the change that is under way; empty outside of one. */
+  /** The voters before the change in progress. Empty unless the configuration is joint. */
   readonly outgoing: readonly PeerId[]
   readonly learners: readonly PeerId[]
 }
 
-/** What the core must know of an entry; the rest is its owner's. */
+/** The fields of an entry that the core needs. The driver may add others. */
 export interface LogEntry {
   readonly term: Term
   readonly index: LogIndex
-  /** Carries a change of the configuration. At most one of them is ever committed and unapplied. */
+  /** Whether this is a configuration entry. A leader proposes one only after it has applied the previous one. */
   readonly reconfigures: boolean
-  /** About what it takes on the wire and in memory. */
+  /** The approximate size on the wire and in memory. */
   readonly bytes: number
 }
 
@@ -49,15 +49,15 @@ export const MESSAGE = {
   appendReply: 6,
   heartbeat: 7,
   heartbeatReply: 8,
-  /** Tells a follower that what it lacks is no longer in the log: a snapshot is on its way, outside of these messages. */
+  /** Announces a snapshot to a follower whose next entries have been trimmed. The data uses a separate channel. */
   snapshot: 9,
   snapshotReply: 10,
   timeoutNow: 11,
   readIndex: 12,
   readIndexReply: 13,
-  /** Reminds a follower of what it has acknowledged in this term: its log must still hold it. */
-  reminder: 14,
-  /** It does not: the directory has come back older than it was. */
+  /** Asks a follower to verify that its log still has what it acknowledged in this term. */
+  ackCheck: 14,
+  /** The reply to a failed `ackCheck`: the data directory was rolled back. */
   lost: 15,
 } as const
 
@@ -69,15 +69,16 @@ export interface PreVote extends Sent {
   readonly kind: typeof MESSAGE.preVote | typeof MESSAGE.vote
   readonly lastIndex: LogIndex
   readonly lastTerm: Term
-  /** Campaigns because the leader asked it to: voters that hear from the leader answer all the same. */
-  readonly handover: boolean
+  /** Set for a leadership transfer. Voters then consider the request even if they are in contact with a leader. */
+  readonly transfer: boolean
 }
 export interface VoteReply extends Sent {
   readonly kind: typeof MESSAGE.preVoteReply | typeof MESSAGE.voteReply
   readonly granted: boolean
   /**
-   * What the voter knows to be committed, and its term. A candidate that holds this entry knows so, too. It may have to: voters that a
-   * change has removed know that it is committed and no longer lead, and those who stay cannot win without knowing it.
+   * The voter's commit index. A candidate that has this entry, with `commitTerm`, commits it too. This is needed for
+   * liveness: removed voters that know the change is committed no longer campaign, and the remaining voters may be
+   * unable to win until they learn it.
    */
   readonly commit: LogIndex
   readonly commitTerm: Term
@@ -92,17 +93,17 @@ export interface Append<E extends LogEntry> extends Sent {
 export interface AppendReply extends Sent {
   readonly kind: typeof MESSAGE.appendReply
   readonly accepted: boolean
-  /** Accepted: all up to here is synced there. Refused: the `previousIndex` that was refused. */
+  /** If accepted, the log matches and is synced up to this index. If rejected, the append's `previousIndex`. */
   readonly index: LogIndex
-  /** Refused: where the logs may agree at the latest, and the term there. */
+  /** If rejected, the highest index at which the logs may match. `hintTerm` is the follower's term at that index. */
   readonly hintIndex: LogIndex
   readonly hintTerm: Term
 }
 export interface Heartbeat extends Sent {
   readonly kind: typeof MESSAGE.heartbeat
-  /** Never above what this follower is known to have. */
+  /** Never above the follower's match index. */
   readonly commit: LogIndex
-  /** Of the newest read that waits for this round; 0: none. Answered as it came. */
+  /** The read round to confirm, or 0 for none. The reply echoes it. */
   readonly round: number
 }
 export interface HeartbeatReply extends Sent {
@@ -117,7 +118,7 @@ export interface SnapshotOffer extends Sent {
 export interface SnapshotReply extends Sent {
   readonly kind: typeof MESSAGE.snapshotReply
   readonly installed: boolean
-  /** Where the follower's log stands afterwards. */
+  /** The follower's commit index afterward. */
   readonly index: LogIndex
 }
 export interface TimeoutNow extends Sent {
@@ -125,26 +126,26 @@ export interface TimeoutNow extends Sent {
 }
 export interface ReadIndex extends Sent {
   readonly kind: typeof MESSAGE.readIndex
-  /** The asker's own number of the read. */
+  /** The read's id, chosen by the sender. */
   readonly read: number
 }
 export interface ReadIndexReply extends Sent {
   readonly kind: typeof MESSAGE.readIndexReply
   readonly read: number
-  /** 0: not answered here (no leader, or nothing committed in its term yet): ask again. */
+  /** The read index, or 0 if the read was rejected (by a non-leader, or a full queue) and should be retried. */
   readonly index: LogIndex
 }
 
 export interface Reminder extends Sent {
-  readonly kind: typeof MESSAGE.reminder
-  /** Acknowledged by this follower, in this term, as durable and the same as the leader's. */
+  readonly kind: typeof MESSAGE.ackCheck
+  /** An index that the follower has acknowledged in this term. */
   readonly index: LogIndex
-  /** Of that entry; 0: no longer in the leader's log, hence committed. */
+  /** The term of that entry, or 0 if the leader has trimmed it, which implies that it is committed. */
   readonly entryTerm: Term
 }
 export interface Lost extends Sent {
   readonly kind: typeof MESSAGE.lost
-  /** That it was reminded of. */
+  /** The index in the `AckCheck`. */
   readonly index: LogIndex
 }
 
@@ -169,26 +170,23 @@ export interface Addressed<E extends LogEntry> {
 }
 
 /**
- * What is to be made durable together. Only one write is under way at a time; meanwhile the next one gathers. `replies` (votes,
- * requests for votes, acknowledgements) leave only once it is durable.
+ * State to persist together. One write is in flight at a time, while the next accumulates. `replies` (granted votes,
+ * vote requests and acknowledgments) must be sent only after the write is durable.
  */
 export interface Write<E extends LogEntry> {
-  /** Null where it has not changed. */
+  /** Null if unchanged. */
   readonly hardState: HardState | null
-  /** In order; the first one may replace a suffix of the log. */
+  /** In order. The first may replace a suffix of the log. */
   readonly entries: readonly E[]
   readonly replies: readonly Addressed<E>[]
 }
 
 /**
- * Entries that are not in memory and that a follower lacks: read them, and hand them to `fetched` (at least one; fewer than asked
- * for is fine), or say `fetchFailed`. Each fetch is answered by one of the two.
+ * A request to read entries that are not in memory. The driver must complete each one, by calling either `fetched` with
+ * a non-empty prefix of the range, or `fetchFailed`.
  */
 export interface Fetch {
-  /**
-   * A follower; or this peer itself: entries that were on disk at the start are not in memory, and once they are committed they
-   * are fetched for takeCommitted in this way.
-   */
+  /** The follower that needs the entries, or this member's own id if they are for `takeCommitted`. */
   readonly to: PeerId
   readonly from: LogIndex
   /** Inclusive. */
@@ -196,18 +194,18 @@ export interface Fetch {
   readonly bytesMax: number
 }
 
-/** A read may be served once this much is applied. */
+/** The result of a ReadIndex request. */
 export interface ReadState {
   readonly read: number
-  /** 0: it was refused, ask again later. */
+  /** The read may be served once this index is applied. 0 if it was rejected and should be retried. */
   readonly index: LogIndex
 }
 
 export type Role = 'follower' | 'preCandidate' | 'candidate' | 'leader'
 
-/** What a follower had acknowledged and its directory no longer holds. */
+/** An acknowledged entry that is missing from the data directory. */
 export interface LostWord {
-  /** In its term. */
+  /** The leader that received the acknowledgment, in `term`. */
   readonly leader: PeerId
   readonly term: Term
   readonly index: LogIndex
@@ -219,127 +217,127 @@ export interface RaftStatus {
   readonly term: Term
   readonly leader: PeerId | null
   readonly commit: LogIndex
-  /** Of the log as it is kept: lastIndex + 1 where it is empty. */
+  /** The first retained entry, or `lastIndex + 1` if the log is empty. */
   readonly firstIndex: LogIndex
   readonly lastIndex: LogIndex
   readonly configuration: Configuration
   /**
-   * Null in every directory that was not put back to an older state of itself. Otherwise this peer takes no part any more: it neither votes
-   * nor acknowledges nor campaigns, and says so to whoever reminds it. It must end.
+   * Null unless the data directory was rolled back. Once it is set, this member does not vote, acknowledge or campaign.
+   * It only reports the loss in reply to an `AckCheck`, and the process must exit.
    */
   readonly lost: LostWord | null
-  /** Of a leader: where each peer stands. */
+  /** The progress of every other member. Empty unless this member is the leader. */
   readonly progress: readonly PeerProgress[]
 }
 
 export interface PeerProgress {
   readonly peer: PeerId
-  /** lost: it said that its directory is behind what it acknowledged; it counts for nothing. */
+  /** `lost`: the peer reported that it has lost acknowledged writes, and counts toward no quorum. */
   readonly state: 'probe' | 'replicate' | 'snapshot' | 'lost'
   readonly match: LogIndex
   readonly next: LogIndex
   readonly active: boolean
   /**
-   * It has synced everything that was committed an election timeout ago, so a commit that needs it would not wait long. Lag is measured
-   * in time because a count of entries says nothing about their size or the link's speed.
+   * The peer has synced everything that was committed an election timeout ago, so a commit that needs it would not wait
+   * long. Lag is measured in time because an entry count reflects neither entry size nor link speed.
    */
   readonly caughtUp: boolean
 }
 
-/** What a core starts from: what is on disk. */
+/** The initial state of the core, as recovered from disk. */
 export interface RaftStart {
   readonly id: PeerId
   readonly hardState: HardState
   /** As of `applied`. */
   readonly configuration: Configuration
-  /** Of the log on disk; first - 1 = last where it is empty. */
+  /** The first entry on disk, or `lastIndex + 1` if the log is empty. */
   readonly firstIndex: LogIndex
   readonly lastIndex: LogIndex
-  /** For each term with entries in [firstIndex - 1, lastIndex]: its first index there, in order. Index 0 has term 0. */
+  /** The first index of each term within [firstIndex - 1, lastIndex], in order. Index 0 has term 0. */
   readonly terms: readonly { readonly term: Term; readonly from: LogIndex }[]
   /** Applied, hence committed. At least firstIndex - 1. */
   readonly applied: LogIndex
-  /** Known to be committed. At least `applied`; 1 in a directory that was just formed, whose first entry is committed by definition. */
+  /** At least `applied`. 1 in a newly bootstrapped directory, whose first entry is committed by definition. */
   readonly commit: LogIndex
   /**
-   * Which entries in (applied, lastIndex] change the configuration, in order. A second one proves that the first is committed;
-   * without knowing it, a restarted member could campaign among voters that are long replaced.
+   * The configuration entries in (applied, lastIndex], in order. A second one proves that the first is committed.
+   * Without that inference, a restarted member could campaign among voters that were replaced long ago.
    */
   readonly reconfigurations: readonly LogIndex[]
-  /** Uniform in [0, 1): redraws election timeouts. */
+  /** Uniform in [0, 1). Randomizes election timeouts. */
   readonly random: () => number
 }
 
-/** The seam of raft/. Inputs never throw for what a peer sent; they throw where the owner breaks the contract. */
+/** The Raft core. Its inputs never throw because of a peer's message, only if the driver violates this contract. */
 export interface RaftCore<E extends LogEntry> {
-  /** A live view: what must outlast the next input is to be copied. */
+  /** A live view. Copy any value that must survive the next input. */
   readonly status: RaftStatus
-  /** Of a leader: a quorum has answered within an election timeout. Time may be gathered only while it is true. */
+  /** Leader only: a quorum has replied within an election timeout. Cluster time may advance only while this holds. */
   readonly quorumFresh: boolean
-  /** The next tick decides nothing: it may as well come together with the one after it. */
+  /** The next tick has nothing to do, so the driver may deliver it together with the following one. */
   readonly idle: boolean
-  /** Of a leader: how many bytes of entries may still be proposed before some are committed; negative where it is overdrawn. */
+  /** Leader only: how many more bytes may be proposed before some commit. Negative if the limit was exceeded. */
   readonly roomBytes: number
   /**
-   * Of a leader: while it is true, a follower learns what is committed with the next entries, a heartbeat, or the answer to its read, and
-   * not at once: fewer messages, where more entries follow soon. False at first.
+   * Leader only: if true, a new commit index is not sent on its own, but with the next entries, heartbeat or read
+   * reply. This saves messages when more entries follow soon. Initially false.
    */
   holdsNotices: boolean
-  /** Of a leader: an entry that reconfigures may be proposed now; propose throws otherwise. */
+  /** Leader only: whether a configuration entry may be proposed now. If not, `propose` throws on one. */
   readonly mayReconfigure: boolean
 
-  // inputs
+  // Inputs.
   tick(): void
   step(from: PeerId, message: Message<E>): void
   /**
-   * The link to a peer closed: it counts as silent at once. A follower that loses its leader so campaigns within a few ticks.
-   * A link that nothing was said of is taken to be up.
+   * The link to a peer closed, so the peer counts as inactive immediately. If it was the leader, this follower
+   * campaigns within a few ticks. Links are assumed to be up until this is called.
    */
   linkDown(peer: PeerId): void
   linkUp(peer: PeerId): void
-  /** Leaders only: entries that continue the log in this term. Throws elsewhere. */
+  /** Appends entries that continue the log in the current term. Throws if this member is not the leader. */
   propose(entries: readonly E[]): void
   /**
-   * Asks for a read of what is committed now: own number, growing, and not used by an earlier process of this peer (a late answer to
-   * that one would be taken for this one's). The answer comes through takeReads().
+   * Requests a read index, which `takeReads` later returns. Read ids must increase, and must differ from those of this
+   * member's earlier processes, or a delayed reply to one of those would be accepted.
    */
   readIndex(read: number): void
-  /** The write that was taken is durable. */
+  /** The write from `takeWrite` is durable. */
   written(): void
   fetched(to: PeerId, entries: readonly E[]): void
-  /** What could not be fetched is no longer there: the follower needs a snapshot. */
+  /** The entries of a fetch are unavailable, so the follower needs a snapshot. */
   fetchFailed(to: PeerId): void
-  /** Entries up to here were applied; a configuration that one of them made is handed in before. */
+  /** Entries up to `index` have been applied. Call `reconfigured` first for any configuration among them. */
   applied(index: LogIndex): void
   reconfigured(configuration: Configuration): void
   /** The log was trimmed on disk: entries below `first` are gone. */
   trimmed(first: LogIndex): void
-  /** Ask before a snapshot is installed: false where it would take away what the log holds, or bring nothing. */
+  /** Call before installing a snapshot. False if it would add nothing, or would discard matching entries. */
   needsSnapshot(index: LogIndex, term: Term): boolean
   /**
-   * A snapshot was installed and is durable: the log is empty and continues after it. From needsSnapshot until then no write may be under
-   * way and nothing be taken to be applied; messages may come.
+   * A snapshot is installed and durable, and replaces the whole log. Between `needsSnapshot` and this call, no write
+   * may be in flight and `takeCommitted` must not be called. Messages may still be delivered.
    */
   restored(index: LogIndex, term: Term, configuration: Configuration): void
-  /** The snapshot for this follower could not be sent; it is tried again later. */
+  /** Sending a snapshot to this follower failed. The core retries later. */
   snapshotFailed(to: PeerId): void
-  /** Hands leadership to a voter that has caught up. False where that cannot be. */
+  /** Starts a leadership transfer. False unless `to` is a connected, replicating voter, or if another has started. */
   handOver(to: PeerId): boolean
-  /** Campaigns now (a single voter, or tests). */
+  /** Campaigns immediately. For a single voter, and for tests. */
   campaign(): void
 
-  // what has come of them; each call hands over and forgets
+  // Outputs. Each item is returned only once.
   /**
-   * To be sent at once. The leader's appends are among these: they travel while it syncs. Peers that get the same get the same
-   * message object, so that it need be encoded once.
+   * Messages to send immediately. They include the leader's appends, which are sent in parallel with its own sync.
+   * Peers that get the same append get the same object, so it needs to be encoded only once.
    */
   takeMessages(): readonly Addressed<E>[]
-  /** Null where nothing is to be written, or a write is under way. */
+  /** Null if there is nothing to write, or a write is in flight. */
   takeWrite(): Write<E> | null
-  /** Committed and synced here, in order, not handed over before. */
+  /** The next entries that are committed and synced locally, in order. */
   takeCommitted(bytesMax: number): readonly E[]
   takeReads(): readonly ReadState[]
   takeFetches(): readonly Fetch[]
-  /** Followers that need a snapshot, once each; the outcome comes back as a snapshotReply, or snapshotFailed. */
+  /** Followers that need a snapshot. The outcome arrives as a `snapshotReply` message or a `snapshotFailed` call. */
   takeSnapshots(): readonly PeerId[]
 }

@@ -1,6 +1,6 @@
 /**
- * Whether a message can be what a correct peer sent: numbers are whole and in range, entries follow one another. What is not
- * is ignored, so that garbage never reaches the log's invariants.
+ * Validates incoming Raft messages: numbers must be integers in range, and entries must be consecutive. The core
+ * ignores malformed messages, so they cannot break the log's invariants.
  */
 import type { RaftLimits } from './limits.js'
 import { type Append, type LogEntry, MESSAGE, type Message } from './types.js'
@@ -11,7 +11,7 @@ const isFlag = (value: unknown) => typeof value === 'boolean'
 export function isWellFormed<E extends LogEntry>(message: Message<E>, limits: RaftLimits): boolean {
   const max = limits.numberMax
   const m = message
-  // Nobody leads or campaigns in term 0. A peer that was never formed may refuse from there.
+  // Term 0 has no leader or candidate, but a member that has not been bootstrapped may reject a pre-vote in it.
   if (!within(m.term, max) || (m.term === 0 && m.kind !== MESSAGE.preVoteReply)) return false
   switch (m.kind) {
     case MESSAGE.append:
@@ -24,7 +24,7 @@ export function isWellFormed<E extends LogEntry>(message: Message<E>, limits: Ra
       return within(m.round, max)
     case MESSAGE.preVote:
     case MESSAGE.vote:
-      return within(m.lastIndex, max) && within(m.lastTerm, m.term) && isFlag(m.handover)
+      return within(m.lastIndex, max) && within(m.lastTerm, m.term) && isFlag(m.transfer)
     case MESSAGE.preVoteReply:
     case MESSAGE.voteReply:
       return isFlag(m.granted) && within(m.commit, max) && within(m.commitTerm, max)
@@ -36,7 +36,7 @@ export function isWellFormed<E extends LogEntry>(message: Message<E>, limits: Ra
       return within(m.read, Number.MAX_SAFE_INTEGER)
     case MESSAGE.readIndexReply:
       return within(m.read, Number.MAX_SAFE_INTEGER) && within(m.index, max)
-    case MESSAGE.reminder:
+    case MESSAGE.ackCheck:
       return within(m.index, max) && m.index > 0 && within(m.entryTerm, m.term)
     case MESSAGE.lost:
       return within(m.index, max)
@@ -47,7 +47,7 @@ export function isWellFormed<E extends LogEntry>(message: Message<E>, limits: Ra
   }
 }
 
-/** Entries continue what they claim to follow, and terms never go back nor beyond the leader's. */
+/** Checks that indexes are consecutive, and that terms neither decrease nor exceed the leader's. */
 function follows<E extends LogEntry>({ term, previousIndex, previousTerm, entries }: Append<E>, max: number): boolean {
   if (!within(previousIndex, max) || !within(previousTerm, term) || !Array.isArray(entries)) return false
   let last: number = previousTerm
@@ -56,6 +56,6 @@ function follows<E extends LogEntry>({ term, previousIndex, previousTerm, entrie
     if (entry.index !== previousIndex + 1 + i || !within(entry.term, term) || entry.term < last) return false
     last = entry.term
   }
-  // Index 0 has term 0, and no entry has.
+  // Index 0 has term 0, and no real entry does.
   return previousIndex > 0 ? previousTerm > 0 : previousTerm === 0 && (entries.length === 0 || entries[0]!.term > 0)
 }

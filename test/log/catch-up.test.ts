@@ -1,4 +1,4 @@
-/** A member that has much to catch up with leaves time to others, and is never deaf meanwhile. */
+/** A member that is far behind catches up in time slices, so it stays responsive and leaves CPU for others. */
 import { LOG_LIMITS } from '@leasehold/server/log'
 import { CHANNEL } from '@leasehold/server/ports'
 import type { ReplicaOptions } from '@leasehold/server/replica'
@@ -9,7 +9,7 @@ import { acquire, assertSameHistory } from '../replica/support/commands.js'
 const { applyBytes, behindEntries, breathMsMax, snapshotRestMsMax, snapshotStallMsMax } = LOG_LIMITS
 const TOGETHER = 20
 
-/** Three members; one of them was cut off while so many large batches were committed, and is back. */
+/** Three members, one of which is partitioned while the others commit `batches` large batches. */
 async function missed(batches: number, options: Partial<ReplicaOptions> = {}) {
   const cluster = await Cluster.of(3, 1, options)
   const [behind, other] = cluster.followers as [Member, Member]
@@ -29,7 +29,7 @@ async function upToDate(cluster: Cluster, { replica }: Member): Promise<void> {
   while (replica.status.appliedIndex < commitIndex) await cluster.run(20)
 }
 
-/** The member's clock, on which work takes time. */
+/** Patches the member's clock so that `work(ms)` advances it. */
 function busyClock({ clock }: Member) {
   const real = clock.monotonicMs.bind(clock)
   let workedMs = 0
@@ -46,7 +46,7 @@ interface Share {
   entries: number
 }
 
-/** What a member applies without letting others speak, an entry in a millisecond. */
+/** Records what the member applies in each time slice. Each entry takes 1 ms. */
 function sharesOf(member: Member): Share[] {
   const shares: Share[] = []
   const { real, work } = busyClock(member)
@@ -67,7 +67,7 @@ function sharesOf(member: Member): Share[] {
   return shares
 }
 
-t.test('what was committed meanwhile is applied a share at a time, with a rest after each', async (t) => {
+t.test('missed entries are applied in time slices, with a pause after each', async (t) => {
   const batches = 2 * behindEntries
   const { cluster, behind } = await missed(batches)
   const shares = sharesOf(behind)
@@ -77,7 +77,7 @@ t.test('what was committed meanwhile is applied a share at a time, with a rest a
   let rests = 0
   for (const [i, { atMs, entries, bytes }] of shares.entries()) {
     left -= entries
-    // Whoever is nearly there is in a hurry again.
+    // A member that has almost caught up no longer pauses.
     if (left < behindEntries) break
     if (entries === 1) continue
     t.ok(bytes <= applyBytes, `${bytes} bytes`)
@@ -90,7 +90,7 @@ t.test('what was committed meanwhile is applied a share at a time, with a rest a
   await cluster.close()
 })
 
-/** The pieces of snapshots as a member takes them, each of which takes it so long; a millisecond where nothing is said. */
+/** Records the snapshot chunks that the member processes. Chunk i takes `durationsMs[i]`, or 1 ms by default. */
 function piecesOf(member: Member, took: readonly number[]) {
   const { real, work } = busyClock(member)
   const { store } = member
@@ -110,7 +110,7 @@ function piecesOf(member: Member, took: readonly number[]) {
   return taken
 }
 
-t.test('after each chunk of a snapshot its receiver rests, twice as long as it worked', async (t) => {
+t.test('a snapshot receiver pauses after each chunk for twice as long as it worked', async (t) => {
   const { cluster, behind } = await missed(80, { tailEntries: 8 })
   const took = [4, 4, 500]
   const taken = piecesOf(behind, took)
@@ -126,7 +126,7 @@ t.test('after each chunk of a snapshot its receiver rests, twice as long as it w
   await cluster.close()
 })
 
-t.test('a late piece of a snapshot from who led before makes nobody wait', async (t) => {
+t.test('a delayed snapshot chunk from a former leader does not stall the transfer', async (t) => {
   const { cluster, behind } = await missed(80, { tailEntries: 8 })
   const late = cluster.followers.find((one) => one !== behind)!
   piecesOf(behind, [4, 4, 4])
@@ -134,7 +134,7 @@ t.test('a late piece of a snapshot from who led before makes nobody wait', async
   cluster.network.swallow = ({ from, to, channel, bytes }) => {
     if (to !== behind.peer || channel !== CHANNEL.bulk || came) return false
     came = true
-    // The first piece again, as another member would have sent it, just after the leader's.
+    // Replay the first chunk as if from another member, just after the leader's copy.
     behind.clock.after(1, () => cluster.network.deliver({ from: late.peer, to, channel, bytes }))
     t.equal(from, cluster.leader.peer)
     return false

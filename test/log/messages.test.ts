@@ -26,7 +26,7 @@ import {
 import { commands, holds, refused, same } from '../protocol/support.js'
 import fc from '../support/fast-check.js'
 
-// Tens of thousands of refusals: nobody reads their stacks.
+// These tests throw tens of thousands of errors, whose stack traces are not needed.
 Error.stackTraceLimit = 0
 
 const natural = fc.oneof(fc.nat(), fc.maxSafeNat())
@@ -55,7 +55,7 @@ const messages: fc.Arbitrary<Message<ReplicaEntry>> = fc.oneof(
     term: terms,
     lastIndex: indexes,
     lastTerm: terms,
-    handover: fc.boolean(),
+    transfer: fc.boolean(),
   }),
   fc.record({
     kind: kinds(MESSAGE.preVoteReply, MESSAGE.voteReply),
@@ -87,7 +87,7 @@ const messages: fc.Arbitrary<Message<ReplicaEntry>> = fc.oneof(
   fc.record({ kind: kinds(MESSAGE.timeoutNow), term: terms }),
   fc.record({ kind: kinds(MESSAGE.readIndex), term: terms, read: numbers.read }),
   fc.record({ kind: kinds(MESSAGE.readIndexReply), term: terms, read: numbers.read, index: indexes }),
-  fc.record({ kind: kinds(MESSAGE.reminder), term: terms, index: indexes, entryTerm: terms }),
+  fc.record({ kind: kinds(MESSAGE.ackCheck), term: terms, index: indexes, entryTerm: terms }),
   fc.record({ kind: kinds(MESSAGE.lost), term: terms, index: indexes }),
 )
 
@@ -117,7 +117,7 @@ const codecs = [
   { name: 'forwarding', decode: decodeForward, bytes: forwards.map(encodeForward) },
 ] as const
 
-/** True if it was refused by a ProtocolError; anything else that is thrown fails the test. */
+/** Whether `act` throws a ProtocolError. Any other exception fails the test. */
 function refuses(act: () => unknown): boolean {
   try {
     act()
@@ -128,11 +128,11 @@ function refuses(act: () => unknown): boolean {
   }
 }
 
-/** Bodies are views, hence buffers of one kind or another: their bytes count. */
+/** Converts bodies to plain arrays, so that different kinds of buffer compare by content. */
 const plain = (value: unknown): unknown =>
   JSON.parse(JSON.stringify(value, (_, v) => (v instanceof Uint8Array ? [...v] : v)))
 
-t.test('what was encoded is decoded again, in every field', async (t) => {
+t.test('messages survive an encode and decode round trip', async (t) => {
   holds(
     t,
     fc.property(messages, (message) => same(plain(decodeMessage(encodeMessage(message))), plain(message))),
@@ -144,13 +144,13 @@ t.test('what was encoded is decoded again, in every field', async (t) => {
   )
 })
 
-t.test('every kind of message is among those', async (t) => {
+t.test('the generator produces every kind of message', async (t) => {
   const seen = new Set(fc.sample(messages, 600).map(({ kind }) => kind))
   t.same(seen, new Set(Object.values(MESSAGE)))
 })
 
 for (const { name, decode, bytes } of codecs) {
-  t.test(`${name}: no beginning of a message, and nothing behind one, is taken for a message`, async (t) => {
+  t.test(`${name}: a truncated message, or one with trailing bytes, is rejected`, async (t) => {
     holds(
       t,
       fc.property(bytes, (whole) => {
@@ -160,7 +160,7 @@ for (const { name, decode, bytes } of codecs) {
       60,
     )
   })
-  t.test(`${name}: garbage, and messages with bytes changed, are decoded or refused and nothing else`, async (t) => {
+  t.test(`${name}: random bytes and corrupted messages either decode or throw ProtocolError`, async (t) => {
     holds(
       t,
       fc.property(fc.uint8Array({ maxLength: 80 }), (garbage) => {
@@ -201,7 +201,7 @@ const append = (entries: readonly ReplicaEntry[]): Message<ReplicaEntry> => ({
   entries,
 })
 
-t.test('a body goes out as it is at hand, and comes back as a view of what came', async (t) => {
+t.test('a body is sent without re-encoding, and decoded as a view of the input', async (t) => {
   const body = encodeCommands([{ op: INTERNAL_OP.sweep }])
   const bytes = encodeMessage(append([{ ...entry([{ op: INTERNAL_OP.beat }]), body }]))
   const decoded = decodeMessage(bytes)
@@ -210,7 +210,7 @@ t.test('a body goes out as it is at hand, and comes back as a view of what came'
   t.equal(decoded.entries[0]!.body.buffer, bytes.buffer)
 })
 
-t.test('an entry says of itself what the core must know', async (t) => {
+t.test('a decoded entry has the derived fields that the Raft core needs', async (t) => {
   const configuration = { voters: ['n1@d1'], outgoing: [], learners: [], addresses: { 'n1@d1': 'h:1' } }
   const configure = { op: INTERNAL_OP.configure, configuration }
   const decoded = decodeMessage(encodeMessage(append([entry([configure]), entry([{ op: INTERNAL_OP.beat }])])))
@@ -222,7 +222,7 @@ t.test('an entry says of itself what the core must know', async (t) => {
   t.ok(decoded.entries.every(({ bytes, body }) => bytes > body.length))
 })
 
-t.test("what is too much for one message is the sender's error, and refused where it comes from outside", async (t) => {
+t.test('an oversized message throws RangeError on encoding, and is rejected on decoding', async (t) => {
   const many = new Array(MESSAGE_LIMITS.entriesMax + 1).fill(entry([]))
   t.throws(() => encodeMessage(append(many)), RangeError)
   const large = { ...entry([]), body: new Uint8Array(MESSAGE_LIMITS.bodyBytesMax + 1) }
@@ -236,7 +236,7 @@ t.test("what is too much for one message is the sender's error, and refused wher
   t.equal(most.kind === MESSAGE.append && most.entries.length, MESSAGE_LIMITS.entriesMax)
 })
 
-t.test('a refusal names what is wrong', async (t) => {
+t.test('a decoding error names the problem', async (t) => {
   const cases: [readonly unknown[], RegExp][] = [
     [[99, 1], /kind/],
     [[MESSAGE.readIndex, 1], /takes 3 fields, not 2/],
@@ -255,13 +255,13 @@ t.test('a refusal names what is wrong', async (t) => {
   refused(t, () => decodeForward(pack([FORWARD.refusal, 1, 1, 1, 77])), 'INVALID_ARGUMENT', /reason 77/)
 })
 
-t.test('a standing of 0.2.0 has no budget', async (t) => {
+t.test('a health report from 0.2.0 has no budget', async (t) => {
   const standing = decodeForward(pack([FORWARD.standing, 1, 2, false]))
   t.strictSame(standing, { kind: FORWARD.standing, term: 1, applied: 2, low: false })
   t.same(unpack(encodeForward(standing)), [FORWARD.standing, 1, 2, false])
 })
 
-t.test('what a later version says besides is passed over, but never of an entry', async (t) => {
+t.test('extra fields from a later version are ignored in a message, but rejected in an entry', async (t) => {
   holds(
     t,
     fc.property(messages, (message) => {
@@ -285,7 +285,7 @@ t.test('what a later version says besides is passed over, but never of an entry'
   ]) {
     try {
       decodeMessage(pack([MESSAGE.append, 1, 0, 0, 0, [entry]]))
-      t.fail('it was taken')
+      t.fail('the entry was accepted')
     } catch (error) {
       t.ok(error instanceof NewerEntry, String(error))
     }

@@ -1,4 +1,4 @@
-/** When the news of a commit leaves: with the next entries, after a while, or at once where somebody elsewhere waits for it. */
+/** When the leader sends a new commit index: after a short delay, or immediately if a follower may be waiting. */
 import { LOG_LIMITS, type ReplicaEntry } from '@leasehold/server/log'
 import t from 'tap'
 import { CommitNotifier } from '#server/log/commit-notifier.js'
@@ -11,10 +11,10 @@ function world() {
   return { clock, told, notices }
 }
 
-/** A batch that this member gathered. */
+/** One committed batch from `member`. */
 const of = (member: string, batch = 1) => [{ member, batch } as ReplicaEntry]
 
-t.test('of its own batches it waits a little, once for all that are committed meanwhile', async (t) => {
+t.test("updates for the leader's own batches are deferred, and share one timer", async (t) => {
   const { clock, told, notices } = world()
   notices.committed(of('n1'))
   t.ok(notices.held)
@@ -24,14 +24,14 @@ t.test('of its own batches it waits a little, once for all that are committed me
   t.ok(notices.held)
   clock.advance(LOG_LIMITS.noticeMs / 2)
   t.equal(told.due, 1)
-  t.notOk(notices.held, 'now')
-  t.ok(notices.held, 'once')
+  t.notOk(notices.held, 'sent when the timer fires')
+  t.ok(notices.held, 'sent only once')
   notices.committed(of('n1', 3))
   clock.advance(LOG_LIMITS.noticeMs)
   t.equal(told.due, 2)
 })
 
-t.test("another member's batch, and the leader's own words to the cluster, are told at once", async (t) => {
+t.test('updates for forwarded batches and internal entries are sent immediately', async (t) => {
   for (const entries of [of('n2'), of('n1', 0), [...of('n1'), ...of('n3'), ...of('n1')]]) {
     const { clock, notices } = world()
     notices.committed(entries)
@@ -41,7 +41,7 @@ t.test("another member's batch, and the leader's own words to the cluster, are t
   }
 })
 
-t.test('closed, it waits no more', async (t) => {
+t.test('close cancels the timer', async (t) => {
   const { clock, told, notices } = world()
   notices.committed(of('n1'))
   notices.close()

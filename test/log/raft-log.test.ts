@@ -15,7 +15,7 @@ const beat = (timeMs: number): Draft => ({
   commands: [{ op: INTERNAL_OP.beat }],
 })
 
-/** A log of one member over a store whose flushes end when the test says so. */
+/** A single-member log on a fake store, whose flushes the test can hold and release. */
 function alone(store = new FakeStore()) {
   const told: string[] = []
   const fatals: Error[] = []
@@ -39,7 +39,7 @@ function alone(store = new FakeStore()) {
   return { told, fatals, follower, store, log: new RaftLog(parts) }
 }
 
-/** Leads, with its first entry applied. */
+/** A log that is the leader and has applied its first entry. */
 async function leading() {
   const world = alone()
   world.store.held = true
@@ -51,7 +51,7 @@ async function leading() {
   return world
 }
 
-t.test('it leads a term of its own once that term is on disk', async (t) => {
+t.test('a single member becomes leader only after its new term is on disk', async (t) => {
   const { told, follower, store, log } = alone()
   store.held = true
   await t.rejects(log.readBarrier(), { code: 'NO_QUORUM' })
@@ -68,7 +68,7 @@ t.test('it leads a term of its own once that term is on disk', async (t) => {
   await t.rejects(log.start(follower), /once/)
 })
 
-t.test('a read waits until a term has an entry of its own that is committed', async (t) => {
+t.test('a read waits until an entry of the current term is committed', async (t) => {
   const { follower, store, log } = alone()
   await log.start(follower)
   store.held = true
@@ -90,27 +90,27 @@ t.test('a read waits until a term has an entry of its own that is committed', as
 })
 
 t.test(
-  'there is room for the next batch before the last one is applied; one flush carries all of a batch',
+  'a large append takes one flush, and the next batch may be sealed before it is applied',
   async (t) => {
     const { told, store, log } = await leading()
     const drafts = Array.from({ length: 20 }, () => beat(5))
     t.equal(log.append([...drafts, beat(6)]), 2)
     t.equal(log.ready, false)
-    t.same(told, [], 'nothing from within the call')
+    t.same(told, [], 'no callback runs during append')
     store.release()
     t.same(told, ['room', ...Array.from({ length: 21 }, (_, i) => `apply ${i + 2}`)])
-    t.throws(() => log.append([beat(4)]), /never goes back/)
+    t.throws(() => log.append([beat(4)]), /must not decrease/)
   },
 )
 
-t.test('a few commands are applied before there is room', async (t) => {
+t.test('a small append is applied before the next batch may be sealed', async (t) => {
   const { told, store, log } = await leading()
   log.append([beat(5), beat(6)])
   store.release()
   t.same(told, ['apply 2', 'apply 3', 'room'])
 })
 
-t.test('another flush of the same store keeps it from being ready', async (t) => {
+t.test('the log is not ready during another flush of the same store', async (t) => {
   const { store, log } = await leading()
   t.equal(log.ready, true)
   store.flush(() => {})
@@ -119,7 +119,7 @@ t.test('another flush of the same store keeps it from being ready', async (t) =>
   t.equal(log.ready, true)
 })
 
-t.test('closing waits for the append under way; it leads no more', async (t) => {
+t.test('close waits for the append in flight, and ends leadership', async (t) => {
   const { told, store, log } = await leading()
   log.append([beat(5)])
   let closed = false
@@ -135,7 +135,7 @@ t.test('closing waits for the append under way; it leads no more', async (t) => 
   await log.close()
 })
 
-t.test('trimming forgets the entries up to and including the one named', async (t) => {
+t.test('trim discards entries up to and including the given index', async (t) => {
   const { store, log } = await leading()
   for (let i = 0; i < 8; i++) {
     log.append([beat(5)])

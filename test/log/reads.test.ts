@@ -1,4 +1,4 @@
-/** Rounds of reads: shared, never begun before the call, and refused in bounded time. */
+/** Read barriers share rounds, never use a round that started before the call, and time out. */
 
 import { logIndex } from '@leasehold/protocol'
 import { LOG_LIMITS } from '@leasehold/server/log'
@@ -24,33 +24,33 @@ async function done(promise: Promise<void>): Promise<boolean> {
   return settled
 }
 
-t.test('whoever comes while a round is under way joins the next one, all in one', async (t) => {
+t.test('barriers requested during a round share the next round', async (t) => {
   const { world, reads: r } = reads()
   const first = r.barrier()
   const late = r.barrier()
   t.equal(r.barrier(), late)
   t.same(world.asked, [101], 'one round at a time')
   r.answered([{ read: 101, index: logIndex(0) }])
-  t.equal(await done(first), false, 'refused: it is asked again')
+  t.equal(await done(first), false, 'a rejected request leaves the barrier pending')
   r.answered([{ read: 101, index: logIndex(3) }])
   t.same(world.asked, [101, 102])
-  t.equal(await done(first), false, 'known, and not yet applied')
+  t.equal(await done(first), false, 'the read index is not applied yet')
   world.applied = 3
   r.applied()
   t.equal(await done(first), true)
-  t.equal(await done(late), false, 'the round that began before it says nothing of it')
+  t.equal(await done(late), false, 'an earlier round does not resolve a later barrier')
   r.answered([{ read: 102, index: logIndex(3) }])
   t.equal(await done(late), true)
 })
 
-t.test('a round without an answer is asked again, under a number of its own; any of its answers serves', async (t) => {
+t.test('an unanswered round is retried with a new id, and a reply to any attempt resolves it', async (t) => {
   const { world, reads: r } = reads()
   const barrier = r.barrier()
   world.nowMs = LOG_LIMITS.readAgainMs
   r.tick()
   t.same(world.asked, [101, 102])
   r.answered([{ read: 100, index: logIndex(1) }])
-  t.equal(await done(barrier), false, 'an answer to another process is none')
+  t.equal(await done(barrier), false, "a reply to another process's read is ignored")
   r.answered([{ read: 102, index: logIndex(0) }])
   r.answered([{ read: 101, index: logIndex(0) }])
   world.applied = 9
@@ -58,7 +58,7 @@ t.test('a round without an answer is asked again, under a number of its own; any
   t.equal(await done(barrier), true)
 })
 
-t.test('nobody waits for ever: for an answer, for the apply, or for a log that is closed', async (t) => {
+t.test('a barrier rejects if its reply or its apply times out, or the log closes', async (t) => {
   const { world, reads: r } = reads()
   const landing = r.barrier()
   r.answered([{ read: 101, index: logIndex(5) }])

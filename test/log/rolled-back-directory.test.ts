@@ -1,10 +1,10 @@
-/** A member whose directory comes back older than what it acknowledged is told so by its leader, and takes no part any more. */
+/** A member whose data directory has lost acknowledged writes learns this from its leader, and stops participating. */
 import { ERRORS, OK } from '@leasehold/protocol'
 import t from 'tap'
 import { Cluster, type Member } from '../replica/support/cluster.js'
 import { acquire, assertSameHistory } from '../replica/support/commands.js'
 
-/** A follower whose directory was copied before the cluster went on, and which is down. */
+/** A cluster with a stopped follower, and a copy of that follower's directory from before the last write. */
 async function copied() {
   const cluster = await Cluster.of(3)
   const { leader } = cluster
@@ -18,14 +18,14 @@ async function copied() {
   return { cluster, leader, one, other, copy }
 }
 
-/** Runs until a member ends by itself; resolves to the error. */
+/** Runs the cluster until a member has a fatal error, and returns the error. */
 async function ending(cluster: Cluster): Promise<Error> {
   for (let ms = 0; ms < 10_000 && cluster.fatals.length === 0; ms += 10) await cluster.run(10).catch(() => {})
   return cluster.fatals.splice(0)[0]!
 }
 
 t.test(
-  'a copy of a directory is put back: the member ends, says what to do, and refuses at every later start',
+  'a member restored from an old copy exits with instructions, and refuses to restart',
   async (t) => {
     const { cluster, leader, one, copy } = await copied()
     const term = leader.replica.status.term
@@ -34,20 +34,20 @@ t.test(
     const refusal = await ending(cluster)
     t.match(refusal, {
       code: 'BEHIND',
-      message: /came back older.*leader "n\d@d-n\d".*Remove this member.*empty directory/s,
+      message: /was rolled back.*leader "n\d@d-n\d".*Remove this member.*empty directory/s,
     })
     t.not(one.replica.status.role, 'leader')
     const seen = leader.replica.status.peers.find(({ peer }) => peer === one.peer)
-    t.match(seen, { match: 0, active: false }, 'its leader counts it no more')
+    t.match(seen, { match: 0, active: false }, 'the leader no longer counts it')
     await one.kill()
     for (const _ of [1, 2]) await t.rejects(one.start(), { code: 'BEHIND', message: refusal.message })
-    t.equal((await leader.call(acquire('later'))).code, OK, 'the others go on')
+    t.equal((await leader.call(acquire('later'))).code, OK, 'the others keep serving')
     t.equal(leader.replica.status.term, term, 'under the same leader')
     await cluster.close()
   },
 )
 
-t.test('what it acknowledged before counts no more: with it and the leader alone nothing is committed', async (t) => {
+t.test('a rolled-back member does not count toward the quorum', async (t) => {
   const { cluster, leader, one, other, copy } = await copied()
   await other.kill()
   one.disk = copy
@@ -60,11 +60,11 @@ t.test('what it acknowledged before counts no more: with it and the leader alone
   await other.start()
   t.equal((await cluster.until(asked.last)).code, ERRORS.OUTCOME_UNKNOWN.wire)
   await cluster.settled()
-  t.equal((await leader.call(acquire('later'))).code, OK, 'as soon as another one is there')
+  t.equal((await leader.call(acquire('later'))).code, OK, 'writes resume when the other follower returns')
   await cluster.close()
 })
 
-t.test('a directory that lost nothing is never accused, however often its member is killed and cut off', async (t) => {
+t.test('repeated crashes and partitions are never mistaken for a rollback', async (t) => {
   const cluster = await Cluster.of(3)
   for (let round = 0; round < 12; round++) {
     const member = cluster.followers[round % 2]!

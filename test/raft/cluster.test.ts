@@ -1,10 +1,10 @@
-/** The normal course of things. */
+/** Elections and replication on a reliable network. */
 import t from 'tap'
 import { IdealCluster } from './cluster.js'
 
 const of = (...voters: string[]) => ({ voters, outgoing: [], learners: [] })
 
-t.test('a single voter leads after its first tick, and commits what is on its own disk', async (t) => {
+t.test('a single voter becomes leader after one tick, and commits what it has synced', async (t) => {
   const alone = new IdealCluster(of('a'))
   alone.tick()
   t.match(alone.leader?.status, { id: 'a', term: 2 })
@@ -15,7 +15,7 @@ t.test('a single voter leads after its first tick, and commits what is on its ow
   t.same(alone.leader!.takeReads(), [{ read: 1, index: 3 }])
 })
 
-t.test('three elect one leader, and all apply the same in the same order', async (t) => {
+t.test('three voters elect one leader, and apply the same entries in the same order', async (t) => {
   const three = new IdealCluster(of('a', 'b', 'c'))
   three.tick(21)
   t.equal([...three.cores.values()].filter(({ status }) => status.role === 'leader').length, 1)
@@ -24,10 +24,10 @@ t.test('three elect one leader, and all apply the same in the same order', async
   for (const id of ['a', 'b', 'c']) t.same(three.applied.get(id), ['x', 'y', 'z'], id)
   const { term } = three.leader!.status
   three.tick(100)
-  t.equal(three.leader!.status.term, term, 'and stays in office')
+  t.equal(three.leader!.status.term, term, 'the leader is stable')
 })
 
-t.test('two of three go on without the third, which catches up when it is back', async (t) => {
+t.test('two of three voters make progress without the third, which catches up when it returns', async (t) => {
   const three = new IdealCluster(of('a', 'b', 'c'))
   three.tick(21)
   three.propose('x')

@@ -1,4 +1,4 @@
-/** Cores on an ideal network: every message arrives, every write lands at once. For claims about the normal course of things. */
+/** Raft cores on an ideal network: messages arrive and writes complete immediately, unless a member is isolated. */
 import { type LogIndex, logIndex, type Term, term } from '@leasehold/protocol'
 import { type Configuration, type LogEntry, Raft, type RaftLimits } from '@leasehold/server/raft'
 
@@ -10,7 +10,7 @@ export const item = (of: Term, index: LogIndex, text: string): Item => {
   return { term: of, index, text, bytes: 10, reconfigures: text.startsWith('configure') }
 }
 
-/** A fresh core whose directory was just formed: entry 1 is there, committed by definition. */
+/** A core on a newly bootstrapped directory, whose entry 1 is committed by definition. */
 export function formed(
   id: string,
   configuration: Configuration,
@@ -66,15 +66,15 @@ export class IdealCluster {
     this.settle()
   }
 
-  /** Until nothing happens any more. */
+  /** Runs until no core has any output. */
   settle(): void {
     for (let busy = true; busy; ) {
       busy = false
-      for (const [id, core] of this.cores) if (this.#turn(id, core)) busy = true
+      for (const [id, core] of this.cores) if (this.#drain(id, core)) busy = true
     }
   }
 
-  #turn(id: string, core: Raft<Item>): boolean {
+  #drain(id: string, core: Raft<Item>): boolean {
     const messages = [...core.takeMessages()]
     const write = core.takeWrite()
     if (write !== null) {

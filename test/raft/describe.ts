@@ -1,4 +1,4 @@
-/** Messages, writes and states in the words of the scenarios. */
+/** Formats messages, writes and states for the scenario transcripts. */
 import type { Configuration, HardState, Message, Raft, Write } from '@leasehold/server/raft'
 import { MESSAGE } from '@leasehold/server/raft'
 import type { Item } from './cluster.js'
@@ -11,7 +11,7 @@ export function messageInWords(m: Message<Item>): string {
     case MESSAGE.preVote:
       return `pre-vote ${m.term}, last ${m.lastIndex}@${m.lastTerm}`
     case MESSAGE.vote:
-      return `vote ${m.term}, last ${m.lastIndex}@${m.lastTerm}${m.handover ? ', handover' : ''}`
+      return `vote ${m.term}, last ${m.lastIndex}@${m.lastTerm}${m.transfer ? ', transfer' : ''}`
     case MESSAGE.preVoteReply:
       return `pre-vote-reply ${m.term} ${yes(m.granted)}, commit ${m.commit}@${m.commitTerm}`
     case MESSAGE.voteReply:
@@ -39,8 +39,8 @@ export function messageInWords(m: Message<Item>): string {
       return `read-index ${m.term}, read ${m.read}`
     case MESSAGE.readIndexReply:
       return `read-index-reply ${m.term}, read ${m.read} at ${m.index}`
-    case MESSAGE.reminder:
-      return `reminder ${m.term}, of ${m.index}@${m.entryTerm}`
+    case MESSAGE.ackCheck:
+      return `ack-check ${m.term}, of ${m.index}@${m.entryTerm}`
     case MESSAGE.lost:
       return `lost ${m.term}, of ${m.index}`
   }
@@ -60,7 +60,7 @@ export function configurationInWords({ voters, outgoing, learners }: Configurati
 export function stateInWords({ status }: Raft<Item>, hardState: HardState, disk: readonly Item[]): string {
   const { role, term, leader, commit, lastIndex, configuration, progress, lost } = status
   const peers = progress.map(({ peer, state, match, next }) => `, ${peer} ${state} ${match}/${next}`).join('')
-  const led = leader !== null && role !== 'leader' ? ` under ${leader}` : ''
+  const led = leader !== null && role !== 'leader' ? ` of ${leader}` : ''
   return (
     `${role}${led}${lost === null ? '' : `, lost ${lost.index} of term ${lost.term}`}, term ${term}, commit ${commit}, last ${lastIndex}, [${configurationInWords(configuration)}]${peers};` +
     ` on disk term ${hardState.term} vote ${hardState.votedFor ?? '-'}${names(disk)}`

@@ -1,4 +1,4 @@
-/** Whatever a peer or a stranger sends, in whatever state: nothing is thrown, and what is committed stays. */
+/** Fuzzes the core with arbitrary messages from any sender: it must not throw, or lower its commit index or term. */
 
 import { type LogIndex, logIndex, term } from '@leasehold/protocol'
 import { MESSAGE, type Message, type Raft } from '@leasehold/server/raft'
@@ -7,7 +7,7 @@ import fc from '../support/fast-check.js'
 import { formed, type Item, item } from './cluster.js'
 
 const of = { voters: ['a', 'b', 'c'], outgoing: [], learners: ['d'] }
-/** Mostly near the truth, where a wrong number does the most harm. */
+/** Mostly plausible values, because a number that is slightly wrong does the most harm. */
 const numbers = fc.oneof(
   { weight: 8, arbitrary: fc.integer({ min: 0, max: 8 }) },
   { weight: 1, arbitrary: fc.constantFrom(-1, 0.5, Number.NaN, 2 ** 48, 2 ** 53, Number.POSITIVE_INFINITY) },
@@ -23,7 +23,7 @@ const entries = fc.array(
   { maxLength: 4 },
 )
 const following = fc.tuple(fc.integer({ min: 0, max: 6 }), fc.array(fc.integer({ min: 1, max: 5 }), { maxLength: 4 }))
-/** Entries that do follow one another. */
+/** Well-formed, consecutive entries. */
 const ordered = following.map(([first, terms]) => {
   const sorted = [...terms].sort((x, y) => x - y)
   return { previousIndex: first, entries: sorted.map((of, i) => item(term(of), logIndex(first + 1 + i), 'x')) }
@@ -34,7 +34,7 @@ const message = fc
     term: numbers,
     lastIndex: numbers,
     lastTerm: numbers,
-    handover: fc.boolean(),
+    transfer: fc.boolean(),
     granted: fc.boolean(),
     commit: numbers,
     commitTerm: numbers,
@@ -78,7 +78,7 @@ function act(core: Raft<Item>, step: string): void {
   }
 }
 
-/** Takes everything; answers fetches with nothing worse than what was written. */
+/** Takes all outputs, and serves fetches from what was written. */
 function take(core: Raft<Item>, disk: Map<LogIndex, Item>, sync: boolean): void {
   core.takeMessages()
   const write = core.takeWrite()
@@ -94,7 +94,7 @@ function take(core: Raft<Item>, disk: Map<LogIndex, Item>, sync: boolean): void 
   for (const entry of core.takeCommitted(100)) core.applied(entry.index)
 }
 
-t.test('garbage from anybody throws nothing, and takes back nothing that was committed', async (t) => {
+t.test('arbitrary messages never cause an exception, or lower the commit index or the term', async (t) => {
   fc.assert(
     fc.property(steps, fc.boolean(), (all, syncs) => {
       const core = formed('a', of, () => 0.5)
@@ -112,5 +112,5 @@ t.test('garbage from anybody throws nothing, and takes back nothing that was com
     }),
     { numRuns: 3_000 },
   )
-  t.pass('3,000 lives')
+  t.pass('3,000 runs')
 })

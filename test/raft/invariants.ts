@@ -1,6 +1,6 @@
 /**
- * The five safety properties of Raft, and what a quorum's disks and reads owe on top, judged at every step of a world. It looks at what
- * leaves the cores and what is on the disks; how the cores come to it is not its business.
+ * Checks the five safety properties of Raft, plus durability and read freshness, at every step of a simulation. It
+ * observes only the cores' outputs and status, and the disks.
  */
 import type { Addressed, Configuration, Raft } from '@leasehold/server/raft'
 import { MESSAGE } from '@leasehold/server/raft'
@@ -10,47 +10,43 @@ import type { Volume } from './volume.js'
 export class Judge {
   readonly #leaders = new Map<number, string>()
   readonly #votes = new Map<string, string>()
-  /** By index and term: what it is, and the term of the entry in front of it. */
+  /** By index and term: the entry's text and the term of the previous entry. */
   readonly #entries = new Map<string, string>()
   readonly #committed = new Map<number, string>()
   readonly #commits = new Map<string, number>()
-  /** The highest index that anybody has known to be committed. */
+  /** The highest commit index that any member has had. */
   highest = 1
 
-  /** An entry goes to a disk, behind one of this term. */
+  /** Called for each entry that is written to a disk, with the term of the entry before it. */
   wrote(id: string, leads: boolean, entry: Item, previousTerm: number, replaces: boolean): void {
     const name = `${entry.index}@${entry.term}`
     const is = `${entry.text} after ${previousTerm}`
-    this.#same(
-      this.#entries,
-      name,
-      is,
-      'log matching: entries of one index and term are one, and so are those in front',
-    )
+    this.#assertConsistent(this.#entries, name, is, 'log matching')
     if (leads && replaces) throw new Error(`leader append-only: ${id} leads and replaces entry ${name}`)
   }
 
   sent(from: string, { message }: Addressed<Item>, to: string, disk: Volume): void {
     if (message.kind === MESSAGE.voteReply && message.granted) {
-      this.#same(this.#votes, `${from} in ${message.term}`, to, 'one vote a term, also through crashes')
+      this.#assertConsistent(this.#votes, `${from} in ${message.term}`, to, 'one vote per term')
       const { term, votedFor } = disk.hardState
       if (term !== message.term || votedFor !== to) throw new Error(`vote before sync: ${from} for ${to}`)
     }
-    if (message.kind === MESSAGE.vote && disk.hardState.term < message.term) throw new Error(`${from} asks before sync`)
+    if (message.kind === MESSAGE.vote && disk.hardState.term < message.term)
+      throw new Error(`vote request before sync: ${from}`)
     if (message.kind === MESSAGE.appendReply && message.accepted && message.index > disk.lastIndex) {
       throw new Error(`ack before sync: ${from} of ${message.index}, its disk ends at ${disk.lastIndex}`)
     }
   }
 
-  /** After every input to a core. `disks` are all there are. */
+  /** Called after every input to a core, with the disks of all members. */
   looked(core: Raft<Item>, disks: ReadonlyMap<string, Volume>): void {
     const { id, role, term, commit, configuration, lost } = core.status
-    if (lost !== null) throw new Error(`falsely accused: ${id} of having lost ${lost.index}, which is on its disk`)
-    if (role === 'leader' && this.#leaders.get(term) !== id) this.#elected(id, term, disks.get(id)!)
+    if (lost !== null) throw new Error(`false data loss: ${id} reports losing ${lost.index}, which is on its disk`)
+    if (role === 'leader' && this.#leaders.get(term) !== id) this.#checkElection(id, term, disks.get(id)!)
     const before = this.#commits.get(id) ?? 0
     this.#commits.set(id, commit)
     if (role === 'leader' && commit > before && commit > this.highest) {
-      this.#counted(commit, term, configuration, disks)
+      this.#checkQuorum(commit, term, configuration, disks)
     }
     this.highest = Math.max(this.highest, commit)
   }
@@ -59,18 +55,18 @@ export class Judge {
     this.#commits.delete(id)
   }
 
-  /** State machine safety: at one index all apply one entry. */
+  /** State machine safety: all members apply the same entry at each index. */
   applied(entry: Item): void {
-    this.#same(this.#committed, entry.index, `${entry.term} ${entry.text}`, 'one entry is applied at an index')
+    this.#assertConsistent(this.#committed, entry.index, `${entry.term} ${entry.text}`, 'state machine safety')
   }
 
-  /** A read that was asked for when `floor` was committed somewhere. */
+  /** Checks a read's index. `floor` is the highest commit index at the time of the request. */
   read(id: string, floor: number, index: number): void {
     if (index !== 0 && index < floor)
       throw new Error(`stale read: ${id} reads at ${index}, ${floor} was committed before`)
   }
 
-  #elected(id: string, term: number, disk: Volume): void {
+  #checkElection(id: string, term: number, disk: Volume): void {
     if (this.#leaders.has(term))
       throw new Error(`election safety: ${id} and ${this.#leaders.get(term)} lead term ${term}`)
     this.#leaders.set(term, id)
@@ -83,7 +79,7 @@ export class Judge {
     }
   }
 
-  #counted(
+  #checkQuorum(
     commit: number,
     term: number,
     { voters, outgoing }: Configuration,
@@ -99,7 +95,7 @@ export class Judge {
     }
   }
 
-  #same<Key>(known: Map<Key, string>, key: Key, is: string, claim: string): void {
+  #assertConsistent<Key>(known: Map<Key, string>, key: Key, is: string, claim: string): void {
     const was = known.get(key)
     if (was !== undefined && was !== is) throw new Error(`${claim}: ${key} is ${was} and ${is}`)
     known.set(key, is)

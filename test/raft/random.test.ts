@@ -1,17 +1,17 @@
 /**
- * Raft's safety, at every step of lives that nobody planned; and that every one of them goes on once the world is kind again. A failure
- * names its seed.
+ * Randomized simulation of Raft. Checks safety at every step, and that the cluster recovers once the faults stop. A
+ * failure reports its seed.
  */
 import t from 'tap'
 import { type Member, World } from './simulation.js'
 
 const STEPS = 2_000
-/** Steps of calm, and then of storm. */
+/** The length in steps of each phase. Phases with few faults alternate with phases with many. */
 const WEATHER = 400
-/** Of kindness, in ticks. */
+/** How many ticks the cluster gets to recover. */
 const ROUNDS = 200
 
-/** One thing happens. Mostly the normal course, so that something is there to be broken; at times a storm. */
+/** Runs one random event. Most are normal operation, so that the faults have state to break. */
 function happen(world: World, storm: boolean): void {
   const member = world.pick(world.members)
   const dice = world.random()
@@ -43,7 +43,7 @@ function mishap(world: World, member: Member): void {
 function deliverOne(world: World): void {
   const { parcels } = world
   if (parcels.length === 0) return
-  // Mostly the oldest ones, sometimes any: what is delayed comes much later.
+  // Usually deliver one of the oldest packets, and sometimes any packet.
   const span = world.chance(0.8) ? Math.min(4, parcels.length) : parcels.length
   const [parcel] = parcels.splice(Math.floor(world.random() * span), 1)
   if (world.chance(0.05)) parcels.push(parcel!)
@@ -52,7 +52,7 @@ function deliverOne(world: World): void {
   if (parcels.length > 200) for (const old of parcels.splice(0, 100)) world.lose(old)
 }
 
-/** Somebody who believes to lead; there may be several. */
+/** Usually one of the members that consider themselves the leader, otherwise `member`. */
 function leaderOr(world: World, member: Member): Member {
   const leaders = world.members.filter(({ core }) => core?.status.role === 'leader')
   return leaders.length > 0 && world.chance(0.9) ? world.pick(leaders) : member
@@ -67,7 +67,7 @@ function tick(world: World, member: Member): void {
   if (world.chance(member.pace)) world.feed(member, (core) => core.tick())
 }
 
-/** It hears nobody, nobody hears it, and no link says so. It is slow, too: it still leads when somebody else does. */
+/** Partitions the member without closing its links. It also slows down, so it stays leader after it is replaced. */
 function isolate(world: World, member: Member): void {
   member.pace = 0.1
   for (const { id } of world.members) world.cut.add(`${member.id}>${id}`).add(`${id}>${member.id}`)
@@ -84,7 +84,7 @@ function drawVoters(world: World): [string[], string[]] {
   return [voters.length > 0 ? voters : [world.members[0]!.id], learners]
 }
 
-/** The world is kind: everybody runs, hears everybody, and writes at once. True once all members have applied a new entry. */
+/** Stops all faults and restarts every member. Returns true if all members then apply the leader's whole log. */
 function heals(world: World): boolean {
   world.cut.clear()
   world.calm = true
@@ -120,13 +120,13 @@ function live(seed: number, voters: number, spares: number): void {
   const world = new World(seed, voters, spares)
   try {
     for (let step = 0; step < STEPS; step++) happen(world, step % (2 * WEATHER) >= WEATHER)
-    if (!heals(world)) throw new Error(`it does not recover: ${world.describe()}`)
+    if (!heals(world)) throw new Error(`the cluster did not recover: ${world.describe()}`)
   } catch (error) {
     throw new Error(`seed ${seed}: ${(error as Error).message}`, { cause: error })
   }
 }
 
-/** More of them: `RAFT_SEEDS=5000 node test/dist/raft/random.test.js`. */
+/** To run more seeds: `RAFT_SEEDS=5000 node test/dist/raft/random.test.js`. */
 const FROM = Number(process.env.RAFT_SEED ?? 1)
 const COUNT = Number(process.env.RAFT_SEEDS ?? 200)
 
@@ -135,7 +135,7 @@ for (const [voters, spares] of [
   [5, 0],
   [3, 2],
 ] as const) {
-  t.test(`${voters} voters and ${spares} others keep Raft's promises in ${COUNT} hostile worlds`, async (t) => {
+  t.test(`${voters} voters and ${spares} spare members stay safe and recover in ${COUNT} simulations`, async (t) => {
     for (let seed = FROM; seed < FROM + COUNT; seed++) {
       try {
         live(seed * 10 + voters + spares, voters, spares)
@@ -144,6 +144,6 @@ for (const [voters, spares] of [
         return
       }
     }
-    t.pass('all of them')
+    t.pass('all seeds')
   })
 }

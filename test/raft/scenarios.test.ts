@@ -1,6 +1,6 @@
 /**
- * Scenes from the literature, and from what went wrong in other implementations, each as a transcript that people can read.
- * `RAFT_SCENARIOS=write` writes down how they go now: to be read, line by line, before it is believed.
+ * Data-driven tests of pitfalls from the literature and from other implementations, each as a readable transcript.
+ * `RAFT_SCENARIOS=write` regenerates the expected output. Review the diff line by line before you accept it.
  */
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -10,12 +10,12 @@ import { play } from './script.js'
 const folder = join(import.meta.dirname, '..', '..', '..', 'test', 'raft', 'scenarios')
 const files = readdirSync(folder).sort()
 
-t.test('there are scenes, and none is empty', async (t) => {
-  t.ok(files.length >= 25, `${files.length} scenes`)
+t.test('every scenario has a description and expected output', async (t) => {
+  t.ok(files.length >= 25, `${files.length} scenarios`)
   for (const file of files) {
     const lines = readFileSync(join(folder, file), 'utf8').split('\n')
-    t.match(lines[0], /^# /, `${file} says what it shows`)
-    t.ok(lines.filter((line) => /^[^#>]/.test(line)).length >= 2, `${file} expects something`)
+    t.match(lines[0], /^# /, `${file} has a description`)
+    t.ok(lines.filter((line) => /^[^#>]/.test(line)).length >= 2, `${file} has expected output`)
   }
 })
 
@@ -26,6 +26,6 @@ for (const file of files) {
     const played = play(script)
     if (process.env.RAFT_SCENARIOS === 'write') writeFileSync(path, played)
     t.equal(played, script)
-    t.notMatch(played, /^!/m, 'no command was in vain')
+    t.notMatch(played, /^!/m, 'no command failed')
   })
 }

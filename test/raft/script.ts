@@ -1,15 +1,23 @@
 /**
- * The language of the scenarios. A line that begins with `> ` is a command; the lines after it are what comes of it. `#` begins a
- * comment. Commands:
+ * The scenario interpreter. A line that starts with `> ` is a command, and the lines after it are its expected output.
+ * `#` starts a comment. In the output, `3@2` is the entry with index 3 and term 2. Commands:
  *
- *   cast ID,ID... term T [vote ID] log T T T:CONFIGURATION ... [applied N] in VOTERS [| OUTGOING [| LEARNERS]]
- *   tick ID [N]          campaign ID          propose ID TEXT ...     configure ID VOTERS | OUTGOING | LEARNERS
- *   sync ID              crash ID             restart ID              read ID NUMBER
- *   deliver FROM TO [last | copy]   all that is on the way, or the last of it, or all of it while it also stays on the way
- *   drop FROM TO         link ID ID up|down   handover ID TO          trim ID FIRST
- *   idle ID on|off       draw ID FRACTION     snapshot FROM TO [failed | begun]      installed ID
- *   room ID              quorum ID            notices ID held|sent   copy ID        putback ID (its disk as it was copied)
- *   inject FROM TO KIND JSON        pass N (ticks for all, everything arrives)      settle       show ID ...
+ *   add ID,ID... term T [vote ID] log T T:CONFIGURATION ... [applied N] in VOTERS [| OUTGOING [| LEARNERS]]
+ *   tick ID [N]      campaign ID      propose ID TEXT...      configure ID VOTERS | OUTGOING | LEARNERS
+ *   read ID NUMBER   transfer ID TO   trim ID FIRST           crash ID      restart ID
+ *   sync ID                             complete the write in flight
+ *   deliver FROM TO [last | copy]       deliver all queued messages, only the last, or all while keeping them queued
+ *   drop FROM TO                        discard the queued messages
+ *   inject FROM TO KIND JSON            deliver a forged message
+ *   link ID ID up|down                  open or close a link
+ *   snapshot FROM TO [failed | begun]   install a snapshot, fail it, or start an installation that `installed ID` ends
+ *   backup ID, rollback ID              copy the disk, and later replace the disk with that copy
+ *   apply ID pause|resume               stop or resume applying committed entries
+ *   random ID FRACTION                  set the random number for election timeouts
+ *   commit-updates ID deferred|immediate
+ *   stabilize                           deliver and sync until nothing is left
+ *   run N                               tick every node and stabilize, N times
+ *   status ID..., capacity ID, quorum ID    print the state, `proposalBytesLeft` or `quorumFresh`
  */
 import { logIndex } from '@leasehold/protocol'
 import { MESSAGE, type Message } from '@leasehold/server/raft'
@@ -23,7 +31,7 @@ const number = (word: string | undefined) => {
 }
 
 const COMMANDS: Readonly<Record<string, (stage: Stage, words: Words) => void>> = {
-  cast: (stage, [ids, ...words]) => {
+  add: (stage, [ids, ...words]) => {
     for (const id of ids!.split(',')) stage.cast(id, castingOf(words))
   },
   tick: (stage, [id, count = '1']) => {
@@ -35,10 +43,10 @@ const COMMANDS: Readonly<Record<string, (stage: Stage, words: Words) => void>> =
   sync: (stage, [id]) => stage.sync(id),
   crash: (stage, [id]) => stage.crash(id),
   restart: (stage, [id]) => stage.restart(id),
-  copy: (stage, [id]) => {
+  backup: (stage, [id]) => {
     stage.actor(id).copy = stage.actor(id).disk.copy()
   },
-  putback: (stage, [id]) => {
+  rollback: (stage, [id]) => {
     stage.actor(id).disk = stage.actor(id).copy!.copy()
   },
   read: (stage, [id, read]) => stage.act(id, (core) => core.readIndex(number(read))),
@@ -54,12 +62,12 @@ const COMMANDS: Readonly<Record<string, (stage: Stage, words: Words) => void>> =
       stage.act(one, (core) => (state === 'down' ? core.linkDown(other!) : core.linkUp(other!)))
     }
   },
-  handover: (stage, [id, to]) => {
+  transfer: (stage, [id, to]) => {
     let begun = false
     stage.act(id, (core) => {
       begun = core.handOver(to!)
     })
-    if (!begun) stage.say(`${id} cannot`)
+    if (!begun) stage.say(`${id} cannot transfer leadership`)
   },
   trim: (stage, [id, first]) => {
     const actor = stage.actor(id)
@@ -67,11 +75,11 @@ const COMMANDS: Readonly<Record<string, (stage: Stage, words: Words) => void>> =
     actor.disk.trim(logIndex(number(first)))
     stage.act(id, (core) => core.trimmed(logIndex(number(first))))
   },
-  idle: (stage, [id, state]) => {
-    stage.actor(id).idle = state === 'on'
+  apply: (stage, [id, state]) => {
+    stage.actor(id).idle = state === 'pause'
     stage.take(stage.actor(id))
   },
-  draw: (stage, [id, fraction]) => {
+  random: (stage, [id, fraction]) => {
     stage.actor(id).draw = number(fraction)
   },
   snapshot: (stage, [from, to, how]) => {
@@ -83,7 +91,7 @@ const COMMANDS: Readonly<Record<string, (stage: Stage, words: Words) => void>> =
     const message = { kind: MESSAGE[kind as keyof typeof MESSAGE], ...JSON.parse(json.join(' ')) } as Message<Item>
     stage.deliver(from!, message, to!)
   },
-  pass: (stage, [count]) => {
+  run: (stage, [count]) => {
     quietly(stage, () => {
       for (let i = 0; i < number(count); i++) {
         for (const { id, core } of stage.actors.values()) if (core !== null) stage.act(id, (one) => one.tick())
@@ -91,19 +99,19 @@ const COMMANDS: Readonly<Record<string, (stage: Stage, words: Words) => void>> =
       }
     })
   },
-  room: (stage, [id]) => stage.say(`${id} has room for ${stage.core(id).roomBytes} bytes`),
+  capacity: (stage, [id]) => stage.say(`${id} can propose ${stage.core(id).roomBytes} more bytes`),
   quorum: (stage, [id]) => stage.say(`${id} has ${stage.core(id).quorumFresh ? 'a' : 'no'} quorum`),
-  notices: (stage, [id, how]) =>
+  'commit-updates': (stage, [id, how]) =>
     stage.act(id, (core) => {
-      core.holdsNotices = how === 'held'
+      core.holdsNotices = how === 'deferred'
     }),
-  settle: (stage) => quietly(stage, () => stage.settle()),
-  show: (stage, ids) => {
+  stabilize: (stage) => quietly(stage, () => stage.settle()),
+  status: (stage, ids) => {
     for (const id of ids) stage.show(id)
   },
 }
 
-/** The scenario as it really goes: the same comments and commands, and what came of them. */
+/** Runs a scenario, and returns its comments and commands with the actual output. */
 export function play(script: string): string {
   const stage = new Stage()
   const out: string[] = []
@@ -112,7 +120,7 @@ export function play(script: string): string {
     if (!line.startsWith('> ')) continue
     const [name, ...words] = line.slice(2).trim().split(/\s+/)
     const command = COMMANDS[name!]
-    if (command === undefined) throw new Error(`nobody knows how to ${name}`)
+    if (command === undefined) throw new Error(`unknown command: ${name}`)
     out.push(line)
     try {
       command(stage, words)
@@ -147,12 +155,12 @@ function propose(stage: Stage, id: string | undefined, texts: Words): void {
     try {
       core.propose(texts.map((text, i) => item(term, logIndex(lastIndex + 1 + i), text)))
     } catch (error) {
-      stage.say(`${id} refuses: ${(error as Error).message}`)
+      stage.say(`${id} rejects the proposal: ${(error as Error).message}`)
     }
   })
 }
 
-/** What is on its way from one to the other, in order; taken off where told. */
+/** The messages queued from one node to another, in order. Removes them from the queue if `take` is true. */
 function lettersOf(stage: Stage, from: string, to: string, take: boolean): Message<Item>[] {
   const letters = stage.mail.filter((letter) => letter.from === from && letter.addressed.to === to)
   if (take) for (const letter of letters) stage.mail.splice(stage.mail.indexOf(letter), 1)
@@ -161,7 +169,7 @@ function lettersOf(stage: Stage, from: string, to: string, take: boolean): Messa
 
 function deliver(stage: Stage, from: string, to: string, how: string | undefined): void {
   const letters = lettersOf(stage, from, to, how === undefined)
-  if (letters.length === 0) throw new Error(`nothing is on its way from ${from} to ${to}`)
+  if (letters.length === 0) throw new Error(`no message is queued from ${from} to ${to}`)
   if (how === 'last') {
     const last = stage.mail.findLastIndex((letter) => letter.from === from && letter.addressed.to === to)
     letters.splice(0, letters.length - 1)

@@ -1,6 +1,7 @@
 /**
- * Cores in a hostile world: messages are lost, doubled, delayed past each other, and arrive after their sender's crash; crashes lose the write
- * under way or not; logs are trimmed, so that snapshots are needed; voters come and go. Everything follows from one seed.
+ * A deterministic simulation of Raft cores, driven by one seed. Messages are lost, duplicated, reordered, and delivered
+ * after their sender crashed. A crash may lose the write in flight. Logs are trimmed, so snapshots are needed, and the
+ * set of voters changes.
  */
 import { logIndex, type PeerId, term } from '@leasehold/protocol'
 import { type Addressed, type Configuration, Raft, type RaftLimits, type Write } from '@leasehold/server/raft'
@@ -8,7 +9,7 @@ import { type Item, item } from './cluster.js'
 import { Judge } from './invariants.js'
 import { type SnapshotOf, Volume } from './volume.js'
 
-/** Small, so that every bound is met all the time. */
+/** Limits so small that every one is reached often. */
 export const TIGHT: RaftLimits = {
   heartbeatTicks: 2,
   electionTicksMin: 10,
@@ -30,7 +31,7 @@ interface ConfigureItem extends Item {
 }
 const configurationOf = (entry: Item) => (entry as ConfigureItem).configuration
 
-/** Numbers from a seed (a xorshift over 32 bits). */
+/** A seeded 32-bit xorshift generator of numbers in [0, 1). */
 export function numbers(seed: number): () => number {
   let x = (seed * 0x9e3779b1) | 1
   return () => {
@@ -46,12 +47,12 @@ export class Member {
   readonly disk = new Volume()
   core: Raft<Item> | null = null
   flight: Write<Item> | null = null
-  /** Being installed: meanwhile nothing is written or applied, and messages still come. */
+  /** The snapshot being installed. Meanwhile nothing is written or applied, but messages still arrive. */
   installing: SnapshotOf | null = null
-  /** How many of its ticks come: a process that hardly runs is the last to notice anything. */
+  /** The fraction of its ticks that run. A starved process is the last to notice a timeout. */
   pace = 1
   applied: SnapshotOf
-  /** Reads asked for, and what was committed somewhere by then. */
+  /** Pending reads by id, each with the cluster's highest commit index at the time of the request. */
   readonly reads = new Map<number, number>()
 
   constructor(id: PeerId) {
@@ -70,9 +71,9 @@ export class World {
   readonly judge = new Judge()
   readonly disks: ReadonlyMap<PeerId, Volume>
   readonly parcels: Parcel[] = []
-  /** Pairs that do not hear each other, as `from>to`. */
+  /** One-way partitions, as `from>to`. */
   readonly cut = new Set<string>()
-  /** Everybody applies at once; otherwise some are slow. */
+  /** If true, members apply committed entries immediately. Otherwise they delay at random. */
   calm = false
   #reads = 0
   #texts = 0
@@ -100,12 +101,12 @@ export class World {
     return this.random() < of
   }
 
-  /** Gives a running core an input, and takes and judges what comes of it. */
+  /** Gives an input to the member's core, if it is running, then takes and checks the outputs. */
   feed(member: Member, input: (core: Raft<Item>) => void): void {
     const { core } = member
     if (core === null) return
     input(core)
-    this.#take(member, core)
+    this.#drain(member, core)
   }
 
   start(member: Member): void {
@@ -115,10 +116,10 @@ export class World {
     member.applied = member.disk.checkpoint
     member.reads.clear()
     this.judge.restarted(member.id)
-    this.#take(member, member.core)
+    this.#drain(member, member.core)
   }
 
-  /** The write under way is lost, or it is not; nobody was told either way. */
+  /** The write in flight may or may not reach the disk. Its replies are never sent. */
   crash(member: Member): void {
     if (member.flight !== null && this.chance(0.5)) this.#persist(member, member.flight)
     member.flight = null
@@ -126,29 +127,29 @@ export class World {
     if (member.installing === null) return
     if (this.chance(0.5)) member.disk.install(member.installing)
     member.installing = null
-    // Whoever was sending it sees the link close.
+    // The snapshot's sender sees the link close.
     for (const other of this.members) this.feed(other, (core) => core.snapshotFailed(member.id))
   }
 
   land(member: Member): void {
     const { flight, core } = member
-    if (member.installing !== null) this.#installed(member, member.installing)
+    if (member.installing !== null) this.#finishInstall(member, member.installing)
     if (flight === null || core === null) return
     member.flight = null
     this.#persist(member, flight)
     core.written()
     for (const reply of flight.replies) this.#send(member, reply)
-    this.#take(member, core)
+    this.#drain(member, core)
   }
 
   deliver(parcel: Parcel): void {
     const to = this.members.find(({ id }) => id === parcel.to)
     if (to === undefined || to.core === null || this.cut.has(`${parcel.from}>${parcel.to}`)) this.lose(parcel)
     else if (parcel.kind === 'message') this.feed(to, (core) => core.step(parcel.from, parcel.addressed.message))
-    else if (!this.#install(to, to.core, parcel.snapshot)) this.lose(parcel)
+    else if (!this.#startInstall(to, to.core, parcel.snapshot)) this.lose(parcel)
   }
 
-  /** A message is lost without a word; who sends a snapshot learns that it did not arrive. */
+  /** A message is lost silently, but the sender of a snapshot is notified. */
   lose(parcel: Parcel): void {
     if (parcel.kind === 'message') return
     const from = this.members.find(({ id }) => id === parcel.from)!
@@ -165,7 +166,7 @@ export class World {
     })
   }
 
-  /** A change of voters through a joint configuration, or the second half of one. */
+  /** Enters a joint configuration to change the voters, or leaves the current one. */
   reconfigure(member: Member, voters: readonly PeerId[], learners: readonly PeerId[]): void {
     this.feed(member, (core) => {
       if (!core.mayReconfigure) return
@@ -184,7 +185,7 @@ export class World {
     this.feed(member, (core) => core.readIndex(read))
   }
 
-  /** Keeps a few entries, for followers that are not far behind. */
+  /** Trims the log, but keeps a few entries for followers that lag only slightly. */
   trim(member: Member): void {
     if (member.installing !== null || member.core === null) return
     const first = logIndex(member.applied.index - Math.floor(this.random() * 6))
@@ -203,7 +204,7 @@ export class World {
     }
   }
 
-  /** For people, when something went wrong. */
+  /** The state of every member, for failure messages. */
   describe(): string {
     const lines = this.members.map(({ id, core, applied, flight, disk }) => {
       if (core === null) return `${id} is down`
@@ -232,8 +233,8 @@ export class World {
     this.parcels.push({ kind: 'message', from: from.id, to: addressed.to, addressed })
   }
 
-  #take(member: Member, core: Raft<Item>): void {
-    // What is committed was committed under the configuration that is in force before it is applied.
+  #drain(member: Member, core: Raft<Item>): void {
+    // Check before applying: a commit is judged by the configuration that was active when it happened.
     this.judge.looked(core, this.disks)
     for (const addressed of core.takeMessages()) this.#send(member, addressed)
     if (member.installing === null) {
@@ -266,15 +267,15 @@ export class World {
     }
   }
 
-  #installed(member: Member, snapshot: SnapshotOf): void {
+  #finishInstall(member: Member, snapshot: SnapshotOf): void {
     member.installing = null
     member.disk.install(snapshot)
     member.applied = snapshot
     this.feed(member, (core) => core.restored(snapshot.index, snapshot.term, snapshot.configuration))
   }
 
-  #install(member: Member, core: Raft<Item>, snapshot: SnapshotOf): boolean {
-    // A snapshot is installed while nothing else is being written.
+  #startInstall(member: Member, core: Raft<Item>, snapshot: SnapshotOf): boolean {
+    // An installation may start only while no write is in flight.
     const busy = member.flight !== null || member.installing !== null
     if (busy || !core.needsSnapshot(snapshot.index, snapshot.term)) return false
     member.installing = snapshot

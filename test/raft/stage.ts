@@ -1,4 +1,4 @@
-/** Cores on a stage: nothing moves unless it is told to, and everything that comes of it is put down in words. */
+/** The environment for scenarios: Raft cores that act only on command, with every output recorded as a line of text. */
 import { type LogIndex, logIndex, type Term, term } from '@leasehold/protocol'
 import {
   type Addressed,
@@ -18,15 +18,15 @@ const BYTES_MAX = 1_000
 export class Actor {
   readonly id: string
   disk = new Volume()
-  /** Of its disk, to be put back. */
+  /** A copy of the disk, for `rollback`. */
   copy: Volume | null = null
   core: Raft<Item> | null = null
   write: Write<Item> | null = null
-  /** Draws of election timeouts: 0 is the shortest. */
+  /** The random number for election timeouts. 0 gives the shortest. */
   draw = 0
-  /** Committed entries are not applied meanwhile. */
+  /** While this is true, committed entries are not applied. */
   idle = false
-  /** A snapshot is being installed: nothing is written or applied meanwhile. */
+  /** The snapshot being installed. Meanwhile nothing is written or applied. */
   installing: { index: LogIndex; term: Term; configuration: Configuration } | null = null
   #role = 'follower'
   #applied: { index: LogIndex; term: Term; configuration: Configuration }
@@ -49,7 +49,7 @@ export class Actor {
     this.#role = 'follower'
   }
 
-  /** True where it is news. */
+  /** Whether the role, or the term of a candidate or leader, has changed since the last call. */
   roleChanged(): boolean {
     const { role, term } = this.core!.status
     const now = role === 'follower' ? role : `${role} ${term}`
@@ -86,14 +86,14 @@ export function configurationFrom(text: string): Configuration {
 export class Stage {
   readonly actors = new Map<string, Actor>()
   readonly mail: { readonly from: string; readonly addressed: Addressed<Item> }[] = []
-  /** What happened since it was asked last. */
+  /** The output since the last `takeLines` call. */
   #lines: string[] = []
-  /** Messages and writes are not worth a line. */
+  /** If true, messages, writes and fetches are not printed. */
   quiet = false
 
   actor(id: string | undefined): Actor {
     const actor = this.actors.get(id ?? '')
-    if (actor === undefined) throw new Error(`nobody is called ${id}`)
+    if (actor === undefined) throw new Error(`unknown node: ${id}`)
     return actor
   }
   core(id: string | undefined): Raft<Item> {
@@ -112,7 +112,7 @@ export class Stage {
     return out
   }
 
-  /** An actor with a log of entries of these terms, of which the first `applied` ones are known to be committed. */
+  /** Adds a node with the given log, of which the first `applied` entries are applied. */
   cast(
     id: string,
     of: {
@@ -141,11 +141,11 @@ export class Stage {
   sync(id: string | undefined): void {
     const actor = this.actor(id)
     const { write } = actor
-    if (write === null) throw new Error(`${id} writes nothing`)
+    if (write === null) throw new Error(`${id} has no write in flight`)
     actor.write = null
     actor.disk.write(write)
     this.core(id).written()
-    for (const reply of write.replies) this.#post(actor, reply)
+    for (const reply of write.replies) this.#send(actor, reply)
     this.take(actor)
   }
 
@@ -163,7 +163,7 @@ export class Stage {
     if (this.actor(to).core !== null) this.act(to, (core) => core.step(from, message))
   }
 
-  /** Everything arrives and everything is written, until nothing is left to be done. */
+  /** Delivers all messages and completes all writes, until none are left. */
   settle(): void {
     for (let i = 0; i < 10_000; i++) {
       for (const actor of this.actors.values()) if (actor.core !== null && actor.write !== null) this.sync(actor.id)
@@ -171,7 +171,7 @@ export class Stage {
       if (letter !== undefined) this.deliver(letter.from, letter.addressed.message, letter.addressed.to)
       else if ([...this.actors.values()].every(({ write }) => write === null)) return
     }
-    throw new Error('it never comes to rest')
+    throw new Error('the cluster did not stabilize')
   }
 
   show(id: string | undefined): void {
@@ -183,8 +183,8 @@ export class Stage {
   take(actor: Actor): void {
     const { id, core } = actor
     if (core === null) return
-    if (actor.roleChanged()) this.say(`${id} is ${core.status.role} of ${core.status.term}`)
-    for (const addressed of core.takeMessages()) this.#post(actor, addressed)
+    if (actor.roleChanged()) this.say(`${id} is ${core.status.role} in term ${core.status.term}`)
+    for (const addressed of core.takeMessages()) this.#send(actor, addressed)
     if (actor.write === null && actor.installing === null) {
       actor.write = core.takeWrite()
       if (actor.write !== null && !this.quiet) this.say(`${id} ${writeInWords(actor.write)}`)
@@ -195,9 +195,9 @@ export class Stage {
       else core.fetched(to, actor.disk.range(from, through))
       this.take(actor)
     }
-    for (const to of core.takeSnapshots()) this.say(`${id} owes ${to} a snapshot`)
+    for (const to of core.takeSnapshots()) this.say(`${id} must send ${to} a snapshot`)
     for (const { read, index } of core.takeReads())
-      this.say(`${id} ${index === 0 ? 'refuses' : 'may serve'} read ${read}${index === 0 ? '' : ` at ${index}`}`)
+      this.say(`${id} ${index === 0 ? 'rejects' : 'may serve'} read ${read}${index === 0 ? '' : ` at ${index}`}`)
     if (!actor.idle && actor.installing === null) this.#apply(actor, core)
   }
 
@@ -209,7 +209,7 @@ export class Stage {
     this.take(actor)
   }
 
-  #post(from: Actor, addressed: Addressed<Item>): void {
+  #send(from: Actor, addressed: Addressed<Item>): void {
     this.mail.push({ from: from.id, addressed })
     if (!this.quiet) this.say(`${from.id}>${addressed.to} ${messageInWords(addressed.message)}`)
   }

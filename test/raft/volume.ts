@@ -1,4 +1,4 @@
-/** A disk of the random worlds: what was synced, and nothing else. */
+/** A simulated disk for a Raft core. It holds only what has been synced. */
 import { type LogIndex, logIndex, type Term, term } from '@leasehold/protocol'
 import type { Configuration, HardState, RaftStart, Write } from '@leasehold/server/raft'
 import type { Item } from './cluster.js'
@@ -11,10 +11,10 @@ export interface SnapshotOf {
 
 export class Volume {
   hardState: HardState = { term: term(1), votedFor: null }
-  /** In front of the first entry. */
+  /** The entry just before the first retained one. */
   #base: { index: LogIndex; term: Term } = { index: logIndex(0), term: term(0) }
   #entries: Item[] = []
-  /** What a checkpoint holds; behind what was applied at times. */
+  /** The last checkpoint, which may lag behind the applied index. */
   checkpoint: SnapshotOf = {
     index: logIndex(0),
     term: term(0),
@@ -45,7 +45,7 @@ export class Volume {
     if (write.hardState !== null) this.hardState = write.hardState
     if (write.entries.length === 0) return
     const { index } = write.entries[0]!
-    if (index > this.lastIndex + 1 || index <= this.#base.index) throw new Error(`a hole in front of entry ${index}`)
+    if (index > this.lastIndex + 1 || index <= this.#base.index) throw new Error(`a gap before entry ${index}`)
     this.#entries.length = index - this.#base.index - 1
     this.#entries.push(...write.entries)
   }
@@ -62,7 +62,7 @@ export class Volume {
     this.checkpoint = snapshot
   }
 
-  /** All of it, as of now. */
+  /** An independent copy of the current contents. */
   copy(): Volume {
     const copy = new Volume()
     copy.hardState = this.hardState

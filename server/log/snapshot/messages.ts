@@ -1,16 +1,16 @@
 /**
- * The bytes of a snapshot's way from a leader to a member that lags too far (CHANNEL.bulk): chunks one way, acknowledgements and
- * refusals the other. Decoding throws ProtocolError for what is none.
+ * The wire format of snapshot transfers (`CHANNEL.bulk`). The leader sends chunks, and the receiver replies with
+ * acknowledgments or a rejection. Decoding throws ProtocolError on malformed input.
  *
- *   u8 kind, u32 stream, u32 seq of the chunk (0, 1, 2 ...), then the chunk
+ *   u8 kind, u32 stream id, u32 chunk sequence number (from 0), then the chunk
  */
 import { ProtocolError } from '@leasehold/protocol'
 
 export const BULK = {
   chunk: 1,
-  /** This chunk is taken: there is room for another. */
+  /** The chunk has been processed, which frees a slot in the window. */
   taken: 2,
-  /** The receiver gave it up, or needs none. */
+  /** The receiver aborted the transfer, or needs no snapshot. */
   refused: 3,
 } as const
 export type BulkKind = (typeof BULK)[keyof typeof BULK]
@@ -19,7 +19,7 @@ export interface Bulk {
   readonly kind: BulkKind
   readonly stream: number
   readonly seq: number
-  /** A view; empty but for chunks. */
+  /** A view of the input. Empty unless `kind` is `chunk`. */
   readonly chunk: Uint8Array
 }
 
@@ -37,11 +37,11 @@ export function encodeBulk(kind: BulkKind, stream: number, seq: number, chunk: U
 }
 
 export function decodeBulk(bytes: Uint8Array): Bulk {
-  if (bytes.length < HEAD_BYTES) throw new ProtocolError('INVALID_ARGUMENT', 'a piece of a snapshot is cut short')
+  if (bytes.length < HEAD_BYTES) throw new ProtocolError('INVALID_ARGUMENT', 'truncated snapshot message')
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length)
   const kind = view.getUint8(0)
   if (kind !== BULK.chunk && kind !== BULK.taken && kind !== BULK.refused) {
-    throw new ProtocolError('INVALID_ARGUMENT', 'a piece of a snapshot has a kind that this version does not know')
+    throw new ProtocolError('INVALID_ARGUMENT', 'unknown kind of snapshot message')
   }
   return { kind, stream: view.getUint32(1), seq: view.getUint32(5), chunk: bytes.subarray(HEAD_BYTES) }
 }

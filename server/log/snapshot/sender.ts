@@ -1,7 +1,7 @@
 /**
- * A leader's part of a snapshot's way: sends the state to members whose entries are no longer in the log, a window of chunks at a
- * time, each member its own stream. Whether it was installed the member says through consensus; here only what failed is told. Three
- * things fail, each with its own end: the receiver or the link, after which it is tried again; and the own store, which no repetition mends.
+ * Sends snapshots to members whose next entries have been trimmed from the log. Each member has its own stream, with a
+ * window of chunks in flight. The receiver reports success through Raft, so this class reports only failures: of the
+ * receiver or the link, which are retried, and of the local store, which a retry cannot fix.
  */
 
 import type { PeerId } from '@leasehold/protocol'
@@ -14,13 +14,13 @@ export interface SendingOptions {
   readonly store: Pick<Store, 'snapshot'>
   readonly telemetry: Telemetry
   readonly nowMs: () => number
-  /** Resolves once what is applied now is in a durable checkpoint. */
+  /** Resolves once the currently applied state is in a durable checkpoint. */
   readonly checkpointed: () => Promise<void>
-  /** False where there is no room now. */
+  /** Returns false if the link is down or its buffer is full. */
   readonly send: (to: PeerId, bytes: Uint8Array) => boolean
-  /** The receiver's part, or the link's: it may be tried again. */
+  /** The receiver or the link failed. The transfer may be retried. */
   readonly failed: (to: PeerId) => void
-  /** This member's own store cannot be read. */
+  /** The local store cannot be read. */
   readonly broken: (error: unknown) => void
 }
 
@@ -29,30 +29,30 @@ interface Stream {
   readonly id: number
   sent: number
   taken: number
-  /** All of it was sent. */
+  /** Every chunk has been sent. */
   whole: boolean
   over: boolean
-  /** The next chunk is being read: the own store is waited for, not the receiver. */
+  /** The stream is waiting for the local store, not for the receiver. */
   reading: boolean
-  /** Since anything moved. Gathered in clamped steps: waking up from a pause is nobody's silence. */
+  /** Time without progress. Each tick's share is capped, so that a pause of this process does not count as a stall. */
   idleMs: number
   wake: () => void
 }
 
 export class SnapshotSender {
-  readonly #options: SendingOptions
+  readonly #deps: SendingOptions
   readonly #streams = new Map<PeerId, Stream>()
   #lastId = 0
   #tickedMs: number
 
   constructor(options: SendingOptions) {
-    this.#options = options
+    this.#deps = options
     this.#tickedMs = options.nowMs()
   }
 
   start(peers: readonly PeerId[]): void {
     for (const to of peers) {
-      this.#giveUp(this.#streams.get(to))
+      this.#abort(this.#streams.get(to))
       const stream: Stream = {
         to,
         id: ++this.#lastId,
@@ -65,24 +65,24 @@ export class SnapshotSender {
         wake: () => {},
       }
       this.#streams.set(to, stream)
-      // The stream stands: where this member goes on all the same, it is tried again as one that has stalled, seldom.
+      // Keep the stream registered: if this member stays up, the stall timeout retries it at a low rate.
       this.#run(stream).catch((error) => {
         stream.reading = false
-        this.#options.broken(error)
+        this.#deps.broken(error)
       })
     }
   }
 
   taken(from: PeerId, id: number, seq: number): void {
-    const stream = this.#of(from, id)
+    const stream = this.#findStream(from, id)
     if (stream === null || seq >= stream.sent) return
     stream.taken = Math.max(stream.taken, seq + 1)
-    this.#moved(stream)
+    this.#onProgress(stream)
   }
 
-  /** Also after all of it was taken: it could not be installed. */
+  /** The receiver rejected the stream. This can follow the last chunk, if the installation failed. */
   refused(from: PeerId, id: number): void {
-    const stream = this.#of(from, id)
+    const stream = this.#findStream(from, id)
     if (stream !== null) this.#fail(stream)
   }
 
@@ -91,32 +91,32 @@ export class SnapshotSender {
   }
 
   linkDown(peer: PeerId): void {
-    this.#giveUp(this.#streams.get(peer))
+    this.#abort(this.#streams.get(peer))
   }
 
-  /** No longer the leader. */
+  /** Aborts all streams. Called when this member is no longer the leader. */
   stop(): void {
-    for (const stream of [...this.#streams.values()]) this.#giveUp(stream)
+    for (const stream of [...this.#streams.values()]) this.#abort(stream)
   }
 
   tick(): void {
-    const nowMs = this.#options.nowMs()
+    const nowMs = this.#deps.nowMs()
     const gainMs = Math.min(nowMs - this.#tickedMs, LOG_LIMITS.gainMsMax)
     this.#tickedMs = nowMs
     for (const stream of [...this.#streams.values()]) {
       if (stream.whole && stream.taken === stream.sent) continue
-      // The last chunk is taken once all is installed.
+      // The last chunk is acknowledged only after the installation.
       const installing = stream.whole && stream.taken === stream.sent - 1
       const { snapshotStallMsMax, snapshotInstallMsMax } = LOG_LIMITS
       stream.idleMs += gainMs
       if (stream.idleMs < (installing ? snapshotInstallMsMax : snapshotStallMsMax)) continue
-      if (stream.reading) this.#options.broken(new Error(`a read hangs for ${snapshotStallMsMax / 1_000} s`))
+      if (stream.reading) this.#deps.broken(new Error(`a snapshot read hung for ${snapshotStallMsMax / 1_000} s`))
       this.#fail(stream)
     }
   }
 
   async #run(stream: Stream): Promise<void> {
-    const { store, telemetry, checkpointed } = this.#options
+    const { store, telemetry, checkpointed } = this.#deps
     await checkpointed()
     if (stream.over) return
     const snapshot = await store.snapshot()
@@ -125,56 +125,56 @@ export class SnapshotSender {
       telemetry.log('info', 'sending a snapshot', { to: stream.to, index })
       for await (const chunk of snapshot.chunks()) {
         stream.reading = false
-        if (!(await this.#push(stream, chunk))) return
+        if (!(await this.#sendChunk(stream, chunk))) return
         stream.reading = true
         stream.idleMs = 0
       }
       stream.reading = false
       stream.whole = true
-      while (!stream.over && stream.taken < stream.sent) await this.#next(stream)
+      while (!stream.over && stream.taken < stream.sent) await this.#waitForWake(stream)
       if (!stream.over) telemetry.log('info', 'snapshot sent', { to: stream.to, index, chunks: stream.sent })
     } finally {
       await snapshot.close()
     }
   }
 
-  /** False once the stream is over. */
-  async #push(stream: Stream, chunk: Uint8Array): Promise<boolean> {
+  /** Sends a chunk as soon as the window and the link allow it. Returns false if the stream was aborted. */
+  async #sendChunk(stream: Stream, chunk: Uint8Array): Promise<boolean> {
     const bytes = encodeBulk(BULK.chunk, stream.id, stream.sent, chunk)
     for (;;) {
       if (stream.over) return false
       const open = stream.sent - stream.taken < LOG_LIMITS.snapshotWindow
-      if (open && this.#options.send(stream.to, bytes)) {
+      if (open && this.#deps.send(stream.to, bytes)) {
         stream.sent++
         return true
       }
-      await this.#next(stream)
+      await this.#waitForWake(stream)
     }
   }
 
-  #next(stream: Stream): Promise<void> {
+  #waitForWake(stream: Stream): Promise<void> {
     return new Promise((resolve) => {
       stream.wake = resolve
     })
   }
 
-  #moved(stream: Stream): void {
+  #onProgress(stream: Stream): void {
     stream.idleMs = 0
     stream.wake()
   }
 
-  #of(peer: PeerId, id: number): Stream | null {
+  #findStream(peer: PeerId, id: number): Stream | null {
     const stream = this.#streams.get(peer)
     return stream?.id === id ? stream : null
   }
 
   #fail(stream: Stream): void {
     if (this.#streams.get(stream.to) !== stream) return
-    this.#giveUp(stream)
-    this.#options.failed(stream.to)
+    this.#abort(stream)
+    this.#deps.failed(stream.to)
   }
 
-  #giveUp(stream: Stream | undefined): void {
+  #abort(stream: Stream | undefined): void {
     if (stream === undefined) return
     if (this.#streams.get(stream.to) === stream) this.#streams.delete(stream.to)
     stream.over = true

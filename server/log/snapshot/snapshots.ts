@@ -1,6 +1,6 @@
 /**
- * Snapshots as a log has them: sends the own state to members that lag too far, and receives a leader's. While one is installed
- * nothing is written, acknowledged or applied here; afterwards the member goes on from it as from a start.
+ * Connects the snapshot sender and receiver to the log. During an installation nothing is written, acknowledged or
+ * applied. Afterward the member resumes from the snapshot as it would after a restart.
  */
 import { type PeerId, ProtocolError } from '@leasehold/protocol'
 import type { Clock, Telemetry } from '../../ports/index.js'
@@ -17,32 +17,32 @@ export interface SnapshotsOptions {
   readonly telemetry: Telemetry
   readonly links: Links
   readonly follower: LogFollower
-  /** Resolves once what is applied now is in a durable checkpoint. */
+  /** Resolves once the currently applied state is in a durable checkpoint. */
   readonly checkpointed: () => Promise<void>
-  /** Consensus says that it brings something. */
+  /** Whether the Raft core needs this snapshot. */
   readonly needed: (head: SnapshotHead) => boolean
-  /** Resolves once no write is under way; none begins, and nothing is applied, before resumed(). */
+  /** Stops writing and applying until `resume`. Resolves once no write is in flight. */
   readonly paused: () => Promise<void>
-  /** Null: nothing has changed. */
+  /** `installed` is null if the state is unchanged. */
   readonly resumed: (installed: Recovered | null, head: SnapshotHead) => void
-  /** The follower could not be served. */
+  /** The transfer to a follower failed. */
   readonly failed: (to: PeerId) => void
-  /** The own store could not be read for it. */
+  /** The local store cannot be read. */
   readonly broken: (error: unknown) => void
 }
 
 export class Snapshots {
-  readonly #options: SnapshotsOptions
-  readonly #sending: SnapshotSender
-  readonly #receiving: SnapshotReceiver
+  readonly #deps: SnapshotsOptions
+  readonly #sender: SnapshotSender
+  readonly #receiver: SnapshotReceiver
 
   constructor(options: SnapshotsOptions) {
-    this.#options = options
+    this.#deps = options
     const { store, clock, telemetry, links, checkpointed, needed, failed, broken } = options
     const send = (to: PeerId, bytes: Uint8Array) => links.bulk(to, bytes)
     const nowMs = () => clock.monotonicMs()
-    this.#sending = new SnapshotSender({ store, telemetry, nowMs, checkpointed, send, failed, broken })
-    this.#receiving = new SnapshotReceiver({
+    this.#sender = new SnapshotSender({ store, telemetry, nowMs, checkpointed, send, failed, broken })
+    this.#receiver = new SnapshotReceiver({
       store,
       telemetry,
       clock,
@@ -52,48 +52,48 @@ export class Snapshots {
     })
   }
 
-  /** These need one; an earlier one that is still on its way to them is given up. */
+  /** Starts a transfer to each peer, and aborts any earlier one to it. */
   start(peers: readonly PeerId[]): void {
-    this.#sending.start(peers)
+    this.#sender.start(peers)
   }
 
-  /** Throws ProtocolError for what is no piece of a snapshot. */
+  /** Throws ProtocolError if the message is malformed. */
   message(from: PeerId, bytes: Uint8Array): void {
     const bulk = decodeBulk(bytes)
-    if (bulk.kind === BULK.chunk) this.#receiving.chunk(from, bulk)
-    else if (bulk.kind === BULK.taken) this.#sending.taken(from, bulk.stream, bulk.seq)
-    else this.#sending.refused(from, bulk.stream)
+    if (bulk.kind === BULK.chunk) this.#receiver.chunk(from, bulk)
+    else if (bulk.kind === BULK.taken) this.#sender.taken(from, bulk.stream, bulk.seq)
+    else this.#sender.refused(from, bulk.stream)
   }
 
   room(peer: PeerId): void {
-    this.#sending.room(peer)
+    this.#sender.room(peer)
   }
 
   linkDown(peer: PeerId): void {
-    this.#sending.linkDown(peer)
-    this.#receiving.linkDown(peer)
+    this.#sender.linkDown(peer)
+    this.#receiver.linkDown(peer)
   }
 
   tick(): void {
-    this.#sending.tick()
+    this.#sender.tick()
   }
 
-  /** This member no longer leads. */
+  /** Called when this member is no longer the leader. */
   follow(): void {
-    this.#sending.stop()
+    this.#sender.stop()
   }
 
   close(): void {
-    this.#sending.stop()
-    this.#receiving.close()
+    this.#sender.stop()
+    this.#receiver.close()
   }
 
   async #install(incoming: IncomingSnapshot, head: SnapshotHead): Promise<void> {
-    const { telemetry, follower, needed, paused, resumed } = this.#options
+    const { telemetry, follower, needed, paused, resumed } = this.#deps
     await paused()
     let installed: Recovered | null = null
     try {
-      if (!needed(head)) throw new ProtocolError('INVALID_ARGUMENT', 'it came too late')
+      if (!needed(head)) throw new ProtocolError('INVALID_ARGUMENT', 'the snapshot is no longer needed')
       const tables = follower.replacement()
       installed = await incoming.install(tables)
       telemetry.log('info', 'snapshot installed', { index: head.index, from: head.memberId })
