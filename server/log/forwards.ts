@@ -19,7 +19,7 @@ export interface ForwardedBatch {
   /** The output of `encodeCommands`. */
   readonly body: Uint8Array
   /** Whether authentication was enabled when the commands were admitted. Defaults to false. */
-  readonly guarded?: boolean
+  readonly authEnabled?: boolean
 }
 
 export const REFUSAL = {
@@ -47,7 +47,7 @@ export interface Standing {
   /** The applied index. For display only. */
   readonly applied: LogIndex
   /** The member is low on disk space. This affects space-consuming writes and the choice of leader. */
-  readonly low: boolean
+  readonly diskLow: boolean
   /** The member's memory budget for the state, if it has one. */
   readonly budgetBytes?: number
 }

@@ -15,7 +15,7 @@ export interface LinksOptions {
   readonly transport: Transport | null
   readonly telemetry: Telemetry
   /** The addresses that a joining member connects to until a configuration includes it. */
-  readonly introduced?: Readonly<Record<PeerId, string>>
+  readonly seedPeers?: Readonly<Record<PeerId, string>>
 }
 
 export interface LinksListener {
@@ -33,14 +33,14 @@ export class Links implements TransportListener {
   readonly #telemetry: Telemetry
   readonly #listener: LinksListener
   #format = FIRST_FORMAT
-  readonly #introduced: Readonly<Record<PeerId, string>>
+  readonly #seedPeers: Readonly<Record<PeerId, string>>
   /** Drop outgoing Raft messages. A leader whose disk hangs must be deposed, and read heartbeats would prevent that. */
   silent = false
 
-  constructor({ transport, telemetry, introduced = {} }: LinksOptions, listener: LinksListener) {
+  constructor({ transport, telemetry, seedPeers = {} }: LinksOptions, listener: LinksListener) {
     this.#transport = transport
     this.#telemetry = telemetry
-    this.#introduced = introduced
+    this.#seedPeers = seedPeers
     this.#listener = listener
   }
 
@@ -53,8 +53,8 @@ export class Links implements TransportListener {
    * may list only members that are gone. So it also keeps the seed peers until a configuration includes it.
    */
   keep(self: PeerId, configuration: Configuration): void {
-    const introduced = peersOf(configuration).includes(self) ? {} : this.#introduced
-    const others = Object.entries({ ...introduced, ...configuration.addresses }).filter(([peer]) => peer !== self)
+    const seedPeers = peersOf(configuration).includes(self) ? {} : this.#seedPeers
+    const others = Object.entries({ ...seedPeers, ...configuration.addresses }).filter(([peer]) => peer !== self)
     this.#transport?.peers(others.map(([peer, address]) => ({ peer, address })))
   }
 

@@ -16,7 +16,7 @@
  *
  *   batch                    [kind, term, member, run, batch, body, true if authentication is enabled]
  *   rejection                [kind, term, run, batch, reason]
- *   health                   [kind, term, applied, low, budgetBytes if any]
+ *   health                   [kind, term, applied, diskLow, budgetBytes if any]
  *   draw                     [kind, term, ...drawFields(draw)]
  *   peerMessage              [kind, term, body]
  *
@@ -86,7 +86,7 @@ export function encodeForward(forward: Forward): Uint8Array {
         forward.run,
         forward.batch,
         bounded(forward.body),
-        ...(forward.guarded ? [true] : []),
+        ...(forward.authEnabled ? [true] : []),
       ])
     case FORWARD.refusal:
       return pack([forward.kind, forward.term, forward.run, forward.batch, forward.reason])
@@ -95,7 +95,7 @@ export function encodeForward(forward: Forward): Uint8Array {
         forward.kind,
         forward.term,
         forward.applied,
-        forward.low,
+        forward.diskLow,
         ...(forward.budgetBytes === undefined ? [] : [forward.budgetBytes]),
       ])
     case FORWARD.draw:
@@ -118,7 +118,7 @@ export function decodeForward(bytes: Uint8Array): Forward {
         run: runAt(f, 3),
         batch: checkNatural(f[4], 'batch'),
         body: bodyAt(f, 5),
-        ...(f[6] === true && { guarded: true }),
+        ...(f[6] === true && { authEnabled: true }),
       }
     case FORWARD.refusal:
       checkAtLeast(f, 5, 'a rejection')
@@ -135,7 +135,7 @@ export function decodeForward(bytes: Uint8Array): Forward {
         kind: FORWARD.standing,
         term: termAt(f, 1),
         applied: indexAt(f, 2),
-        low: checkBoolean(f[3], 'low'),
+        diskLow: checkBoolean(f[3], 'diskLow'),
         ...(f.length > 4 && { budgetBytes: checkNatural(f[4], 'budgetBytes') }),
       }
     case FORWARD.draw:

@@ -43,7 +43,7 @@ export interface RaftLogOptions {
   /** Null for a standalone member. */
   readonly transport: Transport | null
   /** The addresses that a joining member connects to until a configuration includes it. It cannot lead before that. */
-  readonly introduced?: Readonly<Record<PeerId, string>>
+  readonly seedPeers?: Readonly<Record<PeerId, string>>
   readonly limits?: Partial<RaftLimits>
   /** Called on an unrecoverable error. The process must exit. */
   readonly fatal: (error: Error) => void
@@ -262,7 +262,7 @@ export class RaftLog implements ReplicatedLog {
   }
 
   get #configuration(): Configuration {
-    return this.#listener?.configuration ?? beginning(this.#self, this.#options.introduced)
+    return this.#listener?.configuration ?? beginning(this.#self, this.#options.seedPeers)
   }
 
   readonly #isClosed = (): boolean => this.#state === 'closed'

@@ -6,9 +6,9 @@ import type { Recovered } from '../storage/index.js'
 import type { LogStatus, PeerStatus, ReplicationState } from './log.js'
 
 /** The configuration before any is applied: a standalone member is the sole voter, and a joining member knows none. */
-export function beginning(self: PeerId, introduced?: Readonly<Record<PeerId, string>>): Configuration {
-  const voters = introduced === undefined ? [self] : []
-  return { voters, outgoing: [], learners: [], addresses: introduced ?? { [self]: '' } }
+export function beginning(self: PeerId, seedPeers?: Readonly<Record<PeerId, string>>): Configuration {
+  const voters = seedPeers === undefined ? [self] : []
+  return { voters, outgoing: [], learners: [], addresses: seedPeers ?? { [self]: '' } }
 }
 
 /** `core` is null unless the log is running. */

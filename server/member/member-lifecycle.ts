@@ -48,7 +48,7 @@ export interface LifecycleOptions extends LifecycleSettings {
 /** The log's options of the same names. */
 export interface Links {
   readonly transport: Transport | null
-  readonly introduced?: Readonly<Record<PeerId, string>>
+  readonly seedPeers?: Readonly<Record<PeerId, string>>
 }
 
 /** Call `bootstrapOrJoin` (if the directory is empty), `links` and `start`, in this order. */
@@ -116,9 +116,9 @@ export class MemberLifecycle {
       // It was stopped while it caught up, or was removed. The members that it knows may all be gone.
       lobby.say('joining: waiting for a member whose cluster names this directory')
       await lobby.open()
-      const introduced = await introduction(self, clusterId, together)
+      const seedPeers = await introduction(self, clusterId, together)
       lobby.say('joining: catching up')
-      return { transport, introduced }
+      return { transport, seedPeers }
     }
     if (machine.members.some(({ id, nonce }) => id === memberId && nonce === RESTORED_NONCE)) {
       lobby.say('starting: checking that the cluster from which this directory was restored is gone')

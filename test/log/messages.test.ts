@@ -107,7 +107,7 @@ const forwards: fc.Arbitrary<Forward> = fc.oneof(
     batch: natural,
     reason: fc.constantFrom(...Object.values(REFUSAL)),
   }),
-  fc.record({ kind: kinds(FORWARD.standing), term: terms, applied: indexes, low: fc.boolean(), budgetBytes: fc.nat() }),
+  fc.record({ kind: kinds(FORWARD.standing), term: terms, applied: indexes, diskLow: fc.boolean(), budgetBytes: fc.nat() }),
 )
 
 const unpack = (bytes: Uint8Array) => decodeFields(bytes, 0, bytes.length, { depthMax: 3, itemsMax: 1_000 })
@@ -257,7 +257,7 @@ t.test('a decoding error names the problem', async (t) => {
 
 t.test('a health report from 0.2.0 has no budget', async (t) => {
   const standing = decodeForward(pack([FORWARD.standing, 1, 2, false]))
-  t.strictSame(standing, { kind: FORWARD.standing, term: 1, applied: 2, low: false })
+  t.strictSame(standing, { kind: FORWARD.standing, term: 1, applied: 2, diskLow: false })
   t.same(unpack(encodeForward(standing)), [FORWARD.standing, 1, 2, false])
 })
 

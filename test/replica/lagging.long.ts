@@ -246,7 +246,7 @@ t.test('a leader whose reads hang steps down as for corruption, but a process pa
   leader.clock.wake()
   await cluster.run(40)
   t.equal(cluster.leader, leader, 'the pause does not count toward the 30 s')
-  await t.rejects(cluster.run(3_000), /a read hangs for 30 s/)
+  await t.rejects(cluster.run(3_000), /a snapshot read hung for 30 s/)
   t.equal(other.replica.status.role, 'leader')
   cluster.fatals.splice(0)
   await leader.kill()

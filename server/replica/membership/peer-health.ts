@@ -20,7 +20,7 @@ export class PeerHealth {
   }
 
   /** Records a report. Peers that are not in the configuration are forgotten. */
-  record(from: PeerId, { applied, low, budgetBytes }: Standing, configuration: Configuration | null): void {
+  record(from: PeerId, { applied, diskLow, budgetBytes }: Standing, configuration: Configuration | null): void {
     const addresses = configuration?.addresses ?? {}
     for (const peer of this.applied.keys()) {
       if (Object.hasOwn(addresses, peer)) continue
@@ -31,7 +31,7 @@ export class PeerHealth {
     }
     if (!Object.hasOwn(addresses, from)) return
     this.applied.set(from, applied)
-    this.diskLow.set(from, low)
+    this.diskLow.set(from, diskLow)
     if (budgetBytes === undefined) this.budgets.delete(from)
     else this.budgets.set(from, budgetBytes)
     this.connected.add(from)

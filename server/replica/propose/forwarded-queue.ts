@@ -23,7 +23,7 @@ export interface QueuedBatch {
   readonly commands: readonly Command[]
   readonly body: Uint8Array
   /** Authentication was enabled on the origin member (see auth-barrier.ts). */
-  readonly guarded: boolean
+  readonly authEnabled: boolean
 }
 
 export class ForwardedQueue {
@@ -55,7 +55,7 @@ export class ForwardedQueue {
 
   /** Returns false if the batch was rejected. Throws ProtocolError if it is malformed or names another member. */
   offer(from: PeerId, message: ForwardedBatch): boolean {
-    const { term, member, run, batch, body, guarded = false } = message
+    const { term, member, run, batch, body, authEnabled = false } = message
     const full =
       this.#queue.length >= REPLICA_LIMITS.inboundMax || this.#bytes + body.length > REPLICA_LIMITS.inboundBytesMax
     if (term !== this.#term || full) {
@@ -63,7 +63,7 @@ export class ForwardedQueue {
       return false
     }
     if (member !== memberOf(from)) throw new ProtocolError('INVALID_ARGUMENT', `${from} sent a batch as ${member}`)
-    this.#queue.push({ from, member, run, batch, commands: decodeCommands(body), body, guarded })
+    this.#queue.push({ from, member, run, batch, commands: decodeCommands(body), body, authEnabled })
     this.#bytes += body.length
     return true
   }

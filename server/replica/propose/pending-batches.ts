@@ -18,7 +18,7 @@ export interface PendingBatch {
   readonly commands: readonly Command[]
   readonly body: Uint8Array
   /** Authentication was enabled on the origin member (see auth-barrier.ts). */
-  readonly guarded: boolean
+  readonly authEnabled: boolean
   /** It was sent to the current leader, or is in its log. */
   sent: boolean
   /** An earlier copy may have reached a log, or may still reach one. */
@@ -52,14 +52,14 @@ export class PendingBatches {
       batch === null ? internal : internal.length === 0 ? batch.commands : [...internal, ...batch.commands]
     const number = ++this.#newest
     const body = encodeCommands(commands)
-    const guarded = batch?.authEnabled === true
+    const authEnabled = batch?.authEnabled === true
     const pending = {
       number,
       batch,
       internalCount: internal.length,
       commands,
       body,
-      guarded,
+      authEnabled,
       sent: false,
       inDoubt: false,
       abandoned: false,

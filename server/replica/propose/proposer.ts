@@ -41,7 +41,7 @@ import { countUrgent, WaiterLinger } from './waiter-linger.js'
 
 const NO_RUN = run(0)
 
-type Sent = Pick<PendingBatch, 'body' | 'guarded'>
+type Sent = Pick<PendingBatch, 'body' | 'authEnabled'>
 
 export interface ProposerHooks {
   /** Replies to a command with an error. */
@@ -354,7 +354,7 @@ export class Proposer {
     const member = this.#memberId
     const drafts: Draft[] = []
     const add = (from: string, fromRun: Run, batch: number, proposed: readonly Command[], sent?: Sent) => {
-      const unauthenticated = sent?.guarded === false && this.#machine.current.access.on
+      const unauthenticated = sent?.authEnabled === false && this.#machine.current.access.on
       const commands = this.#spaceGuard.filter(unauthenticated ? dropClientCommands(proposed) : proposed)
       const body = commands === proposed ? sent?.body : undefined
       return drafts.push({ timeMs: timestamp, wallMs: wall, member: from, run: fromRun, batch, commands, body })
@@ -378,12 +378,12 @@ export class Proposer {
     const nowMs = this.#clock.monotonicMs()
     const term = this.#term!
     const member = this.#memberId
-    const send = (fromRun: Run, batch: number, body: Uint8Array, guarded = false) =>
-      this.#log.send(leader, { kind: FORWARD.batch, term, member, run: fromRun, batch, body, guarded })
+    const send = (fromRun: Run, batch: number, body: Uint8Array, authEnabled = false) =>
+      this.#log.send(leader, { kind: FORWARD.batch, term, member, run: fromRun, batch, body, authEnabled })
     if (this.incarnation.isDue(nowMs) && send(NO_RUN, 0, this.incarnation.body)) this.incarnation.markSent(nowMs)
     const ownRun = this.incarnation.run
     if (ownRun === null) return
-    const push = () => this.#pending.send((one) => this.#canForward && send(ownRun, one.number, one.body, one.guarded))
+    const push = () => this.#pending.send((one) => this.#canForward && send(ownRun, one.number, one.body, one.authEnabled))
     push()
     while (this.#canForward && this.#pending.allSent && this.#sealNext(nowMs, false) !== null) push()
   }

@@ -88,7 +88,7 @@ export class Member {
   }
 
   /** For a member that joins with an empty directory: the peer addresses that it was given. */
-  introduced: Readonly<Record<string, string>> | null = null
+  seedPeers: Readonly<Record<string, string>> | null = null
 
   async start(options: Partial<ReplicaOptions> = {}): Promise<void> {
     const { clock: virtual, network, fatals } = this.#cluster
@@ -106,9 +106,9 @@ export class Member {
     this.store = await openStore(this.disk.mount(), { tables: machine.tables, fatal, memberId })
     const { store } = this
     const shared = { store, clock, random, telemetry: this.telemetry, fatal }
-    const introduced = this.introduced
+    const seedPeers = this.seedPeers
     const transport = network.transport(this.peer, formats)
-    const log = new RaftLog({ ...shared, transport, ...(introduced !== null && { introduced }) })
+    const log = new RaftLog({ ...shared, transport, ...(seedPeers !== null && { seedPeers }) })
     this.log = log
     const headroom = new Headroom(() => store.freeBytes(), { lowBytes: 1_000_000, enoughBytes: 2_000_000 })
     const starting = createReplica({ ...shared, log, machine, memberId, headroom, freshMachine, ...options })
@@ -175,7 +175,7 @@ export class Cluster {
   async join(id: string, options: Partial<ReplicaOptions> = {}, directoryId = `d-${id}`): Promise<Member> {
     const member = new Member(this, id, directoryId)
     this.members.push(member)
-    member.introduced = this.leader.replica.state.configuration?.addresses ?? {}
+    member.seedPeers = this.leader.replica.state.configuration?.addresses ?? {}
     await bootstrapDirectory(member.disk, { clusterId: 'cluster', memberId: id, directoryId }, null)
     await member.start(options)
     return member

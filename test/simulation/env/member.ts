@@ -74,7 +74,7 @@ export class Member {
   /** Says why it does not start. */
   refusal: string | null = null
   #directories = 1
-  #introduced: Readonly<Record<PeerId, string>> = {}
+  #seedPeers: Readonly<Record<PeerId, string>> = {}
   readonly #parts: MemberParts
   readonly #dice: Dice
   /** Of its quotas: apart, so that worlds without quotas are what they were. */
@@ -100,7 +100,7 @@ export class Member {
 
   /** Its directory begins with the entry that forms the cluster, the same in every member. */
   async form(peers: readonly PeerId[]): Promise<void> {
-    this.#introduced = addressesOf(peers)
+    this.#seedPeers = addressesOf(peers)
     await bootstrapDirectory(this.disk.memory, this.#identity, founding(peers))
     this.durable.formed()
   }
@@ -111,7 +111,7 @@ export class Member {
     this.mend()
     this.#directories++
     this.peer = peerIdOf(this.name, this.#directoryId)
-    this.#introduced = addressesOf(others)
+    this.#seedPeers = addressesOf(others)
     this.durable = new Durable()
     this.#parts.durables.set(this.peer, this.durable)
     this.disk.wipe(this.durable)
@@ -210,8 +210,8 @@ export class Member {
     this.#flushesBefore = store.flushes
     this.machine = machine
     const own = { store, clock, random: this.#dice.fork(), telemetry: this.#telemetry, fatal }
-    const introduced = this.#introduced
-    const log = this.#watch(new RaftLog({ ...own, introduced, limits: plan.raft, transport: this.#transport(process) }))
+    const seedPeers = this.#seedPeers
+    const log = this.#watch(new RaftLog({ ...own, seedPeers, limits: plan.raft, transport: this.#transport(process) }))
     this.log = log
     const parts = { ...own, log, machine, freshMachine, memberId: this.name }
     const replica: Replica = await createReplica({ ...plan.replica, ...parts })
