@@ -12,7 +12,7 @@ import type { RaftStatus } from '../raft/index.js'
 import { LOG_LIMITS } from './limits.js'
 import { areMajority, successorOf } from './status.js'
 
-export interface ResigningOptions {
+interface ResigningOptions {
   readonly clock: Clock
   readonly telemetry: Telemetry
 }

@@ -7,7 +7,7 @@ import type { Fetch } from '../raft/index.js'
 import type { Store } from '../storage/index.js'
 import { carried, type ReplicaEntry } from './log-entry.js'
 
-export interface FetchingOptions {
+interface FetchingOptions {
   readonly store: Pick<Store, 'entries'>
   readonly self: PeerId
   fetched(to: PeerId, entries: readonly ReplicaEntry[]): void

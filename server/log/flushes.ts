@@ -4,7 +4,7 @@ import type { Write } from '../raft/index.js'
 import type { Store } from '../storage/index.js'
 import type { ReplicaEntry } from './log-entry.js'
 
-export interface FlushesOptions {
+interface FlushesOptions {
   readonly store: Store
   readonly clock: Clock
   readonly telemetry: Telemetry

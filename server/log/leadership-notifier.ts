@@ -6,7 +6,7 @@ import { memberOf, type PeerId, type Term } from '@leasehold/protocol'
 import type { Telemetry } from '../ports/index.js'
 import type { RaftStatus } from '../raft/index.js'
 
-export interface ReignHooks {
+interface ReignHooks {
   lead(term: Term): void
   follow(term: Term, leader: PeerId | null): void
 }
@@ -44,15 +44,16 @@ export class LeadershipNotifier {
     }
     if (role === 'leader') {
       if (told?.leading && told.term === term) return
-      if (told?.leading) this.#announceFollowing(term, null)
+      if (told?.leading) this.#announce(term, null)
       if (!complete) return
       this.#announced = { term, leader: id, leading: true }
       this.#telemetry.log('info', 'leading', { term })
       this.#hooks.lead(term)
-    } else if (told === null || told.leading || told.term !== term || told.leader !== leader) this.#announceFollowing(term, leader)
+    } else if (told === null || told.leading || told.term !== term || told.leader !== leader)
+      this.#announce(term, leader)
   }
 
-  #announceFollowing(term: Term, leader: PeerId | null): void {
+  #announce(term: Term, leader: PeerId | null): void {
     this.#announced = { term, leader, leading: false }
     if (leader !== null) this.#telemetry.log('info', 'following', { term, leader: memberOf(leader) })
     this.#hooks.follow(term, leader)

@@ -50,7 +50,7 @@ export const LOG_LIMITS = {
 } as const
 
 /** Throws RangeError if the limits are inconsistent. */
-export function assertLogLimits(l: { readonly [K in keyof typeof LOG_LIMITS]: number }): void {
+function assertLogLimits(l: { readonly [K in keyof typeof LOG_LIMITS]: number }): void {
   const relations: [boolean, string][] = [
     [l.gainMsMax === 2 * l.tickMs, 'one tick must count for at most two'],
     [l.breathMsMax < l.electionMsMax / 4, 'a catch-up pause must be much shorter than an election'],

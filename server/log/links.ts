@@ -10,7 +10,7 @@ import type { Forward } from './forwards.js'
 import type { ReplicaEntry } from './log-entry.js'
 import { decodeForward, decodeMessage, encodeForward, encodeMessage, NewerEntry } from './messages.js'
 
-export interface LinksOptions {
+interface LinksOptions {
   /** Null for a standalone member. */
   readonly transport: Transport | null
   readonly telemetry: Telemetry
@@ -18,7 +18,7 @@ export interface LinksOptions {
   readonly seedPeers?: Readonly<Record<PeerId, string>>
 }
 
-export interface LinksListener {
+interface LinksListener {
   step(from: PeerId, message: Message<ReplicaEntry>): void
   forwarded(from: PeerId, message: Forward): void
   bulk(from: PeerId, bytes: Uint8Array): void
@@ -101,7 +101,7 @@ export class Links implements TransportListener {
       else this.#listener.bulk(from, bytes)
     } catch (error) {
       if (!(error instanceof ProtocolError)) throw error
-      if (error instanceof NewerEntry) this.#listener.outdated(outdated(from, error))
+      if (error instanceof NewerEntry) this.#listener.outdated(outdatedError(from, error))
       this.#telemetry.log('warn', 'message not understood', { from, reason: error.message })
     }
   }
@@ -118,7 +118,7 @@ export class Links implements TransportListener {
   }
 }
 
-function outdated(from: PeerId, { message }: NewerEntry): Error {
+function outdatedError(from: PeerId, { message }: NewerEntry): Error {
   return new Error(
     `${from} sent an entry that this version of Leasehold does not understand (${message}); it supports formats up to ${FORMATS.max}: start the newer version`,
   )

@@ -27,7 +27,7 @@ export async function reconfigurationsAfter(
   return found
 }
 
-export interface Opened {
+interface Opened {
   readonly configuration: Configuration
   readonly applied: LogIndex
   /** The configuration entries after `applied`. */
@@ -40,17 +40,8 @@ export interface Opened {
 export function coreOf(recovered: Recovered, opened: Opened) {
   const { configuration, applied, reconfigurations, random, limits } = opened
   const { identity, hardState, firstIndex, lastIndex, terms } = recovered
-  const start = {
-    id: peerIdOf(identity.memberId, identity.directoryId),
-    hardState,
-    configuration,
-    firstIndex,
-    lastIndex,
-    terms,
-    applied,
-    commit: applied,
-    reconfigurations,
-    random: () => random.next(),
-  }
+  const id = peerIdOf(identity.memberId, identity.directoryId)
+  const log = { firstIndex, lastIndex, terms, applied, commit: applied, reconfigurations }
+  const start = { id, hardState, configuration, ...log, random: () => random.next() }
   return new Raft<ReplicaEntry>(start, { ...RAFT_LIMITS, ...limits })
 }

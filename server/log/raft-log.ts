@@ -93,7 +93,7 @@ export class RaftLog implements ReplicatedLog {
       step: (from, message) => this.#input(() => this.#core.step(from, message)),
       forwarded: (from, message) => this.#input(() => this.#listener.forwarded(from, message)),
       bulk: (from, bytes) => this.#snapshots?.message(from, bytes),
-      bulkRoom: (peer) => this.#snapshots?.room(peer),
+      bulkRoom: (peer) => this.#snapshots?.sender.room(peer),
       changed: (peer, change) => this.#input(() => this.#onLinkChange(peer, change)),
       outdated: this.#fail,
     })
@@ -106,7 +106,7 @@ export class RaftLog implements ReplicatedLog {
     this.#leadership = new LeadershipNotifier(options.telemetry, {
       lead: (term) => this.#listener.lead(term, this.#lastTimeMs),
       follow: (term, leader) => {
-        this.#snapshots?.follow()
+        this.#snapshots?.sender.stop()
         this.#listener.follow(term, leader)
       },
     })
@@ -184,7 +184,7 @@ export class RaftLog implements ReplicatedLog {
     this.#links.silent = hung && this.leading
     this.#reads.tick()
     if (hung) return
-    this.#snapshots?.tick()
+    this.#snapshots?.sender.tick()
     this.#input(() => this.#skippedTick.next())
     this.#rollbackGuard.tick(this.#core.status)
     this.#stepDown.tick()
@@ -301,7 +301,7 @@ export class RaftLog implements ReplicatedLog {
         this.#applyCommitted()
         this.#notifyReady()
         this.#entryLoader.start(this.#core.takeFetches())
-        this.#snapshots?.start(this.#core.takeSnapshots())
+        this.#snapshots?.sender.start(this.#core.takeSnapshots())
         this.#reads.answered(this.#core.takeReads())
       }
     } finally {
@@ -401,7 +401,7 @@ export class RaftLog implements ReplicatedLog {
       clock,
       telemetry,
       follower,
-      links: this.#links,
+      send: (to, bytes) => this.#links.bulk(to, bytes),
       checkpointed: () => this.#checkpoint(),
       needed: ({ index, term }) => this.#state === 'live' && this.#core.needsSnapshot(index, term),
       paused: async () => {

@@ -20,7 +20,7 @@ interface Round {
   index: number
 }
 
-export interface ReadsOptions {
+interface ReadsOptions {
   readonly nowMs: () => number
   /** Read ids start above this. They must differ from those of this member's earlier processes. */
   readonly from: number
@@ -42,7 +42,7 @@ export class Reads {
   #inFlight: Round | null = null
   #next: Round | null = null
   /** Rounds that have a read index and wait for it to be applied. */
-  readonly #awaitingApply: Round[] = []
+  readonly #confirmed: Round[] = []
 
   constructor(options: ReadsOptions) {
     this.#deps = options
@@ -62,7 +62,7 @@ export class Reads {
 
   /** Whether any barrier is pending, and so needs ticks for retries and timeouts. */
   get waiting(): boolean {
-    return this.#inFlight !== null || this.#awaitingApply.length > 0
+    return this.#inFlight !== null || this.#confirmed.length > 0
   }
 
   answered(states: readonly ReadState[]): void {
@@ -71,40 +71,43 @@ export class Reads {
       // A rejected request is retried on a later tick.
       if (round === null || read < round.first || index === 0) continue
       round.index = index
-      this.#awaitingApply.push(round)
-      this.#inFlight = this.#next
-      this.#next = null
-      if (this.#inFlight !== null) this.#request(this.#inFlight)
+      this.#confirmed.push(round)
+      this.#startNext()
     }
-    if (this.#awaitingApply.length > 0) this.applied()
+    this.applied()
   }
 
   /** Resolves the rounds whose read index has been applied. */
   applied(): void {
-    if (this.#awaitingApply.length === 0) return
+    if (this.#confirmed.length === 0) return
     const index = this.#deps.applied()
-    while (this.#awaitingApply.length > 0 && this.#awaitingApply[0]!.index <= index) this.#awaitingApply.shift()!.resolve()
+    while (this.#confirmed.length > 0 && this.#confirmed[0]!.index <= index) this.#confirmed.shift()!.resolve()
   }
 
   tick(): void {
     const nowMs = this.#deps.nowMs()
     const late = (round: Round) => nowMs - round.beganMs >= LOG_LIMITS.readMsMax
-    while (this.#awaitingApply.length > 0 && late(this.#awaitingApply[0]!)) this.#reject(this.#awaitingApply.shift()!)
+    while (this.#confirmed.length > 0 && late(this.#confirmed[0]!)) this.#reject(this.#confirmed.shift()!)
     if (this.#inFlight !== null && late(this.#inFlight)) {
       this.#reject(this.#inFlight)
-      this.#inFlight = this.#next
-      this.#next = null
-      if (this.#inFlight !== null) this.#request(this.#inFlight)
+      this.#startNext()
     }
-    if (this.#inFlight !== null && nowMs - this.#inFlight.askedMs >= LOG_LIMITS.readAgainMs) this.#request(this.#inFlight)
+    if (this.#inFlight !== null && nowMs - this.#inFlight.askedMs >= LOG_LIMITS.readAgainMs)
+      this.#request(this.#inFlight)
   }
 
   /** Rejects all pending barriers. */
   close(): void {
-    for (const round of this.#awaitingApply.splice(0)) this.#reject(round)
+    for (const round of this.#confirmed.splice(0)) this.#reject(round)
     if (this.#inFlight !== null) this.#reject(this.#inFlight)
     if (this.#next !== null) this.#reject(this.#next)
     this.#inFlight = this.#next = null
+  }
+
+  #startNext(): void {
+    this.#inFlight = this.#next
+    this.#next = null
+    if (this.#inFlight !== null) this.#request(this.#inFlight)
   }
 
   #createRound(): Round {

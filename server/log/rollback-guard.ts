@@ -7,11 +7,11 @@
  */
 import type { PeerId } from '@leasehold/protocol'
 import type { Clock, Telemetry } from '../ports/index.js'
-import type { RaftStatus } from '../raft/index.js'
+import type { LostWord, RaftStatus } from '../raft/index.js'
 import type { Store } from '../storage/index.js'
 import { LOG_LIMITS } from './limits.js'
 
-export interface BehindOptions {
+interface BehindOptions {
   readonly store: Pick<Store, 'markRolledBack'>
   readonly clock: Clock
   readonly telemetry: Telemetry
@@ -31,19 +31,17 @@ export class RollbackGuard {
     this.#fatal = fatal
   }
 
-  tick(status: RaftStatus): void {
-    const { lost, progress } = status
+  tick({ lost, progress }: RaftStatus): void {
     if (lost !== null) this.#onLocalLoss(lost)
     const others = progress.filter(({ state }) => state === 'lost').map(({ peer }) => peer)
-    for (const peer of others) if (!this.#logged.has(peer)) this.#logPeer(peer)
+    for (const peer of others) {
+      if (this.#logged.has(peer)) continue
+      this.#deps.telemetry.log('error', 'member lost acknowledged writes', { peer, counts: false })
+    }
     if (others.length !== this.#logged.size) this.#logged = new Set(others)
   }
 
-  #logPeer(peer: PeerId): void {
-    this.#deps.telemetry.log('error', 'member lost acknowledged writes', { peer, counts: false })
-  }
-
-  #onLocalLoss({ leader, term, index }: NonNullable<RaftStatus['lost']>): void {
+  #onLocalLoss({ leader, term, index }: LostWord): void {
     const { store, clock, telemetry } = this.#deps
     const nowMs = clock.monotonicMs()
     const found =

@@ -2,7 +2,7 @@
  * Returns committed entries to the driver, in order. Entries that are not in memory (they were on disk at startup, or
  * have been evicted) are fetched first, in the same way as for a follower.
  */
-import { type LogIndex, logIndex } from '@leasehold/protocol'
+import { logIndex } from '@leasehold/protocol'
 import type { Node } from './node.js'
 import type { Fetch, LogEntry } from './types.js'
 
@@ -22,7 +22,9 @@ export class CommittedEntryReader<E extends LogEntry> {
     const { log } = this.#node
     const next = log.handover
     if (next === null) return []
-    const entries = this.#entries.length > 0 ? this.#takeFetched(bytesMax) : this.#takeFromMemory(next.from, next.through, bytesMax)
+    const fetched = this.#entries.length > 0
+    if (!fetched && next.from < log.inMemoryFrom) return []
+    const entries = fetched ? this.#takeFetched(bytesMax) : log.slice(next.from, next.through, bytesMax)
     if (entries.length > 0) log.handedOver(entries[entries.length - 1]!.index)
     return entries
   }
@@ -53,11 +55,6 @@ export class CommittedEntryReader<E extends LogEntry> {
   restarted(): void {
     this.#entries = []
     this.#fetchIsStale = this.#fetching
-  }
-
-  #takeFromMemory(from: LogIndex, through: LogIndex, bytesMax: number): readonly E[] {
-    const { log } = this.#node
-    return from < log.inMemoryFrom ? [] : log.sliceTo(from, through, bytesMax)
   }
 
   #takeFetched(bytesMax: number): readonly E[] {

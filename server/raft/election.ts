@@ -11,7 +11,7 @@ import type { Node } from './node.js'
 import { type LogEntry, MESSAGE, type PreVote, type VoteReply } from './types.js'
 
 /** The role transitions that an election triggers. */
-export interface Reign {
+interface Reign {
   /** Called when the election is won. `supporters` are the peers that granted their vote. */
   lead(supporters: readonly PeerId[]): void
   /** `leader` is null if it is unknown. */
@@ -245,7 +245,8 @@ export class Election<E extends LogEntry> {
 
   #resetTimer(): void {
     this.#elapsed = 0
-    this.#timeout = this.#fastTicksMax === null ? this.#randomTimeout() : 1 + Math.floor(this.#node.random() * this.#fastTicksMax)
+    const fast = this.#fastTicksMax
+    this.#timeout = fast === null ? this.#randomTimeout() : 1 + Math.floor(this.#node.random() * fast)
   }
 
   #randomTimeout(): number {

@@ -28,7 +28,7 @@ const presentOf = (progress: Progress) => progress.presentTick
 export class Leadership<E extends LogEntry> {
   readonly #node: Node<E>
   readonly #tracker: ProgressTracker<E>
-  readonly #replication: Replication<E>
+  readonly replication: Replication<E>
   readonly #transfer: Handover<E>
   readonly reads: ReadRounds<E>
   /** The last index at the time of the election. Every later entry is of this term. */
@@ -46,7 +46,7 @@ export class Leadership<E extends LogEntry> {
     this.#electionIndex = node.log.last
     this.#recentCommits = new Float64Array(node.limits.electionTicksMin)
     this.#tracker = new ProgressTracker(node)
-    this.#replication = new Replication(node, this.#tracker)
+    this.replication = new Replication(node, this.#tracker)
     this.#transfer = new Handover(node, this.#tracker)
     this.reads = new ReadRounds(node, this.#tracker)
     for (const peer of supporters) {
@@ -101,7 +101,7 @@ export class Leadership<E extends LogEntry> {
         throw new Error('proposed entries must continue the log in the current term')
       if (entry.reconfigures && ++reconfigurations > 1) throw new Error('only one configuration change at a time')
     })
-    if (log.last === this.#electionIndex) this.#replication.begin()
+    if (log.last === this.#electionIndex) this.replication.begin()
     for (const entry of entries) {
       log.append(entry)
       this.#uncommittedBytes += entry.bytes
@@ -117,20 +117,13 @@ export class Leadership<E extends LogEntry> {
   /** Puts everything that may be sent now into the outbox. */
   pump(holdsNotices: boolean): void {
     this.reads.pump(this.#committedInTerm)
-    this.#replication.pump(this.#nowTick, this.reads.round, holdsNotices)
-  }
-
-  takeFetches() {
-    return this.#replication.takeFetches()
-  }
-  takeSnapshots() {
-    return this.#replication.takeSnapshots()
+    this.replication.pump(this.#nowTick, this.reads.round, holdsNotices)
   }
 
   onAppendReply(from: PeerId, reply: AppendReply): void {
     const progress = this.#recordReply(from)
     if (progress === undefined) return
-    this.#replication.onAppendReply(progress, reply)
+    this.replication.onAppendReply(progress, reply)
     this.#maybeCommit()
     this.#transfer.proceed()
   }
@@ -138,13 +131,13 @@ export class Leadership<E extends LogEntry> {
   onHeartbeatReply(from: PeerId, reply: HeartbeatReply): void {
     const progress = this.#recordReply(from)
     if (progress === undefined) return
-    this.#replication.onHeartbeatReply(progress)
+    this.replication.onHeartbeatReply(progress)
     this.reads.confirmed(progress, reply.round)
   }
 
   onSnapshotReply(from: PeerId, reply: SnapshotReply): void {
     const progress = this.#recordReply(from)
-    if (progress !== undefined) this.#replication.onSnapshotReply(progress, reply)
+    if (progress !== undefined) this.replication.onSnapshotReply(progress, reply)
   }
 
   /** The follower reports that it has lost data. None of its acknowledgments, from any term, count any longer. */
@@ -153,30 +146,9 @@ export class Leadership<E extends LogEntry> {
     this.#transfer.lost(from)
   }
 
-  snapshotFailed(peer: PeerId): void {
-    const progress = this.#tracker.get(peer)
-    if (progress !== undefined) this.#replication.snapshotFailed(progress)
-  }
-
-  fetched(peer: PeerId, entries: readonly E[]): void {
-    const progress = this.#tracker.get(peer)
-    if (progress !== undefined) this.#replication.fetched(progress, entries)
-  }
-
-  fetchFailed(peer: PeerId): void {
-    const progress = this.#tracker.get(peer)
-    if (progress !== undefined) this.#replication.fetchFailed(progress)
-  }
-
   linkDown(peer: PeerId): void {
-    const progress = this.#tracker.get(peer)
-    if (progress !== undefined) this.#replication.linkDown(progress)
+    this.replication.linkDown(peer)
     this.#transfer.lost(peer)
-  }
-
-  linkUp(peer: PeerId): void {
-    const progress = this.#tracker.get(peer)
-    if (progress !== undefined) this.#replication.linkUp(progress)
   }
 
   reconfigured(): void {

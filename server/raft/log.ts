@@ -112,9 +112,9 @@ export class Log<E extends LogEntry> {
     return lastTerm > this.lastTerm || (lastTerm === this.lastTerm && lastIndex >= this.#last)
   }
 
-  /** Returns entries from `from` on, which must be in memory. */
-  slice(from: LogIndex, bytesMax: number, countMax: number): E[] {
-    return this.#tail.slice(from, this.#last, bytesMax, countMax)
+  /** Returns as many entries in [from, through] as fit the limits, but at least one. `from` must be in memory. */
+  slice(from: LogIndex, through: LogIndex, bytesMax: number, countMax = ALL): E[] {
+    return this.#tail.slice(from, through, bytesMax, countMax)
   }
 
   /** The entry must be in memory. */
@@ -165,9 +165,6 @@ export class Log<E extends LogEntry> {
   get handover(): { readonly from: LogIndex; readonly through: LogIndex } | null {
     const through = logIndex(Math.min(this.#commit, this.#synced))
     return through > this.#applying ? { from: logIndex(this.#applying + 1), through } : null
-  }
-  sliceTo(from: LogIndex, through: LogIndex, bytesMax: number): E[] {
-    return this.#tail.slice(from, through, bytesMax, ALL)
   }
   handedOver(through: LogIndex): void {
     this.#applying = through

@@ -1,6 +1,6 @@
 /** The active configuration, indexed for lookups. A configuration takes effect when its entry is applied. */
 import type { PeerId } from '@leasehold/protocol'
-import { jointVerdict, type Verdict, verdictOf } from './quorum.js'
+import { type Verdict, verdictOf } from './quorum.js'
 import type { Configuration } from './types.js'
 
 export class Membership {
@@ -43,6 +43,9 @@ export class Membership {
     // A joining member has no configuration yet, and cannot win.
     if (voters.length === 0) return 'lost'
     const incoming = verdictOf(voters, say)
-    return outgoing.length === 0 ? incoming : jointVerdict(incoming, verdictOf(outgoing, say))
+    if (outgoing.length === 0 || incoming === 'lost') return incoming
+    // A joint vote is won only if it is won in both configurations, and lost if it is lost in either.
+    const previous = verdictOf(outgoing, say)
+    return previous === 'won' ? incoming : previous
   }
 }

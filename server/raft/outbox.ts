@@ -29,9 +29,6 @@ export class Outbox<E extends LogEntry> {
   get durable(): HardState {
     return this.#durable
   }
-  get inFlight(): boolean {
-    return this.#inFlight
-  }
 
   send(to: PeerId, message: Message<E>): void {
     this.#messages.push({ to, message })

@@ -3,7 +3,7 @@ import { type LogIndex, logIndex, type PeerId, type Term, term } from '@leasehol
 import type { RaftLimits } from './limits.js'
 
 /** The flow-control window: a fixed-size ring of the last index and the size of each append in flight. */
-export class Window {
+class Window {
   readonly #bytesMax: number
   readonly #ends: Float64Array
   readonly #sizes: Float64Array

@@ -1,4 +1,4 @@
-/** Pure quorum arithmetic, for simple and joint configurations. */
+/** Majority arithmetic over one set of voters. */
 
 /** The highest value that a majority of the first `count` values has reached. Sorts them in place. */
 export function majorityReached(values: Float64Array, count: number): number {
@@ -12,7 +12,7 @@ export function majorityReached(values: Float64Array, count: number): number {
   return values[count >> 1]!
 }
 
-export type Verdict = 'won' | 'lost' | 'open'
+export type Verdict = 'won' | 'lost' | 'pending'
 
 /** Counts a vote. `voteOf` returns true for a grant, false for a rejection, and null if a reply may still arrive. */
 export function verdictOf<Voter>(voters: readonly Voter[], say: (voter: Voter) => boolean | null): Verdict {
@@ -25,11 +25,5 @@ export function verdictOf<Voter>(voters: readonly Voter[], say: (voter: Voter) =
     else if (said === null) open++
   }
   if (granted >= needed) return 'won'
-  return granted + open < needed ? 'lost' : 'open'
-}
-
-/** A joint vote is won only if it is won in both configurations. */
-export function jointVerdict(a: Verdict, b: Verdict): Verdict {
-  if (a === 'lost' || b === 'lost') return 'lost'
-  return a === 'won' && b === 'won' ? 'won' : 'open'
+  return granted + open < needed ? 'lost' : 'pending'
 }

@@ -14,10 +14,8 @@ import { ReadRequests } from './reads.js'
 import { StatusView } from './status.js'
 import {
   type Addressed,
-  type Append,
   type Configuration,
   type Fetch,
-  type Heartbeat,
   type LogEntry,
   MESSAGE,
   type Message,
@@ -26,7 +24,6 @@ import {
   type RaftStatus,
   type ReadState,
   type Reminder,
-  type SnapshotOffer,
   type Write,
 } from './types.js'
 import { isWellFormed } from './validate-message.js'
@@ -114,7 +111,7 @@ export class Raft<E extends LogEntry> implements RaftCore<E> {
 
   linkUp(peer: PeerId): void {
     this.#node.unlinked.delete(peer)
-    this.#leadership?.linkUp(peer)
+    this.#leadership?.replication.linkUp(peer)
     this.#election.linkUp(peer)
   }
 
@@ -136,12 +133,12 @@ export class Raft<E extends LogEntry> implements RaftCore<E> {
 
   fetched(to: PeerId, entries: readonly E[]): void {
     if (to === this.#node.id) this.#committed.fetched(entries)
-    else this.#leadership?.fetched(to, entries)
+    else this.#leadership?.replication.fetched(to, entries)
   }
 
   fetchFailed(to: PeerId): void {
     if (to === this.#node.id) throw new Error('a committed, unapplied entry is missing from the log')
-    this.#leadership?.fetchFailed(to)
+    this.#leadership?.replication.fetchFailed(to)
   }
 
   applied(index: LogIndex): void {
@@ -191,7 +188,7 @@ export class Raft<E extends LogEntry> implements RaftCore<E> {
   }
 
   snapshotFailed(to: PeerId): void {
-    this.#leadership?.snapshotFailed(to)
+    this.#leadership?.replication.snapshotFailed(to)
   }
 
   handOver(to: PeerId): boolean {
@@ -230,14 +227,14 @@ export class Raft<E extends LogEntry> implements RaftCore<E> {
 
   takeFetches(): readonly Fetch[] {
     this.#leadership?.pump(this.holdsNotices)
-    const others = this.#leadership?.takeFetches() ?? []
+    const others = this.#leadership?.replication.takeFetches() ?? []
     const own = this.#committed.takeFetch()
     return own === null ? others : [...others, own]
   }
 
   takeSnapshots(): readonly PeerId[] {
     this.#leadership?.pump(this.holdsNotices)
-    return this.#leadership?.takeSnapshots() ?? []
+    return this.#leadership?.replication.takeSnapshots() ?? []
   }
 
   /** A member that has lost data stops participating for good, and reports the loss in reply to every check. */
@@ -255,12 +252,13 @@ export class Raft<E extends LogEntry> implements RaftCore<E> {
   /** Adopts a higher term, and rejects or ignores a lower one. Returns whether the message should be handled. */
   #checkTerm(from: PeerId, message: Message<E>): boolean {
     const node = this.#node
-    const speaksAsLeader = isLeaders(message)
+    const { kind } = message
+    const fromLeader = kind === MESSAGE.append || kind === MESSAGE.heartbeat || kind === MESSAGE.snapshot
     if (message.term > node.term) {
       // A new leader or candidate may be missing from the local configuration. Other unknown senders must not disrupt.
-      if (!speaksAsLeader && message.kind !== MESSAGE.vote && !node.membership.has(from)) return false
+      if (!fromLeader && kind !== MESSAGE.vote && !node.membership.has(from)) return false
       node.enter(message.term)
-      this.#becomeFollower(speaksAsLeader ? from : null)
+      this.#becomeFollower(fromLeader ? from : null)
     }
     if (message.term === node.term) return true
     this.#rejectStale(from, message)
@@ -292,7 +290,7 @@ export class Raft<E extends LogEntry> implements RaftCore<E> {
         this.#election.refuse(from, { ...message, term })
         return
       case MESSAGE.readIndex:
-        outbox.send(from, { kind: MESSAGE.readIndexReply, term, read: message.read, index: none })
+        this.#rejectRead(from, message.read)
         return
     }
   }
@@ -371,13 +369,7 @@ export class Raft<E extends LogEntry> implements RaftCore<E> {
     node.leader = leader
     this.#election.settle()
     this.#readRequests.leaderChanged()
-    const reign = this.#leadership
+    this.#leadership?.reads.drop()
     this.#leadership = null
-    reign?.reads.drop()
   }
-}
-
-function isLeaders<E extends LogEntry>(message: Message<E>): message is Append<E> | Heartbeat | SnapshotOffer {
-  const { kind } = message
-  return kind === MESSAGE.append || kind === MESSAGE.heartbeat || kind === MESSAGE.snapshot
 }

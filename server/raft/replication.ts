@@ -86,7 +86,7 @@ export class Replication<E extends LogEntry> {
 
   onSnapshotReply(progress: Progress, reply: SnapshotReply): void {
     if (progress.state === 'replicate') return
-    if (!reply.installed) this.snapshotFailed(progress)
+    if (!reply.installed) this.snapshotFailed(progress.peer)
     // Ignore a reply to an earlier offer, but accept one that arrives after this snapshot was abandoned.
     else if (reply.index >= progress.offered && reply.index <= this.#node.log.last) {
       const next = logIndex(Math.max(progress.match, reply.index) + 1)
@@ -96,20 +96,25 @@ export class Replication<E extends LogEntry> {
     }
   }
 
-  snapshotFailed(progress: Progress): void {
-    if (progress.state !== 'snapshot') return
+  snapshotFailed(peer: PeerId): void {
+    const progress = this.#tracker.get(peer)
+    if (progress?.state !== 'snapshot') return
     this.#restartProbe(progress)
     progress.retryTick = this.#nowTick + this.#node.limits.electionTicksMin
   }
 
-  linkDown(progress: Progress): void {
+  linkDown(peer: PeerId): void {
+    const progress = this.#tracker.get(peer)
+    if (progress === undefined) return
     progress.linked = false
     progress.presentTick = Number.NEGATIVE_INFINITY
     // Everything in flight is lost.
     if (progress.state !== 'lost') this.#restartProbe(progress)
   }
 
-  linkUp(progress: Progress): void {
+  linkUp(peer: PeerId): void {
+    const progress = this.#tracker.get(peer)
+    if (progress === undefined) return
     progress.linked = true
     progress.paused = false
     progress.retryTick = 0
@@ -117,9 +122,10 @@ export class Replication<E extends LogEntry> {
     progress.reminderDue = progress.match > 0
   }
 
-  fetched(progress: Progress, entries: readonly E[]): void {
+  fetched(peer: PeerId, entries: readonly E[]): void {
     const { log } = this.#node
-    if (!progress.fetching) return
+    const progress = this.#tracker.get(peer)
+    if (!progress?.fetching) return
     progress.fetching = false
     const fits = entries.every(({ index, term }, i) => index === progress.next + i && log.termAt(index) === term)
     if (progress.state !== 'replicate' || entries.length === 0 || !fits || !progress.window.open) return
@@ -127,8 +133,9 @@ export class Replication<E extends LogEntry> {
     this.#lastAppend = null
   }
 
-  fetchFailed(progress: Progress): void {
-    if (!progress.fetching) return
+  fetchFailed(peer: PeerId): void {
+    const progress = this.#tracker.get(peer)
+    if (!progress?.fetching) return
     progress.fetching = false
     if (progress.state === 'replicate') this.#startSnapshot(progress)
   }
@@ -202,7 +209,7 @@ export class Replication<E extends LogEntry> {
     const { log, limits } = this.#node
     const same = this.#lastAppend
     if (same !== null && same.previousIndex === next - 1 && same.entries.length > 0) return same.entries
-    return log.slice(next, limits.appendBytesMax, limits.appendEntriesMax)
+    return log.slice(next, log.last, limits.appendBytesMax, limits.appendEntriesMax)
   }
 
   #buildAppend(next: LogIndex, entries: readonly E[]): Append<E> {

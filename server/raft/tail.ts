@@ -39,11 +39,8 @@ export class Tail<E extends LogEntry> {
 
   /** Removes the entries from `from` on. */
   cut(from: LogIndex): void {
-    if (from <= this.#first) {
-      this.restart(from)
-      return
-    }
-    while (this.#first + this.count > from) this.#bytes -= this.#entries.pop()!.bytes
+    if (from <= this.#first) this.restart(from)
+    else while (this.#first + this.count > from) this.#bytes -= this.#entries.pop()!.bytes
   }
 
   /** Removes all entries. `first` is the index of the next entry to be added. */

@@ -4,7 +4,7 @@
  */
 import { type LogIndex, logIndex, type Term, term } from '@leasehold/protocol'
 
-export interface TermRun {
+interface TermRun {
   readonly term: Term
   /** The index of the run's first entry. */
   readonly from: LogIndex

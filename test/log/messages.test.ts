@@ -107,7 +107,13 @@ const forwards: fc.Arbitrary<Forward> = fc.oneof(
     batch: natural,
     reason: fc.constantFrom(...Object.values(REFUSAL)),
   }),
-  fc.record({ kind: kinds(FORWARD.standing), term: terms, applied: indexes, diskLow: fc.boolean(), budgetBytes: fc.nat() }),
+  fc.record({
+    kind: kinds(FORWARD.standing),
+    term: terms,
+    applied: indexes,
+    diskLow: fc.boolean(),
+    budgetBytes: fc.nat(),
+  }),
 )
 
 const unpack = (bytes: Uint8Array) => decodeFields(bytes, 0, bytes.length, { depthMax: 3, itemsMax: 1_000 })

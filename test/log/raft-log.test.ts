@@ -89,19 +89,16 @@ t.test('a read waits until an entry of the current term is committed', async (t)
   await log.readBarrier()
 })
 
-t.test(
-  'a large append takes one flush, and the next batch may be sealed before it is applied',
-  async (t) => {
-    const { told, store, log } = await leading()
-    const drafts = Array.from({ length: 20 }, () => beat(5))
-    t.equal(log.append([...drafts, beat(6)]), 2)
-    t.equal(log.ready, false)
-    t.same(told, [], 'no callback runs during append')
-    store.release()
-    t.same(told, ['room', ...Array.from({ length: 21 }, (_, i) => `apply ${i + 2}`)])
-    t.throws(() => log.append([beat(4)]), /must not decrease/)
-  },
-)
+t.test('a large append takes one flush, and the next batch may be sealed before it is applied', async (t) => {
+  const { told, store, log } = await leading()
+  const drafts = Array.from({ length: 20 }, () => beat(5))
+  t.equal(log.append([...drafts, beat(6)]), 2)
+  t.equal(log.ready, false)
+  t.same(told, [], 'no callback runs during append')
+  store.release()
+  t.same(told, ['room', ...Array.from({ length: 21 }, (_, i) => `apply ${i + 2}`)])
+  t.throws(() => log.append([beat(4)]), /must not decrease/)
+})
 
 t.test('a small append is applied before the next batch may be sealed', async (t) => {
   const { told, store, log } = await leading()

@@ -24,28 +24,25 @@ async function ending(cluster: Cluster): Promise<Error> {
   return cluster.fatals.splice(0)[0]!
 }
 
-t.test(
-  'a member restored from an old copy exits with instructions, and refuses to restart',
-  async (t) => {
-    const { cluster, leader, one, copy } = await copied()
-    const term = leader.replica.status.term
-    one.disk = copy
-    await one.start()
-    const refusal = await ending(cluster)
-    t.match(refusal, {
-      code: 'BEHIND',
-      message: /was rolled back.*leader "n\d@d-n\d".*Remove this member.*empty directory/s,
-    })
-    t.not(one.replica.status.role, 'leader')
-    const seen = leader.replica.status.peers.find(({ peer }) => peer === one.peer)
-    t.match(seen, { match: 0, active: false }, 'the leader no longer counts it')
-    await one.kill()
-    for (const _ of [1, 2]) await t.rejects(one.start(), { code: 'BEHIND', message: refusal.message })
-    t.equal((await leader.call(acquire('later'))).code, OK, 'the others keep serving')
-    t.equal(leader.replica.status.term, term, 'under the same leader')
-    await cluster.close()
-  },
-)
+t.test('a member restored from an old copy exits with instructions, and refuses to restart', async (t) => {
+  const { cluster, leader, one, copy } = await copied()
+  const term = leader.replica.status.term
+  one.disk = copy
+  await one.start()
+  const refusal = await ending(cluster)
+  t.match(refusal, {
+    code: 'BEHIND',
+    message: /was rolled back.*leader "n\d@d-n\d".*Remove this member.*empty directory/s,
+  })
+  t.not(one.replica.status.role, 'leader')
+  const seen = leader.replica.status.peers.find(({ peer }) => peer === one.peer)
+  t.match(seen, { match: 0, active: false }, 'the leader no longer counts it')
+  await one.kill()
+  for (const _ of [1, 2]) await t.rejects(one.start(), { code: 'BEHIND', message: refusal.message })
+  t.equal((await leader.call(acquire('later'))).code, OK, 'the others keep serving')
+  t.equal(leader.replica.status.term, term, 'under the same leader')
+  await cluster.close()
+})
 
 t.test('a rolled-back member does not count toward the quorum', async (t) => {
   const { cluster, leader, one, other, copy } = await copied()

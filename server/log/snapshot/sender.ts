@@ -5,7 +5,7 @@
  */
 
 import type { PeerId } from '@leasehold/protocol'
-import type { Telemetry } from '../../ports/index.js'
+import type { Clock, Telemetry } from '../../ports/index.js'
 import type { Store } from '../../storage/index.js'
 import { LOG_LIMITS } from '../limits.js'
 import { BULK, encodeBulk } from './messages.js'
@@ -13,7 +13,7 @@ import { BULK, encodeBulk } from './messages.js'
 export interface SendingOptions {
   readonly store: Pick<Store, 'snapshot'>
   readonly telemetry: Telemetry
-  readonly nowMs: () => number
+  readonly clock: Pick<Clock, 'monotonicMs'>
   /** Resolves once the currently applied state is in a durable checkpoint. */
   readonly checkpointed: () => Promise<void>
   /** Returns false if the link is down or its buffer is full. */
@@ -47,9 +47,10 @@ export class SnapshotSender {
 
   constructor(options: SendingOptions) {
     this.#deps = options
-    this.#tickedMs = options.nowMs()
+    this.#tickedMs = options.clock.monotonicMs()
   }
 
+  /** Starts a transfer to each peer, and aborts any earlier one to it. */
   start(peers: readonly PeerId[]): void {
     for (const to of peers) {
       this.#abort(this.#streams.get(to))
@@ -100,7 +101,7 @@ export class SnapshotSender {
   }
 
   tick(): void {
-    const nowMs = this.#deps.nowMs()
+    const nowMs = this.#deps.clock.monotonicMs()
     const gainMs = Math.min(nowMs - this.#tickedMs, LOG_LIMITS.gainMsMax)
     this.#tickedMs = nowMs
     for (const stream of [...this.#streams.values()]) {

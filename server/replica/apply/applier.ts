@@ -221,7 +221,13 @@ export class Applier implements LogFollower {
     const { term, peers } = this.#deps.log.status
     const { headroom, stateBytesMax } = this.#deps
     const budget = stateBytesMax === undefined ? {} : { budgetBytes: stateBytesMax }
-    const message = { kind: FORWARD.standing, term, applied: this.#appliedIndex, diskLow: headroom.low, ...budget } as const
+    const message = {
+      kind: FORWARD.standing,
+      term,
+      applied: this.#appliedIndex,
+      diskLow: headroom.low,
+      ...budget,
+    } as const
     for (const { peer } of peers) this.#deps.log.send(peer, message)
   }
 

@@ -383,7 +383,8 @@ export class Proposer {
     if (this.incarnation.isDue(nowMs) && send(NO_RUN, 0, this.incarnation.body)) this.incarnation.markSent(nowMs)
     const ownRun = this.incarnation.run
     if (ownRun === null) return
-    const push = () => this.#pending.send((one) => this.#canForward && send(ownRun, one.number, one.body, one.authEnabled))
+    const push = () =>
+      this.#pending.send((one) => this.#canForward && send(ownRun, one.number, one.body, one.authEnabled))
     push()
     while (this.#canForward && this.#pending.allSent && this.#sealNext(nowMs, false) !== null) push()
   }
