@@ -8,9 +8,9 @@ import { reconcile } from './pools/reconcile.js'
 import type { State } from './state.js'
 
 export function sweep(state: State): void {
-  const { watermarkMs: horizonMs, nowMs } = state.time
+  const { watermarkMs, nowMs } = state.time
   for (let steps = state.limits.sweepPerEntryMax; steps > 0; steps--) {
-    const lease = state.leases.due(horizonMs)
+    const lease = state.leases.due(watermarkMs)
     if (lease !== null) {
       expire(state, lease)
       continue
@@ -30,9 +30,9 @@ export function sweep(state: State): void {
 }
 
 export function sweepDue(state: State): boolean {
-  const { watermarkMs: horizonMs, nowMs } = state.time
+  const { watermarkMs, nowMs } = state.time
   return (
-    state.leases.due(horizonMs) !== null ||
+    state.leases.due(watermarkMs) !== null ||
     state.waiters.due(nowMs) !== null ||
     state.records.due ||
     state.scopes.due ||

@@ -27,20 +27,20 @@ t.test('a lease that was not renewed during the hold expires right after it', as
 
 t.test('a hold starts at most every 10 s, however often the leader changes', async (t) => {
   const d = new Driver()
-  const horizons: number[] = []
+  const watermarks: number[] = []
   for (let timeMs = 20_000; timeMs <= 32_000; timeMs += 500) {
     d.term++
     d.at(timeMs, timeEntry)
-    horizons.push(d.machine.horizonMs)
+    watermarks.push(d.machine.horizonMs)
   }
-  const held = horizons.map((horizonMs, i) => horizonMs !== 20_000 + 500 * i)
+  const held = watermarks.map((watermarkMs, i) => watermarkMs !== 20_000 + 500 * i)
   t.same(
     held.map((one, i) => (one ? i : -1)).filter((i) => i >= 0),
     [0, 1, 20, 21],
   )
   t.same(
-    [...horizons].sort((a, b) => a - b),
-    horizons,
+    [...watermarks].sort((a, b) => a - b),
+    watermarks,
     'the watermark never decreases',
   )
 })

@@ -31,7 +31,7 @@ const holders = (d: Driver, timeMs: number, count: number) => {
   for (let i = 0; i < count; i++) {
     const { token } = { token: d.machine.lease('a')![2] }
     d.at(timeMs, release('a', token))
-    seen.push(d.machine.lease('a')?.[1] ?? 'nobody')
+    seen.push(d.machine.lease('a')?.[1] ?? 'free')
   }
   return seen
 }
@@ -42,7 +42,7 @@ t.test('waiters are served by priority, then by arrival, one per release', async
   t.equal(d.machine.waiterCount, 4)
   t.equal(d.machine.lease('a')![6], 4)
   d.reload()
-  t.same(holders(d, 10_002, 5), ['high', 'first', 'second', 'low', 'nobody'])
+  t.same(holders(d, 10_002, 5), ['high', 'first', 'second', 'low', 'free'])
 })
 
 t.test('a waiter claims its offer with a renewal, and the TTL counts from the claim', async (t) => {

@@ -83,13 +83,13 @@ function keyCreate(state: State, { hash, owner, roles }: ChangeOf<'keyCreate'>, 
 }
 
 function keyRevoke(state: State, id: string, caller: string): Reply {
-  const { access, events: audit } = state
+  const { access, events } = state
   const key = access.key(id)
   if (key === null) return rejected('KEY_NOT_FOUND', `there is no key ${id}`)
   const others = access.keys().filter((one) => one !== key)
   if (!canManage(others, access.roles())) return LOCKED_OUT
   access.putKey(id, null)
-  audit.emitAccess('keyRevoked', key.principal, id, caller)
+  events.emitAccess('keyRevoked', key.principal, id, caller)
   // A principal that has another key may be rotating keys. Its waiters get the usual grace period for a disconnect.
   if (!others.some(({ principal }) => principal === key.principal))
     evictWaiters(state, ({ principal }) => principal === key.principal)
@@ -109,13 +109,13 @@ function roleSet(state: State, { name, rules, principals }: ChangeOf<'roleSet'>,
 }
 
 function roleDelete(state: State, name: string, caller: string): Reply {
-  const { access, events: audit } = state
+  const { access, events } = state
   const role = access.role(name)
   if (role === null) return roleNotFound(name)
   const others = access.roles().filter((one) => one !== role)
   if (!canManage(access.keys(), others)) return LOCKED_OUT
   access.putRole(name, null)
-  audit.emitAccess('roleDeleted', name, '', caller)
+  events.emitAccess('roleDeleted', name, '', caller)
   evictFormerHolders(state, role)
   return done(role)
 }
@@ -144,22 +144,22 @@ function isTaken({ access }: State, hash: string, owner: string): boolean {
   return existing !== null && (existing.hash !== hash || existing.principal !== owner)
 }
 
-function putKey({ access, events: audit }: State, hash: string, principal: string, caller: string): AccessKey {
+function putKey({ access, events }: State, hash: string, principal: string, caller: string): AccessKey {
   const id = keyIdOf(hash)
   if (access.key(id) === null) {
-    const { wallMs } = audit.emitAccess('keyCreated', principal, id, caller)
+    const { wallMs } = events.emitAccess('keyCreated', principal, id, caller)
     access.putKey(id, { id, hash, principal, createdBy: caller, createdMs: wallMs })
   }
   return access.key(id)!
 }
 
 /** Keeps the version and emits no event if the role is unchanged. */
-function putRole({ access, events: audit }: State, spec: RoleSpec, caller: string): Role {
+function putRole({ access, events }: State, spec: RoleSpec, caller: string): Role {
   const { name, rules } = spec
   const principals = [...new Set(spec.principals)].sort()
   const before = access.role(name)
   if (before !== null && serialize(before) === serialize({ name, rules, principals })) return before
-  const role = { name, version: audit.emitAccess('roleSet', name, '', caller).token, principals, rules }
+  const role = { name, version: events.emitAccess('roleSet', name, '', caller).token, principals, rules }
   access.putRole(name, role)
   return role
 }

@@ -3,14 +3,14 @@ import { type Acquire, OP, type Reply } from '@leasehold/protocol'
 import { digestOf } from '../idempotency/parameter-digest.js'
 import { OUTCOME, type RequestRecord } from '../idempotency/record.js'
 import { LEASE_STATE } from '../leases/lease.js'
-import { currentLease, timeOut } from '../leases/succession.js'
+import { expireIfDue, timeOut } from '../leases/succession.js'
 import { granted, heldBy, lost, offered, queued, rejected, staleReply } from '../replies.js'
 import type { State } from '../state.js'
 import { once } from './once.js'
 import { isGrant, lossReason } from './tokens.js'
 
 export function acquire(state: State, c: Acquire): Reply {
-  currentLease(state, c.name)
+  expireIfDue(state, c.name)
   if (c.request === null) return execute(state, c, null)
   const digest = digestOf([OP.acquire, c.name, c.holder, c.ttlMs, c.priority, c.lockDelayMs, c.meta])
   return once(state, c, digest, replay, execute)

@@ -42,12 +42,8 @@ export function allocate(state: State, { draws, reserved, priorities = [] }: All
   return DONE
 }
 
-function grant(
-  state: State,
-  draw: Draw,
-  name: string,
-  { tokens, shortfall: lacking, left, contended }: Share,
-): DrawOutcome {
+function grant(state: State, draw: Draw, name: string, share: Share): DrawOutcome {
+  const { tokens, shortfall, left, contended } = share
   const { quotas, limits } = state
   const validMs = limits.quotaGrantMs
   const quota = quotas.get(name)
@@ -56,16 +52,16 @@ function grant(
     return { quota: name, version: 0, tab: 0, granted: 0, drawn: 0, endMs, validMs, retryAfterMs: 0, available: 0 }
   }
   const chain = quotas.chain(quota)
-  const tab = tokens > 0 ? quotas.grant(chain, draw, tokens) : quotas.allotment(draw.run, name)
+  const allotment = tokens > 0 ? quotas.grant(chain, draw, tokens) : quotas.allotment(draw.run, name)
   return {
     quota: name,
     version: quota.version,
-    tab: tab?.tab ?? 0,
+    tab: allotment?.tab ?? 0,
     granted: tokens,
-    drawn: tab?.drawn ?? 0,
-    endMs: (tab?.endMs ?? 0) as ClusterMs,
+    drawn: allotment?.drawn ?? 0,
+    endMs: (allotment?.endMs ?? 0) as ClusterMs,
     validMs,
-    retryAfterMs: lacking === 0 ? 0 : retryAfterMs(chain, lacking),
+    retryAfterMs: shortfall === 0 ? 0 : retryAfterMs(chain, shortfall),
     available: left,
     ...(contended && { contended }),
   }

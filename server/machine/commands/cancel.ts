@@ -4,7 +4,7 @@
  */
 import type { CancelWait, Reply } from '@leasehold/protocol'
 import { OUTCOME, type RequestRecord } from '../idempotency/record.js'
-import { currentLease, endGrant } from '../leases/succession.js'
+import { endGrant, expireIfDue } from '../leases/succession.js'
 import { DONE, staleReply } from '../replies.js'
 import type { State } from '../state.js'
 import { tooManyRecords } from './once.js'
@@ -28,11 +28,11 @@ export function cancelWait(state: State, command: CancelWait): Reply {
 
 function cancelRecord(state: State, record: RequestRecord, principal: string): void {
   // Process a pending expiry first: it may turn this waiter into an offer.
-  if (record.outcome === OUTCOME.queued) currentLease(state, state.waiters.get(record.ref)!.name)
+  if (record.outcome === OUTCOME.queued) expireIfDue(state, state.waiters.get(record.ref)!.name)
   if (record.outcome === OUTCOME.granted) {
     const found = state.leases.byToken(record.ref)
     if (!isGrant(found, record.ref)) return
-    const lease = currentLease(state, found.name)
+    const lease = expireIfDue(state, found.name)
     if (isGrant(lease, record.ref))
       endGrant(state, lease, { type: 'released', reason: 'released', cause: 'gave-up', principal })
     return

@@ -56,8 +56,8 @@ export function trimHistoryEvents(state: State, command: TrimAudit): Reply {
 }
 
 /** Drops the oldest tombstone rows, but never the newest. */
-export function trimTombstones({ tombstones: endings }: State, { keepRows }: TrimEndings): Reply {
-  while (endings.table.size > Math.max(keepRows, 1)) endings.sweepOne()
+export function trimTombstones({ tombstones }: State, { keepRows }: TrimEndings): Reply {
+  while (tombstones.table.size > Math.max(keepRows, 1)) tombstones.sweepOne()
   return DONE
 }
 

@@ -3,13 +3,13 @@ import { fencingToken, OP, type Reply, type Revoke } from '@leasehold/protocol'
 import { digestOf } from '../idempotency/parameter-digest.js'
 import { OUTCOME, type RequestRecord } from '../idempotency/record.js'
 import { LEASE_STATE } from '../leases/lease.js'
-import { currentLease, endGrant } from '../leases/succession.js'
+import { endGrant, expireIfDue } from '../leases/succession.js'
 import { rejected, revoked, staleReply } from '../replies.js'
 import type { State } from '../state.js'
 import { once } from './once.js'
 
 export function revoke(state: State, command: Revoke): Reply {
-  currentLease(state, command.name)
+  expireIfDue(state, command.name)
   return once(state, command, digestOf([OP.revoke, command.name]), replay, execute)
 }
 

@@ -4,12 +4,12 @@
  */
 import type { LossReason, Release, Renew, Reply, Transfer } from '@leasehold/protocol'
 import { LEASE_STATE, type Lease } from '../leases/lease.js'
-import { currentLease, endGrant, firstConnected, transferTo } from '../leases/succession.js'
+import { endGrant, expireIfDue, firstConnected, transferTo } from '../leases/succession.js'
 import { granted, handedOver, lost, rejected } from '../replies.js'
 import type { State } from '../state.js'
 
 export function renew(state: State, command: Renew): Reply {
-  const lease = currentLeaseByToken(state, command.name, command.token)
+  const lease = findLease(state, command.name, command.token)
   if (!isGrant(lease, command.token)) return lost(command.token, lossReason(state, lease, command.name, command.token))
   const { nowMs } = state.time
   const endMs = nowMs + lease.ttlMs
@@ -21,7 +21,7 @@ export function renew(state: State, command: Renew): Reply {
 }
 
 export function release(state: State, command: Release): Reply {
-  const lease = currentLeaseByToken(state, command.name, command.token)
+  const lease = findLease(state, command.name, command.token)
   if (isGrant(lease, command.token)) {
     endGrant(state, lease, { type: 'released', reason: 'released', cause: 'release', principal: command.principal })
     return handedOver(false)
@@ -32,7 +32,7 @@ export function release(state: State, command: Release): Reply {
 
 export function transfer(state: State, command: Transfer): Reply {
   const { name, token, to, principal } = command
-  const lease = currentLeaseByToken(state, name, token)
+  const lease = findLease(state, name, token)
   if (!isGrant(lease, token)) {
     const reason = lossReason(state, lease, name, token)
     const sameTo = reason === 'transferred' && state.tombstones.find(token, state.time.nowMs)?.to === to
@@ -45,12 +45,12 @@ export function transfer(state: State, command: Transfer): Reply {
 }
 
 /**
- * Like `currentLease`, but tries the fencing token first. With a million leases, the lookup by name would be the most
+ * Returns the row as `expireIfDue` does, but tries the fencing token first. With a million leases, the lookup by name would be the most
  * expensive part of a renewal.
  */
-function currentLeaseByToken(state: State, name: string, token: number): Lease | undefined {
+function findLease(state: State, name: string, token: number): Lease | undefined {
   const lease = state.leases.byToken(token)
-  return lease?.name === name && !state.time.hasExpired(lease.endMs) ? lease : currentLease(state, name)
+  return lease?.name === name && !state.time.hasExpired(lease.endMs) ? lease : expireIfDue(state, name)
 }
 
 /** Whether the row is the live grant or offer with this fencing token. Expiry must already have been processed. */

@@ -18,7 +18,7 @@ interface GrantEnd {
 }
 
 /** Returns the name's row after processing a pending expiry, which may offer the lease to a waiter or free it. */
-export function currentLease(state: State, name: string): Lease | undefined {
+export function expireIfDue(state: State, name: string): Lease | undefined {
   const lease = state.leases.get(name)
   if (lease === undefined || !state.time.hasExpired(lease.endMs)) return lease
   expire(state, lease)

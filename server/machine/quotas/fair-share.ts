@@ -48,7 +48,7 @@ export class FairShare {
     const from = this.#allClaims.length
     for (const [tokens, weight, least] of claims) {
       if (tokens === 0) continue
-      const wish = {
+      const claim = {
         node,
         want,
         tokens,
@@ -58,8 +58,8 @@ export class FairShare {
         whole: false,
         granted: 0,
       }
-      node.claims.push(wish)
-      this.#allClaims.push(wish)
+      node.claims.push(claim)
+      this.#allClaims.push(claim)
     }
     this.#claimsByWant.set(`${member} ${name}`, this.#allClaims.slice(from))
   }
@@ -72,18 +72,18 @@ export class FairShare {
     const quota = this.#quotas.get(name)
     if (quota === null || quota.spec.perKey) return
     const chain = chainOf(this.#nodeOf(quota))
-    const wishes = this.#claimsByWant.get(`${member} ${name}`) ?? []
-    for (const one of wishes) one.whole = true
-    const [wish] = wishes
-    const tokens = Math.min(credit, wish?.least ?? cost, ...chain.map(({ available: has }) => has))
+    const claims = this.#claimsByWant.get(`${member} ${name}`) ?? []
+    for (const one of claims) one.whole = true
+    const [claim] = claims
+    const tokens = Math.min(credit, claim?.least ?? cost, ...chain.map(({ available }) => available))
     for (const node of chain) {
       if (node.available < cost) node.contended = true
       node.available -= tokens
     }
-    if (wish === undefined) return
-    wish.credit += tokens
-    wish.tokens -= tokens
-    wish.least -= tokens
+    if (claim === undefined) return
+    claim.credit += tokens
+    claim.tokens -= tokens
+    claim.least -= tokens
   }
 
   /** Withholds tokens from all claims in this round. */
@@ -143,7 +143,7 @@ export class FairShare {
 
 const chainOf = (node: QuotaNode | null): readonly QuotaNode[] => (node === null ? [] : [node, ...chainOf(node.parent)])
 const sum = (numbers: readonly number[]): number => numbers.reduce((all, one) => all + one, 0)
-const wantedBy = ({ claims: wishes }: QuotaNode): number => wishes.reduce((all, { tokens }) => all + tokens, 0)
+const wantedBy = ({ claims }: QuotaNode): number => claims.reduce((all, { tokens }) => all + tokens, 0)
 
 /** Computes each node's demand bottom-up, capped at its available tokens. */
 function computeDemand(node: QuotaNode): void {
@@ -157,7 +157,7 @@ function computeDemand(node: QuotaNode): void {
 
 /** Distributes `tokens`, at most the subtree's demand, top-down. `ceiling` is the most that the subtree may get. */
 function distribute(node: QuotaNode, tokens: number, ceiling: number): void {
-  const { children, claims: wishes } = node
+  const { children, claims } = node
   node.left = ceiling
   const base = tokens < node.demand ? tokens : node.available
   const guaranteed = children.map(({ quota }) => floorPercent(base, quota.spec.guaranteedPercent))
@@ -172,10 +172,10 @@ function distribute(node: QuotaNode, tokens: number, ceiling: number): void {
   }
   const own = share(
     rest[children.length]!,
-    wishes.map((wish) => wish.tokens),
-    wishes.map(({ weight }) => weight),
+    claims.map((claim) => claim.tokens),
+    claims.map(({ weight }) => weight),
   )
-  for (const [at, wish] of wishes.entries()) grant(wish, own[at]!)
+  for (const [at, claim] of claims.entries()) grant(claim, own[at]!)
 }
 
 /** Exact, because percent * tokens is below 2^53 for any bucket. */

@@ -270,7 +270,7 @@ t.test('a spec that conflicts with other quotas is rejected with an explanation'
   const under = (parent: string, more: Partial<QuotaSpec> = {}) => specOf([per(1, 1_000, 10)], { parent, ...more })
   const keyed = (...keys: [string, string][]) => ({ ...specOf([per(1, 1_000, 10)]), perKey: true, keys })
   f.do(set('a', specOf([per(1, 1_000, 10)])))
-  assertRejected(set('x', under('nobody')), 'QUOTA_CONFLICT', /no quota nobody/)
+  assertRejected(set('x', under('missing')), 'QUOTA_CONFLICT', /no quota missing/)
   assertRejected(set('a', under('a')), 'QUOTA_CONFLICT', /its own ancestor/)
   f.do(set('b', under('a')))
   assertRejected(set('a', under('b')), 'QUOTA_CONFLICT', /its own ancestor/)
