@@ -155,7 +155,7 @@ export class Machine {
    * entry sweeps them.
    */
   get timed(): boolean {
-    return this.#state.leases.size > 0 || this.#state.quotas.hasTimers || this.#state.pools.hasTimers
+    return this.#state.leases.table.size > 0 || this.#state.quotas.hasTimers || this.#state.pools.hasTimers
   }
 
   /** The Raft configuration, or null until the first one is applied. */
@@ -266,7 +266,7 @@ export class Machine {
     return this.#state.leases.liveCount
   }
   get waiterCount(): number {
-    return this.#state.waiters.size
+    return this.#state.waiters.table.size
   }
   /** The estimated heap size of the whole state (heap-bytes.ts). */
   get stateBytes(): number {

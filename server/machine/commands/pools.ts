@@ -45,7 +45,7 @@ function set(state: State, command: PoolSet, record: RequestRecord | null): Repl
   const before = pools.get(name)
   const mismatch = versionConflict('pool', before?.version ?? 0, command)
   if (mismatch !== null) return mismatch
-  if (before === null && pools.size >= limits.poolsMax) return atClusterLimit('pool', limits.poolsMax)
+  if (before === null && pools.table.size >= limits.poolsMax) return atClusterLimit('pool', limits.poolsMax)
   const conflict = before === null ? null : findConflict(state, before, spec)
   if (conflict !== null) return rejected('POOL_CONFLICT', conflict)
   const same = before !== null && poolFields(before.spec).join() === poolFields(spec).join()

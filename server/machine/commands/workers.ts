@@ -101,12 +101,9 @@ function newWorker(pool: string, id: string, sinceMs: number): Worker {
 }
 
 /** Rejects a worker that would not fit. The published map has a fixed size and is never truncated. */
-function checkCapacity(
-  state: State,
-  { name, spec, workers }: Pool,
-  existing: Worker | null,
-  { worker: id, zone }: WorkerJoin,
-): Reply | null {
+function checkCapacity(state: State, pool: Pool, existing: Worker | null, command: WorkerJoin): Reply | null {
+  const { name, spec, workers } = pool
+  const { worker: id, zone } = command
   if (id.length > spec.workerBytesMax) {
     return rejected(
       'INVALID_ARGUMENT',

@@ -34,10 +34,7 @@ export class RequestRecords extends ExpiringTable<RequestRecord> implements Stor
     const before = scope.records.current.get(key)
     if (before !== undefined) this.#remove(before)
     const record = newRecord(scope, key, digest)
-    scope.records.set(key, record)
-    scope.principal.count++
-    this.count++
-    this.bytes += bytesOf(record)
+    this.#add(record)
     this.dirtyRows.insert(record)
     return record
   }
@@ -110,10 +107,7 @@ export class RequestRecords extends ExpiringTable<RequestRecord> implements Stor
     record.atMs = reader.int()
     reader.done()
     record.saved = saved
-    scope.records.set(record.key, record)
-    scope.principal.count++
-    this.count++
-    this.bytes += bytesOf(record)
+    this.#add(record)
   }
   *rows(): Generator<readonly [string, RequestRecord], void> {
     for (const scope of this.#scopes.all()) {
@@ -133,6 +127,13 @@ export class RequestRecords extends ExpiringTable<RequestRecord> implements Stor
     if (record === undefined) return
     if (record.outcome === OUTCOME.queued) waiters.push(record.ref)
     this.#remove(record)
+  }
+
+  #add(record: RequestRecord): void {
+    record.scope.records.set(record.key, record)
+    record.scope.principal.count++
+    this.count++
+    this.bytes += bytesOf(record)
   }
 
   #remove(record: RequestRecord): void {

@@ -40,10 +40,6 @@ export class Leases {
   get liveCount(): number {
     return this.table.size - this.#delayedCount
   }
-  /** The number of rows, including lock-delays. */
-  get size(): number {
-    return this.table.size
-  }
 
   get(name: string): Lease | undefined {
     return this.table.get(name)

@@ -27,10 +27,6 @@ export class WaitQueues {
   /** By lease name. Empty queues are removed. */
   readonly #queues = new Map<string, Waiter[]>()
 
-  get size(): number {
-    return this.table.size
-  }
-
   get(id: number): Waiter | undefined {
     return this.table.get(String(id))
   }
@@ -53,10 +49,7 @@ export class WaitQueues {
 
   /** The first waiter with this holder name that has not timed out, connected or not. */
   firstByHolder(name: string, holder: string, nowMs: number): Waiter | null {
-    for (const waiter of this.#queues.get(name) ?? []) {
-      if (waiter.holder === holder && waiter.endMs > nowMs) return waiter
-    }
-    return null
+    return this.#queues.get(name)?.find((waiter) => waiter.holder === holder && waiter.endMs > nowMs) ?? null
   }
 
   add(waiter: Waiter): void {

@@ -53,9 +53,7 @@ export class Pools {
   get(name: string): Pool | null {
     return this.table.get(name) ?? null
   }
-  get size(): number {
-    return this.table.size
-  }
+
   /** Yields pool names at or after `name`, in order. */
   from(name: string): Generator<string, void> {
     return this.#names.from(name)

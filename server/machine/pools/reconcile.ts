@@ -5,7 +5,7 @@
  * A non-empty map must never become empty, and many workers must never be forgotten at once: they may still be running
  * and only partitioned from the cluster.
  */
-import { LIMITS, WORKER } from '@leasehold/protocol'
+import { LIMITS, WORKER, type WorkerState } from '@leasehold/protocol'
 import type { State } from '../state.js'
 import { recordDeparture, recordSpares, trimHistory } from './history.js'
 import { fillVacancies, placeFor } from './places.js'
@@ -57,11 +57,8 @@ function expireWorkers(state: State, pool: Pool): void {
 /** Workers that joined within one settle window enter together. */
 function admitWorkers(state: State, pool: Pool): void {
   const { nowMs } = state.time
-  const entering = limitToSlots(
-    state,
-    pool,
-    pool.workers.filter((one) => isEntering(one) && nextChangeMs(pool, one) <= nowMs),
-  )
+  const ready = pool.workers.filter((one) => isEntering(one) && nextChangeMs(pool, one) <= nowMs)
+  const entering = limitToSlots(state, pool, ready)
   const serving = pool.workers.filter(isInMap).length
   if (entering.length === 0) setWindow(state, pool, 0)
   else if (serving === 0) setWindow(state, pool, firstEntryMs(pool, entering))
@@ -159,12 +156,7 @@ const mustStay = (state: State, pool: Pool, worker: Worker): boolean =>
   isLastOne(pool, worker) && !(state.pools.tracksReplacement && pool.workers.some(isWaiting))
 
 /** Marks the worker as down or forgotten. */
-function markGone(
-  state: State,
-  pool: Pool,
-  worker: Worker,
-  newState: typeof WORKER.down | typeof WORKER.forgotten,
-): void {
+function markGone(state: State, pool: Pool, worker: Worker, newState: WorkerState): void {
   if (newState === WORKER.forgotten) recordDeparture(state, pool, worker)
   worker.state = newState
   worker.goneMs = state.time.nowMs

@@ -92,10 +92,8 @@ function toKeep(pool: Pool, all: readonly Worker[], cutoffMs: number): Worker[] 
   const suspect = rolledOver ? [] : single.slice(0, Math.max(reachOf(spec), share))
   const down = workers.filter(({ state }) => state === WORKER.down).length
   const unreplaced = eligible.slice(0, Math.max(0, pool.unreplaced - down))
-  return [...new Set([...suspect, ...unreplaced])].slice(
-    0,
-    Math.min(Math.max(2 * reachOf(spec), share), freeSlots(pool)),
-  )
+  const limit = Math.min(Math.max(2 * reachOf(spec), share), freeSlots(pool))
+  return [...new Set([...suspect, ...unreplaced])].slice(0, limit)
 }
 
 /** Format 3 logs must replay as they were applied: it kept fewer tombstones than containment needs in small pools. */

@@ -97,25 +97,26 @@ export function availableOf({ buckets }: Quota): number {
   return tokensIn(least)
 }
 
-/** The whole tokens in the emptiest bucket at `nowMs`. Does not modify the quota. */
-export function availableAt({ buckets, outstanding, refilledMs }: Quota, nowMs: number): number {
+/** The bucket's level in micro-tokens at `nowMs`. Does not modify the bucket. */
+function levelAt({ outstanding, refilledMs }: Quota, bucket: Bucket, nowMs: number): number {
+  const level = { micro: bucket.micro, rest: bucket.rest }
+  refill(level, bucket.rate, nowMs - refilledMs, capMicro(bucket, outstanding))
+  return level.micro
+}
+
+/** The whole tokens in the emptiest bucket at `nowMs`. */
+export function availableAt(quota: Quota, nowMs: number): number {
   let least = Number.MAX_SAFE_INTEGER
-  for (const bucket of buckets) {
-    const level = { micro: bucket.micro, rest: bucket.rest }
-    refill(level, bucket.rate, nowMs - refilledMs, capMicro(bucket, outstanding))
-    least = Math.min(least, level.micro)
-  }
+  for (const bucket of quota.buckets) least = Math.min(least, levelAt(quota, bucket, nowMs))
   return tokensIn(least)
 }
 
-/** Each bucket's level at `nowMs` and its refill rate. Does not modify the quota. */
-export function flowsAt({ buckets, outstanding, refilledMs }: Quota, nowMs: number): readonly Flow[] {
-  return buckets.map((bucket) => {
-    const { rate, micro, rest } = bucket
-    const level = { micro, rest }
-    refill(level, rate, nowMs - refilledMs, capMicro(bucket, outstanding))
-    return { tokens: level.micro / MICRO, perMs: rate.num / rate.den / MICRO }
-  })
+/** Each bucket's level at `nowMs` and its refill rate. */
+export function flowsAt(quota: Quota, nowMs: number): readonly Flow[] {
+  return quota.buckets.map((bucket) => ({
+    tokens: levelAt(quota, bucket, nowMs) / MICRO,
+    perMs: bucket.rate.num / bucket.rate.den / MICRO,
+  }))
 }
 
 /** The time from the last refill until all buckets, including retired ones, are full. */
@@ -137,6 +138,8 @@ export function checkQuota({ name, buckets, outstanding }: Quota): void {
       )
   }
 }
+
+const NO_TIMER: Timer = { endMs: 0, placedMs: 0, slot: 0 }
 
 /** Flag bits of a stored row. */
 const DELETED = 1
@@ -170,20 +173,8 @@ export const quotaCodec: Codec<Quota> = {
     const spec = specOf(name, fields.rest())
     if (levels.length !== (spec.perKey ? 0 : spec.bandwidths.length)) throw unknownShape(name)
     const buckets = levels.map(({ micro, rest }, at) => bucketOf(spec.bandwidths[at]!, exact, micro, rest))
-    const due = { endMs: 0, placedMs: 0, slot: 0 }
-    const stored = {
-      name,
-      version,
-      made,
-      spec,
-      buckets,
-      retired,
-      outstanding,
-      refilledMs,
-      deleted: (flags & DELETED) !== 0,
-      exact,
-    }
-    return { saved: 0, change: -1, ...due, ...stored }
+    const state = { buckets, retired, outstanding, refilledMs, deleted: (flags & DELETED) !== 0, exact }
+    return { saved: 0, change: -1, ...NO_TIMER, name, version, made, spec, ...state }
   },
 }
 
@@ -214,7 +205,6 @@ export function newQuota(name: string, spec: QuotaSpec, exact: boolean, nowMs: n
   const begin = (bandwidth: Bandwidth) =>
     bucketOf(bandwidth, exact, Math.min(initial ?? bandwidth.burst, bandwidth.burst) * MICRO)
   const buckets = perKey ? [] : bandwidths.map(begin)
-  const due = { endMs: 0, placedMs: 0, slot: 0 }
   const state = { buckets, retired: [], outstanding: 0, refilledMs: nowMs, deleted: false, exact }
-  return { saved: 0, change: -1, ...due, name, version: 0, made: 0, spec, ...state }
+  return { saved: 0, change: -1, ...NO_TIMER, name, version: 0, made: 0, spec, ...state }
 }
