@@ -3,7 +3,7 @@
  * in memory, and clocks that the test moves. Needs @leasehold/server, an optional peer of this package.
  */
 import { peerIdOf } from '@leasehold/protocol'
-import { foundingEntry } from '@leasehold/server/machine'
+import { bootstrapEntry } from '@leasehold/server/machine'
 import { bootstrapDirectory, MemoryDisk } from '@leasehold/server/storage'
 import { type Client, createClient } from '../client.js'
 import { systemEnvironment } from '../core/environment.js'
@@ -56,7 +56,7 @@ export class TestCluster implements AsyncDisposable {
     const voters = [peerIdOf(MEMBER_ID, DIRECTORY_ID)]
     const configuration = { voters, outgoing: [], learners: [], addresses: { [voters[0]!]: 'member.test:7421' } }
     const identity = { clusterId: 'c0ffee', memberId: MEMBER_ID, directoryId: DIRECTORY_ID }
-    await bootstrapDirectory(cluster.disk, identity, foundingEntry(configuration))
+    await bootstrapDirectory(cluster.disk, identity, bootstrapEntry(configuration))
     await cluster.start()
     return cluster
   }

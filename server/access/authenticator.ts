@@ -57,7 +57,7 @@ export class Authenticator {
   /** Why nobody comes in; null where somebody may. */
   get shut(): string | null {
     const { awaits, replica } = this.#options
-    return awaits === undefined || replica.state.access.on ? null : SHUT[awaits]
+    return awaits === undefined || replica.state.access.enabled ? null : SHUT[awaits]
   }
 
   get awaitsOperator(): boolean {
@@ -87,7 +87,8 @@ export class Authenticator {
   /** For whoever is known here, and comes in. Null says nothing yet. */
   #atOnce({ visitor }: Caller, credential: string | null, name: string): AuthContext | null {
     const { replica, issuer, awaits } = this.#options
-    if (!replica.state.access.on) return awaits === undefined && !visitor?.fault ? new AuthContext(replica, name) : null
+    if (!replica.state.access.enabled)
+      return awaits === undefined && !visitor?.fault ? new AuthContext(replica, name) : null
     let pass: AuthContext | null | undefined
     if (credential === null) pass = visitor && this.#certified.get(visitor)
     else if (!isToken(credential)) pass = this.#byKey(credential)
@@ -101,8 +102,8 @@ export class Authenticator {
   async #thoroughly({ visitor }: Caller, credential: string | null): Promise<AuthContext> {
     const { replica, awaits } = this.#options
     // This member may be catching up.
-    if (!replica.state.access.on && (awaits !== undefined || credential !== null)) await replica.readBarrier()
-    if (!replica.state.access.on) {
+    if (!replica.state.access.enabled && (awaits !== undefined || credential !== null)) await replica.readBarrier()
+    if (!replica.state.access.enabled) {
       if (awaits === 'file') throw new ProtocolError('NO_QUORUM', SHUT.file)
       throw refuse(this.shut ?? `this server asks for a client certificate: ${visitor?.fault}`)
     }

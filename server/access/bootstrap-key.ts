@@ -60,7 +60,7 @@ export function putFirstKey(first: FirstKey, replica: Replica, clock: Clock, tel
   }
   const change = { kind, hash }
   function put(): void {
-    if (kind === 'init' && replica.state.access.on) return
+    if (kind === 'init' && replica.state.access.enabled) return
     const command = { op: OP.accessChange, principal: `member:${replica.status.memberId}`, change }
     replica.submit(command, recipient, 0, 1, clock.monotonicMs() + ACCESS_LIMITS.firstKeyWithinMs)
   }
@@ -79,7 +79,7 @@ function awaitFirstKey(file: KeyFile, replica: Replica, clock: Clock, telemetry:
   async function check(): Promise<void> {
     try {
       await replica.readBarrier()
-      if (replica.state.access.on) return
+      if (replica.state.access.enabled) return
       const first = await readFirstKey(file, false)
       if (!stopped) stop = putFirstKey(first, replica, clock, telemetry)
     } catch (error) {

@@ -211,7 +211,7 @@ function addLifecycleHooks(app: App, context: Context, connections: ConnectionLi
       connections.check(request)
       checkUrl(request.raw.url ?? '')
       checkHost(request)
-      checkOrigin(request, originRules, context.replica.state.access.on)
+      checkOrigin(request, originRules, context.replica.state.access.enabled)
       readRequestHeaders(request)
     } catch (error) {
       done(error as Error)

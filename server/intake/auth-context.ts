@@ -37,10 +37,10 @@ export class AuthContext {
 
   get rights(): Rights {
     const { access } = this.#replica.state
-    if (access.edition === this.#accessVersion) return this.#rights
-    this.#accessVersion = access.edition
+    if (access.version === this.#accessVersion) return this.#rights
+    this.#accessVersion = access.version
     const { authentication } = this
-    if (authentication === null && access.on) this.#invalidReason ??= NO_CREDENTIAL
+    if (authentication === null && access.enabled) this.#invalidReason ??= NO_CREDENTIAL
     if (authentication?.key !== undefined && access.key(authentication.key)?.principal !== this.principal)
       this.#invalidReason ??= 'the key was revoked'
     if (this.#invalidReason !== null) this.#rights = NO_RIGHTS

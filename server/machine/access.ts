@@ -42,7 +42,7 @@ const roleCodec: Codec<ValueRow<Role>> = {
 }
 
 /** The read-only part of `Access`. */
-export type AccessView = Pick<Access, 'on' | 'edition' | 'key' | 'keys' | 'role' | 'roles' | 'rightsOf'>
+export type AccessView = Pick<Access, 'enabled' | 'version' | 'key' | 'keys' | 'role' | 'roles' | 'rightsOf'>
 
 export class Access {
   readonly keyTable = new Table(keyCodec)
@@ -51,10 +51,10 @@ export class Access {
    * Replaced on every change, and distinct in every machine instance, such as one loaded from a snapshot. A cached
    * authorization decision is valid while this stays the same.
    */
-  edition = Symbol()
+  version = Symbol()
   readonly #rights = new Map<string, Rights>()
 
-  get on(): boolean {
+  get enabled(): boolean {
     return this.keyTable.size + this.roleTable.size > 0
   }
 
@@ -101,7 +101,7 @@ export class Access {
     const row = table.get(key)
     if (row !== undefined) table.remove(key, row)
     if (value !== null) table.insert(key, toRow(value))
-    this.edition = Symbol()
+    this.version = Symbol()
   }
 }
 

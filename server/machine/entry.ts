@@ -74,7 +74,7 @@ export interface DrawOutcome {
 }
 
 /** The result of a draw that this entry executed. A duplicate draw has none. */
-export interface Drawn {
+export interface DrawResult {
   readonly member: string
   readonly run: Run
   readonly seq: number
@@ -96,7 +96,7 @@ export interface AllotmentView {
   readonly endMs: ClusterMs
 }
 
-export interface Applied {
+export interface ApplyResult {
   /** False for a duplicate or outdated batch. Time still advanced and the sweep ran, but no command did. */
   readonly executed: boolean
   /** One per command, in order, or empty if not executed. A command with no result gets a bare OK. */
@@ -104,7 +104,7 @@ export interface Applied {
   /** Final replies to acquires that this entry or an earlier one queued. */
   readonly settled: readonly WaiterReply[]
   readonly revoked: readonly Revocation[]
-  readonly drawn: readonly Drawn[]
+  readonly drawn: readonly DrawResult[]
   /** In order, with consecutive `seq` numbers. */
   readonly events: readonly AuditEvent[]
   /** The sweep hit its per-entry limit, so the leader should append a sweep entry immediately. */

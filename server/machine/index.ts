@@ -1,5 +1,5 @@
 export type { AccessView } from './access.js'
-export { foundingEntry } from './cluster/bootstrap-entry.js'
+export { bootstrapEntry } from './cluster/bootstrap-entry.js'
 export type { MemberView } from './cluster/members.js'
 export * from './entry.js'
 export { roleBytes, specBytes } from './heap-bytes.js'

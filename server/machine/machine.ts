@@ -46,7 +46,7 @@ import { revoke } from './commands/revoke.js'
 import { shardAssign, shardFree, shardOf } from './commands/shards.js'
 import { release, renew, transfer } from './commands/tokens.js'
 import { workerCheckIn, workerJoin, workerLeave } from './commands/workers.js'
-import type { AllotmentView, Applied, Entry, StoredTable } from './entry.js'
+import type { AllotmentView, ApplyResult, Entry, StoredTable } from './entry.js'
 import { assertMachineLimits, MACHINE_LIMITS, type MachineLimits } from './limits.js'
 import { DONE } from './replies.js'
 import { State } from './state.js'
@@ -93,14 +93,14 @@ export class Machine {
   }
 
   /** Builds the indexes from the loaded rows. Idempotent, and called automatically on first use. */
-  loaded(): void {
+  buildIndexes(): void {
     if (this.#indexed) return
     this.#indexed = true
     this.#rawState.buildIndexes()
   }
 
   get #state(): State {
-    this.loaded()
+    this.buildIndexes()
     return this.#rawState
   }
 
@@ -108,7 +108,7 @@ export class Machine {
    * Applies one committed entry. Throws if the entry is out of order, contains an unknown command, or activates a
    * format that this version does not support.
    */
-  apply(entry: Entry): Applied {
+  apply(entry: Entry): ApplyResult {
     const state = this.#state
     state.time.advance(entry)
     state.member = entry.member
@@ -134,7 +134,7 @@ export class Machine {
   get timeMs(): ClusterMs {
     return this.#state.time.nowMs
   }
-  get horizonMs(): ClusterMs {
+  get watermarkMs(): ClusterMs {
     return this.#state.time.watermarkMs
   }
 
@@ -154,7 +154,7 @@ export class Machine {
    * expire, or a bucket is refilling. Records and tombstones do not count: their age is checked on lookup, and the next
    * entry sweeps them.
    */
-  get timed(): boolean {
+  get hasTimers(): boolean {
     return this.#state.leases.table.size > 0 || this.#state.quotas.hasTimers || this.#state.pools.hasTimers
   }
 
@@ -280,7 +280,7 @@ export class Machine {
     return { rows: size, bytes }
   }
   /** The number of idempotency records and ack marks. */
-  get rememberedCount(): number {
+  get recordCount(): number {
     return this.#state.records.size + this.#state.scopes.size
   }
   /** What is stored for a request token: its record, only its session's ack mark, or nothing. */
@@ -290,7 +290,7 @@ export class Machine {
     return found === null || found.mark === null ? 'nothing' : 'session'
   }
   /** The retained range of history events. It is empty if first > last. */
-  get audit(): { readonly first: AuditSeq; readonly last: AuditSeq } {
+  get historyRange(): { readonly first: AuditSeq; readonly last: AuditSeq } {
     const meta = this.#state.meta.row
     return { first: auditSeq(meta.auditFirst), last: auditSeq(meta.auditLast) }
   }

@@ -4,7 +4,7 @@ import { Access } from './access.js'
 import { ConfigurationTable } from './cluster/configuration.js'
 import { Members } from './cluster/members.js'
 import { MetaTable } from './cluster/meta.js'
-import type { Drawn, Revocation, WaiterReply } from './entry.js'
+import type { DrawResult, Revocation, WaiterReply } from './entry.js'
 import { EventRecorder } from './event-recorder.js'
 import { RequestRecords } from './idempotency/records.js'
 import { Scopes } from './idempotency/scopes.js'
@@ -37,7 +37,7 @@ export class State {
   member = ''
   settled: WaiterReply[] = []
   revoked: Revocation[] = []
-  drawn: Drawn[] = []
+  drawn: DrawResult[] = []
 
   constructor(limits: MachineLimits, formatMax: number) {
     this.limits = limits

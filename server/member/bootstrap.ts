@@ -13,7 +13,7 @@ import {
   peerIdOf,
   peersOf,
 } from '@leasehold/protocol'
-import { foundingEntry } from '../machine/index.js'
+import { bootstrapEntry } from '../machine/index.js'
 import { type Answer, askPeer, formCluster, type PeerListener, VERSIONS } from '../peers/index.js'
 import type { Disk, Random } from '../ports/index.js'
 import {
@@ -44,7 +44,7 @@ export async function formAlone(disk: Disk, memberId: string, address: string, r
   const directoryId = await directoryIdOf(disk, memberId, random)
   const configuration = configurationOf([peerIdOf(memberId, directoryId)], new Map([[memberId, address]]))
   const clusterId = id(random, CLUSTER_ID_BYTES)
-  await bootstrapDirectory(disk, { clusterId, memberId, directoryId }, foundingEntry(configuration))
+  await bootstrapDirectory(disk, { clusterId, memberId, directoryId }, bootstrapEntry(configuration))
 }
 
 /** The id of an unformed directory, written down before anybody is told of it. */
@@ -80,14 +80,14 @@ export async function formTogether(disk: Disk, together: Together): Promise<void
     mayBootstrap,
     waiting,
     found: (peers) => {
-      const { commands } = foundingEntry(configurationOf(peers, members))
+      const { commands } = bootstrapEntry(configurationOf(peers, members))
       return { clusterId: id(random, CLUSTER_ID_BYTES), founding: encodeCommands(commands) }
     },
     write: ({ clusterId, founding }) => {
       const first = founding === null ? null : firstConfiguration(founding)
       // Whoever came later gets everything from the leader, the first entry, too.
       const named = first !== null && peersOf(first).includes(self)
-      return bootstrapDirectory(disk, { clusterId, memberId, directoryId }, named ? foundingEntry(first) : null)
+      return bootstrapDirectory(disk, { clusterId, memberId, directoryId }, named ? bootstrapEntry(first) : null)
     },
   })
 }

@@ -159,7 +159,7 @@ async function opened(config: ServerConfig, closing: (close: () => Promise<void>
   await quotas.load()
   const stopFirstKey = firstKey && putFirstKey(firstKey, replica, realClock, telemetry)
   closing(async () => stopFirstKey?.())
-  warnOfGaps(config, replica.state.access.on, door !== null)
+  warnOfGaps(config, replica.state.access.enabled, door !== null)
   await lobby.close()
   await http.listen({ ...lobby.address, backlog: BACKLOG }).catch(cannotListen(config.address, '--listen'))
   return urlOf(schemeOf(config), http.server.address() as AddressInfo)

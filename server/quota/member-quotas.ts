@@ -17,7 +17,7 @@ import {
   type TopQuery,
 } from '@leasehold/protocol'
 import type { Clock, Random, Telemetry } from '../ports/index.js'
-import type { Drawn, Recipient, Replica } from '../replica/index.js'
+import type { DrawResult, Recipient, Replica } from '../replica/index.js'
 import { ConfirmedRejections } from './confirmed-rejections.js'
 import type { AdjustmentOutcome } from './keyed/adjustment-forwarder.js'
 import { KeyedLimiter } from './keyed/keyed-limiter.js'
@@ -410,7 +410,7 @@ export class MemberQuotas implements QuotaService {
     for (const pending of claimed) pending.drawSeq = this.#drawSeq
   }
 
-  #handleDrawn(drawn: Drawn | null): void {
+  #handleDrawn(drawn: DrawResult | null): void {
     const nowMs = this.#clock.monotonicMs()
     this.#replies.batch(() => {
       if (drawn === null) this.#abandonDraw(nowMs)
@@ -422,7 +422,7 @@ export class MemberQuotas implements QuotaService {
     for (const account of this.#queues.accounts) this.#scheduleQueueDraw(account, nowMs)
   }
 
-  #applyDraw({ outcomes }: Drawn, nowMs: number): void {
+  #applyDraw({ outcomes }: DrawResult, nowMs: number): void {
     const seq = this.#drawSeq
     this.#drawSeq = 0
     for (const outcome of outcomes) {

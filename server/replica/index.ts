@@ -1,5 +1,5 @@
 /** The public interface of the replica module. */
-export type { Drawn, DrawOutcome } from '../machine/index.js'
+export type { DrawOutcome, DrawResult } from '../machine/index.js'
 export type { RetentionOptions } from './apply/history-retention.js'
 export { DISK_LOW } from './disk/space-guard.js'
 export { REPLICA_LIMITS } from './limits.js'

@@ -102,7 +102,7 @@ export class ReplicaLifecycle implements Replica {
       fatal: (error) => this.#die(error),
     })
     this.#limits = new StateLimits(deps, this.#applier, (...args) => this.submit(...args))
-    this.#machine.current.loaded()
+    this.#machine.current.buildIndexes()
     this.#ticks = new Ticks(deps.clock, () => this.#tick())
   }
 
@@ -287,7 +287,7 @@ export class ReplicaLifecycle implements Replica {
   #report(nowMs: number): void {
     this.#reportedMs = nowMs
     void this.#checkDisk()
-    this.#clockRate.sample(nowMs, this.state.timed ? this.state.timeMs : null)
+    this.#clockRate.sample(nowMs, this.state.hasTimers ? this.state.timeMs : null)
     this.#applier.reportHealth()
     this.#limits.report()
     this.#telemetry.gauge('leases', this.state.leaseCount)

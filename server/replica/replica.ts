@@ -14,7 +14,7 @@ import type {
   Want,
 } from '@leasehold/protocol'
 import type { LogStatus } from '../log/index.js'
-import type { Drawn } from '../machine/index.js'
+import type { DrawResult } from '../machine/index.js'
 import type { EventPage, EventQuery } from '../storage/index.js'
 import type { MembershipChange } from './membership/plan-change.js'
 import type { AppliedState } from './state-machine.js'
@@ -51,7 +51,7 @@ export interface Subscriber {
   dropped?(error: Error): void
 }
 
-export type DrawnListener = (drawn: Drawn | null) => void
+export type DrawnListener = (drawn: DrawResult | null) => void
 export type PeerMessageListener = (from: PeerId, message: Uint8Array) => void
 export type RevokedListener = (principal: string, name: string, token: FencingToken, reason: string) => void
 

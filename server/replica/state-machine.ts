@@ -2,9 +2,12 @@
 import type { Machine, StoredTable } from '../machine/index.js'
 
 /** The read-only view of the state machine. */
-export type AppliedState = Omit<Machine, 'apply' | 'loaded' | 'tables' | 'position' | 'horizonMs' | 'audit'>
+export type AppliedState = Omit<
+  Machine,
+  'apply' | 'buildIndexes' | 'tables' | 'position' | 'watermarkMs' | 'historyRange'
+>
 
-export interface StateMachine extends AppliedState, Pick<Machine, 'apply' | 'loaded'> {
+export interface StateMachine extends AppliedState, Pick<Machine, 'apply' | 'buildIndexes'> {
   readonly tables: readonly Pick<StoredTable, 'changeCount' | 'storedChangeCount'>[]
 }
 

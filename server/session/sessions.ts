@@ -157,20 +157,20 @@ export class Sessions {
 
   #poll(): void {
     this.#welcome = null
-    if (this.replica.state.access.edition !== this.#accessVersion) this.#reauthorize()
+    if (this.replica.state.access.version !== this.#accessVersion) this.#reauthorize()
     if (!this.intake.draining) this.#goAway.poll(this.clock.monotonicMs())
   }
 
   /** Sessions first: a closed session's watches resume when the client reconnects, instead of ending with an error. */
   #reauthorize(): void {
-    this.#accessVersion = this.replica.state.access.edition
+    this.#accessVersion = this.replica.state.access.version
     for (const session of this.#open) session.reauthorize()
     this.feed.reauthorize()
   }
 
   #tick(): void {
     // JWTs and certificates expire without any change of the state.
-    if (this.replica.state.access.on) this.#reauthorize()
+    if (this.replica.state.access.enabled) this.#reauthorize()
     const nowMs = this.clock.monotonicMs()
     const lateMs = nowMs - this.limits.handshakeTimeoutMs
     for (const session of [...this.#open]) {

@@ -68,7 +68,7 @@ t.test('what a member lets in that has not heard of the switch is not executed',
   const behind = trio.followers[0]!
   behind.pause(100)
   await change(INIT)
-  t.notOk(behind.replica.state.access.on)
+  t.notOk(behind.replica.state.access.enabled)
   const answer = submit(behind, { op: OP.revoke, principal: 'admin', name: 'a', request: null })
   t.equal(await trio.until(answer), ERRORS.OVERLOADED.wire)
   t.not(trio.leader.replica.state.lease('a'), null)

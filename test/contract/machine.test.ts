@@ -27,7 +27,7 @@ class MachineWorld implements ContractWorld {
   #timeMs = 0
 
   constructor() {
-    this.#machine.loaded()
+    this.#machine.buildIndexes()
     this.#apply({ op: INTERNAL_OP.admitRun, member: 'm', nonce: '1', url: '', peerUrl: '', formatMax: 1 })
   }
 

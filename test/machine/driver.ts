@@ -21,7 +21,7 @@ import {
   waiterId,
   wallMs,
 } from '@leasehold/protocol'
-import { type Applied, type Entry, Machine, type MachineLimits } from '@leasehold/server/machine'
+import { type ApplyResult, type Entry, Machine, type MachineLimits } from '@leasehold/server/machine'
 
 export const timeEntry: Command = { op: INTERNAL_OP.beat }
 
@@ -107,7 +107,7 @@ export function reloaded(machine: Machine, limits: Partial<MachineLimits> = {}, 
   for (const [name, key, fields] of stored(machine)) {
     next.tables.find((table) => table.name === name)!.load(key, fields, 1)
   }
-  next.loaded()
+  next.buildIndexes()
   if (next.stateBytes !== machine.stateBytes)
     throw new Error(`the size estimate drifted: ${machine.stateBytes}, reloaded ${next.stateBytes}`)
   return next
@@ -144,7 +144,7 @@ export class Driver {
     }
   }
 
-  at(timeMs: number, ...commands: Command[]): Applied {
+  at(timeMs: number, ...commands: Command[]): ApplyResult {
     return this.machine.apply(this.entry(timeMs, commands))
   }
 

@@ -43,7 +43,7 @@ function loaded(from: Machine): Machine {
       )
     }
   }
-  machine.loaded()
+  machine.buildIndexes()
   return machine
 }
 

@@ -27,7 +27,7 @@ t.test('a retry gets the same grant with its current remaining time', async (t) 
   d.at(12_000, renew('a', 1))
   d.reload()
   t.same(d.execute(12_500, attempt(1)), { code: OK, fields: [1, 5_000, 4_500, true, 'h1', 12_500] })
-  t.equal(d.machine.audit.last, 1, 'only one grant was made')
+  t.equal(d.machine.historyRange.last, 1, 'only one grant was made')
 })
 
 t.test('a late retry learns that its grant has ended and is never granted again', async (t) => {

@@ -159,7 +159,7 @@ t.test('a lock-delay counts from the expiry time, not from the sweep', async (t)
   t.match(events, [{ type: 'expired', vacant: true }])
   t.same(d.execute(13_500, acquire('a', 'h2')), { code: HELD, fields: ['h1', 2_500, 'm', false] })
   t.same(d.machine.lease('a'), ['a', 'h1', 1, 1_000, 2_500, 'delayed', 0, 'm'])
-  t.same([d.machine.leaseCount, d.machine.timed], [0, true])
+  t.same([d.machine.leaseCount, d.machine.hasTimers], [0, true])
   t.equal(d.execute(13_600, revoke('a')).code, codeOf('LEASE_NOT_FOUND'), 'there is no grant to end')
   t.same(d.execute(13_700, renew('a', 1)), { code: LOST, fields: [1, 'expired'] })
   t.same(d.execute(13_700, release('a', 1)), { code: LOST, fields: [1, 'expired'] })
@@ -242,7 +242,7 @@ t.test('distant and near expiry times fire in order, also after a reload', async
   d.at(10_000, ...ttls.map((ttlMs, i) => acquire(`n${i}`, 'h', { ttlMs })))
   d.reload()
   const ended: string[] = []
-  for (let timeMs = 10_000; d.machine.timed; timeMs += 50_000) {
+  for (let timeMs = 10_000; d.machine.hasTimers; timeMs += 50_000) {
     ended.push(...d.at(timeMs, timeEntry).events.map((e) => e.name))
     if (timeMs === 10_000 + day) d.reload()
   }

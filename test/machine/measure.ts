@@ -3,7 +3,7 @@
  * leases. It asserts nothing. Run it with `node --expose-gc test/dist/machine/measure.js`.
  */
 import { type Command, clusterMs, fencingToken, logIndex, OP, run, term, wallMs } from '@leasehold/protocol'
-import { type Applied, Machine } from '@leasehold/server/machine'
+import { type ApplyResult, Machine } from '@leasehold/server/machine'
 import { acquire, reloaded } from './driver.js'
 
 const BATCH = 500
@@ -13,7 +13,7 @@ class Bench {
   machine = new Machine()
   timeMs = 10_000
   #index = 0
-  apply(commands: readonly Command[]): Applied {
+  apply(commands: readonly Command[]): ApplyResult {
     const stamp = { term: term(1), index: logIndex(++this.#index), timeMs: clusterMs(this.timeMs), wallMs: wallMs(0) }
     return this.machine.apply({ ...stamp, member: 'n1', run: run(0), batch: 0, commands })
   }

@@ -10,8 +10,8 @@ t.test('an empty machine has no rows and nothing to write', async (t) => {
   const machine = new Machine()
   t.same(stored(machine), [])
   t.ok(machine.tables.every((one) => one.changeCount === 0 && one.size === 0))
-  t.same([machine.timed, machine.leaseCount, machine.waiterCount], [false, 0, 0])
-  t.same(machine.audit, { first: 1, last: 0 })
+  t.same([machine.hasTimers, machine.leaseCount, machine.waiterCount], [false, 0, 0])
+  t.same(machine.historyRange, { first: 1, last: 0 })
 })
 
 t.test('a row created and removed between two checkpoints is never written', async (t) => {
@@ -88,12 +88,12 @@ t.test('trimming the history only moves forward, and never past the last event',
   const d = new Driver()
   const trim = (through: number) => ({ op: INTERNAL_OP.trimAudit, through: auditSeq(through) })
   d.at(10_000, acquire('a', 'h'), acquire('b', 'h'), acquire('c', 'h'), trim(2))
-  t.same(d.machine.audit, { first: 3, last: 3 })
+  t.same(d.machine.historyRange, { first: 3, last: 3 })
   d.at(10_001, trim(1))
-  t.same(d.machine.audit, { first: 3, last: 3 })
+  t.same(d.machine.historyRange, { first: 3, last: 3 })
   d.at(10_001, trim(99))
   d.reload()
-  t.same(d.machine.audit, { first: 4, last: 3 })
+  t.same(d.machine.historyRange, { first: 4, last: 3 })
   t.equal(d.at(10_002, acquire('d', 'h')).events[0]!.seq, 4)
 })
 

@@ -9,11 +9,11 @@ t.test('the first entry of a term holds the watermark for a second, so that hold
   d.term = 2
   d.at(20_900, timeEntry)
   d.at(21_500, timeEntry)
-  t.same([d.machine.timeMs, d.machine.horizonMs], [21_500, 20_000])
+  t.same([d.machine.timeMs, d.machine.watermarkMs], [21_500, 20_000])
   t.same(d.execute(21_800, acquire('a', 'h2')), { code: codeOf('LEASE_HELD'), fields: ['h1', 0, null, false] })
   t.same(d.execute(21_899, renew('a', 1)), { code: OK, fields: [1, 1_000, 1_000, false, 'h1', 21_899] })
   d.at(21_900, timeEntry)
-  t.equal(d.machine.horizonMs, 21_900, 'afterwards it equals cluster time again')
+  t.equal(d.machine.watermarkMs, 21_900, 'afterwards it equals cluster time again')
 })
 
 t.test('a lease that was not renewed during the hold expires right after it', async (t) => {
@@ -31,7 +31,7 @@ t.test('a hold starts at most every 10 s, however often the leader changes', asy
   for (let timeMs = 20_000; timeMs <= 32_000; timeMs += 500) {
     d.term++
     d.at(timeMs, timeEntry)
-    watermarks.push(d.machine.horizonMs)
+    watermarks.push(d.machine.watermarkMs)
   }
   const held = watermarks.map((watermarkMs, i) => watermarkMs !== 20_000 + 500 * i)
   t.same(
@@ -51,9 +51,9 @@ t.test('another term change does not extend a hold in progress', async (t) => {
   d.at(20_000, timeEntry)
   d.term = 3
   d.at(20_400, timeEntry)
-  t.equal(d.machine.horizonMs, 10_000)
+  t.equal(d.machine.watermarkMs, 10_000)
   d.at(21_000, timeEntry)
-  t.equal(d.machine.horizonMs, 21_000)
+  t.equal(d.machine.watermarkMs, 21_000)
 })
 
 t.test('offers expire against the watermark, and waiters against cluster time', async (t) => {

@@ -4,7 +4,7 @@
  * that is too old for the format in use reports that instead of stalling silently.
  */
 import { logIndex, OK } from '@leasehold/protocol'
-import { foundingEntry } from '@leasehold/server/machine'
+import { bootstrapEntry } from '@leasehold/server/machine'
 import { CHANNEL } from '@leasehold/server/ports'
 import { MESSAGE } from '@leasehold/server/raft'
 import t, { type Test } from 'tap'
@@ -241,8 +241,8 @@ t.test('a member that downgrades but cannot register in time loses its links to 
 
 t.test('a member that receives an entry that it cannot decode exits with an explanation', async (t) => {
   for (const entry of [
-    { ...carried(foundingEntry(CONFIGURATION)), body: Uint8Array.of(0x91, 0x92, TALLY, 0xa1, 0x61) },
-    { ...carried(foundingEntry(CONFIGURATION)), body: Uint8Array.of(0x91, 0x92, 64, 0) },
+    { ...carried(bootstrapEntry(CONFIGURATION)), body: Uint8Array.of(0x91, 0x92, TALLY, 0xa1, 0x61) },
+    { ...carried(bootstrapEntry(CONFIGURATION)), body: Uint8Array.of(0x91, 0x92, 64, 0) },
   ]) {
     const cluster = await Cluster.of(3)
     const { leader } = cluster

@@ -141,7 +141,7 @@ t.test('an idle member checkpoints its changes once, within 100 ms', async (t) =
 t.test('time entries cause no extra flushes, but the checkpoint still advances occasionally', async (t) => {
   const { clock, store, machine, log } = await startFakeReplica()
   await clock.run(200)
-  machine.timed = true
+  machine.hasTimers = true
   log.length = 0
   await clock.run(60_000)
   const flushes = log.filter((line) => line === 'flush').length

@@ -73,7 +73,7 @@ t.test('a dead holder stays for a hold, also for one that began in the milliseco
   const broken: string[] = []
   const claims = { hold: (holds: boolean, what: () => string) => void (holds || broken.push(what())) }
   const grants = [{ token: 1, endMs: 10_300, name: 'a' }]
-  const model = { timeMs: 10_000, horizonMs: 10_000, holdAtMs: 10_000, grants, delays: [] }
+  const model = { timeMs: 10_000, watermarkMs: 10_000, holdAtMs: 10_000, grants, delays: [] }
   const [reigns, times] = [{ changes: 0 }, { wellMs: 20_000, stillMs: 0 }]
   const dues = new Dues({ claims, ledger: { model }, reigns, times, sweepPerEntryMax: 256 } as never)
   dues.look()

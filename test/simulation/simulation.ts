@@ -270,7 +270,7 @@ class World implements ClientWorld {
     await this.#within(
       EXPIRY_MS_MAX,
       'what nobody renews ends',
-      () => !this.members.some((one) => !one.outsider && one.machine?.timed),
+      () => !this.members.some((one) => !one.outsider && one.machine?.hasTimers),
     )
     const lacks = ({ outsider, host }: Member) => !outsider && host?.replica.status.appliedIndex !== this.ledger.last
     while (this.scheduler.nowMs < this.#sentAgainMs && this.members.some(lacks)) await this.scheduler.sleep(20)
@@ -340,7 +340,7 @@ class World implements ClientWorld {
         events.push(...page.events)
         after = page.next
       }
-      claims.hold(events.length === ledger.model.audit.last, () => `${name} has ${events.length} events`)
+      claims.hold(events.length === ledger.model.historyRange.last, () => `${name} has ${events.length} events`)
       audits.add(JSON.stringify(events))
     }
     claims.hold(digests.size === 1, 'the states of the members differ in the end')

@@ -2,7 +2,7 @@
 import { mkdirSync, readdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { LevelDisk } from '@leasehold/server/leveldb'
-import { foundingEntry, Machine } from '@leasehold/server/machine'
+import { bootstrapEntry, Machine } from '@leasehold/server/machine'
 import {
   backupBytes,
   bootstrapDirectory,
@@ -50,7 +50,7 @@ t.test('a volume with system entries can be bootstrapped, restored into and reco
   t.equal(await directoryState(new LevelDisk(first)), 'empty')
   await t.rejects(open(first), { code: 'NOT_FORMED' })
   const configuration = { voters: ['n1@d1'], outgoing: [], learners: [], addresses: { 'n1@d1': 'host:7421' } }
-  await bootstrapDirectory(new LevelDisk(first), IDENTITY, foundingEntry(configuration))
+  await bootstrapDirectory(new LevelDisk(first), IDENTITY, bootstrapEntry(configuration))
   await opensUntouched(t, first)
 
   const recovered = volume(root, 'recovered')

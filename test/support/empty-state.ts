@@ -7,11 +7,11 @@ export class EmptyState implements AppliedState {
   configuration: Configuration | null = null
   members: readonly MemberView[] = []
   timeMs = clusterMs(0)
-  timed = false
+  hasTimers = false
   access = new Machine().access
   leaseCount = 0
   waiterCount = 0
-  rememberedCount = 0
+  recordCount = 0
   stateBytes = 0
   tombstonesSize = { rows: 0, bytes: 0 }
   idempotencyState: AppliedState['idempotencyState'] = () => 'nothing'

@@ -1,7 +1,7 @@
 /** A whole member in memory: the real machine, log, store and replica over a disk in RAM, served on port 0 when asked to. */
 import { createHttp, type HttpOptions } from '@leasehold/server/http'
 import { RaftLog } from '@leasehold/server/log'
-import { foundingEntry, Machine, type MachineLimits } from '@leasehold/server/machine'
+import { bootstrapEntry, Machine, type MachineLimits } from '@leasehold/server/machine'
 import type { Clock, Telemetry } from '@leasehold/server/ports'
 import { createReplica, type Replica } from '@leasehold/server/replica'
 import { bootstrapDirectory, MemoryDisk, openStore } from '@leasehold/server/storage'
@@ -26,7 +26,7 @@ export async function memoryReplica(setup: ReplicaSetup = {}): Promise<Replica> 
   }
   const identity = { clusterId: 'c0ffee', memberId, directoryId: 'd1' }
   const alone = { voters: ['m1@d1'], outgoing: [], learners: [], addresses: { 'm1@d1': '127.0.0.1:7421' } }
-  if (setup.disk === undefined) await bootstrapDirectory(disk, identity, setup.formed ? foundingEntry(alone) : null)
+  if (setup.disk === undefined) await bootstrapDirectory(disk, identity, setup.formed ? bootstrapEntry(alone) : null)
   const machine = new Machine(setup.machine)
   const store = await openStore(disk, { tables: machine.tables, fatal, memberId })
   const random = realRandom

@@ -8,7 +8,7 @@ import { type Acceptor, SeededRandom, TestMachine, TestNetwork, TestTime } from 
 import { peerIdOf } from '@leasehold/protocol'
 import { createIntake, type Intake } from '@leasehold/server/intake'
 import { RaftLog } from '@leasehold/server/log'
-import { type Entry, foundingEntry, Machine } from '@leasehold/server/machine'
+import { bootstrapEntry, type Entry, Machine } from '@leasehold/server/machine'
 import { silent } from '@leasehold/server/ports'
 import { createReplica, type Replica } from '@leasehold/server/replica'
 import { createSessions, type Sessions, type Socket, type SocketHandle } from '@leasehold/server/session'
@@ -22,7 +22,7 @@ const peerOf = (name: string) => peerIdOf(name, directoryOf(name))
 
 function founding(): Entry {
   const addresses = Object.fromEntries(NAMES.map((name) => [peerOf(name), `${name}:1`]))
-  return foundingEntry({ voters: NAMES.map(peerOf), outgoing: [], learners: [], addresses })
+  return bootstrapEntry({ voters: NAMES.map(peerOf), outgoing: [], learners: [], addresses })
 }
 
 /** One process of a member. */

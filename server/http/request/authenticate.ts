@@ -54,7 +54,7 @@ export function addAuthHooks(app: App, context: Context): void {
 /** Whether the request depends on a client certificate that is bad, near its expiry, or possibly replaced by now. */
 function needsNewHandshake({ port, replica, clock }: Context, { raw, headers }: FastifyRequest): boolean {
   const visitor = port?.visitorOf(raw.socket)
-  if (!visitor || (replica.state.access.on && headers.authorization !== undefined)) return false
+  if (!visitor || (replica.state.access.enabled && headers.authorization !== undefined)) return false
   return clock.wallMs() >= visitor.reconnectMs
 }
 
@@ -65,8 +65,8 @@ function identify(context: Context, request: FastifyRequest): AuthContext | Prom
     return new AuthContext(replica, principal)
   const caller = callerOf(context, request)
   // Until the caller is authenticated, log its address instead of the name that it claims.
-  if (replica.state.access.on) request.span.principal = caller.address
-  return guard.identify(caller, parseCredential(request, replica.state.access.on), principal)
+  if (replica.state.access.enabled) request.span.principal = caller.address
+  return guard.identify(caller, parseCredential(request, replica.state.access.enabled), principal)
 }
 
 /**

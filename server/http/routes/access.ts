@@ -214,7 +214,7 @@ function introspectionRoutes(app: App, context: Context): void {
       // Without a quorum, report the permissions that this member currently enforces.
       await context.replica.readBarrier().catch(() => {})
       request.span.auth.assertValid()
-      const { on } = context.replica.state.access
+      const { enabled: on } = context.replica.state.access
       const { principal, authentication: proof, rights } = request.span.auth
       const roles = on ? rights.roles.map(({ name }) => name) : []
       const rules = rights.roles.flatMap((role) => role.rules)
@@ -240,7 +240,11 @@ function introspectionRoutes(app: App, context: Context): void {
         const [verb, name] = [checkVerb(query.verb), checkPrefix(query.name ?? '', 'name')]
         const { roles } = access.rightsOf(checkPrincipal(query.principal))
         const allowing = roles.filter((role) => new Rights([role]).may(verb, name)).map((role) => role.name)
-        return { access: access.on ? 'on' : 'off', allowed: !access.on || allowing.length > 0, roles: allowing }
+        return {
+          access: access.enabled ? 'on' : 'off',
+          allowed: !access.enabled || allowing.length > 0,
+          roles: allowing,
+        }
       }),
   )
 }

@@ -70,7 +70,7 @@ export function healthRoutes(app: App, context: Context): void {
       },
     },
     (request, reply) => {
-      const open = !context.replica.state.access.on && context.authenticator.shut === null
+      const open = !context.replica.state.access.enabled && context.authenticator.shut === null
       const unready = checkReadiness(context, open && !request.span.foreignHost)
       if (unready === null) sendBody(reply, 'json', 200, { ready: true })
       else sendProblem(request, reply, unready.code, unready.detail)

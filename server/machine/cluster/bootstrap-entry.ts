@@ -5,7 +5,7 @@
 import { type Configuration, clusterMs, INTERNAL_OP, logIndex, run, term, wallMs } from '@leasehold/protocol'
 import type { Entry } from '../entry.js'
 
-export function foundingEntry(configuration: Configuration): Entry {
+export function bootstrapEntry(configuration: Configuration): Entry {
   return {
     term: term(1),
     index: logIndex(1),

@@ -33,7 +33,7 @@ const LOCKED_OUT = rejected(
 )
 
 export function accessChange(state: State, { change, principal }: AccessCommand): Reply {
-  if (!state.access.on && change.kind !== 'init' && change.kind !== 'rescue')
+  if (!state.access.enabled && change.kind !== 'init' && change.kind !== 'rescue')
     return rejected('ACCESS_CONFLICT', 'authentication is not enabled: run "leasehold access init" first')
   switch (change.kind) {
     case 'init':
@@ -54,7 +54,7 @@ export function accessChange(state: State, { change, principal }: AccessCommand)
 function init(state: State, { kind, hash }: ChangeOf<'init' | 'rescue'>, caller: string): Reply {
   const { access } = state
   if (isTaken(state, hash, ADMIN)) return KEY_ID_IN_USE
-  if (kind === 'init' && access.on) {
+  if (kind === 'init' && access.enabled) {
     const same = access.key(keyIdOf(hash))
     // `leasehold access init` matches the start of this message, also in released versions.
     return same === null ? rejected('ACCESS_CONFLICT', 'access is on already') : done(same)

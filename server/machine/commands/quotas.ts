@@ -42,7 +42,7 @@ const conditionOf = ({ ifVersion }: QuotaSet | QuotaDelete): readonly number[] =
 /** Checked here because a member's own copy of the quota tree may be stale, and two changes may race. */
 function checkRights(state: State, { name, principal }: QuotaSet | QuotaDelete, after: QuotaSpec | null): Reply | null {
   const { access, quotas, meta } = state
-  if (!access.on || meta.row.format < RIGHTS_FORMAT) return null
+  if (!access.enabled || meta.row.format < RIGHTS_FORMAT) return null
   const missing = missingQuotaRight(access.rightsOf(principal), (one) => quotas.get(one)?.spec, name, after)
   return missing === null ? null : rejected('FORBIDDEN', `${principal} ${missing}`)
 }

@@ -16,7 +16,7 @@ export function findConflict(state: State, name: string, spec: QuotaSpec, princi
 export function findDependent({ quotas, access }: State, name: string, principal: string): string | null {
   for (const one of quotas.live()) {
     if (one.spec.parent !== name && !one.spec.keys.some(([, target]) => target === name)) continue
-    const hidden = access.on && !access.rightsOf(principal).may('quota:read', one.name)
+    const hidden = access.enabled && !access.rightsOf(principal).may('quota:read', one.name)
     return `${hidden ? 'another quota' : one.name} uses ${name}`
   }
   return null

@@ -22,7 +22,7 @@ import {
   type WaiterId,
 } from '@leasehold/protocol'
 import { FORWARD, type Forward, type LogFollower, type ReplicaEntry } from '../../log/index.js'
-import { type Applied, Machine, type StoredTable } from '../../machine/index.js'
+import { type ApplyResult, Machine, type StoredTable } from '../../machine/index.js'
 import type { Clock } from '../../ports/index.js'
 import type { Recovered } from '../../storage/index.js'
 import { Condition } from '../condition.js'
@@ -249,7 +249,7 @@ export class Applier implements LogFollower {
 
   /** Resumes from an installed snapshot. The entries it covers were never applied here: their outcomes are unknown. */
   #resumeFrom(recovered: Recovered, fresh: FreshMachine): void {
-    fresh.loaded()
+    fresh.buildIndexes()
     this.#machine.current = fresh
     this.#appliedIndex = recovered.checkpointIndex
     this.#checkpoint = new Checkpoint(this.#deps.store, this.#deps.log, fresh.tables, this.#deps)
@@ -370,7 +370,7 @@ export class Applier implements LogFollower {
       const reply = replies[offset + i]!
       // A no-op here means that the leader rejected the command: members put none into their own numbered batches.
       if (commands[offset + i]!.op === INTERNAL_OP.beat) {
-        const detail = this.#machine.current.access.on && !batch.authEnabled ? AUTH_ENABLED : DISK_LOW
+        const detail = this.#machine.current.access.enabled && !batch.authEnabled ? AUTH_ENABLED : DISK_LOW
         this.reject(to, ids[i]!, attempts[i]!, 'OVERLOADED', detail)
         continue
       }
@@ -391,7 +391,7 @@ export class Applier implements LogFollower {
   }
 
   /** Stages the entry's history events and trims, and notifies subscribers. */
-  #recordEffects(entry: ReplicaEntry, applied: Applied, nowMs: number): void {
+  #recordEffects(entry: ReplicaEntry, applied: ApplyResult, nowMs: number): void {
     const { first } = this.#deps.store.history
     // Storage only verifies events that are replayed after a restart, and does not return them.
     const chained = applied.events.length > 0 ? this.#deps.store.stageEvents(applied.events) : []

@@ -11,7 +11,7 @@
  * refills, and the state machine sets the credit aside for it, so smaller requests cannot starve it.
  */
 import { type Draw, type Priority, type QuotaView, type Reserved, tokensPerMsOf } from '@leasehold/protocol'
-import type { Drawn as AppliedDraw } from '../../machine/index.js'
+import type { DrawResult as AppliedDraw } from '../../machine/index.js'
 import { REPLICA_LIMITS } from '../limits.js'
 
 /** One member's last draw of one quota. */

@@ -23,7 +23,7 @@ import {
   type Want,
 } from '@leasehold/protocol'
 import { FORWARD, type ForwardedDraw, type Told } from '../../log/index.js'
-import type { Drawn } from '../../machine/index.js'
+import type { DrawResult } from '../../machine/index.js'
 import type { Clock, Telemetry } from '../../ports/index.js'
 import { REPLICA_LIMITS } from '../limits.js'
 import type { DrawnListener, PeerMessageListener } from '../replica.js'
@@ -142,7 +142,7 @@ export class DrawCoordinator {
   }
 
   /** Handles the draws of an applied entry. */
-  onApplied(all: readonly Drawn[]): void {
+  onApplied(all: readonly DrawResult[]): void {
     const { self, run, clock } = this.#deps
     const memberId = memberOf(self)
     for (const drawn of all) {
@@ -161,7 +161,7 @@ export class DrawCoordinator {
     this.#notify(null)
   }
 
-  #notify(drawn: Drawn | null): void {
+  #notify(drawn: DrawResult | null): void {
     for (const listener of [...this.#listeners]) listener(drawn)
   }
 

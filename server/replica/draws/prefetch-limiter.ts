@@ -7,7 +7,7 @@
  * anything.
  */
 import { type Claim, type Draw, IN_ADVANCE, type QuotaView, type Want } from '@leasehold/protocol'
-import type { Drawn } from '../../machine/index.js'
+import type { DrawResult } from '../../machine/index.js'
 
 export class PrefetchLimiter {
   readonly #view: (quota: string) => QuotaView | null
@@ -22,7 +22,7 @@ export class PrefetchLimiter {
     this.#proposed.clear()
   }
 
-  onApplied({ member, seq }: Pick<Drawn, 'member' | 'seq'>): void {
+  onApplied({ member, seq }: Pick<DrawResult, 'member' | 'seq'>): void {
     const proposed = this.#proposed.get(member)
     if (proposed !== undefined && proposed.seq <= seq) this.#proposed.delete(member)
   }

@@ -75,7 +75,7 @@ export class BatchQueue {
       if (this.#batches.length >= this.#batchesMax) return false
       batch = new Batch(++this.newest)
       batch.openedMs = nowMs()
-      batch.authEnabled = this.#machine?.current.access.on === true
+      batch.authEnabled = this.#machine?.current.access.enabled === true
       this.#batches.push(batch)
     }
     batch.add(command, bytes, to, id, attempt, deadlineMs)

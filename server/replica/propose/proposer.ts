@@ -21,7 +21,7 @@ import {
 } from '@leasehold/protocol'
 import type { Draft, ReplicatedLog } from '../../log/index.js'
 import { FORWARD, type ForwardedBatch, type ForwardRefusal, LOG_LIMITS, REFUSAL } from '../../log/index.js'
-import type { Applied, Entry } from '../../machine/index.js'
+import type { ApplyResult, Entry } from '../../machine/index.js'
 import type { Clock, Telemetry } from '../../ports/index.js'
 import type { SpaceGuard } from '../disk/space-guard.js'
 import { REPLICA_LIMITS } from '../limits.js'
@@ -139,7 +139,7 @@ export class Proposer {
   /** Whether nothing is queued or in flight, and a tick at `tickMs` would need no time entry. */
   isIdleAt(tickMs: number): boolean {
     if (!this.#idle || this.inFlight > 0 || this.busy) return false
-    return !this.#leading || !this.#internal.needsTimeEntry(tickMs, this.#machine.current.timed)
+    return !this.#leading || !this.#internal.needsTimeEntry(tickMs, this.#machine.current.hasTimers)
   }
 
   // Submitting commands
@@ -220,7 +220,7 @@ export class Proposer {
   tick(nowMs: number): void {
     this.#clusterClock.advance()
     this.#backingOff = false
-    if (this.#leading && this.incarnation.run !== null) this.#internal.tick(nowMs, this.#machine.current.timed)
+    if (this.#leading && this.incarnation.run !== null) this.#internal.tick(nowMs, this.#machine.current.hasTimers)
     const gainMs = Math.min(nowMs - this.#tickedMs, LOG_LIMITS.gainMsMax)
     this.#tickedMs = nowMs
     this.#stalledMs = this.inFlight > 0 ? this.#stalledMs + gainMs : 0
@@ -232,7 +232,7 @@ export class Proposer {
   }
 
   /** Handles an applied entry. If it executed one of this member's batches, returns that batch for replying. */
-  onApplied(entry: Entry, { executed, replies, moreDue }: Applied): PendingBatch | null {
+  onApplied(entry: Entry, { executed, replies, moreDue }: ApplyResult): PendingBatch | null {
     this.#stalledMs = 0
     this.incarnation.onApplied(entry, replies)
     if (moreDue && this.#leading) this.#internal.requestSweep()
@@ -354,7 +354,7 @@ export class Proposer {
     const member = this.#memberId
     const drafts: Draft[] = []
     const add = (from: string, fromRun: Run, batch: number, proposed: readonly Command[], sent?: Sent) => {
-      const unauthenticated = sent?.authEnabled === false && this.#machine.current.access.on
+      const unauthenticated = sent?.authEnabled === false && this.#machine.current.access.enabled
       const commands = this.#spaceGuard.filter(unauthenticated ? dropClientCommands(proposed) : proposed)
       const body = commands === proposed ? sent?.body : undefined
       return drafts.push({ timeMs: timestamp, wallMs: wall, member: from, run: fromRun, batch, commands, body })

@@ -60,11 +60,11 @@ export class StateBudget {
     return addsDedupRecord(state, command) && !(command.op === OP.revoke && state.lease(command.name) !== null)
   }
 
-  rejectionDetail({ stateBytes, leaseCount, waiterCount, rememberedCount }: AppliedState): string {
+  rejectionDetail({ stateBytes, leaseCount, waiterCount, recordCount }: AppliedState): string {
     const mib = (bytes: number): string => `${(bytes / MIB).toFixed(1)} MiB`
     return (
       `the cluster's state has reached its memory budget (${mib(stateBytes)} of ${mib(this.bytes)}: ` +
-      `${leaseCount} leases, ${waiterCount} waiters, ${rememberedCount} idempotency records); nothing was executed. ` +
+      `${leaseCount} leases, ${waiterCount} waiters, ${recordCount} idempotency records); nothing was executed. ` +
       'Release or revoke unused leases, or give every member a larger heap (--max-old-space-size) or --state-bytes'
     )
   }

@@ -78,11 +78,11 @@ export class StateLimits {
   /** Updates gauges and warnings. Called about once a second. */
   report(): void {
     const { machine, log, telemetry } = this.#deps
-    const { stateBytes, rememberedCount } = machine.current
+    const { stateBytes, recordCount } = machine.current
     const budgetBytes = this.#budget.bytes
     const reached = stateBytes >= budgetBytes
     // Only applying an entry drops expired records, and if every command is rejected there may be no other entry.
-    if (log.leading && (reached || rememberedCount >= this.#dedupRecordsMax))
+    if (log.leading && (reached || recordCount >= this.#dedupRecordsMax))
       this.#applier.submitInternal({ op: INTERNAL_OP.sweep })
     if (reached && !this.#warned) telemetry.log('warn', 'state budget reached', { stateBytes, budgetBytes })
     // A state that hovers at the budget is logged once.
@@ -95,7 +95,7 @@ export class StateLimits {
     const state = this.#deps.machine.current
     if (this.#applier.spaceGuard.rejecting && consumesSpace(command)) return ['OVERLOADED', DISK_LOW]
     if (this.#budget.rejects(state, command)) return ['LIMIT_REACHED', this.#budget.rejectionDetail(state)]
-    if (state.rememberedCount < this.#dedupRecordsMax || !addsDedupRecord(state, command)) return null
+    if (state.recordCount < this.#dedupRecordsMax || !addsDedupRecord(state, command)) return null
     return ['LIMIT_REACHED', DEDUP_LIMIT_REACHED]
   }
 }

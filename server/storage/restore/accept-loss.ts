@@ -132,10 +132,10 @@ async function planRecovery(salvage: Salvage, options: LossOptions): Promise<Pla
 
 /** Replays the salvaged log, up to the first entry that cannot be applied. */
 async function replayLog(salvage: Salvage, machine: RecoveryMachine, tables: readonly StoredTable[]): Promise<Plan> {
-  machine.loaded()
+  machine.buildIndexes()
   const { superblock, losses } = salvage
   const base = Math.max(machine.position.index, superblock?.checkpoint.index ?? 0)
-  const [baseMs, auditLast, baseTerm] = [machine.timeMs, machine.audit.last, machine.position.term]
+  const [baseMs, auditLast, baseTerm] = [machine.timeMs, machine.historyRange.last, machine.position.term]
   const entries = await salvage.entriesAfter(base)
   const applied: SalvagedEntry[] = []
   for (const found of entries) {

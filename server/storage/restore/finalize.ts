@@ -40,10 +40,10 @@ import { nextTokenFloor } from './token-floor.js'
 /** The part of the state machine that recovery needs. Each attempt uses a new instance. */
 export interface RecoveryMachine {
   readonly tables: readonly StoredTable[]
-  loaded(): void
+  buildIndexes(): void
   apply(entry: Entry): { readonly events: readonly AuditEvent[] }
   readonly timeMs: ClusterMs
-  readonly audit: { readonly last: AuditSeq }
+  readonly historyRange: { readonly last: AuditSeq }
   /** The format that the cluster uses. */
   readonly format: number
   /** Null until the first configuration is applied. */
@@ -110,7 +110,7 @@ export async function finalizeRestore(
         onFatal = reject
         opened.flush(resolve)
       })
-    machine.loaded()
+    machine.buildIndexes()
     const result = await startNewCluster(store, machine, entries, options, floors, flush)
     await writeIdentityRows(volume, identity, result.tokenFloor)
     await store.close()

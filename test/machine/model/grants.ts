@@ -109,7 +109,7 @@ export class ModelGrants extends ModelMemory {
   emit(type: AuditType, g: Grant, reason: LossReason | null, cause: AuditCause, principal: string, vacant: boolean) {
     this.copyPoolEvents()
     this.events.push({
-      seq: ++this.audit.last,
+      seq: ++this.historyRange.last,
       type,
       name: g.name,
       holder: g.holder,
@@ -140,7 +140,7 @@ export class ModelGrants extends ModelMemory {
     this.quotas.set(name, { text, version })
     const { wallMs, member } = this.entry
     const which = {
-      seq: ++this.audit.last,
+      seq: ++this.historyRange.last,
       type: 'quotaSet',
       name,
       holder: '',

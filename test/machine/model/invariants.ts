@@ -1,6 +1,6 @@
 /** Checks the machine's invariants from its replies and events alone, without a model. */
 import { type AuditEvent, type Command, OK, OP } from '@leasehold/protocol'
-import type { Applied, Entry } from '@leasehold/server/machine'
+import type { ApplyResult, Entry } from '@leasehold/server/machine'
 
 export class InvariantChecker {
   /** The live fencing token of each lease, according to the events. */
@@ -14,7 +14,7 @@ export class InvariantChecker {
   #seq = 0
 
   /** Throws if an invariant is violated. */
-  check(entry: Entry, applied: Applied, watermarkMs: number): void {
+  check(entry: Entry, applied: ApplyResult, watermarkMs: number): void {
     const { replies, settled, events } = applied
     must(replies.length === (applied.executed ? entry.commands.length : 0), 'every executed command has a reply')
     if (applied.executed && entry.batch > 0) this.#checkBatch(entry)
@@ -60,7 +60,7 @@ export class InvariantChecker {
     }
   }
 
-  #checkReply(command: Command, applied: Applied, at: number, nowMs: number): void {
+  #checkReply(command: Command, applied: ApplyResult, at: number, nowMs: number): void {
     const { code, fields } = applied.replies[at]!
     if (command.op !== OP.acquire && command.op !== OP.renew) return
     if (code === 2) this.#waiters.add(Number(fields[0]))

@@ -88,7 +88,7 @@ export class ModelMemory {
   /** The last executed numbered batch of each incarnation. */
   executed: { member: string; run: number; batch: number }[] = []
   configuration: Configuration | null = null
-  audit = { first: 1, last: 0 }
+  historyRange = { first: 1, last: 0 }
   grants: Grant[] = []
   delays: Delay[] = []
   waiting: Waiter[] = []
@@ -113,7 +113,7 @@ export class ModelMemory {
   /** Copies the pool events that the real machine emitted at the current position. */
   copyPoolEvents(): void {
     for (const event of this.poolOracle?.eventsAt(this.events.length) ?? []) {
-      this.audit.last++
+      this.historyRange.last++
       this.events.push(event)
     }
   }

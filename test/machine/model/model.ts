@@ -17,7 +17,7 @@ import type {
   Revoke,
 } from '@leasehold/protocol'
 import { ERRORS, INTERNAL_OP, OFFERED, OK, OP, QUEUED } from '@leasehold/protocol'
-import type { Applied, Entry } from '@leasehold/server/machine'
+import type { ApplyResult, Entry } from '@leasehold/server/machine'
 import { ModelGrants } from './grants.js'
 import { drop, errorReply, type Grant, type Incarnation, type RequestRecord } from './memory.js'
 import { isForPool } from './pools.js'
@@ -30,7 +30,7 @@ export const withoutDetail = (reply: Reply): Reply =>
 
 /** The complete model: time, commands and reads. */
 export class Model extends ModelGrants {
-  apply(entry: Entry): Applied {
+  apply(entry: Entry): ApplyResult {
     this.entry = entry
     this.settled = []
     this.revoked = []
@@ -48,8 +48,8 @@ export class Model extends ModelGrants {
     return {
       executed,
       replies,
-      settled: this.settled as unknown as Applied['settled'],
-      revoked: this.revoked as unknown as Applied['revoked'],
+      settled: this.settled as unknown as ApplyResult['settled'],
+      revoked: this.revoked as unknown as ApplyResult['revoked'],
       drawn: [],
       events: this.events as AuditEvent[],
       moreDue: this.due().length > 0,
@@ -121,7 +121,10 @@ export class Model extends ModelGrants {
           if (w.id === command.waiter && w.member === this.entry.member) w.lostMs ??= this.timeMs
         break
       case INTERNAL_OP.trimAudit:
-        this.audit.first = Math.max(this.audit.first, Math.min(command.through, this.audit.last) + 1)
+        this.historyRange.first = Math.max(
+          this.historyRange.first,
+          Math.min(command.through, this.historyRange.last) + 1,
+        )
         break
       case INTERNAL_OP.raiseTokens:
         this.token = Math.max(this.token, command.floor - 1)

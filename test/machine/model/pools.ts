@@ -3,12 +3,12 @@
  * and provides pool replies and events; the model still computes everything else, including fencing tokens.
  */
 import { type AuditEvent, isPoolCommand, OK, OP, type PoolCommand, type Reply } from '@leasehold/protocol'
-import { type Applied, type Entry, Machine, type MachineLimits } from '@leasehold/server/machine'
+import { type ApplyResult, type Entry, Machine, type MachineLimits } from '@leasehold/server/machine'
 
 export class PoolOracle {
   readonly #machine: Machine
   readonly #pools = new Set<string>()
-  #applied: Applied | null = null
+  #applied: ApplyResult | null = null
 
   constructor(limits: MachineLimits) {
     this.#machine = new Machine(limits)
@@ -37,7 +37,7 @@ export class PoolOracle {
   }
 
   get hasTimers(): boolean {
-    return this.#machine.timed
+    return this.#machine.hasTimers
   }
 }
 

@@ -297,7 +297,7 @@ export class Scenario {
       case 'configure':
         return { op: INTERNAL_OP.configure, configuration: CONFIGURATIONS[act.pick]! }
       case 'trim':
-        return { op: INTERNAL_OP.trimAudit, through: auditSeq(Math.max(0, this.#model.audit.last - act.back)) }
+        return { op: INTERNAL_OP.trimAudit, through: auditSeq(Math.max(0, this.#model.historyRange.last - act.back)) }
       case 'raise':
         return { op: INTERNAL_OP.raiseTokens, floor: fencingToken(Math.max(1, this.#model.token + act.by)) }
       case 'beat':

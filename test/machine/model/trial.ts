@@ -1,6 +1,6 @@
 /** Runs random histories on the machine, with reloads and replays, and compares it with the model at every step. */
 import type { Reply } from '@leasehold/protocol'
-import { type Applied, type Entry, Machine, type MachineLimits } from '@leasehold/server/machine'
+import { type ApplyResult, type Entry, Machine, type MachineLimits } from '@leasehold/server/machine'
 import type { Test } from 'tap'
 import fc from '../../support/fast-check.js'
 import { FakeDisk } from '../disk.js'
@@ -18,7 +18,7 @@ class Trial {
   readonly #disk = new FakeDisk()
   #machine: Machine
   /** The entries since the last checkpoint, with their results. */
-  #log: [Entry, Applied][] = []
+  #log: [Entry, ApplyResult][] = []
 
   constructor(all: MachineLimits) {
     this.#limits = all
@@ -52,7 +52,7 @@ class Trial {
     const applied = this.#machine.apply(entry)
     this.#log.push([entry, applied])
     assertSame(bare(applied), bare(expected), 'the machine matches the model')
-    this.#checker.check(entry, applied, this.#machine.horizonMs)
+    this.#checker.check(entry, applied, this.#machine.watermarkMs)
   }
 
   #compareViews(): void {
@@ -66,8 +66,15 @@ class Trial {
       assertSame(machine.list(query), model.list(query), 'a listing')
     }
     assertSame(
-      [machine.timeMs, machine.horizonMs, machine.timed, machine.waiterCount, machine.leaseCount, machine.audit],
-      [model.timeMs, model.watermarkMs, model.hasTimers, model.waiting.length, model.grants.length, model.audit],
+      [
+        machine.timeMs,
+        machine.watermarkMs,
+        machine.hasTimers,
+        machine.waiterCount,
+        machine.leaseCount,
+        machine.historyRange,
+      ],
+      [model.timeMs, model.watermarkMs, model.hasTimers, model.waiting.length, model.grants.length, model.historyRange],
       'the counts',
     )
     assertSame(
@@ -79,7 +86,7 @@ class Trial {
   }
 }
 
-const bare = (applied: Applied) => ({
+const bare = (applied: ApplyResult) => ({
   ...applied,
   replies: applied.replies.map(withoutDetail),
   settled: applied.settled.map(({ waiter, reply }): { waiter: number; reply: Reply } => ({

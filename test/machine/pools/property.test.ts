@@ -4,7 +4,7 @@
  */
 import assert from 'node:assert/strict'
 import { type Command, LIMITS, OK, WORKER } from '@leasehold/protocol'
-import type { Applied } from '@leasehold/server/machine'
+import type { ApplyResult } from '@leasehold/server/machine'
 import t from 'tap'
 import fc from '../../support/fast-check.js'
 import { admitRun, reloaded, stored, timeEntry } from '../driver.js'
@@ -82,11 +82,11 @@ t.test('a reloaded machine never diverges, and every map is valid', async (t) =>
         const command = commands[kind]!()
         const inOtherPool = elsewhere && 'name' in command
         const entry = f.entry(f.nowMs, [inOtherPool ? { ...command, name: OTHER } : command])
-        const applied: Applied = f.machine.apply(entry)
+        const applied: ApplyResult = f.machine.apply(entry)
         assert.deepEqual(other.apply(entry), applied)
         assert.deepEqual(stored(other), stored(f.machine))
         assert.deepEqual(other.poolMap(POOL), f.map)
-        assert.equal(other.timed, f.machine.timed)
+        assert.equal(other.hasTimers, f.machine.hasTimers)
         if (kind === 'join' && !inOtherPool && applied.replies[0]!.code === OK)
           tokens.set(id, applied.replies[0]!.fields[0] as number)
         const { workers, spec: now } = f.map

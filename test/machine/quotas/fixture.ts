@@ -17,7 +17,7 @@ import {
   run,
   type TabReport,
 } from '@leasehold/protocol'
-import type { Applied, DrawOutcome, MachineLimits } from '@leasehold/server/machine'
+import type { ApplyResult, DrawOutcome, MachineLimits } from '@leasehold/server/machine'
 import { admitRun, Driver } from '../driver.js'
 
 export const per = (tokens: number, perMs: number, burst: number): Bandwidth => ({ tokens, perMs, burst })
@@ -68,7 +68,7 @@ export class QuotaFixture extends Driver {
   }
 
   /** Applies the command at the machine's own time with a high index, for a machine that this driver did not build. */
-  applyLate(command: Command): Applied {
+  applyLate(command: Command): ApplyResult {
     return this.machine.apply({ ...this.entry(this.machine.timeMs, [command]), index: logIndex(1_000) })
   }
 
@@ -87,12 +87,12 @@ export class QuotaFixture extends Driver {
     return { member, run: run(this.runs.get(member)!), seq: next, reports, wants: list }
   }
 
-  allocate(...draws: Draw[]): Applied {
+  allocate(...draws: Draw[]): ApplyResult {
     return this.allocateReserving([], ...draws)
   }
 
   /** Like `allocate`, but with tokens reserved for others. */
-  allocateReserving(reserved: readonly Reserved[], ...draws: Draw[]): Applied {
+  allocateReserving(reserved: readonly Reserved[], ...draws: Draw[]): ApplyResult {
     return this.at(this.nowMs, { op: INTERNAL_OP.allocate, draws, reserved })
   }
 

@@ -324,18 +324,18 @@ t.test('a bucket that violates its invariant makes the machine throw', async (t)
 
 t.test('time entries are needed only while an allotment is open or a bucket is refilling', async (t) => {
   const f = new QuotaFixture()
-  t.equal(f.machine.timed, false)
+  t.equal(f.machine.hasTimers, false)
   f.do(set('q', specOf([per(1_000, 1_000, 10)])))
-  t.equal(f.machine.timed, false)
+  t.equal(f.machine.hasTimers, false)
   f.draw('n1', { q: 10 })
-  t.equal(f.machine.timed, true)
-  t.equal(reloaded(f.machine).timed, true)
+  t.equal(f.machine.hasTimers, true)
+  t.equal(reloaded(f.machine).hasTimers, true)
   f.nowMs += 5_000
   f.draw('n2', {})
-  t.equal(f.machine.timed, true, 'the bucket is refilling')
+  t.equal(f.machine.hasTimers, true, 'the bucket is refilling')
   f.nowMs += 11
   f.draw('n2', {})
-  t.equal(f.machine.timed, false)
+  t.equal(f.machine.hasTimers, false)
 })
 
 t.test('a settled allotment can outlive its deleted quota, and a deleted quota its parent', async (t) => {

@@ -24,7 +24,7 @@ import {
 } from '@leasehold/protocol'
 import { silent } from '@leasehold/server/ports'
 import { createQuotas, type QuotaService } from '@leasehold/server/quota'
-import type { Drawn, DrawOutcome, Recipient, Replica } from '@leasehold/server/replica'
+import type { DrawOutcome, DrawResult, Recipient, Replica } from '@leasehold/server/replica'
 import type { KeyFiles } from '#server/quota/keyed/store/persistence.js'
 import { VirtualClock } from '../../support/virtual-clock.js'
 
@@ -50,7 +50,7 @@ class FakeReplica implements Peering, Drawing {
   readonly run = 1
   drawing = false
   readonly drift = 0.015
-  readonly #drawListeners = new Set<(drawn: Drawn | null) => void>()
+  readonly #drawListeners = new Set<(drawn: DrawResult | null) => void>()
   /** The wants of the last draw. */
   wants: readonly Want[] = []
   reports: readonly TabReport[] = []
@@ -91,7 +91,7 @@ class FakeReplica implements Peering, Drawing {
   async readBarrier(): Promise<void> {
     for (const apply of this.#cluster.unapplied.splice(0)) apply()
   }
-  onDrawn(listener: (drawn: Drawn | null) => void): () => void {
+  onDrawn(listener: (drawn: DrawResult | null) => void): () => void {
     this.#drawListeners.add(listener)
     return () => this.#drawListeners.delete(listener)
   }

@@ -320,7 +320,7 @@ t.test(
     const before = machine.applied.length
     await clock.run(2_000)
     t.equal(machine.applied.length, before, 'no entry while nothing can expire')
-    machine.timed = true
+    machine.hasTimers = true
     await clock.run(2_500)
     const beats = machine.applied.slice(before)
     t.ok(beats.length >= 9 && beats.length <= 11, `${beats.length} time entries in 2.5 s`)

@@ -18,7 +18,7 @@ import {
 } from '@leasehold/protocol'
 import { FORWARD, type ForwardedDraw } from '@leasehold/server/log'
 import { silent } from '@leasehold/server/ports'
-import { type Drawn, REPLICA_LIMITS } from '@leasehold/server/replica'
+import { type DrawResult, REPLICA_LIMITS } from '@leasehold/server/replica'
 import t, { type Test } from 'tap'
 import { decodeForward, encodeForward } from '#server/log/messages.js'
 import { DrawCoordinator } from '#server/replica/draws/draw-coordinator.js'
@@ -47,9 +47,9 @@ function createCoordinator(t: Test, format = FORMATS.max) {
     propose: (command) => proposed.push(command),
     guard: (step) => step(),
   })
-  const results: (Drawn | null)[] = []
+  const results: (DrawResult | null)[] = []
   draws.onDrawn((drawn) => results.push(drawn))
-  const drawn = (seq: number, of = 7): Drawn => ({ member: 'n1', run: run(of), seq, outcomes: [] })
+  const drawn = (seq: number, of = 7): DrawResult => ({ member: 'n1', run: run(of), seq, outcomes: [] })
   t.equal(draws.leader, null)
   return { clock, sent, proposed, logged, draws, results, drawn }
 }
@@ -203,7 +203,7 @@ t.test('a draw executes once despite resends, a leader change and a snapshot', a
   t.equal((await c.leader.call(quotaSet('q'))).code, OK)
   await c.run(100)
   const [drawer, other] = c.followers as [typeof c.leader, typeof c.leader]
-  const results: (Drawn | null)[] = []
+  const results: (DrawResult | null)[] = []
   drawer.replica.onDrawn((drawn) => results.push(drawn))
   // The leader's Raft messages are dropped for a while, so the draw is sent twice.
   const { leader } = c
@@ -236,7 +236,7 @@ t.test('a draw executes once despite resends, a leader change and a snapshot', a
 
   // Partitioned for long enough to need a snapshot.
   const [lagging] = c.followers as [typeof c.leader]
-  const laggingResults: (Drawn | null)[] = []
+  const laggingResults: (DrawResult | null)[] = []
   lagging.replica.onDrawn((drawn) => laggingResults.push(drawn))
   c.network.swallow = ({ from, to }) => from === lagging.peer || to === lagging.peer
   for (let n = 0; n < 40; n++) await c.leader.call(acquire(`lease/${n}`))

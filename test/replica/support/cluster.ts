@@ -1,7 +1,7 @@
 /** A test cluster of real replicas with in-memory disks and links, driven by one virtual clock. */
 import { type ClientCommand, peerIdOf, type Reply } from '@leasehold/protocol'
 import type { RaftLog } from '@leasehold/server/log'
-import { foundingEntry, type Machine } from '@leasehold/server/machine'
+import { bootstrapEntry, type Machine } from '@leasehold/server/machine'
 import { type Clock, type Random, silent, type Telemetry } from '@leasehold/server/ports'
 import type { Replica, ReplicaOptions } from '@leasehold/server/replica'
 import { bootstrapDirectory, MemoryDisk, type Store } from '@leasehold/server/storage'
@@ -164,7 +164,7 @@ export class Cluster {
     const addresses = Object.fromEntries(voters.map((peer) => [peer, `${peer}:1`]))
     for (const { id, disk } of cluster.members) {
       const identity = { clusterId: 'cluster', memberId: id, directoryId: `d-${id}` }
-      await bootstrapDirectory(disk, identity, foundingEntry({ voters, outgoing: [], learners: [], addresses }))
+      await bootstrapDirectory(disk, identity, bootstrapEntry({ voters, outgoing: [], learners: [], addresses }))
     }
     for (const member of cluster.members) await member.start(options)
     await cluster.settled()

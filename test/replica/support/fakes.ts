@@ -22,7 +22,7 @@ import {
   waiterId,
 } from '@leasehold/protocol'
 import { RaftLog } from '@leasehold/server/log'
-import type { Applied, Entry } from '@leasehold/server/machine'
+import type { ApplyResult, Entry } from '@leasehold/server/machine'
 import { silent, type Telemetry } from '@leasehold/server/ports'
 import { createReplica, type Recipient, type Replica, type ReplicaOptions } from '@leasehold/server/replica'
 import type { IncomingSnapshot, OutgoingSnapshot, Store } from '@leasehold/server/storage'
@@ -135,15 +135,15 @@ export class FakeMachine extends EmptyState implements StateMachine {
   /** The lease names that readers see as held. */
   readonly heldNames = new Set<string>()
   /** What the next `apply` returns besides its replies. */
-  next: Partial<Pick<Applied, 'settled' | 'revoked' | 'drawn' | 'events' | 'moreDue'>> & { throws?: Error } = {}
+  next: Partial<Pick<ApplyResult, 'settled' | 'revoked' | 'drawn' | 'events' | 'moreDue'>> & { throws?: Error } = {}
   #waiters = new Map<string, number>()
 
   constructor(log: string[] = []) {
     super()
     this.log = log
   }
-  loaded(): void {}
-  apply(entry: Entry): Applied {
+  buildIndexes(): void {}
+  apply(entry: Entry): ApplyResult {
     const { settled = [], revoked = [], drawn = [], events = [], moreDue = false, throws } = this.next
     this.next = {}
     if (throws !== undefined) throw throws

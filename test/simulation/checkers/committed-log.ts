@@ -4,7 +4,7 @@
  * it, in an order that real time allows.
  */
 import type { ClientCommand, Reply } from '@leasehold/protocol'
-import type { Applied, Entry, MachineLimits } from '@leasehold/server/machine'
+import type { ApplyResult, Entry, MachineLimits } from '@leasehold/server/machine'
 import { Machine } from '@leasehold/server/machine'
 import { Model, withoutDetail } from '../../machine/model/model.js'
 import type { Scheduler } from '../env/scheduler.js'
@@ -76,7 +76,7 @@ export class Ledger {
   }
 
   /** A member has applied an entry. Returns the outcome with replies that can be told from all others. */
-  applied(by: string, entry: Entry, applied: Applied, machine: Machine): Applied {
+  applied(by: string, entry: Entry, applied: ApplyResult, machine: Machine): ApplyResult {
     const { index } = entry
     const print = printOf(entry)
     const outcome = outcomeOf(applied)
@@ -95,7 +95,7 @@ export class Ledger {
     return this.#traceable(entry, applied)
   }
 
-  #first(by: string, entry: Entry, print: string, applied: Applied, outcome: string): void {
+  #first(by: string, entry: Entry, print: string, applied: ApplyResult, outcome: string): void {
     this.#lines.push({ entry, print, outcome, digest: null })
     this.#trace.note(this.#scheduler.nowMs, 'commit', by, entry.term, entry.index, entry.timeMs, entry.commands.length)
     this.#committed(entry, by)
@@ -121,7 +121,7 @@ export class Ledger {
     this.#claims.hold(line.digest === digest, () => `${by} has another state after entry ${line.entry.index}`)
   }
 
-  #traceable(entry: Entry, applied: Applied): Applied {
+  #traceable(entry: Entry, applied: ApplyResult): ApplyResult {
     const replies = applied.replies.map(({ code, fields }, at): Reply => {
       const command = entry.commands[at]!
       return { code, fields: this.#placed(fields, entry.index, 'principal' in command ? command : null) }
@@ -170,7 +170,7 @@ const bare = ({ code, fields }: Reply): readonly unknown[] => {
   return [reply.code, reply.fields]
 }
 
-const outcomeOf = ({ executed, replies, settled, revoked, events, moreDue }: Applied): string =>
+const outcomeOf = ({ executed, replies, settled, revoked, events, moreDue }: ApplyResult): string =>
   JSON.stringify([
     executed,
     replies.map(bare),
@@ -194,7 +194,7 @@ export class WatchedMachine extends Machine {
     this.#alive = alive
   }
 
-  override apply(entry: Entry): Applied {
+  override apply(entry: Entry): ApplyResult {
     const applied = super.apply(entry)
     return this.#alive(this) ? this.#ledger.applied(this.#by, entry, applied, this) : applied
   }

@@ -4,7 +4,7 @@
  */
 import { memberOf, type PeerId, peerIdOf } from '@leasehold/protocol'
 import { type LogFollower, RaftLog, type ReplicatedLog } from '@leasehold/server/log'
-import { foundingEntry, type MachineLimits } from '@leasehold/server/machine'
+import { bootstrapEntry, type MachineLimits } from '@leasehold/server/machine'
 import { silent, type Telemetry, type Transport } from '@leasehold/server/ports'
 import { createQuotas } from '@leasehold/server/quota'
 import { createReplica, type Replica } from '@leasehold/server/replica'
@@ -29,7 +29,7 @@ export const addressOf = (peer: PeerId): string => `${memberOf(peer)}:1`
 const addressesOf = (peers: readonly PeerId[]) => Object.fromEntries(peers.map((peer) => [peer, addressOf(peer)]))
 
 const founding = (peers: readonly PeerId[]) =>
-  foundingEntry({ voters: peers, outgoing: [], learners: [], addresses: addressesOf(peers) })
+  bootstrapEntry({ voters: peers, outgoing: [], learners: [], addresses: addressesOf(peers) })
 
 /** What a member logs when it cannot read what others need of it. */
 const OWN_DAMAGE = 'own data damaged'

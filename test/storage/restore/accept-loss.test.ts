@@ -42,7 +42,7 @@ async function start(path: string): Promise<Running> {
     throw error
   }
   const store = await openStore(new LevelDisk(path), { tables: machine.tables, memberId: 'n1', fatal })
-  machine.loaded()
+  machine.buildIndexes()
   const { checkpointIndex, lastIndex } = store.recovered
   for await (const chunk of store.entries(logIndex(checkpointIndex + 1), lastIndex)) {
     for (const entry of chunk) store.stageEvents(machine.apply(entry).events)

@@ -78,7 +78,7 @@ async function start(disk: Disk): Promise<Running> {
     throw error
   }
   const store = await openStore(disk, { tables: machine.tables, memberId: 'n1', fatal })
-  machine.loaded()
+  machine.buildIndexes()
   const { checkpointIndex, lastIndex } = store.recovered
   for await (const chunk of store.entries(logIndex(checkpointIndex + 1), lastIndex)) {
     for (const one of chunk) store.stageEvents(machine.apply(one).events)
