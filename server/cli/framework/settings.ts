@@ -212,10 +212,10 @@ function readFile(command: Command, path: string, problems: string[]): Values {
 function checkSource(flags: Flags, values: Values, label: (key: string) => string, problems: string[]): void {
   for (const key of Object.keys(values)) {
     const flag = flags[key]!
-    if (!flag.many) values[key] = coerce(flag, values[key])
     const all = flag.many ? (values[key] as unknown[]) : [values[key]]
     const problem = all.map((value) => checkValue(flag, value)).find((found) => found !== null)
     if (problem !== undefined) problems.push(`${label(key)} ${problem}`)
+    else values[key] = coerce(flag, values[key])
   }
 }
 
@@ -229,8 +229,9 @@ function coerce({ type }: Flag, value: unknown): unknown {
 }
 
 /** Returns null if the value is valid, and otherwise a message that is meant to follow the flag's name. */
-function checkValue(flag: Flag, value: unknown): string | null {
-  const got = `got ${JSON.stringify(value)}`
+function checkValue(flag: Flag, given: unknown): string | null {
+  const value = coerce(flag, given)
+  const got = `got ${JSON.stringify(given)}`
   if (flag.type === 'boolean') return typeof value === 'boolean' ? null : `expects true or false, ${got}`
   if (flag.type === 'integer') {
     const { min = 0, max = Number.MAX_SAFE_INTEGER } = flag

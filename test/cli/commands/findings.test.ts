@@ -63,7 +63,7 @@ t.test('corruption of data that is no longer needed is logged as a warning at st
   await again.close()
   t.match(again.warnings(), [
     { level: 'warn', event: 'damage found', notice: /^Log entries up to \d+, below the checkpoint, are damaged/ },
-    { level: 'warn', event: 'damage found', notice: 'The audit events 1 to 1 are damaged.' },
+    { level: 'warn', event: 'damage found', notice: 'History events 1 to 1 are damaged.' },
   ])
   t.equal(again.warnings().length, 2)
 })

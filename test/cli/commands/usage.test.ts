@@ -151,6 +151,7 @@ t.test('unusual but valid spellings are accepted, and invalid ones are rejected'
     ['-o: unknown flag'],
     'the possible value of an unknown flag is not reported separately',
   )
+  t.same(problems(['--count', 'Infinity']), ['--count expects a whole number from -5 to 5, got "Infinity"'])
   t.same(problems(['--listen', '']), ['--listen must not be empty'])
   for (const listen of ['1.2.3.4', ':80', '1.2.3.4:65536', '[1.2.3.4]:1', 'fe80::1:80', '999.1.1.1:80', 'a b:1']) {
     t.equal(problems(['--listen', listen]).length, 1, listen)
