@@ -18,23 +18,23 @@ export class CommitNotifier {
   #sendNow = false
 
   /** `onDue` is called when a deferred update has waited long enough. */
-  constructor(clock: Clock, memberId: string, due: () => void) {
+  constructor(clock: Clock, memberId: string, onDue: () => void) {
     this.#clock = clock
     this.#memberId = memberId
-    this.#onDue = due
+    this.#onDue = onDue
   }
 
   /** Whether to defer the update. Reading it resets it, so read it once per `takeMessages` call. */
-  get held(): boolean {
-    const held = !this.#sendNow
+  get deferred(): boolean {
+    const deferred = !this.#sendNow
     this.#sendNow = false
-    return held
+    return deferred
   }
 
   /** Called with newly committed entries, before they are applied. */
-  committed(entries: readonly ReplicaEntry[]): void {
+  onCommitted(entries: readonly ReplicaEntry[]): void {
     if (entries.some(({ batch, member }) => batch === 0 || member !== this.#memberId)) this.#sendNow = true
-    else this.#cancelTimer ??= this.#clock.after(LOG_LIMITS.noticeMs, this.#onTimeout)
+    else this.#cancelTimer ??= this.#clock.after(LOG_LIMITS.commitUpdateDelayMs, this.#onTimeout)
   }
 
   /** Safe to call twice. */

@@ -10,24 +10,24 @@ import type { PeerId } from '@leasehold/protocol'
 import type { Clock, Telemetry } from '../ports/index.js'
 import type { RaftStatus } from '../raft/index.js'
 import { LOG_LIMITS } from './limits.js'
-import { areMajority, successorOf } from './status.js'
+import { chooseSuccessor, isQuorum } from './status.js'
 
-interface ResigningOptions {
+interface StepDownDeps {
   readonly clock: Clock
   readonly telemetry: Telemetry
 }
 
-export interface ResigningHooks {
+export interface StepDownHooks {
   /** Null once the log is closed. */
   status(): RaftStatus | null
   /** False if that voter cannot take over now. */
-  handOver(to: PeerId): boolean
+  transferLeadership(to: PeerId): boolean
   fatal(error: Error): void
 }
 
 export class CorruptionStepDown {
-  readonly #deps: ResigningOptions
-  readonly #hooks: ResigningHooks
+  readonly #deps: StepDownDeps
+  readonly #hooks: StepDownHooks
   /** The error that started the current step-down, or null if none is in progress. */
   #reason: Error | null = null
   #deadlineMs = 0
@@ -36,21 +36,21 @@ export class CorruptionStepDown {
   /** When each voter was last offered leadership. */
   readonly #offeredMs = new Map<PeerId, number>()
 
-  constructor(options: ResigningOptions, hooks: ResigningHooks) {
-    this.#deps = options
+  constructor(deps: StepDownDeps, hooks: StepDownHooks) {
+    this.#deps = deps
     this.#hooks = hooks
   }
 
   /** Data that another member needs cannot be read. Returns whether the process is going to exit. */
-  broken(error: unknown): boolean {
+  onCorruption(error: unknown): boolean {
     const status = this.#hooks.status()
     if (status === null) return true
     if (this.#reason !== null) return !this.#staysUp
     const { clock, telemetry } = this.#deps
-    this.#staysUp ||= isNeeded(status)
+    this.#staysUp ||= isNeededForQuorum(status)
     telemetry.log('error', 'own data damaged', { reason: String(error), goesOn: this.#staysUp })
     this.#reason = error instanceof Error ? error : new Error(String(error))
-    this.#deadlineMs = clock.monotonicMs() + LOG_LIMITS.handoverMsMax
+    this.#deadlineMs = clock.monotonicMs() + LOG_LIMITS.transferMsMax
     this.tick()
     return !this.#staysUp
   }
@@ -68,23 +68,24 @@ export class CorruptionStepDown {
 
   #offer(status: RaftStatus, nowMs: number): void {
     for (const [peer, offeredMs] of this.#offeredMs)
-      if (nowMs - offeredMs >= LOG_LIMITS.damagedHandoverAgainMs) this.#offeredMs.delete(peer)
-    const successor = successorOf(status, (peer) => !this.#offeredMs.has(peer))
-    if (successor !== null && this.#hooks.handOver(successor) && this.#staysUp) this.#offeredMs.set(successor, nowMs)
+      if (nowMs - offeredMs >= LOG_LIMITS.corruptTransferRetryMs) this.#offeredMs.delete(peer)
+    const successor = chooseSuccessor(status, (peer) => !this.#offeredMs.has(peer))
+    if (successor !== null && this.#hooks.transferLeadership(successor) && this.#staysUp)
+      this.#offeredMs.set(successor, nowMs)
   }
 }
 
 /** Whether this member is the leader, and the responsive members form a quorum with it but not without it. */
-function isNeeded({ id, role, configuration, progress }: RaftStatus): boolean {
+function isNeededForQuorum({ id, role, configuration, progress }: RaftStatus): boolean {
   if (role !== 'leader') return false
   // A member that is being sent a snapshot is connected, and may just not have answered yet.
-  const answering = new Set(
+  const responsive = new Set(
     progress.filter(({ active, state }) => active || state === 'snapshot').map(({ peer }) => peer),
   )
   // A new leader is still probing the voters that elected it.
   const canCommit = new Set(
     progress.filter(({ active, state }) => active && state !== 'snapshot').map(({ peer }) => peer),
   )
-  const serves = areMajority(configuration, (peer) => peer === id || canCommit.has(peer))
-  return serves && !areMajority(configuration, (peer) => answering.has(peer))
+  const hasQuorum = isQuorum(configuration, (peer) => peer === id || canCommit.has(peer))
+  return hasQuorum && !isQuorum(configuration, (peer) => responsive.has(peer))
 }

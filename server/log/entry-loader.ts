@@ -5,24 +5,24 @@
 import type { PeerId } from '@leasehold/protocol'
 import type { Fetch } from '../raft/index.js'
 import type { Store } from '../storage/index.js'
-import { carried, type ReplicaEntry } from './log-entry.js'
+import { type ReplicaEntry, toReplicaEntry } from './log-entry.js'
 
-interface FetchingOptions {
+interface EntryLoaderDeps {
   readonly store: Pick<Store, 'entries'>
   readonly self: PeerId
   fetched(to: PeerId, entries: readonly ReplicaEntry[]): void
   failed(to: PeerId): void
   /** Reading the local store for a follower failed. Returns whether the process is going to exit. */
-  broken(error: unknown): boolean
+  onCorruption(error: unknown): boolean
   fatal(error: Error): void
 }
 
 export class EntryLoader {
-  readonly #deps: FetchingOptions
+  readonly #deps: EntryLoaderDeps
   #closed = false
 
-  constructor(options: FetchingOptions) {
-    this.#deps = options
+  constructor(deps: EntryLoaderDeps) {
+    this.#deps = deps
   }
 
   start(fetches: readonly Fetch[]): void {
@@ -34,7 +34,7 @@ export class EntryLoader {
   }
 
   async #run(fetch: Fetch): Promise<void> {
-    const { self, fetched, failed, broken, fatal } = this.#deps
+    const { self, fetched, failed, onCorruption: broken, fatal } = this.#deps
     let entries: ReplicaEntry[]
     try {
       entries = await this.#read(fetch)
@@ -56,7 +56,7 @@ export class EntryLoader {
     let bytes = 0
     for await (const chunk of this.#deps.store.entries(from, through)) {
       for (const stored of chunk) {
-        const entry = carried(stored)
+        const entry = toReplicaEntry(stored)
         entries.push(entry)
         bytes += entry.bytes
         if (bytes >= bytesMax) return entries

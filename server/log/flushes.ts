@@ -4,14 +4,14 @@ import type { Write } from '../raft/index.js'
 import type { Store } from '../storage/index.js'
 import type { ReplicaEntry } from './log-entry.js'
 
-interface FlushesOptions {
+interface FlushesDeps {
   readonly store: Store
   readonly clock: Clock
   readonly telemetry: Telemetry
 }
 
 export class Flushes {
-  readonly #deps: FlushesOptions
+  readonly #deps: FlushesDeps
   readonly #onFlushed: (write: Write<ReplicaEntry> | null) => void
   /** The Raft write in the current flush. Null if there is no flush, or it has no Raft write. */
   #write: Write<ReplicaEntry> | null = null
@@ -20,9 +20,9 @@ export class Flushes {
   #waiters: (() => void)[] = []
 
   /** `onFlushed` is called after each flush, before any waiter resumes. */
-  constructor(options: FlushesOptions, done: (write: Write<ReplicaEntry> | null) => void) {
-    this.#deps = options
-    this.#onFlushed = done
+  constructor(deps: FlushesDeps, onFlushed: (write: Write<ReplicaEntry> | null) => void) {
+    this.#deps = deps
+    this.#onFlushed = onFlushed
   }
 
   get busy(): boolean {
@@ -38,35 +38,35 @@ export class Flushes {
   }
 
   /** Resolves when the current flush completes, or immediately if there is none. */
-  async end(): Promise<void> {
+  async waitForCurrent(): Promise<void> {
     if (this.#running) await new Promise<void>((resolve) => this.#waiters.push(resolve))
   }
 
   /** Calls `stage`, and resolves once what it staged is durable. Data staged during a flush goes into the next one. */
-  async carrying(ask: () => void): Promise<void> {
-    await this.end()
+  async stageAndWait(stage: () => void): Promise<void> {
+    await this.waitForCurrent()
     const { busy } = this
-    ask()
-    await this.end()
-    if (busy) await this.end()
+    stage()
+    await this.waitForCurrent()
+    if (busy) await this.waitForCurrent()
   }
 
   readonly #complete = (): void => {
     const write = this.#write
     const { clock, telemetry } = this.#deps
     const seconds = (clock.monotonicMs() - this.#startedMs) / 1_000
-    const commands = commandsIn(write)
+    const commands = countClientCommands(write)
     this.#write = null
     this.#running = false
     // Replies take priority over metrics.
     this.#onFlushed(write)
     telemetry.flush(seconds, commands)
-    for (const landed of this.#waiters.splice(0)) landed()
+    for (const resolve of this.#waiters.splice(0)) resolve()
   }
 }
 
 /** Counts client commands. Call it before the entries are applied, which releases their commands. */
-function commandsIn(write: Write<ReplicaEntry> | null): number {
+function countClientCommands(write: Write<ReplicaEntry> | null): number {
   let commands = 0
   for (const entry of write?.entries ?? []) if (entry.batch > 0) commands += entry.commands.length
   return commands

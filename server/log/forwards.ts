@@ -5,7 +5,7 @@
  */
 import type { Draw, LogIndex, Run, Term } from '@leasehold/protocol'
 
-export const FORWARD = { batch: 1, refusal: 2, standing: 3, draw: 4, told: 5 } as const
+export const FORWARD = { batch: 1, rejection: 2, health: 3, draw: 4, peerMessage: 5 } as const
 
 export interface ForwardedBatch {
   readonly kind: typeof FORWARD.batch
@@ -22,27 +22,27 @@ export interface ForwardedBatch {
   readonly authEnabled?: boolean
 }
 
-export const REFUSAL = {
+export const REJECTION = {
   /** The leader's queue is full. Retry later. */
   full: 1,
   /** The receiver is not the leader of that term. */
   notLeading: 2,
 } as const
-export type RefusalReason = (typeof REFUSAL)[keyof typeof REFUSAL]
+export type RejectionReason = (typeof REJECTION)[keyof typeof REJECTION]
 
 /** Reports that this attempt to forward a batch did not append it. An earlier attempt may have. */
-export interface ForwardRefusal {
-  readonly kind: typeof FORWARD.refusal
+export interface ForwardRejection {
+  readonly kind: typeof FORWARD.rejection
   /** The term in the rejected message. */
   readonly term: Term
   readonly run: Run
   readonly batch: number
-  readonly reason: RefusalReason
+  readonly reason: RejectionReason
 }
 
 /** A member's health, which it periodically sends to the others. */
-export interface Standing {
-  readonly kind: typeof FORWARD.standing
+export interface HealthReport {
+  readonly kind: typeof FORWARD.health
   readonly term: Term
   /** The applied index. For display only. */
   readonly applied: LogIndex
@@ -60,10 +60,10 @@ export interface ForwardedDraw {
 }
 
 /** An opaque message between the quota services of two members. Delivery is best effort. */
-export interface Told {
-  readonly kind: typeof FORWARD.told
+export interface PeerMessage {
+  readonly kind: typeof FORWARD.peerMessage
   readonly term: Term
   readonly body: Uint8Array
 }
 
-export type Forward = ForwardedBatch | ForwardRefusal | Standing | ForwardedDraw | Told
+export type Forward = ForwardedBatch | ForwardRejection | HealthReport | ForwardedDraw | PeerMessage

@@ -4,14 +4,14 @@ export {
   type Forward,
   type ForwardedBatch,
   type ForwardedDraw,
-  type ForwardRefusal,
-  REFUSAL,
-  type RefusalReason,
-  type Standing,
-  type Told,
+  type ForwardRejection,
+  type HealthReport,
+  type PeerMessage,
+  REJECTION,
+  type RejectionReason,
 } from './forwards.js'
 export { LOG_LIMITS } from './limits.js'
-export type { Draft, LogFollower, LogStatus, ReplicatedLog, ReplicationState } from './log.js'
+export type { Draft, LogListener, LogStatus, ReplicatedLog, ReplicationState } from './log.js'
 export type { ReplicaEntry } from './log-entry.js'
 export { RaftLog } from './raft-log.js'
-export { areMajority } from './status.js'
+export { isQuorum } from './status.js'

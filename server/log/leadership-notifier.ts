@@ -6,14 +6,14 @@ import { memberOf, type PeerId, type Term } from '@leasehold/protocol'
 import type { Telemetry } from '../ports/index.js'
 import type { RaftStatus } from '../raft/index.js'
 
-interface ReignHooks {
+interface LeadershipHooks {
   lead(term: Term): void
   follow(term: Term, leader: PeerId | null): void
 }
 
 export class LeadershipNotifier {
   readonly #telemetry: Telemetry
-  readonly #hooks: ReignHooks
+  readonly #hooks: LeadershipHooks
   /** The last state that was announced. */
   #announced: { readonly term: Term; readonly leader: PeerId | null; readonly leading: boolean } | null = null
   /** The newest term in which a leader was known; null before the first. */
@@ -21,7 +21,7 @@ export class LeadershipNotifier {
   /** New leaders seen since the first. A leader that is elected again in a later term counts. */
   leaderChanges = 0
 
-  constructor(telemetry: Telemetry, hooks: ReignHooks) {
+  constructor(telemetry: Telemetry, hooks: LeadershipHooks) {
     this.#telemetry = telemetry
     this.#hooks = hooks
   }
@@ -36,20 +36,20 @@ export class LeadershipNotifier {
   }
 
   /** Announces any change in the core's status. `lastEntryKnown`: the driver has seen the core's last entry. */
-  notice({ id, role, term, leader }: RaftStatus, complete: boolean): void {
-    const told = this.#announced
+  update({ id, role, term, leader }: RaftStatus, lastEntryKnown: boolean): void {
+    const last = this.#announced
     if (leader !== null && term !== this.#lastLeaderTerm) {
       if (this.#lastLeaderTerm !== null) this.leaderChanges++
       this.#lastLeaderTerm = term
     }
     if (role === 'leader') {
-      if (told?.leading && told.term === term) return
-      if (told?.leading) this.#announce(term, null)
-      if (!complete) return
+      if (last?.leading && last.term === term) return
+      if (last?.leading) this.#announce(term, null)
+      if (!lastEntryKnown) return
       this.#announced = { term, leader: id, leading: true }
       this.#telemetry.log('info', 'leading', { term })
       this.#hooks.lead(term)
-    } else if (told === null || told.leading || told.term !== term || told.leader !== leader)
+    } else if (last === null || last.leading || last.term !== term || last.leader !== leader)
       this.#announce(term, leader)
   }
 

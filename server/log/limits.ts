@@ -10,31 +10,31 @@ export const LOG_LIMITS = {
   /** The maximum election timeout. */
   electionMsMax: RAFT_LIMITS.electionTicksMax * TICK_MS,
   /** The most that one tick adds to a disk or peer timeout, so that a pause of this process does not trigger it. */
-  gainMsMax: 2 * TICK_MS,
+  tickElapsedMsMax: 2 * TICK_MS,
 
   // Entries.
   /** Bytes of entries applied in one time slice. */
   applyBytes: 65_536,
   /** A follower with this many entries or more left to apply sleeps after each slice, for as long as it took. */
-  behindEntries: 64,
+  catchUpEntries: 64,
   /** The longest sleep between two slices. */
-  breathMsMax: 50,
+  catchUpPauseMsMax: 50,
   /** A write with at most this many commands is applied before the next write starts. */
-  promptCommands: 8,
+  smallWriteCommands: 8,
   /** How long a new commit index waits for an append to carry it. */
-  noticeMs: 2,
+  commitUpdateDelayMs: 2,
 
   // Reads.
-  readAgainMs: 90,
+  readRetryMs: 90,
   readMsMax: 1_500,
 
   // Snapshots.
   /** Unacknowledged chunks in flight to one member. */
   snapshotWindow: 16,
   /** After each chunk, the receiver sleeps for this multiple of the time that the chunk took. */
-  snapshotRest: 2,
+  snapshotPauseFactor: 2,
   /** The longest sleep between two chunks. */
-  snapshotRestMsMax: 100,
+  snapshotPauseMsMax: 100,
   /** A transfer that makes no progress for this long is aborted. */
   snapshotStallMsMax: 30_000,
   /** How long the sender waits for the receiver to verify and install a complete snapshot. */
@@ -42,21 +42,21 @@ export const LOG_LIMITS = {
 
   // Stepping down.
   /** How long a leader that is about to exit waits for a successor. */
-  handoverMsMax: 1_000,
+  transferMsMax: 1_000,
   /** A corrupt leader that keeps running offers leadership to the same voter at most this often. */
-  damagedHandoverAgainMs: 600_000,
+  corruptTransferRetryMs: 600_000,
   /** How long a member with a rolled-back directory keeps running, so that the leader learns of the loss. */
-  farewellMs: 1_000,
+  rollbackExitDelayMs: 1_000,
 } as const
 
 /** Throws RangeError if the limits are inconsistent. */
 function assertLogLimits(l: { readonly [K in keyof typeof LOG_LIMITS]: number }): void {
   const relations: [boolean, string][] = [
-    [l.gainMsMax === 2 * l.tickMs, 'one tick must count for at most two'],
-    [l.breathMsMax < l.electionMsMax / 4, 'a catch-up pause must be much shorter than an election'],
+    [l.tickElapsedMsMax === 2 * l.tickMs, 'one tick must count for at most two'],
+    [l.catchUpPauseMsMax < l.electionMsMax / 4, 'a catch-up pause must be much shorter than an election'],
     [l.electionMsMax < l.readMsMax, 'a read must outlast an election'],
     [l.readMsMax + 2 * l.tickMs < 2_000, 'a read must time out within 2 s'],
-    [l.snapshotRestMsMax < l.snapshotStallMsMax / 100, 'a pause between chunks must not look like a stall'],
+    [l.snapshotPauseMsMax < l.snapshotStallMsMax / 100, 'a pause between chunks must not look like a stall'],
     [l.snapshotStallMsMax <= l.snapshotInstallMsMax, 'an installation must get at least as long as a chunk'],
   ]
   for (const [holds, claim] of relations) if (!holds) throw new RangeError(`inconsistent log limits: ${claim}`)

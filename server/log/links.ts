@@ -5,10 +5,10 @@
  */
 import { type Configuration, FIRST_FORMAT, FORMATS, type PeerId, ProtocolError, peersOf } from '@leasehold/protocol'
 import { CHANNEL, type Channel, type Telemetry, type Transport, type TransportListener } from '../ports/index.js'
-import type { Addressed, Message } from '../raft/index.js'
+import type { Envelope, Message } from '../raft/index.js'
 import type { Forward } from './forwards.js'
 import type { ReplicaEntry } from './log-entry.js'
-import { decodeForward, decodeMessage, encodeForward, encodeMessage, NewerEntry } from './messages.js'
+import { decodeForward, decodeMessage, encodeForward, encodeMessage, NewerEntryError } from './messages.js'
 
 interface LinksOptions {
   /** Null for a standalone member. */
@@ -22,7 +22,7 @@ interface LinksListener {
   step(from: PeerId, message: Message<ReplicaEntry>): void
   forwarded(from: PeerId, message: Forward): void
   bulk(from: PeerId, bytes: Uint8Array): void
-  bulkRoom(peer: PeerId): void
+  bulkWritable(peer: PeerId): void
   changed(peer: PeerId, change: 'up' | 'down' | 'room'): void
   /** This version is too old for the cluster's format. The process must exit. */
   outdated(error: Error): void
@@ -35,7 +35,7 @@ export class Links implements TransportListener {
   #format = FIRST_FORMAT
   readonly #seedPeers: Readonly<Record<PeerId, string>>
   /** Drop outgoing Raft messages. A leader whose disk hangs must be deposed, and read heartbeats would prevent that. */
-  silent = false
+  muted = false
 
   constructor({ transport, telemetry, seedPeers = {} }: LinksOptions, listener: LinksListener) {
     this.#transport = transport
@@ -52,7 +52,7 @@ export class Links implements TransportListener {
    * Sets the peers to stay connected to. A joining member replays old configurations first, which do not include it and
    * may list only members that are gone. So it also keeps the seed peers until a configuration includes it.
    */
-  keep(self: PeerId, configuration: Configuration): void {
+  setPeers(self: PeerId, configuration: Configuration): void {
     const seedPeers = peersOf(configuration).includes(self) ? {} : this.#seedPeers
     const others = Object.entries({ ...seedPeers, ...configuration.addresses }).filter(([peer]) => peer !== self)
     this.#transport?.peers(others.map(([peer, address]) => ({ peer, address })))
@@ -67,8 +67,8 @@ export class Links implements TransportListener {
   }
 
   /** Sends immediately, before the local write starts. Messages that cannot be sent are dropped, and Raft retries. */
-  messages(all: readonly Addressed<ReplicaEntry>[]): void {
-    if (this.#transport === null || this.silent) return
+  sendRaft(all: readonly Envelope<ReplicaEntry>[]): void {
+    if (this.#transport === null || this.muted) return
     let last: Message<ReplicaEntry> | null = null
     let bytes: Uint8Array | null = null
     for (const { to, message } of all) {
@@ -86,7 +86,7 @@ export class Links implements TransportListener {
     return this.#transport.send(to, CHANNEL.forward, encodeForward(message))
   }
 
-  bulk(to: PeerId, bytes: Uint8Array): boolean {
+  sendBulk(to: PeerId, bytes: Uint8Array): boolean {
     return this.#transport?.isLinked(to) === true && this.#transport.send(to, CHANNEL.bulk, bytes)
   }
 
@@ -101,7 +101,7 @@ export class Links implements TransportListener {
       else this.#listener.bulk(from, bytes)
     } catch (error) {
       if (!(error instanceof ProtocolError)) throw error
-      if (error instanceof NewerEntry) this.#listener.outdated(outdatedError(from, error))
+      if (error instanceof NewerEntryError) this.#listener.outdated(outdatedError(from, error))
       this.#telemetry.log('warn', 'message not understood', { from, reason: error.message })
     }
   }
@@ -114,11 +114,11 @@ export class Links implements TransportListener {
   }
   writable(peer: PeerId, channel: Channel): void {
     if (channel === CHANNEL.forward) this.#listener.changed(peer, 'room')
-    if (channel === CHANNEL.bulk) this.#listener.bulkRoom(peer)
+    if (channel === CHANNEL.bulk) this.#listener.bulkWritable(peer)
   }
 }
 
-function outdatedError(from: PeerId, { message }: NewerEntry): Error {
+function outdatedError(from: PeerId, { message }: NewerEntryError): Error {
   return new Error(
     `${from} sent an entry that this version of Leasehold does not understand (${message}); it supports formats up to ${FORMATS.max}: start the newer version`,
   )

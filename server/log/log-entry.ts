@@ -24,26 +24,26 @@ export interface ReplicaEntry extends Entry, LogEntry {
 /** The approximate size of an entry without its body. */
 const HEAD_BYTES = 96
 
-export function carried(entry: Entry): ReplicaEntry {
-  return placed(entry, entry.term, entry.index)
+export function toReplicaEntry(entry: Entry): ReplicaEntry {
+  return createEntry(entry, entry.term, entry.index)
 }
 
-function placed(draft: Draft, term: Term, index: LogIndex): ReplicaEntry {
+function createEntry(draft: Draft, term: Term, index: LogIndex): ReplicaEntry {
   const { timeMs, wallMs, member, run, batch, commands } = draft
   const body = draft.body ?? encodeCommands(commands)
   const bytes = body.length + HEAD_BYTES
-  return { term, index, timeMs, wallMs, member, run, batch, commands, body, bytes, reconfigures: reconfigures(draft) }
+  return { term, index, timeMs, wallMs, member, run, batch, commands, body, bytes, reconfigures: isConfigEntry(draft) }
 }
 
 /** Counts the commands of entries that have not been applied yet. */
-export function commandsOf(entries: readonly ReplicaEntry[]): number {
+export function countCommands(entries: readonly ReplicaEntry[]): number {
   let count = 0
   for (const entry of entries) count += entry.commands.length
   return count
 }
 
 /** Turns a leader's drafts into entries, numbered from `first`. Throws if a timestamp decreases. */
-export function entered(
+export function entriesFromDrafts(
   drafts: readonly Draft[],
   term: Term,
   first: LogIndex,
@@ -53,21 +53,21 @@ export function entered(
   return drafts.map((draft, i) => {
     if (draft.timeMs < timeMs) throw new Error('cluster time must not decrease')
     timeMs = draft.timeMs
-    return placed(draft, term, logIndex(first + i))
+    return createEntry(draft, term, logIndex(first + i))
   })
 }
 
-const APPLIED: readonly Command[] = []
+const NO_COMMANDS: readonly Command[] = []
 
 /**
  * Drops an applied entry's decoded commands, and keeps only its body for lagging followers. A million command objects
  * would dominate the heap and survive every garbage collection.
  */
-export function spent(entry: ReplicaEntry): void {
-  entry.commands = APPLIED
+export function releaseCommands(entry: ReplicaEntry): void {
+  entry.commands = NO_COMMANDS
 }
 
 /** Whether this is a configuration entry. Only the leader creates those, and never in a numbered batch. */
-export function reconfigures({ batch, commands }: Pick<Entry, 'batch' | 'commands'>): boolean {
+export function isConfigEntry({ batch, commands }: Pick<Entry, 'batch' | 'commands'>): boolean {
   return batch === 0 && commands.some((command) => command.op === INTERNAL_OP.configure)
 }

@@ -22,7 +22,7 @@ export interface Draft {
   readonly body?: Uint8Array | undefined
 }
 
-export interface LogFollower {
+export interface LogListener {
   /** The applied configuration, or null before the first one. */
   readonly configuration: Configuration | null
   /** The applied cluster format. Links to peers that do not support it are closed. */
@@ -33,25 +33,25 @@ export interface LogFollower {
    * This member became the leader. `baseMs` is the timestamp of its last entry, committed or not. The listener must
    * append immediately, because earlier entries commit only together with an entry of the new term.
    */
-  lead(term: Term, baseMs: ClusterMs): void
+  onLeading(term: Term, baseMs: ClusterMs): void
   /** This member is not the leader. `leader` is null if it is unknown. */
-  follow(term: Term, leader: PeerId | null): void
+  onFollowing(term: Term, leader: PeerId | null): void
   /** The next batch may be sealed. Called before a large write is applied, to overlap I/O, but after a small one. */
-  room(): void
+  onReady(): void
   /** A flush is about to start. Anything staged now is included in it. */
-  flushing(): void
+  beforeFlush(): void
   /** A flush has completed, so everything staged before it is durable. */
-  flushed(): void
+  onFlushed(): void
   /** A message arrived on the forwarding channel. */
-  forwarded(from: PeerId, message: Forward): void
+  onForward(from: PeerId, message: Forward): void
   /** Stages a checkpoint of the applied state for the next flush. */
   checkpoint(): void
   /** Returns empty tables to load a snapshot into. No entry is applied until the installation ends. */
-  replacement(): readonly StoredTable[]
+  prepareSnapshot(): readonly StoredTable[]
   /** The installation has ended. `recovered` is null if no snapshot was installed and the old state remains. */
-  installed(recovered: Recovered | null): void
+  onSnapshotInstalled(recovered: Recovered | null): void
   /** A link opened, closed or became writable again. Messages sent over a link that closed may have been lost. */
-  linked(peer: PeerId, change: 'up' | 'down' | 'room'): void
+  onLinkChange(peer: PeerId, change: 'up' | 'down' | 'room'): void
 }
 
 /**
@@ -99,14 +99,14 @@ export interface ReplicatedLog {
   /** Leader only: a configuration change may be appended now. */
   readonly mayReconfigure: boolean
   /** Resolves once this member participates in consensus, whether or not there is a leader. */
-  start(follower: LogFollower): Promise<void>
+  start(listener: LogListener): Promise<void>
   /** Call on every tick. If `hung`, the disk is unresponsive: a leader stops sending, so that it is replaced. */
   tick(hung: boolean): void
   /**
    * Skips the next tick if it has nothing to do, and returns whether it did. The log replays the tick before any later
    * input, so its behavior does not depend on how often an idle process wakes up.
    */
-  leaveOut(): boolean
+  skipNextTick(): boolean
   /** Leader only: the next batch may be sealed: no flush is pending, and the uncommitted limit is not reached. */
   readonly ready: boolean
   /**
@@ -123,6 +123,6 @@ export interface ReplicatedLog {
   /** Discards the entries up to and including `through`, which recovery no longer needs. */
   trim(through: LogIndex): void
   /** Starts a transfer to `to` or, if null, to the most up-to-date eligible voter. Returns false if it cannot. */
-  handOver(to: PeerId | null, able?: (peer: PeerId) => boolean): boolean
+  transferLeadership(to: PeerId | null, eligible?: (peer: PeerId) => boolean): boolean
   close(): Promise<void>
 }

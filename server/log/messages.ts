@@ -45,8 +45,8 @@ import {
   wallMs,
 } from '@leasehold/protocol'
 import { MESSAGE, type Message } from '../raft/index.js'
-import { FORWARD, type Forward, REFUSAL, type RefusalReason } from './forwards.js'
-import { carried, type ReplicaEntry } from './log-entry.js'
+import { FORWARD, type Forward, REJECTION, type RejectionReason } from './forwards.js'
+import { type ReplicaEntry, toReplicaEntry } from './log-entry.js'
 
 export const MESSAGE_LIMITS = {
   /** Entries in one append. */
@@ -60,10 +60,10 @@ const ENTRY_FIELDS = 8
 const BOUNDS = { depthMax: 3, itemsMax: (ENTRY_FIELDS + 1) * MESSAGE_LIMITS.entriesMax + 8 }
 
 type Fields = readonly unknown[]
-const refuse = (detail: string) => new ProtocolError('INVALID_ARGUMENT', detail)
+const malformed = (detail: string) => new ProtocolError('INVALID_ARGUMENT', detail)
 
 /** An entry is in a later format, so this version is too old for the cluster. */
-export class NewerEntry extends ProtocolError {}
+export class NewerEntryError extends ProtocolError {}
 
 /** Returns a new buffer. Throws RangeError if the message exceeds `MESSAGE_LIMITS`. */
 export function encodeMessage(message: Message<ReplicaEntry>): Uint8Array {
@@ -72,7 +72,7 @@ export function encodeMessage(message: Message<ReplicaEntry>): Uint8Array {
 
 /** Throws ProtocolError. The bytes must not change afterwards: bodies are views of them. */
 export function decodeMessage(bytes: Uint8Array): Message<ReplicaEntry> {
-  return messageOf(unpack(bytes, 0, bytes.length, BOUNDS))
+  return decodeFields(unpack(bytes, 0, bytes.length, BOUNDS))
 }
 
 /** Returns a new buffer. Throws RangeError if the body exceeds `MESSAGE_LIMITS`. */
@@ -85,12 +85,12 @@ export function encodeForward(forward: Forward): Uint8Array {
         forward.member,
         forward.run,
         forward.batch,
-        bounded(forward.body),
+        checkBodySize(forward.body),
         ...(forward.authEnabled ? [true] : []),
       ])
-    case FORWARD.refusal:
+    case FORWARD.rejection:
       return pack([forward.kind, forward.term, forward.run, forward.batch, forward.reason])
-    case FORWARD.standing:
+    case FORWARD.health:
       return pack([
         forward.kind,
         forward.term,
@@ -100,8 +100,8 @@ export function encodeForward(forward: Forward): Uint8Array {
       ])
     case FORWARD.draw:
       return pack([forward.kind, forward.term, ...drawFields(forward.draw)])
-    case FORWARD.told:
-      return pack([forward.kind, forward.term, bounded(forward.body)])
+    case FORWARD.peerMessage:
+      return pack([forward.kind, forward.term, checkBodySize(forward.body)])
   }
 }
 
@@ -120,19 +120,19 @@ export function decodeForward(bytes: Uint8Array): Forward {
         body: bodyAt(f, 5),
         ...(f[6] === true && { authEnabled: true }),
       }
-    case FORWARD.refusal:
+    case FORWARD.rejection:
       checkAtLeast(f, 5, 'a rejection')
       return {
-        kind: FORWARD.refusal,
+        kind: FORWARD.rejection,
         term: termAt(f, 1),
         run: runAt(f, 2),
         batch: checkNatural(f[3], 'batch'),
         reason: reasonAt(f, 4),
       }
-    case FORWARD.standing:
+    case FORWARD.health:
       checkAtLeast(f, 4, 'a health report')
       return {
-        kind: FORWARD.standing,
+        kind: FORWARD.health,
         term: termAt(f, 1),
         applied: indexAt(f, 2),
         diskLow: checkBoolean(f[3], 'diskLow'),
@@ -140,11 +140,11 @@ export function decodeForward(bytes: Uint8Array): Forward {
       }
     case FORWARD.draw:
       return { kind: FORWARD.draw, term: termAt(f, 1), draw: drawOfFields(f.slice(2)) }
-    case FORWARD.told:
+    case FORWARD.peerMessage:
       checkAtLeast(f, 3, 'a peer message')
-      return { kind: FORWARD.told, term: termAt(f, 1), body: bodyAt(f, 2) }
+      return { kind: FORWARD.peerMessage, term: termAt(f, 1), body: bodyAt(f, 2) }
     default:
-      throw refuse('unknown kind of forwarded message')
+      throw malformed('unknown kind of forwarded message')
   }
 }
 
@@ -183,16 +183,16 @@ function messageFields(m: Message<ReplicaEntry>): Fields {
 
 function entriesFields(entries: readonly ReplicaEntry[]): Fields {
   if (entries.length > MESSAGE_LIMITS.entriesMax) throw new RangeError(`${entries.length} entries in one message`)
-  return entries.map((e) => [e.term, e.index, e.timeMs, e.wallMs, e.member, e.run, e.batch, bounded(e.body)])
+  return entries.map((e) => [e.term, e.index, e.timeMs, e.wallMs, e.member, e.run, e.batch, checkBodySize(e.body)])
 }
 
-function bounded(body: Uint8Array): Uint8Array {
+function checkBodySize(body: Uint8Array): Uint8Array {
   if (body.length > MESSAGE_LIMITS.bodyBytesMax) throw new RangeError(`a body of ${body.length} bytes in one message`)
   return body
 }
 
 /** The number of fields in each kind of message, including kind and term. */
-const COUNTS: ReadonlyMap<unknown, number> = new Map([
+const FIELD_COUNTS: ReadonlyMap<unknown, number> = new Map([
   [MESSAGE.preVote, 5],
   [MESSAGE.vote, 5],
   [MESSAGE.preVoteReply, 5],
@@ -210,10 +210,10 @@ const COUNTS: ReadonlyMap<unknown, number> = new Map([
   [MESSAGE.lost, 3],
 ])
 
-function messageOf(f: Fields): Message<ReplicaEntry> {
+function decodeFields(f: Fields): Message<ReplicaEntry> {
   const kind = f[0] as Message<ReplicaEntry>['kind']
-  const count = COUNTS.get(kind)
-  if (count === undefined) throw refuse('unknown kind of consensus message')
+  const count = FIELD_COUNTS.get(kind)
+  if (count === undefined) throw malformed('unknown kind of consensus message')
   checkAtLeast(f, count, `consensus message ${kind}`)
   const term = termAt(f, 1)
   switch (kind) {
@@ -227,11 +227,11 @@ function messageOf(f: Fields): Message<ReplicaEntry> {
     }
     case MESSAGE.append: {
       const entries = checkArray(f[5], 'entries')
-      if (entries.length > MESSAGE_LIMITS.entriesMax) throw refuse(`${entries.length} entries in one message`)
+      if (entries.length > MESSAGE_LIMITS.entriesMax) throw malformed(`${entries.length} entries in one message`)
       const bodyBytes = entries.reduce((sum: number, entry) => sum + bodyBytesOf(entry), 0)
-      if (bodyBytes > MESSAGE_LIMITS.bodyBytesMax) throw refuse(`${bodyBytes} bytes of commands in one message`)
+      if (bodyBytes > MESSAGE_LIMITS.bodyBytesMax) throw malformed(`${bodyBytes} bytes of commands in one message`)
       const previous = { previousIndex: indexAt(f, 2), previousTerm: termAt(f, 3) }
-      return { kind, term, ...previous, commit: indexAt(f, 4), entries: entries.map(entryOf) }
+      return { kind, term, ...previous, commit: indexAt(f, 4), entries: entries.map(decodeEntry) }
     }
     case MESSAGE.appendReply: {
       const hint = { hintIndex: indexAt(f, 4), hintTerm: termAt(f, 5) }
@@ -264,12 +264,12 @@ function bodyBytesOf(entry: unknown): number {
   return body instanceof Uint8Array ? body.length : 0
 }
 
-function entryOf(value: unknown): ReplicaEntry {
+function decodeEntry(value: unknown): ReplicaEntry {
   const f = checkArray(value, 'entry')
   checkAtLeast(f, ENTRY_FIELDS, 'an entry')
-  if (f.length > ENTRY_FIELDS) throw new NewerEntry('INVALID_ARGUMENT', `entry ${f[1]} has ${f.length} fields`)
+  if (f.length > ENTRY_FIELDS) throw new NewerEntryError('INVALID_ARGUMENT', `entry ${f[1]} has ${f.length} fields`)
   const body = bodyAt(f, 7)
-  return carried({
+  return toReplicaEntry({
     term: termAt(f, 0),
     index: indexAt(f, 1),
     timeMs: clusterMs(checkNatural(f[2], 'timeMs')),
@@ -277,16 +277,16 @@ function entryOf(value: unknown): ReplicaEntry {
     member: checkText(f[4], 'member'),
     run: runAt(f, 5),
     batch: checkNatural(f[6], 'batch'),
-    commands: commandsOf(body),
+    commands: decodeBody(body),
     body,
   })
 }
 
-function commandsOf(body: Uint8Array): readonly Command[] {
+function decodeBody(body: Uint8Array): readonly Command[] {
   try {
     return decodeCommands(body)
   } catch (error) {
-    throw new NewerEntry('INVALID_ARGUMENT', (error as Error).message)
+    throw new NewerEntryError('INVALID_ARGUMENT', (error as Error).message)
   }
 }
 
@@ -306,14 +306,14 @@ function runAt(f: Fields, at: number) {
 
 function bodyAt(f: Fields, at: number): Uint8Array {
   const body = f[at]
-  if (!(body instanceof Uint8Array)) throw refuse('a body must be bytes')
-  if (body.length > MESSAGE_LIMITS.bodyBytesMax) throw refuse(`a body of ${body.length} bytes in one message`)
+  if (!(body instanceof Uint8Array)) throw malformed('a body must be bytes')
+  if (body.length > MESSAGE_LIMITS.bodyBytesMax) throw malformed(`a body of ${body.length} bytes in one message`)
   return body
 }
 
-function reasonAt(f: Fields, at: number): RefusalReason {
+function reasonAt(f: Fields, at: number): RejectionReason {
   const reason = checkInteger(f[at], 'reason', 0, Number.MAX_SAFE_INTEGER)
-  const known = Object.values(REFUSAL).find((one) => one === reason)
-  if (known === undefined) throw refuse(`unknown rejection reason ${reason}`)
+  const known = Object.values(REJECTION).find((one) => one === reason)
+  if (known === undefined) throw malformed(`unknown rejection reason ${reason}`)
   return known
 }

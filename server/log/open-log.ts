@@ -3,18 +3,19 @@ import { type Configuration, type LogIndex, logIndex, peerIdOf } from '@leasehol
 import type { Random } from '../ports/index.js'
 import { RAFT_LIMITS, Raft, type RaftLimits } from '../raft/index.js'
 import type { Recovered, Store } from '../storage/index.js'
-import { carried, type ReplicaEntry, reconfigures } from './log-entry.js'
+import { isConfigEntry, type ReplicaEntry, toReplicaEntry } from './log-entry.js'
 
 /** The first entry bootstraps the cluster, and is committed by definition. */
-export const FORMING = logIndex(1)
+export const BOOTSTRAP_INDEX = logIndex(1)
 
-export async function formingEntry(store: Pick<Store, 'entries'>): Promise<ReplicaEntry> {
-  for await (const chunk of store.entries(FORMING, FORMING)) for (const entry of chunk) return carried(entry)
+export async function readBootstrapEntry(store: Pick<Store, 'entries'>): Promise<ReplicaEntry> {
+  for await (const chunk of store.entries(BOOTSTRAP_INDEX, BOOTSTRAP_INDEX))
+    for (const entry of chunk) return toReplicaEntry(entry)
   throw new Error('the first entry of the log is missing')
 }
 
 /** The indexes of the configuration entries after `applied`, which may or may not be committed. */
-export async function reconfigurationsAfter(
+export async function findConfigEntries(
   store: Pick<Store, 'entries'>,
   applied: LogIndex,
   lastIndex: LogIndex,
@@ -22,12 +23,12 @@ export async function reconfigurationsAfter(
   const found: LogIndex[] = []
   if (applied >= lastIndex) return found
   for await (const chunk of store.entries(logIndex(applied + 1), lastIndex)) {
-    for (const entry of chunk) if (reconfigures(entry)) found.push(entry.index)
+    for (const entry of chunk) if (isConfigEntry(entry)) found.push(entry.index)
   }
   return found
 }
 
-interface Opened {
+interface CoreOptions {
   readonly configuration: Configuration
   readonly applied: LogIndex
   /** The configuration entries after `applied`. */
@@ -37,8 +38,8 @@ interface Opened {
 }
 
 /** Creates the Raft core from the recovered state. */
-export function coreOf(recovered: Recovered, opened: Opened) {
-  const { configuration, applied, reconfigurations, random, limits } = opened
+export function createCore(recovered: Recovered, options: CoreOptions) {
+  const { configuration, applied, reconfigurations, random, limits } = options
   const { identity, hardState, firstIndex, lastIndex, terms } = recovered
   const id = peerIdOf(identity.memberId, identity.directoryId)
   const log = { firstIndex, lastIndex, terms, applied, commit: applied, reconfigurations }

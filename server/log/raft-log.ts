@@ -25,14 +25,14 @@ import type { Forward } from './forwards.js'
 import { LeadershipNotifier } from './leadership-notifier.js'
 import { LOG_LIMITS } from './limits.js'
 import { Links } from './links.js'
-import type { Draft, LogFollower, LogStatus, ReplicatedLog } from './log.js'
-import { commandsOf, entered, type ReplicaEntry, spent } from './log-entry.js'
-import { coreOf, FORMING, formingEntry, reconfigurationsAfter } from './open-log.js'
-import { firstRead, Reads } from './reads.js'
+import type { Draft, LogListener, LogStatus, ReplicatedLog } from './log.js'
+import { countCommands, entriesFromDrafts, type ReplicaEntry, releaseCommands } from './log-entry.js'
+import { BOOTSTRAP_INDEX, createCore, findConfigEntries, readBootstrapEntry } from './open-log.js'
+import { ReadBarriers, randomFirstReadId } from './reads.js'
 import { RollbackGuard } from './rollback-guard.js'
 import { SkippedTick } from './skipped-tick.js'
 import { Snapshots } from './snapshot/snapshots.js'
-import { areMajority, beginning, statusOf, successorOf } from './status.js'
+import { chooseSuccessor, initialConfiguration, isQuorum, statusOf } from './status.js'
 import { TimeSlicer } from './time-slicer.js'
 
 export interface RaftLogOptions {
@@ -54,7 +54,7 @@ export class RaftLog implements ReplicatedLog {
   readonly #store: Store
   readonly #self: PeerId
   readonly #links: Links
-  readonly #reads: Reads
+  readonly #reads: ReadBarriers
   readonly #entryLoader: EntryLoader
   readonly #flushes: Flushes
   /** Null for a standalone member. */
@@ -66,7 +66,7 @@ export class RaftLog implements ReplicatedLog {
   readonly #skippedTick: SkippedTick
   #snapshots: Snapshots | null = null
   #core!: Raft<ReplicaEntry>
-  #listener!: LogFollower
+  #listener!: LogListener
   #state: 'new' | 'starting' | 'live' | 'closed' = 'new'
   #appliedIndex: LogIndex
   /** The last entry that was appended here or taken from the core for writing. `#lastTimeMs` is its timestamp. */
@@ -91,23 +91,23 @@ export class RaftLog implements ReplicatedLog {
     this.#lastTimeMs = lastTimeMs
     this.#links = new Links(options, {
       step: (from, message) => this.#input(() => this.#core.step(from, message)),
-      forwarded: (from, message) => this.#input(() => this.#listener.forwarded(from, message)),
+      forwarded: (from, message) => this.#input(() => this.#listener.onForward(from, message)),
       bulk: (from, bytes) => this.#snapshots?.message(from, bytes),
-      bulkRoom: (peer) => this.#snapshots?.sender.room(peer),
+      bulkWritable: (peer) => this.#snapshots?.sender.onWritable(peer),
       changed: (peer, change) => this.#input(() => this.#onLinkChange(peer, change)),
       outdated: this.#fail,
     })
-    this.#reads = new Reads({
+    this.#reads = new ReadBarriers({
       nowMs: () => options.clock.monotonicMs(),
-      from: firstRead(options.random),
-      ask: (read) => this.#input(() => this.#core.readIndex(read)),
+      from: randomFirstReadId(options.random),
+      readIndex: (read) => this.#input(() => this.#core.readIndex(read)),
       applied: () => this.#appliedIndex,
     })
     this.#leadership = new LeadershipNotifier(options.telemetry, {
-      lead: (term) => this.#listener.lead(term, this.#lastTimeMs),
+      lead: (term) => this.#listener.onLeading(term, this.#lastTimeMs),
       follow: (term, leader) => {
         this.#snapshots?.sender.stop()
-        this.#listener.follow(term, leader)
+        this.#listener.onFollowing(term, leader)
       },
     })
     this.#commitNotifier =
@@ -118,7 +118,7 @@ export class RaftLog implements ReplicatedLog {
     this.#skippedTick = new SkippedTick(options.clock, () => this.#core.tick())
     this.#stepDown = new CorruptionStepDown(options, {
       status: () => (this.#state === 'live' ? this.#core.status : null),
-      handOver: (to) => this.handOver(to),
+      transferLeadership: (to) => this.transferLeadership(to),
       fatal: this.#fail,
     })
     this.#entryLoader = new EntryLoader({
@@ -126,7 +126,7 @@ export class RaftLog implements ReplicatedLog {
       self: this.#self,
       fetched: (to, entries) => this.#input(() => this.#core.fetched(to, entries)),
       failed: (to) => this.#input(() => this.#core.fetchFailed(to)),
-      broken: (error) => this.#stepDown.broken(error),
+      onCorruption: (error) => this.#stepDown.onCorruption(error),
       fatal: this.#fail,
     })
   }
@@ -154,50 +154,50 @@ export class RaftLog implements ReplicatedLog {
   }
 
   get ready(): boolean {
-    return this.leading && !this.#store.flushing && !this.#unwritten && this.#core.roomBytes > 0
+    return this.leading && !this.#store.flushing && !this.#unwritten && this.#core.proposalBytesLeft > 0
   }
 
-  async start(follower: LogFollower): Promise<void> {
+  async start(listener: LogListener): Promise<void> {
     if (this.#state !== 'new') throw new Error('a log can be started only once')
     this.#state = 'starting'
-    this.#listener = follower
+    this.#listener = listener
     const { lastIndex } = this.#store.recovered
-    if (this.#appliedIndex < FORMING && lastIndex >= FORMING) {
-      const entry = await formingEntry(this.#store)
+    if (this.#appliedIndex < BOOTSTRAP_INDEX && lastIndex >= BOOTSTRAP_INDEX) {
+      const entry = await readBootstrapEntry(this.#store)
       this.#appliedIndex = entry.index
-      follower.apply(entry)
+      listener.apply(entry)
     }
-    const reconfigurations = await reconfigurationsAfter(this.#store, this.#appliedIndex, lastIndex)
+    const reconfigurations = await findConfigEntries(this.#store, this.#appliedIndex, lastIndex)
     if (this.#isClosed()) return
     const configuration = this.#configuration
-    const opened = { ...this.#options, configuration, applied: this.#appliedIndex, reconfigurations }
-    this.#core = coreOf(this.#store.recovered, opened)
+    const coreOptions = { ...this.#options, configuration, applied: this.#appliedIndex, reconfigurations }
+    this.#core = createCore(this.#store.recovered, coreOptions)
     this.#state = 'live'
-    this.#snapshots = this.#createSnapshots(follower)
+    this.#snapshots = this.#createSnapshots(listener)
     await this.#links.start()
-    this.#links.keep(this.#self, this.#configuration)
-    if (areMajority(configuration, (peer) => peer === this.#self)) this.#input(() => this.#core.campaign())
+    this.#links.setPeers(this.#self, this.#configuration)
+    if (isQuorum(configuration, (peer) => peer === this.#self)) this.#input(() => this.#core.campaign())
   }
 
   tick(hung = false): void {
     if (this.#state !== 'live') return
-    this.#links.silent = hung && this.leading
+    this.#links.muted = hung && this.leading
     this.#reads.tick()
     if (hung) return
     this.#snapshots?.sender.tick()
-    this.#input(() => this.#skippedTick.next())
+    this.#input(() => this.#skippedTick.tick())
     this.#rollbackGuard.tick(this.#core.status)
     this.#stepDown.tick()
   }
 
-  leaveOut(): boolean {
-    return this.#state === 'live' && this.#core.idle && !this.#reads.waiting && this.#skippedTick.begin()
+  skipNextTick(): boolean {
+    return this.#state === 'live' && this.#core.idle && !this.#reads.waiting && this.#skippedTick.skip()
   }
 
   append(drafts: readonly Draft[]): LogIndex {
     if (!this.leading) throw new Error('only a leader can append')
     const first = logIndex(this.#lastIndex + 1)
-    const entries = entered(drafts, this.#leadership.term, first, this.#lastTimeMs)
+    const entries = entriesFromDrafts(drafts, this.#leadership.term, first, this.#lastTimeMs)
     this.#lastIndex = logIndex(this.#lastIndex + entries.length)
     this.#lastTimeMs = entries.at(-1)?.timeMs ?? this.#lastTimeMs
     this.#unwritten = true
@@ -240,19 +240,19 @@ export class RaftLog implements ReplicatedLog {
     this.#input(() => this.#core.trimmed(begin))
   }
 
-  handOver(to: PeerId | null, able: (peer: PeerId) => boolean = () => true): boolean {
-    const target = this.leading ? (to ?? successorOf(this.#core.status, able)) : null
+  transferLeadership(to: PeerId | null, eligible: (peer: PeerId) => boolean = () => true): boolean {
+    const target = this.leading ? (to ?? chooseSuccessor(this.#core.status, eligible)) : null
     if (target === null) return false
-    let done = false
+    let started = false
     this.#input(() => {
-      done = this.#core.handOver(target)
+      started = this.#core.transferLeadership(target)
     })
-    return done
+    return started
   }
 
   /** Waits for the flush in flight, and handles its completion. Safe to call twice. */
   async close(): Promise<void> {
-    if (this.#state !== 'closed') await this.#flushes.end()
+    if (this.#state !== 'closed') await this.#flushes.waitForCurrent()
     this.#state = 'closed'
     this.#entryLoader.close()
     this.#commitNotifier?.close()
@@ -262,7 +262,7 @@ export class RaftLog implements ReplicatedLog {
   }
 
   get #configuration(): Configuration {
-    return this.#listener?.configuration ?? beginning(this.#self, this.#options.seedPeers)
+    return this.#listener?.configuration ?? initialConfiguration(this.#self, this.#options.seedPeers)
   }
 
   readonly #isClosed = (): boolean => this.#state === 'closed'
@@ -271,7 +271,7 @@ export class RaftLog implements ReplicatedLog {
   #input(step: () => void): void {
     if (this.#state !== 'live') return
     try {
-      this.#skippedTick.makeUp()
+      this.#skippedTick.replayIfDue()
       step()
       this.#pump()
     } catch (error) {
@@ -292,17 +292,17 @@ export class RaftLog implements ReplicatedLog {
     try {
       while (this.#pumpAgain && this.#state === 'live') {
         this.#pumpAgain = false
-        this.#core.holdsNotices = this.#commitNotifier?.held ?? false
+        this.#core.defersCommitUpdates = this.#commitNotifier?.deferred ?? false
         this.#links.speakFrom(this.#listener.format)
-        this.#links.messages(this.#core.takeMessages())
+        this.#links.sendRaft(this.#core.takeMessages())
         this.#startFlush()
-        this.#leadership.notice(this.#core.status, this.#lastIndex === this.#core.status.lastIndex)
+        this.#leadership.update(this.#core.status, this.#lastIndex === this.#core.status.lastIndex)
         if (this.#pumpAgain) continue
         this.#applyCommitted()
         this.#notifyReady()
         this.#entryLoader.start(this.#core.takeFetches())
         this.#snapshots?.sender.start(this.#core.takeSnapshots())
-        this.#reads.answered(this.#core.takeReads())
+        this.#reads.onReadStates(this.#core.takeReads())
       }
     } finally {
       this.#pumping = false
@@ -313,7 +313,7 @@ export class RaftLog implements ReplicatedLog {
     if (this.#flushes.busy || this.#installing) return
     const write = this.#core.takeWrite()
     if (write === null && !this.#flushRequested) return
-    this.#listener.flushing()
+    this.#listener.beforeFlush()
     this.#flushRequested = this.#unwritten = false
     if (write !== null) this.#stage(write)
     // If nothing is staged, everything that the replies depend on is already durable.
@@ -333,32 +333,32 @@ export class RaftLog implements ReplicatedLog {
   #onFlushed(write: Write<ReplicaEntry> | null): void {
     this.#input(() => {
       if (write !== null) this.#onWritten(write)
-      this.#listener.flushed()
+      this.#listener.onFlushed()
       // Start the next write before applying this one, unless this one is small and its replies can go out sooner.
       this.#readyDue = true
-      if (commandsOf(write?.entries ?? []) > LOG_LIMITS.promptCommands) this.#notifyReady()
+      if (countCommands(write?.entries ?? []) > LOG_LIMITS.smallWriteCommands) this.#notifyReady()
     })
   }
 
   #notifyReady(): void {
     if (!this.#readyDue) return
     this.#readyDue = false
-    if (this.ready) this.#listener.room()
+    if (this.ready) this.#listener.onReady()
   }
 
   #onWritten(write: Write<ReplicaEntry>): void {
     this.#core.written()
-    this.#links.messages(write.replies)
+    this.#links.sendRaft(write.replies)
     this.#pumpAgain = true
   }
 
   /** Applies one time slice of committed entries, so that the member stays responsive during catch-up. */
   #applyCommitted(): void {
-    if (this.#installing || (this.#timeSlicer.resting && !this.leading)) return
+    if (this.#installing || (this.#timeSlicer.sleeping && !this.leading)) return
     const startedMs = this.#options.clock.monotonicMs()
     const entries = this.#core.takeCommitted(LOG_LIMITS.applyBytes)
     if (entries.length === 0) return
-    this.#commitNotifier?.committed(entries)
+    this.#commitNotifier?.onCommitted(entries)
     for (const entry of entries) {
       if (this.#state !== 'live') return
       this.#listener.apply(entry)
@@ -366,64 +366,64 @@ export class RaftLog implements ReplicatedLog {
       if (entry.reconfigures) {
         this.#core.reconfigured(this.#configuration)
         // Send removed members the commit index before their links are closed.
-        this.#links.messages(this.#core.takeMessages())
-        this.#links.keep(this.#self, this.#configuration)
+        this.#links.sendRaft(this.#core.takeMessages())
+        this.#links.setPeers(this.#self, this.#configuration)
       }
-      spent(entry)
+      releaseCommands(entry)
     }
     this.#core.applied(this.#appliedIndex)
-    this.#reads.applied()
+    this.#reads.onApplied()
     const { backlog } = this.#core
     if (backlog === 0) this.#pumpAgain = true
-    else if (this.leading || backlog < LOG_LIMITS.behindEntries) this.#timeSlicer.pause()
-    else this.#timeSlicer.rest(this.#options.clock.monotonicMs() - startedMs)
+    else if (this.leading || backlog < LOG_LIMITS.catchUpEntries) this.#timeSlicer.yield()
+    else this.#timeSlicer.sleep(this.#options.clock.monotonicMs() - startedMs)
   }
 
   #onLinkChange(peer: PeerId, change: 'up' | 'down' | 'room'): void {
     if (change === 'up') this.#core.linkUp(peer)
     if (change === 'down') this.#core.linkDown(peer)
     if (change === 'down') this.#snapshots?.linkDown(peer)
-    this.#listener.linked(peer, change)
+    this.#listener.onLinkChange(peer, change)
   }
 
   /** Resolves once the currently applied state is on disk, unless a snapshot is being installed. */
   #checkpoint(): Promise<void> {
-    return this.#flushes.carrying(() => {
+    return this.#flushes.stageAndWait(() => {
       this.#listener.checkpoint()
       this.flush()
     })
   }
 
-  #createSnapshots(follower: LogFollower): Snapshots {
+  #createSnapshots(listener: LogListener): Snapshots {
     const { store, clock, telemetry } = this.#options
     return new Snapshots({
       store,
       clock,
       telemetry,
-      follower,
-      send: (to, bytes) => this.#links.bulk(to, bytes),
-      checkpointed: () => this.#checkpoint(),
-      needed: ({ index, term }) => this.#state === 'live' && this.#core.needsSnapshot(index, term),
-      paused: async () => {
+      listener,
+      send: (to, bytes) => this.#links.sendBulk(to, bytes),
+      checkpoint: () => this.#checkpoint(),
+      isNeeded: ({ index, term }) => this.#state === 'live' && this.#core.needsSnapshot(index, term),
+      pause: async () => {
         this.#installing = true
-        await this.#flushes.end()
+        await this.#flushes.waitForCurrent()
       },
-      resumed: (installed, head) => this.#resume(installed, head),
+      resume: (installed, head) => this.#resume(installed, head),
       failed: (to) => this.#input(() => this.#core.snapshotFailed(to)),
-      broken: (error) => this.#stepDown.broken(error),
+      onCorruption: (error) => this.#stepDown.onCorruption(error),
     })
   }
 
   #resume(installed: Recovered | null, { index, term }: SnapshotHead): void {
     this.#installing = false
     this.#input(() => {
-      this.#listener.installed(installed)
+      this.#listener.onSnapshotInstalled(installed)
       if (installed === null) return
       this.#appliedIndex = this.#lastIndex = index
       this.#lastTimeMs = installed.lastTimeMs
       this.#core.restored(index, term, this.#configuration)
-      this.#links.keep(this.#self, this.#configuration)
-      this.#reads.applied()
+      this.#links.setPeers(this.#self, this.#configuration)
+      this.#reads.onApplied()
     })
   }
 }

@@ -12,41 +12,41 @@ interface Round {
   readonly promise: Promise<void>
   readonly resolve: () => void
   readonly reject: (error: Error) => void
-  readonly beganMs: number
+  readonly createdMs: number
   /** The id of the round's first request. A reply to any retry, which has a higher id, is valid too. */
-  first: number
-  askedMs: number
+  firstId: number
+  requestedMs: number
   /** The read index, or 0 while it is unknown. */
   index: number
 }
 
-interface ReadsOptions {
+interface ReadBarriersDeps {
   readonly nowMs: () => number
   /** Read ids start above this. They must differ from those of this member's earlier processes. */
   readonly from: number
   /** Calls the core's `readIndex`. The result arrives through `onReadStates`. */
-  readonly ask: (read: number) => void
+  readonly readIndex: (read: number) => void
   readonly applied: () => number
 }
 
 /** Each process numbers its reads from a random value below this. */
-const READS_FROM = 2 ** 44
+const FIRST_ID_MAX = 2 ** 44
 
-export function firstRead(random: Random): number {
-  return Math.floor(random.next() * READS_FROM)
+export function randomFirstReadId(random: Random): number {
+  return Math.floor(random.next() * FIRST_ID_MAX)
 }
 
-export class Reads {
-  readonly #deps: ReadsOptions
+export class ReadBarriers {
+  readonly #deps: ReadBarriersDeps
   #lastId: number
   #inFlight: Round | null = null
   #next: Round | null = null
   /** Rounds that have a read index and wait for it to be applied. */
   readonly #confirmed: Round[] = []
 
-  constructor(options: ReadsOptions) {
-    this.#deps = options
-    this.#lastId = options.from
+  constructor(deps: ReadBarriersDeps) {
+    this.#deps = deps
+    this.#lastId = deps.from
   }
 
   barrier(): Promise<void> {
@@ -65,20 +65,20 @@ export class Reads {
     return this.#inFlight !== null || this.#confirmed.length > 0
   }
 
-  answered(states: readonly ReadState[]): void {
+  onReadStates(states: readonly ReadState[]): void {
     for (const { read, index } of states) {
       const round = this.#inFlight
       // A rejected request is retried on a later tick.
-      if (round === null || read < round.first || index === 0) continue
+      if (round === null || read < round.firstId || index === 0) continue
       round.index = index
       this.#confirmed.push(round)
       this.#startNext()
     }
-    this.applied()
+    this.onApplied()
   }
 
   /** Resolves the rounds whose read index has been applied. */
-  applied(): void {
+  onApplied(): void {
     if (this.#confirmed.length === 0) return
     const index = this.#deps.applied()
     while (this.#confirmed.length > 0 && this.#confirmed[0]!.index <= index) this.#confirmed.shift()!.resolve()
@@ -86,13 +86,13 @@ export class Reads {
 
   tick(): void {
     const nowMs = this.#deps.nowMs()
-    const late = (round: Round) => nowMs - round.beganMs >= LOG_LIMITS.readMsMax
-    while (this.#confirmed.length > 0 && late(this.#confirmed[0]!)) this.#reject(this.#confirmed.shift()!)
-    if (this.#inFlight !== null && late(this.#inFlight)) {
+    const expired = (round: Round) => nowMs - round.createdMs >= LOG_LIMITS.readMsMax
+    while (this.#confirmed.length > 0 && expired(this.#confirmed[0]!)) this.#reject(this.#confirmed.shift()!)
+    if (this.#inFlight !== null && expired(this.#inFlight)) {
       this.#reject(this.#inFlight)
       this.#startNext()
     }
-    if (this.#inFlight !== null && nowMs - this.#inFlight.askedMs >= LOG_LIMITS.readAgainMs)
+    if (this.#inFlight !== null && nowMs - this.#inFlight.requestedMs >= LOG_LIMITS.readRetryMs)
       this.#request(this.#inFlight)
   }
 
@@ -117,14 +117,14 @@ export class Reads {
       resolve = done
       reject = failed
     })
-    return { promise, resolve, reject, beganMs: this.#deps.nowMs(), first: 0, askedMs: 0, index: 0 }
+    return { promise, resolve, reject, createdMs: this.#deps.nowMs(), firstId: 0, requestedMs: 0, index: 0 }
   }
 
   #request(round: Round): void {
     const read = ++this.#lastId
-    if (round.first === 0) round.first = read
-    round.askedMs = this.#deps.nowMs()
-    this.#deps.ask(read)
+    if (round.firstId === 0) round.firstId = read
+    round.requestedMs = this.#deps.nowMs()
+    this.#deps.readIndex(read)
   }
 
   #reject(round: Round): void {

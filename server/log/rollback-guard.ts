@@ -7,18 +7,18 @@
  */
 import type { PeerId } from '@leasehold/protocol'
 import type { Clock, Telemetry } from '../ports/index.js'
-import type { LostWord, RaftStatus } from '../raft/index.js'
+import type { DataLoss, RaftStatus } from '../raft/index.js'
 import type { Store } from '../storage/index.js'
 import { LOG_LIMITS } from './limits.js'
 
-interface BehindOptions {
+interface RollbackGuardDeps {
   readonly store: Pick<Store, 'markRolledBack'>
   readonly clock: Clock
   readonly telemetry: Telemetry
 }
 
 export class RollbackGuard {
-  readonly #deps: BehindOptions
+  readonly #deps: RollbackGuardDeps
   readonly #fatal: (error: Error) => void
   /** When this member detected its own data loss, or null. */
   #sinceMs: number | null = null
@@ -26,8 +26,8 @@ export class RollbackGuard {
   /** The peers whose data loss has been logged in this term. */
   #logged: ReadonlySet<PeerId> = new Set()
 
-  constructor(options: BehindOptions, fatal: (error: Error) => void) {
-    this.#deps = options
+  constructor(deps: RollbackGuardDeps, fatal: (error: Error) => void) {
+    this.#deps = deps
     this.#fatal = fatal
   }
 
@@ -41,19 +41,19 @@ export class RollbackGuard {
     if (others.length !== this.#logged.size) this.#logged = new Set(others)
   }
 
-  #onLocalLoss({ leader, term, index }: LostWord): void {
+  #onLocalLoss({ leader, term, index }: DataLoss): void {
     const { store, clock, telemetry } = this.#deps
     const nowMs = clock.monotonicMs()
-    const found =
+    const reason =
       `The data directory was rolled back: it acknowledged entry ${index} to the leader "${leader}" in term ${term}, ` +
       'and has since lost acknowledged writes.'
     if (this.#sinceMs === null) {
       this.#sinceMs = nowMs
       telemetry.log('error', 'data directory rolled back', { leader, term, index })
-      store.markRolledBack(found).then((refusal) => {
-        this.#exitError = refusal
+      store.markRolledBack(reason).then((error) => {
+        this.#exitError = error
       }, this.#fatal)
-    } else if (this.#exitError !== null && nowMs - this.#sinceMs >= LOG_LIMITS.farewellMs) {
+    } else if (this.#exitError !== null && nowMs - this.#sinceMs >= LOG_LIMITS.rollbackExitDelayMs) {
       this.#fatal(this.#exitError)
     }
   }

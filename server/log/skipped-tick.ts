@@ -18,18 +18,18 @@ export class SkippedTick {
   }
 
   /** Skips the next tick. Call it during a tick. */
-  begin(): true {
+  skip(): true {
     this.#dueMs = this.#clock.monotonicMs() + LOG_LIMITS.tickMs
     return true
   }
 
   /** Runs the skipped tick if it is overdue. Call it before every input. */
-  makeUp(): void {
+  replayIfDue(): void {
     if (this.#dueMs !== NONE && this.#clock.monotonicMs() >= this.#dueMs) this.#replay()
   }
 
   /** Runs a regular tick, preceded by the skipped one if that is still pending. */
-  next(): void {
+  tick(): void {
     this.#replay()
     this.#onTick()
   }

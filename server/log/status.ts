@@ -6,7 +6,7 @@ import type { Recovered } from '../storage/index.js'
 import type { LogStatus, PeerStatus, ReplicationState } from './log.js'
 
 /** The configuration before any is applied: a standalone member is the sole voter, and a joining member knows none. */
-export function beginning(self: PeerId, seedPeers?: Readonly<Record<PeerId, string>>): Configuration {
+export function initialConfiguration(self: PeerId, seedPeers?: Readonly<Record<PeerId, string>>): Configuration {
   const voters = seedPeers === undefined ? [self] : []
   return { voters, outgoing: [], learners: [], addresses: seedPeers ?? { [self]: '' } }
 }
@@ -42,14 +42,14 @@ function peersOf(core: RaftStatus, addresses: Readonly<Record<PeerId, string>>):
   const known = new Map(core.progress.map((one) => [one.peer, one]))
   return Object.entries(addresses).map(([peer, address]) => {
     const progress = known.get(peer)
-    const own = core.role === 'leader' && peer === core.id
+    const isSelf = core.role === 'leader' && peer === core.id
     return {
       peer,
       address,
       voter: voters.includes(peer) || outgoing.includes(peer),
-      match: own ? core.lastIndex : progress === undefined ? null : logIndex(progress.match),
-      active: own ? true : (progress?.active ?? null),
-      replication: own ? 'caughtUp' : progress && replicationOf(progress),
+      match: isSelf ? core.lastIndex : progress === undefined ? null : logIndex(progress.match),
+      active: isSelf ? true : (progress?.active ?? null),
+      replication: isSelf ? 'caughtUp' : progress && replicationOf(progress),
     }
   })
 }
@@ -60,19 +60,19 @@ function replicationOf({ state, caughtUp }: PeerProgress): ReplicationState {
 }
 
 /** The active, eligible voter with the highest match index, other than the leader. Null if there is none. */
-export function successorOf(
+export function chooseSuccessor(
   { id, progress, configuration }: RaftStatus,
-  able: (peer: PeerId) => boolean,
+  eligible: (peer: PeerId) => boolean,
 ): PeerId | null {
-  const there = progress.filter(({ peer, active }) => peer !== id && active && configuration.voters.includes(peer))
-  return there.filter(({ peer }) => able(peer)).sort((a, b) => b.match - a.match)[0]?.peer ?? null
+  const voters = progress.filter(({ peer, active }) => peer !== id && active && configuration.voters.includes(peer))
+  return voters.filter(({ peer }) => eligible(peer)).sort((a, b) => b.match - a.match)[0]?.peer ?? null
 }
 
 /** Whether the peers that satisfy `included` form a quorum. False if there are no voters. */
-export function areMajority(
+export function isQuorum(
   { voters, outgoing }: Pick<Configuration, 'voters' | 'outgoing'>,
-  able: (peer: PeerId) => boolean,
+  included: (peer: PeerId) => boolean,
 ): boolean {
-  const most = (peers: readonly PeerId[]) => 2 * peers.filter(able).length > peers.length
-  return most(voters) && (outgoing.length === 0 || most(outgoing))
+  const isMajority = (peers: readonly PeerId[]) => 2 * peers.filter(included).length > peers.length
+  return isMajority(voters) && (outgoing.length === 0 || isMajority(outgoing))
 }

@@ -13,24 +13,24 @@ export class TimeSlicer {
   #yielding = false
 
   /** `onResume` is called when the next slice may start. */
-  constructor(clock: Clock, over: () => void) {
+  constructor(clock: Clock, onResume: () => void) {
     this.#clock = clock
-    this.#onResume = over
+    this.#onResume = onResume
   }
 
-  get resting(): boolean {
+  get sleeping(): boolean {
     return this.#sleeping
   }
 
   /** Sleeps after a slice that took `workedMs`. */
-  rest(workedMs: number): void {
+  sleep(workedMs: number): void {
     if (this.#sleeping) return
     this.#sleeping = true
-    this.#clock.after(Math.min(workedMs, LOG_LIMITS.breathMsMax), this.#afterSleep)
+    this.#clock.after(Math.min(workedMs, LOG_LIMITS.catchUpPauseMsMax), this.#afterSleep)
   }
 
   /** Resumes on the next event-loop iteration. */
-  pause(): void {
+  yield(): void {
     if (this.#yielding) return
     this.#yielding = true
     this.#clock.soon(this.#afterYield)

@@ -20,18 +20,18 @@ export class CommittedEntryReader<E extends LogEntry> {
 
   takeCommitted(bytesMax: number): readonly E[] {
     const { log } = this.#node
-    const next = log.handover
+    const next = log.nextToApply
     if (next === null) return []
     const fetched = this.#entries.length > 0
     if (!fetched && next.from < log.inMemoryFrom) return []
     const entries = fetched ? this.#takeFetched(bytesMax) : log.slice(next.from, next.through, bytesMax)
-    if (entries.length > 0) log.handedOver(entries[entries.length - 1]!.index)
+    if (entries.length > 0) log.markApplying(entries[entries.length - 1]!.index)
     return entries
   }
 
   takeFetch(): Fetch | null {
     const { id, log, limits } = this.#node
-    const next = log.handover
+    const next = log.nextToApply
     if (next === null || this.#fetching || this.#entries.length > 0 || next.from >= log.inMemoryFrom) return null
     const through = Math.min(next.through, log.inMemoryFrom - 1, next.from + limits.appendEntriesMax - 1)
     this.#fetching = true
@@ -46,13 +46,13 @@ export class CommittedEntryReader<E extends LogEntry> {
       return
     }
     const { log } = this.#node
-    const fits = entries.every(({ index, term }, i) => index === log.handed + 1 + i && log.termAt(index) === term)
-    if (!fits || entries.length === 0) throw new Error('the fetched entries do not match the request')
+    const matches = entries.every(({ index, term }, i) => index === log.applying + 1 + i && log.termAt(index) === term)
+    if (!matches || entries.length === 0) throw new Error('the fetched entries do not match the request')
     this.#entries = entries
   }
 
   /** Called after a snapshot has replaced the log. */
-  restarted(): void {
+  onSnapshotRestored(): void {
     this.#entries = []
     this.#fetchIsStale = this.#fetching
   }

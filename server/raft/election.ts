@@ -8,14 +8,14 @@
  */
 import { type PeerId, type Term, term } from '@leasehold/protocol'
 import type { Node } from './node.js'
-import { type LogEntry, MESSAGE, type PreVote, type VoteReply } from './types.js'
+import { type LogEntry, MESSAGE, type VoteReply, type VoteRequest } from './types.js'
 
 /** The role transitions that an election triggers. */
-interface Reign {
+interface RoleHooks {
   /** Called when the election is won. `supporters` are the peers that granted their vote. */
-  lead(supporters: readonly PeerId[]): void
+  becomeLeader(supporters: readonly PeerId[]): void
   /** `leader` is null if it is unknown. */
-  follow(leader: PeerId | null): void
+  becomeFollower(leader: PeerId | null): void
 }
 
 interface Campaign {
@@ -26,7 +26,7 @@ interface Campaign {
 
 export class Election<E extends LogEntry> {
   readonly #node: Node<E>
-  readonly #hooks: Reign
+  readonly #hooks: RoleHooks
   /** Ticks since the timer was last reset: by a message from the leader, a granted vote or a role change. */
   #elapsed = 0
   #timeout = 0
@@ -36,14 +36,14 @@ export class Election<E extends LogEntry> {
   /** The term of a TimeoutNow request that is waiting for a configuration to be applied. */
   #timeoutNowTerm: Term | null = null
 
-  constructor(node: Node<E>, reign: Reign) {
+  constructor(node: Node<E>, hooks: RoleHooks) {
     this.#node = node
-    this.#hooks = reign
+    this.#hooks = hooks
     this.#resetTimer()
   }
 
   /** Whether this member is the leader or has been in recent contact with one. If so, it rejects candidates. */
-  get loyal(): boolean {
+  get hasActiveLeader(): boolean {
     const { role, leader, limits } = this.#node
     return role === 'leader' || (leader !== null && this.#elapsed < limits.electionTicksMin)
   }
@@ -57,26 +57,26 @@ export class Election<E extends LogEntry> {
   tick(): void {
     const node = this.#node
     this.#elapsed++
-    const alone = node.membership.isSole(node.id) && node.role === 'follower'
-    if (!alone && this.#elapsed < this.#timeout) return
+    const isSoleVoter = node.membership.isSoleVoter(node.id) && node.role === 'follower'
+    if (!isSoleVoter && this.#elapsed < this.#timeout) return
     if (node.promotable) this.campaign()
     // A learner cannot campaign, but must notice that its leader is gone.
-    else if (!node.log.reconfigured) this.#hooks.follow(null)
+    else if (!node.log.hasOutdatedConfig) this.#hooks.becomeFollower(null)
   }
 
   /** Ends any campaign and restarts the normal election timer. Called on a leader's message or a role change. */
-  settle(): void {
+  reset(): void {
     this.#fastTicksMax = null
     if (this.#campaign !== null) {
       this.#campaign = null
-      this.#node.outbox.withdrawRequests()
+      this.#node.outbox.dropVoteRequests()
     }
     this.#resetTimer()
   }
 
   /** Shortens the election timeout to a few ticks. Called when the link to the leader closes. */
-  hurry(): void {
-    this.#fastTicksMax = this.#node.limits.hasteTicksMax
+  shortenTimeout(): void {
+    this.#fastTicksMax = this.#node.limits.fastElectionTicksMax
     this.#resetTimer()
   }
 
@@ -85,28 +85,28 @@ export class Election<E extends LogEntry> {
     if (node.role === 'leader' || !node.promotable) return
     node.role = 'preCandidate'
     node.leader = null
-    node.outbox.withdrawRequests()
+    node.outbox.dropVoteRequests()
     this.#startCampaign({ votes: new Map([[node.id, true]]), transfer: false })
-    const asked = this.#buildRequest(MESSAGE.preVote, node.term + 1)
+    const request = this.#buildRequest(MESSAGE.preVote, node.term + 1)
     for (const peer of node.membership.voters) {
-      if (peer !== node.id && !node.unlinked.has(peer)) node.outbox.send(peer, asked)
+      if (peer !== node.id && !node.disconnected.has(peer)) node.outbox.send(peer, request)
     }
     this.#tally()
   }
 
   /** Campaigns without a pre-vote, for a leadership transfer, as soon as any committed configuration is applied. */
-  takeOver(): void {
+  onTimeoutNow(): void {
     this.#timeoutNowTerm = this.#node.term
-    this.applied()
+    this.onApplied()
   }
 
   /** Starts the campaign for a pending TimeoutNow, unless a committed configuration is still unapplied. */
-  applied(): void {
+  onApplied(): void {
     const node = this.#node
-    if (this.#timeoutNowTerm === null || node.log.reconfigured) return
-    const asked = this.#timeoutNowTerm
+    if (this.#timeoutNowTerm === null || node.log.hasOutdatedConfig) return
+    const requestedTerm = this.#timeoutNowTerm
     this.#timeoutNowTerm = null
-    if (asked === node.term && node.role === 'follower' && node.promotable) this.#becomeCandidate(true)
+    if (requestedTerm === node.term && node.role === 'follower' && node.promotable) this.#becomeCandidate(true)
   }
 
   /** Recounts the votes: a disconnected peer that has not replied counts as a rejection. */
@@ -118,13 +118,13 @@ export class Election<E extends LogEntry> {
   linkUp(peer: PeerId): void {
     const node = this.#node
     const campaign = this.#campaign
-    if (campaign === null || campaign.votes.has(peer) || !node.membership.votes(peer)) return
+    if (campaign === null || campaign.votes.has(peer) || !node.membership.isVoter(peer)) return
     if (node.role === 'preCandidate') node.outbox.send(peer, this.#buildRequest(MESSAGE.preVote, node.term + 1))
-    else node.outbox.promise(peer, this.#buildRequest(MESSAGE.vote, node.term))
+    else node.outbox.sendAfterSync(peer, this.#buildRequest(MESSAGE.vote, node.term))
   }
 
   /** Counts the candidate's own vote once it is durable. */
-  written(): void {
+  onWritten(): void {
     const node = this.#node
     if (node.role !== 'candidate' || this.#campaign!.votes.has(node.id)) return
     const { term: durable, votedFor } = node.outbox.durable
@@ -133,31 +133,31 @@ export class Election<E extends LogEntry> {
     this.#tally()
   }
 
-  onPreVote(from: PeerId, asked: PreVote): void {
+  onPreVote(from: PeerId, request: VoteRequest): void {
     const node = this.#node
-    const free = asked.term > node.term || (asked.term === node.term && this.#canVoteFor(from))
-    const granted = free && !this.loyal && node.log.isOutdone(asked.lastIndex, asked.lastTerm)
+    const canVote = request.term > node.term || (request.term === node.term && this.#canVoteFor(from))
+    const granted = canVote && !this.hasActiveLeader && node.log.isUpToDate(request.lastIndex, request.lastTerm)
     // A grant echoes the requested term. A rejection carries the local term, which may be newer.
-    node.outbox.send(from, this.#buildReply(MESSAGE.preVoteReply, granted ? asked.term : node.term, granted))
+    node.outbox.send(from, this.#buildReply(MESSAGE.preVoteReply, granted ? request.term : node.term, granted))
   }
 
   /** Handles a vote request of the current term. */
-  onVote(from: PeerId, asked: PreVote): void {
+  onVote(from: PeerId, request: VoteRequest): void {
     const node = this.#node
-    if (!this.#canVoteFor(from) || !node.log.isOutdone(asked.lastIndex, asked.lastTerm)) {
-      this.refuse(from, asked)
+    if (!this.#canVoteFor(from) || !node.log.isUpToDate(request.lastIndex, request.lastTerm)) {
+      this.rejectVote(from, request)
       return
     }
     node.vote(from)
     // Wait a full timeout, so that this member does not campaign while the new leader is still syncing.
     this.#fastTicksMax = null
     this.#resetTimer()
-    node.outbox.promise(from, this.#buildReply(MESSAGE.voteReply, node.term, true))
+    node.outbox.sendAfterSync(from, this.#buildReply(MESSAGE.voteReply, node.term, true))
   }
 
   /** A rejection needs no durable state: it is sent immediately and leaves the local term unchanged. */
-  refuse(from: PeerId, asked: PreVote): void {
-    this.#node.outbox.send(from, this.#buildReply(MESSAGE.voteReply, asked.term, false))
+  rejectVote(from: PeerId, request: VoteRequest): void {
+    this.#node.outbox.send(from, this.#buildReply(MESSAGE.voteReply, request.term, false))
   }
 
   /** A stale pre-vote reply is harmless, because only the real vote that follows is binding. */
@@ -175,11 +175,11 @@ export class Election<E extends LogEntry> {
   #recordVote(from: PeerId, { granted, commit, commitTerm }: VoteReply): void {
     const { membership, log } = this.#node
     const { votes } = this.#campaign!
-    if (!membership.votes(from)) return
-    if (log.isCommitNews(commit, commitTerm)) log.commitTo(commit)
-    if (log.reconfigured) {
+    if (!membership.isVoter(from)) return
+    if (log.isNewCommit(commit, commitTerm)) log.commitTo(commit)
+    if (log.hasOutdatedConfig) {
       // The reply revealed a committed configuration, so this campaign uses an outdated set of voters.
-      this.#hooks.follow(null)
+      this.#hooks.becomeFollower(null)
       return
     }
     if (votes.get(from) === true) return
@@ -187,9 +187,9 @@ export class Election<E extends LogEntry> {
     this.#tally()
   }
 
-  #buildReply(kind: VoteReply['kind'], of: Term, granted: boolean): VoteReply {
+  #buildReply(kind: VoteReply['kind'], replyTerm: Term, granted: boolean): VoteReply {
     const { commit, commitTerm } = this.#node.log
-    return { kind, term: of, granted, commit, commitTerm }
+    return { kind, term: replyTerm, granted, commit, commitTerm }
   }
 
   #canVoteFor(peer: PeerId): boolean {
@@ -202,12 +202,12 @@ export class Election<E extends LogEntry> {
     const node = this.#node
     node.role = 'candidate'
     node.leader = null
-    node.enter(term(node.term + 1))
+    node.enterTerm(term(node.term + 1))
     node.vote(node.id)
     this.#startCampaign({ votes: new Map(), transfer })
-    const asked = this.#buildRequest(MESSAGE.vote, node.term)
+    const request = this.#buildRequest(MESSAGE.vote, node.term)
     for (const peer of node.membership.voters) {
-      if (peer !== node.id && !node.unlinked.has(peer)) node.outbox.promise(peer, asked)
+      if (peer !== node.id && !node.disconnected.has(peer)) node.outbox.sendAfterSync(peer, request)
     }
   }
 
@@ -220,27 +220,28 @@ export class Election<E extends LogEntry> {
   #tally(): void {
     const node = this.#node
     const { votes } = this.#campaign!
-    const verdict = node.membership.verdict((peer) => {
+    const result = node.membership.voteResult((peer) => {
       // The candidate's own vote depends on its disk, not on a link.
-      return votes.get(peer) ?? (peer !== node.id && node.unlinked.has(peer) ? false : null)
+      return votes.get(peer) ?? (peer !== node.id && node.disconnected.has(peer) ? false : null)
     })
-    if (verdict === 'lost') this.#lose()
-    else if (verdict === 'won' && node.role === 'preCandidate') this.#becomeCandidate(false)
-    else if (verdict === 'won') this.#hooks.lead([...votes].filter(([, granted]) => granted).map(([peer]) => peer))
+    if (result === 'lost') this.#lose()
+    else if (result === 'won' && node.role === 'preCandidate') this.#becomeCandidate(false)
+    else if (result === 'won')
+      this.#hooks.becomeLeader([...votes].filter(([, granted]) => granted).map(([peer]) => peer))
   }
 
   #lose(): void {
-    const haste = this.#fastTicksMax
+    const fastTicksMax = this.#fastTicksMax
     const { electionTicksMin } = this.#node.limits
-    this.#hooks.follow(null)
+    this.#hooks.becomeFollower(null)
     // Exponential backoff resolves split votes.
-    this.#fastTicksMax = haste !== null && haste * 2 < electionTicksMin ? haste * 2 : null
+    this.#fastTicksMax = fastTicksMax !== null && fastTicksMax * 2 < electionTicksMin ? fastTicksMax * 2 : null
     this.#resetTimer()
   }
 
-  #buildRequest(kind: PreVote['kind'], of: number): PreVote {
+  #buildRequest(kind: VoteRequest['kind'], requestTerm: number): VoteRequest {
     const { last, lastTerm } = this.#node.log
-    return { kind, term: term(of), lastIndex: last, lastTerm, transfer: this.#campaign?.transfer ?? false }
+    return { kind, term: term(requestTerm), lastIndex: last, lastTerm, transfer: this.#campaign?.transfer ?? false }
   }
 
   #resetTimer(): void {

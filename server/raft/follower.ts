@@ -7,14 +7,14 @@
  */
 import { type LogIndex, logIndex, type PeerId, type Term, term } from '@leasehold/protocol'
 import type { Node } from './node.js'
-import { type Append, type Heartbeat, type LogEntry, MESSAGE, type Reminder, type SnapshotOffer } from './types.js'
+import { type AckCheck, type Append, type Heartbeat, type LogEntry, MESSAGE, type SnapshotOffer } from './types.js'
 
-const NOTHING = logIndex(0)
+const NO_INDEX = logIndex(0)
 
 export class Follower<E extends LogEntry> {
   readonly #node: Node<E>
   /** The log matches that of the leader of `#term` up to this index. */
-  #matched: LogIndex = NOTHING
+  #matched: LogIndex = NO_INDEX
   #term: Term
 
   constructor(node: Node<E>) {
@@ -27,26 +27,27 @@ export class Follower<E extends LogEntry> {
     const { entries } = append
     const end = logIndex(append.previousIndex + entries.length)
     // Committed entries are the same in every log, so the consistency check can start at the commit index.
-    const behind = append.previousIndex < log.commit
-    const at = behind ? logIndex(Math.min(log.commit, end)) : append.previousIndex
-    const of = at === append.previousIndex ? append.previousTerm : entries[at - append.previousIndex - 1]!.term
-    const known = log.termAt(at)
-    if (behind && known !== null && known !== of) return // No real leader contradicts a committed entry.
-    if (!behind && known !== of) {
+    const beforeCommit = append.previousIndex < log.commit
+    const checkIndex = beforeCommit ? logIndex(Math.min(log.commit, end)) : append.previousIndex
+    const leaderTerm =
+      checkIndex === append.previousIndex ? append.previousTerm : entries[checkIndex - append.previousIndex - 1]!.term
+    const localTerm = log.termAt(checkIndex)
+    if (beforeCommit && localTerm !== null && localTerm !== leaderTerm) return // No real leader contradicts a committed entry.
+    if (!beforeCommit && localTerm !== leaderTerm) {
       this.#reject(from, append)
       return
     }
-    if (!this.#appendEntries(entries, at - append.previousIndex)) return
-    const quiet = entries.length === 0 && this.#isCommitUpdate(append)
+    if (!this.#appendEntries(entries, checkIndex - append.previousIndex)) return
+    const skipReply = entries.length === 0 && this.#isCommitUpdate(append)
     this.#advanceMatch(end)
     this.#advanceCommit(append.commit)
-    if (!quiet) {
-      outbox.promise(from, {
+    if (!skipReply) {
+      outbox.sendAfterSync(from, {
         kind: MESSAGE.appendReply,
         term: this.#node.term,
         accepted: true,
         index: end,
-        hintIndex: NOTHING,
+        hintIndex: NO_INDEX,
         hintTerm: term(0),
       })
     }
@@ -70,7 +71,7 @@ export class Follower<E extends LogEntry> {
       this.#advanceCommit(offer.index)
     }
     if (log.commit < offer.index) return
-    outbox.promise(from, { kind: MESSAGE.snapshotReply, term, installed: true, index: log.commit })
+    outbox.sendAfterSync(from, { kind: MESSAGE.snapshotReply, term, installed: true, index: log.commit })
   }
 
   /**
@@ -79,15 +80,15 @@ export class Follower<E extends LogEntry> {
    * overwrites none of the entries. In a later term another leader may have, so nothing is concluded. A check can
    * therefore arrive arbitrarily late without causing a false positive.
    */
-  hasLost({ term, index, entryTerm }: Reminder): boolean {
-    const { term: own, log } = this.#node
-    if (term !== own) return term > own
-    const known = log.termAt(index)
-    return index > log.last || (entryTerm > 0 && known !== null && known !== entryTerm)
+  hasLost({ term, index, entryTerm }: AckCheck): boolean {
+    const { term: currentTerm, log } = this.#node
+    if (term !== currentTerm) return term > currentTerm
+    const localTerm = log.termAt(index)
+    return index > log.last || (entryTerm > 0 && localTerm !== null && localTerm !== entryTerm)
   }
 
   /** Called after a snapshot has replaced the log. Committed entries match every leader's log. */
-  restarted(): void {
+  onSnapshotRestored(): void {
     this.#matched = this.#node.log.commit
     this.#term = this.#node.term
   }
@@ -101,7 +102,7 @@ export class Follower<E extends LogEntry> {
     if (i === entries.length) return true
     const { index } = entries[i]!
     if (index <= log.commit) return false
-    if (index <= log.last) log.cut(index)
+    if (index <= log.last) log.truncate(index)
     for (; i < entries.length; i++) log.append(entries[i]!)
     return true
   }
@@ -114,12 +115,12 @@ export class Follower<E extends LogEntry> {
   }
 
   #reject(from: PeerId, append: Append<E>): void {
-    const { log, outbox, term: own } = this.#node
+    const { log, outbox, term: currentTerm } = this.#node
     // The hint skips whole terms that cannot match, so the leader needs one probe per term, not one per entry.
     const hintIndex = log.lastAtMost(logIndex(Math.min(append.previousIndex, log.last)), append.previousTerm)
     outbox.send(from, {
       kind: MESSAGE.appendReply,
-      term: own,
+      term: currentTerm,
       accepted: false,
       index: append.previousIndex,
       hintIndex: logIndex(Math.max(0, hintIndex)),
@@ -128,7 +129,7 @@ export class Follower<E extends LogEntry> {
   }
 
   get #matchedInTerm(): LogIndex {
-    return this.#term === this.#node.term ? this.#matched : NOTHING
+    return this.#term === this.#node.term ? this.#matched : NO_INDEX
   }
 
   #advanceMatch(index: LogIndex): void {
@@ -137,7 +138,7 @@ export class Follower<E extends LogEntry> {
   }
 
   #advanceCommit(index: LogIndex): void {
-    const known = logIndex(Math.min(index, this.#matchedInTerm))
-    if (known > this.#node.log.commit) this.#node.log.commitTo(known)
+    const commit = logIndex(Math.min(index, this.#matchedInTerm))
+    if (commit > this.#node.log.commit) this.#node.log.commitTo(commit)
   }
 }

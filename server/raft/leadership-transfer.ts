@@ -7,37 +7,37 @@ import type { Node } from './node.js'
 import type { ProgressTracker } from './progress-tracker.js'
 import { type LogEntry, MESSAGE } from './types.js'
 
-export class Handover<E extends LogEntry> {
+export class LeadershipTransfer<E extends LogEntry> {
   readonly #node: Node<E>
   readonly #tracker: ProgressTracker<E>
   #target: PeerId | null = null
   #deadlineTick = 0
   #timeoutNowSent = false
 
-  constructor(node: Node<E>, cohort: ProgressTracker<E>) {
+  constructor(node: Node<E>, tracker: ProgressTracker<E>) {
     this.#node = node
-    this.#tracker = cohort
+    this.#tracker = tracker
   }
 
   /** While this is true, nothing should be proposed: the target would have to catch up again. */
-  get underWay(): boolean {
+  get inProgress(): boolean {
     return this.#target !== null
   }
 
-  begin(to: PeerId, nowTick: number): boolean {
+  start(to: PeerId, nowTick: number): boolean {
     if (this.#target !== null) return this.#target === to
     const progress = this.#tracker.get(to)
-    const able = progress?.linked && progress.state === 'replicate' && this.#node.membership.stays(to)
-    if (!able) return false
+    const eligible = progress?.connected && progress.state === 'replicate' && this.#node.membership.isIncomingVoter(to)
+    if (!eligible) return false
     this.#target = to
     this.#deadlineTick = nowTick + this.#node.limits.electionTicksMin
     this.#timeoutNowSent = false
-    this.proceed()
+    this.maybeSendTimeoutNow()
     return true
   }
 
   /** Sends TimeoutNow, once, when the target has the whole log. */
-  proceed(): void {
+  maybeSendTimeoutNow(): void {
     if (this.#target === null || this.#timeoutNowSent) return
     const { outbox, term, log } = this.#node
     if (this.#tracker.get(this.#target)?.match !== log.last) return
@@ -50,11 +50,11 @@ export class Handover<E extends LogEntry> {
   }
 
   /** Aborts the transfer if `peer`, which is disconnected or has lost data, is its target. */
-  lost(peer: PeerId): void {
+  abortIfTarget(peer: PeerId): void {
     if (this.#target === peer) this.#target = null
   }
 
   reconfigured(): void {
-    if (this.#target !== null && !this.#node.membership.stays(this.#target)) this.#target = null
+    if (this.#target !== null && !this.#node.membership.isIncomingVoter(this.#target)) this.#target = null
   }
 }

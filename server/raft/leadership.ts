@@ -6,7 +6,7 @@
  * entry of the current term (Raft paper, 5.4.2).
  */
 import { type LogIndex, logIndex, type PeerId } from '@leasehold/protocol'
-import { Handover } from './leadership-transfer.js'
+import { LeadershipTransfer } from './leadership-transfer.js'
 import type { Node } from './node.js'
 import type { Progress } from './progress.js'
 import { ProgressTracker } from './progress-tracker.js'
@@ -22,14 +22,14 @@ import {
 } from './types.js'
 
 const matchOf = (progress: Progress) => progress.match
-const heardOf = (progress: Progress) => progress.heardTick
-const presentOf = (progress: Progress) => progress.presentTick
+const lastReplyOf = (progress: Progress) => progress.lastReplyTick
+const lastActiveOf = (progress: Progress) => progress.lastActiveTick
 
 export class Leadership<E extends LogEntry> {
   readonly #node: Node<E>
   readonly #tracker: ProgressTracker<E>
   readonly replication: Replication<E>
-  readonly #transfer: Handover<E>
+  readonly #transfer: LeadershipTransfer<E>
   readonly reads: ReadRounds<E>
   /** The last index at the time of the election. Every later entry is of this term. */
   readonly #electionIndex: LogIndex
@@ -47,28 +47,28 @@ export class Leadership<E extends LogEntry> {
     this.#recentCommits = new Float64Array(node.limits.electionTicksMin)
     this.#tracker = new ProgressTracker(node)
     this.replication = new Replication(node, this.#tracker)
-    this.#transfer = new Handover(node, this.#tracker)
+    this.#transfer = new LeadershipTransfer(node, this.#tracker)
     this.reads = new ReadRounds(node, this.#tracker)
     for (const peer of supporters) {
       const progress = this.#tracker.get(peer)
-      if (progress?.linked) progress.heard(0)
+      if (progress?.connected) progress.recordReply(0)
     }
   }
 
   get quorumFresh(): boolean {
-    return this.#nowTick - this.#tracker.reached(presentOf) < this.#node.limits.electionTicksMin
+    return this.#nowTick - this.#tracker.quorumValue(lastActiveOf) < this.#node.limits.electionTicksMin
   }
   /** Whether the next tick has nothing to do: no heartbeat, no CheckQuorum failure and no transfer in progress. */
   get idle(): boolean {
     const next = this.#nowTick + 1
-    return next % this.#node.limits.heartbeatTicks !== 0 && !this.#transfer.underWay && this.#hasQuorumAt(next)
+    return next % this.#node.limits.heartbeatTicks !== 0 && !this.#transfer.inProgress && this.#hasQuorumAt(next)
   }
-  get roomBytes(): number {
-    return this.#transfer.underWay ? 0 : this.#node.limits.uncommittedBytesMax - this.#uncommittedBytes
+  get proposalBytesLeft(): number {
+    return this.#transfer.inProgress ? 0 : this.#node.limits.uncommittedBytesMax - this.#uncommittedBytes
   }
   get mayReconfigure(): boolean {
     const { log } = this.#node
-    return !log.reconfigures && this.#committedInTerm && log.applied >= this.#electionIndex
+    return !log.hasUnappliedConfig && this.#committedInTerm && log.applied >= this.#electionIndex
   }
   get #committedInTerm(): boolean {
     return this.#node.log.commit > this.#electionIndex
@@ -76,7 +76,7 @@ export class Leadership<E extends LogEntry> {
   get progress(): readonly PeerProgress[] {
     const oldestCommit = this.#recentCommits[(this.#nowTick + 1) % this.#recentCommits.length]!
     return this.#tracker.others.map((progress) => {
-      const { peer, state, match, next, presentTick, trackedFrom } = progress
+      const { peer, state, match, next, lastActiveTick: presentTick, trackedFrom } = progress
       const active = this.#nowTick - presentTick < this.#node.limits.electionTicksMin
       const caughtUp = state === 'replicate' && match >= Math.max(oldestCommit, trackedFrom)
       return { peer, state, match, next, active, caughtUp }
@@ -101,7 +101,7 @@ export class Leadership<E extends LogEntry> {
         throw new Error('proposed entries must continue the log in the current term')
       if (entry.reconfigures && ++reconfigurations > 1) throw new Error('only one configuration change at a time')
     })
-    if (log.last === this.#electionIndex) this.replication.begin()
+    if (log.last === this.#electionIndex) this.replication.startProbing()
     for (const entry of entries) {
       log.append(entry)
       this.#uncommittedBytes += entry.bytes
@@ -115,9 +115,9 @@ export class Leadership<E extends LogEntry> {
   }
 
   /** Puts everything that may be sent now into the outbox. */
-  pump(holdsNotices: boolean): void {
+  pump(defersCommitUpdates: boolean): void {
     this.reads.pump(this.#committedInTerm)
-    this.replication.pump(this.#nowTick, this.reads.round, holdsNotices)
+    this.replication.pump(this.#nowTick, this.reads.round, defersCommitUpdates)
   }
 
   onAppendReply(from: PeerId, reply: AppendReply): void {
@@ -125,14 +125,14 @@ export class Leadership<E extends LogEntry> {
     if (progress === undefined) return
     this.replication.onAppendReply(progress, reply)
     this.#maybeCommit()
-    this.#transfer.proceed()
+    this.#transfer.maybeSendTimeoutNow()
   }
 
   onHeartbeatReply(from: PeerId, reply: HeartbeatReply): void {
     const progress = this.#recordReply(from)
     if (progress === undefined) return
     this.replication.onHeartbeatReply(progress)
-    this.reads.confirmed(progress, reply.round)
+    this.reads.recordAck(progress, reply.round)
   }
 
   onSnapshotReply(from: PeerId, reply: SnapshotReply): void {
@@ -142,13 +142,13 @@ export class Leadership<E extends LogEntry> {
 
   /** The follower reports that it has lost data. None of its acknowledgments, from any term, count any longer. */
   onLost(from: PeerId): void {
-    this.#tracker.get(from)?.lose()
-    this.#transfer.lost(from)
+    this.#tracker.get(from)?.becomeLost()
+    this.#transfer.abortIfTarget(from)
   }
 
   linkDown(peer: PeerId): void {
     this.replication.linkDown(peer)
-    this.#transfer.lost(peer)
+    this.#transfer.abortIfTarget(peer)
   }
 
   reconfigured(): void {
@@ -156,38 +156,38 @@ export class Leadership<E extends LogEntry> {
     this.#tracker.reconfigure()
     this.#transfer.reconfigured()
     this.#maybeCommit()
-    this.reads.settle()
+    this.reads.maybeComplete()
   }
 
-  handOver(to: PeerId): boolean {
-    return this.#transfer.begin(to, this.#nowTick)
+  transferLeadership(to: PeerId): boolean {
+    return this.#transfer.start(to, this.#nowTick)
   }
 
   /** Called before a removed leader steps down. Sends the commit index, and TimeoutNow to an up-to-date voter. */
-  depart(): void {
+  onRemoved(): void {
     const { outbox, membership, log, term } = this.#node
     this.pump(false)
-    const heir = this.#tracker.others.find(({ peer, linked, match }) => {
-      return linked && match === log.last && membership.stays(peer)
+    const successor = this.#tracker.others.find(({ peer, connected: linked, match }) => {
+      return linked && match === log.last && membership.isIncomingVoter(peer)
     })
-    if (heir !== undefined) outbox.send(heir.peer, { kind: MESSAGE.timeoutNow, term })
+    if (successor !== undefined) outbox.send(successor.peer, { kind: MESSAGE.timeoutNow, term })
   }
 
   /** Whether CheckQuorum passes at `tick`, given the replies so far. */
   #hasQuorumAt(tick: number): boolean {
-    return tick - Math.max(this.#tracker.reached(heardOf), this.#graceTick) < this.#node.limits.electionTicksMin
+    return tick - Math.max(this.#tracker.quorumValue(lastReplyOf), this.#graceTick) < this.#node.limits.electionTicksMin
   }
 
   #recordReply(from: PeerId): Progress | undefined {
     const progress = this.#tracker.get(from)
     if (progress === undefined || progress.state === 'lost') return undefined
-    progress.heard(this.#nowTick)
+    progress.recordReply(this.#nowTick)
     return progress
   }
 
   #maybeCommit(): void {
     const { log, term } = this.#node
-    const index = logIndex(this.#tracker.reached(matchOf))
+    const index = logIndex(this.#tracker.quorumValue(matchOf))
     if (index <= log.commit || log.termAt(index) !== term) return
     for (let i = Math.max(log.commit, this.#electionIndex) + 1; i <= index; i++) {
       this.#uncommittedBytes -= log.bytesOf(logIndex(i))

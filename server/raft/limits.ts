@@ -10,7 +10,7 @@ export interface RaftLimits {
   /** The maximum election timeout. A new timeout is chosen from [min, max] on every reset. */
   readonly electionTicksMax: number
   /** After the link to the leader closes, the timeout is chosen from [1, this]. Doubles with each lost election. */
-  readonly hasteTicksMax: number
+  readonly fastElectionTicksMax: number
   /** The size of the entries in one append. A single larger entry is still sent. */
   readonly appendBytesMax: number
   readonly appendEntriesMax: number
@@ -35,7 +35,7 @@ export const RAFT_LIMITS: RaftLimits = {
   heartbeatTicks: 2,
   electionTicksMin: 10,
   electionTicksMax: 20,
-  hasteTicksMax: 3,
+  fastElectionTicksMax: 3,
   appendBytesMax: 512 * KIB,
   appendEntriesMax: 1_024,
   windowBytesMax: 4 * MIB,
@@ -53,7 +53,7 @@ export function assertRaftLimits(l: RaftLimits): void {
     [l.heartbeatTicks >= 1, 'the heartbeat interval must be at least one tick'],
     [2 * l.heartbeatTicks < l.electionTicksMin, 'one lost heartbeat must not start an election'],
     [l.electionTicksMin < l.electionTicksMax, 'election timeouts must vary'],
-    [l.hasteTicksMax >= 1 && l.hasteTicksMax < l.electionTicksMin, 'the fast timeout must be shorter'],
+    [l.fastElectionTicksMax >= 1 && l.fastElectionTicksMax < l.electionTicksMin, 'the fast timeout must be shorter'],
     [l.appendEntriesMax >= 1 && l.appendBytesMax >= 1, 'an append must hold at least one entry'],
     [l.windowMessagesMax >= 1 && l.appendBytesMax <= l.windowBytesMax, 'a full append must fit in the window'],
     [l.uncommittedBytesMax >= l.appendBytesMax, 'a full append must fit in the uncommitted limit'],

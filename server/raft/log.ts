@@ -12,7 +12,7 @@ import { Tail } from './tail.js'
 import { Terms } from './terms.js'
 import type { LogEntry, RaftStart } from './types.js'
 
-const ALL = Number.POSITIVE_INFINITY
+const UNLIMITED = Number.POSITIVE_INFINITY
 
 export class Log<E extends LogEntry> {
   readonly #limits: RaftLimits
@@ -36,8 +36,8 @@ export class Log<E extends LogEntry> {
 
   constructor(start: RaftStart, limits: RaftLimits) {
     const { firstIndex, lastIndex, applied, commit } = start
-    const sound = firstIndex - 1 <= applied && applied <= commit && commit <= lastIndex
-    if (!sound) throw new Error('the initial state must have first - 1 <= applied <= commit <= last')
+    const valid = firstIndex - 1 <= applied && applied <= commit && commit <= lastIndex
+    if (!valid) throw new Error('the initial state must have first - 1 <= applied <= commit <= last')
     this.#limits = limits
     this.#terms = new Terms(logIndex(firstIndex - 1), start.terms)
     this.#last = lastIndex
@@ -66,7 +66,7 @@ export class Log<E extends LogEntry> {
   get applied(): LogIndex {
     return this.#applied
   }
-  get handed(): LogIndex {
+  get applying(): LogIndex {
     return this.#applying
   }
   get synced(): LogIndex {
@@ -77,15 +77,15 @@ export class Log<E extends LogEntry> {
     return this.#tail.first
   }
   /** Whether any entries are waiting for the next write. */
-  get staged(): boolean {
+  get hasStaged(): boolean {
     return this.#stagedFrom <= this.#last
   }
   /** Whether the log has an unapplied configuration entry. */
-  get reconfigures(): boolean {
+  get hasUnappliedConfig(): boolean {
     return this.#reconfigurations.length > 0
   }
   /** Whether a configuration entry is committed but unapplied, which makes the active configuration outdated. */
-  get reconfigured(): boolean {
+  get hasOutdatedConfig(): boolean {
     return this.#reconfigurations.length > 0 && this.#reconfigurations[0]! <= this.#commit
   }
 
@@ -94,8 +94,8 @@ export class Log<E extends LogEntry> {
     return index < this.#terms.base || index > this.#last ? null : this.#terms.at(index)
   }
   /** The last index at or before `index` whose term is at most `maxTerm`. It may lie before the start of the log. */
-  lastAtMost(index: LogIndex, of: Term): LogIndex {
-    return index < this.#terms.base ? index : this.#terms.lastAtMost(index, of)
+  lastAtMost(index: LogIndex, maxTerm: Term): LogIndex {
+    return index < this.#terms.base ? index : this.#terms.lastAtMost(index, maxTerm)
   }
   /** The term of the entry at the commit index. */
   get commitTerm(): Term {
@@ -103,17 +103,17 @@ export class Log<E extends LogEntry> {
   }
 
   /** Whether an entry that a peer reports as committed is in this log and above the commit index. */
-  isCommitNews(index: LogIndex, of: Term): boolean {
-    return index > this.#commit && this.termAt(index) === of
+  isNewCommit(index: LogIndex, term: Term): boolean {
+    return index > this.#commit && this.termAt(index) === term
   }
 
   /** Whether a candidate's log that ends at this entry is at least as up to date as this one (Raft paper, 5.4.1). */
-  isOutdone(lastIndex: LogIndex, lastTerm: Term): boolean {
+  isUpToDate(lastIndex: LogIndex, lastTerm: Term): boolean {
     return lastTerm > this.lastTerm || (lastTerm === this.lastTerm && lastIndex >= this.#last)
   }
 
   /** Returns as many entries in [from, through] as fit the limits, but at least one. `from` must be in memory. */
-  slice(from: LogIndex, through: LogIndex, bytesMax: number, countMax = ALL): E[] {
+  slice(from: LogIndex, through: LogIndex, bytesMax: number, countMax = UNLIMITED): E[] {
     return this.#tail.slice(from, through, bytesMax, countMax)
   }
 
@@ -131,10 +131,10 @@ export class Log<E extends LogEntry> {
   }
 
   /** Removes the entries from `from` on, which conflict with the leader's log. */
-  cut(from: LogIndex): void {
+  truncate(from: LogIndex): void {
     if (from <= this.#commit) throw new Error(`entry ${from} is committed and cannot be replaced`)
-    this.#terms.cut(from)
-    this.#tail.cut(from)
+    this.#terms.truncate(from)
+    this.#tail.truncate(from)
     this.#last = logIndex(from - 1)
     if (this.#synced >= from) this.#synced = this.#last
     if (this.#stagedFrom > from) this.#stagedFrom = from
@@ -150,23 +150,23 @@ export class Log<E extends LogEntry> {
 
   /** Returns the entries for the next write, and marks them as in flight. */
   stage(): E[] {
-    const out = this.staged ? this.#tail.slice(this.#stagedFrom, this.#last, ALL, ALL) : []
+    const out = this.hasStaged ? this.#tail.slice(this.#stagedFrom, this.#last, UNLIMITED, UNLIMITED) : []
     this.#stagedFrom = logIndex(this.#last + 1)
     return out
   }
 
   /** Called when the write in flight is durable. */
-  landed(): void {
+  markSynced(): void {
     this.#synced = logIndex(this.#stagedFrom - 1)
     this.#evict()
   }
 
   /** The range of entries that are committed, synced and not yet returned to the driver. Null if it is empty. */
-  get handover(): { readonly from: LogIndex; readonly through: LogIndex } | null {
+  get nextToApply(): { readonly from: LogIndex; readonly through: LogIndex } | null {
     const through = logIndex(Math.min(this.#commit, this.#synced))
     return through > this.#applying ? { from: logIndex(this.#applying + 1), through } : null
   }
-  handedOver(through: LogIndex): void {
+  markApplying(through: LogIndex): void {
     this.#applying = through
   }
 
@@ -187,10 +187,10 @@ export class Log<E extends LogEntry> {
    * Replaces the log with a snapshot that is durable and applied. Nothing is written during an installation, so entries
    * that arrived meanwhile were never acknowledged. The leader sends them again, along with its commit index.
    */
-  restart(index: LogIndex, of: Term): void {
+  restore(index: LogIndex, term: Term): void {
     if (index < this.#applying) throw new Error(`a snapshot of entry ${index} is older than what is applied`)
-    this.#terms = new Terms(index, [{ term: of, from: index }])
-    this.#tail.restart(logIndex(index + 1))
+    this.#terms = new Terms(index, [{ term: term, from: index }])
+    this.#tail.reset(logIndex(index + 1))
     this.#last = index
     this.#commit = index
     this.#applying = index
@@ -203,11 +203,11 @@ export class Log<E extends LogEntry> {
   /** Evicts durable, committed entries while the tail is over its limits. */
   #evict(): void {
     const tail = this.#tail
-    const free = Math.min(this.#commit, this.#synced)
+    const evictable = Math.min(this.#commit, this.#synced)
     while (
       (tail.bytes > this.#limits.tailBytesMax || tail.count > this.#limits.tailEntriesMax) &&
       tail.count > 0 &&
-      tail.first <= free
+      tail.first <= evictable
     ) {
       tail.dropFirst()
     }

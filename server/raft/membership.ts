@@ -1,6 +1,6 @@
 /** The active configuration, indexed for lookups. A configuration takes effect when its entry is applied. */
 import type { PeerId } from '@leasehold/protocol'
-import { type Verdict, verdictOf } from './quorum.js'
+import { tallyVotes, type VoteResult } from './quorum.js'
 import type { Configuration } from './types.js'
 
 export class Membership {
@@ -25,27 +25,27 @@ export class Membership {
   }
 
   /** Whether the peer is an incoming or an outgoing voter. */
-  votes(peer: PeerId): boolean {
+  isVoter(peer: PeerId): boolean {
     return this.#voters.has(peer)
   }
 
   /** Whether the peer remains a voter after the change in progress. Only such a peer is a useful transfer target. */
-  stays(peer: PeerId): boolean {
+  isIncomingVoter(peer: PeerId): boolean {
     return this.configuration.voters.includes(peer)
   }
 
-  isSole(peer: PeerId): boolean {
+  isSoleVoter(peer: PeerId): boolean {
     return this.voters.length === 1 && this.voters[0] === peer
   }
 
-  verdict(say: (peer: PeerId) => boolean | null): Verdict {
+  voteResult(voteOf: (peer: PeerId) => boolean | null): VoteResult {
     const { voters, outgoing } = this.configuration
     // A joining member has no configuration yet, and cannot win.
     if (voters.length === 0) return 'lost'
-    const incoming = verdictOf(voters, say)
+    const incoming = tallyVotes(voters, voteOf)
     if (outgoing.length === 0 || incoming === 'lost') return incoming
     // A joint vote is won only if it is won in both configurations, and lost if it is lost in either.
-    const previous = verdictOf(outgoing, say)
+    const previous = tallyVotes(outgoing, voteOf)
     return previous === 'won' ? incoming : previous
   }
 }

@@ -6,25 +6,25 @@ import type { PeerId, Term } from '@leasehold/protocol'
 import type { RaftLimits } from './limits.js'
 import { Log } from './log.js'
 import { Membership } from './membership.js'
-import { Outbox } from './outbox.js'
-import type { LogEntry, LostWord, RaftStart, ReadState, Role } from './types.js'
+import { RaftOutbox } from './outbox.js'
+import type { DataLoss, LogEntry, RaftStart, ReadState, Role } from './types.js'
 
 export class Node<E extends LogEntry> {
   readonly id: PeerId
   readonly limits: RaftLimits
   readonly random: () => number
   readonly log: Log<E>
-  readonly outbox: Outbox<E>
+  readonly outbox: RaftOutbox<E>
   /** Results of local reads, until the driver takes them. */
-  reads: ReadState[] = []
+  readStates: ReadState[] = []
   /** Peers whose link is known to be closed. All others are assumed to be connected. */
-  readonly unlinked = new Set<PeerId>()
+  readonly disconnected = new Set<PeerId>()
   membership: Membership
   role: Role = 'follower'
   /** Null if unknown. On the leader, its own id. */
   leader: PeerId | null = null
   /** Set, permanently, if the data directory turns out to have lost acknowledged writes. */
-  lost: LostWord | null = null
+  lost: DataLoss | null = null
   /** Never decreases. */
   #term: Term
   /** Set at most once per term. */
@@ -37,7 +37,7 @@ export class Node<E extends LogEntry> {
     this.#term = start.hardState.term
     this.#votedFor = start.hardState.votedFor
     this.log = new Log<E>(start, limits)
-    this.outbox = new Outbox<E>(this.log, start.hardState)
+    this.outbox = new RaftOutbox<E>(this.log, start.hardState)
     this.membership = new Membership(start.configuration)
     if (this.log.lastTerm > this.#term) throw new Error('the last log entry has a higher term than the stored term')
   }
@@ -54,11 +54,11 @@ export class Node<E extends LogEntry> {
    * outgoing voter qualifies too, because all incoming voters may lack entries that the outgoing majority has.
    */
   get promotable(): boolean {
-    return this.membership.votes(this.id) && !this.log.reconfigured && this.lost === null
+    return this.membership.isVoter(this.id) && !this.log.hasOutdatedConfig && this.lost === null
   }
 
   /** Moves to a higher term and clears the vote. */
-  enter(term: Term): void {
+  enterTerm(term: Term): void {
     if (term <= this.#term) throw new Error('the term must increase')
     this.#term = term
     this.#votedFor = null

@@ -6,13 +6,13 @@
  */
 import type { PeerId } from '@leasehold/protocol'
 import type { Log } from './log.js'
-import { type Addressed, type HardState, type LogEntry, MESSAGE, type Message, type Write } from './types.js'
+import { type Envelope, type HardState, type LogEntry, MESSAGE, type Message, type Write } from './types.js'
 
-export class Outbox<E extends LogEntry> {
+export class RaftOutbox<E extends LogEntry> {
   readonly #log: Log<E>
-  #messages: Addressed<E>[] = []
+  #messages: Envelope<E>[] = []
   /** Messages that wait for a sync. All are of the current term, with at most one per peer and kind. */
-  #afterSync: Addressed<E>[] = []
+  #afterSync: Envelope<E>[] = []
   /** The term and vote for the next write, if they have changed. */
   #hardState: HardState | null = null
   /** The term and vote in the write in flight, if it has any. */
@@ -35,15 +35,15 @@ export class Outbox<E extends LogEntry> {
   }
 
   /** Sends the message once everything that is now staged or in flight is durable. */
-  promise(to: PeerId, message: Message<E>): void {
+  sendAfterSync(to: PeerId, message: Message<E>): void {
     if (!this.#unsynced) {
       this.send(to, message)
       return
     }
     // The highest acknowledgment subsumes the others, so they do not pile up behind a slow disk.
-    const same = this.#afterSync.findIndex((p) => p.to === to && p.message.kind === message.kind)
-    if (same < 0) this.#afterSync.push({ to, message })
-    else if (!saysLess(message, this.#afterSync[same]!.message)) this.#afterSync[same] = { to, message }
+    const existing = this.#afterSync.findIndex((p) => p.to === to && p.message.kind === message.kind)
+    if (existing < 0) this.#afterSync.push({ to, message })
+    else if (!acknowledgesLess(message, this.#afterSync[existing]!.message)) this.#afterSync[existing] = { to, message }
   }
 
   /** Stages a new term or vote. A new term drops the waiting messages of earlier terms. */
@@ -54,11 +54,11 @@ export class Outbox<E extends LogEntry> {
   }
 
   /** Drops vote requests that still wait for a sync, because the campaign is over. */
-  withdrawRequests(): void {
+  dropVoteRequests(): void {
     if (this.#afterSync.length > 0) this.#afterSync = this.#afterSync.filter((p) => p.message.kind !== MESSAGE.vote)
   }
 
-  takeMessages(): readonly Addressed<E>[] {
+  takeMessages(): readonly Envelope<E>[] {
     const out = this.#messages
     if (out.length > 0) this.#messages = []
     return out
@@ -79,25 +79,25 @@ export class Outbox<E extends LogEntry> {
     this.#inFlight = false
     this.#durable = this.#inFlightState ?? this.#durable
     this.#inFlightState = null
-    this.#log.landed()
+    this.#log.markSynced()
     if (this.#unsynced) return
     // Nothing is staged, so these messages depended only on the write that has just completed.
-    for (const promise of this.#afterSync) this.#messages.push(promise)
+    for (const waiting of this.#afterSync) this.#messages.push(waiting)
     this.#afterSync = []
   }
 
   /** Called when a snapshot replaces the log. Drops the acknowledgments of the old log. */
-  restarted(): void {
+  onSnapshotRestored(): void {
     if (this.#inFlight) throw new Error('cannot restore a snapshot while a write is in flight')
     this.#afterSync = []
   }
 
   get #unsynced(): boolean {
-    return this.#inFlight || this.#hardState !== null || this.#log.staged
+    return this.#inFlight || this.#hardState !== null || this.#log.hasStaged
   }
 }
 
 /** Whether `a` acknowledges fewer entries than `b`, as the reply to a delayed or duplicate append does. */
-function saysLess<E extends LogEntry>(a: Message<E>, b: Message<E>): boolean {
+function acknowledgesLess<E extends LogEntry>(a: Message<E>, b: Message<E>): boolean {
   return a.kind === MESSAGE.appendReply && b.kind === MESSAGE.appendReply && a.index < b.index
 }

@@ -2,7 +2,7 @@
 import { logIndex, type PeerId } from '@leasehold/protocol'
 import type { Node } from './node.js'
 import { Progress } from './progress.js'
-import { majorityReached } from './quorum.js'
+import { majorityValue } from './quorum.js'
 import type { LogEntry } from './types.js'
 
 const ALWAYS = Number.POSITIVE_INFINITY
@@ -22,7 +22,7 @@ export class ProgressTracker<E extends LogEntry> {
     this.#node = node
     this.self = new Progress(node.id, logIndex(node.log.last + 1), node.limits)
     this.self.state = 'replicate'
-    this.self.heard(ALWAYS)
+    this.self.recordReply(ALWAYS)
     this.self.round = ALWAYS
     this.self.match = node.log.synced
     this.reconfigure()
@@ -34,13 +34,13 @@ export class ProgressTracker<E extends LogEntry> {
 
   /** Adds and removes records to match the node's membership. New members start in the probe state. */
   reconfigure(): void {
-    const { membership, id, log, limits, unlinked } = this.#node
+    const { membership, id, log, limits, disconnected: unlinked } = this.#node
     for (const peer of this.#byPeer.keys()) if (!membership.has(peer)) this.#byPeer.delete(peer)
     for (const peer of membership.all) {
       if (peer === id) this.#byPeer.set(peer, this.self)
       if (this.#byPeer.has(peer)) continue
       const progress = new Progress(peer, logIndex(log.last + 1), limits)
-      progress.linked = !unlinked.has(peer)
+      progress.connected = !unlinked.has(peer)
       this.#byPeer.set(peer, progress)
     }
     const { voters, outgoing } = membership.configuration
@@ -51,13 +51,13 @@ export class ProgressTracker<E extends LogEntry> {
   }
 
   /** The highest value that a majority has reached. In a joint configuration, the lower of the two majorities. */
-  reached(value: (progress: Progress) => number): number {
+  quorumValue(value: (progress: Progress) => number): number {
     const incoming = this.#majority(this.#voters, value)
     return this.#outgoing.length === 0 ? incoming : Math.min(incoming, this.#majority(this.#outgoing, value))
   }
 
   #majority(voters: readonly Progress[], value: (progress: Progress) => number): number {
     for (let i = 0; i < voters.length; i++) this.#scratch[i] = value(voters[i]!)
-    return majorityReached(this.#scratch, voters.length)
+    return majorityValue(this.#scratch, voters.length)
   }
 }

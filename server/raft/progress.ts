@@ -3,7 +3,7 @@ import { type LogIndex, logIndex, type PeerId, type Term, term } from '@leasehol
 import type { RaftLimits } from './limits.js'
 
 /** The flow-control window: a fixed-size ring of the last index and the size of each append in flight. */
-class Window {
+class Inflights {
   readonly #bytesMax: number
   readonly #ends: Float64Array
   readonly #sizes: Float64Array
@@ -48,7 +48,7 @@ const NEVER = Number.NEGATIVE_INFINITY
 
 export class Progress {
   readonly peer: PeerId
-  readonly window: Window
+  readonly inflights: Inflights
   /** The leader's last index when it began to track this peer. */
   readonly trackedFrom: LogIndex
   /**
@@ -62,11 +62,11 @@ export class Progress {
   match: LogIndex = logIndex(0)
   /** The next entry to send. Greater than `match`. */
   next: LogIndex
-  linked = true
+  connected = true
   /** The leader's tick at the last reply. Used for CheckQuorum. */
-  heardTick = NEVER
+  lastReplyTick = NEVER
   /** Like `lastReplyTick`, but cleared when the link closes. */
-  presentTick = NEVER
+  lastActiveTick = NEVER
   /** The latest read round that it has confirmed. */
   round = 0
   /** In probe: send no probe now, because one is in flight, or there is no new entry or heartbeat reply yet. */
@@ -76,65 +76,65 @@ export class Progress {
   /** In probe: the end of the backoff after a failed snapshot. In snapshot: when to repeat the offer. */
   retryTick = 0
   /** In snapshot: the snapshot in flight includes at least this index. */
-  offered: LogIndex = logIndex(0)
-  offeredTerm: Term = term(0)
+  snapshotIndex: LogIndex = logIndex(0)
+  snapshotTerm: Term = term(0)
   /** Entries for it are being read from disk. */
   fetching = false
   /** Send an append even if it is empty, to detect a lost append or to deliver the commit index. */
-  nudge = false
+  appendDue = false
   heartbeatDue = true
   /** Send an `AckCheck` for `match`: it may have restarted from an older copy of its data directory. */
-  reminderDue = false
+  ackCheckDue = false
   /** The highest commit index that it has been sent. */
-  told: LogIndex = logIndex(0)
+  sentCommit: LogIndex = logIndex(0)
 
   constructor(peer: PeerId, next: LogIndex, limits: RaftLimits) {
     this.peer = peer
     this.next = next
     this.trackedFrom = logIndex(next - 1)
-    this.window = new Window(limits)
+    this.inflights = new Inflights(limits)
   }
 
-  probe(next: LogIndex): void {
+  becomeProbe(next: LogIndex): void {
     this.state = 'probe'
     this.next = next
     this.paused = false
-    this.told = logIndex(0)
+    this.sentCommit = logIndex(0)
     this.#resetInflights()
   }
 
-  replicate(): void {
+  becomeReplicate(): void {
     this.state = 'replicate'
     this.retryTick = 0
     this.next = logIndex(this.match + 1)
     this.#resetInflights()
   }
 
-  awaitSnapshot(offered: LogIndex, offeredTerm: Term): void {
+  becomeSnapshot(snapshotIndex: LogIndex, snapshotTerm: Term): void {
     this.state = 'snapshot'
-    this.offered = offered
-    this.offeredTerm = offeredTerm
+    this.snapshotIndex = snapshotIndex
+    this.snapshotTerm = snapshotTerm
     this.#resetInflights()
   }
 
   /** Discards the follower's match index and activity, so that it counts toward no quorum. */
-  lose(): void {
+  becomeLost(): void {
     this.state = 'lost'
     this.match = logIndex(0)
-    this.heardTick = NEVER
-    this.presentTick = NEVER
+    this.lastReplyTick = NEVER
+    this.lastActiveTick = NEVER
     this.round = 0
-    this.reminderDue = false
+    this.ackCheckDue = false
     this.#resetInflights()
   }
 
-  heard(nowTick: number): void {
-    this.heardTick = nowTick
-    this.presentTick = nowTick
+  recordReply(nowTick: number): void {
+    this.lastReplyTick = nowTick
+    this.lastActiveTick = nowTick
   }
 
   #resetInflights(): void {
-    this.window.clear()
-    this.nudge = false
+    this.inflights.clear()
+    this.appendDue = false
   }
 }

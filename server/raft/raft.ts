@@ -13,8 +13,9 @@ import { Node } from './node.js'
 import { ReadRequests } from './reads.js'
 import { StatusView } from './status.js'
 import {
-  type Addressed,
+  type AckCheck,
   type Configuration,
+  type Envelope,
   type Fetch,
   type LogEntry,
   MESSAGE,
@@ -23,7 +24,6 @@ import {
   type RaftStart,
   type RaftStatus,
   type ReadState,
-  type Reminder,
   type Write,
 } from './types.js'
 import { isWellFormed } from './validate-message.js'
@@ -37,7 +37,7 @@ export class Raft<E extends LogEntry> implements RaftCore<E> {
   /** Null unless this member is the leader. */
   #leadership: Leadership<E> | null = null
   readonly status: RaftStatus
-  holdsNotices = false
+  defersCommitUpdates = false
 
   constructor(start: RaftStart, limits: RaftLimits = RAFT_LIMITS) {
     assertRaftLimits(limits)
@@ -46,8 +46,8 @@ export class Raft<E extends LogEntry> implements RaftCore<E> {
     this.#readRequests = new ReadRequests(this.#node)
     this.#committed = new CommittedEntryReader(this.#node)
     this.#election = new Election(this.#node, {
-      lead: (supporters) => this.#becomeLeader(supporters),
-      follow: (leader) => this.#becomeFollower(leader),
+      becomeLeader: (supporters) => this.#becomeLeader(supporters),
+      becomeFollower: (leader) => this.#becomeFollower(leader),
     })
     this.status = new StatusView(this.#node, () => this.#leadership?.progress ?? [])
   }
@@ -58,8 +58,8 @@ export class Raft<E extends LogEntry> implements RaftCore<E> {
   get idle(): boolean {
     return this.#leadership?.idle ?? this.#election.idle
   }
-  get roomBytes(): number {
-    return this.#leadership?.roomBytes ?? 0
+  get proposalBytesLeft(): number {
+    return this.#leadership?.proposalBytesLeft ?? 0
   }
   get mayReconfigure(): boolean {
     return this.#leadership?.mayReconfigure ?? false
@@ -74,7 +74,7 @@ export class Raft<E extends LogEntry> implements RaftCore<E> {
     const node = this.#node
     if (from === node.id || !isWellFormed(message, node.limits)) return
     // A message proves that the link is up.
-    if (node.unlinked.has(from)) this.linkUp(from)
+    if (node.disconnected.has(from)) this.linkUp(from)
     if (message.kind === MESSAGE.ackCheck) this.#onAckCheck(from, message)
     if (node.lost !== null) return
     switch (message.kind) {
@@ -82,8 +82,8 @@ export class Raft<E extends LogEntry> implements RaftCore<E> {
         this.#election.onPreVote(from, message)
         return
       case MESSAGE.vote:
-        if (message.term > node.term && this.#election.loyal && !message.transfer) {
-          this.#election.refuse(from, message)
+        if (message.term > node.term && this.#election.hasActiveLeader && !message.transfer) {
+          this.#election.rejectVote(from, message)
           return
         }
         break
@@ -100,17 +100,17 @@ export class Raft<E extends LogEntry> implements RaftCore<E> {
 
   linkDown(peer: PeerId): void {
     const node = this.#node
-    node.unlinked.add(peer)
+    node.disconnected.add(peer)
     this.#leadership?.linkDown(peer)
     if (node.role === 'follower' && node.leader === peer) {
       node.leader = null
       this.#readRequests.leaderChanged()
-      this.#election.hurry()
+      this.#election.shortenTimeout()
     } else if (node.role !== 'leader') this.#election.linkDown()
   }
 
   linkUp(peer: PeerId): void {
-    this.#node.unlinked.delete(peer)
+    this.#node.disconnected.delete(peer)
     this.#leadership?.replication.linkUp(peer)
     this.#election.linkUp(peer)
   }
@@ -121,13 +121,13 @@ export class Raft<E extends LogEntry> implements RaftCore<E> {
   }
 
   readIndex(read: number): void {
-    if (this.#leadership === null) this.#readRequests.ask(read)
-    else this.#leadership.reads.ask(null, read)
+    if (this.#leadership === null) this.#readRequests.request(read)
+    else this.#leadership.reads.request(null, read)
   }
 
   written(): void {
     this.#node.outbox.written()
-    this.#election.written()
+    this.#election.onWritten()
     this.#leadership?.written()
   }
 
@@ -143,7 +143,7 @@ export class Raft<E extends LogEntry> implements RaftCore<E> {
 
   applied(index: LogIndex): void {
     this.#node.log.appliedTo(index)
-    this.#election.applied()
+    this.#election.onApplied()
   }
 
   reconfigured(configuration: Configuration): void {
@@ -157,8 +157,8 @@ export class Raft<E extends LogEntry> implements RaftCore<E> {
       return
     }
     this.#leadership.reconfigured()
-    if (node.membership.votes(node.id)) return
-    this.#leadership.depart()
+    if (node.membership.isVoter(node.id)) return
+    this.#leadership.onRemoved()
     this.#becomeFollower(null)
   }
 
@@ -174,16 +174,16 @@ export class Raft<E extends LogEntry> implements RaftCore<E> {
   restored(index: LogIndex, term: Term, configuration: Configuration): void {
     const node = this.#node
     if (node.role === 'leader') throw new Error('a leader needs no snapshot')
-    node.outbox.restarted()
-    node.log.restart(index, term)
-    this.#committed.restarted()
+    node.outbox.onSnapshotRestored()
+    node.log.restore(index, term)
+    this.#committed.onSnapshotRestored()
     node.membership = new Membership(configuration)
-    if (term > node.term) node.enter(term)
-    this.#follower.restarted()
+    if (term > node.term) node.enterTerm(term)
+    this.#follower.onSnapshotRestored()
     if (node.role !== 'follower') this.#becomeFollower(null)
     if (node.leader !== null) {
       const installed = { kind: MESSAGE.snapshotReply, term: node.term, installed: true, index }
-      node.outbox.promise(node.leader, installed)
+      node.outbox.sendAfterSync(node.leader, installed)
     }
   }
 
@@ -191,16 +191,16 @@ export class Raft<E extends LogEntry> implements RaftCore<E> {
     this.#leadership?.replication.snapshotFailed(to)
   }
 
-  handOver(to: PeerId): boolean {
-    return this.#leadership?.handOver(to) ?? false
+  transferLeadership(to: PeerId): boolean {
+    return this.#leadership?.transferLeadership(to) ?? false
   }
 
   campaign(): void {
     this.#election.campaign()
   }
 
-  takeMessages(): readonly Addressed<E>[] {
-    this.#leadership?.pump(this.holdsNotices)
+  takeMessages(): readonly Envelope<E>[] {
+    this.#leadership?.pump(this.defersCommitUpdates)
     return this.#node.outbox.takeMessages()
   }
 
@@ -214,34 +214,34 @@ export class Raft<E extends LogEntry> implements RaftCore<E> {
 
   /** How many entries `takeCommitted` has yet to return, including those that must be fetched first. */
   get backlog(): number {
-    const next = this.#node.log.handover
+    const next = this.#node.log.nextToApply
     return next === null ? 0 : next.through - next.from + 1
   }
 
   takeReads(): readonly ReadState[] {
-    this.#leadership?.pump(this.holdsNotices)
-    const { reads } = this.#node
-    if (reads.length > 0) this.#node.reads = []
+    this.#leadership?.pump(this.defersCommitUpdates)
+    const { readStates: reads } = this.#node
+    if (reads.length > 0) this.#node.readStates = []
     return reads
   }
 
   takeFetches(): readonly Fetch[] {
-    this.#leadership?.pump(this.holdsNotices)
+    this.#leadership?.pump(this.defersCommitUpdates)
     const others = this.#leadership?.replication.takeFetches() ?? []
-    const own = this.#committed.takeFetch()
-    return own === null ? others : [...others, own]
+    const local = this.#committed.takeFetch()
+    return local === null ? others : [...others, local]
   }
 
   takeSnapshots(): readonly PeerId[] {
-    this.#leadership?.pump(this.holdsNotices)
+    this.#leadership?.pump(this.defersCommitUpdates)
     return this.#leadership?.replication.takeSnapshots() ?? []
   }
 
   /** A member that has lost data stops participating for good, and reports the loss in reply to every check. */
-  #onAckCheck(from: PeerId, reminder: Reminder): void {
+  #onAckCheck(from: PeerId, check: AckCheck): void {
     const node = this.#node
-    if (node.lost === null && !this.#follower.hasLost(reminder)) return
-    const { term, index } = reminder
+    if (node.lost === null && !this.#follower.hasLost(check)) return
+    const { term, index } = check
     if (node.lost === null) {
       node.lost = { leader: from, term, index }
       this.#becomeFollower(null)
@@ -257,7 +257,7 @@ export class Raft<E extends LogEntry> implements RaftCore<E> {
     if (message.term > node.term) {
       // A new leader or candidate may be missing from the local configuration. Other unknown senders must not disrupt.
       if (!fromLeader && kind !== MESSAGE.vote && !node.membership.has(from)) return false
-      node.enter(message.term)
+      node.enterTerm(message.term)
       this.#becomeFollower(fromLeader ? from : null)
     }
     if (message.term === node.term) return true
@@ -287,7 +287,7 @@ export class Raft<E extends LogEntry> implements RaftCore<E> {
         outbox.send(from, { kind: MESSAGE.snapshotReply, term, installed: false, index: none })
         return
       case MESSAGE.vote:
-        this.#election.refuse(from, { ...message, term })
+        this.#election.rejectVote(from, { ...message, term })
         return
       case MESSAGE.readIndex:
         this.#rejectRead(from, message.read)
@@ -327,11 +327,11 @@ export class Raft<E extends LogEntry> implements RaftCore<E> {
         this.#leadership?.onLost(from)
         return
       case MESSAGE.timeoutNow:
-        if (node.role === 'follower' && node.leader === from) this.#election.takeOver()
+        if (node.role === 'follower' && node.leader === from) this.#election.onTimeoutNow()
         return
       case MESSAGE.readIndex:
         if (!node.membership.has(from)) return
-        if (this.#leadership !== null) this.#leadership.reads.ask(from, message.read)
+        if (this.#leadership !== null) this.#leadership.reads.request(from, message.read)
         else this.#rejectRead(from, message.read)
         return
       case MESSAGE.readIndexReply:
@@ -349,7 +349,7 @@ export class Raft<E extends LogEntry> implements RaftCore<E> {
   #acceptLeader(from: PeerId): boolean {
     const node = this.#node
     if (node.role === 'leader' || (node.leader !== null && node.leader !== from)) return false
-    if (node.role === 'follower' && node.leader === from) this.#election.settle()
+    if (node.role === 'follower' && node.leader === from) this.#election.reset()
     else this.#becomeFollower(from)
     return true
   }
@@ -358,7 +358,7 @@ export class Raft<E extends LogEntry> implements RaftCore<E> {
     const node = this.#node
     node.role = 'leader'
     node.leader = node.id
-    this.#election.settle()
+    this.#election.reset()
     this.#readRequests.leaderChanged()
     this.#leadership = new Leadership(node, supporters)
   }
@@ -367,9 +367,9 @@ export class Raft<E extends LogEntry> implements RaftCore<E> {
     const node = this.#node
     node.role = 'follower'
     node.leader = leader
-    this.#election.settle()
+    this.#election.reset()
     this.#readRequests.leaderChanged()
-    this.#leadership?.reads.drop()
+    this.#leadership?.reads.rejectAll()
     this.#leadership = null
   }
 }

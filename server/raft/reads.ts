@@ -12,10 +12,10 @@ import type { Progress } from './progress.js'
 import type { ProgressTracker } from './progress-tracker.js'
 import { type LogEntry, MESSAGE, type ReadIndexReply } from './types.js'
 
-const REFUSED = logIndex(0)
+const REJECTED = logIndex(0)
 const roundOf = (progress: Progress) => progress.round
 
-interface Asked {
+interface PendingRead {
   /** Null for a local read. */
   readonly from: PeerId | null
   readonly read: number
@@ -26,15 +26,15 @@ export class ReadRounds<E extends LogEntry> {
   readonly #node: Node<E>
   readonly #tracker: ProgressTracker<E>
   /** Reads that wait for the next round. */
-  #queued: Asked[] = []
+  #queued: PendingRead[] = []
   /** Reads in the current round. */
-  #inFlight: Asked[] = []
-  #index = REFUSED
+  #inFlight: PendingRead[] = []
+  #index = REJECTED
   #round = 0
 
-  constructor(node: Node<E>, cohort: ProgressTracker<E>) {
+  constructor(node: Node<E>, tracker: ProgressTracker<E>) {
     this.#node = node
-    this.#tracker = cohort
+    this.#tracker = tracker
   }
 
   /** The round number to put in heartbeats, or 0 if no round is in progress. */
@@ -42,43 +42,43 @@ export class ReadRounds<E extends LogEntry> {
     return this.#inFlight.length > 0 ? this.#round : 0
   }
 
-  ask(from: PeerId | null, read: number): void {
+  request(from: PeerId | null, read: number): void {
     if (this.#queued.length < this.#node.limits.readsMax) this.#queued.push({ from, read })
-    else this.#reply({ from, read }, REFUSED)
+    else this.#reply({ from, read }, REJECTED)
   }
 
   /** Starts the next round if one is due. It completes immediately if the leader alone is a quorum. */
-  pump(ownCommitted: boolean): void {
-    if (!ownCommitted || this.#queued.length === 0 || this.#inFlight.length > 0) return
+  pump(committedInTerm: boolean): void {
+    if (!committedInTerm || this.#queued.length === 0 || this.#inFlight.length > 0) return
     this.#inFlight = this.#queued
     this.#queued = []
     this.#index = this.#node.log.commit
     this.#round++
     for (const progress of this.#tracker.others) progress.heartbeatDue = true
-    this.settle()
+    this.maybeComplete()
   }
 
-  confirmed(progress: Progress, round: number): void {
+  recordAck(progress: Progress, round: number): void {
     if (round > progress.round && round <= this.#round) progress.round = round
-    this.settle()
+    this.maybeComplete()
   }
 
   /** Completes the current round if a quorum has confirmed it. */
-  settle(): void {
-    if (this.#inFlight.length === 0 || this.#tracker.reached(roundOf) < this.#round) return
-    for (const asked of this.#inFlight) this.#reply(asked, this.#index)
+  maybeComplete(): void {
+    if (this.#inFlight.length === 0 || this.#tracker.quorumValue(roundOf) < this.#round) return
+    for (const pending of this.#inFlight) this.#reply(pending, this.#index)
     this.#inFlight = []
   }
 
   /** Rejects all pending reads. Called when the leader steps down. */
-  drop(): void {
-    for (const asked of [...this.#inFlight, ...this.#queued]) this.#reply(asked, REFUSED)
+  rejectAll(): void {
+    for (const pending of [...this.#inFlight, ...this.#queued]) this.#reply(pending, REJECTED)
     this.#inFlight = []
     this.#queued = []
   }
 
-  #reply({ from, read }: Asked, index: typeof REFUSED): void {
-    const { reads, outbox, term } = this.#node
+  #reply({ from, read }: PendingRead, index: typeof REJECTED): void {
+    const { readStates: reads, outbox, term } = this.#node
     if (from === null) {
       reads.push({ read, index })
       return
@@ -86,7 +86,7 @@ export class ReadRounds<E extends LogEntry> {
     outbox.send(from, { kind: MESSAGE.readIndexReply, term, read, index })
     // The follower cannot serve the read until its own commit index reaches the read index.
     const progress = this.#tracker.get(from)
-    if (progress !== undefined && progress.told < index) progress.nudge = true
+    if (progress !== undefined && progress.sentCommit < index) progress.appendDue = true
   }
 }
 
@@ -103,10 +103,10 @@ export class ReadRequests<E extends LogEntry> {
     this.#node = node
   }
 
-  ask(read: number): void {
-    const { leader, reads, limits, outbox, term } = this.#node
+  request(read: number): void {
+    const { leader, readStates: reads, limits, outbox, term } = this.#node
     if (leader === null || this.#pending.length >= limits.readsMax) {
-      reads.push({ read, index: REFUSED })
+      reads.push({ read, index: REJECTED })
       return
     }
     this.#pending.push(read)
@@ -117,22 +117,22 @@ export class ReadRequests<E extends LogEntry> {
 
   onReply(reply: ReadIndexReply): void {
     if (!this.#pending.includes(reply.read)) return
-    if (reply.index === REFUSED) {
+    if (reply.index === REJECTED) {
       this.#pending = this.#pending.filter((read) => read !== reply.read)
-      this.#node.reads.push({ read: reply.read, index: REFUSED })
+      this.#node.readStates.push({ read: reply.read, index: REJECTED })
       return
     }
     // An index confirmed for a later read is also valid for earlier reads, whose own replies may have been lost.
     let count = 0
     while (count < this.#pending.length && this.#pending[count]! <= reply.read) count++
-    for (const read of this.#pending.splice(0, count)) this.#node.reads.push({ read, index: reply.index })
+    for (const read of this.#pending.splice(0, count)) this.#node.readStates.push({ read, index: reply.index })
   }
 
   /** Rejects the pending reads if the leader or the term has changed, because their replies may never arrive. */
   leaderChanged(): void {
-    const { leader, term, reads } = this.#node
+    const { leader, term, readStates: reads } = this.#node
     if (this.#pending.length === 0 || (this.#leader === leader && this.#term === term)) return
-    for (const read of this.#pending) reads.push({ read, index: REFUSED })
+    for (const read of this.#pending) reads.push({ read, index: REJECTED })
     this.#pending = []
   }
 }

@@ -23,19 +23,19 @@ export class Replication<E extends LogEntry> {
   /** The last append, reused for followers at the same index. Valid within one `pump`, while the log cannot change. */
   #lastAppend: Append<E> | null = null
 
-  constructor(node: Node<E>, cohort: ProgressTracker<E>) {
+  constructor(node: Node<E>, tracker: ProgressTracker<E>) {
     this.#node = node
-    this.#tracker = cohort
+    this.#tracker = tracker
   }
 
   /** Puts everything that may be sent now into the outbox. */
-  pump(nowTick: number, round: number, holdsNotices: boolean): void {
+  pump(nowTick: number, round: number, defersCommitUpdates: boolean): void {
     this.#nowTick = nowTick
-    this.#defersCommitUpdates = holdsNotices
+    this.#defersCommitUpdates = defersCommitUpdates
     for (const progress of this.#tracker.others) {
-      if (!progress.linked || progress.state === 'lost') continue
+      if (!progress.connected || progress.state === 'lost') continue
       // Send the check first, so that the follower runs it before other messages change its term or log.
-      if (progress.reminderDue) this.#sendAckCheck(progress)
+      if (progress.ackCheckDue) this.#sendAckCheck(progress)
       if (progress.heartbeatDue) this.#sendHeartbeat(progress, round)
       if (progress.state === 'replicate') this.#replicate(progress)
       else if (nowTick < progress.retryTick) continue
@@ -46,7 +46,7 @@ export class Replication<E extends LogEntry> {
   }
 
   /** Unpauses probing when the first entries of the term are proposed, so that the first probe carries them. */
-  begin(): void {
+  startProbing(): void {
     for (const progress of this.#tracker.others) progress.paused = false
   }
 
@@ -69,29 +69,29 @@ export class Replication<E extends LogEntry> {
       return
     }
     if (reply.index > log.last || reply.index < progress.match) return
-    const news = reply.index > progress.match
+    const advanced = reply.index > progress.match
     progress.match = reply.index
-    progress.window.acknowledge(reply.index)
+    progress.inflights.acknowledge(reply.index)
     if (progress.next <= reply.index) progress.next = logIndex(reply.index + 1)
-    if (progress.state === 'probe' && (news || reply.index === progress.next - 1)) progress.replicate()
-    else if (progress.state === 'snapshot' && log.termAt(reply.index) !== null) progress.replicate()
+    if (progress.state === 'probe' && (advanced || reply.index === progress.next - 1)) progress.becomeReplicate()
+    else if (progress.state === 'snapshot' && log.termAt(reply.index) !== null) progress.becomeReplicate()
   }
 
   /** The follower is reachable. If it has unacknowledged entries, another append detects whether they were lost. */
   onHeartbeatReply(progress: Progress): void {
     // Do not probe again too soon: a heartbeat reply can overtake the probe's reply, which waits for a sync.
     if (this.#nowTick - progress.probedTick >= this.#node.limits.heartbeatTicks) progress.paused = false
-    progress.nudge = progress.match < progress.next - 1
+    progress.appendDue = progress.match < progress.next - 1
   }
 
   onSnapshotReply(progress: Progress, reply: SnapshotReply): void {
     if (progress.state === 'replicate') return
     if (!reply.installed) this.snapshotFailed(progress.peer)
     // Ignore a reply to an earlier offer, but accept one that arrives after this snapshot was abandoned.
-    else if (reply.index >= progress.offered && reply.index <= this.#node.log.last) {
+    else if (reply.index >= progress.snapshotIndex && reply.index <= this.#node.log.last) {
       const next = logIndex(Math.max(progress.match, reply.index) + 1)
       // Each repeated offer gets a reply. Probing for each could find the log trimmed, and send a needless snapshot.
-      if (progress.state !== 'probe' || progress.next !== next) progress.probe(next)
+      if (progress.state !== 'probe' || progress.next !== next) progress.becomeProbe(next)
       progress.retryTick = 0
     }
   }
@@ -106,8 +106,8 @@ export class Replication<E extends LogEntry> {
   linkDown(peer: PeerId): void {
     const progress = this.#tracker.get(peer)
     if (progress === undefined) return
-    progress.linked = false
-    progress.presentTick = Number.NEGATIVE_INFINITY
+    progress.connected = false
+    progress.lastActiveTick = Number.NEGATIVE_INFINITY
     // Everything in flight is lost.
     if (progress.state !== 'lost') this.#restartProbe(progress)
   }
@@ -115,11 +115,11 @@ export class Replication<E extends LogEntry> {
   linkUp(peer: PeerId): void {
     const progress = this.#tracker.get(peer)
     if (progress === undefined) return
-    progress.linked = true
+    progress.connected = true
     progress.paused = false
     progress.retryTick = 0
     progress.heartbeatDue = true
-    progress.reminderDue = progress.match > 0
+    progress.ackCheckDue = progress.match > 0
   }
 
   fetched(peer: PeerId, entries: readonly E[]): void {
@@ -127,8 +127,8 @@ export class Replication<E extends LogEntry> {
     const progress = this.#tracker.get(peer)
     if (!progress?.fetching) return
     progress.fetching = false
-    const fits = entries.every(({ index, term }, i) => index === progress.next + i && log.termAt(index) === term)
-    if (progress.state !== 'replicate' || entries.length === 0 || !fits || !progress.window.open) return
+    const matches = entries.every(({ index, term }, i) => index === progress.next + i && log.termAt(index) === term)
+    if (progress.state !== 'replicate' || entries.length === 0 || !matches || !progress.inflights.open) return
     this.#sendEntries(progress, entries)
     this.#lastAppend = null
   }
@@ -147,7 +147,7 @@ export class Replication<E extends LogEntry> {
   #sendAckCheck(progress: Progress): void {
     const { outbox, term, log } = this.#node
     const { peer, match: index } = progress
-    progress.reminderDue = false
+    progress.ackCheckDue = false
     outbox.send(peer, { kind: MESSAGE.ackCheck, term, index, entryTerm: log.termAt(index) ?? NO_TERM })
   }
 
@@ -156,7 +156,7 @@ export class Replication<E extends LogEntry> {
     progress.heartbeatDue = false
     const commit = logIndex(Math.min(log.commit, progress.match))
     outbox.send(progress.peer, { kind: MESSAGE.heartbeat, term, commit, round })
-    if (progress.told < commit) progress.told = commit
+    if (progress.sentCommit < commit) progress.sentCommit = commit
   }
 
   /** Sends one append and pauses. It carries entries if they are in memory, so a correct guess costs no round trip. */
@@ -167,8 +167,8 @@ export class Replication<E extends LogEntry> {
       this.#startSnapshot(progress)
       return
     }
-    const atHand = progress.next <= log.last && progress.next >= log.inMemoryFrom
-    const entries = atHand ? this.#entriesFrom(progress.next) : []
+    const inMemory = progress.next <= log.last && progress.next >= log.inMemoryFrom
+    const entries = inMemory ? this.#entriesFrom(progress.next) : []
     this.#send(progress, this.#buildAppend(progress.next, entries))
     progress.paused = true
     progress.probedTick = this.#nowTick
@@ -181,12 +181,12 @@ export class Replication<E extends LogEntry> {
       this.#startSnapshot(progress)
       return
     }
-    while (progress.next <= log.last && progress.window.open && !progress.fetching) {
+    while (progress.next <= log.last && progress.inflights.open && !progress.fetching) {
       if (progress.next < log.inMemoryFrom) this.#fetch(progress)
       else this.#sendEntries(progress, this.#entriesFrom(progress.next))
     }
-    const toTell = Math.min(log.commit, progress.next - 1)
-    if (progress.nudge || (progress.told < toTell && !this.#defersCommitUpdates))
+    const commit = Math.min(log.commit, progress.next - 1)
+    if (progress.appendDue || (progress.sentCommit < commit && !this.#defersCommitUpdates))
       this.#send(progress, this.#buildAppend(progress.next, []))
   }
 
@@ -195,28 +195,29 @@ export class Replication<E extends LogEntry> {
     let bytes = 0
     for (let i = 0; i < entries.length; i++) bytes += entries[i]!.bytes
     progress.next = logIndex(progress.next + entries.length)
-    progress.window.push(logIndex(progress.next - 1), bytes)
+    progress.inflights.push(logIndex(progress.next - 1), bytes)
     this.#send(progress, append)
   }
 
   #send(progress: Progress, append: Append<E>): void {
     this.#node.outbox.send(progress.peer, append)
-    progress.nudge = false
-    progress.told = logIndex(Math.min(append.commit, append.previousIndex + append.entries.length))
+    progress.appendDue = false
+    progress.sentCommit = logIndex(Math.min(append.commit, append.previousIndex + append.entries.length))
   }
 
   #entriesFrom(next: LogIndex): readonly E[] {
     const { log, limits } = this.#node
-    const same = this.#lastAppend
-    if (same !== null && same.previousIndex === next - 1 && same.entries.length > 0) return same.entries
+    const cached = this.#lastAppend
+    if (cached !== null && cached.previousIndex === next - 1 && cached.entries.length > 0) return cached.entries
     return log.slice(next, log.last, limits.appendBytesMax, limits.appendEntriesMax)
   }
 
   #buildAppend(next: LogIndex, entries: readonly E[]): Append<E> {
     const { term, log } = this.#node
     const previousIndex = logIndex(next - 1)
-    const same = this.#lastAppend
-    if (same !== null && same.previousIndex === previousIndex && same.entries.length === entries.length) return same
+    const cached = this.#lastAppend
+    if (cached !== null && cached.previousIndex === previousIndex && cached.entries.length === entries.length)
+      return cached
     const previousTerm = log.termAt(previousIndex)!
     this.#lastAppend = { kind: MESSAGE.append, term, previousIndex, previousTerm, commit: log.commit, entries }
     return this.#lastAppend
@@ -236,7 +237,7 @@ export class Replication<E extends LogEntry> {
 
   #startSnapshot(progress: Progress): void {
     const { log } = this.#node
-    progress.awaitSnapshot(log.applied, log.termAt(log.applied)!)
+    progress.becomeSnapshot(log.applied, log.termAt(log.applied)!)
     this.#sendSnapshotOffer(progress)
     this.#snapshots.push(progress.peer)
   }
@@ -244,28 +245,28 @@ export class Replication<E extends LogEntry> {
   /** The offer is repeated periodically, because the reply may be lost. A follower that has the index replies. */
   #sendSnapshotOffer(progress: Progress): void {
     const { outbox, term, limits } = this.#node
-    const { peer, offered: index, offeredTerm: lastTerm } = progress
+    const { peer, snapshotIndex: index, snapshotTerm: lastTerm } = progress
     outbox.send(peer, { kind: MESSAGE.snapshot, term, index, lastTerm })
     progress.retryTick = this.#nowTick + limits.electionTicksMin
   }
 
   /** Probes again from `match`, or from the end of the log if the follower has acknowledged nothing. */
   #restartProbe(progress: Progress): void {
-    progress.probe(logIndex((progress.match > 0 ? progress.match : this.#node.log.last) + 1))
+    progress.becomeProbe(logIndex((progress.match > 0 ? progress.match : this.#node.log.last) + 1))
   }
 
   #onRejected(progress: Progress, reply: AppendReply): void {
     const { log } = this.#node
     // It rejects an index that it has acknowledged: either the reply is stale, or its directory was rolled back.
-    if (progress.match > 0 && reply.index <= progress.match) progress.reminderDue = true
+    if (progress.match > 0 && reply.index <= progress.match) progress.ackCheckDue = true
     if (progress.state === 'replicate') {
       // An append was lost, unless the index has since been acknowledged, in which case the rejection is stale.
       if (reply.index > progress.match) this.#restartProbe(progress)
     } else if (progress.state === 'probe' && reply.index === progress.next - 1) {
       const hint = logIndex(Math.min(reply.hintIndex, log.last))
       // Skip back to the last local entry whose term the follower may share.
-      const agree = reply.hintTerm > 0 ? log.lastAtMost(hint, reply.hintTerm) : hint
-      progress.probe(logIndex(Math.max(progress.match, Math.min(reply.index - 1, agree)) + 1))
+      const candidate = reply.hintTerm > 0 ? log.lastAtMost(hint, reply.hintTerm) : hint
+      progress.becomeProbe(logIndex(Math.max(progress.match, Math.min(reply.index - 1, candidate)) + 1))
     }
   }
 }

@@ -1,7 +1,7 @@
 /** A live, read-only view of the Raft core. Reading it copies no state. */
 import type { LogIndex, PeerId, Term } from '@leasehold/protocol'
 import type { Node } from './node.js'
-import type { Configuration, LogEntry, LostWord, PeerProgress, RaftStatus, Role } from './types.js'
+import type { Configuration, DataLoss, LogEntry, PeerProgress, RaftStatus, Role } from './types.js'
 
 export class StatusView<E extends LogEntry> implements RaftStatus {
   readonly #node: Node<E>
@@ -36,7 +36,7 @@ export class StatusView<E extends LogEntry> implements RaftStatus {
   get configuration(): Configuration {
     return this.#node.membership.configuration
   }
-  get lost(): LostWord | null {
+  get lost(): DataLoss | null {
     return this.#node.lost
   }
   get progress(): readonly PeerProgress[] {

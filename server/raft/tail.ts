@@ -38,13 +38,13 @@ export class Tail<E extends LogEntry> {
   }
 
   /** Removes the entries from `from` on. */
-  cut(from: LogIndex): void {
-    if (from <= this.#first) this.restart(from)
+  truncate(from: LogIndex): void {
+    if (from <= this.#first) this.reset(from)
     else while (this.#first + this.count > from) this.#bytes -= this.#entries.pop()!.bytes
   }
 
   /** Removes all entries. `first` is the index of the next entry to be added. */
-  restart(first: LogIndex): void {
+  reset(first: LogIndex): void {
     this.#entries = []
     this.#head = 0
     this.#first = first

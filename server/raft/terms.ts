@@ -43,12 +43,12 @@ export class Terms {
   }
 
   /** Records the term of a newly appended entry. */
-  add(index: LogIndex, of: Term): void {
-    if (of !== this.last) this.#runs.push({ term: of, from: index })
+  add(index: LogIndex, entryTerm: Term): void {
+    if (entryTerm !== this.last) this.#runs.push({ term: entryTerm, from: index })
   }
 
   /** Removes the entries from `from` on. */
-  cut(from: LogIndex): void {
+  truncate(from: LogIndex): void {
     while (this.#runs.length > 1 && this.#runs[this.#runs.length - 1]!.from >= from) this.#runs.pop()
   }
 
@@ -61,10 +61,10 @@ export class Terms {
   }
 
   /** The last index at or before `index` whose term is at most `maxTerm`, or `base - 1` if there is none. */
-  lastAtMost(index: LogIndex, of: Term): LogIndex {
+  lastAtMost(index: LogIndex, maxTerm: Term): LogIndex {
     for (let i = this.#find(index), end = index as number; i >= 0; i--) {
       const run = this.#runs[i]!
-      if (run.term <= of) return logIndex(end)
+      if (run.term <= maxTerm) return logIndex(end)
       end = run.from - 1
     }
     return logIndex(this.#base - 1)

@@ -61,18 +61,18 @@ export const MESSAGE = {
   lost: 15,
 } as const
 
-interface Sent {
+interface MessageBase {
   readonly term: Term
 }
 
-export interface PreVote extends Sent {
+export interface VoteRequest extends MessageBase {
   readonly kind: typeof MESSAGE.preVote | typeof MESSAGE.vote
   readonly lastIndex: LogIndex
   readonly lastTerm: Term
   /** Set for a leadership transfer. Voters then consider the request even if they are in contact with a leader. */
   readonly transfer: boolean
 }
-export interface VoteReply extends Sent {
+export interface VoteReply extends MessageBase {
   readonly kind: typeof MESSAGE.preVoteReply | typeof MESSAGE.voteReply
   readonly granted: boolean
   /**
@@ -83,14 +83,14 @@ export interface VoteReply extends Sent {
   readonly commit: LogIndex
   readonly commitTerm: Term
 }
-export interface Append<E extends LogEntry> extends Sent {
+export interface Append<E extends LogEntry> extends MessageBase {
   readonly kind: typeof MESSAGE.append
   readonly previousIndex: LogIndex
   readonly previousTerm: Term
   readonly commit: LogIndex
   readonly entries: readonly E[]
 }
-export interface AppendReply extends Sent {
+export interface AppendReply extends MessageBase {
   readonly kind: typeof MESSAGE.appendReply
   readonly accepted: boolean
   /** If accepted, the log matches and is synced up to this index. If rejected, the append's `previousIndex`. */
@@ -99,58 +99,58 @@ export interface AppendReply extends Sent {
   readonly hintIndex: LogIndex
   readonly hintTerm: Term
 }
-export interface Heartbeat extends Sent {
+export interface Heartbeat extends MessageBase {
   readonly kind: typeof MESSAGE.heartbeat
   /** Never above the follower's match index. */
   readonly commit: LogIndex
   /** The read round to confirm, or 0 for none. The reply echoes it. */
   readonly round: number
 }
-export interface HeartbeatReply extends Sent {
+export interface HeartbeatReply extends MessageBase {
   readonly kind: typeof MESSAGE.heartbeatReply
   readonly round: number
 }
-export interface SnapshotOffer extends Sent {
+export interface SnapshotOffer extends MessageBase {
   readonly kind: typeof MESSAGE.snapshot
   readonly index: LogIndex
   readonly lastTerm: Term
 }
-export interface SnapshotReply extends Sent {
+export interface SnapshotReply extends MessageBase {
   readonly kind: typeof MESSAGE.snapshotReply
   readonly installed: boolean
   /** The follower's commit index afterward. */
   readonly index: LogIndex
 }
-export interface TimeoutNow extends Sent {
+export interface TimeoutNow extends MessageBase {
   readonly kind: typeof MESSAGE.timeoutNow
 }
-export interface ReadIndex extends Sent {
+export interface ReadIndex extends MessageBase {
   readonly kind: typeof MESSAGE.readIndex
   /** The read's id, chosen by the sender. */
   readonly read: number
 }
-export interface ReadIndexReply extends Sent {
+export interface ReadIndexReply extends MessageBase {
   readonly kind: typeof MESSAGE.readIndexReply
   readonly read: number
   /** The read index, or 0 if the read was rejected (by a non-leader, or a full queue) and should be retried. */
   readonly index: LogIndex
 }
 
-export interface Reminder extends Sent {
+export interface AckCheck extends MessageBase {
   readonly kind: typeof MESSAGE.ackCheck
   /** An index that the follower has acknowledged in this term. */
   readonly index: LogIndex
   /** The term of that entry, or 0 if the leader has trimmed it, which implies that it is committed. */
   readonly entryTerm: Term
 }
-export interface Lost extends Sent {
+export interface Lost extends MessageBase {
   readonly kind: typeof MESSAGE.lost
   /** The index in the `AckCheck`. */
   readonly index: LogIndex
 }
 
 export type Message<E extends LogEntry> =
-  | PreVote
+  | VoteRequest
   | VoteReply
   | Append<E>
   | AppendReply
@@ -161,10 +161,10 @@ export type Message<E extends LogEntry> =
   | TimeoutNow
   | ReadIndex
   | ReadIndexReply
-  | Reminder
+  | AckCheck
   | Lost
 
-export interface Addressed<E extends LogEntry> {
+export interface Envelope<E extends LogEntry> {
   readonly to: PeerId
   readonly message: Message<E>
 }
@@ -178,7 +178,7 @@ export interface Write<E extends LogEntry> {
   readonly hardState: HardState | null
   /** In order. The first may replace a suffix of the log. */
   readonly entries: readonly E[]
-  readonly replies: readonly Addressed<E>[]
+  readonly replies: readonly Envelope<E>[]
 }
 
 /**
@@ -204,7 +204,7 @@ export interface ReadState {
 export type Role = 'follower' | 'preCandidate' | 'candidate' | 'leader'
 
 /** An acknowledged entry that is missing from the data directory. */
-export interface LostWord {
+export interface DataLoss {
   /** The leader that received the acknowledgment, in `term`. */
   readonly leader: PeerId
   readonly term: Term
@@ -225,7 +225,7 @@ export interface RaftStatus {
    * Null unless the data directory was rolled back. Once it is set, this member does not vote, acknowledge or campaign.
    * It only reports the loss in reply to an `AckCheck`, and the process must exit.
    */
-  readonly lost: LostWord | null
+  readonly lost: DataLoss | null
   /** The progress of every other member. Empty unless this member is the leader. */
   readonly progress: readonly PeerProgress[]
 }
@@ -277,12 +277,12 @@ export interface RaftCore<E extends LogEntry> {
   /** The next tick has nothing to do, so the driver may deliver it together with the following one. */
   readonly idle: boolean
   /** Leader only: how many more bytes may be proposed before some commit. Negative if the limit was exceeded. */
-  readonly roomBytes: number
+  readonly proposalBytesLeft: number
   /**
    * Leader only: if true, a new commit index is not sent on its own, but with the next entries, heartbeat or read
    * reply. This saves messages when more entries follow soon. Initially false.
    */
-  holdsNotices: boolean
+  defersCommitUpdates: boolean
   /** Leader only: whether a configuration entry may be proposed now. If not, `propose` throws on one. */
   readonly mayReconfigure: boolean
 
@@ -322,7 +322,7 @@ export interface RaftCore<E extends LogEntry> {
   /** Sending a snapshot to this follower failed. The core retries later. */
   snapshotFailed(to: PeerId): void
   /** Starts a leadership transfer. False unless `to` is a connected, replicating voter, or if another has started. */
-  handOver(to: PeerId): boolean
+  transferLeadership(to: PeerId): boolean
   /** Campaigns immediately. For a single voter, and for tests. */
   campaign(): void
 
@@ -331,7 +331,7 @@ export interface RaftCore<E extends LogEntry> {
    * Messages to send immediately. They include the leader's appends, which are sent in parallel with its own sync.
    * Peers that get the same append get the same object, so it needs to be encoded only once.
    */
-  takeMessages(): readonly Addressed<E>[]
+  takeMessages(): readonly Envelope<E>[]
   /** Null if there is nothing to write, or a write is in flight. */
   takeWrite(): Write<E> | null
   /** The next entries that are committed and synced locally, in order. */

@@ -115,7 +115,14 @@ export const REPLICA_LIMITS = {
 
 /** Throws RangeError if the limits are inconsistent. */
 export function assertReplicaLimits(l: { readonly [K in keyof typeof REPLICA_LIMITS]: number }): void {
-  const { tickMs, electionMsMin, electionMsMax, handoverMsMax, readMsMax, promptCommands } = LOG_LIMITS
+  const {
+    tickMs,
+    electionMsMin,
+    electionMsMax,
+    transferMsMax: handoverMsMax,
+    readMsMax,
+    smallWriteCommands: promptCommands,
+  } = LOG_LIMITS
   const relations: [boolean, string][] = [
     [l.stallMsMax === electionMsMin, 'a stall too short to cause an election counts in full'],
     [l.idleFlushMs + tickMs <= l.checkpointMs, 'an idle member checkpoints as promptly as a busy one'],

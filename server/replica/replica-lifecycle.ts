@@ -200,7 +200,7 @@ export class ReplicaLifecycle implements Replica {
   transferLeadership(member: string): boolean {
     const voters = this.state.configuration?.voters ?? []
     const peer = voters.find((one) => one === member || memberOf(one) === member)
-    return peer !== undefined && this.#log.handOver(peer)
+    return peer !== undefined && this.#log.transferLeadership(peer)
   }
 
   readBarrier(): Promise<void> {
@@ -230,7 +230,7 @@ export class ReplicaLifecycle implements Replica {
   }
   sendToPeer(peer: PeerId, body: Uint8Array): boolean {
     if (this.#applier.format < QUOTA_FORMAT || body.length > REPLICA_LIMITS.peerMessageBytesMax) return false
-    return this.#log.send(peer, { kind: FORWARD.told, term: this.#log.status.term, body })
+    return this.#log.send(peer, { kind: FORWARD.peerMessage, term: this.#log.status.term, body })
   }
   onPeerMessage(listener: PeerMessageListener): () => void {
     return this.#applier.draws.onPeerMessage(listener)
@@ -270,7 +270,7 @@ export class ReplicaLifecycle implements Replica {
       this.#telemetry.log('warn', 'disk too slow to lead')
     if (this.#log.leading && nowMs - this.#historyCheckedMs >= REPLICA_LIMITS.historyCheckMs) this.#trimHistory(nowMs)
     if (nowMs - this.#reportedMs >= REPLICA_LIMITS.reportMs) this.#report(nowMs)
-    return idle && !this.#store.flushing && this.#log.leaveOut()
+    return idle && !this.#store.flushing && this.#log.skipNextTick()
   }
 
   #trimHistory(nowMs: number): void {
@@ -324,7 +324,7 @@ export class ReplicaLifecycle implements Replica {
     const nowMs = this.#clock.monotonicMs()
     if (nowMs - this.#transferredMs < REPLICA_LIMITS.transferRetryMs) return false
     const { spaceGuard } = this.#applier
-    const done = this.#log.handOver(null, (peer) => spaceGuard.hasSpace(peer))
+    const done = this.#log.transferLeadership(null, (peer) => spaceGuard.hasSpace(peer))
     if (done) this.#transferredMs = nowMs
     return done
   }
@@ -363,8 +363,8 @@ export class ReplicaLifecycle implements Replica {
     try {
       // A leadership transfer avoids an election timeout. Commands in flight complete through the new leader.
       const nowMs = this.#clock.monotonicMs()
-      const transferring = this.#log.handOver(null)
-      if (transferring) await Promise.race([this.#applier.waitForStepDown(nowMs + LOG_LIMITS.handoverMsMax), timeout])
+      const transferring = this.#log.transferLeadership(null)
+      if (transferring) await Promise.race([this.#applier.waitForStepDown(nowMs + LOG_LIMITS.transferMsMax), timeout])
       await Promise.race([this.#applier.drain(nowMs + REPLICA_LIMITS.drainMsMax), timeout])
       this.#ticks.stop()
       await Promise.race([this.#log.close().then(() => this.#store.close()), timeout])

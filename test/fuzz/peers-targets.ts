@@ -66,7 +66,7 @@ export const TARGETS: Targets = {
   'forwarded message': {
     samples: [
       pack([FORWARD.batch, 2, 'n1', 1, 1, BATCH]),
-      pack([FORWARD.standing, 2, 7, false]),
+      pack([FORWARD.health, 2, 7, false]),
       pack([FORWARD.draw, 2, 'n1', 1, 1, 1, 'api', 1, 5, 0, 1, 'api', 1, 10, 1, 1]),
     ],
     bytesMax,

@@ -6,25 +6,31 @@ import t from 'tap'
 import { Cluster, type Member } from '../replica/support/cluster.js'
 import { acquire, assertSameHistory } from '../replica/support/commands.js'
 
-const { applyBytes, behindEntries, breathMsMax, snapshotRestMsMax, snapshotStallMsMax } = LOG_LIMITS
-const TOGETHER = 20
+const {
+  applyBytes,
+  catchUpEntries: behindEntries,
+  catchUpPauseMsMax: breathMsMax,
+  snapshotPauseMsMax: snapshotRestMsMax,
+  snapshotStallMsMax,
+} = LOG_LIMITS
+const BATCH_SIZE = 20
 
 /** Three members, one of which is partitioned while the others commit `batches` large batches. */
-async function missed(batches: number, options: Partial<ReplicaOptions> = {}) {
+async function clusterWithLaggard(batches: number, options: Partial<ReplicaOptions> = {}) {
   const cluster = await Cluster.of(3, 1, options)
-  const [behind, other] = cluster.followers as [Member, Member]
+  const [laggard, other] = cluster.followers as [Member, Member]
   const { leader } = cluster
-  for (const one of [leader, other]) cluster.network.cut(behind.peer, one.peer)
+  for (const one of [leader, other]) cluster.network.cut(laggard.peer, one.peer)
   for (let batch = 0; batch < batches; batch++) {
     const name = (i: number) => `${batch}/${i}/`.padEnd(200, 'x')
-    const asked = Array.from({ length: TOGETHER }, (_, i) => leader.submit(acquire(name(i))))
-    await cluster.until(asked.at(-1)!.last)
+    const submitted = Array.from({ length: BATCH_SIZE }, (_, i) => leader.submit(acquire(name(i))))
+    await cluster.until(submitted.at(-1)!.last)
   }
   await cluster.run(400)
-  return { cluster, behind }
+  return { cluster, behind: laggard }
 }
 
-async function upToDate(cluster: Cluster, { replica }: Member): Promise<void> {
+async function waitForCatchUp(cluster: Cluster, { replica }: Member): Promise<void> {
   const { commitIndex } = cluster.leader.replica.status
   while (replica.status.appliedIndex < commitIndex) await cluster.run(20)
 }
@@ -40,110 +46,110 @@ function busyClock({ clock }: Member) {
   return { real, work }
 }
 
-interface Share {
+interface Slice {
   readonly atMs: number
   bytes: number
   entries: number
 }
 
 /** Records what the member applies in each time slice. Each entry takes 1 ms. */
-function sharesOf(member: Member): Share[] {
-  const shares: Share[] = []
+function recordSlices(member: Member): Slice[] {
+  const slices: Slice[] = []
   const { real, work } = busyClock(member)
   const { machine } = member
   const apply = machine.apply.bind(machine)
-  let share: Share | null = null
+  let slice: Slice | null = null
   machine.apply = (entry) => {
-    if (share === null) {
-      share = { atMs: real(), bytes: 0, entries: 0 }
-      shares.push(share)
-      queueMicrotask(() => (share = null))
+    if (slice === null) {
+      slice = { atMs: real(), bytes: 0, entries: 0 }
+      slices.push(slice)
+      queueMicrotask(() => (slice = null))
     }
-    share.bytes += (entry as unknown as { bytes: number }).bytes
-    share.entries++
+    slice.bytes += (entry as unknown as { bytes: number }).bytes
+    slice.entries++
     work(1)
     return apply(entry)
   }
-  return shares
+  return slices
 }
 
 t.test('missed entries are applied in time slices, with a pause after each', async (t) => {
   const batches = 2 * behindEntries
-  const { cluster, behind } = await missed(batches)
-  const shares = sharesOf(behind)
+  const { cluster, behind: laggard } = await clusterWithLaggard(batches)
+  const slices = recordSlices(laggard)
   cluster.network.heal()
-  await upToDate(cluster, behind)
+  await waitForCatchUp(cluster, laggard)
   let left = batches
-  let rests = 0
-  for (const [i, { atMs, entries, bytes }] of shares.entries()) {
+  let pauses = 0
+  for (const [i, { atMs, entries, bytes }] of slices.entries()) {
     left -= entries
     // A member that has almost caught up no longer pauses.
     if (left < behindEntries) break
     if (entries === 1) continue
     t.ok(bytes <= applyBytes, `${bytes} bytes`)
-    const restMs = shares[i + 1]!.atMs - atMs
-    t.ok(restMs >= Math.min(entries, breathMsMax), `${restMs} ms after ${entries} entries`)
-    rests++
+    const pauseMs = slices[i + 1]!.atMs - atMs
+    t.ok(pauseMs >= Math.min(entries, breathMsMax), `${pauseMs} ms after ${entries} entries`)
+    pauses++
   }
-  t.ok(rests >= 3)
+  t.ok(pauses >= 3)
   await assertSameHistory(t, cluster)
   await cluster.close()
 })
 
 /** Records the snapshot chunks that the member processes. Chunk i takes `durationsMs[i]`, or 1 ms by default. */
-function piecesOf(member: Member, took: readonly number[]) {
+function recordChunks(member: Member, durationsMs: readonly number[]) {
   const { real, work } = busyClock(member)
   const { store } = member
   const receive = store.receiveSnapshot.bind(store)
-  const taken: { atMs: number; tookMs: number }[] = []
+  const chunks: { atMs: number; tookMs: number }[] = []
   store.receiveSnapshot = () => {
     const incoming = receive()
     const add = incoming.add.bind(incoming)
     incoming.add = async (chunk) => {
-      const tookMs = took[taken.length] ?? 1
-      taken.push({ atMs: real(), tookMs })
+      const tookMs = durationsMs[chunks.length] ?? 1
+      chunks.push({ atMs: real(), tookMs })
       work(tookMs)
       await add(chunk)
     }
     return incoming
   }
-  return taken
+  return chunks
 }
 
 t.test('a snapshot receiver pauses after each chunk for twice as long as it worked', async (t) => {
-  const { cluster, behind } = await missed(80, { tailEntries: 8 })
-  const took = [4, 4, 500]
-  const taken = piecesOf(behind, took)
+  const { cluster, behind: laggard } = await clusterWithLaggard(80, { tailEntries: 8 })
+  const durationsMs = [4, 4, 500]
+  const chunks = recordChunks(laggard, durationsMs)
   cluster.network.heal()
-  await upToDate(cluster, behind)
-  t.ok(taken.length > took.length + 1, `${taken.length} chunks`)
-  for (const [i, { atMs, tookMs }] of taken.slice(0, -1).entries()) {
-    const restMs = taken[i + 1]!.atMs - atMs
-    t.ok(restMs >= Math.min(2 * tookMs, snapshotRestMsMax), `${restMs} ms after ${tookMs}`)
-    t.ok(restMs < 2 * snapshotRestMsMax)
+  await waitForCatchUp(cluster, laggard)
+  t.ok(chunks.length > durationsMs.length + 1, `${chunks.length} chunks`)
+  for (const [i, { atMs, tookMs }] of chunks.slice(0, -1).entries()) {
+    const pauseMs = chunks[i + 1]!.atMs - atMs
+    t.ok(pauseMs >= Math.min(2 * tookMs, snapshotRestMsMax), `${pauseMs} ms after ${tookMs}`)
+    t.ok(pauseMs < 2 * snapshotRestMsMax)
   }
   await assertSameHistory(t, cluster)
   await cluster.close()
 })
 
 t.test('a delayed snapshot chunk from a former leader does not stall the transfer', async (t) => {
-  const { cluster, behind } = await missed(80, { tailEntries: 8 })
-  const late = cluster.followers.find((one) => one !== behind)!
-  piecesOf(behind, [4, 4, 4])
-  let came = false
+  const { cluster, behind: laggard } = await clusterWithLaggard(80, { tailEntries: 8 })
+  const formerLeader = cluster.followers.find((one) => one !== laggard)!
+  recordChunks(laggard, [4, 4, 4])
+  let replayed = false
   cluster.network.swallow = ({ from, to, channel, bytes }) => {
-    if (to !== behind.peer || channel !== CHANNEL.bulk || came) return false
-    came = true
+    if (to !== laggard.peer || channel !== CHANNEL.bulk || replayed) return false
+    replayed = true
     // Replay the first chunk as if from another member, just after the leader's copy.
-    behind.clock.after(1, () => cluster.network.deliver({ from: late.peer, to, channel, bytes }))
+    laggard.clock.after(1, () => cluster.network.deliver({ from: formerLeader.peer, to, channel, bytes }))
     t.equal(from, cluster.leader.peer)
     return false
   }
   cluster.network.heal()
-  const healedMs = behind.clock.monotonicMs()
-  await upToDate(cluster, behind)
-  const tookMs = behind.clock.monotonicMs() - healedMs
-  t.ok(came)
+  const healedMs = laggard.clock.monotonicMs()
+  await waitForCatchUp(cluster, laggard)
+  const tookMs = laggard.clock.monotonicMs() - healedMs
+  t.ok(replayed)
   t.ok(tookMs < snapshotStallMsMax / 4, `${tookMs} ms`)
   await assertSameHistory(t, cluster)
   await cluster.close()

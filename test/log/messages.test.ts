@@ -11,17 +11,17 @@ import {
   term,
   wallMs,
 } from '@leasehold/protocol'
-import { FORWARD, type Forward, REFUSAL, type ReplicaEntry } from '@leasehold/server/log'
+import { FORWARD, type Forward, REJECTION, type ReplicaEntry } from '@leasehold/server/log'
 import { MESSAGE, type Message } from '@leasehold/server/raft'
 import t from 'tap'
-import { carried } from '#server/log/log-entry.js'
+import { toReplicaEntry } from '#server/log/log-entry.js'
 import {
   decodeForward,
   decodeMessage,
   encodeForward,
   encodeMessage,
   MESSAGE_LIMITS,
-  NewerEntry,
+  NewerEntryError,
 } from '#server/log/messages.js'
 import { commands, holds, refused, same } from '../protocol/support.js'
 import fc from '../support/fast-check.js'
@@ -45,7 +45,7 @@ const entries: fc.Arbitrary<ReplicaEntry> = fc
     batch: fc.oneof(fc.constant(0), natural),
     commands: fc.array(commands, { maxLength: 4 }),
   })
-  .map(carried)
+  .map(toReplicaEntry)
 
 const kinds = <K extends number>(...all: K[]) => fc.constantFrom(...all)
 
@@ -101,14 +101,14 @@ const forwards: fc.Arbitrary<Forward> = fc.oneof(
     body: fc.uint8Array({ maxLength: 300 }),
   }),
   fc.record({
-    kind: kinds(FORWARD.refusal),
+    kind: kinds(FORWARD.rejection),
     term: terms,
     run: natural.map(run),
     batch: natural,
-    reason: fc.constantFrom(...Object.values(REFUSAL)),
+    reason: fc.constantFrom(...Object.values(REJECTION)),
   }),
   fc.record({
-    kind: kinds(FORWARD.standing),
+    kind: kinds(FORWARD.health),
     term: terms,
     applied: indexes,
     diskLow: fc.boolean(),
@@ -124,7 +124,7 @@ const codecs = [
 ] as const
 
 /** Whether `act` throws a ProtocolError. Any other exception fails the test. */
-function refuses(act: () => unknown): boolean {
+function rejects(act: () => unknown): boolean {
   try {
     act()
     return false
@@ -160,8 +160,8 @@ for (const { name, decode, bytes } of codecs) {
     holds(
       t,
       fc.property(bytes, (whole) => {
-        for (let end = 0; end < whole.length; end++) if (!refuses(() => decode(whole.subarray(0, end)))) return false
-        return refuses(() => decode(Uint8Array.of(...whole, 0)))
+        for (let end = 0; end < whole.length; end++) if (!rejects(() => decode(whole.subarray(0, end)))) return false
+        return rejects(() => decode(Uint8Array.of(...whole, 0)))
       }),
       60,
     )
@@ -170,7 +170,7 @@ for (const { name, decode, bytes } of codecs) {
     holds(
       t,
       fc.property(fc.uint8Array({ maxLength: 80 }), (garbage) => {
-        refuses(() => decode(garbage))
+        rejects(() => decode(garbage))
       }),
       3_000,
     )
@@ -180,7 +180,7 @@ for (const { name, decode, bytes } of codecs) {
       fc.property(bytes, fc.array(change, { minLength: 1, maxLength: 4 }), (whole, changes) => {
         const broken = Uint8Array.from(whole)
         for (const [at, byte] of changes) broken[at % broken.length] = byte
-        refuses(() => decode(broken))
+        rejects(() => decode(broken))
       }),
       3_000,
     )
@@ -188,7 +188,7 @@ for (const { name, decode, bytes } of codecs) {
 }
 
 const entry = (commands: readonly Command[], batch = 0): ReplicaEntry =>
-  carried({
+  toReplicaEntry({
     term: term(3),
     index: logIndex(9),
     timeMs: clusterMs(5),
@@ -256,15 +256,15 @@ t.test('a decoding error names the problem', async (t) => {
     [[MESSAGE.append, 1, 0, 0, 0, [[1, 2, 3, 4, 'n', 5, 6, 'text']]], /body must be bytes/],
     [[MESSAGE.append, 1, 0, 0, 0, [[1, 2, 3, 4, 'n', 5, 6, Uint8Array.of(0x91, 0x91, 0x7f)]]], /does not know/],
   ]
-  for (const [fields, sentence] of cases) refused(t, () => decodeMessage(pack(fields)), 'INVALID_ARGUMENT', sentence)
+  for (const [fields, pattern] of cases) refused(t, () => decodeMessage(pack(fields)), 'INVALID_ARGUMENT', pattern)
   refused(t, () => decodeForward(pack([9, 1])), 'INVALID_ARGUMENT', /kind/)
-  refused(t, () => decodeForward(pack([FORWARD.refusal, 1, 1, 1, 77])), 'INVALID_ARGUMENT', /reason 77/)
+  refused(t, () => decodeForward(pack([FORWARD.rejection, 1, 1, 1, 77])), 'INVALID_ARGUMENT', /reason 77/)
 })
 
 t.test('a health report from 0.2.0 has no budget', async (t) => {
-  const standing = decodeForward(pack([FORWARD.standing, 1, 2, false]))
-  t.strictSame(standing, { kind: FORWARD.standing, term: 1, applied: 2, diskLow: false })
-  t.same(unpack(encodeForward(standing)), [FORWARD.standing, 1, 2, false])
+  const report = decodeForward(pack([FORWARD.health, 1, 2, false]))
+  t.strictSame(report, { kind: FORWARD.health, term: 1, applied: 2, diskLow: false })
+  t.same(unpack(encodeForward(report)), [FORWARD.health, 1, 2, false])
 })
 
 t.test('extra fields from a later version are ignored in a message, but rejected in an entry', async (t) => {
@@ -293,7 +293,7 @@ t.test('extra fields from a later version are ignored in a message, but rejected
       decodeMessage(pack([MESSAGE.append, 1, 0, 0, 0, [entry]]))
       t.fail('the entry was accepted')
     } catch (error) {
-      t.ok(error instanceof NewerEntry, String(error))
+      t.ok(error instanceof NewerEntryError, String(error))
     }
   }
 })

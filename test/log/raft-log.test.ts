@@ -1,12 +1,12 @@
 import { clusterMs, INTERNAL_OP, logIndex, run, term, wallMs } from '@leasehold/protocol'
-import { type Draft, type LogFollower, RaftLog } from '@leasehold/server/log'
+import { type Draft, type LogListener, RaftLog } from '@leasehold/server/log'
 import { silent } from '@leasehold/server/ports'
 import t from 'tap'
 import { FakeStore } from '../replica/support/fakes.js'
 import { realRandom } from '../support/real.js'
 import { VirtualClock } from '../support/virtual-clock.js'
 
-const beat = (timeMs: number): Draft => ({
+const timeEntry = (timeMs: number): Draft => ({
   timeMs: clusterMs(timeMs),
   wallMs: wallMs(0),
   member: 'm',
@@ -16,61 +16,61 @@ const beat = (timeMs: number): Draft => ({
 })
 
 /** A single-member log on a fake store, whose flushes the test can hold and release. */
-function alone(store = new FakeStore()) {
-  const told: string[] = []
+function createLog(store = new FakeStore()) {
+  const calls: string[] = []
   const fatals: Error[] = []
-  const follower: LogFollower = {
+  const listener: LogListener = {
     configuration: null,
     format: 1,
-    apply: (entry) => told.push(`apply ${entry.index}`),
-    lead: (leads, baseMs) => told.push(`lead ${leads} at ${baseMs}`),
-    follow: (_term, leader) => told.push(`follow ${leader}`),
-    room: () => told.push('room'),
-    flushing: () => {},
-    flushed: () => {},
-    forwarded: () => {},
-    linked: () => {},
+    apply: (entry) => calls.push(`apply ${entry.index}`),
+    onLeading: (leaderTerm, baseMs) => calls.push(`lead ${leaderTerm} at ${baseMs}`),
+    onFollowing: (_term, leader) => calls.push(`follow ${leader}`),
+    onReady: () => calls.push('room'),
+    beforeFlush: () => {},
+    onFlushed: () => {},
+    onForward: () => {},
+    onLinkChange: () => {},
     checkpoint: () => {},
-    replacement: () => [],
-    installed: () => {},
+    prepareSnapshot: () => [],
+    onSnapshotInstalled: () => {},
   }
   const fatal = (error: Error) => void fatals.push(error)
-  const parts = { store, clock: new VirtualClock(), random: realRandom, telemetry: silent, transport: null, fatal }
-  return { told, fatals, follower, store, log: new RaftLog(parts) }
+  const deps = { store, clock: new VirtualClock(), random: realRandom, telemetry: silent, transport: null, fatal }
+  return { told: calls, fatals, follower: listener, store, log: new RaftLog(deps) }
 }
 
 /** A log that is the leader and has applied its first entry. */
-async function leading() {
-  const world = alone()
-  world.store.held = true
-  await world.log.start(world.follower)
-  world.store.release()
-  world.log.append([beat(1)])
-  world.store.release()
-  world.told.length = 0
-  return world
+async function createLeader() {
+  const fixture = createLog()
+  fixture.store.held = true
+  await fixture.log.start(fixture.follower)
+  fixture.store.release()
+  fixture.log.append([timeEntry(1)])
+  fixture.store.release()
+  fixture.told.length = 0
+  return fixture
 }
 
 t.test('a single member becomes leader only after its new term is on disk', async (t) => {
-  const { told, follower, store, log } = alone()
+  const { told: calls, follower: listener, store, log } = createLog()
   store.held = true
   await t.rejects(log.readBarrier(), { code: 'NO_QUORUM' })
-  await log.start(follower)
+  await log.start(listener)
   t.equal(log.leading, false)
   t.equal(log.ready, false)
-  t.throws(() => log.append([beat(0)]), /only a leader/)
+  t.throws(() => log.append([timeEntry(0)]), /only a leader/)
   store.release()
   t.same(
-    told.filter((line) => line.startsWith('lead')),
+    calls.filter((line) => line.startsWith('lead')),
     ['lead 1 at 0'],
   )
   t.match(log.status, { term: term(1), role: 'leader', leader: 'm', commitIndex: 0, lastIndex: 0 })
-  await t.rejects(log.start(follower), /once/)
+  await t.rejects(log.start(listener), /once/)
 })
 
 t.test('a read waits until an entry of the current term is committed', async (t) => {
-  const { follower, store, log } = alone()
-  await log.start(follower)
+  const { follower: listener, store, log } = createLog()
+  await log.start(listener)
   store.held = true
   store.release()
   let done = false
@@ -79,7 +79,7 @@ t.test('a read waits until an entry of the current term is committed', async (t)
   })
   await new Promise(setImmediate)
   t.equal(done, false)
-  log.append([beat(1)])
+  log.append([timeEntry(1)])
   store.release()
   log.tick()
   log.tick()
@@ -90,25 +90,25 @@ t.test('a read waits until an entry of the current term is committed', async (t)
 })
 
 t.test('a large append takes one flush, and the next batch may be sealed before it is applied', async (t) => {
-  const { told, store, log } = await leading()
-  const drafts = Array.from({ length: 20 }, () => beat(5))
-  t.equal(log.append([...drafts, beat(6)]), 2)
+  const { told: calls, store, log } = await createLeader()
+  const drafts = Array.from({ length: 20 }, () => timeEntry(5))
+  t.equal(log.append([...drafts, timeEntry(6)]), 2)
   t.equal(log.ready, false)
-  t.same(told, [], 'no callback runs during append')
+  t.same(calls, [], 'no callback runs during append')
   store.release()
-  t.same(told, ['room', ...Array.from({ length: 21 }, (_, i) => `apply ${i + 2}`)])
-  t.throws(() => log.append([beat(4)]), /must not decrease/)
+  t.same(calls, ['room', ...Array.from({ length: 21 }, (_, i) => `apply ${i + 2}`)])
+  t.throws(() => log.append([timeEntry(4)]), /must not decrease/)
 })
 
 t.test('a small append is applied before the next batch may be sealed', async (t) => {
-  const { told, store, log } = await leading()
-  log.append([beat(5), beat(6)])
+  const { told: calls, store, log } = await createLeader()
+  log.append([timeEntry(5), timeEntry(6)])
   store.release()
-  t.same(told, ['apply 2', 'apply 3', 'room'])
+  t.same(calls, ['apply 2', 'apply 3', 'room'])
 })
 
 t.test('the log is not ready during another flush of the same store', async (t) => {
-  const { store, log } = await leading()
+  const { store, log } = await createLeader()
   t.equal(log.ready, true)
   store.flush(() => {})
   t.equal(log.ready, false)
@@ -117,8 +117,8 @@ t.test('the log is not ready during another flush of the same store', async (t) 
 })
 
 t.test('close waits for the append in flight, and ends leadership', async (t) => {
-  const { told, store, log } = await leading()
-  log.append([beat(5)])
+  const { told: calls, store, log } = await createLeader()
+  log.append([timeEntry(5)])
   let closed = false
   const closing = log.close().then(() => {
     closed = true
@@ -127,15 +127,15 @@ t.test('close waits for the append in flight, and ends leadership', async (t) =>
   t.equal(closed, false)
   store.release()
   await closing
-  t.same(told, ['apply 2', 'room'])
+  t.same(calls, ['apply 2', 'room'])
   t.equal(log.ready, false)
   await log.close()
 })
 
 t.test('trim discards entries up to and including the given index', async (t) => {
-  const { store, log } = await leading()
+  const { store, log } = await createLeader()
   for (let i = 0; i < 8; i++) {
-    log.append([beat(5)])
+    log.append([timeEntry(5)])
     store.release()
   }
   log.trim(logIndex(7))
@@ -156,10 +156,10 @@ t.test('a log that ends before its last index is fatal', async (t) => {
       ],
     },
   })
-  const { log, follower, fatals } = alone(short)
-  await log.start(follower)
+  const { log, follower: listener, fatals } = createLog(short)
+  await log.start(listener)
   await new Promise(setImmediate)
-  if (log.leading) log.append([beat(1)])
+  if (log.leading) log.append([timeEntry(1)])
   for (let i = 0; i < 5; i++) await new Promise(setImmediate)
   t.match(fatals, [/ends before/])
 })

@@ -5,7 +5,7 @@ import { Cluster, type Member } from '../replica/support/cluster.js'
 import { acquire, assertSameHistory } from '../replica/support/commands.js'
 
 /** A cluster with a stopped follower, and a copy of that follower's directory from before the last write. */
-async function copied() {
+async function clusterWithOldCopy() {
   const cluster = await Cluster.of(3)
   const { leader } = cluster
   const [one, other] = cluster.followers as [Member, Member]
@@ -19,18 +19,18 @@ async function copied() {
 }
 
 /** Runs the cluster until a member has a fatal error, and returns the error. */
-async function ending(cluster: Cluster): Promise<Error> {
+async function waitForFatal(cluster: Cluster): Promise<Error> {
   for (let ms = 0; ms < 10_000 && cluster.fatals.length === 0; ms += 10) await cluster.run(10).catch(() => {})
   return cluster.fatals.splice(0)[0]!
 }
 
 t.test('a member restored from an old copy exits with instructions, and refuses to restart', async (t) => {
-  const { cluster, leader, one, copy } = await copied()
+  const { cluster, leader, one, copy } = await clusterWithOldCopy()
   const term = leader.replica.status.term
   one.disk = copy
   await one.start()
-  const refusal = await ending(cluster)
-  t.match(refusal, {
+  const error = await waitForFatal(cluster)
+  t.match(error, {
     code: 'BEHIND',
     message: /was rolled back.*leader "n\d@d-n\d".*Remove this member.*empty directory/s,
   })
@@ -38,24 +38,24 @@ t.test('a member restored from an old copy exits with instructions, and refuses 
   const seen = leader.replica.status.peers.find(({ peer }) => peer === one.peer)
   t.match(seen, { match: 0, active: false }, 'the leader no longer counts it')
   await one.kill()
-  for (const _ of [1, 2]) await t.rejects(one.start(), { code: 'BEHIND', message: refusal.message })
+  for (const _ of [1, 2]) await t.rejects(one.start(), { code: 'BEHIND', message: error.message })
   t.equal((await leader.call(acquire('later'))).code, OK, 'the others keep serving')
   t.equal(leader.replica.status.term, term, 'under the same leader')
   await cluster.close()
 })
 
 t.test('a rolled-back member does not count toward the quorum', async (t) => {
-  const { cluster, leader, one, other, copy } = await copied()
+  const { cluster, leader, one, other, copy } = await clusterWithOldCopy()
   await other.kill()
   one.disk = copy
   await one.start()
-  const asked = leader.submit(acquire('alone'))
-  const refusal = await ending(cluster)
-  t.match(refusal, { code: 'BEHIND' })
+  const submitted = leader.submit(acquire('alone'))
+  const error = await waitForFatal(cluster)
+  t.match(error, { code: 'BEHIND' })
   t.equal(leader.replica.state.lease('alone'), null, 'not granted')
   await one.kill()
   await other.start()
-  t.equal((await cluster.until(asked.last)).code, ERRORS.OUTCOME_UNKNOWN.wire)
+  t.equal((await cluster.until(submitted.last)).code, ERRORS.OUTCOME_UNKNOWN.wire)
   await cluster.settled()
   t.equal((await leader.call(acquire('later'))).code, OK, 'writes resume when the other follower returns')
   await cluster.close()
@@ -65,14 +65,14 @@ t.test('repeated crashes and partitions are never mistaken for a rollback', asyn
   const cluster = await Cluster.of(3)
   for (let round = 0; round < 12; round++) {
     const member = cluster.followers[round % 2]!
-    const asked = cluster.leader.submit(acquire(`round/${round}`))
+    const submitted = cluster.leader.submit(acquire(`round/${round}`))
     await cluster.run(round % 5)
     if (round % 3 === 0) for (const one of cluster.members) cluster.network.cut(member.peer, one.peer)
     else await member.kill()
     await cluster.run(50)
     cluster.network.heal()
     if (!member.up) await member.start()
-    await cluster.until(asked.last)
+    await cluster.until(submitted.last)
   }
   await cluster.settled()
   await assertSameHistory(t, cluster)

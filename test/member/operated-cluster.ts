@@ -5,7 +5,7 @@
  */
 import assert from 'node:assert/strict'
 import { type Configuration, memberOf, OK, type PeerId, ProtocolError, peerIdOf } from '@leasehold/protocol'
-import { areMajority, RaftLog } from '@leasehold/server/log'
+import { isQuorum, RaftLog } from '@leasehold/server/log'
 import { Machine } from '@leasehold/server/machine'
 import { PeerListener } from '@leasehold/server/peers'
 import { type ClusterChange, executeChange, ReplicaLifecycle } from '@leasehold/server/replica'
@@ -322,7 +322,7 @@ export class OperatedCluster {
   get hasMajority(): boolean {
     this.#noteConfigurations()
     return [...this.#configurations.values()].some(({ configuration }) =>
-      areMajority(configuration, (peer) => this.#runs(peer)),
+      isQuorum(configuration, (peer) => this.#runs(peer)),
     )
   }
 

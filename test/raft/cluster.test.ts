@@ -2,10 +2,10 @@
 import t from 'tap'
 import { IdealCluster } from './cluster.js'
 
-const of = (...voters: string[]) => ({ voters, outgoing: [], learners: [] })
+const withVoters = (...voters: string[]) => ({ voters, outgoing: [], learners: [] })
 
 t.test('a single voter becomes leader after one tick, and commits what it has synced', async (t) => {
-  const alone = new IdealCluster(of('a'))
+  const alone = new IdealCluster(withVoters('a'))
   alone.tick()
   t.match(alone.leader?.status, { id: 'a', term: 2 })
   alone.propose('x', 'y')
@@ -16,7 +16,7 @@ t.test('a single voter becomes leader after one tick, and commits what it has sy
 })
 
 t.test('three voters elect one leader, and apply the same entries in the same order', async (t) => {
-  const three = new IdealCluster(of('a', 'b', 'c'))
+  const three = new IdealCluster(withVoters('a', 'b', 'c'))
   three.tick(21)
   t.equal([...three.cores.values()].filter(({ status }) => status.role === 'leader').length, 1)
   three.propose('x')
@@ -28,25 +28,25 @@ t.test('three voters elect one leader, and apply the same entries in the same or
 })
 
 t.test('two of three voters make progress without the third, which catches up when it returns', async (t) => {
-  const three = new IdealCluster(of('a', 'b', 'c'))
+  const three = new IdealCluster(withVoters('a', 'b', 'c'))
   three.tick(21)
   three.propose('x')
   const old = three.leader!
-  three.cut.add(old.status.id)
+  three.isolated.add(old.status.id)
   three.tick(60)
   t.not(old.status.role, 'leader', 'it steps down without a quorum')
   three.propose('y')
-  three.cut.clear()
+  three.isolated.clear()
   three.tick(30)
   for (const id of ['a', 'b', 'c']) t.same(three.applied.get(id), ['x', 'y'], id)
 })
 
 t.test('a follower whose link to the leader closes campaigns within three ticks', async (t) => {
-  const three = new IdealCluster(of('a', 'b', 'c'))
+  const three = new IdealCluster(withVoters('a', 'b', 'c'))
   three.tick(21)
   three.propose('x')
   const { id, term } = three.leader!.status
-  three.cut.add(id)
+  three.isolated.add(id)
   for (const core of three.cores.values()) if (core.status.id !== id) core.linkDown(id)
   three.tick(3)
   t.equal(three.leader?.status.term, term + 1)

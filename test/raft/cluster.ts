@@ -2,21 +2,21 @@
 import { type LogIndex, logIndex, type Term, term } from '@leasehold/protocol'
 import { type Configuration, type LogEntry, Raft, type RaftLimits } from '@leasehold/server/raft'
 
-export interface Item extends LogEntry {
+export interface TestEntry extends LogEntry {
   readonly text: string
 }
 
-export const item = (of: Term, index: LogIndex, text: string): Item => {
-  return { term: of, index, text, bytes: 10, reconfigures: text.startsWith('configure') }
+export const testEntry = (entryTerm: Term, index: LogIndex, text: string): TestEntry => {
+  return { term: entryTerm, index, text, bytes: 10, reconfigures: text.startsWith('configure') }
 }
 
 /** A core on a newly bootstrapped directory, whose entry 1 is committed by definition. */
-export function formed(
+export function bootstrapCore(
   id: string,
   configuration: Configuration,
   random: () => number,
   limits?: RaftLimits,
-): Raft<Item> {
+): Raft<TestEntry> {
   const start = {
     id,
     hardState: { term: term(1), votedFor: null },
@@ -29,13 +29,13 @@ export function formed(
     reconfigurations: [],
     random,
   }
-  return new Raft<Item>(start, limits)
+  return new Raft<TestEntry>(start, limits)
 }
 
 export class IdealCluster {
-  readonly cores = new Map<string, Raft<Item>>()
+  readonly cores = new Map<string, Raft<TestEntry>>()
   readonly applied = new Map<string, string[]>()
-  readonly cut = new Set<string>()
+  readonly isolated = new Set<string>()
 
   constructor(configuration: Configuration) {
     const all = [...configuration.voters, ...configuration.learners]
@@ -43,38 +43,38 @@ export class IdealCluster {
       let draw = 0
       this.cores.set(
         id,
-        formed(id, configuration, () => ((i + 1) * 0.31 + 0.17 * draw++) % 1),
+        bootstrapCore(id, configuration, () => ((i + 1) * 0.31 + 0.17 * draw++) % 1),
       )
       this.applied.set(id, [])
     })
   }
 
-  get leader(): Raft<Item> | undefined {
-    return [...this.cores].find(([id, core]) => core.status.role === 'leader' && !this.cut.has(id))?.[1]
+  get leader(): Raft<TestEntry> | undefined {
+    return [...this.cores].find(([id, core]) => core.status.role === 'leader' && !this.isolated.has(id))?.[1]
   }
 
   tick(count = 1): void {
     for (let i = 0; i < count; i++) {
       for (const core of this.cores.values()) core.tick()
-      this.settle()
+      this.stabilize()
     }
   }
 
   propose(...texts: string[]): void {
     const { term, lastIndex } = this.leader!.status
-    this.leader!.propose(texts.map((text, i) => item(term, logIndex(lastIndex + 1 + i), text)))
-    this.settle()
+    this.leader!.propose(texts.map((text, i) => testEntry(term, logIndex(lastIndex + 1 + i), text)))
+    this.stabilize()
   }
 
   /** Runs until no core has any output. */
-  settle(): void {
+  stabilize(): void {
     for (let busy = true; busy; ) {
       busy = false
       for (const [id, core] of this.cores) if (this.#drain(id, core)) busy = true
     }
   }
 
-  #drain(id: string, core: Raft<Item>): boolean {
+  #drain(id: string, core: Raft<TestEntry>): boolean {
     const messages = [...core.takeMessages()]
     const write = core.takeWrite()
     if (write !== null) {
@@ -82,7 +82,7 @@ export class IdealCluster {
       messages.push(...write.replies)
     }
     for (const { to, message } of messages) {
-      if (!this.cut.has(id) && !this.cut.has(to)) this.cores.get(to)?.step(id, message)
+      if (!this.isolated.has(id) && !this.isolated.has(to)) this.cores.get(to)?.step(id, message)
     }
     const committed = core.takeCommitted(1_000)
     for (const entry of committed) {

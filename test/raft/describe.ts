@@ -1,12 +1,12 @@
 /** Formats messages, writes and states for the scenario transcripts. */
 import type { Configuration, HardState, Message, Raft, Write } from '@leasehold/server/raft'
 import { MESSAGE } from '@leasehold/server/raft'
-import type { Item } from './cluster.js'
+import type { TestEntry } from './cluster.js'
 
-const names = (entries: readonly Item[]) => entries.map(({ index, term }) => ` ${index}@${term}`).join('')
+const names = (entries: readonly TestEntry[]) => entries.map(({ index, term }) => ` ${index}@${term}`).join('')
 const yes = (granted: boolean) => (granted ? 'yes' : 'no')
 
-export function messageInWords(m: Message<Item>): string {
+export function describeMessage(m: Message<TestEntry>): string {
   switch (m.kind) {
     case MESSAGE.preVote:
       return `pre-vote ${m.term}, last ${m.lastIndex}@${m.lastTerm}`
@@ -46,23 +46,23 @@ export function messageInWords(m: Message<Item>): string {
   }
 }
 
-export function writeInWords({ hardState, entries }: Write<Item>): string {
+export function describeWrite({ hardState, entries }: Write<TestEntry>): string {
   return `writes${hardState === null ? '' : ` term ${hardState.term} vote ${hardState.votedFor ?? '-'}`}${names(entries)}`
 }
 
-export function configurationInWords({ voters, outgoing, learners }: Configuration): string {
+export function describeConfiguration({ voters, outgoing, learners }: Configuration): string {
   return [
     voters.join(' '),
     ...(outgoing.length + learners.length > 0 ? [outgoing.join(' '), learners.join(' ')] : []),
   ].join(' | ')
 }
 
-export function stateInWords({ status }: Raft<Item>, hardState: HardState, disk: readonly Item[]): string {
+export function describeState({ status }: Raft<TestEntry>, hardState: HardState, disk: readonly TestEntry[]): string {
   const { role, term, leader, commit, lastIndex, configuration, progress, lost } = status
   const peers = progress.map(({ peer, state, match, next }) => `, ${peer} ${state} ${match}/${next}`).join('')
   const led = leader !== null && role !== 'leader' ? ` of ${leader}` : ''
   return (
-    `${role}${led}${lost === null ? '' : `, lost ${lost.index} of term ${lost.term}`}, term ${term}, commit ${commit}, last ${lastIndex}, [${configurationInWords(configuration)}]${peers};` +
+    `${role}${led}${lost === null ? '' : `, lost ${lost.index} of term ${lost.term}`}, term ${term}, commit ${commit}, last ${lastIndex}, [${describeConfiguration(configuration)}]${peers};` +
     ` on disk term ${hardState.term} vote ${hardState.votedFor ?? '-'}${names(disk)}`
   )
 }

@@ -4,7 +4,7 @@ import { type LogIndex, logIndex, term } from '@leasehold/protocol'
 import { MESSAGE, type Message, type Raft } from '@leasehold/server/raft'
 import t from 'tap'
 import fc from '../support/fast-check.js'
-import { formed, type Item, item } from './cluster.js'
+import { bootstrapCore, type TestEntry, testEntry } from './cluster.js'
 
 const of = { voters: ['a', 'b', 'c'], outgoing: [], learners: ['d'] }
 /** Mostly plausible values, because a number that is slightly wrong does the most harm. */
@@ -22,11 +22,11 @@ const entries = fc.array(
   }),
   { maxLength: 4 },
 )
-const following = fc.tuple(fc.integer({ min: 0, max: 6 }), fc.array(fc.integer({ min: 1, max: 5 }), { maxLength: 4 }))
+const entryRuns = fc.tuple(fc.integer({ min: 0, max: 6 }), fc.array(fc.integer({ min: 1, max: 5 }), { maxLength: 4 }))
 /** Well-formed, consecutive entries. */
-const ordered = following.map(([first, terms]) => {
+const ordered = entryRuns.map(([first, terms]) => {
   const sorted = [...terms].sort((x, y) => x - y)
-  return { previousIndex: first, entries: sorted.map((of, i) => item(term(of), logIndex(first + 1 + i), 'x')) }
+  return { previousIndex: first, entries: sorted.map((of, i) => testEntry(term(of), logIndex(first + 1 + i), 'x')) }
 })
 const message = fc
   .record({
@@ -66,7 +66,7 @@ const steps = fc.array(
 )
 
 let reads = 0
-function act(core: Raft<Item>, step: string): void {
+function act(core: Raft<TestEntry>, step: string): void {
   if (step === 'tick') for (let i = 0; i < 5; i++) core.tick()
   if (step === 'campaign') core.campaign()
   if (step === 'down') core.linkDown('b')
@@ -74,18 +74,18 @@ function act(core: Raft<Item>, step: string): void {
   if (step === 'read') core.readIndex(++reads)
   if (step === 'propose' && core.status.role === 'leader') {
     const { term, lastIndex } = core.status
-    core.propose([item(term, logIndex(lastIndex + 1), 'x')])
+    core.propose([testEntry(term, logIndex(lastIndex + 1), 'x')])
   }
 }
 
 /** Takes all outputs, and serves fetches from what was written. */
-function take(core: Raft<Item>, disk: Map<LogIndex, Item>, sync: boolean): void {
+function drain(core: Raft<TestEntry>, disk: Map<LogIndex, TestEntry>, sync: boolean): void {
   core.takeMessages()
   const write = core.takeWrite()
   for (const entry of write?.entries ?? []) disk.set(entry.index, entry)
   if (write !== null && sync) core.written()
   for (const { to, from, through } of core.takeFetches()) {
-    const found: Item[] = []
+    const found: TestEntry[] = []
     for (let i = from as number; i <= through; i++) found.push(disk.get(logIndex(i))!)
     core.fetched(to, found)
   }
@@ -97,13 +97,13 @@ function take(core: Raft<Item>, disk: Map<LogIndex, Item>, sync: boolean): void 
 t.test('arbitrary messages never cause an exception, or lower the commit index or the term', async (t) => {
   fc.assert(
     fc.property(steps, fc.boolean(), (all, syncs) => {
-      const core = formed('a', of, () => 0.5)
-      const disk = new Map([[logIndex(1), item(term(1), logIndex(1), 'x')]])
+      const core = bootstrapCore('a', of, () => 0.5)
+      const disk = new Map([[logIndex(1), testEntry(term(1), logIndex(1), 'x')]])
       let [commit, termBefore] = [0, 0]
       for (const step of all) {
         if (typeof step === 'string') act(core, step)
-        else core.step(step[0], step[1] as unknown as Message<Item>)
-        take(core, disk, syncs)
+        else core.step(step[0], step[1] as unknown as Message<TestEntry>)
+        drain(core, disk, syncs)
         if (core.status.commit < commit || core.status.term < termBefore) return false
         commit = core.status.commit
         termBefore = core.status.term

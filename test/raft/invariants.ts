@@ -2,12 +2,12 @@
  * Checks the five safety properties of Raft, plus durability and read freshness, at every step of a simulation. It
  * observes only the cores' outputs and status, and the disks.
  */
-import type { Addressed, Configuration, Raft } from '@leasehold/server/raft'
+import type { Configuration, Envelope, Raft } from '@leasehold/server/raft'
 import { MESSAGE } from '@leasehold/server/raft'
-import type { Item } from './cluster.js'
+import type { TestEntry } from './cluster.js'
 import type { Volume } from './volume.js'
 
-export class Judge {
+export class InvariantChecker {
   readonly #leaders = new Map<number, string>()
   readonly #votes = new Map<string, string>()
   /** By index and term: the entry's text and the term of the previous entry. */
@@ -15,17 +15,17 @@ export class Judge {
   readonly #committed = new Map<number, string>()
   readonly #commits = new Map<string, number>()
   /** The highest commit index that any member has had. */
-  highest = 1
+  highestCommit = 1
 
   /** Called for each entry that is written to a disk, with the term of the entry before it. */
-  wrote(id: string, leads: boolean, entry: Item, previousTerm: number, replaces: boolean): void {
+  checkWrite(id: string, leads: boolean, entry: TestEntry, previousTerm: number, replaces: boolean): void {
     const name = `${entry.index}@${entry.term}`
-    const is = `${entry.text} after ${previousTerm}`
-    this.#assertConsistent(this.#entries, name, is, 'log matching')
+    const value = `${entry.text} after ${previousTerm}`
+    this.#assertConsistent(this.#entries, name, value, 'log matching')
     if (leads && replaces) throw new Error(`leader append-only: ${id} leads and replaces entry ${name}`)
   }
 
-  sent(from: string, { message }: Addressed<Item>, to: string, disk: Volume): void {
+  checkMessage(from: string, { message }: Envelope<TestEntry>, to: string, disk: Volume): void {
     if (message.kind === MESSAGE.voteReply && message.granted) {
       this.#assertConsistent(this.#votes, `${from} in ${message.term}`, to, 'one vote per term')
       const { term, votedFor } = disk.hardState
@@ -39,16 +39,16 @@ export class Judge {
   }
 
   /** Called after every input to a core, with the disks of all members. */
-  looked(core: Raft<Item>, disks: ReadonlyMap<string, Volume>): void {
+  checkStatus(core: Raft<TestEntry>, disks: ReadonlyMap<string, Volume>): void {
     const { id, role, term, commit, configuration, lost } = core.status
     if (lost !== null) throw new Error(`false data loss: ${id} reports losing ${lost.index}, which is on its disk`)
     if (role === 'leader' && this.#leaders.get(term) !== id) this.#checkElection(id, term, disks.get(id)!)
     const before = this.#commits.get(id) ?? 0
     this.#commits.set(id, commit)
-    if (role === 'leader' && commit > before && commit > this.highest) {
+    if (role === 'leader' && commit > before && commit > this.highestCommit) {
       this.#checkQuorum(commit, term, configuration, disks)
     }
-    this.highest = Math.max(this.highest, commit)
+    this.highestCommit = Math.max(this.highestCommit, commit)
   }
 
   restarted(id: string): void {
@@ -56,12 +56,12 @@ export class Judge {
   }
 
   /** State machine safety: all members apply the same entry at each index. */
-  applied(entry: Item): void {
+  checkApply(entry: TestEntry): void {
     this.#assertConsistent(this.#committed, entry.index, `${entry.term} ${entry.text}`, 'state machine safety')
   }
 
   /** Checks a read's index. `floor` is the highest commit index at the time of the request. */
-  read(id: string, floor: number, index: number): void {
+  checkRead(id: string, floor: number, index: number): void {
     if (index !== 0 && index < floor)
       throw new Error(`stale read: ${id} reads at ${index}, ${floor} was committed before`)
   }
@@ -70,10 +70,10 @@ export class Judge {
     if (this.#leaders.has(term))
       throw new Error(`election safety: ${id} and ${this.#leaders.get(term)} lead term ${term}`)
     this.#leaders.set(term, id)
-    for (const [index, is] of this.#committed) {
+    for (const [index, value] of this.#committed) {
       if (index < disk.firstIndex) continue
       const entry = disk.at(index)
-      if (entry === undefined || `${entry.term} ${entry.text}` !== is) {
+      if (entry === undefined || `${entry.term} ${entry.text}` !== value) {
         throw new Error(`leader completeness: ${id} leads term ${term} without committed entry ${index}`)
       }
     }
@@ -95,9 +95,9 @@ export class Judge {
     }
   }
 
-  #assertConsistent<Key>(known: Map<Key, string>, key: Key, is: string, claim: string): void {
-    const was = known.get(key)
-    if (was !== undefined && was !== is) throw new Error(`${claim}: ${key} is ${was} and ${is}`)
-    known.set(key, is)
+  #assertConsistent<Key>(known: Map<Key, string>, key: Key, value: string, property: string): void {
+    const previous = known.get(key)
+    if (previous !== undefined && previous !== value) throw new Error(`${property}: ${key} is ${previous} and ${value}`)
+    known.set(key, value)
   }
 }

@@ -21,8 +21,8 @@
  */
 import { logIndex } from '@leasehold/protocol'
 import { MESSAGE, type Message } from '@leasehold/server/raft'
-import { type Item, item } from './cluster.js'
-import { configurationFrom, Stage } from './stage.js'
+import { type TestEntry, testEntry } from './cluster.js'
+import { parseConfiguration, ScenarioEnv } from './stage.js'
 
 type Words = readonly string[]
 const number = (word: string | undefined) => {
@@ -30,90 +30,90 @@ const number = (word: string | undefined) => {
   return Number(word)
 }
 
-const COMMANDS: Readonly<Record<string, (stage: Stage, words: Words) => void>> = {
-  add: (stage, [ids, ...words]) => {
-    for (const id of ids!.split(',')) stage.cast(id, castingOf(words))
+const COMMANDS: Readonly<Record<string, (env: ScenarioEnv, words: Words) => void>> = {
+  add: (env, [ids, ...words]) => {
+    for (const id of ids!.split(',')) env.addNode(id, parseNodeSpec(words))
   },
-  tick: (stage, [id, count = '1']) => {
-    for (let i = 0; i < number(count); i++) stage.act(id, (core) => core.tick())
+  tick: (env, [id, count = '1']) => {
+    for (let i = 0; i < number(count); i++) env.feed(id, (core) => core.tick())
   },
-  campaign: (stage, [id]) => stage.act(id, (core) => core.campaign()),
-  propose: (stage, [id, ...texts]) => propose(stage, id, texts),
-  configure: (stage, [id, ...words]) => propose(stage, id, [`configure ${words.join(' ')}`]),
-  sync: (stage, [id]) => stage.sync(id),
-  crash: (stage, [id]) => stage.crash(id),
-  restart: (stage, [id]) => stage.restart(id),
-  backup: (stage, [id]) => {
-    stage.actor(id).copy = stage.actor(id).disk.copy()
+  campaign: (env, [id]) => env.feed(id, (core) => core.campaign()),
+  propose: (env, [id, ...texts]) => propose(env, id, texts),
+  configure: (env, [id, ...words]) => propose(env, id, [`configure ${words.join(' ')}`]),
+  sync: (env, [id]) => env.sync(id),
+  crash: (env, [id]) => env.crash(id),
+  restart: (env, [id]) => env.restart(id),
+  backup: (env, [id]) => {
+    env.node(id).copy = env.node(id).disk.copy()
   },
-  rollback: (stage, [id]) => {
-    stage.actor(id).disk = stage.actor(id).copy!.copy()
+  rollback: (env, [id]) => {
+    env.node(id).disk = env.node(id).copy!.copy()
   },
-  read: (stage, [id, read]) => stage.act(id, (core) => core.readIndex(number(read))),
-  deliver: (stage, [from, to, how]) => deliver(stage, from!, to!, how),
-  drop: (stage, [from, to]) => void lettersOf(stage, from!, to!, true),
-  link: (stage, [a, b, state]) => {
+  read: (env, [id, read]) => env.feed(id, (core) => core.readIndex(number(read))),
+  deliver: (env, [from, to, how]) => deliver(env, from!, to!, how),
+  drop: (env, [from, to]) => void queuedMessages(env, from!, to!, true),
+  link: (env, [a, b, state]) => {
     for (const [one, other] of [
       [a, b],
       [b, a],
     ] as const) {
-      if (state === 'down') lettersOf(stage, one!, other!, true)
-      if (stage.actor(one).core === null) continue
-      stage.act(one, (core) => (state === 'down' ? core.linkDown(other!) : core.linkUp(other!)))
+      if (state === 'down') queuedMessages(env, one!, other!, true)
+      if (env.node(one).core === null) continue
+      env.feed(one, (core) => (state === 'down' ? core.linkDown(other!) : core.linkUp(other!)))
     }
   },
-  transfer: (stage, [id, to]) => {
+  transfer: (env, [id, to]) => {
     let begun = false
-    stage.act(id, (core) => {
-      begun = core.handOver(to!)
+    env.feed(id, (core) => {
+      begun = core.transferLeadership(to!)
     })
-    if (!begun) stage.say(`${id} cannot transfer leadership`)
+    if (!begun) env.print(`${id} cannot transfer leadership`)
   },
-  trim: (stage, [id, first]) => {
-    const actor = stage.actor(id)
-    actor.disk.checkpoint = actor.applied
-    actor.disk.trim(logIndex(number(first)))
-    stage.act(id, (core) => core.trimmed(logIndex(number(first))))
+  trim: (env, [id, first]) => {
+    const node = env.node(id)
+    node.disk.checkpoint = node.applied
+    node.disk.trim(logIndex(number(first)))
+    env.feed(id, (core) => core.trimmed(logIndex(number(first))))
   },
-  apply: (stage, [id, state]) => {
-    stage.actor(id).idle = state === 'pause'
-    stage.take(stage.actor(id))
+  apply: (env, [id, state]) => {
+    env.node(id).applyPaused = state === 'pause'
+    env.drain(env.node(id))
   },
-  random: (stage, [id, fraction]) => {
-    stage.actor(id).draw = number(fraction)
+  random: (env, [id, fraction]) => {
+    env.node(id).random = number(fraction)
   },
-  snapshot: (stage, [from, to, how]) => {
-    if (how === 'failed') stage.act(from, (core) => core.snapshotFailed(to!))
-    else if (snapshot(stage, from!, to!) && how !== 'begun') installed(stage, to!)
+  snapshot: (env, [from, to, how]) => {
+    if (how === 'failed') env.feed(from, (core) => core.snapshotFailed(to!))
+    else if (snapshot(env, from!, to!) && how !== 'begun') finishInstall(env, to!)
   },
-  installed: (stage, [id]) => installed(stage, id!),
-  inject: (stage, [from, to, kind, ...json]) => {
-    const message = { kind: MESSAGE[kind as keyof typeof MESSAGE], ...JSON.parse(json.join(' ')) } as Message<Item>
-    stage.deliver(from!, message, to!)
+  installed: (env, [id]) => finishInstall(env, id!),
+  inject: (env, [from, to, kind, ...json]) => {
+    const message = { kind: MESSAGE[kind as keyof typeof MESSAGE], ...JSON.parse(json.join(' ')) } as Message<TestEntry>
+    env.deliver(from!, message, to!)
   },
-  run: (stage, [count]) => {
-    quietly(stage, () => {
+  run: (env, [count]) => {
+    quietly(env, () => {
       for (let i = 0; i < number(count); i++) {
-        for (const { id, core } of stage.actors.values()) if (core !== null) stage.act(id, (one) => one.tick())
-        stage.settle()
+        for (const { id, core } of env.nodes.values()) if (core !== null) env.feed(id, (one) => one.tick())
+        env.stabilize()
       }
     })
   },
-  capacity: (stage, [id]) => stage.say(`${id} can propose ${stage.core(id).roomBytes} more bytes`),
-  quorum: (stage, [id]) => stage.say(`${id} has ${stage.core(id).quorumFresh ? 'a' : 'no'} quorum`),
-  'commit-updates': (stage, [id, how]) =>
-    stage.act(id, (core) => {
-      core.holdsNotices = how === 'deferred'
+  capacity: (env, [id]) => env.print(`${id} can propose ${env.core(id).proposalBytesLeft} more bytes`),
+  quorum: (env, [id]) => env.print(`${id} has ${env.core(id).quorumFresh ? 'a' : 'no'} quorum`),
+  'commit-updates': (env, [id, how]) =>
+    env.feed(id, (core) => {
+      core.defersCommitUpdates = how === 'deferred'
     }),
-  stabilize: (stage) => quietly(stage, () => stage.settle()),
-  status: (stage, ids) => {
-    for (const id of ids) stage.show(id)
+  stabilize: (env) => quietly(env, () => env.stabilize()),
+  status: (env, ids) => {
+    for (const id of ids) env.printStatus(id)
   },
 }
 
 /** Runs a scenario, and returns its comments and commands with the actual output. */
 export function play(script: string): string {
-  const stage = new Stage()
+  const env = new ScenarioEnv()
   const out: string[] = []
   for (const line of script.split('\n')) {
     if (line === '' || line.startsWith('#')) out.push(line)
@@ -123,81 +123,81 @@ export function play(script: string): string {
     if (command === undefined) throw new Error(`unknown command: ${name}`)
     out.push(line)
     try {
-      command(stage, words)
-      out.push(...stage.takeLines())
+      command(env, words)
+      out.push(...env.takeLines())
     } catch (error) {
-      out.push(...stage.takeLines(), `! ${(error as Error).message}`)
+      out.push(...env.takeLines(), `! ${(error as Error).message}`)
     }
   }
   return out.join('\n')
 }
 
-function castingOf(words: Words) {
+function parseNodeSpec(words: Words) {
   const at = (word: string) => words.indexOf(word)
   const entries: { term: number; text: string }[] = []
   for (let i = at('log') + 1; i < words.length && /^\d/.test(words[i]!); i++) {
-    const [of, configuration] = words[i]!.split(':')
+    const [entryTerm, configuration] = words[i]!.split(':')
     const text = configuration === undefined ? 'old' : `configure ${configuration.replaceAll(',', ' ')}`
-    entries.push({ term: number(of), text })
+    entries.push({ term: number(entryTerm), text })
   }
   return {
     term: number(words[at('term') + 1]),
     vote: at('vote') < 0 ? null : words[at('vote') + 1]!,
     entries,
     applied: at('applied') < 0 ? Math.min(1, entries.length) : number(words[at('applied') + 1]),
-    configuration: configurationFrom(words.slice(at('in') + 1).join(' ')),
+    configuration: parseConfiguration(words.slice(at('in') + 1).join(' ')),
   }
 }
 
-function propose(stage: Stage, id: string | undefined, texts: Words): void {
-  stage.act(id, (core) => {
+function propose(env: ScenarioEnv, id: string | undefined, texts: Words): void {
+  env.feed(id, (core) => {
     const { term, lastIndex } = core.status
     try {
-      core.propose(texts.map((text, i) => item(term, logIndex(lastIndex + 1 + i), text)))
+      core.propose(texts.map((text, i) => testEntry(term, logIndex(lastIndex + 1 + i), text)))
     } catch (error) {
-      stage.say(`${id} rejects the proposal: ${(error as Error).message}`)
+      env.print(`${id} rejects the proposal: ${(error as Error).message}`)
     }
   })
 }
 
 /** The messages queued from one node to another, in order. Removes them from the queue if `take` is true. */
-function lettersOf(stage: Stage, from: string, to: string, take: boolean): Message<Item>[] {
-  const letters = stage.mail.filter((letter) => letter.from === from && letter.addressed.to === to)
-  if (take) for (const letter of letters) stage.mail.splice(stage.mail.indexOf(letter), 1)
-  return letters.map((letter) => letter.addressed.message)
+function queuedMessages(env: ScenarioEnv, from: string, to: string, take: boolean): Message<TestEntry>[] {
+  const messages = env.network.filter((queued) => queued.from === from && queued.addressed.to === to)
+  if (take) for (const queued of messages) env.network.splice(env.network.indexOf(queued), 1)
+  return messages.map((queued) => queued.addressed.message)
 }
 
-function deliver(stage: Stage, from: string, to: string, how: string | undefined): void {
-  const letters = lettersOf(stage, from, to, how === undefined)
-  if (letters.length === 0) throw new Error(`no message is queued from ${from} to ${to}`)
+function deliver(env: ScenarioEnv, from: string, to: string, how: string | undefined): void {
+  const messages = queuedMessages(env, from, to, how === undefined)
+  if (messages.length === 0) throw new Error(`no message is queued from ${from} to ${to}`)
   if (how === 'last') {
-    const last = stage.mail.findLastIndex((letter) => letter.from === from && letter.addressed.to === to)
-    letters.splice(0, letters.length - 1)
-    stage.mail.splice(last, 1)
+    const last = env.network.findLastIndex((queued) => queued.from === from && queued.addressed.to === to)
+    messages.splice(0, messages.length - 1)
+    env.network.splice(last, 1)
   }
-  for (const letter of letters) stage.deliver(from, letter, to)
+  for (const queued of messages) env.deliver(from, queued, to)
 }
 
-function snapshot(stage: Stage, from: string, to: string): boolean {
-  const { index, term, configuration } = stage.actor(from).applied
-  if (!stage.core(to).needsSnapshot(index, term)) {
-    stage.say(`${to} needs no snapshot`)
+function snapshot(env: ScenarioEnv, from: string, to: string): boolean {
+  const { index, term, configuration } = env.node(from).applied
+  if (!env.core(to).needsSnapshot(index, term)) {
+    env.print(`${to} needs no snapshot`)
     return false
   }
-  stage.actor(to).installing = { index, term, configuration }
+  env.node(to).installing = { index, term, configuration }
   return true
 }
 
-function installed(stage: Stage, id: string): void {
-  stage.actor(id).restore()
-  stage.take(stage.actor(id))
+function finishInstall(env: ScenarioEnv, id: string): void {
+  env.node(id).restore()
+  env.drain(env.node(id))
 }
 
-function quietly(stage: Stage, what: () => void): void {
-  stage.quiet = true
+function quietly(env: ScenarioEnv, what: () => void): void {
+  env.quiet = true
   try {
     what()
   } finally {
-    stage.quiet = false
+    env.quiet = false
   }
 }

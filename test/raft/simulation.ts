@@ -4,17 +4,17 @@
  * set of voters changes.
  */
 import { logIndex, type PeerId, term } from '@leasehold/protocol'
-import { type Addressed, type Configuration, Raft, type RaftLimits, type Write } from '@leasehold/server/raft'
-import { type Item, item } from './cluster.js'
-import { Judge } from './invariants.js'
-import { type SnapshotOf, Volume } from './volume.js'
+import { type Configuration, type Envelope, Raft, type RaftLimits, type Write } from '@leasehold/server/raft'
+import { type TestEntry, testEntry } from './cluster.js'
+import { InvariantChecker } from './invariants.js'
+import { type SnapshotMeta, Volume } from './volume.js'
 
 /** Limits so small that every one is reached often. */
-export const TIGHT: RaftLimits = {
+export const SMALL_LIMITS: RaftLimits = {
   heartbeatTicks: 2,
   electionTicksMin: 10,
   electionTicksMax: 20,
-  hasteTicksMax: 3,
+  fastElectionTicksMax: 3,
   appendBytesMax: 40,
   appendEntriesMax: 4,
   windowBytesMax: 80,
@@ -26,13 +26,13 @@ export const TIGHT: RaftLimits = {
   numberMax: 2 ** 40,
 }
 
-interface ConfigureItem extends Item {
+interface ConfigEntry extends TestEntry {
   readonly configuration: Configuration
 }
-const configurationOf = (entry: Item) => (entry as ConfigureItem).configuration
+const configurationOf = (entry: TestEntry) => (entry as ConfigEntry).configuration
 
 /** A seeded 32-bit xorshift generator of numbers in [0, 1). */
-export function numbers(seed: number): () => number {
+export function seededRandom(seed: number): () => number {
   let x = (seed * 0x9e3779b1) | 1
   return () => {
     x ^= x << 13
@@ -45,13 +45,13 @@ export function numbers(seed: number): () => number {
 export class Member {
   readonly id: PeerId
   readonly disk = new Volume()
-  core: Raft<Item> | null = null
-  flight: Write<Item> | null = null
+  core: Raft<TestEntry> | null = null
+  writeInFlight: Write<TestEntry> | null = null
   /** The snapshot being installed. Meanwhile nothing is written or applied, but messages still arrive. */
-  installing: SnapshotOf | null = null
+  installing: SnapshotMeta | null = null
   /** The fraction of its ticks that run. A starved process is the last to notice a timeout. */
-  pace = 1
-  applied: SnapshotOf
+  tickRate = 1
+  applied: SnapshotMeta
   /** Pending reads by id, each with the cluster's highest commit index at the time of the request. */
   readonly reads = new Map<number, number>()
 
@@ -61,30 +61,30 @@ export class Member {
   }
 }
 
-type Parcel =
-  | { readonly kind: 'message'; readonly from: PeerId; readonly to: PeerId; readonly addressed: Addressed<Item> }
-  | { readonly kind: 'snapshot'; readonly from: PeerId; readonly to: PeerId; readonly snapshot: SnapshotOf }
+type Packet =
+  | { readonly kind: 'message'; readonly from: PeerId; readonly to: PeerId; readonly envelope: Envelope<TestEntry> }
+  | { readonly kind: 'snapshot'; readonly from: PeerId; readonly to: PeerId; readonly snapshot: SnapshotMeta }
 
-export class World {
+export class Simulation {
   readonly random: () => number
   readonly members: Member[]
-  readonly judge = new Judge()
+  readonly checker = new InvariantChecker()
   readonly disks: ReadonlyMap<PeerId, Volume>
-  readonly parcels: Parcel[] = []
+  readonly packets: Packet[] = []
   /** One-way partitions, as `from>to`. */
-  readonly cut = new Set<string>()
+  readonly partitions = new Set<string>()
   /** If true, members apply committed entries immediately. Otherwise they delay at random. */
-  calm = false
+  appliesEagerly = false
   #reads = 0
   #texts = 0
 
   constructor(seed: number, voters: number, spares: number) {
-    this.random = numbers(seed)
+    this.random = seededRandom(seed)
     const ids = Array.from({ length: voters + spares }, (_, i) => `n${i + 1}`)
     this.members = ids.map((id) => new Member(id))
     this.disks = new Map(this.members.map(({ id, disk }) => [id, disk]))
     const configuration = { voters: ids.slice(0, voters), outgoing: [], learners: [] }
-    const first: ConfigureItem = { ...item(term(1), logIndex(1), 'configure first'), configuration }
+    const first: ConfigEntry = { ...testEntry(term(1), logIndex(1), 'configure first'), configuration }
     for (const member of this.members) {
       if (configuration.voters.includes(member.id)) {
         member.disk.write({ hardState: null, entries: [first], replies: [] })
@@ -97,12 +97,12 @@ export class World {
   pick<T>(list: readonly T[]): T {
     return list[Math.floor(this.random() * list.length)]!
   }
-  chance(of: number): boolean {
-    return this.random() < of
+  chance(probability: number): boolean {
+    return this.random() < probability
   }
 
   /** Gives an input to the member's core, if it is running, then takes and checks the outputs. */
-  feed(member: Member, input: (core: Raft<Item>) => void): void {
+  feed(member: Member, input: (core: Raft<TestEntry>) => void): void {
     const { core } = member
     if (core === null) return
     input(core)
@@ -111,18 +111,18 @@ export class World {
 
   start(member: Member): void {
     if (member.core !== null) return
-    member.core = new Raft<Item>(member.disk.start(member.id, this.random), TIGHT)
-    member.core.holdsNotices = this.chance(0.5)
+    member.core = new Raft<TestEntry>(member.disk.start(member.id, this.random), SMALL_LIMITS)
+    member.core.defersCommitUpdates = this.chance(0.5)
     member.applied = member.disk.checkpoint
     member.reads.clear()
-    this.judge.restarted(member.id)
+    this.checker.restarted(member.id)
     this.#drain(member, member.core)
   }
 
   /** The write in flight may or may not reach the disk. Its replies are never sent. */
   crash(member: Member): void {
-    if (member.flight !== null && this.chance(0.5)) this.#persist(member, member.flight)
-    member.flight = null
+    if (member.writeInFlight !== null && this.chance(0.5)) this.#persist(member, member.writeInFlight)
+    member.writeInFlight = null
     member.core = null
     if (member.installing === null) return
     if (this.chance(0.5)) member.disk.install(member.installing)
@@ -131,37 +131,37 @@ export class World {
     for (const other of this.members) this.feed(other, (core) => core.snapshotFailed(member.id))
   }
 
-  land(member: Member): void {
-    const { flight, core } = member
+  completeWrite(member: Member): void {
+    const { writeInFlight: flight, core } = member
     if (member.installing !== null) this.#finishInstall(member, member.installing)
     if (flight === null || core === null) return
-    member.flight = null
+    member.writeInFlight = null
     this.#persist(member, flight)
     core.written()
     for (const reply of flight.replies) this.#send(member, reply)
     this.#drain(member, core)
   }
 
-  deliver(parcel: Parcel): void {
-    const to = this.members.find(({ id }) => id === parcel.to)
-    if (to === undefined || to.core === null || this.cut.has(`${parcel.from}>${parcel.to}`)) this.lose(parcel)
-    else if (parcel.kind === 'message') this.feed(to, (core) => core.step(parcel.from, parcel.addressed.message))
-    else if (!this.#startInstall(to, to.core, parcel.snapshot)) this.lose(parcel)
+  deliver(packet: Packet): void {
+    const to = this.members.find(({ id }) => id === packet.to)
+    if (to === undefined || to.core === null || this.partitions.has(`${packet.from}>${packet.to}`)) this.lose(packet)
+    else if (packet.kind === 'message') this.feed(to, (core) => core.step(packet.from, packet.envelope.message))
+    else if (!this.#startInstall(to, to.core, packet.snapshot)) this.lose(packet)
   }
 
   /** A message is lost silently, but the sender of a snapshot is notified. */
-  lose(parcel: Parcel): void {
-    if (parcel.kind === 'message') return
-    const from = this.members.find(({ id }) => id === parcel.from)!
-    this.feed(from, (core) => core.snapshotFailed(parcel.to))
+  lose(packet: Packet): void {
+    if (packet.kind === 'message') return
+    const from = this.members.find(({ id }) => id === packet.from)!
+    this.feed(from, (core) => core.snapshotFailed(packet.to))
   }
 
   propose(member: Member, count: number): void {
     this.feed(member, (core) => {
       const { role, term, lastIndex } = core.status
-      if (role !== 'leader' || core.roomBytes <= 0) return
+      if (role !== 'leader' || core.proposalBytesLeft <= 0) return
       core.propose(
-        Array.from({ length: count }, (_, i) => item(term, logIndex(lastIndex + 1 + i), `e${++this.#texts}`)),
+        Array.from({ length: count }, (_, i) => testEntry(term, logIndex(lastIndex + 1 + i), `e${++this.#texts}`)),
       )
     })
   }
@@ -174,14 +174,14 @@ export class World {
       const same = voters.length === old.voters.length && voters.every((voter) => old.voters.includes(voter))
       const next =
         old.outgoing.length > 0 ? { ...old, outgoing: [] } : { voters, outgoing: same ? [] : old.voters, learners }
-      const entry = item(term, logIndex(lastIndex + 1), `configure ${JSON.stringify(next)}`)
-      core.propose([{ ...entry, configuration: next } as ConfigureItem])
+      const entry = testEntry(term, logIndex(lastIndex + 1), `configure ${JSON.stringify(next)}`)
+      core.propose([{ ...entry, configuration: next } as ConfigEntry])
     })
   }
 
   read(member: Member): void {
     const read = ++this.#reads
-    if (member.core !== null) member.reads.set(read, this.judge.highest)
+    if (member.core !== null) member.reads.set(read, this.checker.highestCommit)
     this.feed(member, (core) => core.readIndex(read))
   }
 
@@ -206,7 +206,7 @@ export class World {
 
   /** The state of every member, for failure messages. */
   describe(): string {
-    const lines = this.members.map(({ id, core, applied, flight, disk }) => {
+    const lines = this.members.map(({ id, core, applied, writeInFlight: flight, disk }) => {
       if (core === null) return `${id} is down`
       const { role, term, leader, commit, lastIndex, configuration, progress } = core.status
       const { voters, outgoing, learners } = configuration
@@ -218,28 +218,28 @@ export class World {
     return `\n${lines.join('\n')}\n`
   }
 
-  #persist(member: Member, write: Write<Item>): void {
+  #persist(member: Member, write: Write<TestEntry>): void {
     const leads = member.core?.status.role === 'leader'
     let previous = write.entries.length > 0 ? member.disk.termAt(write.entries[0]!.index - 1)! : 0
     for (const entry of write.entries) {
-      this.judge.wrote(member.id, leads, entry, previous, entry.index <= member.disk.lastIndex)
+      this.checker.checkWrite(member.id, leads, entry, previous, entry.index <= member.disk.lastIndex)
       previous = entry.term
     }
     member.disk.write(write)
   }
 
-  #send(from: Member, addressed: Addressed<Item>): void {
-    this.judge.sent(from.id, addressed, addressed.to, from.disk)
-    this.parcels.push({ kind: 'message', from: from.id, to: addressed.to, addressed })
+  #send(from: Member, envelope: Envelope<TestEntry>): void {
+    this.checker.checkMessage(from.id, envelope, envelope.to, from.disk)
+    this.packets.push({ kind: 'message', from: from.id, to: envelope.to, envelope })
   }
 
-  #drain(member: Member, core: Raft<Item>): void {
+  #drain(member: Member, core: Raft<TestEntry>): void {
     // Check before applying: a commit is judged by the configuration that was active when it happened.
-    this.judge.looked(core, this.disks)
-    for (const addressed of core.takeMessages()) this.#send(member, addressed)
+    this.checker.checkStatus(core, this.disks)
+    for (const envelope of core.takeMessages()) this.#send(member, envelope)
     if (member.installing === null) {
-      member.flight ??= core.takeWrite()
-      if (this.calm || this.chance(0.5)) this.#apply(member, core)
+      member.writeInFlight ??= core.takeWrite()
+      if (this.appliesEagerly || this.chance(0.5)) this.#apply(member, core)
     }
     for (const { to, from, through } of core.takeFetches()) {
       const entries = from < member.disk.firstIndex ? [] : member.disk.range(from, through)
@@ -248,18 +248,18 @@ export class World {
     }
     for (const to of core.takeSnapshots()) {
       if (this.chance(0.3)) core.snapshotFailed(to)
-      else this.parcels.push({ kind: 'snapshot', from: member.id, to, snapshot: member.applied })
+      else this.packets.push({ kind: 'snapshot', from: member.id, to, snapshot: member.applied })
     }
     for (const { read, index } of core.takeReads()) {
-      this.judge.read(member.id, member.reads.get(read)!, index)
+      this.checker.checkRead(member.id, member.reads.get(read)!, index)
       member.reads.delete(read)
     }
-    this.judge.looked(core, this.disks)
+    this.checker.checkStatus(core, this.disks)
   }
 
-  #apply(member: Member, core: Raft<Item>): void {
+  #apply(member: Member, core: Raft<TestEntry>): void {
     for (const entry of core.takeCommitted(25)) {
-      this.judge.applied(entry)
+      this.checker.checkApply(entry)
       const configuration = entry.reconfigures ? configurationOf(entry) : member.applied.configuration
       member.applied = { index: entry.index, term: entry.term, configuration }
       if (entry.reconfigures) core.reconfigured(configuration)
@@ -267,16 +267,16 @@ export class World {
     }
   }
 
-  #finishInstall(member: Member, snapshot: SnapshotOf): void {
+  #finishInstall(member: Member, snapshot: SnapshotMeta): void {
     member.installing = null
     member.disk.install(snapshot)
     member.applied = snapshot
     this.feed(member, (core) => core.restored(snapshot.index, snapshot.term, snapshot.configuration))
   }
 
-  #startInstall(member: Member, core: Raft<Item>, snapshot: SnapshotOf): boolean {
+  #startInstall(member: Member, core: Raft<TestEntry>, snapshot: SnapshotMeta): boolean {
     // An installation may start only while no write is in flight.
-    const busy = member.flight !== null || member.installing !== null
+    const busy = member.writeInFlight !== null || member.installing !== null
     if (busy || !core.needsSnapshot(snapshot.index, snapshot.term)) return false
     member.installing = snapshot
     return true

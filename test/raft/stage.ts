@@ -1,31 +1,31 @@
 /** The environment for scenarios: Raft cores that act only on command, with every output recorded as a line of text. */
 import { type LogIndex, logIndex, type Term, term } from '@leasehold/protocol'
 import {
-  type Addressed,
   type Configuration,
+  type Envelope,
   type Message,
   Raft,
   type RaftLimits,
   type Write,
 } from '@leasehold/server/raft'
-import { type Item, item } from './cluster.js'
-import { messageInWords, stateInWords, writeInWords } from './describe.js'
-import { TIGHT } from './simulation.js'
+import { type TestEntry, testEntry } from './cluster.js'
+import { describeMessage, describeState, describeWrite } from './describe.js'
+import { SMALL_LIMITS } from './simulation.js'
 import { Volume } from './volume.js'
 
 const BYTES_MAX = 1_000
 
-export class Actor {
+export class ScenarioNode {
   readonly id: string
   disk = new Volume()
   /** A copy of the disk, for `rollback`. */
   copy: Volume | null = null
-  core: Raft<Item> | null = null
-  write: Write<Item> | null = null
+  core: Raft<TestEntry> | null = null
+  write: Write<TestEntry> | null = null
   /** The random number for election timeouts. 0 gives the shortest. */
-  draw = 0
+  random = 0
   /** While this is true, committed entries are not applied. */
-  idle = false
+  applyPaused = false
   /** The snapshot being installed. Meanwhile nothing is written or applied. */
   installing: { index: LogIndex; term: Term; configuration: Configuration } | null = null
   #role = 'follower'
@@ -41,8 +41,8 @@ export class Actor {
   }
 
   start(limits: RaftLimits): void {
-    this.core = new Raft<Item>(
-      this.disk.start(this.id, () => this.draw),
+    this.core = new Raft<TestEntry>(
+      this.disk.start(this.id, () => this.random),
       limits,
     )
     this.#applied = this.disk.checkpoint
@@ -58,8 +58,8 @@ export class Actor {
     return true
   }
 
-  apply(entry: Item): void {
-    const configuration = entry.reconfigures ? configurationFrom(entry.text) : this.#applied.configuration
+  apply(entry: TestEntry): void {
+    const configuration = entry.reconfigures ? parseConfiguration(entry.text) : this.#applied.configuration
     this.#applied = { index: entry.index, term: entry.term, configuration }
     if (entry.reconfigures) this.core!.reconfigured(configuration)
     this.core!.applied(entry.index)
@@ -75,7 +75,7 @@ export class Actor {
 }
 
 /** `a b | c d | e`: voters, outgoing, learners. */
-export function configurationFrom(text: string): Configuration {
+export function parseConfiguration(text: string): Configuration {
   const [voters = [], outgoing = [], learners = []] = text
     .replace(/^configure /, '')
     .split('|')
@@ -83,26 +83,26 @@ export function configurationFrom(text: string): Configuration {
   return { voters, outgoing, learners }
 }
 
-export class Stage {
-  readonly actors = new Map<string, Actor>()
-  readonly mail: { readonly from: string; readonly addressed: Addressed<Item> }[] = []
+export class ScenarioEnv {
+  readonly nodes = new Map<string, ScenarioNode>()
+  readonly network: { readonly from: string; readonly addressed: Envelope<TestEntry> }[] = []
   /** The output since the last `takeLines` call. */
   #lines: string[] = []
   /** If true, messages, writes and fetches are not printed. */
   quiet = false
 
-  actor(id: string | undefined): Actor {
-    const actor = this.actors.get(id ?? '')
-    if (actor === undefined) throw new Error(`unknown node: ${id}`)
-    return actor
+  node(id: string | undefined): ScenarioNode {
+    const node = this.nodes.get(id ?? '')
+    if (node === undefined) throw new Error(`unknown node: ${id}`)
+    return node
   }
-  core(id: string | undefined): Raft<Item> {
-    const { core } = this.actor(id)
+  core(id: string | undefined): Raft<TestEntry> {
+    const { core } = this.node(id)
     if (core === null) throw new Error(`${id} is down`)
     return core
   }
 
-  say(line: string): void {
+  print(line: string): void {
     this.#lines.push(line)
   }
 
@@ -113,9 +113,9 @@ export class Stage {
   }
 
   /** Adds a node with the given log, of which the first `applied` entries are applied. */
-  cast(
+  addNode(
     id: string,
-    of: {
+    spec: {
       term: number
       vote: string | null
       entries: { term: number; text: string }[]
@@ -123,94 +123,94 @@ export class Stage {
       configuration: Configuration
     },
   ): void {
-    const actor = new Actor(id)
-    const entries = of.entries.map((one, i) => item(term(one.term), logIndex(i + 1), one.text))
-    const hardState = { term: term(of.term), votedFor: of.vote }
-    actor.disk.write({ hardState, entries, replies: [] })
-    const at = { index: logIndex(of.applied), term: term(of.entries[of.applied - 1]?.term ?? 0) }
-    actor.disk.checkpoint = { ...at, configuration: of.configuration }
-    this.actors.set(id, actor)
-    actor.start(TIGHT)
+    const node = new ScenarioNode(id)
+    const entries = spec.entries.map((one, i) => testEntry(term(one.term), logIndex(i + 1), one.text))
+    const hardState = { term: term(spec.term), votedFor: spec.vote }
+    node.disk.write({ hardState, entries, replies: [] })
+    const at = { index: logIndex(spec.applied), term: term(spec.entries[spec.applied - 1]?.term ?? 0) }
+    node.disk.checkpoint = { ...at, configuration: spec.configuration }
+    this.nodes.set(id, node)
+    node.start(SMALL_LIMITS)
   }
 
-  act(id: string | undefined, input: (core: Raft<Item>) => void): void {
+  feed(id: string | undefined, input: (core: Raft<TestEntry>) => void): void {
     input(this.core(id))
-    this.take(this.actor(id))
+    this.drain(this.node(id))
   }
 
   sync(id: string | undefined): void {
-    const actor = this.actor(id)
-    const { write } = actor
+    const node = this.node(id)
+    const { write } = node
     if (write === null) throw new Error(`${id} has no write in flight`)
-    actor.write = null
-    actor.disk.write(write)
+    node.write = null
+    node.disk.write(write)
     this.core(id).written()
-    for (const reply of write.replies) this.#send(actor, reply)
-    this.take(actor)
+    for (const reply of write.replies) this.#send(node, reply)
+    this.drain(node)
   }
 
   crash(id: string | undefined): void {
-    const actor = this.actor(id)
-    actor.core = null
-    actor.write = null
+    const node = this.node(id)
+    node.core = null
+    node.write = null
   }
   restart(id: string | undefined): void {
-    this.actor(id).start(TIGHT)
-    this.take(this.actor(id))
+    this.node(id).start(SMALL_LIMITS)
+    this.drain(this.node(id))
   }
 
-  deliver(from: string, message: Message<Item>, to: string): void {
-    if (this.actor(to).core !== null) this.act(to, (core) => core.step(from, message))
+  deliver(from: string, message: Message<TestEntry>, to: string): void {
+    if (this.node(to).core !== null) this.feed(to, (core) => core.step(from, message))
   }
 
   /** Delivers all messages and completes all writes, until none are left. */
-  settle(): void {
+  stabilize(): void {
     for (let i = 0; i < 10_000; i++) {
-      for (const actor of this.actors.values()) if (actor.core !== null && actor.write !== null) this.sync(actor.id)
-      const letter = this.mail.shift()
-      if (letter !== undefined) this.deliver(letter.from, letter.addressed.message, letter.addressed.to)
-      else if ([...this.actors.values()].every(({ write }) => write === null)) return
+      for (const node of this.nodes.values()) if (node.core !== null && node.write !== null) this.sync(node.id)
+      const queued = this.network.shift()
+      if (queued !== undefined) this.deliver(queued.from, queued.addressed.message, queued.addressed.to)
+      else if ([...this.nodes.values()].every(({ write }) => write === null)) return
     }
     throw new Error('the cluster did not stabilize')
   }
 
-  show(id: string | undefined): void {
-    const { core, disk } = this.actor(id)
-    if (core === null) this.say(`${id} is down`)
-    else this.say(`${id}: ${stateInWords(core, disk.hardState, disk.range(disk.firstIndex, disk.lastIndex))}`)
+  printStatus(id: string | undefined): void {
+    const { core, disk } = this.node(id)
+    if (core === null) this.print(`${id} is down`)
+    else this.print(`${id}: ${describeState(core, disk.hardState, disk.range(disk.firstIndex, disk.lastIndex))}`)
   }
 
-  take(actor: Actor): void {
-    const { id, core } = actor
+  drain(node: ScenarioNode): void {
+    const { id, core } = node
     if (core === null) return
-    if (actor.roleChanged()) this.say(`${id} is ${core.status.role} in term ${core.status.term}`)
-    for (const addressed of core.takeMessages()) this.#send(actor, addressed)
-    if (actor.write === null && actor.installing === null) {
-      actor.write = core.takeWrite()
-      if (actor.write !== null && !this.quiet) this.say(`${id} ${writeInWords(actor.write)}`)
+    if (node.roleChanged()) this.print(`${id} is ${core.status.role} in term ${core.status.term}`)
+    for (const addressed of core.takeMessages()) this.#send(node, addressed)
+    if (node.write === null && node.installing === null) {
+      node.write = core.takeWrite()
+      if (node.write !== null && !this.quiet) this.print(`${id} ${describeWrite(node.write)}`)
     }
     for (const { to, from, through } of core.takeFetches()) {
-      if (!this.quiet) this.say(`${id} fetches ${from}..${through} for ${to}`)
-      if (from < actor.disk.firstIndex) core.fetchFailed(to)
-      else core.fetched(to, actor.disk.range(from, through))
-      this.take(actor)
+      if (!this.quiet) this.print(`${id} fetches ${from}..${through} for ${to}`)
+      if (from < node.disk.firstIndex) core.fetchFailed(to)
+      else core.fetched(to, node.disk.range(from, through))
+      this.drain(node)
     }
-    for (const to of core.takeSnapshots()) this.say(`${id} must send ${to} a snapshot`)
+    for (const to of core.takeSnapshots()) this.print(`${id} must send ${to} a snapshot`)
     for (const { read, index } of core.takeReads())
-      this.say(`${id} ${index === 0 ? 'rejects' : 'may serve'} read ${read}${index === 0 ? '' : ` at ${index}`}`)
-    if (!actor.idle && actor.installing === null) this.#apply(actor, core)
+      this.print(`${id} ${index === 0 ? 'rejects' : 'may serve'} read ${read}${index === 0 ? '' : ` at ${index}`}`)
+    if (!node.applyPaused && node.installing === null) this.#apply(node, core)
   }
 
-  #apply(actor: Actor, core: Raft<Item>): void {
+  #apply(node: ScenarioNode, core: Raft<TestEntry>): void {
     const entries = core.takeCommitted(BYTES_MAX)
     if (entries.length === 0) return
-    this.say(`${actor.id} applies${entries.map((entry) => ` ${entry.index}@${entry.term}`).join('')}`)
-    for (const entry of entries) actor.apply(entry)
-    this.take(actor)
+    this.print(`${node.id} applies${entries.map((entry) => ` ${entry.index}@${entry.term}`).join('')}`)
+    for (const entry of entries) node.apply(entry)
+    this.drain(node)
   }
 
-  #send(from: Actor, addressed: Addressed<Item>): void {
-    this.mail.push({ from: from.id, addressed })
-    if (!this.quiet) this.say(`${from.id}>${addressed.to} ${messageInWords(addressed.message)}`)
+  #send(from: ScenarioNode, addressed: Envelope<TestEntry>): void {
+    this.network.push({ from: from.id, addressed })
+    if (!this.quiet) this.print(`${from.id}>${addressed.to} ${describeMessage(addressed.message)}`)
   }
 }

@@ -1,9 +1,9 @@
 /** A simulated disk for a Raft core. It holds only what has been synced. */
 import { type LogIndex, logIndex, type Term, term } from '@leasehold/protocol'
 import type { Configuration, HardState, RaftStart, Write } from '@leasehold/server/raft'
-import type { Item } from './cluster.js'
+import type { TestEntry } from './cluster.js'
 
-export interface SnapshotOf {
+export interface SnapshotMeta {
   readonly index: LogIndex
   readonly term: Term
   readonly configuration: Configuration
@@ -13,9 +13,9 @@ export class Volume {
   hardState: HardState = { term: term(1), votedFor: null }
   /** The entry just before the first retained one. */
   #base: { index: LogIndex; term: Term } = { index: logIndex(0), term: term(0) }
-  #entries: Item[] = []
+  #entries: TestEntry[] = []
   /** The last checkpoint, which may lag behind the applied index. */
-  checkpoint: SnapshotOf = {
+  checkpoint: SnapshotMeta = {
     index: logIndex(0),
     term: term(0),
     configuration: { voters: [], outgoing: [], learners: [] },
@@ -28,20 +28,20 @@ export class Volume {
     return logIndex(this.#base.index + this.#entries.length)
   }
 
-  at(index: number): Item | undefined {
+  at(index: number): TestEntry | undefined {
     return this.#entries[index - this.#base.index - 1]
   }
   termAt(index: number): Term | undefined {
     return index === this.#base.index ? this.#base.term : this.at(index)?.term
   }
-  holds(index: number, of: number): boolean {
-    return index <= this.#base.index || this.at(index)?.term === of
+  holds(index: number, entryTerm: number): boolean {
+    return index <= this.#base.index || this.at(index)?.term === entryTerm
   }
-  range(from: number, through: number): Item[] {
+  range(from: number, through: number): TestEntry[] {
     return this.#entries.slice(from - this.#base.index - 1, through - this.#base.index)
   }
 
-  write(write: Write<Item>): void {
+  write(write: Write<TestEntry>): void {
     if (write.hardState !== null) this.hardState = write.hardState
     if (write.entries.length === 0) return
     const { index } = write.entries[0]!
@@ -51,12 +51,12 @@ export class Volume {
   }
 
   trim(first: LogIndex): void {
-    const of = this.termAt(first - 1)!
+    const entryTerm = this.termAt(first - 1)!
     this.#entries = this.#entries.slice(first - this.firstIndex)
-    this.#base = { index: logIndex(first - 1), term: of }
+    this.#base = { index: logIndex(first - 1), term: entryTerm }
   }
 
-  install(snapshot: SnapshotOf): void {
+  install(snapshot: SnapshotMeta): void {
     this.#entries = []
     this.#base = { index: snapshot.index, term: snapshot.term }
     this.checkpoint = snapshot

@@ -38,14 +38,14 @@ t.test('every input sees the same tick count as if no tick had been skipped', as
       let rests = false
       const skipped = new SkippedTick(clock, () => ticks++)
       const timer = new Ticks(clock, () => {
-        skipped.makeUp()
-        skipped.next()
-        return rests && skipped.begin()
+        skipped.replayIfDue()
+        skipped.tick()
+        return rests && skipped.skip()
       })
       for (const { ms, rests: now } of inputs) {
         rests = now
         clock.advance(ms)
-        skipped.makeUp()
+        skipped.replayIfDue()
         if (ticks !== Math.floor(clock.monotonicMs() / tickMs)) return false
       }
       timer.stop()

@@ -4,7 +4,7 @@ import { ERRORS, logIndex, OK } from '@leasehold/protocol'
 import { LOG_LIMITS } from '@leasehold/server/log'
 import { CHANNEL, silent } from '@leasehold/server/ports'
 import t, { type Test } from 'tap'
-import { CorruptionStepDown, type ResigningHooks } from '#server/log/corruption-step-down.js'
+import { CorruptionStepDown, type StepDownHooks } from '#server/log/corruption-step-down.js'
 import { VirtualClock } from '../support/virtual-clock.js'
 import { Cluster, type Member } from './support/cluster.js'
 import { acquire, assertSameHistory, release, tokenOf } from './support/commands.js'
@@ -157,7 +157,7 @@ t.test('a lagging member catches up even if its rejection of a snapshot is lost'
   await cluster.close()
 })
 
-type Status = NonNullable<ReturnType<ResigningHooks['status']>>
+type Status = NonNullable<ReturnType<StepDownHooks['status']>>
 
 /** A fake leader, n1@a, in the given configuration. `up` lists the reachable peers and their replication states. */
 function fakeLeader(
@@ -174,7 +174,7 @@ function fakeLeader(
     { clock, telemetry: silent },
     {
       status: () => status as unknown as Status,
-      handOver: () => calls.push('transfer') > 0,
+      transferLeadership: () => calls.push('transfer') > 0,
       fatal: ({ message }) => calls.push(message),
     },
   )
@@ -191,9 +191,9 @@ t.test('a leader that detects corruption transfers leadership, waits for a succe
     [['n1@a', 'n2@b'], ['n1@a'], {}],
   ] as const) {
     const one = fakeLeader(clock, [...voters], [...outgoing], up)
-    t.equal(one.stepDown.broken(new Error('damaged')), true)
-    t.equal(one.stepDown.broken(new Error('again')), true)
-    await clock.run(LOG_LIMITS.handoverMsMax - 1)
+    t.equal(one.stepDown.onCorruption(new Error('damaged')), true)
+    t.equal(one.stepDown.onCorruption(new Error('again')), true)
+    await clock.run(LOG_LIMITS.transferMsMax - 1)
     one.stepDown.tick()
     const hasSuccessor = Object.keys(up).length > 0
     t.same(one.calls, hasSuccessor ? ['transfer', 'transfer'] : [], 'it tries for a while')
@@ -202,7 +202,7 @@ t.test('a leader that detects corruption transfers leadership, waits for a succe
     t.equal(one.calls.at(-1), 'damaged')
   }
   const deposed = fakeLeader(clock, ['n1@a', 'n2@b', 'n3@c'], [], {})
-  deposed.stepDown.broken(new Error('damaged'))
+  deposed.stepDown.onCorruption(new Error('damaged'))
   Object.assign(deposed.status, { role: 'follower', leader: null })
   deposed.stepDown.tick()
   t.notMatch(deposed.calls, ['damaged'], 'its vote may be needed')
@@ -220,18 +220,18 @@ t.test('a leader that detects corruption keeps running if the cluster needs it',
     [['n2@b', 'n3@c'], ['n1@a'], { 'n2@b': 'replicate', 'n3@c': 'replicate', 'n9@d': 'snapshot' }],
   ] as const) {
     const one = fakeLeader(clock, [...voters], [...outgoing], up)
-    t.equal(one.stepDown.broken(new Error('damaged')), false)
+    t.equal(one.stepDown.onCorruption(new Error('damaged')), false)
     const successors = voters.filter((peer) => peer in up).length
     for (let attempt = 0; attempt < 3; attempt++) {
       for (let i = 0; i < 3; i++) one.stepDown.tick()
-      await clock.run(LOG_LIMITS.handoverMsMax)
+      await clock.run(LOG_LIMITS.transferMsMax)
       one.stepDown.tick()
       t.same(one.calls, Array(successors).fill('transfer'), 'each other voter is offered leadership once')
-      t.equal(one.stepDown.broken(new Error('damaged')), false)
+      t.equal(one.stepDown.onCorruption(new Error('damaged')), false)
     }
-    await clock.run(LOG_LIMITS.damagedHandoverAgainMs)
+    await clock.run(LOG_LIMITS.corruptTransferRetryMs)
     one.stepDown.tick()
-    t.equal(one.stepDown.broken(new Error('damaged')), false)
+    t.equal(one.stepDown.onCorruption(new Error('damaged')), false)
     t.equal(one.calls.length, successors + Math.min(1, successors), 'and again much later')
   }
 })

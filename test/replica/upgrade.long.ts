@@ -8,7 +8,7 @@ import { bootstrapEntry } from '@leasehold/server/machine'
 import { CHANNEL } from '@leasehold/server/ports'
 import { MESSAGE } from '@leasehold/server/raft'
 import t, { type Test } from 'tap'
-import { carried } from '#server/log/log-entry.js'
+import { toReplicaEntry } from '#server/log/log-entry.js'
 import { encodeMessage } from '#server/log/messages.js'
 import { Cluster, type Member } from './support/cluster.js'
 import { acquire, assertSameHistory, renew, tokenOf } from './support/commands.js'
@@ -241,8 +241,8 @@ t.test('a member that downgrades but cannot register in time loses its links to 
 
 t.test('a member that receives an entry that it cannot decode exits with an explanation', async (t) => {
   for (const entry of [
-    { ...carried(bootstrapEntry(CONFIGURATION)), body: Uint8Array.of(0x91, 0x92, TALLY, 0xa1, 0x61) },
-    { ...carried(bootstrapEntry(CONFIGURATION)), body: Uint8Array.of(0x91, 0x92, 64, 0) },
+    { ...toReplicaEntry(bootstrapEntry(CONFIGURATION)), body: Uint8Array.of(0x91, 0x92, TALLY, 0xa1, 0x61) },
+    { ...toReplicaEntry(bootstrapEntry(CONFIGURATION)), body: Uint8Array.of(0x91, 0x92, 64, 0) },
   ]) {
     const cluster = await Cluster.of(3)
     const { leader } = cluster

@@ -9,13 +9,13 @@ import { ProtocolError } from '@leasehold/protocol'
 export const BULK = {
   chunk: 1,
   /** The chunk has been processed, which frees a slot in the window. */
-  taken: 2,
+  ack: 2,
   /** The receiver aborted the transfer, or needs no snapshot. */
-  refused: 3,
+  reject: 3,
 } as const
 export type BulkKind = (typeof BULK)[keyof typeof BULK]
 
-export interface Bulk {
+export interface BulkMessage {
   readonly kind: BulkKind
   readonly stream: number
   readonly seq: number
@@ -24,9 +24,9 @@ export interface Bulk {
 }
 
 const HEAD_BYTES = 9
-const NOTHING = new Uint8Array(0)
+const EMPTY = new Uint8Array(0)
 
-export function encodeBulk(kind: BulkKind, stream: number, seq: number, chunk: Uint8Array = NOTHING): Uint8Array {
+export function encodeBulk(kind: BulkKind, stream: number, seq: number, chunk: Uint8Array = EMPTY): Uint8Array {
   const bytes = new Uint8Array(HEAD_BYTES + chunk.length)
   const view = new DataView(bytes.buffer)
   view.setUint8(0, kind)
@@ -36,11 +36,11 @@ export function encodeBulk(kind: BulkKind, stream: number, seq: number, chunk: U
   return bytes
 }
 
-export function decodeBulk(bytes: Uint8Array): Bulk {
+export function decodeBulk(bytes: Uint8Array): BulkMessage {
   if (bytes.length < HEAD_BYTES) throw new ProtocolError('INVALID_ARGUMENT', 'truncated snapshot message')
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.length)
   const kind = view.getUint8(0)
-  if (kind !== BULK.chunk && kind !== BULK.taken && kind !== BULK.refused) {
+  if (kind !== BULK.chunk && kind !== BULK.ack && kind !== BULK.reject) {
     throw new ProtocolError('INVALID_ARGUMENT', 'unknown kind of snapshot message')
   }
   return { kind, stream: view.getUint32(1), seq: view.getUint32(5), chunk: bytes.subarray(HEAD_BYTES) }

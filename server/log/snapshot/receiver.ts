@@ -9,15 +9,15 @@ import type { PeerId } from '@leasehold/protocol'
 import type { Clock, Telemetry } from '../../ports/index.js'
 import type { IncomingSnapshot, SnapshotHead, Store } from '../../storage/index.js'
 import { LOG_LIMITS } from '../limits.js'
-import { BULK, type Bulk, encodeBulk } from './messages.js'
+import { BULK, type BulkMessage, encodeBulk } from './messages.js'
 
-export interface ReceivingOptions {
+export interface SnapshotReceiverDeps {
   readonly store: Pick<Store, 'receiveSnapshot'>
   readonly telemetry: Telemetry
   readonly clock: Pick<Clock, 'monotonicMs' | 'after'>
   readonly send: (to: PeerId, bytes: Uint8Array) => boolean
   /** Whether the snapshot has anything that this member lacks. */
-  readonly needed: (head: SnapshotHead) => boolean
+  readonly isNeeded: (head: SnapshotHead) => boolean
   /** Installs a complete snapshot. If it rejects, the old state remains. */
   readonly install: (incoming: IncomingSnapshot, head: SnapshotHead) => Promise<void>
 }
@@ -33,14 +33,14 @@ interface Stream {
 }
 
 export class SnapshotReceiver {
-  readonly #deps: ReceivingOptions
+  readonly #deps: SnapshotReceiverDeps
   #stream: Stream | null = null
 
-  constructor(options: ReceivingOptions) {
-    this.#deps = options
+  constructor(deps: SnapshotReceiverDeps) {
+    this.#deps = deps
   }
 
-  chunk(from: PeerId, { stream: id, seq, chunk }: Bulk): void {
+  onChunk(from: PeerId, { stream: id, seq, chunk }: BulkMessage): void {
     let stream = this.#stream
     if (stream?.installing) return
     if (stream === null || stream.from !== from || stream.id !== id) {
@@ -57,10 +57,10 @@ export class SnapshotReceiver {
       return
     }
     stream.next++
-    const taking = stream
+    const current = stream
     stream.work = stream.work
-      .then(() => this.#processChunk(taking, seq, chunk))
-      .catch((error) => this.#reject(taking, String(error)))
+      .then(() => this.#processChunk(current, seq, chunk))
+      .catch((error) => this.#reject(current, String(error)))
   }
 
   linkDown(peer: PeerId): void {
@@ -79,7 +79,7 @@ export class SnapshotReceiver {
     await incoming.add(chunk)
     if (this.#stream !== stream) return
     const { head } = incoming
-    if (head === null || !this.#deps.needed(head)) {
+    if (head === null || !this.#deps.isNeeded(head)) {
       this.#reject(stream, 'this member already has its contents')
       return
     }
@@ -89,16 +89,16 @@ export class SnapshotReceiver {
       this.#stream = null
     }
     // The last ack follows the install. Until then the leader keeps later entries and can detect a lost rejection.
-    this.#deps.send(from, encodeBulk(BULK.taken, id, seq))
-    const { snapshotRest, snapshotRestMsMax } = LOG_LIMITS
-    const restMs = Math.min(snapshotRest * (clock.monotonicMs() - startedMs), snapshotRestMsMax)
-    await new Promise<void>((resolve) => void clock.after(restMs, resolve))
+    this.#deps.send(from, encodeBulk(BULK.ack, id, seq))
+    const { snapshotPauseFactor: snapshotRest, snapshotPauseMsMax: snapshotRestMsMax } = LOG_LIMITS
+    const pauseMs = Math.min(snapshotRest * (clock.monotonicMs() - startedMs), snapshotRestMsMax)
+    await new Promise<void>((resolve) => void clock.after(pauseMs, resolve))
   }
 
   #reject(stream: Stream, reason: string): void {
     if (this.#stream !== stream) return
     this.#deps.telemetry.log('warn', 'snapshot aborted', { from: stream.from, reason })
-    this.#deps.send(stream.from, encodeBulk(BULK.refused, stream.id, stream.next))
+    this.#deps.send(stream.from, encodeBulk(BULK.reject, stream.id, stream.next))
     this.#abort()
   }
 

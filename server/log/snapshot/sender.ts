@@ -10,28 +10,28 @@ import type { Store } from '../../storage/index.js'
 import { LOG_LIMITS } from '../limits.js'
 import { BULK, encodeBulk } from './messages.js'
 
-export interface SendingOptions {
+export interface SnapshotSenderDeps {
   readonly store: Pick<Store, 'snapshot'>
   readonly telemetry: Telemetry
   readonly clock: Pick<Clock, 'monotonicMs'>
   /** Resolves once the currently applied state is in a durable checkpoint. */
-  readonly checkpointed: () => Promise<void>
+  readonly checkpoint: () => Promise<void>
   /** Returns false if the link is down or its buffer is full. */
   readonly send: (to: PeerId, bytes: Uint8Array) => boolean
   /** The receiver or the link failed. The transfer may be retried. */
   readonly failed: (to: PeerId) => void
   /** The local store cannot be read. */
-  readonly broken: (error: unknown) => void
+  readonly onCorruption: (error: unknown) => void
 }
 
 interface Stream {
   readonly to: PeerId
   readonly id: number
   sent: number
-  taken: number
+  acked: number
   /** Every chunk has been sent. */
-  whole: boolean
-  over: boolean
+  allSent: boolean
+  aborted: boolean
   /** The stream is waiting for the local store, not for the receiver. */
   reading: boolean
   /** Time without progress. Each tick's share is capped, so that a pause of this process does not count as a stall. */
@@ -40,14 +40,14 @@ interface Stream {
 }
 
 export class SnapshotSender {
-  readonly #deps: SendingOptions
+  readonly #deps: SnapshotSenderDeps
   readonly #streams = new Map<PeerId, Stream>()
   #lastId = 0
   #tickedMs: number
 
-  constructor(options: SendingOptions) {
-    this.#deps = options
-    this.#tickedMs = options.clock.monotonicMs()
+  constructor(deps: SnapshotSenderDeps) {
+    this.#deps = deps
+    this.#tickedMs = deps.clock.monotonicMs()
   }
 
   /** Starts a transfer to each peer, and aborts any earlier one to it. */
@@ -58,9 +58,9 @@ export class SnapshotSender {
         to,
         id: ++this.#lastId,
         sent: 0,
-        taken: 0,
-        whole: false,
-        over: false,
+        acked: 0,
+        allSent: false,
+        aborted: false,
         reading: true,
         idleMs: 0,
         wake: () => {},
@@ -69,25 +69,25 @@ export class SnapshotSender {
       // Keep the stream registered: if this member stays up, the stall timeout retries it at a low rate.
       this.#run(stream).catch((error) => {
         stream.reading = false
-        this.#deps.broken(error)
+        this.#deps.onCorruption(error)
       })
     }
   }
 
-  taken(from: PeerId, id: number, seq: number): void {
+  onAck(from: PeerId, id: number, seq: number): void {
     const stream = this.#findStream(from, id)
     if (stream === null || seq >= stream.sent) return
-    stream.taken = Math.max(stream.taken, seq + 1)
+    stream.acked = Math.max(stream.acked, seq + 1)
     this.#onProgress(stream)
   }
 
   /** The receiver rejected the stream. This can follow the last chunk, if the installation failed. */
-  refused(from: PeerId, id: number): void {
+  onReject(from: PeerId, id: number): void {
     const stream = this.#findStream(from, id)
     if (stream !== null) this.#fail(stream)
   }
 
-  room(peer: PeerId): void {
+  onWritable(peer: PeerId): void {
     this.#streams.get(peer)?.wake()
   }
 
@@ -102,24 +102,24 @@ export class SnapshotSender {
 
   tick(): void {
     const nowMs = this.#deps.clock.monotonicMs()
-    const gainMs = Math.min(nowMs - this.#tickedMs, LOG_LIMITS.gainMsMax)
+    const elapsedMs = Math.min(nowMs - this.#tickedMs, LOG_LIMITS.tickElapsedMsMax)
     this.#tickedMs = nowMs
     for (const stream of [...this.#streams.values()]) {
-      if (stream.whole && stream.taken === stream.sent) continue
+      if (stream.allSent && stream.acked === stream.sent) continue
       // The last chunk is acknowledged only after the installation.
-      const installing = stream.whole && stream.taken === stream.sent - 1
+      const installing = stream.allSent && stream.acked === stream.sent - 1
       const { snapshotStallMsMax, snapshotInstallMsMax } = LOG_LIMITS
-      stream.idleMs += gainMs
+      stream.idleMs += elapsedMs
       if (stream.idleMs < (installing ? snapshotInstallMsMax : snapshotStallMsMax)) continue
-      if (stream.reading) this.#deps.broken(new Error(`a snapshot read hung for ${snapshotStallMsMax / 1_000} s`))
+      if (stream.reading) this.#deps.onCorruption(new Error(`a snapshot read hung for ${snapshotStallMsMax / 1_000} s`))
       this.#fail(stream)
     }
   }
 
   async #run(stream: Stream): Promise<void> {
-    const { store, telemetry, checkpointed } = this.#deps
+    const { store, telemetry, checkpoint: checkpointed } = this.#deps
     await checkpointed()
-    if (stream.over) return
+    if (stream.aborted) return
     const snapshot = await store.snapshot()
     try {
       const { index } = snapshot.head
@@ -131,9 +131,9 @@ export class SnapshotSender {
         stream.idleMs = 0
       }
       stream.reading = false
-      stream.whole = true
-      while (!stream.over && stream.taken < stream.sent) await this.#waitForWake(stream)
-      if (!stream.over) telemetry.log('info', 'snapshot sent', { to: stream.to, index, chunks: stream.sent })
+      stream.allSent = true
+      while (!stream.aborted && stream.acked < stream.sent) await this.#waitForWake(stream)
+      if (!stream.aborted) telemetry.log('info', 'snapshot sent', { to: stream.to, index, chunks: stream.sent })
     } finally {
       await snapshot.close()
     }
@@ -143,8 +143,8 @@ export class SnapshotSender {
   async #sendChunk(stream: Stream, chunk: Uint8Array): Promise<boolean> {
     const bytes = encodeBulk(BULK.chunk, stream.id, stream.sent, chunk)
     for (;;) {
-      if (stream.over) return false
-      const open = stream.sent - stream.taken < LOG_LIMITS.snapshotWindow
+      if (stream.aborted) return false
+      const open = stream.sent - stream.acked < LOG_LIMITS.snapshotWindow
       if (open && this.#deps.send(stream.to, bytes)) {
         stream.sent++
         return true
@@ -178,7 +178,7 @@ export class SnapshotSender {
   #abort(stream: Stream | undefined): void {
     if (stream === undefined) return
     if (this.#streams.get(stream.to) === stream) this.#streams.delete(stream.to)
-    stream.over = true
+    stream.aborted = true
     stream.wake()
   }
 }

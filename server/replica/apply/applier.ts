@@ -21,7 +21,7 @@ import {
   type Term,
   type WaiterId,
 } from '@leasehold/protocol'
-import { FORWARD, type Forward, type LogFollower, type ReplicaEntry } from '../../log/index.js'
+import { FORWARD, type Forward, type LogListener, type ReplicaEntry } from '../../log/index.js'
 import { type ApplyResult, Machine, type StoredTable } from '../../machine/index.js'
 import type { Clock } from '../../ports/index.js'
 import type { Recovered } from '../../storage/index.js'
@@ -57,7 +57,7 @@ interface ApplierHooks {
   fatal(error: Error): void
 }
 
-export class Applier implements LogFollower {
+export class Applier implements LogListener {
   readonly feed: EventFeed
   readonly reconfigurer: Reconfigurer
   readonly spaceGuard: SpaceGuard
@@ -173,41 +173,41 @@ export class Applier implements LogFollower {
 
   // Callbacks from the log
 
-  lead(term: Term, baseMs: ClusterMs): void {
+  onLeading(term: Term, baseMs: ClusterMs): void {
     this.reconfigurer.onLeaderChange()
     this.spaceGuard.setLeader(this.#deps.self)
     this.#guard(() => this.#proposer.lead(term, baseMs))
     this.#guard(() => this.draws.lead(term))
   }
-  follow(term: Term, leader: PeerId | null): void {
+  onFollowing(term: Term, leader: PeerId | null): void {
     this.reconfigurer.onLeaderChange()
     this.spaceGuard.setLeader(leader)
     this.#guard(() => this.#proposer.follow(term, leader))
     this.draws.follow(term, leader)
     this.#progress.notify()
   }
-  forwarded(from: PeerId, message: Forward): void {
-    if (message.kind === FORWARD.standing) this.peerHealth.record(from, message, this.#machine.current.configuration)
-    else if (message.kind === FORWARD.draw || message.kind === FORWARD.told)
+  onForward(from: PeerId, message: Forward): void {
+    if (message.kind === FORWARD.health) this.peerHealth.record(from, message, this.#machine.current.configuration)
+    else if (message.kind === FORWARD.draw || message.kind === FORWARD.peerMessage)
       this.#guard(() => this.draws.forwarded(from, message))
     else this.#guard(() => this.#proposer.forwarded(from, message))
   }
-  linked(peer: PeerId, change: 'up' | 'down' | 'room'): void {
+  onLinkChange(peer: PeerId, change: 'up' | 'down' | 'room'): void {
     if (change !== 'room') this.peerHealth.setConnected(peer, change === 'up')
     this.#guard(() => this.#proposer.linked(peer, change))
     this.draws.linked(peer, change)
   }
-  room(): void {
+  onReady(): void {
     this.#guard(() => this.#proposer.advance())
   }
-  flushing(): void {
+  beforeFlush(): void {
     this.#guard(() => {
       if (this.#forceCheckpoint) this.#checkpoint.stage()
       else this.#checkpoint.beforeFlush(this.#clock.monotonicMs())
       this.#forceCheckpoint = false
     })
   }
-  flushed(): void {
+  onFlushed(): void {
     this.#hooks.onFlushed()
     this.#guard(() => this.#checkpoint.onFlushed())
     this.#progress.notify()
@@ -222,7 +222,7 @@ export class Applier implements LogFollower {
     const { headroom, stateBytesMax } = this.#deps
     const budget = stateBytesMax === undefined ? {} : { budgetBytes: stateBytesMax }
     const message = {
-      kind: FORWARD.standing,
+      kind: FORWARD.health,
       term,
       applied: this.#appliedIndex,
       diskLow: headroom.low,
@@ -236,12 +236,12 @@ export class Applier implements LogFollower {
     this.#forceCheckpoint = true
   }
 
-  replacement(): readonly StoredTable[] {
+  prepareSnapshot(): readonly StoredTable[] {
     this.#replacement = this.#deps.freshMachine?.() ?? new Machine()
     return this.#replacement.tables
   }
 
-  installed(recovered: Recovered | null): void {
+  onSnapshotInstalled(recovered: Recovered | null): void {
     const fresh = this.#replacement
     this.#replacement = null
     if (recovered !== null && fresh !== null) this.#guard(() => this.#resumeFrom(recovered, fresh))

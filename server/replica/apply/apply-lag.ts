@@ -24,7 +24,7 @@ export class ApplyLag {
 
   /** `newest` is the last entry known to exist: in this member's log, or applied by another member. */
   tick(nowMs: number, applied: number, newest: number): void {
-    const gainMs = Math.min(nowMs - this.#tickedMs, LOG_LIMITS.gainMsMax)
+    const gainMs = Math.min(nowMs - this.#tickedMs, LOG_LIMITS.tickElapsedMsMax)
     this.#tickedMs = nowMs
     const waiting = applied < newest
     if (waiting && applied < this.#target) {

@@ -25,7 +25,7 @@ export class SlowLeaderDetector {
   tick(nowMs: number, syncingMs: number, isCommitted: () => boolean): boolean {
     const elapsedMs = nowMs - this.#tickedMs
     this.#tickedMs = nowMs
-    const gainMs = Math.min(elapsedMs, LOG_LIMITS.gainMsMax)
+    const gainMs = Math.min(elapsedMs, LOG_LIMITS.tickElapsedMsMax)
     this.#waitedMs *= 0.5 ** (elapsedMs / HALF_LIFE_MS)
     if (syncingMs >= REPLICA_LIMITS.slowSyncMs && isCommitted()) this.#waitedMs += gainMs
     return this.#waitedMs >= REPLICA_LIMITS.slowDiskMs

@@ -10,7 +10,7 @@
  * renewals in it succeed.
  */
 import { type Command, OP, type PeerId } from '@leasehold/protocol'
-import { areMajority } from '../../log/index.js'
+import { isQuorum } from '../../log/index.js'
 import type { PeerHealth } from '../membership/peer-health.js'
 import type { ReplicaDeps } from '../options.js'
 import { hasDedupRecord } from '../propose/dedup-limit.js'
@@ -50,7 +50,7 @@ export class SpaceGuard {
     const configuration = this.#deps.machine.current.configuration
     return (
       configuration !== null &&
-      areMajority(configuration, (peer) => this.hasSpace(peer) && this.#peers.connected.has(peer))
+      isQuorum(configuration, (peer) => this.hasSpace(peer) && this.#peers.connected.has(peer))
     )
   }
 
@@ -70,7 +70,7 @@ export class SpaceGuard {
     if (configuration === null) return headroom.low
     // Only the leader knows which peers respond. On a follower this set is empty, and the leader decides.
     const unreachable = new Set(log.status.peers.filter(({ active }) => active === false).map(({ peer }) => peer))
-    return !areMajority(configuration, (peer) => !low(peer) && !unreachable.has(peer))
+    return !isQuorum(configuration, (peer) => !low(peer) && !unreachable.has(peer))
   }
 }
 

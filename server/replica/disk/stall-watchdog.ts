@@ -32,7 +32,7 @@ export class StallWatchdog {
   }
 
   tick(nowMs: number, flushing: boolean): void {
-    const gain = Math.min(Math.max(0, nowMs - this.#tickedMs), LOG_LIMITS.gainMsMax)
+    const gain = Math.min(Math.max(0, nowMs - this.#tickedMs), LOG_LIMITS.tickElapsedMsMax)
     this.#tickedMs = nowMs
     this.#hungMs = flushing ? this.#hungMs + gain : 0
     if (this.#hungMs < REPLICA_LIMITS.hangMsMax || this.#fired) return

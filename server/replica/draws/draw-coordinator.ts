@@ -22,7 +22,7 @@ import {
   tokensPerMsOf,
   type Want,
 } from '@leasehold/protocol'
-import { FORWARD, type ForwardedDraw, type Told } from '../../log/index.js'
+import { FORWARD, type ForwardedDraw, type PeerMessage } from '../../log/index.js'
 import type { DrawResult } from '../../machine/index.js'
 import type { Clock, Telemetry } from '../../ports/index.js'
 import { REPLICA_LIMITS } from '../limits.js'
@@ -121,7 +121,7 @@ export class DrawCoordinator {
   }
 
   /** Handles a peer's draw, or its message for the quota service. */
-  forwarded(from: PeerId, message: ForwardedDraw | Told): void {
+  forwarded(from: PeerId, message: ForwardedDraw | PeerMessage): void {
     if (message.kind === FORWARD.draw) this.#receiveDraw(from, message)
     else if (
       message.body.length <= REPLICA_LIMITS.peerMessageBytesMax &&

@@ -1,6 +1,6 @@
 /** The latest health report of each peer. Members send one about once a second. */
 import type { Configuration, LogIndex, PeerId } from '@leasehold/protocol'
-import type { Standing } from '../../log/index.js'
+import type { HealthReport } from '../../log/index.js'
 
 export class PeerHealth {
   /** Each peer's applied index. */
@@ -20,7 +20,7 @@ export class PeerHealth {
   }
 
   /** Records a report. Peers that are not in the configuration are forgotten. */
-  record(from: PeerId, { applied, diskLow, budgetBytes }: Standing, configuration: Configuration | null): void {
+  record(from: PeerId, { applied, diskLow, budgetBytes }: HealthReport, configuration: Configuration | null): void {
     const addresses = configuration?.addresses ?? {}
     for (const peer of this.applied.keys()) {
       if (Object.hasOwn(addresses, peer)) continue

@@ -12,7 +12,13 @@ import {
   type Run,
   type Term,
 } from '@leasehold/protocol'
-import { FORWARD, type ForwardedBatch, type ForwardRefusal, REFUSAL, type RefusalReason } from '../../log/index.js'
+import {
+  FORWARD,
+  type ForwardedBatch,
+  type ForwardRejection,
+  REJECTION,
+  type RejectionReason,
+} from '../../log/index.js'
 import { REPLICA_LIMITS } from '../limits.js'
 
 export interface QueuedBatch {
@@ -30,9 +36,9 @@ export class ForwardedQueue {
   #term: Term | null = null
   #queue: QueuedBatch[] = []
   #bytes = 0
-  readonly #sendRejection: (to: PeerId, rejection: ForwardRefusal) => void
+  readonly #sendRejection: (to: PeerId, rejection: ForwardRejection) => void
 
-  constructor(sendRejection: (to: PeerId, rejection: ForwardRefusal) => void) {
+  constructor(sendRejection: (to: PeerId, rejection: ForwardRejection) => void) {
     this.#sendRejection = sendRejection
   }
 
@@ -47,7 +53,7 @@ export class ForwardedQueue {
 
   /** Rejects all queued batches: this member is no longer the leader and will never append them. */
   follow(): void {
-    for (const { from, run, batch } of this.#queue) this.#reject(from, run, batch, REFUSAL.notLeading)
+    for (const { from, run, batch } of this.#queue) this.#reject(from, run, batch, REJECTION.notLeading)
     this.#queue = []
     this.#bytes = 0
     this.#term = null
@@ -59,7 +65,7 @@ export class ForwardedQueue {
     const full =
       this.#queue.length >= REPLICA_LIMITS.inboundMax || this.#bytes + body.length > REPLICA_LIMITS.inboundBytesMax
     if (term !== this.#term || full) {
-      this.#reject(from, run, batch, term !== this.#term ? REFUSAL.notLeading : REFUSAL.full, term)
+      this.#reject(from, run, batch, term !== this.#term ? REJECTION.notLeading : REJECTION.full, term)
       return false
     }
     if (member !== memberOf(from)) throw new ProtocolError('INVALID_ARGUMENT', `${from} sent a batch as ${member}`)
@@ -76,7 +82,7 @@ export class ForwardedQueue {
     return taken
   }
 
-  #reject(to: PeerId, run: Run, batch: number, reason: RefusalReason, term = this.#term): void {
-    if (term !== null) this.#sendRejection(to, { kind: FORWARD.refusal, term, run, batch, reason })
+  #reject(to: PeerId, run: Run, batch: number, reason: RejectionReason, term = this.#term): void {
+    if (term !== null) this.#sendRejection(to, { kind: FORWARD.rejection, term, run, batch, reason })
   }
 }

@@ -20,7 +20,7 @@ import {
   wallMs,
 } from '@leasehold/protocol'
 import type { Draft, ReplicatedLog } from '../../log/index.js'
-import { FORWARD, type ForwardedBatch, type ForwardRefusal, LOG_LIMITS, REFUSAL } from '../../log/index.js'
+import { FORWARD, type ForwardedBatch, type ForwardRejection, LOG_LIMITS, REJECTION } from '../../log/index.js'
 import type { ApplyResult, Entry } from '../../machine/index.js'
 import type { Clock, Telemetry } from '../../ports/index.js'
 import type { SpaceGuard } from '../disk/space-guard.js'
@@ -196,13 +196,13 @@ export class Proposer {
     if (change !== 'down') this.advance()
   }
 
-  forwarded(from: PeerId, message: ForwardedBatch | ForwardRefusal): void {
+  forwarded(from: PeerId, message: ForwardedBatch | ForwardRejection): void {
     if (message.kind === FORWARD.batch) {
       this.#receiveBatch(from, message)
       return
     }
     if (from !== this.#leader || message.term !== this.#term || message.run !== this.incarnation.run) return
-    const pending = this.#pending.onRejected(message.batch, message.reason === REFUSAL.full)
+    const pending = this.#pending.onRejected(message.batch, message.reason === REJECTION.full)
     if (pending === null) this.#backingOff = true
     else this.#rejectBatch(pending.batch, 'OVERLOADED')
   }
@@ -221,7 +221,7 @@ export class Proposer {
     this.#clusterClock.advance()
     this.#backingOff = false
     if (this.#leading && this.incarnation.run !== null) this.#internal.tick(nowMs, this.#machine.current.hasTimers)
-    const gainMs = Math.min(nowMs - this.#tickedMs, LOG_LIMITS.gainMsMax)
+    const gainMs = Math.min(nowMs - this.#tickedMs, LOG_LIMITS.tickElapsedMsMax)
     this.#tickedMs = nowMs
     this.#stalledMs = this.inFlight > 0 ? this.#stalledMs + gainMs : 0
     // No outcome will be known here soon: callers can retry on another member.

@@ -31,7 +31,7 @@ function freeSpace(...members: readonly Member[]): void {
 const isTransfer = ({ channel, bytes }: Sent): boolean =>
   channel === CHANNEL.raft && decodeMessage(bytes).kind === MESSAGE.timeoutNow
 const isHealthReport = ({ channel, bytes }: Sent): boolean =>
-  channel === CHANNEL.forward && decodeForward(bytes).kind === FORWARD.standing
+  channel === CHANNEL.forward && decodeForward(bytes).kind === FORWARD.health
 
 /** Drops all health reports and leadership transfers from now on. */
 function dropReports(cluster: Cluster): void {

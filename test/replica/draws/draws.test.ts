@@ -178,7 +178,7 @@ t.test('peer messages are delivered unless they are from an older term or too la
   const stop = draws.onPeerMessage((from, message) => received.push([from, message.length]))
   draws.onPeerMessage((from) => received.push([from, -1]))
   const sendMessage = (of: number, bytes = 3) =>
-    draws.forwarded('n2@d', { kind: FORWARD.told, term: term(of), body: new Uint8Array(bytes) })
+    draws.forwarded('n2@d', { kind: FORWARD.peerMessage, term: term(of), body: new Uint8Array(bytes) })
   draws.follow(term(3), 'n2@d')
   sendMessage(3)
   sendMessage(4)

@@ -1,6 +1,6 @@
 /** The bookkeeping of forwarded batches: the leader's queue, and the sender's pending batches. */
 import { type ClientCommand, encodeCommands, fencingToken, OP, run, term } from '@leasehold/protocol'
-import { FORWARD, type ForwardedBatch, type ForwardRefusal, REFUSAL } from '@leasehold/server/log'
+import { FORWARD, type ForwardedBatch, type ForwardRejection, REJECTION } from '@leasehold/server/log'
 import { REPLICA_LIMITS } from '@leasehold/server/replica'
 import t from 'tap'
 import { Batch } from '#server/replica/propose/batch.js'
@@ -21,7 +21,7 @@ const batch = (over: Partial<ForwardedBatch> = {}): ForwardedBatch => ({
 })
 
 function leaderOf(of: number) {
-  const refused: [string, ForwardRefusal][] = []
+  const refused: [string, ForwardRejection][] = []
   const queue = new ForwardedQueue((to, refusal) => refused.push([to, refusal]))
   queue.lead(term(of))
   return { queue, refused }
@@ -35,8 +35,8 @@ t.test('the leader accepts only batches for its own term, and sends rejections f
   t.same(
     refused.map(([to, { term, batch, reason }]) => [to, term, batch, reason]),
     [
-      ['n1@d', 4, 2, REFUSAL.notLeading],
-      ['n1@d', 6, 3, REFUSAL.notLeading],
+      ['n1@d', 4, 2, REJECTION.notLeading],
+      ['n1@d', 6, 3, REJECTION.notLeading],
     ],
   )
   t.same(
@@ -50,7 +50,7 @@ t.test('batches that are still queued when a term ends are rejected, and never a
   const { queue, refused } = leaderOf(5)
   queue.offer('n1@d', batch())
   queue.follow()
-  t.equal(refused[0]![1].reason, REFUSAL.notLeading)
+  t.equal(refused[0]![1].reason, REJECTION.notLeading)
   t.same(queue.take(), [])
   t.equal(queue.offer('n1@d', batch()), false)
   queue.lead(term(7))
@@ -61,7 +61,7 @@ t.test('the queue of forwarded batches is bounded in count and bytes', async (t)
   const { queue, refused } = leaderOf(5)
   for (let n = 1; n <= REPLICA_LIMITS.inboundMax; n++) t.equal(queue.offer('n1@d', batch({ batch: n })), true)
   t.equal(queue.offer('n1@d', batch({ batch: 9_999 })), false)
-  t.equal(refused[0]![1].reason, REFUSAL.full)
+  t.equal(refused[0]![1].reason, REJECTION.full)
   queue.take()
   const large = { ...batch(), body: new Uint8Array(REPLICA_LIMITS.inboundBytesMax + 1) }
   t.equal(queue.offer('n1@d', large), false)

@@ -3,7 +3,7 @@
  * Its hardware outlives its processes; a process ends at any effect, and another one is started over what is left.
  */
 import { memberOf, type PeerId, peerIdOf } from '@leasehold/protocol'
-import { type LogFollower, RaftLog, type ReplicatedLog } from '@leasehold/server/log'
+import { type LogListener, RaftLog, type ReplicatedLog } from '@leasehold/server/log'
 import { bootstrapEntry, type MachineLimits } from '@leasehold/server/machine'
 import { silent, type Telemetry, type Transport } from '@leasehold/server/ports'
 import { createQuotas } from '@leasehold/server/quota'
@@ -255,14 +255,14 @@ export class Member {
     })
   }
 
-  #watchFollower(follower: LogFollower): LogFollower {
+  #watchFollower(follower: LogListener): LogListener {
     const { reigns } = this.#parts
-    return tampered<LogFollower>(follower, {
-      lead: (reign, baseMs) => {
+    return tampered<LogListener>(follower, {
+      onLeading: (reign, baseMs) => {
         this.#note('leads', String(reign))
         reigns.leads(this.peer, reign)
         this.#parts.leads(this)
-        follower.lead(reign, baseMs)
+        follower.onLeading(reign, baseMs)
       },
     })
   }

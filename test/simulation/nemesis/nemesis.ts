@@ -227,7 +227,7 @@ export class Nemesis {
   #transfer(): null | undefined {
     const leader = this.#members.find(({ log }) => log?.leading)
     this.#disturbed()
-    return leader?.log?.handOver(null) ? undefined : null
+    return leader?.log?.transferLeadership(null) ? undefined : null
   }
 
   #crash(kind: FaultKind, member: Member): undefined | null {
