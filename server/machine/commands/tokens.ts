@@ -45,8 +45,8 @@ export function transfer(state: State, command: Transfer): Reply {
 }
 
 /**
- * Returns the row as `expireIfDue` does, but tries the fencing token first. With a million leases, the lookup by name would be the most
- * expensive part of a renewal.
+ * Returns the row as `expireIfDue` does, but tries the fencing token first. With a million leases, the lookup by name
+ * would be the most expensive part of a renewal.
  */
 function findLease(state: State, name: string, token: number): Lease | undefined {
   const lease = state.leases.byToken(token)
