@@ -22,7 +22,7 @@
 import { logIndex } from '@leasehold/protocol'
 import { MESSAGE, type Message } from '@leasehold/server/raft'
 import { type TestEntry, testEntry } from './cluster.js'
-import { parseConfiguration, ScenarioEnv } from './stage.js'
+import { parseConfiguration, ScenarioEnv } from './scenario-env.js'
 
 type Words = readonly string[]
 const number = (word: string | undefined) => {

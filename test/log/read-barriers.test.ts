@@ -3,7 +3,7 @@
 import { logIndex } from '@leasehold/protocol'
 import { LOG_LIMITS } from '@leasehold/server/log'
 import t from 'tap'
-import { ReadBarriers } from '#server/log/reads.js'
+import { ReadBarriers } from '#server/log/read-barriers.js'
 
 function createFixture() {
   const state = { nowMs: 0, applied: 0, requested: [] as number[] }
