@@ -34,7 +34,7 @@ export class EntryLoader {
   }
 
   async #run(fetch: Fetch): Promise<void> {
-    const { self, fetched, failed, onCorruption: broken, fatal } = this.#deps
+    const { self, fetched, failed, onCorruption, fatal } = this.#deps
     let entries: ReplicaEntry[]
     try {
       entries = await this.#read(fetch)
@@ -42,7 +42,7 @@ export class EntryLoader {
       if (this.#closed) return
       if (fetch.to === self) fatal(error instanceof Error ? error : new Error(String(error)))
       // If the entries are trimmed or unreadable, fall back to a snapshot.
-      else if (error instanceof RangeError || !broken(error)) failed(fetch.to)
+      else if (error instanceof RangeError || !onCorruption(error)) failed(fetch.to)
       return
     }
     if (this.#closed) return

@@ -76,8 +76,8 @@ export class Leadership<E extends LogEntry> {
   get progress(): readonly PeerProgress[] {
     const oldestCommit = this.#recentCommits[(this.#nowTick + 1) % this.#recentCommits.length]!
     return this.#tracker.others.map((progress) => {
-      const { peer, state, match, next, lastActiveTick: presentTick, trackedFrom } = progress
-      const active = this.#nowTick - presentTick < this.#node.limits.electionTicksMin
+      const { peer, state, match, next, lastActiveTick, trackedFrom } = progress
+      const active = this.#nowTick - lastActiveTick < this.#node.limits.electionTicksMin
       const caughtUp = state === 'replicate' && match >= Math.max(oldestCommit, trackedFrom)
       return { peer, state, match, next, active, caughtUp }
     })
@@ -167,8 +167,8 @@ export class Leadership<E extends LogEntry> {
   onRemoved(): void {
     const { outbox, membership, log, term } = this.#node
     this.pump(false)
-    const successor = this.#tracker.others.find(({ peer, connected: linked, match }) => {
-      return linked && match === log.last && membership.isIncomingVoter(peer)
+    const successor = this.#tracker.others.find(({ peer, connected, match }) => {
+      return connected && match === log.last && membership.isIncomingVoter(peer)
     })
     if (successor !== undefined) outbox.send(successor.peer, { kind: MESSAGE.timeoutNow, term })
   }

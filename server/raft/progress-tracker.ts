@@ -34,13 +34,13 @@ export class ProgressTracker<E extends LogEntry> {
 
   /** Adds and removes records to match the node's membership. New members start in the probe state. */
   reconfigure(): void {
-    const { membership, id, log, limits, disconnected: unlinked } = this.#node
+    const { membership, id, log, limits, disconnected } = this.#node
     for (const peer of this.#byPeer.keys()) if (!membership.has(peer)) this.#byPeer.delete(peer)
     for (const peer of membership.all) {
       if (peer === id) this.#byPeer.set(peer, this.self)
       if (this.#byPeer.has(peer)) continue
       const progress = new Progress(peer, logIndex(log.last + 1), limits)
-      progress.connected = !unlinked.has(peer)
+      progress.connected = !disconnected.has(peer)
       this.#byPeer.set(peer, progress)
     }
     const { voters, outgoing } = membership.configuration

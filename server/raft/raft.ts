@@ -220,9 +220,9 @@ export class Raft<E extends LogEntry> implements RaftCore<E> {
 
   takeReads(): readonly ReadState[] {
     this.#leadership?.pump(this.defersCommitUpdates)
-    const { readStates: reads } = this.#node
-    if (reads.length > 0) this.#node.readStates = []
-    return reads
+    const { readStates } = this.#node
+    if (readStates.length > 0) this.#node.readStates = []
+    return readStates
   }
 
   takeFetches(): readonly Fetch[] {

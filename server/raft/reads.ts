@@ -78,9 +78,9 @@ export class ReadRounds<E extends LogEntry> {
   }
 
   #reply({ from, read }: PendingRead, index: typeof REJECTED): void {
-    const { readStates: reads, outbox, term } = this.#node
+    const { readStates, outbox, term } = this.#node
     if (from === null) {
-      reads.push({ read, index })
+      readStates.push({ read, index })
       return
     }
     outbox.send(from, { kind: MESSAGE.readIndexReply, term, read, index })
@@ -104,9 +104,9 @@ export class ReadRequests<E extends LogEntry> {
   }
 
   request(read: number): void {
-    const { leader, readStates: reads, limits, outbox, term } = this.#node
+    const { leader, readStates, limits, outbox, term } = this.#node
     if (leader === null || this.#pending.length >= limits.readsMax) {
-      reads.push({ read, index: REJECTED })
+      readStates.push({ read, index: REJECTED })
       return
     }
     this.#pending.push(read)
@@ -130,9 +130,9 @@ export class ReadRequests<E extends LogEntry> {
 
   /** Rejects the pending reads if the leader or the term has changed, because their replies may never arrive. */
   leaderChanged(): void {
-    const { leader, term, readStates: reads } = this.#node
+    const { leader, term, readStates } = this.#node
     if (this.#pending.length === 0 || (this.#leader === leader && this.#term === term)) return
-    for (const read of this.#pending) reads.push({ read, index: REJECTED })
+    for (const read of this.#pending) readStates.push({ read, index: REJECTED })
     this.#pending = []
   }
 }

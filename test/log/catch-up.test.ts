@@ -6,13 +6,7 @@ import t from 'tap'
 import { Cluster, type Member } from '../replica/support/cluster.js'
 import { acquire, assertSameHistory } from '../replica/support/commands.js'
 
-const {
-  applyBytes,
-  catchUpEntries: behindEntries,
-  catchUpPauseMsMax: breathMsMax,
-  snapshotPauseMsMax: snapshotRestMsMax,
-  snapshotStallMsMax,
-} = LOG_LIMITS
+const { applyBytes, catchUpEntries, catchUpPauseMsMax, snapshotPauseMsMax, snapshotStallMsMax } = LOG_LIMITS
 const BATCH_SIZE = 20
 
 /** Three members, one of which is partitioned while the others commit `batches` large batches. */
@@ -27,7 +21,7 @@ async function clusterWithLaggard(batches: number, options: Partial<ReplicaOptio
     await cluster.until(submitted.at(-1)!.last)
   }
   await cluster.run(400)
-  return { cluster, behind: laggard }
+  return { cluster, laggard }
 }
 
 async function waitForCatchUp(cluster: Cluster, { replica }: Member): Promise<void> {
@@ -74,8 +68,8 @@ function recordSlices(member: Member): Slice[] {
 }
 
 t.test('missed entries are applied in time slices, with a pause after each', async (t) => {
-  const batches = 2 * behindEntries
-  const { cluster, behind: laggard } = await clusterWithLaggard(batches)
+  const batches = 2 * catchUpEntries
+  const { cluster, laggard } = await clusterWithLaggard(batches)
   const slices = recordSlices(laggard)
   cluster.network.heal()
   await waitForCatchUp(cluster, laggard)
@@ -84,11 +78,11 @@ t.test('missed entries are applied in time slices, with a pause after each', asy
   for (const [i, { atMs, entries, bytes }] of slices.entries()) {
     left -= entries
     // A member that has almost caught up no longer pauses.
-    if (left < behindEntries) break
+    if (left < catchUpEntries) break
     if (entries === 1) continue
     t.ok(bytes <= applyBytes, `${bytes} bytes`)
     const pauseMs = slices[i + 1]!.atMs - atMs
-    t.ok(pauseMs >= Math.min(entries, breathMsMax), `${pauseMs} ms after ${entries} entries`)
+    t.ok(pauseMs >= Math.min(entries, catchUpPauseMsMax), `${pauseMs} ms after ${entries} entries`)
     pauses++
   }
   t.ok(pauses >= 3)
@@ -117,7 +111,7 @@ function recordChunks(member: Member, durationsMs: readonly number[]) {
 }
 
 t.test('a snapshot receiver pauses after each chunk for twice as long as it worked', async (t) => {
-  const { cluster, behind: laggard } = await clusterWithLaggard(80, { tailEntries: 8 })
+  const { cluster, laggard } = await clusterWithLaggard(80, { tailEntries: 8 })
   const durationsMs = [4, 4, 500]
   const chunks = recordChunks(laggard, durationsMs)
   cluster.network.heal()
@@ -125,15 +119,15 @@ t.test('a snapshot receiver pauses after each chunk for twice as long as it work
   t.ok(chunks.length > durationsMs.length + 1, `${chunks.length} chunks`)
   for (const [i, { atMs, tookMs }] of chunks.slice(0, -1).entries()) {
     const pauseMs = chunks[i + 1]!.atMs - atMs
-    t.ok(pauseMs >= Math.min(2 * tookMs, snapshotRestMsMax), `${pauseMs} ms after ${tookMs}`)
-    t.ok(pauseMs < 2 * snapshotRestMsMax)
+    t.ok(pauseMs >= Math.min(2 * tookMs, snapshotPauseMsMax), `${pauseMs} ms after ${tookMs}`)
+    t.ok(pauseMs < 2 * snapshotPauseMsMax)
   }
   await assertSameHistory(t, cluster)
   await cluster.close()
 })
 
 t.test('a delayed snapshot chunk from a former leader does not stall the transfer', async (t) => {
-  const { cluster, behind: laggard } = await clusterWithLaggard(80, { tailEntries: 8 })
+  const { cluster, laggard } = await clusterWithLaggard(80, { tailEntries: 8 })
   const formerLeader = cluster.followers.find((one) => one !== laggard)!
   recordChunks(laggard, [4, 4, 4])
   let replayed = false

@@ -8,14 +8,14 @@ function createFixture() {
   const clock = new VirtualClock()
   const calls = { due: 0 }
   const notifier = new CommitNotifier(clock, 'n1', () => calls.due++)
-  return { clock, told: calls, notices: notifier }
+  return { clock, calls, notifier }
 }
 
 /** One committed batch from `member`. */
 const batchFrom = (member: string, batch = 1) => [{ member, batch } as ReplicaEntry]
 
 t.test("updates for the leader's own batches are deferred, and share one timer", async (t) => {
-  const { clock, told: calls, notices: notifier } = createFixture()
+  const { clock, calls, notifier } = createFixture()
   notifier.onCommitted(batchFrom('n1'))
   t.ok(notifier.deferred)
   clock.advance(LOG_LIMITS.commitUpdateDelayMs / 2)
@@ -37,7 +37,7 @@ t.test('updates for forwarded batches and internal entries are sent immediately'
     batchFrom('n1', 0),
     [...batchFrom('n1'), ...batchFrom('n3'), ...batchFrom('n1')],
   ]) {
-    const { clock, notices: notifier } = createFixture()
+    const { clock, notifier } = createFixture()
     notifier.onCommitted(entries)
     t.notOk(notifier.deferred)
     t.equal(clock.timers, 0)
@@ -46,7 +46,7 @@ t.test('updates for forwarded batches and internal entries are sent immediately'
 })
 
 t.test('close cancels the timer', async (t) => {
-  const { clock, told: calls, notices: notifier } = createFixture()
+  const { clock, calls, notifier } = createFixture()
   notifier.onCommitted(batchFrom('n1'))
   notifier.close()
   notifier.close()

@@ -25,7 +25,7 @@ function createLog(store = new FakeStore()) {
     apply: (entry) => calls.push(`apply ${entry.index}`),
     onLeading: (leaderTerm, baseMs) => calls.push(`lead ${leaderTerm} at ${baseMs}`),
     onFollowing: (_term, leader) => calls.push(`follow ${leader}`),
-    onReady: () => calls.push('room'),
+    onReady: () => calls.push('ready'),
     beforeFlush: () => {},
     onFlushed: () => {},
     onForward: () => {},
@@ -36,23 +36,23 @@ function createLog(store = new FakeStore()) {
   }
   const fatal = (error: Error) => void fatals.push(error)
   const deps = { store, clock: new VirtualClock(), random: realRandom, telemetry: silent, transport: null, fatal }
-  return { told: calls, fatals, follower: listener, store, log: new RaftLog(deps) }
+  return { calls, fatals, listener, store, log: new RaftLog(deps) }
 }
 
 /** A log that is the leader and has applied its first entry. */
 async function createLeader() {
   const fixture = createLog()
   fixture.store.held = true
-  await fixture.log.start(fixture.follower)
+  await fixture.log.start(fixture.listener)
   fixture.store.release()
   fixture.log.append([timeEntry(1)])
   fixture.store.release()
-  fixture.told.length = 0
+  fixture.calls.length = 0
   return fixture
 }
 
 t.test('a single member becomes leader only after its new term is on disk', async (t) => {
-  const { told: calls, follower: listener, store, log } = createLog()
+  const { calls, listener, store, log } = createLog()
   store.held = true
   await t.rejects(log.readBarrier(), { code: 'NO_QUORUM' })
   await log.start(listener)
@@ -69,7 +69,7 @@ t.test('a single member becomes leader only after its new term is on disk', asyn
 })
 
 t.test('a read waits until an entry of the current term is committed', async (t) => {
-  const { follower: listener, store, log } = createLog()
+  const { listener, store, log } = createLog()
   await log.start(listener)
   store.held = true
   store.release()
@@ -90,21 +90,21 @@ t.test('a read waits until an entry of the current term is committed', async (t)
 })
 
 t.test('a large append takes one flush, and the next batch may be sealed before it is applied', async (t) => {
-  const { told: calls, store, log } = await createLeader()
+  const { calls, store, log } = await createLeader()
   const drafts = Array.from({ length: 20 }, () => timeEntry(5))
   t.equal(log.append([...drafts, timeEntry(6)]), 2)
   t.equal(log.ready, false)
   t.same(calls, [], 'no callback runs during append')
   store.release()
-  t.same(calls, ['room', ...Array.from({ length: 21 }, (_, i) => `apply ${i + 2}`)])
+  t.same(calls, ['ready', ...Array.from({ length: 21 }, (_, i) => `apply ${i + 2}`)])
   t.throws(() => log.append([timeEntry(4)]), /must not decrease/)
 })
 
 t.test('a small append is applied before the next batch may be sealed', async (t) => {
-  const { told: calls, store, log } = await createLeader()
+  const { calls, store, log } = await createLeader()
   log.append([timeEntry(5), timeEntry(6)])
   store.release()
-  t.same(calls, ['apply 2', 'apply 3', 'room'])
+  t.same(calls, ['apply 2', 'apply 3', 'ready'])
 })
 
 t.test('the log is not ready during another flush of the same store', async (t) => {
@@ -117,7 +117,7 @@ t.test('the log is not ready during another flush of the same store', async (t) 
 })
 
 t.test('close waits for the append in flight, and ends leadership', async (t) => {
-  const { told: calls, store, log } = await createLeader()
+  const { calls, store, log } = await createLeader()
   log.append([timeEntry(5)])
   let closed = false
   const closing = log.close().then(() => {
@@ -127,7 +127,7 @@ t.test('close waits for the append in flight, and ends leadership', async (t) =>
   t.equal(closed, false)
   store.release()
   await closing
-  t.same(calls, ['apply 2', 'room'])
+  t.same(calls, ['apply 2', 'ready'])
   t.equal(log.ready, false)
   await log.close()
 })
@@ -156,7 +156,7 @@ t.test('a log that ends before its last index is fatal', async (t) => {
       ],
     },
   })
-  const { log, follower: listener, fatals } = createLog(short)
+  const { log, listener, fatals } = createLog(short)
   await log.start(listener)
   await new Promise(setImmediate)
   if (log.leading) log.append([timeEntry(1)])

@@ -13,7 +13,7 @@ function createFixture() {
     readIndex: (read) => state.requested.push(read),
     applied: () => state.applied,
   })
-  return { world: state, reads: all }
+  return { state, reads: all }
 }
 
 /** Whether the promise is settled by now. */
@@ -25,7 +25,7 @@ async function isSettled(promise: Promise<void>): Promise<boolean> {
 }
 
 t.test('barriers requested during a round share the next round', async (t) => {
-  const { world: state, reads: r } = createFixture()
+  const { state, reads: r } = createFixture()
   const first = r.barrier()
   const late = r.barrier()
   t.equal(r.barrier(), late)
@@ -44,7 +44,7 @@ t.test('barriers requested during a round share the next round', async (t) => {
 })
 
 t.test('an unanswered round is retried with a new id, and a reply to any attempt resolves it', async (t) => {
-  const { world: state, reads: r } = createFixture()
+  const { state, reads: r } = createFixture()
   const barrier = r.barrier()
   state.nowMs = LOG_LIMITS.readRetryMs
   r.tick()
@@ -59,7 +59,7 @@ t.test('an unanswered round is retried with a new id, and a reply to any attempt
 })
 
 t.test('a barrier rejects if its reply or its apply times out, or the log closes', async (t) => {
-  const { world: state, reads: r } = createFixture()
+  const { state, reads: r } = createFixture()
   const confirmed = r.barrier()
   r.onReadStates([{ read: 101, index: logIndex(5) }])
   const asked = r.barrier()

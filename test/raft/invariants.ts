@@ -89,7 +89,7 @@ export class InvariantChecker {
       const holders = set.filter((voter) => disks.get(voter)?.holds(commit, term))
       if (set.length > 0 && holders.length * 2 <= set.length) {
         throw new Error(
-          `commit without a quorum: ${commit}@${term} is on the disks of ${holders.join(', ') || 'nobody'}`,
+          `commit without a quorum: ${commit}@${term} is on the disks of ${holders.join(', ') || 'no member'}`,
         )
       }
     }

@@ -90,8 +90,8 @@ export class SnapshotReceiver {
     }
     // The last ack follows the install. Until then the leader keeps later entries and can detect a lost rejection.
     this.#deps.send(from, encodeBulk(BULK.ack, id, seq))
-    const { snapshotPauseFactor: snapshotRest, snapshotPauseMsMax: snapshotRestMsMax } = LOG_LIMITS
-    const pauseMs = Math.min(snapshotRest * (clock.monotonicMs() - startedMs), snapshotRestMsMax)
+    const { snapshotPauseFactor, snapshotPauseMsMax } = LOG_LIMITS
+    const pauseMs = Math.min(snapshotPauseFactor * (clock.monotonicMs() - startedMs), snapshotPauseMsMax)
     await new Promise<void>((resolve) => void clock.after(pauseMs, resolve))
   }
 

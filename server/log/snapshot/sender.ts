@@ -117,8 +117,8 @@ export class SnapshotSender {
   }
 
   async #run(stream: Stream): Promise<void> {
-    const { store, telemetry, checkpoint: checkpointed } = this.#deps
-    await checkpointed()
+    const { store, telemetry, checkpoint } = this.#deps
+    await checkpoint()
     if (stream.aborted) return
     const snapshot = await store.snapshot()
     try {

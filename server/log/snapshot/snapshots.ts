@@ -50,16 +50,16 @@ export class Snapshots {
   }
 
   async #install(incoming: IncomingSnapshot, head: SnapshotHead): Promise<void> {
-    const { telemetry, listener: follower, isNeeded: needed, pause: paused, resume: resumed } = this.#deps
-    await paused()
+    const { telemetry, listener, isNeeded, pause, resume } = this.#deps
+    await pause()
     let installed: Recovered | null = null
     try {
-      if (!needed(head)) throw new ProtocolError('INVALID_ARGUMENT', 'the snapshot is no longer needed')
-      const tables = follower.prepareSnapshot()
+      if (!isNeeded(head)) throw new ProtocolError('INVALID_ARGUMENT', 'the snapshot is no longer needed')
+      const tables = listener.prepareSnapshot()
       installed = await incoming.install(tables)
       telemetry.log('info', 'snapshot installed', { index: head.index, from: head.memberId })
     } finally {
-      resumed(installed, head)
+      resume(installed, head)
     }
   }
 }
