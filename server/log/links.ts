@@ -23,7 +23,7 @@ interface LinksListener {
   forwarded(from: PeerId, message: Forward): void
   bulk(from: PeerId, bytes: Uint8Array): void
   bulkWritable(peer: PeerId): void
-  changed(peer: PeerId, change: 'up' | 'down' | 'room'): void
+  changed(peer: PeerId, change: 'up' | 'down' | 'writable'): void
   /** This version is too old for the cluster's format. The process must exit. */
   outdated(error: Error): void
 }
@@ -113,7 +113,7 @@ export class Links implements TransportListener {
     this.#listener.changed(peer, 'down')
   }
   writable(peer: PeerId, channel: Channel): void {
-    if (channel === CHANNEL.forward) this.#listener.changed(peer, 'room')
+    if (channel === CHANNEL.forward) this.#listener.changed(peer, 'writable')
     if (channel === CHANNEL.bulk) this.#listener.bulkWritable(peer)
   }
 }

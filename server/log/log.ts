@@ -51,7 +51,7 @@ export interface LogListener {
   /** The installation has ended. `recovered` is null if no snapshot was installed and the old state remains. */
   onSnapshotInstalled(recovered: Recovered | null): void
   /** A link opened, closed or became writable again. Messages sent over a link that closed may have been lost. */
-  onLinkChange(peer: PeerId, change: 'up' | 'down' | 'room'): void
+  onLinkChange(peer: PeerId, change: 'up' | 'down' | 'writable'): void
 }
 
 /**

@@ -379,7 +379,7 @@ export class RaftLog implements ReplicatedLog {
     else this.#timeSlicer.sleep(this.#options.clock.monotonicMs() - startedMs)
   }
 
-  #onLinkChange(peer: PeerId, change: 'up' | 'down' | 'room'): void {
+  #onLinkChange(peer: PeerId, change: 'up' | 'down' | 'writable'): void {
     if (change === 'up') this.#core.linkUp(peer)
     if (change === 'down') this.#core.linkDown(peer)
     if (change === 'down') this.#snapshots?.linkDown(peer)

@@ -115,14 +115,7 @@ export const REPLICA_LIMITS = {
 
 /** Throws RangeError if the limits are inconsistent. */
 export function assertReplicaLimits(l: { readonly [K in keyof typeof REPLICA_LIMITS]: number }): void {
-  const {
-    tickMs,
-    electionMsMin,
-    electionMsMax,
-    transferMsMax: handoverMsMax,
-    readMsMax,
-    smallWriteCommands: promptCommands,
-  } = LOG_LIMITS
+  const { tickMs, electionMsMin, electionMsMax, transferMsMax, readMsMax, smallWriteCommands } = LOG_LIMITS
   const relations: [boolean, string][] = [
     [l.stallMsMax === electionMsMin, 'a stall too short to cause an election counts in full'],
     [l.idleFlushMs + tickMs <= l.checkpointMs, 'an idle member checkpoints as promptly as a busy one'],
@@ -131,14 +124,14 @@ export function assertReplicaLimits(l: { readonly [K in keyof typeof REPLICA_LIM
     [electionMsMax < l.leaderlessMsMax, 'one election causes no rejections'],
     [2 * electionMsMax < l.stuckMsMax, 'a stuck leader is replaced before its commands fail'],
     [Math.max(readMsMax, l.stuckMsMax) + 2 * tickMs < 2_000, 'a hung disk blocks no request for two seconds'],
-    [promptCommands < l.groupLingerRepliesMin, 'batches that are answered early cause no linger'],
+    [smallWriteCommands < l.groupLingerRepliesMin, 'batches that are answered early cause no linger'],
     [l.drawCollectMs < l.drawRetryMs, 'a draw is not resent while the leader collects'],
     [l.drawRetryMs < l.drawRecentMs, 'a member that keeps resending counts as active'],
     [l.inboundBytesMax >= 2 * l.forwardedMax * l.batchBytesMax, 'the leader can hold two full forwarding windows'],
     [l.dedupRecordsMax >= 10 * LIMITS.recordsPerPrincipalMax, 'a few principals cannot use all idempotency records'],
     [l.slowSyncMs > tickMs, 'a slow sync spans a tick'],
     [electionMsMax < l.transferRetryMs / 10, 'failing leadership transfers block writes only briefly'],
-    [handoverMsMax < l.drainMsMax, 'a leadership transfer at shutdown leaves time to drain'],
+    [transferMsMax < l.drainMsMax, 'a leadership transfer at shutdown leaves time to drain'],
     [l.drainMsMax < l.closeMsMax, 'draining leaves time for the final checkpoint'],
     [l.batchBytesMax >= 2 * LIMITS.frameBytesMax, 'the bytes of a frame fit in a batch'],
     [l.batchCommandsMax * (1 - l.renewalsShare) >= LIMITS.frameRequestsMax, 'the requests of a frame fit in a batch'],

@@ -1,6 +1,6 @@
 /**
  * Applies committed log entries to the state machine, replies to their commands, and stages the resulting changes for
- * the next flush. As the log's `LogFollower`, it also relays leadership changes and peer messages to the `Proposer`
+ * the next flush. As the log's `LogListener`, it also relays leadership changes and peer messages to the `Proposer`
  * and the other components that it owns.
  *
  * It never replies before the commit, never replies to a command twice, and stops for good after an exception. It
@@ -192,8 +192,8 @@ export class Applier implements LogListener {
       this.#guard(() => this.draws.forwarded(from, message))
     else this.#guard(() => this.#proposer.forwarded(from, message))
   }
-  onLinkChange(peer: PeerId, change: 'up' | 'down' | 'room'): void {
-    if (change !== 'room') this.peerHealth.setConnected(peer, change === 'up')
+  onLinkChange(peer: PeerId, change: 'up' | 'down' | 'writable'): void {
+    if (change !== 'writable') this.peerHealth.setConnected(peer, change === 'up')
     this.#guard(() => this.#proposer.linked(peer, change))
     this.draws.linked(peer, change)
   }

@@ -116,7 +116,7 @@ export class DrawCoordinator {
   follow(term: Term, leader: PeerId | null): void {
     this.#setLeader(term, false, leader)
   }
-  linked(peer: PeerId, change: 'up' | 'down' | 'room'): void {
+  linked(peer: PeerId, change: 'up' | 'down' | 'writable'): void {
     if (peer === this.#leader && change === 'up') this.#send()
   }
 

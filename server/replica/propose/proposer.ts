@@ -190,9 +190,9 @@ export class Proposer {
     this.schedule()
   }
 
-  linked(peer: PeerId, change: 'up' | 'down' | 'room'): void {
+  linked(peer: PeerId, change: 'up' | 'down' | 'writable'): void {
     if (peer !== this.#leader) return
-    if (change !== 'room') this.#resendAll()
+    if (change !== 'writable') this.#resendAll()
     if (change !== 'down') this.advance()
   }
 
