@@ -14,7 +14,8 @@ export interface Authentication {
   readonly invalidReason?: () => string | null
 }
 
-export const NO_CREDENTIAL = 'authentication is enabled: present an API key, a JWT or a client certificate'
+/** The detail of a request without a credential. The CLI, also of released versions, matches "access is on". */
+export const NO_CREDENTIAL = 'access is on: present an API key, a JWT or a client certificate'
 
 const ALL_RIGHTS = new Rights([{ name: '', version: 0, principals: [], rules: [{ prefix: '', verbs: VERBS }] }])
 const NO_RIGHTS = new Rights([])
