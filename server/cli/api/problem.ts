@@ -54,6 +54,7 @@ function describeProblem(problem: Problem): string {
   const row: { title: string; help: string } | undefined = ERRORS[code]
   const detail = problem.detail ?? problem.title ?? row?.title ?? 'rejected'
   const hint = problem.retryAfterMs ? `; try again in ${formatDuration(problem.retryAfterMs)}` : ''
+  // Only this prefix distinguishes a missing credential from an invalid one.
   if (code === 'UNAUTHENTICATED' && detail.startsWith('access is on'))
     return `${detail} (${code}); pass the credential with --credential-file or LEASEHOLD_CREDENTIAL_FILE`
   return `${detail.replace(/\.$/, '')} (${code})${hint}`

@@ -85,7 +85,7 @@ function openClient({ url, client: name, tls, credentialFile, io }: RunOptions):
 
 /** Replaces the client library's option names in a message with the flags that set them. */
 function withFlagNames(message: string): string {
-  return message.replace('in tls.ca', 'with --ca').replace(/\bcredentialFile\b/, '--credential-file')
+  return message.replace(/\b(in|to) tls\.ca\b/, 'with --ca').replace(/\bcredentialFile\b/, '--credential-file')
 }
 
 /** Returns the exit code, unless the command died of a signal: then this process dies of the same signal. */
