@@ -1,4 +1,4 @@
-/** The whole audit as one member has it, page by page. */
+/** Fetches the complete event history from each member. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { type ChainedEvent, chainedFromFields, type HistoryFields, OK, OP } from '@leasehold/protocol'
 import { RawSession } from '../support/raw-session.js'
@@ -25,7 +25,7 @@ async function auditOf(url: string): Promise<ChainedEvent[]> {
   }
 }
 
-/** Of each member, once nothing happens any more: while leases still end, members may differ by the last events. */
+/** Retries until all histories have the same length: while leases still expire, the last events may differ. */
 export async function wholeAudits(
   members: readonly Pick<Member, 'name' | 'url'>[],
 ): Promise<Map<string, ChainedEvent[]>> {

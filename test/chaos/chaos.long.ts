@@ -1,4 +1,4 @@
-/** Every kind of trouble that this machine allows, as `npm run chaos` makes it, for some minutes. */
+/** Runs `npm run chaos` for a few minutes, with every fault that this machine supports. */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { fileURLToPath } from 'node:url'
@@ -9,7 +9,7 @@ import { WITHOUT_RUNNER } from '../support/without-runner.js'
 const MINUTES = 6
 t.setTimeout(1_200_000)
 
-t.test('chaos: nothing acknowledged is lost, every order is one that a single server could give', async (t) => {
+t.test('chaos: no acknowledged write is lost, and every history is linearizable', async (t) => {
   const run = fileURLToPath(new URL('./run.js', import.meta.url))
   const [command, ...before] = WITHOUT_RUNNER
   const flags = ['--minutes', String(MINUTES), '--seed', String(SEED)]
@@ -25,7 +25,7 @@ t.test('chaos: nothing acknowledged is lost, every order is one that a single se
   }
   const [code] = await once(child, 'close')
   for (const line of said.trimEnd().split('\n')) t.comment(line)
-  t.equal(code, 0, code === 0 ? 'it ends well' : said)
+  t.equal(code, 0, code === 0 ? 'exits with 0' : said)
   t.match(said, /^[1-9]\d* requests, \d+ outcomes unknown, 0 violations$/m)
   t.match(said, /^[1-9]\d* passed, 0 failed$/m)
 })

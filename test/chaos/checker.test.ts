@@ -30,7 +30,7 @@ const look = (name: string, holder: string | null, token: number | null, atMs: n
   answeredMs: atMs + 1,
 })
 
-/** What the two models find; the audit, which these histories lack, is left out. */
+/** Violations of the two models. These histories have no events, so other violations are filtered out. */
 function found(asked: readonly Asked[], looks: readonly ChaosLook[] = []): string[] {
   const history: ChaosHistory = { asked, looks }
   return judgeChaos(history, NONE, now).found.filter((one) => /^(lease|register)/.test(one))
@@ -39,7 +39,7 @@ function found(asked: readonly Asked[], looks: readonly ChaosLook[] = []): strin
 const LEASE = 'chaos/lease/all/shared-0'
 const REGISTER = 'chaos/register/0'
 
-t.test('a history as it should be passes both models', async (t) => {
+t.test('a correct history passes both models', async (t) => {
   const all = [
     asked('acquire', LEASE, 'a', 0, granted(1)),
     asked('acquire', LEASE, 'b', 10, held),
@@ -53,24 +53,24 @@ t.test('a history as it should be passes both models', async (t) => {
   t.same(found(all, [look(LEASE, 'b', 2, 45), look(REGISTER, 'b', 4, 80)]), [])
 })
 
-t.test('caught: two holders', async (t) => {
+t.test('detects two holders', async (t) => {
   t.match(found([asked('acquire', LEASE, 'a', 0, granted(1)), asked('acquire', LEASE, 'b', 10, granted(2))]), [
     'lease: not linearizable',
   ])
 })
 
-t.test('caught: a stale read, of a lease and of a register', async (t) => {
+t.test('detects a stale read of a lease or a register', async (t) => {
   const acquired = (name: string) => [asked('acquire', name, 'a', 0, granted(1))]
   t.match(found(acquired(LEASE), [look(LEASE, null, null, 10)]), ['lease: not linearizable'])
   t.match(found(acquired(REGISTER), [look(REGISTER, null, null, 10)]), ['register: not linearizable'])
 })
 
-t.test('caught: an acknowledged grant that is gone', async (t) => {
+t.test('detects the loss of an acknowledged grant', async (t) => {
   const all = [asked('acquire', REGISTER, 'a', 0, granted(1)), asked('acquire', REGISTER, 'b', 10, granted(2))]
   t.match(found(all), ['register: not linearizable'])
 })
 
-t.test('an unknown outcome may have happened, late, or never', async (t) => {
+t.test('a request with an unknown outcome may take effect late or never', async (t) => {
   const all = [
     asked('acquire', REGISTER, 'a', 0, null),
     asked('acquire', REGISTER, 'b', 10, granted(2)),
@@ -81,17 +81,17 @@ t.test('an unknown outcome may have happened, late, or never', async (t) => {
   t.match(found(all, [look(REGISTER, 'b', 2, 30)]), ['register: not linearizable'])
 })
 
-t.test('caught: audits that differ, and a missing one', async (t) => {
+t.test('detects event histories that differ or are missing', async (t) => {
   const event = (seq: number, hash: string) => ({ seq: auditSeq(seq), hash })
   const differ = (...audits: [string, ReturnType<typeof event>[]][]) => equalAudits(new Map(audits))
-  t.same(differ(), ['audit: there is none'])
-  t.match(differ(['n1', [event(1, 'a')]], ['n2', [event(1, 'b')]]), [/^audit: event 1 of n2 is another/])
+  t.same(differ(), ['history: no events'])
+  t.match(differ(['n1', [event(1, 'a')]], ['n2', [event(1, 'b')]]), [/^history: event 1 of n2 differs/])
   t.match(differ(['n1', [event(1, 'a')]], ['n2', [event(1, 'a'), event(2, 'b')]]), [
-    /^audit: n2 has 2 events, n1 has 1/,
+    /^history: n2 has 2 events, n1 has 1/,
   ])
 })
 
-t.test('what rivals pass on is judged by the model of a lease, too', async (t) => {
+t.test('transfers of contended leases are checked against the lease model', async (t) => {
   const name = `${PREFIX.rival}0`
   const passed: Asked[] = [
     asked('acquire', name, 'a', 0, { kind: 'granted', token: 5, remainingMs: 1_500 }),

@@ -1,4 +1,4 @@
-/** Everything that a chaos run's history and audits are judged by. Every violation is a sentence; none: nothing is wrong. */
+/** Checks a chaos run: the clients' requests and reads, and the members' event histories. */
 import type { ChainedEvent } from '@leasehold/protocol'
 import { judge as judgeAudit } from '../kill/checker.js'
 import { judge as judgeOrder } from '../linearizability/check.js'
@@ -13,12 +13,12 @@ const MS_MAX = 60_000
 
 export interface Judged {
   readonly found: readonly string[]
-  /** The histories of both models, as files for the checker. */
+  /** The input for each model, in the format that `npm run check-history` reads. */
   readonly lines: Readonly<Record<'lease' | 'register', string>>
   readonly operations: number
 }
 
-/** `audits`: of each member, the whole of it. `now`: any monotonic clock, for the bound on the checker's time. */
+/** `histories` holds each member's complete event history. `now` is a monotonic clock for the search's time limit. */
 export function judgeChaos(
   history: ChaosHistory,
   audits: ReadonlyMap<string, readonly ChainedEvent[]>,
@@ -49,21 +49,21 @@ function order(model: 'lease' | 'register', text: string, now: () => number): { 
   const { verdict, reasons, unknown } = judgeOrder(MODELS[model]!, paired.history, bounds)
   const { operations } = paired.history
   if (verdict === 'linearizable') return { found: [], operations }
-  if (verdict === 'unknown') return { found: [`${model}: could not be told for ${unknown.join(' ')}`], operations }
+  if (verdict === 'unknown') return { found: [`${model}: search limit reached for ${unknown.join(' ')}`], operations }
   return { found: [`${model}: not linearizable`, ...reasons], operations }
 }
 
-/** All members tell the same story, to the last hash. */
+/** Checks that all members have the same events, hash for hash. */
 export function equalAudits(audits: ReadonlyMap<string, readonly Pick<ChainedEvent, 'seq' | 'hash'>[]>): string[] {
   const found: string[] = []
   const [first, ...rest] = audits
-  if (first === undefined || first[1].length === 0) return ['audit: there is none']
+  if (first === undefined || first[1].length === 0) return ['history: no events']
   for (const [member, events] of rest) {
     const [other, theirs] = first
     if (events.length !== theirs.length)
-      found.push(`audit: ${member} has ${events.length} events, ${other} has ${theirs.length}`)
+      found.push(`history: ${member} has ${events.length} events, ${other} has ${theirs.length}`)
     const at = events.findIndex(({ hash }, i) => i < theirs.length && hash !== theirs[i]!.hash)
-    if (at >= 0) found.push(`audit: event ${events[at]!.seq} of ${member} is another than that of ${other}`)
+    if (at >= 0) found.push(`history: event ${events[at]!.seq} of ${member} differs from that of ${other}`)
   }
   return found
 }

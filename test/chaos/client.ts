@@ -1,12 +1,12 @@
 /**
- * A client of a cluster, bare: it goes on at another member when its connection breaks, when nothing comes back for too
- * long, and now and then when it is refused. It keeps its session, so that a request sent twice is known as one.
+ * A minimal cluster client over `RawSession`. It reconnects to a random member when its connection breaks or stalls,
+ * and occasionally after a rejection. It keeps its session ID, so the cluster can deduplicate its retries.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Over, type PlayersClient } from '../kill/workload.js'
 import { RawSession } from '../support/raw-session.js'
 
-/** Nothing came for so long, though something is owed: longer than any wait in a queue that the players ask for. */
+/** How long a connection with pending requests may stay silent. Longer than any queue wait in the workloads. */
 const SILENCE_MS_MAX = 4_000
 const LOOK_EVERY_MS = 250
 const CONNECT_MS_MAX = 2_000
@@ -27,17 +27,17 @@ export class ChaosClient implements PlayersClient {
   #session: RawSession | null = null
   #connecting: Promise<void> | null = null
   #seq = 0
-  #over = false
-  readonly #watch: NodeJS.Timeout
+  #stopped = false
+  readonly #stallTimer: NodeJS.Timeout
   #received = 0
-  #movedMs = performance.now()
+  #progressMs = performance.now()
 
   constructor({ name, number, urls, random }: ChaosClientOptions) {
     this.name = name
     this.#sessionId = number.toString(16).padStart(32, '0')
     this.#urls = urls
     this.#random = random
-    this.#watch = setInterval(() => this.#look(), LOOK_EVERY_MS)
+    this.#stallTimer = setInterval(() => this.#checkForStall(), LOOK_EVERY_MS)
   }
 
   nextSeq(): number {
@@ -45,13 +45,13 @@ export class ChaosClient implements PlayersClient {
   }
 
   async session(): Promise<RawSession> {
-    while (!this.#over && !this.#session?.open) {
+    while (!this.#stopped && !this.#session?.open) {
       this.#connecting ??= this.#connect().finally(() => {
         this.#connecting = null
       })
       await this.#connecting
     }
-    if (this.#over) throw new Over()
+    if (this.#stopped) throw new Over()
     return this.#session!
   }
 
@@ -60,17 +60,17 @@ export class ChaosClient implements PlayersClient {
     await sleep(PAUSE_MS * (0.5 + this.#random()))
   }
 
-  /** One attempt at any member. */
+  /** Makes one attempt to connect to a random member. */
   async #connect(): Promise<void> {
     const url = this.#urls[Math.floor(this.#random() * this.#urls.length)]!
     const connecting = RawSession.connect(url, this.name, this.#sessionId)
     const session = await Promise.race([connecting.catch(() => null), sleep(CONNECT_MS_MAX, null)])
     if (session !== null) {
       this.#session = session
-      this.#movedMs = performance.now()
+      this.#progressMs = performance.now()
       return
     }
-    // One that is late is of no use any more.
+    // Close the connection if it opens after the timeout.
     connecting.then(
       (late) => late.terminate(),
       () => {},
@@ -78,19 +78,19 @@ export class ChaosClient implements PlayersClient {
     await sleep(PAUSE_MS)
   }
 
-  #look(): void {
+  #checkForStall(): void {
     const session = this.#session
     if (session === null || !session.open) return
     const nowMs = performance.now()
-    if (session.pending === 0 || session.received !== this.#received) this.#movedMs = nowMs
+    if (session.pending === 0 || session.received !== this.#received) this.#progressMs = nowMs
     this.#received = session.received
-    if (nowMs - this.#movedMs > SILENCE_MS_MAX) session.terminate()
+    if (nowMs - this.#progressMs > SILENCE_MS_MAX) session.terminate()
   }
 
-  /** Ends all lives: whoever waits or asks is told Over. */
+  /** Stops the workers: pending and future calls of `session` throw `StoppedError`. */
   over(): void {
-    this.#over = true
-    clearInterval(this.#watch)
+    this.#stopped = true
+    clearInterval(this.#stallTimer)
     this.#session?.terminate()
   }
 }

@@ -1,4 +1,4 @@
-/** A cluster under chaos, and what can be done to it. Everything that is opened here is closed here. */
+/** The cluster of a chaos scenario. It owns the member processes and their disks. */
 import { mkdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -9,11 +9,11 @@ import { SmallDisk } from './small-disk.js'
 
 export interface WorldOptions {
   readonly members: number
-  /** A folder for this world alone; it exists. */
+  /** An existing folder that only this cluster uses. */
   readonly folder: string
-  /** Null: all of them on loopback, and nothing can be cut. */
+  /** If null, all members run on loopback and cannot be partitioned. */
   readonly network: Network | null
-  /** Every data directory on a small volume of its own. */
+  /** Whether each data directory gets its own small volume. */
   readonly smallDisks: boolean
 }
 
@@ -66,24 +66,24 @@ export class World {
     }
   }
 
-  /** The member that leads, by what most say. Waits for one. */
+  /** Waits until a majority of members report the same leader, and returns it. */
   async leader(): Promise<Member> {
     const endMs = performance.now() + LEADER_MS_MAX
     while (performance.now() < endMs) {
-      // Most must agree: a deposed leader takes itself for one for a while.
+      // A majority must agree, because a deposed leader still reports itself for a while.
       const said = await Promise.all(this.members.map((member) => (member.alive ? member.leader() : null)))
       const led = this.members.find(({ name }) => said.filter((one) => one === name).length > this.members.length / 2)
       if (led !== undefined) return led
       await sleep(30)
     }
-    throw new Error('no member leads')
+    throw new Error('no leader was elected in time')
   }
 
   others(of: Member): Member[] {
     return this.members.filter((member) => member !== of)
   }
 
-  /** Takes back all that was done; resolves once all members are ready. */
+  /** Undoes all faults, and resolves once all members are ready. */
   async mend(): Promise<void> {
     this.network?.heal()
     for (const disk of this.disks) disk.free()
@@ -94,7 +94,7 @@ export class World {
     await Promise.all(this.members.map((member) => member.ready()))
   }
 
-  /** What members said that ended though nothing was done to them. */
+  /** Exit status and last output of each member process that exited unexpectedly. */
   get endings(): string[] {
     return this.members.flatMap(({ endings }) => endings)
   }

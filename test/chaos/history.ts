@@ -1,6 +1,6 @@
 /**
- * What a chaos run's clients recorded, and the same as histories for the checker of linearizability. All times are of
- * one clock: that of the process in which all clients live.
+ * The history that a chaos run's clients record, and its conversion to input for the linearizability checker. All
+ * clients run in one process, so all times come from one clock.
  */
 import { LIMITS } from '@leasehold/protocol'
 import type { Asked, Look } from '../kill/history.js'
@@ -15,16 +15,16 @@ export interface ChaosHistory {
   readonly looks: readonly ChaosLook[]
 }
 
-/** Names by what they are judged by; see workloads.ts. */
-export const PREFIX = { lease: 'chaos/lease/', register: 'chaos/register/', rival: 'chaos/rival/' } as const
-/** How long rivals wait for their name. */
+/** A lease name's prefix selects its workload (workloads.ts) and the model that it is checked against. */
+export const PREFIX = { lease: 'chaos/lease/', register: 'chaos/register/', rival: 'chaos/contended/' } as const
+/** How long a contender waits for its lease. */
 export const RIVAL_WAIT_MS = 2_000
 /** Longer than any run. */
 export const REGISTER_TTL_MS = 3_600_000
 
-/** The lines of the history of one model. */
+/** Returns the JSON lines of the operations that belong to `model`. */
 export function linesOf(model: 'lease' | 'register', history: ChaosHistory, ttlMsOf: (asked: Asked) => number): string {
-  // What rivals do is judged as leases, too: waits and transfers.
+  // Contended leases, with their waits and transfers, are also checked against the lease model.
   const prefixes = model === 'lease' ? [PREFIX.lease, PREFIX.rival] : [PREFIX.register]
   const isOf = (name: string): boolean => prefixes.some((prefix) => name.startsWith(prefix))
   const operations: Told[] = []
@@ -43,7 +43,7 @@ export function linesOf(model: 'lease' | 'register', history: ChaosHistory, ttlM
 
 const endOf = (one: Asked, value: unknown): Told['end'] =>
   one.answeredMs === null ? null : { atMs: one.answeredMs, type: 'ok', value }
-/** Refused for another reason than the lease: nothing was done. */
+/** The result of a request that was rejected for a reason other than the lease's state, and so had no effect. */
 const failed = (one: Asked): Told['end'] => (one.answeredMs === null ? null : { atMs: one.answeredMs, type: 'fail' })
 
 function leaseOperation(one: Asked, ttlMs: number): Told {
@@ -61,14 +61,14 @@ function leaseOperation(one: Asked, ttlMs: number): Told {
     }
     if (outcome.kind === 'refused')
       return { ...base, end: outcome.code === 'LEASE_HELD' ? endOf(one, null) : failed(one) }
-    // It was granted once, and has ended since: when, nobody says.
+    // The lease was granted and has since been lost, at an unknown time.
     return { ...base, end: null }
   }
   if (outcome.kind === 'refused') return { ...base, end: failed(one) }
   return { ...base, end: endOf(one, outcome.kind !== 'lost') }
 }
 
-/** To take a free name is to change it from null to its holder, to release it is the way back. */
+/** Maps an acquire to a compare-and-swap from null to the holder, and a release to the reverse. */
 function registerOperation(one: Asked): Told {
   const { op, name: key, holder, firstSentMs: calledMs, outcome } = one
   const base = { f: 'cas', key, input: op === 'acquire' ? [null, holder] : [holder, null], calledMs }

@@ -1,4 +1,4 @@
-/** What must not outlive this process, however it ends: other processes by their ids, and mounted volumes. */
+/** Exit hooks that clean up child processes and mounted volumes. */
 import type { ChildProcess } from 'node:child_process'
 
 const tasks = new Set<() => void>()
@@ -7,13 +7,13 @@ process.once('exit', () => {
   for (const task of tasks) task()
 })
 
-/** Runs the task when this process ends, unless the returned function is called before. It must be synchronous. */
+/** Runs `task`, which must be synchronous, when this process exits. Returns a function that cancels it. */
 export function atExit(task: () => void): () => void {
   tasks.add(task)
   return () => tasks.delete(task)
 }
 
-/** Ends with this process at the latest. */
+/** Kills `child` if it is still running when this process exits. */
 export function endWithUs(child: ChildProcess): void {
   const forget = atExit(() => child.kill('SIGKILL'))
   child.once('close', forget)

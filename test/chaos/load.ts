@@ -1,6 +1,6 @@
 /**
- * The clients of a chaos run, in a process of their own: `node load.js CONFIG` where CONFIG is JSON. It says how far it
- * is four times a second, a line of JSON each; at SIGTERM it writes the whole history to the file and ends.
+ * The load generator of a chaos run, in its own process: `node load.js CONFIG`, where CONFIG is JSON. It prints its
+ * progress as a JSON line four times a second. On SIGTERM it writes the history to the configured file and exits.
  */
 import { writeFileSync } from 'node:fs'
 import { Recorder } from '../kill/recorder.js'
@@ -17,18 +17,18 @@ export interface LoadConfig {
   readonly file: string
 }
 
-/** A line of what it says. */
+/** One line of progress output. */
 export interface LoadSays {
-  /** Acknowledged changes of each client. */
+  /** The number of acknowledged writes of each client. */
   readonly acknowledged: readonly number[]
 }
 
 export interface LoadFile extends ChaosHistory {
   readonly takes: readonly Take[]
-  /** Decisions of members that were never heard of, and denials. */
+  /** Quota requests to a member whose outcome is unknown. */
   readonly undecided: number
   readonly denied: number
-  /** Why a life ended early; nothing else may end one than the end of the run. */
+  /** Errors of workers that stopped before the end of the run. Each one is a violation. */
   readonly died: readonly string[]
 }
 
@@ -38,11 +38,11 @@ const SHARED_NAMES = 3
 const REGISTERS = 3
 const RIVAL_NAMES = 2
 export const LEASE_TTL_MS = 1_000
-/** Of names of one's own: some short, which end by themselves during an outage, and some long. */
+/** TTLs of uncontended leases. The short ones expire during an outage. */
 export const OWN_TTL_MS = { short: 500, long: 20_000 } as const
 const RIVAL_TTL_MS = 1_500
 
-/** The ttl that a name's leases have. */
+/** The TTL that the workloads use for this lease name. */
 export function ttlMsOf(name: string): number {
   if (name.startsWith(PREFIX.register)) return REGISTER_TTL_MS
   if (name.startsWith(PREFIX.rival)) return RIVAL_TTL_MS
@@ -101,8 +101,8 @@ function livesOf(client: ChaosClient, recorder: Recorder, looks: ChaosLook[], ra
   }
   for (let n = 0; n < RIVAL_NAMES; n++) {
     const name = `${PREFIX.rival}${n}`
-    const rivals = Array.from({ length: CLIENTS }, (_, i) => `client-${i}/rival-${n}`)
-    all.push(rivalLife(lifeAs(`${client.name}/rival-${n}`, name), name, rivals))
+    const rivals = Array.from({ length: CLIENTS }, (_, i) => `client-${i}/contender-${n}`)
+    all.push(rivalLife(lifeAs(`${client.name}/contender-${n}`, name), name, rivals))
   }
   return all
 }

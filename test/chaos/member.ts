@@ -1,4 +1,4 @@
-/** A member of a cluster under chaos: a real process over a directory of its own, ended by its process id alone. */
+/** One member of a chaos cluster: a real server process with its own data directory. */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -11,13 +11,13 @@ const OUTPUT_CHARS_MAX = 16_384
 const ASK_MS = 500
 
 export interface MemberOptions {
-  /** From 1. */
+  /** Starts at 1. */
   readonly number: number
   readonly dataPath: string
-  /** Where clients come in. */
+  /** The URL that clients connect to. */
   readonly url: string
   readonly flags: readonly string[]
-  /** Put in front of its command. */
+  /** A command prefix, such as `ip netns exec NAME`. */
   readonly under: readonly string[]
 }
 
@@ -26,9 +26,9 @@ export class Member {
   readonly name: string
   readonly url: string
   readonly dataPath: string
-  /** Something was done to it that may end it. */
+  /** Set while an injected fault may make the process exit. */
   mayEnd = false
-  /** What it said when it ended, though nothing was done to it. */
+  /** Exit status and last output for each exit that no fault explains. */
   readonly endings: string[] = []
   readonly #options: MemberOptions
   #child: ChildProcess | null = null
@@ -64,34 +64,34 @@ export class Member {
     child.stdout!.on('data', keep)
     child.stderr!.on('data', keep)
     child.once('close', (code, signal) => {
-      if (!this.mayEnd) this.endings.push(`${this.name} ended (${code ?? signal}): ${this.#output.slice(-2_000)}`)
+      if (!this.mayEnd) this.endings.push(`${this.name} exited unexpectedly (${code ?? signal}): ${this.#output.slice(-2_000)}`)
     })
   }
 
-  /** Waits until it says that it serves. */
+  /** Waits until `/readyz` succeeds. */
   async ready(): Promise<void> {
     const endMs = performance.now() + READY_MS_MAX
     while (performance.now() < endMs && this.alive) {
-      if ((await this.#ask('/readyz'))?.ok) return
+      if ((await this.#get('/readyz'))?.ok) return
       await sleep(30)
     }
     throw new Error(`${this.name} did not become ready: ${this.#output.slice(-2_000)}`)
   }
 
-  /** Who leads, as it says; null where it does not answer or knows none. */
+  /** The leader according to this member, or null if it does not respond or knows of none. */
   async leader(): Promise<string | null> {
-    const answer = await this.#ask('/v1/cluster')
+    const answer = await this.#get('/v1/cluster')
     if (!answer?.ok) return null
     return ((await answer.json().catch(() => ({}))) as { leader?: string | null }).leader ?? null
   }
 
-  /** What it says of the cluster, and the last that it wrote to its log: for people. */
+  /** The member's cluster status and the tail of its log, for debugging. */
   async view(): Promise<string> {
-    const view = (await (await this.#ask('/v1/cluster'))?.text()) ?? 'no answer'
+    const view = (await (await this.#get('/v1/cluster'))?.text()) ?? 'no answer'
     return `${view}\n${this.#output.slice(-3_000)}`
   }
 
-  #ask(path: string): Promise<Response | null> {
+  #get(path: string): Promise<Response | null> {
     return fetch(`${this.url}${path}`, { signal: AbortSignal.timeout(ASK_MS) }).catch(() => null)
   }
 
@@ -108,7 +108,7 @@ export class Member {
     await closed
   }
 
-  /** Resolves once its process has ended by itself, or after so long. */
+  /** Waits up to `withinMs` for the process to exit, and returns whether it did. */
   async ended(withinMs: number): Promise<boolean> {
     const endMs = performance.now() + withinMs
     while (this.alive && performance.now() < endMs) await sleep(20)

@@ -1,6 +1,6 @@
 /**
- * What is done to a cluster while clients use it. Each does it over and over until its time is over, and leaves the rest to
- * the world's mending.
+ * The nemeses: faults that are injected into a cluster under load. A scenario calls one repeatedly until its time is
+ * up, and `ChaosCluster.heal` then undoes whatever is left.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { World } from './cluster.js'
@@ -9,15 +9,15 @@ import { inject } from './strace.js'
 
 export type Need = 'three members' | 'network' | 'small disks' | 'strace'
 
-/** To whom it was done. */
+/** Which members a fault affected. */
 export type Struck = 'leader' | 'follower' | 'several'
 
 export interface Nemesis {
   readonly name: string
   readonly needs: readonly Need[]
-  /** Strikes the leader and a follower in turn. */
+  /** Whether it alternates between the leader and a follower. */
   readonly inTurn?: boolean
-  /** Once; `turn` is how often it was done before. Resolves with the kind that it was, and to whom it was done. */
+  /** Injects the fault once. `turn` increases by one with each call. */
   strike(world: World, random: () => number, pauseMsMax: number, turn: number): Promise<Strike>
 }
 
@@ -28,7 +28,7 @@ export interface Strike {
 
 const pick = <T>(random: () => number, of: readonly T[]): T => of[Math.floor(random() * of.length)]!
 
-/** The leader and a follower in turn. Of one that is alone: it leads. */
+/** Picks the leader on even turns and a follower on odd ones. A single member is always the leader. */
 async function inTurn(world: World, random: () => number, turn: number): Promise<{ member: Member; struck: Struck }> {
   const leader = await world.leader()
   const others = world.others(leader)
@@ -39,7 +39,7 @@ async function inTurn(world: World, random: () => number, turn: number): Promise
 const aFollower = async (world: World, random: () => number): Promise<Member> =>
   pick(random, world.others(await world.leader()))
 
-/** A kind that always strikes the same. */
+/** Creates a nemesis whose target is always the same. */
 function always(
   name: string,
   needs: readonly Need[],
@@ -65,7 +65,7 @@ async function killAndRestart(members: readonly Member[], random: () => number):
 
 async function pause(member: Member, random: () => number, pauseMsMax: number): Promise<void> {
   member.signal('SIGSTOP')
-  // Evenly over orders of magnitude, from 0.1 s.
+  // Log-uniform between 100 ms and `pauseMsMax`.
   await sleep(100 * (pauseMsMax / 100) ** random())
   member.signal('SIGCONT')
 }
@@ -105,18 +105,18 @@ async function cutOff(world: World, random: () => number, member: Member): Promi
 }
 
 const cuts: readonly Nemesis[] = [
-  always('cut the leader off', NETWORK, 'leader', async (world, random) => cutOff(world, random, await world.leader())),
-  always('cut a follower off', NETWORK, 'follower', async (world, random) =>
+  always('isolate the leader', NETWORK, 'leader', async (world, random) => cutOff(world, random, await world.leader())),
+  always('isolate a follower', NETWORK, 'follower', async (world, random) =>
     cutOff(world, random, await aFollower(world, random)),
   ),
-  always('cut one way between the leader and another', NETWORK, 'several', async (world, random) => {
+  always('one-way partition of leader and follower', NETWORK, 'several', async (world, random) => {
     const leader = await world.leader()
     const other = pick(random, world.others(leader))
     const [from, to] = random() < 0.5 ? [leader, other] : [other, leader]
     await cutFor(world, random, () => world.network!.cutOneWay(from.number, to.number))
   }),
   {
-    name: 'a member hears nobody, or nobody hears it',
+    name: 'isolate a member in one direction',
     needs: NETWORK,
     inTurn: true,
     async strike(world, random, _pauseMsMax, turn) {
@@ -129,11 +129,11 @@ const cuts: readonly Nemesis[] = [
       return { kind: this.name, struck }
     },
   },
-  always('a bridge: two members see only the third', NETWORK, 'several', async (world, random) => {
+  always('bridge: two members reach only the third', NETWORK, 'several', async (world, random) => {
     const [a, b] = world.others(pick(random, world.members))
     await cutFor(world, random, () => world.network!.cut(a!.number, b!.number))
   }),
-  always('all cut from all', NETWORK, 'several', async (world, random) => {
+  always('isolate all members', NETWORK, 'several', async (world, random) => {
     await cutFor(world, random, () => {
       for (const a of world.members)
         for (const b of world.members) if (a.number < b.number) world.network!.cut(a.number, b.number)
@@ -143,7 +143,7 @@ const cuts: readonly Nemesis[] = [
 
 const disks: readonly Nemesis[] = [
   {
-    name: 'the disk of a member is full',
+    name: 'fill the disk of a member',
     needs: ['small disks'],
     inTurn: true,
     async strike(world, random, _pauseMsMax, turn) {
@@ -158,23 +158,23 @@ const disks: readonly Nemesis[] = [
     },
   },
   {
-    name: 'a sync of the disk fails',
+    name: 'fail disk syncs',
     needs: ['strace'],
     inTurn: true,
     async strike(world, random, _pauseMsMax, turn) {
       const { member, struck } = await inTurn(world, random, turn)
       member.mayEnd = true
       const injection = await inject(member.pid, 'error=EIO')
-      // It must not go on after a failed write.
+      // A member must exit after a failed write.
       const ended = await member.ended(10_000)
       await injection.stop()
-      if (!ended) throw new Error(`${member.name} goes on after EIO`)
+      if (!ended) throw new Error(`${member.name} kept running after EIO`)
       await restarted(member)
       return { kind: this.name, struck }
     },
   },
   {
-    name: 'syncs of the disk are slow',
+    name: 'delay disk syncs',
     needs: ['strace'],
     inTurn: true,
     async strike(world, random, _pauseMsMax, turn) {
@@ -188,7 +188,7 @@ const disks: readonly Nemesis[] = [
   },
 ]
 
-/** A member that ended is started again; one that did not is as before. */
+/** Starts the member if it has exited, and waits until it is ready. */
 async function restarted(member: Member): Promise<void> {
   if (!member.alive) member.start()
   await member.ready()
@@ -197,8 +197,8 @@ async function restarted(member: Member): Promise<void> {
 
 const alone: readonly Nemesis[] = [...kills, ...pauses, ...cuts, ...disks]
 
-/** Each strike counts as the kind that it was. */
-export const MIXED = 'one thing after the other'
+/** The nemesis that picks a random fault each time. Each injection is counted under that fault's name. */
+export const MIXED = 'mixed faults'
 
 export const NEMESES: readonly Nemesis[] = [
   ...alone,

@@ -1,4 +1,4 @@
-/** The network itself: what is cut is cut in silence, in the direction that was asked for, until it is healed. */
+/** Tests the network namespaces: a partition silently drops packets in the given direction until it is healed. */
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import t, { type Test } from 'tap'
@@ -9,7 +9,7 @@ import { WITHOUT_RUNNER } from '../support/without-runner.js'
 const PORT = 7_420
 const why = networkMissing()
 
-/** Answers each datagram's sender; prints what came. */
+/** Prints each datagram that it receives. */
 const LISTENER = `
 const socket = require('node:dgram').createSocket('udp4')
 socket.on('message', (text) => console.log(String(text)))
@@ -20,14 +20,14 @@ const [address, text] = process.argv.slice(1)
 const socket = require('node:dgram').createSocket('udp4')
 socket.send(text, ${PORT}, address, () => socket.close())`
 
-/** Runs Node where a member lives. */
+/** Runs a Node script in a network namespace. */
 function inSpace(space: string, code: string, ...args: string[]): ChildProcess {
   const [command, ...before] = WITHOUT_RUNNER
   const node = [...before, 'ip', 'netns', 'exec', space, process.execPath, '-e', code, ...args]
   return spawn(command, node, { stdio: ['ignore', 'pipe', 'inherit'] })
 }
 
-/** Listens where a member lives, and tells what it has heard. */
+/** Listens in a network namespace. The returned function lists the datagrams received so far. */
 async function listen(t: Test, space: string): Promise<() => string[]> {
   const child = inSpace(space, LISTENER)
   t.teardown(async () => {
@@ -49,13 +49,13 @@ async function send(from: string, to: string, text: string): Promise<void> {
   await once(inSpace(from, SENDER, to, text), 'close')
 }
 
-t.test('what is cut is cut one way, until it is healed', { skip: why ?? false }, async (t) => {
+t.test('a one-way partition drops packets in that direction until it is healed', { skip: why ?? false }, async (t) => {
   const maker = new NetworkMaker(2)
   t.teardown(() => maker.close())
   const network = new Network(process.pid)
   const [one, two] = [memberSpace(process.pid, 1), memberSpace(process.pid, 2)]
   const [atOne, atTwo] = [await listen(t, one), await listen(t, two)]
-  /** Everybody says this to everybody; clients in the hub as well. */
+  /** Sends `text` between the members in both directions, and from the hub, where clients run, to member 1. */
   const say = async (text: string) => {
     await send(one, memberAddress(2), text)
     await send(two, memberAddress(1), text)
@@ -74,7 +74,7 @@ t.test('what is cut is cut one way, until it is healed', { skip: why ?? false },
   t.same(atOne(), ['a', 'hub a', 'b', 'hub b', 'hub c', 'd', 'hub d'])
 })
 
-t.test('nothing of a network is left, not even what ran in it', { skip: why ?? false }, async (t) => {
+t.test('closing a network removes its namespaces and kills their processes', { skip: why ?? false }, async (t) => {
   const maker = new NetworkMaker(1)
   const child = inSpace(memberSpace(process.pid, 1), 'setInterval(() => {}, 1000); console.log(1)')
   await once(child.stdout!, 'data')

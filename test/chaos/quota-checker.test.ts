@@ -1,4 +1,4 @@
-/** The judge of quotas under chaos, against every window tried one by one, and against overdrafts that were made. */
+/** Tests the quota checker against a brute-force search of all windows, and against known overdrafts. */
 
 import t from 'tap'
 import fc from '../support/fast-check.js'
@@ -7,14 +7,14 @@ import { admittedOf, judgeTakes, QUOTAS, TAKEN, type Take, untaken } from './quo
 const FAST = 0
 const { tokens, perMs, burst } = TAKEN[FAST]!
 
-/** One token in each of so many milliseconds, after a full burst at once. */
+/** A full burst at time 0, then single tokens at exactly the refill rate for `ms`. */
 function within(ms: number): Take[] {
   const takes: Take[] = [[FAST, burst, 0, 0]]
   for (let atMs = perMs / tokens; atMs <= ms; atMs += perMs / tokens) takes.push([FAST, 1, atMs, atMs])
   return takes
 }
 
-t.test('what is within the bound is, and a single token above it is found, wherever it stands', async (t) => {
+t.test('accepts takes at the bound, and detects one extra token at any time', async (t) => {
   const takes = within(3_000)
   t.same(judgeTakes(takes), [])
   for (const atMs of [0, 1, 1_499, 3_000]) {
@@ -25,7 +25,7 @@ t.test('what is within the bound is, and a single token above it is found, where
   t.match(judgeTakes([[FAST, burst + 1, 5, 5]]), [/101 admitted within 0 ms, 1\.00 above/])
 })
 
-t.test('a decision somewhere within a time counts only where all of that time does', async (t) => {
+t.test('a take counts toward a window only if its whole interval is inside it', async (t) => {
   const takes: Take[] = [
     [FAST, burst, 1_000, 1_000],
     [FAST, 1, 0, 1_000],
@@ -35,7 +35,7 @@ t.test('a decision somewhere within a time counts only where all of that time do
   t.equal(judgeTakes([...takes, [FAST, 1, 1_000, 1_001]]).length, 1)
 })
 
-t.test('children count for their parent as well', async (t) => {
+t.test('takes from a child quota also count toward its parent', async (t) => {
   const [a, b] = TAKEN.flatMap(({ parent }, at) => (parent === null ? [] : [at])) as [number, number]
   const full: Take[] = [
     [a, 40, 0, 0],
@@ -45,7 +45,7 @@ t.test('children count for their parent as well', async (t) => {
   t.match(judgeTakes([...full, [b, 5, 0, 0]]), [/^quota chaos\/parent: 55 admitted/])
 })
 
-t.test('it finds what trying every window finds', async () => {
+t.test('agrees with a brute-force search of all windows', async () => {
   const take = fc
     .record({
       at: fc.nat(TAKEN.length - 1),
@@ -72,7 +72,7 @@ t.test('it finds what trying every window finds', async () => {
   )
 })
 
-t.test('a run in which nothing was taken says so', async (t) => {
+t.test('reports quotas from which nothing was taken', async (t) => {
   t.equal(untaken([]).length, TAKEN.length)
   t.same(untaken(TAKEN.map((_, at): Take => [at, 1, 0, 0])), [])
 })

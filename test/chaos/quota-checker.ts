@@ -1,7 +1,7 @@
 /**
- * What was admitted of quotas during chaos, and its judgement: over no window more than burst + rate x length, for each quota and for the parent of two of
- * them. A decision of a client is a moment; a member's lies somewhere between the request and its answer, and counts in a window only if all
- * of that does. What has no answer is not counted. Pure.
+ * Checks that no quota admitted more than burst + rate × t in any window of length t. Takes from a child also count
+ * toward its parent. A client's local decision has an exact time. A member decides somewhere between the request and
+ * its reply, so that take counts only if the whole interval is inside the window. Takes without a reply do not count.
  */
 import type { Bandwidth } from '@leasehold/protocol'
 
@@ -11,7 +11,7 @@ export interface ChaosQuota extends Bandwidth {
 }
 
 const PARENT = 'chaos/parent'
-/** Fast and slow, and two that share. */
+/** A fast quota, a slow one, and a parent with two children. */
 export const QUOTAS: readonly ChaosQuota[] = [
   { name: 'chaos/fast', tokens: 200, perMs: 1_000, burst: 100, parent: null },
   { name: 'chaos/slow', tokens: 60, perMs: 60_000, burst: 10, parent: null },
@@ -19,13 +19,13 @@ export const QUOTAS: readonly ChaosQuota[] = [
   { name: `${PARENT}/a`, tokens: 100, perMs: 1_000, burst: 50, parent: PARENT },
   { name: `${PARENT}/b`, tokens: 80, perMs: 1_000, burst: 20, parent: PARENT },
 ]
-/** Those that are taken from. */
+/** The quotas that the workload takes from. */
 export const TAKEN: readonly ChaosQuota[] = QUOTAS.filter(({ name }) => name !== PARENT)
 
-/** One admission. Times on the clients' one clock, in milliseconds; the same where a client decided. */
+/** One admission. `quota` indexes `LEAF_QUOTAS`. The two times are equal if a client decided locally. */
 export type Take = readonly [quota: number, tokens: number, fromMs: number, untilMs: number]
 
-/** Complaints, one for each quota that was overdrawn, with its worst window. */
+/** Returns one violation for each overdrawn quota, describing its worst window. */
 export function judgeTakes(takes: readonly Take[]): string[] {
   return QUOTAS.flatMap((quota) => {
     const own = takes.filter(([at]) => TAKEN[at]!.name === quota.name || TAKEN[at]!.parent === quota.name)
@@ -39,7 +39,7 @@ export function judgeTakes(takes: readonly Take[]): string[] {
 
 const SLACK = 1e-6
 
-/** Windows that begin with some admission and end with another: no other one can be worse. */
+/** Only tries windows that start at one take and end at another, because no other window can be worse. */
 function worstWindow({ tokens, perMs, burst }: Bandwidth, takes: readonly Take[]) {
   const byEnd = takes.toSorted(([, , , a], [, , , b]) => a - b)
   let worst: { tokens: number; admitted: number; fromMs: number; untilMs: number } | null = null
@@ -55,13 +55,12 @@ function worstWindow({ tokens, perMs, burst }: Bandwidth, takes: readonly Take[]
   return worst
 }
 
-/** A run in which nothing was taken says nothing. */
+/** Reports quotas that admitted nothing, for which the run proves nothing. */
 export function untaken(takes: readonly Take[]): string[] {
   const taken = new Set(takes.map(([at]) => at))
-  return TAKEN.flatMap(({ name }, at) => (taken.has(at) ? [] : [`quota ${name}: nothing was admitted of it`]))
+  return TAKEN.flatMap(({ name }, at) => (taken.has(at) ? [] : [`quota ${name}: no tokens were admitted`]))
 }
 
-/** Tokens that were admitted. */
 export function admittedOf(takes: readonly Take[]): number {
   return takes.reduce((sum, [, tokens]) => sum + tokens, 0)
 }

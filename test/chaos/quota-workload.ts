@@ -1,4 +1,4 @@
-/** Clients that take all they can of a few quotas: some decide by themselves, some ask a member each time. */
+/** The quota workload: clients take as much as they can, both from prefetched tokens and by calling a member. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { type Client, createClient, LeaseholdError } from '@leasehold/client'
 import { QUOTAS, TAKEN, type Take } from './quota-checker.js'
@@ -9,7 +9,7 @@ const AT_ONCE = 16
 
 export class Takers {
   readonly takes: Take[] = []
-  /** Decisions that were asked of a member and have no answer. */
+  /** Requests to a member whose outcome is unknown. */
   unknown = 0
   denied = 0
   readonly #clients: readonly Client[]
@@ -24,16 +24,16 @@ export class Takers {
     )
   }
 
-  /** Lives that end with the process; what else ends one is an error of theirs. */
+  /** Starts the workers. They run until the process exits, so a rejected promise is a failure. */
   lives(): Promise<never>[] {
     return this.#clients.flatMap((client, i) => [
-      this.#spender(client, i === 0),
-      ...TAKEN.map((_, quota) => this.#asker(client, quota)),
+      this.#takeLocally(client, i === 0),
+      ...TAKEN.map((_, quota) => this.#takeRemotely(client, quota)),
     ])
   }
 
-  async #spender(client: Client, sets: boolean): Promise<never> {
-    // In their order: a parent before its children.
+  async #takeLocally(client: Client, sets: boolean): Promise<never> {
+    // `QUOTAS` lists a parent before its children.
     for (const { name, parent, tokens, perMs, burst } of sets ? QUOTAS : [])
       await again(() => client.setQuota(name, { bandwidths: [{ tokens, perMs, burst }], parent }))
     for (;;) {
@@ -50,7 +50,7 @@ export class Takers {
     }
   }
 
-  async #asker(client: Client, at: number): Promise<never> {
+  async #takeRemotely(client: Client, at: number): Promise<never> {
     for (;;) {
       const fromMs = performance.now()
       try {
@@ -69,7 +69,7 @@ export class Takers {
   }
 }
 
-/** Until it is done: the cluster may have no leader yet. */
+/** Retries on retryable errors, because the cluster may have no leader yet. */
 async function again<T>(task: () => Promise<T>): Promise<T> {
   for (;;) {
     try {

@@ -1,10 +1,11 @@
 /**
- * `npm run chaos -- --minutes M [--members 1 or 3] [--seed S] [--only TEXT] [--trouble SECONDS]`: scenes of chaos, one kind of
- * trouble after the other, until the time is over; every kind at least once. At the end it says how often each was done, how many
- * requests there were, how many of their outcomes stayed unknown, and what was violated; then `N passed, M failed`. Exit
- * code 1 where any failed, and where a kind that can be had here was not done.
+ * The chaos runner: `npm run chaos -- --minutes M [--members 1 or 3] [--seed S] [--only TEXT] [--trouble SECONDS]`.
  *
- * Where network namespaces can be made, the whole run moves into one, so that members can be cut off from each other.
+ * Runs one scenario per nemesis, round-robin, until the time is up and each has run at least once. It then prints how
+ * often each fault was injected, the numbers of requests, unknown outcomes and violations, and `N passed, M failed`.
+ * The exit code is 1 if a scenario failed or if a fault that this machine supports was never injected.
+ *
+ * If network namespaces are available, the run restarts inside one so that it can partition the members.
  */
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
@@ -17,7 +18,7 @@ import { smallDiskMissing } from './small-disk.js'
 import { straceMissing } from './strace.js'
 import { Tally } from './tally.js'
 
-/** In each scene, unless told. */
+/** Default for `--trouble`: how long each scenario injects faults. */
 const TROUBLE_S = 8
 const PAUSE_MS_MAX = 30_000
 const MEMBERS = 3
@@ -50,17 +51,17 @@ function wishOf(args: string[]): Wish | null {
   }
 }
 
-/** Kinds of trouble that can be made here. What cannot is said. */
+/** Returns the nemeses that match `--only` and that this machine supports, and prints the unsupported ones. */
 function possible(wish: Wish, folder: string, network: string | null): Nemesis[] {
   const missing: Readonly<Record<Need, string | null>> = {
-    'three members': wish.members === MEMBERS ? null : 'there is one member',
+    'three members': wish.members === MEMBERS ? null : 'the cluster has only one member',
     network,
     'small disks': smallDiskMissing(folder),
     strace: straceMissing(),
   }
   return NEMESES.filter(({ name, needs }) => {
     const lacks = needs.map((need) => missing[need]).find((why) => why !== null)
-    if (lacks !== undefined) console.log(`LEFT OUT ${name}: ${lacks}`)
+    if (lacks !== undefined) console.log(`SKIPPED ${name}: ${lacks}`)
     return lacks === undefined && name.includes(wish.only)
   })
 }
@@ -73,7 +74,7 @@ async function chaos(wish: Wish, network: Network | null, why: string | null): P
   let [passed, failed] = [0, 0]
   for (let scene = 0; nemeses.length > 0 && (performance.now() < endMs || scene < nemeses.length); scene++) {
     const nemesis = nemeses[scene % nemeses.length]!
-    const result = await play(wish, nemesis, scene, join(folder, `scene-${scene}`), network)
+    const result = await play(wish, nemesis, scene, join(folder, `scenario-${scene}`), network)
     tally.add(result)
     if (result.found.length === 0) passed++
     else failed++
@@ -110,11 +111,11 @@ async function play(
   const { found, strikes, operations, acknowledged, tokens } = result
   const seconds = ((performance.now() - startMs) / 1_000).toFixed(1)
   const word = found.length === 0 ? 'passed' : 'FAILED'
-  const done = `${strikes.length} times, ${acknowledged} acknowledged, ${operations} judged, ${tokens.admitted} tokens`
+  const done = `${strikes.length} times, ${acknowledged} acknowledged, ${operations} checked, ${tokens.admitted} tokens`
   console.log(`${word}  ${nemesis.name.padEnd(44)} ${seconds.padStart(5)} s  ${done}`)
   for (const line of found.slice(0, 40)) console.log(`        ${line}`)
   if (found.length > 0)
-    console.log(`        kept in ${folder}; again: npm run chaos -- --only '${nemesis.name}' --seed ${seed}`)
+    console.log(`        kept in ${folder}; to reproduce: npm run chaos -- --only '${nemesis.name}' --seed ${seed}`)
   else await rm(folder, { recursive: true, force: true })
   return result
 }
@@ -127,10 +128,10 @@ async function main(): Promise<number> {
   }
   const network = networkHere()
   if (network !== null) return chaos(wish, network, null)
-  const why = wish.members === 1 ? 'there is one member' : networkMissing()
+  const why = wish.members === 1 ? 'the cluster has only one member' : networkMissing()
   return why === null ? insideNetwork(MEMBERS) : chaos(wish, null, why)
 }
 
-// What this process started is ended as it exits (leftovers.ts, and the network's maker), which a bare signal would leave out.
+// Cleanup runs in exit hooks (exit-hooks.ts and `NetworkMaker`), which the default signal handling would skip.
 for (const signal of ['SIGINT', 'SIGTERM'] as const) process.once(signal, () => process.exit(1))
 process.exitCode = await main()

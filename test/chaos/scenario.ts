@@ -1,4 +1,4 @@
-/** One scene of chaos: a fresh cluster, clients, one kind of trouble, mending, progress, and judgement. */
+/** One chaos scenario: starts a cluster and load, injects one kind of fault, heals, and checks the history. */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdir, readFile, rm, writeFile } from 'node:fs/promises'
@@ -21,26 +21,26 @@ export interface SceneOptions {
   readonly nemesis: Nemesis
   readonly members: number
   readonly seed: number
-  /** A folder for this scene alone; made here, and removed where all went well. */
+  /** A folder that only this scenario uses. It is created here; the caller removes it if the scenario passes. */
   readonly folder: string
   readonly network: Network | null
-  /** How long trouble is made. */
+  /** How long faults are injected. */
   readonly troubleMs: number
   readonly pauseMsMax: number
-  /** However long that takes; one, unless told. */
+  /** The minimum number of injections, even if they take longer than `faultMs`. Defaults to 1. */
   readonly strikesMin?: number
 }
 
 export interface SceneResult {
   readonly found: readonly string[]
   readonly strikes: readonly Strike[]
-  /** Sent by clients, reads included. */
+  /** Requests that clients sent, including reads. */
   readonly requests: number
-  /** Changes of which no client ever learnt how they ended. */
+  /** Writes whose outcome the client never learned. */
   readonly unknown: number
   readonly operations: number
   readonly acknowledged: number
-  /** Of quotas: tokens that were admitted, denials by members, and decisions of which nobody heard. */
+  /** Quota tokens admitted, takes that members denied, and takes with an unknown outcome. */
   readonly tokens: { readonly admitted: number; readonly denied: number; readonly undecided: number }
 }
 
@@ -59,7 +59,7 @@ export async function playScene(options: SceneOptions): Promise<SceneResult> {
     const history = await load.stop()
     const audits = await wholeAudits(world.members)
     const judged = judgeChaos(history, audits, () => performance.now())
-    const views = judged.found.some((one) => one.startsWith('audit:'))
+    const views = judged.found.some((one) => one.startsWith('history:'))
       ? await Promise.all(world.members.map(async (member) => `view of ${member.name}: ${await member.view()}`))
       : []
     const { takes, died } = history
@@ -79,7 +79,7 @@ export async function playScene(options: SceneOptions): Promise<SceneResult> {
   }
 }
 
-/** Strikes until the time is over, mends, and waits until every client goes on. */
+/** Injects faults until the time is up, heals the cluster, and waits until every client makes progress. */
 async function trouble(
   world: World,
   load: Load,
@@ -93,7 +93,7 @@ async function trouble(
   const endMs = performance.now() + troubleMs
   try {
     while (performance.now() < endMs || strikes.length < strikesMin) {
-      // Which comes first differs from scene to scene.
+      // Adding the seed varies whether the leader or a follower is the first target.
       strikes.push(await nemesis.strike(world, random, pauseMsMax, seed + strikes.length))
       await sleep(random() * 1_000)
     }
@@ -101,13 +101,13 @@ async function trouble(
     await load.progress()
     await sleep(STEADY_MS)
   } catch (error) {
-    found.push(`trouble: ${(error as Error).message}`)
-    await world.mend().catch((mending: Error) => found.push(`mending: ${mending.message}`))
+    found.push(`fault injection: ${(error as Error).message}`)
+    await world.mend().catch((mending: Error) => found.push(`healing: ${mending.message}`))
   }
   return { strikes, found }
 }
 
-/** The clients' process. */
+/** A handle on the load generator process (load.ts). */
 class Load {
   acknowledged: readonly number[] = []
   readonly #child: ChildProcess
@@ -132,19 +132,19 @@ class Load {
     return this.#child.exitCode === null && this.#child.signalCode === null
   }
 
-  /** Resolves once every client had something acknowledged since now; rejects where one has not within the time. */
+  /** Resolves once every client has had new writes acknowledged. Rejects after `PROGRESS_MS_MAX`. */
   async progress(): Promise<void> {
     const endMs = performance.now() + PROGRESS_MS_MAX
     const before = this.acknowledged
     const behind = (): number[] => this.acknowledged.flatMap((count, i) => (count > (before[i] ?? 0) + 1 ? [] : [i]))
     while (this.acknowledged.length === 0 || behind().length > 0) {
-      if (!this.#alive) throw new Error(`the clients' process ended: ${this.#stderr}`)
-      if (performance.now() > endMs) throw new Error(`no progress of clients ${behind().join(', ')}`)
+      if (!this.#alive) throw new Error(`the load generator exited: ${this.#stderr}`)
+      if (performance.now() > endMs) throw new Error(`no progress from clients ${behind().join(', ')}`)
       await sleep(50)
     }
   }
 
-  /** Ends it, and returns what it recorded. */
+  /** Stops the process and returns its history. */
   async stop(): Promise<LoadFile> {
     const closed = once(this.#child, 'close')
     this.#child.kill('SIGTERM')

@@ -1,4 +1,4 @@
-/** A volume of a few megabytes, in memory, that can be filled up. Needs root on Linux. */
+/** A small tmpfs volume that a test can fill up. Requires root on Linux. */
 import { spawnSync } from 'node:child_process'
 import { closeSync, openSync, rmSync, writeSync } from 'node:fs'
 import { join } from 'node:path'
@@ -7,7 +7,7 @@ import { atExit } from './leftovers.js'
 const MB = 192
 const CHUNK_BYTES = 65_536
 
-/** Why there can be none; null: there can. */
+/** Returns why a volume cannot be mounted here, or null if it can. */
 export function smallDiskMissing(folder: string): string | null {
   if (process.platform !== 'linux' || process.getuid?.() !== 0) return 'a small volume needs root on Linux'
   const { status, stderr } = mount(folder)
@@ -22,19 +22,19 @@ const mount = (folder: string) =>
 export class SmallDisk {
   readonly #folder: string
   readonly #filler: string
-  readonly #forget: () => void
+  readonly #cancelExitHook: () => void
   #closed = false
 
-  /** Mounted over this folder. Throws where that cannot be done. */
+  /** Mounts the volume over `folder`, or throws. */
   constructor(folder: string) {
     this.#folder = folder
     this.#filler = join(folder, 'filler')
     const { status, stderr } = mount(folder)
     if (status !== 0) throw new Error(`mount: ${stderr}`)
-    this.#forget = atExit(() => spawnSync('umount', ['-l', folder]))
+    this.#cancelExitHook = atExit(() => spawnSync('umount', ['-l', folder]))
   }
 
-  /** Writes until nothing more fits. */
+  /** Writes until the volume is full. */
   fill(): void {
     const file = openSync(this.#filler, 'a')
     try {
@@ -51,7 +51,7 @@ export class SmallDisk {
   close(): void {
     if (this.#closed) return
     this.#closed = true
-    this.#forget()
+    this.#cancelExitHook()
     spawnSync('umount', [this.#folder])
   }
 }

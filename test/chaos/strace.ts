@@ -1,4 +1,4 @@
-/** Makes a running process' syncs fail or take long, by strace: attached to it, and gone again without a trace. */
+/** Attaches strace to a running process to make its syncs fail or stall. */
 import { spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -6,21 +6,21 @@ import { endWithUs } from './leftovers.js'
 
 const ATTACH_MS = 300
 
-/** Why it cannot be done here; null: it can. */
+/** Returns why strace cannot inject faults here, or null if it can. */
 export function straceMissing(): string | null {
   const tried = spawnSync('strace', ['-f', '-e', 'trace=fdatasync', '-e', 'inject=fdatasync:delay_enter=1', 'true'], {
     encoding: 'utf8',
   })
-  if (tried.error !== undefined) return 'faults of the disk need strace'
+  if (tried.error !== undefined) return 'disk faults require strace'
   return tried.status === 0 ? null : `strace cannot trace here: ${tried.stderr.trim().split('\n')[0]}`
 }
 
 export interface Injection {
-  /** Detaches. May be called twice. */
+  /** Detaches strace. Idempotent. */
   stop(): Promise<void>
 }
 
-/** `how`: what strace injects into fdatasync and fsync, such as `error=EIO`. */
+/** Injects `fault`, in strace syntax such as `error=EIO`, into every fdatasync and fsync. */
 export async function inject(pid: number, how: string): Promise<Injection> {
   const faults = ['fdatasync', 'fsync'].flatMap((call) => ['-e', `inject=${call}:${how}`])
   const args = ['-f', '-qq', '-o', '/dev/null', '-p', String(pid), '-e', 'trace=fdatasync,fsync', ...faults]

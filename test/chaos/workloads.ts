@@ -1,6 +1,6 @@
 /**
- * The lives that clients live while everything around them fails. Each kind is judged by what it can show: short leases
- * and shared names by the model of a lease, long ones by that of a register, rivals and transfers by the audit.
+ * The lease workloads of a chaos run. Leases that can expire, contended or not, are checked against the lease model,
+ * and leases that outlast the run against the register model. All are also compared with the event history.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { ERRORS, type LeaseView, OK, OP } from '@leasehold/protocol'
@@ -8,7 +8,7 @@ import type { Recorder } from '../kill/recorder.js'
 import { Over, Player, type PlayersClient } from '../kill/workload.js'
 import { type ChaosLook, RIVAL_WAIT_MS } from './history.js'
 
-/** Between two requests of a life: enough of them for the checkers, not more than they can judge. */
+/** Mean delay between a worker's requests. It keeps histories small enough for the checkers. */
 const PACE_MS = 8
 
 export interface LifeOptions {
@@ -34,7 +34,7 @@ export class Life extends Player {
     return sleep(PACE_MS * (0.5 + this.random()))
   }
 
-  /** Reads a name. A read that nobody answers is no part of the history. */
+  /** Reads a lease. A read without a reply is not recorded. */
   async look(name: string): Promise<void> {
     const { client, recorder, looks } = this.#options
     const session = await client.session()
@@ -52,7 +52,7 @@ export class Life extends Player {
   }
 }
 
-/** Takes a name, looks, renews, looks, gives it back: over and over. Whose name it is, is left open. */
+/** Repeatedly acquires, renews and releases a lease, with occasional reads. Other workers may use the same name. */
 export async function leaseLife(life: Life, name: string): Promise<never> {
   for (;;) {
     await life.pace()
@@ -65,12 +65,12 @@ export async function leaseLife(life: Life, name: string): Promise<never> {
       if (life.random() < 0.3) await life.look(name)
       known = (await life.renew(name, grant.token))?.kind === 'granted'
     }
-    // Some grants are left to end by themselves.
+    // Let some leases expire.
     if (known && life.random() < 0.9) await life.release(name, grant.token)
   }
 }
 
-/** A name of leases that outlast the run is a register: free or somebody's, changed by nobody else. */
+/** Uses a lease whose TTL outlasts the run as a register: only acquires and releases can change it. */
 export async function registerLife(lifeOf: (turn: number) => Life, name: string): Promise<never> {
   for (let turn = 0; ; turn++) {
     const life = lifeOf(turn)
@@ -84,7 +84,7 @@ export async function registerLife(lifeOf: (turn: number) => Life, name: string)
   }
 }
 
-/** Waits for a name that others want too, claims, renews, then releases it or passes it on to a rival. */
+/** Repeatedly waits for a contended lease, claims it, and then releases it or transfers it to a contender. */
 export async function rivalLife(life: Life, name: string, rivals: readonly string[]): Promise<never> {
   for (;;) {
     await life.pace()

@@ -85,49 +85,49 @@ const GOOD: KillHistory = { asked: ASKED, looks: LOOKS, events: chained(EVENTS) 
 const without = (index: number): KillHistory => ({ ...GOOD, events: chained(EVENTS.filter((_, i) => i !== index)) })
 const withAsked = (...more: Asked[]): KillHistory => ({ ...GOOD, asked: [...ASKED, ...more] })
 
-t.test('a history without fault is passed', async (t) => {
+t.test('accepts a correct history', async (t) => {
   t.same(judge(GOOD), [])
 })
 
-t.test('what the client counts on ends before what the server promised', async (t) => {
+t.test('the local deadline is earlier than the expiry on the server', async (t) => {
   t.equal(localEndMs(100, 1_000), 100 + 985 - 2)
 })
 
 const PLANTED: Record<string, [KillHistory, RegExp]> = {
-  'an acknowledged grant that the audit does not know': [without(0), /^missing: n was granted to a under 1/],
-  'an acknowledged release that the audit does not know': [without(1), /^missing: n under 1 was released/],
-  'a release that something undid': [
+  'an acknowledged grant that is missing from the history': [without(0), /^missing: n was granted to a under 1/],
+  'an acknowledged release that is missing from the history': [without(1), /^missing: n under 1 was released/],
+  'a release that a later event undoes': [
     { ...GOOD, events: chained([...EVENTS, ['expired', 'ttl', 'n', 'a', 1]]) },
-    /^missing: n under 1 was released, .* says expired/,
+    /^missing: n under 1 was released, .* last event is expired/,
   ],
-  'an acknowledged transfer that the audit does not know': [without(3), /^missing: n under 2 was transferred/],
+  'an acknowledged transfer that is missing from the history': [without(3), /^missing: n under 2 was transferred/],
   'a transfer without its offer': [without(4), /and not offered to c/],
-  'an acknowledged claim that the audit does not know': [without(5), /^missing: n was granted to c/],
-  'a released lease that is back': [
+  'an acknowledged claim that is missing from the history': [without(5), /^missing: n was granted to c/],
+  'a released lease that reappears': [
     { ...GOOD, looks: [{ name: 'n', token: 1, sentMs: 3_000, answeredMs: 3_001 }] },
     /^undone: n is under 1/,
   ],
-  'a lease that is gone while its holder counts on it': [
+  'a lease that is gone while its holder relies on it': [
     { ...GOOD, looks: [{ name: 'n', token: null, sentMs: 900, answeredMs: 910 }] },
-    /^missing: n is under null, while c counts on 3/,
+    /^missing: n is under null, while c relies on 3/,
   ],
-  'a token that goes back in the audit': [
+  'a fencing token that decreases in the history': [
     { ...GOOD, events: chained([...EVENTS, ['granted', 'acquire', 'm', 'd', 2]]) },
-    /^growth: event 7 gives token 2 after 3/,
+    /^token order: event 7 gives token 2 after 3/,
   ],
-  'a token of two owners': [
+  'a fencing token with two owners': [
     { ...GOOD, events: chained([...EVENTS, ['released', 'release', 'm', 'd', 3]]) },
-    /^growth: token 3 is of n c and of m d/,
+    /^token order: token 3 belongs to both n c and m d/,
   ],
-  'a token told that is no larger than one told before it was asked for': [
+  'a fencing token that does not exceed one returned before it was requested': [
     withAsked(asked('acquire', 'a', 5_000, granted(1))),
-    /^growth: token 1 was asked for after 3 was told/,
+    /^token order: token 1 was requested after 3 was returned/,
   ],
-  'a lease that expired while its holder counted on it': [
+  'a lease that expired while its holder relied on it': [
     withAsked(asked('renew', 'c', 1_000, { kind: 'lost', token: 3, reason: 'expired' }, { token: 3 })),
     /^early: n under 3 was expired \d+ ms too early/,
   ],
-  'two who count on the same name': [
+  'two holders of the same lease': [
     {
       ...GOOD,
       events: chained([...EVENTS, ['expired', 'ttl', 'n', 'c', 3], ['granted', 'acquire', 'n', 'd', 4]]),
@@ -135,26 +135,26 @@ const PLANTED: Record<string, [KillHistory, RegExp]> = {
     },
     /^two holders: n under 3 and 4 for \d+ ms/,
   ],
-  'an audit with a changed event': [
+  'a history with an altered event': [
     { ...GOOD, events: GOOD.events.map((event) => (event.seq === 3 ? { ...event, holder: 'z' } : event)) },
     /^chain: event 3/,
   ],
-  'an audit that begins too late': [{ ...GOOD, events: GOOD.events.slice(1) }, /^chain: the audit begins at event 2/],
+  'a history that lacks its first event': [{ ...GOOD, events: GOOD.events.slice(1) }, /^chain: the history begins at event 2/],
 }
 
 for (const [planted, [history, says]] of Object.entries(PLANTED)) {
-  t.test(`caught: ${planted}`, async (t) => {
+  t.test(`detects ${planted}`, async (t) => {
     const found = judge(history)
     t.ok(
       found.some((line) => says.test(line)),
-      found.join('\n') || 'nothing was found',
+      found.join('\n') || 'no violation was reported',
     )
   })
 }
 
-t.test('what is nobody’s fault is not blamed', async (t) => {
+t.test('does not report a late expiry or a release with an unknown outcome', async (t) => {
   const late = asked('renew', 'c', 4_000, { kind: 'lost', token: 3, reason: 'expired' }, { token: 3 })
-  t.same(judge(withAsked(late)), [], 'an end after the local end')
+  t.same(judge(withAsked(late)), [], 'an expiry after the local deadline')
   const unknown = asked('release', 'c', 950, null, { token: 3 })
   const free = { name: 'n', token: null, sentMs: 990, answeredMs: 995 }
   t.same(judge({ ...withAsked(unknown), looks: [free] }), [], 'a release whose outcome is unknown may have happened')

@@ -1,32 +1,32 @@
 /**
- * Judges what a server that was killed again and again has told its clients: a pure function over the recorded history.
- * Unknown outcomes may have happened or not; whatever was acknowledged must have happened, and must never be undone.
+ * Checks the history of a kill test. A request with an unknown outcome may or may not have taken effect. An
+ * acknowledged one must have taken effect, and must never be undone.
  */
 import { type ChainedEvent, LIMITS } from '@leasehold/protocol'
 import { ChainVerifier } from '@leasehold/server/cli'
 import type { Asked, KillHistory, Look } from './history.js'
 
-/** What the client's own clock makes of an answer: counted from before the attempt that was answered was sent. */
+/** A lease's deadline on the client's clock. `sentMs` is when the attempt that got the reply was sent. */
 export function localEndMs(sentMs: number, remainingMs: number): number {
   return sentMs + Math.floor(remainingMs * (1 - LIMITS.driftMin)) - 2
 }
 
-/** One grant, as its holder knew it. */
+/** One grant, as seen by its holder. */
 interface Held {
   readonly token: number
   readonly name: string
   readonly holder: string
-  /** The first moment at which its holder could believe in it. */
+  /** When the holder first learned of the grant. */
   sinceMs: number
-  /** The last moment at which its holder might believe in it, by answers that came before a given time: see `believedAt`. */
+  /** The local deadline that each successful acquire or renewal gave the holder. See `deadlineAt`. */
   readonly proofs: { readonly answeredMs: number; readonly endMs: number }[]
-  /** Its holder has asked to end it: from then on it does not count on it. */
+  /** When the holder first sent a release or transfer. It no longer relies on the lease after that. */
   quitMs: number
-  /** The server has said that it was ended as asked. */
+  /** When the server acknowledged the release or transfer. */
   endedMs: number
 }
 
-/** Every violation, as a sentence that begins with its kind. Empty: nothing is wrong. */
+/** Returns one message per violation, prefixed with its kind. */
 export function judge(history: KillHistory): string[] {
   const held = gather(history.asked)
   return [
@@ -62,7 +62,7 @@ function gather(asked: readonly Asked[]): Map<number, Held> {
   return held
 }
 
-/** Until when the holder counts on its grant, by the answers that it had at this moment. */
+/** Until when the holder relies on its grant, given the replies that it had received by `ms`. */
 function believedAt(grant: Held, ms: number): number {
   let endMs = Number.NEGATIVE_INFINITY
   for (const proof of grant.proofs) if (proof.answeredMs <= ms) endMs = Math.max(endMs, proof.endMs)
@@ -75,22 +75,22 @@ function chain(events: readonly ChainedEvent[]): string[] {
     if (!check.add({ ...event, at: new Date(event.wallMs).toISOString() })) break
   }
   if (check.broken !== null) return [`chain: event ${check.broken.seq}: ${check.broken.why}`]
-  if (events.length > 0 && events[0]!.seq !== 1) return [`chain: the audit begins at event ${events[0]!.seq}`]
+  if (events.length > 0 && events[0]!.seq !== 1) return [`chain: the history begins at event ${events[0]!.seq}`]
   return []
 }
 
-/** Tokens only grow: in the audit, and in what clients were told one after the other. */
+/** Checks that fencing tokens increase, both in the event history and across non-overlapping acquires. */
 function growth({ asked, events }: KillHistory): string[] {
   const found: string[] = []
   const owners = new Map<number, string>()
   let highest = 0
   for (const { type, cause, token, name, holder, seq } of events) {
     const born = type === 'offered' || (type === 'granted' && cause !== 'claim')
-    if (born && token <= highest) found.push(`growth: event ${seq} gives token ${token} after ${highest}`)
+    if (born && token <= highest) found.push(`token order: event ${seq} gives token ${token} after ${highest}`)
     if (born) highest = Math.max(highest, token)
     const owner = `${name} ${holder}`
     const before = owners.get(token) ?? owner
-    if (before !== owner) found.push(`growth: token ${token} is of ${before} and of ${owner}`)
+    if (before !== owner) found.push(`token order: token ${token} belongs to both ${before} and ${owner}`)
     owners.set(token, before)
   }
   const told = asked.flatMap((one) => {
@@ -106,12 +106,12 @@ function growth({ asked, events }: KillHistory): string[] {
   for (const one of bySending) {
     while (at < byAnswer.length && byAnswer[at]!.answeredMs < one.firstSentMs)
       answered = Math.max(answered, byAnswer[at++]!.token)
-    if (one.token <= answered) found.push(`growth: token ${one.token} was asked for after ${answered} was told`)
+    if (one.token <= answered) found.push(`token order: token ${one.token} was requested after ${answered} was returned`)
   }
   return found
 }
 
-/** Whatever was acknowledged stands in the audit, and nothing after it takes it back. */
+/** Checks that every acknowledged write is in the event history, and that no later event undoes it. */
 function acknowledged({ asked, events }: KillHistory): string[] {
   const found: string[] = []
   const byToken = new Map<number, ChainedEvent[]>()
@@ -122,13 +122,13 @@ function acknowledged({ asked, events }: KillHistory): string[] {
       const type = outcome.kind
       const own = byToken.get(outcome.token) ?? []
       if (!own.some((event) => event.type === type && event.name === name && event.holder === holder))
-        found.push(`missing: ${name} was ${type} to ${holder} under ${outcome.token}, says the answer, not the audit`)
+        found.push(`missing: ${name} was ${type} to ${holder} under ${outcome.token}, but the history has no such event`)
     }
     if (outcome.kind !== 'ended' || token === null) continue
     const wanted = op === 'release' ? 'released' : 'transferred'
     const last = byToken.get(token)?.at(-1)
     if (last?.type !== wanted || last.name !== name)
-      found.push(`missing: ${name} under ${token} was ${wanted}, says the answer, the audit says ${last?.type}`)
+      found.push(`missing: ${name} under ${token} was ${wanted}, but its last event is ${last?.type}`)
     if (op !== 'transfer' || last === undefined) continue
     const next = events.find((event) => event.seq > last.seq && event.name === name)
     if (next?.type !== 'offered' || next.holder !== to)
@@ -137,7 +137,7 @@ function acknowledged({ asked, events }: KillHistory): string[] {
   return found
 }
 
-/** A holder that is told of an end that it did not ask for, while its own clock says that it still has the lease. */
+/** Finds leases that the server reported as lost before the holder's local deadline, unless the holder ended them. */
 function earlyEnds(asked: readonly Asked[], held: ReadonlyMap<number, Held>): string[] {
   const found: string[] = []
   for (const { op, name, token, outcome, answeredMs, sentMs } of asked) {
@@ -152,7 +152,7 @@ function earlyEnds(asked: readonly Asked[], held: ReadonlyMap<number, Held>): st
   return found
 }
 
-/** Two clients that count on the same name at the same moment. */
+/** Finds two clients that rely on the same lease at the same time. */
 function twoHolders(held: ReadonlyMap<number, Held>): string[] {
   const found: string[] = []
   const byName = new Map<string, Held[]>()
@@ -169,7 +169,7 @@ function twoHolders(held: ReadonlyMap<number, Held>): string[] {
   return found
 }
 
-/** Reads of the state: a lease that its holder counts on is there, one that was ended as asked is not. */
+/** Checks that reads see a lease that its holder relies on, and never one that was released or transferred. */
 function looks(all: readonly Look[], held: ReadonlyMap<number, Held>): string[] {
   const found: string[] = []
   const byName = new Map<string, Held[]>()
@@ -178,7 +178,7 @@ function looks(all: readonly Look[], held: ReadonlyMap<number, Held>): string[] 
     for (const grant of byName.get(name) ?? []) {
       const counted = grant.sinceMs < sentMs && answeredMs < believedAt(grant, sentMs)
       if (counted && token !== grant.token)
-        found.push(`missing: ${name} is under ${token}, while ${grant.holder} counts on ${grant.token}`)
+        found.push(`missing: ${name} is under ${token}, while ${grant.holder} relies on ${grant.token}`)
       if (token === grant.token && grant.endedMs < sentMs)
         found.push(`undone: ${name} is under ${token}, which was ended`)
     }

@@ -1,4 +1,4 @@
-/** What a kill test writes down: every request with what came back, every look at the state, and the audit at the end. */
+/** The history that a kill test records: every request with its outcome, every read, and the final events. */
 import type { ChainedEvent } from '@leasehold/protocol'
 
 export type KillOp = 'acquire' | 'renew' | 'release' | 'transfer'
@@ -7,14 +7,15 @@ export interface Asked {
   readonly op: KillOp
   readonly name: string
   readonly holder: string
-  /** Of renew, release, transfer. */
+  /** Set for renew, release and transfer. */
   readonly token: number | null
-  /** Of transfer. */
+  /** Set for transfer. */
   readonly to: string | null
-  /** Of the first attempt, and of the one that was answered; on the test's monotonic clock. */
+  /** When the first attempt was sent, on the test's monotonic clock. */
   readonly firstSentMs: number
+  /** When the last attempt was sent. */
   readonly sentMs: number
-  /** Null: nobody knows what became of it. */
+  /** Null if the outcome is unknown. */
   readonly answeredMs: number | null
   readonly outcome: Outcome | null
 }
@@ -26,7 +27,7 @@ export type Outcome =
   | { readonly kind: 'lost'; readonly token: number; readonly reason: string }
   | { readonly kind: 'refused'; readonly code: string }
 
-/** A read of one name: whose it is, by token; null where nobody's. */
+/** A read of one lease. `token` is null if the lease was free. */
 export interface Look {
   readonly name: string
   readonly token: number | null
@@ -37,6 +38,6 @@ export interface Look {
 export interface KillHistory {
   readonly asked: readonly Asked[]
   readonly looks: readonly Look[]
-  /** The whole audit. */
+  /** The server's complete event history. */
   readonly events: readonly ChainedEvent[]
 }

@@ -1,4 +1,4 @@
-/** One kill, and one of a server that deserves it. More of them: kill.long.ts, and `npm run kill`. */
+/** One kill of a correct server, and kills of a mutant. kill.long.ts and `npm run kill` run more rounds. */
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -12,7 +12,7 @@ t.setTimeout(600_000)
 
 surviveKills(1, 1)
 
-t.test('caught: a server that answers before it writes loses its tail, and refuses to start over it', async (t) => {
+t.test('a mutant that replies before it writes loses its log tail and refuses to restart', async (t) => {
   const dataPath = await mkdtemp(join(tmpdir(), 'leasehold-kill-'))
   t.teardown(() => rm(dataPath, { recursive: true, force: true }))
   const late = fileURLToPath(new URL('../../kill/late.mjs', import.meta.url))

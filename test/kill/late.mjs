@@ -1,4 +1,4 @@
-/** A planted fault: a server that is started with `--import` of this file answers some time before it writes. */
+/** A mutant for `node --import`: makes the server reply before it writes. */
 import { AbstractChainedBatch } from 'abstract-level'
 
 const LATE_MS = 100

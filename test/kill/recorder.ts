@@ -1,11 +1,11 @@
 /**
- * Records what a test's clients ask and hear. Each request is written down when it is first sent, so that one that nobody
- * ever answered is in the history too.
+ * Records the requests of a test's clients and their outcomes. A request is recorded when it is first sent, so the
+ * history includes requests that never got a reply.
  */
 import { ERRORS, errorOfWire, OFFERED, OK, type Reply } from '@leasehold/protocol'
 import type { Asked, KillHistory, KillOp, Look, Outcome } from './history.js'
 
-/** A request under way, or done. */
+/** A recorded request that the recorder still updates on a retry or reply. */
 export interface Recorded extends Asked {
   sentMs: number
   answeredMs: number | null
@@ -20,17 +20,17 @@ export interface Wish {
   readonly to?: string
 }
 
-/** Codes that say that nothing was executed, and that asking again is right. */
+/** Error codes that guarantee that the request was not executed and can be retried. */
 const NOTHING_DONE = new Set<number>([ERRORS.OVERLOADED.wire, ERRORS.SHUTTING_DOWN.wire, ERRORS.NO_QUORUM.wire])
 
 export class Recorder {
   readonly asked: Recorded[] = []
   readonly looks: Look[] = []
-  /** Answers that acknowledge a change. */
+  /** The number of acknowledged writes. */
   acknowledged = 0
   readonly now: () => number
 
-  /** All times are of this monotonic clock. */
+  /** `now` is the monotonic clock for all recorded times. */
   constructor(now: () => number = () => performance.now()) {
     this.now = now
   }
@@ -53,12 +53,11 @@ export class Recorder {
     return one
   }
 
-  /** The same request is sent again. */
   again(one: Recorded): void {
     one.sentMs = this.now()
   }
 
-  /** Returns what the reply means, or null where it says that nothing was done. */
+  /** Returns the outcome, or null if the request was not executed. */
   answered(one: Recorded, reply: Reply): Outcome | null {
     if (NOTHING_DONE.has(reply.code)) return null
     one.answeredMs = this.now()
@@ -67,7 +66,7 @@ export class Recorder {
     return one.outcome
   }
 
-  /** Requests that nobody has answered. */
+  /** The number of requests without an outcome. */
   get unknown(): number {
     return this.asked.filter((one) => one.outcome === null).length
   }

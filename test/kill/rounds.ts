@@ -1,6 +1,6 @@
 /**
- * Kills a real server with SIGKILL at random moments under load, starts it again over the same directory, and goes on:
- * round after round. Returns the recorded history and what each round had.
+ * Runs the rounds of a kill test. Each round starts a real server on the same data directory, puts it under load, and
+ * sends it SIGKILL at a random time.
  */
 import { setTimeout as sleep } from 'node:timers/promises'
 import {
@@ -35,9 +35,9 @@ export interface RoundsOptions {
 
 export interface Round {
   readonly acknowledged: number
-  /** Requests without an answer at the moment of the kill. */
+  /** Requests in flight at the time of the kill. */
   readonly unanswered: number
-  /** From the start of the process to its first greeting. */
+  /** How long the server took to start. */
   readonly startMs: number
 }
 
@@ -79,32 +79,32 @@ export async function killRounds(options: RoundsOptions): Promise<Killed> {
   }
 }
 
-/** All lives at once; resolves when each has ended. Rejects with the first that ended for another reason than the end. */
+/** Runs all workers until they stop. Rejects if one fails with anything other than `StoppedError`. */
 async function play(clients: readonly KillClient[], recorder: Recorder, random: () => number): Promise<void> {
   const lives: Promise<never>[] = []
   const player = (client: KillClient, holder: string, ttlMs: number): Player =>
     new Player({ client, recorder, random: seeded(Math.floor(random() * 2 ** 31)), holder, ttlMs })
   for (const client of clients) {
     for (let i = 0; i < SOLOS; i++) {
-      // Short ones end by themselves now and then while the server is away.
+      // Leases with the short TTL sometimes expire around a restart.
       const ttlMs = i % 4 === 0 ? 400 : 10_000
       lives.push(soloLife(player(client, `${client.name}/solo-${i}`, ttlMs), `kill/${client.name}/${i}`))
     }
   }
   for (let n = 0; n < RIVAL_NAMES; n++) {
     const holders = clients.flatMap((client) =>
-      Array.from({ length: RIVALS }, (_, i) => `${client.name}/rival-${n}-${i}`),
+      Array.from({ length: RIVALS }, (_, i) => `${client.name}/contender-${n}-${i}`),
     )
     for (const holder of holders) {
       const client = clients.find(({ name }) => holder.startsWith(`${name}/`))!
-      lives.push(rivalLife(player(client, holder, 1_500), `kill/rivals/${n}`, holders))
+      lives.push(rivalLife(player(client, holder, 1_500), `kill/contended/${n}`, holders))
     }
   }
   const ends = await Promise.allSettled(lives)
   for (const end of ends) if (end.status === 'rejected' && !(end.reason instanceof Over)) throw end.reason
 }
 
-/** Waits for enough acknowledgements, then for a random moment with requests under way, and kills. */
+/** Waits for enough acknowledgements, then kills the server at a random time. Returns the requests in flight. */
 async function killUnderLoad(
   server: ServerProcess,
   clients: readonly KillClient[],
@@ -126,7 +126,7 @@ async function killUnderLoad(
   return unanswered
 }
 
-/** Reads the names that were used last, as the new process has them. */
+/** Reads the most recently used leases from the restarted server. */
 async function look(url: string, recorder: Recorder): Promise<void> {
   const session = await RawSession.connect(url, 'reader', 'e'.repeat(32))
   const names = [...new Set(recorder.asked.slice(-LOOKS_MAX * 10).map(({ name }) => name))].slice(-LOOKS_MAX)

@@ -1,4 +1,4 @@
-/** `npm run kill -- [--rounds N] [--seed S]`: the kill test for as long as you like. Exit code 1 where anything is wrong. */
+/** The kill test runner: `npm run kill -- [--rounds N] [--seed S]`. Exits with 1 on a violation or a weak round. */
 import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
@@ -28,7 +28,7 @@ try {
     `${rounds} rounds: ${asked.length} requests, ${unknown} of unknown outcome, ${events.length} events, ${looks.length} reads`,
   )
   console.log(
-    `least in a round: ${least((r) => r.acknowledged)} acknowledgements, ${least((r) => r.unanswered)} unanswered at the kill`,
+    `minimum per round: ${least((r) => r.acknowledged)} acknowledgements, ${least((r) => r.unanswered)} in flight at the kill`,
   )
   console.log(`${found.length} violations, ${weak} rounds too weak to count (seed ${seed})`)
   process.exitCode = found.length + weak > 0 ? 1 : 0

@@ -1,6 +1,6 @@
 /**
- * The load of a kill test: players that each live a life of grants over the bare session, as fast as they are answered.
- * When the connection breaks, some ask again under the same request token and some never do.
+ * The workload of a kill test: workers that acquire, renew and release leases over a raw session in a closed loop.
+ * When a connection breaks, a worker either retries with the same request token or abandons the request.
  */
 import { ERRORS, OP, type Reply } from '@leasehold/protocol'
 import { RawSession } from '../support/raw-session.js'
@@ -18,25 +18,25 @@ export function seeded(seed: number): () => number {
   }
 }
 
-/** Thrown where a player's life ends with its process' run: the test is over. */
+/** Thrown to stop a worker at the end of the test. */
 export class Over extends Error {}
 
-/** What a player needs of a client. */
+/** The client interface that a worker uses. */
 export interface PlayersClient {
-  /** A session that is connected; waits for one. Throws Over where none will come. */
+  /** Waits for a connected session. Throws `StoppedError` once the client is stopped. */
   session(): Promise<RawSession>
   nextSeq(): number
-  /** Told that a request was refused and nothing was done; resolves when it is right to ask again. */
+  /** Called after a request was rejected without being executed. Resolves when it is time to retry. */
   refused(): Promise<void>
 }
 
-/** One client: a session that outlives connections and servers. */
+/** A client whose session ID survives reconnects and server restarts. */
 export class KillClient implements PlayersClient {
   readonly name: string
   readonly #sessionId: string
   #session: RawSession | null = null
-  #over = false
-  /** Those who wait for a connection. */
+  #stopped = false
+  /** Callers that are waiting for a connection. */
   #waiting: (() => void)[] = []
   #seq = 0
 
@@ -50,9 +50,9 @@ export class KillClient implements PlayersClient {
     this.#wake()
   }
 
-  /** Nobody is to wait for another connection. */
+  /** Stops the workers: pending and future calls of `session` throw `StoppedError`. */
   over(): void {
-    this.#over = true
+    this.#stopped = true
     this.#session?.terminate()
     this.#wake()
   }
@@ -61,15 +61,14 @@ export class KillClient implements PlayersClient {
     for (const wake of this.#waiting.splice(0)) wake()
   }
 
-  /** How many answers are owed. */
+  /** The number of requests in flight. */
   get pending(): number {
     return this.#session?.pending ?? 0
   }
 
-  /** A session that is connected; waits for one. Throws Over where none will come. */
   async session(): Promise<RawSession> {
-    while (!this.#over && !this.#session?.open) await new Promise<void>((resolve) => this.#waiting.push(resolve))
-    if (this.#over) throw new Over()
+    while (!this.#stopped && !this.#session?.open) await new Promise<void>((resolve) => this.#waiting.push(resolve))
+    if (this.#stopped) throw new Over()
     return this.#session!
   }
 
@@ -88,7 +87,7 @@ export interface PlayerOptions {
   readonly ttlMs: number
 }
 
-/** What the lives have in common: asking, and asking again. */
+/** Sends, retries and records the requests of one holder. Each method returns null if the outcome stays unknown. */
 export class Player {
   readonly holder: string
   readonly random: () => number
@@ -104,11 +103,10 @@ export class Player {
     this.#ttlMs = options.ttlMs
   }
 
-  /** Null: the outcome is unknown for ever. */
   acquire(name: string, waitMs = 0): Promise<Outcome | null> {
     const seq = this.#client.nextSeq()
     let knownMs: number | null = null
-    return this.#ask({ op: 'acquire', name, holder: this.holder }, (session, attempt) => {
+    return this.#request({ op: 'acquire', name, holder: this.holder }, (session, attempt) => {
       knownMs ??= session.welcome.clusterMs
       const fields = [seq, 1, knownMs, name, this.holder, this.#ttlMs, waitMs, 0, 0, null]
       return session.send(OP.acquire, fields, attempt).last
@@ -116,30 +114,30 @@ export class Player {
   }
   renew(name: string, token: number): Promise<Outcome | null> {
     const wish: Wish = { op: 'renew', name, holder: this.holder, token }
-    return this.#ask(wish, (session, attempt) => session.send(OP.renew, [name, token], attempt).last)
+    return this.#request(wish, (session, attempt) => session.send(OP.renew, [name, token], attempt).last)
   }
   release(name: string, token: number): Promise<Outcome | null> {
     const wish: Wish = { op: 'release', name, holder: this.holder, token }
-    return this.#ask(wish, (session, attempt) => session.send(OP.release, [name, token], attempt).last)
+    return this.#request(wish, (session, attempt) => session.send(OP.release, [name, token], attempt).last)
   }
   transfer(name: string, token: number, to: string): Promise<Outcome | null> {
     const wish: Wish = { op: 'transfer', name, holder: this.holder, token, to }
-    return this.#ask(wish, (session, attempt) => session.send(OP.transfer, [name, token, to], attempt).last)
+    return this.#request(wish, (session, attempt) => session.send(OP.transfer, [name, token, to], attempt).last)
   }
 
-  async #ask(wish: Wish, send: (session: RawSession, attempt: number) => Promise<Reply>): Promise<Outcome | null> {
+  async #request(wish: Wish, send: (session: RawSession, attempt: number) => Promise<Reply>): Promise<Outcome | null> {
     let session = await this.#client.session()
     const one: Recorded = this.#recorder.sending(wish)
     for (let attempt = 1; ; attempt++) {
       try {
         const reply = await send(session, attempt)
-        if (reply.code === ERRORS.OUTCOME_UNKNOWN.wire) throw new Error('nobody there knows what becomes of it')
+        if (reply.code === ERRORS.OUTCOME_UNKNOWN.wire) throw new Error('the member replied OUTCOME_UNKNOWN')
         const outcome = this.#recorder.answered(one, reply)
         if (outcome !== null) return outcome
         await this.#client.refused()
       } catch (error) {
         if (error instanceof Over) throw error
-        // Half of those whose connection broke, or whose member lost track, never learn what became of it.
+        // After a broken connection or OUTCOME_UNKNOWN, abandon half of the requests.
         if (this.random() < 0.5) return null
       }
       session = await this.#client.session()
@@ -148,7 +146,7 @@ export class Player {
   }
 }
 
-/** Acquires a name of its own, renews, releases, again and again. A name whose fate is unknown is left alone. */
+/** Repeatedly acquires, renews and releases an uncontended lease. Switches to a new name if its state is unknown. */
 export async function soloLife(player: Player, prefix: string): Promise<never> {
   for (let turn = 0; ; turn++) {
     const name = `${prefix}/${turn}`
@@ -159,13 +157,13 @@ export async function soloLife(player: Player, prefix: string): Promise<never> {
       for (let renewals = Math.floor(player.random() * 3); renewals > 0 && known; renewals--)
         known = (await player.renew(name, grant.token))?.kind === 'granted'
       if (!known) break
-      // Some grants are left to end by themselves.
+      // Let some leases expire.
       if (player.random() < 0.05 || (await player.release(name, grant.token)) === null) break
     }
   }
 }
 
-/** Waits for a name that others want too, claims, renews, then releases it or passes it on to a rival. */
+/** Repeatedly waits for a contended lease, claims it, and then releases it or transfers it to a contender. */
 export async function rivalLife(player: Player, name: string, rivals: readonly string[]): Promise<never> {
   for (;;) {
     const first = await player.acquire(name, 2_000)

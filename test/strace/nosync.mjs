@@ -1,4 +1,4 @@
-/** A planted fault: a server that is started with `--import` of this file writes its batches without a sync. */
+/** A mutant for `node --import`: makes the server write its batches without syncing them. */
 import { AbstractChainedBatch } from 'abstract-level'
 
 const { write } = AbstractChainedBatch.prototype

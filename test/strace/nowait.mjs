@@ -1,4 +1,4 @@
-/** A planted fault: a server that is started with `--import` of this file does not wait for its writes to be synced. */
+/** A mutant for `node --import`: makes the server continue without waiting for its syncs. */
 import { AbstractChainedBatch } from 'abstract-level'
 
 const { write } = AbstractChainedBatch.prototype

@@ -9,7 +9,7 @@ for (const [planted, name] of [
   ['writes without a sync', 'nosync'],
   ['does not wait for its syncs', 'nowait'],
 ] as const) {
-  t.test(`caught: a server that ${planted}`, { skip }, async (t) => {
+  t.test(`detects a server that ${planted}`, { skip }, async (t) => {
     const { replies, violations } = await traced(['--import', plant(name), MAIN])
     t.equal(replies, CONNECTIONS * TURNS * 3)
     t.ok(violations.length > 0, `${violations.length} of ${replies} replies without a sync of their own`)

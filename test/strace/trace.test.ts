@@ -7,12 +7,12 @@ const IN = (port: number, result = '= 80') =>
   `1 read(30<TCP:[127.0.0.1:7420->127.0.0.1:${port}]>, ""..., 65536) ${result}`
 const OUT = (port: number) => `1 write(30<TCP:[127.0.0.1:7420->127.0.0.1:${port}]>, ""..., 40) = 40`
 
-t.test('a reply after a sync that began after its request is passed', async (t) => {
+t.test('accepts a reply that follows a sync that began after its request', async (t) => {
   const verdict = judgeTrace([IN(1), `${SYNC('2')} = 0`, OUT(1)], OPTIONS)
   t.same(verdict, { replies: 1, syncs: 1, violations: [] })
 })
 
-t.test('a sync whose two ends stand in two lines counts from its beginning to its end', async (t) => {
+t.test('a sync that strace splits over two lines lasts from the first to the second', async (t) => {
   const begins = `${SYNC('2').slice(0, -1)} <unfinished ...>`
   const ends = '2 <... fdatasync resumed>) = 0'
   t.same(judgeTrace([IN(1), begins, ends, OUT(1)], OPTIONS).violations, [])
@@ -25,15 +25,15 @@ const PLANTED: Record<string, string[]> = {
   'a sync before the request': [`${SYNC('2')} = 0`, IN(1), OUT(1)],
   'a sync that failed': [IN(1), `${SYNC('2')} = -1 EIO (Input/output error)`, OUT(1)],
   'a sync of another file': [IN(1), '2 fdatasync(20</tmp/other>) = 0', OUT(1)],
-  'a late joiner': [IN(1), `${SYNC('2')} = 0`, IN(2), OUT(1), OUT(2)],
+  'a sync that only covers an earlier request': [IN(1), `${SYNC('2')} = 0`, IN(2), OUT(1), OUT(2)],
 }
 for (const [planted, lines] of Object.entries(PLANTED)) {
-  t.test(`caught: ${planted}`, async (t) => {
+  t.test(`detects a reply with ${planted}`, async (t) => {
     t.equal(judgeTrace(lines, OPTIONS).violations.length, 1)
   })
 }
 
-t.test('greetings, empty reads and what the server sends by itself are no requests and no replies', async (t) => {
+t.test('ignores handshakes, empty reads and unsolicited server messages', async (t) => {
   const greeted = { ...OPTIONS, greetings: 1 }
   const again = '= -1 EAGAIN (Resource temporarily unavailable)'
   t.same(judgeTrace([IN(1), OUT(1), IN(1, again), OUT(1), IN(1, '= 0')], greeted), {

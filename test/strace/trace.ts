@@ -1,9 +1,9 @@
 /**
- * Reads what `strace -f -yy -e trace=read,write,writev,fdatasync,fsync` wrote down, and judges it: every reply follows a
- * sync of the log that began after the request had been read. Pure; the order of lines is the order of events.
+ * Checks the output of `strace -f -yy -e trace=read,write,writev,fdatasync,fsync`: every reply must follow a sync of
+ * the log that began after its request was read. The order of the lines is the order of events.
  */
 
-/** A system call at one of its ends. A call that nothing interrupted has both ends in one line. */
+/** The start or end of a system call. strace prints both on one line unless another thread's call intervenes. */
 type Step =
   | { readonly kind: 'sync begins'; readonly thread: string }
   | { readonly kind: 'sync ends'; readonly thread: string }
@@ -14,25 +14,25 @@ const SOCKET = /^(read|write|writev|sendmsg)\(\d+<TCP:\[[^>]*?->([^\]>]*)\]>/
 const RESULT = /=\s+(-?\d+)(?: |$)/
 
 export interface TraceOptions {
-  /** Syncs of files below this folder count. */
+  /** Only syncs of files under this folder count. */
   readonly syncedUnder: string
-  /** Messages on each connection that are no requests: the upgrade and the greeting. */
+  /** The number of initial exchanges to ignore on each connection: the WebSocket upgrade and the handshake. */
   readonly greetings: number
 }
 
 export interface Verdict {
-  /** Replies that were judged. */
+  /** The number of replies checked. */
   readonly replies: number
   readonly syncs: number
-  /** One sentence for each reply without its sync. */
+  /** One message for each reply that lacks a sync. */
   readonly violations: readonly string[]
 }
 
-/** Each connection has one request under way at a time. */
+/** Assumes that each connection has at most one request in flight. */
 export function judgeTrace(lines: Iterable<string>, options: TraceOptions): Verdict {
   const steps = [...stepsOf(lines, options.syncedUnder)]
   const connections = new Map<string, { asked: number; greeted: number }>()
-  /** For every sync that has ended: when it began, and the latest such beginning. */
+  /** The latest start of any completed sync, as an index into `steps`. */
   let newestSynced = -1
   const begun = new Map<string, number>()
   const violations: string[] = []
@@ -67,7 +67,7 @@ export function judgeTrace(lines: Iterable<string>, options: TraceOptions): Verd
 }
 
 function* stepsOf(lines: Iterable<string>, syncedUnder: string): Iterable<Step> {
-  /** Calls that strace has shown the beginning of, by thread. */
+  /** The unfinished call of each thread. */
   const open = new Map<string, string>()
   for (const line of lines) {
     const parted = /^(\d+)\s+(.*)$/.exec(line)
@@ -101,7 +101,7 @@ function* stepsOfCall(thread: string, call: string, text: string, { begins, ends
   const socket = SOCKET.exec(call)
   if (socket === null) return
   const connection = socket[2]!
-  // A request counts once it has been read; a reply, the moment its writing begins.
+  // A request counts when its read completes, and a reply when its write begins.
   if (socket[1] === 'read') {
     if (ends && Number(RESULT.exec(text)?.[1] ?? 0) > 0) yield { kind: 'request', connection }
   } else if (begins) yield { kind: 'reply', connection }

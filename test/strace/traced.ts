@@ -1,6 +1,6 @@
 /**
- * A killed process loses nothing that the kernel holds, so a kill test cannot see a missing sync. This one can: it looks at
- * the system calls of a real server. Needs strace (scripts/install-test-tools.sh).
+ * Traces the system calls of a real server to find missing syncs. A kill test cannot find them, because the page cache
+ * survives a killed process. Requires strace (scripts/install-test-tools.sh).
  */
 import { spawnSync } from 'node:child_process'
 import { mkdtemp, readFile, rm } from 'node:fs/promises'
@@ -13,16 +13,16 @@ import { judgeTrace, type Verdict } from './trace.js'
 
 export const CONNECTIONS = 6
 export const TURNS = 12
-/** The upgrade and the greeting. */
+/** The WebSocket upgrade and the handshake. */
 const GREETINGS = 2
 const CALLS = 'trace=read,write,writev,sendmsg,fdatasync,fsync'
 
 const works = spawnSync('strace', ['-e', 'trace=none', 'true']).status === 0
 export const skip = works
   ? false
-  : 'strace does not work here: nothing watches the syncs (scripts/install-test-tools.sh)'
+  : 'strace does not work here, so syncs are not checked (see scripts/install-test-tools.sh)'
 
-/** Runs a server under strace, with one request under way on each of some connections, and judges its system calls. */
+/** Runs a server under strace, with one request in flight on each of several connections, and checks the trace. */
 export async function traced(program: readonly string[]): Promise<Verdict> {
   const folder = await mkdtemp(join(tmpdir(), 'leasehold-strace-'))
   const trace = join(folder, 'trace')
